@@ -15,6 +15,7 @@ import {
   writeFileSync,
 } from 'node:fs';
 import { createRequire } from 'node:module';
+import { availableParallelism } from 'node:os';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 
@@ -176,12 +177,61 @@ function compiler() {
  * @property {string} folder All .cc files below it are compiled into one output.
  * @property {string} output
  * @property {string} what
- * @property {string[][]} variants Compiler flags to try in this order; the first that builds is used.
+ * @property {string[]} flags Compiler flags.
+ * @property {string[][]} variants Linker flags to try in this order; the first that links is used.
  * @property {string} fallback
  */
 
+/**
+ * The file and all that it includes by `#include "…"`, directly or not.
+ *
+ * @param {string} source
+ */
+function withHeaders(source) {
+  const paths = new Set([source]);
+  for (const path of paths) {
+    for (const [, name = ''] of readFileSync(path, 'utf8').matchAll(/^#\s*include "(.+?)"/gm)) {
+      const header = join(dirname(path), name);
+      if (existsSync(header)) paths.add(header);
+    }
+  }
+  return [...paths];
+}
+
+/**
+ * Compiles, on all processors, the sources that have no object file in `folder`. An object file is named by the hash of
+ * its inputs. Returns the object files, or undefined if a source does not compile.
+ *
+ * @param {string} cxx
+ * @param {string[]} flags
+ * @param {string[]} sources
+ * @param {string} folder
+ */
+function compile(cxx, flags, sources, folder) {
+  const tool = [execFileSync(cxx, ['--version']), process.arch, ...flags].join('\0');
+  const units = sources.map((source) => {
+    const hash = createHash('sha256').update(tool + stampOf(withHeaders(source)));
+    return { source, object: join(folder, `${hash.digest('hex')}.o`) };
+  });
+  const objects = units.map(({ object }) => object);
+  mkdirSync(folder, { recursive: true });
+  for (const path of filesUnder(folder, /./)) if (!objects.includes(path)) rmSync(path);
+  const jobs = units
+    .filter(({ object }) => !existsSync(object))
+    .map(({ source, object }) => [object, cxx, ...flags, '-c', source]);
+  if (jobs[0] === undefined) return objects;
+  // Renamed into place: an interrupted compiler leaves no object file.
+  const job = ['sh', '-c', '"$@" -o "$0.partial" && mv "$0.partial" "$0"'];
+  const { status } = spawnSync(
+    'xargs',
+    ['-0', `-n${jobs[0].length}`, `-P${availableParallelism()}`, ...job],
+    { input: jobs.flat().join('\0'), stdio: ['pipe', 2, 2] },
+  );
+  return status === 0 ? objects : undefined;
+}
+
 /** @param {NativePart} part */
-function buildNative({ folder, output, what, variants, fallback }) {
+function buildNative({ folder, output, what, flags, variants, fallback }) {
   const sources = filesUnder(join(root, folder), /\.cc$/);
   if (sources.length === 0 || process.platform !== 'linux') return;
   const target = join(root, 'build', output);
@@ -194,14 +244,16 @@ function buildNative({ folder, output, what, variants, fallback }) {
     return;
   }
   report(`building ${what}`);
-  mkdirSync(join(root, 'build'), { recursive: true });
+  const common = ['-std=c++17', '-fno-exceptions', '-Wall', '-Wextra', '-Werror=return-type'];
+  const objects = compile(cxx, [...common, ...flags], sources, `${target}.objects`);
   const partial = `${target}.${process.pid}`;
-  const isBuilt = variants.some((flags, i) => {
-    const stderr = i === variants.length - 1 ? 2 : 'ignore';
-    const common = ['-std=c++17', '-fno-exceptions', '-Wall', '-Wextra', '-Werror=return-type'];
-    const args = [...common, ...flags, ...sources, '-o', partial];
-    return spawnSync(cxx, args, { cwd: root, stdio: ['ignore', stderr, stderr] }).status === 0;
-  });
+  const isBuilt =
+    objects !== undefined &&
+    variants.some((linkFlags, i) => {
+      const stderr = i === variants.length - 1 ? 2 : 'ignore';
+      const args = [...objects, ...linkFlags, '-o', partial];
+      return spawnSync(cxx, args, { cwd: root, stdio: ['ignore', stderr, stderr] }).status === 0;
+    });
   if (!isBuilt) {
     rmSync(partial, { force: true });
     report(`cannot build ${what}: ${fallback}`);
@@ -218,29 +270,25 @@ const NATIVE = [
     folder: 'src/dataplane/native',
     output: 'shoal-native.node',
     what: 'the native packet and ingress drivers',
-    variants: [
-      [
-        '-O3',
-        '-pthread',
-        '-shared',
-        '-fPIC',
-        '-fvisibility=hidden',
-        '-DNAPI_VERSION=8',
-        '-I',
-        join(root, 'node_modules/node-api-headers/include'),
-      ],
+    flags: [
+      '-O3',
+      '-pthread',
+      '-fPIC',
+      '-fvisibility=hidden',
+      '-DNAPI_VERSION=8',
+      '-I',
+      join(root, 'node_modules/node-api-headers/include'),
     ],
+    variants: [['-pthread', '-shared']],
     fallback: 'the agent will use its portable drivers (slower)',
   },
   {
     folder: 'src/runtime/host/native',
     output: 'shoal-shim',
     what: 'the task supervisor',
+    flags: ['-O2', '-fno-rtti'],
     // A static binary starts faster and uses less memory, but not every system has static libraries.
-    variants: [
-      ['-O2', '-fno-rtti', '-static'],
-      ['-O2', '-fno-rtti'],
-    ],
+    variants: [['-static'], []],
     fallback: 'the agent will use its portable supervisor (more memory per task)',
   },
 ];
