@@ -18,6 +18,7 @@ import { createRequire } from 'node:module';
 import { availableParallelism } from 'node:os';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
+import { writeBuildInfo } from './build-info.mjs';
 
 export const root = dirname(dirname(fileURLToPath(import.meta.url)));
 const NODE_MIN = /** @type {const} */ ([20, 19]);
@@ -338,6 +339,7 @@ export function setup({ native = true, typescript = true } = {}) {
     if (typescript) {
       buildTypeScript();
       bundle();
+      writeBuildInfo(root);
     }
     if (native) for (const part of NATIVE) buildNative(part);
   });

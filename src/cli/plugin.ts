@@ -2,7 +2,7 @@ import { chmodSync, mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import { homedir } from 'node:os';
 import { join, resolve } from 'node:path';
 import type { Command } from 'commander';
-import { packageVersion } from '../base/io/package-root.js';
+import { BUILD_INFO } from '../base/io/build-info.js';
 
 /** Argument with which the docker CLI queries a plugin. */
 const METADATA_COMMAND = 'docker-cli-plugin-metadata';
@@ -13,7 +13,7 @@ function metadata(): string {
   return JSON.stringify({
     SchemaVersion: '0.1.0',
     Vendor: 'Shoal',
-    Version: packageVersion(),
+    Version: BUILD_INFO.version,
     ShortDescription: 'Overlay networks, stacks and services of a Shoal swarm',
   });
 }

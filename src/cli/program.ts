@@ -1,7 +1,7 @@
 import { Command, CommanderError } from 'commander';
 import { AssertionFailed } from '../base/assert.js';
 import { AgentError } from '../base/error.js';
-import { packageVersion } from '../base/io/package-root.js';
+import { BUILD_INFO } from '../base/io/build-info.js';
 import { addBenchCommands } from './bench.js';
 import { addCertificateCommand } from './certificate.js';
 import { EXIT_BUG, EXIT_FAILURE, EXIT_OK, EXIT_USAGE, exitCodeOf } from './error.js';
@@ -128,7 +128,7 @@ Examples:
   shoal run --network mesh -- curl http://web/   # run a command on a network`;
 
 function versionText(): string {
-  return `shoal ${packageVersion()} (node ${process.versions.node}, ${process.platform} ${process.arch})`;
+  return `shoal ${BUILD_INFO.version} (node ${process.versions.node}, ${process.platform} ${process.arch})`;
 }
 
 async function addAgentCommand(

@@ -1,33 +1,11 @@
 import { randomBytes } from 'node:crypto';
-import { existsSync, readFileSync, statSync } from 'node:fs';
+import { existsSync, readFileSync } from 'node:fs';
 import { arch, availableParallelism, release, totalmem } from 'node:os';
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import type { HostFacts } from '../../api/index.js';
 import { writeFileAtomically } from '../../base/io/atomic-file.js';
-import { packageRoot, packageVersion } from '../../base/io/package-root.js';
+import { BUILD_INFO } from '../../base/io/build-info.js';
 import type { AgentConfig } from './config.js';
-
-/** Abbreviated HEAD of a git checkout; empty for installed packages. */
-function gitCommit(): string {
-  try {
-    const git = join(packageRoot(), '.git');
-    const head = readFileSync(join(git, 'HEAD'), 'utf8').trim();
-    const ref = /^ref: (.+)$/.exec(head)?.[1];
-    const commit = ref === undefined ? head : readFileSync(join(git, ref), 'utf8').trim();
-    return commit.slice(0, 7);
-  } catch {
-    return '';
-  }
-}
-
-function builtAtMs(): number {
-  try {
-    return statSync(fileURLToPath(import.meta.url)).mtimeMs;
-  } catch {
-    return 0;
-  }
-}
 
 function operatingSystem(): string {
   try {
@@ -73,9 +51,9 @@ export function readFacts(config: AgentConfig): StaticFacts {
     architecture: ARCHITECTURE,
     cpuCount: availableParallelism(),
     memoryBytes: totalmem(),
-    agentVersion: packageVersion(),
-    gitCommit: gitCommit(),
-    builtAtMs: builtAtMs(),
+    agentVersion: BUILD_INFO.version,
+    gitCommit: BUILD_INFO.commit,
+    builtAtMs: BUILD_INFO.builtAtMs,
     dataDir: config.dataDir,
     labels: config.labels,
     genericResources: config.genericResources,
