@@ -1,66 +1,42 @@
-import { assert } from '../../base/assert.js';
 import { NOT_INSTALLED, runCommand } from './command.js';
+import { setAddress } from './netlink/addresses.js';
+import { getLink, type LinkSettings, removeLink, setLink } from './netlink/links.js';
+import { withNetlink } from './netlink/socket.js';
 import { netnsIdentity } from './netns.js';
 import { SysError } from './sys.js';
 
-/** Settings of an overlay link in a task's namespace; `undefined` leaves one unchanged. */
-export interface LinkConfig {
-  readonly name: string;
-  /** `02:42:0a:00:00:02`. */
-  readonly mac?: string | undefined;
-  readonly mtuBytes?: number | undefined;
+export interface LinkConfig extends LinkSettings {
   /** With prefix length: `10.0.0.2/24`, `fd00::2/64`. */
   readonly addresses?: readonly string[] | undefined;
-  /** In frames. */
-  readonly transmitQueueLength?: number | undefined;
 }
 
-const NAME_PATTERN = /^[^\s/:]{1,15}$/;
 const OUTPUT_CHARS_MAX = 4096;
 
 /**
- * Sets up a link and brings it and loopback up, in one run of iproute2. Idempotent.
+ * Sets up a link and brings it and loopback up. Idempotent.
  *
  * Only the routes of the addresses' subnets are added. A default route through the overlay would lead
  * nowhere and could replace the task's working one.
  *
  * @param netns Namespace file; `undefined`: the caller's own namespace.
- * @throws SysError NETNS_NOT_FOUND, NETNS_INVALID, LINK_CHANGE_FAILED.
+ * @throws SysError NETNS_NOT_FOUND, NETNS_INVALID, SYS_CALL_FAILED.
  */
 export async function configureLink(netns: string | undefined, config: LinkConfig): Promise<void> {
-  await runIpBatch(netns, linkCommands(config));
-}
-
-/** Lines for `ip -batch`; the link comes up last, when it is configured. */
-export function linkCommands(config: LinkConfig): readonly string[] {
-  assert(NAME_PATTERN.test(config.name), 'the link name is one word');
-  const { name } = config;
-  const lines = ['link set dev lo up'];
-  const settings = [
-    config.mac === undefined ? '' : `address ${config.mac}`,
-    config.mtuBytes === undefined ? '' : `mtu ${config.mtuBytes}`,
-    config.transmitQueueLength === undefined ? '' : `txqueuelen ${config.transmitQueueLength}`,
-  ].filter((text) => text !== '');
-  if (settings.length > 0) lines.push(`link set dev ${name} ${settings.join(' ')}`);
-  for (const address of config.addresses ?? []) {
-    // The swarm allocates unique addresses; without duplicate address detection they work at once.
-    lines.push(`address replace ${address} dev ${name}${address.includes(':') ? ' nodad' : ''}`);
-  }
-  lines.push(`link set dev ${name} up`);
-  return lines;
+  await withNetlink(netns, async (netlink) => {
+    const { index, name } = await getLink(netlink, config.name);
+    await setLink(netlink, { name: 'lo', isUp: true });
+    await setLink(netlink, config);
+    for (const cidr of config.addresses ?? []) await setAddress(netlink, index, cidr);
+    await setLink(netlink, { name, isUp: true });
+  });
 }
 
 /** Deletes a link; one that does not exist, or whose namespace does not, is ignored. */
 export async function deleteLink(netns: string | undefined, name: string): Promise<void> {
-  assert(NAME_PATTERN.test(name), 'the link name is one word');
   try {
-    await runIpBatch(netns, [`link delete dev ${name}`]);
+    await withNetlink(netns, (netlink) => removeLink(netlink, name));
   } catch (error) {
-    if (!(error instanceof SysError)) throw error;
-    const { detail } = error;
-    if (detail.code === 'NETNS_NOT_FOUND') return;
-    if (detail.code === 'LINK_CHANGE_FAILED' && /cannot find device/i.test(detail.output)) return;
-    throw error;
+    if (!(error instanceof SysError && error.code === 'NETNS_NOT_FOUND')) throw error;
   }
 }
 

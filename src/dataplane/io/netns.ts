@@ -58,7 +58,8 @@ function invalid(path: string): SysError {
   return new SysError({ code: 'NETNS_INVALID', path }, message);
 }
 
-function openNetns(path: string): number {
+/** @returns A descriptor, owned by the caller. */
+export function openNetns(path: string): number {
   try {
     return check(calls().open(path, O_RDONLY | O_CLOEXEC), `open ${path}`);
   } catch (error) {

@@ -36,6 +36,9 @@ function loadCalls() {
     socket: libc.func('socket', 'int', ['int', 'int', 'int']),
     setsockopt: libc.func('setsockopt', 'int', ['int', 'int', 'int', 'void *', 'uint']),
     bind: libc.func('bind', 'int', ['int', 'void *', 'uint']),
+    send: libc.func('send', 'long', ['int', 'void *', 'size_t', 'int']),
+    recv: libc.func('recv', 'long', ['int', 'void *', 'size_t', 'int']),
+    syscall: libc.func('syscall', 'long', ['long', 'long', 'void *', 'long']),
     listen: libc.func('listen', 'int', ['int', 'int']),
   };
 }
@@ -53,9 +56,14 @@ export function calls(): Calls {
 /** Throws if `result` is -1. Must be called directly after the system call, because it reads `errno`. */
 export function check(result: number, call: string): number {
   if (result !== -1) return result;
-  const number = koffi.errno();
+  throw errnoError(koffi.errno(), call);
+}
+
+/** @param explanation The kernel's own text, if it gave one. */
+export function errnoError(number: number, call: string, explanation = ''): SysError {
   const errno = ERRNO_NAMES.get(number) ?? String(number);
-  throw new SysError({ code: 'SYS_CALL_FAILED', call, errno }, `${call}: ${errno}`);
+  const message = `${call}: ${errno}${explanation === '' ? '' : ` (${explanation})`}`;
+  return new SysError({ code: 'SYS_CALL_FAILED', call, errno }, message);
 }
 
 /** Whether `error` is a failed system call with this `errno` name. */

@@ -1,12 +1,7 @@
 import { spawnSync } from 'node:child_process';
 import { closeSync, readSync, writeSync } from 'node:fs';
 import t from 'tap';
-import {
-  configureLink,
-  deleteLink,
-  linkCommands,
-  runIpBatch,
-} from '../../../src/dataplane/io/link.js';
+import { configureLink, deleteLink, runIpBatch } from '../../../src/dataplane/io/link.js';
 import {
   freeLinkName,
   inNetns,
@@ -115,7 +110,7 @@ t.test('configures MAC, MTU and addresses of a link idempotently', { skip }, asy
 t.test('errors contain the failed command and its reason', { skip }, async (t) => {
   const netns = makeNetns(t);
   await t.rejects(configureLink(netns.path, { name: 'eth7', mtuBytes: 1400 }), {
-    message: /ip link set dev eth7 mtu 1400: .*[Cc]annot find device/,
+    message: /^find link eth7: ENODEV$/,
   });
   await t.rejects(configureLink('/run/netns/shl-none', { name: 'eth0' }), {
     message: /shl-none does not exist/,
@@ -170,14 +165,4 @@ t.test('binds IPv4 and IPv6 sockets in a namespace', { skip }, async (t) => {
     errno: 'EADDRINUSE',
   });
   for (const fd of fds) closeSync(fd);
-});
-
-t.test('generates only the necessary commands, and brings the link up last', async (t) => {
-  t.strictSame(linkCommands({ name: 'eth0' }), ['link set dev lo up', 'link set dev eth0 up']);
-  t.strictSame(linkCommands({ name: 'eth0', mtuBytes: 1400, addresses: ['fd00::2/64'] }), [
-    'link set dev lo up',
-    'link set dev eth0 mtu 1400',
-    'address replace fd00::2/64 dev eth0 nodad',
-    'link set dev eth0 up',
-  ]);
 });

@@ -1,0 +1,36 @@
+import ipaddr from 'ipaddr.js';
+import { AF_INET, AF_INET6, attribute, NLM_F_CREATE, NLM_F_REPLACE, u8, u32 } from './message.js';
+import type { Netlink } from './socket.js';
+
+// linux/if_addr.h
+const RTM_NEWADDR = 20;
+const IFA_ADDRESS = 1;
+const IFA_LOCAL = 2;
+const IFA_F_NODAD = 2;
+
+/** An address literal as netlink takes it. */
+export function encodeAddress(address: string): { family: number; bytes: Buffer } {
+  const bytes = Buffer.from(ipaddr.parse(address).toByteArray());
+  return { family: bytes.length === 4 ? AF_INET : AF_INET6, bytes };
+}
+
+/**
+ * Adds an address to a link, or keeps it. The swarm allocates unique addresses: without duplicate address
+ * detection they work at once.
+ */
+export async function setAddress(netlink: Netlink, index: number, cidr: string): Promise<void> {
+  const [address = '', prefix] = cidr.split('/');
+  const { family, bytes } = encodeAddress(address);
+  const flags = family === AF_INET6 ? IFA_F_NODAD : 0;
+  await netlink.request({
+    what: `add address ${cidr}`,
+    type: RTM_NEWADDR,
+    flags: NLM_F_CREATE | NLM_F_REPLACE,
+    parts: [
+      u8(family, Number(prefix ?? bytes.length * 8), flags, 0),
+      u32(index),
+      attribute(IFA_LOCAL, bytes),
+      attribute(IFA_ADDRESS, bytes),
+    ],
+  });
+}

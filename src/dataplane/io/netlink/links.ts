@@ -1,0 +1,202 @@
+import { closeSync } from 'node:fs';
+import { openNetns } from '../netns.js';
+import {
+  attribute,
+  be16,
+  decodeAttributes,
+  NLM_F_CREATE,
+  NLM_F_DUMP,
+  NLM_F_EXCL,
+  readText,
+  text,
+  u8,
+  u32,
+} from './message.js';
+import { ignoring, type Netlink } from './socket.js';
+
+// linux/rtnetlink.h and linux/if_link.h
+const RTM_NEWLINK = 16;
+const RTM_DELLINK = 17;
+const RTM_GETLINK = 18;
+const RTM_SETLINK = 19;
+const IFINFOMSG_BYTES = 16;
+const IFLA = {
+  ADDRESS: 1,
+  IFNAME: 3,
+  MTU: 4,
+  LINK: 5,
+  MASTER: 10,
+  TXQLEN: 13,
+  LINKINFO: 18,
+  GROUP: 27,
+  NET_NS_FD: 28,
+  NUM_TX_QUEUES: 31,
+  NUM_RX_QUEUES: 32,
+};
+const IFLA_INFO_KIND = 1;
+const IFLA_INFO_DATA = 2;
+const VETH_INFO_PEER = 1;
+const IFLA_VXLAN = {
+  LEARNING: 7,
+  PORT_RANGE: 10,
+  PORT: 15,
+  ZERO_CSUM6_RX: 20,
+  COLLECT_METADATA: 25,
+};
+const IFF_UP = 1;
+const ARPHRD_ETHER = 1;
+
+export interface Link {
+  readonly index: number;
+  readonly name: string;
+  /** `veth`, `tun`, `vxlan`; empty for hardware. */
+  readonly kind: string;
+  readonly isEthernet: boolean;
+  readonly isUp: boolean;
+  readonly mtuBytes: number;
+  /** Of a veth: the index of its other end, in that end's namespace. */
+  readonly peerIndex: number | undefined;
+  /** Of a vxlan device. */
+  readonly udpPort: number | undefined;
+}
+
+/** `undefined` leaves a setting unchanged. */
+export interface LinkSettings {
+  readonly name: string;
+  /** `02:42:0a:00:00:02`. */
+  readonly mac?: string | undefined;
+  readonly mtuBytes?: number | undefined;
+  /** In frames. */
+  readonly transmitQueueLength?: number | undefined;
+  /** Index of a bridge. */
+  readonly master?: number | undefined;
+  readonly group?: number | undefined;
+  readonly isUp?: true | undefined;
+}
+
+/** `struct ifinfomsg`. */
+const header = (index = 0, flags = 0) => u32(0, index, flags, flags);
+
+function encodeSettings(settings: LinkSettings): Buffer[] {
+  const { name, mac, isUp } = settings;
+  const number = (type: number, value: number | undefined) =>
+    value === undefined ? [] : [attribute(type, u32(value))];
+  return [
+    header(0, isUp ? IFF_UP : 0),
+    attribute(IFLA.IFNAME, text(name)),
+    ...(mac ? [attribute(IFLA.ADDRESS, Buffer.from(mac.replaceAll(':', ''), 'hex'))] : []),
+    ...number(IFLA.MTU, settings.mtuBytes),
+    ...number(IFLA.TXQLEN, settings.transmitQueueLength),
+    ...number(IFLA.MASTER, settings.master),
+    ...number(IFLA.GROUP, settings.group),
+  ];
+}
+
+function decodeLink(body: Buffer): Link {
+  const values = decodeAttributes(body, IFINFOMSG_BYTES);
+  const info = decodeAttributes(values.get(IFLA.LINKINFO));
+  const kind = readText(info.get(IFLA_INFO_KIND));
+  const vxlan = decodeAttributes(kind === 'vxlan' ? info.get(IFLA_INFO_DATA) : undefined);
+  return {
+    index: body.readUInt32LE(4),
+    name: readText(values.get(IFLA.IFNAME)),
+    kind,
+    isEthernet: body.readUInt16LE(2) === ARPHRD_ETHER,
+    isUp: (body.readUInt32LE(8) & IFF_UP) !== 0,
+    mtuBytes: values.get(IFLA.MTU)?.readUInt32LE() ?? 0,
+    peerIndex: kind === 'veth' ? values.get(IFLA.LINK)?.readUInt32LE() : undefined,
+    udpPort: vxlan.get(IFLA_VXLAN.PORT)?.readUInt16BE(),
+  };
+}
+
+/** @param link Name or index. @throws SysError `ENODEV` */
+export async function getLink(netlink: Netlink, link: string | number): Promise<Link> {
+  const parts = typeof link === 'number' ? [header(link)] : encodeSettings({ name: link });
+  const [body] = await netlink.request({ what: `find link ${link}`, type: RTM_GETLINK, parts });
+  return decodeLink(body as Buffer);
+}
+
+export function findLink(netlink: Netlink, link: string | number): Promise<Link | undefined> {
+  return getLink(netlink, link).catch((error) => void ignoring('ENODEV')(error));
+}
+
+export async function listLinks(netlink: Netlink): Promise<Link[]> {
+  const request = { what: 'list links', type: RTM_GETLINK, flags: NLM_F_DUMP, parts: [header()] };
+  return (await netlink.request(request)).map(decodeLink);
+}
+
+export async function setLink(netlink: Netlink, settings: LinkSettings): Promise<void> {
+  const parts = encodeSettings(settings);
+  await netlink.request({ what: `configure link ${settings.name}`, type: RTM_SETLINK, parts });
+}
+
+/** Deletes a link, if it exists. */
+export async function removeLink(netlink: Netlink, name: string): Promise<void> {
+  await netlink
+    .request({ what: `delete link ${name}`, type: RTM_DELLINK, parts: encodeSettings({ name }) })
+    .catch(ignoring('ENODEV'));
+}
+
+/** Link group of `removeLinks`; unlikely to be used by others. */
+const REMOVAL_GROUP = 0x5348_4f41;
+
+/** Deletes the links that exist, in the time of one: the kernel waits once for all of a group. */
+export async function removeLinks(netlink: Netlink, names: readonly string[]): Promise<void> {
+  for (const name of names)
+    await setLink(netlink, { name, group: REMOVAL_GROUP }).catch(ignoring('ENODEV'));
+  const parts = [header(), attribute(IFLA.GROUP, u32(REMOVAL_GROUP))];
+  await netlink
+    .request({ what: 'delete links', type: RTM_DELLINK, parts })
+    .catch(ignoring('ENODEV'));
+}
+
+async function addLink(
+  netlink: Netlink,
+  name: string,
+  head: Buffer[],
+  kind: string,
+  data: Buffer[],
+): Promise<void> {
+  const info = [attribute(IFLA_INFO_KIND, text(kind)), attribute(IFLA_INFO_DATA, ...data)];
+  await netlink.request({
+    what: `create ${kind} link ${name}`,
+    type: RTM_NEWLINK,
+    flags: NLM_F_CREATE | NLM_F_EXCL,
+    parts: [...head, attribute(IFLA.LINKINFO, ...info)],
+  });
+}
+
+/** @param peerNetns Namespace file; `undefined`: that of the socket. */
+export async function addVeth(
+  netlink: Netlink,
+  end: LinkSettings,
+  peer: LinkSettings,
+  peerNetns: string | undefined,
+): Promise<void> {
+  // By default the kernel creates a queue per CPU and removes all but one, which waits for RCU.
+  const queues = [attribute(IFLA.NUM_TX_QUEUES, u32(1)), attribute(IFLA.NUM_RX_QUEUES, u32(1))];
+  const fd = peerNetns === undefined ? undefined : openNetns(peerNetns);
+  try {
+    const netns = fd === undefined ? [] : [attribute(IFLA.NET_NS_FD, u32(fd))];
+    const data = attribute(VETH_INFO_PEER, ...encodeSettings(peer), ...queues, ...netns);
+    await addLink(netlink, peer.name, [...encodeSettings(end), ...queues], 'veth', [data]);
+  } finally {
+    if (fd !== undefined) closeSync(fd);
+  }
+}
+
+/** A vxlan device without tables: each packet carries its VNI and destination as metadata. */
+export function addExternalVxlan(
+  netlink: Netlink,
+  settings: LinkSettings,
+  udpPort: number,
+  sourcePortMin: number,
+): Promise<void> {
+  return addLink(netlink, settings.name, encodeSettings(settings), 'vxlan', [
+    attribute(IFLA_VXLAN.COLLECT_METADATA, u8(1)),
+    attribute(IFLA_VXLAN.LEARNING, u8(0)),
+    attribute(IFLA_VXLAN.ZERO_CSUM6_RX, u8(1)),
+    attribute(IFLA_VXLAN.PORT, be16(udpPort)),
+    attribute(IFLA_VXLAN.PORT_RANGE, be16(sourcePortMin), be16(0xffff)),
+  ]);
+}

@@ -1,0 +1,70 @@
+/**
+ * Netlink messages and attributes, netlink(7). Numbers are in host byte order, which is little-endian on
+ * x64 and arm64.
+ */
+const HEADER_BYTES = 16;
+const ATTRIBUTE_HEADER_BYTES = 4;
+/** Without NLA_F_NESTED and NLA_F_NET_BYTEORDER. */
+const ATTRIBUTE_TYPE_MASK = 0x3fff;
+
+export const NLM_F_REPLACE = 0x100;
+export const NLM_F_EXCL = 0x200;
+export const NLM_F_DUMP = 0x300;
+export const NLM_F_CREATE = 0x400;
+
+export const AF_INET = 2;
+export const AF_INET6 = 10;
+
+export interface Message {
+  readonly type: number;
+  readonly flags: number;
+  /** The fixed header of the message's family, then attributes. */
+  readonly body: Buffer;
+}
+
+const aligned = (bytes: number) => (bytes + 3) & ~3;
+
+export const u8 = (...values: number[]): Buffer => Buffer.from(values);
+export const u32 = (...values: number[]): Buffer => Buffer.from(Uint32Array.from(values).buffer);
+export const be16 = (value: number): Buffer => u8(value >> 8, value & 0xff);
+export const text = (value: string): Buffer => Buffer.from(`${value}\0`);
+
+export function readText(value: Buffer | undefined): string {
+  return value?.toString().split('\0', 1)[0] ?? '';
+}
+
+/** @param parts The value, or nested attributes. */
+export function attribute(type: number, ...parts: readonly Uint8Array[]): Buffer {
+  const length = parts.reduce((sum, part) => sum + part.length, ATTRIBUTE_HEADER_BYTES);
+  return Buffer.concat([u32(type * 0x1_0000 + length), ...parts], aligned(length));
+}
+
+export function encodeMessage({ type, flags, body }: Message): Buffer {
+  return Buffer.concat([u32(HEADER_BYTES + body.length, flags * 0x1_0000 + type, 0, 0), body]);
+}
+
+/** Stops at a truncated message. */
+export function decodeMessages(bytes: Buffer): Message[] {
+  const messages: Message[] = [];
+  for (let at = 0; at + HEADER_BYTES <= bytes.length; ) {
+    const length = bytes.readUInt32LE(at);
+    if (length < HEADER_BYTES || at + length > bytes.length) break;
+    const body = bytes.subarray(at + HEADER_BYTES, at + length);
+    messages.push({ type: bytes.readUInt16LE(at + 4), flags: bytes.readUInt16LE(at + 6), body });
+    at += aligned(length);
+  }
+  return messages;
+}
+
+/** Values by type. Stops at a truncated attribute. */
+export function decodeAttributes(bytes: Buffer | undefined, offset = 0): Map<number, Buffer> {
+  const values = new Map<number, Buffer>();
+  for (let at = offset; bytes !== undefined && at + ATTRIBUTE_HEADER_BYTES <= bytes.length; ) {
+    const length = bytes.readUInt16LE(at);
+    if (length < ATTRIBUTE_HEADER_BYTES || at + length > bytes.length) break;
+    const type = bytes.readUInt16LE(at + 2) & ATTRIBUTE_TYPE_MASK;
+    values.set(type, bytes.subarray(at + ATTRIBUTE_HEADER_BYTES, at + length));
+    at += aligned(length);
+  }
+  return values;
+}

@@ -1,0 +1,136 @@
+import { closeSync } from 'node:fs';
+import { promisify } from 'node:util';
+import { inNetnsOrHere } from '../netns.js';
+import { calls, check, errnoError, int32, isErrno, O_CLOEXEC, O_NONBLOCK } from '../sys.js';
+import {
+  decodeAttributes,
+  decodeMessages,
+  encodeMessage,
+  type Message,
+  readText,
+  u32,
+} from './message.js';
+
+const AF_NETLINK = 16;
+const SOCK_RAW = 3;
+const NETLINK_ROUTE = 0;
+const SOL_NETLINK = 270;
+/** Errors do not repeat the request, and carry the kernel's explanation. */
+const ACK_OPTIONS = { NETLINK_CAP_ACK: 10, NETLINK_EXT_ACK: 11 };
+const NLM_F_REQUEST_ACK = 0x05;
+const NLMSG_ERROR = 2;
+const NLMSG_DONE = 3;
+const NLMSGERR_BYTES = 20;
+const NLMSGERR_ATTR_MSG = 1;
+
+/** The kernel sends at most 32 KiB at a time. */
+const received = Buffer.alloc(32 * 1024);
+
+export interface Request {
+  /** For error messages: `delete link eth0`. */
+  readonly what: string;
+  readonly type: number;
+  readonly flags?: number;
+  readonly parts: readonly Buffer[];
+}
+
+/** A netlink socket in one network namespace, for one request at a time. */
+export class Netlink {
+  readonly #fd: number;
+
+  /**
+   * @param netns Namespace file; `undefined`: the caller's own namespace.
+   * @throws SysError NETNS_NOT_FOUND, NETNS_INVALID, SYS_CALL_FAILED.
+   */
+  constructor(netns?: string, protocol = NETLINK_ROUTE) {
+    const c = calls();
+    this.#fd = inNetnsOrHere(netns, () =>
+      check(c.socket(AF_NETLINK, SOCK_RAW | O_NONBLOCK | O_CLOEXEC, protocol), 'netlink socket'),
+    );
+    for (const option of Object.values(ACK_OPTIONS))
+      c.setsockopt(this.#fd, SOL_NETLINK, option, int32(1), 4);
+  }
+
+  /**
+   * The kernel executes a request inside send(2), where it may wait for the RTNL lock or an RCU grace
+   * period. So the call runs on a thread of the pool.
+   *
+   * @returns The bodies of the replies.
+   * @throws SysError SYS_CALL_FAILED.
+   */
+  async request(request: Request): Promise<Buffer[]> {
+    const bytes = encodeRequest(request);
+    await promisify(calls().send.async)(this.#fd, bytes, bytes.length, 0);
+    return this.#replies(request.what);
+  }
+
+  /** Like `request`, on this thread: for look-ups. */
+  query(request: Request): Buffer[] {
+    const bytes = encodeRequest(request);
+    check(calls().send(this.#fd, bytes, bytes.length, 0), request.what);
+    return this.#replies(request.what);
+  }
+
+  /** @param groups Bit mask of the multicast groups that `takeNotifications` reports. */
+  subscribe(groups: number): void {
+    const address = u32(AF_NETLINK, 0, groups);
+    check(calls().bind(this.#fd, address, address.length), 'netlink bind');
+  }
+
+  /** Discards the queued notifications. @returns Whether there were any. */
+  takeNotifications(): boolean {
+    // An overflow fails one call with ENOBUFS; the queue is still full then, for the next.
+    let count = 0;
+    while (calls().recv(this.#fd, received, received.length, 0) > 0) count += 1;
+    return count > 0;
+  }
+
+  close(): void {
+    closeSync(this.#fd);
+  }
+
+  /** Never waits: replies are queued before send(2) returns, and a dump continues inside recv(2). */
+  #replies(what: string): Buffer[] {
+    const bodies: Buffer[] = [];
+    for (;;) {
+      const length = check(calls().recv(this.#fd, received, received.length, 0), what);
+      for (const message of decodeMessages(Buffer.from(received.subarray(0, length)))) {
+        if (isLast(message, what)) return bodies;
+        bodies.push(message.body);
+      }
+    }
+  }
+}
+
+function encodeRequest({ type, flags = 0, parts }: Request): Buffer {
+  return encodeMessage({ type, flags: flags | NLM_F_REQUEST_ACK, body: Buffer.concat(parts) });
+}
+
+function isLast({ type, body }: Message, what: string): boolean {
+  if (type !== NLMSG_ERROR && type !== NLMSG_DONE) return false;
+  const errno = -body.readInt32LE(0);
+  if (errno <= 0) return true;
+  const explanation = decodeAttributes(body, NLMSGERR_BYTES).get(NLMSGERR_ATTR_MSG);
+  throw errnoError(errno, what, readText(explanation));
+}
+
+/** Runs `work` with a socket of its own. */
+export async function withNetlink<Result>(
+  netns: string | undefined,
+  work: (netlink: Netlink) => Promise<Result>,
+): Promise<Result> {
+  const netlink = new Netlink(netns);
+  try {
+    return await work(netlink);
+  } finally {
+    netlink.close();
+  }
+}
+
+/** For `catch`: turns the named errors into an empty list of replies. */
+export function ignoring(...errnos: readonly string[]): (error: unknown) => Buffer[] {
+  return (error) => {
+    if (errnos.some((errno) => isErrno(error, errno))) return [];
+    throw error;
+  };
+}

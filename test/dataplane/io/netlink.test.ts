@@ -1,0 +1,63 @@
+import fc from 'fast-check';
+import t from 'tap';
+import {
+  addVeth,
+  findLink,
+  getLink,
+  listLinks,
+  removeLinks,
+  setLink,
+} from '../../../src/dataplane/io/netlink/links.js';
+import {
+  attribute,
+  decodeAttributes,
+  decodeMessages,
+  encodeMessage,
+} from '../../../src/dataplane/io/netlink/message.js';
+import { withNetlink } from '../../../src/dataplane/io/netlink/socket.js';
+import { makeNetns, cannotMakeNamespaces as skip } from '../../support/netns-fixture.js';
+
+t.test('attributes survive encoding; truncated and random bytes never throw', async (t) => {
+  const property = fc.property(
+    fc.array(fc.uint8Array()),
+    fc.nat(),
+    fc.uint8Array({ size: 'large' }),
+    (values, cut, noise) => {
+      const body = Buffer.concat(values.map((value, type) => attribute(type, value)));
+      const bytes = encodeMessage({ type: 16, flags: 5, body });
+      decodeMessages(Buffer.from(noise));
+      decodeAttributes(Buffer.from(noise));
+      const decoded = decodeAttributes(decodeMessages(bytes)[0]?.body);
+      return (
+        decodeMessages(bytes.subarray(0, cut % bytes.length)).length === 0 &&
+        values.every((value, type) => decoded.get(type)?.equals(value))
+      );
+    },
+  );
+  t.doesNotThrow(() => fc.assert(property, { seed: 1, numRuns: 500 }));
+});
+
+t.test('creates veth pairs across namespaces, and deletes many at once', { skip }, async (t) => {
+  const [host, task] = [makeNetns(t), makeNetns(t)];
+  await withNetlink(host.path, async (netlink) => {
+    const names = Array.from({ length: 40 }, (_, i) => `v${i}`);
+    for (const name of names) await addVeth(netlink, { name, mtuBytes: 1400 }, { name }, task.path);
+    const [peer] = JSON.parse(task.ip('-j', 'link', 'show', 'v7'));
+    t.match(await getLink(netlink, 'v7'), {
+      kind: 'veth',
+      mtuBytes: 1400,
+      isUp: false,
+      peerIndex: peer.ifindex,
+    });
+    const veths = async () =>
+      (await listLinks(netlink)).filter(({ kind }) => kind === 'veth').map(({ name }) => name);
+    t.same(await veths(), names, 'a dump of several datagrams');
+    await t.rejects(
+      setLink(netlink, { name: 'v0', mtuBytes: 1 }),
+      /configure link v0: EINVAL \(mtu less than/,
+    );
+    await removeLinks(netlink, ['none', ...names.slice(1)]);
+    t.same(await veths(), ['v0']);
+    t.equal(await findLink(netlink, 'v1'), undefined);
+  });
+});
