@@ -1,4 +1,5 @@
 import { assert } from '../../../base/assert.js';
+import { compareText } from '../../../base/collections.js';
 import { hashText } from './hash.js';
 
 /** Backends per service; further ones are left out, the same ones on every node. */
@@ -7,7 +8,7 @@ export const BACKENDS_MAX = 1024;
 /** Only `ready` backends get new flows; `draining` ones keep theirs. */
 export type BackendState = 'starting' | 'ready' | 'draining';
 
-/** A reachable task, as passed to `BackendSet.replace`. */
+/** A reachable task, as passed to `BackendSet.change`. */
 export interface BackendEntry {
   /** Task id. */
   readonly key: string;
@@ -82,7 +83,7 @@ export class BackendSet {
     return capacity;
   }
 
-  /** Entries of the last table beyond `BACKENDS_MAX`. */
+  /** Entries of the last change beyond `BACKENDS_MAX`. */
   get refusedCount(): number {
     return this.#refusedCount;
   }
@@ -114,21 +115,30 @@ export class BackendSet {
     return slot === -1 ? undefined : this.#states[slot];
   }
 
+  keys(): Iterable<string> {
+    return this.#slots.keys();
+  }
+
   /**
-   * Replaces the backends, after `reserve`. Existing ones keep their slot, flows and history.
+   * Removes, adds and updates backends, after `reserve`. Existing ones keep their slot, flows and history.
    *
    * @param onFree Called with the slot of each removed and each new backend, to reset its history.
    */
-  replace(entries: readonly BackendEntry[], nowMs: number, onFree: (slot: number) => void): void {
-    const wanted = new Map(entries.map((entry) => [entry.key, entry]));
-    for (const [key, slot] of this.#slots) {
-      if (wanted.has(key)) continue;
+  change(
+    removed: readonly string[],
+    entries: readonly BackendEntry[],
+    nowMs: number,
+    onFree: (slot: number) => void,
+  ): void {
+    for (const key of removed) {
+      const slot = this.#slots.get(key);
+      if (slot === undefined) continue;
       this.#free(key, slot);
       onFree(slot);
     }
     this.#refusedCount = 0;
     let next = 0;
-    for (const entry of [...wanted.values()].sort((a, b) => compare(a.key, b.key))) {
+    for (const entry of [...entries].sort((a, b) => compareText(a.key, b.key))) {
       let slot = this.#slots.get(entry.key);
       const isNew = slot === undefined;
       if (slot === undefined) {
@@ -145,7 +155,6 @@ export class BackendSet {
       this.#update(slot, entry, isNew, nowMs);
     }
     this.#isFilled = true;
-    this.#order();
   }
 
   #take(key: string, slot: number): void {
@@ -156,6 +165,7 @@ export class BackendSet {
   }
 
   #free(key: string, slot: number): void {
+    if (this.#states[slot] === 'ready') this.#setReady(slot, key, false);
     this.#slots.delete(key);
     this.#keys[slot] = undefined;
     this.#generation[slot] = ((this.#generation[slot] as number) + 1) & GENERATION_MASK;
@@ -166,28 +176,36 @@ export class BackendSet {
     const wasReady = !isNew && this.#states[slot] === 'ready';
     if (entry.state === 'ready' && !wasReady)
       this.readyAtMs[slot] = this.#isFilled ? nowMs : Number.NEGATIVE_INFINITY;
+    if ((entry.state === 'ready') !== wasReady) this.#setReady(slot, entry.key, !wasReady);
     this.#states[slot] = entry.state;
     this.weight[slot] = entry.weight;
     this.isLocal[slot] = entry.isLocal ? 1 : 0;
   }
 
-  #order(): void {
-    const ready = [...this.#slots.entries()]
-      .filter(([, slot]) => this.#states[slot] === 'ready')
-      .map(([key, slot]) => ({ key, slot, rank: hashText(key, this.#orderSeed) }))
-      .sort((a, b) => a.rank - b.rank || compare(a.key, b.key));
-    this.ready = Int32Array.from(ready, ({ slot }) => slot);
+  #setReady(slot: number, key: string, isReady: boolean): void {
+    const before = this.ready;
+    const at = this.positionAfter(key);
+    this.ready = new Int32Array(before.length + (isReady ? 1 : -1));
+    this.ready.set(before.subarray(0, isReady ? at : at - 1));
+    if (isReady) this.ready[at] = slot;
+    this.ready.set(before.subarray(at), isReady ? at + 1 : at - 1);
   }
 
-  /** Whether `key` follows `other` in this node's order; `other` may have been removed. */
-  isAfter(key: string, other: string): boolean {
+  /** Position in `ready` of the first backend that follows `key`, which may have been removed. */
+  positionAfter(key: string): number {
+    let low = 0;
+    for (let high = this.ready.length; low < high; ) {
+      const middle = (low + high) >>> 1;
+      if (this.#isAfter(this.#keys[this.ready[middle] as number] as string, key)) high = middle;
+      else low = middle + 1;
+    }
+    return low;
+  }
+
+  #isAfter(key: string, other: string): boolean {
     const order = hashText(key, this.#orderSeed) - hashText(other, this.#orderSeed);
     return order === 0 ? key > other : order > 0;
   }
-}
-
-function compare(a: string, b: string): number {
-  return a < b ? -1 : a > b ? 1 : 0;
 }
 
 /** Returns `array`, or a longer copy of it. */

@@ -50,7 +50,7 @@ export class Balancer {
   /** End of the last probation. */
   #readmittedMs = new Float64Array(0);
   #config: BalanceConfig;
-  #failing: ReadonlySet<string> = new Set();
+  readonly #failing = new Set<string>();
   #affinity: AffinityTable | undefined;
   #maglev: Int16Array = new Int16Array(0);
   /** Position in `ready` of the next turn. */
@@ -110,20 +110,34 @@ export class Balancer {
 
   /** Replaces the backends. Round robin continues after the last chosen one. */
   replace(entries: readonly BackendEntry[], nowMs: number): void {
+    const wanted = new Set(entries.map(({ key }) => key));
+    this.#failing.clear();
+    this.change(
+      [...this.#set.keys()].filter((key) => !wanted.has(key)),
+      entries,
+      nowMs,
+    );
+  }
+
+  /** As `replace`, for some backends; the others stay. */
+  change(removed: readonly string[], entries: readonly BackendEntry[], nowMs: number): void {
     const capacity = this.#set.reserve(entries.length);
     this.#outliers.reserve(capacity);
     this.#responseTimes.reserve(capacity);
     this.#latencyMs = grown(this.#latencyMs, capacity);
     this.#credit = grown(this.#credit, capacity);
     this.#readmittedMs = grown(this.#readmittedMs, capacity);
-    this.#set.replace(entries, nowMs, (slot) => {
+    this.#set.change(removed, entries, nowMs, (slot) => {
       this.#outliers.forget(slot);
       this.#responseTimes.forget(slot);
       this.#latencyMs[slot] = 0;
       this.#credit[slot] = 0;
       this.#readmittedMs[slot] = Number.NEGATIVE_INFINITY;
     });
-    this.#failing = new Set(entries.filter((entry) => entry.isFailing).map(({ key }) => key));
+    for (const key of removed) this.#failing.delete(key);
+    for (const { key, isFailing } of entries)
+      if (isFailing === true) this.#failing.add(key);
+      else this.#failing.delete(key);
     this.#setFailing();
     this.#rebuild();
   }
@@ -304,7 +318,7 @@ export class Balancer {
   /** If the ceiling does not allow to exclude all failing backends, the same ones stay excluded. */
   #setFailing(): void {
     const { ready } = this.#set;
-    const failing = [...ready].filter((slot) =>
+    const failing = (this.#failing.size === 0 ? [] : [...ready]).filter((slot) =>
       this.#failing.has(this.#set.keyOf(this.#set.ticketOf(slot)) ?? ''),
     );
     this.#outliers.setFailing(failing, ready.length);
@@ -312,15 +326,8 @@ export class Balancer {
 
   #rebuild(): void {
     const { ready, readyAtMs, keyHash, weight } = this.#set;
-    this.#cursor = 0;
-    const last = this.#lastKey;
-    if (last !== undefined) {
-      const after = ready.findIndex((slot) => {
-        const key = this.#set.keyOf(this.#set.ticketOf(slot));
-        return key !== undefined && this.#set.isAfter(key, last);
-      });
-      this.#cursor = after === -1 ? 0 : after;
-    }
+    const after = this.#lastKey === undefined ? 0 : this.#set.positionAfter(this.#lastKey);
+    this.#cursor = after < ready.length ? after : 0;
     this.#slowUntilMs = Number.NEGATIVE_INFINITY;
     for (const slot of ready)
       this.#slowUntilMs = Math.max(

@@ -1,4 +1,5 @@
 import ipaddr from 'ipaddr.js';
+import { compareText } from '../../../base/collections.js';
 import type { BackendState } from '../../core/balance/backend-set.js';
 import { BACKENDS_MAX } from '../../core/balance/backend-set.js';
 import type { BalanceConfig } from '../../core/balance/config.js';
@@ -157,17 +158,103 @@ export function collectEndpoints(
  * If two endpoints of a segment claim the same MAC or address, the older one gets it (then the
  * smaller node id, MAC, addresses): all nodes with the same records make the same choice. Configured
  * VTEPs only get MACs that no endpoint has.
+ *
+ * This function defines the tables. `IncrementalTables` reaches the same result change by change.
  */
 export function deriveTables(inputs: OverlayInputs): DerivedTables {
   return new Derivation(inputs).run();
 }
 
-interface SegmentDraft {
+export function noStats(): DeriveStats {
+  return {
+    suspended: 0,
+    ownerUnknown: 0,
+    networkUnknown: 0,
+    vniMismatch: 0,
+    addressInvalid: 0,
+    macConflicts: 0,
+    addressConflicts: 0,
+    vtepClaimed: 0,
+    staticUnsealed: 0,
+    refused: 0,
+  };
+}
+
+/** The segments of the networks that this node can carry, by network id. */
+export function planSegments({
+  networks,
+  underlayMtuBytes,
+  family,
+}: Pick<OverlayInputs, 'networks' | 'underlayMtuBytes' | 'family'>): Map<string, SegmentPlan> {
+  const plans = new Map<string, SegmentPlan>();
+  const vnis = new Set<number>();
+  for (const network of [...networks].sort((a, b) => compareText(a.id, b.id))) {
+    const mtuBytes = segmentMtuBytes(network, underlayMtuBytes, family);
+    if (mtuBytes === undefined || vnis.has(network.vni) || vnis.size >= SEGMENTS_MAX) continue;
+    vnis.add(network.vni);
+    plans.set(network.id, {
+      vni: network.vni,
+      mtuBytes,
+      isIngress: network.spec?.ingress === true,
+      isEncrypted: network.isSealed === true,
+      subnets: subnetsOf(network).flatMap((subnet) => parseCidr(subnet) ?? []),
+    });
+  }
+  return plans;
+}
+
+/** The valid underlay addresses of this node, up to their limit. */
+export function selectOwnAddresses(inputs: Pick<OverlayInputs, 'self' | 'ownAddresses'>): {
+  readonly ownAddresses: readonly string[];
+  readonly refused: number;
+} {
+  const own = new Set([inputs.self.vtep.address, ...inputs.ownAddresses]);
+  const ownAddresses = [...own]
+    .filter((address) => parseAddress(address) !== undefined)
+    .sort()
+    .slice(0, OWN_ADDRESSES_MAX);
+  return { ownAddresses, refused: own.size - ownAddresses.length };
+}
+
+/** Why another node's record is left out of the tables; `undefined` if it is not. */
+export function exclusionOf(
+  record: EndpointRecord,
+  ownerState: OwnerState | undefined,
+  segment: SegmentPlan | undefined,
+  selfKey: VtepKey,
+): keyof DeriveStats | undefined {
+  if (ownerState === undefined) return 'ownerUnknown';
+  if (ownerState === 'dead' || ownerState === 'left') return 'suspended';
+  if (segment === undefined) return 'networkUnknown';
+  if (segment.vni !== record.vni) return 'vniMismatch';
+  const key = vtepKey({ address: record.vtepAddress, udpPort: record.vtepPort });
+  return key === selfKey ? 'vtepClaimed' : undefined;
+}
+
+/** The canonical address of `10.0.1.5/24`; `undefined` if it is malformed or outside the subnets. */
+export function addressIn({ subnets }: SegmentPlan, cidr: string): string | undefined {
+  const parsed = parseCidr(cidr)?.[0]?.[0];
+  return parsed && subnets.some((subnet) => isWithin(parsed, subnet))
+    ? parsed.toString()
+    : undefined;
+}
+
+/** The canonical form of a VIP; `undefined` if it is malformed. */
+export function canonicalVip(address: string): string | undefined {
+  return parseAddress(address) && ipaddr.process(address).toString();
+}
+
+export type OwnerState = OverlayInputs['members'][number]['state'];
+
+export interface SegmentPlan {
   readonly vni: number;
   readonly mtuBytes: number;
   readonly isIngress: boolean;
   readonly isEncrypted: boolean;
   readonly subnets: readonly [ipaddr.IPv4 | ipaddr.IPv6, number][];
+}
+
+interface SegmentDraft extends SegmentPlan {
   readonly fdb: Map<Mac, FdbEntry>;
   readonly neighbors: Map<string, Mac>;
   readonly flood: Set<VtepKey>;
@@ -177,7 +264,7 @@ interface SegmentDraft {
   readonly vips: Map<string, Vip>;
 }
 
-interface Task {
+export interface Task {
   readonly id: string;
   readonly slot: number;
   readonly state: BackendState;
@@ -211,18 +298,7 @@ class Derivation {
   #fdbSize = 0;
   #neighborsSize = 0;
   #vipsSize = 0;
-  readonly #stats: DeriveStats = {
-    suspended: 0,
-    ownerUnknown: 0,
-    networkUnknown: 0,
-    vniMismatch: 0,
-    addressInvalid: 0,
-    macConflicts: 0,
-    addressConflicts: 0,
-    vtepClaimed: 0,
-    staticUnsealed: 0,
-    refused: 0,
-  };
+  readonly #stats: DeriveStats = noStats();
 
   constructor(inputs: OverlayInputs) {
     this.#inputs = inputs;
@@ -238,12 +314,8 @@ class Derivation {
 
     const segments = new Map<number, Segment>();
     for (const draft of this.#segments.values()) segments.set(draft.vni, this.#finish(draft));
-    const own = new Set([this.#inputs.self.vtep.address, ...this.#inputs.ownAddresses]);
-    const ownAddresses = [...own]
-      .filter((address) => parseAddress(address) !== undefined)
-      .sort()
-      .slice(0, OWN_ADDRESSES_MAX);
-    this.#stats.refused += own.size - ownAddresses.length;
+    const { ownAddresses, refused } = selectOwnAddresses(this.#inputs);
+    this.#stats.refused += refused;
     return {
       tables: {
         segments,
@@ -257,21 +329,11 @@ class Derivation {
   }
 
   #draftSegments(): void {
-    const { networks, underlayMtuBytes, family } = this.#inputs;
-    const vnis = new Set<number>();
-    for (const network of [...networks].sort((a, b) => compare(a.id, b.id))) {
-      const mtuBytes = segmentMtuBytes(network, underlayMtuBytes, family);
-      if (mtuBytes === undefined || vnis.has(network.vni) || vnis.size >= SEGMENTS_MAX) {
-        this.#stats.refused += 1;
-        continue;
-      }
-      vnis.add(network.vni);
-      this.#segments.set(network.id, {
-        vni: network.vni,
-        mtuBytes,
-        isIngress: network.spec?.ingress === true,
-        isEncrypted: network.isSealed === true,
-        subnets: subnetsOf(network).flatMap((subnet) => parseCidr(subnet) ?? []),
+    const plans = planSegments(this.#inputs);
+    this.#stats.refused += this.#inputs.networks.length - plans.size;
+    for (const [networkId, plan] of plans) {
+      this.#segments.set(networkId, {
+        ...plan,
         fdb: new Map(),
         neighbors: new Map(),
         flood: new Set(),
@@ -313,15 +375,11 @@ class Derivation {
   }
 
   /** The record's segment; `undefined` if the record is left out. */
-  #segmentOf(record: EndpointRecord, state: string | undefined): SegmentDraft | undefined {
+  #segmentOf(record: EndpointRecord, state: OwnerState | undefined): SegmentDraft | undefined {
     const segment = this.#segments.get(record.networkId);
-    if (state === undefined) this.#stats.ownerUnknown += 1;
-    else if (state === 'dead' || state === 'left') this.#stats.suspended += 1;
-    else if (segment === undefined) this.#stats.networkUnknown += 1;
-    else if (segment.vni !== record.vni) this.#stats.vniMismatch += 1;
-    else if (vtepKey({ address: record.vtepAddress, udpPort: record.vtepPort }) === this.#selfKey)
-      this.#stats.vtepClaimed += 1;
-    else return segment;
+    const exclusion = exclusionOf(record, state, segment, this.#selfKey);
+    if (exclusion === undefined) return segment;
+    this.#stats[exclusion] += 1;
     return undefined;
   }
 
@@ -376,7 +434,7 @@ class Derivation {
     for (const { networkId, address } of vips) {
       const segment = this.#segments.get(networkId);
       if (segment === undefined) continue;
-      const text = parseAddress(address) && ipaddr.process(address).toString();
+      const text = canonicalVip(address);
       if (text === undefined || segment.neighbors.has(text)) {
         this.#stats.addressConflicts += 1;
         continue;
@@ -412,12 +470,11 @@ class Derivation {
 
   /** @returns Whether the address was assigned to the endpoint. */
   #addNeighbor(segment: SegmentDraft, cidr: string, mac: Mac): boolean {
-    const parsed = parseCidr(cidr)?.[0]?.[0];
-    if (parsed === undefined || !segment.subnets.some((subnet) => isWithin(parsed, subnet))) {
+    const address = addressIn(segment, cidr);
+    if (address === undefined) {
       this.#stats.addressInvalid += 1;
       return false;
     }
-    const address = parsed.toString();
     if (segment.neighbors.has(address)) this.#stats.addressConflicts += 1;
     else if (this.#neighborsSize >= NEIGHBORS_MAX) this.#stats.refused += 1;
     else {
@@ -473,7 +530,7 @@ function addTask(
   cidrs: readonly string[],
 ): void {
   if (service === undefined) return;
-  const addresses = cidrs.flatMap((cidr) => parseCidr(cidr)?.[0]?.[0].toString() ?? []);
+  const addresses = cidrs.flatMap((cidr) => addressIn(segment, cidr) ?? []);
   const isLocal = port !== undefined;
   const { taskId: id, slot } = service;
   const task = { id, slot, state, isFailing: isFailing === true, isLocal, mac, addresses };
@@ -482,34 +539,38 @@ function addTask(
   else tasks.push(task);
 }
 
-function backendsOf(tasks: readonly Task[], balance: BalanceConfig): readonly VipBackend[] {
-  return tasks
-    .map(({ id, slot, state, isFailing, isLocal, mac, addresses }) => ({
-      key: id,
-      state,
-      weight: balance.weights.get(slot) ?? 1,
-      isLocal,
-      ...(isFailing && { isFailing }),
-      mac,
-      address4: addresses.find((address) => !address.includes(':')),
-      address6: addresses.find((address) => address.includes(':')),
-    }))
-    .sort((a, b) => compare(a.key, b.key))
-    .slice(0, BACKENDS_MAX);
+/** Of several endpoints of one task, the first is its backend. */
+function backendsOf(tasks: readonly Task[], balance: BalanceConfig): Vip['backends'] {
+  const backends = new Map<string, VipBackend>();
+  for (const task of [...tasks].sort((a, b) => compareText(a.id, b.id)))
+    if (backends.size < BACKENDS_MAX && !backends.has(task.id))
+      backends.set(task.id, backendOf(task, balance));
+  return backends;
 }
 
-function bySeniority(a: Claim, b: Claim): number {
+export function backendOf(task: Task, balance: BalanceConfig): VipBackend {
+  const { id, slot, state, isFailing, isLocal, mac, addresses } = task;
+  return {
+    key: id,
+    state,
+    weight: balance.weights.get(slot) ?? 1,
+    isLocal,
+    ...(isFailing && { isFailing }),
+    mac,
+    address4: addresses.find((address) => !address.includes(':')),
+    address6: addresses.find((address) => address.includes(':')),
+  };
+}
+
+export type Seniority = Pick<Claim, 'createdAtMs' | 'owner' | 'mac' | 'addresses'>;
+
+export function bySeniority(a: Seniority, b: Seniority): number {
   return (
     a.createdAtMs - b.createdAtMs ||
-    compare(a.owner, b.owner) ||
-    compare(a.mac, b.mac) ||
-    compare(a.addresses.join(), b.addresses.join())
+    compareText(a.owner, b.owner) ||
+    compareText(a.mac, b.mac) ||
+    compareText(a.addresses.join(), b.addresses.join())
   );
-}
-
-/** By UTF-16 code unit, independent of the locale. */
-function compare(a: string, b: string): number {
-  return a < b ? -1 : a > b ? 1 : 0;
 }
 
 /** Returned in an array, for `flatMap`. */

@@ -1,9 +1,23 @@
 import { assert } from '../../../base/assert.js';
+import { setOrDelete, setSorted } from '../../../base/collections.js';
 import type { BackendEntry } from '../../core/balance/backend-set.js';
 import { type BalanceConfig, sameBalance } from '../../core/balance/config.js';
 import type { PacketIo } from '../../core/packet-io.js';
 import { parseAddress } from '../../wire/address.js';
-import { NO_TABLES, PORTS_MAX, type Segment, type Tables, type Vip, VTEPS_MAX } from './tables.js';
+import type { Mac } from '../../wire/ethernet.js';
+import {
+  type FdbEntry,
+  NO_TABLES,
+  PORTS_MAX,
+  type PortEntry,
+  type Segment,
+  type Tables,
+  type Vip,
+  type VipBackend,
+  VTEPS_MAX,
+  type VtepAddress,
+  type VtepKey,
+} from './tables.js';
 
 /** An address as four big-endian 32-bit words, IPv4 mapped into IPv6. */
 export type AddressWords = readonly [number, number, number, number];
@@ -33,6 +47,17 @@ export interface TablesUpdate {
   }[];
   readonly sendersSet: readonly { readonly vni: number; readonly address: AddressWords }[];
   readonly vipsSet: readonly VipSet[];
+  /** Of services that are not in `vipsSet`. */
+  readonly backendsChanged: readonly BackendsChange[];
+}
+
+/** Changes some backends of a service in one segment. */
+export interface BackendsChange {
+  readonly vni: number;
+  readonly serviceId: string;
+  /** Keys. */
+  readonly removed: readonly string[];
+  readonly set: readonly VipBackendSet[];
 }
 
 /** Replaces all virtual addresses and backends of a service in one segment. */
@@ -96,20 +121,17 @@ export const NOTHING_PUBLISHED: PublishedTables = {
   portIndexes: new Map(),
 };
 
-/**
- * Computes the update from `previous` to `next`. Existing VTEPs and ports keep their indexes; an
- * index freed by an update is reused by a later one at the earliest.
- */
-export function diffTables(
-  previous: PublishedTables,
-  next: Tables,
-): { readonly update: TablesUpdate; readonly published: PublishedTables } {
-  const published: PublishedTables = {
-    tables: next,
-    vtepIndexes: assignIndexes(previous.vtepIndexes, next.vteps.keys()),
-    portIndexes: assignIndexes(previous.portIndexes, next.ports.keys()),
-  };
-  return { update: compare(previous, published), published };
+/** An update, and the tables after it. */
+export interface TablesChange {
+  readonly update: TablesUpdate;
+  readonly published: PublishedTables;
+}
+
+/** Computes the update from `previous` to `next`. */
+export function diffTables(previous: PublishedTables, next: Tables): TablesChange {
+  const writer = new TableWriter(previous);
+  writer.replace(next);
+  return writer.take();
 }
 
 /** Updates the driver's VTEP addresses; called together with `Vtep.apply`, between two batches. */
@@ -122,195 +144,310 @@ export function programVteps(update: TablesUpdate, io: PacketIo): void {
 export const VTEP_INDEXES_MAX = VTEPS_MAX * 2;
 export const PORT_INDEXES_MAX = PORTS_MAX * 2;
 
-function assignIndexes(
-  previous: ReadonlyMap<string, number>,
-  keys: Iterable<string>,
-): ReadonlyMap<string, number> {
-  const taken = new Set(previous.values());
-  const indexes = new Map<string, number>();
-  let free = 0;
-  for (const key of keys) {
-    let index = previous.get(key);
-    if (index === undefined) {
-      while (taken.has(free)) free += 1;
-      index = free;
-      free += 1;
+type UpdateDraft = {
+  -readonly [Field in keyof TablesUpdate]: TablesUpdate[Field] extends readonly (infer Item)[]
+    ? Item[]
+    : TablesUpdate[Field];
+};
+
+type SegmentHead = Pick<Segment, 'mtuBytes' | 'isIngress' | 'isEncrypted' | 'floodList'>;
+
+interface WrittenSegment extends Segment {
+  readonly fdb: Map<Mac, FdbEntry>;
+  readonly neighbors: Map<string, Mac>;
+  readonly senders: string[];
+  readonly vips: Map<string, Vip & { readonly backends: Map<string, VipBackend> }>;
+}
+
+/**
+ * Holds the published tables, and collects the writes that change them into an update. `undefined` removes an entry.
+ *
+ * In one update each entry is written at most once, after the VTEP, port and segment that it refers to.
+ */
+export class TableWriter {
+  readonly #segments = new Map<number, WrittenSegment>();
+  readonly #vteps = new Map<VtepKey, VtepAddress>();
+  readonly #ports = new Map<string, PortEntry>();
+  readonly #vtepIndexes: Indexes;
+  readonly #portIndexes: Indexes;
+  #encryptedPeers: Tables['encryptedPeers'] = new Map();
+  /** A copy, so that the identity of `encryptedPeers` shows whether it has changed. */
+  #changedPeers: Map<VtepKey, string> | undefined;
+  #ownAddresses: readonly string[] = [];
+  #update = emptyUpdate();
+
+  constructor({ tables, vtepIndexes, portIndexes }: PublishedTables) {
+    this.#vtepIndexes = new Indexes(vtepIndexes);
+    this.#portIndexes = new Indexes(portIndexes);
+    this.replace(tables);
+    this.take();
+  }
+
+  /** Completes the update. Later writes change the maps of `published` in place. */
+  take(): TablesChange {
+    const update = this.#update;
+    this.#update = emptyUpdate();
+    this.#encryptedPeers = this.#changedPeers ?? this.#encryptedPeers;
+    this.#changedPeers = undefined;
+    this.#vtepIndexes.free(update.vtepsRemoved);
+    this.#portIndexes.free(update.portsRemoved);
+    const tables = {
+      segments: this.#segments,
+      vteps: this.#vteps,
+      ports: this.#ports,
+      encryptedPeers: this.#encryptedPeers,
+      ownAddresses: this.#ownAddresses,
+    };
+    const indexes = { vtepIndexes: this.#vtepIndexes.byKey, portIndexes: this.#portIndexes.byKey };
+    return { update, published: { tables, ...indexes } };
+  }
+
+  /** Writes all entries. */
+  replace({ ownAddresses, vteps, ports, encryptedPeers, segments }: Tables): void {
+    this.setOwnAddresses(ownAddresses);
+    for (const key of keysOf(this.#vteps, vteps)) this.setVtep(key, vteps.get(key));
+    for (const id of keysOf(this.#ports, ports)) this.setPort(id, ports.get(id));
+    for (const key of keysOf(this.#encryptedPeers, encryptedPeers))
+      this.setEncryptedPeer(key, encryptedPeers.get(key));
+    for (const vni of keysOf(this.#segments, segments)) {
+      const segment = segments.get(vni);
+      this.setSegment(vni, segment);
+      if (segment !== undefined) this.#replaceEntries(vni, segment);
     }
-    indexes.set(key, index);
   }
-  return indexes;
-}
 
-function compare(from: PublishedTables, to: PublishedTables): TablesUpdate {
-  const draft = {
-    fdbRemoved: [] as TablesUpdate['fdbRemoved'][number][],
-    neighborsRemoved: [] as TablesUpdate['neighborsRemoved'][number][],
-    sendersRemoved: [] as TablesUpdate['sendersRemoved'][number][],
-    portsRemoved: removedIndexes(from.portIndexes, to.portIndexes),
-    vipsRemoved: [] as TablesUpdate['vipsRemoved'][number][],
-    segmentsRemoved: [...from.tables.segments.keys()].filter((vni) => !to.tables.segments.has(vni)),
-    vtepsRemoved: removedIndexes(from.vtepIndexes, to.vtepIndexes),
-    ownAddresses: ownAddressesOf(from, to),
-    vtepsSet: newVteps(from, to),
-    segmentsSet: [] as SegmentSet[],
-    portsSet: changedPorts(from, to),
-    fdbSet: [] as FdbSet[],
-    neighborsSet: [] as TablesUpdate['neighborsSet'][number][],
-    sendersSet: [] as TablesUpdate['sendersSet'][number][],
-    vipsSet: [] as VipSet[],
-  };
-  for (const vni of new Set([...from.tables.segments.keys(), ...to.tables.segments.keys()])) {
-    const before = from.tables.segments.get(vni);
-    const after = to.tables.segments.get(vni);
-    if (after !== undefined && !sameSegment(before, after)) {
-      const floodList = after.floodList.map((key) => indexOf(to.vtepIndexes, key));
-      const { mtuBytes, isIngress, isEncrypted } = after;
-      draft.segmentsSet.push({ vni, mtuBytes, isIngress, isEncrypted, floodList });
+  setOwnAddresses(addresses: readonly string[]): void {
+    if (sameList(this.#ownAddresses, addresses)) return;
+    this.#ownAddresses = addresses;
+    this.#update.ownAddresses = addresses.map(wordsOf);
+  }
+
+  setVtep(key: VtepKey, vtep: VtepAddress | undefined): void {
+    if (this.#vteps.has(key) === (vtep !== undefined)) return;
+    setOrDelete(this.#vteps, key, vtep);
+    const { vtepsRemoved, vtepsSet } = this.#update;
+    if (vtep === undefined) vtepsRemoved.push(this.#vtepIndexes.remove(key));
+    else
+      vtepsSet.push({ index: this.#vtepIndexes.add(key), ...vtep, words: wordsOf(vtep.address) });
+  }
+
+  setEncryptedPeer(key: VtepKey, nodeId: string | undefined): void {
+    if (this.#encryptedPeers.get(key) === nodeId) return;
+    this.#changedPeers ??= new Map(this.#encryptedPeers);
+    setOrDelete(this.#changedPeers, key, nodeId);
+  }
+
+  setPort(id: string, port: PortEntry | undefined): void {
+    if (sameFields(this.#ports.get(id), port)) return;
+    setOrDelete(this.#ports, id, port);
+    if (port === undefined) this.#update.portsRemoved.push(this.#portIndexes.remove(id));
+    else this.#update.portsSet.push({ index: this.#portIndexes.add(id), ...port });
+  }
+
+  /** A segment is removed together with its entries. */
+  setSegment(vni: number, head: SegmentHead | undefined): void {
+    const before = this.#segments.get(vni);
+    if (head === undefined) {
+      if (before === undefined) return;
+      this.#replaceEntries(vni, noEntries());
+      this.#segments.delete(vni);
+      this.#update.segmentsRemoved.push(vni);
+      return;
     }
-    compareFdb(vni, before, after, to, draft);
-    compareNeighbors(vni, before, after, draft);
-    compareVips(vni, before, after, draft);
-    const sendersBefore = new Set(before?.senders);
-    const sendersAfter = new Set(after?.senders);
-    for (const address of sendersBefore)
-      if (!sendersAfter.has(address)) draft.sendersRemoved.push({ vni, address: wordsOf(address) });
-    for (const address of sendersAfter)
-      if (!sendersBefore.has(address)) draft.sendersSet.push({ vni, address: wordsOf(address) });
+    if (before !== undefined && sameHead(before, head)) return;
+    const { mtuBytes, isIngress, isEncrypted, floodList } = head;
+    const settings = { vni, mtuBytes, isIngress, isEncrypted };
+    this.#segments.set(vni, { ...(before ?? noEntries()), ...settings, floodList });
+    const indexes = floodList.map((key) => this.#vtepIndexes.of(key));
+    this.#update.segmentsSet.push({ ...settings, floodList: indexes });
   }
-  return draft;
-}
 
-function compareFdb(
-  vni: number,
-  before: Segment | undefined,
-  after: Segment | undefined,
-  to: PublishedTables,
-  draft: { readonly fdbRemoved: { vni: number; mac: number }[]; readonly fdbSet: FdbSet[] },
-): void {
-  for (const mac of before?.fdb.keys() ?? [])
-    if (after?.fdb.has(mac) !== true) draft.fdbRemoved.push({ vni, mac });
-  for (const [mac, entry] of after?.fdb ?? []) {
-    const previous = before?.fdb.get(mac);
-    if (previous?.vtep === entry.vtep && previous.port === entry.port) continue;
-    const port = entry.port === undefined ? -1 : indexOf(to.portIndexes, entry.port);
-    const vtep = port === -1 ? indexOf(to.vtepIndexes, entry.vtep) : -1;
-    draft.fdbSet.push({ vni, mac, port, vtep });
+  setFdb(vni: number, mac: Mac, entry: FdbEntry | undefined): void {
+    const { fdb } = this.#segment(vni);
+    const before = fdb.get(mac);
+    setOrDelete(fdb, mac, entry);
+    if (before?.vtep === entry?.vtep && before?.port === entry?.port) return;
+    if (entry === undefined) {
+      this.#update.fdbRemoved.push({ vni, mac });
+      return;
+    }
+    const port = entry.port === undefined ? -1 : this.#portIndexes.of(entry.port);
+    const vtep = port === -1 ? this.#vtepIndexes.of(entry.vtep) : -1;
+    this.#update.fdbSet.push({ vni, mac, port, vtep });
   }
-}
 
-function compareNeighbors(
-  vni: number,
-  before: Segment | undefined,
-  after: Segment | undefined,
-  draft: {
-    readonly neighborsRemoved: TablesUpdate['neighborsRemoved'][number][];
-    readonly neighborsSet: TablesUpdate['neighborsSet'][number][];
-  },
-): void {
-  for (const address of before?.neighbors.keys() ?? [])
-    if (after?.neighbors.has(address) !== true)
-      draft.neighborsRemoved.push({ vni, address: wordsOf(address) });
-  for (const [address, mac] of after?.neighbors ?? [])
-    if (before?.neighbors.get(address) !== mac)
-      draft.neighborsSet.push({ vni, address: wordsOf(address), mac });
-}
-
-function compareVips(
-  vni: number,
-  before: Segment | undefined,
-  after: Segment | undefined,
-  draft: {
-    readonly vipsRemoved: TablesUpdate['vipsRemoved'][number][];
-    readonly vipsSet: VipSet[];
-  },
-): void {
-  for (const serviceId of before?.vips.keys() ?? [])
-    if (after?.vips.has(serviceId) !== true) draft.vipsRemoved.push({ vni, serviceId });
-  for (const [serviceId, vip] of after?.vips ?? []) {
-    if (sameVip(before?.vips.get(serviceId), vip)) continue;
-    const backends = vip.backends.map(({ address4, address6, ...backend }) => ({
-      ...backend,
-      words4: address4 === undefined ? undefined : wordsOf(address4),
-      words6: address6 === undefined ? undefined : wordsOf(address6),
-    }));
-    const addresses = vip.addresses.map(wordsOf);
-    draft.vipsSet.push({ vni, serviceId, addresses, balance: vip.balance, backends });
+  setNeighbor(vni: number, text: string, mac: Mac | undefined): void {
+    const { neighbors } = this.#segment(vni);
+    if (neighbors.get(text) === mac) return;
+    setOrDelete(neighbors, text, mac);
+    const address = wordsOf(text);
+    if (mac === undefined) this.#update.neighborsRemoved.push({ vni, address });
+    else this.#update.neighborsSet.push({ vni, address, mac });
   }
-}
 
-function sameVip(before: Vip | undefined, after: Vip): boolean {
-  return (
-    before !== undefined &&
-    sameBalance(before.balance, after.balance) &&
-    before.addresses.join() === after.addresses.join() &&
-    before.backends.length === after.backends.length &&
-    before.backends.every((one, i) => {
-      const other = after.backends[i];
-      return (
-        one.key === other?.key &&
-        one.state === other.state &&
-        one.weight === other.weight &&
-        one.isLocal === other.isLocal &&
-        one.isFailing === other.isFailing &&
-        one.mac === other.mac &&
-        one.address4 === other.address4 &&
-        one.address6 === other.address6
+  setSender(vni: number, text: string, isSender: boolean): void {
+    if (!setSorted(this.#segment(vni).senders, text, isSender)) return;
+    this.#update[isSender ? 'sendersSet' : 'sendersRemoved'].push({ vni, address: wordsOf(text) });
+  }
+
+  setVip(vni: number, serviceId: string, vip: Vip | undefined): void {
+    const { vips } = this.#segment(vni);
+    if (vip === undefined) {
+      if (vips.delete(serviceId)) this.#update.vipsRemoved.push({ vni, serviceId });
+      return;
+    }
+    const { addresses, balance, backends } = vip;
+    const before = vips.get(serviceId);
+    if (before && sameBalance(before.balance, balance) && sameList(before.addresses, addresses)) {
+      this.setBackends(vni, serviceId, keysOf(before.backends, backends), (key) =>
+        backends.get(key),
       );
-    })
-  );
+      return;
+    }
+    vips.set(serviceId, { addresses, balance, backends: new Map(backends) });
+    this.#update.vipsSet.push({
+      vni,
+      serviceId,
+      addresses: addresses.map(wordsOf),
+      balance,
+      backends: [...backends.values()].map(backendSetOf),
+    });
+  }
+
+  /** Writes the backends with these keys, if the service has a VIP in the segment. */
+  setBackends(
+    vni: number,
+    serviceId: string,
+    keys: Iterable<string>,
+    backendOf: (key: string) => VipBackend | undefined,
+  ): void {
+    const backends = this.#segment(vni).vips.get(serviceId)?.backends;
+    if (backends === undefined) return;
+    const removed: string[] = [];
+    const set: VipBackendSet[] = [];
+    for (const key of keys) {
+      const backend = backendOf(key);
+      if (sameFields(backends.get(key), backend)) continue;
+      setOrDelete(backends, key, backend);
+      if (backend === undefined) removed.push(key);
+      else set.push(backendSetOf(backend));
+    }
+    if (removed.length + set.length > 0)
+      this.#update.backendsChanged.push({ vni, serviceId, removed, set });
+  }
+
+  #replaceEntries(vni: number, next: Omit<Segment, keyof SegmentHead | 'vni'>): void {
+    const { fdb, neighbors, senders, vips } = this.#segment(vni);
+    for (const mac of keysOf(fdb, next.fdb)) this.setFdb(vni, mac, next.fdb.get(mac));
+    for (const address of keysOf(neighbors, next.neighbors))
+      this.setNeighbor(vni, address, next.neighbors.get(address));
+    for (const id of keysOf(vips, next.vips)) this.setVip(vni, id, next.vips.get(id));
+    const wanted = new Set(next.senders);
+    for (const address of [...senders, ...wanted])
+      this.setSender(vni, address, wanted.has(address));
+  }
+
+  #segment(vni: number): WrittenSegment {
+    const segment = this.#segments.get(vni);
+    assert(segment !== undefined, 'a segment is written before its entries');
+    return segment;
+  }
 }
 
-function sameSegment(before: Segment | undefined, after: Segment): boolean {
+/** A key keeps its index. A removed index is not reused before `free`, that is within the same update. */
+class Indexes {
+  readonly byKey: Map<string, number>;
+  readonly #taken: Set<number>;
+  /** All lower indexes are taken. */
+  #next = 0;
+
+  constructor(byKey: ReadonlyMap<string, number>) {
+    this.byKey = new Map(byKey);
+    this.#taken = new Set(byKey.values());
+  }
+
+  of(key: string): number {
+    const index = this.byKey.get(key);
+    assert(index !== undefined, 'every VTEP and port in the tables has an index');
+    return index;
+  }
+
+  add(key: string): number {
+    if (this.byKey.has(key)) return this.of(key);
+    while (this.#taken.has(this.#next)) this.#next += 1;
+    this.#taken.add(this.#next);
+    this.byKey.set(key, this.#next);
+    return this.#next;
+  }
+
+  remove(key: string): number {
+    const index = this.of(key);
+    this.byKey.delete(key);
+    return index;
+  }
+
+  free(indexes: readonly number[]): void {
+    for (const index of indexes) {
+      this.#taken.delete(index);
+      this.#next = Math.min(this.#next, index);
+    }
+  }
+}
+
+function emptyUpdate(): UpdateDraft {
+  return {
+    fdbRemoved: [],
+    neighborsRemoved: [],
+    sendersRemoved: [],
+    portsRemoved: [],
+    vipsRemoved: [],
+    segmentsRemoved: [],
+    vtepsRemoved: [],
+    ownAddresses: undefined,
+    vtepsSet: [],
+    segmentsSet: [],
+    portsSet: [],
+    fdbSet: [],
+    neighborsSet: [],
+    sendersSet: [],
+    vipsSet: [],
+    backendsChanged: [],
+  };
+}
+
+function noEntries(): Omit<WrittenSegment, keyof SegmentHead | 'vni'> {
+  return { fdb: new Map(), neighbors: new Map(), senders: [], vips: new Map() };
+}
+
+function backendSetOf({ address4, address6, ...backend }: VipBackend): VipBackendSet {
+  return {
+    ...backend,
+    words4: address4 === undefined ? undefined : wordsOf(address4),
+    words6: address6 === undefined ? undefined : wordsOf(address6),
+  };
+}
+
+function keysOf<Key>(a: ReadonlyMap<Key, unknown>, b: ReadonlyMap<Key, unknown>): Set<Key> {
+  return new Set([...a.keys(), ...b.keys()]);
+}
+
+function sameHead(a: SegmentHead, b: SegmentHead): boolean {
   return (
-    before !== undefined &&
-    before.mtuBytes === after.mtuBytes &&
-    before.isIngress === after.isIngress &&
-    before.isEncrypted === after.isEncrypted &&
-    before.floodList.length === after.floodList.length &&
-    before.floodList.every((key, i) => key === after.floodList[i])
+    a.mtuBytes === b.mtuBytes &&
+    a.isIngress === b.isIngress &&
+    a.isEncrypted === b.isEncrypted &&
+    sameList(a.floodList, b.floodList)
   );
 }
 
-function removedIndexes(
-  before: ReadonlyMap<string, number>,
-  after: ReadonlyMap<string, number>,
-): number[] {
-  return [...before].filter(([key]) => !after.has(key)).map(([, index]) => index);
+function sameList(a: readonly string[], b: readonly string[]): boolean {
+  return a === b || (a.length === b.length && a.every((text, i) => text === b[i]));
 }
 
-function newVteps(from: PublishedTables, to: PublishedTables): VtepSet[] {
-  return [...to.tables.vteps]
-    .filter(([key]) => !from.vtepIndexes.has(key))
-    .map(([key, { address, udpPort }]) => ({
-      index: indexOf(to.vtepIndexes, key),
-      address,
-      udpPort,
-      words: wordsOf(address),
-    }));
-}
-
-function changedPorts(from: PublishedTables, to: PublishedTables): PortSet[] {
-  return [...to.tables.ports].flatMap(([id, port]) => {
-    const previous = from.tables.ports.get(id);
-    const isSame =
-      previous?.vni === port.vni &&
-      previous.mac === port.mac &&
-      previous.isTrusted === port.isTrusted;
-    return isSame ? [] : [{ index: indexOf(to.portIndexes, id), ...port }];
-  });
-}
-
-function ownAddressesOf(from: PublishedTables, to: PublishedTables): AddressWords[] | undefined {
-  const before = from.tables.ownAddresses;
-  const after = to.tables.ownAddresses;
-  const isSame = before.length === after.length && before.every((text, i) => text === after[i]);
-  return isSame ? undefined : after.map(wordsOf);
-}
-
-function indexOf(indexes: ReadonlyMap<string, number>, key: string): number {
-  const index = indexes.get(key);
-  assert(index !== undefined, 'every VTEP and port in the tables has an index');
-  return index;
+function sameFields<Entry extends object>(a: Entry | undefined, b: Entry | undefined): boolean {
+  if (a === undefined || b === undefined) return a === b;
+  const fields = [...Object.keys(a), ...Object.keys(b)] as (keyof Entry)[];
+  return fields.every((field) => a[field] === b[field]);
 }
 
 /** @param text A valid address, as in the tables. */

@@ -78,8 +78,8 @@ export interface VipBackend extends BackendEntry {
 export interface Vip {
   readonly addresses: readonly string[];
   readonly balance: BalanceConfig;
-  /** Sorted by key. */
-  readonly backends: readonly VipBackend[];
+  /** By key. */
+  readonly backends: ReadonlyMap<string, VipBackend>;
 }
 
 export interface PortEntry {

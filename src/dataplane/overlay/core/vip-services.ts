@@ -1,7 +1,7 @@
 import { Balancer } from '../../core/balance/balancer.js';
 import { hashText } from '../../core/balance/hash.js';
 import { macHigh, macLow } from '../../wire/ethernet.js';
-import type { AddressWords, VipSet } from './diff.js';
+import type { AddressWords, BackendsChange, VipBackendSet, VipSet } from './diff.js';
 import { VIPS_MAX } from './tables.js';
 import { WordTable } from './word-table.js';
 
@@ -29,7 +29,7 @@ export interface VipService {
   /** Ejections of `balancer` that have been counted. */
   ejections: number;
   /** By task id. */
-  backends: ReadonlyMap<string, VipBackendTarget>;
+  backends: Map<string, VipBackendTarget>;
   addresses: readonly AddressWords[];
 }
 
@@ -37,6 +37,8 @@ export interface VipService {
 export class VipServices {
   readonly #seed: number;
   readonly #services: (VipService | undefined)[] = [];
+  /** By VNI and service id. */
+  readonly #indexes = new Map<string, number>();
   /** From segment slot and virtual address to the index of the service. */
   readonly #vips: WordTable;
   /** Indexes of services with ejections. */
@@ -69,7 +71,7 @@ export class VipServices {
 
   /** @returns -1 for an unknown service. */
   indexOf(vni: number, serviceId: string): number {
-    return this.#services.findIndex((one) => one?.vni === vni && one.id === serviceId);
+    return this.#indexes.get(`${vni} ${serviceId}`) ?? -1;
   }
 
   /** Adds a service, or replaces its addresses and backends. @returns False if the table is full. */
@@ -79,26 +81,25 @@ export class VipServices {
     const service = this.#services[index] as VipService;
     for (const words of service.addresses) this.#vips.delete(slot, ...words);
     service.addresses = set.addresses;
-    service.backends = new Map(
-      set.backends.map(({ key, mac, words4, words6 }) => [
-        key,
-        {
-          words4: words4 && Int32Array.from(words4, (word) => word | 0),
-          words6: words6 && Int32Array.from(words6, (word) => word | 0),
-          macHigh: macHigh(mac),
-          macLow: macLow(mac) | 0,
-        },
-      ]),
-    );
+    service.backends = new Map(set.backends.map((backend) => [backend.key, targetOf(backend)]));
     service.balancer.configure(set.balance);
     service.balancer.replace(set.backends, nowMs);
     const added = set.addresses.map((words) => this.#vips.set(slot, ...words, index));
     return added.every((fits) => fits);
   }
 
+  changeBackends({ vni, serviceId, removed, set }: BackendsChange, nowMs: number): void {
+    const service = this.#services[this.indexOf(vni, serviceId)];
+    if (service === undefined) return;
+    for (const key of removed) service.backends.delete(key);
+    for (const backend of set) service.backends.set(backend.key, targetOf(backend));
+    service.balancer.change(removed, set, nowMs);
+  }
+
   #add({ vni, serviceId, balance }: VipSet): number {
     let index = 0;
     while (this.#services[index] !== undefined) index += 1;
+    this.#indexes.set(`${vni} ${serviceId}`, index);
     const nodeSeed = hashText(`${vni} ${serviceId}`, this.#seed) >>> 0;
     this.#services[index] = {
       vni,
@@ -112,7 +113,9 @@ export class VipServices {
   }
 
   remove(index: number, slot: number): void {
-    for (const words of this.#services[index]?.addresses ?? []) this.#vips.delete(slot, ...words);
+    const { vni, id, addresses } = this.#services[index] as VipService;
+    this.#indexes.delete(`${vni} ${id}`);
+    for (const words of addresses) this.#vips.delete(slot, ...words);
     this.#services[index] = undefined;
     this.#withOutliers.delete(index);
   }
@@ -142,4 +145,13 @@ export class VipServices {
     this.#reportedOutliers = text;
     return outliers;
   }
+}
+
+function targetOf({ mac, words4, words6 }: VipBackendSet): VipBackendTarget {
+  return {
+    words4: words4 && Int32Array.from(words4, (word) => word | 0),
+    words6: words6 && Int32Array.from(words6, (word) => word | 0),
+    macHigh: macHigh(mac),
+    macLow: macLow(mac) | 0,
+  };
 }

@@ -5,7 +5,7 @@ import { PROTOCOL_ICMPV6 } from '../../wire/ipv6.js';
 import { decodeTcpHeader, TCP_FLAGS_OFFSET, TCP_RST } from '../../wire/tcp.js';
 import { swapPorts, UDP_HEADER_BYTES } from '../../wire/udp.js';
 import { type CounterWriter, type OverlayDrop, REPLY_INDEX } from './counters.js';
-import type { VipSet } from './diff.js';
+import type { BackendsChange, VipSet } from './diff.js';
 import { BACKEND, CLIENT, FlowTable, PORTS, SEGMENT_PROTOCOL, VIP } from './flow-table.js';
 import type { GeneratedFrames } from './generated-frames.js';
 import type { SegmentState, SegmentTable } from './segments.js';
@@ -100,6 +100,10 @@ export class VipPlane {
   /** @returns False if the table of addresses is full. */
   set(set: VipSet, slot: number, nowMs: number): boolean {
     return this.#services.set(set, slot, nowMs);
+  }
+
+  changeBackends(change: BackendsChange, nowMs: number): void {
+    this.#services.changeBackends(change, nowMs);
   }
 
   remove(vni: number, serviceId: string, slot: number): void {

@@ -90,6 +90,7 @@ export class Vtep implements PacketHandler {
       if (!this.#vips.has(set.vni, set.serviceId)) segment.vipCount += 1;
       if (!this.#vips.set(set, segment.slot, nowMs)) refused += 1;
     }
+    for (const change of update.backendsChanged) this.#vips.changeBackends(change, nowMs);
     this.#counters.add(TOTAL_INDEX.tableRefusals, refused);
     this.#egress.forgetLookups();
     this.#ingress.forgetLookups();

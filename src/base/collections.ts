@@ -1,0 +1,98 @@
+/** By UTF-16 code unit, independent of the locale. */
+export function compareText(a: string, b: string): number {
+  return a < b ? -1 : a > b ? 1 : 0;
+}
+
+/** The value of `key`, created if there is none. */
+export function entryOf<Key, Value>(map: Map<Key, Value>, key: Key, create: () => Value): Value {
+  const value = map.get(key) ?? create();
+  map.set(key, value);
+  return value;
+}
+
+export function setOrDelete<Key, Value>(
+  map: Map<Key, Value>,
+  key: Key,
+  value: Value | undefined,
+): void {
+  if (value === undefined) map.delete(key);
+  else map.set(key, value);
+}
+
+/** Adds `text` to a sorted list without duplicates, or removes it. @returns Whether the list changed. */
+export function setSorted(list: string[], text: string, isPresent: boolean): boolean {
+  let low = 0;
+  for (let high = list.length; low < high; ) {
+    const middle = (low + high) >>> 1;
+    if ((list[middle] as string) < text) low = middle + 1;
+    else high = middle;
+  }
+  if ((list[low] === text) === isPresent) return false;
+  if (isPresent) list.splice(low, 0, text);
+  else list.splice(low, 1);
+  return true;
+}
+
+const NO_VALUES: ReadonlySet<never> = new Set();
+
+/** A set of values for each key, in the order of insertion. Keys without values take no memory. */
+export class MultiMap<Key, Value> {
+  readonly #sets = new Map<Key, Set<Value>>();
+
+  /** Keys with values. */
+  get size(): number {
+    return this.#sets.size;
+  }
+
+  keys(): Iterable<Key> {
+    return this.#sets.keys();
+  }
+
+  has(key: Key): boolean {
+    return this.#sets.has(key);
+  }
+
+  get(key: Key): ReadonlySet<Value> {
+    return this.#sets.get(key) ?? NO_VALUES;
+  }
+
+  /** Adds or removes a value. */
+  set(key: Key, value: Value, isPresent = true): void {
+    const values = entryOf(this.#sets, key, () => new Set<Value>());
+    if (isPresent) values.add(value);
+    else values.delete(value);
+    if (values.size === 0) this.#sets.delete(key);
+  }
+
+  clear(): void {
+    this.#sets.clear();
+  }
+}
+
+export interface RowChange<Row> {
+  readonly id: string;
+  readonly before: Row | undefined;
+  readonly after: Row | undefined;
+}
+
+/** Makes `known` equal to `rows`, which are immutable and compared by identity. @returns The differences. */
+export function syncRows<Row>(
+  known: Map<string, Row>,
+  rows: readonly (readonly [id: string, row: Row])[],
+): RowChange<Row>[] {
+  const changes: RowChange<Row>[] = [];
+  for (const [id, after] of rows) {
+    const before = known.get(id);
+    if (before === after) continue;
+    known.set(id, after);
+    changes.push({ id, before, after });
+  }
+  if (known.size === rows.length) return changes;
+  const ids = new Set(rows.map(([id]) => id));
+  for (const [id, before] of known) {
+    if (ids.has(id)) continue;
+    known.delete(id);
+    changes.push({ id, before, after: undefined });
+  }
+  return changes;
+}

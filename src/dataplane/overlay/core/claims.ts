@@ -1,0 +1,90 @@
+import { parseAddress } from '../../wire/address.js';
+import { type Mac, parseMac } from '../../wire/ethernet.js';
+import {
+  addressIn,
+  type DeriveStats,
+  exclusionOf,
+  type LocalPort,
+  type OverlayInputs,
+  type OwnerState,
+  type SegmentPlan,
+  type StaticVtep,
+} from './derive.js';
+import type { Claim } from './segment-claims.js';
+import { type VtepAddress, type VtepKey, vtepKey } from './tables.js';
+
+/** What one input of the tables yields: claims, and a reason for each part that is left out in any case. */
+export type Claims = readonly (Claim | keyof DeriveStats)[];
+
+/** @param key Unique among the ports. */
+export function claimsOfPort(
+  key: string,
+  port: LocalPort,
+  plan: SegmentPlan | undefined,
+  self: OverlayInputs['self'],
+): Claims {
+  if (plan === undefined) return ['networkUnknown'];
+  const mac = parseMac(port.mac);
+  if (mac === undefined) return ['refused'];
+  const entry = { vtep: vtepKey(self.vtep), port: port.id, isStatic: false };
+  return [{ key, fdb: { mac, entry }, ...endpointClaim(self.id, port, mac, plan, true) }];
+}
+
+export function claimsOfRecord(
+  key: string,
+  { owner, record }: OverlayInputs['endpoints'][number],
+  ownerState: OwnerState | undefined,
+  plan: SegmentPlan | undefined,
+  selfKey: VtepKey,
+): Claims {
+  const exclusion = exclusionOf(record, ownerState, plan, selfKey);
+  // Records are validated when they are decoded.
+  const mac = parseMac(record.mac) as Mac;
+  if (ownerState === 'dead' && plan?.vni === record.vni) {
+    const draining = { ...record, state: 'draining', isFailing: undefined } as const;
+    const { task } = endpointClaim(owner, draining, mac, plan, false);
+    return ['suspended', { key, addresses: [], ...(task && { task }) }];
+  }
+  if (exclusion !== undefined) return [exclusion];
+  const remote = remoteOf({ address: record.vtepAddress, udpPort: record.vtepPort }, true);
+  const fdb = { mac, entry: { vtep: remote.key, port: undefined, isStatic: false } };
+  return [{ key, remote, fdb, ...endpointClaim(owner, record, mac, plan as SegmentPlan, false) }];
+}
+
+export function claimsOfStaticVtep(
+  key: string,
+  { address, udpPort, macs, flood }: StaticVtep,
+  plan: SegmentPlan | undefined,
+  selfKey: VtepKey,
+): Claims {
+  if (plan === undefined) return ['networkUnknown'];
+  if (plan.isEncrypted) return ['staticUnsealed'];
+  const remote = remoteOf({ address, udpPort }, flood);
+  if (remote.key === selfKey || parseAddress(address) === undefined) return ['refused'];
+  const entry = { vtep: remote.key, port: undefined, isStatic: true };
+  const ofMacs: Claims = macs.map((text) => {
+    const mac = parseMac(text);
+    return mac === undefined ? 'macConflicts' : { key, fdb: { mac, entry }, addresses: [] };
+  });
+  return [{ key, remote, addresses: [] }, ...ofMacs];
+}
+
+function remoteOf(vtep: VtepAddress, floods: boolean): NonNullable<Claim['remote']> {
+  return { key: vtepKey(vtep), vtep, floods };
+}
+
+function endpointClaim(
+  owner: string,
+  endpoint: Omit<LocalPort, 'id'>,
+  mac: Mac,
+  plan: SegmentPlan,
+  isLocal: boolean,
+): Pick<Claim, 'seniority' | 'addresses' | 'task'> {
+  const { createdAtMs, service, state = 'ready', isFailing = false } = endpoint;
+  const seniority = { owner, createdAtMs, mac: endpoint.mac, addresses: endpoint.addresses };
+  const addresses = endpoint.addresses.flatMap((cidr) => addressIn(plan, cidr) ?? []);
+  if (service === undefined) return { seniority, addresses };
+  const { id: serviceId, taskId: id, slot } = service;
+  const task = { serviceId, id, slot, state, isFailing, isLocal, mac, addresses };
+  return { seniority, addresses, task };
+}

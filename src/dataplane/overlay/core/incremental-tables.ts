@@ -1,0 +1,290 @@
+import { compareText, entryOf, MultiMap, setOrDelete } from '../../../base/collections.js';
+import { type Claims, claimsOfPort, claimsOfRecord, claimsOfStaticVtep } from './claims.js';
+import {
+  canonicalVip,
+  type DeriveStats,
+  deriveTables,
+  type LocalPort,
+  noStats,
+  type OverlayInputs,
+  type OverlayNetwork,
+  type OverlayService,
+  type OwnerState,
+  planSegments,
+  type StaticVtep,
+  selectOwnAddresses,
+} from './derive.js';
+import { NOTHING_PUBLISHED, type TablesChange, TableWriter } from './diff.js';
+import { type Claim, firstOf, SegmentClaims } from './segment-claims.js';
+import {
+  FDB_ENTRIES_MAX,
+  NEIGHBORS_MAX,
+  PORTS_MAX,
+  type PortEntry,
+  VIPS_MAX,
+  VTEPS_MAX,
+  type VtepKey,
+  vtepKey,
+} from './tables.js';
+
+/** The inputs that do not change while a node is in a swarm. */
+export type NodeSettings = Pick<
+  OverlayInputs,
+  'self' | 'family' | 'underlayMtuBytes' | 'staticVteps'
+>;
+
+type Endpoint = OverlayInputs['endpoints'][number];
+
+/** The claims of one input, as they were added to a segment. */
+interface Placed {
+  readonly segment: SegmentClaims | undefined;
+  readonly claims: Claims;
+}
+
+/**
+ * Maintains the result of `deriveTables` for inputs in the order of their keys, at a cost that depends on the
+ * change and not on the size of the tables. In all setters `undefined` removes the input.
+ *
+ * Which entries a full table refuses depends on all others. While the claims exceed a limit over all segments,
+ * each update is therefore computed by `deriveTables`.
+ */
+export class IncrementalTables {
+  readonly #settings: NodeSettings;
+  readonly #selfKey: VtepKey;
+  readonly #writer = new TableWriter(NOTHING_PUBLISHED);
+
+  #ownAddresses: readonly string[] = [];
+  #networks: readonly OverlayNetwork[] = [];
+  readonly #members = new Map<string, OwnerState>();
+  readonly #endpoints = new Map<string, Endpoint>();
+  readonly #ports = new Map<string, LocalPort>();
+  readonly #services = new Map<string, OverlayService>();
+  readonly #endpointsByOwner = new MultiMap<string, string>();
+  readonly #endpointsByNetwork = new MultiMap<string, string>();
+  readonly #servicesByNetwork = new MultiMap<string, string>();
+
+  readonly #segmentsByVni = new Map<number, SegmentClaims>();
+  readonly #segmentsByNetwork = new Map<string, SegmentClaims>();
+  /** By kind and key of the input. */
+  readonly #placed = new Map<string, Placed>();
+  readonly #byVtep = new MultiMap<VtepKey, Claim>();
+  readonly #byEncryptedVtep = new MultiMap<VtepKey, Claim>();
+  readonly #claimed = { macs: 0, addresses: 0, vips: 0 };
+
+  readonly #markedSegments = new Set<SegmentClaims>();
+  readonly #markedVteps = new Set<VtepKey>();
+  readonly #markedPorts = new Map<string, PortEntry | undefined>();
+  #own: ReturnType<typeof selectOwnAddresses>;
+  /** Set if the last update exceeded a limit. */
+  #statsOverLimit: Readonly<DeriveStats> | undefined;
+
+  constructor(settings: NodeSettings) {
+    this.#settings = settings;
+    this.#selfKey = vtepKey(settings.self.vtep);
+    this.#own = selectOwnAddresses({ ...settings, ownAddresses: [] });
+    this.setNetworks([]);
+  }
+
+  setOwnAddresses(ownAddresses: readonly string[]): void {
+    this.#ownAddresses = ownAddresses;
+    this.#own = selectOwnAddresses({ ...this.#settings, ownAddresses });
+  }
+
+  setNetworks(networks: readonly OverlayNetwork[]): void {
+    this.#networks = networks;
+    const plans = planSegments({ ...this.#settings, networks });
+    const changed = [...new Set([...this.#segmentsByNetwork.keys(), ...plans.keys()])].filter(
+      (id) =>
+        JSON.stringify(this.#segmentsByNetwork.get(id)?.plan) !== JSON.stringify(plans.get(id)),
+    );
+    // All removals first: a VNI may pass from one network to another.
+    for (const id of changed) {
+      const segment = this.#segmentsByNetwork.get(id);
+      if (segment === undefined) continue;
+      for (const service of this.#servicesByNetwork.get(id)) segment.setVips(service, undefined);
+      segment.setPlan(undefined);
+      this.#markedSegments.add(segment);
+      this.#segmentsByNetwork.delete(id);
+    }
+    for (const id of changed) {
+      const plan = plans.get(id);
+      if (plan !== undefined) {
+        const segment = entryOf(this.#segmentsByVni, plan.vni, () => new SegmentClaims(plan.vni));
+        segment.setPlan(plan);
+        this.#markedSegments.add(segment);
+        this.#segmentsByNetwork.set(id, segment);
+      }
+      for (const key of this.#endpointsByNetwork.get(id)) this.#placeEndpoint(key);
+      for (const service of this.#servicesByNetwork.get(id)) this.#placeVips(service, id);
+      for (const port of this.#ports.values())
+        if (port.networkId === id) this.setPort(port.id, port);
+    }
+    for (const [i, vtep] of this.#settings.staticVteps.entries()) this.#placeStatic(i, vtep);
+  }
+
+  setMember(id: string, state: OwnerState | undefined): void {
+    setOrDelete(this.#members, id, state);
+    for (const key of this.#endpointsByOwner.get(id)) this.#placeEndpoint(key);
+  }
+
+  /** @param endpoint A decoded record of another node. */
+  setEndpoint(key: string, endpoint: Endpoint | undefined): void {
+    this.#indexEndpoint(key, false);
+    setOrDelete(this.#endpoints, key, endpoint);
+    this.#indexEndpoint(key, true);
+    this.#placeEndpoint(key);
+  }
+
+  setPort(id: string, port: LocalPort | undefined): void {
+    setOrDelete(this.#ports, id, port);
+    const segment = port && this.#segmentsByNetwork.get(port.networkId);
+    const claims = port && claimsOfPort(id, port, segment?.plan, this.#settings.self);
+    this.#place(`port ${id}`, claims && { segment, claims });
+    const fdb = typeof claims?.[0] === 'object' ? claims[0].fdb : undefined;
+    const isTrusted = port?.isTrusted === true;
+    this.#markedPorts.set(id, segment && fdb && { vni: segment.vni, mac: fdb.mac, isTrusted });
+  }
+
+  setService(id: string, service: OverlayService | undefined): void {
+    const before = this.#services.get(id)?.vips.map(({ networkId }) => networkId) ?? [];
+    const after = service?.vips.map(({ networkId }) => networkId) ?? [];
+    setOrDelete(this.#services, id, service);
+    this.#claimed.vips += after.length - before.length;
+    for (const networkId of new Set([...before, ...after])) {
+      this.#servicesByNetwork.set(networkId, id, after.includes(networkId));
+      this.#placeVips(id, networkId);
+    }
+  }
+
+  /** One update for all changes since the last call. */
+  takeChange(): TablesChange {
+    const isOverLimit = this.#isOverLimit();
+    if (isOverLimit || this.#statsOverLimit !== undefined) {
+      const { tables, stats } = deriveTables(this.#inputs());
+      this.#statsOverLimit = isOverLimit ? stats : undefined;
+      this.#writer.replace(tables);
+      this.#writeMarked(undefined);
+    } else this.#writeMarked(this.#writer);
+    return this.#writer.take();
+  }
+
+  /** Visits all claims. */
+  stats(): Readonly<DeriveStats> {
+    if (this.#statsOverLimit !== undefined) return this.#statsOverLimit;
+    const stats = noStats();
+    stats.refused = this.#own.refused + this.#networks.length - this.#segmentsByNetwork.size;
+    for (const { claims } of this.#placed.values())
+      for (const claim of claims) if (typeof claim === 'string') stats[claim] += 1;
+    for (const segment of this.#segmentsByNetwork.values()) segment.countConflicts(stats);
+    for (const { vips } of this.#services.values())
+      for (const { networkId, address } of vips)
+        if (this.#segmentsByNetwork.has(networkId) && canonicalVip(address) === undefined)
+          stats.addressConflicts += 1;
+    return stats;
+  }
+
+  #indexEndpoint(key: string, isPresent: boolean): void {
+    const endpoint = this.#endpoints.get(key);
+    if (endpoint === undefined) return;
+    this.#endpointsByOwner.set(endpoint.owner, key, isPresent);
+    this.#endpointsByNetwork.set(endpoint.record.networkId, key, isPresent);
+  }
+
+  #placeEndpoint(key: string): void {
+    const endpoint = this.#endpoints.get(key);
+    const segment = endpoint && this.#segmentsByNetwork.get(endpoint.record.networkId);
+    const state = endpoint && this.#members.get(endpoint.owner);
+    const claims = endpoint && claimsOfRecord(key, endpoint, state, segment?.plan, this.#selfKey);
+    this.#place(`record ${key}`, claims && { segment, claims });
+  }
+
+  #placeStatic(position: number, vtep: StaticVtep): void {
+    // Keys are compared as text.
+    const key = String(position).padStart(10, '0');
+    const segment = this.#segmentsByVni.get(vtep.vni);
+    const claims = claimsOfStaticVtep(key, vtep, segment?.plan, this.#selfKey);
+    this.#place(`static ${key}`, { segment, claims });
+  }
+
+  #placeVips(serviceId: string, networkId: string): void {
+    const segment = this.#segmentsByNetwork.get(networkId);
+    if (segment === undefined) return;
+    const { vips = [], balance } = this.#services.get(serviceId) ?? {};
+    const addresses = vips
+      .filter((vip) => vip.networkId === networkId)
+      .flatMap(({ address }) => canonicalVip(address) ?? []);
+    segment.setVips(
+      serviceId,
+      balance && addresses.length > 0 ? { addresses, balance } : undefined,
+    );
+    this.#markedSegments.add(segment);
+  }
+
+  #place(input: string, placed: Placed | undefined): void {
+    this.#setClaims(this.#placed.get(input), false);
+    setOrDelete(this.#placed, input, placed);
+    this.#setClaims(placed, true);
+  }
+
+  #setClaims(placed: Placed | undefined, isPresent: boolean): void {
+    if (placed?.segment === undefined) return;
+    const { segment, claims } = placed;
+    const sign = isPresent ? 1 : -1;
+    for (const claim of claims) {
+      if (typeof claim === 'string') continue;
+      segment.setClaim(claim, isPresent);
+      this.#markedSegments.add(segment);
+      this.#claimed.macs += claim.fdb === undefined ? 0 : sign;
+      this.#claimed.addresses += sign * claim.addresses.length;
+      if (claim.remote === undefined) continue;
+      const { key } = claim.remote;
+      this.#byVtep.set(key, claim, isPresent);
+      this.#byEncryptedVtep.set(key, claim, isPresent && segment.plan?.isEncrypted === true);
+      this.#markedVteps.add(key);
+    }
+  }
+
+  #writeMarked(writer: TableWriter | undefined): void {
+    writer?.setOwnAddresses(this.#own.ownAddresses);
+    for (const key of this.#markedVteps) {
+      const [claim] = this.#byVtep.get(key);
+      writer?.setVtep(key, claim?.remote?.vtep);
+      writer?.setEncryptedPeer(key, firstOf(this.#byEncryptedVtep.get(key))?.seniority?.owner);
+    }
+    for (const [id, port] of this.#markedPorts) writer?.setPort(id, port);
+    for (const segment of this.#markedSegments) {
+      segment.write(writer);
+      if (segment.plan === undefined) this.#segmentsByVni.delete(segment.vni);
+    }
+    this.#markedVteps.clear();
+    this.#markedPorts.clear();
+    this.#markedSegments.clear();
+  }
+
+  #isOverLimit(): boolean {
+    const { macs, addresses, vips } = this.#claimed;
+    return (
+      macs > FDB_ENTRIES_MAX ||
+      addresses > NEIGHBORS_MAX ||
+      vips > VIPS_MAX ||
+      this.#byVtep.size > VTEPS_MAX ||
+      this.#ports.size > PORTS_MAX
+    );
+  }
+
+  #inputs(): OverlayInputs {
+    return {
+      ...this.#settings,
+      ownAddresses: this.#ownAddresses,
+      networks: this.#networks,
+      members: [...this.#members].map(([id, state]) => ({ id, state })),
+      endpoints: sortedByKey(this.#endpoints),
+      ports: sortedByKey(this.#ports),
+      services: sortedByKey(this.#services),
+    };
+  }
+}
+
+function sortedByKey<Value>(map: ReadonlyMap<string, Value>): Value[] {
+  return [...map].sort(([a], [b]) => compareText(a, b)).map(([, value]) => value);
+}
