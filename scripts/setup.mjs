@@ -18,6 +18,7 @@ import { createRequire } from 'node:module';
 import { availableParallelism } from 'node:os';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
+import { buildBytecode } from './bpf.mjs';
 import { writeBuildInfo } from './build-info.mjs';
 
 export const root = dirname(dirname(fileURLToPath(import.meta.url)));
@@ -337,6 +338,7 @@ export function setup({ native = true, typescript = true } = {}) {
   withLock(() => {
     installDependencies();
     if (typescript) {
+      buildBytecode(report);
       buildTypeScript();
       bundle();
       writeBuildInfo(root);

@@ -11,6 +11,7 @@ const SUBSYSTEMS = [
   'dataplane/overlay',
   'dataplane/ingress',
   'dataplane/names',
+  'dataplane/kernel',
   'dataplane/io',
   'dataplane',
   'gossip',
@@ -57,6 +58,11 @@ function mayImport(from: Location, to: Location): boolean {
     return to.layer === 'root' || to.layer === 'index' || to.subsystem === 'base';
   }
   if (to.layer === 'root') return false;
+  // The kernel path mirrors the overlay's tables, and uses the system calls of `dataplane/io`.
+  if (from.subsystem === 'dataplane/kernel' && to.layer === 'index') {
+    if (to.subsystem === 'dataplane/overlay') return from.layer !== 'wire';
+    if (to.subsystem === 'dataplane/io') return from.layer === 'io';
+  }
   // A parent imports its nested subsystems only through their index.ts.
   if (isParent(from.subsystem, to.subsystem) && to.layer === 'index') {
     return from.layer === 'io' || from.layer === 'index';

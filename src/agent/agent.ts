@@ -78,7 +78,7 @@ async function runLocked(config: AgentConfig): Promise<number> {
   const metrics = createMetrics(node);
   const backend = createBackend({
     facts,
-    plannedDriver: plannedDataPathDriver(config),
+    plannedDriver: () => plannedDataPathDriver(config),
     ingressDriver: plannedIngressDriver(config),
     warnings: tcpWarnings(config),
     node,

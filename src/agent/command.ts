@@ -28,7 +28,7 @@ export function addAgentFlags(command: Command): Command {
     )
     .option(
       '--data-path-driver <driver>',
-      'packet driver: auto, native or portable (default: auto)',
+      'packet driver: auto, kernel, native or portable (default: auto)',
     )
     .option(
       '--ingress-driver <driver>',

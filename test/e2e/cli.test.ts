@@ -26,7 +26,7 @@ t.test('a node outside a swarm refuses swarm commands', { skip }, async (t) => {
   t.match(version, /API version: +1\.45 \(minimum version 1\.24\)/);
   const info = succeeded(t, await docker('info'), 'info');
   t.match(info, / Swarm: inactive/);
-  t.match(info, / {2}Data Path Driver: (native|portable)/);
+  t.match(info, / {2}Data Path Driver: (kernel|native|portable)/);
   t.match(info, / {2}Ingress Driver: (native|portable)/);
   t.match(info, / Name: node1/);
 

@@ -137,7 +137,7 @@ t.test('exec, env, status, partition, heal and invalid arguments', { skip }, asy
     [['up', '--nodes', '1000'], 2, /1 to 100 nodes/],
     [['up', '--mtu', '100'], 2, /--mtu must be 1400 to/],
     [['up', '--mtu', '9000'], 1, /has other settings: run 'shoal lab down' first/],
-    [['up', '--driver', 'magic'], 2, /--driver must be auto, native or portable/],
+    [['up', '--driver', 'magic'], 2, /--driver must be auto, kernel, native or portable/],
     [['up', '--managers', '3'], 2, /--managers 3 exceeds the number of nodes \(2\)/],
     [['up', '--managers', '8'], 2, /a lab has 1 to 7 managers, not 8/],
     [['kill', 'node9'], 2, /unknown node node9/],

@@ -25,7 +25,7 @@ import { eventOf } from './swarm-events.js';
 export interface BackendOptions {
   readonly facts: StaticFacts;
   /** Driver to report while the node is not in a swarm. */
-  readonly plannedDriver: DriverInfo;
+  readonly plannedDriver: () => DriverInfo;
   readonly ingressDriver: DriverInfo;
   /** Printed by `docker info`. */
   readonly warnings: readonly string[];
@@ -161,7 +161,7 @@ function logsOf(
 
 function driverOf({ node, plannedDriver }: BackendOptions): HostFacts['dataPathDriver'] {
   const dataplane = node.active?.dataplane;
-  if (dataplane === undefined) return plannedDriver;
+  if (dataplane === undefined) return plannedDriver();
   return { name: dataPathDriverName(dataplane.driver), reason: dataplane.reason };
 }
 

@@ -47,7 +47,7 @@ const schema = z.strictObject({
   'engine-socket': z.string().min(1).max(100).optional(),
   /** External connectivity of tasks. */
   outside: z.enum(['auto', 'none']).default('auto'),
-  'data-path-driver': z.enum(['auto', 'native', 'portable']).default('auto'),
+  'data-path-driver': z.enum(['auto', 'kernel', 'native', 'portable']).default('auto'),
   'ingress-driver': z.enum(['auto', 'native', 'portable']).default('auto'),
   'ingress-threads': z.coerce
     .number()

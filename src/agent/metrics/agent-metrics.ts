@@ -60,6 +60,13 @@ export function createMetrics(node: SwarmNode): Metrics {
     read: () => labelled('what', active()?.dataplane.overlayStats().totals),
   });
   metrics.add({
+    name: 'shoal_kernel_path_total',
+    help: 'Frames and bytes that the eBPF programs forwarded, answered, punted or dropped.',
+    kind: 'counter',
+    labelNames: ['what'],
+    read: () => labelled('what', active()?.dataplane.kernel?.counters()),
+  });
+  metrics.add({
     name: 'shoal_overlay_records',
     help: 'Endpoint records currently excluded from the tables, by reason.',
     kind: 'gauge',

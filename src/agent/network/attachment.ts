@@ -4,7 +4,7 @@ import { netnsIdentity, netnsPathOf, netnsPathOfPid } from '../../dataplane/io/i
 import type { EndpointRecord } from '../../dataplane/overlay/index.js';
 import type { SavedAttachment } from '../host/state-file.js';
 
-/** A TAP of this node in an overlay network. Its id is also the id of its port in the tables. */
+/** An interface of this node in an overlay network. Its id is also the id of its port in the tables. */
 export interface Attachment {
   readonly saved: SavedAttachment;
   readonly vni: number;

@@ -9,7 +9,7 @@ import type {
 import { AgentError } from '../../base/error.js';
 import { SwarmError } from '../../base/swarm-error.js';
 import type { AttachmentId, AttachmentObject, NetworkId } from '../../base/swarm-model.js';
-import { configureLink, deleteLink, freeLinkName, openTap } from '../../dataplane/io/index.js';
+import { configureLink, freeLinkName } from '../../dataplane/io/index.js';
 import type { EndpointRecord } from '../../dataplane/overlay/index.js';
 import type { Log } from '../host/log.js';
 import type { SavedAttachment, StateFile } from '../host/state-file.js';
@@ -21,7 +21,8 @@ import {
   netnsOf,
   viewOf,
 } from './attachment.js';
-import { disableTransparentProxy, enableTransparentProxy } from './transparent-proxy.js';
+import type { PortLinks } from './port-links.js';
+import { enableTransparentProxy } from './transparent-proxy.js';
 
 /** Attachments of one node. Each has a TAP, a port and an endpoint record. */
 const ATTACHMENTS_MAX = 1024;
@@ -45,13 +46,13 @@ export interface AttachableNetwork {
   readonly mtuBytes: number;
   readonly subnets: readonly { readonly subnet: string }[];
   readonly isIngress: boolean;
+  readonly isEncrypted: boolean;
 }
 
 export interface AttachmentDependencies {
   readonly state: StateFile;
   readonly log: Log;
-  /** Opens TAPs with segmentation offload, which the packet driver must support. */
-  readonly offloads: boolean;
+  readonly links: PortLinks;
   /** @param reference Id, name or unique prefix of an id. */
   network(reference: string): AttachableNetwork | undefined;
   /** Allocates an address from the managers. Idempotent for the same `key`. */
@@ -81,7 +82,7 @@ export interface AssignedAttachment {
 }
 
 /**
- * This node's attachments to overlay networks: creates their TAPs, saves them to disk, and removes them when
+ * This node's attachments to overlay networks: creates their interfaces, saves them to disk, and removes them when
  * their namespace disappears.
  *
  * Operations are serialized, so that two requests cannot take the same interface name.
@@ -197,10 +198,8 @@ export class Attachments {
       for (const attachment of this.list()) {
         this.#attachments.delete(attachment.saved.id);
         this.#deps.removePort(attachment);
-        // Tasks and containers keep running without the agent; the next one reuses their interfaces.
-        const outlivesAgent =
-          attachment.assigned?.purpose === 'task' || attachment.saved.container !== undefined;
-        if (forget || !outlivesAgent) await this.#deleteLink(attachment);
+        if (forget || !this.#deps.links.outlivesAgent(attachment))
+          await this.#deps.links.delete(attachment);
       }
       if (forget) this.#deps.state.setAttachments([]);
     });
@@ -296,11 +295,19 @@ export class Attachments {
     } catch (error) {
       const detail = { attachment: saved.id, error: (error as Error).message };
       this.#deps.log.warn(detail, 'attachment not restored');
+      // Its interface may have outlived the agent.
+      await this.#deps.links.delete({
+        saved,
+        netns: netnsOf(saved.target),
+        vni: 0,
+        mtuBytes: 0,
+        state: 'waiting',
+      });
       await this.#release(saved.id as AttachmentId);
     }
   }
 
-  /** Creates the TAP, passes it to the packet thread, and configures the interface. */
+  /** Creates the interface, connects it to the data path, and configures it. */
   async #open(
     saved: SavedAttachment,
     network: AttachableNetwork,
@@ -316,7 +323,7 @@ export class Attachments {
       state: 'waiting',
       ...(assigned !== undefined && { assigned }),
     };
-    const fd = openTap({ netns, name: saved.ifname, offloads: this.#deps.offloads, persist: true });
+    const fd = await this.#deps.links.open(waiting, network.isEncrypted);
     this.#attachments.set(saved.id, waiting);
     this.#deps.addPort(waiting, fd);
     try {
@@ -330,7 +337,7 @@ export class Attachments {
     } catch (error) {
       this.#attachments.delete(saved.id);
       this.#deps.removePort(waiting);
-      await this.#deleteLink(waiting);
+      await this.#deps.links.delete(waiting);
       throw error;
     }
     const transparent = isIngress
@@ -348,21 +355,9 @@ export class Attachments {
     this.#attachments.delete(attachment.saved.id);
     this.#deps.removePort(attachment);
     this.#save();
-    await this.#deleteLink(attachment);
+    await this.#deps.links.delete(attachment);
     // The managers release the addresses of assigned attachments themselves.
     if (attachment.assigned === undefined) await this.#release(attachment.saved.id as AttachmentId);
-  }
-
-  async #deleteLink(attachment: Attachment): Promise<void> {
-    try {
-      // The path may refer to another namespace by now, with an unrelated link of the same name.
-      if (identityOf(attachment.netns) !== attachment.saved.netnsId) return;
-      await disableTransparentProxy(attachment);
-      await deleteLink(attachment.netns, attachment.saved.ifname);
-    } catch (error) {
-      const detail = { attachment: attachment.saved.id, error: (error as Error).message };
-      this.#deps.log.debug(detail, 'interface not deleted');
-    }
   }
 
   /** Failed releases are retried by `#sweep`. */

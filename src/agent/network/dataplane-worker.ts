@@ -15,6 +15,7 @@ import {
   type PacketIoKind,
   STATS_FIELDS,
 } from '../../dataplane/io/index.js';
+import { openVipPairs } from '../../dataplane/kernel/index.js';
 import {
   DEFAULT_SEGMENT_LIMITS,
   programVteps,
@@ -28,6 +29,8 @@ import type { PeerKeysUpdate } from './peer-keys.js';
 export interface DataplaneWorkerData {
   readonly driver: PacketIoKind | 'auto';
   readonly io: PacketIoConfig;
+  /** Set on the kernel path. */
+  readonly vipPairsFd: number | undefined;
   /** Float64Array of `OVERLAY_COUNTERS_LENGTH`, read by the main thread at any time. */
   readonly counters: SharedArrayBuffer;
   /** Float64Array of `STATS_FIELDS.length`, read by the main thread at any time. */
@@ -58,11 +61,13 @@ export type DataplaneReport =
       readonly driver: PacketIoKind;
       readonly reason: string;
       readonly wakeFd: number | undefined;
+      readonly receiverFds: PacketIo['receiverFds'];
       readonly canEncrypt: boolean;
     }
   | { readonly kind: 'passed'; readonly number: number }
   /** The complete list, sent when it changes. */
   | { readonly kind: 'outliers'; readonly outliers: readonly VipOutliers[] }
+  | { readonly kind: 'kernel-failed'; readonly reason: string }
   | { readonly kind: 'port-taken'; readonly port: number }
   | { readonly kind: 'failed'; readonly message: string };
 
@@ -77,17 +82,21 @@ const TICK_INTERVAL_MS = 100;
  */
 function run(port: MessagePort, data: DataplaneWorkerData): void {
   const ioCounters = new Float64Array(data.ioCounters);
+  const report = (message: DataplaneReport) => port.postMessage(message);
+  const vipFlows =
+    data.vipPairsFd === undefined
+      ? undefined
+      : openVipPairs(data.vipPairsFd, (reason) => report({ kind: 'kernel-failed', reason }));
   const vtep = new Vtep(
     {
       limits: DEFAULT_SEGMENT_LIMITS,
       hashSeed: randomInt(2 ** 32),
       counters: new Float64Array(data.counters),
     },
-    { now: () => performance.now() },
+    { now: () => performance.now(), vipFlows },
   );
   let io: PacketIo;
 
-  const report = (message: DataplaneReport) => port.postMessage(message);
   const setKeys = (updates: readonly PeerKeysUpdate[]) => {
     for (const { index, keys } of updates) io.setKeys(index, keys);
   };
@@ -135,7 +144,8 @@ function run(port: MessagePort, data: DataplaneWorkerData): void {
   const opened = openPacketIo(data.driver, data.io, { poll, stats: ioCounters });
   io = opened.io;
   const { reason, wakeFd } = opened;
-  report({ kind: 'ready', driver: io.kind, reason, wakeFd, canEncrypt: io.canEncrypt });
+  const { receiverFds, canEncrypt } = io;
+  report({ kind: 'ready', driver: io.kind, reason, wakeFd, receiverFds, canEncrypt });
   if (wakeFd !== undefined) {
     // The native driver's loop: returns after `stop`.
     io.start(vtep);

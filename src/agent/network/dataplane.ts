@@ -10,6 +10,7 @@ import {
   STATS_FIELDS,
   signalEventfd,
 } from '../../dataplane/io/index.js';
+import { type KernelPath, withKernelIo, withKernelTotals } from '../../dataplane/kernel/index.js';
 import {
   diffTables,
   NOTHING_PUBLISHED,
@@ -20,9 +21,12 @@ import {
   type Tables,
   type VipOutliers,
 } from '../../dataplane/overlay/index.js';
+import type { Log } from '../host/log.js';
 import type { DataplaneCommand, DataplaneReport, DataplaneWorkerData } from './dataplane-worker.js';
+import { kernelOffReason } from './driver-info.js';
 import { NonceCounter } from './nonce-counter.js';
 import { PeerKeys } from './peer-keys.js';
+import { PortLinks } from './port-links.js';
 
 const START_TIMEOUT_MS = 10_000;
 const STOP_TIMEOUT_MS = 3000;
@@ -37,15 +41,21 @@ export interface DataplaneConfig {
   /** The swarm's keys, from which those of encrypted networks are derived. The first key encrypts. */
   readonly ring: readonly RingKey[];
   readonly dataDir: string;
+  readonly log: Log;
+  /** Gets the same tables, and is closed with the packet thread. */
+  readonly kernel?: KernelPath;
+  /** Turns the reason for the packet driver into that for the whole data path. */
+  readonly explain?: (reason: string) => string;
 }
 
-/** The main thread's handle to the packet thread: publishes tables, transfers TAPs, reads counters. */
+/** The main thread's handle to the packet thread and the kernel path: publishes tables, transfers TAPs, reads counters. */
 export class Dataplane {
-  readonly driver: PacketIoKind;
-  /** Why this driver was selected. */
-  readonly reason: string;
+  readonly kernel: KernelPath | undefined;
+  readonly links: PortLinks;
   /** Whether the driver supports encrypted networks. */
   readonly canEncrypt: boolean;
+  readonly #driver: PacketIoKind;
+  readonly #reason: string;
   readonly #keys: PeerKeys;
   readonly #nonces: NonceCounter;
   readonly #nonceTimer: NodeJS.Timeout;
@@ -72,8 +82,10 @@ export class Dataplane {
     onFailure: (error: Error) => void,
   ) {
     this.#worker = worker;
-    this.driver = ready.driver;
-    this.reason = ready.reason;
+    this.#driver = ready.driver;
+    this.#reason = config.explain?.(ready.reason) ?? ready.reason;
+    this.kernel = config.kernel;
+    this.links = new PortLinks(config.kernel, ready.driver === 'native', config.log);
     this.canEncrypt = ready.canEncrypt;
     this.#wakeFd = ready.wakeFd;
     this.#counters = counters;
@@ -81,6 +93,7 @@ export class Dataplane {
     worker.on('error', onFailure);
     worker.on('message', (report: DataplaneReport) => {
       if (report.kind === 'passed') this.#passed(report.number);
+      if (report.kind === 'kernel-failed') this.kernel?.fail(report.reason);
       if (report.kind === 'outliers') this.#outliers = report.outliers;
     });
     worker.on('exit', () => {
@@ -110,6 +123,7 @@ export class Dataplane {
     const workerData: DataplaneWorkerData = {
       driver: config.driver,
       io: config.io,
+      vipPairsFd: config.kernel?.vipPairsFd,
       counters: counters.buffer as SharedArrayBuffer,
       ioCounters: ioCounters.buffer as SharedArrayBuffer,
     };
@@ -123,11 +137,25 @@ export class Dataplane {
     });
     try {
       const ready = await firstReport(worker);
+      config.kernel?.connect(ready.receiverFds);
       return new Dataplane(worker, config, ready, counters, ioCounters, onFailure);
     } catch (error) {
       await worker.terminate();
       throw error;
     }
+  }
+
+  /** What carries traffic between known endpoints at present. */
+  get driver(): PacketIoKind | 'kernel' {
+    return this.kernel !== undefined && this.kernel.bypassReason === undefined
+      ? 'kernel'
+      : this.#driver;
+  }
+
+  /** Why that driver is used. */
+  get reason(): string {
+    const bypass = this.kernel?.bypassReason;
+    return bypass === undefined ? this.#reason : kernelOffReason(bypass);
   }
 
   /** Replaces the swarm's keys. Datagrams in flight can be decrypted while their key is in the ring. */
@@ -141,6 +169,7 @@ export class Dataplane {
     this.#published = published;
     this.#isBarrierLast = false;
     this.#command({ kind: 'tables', update, keys: this.#keys.setTables(published) });
+    this.kernel?.apply(update);
   }
 
   /** Resolves when the packet thread uses the tables published last. */
@@ -163,6 +192,7 @@ export class Dataplane {
   addPort(id: string, fd: number): void {
     const index = this.#published.portIndexes.get(id);
     if (index === undefined) throw new Error(`port ${id} is not in the tables`);
+    this.kernel?.addPort(id, index);
     this.#command({ kind: 'add-port', index, fd });
   }
 
@@ -177,7 +207,8 @@ export class Dataplane {
   }
 
   overlayStats(): OverlayStats {
-    return readOverlayStats(this.#counters);
+    const stats = readOverlayStats(this.#counters);
+    return this.kernel ? withKernelTotals(stats, this.kernel.counters()) : stats;
   }
 
   /** VIP services whose tasks this node has ever ejected as outliers. */
@@ -186,10 +217,12 @@ export class Dataplane {
   }
 
   ioStats(): PacketIoStats {
-    return readStats(this.#ioCounters);
+    const stats = readStats(this.#ioCounters);
+    return this.kernel ? withKernelIo(stats, this.kernel.counters()) : stats;
   }
 
-  async close(): Promise<void> {
+  /** @param forget Also removes the kernel path, which otherwise forwards until the next start. */
+  async close(forget: boolean): Promise<void> {
     this.#closing = true;
     clearInterval(this.#nonceTimer);
     const stopped = new Promise<void>((resolve) => {
@@ -199,6 +232,7 @@ export class Dataplane {
     this.#command({ kind: 'stop' });
     await stopped;
     await this.#worker.terminate();
+    await this.kernel?.close(forget);
   }
 
   #passed(number: number): void {

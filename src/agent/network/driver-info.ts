@@ -1,4 +1,5 @@
 import { loadNative, nativeUnavailableReason } from '../../dataplane/io/index.js';
+import { kernelUnavailableReason } from '../../dataplane/kernel/index.js';
 import type { AgentConfig } from '../host/config.js';
 
 /** A driver as `docker info` prints it. */
@@ -9,6 +10,7 @@ export interface DriverInfo {
 }
 
 const DATA_PATH_DRIVERS = {
+  kernel: 'kernel (eBPF programs at the tc hook)',
   native: 'native (TAP and UDP with segmentation and receive offload)',
   portable: 'portable (node:dgram)',
   memory: 'memory',
@@ -23,9 +25,25 @@ export function dataPathDriverName(kind: keyof typeof DATA_PATH_DRIVERS): string
   return DATA_PATH_DRIVERS[kind];
 }
 
+export function kernelChosenReason(configured: AgentConfig['dataPathDriver']): string {
+  return configured === 'kernel' ? 'configured' : 'the kernel runs the eBPF programs';
+}
+
+export const kernelOffReason = (cause: string) => `the kernel path is off because ${cause}`;
+
+/** The probe loads the programs, so it runs once, on demand. */
+let probed: { readonly cause: string | undefined } | undefined;
+
 /** The packet driver that will be used once this node is in a swarm. */
 export function plannedDataPathDriver({ dataPathDriver }: AgentConfig): DriverInfo {
-  return planned(dataPathDriver, DATA_PATH_DRIVERS);
+  if (dataPathDriver === 'native' || dataPathDriver === 'portable')
+    return planned(dataPathDriver, DATA_PATH_DRIVERS);
+  probed ??= { cause: kernelUnavailableReason() };
+  const { cause } = probed;
+  if (cause === undefined)
+    return { name: DATA_PATH_DRIVERS.kernel, reason: kernelChosenReason(dataPathDriver) };
+  const { name, reason } = planned('auto', DATA_PATH_DRIVERS);
+  return { name, reason: `${reason}; ${kernelOffReason(cause)}` };
 }
 
 /** The proxy driver that will be used once this node is in a swarm. */

@@ -15,9 +15,10 @@ import type { Log } from '../host/log.js';
 import type { SavedSwarm, StateFile } from '../host/state-file.js';
 import { type Attachment, viewOf } from '../network/attachment.js';
 import { Attachments } from '../network/attachments.js';
-import { Dataplane } from '../network/dataplane.js';
+import type { Dataplane } from '../network/dataplane.js';
 import { hostPortsOf, NodeIngress } from '../network/ingress.js';
 import { NameServers, type NameTotals } from '../network/name-servers.js';
+import { openDataplane } from '../network/open-dataplane.js';
 import { NodeAcknowledgements } from '../peers/acknowledgements.js';
 import type { ReadTaskLog } from '../peers/local-logs.js';
 import { PeerClient } from '../peers/peer-client.js';
@@ -115,7 +116,7 @@ export class ActiveSwarm {
     this.attachments = new Attachments(config.hostname, {
       state,
       log,
-      offloads: dataplane.driver === 'native',
+      links: dataplane.links,
       network: (reference) => {
         const network = findNetwork(this.#assignments.networks, reference);
         return network && attachableNetwork(network, this.underlay, dataplane.canEncrypt);
@@ -172,7 +173,7 @@ export class ActiveSwarm {
     });
     let dataplane: Dataplane;
     try {
-      dataplane = await Dataplane.open(
+      dataplane = await openDataplane(
         {
           driver: config.dataPathDriver,
           io: {
@@ -184,6 +185,7 @@ export class ActiveSwarm {
           self: identity.nodeId,
           ring: assignments.gossipKeys,
           dataDir: config.dataDir,
+          log,
         },
         options.onFatal,
       );
@@ -266,6 +268,7 @@ export class ActiveSwarm {
   async #stop(forget: boolean): Promise<void> {
     if (this.#isClosed) return;
     for (const unsubscribe of this.#unsubscribe) unsubscribe();
+    if (!forget) this.dataplane.kernel?.freeze();
     // Before the attachments: tasks may use the network while they stop.
     if (forget) await this.#tasks?.leave(LEAVE_TASKS_MS);
     else await this.#tasks?.close();
@@ -279,7 +282,7 @@ export class ActiveSwarm {
     this.#isClosed = true;
     this.#tables.close();
     await this.#names.close();
-    await this.dataplane.close();
+    await this.dataplane.close(forget);
   }
 
   #subscribe(): void {

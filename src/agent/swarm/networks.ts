@@ -55,7 +55,16 @@ export function attachableNetwork(
     );
   }
   const { name, attachable, ingress: isIngress } = spec;
-  return { id, name, vni, subnets, attachable, mtuBytes, isIngress };
+  return {
+    id,
+    name,
+    vni,
+    subnets,
+    attachable,
+    mtuBytes,
+    isIngress,
+    isEncrypted: isSealed === true,
+  };
 }
 
 /** As in Docker, containers that are only on internal networks have no external connectivity. */

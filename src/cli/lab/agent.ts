@@ -11,7 +11,7 @@ import { isRunning, type ProcessRecord, recordProcess } from './process.js';
 import type { LabNode } from './state.js';
 import { netnsPath } from './tools.js';
 
-export type LabDriver = 'auto' | 'native' | 'portable';
+export type LabDriver = 'auto' | 'kernel' | 'native' | 'portable';
 
 export interface LabAgentOptions {
   readonly driver: LabDriver;

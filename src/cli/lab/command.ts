@@ -29,8 +29,8 @@ function numberOf(flag: string, text: string): number {
 }
 
 function driverOf(text: string): LabDriver {
-  if (text === 'auto' || text === 'native' || text === 'portable') return text;
-  throw usage(`--driver must be auto, native or portable, not '${text}'`);
+  if (text === 'auto' || text === 'kernel' || text === 'native' || text === 'portable') return text;
+  throw usage(`--driver must be auto, kernel, native or portable, not '${text}'`);
 }
 
 /** Validates the flags of `lab up`. */
@@ -146,7 +146,7 @@ function addUpCommand(lab: Command): void {
     .option('--no-swarm', 'start the agents without a swarm')
     .option('--mtu <bytes>', 'MTU of the network between the nodes', '1500')
     .option('--ipv6', 'assign IPv6 addresses to the nodes')
-    .option('--driver <driver>', 'packet driver: auto, native or portable', 'auto')
+    .option('--driver <driver>', 'packet driver: auto, kernel, native or portable', 'auto')
     .option('--log-level <level>', 'log level of the agents', 'info')
     .option('--json', 'print JSON')
     .option(...DIR_FLAG)
@@ -204,7 +204,7 @@ Examples:
     .command('start')
     .description('Start the agent of a node')
     .argument('<node>')
-    .option('--driver <driver>', 'packet driver: auto, native or portable', 'auto')
+    .option('--driver <driver>', 'packet driver: auto, kernel, native or portable', 'auto')
     .option('--log-level <level>', 'log level of the agent', 'info')
     .option(...DIR_FLAG)
     .addHelpText(

@@ -51,6 +51,8 @@ export interface PacketIoStats {
  */
 export interface PacketIo {
   readonly kind: PacketIoKind;
+  /** The sockets that receive VXLAN: IPv4, then IPv6. */
+  readonly receiverFds: readonly (number | undefined)[];
   /** Adds the TAP device `fd` as port `index`, and takes ownership of the descriptor. */
   addPort(index: number, fd: number): void;
   /** Removes the port and closes its descriptor; unknown indexes are ignored. */
@@ -75,7 +77,7 @@ export interface PacketIo {
 }
 
 export interface PacketIoConfig {
-  /** UDP port for VXLAN, on all local IPv4 and IPv6 addresses. */
+  /** UDP port for VXLAN, on all local IPv4 and IPv6 addresses; 0: chosen by the kernel. */
   readonly udpPort: number;
   /** Kernel receive buffer of the VXLAN socket. */
   readonly receiveBufferBytes: number;

@@ -6,6 +6,21 @@ export { deriveEncryptionKeys, type RingKey } from './derive-keys.js';
 export { EGRESS_BRIDGE, EgressBridge } from './egress-bridge.js';
 export { configureLink, deleteLink } from './link.js';
 export { loadNative, nativeUnavailableReason } from './native-binding.js';
+export { type NetworkChange, watchIpsec, watchNetwork } from './netlink/changes.js';
+export { filterProgramId, removeFilter, setFilter } from './netlink/filters.js';
+export {
+  addExternalVxlan,
+  addVeth,
+  findLink,
+  getLink,
+  type Link,
+  listLinks,
+  queryLink,
+  removeLinks,
+  setLink,
+} from './netlink/links.js';
+export { findRoute } from './netlink/route-lookup.js';
+export { ignoring, Netlink, withNetlink } from './netlink/socket.js';
 export {
   freeLinkName,
   listeningPorts,
@@ -17,6 +32,7 @@ export {
   openUdpInNetns,
 } from './netns.js';
 export { openPacketIo } from './open.js';
+export { portTaken } from './portable-sys.js';
 export { readStats, STATS_FIELDS } from './stats.js';
-export { openTcpSocketAs, signalEventfd } from './sys.js';
+export { boundPort, calls, check, isErrno, openTcpSocketAs, signalEventfd } from './sys.js';
 export { openTap } from './tap.js';

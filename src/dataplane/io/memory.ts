@@ -159,6 +159,7 @@ export class MemoryNetwork {
 /** Driver for tests, on a `MemoryNetwork`. */
 export class MemoryPacketIo implements PacketIo {
   readonly kind = 'memory';
+  readonly receiverFds = [];
   readonly canEncrypt = true;
   readonly #network: MemoryNetwork;
   readonly #addresses: readonly string[];

@@ -33,6 +33,8 @@ export interface NativeBinding extends ProxyBinding {
   open(options: NativeOptions): NativeHandle;
   close(handle: NativeHandle): void;
   wakeFd(handle: NativeHandle): number;
+  /** @param family 0: IPv4, 1: IPv6. */
+  receiverFd(handle: NativeHandle, family: number): number | undefined;
   addPort(handle: NativeHandle, index: number, fd: number): void;
   removePort(handle: NativeHandle, index: number): void;
   /** @param address 16 bytes, IPv4 as `::ffff:a.b.c.d`. */

@@ -52,6 +52,7 @@ export class NativePacketIo implements PacketIo {
   /** Eventfd that wakes the loop, which then calls `poll`. Valid until `stop`. */
   readonly wakeFd: number;
 
+  readonly receiverFds: readonly (number | undefined)[];
   readonly canEncrypt: boolean;
 
   readonly #native: NativeBinding;
@@ -78,6 +79,7 @@ export class NativePacketIo implements PacketIo {
     assert(this.#stats.length >= STATS_FIELDS.length, 'the array has room for every counter');
     this.#handle = this.#open(config);
     this.wakeFd = this.#native.wakeFd(this.#handle);
+    this.receiverFds = [0, 1].map((family) => this.#native.receiverFd(this.#handle, family));
     this.canEncrypt = this.#native.canEncrypt();
   }
 

@@ -3,9 +3,17 @@ import { closeSync } from 'node:fs';
 import { isIPv6 } from 'node:net';
 import { performance } from 'node:perf_hooks';
 import koffi from 'koffi';
-import { GSO_NONE, NOT_ENCRYPTED, PacketBatch, TO_PORT, TO_VTEP_ENCRYPTED } from '../core/batch.js';
+import {
+  GSO_NONE,
+  NOT_ENCRYPTED,
+  PacketBatch,
+  ROW_NEEDS_CHECKSUM,
+  TO_PORT,
+  TO_VTEP_ENCRYPTED,
+} from '../core/batch.js';
 import type { EncryptionKeys } from '../core/encryption.js';
 import type { PacketHandler, PacketIo, PacketIoConfig, PacketIoStats } from '../core/packet-io.js';
+import { type Offload, pendingOffload } from '../core/unfinished-frame.js';
 import { parseAddress } from '../wire/address.js';
 import { addBytes, finishChecksum } from '../wire/checksum.js';
 import { ENCRYPTED_MARKER } from '../wire/encrypted.js';
@@ -72,17 +80,20 @@ class PendingBatch {
   sendsPending = 0;
   /** By row: VNI of the VXLAN header written before it; -1: none. */
   readonly headerVni = new Int32Array(ROWS_PER_BATCH);
+  /** By row, of datagrams. */
+  readonly offloads = new Array<Offload | undefined>(ROWS_PER_BATCH);
 }
 
 /**
  * Driver without native code: UDP through `node:dgram`, TAP devices through FFI calls, both on this
  * thread's event loop.
  *
- * TAP devices must be opened without offloads. Partial checksums are completed, super-frames are
+ * TAP devices must be opened without offloads. Their partial checksums are completed, their super-frames
  * dropped and counted.
  */
 export class PortablePacketIo implements PacketIo {
   readonly kind = 'portable';
+  readonly receiverFds: readonly (number | undefined)[];
   readonly canEncrypt = true;
   readonly #busyPollMs: number;
   readonly #underlay: Readonly<Partial<Record<Family, UnderlayFamily>>>;
@@ -113,6 +124,7 @@ export class PortablePacketIo implements PacketIo {
     this.#busyPollMs = config.busyPollMicros / 1000;
     const ipv4 = this.#openFamily('ipv4', config);
     const ipv6 = this.#openFamily('ipv6', config);
+    this.receiverFds = [ipv4?.mainFd, ipv6?.mainFd];
     this.#underlay = {
       ...(ipv4 === undefined ? {} : { ipv4 }),
       ...(ipv6 === undefined ? {} : { ipv6 }),
@@ -298,8 +310,15 @@ export class PortablePacketIo implements PacketIo {
     batch.rowLength[row] = payload.length;
     batch.rowSender[row] = addressAt;
     batch.rowVtep[row] = vtep;
-    batch.rowGsoType[row] = GSO_NONE;
-    batch.rowFlags[row] = 0;
+    const offload = pendingOffload(
+      batch.view,
+      offset + VXLAN_HEADER_BYTES,
+      offset + payload.length,
+    );
+    this.#received.offloads[row] = offload;
+    batch.rowGsoType[row] = offload?.gsoType ?? GSO_NONE;
+    batch.rowGsoSize[row] = offload?.gsoSize ?? 0;
+    batch.rowFlags[row] = offload === undefined ? 0 : ROW_NEEDS_CHECKSUM;
     batch.rowCount = row + 1;
     this.#received.used = offset + payload.length;
     const isFull =
@@ -345,7 +364,7 @@ export class PortablePacketIo implements PacketIo {
   #perform(pending: PendingBatch): void {
     const { batch } = pending;
     for (let out = 0; out < batch.outCount; out++)
-      if (batch.outKind[out] === TO_PORT) this.#writePort(batch, out);
+      if (batch.outKind[out] === TO_PORT) this.#writePort(pending, out);
     // Counts as a send, so that callbacks do not release the batch before the loop ends.
     pending.sendsPending = 1;
     for (let out = 0; out < batch.outCount; out++)
@@ -353,16 +372,18 @@ export class PortablePacketIo implements PacketIo {
     this.#release(pending);
   }
 
-  #writePort(batch: PacketBatch, out: number): void {
+  #writePort({ batch, offloads }: PendingBatch, out: number): void {
+    const offload = offloads[batch.outRow[out] as number];
     const port = this.#ports.get(batch.outTarget[out] as number);
     const start = (batch.outOffset[out] as number) - VNET_HEADER_BYTES;
     const length = batch.outLength[out] as number;
-    if (port === undefined || isSuperFrame(batch, out)) {
+    if (port === undefined || (offload === undefined && isSuperFrame(batch, out))) {
       this.#stats.add('portWriteDrops', 1);
       return;
     }
     // A zero header means no offloads; the kernel verifies the checksum.
     batch.arena.fill(0, start, start + VNET_HEADER_BYTES);
+    if (offload !== undefined) writeOffload(batch.view, start, offload);
     const frame = batch.arena.subarray(start, start + VNET_HEADER_BYTES + length);
     if (writeFrame(port.fd, frame) < 0) {
       this.#stats.add('portWriteDrops', 1);
@@ -454,6 +475,7 @@ function resetBatch(pending: PendingBatch): void {
   pending.batch.clear();
   pending.used = 0;
   pending.headerVni.fill(-1);
+  pending.offloads.fill(undefined);
 }
 
 function isSuperFrame(batch: PacketBatch, out: number): boolean {
@@ -481,6 +503,14 @@ function encapsulate(pending: PendingBatch, out: number): Buffer {
   encodeVxlanHeader(batch.view, start, vni);
   if (row !== -1) headerVni[row] = vni;
   return batch.arena.subarray(start, end);
+}
+
+function writeOffload(view: DataView, header: number, offload: Offload): void {
+  view.setUint8(header, VNET_NEEDS_CHECKSUM);
+  view.setUint8(header + VNET_GSO_TYPE_OFFSET, offload.gsoType);
+  view.setUint16(header + VNET_GSO_SIZE_OFFSET, offload.gsoSize, IS_LITTLE_ENDIAN);
+  view.setUint16(header + VNET_CHECKSUM_START_OFFSET, offload.checksumStart, IS_LITTLE_ENDIAN);
+  view.setUint16(header + VNET_CHECKSUM_OFFSET_OFFSET, offload.checksumOffset, IS_LITTLE_ENDIAN);
 }
 
 /** Completes a partial checksum (checksum offload): the sum from `csum_start` to the end. */

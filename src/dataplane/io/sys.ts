@@ -36,6 +36,7 @@ function loadCalls() {
     socket: libc.func('socket', 'int', ['int', 'int', 'int']),
     setsockopt: libc.func('setsockopt', 'int', ['int', 'int', 'int', 'void *', 'uint']),
     bind: libc.func('bind', 'int', ['int', 'void *', 'uint']),
+    getsockname: libc.func('getsockname', 'int', ['int', 'void *', 'void *']),
     send: libc.func('send', 'long', ['int', 'void *', 'size_t', 'int']),
     recv: libc.func('recv', 'long', ['int', 'void *', 'size_t', 'int']),
     syscall: libc.func('syscall', 'long', ['long', 'long', 'void *', 'long']),
@@ -153,6 +154,12 @@ function openBoundSocket(type: number, address: string, port: number): number {
     throw error;
   }
   return fd;
+}
+
+export function boundPort(fd: number): number {
+  const address = Buffer.alloc(28);
+  check(calls().getsockname(fd, address, int32(address.length)), 'getsockname');
+  return address.readUInt16BE(2);
 }
 
 function isLoopback(address: string): boolean {

@@ -142,6 +142,11 @@ napi_value closeDriver(napi_env env, napi_callback_info info) {
 
 DRIVER_FUNCTION(wakeFd) { return integerValue(env, driver->wakeFd()); }
 
+DRIVER_FUNCTION(receiverFd) {
+  const Receiver* receiver = driver->receiver(integer32(env, args.values[1]) != 0);
+  return receiver == nullptr ? nullptr : integerValue(env, receiver->fd());
+}
+
 DRIVER_FUNCTION(addPort) {
   driver->addPort(integer32(env, args.values[1]), integer32(env, args.values[2]));
   return nullptr;
@@ -340,6 +345,7 @@ NAPI_MODULE_INIT() {
       {"open", open},
       {"close", closeDriver},
       {"wakeFd", wakeFd},
+      {"receiverFd", receiverFd},
       {"addPort", addPort},
       {"removePort", removePort},
       {"setVtep", setVtep},

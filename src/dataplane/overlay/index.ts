@@ -16,8 +16,9 @@ export {
   type TablesUpdate,
 } from './core/diff.js';
 export { ingressAddress6, ingressSubnets } from './core/ingress-addresses.js';
-export type { AddressFamily } from './core/mtu.js';
+export { type AddressFamily, overlayMtuBytes } from './core/mtu.js';
 export { type Tables, tablesDigest, VIP_MAC_TEXT } from './core/tables.js';
+export type { VipFlowObserver } from './core/vip-flows.js';
 export type { VipOutliers } from './core/vip-services.js';
 export { DEFAULT_SEGMENT_LIMITS, Vtep } from './core/vtep.js';
 export { type EndpointRecord, encodeEndpointRecord } from './wire/endpoint-record.js';

@@ -44,14 +44,21 @@ const IFLA_VXLAN = {
   COLLECT_METADATA: 25,
 };
 const IFF_UP = 1;
-const ARPHRD_ETHER = 1;
+/** ARPHRD_ETHER, ARPHRD_PPP, ARPHRD_RAWIP, ARPHRD_NONE. */
+const FRAMINGS: Partial<Record<number, Link['framing']>> = {
+  1: 'ethernet',
+  512: 'ip',
+  519: 'ip',
+  65534: 'ip',
+};
 
 export interface Link {
   readonly index: number;
   readonly name: string;
   /** `veth`, `tun`, `vxlan`; empty for hardware. */
   readonly kind: string;
-  readonly isEthernet: boolean;
+  /** The first header of a received packet. */
+  readonly framing: 'ethernet' | 'ip' | 'other';
   readonly isUp: boolean;
   readonly mtuBytes: number;
   /** Of a veth: the index of its other end, in that end's namespace. */
@@ -101,7 +108,7 @@ function decodeLink(body: Buffer): Link {
     index: body.readUInt32LE(4),
     name: readText(values.get(IFLA.IFNAME)),
     kind,
-    isEthernet: body.readUInt16LE(2) === ARPHRD_ETHER,
+    framing: FRAMINGS[body.readUInt16LE(2)] ?? 'other',
     isUp: (body.readUInt32LE(8) & IFF_UP) !== 0,
     mtuBytes: values.get(IFLA.MTU)?.readUInt32LE() ?? 0,
     peerIndex: kind === 'veth' ? values.get(IFLA.LINK)?.readUInt32LE() : undefined,
@@ -118,6 +125,17 @@ export async function getLink(netlink: Netlink, link: string | number): Promise<
 
 export function findLink(netlink: Netlink, link: string | number): Promise<Link | undefined> {
   return getLink(netlink, link).catch((error) => void ignoring('ENODEV')(error));
+}
+
+/** `findLink` on this thread. */
+export function queryLink(netlink: Netlink, index: number): Link | undefined {
+  try {
+    return netlink
+      .query({ what: `find link ${index}`, type: RTM_GETLINK, parts: [header(index)] })
+      .map(decodeLink)[0];
+  } catch (error) {
+    return void ignoring('ENODEV')(error);
+  }
 }
 
 export async function listLinks(netlink: Netlink): Promise<Link[]> {

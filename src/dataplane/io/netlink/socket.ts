@@ -1,5 +1,6 @@
 import { closeSync } from 'node:fs';
 import { promisify } from 'node:util';
+import koffi from 'koffi';
 import { inNetnsOrHere } from '../netns.js';
 import { calls, check, errnoError, int32, isErrno, O_CLOEXEC, O_NONBLOCK } from '../sys.js';
 import {
@@ -17,6 +18,8 @@ const NETLINK_ROUTE = 0;
 const SOL_NETLINK = 270;
 /** Errors do not repeat the request, and carry the kernel's explanation. */
 const ACK_OPTIONS = { NETLINK_CAP_ACK: 10, NETLINK_EXT_ACK: 11 };
+const NETLINK_NO_ENOBUFS = 5;
+const NOTIFICATIONS_PER_TURN = 256;
 const NLM_F_REQUEST_ACK = 0x05;
 const NLMSG_ERROR = 2;
 const NLMSG_DONE = 3;
@@ -37,6 +40,7 @@ export interface Request {
 /** A netlink socket in one network namespace, for one request at a time. */
 export class Netlink {
   readonly #fd: number;
+  #poll: ReturnType<typeof koffi.node.poll> | undefined;
 
   /**
    * @param netns Namespace file; `undefined`: the caller's own namespace.
@@ -71,21 +75,28 @@ export class Netlink {
     return this.#replies(request.what);
   }
 
-  /** @param groups Bit mask of the multicast groups that `takeNotifications` reports. */
-  subscribe(groups: number): void {
-    const address = u32(AF_NETLINK, 0, groups);
-    check(calls().bind(this.#fd, address, address.length), 'netlink bind');
-  }
-
-  /** Discards the queued notifications. @returns Whether there were any. */
-  takeNotifications(): boolean {
-    // An overflow fails one call with ENOBUFS; the queue is still full then, for the next.
-    let count = 0;
-    while (calls().recv(this.#fd, received, received.length, 0) > 0) count += 1;
-    return count > 0;
+  /** Reports the messages of multicast groups; the socket then takes no requests. A full queue loses messages. */
+  subscribe(groups: readonly number[], onMessage: (message: Message) => void): void {
+    const c = calls();
+    // The error would end the polling.
+    c.setsockopt(this.#fd, SOL_NETLINK, NETLINK_NO_ENOBUFS, int32(1), 4);
+    const address = u32(
+      AF_NETLINK,
+      0,
+      groups.reduce((mask, group) => mask | (1 << (group - 1)), 0),
+    );
+    check(c.bind(this.#fd, address, address.length), 'netlink bind');
+    this.#poll = koffi.node.poll(this.#fd, { readable: true }, () => {
+      for (let i = 0; i < NOTIFICATIONS_PER_TURN; i++) {
+        const length = c.recv(this.#fd, received, received.length, 0);
+        if (length <= 0) return;
+        decodeMessages(Buffer.from(received.subarray(0, length))).forEach(onMessage);
+      }
+    });
   }
 
   close(): void {
+    this.#poll?.close();
     closeSync(this.#fd);
   }
 

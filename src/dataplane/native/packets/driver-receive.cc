@@ -19,7 +19,7 @@ constexpr uint32_t kHeadroomBytes = 64;
 constexpr uint32_t kReadBytesMax = 512 * 1024;
 constexpr int kTrainsPerReadMin = 8;
 /** MTU of an inner network, to segment super-frames whose segment size is unknown. */
-constexpr uint32_t kAssumedInnerMtu = 1450;
+constexpr uint32_t kAssumedInnerMtu = 1280;
 
 void writeSender(uint8_t* at, const sockaddr_storage* sender) {
   if (sender->ss_family == AF_INET6) {
@@ -181,7 +181,7 @@ bool Driver::decryptRow(int row, uint8_t* datagram, uint32_t length) {
   return true;
 }
 
-/** Detects a frame whose checksum or segmentation was left to a NIC that it never passed (veth). */
+/** Detects a frame whose checksum or segmentation was left to a NIC that it never passed (veth), or that GRO joined. */
 void Driver::describeIngressRow(int row, const Train& train) {
   const uint8_t* frame = ingress_.arena + ingress_.rowOffset[row] + kVxlanBytes;
   const uint32_t length = static_cast<uint32_t>(ingress_.rowLength[row]) - kVxlanBytes;
@@ -193,7 +193,7 @@ void Driver::describeIngressRow(int row, const Train& train) {
     offload.checksumStart = view.l4;
     offload.checksumOffset = view.protocol == kTcp ? kTcpChecksumAt : kUdpChecksumAt;
     const uint32_t headers = view.payload - view.l3;
-    if (view.protocol == kTcp && view.end - view.l3 > kAssumedInnerMtu + 50) {
+    if (view.protocol == kTcp && view.end - view.l3 > kAssumedInnerMtu) {
       offload.gsoType = view.ipv6 ? kGsoTcp6 : kGsoTcp4;
       offload.gsoSize = static_cast<uint16_t>(kAssumedInnerMtu - headers);
     } else if (view.protocol == kUdp && train.isJoined &&

@@ -54,6 +54,7 @@ class Driver final : FrameSink {
   const char* open();
 
   int wakeFd() const { return poller_.wakeFd(); }
+  const Receiver* receiver(bool isIpv6) const { return receivers_[isIpv6].get(); }
   /** Takes ownership of `fd`. */
   void addPort(int index, int fd);
   void removePort(int index);

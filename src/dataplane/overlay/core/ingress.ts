@@ -1,4 +1,11 @@
-import { GSO_NONE, NOT_ENCRYPTED, OUTPUTS_MAX, type PacketBatch } from '../../core/batch.js';
+import {
+  GSO_NONE,
+  NOT_ENCRYPTED,
+  OUTPUTS_MAX,
+  type PacketBatch,
+  ROW_NEEDS_CHECKSUM,
+} from '../../core/batch.js';
+import { ASSUMED_INNER_MTU_BYTES } from '../../core/unfinished-frame.js';
 import {
   ETHERNET_HEADER_BYTES,
   ETHERNET_SOURCE_OFFSET,
@@ -105,10 +112,11 @@ export class Ingress {
     mtuBytes: number,
   ): boolean {
     const gsoType = batch.rowGsoType[row] as number;
-    if (gsoType === GSO_NONE) return false;
+    const isUnfinished = ((batch.rowFlags[row] as number) & ROW_NEEDS_CHECKSUM) !== 0;
+    if (gsoType === GSO_NONE && !isUnfinished) return false;
     const gsoSize = batch.rowGsoSize[row] as number;
     const bytes = packetBytes(batch.view, offset, end, etherType, gsoType, gsoSize);
-    return bytes !== -1 && bytes <= mtuBytes;
+    return bytes !== -1 && bytes <= Math.max(mtuBytes, isUnfinished ? ASSUMED_INNER_MTU_BYTES : 0);
   }
 
   /** The segment, if the sender may send into it; otherwise the datagram is dropped and counted. */

@@ -1,0 +1,92 @@
+// Compiles the eBPF programs into a TypeScript module, which is committed: only a change of the programs needs clang.
+import { execFileSync, spawnSync } from 'node:child_process';
+import { createHash } from 'node:crypto';
+import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { machine } from 'node:os';
+import { join } from 'node:path';
+import { fileURLToPath } from 'node:url';
+
+export const BPF_FOLDER = fileURLToPath(new URL('../src/dataplane/kernel/bpf', import.meta.url));
+export const BYTECODE_FILE = join(BPF_FOLDER, '../wire/bytecode.ts');
+const FLAGS =
+  '-target bpfel -mcpu=v3 -O2 -ffreestanding -fno-strict-aliasing -Wall -Wextra -Werror';
+
+const sourceNames = () =>
+  readdirSync(BPF_FOLDER)
+    .filter((name) => /\.[ch]$/.test(name))
+    .sort();
+
+export function sourceHash() {
+  const hash = createHash('sha256').update(FLAGS);
+  for (const name of sourceNames()) hash.update(readFileSync(join(BPF_FOLDER, name)));
+  return hash.digest('hex');
+}
+
+/** `undefined` without clang. */
+export function clangVersion() {
+  return spawnSync('clang', ['-dumpversion'], { encoding: 'utf8' }).stdout?.trim() || undefined;
+}
+
+/**
+ * The programs of an ELF64 object, elf(5), each with the offsets of the instructions that load a map.
+ *
+ * @param {Buffer} elf
+ */
+function programsOf(elf) {
+  /** @param {number} index */
+  const section = (index) => {
+    const header = elf.subarray(elf.readUInt32LE(40) + index * 64);
+    const start = header.readUInt32LE(24);
+    const data = elf.subarray(start, start + header.readUInt32LE(32));
+    return { nameAt: header.readUInt32LE(0), data };
+  };
+  // LLVM writes one string table for sections and symbols.
+  const strings = section(elf.readUInt16LE(62)).data;
+  /** @param {number} at */
+  const text = (at) => strings.toString('latin1', at, strings.indexOf(0, at));
+  const sections = new Map(
+    Array.from({ length: elf.readUInt16LE(60) }, (_, i) => [
+      text(section(i).nameAt),
+      section(i).data,
+    ]),
+  );
+  const symbols = sections.get('.symtab') ?? Buffer.alloc(0);
+  return [...sections]
+    .filter(([name]) => name.startsWith('program/'))
+    .map(([name, code]) => {
+      const table = sections.get(`.rel${name}`) ?? Buffer.alloc(0);
+      const maps = Array.from({ length: table.length / 16 }, (_, i) => [
+        table.readUInt32LE(i * 16),
+        text(symbols.readUInt32LE(table.readUInt32LE(i * 16 + 12) * 24)),
+      ]);
+      return { name: name.slice('program/'.length), maps, code: code.toString('base64') };
+    });
+}
+
+/** The text of the module. */
+export function compileBytecode() {
+  const flags = [...FLAGS.split(' '), `-I/usr/include/${machine()}-linux-gnu`, '-c', '-o', '-'];
+  const programs = sourceNames()
+    .filter((name) => name.endsWith('.c'))
+    .flatMap((name) => programsOf(execFileSync('clang', [...flags, name], { cwd: BPF_FOLDER })));
+  return [
+    `// Generated from ../bpf by scripts/bpf.mjs with clang ${clangVersion()}. Do not edit.`,
+    `// Source hash: ${sourceHash()}`,
+    '// biome-ignore format: generated',
+    'export const BYTECODE = {',
+    ...programs.map(({ name, ...program }) => `  ${name}: ${JSON.stringify(program)},`),
+    '} as const;\n',
+  ].join('\n');
+}
+
+/** @param {(text: string) => void} report */
+export function buildBytecode(report) {
+  if (existsSync(BYTECODE_FILE) && readFileSync(BYTECODE_FILE, 'utf8').includes(sourceHash()))
+    return;
+  if (clangVersion() === undefined) {
+    report('the eBPF sources have changed, but the committed programs are used: install clang');
+    return;
+  }
+  report('building the eBPF programs');
+  writeFileSync(BYTECODE_FILE, compileBytecode());
+}

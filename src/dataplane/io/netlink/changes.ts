@@ -1,0 +1,64 @@
+import { isErrno } from '../sys.js';
+import { AF_INET6, decodeAttributes, type Message, u32 } from './message.js';
+import { Netlink } from './socket.js';
+
+// linux/rtnetlink.h
+/** RTNLGRP_LINK, TC, IPV4_IFADDR, IPV4_ROUTE, IPV4_RULE, IPV6_ROUTE, IPV6_RULE. */
+const GROUPS = [1, 4, 5, 7, 8, 11, 19];
+const RTM = { NEWLINK: 16, DELLINK: 17, NEWQDISC: 36, DELQDISC: 37, DELTFILTER: 45 };
+
+// linux/xfrm.h
+const NETLINK_XFRM = 6;
+const XFRMNLGRP_POLICY = 4;
+const XFRM_MSG_GETSPDINFO = 0x25;
+const XFRMA_SPD_INFO = 1;
+
+export type NetworkChange =
+  | { readonly kind: 'link' | 'filter-removed'; readonly index: number }
+  /** A route, rule or address. */
+  | { readonly kind: 'routes'; readonly isIpv6: boolean };
+
+function changeOf({ type, body }: Message): NetworkChange | undefined {
+  const index = body.readUInt32LE(4);
+  if (type === RTM.NEWLINK || type === RTM.DELLINK) return { kind: 'link', index };
+  if (type === RTM.DELQDISC || type === RTM.DELTFILTER) return { kind: 'filter-removed', index };
+  return type < RTM.NEWQDISC ? { kind: 'routes', isIpv6: body[0] === AF_INET6 } : undefined;
+}
+
+/** Reports changes in the caller's namespace; some may be lost in a burst. @returns A function that stops it. */
+export function watchNetwork(onChange: (change: NetworkChange) => void): () => void {
+  const netlink = new Netlink();
+  netlink.subscribe(GROUPS, (message) => {
+    const change = changeOf(message);
+    if (change !== undefined) onChange(change);
+  });
+  return () => netlink.close();
+}
+
+/** Reports whether the namespace has IPsec policies: at once, and after changes. @returns A function that stops it. */
+export function watchIpsec(report: (hasPolicies: boolean) => void): () => void {
+  let queries: Netlink;
+  try {
+    queries = new Netlink(undefined, NETLINK_XFRM);
+  } catch (error) {
+    if (!isErrno(error, 'EPROTONOSUPPORT')) throw error;
+    report(false);
+    return () => {};
+  }
+  const count = () => {
+    const [body] = queries.query({
+      what: 'count IPsec policies',
+      type: XFRM_MSG_GETSPDINFO,
+      parts: [u32(0)],
+    });
+    // The first two words count the inbound and the outbound policies.
+    report(decodeAttributes(body, 4).get(XFRMA_SPD_INFO)?.readBigUInt64LE() !== 0n);
+  };
+  const events = new Netlink(undefined, NETLINK_XFRM);
+  events.subscribe([XFRMNLGRP_POLICY], count);
+  count();
+  return () => {
+    events.close();
+    queries.close();
+  };
+}

@@ -1,0 +1,77 @@
+import { encodeAddress } from './addresses.js';
+import { attribute, decodeAttributes, u8, u32 } from './message.js';
+import { ignoring, type Netlink } from './socket.js';
+
+// linux/rtnetlink.h
+const RTM_GETROUTE = 26;
+const RTMSG_BYTES = 12;
+const RTMSG_TYPE_OFFSET = 7;
+const RTN_UNICAST = 1;
+const RTM_F_FIB_MATCH = 0x2000;
+const RTA = {
+  DST: 1,
+  OIF: 4,
+  GATEWAY: 5,
+  PREFSRC: 7,
+  METRICS: 8,
+  MULTIPATH: 9,
+  VIA: 18,
+  ENCAP: 22,
+};
+const RTAX_MTU = 2;
+const RTNEXTHOP_BYTES = 8;
+
+export interface FoundRoute {
+  /** Indexes of the outgoing links; several for a multipath route. */
+  readonly links: readonly number[];
+  readonly source: Buffer | undefined;
+  /** `undefined` for several next hops, one of another family, or a route that encapsulates. */
+  readonly nextHop: Buffer | undefined;
+  /** `undefined`: that of the link. */
+  readonly mtuBytes: number | undefined;
+}
+
+/** As `ip route get`. `undefined` if the address is unreachable or belongs to this host. */
+export function findRoute(netlink: Netlink, address: string): FoundRoute | undefined {
+  const { family, bytes } = encodeAddress(address);
+  const query = (flags: number) => {
+    const parts = [u8(family, bytes.length * 8, 0, 0), u32(0, flags), attribute(RTA.DST, bytes)];
+    try {
+      return netlink.query({ what: `find a route to ${address}`, type: RTM_GETROUTE, parts });
+    } catch (error) {
+      // EINVAL and EACCES: blackhole and prohibit routes. ENOTSUP: no IPv6.
+      return ignoring(
+        'ENETUNREACH',
+        'EHOSTUNREACH',
+        'EINVAL',
+        'EACCES',
+        'ENOTSUP',
+        'EOPNOTSUPP',
+      )(error);
+    }
+  };
+  const [body] = query(0);
+  const chosen = decodeAttributes(body, RTMSG_BYTES);
+  const link = chosen.get(RTA.OIF)?.readUInt32LE();
+  if (body?.[RTMSG_TYPE_OFFSET] !== RTN_UNICAST || link === undefined) return undefined;
+  const entry = decodeAttributes(query(RTM_F_FIB_MATCH)[0], RTMSG_BYTES);
+  const isPlain = ![RTA.MULTIPATH, RTA.VIA, RTA.ENCAP].some((type) => entry.has(type));
+  return {
+    links: [...new Set([link, ...linksOfHops(entry.get(RTA.MULTIPATH))])],
+    source: chosen.get(RTA.PREFSRC),
+    nextHop: isPlain ? (chosen.get(RTA.GATEWAY) ?? bytes) : undefined,
+    mtuBytes: decodeAttributes(chosen.get(RTA.METRICS)).get(RTAX_MTU)?.readUInt32LE(),
+  };
+}
+
+/** @param hops A list of `struct rtnexthop`. */
+function linksOfHops(hops: Buffer = Buffer.alloc(0)): number[] {
+  const links: number[] = [];
+  for (
+    let at = 0;
+    at + RTNEXTHOP_BYTES <= hops.length;
+    at += Math.max(hops.readUInt16LE(at), RTNEXTHOP_BYTES)
+  )
+    links.push(hops.readUInt32LE(at + 4));
+  return links;
+}

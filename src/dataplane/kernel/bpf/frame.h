@@ -1,0 +1,168 @@
+// Headers of inner frames and of the tunnel. They are copied to the stack, which also works for paged packets.
+#pragma once
+
+#include <linux/if_ether.h>
+#include <linux/in.h>
+#include <linux/in6.h>
+
+#include "kernel.h"
+
+struct ethernet {
+  struct mac destination;
+  struct mac source;
+  __be16 type;
+};
+
+struct ipv4 {
+  __u8 version_length;
+  __u8 tos;
+  __be16 length;
+  __be16 id;
+  __be16 fragment;
+  __u8 ttl;
+  __u8 protocol;
+  __be16 checksum;
+  __be32 source;
+  __be32 destination;
+};
+
+#define IPV4_WITHOUT_OPTIONS 0x45
+#define IPV4_MORE_FRAGMENTS be16(0x2000)
+#define IPV4_FRAGMENT_OFFSET be16(0x1fff)
+
+struct ipv6 {
+  __be32 version_flow;
+  __be16 payload_length;
+  __u8 next_header;
+  __u8 hop_limit;
+  struct address source;
+  struct address destination;
+};
+
+struct ipv6_fragment {
+  __u8 next_header;
+  __u8 reserved;
+  __be16 offset;
+  __be32 id;
+};
+
+#define IPV6_FRAGMENT_OFFSET be16(0xfff8)
+
+/** UDP and VXLAN headers. */
+struct tunnel {
+  __be16 source_port;
+  __be16 destination_port;
+  __be16 length;
+  __be16 checksum;
+  __be32 flags;
+  /** In the upper 24 bits. */
+  __be32 vni;
+};
+
+#define UDP_BYTES 8
+#define VXLAN_FLAGS be32(0x08000000)
+/** Bytes that encapsulation over IPv4 adds. */
+#define OVERHEAD_BYTES ((int)(sizeof(struct ipv4) + sizeof(struct tunnel) + ETH_HLEN))
+
+/** What forwarding needs to know of an IP packet. */
+struct packet {
+  struct address source;
+  struct address destination;
+  /** Offsets in the skb. `transport` is valid unless `is_later_fragment`. */
+  __u32 network;
+  __u32 transport;
+  /** According to the IP header. */
+  __u32 end;
+  __u32 id;
+  __u8 protocol;
+  bool is_fragment;
+  bool is_later_fragment;
+};
+
+#define LOAD(skb, offset, to) (bpf_skb_load_bytes(skb, offset, to, sizeof *(to)) == 0)
+
+INLINE struct address mapped(__be32 address) {
+  return (struct address){{0, 0, be32(0xffff), address}};
+}
+
+INLINE bool is_same_address(const struct address* a, const struct address* b) {
+  return !((a->words[0] ^ b->words[0]) | (a->words[1] ^ b->words[1]) | (a->words[2] ^ b->words[2]) |
+           (a->words[3] ^ b->words[3]));
+}
+
+INLINE bool is_mapped(const struct address* address) {
+  return !(address->words[0] | address->words[1] | (address->words[2] ^ be32(0xffff)));
+}
+
+INLINE bool is_same_mac(const struct mac* a, const struct mac* b) {
+  return !((a->words[0] ^ b->words[0]) | (a->words[1] ^ b->words[1]) | (a->words[2] ^ b->words[2]));
+}
+
+INLINE bool is_group(const struct mac* mac) { return mac->words[0] & be16(0x0100); }
+
+/** RFC 1071. @param bytes A constant multiple of 4. */
+INLINE __be16 checksum(const void* data, int bytes, __u64 sum) {
+#pragma unroll
+  for (int i = 0; i < bytes / 4; i++) sum += ((const __u32*)data)[i];
+#pragma unroll
+  for (int i = 0; i < 3; i++) sum = (sum & 0xffff) + (sum >> 16);
+  return ~sum;
+}
+
+INLINE bool read_ipv4(Skb skb, struct packet* packet) {
+  struct ipv4 ip;
+  if (!LOAD(skb, packet->network, &ip)) return false;
+  if (ip.version_length < IPV4_WITHOUT_OPTIONS || ip.version_length > 0x4f) return false;
+  packet->source = mapped(ip.source);
+  packet->destination = mapped(ip.destination);
+  packet->transport = packet->network + (ip.version_length & 15) * 4;
+  packet->end = packet->network + be16(ip.length);
+  packet->id = ip.id;
+  packet->protocol = ip.protocol;
+  packet->is_fragment = ip.fragment & (IPV4_MORE_FRAGMENTS | IPV4_FRAGMENT_OFFSET);
+  packet->is_later_fragment = ip.fragment & IPV4_FRAGMENT_OFFSET;
+  return true;
+}
+
+INLINE bool read_ipv6(Skb skb, struct packet* packet) {
+  struct ipv6 ip;
+  if (!LOAD(skb, packet->network, &ip) || be32(ip.version_flow) >> 28 != 6) return false;
+  packet->source = ip.source;
+  packet->destination = ip.destination;
+  packet->transport = packet->network + sizeof ip;
+  packet->end = packet->transport + be16(ip.payload_length);
+  packet->protocol = ip.next_header;
+  if (ip.next_header != IPPROTO_FRAGMENT) return true;
+  struct ipv6_fragment fragment;
+  if (!LOAD(skb, packet->transport, &fragment)) return false;
+  packet->transport += sizeof fragment;
+  packet->id = fragment.id;
+  packet->protocol = fragment.next_header;
+  packet->is_fragment = true;
+  packet->is_later_fragment = fragment.offset & IPV6_FRAGMENT_OFFSET;
+  return true;
+}
+
+/** @returns False if there is no complete IP header at `offset`. */
+INLINE bool read_packet(Skb skb, __u32 offset, __be16 type, struct packet* packet) {
+  *packet = (struct packet){.network = offset};
+  if (type == be16(ETH_P_IP)) return read_ipv4(skb, packet);
+  return type == be16(ETH_P_IPV6) && read_ipv6(skb, packet);
+}
+
+/** A byte of the transport header, or 0 past the end. */
+INLINE __u8 transport_byte(Skb skb, const struct packet* packet, __u32 offset) {
+  __u8 value;
+  return LOAD(skb, packet->transport + offset, &value) ? value : 0;
+}
+
+/** Whether the packet, or each segment of a super-frame, fits the MTU. */
+INLINE bool fits(Skb skb, const struct packet* packet, __u32 mtu) {
+  if (skb->len - packet->network <= mtu) return true;
+  if (!skb->gso_size) return false;
+  __u32 bytes = packet->transport - packet->network + skb->gso_size;
+  if (packet->protocol == IPPROTO_UDP) return bytes + UDP_BYTES <= mtu;
+  return packet->protocol == IPPROTO_TCP && bytes + (transport_byte(skb, packet, 12) >> 4) * 4 <= mtu;
+}
+
+INLINE __u32 datagram_count(Skb skb) { return skb->gso_segs ?: 1; }

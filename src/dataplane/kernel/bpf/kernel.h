@@ -1,0 +1,70 @@
+// The maps, and the helpers of bpf-helpers(7) that the programs call. None of the helpers requires the GPL.
+//
+// The loader relocates map references only: the programs have no global data, and all functions are inlined.
+#pragma once
+
+#include <linux/bpf.h>
+#include <linux/pkt_cls.h>
+#include <stdbool.h>
+
+#include "layout.h"
+
+#define INLINE static inline __attribute__((always_inline))
+#define PROGRAM(name) __attribute__((section("program/" #name))) int name
+
+// x64 and arm64 are little-endian.
+#define be16(value) __builtin_bswap16(value)
+#define be32(value) __builtin_bswap32(value)
+
+extern char settings, ports, endpoints, neighbors, addresses, underlays, vip_pairs, sockets,
+    counters, fragments;
+
+typedef struct __sk_buff* Skb;
+
+#define HELPER(result, name, ...) \
+  static result (*const bpf_##name)(__VA_ARGS__) = (void*)BPF_FUNC_##name
+
+HELPER(long, csum_level, Skb, __u64 level);
+HELPER(__u32, get_prandom_u32, void);
+HELPER(long, l4_csum_replace, Skb, __u32 offset, __u64 from, __u64 to, __u64 flags);
+HELPER(void*, map_lookup_elem, void* map, const void* key);
+HELPER(long, redirect, __u32 ifindex, __u64 flags);
+HELPER(long, redirect_neigh, __u32 ifindex, struct bpf_redir_neigh*, int size, __u64 flags);
+HELPER(long, redirect_peer, __u32 ifindex, __u64 flags);
+HELPER(long, set_hash, Skb, __u32 hash);
+HELPER(long, sk_assign, void* context, void* socket, __u64 flags);
+HELPER(long, sk_release, void* socket);
+HELPER(long, skb_adjust_room, Skb, __s32 bytes, __u32 mode, __u64 flags);
+HELPER(long, skb_change_type, Skb, __u32 type);
+HELPER(long, skb_get_tunnel_key, Skb, struct bpf_tunnel_key*, __u32 size, __u64 flags);
+HELPER(long, skb_load_bytes, Skb, __u32 offset, void* to, __u64 size);
+HELPER(long, skb_set_tunnel_key, Skb, struct bpf_tunnel_key*, __u32 size, __u64 flags);
+HELPER(long, skb_store_bytes, Skb, __u32 offset, const void* from, __u32 size, __u64 flags);
+
+#define AF_INET 2
+#define PACKET_HOST 0
+// BPF_F_ADJ_ROOM_DECAP_…, which older headers lack.
+#define DECAP_L3_IPV6 (1ull << 8)
+#define DECAP_L4_UDP (1ull << 10)
+/** The size of `struct bpf_tunnel_key` that kernels before 5.19 accept. */
+#define TUNNEL_KEY_BYTES 28
+
+INLINE void* lookup(void* map, __u32 key) { return bpf_map_lookup_elem(map, &key); }
+
+INLINE struct endpoint* find_endpoint(__u32 vni, const struct mac* mac) {
+  struct endpoint_key key = {vni, *mac, 0};
+  return bpf_map_lookup_elem(&endpoints, &key);
+}
+
+INLINE struct mac* find_neighbor(__u32 vni, struct address address) {
+  struct neighbor_key key = {vni, address};
+  return bpf_map_lookup_elem(&neighbors, &key);
+}
+
+/** The kernel removes a socket from its map when the process ends. */
+INLINE bool is_agent_running(void) {
+  void* socket = lookup(&sockets, 0);
+  if (!socket) return false;
+  bpf_sk_release(socket);
+  return true;
+}

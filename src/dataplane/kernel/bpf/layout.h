@@ -1,0 +1,114 @@
+// Keys and values of the maps. The twin of ../wire/layout.ts, which has the map sizes and the layout version; a test
+// compares the two.
+#pragma once
+
+#include <linux/types.h>
+
+/** IPv4 as ::ffff:a.b.c.d. */
+struct address {
+  __be32 words[4];
+};
+
+/** In 16-bit words, because frames align MACs to two bytes. */
+struct mac {
+  __be16 words[3];
+};
+
+/** Every packet goes through the agent. */
+#define SETTING_BYPASS 1
+/** bpf_skb_adjust_room() can decapsulate IPv6 from IPv4. */
+#define SETTING_DECAP_IPV6 2
+/** bpf_skb_adjust_room() can clear the tunnel state of a super-frame. */
+#define SETTING_DECAP_GSO 4
+
+struct settings {
+  /** Hash of the id of the node whose tables the maps hold. */
+  __u32 owner;
+  /** Interface index of the vxlan device. */
+  __u32 device;
+  __be16 udp_port;
+  /** Ports that the agent's sockets are bound to. */
+  __u16 agent_port4;
+  __u16 agent_port6;
+  __u16 flags;
+};
+
+/** An endpoint on this node. */
+#define IS_LOCAL 1
+/** Both ends of the veth are in the agent's namespace. */
+#define IS_ON_HOST 2
+/** May send from any MAC. */
+#define IS_TRUSTED 4
+/** In the ingress network. */
+#define IS_INGRESS 8
+/** The programs may encapsulate for this remote endpoint. */
+#define SEND_DIRECT 16
+/** The vxlan device may encapsulate for this remote endpoint. */
+#define SEND_BY_DEVICE 32
+
+/** An attachment, stored under the interface indexes of its veth and of its TAP. */
+struct port {
+  __u32 vni;
+  __u32 veth;
+  __u32 tap;
+  __u32 mtu;
+  struct mac mac;
+  __u16 flags;
+};
+
+struct endpoint_key {
+  __u32 vni;
+  struct mac mac;
+  __u16 zero;
+};
+
+/** All that is needed to reach a MAC, so that one map update moves an endpoint. */
+struct endpoint {
+  /** Of the veth if local, else of the underlay. */
+  __u32 ifindex;
+  __u32 mtu;
+  struct address vtep;
+  /** This node's address and the next hop towards an IPv4 VTEP. */
+  __be32 source;
+  __be32 next_hop;
+  __be16 udp_port;
+  __u16 flags;
+};
+
+struct neighbor_key {
+  __u32 vni;
+  struct address address;
+};
+
+/** A backend and a local client with a flow through a VIP, by the last words of their addresses. */
+struct vip_pair {
+  __u32 vni;
+  __be32 backend;
+  __be32 client;
+};
+
+/** Per CPU. */
+struct counters {
+  __u64 tx_frames;
+  __u64 tx_bytes;
+  __u64 tx_datagrams;
+  __u64 rx_frames;
+  __u64 rx_bytes;
+  __u64 rx_datagrams;
+  __u64 local_frames;
+  __u64 local_bytes;
+  __u64 arp_replies;
+  __u64 advertisements;
+  /** Frames and datagrams passed to the agent. */
+  __u64 punts;
+  __u64 drops;
+};
+
+/** Per CPU: the flow hash of the packet whose fragments are being sent. */
+struct fragment {
+  __u32 packet;
+  __u32 hash;
+};
+
+/** The kernel path sends from this port upwards, above the ephemeral ports that agents send from. */
+#define SOURCE_PORT_MIN 0xf000

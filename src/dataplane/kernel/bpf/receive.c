@@ -1,0 +1,178 @@
+// Datagrams from the underlay. The programs deliver what overlay/core/ingress.ts would deliver unchanged.
+//
+// A datagram takes one of three ways: `from_ethernet` decapsulates it, the vxlan device does, or it goes to the packet
+// thread. The device holds the VXLAN port, and `select_socket` diverts to the packet thread by the source port. The tc
+// programs choose by rewriting that port, which survives reassembly and leaves the packet's mark to the host.
+#include "deliver.h"
+
+/** The local endpoint for a frame whose source MAC is known to be behind `sender`; otherwise null. */
+INLINE struct endpoint* admit(__u32 vni, const struct ethernet* ethernet,
+                              const struct address* sender) {
+  struct endpoint* from = find_endpoint(vni, &ethernet->source);
+  if (!from || (from->flags & IS_LOCAL) || !is_same_address(&from->vtep, sender)) return 0;
+  struct endpoint* to = find_endpoint(vni, &ethernet->destination);
+  return to && (to->flags & IS_LOCAL) ? to : 0;
+}
+
+INLINE void count_received(struct counters* count, __u32 bytes, __u32 datagrams) {
+  count->rx_frames++;
+  count->rx_bytes += bytes;
+  count->rx_datagrams += datagrams;
+}
+
+INLINE bool selects_device(__be16 source_port) { return be16(source_port) >= SOURCE_PORT_MIN; }
+
+/** Leaves the datagram to the host's stack, for the device or for the packet thread. */
+INLINE int pass(Skb skb, __u32 offset, const struct tunnel* tunnel, bool to_device) {
+  __be16 old = tunnel->source_port;
+  if (selects_device(old) == to_device) return TC_ACT_UNSPEC;
+  __be16 port = to_device ? old | be16(SOURCE_PORT_MIN) : old & be16(0x7fff);
+  if (tunnel->checksum)
+    bpf_l4_csum_replace(skb, offset + __builtin_offsetof(struct tunnel, checksum), old, port,
+                        BPF_F_MARK_MANGLED_0 | sizeof port);
+  // With an adjusted UDP checksum, the sum over the packet is unchanged.
+  bpf_skb_store_bytes(skb, offset, &port, sizeof port, tunnel->checksum ? 0 : BPF_F_RECOMPUTE_CSUM);
+  return TC_ACT_UNSPEC;
+}
+
+/** Removes the outer headers of an IPv4 datagram without UDP checksum. The Ethernet header is still the outer one. */
+INLINE bool decapsulate(Skb skb, __u16 features, __be16 type, __u8 protocol) {
+  struct ipv4 ip;
+  if (!LOAD(skb, ETH_HLEN, &ip) || ip.version_length != IPV4_WITHOUT_OPTIONS ||
+      checksum(&ip, sizeof ip, 0))
+    return false;
+  __u64 flags = BPF_F_ADJ_ROOM_FIXED_GSO | BPF_F_ADJ_ROOM_NO_CSUM_RESET;
+  if (type == be16(ETH_P_IPV6)) {
+    if (!(features & SETTING_DECAP_IPV6)) return false;
+    flags |= DECAP_L3_IPV6;
+  }
+  // A super-frame that keeps its tunnel state cannot be segmented or forwarded. The rest of TCP then uses the device
+  // too: it would overtake the super-frames.
+  if (features & SETTING_DECAP_GSO) flags |= DECAP_L4_UDP;
+  else if (skb->gso_size || protocol == IPPROTO_TCP) return false;
+  if (bpf_skb_adjust_room(skb, -OVERHEAD_BYTES, BPF_ADJ_ROOM_MAC, flags)) return false;
+  // An inner checksum that the NIC or GRO has verified stays verified.
+  bpf_csum_level(skb, BPF_CSUM_LEVEL_DEC);
+  return true;
+}
+
+/**
+ * Whether this is one whole datagram that a kernel has sent. Packet threads send trains with checksums. The packet
+ * thread joins those to super-frames, and must get the single datagrams between them too, to keep the order.
+ */
+INLINE bool is_plain(Skb skb, const struct packet* outer, const struct tunnel* tunnel) {
+  if (outer->is_fragment || outer->end != skb->len ||
+      outer->transport + be16(tunnel->length) != skb->len)
+    return false;
+  if (tunnel->flags != VXLAN_FLAGS || (tunnel->vni & be32(0xff))) return false;
+  if (!tunnel->checksum) return true;
+  return skb->protocol == be16(ETH_P_IPV6) && selects_device(tunnel->source_port);
+}
+
+/** TC_ACT_UNSPEC leaves a packet to the next filter and the host. */
+INLINE int receive(Skb skb, __u32 link_header_bytes) {
+  struct packet outer;
+  if (skb->pkt_type != PACKET_HOST || skb->vlan_present ||
+      !read_packet(skb, link_header_bytes, skb->protocol, &outer) ||
+      outer.protocol != IPPROTO_UDP || outer.is_later_fragment)
+    return TC_ACT_UNSPEC;
+  struct settings* config = lookup(&settings, 0);
+  struct counters* count = lookup(&counters, 0);
+  if (!config || !count || (config->flags & SETTING_BYPASS)) return TC_ACT_UNSPEC;
+  struct tunnel tunnel = {};
+  // A datagram too short for VXLAN is punted as well.
+  if (!LOAD(skb, outer.transport, &tunnel))
+    bpf_skb_load_bytes(skb, outer.transport, &tunnel, UDP_BYTES);
+  struct address destination = outer.destination;
+  if (tunnel.destination_port != config->udp_port || !bpf_map_lookup_elem(&addresses, &destination))
+    return TC_ACT_UNSPEC;
+
+  __u32 vni = be32(tunnel.vni) >> 8;
+  __u32 frame = outer.transport + sizeof tunnel;
+  struct ethernet ethernet;
+  if (!is_plain(skb, &outer, &tunnel) || !LOAD(skb, frame, &ethernet)) goto punt;
+  struct endpoint* found = admit(vni, &ethernet, &outer.source);
+  if (!found) goto punt;
+  struct endpoint to = *found;
+  struct packet inner;
+  if (!read_packet(skb, frame + ETH_HLEN, ethernet.type, &inner) ||
+      (skb->gso_size && inner.end != skb->len) || !fits(skb, &inner, to.mtu) ||
+      needs_agent(skb, vni, &inner, to.flags))
+    goto punt;
+
+  __u32 datagrams = datagram_count(skb);
+  if (!link_header_bytes || skb->protocol != be16(ETH_P_IP) ||
+      !decapsulate(skb, config->flags, ethernet.type, inner.protocol))
+    return pass(skb, outer.transport, &tunnel, true);
+  if (bpf_skb_store_bytes(skb, 0, &ethernet, ETH_HLEN, 0)) return drop(count);
+  count_received(count, skb->len, datagrams);
+  return deliver(skb, to.ifindex, to.flags);
+
+punt:
+  count->punts++;
+  return pass(skb, outer.transport, &tunnel, false);
+}
+
+/** At an underlay with Ethernet headers. */
+PROGRAM(from_ethernet)(Skb skb) { return receive(skb, ETH_HLEN); }
+
+/** At an underlay without link headers, such as WireGuard or TUN. */
+PROGRAM(from_ip)(Skb skb) { return receive(skb, 0); }
+
+INLINE bool read_tunnel_key(Skb skb, __u32* vni, struct address* sender) {
+  struct bpf_tunnel_key key = {};
+  if (!bpf_skb_get_tunnel_key(skb, &key, TUNNEL_KEY_BYTES, 0))
+    *sender = mapped(be32(key.remote_ipv4));
+  else if (!bpf_skb_get_tunnel_key(skb, &key, TUNNEL_KEY_BYTES, BPF_F_TUNINFO_IPV6))
+    *sender = *(struct address*)key.remote_ipv6;
+  else
+    return false;
+  *vni = key.tunnel_id;
+  return true;
+}
+
+/** At the vxlan device. It checks the sender itself: while no agent runs, the device gets the punted datagrams too. */
+PROGRAM(from_device)(Skb skb) {
+  struct settings* config = lookup(&settings, 0);
+  struct counters* count = lookup(&counters, 0);
+  if (!config || !count) return TC_ACT_SHOT;
+  __u32 vni;
+  struct address sender;
+  struct ethernet ethernet;
+  if ((config->flags & SETTING_BYPASS) || skb->vlan_present || !LOAD(skb, 0, &ethernet) ||
+      !read_tunnel_key(skb, &vni, &sender))
+    return drop(count);
+  struct endpoint* to = admit(vni, &ethernet, &sender);
+  if (!to) return drop(count);
+  count_received(count, skb->len, datagram_count(skb));
+  return deliver(skb, to->ifindex, to->flags);
+}
+
+/** Whether `receive` has seen the datagram, and so has chosen its source port. */
+INLINE bool was_checked(struct bpf_sk_lookup* context) {
+  // Volatile: the verifier allows only plain loads from the context.
+  volatile __u32* words = context->local_ip6;
+  struct address local = {{words[0], words[1], words[2], words[3]}};
+  __be32 local4 = *(volatile __u32*)&context->local_ip4;
+  if (context->family == AF_INET) local = mapped(local4);
+  return lookup(&underlays, context->ingress_ifindex) && bpf_map_lookup_elem(&addresses, &local);
+}
+
+/** At the socket look-up of the namespace, for as long as the agent runs. */
+PROGRAM(select_socket)(struct bpf_sk_lookup* context) {
+  if (context->protocol != IPPROTO_UDP) return SK_PASS;
+  struct settings* config = lookup(&settings, 0);
+  if (!config) return SK_PASS;
+  bool is_ipv6 = context->family != AF_INET;
+  // The agent's own port would be a way around firewall rules for the VXLAN port.
+  if (context->local_port == (is_ipv6 ? config->agent_port6 : config->agent_port4)) return SK_DROP;
+  if (context->local_port != be16(config->udp_port)) return SK_PASS;
+  if (!(config->flags & SETTING_BYPASS) && selects_device(context->remote_port) &&
+      was_checked(context))
+    return SK_PASS;
+  void* socket = lookup(&sockets, is_ipv6);
+  if (!socket) return SK_PASS;
+  bpf_sk_assign(context, socket, 0);
+  bpf_sk_release(socket);
+  return SK_PASS;
+}

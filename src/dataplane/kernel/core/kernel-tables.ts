@@ -1,0 +1,196 @@
+import { overlayMtuBytes, type TablesUpdate } from '../../overlay/index.js';
+import { CONSTANTS, encode, indexKey, PRESENT } from '../wire/layout.js';
+import { type ByteMap, Mirror } from './mirror.js';
+
+const { IS_INGRESS, IS_LOCAL, IS_ON_HOST, IS_TRUSTED, SEND_BY_DEVICE, SEND_DIRECT } = CONSTANTS;
+
+type Entry<List extends 'fdbSet' | 'vtepsSet' | 'portsSet' | 'segmentsSet'> =
+  TablesUpdate[List][number];
+type TableName = 'ports' | 'endpoints' | 'neighbors' | 'addresses';
+
+/** Interface indexes of an attachment in the agent's namespace. */
+export interface PortLinks {
+  readonly veth: number;
+  readonly tap: number;
+  /** The other end of the veth is in the same namespace. */
+  readonly isOnHost: boolean;
+}
+
+/** How the host reaches a VTEP. */
+export interface UnderlayRoute {
+  readonly mtuBytes: number;
+  /** Set for IPv4 through one next hop on Ethernet. Addresses are 32-bit numbers. */
+  readonly direct?: { readonly ifindex: number; readonly source: number; readonly nextHop: number };
+}
+
+/**
+ * Turns the updates of the packet thread's tables into map entries.
+ *
+ * The programs punt what they do not find, so a missing entry is always safe, and each entry is complete in
+ * itself. Encrypted segments have no endpoints here.
+ */
+export class KernelTables {
+  readonly #maps: Readonly<Record<TableName, Mirror>>;
+  readonly #udpPort: number;
+  readonly #routeTo: (address: string) => UnderlayRoute | undefined;
+  readonly #segments = new Map<number, Entry<'segmentsSet'>>();
+  readonly #vteps = new Map<number, Entry<'vtepsSet'>>();
+  readonly #ports = new Map<number, Entry<'portsSet'>>();
+  readonly #links = new Map<number, PortLinks>();
+  /** By VNI and MAC. */
+  readonly #fdb = new Map<number, Map<number, Entry<'fdbSet'>>>();
+  #addresses: readonly Buffer[] = [];
+
+  /**
+   * @param udpPort Of the vxlan device.
+   * @param routeTo `undefined`: unknown, unreachable, or an address of this host.
+   */
+  constructor(
+    maps: Readonly<Record<TableName, ByteMap>>,
+    udpPort: number,
+    routeTo: (address: string) => UnderlayRoute | undefined,
+  ) {
+    this.#maps = {
+      ports: new Mirror(maps.ports),
+      endpoints: new Mirror(maps.endpoints),
+      neighbors: new Mirror(maps.neighbors),
+      addresses: new Mirror(maps.addresses),
+    };
+    this.#udpPort = udpPort;
+    this.#routeTo = routeTo;
+  }
+
+  /** An address resolves only while its MAC is reachable: neighbours are removed first and added last. */
+  apply(update: TablesUpdate): void {
+    this.#remove(update);
+    if (update.ownAddresses !== undefined) this.#setAddresses(update.ownAddresses);
+    for (const vtep of update.vtepsSet) this.#vteps.set(vtep.index, vtep);
+    for (const segment of update.segmentsSet) this.#setSegment(segment);
+    for (const port of update.portsSet) {
+      this.#ports.set(port.index, port);
+      this.#writePort(port.index);
+    }
+    for (const entry of update.fdbSet) {
+      this.#fdb.get(entry.vni)?.set(entry.mac, entry);
+      this.#writeEndpoint(entry);
+    }
+    for (const entry of update.neighborsSet)
+      this.#maps.neighbors.write(
+        encode('neighbor_key', entry),
+        encode('mac', { words: entry.mac }),
+      );
+  }
+
+  /** Moves a port of the tables to the kernel path, until the port is removed. */
+  setLinks(index: number, links: PortLinks): void {
+    this.#links.set(index, links);
+    this.#writePort(index);
+    const port = this.#ports.get(index);
+    const entry = port && this.#fdb.get(port.vni)?.get(port.mac);
+    if (entry !== undefined) this.#writeEndpoint(entry);
+  }
+
+  vtepAddresses(): Set<string> {
+    return new Set(Array.from(this.#vteps.values(), ({ address }) => address));
+  }
+
+  /** Called when `routeTo` has new results for these addresses. */
+  reroute(addresses: ReadonlySet<string>): void {
+    for (const entries of this.#fdb.values())
+      for (const entry of entries.values())
+        if (addresses.has(this.#vteps.get(entry.vtep)?.address ?? '')) this.#writeEndpoint(entry);
+  }
+
+  /** Deletes the entries of an earlier agent that the tables have not confirmed. */
+  settle(): void {
+    for (const map of Object.values(this.#maps)) map.settle();
+  }
+
+  #remove(update: TablesUpdate): void {
+    for (const entry of update.neighborsRemoved)
+      this.#maps.neighbors.write(encode('neighbor_key', entry), undefined);
+    for (const entry of update.fdbRemoved) {
+      this.#fdb.get(entry.vni)?.delete(entry.mac);
+      this.#maps.endpoints.write(encode('endpoint_key', entry), undefined);
+    }
+    for (const index of update.portsRemoved) {
+      this.#ports.delete(index);
+      this.#writePort(index);
+      this.#links.delete(index);
+    }
+    for (const vni of update.segmentsRemoved) {
+      this.#segments.delete(vni);
+      this.#fdb.delete(vni);
+    }
+    for (const index of update.vtepsRemoved) this.#vteps.delete(index);
+  }
+
+  #setAddresses(addresses: readonly (readonly number[])[]): void {
+    const keys = addresses.map((words) => encode('address', { words }));
+    for (const old of this.#addresses)
+      if (!keys.some((key) => key.equals(old))) this.#maps.addresses.write(old, undefined);
+    for (const key of keys) this.#maps.addresses.write(key, PRESENT);
+    this.#addresses = keys;
+  }
+
+  #setSegment(segment: Entry<'segmentsSet'>): void {
+    const { vni, mtuBytes, isIngress, isEncrypted } = segment;
+    const old = this.#segments.get(vni);
+    this.#segments.set(vni, segment);
+    if (old === undefined) this.#fdb.set(vni, new Map());
+    else if (
+      old.mtuBytes !== mtuBytes ||
+      old.isIngress !== isIngress ||
+      old.isEncrypted !== isEncrypted
+    ) {
+      for (const entry of this.#fdb.get(vni)?.values() ?? []) this.#writeEndpoint(entry);
+      for (const index of this.#links.keys()) this.#writePort(index);
+    }
+  }
+
+  #writePort(index: number): void {
+    const links = this.#links.get(index);
+    if (links === undefined) return;
+    const port = this.#ports.get(index);
+    const segment = port && this.#segments.get(port.vni);
+    const flags = (links.isOnHost ? IS_ON_HOST : 0) | (port?.isTrusted ? IS_TRUSTED : 0);
+    const value = segment && encode('port', { ...port, ...links, mtu: segment.mtuBytes, flags });
+    // The way back from the packet thread first.
+    for (const ifindex of [links.tap, links.veth]) this.#maps.ports.write(indexKey(ifindex), value);
+  }
+
+  #writeEndpoint(entry: Entry<'fdbSet'>): void {
+    const segment = this.#segments.get(entry.vni);
+    let value: Buffer | undefined;
+    if (segment?.isEncrypted === false)
+      value =
+        entry.port === -1
+          ? this.#remoteEndpoint(entry.vtep, segment.mtuBytes)
+          : this.#localEndpoint(entry.port, segment);
+    this.#maps.endpoints.write(encode('endpoint_key', entry), value);
+  }
+
+  #localEndpoint(port: number, { isIngress, mtuBytes }: Entry<'segmentsSet'>): Buffer | undefined {
+    const links = this.#links.get(port);
+    if (links === undefined) return undefined;
+    const flags = IS_LOCAL | (links.isOnHost ? IS_ON_HOST : 0) | (isIngress ? IS_INGRESS : 0);
+    return encode('endpoint', { ifindex: links.veth, mtu: mtuBytes, flags });
+  }
+
+  #remoteEndpoint(index: number, mtuBytes: number): Buffer | undefined {
+    const vtep = this.#vteps.get(index);
+    const route = vtep && this.#routeTo(vtep.address);
+    if (vtep === undefined || route === undefined) return undefined;
+    const family = vtep.address.includes(':') ? 'ipv6' : 'ipv4';
+    const fits = mtuBytes <= (overlayMtuBytes(route.mtuBytes, family, false) ?? 0);
+    const direct = fits ? route.direct : undefined;
+    // The device sends to its own port only, and fragments IPv4 only.
+    const byDevice = vtep.udpPort === this.#udpPort && (fits || family === 'ipv4');
+    return encode('endpoint', {
+      vtep: vtep.words,
+      udp_port: vtep.udpPort,
+      flags: (direct ? SEND_DIRECT : 0) | (byDevice ? SEND_BY_DEVICE : 0),
+      ...(direct && { ifindex: direct.ifindex, source: direct.source, next_hop: direct.nextHop }),
+    });
+  }
+}

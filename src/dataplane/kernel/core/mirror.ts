@@ -1,0 +1,44 @@
+/** A BPF hash map. Each change of an entry is atomic. */
+export interface ByteMap {
+  entries(): Iterable<readonly [Buffer, Buffer]>;
+  set(key: Buffer, value: Buffer): void;
+  delete(key: Buffer): void;
+}
+
+const textOf = (bytes: Buffer) => bytes.toString('latin1');
+
+/**
+ * Writes to a map only what differs from its contents.
+ *
+ * Entries of an earlier agent stay until they are set again or until `settle`. A starting agent learns its
+ * tables piece by piece, and packets must flow meanwhile.
+ */
+export class Mirror {
+  readonly #map: ByteMap;
+  readonly #own = new Map<string, string>();
+  readonly #adopted = new Map<string, string>();
+
+  constructor(map: ByteMap) {
+    this.#map = map;
+    for (const [key, value] of map.entries()) this.#adopted.set(textOf(key), textOf(value));
+  }
+
+  /** @param value `undefined` deletes the entry, unless it is adopted. */
+  write(key: Buffer, value: Buffer | undefined): void {
+    const id = textOf(key);
+    if (value === undefined) {
+      if (this.#own.delete(id)) this.#map.delete(key);
+      return;
+    }
+    const text = textOf(value);
+    if ((this.#own.get(id) ?? this.#adopted.get(id)) !== text) this.#map.set(key, value);
+    this.#own.set(id, text);
+    this.#adopted.delete(id);
+  }
+
+  /** Deletes the adopted entries that were not set again. */
+  settle(): void {
+    for (const id of this.#adopted.keys()) this.#map.delete(Buffer.from(id, 'latin1'));
+    this.#adopted.clear();
+  }
+}

@@ -1,0 +1,199 @@
+/** bpf(2). The attributes of each command are listed in the order of `union bpf_attr` in linux/bpf.h. */
+import { readFileSync } from 'node:fs';
+import koffi from 'koffi';
+import { calls, check, isErrno } from '../../io/index.js';
+import type { ByteMap } from '../core/mirror.js';
+import type { MapShape } from '../wire/layout.js';
+
+const SYSCALLS: Partial<Record<string, number>> = { x64: 321, arm64: 280 };
+
+const COMMANDS = {
+  MAP_CREATE: 0,
+  MAP_LOOKUP_ELEM: 1,
+  MAP_UPDATE_ELEM: 2,
+  MAP_DELETE_ELEM: 3,
+  MAP_GET_NEXT_KEY: 4,
+  PROG_LOAD: 5,
+  PROG_TEST_RUN: 10,
+  PROG_GET_FD_BY_ID: 13,
+  MAP_GET_FD_BY_ID: 14,
+  OBJ_GET_INFO_BY_FD: 15,
+  LINK_CREATE: 28,
+  PROG_BIND_MAP: 35,
+} as const;
+
+const MAP_TYPES = { hash: 1, array: 2, 'per-cpu': 6, sockets: 15 } as const;
+const BPF_F_NO_PREALLOC = 1;
+const PROGRAM_TYPES = { tc: 3, 'socket-lookup': 30 } as const;
+const BPF_SK_LOOKUP = 36;
+const NAME_BYTES = 16;
+const ATTRIBUTE_BYTES = 96;
+const LOG_BYTES = 4 << 20;
+/** Of one program. */
+const MAPS_MAX = 64;
+
+/** A 32-bit number, an object name, or a pointer. */
+type Attribute = number | string | Buffer | null;
+
+function pack(attributes: readonly Attribute[]): Buffer & { readonly targets: unknown } {
+  const bytes = Buffer.allocUnsafe(ATTRIBUTE_BYTES).fill(0);
+  let at = 0;
+  for (const value of attributes) {
+    if (typeof value === 'number') at = bytes.writeUInt32LE(value, at);
+    else if (typeof value === 'string') {
+      bytes.write(value, at, NAME_BYTES - 1);
+      at += NAME_BYTES;
+    } else at = bytes.writeBigUInt64LE(value === null ? 0n : koffi.address(value), (at + 7) & ~7);
+  }
+  // The garbage collector does not see the pointers.
+  return Object.assign(bytes, { targets: attributes });
+}
+
+function call(command: keyof typeof COMMANDS, packed: Buffer): number {
+  const number = SYSCALLS[process.arch];
+  if (number === undefined) throw new Error(`the eBPF programs are not built for ${process.arch}`);
+  return check(calls().syscall(number, COMMANDS[command], packed, packed.length), `BPF_${command}`);
+}
+
+const bpf = (command: keyof typeof COMMANDS, ...attributes: Attribute[]) =>
+  call(command, pack(attributes));
+
+/** @returns False if there is no such entry. */
+function onEntry(command: keyof typeof COMMANDS, ...attributes: Attribute[]): boolean {
+  try {
+    return bpf(command, ...attributes) === 0;
+  } catch (error) {
+    if (isErrno(error, 'ENOENT')) return false;
+    throw error;
+  }
+}
+
+/** An upper bound: the file has ranges such as `0-3,8-11`. */
+function possibleCpus(): number {
+  return (
+    Number(readFileSync('/sys/devices/system/cpu/possible', 'latin1').split(/[-,]/).at(-1)) + 1
+  );
+}
+
+export class BpfMap implements ByteMap {
+  readonly fd: number;
+  readonly #keyBytes: number;
+  readonly #valueBytes: number;
+
+  constructor(fd: number, { type, keyBytes, valueBytes }: MapShape) {
+    this.fd = fd;
+    this.#keyBytes = keyBytes;
+    this.#valueBytes = type === 'per-cpu' ? valueBytes * possibleCpus() : valueBytes;
+  }
+
+  get(key: Buffer): Buffer | undefined {
+    const value = Buffer.alloc(this.#valueBytes);
+    return onEntry('MAP_LOOKUP_ELEM', this.fd, key, value) ? value : undefined;
+  }
+
+  set(key: Buffer, value: Buffer): void {
+    bpf('MAP_UPDATE_ELEM', this.fd, key, value);
+  }
+
+  delete(key: Buffer): void {
+    onEntry('MAP_DELETE_ELEM', this.fd, key);
+  }
+
+  entries(): [Buffer, Buffer][] {
+    const entries: [Buffer, Buffer][] = [];
+    for (let previous: Buffer | null = null; ; ) {
+      const key = Buffer.alloc(this.#keyBytes);
+      if (!onEntry('MAP_GET_NEXT_KEY', this.fd, previous, key)) return entries;
+      const value = this.get(key);
+      if (value !== undefined) entries.push([key, value]);
+      previous = key;
+    }
+  }
+}
+
+/** @returns A descriptor. */
+export function createMap(
+  name: string,
+  { type, keyBytes, valueBytes, entriesMax }: MapShape,
+): number {
+  const flags = type === 'hash' ? BPF_F_NO_PREALLOC : 0;
+  return bpf('MAP_CREATE', MAP_TYPES[type], keyBytes, valueBytes, entriesMax, flags, 0, 0, name);
+}
+
+/** @returns A descriptor. @throws With the verifier's reason, if it rejects the program. */
+export function loadProgram(name: string, type: keyof typeof PROGRAM_TYPES, code: Buffer): number {
+  const program = [PROGRAM_TYPES[type], code.length / 8, code, Buffer.from('Apache-2.0\0')];
+  const rest = [0, 0, name, 0, type === 'tc' ? 0 : BPF_SK_LOOKUP];
+  try {
+    return bpf('PROG_LOAD', ...program, 0, 0, null, ...rest);
+  } catch (error) {
+    if (isErrno(error, 'EPERM')) throw error;
+  }
+  // Again with a log, which slows the verifier down.
+  const log = Buffer.alloc(LOG_BYTES);
+  try {
+    return bpf('PROG_LOAD', ...program, 1, log.length, log, ...rest);
+  } catch (cause) {
+    const lines = log.toString('latin1', 0, log.indexOf(0)).trim().split('\n');
+    const reason =
+      lines.findLast((line) => !line.startsWith('processed ')) || (cause as Error).message;
+    throw new Error(
+      `the kernel rejects the eBPF program ${name} (${reason}): use Linux 5.17 or newer`,
+      { cause },
+    );
+  }
+}
+
+/** Keeps a map for as long as the program exists, and lists it in `mapsOfProgram`. */
+export function bindMap(program: number, map: number): void {
+  bpf('PROG_BIND_MAP', program, map);
+}
+
+/** @returns A descriptor. */
+export const openProgram = (id: number): number => bpf('PROG_GET_FD_BY_ID', id);
+
+/** Opens the maps of a program. @returns Descriptors by name. */
+export function mapsOfProgram(program: number): Map<string, number> {
+  const ids = Buffer.alloc(MAPS_MAX * 4);
+  // In `struct bpf_prog_info`, 13 words precede `nr_map_ids` and `map_ids`.
+  const info = pack([...new Array<number>(13).fill(0), MAPS_MAX, ids]);
+  bpf('OBJ_GET_INFO_BY_FD', program, 64, info);
+  const maps = new Map<string, number>();
+  for (let i = 0; i < info.readUInt32LE(52); i++) {
+    const fd = bpf('MAP_GET_FD_BY_ID', ids.readUInt32LE(i * 4));
+    // In `struct bpf_map_info`, 6 words precede the name.
+    const mapInfo = Buffer.alloc(24 + NAME_BYTES);
+    bpf('OBJ_GET_INFO_BY_FD', fd, mapInfo.length, mapInfo);
+    maps.set(mapInfo.toString('latin1', 24, mapInfo.indexOf(0, 24)), fd);
+  }
+  return maps;
+}
+
+/** @returns A descriptor; closing it detaches the program. */
+export function attachSocketLookup(program: number, netns: number): number {
+  return bpf('LINK_CREATE', program, netns, BPF_SK_LOOKUP);
+}
+
+/** Runs a tc program on a frame, as if from loopback. Nothing is sent. @param context A `struct __sk_buff`. */
+export function runProgram(
+  program: number,
+  frame: Buffer,
+  context?: Buffer,
+): { verdict: number; frame: Buffer } {
+  const out = Buffer.alloc(frame.length + 256);
+  const packed = pack([
+    program,
+    0,
+    frame.length,
+    out.length,
+    frame,
+    out,
+    1,
+    0,
+    context?.length ?? 0,
+    0,
+    context ?? null,
+  ]);
+  call('PROG_TEST_RUN', packed);
+  return { verdict: packed.readInt32LE(4), frame: out.subarray(0, packed.readUInt32LE(12)) };
+}

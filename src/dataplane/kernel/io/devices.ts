@@ -1,0 +1,88 @@
+/** The links of the kernel path in the agent's namespace. They outlive the agent, and are found by name. */
+import { once } from 'node:events';
+import { writeFile } from 'node:fs/promises';
+import { createServer, type Server } from 'node:net';
+import {
+  addExternalVxlan,
+  findLink,
+  getLink,
+  type Link,
+  listLinks,
+  type Netlink,
+  removeFilter,
+  removeLinks,
+  setFilter,
+  setLink,
+  withNetlink,
+} from '../../io/index.js';
+import { CONSTANTS } from '../wire/layout.js';
+
+export const DEVICE_NAME = 'shoal-vxlan';
+/** The programs enforce the MTU of each network, so these links need not. The largest that all of them accept. */
+export const LINK_MTU_BYTES = 65_520;
+
+export const vethName = (tag: string) => `shv${tag}`;
+export const tapName = (tag: string) => `sht${tag}`;
+export const TAG_BYTES = 6;
+
+/** What the veth and the TAP of one attachment have in common; `undefined` for other links. */
+export function tagOf({ name }: Link): string | undefined {
+  return /^sh[vt]([0-9a-f]{12})$/.exec(name)?.[1];
+}
+
+export const isOwnLink = (link: Link) => link.name === DEVICE_NAME || tagOf(link) !== undefined;
+
+/**
+ * One process per network namespace may own the links. An abstract socket has that scope, and ends with the process.
+ *
+ * @returns `undefined` if another process holds the lock.
+ */
+export function lockNamespace(): Promise<Server | undefined> {
+  // Full length: some versions of Node pad the name and others do not.
+  const name = '\0shoal-kernel-path'.padEnd(107, '-');
+  const server = createServer((socket) => socket.destroy())
+    .listen(name)
+    .unref();
+  return once(server, 'listening').then(
+    () => server,
+    () => undefined,
+  );
+}
+
+/** Attaches the program, then brings the link up. @returns Its index. */
+export async function raiseLink(netlink: Netlink, name: string, program: number): Promise<number> {
+  const { index } = await getLink(netlink, name);
+  // The host would send neighbour discovery on the link. The file is missing on a kernel without IPv6.
+  await writeFile(`/proc/sys/net/ipv6/conf/${name}/disable_ipv6`, '1').catch(() => {});
+  await setFilter(netlink, index, program);
+  await setLink(netlink, { name, mtuBytes: LINK_MTU_BYTES, isUp: true });
+  return index;
+}
+
+/** Creates or adopts the vxlan device. @returns Its index. @throws SysError `EADDRINUSE` */
+export async function raiseDevice(
+  netlink: Netlink,
+  udpPort: number,
+  program: number,
+): Promise<number> {
+  if ((await findLink(netlink, DEVICE_NAME)) === undefined)
+    await addExternalVxlan(netlink, { name: DEVICE_NAME }, udpPort, CONSTANTS.SOURCE_PORT_MIN);
+  return raiseLink(netlink, DEVICE_NAME, program);
+}
+
+/** Removes the links and filters, and with them the programs and maps. The caller holds the lock. */
+export async function removeDevices(netlink: Netlink): Promise<void> {
+  const links = await listLinks(netlink);
+  for (const link of links) if (!isOwnLink(link)) await removeFilter(netlink, link.index);
+  await removeLinks(
+    netlink,
+    links.filter(isOwnLink).map(({ name }) => name),
+  );
+}
+
+/** Removes what a stopped agent has left of its kernel path. Does nothing while an agent uses it. */
+export async function removeKernelPath(): Promise<void> {
+  if (!(await withNetlink(undefined, listLinks)).some(isOwnLink)) return;
+  const lock = await lockNamespace();
+  if (lock !== undefined) await withNetlink(undefined, removeDevices).finally(() => lock.close());
+}

@@ -1,0 +1,244 @@
+import { closeSync, openSync } from 'node:fs';
+import {
+  boundPort,
+  findLink,
+  ignoring,
+  listLinks,
+  type Netlink,
+  type NetworkChange,
+  setFilter,
+  watchIpsec,
+  watchNetwork,
+  withNetlink,
+} from '../../io/index.js';
+import type { TablesUpdate } from '../../overlay/index.js';
+import { KernelTables } from '../core/kernel-tables.js';
+import { CONSTANTS, encode, indexKey, type KernelCounters } from '../wire/layout.js';
+import { attachSocketLookup } from './bpf.js';
+import { removeDevices, tagOf } from './devices.js';
+import { type Started, start } from './start.js';
+import { Underlays } from './underlays.js';
+import { type VethRequest, Veths } from './veths.js';
+
+/** Time for a starting agent to learn its tables, before the entries of its predecessor are deleted. */
+const SETTLE_MS = 30_000;
+/** Netlink does not announce every change of a route, such as a learned path MTU. */
+const REFRESH_INTERVAL_MS = 30_000;
+/** Route changes come in bursts. */
+const REFRESH_DELAY_MS = 20;
+
+export interface KernelPathOptions {
+  readonly nodeId: string;
+  readonly udpPort: number;
+  /** Called when `bypassReason` changes. */
+  readonly onBypass: (reason: string | undefined) => void;
+}
+
+/**
+ * The overlay's path through eBPF programs: keeps their maps equal to the packet thread's tables and the host's
+ * routes. After a failure the programs pass every packet to the packet thread, so attachments keep working.
+ */
+export class KernelPath {
+  readonly #veths: Veths;
+  readonly #started: Started;
+  readonly #onBypass: KernelPathOptions['onBypass'];
+  readonly #tables: KernelTables;
+  readonly #underlays: Underlays;
+  readonly #stops: (() => void)[] = [];
+  /** Address families whose routes must be looked up again; true: IPv6. */
+  readonly #staleFamilies = new Set<boolean>();
+  #agentPorts = { agent_port4: 0, agent_port6: 0 };
+  #work: Promise<void> = Promise.resolve();
+  #failure: string | undefined;
+  #hasIpsec = false;
+  #isFrozen = false;
+  #lastCounters: KernelCounters | undefined;
+
+  private constructor(started: Started, options: KernelPathOptions) {
+    const { programs } = started;
+    this.#started = started;
+    this.#onBypass = options.onBypass;
+    this.#veths = new Veths(programs);
+    this.#underlays = new Underlays(programs, (index) => this.#attach(index));
+    this.#tables = new KernelTables(programs.maps, options.udpPort, (address) =>
+      this.#underlays.routeTo(address),
+    );
+  }
+
+  /** @throws With a reason for users, if this host cannot run it; SwarmError SWARM_PORT_TAKEN. */
+  static async open(options: KernelPathOptions): Promise<KernelPath> {
+    return new KernelPath(await start(options.nodeId, options.udpPort), options);
+  }
+
+  /** Why all packets go through the packet thread at present. */
+  get bypassReason(): string | undefined {
+    return (
+      this.#failure ??
+      (this.#hasIpsec ? 'the host has IPsec policies, which it would not obey' : undefined)
+    );
+  }
+
+  /** For `openVipPairs` in the packet thread. */
+  get vipPairsFd(): number {
+    return this.#started.programs.maps.vip_pairs.fd;
+  }
+
+  /** Diverts punted datagrams to the packet thread's sockets, and starts to follow the host's network. */
+  connect(sockets: readonly (number | undefined)[]): void {
+    const { maps, fds } = this.#started.programs;
+    for (const [i, fd] of sockets.entries())
+      if (fd !== undefined) maps.sockets.set(indexKey(i), indexKey(fd));
+    const [agent_port4 = 0, agent_port6 = 0] = sockets.map((fd) => fd && boundPort(fd));
+    this.#agentPorts = { agent_port4, agent_port6 };
+    this.#stops.push(watchIpsec((hasPolicies) => this.#setIpsec(hasPolicies)));
+    const netns = openSync('/proc/self/ns/net', 'r');
+    this.#stops.push(() => closeSync(netns));
+    const link = attachSocketLookup(fds.select_socket, netns);
+    const settling = setTimeout(() => this.#queue((netlink) => this.#settle(netlink)), SETTLE_MS);
+    const refreshing = setInterval(() => this.#refreshSoon(false, true), REFRESH_INTERVAL_MS);
+    this.#stops.push(
+      () => closeSync(link),
+      () => clearTimeout(settling),
+      () => clearInterval(refreshing),
+    );
+    this.#stops.push(watchNetwork((change) => this.#onChange(change)));
+  }
+
+  /** In effect on return. */
+  apply(update: TablesUpdate): void {
+    this.#guard(() => this.#tables.apply(update));
+  }
+
+  /** As `Veths.open`. After a failure the maps are no longer updated, so new ports must be TAPs. */
+  async openPort(id: string, request: VethRequest): Promise<number | undefined> {
+    const fd = await this.#veths.open(id, request);
+    if (fd === undefined || this.#failure === undefined) return fd;
+    // This also frees the name of an adopted veth.
+    closeSync(fd);
+    await this.#veths.remove(id);
+    return undefined;
+  }
+
+  hasPort(id: string): boolean {
+    return this.#veths.get(id) !== undefined;
+  }
+
+  /** Deletes the port's links. */
+  removePort(id: string): Promise<void> {
+    return this.#veths.remove(id);
+  }
+
+  /** Connects a port of the tables to its veth, if it has one. */
+  addPort(id: string, index: number): void {
+    const links = this.#veths.get(id);
+    if (links !== undefined) this.#guard(() => this.#tables.setLinks(index, links));
+  }
+
+  counters(): KernelCounters {
+    return this.#lastCounters ?? this.#started.programs.counters();
+  }
+
+  fail(reason: string): void {
+    if (this.#failure !== undefined) return;
+    this.#failure = `${reason}; restart the agent to try again`;
+    this.#writeSettings();
+    this.#onBypass(this.bypassReason);
+  }
+
+  /** Ignores all further changes: a stopping agent empties its tables, and packets must flow on. */
+  freeze(): void {
+    this.#isFrozen = true;
+  }
+
+  /** The programs stay and forward if an attachment still has its veth. @param forget Removes them regardless. */
+  async close(forget: boolean): Promise<void> {
+    this.freeze();
+    for (const stop of this.#stops.splice(0)) stop();
+    await Promise.all([this.#work, this.#veths.removed()]);
+    this.#lastCounters = this.counters();
+    this.#underlays.close();
+    this.#started.programs.close();
+    await withNetlink(undefined, async (netlink) => {
+      const isUsed = (await listLinks(netlink)).some((link) => link.kind === 'veth' && tagOf(link));
+      if (forget || !isUsed) await removeDevices(netlink);
+    }).finally(() => this.#started.lock.close());
+  }
+
+  #setIpsec(hasPolicies: boolean): void {
+    const before = this.bypassReason;
+    this.#hasIpsec = hasPolicies;
+    this.#writeSettings();
+    if (this.bypassReason !== before) this.#onBypass(this.bypassReason);
+  }
+
+  #writeSettings(): void {
+    const { programs, settings } = this.#started;
+    const flags =
+      programs.features | (this.bypassReason === undefined ? 0 : CONSTANTS.SETTING_BYPASS);
+    programs.maps.settings.set(
+      indexKey(0),
+      encode('settings', { ...settings, ...this.#agentPorts, flags }),
+    );
+  }
+
+  #onChange(change: NetworkChange): void {
+    if (change.kind === 'routes') this.#refreshSoon(change.isIpv6);
+    else if (change.index === this.#started.settings.device)
+      this.#queue((netlink) => this.#checkDevice(netlink));
+    else if (change.kind === 'filter-removed') this.#attach(change.index);
+    else if (this.#underlays.has(change.index)) this.#refreshSoon(false, true);
+  }
+
+  /** Also restores a filter that another tool has removed. */
+  #attach(index: number): void {
+    const program = this.#veths.programOf(index);
+    if (program !== undefined)
+      this.#queue((netlink) => setFilter(netlink, index, program).catch(ignoring('ENODEV')));
+    else if (this.#underlays.has(index))
+      this.#queue((netlink) => this.#underlays.attach(netlink, index));
+  }
+
+  async #checkDevice(netlink: Netlink): Promise<void> {
+    const { settings, programs } = this.#started;
+    if (!(await findLink(netlink, settings.device))?.isUp)
+      throw new Error('its vxlan device was deleted or set down');
+    await setFilter(netlink, settings.device, programs.fds.from_device);
+  }
+
+  #refreshSoon(...families: boolean[]): void {
+    if (this.#staleFamilies.size === 0)
+      setTimeout(() => this.#guard(() => this.#refresh()), REFRESH_DELAY_MS);
+    for (const family of families) this.#staleFamilies.add(family);
+  }
+
+  #refresh(): void {
+    const changed = this.#underlays.refresh(this.#tables.vtepAddresses(), (address) =>
+      this.#staleFamilies.has(address.includes(':')),
+    );
+    this.#staleFamilies.clear();
+    if (changed.size > 0) this.#tables.reroute(changed);
+  }
+
+  async #settle(netlink: Netlink): Promise<void> {
+    this.#tables.settle();
+    const links = await listLinks(netlink);
+    await this.#underlays.settle(netlink, links);
+    await this.#veths.removeOrphans(links);
+  }
+
+  #guard(change: () => void): void {
+    if (this.#isFrozen || this.#failure !== undefined) return;
+    try {
+      change();
+    } catch (error) {
+      this.fail((error as Error).message);
+    }
+  }
+
+  #queue(step: (netlink: Netlink) => Promise<unknown>): void {
+    this.#work = this.#work.then(async () => {
+      if (!this.#isFrozen)
+        await withNetlink(undefined, step).catch((error) => this.fail(error.message));
+    });
+  }
+}

@@ -1,0 +1,123 @@
+import { closeSync } from 'node:fs';
+import { isErrno } from '../../io/index.js';
+import { ETHERNET_TYPE_OFFSET, ETHERTYPE_IPV4 } from '../../wire/ethernet.js';
+import { BYTECODE } from '../wire/bytecode.js';
+import {
+  decodeCounters,
+  indexKey,
+  type KernelCounters,
+  LAYOUT_VERSION,
+  MAPS,
+  type MapName,
+} from '../wire/layout.js';
+import {
+  BpfMap,
+  bindMap,
+  createMap,
+  loadProgram,
+  mapsOfProgram,
+  openProgram,
+  runProgram,
+} from './bpf.js';
+
+export type ProgramName = keyof typeof BYTECODE;
+
+interface Compiled {
+  /** Base64. */
+  readonly code: string;
+  /** Byte offsets of the instructions that load a map. */
+  readonly maps: readonly (readonly [number, MapName])[];
+}
+
+/** BPF_PSEUDO_MAP_FD as source register. */
+const LOADS_MAP = 0x10;
+
+/** The loaded programs and their maps. */
+export class Programs {
+  readonly maps = {} as Record<MapName, BpfMap>;
+  readonly fds = {} as Record<ProgramName, number>;
+  /** The `SETTING_DECAP_…` flags that this kernel supports. */
+  readonly features: number;
+  readonly #open: number[] = [];
+  readonly #baseline: KernelCounters | undefined;
+
+  /**
+   * @param predecessor Id of an earlier agent's `from_device`, whose maps are adopted.
+   * @throws With a reason for users, if this host cannot run the programs.
+   */
+  constructor(predecessor?: number, bytecode: Readonly<Record<ProgramName, Compiled>> = BYTECODE) {
+    try {
+      this.#openMaps(predecessor);
+      for (const name of Object.keys(bytecode) as ProgramName[])
+        this.fds[name] = this.#load(name, bytecode[name]);
+      for (const map of Object.values(this.maps)) bindMap(this.fds.from_device, map.fd);
+      this.features = this.#probe();
+      this.#baseline = this.counters();
+    } catch (cause) {
+      this.close();
+      if (isErrno(cause, 'EPERM'))
+        throw new Error(
+          'the agent may not load eBPF programs: run it as root with CAP_BPF, outside a user namespace',
+          { cause },
+        );
+      if (isErrno(cause, 'ENOSYS'))
+        throw new Error('the kernel has no eBPF: use one with CONFIG_BPF_SYSCALL', { cause });
+      throw cause;
+    }
+  }
+
+  /** Since this object was created. */
+  counters(): KernelCounters {
+    return decodeCounters(this.maps.counters.get(indexKey(0)) as Buffer, this.#baseline);
+  }
+
+  /** Attached programs and their maps stay. */
+  close(): void {
+    for (const fd of this.#open.splice(0)) closeSync(fd);
+  }
+
+  #own(fd: number): number {
+    this.#open.push(fd);
+    return fd;
+  }
+
+  #openMaps(predecessor: number | undefined): void {
+    const found =
+      predecessor === undefined ? undefined : mapsOfProgram(this.#own(openProgram(predecessor)));
+    this.#open.push(...(found?.values() ?? []));
+    for (const name of Object.keys(MAPS) as MapName[]) {
+      const label = `sh${LAYOUT_VERSION}_${name}`;
+      this.maps[name] = new BpfMap(
+        found?.get(label) ?? this.#own(createMap(label, MAPS[name])),
+        MAPS[name],
+      );
+    }
+  }
+
+  #load(name: ProgramName, compiled: Compiled): number {
+    const code = Buffer.from(compiled.code, 'base64');
+    for (const [at, map] of compiled.maps) {
+      code.writeUInt8(code.readUInt8(at + 1) | LOADS_MAP, at + 1);
+      code.writeUInt32LE(this.maps[map].fd, at + 4);
+    }
+    return this.#own(loadProgram(name, name === 'select_socket' ? 'socket-lookup' : 'tc', code));
+  }
+
+  #probe(): number {
+    const frame = Buffer.alloc(256);
+    frame.writeUInt16BE(ETHERTYPE_IPV4, ETHERNET_TYPE_OFFSET);
+    const { verdict } = runProgram(this.fds.probe, frame);
+    if (verdict < 0) throw new Error('eBPF programs cannot encapsulate: use Linux 5.17 or newer');
+    return verdict;
+  }
+}
+
+/** Why this host cannot load the programs; `undefined` if it can. Changes nothing. */
+export function kernelUnavailableReason(): string | undefined {
+  try {
+    new Programs().close();
+    return undefined;
+  } catch (error) {
+    return (error as Error).message;
+  }
+}

@@ -1,0 +1,58 @@
+import { createHash } from 'node:crypto';
+import type { Server } from 'node:net';
+import {
+  filterProgramId,
+  findLink,
+  isErrno,
+  type Netlink,
+  portTaken,
+  withNetlink,
+} from '../../io/index.js';
+import { indexKey } from '../wire/layout.js';
+import { DEVICE_NAME, lockNamespace, raiseDevice, removeDevices } from './devices.js';
+import { Programs } from './programs.js';
+
+/** What a running kernel path owns. */
+export interface Started {
+  readonly lock: Server;
+  readonly programs: Programs;
+  readonly settings: { readonly owner: number; readonly device: number; readonly udp_port: number };
+}
+
+/**
+ * Loads the programs and raises the vxlan device. The device of an earlier agent of this node is adopted with its maps.
+ *
+ * @throws With a reason for users; SwarmError SWARM_PORT_TAKEN.
+ */
+export async function start(nodeId: string, udpPort: number): Promise<Started> {
+  const lock = await lockNamespace();
+  if (lock === undefined) throw new Error('another agent in this network namespace uses it');
+  const owner = createHash('sha256').update(`${nodeId} ${udpPort}`).digest().readUInt32LE();
+  let programs: Programs | undefined;
+  try {
+    return await withNetlink(undefined, async (netlink) => {
+      programs = await load(netlink, owner, udpPort);
+      // The flows ended with the earlier packet thread.
+      for (const [key] of programs.maps.vip_pairs.entries()) programs.maps.vip_pairs.delete(key);
+      const device = await raiseDevice(netlink, udpPort, programs.fds.from_device);
+      return { lock, programs, settings: { owner, device, udp_port: udpPort } };
+    });
+  } catch (error) {
+    programs?.close();
+    lock.close();
+    throw isErrno(error, 'EADDRINUSE') ? portTaken(udpPort, error) : error;
+  }
+}
+
+async function load(netlink: Netlink, owner: number, udpPort: number): Promise<Programs> {
+  const device = await findLink(netlink, DEVICE_NAME);
+  const programs = new Programs(device && (await filterProgramId(netlink, device.index)));
+  // The first field; 0 in new maps.
+  const earlierOwner = programs.maps.settings.get(indexKey(0))?.readUInt32LE() || owner;
+  if (device === undefined || (earlierOwner === owner && device.udpPort === udpPort))
+    return programs;
+  // Endpoints of another swarm must not reach networks that have their VNIs.
+  programs.close();
+  await removeDevices(netlink);
+  return new Programs();
+}

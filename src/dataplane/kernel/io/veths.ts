@@ -1,0 +1,141 @@
+import { randomBytes } from 'node:crypto';
+import { closeSync } from 'node:fs';
+import {
+  addVeth,
+  findLink,
+  type Link,
+  type Netlink,
+  netnsIdentity,
+  openTap,
+  removeLinks,
+  withNetlink,
+} from '../../io/index.js';
+import type { PortLinks } from '../core/kernel-tables.js';
+import { LINK_MTU_BYTES, raiseLink, TAG_BYTES, tagOf, tapName, vethName } from './devices.js';
+import type { Programs } from './programs.js';
+
+export interface VethRequest {
+  /** Namespace file of the endpoint; `undefined`: the agent's own. */
+  readonly netns: string | undefined;
+  /** Of the endpoint's interface. */
+  readonly name: string;
+  /** As in `TapOptions`. */
+  readonly offloads: boolean;
+}
+
+/** The veth pair and the TAP of each attachment on the kernel path, by port id. */
+export class Veths {
+  readonly #programs: Programs;
+  readonly #ports = new Map<string, PortLinks & { readonly tag: string }>();
+  /** Of the ports, and of those being opened. */
+  readonly #tags = new Set<string>();
+  readonly #namesToRemove: string[] = [];
+  #removal: Promise<unknown> = Promise.resolve();
+
+  constructor(programs: Programs) {
+    this.#programs = programs;
+  }
+
+  get(id: string): PortLinks | undefined {
+    return this.#ports.get(id);
+  }
+
+  /** The program that belongs on a link, if that is a veth or TAP of a port. */
+  programOf(index: number): number | undefined {
+    for (const { veth, tap } of this.#ports.values()) {
+      if (index === veth) return this.#programs.fds.from_endpoint;
+      if (index === tap) return this.#programs.fds.from_agent;
+    }
+    return undefined;
+  }
+
+  /**
+   * Creates the links, or adopts those of an earlier agent. The endpoint's interface is not configured.
+   *
+   * @returns The descriptor of the TAP; `undefined` if another link has the name, such as a TAP of the userspace path.
+   */
+  open(id: string, request: VethRequest): Promise<number | undefined> {
+    const { netns, name } = request;
+    const findInner = () => withNetlink(netns, (inside) => findLink(inside, name));
+    return withNetlink(undefined, async (netlink) => {
+      // An existing link may be waiting for its removal.
+      const inner = (await findInner()) && (await this.#removal.then(findInner));
+      const tag = inner ? await tagOfPeer(netlink, inner) : randomBytes(TAG_BYTES).toString('hex');
+      if (tag === undefined || this.#tags.has(tag)) return undefined;
+      this.#tags.add(tag);
+      try {
+        if (!inner)
+          await addVeth(
+            netlink,
+            { name: vethName(tag), mtuBytes: LINK_MTU_BYTES },
+            { name },
+            netns,
+          );
+        return await this.#raise(netlink, id, tag, request);
+      } catch (error) {
+        await this.#remove([tag]);
+        throw error;
+      }
+    });
+  }
+
+  /** Also removes the endpoint's interface. */
+  remove(id: string): Promise<void> {
+    const port = this.#ports.get(id);
+    this.#ports.delete(id);
+    return this.#remove(port === undefined ? [] : [port.tag]);
+  }
+
+  /** Removes the TAPs whose veth has vanished with its namespace while no agent ran. */
+  removeOrphans(links: readonly Link[]): Promise<void> {
+    const names = new Set(links.map(({ name }) => name));
+    const tags = links.flatMap((link) => tagOf(link) ?? []);
+    return this.#remove(tags.filter((tag) => !this.#tags.has(tag) && !names.has(vethName(tag))));
+  }
+
+  /** Resolves when the removals so far are done. */
+  async removed(): Promise<void> {
+    await this.#removal;
+  }
+
+  async #raise(
+    netlink: Netlink,
+    id: string,
+    tag: string,
+    { netns, offloads }: VethRequest,
+  ): Promise<number> {
+    const { fds } = this.#programs;
+    const isOnHost =
+      netns === undefined || netnsIdentity(netns) === netnsIdentity('/proc/self/ns/net');
+    // Persistent: closing the last descriptor would otherwise block the packet thread while the link is deleted.
+    const fd = openTap({ name: tapName(tag), offloads, persist: true });
+    try {
+      const tap = await raiseLink(netlink, tapName(tag), fds.from_agent);
+      const veth = await raiseLink(netlink, vethName(tag), fds.from_endpoint);
+      this.#ports.set(id, { tag, veth, tap, isOnHost });
+      return fd;
+    } catch (error) {
+      closeSync(fd);
+      throw error;
+    }
+  }
+
+  /** Links that are requested during one removal go together in the next. */
+  #remove(tags: readonly string[]): Promise<void> {
+    for (const tag of tags) {
+      this.#tags.delete(tag);
+      this.#namesToRemove.push(vethName(tag), tapName(tag));
+    }
+    const removal = this.#removal.then(async () => {
+      const names = this.#namesToRemove.splice(0);
+      if (names.length > 0) await withNetlink(undefined, (netlink) => removeLinks(netlink, names));
+    });
+    this.#removal = removal.catch(() => {});
+    return removal;
+  }
+}
+
+async function tagOfPeer(netlink: Netlink, inner: Link): Promise<string | undefined> {
+  const peer = inner.peerIndex === undefined ? undefined : await findLink(netlink, inner.peerIndex);
+  return peer?.peerIndex === inner.index ? tagOf(peer) : undefined;
+}
