@@ -2,7 +2,14 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import { idlePercent, measureRound, type Round, UNITS } from './overlay/measure.js';
+import {
+  idlePercent,
+  LOADS,
+  type LoadName,
+  measureRound,
+  type Round,
+  UNITS,
+} from './overlay/measure.js';
 import { bareVeth, type DataPath, kernelVxlan } from './overlay/paths.js';
 import { shoalPath } from './overlay/shoal-path.js';
 import { countOf, interruption, namesOf, numberOf, readOptions } from './support/command-line.js';
@@ -18,20 +25,24 @@ import {
   versionOf,
   writeReport,
 } from './support/report.js';
+import { run } from './support/run.js';
 import { ratioOf } from './support/statistics.js';
 import { compileLoad, requireRoot, requireTools } from './support/tools.js';
-import type { Gro, WireMode } from './support/wire.js';
+import { addNetns, deleteNetns, type Gro, type WireMode } from './support/wire.js';
 
 const HELP = `shoal bench overlay: the overlay compared with a bare veth and the kernel's vxlan, in one run
 
 Two hosts are two network namespaces joined by a veth; each has an application namespace.
 Needs root, iperf3, ethtool and gcc.
 
-  --json FILE       write all results as JSON, with ratios of the native driver to the kernel's vxlan
+  --json FILE       write all results as JSON, with ratios to the kernel's vxlan
   --svg FILE        write a plot
   --rounds N        rounds per wire (default 3); results are medians
   --seconds N       duration of each measurement, rounded up for TCP (default 2)
-  --paths LIST      veth,kernel,native,native-sealed,portable (default: all)
+  --paths LIST      veth,kernel,kernel-path,kernel-path-sealed,native,native-sealed,portable (default: all)
+                    kernel is the kernel's vxlan with bridge and veth; kernel-path is Shoal's eBPF path
+  --loads LIST      tcp,udp,latency,busy,idle (default: all); busy runs beside a busy loop on every core
+  --attachments N   namespaces attached at the server's host, up to 1000 (default 1)
   --wires LIST      wire,wire-no-gro,pass-through (default: all)
                       wire          like NICs without tunnel offload: segmentation offloads off, so one frame per
                                     datagram; GRO on
@@ -47,7 +58,15 @@ const WIRES = {
 } as const satisfies Readonly<Record<string, { readonly mode: WireMode; readonly gro: Gro }>>;
 type WireName = keyof typeof WIRES;
 
-const PATHS = ['veth', 'kernel', 'native', 'native-sealed', 'portable'] as const;
+const PATHS = [
+  'veth',
+  'kernel',
+  'kernel-path',
+  'kernel-path-sealed',
+  'native',
+  'native-sealed',
+  'portable',
+] as const;
 type PathName = (typeof PATHS)[number];
 
 /** Metrics in the JSON's `ratios`. */
@@ -58,10 +77,16 @@ const RATIOS = [
   'udp1400',
   'echo64',
   'latencyP50',
+  'latencyP99',
   'restLatencyP50',
+  'busyTcp1',
+  'busyLatencyP50',
+  'busyLatencyP99',
   'cpuPerGb',
 ] as const satisfies readonly (keyof Round)[];
 
+const LOAD_NAMES = [...(Object.keys(LOADS) as LoadName[]), 'idle' as const];
+const ATTACHMENTS_MAX = 1000;
 const SETTLE_MS = 10_000;
 const REST_SECONDS = 10;
 
@@ -72,6 +97,8 @@ function readFlags() {
     rounds: { type: 'string', default: '3' },
     seconds: { type: 'string', default: '2' },
     paths: { type: 'string', default: PATHS.join(',') },
+    loads: { type: 'string', default: LOAD_NAMES.join(',') },
+    attachments: { type: 'string', default: '1' },
     wires: { type: 'string', default: Object.keys(WIRES).join(',') },
     'agent-flag': { type: 'string', multiple: true, default: [] },
   });
@@ -82,6 +109,10 @@ function readFlags() {
     seconds: numberOf('seconds', values.seconds, { min: 1 }),
     paths: namesOf('paths', values.paths, PATHS),
     wires: namesOf('wires', values.wires, Object.keys(WIRES) as WireName[]),
+    loads: namesOf('loads', values.loads, LOAD_NAMES),
+    attachments: Math.floor(
+      numberOf('attachments', values.attachments, { min: 1, max: ATTACHMENTS_MAX }),
+    ),
     agentFlags: values['agent-flag'],
   };
 }
@@ -95,6 +126,22 @@ async function openPath(
   if (name === 'veth') return bareVeth(prefix);
   if (name === 'kernel') return kernelVxlan(prefix);
   return shoalPath(prefix, dir, name, flags);
+}
+
+/** Attaches a silent namespace to every path. */
+async function addBystander(paths: readonly DataPath[], netns: string): Promise<void> {
+  addNetns(netns);
+  // Its router solicitations would be flooded to all others.
+  run(
+    'ip',
+    'netns',
+    'exec',
+    netns,
+    'sh',
+    '-c',
+    'echo 1 >/proc/sys/net/ipv6/conf/default/disable_ipv6',
+  );
+  for (const path of paths) await path.attach?.(netns);
 }
 
 /** Ratios of the medians of two paths. */
@@ -113,6 +160,8 @@ function ratiosOf(
 
 /** CPU use of idle agents, by path. */
 async function idleOf(paths: readonly DataPath[]): Promise<Readonly<Record<string, number>>> {
+  // Work that follows a start or a load (compilation, gossip) must not count.
+  await delay(SETTLE_MS);
   const idle: Record<string, number> = {};
   for (const { name, pids } of paths)
     if (pids.length > 0) idle[name] = await idlePercent(pids, REST_SECONDS);
@@ -127,24 +176,31 @@ async function main(): Promise<number> {
   const dir = mkdtempSync(join(tmpdir(), 'shoal-bench-'));
   const prefix = `shb${process.pid}`;
   const paths: DataPath[] = [];
+  const bystanders: string[] = [];
   const signal = interruption();
   try {
     for (const name of options.paths)
       paths.push(await openPath(name, prefix, dir, options.agentFlags));
-    // Startup work (compilation, gossip) must not count as idle CPU.
-    await delay(SETTLE_MS);
+    while (bystanders.length + 1 < options.attachments && !signal.aborted) {
+      const netns = `${prefix}-x${bystanders.length}`;
+      bystanders.push(netns);
+      await addBystander(paths, netns);
+    }
+    const loads = options.loads.filter((name) => name !== 'idle');
+    const measureIdle = async (): ReturnType<typeof idleOf> =>
+      options.loads.includes('idle') ? idleOf(paths) : {};
     const iperf3 = versionOf('iperf3', '--version');
     const machine = { ...machineInfo(), ...ownVersions(), iperf3 };
     const { node, commit } = machine;
     process.stdout.write(`${describe(machine, { node, iperf3, commit })}\n`);
-    const startedIdle = await idleOf(paths);
+    const startedIdle = await measureIdle();
     const wires: Record<string, ReturnType<typeof summaryOf>> = {};
     const panels: Panel[] = [];
     for (const wire of options.wires) {
       if (signal.aborted) break;
       for (const path of paths) path.setWire(WIRES[wire].mode, WIRES[wire].gro);
       const figures = await measureRounds(paths, options.rounds, signal, `${wire}, `, (path) =>
-        measureRound(path, tool, options.seconds),
+        measureRound(path, tool, options.seconds, loads),
       );
       process.stdout.write(`\n${wire}:\n`);
       printFigures(paths, UNITS, figures);
@@ -153,18 +209,18 @@ async function main(): Promise<number> {
       for (const panel of panelsOf(paths, UNITS, figures))
         panels.push({ ...panel, title: `${wire}: ${panel.title}` });
     }
-    await delay(SETTLE_MS);
-    const idle = await idleOf(paths);
+    const idle = await measureIdle();
     for (const [name, percent] of Object.entries(idle))
       process.stdout.write(
         `idle agent, ${name}: ${percent.toFixed(2)} % of a core (${startedIdle[name]?.toFixed(2)} % after starting)\n`,
       );
-    const { rounds, seconds, agentFlags } = options;
+    const { rounds, seconds, attachments, agentFlags } = options;
     const report = {
       bench: 'overlay',
       machine,
       rounds,
       seconds,
+      attachments,
       agentFlags,
       units: UNITS,
       // The project's performance goals are stated for `wire`.
@@ -177,6 +233,7 @@ async function main(): Promise<number> {
     return signal.aborted ? 130 : 0;
   } finally {
     for (const path of paths) await path.close();
+    bystanders.forEach(deleteNetns);
     rmSync(dir, { recursive: true, force: true });
   }
 }
@@ -185,6 +242,7 @@ function summaryOf(figures: ReadonlyMap<string, Figures<Round>>) {
   return {
     figures: Object.fromEntries(figures),
     ratios: ratiosOf(figures, 'native', 'kernel'),
+    ratiosKernelPath: ratiosOf(figures, 'kernel-path', 'kernel'),
     ratiosPortable: ratiosOf(figures, 'portable', 'kernel'),
     ratiosSealed: ratiosOf(figures, 'native-sealed', 'native'),
   };
@@ -192,6 +250,7 @@ function summaryOf(figures: ReadonlyMap<string, Figures<Round>>) {
 
 function printRatios(summary: ReturnType<typeof summaryOf>): void {
   for (const [title, ratios] of [
+    ['kernel-path / kernel', summary.ratiosKernelPath],
     ['native / kernel', summary.ratios],
     ['portable / kernel', summary.ratiosPortable],
     ['native-sealed / native', summary.ratiosSealed],

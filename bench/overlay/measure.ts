@@ -1,9 +1,10 @@
+import { availableParallelism } from 'node:os';
 import { setTimeout as delay } from 'node:timers/promises';
 import { busySeconds, cpuMsOf } from '../support/proc.js';
 import { run, startIn } from '../support/run.js';
 import type { DataPath } from './paths.js';
 
-/** Results of one round on one path; NaN if a measurement failed. */
+/** Results of one round on one path; NaN if a measurement failed or was not selected. */
 export interface Round {
   /** Round trip of a cache line between two cores, just before the round; most other results depend on it. */
   coreRoundTrip: number;
@@ -22,6 +23,10 @@ export interface Round {
   latencyP99: number;
   /** One request every 10 ms, so that all threads sleep in between. */
   restLatencyP50: number;
+  /** As `tcp1` and `latency…`, with a busy loop on every core. */
+  busyTcp1: number;
+  busyLatencyP50: number;
+  busyLatencyP99: number;
 }
 
 export const UNITS: Readonly<Record<keyof Round, string>> = {
@@ -35,6 +40,9 @@ export const UNITS: Readonly<Record<keyof Round, string>> = {
   latencyP50: 'µs',
   latencyP99: 'µs',
   restLatencyP50: 'µs',
+  busyTcp1: 'Gbit/s',
+  busyLatencyP50: 'µs',
+  busyLatencyP99: 'µs',
 };
 
 const PORT = 5301;
@@ -88,23 +96,27 @@ async function tcp(
   }
 }
 
+/** @returns The report of the side that counts: the sink, or the client of an echo. */
 async function udpPair(
   path: DataPath,
   tool: string,
   seconds: number,
   serverMode: 'sink' | 'echo',
   ...client: readonly string[]
-): Promise<{ server: Record<string, number>; client: Record<string, number> }> {
+): Promise<Record<string, number>> {
   const bound = (seconds + 10) * 1000;
   const server = startIn(path.server, bound, tool, serverMode, String(PORT), String(seconds + 1));
   await delay(SERVER_START_MS);
   const [mode = '', ...rest] = client;
   const sender = startIn(path.client, bound, tool, mode, path.serverAddress, String(PORT), ...rest);
-  const [fromServer, fromClient] = await Promise.all([server.done, sender.done]);
-  return {
-    server: JSON.parse(fromServer) as Record<string, number>,
-    client: JSON.parse(fromClient) as Record<string, number>,
-  };
+  if (serverMode === 'sink') return JSON.parse((await Promise.all([server.done, sender.done]))[0]);
+  const serverDone = server.done.catch(() => '');
+  try {
+    return JSON.parse(await sender.done);
+  } finally {
+    server.child.kill('SIGKILL');
+    await serverDone;
+  }
 }
 
 const rate = (result: Record<string, number>, key: string) =>
@@ -112,38 +124,82 @@ const rate = (result: Record<string, number>, key: string) =>
 
 const micros = (result: Record<string, number>, key: string) => (result[key] ?? Number.NaN) / 1000;
 
-/** Runs each measurement once. @param tool The compiled UDP load program. */
-export async function measureRound(path: DataPath, tool: string, seconds: number): Promise<Round> {
-  const s = String(seconds);
+type Load = (path: DataPath, tool: string, seconds: number) => Promise<Partial<Round>>;
+
+const pingPong = (path: DataPath, tool: string, seconds: number, pauseMicros: number) =>
+  udpPair(path, tool, seconds, 'echo', 'pingpong', '64', String(seconds), String(pauseMicros));
+
+export const LOADS = {
+  async tcp(path, _tool, seconds) {
+    const one = await tcp(path, 1, seconds);
+    const four = await tcp(path, 4, seconds);
+    return { tcp1: one.gbps, tcp4: four.gbps, cpuPerGb: one.cpuPerGb };
+  },
+  async udp(path, tool, seconds) {
+    const s = String(seconds);
+    const small = await udpPair(path, tool, seconds, 'sink', 'flood', '64', s);
+    const large = await udpPair(path, tool, seconds, 'sink', 'flood', '1400', s);
+    const echo = await udpPair(
+      path,
+      tool,
+      seconds,
+      'echo',
+      'window',
+      '64',
+      s,
+      String(ECHO_OUTSTANDING),
+    );
+    return {
+      udp64: rate(small, 'packets'),
+      udp1400: (rate(large, 'bytes') * 8) / 1e9,
+      echo64: (echo['replies'] ?? Number.NaN) / (echo['seconds'] ?? Number.NaN),
+    };
+  },
+  async latency(path, tool, seconds) {
+    const flowing = await pingPong(path, tool, seconds, 0);
+    const resting = await pingPong(path, tool, seconds, 10_000);
+    return {
+      latencyP50: micros(flowing, 'p50Ns'),
+      latencyP99: micros(flowing, 'p99Ns'),
+      restLatencyP50: micros(resting, 'p50Ns'),
+    };
+  },
+  async busy(path, tool, seconds) {
+    const loops = Array.from({ length: availableParallelism() }, () =>
+      startIn(path.client, (2 * seconds + 20) * 1000, 'sh', '-c', 'while :; do :; done'),
+    );
+    const ended = Promise.allSettled(loops.map(({ done }) => done));
+    try {
+      const { gbps } = await tcp(path, 1, seconds);
+      const flowing = await pingPong(path, tool, seconds, 0);
+      return {
+        busyTcp1: gbps,
+        busyLatencyP50: micros(flowing, 'p50Ns'),
+        busyLatencyP99: micros(flowing, 'p99Ns'),
+      };
+    } finally {
+      for (const { child } of loops) child.kill('SIGKILL');
+      await ended;
+    }
+  },
+} satisfies Record<string, Load>;
+
+export type LoadName = keyof typeof LOADS;
+
+/** Runs each load once. @param tool The compiled UDP load program. */
+export async function measureRound(
+  path: DataPath,
+  tool: string,
+  seconds: number,
+  loads: readonly LoadName[],
+): Promise<Round> {
   const cores = JSON.parse(run(tool, 'cores', String(CORES_SECONDS))) as Record<string, number>;
-  const one = await tcp(path, 1, seconds);
-  const four = await tcp(path, 4, seconds);
-  const small = await udpPair(path, tool, seconds, 'sink', 'flood', '64', s);
-  const large = await udpPair(path, tool, seconds, 'sink', 'flood', '1400', s);
-  const echo = await udpPair(
-    path,
-    tool,
-    seconds,
-    'echo',
-    'window',
-    '64',
-    s,
-    String(ECHO_OUTSTANDING),
-  );
-  const flowing = await udpPair(path, tool, seconds, 'echo', 'pingpong', '64', s, '0');
-  const resting = await udpPair(path, tool, seconds, 'echo', 'pingpong', '64', s, '10000');
-  return {
-    coreRoundTrip: cores['roundTripNs'] ?? Number.NaN,
-    tcp1: one.gbps,
-    tcp4: four.gbps,
-    cpuPerGb: one.cpuPerGb,
-    udp64: rate(small.server, 'packets'),
-    udp1400: (rate(large.server, 'bytes') * 8) / 1e9,
-    echo64: (echo.client['replies'] ?? Number.NaN) / (echo.client['seconds'] ?? Number.NaN),
-    latencyP50: micros(flowing.client, 'p50Ns'),
-    latencyP99: micros(flowing.client, 'p99Ns'),
-    restLatencyP50: micros(resting.client, 'p50Ns'),
-  };
+  const round = Object.fromEntries(Object.keys(UNITS).map((name) => [name, Number.NaN])) as Record<
+    keyof Round,
+    number
+  >;
+  for (const name of loads) Object.assign(round, await LOADS[name](path, tool, seconds));
+  return { ...round, coreRoundTrip: cores['roundTripNs'] ?? Number.NaN };
 }
 
 /** Average CPU use of the processes over a period, in percent of a core. */

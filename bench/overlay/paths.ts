@@ -19,6 +19,8 @@ export interface DataPath {
   /** Agents whose idle CPU use is measured. */
   readonly pids: readonly number[];
   setWire(mode: WireMode, gro: Gro): void;
+  /** Attaches a further namespace at the server's host. */
+  attach?(netns: string): Promise<unknown> | undefined;
   close(): Promise<void> | void;
 }
 
@@ -75,6 +77,7 @@ export function kernelVxlan(prefix: string): DataPath {
     run('bridge', '-n', host, 'fdb', 'append', macs[1 - i] as string, 'dev', 'vx0', 'dst', remote);
     run('bridge', '-n', host, 'fdb', 'append', '00:00:00:00:00:00', 'dev', 'vx0', 'dst', remote);
   }
+  let attached = 0;
   return {
     name: 'kernel',
     title: 'kernel vxlan, bridge and veth',
@@ -84,6 +87,15 @@ export function kernelVxlan(prefix: string): DataPath {
     pids: [],
     setWire: (mode, gro) => {
       for (const name of hosts) setOffloads(name, 'eth0', mode, gro);
+    },
+    attach: (netns) => {
+      const device = `app${++attached}`;
+      joinByVeth(
+        { netns, device: 'bridged', mtu: OVERLAY_MTU },
+        { netns: hosts[1], device, mtu: OVERLAY_MTU },
+      );
+      run('ip', '-n', hosts[1], 'link', 'set', device, 'master', 'br0');
+      return undefined;
     },
     close: () => [...apps, ...hosts].forEach(deleteNetns),
   };

@@ -9,16 +9,23 @@ interface Attached {
   readonly addresses: readonly string[];
 }
 
+/** `letter` is part of the names of namespaces. */
+const VARIANTS = {
+  'kernel-path': { driver: 'kernel', letter: 'f', isEncrypted: false },
+  'kernel-path-sealed': { driver: 'kernel', letter: 'g', isEncrypted: true },
+  native: { driver: 'native', letter: 'n', isEncrypted: false },
+  'native-sealed': { driver: 'native', letter: 'e', isEncrypted: true },
+  portable: { driver: 'portable', letter: 'p', isEncrypted: false },
+} as const;
+
 /** A lab of two agents on a direct wire, with a namespace attached to an overlay at each. */
 export async function shoalPath(
   prefix: string,
   dir: string,
-  name: 'native' | 'portable' | 'native-sealed',
+  name: keyof typeof VARIANTS,
   extraFlags: readonly string[],
 ): Promise<DataPath> {
-  const isEncrypted = name === 'native-sealed';
-  const driver = name === 'portable' ? 'portable' : 'native';
-  const letter = isEncrypted ? 'e' : name.slice(0, 1);
+  const { driver, letter, isEncrypted } = VARIANTS[name];
   const lab = new Lab({ dir: join(dir, name), prefix: `${prefix}-${letter}` });
   const apps = [`${prefix}-${letter}c`, `${prefix}-${letter}s`] as const;
   const close = async () => {
@@ -33,6 +40,7 @@ export async function shoalPath(
       Name: 'bench',
       Driver: 'overlay',
       Attachable: true,
+      IPAM: { Config: [{ Subnet: '10.93.0.0/20' }] },
       Options: isEncrypted ? { encrypted: 'true' } : {},
     });
     const attached: Attached[] = [];
@@ -50,6 +58,7 @@ export async function shoalPath(
       setWire: (mode, gro) => {
         for (const node of status.nodes) setOffloads(node.namespace, 'eth0', mode, gro);
       },
+      attach: (netns) => attach(clients[1] as AgentClient, netns),
       close,
     };
   } catch (error) {
