@@ -80,7 +80,10 @@ t.test('attaches with a requested address, and refuses invalid requests', { skip
     await attach('node1', 'mesh', '--netns', blue.name, '--ip', '10.50.0.77'),
   );
   t.strictSame(requested.addresses, ['10.50.0.77/24']);
-  t.match(await must(['ip', '-n', blue.name, '-br', 'addr']), /eth0 +\S+ +10\.50\.0\.77\/24/);
+  t.match(
+    await must(['ip', '-n', blue.name, '-br', 'addr']),
+    /eth0(@if\d+)? +\S+ +10\.50\.0\.77\/24/,
+  );
 
   const cases: readonly (readonly [string, string[], RegExp])[] = [
     ['mesh', ['--netns', blue.name], /already attached to mesh \(as eth0\)/],
@@ -190,8 +193,8 @@ t.test('shoal run: names, exit codes and several networks', { skip }, async (t) 
   t.match(lookups.stdout, / 1 received/);
   t.match(lookups.stdout, /^job$/m, 'hostname');
   const twoNetworks = await shell('ip -br -4 addr');
-  t.match(twoNetworks.stdout, /^eth0 +\S+ +10\.50\.0\.\d+\/24/m);
-  t.match(twoNetworks.stdout, /^eth1 +\S+ +10\.\d+\.\d+\.\d+\/24/m);
+  t.match(twoNetworks.stdout, /^eth0(@if\d+)? +\S+ +10\.50\.0\.\d+\/24/m);
+  t.match(twoNetworks.stdout, /^eth1(@if\d+)? +\S+ +10\.\d+\.\d+\.\d+\/24/m);
 
   let reached = 0;
   for (let run = 0; run < 5; run++) {

@@ -2,7 +2,7 @@ import { statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import type { LabUpOptions } from '../../src/cli/lab/lab.js';
-import { type Endpoint, isPortable, scratch, skipUnless, TestLab } from './support/lab.js';
+import { type Endpoint, scratch, skipUnless, TestLab } from './support/lab.js';
 import type { Netns } from './support/netns.js';
 import { must, type Teardown, until } from './support/process.js';
 import { formatRate, type IperfResult, iperf, iperfUntil } from './support/tcp.js';
@@ -82,8 +82,6 @@ async function setUp(t: Teardown, underlay: Underlay): Promise<Fixture> {
 
   const kernel = await lab.addHost(t, `${underlay.kernelAddress}/${underlay.prefixBits}`);
   await kernel.must(['ethtool', '-K', 'eth0', 'tso', 'off', 'gso', 'off']);
-  // A veth does not compute inner checksums, unlike a physical link. The native driver completes them.
-  if (isPortable) await kernel.must(['ethtool', '-K', 'eth0', 'tx', 'off']);
   await until('the underlay works', 5_000, async () => (await kernel.ping(agentAddress)) === 1);
   return { lab, endpoint, kernel, agentAddress };
 }

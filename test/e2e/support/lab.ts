@@ -53,7 +53,11 @@ export interface Status {
   readonly state: string;
   readonly node: string;
   readonly managerReachable: boolean;
-  readonly dataPath: { readonly driver: string; readonly underlayMtuBytes: number };
+  readonly dataPath: {
+    readonly driver: string;
+    readonly reason: string;
+    readonly underlayMtuBytes: number;
+  };
   readonly members: readonly Member[];
   readonly networks: readonly NetworkStatus[];
   readonly attachments: readonly Attached[];
@@ -61,6 +65,7 @@ export interface Status {
     readonly io: Readonly<Record<string, number>>;
     readonly drops: Readonly<Record<string, number>>;
     readonly replies: Readonly<Record<string, number>>;
+    readonly kernel?: Readonly<Record<string, number>>;
     readonly totals: Readonly<Record<string, number>>;
   };
   readonly vipOutliers: readonly {
@@ -88,8 +93,8 @@ export interface Endpoint {
   readonly address: string;
 }
 
-/** `SHOAL_E2E_DRIVER=portable` selects the portable packet driver. */
-export const isPortable = process.env['SHOAL_E2E_DRIVER'] === 'portable';
+/** `SHOAL_E2E_DRIVER=native` or `portable` runs the tests on the userspace path. */
+const driver = (process.env['SHOAL_E2E_DRIVER'] ?? 'auto') as NonNullable<LabUpOptions['driver']>;
 
 const labs = new Set<string>();
 const folders = new Set<string>();
@@ -153,7 +158,7 @@ export class TestLab {
     flagsOf?: (index: number) => readonly string[],
   ): Promise<TestLab> {
     const made = new TestLab(labFolder(t));
-    const all: LabUpOptions = { driver: isPortable ? 'portable' : 'auto', ...options };
+    const all: LabUpOptions = { driver, ...options };
     if (flagsOf !== undefined) {
       await made.lab.raise(all);
       for (const [index, { name }] of made.lab.nodes.entries())

@@ -1,0 +1,294 @@
+// Runs the same frames through the eBPF programs (BPF_PROG_TEST_RUN) and the packet core. The programs either do exactly
+// what the core does, or punt the packet unchanged. test/e2e/data-paths.test.ts compares them on real links.
+import { deepStrictEqual as same } from 'node:assert';
+import { closeSync } from 'node:fs';
+import t, { type Test } from 'tap';
+import { Prng } from '../../../src/base/prng.js';
+import { PacketBatch, TO_PORT } from '../../../src/dataplane/core/batch.js';
+import { isErrno, openUdpSocket } from '../../../src/dataplane/io/sys.js';
+import { KernelTables } from '../../../src/dataplane/kernel/core/kernel-tables.js';
+import { VipPairs } from '../../../src/dataplane/kernel/core/vip-pairs.js';
+import { runProgram } from '../../../src/dataplane/kernel/io/bpf.js';
+import { Programs } from '../../../src/dataplane/kernel/io/programs.js';
+import { CONSTANTS, encode, indexKey } from '../../../src/dataplane/kernel/wire/layout.js';
+import { newOverlayCounters } from '../../../src/dataplane/overlay/core/counters.js';
+import { deriveTables } from '../../../src/dataplane/overlay/core/derive.js';
+import { diffTables, NOTHING_PUBLISHED } from '../../../src/dataplane/overlay/core/diff.js';
+import { DEFAULT_SEGMENT_LIMITS, Vtep } from '../../../src/dataplane/overlay/core/vtep.js';
+import { parseAddress } from '../../../src/dataplane/wire/address.js';
+import { skipWithoutBpf } from '../../support/bpf.js';
+import { bytes, checksum, ethernet, ipv4, ipv6, udp } from '../../support/frames.js';
+import { fuzzRuns } from '../../support/fuzz.js';
+import {
+  endpointOf,
+  inputsOf,
+  macOfEndpoint,
+  portOf,
+  vtepAddressOf,
+} from '../../support/overlay.js';
+import { damage, pick, randomFrame } from '../../support/random-frames.js';
+
+const skip = skipWithoutBpf();
+const station = (n: number) => ({ mac: macOfEndpoint(n), ip: `10.0.1.${n}`, ip6: `fd00:1::${n}` });
+/** 1 and 2 are local, 3 is at b, 4 at c, 5 is unknown. */
+const STATIONS = [1, 2, 3, 4, 5].map(station);
+const LOOPBACK_MAC = '00:00:00:00:00:00';
+const TC_ACT = { UNSPEC: -1, REDIRECT: 7 };
+
+/** Both paths with the same tables. Port 1 has the interface index of loopback, on which test runs arrive. */
+function openPaths(
+  t: Test,
+  { isTrusted = false, segment = {}, flags = (features: number) => features } = {},
+) {
+  const inputs = inputsOf({
+    ports: [portOf(1, { isTrusted }), portOf(2)],
+    endpoints: [endpointOf('b', 3), endpointOf('c', 4)],
+  });
+  const derived = diffTables(NOTHING_PUBLISHED, deriveTables(inputs).tables).update;
+  const update = {
+    ...derived,
+    segmentsSet: derived.segmentsSet.map((one) => ({ ...one, ...segment })),
+  };
+  const programs = new Programs();
+  t.teardown(() => programs.close());
+  programs.maps.settings.set(
+    indexKey(0),
+    encode('settings', { udp_port: 4789, flags: flags(programs.features) }),
+  );
+  const direct = { ifindex: 9, source: 0xc000_0201, nextHop: 1 };
+  const tables = new KernelTables(programs.maps, 4789, () => ({ mtuBytes: 1500, direct }));
+  tables.apply(update);
+  for (const { index, mac } of update.portsSet)
+    tables.setLinks(index, { veth: mac % 256, tap: 100 + index, isOnHost: false });
+  const vtep = new Vtep(
+    { limits: DEFAULT_SEGMENT_LIMITS, hashSeed: 1, counters: newOverlayCounters(false) },
+    { now: () => 0 },
+  );
+  vtep.apply(update);
+  const batch = new PacketBatch(1 << 16);
+  return {
+    programs,
+    /** From port 1, or from a sender on the underlay. @returns Pairs of port number or VTEP address, and frame. */
+    userspace(data: Buffer, sender?: string) {
+      batch.clear();
+      batch.arena.set(parseAddress(sender ?? '::') ?? []);
+      batch.arena.set(data, 128);
+      batch.rowCount = 1;
+      batch.rowOffset[0] = 128;
+      batch.rowLength[0] = data.length;
+      batch.rowPort[0] = update.portsSet.find(({ mac }) => mac % 256 === 1)?.index ?? -1;
+      vtep[sender === undefined ? 'egress' : 'ingress'](batch);
+      return Array.from({ length: batch.outCount }, (_, i) => {
+        const isTarget = ({ index }: { index: number }) => index === batch.outTarget[i];
+        const target =
+          batch.outKind[i] === TO_PORT
+            ? (update.portsSet.find(isTarget)?.mac ?? 0) % 256
+            : update.vtepsSet.find(isTarget)?.address;
+        return [target, batch.arena.subarray(batch.outOffset[i]).subarray(0, batch.outLength[i])];
+      });
+    },
+    /** `counted` is the first counter that has changed. */
+    kernel(name: 'from_endpoint' | 'from_ethernet', frame: Buffer, context?: Buffer) {
+      const before: Record<string, number> = programs.counters();
+      try {
+        const result = runProgram(programs.fds[name], frame, context);
+        const [counted = 'nothing'] =
+          Object.entries(programs.counters()).find(([key, n]) => n !== before[key]) ?? [];
+        return { ...result, counted };
+      } catch (error) {
+        // Recent kernels run no test on a truncated IP header.
+        if (isErrno(error, 'EINVAL') && frame.length < 54)
+          return { verdict: 0, frame, counted: 'not run' };
+        throw error;
+      }
+    },
+  };
+}
+
+function datagramOf(
+  frame: Buffer,
+  { source = vtepAddressOf('b'), destination = '192.0.2.1', port = 0xf123, vni = '001001' } = {},
+) {
+  const payload = udp(port, 4789, Buffer.concat([bytes(`08000000 ${vni} 00`), frame]));
+  return ethernet(
+    LOOPBACK_MAC,
+    macOfEndpoint(9),
+    0x0800,
+    ipv4({ source, destination, protocol: 17 }, payload),
+  );
+}
+
+function frameOf(from: number, to: number, fields = {}, payload = udp(5000, 53, Buffer.alloc(20))) {
+  const packet = ipv4(
+    { source: station(from).ip, destination: station(to).ip, protocol: 17, ...fields },
+    payload,
+  );
+  return ethernet(station(to).mac, station(from).mac, 0x0800, packet);
+}
+
+for (const isTrusted of [false, true])
+  t.test(
+    `random frames from a${isTrusted ? ' trusted' : 'n ordinary'} port`,
+    { skip },
+    async (t) => {
+      const paths = openPaths(t, { isTrusted });
+      const prng = new Prng(isTrusted ? 2 : 1);
+      const seen: Record<string, number> = {};
+      for (let run = 0; run < fuzzRuns(2500); run++) {
+        const sent = randomFrame(prng, station(1), STATIONS);
+        const { verdict, frame, counted } = paths.kernel('from_endpoint', sent);
+        if (counted === 'not run') continue;
+        seen[counted] = (seen[counted] ?? 0) + 1;
+        same(verdict, TC_ACT.REDIRECT);
+        if (counted === 'punts') same(frame, sent);
+        else if (counted === 'tx_frames') {
+          const destination = frame.subarray(30, 34).join('.');
+          same([[destination, frame.subarray(50)]], paths.userspace(sent));
+          const expected = datagramOf(sent, {
+            source: '192.0.2.1',
+            destination,
+            port: frame.readUInt16BE(34) | 0xf000,
+          });
+          // The identification is random, and with it the checksum.
+          for (const at of [18, 24]) frame.copy(expected, at, at, at + 2);
+          same(frame.subarray(14), expected.subarray(14));
+          same(checksum(frame.subarray(14, 34)), 0);
+        } else same([[frame[5], frame]], paths.userspace(sent));
+      }
+      for (const kind of ['tx_frames', 'local_frames', 'arp_replies', 'advertisements', 'punts'])
+        t.ok((seen[kind] ?? 0) > 20, `${kind}: ${seen[kind]}`);
+    },
+  );
+
+for (const [kernel, flags] of [
+  ['this kernel', (all: number) => all],
+  ['a kernel without the flags for decapsulation', () => 0],
+] as const)
+  t.test(`random datagrams on ${kernel}`, { skip }, async (t) => {
+    const paths = openPaths(t, { flags });
+    const prng = new Prng(3);
+    const seen = { delivered: 0, punted: 0, passed: 0 };
+    for (let run = 0; run < fuzzRuns(2500); run++) {
+      const whole = datagramOf(randomFrame(prng, station(3), STATIONS), {
+        source: vtepAddressOf(pick(prng, [...'bbbbbbbacz'])),
+        port: pick(prng, [0xf123, 0x9000]),
+        vni: prng.chance(0.9) ? '001001' : '001002',
+      });
+      const sent = prng.chance(0.2) ? damage(prng, whole, 50, 54) : whole;
+      const { verdict, frame, counted } = paths.kernel('from_ethernet', sent);
+      const expected = paths.userspace(sent.subarray(42), sent.subarray(26, 30).join('.'));
+      if (counted === 'rx_frames') {
+        seen.delivered += 1;
+        same([verdict, checksum(sent.subarray(14, 34))], [TC_ACT.REDIRECT, 0]);
+        same([[frame[5], frame]], expected);
+        continue;
+      }
+      same(
+        [verdict, frame.subarray(0, 34), frame.subarray(42)],
+        [TC_ACT.UNSPEC, sent.subarray(0, 34), sent.subarray(42)],
+      );
+      const selectsDevice = frame.readUInt16BE(34) >= CONSTANTS.SOURCE_PORT_MIN;
+      seen[counted === 'punts' ? 'punted' : 'passed'] += 1;
+      if (counted === 'punts') same(selectsDevice, false);
+      else if (sent === whole)
+        same([selectsDevice, expected], [true, [[sent[55], sent.subarray(50)]]]);
+    }
+    for (const [kind, count] of Object.entries(seen)) t.ok(count > 50, `${kind}: ${count}`);
+  });
+
+t.test('VXLAN that the host only routes stays unchanged', { skip }, async (t) => {
+  const sent = datagramOf(frameOf(3, 1), { destination: '192.0.2.77' });
+  t.same(openPaths(t).kernel('from_ethernet', sent), {
+    verdict: TC_ACT.UNSPEC,
+    frame: sent,
+    counted: 'nothing',
+  });
+});
+
+t.test('a punted datagram keeps a valid UDP checksum', { skip }, async (t) => {
+  const sumOf = (frame: Buffer) =>
+    checksum(Buffer.concat([Buffer.of(0, 17), frame.subarray(38, 40), frame.subarray(26)]));
+  const sent = datagramOf(frameOf(3, 1));
+  sent.writeUInt16BE(sumOf(sent), 40);
+  const { frame } = openPaths(t).kernel('from_ethernet', sent);
+  t.same([frame.readUInt16BE(34), sumOf(frame)], [0x7123, 0]);
+});
+
+t.test(
+  'nothing of an encrypted network, and nothing in bypass, is forwarded',
+  { skip },
+  async (t) => {
+    for (const options of [
+      { segment: { isEncrypted: true } },
+      { flags: () => CONSTANTS.SETTING_BYPASS },
+    ]) {
+      const { kernel } = openPaths(t, options);
+      t.equal(kernel('from_endpoint', frameOf(1, 3)).counted, 'punts');
+      t.equal(kernel('from_ethernet', datagramOf(frameOf(3, 1))).verdict, TC_ACT.UNSPEC);
+    }
+  },
+);
+
+t.test('the ingress network punts packets of outside clients', { skip }, async (t) => {
+  const { kernel } = openPaths(t, { segment: { isIngress: true } });
+  const outside = { source: '198.51.100.7' };
+  t.equal(kernel('from_ethernet', datagramOf(frameOf(3, 1))).counted, 'rx_frames');
+  t.equal(kernel('from_ethernet', datagramOf(frameOf(3, 1, outside))).counted, 'punts');
+  t.equal(kernel('from_endpoint', frameOf(1, 2, outside)).counted, 'punts');
+});
+
+t.test(
+  'a backend is punted while it has flows through a VIP and the agent runs',
+  { skip },
+  async (t) => {
+    const { kernel, programs } = openPaths(t);
+    const way = (to: number) => kernel('from_ethernet', datagramOf(frameOf(3, to))).counted;
+    const socket = openUdpSocket('127.0.0.1', 0);
+    programs.maps.sockets.set(indexKey(0), indexKey(socket));
+    const pairs = new VipPairs(programs.maps.vip_pairs);
+    const open = (flow: number) => pairs.opened(flow, 4097, 0x0a00_0103, 0x0a00_0101);
+    [7, 8].forEach(open);
+    pairs.closed(7);
+    t.same([way(1), way(2)], ['punts', 'rx_frames']);
+    pairs.closed(8);
+    t.equal(way(1), 'rx_frames');
+    open(7);
+    closeSync(socket);
+    t.equal(way(1), 'rx_frames');
+  },
+);
+
+t.test('the MTU applies to each segment of a super-frame', { skip }, async (t) => {
+  const { kernel } = openPaths(t);
+  const tcp = Buffer.concat([bytes('1000 0009 00000001 00000001 8010'), Buffer.alloc(3000)]);
+  const v6 = ethernet(
+    station(2).mac,
+    station(1).mac,
+    0x86dd,
+    ipv6({ source: 'fd00:1::1', destination: 'fd00:1::2', next: 6 }, tcp),
+  );
+  for (const [frame, largest] of [
+    [frameOf(1, 2, { protocol: 6 }, tcp), 1398],
+    [frameOf(1, 2, {}, tcp), 1422],
+    [v6, 1378],
+  ] as const) {
+    const way = (gsoSize: number) =>
+      kernel('from_endpoint', frame, Buffer.concat([Buffer.alloc(176), indexKey(gsoSize)])).counted;
+    t.same([way(largest), way(largest + 1)], ['local_frames', 'punts']);
+  }
+});
+
+t.test(
+  'flows spread over source ports, and a first fragment stays with its flow',
+  { skip },
+  async (t) => {
+    const { kernel } = openPaths(t);
+    const portOfFlow = (port: number, fields = {}) =>
+      kernel(
+        'from_endpoint',
+        frameOf(1, 3, fields, udp(port, 53, Buffer.alloc(8))),
+      ).frame.readUInt16BE(34);
+    t.ok(new Set(Array.from({ length: 100 }, (_, i) => portOfFlow(40_000 + i))).size > 90);
+    t.equal(portOfFlow(7, { fragmentWord: 0x2000 }), portOfFlow(7));
+  },
+);

@@ -1,0 +1,112 @@
+import { deepStrictEqual as same } from 'node:assert';
+import t from 'tap';
+import { Prng } from '../../../src/base/prng.js';
+import {
+  KernelTables,
+  type UnderlayRoute,
+} from '../../../src/dataplane/kernel/core/kernel-tables.js';
+import { CONSTANTS } from '../../../src/dataplane/kernel/wire/layout.js';
+import { deriveTables, type OverlayInputs } from '../../../src/dataplane/overlay/core/derive.js';
+import { diffTables, NOTHING_PUBLISHED } from '../../../src/dataplane/overlay/core/diff.js';
+import { fuzzRuns } from '../../support/fuzz.js';
+import { endpointOf, inputsOf, portOf } from '../../support/overlay.js';
+import { pick } from '../../support/random-frames.js';
+
+class FakeMap {
+  readonly values = new Map<string, Buffer>();
+  writes = 0;
+  entries() {
+    return [...this.values].map(([key, value]) => [Buffer.from(key, 'hex'), value] as const);
+  }
+  set(key: Buffer, value: Buffer) {
+    this.writes += 1;
+    this.values.set(key.toString('hex'), value);
+  }
+  delete(key: Buffer) {
+    this.writes += 1;
+    this.values.delete(key.toString('hex'));
+  }
+}
+
+const newMaps = () => ({
+  ports: new FakeMap(),
+  endpoints: new FakeMap(),
+  neighbors: new FakeMap(),
+  addresses: new FakeMap(),
+});
+type Maps = ReturnType<typeof newMaps>;
+const contents = (maps: Maps) => Object.values(maps).map(({ values }) => values);
+const writes = (maps: Maps) => Object.values(maps).reduce((sum, map) => sum + map.writes, 0);
+const DIRECT = { mtuBytes: 1500, direct: { ifindex: 2, source: 1, nextHop: 2 } };
+
+function startAgent(maps: Maps, route: () => UnderlayRoute | undefined = () => DIRECT) {
+  const tables = new KernelTables(maps, 4789, route);
+  let published = NOTHING_PUBLISHED;
+  const publish = (inputs: Partial<OverlayInputs>) => {
+    const change = diffTables(published, deriveTables(inputsOf(inputs)).tables);
+    published = change.published;
+    tables.apply(change.update);
+    for (const { index, mac } of change.update.portsSet)
+      tables.setLinks(index, { veth: mac % 256, tap: 500 + (mac % 256), isOnHost: false });
+    return maps;
+  };
+  return { tables, publish };
+}
+
+t.test('after any changes and restarts the maps equal those of a fresh start', async (t) => {
+  const prng = new Prng(5);
+  const maps = newMaps();
+  let route: UnderlayRoute | undefined = DIRECT;
+  let agent = startAgent(maps, () => route);
+  for (let step = 0; step < fuzzRuns(300); step++) {
+    if (prng.chance(0.1)) agent = startAgent(maps, () => route);
+    const owners = [1, 2, 3, 4, 5, 6].map((n) => [n, pick(prng, [...'aabc-'])] as const);
+    const inputs = {
+      ports: owners.filter(([, owner]) => owner === 'a').map(([n]) => portOf(n)),
+      endpoints: owners
+        .filter(([, owner]) => owner > 'a')
+        .map(([n, owner]) => endpointOf(owner, n)),
+      underlayMtuBytes: pick(prng, [1500, 1500, 9000]),
+      ownAddresses: prng.chance(0.5) ? ['198.51.100.1'] : [],
+    };
+    agent.publish(inputs);
+    if (prng.chance(0.2)) {
+      route = pick(prng, [DIRECT, { mtuBytes: 1400 }, undefined]);
+      agent.tables.reroute(agent.tables.vtepAddresses());
+    }
+    agent.tables.settle();
+    same(contents(maps), contents(startAgent(newMaps(), () => route).publish(inputs)));
+  }
+  t.ok(writes(maps) > 1000);
+});
+
+t.test('a restart writes nothing, and a moved endpoint is one write', async (t) => {
+  const ports = [portOf(1)];
+  const full = { ports, endpoints: [endpointOf('b', 2), endpointOf('b', 3)] };
+  const maps = startAgent(newMaps()).publish(full);
+  const before = writes(maps);
+  const next = startAgent(maps);
+  for (const inputs of [{}, { ports }, full]) next.publish(inputs);
+  next.tables.settle();
+  t.equal(writes(maps), before);
+  next.publish({ ports, endpoints: [endpointOf('b', 2), endpointOf('c', 3)] });
+  t.equal(writes(maps), before + 1);
+});
+
+t.test('the route decides who encapsulates', async (t) => {
+  const { SEND_DIRECT, SEND_BY_DEVICE } = CONSTANTS;
+  for (const [name, route, record, flags] of [
+    ['Ethernet', DIRECT, {}, SEND_DIRECT | SEND_BY_DEVICE],
+    ['a small MTU', { ...DIRECT, mtuBytes: 1499 }, {}, SEND_BY_DEVICE],
+    ['another port', DIRECT, { vtepPort: 8472 }, SEND_DIRECT],
+    ['IPv6', { mtuBytes: 1520 }, { vtepAddress: 'fd00::2' }, SEND_BY_DEVICE],
+    ['IPv6 with a small MTU', { mtuBytes: 1519 }, { vtepAddress: 'fd00::2' }, 0],
+    ['no route', undefined, {}, undefined],
+  ] as const) {
+    const maps = startAgent(newMaps(), () => route).publish({
+      ports: [portOf(1)],
+      endpoints: [endpointOf('b', 2, record)],
+    });
+    t.equal(maps.endpoints.values.get('0110000002420a0001020000')?.readUInt16LE(34), flags, name);
+  }
+});
