@@ -100,14 +100,21 @@ for (const [crashed, other, third] of [
 }
 
 t.test(
-  'a stopped agent removes its interfaces, and restores them when it starts',
+  'on the userspace path a stopped agent removes its interfaces, and restores them when it starts',
   { skip },
   async (t) => {
     const { lab, endpoints } = await sharedMesh();
     const { netns: a, address: addressA } = endpoints.node1;
     const { netns: b, address: addressB } = endpoints.node2;
     const before = identityOf(await lab.status('node2'));
-    await lab.shoal('node2', 'network', 'attach', 'mesh', '--host');
+    const userspace = { driver: 'native' } as const;
+    await lab.lab.stopAgent('node2');
+    await lab.lab.startAgents(userspace);
+    await until(
+      'the host is attached',
+      15_000,
+      async () => (await lab.shoal('node2', 'network', 'attach', 'mesh', '--host')).code === 0,
+    );
     const linksOfNode = async () =>
       (await must(lab.lab.commandIn('node2', ['ip', '-br', 'link']))).match(/^[\w-]+/gm);
     // The interfaces of the ingress network and of the attached host.
@@ -123,7 +130,7 @@ t.test(
     t.notOk(existsSync(socket), 'no socket');
     t.equal(await a.ping(addressB, { timeoutMs: 200 }), 0);
 
-    await lab.lab.startAgents();
+    await lab.lab.startAgents(userspace);
     await until('the attachments are restored', 15_000, async () => {
       const { attachments, state } = await lab.status('node2');
       return state === 'active' && attachments.length === 2;

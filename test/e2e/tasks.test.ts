@@ -69,7 +69,7 @@ t.test('host tasks survive failures of their agent and of the manager', { skip }
       TIMEOUT_MS,
       async () => (await inside(pid, 'python3', '-c', FETCH)).code === 0,
     );
-    t.match((await inside(pid, 'ip', '-br', 'address')).stdout, /eth0 .* 10\.0\.1\.\d+\/24/);
+    t.match((await inside(pid, 'ip', '-br', 'address')).stdout, /eth0\b.* 10\.0\.1\.\d+\/24/);
   });
 
   await t.test('the same process continues when the agent restarts', async (t) => {

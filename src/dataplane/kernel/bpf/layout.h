@@ -26,6 +26,8 @@ struct settings {
   __u32 owner;
   /** Interface index of the vxlan device. */
   __u32 device;
+  /** Cache of `was_checked`: an underlay and an IPv4 address. The agent only clears it. */
+  __u64 checked;
   __be16 udp_port;
   /** Ports that the agent's sockets are bound to. */
   __u16 agent_port4;

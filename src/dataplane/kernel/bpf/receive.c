@@ -149,13 +149,17 @@ PROGRAM(from_device)(Skb skb) {
 }
 
 /** Whether `receive` has seen the datagram, and so has chosen its source port. */
-INLINE bool was_checked(struct bpf_sk_lookup* context) {
-  // Volatile: the verifier allows only plain loads from the context.
+INLINE bool was_checked(struct settings* config, volatile struct bpf_sk_lookup* context) {
+  // GRO looks the socket up for every segment, where two hash look-ups are too slow. `local_ip4` is 0 for IPv6.
+  __be32 local4 = context->local_ip4;
+  __u64 arrival = (__u64)context->ingress_ifindex << 32 | local4;
+  if (local4 && arrival == config->checked) return true;
   volatile __u32* words = context->local_ip6;
   struct address local = {{words[0], words[1], words[2], words[3]}};
-  __be32 local4 = *(volatile __u32*)&context->local_ip4;
-  if (context->family == AF_INET) local = mapped(local4);
-  return lookup(&underlays, context->ingress_ifindex) && bpf_map_lookup_elem(&addresses, &local);
+  if (local4) local = mapped(local4);
+  if (!lookup(&underlays, arrival >> 32) || !bpf_map_lookup_elem(&addresses, &local)) return false;
+  if (local4 && !config->checked) config->checked = arrival;
+  return true;
 }
 
 /** At the socket look-up of the namespace, for as long as the agent runs. */
@@ -168,7 +172,7 @@ PROGRAM(select_socket)(struct bpf_sk_lookup* context) {
   if (context->local_port == (is_ipv6 ? config->agent_port6 : config->agent_port4)) return SK_DROP;
   if (context->local_port != be16(config->udp_port)) return SK_PASS;
   if (!(config->flags & SETTING_BYPASS) && selects_device(context->remote_port) &&
-      was_checked(context))
+      was_checked(config, context))
     return SK_PASS;
   void* socket = lookup(&sockets, is_ipv6);
   if (!socket) return SK_PASS;

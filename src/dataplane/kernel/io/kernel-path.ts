@@ -171,6 +171,7 @@ export class KernelPath {
     if (this.bypassReason !== before) this.#onBypass(this.bypassReason);
   }
 
+  /** Also clears the cache in `checked`. */
   #writeSettings(): void {
     const { programs, settings } = this.#started;
     const flags =
@@ -216,6 +217,7 @@ export class KernelPath {
       this.#staleFamilies.has(address.includes(':')),
     );
     this.#staleFamilies.clear();
+    this.#writeSettings();
     if (changed.size > 0) this.#tables.reroute(changed);
   }
 
@@ -223,6 +225,7 @@ export class KernelPath {
     this.#tables.settle();
     const links = await listLinks(netlink);
     await this.#underlays.settle(netlink, links);
+    this.#writeSettings();
     await this.#veths.removeOrphans(links);
   }
 

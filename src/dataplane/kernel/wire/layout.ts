@@ -34,6 +34,7 @@ export const STRUCTS = {
   settings: {
     owner: 'u32',
     device: 'u32',
+    checked: 'u64',
     udp_port: 'be16',
     agent_port4: 'u16',
     agent_port6: 'u16',
