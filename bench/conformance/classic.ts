@@ -481,6 +481,7 @@ export const CLASSIC_STATEMENTS: readonly Statement<ClassicTarget, State>[] = [
       const flags = ['-e', 'reschedule:on-node-failure', '-e', 'constraint:node==~node2'];
       await start(t, 'moves', ...flags);
       await mustBeOn(t, 'moves', 'node2');
+      await t.lab.partition(['node2']);
       await t.lab.stopAgent('node2', 'SIGKILL');
       await until('node2 is unhealthy', 60, async () =>
         /node2: \S+\n {3}└ Status: Unhealthy\n/.test(await ok(t, 'info')),

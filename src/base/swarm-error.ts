@@ -9,6 +9,8 @@ export type SwarmErrorDetail =
   | { readonly code: 'SWARM_INACTIVE' }
   /** The request requires a manager, and this node is a worker. */
   | { readonly code: 'SWARM_NOT_MANAGER' }
+  /** This manager has not loaded its state yet; retry shortly. */
+  | { readonly code: 'SWARM_STARTING' }
   /** `init` or `join` on a node that is already part of a swarm. */
   | { readonly code: 'SWARM_ALREADY_ACTIVE' }
   /** `leave` on a node that is not part of a swarm. */
@@ -93,3 +95,10 @@ export type ObjectKind =
   | 'config';
 
 export class SwarmError extends AgentError<SwarmErrorDetail> {}
+
+export function managerStarting(): SwarmError {
+  return new SwarmError(
+    { code: 'SWARM_STARTING' },
+    'this manager is starting: try again in a few seconds',
+  );
+}

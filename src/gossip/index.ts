@@ -3,11 +3,13 @@ import { assert } from '../base/assert.js';
 import { canonicalAddress } from '../base/ip-address.js';
 import type { Logger } from '../base/logger.js';
 import { SwarmError } from '../base/swarm-error.js';
+import { PROFILES, type SwimProfile } from './core/config.js';
+import type { ExpectedMember } from './core/restarts.js';
 import { type Member, type MemberChange, MemberList } from './io/member-list.js';
 import type { GossipKey } from './io/packet-cipher.js';
 import { RecordPlane, type RecordPlaneStats, type Records } from './io/record-plane.js';
 import { Swim } from './io/swim.js';
-import type { SwimNodeStats, SwimProfile } from './io/swim-node.js';
+import type { SwimNodeStats } from './io/swim-node.js';
 import type { TunnelHandler } from './io/tunnel.js';
 import { isMemberId, type MemberState } from './wire/update.js';
 
@@ -41,7 +43,7 @@ export interface GossipConfig {
 }
 
 export interface GossipStats extends SwimNodeStats {
-  /** Number of members by state, including this one. */
+  /** Number of members by SWIM's state, including this one. */
   readonly members: Readonly<Record<MemberState, number>>;
   readonly records: RecordPlaneStats;
 }
@@ -59,7 +61,11 @@ export class Gossip {
     const { self, bindAddress, port, profile, keys, log } = config;
     assert(isMemberId(self), 'a member id is 1 to 64 printable characters');
     const advertise = { address: advertisedAddress(config), port: config.advertisePort };
-    const members = new MemberList({ id: self, ...advertise, state: 'alive', incarnation: 0 });
+    const members = new MemberList(
+      { id: self, ...advertise, state: 'alive', incarnation: 0 },
+      bindAddress,
+      PROFILES[profile]().probeTimeoutMs,
+    );
     members.onChange((change) => logChange(log, self, change));
     const swimConfig = { self, bindAddress, port, advertise, profile, keys };
     const swim = await Swim.open(swimConfig, members);
@@ -93,6 +99,11 @@ export class Gossip {
   /** Sets the members that may connect over libp2p: peer ids by member id. */
   setAdmitted(members: ReadonlyMap<string, string>): void {
     this.#plane.setAdmitted(members);
+  }
+
+  /** Sets the members that count as `restarting`, not `dead`, while their host outlives their process. */
+  setExpected(members: ReadonlyMap<string, ExpectedMember>): void {
+    this.#members.setExpected(members);
   }
 
   /**
@@ -145,19 +156,29 @@ export class Gossip {
 
   /** Notifies other members for up to `timeoutMs`, then closes. */
   async leave(timeoutMs: number): Promise<void> {
+    await this.#notify(false, timeoutMs);
+    await this.close();
+  }
+
+  /** Notifies other members that this process exits and will restart. Only `close` may follow. */
+  announceRestart(timeoutMs: number): Promise<void> {
+    return this.#notify(true, timeoutMs);
+  }
+
+  async #notify(isRestart: boolean, timeoutMs: number): Promise<void> {
     let timer: NodeJS.Timeout | undefined;
     const expired = new Promise<void>((resolve) => {
       timer = setTimeout(resolve, timeoutMs);
     });
-    await Promise.race([this.#swim.leave(), expired]);
+    await Promise.race([this.#swim.leave(isRestart), expired]);
     clearTimeout(timer);
-    await this.close();
   }
 
   /** Closes without notifying other members: they detect the failure. */
   async close(): Promise<void> {
     if (this.#isClosed) return;
     this.#isClosed = true;
+    this.#members.close();
     await this.#swim.close();
     await this.#plane.close();
   }
@@ -187,6 +208,7 @@ function logChange(log: Logger, self: string, { member, from, forgotten }: Membe
   const { id, address, port, state, incarnation } = member;
   const detail = { member: id, address, port, from, state, incarnation };
   if (forgotten) log.debug(detail, 'member forgotten');
-  else if (state === 'suspect' || from === 'suspect') log.debug(detail, 'member state changed');
+  else if (state === 'suspect' || (from === 'suspect' && state === 'alive'))
+    log.debug(detail, 'member state changed');
   else log.info(detail, 'member state changed');
 }

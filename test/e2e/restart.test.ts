@@ -6,7 +6,7 @@ import { lostOf, type Netns, sentOf } from './support/netns.js';
 import { must, until } from './support/process.js';
 import { EchoStream } from './support/tcp.js';
 
-const skip = skipUnless('dig');
+const skip = skipUnless('dig', 'docker');
 
 const sharedMesh = shared(() => meshUp(t));
 
@@ -42,16 +42,16 @@ for (const [crashed, other, third] of [
     await lab.lab.stopAgent(crashed, 'SIGKILL');
     const state = await until('the other nodes detect the failure', 15_000, async () => {
       const member = await lab.member(other, crashed);
-      return member?.state === 'suspect' || member?.state === 'dead' ? member.state : undefined;
+      return member?.state === 'restarting' ? member.state : undefined;
     });
     t.comment(`${state} after ${Math.round(performance.now() - killedMs)} ms`);
     if (role === 'worker') {
       await until(
-        'the manager lists the node as down',
+        'the manager lists the node as disconnected',
         20_000,
-        async () => (await lab.nodeStates()).get(crashed) === 'down',
+        async () => (await lab.nodeStates()).get(crashed) === 'disconnected',
       );
-      t.comment(`down after ${Math.round(performance.now() - killedMs)} ms`);
+      t.comment(`disconnected after ${Math.round(performance.now() - killedMs)} ms`);
     }
     const query = ['dig', '@127.0.0.11', '+short', `on-${third}`];
     t.equal((await b.must(query)).trim(), endpoints[third].address, 'names resolve');
@@ -143,3 +143,76 @@ t.test(
     t.equal(await b.ping(addressA, { count: 5, intervalMs: 20 }), 5);
   },
 );
+
+t.test('tasks stay on a node while only its agent is away', { skip }, async (t) => {
+  const { lab } = await sharedMesh();
+  const docker = (line: string) => lab.dockerMust('node1', ...line.split(' '));
+  const running = async () => {
+    const tasks = (await lab.call('node1', 'GET', '/tasks')) as {
+      ID: string;
+      DesiredState: string;
+      Status: { State: string };
+    }[];
+    return tasks
+      .filter((task) => task.DesiredState === 'running' && task.Status.State === 'running')
+      .map(({ ID }) => ID);
+  };
+  const untilState = (node: string, state: string) =>
+    until(`${node} is ${state}`, 20_000, async () => (await lab.nodeStates()).get(node) === state);
+  const untilBack = async (node: string) => {
+    await lab.lab.startAgent(node);
+    await untilState(node, 'ready');
+    await until(`${node} has the same tables as node1`, 20_000, async () => {
+      const own = (await lab.status(node)).networks?.find(({ name }) => name === 'mesh');
+      return own?.tablesDigest === (await lab.network('node1', 'mesh')).tablesDigest;
+    });
+  };
+  await untilState('node2', 'ready');
+  await docker(
+    'service create -d --name idle --replicas 3 --network mesh --stop-grace-period 0s host sleep 600',
+  );
+  await until('the tasks run', 30_000, async () => (await running()).length === 3);
+  const before = await running();
+
+  for (const signal of ['SIGKILL', 'SIGTERM'] as const) {
+    const counts = new Set([(await lab.network('node3', 'mesh')).endpoints]);
+    let isBack = false;
+    const watch = async () => {
+      while (!isBack) counts.add((await lab.network('node3', 'mesh')).endpoints);
+    };
+    const restart = async () => {
+      await lab.lab.stopAgent('node2', signal);
+      await untilState('node2', 'disconnected');
+      await untilBack('node2');
+    };
+    await Promise.all([
+      watch(),
+      restart().finally(() => {
+        isBack = true;
+      }),
+    ]);
+    t.equal(counts.size, 1, `${signal}: other nodes keep all endpoints: ${[...counts]}`);
+    t.strictSame(await running(), before, `${signal}: the same tasks`);
+  }
+
+  await t.rejects(
+    docker('node update --label-add shoal.restart-grace=soon node2'),
+    /must be a duration/,
+  );
+  await docker('node update --label-add shoal.restart-grace=500ms node2');
+  await lab.lab.stopAgent('node2', 'SIGTERM');
+  await untilState('node2', 'down');
+  const moved = await until('a task is replaced after the grace period', 20_000, async () => {
+    const now = await running();
+    return now.length === 3 && now.join() !== before.join() ? now : undefined;
+  });
+  await untilBack('node2');
+  t.strictSame(await running(), moved, 'the return moves no task');
+
+  await lab.lab.stopAgent('node3', 'SIGTERM');
+  await untilState('node3', 'disconnected');
+  const lostMs = performance.now();
+  await lab.lab.partition(['node3']);
+  await untilState('node3', 'down');
+  t.pass(`down ${Math.round(performance.now() - lostMs)} ms after the loss of its host`);
+});

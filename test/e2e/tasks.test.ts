@@ -73,7 +73,7 @@ t.test('host tasks survive failures of their agent and of the manager', { skip }
   });
 
   await t.test('the same process continues when the agent restarts', async (t) => {
-    // Otherwise the manager would replace the tasks of the lost node.
+    // Adoption needs no manager.
     await lab.lab.signalAgent('node1', 'SIGKILL');
     await lab.lab.signalAgent('node2', 'SIGKILL');
     process.kill(pid, 0);

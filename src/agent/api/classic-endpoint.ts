@@ -163,6 +163,7 @@ function memberOf(node: NodeView, discovery: string | undefined): ClassicMember[
       memoryBytes: description.memoryBytes,
       labels: Object.fromEntries(visibleLabels),
       ...(state === 'ready' ? {} : { problem: stateMessage || `the node is ${state}` }),
+      isRestarting: state === 'disconnected',
       isActive: spec.availability === 'active',
     },
   ];

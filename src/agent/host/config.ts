@@ -8,6 +8,7 @@ import {
 } from '../../api/classic/index.js';
 import { BIND_WANTED, type BindTo, parseBindTo } from '../../base/access-labels.js';
 import { AgentError } from '../../base/error.js';
+import { readRestartGrace } from '../../base/restart-grace.js';
 import type { GenericResource } from '../../base/swarm-model.js';
 import { proxyThreads } from '../../dataplane/ingress/index.js';
 import { parseGenericResources } from './generic-resources.js';
@@ -191,7 +192,10 @@ export function loadConfig(flags: Readonly<Record<string, unknown>>): AgentConfi
     const where = Object.hasOwn(given, key) ? `--${key}` : `'${key}' in ${path}`;
     throw invalid(key, `${where}: ${issue?.message.toLowerCase() ?? 'invalid'}`);
   }
-  return fromKeys(parsed.data);
+  const loaded = fromKeys(parsed.data);
+  const { problem } = readRestartGrace(loaded.labels);
+  if (problem !== undefined) throw invalid('label', problem);
+  return loaded;
 }
 
 function fromKeys(keys: Parsed): AgentConfig {

@@ -420,7 +420,7 @@ function defaultName(target: AttachTarget, hostname: string): string {
 }
 
 /** `undefined` if the namespace was deleted. */
-function currentIdentityOf(netns: string | undefined): string | undefined {
+export function currentIdentityOf(netns: string | undefined): string | undefined {
   try {
     return identityOf(netns);
   } catch {

@@ -9,7 +9,11 @@ import {
   type IngressEndpoint,
   type PortProblem,
 } from '../../dataplane/ingress/index.js';
-import { type EndpointRecord, ingressSubnets } from '../../dataplane/overlay/index.js';
+import {
+  type EndpointRecord,
+  endpointStateOf,
+  ingressSubnets,
+} from '../../dataplane/overlay/index.js';
 import type { PublishedTask } from '../../runtime/index.js';
 import type { AgentConfig } from '../host/config.js';
 import { INGRESS_IFNAME } from '../host/interfaces.js';
@@ -200,8 +204,7 @@ function endpointsOf(view: IngressView): IngressEndpoint[] {
       taskId: record.service.taskId,
       slot: record.service.slot,
       addresses: record.addresses.map(withoutPrefix),
-      // A node that appears dead may only be partitioned: its tasks keep their connections.
-      state: state === 'dead' ? 'draining' : (record.state ?? 'ready'),
+      state: endpointStateOf(record, state),
       isLocal: false,
       isFailing: record.isFailing,
       answersDatagrams: record.answersDatagrams === true,

@@ -6,7 +6,7 @@ import { SwarmError } from '../../base/swarm-error.js';
 import type { Assignments, Manager, ManagerSession, NodeIdentity } from '../../control/index.js';
 import { balanceOfLabels } from '../../dataplane/ingress/index.js';
 import { EgressBridge, listeningPorts, openTcpClientInNetns } from '../../dataplane/io/index.js';
-import { type EndpointRecord, encodeEndpointRecord } from '../../dataplane/overlay/index.js';
+import type { EndpointRecord } from '../../dataplane/overlay/index.js';
 import { Gossip } from '../../gossip/index.js';
 import type { AgentConfig } from '../host/config.js';
 import { ARCHITECTURE } from '../host/facts.js';
@@ -14,7 +14,7 @@ import { underlayMtuBytes } from '../host/interfaces.js';
 import type { Log } from '../host/log.js';
 import type { SavedSwarm, StateFile } from '../host/state-file.js';
 import { type Attachment, viewOf } from '../network/attachment.js';
-import { Attachments } from '../network/attachments.js';
+import { Attachments, currentIdentityOf } from '../network/attachments.js';
 import type { Dataplane } from '../network/dataplane.js';
 import { hostPortsOf, NodeIngress } from '../network/ingress.js';
 import { NameServers, type NameTotals } from '../network/name-servers.js';
@@ -30,6 +30,7 @@ import { NodeChecks } from '../tasks/task-checks.js';
 import { RECORD_HEAD_START_MS, TaskInterfaces } from '../tasks/task-interfaces.js';
 import { GossipSync } from './gossip-sync.js';
 import { areInternal, attachableNetwork, findNetwork, type Underlay } from './networks.js';
+import { OwnRecords } from './own-records.js';
 import { type RecordStats, TablePublisher } from './table-publisher.js';
 
 export interface ActiveSwarmOptions {
@@ -51,6 +52,8 @@ export interface ActiveSwarmOptions {
 }
 
 const LEAVE_GOSSIP_MS = 2000;
+/** Time for requests in progress after other nodes were notified of a restart. */
+const RESTART_DRAIN_MS = 400;
 /** Tasks that have not stopped by then are killed. */
 const LEAVE_TASKS_MS = 15_000;
 
@@ -72,6 +75,7 @@ export class ActiveSwarm {
   readonly #peerServer: PeerServer;
   readonly #names: NameServers;
   readonly #gossipSync: GossipSync;
+  readonly #ownRecords: OwnRecords;
   readonly #tables: TablePublisher;
   readonly #unsubscribe: (() => void)[] = [];
   #tasks: NodeTasks | undefined;
@@ -126,6 +130,13 @@ export class ActiveSwarm {
       addPort: (attachment, fd) => this.#addPort(attachment, fd),
       changed: (attachment) => this.#onAttachmentChanged(attachment),
       removePort: (attachment) => this.#removePort(attachment),
+    });
+    this.#ownRecords = new OwnRecords({
+      dataDir: config.dataDir,
+      records: gossip.records,
+      log,
+      identityOf: currentIdentityOf,
+      confirmedAssignments: () => (session.isConfirmed ? this.#assignments : undefined),
     });
     this.#gossipSync = new GossipSync(gossip, this.attachments, self);
     this.ingress = new NodeIngress(log, this.attachments, config);
@@ -259,8 +270,12 @@ export class ActiveSwarm {
     await this.gossip.leave(LEAVE_GOSSIP_MS);
   }
 
-  /** Tasks keep running; attachments are restored at the next start. */
+  /** Tasks keep running and their records stay published; attachments are restored at the next start. */
   async close(): Promise<void> {
+    if (this.#isClosed) return;
+    await this.gossip.announceRestart(LEAVE_GOSSIP_MS);
+    const hasBackends = this.attachments.list().some((a) => a.assigned?.purpose === 'task');
+    if (hasBackends && this.gossip.members().length > 1) await delay(RESTART_DRAIN_MS);
     await this.#stop(false);
     await this.gossip.close();
   }
@@ -277,7 +292,9 @@ export class ActiveSwarm {
     this.peers.close();
     this.#peerServer.close();
     await this.ingress.close();
+    if (!forget) this.#ownRecords.close(false);
     await this.attachments.close(forget);
+    if (forget) this.#ownRecords.close(true);
     if (forget) await this.egress.remove();
     this.#isClosed = true;
     this.#tables.close();
@@ -288,12 +305,15 @@ export class ActiveSwarm {
   #subscribe(): void {
     this.#unsubscribe.push(
       this.session.onAssignments((assignments) => this.#onAssignments(assignments)),
-      this.gossip.onMembers(() => this.#onMembers()),
       this.gossip.records.onChange(() => this.#tables.schedule()),
     );
     // Members and assignments may have changed while the ports were opened, which takes seconds on a busy host.
-    this.#onMembers();
+    // Assignments first: they contain the grace periods of restarting members.
     this.#onAssignments(this.session.assignments() ?? this.#assignments);
+    this.#unsubscribe.push(this.gossip.onMembers(() => this.#onMembers()));
+    this.#onMembers();
+    const networkIds = new Set(this.#assignments.networks.map(({ id }) => id));
+    this.#ownRecords.restore(networkIds, this.underlay.address);
   }
 
   #onAssignments(assignments: Assignments): void {
@@ -309,7 +329,7 @@ export class ActiveSwarm {
   #onMembers(): void {
     const members = this.gossip.members();
     const peers = members.filter(
-      ({ id, state }) => id !== this.identity.nodeId && state !== 'dead' && state !== 'left',
+      ({ id, state }) => id !== this.identity.nodeId && (state === 'alive' || state === 'suspect'),
     );
     this.acknowledgements.setMembers(peers.map(({ id }) => id));
     this.manager?.reportMembership(new Map(members.map(({ id, state }) => [id, state])));
@@ -324,10 +344,10 @@ export class ActiveSwarm {
   }
 
   #onAttachmentChanged(attachment: Attachment): void {
-    const { saved, state } = attachment;
+    const { saved, state, netns } = attachment;
     if (state === 'up') {
-      const record = encodeEndpointRecord(this.#recordOf(attachment));
-      this.gossip.records.publish(saved.networkId, saved.id, record);
+      const record = this.#recordOf(attachment);
+      this.#ownRecords.publish(saved.id, { netns, netnsId: saved.netnsId, record });
     }
     this.#tables.schedule();
   }
@@ -335,7 +355,7 @@ export class ActiveSwarm {
   #removePort({ saved }: Attachment): void {
     this.dataplane.removePort(saved.id);
     this.#tables.publish();
-    this.gossip.records.publish(saved.networkId, saved.id, undefined);
+    this.#ownRecords.withdraw(saved.networkId, saved.id);
   }
 
   #recordOf(attachment: Attachment): EndpointRecord {

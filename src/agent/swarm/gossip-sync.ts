@@ -1,3 +1,4 @@
+import { RESTART_GRACE_MS } from '../../base/restart-grace.js';
 import type { Assignments } from '../../control/index.js';
 import type { Gossip } from '../../gossip/index.js';
 import type { Attachments } from '../network/attachments.js';
@@ -22,6 +23,16 @@ export class GossipSync {
     const peers = assignments.nodes.filter(({ id }) => id !== this.#self);
     this.#gossip.setKeys(assignments.gossipKeys);
     this.#gossip.setAdmitted(new Map(peers.map(({ id, peerId }) => [id, peerId])));
+    this.#gossip.setExpected(
+      new Map(
+        peers
+          .filter(({ state, gossipAddress }) => state !== 'down' && gossipAddress !== '')
+          .map(({ id, gossipAddress: address, gossipPort: port, restartGraceMs }) => [
+            id,
+            { endpoint: { address, port }, graceMs: restartGraceMs ?? RESTART_GRACE_MS },
+          ]),
+      ),
+    );
     this.#gossip.join(
       peers
         .filter(({ gossipAddress }) => gossipAddress !== '')

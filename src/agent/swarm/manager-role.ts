@@ -27,6 +27,10 @@ export class ManagerRole {
     this.#options = options;
   }
 
+  get isPromoting(): boolean {
+    return this.#promoting;
+  }
+
   /** Applies role changes until the node leaves this swarm. */
   follow(swarm: ActiveSwarm, saved: SavedSwarm): void {
     const { local, isActive } = this.#options;

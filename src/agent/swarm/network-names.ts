@@ -1,7 +1,7 @@
 import type { Assignments } from '../../control/index.js';
 import { balanceOfLabels } from '../../dataplane/ingress/index.js';
 import { type NamedService, type NetworkNames, serviceNames } from '../../dataplane/names/index.js';
-import type { OverlayInputs } from '../../dataplane/overlay/index.js';
+import { endpointStateOf, type OverlayInputs } from '../../dataplane/overlay/index.js';
 import type { Attachment } from '../network/attachment.js';
 import { vipsOn, withoutPrefix } from '../network/ingress.js';
 
@@ -22,11 +22,12 @@ export function namesOn(networkId: string, inputs: NameInputs): NetworkNames {
   const gone = new Set(
     members.filter(({ state }) => state === 'dead' || state === 'left').map(({ id }) => id),
   );
+  const states = new Map(members.map(({ id, state }) => [id, state]));
   const remote = endpoints
     .filter(
       ({ owner, record }) => record.networkId === networkId && owner !== self && !gone.has(owner),
     )
-    .map(({ record }) => record);
+    .map(({ owner, record }) => ({ ...record, state: endpointStateOf(record, states.get(owner)) }));
   const local = attachments
     .filter(({ saved }) => saved.networkId === networkId)
     .map(({ saved, assigned }) => ({

@@ -1,6 +1,6 @@
 import { discoveryLabel } from '../../api/classic/index.js';
 import type { InitRequest, JoinRequest, LocalSwarm } from '../../api/index.js';
-import { SwarmError } from '../../base/swarm-error.js';
+import { managerStarting, SwarmError } from '../../base/swarm-error.js';
 import type { NodeAvailability } from '../../base/swarm-model.js';
 import {
   forgetSwarm,
@@ -105,16 +105,23 @@ export class SwarmNode {
     return this.#phase.kind === 'active' ? this.#phase.swarm : undefined;
   }
 
-  /** @throws SwarmError SWARM_INACTIVE, SWARM_NOT_MANAGER */
+  /** @throws SwarmError SWARM_INACTIVE, SWARM_STARTING, SWARM_NOT_MANAGER */
   get manager(): Manager {
     const active = this.active;
     if (this.#phase.kind === 'locked') throw lockedError();
+    if (this.#isManagerStarting) throw managerStarting();
     if (active === undefined)
       throw new SwarmError({ code: 'SWARM_INACTIVE' }, 'this node is not part of a swarm');
     if (active.manager === undefined) {
       throw new SwarmError({ code: 'SWARM_NOT_MANAGER' }, 'this node is a worker: ask a manager');
     }
     return active.manager;
+  }
+
+  /** After a restart, or during a promotion. */
+  get #isManagerStarting(): boolean {
+    if (this.#phase.kind === 'returning') return this.#options.state.swarm?.manager === true;
+    return this.#role.isPromoting && this.active?.manager === undefined;
   }
 
   /** Resolves when the node has reconnected to its swarm after a restart, or after `timeoutMs`. */
@@ -287,6 +294,10 @@ export class SwarmNode {
 
   /** The part of `docker info` about the swarm. */
   describe(): LocalSwarm {
+    return { ...this.#describePhase(), isManagerStarting: this.#isManagerStarting };
+  }
+
+  #describePhase(): LocalSwarm {
     const phase = this.#phase;
     if (phase.kind === 'error') return { ...NO_SWARM, state: 'error', error: phase.message };
     if (phase.kind === 'locked') return { ...NO_SWARM, state: 'locked' };

@@ -1,4 +1,4 @@
-import { SwarmError } from '../../base/swarm-error.js';
+import { managerStarting, SwarmError } from '../../base/swarm-error.js';
 import type { AttachmentObject, NetworkObject } from '../../base/swarm-model.js';
 import type {
   AttachRequest,
@@ -110,7 +110,8 @@ export interface ClassicCommands {
 export function requireManager(backend: Pick<Backend, 'manager' | 'swarm'>): SwarmManager {
   const { manager } = backend;
   if (manager !== undefined) return manager;
-  const { state } = backend.swarm();
+  const { state, isManagerStarting } = backend.swarm();
+  if (isManagerStarting === true) throw managerStarting();
   if (state === 'locked')
     throw new SwarmError({ code: 'SWARM_LOCKED' }, 'unlock this manager first');
   if (state === 'inactive' || state === 'error')

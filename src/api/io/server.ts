@@ -305,7 +305,9 @@ export class ApiServer {
     }
     const refusal = refusalOf(error, context);
     if (refusal === undefined) this.#log.error({ err: error, path }, 'API request failed');
-    const { status, message } = refusal ?? internalError(error);
+    const { status, message, retryAfterSeconds } = refusal ?? internalError(error);
+    if (retryAfterSeconds !== undefined && !response.headersSent)
+      response.setHeader('Retry-After', retryAfterSeconds);
     if (status >= 500) this.#stats.failed += 1;
     else this.#stats.refused += 1;
     if (error instanceof ApiError && error.code === 'API_BODY_TOO_LARGE') {

@@ -63,6 +63,8 @@ export const controlRefusal = (status: ControlStatus, message: string) =>
 export interface Refusal {
   readonly status: number;
   readonly message: string;
+  /** For the header `Retry-After`. */
+  readonly retryAfterSeconds?: number;
 }
 
 /** Facts about the request that affect status or message. */
@@ -138,6 +140,8 @@ export function swarmRefusal(
       return context.creatingNetwork
         ? { status: 403, message: INACTIVE_TEXT }
         : { status: 503, message: WORKER_TEXT };
+    case 'SWARM_STARTING':
+      return { status: 503, message, retryAfterSeconds: 1 };
     case 'SWARM_ALREADY_ACTIVE':
       return { status: 503, message: ALREADY_TEXT };
     case 'SWARM_NOT_PART':

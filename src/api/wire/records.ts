@@ -49,6 +49,8 @@ export interface LocalSwarm {
   readonly error: string;
   /** This node is a manager. */
   readonly controlAvailable: boolean;
+  /** This node is a manager that cannot serve requests yet. */
+  readonly isManagerStarting?: boolean;
   /** `address`: `host:port` of the manager's control port. */
   readonly remoteManagers: readonly { readonly nodeId: string; readonly address: string }[];
   /** Number of nodes. This and the next two fields are present on managers only. */

@@ -1,4 +1,5 @@
 import { z } from 'zod';
+import { readRestartGrace } from '../../base/restart-grace.js';
 import type { ServiceObject, ServiceSpec, TaskObject } from '../../base/service-model.js';
 import { SwarmError } from '../../base/swarm-error.js';
 import type {
@@ -338,6 +339,8 @@ export class Manager {
 
   /** @throws SwarmError `SWARM_NOT_FOUND`, `SWARM_OUT_OF_SEQUENCE`, `SWARM_INVALID` for the role. */
   async updateNode(id: string, version: number, spec: NodeSpec): Promise<void> {
+    const { problem } = readRestartGrace(spec.labels);
+    if (problem !== undefined) throw new SwarmError({ code: 'SWARM_INVALID' }, problem);
     const node = this.#state.row('node', id);
     if (node?.manager !== undefined && spec.role === 'worker') this.#checkDemotion(node);
     await this.#propose({ kind: 'node_update', nodeId: id as NodeId, version, spec });

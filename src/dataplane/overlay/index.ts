@@ -21,4 +21,9 @@ export { type Tables, tablesDigest, VIP_MAC_TEXT } from './core/tables.js';
 export type { VipFlowObserver } from './core/vip-flows.js';
 export type { VipOutliers } from './core/vip-services.js';
 export { DEFAULT_SEGMENT_LIMITS, Vtep } from './core/vtep.js';
-export { type EndpointRecord, encodeEndpointRecord } from './wire/endpoint-record.js';
+export {
+  decodeEndpointRecord,
+  type EndpointRecord,
+  encodeEndpointRecord,
+  endpointStateOf,
+} from './wire/endpoint-record.js';

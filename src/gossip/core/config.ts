@@ -158,6 +158,14 @@ export function localConfig(): SwimConfig {
   });
 }
 
+export type SwimProfile = 'lan' | 'wan' | 'local';
+
+export const PROFILES: Readonly<Record<SwimProfile, () => SwimConfig>> = {
+  lan: lanConfig,
+  wan: wanConfig,
+  local: localConfig,
+};
+
 function validated(config: SwimConfig): SwimConfig {
   assert(config.probeTimeoutMs < config.probeIntervalMs, 'probeTimeoutMs is below probeIntervalMs');
   assert(config.exitCheckMs < config.watchIntervalMs, 'exitCheckMs is below watchIntervalMs');

@@ -34,7 +34,8 @@ export type SwimInput =
   | { readonly kind: 'join'; readonly seeds: readonly Endpoint[] }
   /** Hint that the member may have failed, such as a broken connection: checks it immediately. */
   | { readonly kind: 'check'; readonly member: MemberId }
-  | { readonly kind: 'leave' };
+  /** `isRestart`: announces the exit of this process instead of a departure for good. */
+  | { readonly kind: 'leave'; readonly isRestart?: boolean };
 
 /** Effects, in the order to perform them: report `changes`, send, connect; close if `hasLeft`. */
 export interface SwimReady {
@@ -122,6 +123,7 @@ export class Membership implements Core<SwimInput, SwimReady> {
   #leaveRepeatMs: number | undefined;
   #syncIntervalMs = SYNC_INTERVAL_MS_MIN;
   #isLeaving = false;
+  #isRestart = false;
   #hasLeft = false;
   #conflictRefutations = CONFLICT_REFUTATIONS_MAX;
   #conflictRefutationsAtMs = 0;
@@ -219,7 +221,7 @@ export class Membership implements Core<SwimInput, SwimReady> {
         break;
       }
       case 'leave':
-        this.#onLeave(nowMs);
+        this.#onLeave(input.isRestart === true, nowMs);
         break;
       default:
         unreachable(input);
@@ -545,7 +547,7 @@ export class Membership implements Core<SwimInput, SwimReady> {
     }
     const isSame = before?.state === update.state && sameEndpoint(before.endpoint, update.endpoint);
     if (isSame) return;
-    this.#changes.push({ update: kept, from: before?.state, forgotten: false });
+    this.#changes.push({ update, from: before?.state, forgotten: false });
   }
 
   // ---- periodic work
@@ -623,9 +625,10 @@ export class Membership implements Core<SwimInput, SwimReady> {
       nowMs + (isFast ? config.reconnectFastIntervalMs : config.reconnectSlowIntervalMs);
   }
 
-  #onLeave(nowMs: number): void {
+  #onLeave(isRestart: boolean, nowMs: number): void {
     if (this.#isLeaving) return;
     this.#isLeaving = true;
+    this.#isRestart = isRestart;
     this.#sendLeave();
     this.#leaveRepeatMs = nowMs + LEAVE_REPEAT_MS;
   }
@@ -637,9 +640,11 @@ export class Membership implements Core<SwimInput, SwimReady> {
     this.#hasLeft = true;
   }
 
-  /** `left` overrides all other states of an incarnation. */
+  /** Both states override `alive` and `suspect` of the same incarnation. */
   #sendLeave(): void {
-    const update: MemberUpdate = { ...this.#ownUpdate(), state: 'left' };
+    const update: MemberUpdate = this.#isRestart
+      ? { ...this.#ownUpdate(), state: 'dead', exited: true }
+      : { ...this.#ownUpdate(), state: 'left' };
     for (const member of this.#table.random(LEAVE_FANOUT, this.#prng, isActive)) {
       this.#out.send(member.update.endpoint, [updateMessage(update)]);
     }

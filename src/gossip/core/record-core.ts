@@ -3,10 +3,10 @@ import type { Core } from '../../base/core.js';
 import { Prng } from '../../base/prng.js';
 import { type Delta, DIRECTORY, eventBytes } from '../wire/record-delta.js';
 import type { ExchangeMessage } from '../wire/record-exchange.js';
-import type { MemberState } from '../wire/update.js';
 import { AntiEntropy, EXCHANGE_LIMITS, type ExchangeEnd } from './anti-entropy.js';
 import { type DialTarget, RecordDialer } from './record-dialer.js';
 import { type Hash, type Merged, RECORD_LIMITS, RecordTable } from './record-table.js';
+import type { MemberStatus } from './restarts.js';
 
 /** Collects writes for this time into one message. */
 const COALESCE_MS = 10;
@@ -39,7 +39,7 @@ const REPEAT_MS = 100;
 const TIMEOUTS_MAX = 2;
 
 export interface RecordMember extends DialTarget {
-  readonly state: MemberState;
+  readonly state: MemberStatus;
 }
 
 export interface RecordCoreConfig {

@@ -95,8 +95,8 @@ interface Topic {
  *
  * An owner never reuses an epoch: the first one is its start time, and each subscription takes the
  * next. The directory is a topic of all members that contains each owner's topics and their epochs.
- * It invalidates records written before a restart or unsubscription, and lists the subscribers of
- * each topic.
+ * It invalidates records of topics that their owner no longer subscribes to, and lists the
+ * subscribers of each topic.
  */
 export class RecordTable {
   readonly #self: string;
@@ -433,10 +433,10 @@ export class RecordTable {
     if (topic === DIRECTORY) return false;
     const directory = this.#topics.get(DIRECTORY)?.logs.get(owner);
     if (directory === undefined) return false;
-    if (epoch < directory.epoch) return true;
     const subscription = this.#subscriptions.get(owner)?.get(topic);
-    if (subscription === undefined) return false;
-    return subscription.active ? epoch < subscription.epoch : epoch <= subscription.epoch;
+    if (subscription === undefined) return epoch < directory.epoch;
+    // The log of an active subscription replaces the earlier one in a single step when it arrives.
+    return !subscription.active && epoch <= subscription.epoch;
   }
 
   #readDirectory(owner: string, log: RecordLog): void {

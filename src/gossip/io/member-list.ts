@@ -1,12 +1,21 @@
+import { CoreDriver } from '../../base/io/driver.js';
 import type { Change } from '../core/membership.js';
 import type { RoundTrip } from '../core/probe.js';
-import type { MemberState, MemberUpdate } from '../wire/update.js';
+import {
+  type ExpectedMember,
+  type MemberStatus,
+  Restarts,
+  type RestartsInput,
+  type RestartsReady,
+} from '../core/restarts.js';
+import type { MemberState } from '../wire/update.js';
+import { probeTcp } from './tcp-probe.js';
 
 export interface Member {
   readonly id: string;
   readonly address: string;
   readonly port: number;
-  readonly state: MemberState;
+  readonly state: MemberStatus;
   readonly incarnation: number;
   /** Smoothed round trip in milliseconds; absent before the first ack. */
   readonly rttMs?: number;
@@ -18,18 +27,30 @@ export interface MemberChange {
    * Previous state; `undefined` for a new member. Equal to the current one if only the address
    * changed, or for this member itself, the incarnation.
    */
-  readonly from: MemberState | undefined;
+  readonly from: MemberStatus | undefined;
   /** Removed from the list, a day after the member died or left. */
   readonly forgotten: boolean;
 }
 
-/** The main thread's copy of the member table. */
+/** The main thread's copy of SWIM's member table, in which restarting members are marked. */
 export class MemberList {
   readonly #members = new Map<string, Member>();
+  /** SWIM's own states. */
+  readonly #states = new Map<string, MemberState>();
   readonly #listeners = new Set<(change: MemberChange) => void>();
+  readonly #restarts: CoreDriver<RestartsInput, RestartsReady>;
+  readonly #bindAddress: string;
+  #expected: ReadonlyMap<string, ExpectedMember> = new Map();
+  #restarting: ReadonlySet<string> = new Set();
+  /** Applied together with their effect on restarts, so that a restarting member never appears dead. */
+  #pending: readonly Change[] = [];
 
-  constructor(self: Member) {
+  /** @param probeMs As for `Restarts`. */
+  constructor(self: Member, bindAddress: string, probeMs: number) {
     this.#members.set(self.id, self);
+    this.#states.set(self.id, 'alive');
+    this.#bindAddress = bindAddress;
+    this.#restarts = new CoreDriver(new Restarts(probeMs), (ready) => this.#perform(ready));
   }
 
   all(): Member[] {
@@ -38,7 +59,7 @@ export class MemberList {
 
   countByState(): Record<MemberState, number> {
     const counts = { alive: 0, suspect: 0, dead: 0, left: 0 };
-    for (const { state } of this.#members.values()) counts[state] += 1;
+    for (const state of this.#states.values()) counts[state] += 1;
     return counts;
   }
 
@@ -47,13 +68,14 @@ export class MemberList {
     return () => void this.#listeners.delete(listener);
   }
 
+  setExpected(members: ReadonlyMap<string, ExpectedMember>): void {
+    this.#expected = members;
+    this.#restarts.input({ kind: 'expected', members });
+  }
+
   onChanges(changes: readonly Change[]): void {
-    for (const { update, from, forgotten } of changes) {
-      const member = memberOf(update, this.#members.get(update.member)?.rttMs);
-      if (forgotten) this.#members.delete(member.id);
-      else this.#members.set(member.id, member);
-      for (const listener of this.#listeners) listener({ member, from, forgotten });
-    }
+    this.#pending = changes;
+    this.#restarts.input({ kind: 'changes', changes });
   }
 
   onRoundTrips(roundTrips: readonly RoundTrip[]): void {
@@ -62,9 +84,50 @@ export class MemberList {
       if (member !== undefined) this.#members.set(id, { ...member, rttMs });
     }
   }
-}
 
-function memberOf(update: MemberUpdate, rttMs: number | undefined): Member {
-  const { member: id, state, incarnation } = update;
-  return { id, ...update.endpoint, state, incarnation, ...(rttMs === undefined ? {} : { rttMs }) };
+  close(): void {
+    this.#restarts.stop();
+  }
+
+  #perform({ restarting, connects }: RestartsReady): void {
+    const before = this.#restarting;
+    // Only the last change of a member corresponds to `restarting`.
+    const changes = new Map(this.#pending.map((change) => [change.update.member, change]));
+    this.#restarting = restarting;
+    this.#pending = [];
+    for (const change of changes.values()) this.#apply(change);
+    if (restarting !== before) for (const id of [...before, ...restarting]) this.#refresh(id);
+    for (const { id, endpoint, timeoutMs } of connects)
+      probeTcp(endpoint, timeoutMs, this.#bindAddress, (result) =>
+        this.#restarts.input({ kind: 'connect', id, result }),
+      );
+  }
+
+  #apply({ update, forgotten }: Change): void {
+    const { member: id, endpoint, incarnation } = update;
+    this.#states.set(id, update.state);
+    const state = this.#statusOf(id);
+    if (forgotten) this.#states.delete(id);
+    this.#put({ ...this.#members.get(id), id, ...endpoint, state, incarnation }, forgotten);
+  }
+
+  /** Also lists a restarting member that SWIM does not know. */
+  #refresh(id: string): void {
+    const known = this.#members.get(id);
+    const endpoint = known ?? this.#expected.get(id)?.endpoint;
+    const state = this.#statusOf(id);
+    if (endpoint !== undefined && known?.state !== state)
+      this.#put({ id, incarnation: 0, ...endpoint, state }, false);
+  }
+
+  #statusOf(id: string): MemberStatus {
+    return this.#restarting.has(id) ? 'restarting' : (this.#states.get(id) ?? 'dead');
+  }
+
+  #put(member: Member, forgotten: boolean): void {
+    const from = this.#members.get(member.id)?.state;
+    if (forgotten) this.#members.delete(member.id);
+    else this.#members.set(member.id, member);
+    for (const listener of this.#listeners) listener({ member, from, forgotten });
+  }
 }

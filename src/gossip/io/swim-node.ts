@@ -6,7 +6,7 @@ import { isIP } from 'node:net';
 import { CoreDriver, nowMs } from '../../base/io/driver.js';
 import { canonicalAddress } from '../../base/ip-address.js';
 import { Prng } from '../../base/prng.js';
-import { lanConfig, localConfig, type SwimConfig, wanConfig } from '../core/config.js';
+import { PROFILES, type SwimProfile } from '../core/config.js';
 import { FLOOD_LIMITS, FloodGuard } from '../core/flood-guard.js';
 import {
   type Change,
@@ -27,8 +27,6 @@ import {
   PacketCipher,
 } from './packet-cipher.js';
 import { probeTcp } from './tcp-probe.js';
-
-export type SwimProfile = 'lan' | 'wan' | 'local';
 
 /** Plain data: it is passed to a worker thread. */
 export interface SwimNodeConfig {
@@ -74,12 +72,6 @@ const DATAGRAM_BYTES_MAX = 1_500;
 /** Room for the packets that arrive between two reads of the socket. */
 const RECEIVE_BUFFER_BYTES = 1 << 20;
 const TCP_PROBES_MAX = 128;
-
-const PROFILES: Readonly<Record<SwimProfile, () => SwimConfig>> = {
-  lan: lanConfig,
-  wan: wanConfig,
-  local: localConfig,
-};
 
 /**
  * Runs the membership core on a UDP socket. libuv reads at most 32 datagrams per loop iteration, so
@@ -181,10 +173,10 @@ export class SwimNode {
   }
 
   /** Resolves after the leave messages are sent, which takes 100 ms. */
-  leave(): Promise<void> {
+  leave(isRestart: boolean): Promise<void> {
     return new Promise((resolve) => {
       this.#hasLeft = resolve;
-      this.#driver.input({ kind: 'leave' });
+      this.#driver.input({ kind: 'leave', isRestart });
     });
   }
 
@@ -270,17 +262,11 @@ export class SwimNode {
       return;
     }
     this.#tcpProbes += 1;
-    const { bindAddress } = this.#config;
-    const localAddress = isWildcard(bindAddress) ? undefined : bindAddress;
-    probeTcp(endpoint, timeoutMs, localAddress, (result) => {
+    probeTcp(endpoint, timeoutMs, this.#config.bindAddress, (result) => {
       this.#tcpProbes -= 1;
       this.#driver.input({ kind: 'connect', id, result });
     });
   }
-}
-
-function isWildcard(address: string): boolean {
-  return address === '0.0.0.0' || address === '::';
 }
 
 /** Resolves names, which only seeds may have, and passes address literals through. */

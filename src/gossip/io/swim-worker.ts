@@ -12,7 +12,7 @@ export type ToSwimWorker =
   | { readonly kind: 'join'; readonly seeds: readonly Endpoint[] }
   | { readonly kind: 'check'; readonly member: MemberId }
   | { readonly kind: 'keys'; readonly keys: readonly GossipKey[] }
-  | { readonly kind: 'leave' };
+  | { readonly kind: 'leave'; readonly isRestart: boolean };
 
 /** Messages from the worker. The first one is `opened` or `failed`. */
 export type FromSwimWorker =
@@ -56,7 +56,7 @@ async function run(): Promise<void> {
       case 'keys':
         return shell.setKeys(message.keys);
       case 'leave':
-        return void shell.leave().then(() => post({ kind: 'left' }));
+        return void shell.leave(message.isRestart).then(() => post({ kind: 'left' }));
       default:
         return unreachable(message);
     }

@@ -65,10 +65,10 @@ export class Swim {
     return this.#stats;
   }
 
-  leave(): Promise<void> {
+  leave(isRestart: boolean): Promise<void> {
     return new Promise((resolve) => {
       this.#hasLeft = resolve;
-      this.#post({ kind: 'leave' });
+      this.#post({ kind: 'leave', isRestart });
     });
   }
 

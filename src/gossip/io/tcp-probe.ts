@@ -8,20 +8,21 @@ const GREETING = Buffer.from('\x13/multistream/1.0.0\n', 'latin1');
 /**
  * Probes a member over TCP: connects, sends the libp2p greeting and waits for the reply.
  *
- * @param localAddress Source address; chosen by the system if `undefined`.
+ * @param localAddress Source address; chosen by the system if it is a wildcard.
  * @param done Called exactly once, asynchronously.
  */
 export function probeTcp(
   endpoint: Endpoint,
   timeoutMs: number,
-  localAddress: string | undefined,
+  localAddress: string,
   done: (result: ConnectResult) => void,
 ): void {
   const family = isIP(endpoint.address);
+  const isWildcard = localAddress === '0.0.0.0' || localAddress === '::';
   const socket = connect({
     host: endpoint.address,
     port: endpoint.port,
-    ...(localAddress !== undefined && isIP(localAddress) === family ? { localAddress } : {}),
+    ...(!isWildcard && isIP(localAddress) === family ? { localAddress } : {}),
   });
   let isConnected = false;
   let isDone = false;

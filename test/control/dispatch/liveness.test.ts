@@ -303,3 +303,41 @@ t.test('a shorter heartbeat interval applies at once', async (t) => {
     ['3000 down #1 heartbeat failure', '3000 close #1 timeout'],
   );
 });
+
+t.test('a node whose agent restarts is disconnected, not down', async (t) => {
+  const away: Step[] = [
+    [0, open(), mine],
+    [100, close(), gossip('restarting')],
+    [200, row('disconnected', ME)],
+    [400_000, timeout],
+  ];
+  const after = (...steps: Step[]) => play(...away, ...steps).seen;
+  const first = '100 disconnected #1 the agent is restarting';
+  t.strictSame(after(), [first]);
+  t.strictSame(after([400_000, gossip('dead')]), [first, `400000 down #1 ${GONE}`]);
+  t.strictSame(
+    after([400_000, gossip('alive')], [414_999, timeout], [415_000, timeout]),
+    [first, '415000 down #1 heartbeat failure'],
+    'the new agent has three heartbeats to open a session',
+  );
+  t.strictSame(after([400_000, open(2), row('ready', ME, 2)], [410_000, timeout]), [first]);
+  t.strictSame(
+    play([100, lead(), row('ready', OTHER), gossip('restarting')]).seen,
+    [first],
+    'a manager',
+  );
+});
+
+t.test('a returning node is not down again before gossip can find it', async (t) => {
+  const lost: Step = [0, lead(), down, gossip('dead')];
+  t.strictSame(play(lost, [1_000, row('ready', ME, 2), open(2)], [10_999, timeout]).seen, []);
+  const back: Step = [1_000, row('ready', OTHER, 2)];
+  t.strictSame(play(lost, back, [10_999, timeout], [11_000, timeout]).seen, [
+    `11000 down #2 ${GONE}`,
+  ]);
+  t.strictSame(
+    play(lost, back, [2_000, gossip('alive')], [3_000, gossip('dead')]).seen,
+    [`3000 down #2 ${GONE}`],
+    'a new failure counts at once',
+  );
+});

@@ -24,7 +24,7 @@ export function skipUnless(...tools: readonly string[]): string | false {
 export interface Member {
   readonly id: string;
   readonly address: string;
-  readonly state: 'alive' | 'suspect' | 'dead' | 'left';
+  readonly state: 'alive' | 'suspect' | 'restarting' | 'dead' | 'left';
   readonly incarnation: number;
 }
 

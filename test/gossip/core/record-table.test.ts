@@ -184,6 +184,18 @@ t.test('the directory invalidates records from before an unsubscription or resta
   t.equal(b.merge(late, 0), 'epoch_void');
 });
 
+t.test('the records of a restarted owner are replaced without a gap', async (t) => {
+  const [a, again, b] = [tableOf('a'), tableOf('a', 5_000), tableOf('b')];
+  for (const table of [a, again, b]) table.subscribe(NET, 0);
+  for (const key of ['k', 'l']) a.publish(NET, key, bytes('v'), 0);
+  announce(a, b, DIRECTORY, NET);
+  again.publish(NET, 'k', bytes('w'), 0);
+  announce(again, b, DIRECTORY);
+  t.same(shown(b), ['a/k=v', 'a/l=v']);
+  announce(again, b, NET);
+  t.same(shown(b), ['a/k=w']);
+});
+
 t.test('overrides unknown writes with this node as owner, up to a limit', async (t) => {
   const a = tableOf('a', 1_000);
   a.subscribe(NET, 0);

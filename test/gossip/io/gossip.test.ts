@@ -176,3 +176,22 @@ t.test('rejects addresses that are no literals or not of this host', async (t) =
   t.strictSame(await rejection('here'), { code: 'SWARM_BAD_ADDRESS', kind: 'advertise' });
   t.strictSame(await rejection('192.0.2.1'), { code: 'SWARM_BAD_ADDRESS', kind: 'listen' });
 });
+
+t.test(
+  'a member that announces a restart never appears dead during its grace period',
+  async (t) => {
+    const endpoint = { address: '127.0.0.1', port: await freePort() };
+    const b = await openGossip('b', endpoint.port);
+    const a = await openGossip('a', await freePort());
+    t.teardown(() => Promise.all([a.close(), b.close()]));
+    a.setExpected(new Map([['b', { endpoint, graceMs: 60_000 }]]));
+    a.join([endpoint]);
+    await until('join', 10_000, () => allAlive([a, b]));
+    const states: string[] = [];
+    a.onMembers(({ member }) => member.id === 'b' && states.push(member.state));
+    await b.announceRestart(2_000);
+    await until('the announcement', 10_000, () => stateOf(a, 'b') === 'restarting');
+    a.setExpected(new Map([['b', { endpoint, graceMs: 0 }]]));
+    t.strictSame(states, ['restarting', 'dead']);
+  },
+);

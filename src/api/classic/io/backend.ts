@@ -8,6 +8,8 @@ export interface ClassicMember extends Origin {
   readonly problem?: string;
   /** Neither drained nor paused. */
   readonly isActive: boolean;
+  /** Only its agent is away: its containers still run. */
+  readonly isRestarting?: boolean;
 }
 
 /** The agent, as the classic endpoint needs it. */

@@ -80,7 +80,11 @@ export class Rescheduler {
   /** @returns Whether a node has failed or recovered recently. */
   #trackFailures(nowMs: number): boolean {
     const failed = new Set(
-      this.#cluster.members().flatMap(({ id, problem }) => (problem === undefined ? [] : [id])),
+      this.#cluster
+        .members()
+        .flatMap(({ id, problem, isRestarting }) =>
+          problem === undefined || isRestarting === true ? [] : [id],
+        ),
     );
     const isNew = [...failed].some((id) => !this.#failedSinceMs.has(id));
     const isRecovered = [...this.#failedSinceMs.keys()].some((id) => !failed.has(id));

@@ -1,3 +1,4 @@
+import { readRestartGrace } from '../../../base/restart-grace.js';
 import type { ServiceEntry, ServiceObject } from '../../../base/service-model.js';
 import type {
   AttachmentId,
@@ -64,6 +65,8 @@ function entryOf(node: NodeObject, before: NodeEntry | undefined): NodeEntry {
     dataPathAddress: node.dataPathAddress,
     gossipAddress: node.gossipAddress,
     gossipPort: node.gossipPort,
+    restartGraceMs: readRestartGrace({ ...node.description.engineLabels, ...node.spec.labels })
+      .graceMs,
   };
   const kept = before !== undefined && isSameEntry(before, entry) ? before : entry;
   entries.set(node, kept);

@@ -1,8 +1,8 @@
 import type { Core } from '../../../base/core.js';
 import type { NodeId, NodeObject } from '../../../base/swarm-model.js';
 
-/** State of a node according to gossip. */
-export type MembershipState = 'alive' | 'suspect' | 'dead' | 'left';
+/** State of a node according to gossip. `restarting`: its host is up, but its agent is not running. */
+export type MembershipState = 'alive' | 'suspect' | 'restarting' | 'dead' | 'left';
 
 /** Consecutive missed heartbeats after which a session times out, or a node without one is down. */
 const MISSED_HEARTBEATS_MAX = 3;
@@ -13,6 +13,8 @@ const PROBE_MS_MAX = 1_000;
  * alone takes some seconds longer to declare it dead.
  */
 const SUSPECT_MS = 2_000;
+/** Time for gossip to find a node again that was down and has opened a session. */
+const RETURN_MS = 10_000;
 /** Interval at which a report is repeated until the state shows it. */
 const REPORT_RETRY_MS = 2_000;
 
@@ -38,7 +40,7 @@ export type LivenessInput =
 
 export interface LivenessReport {
   readonly nodeId: NodeId;
-  readonly state: 'ready' | 'down';
+  readonly state: 'ready' | 'disconnected' | 'down';
   readonly message: string;
   /** The report is valid only while this is the node's latest session; 0 if it never had one. */
   readonly ifSession: number;
@@ -75,6 +77,10 @@ interface MonitoredNode {
   /** Start of gossip's suspicion. */
   suspectSinceMs: number | undefined;
   reportedMs: number | undefined;
+  /** When the node registered a session while gossip still reported it as failed. */
+  returnedMs: number | undefined;
+  /** Gossip reported a restart since the node's last session. */
+  wasRestarting: boolean;
 }
 
 /**
@@ -86,6 +92,9 @@ interface MonitoredNode {
  * one with any manager, or less if gossip reports it as dead or suspects it for `SUSPECT_MS`. While a
  * session is open, gossip only triggers a probe: a TCP connection to a host without power stays open for
  * long, and gossip (UDP) may be blocked where TCP is not.
+ *
+ * A node whose agent is restarting is `disconnected`: it keeps its tasks and gets no new ones. Gossip limits
+ * that time.
  *
  * Decisions are not stored here. A report is repeated until the state shows it, which makes up for lost
  * commands and leader changes.
@@ -161,6 +170,10 @@ export class Liveness implements Core<LivenessInput, LivenessReady> {
       const before = node.row;
       if (before === row) continue;
       node.row = row;
+      if (numberOf(before) !== numberOf(row)) {
+        node.wasRestarting = false;
+        if (before?.state === 'down') node.returnedMs = nowMs;
+      }
       if (before?.state !== row.state || numberOf(before) !== numberOf(row))
         node.reportedMs = undefined;
       if (before?.session?.manager !== row.session?.manager || numberOf(before) !== numberOf(row))
@@ -207,6 +220,8 @@ export class Liveness implements Core<LivenessInput, LivenessReady> {
       lostSinceMs: undefined,
       suspectSinceMs: undefined,
       reportedMs: undefined,
+      returnedMs: undefined,
+      wasRestarting: false,
     };
     this.#nodes.set(nodeId, node);
     return node;
@@ -221,6 +236,7 @@ export class Liveness implements Core<LivenessInput, LivenessReady> {
     const { local } = node;
     if (this.#membership.get(nodeId) !== 'suspect') node.suspectSinceMs = undefined;
     else node.suspectSinceMs ??= nowMs;
+    if (this.#membership.get(nodeId) !== 'dead') node.returnedMs = undefined;
     if (local?.open === true) this.#evaluateSession(nodeId, node, local, nowMs);
     if (local?.open === true) {
       node.lostSinceMs = undefined;
@@ -245,7 +261,10 @@ export class Liveness implements Core<LivenessInput, LivenessReady> {
     } else {
       // A response after the start of the suspicion refutes it.
       const isSuspected = suspectSinceMs !== undefined && local.receivedMs <= suspectSinceMs;
-      if (local.probeDeadlineMs === undefined && (isSuspected || this.#isDead(nodeId))) {
+      if (
+        local.probeDeadlineMs === undefined &&
+        (isSuspected || this.#isDead(nodeId, node, nowMs))
+      ) {
         local.probeDeadlineMs = nowMs + (isSuspected ? SUSPECT_MS : PROBE_MS_MAX);
         this.#probes.push(nodeId);
       }
@@ -273,14 +292,18 @@ export class Liveness implements Core<LivenessInput, LivenessReady> {
       return;
     }
     const ifSession = numberOf(row);
+    if (this.#membership.get(nodeId) === 'restarting') {
+      this.#onRestarting(row, node, nowMs);
+      return;
+    }
     const { local } = node;
-    node.lostSinceMs ??=
-      responsibility === 'own' && local?.number === ifSession ? local.receivedMs : nowMs;
+    const wasLocal = responsibility === 'own' && local?.number === ifSession;
+    node.lostSinceMs ??= wasLocal && !node.wasRestarting ? local.receivedMs : nowMs;
     const downAtMs = node.lostSinceMs + MISSED_HEARTBEATS_MAX * this.#heartbeatMs;
     // Ignore suspicions about sessions of other managers: after a start they may be out of date.
     const suspectSinceMs = local?.number === ifSession ? node.suspectSinceMs : undefined;
     const goneAtMs = (suspectSinceMs ?? Number.POSITIVE_INFINITY) + SUSPECT_MS;
-    if (this.#isDead(nodeId) || nowMs >= goneAtMs)
+    if (this.#isDead(nodeId, node, nowMs) || nowMs >= goneAtMs)
       this.#report({ nodeId, state: 'down', message: GONE, ifSession }, node, nowMs);
     else if (nowMs >= downAtMs)
       this.#report(
@@ -289,6 +312,15 @@ export class Liveness implements Core<LivenessInput, LivenessReady> {
         nowMs,
       );
     else this.#wakeAt(Math.min(downAtMs, goneAtMs));
+  }
+
+  /** The time to open a session starts when the restart ends. */
+  #onRestarting(row: NodeRow, node: MonitoredNode, nowMs: number): void {
+    node.wasRestarting = true;
+    node.lostSinceMs = undefined;
+    if (row.state === 'disconnected') return;
+    const report = { nodeId: row.id, message: RESTARTING, ifSession: numberOf(row) };
+    this.#report({ ...report, state: 'disconnected' }, node, nowMs);
   }
 
   #responsibilityFor({ session }: NodeRow): 'own' | 'orphan' | undefined {
@@ -306,7 +338,12 @@ export class Liveness implements Core<LivenessInput, LivenessReady> {
     this.#wakeAt((node.reportedMs ?? nowMs) + REPORT_RETRY_MS);
   }
 
-  #isDead(nodeId: NodeId): boolean {
+  /** A returning agent opens its session before its gossip port; reporting it as down would move tasks again. */
+  #isDead(nodeId: NodeId, { returnedMs }: MonitoredNode, nowMs: number): boolean {
+    if (returnedMs !== undefined && nowMs < returnedMs + RETURN_MS) {
+      this.#wakeAt(returnedMs + RETURN_MS);
+      return false;
+    }
     const state = this.#membership.get(nodeId);
     return state === 'dead' || state === 'left';
   }
@@ -322,6 +359,7 @@ function numberOf(row: NodeRow | undefined): number {
   return row?.session?.number ?? 0;
 }
 
+const RESTARTING = 'the agent is restarting';
 const GONE = 'no session, and gossip reports the node as failed';
 const TIMED_OUT = {
   own: 'heartbeat failure',

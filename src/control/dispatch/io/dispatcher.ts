@@ -24,6 +24,7 @@ import {
   Liveness,
   type LivenessInput,
   type LivenessReady,
+  type LivenessReport,
   type MembershipState,
 } from '../core/liveness.js';
 import {
@@ -86,7 +87,7 @@ export interface DispatchBackend {
    */
   setState(
     node: NodeId,
-    state: 'ready' | 'down',
+    state: LivenessReport['state'],
     message: string,
     ifSession: number,
   ): Promise<void> | void;
@@ -567,7 +568,7 @@ export class Dispatcher {
 
   async #setState(
     nodeId: NodeId,
-    state: 'ready' | 'down',
+    state: LivenessReport['state'],
     message: string,
     ifSession: number,
   ): Promise<void> {

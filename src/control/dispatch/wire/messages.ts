@@ -66,6 +66,8 @@ export interface NodeEntry {
   readonly dataPathAddress: string;
   readonly gossipAddress: string;
   readonly gossipPort: number;
+  /** Absent if the manager is older than this field. */
+  readonly restartGraceMs?: number;
 }
 
 export interface ClusterFacts {
@@ -213,6 +215,7 @@ const nodeEntrySchema: z.ZodType<NodeEntry> = z.object({
   dataPathAddress: textSchema,
   gossipAddress: textSchema,
   gossipPort: portSchema,
+  restartGraceMs: z.number().min(0).exactOptional(),
 });
 
 const changeSchema: z.ZodType<AssignmentsChange> = z.object({

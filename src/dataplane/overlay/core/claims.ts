@@ -1,5 +1,6 @@
 import { parseAddress } from '../../wire/address.js';
 import { type Mac, parseMac } from '../../wire/ethernet.js';
+import { endpointStateOf } from '../wire/endpoint-record.js';
 import {
   addressIn,
   type DeriveStats,
@@ -48,7 +49,8 @@ export function claimsOfRecord(
   if (exclusion !== undefined) return [exclusion];
   const remote = remoteOf({ address: record.vtepAddress, udpPort: record.vtepPort }, true);
   const fdb = { mac, entry: { vtep: remote.key, port: undefined, isStatic: false } };
-  return [{ key, remote, fdb, ...endpointClaim(owner, record, mac, plan as SegmentPlan, false) }];
+  const current = { ...record, state: endpointStateOf(record, ownerState) };
+  return [{ key, remote, fdb, ...endpointClaim(owner, current, mac, plan as SegmentPlan, false) }];
 }
 
 export function claimsOfStaticVtep(

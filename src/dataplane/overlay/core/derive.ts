@@ -5,7 +5,11 @@ import { BACKENDS_MAX } from '../../core/balance/backend-set.js';
 import type { BalanceConfig } from '../../core/balance/config.js';
 import { parseAddress } from '../../wire/address.js';
 import { type Mac, parseMac } from '../../wire/ethernet.js';
-import { decodeEndpointRecord, type EndpointRecord } from '../wire/endpoint-record.js';
+import {
+  decodeEndpointRecord,
+  type EndpointRecord,
+  endpointStateOf,
+} from '../wire/endpoint-record.js';
 import { SEGMENTS_MAX } from './counters.js';
 import { ingressSubnets } from './ingress-addresses.js';
 import { type AddressFamily, overlayMtuBytes } from './mtu.js';
@@ -83,7 +87,7 @@ export interface OverlayInputs {
   readonly underlayMtuBytes: number;
   readonly members: readonly {
     readonly id: string;
-    readonly state: 'alive' | 'suspect' | 'dead' | 'left';
+    readonly state: 'alive' | 'suspect' | 'restarting' | 'dead' | 'left';
   }[];
   /** Networks with an endpoint on this node. */
   readonly networks: readonly OverlayNetwork[];
@@ -367,7 +371,8 @@ class Derivation {
       const segment = this.#segmentOf(record, states.get(owner));
       if (segment === undefined) continue;
       const vtep = { address: record.vtepAddress, udpPort: record.vtepPort };
-      const { createdAtMs, mac, addresses, service, state = 'ready', isFailing } = record;
+      const { createdAtMs, mac, addresses, service, isFailing } = record;
+      const state = endpointStateOf(record, states.get(owner));
       const endpoint = { owner, createdAtMs, mac, addresses, segment, vtep };
       claims.push({ ...endpoint, service, state, isFailing, port: undefined });
     }

@@ -43,6 +43,7 @@ const schema = z.object({
     .exactOptional(),
   state: z.enum(['starting', 'ready', 'draining']).exactOptional(),
   isFailing: z.literal(true).exactOptional(),
+  outlivesAgent: z.literal(true).exactOptional(),
   answersDatagrams: z.boolean().exactOptional(),
   answersDatagrams6: z.boolean().exactOptional(),
 });
@@ -76,6 +77,8 @@ export interface EndpointRecord {
   readonly state?: 'starting' | 'ready' | 'draining';
   /** Its node's active health checks fail: excluded from load balancing while others are healthy. */
   readonly isFailing?: true;
+  /** Its node's data path also serves new flows to it while the agent is not running. */
+  readonly outlivesAgent?: true;
   /**
    * Whether UDP datagrams may be forwarded with the client's source address, because the task's
    * replies are routed back through the ingress network. Absent: no, or the agent is older.
@@ -91,6 +94,19 @@ export interface EndpointService {
   readonly taskId: string;
   /** Replica number from 1; 0 for services with one task per node. */
   readonly slot: number;
+}
+
+/**
+ * State of an endpoint for load balancing, given the gossip state of its node. A task that cannot answer gets no new
+ * flows but keeps the existing ones: its agent may be back soon, and a node that appears dead may only be partitioned.
+ */
+export function endpointStateOf(
+  { state = 'ready', service, outlivesAgent }: EndpointRecord,
+  ownerState: string | undefined,
+): NonNullable<EndpointRecord['state']> {
+  if (ownerState === 'dead') return 'draining';
+  const isPaused = ownerState === 'restarting' && service !== undefined && outlivesAgent !== true;
+  return isPaused && state === 'ready' ? 'draining' : state;
 }
 
 const encoder = new TextEncoder();

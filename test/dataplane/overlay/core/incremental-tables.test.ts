@@ -138,7 +138,11 @@ function changeAtRandom(node: ReturnType<typeof twins>, prng: Prng): void {
     setEndpoint,
     setEndpoint,
     () => node.ports.set(id, mostly({ ...endpoint, id, isTrusted: prng.chance(0.2) })),
-    () => node.members.set(owner, mostly(pick('alive', 'alive', 'suspect', 'dead', 'left'))),
+    () =>
+      node.members.set(
+        owner,
+        mostly(pick('alive', 'alive', 'suspect', 'restarting', 'dead', 'left')),
+      ),
     () =>
       node.services.set(
         serviceId,

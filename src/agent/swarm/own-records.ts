@@ -1,0 +1,164 @@
+import { mkdirSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { z } from 'zod';
+import type { Logger } from '../../base/logger.js';
+import { compareTaskStates } from '../../base/service-model.js';
+import type { Assignments } from '../../control/index.js';
+import {
+  decodeEndpointRecord,
+  type EndpointRecord,
+  encodeEndpointRecord,
+  endpointStateOf,
+} from '../../dataplane/overlay/index.js';
+import type { Records } from '../../gossip/index.js';
+
+/** Interval of the checks whether inherited endpoints still exist. */
+const SWEEP_INTERVAL_MS = 2000;
+
+const fileSchema = z.object({
+  schema: z.literal(1),
+  netns: z.string().optional(),
+  netnsId: z.string(),
+  record: z.looseObject({}),
+});
+
+interface OwnEndpoint {
+  /** As in `Attachment`. */
+  readonly netns?: string | undefined;
+  readonly netnsId: string;
+  readonly record: EndpointRecord;
+}
+
+export interface OwnRecordsOptions {
+  readonly dataDir: string;
+  readonly records: Pick<Records, 'publish'>;
+  readonly log: Logger;
+  /** Identity of the namespace that is at this path now; `undefined` if there is none. */
+  identityOf(netns: string | undefined): string | undefined;
+  /** `undefined` until a manager has sent them. */
+  confirmedAssignments(): Pick<Assignments, 'attachments' | 'tasks'> | undefined;
+}
+
+/**
+ * Publishes the endpoint records of this node, and saves them for the next agent.
+ *
+ * The first records of a new agent replace all those of the previous one on other nodes, while adopting tasks
+ * takes a while, or waits for a container engine. So the agent starts with the saved records, and keeps each
+ * until its endpoint is attached again or has gone. Files are not synced: no endpoint outlives its host.
+ */
+export class OwnRecords {
+  readonly #options: OwnRecordsOptions;
+  readonly #folder: string;
+  /** Endpoints of the previous agent that this one has not attached yet. */
+  readonly #inherited = new Map<string, OwnEndpoint>();
+  #sweeper: NodeJS.Timeout | undefined;
+  #isClosed = false;
+
+  constructor(options: OwnRecordsOptions) {
+    this.#options = options;
+    this.#folder = join(options.dataDir, 'endpoints');
+  }
+
+  /** Publishes the saved records. Call in the event loop turn in which gossip admits its first peers. */
+  restore(networkIds: ReadonlySet<string>, vtepAddress: string): void {
+    for (const id of this.#onDisk(() => readdirSync(this.#folder)) ?? []) {
+      const endpoint = this.#read(id);
+      if (!endpoint || !networkIds.has(endpoint.record.networkId) || !this.#exists(endpoint)) {
+        this.#delete(id);
+        continue;
+      }
+      const { record } = endpoint;
+      const state = endpointStateOf(record, 'restarting');
+      this.#inherited.set(id, endpoint);
+      this.#send(id, { ...record, vtepAddress, state });
+    }
+    this.#sweeper = setInterval(() => this.sweep(), SWEEP_INTERVAL_MS).unref();
+  }
+
+  publish(id: string, endpoint: OwnEndpoint): void {
+    if (this.#isClosed) return;
+    this.#inherited.delete(id);
+    this.#send(id, endpoint.record);
+    this.#onDisk(() => {
+      const partial = `${this.#folder}.partial`;
+      writeFileSync(partial, JSON.stringify({ schema: 1, ...endpoint }), { mode: 0o600 });
+      renameSync(partial, join(this.#folder, id));
+    });
+  }
+
+  withdraw(networkId: string, id: string): void {
+    if (this.#isClosed) return;
+    this.#inherited.delete(id);
+    this.#options.records.publish(networkId, id, undefined);
+    this.#delete(id);
+  }
+
+  /** Withdraws inherited records whose namespace is gone, or that the managers no longer assign. */
+  sweep(): void {
+    if (this.#inherited.size === 0) clearInterval(this.#sweeper);
+    const assignments = this.#options.confirmedAssignments();
+    const assigned = assignments && assignedIds(assignments);
+    for (const [id, endpoint] of this.#inherited)
+      if (assigned?.has(id) === false || !this.#exists(endpoint))
+        this.withdraw(endpoint.record.networkId, id);
+  }
+
+  /**
+   * Ignores further changes: the records stay published while the agent closes its attachments.
+   *
+   * @param forget Deletes the saved records.
+   */
+  close(forget: boolean): void {
+    this.#isClosed = true;
+    clearInterval(this.#sweeper);
+    if (forget) this.#onDisk(() => rmSync(this.#folder, { recursive: true }));
+  }
+
+  #send(id: string, record: EndpointRecord): void {
+    this.#options.records.publish(record.networkId, id, encodeEndpointRecord(record));
+  }
+
+  #exists({ netns, netnsId }: OwnEndpoint): boolean {
+    return this.#options.identityOf(netns) === netnsId;
+  }
+
+  /** `undefined` if the file is damaged, as after a power failure. */
+  #read(id: string): OwnEndpoint | undefined {
+    if (!/^[0-9a-z]{1,64}$/.test(id)) return undefined;
+    try {
+      const file = fileSchema.parse(JSON.parse(readFileSync(join(this.#folder, id), 'utf8')));
+      const record = decodeEndpointRecord(Buffer.from(JSON.stringify(file.record)));
+      return record && { ...file, record };
+    } catch {
+      return undefined;
+    }
+  }
+
+  #delete(id: string): void {
+    this.#onDisk(() => rmSync(join(this.#folder, id), { force: true }));
+  }
+
+  /** A failure only interrupts the endpoint at the next restart. */
+  #onDisk<Result>(operation: () => Result): Result | undefined {
+    try {
+      mkdirSync(this.#folder, { recursive: true, mode: 0o700 });
+      return operation();
+    } catch (error) {
+      this.#options.log.warn({ error: (error as Error).message }, 'endpoint records not saved');
+      return undefined;
+    }
+  }
+}
+
+function assignedIds({
+  attachments,
+  tasks,
+}: Pick<Assignments, 'attachments' | 'tasks'>): Set<string> {
+  const wanted = tasks.filter(
+    ({ desiredState }) => compareTaskStates(desiredState, 'shutdown') < 0,
+  );
+  return new Set([
+    ...attachments.map(({ id }) => id),
+    ...wanted.flatMap(({ networks }) => networks.map(({ attachmentId }) => attachmentId)),
+  ]);
+}

@@ -1,0 +1,159 @@
+import type { Core } from '../../base/core.js';
+import type { Endpoint } from '../wire/endpoint.js';
+import type { MemberState } from '../wire/update.js';
+import type { Change } from './membership.js';
+import type { Connect } from './outbox.js';
+import type { ConnectResult } from './probe.js';
+
+/** SWIM's state, or `restarting`: the process has exited, its host is up, and its grace period has not ended. */
+export type MemberStatus = MemberState | 'restarting';
+
+/** Consecutive unanswered probes after which a host is gone. */
+const FAILURES_MAX = 4;
+/** Concurrent probes; with more hosts, each is probed less often. */
+const PROBES_MAX = 128;
+/** Time for SWIM to find an expected member before its host is probed. */
+const DISCOVERY_MS = 3_000;
+
+export interface ExpectedMember {
+  readonly endpoint: Endpoint;
+  /** Longest restart. */
+  readonly graceMs: number;
+}
+
+export type RestartsInput =
+  | { readonly kind: 'timeout' }
+  /** All other members that may restart. */
+  | { readonly kind: 'expected'; readonly members: ReadonlyMap<string, ExpectedMember> }
+  | { readonly kind: 'changes'; readonly changes: readonly Change[] }
+  /** Result of the `Connect` with this id. */
+  | { readonly kind: 'connect'; readonly id: number; readonly result: ConnectResult };
+
+export interface RestartsReady {
+  /** The same object until its contents change. */
+  readonly restarting: ReadonlySet<string>;
+  readonly connects: readonly Connect[];
+}
+
+/** A member that SWIM does not list as alive. */
+interface Absent {
+  endpoint: Endpoint;
+  /** Start of the grace period. */
+  sinceMs: number;
+  hasExited: boolean;
+  failures: number;
+  /** Infinite while a probe is in progress. */
+  probeAtMs: number;
+}
+
+/**
+ * Tells a restarting process from a lost host. Only a running kernel refuses a TCP connection, so a member is
+ * restarting from its exit until its host stops answering such probes, or its grace period ends.
+ *
+ * Each member decides for itself. SWIM's states are not affected, so this also works for members of versions
+ * that know nothing of restarts.
+ */
+export class Restarts implements Core<RestartsInput, RestartsReady> {
+  readonly #probeMs: number;
+  /** Members that SWIM lists. */
+  readonly #listed = new Set<string>();
+  readonly #absent = new Map<string, Absent>();
+  readonly #probes = new Map<number, { readonly absent: Absent; readonly sentMs: number }>();
+  #expected: ReadonlyMap<string, ExpectedMember> = new Map();
+  #restarting: ReadonlySet<string> = new Set();
+  #connects: Connect[] = [];
+  #probeCount = 0;
+  #deadlineMs = Number.POSITIVE_INFINITY;
+
+  /** @param probeMs Timeout and interval of the probes of one host. */
+  constructor(probeMs: number) {
+    this.#probeMs = probeMs;
+  }
+
+  step(input: RestartsInput, nowMs: number): void {
+    if (input.kind === 'expected') this.#onExpected(input.members, nowMs);
+    else if (input.kind === 'connect') this.#onConnect(input.id, input.result);
+    else if (input.kind === 'changes')
+      for (const change of input.changes) this.#onChange(change, nowMs);
+    this.#evaluate(nowMs);
+  }
+
+  takeReady(): RestartsReady {
+    const connects = this.#connects;
+    this.#connects = [];
+    return { restarting: this.#restarting, connects };
+  }
+
+  nextDeadlineMs(): number | undefined {
+    return Number.isFinite(this.#deadlineMs) ? this.#deadlineMs : undefined;
+  }
+
+  /** SWIM never lists a member that exited before all running members started. */
+  #onExpected(members: ReadonlyMap<string, ExpectedMember>, nowMs: number): void {
+    this.#expected = members;
+    for (const id of this.#absent.keys())
+      if (!members.has(id) && !this.#listed.has(id)) this.#absent.delete(id);
+    for (const [id, { endpoint }] of members)
+      if (!this.#listed.has(id) && !this.#absent.has(id))
+        this.#absent.set(id, { ...absentAt(endpoint, nowMs), probeAtMs: nowMs + DISCOVERY_MS });
+  }
+
+  #onChange({ update, from, forgotten }: Change, nowMs: number): void {
+    const { member: id, state, endpoint, ageSeconds = 0 } = update;
+    if (forgotten) this.#listed.delete(id);
+    else this.#listed.add(id);
+    if (forgotten || state === 'alive' || state === 'left') {
+      this.#absent.delete(id);
+      return;
+    }
+    const absent = (from === 'suspect' && this.#absent.get(id)) || absentAt(endpoint, nowMs);
+    this.#absent.set(id, absent);
+    absent.endpoint = endpoint;
+    absent.hasExited ||= update.exited === true;
+    if (from !== undefined || state !== 'dead') return;
+    // It died before this member started, for an unknown reason: a restart until probes show otherwise.
+    absent.sinceMs -= ageSeconds * 1000;
+    absent.hasExited = true;
+  }
+
+  #onConnect(id: number, result: ConnectResult): void {
+    const probe = this.#probes.get(id);
+    if (probe === undefined) return;
+    this.#probes.delete(id);
+    const { absent, sentMs } = probe;
+    absent.probeAtMs = sentMs + this.#probeMs;
+    absent.hasExited ||= result === 'refused';
+    // After an exit, an accepted connection is the next process starting; before, it is a stalled one.
+    absent.failures = absent.hasExited && result !== 'timeout' ? 0 : absent.failures + 1;
+  }
+
+  #evaluate(nowMs: number): void {
+    const restarting = new Set<string>();
+    const due: Absent[] = [];
+    this.#deadlineMs = Number.POSITIVE_INFINITY;
+    for (const [id, absent] of this.#absent) {
+      const endMs = absent.sinceMs + (this.#expected.get(id)?.graceMs ?? 0);
+      if (nowMs >= endMs || absent.failures >= FAILURES_MAX) continue;
+      if (absent.hasExited) restarting.add(id);
+      const isDue = absent.probeAtMs <= nowMs;
+      if (isDue) due.push(absent);
+      this.#deadlineMs = Math.min(this.#deadlineMs, endMs, isDue ? endMs : absent.probeAtMs);
+    }
+    due.sort((a, b) => a.probeAtMs - b.probeAtMs);
+    for (const absent of due.slice(0, PROBES_MAX - this.#probes.size)) this.#probe(absent, nowMs);
+    const before = this.#restarting;
+    if (restarting.size !== before.size || [...restarting].some((id) => !before.has(id)))
+      this.#restarting = restarting;
+  }
+
+  #probe(absent: Absent, nowMs: number): void {
+    const id = ++this.#probeCount;
+    absent.probeAtMs = Number.POSITIVE_INFINITY;
+    this.#probes.set(id, { absent, sentMs: nowMs });
+    this.#connects.push({ id, endpoint: absent.endpoint, timeoutMs: this.#probeMs });
+  }
+}
+
+function absentAt(endpoint: Endpoint, nowMs: number): Absent {
+  return { endpoint, sinceMs: nowMs, hasExited: false, failures: 0, probeAtMs: nowMs };
+}

@@ -1,0 +1,104 @@
+import { readdirSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import t from 'tap';
+import { OwnRecords, type OwnRecordsOptions } from '../../../src/agent/swarm/own-records.js';
+import { silentLogger } from '../../../src/base/logger.js';
+import { decodeEndpointRecord, type EndpointRecord } from '../../../src/dataplane/overlay/index.js';
+
+const endpoint = (netns: string, more: Partial<EndpointRecord> = {}) => ({
+  netns,
+  netnsId: netns,
+  record: {
+    version: 1,
+    networkId: 'net',
+    vni: 4097,
+    mac: '02:42:0a:00:01:05',
+    addresses: ['10.0.1.5/24'],
+    name: 'web.1',
+    aliases: [],
+    vtepAddress: '192.0.2.1',
+    vtepPort: 4789,
+    createdAtMs: 1,
+    service: { id: 's', name: 'web', taskId: 't', slot: 1 },
+    state: 'ready',
+    ...more,
+  } as const,
+});
+
+/** A run of an agent, with the states of its published records. */
+function start(dataDir: string, more: Partial<OwnRecordsOptions> = {}) {
+  const states: Record<string, string | undefined> = {};
+  const own = new OwnRecords({
+    dataDir,
+    log: silentLogger,
+    identityOf: (netns) => netns,
+    confirmedAssignments: () => undefined,
+    records: {
+      publish(_topic, key, value) {
+        states[key] = value ? decodeEndpointRecord(value)?.state : 'withdrawn';
+      },
+    },
+    ...more,
+  });
+  own.restore(new Set(['net']), '192.0.2.1');
+  return { own, states };
+}
+
+t.test('the next agent starts with the records of the endpoints that still exist', async (t) => {
+  const dir = t.testdir();
+  const { own } = start(dir);
+  for (const id of ['kept', 'gone', 'detached']) own.publish(id, endpoint(id));
+  own.publish('served', endpoint('served', { outlivesAgent: true }));
+  own.publish('foreign', endpoint('foreign', { networkId: 'removed' }));
+  own.withdraw('net', 'detached');
+  writeFileSync(join(dir, 'endpoints/damaged'), '{"schema":1,');
+  const { states } = start(dir, { identityOf: (netns) => (netns === 'gone' ? 'other' : netns) });
+  t.strictSame(states, { kept: 'draining', served: 'ready' });
+  t.strictSame(readdirSync(join(dir, 'endpoints')), ['kept', 'served']);
+});
+
+t.test('an inherited record stays until its endpoint is gone or no longer assigned', async (t) => {
+  const dir = t.testdir();
+  const first = start(dir).own;
+  for (const id of ['adopted', 'waiting', 'replaced', 'exited']) first.publish(id, endpoint(id));
+  const task = (attachmentId: string, desiredState = 'running') => ({
+    desiredState,
+    networks: [{ attachmentId }],
+  });
+  const tasks = [task('waiting'), task('exited'), task('replaced', 'shutdown')];
+  let isLater = false;
+  const { own, states } = start(dir, {
+    identityOf: (netns) => (isLater && netns === 'exited' ? undefined : netns),
+    confirmedAssignments: () => (isLater ? ({ attachments: [], tasks } as never) : undefined),
+  });
+  own.sweep();
+  t.strictSame(Object.values(states), Array(4).fill('draining'), 'without a manager');
+  own.publish('adopted', endpoint('adopted'));
+  isLater = true;
+  own.sweep();
+  t.strictSame(states, {
+    adopted: 'ready',
+    waiting: 'draining',
+    replaced: 'withdrawn',
+    exited: 'withdrawn',
+  });
+});
+
+t.test('a stop keeps the records, leaving the swarm deletes them', async (t) => {
+  const dir = t.testdir();
+  const { own, states } = start(dir);
+  own.publish('a', endpoint('a'));
+  own.close(false);
+  own.withdraw('net', 'a');
+  t.strictSame(states, { a: 'ready' });
+  const next = start(dir);
+  t.strictSame(next.states, { a: 'draining' });
+  next.own.close(true);
+  t.strictSame(start(dir).states, {});
+});
+
+t.test('records are published although they cannot be saved', async (t) => {
+  const { own, states } = start(t.testdir({ endpoints: 'not a folder' }));
+  own.publish('a', endpoint('a'));
+  t.strictSame(states, { a: 'ready' });
+});

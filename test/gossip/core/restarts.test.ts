@@ -1,0 +1,91 @@
+import t from 'tap';
+import type { ConnectResult } from '../../../src/gossip/core/probe.js';
+import { Restarts, type RestartsInput } from '../../../src/gossip/core/restarts.js';
+import type { MemberState, MemberUpdate } from '../../../src/gossip/wire/update.js';
+
+const endpoint = { address: '192.0.2.1', port: 7946 };
+const grace = (graceMs: number, ids = ['a']): RestartsInput => ({
+  kind: 'expected',
+  members: new Map(ids.map((id) => [id, { endpoint, graceMs }])),
+});
+function swim(from: MemberState | undefined, state: MemberState, more = {}): RestartsInput {
+  const update = { member: 'a', state, incarnation: 1, endpoint, ...more } as MemberUpdate;
+  return { kind: 'changes', changes: [{ update, from, forgotten: false }] };
+}
+
+/** Runs inputs at their times against a host, until no deadline is left. @returns When restarts begin and end. */
+function play(host: (atMs: number) => ConnectResult, ...inputs: [number, RestartsInput][]) {
+  const core = new Restarts(500);
+  const queue: typeof inputs = [[0, grace(60_000)], ...inputs];
+  const times: number[] = [];
+  for (;;) {
+    queue.sort((a, b) => a[0] - b[0]);
+    const deadlineMs = core.nextDeadlineMs() ?? Infinity;
+    if (deadlineMs < (queue[0]?.[0] ?? Infinity)) queue.unshift([deadlineMs, { kind: 'timeout' }]);
+    const [nowMs = 0, input] = queue.shift() ?? [];
+    if (input === undefined) return times;
+    core.step(input, nowMs);
+    const { restarting, connects } = core.takeReady();
+    if (restarting.size !== times.length % 2) times.push(nowMs);
+    const result = host(nowMs);
+    for (const { id, timeoutMs } of connects)
+      queue.push([nowMs + (result === 'timeout' ? timeoutMs : 1), { kind: 'connect', id, result }]);
+  }
+}
+
+const up = () => 'refused' as const;
+const alive: [number, RestartsInput] = [0, swim(undefined, 'alive')];
+const exit: [number, RestartsInput] = [1000, swim('alive', 'dead', { exited: true })];
+const suspect: [number, RestartsInput] = [1000, swim('alive', 'suspect')];
+
+t.test('a member restarts from its exit until it is back or its grace period ends', async (t) => {
+  t.strictSame(play(up, alive, exit, [9000, swim('dead', 'alive')]), [1000, 9000]);
+  t.strictSame(play(up, alive, exit), [1000, 61_000]);
+  t.strictSame(play(up, alive, exit, [2000, grace(3_600_000)]), [1000, 3_601_000], 'extended');
+  t.strictSame(play(up, alive, exit, [2000, grace(0)]), [1000, 2000], 'cut short');
+  t.strictSame(play(up, alive, [1000, swim('alive', 'left')]), [], 'left for good');
+});
+
+t.test('a refused connection shows an exit that no member has reported', async (t) => {
+  t.strictSame(play(up, alive, suspect, [5000, swim('suspect', 'dead')]), [1001, 61_000]);
+  t.strictSame(play(up), [3001, 60_000], 'unknown to SWIM');
+});
+
+t.test('a lost host and a stalled process are not restarting', async (t) => {
+  for (const result of ['timeout', 'connected'] as const)
+    t.strictSame(
+      play(() => result, alive, suspect, [5000, swim('suspect', 'dead')]),
+      [],
+    );
+});
+
+t.test('a restart ends two seconds after the host is lost, but survives packet loss', async (t) => {
+  t.strictSame(
+    play((ms) => (ms < 5000 ? 'refused' : 'timeout'), alive, exit),
+    [1000, 7000],
+  );
+  t.strictSame(
+    play((ms) => (ms % 2000 ? 'timeout' : 'refused'), alive, exit),
+    [1000, 61_000],
+  );
+});
+
+t.test('a member that starts later does not extend the grace period', async (t) => {
+  t.strictSame(play(up, [0, swim(undefined, 'dead', { ageSeconds: 45 })]), [0, 15_000]);
+  t.strictSame(play(up, [0, swim(undefined, 'dead', { ageSeconds: 61 })]), []);
+});
+
+t.test('concurrent probes are limited, and each host gets its turn', async (t) => {
+  const core = new Restarts(500);
+  core.step(
+    grace(
+      60_000,
+      Array.from({ length: 200 }, (_, i) => `m${i}`),
+    ),
+    0,
+  );
+  core.step({ kind: 'timeout' }, 3000);
+  t.equal(core.takeReady().connects.length, 128);
+  for (let id = 1; id <= 200; id++) core.step({ kind: 'connect', id, result: 'refused' }, 4000);
+  t.equal(core.takeReady().restarting.size, 200);
+});
