@@ -11,11 +11,13 @@ import { EngineNetworks } from './api/container-networks.js';
 import { createContainerBackend } from './api/containers.js';
 import { openTcpListeners, tcpWarnings } from './api/tcp-listeners.js';
 import type { AgentConfig } from './host/config.js';
-import { lockDataDir } from './host/data-dir.js';
+import { explainDataDirError, lockDataDir } from './host/data-dir.js';
 import { Engine } from './host/engine.js';
 import { readFacts } from './host/facts.js';
-import { type Log, openLog } from './host/log.js';
+import { type Log, LogOutput, openLog } from './host/log.js';
 import { preflight } from './host/preflight.js';
+import { Reloader } from './host/reloader.js';
+import { ServiceManager } from './host/service-manager.js';
 import { StateFile } from './host/state-file.js';
 import { createMetrics } from './metrics/agent-metrics.js';
 import { plannedDataPathDriver, plannedIngressDriver } from './network/driver-info.js';
@@ -41,21 +43,33 @@ class ExitCode {
 /**
  * Runs the agent until SIGTERM or SIGINT.
  *
+ * @param load Reads the configuration again.
  * @returns 0 after a signal, 1 after an unrecoverable error, 70 after a bug.
  * @throws PreflightError, ConfigError, ApiError or SwarmError if it cannot start.
  */
-export async function runAgent(config: AgentConfig): Promise<number> {
+export async function runAgent(config: AgentConfig, load: () => AgentConfig): Promise<number> {
   preflight();
-  const unlock = lockDataDir(config.dataDir);
+  let unlock = () => {};
   try {
-    return await runLocked(config);
+    unlock = lockDataDir(config.dataDir);
+    return await runLocked(config, load);
+  } catch (error) {
+    throw explainDataDirError(config.dataDir, error);
   } finally {
     unlock();
   }
 }
 
-async function runLocked(config: AgentConfig): Promise<number> {
-  const log = openLog(config);
+async function runLocked(config: AgentConfig, load: () => AgentConfig): Promise<number> {
+  const output = new LogOutput(config.logFile);
+  const log = openLog(config, output);
+  const serviceManager = new ServiceManager(process.env, log);
+  const reloader = new Reloader(config, load, log);
+  reloader.handle(['log-file'], ({ logFile }) => output.open(logFile));
+  reloader.handle(['log-level'], ({ logLevel }) => {
+    log.level = logLevel;
+  });
+  process.on('SIGHUP', () => void reloader.reload());
   const exitCode = new ExitCode();
   // Before the proxy starts: its threads derive their maximum number of flows from the limit.
   const descriptors = await raiseDescriptorLimits();
@@ -73,7 +87,20 @@ async function runLocked(config: AgentConfig): Promise<number> {
   };
   const runtimes = await Runtimes.open(config, facts, engine, descriptors?.started, log);
   const node = new SwarmNode({ config, facts, state, log, onFatal, docker, runtimes });
-  const classic = { config, facts, node, state, docker, log, endpoints: new Set<symbol>() };
+  reloader.handle(['label', 'generic-resource'], ({ labels, genericResources }, isChanged) => {
+    Object.assign(facts, { labels, genericResources });
+    if (isChanged) node.active?.session.refreshRegistration();
+  });
+  const classic = {
+    config,
+    facts,
+    node,
+    state,
+    docker,
+    log,
+    reloader,
+    endpoints: new Set<symbol>(),
+  };
   const hostRuntime = runtimes.all.find(({ kind }) => kind === 'host');
   const metrics = createMetrics(node);
   const backend = createBackend({
@@ -83,6 +110,7 @@ async function runLocked(config: AgentConfig): Promise<number> {
     warnings: tcpWarnings(config),
     node,
     classic: classicCommands(classic),
+    reload: () => reloader.reload(),
     status: () => node.status(),
     metrics: () => metrics.text(),
   });
@@ -98,7 +126,7 @@ async function runLocked(config: AgentConfig): Promise<number> {
     });
   mkdirSync(dirname(config.socket), { recursive: true, mode: 0o755 });
   const api = await ApiServer.listen(
-    { socketPath: config.socket },
+    { socketPath: config.socket, group: config.socketGroup },
     {
       backend,
       log: log.child({ part: 'api' }),
@@ -126,7 +154,7 @@ async function runLocked(config: AgentConfig): Promise<number> {
         health: () => node.health(),
       });
     }
-    stopRenewal = await openTcpListeners({ api, config, node, log });
+    stopRenewal = await openTcpListeners({ api, config, node, log, reloader });
     if (config.classic !== undefined) classicEndpoint = await openClassic(classic, config.classic);
     await node.restore();
     networks?.open();
@@ -144,9 +172,11 @@ async function runLocked(config: AgentConfig): Promise<number> {
     },
     'agent started',
   );
-  if (config.logFile === undefined) printNextSteps(config, node);
+  serviceManager.ready(() => `swarm: ${node.describe().state}`);
+  if (config.logFile === undefined && process.stderr.isTTY) printNextSteps(config, node);
 
   const code = await exitCode.requested;
+  serviceManager.stopping();
   log.info({ code }, 'agent stopping');
   const timer = setTimeout(() => {
     log.error({ timeoutMs: SHUTDOWN_TIMEOUT_MS }, 'shutdown timed out');
@@ -165,7 +195,6 @@ function handleProcessEvents(log: Log, exitCode: ExitCode): void {
       exitCode.request(0);
     });
   }
-  process.on('SIGHUP', () => undefined);
   process.on('unhandledRejection', (reason) => {
     const error = reason instanceof Error ? reason : new Error(String(reason));
     log.error({ error: error.message, stack: error.stack }, 'unhandled rejection');

@@ -10,10 +10,15 @@ export function addAgentFlags(command: Command): Command {
       '--config <file>',
       `JSON file with these flags as keys (default: ${CONFIG_FILE_DEFAULT} if it exists)`,
     )
+    .option('--validate', 'check the configuration and exit')
     .option('--data-dir <dir>', 'directory for certificates and state (default: /var/lib/shoal)')
     .option(
       '--socket <path>',
       'unix socket of the Docker Engine API (default: /run/shoal/docker.sock)',
+    )
+    .option(
+      '--socket-group <group>',
+      'name or id of the group that may use the socket, which gives root access (default: docker if it exists)',
     )
     .option(
       '--engine-socket <path>',
@@ -111,7 +116,12 @@ function toKeys(options: Readonly<Record<string, unknown>>): Record<string, unkn
 
 /** @returns The exit code. */
 export async function runAgentCommand(options: Readonly<Record<string, unknown>>): Promise<number> {
-  const config = loadConfig(toKeys(options));
+  const { validate, ...flags } = toKeys(options);
+  const config = loadConfig(flags);
+  if (validate) {
+    process.stdout.write('configuration OK\n');
+    return 0;
+  }
   const { runAgent } = await import('./agent.js');
-  return runAgent(config);
+  return runAgent(config, () => loadConfig(flags));
 }

@@ -34,6 +34,7 @@ export type {
   OverlayEndpoint,
   PortItem,
   RecoverRequest,
+  ReloadResult,
   SwarmEvent,
   TaskLogQuery,
   TaskLogRecord,

@@ -14,6 +14,7 @@ import { addNodeCommands } from './node.js';
 import { formatValue, printJson } from './output.js';
 import { addPluginCommands, pluginArguments } from './plugin.js';
 import { addRecoverCommand } from './recover.js';
+import { addReloadCommand } from './reload.js';
 import { addRunCommand } from './run/command.js';
 import { addServiceCommands } from './service/command.js';
 import { addSnapshotCommands } from './snapshot.js';
@@ -26,7 +27,7 @@ import { addSwarmCommands } from './swarm.js';
  * Prints errors as one sentence on stderr; never throws.
  *
  * @param line Arguments without the interpreter and the script.
- * @returns The exit code: 0 on success, 1 on an error, 2 on a usage error, 70 on a bug, or the exit code of the
+ * @returns The exit code: 0 on success, 1 on an error, 2 on a usage or configuration error, 70 on a bug, or the exit code of the
  *   command that `run`, `lab exec` or `bench` executed.
  */
 export async function runCli(line: readonly string[]): Promise<number> {
@@ -104,6 +105,7 @@ export async function makeProgram(
   addServiceCommands(program);
   addStackCommands(program);
   addStatusCommand(program);
+  addReloadCommand(program, setExitCode);
   addFlowCommands(program);
   addHistoryCommand(program);
   addSnapshotCommands(program);

@@ -509,6 +509,10 @@ export class FakeBackend implements Backend, SwarmManager {
     return [];
   }
 
+  async reload() {
+    return { applied: [], needRestart: [], errors: [] };
+  }
+
   status(): unknown {
     return { members: [] };
   }

@@ -31,6 +31,7 @@ export interface BackendOptions {
   readonly warnings: readonly string[];
   readonly node: SwarmNode;
   readonly classic: ClassicCommands;
+  readonly reload: Backend['reload'];
   status(): unknown;
   metrics(): Promise<string>;
 }
@@ -130,6 +131,7 @@ export function createBackend(options: BackendOptions): Backend {
     classic: options.classic,
     flows: ({ service, limit }) => active().ingress.flows(service, limit),
     publishedPorts: () => portItems(active().ingress.stats().ports),
+    reload: options.reload,
     status: () => options.status(),
     metrics: () => options.metrics(),
     onEvent(listener) {

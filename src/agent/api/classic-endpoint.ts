@@ -13,6 +13,7 @@ import type { AgentConfig, ClassicConfig } from '../host/config.js';
 import { connectUnix } from '../host/engine.js';
 import type { StaticFacts } from '../host/facts.js';
 import type { Log } from '../host/log.js';
+import type { Reloader } from '../host/reloader.js';
 import type { StateFile } from '../host/state-file.js';
 import { ENGINE_PREFIX } from '../peers/peer-protocol.js';
 import type { SwarmNode } from '../swarm/swarm-node.js';
@@ -30,6 +31,7 @@ export interface ClassicOptions {
   readonly state: StateFile;
   readonly docker: ClassicFallback;
   readonly log: Log;
+  readonly reloader: Reloader;
   /** Open endpoints of this node, oldest first. The first one reschedules containers of failed nodes. */
   readonly endpoints: Set<symbol>;
 }
@@ -49,7 +51,7 @@ export async function openClassic(
   options: ClassicOptions,
   { address, tls, strategy, discovery }: ClassicConfig,
 ): Promise<OpenClassic> {
-  const { config, node, docker, endpoints } = options;
+  const { node, docker, endpoints } = options;
   const log = options.log.child({ part: 'classic' });
   const self = Symbol('endpoint');
   const server = await ClassicServer.open(address, tls === undefined ? 'none' : 'tls', {
@@ -62,7 +64,7 @@ export async function openClassic(
   endpoints.add(self);
   let stopRenewal = () => {};
   try {
-    if (tls !== undefined) stopRenewal = configureTls({ config, node, log }, tls.files, server);
+    if (tls !== undefined) stopRenewal = configureTls({ ...options, log }, tls.files, server);
   } catch (error) {
     endpoints.delete(self);
     await server.close();

@@ -5,6 +5,7 @@ import type { ApiServer, TcpListener, TlsMaterial } from '../../api/index.js';
 import { CLIENT_NAME, type Manager } from '../../control/index.js';
 import { type AgentConfig, type ApiTls, ConfigError } from '../host/config.js';
 import type { Log } from '../host/log.js';
+import type { Reloader } from '../host/reloader.js';
 import type { SwarmNode } from '../swarm/swarm-node.js';
 
 const DAY_MS = 86_400_000;
@@ -15,6 +16,7 @@ export interface TcpListenerOptions {
   readonly config: AgentConfig;
   readonly node: SwarmNode;
   readonly log: Log;
+  readonly reloader: Reloader;
 }
 
 /** The warning that `docker info` prints for an API without TLS, in Docker's words. */
@@ -51,7 +53,7 @@ export async function openTcpListeners(options: TcpListenerOptions): Promise<() 
 /**
  * Configures mutual TLS on a listener.
  *
- * @param files Certificate, key and client CA; `undefined`: use the swarm's CA, with automatic renewal.
+ * @param files Certificate, key and client CA, read again at each reload; `undefined`: use the swarm's CA, with automatic renewal.
  * @returns Stops the renewal.
  * @throws ConfigError if the files are invalid.
  */
@@ -61,6 +63,14 @@ export function configureTls(
   listener: Pick<TcpListener, 'useTls'>,
 ): () => void {
   if (files === undefined) return useSwarmCa(options, (material) => listener.useTls(material));
+  useFiles(files, listener);
+  return options.reloader.handle([], () => useFiles(files, listener));
+}
+
+function useFiles(
+  files: NonNullable<ApiTls['files']>,
+  listener: Pick<TcpListener, 'useTls'>,
+): void {
   try {
     listener.useTls(materialOf(files));
   } catch (error) {
@@ -69,7 +79,6 @@ export function configureTls(
       `invalid certificate files of the API: ${(error as Error).message}`,
     );
   }
-  return () => undefined;
 }
 
 function materialOf(files: { cert: string; key: string; ca: string }): TlsMaterial {

@@ -136,6 +136,8 @@ export interface NodeAddresses {
   readonly dataPathAddress: string;
   /** The advertised address is not one of this host's, such as a NAT address. It is never updated automatically. */
   readonly advertiseGiven?: boolean | undefined;
+  /** Interfaces that led to other networks when the address was chosen: theirs never replaces it. */
+  readonly otherInterfaces?: string[] | undefined;
 }
 
 /** The address options of `swarm init` and `swarm join`; empty: choose automatically. */
@@ -163,22 +165,51 @@ export function resolveAddresses(
   // 0.0.0.0 does not accept IPv6 connections; :: accepts both.
   const listenAddress =
     isUnspecified(listen.address) && advertise.address.includes(':') ? '::' : listen.address;
-  const isOwn = host.some(({ address }) => address === advertise.address);
+  const own = host.find(({ address }) => address === advertise.address);
+  const others = host.filter((one) => isReachable(one) && one.interfaceName !== own?.interfaceName);
+  const otherInterfaces = [...new Set(others.map(({ interfaceName }) => interfaceName))];
   return {
     listen: { ...listen, address: listenAddress },
     advertise,
     dataPathAddress,
-    ...(host.length > 0 && !isOwn && { advertiseGiven: true }),
+    ...(host.length > 0 && own === undefined && { advertiseGiven: true }),
+    ...(own !== undefined && others.length > 0 && { otherInterfaces }),
   };
 }
 
-/** Replaces a saved address that this host no longer has, if the new one is unambiguous. */
+/** Bridges of container engines and hypervisors. */
+const LOCAL_BRIDGE = /^(docker\d+|docker_gwbridge|br-[0-9a-f]{12}|(cni-)?podman\d+|virbr\d+)$/;
+
+function isReachable({ loopback, interfaceName, address }: HostAddress): boolean {
+  return !loopback && !LOCAL_BRIDGE.test(interfaceName) && !/^(169\.254\.|fe80:)/.test(address);
+}
+
+/** Whether the node advertises an address of this host that is not configured at present. */
+export function lacksAddress(saved: SavedSwarm, host: readonly HostAddress[]): boolean {
+  return (
+    saved.advertiseGiven !== true &&
+    !host.some(({ address }) => address === saved.advertise.address)
+  );
+}
+
+/**
+ * Replaces a saved address that this host no longer has, if the new one is unambiguous. At boot, other interfaces and
+ * the other address family may be up before the advertised one: they are no replacement.
+ */
 export function updateAddresses(saved: SavedSwarm, host: readonly HostAddress[]): SavedSwarm {
   const isOwn = (address: string) => host.some((own) => own.address === address);
   const { advertise, dataPathAddress } = saved;
-  if (saved.advertiseGiven === true || host.length === 0 || isOwn(advertise.address)) return saved;
+  if (!lacksAddress(saved, host)) return saved;
+  const family = advertise.address.includes(':') ? 'IPv6' : 'IPv4';
+  const candidates = host.filter(
+    (one) =>
+      isReachable(one) &&
+      one.family === family &&
+      !saved.otherInterfaces?.includes(one.interfaceName),
+  );
+  if (candidates.length === 0) return saved;
   try {
-    const address = defaultAdvertiseAddress(saved.listen, host);
+    const address = defaultAdvertiseAddress(saved.listen, candidates);
     return {
       ...saved,
       advertise: { ...advertise, address },

@@ -8,8 +8,10 @@ import {
 } from '../../api/classic/index.js';
 import { BIND_WANTED, type BindTo, parseBindTo } from '../../base/access-labels.js';
 import { AgentError } from '../../base/error.js';
+import { groupIdOf } from '../../base/io/groups.js';
 import { readRestartGrace } from '../../base/restart-grace.js';
 import type { GenericResource } from '../../base/swarm-model.js';
+import { decodeText } from '../../base/text-encoding.js';
 import { proxyThreads } from '../../dataplane/ingress/index.js';
 import { parseGenericResources } from './generic-resources.js';
 
@@ -37,6 +39,11 @@ const staticVtep = z.strictObject({
 const schema = z.strictObject({
   'data-dir': z.string().min(1).default('/var/lib/shoal'),
   socket: z.string().min(1).max(100).default('/run/shoal/docker.sock'),
+  'socket-group': z
+    .union([z.string(), z.number()])
+    .transform(String)
+    .refine((name) => groupIdOf(name) !== undefined, 'no such group: create it, or choose another')
+    .optional(),
   hostname: z
     .string()
     .min(1)
@@ -114,8 +121,11 @@ export interface ClassicConfig {
 }
 
 export interface AgentConfig {
+  /** The settings from which the other fields are derived. */
+  readonly keys: Parsed;
   readonly dataDir: string;
   readonly socket: string;
+  readonly socketGroup: string | undefined;
   readonly hostname: string;
   readonly logLevel: Parsed['log-level'];
   readonly logFile: string | undefined;
@@ -151,16 +161,42 @@ function readConfigFile(path: string, explicit: boolean): Record<string, unknown
     if (explicit) throw invalid('config', `config file ${path} does not exist`);
     return {};
   }
+  const text = readConfigText(path);
   let value: unknown;
   try {
-    value = JSON.parse(readFileSync(path, 'utf8'));
+    value = JSON.parse(text);
   } catch (error) {
-    throw invalid('config', `config file ${path} is not JSON: ${(error as Error).message}`);
+    throw invalid(
+      'config',
+      `config file ${path} is not JSON: ${syntaxProblem(text, error as Error)}`,
+    );
   }
   if (typeof value !== 'object' || value === null || Array.isArray(value)) {
     throw invalid('config', `config file ${path} must contain a JSON object`);
   }
   return value as Record<string, unknown>;
+}
+
+function readConfigText(path: string): string {
+  let bytes: Uint8Array;
+  try {
+    bytes = readFileSync(path);
+  } catch (error) {
+    throw invalid('config', `config file ${path} cannot be read: ${(error as Error).message}`);
+  }
+  const decoded = decodeText(bytes);
+  if ('text' in decoded) return decoded.text;
+  throw invalid('config', `config file ${path}, line ${decoded.line ?? 1}: ${decoded.error}`);
+}
+
+/** Node 20 reports an offset, but no line. */
+function syntaxProblem(text: string, { message }: Error): string {
+  if (text.trim() === '') return 'it is empty: write {} for the defaults';
+  const located = message.replace(
+    /(?: in JSON)? at position (\d+).*/,
+    (_, offset) => ` in line ${text.slice(0, Number(offset)).split('\n').length}`,
+  );
+  return `${located} (use double quotes, no comments and no trailing commas)`;
 }
 
 function parseHostPort(key: string, text: string): ListenAddress | undefined {
@@ -190,6 +226,8 @@ export function loadConfig(flags: Readonly<Record<string, unknown>>): AgentConfi
     const key =
       issue?.code === 'unrecognized_keys' ? (issue.keys[0] ?? '') : String(issue?.path[0] ?? '');
     const where = Object.hasOwn(given, key) ? `--${key}` : `'${key}' in ${path}`;
+    if (issue?.code === 'unrecognized_keys' && issue.path.length === 0)
+      throw invalid(key, `${where}: unknown key: use the flag names of 'shoal agent --help'`);
     throw invalid(key, `${where}: ${issue?.message.toLowerCase() ?? 'invalid'}`);
   }
   const loaded = fromKeys(parsed.data);
@@ -200,8 +238,10 @@ export function loadConfig(flags: Readonly<Record<string, unknown>>): AgentConfi
 
 function fromKeys(keys: Parsed): AgentConfig {
   return {
+    keys,
     dataDir: keys['data-dir'],
     socket: keys.socket,
+    socketGroup: keys['socket-group'],
     hostname: keys.hostname,
     logLevel: keys['log-level'],
     logFile: keys['log-file'],

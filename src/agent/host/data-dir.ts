@@ -1,5 +1,5 @@
-import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { join } from 'node:path';
+import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { dirname, join, resolve } from 'node:path';
 import { PreflightError } from './preflight.js';
 
 const LOCK_FILE = 'agent.lock';
@@ -16,6 +16,17 @@ function startTimeOf(pid: number): string | undefined {
   }
 }
 
+/** Node's recursive mkdir reports ENOENT in place of EROFS or ENOSPC. */
+function makeFolder(path: string): void {
+  if (existsSync(path)) return;
+  makeFolder(dirname(path));
+  try {
+    mkdirSync(path, 0o700);
+  } catch (error) {
+    if (!existsSync(path)) throw error;
+  }
+}
+
 /**
  * Locks the data directory for this process. Replaces the lock of an agent that has exited.
  *
@@ -23,7 +34,7 @@ function startTimeOf(pid: number): string | undefined {
  * @throws PreflightError PREFLIGHT_LOCKED
  */
 export function lockDataDir(dataDir: string): () => void {
-  mkdirSync(dataDir, { recursive: true, mode: 0o700 });
+  makeFolder(dataDir);
   const path = join(dataDir, LOCK_FILE);
   const own = `${process.pid} ${startTimeOf(process.pid) ?? ''}`;
   for (let attempt = 0; attempt < 3; attempt++) {
@@ -45,5 +56,35 @@ export function lockDataDir(dataDir: string): () => void {
   throw new PreflightError(
     { code: 'PREFLIGHT_LOCKED', pid: 0 },
     `${path} cannot be replaced: delete it`,
+  );
+}
+
+const NOT_A_FOLDER = 'is not a folder: remove the file in its path';
+const NOT_WRITABLE = 'is not writable: correct its permissions';
+const PROBLEMS: Readonly<Record<string, string>> = {
+  EROFS: 'is on a read-only file system: mount it read-write',
+  ENOSPC: 'is on a full file system: free some space',
+  EDQUOT: 'exceeds its disk quota: free some space',
+  EACCES: NOT_WRITABLE,
+  EPERM: NOT_WRITABLE,
+  EEXIST: NOT_A_FOLDER,
+  ENOTDIR: NOT_A_FOLDER,
+};
+
+const contains = (folder: string, path: string) =>
+  `${resolve(path)}/`.startsWith(`${resolve(folder)}/`);
+
+/** Adds cause and remedy to a failed write in the data directory. Returns other errors unchanged. */
+export function explainDataDirError(dataDir: string, error: unknown): unknown {
+  const { code = '', path, syscall } = error as NodeJS.ErrnoException;
+  // Errors of calls on a descriptor have no path; a starting agent writes no other files.
+  const isRelated =
+    path === undefined
+      ? syscall === 'write' || syscall === 'fsync'
+      : contains(dataDir, path) || contains(path, dataDir);
+  if (!isRelated || PROBLEMS[code] === undefined) return error;
+  return new PreflightError(
+    { code: 'PREFLIGHT_DATA_DIR', path: dataDir },
+    `the data folder ${dataDir} ${PROBLEMS[code]}, or choose another --data-dir`,
   );
 }

@@ -41,7 +41,7 @@ export type StaticFacts = Omit<HostFacts, 'dataPathDriver' | 'ingressDriver' | '
 /** As `uname -m` and Docker print it. */
 export const ARCHITECTURE = MACHINE[arch()] ?? arch();
 
-/** Host properties that do not change while the agent runs. */
+/** Host properties that do not change while the agent runs, except labels and resources at a reload. */
 export function readFacts(config: AgentConfig): StaticFacts {
   return {
     id: agentId(config.dataDir),

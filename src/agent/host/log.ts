@@ -1,16 +1,85 @@
-import { destination, type Logger, pino } from 'pino';
-import type { AgentConfig } from './config.js';
+import { closeSync, fstatSync, mkdirSync, openSync, writeFileSync } from 'node:fs';
+import { dirname } from 'node:path';
+import { type DestinationStream, destination, type Logger, pino } from 'pino';
+import { type AgentConfig, ConfigError } from './config.js';
 
 export type Log = Logger;
 
-/** Opens the log: one JSON object per line, appended to a file or written to standard output. */
-export function openLog(config: Pick<AgentConfig, 'logLevel' | 'logFile' | 'hostname'>): Log {
+/** syslog(3) priorities of the levels. */
+const PRIORITIES: Readonly<Record<string, number>> = {
+  trace: 7,
+  debug: 7,
+  info: 6,
+  warn: 4,
+  error: 3,
+  fatal: 2,
+};
+
+/** Standard output or a file. */
+export class LogOutput implements DestinationStream {
+  readonly #stdout = destination({ dest: 1, sync: true });
+  readonly #isJournal = isJournal(1);
+  #file: number | undefined;
+
+  /** @throws ConfigError */
+  constructor(path: string | undefined) {
+    this.open(path);
+  }
+
+  /** Continues in this file, also after it was rotated. @throws ConfigError, and keeps the previous output. */
+  open(path: string | undefined): void {
+    const previous = this.#file;
+    this.#file = path === undefined ? undefined : openLogFile(path);
+    if (previous !== undefined) closeSync(previous);
+  }
+
+  write(line: string): void {
+    if (this.#file === undefined) {
+      this.#stdout.write(this.#isJournal ? withPriority(line) : line);
+      return;
+    }
+    try {
+      writeFileSync(this.#file, line);
+    } catch {
+      // A full disk loses the line, but must not stop the agent.
+    }
+  }
+}
+
+function openLogFile(path: string): number {
+  try {
+    mkdirSync(dirname(path), { recursive: true });
+    return openSync(path, 'a');
+  } catch (error) {
+    throw new ConfigError(
+      { code: 'CONFIG_INVALID', key: 'log-file' },
+      `cannot open the log file (${(error as Error).message}): choose another --log-file`,
+    );
+  }
+}
+
+/** The variable alone proves nothing: processes with redirected output inherit it too (systemd.exec(5)). */
+function isJournal(descriptor: number): boolean {
+  const { dev, ino } = fstatSync(descriptor, { bigint: true });
+  return process.env['JOURNAL_STREAM'] === `${dev}:${ino}`;
+}
+
+/** journald removes the prefix and stores it as the priority (sd-daemon(3)). */
+function withPriority(line: string): string {
+  const [, level = 'info'] = /^\{"level":"(\w+)"/.exec(line) ?? [];
+  return `<${PRIORITIES[level]}>${line}`;
+}
+
+/** Opens the log: one JSON object per line. */
+export function openLog(
+  config: Pick<AgentConfig, 'logLevel' | 'logFile' | 'hostname'>,
+  to = new LogOutput(config.logFile),
+): Log {
   const options = {
     level: config.logLevel,
     base: { node: config.hostname },
     timestamp: () => `,"time":"${new Date().toISOString()}"`,
     formatters: { level: (label: string) => ({ level: label }) },
   };
-  const to = destination({ dest: config.logFile ?? 1, append: true, sync: true, mkdir: true });
   return pino(options, to);
 }

@@ -6,6 +6,8 @@ export type PreflightErrorDetail =
   | { readonly code: 'PREFLIGHT_CAPABILITY'; readonly missing: readonly string[] }
   | { readonly code: 'PREFLIGHT_DEVICE'; readonly path: string }
   | { readonly code: 'PREFLIGHT_COMMAND'; readonly command: string }
+  /** The data directory cannot be written, or a file in it is corrupt. */
+  | { readonly code: 'PREFLIGHT_DATA_DIR'; readonly path: string }
   /** Another agent uses the same data directory. */
   | { readonly code: 'PREFLIGHT_LOCKED'; readonly pid: number };
 

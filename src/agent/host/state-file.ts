@@ -2,6 +2,7 @@ import { readFileSync } from 'node:fs';
 import { z } from 'zod';
 import { writeFileAtomically } from '../../base/io/atomic-file.js';
 import { parseJson } from '../../base/json.js';
+import { PreflightError } from './preflight.js';
 
 const hostPort = z.object({ address: z.string(), port: z.number().int() });
 
@@ -40,6 +41,7 @@ const schema = z.object({
       manager: z.boolean(),
       /** As in `NodeAddresses`. */
       advertiseGiven: z.boolean().optional(),
+      otherInterfaces: z.array(z.string()).optional(),
     })
     .optional(),
   attachments: z.array(attachment).max(4096),
@@ -63,7 +65,7 @@ export class StateFile {
     this.#state = state;
   }
 
-  /** @throws Error if the file exists but is corrupt. Starting without it would lose the swarm. */
+  /** @throws PreflightError if the file exists but is corrupt. Starting without it would lose the swarm. */
   static load(path: string): StateFile {
     let text: string;
     try {
@@ -74,7 +76,8 @@ export class StateFile {
     }
     const parsed = schema.safeParse(parseJson(text));
     if (!parsed.success) {
-      throw new Error(
+      throw new PreflightError(
+        { code: 'PREFLIGHT_DATA_DIR', path },
         `${path} is corrupt: restore it from a backup, or delete it to start without a swarm`,
       );
     }

@@ -21,6 +21,7 @@ export function registrationOf(
   addresses: NodeAddresses,
   availability: NodeAvailability,
 ): NodeRegistration {
+  const { genericResources = [] } = facts;
   return {
     description: {
       hostname: config.hostname,
@@ -28,7 +29,7 @@ export function registrationOf(
       architecture: facts.architecture,
       nanoCpus: facts.cpuCount * NANO,
       memoryBytes: facts.memoryBytes,
-      ...(config.genericResources.length > 0 && { genericResources: config.genericResources }),
+      ...(genericResources.length > 0 && { genericResources }),
       engineVersion: facts.agentVersion,
       engineLabels: Object.assign(
         {},

@@ -16,6 +16,7 @@ import {
   type AddressOptions,
   formatHostPort,
   type HostPort,
+  lacksAddress,
   localAddressOf,
   type NodeAddresses,
   parseRemote,
@@ -40,6 +41,7 @@ const FIRST_ASSIGNMENTS_MS = 15_000;
 /** `docker swarm join` returns an error after this time; joining continues in the background. */
 const JOIN_WAIT_MS = 20_000;
 const LEAVE_SESSION_MS = 2000;
+const ADDRESS_POLL_MS = 1000;
 
 export interface SwarmNodeOptions {
   readonly config: AgentConfig;
@@ -175,7 +177,8 @@ export class SwarmNode {
       { node: identity.nodeId, manager: saved.manager },
       'restoring the connection to the swarm',
     );
-    const now = updateAddresses(saved, hostAddresses());
+    const host = hostAddresses();
+    const now = updateAddresses(saved, host);
     if (now !== saved) {
       log.warn(
         { from: saved.advertise.address, to: now.advertise.address },
@@ -185,6 +188,27 @@ export class SwarmNode {
     }
     const renewed = saved.manager ? await this.#local.open(now, identity) : identity;
     await this.#activate(now, renewed);
+    if (lacksAddress(now, host)) this.#awaitAddress(now);
+  }
+
+  /** After a start without network: connects again when it is up, because its address and MTU were unknown. */
+  #awaitAddress(saved: SavedSwarm): void {
+    const { log, state, onFatal } = this.#options;
+    const swarm = this.active;
+    log.warn(
+      { address: saved.advertise.address },
+      'advertised address missing: waiting for the network',
+    );
+    const timer = setInterval(() => {
+      const host = hostAddresses();
+      if (this.active === swarm && lacksAddress(updateAddresses(saved, host), host)) return;
+      clearInterval(timer);
+      this.#queue(async () => {
+        if (this.active !== swarm) return;
+        await this.#suspend();
+        await this.#reconnect(state.swarm ?? saved);
+      }).catch(onFatal);
+    }, ADDRESS_POLL_MS).unref();
   }
 
   init(request: InitRequest): Promise<string> {

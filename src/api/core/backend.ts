@@ -16,6 +16,7 @@ import type {
   ManageRequest,
   PortItem,
   RecoverRequest,
+  ReloadResult,
   SwarmEvent,
   TaskLogQuery,
   TaskLogRecord,
@@ -71,6 +72,8 @@ export interface Backend {
 
   /** A JSON value: members, digests of the tables, counters, driver. */
   status(): unknown;
+  /** Reads the agent's configuration again. @throws SwarmError SWARM_INVALID */
+  reload(): Promise<ReloadResult>;
   /** Open flows of this node. @throws SwarmError outside a swarm. */
   flows(query: FlowsQuery): FlowsAnswer;
   /** @throws SwarmError outside a swarm. */

@@ -48,7 +48,7 @@ const PARAM_LENGTH_MAX = 4096;
 export interface ApiConfig {
   readonly socketPath: string;
   /** Group of the socket, if the host has it. Default: `docker`. */
-  readonly group?: string;
+  readonly group?: string | undefined;
   /** Time for running requests to finish when the server closes. */
   readonly closeGraceMs?: number;
 }

@@ -1,8 +1,9 @@
-import { chmod, chown, lstat, mkdir, readFile, unlink } from 'node:fs/promises';
+import { chmod, chown, lstat, mkdir, unlink } from 'node:fs/promises';
 import type { Server } from 'node:http';
 import { connect } from 'node:net';
 import { dirname } from 'node:path';
 import { isMainThread } from 'node:worker_threads';
+import { groupIdOf } from '../../base/io/groups.js';
 import type { Logger } from '../../base/logger.js';
 import { ApiError } from '../wire/errors.js';
 
@@ -82,13 +83,6 @@ function bind(server: Server, path: string): Promise<void> {
   });
 }
 
-async function groupIdOf(name: string): Promise<number | undefined> {
-  const groups = await readFile('/etc/group', 'utf8').catch(() => '');
-  const line = groups.split('\n').find((entry) => entry.startsWith(`${name}:`));
-  const id = Number(line?.split(':')[2]);
-  return line !== undefined && Number.isInteger(id) ? id : undefined;
-}
-
 /**
  * Listens on a unix socket with mode 0660, owned by `group` if the host has it. Replaces a stale socket.
  *
@@ -118,7 +112,7 @@ export async function listenOnSocket(
       if (attempt >= CLAIM_ATTEMPTS_MAX) throw taken(path);
     }
   }
-  const groupId = await groupIdOf(group);
+  const groupId = groupIdOf(group);
   try {
     await chmod(path, SOCKET_MODE);
     if (groupId !== undefined) await chown(path, process.getuid?.() ?? 0, groupId);

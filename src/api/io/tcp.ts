@@ -6,6 +6,7 @@ import {
   type TLSSocket,
   type Server as TlsServer,
 } from 'node:tls';
+import { portHolder } from '../../base/io/port-holder.js';
 import type { Logger } from '../../base/logger.js';
 import { ApiError } from '../wire/errors.js';
 
@@ -107,7 +108,10 @@ function listenOn(listener: Server, host: string, port: number): Promise<void> {
     listener.once('error', (error: NodeJS.ErrnoException) =>
       reject(
         error.code === 'EADDRINUSE'
-          ? new ApiError({ code: 'API_SOCKET_TAKEN', path }, `another process listens on ${path}`)
+          ? new ApiError(
+              { code: 'API_SOCKET_TAKEN', path },
+              `${path} is in use by ${portHolder('tcp', port)}: stop it, or choose another address`,
+            )
           : new ApiError(
               { code: 'API_SOCKET_REFUSED', path },
               `cannot listen on ${path}: ${error.message}`,

@@ -276,3 +276,13 @@ export interface ManageRequest {
   /** Paths of PEM files on the agent's host; absent: use the swarm's CA. */
   readonly files?: { readonly cert: string; readonly key: string; readonly ca: string };
 }
+
+/** Outcome of reloading the agent's configuration. */
+export interface ReloadResult {
+  /** Changed keys that are now in effect. */
+  readonly applied: readonly string[];
+  /** Changed keys that are read only at the start. */
+  readonly needRestart: readonly string[];
+  /** Why other changes were not applied. */
+  readonly errors: readonly string[];
+}

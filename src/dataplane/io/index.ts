@@ -34,5 +34,13 @@ export {
 export { openPacketIo } from './open.js';
 export { portTaken } from './portable-sys.js';
 export { readStats, STATS_FIELDS } from './stats.js';
-export { boundPort, calls, check, isErrno, openTcpSocketAs, signalEventfd } from './sys.js';
+export {
+  boundPort,
+  calls,
+  check,
+  isErrno,
+  openTcpSocketAs,
+  sendUnixDatagram,
+  signalEventfd,
+} from './sys.js';
 export { openTap } from './tap.js';

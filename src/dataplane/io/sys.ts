@@ -37,6 +37,7 @@ function loadCalls() {
     setsockopt: libc.func('setsockopt', 'int', ['int', 'int', 'int', 'void *', 'uint']),
     bind: libc.func('bind', 'int', ['int', 'void *', 'uint']),
     getsockname: libc.func('getsockname', 'int', ['int', 'void *', 'void *']),
+    connect: libc.func('connect', 'int', ['int', 'void *', 'uint']),
     send: libc.func('send', 'long', ['int', 'void *', 'size_t', 'int']),
     recv: libc.func('recv', 'long', ['int', 'void *', 'size_t', 'int']),
     syscall: libc.func('syscall', 'long', ['long', 'long', 'void *', 'long']),
@@ -81,6 +82,7 @@ export const O_RDWR = 2;
 export const O_NONBLOCK = 0o4000;
 export const O_CLOEXEC = 0o2000000;
 
+const AF_UNIX = 1;
 const AF_INET = 2;
 const AF_INET6 = 10;
 const SOCK_STREAM = 1;
@@ -227,6 +229,22 @@ export function openTcpSocketAs(address: string, port: number): number {
     throw error;
   }
   return fd;
+}
+
+/** Node has no unix datagram sockets. @param path Abstract if it begins with NUL. @throws SysError SYS_CALL_FAILED */
+export function sendUnixDatagram(path: string, data: Uint8Array): void {
+  const c = calls();
+  const fd = check(c.socket(AF_UNIX, SOCK_DGRAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0), 'socket');
+  try {
+    const target = Buffer.concat([
+      new Uint8Array(Uint16Array.of(AF_UNIX).buffer),
+      Buffer.from(path),
+    ]);
+    check(c.connect(fd, target, target.length), 'connect');
+    check(c.send(fd, data, data.length, 0), 'send');
+  } finally {
+    closeSync(fd);
+  }
 }
 
 /** Wakes the thread that polls the eventfd. EAGAIN means that the counter is full, so it is awake. */

@@ -3,6 +3,7 @@ import { isIP } from 'node:net';
 import type { Message } from '@libp2p/gossipsub';
 import type { Ed25519PrivateKey, PeerId } from '@libp2p/interface';
 import type { Multiaddr } from '@multiformats/multiaddr';
+import { portHolder } from '../../base/io/port-holder.js';
 import { SwarmError } from '../../base/swarm-error.js';
 import { guardedYamux } from './libp2p-workarounds.js';
 
@@ -108,9 +109,10 @@ export async function startNode(node: Libp2pNode, port: number): Promise<void> {
     await node.stop();
     // libp2p joins the errors of all its listeners into one message.
     if (!String(error).includes('EADDRINUSE')) throw error;
+    const by = portHolder('tcp', port);
     throw new SwarmError(
-      { code: 'SWARM_PORT_TAKEN', port, protocol: 'tcp', by: '' },
-      `TCP port ${port} for gossip is in use: free it or choose another port`,
+      { code: 'SWARM_PORT_TAKEN', port, protocol: 'tcp', by },
+      `TCP port ${port} for gossip is in use by ${by}: stop it or choose another port`,
       { cause: error },
     );
   }

@@ -147,3 +147,22 @@ t.test('keeps an advertised address that is not of this host', async (t) => {
   t.equal(updateAddresses(saved, hostWith('192.0.2.1')), saved);
   t.equal(updateAddresses(saved, hostWith('192.0.2.9')), saved);
 });
+
+t.test('keeps the address while only other networks are up', async (t) => {
+  const on = (interfaceName: string, address: string) =>
+    hostWith(address).map((one) => ({ ...one, interfaceName }));
+  const storage = on('eth1', '198.51.100.1');
+  const saved = savedWith({ advertiseAddress: 'eth0' }, [...hostWith('192.0.2.1'), ...storage]);
+  const early = [
+    storage,
+    on('docker0', '172.17.0.1'),
+    on('br-0123456789ab', '172.18.0.1'),
+    hostWith('2001:db8::1'),
+    hostWith('169.254.3.4'),
+  ];
+  for (const host of early) t.equal(updateAddresses(saved, host), saved, JSON.stringify(host));
+  for (const name of ['eth0', 'wlan0']) {
+    const { advertise } = updateAddresses(saved, [...early.flat(), ...on(name, '192.0.2.9')]);
+    t.equal(advertise.address, '192.0.2.9', `a new lease on ${name}`);
+  }
+});

@@ -88,3 +88,26 @@ t.test('disables TCP by default, and restricts it to loopback without TLS', asyn
   const insecure = loadConfig({ 'tcp-address': '0.0.0.0:2375', 'tcp-insecure': true });
   t.equal(insecure.tcpAddress?.host, '0.0.0.0');
 });
+
+t.test('reads the file as editors save it, or says what to correct', async (t) => {
+  const config = join(t.testdir(), 'agent.json');
+  const load = (content: string | Buffer) => {
+    writeFileSync(config, content);
+    return loadConfig({ config });
+  };
+  const text = '{\r\n"label": ["site=Köln"]\r\n}\r\n';
+  const utf16 = () => Buffer.from(`\ufeff${text}`, 'utf16le');
+  for (const content of [text, `\ufeff${text}`, utf16(), utf16().swap16()])
+    t.strictSame(load(content).labels, { site: 'Köln' });
+  const cases = [
+    [Buffer.from(text, 'latin1'), /line 2: not UTF-8: save it/],
+    ['{\n"label": [],\n}', /in line 3 .*no trailing commas/],
+    ['{\n// rack\n}', /in line 2 .*no comments/],
+    ['\n', /empty: write \{\}/],
+    ['{"logLevel": "info"}', /'logLevel' in .*unknown key: use the flag names/],
+    ['{"socket-group": "no-such-group"}', /no such group: create it/],
+  ] as const;
+  for (const [content, message] of cases)
+    t.throws(() => load(content), { code: 'CONFIG_INVALID', message });
+  t.throws(() => loadConfig({ config: t.testdirName }), { message: /cannot be read: EISDIR/ });
+});

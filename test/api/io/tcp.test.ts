@@ -116,7 +116,9 @@ t.test('accepts all clients without TLS, and frees the port on close', async (t)
     });
   t.equal(await ping(), 200);
   const again = api.openTcp({ host: '127.0.0.1', port }, 'none');
-  await t.rejects(again, { message: `another process listens on 127.0.0.1:${port}` });
+  await t.rejects(again, {
+    message: new RegExp(`^127.0.0.1:${port} is in use by process ${process.pid} .*: stop it`),
+  });
   await api.close();
   t.equal(await ping(), 'ECONNREFUSED');
 });

@@ -52,6 +52,7 @@ export function shoalRoutes(backend: Backend): Route[] {
       path: '/shoal/v1/flows',
       handle: (call) => json(backend.flows(readFlowsQuery(call.query))),
     },
+    { method: 'POST', path: '/shoal/v1/reload', handle: async () => json(await backend.reload()) },
     { method: 'GET', path: '/shoal/v1/ports', handle: () => json(backend.publishedPorts()) },
     {
       method: 'GET',

@@ -1,0 +1,41 @@
+import { sendUnixDatagram } from '../../dataplane/io/index.js';
+import type { Log } from './log.js';
+
+/** Reports the agent's state to systemd, as in sd_notify(3). Does nothing if the agent was started otherwise. */
+export class ServiceManager {
+  readonly #socket: string;
+  readonly #watchdogMs: number;
+  readonly #log: Pick<Log, 'warn'>;
+  #timer: NodeJS.Timeout | undefined;
+
+  /** Removes systemd's variables from `env`, so that child processes do not report in the agent's name. */
+  constructor(env: NodeJS.ProcessEnv, log: Pick<Log, 'warn'>) {
+    const { NOTIFY_SOCKET = '', WATCHDOG_USEC = 0, WATCHDOG_PID = process.pid } = env;
+    this.#socket = NOTIFY_SOCKET;
+    this.#watchdogMs = Number(WATCHDOG_PID) === process.pid ? Number(WATCHDOG_USEC) / 1000 : 0;
+    this.#log = log;
+    for (const name of ['NOTIFY_SOCKET', 'WATCHDOG_USEC', 'WATCHDOG_PID']) delete env[name];
+  }
+
+  /** Reports readiness, and from then on that the event loop runs. @param status For `systemctl status`. */
+  ready(status: () => string): void {
+    this.#send(`READY=1\nSTATUS=${status()}`);
+    if (!(this.#watchdogMs > 0)) return;
+    const keepAlive = () => this.#send(`WATCHDOG=1\nSTATUS=${status()}`);
+    this.#timer = setInterval(keepAlive, this.#watchdogMs / 4).unref();
+  }
+
+  stopping(): void {
+    clearInterval(this.#timer);
+    this.#send('STOPPING=1\nSTATUS=');
+  }
+
+  #send(message: string): void {
+    if (this.#socket === '') return;
+    try {
+      sendUnixDatagram(this.#socket.replace(/^@/, '\0'), Buffer.from(message));
+    } catch (error) {
+      this.#log.warn({ error: (error as Error).message }, 'notifying systemd failed');
+    }
+  }
+}

@@ -1,0 +1,76 @@
+import t from 'tap';
+import { endTasks } from '../../src/cli/lab/agent.js';
+import { skipUnless } from './support/lab.js';
+import {
+  ALL_REACHABLE,
+  MANAGERS,
+  managersUp,
+  untilAddresses,
+  untilManagers,
+} from './support/managers.js';
+import { must, run, until } from './support/process.js';
+
+const SERVER = "require('http').createServer((_, response) => response.end('up')).listen(80)";
+
+t.test(
+  'the swarm returns after all nodes boot without network',
+  { skip: skipUnless('docker', 'curl') },
+  async (t) => {
+    const lab = await managersUp(t);
+    const ip = (node: string, ...lines: string[]) =>
+      must(lab.lab.commandIn(node, ['ip', '-batch', '-']), { input: `${lines.join('\n')}\n` });
+    const untilServed = async () => {
+      for (const node of MANAGERS) {
+        const curl = lab.lab.commandIn(node, ['curl', '-sm2', '--noproxy', '*', '127.0.0.1:8080']);
+        await until(`${node} answers`, 90_000, async () => (await run(curl)).stdout === 'up');
+      }
+    };
+    await lab.dockerMust(
+      'node1',
+      'service',
+      'create',
+      '-d',
+      '--restart-delay=1s',
+      '-p',
+      '8080:80',
+      'host',
+      process.execPath,
+      '-e',
+      SERVER,
+    );
+    await untilServed();
+
+    await Promise.all(MANAGERS.map((node) => lab.lab.stopAgent(node, 'SIGKILL')));
+    for (const node of MANAGERS) {
+      await endTasks(lab.lab.node(node).dataDir);
+      // The bridge of a container engine is the only interface with an address.
+      await ip(
+        node,
+        'address flush dev eth0',
+        'link add docker0 up type bridge',
+        'address add 172.17.0.1/16 dev docker0',
+      );
+    }
+    await Promise.all(MANAGERS.map((node) => lab.lab.startAgent(node)));
+    for (const node of MANAGERS)
+      await until(
+        `${node} runs alone`,
+        60_000,
+        async () => (await lab.status(node)).state === 'active',
+      );
+
+    // node3 gets a new lease.
+    const addresses = ['10.213.0.11', '10.213.0.12', '10.213.0.99'];
+    for (const [i, node] of MANAGERS.entries())
+      await ip(node, 'link set eth0 mtu 1400', `address add ${addresses[i]}/16 dev eth0`);
+    for (const node of MANAGERS)
+      await until(`${node} uses the MTU of its network`, 60_000, async () => {
+        const status = await lab.status(node);
+        return status.state === 'active' && status.dataPath.underlayMtuBytes === 1400;
+      });
+    await untilManagers(lab, 'node1', ALL_REACHABLE);
+    await untilAddresses(lab, 'node1', addresses);
+    await untilServed();
+    t.match(await lab.docker('node3', 'network', 'create', '-d', 'overlay', 'after'), { code: 0 });
+  },
+);
