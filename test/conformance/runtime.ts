@@ -499,18 +499,24 @@ export function runtimeConformance(t: Test, bed: RuntimeBed): void {
       { type: 'bind', source: folder, target: '/suite/fixed', readOnly: true },
       { type: 'volume', source: volume, target: '/suite/volume' },
       { type: 'tmpfs', target: '/suite/memory', tmpfs: { sizeBytes: 1_048_576, mode: 0o700 } },
+      { type: 'tmpfs', target: '/suite/owned', tmpfs: { mode: 0o750, options: [['uid', '7']] } },
     ];
     const script = [
       'cat /suite/bound/given; echo written > /suite/bound/made',
       'touch /suite/fixed/no 2>/dev/null || echo fixed',
       'cat /suite/volume/kept 2>/dev/null; echo kept > /suite/volume/kept',
       'stat -c %a /suite/memory; head -c 2000000 /dev/zero 2>/dev/null > /suite/memory/big || echo full',
+      'stat -c %a:%u /suite/owned',
     ].join('; ');
     const first = await run(t, runtime, sh(script, { container: { mounts } }));
-    t.equal(first.stdout, 'from outside\nfixed\n700\nfull\n');
+    t.equal(first.stdout, 'from outside\nfixed\n700\nfull\n750:7\n');
     t.equal(readFileSync(join(folder, 'made'), 'utf8'), 'written\n');
     const second = await run(t, runtime, sh(script, { container: { mounts } }));
-    t.equal(second.stdout, 'from outside\nfixed\nkept\n700\nfull\n', 'the volume is persistent');
+    t.equal(
+      second.stdout,
+      'from outside\nfixed\nkept\n700\nfull\n750:7\n',
+      'the volume is persistent',
+    );
     const gone = sh('true', {
       container: { mounts: [{ type: 'bind', source: `${folder}/none`, target: '/suite/x' }] },
     });

@@ -51,7 +51,11 @@ export function containerJson(
       ...(isHost ? namesJson(task, undefined) : {}),
       Sysctls: sysctls(spec, (name) => isHost || !isNetwork(name)),
       ...limitsJson(resources),
-      Mounts: [...(spec.mounts ?? []).map(mountJson), ...files.map(fileJson)],
+      Mounts: [
+        ...(spec.mounts ?? []).filter((one) => !hasTmpfsOptions(one)).map(mountJson),
+        ...files.map(fileJson),
+      ],
+      ...tmpfsJson(spec.mounts?.filter(hasTmpfsOptions) ?? []),
       GroupAdd: spec.groups,
       CapAdd: spec.capabilityAdd,
       CapDrop: spec.capabilityDrop,
@@ -177,6 +181,23 @@ function healthJson(health: HealthConfig | undefined): Json | undefined {
   });
 }
 
+const hasTmpfsOptions = ({ type, tmpfs }: Mount) =>
+  type === 'tmpfs' && tmpfs?.options !== undefined;
+
+/** `Tmpfs` takes all options of mount(8); `Mounts` takes only `exec` and `noexec`, and only from API 1.46. */
+function tmpfsJson(mounts: readonly Mount[]): Json {
+  const entries = mounts.map(
+    ({ target, readOnly, tmpfs: { sizeBytes, mode, options = [] } = {} }) => {
+      const all = options.map((one) => one.join('='));
+      if (sizeBytes !== undefined) all.push(`size=${sizeBytes}`);
+      if (mode !== undefined) all.push(`mode=${mode.toString(8)}`);
+      if (readOnly) all.push('ro');
+      return [target, all.join(',')];
+    },
+  );
+  return entries.length === 0 ? {} : { Tmpfs: Object.fromEntries(entries) };
+}
+
 function mountJson(mount: Mount): Json {
   const { bind, volume, tmpfs } = mount;
   return compact({
@@ -203,8 +224,7 @@ function mountJson(mount: Mount): Json {
         DriverConfig:
           volume.driver && compact({ Name: volume.driver.name, Options: volume.driver.options }),
       }),
-    TmpfsOptions:
-      tmpfs && compact({ SizeBytes: tmpfs.sizeBytes, Mode: tmpfs.mode, Options: tmpfs.options }),
+    TmpfsOptions: tmpfs && compact({ SizeBytes: tmpfs.sizeBytes, Mode: tmpfs.mode }),
   });
 }
 

@@ -197,6 +197,7 @@ function userMount(plan: ViewPlan, mount: Mount, facts: ViewFacts): void {
       const options = [
         `mode=${(mode ?? 0o1777).toString(8)}`,
         ...(sizeBytes === undefined ? [] : [`size=${sizeBytes}`]),
+        ...tmpfsOptions(mount).filter((option) => TMPFS_OWNER.test(option)),
       ];
       const flags = (mount.readOnly === true ? MS_RDONLY : 0) | tmpfsFlags(mount);
       plan.mountPoint(target, 'd');
@@ -209,10 +210,14 @@ function userMount(plan: ViewPlan, mount: Mount, facts: ViewFacts): void {
   plan.addTarget(target);
 }
 
+const TMPFS_OWNER = /^[ug]id=\d+$/;
+
+const tmpfsOptions = ({ tmpfs }: Mount) => (tmpfs?.options ?? []).map((one) => one.join('='));
+
 function tmpfsFlags(mount: Mount): number {
-  const options = new Set((mount.tmpfs?.options ?? []).map(([option]) => option));
+  const options = new Set(tmpfsOptions(mount));
   const known = new Set(['exec', 'noexec', 'suid', 'nosuid', 'dev', 'nodev']);
-  const unknown = [...options].find((option) => option === undefined || !known.has(option));
+  const unknown = [...options].find((option) => !known.has(option) && !TMPFS_OWNER.test(option));
   if (unknown !== undefined) throw rejected(`invalid tmpfs option: ${unknown}`);
   return (
     (options.has('exec') ? 0 : MS_NOEXEC) |
