@@ -1,6 +1,8 @@
 import { writeFileSync } from 'node:fs';
 import { CLASSIC_STATEMENTS, ClassicTarget } from './conformance/classic.js';
 import { Difference, type Statement } from './conformance/expect.js';
+import { StackTarget } from './conformance/stack-target.js';
+import { STACK_STATEMENTS } from './conformance/stacks.js';
 import { STATEMENTS } from './conformance/statements.js';
 import { type EngineOptions, engineTarget, labTarget } from './conformance/target.js';
 import { progress, readOptions, refuse } from './support/command-line.js';
@@ -55,7 +57,7 @@ function readFlags() {
     images: [image, newImage],
   };
   const only = values.only === undefined ? undefined : new Set(listOf(values.only));
-  const all = [...STATEMENTS, ...CLASSIC_STATEMENTS].map(({ id }) => id);
+  const all = [...STATEMENTS, ...STACK_STATEMENTS, ...CLASSIC_STATEMENTS].map(({ id }) => id);
   const unknown = [...(only ?? [])].find((id) => !all.includes(id));
   if (unknown !== undefined) refuse(`--only takes ${all.join(', ')}, not '${unknown}'`);
   return { ...values, only, engines: hosts.length > 0 ? engines : undefined };
@@ -138,6 +140,13 @@ async function main(): Promise<number> {
     if (engines !== undefined)
       columns.push(await runOn(async () => engineTarget(engines), statements));
     if (columns.length > 0) printTable(statements, columns);
+  }
+  const stacks =
+    flags['only-classic'] || flags['no-lab'] ? [] : STACK_STATEMENTS.filter(isSelected);
+  if (stacks.length > 0) {
+    const column = await runOn(() => StackTarget.open(), stacks);
+    printTable(stacks, [column]);
+    columns.push(column);
   }
   if (classic.length > 0) {
     const why = whyMissing(ENGINE_TOOLS);

@@ -78,8 +78,8 @@ const HOST_SERVER =
 const IMAGE_SERVER =
   'mkdir -p /tmp/w && hostname >/tmp/w/index.html && echo listening on $(hostname) && exec httpd -f -p 80 -h /tmp/w';
 
-/** A lab of three agents that are in no swarm yet. */
-export async function labTarget(): Promise<SwarmTarget> {
+/** A lab, by default of three agents that are in no swarm yet. */
+export async function labTarget(shape = { nodes: 3, swarm: false }): Promise<SwarmTarget> {
   const dir = mkdtempSync(join(tmpdir(), 'shoal-conformance-lab-'));
   const lab = new Lab({ dir, prefix: `sc${process.pid % 10_000}` });
   const close = async () => {
@@ -87,7 +87,7 @@ export async function labTarget(): Promise<SwarmTarget> {
     rmSync(dir, { recursive: true, force: true });
   };
   try {
-    const { nodes } = await lab.up({ nodes: 3, swarm: false });
+    const { nodes } = await lab.up(shape);
     return new SwarmTarget(
       'shoal',
       nodes.map(({ socket, address, namespace }) => ({

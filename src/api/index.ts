@@ -1,5 +1,6 @@
 export type { Logger } from '../base/logger.js';
 export type { Backend, ClassicCommands } from './core/backend.js';
+export { checkServiceSpec } from './core/service-spec.js';
 export type { SwarmManager } from './core/swarm-manager.js';
 export type {
   ContainerBackend,
@@ -39,3 +40,4 @@ export type {
   TaskLogQuery,
   TaskLogRecord,
 } from './wire/records.js';
+export { readServiceSpec } from './wire/service-requests.js';

@@ -1,4 +1,4 @@
-import { type IncomingMessage, request } from 'node:http';
+import { type IncomingMessage, type OutgoingHttpHeaders, request } from 'node:http';
 import type { Writable } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
 import { CliError, usage } from './error.js';
@@ -48,8 +48,13 @@ export class AgentClient {
    * @returns The parsed JSON, or the text if it is not JSON; `undefined` for an empty body.
    * @throws CliError CLI_UNREACHABLE, CLI_REFUSED.
    */
-  async call(method: 'GET' | 'POST' | 'DELETE', path: string, body?: unknown): Promise<unknown> {
-    const { status, text } = await this.#exchange(method, path, body);
+  async call(
+    method: 'GET' | 'POST' | 'DELETE',
+    path: string,
+    body?: unknown,
+    headers: OutgoingHttpHeaders = {},
+  ): Promise<unknown> {
+    const { status, text } = await this.#exchange(method, path, body, headers);
     const value = parseBody(text);
     if (status < 400) return value;
     throw this.#refused(status, value, path);
@@ -120,6 +125,7 @@ export class AgentClient {
     method: string,
     path: string,
     body: unknown,
+    headers: OutgoingHttpHeaders,
   ): Promise<{ readonly status: number; readonly text: string }> {
     return new Promise((resolve, reject) => {
       const payload = body === undefined ? undefined : JSON.stringify(body);
@@ -129,6 +135,7 @@ export class AgentClient {
           method,
           path,
           headers: {
+            ...headers,
             host: 'shoal',
             connection: 'close',
             ...(payload === undefined

@@ -13,8 +13,8 @@ export type CliErrorDetail =
   | { readonly code: 'CLI_TOOL_FAILED'; readonly tool: string }
   /** The lab is not in the state that the command requires. */
   | { readonly code: 'LAB_STATE' }
-  /** Invalid compose file or service flag. */
-  | { readonly code: 'CLI_SPEC' }
+  /** Invalid compose file or service flag; `where` is the path of the key, or the flag. */
+  | { readonly code: 'CLI_SPEC'; readonly where?: string }
   /** An agent of the lab did not start; see its log. */
   | { readonly code: 'LAB_AGENT_FAILED'; readonly node: string }
   /** Stopped by a signal; `exitCode` is 128 plus its number. */
@@ -29,7 +29,17 @@ export function usage(message: string): CliError {
 
 /** An error in a compose file or a flag. @param where Path or flag, such as `services.web.ports[0]`. */
 export function specError(where: string, message: string): CliError {
-  return new CliError({ code: 'CLI_SPEC' }, where === '' ? message : `${where}: ${message}`);
+  return new CliError({ code: 'CLI_SPEC', where }, where === '' ? message : `${where}: ${message}`);
+}
+
+/** Attributes a refusal of `work` to a key of a compose file. */
+export async function about<Result>(where: string, work: Promise<Result>): Promise<Result> {
+  try {
+    return await work;
+  } catch (error) {
+    if (!(error instanceof AgentError) || error.code === 'CLI_UNREACHABLE') throw error;
+    throw specError(where, error.message.replace(/^rpc error: code = \w+ desc = /, ''));
+  }
 }
 
 export const EXIT_OK = 0;

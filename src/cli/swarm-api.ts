@@ -1,5 +1,7 @@
 import { type AgentClient, notFound } from './agent-client.js';
-import { NAMESPACE_LABEL } from './compose/convert.js';
+import type { Json } from './compose/convert.js';
+import { NAMESPACE_LABEL } from './compose/names.js';
+import { CliError } from './error.js';
 
 /** The fields of Docker's objects that the commands read; all others are passed through unchanged. */
 export interface ServiceJson {
@@ -10,10 +12,14 @@ export interface ServiceJson {
     readonly Labels?: Readonly<Record<string, string>>;
     readonly TaskTemplate: {
       readonly ForceUpdate?: number;
+      readonly RestartPolicy?: { readonly Condition?: string };
+      readonly Placement?: { readonly Platforms?: readonly PlatformJson[] };
       readonly ContainerSpec: { readonly Image: string; readonly Healthcheck?: unknown };
     };
     readonly Mode: Readonly<Record<string, unknown>>;
   };
+  readonly PreviousSpec?: Json;
+  readonly JobStatus?: { readonly JobIteration?: { readonly Index?: number } };
   readonly ServiceStatus?: {
     readonly RunningTasks: number;
     readonly DesiredTasks: number;
@@ -30,11 +36,22 @@ export interface ServiceJson {
   readonly UpdateStatus?: { readonly State?: string; readonly Message?: string };
 }
 
+export interface PlatformJson {
+  readonly Architecture: string;
+  readonly OS: string;
+}
+
+interface DistributionJson {
+  readonly Descriptor: { readonly digest: string };
+  readonly Platforms?: readonly { readonly architecture: string; readonly os: string }[] | null;
+}
+
 export interface TaskJson {
   readonly ID: string;
   readonly ServiceID: string;
   readonly NodeID?: string;
   readonly Slot?: number;
+  readonly JobIteration?: { readonly Index?: number };
   readonly CreatedAt: string;
   readonly DesiredState: string;
   readonly Spec: { readonly ContainerSpec?: { readonly Image: string } };
@@ -49,7 +66,11 @@ export interface TaskJson {
 export interface BlobJson {
   readonly ID: string;
   readonly Version: { readonly Index: number };
-  readonly Spec: { readonly Name: string; readonly Labels?: Readonly<Record<string, string>> };
+  readonly Spec: {
+    readonly Name: string;
+    readonly Labels?: Readonly<Record<string, string>>;
+    readonly Templating?: { readonly Name: string };
+  };
 }
 
 export interface NetworkJson {
@@ -57,6 +78,22 @@ export interface NetworkJson {
   readonly Name: string;
   readonly Scope: string;
 }
+
+export function containerOf(spec: Json): Json {
+  return (spec['TaskTemplate'] as Json)['ContainerSpec'] as Json;
+}
+
+/** A service spec with fields of its container spec and its task template replaced. */
+export function withContainer(spec: Json, container: Json, template: Json = {}): Json {
+  const ContainerSpec = { ...containerOf(spec), ...container };
+  return {
+    ...spec,
+    TaskTemplate: { ...(spec['TaskTemplate'] as Json), ...template, ContainerSpec },
+  };
+}
+
+const authHeader = (auth: string | undefined) =>
+  auth === undefined ? {} : { 'x-registry-auth': auth };
 
 type Filters = Readonly<Record<string, readonly string[]>>;
 
@@ -114,8 +151,9 @@ export class SwarmApi {
       | undefined;
   }
 
-  async createNetwork(body: unknown): Promise<void> {
-    await this.#client.call('POST', '/networks/create', body);
+  async createNetwork(body: unknown): Promise<string> {
+    const made = (await this.#client.call('POST', '/networks/create', body)) as { Id: string };
+    return made.Id;
   }
 
   async blobs(kind: BlobKind, stack: string): Promise<readonly BlobJson[]> {
@@ -137,13 +175,26 @@ export class SwarmApi {
     await this.#client.call('POST', `/${kind}/${ID}/update?version=${Version.Index}`, spec);
   }
 
-  async createService(spec: unknown): Promise<string> {
-    const made = (await this.#client.call('POST', '/services/create', spec)) as { ID: string };
+  /** Asks the image's registry, through the node's container engine. */
+  async distribution(image: string, auth: string | undefined): Promise<DistributionJson> {
+    const path = `/distribution/${image}/json`;
+    return (await this.#client.call('GET', path, undefined, authHeader(auth))) as DistributionJson;
+  }
+
+  async createService(spec: unknown, auth?: string): Promise<string> {
+    const made = (await this.#client.call('POST', '/services/create', spec, authHeader(auth))) as {
+      ID: string;
+    };
     return made.ID;
   }
 
-  async updateService({ ID, Version }: ServiceJson, spec: unknown): Promise<void> {
-    await this.#client.call('POST', `/services/${ID}/update?version=${Version.Index}`, spec);
+  async updateService({ ID, Version }: ServiceJson, spec: unknown, auth?: string): Promise<void> {
+    await this.#client.call(
+      'POST',
+      `/services/${ID}/update?version=${Version.Index}`,
+      spec,
+      authHeader(auth),
+    );
   }
 
   async rollbackService({ ID, Version, Spec }: ServiceJson): Promise<void> {
@@ -153,6 +204,13 @@ export class SwarmApi {
 
   async remove(kind: BlobKind | 'services' | 'networks', id: string): Promise<void> {
     await this.#client.call('DELETE', `/${kind}/${encodeURIComponent(id)}`);
+  }
+
+  /** Best effort; the managers refuse to remove an object that a service uses. */
+  async removeIfUnused(kind: BlobKind | 'networks', id: string): Promise<void> {
+    await this.remove(kind, id).catch((error) => {
+      if (!(error instanceof CliError)) throw error;
+    });
   }
 
   #get(path: string): Promise<unknown> {

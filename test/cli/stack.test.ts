@@ -3,10 +3,12 @@ import { createServer, type IncomingMessage } from 'node:http';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
+import { parse } from 'yaml';
 import { AgentClient } from '../../src/cli/agent-client.js';
-import type { Stack } from '../../src/cli/compose/convert.js';
+import { convertStack, type Stack } from '../../src/cli/compose/convert.js';
+import { checkCompose } from '../../src/cli/compose/model.js';
 import { ago, taskRows } from '../../src/cli/docker-tables.js';
-import { deployStack } from '../../src/cli/stack/deploy.js';
+import { type DeployOptions, deployStack } from '../../src/cli/stack/deploy.js';
 import { SwarmApi, type TaskJson } from '../../src/cli/swarm-api.js';
 
 type Json = Record<string, unknown>;
@@ -21,12 +23,17 @@ class FakeSwarm {
     services: new Map(),
   };
   tasks: Json[] = [];
+  digest: string | undefined;
+  /** Requests that had registry credentials. */
+  readonly authorized = new Set<string | undefined>();
   #next = 1;
 
   answer(method: string, path: string, body: Json): { status: number; value: unknown } {
     const { pathname } = new URL(path, 'http://x');
     const [, kind = '', ref = '', verb = ''] = pathname.split('/');
     if (kind === 'tasks') return { status: 200, value: this.tasks };
+    if (kind === 'distribution')
+      return { status: this.digest ? 200 : 500, value: { Descriptor: { digest: this.digest } } };
     const table = this.objects[kind] ?? new Map<string, Json>();
     if (method !== 'GET') this.calls.push(`${method} ${pathname.replace(/\d+/, '#')}`);
     if (method === 'GET' && ref === '') return { status: 200, value: [...table.values()] };
@@ -38,7 +45,12 @@ class FakeSwarm {
       const before = found['Spec'] as Json;
       if (kind !== 'services' && body['Data'] !== before['Data'])
         return { status: 400, value: { message: 'only updates to Labels are allowed' } };
-      table.set(idOf(found), { ...found, Spec: body });
+      table.set(idOf(found), {
+        ...found,
+        Spec: body,
+        PreviousSpec: before,
+        Endpoint: body['EndpointSpec'],
+      });
     }
     return { status: 200, value: found };
   }
@@ -48,7 +60,7 @@ class FakeSwarm {
     const object =
       kind === 'networks'
         ? { Id: id, Name: body['Name'], Scope: 'swarm' }
-        : { ID: id, Version: { Index: 1 }, Spec: body };
+        : { ID: id, Version: { Index: 1 }, Spec: body, Endpoint: body['EndpointSpec'] };
     table.set(id, object);
     return { status: 201, value: { ID: id, Id: id } };
   }
@@ -69,6 +81,7 @@ async function fakeApi(t: Test): Promise<{ swarm: FakeSwarm; api: SwarmApi }> {
   };
   const server = createServer(async (request, response) => {
     const text = await textOf(request);
+    if (request.headers['x-registry-auth'] === 'login') swarm.authorized.add(request.url);
     const { status, value } = swarm.answer(
       request.method ?? '',
       request.url ?? '',
@@ -85,37 +98,25 @@ async function fakeApi(t: Test): Promise<{ swarm: FakeSwarm; api: SwarmApi }> {
 }
 
 function stackWith(secret: string, image: string): Stack {
-  return {
-    name: 'st',
-    networks: [{ name: 'st_default', external: false, body: { Name: 'st_default' } }],
-    secrets: [
-      { name: 'st_s', external: false, labels: {}, content: { kind: 'text', text: secret } },
-    ],
-    configs: [],
-    services: [
-      {
-        name: 'st_web',
-        dependsOn: [],
-        spec: {
-          Name: 'st_web',
-          Labels: { 'com.docker.stack.image': image },
-          TaskTemplate: {
-            ContainerSpec: { Image: image, Secrets: [{ File: { Name: 's' }, SecretName: 'st_s' }] },
-          },
-          Mode: { Replicated: { Replicas: 1 } },
-        },
-      },
-    ],
-  };
+  return stackOf(`web: {image: "${image}", secrets: [s]}`, `secrets: {s: {content: ${secret}}}`);
 }
 
-function deploy(api: SwarmApi, stack: Stack, printed: string[], timeoutMs = 5_000): Promise<void> {
+function deploy(
+  api: SwarmApi,
+  stack: Stack,
+  printed: string[],
+  options: Partial<DeployOptions> = {},
+): Promise<void> {
   return deployStack(api, stack, {
     variables: () => undefined,
     prune: true,
     wait: false,
-    waiting: { timeoutMs, signal: new AbortController().signal, print: () => {} },
+    waiting: { timeoutMs: 0, signal: new AbortController().signal, print: () => {} },
     print: (line) => printed.push(line),
+    resolveImage: 'never',
+    authOf: () => undefined,
+    warn: () => {},
+    ...options,
   });
 }
 
@@ -134,35 +135,38 @@ t.test('creates all objects first, then updates the services', async (t) => {
   t.equal(swarm.objects['secrets']?.size, 1);
 });
 
-t.test('replaces a changed secret by a new version', async (t) => {
-  const { swarm, api } = await fakeApi(t);
-  const printed: string[] = [];
-  await deploy(api, stackWith('one', 'img:1'), printed);
-  printed.length = 0;
-  await deploy(api, stackWith('two', 'img:1'), printed);
-  await deploy(api, stackWith('two', 'img:1'), []);
-  await deploy(api, stackWith('three', 'img:1'), printed);
-  t.strictSame(
-    printed.filter((line) => line.startsWith('Creating')),
-    [
-      'Creating secret st_s-2, a new version of st_s',
-      'Creating secret st_s-3, a new version of st_s',
-    ],
-  );
-  t.strictSame([...(swarm.objects['secrets']?.values() ?? [])].map(nameOf), ['st_s-3']);
-  t.match(
-    [...(swarm.objects['services']?.values() ?? [])],
-    [
-      {
-        Spec: {
-          TaskTemplate: {
-            ContainerSpec: { Secrets: [{ File: { Name: 's' }, SecretName: 'st_s-3' }] },
+t.test(
+  'replaces a changed secret by a new version, keeping that of the previous spec',
+  async (t) => {
+    const { swarm, api } = await fakeApi(t);
+    const printed: string[] = [];
+    await deploy(api, stackWith('one', 'img:1'), printed);
+    printed.length = 0;
+    await deploy(api, stackWith('two', 'img:1'), printed);
+    await deploy(api, stackWith('two', 'img:1'), []);
+    await deploy(api, stackWith('three', 'img:1'), printed);
+    t.strictSame(
+      printed.filter((line) => line.startsWith('Creating')),
+      [
+        'Creating secret st_s-2, a new version of st_s',
+        'Creating secret st_s-3, a new version of st_s',
+      ],
+    );
+    t.strictSame([...(swarm.objects['secrets']?.values() ?? [])].map(nameOf), ['st_s-2', 'st_s-3']);
+    t.match(
+      [...(swarm.objects['services']?.values() ?? [])],
+      [
+        {
+          Spec: {
+            TaskTemplate: {
+              ContainerSpec: { Secrets: [{ File: { Name: 's' }, SecretName: 'st_s-3' }] },
+            },
           },
         },
-      },
-    ],
-  );
-});
+      ],
+    );
+  },
+);
 
 t.test(
   'deploys the image of the file, keeping only a digest of the same name and tag',
@@ -175,7 +179,7 @@ t.test(
       ['img:1', 'img:2', 'img:1'],
       ['img:1', 'img:2@sha256:abc', 'img:1'],
       ['img:1', 'other/img:1@sha256:abc', 'img:1'],
-      ['img:1@sha256:def', 'img:1@sha256:abc', 'img:1@sha256:def'],
+      [`img:1@sha256:${'d'.repeat(64)}`, 'img:1@sha256:abc', `img:1@sha256:${'d'.repeat(64)}`],
     ] as const;
     for (const [file, current, want] of rows) {
       await deploy(api, stackWith('one', file), []);
@@ -193,38 +197,98 @@ t.test(
   },
 );
 
+/** A stack with the given services, in YAML's flow style. */
+function stackOf(services: string, rest = ''): Stack {
+  const file = checkCompose(parse(`services: {${services}}\n${rest}`));
+  return convertStack(file, { stack: 'st', folder: '/', home: '/', warn: () => {} });
+}
+
 t.test('prunes services that are no longer in the file', async (t) => {
   const { api } = await fakeApi(t);
-  await deploy(api, stackWith('one', 'img:1'), []);
+  await deploy(api, stackOf('a: {image: x, ports: ["80:80"]}'), []);
   const printed: string[] = [];
-  await deploy(api, { ...stackWith('one', 'img:1'), services: [] }, printed);
-  t.strictSame(printed, ['Removing service st_web']);
+  await deploy(api, stackOf('b: {image: x, ports: ["80:80"]}'), printed);
+  t.strictSame(printed, ['Removing service st_a', 'Creating service st_b']);
 });
 
-t.test('requires external objects to exist', async (t) => {
-  const { api } = await fakeApi(t);
-  const stack = stackWith('one', 'img:1');
-  const network = { name: 'outer', external: true, body: {} };
-  await t.rejects(deploy(api, { ...stack, networks: [network] }, []), {
-    message: /external network outer does not exist/,
-  });
-  const secret = { name: 'mine', external: true, labels: {} };
-  await t.rejects(deploy(api, { ...stack, secrets: [secret] }, []), {
-    message: /external secret mine does not exist/,
-  });
-});
-
-t.test('waits for dependencies until the timeout', async (t) => {
+t.test('changes nothing if any part of the stack is refused', async (t) => {
   const { swarm, api } = await fakeApi(t);
-  const [web] = stackWith('one', 'img:1').services;
-  if (web === undefined) throw new Error('there is one');
-  const dependsOn = [{ service: 'st_db', condition: 'service_healthy' as const }];
-  const stack = { ...stackWith('one', 'img:1'), services: [{ ...web, dependsOn }] };
-  await t.rejects(deploy(api, stack, [], 1), { message: /st_web: timeout after .* st_db/ });
-  t.notOk(swarm.calls.some((call) => call === 'POST /services/create'));
-  swarm.tasks = [{ Status: { State: 'running' } }];
+  const on = (name: string, port: number) => `${name}: {image: x, ports: ["${port}:80"]}`;
+  await deploy(api, stackOf(`${on('a', 81)}, ${on('b', 82)}`), []);
+  await api.createService({ ...stackOf(on('foreign', 80)).services[0]?.spec, Labels: {} });
+  swarm.calls.length = 0;
+  const rows = [
+    [
+      'b: {image: x, networks: [n]}',
+      'networks: {n: {external: true}}',
+      /^networks\.n: external network n does not exist/,
+    ],
+    ['', 'secrets: {s: {external: true}}', /^secrets\.s: external secret s does not exist/],
+    ['', 'configs: {c: {file: /no/such/file}}', /^configs\.c\.file: cannot read/],
+    ['', 'configs: {c: {content: ""}}', /^configs\.c: a config cannot be empty/],
+    ['b: {image: X}', '', /^services\.b: .*not a valid repository/],
+    ['b: {image: x, deploy: {placement: {constraints: [nonsense]}}}', '', /^services\.b: /],
+    ['b: {image: x, deploy: {update_config: {order: any}}}', '', /^services\.b: .*update order/],
+    ['b: {image: x, deploy: {mode: global}}', '', /^services\.b\.deploy\.mode: /],
+    ['foreign: {image: x}', '', /exists outside this stack/],
+    [on('b', 80), '', /^services\.b\.ports: port 80\/tcp is published by service st_foreign/],
+    [`${on('c', 90)}, ${on('d', 90)}`, '', /^services\.d\.ports: .* st_c/],
+    [`${on('a', 82)}, ${on('b', 81)}`, '', /exchange published ports/],
+  ] as const;
+  for (const [services, rest, message] of rows)
+    await t.rejects(deploy(api, stackOf(`first: {image: x}, ${services}`, rest), []), { message });
+  await t.rejects(deploy(api, stackOf(''), []), { message: /shoal stack rm st/ });
+  t.strictSame(swarm.calls, []);
+
+  const printed: string[] = [];
+  await deploy(api, stackOf(`${on('a', 82)}, ${on('b', 83)}`), printed);
+  t.match(printed, [/st_b/, /st_a/], 'a port is released before it is taken');
+});
+
+t.test('only dependants wait, until the timeout', async (t) => {
+  const { swarm, api } = await fakeApi(t);
+  const stack = stackOf('web: {image: x, depends_on: [db]}, db: {image: x}, other: {image: x}');
+  const names = async () => (await api.allServices()).map(({ Spec }) => Spec.Name);
+  swarm.tasks = [{ Status: { State: 'pending', Err: 'no suitable node' } }];
+  await t.rejects(deploy(api, stack, []), {
+    message: /^services\.web\.depends_on: timeout after .* st_db .*no suitable node/,
+  });
+  t.strictSame(await names(), ['st_db', 'st_other']);
+  swarm.tasks = [{ DesiredState: 'running', Status: { State: 'running' } }];
   await deploy(api, stack, []);
-  t.ok(swarm.calls.some((call) => call === 'POST /services/create'));
+  t.strictSame(await names(), ['st_db', 'st_other', 'st_web']);
+});
+
+t.test('resolves images as requested, and sends credentials', async (t) => {
+  const { swarm, api } = await fakeApi(t);
+  const rows = [
+    ['never', 'x', 'sha256:1', 'x'],
+    ['changed', 'x', 'sha256:1', 'x'],
+    ['always', 'x', 'sha256:1', 'x:latest@sha256:1'],
+    ['changed', 'x', 'sha256:2', 'x:latest@sha256:1'],
+    ['always', 'x', undefined, 'x:latest@sha256:1'],
+    ['changed', 'x:2', 'sha256:2', 'x:2@sha256:2'],
+  ] as const;
+  const warnings: string[] = [];
+  for (const [resolveImage, image, digest, want] of rows) {
+    swarm.digest = digest;
+    await deploy(api, stackOf(`a: {image: "${image}"}`), [], {
+      resolveImage,
+      authOf: () => 'login',
+      warn: (text) => warnings.push(text),
+    });
+    t.equal((await api.service('st_a')).Spec.TaskTemplate.ContainerSpec.Image, want);
+  }
+  t.match(warnings, [/x:latest was not resolved/]);
+  t.strictSame(
+    [...swarm.authorized],
+    [
+      '/services/create',
+      '/services/id2/update?version=1',
+      '/distribution/x:latest/json',
+      '/distribution/x:2/json',
+    ],
+  );
 });
 
 t.test('formats tasks like docker', async (t) => {

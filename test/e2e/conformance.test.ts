@@ -27,10 +27,10 @@ async function assertStatements(t: Test, flag: string, least: number): Promise<v
   const argv = [builtProgram('bench/conformance.js'), flag, '--json', json];
   const child = spawn(process.execPath, argv, { stdio: 'ignore' });
   await new Promise((resolve) => child.once('close', resolve));
-  const [lab] = JSON.parse(readFileSync(json, 'utf8')) as {
+  const labs = JSON.parse(readFileSync(json, 'utf8')) as {
     readonly results: Readonly<Record<string, string>>;
   }[];
-  const results = Object.entries(lab?.results ?? {});
+  const results = labs.flatMap((lab) => Object.entries(lab.results));
   t.ok(results.length > least, `${results.length} statements`);
   for (const [id, result] of results) t.equal(result, 'as said', id);
 }

@@ -1,5 +1,6 @@
 import { familiarImageName } from '../../base/image-name.js';
 import type {
+  ConfigReference,
   ContainerSpec,
   EndpointSpec,
   NetworkTarget,
@@ -53,11 +54,16 @@ function normalContainer(container: ContainerSpec): object {
     ),
     mounts: mounts?.map(keyOf).sort(),
     secrets: secrets?.map(keyOf).sort(),
-    configs: configs?.map(keyOf).sort(),
+    configs: configs?.map(normalConfig).map(keyOf).sort(),
     ulimits: ulimits?.map(keyOf).sort(),
     capabilityAdd: capabilityAdd?.map(normalCapability).sort(),
     capabilityDrop: capabilityDrop?.map(normalCapability).sort(),
   };
+}
+
+/** A relative target starts at the root folder. */
+function normalConfig({ file, ...rest }: ConfigReference): object {
+  return { ...rest, file: file && { ...file, name: file.name.replace(/^\//, '') } };
 }
 
 function normalCapability(name: string): string {

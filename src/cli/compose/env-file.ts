@@ -1,90 +1,103 @@
 import { resolve } from 'node:path';
-import { specError } from '../error.js';
-import { interpolate, type Variables } from './interpolate.js';
-import type { ComposeFile } from './model.js';
+import { CliError, specError } from '../error.js';
+import { escapeDollars, hasLiteralDollars, interpolate, type Variables } from './interpolate.js';
+import type { ComposeService } from './model.js';
 import { readText } from './read-text.js';
 
 const ENV_BYTES_MAX = 1 << 20;
 
-export interface EnvValue {
-  readonly value: string;
-  /** `docker stack deploy` reads another value, because it keeps quotes, comments and variables. */
-  readonly differsFromDocker: boolean;
-}
+type Warn = (message: string) => void;
 
-/** Reads an env file. Values may refer to each other in any order and to `outer`, which has precedence for bare names only. */
-export function readEnvFile(
-  path: string,
-  optional: boolean,
-  outer: Variables,
-  warn: (message: string) => void,
-): ReadonlyMap<string, EnvValue> {
-  const entries = new Map<string, EnvEntry>();
-  for (const entry of parseEnvFile(readText(path, ENV_BYTES_MAX, optional), path, warn))
-    entries.set(entry.name, entry);
-  const values = new Map<string, EnvValue>();
-  const visiting = new Set<string>();
-  const resolved = (name: string): string | undefined => {
-    const entry = entries.get(name);
-    if (entry?.template === undefined) return outer(name);
-    const known = values.get(name);
-    if (known !== undefined) return known.value;
-    if (visiting.has(name)) throw specError(path, `${name} references itself`);
-    visiting.add(name);
-    const variable = (other: string) => (other === name ? outer(name) : resolved(other));
-    const value = interpolate(entry.template, variable, path, warn);
-    visiting.delete(name);
-    values.set(name, { value, differsFromDocker: value !== entry.literal });
-    return value;
-  };
-  for (const name of entries.keys()) {
-    const value = resolved(name);
-    if (value !== undefined && !values.has(name))
-      values.set(name, { value, differsFromDocker: false });
-  }
-  return values;
-}
-
-/** Variables of `env_file` by service name. */
-export function readServiceEnvFiles(
-  file: ComposeFile,
+/** Variables for interpolation: those of `outer`, else those of `paths`, by default `.env` in `folder`. */
+export function readVariables(
   folder: string,
-  variables: Variables,
-  warn: (message: string) => void,
-): ReadonlyMap<string, Readonly<Record<string, string>>> {
-  const services = new Map<string, Readonly<Record<string, string>>>();
-  for (const [service, { env_file: files }] of Object.entries(file.services)) {
-    const merged: Record<string, string> = {};
-    for (const { path, required, format } of files ?? []) {
-      const absolute = resolve(folder, path);
-      if (format === 'raw') {
-        Object.assign(merged, readRawEnvFile(absolute, !required, variables));
+  paths: readonly string[] | undefined,
+  outer: Variables,
+  warn: Warn,
+): Variables {
+  const values = new Map<string, string>();
+  for (const path of paths ?? [resolve(folder, '.env')])
+    addEnvFile(values, { path, required: paths !== undefined }, outer, warn);
+  return (name) => outer(name) ?? values.get(name);
+}
+
+/** Variables of a service's `env_file`, overridden by its `environment`; `null` for a bare name that is not set. */
+export function readEnvironment(
+  { env_file: files = [], environment = {} }: ComposeService,
+  where: string,
+  outer: Variables,
+  warn: Warn,
+): ComposeService['environment'] {
+  const values = new Map<string, string>();
+  try {
+    for (const file of files) {
+      if (file.format === 'raw') {
+        for (const [name, value] of readRawEnvFile(file, outer)) values.set(name, value);
         continue;
       }
-      const values = readEnvFile(absolute, !required, variables, warn);
-      for (const [name, { value }] of values) merged[name] = value;
-      const [differs] = [...values].find(([, { differsFromDocker }]) => differsFromDocker) ?? [];
+      const [differs] = addEnvFile(values, file, outer, warn);
       if (differs !== undefined)
         warn(
-          `${path}: 'docker stack deploy' reads ${differs} literally, with quotes, comments and $`,
+          `${file.path}: 'docker stack deploy' reads ${differs} literally, with quotes, comments and $`,
         );
     }
-    services.set(service, merged);
+  } catch (error) {
+    throw error instanceof CliError ? specError(`${where}.env_file`, error.message) : error;
   }
-  return services;
+  const own = Object.entries(environment).map(
+    ([name, value]) => [name, value ?? outer(name) ?? null] as const,
+  );
+  return values.size + own.length === 0 ? undefined : Object.fromEntries([...values, ...own]);
+}
+
+interface EnvFile {
+  readonly path: string;
+  readonly required: boolean;
+}
+
+/**
+ * Adds the variables of a file to `values`. References are looked up in `outer`, then in earlier lines and files.
+ *
+ * @returns Names for which `docker stack deploy` reads another value.
+ */
+function addEnvFile(
+  values: Map<string, string>,
+  { path, required }: EnvFile,
+  outer: Variables,
+  warn: Warn,
+): readonly string[] {
+  const variables: Variables = (name) => outer(name) ?? values.get(name);
+  const differing: string[] = [];
+  for (const entry of parseEnvFile(readText(path, ENV_BYTES_MAX, !required), path, warn)) {
+    const { name, template, literal, where } = entry;
+    const value =
+      template === undefined ? outer(name) : interpolate(template, variables, where, warn);
+    if (value === undefined) continue;
+    if (value.length > ENV_BYTES_MAX)
+      throw specError(where, `the value of ${name} is longer than ${ENV_BYTES_MAX} characters`);
+    values.set(name, value);
+    if (template !== undefined && value !== literal) differing.push(name);
+  }
+  return differing;
 }
 
 /** With `format: raw` the text after `=` is the value, as `docker run --env-file` reads it. */
-function readRawEnvFile(path: string, optional: boolean, outer: Variables): Record<string, string> {
-  const values: Record<string, string> = {};
-  for (const line of readText(path, ENV_BYTES_MAX, optional).split(/\r?\n/)) {
+export function readRawEnvFile(
+  { path, required }: EnvFile,
+  outer: Variables,
+): ReadonlyMap<string, string> {
+  const values = new Map<string, string>();
+  for (const [at, line] of readText(path, ENV_BYTES_MAX, !required)
+    .split(/\r\n?|\n/)
+    .entries()) {
     const text = line.trimStart();
     if (text === '' || text.startsWith('#')) continue;
     const separator = text.indexOf('=');
     const name = separator < 0 ? text.trimEnd() : text.slice(0, separator);
     const value = separator < 0 ? outer(name) : text.slice(separator + 1);
-    if (name === '' || /\s/.test(name)) throw specError(path, `'${name}' is not a variable name`);
-    if (value !== undefined) values[name] = value;
+    if (name === '' || /\s/.test(name))
+      throw specError(`${path}:${at + 1}`, `'${name}' is not a variable name`);
+    if (value !== undefined) values.set(name, value);
   }
   return values;
 }
@@ -92,6 +105,8 @@ function readRawEnvFile(path: string, optional: boolean, outer: Variables): Reco
 /** A variable of an env file, before variables in its value are substituted. */
 export interface EnvEntry {
   readonly name: string;
+  /** File and line. */
+  readonly where: string;
   /** In the syntax of `interpolate`; `undefined`: a bare name, whose value comes from the environment. */
   readonly template: string | undefined;
   /** The value as `docker stack deploy` reads it: the rest of the line, with quotes and comments. */
@@ -122,7 +137,7 @@ export function parseEnvFile(
   const entries: EnvEntry[] = [];
   const source = text.replaceAll(/\r\n?/g, '\n');
   let offset = 0;
-  while (offset < source.length) {
+  for (let number = 1; offset < source.length; number += 1) {
     const lineEnd = endOfLine(source, offset);
     const line = source.slice(offset, lineEnd);
     const start = line.trimStart();
@@ -130,14 +145,14 @@ export function parseEnvFile(
       offset = lineEnd + 1;
       continue;
     }
-    const where = `${path}:${source.slice(0, offset).split('\n').length}`;
+    const where = `${path}:${number}`;
     const declaration = start.replace(EXPORT, '');
     const found = NAME.exec(declaration.trimEnd());
     if (found === null || found[1] === '')
       throw specError(where, `'${start.slice(0, 60)}' is not NAME=VALUE`);
     const [head, name = '', separator] = found;
     if (separator === '') {
-      entries.push({ name, template: undefined, literal: undefined });
+      entries.push({ name, where, template: undefined, literal: undefined });
       offset = lineEnd + 1;
       continue;
     }
@@ -149,8 +164,9 @@ export function parseEnvFile(
       if (quoted === null) throw specError(where, `the value of ${name} has no closing ${quote}`);
       const [whole, content = ''] = quoted;
       const template =
-        quote === '"' ? unescaped(content) : content.replaceAll("\\'", "'").replaceAll('$', '$$$$');
-      entries.push({ name, template, literal });
+        quote === '"' ? unescaped(content) : escapeDollars(content.replaceAll("\\'", "'"));
+      entries.push({ name, where, template, literal });
+      number += whole.split('\n').length - 1;
       offset = valueOffset + whole.length;
       const restEnd = endOfLine(source, offset);
       if (!/^\s*(#.*)?$/.test(source.slice(offset, restEnd)))
@@ -158,11 +174,8 @@ export function parseEnvFile(
       offset = restEnd + 1;
       continue;
     }
-    const value = source
-      .slice(valueOffset, lineEnd)
-      .replace(/(^|[ \t])#.*$/, '')
-      .trimEnd();
-    entries.push({ name, template: keepHashes(value), literal });
+    const value = literal.replace(/[ \t]#.*$/, '').trim();
+    entries.push({ name, where, template: keepHashes(value), literal });
     offset = lineEnd + 1;
   }
   return entries;
@@ -180,8 +193,7 @@ function unescaped(content: string): string {
   return keepHashes(text);
 }
 
-/** A value with a `$` that cannot start a variable is literal as a whole, as the hash `$2y$05$…`. */
+/** Escapes the dollar signs that start no variable: all of them in a password hash. */
 function keepHashes(value: string): string {
-  const rest = value.replaceAll('$$', '');
-  return /\$(?![A-Za-z_{])/.test(rest) ? value.replaceAll('$', '$$$$') : value;
+  return value.replaceAll(hasLiteralDollars(value) ? /\$/g : /\$\$|\$(?![A-Za-z_{])/g, '$$$$');
 }

@@ -5,6 +5,16 @@ export type Variables = (name: string) => string | undefined;
 
 const NAME = /^[_a-zA-Z][_a-zA-Z0-9]*/;
 const NESTING_MAX = 16;
+/** A `$` that starts no variable, as in bcrypt's `$2y$05$…`, or the name of another scheme of password hashes. */
+const LITERAL_DOLLAR = /\$(?![A-Za-z_{])|\$(apr1|argon2(i|d|id)|scrypt|y|pbkdf2[\w-]*)\$/;
+
+export const escapeDollars = (text: string): string => text.replaceAll('$', '$$$$');
+
+/** Whether the dollar signs of a text are part of a password or its hash, and not variables. */
+export function hasLiteralDollars(text: string): boolean {
+  const rest = text.replaceAll('$$', '');
+  return !rest.includes('${') && LITERAL_DOLLAR.test(rest);
+}
 
 /**
  * Interpolates variables as in the compose specification: `$NAME`, `${NAME}`, `${NAME:-default}`, `${NAME-default}`,
@@ -88,19 +98,15 @@ function braced(text: string, context: Context, depth: number): Interpolated {
   if (after.startsWith('}')) return { value: valueOfVariable(name, context), rest: after.slice(1) };
   const operator = /^:?[-?+]/.exec(after)?.[0];
   if (operator === undefined) throw specError(context.where, `missing '}' after '\${${name}'`);
-  // No warnings: the default may remain unused.
-  const withoutWarnings = { ...context, warn: () => {} };
-  const alternative = interpolateUntil(
-    after.slice(operator.length),
-    withoutWarnings,
-    depth + 1,
-    true,
-  );
+  const value = context.variables(name);
+  const isSet = value !== undefined && !(operator.startsWith(':') && value === '');
+  const isUsed = isSet === operator.endsWith('+');
+  // An unused alternative is parsed only to find its end: none of its variables is missing.
+  const inner = isUsed ? context : { ...context, variables: () => 'unused' };
+  const alternative = alternativeOf(after.slice(operator.length), inner, depth);
   if (!alternative.rest.startsWith('}'))
     throw specError(context.where, `missing '}' after '\${${name}'`);
   const rest = alternative.rest.slice(1);
-  const value = context.variables(name);
-  const isSet = value !== undefined && !(operator.startsWith(':') && value === '');
   switch (operator.at(-1)) {
     case '-':
       return { value: isSet ? value : alternative.value, rest };
@@ -113,6 +119,13 @@ function braced(text: string, context: Context, depth: number): Interpolated {
         `required variable ${name} is missing a value${alternative.value === '' ? '' : `: ${alternative.value}`}`,
       );
   }
+}
+
+/** The text after an operator. `docker stack deploy` takes it literally, so files have unescaped hashes there. */
+function alternativeOf(text: string, context: Context, depth: number): Interpolated {
+  const [value = ''] = text.split('}', 1);
+  if (hasLiteralDollars(value)) return { value, rest: text.slice(value.length) };
+  return interpolateUntil(text, context, depth + 1, true);
 }
 
 /** Interpolates all strings in a YAML tree except keys. */

@@ -1,5 +1,19 @@
+import type { Location } from './locations.js';
+
 /** A YAML mapping. */
 export type Tree = { readonly [key: string]: unknown };
+
+export type KeyPath = readonly (string | number)[];
+
+/** A compose file, or the result of merging several. */
+export interface Layer {
+  readonly tree: Tree;
+  /** Keys tagged `!override` or `!reset`: their values in earlier layers are discarded. */
+  readonly replaced: readonly KeyPath[];
+  readonly locations: readonly Location[];
+}
+
+export const EMPTY_LAYER: Layer = { tree: {}, replaced: [], locations: [] };
 
 /** Lists that are concatenated; all others are replaced. */
 const CONCATENATED = new Set([
@@ -67,14 +81,35 @@ function identityOf(key: string, value: unknown): string {
     const parts = String(value).split(':');
     return parts.length === 1 ? (parts[0] ?? '') : (parts[1] ?? '');
   }
-  if ((key === 'secrets' || key === 'configs') && isTree(value))
-    return String(value['target'] ?? value['source']);
+  if (key === 'secrets' || key === 'configs')
+    return String(isTree(value) ? (value['target'] ?? value['source']) : value);
   return JSON.stringify(value);
 }
 
 /** Merges `after` into `before`: a later file into an earlier one, or a service into the one it extends. */
-export function mergeTrees(before: unknown, after: unknown, key = ''): unknown {
-  if (after === undefined) return before;
+export function mergeLayers(before: Layer, after: Layer): Layer {
+  return {
+    tree: mergeTrees(withoutKeys(before.tree, after.replaced), after.tree) as Tree,
+    replaced: after.replaced,
+    locations: [...before.locations, ...after.locations],
+  };
+}
+
+export function withoutKeys(tree: Tree, paths: readonly KeyPath[]): Tree {
+  return paths.reduce(withoutKey, tree);
+}
+
+function withoutKey(tree: Tree, [first = '', ...rest]: KeyPath): Tree {
+  const key = String(first);
+  const { [key]: value, ...others } = tree;
+  if (rest.length === 0) return others;
+  const inner = MAPPINGS.has(key) ? asNamed(key, value) : value;
+  return isTree(inner) ? { ...tree, [key]: withoutKey(inner, rest) } : tree;
+}
+
+function mergeTrees(before: unknown, after: unknown, key = ''): unknown {
+  // A bare `data:` names a volume or network again; it does not discard the definition.
+  if (after === undefined || (after === null && isTree(before))) return before;
   if (before === undefined || before === null || after === null) return after;
   if (MAPPINGS.has(key)) return mergeMaps(asNamed(key, before), asNamed(key, after));
   if (CONCATENATED.has(key) && (Array.isArray(before) || Array.isArray(after))) {

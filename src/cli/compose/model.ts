@@ -1,5 +1,6 @@
 import { z } from 'zod';
 import { specError } from '../error.js';
+import { formatPath } from './locations.js';
 
 /**
  * Schema of the compose specification after interpolation. Keys that start with `x-` are ignored; other unknown keys
@@ -22,9 +23,34 @@ const mapping = z.union([
     ),
   ),
 ]);
-const number = z.union([z.number(), z.string().regex(/^\d+(\.\d+)?$/)]).transform(Number);
-const whole = z.union([z.int(), z.string().regex(/^-?\d+$/)]).transform(Number);
-const flag = z.union([z.boolean(), z.enum(['true', 'false']).transform((one) => one === 'true')]);
+const number = z
+  .custom<string | number>(
+    (one) => typeof one !== 'object' && /^(\d+\.?\d*|\.\d+)$/.test(String(one)),
+    'must be a number',
+  )
+  .transform(Number);
+const whole = z
+  .custom<string | number>(
+    (one) => typeof one !== 'object' && /^-?\d+$/.test(String(one)),
+    'must be a whole number',
+  )
+  .transform(Number);
+/** With the spellings of YAML 1.1, in any letter case. */
+const flag = scalar.pipe(
+  z.stringbool({
+    truthy: ['true', 'yes', 'y', 'on'],
+    falsy: ['false', 'no', 'n', 'off'],
+    error: 'must be true or false',
+  }),
+);
+/** Text is octal. */
+const fileMode = z.union([
+  z.int(),
+  z
+    .string()
+    .regex(/^(0o)?[0-7]+$/, 'must be an octal number, such as 0440')
+    .transform((one) => Number.parseInt(one.replace('0o', ''), 8)),
+]);
 
 /** A strict object that drops `x-…` keys. */
 function object<Shape extends z.ZodRawShape>(shape: Shape) {
@@ -107,7 +133,7 @@ const volumeSchema = z.union([
       selinux: text.optional(),
     }).optional(),
     volume: object({ nocopy: flag.optional(), subpath: text.optional() }).optional(),
-    tmpfs: object({ size: scalar.optional(), mode: whole.optional() }).optional(),
+    tmpfs: object({ size: scalar.optional(), mode: fileMode.optional() }).optional(),
   }),
 ]);
 
@@ -118,7 +144,7 @@ const fileReferenceSchema = z.union([
     target: text.optional(),
     uid: scalar.optional(),
     gid: scalar.optional(),
-    mode: z.union([z.int(), z.string().regex(/^0?[0-7]+$/)]).optional(),
+    mode: fileMode.optional(),
   }),
 ]);
 
@@ -162,6 +188,54 @@ const serviceNetworksSchema = z.union([
   ),
 ]);
 
+/** Service keys that are ignored with a warning, and what to use instead. */
+const IGNORED: Readonly<Record<string, string>> = {
+  annotations: 'not supported for services',
+  attach: 'not supported for services',
+  blkio_config: 'not supported for services',
+  build: 'images are not built: push the image and set image',
+  cgroup: 'not supported for services',
+  cgroup_parent: 'the swarm manages cgroups',
+  container_name: 'the swarm names tasks',
+  cpu_count: 'use deploy.resources',
+  cpu_percent: 'use deploy.resources',
+  cpu_period: 'use deploy.resources',
+  cpu_quota: 'use deploy.resources.limits.cpus',
+  cpu_rt_period: 'use deploy.resources',
+  cpu_rt_runtime: 'use deploy.resources',
+  cpu_shares: 'use deploy.resources',
+  cpus: 'use deploy.resources.limits.cpus',
+  cpuset: 'use deploy.resources',
+  credential_spec: 'not supported for services',
+  develop: 'not supported for services',
+  device_cgroup_rules: 'not supported for services',
+  devices: 'devices are not supported for services',
+  domainname: 'use hostname',
+  expose: 'all ports are open between services on the same network',
+  external_links: 'use a common network',
+  gpus: 'not supported for services',
+  ipc: 'each task has its own namespaces',
+  label_file: 'not supported for services',
+  links: 'services on the same network resolve each other by name',
+  mac_address: 'the swarm assigns addresses',
+  mem_limit: 'use deploy.resources.limits.memory',
+  mem_reservation: 'use deploy.resources.reservations.memory',
+  oom_kill_disable: 'not supported for services',
+  pid: 'each task has its own namespaces',
+  platform: 'not supported for services',
+  post_start: 'not supported for services',
+  pre_stop: 'not supported for services',
+  privileged: 'use cap_add',
+  pull_policy: 'not supported for services',
+  runtime: 'not supported for services',
+  security_opt: 'not supported for services',
+  shm_size: 'use a tmpfs volume at /dev/shm',
+  storage_opt: 'not supported for services',
+  userns_mode: 'not supported for services',
+  uts: 'not supported for services',
+  volumes_from: 'not supported for services',
+};
+
 export const serviceSchema = object({
   image: text.optional(),
   command: z.union([text, list]).nullable().optional(),
@@ -183,7 +257,6 @@ export const serviceSchema = object({
   labels: mapping.optional(),
   deploy: deploySchema.nullable().optional(),
   ports: z.array(portSchema).optional(),
-  expose: list.optional(),
   networks: serviceNetworksSchema.optional(),
   network_mode: text.optional(),
   volumes: z.array(volumeSchema).optional(),
@@ -193,7 +266,6 @@ export const serviceSchema = object({
   depends_on: dependsSchema.optional(),
   healthcheck: healthSchema.optional(),
   hostname: text.optional(),
-  domainname: text.optional(),
   user: scalar.optional(),
   group_add: list.optional(),
   working_dir: text.optional(),
@@ -224,85 +296,38 @@ export const serviceSchema = object({
   dns_opt: list.optional(),
   logging: object({ driver: text.optional(), options: mapping.optional() }).optional(),
   isolation: text.optional(),
-  credential_spec: z.unknown().optional(),
   oom_score_adj: whole.optional(),
   scale: whole.optional(),
   profiles: list.optional(),
-  annotations: mapping.optional(),
   mem_swappiness: whole.optional(),
   memswap_limit: scalar.optional(),
   pids_limit: whole.optional(),
-  platform: text.optional(),
-  restart: text.optional(),
+  restart: scalar.optional(),
   extends: z.unknown().optional(),
-  // Not applicable to a swarm: ignored with a warning.
-  build: z.unknown().optional(),
-  blkio_config: z.unknown().optional(),
-  cgroup: z.unknown().optional(),
-  cgroup_parent: z.unknown().optional(),
-  container_name: z.unknown().optional(),
-  cpu_count: z.unknown().optional(),
-  cpu_percent: z.unknown().optional(),
-  cpu_period: z.unknown().optional(),
-  cpu_quota: z.unknown().optional(),
-  cpu_rt_period: z.unknown().optional(),
-  cpu_rt_runtime: z.unknown().optional(),
-  cpu_shares: z.unknown().optional(),
-  cpus: z.unknown().optional(),
-  cpuset: z.unknown().optional(),
-  develop: z.unknown().optional(),
-  device_cgroup_rules: z.unknown().optional(),
-  devices: z.unknown().optional(),
-  external_links: z.unknown().optional(),
-  gpus: z.unknown().optional(),
-  ipc: z.unknown().optional(),
-  links: z.unknown().optional(),
-  mac_address: z.unknown().optional(),
-  mem_limit: z.unknown().optional(),
-  mem_reservation: z.unknown().optional(),
-  oom_kill_disable: z.unknown().optional(),
-  pid: z.unknown().optional(),
-  privileged: z.unknown().optional(),
-  pull_policy: z.unknown().optional(),
-  runtime: z.unknown().optional(),
-  security_opt: z.unknown().optional(),
-  shm_size: z.unknown().optional(),
-  storage_opt: z.unknown().optional(),
-  userns_mode: z.unknown().optional(),
-  uts: z.unknown().optional(),
-  volumes_from: z.unknown().optional(),
+  ...(Object.fromEntries(
+    Object.keys(IGNORED).map((key) => [key, z.unknown().optional()]),
+  ) as object),
 });
 
-/** Service keys that are ignored with a warning, and what to use instead. */
-export const UNSUPPORTED: Readonly<Record<string, string>> = {
-  build: 'images are not built: push the image and set image',
-  container_name: 'the swarm names tasks',
-  cgroup_parent: 'the swarm manages cgroups',
-  cpus: 'use deploy.resources.limits.cpus',
-  cpuset: 'use deploy.resources',
-  cpu_shares: 'use deploy.resources',
-  cpu_quota: 'use deploy.resources.limits.cpus',
-  devices: 'devices are not supported for services',
-  external_links: 'use a common network',
-  ipc: 'each task has its own namespaces',
-  links: 'services on the same network resolve each other by name',
-  mac_address: 'the swarm assigns addresses',
-  mem_limit: 'use deploy.resources.limits.memory',
-  mem_reservation: 'use deploy.resources.reservations.memory',
-  network_mode: 'use networks',
-  pid: 'each task has its own namespaces',
-  privileged: 'use cap_add',
-  restart: 'use deploy.restart_policy',
-  security_opt: 'not supported for services',
-  shm_size: 'use a tmpfs volume at /dev/shm',
-  userns_mode: 'not supported for services',
-  domainname: 'use hostname',
-  expose: 'all ports are open between services on the same network',
-};
+/** Keys of the service that have no effect, each with what to use instead. */
+export function ignoredKeys(service: ComposeService): readonly (readonly [string, string])[] {
+  const found = Object.entries(IGNORED).filter(([key]) => Object.hasOwn(service, key));
+  const { network_mode: mode = 'none', networks = {}, deploy } = service;
+  if (mode !== 'none')
+    found.push([
+      'network_mode',
+      mode === 'host' ? "use an external network with the name 'host'" : 'use networks',
+    ]);
+  if (deploy?.resources?.reservations?.devices !== undefined)
+    found.push(['deploy.resources.reservations.devices', 'use generic_resources']);
+  for (const [name, network] of Object.entries(networks))
+    for (const key of Object.keys(network ?? {}))
+      if (key !== 'aliases' && key !== 'driver_opts')
+        found.push([`networks.${name}.${key}`, 'the swarm assigns addresses and interfaces']);
+  return found;
+}
 
-const externalSchema = z
-  .union([flag, object({ name: text }).transform(({ name }) => name)])
-  .optional();
+const externalSchema = z.union([flag, object({ name: text })]).optional();
 
 export const networkSchema = object({
   name: text.optional(),
@@ -350,15 +375,21 @@ export const blobSchema = object({
   template_driver: text.optional(),
 }).nullable();
 
+/** A top-level mapping, which may be absent or have no entries. */
+const section = <Entry extends z.ZodType>(entry: Entry) =>
+  z
+    .record(z.string(), entry)
+    .nullish()
+    .transform((entries) => entries ?? {});
+
 const composeSchema = object({
   version: scalar.optional(),
   name: text.optional(),
-  include: z.unknown().optional(),
-  services: z.record(z.string(), serviceSchema).default({}),
-  networks: z.record(z.string(), networkSchema).default({}),
-  volumes: z.record(z.string(), volumeDefinitionSchema).default({}),
-  secrets: z.record(z.string(), blobSchema).default({}),
-  configs: z.record(z.string(), blobSchema).default({}),
+  services: section(serviceSchema),
+  networks: section(networkSchema),
+  volumes: section(volumeDefinitionSchema),
+  secrets: section(blobSchema),
+  configs: section(blobSchema),
 });
 
 export type ComposeFile = z.output<typeof composeSchema>;
@@ -369,11 +400,28 @@ export type ComposeVolume = z.output<typeof volumeSchema>;
 export type ComposePort = z.output<typeof portSchema>;
 export type ComposeUpdate = z.output<typeof updateSchema>;
 
+const includesSchema = z.array(
+  z.preprocess(
+    (entry) => (typeof entry === 'string' ? { path: entry } : entry),
+    object({
+      path: textOrList,
+      project_directory: text.optional(),
+      env_file: textOrList.optional(),
+    }),
+  ),
+);
+
 /** @throws CliError CLI_SPEC with the path of the first error. */
-export function checkCompose(tree: unknown): ComposeFile {
-  const parsed = composeSchema.safeParse(tree);
+export const checkCompose = (tree: unknown): ComposeFile => check(composeSchema, tree, []);
+
+/** @throws CliError CLI_SPEC */
+export const checkIncludes = (include: unknown) =>
+  check(includesSchema, include ?? [], ['include']);
+
+function check<Value>(schema: z.ZodType<Value>, tree: unknown, prefix: readonly string[]): Value {
+  const parsed = schema.safeParse(tree);
   if (parsed.success) return parsed.data;
-  const { path, message } = deepest(parsed.error.issues, []);
+  const { path, message } = deepest(parsed.error.issues, prefix);
   throw specError(formatPath(path), message);
 }
 
@@ -386,7 +434,8 @@ interface SchemaError {
 function deepest(issues: readonly z.core.$ZodIssue[], prefix: readonly PropertyKey[]): SchemaError {
   let best: SchemaError = { path: prefix, message: 'invalid value' };
   for (const issue of issues) {
-    const path = [...prefix, ...issue.path];
+    const unknownKey = issue.code === 'unrecognized_keys' ? issue.keys.slice(0, 1) : [];
+    const path = [...prefix, ...issue.path, ...unknownKey];
     const found =
       issue.code === 'invalid_union'
         ? closest(issue.errors, path)
@@ -400,21 +449,20 @@ function closest(arms: readonly (readonly z.core.$ZodIssue[])[], path: readonly 
   const found = arms.map((issues) => deepest(issues, path));
   const longest = found.toSorted((a, b) => b.path.length - a.path.length)[0];
   if (longest !== undefined && longest.path.length > path.length) return longest;
-  const unknown = found.find(({ message }) => message.startsWith('unknown key'));
-  return unknown ?? { path, message: 'invalid value' };
+  return { path, message: 'invalid value' };
 }
+
+const TYPE_NAMES: Readonly<Record<string, string>> = {
+  string: 'text',
+  array: 'a list',
+  object: 'a mapping',
+  record: 'a mapping',
+};
 
 function messageOf(issue: z.core.$ZodIssue): string {
-  if (issue.code === 'unrecognized_keys')
-    return `unknown key ${issue.keys.map((key) => `'${key}'`).join(', ')}`;
+  if (issue.code === 'unrecognized_keys') return 'unknown key: check its spelling and indentation';
+  if (issue.code === 'invalid_type')
+    return `must be ${TYPE_NAMES[issue.expected] ?? issue.expected}`;
   const { message } = issue;
   return message.slice(0, 1).toLowerCase() + message.slice(1);
-}
-
-function formatPath(path: readonly PropertyKey[]): string {
-  return path
-    .map((part, at) =>
-      typeof part === 'number' ? `[${part}]` : at === 0 ? String(part) : `.${String(part)}`,
-    )
-    .join('');
 }

@@ -89,7 +89,7 @@ export function convertPort(
   const [first = '', second, ...others] = rest.split(':');
   if (others.length > 0) throw specError(where, `invalid port '${port}'`);
   const target = parseRange(second ?? first, where);
-  const published = second === undefined || first === '' ? undefined : parseRange(first, where);
+  const published = second === undefined ? undefined : parsePublished(first, where);
   return pair(target, published, { protocol, mode: 'ingress' }, where);
 }
 
@@ -104,6 +104,11 @@ function splitAddress(text: string): { readonly address?: string; readonly rest:
 interface PortRange {
   readonly first: number;
   readonly count: number;
+}
+
+/** `undefined`: the swarm picks the port. */
+function parsePublished(text: string, where: string): PortRange | undefined {
+  return text === '' || text === '0' ? undefined : parseRange(text, where);
 }
 
 function parseRange(text: string, where: string): PortRange {
@@ -144,6 +149,6 @@ function convertLong(
   const { target, published, protocol = 'tcp', mode = 'ingress', name, host_ip: address } = port;
   if (address !== undefined) onAddress(address);
   const rest = { protocol, mode, ...(name !== undefined && { name }) };
-  const range = published === undefined ? undefined : parseRange(published, where);
+  const range = parsePublished(published ?? '', where);
   return pair(parseRange(String(target), where), range, rest, where);
 }

@@ -1,11 +1,11 @@
 import { resolve } from 'node:path/posix';
 import { specError } from '../error.js';
 import type { ComposeFile, ComposeVolume } from './model.js';
+import { nameInSwarm, stackLabels } from './names.js';
 import { parseBytes } from './units.js';
 
 export interface VolumeContext {
   readonly stack: string;
-  readonly namespaceLabels: Readonly<Record<string, string>>;
   readonly definitions: ComposeFile['volumes'];
   readonly folder: string;
   readonly home: string;
@@ -87,22 +87,22 @@ function volumeMount(volume: LongVolume, context: VolumeContext, where: string):
   if (!Object.hasOwn(context.definitions, source))
     throw specError(where, `no volume '${source}' is defined`);
   const definition = context.definitions[source];
-  const { external, name, labels, driver, driver_opts: driverOptions } = definition ?? {};
-  if (external !== undefined && external !== false) {
-    const externalName = typeof external === 'string' ? external : (name ?? source);
+  const { external, labels, driver, driver_opts: driverOptions } = definition ?? {};
+  const name = nameInSwarm(context.stack, source, definition);
+  if (external) {
     return {
       ...mount,
-      Source: externalName,
+      Source: name,
       ...(Object.keys(given).length > 0 && { VolumeOptions: given }),
     };
   }
   const hasDriver = driver !== undefined || driverOptions !== undefined;
   return {
     ...mount,
-    Source: name ?? `${context.stack}_${source}`,
+    Source: name,
     VolumeOptions: {
       ...given,
-      Labels: { ...labels, ...context.namespaceLabels },
+      Labels: stackLabels(context.stack, labels),
       ...(hasDriver && { DriverConfig: { Name: driver ?? '', Options: driverOptions ?? null } }),
     },
   };
@@ -118,6 +118,33 @@ function tmpfsMount(volume: LongVolume, where: string): MountJson {
   return {
     Type: 'tmpfs',
     ...common(volume),
+    ...(Object.keys(options).length > 0 && { TmpfsOptions: options }),
+  };
+}
+
+/** Converts an entry of a service's `tmpfs`: `PATH[:OPTION,…]`, with options as in mount(8). */
+export function convertTmpfs(entry: string, where: string): MountJson {
+  const [target = '', list = ''] = entry.split(/:(.*)/s);
+  const options: { SizeBytes?: number; Mode?: number; Options?: string[][] } = {};
+  let isReadOnly = false;
+  for (const option of list.split(',').filter((one) => one !== '')) {
+    const [name, value = ''] = option.split('=');
+    if (name === 'size') options.SizeBytes = parseBytes(value, where);
+    else if (/^mode=[0-7]{1,5}$/.test(option)) options.Mode = Number.parseInt(value, 8);
+    else if (option === 'ro' || option === 'rw') isReadOnly = option === 'ro';
+    else if (/^(exec|suid|dev|[ug]id=\d+)$/.test(option))
+      options.Options = [...(options.Options ?? []), option.split('=')];
+    // These are the defaults, or make no difference in memory.
+    else if (!/^(noexec|nosuid|nodev|defaults|noatime|nodiratime|relatime)$/.test(option))
+      throw specError(
+        where,
+        `invalid option '${option}': use size, mode, uid, gid, ro, exec, suid or dev`,
+      );
+  }
+  return {
+    Type: 'tmpfs',
+    Target: target,
+    ...(isReadOnly && { ReadOnly: true }),
     ...(Object.keys(options).length > 0 && { TmpfsOptions: options }),
   };
 }

@@ -1,12 +1,14 @@
 import type { Command } from 'commander';
-import { split } from 'shlex';
 import type { Json } from '../compose/convert.js';
+import { splitWords } from '../compose/words.js';
 import { printServices, printTasks } from '../docker-tables.js';
-import { CliError, specError, usage } from '../error.js';
+import { CliError, usage } from '../error.js';
 import { clientOf, collect, SOCKET_FLAG } from '../flags.js';
 import { printJson } from '../output.js';
-import { waitConverged } from '../stack/wait.js';
-import { SwarmApi } from '../swarm-api.js';
+import { REGISTRY_AUTH_FLAG, registryAuthOf } from '../registry-auth.js';
+import { withBlobIds } from '../stack/blobs.js';
+import { type WaitOptions, waitConverged } from '../stack/wait.js';
+import { containerOf, SwarmApi } from '../swarm-api.js';
 import { followLogs } from './logs.js';
 import { type ServiceFlags, serviceSpec } from './spec.js';
 import { isSame, scaledMode, type UpdateFlags, updatedSpec } from './update.js';
@@ -18,46 +20,35 @@ interface CommonFlags {
   readonly json?: boolean;
   readonly quiet?: boolean;
   readonly detach?: boolean;
+  readonly rollback?: boolean;
+  readonly withRegistryAuth?: boolean;
   readonly trunc?: boolean;
 }
 
 /** Adds the ids of the secrets and configs that the spec references by name. */
-async function withIds(api: SwarmApi, spec: Json): Promise<Json> {
-  const template = spec['TaskTemplate'] as Json;
-  const container = template['ContainerSpec'] as Json;
-  const resolve = async (key: 'Secrets' | 'Configs', nameKey: string, idKey: string) => {
-    const references = container[key] as readonly Json[] | undefined;
-    if (references === undefined) return {};
-    const kind = key === 'Secrets' ? 'secrets' : 'configs';
-    const resolved = await Promise.all(
-      references.map(async (reference) => {
-        const name = String(reference[nameKey]);
-        const found = await api.blob(kind, name);
-        if (found === undefined) throw specError(kind, `${kind.slice(0, -1)} not found: ${name}`);
-        return { ...reference, [idKey]: found.ID };
-      }),
-    );
-    return { [key]: resolved };
-  };
-  const files = {
-    ...(await resolve('Secrets', 'SecretName', 'SecretID')),
-    ...(await resolve('Configs', 'ConfigName', 'ConfigID')),
-  };
-  return {
-    ...spec,
-    TaskTemplate: { ...template, ContainerSpec: { ...container, ...files } },
-  };
+function withIds(api: SwarmApi, spec: Json): Promise<Json> {
+  return withBlobIds(spec, async (kind, name) => {
+    const found = await api.blob(kind, name);
+    return found && { id: found.ID, name };
+  });
+}
+
+function authOf(spec: Json, { withRegistryAuth }: CommonFlags): string | undefined {
+  return withRegistryAuth
+    ? registryAuthOf(String(containerOf(spec)['Image']), process.env)
+    : undefined;
 }
 
 async function converge(api: SwarmApi, id: string, flags: CommonFlags): Promise<void> {
   if (flags.detach) return;
-  await waitConverged(api, id, {
+  const options: WaitOptions = {
     timeoutMs: CONVERGE_SECONDS * 1000,
     signal: new AbortController().signal,
     print: (line) => {
       if (!flags.quiet) console.error(line);
     },
-  });
+  };
+  await waitConverged(api, id, options, flags.rollback ? 'rollback' : 'update');
 }
 
 async function create(
@@ -66,7 +57,8 @@ async function create(
   flags: ServiceFlags & CommonFlags,
 ): Promise<void> {
   const api = new SwarmApi(clientOf(flags));
-  const id = await api.createService(await withIds(api, serviceSpec(image, args, flags)));
+  const spec = await withIds(api, serviceSpec(image, args, flags));
+  const id = await api.createService(spec, authOf(spec, flags));
   console.log(id);
   await converge(api, id, flags);
 }
@@ -77,11 +69,12 @@ async function update(name: string, flags: UpdateFlags & CommonFlags): Promise<v
   if (flags.rollback) {
     await api.rollbackService(service);
   } else {
-    const args = flags.args === undefined ? undefined : split(flags.args);
+    const args = flags.args === undefined ? undefined : splitWords(flags.args, '--args');
     const before = service.Spec as unknown as Json;
     const after = updatedSpec(before, flags, args);
-    if (isSame(before, after)) throw usage("nothing to update: see 'shoal service update --help'");
-    await api.updateService(service, await withIds(api, after));
+    if (isSame(before, after) && !flags.withRegistryAuth)
+      throw usage("nothing to update: see 'shoal service update --help'");
+    await api.updateService(service, await withIds(api, after), authOf(after, flags));
   }
   console.log(name);
   await converge(api, service.ID, flags);
@@ -180,6 +173,7 @@ const SHARED: readonly Flag[] = [
   ['--entrypoint <command>', 'overwrite the entrypoint of the image'],
   ['--stop-signal <signal>', 'signal that stops the tasks'],
   ['--stop-grace-period <duration>', 'time to wait before killing a task'],
+  REGISTRY_AUTH_FLAG,
   ['--init', 'run an init process in each task'],
   ['--tty', 'allocate a pseudo-terminal'],
   ['--read-only', 'mount the root filesystem read-only'],

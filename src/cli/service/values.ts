@@ -1,5 +1,5 @@
-import { readFileSync } from 'node:fs';
 import type { Json } from '../compose/convert.js';
+import { readRawEnvFile } from '../compose/env-file.js';
 import { convertPort, type PortJson } from '../compose/ports.js';
 import { parseBytes } from '../compose/units.js';
 import { specError } from '../error.js';
@@ -123,14 +123,14 @@ export function environmentOf(
   values: readonly string[],
   files: readonly string[],
 ): readonly string[] {
-  const lines = files.flatMap((path) => {
+  const fromFiles = files.flatMap((path) => {
     try {
-      return readFileSync(path, 'utf8').split('\n');
+      const variables = readRawEnvFile({ path, required: true }, (name) => process.env[name]);
+      return [...variables].map(([name, value]) => `${name}=${value}`);
     } catch (error) {
       throw specError('--env-file', (error as Error).message);
     }
   });
-  const fromFiles = lines.filter((line) => line.trim() !== '' && !line.startsWith('#'));
   return [...fromFiles, ...values].flatMap((one) => {
     if (one.includes('=')) return [one];
     const inherited = process.env[one];

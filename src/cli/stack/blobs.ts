@@ -1,58 +1,76 @@
 import { readFileSync } from 'node:fs';
-import type { StackBlob } from '../compose/convert.js';
+import type { Json, Stack, StackBlob } from '../compose/convert.js';
 import type { Variables } from '../compose/interpolate.js';
 import { CliError, specError } from '../error.js';
-import type { BlobJson, BlobKind, SwarmApi } from '../swarm-api.js';
+import {
+  type BlobJson,
+  type BlobKind,
+  containerOf,
+  type SwarmApi,
+  withContainer,
+} from '../swarm-api.js';
 
 /** Label of later versions of a secret or config; its value is the name in the compose file. */
 const VERSION_OF_LABEL = 'com.docker.shoal.version-of';
 
-const SINGULAR: Readonly<Record<BlobKind, string>> = { secrets: 'secret', configs: 'config' };
+/** Names of each kind in messages and in a container spec. */
+const NAMES = {
+  secrets: { singular: 'secret', list: 'Secrets', id: 'SecretID', name: 'SecretName' },
+  configs: { singular: 'config', list: 'Configs', id: 'ConfigID', name: 'ConfigName' },
+} as const;
+const KINDS = ['secrets', 'configs'] as const;
 
-/** Id and name in the swarm, by name in the compose file. */
-export type BlobIds = ReadonlyMap<string, { readonly id: string; readonly name: string }>;
-
-/**
- * Creates the secrets or configs of the stack. Their content is immutable in Docker's API, so changed content becomes
- * a new object under a new name, and services that use it are updated.
- *
- * @throws CliError if an external object does not exist, a file cannot be read, or the agent rejects a request.
- */
-export async function deployBlobs(
-  api: SwarmApi,
-  kind: BlobKind,
-  stack: string,
-  blobs: readonly StackBlob[],
-  variables: Variables,
-  print: (line: string) => void,
-): Promise<BlobIds> {
-  const ids = new Map<string, { readonly id: string; readonly name: string }>();
-  const present = await api.blobs(kind, stack);
-  for (const blob of blobs) {
-    if (blob.external) {
-      const outside = await api.blob(kind, blob.name);
-      if (outside === undefined)
-        throw specError(
-          kind,
-          `external ${SINGULAR[kind]} ${blob.name} does not exist: create it first`,
-        );
-      ids.set(blob.name, { id: outside.ID, name: blob.name });
-    } else ids.set(blob.name, await deployBlob(api, kind, blob, present, variables, print));
-  }
-  return ids;
+/** A version of a secret or config in the swarm. */
+export interface BlobId {
+  readonly id: string;
+  readonly name: string;
 }
 
-async function deployBlob(
+interface PlannedBlob extends StackBlob {
+  readonly kind: BlobKind;
+  /** Content in base64; empty if external. */
+  readonly data: string;
+  readonly latest: BlobJson | undefined;
+}
+
+/**
+ * Reads the secrets and configs of a stack and finds their latest versions, without changing anything.
+ *
+ * @throws CliError CLI_SPEC if an external object does not exist, or content is missing.
+ */
+export async function planBlobs(
   api: SwarmApi,
-  kind: BlobKind,
-  blob: StackBlob,
-  present: readonly BlobJson[],
+  stack: Stack,
   variables: Variables,
+): Promise<readonly PlannedBlob[]> {
+  const planned: PlannedBlob[] = [];
+  for (const kind of KINDS) {
+    const { singular } = NAMES[kind];
+    const present = await api.blobs(kind, stack.name);
+    for (const blob of stack[kind]) {
+      const { name, where, external } = blob;
+      const latest =
+        versionsOf(name, external ? [] : present).at(-1) ?? (await api.blob(kind, name));
+      if (external && latest === undefined)
+        throw specError(where, `external ${singular} ${name} does not exist: create it first`);
+      const data = contentOf(blob, variables).toString('base64');
+      if (!external && data === '') throw specError(where, `a ${singular} cannot be empty`);
+      const twin = planned.find((one) => one.kind === kind && one.name === name);
+      if (twin === undefined) planned.push({ ...blob, kind, data, latest });
+      else if (twin.data !== data)
+        throw specError(where, `${twin.where} has the same name and other content: rename one`);
+    }
+  }
+  return planned;
+}
+
+/** Content is immutable in Docker's API, so changed content becomes a new object under a new name. */
+export async function deployBlob(
+  api: SwarmApi,
+  blob: PlannedBlob,
   print: (line: string) => void,
-): Promise<{ readonly id: string; readonly name: string }> {
-  const data = contentOf(blob, variables).toString('base64');
-  const versions = versionsOf(blob.name, present);
-  const latest = versions.at(-1) ?? (await api.blob(kind, blob.name));
+): Promise<BlobId> {
+  const { kind, data, latest } = blob;
   const specOf = (name: string, labels: Readonly<Record<string, string>>) => ({
     Name: name,
     Labels: labels,
@@ -60,21 +78,22 @@ async function deployBlob(
     ...(blob.templating !== undefined && { Templating: { Name: blob.templating } }),
   });
   if (latest === undefined) {
-    print(`Creating ${SINGULAR[kind]} ${blob.name}`);
+    print(`Creating ${NAMES[kind].singular} ${blob.name}`);
     const id = await api.createBlob(kind, specOf(blob.name, blob.labels));
     return { id, name: blob.name };
   }
   const { Name: name } = latest.Spec;
+  if (blob.external) return { id: latest.ID, name };
   const labels =
     name === blob.name ? blob.labels : { ...blob.labels, [VERSION_OF_LABEL]: blob.name };
   try {
     await api.updateBlob(kind, latest, specOf(name, labels));
-    return { id: latest.ID, name };
+    if (latest.Spec.Templating?.Name === blob.templating) return { id: latest.ID, name };
   } catch (error) {
     if (!isContentChange(error)) throw error;
   }
   const next = `${blob.name}-${numberOf(blob.name, latest) + 1}`;
-  print(`Creating ${SINGULAR[kind]} ${next}, a new version of ${blob.name}`);
+  print(`Creating ${NAMES[kind].singular} ${next}, a new version of ${blob.name}`);
   const marked = { ...blob.labels, [VERSION_OF_LABEL]: blob.name };
   return { id: await api.createBlob(kind, specOf(next, marked)), name: next };
 }
@@ -95,18 +114,18 @@ function versionsOf(name: string, present: readonly BlobJson[]): readonly BlobJs
     .toSorted((a, b) => numberOf(name, a) - numberOf(name, b));
 }
 
-function contentOf({ content, name }: StackBlob, variables: Variables): Buffer {
+function contentOf({ content, where }: StackBlob, variables: Variables): Buffer {
   switch (content?.kind) {
     case 'file':
       try {
         return readFileSync(content.path);
       } catch (error) {
-        throw specError(content.path, `cannot read the file: ${(error as Error).message}`);
+        throw specError(`${where}.file`, `cannot read the file: ${(error as Error).message}`);
       }
     case 'environment': {
       const value = variables(content.name);
       if (value === undefined)
-        throw specError(name, `environment variable ${content.name} is not set`);
+        throw specError(`${where}.environment`, `environment variable ${content.name} is not set`);
       return Buffer.from(value);
     }
     default:
@@ -114,20 +133,44 @@ function contentOf({ content, name }: StackBlob, variables: Variables): Buffer {
   }
 }
 
-/** Removes old versions. The agent rejects the removal of versions in use; the next deployment tries again. */
+/** Adds the ids and current names of secrets and configs to a service spec; their file names do not change. */
+export async function withBlobIds(
+  spec: Json,
+  find: (kind: BlobKind, name: string) => Promise<BlobId | undefined>,
+): Promise<Json> {
+  const lists: Record<string, readonly Json[]> = {};
+  for (const kind of KINDS) {
+    const { singular, list, id, name } = NAMES[kind];
+    for (const reference of referencesOf(spec, kind)) {
+      const found = await find(kind, String(reference[name]));
+      if (found === undefined) throw specError(kind, `${singular} not found: ${reference[name]}`);
+      lists[list] = [...(lists[list] ?? []), { ...reference, [id]: found.id, [name]: found.name }];
+    }
+  }
+  return withContainer(spec, lists);
+}
+
+function referencesOf(spec: Json, kind: BlobKind): readonly Json[] {
+  return (containerOf(spec)[NAMES[kind].list] ?? []) as readonly Json[];
+}
+
+/** Removes the old versions that no current or previous spec names: a rollback needs the others. */
 export async function removeOldBlobs(
   api: SwarmApi,
-  kind: BlobKind,
   stack: string,
-  keep: BlobIds,
+  current: Readonly<Record<BlobKind, ReadonlyMap<string, BlobId>>>,
 ): Promise<void> {
-  const kept = new Set([...keep.values()].map(({ id }) => id));
-  const names = new Set(keep.keys());
-  for (const blob of await api.blobs(kind, stack)) {
-    const of = blob.Spec.Labels?.[VERSION_OF_LABEL] ?? blob.Spec.Name;
-    if (kept.has(blob.ID) || !names.has(of)) continue;
-    await api.remove(kind, blob.ID).catch((error) => {
-      if (!(error instanceof CliError)) throw error;
-    });
+  const specs = (await api.allServices()).flatMap(({ Spec, PreviousSpec }) => [
+    Spec,
+    PreviousSpec ?? Spec,
+  ]);
+  for (const kind of KINDS) {
+    const kept = new Set([
+      ...[...current[kind].values()].map(({ id }) => id),
+      ...specs.flatMap((spec) => referencesOf(spec, kind)).map((one) => one[NAMES[kind].id]),
+    ]);
+    for (const { ID, Spec } of await api.blobs(kind, stack))
+      if (!kept.has(ID) && current[kind].has(Spec.Labels?.[VERSION_OF_LABEL] ?? Spec.Name))
+        await api.removeIfUnused(kind, ID);
   }
 }

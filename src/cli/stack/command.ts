@@ -1,14 +1,16 @@
-import type { Command } from 'commander';
-import { stringify } from 'yaml';
-import { NAMESPACE_LABEL } from '../compose/convert.js';
-import { type LoadedCompose, loadCompose, toStack } from '../compose/load.js';
+import { type Command, Option } from 'commander';
+import { formatCompose, type LoadedCompose, loadCompose, toStack } from '../compose/load.js';
+import { withLocation } from '../compose/locations.js';
+import { NAMESPACE_LABEL } from '../compose/names.js';
 import { printServices, printTasks } from '../docker-tables.js';
 import { CliError, usage } from '../error.js';
 import { clientOf, collect, SOCKET_FLAG } from '../flags.js';
 import { exitCodeOfSignal } from '../foreground.js';
 import { compareNames, formatTable, printJson } from '../output.js';
+import { REGISTRY_AUTH_FLAG, registryAuthOf } from '../registry-auth.js';
 import { SwarmApi } from '../swarm-api.js';
 import { deployStack } from './deploy.js';
+import { type ImageOptions, RESOLVE_MODES } from './images.js';
 
 const STACK_NAME = /^[a-zA-Z0-9][a-zA-Z0-9_.-]{0,62}$/;
 const WAIT_SECONDS = 300;
@@ -25,6 +27,9 @@ interface StackFlags extends FileFlags {
   readonly json?: boolean;
   readonly prune?: boolean;
   readonly wait?: boolean;
+  readonly 'detach=false'?: boolean;
+  readonly withRegistryAuth?: boolean;
+  readonly resolveImage: ImageOptions['resolveImage'];
   readonly waitTimeout: string;
   readonly quiet?: boolean;
   readonly trunc: boolean;
@@ -71,7 +76,10 @@ async function deploy(name: string, flags: StackFlags): Promise<void> {
     await deployStack(apiOf(flags), stack, {
       variables: loaded.variables,
       prune: flags.prune === true,
-      wait: flags.wait === true,
+      wait: flags.wait === true || flags['detach=false'] === true,
+      resolveImage: flags.resolveImage,
+      authOf: (image) => (flags.withRegistryAuth ? registryAuthOf(image, process.env) : undefined),
+      warn,
       waiting: {
         timeoutMs,
         signal: interrupted.signal,
@@ -82,7 +90,7 @@ async function deploy(name: string, flags: StackFlags): Promise<void> {
       print: (line) => console.log(line),
     });
   } catch (error) {
-    if (!interrupted.signal.aborted) throw error;
+    if (!interrupted.signal.aborted) throw withLocation(error, loaded.locations);
     throw new CliError(
       { code: 'CLI_INTERRUPTED', exitCode: exitCodeOfSignal('SIGINT') },
       `interrupted: ${name} is partly deployed; run the command again to continue`,
@@ -148,7 +156,7 @@ async function remove(names: readonly string[], flags: StackFlags): Promise<void
 
 function showConfig(flags: FileFlags): void {
   const { file } = load(flags);
-  process.stdout.write(stringify(JSON.parse(JSON.stringify(file))));
+  process.stdout.write(formatCompose(file, !flags.skipInterpolation));
 }
 
 function addFileFlags(command: Command): Command {
@@ -175,13 +183,23 @@ export function addStackCommands(program: Command): void {
     .description('Deploy a new stack or update an existing stack')
     .option('--prune', 'remove services that are no longer in the compose file')
     .option('--wait', 'wait until all services have converged')
+    // Three options: one with an optional value would take the stack's name for it.
+    .option('-d, --detach', 'do not wait for the services to converge (default)')
+    .addOption(new Option('--detach=true').hideHelp())
+    .option('--detach=false', 'same as --wait')
+    .option(...REGISTRY_AUTH_FLAG)
+    .addOption(
+      new Option('--resolve-image <when>', "pin images to the registry's digest")
+        .choices(RESOLVE_MODES)
+        .default('never'),
+    )
     .option('--wait-timeout <seconds>', 'timeout for each service', String(WAIT_SECONDS))
     .option('-q, --quiet', 'suppress progress output')
     .option(...SOCKET_FLAG)
     .addHelpText(
       'after',
       `
-Services start in the order of depends_on, each after its conditions are met. If the content of a secret or
+The whole file is checked first. Each service starts when its depends_on conditions are met. If a secret or
 config has changed, a new version is created and the services that use it are updated.
 
 Examples:

@@ -1,12 +1,13 @@
-import { familiarImageName } from '../../base/image-name.js';
-import type { Json, Stack, StackService } from '../compose/convert.js';
+import type { Stack } from '../compose/convert.js';
 import type { Variables } from '../compose/interpolate.js';
-import { specError } from '../error.js';
-import type { ServiceJson, SwarmApi } from '../swarm-api.js';
-import { type BlobIds, deployBlobs, removeOldBlobs } from './blobs.js';
-import { type WaitOptions, waitConverged, waitDependency } from './wait.js';
+import { about } from '../error.js';
+import { type SwarmApi, withContainer } from '../swarm-api.js';
+import { type BlobId, deployBlob, planBlobs, removeOldBlobs, withBlobIds } from './blobs.js';
+import { type PlannedService, planStack, unblocked } from './check.js';
+import { type ImageOptions, resolveImage } from './images.js';
+import { poll, readDependency, type WaitOptions, waitConverged } from './wait.js';
 
-export interface DeployOptions {
+export interface DeployOptions extends ImageOptions {
   readonly variables: Variables;
   /** Remove services that are no longer in the compose file. */
   readonly prune: boolean;
@@ -16,136 +17,118 @@ export interface DeployOptions {
   readonly print: (line: string) => void;
 }
 
+interface ResolvedService extends PlannedService {
+  readonly auth: string | undefined;
+}
+
 /**
- * Creates or updates the networks, secrets and configs of the stack, then its services in the order of their
- * dependencies, each after its conditions are met.
+ * Checks the whole stack, creates its networks, secrets and configs, then creates or updates each service as soon as
+ * its dependencies are ready.
  *
- * @throws CliError on the first error. Completed steps are kept; a new deployment continues.
+ * @throws CliError on the first error. Services deployed until then stay; new objects that none uses are removed.
  */
 export async function deployStack(
   api: SwarmApi,
   stack: Stack,
   options: DeployOptions,
 ): Promise<void> {
-  const { variables, print } = options;
-  await deployNetworks(api, stack, print);
-  const secrets = await deployBlobs(api, 'secrets', stack.name, stack.secrets, variables, print);
-  const configs = await deployBlobs(api, 'configs', stack.name, stack.configs, variables, print);
-  const present = new Map((await api.services(stack.name)).map((one) => [one.Spec.Name, one]));
-  if (options.prune) await prune(api, stack, present, print);
-  for (const service of stack.services) {
-    for (const dependency of service.dependsOn)
-      await waitDependency(api, service.name, dependency, options.waiting);
-    await deployService(api, service, present.get(service.name), { secrets, configs }, print);
-  }
-  if (options.wait)
-    for (const { name } of stack.services) await waitConverged(api, name, options.waiting);
-  await removeOldBlobs(api, 'secrets', stack.name, secrets);
-  await removeOldBlobs(api, 'configs', stack.name, configs);
-}
+  const { print, waiting } = options;
+  const plan = await planStack(api, stack, options.prune);
+  const blobs = await planBlobs(api, stack, options.variables);
+  const services: ResolvedService[] = [];
+  for (const service of plan.services)
+    services.push({
+      ...service,
+      ...(await about(`${service.where}.image`, resolveImage(api, service, options))),
+    });
+  waiting.signal.throwIfAborted();
 
-async function deployNetworks(
-  api: SwarmApi,
-  stack: Stack,
-  print: (line: string) => void,
-): Promise<void> {
-  const present = new Set((await api.networks(stack.name)).map(({ Name }) => Name));
-  for (const { name, external, body } of stack.networks) {
-    if (external) {
-      const network = await api.network(name);
-      if (network === undefined)
-        throw specError('networks', `external network ${name} does not exist: create it first`);
-      if (network.Scope !== 'swarm')
-        throw specError(
-          'networks',
-          `network ${name} has scope local: create a network with scope swarm`,
-        );
-    } else if (!present.has(name)) {
+  const ids = { secrets: new Map<string, BlobId>(), configs: new Map<string, BlobId>() };
+  const created: Parameters<SwarmApi['removeIfUnused']>[] = [];
+  try {
+    for (const { name, where, body } of plan.newNetworks) {
       print(`Creating network ${name}`);
-      await api.createNetwork(body);
+      created.push(['networks', await about(where, api.createNetwork(body))]);
     }
+    for (const blob of blobs) {
+      const deployed = await about(blob.where, deployBlob(api, blob, print));
+      ids[blob.kind].set(blob.name, deployed);
+      if (deployed.id !== blob.latest?.ID) created.push([blob.kind, deployed.id]);
+    }
+    for (const { ID, Spec } of plan.pruned) {
+      print(`Removing service ${Spec.Name}`);
+      await api.remove('services', ID);
+    }
+    for await (const service of whenReady(api, services, waiting)) {
+      const spec = await withBlobIds(service.spec, async (kind, name) => ids[kind].get(name));
+      await about(service.where, deployService(api, { ...service, spec }, print));
+    }
+  } catch (error) {
+    for (const [kind, id] of created) await api.removeIfUnused(kind, id);
+    throw error;
   }
+  if (options.wait) await waitForStack(api, stack, waiting);
+  await removeOldBlobs(api, stack.name, ids);
 }
 
-async function prune(
+async function waitForStack(
   api: SwarmApi,
-  stack: Stack,
-  present: ReadonlyMap<string, ServiceJson>,
-  print: (line: string) => void,
+  { services }: Stack,
+  options: WaitOptions,
 ): Promise<void> {
-  const wanted = new Set(stack.services.map(({ name }) => name));
-  for (const [name, { ID }] of present) {
-    if (wanted.has(name)) continue;
-    print(`Removing service ${name}`);
-    await api.remove('services', ID);
-  }
+  const completing = services
+    .flatMap(({ dependsOn }) => dependsOn)
+    .filter(({ condition }) => condition === 'service_completed_successfully')
+    .map(({ service }) => service);
+  for (const { name, where } of services)
+    await about(
+      where,
+      waitConverged(api, name, options, completing.includes(name) ? 'completion' : 'update'),
+    );
 }
 
-interface Blobs {
-  readonly secrets: BlobIds;
-  readonly configs: BlobIds;
+/** Yields each service once its dependencies are ready; a service that waits delays no other. */
+async function* whenReady(
+  api: SwarmApi,
+  services: readonly ResolvedService[],
+  options: WaitOptions,
+): AsyncGenerator<ResolvedService> {
+  let pending = services;
+  while (pending.length > 0) {
+    options.signal.throwIfAborted();
+    const candidates = unblocked(pending);
+    const next = await about(
+      `${candidates[0]?.where}.depends_on`,
+      poll(options, async () => {
+        const reasons: string[] = [];
+        for (const service of candidates) {
+          const states = await Promise.all(
+            service.dependsOn.map((one) => readDependency(api, one)),
+          );
+          const unmet = states.filter((state) => state !== undefined);
+          if (unmet.length === 0) return { result: service, text: '' };
+          reasons.push(`${service.name}: waiting for ${unmet.join(', ')}`);
+        }
+        return { text: reasons.join('; ') };
+      }),
+    );
+    yield next;
+    pending = pending.filter((one) => one !== next);
+  }
 }
 
 async function deployService(
   api: SwarmApi,
-  { name, spec }: StackService,
-  present: ServiceJson | undefined,
-  blobs: Blobs,
+  { name, spec, present, auth }: ResolvedService,
   print: (line: string) => void,
 ): Promise<void> {
-  const resolved = resolveBlobs(spec, blobs);
   if (present === undefined) {
     print(`Creating service ${name}`);
-    await api.createService(resolved);
+    await api.createService(spec, auth);
     return;
   }
   print(`Updating service ${name} (id: ${present.ID})`);
-  await api.updateService(present, keepResolved(resolved, present));
-}
-
-/** Adds ids and current names of secrets and configs; their file names in the task do not change. */
-function resolveBlobs(spec: Json, { secrets, configs }: Blobs): Json {
-  const template = spec['TaskTemplate'] as Json;
-  const container = template['ContainerSpec'] as Json;
-  const all = (key: string, ids: BlobIds, idKey: string, nameKey: string) => {
-    const references = container[key] as readonly Json[] | undefined;
-    return (
-      references && {
-        [key]: references.map((reference) => {
-          const found = ids.get(String(reference[nameKey]));
-          return { ...reference, [idKey]: found?.id, [nameKey]: found?.name };
-        }),
-      }
-    );
-  };
-  return {
-    ...spec,
-    TaskTemplate: {
-      ...template,
-      ContainerSpec: {
-        ...container,
-        ...all('Secrets', secrets, 'SecretID', 'SecretName'),
-        ...all('Configs', configs, 'ConfigID', 'ConfigName'),
-      },
-    },
-  };
-}
-
-/** Keeps the counter of forced updates, and the digest to which the image of the file was resolved. */
-function keepResolved(spec: Json, { Spec: before }: ServiceJson): Json {
-  const template = spec['TaskTemplate'] as Json;
-  const container = template['ContainerSpec'] as Json;
-  const { Image: image } = before.TaskTemplate.ContainerSpec;
-  const [name = '', digest] = image.split('@');
-  const isResolved =
-    digest !== undefined &&
-    familiarImageName(name) === familiarImageName(String(container['Image']));
-  return {
-    ...spec,
-    TaskTemplate: {
-      ...template,
-      ForceUpdate: before.TaskTemplate.ForceUpdate ?? 0,
-      ContainerSpec: { ...container, ...(isResolved && { Image: image }) },
-    },
-  };
+  // A change of this counter would replace all tasks.
+  const { ForceUpdate = 0 } = present.Spec.TaskTemplate;
+  await api.updateService(present, withContainer(spec, {}, { ForceUpdate }), auth);
 }

@@ -1,65 +1,12 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Dependency } from '../compose/convert.js';
-import { CliError } from '../error.js';
+import { specError } from '../error.js';
 import type { ServiceJson, SwarmApi, TaskJson } from '../swarm-api.js';
 
 const POLL_MS = 200;
 
-/** Progress of a service towards its desired state. */
-export interface Convergence {
-  readonly done: boolean;
-  readonly text: string;
-}
-
-function isJob(service: ServiceJson): boolean {
-  return 'ReplicatedJob' in service.Spec.Mode || 'GlobalJob' in service.Spec.Mode;
-}
-
-async function readConvergence(api: SwarmApi, name: string): Promise<Convergence> {
-  const service = await api.service(name);
-  const { State: state = '', Message: message = '' } = service.UpdateStatus ?? {};
-  if (state === 'paused' || state === 'rollback_paused')
-    throw new CliError({ code: 'CLI_SPEC' }, `${name}: ${state}: ${message}`);
-  const tasks = await api.tasks({ service: [service.ID], '_up-to-date': ['true'] });
-  const converged = tasks.filter(({ Status, DesiredState }) =>
-    Status.State === 'running' ? DesiredState === 'running' : Status.State === 'complete',
-  );
-  const desired = desiredTasks(service, tasks);
-  const updating = state === 'updating' || state === 'rollback_started';
-  return {
-    done: !updating && converged.length >= desired && (desired > 0 || isScaledToZero(service)),
-    text: `${converged.length}/${desired} ${isJob(service) ? 'complete' : 'running'}`,
-  };
-}
-
-/** Global services: the number of tasks that the swarm has created. */
-function desiredTasks({ Spec }: ServiceJson, tasks: readonly TaskJson[]): number {
-  const { Replicated, ReplicatedJob } = Spec.Mode as {
-    readonly Replicated?: { readonly Replicas?: number };
-    readonly ReplicatedJob?: { readonly TotalCompletions?: number };
-  };
-  if (Replicated !== undefined) return Replicated.Replicas ?? 1;
-  if (ReplicatedJob !== undefined) return ReplicatedJob.TotalCompletions ?? 1;
-  return tasks.filter(({ DesiredState }) => ['running', 'complete'].includes(DesiredState)).length;
-}
-
-function isScaledToZero({ Spec }: ServiceJson): boolean {
-  const { Replicated } = Spec.Mode as { readonly Replicated?: { readonly Replicas?: number } };
-  return Replicated?.Replicas === 0;
-}
-
-/** Whether the condition of a dependency is met. */
-async function isMet(api: SwarmApi, { service, condition }: Dependency): Promise<boolean> {
-  const tasks = await api.tasks({ service: [service] });
-  const inState = (state: string) => tasks.filter(({ Status }) => Status.State === state).length;
-  switch (condition) {
-    case 'service_completed_successfully':
-      return inState('complete') > 0;
-    default:
-      // A task with a health check stays `starting` until it is healthy.
-      return inState('running') > 0 || inState('complete') > 0;
-  }
-}
+/** What counts as success: running tasks of the new spec, a requested rollback, or tasks that exit with 0. */
+type Expected = 'update' | 'rollback' | 'completion';
 
 export interface WaitOptions {
   readonly timeoutMs: number;
@@ -67,42 +14,129 @@ export interface WaitOptions {
   readonly print: (line: string) => void;
 }
 
-async function poll(
-  what: string,
-  options: WaitOptions,
-  look: () => Promise<{ readonly done: boolean; readonly text: string }>,
-): Promise<void> {
-  const until = Date.now() + options.timeoutMs;
-  let shown = '';
-  for (;;) {
-    const { done, text } = await look();
-    if (text !== shown) options.print(`${what}: ${text}`);
+/** Calls `look` until it has a result, printing each change of its text. @throws CliError after the timeout. */
+export async function poll<Result>(
+  { timeoutMs, signal, print }: WaitOptions,
+  look: () => Promise<{ readonly result?: Result; readonly text: string }>,
+): Promise<Result> {
+  const deadlineMs = performance.now() + timeoutMs;
+  for (let shown = ''; ; await delay(POLL_MS, undefined, { signal })) {
+    const { result, text } = await look();
+    if (text !== shown && text !== '') print(text);
     shown = text;
-    if (done) return;
-    if (Date.now() > until)
-      throw new CliError(
-        { code: 'CLI_SPEC' },
-        `${what}: timeout after ${options.timeoutMs / 1000} s (${text}): see 'shoal service ps ${what}'`,
-      );
-    await delay(POLL_MS, undefined, { signal: options.signal });
+    if (result !== undefined) return result;
+    if (performance.now() > deadlineMs)
+      throw specError('', `timeout after ${timeoutMs / 1000} s: ${text}: see 'shoal service ps'`);
   }
 }
 
-/** @throws CliError after the timeout, or if an update is paused. */
-export function waitConverged(api: SwarmApi, name: string, options: WaitOptions): Promise<void> {
-  return poll(name, options, () => readConvergence(api, name));
+/**
+ * Waits until the tasks of the service's spec run, or have completed.
+ *
+ * @throws CliError after the timeout, or if the update is paused or rolled back.
+ */
+export async function waitConverged(
+  api: SwarmApi,
+  name: string,
+  options: WaitOptions,
+  expected: Expected,
+): Promise<void> {
+  await poll(options, async () => {
+    const { service, tasks, state } = await readProgress(api, name, expected);
+    const isJob = service.JobStatus !== undefined;
+    const mayEnd = expected === 'completion' || mayComplete(service);
+    const converged = tasks.filter(
+      (task) => (!isJob && isRunning(task)) || (mayEnd && isComplete(task)),
+    );
+    const wanted = tasks.filter((task) =>
+      ['ready', 'running', 'complete'].includes(task.DesiredState),
+    );
+    // A global service has no tasks until the orchestrator has seen it.
+    const desired = scaleOf(service) ?? Math.max(1, countSlots([...wanted, ...converged]));
+    const count = countSlots(converged);
+    const text = `${name}: ${count}/${desired} ${isJob ? 'complete' : 'running'}`;
+    if (state === 'rollback_started') return { text: `${name}: rolling back` };
+    if (count < desired) return { text: `${text}${lastError(tasks)}` };
+    return state === 'updating' ? { text } : { text, result: true };
+  });
 }
 
-/** @throws CliError after the timeout. */
-export function waitDependency(
+/** Why a dependency is not ready; `undefined` if it is. @throws CliError if its update has failed. */
+export async function readDependency(
   api: SwarmApi,
-  service: string,
-  dependency: Dependency,
-  options: WaitOptions,
-): Promise<void> {
-  const text = `waiting for ${dependency.service} (${dependency.condition.replace('service_', '')})`;
-  return poll(service, options, async () => {
-    const done = await isMet(api, dependency);
-    return { done, text: done ? `${dependency.service} is ready` : text };
-  });
+  { service: name, condition }: Dependency,
+): Promise<string | undefined> {
+  const mustComplete = condition === 'service_completed_successfully';
+  const { service, tasks, state } = await readProgress(
+    api,
+    name,
+    mustComplete ? 'completion' : 'update',
+  );
+  if (scaleOf(service) === 0) return undefined;
+  if (state === 'rollback_started') return `${name} (rolling back)`;
+  // A task with a health check stays `starting` until it is healthy.
+  const isMet = mustComplete
+    ? allComplete(service, tasks)
+    : tasks.some((task) => isRunning(task) || isComplete(task));
+  if (isMet) return undefined;
+  const reason = tasks.length === 0 ? ': no task on any node' : lastError(tasks);
+  return `${name} (${condition.replace('service_', '')}${reason})`;
+}
+
+/** The service, the state of its update, and the tasks of its current spec and job run. */
+async function readProgress(api: SwarmApi, name: string, expected: Expected) {
+  // In this order: the status of an update is written before its first task runs.
+  const current = await api.tasks({ service: [name], '_up-to-date': ['true'] });
+  const service = await api.service(name);
+  const run = service.JobStatus?.JobIteration?.Index;
+  const tasks = current.filter(({ JobIteration }) => JobIteration?.Index === run);
+  const { State: state = '', Message: message = '' } = service.UpdateStatus ?? {};
+  // Each update clears the status, so a rollback is that of the latest update.
+  const isRolledBack = state === 'rollback_completed' && expected !== 'rollback';
+  // The orchestrator pauses an update when a task ends early, even one that is meant to complete.
+  const hasCompleted =
+    (expected === 'completion' || mayComplete(service)) && allComplete(service, tasks);
+  const isPaused = state.endsWith('paused') && !hasCompleted;
+  if (isRolledBack || isPaused) {
+    const reason = lastError(await api.tasks({ service: [service.ID] }));
+    throw specError(
+      '',
+      `${name}: ${isRolledBack ? 'update failed and was rolled back' : message}${reason}`,
+    );
+  }
+  return { service, state, tasks };
+}
+
+/** Whether a task that exits with 0 is done, and not restarted. */
+function mayComplete({ JobStatus, Spec }: ServiceJson): boolean {
+  return JobStatus !== undefined || (Spec.TaskTemplate.RestartPolicy?.Condition ?? 'any') !== 'any';
+}
+
+function allComplete(service: ServiceJson, tasks: readonly TaskJson[]): boolean {
+  return (
+    countSlots(tasks.filter(isComplete)) >= (scaleOf(service) ?? Math.max(1, countSlots(tasks)))
+  );
+}
+
+const isRunning = (task: TaskJson) =>
+  task.Status.State === 'running' && ['running', 'complete'].includes(task.DesiredState);
+const isComplete = (task: TaskJson) => task.Status.State === 'complete';
+const countSlots = (tasks: readonly TaskJson[]) =>
+  new Set(tasks.map(({ Slot, NodeID }) => Slot ?? NodeID)).size;
+
+/** `undefined` for global services. */
+function scaleOf({ Spec }: ServiceJson): number | undefined {
+  const { Replicated, ReplicatedJob } = Spec.Mode as {
+    readonly Replicated?: { readonly Replicas?: number };
+    readonly ReplicatedJob?: { readonly TotalCompletions?: number };
+  };
+  return Replicated?.Replicas ?? ReplicatedJob?.TotalCompletions;
+}
+
+/** The error of the newest task that has one, as the end of a message. */
+function lastError(tasks: readonly TaskJson[]): string {
+  const [last] = tasks
+    .filter(({ Status }) => Status.Err)
+    .toSorted((a, b) => Date.parse(b.CreatedAt) - Date.parse(a.CreatedAt));
+  return last === undefined ? '' : `: ${last.Status.Err}`;
 }

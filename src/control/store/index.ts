@@ -30,6 +30,7 @@ export type {
   SecretRow,
   TableName,
 } from './core/rows.js';
+export { checkServiceSpec } from './core/service-spec.js';
 export { type Change, ONLY_ROW, type ReadonlyState } from './core/state.js';
 export { checkDefaultPools } from './core/subnets.js';
 export type { BatchItem } from './wire/batch.js';

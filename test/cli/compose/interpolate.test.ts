@@ -33,6 +33,11 @@ t.test('interpolates by the Compose specification', async (t) => {
     ['${EMPTY:+other}', ''],
     ['${EMPTY+other}', 'other'],
     ['${NOPE+other}', ''],
+    ['u:${NOPE:-$2y$05$abc}/$A', 'u:$2y$05$abc/a'],
+    ['${NOPE:-$apr1$A$A}', '$apr1$A$A'],
+    ['${NOPE:-$$2y$$05}', '$2y$05'],
+    ['${A:-$2y$05$abc}', 'a'],
+    ['${A:-${NOPE:?unused}}', 'a'],
     ['${A:?must}', 'a'],
     ['{"k": "v"}', '{"k": "v"}'],
   ] as const;

@@ -1,9 +1,10 @@
 import { mkdirSync, writeFileSync } from 'node:fs';
-import { dirname, join } from 'node:path';
+import { dirname, join, relative } from 'node:path';
+import { isDeepStrictEqual } from 'node:util';
 import fc from 'fast-check';
 import t, { type Test } from 'tap';
 import type { Json, Stack } from '../../../src/cli/compose/convert.js';
-import { loadCompose, toStack } from '../../../src/cli/compose/load.js';
+import { formatCompose, loadCompose, toStack } from '../../../src/cli/compose/load.js';
 import { checkCompose } from '../../../src/cli/compose/model.js';
 import { parseBytes, parseDuration } from '../../../src/cli/compose/units.js';
 import { CliError } from '../../../src/cli/error.js';
@@ -270,7 +271,7 @@ t.test('reports errors with their path', async (t) => {
   const service = (text: string) => ({ 'compose.yml': `services: {web: {image: x, ${text}}}` });
   const rows = [
     ['no image', { 'compose.yml': 'services: {web: {}}' }, /services\.web: image is required/],
-    ['unknown key', service('imagge: y'), /services\.web: unknown key 'imagge'/],
+    ['unknown key', service('imagge: y'), /services\.web\.imagge: unknown key/],
     ['wrong form', service('deploy: {replicas: many}'), /services\.web\.deploy\.replicas: /],
     ['port', service('ports: ["99999:80"]'), /ports\[0\]: invalid port '99999'/],
     ['ranges', service('ports: ["1-2:1-3"]'), /both port ranges must have the same length/],
@@ -285,7 +286,7 @@ t.test('reports errors with their path', async (t) => {
     ['extends', service('extends: web'), /circular reference/],
     ['env file', service('env_file: nope.env'), /nope\.env: no such file/],
     ['quotes', service(`command: "say 'x"`), /unbalanced quotes in /],
-    ['yaml', { 'compose.yml': 'services: [\n' }, /compose\.yml: /],
+    ['yaml', { 'compose.yml': 'services: [\n' }, /compose\.yml:2: invalid YAML/],
     ['list', { 'compose.yml': '- a' }, /the file must be a mapping/],
     [
       'include',
@@ -362,7 +363,7 @@ t.test('reads files as editors and systems save them', async (t) => {
   writeFileSync(path, `${SERVICE}---\n${SERVICE.replace('web', 'db')}`);
   t.same(load(), {
     services: ['web'],
-    warnings: ['compose.yml: only the first of several YAML documents is used'],
+    warnings: [`${relative('.', path)}: only the first of several YAML documents is used`],
   });
   writeFileSync(path, Buffer.from(`${SERVICE}    labels: {a: é}\n`, 'latin1'));
   t.throws(load, { message: /compose\.yml:5: not UTF-8: save it in that encoding/ });
@@ -387,4 +388,226 @@ t.test('env_file values follow the Compose specification, or are raw', async (t)
     'SINGLE=$literal',
   ]);
   t.match(warnings, [/a\.env: 'docker stack deploy' reads SINGLE literally/]);
+});
+
+/** Task template of a service with the given keys. */
+function templateOf(t: Test, keys: string, rest = ''): Json {
+  const { stack } = stackOf(t, { 'compose.yml': `services: {a: {image: x, ${keys}}}\n${rest}` });
+  return specOf(stack, 'a')['TaskTemplate'] as Json;
+}
+
+t.test('translates restart unless there is a restart policy', async (t) => {
+  const rows = [
+    ['restart: always', { Condition: 'any' }],
+    ['restart: unless-stopped', { Condition: 'any' }],
+    ['restart: no', { Condition: 'none' }],
+    ['restart: on-failure', { Condition: 'on-failure' }],
+    ['restart: on-failure:3', { Condition: 'on-failure', MaxAttempts: 3 }],
+    ['restart: no, deploy: {restart_policy: {delay: 1s}}', { Delay: 1e9 }],
+  ] as const;
+  for (const [keys, want] of rows) t.strictSame(templateOf(t, keys)['RestartPolicy'], want, keys);
+  t.throws(() => templateOf(t, 'restart: never'), { message: /invalid policy 'never'/ });
+});
+
+t.test('uses the default network unless the service names another or none', async (t) => {
+  for (const keys of ['network_mode: host', 'network_mode: bridge', 'networks: []'])
+    t.strictSame(templateOf(t, keys)['Networks'], [{ Target: 'st_default', Aliases: ['a'] }], keys);
+  t.strictSame(templateOf(t, 'network_mode: none')['Networks'], []);
+  t.strictSame(
+    templateOf(t, 'networks: [h]', 'networks: {h: {external: {name: host}}}')['Networks'],
+    [{ Target: 'host', Aliases: [] }],
+  );
+});
+
+t.test('converts memswap_limit and options of tmpfs', async (t) => {
+  const swap = (limit: string) =>
+    (
+      templateOf(t, `memswap_limit: ${limit}, deploy: {resources: {limits: {memory: 1g}}}`)[
+        'Resources'
+      ] as Json
+    )['SwapBytes'];
+  t.strictSame(['3g', '1g', '-1', '0'].map(swap), [2 ** 31, 0, -1, undefined]);
+  t.throws(() => swap('1m'), { message: /at least the memory limit/ });
+  t.strictSame(templateOf(t, 'memswap_limit: 1g')['Resources'], {});
+  const { Mounts } = templateOf(t, 'tmpfs: [/a, "/b:ro,nosuid,exec,size=1k,mode=755,uid=9"]')[
+    'ContainerSpec'
+  ] as Json;
+  t.strictSame(Mounts, [
+    { Type: 'tmpfs', Target: '/a' },
+    {
+      Type: 'tmpfs',
+      Target: '/b',
+      ReadOnly: true,
+      TmpfsOptions: { SizeBytes: 1024, Mode: 0o755, Options: [['exec'], ['uid', '9']] },
+    },
+  ]);
+  t.throws(() => templateOf(t, 'tmpfs: "/a:big"'), { message: /invalid option 'big'/ });
+});
+
+t.test('reads all spellings of booleans, long numbers and empty sections', async (t) => {
+  const container = (keys: string) =>
+    templateOf(t, keys, 'networks:\nvolumes:')['ContainerSpec'] as Json;
+  for (const word of ['True', 'yes', 'ON', '"true"', 'y'])
+    t.equal(container(`init: ${word}`)['Init'], true, word);
+  for (const word of ['FALSE', 'No', 'off', '"False"'])
+    t.equal(container(`init: ${word}`)['Init'], false, word);
+  t.strictSame(container('environment: {A: yes, B: 123456789012345678901}')['Env'], [
+    'A=yes',
+    'B=123456789012345678901',
+  ]);
+});
+
+t.test(
+  '!override replaces and !reset removes values of earlier files and extended services',
+  async (t) => {
+    const base = '{image: x, user: u, dns: [a], cap_add: [A], environment: [A=1, B=2]}';
+    const keys =
+      'user: !reset null, dns: !override [b], cap_add: !reset [], environment: {A: !reset null}';
+    const files = {
+      'compose.yml': `services: {a: ${base}, b: ${base}, base: ${base}, gone: {image: x}, c: {extends: base, ${keys}}}`,
+      'over.yml': `services: {a: &a {${keys}}, b: {<<: *a}, gone: !reset null}`,
+    };
+    const { stack } = stackOf(t, files, { paths: Object.keys(files) });
+    for (const name of ['a', 'b', 'c']) {
+      const { Labels: _, ...container } = containerOf(specOf(stack, name));
+      t.strictSame(
+        container,
+        { Image: 'x', Env: ['B=2'], DNSConfig: { Nameservers: ['b'] } },
+        name,
+      );
+    }
+    t.equal(stack.services.length, 4);
+  },
+);
+
+t.test(
+  "a later file keeps definitions that it only names, and uses the first file's folder",
+  async (t) => {
+    const files = {
+      'compose.yml': 'services: {a: {image: x, volumes: ["v:/v"]}}\nvolumes: {v: {external: true}}',
+      'prod/over.yml': 'services: {a: {volumes: ["./d:/d"]}}\nvolumes: {v: }',
+    };
+    const { stack, folder } = stackOf(t, files, { paths: Object.keys(files) });
+    const mounts = containerOf(specOf(stack, 'a'))['Mounts'] as Json[];
+    t.strictSame(
+      mounts.map(({ Source }) => Source),
+      ['v', join(folder, 'd')],
+    );
+  },
+);
+
+t.test('an included file has its own .env, below the variables of the including one', async (t) => {
+  const part = (name: string) =>
+    `services: {${name}: {image: x, environment: [OWN, V=$OWN-$BOTH]}}`;
+  const { stack } = stackOf(t, {
+    'compose.yml': `include: [p/b.yml, {path: p/c.yml, env_file: c.env}, {path: p/d.yml, project_directory: d}]\n${part('a')}`,
+    ...{ 'p/b.yml': part('b'), 'p/c.yml': part('c'), 'p/d.yml': part('d') },
+    ...{ '.env': 'BOTH=top', 'p/.env': 'OWN=b\nBOTH=b', 'c.env': 'OWN=c', 'd/.env': 'OWN=d' },
+  });
+  t.strictSame(containerOf(specOf(stack, 'a'))['Env'], ['OWN', 'V=-top']);
+  for (const name of ['b', 'c', 'd'])
+    t.strictSame(containerOf(specOf(stack, name))['Env'], [`OWN=${name}`, `V=${name}-top`]);
+});
+
+t.test('references in env files see the shell, then earlier lines and files', async (t) => {
+  const files = {
+    'a.env': 'A=1\nA=${A}2\nS=file',
+    'b.env': 'B=$A-$S',
+    'compose.yml': `${SERVICE}    env_file: [a.env, b.env]`,
+  };
+  const { stack } = stackOf(t, files, { env: { S: 'shell' } });
+  t.strictSame(containerOf(specOf(stack, 'web'))['Env'], ['A=12', 'B=12-shell', 'S=file']);
+});
+
+t.test('skips an optional dependency that is not defined', async (t) => {
+  const text = `${SERVICE}    depends_on: {db: {condition: service_started, required: false}}`;
+  t.strictSame(stackOf(t, { 'compose.yml': text }).stack.services[0]?.dependsOn, []);
+});
+
+t.test('warns about ignored volumes, devices and addresses', async (t) => {
+  const text =
+    'services: {a: {image: x, volumes_from: [b], gpus: all, networks: {default: {ipv4_address: 10.0.0.9}}}}';
+  t.match(stackOf(t, { 'compose.yml': text }).warnings, [
+    /gpus is ignored/,
+    /volumes_from is ignored/,
+    /ipv4_address is ignored/,
+  ]);
+});
+
+t.test('errors name the file and line of the key', async (t) => {
+  const rows = [
+    ['    prots: []', /compose\.yml:5: services\.web\.prots: unknown key/],
+    ['    ports:\n    - 80\n    - x', /compose\.yml:7: services\.web\.ports\[1\]: /],
+    ['    labels:\n      a.b: ${X:?}', /compose\.yml:6: services\.web\.labels\.a\.b: required/],
+    ['    init: maybe', /compose\.yml:5: services\.web\.init: must be true or false/],
+    ['    networks: [n]', /compose\.yml:5: services\.web\.networks: /],
+    ['    env_file: bad.env', /compose\.yml:5: services\.web\.env_file: \S+bad\.env:3: /],
+    [
+      '    extends: {file: other.yml, service: b}',
+      /other\.yml:4: services\.web\.scale: must be a whole/,
+    ],
+    ['include: [other.yml]', /other\.yml:4: services\.b\.scale: /],
+    ['\tuser: a', /compose\.yml:\d: indented with a tab/],
+    ['    image: b', /compose\.yml:5: duplicate key/],
+    ['    user: *nope', /compose\.yml:5: no anchor &nope/],
+    ['    user: !secret', /compose\.yml:5: unknown tag/],
+    ['    hostname: {{.Node.ID}}', /compose\.yml:5: .*quote a value/],
+    ['x-a: &a [*a]', /compose\.yml:5: too many or too deeply nested/],
+  ] as const;
+  const others = {
+    'other.yml': 'services:\n  b:\n    image: x\n    scale: x',
+    'bad.env': 'A="\n"\n?',
+  };
+  for (const [text, message] of rows)
+    t.throws(() => stackOf(t, { ...others, 'compose.yml': SERVICE + text }), { message }, text);
+});
+
+t.test('the printed configuration gives the same stack', async (t) => {
+  const more = `services:
+  more: {image: x, profiles: [p], extends: db, env_file: a.env, networks: [old], labels: {v: $V, p: pa$$word}}
+  db: {}
+networks: {old: {external: {name: outer}}}`;
+  const folder = t.testdir({ 'a.yml': WHOLE, 'b.yml': more, 'a.env': "A='$x'" });
+  const warn = () => {};
+  const printed = join(folder, 'printed.yml');
+  const value = fc.string({ unit: fc.constantFrom(...'$${}a07:#"\'\\ \n\r!*é') });
+  const property = fc.property(value, (V) => {
+    const first = loadCompose({
+      paths: [join(folder, 'a.yml'), join(folder, 'b.yml')],
+      profiles: ['p'],
+      env: { V, OUTER: V },
+      warn,
+    });
+    writeFileSync(printed, formatCompose(first.file, true));
+    const second = loadCompose({ paths: [printed], env: {}, warn });
+    return isDeepStrictEqual(toStack(second, 'st', warn), toStack(first, 'st', warn));
+  });
+  t.doesNotThrow(() => fc.assert(property, { seed: 1, examples: [['0755'], ['no']] }));
+});
+
+t.test('loads or refuses any damaged compose or env file with a message', async (t) => {
+  const folder = t.testdir({});
+  const path = join(folder, 'compose.yml');
+  const pieces = [
+    '!reset ',
+    '!override ',
+    '&a ',
+    '*a ',
+    '<<: ',
+    'extends: ',
+    'A=',
+    '${',
+    ...'\n :,[]{}"\'\\$#',
+  ];
+  const damage = fc.string({ unit: fc.constantFrom(...pieces), maxLength: 4 });
+  const property = fc.property(fc.nat(WHOLE.length), damage, damage, (at, text, env) => {
+    writeFileSync(path, WHOLE.slice(0, at) + text + WHOLE.slice(at));
+    writeFileSync(join(folder, '.env'), `A=${env}`);
+    try {
+      toStack(loadCompose({ paths: [path, path], env: {}, warn: () => {} }), 'st', () => {});
+    } catch (error) {
+      if (!(error instanceof CliError)) throw error;
+    }
+  });
+  t.doesNotThrow(() => fc.assert(property, { seed: 1 }));
 });

@@ -1,0 +1,32 @@
+/** Label of all objects of a stack; its value is the name of the stack. */
+export const NAMESPACE_LABEL = 'com.docker.stack.namespace';
+/** Label with the image name from the compose file, before it is resolved to a digest. */
+export const IMAGE_LABEL = 'com.docker.stack.image';
+
+/** A top-level network, volume, secret or config. */
+interface Definition {
+  readonly name?: string | undefined;
+  readonly external?: boolean | { readonly name: string } | undefined;
+}
+
+/** @param key Name in the compose file. */
+export function nameInSwarm(
+  stack: string,
+  key: string,
+  definition: Definition | null | undefined,
+): string {
+  const { name, external } = definition ?? {};
+  if (typeof external === 'object') return external.name;
+  return name ?? (external ? key : `${stack}_${key}`);
+}
+
+type Mapping = Readonly<Record<string, string | null>> | undefined;
+
+/** Keys without a value get an empty one. */
+export function labelsOf(labels: Mapping): Record<string, string> {
+  return Object.fromEntries(Object.entries(labels ?? {}).map(([key, value]) => [key, value ?? '']));
+}
+
+export function stackLabels(stack: string, labels: Mapping): Record<string, string> {
+  return { ...labelsOf(labels), [NAMESPACE_LABEL]: stack };
+}

@@ -1,0 +1,93 @@
+import { spawnSync } from 'node:child_process';
+import { homedir } from 'node:os';
+import { join } from 'node:path';
+import { z } from 'zod';
+import { familiarImageName } from '../base/image-name.js';
+import { parseJson } from '../base/json.js';
+import { readText } from './compose/read-text.js';
+import { CliError, specError } from './error.js';
+
+export const REGISTRY_AUTH_FLAG = [
+  '--with-registry-auth',
+  "send the credentials of 'docker login' to the nodes",
+] as const;
+
+/** Key of Docker Hub in the docker CLI's configuration. */
+const HUB = 'https://index.docker.io/v1/';
+const CONFIG_BYTES_MAX = 1 << 20;
+/** A credential helper may ask for a passphrase. */
+const HELPER_TIMEOUT_MS = 120_000;
+
+const text = z.string().optional();
+const loginSchema = z.object({
+  auth: text,
+  username: text,
+  password: text,
+  identitytoken: text,
+  registrytoken: text,
+});
+const configSchema = z.object({
+  auths: z.record(z.string(), loginSchema).nullish(),
+  credsStore: text,
+  credHelpers: z.record(z.string(), z.string()).nullish(),
+});
+const helperSchema = z.object({ Username: z.string(), Secret: z.string() });
+
+type Login = z.output<typeof loginSchema>;
+
+/**
+ * Value of `X-Registry-Auth` for an image, from what `docker login` has stored; `undefined` without a login.
+ *
+ * @throws CliError if the configuration is malformed or a credential helper fails.
+ */
+export function registryAuthOf(image: string, env: NodeJS.ProcessEnv): string | undefined {
+  const path = join(env['DOCKER_CONFIG'] || join(homedir(), '.docker'), 'config.json');
+  const { data: config } = configSchema.safeParse(
+    parseJson(readText(path, CONFIG_BYTES_MAX, true).trim() || '{}'),
+  );
+  if (config === undefined)
+    throw specError(path, "malformed: correct it, or remove it and run 'docker login'");
+  const server = /^([^/]*[.:][^/]*|localhost)\//.exec(familiarImageName(image))?.[1] ?? HUB;
+  const helper = config.credHelpers?.[server] ?? config.credsStore;
+  const login = helper ? fromHelper(helper, server, env) : fromFile(config.auths ?? {}, server);
+  if (login === undefined) return undefined;
+  // Engines expect base64url with padding.
+  return Buffer.from(JSON.stringify({ ...login, serveraddress: server }))
+    .toString('base64')
+    .replaceAll('+', '-')
+    .replaceAll('/', '_');
+}
+
+function fromFile(auths: Readonly<Record<string, Login>>, server: string): Login | undefined {
+  const hostOf = (url: string) => url.replace(/^https?:\/\//, '').split('/')[0];
+  const stored =
+    auths[server] ?? Object.entries(auths).find(([url]) => hostOf(url) === hostOf(server))?.[1];
+  const { auth, ...login } = stored ?? {};
+  if (!auth) return Object.keys(login).length > 0 ? login : undefined;
+  const [username, password] = Buffer.from(auth, 'base64').toString().split(/:(.*)/s);
+  return { ...login, username, password };
+}
+
+/** The protocol of docker-credential-helpers. */
+function fromHelper(helper: string, server: string, env: NodeJS.ProcessEnv): Login | undefined {
+  const tool = `docker-credential-${helper}`;
+  const { status, error, stdout, stderr } = spawnSync(tool, ['get'], {
+    input: server,
+    env,
+    encoding: 'utf8',
+    timeout: HELPER_TIMEOUT_MS,
+  });
+  const failed = (why: string) =>
+    new CliError(
+      { code: 'CLI_TOOL_FAILED', tool },
+      `${tool} gave no credentials for ${server}: ${why}`,
+    );
+  if (status === null) throw failed(error?.message ?? 'it was killed');
+  if (status !== 0 && stdout.includes('credentials not found')) return undefined;
+  if (status !== 0) throw failed(stderr || stdout);
+  const { data } = helperSchema.safeParse(parseJson(stdout));
+  if (data === undefined) throw failed('its output is malformed');
+  return data.Username === '<token>'
+    ? { identitytoken: data.Secret }
+    : { username: data.Username, password: data.Secret };
+}
