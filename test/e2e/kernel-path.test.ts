@@ -1,0 +1,280 @@
+import { join } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import t, { type Test } from 'tap';
+import { filterProgramId, getLink, withNetlink } from '../../src/dataplane/io/index.js';
+import { Programs } from '../../src/dataplane/kernel/io/programs.js';
+import { indexKey } from '../../src/dataplane/kernel/wire/layout.js';
+import { skipWithoutBpf } from '../support/bpf.js';
+import {
+  type Endpoint,
+  hostOf,
+  scratch,
+  shared,
+  shoalArgv,
+  skipUnless,
+  TestLab,
+} from './support/lab.js';
+import { lostOf } from './support/netns.js';
+import { EVENT_TIMEOUT_MS, must, until } from './support/process.js';
+import { EchoStream } from './support/tcp.js';
+
+const skip = skipUnless('ethtool', 'tc', 'g++') || skipWithoutBpf();
+
+const SERVER = `
+require('net').createServer((s) => s.on('error', () => {}).pipe(s)).listen(7008, '::', () => console.log('ready'));
+require('dgram').createSocket('udp4').on('message', (m) => console.log('datagram', m.length)).bind(7008);`;
+/** Prints for each address whether 3 MB came back unchanged. */
+const CLIENT = `
+const data = require('crypto').randomBytes(3e6);
+for (const host of process.argv.slice(1))
+  require('net').connect(7008, host).end(data).toArray().then((got) => console.log(data.equals(Buffer.concat(got))));`;
+
+const world = shared(async () => {
+  const tool = join(scratch(t), 'net-tool');
+  await must([
+    'g++',
+    '-w',
+    '-o',
+    tool,
+    fileURLToPath(new URL('support/net-tool.cc', import.meta.url)),
+  ]);
+  const lab = await TestLab.up(t, { nodes: 2, wire: 'direct', driver: 'kernel' });
+  await lab.createNetwork('mesh', {
+    EnableIPv6: true,
+    IPAM: { Config: [{ Subnet: '10.60.0.0/24' }, { Subnet: 'fd00:60::/64' }] },
+  });
+  const a = await lab.addEndpoint(t, 'node1', 'mesh', { name: 'a' });
+  const b = await lab.addEndpoint(t, 'node2', 'mesh', { name: 'b' });
+  const server = b.netns.start(t, [process.execPath, '-e', SERVER]);
+  await until('the server listens', EVENT_TIMEOUT_MS, () => server.output().includes('ready'));
+  const on = (node: string, line: string) => must(lab.lab.commandIn(node, ['sh', '-ec', line]));
+  /** `PEER` stands for the other node's address, `SELF` for the node's own. */
+  const onBoth = (line: string) =>
+    Promise.all(
+      lab.lab.nodes.map(({ name, address }, i) =>
+        on(
+          name,
+          line.replaceAll('SELF', address).replaceAll('PEER', lab.lab.nodes[1 - i]?.address ?? ''),
+        ),
+      ),
+    );
+  return { lab, a, b, server, tool, on, onBoth };
+});
+
+const reaches = (from: Endpoint, to: Endpoint) =>
+  until(
+    'a ping is answered',
+    EVENT_TIMEOUT_MS,
+    async () => (await from.netns.ping(to.address, { timeoutMs: 200 })) === 1,
+  );
+
+/** TCP by IPv4 and IPv6, fragments, and aggregated UDP. @returns The bytes that the programs of node2 delivered. */
+async function carries(t: Test, name: string): Promise<number> {
+  const { lab, a, b, server, tool } = await world();
+  const delivered = () =>
+    lab.status('node2').then(
+      ({ counters }) => counters.kernel?.['rx_bytes'] ?? 0,
+      () => 0,
+    );
+  const addresses = b.attached.addresses.map(hostOf);
+  await reaches(a, b);
+  const before = await delivered();
+  t.equal(
+    await a.netns.must([process.execPath, '-e', CLIENT, ...addresses]),
+    'true\ntrue\n',
+    `${name}: TCP`,
+  );
+  for (const address of addresses)
+    t.equal(
+      await a.netns.ping(address, { payloadBytes: 5000, timeoutMs: 5000 }),
+      1,
+      `${name}: fragments`,
+    );
+  const count = () => server.output().split('datagram 1000\n').length;
+  const expected = count() + 20;
+  await a.netns.must([tool, 'segments', b.address]);
+  await until(`${name}: aggregated UDP arrives`, EVENT_TIMEOUT_MS, () => count() === expected);
+  return (await delivered()) - before;
+}
+
+async function carriesInKernel(t: Test, name: string): Promise<void> {
+  const bytes = await carries(t, name);
+  t.ok(bytes > 6e6, `${name}: ${bytes} bytes in the kernel`);
+}
+
+async function untilDriver(driver: string) {
+  const { lab } = await world();
+  return until(`node2 uses the ${driver} driver`, EVENT_TIMEOUT_MS, async () => {
+    const status = await lab.status('node2').catch(() => undefined);
+    return (
+      status?.dataPath?.driver === driver &&
+      status.attachments[0]?.state === 'up' &&
+      status.dataPath
+    );
+  });
+}
+
+async function restart(options: Parameters<TestLab['lab']['startAgent']>[1], driver: string) {
+  const { lab } = await world();
+  await lab.lab.stopAgent('node2');
+  await lab.lab.startAgent('node2', options);
+  return untilDriver(driver);
+}
+
+async function onEveryWire(check: (name: string) => Promise<unknown>): Promise<void> {
+  const { onBoth } = await world();
+  for (const offloads of ['tx off gro on', 'tx on gro off']) {
+    await onBoth(`ethtool -K eth0 ${offloads}`);
+    await check(offloads);
+  }
+}
+
+t.test('the programs carry the traffic, with and without offloads', { skip }, async (t) => {
+  await onEveryWire((name) => carriesInKernel(t, name));
+  const { totals, io } = (await (await world()).lab.status('node2')).counters;
+  for (const bytes of [totals['rxBytes'], totals['txBytes'], io['datagramBytesSent']])
+    t.ok((bytes ?? 0) > 12e6, 'counted');
+});
+
+t.test('the vxlan device decapsulates what an older kernel cannot', { skip }, async (t) => {
+  const { lab } = await world();
+  const id = await withNetlink(`/run/netns/${lab.lab.node('node2').netns}`, async (netlink) =>
+    filterProgramId(netlink, (await getLink(netlink, 'shoal-vxlan')).index),
+  );
+  const programs = new Programs(id);
+  const { settings } = programs.maps;
+  const original = settings.get(indexKey(0)) as Buffer;
+  t.teardown(() => {
+    settings.set(indexKey(0), original);
+    programs.close();
+  });
+  // The flags are the last field.
+  settings.set(indexKey(0), Buffer.from(original).fill(0, original.length - 2));
+  await onEveryWire((name) => carriesInKernel(t, name));
+});
+
+t.test('no packet is lost while an agent is killed, stopped and started', { skip }, async (t) => {
+  const { lab, a, b } = await world();
+  const stream = await EchoStream.open(t, a.netns, b.netns, b.address);
+  const ping = a.netns.start(t, a.netns.pingArgv(b.address, { count: 20_000, intervalMs: 5 }));
+  for (const signal of ['SIGKILL', 'SIGTERM'] as const) {
+    await lab.lab.stopAgent('node2', signal);
+    await b.netns.must(['ip', 'neigh', 'flush', 'all']);
+    await carries(t, `after ${signal}`);
+    await until(
+      'node1 notices',
+      EVENT_TIMEOUT_MS,
+      async () => !/alive|suspect/.test((await lab.member('node1', 'node2'))?.state ?? ''),
+    );
+    await restart({}, 'kernel');
+    await until(
+      'node2 is back',
+      EVENT_TIMEOUT_MS,
+      async () => (await lab.network('node2', 'mesh')).endpoints === 2,
+    );
+    await stream.untilReplies(25, EVENT_TIMEOUT_MS);
+  }
+  t.same(lostOf((await ping.stop('SIGINT')).stdout), []);
+});
+
+t.test(
+  'it follows routes: to a link without Ethernet, to a small MTU, to several paths',
+  { skip },
+  async (t) => {
+    const { lab, tool, onBoth, a } = await world();
+    const relay = a.netns.start(t, [
+      tool,
+      'tunnel',
+      ...lab.lab.nodes.map(({ netns }) => `/run/netns/${netns}`),
+    ]);
+    await until('the tunnel exists', EVENT_TIMEOUT_MS, () => relay.output().includes('ready'));
+    await onBoth('ip link set tun0 up; ip route add PEER dev tun0 src SELF');
+    await until('the link has a filter', EVENT_TIMEOUT_MS, async () =>
+      (await onBoth('tc filter show dev tun0 ingress')).every((text) => text.includes('shoal')),
+    );
+    await carriesInKernel(t, 'TUN');
+    for (const text of await onBoth('ip -s -j link show tun0'))
+      t.ok(JSON.parse(text)[0].stats64.tx.bytes > 6e6, 'the new route is used');
+    await onBoth('ip route replace PEER src SELF nexthop dev tun0 nexthop dev eth0');
+    await carriesInKernel(t, 'multipath');
+    await onBoth('ip route replace PEER dev tun0 src SELF; ip link set tun0 mtu 1300');
+    await carries(t, 'MTU 1300');
+    await onBoth('ip route del PEER');
+  },
+);
+
+t.test('filters that another tool removes are restored', { skip }, async (t) => {
+  const { on } = await world();
+  const links = [...(await on('node2', 'tc qdisc')).matchAll(/clsact \S+ dev (\S+)/g)].map(
+    ([, name]) => name,
+  );
+  t.ok(links.length >= 4, 'underlay, device, veth and TAP');
+  for (const link of links) {
+    await on('node2', `tc qdisc del dev ${link} clsact`);
+    await until(`${link} has its filter`, EVENT_TIMEOUT_MS, async () =>
+      (await on('node2', `tc filter show dev ${link} ingress`)).includes('shoal'),
+    );
+  }
+  await carriesInKernel(t, 'restored');
+});
+
+t.test('it is bypassed while the host has IPsec policies', { skip }, async (t) => {
+  const { on } = await world();
+  if ((await on('node2', 'ip xfrm policy count || echo none')) === 'none\n')
+    return void t.pass('policies', { skip: 'the kernel has no IPsec' });
+  await on('node2', 'ip xfrm policy add dst 198.51.100.0/24 dir out action block');
+  t.match((await untilDriver('native')).reason, /IPsec policies/);
+  t.equal(await carries(t, 'bypassed'), 0);
+  await on('node2', 'ip xfrm policy flush');
+  await untilDriver('kernel');
+  await carriesInKernel(t, 'resumed');
+});
+
+t.test('after a failure the packet thread serves old and new attachments', { skip }, async (t) => {
+  const { lab, on, a } = await world();
+  await on('node2', 'ip link del shoal-vxlan');
+  t.match((await untilDriver('native')).reason, /vxlan device was deleted.*restart the agent/);
+  await onEveryWire(async (name) => t.equal(await carries(t, name), 0));
+  const late = await lab.addEndpoint(t, 'node2', 'mesh', { name: 'late' });
+  await reaches(a, late);
+  await lab.lab.stopAgent('node2', 'SIGKILL');
+  await restart({}, 'kernel');
+  await carriesInKernel(t, 'restarted');
+  await reaches(a, late);
+  t.match(
+    await late.netns.must(['ip', '-d', 'link', 'show', 'eth0']),
+    /tun type tap/,
+    'a TAP stays a TAP',
+  );
+});
+
+const LEFTOVERS =
+  'ip -o link | grep -E " (sh[vt]|shoal-vxlan)" || true; tc filter show dev eth0 ingress';
+
+t.test(
+  'without the right to use eBPF the userspace path takes over, and says why',
+  { skip },
+  async (t) => {
+    const { tool, on } = await world();
+    const { reason } = await restart({ command: [tool, 'without-bpf', ...shoalArgv] }, 'native');
+    t.match(
+      reason,
+      /the kernel path is off because the agent may not load eBPF programs: run it as root/,
+    );
+    t.equal(await on('node2', LEFTOVERS), '');
+    await carries(t, 'native');
+  },
+);
+
+t.test('a peer may use the portable driver', { skip }, async (t) => {
+  await restart({ driver: 'portable' }, 'portable');
+  await onEveryWire((name) => carries(t, name));
+});
+
+t.test('leaving the swarm removes everything', { skip }, async (t) => {
+  const { lab, on, a } = await world();
+  t.not(await on('node1', LEFTOVERS), '');
+  await lab.call('node1', 'POST', '/swarm/leave?force=true');
+  t.equal(await on('node1', LEFTOVERS), '');
+  t.same(await a.netns.links(), []);
+});
