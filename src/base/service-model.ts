@@ -408,3 +408,6 @@ export interface ServiceEntry {
   /** Networks of the service, with its DNS aliases. */
   readonly networks: readonly NetworkTarget[];
 }
+
+/** Names the stack that an object belongs to. */
+export const NAMESPACE_LABEL = 'com.docker.stack.namespace';

@@ -50,10 +50,10 @@ function openTcpOrClose(netns: string | undefined, udpFd: number): number {
   }
 }
 
-/** Caches names per network, and indexes per set of networks, so that namespaces on the same networks share them. */
+/** Caches names per network, and indexes per set of networks and stack, so that namespaces share them. */
 export function sharedIndexes(
   namesOf: (networkId: string) => NetworkNames,
-): (networkIds: readonly string[]) => NameIndex {
+): (networkIds: readonly string[], serviceId?: string) => NameIndex {
   const indexes = new Map<string, NameIndex>();
   const networks = new Map<string, NetworkNames>();
   const network = (id: string) => {
@@ -61,9 +61,11 @@ export function sharedIndexes(
     networks.set(id, names);
     return names;
   };
-  return (networkIds) => {
-    const key = networkIds.join(' ');
-    const index = indexes.get(key) ?? new NameIndex(networkIds.map(network));
+  return (networkIds, serviceId = '') => {
+    const table = networkIds.map(network);
+    const [stack] = table.flatMap(({ stacks }) => stacks?.get(serviceId) ?? []);
+    const key = [...networkIds, stack].join(' ');
+    const index = indexes.get(key) ?? new NameIndex(table, stack);
     indexes.set(key, index);
     return index;
   };
@@ -107,7 +109,10 @@ export class NameServers {
     }
     const indexOf = sharedIndexes(namesOf);
     for (const [id, own] of byNamespace) {
-      const names = indexOf(own.map((a) => a.saved.networkId));
+      const names = indexOf(
+        own.map((a) => a.saved.networkId),
+        own[0]?.assigned?.service?.id,
+      );
       const upstreams = hasUpstreams(own.map((a) => a.saved.networkId)) ? upstreamsOfHost : [];
       const opening = this.#servers.get(id);
       if (opening === undefined)

@@ -1,3 +1,4 @@
+import { NAMESPACE_LABEL } from '../../base/service-model.js';
 import type { Assignments } from '../../control/index.js';
 import { balanceOfLabels } from '../../dataplane/ingress/index.js';
 import { type NamedService, type NetworkNames, serviceNames } from '../../dataplane/names/index.js';
@@ -63,6 +64,7 @@ function servicesOn(networkId: string, { services }: Assignments): NamedService[
     }));
     const aliases = network.aliases ?? [];
     const { ceiling } = balanceOfLabels(labels).balance.outlier;
-    return [{ id, name, aliases, vips: vipsOn(service, networkId), ports, ceiling }];
+    const stack = labels[NAMESPACE_LABEL];
+    return [{ id, name, stack, aliases, vips: vipsOn(service, networkId), ports, ceiling }];
   });
 }

@@ -8,6 +8,8 @@ export interface NameEntry {
   readonly addresses: readonly string[];
   /** For SRV queries. */
   readonly srv?: SrvTargets;
+  /** The stack of a service. */
+  readonly stack?: string;
 }
 
 export interface NamedPort {
@@ -26,6 +28,8 @@ export interface NetworkNames {
   /** As in `NAME.NETWORK`. */
   readonly network: string;
   readonly entries: readonly NameEntry[];
+  /** Stacks of the network's services, by service id. */
+  readonly stacks?: ReadonlyMap<string, string>;
 }
 
 /** The names visible in one network namespace: those of the networks it is attached to. */
@@ -64,9 +68,17 @@ export class NameIndex {
   readonly #names = new Map<string, Addresses>();
   readonly #srv = new Map<string, SrvTargets[]>();
   readonly #pointers = new Map<string, string>();
+  readonly #stack: string | undefined;
+  readonly #namesOfStack = new Set<string>();
   #omittedCount = 0;
 
-  constructor(table: NameTable) {
+  /** @param stack Of the namespace that asks: names of its services hide equal names outside of it. */
+  constructor(table: NameTable, stack?: string) {
+    this.#stack = stack;
+    for (const { network, entries } of stack === undefined ? [] : table)
+      for (const entry of entries)
+        if (entry.stack === stack)
+          for (const name of namesOf(network, entry)) this.#namesOfStack.add(name);
     for (const { network, entries } of table) {
       for (const entry of entries) this.#add(network, entry);
     }
@@ -129,11 +141,11 @@ export class NameIndex {
   #add(network: string, entry: NameEntry): void {
     const addresses = entry.addresses.map(canonicalAddress).filter((a) => a !== undefined);
     this.#omittedCount += entry.addresses.length - addresses.length;
-    for (const name of new Set([entry.name, ...entry.aliases].map(canonicalName))) {
-      this.#addName(name, addresses);
-      this.#addName(`${name}.${canonicalName(network)}`, addresses);
-    }
-    if (entry.srv !== undefined) this.#addSrv(network, entry, entry.srv);
+    const names = namesOf(network, entry).filter(
+      (name) => entry.stack === this.#stack || !this.#namesOfStack.has(name),
+    );
+    for (const name of names) this.#addName(name, addresses);
+    if (entry.srv !== undefined) this.#addSrv(network, names, entry.srv);
     const pointer = `${entry.name}.${network}`;
     if (!isEncodableName(pointer)) return;
     for (const address of addresses) {
@@ -142,15 +154,14 @@ export class NameIndex {
     }
   }
 
-  #addSrv(network: string, { name, aliases }: NameEntry, { targets, ports }: SrvTargets): void {
+  #addSrv(network: string, names: readonly string[], { targets, ports }: SrvTargets): void {
     const whole = targets.map((target) => `${target}.${network}`);
     const srv = { targets: whole.filter(isEncodableName), ports };
-    for (const each of new Set([name, ...aliases].map(canonicalName)))
-      for (const key of [each, `${each}.${canonicalName(network)}`]) {
-        const entry = this.#srv.get(key);
-        if (entry === undefined) this.#srv.set(key, [srv]);
-        else entry.push(srv);
-      }
+    for (const key of names) {
+      const entry = this.#srv.get(key);
+      if (entry === undefined) this.#srv.set(key, [srv]);
+      else entry.push(srv);
+    }
   }
 
   #addName(name: string, addresses: readonly string[]): void {
@@ -169,6 +180,13 @@ export class NameIndex {
       else this.#omittedCount += 1;
     }
   }
+}
+
+/** Name and aliases, each also as `NAME.NETWORK`. */
+function namesOf(network: string, { name, aliases }: NameEntry): readonly string[] {
+  const names = [...new Set([name, ...aliases].map(canonicalName))];
+  const suffix = `.${canonicalName(network)}`;
+  return [...names, ...names.map((each) => each + suffix)];
 }
 
 const V4_SUFFIX = '.in-addr.arpa';

@@ -5,6 +5,7 @@ import { canonicalName, type NamedPort, type NameEntry, type NetworkNames } from
 export interface NamedService {
   readonly id: string;
   readonly name: string;
+  readonly stack?: string | undefined;
   /** Additional names on this network. */
   readonly aliases: readonly string[];
   /** VIPs on this network; none: the name resolves to the tasks (`dnsrr`). */
@@ -61,7 +62,10 @@ export function serviceNames(
   }
   for (const service of services)
     entries.push(...entriesOf(service, tasks.get(service.id) ?? [], orderSeed));
-  return { network, entries };
+  const stacks = new Map(
+    services.flatMap(({ id, stack }) => (stack === undefined ? [] : [[id, stack] as const])),
+  );
+  return { network, entries, stacks };
 }
 
 /** The aliases of a task without those that name the whole service. */
@@ -80,18 +84,19 @@ function entriesOf(
   tasks: readonly NamedEndpoint[],
   orderSeed: number,
 ): NameEntry[] {
-  const { name, aliases, vips, ports } = service;
+  const { name, aliases, vips, ports, stack } = service;
   const healthy = healthyTasks(service, tasks, orderSeed);
   const addresses = healthy.flatMap((task) => task.addresses);
   // SRV clients balance among the tasks themselves, so they get tasks even if there is a VIP.
   const srv = { targets: healthy.map((task) => task.name), ports };
+  const shared = { srv, ...(stack !== undefined && { stack }) };
   return [
-    { name, aliases, addresses: vips.length > 0 ? vips : addresses, srv },
+    { name, aliases, addresses: vips.length > 0 ? vips : addresses, ...shared },
     {
       name: `tasks.${name}`,
       aliases: aliases.map((alias) => `tasks.${alias}`),
       addresses,
-      srv,
+      ...shared,
     },
     ...slotEntries(name, tasks),
   ];
