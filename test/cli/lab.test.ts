@@ -1,6 +1,6 @@
 import { execFileSync, spawn } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
-import { existsSync, mkdirSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { Lab, type LabUpOptions } from '../../src/cli/lab/lab.js';
@@ -34,6 +34,11 @@ createServer((request, response) => {
   request.on('end', () => {
     if (request.url === '/_ping') return response.end('OK');
     if (request.url === '/info') return response.end(JSON.stringify({ Swarm: { LocalNodeState: state, ControlAvailable: state === 'active' } }));
+    if (request.url === '/swarm/join' && process.argv.includes('--after-timeout')) {
+      state = 'pending';
+      setTimeout(() => { state = process.argv.at(-1); }, 200);
+      return response.writeHead(503).end('{"message":"Timeout was reached before node joined."}');
+    }
     if (request.method === 'POST') { state = 'active'; console.log(request.url, body); return response.end('""'); }
     if (request.url === '/swarm') return response.end(JSON.stringify({ JoinTokens: { Worker: 'token' } }));
     const nodes = ['node1', 'node2'].map((name) => ({ ID: name, Description: { Hostname: name }, Status: { State: 'ready' } }));
@@ -212,6 +217,45 @@ t.test('stops agents missing in the state file', { skip }, async (t) => {
   await ended;
   t.ok(existsSync(`/proc/${users.pid}`), 'processes of the user keep running');
 });
+
+t.test('waits for a node that joins after its request timed out', { skip }, async (t) => {
+  const up = (state: string) => {
+    const { lab, dir } = makeLab(t);
+    return lab.up({
+      ...standIn(dir),
+      nodes: 2,
+      swarm: true,
+      extraFlags: ['--after-timeout', state],
+    });
+  };
+  t.match((await up('active')).nodes, [{ state: 'ready' }, { state: 'ready' }]);
+  await t.rejects(up('inactive'), { message: /^Timeout was reached/ });
+});
+
+t.test(
+  'stops what exec started, also daemons and children in other namespaces',
+  { skip },
+  async (t) => {
+    const { lab, dir } = makeLab(t);
+    await lab.raise({ nodes: 1 });
+    const [program = '', ...args] = lab.commandIn('node1', ['sleep', '60']);
+    const users = spawn(program, args, { stdio: 'ignore' });
+    t.teardown(() => users.kill('SIGKILL'));
+    const file = join(dir, '..', 'pids');
+    const script = `daemon=$(setsid env -i sleep 60 >/dev/null 2>&1 & echo $!)
+    unshare --net --uts sleep 60 &
+    echo $$ $! $daemon >${file}.new && mv ${file}.new ${file}; wait`;
+    const command = shoal(['lab', 'exec', 'node1', '--dir', dir, '--', 'sh', '-c', script]);
+    await until('the command runs', () => existsSync(file));
+    const pids = [...readFileSync(file, 'utf8').split(' '), users.pid].map(Number);
+    const running = () => pids.filter((pid) => recordProcess(pid) !== undefined);
+    t.equal(running().length, 4);
+    await lab.down();
+    t.strictSame(running(), [users.pid]);
+    await command;
+    t.notOk(existsSync(dir));
+  },
+);
 
 t.test('reports the last output of an agent that exits at start', { skip }, async (t) => {
   const { lab, dir } = makeLab(t);

@@ -3,6 +3,7 @@ import { CliError, usage } from '../error.js';
 import { exitCodeOfSignal, runForeground } from '../foreground.js';
 import { formatTable, printJson } from '../output.js';
 import type { LabDriver } from './agent.js';
+import { recordedCommand } from './exec.js';
 import { LAB_SIGNALS, Lab, type LabSignal, type LabStatus, type LabUpOptions } from './lab.js';
 
 /** Relative to the working directory. */
@@ -104,7 +105,7 @@ function formatGroups(groups: readonly (readonly string[])[]): string {
 
 async function exec(name: string, command: readonly string[], flags: LabFlags): Promise<number> {
   const lab = labOf(flags);
-  const [program = '', ...args] = lab.commandIn(name, command);
+  const [program = '', ...args] = recordedCommand(lab.dir, lab.commandIn(name, command));
   return runForeground(program, args, { env: { ...process.env, ...lab.envOf(name) } });
 }
 
@@ -165,7 +166,7 @@ Examples:
     .action(up);
   lab
     .command('down')
-    .description('Stop a lab and delete its namespaces and data')
+    .description("Stop a lab and what 'lab exec' started; delete its namespaces and data")
     .option(...DIR_FLAG)
     .addHelpText('after', '\nExamples:\n  shoal lab down\n  shoal lab down --dir /tmp/lab5')
     .action((flags: LabFlags) => labOf(flags).down());

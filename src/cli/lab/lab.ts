@@ -9,6 +9,7 @@ import {
   startAgent,
   untilAgentAnswers,
 } from './agent.js';
+import { endCommands } from './exec.js';
 import {
   commandLineOf,
   endProcess,
@@ -18,6 +19,7 @@ import {
   untilEnded,
 } from './process.js';
 import {
+  batchesOf,
   type LabNode,
   type LabShape,
   type LabState,
@@ -157,8 +159,12 @@ export class Lab {
 
   /** Second part of `up`: starts missing agents and waits until all respond. */
   async startAgents(options: LabUpOptions = {}): Promise<void> {
+    for (const batch of batchesOf(this.#state().nodes)) await this.#startBatch(batch, options);
+  }
+
+  async #startBatch(nodes: readonly LabNode[], options: LabUpOptions): Promise<void> {
     const { signal } = options;
-    for (const node of this.#state().nodes) {
+    for (const node of nodes) {
       signal?.throwIfAborted();
       if (agentRuns(node)) continue;
       const [unrecorded] = await this.#unrecordedAgents(node);
@@ -166,7 +172,7 @@ export class Lab {
       else this.#replaceNode({ ...node, agent: unrecorded });
     }
     this.#progress('waiting for the agents to respond');
-    await Promise.all(this.#state().nodes.map((node) => untilAgentAnswers(node, signal)));
+    await Promise.all(nodes.map(({ name }) => untilAgentAnswers(this.node(name), signal)));
   }
 
   #start(node: LabNode, options: LabUpOptions): void {
@@ -301,11 +307,12 @@ export class Lab {
   }
 
   /**
-   * Stops all agents and deletes the namespaces and data. Works after a crash, and if nothing exists.
+   * Stops commands of `lab exec` and all agents, and deletes the namespaces and data. Works after a crash, and if nothing exists.
    */
   async down(): Promise<void> {
     const state = readState(this.#dir);
     const recorded = state?.nodes ?? [];
+    await endCommands(this.#dir, netnsNames(`${this.#prefix}-`));
     await Promise.all(
       recorded.map((node) => node.agent && endProcess(node.agent, identifyingArguments(node))),
     );

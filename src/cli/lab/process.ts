@@ -13,16 +13,25 @@ function bootId(): string {
   return readFileSync('/proc/sys/kernel/random/boot_id', 'utf8').trim();
 }
 
-/** @returns `undefined` if the process does not exist or is a zombie. */
-function startTicksOf(pid: number): string | undefined {
+/** Fields of proc_pid_stat(5) from the third on; none if the process does not exist or is a zombie. */
+function statOf(pid: number): readonly string[] {
   try {
     const text = readFileSync(`/proc/${pid}/stat`, 'utf8');
     // The process name, in parentheses, may contain spaces.
     const fields = text.slice(text.lastIndexOf(')') + 2).split(' ');
-    return fields[0] === 'Z' ? undefined : fields[19];
+    return fields[0] === 'Z' ? [] : fields;
   } catch {
-    return undefined;
+    return [];
   }
+}
+
+function startTicksOf(pid: number): string | undefined {
+  return statOf(pid)[19];
+}
+
+/** @returns 0 if the process has exited or has no parent. */
+export function parentOf(pid: number): number {
+  return Number(statOf(pid)[1] ?? 0);
 }
 
 /** @returns `undefined` if the process has exited. */
@@ -60,9 +69,13 @@ const TERM_TIMEOUT_MS = 10_000;
 const KILL_TIMEOUT_MS = 5_000;
 
 /** Stops a recorded process with SIGTERM, then SIGKILL. Does nothing if it has exited, even if its pid was reused. */
-export async function endProcess(record: ProcessRecord, args: readonly string[]): Promise<void> {
+export async function endProcess(
+  record: ProcessRecord,
+  args: readonly string[],
+  termTimeoutMs = TERM_TIMEOUT_MS,
+): Promise<void> {
   for (const [signal, timeoutMs] of [
-    ['SIGTERM', TERM_TIMEOUT_MS],
+    ['SIGTERM', termTimeoutMs],
     ['SIGKILL', KILL_TIMEOUT_MS],
   ] as const) {
     const deadlineMs = performance.now() + timeoutMs;

@@ -158,3 +158,10 @@ export function parseGroups(
     throw usage('a partition needs at least two groups: name only some of the nodes');
   return all;
 }
+
+/** Nodes that start or join at the same time: all share one machine, and each step has a timeout. */
+const BATCH_NODES = 8;
+
+export function* batchesOf(nodes: readonly LabNode[]): Iterable<readonly LabNode[]> {
+  for (let at = 0; at < nodes.length; at += BATCH_NODES) yield nodes.slice(at, at + BATCH_NODES);
+}

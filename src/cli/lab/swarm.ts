@@ -1,7 +1,7 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { AgentClient } from '../agent-client.js';
 import { CliError } from '../error.js';
-import type { LabNode } from './state.js';
+import { batchesOf, type LabNode } from './state.js';
 
 const CONTROL_PORT = 2377;
 const POLL_INTERVAL_MS = 100;
@@ -76,11 +76,12 @@ export async function formSwarm(
   const { Worker = '', Manager = '' } = swarm.JoinTokens ?? {};
   const managerNodes = nodes.slice(0, managers ?? 1);
   const newcomers = nodes.filter((node) => node !== manager && isInactive(node));
-  await Promise.all(
-    newcomers.map((node) =>
-      join(node, manager, managerNodes.includes(node) ? Manager : Worker, signal),
-    ),
-  );
+  for (const batch of batchesOf(newcomers))
+    await Promise.all(
+      batch.map((node) =>
+        join(node, manager, managerNodes.includes(node) ? Manager : Worker, signal),
+      ),
+    );
   await untilReady(client, nodes, signal);
   if (managers !== undefined) await promote(client, managerNodes, signal);
 }
@@ -107,7 +108,7 @@ async function settledState(node: LabNode, signal: AbortSignal | undefined): Pro
   const deadlineMs = performance.now() + READY_TIMEOUT_MS;
   for (;;) {
     signal?.throwIfAborted();
-    const state = await localState(node);
+    const state = await localState(node, REQUEST_TIMEOUT_MS);
     if (state !== 'pending' || performance.now() >= deadlineMs) return state;
     await delay(POLL_INTERVAL_MS);
   }
@@ -119,12 +120,17 @@ async function join(
   token: string,
   signal: AbortSignal | undefined,
 ): Promise<void> {
-  await clientOf(node, signal).call('POST', '/swarm/join', {
-    RemoteAddrs: [`${manager.address}:${CONTROL_PORT}`],
-    JoinToken: token,
-    AdvertiseAddr: node.address,
-    ListenAddr: `0.0.0.0:${CONTROL_PORT}`,
-  });
+  try {
+    await clientOf(node, signal).call('POST', '/swarm/join', {
+      RemoteAddrs: [`${manager.address}:${CONTROL_PORT}`],
+      JoinToken: token,
+      AdvertiseAddr: node.address,
+      ListenAddr: `0.0.0.0:${CONTROL_PORT}`,
+    });
+  } catch (error) {
+    // After a timeout the agent continues to join.
+    if ((await settledState(node, signal)) !== 'active') throw error;
+  }
 }
 
 /** Promotes workers and waits until all managers are reachable. */
