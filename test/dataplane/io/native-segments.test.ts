@@ -265,6 +265,14 @@ t.test(
   },
 );
 
+t.test('a fragment does not overtake datagrams that are being joined', { skip }, async (t) => {
+  const datagrams = native!.segment(superFrame({ ...base, protocol: UDP }), 42);
+  const fragment = Buffer.from(datagrams[0]!);
+  fragment.writeUInt16BE(0x2000, VXLAN_BYTES + 20);
+  const writes = native!.coalesce([...datagrams, fragment]);
+  t.ok(fragment.subarray(VXLAN_BYTES).equals(writes.at(-1)!.subarray(VNET_BYTES)));
+});
+
 t.test('gaps, retransmissions and pure ACKs end a super-frame', { skip }, async (t) => {
   const [a, b, c, d, e] = native!.segment(superFrame(base), 42) as [
     Uint8Array,

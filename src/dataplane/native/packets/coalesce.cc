@@ -158,6 +158,9 @@ void Coalescer::deliver(int port, const uint8_t* frame, uint32_t length, bool pa
                         uint8_t gsoType, uint16_t gsoSize) {
   FrameView view;
   if (!viewFrame(frame, length, &view)) {
+    // It may be a fragment of an open flow, whose earlier frames it must not overtake.
+    for (Flow& flow : flows_)
+      if (flow.open && flow.port == port) close(&flow);
     writeFrame(port, frame, length, plainHeader());
     return;
   }

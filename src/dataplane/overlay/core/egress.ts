@@ -14,7 +14,7 @@ import { ArpNdProxy } from './arp-nd.js';
 import type { BatchClock } from './batch-clock.js';
 import { type CounterWriter, REPLY_INDEX, TOTAL_INDEX } from './counters.js';
 import type { IngressClients } from './ingress-clients.js';
-import { flowHash, packetBytes } from './inner.js';
+import { FlowHasher, packetBytes } from './inner.js';
 import {
   errorBytes4,
   errorBytes6,
@@ -38,6 +38,7 @@ export class Egress {
   readonly #counters: CounterWriter;
   readonly #clock: BatchClock;
   readonly #arpNd: ArpNdProxy;
+  readonly #flows = new FlowHasher();
   /** The current frame was sent to `VIP_MAC` and has been given another destination. */
   #isRewritten = false;
 
@@ -149,7 +150,7 @@ export class Egress {
     }
     if (batch.outCount >= OUTPUTS_MAX) return this.#counters.drop('batch_full');
     if ((location & 1) === 0) {
-      const hash = flowHash(view, offset, end, etherType);
+      const hash = this.#flows.hash(view, offset, end, etherType);
       batch.emitToVtep(row, offset, length, location >>> 1, segment.vni, hash, segment.isEncrypted);
       this.#counters.sent(segment.countersAt, length);
     } else if (location >>> 1 === port) {
@@ -182,7 +183,7 @@ export class Egress {
     if (!segment.floodBucket.take(this.#clock.nowMs)) return counters.drop('flood_limited');
     if (batch.outCount + copies > OUTPUTS_MAX) return counters.drop('batch_full');
     counters.add(TOTAL_INDEX.floodFrames, 1);
-    const hash = flowHash(batch.view, offset, end, etherType);
+    const hash = this.#flows.hash(batch.view, offset, end, etherType);
     for (let i = 0; i < floodList.length; i++) {
       const vtep = floodList[i] as number;
       batch.emitToVtep(row, offset, length, vtep, segment.vni, hash, segment.isEncrypted);

@@ -5,52 +5,91 @@ import {
   IPV4_DESTINATION_OFFSET,
   IPV4_FRAGMENT_MASK,
   IPV4_FRAGMENT_OFFSET,
+  IPV4_IDENTIFICATION_OFFSET,
   IPV4_MORE_FRAGMENTS,
   IPV4_PROTOCOL_OFFSET,
   IPV4_SOURCE_OFFSET,
   PROTOCOL_TCP,
   PROTOCOL_UDP,
 } from '../../wire/ipv4.js';
-import { decodeIpv6Header, IPV6_HEADER_BYTES, IPV6_SOURCE_OFFSET } from '../../wire/ipv6.js';
+import {
+  decodeIpv6Header,
+  IPV6_FRAGMENT_BYTES,
+  IPV6_FRAGMENT_MASK,
+  IPV6_HEADER_BYTES,
+  IPV6_SOURCE_OFFSET,
+  PROTOCOL_FRAGMENT,
+} from '../../wire/ipv6.js';
 import { decodeTcpHeader } from '../../wire/tcp.js';
 import { UDP_HEADER_BYTES } from '../../wire/udp.js';
 
+/** Fragmented packets in progress; a sender emits the fragments of one right after each other. A power of 2. */
+const FRAGMENTED_MAX = 256;
+
 /**
  * Hash of the inner flow, which selects the outer source port (RFC 7348 §5): protocol, addresses and,
- * for unfragmented TCP and UDP, ports; the MACs if the frame is not IP. Must be evenly distributed,
- * need not be symmetric.
+ * for TCP and UDP, ports; the MACs if the frame is not IP. Must be evenly distributed, need not be
+ * symmetric.
  *
- * @param offset, end Arena offsets of the frame, which contains at least an Ethernet header.
- * @returns Signed 32 bits: V8 would allocate large unsigned numbers on the heap.
+ * Packets with different hashes may overtake each other. Only a first fragment has ports, so its hash is
+ * remembered for the later ones.
  */
-export function flowHash(view: DataView, offset: number, end: number, etherType: number): number {
-  const ip = offset + ETHERNET_HEADER_BYTES;
-  if (etherType === ETHERTYPE_IPV4) {
-    const headerBytes = decodeIpv4Header(view, ip, end);
-    if (typeof headerBytes === 'number') return flowHash4(view, ip, headerBytes, end);
-  }
-  if (etherType === ETHERTYPE_IPV6) {
-    const nextHeader = decodeIpv6Header(view, ip, end);
-    if (typeof nextHeader === 'number') return flowHash6(view, ip, nextHeader, end);
-  }
-  const macs = mix(view.getInt32(offset), view.getInt32(offset + 4));
-  return finish(mix(macs, view.getInt32(offset + 8)));
-}
+export class FlowHasher {
+  readonly #packets = new Int32Array(FRAGMENTED_MAX);
+  readonly #hashes = new Int32Array(FRAGMENTED_MAX);
 
-function flowHash4(view: DataView, ip: number, headerBytes: number, end: number): number {
-  const protocol = view.getUint8(ip + IPV4_PROTOCOL_OFFSET);
-  const fragment = view.getUint16(ip + IPV4_FRAGMENT_OFFSET);
-  let hash = mix(protocol, view.getInt32(ip + IPV4_SOURCE_OFFSET));
-  hash = mix(hash, view.getInt32(ip + IPV4_DESTINATION_OFFSET));
-  // All fragments of a packet need the same hash, and only the first has ports.
-  const isWhole = (fragment & (IPV4_FRAGMENT_MASK | IPV4_MORE_FRAGMENTS)) === 0;
-  return finish(isWhole ? mixPorts(view, hash, protocol, ip + headerBytes, end) : hash);
-}
+  /**
+   * @param offset, end Arena offsets of the frame, which contains at least an Ethernet header.
+   * @returns Signed 32 bits: V8 would allocate large unsigned numbers on the heap.
+   */
+  hash(view: DataView, offset: number, end: number, etherType: number): number {
+    const ip = offset + ETHERNET_HEADER_BYTES;
+    if (etherType === ETHERTYPE_IPV4) {
+      const headerBytes = decodeIpv4Header(view, ip, end);
+      if (typeof headerBytes === 'number') return finish(this.#hash4(view, ip, headerBytes, end));
+    }
+    if (etherType === ETHERTYPE_IPV6) {
+      const nextHeader = decodeIpv6Header(view, ip, end);
+      if (typeof nextHeader === 'number') return finish(this.#hash6(view, ip, nextHeader, end));
+    }
+    const macs = mix(view.getInt32(offset), view.getInt32(offset + 4));
+    return finish(mix(macs, view.getInt32(offset + 8)));
+  }
 
-function flowHash6(view: DataView, ip: number, nextHeader: number, end: number): number {
-  let hash = nextHeader;
-  for (let at = 0; at < 32; at += 4) hash = mix(hash, view.getInt32(ip + IPV6_SOURCE_OFFSET + at));
-  return finish(mixPorts(view, hash, nextHeader, ip + IPV6_HEADER_BYTES, end));
+  #hash4(view: DataView, ip: number, headerBytes: number, end: number): number {
+    const protocol = view.getUint8(ip + IPV4_PROTOCOL_OFFSET);
+    const fragment = view.getUint16(ip + IPV4_FRAGMENT_OFFSET);
+    let hosts = mix(protocol, view.getInt32(ip + IPV4_SOURCE_OFFSET));
+    hosts = mix(hosts, view.getInt32(ip + IPV4_DESTINATION_OFFSET));
+    const flow = mixPorts(view, hosts, protocol, ip + headerBytes, end);
+    if ((fragment & (IPV4_FRAGMENT_MASK | IPV4_MORE_FRAGMENTS)) === 0) return flow;
+    const id = view.getUint16(ip + IPV4_IDENTIFICATION_OFFSET);
+    return this.#ofFragment(hosts, id, (fragment & IPV4_FRAGMENT_MASK) === 0, flow);
+  }
+
+  #hash6(view: DataView, ip: number, nextHeader: number, end: number): number {
+    const next = ip + IPV6_HEADER_BYTES;
+    const isFragment = nextHeader === PROTOCOL_FRAGMENT && next + IPV6_FRAGMENT_BYTES <= end;
+    const protocol = isFragment ? view.getUint8(next) : nextHeader;
+    let hosts = protocol;
+    for (let at = 0; at < 32; at += 4)
+      hosts = mix(hosts, view.getInt32(ip + IPV6_SOURCE_OFFSET + at));
+    if (!isFragment) return mixPorts(view, hosts, protocol, next, end);
+    const flow = mixPorts(view, hosts, protocol, next + IPV6_FRAGMENT_BYTES, end);
+    const isFirst = (view.getUint16(next + 2) & IPV6_FRAGMENT_MASK) === 0;
+    return this.#ofFragment(hosts, view.getInt32(next + 4), isFirst, flow);
+  }
+
+  /** @param flow Valid for the first fragment only. */
+  #ofFragment(hosts: number, id: number, isFirst: boolean, flow: number): number {
+    const packet = finish(mix(hosts, id));
+    const at = packet & (FRAGMENTED_MAX - 1);
+    if (isFirst) {
+      this.#packets[at] = packet;
+      this.#hashes[at] = flow;
+    }
+    return this.#packets[at] === packet ? (this.#hashes[at] as number) : hosts;
+  }
 }
 
 function mixPorts(view: DataView, hash: number, protocol: number, at: number, end: number): number {

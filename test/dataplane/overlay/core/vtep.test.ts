@@ -676,6 +676,28 @@ t.test('the hash is constant per flow and distributes flows', async (t) => {
   const spread = new Set(Array.from({ length: 256 }, (_, i) => hash(flow(i)) % 16));
   t.equal(spread.size, 16);
   t.equal(hash(flow(1, 0x2000)), hash(flow(2, 1)), 'all fragments of a packet have the same hash');
+  const flow6 = (from: number, fragmentWord = 0) => {
+    const header = Buffer.from(fragmentWord === 0 ? [] : [17, 0, 0, fragmentWord, 0, 0, 0, 7]);
+    const fields = {
+      source: 'fd00::1',
+      destination: 'fd00::3',
+      next: fragmentWord === 0 ? 17 : 44,
+    };
+    return ethernet(
+      M(3),
+      M(1),
+      0x86dd,
+      ipv6(fields, Buffer.concat([header, udp(from, 2, data(9))])),
+    );
+  };
+  for (const [make, first, later] of [
+    [flow, 0x2000, 1],
+    [flow6, 1, 8],
+  ] as const) {
+    const whole = hash(make(5));
+    t.not(hash(make(6)), whole);
+    t.strictSame([make(5, first), make(6, later)].map(hash), [whole, whole], 'that of their flow');
+  }
 });
 
 t.test('drops a flood completely if the batch has no room for all copies', async (t) => {
