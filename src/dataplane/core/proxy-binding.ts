@@ -60,6 +60,8 @@ export interface ProxyOptions {
   readonly busyPollMicros: number;
   /** Time for a backend's first byte after a request. */
   readonly responseTimeoutMs: number;
+  /** A flow that one side has closed ends when the other is unreachable for this time. */
+  readonly closingTimeoutMs: number;
   /** Called when events should be read. */
   readonly onWake: () => void;
 }

@@ -57,7 +57,7 @@ std::string textOf(napi_env env, napi_value value) {
 }
 
 /** proxyOpen({threads, flowsMax, datagramFlowsMax, datagramIdleMs, backendsMax, backlog,
- * spliceAfterBytes, busyPollMicros, responseTimeoutMs, onWake}) */
+ * spliceAfterBytes, busyPollMicros, responseTimeoutMs, closingTimeoutMs, onWake}) */
 napi_value proxyOpen(napi_env env, napi_callback_info info) {
   Arguments args(env, info);
   napi_value options = args.values[0];
@@ -79,6 +79,7 @@ napi_value proxyOpen(napi_env env, napi_callback_info info) {
   config.backlog = static_cast<int>(get("backlog"));
   config.spliceAfterBytes = static_cast<uint32_t>(get("spliceAfterBytes"));
   config.busyPollNanos = get("busyPollMicros") * 1000;
+  config.closingTimeoutMillis = static_cast<int>(get("closingTimeoutMs"));
   config.responseTimeoutNanos = get("responseTimeoutMs") * 1'000'000;
   config.wake = [context] {
     napi_call_threadsafe_function(context->wake, nullptr, napi_tsfn_nonblocking);

@@ -41,6 +41,7 @@ const BUSY_INTERVAL_MS = 1000;
 const FAST_USE_MS = 50;
 const EVENTS_MAX = 1024;
 const ASSIGNMENT_WORDS = 4;
+const CLOSING_TIMEOUT_MS = 120_000;
 const BACKLOG = 4096;
 const PROXY_VERSIONS = { none: 0, v1: 1, v2: 2 } as const;
 const SPLICE_AFTER_BYTES = 256 * 1024;
@@ -62,6 +63,7 @@ export interface NativeDriverOptions {
   readonly threads?: number;
   /** See `ProxyOptions`. */
   readonly spliceAfterBytes?: number;
+  readonly closingTimeoutMs?: number;
   readonly busyPollMicros?: number;
   /** Backends preselected for one port; 0: each flow requests one. */
   readonly preselectedMax?: number;
@@ -147,6 +149,7 @@ export class NativeProxyDriver implements ProxyDriver {
       spliceAfterBytes: options.spliceAfterBytes ?? SPLICE_AFTER_BYTES,
       busyPollMicros: options.busyPollMicros ?? 0,
       responseTimeoutMs: RESPONSE_TIMEOUT_MS,
+      closingTimeoutMs: options.closingTimeoutMs ?? CLOSING_TIMEOUT_MS,
       onWake: () => this.deliverEvents(),
     });
   }

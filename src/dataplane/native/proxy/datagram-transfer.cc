@@ -117,6 +117,7 @@ void DatagramRelay::forwardBatch(DatagramFlow* flow, DatagramPort* port) {
     up_->vectors[i].iov_len = up_->messages[i].msg_len;
   }
   flow->first = flow->last = -1;
+  flow->secondPort.expectServer();
   const uint32_t generation = flow->generation;
   if (flow->state == DatagramState::kIdle) selectBackend(flow, port);
   if (shouldUseIpv4(*flow)) {
@@ -227,6 +228,7 @@ void DatagramRelay::receiveReplies(DatagramFlow* flow) {
   if (!flow->hasResponse) {
     report(EventKind::kResponded, *flow);
     noteIpv6Support(*flow);
+    if (!flow->secondPort.hasServer()) flow->secondPort.close();
   }
   flow->hasResponse = true;
   flow->hasFailed = false;

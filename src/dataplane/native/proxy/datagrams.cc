@@ -16,6 +16,7 @@ namespace {
 constexpr int kEventsMax = 128;
 /** epoll's data. Upper half: generation or a port's descriptor; lower half: a flow's slot or a port's number. */
 constexpr uint64_t kNumberMask = (1u << 29) - 1;
+constexpr uint64_t kSecondPortBit = 1u << 29;
 constexpr uint64_t kPortBit = 1u << 30;
 constexpr uint64_t kWakeBit = 1u << 31;
 /** Minimum interval of idle checks. */
@@ -183,7 +184,11 @@ void DatagramRelay::run() {
         if (port != ports_.end()) receive(port->second.get(), static_cast<int>(tag >> 32));
       } else {
         DatagramFlow* flow = flowAt(number, static_cast<uint32_t>(tag >> 32));
-        if (flow != nullptr && flow->state == DatagramState::kOpen) receiveReplies(flow);
+        if (flow == nullptr || flow->state != DatagramState::kOpen) continue;
+        if (!(tag & kSecondPortBit))
+          receiveReplies(flow);
+        else if (flow->secondPort.relay(clientOf(*flow), up_->bytes.get(), kDatagramBytesMax))
+          touch(flow);
       }
     }
     sendReplies();
@@ -424,7 +429,9 @@ void DatagramRelay::connectTo(DatagramFlow* flow, int32_t id) {
   }
   makeProxyHeader(flow, *backend);
   const uint64_t generation = flow->generation;
-  if (!watch(epoll_, fd, generation << 32 | static_cast<uint32_t>(flow->slot)))
+  const uint64_t tag = generation << 32 | static_cast<uint32_t>(flow->slot);
+  if (flow->asClient) openSecondPort(flow, tag);
+  if (!watch(epoll_, fd, tag))
     finish(flow, FlowEnd::kLimit);
   else
     sendQueued(flow);
@@ -447,7 +454,15 @@ int DatagramRelay::connectUpstream(DatagramFlow* flow, const Backend& backend) {
   return fd;
 }
 
+void DatagramRelay::openSecondPort(DatagramFlow* flow, uint64_t tag) {
+  const Endpoint client = clientOf(*flow);
+  const bool isOnThisHost = client == Endpoint(flow->key.local, client.port());
+  const int fd = isOnThisHost ? flow->secondPort.open(flow->fd, client) : -1;
+  if (fd >= 0 && !watch(epoll_, fd, tag | kSecondPortBit)) flow->secondPort.close();
+}
+
 void DatagramRelay::closeUpstream(DatagramFlow* flow) {
+  flow->secondPort.close();
   if (flow->hasTuple) tuples_.erase(flow->tuple);
   flow->hasTuple = false;
   if (flow->fd >= 0) close(flow->fd);

@@ -16,6 +16,7 @@
 
 #include "events.h"
 #include "flow-tables.h"
+#include "second-port.h"
 #include "sockets.h"
 
 namespace shoal {
@@ -102,6 +103,7 @@ struct DatagramFlow {
   /** Until then `queued` contains copies of sent datagrams; 0: unsent datagrams. */
   int64_t confirmAtNanos = 0;
   UpstreamTuple tuple;
+  SecondPort secondPort;
   /** The port's socket that the flow arrives on; -1: closed, while the port moves to other addresses. */
   int portFd = -1;
   DatagramKey key;
@@ -218,6 +220,7 @@ class DatagramRelay {
   void connectTo(DatagramFlow* flow, int32_t backend);
   void makeProxyHeader(DatagramFlow* flow, const Backend& backend);
   int connectUpstream(DatagramFlow* flow, const Backend& backend);
+  void openSecondPort(DatagramFlow* flow, uint64_t tag);
   void closeUpstream(DatagramFlow* flow);
   /** @returns Whether the caller must call `reconnect`; otherwise another backend was requested. */
   bool onRefused(DatagramFlow* flow, int error);

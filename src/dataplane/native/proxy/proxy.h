@@ -32,6 +32,7 @@ struct ProxyConfig {
   uint32_t spliceAfterBytes = 0;
   int64_t busyPollNanos = 0;
   int64_t responseTimeoutNanos = 0;
+  int closingTimeoutMillis = 0;
   /** Has JavaScript call `readEvents`. Called from any thread. */
   std::function<void()> wake;
 };

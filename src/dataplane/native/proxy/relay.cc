@@ -48,7 +48,7 @@ bool ProxyThread::relay(Flow* flow, int which) {
     } else if (direction.isSourceClosed) {
       releasePipe(&direction);
       if (finishIfDone(flow)) return false;
-      shutdown(flow->sides[1 - which].fd, SHUT_WR);
+      sendFin(flow->sides[1 - which].fd, proxy_->config().closingTimeoutMillis);
       direction.isTargetClosed = true;
     } else if (!flow->sides[which].isReadable) {
       step = Step::kNothing;

@@ -2,9 +2,11 @@
 
 #include <arpa/inet.h>
 #include <fcntl.h>
+#include <linux/sockios.h>
 #include <net/if.h>
 #include <netinet/tcp.h>
 #include <sched.h>
+#include <sys/ioctl.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -18,6 +20,8 @@ namespace {
 /** Receive buffers of a published UDP port and of a flow's socket to its backend. */
 constexpr int kPortBufferBytes = 4 << 20;
 constexpr int kUpstreamBufferBytes = 512 << 10;
+/** Several keepalive probes fit into the timeout of `sendFin`. */
+constexpr int kClosingProbeSeconds = 10;
 
 bool setOption(int fd, int level, int name, int value) {
   return setsockopt(fd, level, name, &value, sizeof value) == 0;
@@ -27,6 +31,16 @@ void setTcpOptions(int fd) {
   setOption(fd, IPPROTO_TCP, TCP_NODELAY, 1);
   setOption(fd, SOL_SOCKET, SO_KEEPALIVE, 1);
   setOption(fd, IPPROTO_TCP, TCP_KEEPIDLE, kKeepaliveSeconds);
+}
+
+/** Whether bytes wait for a peer that acknowledges what it gets. */
+bool hasSlowReader(int fd) {
+  int unsent = 0;
+  if (ioctl(fd, SIOCOUTQNSD, &unsent) != 0 || unsent == 0) return false;
+  tcp_info info = {};
+  socklen_t length = sizeof info;
+  getsockopt(fd, IPPROTO_TCP, TCP_INFO, &info, &length);
+  return info.tcpi_retransmits == 0;
 }
 
 int failed(int fd) {
@@ -184,6 +198,12 @@ void Endpoint::setPort(uint16_t port) {
   (any.sa_family == AF_INET ? v4.sin_port : v6.sin6_port) = htons(port);
 }
 
+bool Endpoint::operator==(const Endpoint& other) const {
+  if (any.sa_family != other.any.sa_family || port() != other.port()) return false;
+  return any.sa_family == AF_INET ? v4.sin_addr.s_addr == other.v4.sin_addr.s_addr
+                                  : IN6_ARE_ADDR_EQUAL(&v6.sin6_addr, &other.v6.sin6_addr);
+}
+
 void Endpoint::writeAddress(uint8_t to[16]) const {
   if (any.sa_family == AF_INET) {
     memcpy(to, kMappedPrefix, sizeof kMappedPrefix);
@@ -329,6 +349,14 @@ void sendAck(int fd) { setOption(fd, IPPROTO_TCP, TCP_QUICKACK, 1); }
 bool isLocalError(int error) {
   return error == EMFILE || error == ENFILE || error == ENOBUFS || error == ENOMEM ||
          error == EADDRNOTAVAIL;
+}
+
+void sendFin(int fd, int timeoutMillis) {
+  shutdown(fd, SHUT_WR);
+  // TCP_USER_TIMEOUT would also abort a live peer whose window stays closed (tcp(7)).
+  if (hasSlowReader(fd)) return;
+  setOption(fd, IPPROTO_TCP, TCP_KEEPINTVL, kClosingProbeSeconds);
+  setOption(fd, IPPROTO_TCP, TCP_USER_TIMEOUT, timeoutMillis);
 }
 
 void closeWithReset(int fd) {

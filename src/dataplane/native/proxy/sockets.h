@@ -32,6 +32,7 @@ struct Endpoint {
   socklen_t length() const { return any.sa_family == AF_INET ? sizeof v4 : sizeof v6; }
   uint16_t port() const { return ntohs(any.sa_family == AF_INET ? v4.sin_port : v6.sin6_port); }
   void setPort(uint16_t port);
+  bool operator==(const Endpoint& other) const;
   /** @param to 16 bytes, IPv4 as `::ffff:a.b.c.d`. */
   void writeAddress(uint8_t to[16]) const;
 };
@@ -168,6 +169,12 @@ void sendAck(int fd);
 
 /** Whether a connect error is caused by this host (no descriptors, memory or ports) and not by the backend. */
 bool isLocalError(int error);
+
+/**
+ * Sends FIN. The socket then fails if its peer acknowledges nothing, not even keepalive probes, for `timeoutMillis`; by
+ * default that takes a quarter of an hour.
+ */
+void sendFin(int fd, int timeoutMillis);
 
 /** Closes with RST instead of FIN, so the peer does not take this for a regular end. */
 void closeWithReset(int fd);
