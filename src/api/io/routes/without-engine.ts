@@ -32,6 +32,7 @@ export function routesWithoutEngine(): Route[] {
     ...missing('/containers/:name', (id) => `No such container: ${id}`),
     ...unsupportedBelow('/containers'),
     ...missing('/exec/:name', (id) => `No such exec instance: ${id}`),
+    ...unsupportedBelow('/exec'),
     fixed('/images/json', [], 'GET'),
     {
       method: 'GET',
