@@ -118,6 +118,7 @@ t.test('recovers from a partition after members are declared dead', { skip }, as
 
   const late = await lab.addEndpoint(t, 'node1', 'mesh', { name: 'late' });
   cluster.endpoints.push(late);
+  t.teardown(() => cluster.endpoints.pop());
   await until(
     'node2 reaches the new endpoint',
     5_000,
