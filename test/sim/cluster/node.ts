@@ -80,6 +80,8 @@ export class SimNode {
       const container = this.containers.get(task.id);
       if (container !== undefined) container.task = task;
       else if (isTerminal(task.status.state)) continue;
+      // The dispatcher withholds a global service's task until the scheduler accepts its node.
+      else if (compareTaskStates(task.status.state, 'assigned') < 0) continue;
       else {
         // The process of a task that ran before a crash is lost.
         const isNew = compareTaskStates(task.status.state, 'assigned') <= 0;

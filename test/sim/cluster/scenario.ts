@@ -9,7 +9,7 @@ import { ClusterWorld } from './world.js';
  *
  *   nodes a b c [zone=x]           adds ready nodes
  *   service web replicas=3 …       or `global`; image=good:1, parallelism=2, order=start-first, action=rollback,
- *                                  constraint=node.labels.zone==x, condition=none
+ *                                  constraint=node.labels.zone==x, condition=none, host-port=80, max-per-node=1
  *   at 5 COMMAND                   schedules a command:
  *     lose a, return a             the node crashes, and recovers
  *     drain a, pause a, activate a
@@ -81,6 +81,7 @@ class Scenario {
       failureAction: options.get('action') ?? 'pause',
     } as UpdateConfig;
     const constraint = options.get('constraint');
+    const port = Number(options.get('host-port') ?? 0);
     const spec: ServiceSpec = {
       name,
       labels: {},
@@ -90,8 +91,17 @@ class Scenario {
       task: {
         container: { image: options.get('image') ?? 'good:1' },
         restart: { condition: (options.get('condition') ?? 'any') as 'any', delayMs: 1_000 },
-        ...(constraint !== undefined && { placement: { constraints: [constraint] } }),
+        placement: {
+          constraints: constraint === undefined ? [] : [constraint],
+          maxReplicas: Number(options.get('max-per-node') ?? 0),
+        },
       },
+      ...(port > 0 && {
+        endpoint: {
+          mode: 'vip',
+          ports: [{ protocol: 'tcp', publishMode: 'host', publishedPort: port, targetPort: port }],
+        },
+      }),
       update,
       rollback: { parallelism: 1, monitorMs: 2_000 },
     };
@@ -162,7 +172,10 @@ class Scenario {
       return tasks
         .filter((task) => String(task.slot || task.nodeId) === slot)
         .toSorted((a, b) => b.createdAtMs - a.createdAtMs)
-        .map((task) => `${task.status.state}/${task.desiredState}@${task.nodeId}`)
+        .map(
+          (task) =>
+            `${task.status.state}/${task.desiredState}${task.nodeId ? `@${task.nodeId}` : ''}`,
+        )
         .join(' ');
     return tasks
       .filter(({ desiredState }) => desiredState === 'running')
@@ -176,7 +189,7 @@ const positionOf = ({ slot, nodeId }: TaskObject) =>
   slot > 0 ? `${slot}@${nodeId}` : `@${nodeId}`;
 const idOf = (name: string) => `${name}x`.padEnd(25, '0') as ServiceId;
 const seconds = (text: string | undefined) => Number(text) * 1_000;
-const isPair = (word: string) => /^[a-z]+=/.test(word);
+const isPair = (word: string) => /^[a-z-]+=/.test(word);
 
 function pairOf(word: string): readonly [string, string] {
   const at = word.indexOf('=');

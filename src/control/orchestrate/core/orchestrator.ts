@@ -20,7 +20,8 @@ import {
   reconcileReplicated,
   reconcileReplicatedJob,
 } from './services.js';
-import { isFinished } from './task-state.js';
+import { slotsAwaitingStop, stopBlockingTasks } from './start-first.js';
+import { isFinished, keyOf } from './task-state.js';
 import type { CommandGroup, View, ViewChange } from './view.js';
 
 /** Changes within this time are reconciled in one pass. */
@@ -402,8 +403,10 @@ function removeService(draft: Draft): void {
 /** @param refusal Why the store refused the service's last commands, if it did. */
 function scheduleTasks(draft: Draft, scope: SchedulerScope, refusal: string | undefined): void {
   const schedulers = new Map<number, GroupScheduler>();
+  const awaiting = slotsAwaitingStop(draft);
+  const unplaced: TaskObject[] = [];
   for (const task of [...draft.tasks.values()]) {
-    if (!isPending(task)) continue;
+    if (!isPending(task) || awaiting.has(keyOf(task))) continue;
     let scheduler = schedulers.get(task.specVersion);
     if (scheduler === undefined) {
       scheduler = new GroupScheduler(task, scope);
@@ -417,6 +420,7 @@ function scheduleTasks(draft: Draft, scope: SchedulerScope, refusal: string | un
           ? scheduler.next()
           : scheduler.onNode(nodeId);
     const error = assignment ? undefined : (refusal ?? explanationOf(scheduler, nodeId));
+    if (error !== undefined && task.specVersion === draft.service.specVersion) unplaced.push(task);
     if (error !== undefined && error === task.status.error) continue;
     if (!draft.takeBudget()) break;
     // The store may again lack an address on this node. No event reports a freed address, so retry
@@ -427,6 +431,9 @@ function scheduleTasks(draft: Draft, scope: SchedulerScope, refusal: string | un
     else if (error !== undefined)
       draft.setStatus(task, { ...task.status, state: 'pending', atMs: draft.nowMs, error });
   }
+  const current = schedulers.get(draft.service.specVersion);
+  if (current !== undefined && refusal === undefined && unplaced.length > 0)
+    stopBlockingTasks(draft, unplaced, current);
 }
 
 function explanationOf(scheduler: GroupScheduler, nodeId: NodeId | undefined): string {

@@ -72,6 +72,16 @@ export class GroupScheduler {
     return assignmentTo(this.#task, load as KnownNodeLoad);
   }
 
+  /** Whether the node of `other` would be suitable without that task. */
+  fitsInsteadOf(other: TaskObject): boolean {
+    if (other.nodeId === undefined) return false;
+    const { loads } = this.#scope;
+    loads.move(other, undefined);
+    const fits = this.onNode(other.nodeId) !== undefined;
+    loads.move(undefined, other);
+    return fits;
+  }
+
   /** @param id Limits the explanation to this node. */
   explain(id?: NodeId): string {
     if (id === undefined && this.#explanation !== undefined) return this.#explanation;
