@@ -1,7 +1,7 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { skipUnless, TestLab } from './support/lab.js';
+import { isPortable, skipUnless, TestLab } from './support/lab.js';
 import { run, start, type Teardown, until } from './support/process.js';
 
 const skip = skipUnless('docker', 'curl', 'python3', 'getent');
@@ -76,6 +76,48 @@ for _ in range(10):
         break
     except (TimeoutError, ConnectionRefusedError):
         pass
+`;
+
+/** Calls its clients back: from a second UDP port as TFTP does, and over a new connection as active FTP does. */
+const CALLER = `
+from socket import *
+import threading
+def tftp():
+    udp = socket(AF_INET, SOCK_DGRAM)
+    udp.bind(('', 69))
+    while True:
+        _, client = udp.recvfrom(100)
+        threading.Thread(target=transfer, args=[client]).start()
+def transfer(client):
+    second = socket(AF_INET, SOCK_DGRAM)
+    second.connect(client)
+    second.send(b'block')
+    second.send(second.recv(100) + b' received')
+threading.Thread(target=tftp).start()
+server = create_server(('', 21))
+while True:
+    control, (client, _) = server.accept()
+    port = int(control.recv(100) or 0)
+    if port == 0: continue
+    with create_connection((client, port), source_address=(control.getsockname()[0], 0)) as data:
+        data.send(b'listing')
+    control.send(b'done')
+`;
+
+const CALLED = `
+from socket import *
+import sys
+setdefaulttimeout(5)
+server = create_server(('', 0))
+control = create_connection((sys.argv[1], 2121))
+control.send(b'%d' % server.getsockname()[1])
+print(control.recv(100).decode(), server.accept()[0].recv(100).decode())
+udp = socket(AF_INET, SOCK_DGRAM)
+for _ in range(2):
+    udp.sendto(b'read', (sys.argv[1], 6969))
+    block, second = udp.recvfrom(100)
+    udp.sendto(b'ack', second)
+    print(block.decode(), udp.recv(100).decode())
 `;
 
 interface Load {
@@ -206,6 +248,54 @@ t.test('published ports, VIPs and names of services', { skip }, async (t) => {
     t.match(second.stdout, /^2 /, second.stderr);
     const ping = await inside('ping', '-c', '1', '-W', '5', 'web');
     t.equal(ping.code, 0, ping.stdout);
+  });
+
+  await t.test(
+    'a task calls its clients back',
+    { skip: isPortable || skipUnless('nft') },
+    async (t) => {
+      await services.docker(
+        ...[
+          'service',
+          'create',
+          '--detach',
+          '--name',
+          'caller',
+          '-p',
+          '2121:21',
+          '-p',
+          '6969:69/udp',
+        ],
+        ...['--constraint', 'node.hostname==node2', 'host', 'python3', '-c', CALLER],
+      );
+      const { lab } = services.lab;
+      for (const [client, entry] of [
+        ['node3', 'node1'],
+        ['node1', 'node1'],
+        ['node2', 'node2'],
+      ] as const) {
+        const argv = lab.commandIn(client, ['python3', '-c', CALLED, lab.node(entry).address]);
+        const { stdout, stderr } = await until(`${entry} reaches the task`, 30_000, async () => {
+          const result = await run(argv);
+          return !/Connection(Refused|Reset)|BrokenPipe/.test(result.stderr) && result;
+        });
+        t.equal(
+          stdout + stderr,
+          `done listing\n${'block ack received\n'.repeat(2)}`,
+          `${client} through ${entry}`,
+        );
+      }
+    },
+  );
+
+  await t.test('shoal run has egress, except on internal networks', async (t) => {
+    const { lab } = services;
+    await lab.createNetwork('closed', { Internal: true });
+    const ping = ['ping', '-c', '1', '-W', '5', lab.lab.node('node1').address];
+    t.match(await lab.shoal('node2', 'run', '--network', 'mesh', '--', ...ping), { code: 0 });
+    t.match(await lab.shoal('node2', 'run', '--network', 'closed', '--', ...ping), {
+      stderr: /unreachable/,
+    });
   });
 
   await t.test('no request fails while the service is scaled', async (t) => {

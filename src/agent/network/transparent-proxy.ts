@@ -3,6 +3,7 @@ import {
   acceptReplies,
   addClientRoutes,
   addDatagramRoutes,
+  addOutboundRoutes,
   stopAcceptingReplies,
 } from '../../dataplane/io/index.js';
 import { ingressAddress6, VIP_MAC_TEXT } from '../../dataplane/overlay/index.js';
@@ -75,8 +76,13 @@ async function enableFamily(
     await addClientRoutes(netns, saved.ifname, cidr, VIP_MAC_TEXT);
     support = 'connections';
     const { datagramPorts: ports = [] } = assigned;
+    const routes = { name: saved.ifname, address: cidr, ports };
+    if (!cidr.includes(':'))
+      await addOutboundRoutes(netns, routes).catch(({ message }: Error) =>
+        log.info({ attachment: saved.id, error: message }, 'no egress from the ingress address'),
+      );
     if (ports.length === 0) return support;
-    await addDatagramRoutes(netns, { name: saved.ifname, address: cidr, ports });
+    await addDatagramRoutes(netns, routes);
     return 'datagrams';
   } catch (error) {
     const detail = { attachment: saved.id, error: (error as Error).message };

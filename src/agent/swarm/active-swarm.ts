@@ -13,7 +13,7 @@ import { ARCHITECTURE } from '../host/facts.js';
 import { underlayMtuBytes } from '../host/interfaces.js';
 import type { Log } from '../host/log.js';
 import type { SavedSwarm, StateFile } from '../host/state-file.js';
-import { type Attachment, viewOf } from '../network/attachment.js';
+import { type Attachment, netnsOf, viewOf } from '../network/attachment.js';
 import { Attachments, currentIdentityOf } from '../network/attachments.js';
 import type { Dataplane } from '../network/dataplane.js';
 import { hostPortsOf, NodeIngress } from '../network/ingress.js';
@@ -234,6 +234,7 @@ export class ActiveSwarm {
   /** Resolves when names resolve in the namespace and peers can reach it. */
   async attach(request: AttachRequest): Promise<LocalAttachment> {
     const attachment = await this.attachments.attach(request);
+    if (request.egress === true) await this.#addEgress(attachment);
     if (this.gossip.members().length > 1) await delay(RECORD_HEAD_START_MS);
     await this.#names.opened();
     return attachment;
@@ -415,6 +416,20 @@ export class ActiveSwarm {
       node: { id: identity.nodeId, hostname, os: 'linux', architecture: ARCHITECTURE },
       log,
     });
+  }
+
+  /** The overlay works without it. */
+  async #addEgress({ id, target, networkId }: LocalAttachment): Promise<void> {
+    const netns = netnsOf(target);
+    if (netns === undefined || !this.hasEgress([networkId])) return;
+    await this.egress
+      .join(netns)
+      .catch(({ message }: Error) =>
+        this.#options.log.warn(
+          { attachment: id, error: message },
+          'no external connectivity for process',
+        ),
+      );
   }
 
   #taskHasEgress(id: string): boolean {

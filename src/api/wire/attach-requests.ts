@@ -20,6 +20,7 @@ const attachBody = z.object({
   ip: z.string().refine(isAddress, 'expected an IP address').nullish(),
   name: z.string().min(1).max(253).nullish(),
   aliases: listOf(z.string().min(1).max(253), ALIASES_MAX),
+  egress: z.boolean().nullish(),
   ifname: z
     .string()
     .regex(
@@ -32,12 +33,15 @@ const attachBody = z.object({
 
 export function readAttach(body: unknown): AttachRequest {
   const attach = read(attachBody, body);
+  if (attach.egress === true && attach.target.kind !== 'pid')
+    throw badRequest('egress needs a process as the target: give its pid');
   return {
     network: attach.network,
     target: attach.target,
     aliases: attach.aliases,
     ...(attach.ip == null ? {} : { ip: attach.ip }),
     ...(attach.name == null ? {} : { name: attach.name }),
+    ...(attach.egress === true && { egress: true }),
     ...(attach.ifname == null ? {} : { ifname: attach.ifname }),
   };
 }

@@ -140,6 +140,7 @@ async function attachAll(
       network,
       target: { kind: 'pid', pid: child.pid },
       aliases: request.aliases,
+      egress: true,
       name,
       ...(request.ip === undefined ? {} : { ip: request.ip }),
     });

@@ -10,7 +10,7 @@ import { SysError } from './sys.js';
 /** Routing table, and priority of the first rule; unlikely to be used by others. */
 export const CLIENT_TABLE = 9474;
 /** Next hops in a task's namespace, with the MAC of the VTEP. Link-local, so they conflict with nothing. */
-const GATEWAY4 = '169.254.94.74';
+export const GATEWAY4 = '169.254.94.74';
 const GATEWAY6 = 'fe80::9474';
 /**
  * Source address of neighbour solicitations on the proxy's node. The link-local address that the kernel

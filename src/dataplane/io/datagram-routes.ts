@@ -1,6 +1,6 @@
 import { addIpRules, CLIENT_TABLE } from './client-routes.js';
 import { runCommand } from './command.js';
-import { SysError } from './sys.js';
+import { addNftTable } from './nft.js';
 
 /** UDP flows of clients that one task's namespace tracks. */
 const DATAGRAM_FLOWS_MAX = 65_536;
@@ -50,13 +50,7 @@ export async function addDatagramRoutes(netns: string, routes: DatagramRoutes): 
   await addIpRules(netns, rules, isV6);
   const defaultSource = await defaultSourceAddress(netns, family);
   if (defaultSource === undefined) return;
-  const nft = [`--net=${netns}`, '--', 'nft'];
-  // Rules of a previous agent are kept, with the flows that they track.
-  const existing = await runCommand('nsenter', [...nft, 'list', 'chain', family.nft, TABLE, 'out']);
-  if (existing.code === 0) return;
-  const ruleset = rulesetOf(routes, defaultSource, family);
-  const { code, stderr: output } = await runCommand('nsenter', [...nft, '-f', '-'], ruleset);
-  if (code !== 0) throw new SysError({ code: 'LINK_CHANGE_FAILED', output }, `nft: ${output}`);
+  await addNftTable(netns, `${family.nft} ${TABLE}`, rulesetOf(routes, defaultSource, family));
 }
 
 function rulesetOf(

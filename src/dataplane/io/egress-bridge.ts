@@ -10,7 +10,7 @@ const BRIDGE = EGRESS_BRIDGE;
 /** Bridge ports are numbered; a namespace's address follows from its port's number. */
 const PORT_PREFIX = 'shoal-o';
 /** Link inside the task's namespace. */
-const INSIDE = 'out0';
+export const EGRESS_LINK = 'out0';
 /** Higher than usual, so that any other default route of the namespace takes precedence. */
 const METRIC = 500;
 /** Candidates for the bridge's subnet; the first one without a route on the host is used. */
@@ -54,7 +54,7 @@ export class EgressBridge {
 
   async #join(netns: string): Promise<void> {
     const [, pid] = /^\/proc\/(\d+)\/ns\/net$/.exec(netns) ?? [];
-    if (pid === undefined || linkNames(netns).includes(INSIDE)) return;
+    if (pid === undefined || linkNames(netns).includes(EGRESS_LINK)) return;
     this.#subnet ??= openBridge();
     let subnet: string;
     try {
@@ -71,18 +71,36 @@ export class EgressBridge {
       throw failed(`the limit of ${EGRESS_NAMESPACES_MAX} namespaces is reached`);
     const port = `${PORT_PREFIX}${number}`;
     const host = number + 1;
+    const address = `${subnet}.${host >> 8}.${host & 255}`;
     await runIpBatch(undefined, [
-      `link add name ${port} type veth peer name ${INSIDE} netns ${pid}`,
+      `link add name ${port} type veth peer name ${EGRESS_LINK} address ${macOf(address)} netns ${pid}`,
       `link set dev ${port} master ${BRIDGE}`,
       `link set dev ${port} type bridge_slave isolated on`,
       `link set dev ${port} up`,
     ]);
     await runIpBatch(netns, [
-      `address replace ${subnet}.${host >> 8}.${host & 255}/${PREFIX_BITS} dev ${INSIDE}`,
-      `link set dev ${INSIDE} up`,
-      `route replace default via ${subnet}.0.1 dev ${INSIDE} metric ${METRIC}`,
+      `address replace ${address}/${PREFIX_BITS} dev ${EGRESS_LINK}`,
+      `link set dev ${EGRESS_LINK} up`,
+      `route replace local ${secondAddressOf(address)} dev ${EGRESS_LINK}`,
+      `route replace default via ${subnet}.0.1 dev ${EGRESS_LINK} metric ${METRIC}`,
     ]);
   }
+}
+
+/** A namespace's second address on the bridge, in the upper half of the subnet: see `addOutboundRoutes`. */
+export function secondAddressOf(address: string): string {
+  return address
+    .split('.')
+    .map((byte, i) => (i === 2 ? Number(byte) | 0x80 : byte))
+    .join('.');
+}
+
+/**
+ * A fixed MAC for each address keeps ARP caches valid: addresses are reused, and a bridge without a MAC of its own takes the
+ * lowest of its current ports.
+ */
+function macOf(address: string): string {
+  return ['02', '53', ...address.split('.').map((byte) => Number(byte).toString(16))].join(':');
 }
 
 /** Creates the bridge and its firewall rules, or adopts those of a previous agent. */
@@ -92,7 +110,9 @@ async function openBridge(): Promise<string> {
   if (existing === undefined) {
     const hasBridge = linkNames(undefined).includes(BRIDGE);
     await runIpBatch(undefined, [
-      ...(hasBridge ? [] : [`link add name ${BRIDGE} type bridge`]),
+      ...(hasBridge
+        ? []
+        : [`link add name ${BRIDGE} address ${macOf(`${subnet}.0.1`)} type bridge`]),
       `address replace ${subnet}.0.1/${PREFIX_BITS} dev ${BRIDGE}`,
       `link set dev ${BRIDGE} up`,
     ]);

@@ -32,6 +32,7 @@ export {
   openUdpInNetns,
 } from './netns.js';
 export { openPacketIo } from './open.js';
+export { addOutboundRoutes } from './outbound-routes.js';
 export { portTaken } from './portable-sys.js';
 export { readStats, STATS_FIELDS } from './stats.js';
 export {

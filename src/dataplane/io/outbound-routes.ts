@@ -1,0 +1,56 @@
+import { GATEWAY4 } from './client-routes.js';
+import { runCommand } from './command.js';
+import type { DatagramRoutes } from './datagram-routes.js';
+import { EGRESS_LINK, secondAddressOf } from './egress-bridge.js';
+import { addNftTable } from './nft.js';
+
+const TABLE = 'ip shoal_outbound';
+/** Has room for all ports, so elements need no timeout. */
+const PORT_SET = 'type inet_service; flags dynamic; size 65536;';
+
+/**
+ * Gives egress to flows that a task opens from its IPv4 address on the ingress network, as FTP and TFTP servers do towards
+ * their clients. `addClientRoutes` would send them to the VTEP, which knows return paths of the clients' own flows only.
+ *
+ * The address is translated one to one to the task's second address on the egress bridge, except for ports that have
+ * served clients. This needs no connection tracking, which would cost every published flow an entry.
+ *
+ * @throws SysError LINK_CHANGE_FAILED, also if nftables is not available.
+ */
+export async function addOutboundRoutes(
+  netns: string,
+  { name, address, ports }: DatagramRoutes,
+): Promise<void> {
+  const show = ['ip', '-o', '-4', 'address', 'show', 'dev', EGRESS_LINK];
+  const { stdout } = await runCommand('nsenter', [`--net=${netns}`, '--', ...show]);
+  const egressAddress = /inet ([\d.]+)/.exec(stdout)?.[1];
+  if (egressAddress === undefined) return;
+  const second = secondAddressOf(egressAddress);
+  const [own = ''] = address.split('/');
+  const published = ports.length === 0 ? '' : `elements = { ${[...new Set(ports)].join(', ')} };`;
+  const ruleset = `
+    table ${TABLE} {
+      set tcp_opened { ${PORT_SET} }
+      set tcp_served { ${PORT_SET} }
+      set udp_served { ${PORT_SET} ${published} }
+      chain in {
+        type filter hook input priority -20
+        ip daddr ${second} ip daddr set ${own}
+        ip protocol udp iifname "${name}" add @udp_served { udp dport }
+      }
+      chain out {
+        type route hook output priority -20
+        ip saddr ${own} rt ip nexthop ${GATEWAY4} goto outside
+      }
+      chain outside {
+        tcp sport @tcp_served accept
+        udp sport @udp_served accept
+        tcp flags & (syn | ack) == syn | ack add @tcp_served { tcp sport } accept
+        tcp flags & (syn | ack) == syn add @tcp_opened { tcp sport }
+        tcp sport @tcp_opened ip saddr set ${second}
+        ip protocol udp ip saddr set ${second}
+      }
+    }
+`;
+  await addNftTable(netns, TABLE, ruleset);
+}
