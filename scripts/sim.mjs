@@ -1,6 +1,7 @@
 // `npm run sim [-- SEEDS]`: the simulations and scenarios of gossip with SEEDS seeds (default 100).
 // `npm run sim -- raft …`, `npm run sim -- cluster …`: see test/sim/main.ts.
 import { setup } from './setup.mjs';
+import { runTests } from './tap.mjs';
 
 const [first = '100'] = process.argv.slice(2);
 setup({ native: false, typescript: false });
@@ -14,7 +15,6 @@ await import('../test/sim/main.js');
  * @param {number} seeds
  */
 async function gossip(seeds) {
-  const { exitCodeOf, startTap } = await import('./tap.mjs');
   const files = [
     'test/sim/swim.test.ts',
     'test/sim/records-convergence.test.ts',
@@ -22,6 +22,5 @@ async function gossip(seeds) {
     'test/gossip/core/scenarios.test.ts',
   ];
   const env = { SIM_SEEDS: String(seeds), FUZZ_FACTOR: String(Math.ceil(seeds / 12)) };
-  const args = ['--reporter=terse', '--timeout=0', ...files];
-  return exitCodeOf(await startTap(args, { env }));
+  return runTests(files, { env, timeoutSeconds: 0 });
 }

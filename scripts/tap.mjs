@@ -1,32 +1,126 @@
-// Starts tap on test files, with the loader that strips the types from TypeScript.
+// Runs test files, each in a process of its own, and summarizes their TAP output.
 import { spawn } from 'node:child_process';
-import { join } from 'node:path';
-import { pathToFileURL } from 'node:url';
+import { once } from 'node:events';
+import { readdirSync, statSync } from 'node:fs';
+import { join, relative, resolve } from 'node:path';
+import { createInterface } from 'node:readline';
 import { root } from './setup.mjs';
+import { bundlePackages } from './test-loader/packages.mjs';
 import { stripAll } from './test-loader/strip.mjs';
 
+const LOADER = new URL('./test-loader/typescript.mjs', import.meta.url).href;
+/** Tests wait about a third of their time, so three files keep two processors busy. */
+const JOBS = 3;
+const TIMEOUT_SECONDS = 420;
+/** After its timeout, a file has this long to remove what it created. */
+const TEARDOWN_SECONDS = 60;
+
 /**
- * @param {readonly string[]} args Options of tap and test files.
- * @param {{ env?: Record<string, string>, stdio?: import('node:child_process').StdioOptions }} [options]
+ * @typedef {object} Options
+ * @property {number} [jobs] Files that run at the same time.
+ * @property {number} [timeoutSeconds] Of one file; 0: none.
+ * @property {Record<string, string>} [env]
+ * @property {boolean} [isVerbose] Prints the whole output, not only failures.
+ *
+ * @typedef {{ passed: number, failed: number, skipped: string[] }} Counts
  */
-export async function startTap(args, { env = {}, stdio = 'inherit' } = {}) {
-  await stripAll();
-  const loader = pathToFileURL(join(root, 'scripts/test-loader/register.mjs')).href;
-  const nodeOptions = `${process.env['NODE_OPTIONS'] ?? ''} --import=${loader}`;
-  return spawn(process.execPath, [join(root, 'node_modules/tap/dist/esm/run.mjs'), ...args], {
-    cwd: root,
-    env: { ...process.env, NODE_OPTIONS: nodeOptions, ...env },
-    stdio,
-  });
+
+/** @param {string} path A file or folder. */
+export function testFilesOf(path) {
+  const full = resolve(root, path);
+  if (!statSync(full).isDirectory()) return [relative(root, full)];
+  return readdirSync(full, { encoding: 'utf8', recursive: true })
+    .filter((name) => name.endsWith('.test.ts'))
+    .map((name) => relative(root, join(full, name)))
+    .sort();
 }
 
 /**
- * @param {import('node:child_process').ChildProcess} child
- * @returns {Promise<number>} Exit code; 1 after a signal.
+ * Ends with a summary line, `N passed, N failed`.
+ *
+ * @param {readonly string[]} files
+ * @param {Options} options
+ * @returns {Promise<number>} Exit code.
  */
-export function exitCodeOf(child) {
-  return new Promise((resolve) => {
-    if (child.exitCode !== null) resolve(child.exitCode);
-    else child.once('exit', (code) => resolve(code ?? 1));
+export async function runTests(files, options) {
+  await Promise.all([bundlePackages(), stripAll()]);
+  /** @type {Counts} */
+  const counts = { passed: 0, failed: 0, skipped: [] };
+  // Labs take longest, so they start first; one job runs the lighter files beside them.
+  const labs = files.filter((file) => file.startsWith('test/e2e/'));
+  const others = files.filter((file) => !labs.includes(file));
+  const jobs = Array.from({ length: options.jobs ?? JOBS }, async (_, job) => {
+    for (const queue of job === 0 ? [others, labs] : [labs, others])
+      for (let file = queue.shift(); file !== undefined; file = queue.shift())
+        await runFile(file, options, counts);
   });
+  await Promise.all(jobs);
+  const { passed, failed, skipped } = counts;
+  for (const line of skipped) process.stdout.write(`skipped: ${line}\n`);
+  const skips = skipped.length > 0 ? `, ${skipped.length} skipped` : '';
+  process.stdout.write(`${passed} passed, ${failed} failed${skips}\n`);
+  return failed === 0 && passed > 0 ? 0 : 1;
+}
+
+/**
+ * @param {string} file
+ * @param {Options} options
+ * @param {Counts} counts
+ */
+async function runFile(file, { timeoutSeconds = TIMEOUT_SECONDS, env, isVerbose }, counts) {
+  const startMs = performance.now();
+  // With extra certificates, Node parses all root certificates at each start. Tests reach no public server.
+  const { NODE_EXTRA_CA_CERTS: _certificates, ...inherited } = process.env;
+  const child = spawn(process.execPath, [`--import=${LOADER}`, file], {
+    cwd: root,
+    env: { ...inherited, TAP_TIMEOUT: String(timeoutSeconds), ...env },
+    stdio: ['ignore', 'pipe', 'inherit'],
+    timeout: timeoutSeconds && (timeoutSeconds + TEARDOWN_SECONDS) * 1000,
+    killSignal: 'SIGKILL',
+  });
+  const [lines, [code, signal]] = await Promise.all([linesOf(child.stdout), once(child, 'close')]);
+  const { passed, failed, skipped, failures, isComplete } = summarize(lines);
+  if (failed === 0 && (code !== 0 || !isComplete))
+    failures.push(...lines.slice(-10), `ended unexpectedly (exit ${code ?? signal})`);
+  counts.passed += passed;
+  counts.failed += Math.max(failed, Math.min(failures.length, 1));
+  counts.skipped.push(...skipped.map((name) => `${file}: ${name}`));
+  const result = `${failures.length > 0 ? 'FAIL' : 'ok  '} ${file} # time=${Math.round(performance.now() - startMs)}ms`;
+  process.stdout.write(`${[result, ...(isVerbose ? lines : failures)].join('\n    ')}\n`);
+}
+
+/** @param {NodeJS.ReadableStream} input */
+async function linesOf(input) {
+  const lines = [];
+  for await (const line of createInterface({ input })) lines.push(line);
+  return lines;
+}
+
+/**
+ * Counts the tests of the top level; deeper levels are assertions and subtests.
+ *
+ * @param {readonly string[]} lines TAP output of a file.
+ */
+function summarize(lines) {
+  const isSkip = (/** @type {string} */ line) => / # (SKIP|TODO)/i.test(line);
+  const tests = lines.filter((line) => /^(not )?ok \d/.test(line));
+  const ran = tests.filter((line) => !isSkip(line));
+  const passed = ran.filter((line) => line.startsWith('ok')).length;
+  const plan = lines.find((line) => /^1\.\.\d/.test(line));
+  const skipped = tests.length === 0 && plan !== undefined ? [plan] : tests.filter(isSkip);
+  const failures = [];
+  let isInFailure = false;
+  for (const line of lines) {
+    if (/^ *(not )?ok \d/.test(line)) isInFailure = /^ *not/.test(line) && !isSkip(line);
+    if (isInFailure) failures.push(line);
+    // The diagnostics of a failure are a YAML block that ends with `...`.
+    if (/^ *\.\.\.$/.test(line)) isInFailure = false;
+  }
+  return {
+    passed,
+    failed: ran.length - passed,
+    skipped: skipped.map((line) => line.replace(/^(ok \d+ -|1\.\.0) /, '')),
+    failures,
+    isComplete: plan?.split(' ')[0] === `1..${tests.length}`,
+  };
 }

@@ -1,42 +1,38 @@
-// `npm test [-- FILES…]`: builds, runs tap and ends with a summary line, `N passed, N failed`.
-import { createInterface } from 'node:readline';
+// `npm test [-- FILES…]`: builds and runs the tests.
+import { parseArgs } from 'node:util';
 import { setup } from './setup.mjs';
+import { runTests, testFilesOf } from './tap.mjs';
 
-setup();
-const { exitCodeOf, startTap } = await import('./tap.mjs');
-const child = await startTap(['--reporter=tap', ...process.argv.slice(2)], {
-  stdio: ['ignore', 'pipe', 'inherit'],
-});
-if (child.stdout === null) throw new Error('tap has no standard output');
-let passed = 0;
-let failed = 0;
-/** @type {string[]} */
-const skipped = [];
-let file = '';
-let isInFailure = false;
-for await (const line of createInterface({ input: child.stdout })) {
-  const assertion = /^( *)(not )?ok \d+(?: - (.*))?$/.exec(line);
-  file = /^# Subtest: (.*)$/.exec(line)?.[1] ?? file;
-  if (assertion !== null) {
-    const [, indent = '', not, name = ''] = assertion;
-    if (indent.length === 0) process.stdout.write(`${not ? 'FAIL' : 'ok  '} ${name}\n`);
-    // Top level: test files. Second level: their tests, which are counted. Deeper levels are assertions and subtests.
-    else if (indent.length === 4) {
-      if (/# (SKIP|TODO)/i.test(name)) skipped.push(`${file}: ${name}`);
-      else if (not) failed += 1;
-      else passed += 1;
-    }
-    if (not) process.stdout.write(`${line}\n`);
-    isInFailure = Boolean(not);
-  } else if (isInFailure) {
-    // The diagnostics of a failure are a YAML block that ends with `...`.
-    process.stdout.write(`${line}\n`);
-    if (/^ *\.\.\.$/.test(line)) isInFailure = false;
+const USAGE =
+  'npm test -- [--grep PATTERN] [--jobs N] [--timeout SECONDS] [--verbose] [FILE or FOLDER…]';
+
+function readArguments() {
+  try {
+    const { values, positionals } = parseArgs({
+      allowPositionals: true,
+      options: {
+        grep: { type: 'string', short: 'g', multiple: true },
+        jobs: { type: 'string', short: 'j' },
+        timeout: { type: 'string', short: 't' },
+        verbose: { type: 'boolean', default: false },
+      },
+    });
+    const { grep, jobs, timeout, verbose } = values;
+    if (!/^[1-9]\d*$/.test(jobs ?? '1') || !/^\d+$/.test(timeout ?? '0'))
+      throw new Error('--jobs and --timeout take whole numbers');
+    return {
+      files: [...new Set((positionals.length > 0 ? positionals : ['test']).flatMap(testFilesOf))],
+      isVerbose: verbose,
+      ...(grep && { env: { TAP_GREP: grep.join('\n') } }),
+      ...(jobs && { jobs: Number(jobs) }),
+      ...(timeout && { timeoutSeconds: Number(timeout) }),
+    };
+  } catch (error) {
+    process.stderr.write(`${/** @type {Error} */ (error).message}\nusage: ${USAGE}\n`);
+    process.exit(2);
   }
 }
-const code = await exitCodeOf(child);
-if (code !== 0 && failed === 0) failed = 1;
-for (const line of skipped) process.stdout.write(`skipped: ${line}\n`);
-const skips = skipped.length > 0 ? `, ${skipped.length} skipped` : '';
-process.stdout.write(`${passed} passed, ${failed} failed${skips}\n`);
-process.exit(code === 0 && failed === 0 && passed > 0 ? 0 : 1);
+
+const { files, ...options } = readArguments();
+setup();
+process.exitCode = await runTests(files, options);

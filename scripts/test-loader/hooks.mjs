@@ -1,17 +1,14 @@
 // Hooks of Node's module loader: resolves `./x.js` to `./x.ts` and strips the types from .ts files.
 import { existsSync, readFileSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
+import { bundleOf } from './packages.mjs';
 import { stripTypes } from './strip.mjs';
-
-/**
- * tap's own hooks, for mocks and lists of loaded files, are not used here. Left on, they would see every module
- * and load tap in every worker.
- */
-const TAP_HOOKS = /\/@tapjs\/(mock|processinfo)\/dist\/esm\/import\.mjs$/;
 
 /** @type {import('node:module').ResolveHook} */
 export function resolve(specifier, context, next) {
-  if (TAP_HOOKS.test(specifier)) return { url: 'data:text/javascript,', shortCircuit: true };
+  // Other packages may depend on another version.
+  const bundle = context.parentURL?.endsWith('.ts') ? bundleOf(specifier) : undefined;
+  if (bundle !== undefined) return { url: bundle, format: 'module', shortCircuit: true };
   if (/^(\.|\/|file:).*\.js$/.test(specifier)) {
     const url = new URL(specifier, context.parentURL);
     const source = new URL(url.href.replace(/\.js$/, '.ts'));

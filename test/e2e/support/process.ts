@@ -27,6 +27,7 @@ export interface Running {
 }
 
 const TIMEOUT_MS_DEFAULT = 30_000;
+const POLL_MS_MAX = 250;
 
 /** Limit for events that usually take two seconds; tests share a busy machine. */
 export const EVENT_TIMEOUT_MS = 20_000;
@@ -107,11 +108,13 @@ export async function until<Value>(
   probe: () => Value | Promise<Value>,
 ): Promise<Exclude<Value, undefined | false>> {
   const deadlineMs = performance.now() + timeoutMs;
-  for (;;) {
+  // Most probes start processes, which take processor time from the agents.
+  for (let pauseMs = 20; ; pauseMs = Math.min(1.5 * pauseMs, POLL_MS_MAX)) {
+    const isLast = performance.now() >= deadlineMs;
     const value = await probe();
     if (value !== undefined && value !== false) return value as Exclude<Value, undefined | false>;
-    if (performance.now() >= deadlineMs) throw new Error(`not within ${timeoutMs} ms: ${what}`);
-    await new Promise((done) => setTimeout(done, 20));
+    if (isLast) throw new Error(`not within ${timeoutMs} ms: ${what}`);
+    await new Promise((done) => setTimeout(done, pauseMs));
   }
 }
 
