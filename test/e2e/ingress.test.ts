@@ -1,7 +1,7 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { isPortable, skipUnless, TestLab } from './support/lab.js';
+import { skipUnless, TestLab } from './support/lab.js';
 import { run, start, type Teardown, until } from './support/process.js';
 
 const skip = skipUnless('docker', 'curl', 'python3', 'getent');
@@ -252,7 +252,7 @@ t.test('published ports, VIPs and names of services', { skip }, async (t) => {
 
   await t.test(
     'a task calls its clients back',
-    { skip: isPortable || skipUnless('nft') },
+    { skip: process.env['SHOAL_E2E_DRIVER'] === 'portable' || skipUnless('nft') },
     async (t) => {
       await services.docker(
         ...[
