@@ -177,6 +177,30 @@ t.test('no packet is lost while an agent is killed, stopped and started', { skip
   t.same(lostOf((await ping.stop('SIGINT')).stdout), []);
 });
 
+t.test('a task answers through its VIP while its agent is away', { skip }, async (t) => {
+  const { lab, a } = await world();
+  await lab.call('node1', 'POST', '/services/create', {
+    Name: 'echo',
+    TaskTemplate: {
+      ContainerSpec: { Image: 'host', Args: [process.execPath, '-e', SERVER] },
+      Networks: [{ Target: 'mesh' }],
+      Placement: { Constraints: ['node.hostname==node2'] },
+    },
+  });
+  t.teardown(() => lab.call('node1', 'DELETE', '/services/echo'));
+  const service = (await lab.call('node1', 'GET', '/services/echo')) as {
+    Endpoint: { VirtualIPs: { Addr: string }[] };
+  };
+  const vip = hostOf(service.Endpoint.VirtualIPs[0]?.Addr);
+  const answers = async () =>
+    (await a.netns.run([process.execPath, '-e', CLIENT, vip])).stdout === 'true\n';
+  await until('the task answers', EVENT_TIMEOUT_MS, answers);
+  await lab.lab.stopAgent('node2');
+  await onEveryWire(async (name) => t.ok(await answers(), name));
+  await restart({}, 'kernel');
+  t.ok(await answers(), 'after the restart');
+});
+
 t.test(
   'it follows routes: to a link without Ethernet, to a small MTU, to several paths',
   { skip },

@@ -202,6 +202,15 @@ export class Dataplane {
     if (index !== undefined) this.#command({ kind: 'remove-port', index });
   }
 
+  /** Whether a port answers new flows while no agent runs. Replies to outside clients need the packet thread. */
+  servesWithoutAgent(id: string, vni: number): boolean {
+    return (
+      this.driver === 'kernel' &&
+      this.kernel?.hasPort(id) === true &&
+      !this.tables.segments.get(vni)?.isIngress
+    );
+  }
+
   get tables(): Tables {
     return this.#published.tables;
   }

@@ -376,6 +376,7 @@ export class ActiveSwarm {
       ...(service && { service }),
       ...(endpointState && { state: endpointState }),
       ...(isFailing && { isFailing }),
+      ...(service && this.dataplane.servesWithoutAgent(saved.id, vni) && { outlivesAgent: true }),
       ...(answersDatagrams && { answersDatagrams }),
       ...(answersDatagrams6 && { answersDatagrams6 }),
     };

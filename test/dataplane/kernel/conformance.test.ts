@@ -212,6 +212,12 @@ t.test('a punted datagram keeps a valid UDP checksum', { skip }, async (t) => {
   sent.writeUInt16BE(sumOf(sent), 40);
   const { frame } = openPaths(t).kernel('from_ethernet', sent);
   t.same([frame.readUInt16BE(34), sumOf(frame)], [0x7123, 0]);
+  const starting = openPaths(t, { flags: () => CONSTANTS.SETTING_HANDOVER });
+  t.same(
+    starting.kernel('from_ethernet', frame).frame,
+    sent,
+    'during a handover it goes to the device',
+  );
 });
 
 t.test(

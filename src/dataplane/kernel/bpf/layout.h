@@ -20,6 +20,8 @@ struct mac {
 #define SETTING_DECAP_IPV6 2
 /** bpf_skb_adjust_room() can clear the tunnel state of a super-frame. */
 #define SETTING_DECAP_GSO 4
+/** The agent is starting or stopping: the maps know endpoints that the packet thread does not. */
+#define SETTING_HANDOVER 8
 
 struct settings {
   /** Hash of the id of the node whose tables the maps hold. */

@@ -56,17 +56,18 @@ INLINE bool decapsulate(Skb skb, __u16 features, __be16 type, __u8 protocol) {
   return true;
 }
 
+INLINE bool is_whole_vxlan(Skb skb, const struct packet* outer, const struct tunnel* tunnel) {
+  return !outer->is_fragment && outer->end == skb->len &&
+         outer->transport + be16(tunnel->length) == skb->len && tunnel->flags == VXLAN_FLAGS &&
+         !(tunnel->vni & be32(0xff));
+}
+
 /**
- * Whether this is one whole datagram that a kernel has sent. Packet threads send trains with checksums. The packet
- * thread joins those to super-frames, and must get the single datagrams between them too, to keep the order.
+ * Packet threads send trains of datagrams with checksums. The receiving one joins them to super-frames, and must get
+ * the single datagrams between them too, to keep the order.
  */
-INLINE bool is_plain(Skb skb, const struct packet* outer, const struct tunnel* tunnel) {
-  if (outer->is_fragment || outer->end != skb->len ||
-      outer->transport + be16(tunnel->length) != skb->len)
-    return false;
-  if (tunnel->flags != VXLAN_FLAGS || (tunnel->vni & be32(0xff))) return false;
-  if (!tunnel->checksum) return true;
-  return skb->protocol == be16(ETH_P_IPV6) && selects_device(tunnel->source_port);
+INLINE bool may_be_train(Skb skb, const struct tunnel* tunnel) {
+  return tunnel->checksum && (skb->protocol == be16(ETH_P_IP) || !selects_device(tunnel->source_port));
 }
 
 /** TC_ACT_UNSPEC leaves a packet to the next filter and the host. */
@@ -90,15 +91,18 @@ INLINE int receive(Skb skb, __u32 link_header_bytes) {
   __u32 vni = be32(tunnel.vni) >> 8;
   __u32 frame = outer.transport + sizeof tunnel;
   struct ethernet ethernet;
-  if (!is_plain(skb, &outer, &tunnel) || !LOAD(skb, frame, &ethernet)) goto punt;
+  bool is_train = may_be_train(skb, &tunnel);
+  if (is_train && !(config->flags & SETTING_HANDOVER)) goto punt;
+  if (!is_whole_vxlan(skb, &outer, &tunnel) || !LOAD(skb, frame, &ethernet)) goto punt;
   struct endpoint* found = admit(vni, &ethernet, &outer.source);
   if (!found) goto punt;
   struct endpoint to = *found;
   struct packet inner;
   if (!read_packet(skb, frame + ETH_HLEN, ethernet.type, &inner) ||
-      (skb->gso_size && inner.end != skb->len) || !fits(skb, &inner, to.mtu) ||
       needs_agent(skb, vni, &inner, to.flags))
     goto punt;
+  if (is_train) return pass(skb, outer.transport, &tunnel, true);
+  if ((skb->gso_size && inner.end != skb->len) || !fits(skb, &inner, to.mtu)) goto punt;
 
   __u32 datagrams = datagram_count(skb);
   if (!link_header_bytes || skb->protocol != be16(ETH_P_IP) ||

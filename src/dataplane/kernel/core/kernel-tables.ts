@@ -90,6 +90,11 @@ export class KernelTables {
     if (entry !== undefined) this.#writeEndpoint(entry);
   }
 
+  /** Whether the maps have endpoints of an earlier agent that the tables lack. */
+  get isAhead(): boolean {
+    return this.#maps.endpoints.hasAdopted;
+  }
+
   vtepAddresses(): Set<string> {
     return new Set(Array.from(this.#vteps.values(), ({ address }) => address));
   }

@@ -23,6 +23,10 @@ export class Mirror {
     for (const [key, value] of map.entries()) this.#adopted.set(textOf(key), textOf(value));
   }
 
+  get hasAdopted(): boolean {
+    return this.#adopted.size > 0;
+  }
+
   /** @param value `undefined` deletes the entry, unless it is adopted. */
   write(key: Buffer, value: Buffer | undefined): void {
     const id = textOf(key);

@@ -147,7 +147,9 @@ export class KernelPath {
 
   /** Ignores all further changes: a stopping agent empties its tables, and packets must flow on. */
   freeze(): void {
+    if (this.#isFrozen) return;
     this.#isFrozen = true;
+    this.#writeSettings();
   }
 
   /** The programs stay and forward if an attachment still has its veth. @param forget Removes them regardless. */
@@ -175,7 +177,9 @@ export class KernelPath {
   #writeSettings(): void {
     const { programs, settings } = this.#started;
     const flags =
-      programs.features | (this.bypassReason === undefined ? 0 : CONSTANTS.SETTING_BYPASS);
+      programs.features |
+      (this.bypassReason === undefined ? 0 : CONSTANTS.SETTING_BYPASS) |
+      (this.#isFrozen || this.#tables.isAhead ? CONSTANTS.SETTING_HANDOVER : 0);
     programs.maps.settings.set(
       indexKey(0),
       encode('settings', { ...settings, ...this.#agentPorts, flags }),
@@ -232,7 +236,9 @@ export class KernelPath {
   #guard(change: () => void): void {
     if (this.#isFrozen || this.#failure !== undefined) return;
     try {
+      const wasAhead = this.#tables.isAhead;
       change();
+      if (wasAhead && !this.#tables.isAhead) this.#writeSettings();
     } catch (error) {
       this.fail((error as Error).message);
     }
