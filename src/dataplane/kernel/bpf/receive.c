@@ -35,21 +35,31 @@ INLINE int pass(Skb skb, __u32 offset, const struct tunnel* tunnel, bool to_devi
   return TC_ACT_UNSPEC;
 }
 
+/**
+ * A super-frame with the state of its tunnel is lost when UDP segments it, and would mislead a NIC that an endpoint
+ * routes it to. TCP receives it whole. All packets of a connection take one way, or they would overtake each other.
+ */
+INLINE bool may_keep_tunnel_state(Skb skb, __u32 vni, const struct ethernet* ethernet,
+                                  const struct packet* inner) {
+  if (inner->protocol != IPPROTO_TCP) return !skb->gso_size;
+  struct mac* owner = find_neighbor(vni, inner->destination);
+  return owner && is_same_mac(owner, &ethernet->destination);
+}
+
 /** Removes the outer headers of an IPv4 datagram without UDP checksum. The Ethernet header is still the outer one. */
-INLINE bool decapsulate(Skb skb, __u16 features, __be16 type, __u8 protocol) {
+INLINE bool decapsulate(Skb skb, __u16 features, __u32 vni, const struct ethernet* ethernet,
+                        const struct packet* inner) {
   struct ipv4 ip;
   if (!LOAD(skb, ETH_HLEN, &ip) || ip.version_length != IPV4_WITHOUT_OPTIONS ||
       checksum(&ip, sizeof ip, 0))
     return false;
   __u64 flags = BPF_F_ADJ_ROOM_FIXED_GSO | BPF_F_ADJ_ROOM_NO_CSUM_RESET;
-  if (type == be16(ETH_P_IPV6)) {
+  if (ethernet->type == be16(ETH_P_IPV6)) {
     if (!(features & SETTING_DECAP_IPV6)) return false;
     flags |= DECAP_L3_IPV6;
   }
-  // A super-frame that keeps its tunnel state cannot be segmented or forwarded. The rest of TCP then uses the device
-  // too: it would overtake the super-frames.
   if (features & SETTING_DECAP_GSO) flags |= DECAP_L4_UDP;
-  else if (skb->gso_size || protocol == IPPROTO_TCP) return false;
+  else if (!may_keep_tunnel_state(skb, vni, ethernet, inner)) return false;
   if (bpf_skb_adjust_room(skb, -OVERHEAD_BYTES, BPF_ADJ_ROOM_MAC, flags)) return false;
   // An inner checksum that the NIC or GRO has verified stays verified.
   bpf_csum_level(skb, BPF_CSUM_LEVEL_DEC);
@@ -106,7 +116,7 @@ INLINE int receive(Skb skb, __u32 link_header_bytes) {
 
   __u32 datagrams = datagram_count(skb);
   if (!link_header_bytes || skb->protocol != be16(ETH_P_IP) ||
-      !decapsulate(skb, config->flags, ethernet.type, inner.protocol))
+      !decapsulate(skb, config->flags, vni, &ethernet, &inner))
     return pass(skb, outer.transport, &tunnel, true);
   if (bpf_skb_store_bytes(skb, 0, &ethernet, ETH_HLEN, 0)) return drop(count);
   count_received(count, skb->len, datagrams);
