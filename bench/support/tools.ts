@@ -1,5 +1,5 @@
 import { spawnSync } from 'node:child_process';
-import { accessSync, constants, existsSync, mkdirSync } from 'node:fs';
+import { accessSync, constants, existsSync, mkdirSync, renameSync } from 'node:fs';
 import { basename, delimiter, isAbsolute, join } from 'node:path';
 import { packageRoot } from '../../src/base/io/package-root.js';
 import { refuse } from './command-line.js';
@@ -8,6 +8,7 @@ import { refuse } from './command-line.js';
 const PACKAGES = {
   bridge: 'iproute2',
   busybox: 'busybox-static',
+  'c++': 'g++',
   cc: 'gcc',
   containerd: 'containerd',
   curl: 'curl',
@@ -73,13 +74,20 @@ export function requireTools(...args: Parameters<typeof whyMissing>): void {
   if (why !== undefined) refuse(why);
 }
 
+const compiled = new Set<string>();
+
 /** Compiles a program of `bench/load` into the build folder. @returns Its path. */
 export function compileLoad(name: string): string {
   const root = packageRoot();
   const output = join(root, 'build', name);
+  if (compiled.has(name)) return output;
+  // Another process may be running the program.
+  const partial = `${output}.${process.pid}`;
   mkdirSync(join(root, 'build'), { recursive: true });
-  const args = ['-O2', join(root, 'bench/load', `${name}.c`), '-o', output];
+  const args = ['-O2', join(root, 'bench/load', `${name}.c`), '-o', partial];
   if (spawnSync('cc', args, { stdio: ['ignore', 2, 2] }).status !== 0)
     refuse(`cannot compile bench/load/${name}.c`);
+  renameSync(partial, output);
+  compiled.add(name);
   return output;
 }

@@ -53,6 +53,8 @@ export interface NodeDescription {
   /** Such as `gpu`. */
   readonly genericResources?: readonly GenericResource[];
   readonly engineVersion: string;
+  /** Highest supported feature level; read it with `levelOf`. */
+  readonly featureLevel?: number;
   readonly engineLabels: Labels;
   /** Network drivers and other plugins, shown by `docker node inspect`. */
   readonly plugins: readonly { readonly type: string; readonly name: string }[];
@@ -214,6 +216,8 @@ export interface ClusterObject extends ObjectMeta {
   readonly certIssuerSubject: string;
   readonly certIssuerPublicKey: string;
   readonly rootRotationInProgress: boolean;
+  /** Read it with `levelOf`. */
+  readonly featureLevel?: number;
 }
 
 /** Template driver that expands the content on the node, such as `golang`. */

@@ -1,6 +1,7 @@
 import { Command, CommanderError } from 'commander';
 import { AssertionFailed } from '../base/assert.js';
 import { AgentError } from '../base/error.js';
+import { SUPPORTED_LEVEL } from '../base/feature-level.js';
 import { BUILD_INFO } from '../base/io/build-info.js';
 import { addBenchCommands } from './bench.js';
 import { addCertificateCommand } from './certificate.js';
@@ -130,7 +131,9 @@ Examples:
   shoal run --network mesh -- curl http://web/   # run a command on a network`;
 
 function versionText(): string {
-  return `shoal ${BUILD_INFO.version} (node ${process.versions.node}, ${process.platform} ${process.arch})`;
+  const { version, commit } = BUILD_INFO;
+  const platform = `node ${process.versions.node}, ${process.platform} ${process.arch}`;
+  return `shoal ${version} (${platform}, commit ${commit || 'unknown'}, feature level ${SUPPORTED_LEVEL})`;
 }
 
 async function addAgentCommand(

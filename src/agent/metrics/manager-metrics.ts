@@ -1,3 +1,4 @@
+import { levelOf } from '../../base/feature-level.js';
 import type { Manager, ManagerStats } from '../../control/index.js';
 import type { Metrics, Sample } from '../../observe/index.js';
 
@@ -70,6 +71,14 @@ export function addManagerMetrics(metrics: Metrics, manager: () => Manager | und
   gauge('swarm_manager_configs_total', 'Configs.', (manager) => [
     { value: manager.configs().length },
   ]);
+  gauge('shoal_feature_level', 'Feature level of the swarm.', (manager) => [
+    { value: levelOf(manager.cluster()) },
+  ]);
+  gauge(
+    'shoal_raft_state_differences',
+    'Managers whose state differed from that of this one at the last check.',
+    (_, { stateCheck }) => [{ value: stateCheck?.different.length ?? 0 }],
+  );
   gauge('shoal_raft_term', 'Current raft term.', (_, { raft }) => [{ value: raft.term }]);
   gauge(
     'shoal_raft_index',

@@ -52,8 +52,8 @@ export interface ActiveSwarmOptions {
 }
 
 const LEAVE_GOSSIP_MS = 2000;
-/** Time for requests in progress after other nodes were notified of a restart. */
-const RESTART_DRAIN_MS = 400;
+/** Before a restart: longest wait for other nodes to stop sending new flows, and then for open ones to end. */
+const RESTART_DRAIN_MS = 1500;
 /** Tasks that have not stopped by then are killed. */
 const LEAVE_TASKS_MS = 15_000;
 
@@ -274,9 +274,12 @@ export class ActiveSwarm {
   /** Tasks keep running and their records stay published; attachments are restored at the next start. */
   async close(): Promise<void> {
     if (this.#isClosed) return;
+    const draining = this.#ownRecords.closeForRestart();
+    const networkIds = new Set(draining.map(({ networkId }) => networkId));
+    const taskIds = new Set(draining.flatMap(({ service }) => service?.taskId ?? []));
+    await this.acknowledgements.published([...networkIds], RESTART_DRAIN_MS);
+    await Promise.all([...taskIds].map((id) => this.acknowledgements.freed(id, RESTART_DRAIN_MS)));
     await this.gossip.announceRestart(LEAVE_GOSSIP_MS);
-    const hasBackends = this.attachments.list().some((a) => a.assigned?.purpose === 'task');
-    if (hasBackends && this.gossip.members().length > 1) await delay(RESTART_DRAIN_MS);
     await this.#stop(false);
     await this.gossip.close();
   }
@@ -293,7 +296,6 @@ export class ActiveSwarm {
     this.peers.close();
     this.#peerServer.close();
     await this.ingress.close();
-    if (!forget) this.#ownRecords.close(false);
     await this.attachments.close(forget);
     if (forget) this.#ownRecords.close(true);
     if (forget) await this.egress.remove();

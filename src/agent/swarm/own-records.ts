@@ -51,6 +51,7 @@ export class OwnRecords {
   readonly #folder: string;
   /** Endpoints of the previous agent that this one has not attached yet. */
   readonly #inherited = new Map<string, OwnEndpoint>();
+  readonly #published = new Map<string, EndpointRecord>();
   #sweeper: NodeJS.Timeout | undefined;
   #isClosed = false;
 
@@ -89,6 +90,7 @@ export class OwnRecords {
   withdraw(networkId: string, id: string): void {
     if (this.#isClosed) return;
     this.#inherited.delete(id);
+    this.#published.delete(id);
     this.#options.records.publish(networkId, id, undefined);
     this.#delete(id);
   }
@@ -104,6 +106,21 @@ export class OwnRecords {
   }
 
   /**
+   * Closes, and takes the tasks that cannot answer without the agent out of load balancing.
+   *
+   * @returns Their records.
+   */
+  closeForRestart(): EndpointRecord[] {
+    this.close(false);
+    return [...this.#published].flatMap(([id, record]) => {
+      const state = endpointStateOf(record, 'restarting');
+      if (state === endpointStateOf(record, 'alive')) return [];
+      this.#send(id, { ...record, state });
+      return record;
+    });
+  }
+
+  /**
    * Ignores further changes: the records stay published while the agent closes its attachments.
    *
    * @param forget Deletes the saved records.
@@ -115,6 +132,7 @@ export class OwnRecords {
   }
 
   #send(id: string, record: EndpointRecord): void {
+    this.#published.set(id, record);
     this.#options.records.publish(record.networkId, id, encodeEndpointRecord(record));
   }
 

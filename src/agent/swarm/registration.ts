@@ -1,4 +1,6 @@
+import { SUPPORTED_LEVEL } from '../../base/feature-level.js';
 import { RUNTIME_PLUGIN } from '../../base/host-image.js';
+import { FULL_VERSION } from '../../base/io/build-info.js';
 import type { NodeAvailability } from '../../base/swarm-model.js';
 import type { NodeRegistration } from '../../control/index.js';
 import type { Runtime, RuntimeDescription } from '../../runtime/index.js';
@@ -30,7 +32,8 @@ export function registrationOf(
       nanoCpus: facts.cpuCount * NANO,
       memoryBytes: facts.memoryBytes,
       ...(genericResources.length > 0 && { genericResources }),
-      engineVersion: facts.agentVersion,
+      engineVersion: FULL_VERSION,
+      featureLevel: SUPPORTED_LEVEL,
       engineLabels: Object.assign(
         {},
         ...runtimes.descriptions.map(({ labels }) => labels),

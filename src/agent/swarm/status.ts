@@ -1,4 +1,6 @@
 import type { LocalSwarm } from '../../api/index.js';
+import { levelOf, SUPPORTED_LEVEL } from '../../base/feature-level.js';
+import { FULL_VERSION } from '../../base/io/build-info.js';
 import type { Manager } from '../../control/index.js';
 import { tablesDigest } from '../../dataplane/overlay/index.js';
 import { formatHostPort } from '../host/addresses.js';
@@ -50,6 +52,12 @@ export function describeDataPath(swarm: ActiveSwarm): Record<string, unknown> {
     role: identity.role,
     manager: manager !== undefined,
     managerReachable: session.connected,
+    version: FULL_VERSION,
+    featureLevel: {
+      current: levelOf(assignments.cluster),
+      supported: SUPPORTED_LEVEL,
+      ...(manager && { heldBackBy: manager.levelObstacles() }),
+    },
     dataPath: {
       driver: dataplane.driver,
       reason: dataplane.reason,
@@ -98,7 +106,7 @@ export function vipOutliers({ dataplane, assignments }: ActiveSwarm) {
 }
 
 function describeRaft(manager: Manager): Record<string, unknown> {
-  const { raft } = manager.stats();
+  const { raft, stateCheck } = manager.stats();
   const { members, version } = manager.group.raftReport();
   const nodeOf = (raftId: number) => members.find((member) => member.raftId === raftId);
   const known = new Map<number, { connected?: boolean; matchIndex?: number; mode?: string }>();
@@ -115,6 +123,7 @@ function describeRaft(manager: Manager): Record<string, unknown> {
     appliedIndex: raft.appliedIndex,
     version,
     readOnly: raft.readOnly,
+    ...(stateCheck && { stateCheck }),
     peers: members
       .filter(({ raftId }) => raftId !== raft.id)
       .map((member) => ({ ...member, ...known.get(member.raftId) })),

@@ -1,5 +1,6 @@
 import { discoveryLabel } from '../../api/classic/index.js';
 import type { InitRequest, JoinRequest, LocalSwarm } from '../../api/index.js';
+import { FULL_VERSION } from '../../base/io/build-info.js';
 import { managerStarting, SwarmError } from '../../base/swarm-error.js';
 import type { NodeAvailability } from '../../base/swarm-model.js';
 import {
@@ -338,10 +339,11 @@ export class SwarmNode {
 
   /** `shoal status`. */
   status(): unknown {
-    return this.active === undefined ? this.health().detail : describeDataPath(this.active);
+    if (this.active !== undefined) return describeDataPath(this.active);
+    return { ...this.health().detail, version: FULL_VERSION };
   }
 
-  health(): { readonly ok: boolean; readonly detail: unknown } {
+  health(): { readonly ok: boolean; readonly detail: object } {
     const { state, error } = this.describe();
     return { ok: state !== 'error', detail: { state, ...(error === '' ? {} : { error }) } };
   }

@@ -1,9 +1,16 @@
 import { randomBytes } from 'node:crypto';
+import { SUPPORTED_LEVEL } from '../../base/feature-level.js';
 import { isTerminal, type TaskObject } from '../../base/service-model.js';
 import type { NetworkId, NodeId } from '../../base/swarm-model.js';
 import { finishRotation, newJoinToken, publicTrust, rotationProgress } from '../identity/index.js';
 import { type Member, RaftError } from '../raft/index.js';
-import { nodesWithoutIngress, type ReadonlyState } from '../store/index.js';
+import {
+  type CommandBody,
+  clusterLevel,
+  levelRefusal,
+  nodesWithoutIngress,
+  type ReadonlyState,
+} from '../store/index.js';
 import { formatMemberContext, parseMemberContext } from '../wire/member-context.js';
 import { newId } from './ids.js';
 import type { ManagerGroup } from './manager-group.js';
@@ -23,7 +30,7 @@ const SETTLE_MS = 20;
 
 /**
  * Background tasks of the leader: raft membership and roles, key and CA rotation, ingress network,
- * orphaned tasks. All are idempotent, so a new leader can repeat them.
+ * orphaned tasks, feature level, state checks. All are idempotent, so a new leader can repeat them.
  */
 export class LeaderTasks {
   readonly #group: ManagerGroup;
@@ -35,6 +42,8 @@ export class LeaderTasks {
   #closed = false;
   /** Next check of the ingress network. */
   #ingressAtMs = 0;
+  /** Term, snapshot and managers at the last state check. */
+  #checkedAt = '';
 
   constructor(group: ManagerGroup) {
     this.#group = group;
@@ -83,6 +92,8 @@ export class LeaderTasks {
       () => this.#finishRotation(),
       () => this.#settleIngress(),
       () => this.#orphanTasks(),
+      () => this.#raiseLevel(),
+      () => this.#checkState(),
     ]) {
       try {
         await task();
@@ -184,6 +195,38 @@ export class LeaderTasks {
       log.info({ node: node.id, tasks: reports.length }, 'tasks of a lost node orphaned');
       await this.#group.propose({ kind: 'task_status', reports });
     }
+  }
+
+  async #raiseLevel(): Promise<void> {
+    const level = clusterLevel(this.#group.replica.state) + 1;
+    if (
+      level <= SUPPORTED_LEVEL &&
+      (await this.#proposeIfAllowed({ kind: 'cluster_level', level }))
+    )
+      this.#group.log.info({ featureLevel: level }, 'feature level raised');
+  }
+
+  /** Lets the managers compare their states after each snapshot, election and return of a manager. */
+  async #checkState(): Promise<void> {
+    const { term, snapshots, followers } = this.#group.replica.status;
+    const active = followers.filter((follower) => follower.active).map(({ id }) => id);
+    // A manager that restarts quickly stays active, but its node opens a new session.
+    const sessions = [...this.#group.replica.state.rows('node')].flatMap(({ manager, session }) =>
+      manager ? [session?.number] : [],
+    );
+    const at = `${term} ${snapshots.lastIndex} ${active} ${sessions}`;
+    if (active.length === 0 || at === this.#checkedAt) return;
+    if (await this.#proposeIfAllowed({ kind: 'state_check' })) this.#checkedAt = at;
+  }
+
+  /** @returns False if the feature level or a manager's version does not allow the command yet. */
+  async #proposeIfAllowed(command: CommandBody): Promise<boolean> {
+    if (levelRefusal(this.#group.replica.state, command) !== undefined) return false;
+    await this.#group.replica.propose({
+      dedupe: '',
+      command: { ...command, atMs: this.#group.nowMs() },
+    });
+    return true;
   }
 
   async #rotateGossipKeys(): Promise<void> {

@@ -2,6 +2,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import type { TLSSocket } from 'node:tls';
 import { z } from 'zod';
 import { assert } from '../../base/assert.js';
+import { SUPPORTED_LEVEL } from '../../base/feature-level.js';
 import type { Logger } from '../../base/logger.js';
 import { SwarmError } from '../../base/swarm-error.js';
 import type { ClusterId, ClusterObject, NodeId } from '../../base/swarm-model.js';
@@ -26,7 +27,15 @@ import {
   trustBundle,
 } from '../identity/index.js';
 import type { DiskStorage, KeyStore, Member, RaftPurpose } from '../raft/index.js';
-import { type ClusterSecrets, type CommandBody, isCommand, ONLY_ROW } from '../store/index.js';
+import {
+  type ClusterSecrets,
+  type CommandBody,
+  checkManagerLevel,
+  clusterLevel,
+  isCommand,
+  levelRefusal,
+  ONLY_ROW,
+} from '../store/index.js';
 import { formatMemberContext, parseMemberContext } from '../wire/member-context.js';
 import type { ControlAddress } from '../wire/model.js';
 import { ALPN_CA, ALPN_DISPATCH, ALPN_RAFT, ALPN_RAFT_SNAPSHOT } from '../wire/protocol.js';
@@ -36,10 +45,13 @@ import { certifiedRoleOf } from './manager-ca.js';
 import { type Credentials, connectManager } from './manager-connection.js';
 import { type MemberFile, openStorage, writeMember } from './manager-disk.js';
 import { Replica } from './replica.js';
+import { StateChecks } from './state-checks.js';
 
 const NOTIFY_MS_MAX = 3_000;
 /** Timeout of a join request to one manager. */
 const JOIN_ATTEMPT_MS_MAX = 40_000;
+/** Time for another manager to hash its state. */
+const HASH_MS_MAX = 10_000;
 const JOIN_RETRY_MS = 300;
 /** Time for a new member's log to catch up with the leader's. */
 const CATCH_UP_MS_MAX = 30_000;
@@ -65,7 +77,11 @@ export interface GroupParts {
 }
 
 const eraSchema = z.object({ era: z.int().min(0) });
-const joinSchema = z.object({ raftId: z.int().min(1), address: z.string().max(300) });
+const joinSchema = z.object({
+  raftId: z.int().min(1),
+  address: z.string().max(300),
+  featureLevel: z.int().min(1).exactOptional(),
+});
 
 /** State of one manager's log, to compare managers before a recovery. */
 export interface RaftReport {
@@ -112,6 +128,7 @@ export class ManagerGroup {
   /** Accepts removed nodes too, so that the dispatcher can tell them why their session ends. */
   readonly agentAuthorizer: PeerAuthorizer;
   readonly replica: Replica;
+  readonly stateChecks: StateChecks;
   readonly #clients: ForwardClients;
   readonly #server: ForwardServer;
   readonly #listener: Listener;
@@ -136,7 +153,16 @@ export class ManagerGroup {
     this.#identity = parts.identity;
     this.#listener = listener;
     const { log } = options;
+    this.stateChecks = new StateChecks({
+      log,
+      ask: async (request) =>
+        (await this.#callPeers('state.hashes', request, HASH_MS_MAX)).filter(
+          (answer) => answer.kind === 'result',
+        ),
+      waitApplied: (index, signal) => replica.waitApplied(index, signal),
+    });
     this.#methods = {
+      'state.hashes': (params, _from, signal) => this.stateChecks.answer(params, signal),
       'raft.join': (params, from) => this.#onJoin(params, from),
       'raft.holds': () => Promise.resolve(this.raftReport()),
     };
@@ -221,6 +247,7 @@ export class ManagerGroup {
           return group.#dialRaft(nodeId, address, purpose, signal);
         },
         onFatal: options.onFatal,
+        onCheck: (index, state) => void group?.stateChecks.check(index, state),
       });
       group = new ManagerGroup(options, parts, storage, replica, listener);
       return group;
@@ -297,6 +324,9 @@ export class ManagerGroup {
 
   /** Resolves when the command is committed and applied here. @throws SwarmError */
   propose(body: CommandBody): Promise<{ readonly id: string }> {
+    // An older leader would not notice a new field.
+    const refusal = levelRefusal(this.replica.state, body);
+    if (refusal !== undefined) return Promise.reject(refusal);
     return this.leader.propose({ ...body, atMs: this.nowMs() });
   }
 
@@ -384,13 +414,19 @@ export class ManagerGroup {
 
   /** `raftReport` of each other manager, or `{ nodeId, unreachable: reason }`. */
   async peerReports(timeoutMs: number): Promise<readonly unknown[]> {
+    return (await this.#callPeers('raft.holds', {}, timeoutMs)).map((outcome) => {
+      if (outcome.kind === 'result') return outcome.result;
+      const unreachable = outcome.kind === 'unanswered' ? outcome.reason : outcome.kind;
+      return { nodeId: outcome.nodeId, unreachable };
+    });
+  }
+
+  #callPeers(method: string, params: object, timeoutMs: number) {
     return Promise.all(
-      this.#peers().map(async (peer) => {
-        const outcome = await this.#clients.of(peer).call('raft.holds', {}, { timeoutMs });
-        if (outcome.kind === 'result') return outcome.result;
-        const unreachable = outcome.kind === 'unanswered' ? outcome.reason : outcome.kind;
-        return { nodeId: peer.nodeId, unreachable };
-      }),
+      this.#peers().map(async (peer) => ({
+        nodeId: peer.nodeId,
+        ...(await this.#clients.of(peer).call(method, params, { timeoutMs })),
+      })),
     );
   }
 
@@ -401,6 +437,7 @@ export class ManagerGroup {
   async join(remotes: readonly ControlAddress[], signal: AbortSignal): Promise<void> {
     const params = {
       raftId: this.member.raftId,
+      featureLevel: SUPPORTED_LEVEL,
       address: formatControlAddress(this.advertised),
     };
     for (let attempt = 0; ; attempt++) {
@@ -460,6 +497,7 @@ export class ManagerGroup {
     const node = state.row('node', from);
     if (node === undefined || node.spec.role !== 'manager')
       throw new SwarmError({ code: 'SWARM_INVALID' }, 'the node does not have the role of manager');
+    checkManagerLevel({ ...request, hostname: node.description.hostname }, clusterLevel(state));
     const { raftId, address } = request;
     const context = formatMemberContext({ nodeId: from, address });
     for (const member of raft.status().members)
@@ -485,6 +523,7 @@ export class ManagerGroup {
   async close(): Promise<void> {
     this.leader.close();
     await this.replica.close();
+    this.stateChecks.close();
     this.#clients.close();
     this.#server.close();
     await this.#listener.close();

@@ -1,5 +1,6 @@
 import { randomBytes } from 'node:crypto';
 import { assert } from '../../base/assert.js';
+import { levelOf } from '../../base/feature-level.js';
 import { SwarmError } from '../../base/swarm-error.js';
 import type { ClusterId, ClusterSpec, NetworkId, NodeId } from '../../base/swarm-model.js';
 import { DEFAULT_CLUSTER_SPEC, DEFAULT_SUBNET_SIZE } from '../../base/swarm-model.js';
@@ -278,6 +279,7 @@ function firstCommands(
         ...addressesOf(o.node, own.advertised.address),
       },
     },
+    { kind: 'cluster_level', level: levelOf(o.node.description) },
     { kind: 'ingress_create', id: newId<NetworkId>() },
     { kind: 'ingress_attach' },
   ];

@@ -1,4 +1,5 @@
 import { z } from 'zod';
+import { SUPPORTED_LEVEL } from '../../base/feature-level.js';
 import { readRestartGrace } from '../../base/restart-grace.js';
 import type { ServiceObject, ServiceSpec, TaskObject } from '../../base/service-model.js';
 import { SwarmError } from '../../base/swarm-error.js';
@@ -57,6 +58,7 @@ import {
   type CommandBody,
   findNetwork,
   type HistoryEntry,
+  levelObstacles,
   ONLY_ROW,
 } from '../store/index.js';
 import { parseMemberContext } from '../wire/member-context.js';
@@ -68,6 +70,7 @@ import { dispatchBackend } from './manager-dispatch.js';
 import type { ManagerGroup } from './manager-group.js';
 import { ManagerLock } from './manager-lock.js';
 import { LeaderOrchestrator } from './orchestrator.js';
+import type { StateCheckResult } from './state-checks.js';
 
 /** Time to wait for a quorum before a read is served from the local state. */
 const FRESH_MS_MAX = 1_500;
@@ -86,6 +89,7 @@ export interface ManagerStats {
   readonly ca: CaServerStats;
   readonly peers: PeerStats;
   readonly leader: LeaderClientStats;
+  readonly stateCheck: StateCheckResult | undefined;
 }
 
 /**
@@ -207,6 +211,11 @@ export class Manager {
     return this.#group.cluster;
   }
 
+  /** What keeps the swarm below the feature level of this version. */
+  levelObstacles(): string[] {
+    return levelObstacles(this.#state, SUPPORTED_LEVEL);
+  }
+
   nodes(): NodeView[] {
     return [...this.#state.rows('node')].map((node) => this.#viewOf(node));
   }
@@ -301,6 +310,7 @@ export class Manager {
       ca: this.#caServer.stats(),
       peers: this.#group.managerAuthorizer.stats(),
       leader: this.#group.leader.stats(),
+      stateCheck: this.#group.stateChecks.result,
     };
   }
 

@@ -18,7 +18,9 @@ import {
   type CommandResult,
   encodeBatch,
   type HistoryEntry,
+  levelRefusal,
   type ReadonlyState,
+  type StateSnapshot,
   StoreMachine,
 } from '../store/index.js';
 import { parseMemberContext } from '../wire/member-context.js';
@@ -40,6 +42,8 @@ export interface ReplicaConfig {
     signal: AbortSignal,
   ) => Promise<Duplex>;
   readonly onFatal: (error: Error) => void;
+  /** Called with the state at a `state_check`, and the index of its log entry. */
+  readonly onCheck?: (index: number, state: StateSnapshot) => void;
 }
 
 export interface Applied {
@@ -85,6 +89,7 @@ export class Replica {
     const { log, onFatal } = config;
     const machine = new StoreMachine({
       onFatal,
+      onCheck: (index, state) => config.onCheck?.(index, state),
       onFault: (error, command) =>
         log.error(
           { err: error, command: command.kind },
@@ -169,6 +174,8 @@ export class Replica {
    * @throws RaftError as `RaftNode.propose`; SwarmError the store's refusal.
    */
   propose(item: BatchItem<Command>): Promise<Applied> {
+    const refusal = levelRefusal(this.state, item.command);
+    if (refusal !== undefined) return Promise.reject(refusal);
     return new Promise((resolve, reject) => {
       this.#waiting.push({ item, resolve, reject });
       if (this.#waiting.length === 1) queueMicrotask(() => this.#flush());

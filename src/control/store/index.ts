@@ -13,6 +13,7 @@ export { nodesWithoutIngress } from './core/decide-ingress.js';
 export { findNetwork } from './core/decide-network.js';
 export { isNewStatus } from './core/decide-task.js';
 export type { HistoryEntry, HistoryObjectKind } from './core/history.js';
+export { checkManagerLevel, clusterLevel, levelObstacles, levelRefusal } from './core/level.js';
 export {
   type ChangeListener,
   type CommandResult,
@@ -31,6 +32,6 @@ export type {
   TableName,
 } from './core/rows.js';
 export { checkServiceSpec } from './core/service-spec.js';
-export { type Change, ONLY_ROW, type ReadonlyState } from './core/state.js';
+export { type Change, ONLY_ROW, type ReadonlyState, type StateSnapshot } from './core/state.js';
 export { checkDefaultPools } from './core/subnets.js';
 export type { BatchItem } from './wire/batch.js';

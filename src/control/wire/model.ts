@@ -12,6 +12,7 @@ import type {
   NodeRole,
   NodeState,
 } from '../../base/swarm-model.js';
+import { withFallback } from './newer.js';
 
 /** Largest text field accepted from a peer. */
 export const TEXT_CHARS_MAX = 4096;
@@ -90,10 +91,11 @@ export const registrationSchema: z.ZodType<NodeRegistration> = z.object({
     memoryBytes: z.number().min(0),
     genericResources: z.array(genericResourceSchema).max(LIST_ENTRIES_MAX).exactOptional(),
     engineVersion: textSchema,
+    featureLevel: z.int().min(1).exactOptional(),
     engineLabels: labelsSchema,
     plugins: z.array(z.object({ type: textSchema, name: textSchema })).max(LIST_ENTRIES_MAX),
   }),
-  availability: availabilitySchema,
+  availability: withFallback(availabilitySchema, 'pause'),
   address: addressSchema,
   dataPathAddress: addressSchema,
   gossipAddress: addressSchema,

@@ -524,7 +524,11 @@ t.test('messages are validated without exceptions', async (t) => {
   });
   t.ok(parseAgentMessage(report('running', { container: { id: 'c', pid: 7 } })));
   for (const state of ['new', 'pending', 'assigned', 'orphaned', 'x'])
-    t.equal(parseAgentMessage(report(state)), undefined, state);
+    t.strictSame(
+      parseAgentMessage(report(state)),
+      { kind: 'status', request: 1, reports: [] },
+      state,
+    );
   t.equal(parseAgentMessage(report('running', { message: 'x'.repeat(5_000) })), undefined);
   t.strictSame(
     parseManagerMessage({

@@ -267,3 +267,18 @@ t.test('messages are validated without exceptions', async (t) => {
   t.equal(parseForwardRequest({ kind: 'propose', request: 1, dedupe: 'd', command: 5 }), undefined);
   t.equal(parseForwardResponse({ kind: 'done', request: 1, id: 'x', index: 1.5 }), undefined);
 });
+
+t.test('a request of a newer kind is refused, and the connection stays', async (t) => {
+  const server = new ForwardServer({ log: silent, propose: echo, methods: {} });
+  const [near, far] = duplexPair();
+  let received = '';
+  near.on('data', (chunk) => {
+    received += Buffer.from(chunk);
+  });
+  server.accept(far, ME);
+  for (const message of [{ kind: 'later' }, { kind: 'later', request: 4 }, { kind: 'ping' }])
+    near.write(encodeFrame(message));
+  await until('the ping is answered', () => received.includes('pong'));
+  t.match(received, /"refused","request":4,.*SWARM_UNSUPPORTED/);
+  server.close();
+});

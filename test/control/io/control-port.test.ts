@@ -3,6 +3,7 @@ import { connect, type Socket } from 'node:net';
 import { connect as connectTls } from 'node:tls';
 import t from 'tap';
 import { encodeFrame } from '../../../src/control/wire/frame.js';
+import { REGISTRATION } from '../support.js';
 import { HOST, until, World } from './managers.js';
 
 t.test('garbage on the control port does not disturb others', async (t) => {
@@ -79,5 +80,30 @@ t.test('an invalid message closes only the session of its sender', async (t) => 
     await send(Buffer.from([0x7f, 0, 0, 0]));
     t.ok(other.session.connected);
     t.ok(world.manager.stats().dispatcher.refusedSessions >= 2);
+  });
+});
+
+t.test('a request of a newer agent is refused, and its session opens', async (t) => {
+  await World.run({}, async (world) => {
+    const { identity } = await world.join(world.manager.cluster().joinTokens.worker).within(20_000);
+    const { keyPem: key, certPem: cert, caPem: ca } = identity;
+    const socket = connectTls(world.manager.port, HOST, {
+      servername: 'swarm-manager',
+      key,
+      cert,
+      ca,
+      ALPNProtocols: ['shoal-dispatch/1'],
+    });
+    let received = '';
+    socket.on('data', (chunk) => {
+      received += chunk;
+    });
+    socket.write(encodeFrame({ kind: 'later', request: 4 }));
+    socket.write(
+      encodeFrame({ kind: 'hello', registration: REGISTRATION, session: 1, era: 0, version: 0 }),
+    );
+    await until('the session is open', () => received.includes('welcome'), 20_000);
+    t.match(received, /"refused","request":4,.*SWARM_UNSUPPORTED/);
+    socket.destroy();
   });
 });

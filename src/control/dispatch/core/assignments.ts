@@ -1,3 +1,4 @@
+import { levelOf } from '../../../base/feature-level.js';
 import { readRestartGrace } from '../../../base/restart-grace.js';
 import type { ServiceEntry, ServiceObject } from '../../../base/service-model.js';
 import type {
@@ -132,6 +133,7 @@ export function projectShared(
     cluster: {
       id,
       dataPathPort,
+      featureLevel: levelOf(source.cluster),
       rootCaPem,
       heartbeatMs: spec.dispatcherHeartbeatMs,
       managers: nodes.flatMap((node) => managerAt(node) ?? []),

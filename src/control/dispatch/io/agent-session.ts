@@ -70,6 +70,8 @@ export class AgentSession {
   isRegistered = false;
   /** The agent has restarted and lacks the contents of its secrets. */
   lacksSecrets = false;
+  /** The agent was upgraded: its saved assignments lack what the previous version ignored. */
+  hasNewVersion = false;
   #sentOwn: OwnAssignments = NO_OWN_ASSIGNMENTS;
   #wake: (() => void) | undefined;
 

@@ -12,6 +12,7 @@ import type {
 } from '../../../base/swarm-model.js';
 import { Channel } from '../../io/channel.js';
 import type { AttachRequest, KeyedAttachment, NodeRegistration } from '../../wire/model.js';
+import { UNSUPPORTED_REQUEST, type Unsupported } from '../../wire/newer.js';
 import { refusalOf } from '../../wire/refusal.js';
 import type { TaskReport } from '../../wire/task-model.js';
 import {
@@ -209,10 +210,16 @@ export class Dispatcher {
   /** @param nodeId The node named by the connection's certificate. */
   accept(stream: Duplex, nodeId: NodeId, remoteAddress: string, peer?: PeerFacts): void {
     const timer = setTimeout(() => this.#refuse(session), HELLO_MS_MAX);
+    let hasWarned = false;
     const channel: Channel = new Channel(stream, {
       onMessage: (value) => {
-        const message = parseAgentMessage(value);
+        const message = parseAgentMessage(value, (detail) => {
+          if (!hasWarned)
+            this.#backend.log.warn({ node: nodeId, ...detail }, 'unknown value from agent ignored');
+          hasWarned = true;
+        });
         if (message === undefined) return this.#refuse(session);
+        if (message.kind === 'unsupported') return this.#onUnsupported(session, message);
         if (message.kind === 'hello') clearTimeout(timer);
         this.#onMessage(session, message);
       },
@@ -322,6 +329,11 @@ export class Dispatcher {
     else this.#onSessionMessage(session, message);
   }
 
+  #onUnsupported(session: AgentSession, { request }: Unsupported): void {
+    if (request !== undefined)
+      session.send({ kind: 'refused', request, refusal: UNSUPPORTED_REQUEST });
+  }
+
   #onSessionMessage(
     session: AgentSession,
     message: Exclude<AgentMessage, { kind: 'hello' }>,
@@ -351,6 +363,9 @@ export class Dispatcher {
     if (this.#closed || session.channel.closed) return;
     if (goodbye !== undefined) return this.#reject(session, goodbye);
     session.registration = hello.registration;
+    const { engineVersion } = hello.registration.description;
+    session.hasNewVersion =
+      engineVersion !== this.#backend.node(session.nodeId)?.description.engineVersion;
     const timer = setTimeout(() => this.#open(session, hello), PROVISIONAL_AFTER_MS);
     await this.#register(session);
     clearTimeout(timer);
@@ -457,7 +472,7 @@ export class Dispatcher {
     if (former !== undefined) this.#end(former, 'replaced', number);
     session.send({ kind: 'welcome', ...this.#heartbeatOf(session) });
     if (era === this.#shared.era && version > this.#version) this.#publish();
-    this.#sendFirst(session, era === this.#shared.era ? version : 0);
+    this.#sendFirst(session, era === this.#shared.era && !session.hasNewVersion ? version : 0);
     this.#liveness.input({ kind: 'session_open', nodeId, number });
   }
 

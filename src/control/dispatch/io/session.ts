@@ -422,11 +422,13 @@ export class Session {
 
   #onMessage(value: unknown): void {
     this.#receivedAtMs = performance.now();
-    const message = parseManagerMessage(value);
+    const message = parseManagerMessage(value, (detail) =>
+      this.#config.log.warn(detail, 'unknown value from manager ignored'),
+    );
     if (message === undefined) {
       this.#config.log.warn({ remote: this.#remote }, 'invalid message from manager');
       this.#channel?.destroy();
-    } else this.#handle(message);
+    } else if (message.kind !== 'unsupported') this.#handle(message);
   }
 
   #handle(message: ManagerMessage): void {

@@ -33,6 +33,12 @@ import {
   roleSchema,
   textSchema,
 } from '../../wire/model.js';
+import {
+  type OnUnknown,
+  parseTolerantly,
+  type Unsupported,
+  withFallback,
+} from '../../wire/newer.js';
 import { type Refusal, refusalSchema } from '../../wire/refusal.js';
 import {
   type AssignedConfig,
@@ -73,6 +79,7 @@ export interface NodeEntry {
 export interface ClusterFacts {
   readonly id: ClusterId;
   readonly dataPathPort: number;
+  readonly featureLevel?: number;
   readonly heartbeatMs: number;
   readonly rootCaPem: string;
   readonly managers: readonly ControlAddress[];
@@ -207,9 +214,9 @@ const attachmentSchema: z.ZodType<KeyedAttachment> = z.object({
 const nodeEntrySchema: z.ZodType<NodeEntry> = z.object({
   id: nodeIdSchema,
   hostname: textSchema,
-  role: roleSchema,
-  availability: availabilitySchema,
-  state: nodeStateSchema,
+  role: withFallback(roleSchema, 'worker'),
+  availability: withFallback(availabilitySchema, 'pause'),
+  state: withFallback(nodeStateSchema, 'unknown'),
   peerId: textSchema,
   address: textSchema,
   dataPathAddress: textSchema,
@@ -225,6 +232,7 @@ const changeSchema: z.ZodType<AssignmentsChange> = z.object({
     .object({
       id: clusterIdSchema,
       dataPathPort: portSchema,
+      featureLevel: z.int().min(1).exactOptional(),
       heartbeatMs: z.number().positive(),
       rootCaPem: z.string(),
       managers: z.array(controlAddressSchema),
@@ -287,12 +295,18 @@ const managerMessageSchema: z.ZodType<ManagerMessage> = z.discriminatedUnion('ki
 ]);
 
 /** `undefined` if `value` is no valid message. */
-export function parseAgentMessage(value: unknown): AgentMessage | undefined {
-  return agentMessageSchema.safeParse(value).data;
+export function parseAgentMessage(
+  value: unknown,
+  onUnknown?: OnUnknown,
+): AgentMessage | Unsupported | undefined {
+  return parseTolerantly(agentMessageSchema, value, onUnknown);
 }
 
-export function parseManagerMessage(value: unknown): ManagerMessage | undefined {
-  return managerMessageSchema.safeParse(value).data;
+export function parseManagerMessage(
+  value: unknown,
+  onUnknown?: OnUnknown,
+): ManagerMessage | Unsupported | undefined {
+  return parseTolerantly(managerMessageSchema, value, onUnknown);
 }
 
 export function parseAssignmentsChange(value: unknown): AssignmentsChange | undefined {

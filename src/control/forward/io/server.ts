@@ -3,6 +3,7 @@ import type { NodeId } from '../../../base/swarm-model.js';
 import { Channel } from '../../io/channel.js';
 import { corkForThisTurn } from '../../io/cork.js';
 import { encodeFrame } from '../../wire/frame.js';
+import { UNSUPPORTED_REQUEST } from '../../wire/newer.js';
 import {
   type CallOutcome,
   FORWARD_BYTES_MAX,
@@ -107,7 +108,11 @@ export class ForwardServer {
 
   #onMessage(connection: Connection, value: unknown): void {
     const message = parseForwardRequest(value);
-    if (message === undefined || isDuplicate(connection, message)) {
+    if (message?.kind === 'unsupported') {
+      const { request } = message;
+      if (request !== undefined)
+        this.#send(connection, { kind: 'refused', request, refusal: UNSUPPORTED_REQUEST });
+    } else if (message === undefined || isDuplicate(connection, message)) {
       this.#refusedConnections++;
       this.#config.log.warn({ from: connection.from }, 'invalid message from a manager');
       connection.channel.destroy();

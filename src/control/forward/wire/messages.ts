@@ -1,6 +1,7 @@
 import { z } from 'zod';
 import type { NodeId } from '../../../base/swarm-model.js';
 import { type ControlAddress, controlAddressSchema, nodeIdSchema } from '../../wire/model.js';
+import { parseTolerantly, type Unsupported } from '../../wire/newer.js';
 import { type Refusal, refusalSchema } from '../../wire/refusal.js';
 
 /**
@@ -108,12 +109,16 @@ const responseMessageSchema: z.ZodType<ForwardResponse> = z.discriminatedUnion('
 ]);
 
 /** `undefined` if `value` is no valid message. */
-export function parseForwardRequest(value: unknown): ForwardRequest | undefined {
-  return requestMessageSchema.safeParse(value).data;
+export function parseForwardRequest(value: unknown): ForwardRequest | Unsupported | undefined {
+  return parseTolerantly(requestMessageSchema, value);
 }
 
+/** A response of a newer kind says nothing about the outcome, only that the connection is alive. */
 export function parseForwardResponse(value: unknown): ForwardResponse | undefined {
-  return responseMessageSchema.safeParse(value).data;
+  const message = parseTolerantly(responseMessageSchema, value);
+  if (message?.kind !== 'unsupported') return message;
+  const { request } = message;
+  return request === undefined ? { kind: 'pong' } : { kind: 'unknown', request };
 }
 
 /** The error's message, cut to the length allowed in a response. */

@@ -134,9 +134,22 @@ function writeBody(writer: ByteWriter, message: RaftMessage): void {
   }
 }
 
+/** Whether a batch that cannot be decoded has a version or a kind of message that was added later. */
+export function isNewerBatch(bytes: Uint8Array): boolean {
+  const reader = new ByteReader(bytes);
+  const version = reader.u8();
+  if (version !== VERSION) return version > VERSION;
+  for (let left = reader.varint(MESSAGES_MAX); left > 0 && !reader.failed; left--) {
+    const code = reader.u8();
+    if (code >= KINDS.length) return true;
+    readMessage(reader, code);
+  }
+  return false;
+}
+
 /** The result is invalid if `reader.failed`. */
-export function readMessage(reader: ByteReader): RaftMessage {
-  const kind = KINDS[reader.u8()];
+export function readMessage(reader: ByteReader, code = reader.u8()): RaftMessage {
+  const kind = KINDS[code];
   const from = reader.u48() as RaftId;
   const to = reader.u48() as RaftId;
   // Leaves space for a pre-vote's term, which is one higher.

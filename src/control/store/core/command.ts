@@ -73,6 +73,10 @@ export type CommandBody =
       /** Replaces the key; required when autolock is turned on. */
       readonly unlockKey?: string;
     }
+  /** Raises the feature level; no effect if it is that high already. */
+  | { readonly kind: 'cluster_level'; readonly level: number }
+  /** Changes nothing: marks a position in the log at which the managers compare their states. */
+  | { readonly kind: 'state_check' }
   /** Starts replacing the root CA; see `ClusterSecrets.ca`. */
   | {
       readonly kind: 'ca_rotation_start';

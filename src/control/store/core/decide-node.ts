@@ -1,5 +1,5 @@
 import { isTerminal } from '../../../base/service-model.js';
-import type { NodeId, NodeObject, NodeSpec } from '../../../base/swarm-model.js';
+import type { NodeDescription, NodeId, NodeObject, NodeSpec } from '../../../base/swarm-model.js';
 import type { NodeObservation } from './command.js';
 import {
   type CommandOf,
@@ -10,6 +10,7 @@ import {
   newMeta,
   touched,
 } from './decision.js';
+import { checkManagerLevel, clusterLevel } from './level.js';
 import { checkSpecSize } from './limits.js';
 import { exhausted, notFound, precondition, refuse } from './refuse.js';
 import type { Change, ReadonlyState } from './state.js';
@@ -32,7 +33,7 @@ export function createNode(state: ReadonlyState, command: CommandOf<'node_create
       'node',
       `the swarm has ${NODES_MAX} nodes, and no room for more: remove some that are down`,
     );
-  if (command.node.spec.role === 'manager') checkManagers(state);
+  if (command.node.spec.role === 'manager') checkNewManager(state, command.node.description);
   const node: NodeObject = {
     ...command.node,
     ...newMeta(state, command.atMs),
@@ -55,12 +56,13 @@ export function updateNode(state: ReadonlyState, command: CommandOf<'node_update
 
 function checkRole(state: ReadonlyState, node: NodeObject, spec: NodeSpec): void {
   if (spec.role === node.spec.role) return;
-  if (spec.role === 'manager') checkManagers(state);
+  if (spec.role === 'manager') checkNewManager(state, node.description);
   else if (managersOf(state) <= 1)
     throw precondition('attempting to demote the last manager of the swarm');
 }
 
-function checkManagers(state: ReadonlyState): void {
+function checkNewManager(state: ReadonlyState, description: NodeDescription): void {
+  checkManagerLevel(description, clusterLevel(state));
   if (managersOf(state) >= MANAGERS_MAX)
     throw precondition(
       `the swarm has ${MANAGERS_MAX} managers, and more would only be slower: demote one first`,

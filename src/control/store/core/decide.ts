@@ -1,3 +1,4 @@
+import { SUPPORTED_LEVEL } from '../../../base/feature-level.js';
 import type { Command, CommandBody, SingleCommand } from './command.js';
 import { createBlob, removeBlob, updateBlob } from './decide-blob.js';
 import { changeCa, createCluster, rotateGossipKeys, updateCluster } from './decide-cluster.js';
@@ -33,6 +34,7 @@ import {
   setDesiredState,
 } from './decide-task.js';
 import type { CommandOf, Decision } from './decision.js';
+import { raiseLevel } from './level.js';
 import { invalid } from './refuse.js';
 import type { ReadonlyState, State } from './state.js';
 
@@ -46,6 +48,8 @@ type Decide<Kind extends CommandBody['kind']> = (
 const DECIDE_BY_KIND: { readonly [Kind in CommandBody['kind']]: Decide<Kind> } = {
   cluster_create: createCluster,
   cluster_update: updateCluster,
+  cluster_level: raiseLevel,
+  state_check: () => ({ id: '', changes: [] }),
   ca_rotation_start: changeCa,
   ca_rotation_finish: changeCa,
   gossip_keys_rotate: rotateGossipKeys,
@@ -83,7 +87,8 @@ const DECIDE_BY_KIND: { readonly [Kind in CommandBody['kind']]: Decide<Kind> } =
 
 function isKnown(value: unknown): value is { readonly kind: CommandBody['kind'] } {
   if (typeof value !== 'object' || value === null) return false;
-  const { kind } = value as { readonly kind?: unknown };
+  const { kind, level } = value as Record<string, unknown>;
+  if (kind === 'cluster_level') return Number.isInteger(level) && Number(level) <= SUPPORTED_LEVEL;
   return typeof kind === 'string' && Object.hasOwn(DECIDE_BY_KIND, kind);
 }
 

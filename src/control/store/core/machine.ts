@@ -6,6 +6,7 @@ import { decodeSnapshot, encodeSnapshot, type SnapshotLine } from '../wire/snaps
 import type { Command } from './command.js';
 import { apply, isCommand } from './decide.js';
 import { History, type HistoryEntry } from './history.js';
+import { clusterLevel } from './level.js';
 import { type Outcome, Outcomes } from './outcomes.js';
 import { TABLE_NAMES, type TableName } from './rows.js';
 import { type Change, type ReadonlyState, State, type StateSnapshot } from './state.js';
@@ -33,6 +34,8 @@ export interface StoreMachineConfig {
   onFatal(error: ControlError): void;
   /** Called when a command failed because of a bug. Every manager refuses it in the same way. */
   onFault?(error: unknown, command: Command): void;
+  /** Called with the state at each `state_check`. */
+  onCheck?(index: number, state: StateSnapshot): void;
 }
 
 export interface StoreMachineStats {
@@ -94,7 +97,11 @@ export class StoreMachine {
     const items = decodeItems(entry.data);
     if (items === 'malformed' || items === 'format') return this.#fail(items, entry.index);
     if (!items.every(({ command }) => isCommand(command))) return this.#fail('format', entry.index);
-    return (items as readonly BatchItem<Command>[]).map((item) => resultOf(this.#applyOnce(item)));
+    return (items as readonly BatchItem<Command>[]).map((item) => {
+      if (item.command.kind === 'state_check')
+        this.#config.onCheck?.(entry.index, this.#state.snapshot());
+      return resultOf(this.#applyOnce(item));
+    });
   }
 
   /** Notifies the listeners of all changes since the last call. */
@@ -112,7 +119,11 @@ export class StoreMachine {
   capture(): Iterable<Uint8Array> {
     if (this.#failure !== undefined) throw this.#failure;
     const { version, rows } = this.#state.snapshot();
-    return encodeSnapshot(version, linesOf(rows, this.#outcomes.entries(), this.history()));
+    return encodeSnapshot(
+      version,
+      linesOf(rows, this.#outcomes.entries(), this.history()),
+      clusterLevel(this.#state),
+    );
   }
 
   /**
@@ -197,6 +208,8 @@ function* linesOf(
   for (const entry of history) yield ['=history', '', entry];
 }
 
+const LINE_NAMES: ReadonlySet<string> = new Set([...TABLE_NAMES, '=outcome', '=history']);
+
 interface SnapshotParts {
   readonly schema: number;
   readonly state: StateSnapshot;
@@ -228,6 +241,12 @@ function partsOf(data: Uint8Array): SnapshotParts {
     if (rows === undefined) tables.set(name, [[key, value]]);
     else rows.push([key, value]);
   }
+  const unknown = [...tables.keys()].find((name) => !LINE_NAMES.has(name));
+  if (unknown !== undefined)
+    throw new ControlError(
+      { code: 'CONTROL_STORE_SCHEMA', file, schema: decoded.schema },
+      `the snapshot has the table '${unknown}' of a newer version: use that version`,
+    );
   return {
     schema: decoded.schema,
     state: {

@@ -1,3 +1,5 @@
+import { SUPPORTED_LEVEL } from '../../../base/feature-level.js';
+
 /**
  * A snapshot of the store: JSON lines, each ended by a line feed.
  *
@@ -7,11 +9,12 @@
  *   ["=history","",{…}]                                  a history entry, oldest first
  *   ["=end","",<number of lines between>]                last line: proves that nothing was cut off
  *
- * Names that start with `=` are not tables. `schema` is incremented when older versions can no longer
- * restore the snapshot. Schema 3 added services and tasks; schema 2 is still readable.
+ * Names that start with `=` are not tables. `schema` follows the state's feature level, so that a version
+ * restores exactly the snapshots whose log it can apply. Schema 2, without services and tasks, is still readable.
  */
 const FORMAT = 'shoal-store';
-export const SNAPSHOT_SCHEMA = 3;
+const schemaOf = (level: number) => level + 2;
+export const SNAPSHOT_SCHEMA = schemaOf(SUPPORTED_LEVEL);
 const SNAPSHOT_SCHEMA_OLDEST = 2;
 const END = '=end';
 const LF = 0x0a;
@@ -27,8 +30,9 @@ export type SnapshotLine = readonly [name: string, key: string, value: unknown];
 export function* encodeSnapshot(
   version: number,
   lines: Iterable<SnapshotLine>,
+  level = SUPPORTED_LEVEL,
 ): Generator<Uint8Array, void, undefined> {
-  let text = `${JSON.stringify({ format: FORMAT, schema: SNAPSHOT_SCHEMA, version })}\n`;
+  let text = `${JSON.stringify({ format: FORMAT, schema: schemaOf(level), version })}\n`;
   let count = 0;
   for (const line of lines) {
     text += `${JSON.stringify(line)}\n`;

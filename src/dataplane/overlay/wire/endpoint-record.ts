@@ -41,7 +41,10 @@ const schema = z.object({
     })
     .readonly()
     .exactOptional(),
-  state: z.enum(['starting', 'ready', 'draining']).exactOptional(),
+  // With a state of a newer version, the endpoint stays reachable but gets no new flows.
+  state: name
+    .transform((text) => (text === 'starting' || text === 'ready' ? text : ('draining' as const)))
+    .exactOptional(),
   isFailing: z.literal(true).exactOptional(),
   outlivesAgent: z.literal(true).exactOptional(),
   answersDatagrams: z.boolean().exactOptional(),

@@ -4,6 +4,7 @@ import t from 'tap';
 import {
   decodeMessages,
   encodeMessages,
+  isNewerBatch,
   MESSAGES_MAX,
   messageBytes,
 } from '../../../../src/control/raft/wire/message.js';
@@ -103,6 +104,10 @@ t.test('rejects malformed input', async (t) => {
   ];
   for (const [name, hex] of nonsense)
     t.equal(decodeMessages(Buffer.from(hex, 'hex')), undefined, name);
+  t.strictSame(
+    nonsense.filter(([, hex]) => isNewerBatch(Buffer.from(hex, 'hex'))).map(([name]) => name),
+    ['another version', 'an unknown kind'],
+  );
   const [message] = cases[9] as (typeof cases)[number];
   t.throws(() => encodeMessages(Array(MESSAGES_MAX + 1).fill(message)));
   t.equal(decodeMessages(encodeMessages(Array(MESSAGES_MAX).fill(message)))?.length, MESSAGES_MAX);

@@ -143,6 +143,8 @@ export const bodies: Readonly<Record<CommandBody['kind'], fc.Arbitrary<CommandBo
         unlockKey,
       } as CommandBody),
     ),
+  cluster_level: fc.constantFrom(1, 2).map((level) => ({ kind: 'cluster_level', level })),
+  state_check: fc.constant({ kind: 'state_check' }),
   ca_rotation_start: few.map((n) => ({ kind: 'ca_rotation_start', ca: { n }, trust: TRUST })),
   ca_rotation_finish: version.map((at) => ({
     kind: 'ca_rotation_finish',

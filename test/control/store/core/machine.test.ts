@@ -262,7 +262,8 @@ t.test('rejects corrupt, truncated and unknown snapshots without changes', async
     [Buffer.concat([good, Buffer.from('\n')]), 'CONTROL_STORE_CORRUPT'],
     [Buffer.from(good.toString().replace('["node"', '["node')), 'CONTROL_STORE_CORRUPT'],
     [Buffer.from(good.toString().replace(/^.*"=outcome".*\n/m, '')), 'CONTROL_STORE_CORRUPT'],
-    [Buffer.from(good.toString().replace('"schema":3', '"schema":4')), 'CONTROL_STORE_SCHEMA'],
+    [Buffer.from(good.toString().replace('"schema":3', '"schema":99')), 'CONTROL_STORE_SCHEMA'],
+    [Buffer.from(good.toString().replace('["network",', '["volume",')), 'CONTROL_STORE_SCHEMA'],
   ] as const) {
     if (bytes.equals(good)) continue;
     t.throws(() => other.restore(bytes), { code });

@@ -37,7 +37,8 @@ t.test('encodes the service and state of a task', async (t) => {
     undefined,
   );
   t.equal(decodeEndpointRecord(encode({ ...record, service: 'web' })), undefined);
-  t.equal(decodeEndpointRecord(encode({ ...record, state: 'asleep' })), undefined);
+  t.equal(decodeEndpointRecord(encode({ ...record, state: 'asleep' }))?.state, 'draining');
+  t.equal(decodeEndpointRecord(encode({ ...record, state: 7 })), undefined);
 });
 
 t.test('ignores fields of newer versions', async (t) => {

@@ -1,7 +1,7 @@
 import type { Duplex } from 'node:stream';
 import type { Prng } from '../../../../base/prng.js';
 import type { Member, Membership, RaftId, RaftMessage } from '../../core/types.js';
-import { decodeMessages } from '../../wire/message.js';
+import { decodeMessages, isNewerBatch } from '../../wire/message.js';
 import { Connection, type ConnectionEnd, FRAME_MS_MAX } from './connection.js';
 import { decodeHello, encodeHello, FRAME_BYTES_MAX } from './frames.js';
 import { Peer } from './peer.js';
@@ -26,7 +26,9 @@ export type TransportDrop =
   | 'late_hello'
   | 'too_many_connections'
   /** Wrong sender or receiver, or a kind that is not sent over the wire. */
-  | 'misdirected_message';
+  | 'misdirected_message'
+  /** Of a newer version. */
+  | 'unsupported_message';
 
 export interface TransportConfig {
   readonly self: RaftId;
@@ -183,7 +185,8 @@ export class Transport {
     if (this.#stopped) return;
     const messages = decodeMessages(body);
     if (messages === undefined) {
-      connection.end('malformed_frame');
+      if (isNewerBatch(body)) this.#count('unsupported_message');
+      else connection.end('malformed_frame');
       return;
     }
     for (const message of messages) {

@@ -320,3 +320,13 @@ t.test('limits the size of frames', async (t) => {
   t.ok(cut.length > 2);
   for (const frame of cut) t.ok(frame.length <= FRAME_BYTES_MAX + 4);
 });
+
+t.test('messages of a newer version are dropped, and the connection stays', async (t) => {
+  const side = new Side(t, 1);
+  const pipe = incoming(side, idOf(2));
+  pipe.a.write(encodeHello({ from: idOf(2), to: idOf(1) }));
+  pipe.a.write(Buffer.from([0, 0, 0, 3, 2, 1, 0, 0, 0, 0, 3, 1, 1, 99]));
+  for (const frame of encodeFrames([heartbeat(2, 1)])) pipe.a.write(frame);
+  await until('the next frame arrives', () => side.received.length === 1);
+  t.equal(side.transport.dropped.unsupported_message, 2);
+});

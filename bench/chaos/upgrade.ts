@@ -1,0 +1,312 @@
+import { join } from 'node:path';
+import { setTimeout as delay } from 'node:timers/promises';
+import { SUPPORTED_LEVEL } from '../../src/base/feature-level.js';
+import { countOf, numberOf, readOptions, refuse } from '../support/command-line.js';
+import { buildReleased, hasReleasedSource, RELEASED_COMMIT } from '../support/released.js';
+import { compileLoad, requireRoot, requireTools } from '../support/tools.js';
+import { bodyOf, call, closeConnections } from './api.js';
+import type { LoadReport } from './programs/http-load.js';
+import {
+  type CaseResult,
+  COMMON_HELP,
+  COMMON_OPTIONS,
+  commonFlags,
+  failuresIn,
+  Results,
+  type TestLab,
+  withLab,
+} from './test-lab.js';
+
+const PORT = 8080;
+/** In the order of their upgrade. The first leader is in the middle, so that either version may lead the other. */
+const MANAGERS = ['node2', 'node1', 'node3'];
+const WORKER = 'node4';
+const NODES = [...MANAGERS, WORKER];
+const WAIT_MS_MAX = 60_000;
+const CASES = ['release', 'restart'] as const;
+
+const HELP = `npm run chaos -- upgrade: rolling upgrades under load
+
+Three managers and a worker run one task each. Their agents are replaced one by one, while the published port of the
+other nodes is under load.
+
+  release  from ${RELEASED_COMMIT} to this version, as docs/operate.md describes it. The feature level must rise with the last
+           manager. The worker's task must keep running; only requests in progress when its agent stops may fail.
+  restart  from this version to itself. No task may be replaced and no request may fail.
+
+  --only LIST    ${CASES.join(',')}
+  --rounds N     repetitions of restart (default 20)
+  --rate N       new connections per second (default 1000)
+  --all-nodes    in restart, also send requests to the node whose agent is away
+${COMMON_HELP}
+Exit code 1: a case failed; 2: wrong arguments or a missing tool.
+`;
+
+function readFlags(args: string[]) {
+  const values = readOptions(
+    HELP,
+    {
+      ...COMMON_OPTIONS,
+      rounds: { type: 'string', default: '20' },
+      rate: { type: 'string', default: '1000' },
+      'all-nodes': { type: 'boolean', default: false },
+    },
+    args,
+  );
+  return {
+    ...commonFlags(values, CASES),
+    rounds: countOf('rounds', values.rounds),
+    rate: numberOf('rate', values.rate, { min: 1 }),
+    loadsAllNodes: values['all-nodes'],
+  };
+}
+type Flags = ReturnType<typeof readFlags>;
+
+interface Status {
+  readonly featureLevel?: { readonly current: number; readonly heldBackBy: readonly string[] };
+  readonly raft?: { readonly stateCheck?: { readonly equal: readonly string[] } };
+}
+
+interface Task {
+  readonly ID: string;
+  readonly Status: { readonly State: string; readonly ContainerStatus?: { readonly PID: number } };
+}
+
+interface Node {
+  readonly Status: { readonly State: string };
+  readonly ManagerStatus?: { readonly Reachability: string };
+}
+
+/** Polls until `look` gives a value that `holds`. */
+async function until<Value>(
+  what: string,
+  look: () => Promise<Value | undefined>,
+  holds: (value: Value) => boolean,
+): Promise<Value> {
+  const endMs = performance.now() + WAIT_MS_MAX;
+  for (;;) {
+    const value = await look();
+    if (value !== undefined && holds(value)) return value;
+    if (performance.now() > endMs)
+      throw new Error(`timed out until ${what}: ${JSON.stringify(value)?.slice(0, 2000)}`);
+    await delay(150);
+  }
+}
+
+class Upgrades {
+  readonly #test: TestLab;
+  readonly #flags: Flags;
+
+  constructor(test: TestLab, flags: Flags) {
+    this.#test = test;
+    this.#flags = flags;
+  }
+
+  async createService(): Promise<void> {
+    await this.#test.docker(
+      ...['service', 'create', '--detach', '--name', 'web', '--mode', 'global'],
+      ...['--env', 'SLOT={{.Node.Hostname}}', '--publish', `${PORT}:80`, '--restart-delay', '0s'],
+      ...['host', compileLoad('http-task'), '80'],
+    );
+    await this.#untilServing();
+  }
+
+  /** Managers of the released version replace the tasks of any agent that stops, so each is drained first. */
+  async upgradeManagers(): Promise<CaseResult> {
+    const reports: LoadReport[] = [];
+    for (const [position, node] of MANAGERS.entries()) {
+      const report = await this.#underLoad(node, async () => {
+        await this.#test.docker('node', 'update', '--availability', 'drain', node);
+        await this.#untilTasks(NODES.length - 1);
+        await this.#test.lab.stopAgent(node);
+        await this.#start(node);
+        await this.#test.docker('node', 'update', '--availability', 'active', node);
+      });
+      reports.push(report);
+      await this.#untilLevel(node, MANAGERS.length - 1 - position);
+    }
+    await this.#untilStatesEqual();
+    return resultOf('release, managers', reports, 0);
+  }
+
+  /** A released agent stops without notifying the other nodes. */
+  async upgradeWorker(): Promise<CaseResult> {
+    const before = await this.#untilTasks();
+    let stoppedMs = 0;
+    const report = await this.#underLoad(WORKER, async (nowMs) => {
+      await this.#test.lab.stopAgent(WORKER);
+      stoppedMs = nowMs();
+      await this.#start(WORKER);
+    });
+    const replaced = await this.#countReplaced(before);
+    const isGood = replaced === 0 && (report.new?.lastFailedMs ?? 0) <= stoppedMs;
+    return { ...resultOf('release, worker', [report], replaced), isGood, stoppedMs };
+  }
+
+  async restartAll(round: number): Promise<CaseResult> {
+    const before = await this.#untilTasks();
+    const reports: LoadReport[] = [];
+    for (const node of NODES) {
+      const report = await this.#underLoad(
+        this.#flags.loadsAllNodes ? undefined : node,
+        async () => {
+          await this.#test.lab.stopAgent(node);
+          await this.#start(node);
+        },
+      );
+      reports.push(report);
+    }
+    await this.#untilStatesEqual();
+    return resultOf(`restart ${round}`, reports, await this.#countReplaced(before));
+  }
+
+  /** The load lasts until all tasks answer again. @param spared Node whose published port gets no requests. */
+  async #underLoad(
+    spared: string | undefined,
+    work: (nowMs: () => number) => Promise<void>,
+  ): Promise<LoadReport> {
+    const targets = NODES.filter((node) => node !== spared).map((node) => this.#target(node));
+    const load = await this.#test.startLoad({ targets, rate: this.#flags.rate });
+    try {
+      await work(() => load.nowMs());
+      await this.#untilServing();
+    } catch (error) {
+      await load.stop();
+      throw error;
+    }
+    return load.stop();
+  }
+
+  async #start(node: string): Promise<void> {
+    await this.#test.lab.startAgent(node, { driver: this.#flags.driver });
+    const isBack = ({ Status, ManagerStatus }: Node) =>
+      Status.State === 'ready' && ManagerStatus?.Reachability !== 'unreachable';
+    for (const manager of MANAGERS)
+      await until(
+        `${manager} lists ${node} as ready`,
+        () => this.#get<Node[]>(manager, '/nodes'),
+        (nodes) => nodes.every(isBack),
+      );
+  }
+
+  async #untilServing(): Promise<void> {
+    for (const node of NODES) {
+      const urls = Array<string>(2 * NODES.length).fill(`http://${this.#target(node)}/`);
+      const curl = [
+        'curl',
+        '-sS',
+        '--noproxy',
+        '*',
+        '--fail-early',
+        '-m',
+        '3',
+        '-H',
+        'Connection: close',
+        ...urls,
+      ];
+      const answered = new Set<string>();
+      const look = async () => {
+        const text = await this.#test.on('node1', ...curl).catch(() => '');
+        for (const name of text.match(/^node\d/gm) ?? []) answered.add(name);
+        return [...answered];
+      };
+      await until(
+        `all tasks answer through ${node}`,
+        look,
+        ({ length }) => length === NODES.length,
+      );
+    }
+  }
+
+  /** @returns Id and process of each running task. */
+  #untilTasks(count = NODES.length): Promise<string[]> {
+    const look = async () =>
+      (await this.#get<Task[]>('node1', '/tasks'))
+        ?.filter(({ Status }) => Status.State === 'running')
+        .map(({ ID, Status }) => `${ID} ${Status.ContainerStatus?.PID}`);
+    return until(`${count} tasks run`, look, ({ length }) => length === count);
+  }
+
+  async #countReplaced(before: readonly string[]): Promise<number> {
+    const after = await this.#untilTasks();
+    return before.filter((task) => !after.includes(task)).length;
+  }
+
+  async #untilLevel(node: string, oldManagers: number): Promise<void> {
+    const level = oldManagers > 0 ? 1 : SUPPORTED_LEVEL;
+    await until(
+      `the feature level is ${level}, held back by ${oldManagers} managers`,
+      async () => (await this.#get<Status>(node, '/shoal/v1/status'))?.featureLevel,
+      ({ current, heldBackBy }) => current === level && heldBackBy.length === oldManagers,
+    );
+  }
+
+  async #untilStatesEqual(): Promise<void> {
+    await until(
+      'the managers have the same state',
+      async () => (await this.#get<Status>('node1', '/shoal/v1/status'))?.raft?.stateCheck,
+      ({ equal }) => equal.length === MANAGERS.length - 1,
+    );
+  }
+
+  #target(node: string): string {
+    return `${this.#test.address(node)}:${PORT}`;
+  }
+
+  async #get<Value>(node: string, path: string): Promise<Value | undefined> {
+    return bodyOf<Value>(await call(this.#test.lab.node(node).socket, 'GET', path));
+  }
+}
+
+function resultOf(name: string, reports: readonly LoadReport[], replaced: number): CaseResult {
+  const requests = reports.reduce((sum, report) => sum + (report.new?.count ?? 0), 0);
+  const failed = reports.reduce((sum, report) => sum + failuresIn(report), 0);
+  const slowestMs = Math.max(...reports.map((report) => report.new?.maxMs ?? 0));
+  const examples = reports.flatMap((report) => report.new?.failures.slice(0, 3) ?? []);
+  const summary = `${failed} of ${requests} requests failed, slowest ${slowestMs} ms`;
+  const text = [summary, ...(replaced > 0 ? [`${replaced} tasks replaced`] : []), ...examples].join(
+    '\n     ',
+  );
+  return {
+    name,
+    isGood: requests > 0 && failed + replaced === 0,
+    text,
+    requests,
+    failed,
+    replaced,
+    slowestMs,
+  };
+}
+
+export async function upgrade(args: string[]): Promise<void> {
+  const flags = readFlags(args);
+  const { cases, driver, keep } = flags;
+  const isFromRelease = cases.includes('release');
+  requireRoot();
+  requireTools(['ip', 'nsenter', 'docker', 'curl', 'cc', 'c++']);
+  if (isFromRelease && !hasReleasedSource())
+    refuse(`commit ${RELEASED_COMMIT} is missing: use a full git clone, or --only restart`);
+  const agents = isFromRelease
+    ? { command: [process.execPath, join(buildReleased(), 'dist/main.js')] }
+    : { driver };
+  const results = new Results(flags.json);
+  await withLab(
+    { nodes: NODES.length, managers: MANAGERS.length, keep, ...agents },
+    async (test) => {
+      const upgrades = new Upgrades(test, flags);
+      try {
+        await upgrades.createService();
+        if (isFromRelease) {
+          results.add(await upgrades.upgradeManagers());
+          results.add(await upgrades.upgradeWorker());
+        }
+        for (let round = 1; cases.includes('restart') && round <= flags.rounds; round++)
+          results.add(await upgrades.restartAll(round));
+      } catch (error) {
+        results.add({ name: 'upgrade', isGood: false, text: (error as Error).message });
+      }
+    },
+  );
+  closeConnections();
+  results.finish();
+}

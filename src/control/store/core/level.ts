@@ -1,0 +1,75 @@
+import { levelOf } from '../../../base/feature-level.js';
+import type { SwarmError } from '../../../base/swarm-error.js';
+import type { NodeDescription, NodeObject } from '../../../base/swarm-model.js';
+import type { CommandBody, Transaction } from './command.js';
+import { type CommandOf, change, clusterOf, type Decision } from './decision.js';
+import { precondition, unsupported } from './refuse.js';
+import { ONLY_ROW, type ReadonlyState } from './state.js';
+
+/** A rule that changes the result of an existing command applies only from a new level on. */
+export function clusterLevel(state: ReadonlyState): number {
+  return levelOf(state.row('cluster', ONLY_ROW));
+}
+
+/** Lowest level at which all managers understand a command. Every new kind, field and value belongs here. */
+function requiredLevel(command: CommandBody): number {
+  return command.kind === 'state_check' ? 2 : 1;
+}
+
+/** Why a command must stay out of the log: some manager could not apply it, and would stop. */
+export function levelRefusal(
+  state: ReadonlyState,
+  command: CommandBody | Transaction,
+): SwarmError | undefined {
+  for (const body of command.kind === 'transaction' ? command.commands : [command]) {
+    if (body.kind === 'cluster_level') {
+      const [obstacle] = levelObstacles(state, body.level);
+      if (obstacle !== undefined) return precondition(obstacle);
+    } else if (requiredLevel(body) > clusterLevel(state))
+      return unsupported(
+        `this change needs feature level ${requiredLevel(body)}, and the swarm has level ${clusterLevel(state)}: upgrade all managers`,
+      );
+  }
+  return undefined;
+}
+
+/** One sentence for each manager that keeps the swarm below `level`. */
+export function levelObstacles(state: ReadonlyState, level: number): string[] {
+  if (clusterLevel(state) >= level) return [];
+  return managersOf(state).flatMap(({ description, state: nodeState }) => {
+    const { hostname, engineVersion } = description;
+    if (levelOf(description) < level)
+      return `manager ${hostname} runs ${engineVersion}, which supports level ${levelOf(description)}: upgrade it`;
+    // It may return with an older version.
+    return nodeState === 'ready' ? [] : `manager ${hostname} is ${nodeState}: start or demote it`;
+  });
+}
+
+/** Includes nodes during their promotion or demotion. */
+function managersOf(state: ReadonlyState): NodeObject[] {
+  return [...state.rows('node')].filter(
+    ({ spec, manager }) => spec.role === 'manager' || manager !== undefined,
+  );
+}
+
+/** Keeps the cluster's version, so that a concurrent `swarm update` is not out of sequence. */
+export function raiseLevel(state: ReadonlyState, { level }: CommandOf<'cluster_level'>): Decision {
+  const cluster = clusterOf(state);
+  if (!(level > levelOf(cluster))) return { id: cluster.id, changes: [] };
+  for (const { description } of managersOf(state)) checkManagerLevel(description, level);
+  return {
+    id: cluster.id,
+    changes: [change(state, 'cluster', ONLY_ROW, { ...cluster, featureLevel: level })],
+  };
+}
+
+/** @throws SwarmError `SWARM_PRECONDITION` if the node cannot be a manager at this level. */
+export function checkManagerLevel(
+  node: Pick<NodeDescription, 'hostname' | 'featureLevel'>,
+  level: number,
+): void {
+  if (levelOf(node) < level)
+    throw precondition(
+      `node ${node.hostname} supports feature level ${levelOf(node)}, and managers of this swarm need level ${level}: upgrade it first`,
+    );
+}

@@ -1,0 +1,33 @@
+import t from 'tap';
+import { SUPPORTED_LEVEL } from '../../src/base/feature-level.js';
+import { levelRefusal } from '../../src/control/store/core/level.js';
+import { StoreMachine } from '../../src/control/store/core/machine.js';
+import { State } from '../../src/control/store/core/state.js';
+import { bodies } from '../control/store/core/commands.js';
+import { play, readLogs } from './golden-log.js';
+
+// If this fails, do not record the logs again: apply the new rule only from a new feature level on.
+for (let level = 1; level <= SUPPORTED_LEVEL; level++)
+  t.test(`commands of level ${level} give their recorded results`, async (t) => {
+    for (const golden of readLogs(level)) {
+      const { steps, snapshot } = play(StoreMachine, () =>
+        golden.steps.map(({ command }) => command),
+      );
+      const first = steps.findIndex(({ result }, i) => result !== golden.steps[i]?.result);
+      t.strictSame(steps[first], golden.steps[first], `${steps.length} commands`);
+      t.equal(snapshot, golden.snapshot, 'snapshot');
+    }
+  });
+
+t.test('level 1 allows exactly the commands that the released version applied', async (t) => {
+  const applied = readLogs(1).flatMap(({ steps }) =>
+    steps.filter(({ result }) => result.startsWith('changed')),
+  );
+  const allowed = Object.keys(bodies).filter(
+    (kind) => kind !== 'cluster_level' && !levelRefusal(new State(), { kind } as never),
+  );
+  t.strictSame(
+    [...new Set(applied.map(({ command }) => command.kind))].sort(),
+    [...allowed, 'transaction'].sort(),
+  );
+});

@@ -1,0 +1,78 @@
+/**
+ * Records the golden logs of a feature level; level 1 with the store of the released version:
+ * `node --import ./scripts/test-loader/typescript.mjs test/compatibility/record-logs.ts LEVEL`
+ */
+import { join } from 'node:path';
+import fc from 'fast-check';
+import { buildReleased } from '../../bench/support/released.js';
+import type { Command } from '../../src/control/store/core/command.js';
+import { levelRefusal } from '../../src/control/store/core/level.js';
+import { StoreMachine } from '../../src/control/store/core/machine.js';
+import { ONLY_ROW, type ReadonlyState } from '../../src/control/store/core/state.js';
+import { anyCommand } from '../control/store/core/commands.js';
+import { clusterCreate } from '../control/support.js';
+import { play, writeLogs } from './golden-log.js';
+
+const level = Number(process.argv[2]);
+const SEEDS = [1, 2, 3, 4];
+const COMMANDS = 1500;
+const PENDING = { state: 'pending', atMs: 1, message: 'pending' } as const;
+
+/** Removes a service's references to objects that do not exist. */
+function withoutDangling(state: ReadonlyState, command: Command): Command {
+  if ((command.kind !== 'service_create' && command.kind !== 'service_update') || !command.spec)
+    return command;
+  const { container, networks = [] } = command.spec.task;
+  const { secrets = [], configs = [] } = container;
+  const task = {
+    container: {
+      ...container,
+      secrets: secrets.filter((one) => state.secretByName(one.secretName) === one.secretId),
+      configs: configs.filter((one) => state.configByName(one.configName) === one.configId),
+    },
+    networks: networks.filter(({ target }) => state.row('network', target)),
+  };
+  const { name, mode } = state.row('service', command.id)?.spec ?? command.spec;
+  return { ...command, spec: { ...command.spec, name, mode, task } };
+}
+
+/** Makes a random command more likely to be accepted: current versions, and nodes of this level. */
+function fitted(state: ReadonlyState, command: Command): Command {
+  const specVersion = (id: string) => state.row('service', id)?.specVersion ?? 0;
+  if (command.kind === 'task_create')
+    return {
+      ...command,
+      task: { ...command.task, specVersion: specVersion(command.task.serviceId), status: PENDING },
+    };
+  if (command.kind === 'node_create' && level > 1) {
+    const description = { ...command.node.description, featureLevel: level };
+    return { ...command, node: { ...command.node, description } };
+  }
+  if ('specVersion' in command) return { ...command, specVersion: specVersion(command.id) };
+  if (!('version' in command)) return command;
+  const key = 'id' in command ? command.id : 'nodeId' in command ? command.nodeId : ONLY_ROW;
+  const tables = ['cluster', 'node', 'secret', 'config', 'service'] as const;
+  const [version = 0] = tables.flatMap((table) => state.row(table, key)?.version ?? []);
+  return { ...command, version };
+}
+
+function* commandsOf(state: ReadonlyState, seed: number): Generator<Command> {
+  yield { ...clusterCreate(), atMs: 0 };
+  if (level > 1) yield { kind: 'cluster_level', level, atMs: 0 };
+  for (const [atMs, body] of fc.sample(anyCommand, { seed, numRuns: COMMANDS }).entries()) {
+    const command = { ...body, atMs } as Command;
+    if (levelRefusal(state, command) || JSON.stringify(command).includes('cluster_level')) continue;
+    if (atMs % 4 === 0) yield command;
+    else if (!command.kind.endsWith('_remove'))
+      yield fitted(state, withoutDangling(state, command));
+  }
+}
+
+const Machine: typeof StoreMachine =
+  level === 1
+    ? (await import(join(buildReleased(), 'dist/machine.js'))).StoreMachine
+    : StoreMachine;
+writeLogs(
+  level,
+  SEEDS.map((seed) => play(Machine, ({ state }) => commandsOf(state, level * 100 + seed))),
+);
