@@ -20,7 +20,7 @@ import { type Started, start } from './start.js';
 import { Underlays } from './underlays.js';
 import { type VethRequest, Veths } from './veths.js';
 
-/** Time for a starting agent to learn its tables, before the entries of its predecessor are deleted. */
+/** The entries of an earlier agent are deleted this long after the start or the last adoption of a veth. */
 const SETTLE_MS = 30_000;
 /** Netlink does not announce every change of a route, such as a learned path MTU. */
 const REFRESH_INTERVAL_MS = 30_000;
@@ -49,6 +49,7 @@ export class KernelPath {
   readonly #staleFamilies = new Set<boolean>();
   #agentPorts = { agent_port4: 0, agent_port6: 0 };
   #work: Promise<void> = Promise.resolve();
+  #settling: NodeJS.Timeout | undefined;
   #failure: string | undefined;
   #hasIpsec = false;
   #isFrozen = false;
@@ -58,7 +59,7 @@ export class KernelPath {
     const { programs } = started;
     this.#started = started;
     this.#onBypass = options.onBypass;
-    this.#veths = new Veths(programs);
+    this.#veths = new Veths(programs, () => this.#settling?.refresh());
     this.#underlays = new Underlays(programs, (index) => this.#attach(index));
     this.#tables = new KernelTables(programs.maps, options.udpPort, (address) =>
       this.#underlays.routeTo(address),
@@ -94,11 +95,11 @@ export class KernelPath {
     const netns = openSync('/proc/self/ns/net', 'r');
     this.#stops.push(() => closeSync(netns));
     const link = attachSocketLookup(fds.select_socket, netns);
-    const settling = setTimeout(() => this.#queue((netlink) => this.#settle(netlink)), SETTLE_MS);
+    this.#settling = setTimeout(() => this.#queue((netlink) => this.#settle(netlink)), SETTLE_MS);
     const refreshing = setInterval(() => this.#refreshSoon(false, true), REFRESH_INTERVAL_MS);
     this.#stops.push(
       () => closeSync(link),
-      () => clearTimeout(settling),
+      () => clearTimeout(this.#settling),
       () => clearInterval(refreshing),
     );
     this.#stops.push(watchNetwork((change) => this.#onChange(change)));

@@ -26,13 +26,15 @@ export interface VethRequest {
 /** The veth pair and the TAP of each attachment on the kernel path, by port id. */
 export class Veths {
   readonly #programs: Programs;
+  readonly #onAdopt: () => void;
   readonly #ports = new Map<string, PortLinks & { readonly tag: string }>();
   /** Of the ports, and of those being opened. */
   readonly #tags = new Set<string>();
   readonly #namesToRemove: string[] = [];
   #removal: Promise<unknown> = Promise.resolve();
 
-  constructor(programs: Programs) {
+  constructor(programs: Programs, onAdopt: () => void) {
+    this.#onAdopt = onAdopt;
     this.#programs = programs;
   }
 
@@ -64,7 +66,8 @@ export class Veths {
       if (tag === undefined || this.#tags.has(tag)) return undefined;
       this.#tags.add(tag);
       try {
-        if (!inner)
+        if (inner) this.#onAdopt();
+        else
           await addVeth(
             netlink,
             { name: vethName(tag), mtuBytes: LINK_MTU_BYTES },
