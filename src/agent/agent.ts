@@ -80,7 +80,7 @@ async function runLocked(config: AgentConfig, load: () => AgentConfig): Promise<
     log.fatal({ error: error.message, stack: error.stack }, 'unrecoverable error');
     exitCode.request(1);
   };
-  const engine = await Engine.find(config, log);
+  const engine = await Engine.watch(config, log);
   const docker = {
     onRequest: (...request: Parameters<ApiServer['onRequest']>) => api.onRequest(...request),
     onUpgrade: (...request: Parameters<ApiServer['onUpgrade']>) => api.onUpgrade(...request),
@@ -117,7 +117,7 @@ async function runLocked(config: AgentConfig, load: () => AgentConfig): Promise<
   const networks =
     engine &&
     new EngineNetworks({
-      socketPath: engine.socketPath,
+      socketPath: () => engine.socketPath,
       owner: facts.id,
       dataDir: config.dataDir,
       node,

@@ -41,3 +41,4 @@ export type {
   TaskLogRecord,
 } from './wire/records.js';
 export { readServiceSpec } from './wire/service-requests.js';
+export { API_VERSION } from './wire/system-json.js';

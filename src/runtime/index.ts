@@ -14,6 +14,7 @@ export type {
 export { RuntimeError, type RuntimeErrorDetail } from './core/runtime-error.js';
 export { type ChecksReady, TaskChecks } from './core/task-checks.js';
 export type { EndpointState, PublishedTask } from './core/task-input.js';
+export type { EngineSocket } from './engine/index.js';
 export {
   EngineRuntime,
   type EngineRuntimeConfig,

@@ -117,7 +117,12 @@ const ANSWERS: Record<string, { readonly status?: number; readonly json: unknown
   'POST /networks/create': { status: 201, json: { Id: 'n1' } },
   'POST /networks/prune': { json: { NetworksDeleted: ['old'] } },
   'GET /version': {
-    json: { Version: '20.10', ApiVersion: '1.41', Components: [{ Name: 'Engine' }] },
+    json: {
+      Version: '20.10',
+      ApiVersion: '1.41',
+      MinAPIVersion: '1.12',
+      Components: [{ Name: 'Engine' }],
+    },
   },
   'GET /info': {
     json: {
@@ -135,11 +140,11 @@ const ANSWERS: Record<string, { readonly status?: number; readonly json: unknown
   'GET /new/thing': { json: { is: 'passed' } },
 };
 
-async function open(t: Test, networks?: ContainerNetworks) {
+async function open(t: Test, networks?: ContainerNetworks, state = { isAway: false }) {
   const engine = await new FakeEngine(t, 'engine').listen();
   const node = await new FakeEngine(t, 'node').listen();
   const containers: ContainerBackend = {
-    engine: () => engine.upstream(),
+    engine: () => engine.upstream(state),
     ...(networks && { networks }),
     findRemote: (ref) =>
       ref === 'web.1.abc' ? { nodeId: 'n2', containerId: 'full-id' } : undefined,
@@ -476,4 +481,74 @@ t.test("follows the engine's events after it restarts", async (t) => {
   t.equal(first?.get('since'), null);
   t.ok(Number(second?.get('since')) >= startedS);
   t.equal(second?.get('filters'), '{}');
+});
+
+t.test("answers with the swarm's part while the engine is away", async (t) => {
+  // An engine that has just stopped, and one that is known not to respond.
+  for (const isAway of [false, true]) {
+    const { engine, ask } = await open(t, undefined, { isAway });
+    if (!isAway) engine.close();
+    t.match((await ask('GET', '/info')).body, {
+      Swarm: { LocalNodeState: 'active' },
+      Warnings: [/the container engine does not respond/],
+    });
+    t.match(await ask('POST', '/networks/create', { Name: 'o', Driver: 'overlay' }), {
+      status: 201,
+    });
+    for (const path of [
+      '/version',
+      '/networks',
+      '/networks/o',
+      '/events?until=1',
+      '/containers/web.1.abc/json',
+    ])
+      t.equal((await ask('GET', `/v1.41${path}`)).status, 200, path);
+    t.equal((await ask('POST', '/networks/prune')).status, 200);
+    if (isAway) t.equal((await ask('GET', '/networks/unknown')).status, 404);
+    t.strictSame(engine.asked, []);
+  }
+});
+
+t.test('sends all events of an engine that starts after the request', async (t) => {
+  const state = { isAway: true };
+  const { engine, socketPath } = await open(t, undefined, state);
+  const client = request({ socketPath, path: '/v1.41/events' }).end();
+  t.teardown(() => client.destroy());
+  const [response] = await once(client, 'response');
+  const startedS = Date.now() / 1000;
+  state.isAway = false;
+  t.match(String(await once(response, 'data')), '"Type":"container"');
+  const since = Number(new URL(engine.asked[0]?.url ?? '', 'http://e').searchParams.get('since'));
+  t.ok(since > 0 && since <= startedS);
+});
+
+t.test("a network of the engine cannot take an overlay's name", async (t) => {
+  const { ask } = await open(t, new FakeNetworks());
+  for (const body of [{ Name: 'mesh' }, { name: 'mesh', driver: 'macvlan' }])
+    t.match(await ask('POST', '/networks/create', body), {
+      status: 409,
+      body: { message: 'network with name mesh already exists' },
+    });
+  t.equal(
+    (await ask('POST', '/networks/create', { Name: 'n-mesh' })).status,
+    201,
+    'an id is no name',
+  );
+});
+
+t.test('offers the API versions that both the agent and the engine serve', async (t) => {
+  for (const [apiVersion, offered] of [
+    ['1.41', '1.41'],
+    ['1.52', '1.45'],
+  ]) {
+    const state = { isAway: false, apiVersion };
+    const { ask } = await open(t, undefined, state);
+    t.equal((await ask('HEAD', '/_ping')).headers['api-version'], offered);
+    t.match((await ask('GET', '/version')).body, { ApiVersion: offered, MinAPIVersion: '1.24' });
+    for (const version of ['1.46', '1.52'])
+      t.match(await ask('GET', `/v${version}/services`), {
+        status: 400,
+        body: { message: /too new. Maximum supported API version is 1.45/ },
+      });
+  }
 });

@@ -10,6 +10,7 @@ import {
 } from '../../api/index.js';
 import { SwarmError } from '../../base/swarm-error.js';
 import {
+  type EngineSocket,
   SHORT_ID_CHARS,
   type ShownAttachment,
   shownInList,
@@ -39,7 +40,7 @@ const RELEVANT_EVENTS = /^(?:start|die|destroy|rename)$/;
 const SHARED_NAMESPACE = /^(?:host$|container:)/;
 
 export interface EngineNetworksOptions {
-  readonly socketPath: string;
+  readonly socketPath: EngineSocket;
   readonly owner: string;
   readonly dataDir: string;
   readonly node: SwarmNode;

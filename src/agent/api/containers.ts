@@ -1,4 +1,5 @@
 import {
+  API_VERSION,
   type ContainerBackend,
   type ContainerNetworks,
   HOP_HEADER,
@@ -26,7 +27,7 @@ export function createContainerBackend(
 ): ContainerBackend {
   const taskOf = (id: string) => localTask(node, id);
   return {
-    engine: () => engine,
+    engine: () => (engine?.socketPath === undefined ? undefined : engine),
     ...(networks && { networks }),
     ...(hostRuntime && { host: hostContainers(hostRuntime, taskOf) }),
     findRemote(ref) {
@@ -49,7 +50,7 @@ export function nodeUpstream(node: SwarmNode, nodeId: string, prefix: string): U
     nodeId,
     prefix,
     // That node lowers the version further if its engine is older.
-    apiVersion: '1.45',
+    apiVersion: API_VERSION,
     headers: { [HOP_HEADER]: '1' },
     async connect(signal) {
       const { active } = node;

@@ -2,94 +2,138 @@ import { existsSync, realpathSync } from 'node:fs';
 import { request } from 'node:http';
 import { connect } from 'node:net';
 import type { Duplex } from 'node:stream';
-import type { Upstream } from '../../api/index.js';
+import { API_VERSION, type Upstream } from '../../api/index.js';
 import type { AgentConfig } from './config.js';
 import type { Log } from './log.js';
 
 /** Default sockets of Docker and Podman, in order of preference. */
 const SOCKETS = ['/run/docker.sock', '/var/run/docker.sock', '/run/podman/podman.sock'];
-const PING_MS_MAX = 2_000;
-const RETRY_MS = 5_000;
-/** Assumed until the engine reports its version; supported by all current engines. */
-const DEFAULT_VERSION = '1.41';
+/** The agent's start waits for the first ping; later ones allow for a busy engine. */
+const FIRST_PING_MS_MAX = 2_000;
+const PING_MS_MAX = 5_000;
 
-/** The container engine of this host, to which the API forwards requests. */
+export interface EngineOptions {
+  /** Paths to try if none is configured. */
+  readonly sockets: readonly string[];
+  readonly pingIntervalMs: number;
+}
+
+type EngineConfig = Pick<AgentConfig, 'engineSocket' | 'socket'>;
+
+/**
+ * Watches the container engine of this host, which may be installed, stopped or upgraded at any time. The first engine
+ * that responds is kept: it has the containers.
+ */
 export class Engine implements Upstream {
   readonly name = 'the container engine';
   readonly prefix = '';
   readonly headers = {};
-  readonly socketPath: string;
-  #apiVersion: string | undefined;
+  readonly #config: EngineConfig;
+  readonly #options: EngineOptions;
+  readonly #log: Log;
+  readonly #listeners = new Set<() => void>();
+  #socketPath: string | undefined;
+  #apiVersion = API_VERSION;
+  #isAway = true;
+  #isClosed = false;
   #timer: NodeJS.Timeout | undefined;
 
-  private constructor(socketPath: string) {
-    this.socketPath = socketPath;
+  private constructor(config: EngineConfig, log: Log, options: EngineOptions) {
+    this.#config = config;
+    this.#options = options;
+    this.#log = log;
+    this.#socketPath = config.engineSocket;
   }
 
-  /** Returns the configured engine, or the first one that responds. */
-  static async find(
-    { engineSocket, socket }: Pick<AgentConfig, 'engineSocket' | 'socket'>,
+  /** @returns `undefined` if the configuration rules an engine out. */
+  static async watch(
+    config: EngineConfig,
     log: Log,
+    options: EngineOptions = { sockets: SOCKETS, pingIntervalMs: 1_000 },
   ): Promise<Engine | undefined> {
-    if (engineSocket === 'none') return undefined;
-    const candidates =
-      engineSocket === undefined ? SOCKETS.filter(isOther(socket)) : [engineSocket];
-    for (const path of candidates) {
-      const engine = new Engine(path);
-      const responds = await engine.#ping();
-      if (!responds && engineSocket === undefined) continue;
-      if (responds)
-        log.info({ socket: path, apiVersion: engine.#apiVersion }, 'container engine found');
-      else {
-        log.warn({ socket: path }, 'container engine does not respond, retrying');
-        engine.#pingLater();
-      }
-      return engine;
+    if (config.engineSocket === 'none') return undefined;
+    const engine = new Engine(config, log, options);
+    await engine.#check(FIRST_PING_MS_MAX);
+    if (engine.isAway && config.engineSocket !== undefined) engine.#warnAway();
+    return engine;
+  }
+
+  /** `undefined` while no engine is configured and none has been found. */
+  get socketPath(): string | undefined {
+    return this.#socketPath;
+  }
+
+  get apiVersion(): string {
+    return this.#apiVersion;
+  }
+
+  get isAway(): boolean {
+    return this.#isAway;
+  }
+
+  /** Calls `listener` when the engine goes away, returns, or changes its API version. */
+  onChange(listener: () => void): void {
+    this.#listeners.add(listener);
+  }
+
+  async connect(signal: AbortSignal): Promise<Duplex> {
+    if (this.#socketPath === undefined) throw new Error('none was found');
+    return connectUnix(this.#socketPath, signal);
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    clearTimeout(this.#timer);
+  }
+
+  async #check(timeoutMs: number): Promise<void> {
+    const version = await this.#ping(timeoutMs);
+    if (this.#isClosed) return;
+    const { pingIntervalMs } = this.#options;
+    this.#timer = setTimeout(() => void this.#check(PING_MS_MAX), pingIntervalMs).unref();
+    if (version === (this.#isAway ? undefined : this.#apiVersion)) return;
+    this.#isAway = version === undefined;
+    this.#apiVersion = version ?? this.#apiVersion;
+    if (this.#isAway) this.#warnAway();
+    else
+      this.#log.info({ socket: this.#socketPath, apiVersion: version }, 'container engine found');
+    for (const listener of this.#listeners) listener();
+  }
+
+  async #ping(timeoutMs: number): Promise<string | undefined> {
+    if (this.#socketPath !== undefined) return apiVersionAt(this.#socketPath, timeoutMs);
+    for (const path of this.#options.sockets.filter(isOther(this.#config.socket))) {
+      const version = await apiVersionAt(path, timeoutMs);
+      if (version === undefined) continue;
+      this.#socketPath = path;
+      return version;
     }
     return undefined;
   }
 
-  get apiVersion(): string {
-    return this.#apiVersion ?? DEFAULT_VERSION;
+  #warnAway(): void {
+    this.#log.warn({ socket: this.#socketPath }, 'container engine does not respond, retrying');
   }
+}
 
-  connect(signal: AbortSignal): Promise<Duplex> {
-    return connectUnix(this.socketPath, signal);
-  }
-
-  close(): void {
-    clearTimeout(this.#timer);
-  }
-
-  #pingLater(): void {
-    this.#timer = setTimeout(() => {
-      void this.#ping().then((responds) => {
-        if (!responds) this.#pingLater();
-      });
-    }, RETRY_MS);
-    this.#timer.unref();
-  }
-
-  /** Reads the engine's API version. @returns Whether it responded. */
-  #ping(): Promise<boolean> {
-    return new Promise((resolve) => {
-      const ping = request({
-        socketPath: this.socketPath,
-        path: '/_ping',
-        headers: { host: 'docker' },
-        timeout: PING_MS_MAX,
-        signal: AbortSignal.timeout(PING_MS_MAX),
-      });
-      ping.on('error', () => resolve(false));
-      ping.on('response', (response) => {
-        response.resume();
-        const version = response.headers['api-version'];
-        if (typeof version === 'string') this.#apiVersion = version;
-        resolve(typeof version === 'string');
-      });
-      ping.end();
+/** `undefined` if no engine responds. */
+function apiVersionAt(socketPath: string, timeoutMs: number): Promise<string | undefined> {
+  return new Promise((resolve) => {
+    const ping = request({
+      socketPath,
+      agent: false,
+      path: '/_ping',
+      headers: { host: 'docker' },
+      signal: AbortSignal.timeout(timeoutMs),
     });
-  }
+    ping.on('error', () => resolve(undefined));
+    ping.on('response', (response) => {
+      response.resume();
+      const version = response.headers['api-version'];
+      resolve(typeof version === 'string' ? version : undefined);
+    });
+    ping.end();
+  });
 }
 
 export function connectUnix(path: string, signal: AbortSignal): Promise<Duplex> {
@@ -104,5 +148,11 @@ export function connectUnix(path: string, signal: AbortSignal): Promise<Duplex> 
 }
 
 /** Excludes the agent's own socket, which may be installed at the path of an engine's. */
-const isOther = (own: string) => (path: string) =>
-  existsSync(path) && (!existsSync(own) || realpathSync(path) !== realpathSync(own));
+const isOther = (own: string) => (path: string) => {
+  try {
+    return existsSync(path) && (!existsSync(own) || realpathSync(path) !== realpathSync(own));
+  } catch {
+    // The socket was removed between the two calls.
+    return false;
+  }
+};

@@ -76,6 +76,8 @@ export class SwarmNode {
   #phase: Phase;
   #lastOperation: Promise<unknown> = Promise.resolve();
   readonly #role: ManagerRole;
+  /** The latest session; it exists before the swarm is active. */
+  #session: ManagerSession | undefined;
 
   constructor(options: SwarmNodeOptions) {
     this.#options = options;
@@ -93,6 +95,7 @@ export class SwarmNode {
       queue: (work) => this.#queue(work),
       isActive: (swarm) => this.active === swarm,
     });
+    options.runtimes.onChange(() => this.#session?.refreshRegistration());
     const saved = options.state.swarm;
     // Before `restore` runs: an `init` or `join` request may arrive first and must be refused.
     this.#phase =
@@ -421,6 +424,7 @@ export class SwarmNode {
       localManager: () => this.#local.address(localAddressOf(saved.listen)),
       extraManagers: () => this.#gossipedManagers(),
     });
+    this.#session = session;
     try {
       const assignments = await session.firstAssignments(FIRST_ASSIGNMENTS_MS);
       const swarm = await ActiveSwarm.open({

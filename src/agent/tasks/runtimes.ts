@@ -13,19 +13,38 @@ import type { Log } from '../host/log.js';
 
 /** Folder of container secrets, on tmpfs. The engine must see it at the same path. */
 const ENGINE_FILES = '/run/shoal/files';
+const DESCRIBE_RETRY_MS = 5_000;
 
-/** The runtimes of this node's tasks: the host runtime, and containers if there is an engine. */
+/** The runtimes of this node's tasks: the host runtime, and containers whenever an engine runs. */
 export class Runtimes {
   readonly all: readonly Runtime[];
-  readonly descriptions: readonly RuntimeDescription[];
+  readonly #engine: Engine | undefined;
+  readonly #log: Log;
+  /** Kept while a runtime is away: without the engine's labels, tasks with constraints on them would be evicted. */
+  readonly #descriptions = new Map<Runtime, RuntimeDescription>();
+  readonly #listeners = new Set<() => void>();
+  #retry: NodeJS.Timeout | undefined;
+  #isClosed = false;
 
-  private constructor(all: readonly Runtime[], descriptions: readonly RuntimeDescription[]) {
+  private constructor(all: readonly Runtime[], engine: Engine | undefined, log: Log) {
     this.all = all;
-    this.descriptions = descriptions;
+    this.#engine = engine;
+    this.#log = log;
+    engine?.onChange(() => void this.#describe());
   }
 
+  /** The runtimes that can start tasks now. */
   get kinds(): readonly Runtime['kind'][] {
-    return this.all.map(({ kind }) => kind);
+    return this.#available().map(({ kind }) => kind);
+  }
+
+  get descriptions(): readonly RuntimeDescription[] {
+    return [...this.#descriptions.values()];
+  }
+
+  /** Calls `listener` when `kinds` or `descriptions` may have changed. */
+  onChange(listener: () => void): void {
+    this.#listeners.add(listener);
   }
 
   /**
@@ -34,8 +53,8 @@ export class Runtimes {
    * @param descriptors File descriptor limits of host commands, if they differ from the agent's.
    */
   static async open(
-    config: AgentConfig,
-    facts: StaticFacts,
+    config: Pick<AgentConfig, 'dataDir'>,
+    facts: Pick<StaticFacts, 'id'>,
     engine: Engine | undefined,
     descriptors: DescriptorLimits | undefined,
     log: Log,
@@ -49,27 +68,41 @@ export class Runtimes {
       log.error({ error: (error as Error).message }, 'opening the host runtime failed');
     }
     if (engine !== undefined) {
-      const { socketPath } = engine;
+      const socketPath = () => engine.socketPath;
       const filesDir = join(ENGINE_FILES, facts.id);
       // The variable that dockerd reads.
       const prefersLocalImages = process.env['DOCKER_SERVICE_PREFER_OFFLINE_IMAGE'] === '1';
       const engineConfig = { socketPath, owner: facts.id, filesDir, prefersLocalImages };
       all.push(new EngineRuntime(engineConfig, part));
     }
-    const descriptions: RuntimeDescription[] = [];
-    for (const runtime of all) {
-      try {
-        descriptions.push(await runtime.describe());
-      } catch (error) {
-        const detail = { runtime: runtime.kind, error: (error as Error).message };
-        log.warn(detail, 'describing a runtime failed');
-      }
-    }
-    return new Runtimes(all, descriptions);
+    const runtimes = new Runtimes(all, engine, log);
+    await runtimes.#describe();
+    return runtimes;
   }
 
   /** Tasks keep running. */
   async close(): Promise<void> {
+    this.#isClosed = true;
+    clearTimeout(this.#retry);
     await Promise.allSettled(this.all.map((runtime) => runtime.close()));
+  }
+
+  #available(): readonly Runtime[] {
+    return this.all.filter(({ kind }) => kind !== 'engine' || this.#engine?.isAway === false);
+  }
+
+  async #describe(): Promise<void> {
+    for (const runtime of this.#available()) {
+      try {
+        this.#descriptions.set(runtime, await runtime.describe());
+      } catch (error) {
+        if (this.#isClosed) return;
+        const detail = { runtime: runtime.kind, error: (error as Error).message };
+        this.#log.warn(detail, 'describing a runtime failed');
+        clearTimeout(this.#retry);
+        this.#retry = setTimeout(() => void this.#describe(), DESCRIBE_RETRY_MS).unref();
+      }
+    }
+    for (const listener of this.#listeners) listener();
   }
 }

@@ -1,8 +1,10 @@
 import { once } from 'node:events';
-import type { ServerResponse } from 'node:http';
+import type { IncomingMessage, ServerResponse } from 'node:http';
 import { setTimeout as delay } from 'node:timers/promises';
+import { compareVersions } from '../core/version.js';
 import {
   infoWithContainerCounts,
+  infoWithoutEngine,
   isOverlayRequest,
   isSandboxEvent,
   mergedInfo,
@@ -10,10 +12,13 @@ import {
   mergedVersion,
   SANDBOX_LABEL,
 } from '../wire/engine-json.js';
+import { ApiError } from '../wire/errors.js';
+import { asObject } from '../wire/json-values.js';
 import { engineRequest } from '../wire/member-names.js';
+import { API_VERSION_MIN } from '../wire/system-json.js';
 import { type Call, json, type Reply, type Route } from './call.js';
 import { parseTimeMs } from './time-parameter.js';
-import { linesOf, requestJson, requestStream, type Upstream } from './upstream.js';
+import { linesOf, optionalJson, requestStream, type Upstream } from './upstream.js';
 
 /** Delay before the engine's events are requested again. */
 const RECONNECT_MS = 500;
@@ -24,6 +29,7 @@ export interface MergeOptions {
   apiVersion(): string;
   /** States of the host runtime's tasks. */
   taskStates(): Promise<readonly string[]>;
+  hasOverlay(name: string): boolean;
   /** Forwards the request to the engine; `body` replaces one that was already read. */
   forward(body?: unknown): Reply;
 }
@@ -34,6 +40,7 @@ type Merge = (route: Route, call: Call, engine: Upstream) => Reply | Promise<Rep
 export function mergeWithEngine(route: Route, options: MergeOptions): Route {
   const name = `${route.method} ${route.path}`;
   if (name === 'GET /info') return { ...route, handle: (call) => info(route, call, options) };
+  if (name === 'GET /events') return { ...route, handle: (call) => events(route, call, options) };
   const merge = mergesOf(options)[name];
   if (merge === undefined) return route;
   return {
@@ -45,31 +52,43 @@ export function mergeWithEngine(route: Route, options: MergeOptions): Route {
   };
 }
 
-const mergesOf = ({ apiVersion, forward }: MergeOptions): Readonly<Record<string, Merge>> => ({
+const mergesOf = ({
+  apiVersion,
+  hasOverlay,
+  forward,
+}: MergeOptions): Readonly<Record<string, Merge>> => ({
   'GET /version': async (route, call, engine) =>
     merged(
       await route.handle(call),
-      await requestJson(engine, { path: '/version' }),
-      (own, theirs) => mergedVersion(own, theirs, apiVersion()),
+      await optionalJson(engine, { path: '/version' }),
+      (own, theirs) => mergedVersion(own, theirs, apiVersion(), oldestVersion(theirs)),
     ),
-  'GET /events': events,
   'GET /networks': async (route, call, engine) =>
-    merged(await route.handle(call), await requestJson(engine, { path: call.url }), concatenated),
-  'GET /networks/:id': (route, call) => swarmNetworkFirst(route, call, forward),
+    merged(await route.handle(call), await optionalJson(engine, { path: call.url }), concatenated),
+  'GET /networks/:id': (route, call, engine) =>
+    engine.isAway === true ? route.handle(call) : swarmNetworkFirst(route, call, forward),
   'DELETE /networks/:id': (route, call) => swarmNetworkFirst(route, call, forward),
   'POST /networks/create': async (route, call) => {
     const body = engineRequest(await call.body());
-    return isOverlayRequest(body)
-      ? route.handle({ ...call, body: async () => body })
-      : forward(body);
+    if (isOverlayRequest(body)) return route.handle({ ...call, body: async () => body });
+    const name = asObject(body)['Name'];
+    if (typeof name === 'string' && hasOverlay(name))
+      throw new ApiError({ code: 'API_CONFLICT' }, `network with name ${name} already exists`);
+    return forward(body);
   },
   'POST /networks/prune': async (route, call, engine) =>
     merged(
       await route.handle(call),
-      await requestJson(engine, { method: 'POST', path: call.url }),
+      await optionalJson(engine, { method: 'POST', path: call.url }),
       mergedPrune,
     ),
 });
+
+/** Oldest API version that both this agent and the engine support. */
+function oldestVersion(engineVersion: unknown): string {
+  const theirs = String(asObject(engineVersion)['MinAPIVersion'] ?? API_VERSION_MIN);
+  return compareVersions(theirs, API_VERSION_MIN) > 0 ? theirs : API_VERSION_MIN;
+}
 
 /** `GET /info`, whose container counts include host tasks and exclude sandboxes, as `docker ps` does. */
 async function info(route: Route, call: Call, options: MergeOptions): Promise<Reply> {
@@ -78,11 +97,13 @@ async function info(route: Route, call: Call, options: MergeOptions): Promise<Re
   if (own.kind !== 'json') return own;
   const tasks = await options.taskStates();
   if (engine === undefined) return json(infoWithContainerCounts(own.value, tasks, []));
-  const both = merged(own, await requestJson(engine, { path: '/info' }), mergedInfo);
+  const theirs = await optionalJson(engine, { path: '/info' });
+  if (theirs === undefined)
+    return json(infoWithContainerCounts(infoWithoutEngine(own.value), tasks, []));
   const filters = encodeURIComponent(JSON.stringify({ label: [SANDBOX_LABEL] }));
   const path = `/containers/json?all=1&filters=${filters}`;
-  const { json: sandboxes } = await requestJson(engine, { path });
-  return both.kind === 'json' ? json(infoWithContainerCounts(both.value, tasks, sandboxes)) : both;
+  const sandboxes = await optionalJson(engine, { path });
+  return json(infoWithContainerCounts(mergedInfo(own.value, theirs), tasks, sandboxes));
 }
 
 /** Tries the swarm's networks, then the engine's. */
@@ -101,52 +122,74 @@ async function swarmNetworkFirst(
   }
 }
 
-async function events(route: Route, call: Call, engine: Upstream): Promise<Reply> {
+async function events(route: Route, call: Call, options: MergeOptions): Promise<Reply> {
   const own = await route.handle(call);
   if (own.kind !== 'stream') return own;
   return {
     kind: 'stream',
     open: (response, closing) =>
-      own.open(response, closing, () => followEngine(engine, call, response)),
+      own.open(response, closing, () => followEngine(options, call, response)),
   };
 }
 
-/** Writes the engine's events until the requested time. Reconnects when the engine restarts. */
-async function followEngine(engine: Upstream, call: Call, response: ServerResponse): Promise<void> {
+/** Writes the engine's events until the requested time, also of an engine that starts or restarts later. */
+async function followEngine(
+  options: MergeOptions,
+  call: Call,
+  response: ServerResponse,
+): Promise<void> {
   const until = call.query.get('until') ?? '';
   const untilMs = parseTimeMs(until, call.nowMs) ?? Number.POSITIVE_INFINITY;
   const closed = new AbortController();
   response.once('close', () => closed.abort());
-  const query = new URLSearchParams(call.query);
+  const { signal } = closed;
+  const pathSince = (atMs: number) => {
+    const query = new URLSearchParams(call.query);
+    query.set('since', (atMs / 1000).toFixed(3));
+    return `${call.url.split('?', 1)[0]}?${query}`;
+  };
   let path = call.url;
-  while (!closed.signal.aborted) {
-    try {
-      const answer = await requestStream(engine, { path }, closed.signal);
-      if (answer.statusCode !== 200) {
-        answer.destroy();
-        return;
-      }
-      for await (const line of linesOf(answer)) {
-        if (isSandboxEvent(line) || !response.writable) continue;
-        if (!response.write(`${line}\n`)) await once(response, 'drain', { signal: closed.signal });
-      }
-    } catch {
-      // The engine is unreachable: the swarm's events continue.
+  while (!signal.aborted) {
+    const engine = options.engine();
+    const answer =
+      engine === undefined || engine.isAway === true
+        ? undefined
+        : await requestStream(engine, { path }, signal).catch(() => undefined);
+    if (answer?.statusCode === 200) {
+      await copyEvents(answer, response, signal);
+      path = pathSince(Date.now());
+    } else if (answer !== undefined) {
+      answer.destroy();
+      return;
+    } else if (path === call.url && !call.query.get('since')) path = pathSince(call.nowMs);
+    const leftMs = untilMs - Date.now();
+    if (leftMs <= 0) return;
+    await delay(Math.min(leftMs, RECONNECT_MS), undefined, { signal }).catch(() => undefined);
+  }
+}
+
+async function copyEvents(
+  answer: IncomingMessage,
+  response: ServerResponse,
+  signal: AbortSignal,
+): Promise<void> {
+  try {
+    for await (const line of linesOf(answer)) {
+      if (isSandboxEvent(line) || !response.writable) continue;
+      if (!response.write(`${line}\n`)) await once(response, 'drain', { signal });
     }
-    if (Date.now() >= untilMs) return;
-    query.set('since', String(Date.now() / 1000));
-    path = `${call.url.split('?', 1)[0]}?${query}`;
-    await delay(RECONNECT_MS, undefined, { signal: closed.signal }).catch(() => undefined);
+  } catch {
+    // The engine has stopped: the swarm's events continue.
   }
 }
 
 /** If the engine fails, the swarm's part is the answer. */
 function merged(
   own: Reply,
-  { status, json: theirs }: { readonly status: number; readonly json: unknown },
+  theirs: unknown,
   merge: (own: unknown, theirs: unknown) => unknown,
 ): Reply {
-  if (own.kind !== 'json' || status !== 200 || theirs === undefined) return own;
+  if (own.kind !== 'json' || theirs === undefined) return own;
   return json(merge(own.value, theirs), own.status);
 }
 

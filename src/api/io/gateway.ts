@@ -10,7 +10,7 @@ import { mergeWithEngine } from './engine-merge.js';
 import { HostRoutes } from './host-routes.js';
 import { readJson } from './http.js';
 import { OverlayContainers } from './overlay-containers.js';
-import { forward, requestJson, splice, type Upstream } from './upstream.js';
+import { forward, optionalJson, requestJson, splice, type Upstream } from './upstream.js';
 
 /** Exec ids on other nodes remembered, to route requests about them. */
 const EXECS_MAX = 4_096;
@@ -62,6 +62,7 @@ export class Gateway {
       engine: () => this.#engine,
       apiVersion: () => this.apiVersion,
       taskStates: async () => (await this.#host?.states()) ?? [],
+      hasOverlay: (name) => this.#containers?.networks?.overlay(name)?.name === name,
       forward: (body) => this.#forward(body),
     });
   }
@@ -187,8 +188,7 @@ export class Gateway {
     const engine = this.#engine;
     if ((await this.#host?.find(ref)) !== undefined) return true;
     if (engine === undefined) return false;
-    const { status } = await requestJson(engine, { path: `/containers/${ref}/json` });
-    return status === 200;
+    return (await optionalJson(engine, { path: `/containers/${ref}/json` })) !== undefined;
   }
 
   /** Remembers the node of the new exec: later requests have only its id. */

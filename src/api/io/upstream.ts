@@ -22,6 +22,8 @@ export interface Upstream {
   readonly headers: Readonly<Record<string, string>>;
   /** Newest supported API version. */
   readonly apiVersion: string;
+  /** It did not respond to the last ping: a request may hang. */
+  readonly isAway?: boolean;
   connect(signal: AbortSignal): Promise<Duplex>;
 }
 
@@ -111,6 +113,13 @@ export async function requestJson(
   } catch (error) {
     throw unreachableUpstream(upstream, error);
   }
+}
+
+/** The body of a successful response; `undefined` if the upstream is away or fails. */
+export async function optionalJson(upstream: Upstream, request: UpstreamRequest): Promise<unknown> {
+  if (upstream.isAway === true) return undefined;
+  const answer = await requestJson(upstream, request).catch(() => undefined);
+  return answer?.status === 200 ? answer.json : undefined;
 }
 
 export interface UpstreamRequest {

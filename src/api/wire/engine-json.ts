@@ -42,6 +42,14 @@ export function mergedInfo(own: unknown, engine: unknown): unknown {
   };
 }
 
+/** The agent's info, with the reason why the engine's part is missing. */
+export function infoWithoutEngine(own: unknown): unknown {
+  const ours = asObject(own);
+  const warning =
+    'WARNING: the container engine does not respond: this node starts no containers until it does';
+  return { ...ours, Warnings: [...asList(ours['Warnings']), warning] };
+}
+
 /**
  * Corrects the container counts to match `docker ps -a`.
  *
@@ -74,14 +82,19 @@ export function infoWithContainerCounts(
 }
 
 /** Adds Shoal to the engine's components. */
-export function mergedVersion(own: unknown, engine: unknown, apiVersion: string): unknown {
+export function mergedVersion(
+  own: unknown,
+  engine: unknown,
+  apiVersion: string,
+  minApiVersion: string,
+): unknown {
   const ours = asObject(own);
   const theirs = asObject(engine);
   const [self] = asList(ours['Components']);
   return {
     ...theirs,
     ApiVersion: apiVersion,
-    MinAPIVersion: theirs['MinAPIVersion'] ?? ours['MinAPIVersion'],
+    MinAPIVersion: minApiVersion,
     Components: [...asList(theirs['Components']), { ...asObject(self), Name: 'Shoal' }],
   };
 }

@@ -1,3 +1,4 @@
+export type { EngineSocket } from './io/engine-client.js';
 export { EngineRuntime, type EngineRuntimeConfig } from './io/engine-runtime.js';
 export {
   type UserContainer,

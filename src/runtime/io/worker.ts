@@ -182,6 +182,7 @@ export class TaskWorker {
   #stop(): void {
     this.#driver.stop();
     this.#closing.abort();
+    for (const wake of this.#listNow.values()) wake();
     for (const end of this.#unsubscribe) end();
     for (const controller of this.#preparing.values()) controller.abort();
   }
@@ -193,8 +194,7 @@ export class TaskWorker {
       const waitMs = isListed ? LIST_INTERVAL_MS : LIST_RETRY_MS;
       const early = new AbortController();
       this.#listNow.set(runtime.kind, () => early.abort());
-      const end = AbortSignal.any([signal, early.signal]);
-      await delay(waitMs, undefined, { signal: end, ref: false }).catch(() => undefined);
+      await delay(waitMs, undefined, { signal: early.signal, ref: false }).catch(() => undefined);
     }
   }
 

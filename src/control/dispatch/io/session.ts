@@ -151,6 +151,8 @@ export class Session {
   /** Overrides the next wait before a connection. */
   #retryMs: number | undefined;
   #isReopening = false;
+  /** The registration may have changed between hello and welcome. */
+  #isRegistrationDue = false;
   #timer: NodeJS.Timeout | undefined;
   /** Last logged cause of a failed connection. */
   #loggedCause: string | undefined;
@@ -268,6 +270,7 @@ export class Session {
 
   /** Sends the node's current description and addresses. */
   refreshRegistration(): void {
+    this.#isRegistrationDue = !this.#isOpen;
     if (this.#isOpen)
       this.#send({ kind: 'registration', registration: this.#config.registration() });
   }
@@ -482,6 +485,7 @@ export class Session {
     if (!this.#isStale) this.#choice.startRound();
     this.#beat();
     for (const [request, { message }] of this.#pending) this.#send({ request, ...message });
+    if (this.#isRegistrationDue) this.refreshRegistration();
     this.#reports.resume();
     this.#notify();
   }

@@ -25,6 +25,9 @@ export class EngineError extends Error {
   }
 }
 
+/** Path of the engine's socket, or a function that returns it once an engine has been found. */
+export type EngineSocket = string | (() => string | undefined);
+
 export interface EngineCall {
   readonly method?: 'GET' | 'POST' | 'PUT' | 'DELETE';
   readonly path: string;
@@ -42,13 +45,20 @@ export interface EngineCall {
  * blocking tasks.
  */
 export class EngineClient {
-  readonly socketPath: string;
+  readonly #socket: EngineSocket;
   readonly #agent: Agent;
   #version: Promise<string> | undefined;
 
-  constructor(socketPath: string) {
-    this.socketPath = socketPath;
+  constructor(socket: EngineSocket) {
+    this.#socket = socket;
     this.#agent = new Agent({ keepAlive: true, maxFreeSockets: 8 });
+  }
+
+  /** @throws EngineError */
+  socketPath(): string {
+    const path = typeof this.#socket === 'string' ? this.#socket : this.#socket();
+    if (path === undefined) throw unreachable(new Error('none was found'));
+    return path;
   }
 
   close(): void {
@@ -79,6 +89,8 @@ export class EngineClient {
     const { msMax = CALL_MS_MAX } = call;
     const timer = setTimeout(() => head.abort(), msMax);
     try {
+      // Fails first while the engine is away: each `AbortSignal.any` leaves a reference in a long-lived signal.
+      await this.#prefix(head.signal);
       return await this.#send(call, AbortSignal.any([head.signal, call.signal]));
     } finally {
       clearTimeout(timer);
@@ -124,7 +136,7 @@ export class EngineClient {
   async #request(path: string, call: EngineCall, signal: AbortSignal): Promise<IncomingMessage> {
     const body = call.json === undefined ? call.bytes : JSON.stringify(call.json);
     const sent = request({
-      socketPath: this.socketPath,
+      socketPath: this.socketPath(),
       agent: this.#agent,
       method: call.method ?? 'GET',
       path,

@@ -37,7 +37,7 @@ import {
   versionJson,
 } from '../wire/inspect-json.js';
 import { SHORT_ID_CHARS } from '../wire/user-container.js';
-import { EngineClient, EngineError, WORK_MS_MAX } from './engine-client.js';
+import { EngineClient, EngineError, type EngineSocket, WORK_MS_MAX } from './engine-client.js';
 import { EngineEvents } from './engine-events.js';
 import { readLog } from './engine-log.js';
 import { Images, SANDBOX_IMAGE } from './images.js';
@@ -53,7 +53,7 @@ const KILL_MS_MAX = 30_000;
 const CHANGES = /^(?:start|die|stop|kill|oom|destroy|pause|unpause|health_status.*)$/;
 
 export interface EngineRuntimeConfig {
-  readonly socketPath: string;
+  readonly socketPath: EngineSocket;
   /** Distinguishes this agent's containers from those of other agents on the same engine. */
   readonly owner: string;
   /** Folder for secrets and configs; the engine must see it at the same path. */
@@ -102,7 +102,8 @@ export class EngineRuntime implements Runtime {
         const id = attributes[TASK_LABEL];
         if (id !== undefined && CHANGES.test(action)) void this.#refresh(id as TaskId);
       },
-      onLost: (reason) => log.warn({ reason, socket: config.socketPath }, 'engine connection lost'),
+      onLost: (reason) =>
+        log.warn({ reason, socket: this.#client.socketPath() }, 'engine connection lost'),
     });
     this.#events.start({ [OWNER_LABEL]: config.owner });
   }
@@ -125,7 +126,7 @@ export class EngineRuntime implements Runtime {
           return equals < 0 ? [label, ''] : [label.slice(0, equals), label.slice(equals + 1)];
         }),
       ),
-      engineSocket: this.#config.socketPath,
+      engineSocket: this.#client.socketPath(),
     };
   }
 

@@ -2,7 +2,7 @@ import { readFile, writeFile } from 'node:fs/promises';
 import { z } from 'zod';
 import { inspectJson, listJson } from '../wire/inspect-json.js';
 import { type SandboxOptions, USER_OWNER_LABEL, userSandboxJson } from '../wire/user-container.js';
-import { EngineClient, EngineError, WORK_MS_MAX } from './engine-client.js';
+import { EngineClient, EngineError, type EngineSocket, WORK_MS_MAX } from './engine-client.js';
 import { type EngineEvent, EngineEvents } from './engine-events.js';
 import { Images, SANDBOX_IMAGE } from './images.js';
 import { type Sandbox, startSandbox } from './sandbox.js';
@@ -20,7 +20,7 @@ export interface UserContainer {
 }
 
 export interface UserContainersConfig {
-  readonly socketPath: string;
+  readonly socketPath: EngineSocket;
   readonly owner: string;
 }
 

@@ -1,0 +1,69 @@
+import { join } from 'node:path';
+import t, { type Test } from 'tap';
+import { Engine } from '../../../src/agent/host/engine.js';
+import { openLog } from '../../../src/agent/host/log.js';
+import { Runtimes } from '../../../src/agent/tasks/runtimes.js';
+import { FakeEngine } from '../../support/fake-engine.js';
+
+const log = openLog({ logLevel: 'silent' } as never);
+
+function fakeEngine(t: Test): FakeEngine {
+  const fake: FakeEngine = new FakeEngine(({ path }) => ({
+    json:
+      path === '/containers/json'
+        ? []
+        : { Version: '1', Arch: 'amd64', Plugins: {}, Labels: [`api=${fake.apiVersion}`] },
+  }));
+  t.teardown(() => fake.remove());
+  return fake;
+}
+
+async function watch(t: Test, sockets: readonly string[], socket: string): Promise<Engine> {
+  const config = { engineSocket: undefined, socket };
+  const engine = (await Engine.watch(config, log, { sockets, pingIntervalMs: 10 })) as Engine;
+  // The timer of the pings does not keep the process alive.
+  const alive = setInterval(() => undefined, 1_000);
+  t.teardown(() => {
+    clearInterval(alive);
+    engine.close();
+  });
+  return engine;
+}
+
+t.test('follows an engine that starts later, stops, and returns upgraded', async (t) => {
+  const [other, fake] = [fakeEngine(t), fakeEngine(t)];
+  const engine = await watch(t, [other.socketPath, fake.socketPath], join(fake.dir, 'own'));
+  const runtimes = await Runtimes.open({ dataDir: fake.dir }, { id: 'a' }, engine, undefined, log);
+  t.teardown(() => runtimes.close());
+  const after = (change: Promise<void>) =>
+    Promise.all([change, new Promise<void>((resolve) => runtimes.onChange(resolve))]);
+  const announced = () => [
+    runtimes.kinds.includes('engine'),
+    runtimes.descriptions.at(-1)?.labels['api'],
+  ];
+  const list = async () => runtimes.all.find(({ kind }) => kind === 'engine')?.list();
+
+  t.equal(engine.socketPath, undefined);
+  t.strictSame(announced(), [false, undefined]);
+  await t.rejects(list(), { code: 'RUNTIME_UNAVAILABLE' });
+
+  await after(fake.start());
+  t.strictSame(announced(), [true, '1.41']);
+  t.strictSame(await list(), []);
+
+  await other.start();
+  await after(fake.stop());
+  t.strictSame(announced(), [false, '1.41'], 'labels remain; another engine is not adopted');
+
+  [fake.apiVersion, fake.minApiVersion] = ['1.52', '1.44'];
+  await after(fake.start());
+  t.strictSame(announced(), [true, '1.52']);
+  t.equal(engine.apiVersion, '1.52');
+  t.strictSame(await list(), []);
+});
+
+t.test("does not take the agent's own socket for an engine", async (t) => {
+  const own = fakeEngine(t);
+  await own.start();
+  t.equal((await watch(t, [own.socketPath], own.socketPath)).socketPath, undefined);
+});
