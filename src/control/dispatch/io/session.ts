@@ -215,8 +215,9 @@ export class Session {
     });
   }
 
-  /** Called once, when the session has ended for good. */
+  /** Called once, when the session has ended for good; at once if it already has. */
   onEnd(listener: (end: SessionEnd) => void): () => void {
+    if (this.#end !== undefined) listener(this.#end);
     this.#endListeners.add(listener);
     return () => this.#endListeners.delete(listener);
   }
