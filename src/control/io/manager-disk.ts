@@ -30,8 +30,13 @@ export function openVault(dataDir: string, unlockKey?: string): Promise<KeyStore
   return KeyStore.open(vaultPath(dataDir), unlockKey);
 }
 
-export function openStorage(dataDir: string, keys: KeyStore, log: Logger): Promise<DiskStorage> {
-  return openRaftStorage({ dir: folderOf(dataDir), keys, log });
+export function openStorage(
+  dataDir: string,
+  keys: KeyStore,
+  log: Logger,
+  oldSnapshots?: () => number,
+): Promise<DiskStorage> {
+  return openRaftStorage({ dir: folderOf(dataDir), keys, log, oldSnapshots });
 }
 
 /** A random number below 2^47. */

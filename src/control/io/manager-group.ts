@@ -237,7 +237,11 @@ export class ManagerGroup {
     });
     let storage: DiskStorage | undefined;
     try {
-      storage = await openStorage(options.dataDir, parts.vault, options.log);
+      // No snapshot is removed while the setting is unknown.
+      const oldSnapshots = () =>
+        group?.replica.state.row('cluster', ONLY_ROW)?.spec.raft.keepOldSnapshots ??
+        Number.POSITIVE_INFINITY;
+      storage = await openStorage(options.dataDir, parts.vault, options.log, oldSnapshots);
       const replica = await Replica.open({
         raftId: parts.member.raftId,
         storage,

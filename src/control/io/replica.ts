@@ -19,6 +19,7 @@ import {
   encodeBatch,
   type HistoryEntry,
   levelRefusal,
+  ONLY_ROW,
   type ReadonlyState,
   type StateSnapshot,
   StoreMachine,
@@ -101,6 +102,7 @@ export class Replica {
     const raft = await RaftNode.open({
       id: config.raftId as Member['id'],
       storage: config.storage,
+      snapshotEntries: () => machine.state.row('cluster', ONLY_ROW)?.spec.raft.snapshotInterval,
       machine: {
         apply: ({ index, data }): EntryResult => ({
           index,

@@ -33,8 +33,8 @@ export interface RaftNodeConfig {
   readonly electionTimeoutMs?: number;
   /** Default 100. */
   readonly heartbeatMs?: number;
-  /** Entries, or bytes of entries, after which a snapshot is taken. Defaults 10,000 and 64 MiB. */
-  readonly snapshotEntries?: number;
+  /** Entries, or bytes of entries, after which a snapshot is taken. Defaults 10,000 and 64 MiB. A function is called for each decision. */
+  readonly snapshotEntries?: number | (() => number | undefined);
   readonly snapshotBytes?: number;
   /** Entries kept in the log before a snapshot, for slow followers. Default 500. */
   readonly keepEntries?: number;

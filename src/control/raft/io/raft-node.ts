@@ -136,12 +136,14 @@ export class RaftNode {
       retryMs: raft.heartbeatMs / 2,
       timeoutMs: 2 * raft.electionTimeoutMs,
     });
+    const { snapshotEntries } = config;
     this.#snapshotter = new Snapshotter({
       machine,
       applier: this.#applier,
       storage,
       log,
-      snapshotEntries: config.snapshotEntries ?? 10_000,
+      snapshotEntries: () =>
+        (typeof snapshotEntries === 'function' ? snapshotEntries() : snapshotEntries) ?? 10_000,
       snapshotBytes: config.snapshotBytes ?? 64 << 20,
       lastIndex: snapshot.index,
       onSaved: (meta) => this.#onSaved(meta),

@@ -20,7 +20,7 @@ export interface SnapshotterConfig {
   readonly storage: RaftStorage;
   readonly log: Logger;
   /** Entries, or bytes of entries, since the last snapshot that trigger the next one. */
-  readonly snapshotEntries: number;
+  readonly snapshotEntries: () => number;
   readonly snapshotBytes: number;
   /** Index of the latest snapshot at the start. */
   readonly lastIndex: LogIndex;
@@ -71,7 +71,7 @@ export class Snapshotter {
   poll(): void {
     const { applier, snapshotEntries, snapshotBytes, log } = this.#config;
     const size = Math.max(
-      (applier.appliedIndex - this.#lastIndex) / snapshotEntries,
+      (applier.appliedIndex - this.#lastIndex) / snapshotEntries(),
       (applier.appliedBytes - this.#lastBytes) / snapshotBytes,
     );
     if (size < 1 || this.#running !== undefined || this.#stopped) return;

@@ -30,7 +30,8 @@ export interface RaftStorageConfig {
   readonly keys: KeySource;
   readonly log: Logger;
   readonly segmentBytes?: number;
-  readonly keepSnapshots?: number;
+  /** Snapshots to keep beside the newest. One is always kept. */
+  readonly oldSnapshots?: (() => number) | undefined;
   /** Interval of checks for free space while the disk is full. */
   readonly spaceRetryMs?: number;
   readonly files?: FileLayer;
@@ -68,7 +69,7 @@ async function openStorage(config: RaftStorageConfig, files: FileLayer): Promise
     files,
     keys,
     log,
-    keep: config.keepSnapshots ?? KEEP_SNAPSHOTS,
+    keep: () => Math.max(KEEP_SNAPSHOTS, 1 + (config.oldSnapshots?.() ?? 0)),
   });
   const scanned = await scanLog(tools, snapshots.newest);
   const recovered = recoverLog(scanned, snapshots, folder);
@@ -175,8 +176,8 @@ class WalStorage implements DiskStorage {
   }
 
   compact(index: LogIndex): void {
-    // The oldest snapshot needs the log after it.
-    const floor = Math.min(index, this.#snapshots.oldestIndex);
+    // The fallback snapshot needs the log after it.
+    const floor = Math.min(index, this.#snapshots.fallbackIndex);
     const kept = this.#segments.findIndex((segment) => segment.lastIndex > floor);
     const first = this.#segments[kept]?.sequence ?? Number.MAX_SAFE_INTEGER;
     this.#removeWhere((segment) => segment.sequence < first);

@@ -14,7 +14,7 @@ export interface SnapshotStoreConfig {
   readonly keys: KeySource;
   readonly log: Logger;
   /** Number of snapshots to keep, at least 1. Older ones are a fallback if the newest is damaged. */
-  readonly keep: number;
+  readonly keep: () => number;
 }
 
 interface StoredSnapshot {
@@ -76,8 +76,9 @@ export class SnapshotStore {
     return this.#newest;
   }
 
-  get oldestIndex(): LogIndex {
-    return this.#stored[0]?.index ?? 0;
+  /** Index of the snapshot before the newest, or of the only one. */
+  get fallbackIndex(): LogIndex {
+    return (this.#stored.at(-2) ?? this.#stored[0])?.index ?? 0;
   }
 
   get damage(): RaftStorageError | undefined {
@@ -221,7 +222,7 @@ export class SnapshotStore {
   /** Removes snapshots beyond `keep`, and those with an older key, so that the key can be removed. */
   async #dropOld(keyId: string): Promise<void> {
     const { files, keep } = this.#config;
-    const first = this.#stored.length - Math.max(1, keep);
+    const first = this.#stored.length - Math.max(1, keep());
     const dropped = this.#stored.filter((stored, i) => i < first || stored.keyId !== keyId);
     this.#stored = this.#stored.filter((stored) => !dropped.includes(stored));
     for (const path of [...this.#broken.splice(0), ...dropped.map((stored) => stored.path)])
