@@ -329,11 +329,11 @@ export class FakeBackend implements Backend, SwarmManager {
     this.serviceObjects = this.serviceObjects.filter((service) => service.id !== id);
   }
 
-  async *logs(query: TaskLogQuery, signal: AbortSignal): AsyncGenerator<TaskLogRecord> {
+  async *logs(query: TaskLogQuery, signal: AbortSignal): AsyncGenerator<readonly TaskLogRecord[]> {
     this.asked.push(['logs', query]);
     for (const line of this.logLines) {
       const isAsked = line.serviceId === query.serviceId || line.taskId === query.taskId;
-      if (isAsked && query[line.stream]) yield line;
+      if (isAsked && query[line.stream]) yield [line];
     }
     if (query.follow && !this.followsEnd && !signal.aborted)
       await new Promise<void>((resolve) => {

@@ -39,8 +39,8 @@ class FakeHost implements HostContainers {
   }
 
   async *logs() {
-    yield { stream: 'stdout' as const, atNs: 1_000_000_001n, data: Buffer.from('one\n') };
-    yield { stream: 'stderr' as const, atNs: 2_000_000_000n, data: Buffer.from('two\n') };
+    yield [{ stream: 'stdout' as const, atNs: 1_000_000_001n, data: Buffer.from('one\n') }];
+    yield [{ stream: 'stderr' as const, atNs: 2_000_000_000n, data: Buffer.from('two\n') }];
   }
 
   async stop(_id: string, how: { readonly signal?: string; readonly graceMs: number }) {

@@ -25,6 +25,7 @@ import type {
   RuntimeTask,
 } from '../../src/runtime/core/runtime.js';
 import { RuntimeError } from '../../src/runtime/core/runtime-error.js';
+import { itemsOf } from '../support/blocks.js';
 
 /** Adapts the suite to an implementation. */
 export interface RuntimeBed {
@@ -114,7 +115,7 @@ export function runtimeConformance(t: Test, bed: RuntimeBed): void {
 
   const logsOf = async (runtime: Runtime, id: TaskId, query: LogQuery = EVERYTHING) => {
     const records: LogRecord[] = [];
-    for await (const record of runtime.logs(id, query, never)) records.push(record);
+    for await (const record of itemsOf(runtime.logs(id, query, never))) records.push(record);
     return records;
   };
 
@@ -149,7 +150,7 @@ export function runtimeConformance(t: Test, bed: RuntimeBed): void {
     t.match(await stateOf(runtime, task.id), { state: 'running', pid: running.pid });
 
     // Wait for output: an engine answers `start` before the program has been executed.
-    for await (const record of runtime.logs(task.id, EVERYTHING, never)) {
+    for await (const record of itemsOf(runtime.logs(task.id, EVERYTHING, never))) {
       t.equal(text(record.data), 'hello\n');
       break;
     }
@@ -254,7 +255,7 @@ export function runtimeConformance(t: Test, bed: RuntimeBed): void {
     const task = sh("trap '' TERM; echo ready; while :; do sleep 0.1; done");
     await runtime.prepare(task, never);
     await runtime.start(task.id);
-    for await (const record of runtime.logs(task.id, EVERYTHING, never)) {
+    for await (const record of itemsOf(runtime.logs(task.id, EVERYTHING, never))) {
       if (text(record.data) === 'ready\n') break;
     }
     await runtime.stop(task.id, { graceMs: 200 });
@@ -354,7 +355,7 @@ export function runtimeConformance(t: Test, bed: RuntimeBed): void {
   const startReady = async (runtime: Runtime, task: RuntimeTask) => {
     await runtime.prepare(task, never);
     const running = await runtime.start(task.id);
-    for await (const record of runtime.logs(task.id, EVERYTHING, never)) {
+    for await (const record of itemsOf(runtime.logs(task.id, EVERYTHING, never))) {
       if (text(record.data).startsWith('ready')) break;
     }
     return running;
@@ -395,7 +396,7 @@ export function runtimeConformance(t: Test, bed: RuntimeBed): void {
     const runtime = await bed.open(t);
     const task = sh('echo ready; exec sleep 60');
     await startReady(runtime, task);
-    const follower = runtime.logs(task.id, { ...EVERYTHING, tail: 0 }, never);
+    const follower = itemsOf(runtime.logs(task.id, { ...EVERYTHING, tail: 0 }, never));
     const next = follower[Symbol.asyncIterator]().next();
     await runtime.stop(task.id, { graceMs });
     t.match(await next, { done: true });
@@ -403,7 +404,7 @@ export function runtimeConformance(t: Test, bed: RuntimeBed): void {
     const given = sh('echo ready; sleep 60');
     await startReady(runtime, given);
     const stop = new AbortController();
-    const left = runtime.logs(given.id, { ...EVERYTHING, tail: 0 }, stop.signal);
+    const left = itemsOf(runtime.logs(given.id, { ...EVERYTHING, tail: 0 }, stop.signal));
     const pending = left[Symbol.asyncIterator]().next();
     stop.abort();
     t.match(await pending.catch(() => ({ done: true })), { done: true }, 'or when it is aborted');
@@ -417,7 +418,7 @@ export function runtimeConformance(t: Test, bed: RuntimeBed): void {
     await runtime.start(task.id);
     let count = 0;
     let isInOrder = true;
-    for await (const { data } of runtime.logs(task.id, EVERYTHING, never)) {
+    for await (const { data } of itemsOf(runtime.logs(task.id, EVERYTHING, never))) {
       isInOrder &&= text(data) === `line ${count}\n`;
       count++;
       if (count % 1000 === 0) await new Promise((resolve) => setImmediate(resolve));

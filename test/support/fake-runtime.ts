@@ -143,9 +143,13 @@ export class FakeRuntime implements Runtime {
     return () => this.#listeners.delete(listener);
   }
 
-  async *logs(id: TaskId, _query: LogQuery, _signal: AbortSignal): AsyncGenerator<LogRecord> {
+  async *logs(
+    id: TaskId,
+    _query: LogQuery,
+    _signal: AbortSignal,
+  ): AsyncGenerator<readonly LogRecord[]> {
     const { task } = this.#find(id);
-    yield { stream: 'stdout', atNs: 1n, data: Buffer.from(`${task.name}\n`) };
+    yield [{ stream: 'stdout', atNs: 1n, data: Buffer.from(`${task.name}\n`) }];
   }
 
   async close(): Promise<void> {

@@ -145,7 +145,7 @@ function logsOf(
   swarm: ActiveSwarm,
   query: TaskLogQuery,
   signal: AbortSignal,
-): AsyncIterable<TaskLogRecord> {
+): AsyncIterable<readonly TaskLogRecord[]> {
   const tasks = ({ serviceId, taskId }: Pick<TaskLogQuery, 'serviceId' | 'taskId'>) => {
     const { manager } = swarm;
     if (serviceId !== undefined) return manager?.tasksOfService(serviceId) ?? [];

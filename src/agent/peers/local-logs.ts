@@ -1,56 +1,40 @@
+import { setMaxListeners } from 'node:events';
 import type { TaskId } from '../../base/swarm-model.js';
-import type { LogQuery, LogRecord } from '../../runtime/index.js';
-import { ItemQueue } from './item-queue.js';
-
-/** Logs read concurrently, unless they are followed. */
-const LOGS_AT_ONCE_MAX = 16;
+import type { LogQuery, Runtime } from '../../runtime/index.js';
+import { type LogBlock, LogMerge } from './log-merge.js';
 
 /** Reads the log of one task of this node. */
-export type ReadTaskLog = (
-  id: TaskId,
-  query: LogQuery,
-  signal: AbortSignal,
-) => AsyncIterable<LogRecord>;
+export type ReadTaskLog = Runtime['logs'];
 
-export type NodeLogItem =
-  | { readonly taskId: string; readonly record: LogRecord }
-  /** Ends the log of this task with an error. */
-  | { readonly taskId: string; readonly failed: string };
+/** How long a task's next lines are waited for. A followed log does not mark the end of its existing lines. */
+export const taskWaitMs = (follow: boolean): number => (follow ? 400 : 5_000);
 
-/** Merges the logs of several tasks of this node. A failed log does not end the others. */
+/** Merges the logs of several tasks of this node by time. A failed log does not end the others. */
 export async function* readLocalLogs(
   readLog: ReadTaskLog,
   tasks: readonly string[],
   query: LogQuery,
   signal: AbortSignal,
-): AsyncIterable<NodeLogItem> {
-  const items = new ItemQueue<NodeLogItem>();
+): AsyncIterable<LogBlock> {
   const stopping = new AbortController();
   const stopped = AbortSignal.any([signal, stopping.signal]);
-  const drop = () => items.drop();
-  stopped.addEventListener('abort', drop);
-
-  const readOne = async (taskId: string) => {
+  setMaxListeners(0, stopped);
+  const { follow } = query;
+  const merge = new LogMerge({ follow, waitMs: taskWaitMs(follow), signal: stopped });
+  async function* readOne(taskId: string): AsyncIterable<LogBlock> {
     try {
-      for await (const record of readLog(taskId as TaskId, query, stopped)) {
-        if (stopped.aborted) return;
-        await items.put({ taskId, record });
-      }
+      for await (const records of readLog(taskId as TaskId, query, stopped))
+        yield records.map((record) => ({ taskId, record }));
     } catch (error) {
-      if (!stopped.aborted) await items.put({ taskId, failed: (error as Error).message });
+      yield [{ taskId, failed: (error as Error).message }];
     }
-  };
-  const waiting = [...tasks];
-  const readNext = async () => {
-    for (let id = waiting.shift(); id !== undefined; id = waiting.shift()) await readOne(id);
-  };
-  const count = query.follow ? waiting.length : Math.min(waiting.length, LOGS_AT_ONCE_MAX);
-  const reading = Promise.all(Array.from({ length: count }, readNext)).finally(() => items.end());
+  }
+  const reading = Promise.all(tasks.map((id) => merge.add(readOne(id))));
+  merge.end();
   try {
-    yield* items.read();
+    yield* merge.read();
   } finally {
     stopping.abort();
-    stopped.removeEventListener('abort', drop);
     await reading;
   }
 }

@@ -40,7 +40,8 @@ export function encodeLogFrame(frame: LogFrame): Buffer {
 const EMPTY = new Uint8Array();
 
 function encode(kind: (typeof KINDS)[number], task: number, atNs: bigint, data: Uint8Array) {
-  const kept = data.subarray(0, FRAME_BYTES_MAX - HEAD_BYTES);
+  const bytesMax = FRAME_BYTES_MAX - HEAD_BYTES;
+  const kept = data.length > bytesMax ? data.subarray(0, bytesMax) : data;
   const frame = Buffer.allocUnsafe(HEAD_BYTES + kept.length);
   frame.writeUInt32BE(frame.length - LENGTH_BYTES, 0);
   frame.writeUInt8(KINDS.indexOf(kind), 4);
@@ -63,7 +64,7 @@ export class LogFrameReader {
       const end = at + LENGTH_BYTES + this.#rest.readUInt32BE(at);
       if (end - at < HEAD_BYTES || end - at > FRAME_BYTES_MAX) return undefined;
       if (end > this.#rest.length) break;
-      const frame = decode(this.#rest.subarray(at, end));
+      const frame = decode(this.#rest, at, end);
       if (frame === undefined) return undefined;
       frames.push(frame);
       at = end;
@@ -73,12 +74,12 @@ export class LogFrameReader {
   }
 }
 
-function decode(bytes: Buffer): LogFrame | undefined {
-  const kind = KINDS[bytes.readUInt8(4)];
-  const task = bytes.readUInt16BE(5);
-  const data = bytes.subarray(HEAD_BYTES);
+function decode(bytes: Buffer, at: number, end: number): LogFrame | undefined {
+  const kind = KINDS[bytes.readUInt8(at + 4)];
+  const task = bytes.readUInt16BE(at + 5);
+  const data = bytes.subarray(at + HEAD_BYTES, end);
   if (kind === undefined || kind === 'heartbeat') return kind && { kind };
   if (kind === 'failed') return { kind, task, reason: data.toString() };
-  const record = { stream: kind, atNs: bytes.readBigUInt64BE(7), data };
+  const record = { stream: kind, atNs: bytes.readBigUInt64BE(at + 7), data };
   return { kind: 'record', task, record };
 }

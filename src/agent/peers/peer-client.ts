@@ -2,8 +2,9 @@ import { once } from 'node:events';
 import { type ClientRequest, type IncomingMessage, request } from 'node:http';
 import type { Gossip } from '../../gossip/index.js';
 import type { LogQuery } from '../../runtime/index.js';
-import { type NodeLogItem, type ReadTaskLog, readLocalLogs } from './local-logs.js';
+import { type ReadTaskLog, readLocalLogs } from './local-logs.js';
 import { LogFrameReader } from './log-frames.js';
+import type { LogBlock, NodeLogItem } from './log-merge.js';
 import { FACTS_PATH, factsMessage, LOGS_PATH, readJson } from './peer-protocol.js';
 
 /** Ends a log stream without records or heartbeats; allows for two lost heartbeats. */
@@ -35,7 +36,7 @@ export class PeerClient {
     tasks: readonly string[],
     query: LogQuery,
     signal: AbortSignal,
-  ): AsyncIterable<NodeLogItem> {
+  ): AsyncIterable<LogBlock> {
     const { self, readLog } = this.#options;
     const stopped = AbortSignal.any([signal, this.#closing.signal]);
     return nodeId === self
@@ -86,27 +87,30 @@ export class PeerClient {
     tasks: readonly string[],
     query: LogQuery,
     signal: AbortSignal,
-  ): AsyncIterable<NodeLogItem> {
+  ): AsyncIterable<LogBlock> {
     const opened = await this.open(nodeId, 'POST', LOGS_PATH, signal);
     const abort = () => opened.destroy(new Error('aborted'));
-    const timeout = setTimeout(
-      () => opened.destroy(new Error(`node ${nodeId} timed out`)),
-      SILENCE_MS_MAX,
-    );
+    const startTimeout = () =>
+      setTimeout(() => opened.destroy(new Error(`node ${nodeId} timed out`)), SILENCE_MS_MAX);
+    let timeout = startTimeout();
     signal.addEventListener('abort', abort);
     try {
       opened.end(JSON.stringify({ ...query, tasks }));
       const reader = new LogFrameReader();
       for await (const chunk of (await responseOf(opened, nodeId)) as AsyncIterable<Buffer>) {
-        timeout.refresh();
+        // The node is not at fault while the reader pauses.
+        clearTimeout(timeout);
         const frames = reader.push(chunk);
         if (frames === undefined) throw new Error(`node ${nodeId} sent a malformed log stream`);
+        const block: NodeLogItem[] = [];
         for (const frame of frames) {
           if (frame.kind === 'heartbeat') continue;
           const taskId = tasks[frame.task] ?? '';
-          if (frame.kind === 'record') yield { taskId, record: frame.record };
-          else yield { taskId, failed: frame.reason };
+          if (frame.kind === 'record') block.push({ taskId, record: frame.record });
+          else block.push({ taskId, failed: frame.reason });
         }
+        yield block;
+        timeout = startTimeout();
       }
     } finally {
       clearTimeout(timeout);

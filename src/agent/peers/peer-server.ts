@@ -6,7 +6,7 @@ import type { Gossip } from '../../gossip/index.js';
 import type { LogQuery } from '../../runtime/index.js';
 import type { Log } from '../host/log.js';
 import { type ReadTaskLog, readLocalLogs } from './local-logs.js';
-import { encodeLogFrame } from './log-frames.js';
+import { encodeLogFrame, type LogFrame } from './log-frames.js';
 import {
   ANSWER_MS_MAX,
   DOCKER_PREFIX,
@@ -140,14 +140,15 @@ export class PeerServer {
     const timer = setInterval(() => response.write(heartbeat), HEARTBEAT_MS);
     const indexes = new Map(tasks.map((id, index) => [id, index]));
     try {
-      for await (const item of readLocalLogs(this.#options.readLog, tasks, query, signal)) {
-        const task = indexes.get(item.taskId) ?? 0;
-        const frame =
-          'record' in item
-            ? encodeLogFrame({ kind: 'record', task, record: item.record })
-            : encodeLogFrame({ kind: 'failed', task, reason: item.failed });
+      for await (const block of readLocalLogs(this.#options.readLog, tasks, query, signal)) {
+        const frames = block.map((item): LogFrame => {
+          const task = indexes.get(item.taskId) ?? 0;
+          return 'record' in item
+            ? { kind: 'record', task, record: item.record }
+            : { kind: 'failed', task, reason: item.failed };
+        });
         // Rejects if the client disconnects; the loop ends then.
-        if (!response.write(frame))
+        if (!response.write(Buffer.concat(frames.map(encodeLogFrame))))
           await once(response, 'drain', { signal }).catch(() => undefined);
       }
     } finally {

@@ -59,7 +59,7 @@ export class NodeTasks {
     this.#worker.setManagersReachable(session.hasQuorum);
   }
 
-  logs(id: TaskId, query: LogQuery, signal: AbortSignal): AsyncIterable<LogRecord> {
+  logs(id: TaskId, query: LogQuery, signal: AbortSignal): AsyncIterable<readonly LogRecord[]> {
     return this.#worker.logs(id, query, signal);
   }
 

@@ -6,13 +6,15 @@ import {
   type TaskObject,
   taskName,
 } from '../../base/service-model.js';
-import type { LogQuery } from '../../runtime/index.js';
-import { ItemQueue } from '../peers/item-queue.js';
-import type { NodeLogItem } from '../peers/local-logs.js';
+import type { LogQuery, LogRecord } from '../../runtime/index.js';
+import { taskWaitMs } from '../peers/local-logs.js';
+import { type LogBlock, LogMerge, type NodeLogItem } from '../peers/log-merge.js';
 import { LOG_TASKS_MAX } from '../peers/peer-protocol.js';
 
 /** Delay before reading again from a node that failed, while its tasks are followed. */
 const RETRY_MS = 2_000;
+/** Time for a node to respond, in addition to its own wait for its tasks. */
+const NODE_WAIT_MS = 600;
 
 export interface TaskLogSources {
   /** Current tasks of the service, or the one task. */
@@ -25,14 +27,14 @@ export interface TaskLogSources {
     tasks: readonly string[],
     query: LogQuery,
     signal: AbortSignal,
-  ): AsyncIterable<NodeLogItem>;
+  ): AsyncIterable<LogBlock>;
 }
 
 /** State of reading the log of one task. */
 interface Reading {
   task: TaskObject;
   state: 'pending' | 'reading' | 'done';
-  /** Whether `tail` applies: only to tasks that existed when the request arrived. */
+  /** Whether `tail` applies: only to tasks that had a log when the request arrived. */
   readonly hasTail: boolean;
   /** Timestamp of the last record. */
   lastNs: bigint;
@@ -43,14 +45,14 @@ interface Reading {
 }
 
 /**
- * Merges the logs of a service's tasks from all nodes. Lines of one task are in order; those of different tasks
- * are not sorted. If a node fails, a warning line replaces its output, and following retries.
+ * Merges the logs of a service's tasks from all nodes by time. If a node fails, a warning line replaces its output,
+ * and following retries.
  */
 export async function* taskLogs(
   sources: TaskLogSources,
   query: TaskLogQuery,
   signal: AbortSignal,
-): AsyncGenerator<TaskLogRecord, void, undefined> {
+): AsyncGenerator<readonly TaskLogRecord[], void, undefined> {
   const stopping = new AbortController();
   const run = new LogRun(sources, query, AbortSignal.any([signal, stopping.signal]));
   try {
@@ -64,7 +66,7 @@ class LogRun {
   readonly #sources: TaskLogSources;
   readonly #query: TaskLogQuery;
   readonly #signal: AbortSignal;
-  readonly #records = new ItemQueue<TaskLogRecord>();
+  readonly #merge: LogMerge;
   readonly #readings = new Map<string, Reading>();
   /** Nodes being read, including those waiting for a retry. */
   #busyCount = 0;
@@ -75,21 +77,20 @@ class LogRun {
     this.#sources = sources;
     this.#query = query;
     this.#signal = signal;
+    const { follow } = query;
+    this.#merge = new LogMerge({ follow, waitMs: taskWaitMs(follow) + NODE_WAIT_MS, signal });
   }
 
-  async *read(): AsyncGenerator<TaskLogRecord, void, undefined> {
-    const drop = () => this.#records.drop();
-    this.#signal.addEventListener('abort', drop);
+  async *read(): AsyncGenerator<readonly TaskLogRecord[], void, undefined> {
     const unsubscribe = this.#query.follow
       ? this.#sources.onTasks(() => this.#schedule())
       : () => undefined;
     try {
       if (this.#signal.aborted) return;
       this.#update();
-      yield* this.#records.read();
+      for await (const block of this.#merge.read()) yield block.map((item) => this.#recordOf(item));
     } finally {
       unsubscribe();
-      this.#signal.removeEventListener('abort', drop);
     }
   }
 
@@ -109,7 +110,8 @@ class LogRun {
     // Tasks on the same node that need the same query.
     const batches = new Map<string, Reading[]>();
     for (const task of tasks) {
-      const reading = this.#readings.get(task.id) ?? newReading(task, this.#isFirstUpdate);
+      const reading =
+        this.#readings.get(task.id) ?? newReading(task, this.#isFirstUpdate && hasLog(task));
       this.#readings.set(task.id, reading);
       reading.task = task;
       if (reading.state !== 'pending' || !hasLog(task)) continue;
@@ -118,11 +120,11 @@ class LogRun {
     }
     for (const readings of batches.values()) {
       for (let at = 0; at < readings.length; at += LOG_TASKS_MAX) {
-        this.#background(this.#readNode(readings.slice(at, at + LOG_TASKS_MAX)));
+        this.#background(this.#merge.add(this.#readNode(readings.slice(at, at + LOG_TASKS_MAX))));
       }
     }
     this.#isFirstUpdate = false;
-    if (this.#busyCount === 0 && !this.#mayContinue(tasks)) this.#records.end();
+    if (this.#busyCount === 0 && !this.#mayContinue(tasks)) this.#merge.end();
   }
 
   /** Whether more lines may follow although no log is being read. */
@@ -140,51 +142,28 @@ class LogRun {
     });
   }
 
-  /** Never rejects: errors become warning lines. */
-  async #readNode(readings: readonly Reading[]): Promise<void> {
+  /** Never throws: errors become warning lines. */
+  async *#readNode(readings: readonly Reading[]): AsyncIterable<LogBlock> {
     const nodeId = readings[0]?.task.nodeId ?? '';
     for (const reading of readings) {
       reading.state = 'reading';
       reading.fromNs = reading.lastNs > 0n ? reading.lastNs : -1n;
     }
     const byTask = new Map(readings.map((reading) => [reading.task.id as string, reading]));
-    let failure: string | undefined;
+    let mustRetry = false;
     try {
-      const ids = [...byTask.keys()];
-      for await (const item of this.#sources.logs(
-        nodeId,
-        ids,
-        this.#queryOf(readings),
-        this.#signal,
-      )) {
-        const reading = byTask.get(item.taskId);
-        if (reading === undefined) continue;
-        if ('failed' in item) {
-          await this.#warn(reading, item.failed);
-          byTask.delete(item.taskId);
-          reading.state = 'done';
-        } else if (item.record.atNs > reading.fromNs) {
-          reading.lastNs = item.record.atNs;
-          await this.#records.put({ ...idsOf(reading.task), ...item.record });
-        }
-      }
+      const query = this.#queryOf(readings);
+      for await (const block of this.#sources.logs(nodeId, [...byTask.keys()], query, this.#signal))
+        yield block.filter((item) => accept(byTask, item));
     } catch (error) {
-      failure = (error as Error).message;
+      const failed = (error as Error).message;
+      yield [...byTask.values()].filter(warnOnce).map(({ task }) => ({ taskId: task.id, failed }));
+      mustRetry = this.#query.follow;
     }
-    if (this.#signal.aborted) return;
-    await this.#finish([...byTask.values()], failure);
-  }
-
-  /** @param failure Why reading ended early. */
-  async #finish(readings: readonly Reading[], failure: string | undefined): Promise<void> {
-    for (const reading of readings) {
-      if (failure !== undefined) await this.#warn(reading, failure);
-      const mustRetry = failure !== undefined && this.#query.follow;
+    for (const reading of byTask.values())
       reading.state = mustRetry && !isTerminal(reading.task.desiredState) ? 'pending' : 'done';
-    }
-    if (readings.some(({ state }) => state === 'pending')) {
+    if (readings.some(({ state }) => state === 'pending'))
       await delay(RETRY_MS, undefined, { signal: this.#signal }).catch(() => undefined);
-    }
   }
 
   /** @param readings All have the same `startOf`. */
@@ -203,18 +182,39 @@ class LogRun {
     };
   }
 
-  async #warn(reading: Reading, reason: string): Promise<void> {
-    if (reading.hasWarned) return;
-    reading.hasWarned = true;
-    const text = `warning: incomplete log of ${taskName(reading.task)}: ${reason}\n`;
-    await this.#records.put({
-      ...idsOf(reading.task),
-      stream: 'stderr',
-      atNs: BigInt(Date.now()) * 1_000_000n,
-      data: Buffer.from(text),
-    });
+  #recordOf(item: NodeLogItem): TaskLogRecord {
+    const { task } = this.#readings.get(item.taskId) as Reading;
+    const { stream, atNs, data } = 'record' in item ? item.record : warning(task, item.failed);
+    const { id: taskId, nodeId = '', serviceId } = task;
+    return { taskId, nodeId, serviceId, stream, atNs, data };
   }
 }
+
+/** Advances the reading of the item's task. @returns Whether the item is new to the client. */
+function accept(byTask: Map<string, Reading>, item: NodeLogItem): boolean {
+  const reading = byTask.get(item.taskId);
+  if (reading === undefined) return false;
+  if ('failed' in item) {
+    byTask.delete(item.taskId);
+    reading.state = 'done';
+    return warnOnce(reading);
+  }
+  if (item.record.atNs <= reading.fromNs) return false;
+  reading.lastNs = item.record.atNs;
+  return true;
+}
+
+function warnOnce(reading: Reading): boolean {
+  const isFirst = !reading.hasWarned;
+  reading.hasWarned = true;
+  return isFirst;
+}
+
+const warning = (task: TaskObject, reason: string): LogRecord => ({
+  stream: 'stderr',
+  atNs: BigInt(Date.now()) * 1_000_000n,
+  data: Buffer.from(`warning: incomplete log of ${taskName(task)}: ${reason}\n`),
+});
 
 const newReading = (task: TaskObject, hasTail: boolean): Reading => ({
   task,
@@ -228,12 +228,6 @@ const newReading = (task: TaskObject, hasTail: boolean): Reading => ({
 /** Where reading starts: after the last record, at the tail, or at the beginning. */
 const startOf = ({ lastNs, hasTail }: Reading): 'resume' | 'tail' | 'all' =>
   lastNs > 0n ? 'resume' : hasTail ? 'tail' : 'all';
-
-const idsOf = ({ id, nodeId, serviceId }: TaskObject) => ({
-  taskId: id as string,
-  nodeId: nodeId as string,
-  serviceId: serviceId as string,
-});
 
 /** Whether the task has reached the state in which it can write output. */
 function hasLog({ nodeId, status }: TaskObject): boolean {

@@ -62,7 +62,7 @@ export interface Backend {
    * Log lines of tasks on any node, in order within each task. Ends after the last line, or with
    * `follow` when `signal` aborts; new tasks of a followed service are included.
    */
-  logs(query: TaskLogQuery, signal: AbortSignal): AsyncIterable<TaskLogRecord>;
+  logs(query: TaskLogQuery, signal: AbortSignal): AsyncIterable<readonly TaskLogRecord[]>;
 
   /** A certificate for TCP clients, issued by the swarm's CA. Managers only. */
   clientCertificate(request: ClientCertificateRequest): Promise<ClientCertificate>;

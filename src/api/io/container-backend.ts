@@ -47,7 +47,7 @@ export interface HostContainers {
     taskId: string,
     query: LogQuery,
     signal: AbortSignal,
-  ): AsyncIterable<Pick<TaskLogRecord, 'stream' | 'atNs' | 'data'>>;
+  ): AsyncIterable<readonly Pick<TaskLogRecord, 'stream' | 'atNs' | 'data'>[]>;
   stop(taskId: string, how: { readonly signal?: string; readonly graceMs: number }): Promise<void>;
   remove(taskId: string): Promise<void>;
   exec(

@@ -5,7 +5,7 @@ import type { Duplex } from 'node:stream';
 import { z } from 'zod';
 import { ApiError, badRequest } from '../wire/errors.js';
 import type { HostContainer } from '../wire/host-container-json.js';
-import { encodeLine } from '../wire/log-frames.js';
+import { encodeOutput } from '../wire/log-frames.js';
 import { withMemberNames } from '../wire/member-names.js';
 import { type Call, empty, json, type Reply } from './call.js';
 import type {
@@ -114,7 +114,7 @@ export class HostExecs {
     socket.once('close', () => closed.abort());
     const output = async (stream: 'stdout' | 'stderr', data: Uint8Array) => {
       if (!socket.writable) return;
-      if (!socket.write(encodeLine(stream, '', data, !exec.spec.tty)))
+      if (!socket.write(encodeOutput(stream, data, !exec.spec.tty)))
         await once(socket, 'drain', { signal: closed.signal }).catch(() => undefined);
     };
     const stdin = exec.hasInput ? { stdin: concat(buffered.subarray(size), input) } : {};

@@ -10,7 +10,7 @@ import {
   hostStatsJson,
   hostTopJson,
 } from '../wire/host-container-json.js';
-import { encodeLine, linePrefix } from '../wire/log-frames.js';
+import { encodeLines } from '../wire/log-frames.js';
 import { type Call, empty, json, type Reply } from './call.js';
 import type { HostContainers } from './container-backend.js';
 import { HostExecs } from './host-exec.js';
@@ -124,7 +124,11 @@ export class HostRoutes {
 
   #logs(container: HostContainer, call: Call): Reply {
     const query = readLogQuery(call);
-    const prefixParts = { timestamps: flagOf(call.query, 'timestamps'), details: false };
+    const format = {
+      timestamps: flagOf(call.query, 'timestamps'),
+      details: false,
+      framed: !container.tty,
+    };
     return {
       kind: 'raw',
       serve: async (_request, response) => {
@@ -133,10 +137,8 @@ export class HostRoutes {
         const type = container.tty ? 'raw' : 'multiplexed';
         response.writeHead(200, { 'Content-Type': `application/vnd.docker.${type}-stream` });
         response.flushHeaders();
-        const origin = { taskId: container.taskId, nodeId: '', serviceId: '' };
-        for await (const line of this.#host.logs(container.taskId, query, closed.signal)) {
-          const prefix = linePrefix({ ...origin, ...line }, prefixParts);
-          if (!response.write(encodeLine(line.stream, prefix, line.data, !container.tty)))
+        for await (const lines of this.#host.logs(container.taskId, query, closed.signal)) {
+          if (!response.write(encodeLines(lines, format)))
             await once(response, 'drain', { signal: closed.signal }).catch(() => undefined);
         }
         response.end();

@@ -4,7 +4,7 @@ import type { Backend } from '../core/backend.js';
 import { flagOf } from '../core/parameters.js';
 import { compareVersions } from '../core/version.js';
 import { ApiError, badRequest } from '../wire/errors.js';
-import { encodeLine, linePrefix } from '../wire/log-frames.js';
+import { encodeLines, encodeOutput, type LogFormat } from '../wire/log-frames.js';
 import type { LogQuery, TaskLogQuery } from '../wire/records.js';
 import type { Call, Reply } from './call.js';
 import { parseTimeMs } from './time-parameter.js';
@@ -13,13 +13,6 @@ export const LOG_STREAMS_MAX = 256;
 
 const RAW = 'application/vnd.docker.raw-stream';
 const MULTIPLEXED = 'application/vnd.docker.multiplexed-stream';
-
-interface LogFormat {
-  readonly timestamps: boolean;
-  readonly details: boolean;
-  /** Multiplexes stdout and stderr; a terminal has a single stream. */
-  readonly framed: boolean;
-}
 
 /** Serves `GET /services/{id}/logs` and `GET /tasks/{id}/logs`. */
 export class LogStreams {
@@ -69,15 +62,15 @@ export class LogStreams {
     closing.addEventListener('abort', end, { once: true });
     if (closing.aborted) end();
     try {
-      for await (const line of this.#backend.logs(query, stop.signal)) {
+      for await (const lines of this.#backend.logs(query, stop.signal)) {
         if (stop.signal.aborted) break;
-        const bytes = encodeLine(line.stream, linePrefix(line, format), line.data, format.framed);
+        const bytes = encodeLines(lines, format);
         if (!response.write(bytes)) await once(response, 'drain', { signal: stop.signal });
       }
     } catch (error) {
       if (!stop.signal.aborted) {
         const message = `Error grabbing logs: ${(error as Error).message}\n`;
-        response.write(encodeLine('failure', message, new Uint8Array(), format.framed));
+        response.write(encodeOutput('failure', Buffer.from(message), format.framed));
       }
     } finally {
       this.#open -= 1;

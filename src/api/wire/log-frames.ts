@@ -14,47 +14,80 @@ import { formatTimeMs } from './time.js';
 const HEADER_BYTES = 8;
 const STREAMS = { stdout: 1, stderr: 2, failure: 3 } as const;
 const NS_DIGITS = 9;
+const NS_PER_S = 1_000_000_000n;
 
-const encoder = new TextEncoder();
-
-export type LogStream = keyof typeof STREAMS;
-
-/** Timestamp and details before a line. The CLI identifies tasks by the details. */
-export function linePrefix(
-  line: TaskLogRecord,
-  format: { readonly timestamps: boolean; readonly details: boolean },
-): string {
-  const time = format.timestamps ? `${formatNs(line.atNs)} ` : '';
-  if (!format.details) return time;
-  const details = [
-    `com.docker.swarm.node.id=${line.nodeId}`,
-    `com.docker.swarm.service.id=${line.serviceId}`,
-    `com.docker.swarm.task.id=${line.taskId}`,
-  ];
-  return `${time}${details.join(',')} `;
+export interface LogFormat {
+  readonly timestamps: boolean;
+  /** Ids of node, service and task before each line, by which the CLI names the task. */
+  readonly details: boolean;
+  /** Multiplexes stdout and stderr; a terminal has a single stream. */
+  readonly framed: boolean;
 }
 
-function formatNs(atNs: bigint): string {
-  const second = formatTimeMs(Number(atNs / 1_000_000_000n) * 1000).replace(/Z$/, '');
-  return `${second}.${String(atNs % 1_000_000_000n).padStart(NS_DIGITS, '0')}Z`;
+type Line = Pick<TaskLogRecord, 'stream' | 'atNs' | 'data'> & Partial<TaskLogRecord>;
+
+/** Encodes a block of lines into one buffer. */
+export function encodeLines(lines: readonly Line[], format: LogFormat): Uint8Array {
+  const headerBytes = format.framed ? HEADER_BYTES : 0;
+  const times = format.timestamps ? timesOf(lines) : [];
+  const details = format.details ? detailsOf(lines) : [];
+  const sizeOf = ({ data }: Line, i: number) =>
+    (times[i]?.length ?? 0) + (details[i]?.length ?? 0) + data.length;
+  const bytes = Buffer.alloc(
+    lines.reduce((sum, line, i) => sum + headerBytes + sizeOf(line, i), 0),
+  );
+  let at = 0;
+  lines.forEach((line, i) => {
+    const size = sizeOf(line, i);
+    if (format.framed) writeHeader(bytes, at, line.stream, size);
+    at += headerBytes;
+    const time = times[i];
+    const detail = details[i];
+    if (time !== undefined) bytes.write(time, at, 'latin1');
+    if (detail !== undefined) bytes.set(detail, at + (time?.length ?? 0));
+    at += size;
+    bytes.set(line.data, at - line.data.length);
+  });
+  return bytes;
 }
 
 /** @param framed False for the output of a terminal, which has no frame headers. */
-export function encodeLine(
-  stream: LogStream,
-  prefix: string,
+export function encodeOutput(
+  stream: keyof typeof STREAMS,
   data: Uint8Array,
   framed: boolean,
 ): Uint8Array {
-  const before = encoder.encode(prefix);
-  const header = framed ? HEADER_BYTES : 0;
-  const bytes = new Uint8Array(header + before.length + data.length);
-  if (framed) {
-    const view = new DataView(bytes.buffer);
-    view.setUint8(0, STREAMS[stream]);
-    view.setUint32(4, before.length + data.length);
-  }
-  bytes.set(before, header);
-  bytes.set(data, header + before.length);
-  return bytes;
+  const header = Buffer.alloc(framed ? HEADER_BYTES : 0);
+  if (framed) writeHeader(header, 0, stream, data.length);
+  return Buffer.concat([header, data]);
+}
+
+function writeHeader(bytes: Buffer, at: number, stream: keyof typeof STREAMS, size: number): void {
+  bytes[at] = STREAMS[stream];
+  bytes.writeUInt32BE(size, at + 4);
+}
+
+function timesOf(lines: readonly Line[]): string[] {
+  let second = -1n;
+  let text = '';
+  return lines.map(({ atNs }) => {
+    if (atNs / NS_PER_S !== second) {
+      second = atNs / NS_PER_S;
+      text = formatTimeMs(Number(second) * 1000).replace(/Z$/, '');
+    }
+    return `${text}.${String(atNs % NS_PER_S).padStart(NS_DIGITS, '0')}Z `;
+  });
+}
+
+function detailsOf(lines: readonly Line[]): Uint8Array[] {
+  const byTask = new Map<string | undefined, Uint8Array>();
+  return lines.map(({ nodeId, serviceId, taskId }) => {
+    const details =
+      byTask.get(taskId) ??
+      Buffer.from(
+        `com.docker.swarm.node.id=${nodeId},com.docker.swarm.service.id=${serviceId},com.docker.swarm.task.id=${taskId} `,
+      );
+    byTask.set(taskId, details);
+    return details;
+  });
 }

@@ -39,7 +39,8 @@ export interface Runtime {
   list(): Promise<readonly KnownTask[]>;
   /** Events of one task arrive in order. @returns A function that removes the listener. */
   onEvent(listener: (event: RuntimeEvent) => void): () => void;
-  logs(id: TaskId, query: LogQuery, signal: AbortSignal): AsyncIterable<LogRecord>;
+  /** Blocks of records, oldest first. A block may be empty. */
+  logs(id: TaskId, query: LogQuery, signal: AbortSignal): AsyncIterable<readonly LogRecord[]>;
   /**
    * Starts another process inside a running task. It is killed when the task exits, `signal` aborts or the agent exits.
    *

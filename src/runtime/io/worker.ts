@@ -137,7 +137,11 @@ export class TaskWorker {
   }
 
   /** @throws RuntimeError RUNTIME_NOT_FOUND, possibly while reading. */
-  async *logs(id: TaskId, query: LogQuery, signal: AbortSignal): AsyncGenerator<LogRecord> {
+  async *logs(
+    id: TaskId,
+    query: LogQuery,
+    signal: AbortSignal,
+  ): AsyncGenerator<readonly LogRecord[]> {
     let unavailable: RuntimeError | undefined;
     for (const runtime of this.#runtimes.values()) {
       const known = await runtime.list().catch((error) => {

@@ -13,6 +13,7 @@ import { PeerClient } from '../../../src/agent/peers/peer-client.js';
 import { PeerServer, type PeerServerOptions } from '../../../src/agent/peers/peer-server.js';
 import type { LogQuery, LogRecord } from '../../../src/runtime/index.js';
 import { Planes } from '../../gossip/io/planes.js';
+import { itemsOf } from '../../support/blocks.js';
 import { fuzzRuns } from '../../support/fuzz.js';
 
 const never = new AbortController().signal;
@@ -61,7 +62,7 @@ async function twoNodes(
 
 async function linesOf(client: PeerClient, node: string, tasks: string[], query = QUERY) {
   const lines: string[] = [];
-  for await (const item of client.logs(node, tasks, query, never)) {
+  for await (const item of itemsOf(client.logs(node, tasks, query, never))) {
     lines.push(
       'record' in item ? `${item.taskId}: ${item.record.data}` : `${item.taskId}! ${item.failed}`,
     );
@@ -72,8 +73,8 @@ async function linesOf(client: PeerClient, node: string, tasks: string[], query 
 t.test('reads the same logs from another node as locally', async (t) => {
   const { a } = await twoNodes(t, async function* (id, query) {
     if (id === 'bad') throw new Error('no such log');
-    yield record(`tail ${query.tail}`);
-    for (let i = 0; i < 500; i++) yield record(`${i} ${'x'.repeat(2_000)}`, BigInt(i));
+    yield [record(`tail ${query.tail}`)];
+    for (let i = 0; i < 500; i++) yield [record(`${i} ${'x'.repeat(2_000)}`, BigInt(i))];
   });
   const [own, other] = [
     await linesOf(a, 'a', ['t1', 'bad'], { ...QUERY, tail: 7 }),
@@ -113,13 +114,13 @@ t.test('stops following on the other node when the reader stops', async (t) => {
   });
   const { a } = await twoNodes(t, async function* (_id, _query, signal) {
     try {
-      yield record('first');
+      yield [record('first')];
       await new Promise((resolve) => signal.addEventListener('abort', resolve));
     } finally {
       end();
     }
   });
-  for await (const item of a.logs('b', ['t1'], { ...QUERY, follow: true }, never)) {
+  for await (const item of itemsOf(a.logs('b', ['t1'], { ...QUERY, follow: true }, never))) {
     t.match(item, { taskId: 't1' });
     break;
   }
@@ -128,10 +129,12 @@ t.test('stops following on the other node when the reader stops', async (t) => {
 
 t.test('throws when the other node disconnects', async (t) => {
   const { a, planes } = await twoNodes(t, async function* (_id, _query, signal) {
-    yield record('first');
+    yield [record('first')];
     await new Promise((resolve) => signal.addEventListener('abort', resolve));
   });
-  const lines = a.logs('b', ['t1'], { ...QUERY, follow: true }, never)[Symbol.asyncIterator]();
+  const lines = itemsOf(a.logs('b', ['t1'], { ...QUERY, follow: true }, never))[
+    Symbol.asyncIterator
+  ]();
   t.match(await lines.next(), { done: false });
   const broken = t.rejects(lines.next());
   await planes.get('b').close();

@@ -1,9 +1,10 @@
 import t from 'tap';
-import type { NodeLogItem } from '../../../src/agent/peers/local-logs.js';
+import type { LogBlock, NodeLogItem } from '../../../src/agent/peers/log-merge.js';
 import { type TaskLogSources, taskLogs } from '../../../src/agent/tasks/task-logs.js';
 import type { TaskLogQuery, TaskLogRecord } from '../../../src/api/index.js';
 import type { TaskObject, TaskState } from '../../../src/base/service-model.js';
 import type { LogQuery } from '../../../src/runtime/index.js';
+import { itemsOf } from '../../support/blocks.js';
 
 interface TaskOptions {
   readonly node?: string;
@@ -41,10 +42,10 @@ class FakeNodes implements TaskLogSources {
     readonly tasks: readonly string[];
     query: LogQuery;
   }[] = [];
-  readonly #answers: Record<string, (() => AsyncIterable<NodeLogItem>)[]>;
+  readonly #answers: Record<string, (() => AsyncIterable<LogBlock>)[]>;
   listener: () => void = () => undefined;
 
-  constructor(answers: Record<string, (() => AsyncIterable<NodeLogItem>)[]>) {
+  constructor(answers: Record<string, (() => AsyncIterable<LogBlock>)[]>) {
     this.#answers = answers;
   }
 
@@ -59,7 +60,7 @@ class FakeNodes implements TaskLogSources {
     };
   }
 
-  logs(node: string, tasks: readonly string[], query: LogQuery): AsyncIterable<NodeLogItem> {
+  logs(node: string, tasks: readonly string[], query: LogQuery): AsyncIterable<LogBlock> {
     this.requests.push({ node, tasks, query });
     const answer = this.#answers[node]?.shift();
     if (answer === undefined) throw new Error(`node ${node} cannot be reached`);
@@ -67,8 +68,8 @@ class FakeNodes implements TaskLogSources {
   }
 }
 
-async function* items(...list: NodeLogItem[]): AsyncIterable<NodeLogItem> {
-  yield* list;
+async function* items(...list: NodeLogItem[]): AsyncIterable<LogBlock> {
+  yield list;
 }
 
 const textOf = ({ data }: TaskLogRecord) => String(Buffer.from(data)).trimEnd();
@@ -79,7 +80,7 @@ async function textsOf(
   count = Number.POSITIVE_INFINITY,
 ): Promise<string[]> {
   const texts: string[] = [];
-  for await (const record of taskLogs(sources, query, AbortSignal.timeout(20_000))) {
+  for await (const record of itemsOf(taskLogs(sources, query, AbortSignal.timeout(20_000)))) {
     texts.push(textOf(record));
     if (texts.length >= count) break;
   }
@@ -100,12 +101,7 @@ t.test('sends one request per node, for the tasks that have run', async (t) => {
     task('f', { node: 'n2', state: 'preparing' }),
   ];
   const texts = await textsOf(nodes, { ...QUERY, tail: 5, sinceMs: 7 });
-  t.strictSame(
-    texts.filter((text) => text.startsWith('a')),
-    ['a@1', 'a@2'],
-    'in order',
-  );
-  t.strictSame([...texts].sort(), ['a@1', 'a@2', 'b@1', 'c@1']);
+  t.strictSame(texts, ['a@1', 'b@1', 'c@1', 'a@2'], 'in time order');
   t.strictSame(
     nodes.requests.map(({ node, tasks }) => [node, ...tasks]),
     [
@@ -143,7 +139,9 @@ t.test('follows new tasks from their first line', async (t) => {
     n2: [() => items(line('b', 2))],
   });
   nodes.all = [task('a', { node: 'n1' }), task('b', { node: 'n2', state: 'assigned' })];
-  const records = taskLogs(nodes, { ...QUERY, follow: true, tail: 0 }, AbortSignal.timeout(20_000));
+  const records = itemsOf(
+    taskLogs(nodes, { ...QUERY, follow: true, tail: 0 }, AbortSignal.timeout(20_000)),
+  );
   t.equal(textOf((await records.next()).value as TaskLogRecord), 'a@1');
   nodes.all = [task('a', { node: 'n1' }), task('b', { node: 'n2' }), task('c', { node: 'n1' })];
   const next = records.next();
@@ -159,9 +157,9 @@ t.test('follows new tasks from their first line', async (t) => {
 });
 
 t.test('resumes after a disconnect without duplicate lines', async (t) => {
-  async function* breaking(): AsyncIterable<NodeLogItem> {
-    yield line('a', 1);
-    yield line('a', 2);
+  async function* breaking(): AsyncIterable<LogBlock> {
+    yield [line('a', 1)];
+    yield [line('a', 2)];
     throw new Error('gone');
   }
   const nodes = new FakeNodes({ n1: [breaking, () => items(line('a', 2), line('a', 3))] });
@@ -186,7 +184,7 @@ t.test(
     const waiting = new FakeNodes({});
     waiting.all = [task('a', { state: 'pending' })];
     const reader = new AbortController();
-    const records = taskLogs(waiting, { ...QUERY, follow: true }, reader.signal);
+    const records = itemsOf(taskLogs(waiting, { ...QUERY, follow: true }, reader.signal));
     const next = records.next();
     reader.abort();
     t.equal((await next).done, true);

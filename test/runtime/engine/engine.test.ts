@@ -5,6 +5,7 @@ import type { ContainerSpec } from '../../../src/base/service-model.js';
 import type { TaskId } from '../../../src/base/swarm-model.js';
 import { EngineRuntime } from '../../../src/runtime/engine/index.js';
 import type { RuntimeEvent, RuntimeTask } from '../../../src/runtime/index.js';
+import { itemsOf } from '../../support/blocks.js';
 import { Dockerd, TEST_IMAGE, whyNoDockerd } from '../../support/dockerd.js';
 
 const never = new AbortController().signal;
@@ -54,7 +55,7 @@ t.test('runs tasks in a real engine', { skip, timeout: 180_000 }, async (t) => {
   const linesOf = async (id: string) => {
     const lines: string[] = [];
     const query = { stdout: true, stderr: true, follow: false };
-    for await (const { stream, data } of runtime.logs(id as TaskId, query, never))
+    for await (const { stream, data } of itemsOf(runtime.logs(id as TaskId, query, never)))
       lines.push(`${stream}: ${Buffer.from(data)}`);
     return lines;
   };
@@ -311,10 +312,8 @@ t.test('runs tasks in a real engine', { skip, timeout: 180_000 }, async (t) => {
     });
     await runtime.start(id);
     const lines: string[] = [];
-    for await (const record of runtime.logs(
-      id,
-      { stdout: true, stderr: true, follow: true },
-      never,
+    for await (const record of itemsOf(
+      runtime.logs(id, { stdout: true, stderr: true, follow: true }, never),
     )) {
       lines.push(String(Buffer.from(record.data)));
       t.ok(record.atNs > 1_700_000_000_000_000_000n);

@@ -9,6 +9,7 @@ import { EngineClient } from '../../../src/runtime/engine/io/engine-client.js';
 import { readLog } from '../../../src/runtime/engine/io/engine-log.js';
 import { LogPosition, restQuery } from '../../../src/runtime/engine/wire/log-position.js';
 import type { LogRecord } from '../../../src/runtime/index.js';
+import { itemsOf } from '../../support/blocks.js';
 import { fuzzRuns } from '../../support/fuzz.js';
 
 const EVERYTHING = { stdout: true, stderr: true, follow: true };
@@ -58,6 +59,15 @@ t.test('the second request asks for everything if nothing was read', async (t) =
   );
 });
 
+t.test('the second request excludes what tail and since excluded', async (t) => {
+  const position = new LogPosition();
+  position.advance({ stream: 'stdout', atNs: 9_000_000_001n, data: Buffer.alloc(0) });
+  const sinceOf = (query: object) => restQuery({ ...EVERYTHING, ...query }, position, 0)['since'];
+  t.equal(sinceOf({}), '7.000000001');
+  t.equal(sinceOf({ tail: 1 }), '9.000000001');
+  t.equal(sinceOf({ sinceMs: 8_500 }), '8.500000000');
+});
+
 t.test('reads the rest of a log when the engine cuts off the first request', async (t) => {
   const dir = mkdtempSync(join(tmpdir(), 'shoal-log-'));
   t.teardown(() => rmSync(dir, { recursive: true }));
@@ -88,11 +98,8 @@ t.test('reads the rest of a log when the engine cuts off the first request', asy
   const countOf = async (id: string, follow: boolean) => {
     const texts: string[] = [];
     const signal = new AbortController().signal;
-    for await (const { data } of readLog(
-      client,
-      { id, isTerminal: false },
-      { ...EVERYTHING, follow },
-      signal,
+    for await (const { data } of itemsOf(
+      readLog(client, { id, isTerminal: false }, { ...EVERYTHING, follow }, signal),
     ))
       texts.push(Buffer.from(data).toString());
     t.ok(texts.every((text, i) => text === `line ${i}\n`));

@@ -13,6 +13,7 @@ import t, { type Test } from 'tap';
 import type { LogQuery, LogRecord } from '../../../src/runtime/core/runtime.js';
 import { type LogSource, readLogs } from '../../../src/runtime/host/io/log-reader.js';
 import { parseLogRecord } from '../../../src/runtime/host/wire/log-record.js';
+import { itemsOf } from '../../support/blocks.js';
 
 const never = new AbortController().signal;
 const START_MS = Date.UTC(2026, 1, 28, 23, 59, 59);
@@ -104,7 +105,7 @@ class Source implements LogSource {
 async function read(source: Source, query: Partial<LogQuery> = {}) {
   const records = [];
   const whole = { stdout: true, stderr: true, follow: false, ...query };
-  for await (const record of readLogs(source, whole, never)) records.push(seen(record));
+  for await (const record of itemsOf(readLogs(source, whole, never))) records.push(seen(record));
   return records;
 }
 
@@ -212,12 +213,25 @@ t.test('continues with the oldest remaining file after a rotation', async (t) =>
     text: Buffer.from(`${n}`),
   });
   source.write(1, [[item(1)], [item(2)], [item(3)]]);
-  const reader = readLogs(source, { stdout: true, stderr: true, follow: true }, never);
-  t.equal((await reader.next()).value?.data.toString(), Buffer.from('1\n').join(','));
+  const reader = itemsOf(readLogs(source, { stdout: true, stderr: true, follow: true }, never));
+  t.equal((await reader.next()).value?.data.toString(), '1\n');
   rmSync(source.file(2));
-  t.equal((await reader.next()).value?.data.toString(), Buffer.from('3\n').join(','));
+  t.equal((await reader.next()).value?.data.toString(), '3\n');
   source.end();
   t.match(await reader.next(), { done: true });
+});
+
+t.test('tail does not count a line that is still being written', async (t) => {
+  const source = new Source(t);
+  const header = '2026-11-27T01:59:00.123456789Z stdout F';
+  writeFileSync(
+    source.file(1),
+    ['a\n', 'b\n', 'c\n', 'd'].map((text) => `${header} ${text}`).join(''),
+  );
+  const query = { stdout: true, stderr: true, follow: false, tail: 2 };
+  let text = '';
+  for await (const { data } of itemsOf(readLogs(source, query, never))) text += data;
+  t.equal(text, 'b\nc\n');
 });
 
 t.test('parses a record', async (t) => {
@@ -230,11 +244,11 @@ t.test('parses a record', async (t) => {
     ['empty line', '', undefined],
   ];
   for (const [name, bytes, want] of cases) {
-    t.equal(parseLogRecord(Buffer.from(bytes))?.atNs, want, name);
+    t.equal(parseLogRecord(Buffer.from(`${bytes}\n`))?.atNs, want, name);
   }
   fc.assert(
     fc.property(fc.uint8Array({ maxLength: 100 }), (bytes) => {
-      parseLogRecord(bytes);
+      parseLogRecord(Buffer.from(bytes));
       return true;
     }),
   );

@@ -8,6 +8,7 @@ import type { TaskId } from '../../../src/base/swarm-model.js';
 import { chooseRuntime } from '../../../src/runtime/core/choose-runtime.js';
 import { RuntimeError } from '../../../src/runtime/core/runtime-error.js';
 import { type TaskReport, TaskWorker, WORKER_CONFIG } from '../../../src/runtime/io/worker.js';
+import { itemsOf } from '../../support/blocks.js';
 import { FakeRuntime } from '../../support/fake-runtime.js';
 import { MESH, taskId, taskObject } from '../../support/tasks.js';
 
@@ -255,10 +256,10 @@ t.test('reads logs from the runtime of the task', async (t) => {
   await agent.reported('running');
   const query = { stdout: true, stderr: true, follow: false };
   const lines: string[] = [];
-  for await (const { data } of agent.worker.logs(ID, query, AbortSignal.timeout(1000)))
+  for await (const { data } of itemsOf(agent.worker.logs(ID, query, AbortSignal.timeout(1000))))
     lines.push(Buffer.from(data).toString());
   t.strictSame(lines, [`web.1.${ID}\n`]);
-  const missing = agent.worker.logs(taskId('nobody'), query, AbortSignal.timeout(1000));
+  const missing = itemsOf(agent.worker.logs(taskId('nobody'), query, AbortSignal.timeout(1000)));
   await t.rejects(missing.next(), { message: /this node has no log of task nobody/ });
 });
 

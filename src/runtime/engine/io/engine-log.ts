@@ -14,7 +14,7 @@ export async function* readLog(
   container: { readonly id: string; readonly isTerminal: boolean },
   query: LogQuery,
   signal: AbortSignal,
-): AsyncGenerator<LogRecord> {
+): AsyncGenerator<readonly LogRecord[]> {
   const records = container.isTerminal ? terminalRecords : rawRecords;
   const read = async function* (parameters: Record<string, string>) {
     const path = `/containers/${container.id}/logs`;
@@ -27,37 +27,45 @@ export async function* readLog(
   };
   const position = new LogPosition();
   const startedAtMs = Date.now();
-  for await (const record of read(logQuery(query))) {
-    position.advance(record);
-    yield record;
+  for await (const block of read(logQuery(query))) {
+    for (const record of block) position.advance(record);
+    yield block;
   }
   if (!query.follow) return;
   const isUnseen = position.unseen();
   try {
-    for await (const record of read(restQuery(query, position, startedAtMs)))
-      if (isUnseen(record)) yield record;
+    for await (const block of read(restQuery(query, position, startedAtMs)))
+      yield block.filter(isUnseen);
   } catch (error) {
     // The container was removed right after its exit, and its log with it.
     if (!(error instanceof EngineError && error.status === 404)) throw error;
   }
 }
 
-async function* rawRecords(answer: AsyncIterable<Buffer>): AsyncGenerator<LogRecord> {
+async function* rawRecords(answer: AsyncIterable<Buffer>): AsyncGenerator<readonly LogRecord[]> {
   const reader = new RawStreamReader();
   for await (const chunk of answer) {
     const frames = reader.push(chunk);
     if (frames === undefined) throw new Error('malformed log stream of the engine');
-    for (const { stream, data } of frames) {
-      if (stream === 'engine') throw new Error(data.toString().trim());
-      yield { stream, ...splitTimestamp(data) };
-    }
+    const records: LogRecord[] = [];
+    for (const { stream, data } of frames)
+      if (stream !== 'engine') records.push(recordOf(stream, data));
+    yield records;
+    const failure = frames.find(({ stream }) => stream === 'engine');
+    if (failure !== undefined) throw new Error(failure.data.toString().trim());
   }
 }
 
-async function* terminalRecords(answer: AsyncIterable<Buffer>): AsyncGenerator<LogRecord> {
+async function* terminalRecords(
+  answer: AsyncIterable<Buffer>,
+): AsyncGenerator<readonly LogRecord[]> {
   const reader = new LineReader();
-  for await (const chunk of answer) {
-    for (const line of reader.push(chunk)) yield { stream: 'stdout', ...splitTimestamp(line) };
-  }
-  for (const line of reader.end()) yield { stream: 'stdout', ...splitTimestamp(line) };
+  for await (const chunk of answer)
+    yield reader.push(chunk).map((line) => recordOf('stdout', line));
+  yield reader.end().map((line) => recordOf('stdout', line));
+}
+
+function recordOf(stream: LogRecord['stream'], message: Buffer): LogRecord {
+  const { atNs, data } = splitTimestamp(message);
+  return { stream, atNs, data };
 }

@@ -229,7 +229,11 @@ export class EngineRuntime implements Runtime {
     return () => this.#listeners.delete(listener);
   }
 
-  async *logs(id: TaskId, query: LogQuery, signal: AbortSignal): AsyncIterable<LogRecord> {
+  async *logs(
+    id: TaskId,
+    query: LogQuery,
+    signal: AbortSignal,
+  ): AsyncIterable<readonly LogRecord[]> {
     const containerId = await withRuntimeErrors(() => this.#requireContainer(id));
     const { Config: config } = await withRuntimeErrors(() => this.#inspect(containerId));
     const container = { id: containerId, isTerminal: config.Tty };

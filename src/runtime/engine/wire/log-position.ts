@@ -15,8 +15,11 @@ interface Reached {
  */
 export class LogPosition {
   readonly #reached = new Map<LogRecord['stream'], Reached>();
+  /** Earliest time of the records read. */
+  oldestNs: bigint | undefined;
 
   advance({ stream, atNs }: LogRecord): void {
+    if (this.oldestNs === undefined || atNs < this.oldestNs) this.oldestNs = atNs;
     const last = this.#reached.get(stream);
     const count = last?.atNs === atNs ? last.count + 1 : 1;
     this.#reached.set(stream, { atNs, count });
@@ -76,5 +79,7 @@ export function restQuery(
   const since = position.sinceNs ?? (query.tail === 0 ? nsOf(startedAtMs) : undefined);
   if (since === undefined) return logQuery({ ...query, follow: false });
   const { tail: _, ...all } = logQuery({ ...query, follow: false });
-  return { ...all, since: secondsOf(since) };
+  // Records that `tail` or `since` excluded from the first request must not return.
+  const least = query.tail === undefined ? nsOf(query.sinceMs ?? 0) : (position.oldestNs ?? 0n);
+  return { ...all, since: secondsOf(since > least ? since : least) };
 }

@@ -243,7 +243,7 @@ class HostRuntime implements Runtime {
     return () => this.#events.off('event', listener);
   }
 
-  logs(id: TaskId, query: LogQuery, signal: AbortSignal): AsyncIterable<LogRecord> {
+  logs(id: TaskId, query: LogQuery, signal: AbortSignal): AsyncIterable<readonly LogRecord[]> {
     return readLogs(this.#find(id), query, signal);
   }
 

@@ -32,19 +32,18 @@ export async function* readLogs(
   task: LogSource,
   query: LogQuery,
   signal: AbortSignal,
-): AsyncGenerator<LogRecord> {
+): AsyncGenerator<readonly LogRecord[]> {
   if (!query.stdout && !query.stderr) return;
   const changes = query.follow ? new Changes(task, signal) : undefined;
   try {
     const start = await startOf(task.folder.path, query);
-    for await (const record of recordsFrom(task, start, changes, signal)) {
-      if (!isWanted(record, query)) continue;
-      if (query.untilMs !== undefined && record.atNs > nanoseconds(query.untilMs)) {
-        // Later records may have earlier times if the clock was set back, so continue.
-        if (!query.follow) continue;
-        return;
-      }
-      yield record;
+    const untilNs = query.untilMs === undefined ? undefined : nanoseconds(query.untilMs);
+    const isLate = ({ atNs }: LogRecord) => untilNs !== undefined && atNs > untilNs;
+    for await (const block of recordsFrom(task, start, changes, signal)) {
+      const records = block.filter((record) => isWanted(record, query));
+      yield records.filter((record) => !isLate(record));
+      // Later records may have earlier times if the clock was set back, so only following ends here.
+      if (query.follow && records.some(isLate)) return;
     }
   } finally {
     changes?.close();
@@ -121,8 +120,7 @@ async function tailOf(
     for (let at = lineEnd - 2; lineEnd > 0; ) {
       at = text.lastIndexOf(NEWLINE, Math.max(at, 0));
       if (lineEnd === 1 || (at < 0 && start > 0)) break;
-      const line = text.subarray(at + 1, text[lineEnd - 1] === NEWLINE ? lineEnd - 1 : lineEnd);
-      const record = parseLogRecord(line);
+      const record = parseLogRecord(text, at + 1, lineEnd);
       if (record !== undefined && isWanted(record, query) && ++count === missing) {
         return { offset: start + at + 1, count };
       }
@@ -143,7 +141,7 @@ async function* recordsFrom(
   start: Position,
   changes: Changes | undefined,
   signal: AbortSignal,
-): AsyncGenerator<LogRecord> {
+): AsyncGenerator<readonly LogRecord[]> {
   const folder = task.folder.path;
   let { file, offset } = start;
   let handle = await openLog(folder, file);
@@ -159,13 +157,14 @@ async function* recordsFrom(
       if (bytesRead > 0) {
         offset += bytesRead;
         const text = Buffer.concat([rest, chunk.subarray(0, bytesRead)]);
+        const records: LogRecord[] = [];
         let at = 0;
         for (let end = text.indexOf(NEWLINE); end >= 0; end = text.indexOf(NEWLINE, at)) {
-          const record = parseLogRecord(text.subarray(at, end));
+          const record = parseLogRecord(text, at, end + 1);
           at = end + 1;
-          if (record !== undefined) yield record;
-          if (signal.aborted) return;
+          if (record !== undefined) records.push(record);
         }
+        yield records;
         rest = text.length - at > LINE_BYTES_MAX ? Buffer.alloc(0) : Buffer.from(text.subarray(at));
       } else if (next !== undefined) {
         await handle?.close();

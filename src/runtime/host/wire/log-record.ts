@@ -8,24 +8,29 @@ import { parseNanos } from '../../wire/timestamp.js';
  *
  * `F` is a full line of the task; `P` is part of one that was too long, or output without a final newline.
  */
-const HEADER = /^(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{9}Z) (stdout|stderr) ([FP]) $/;
+const HEADER = /^.{29}Z std(?:out|err) [FP] $/;
+const TIMESTAMP_BYTES = 30;
 /** Both stream names have the same length. */
 const HEADER_BYTES = '2026-11-27T01:59:00.123456789Z stdout F '.length;
 const NEWLINE = 10;
 
-/** @param line Without its newline. @returns `undefined` for a malformed line, such as a torn one. */
-export function parseLogRecord(line: Uint8Array): LogRecord | undefined {
-  if (line.length < HEADER_BYTES) return undefined;
-  const match = HEADER.exec(String.fromCharCode(...line.subarray(0, HEADER_BYTES)));
-  if (match === null) return undefined;
-  const [, timestamp = '', stream, kind] = match;
-  const text = line.subarray(HEADER_BYTES);
-  const data = new Uint8Array(text.length + (kind === 'F' ? 1 : 0));
-  data.set(text);
-  if (kind === 'F') data[text.length] = NEWLINE;
+/**
+ * Parses the line from `start` to `end`, which includes its newline. The record's data is a view of `bytes`.
+ *
+ * @returns `undefined` for a malformed line, such as a torn one.
+ */
+export function parseLogRecord(
+  bytes: Buffer,
+  start = 0,
+  end = bytes.length,
+): LogRecord | undefined {
+  if (end - start <= HEADER_BYTES || bytes[end - 1] !== NEWLINE) return undefined;
+  const header = bytes.toString('latin1', start, start + HEADER_BYTES);
+  const atNs = HEADER.test(header) ? parseNanos(header.slice(0, TIMESTAMP_BYTES)) : undefined;
+  if (atNs === undefined) return undefined;
   return {
-    stream: stream === 'stderr' ? 'stderr' : 'stdout',
-    atNs: parseNanos(timestamp) ?? 0n,
-    data,
+    stream: header.startsWith(' stderr', TIMESTAMP_BYTES) ? 'stderr' : 'stdout',
+    atNs,
+    data: bytes.subarray(start + HEADER_BYTES, header.endsWith('F ') ? end : end - 1),
   };
 }
