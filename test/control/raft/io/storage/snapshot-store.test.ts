@@ -103,7 +103,7 @@ t.test('keeps a number of snapshots, but none with a replaced key', async (t) =>
   const store = await openOn(files, keys, 3);
   for (let index = 1; index <= 5; index++) await store.save(meta(index), [contentOf(10)]);
   t.equal(files.paths().length, 3);
-  t.equal(store.fallbackIndex, 3);
+  t.equal(store.fallbackIndex, 4);
   await store.save(meta(4), [contentOf(10)]);
   t.equal(store.newest.index, 5, 'an older snapshot is not stored');
   keys.rotate();
