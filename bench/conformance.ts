@@ -1,5 +1,7 @@
 import { writeFileSync } from 'node:fs';
 import { CLASSIC_STATEMENTS, ClassicTarget } from './conformance/classic.js';
+import { engineStatements } from './conformance/engine.js';
+import { EngineTarget } from './conformance/engine-target.js';
 import { Difference, type Statement } from './conformance/expect.js';
 import { StackTarget } from './conformance/stack-target.js';
 import { STACK_STATEMENTS } from './conformance/stacks.js';
@@ -12,7 +14,7 @@ import { requireRoot, requireTools, whyMissing } from './support/tools.js';
 const HELP = `npm run conformance: documented behaviour of Docker Swarm, checked with the docker CLI
 
 Runs the statements on a lab, and on a Docker Swarm for comparison if --docker-host is given. The statements of the
-classic Swarm (S1) run on a lab with Docker engines, if dockerd is installed.
+classic Swarm (S1), of an engine's life and of other clients run on labs with Docker engines, if dockerd is installed.
 
   --only LIST        ids of statements, for example S3-11,S0-04
   --json FILE        write the results as JSON
@@ -23,6 +25,9 @@ classic Swarm (S1) run on a lab with Docker engines, if dockerd is installed.
   --no-lab           skip the lab
   --no-classic       skip the classic Swarm
   --only-classic     run only the classic Swarm
+  --no-engine        skip the engine's life and other clients
+  --only-engine      run only these
+  --newer-dockerd FILE  dockerd 26 or newer, to which the installed one is upgraded
 
 Exit code 1: Shoal differs from a statement; 2: wrong arguments or a missing tool.
 `;
@@ -43,6 +48,9 @@ function readFlags() {
     'no-lab': { type: 'boolean', default: false },
     'no-classic': { type: 'boolean', default: false },
     'only-classic': { type: 'boolean', default: false },
+    'no-engine': { type: 'boolean', default: false },
+    'only-engine': { type: 'boolean', default: false },
+    'newer-dockerd': { type: 'string' },
   });
   const hosts = listOf(values['docker-host'] ?? '');
   const addresses = listOf(values.address);
@@ -57,7 +65,12 @@ function readFlags() {
     images: [image, newImage],
   };
   const only = values.only === undefined ? undefined : new Set(listOf(values.only));
-  const all = [...STATEMENTS, ...STACK_STATEMENTS, ...CLASSIC_STATEMENTS].map(({ id }) => id);
+  const all = [
+    ...STATEMENTS,
+    ...STACK_STATEMENTS,
+    ...CLASSIC_STATEMENTS,
+    ...engineStatements(undefined),
+  ].map(({ id }) => id);
   const unknown = [...(only ?? [])].find((id) => !all.includes(id));
   if (unknown !== undefined) refuse(`--only takes ${all.join(', ')}, not '${unknown}'`);
   return { ...values, only, engines: hosts.length > 0 ? engines : undefined };
@@ -126,11 +139,34 @@ function printTable(
   process.stdout.write(`\n${lines.join('\n')}\n`);
 }
 
+/** Runs statements that need dockerd, and names the skipped ones. @param isRequired Exit if none can run. */
+async function runWithEngines<Tested extends Target, State extends object>(
+  open: () => Promise<Tested>,
+  selected: readonly Statement<Tested, State>[],
+  isRequired: boolean,
+): Promise<Column[]> {
+  const missing = whyMissing(ENGINE_TOOLS);
+  const statements = selected.filter(({ skip = missing }) => skip === undefined);
+  for (const { id, skip = missing } of selected) {
+    if (skip === undefined) continue;
+    if (isRequired && statements.length === 0) refuse(skip);
+    process.stdout.write(`${id} skipped: ${skip}\n`);
+  }
+  if (statements.length === 0) return [];
+  const column = await runOn(open, statements);
+  printTable(statements, [column]);
+  return [column];
+}
+
 async function main(): Promise<number> {
   const flags = readFlags();
   const isSelected = ({ id }: { readonly id: string }) => flags.only?.has(id) ?? true;
-  const statements = flags['only-classic'] ? [] : STATEMENTS.filter(isSelected);
-  const classic = flags['no-classic'] ? [] : CLASSIC_STATEMENTS.filter(isSelected);
+  const statements =
+    flags['only-classic'] || flags['only-engine'] ? [] : STATEMENTS.filter(isSelected);
+  const classic =
+    flags['no-classic'] || flags['only-engine'] ? [] : CLASSIC_STATEMENTS.filter(isSelected);
+  const hasEngine = !flags['no-engine'] && !flags['only-classic'] && !flags['no-lab'];
+  const ofEngine = hasEngine ? engineStatements(flags['newer-dockerd']).filter(isSelected) : [];
   requireRoot();
   requireTools(['ip', 'nsenter', 'docker', 'curl']);
   const columns: Column[] = [];
@@ -142,22 +178,19 @@ async function main(): Promise<number> {
     if (columns.length > 0) printTable(statements, columns);
   }
   const stacks =
-    flags['only-classic'] || flags['no-lab'] ? [] : STACK_STATEMENTS.filter(isSelected);
+    flags['only-classic'] || flags['only-engine'] || flags['no-lab']
+      ? []
+      : STACK_STATEMENTS.filter(isSelected);
   if (stacks.length > 0) {
     const column = await runOn(() => StackTarget.open(), stacks);
     printTable(stacks, [column]);
     columns.push(column);
   }
-  if (classic.length > 0) {
-    const why = whyMissing(ENGINE_TOOLS);
-    if (why !== undefined && (flags['only-classic'] || statements.length === 0)) refuse(why);
-    if (why !== undefined) process.stdout.write(`\nclassic Swarm skipped: ${why}\n`);
-    else {
-      const column = await runOn(() => ClassicTarget.open(), classic);
-      printTable(classic, [column]);
-      columns.push(column);
-    }
-  }
+  const isRequired = statements.length === 0;
+  columns.push(
+    ...(await runWithEngines(() => ClassicTarget.open(), classic, isRequired)),
+    ...(await runWithEngines(() => EngineTarget.open(), ofEngine, isRequired)),
+  );
   let differences = 0;
   for (const { name, results } of columns) {
     const same = [...results.values()].filter((result) => result === HOLDS).length;

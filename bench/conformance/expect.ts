@@ -8,6 +8,8 @@ export interface Statement<Target, State> {
   /** Number in the write-up that shows the behaviour, or a name. */
   readonly id: string;
   readonly says: string;
+  /** Why it cannot run here. */
+  readonly skip?: string | undefined;
   /** @throws Difference */
   run(target: Target, state: State): Promise<unknown>;
 }

@@ -15,21 +15,29 @@ const CGROUPS = '/sys/fs/cgroup';
 
 /**
  * Runs in a new mount and UTS namespace, then becomes dockerd. A private /run gives each engine a containerd of its own;
- * /sys must show the network namespace's devices.
+ * it outlives a restart and shows the agent's secrets folder. /sys must show the network namespace's devices.
  */
 const HOST_SCRIPT = `
 name=$1 dir=$2
+shift 2
 hostname "$name"
 mkdir -p "$dir/cgroup" "$dir/etc" /etc/docker
 mount --rbind ${CGROUPS} "$dir/cgroup"
 mount -t sysfs sysfs /sys
 mount --rbind "$dir/cgroup" ${CGROUPS}
-mount -t tmpfs tmpfs /run
-mkdir -p /run/lock
+mkdir -p "$dir/run/lock" "$dir/run/shoal" /run/shoal
+mount --bind /run/shoal "$dir/run/shoal"
+mount --rbind "$dir/run" /run
 mount --bind "$dir/etc" /etc/docker
-exec dockerd --data-root "$dir/data" --exec-root "$dir/exec" --pidfile "$dir/pid" \\
+exec "$@" --data-root "$dir/data" --exec-root "$dir/exec" --pidfile "$dir/pid" \\
   -H "unix://$dir/docker.sock" --cgroup-parent "/$name" >>"$dir/log" 2>&1
 `;
+
+interface StartOptions {
+  readonly program?: string | undefined;
+  readonly flags?: readonly string[];
+  readonly env?: Readonly<Record<string, string>>;
+}
 
 /** A Docker engine in an existing network namespace, with its own folder, hostname and cgroup. */
 export class DockerEngine {
@@ -46,17 +54,29 @@ export class DockerEngine {
     this.socket = join(dir, 'docker.sock');
   }
 
-  /** Resolves when the engine answers. */
-  async start(): Promise<void> {
+  get #isRunning(): boolean {
+    return this.#child?.exitCode === null && this.#child.signalCode === null;
+  }
+
+  /** Starts the engine unless it runs. Resolves when it answers. */
+  async start({ program = 'dockerd', flags = [], env }: StartOptions = {}): Promise<void> {
+    if (this.#isRunning) return;
     mkdirSync(this.#dir, { recursive: true });
     const unshare = ['unshare', '-m', '-u', '--propagation', 'private', '--'];
     const script = ['/bin/sh', '-ec', HOST_SCRIPT, 'dockerd', this.#name, this.#dir];
-    const argv = [`--net=/run/netns/${this.#netns}`, '--', ...unshare, ...script];
+    const argv = [
+      `--net=/run/netns/${this.#netns}`,
+      '--',
+      ...unshare,
+      ...script,
+      program,
+      ...flags,
+    ];
     this.#child = spawn('nsenter', argv, {
       stdio: 'ignore',
       detached: true,
       // Otherwise each task first asks an unreachable registry for its image.
-      env: { ...process.env, DOCKER_SERVICE_PREFER_OFFLINE_IMAGE: '1' },
+      env: { ...process.env, ...env, DOCKER_SERVICE_PREFER_OFFLINE_IMAGE: '1' },
     });
     const endMs = Date.now() + START_MS_MAX;
     while (!tryRun('docker', '-H', `unix://${this.socket}`, 'version')) {
@@ -79,19 +99,23 @@ export class DockerEngine {
     return pid === undefined ? [] : [pid, ...childrenOf(pid)];
   }
 
+  async stop(): Promise<void> {
+    const child = this.#child;
+    if (child === undefined || !this.#isRunning) return;
+    const ended = once(child, 'exit');
+    child.kill('SIGTERM');
+    await Promise.race([ended, delay(STOP_MS_MAX, undefined, { ref: false })]);
+    child.kill('SIGKILL');
+    await ended;
+  }
+
   /** Removes the containers, the daemons, their cgroups and the folder. */
   async remove(): Promise<void> {
-    const child = this.#child;
-    if (child !== undefined && child.exitCode === null && child.signalCode === null) {
-      const ids = tryRun('docker', '-H', `unix://${this.socket}`, 'version')
-        ? this.docker('ps', '-aq').split('\n').filter(Boolean)
-        : [];
+    if (this.#isRunning && tryRun('docker', '-H', `unix://${this.socket}`, 'version')) {
+      const ids = this.docker('ps', '-aq').split('\n').filter(Boolean);
       if (ids.length > 0) tryRun('docker', '-H', `unix://${this.socket}`, 'rm', '-fv', ...ids);
-      const ended = once(child, 'exit');
-      child.kill('SIGTERM');
-      await Promise.race([ended, delay(STOP_MS_MAX, undefined, { ref: false })]);
-      child.kill('SIGKILL');
     }
+    await this.stop();
     for (const controller of ['', ...(existsSync(CGROUPS) ? readdirSync(CGROUPS) : [])]) {
       const path = join(CGROUPS, controller, this.#name);
       if (existsSync(path))

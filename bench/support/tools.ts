@@ -6,6 +6,7 @@ import { refuse } from './command-line.js';
 
 /** Debian package of each program or file that a bench needs. */
 const PACKAGES = {
+  'ansible-playbook': 'ansible',
   bridge: 'iproute2',
   busybox: 'busybox-static',
   'c++': 'g++',
@@ -27,6 +28,7 @@ const PACKAGES = {
   ss: 'iproute2',
   sysctl: 'procps',
   '/usr/lib/nginx/modules/ngx_stream_module.so': 'libnginx-mod-stream',
+  '/usr/lib/python3/dist-packages/docker': 'python3-docker',
   '/usr/share/gocode/src/go.etcd.io/etcd/clientv3': 'golang-etcd-server-dev',
 } as const;
 

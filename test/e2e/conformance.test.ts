@@ -24,7 +24,7 @@ t.test(
 /** Runs `bench/conformance` and makes each statement an assertion. */
 async function assertStatements(t: Test, flag: string, least: number): Promise<void> {
   const json = join(t.testdir({}), 'results.json');
-  const argv = [builtProgram('bench/conformance.js'), flag, '--json', json];
+  const argv = [builtProgram('bench/conformance.js'), flag, '--no-engine', '--json', json];
   const child = spawn(process.execPath, argv, { stdio: 'ignore' });
   await new Promise((resolve) => child.once('close', resolve));
   const labs = JSON.parse(readFileSync(json, 'utf8')) as {
