@@ -18,6 +18,7 @@ export type { EngineSocket } from './engine/index.js';
 export {
   EngineRuntime,
   type EngineRuntimeConfig,
+  requestedOfSandbox,
   SHORT_ID_CHARS,
   type ShownAttachment,
   shownInList,
@@ -26,6 +27,8 @@ export {
   type UserContainer,
   UserContainers,
   type UserPort,
+  userHostNames,
+  userNameServers,
   userPorts,
 } from './engine/index.js';
 export { type HostRuntimeOptions, openHostRuntime } from './host/index.js';

@@ -3,7 +3,13 @@ import { readFile, writeFile } from 'node:fs/promises';
 import { createServer } from 'node:net';
 import { ApiError, attachRefusal, type Backend, type LocalAttachment } from '../../api/index.js';
 import { SwarmError } from '../../base/swarm-error.js';
-import { SHORT_ID_CHARS, type UserContainers, type UserPort } from '../../runtime/index.js';
+import {
+  SHORT_ID_CHARS,
+  type UserContainers,
+  type UserPort,
+  userHostNames,
+  userNameServers,
+} from '../../runtime/index.js';
 import type { Log } from '../host/log.js';
 import { withoutPrefix } from '../network/ingress.js';
 import type { SwarmNode } from '../swarm/swarm-node.js';
@@ -59,10 +65,10 @@ export class ContainerInterfaces {
     const { netns, pid } = await engine.startSandbox(sandbox.name, id);
     await this.#addEgress(record, netns);
     const addresses = await this.#attachAll(record, netns);
-    const hostname = String(sandbox.said.config['Hostname'] || id.slice(0, SHORT_ID_CHARS));
+    const names = userHostNames(sandbox.said, id).join(' ');
     await engine.addHosts(
       pid,
-      addresses.map((address) => `${address}\t${hostname}`),
+      addresses.map((address) => `${address}\t${names}`),
     );
     await this.#publishPorts(id, addresses[0], netns);
   }
@@ -111,7 +117,7 @@ export class ContainerInterfaces {
   }
 
   async #attach(
-    { id, name }: ContainerRecord,
+    { id, name, sandbox }: ContainerRecord,
     { networkId, networkName, aliases, ip }: RequestedNetwork,
     netns: string,
   ): Promise<LocalAttachment> {
@@ -126,6 +132,7 @@ export class ContainerInterfaces {
         aliases: [...aliases, id.slice(0, SHORT_ID_CHARS)],
         ...(ip !== undefined && { ip }),
         container: id,
+        ...(sandbox && { nameServers: userNameServers(sandbox.said) }),
       });
     } catch (error) {
       throw attachRefusal(networkName, error);

@@ -11,6 +11,7 @@ import {
 import { SwarmError } from '../../base/swarm-error.js';
 import {
   type EngineSocket,
+  requestedOfSandbox,
   SHORT_ID_CHARS,
   type ShownAttachment,
   shownInList,
@@ -38,6 +39,7 @@ const TASK_LABEL = 'com.docker.shoal.task';
 const RELEVANT_EVENTS = /^(?:start|die|destroy|rename)$/;
 /** Network modes in which the container shares its namespace. */
 const SHARED_NAMESPACE = /^(?:host$|container:)/;
+const RETRY_MS = 30_000;
 
 export interface EngineNetworksOptions {
   readonly socketPath: EngineSocket;
@@ -62,6 +64,8 @@ export class EngineNetworks implements ContainerNetworks {
   readonly #interfaces: ContainerInterfaces;
   /** Last operation of each container; operations on one container are serialized. */
   readonly #lastOperations = new Map<string, Promise<unknown>>();
+  readonly #retries = new Map<string, NodeJS.Timeout>();
+  #isClosed = false;
 
   constructor(options: EngineNetworksOptions) {
     const { socketPath, owner, dataDir, node, backend, log } = options;
@@ -95,6 +99,8 @@ export class EngineNetworks implements ContainerNetworks {
   }
 
   close(): void {
+    this.#isClosed = true;
+    for (const timer of this.#retries.values()) clearTimeout(timer);
     this.#engine.close();
   }
 
@@ -252,11 +258,15 @@ export class EngineNetworks implements ContainerNetworks {
   #shownOf(json: unknown, record: ContainerRecord | undefined, task: string | undefined) {
     if (record === undefined) {
       const attachments = this.#attachmentsOfTask(task ?? '');
-      const ports = hostPortsOf(localTask(this.#options.node, task ?? ''));
+      const object = localTask(this.#options.node, task ?? '');
+      const ports = hostPortsOf(object);
       const { NetworkMode: mode = '' } = (json as HostConfigPart).HostConfig ?? {};
       if (!mode.startsWith('container:')) return { attachments, ports: [] };
       // The sandbox is hidden: clients such as Traefik would look for it. Docker shows the first network.
-      const host = { NetworkMode: attachments[0]?.networkName ?? 'default' };
+      const host = {
+        ...(object && requestedOfSandbox(object.spec.container)),
+        NetworkMode: attachments[0]?.networkName ?? 'default',
+      };
       return { sandboxOptions: { config: {}, host }, attachments, ports };
     }
     const existing = this.#interfaces.attachments(record.id);
@@ -300,13 +310,22 @@ export class EngineNetworks implements ContainerNetworks {
       return;
     }
     await this.#interfaces.remove(record);
+    if (container?.awaitsSandbox === true) {
+      await this.#interfaces.create(record);
+      await this.#engine.startContainer(id);
+    }
     if (container !== undefined) return;
     if (record.sandbox !== undefined) await this.#engine.removeSandbox(record.sandbox.name);
     this.#records.delete(id);
   }
 
   #reconcileLater(id: string): Promise<void> {
+    clearTimeout(this.#retries.get(id));
+    this.#retries.delete(id);
     return this.#queue(id, () => this.#reconcile(id)).catch((error: Error) => {
+      // After a reboot the managers may return later than the engine.
+      if (!this.#isClosed && !this.#retries.has(id))
+        this.#retries.set(id, setTimeout(() => void this.#reconcileLater(id), RETRY_MS).unref());
       const detail = { container: id, error: error.message };
       this.#options.log.warn(detail, 'updating the networks of a container failed');
     });

@@ -26,6 +26,8 @@ const attachment = z.object({
   createdAtMs: z.number(),
   /** Id of the user's container, if any. */
   container: z.string().optional(),
+  /** The container's `--dns`. */
+  nameServers: z.array(z.string()).optional(),
 });
 
 const schema = z.object({

@@ -258,6 +258,7 @@ export class Attachments {
         netnsId,
         ifname: request.ifname ?? freeLinkName(netns, netns === undefined ? 'shoal' : 'eth'),
         ...(request.container !== undefined && { container: request.container }),
+        ...(request.nameServers && { nameServers: [...request.nameServers] }),
       };
       const attachment = await this.#open(saved, network);
       this.#save();

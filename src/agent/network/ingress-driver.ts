@@ -37,7 +37,7 @@ export function openIngressDriver(config: IngressDriverConfig): IngressOptions['
       : new NativeProxyDriver(policy, { binding, threads });
 }
 
-function tcpSocketIn(netns: string, address: string): Socket {
+export function tcpSocketIn(netns: string, address: string): Socket {
   const fd = openTcpClientInNetns(netns, address);
   return new Socket({ fd, allowHalfOpen: true, readable: true, writable: true });
 }
@@ -47,7 +47,7 @@ function tcpSocketAs(address: string, port: number): Socket {
   return new Socket({ fd, allowHalfOpen: true, readable: true, writable: true });
 }
 
-async function udpSocketIn(netns: string, address: string): Promise<UdpSocket> {
+export async function udpSocketIn(netns: string, address: string): Promise<UdpSocket> {
   const isV6 = address.includes(':');
   const fd = openUdpInNetns(netns, isV6 ? '::' : '0.0.0.0', 0);
   const socket = createSocket({ type: isV6 ? 'udp6' : 'udp4' });

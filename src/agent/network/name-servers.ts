@@ -8,9 +8,11 @@ import {
   type NameServerStats,
   type NetworkNames,
   parseUpstreams,
+  usableUpstreams,
 } from '../../dataplane/names/index.js';
 import type { Log } from '../host/log.js';
 import type { Attachment } from './attachment.js';
+import { tcpSocketIn, udpSocketIn } from './ingress-driver.js';
 
 const DNS_PORT = 53;
 
@@ -74,13 +76,16 @@ export function sharedIndexes(
 /** One resolver per attached namespace, at 127.0.0.11, from its first attachment to its last. */
 export class NameServers {
   readonly #log: Log;
+  readonly #requestedOf: (netnsId: string) => readonly string[];
   /** By identity of the namespace; resolves to `undefined` if opening failed. */
   readonly #servers = new Map<string, Promise<NameServer | undefined>>();
   readonly #open = new Map<string, NameServer>();
   /** Counters of closed resolvers. */
   readonly #closedTotals: Record<string, number> = {};
 
-  constructor(log: Log) {
+  /** @param requestedOf The `--dns` of the task or container in a namespace. */
+  constructor(log: Log, requestedOf: (netnsId: string) => readonly string[] = () => []) {
+    this.#requestedOf = requestedOf;
     this.#log = log;
   }
 
@@ -172,6 +177,7 @@ export class NameServers {
         tcpFd,
         names,
         upstreams,
+        requested: requestedIn(netns, usableUpstreams(this.#requestedOf(id))),
         seed,
         log: this.#log,
       });
@@ -184,6 +190,14 @@ export class NameServers {
       return undefined;
     }
   }
+}
+
+/** As in Docker, the servers of `--dns` are queried from the container's namespace: they may be on an overlay. */
+function requestedIn(netns: string | undefined, servers: readonly string[]) {
+  if (netns === undefined || servers.length === 0) return undefined;
+  const udp = (address: string) => udpSocketIn(netns, address);
+  const tcp = (address: string) => tcpSocketIn(netns, address);
+  return { servers, sockets: { udp, tcp } };
 }
 
 function addUp(totals: Record<string, number>, more: Readonly<Record<string, number>>): void {

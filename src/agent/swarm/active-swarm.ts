@@ -116,7 +116,7 @@ export class ActiveSwarm {
       request: (...query) => this.peers.confirm(...query),
       log,
     });
-    this.#names = new NameServers(log);
+    this.#names = new NameServers(log, (netnsId) => this.#nameServersIn(netnsId));
     this.attachments = new Attachments(config.hostname, {
       state,
       log,
@@ -441,6 +441,13 @@ export class ActiveSwarm {
     const requested = (task.spec.networks ?? []).map(({ target }) => target as string);
     if (requested.includes('none')) return false;
     return this.hasEgress(task.networks.map(({ networkId }) => networkId));
+  }
+
+  #nameServersIn(netnsId: string): readonly string[] {
+    const { saved, assigned } =
+      this.attachments.list().find((one) => one.saved.netnsId === netnsId) ?? {};
+    const task = this.#assignments.tasks.find(({ id }) => id === assigned?.service?.taskId);
+    return saved?.nameServers ?? task?.spec.container.dns?.nameservers ?? [];
   }
 
   #readLog(...query: Parameters<ReadTaskLog>): ReturnType<ReadTaskLog> {

@@ -61,7 +61,11 @@ function networkOf(task: TaskObject): RuntimeTask['network'] {
 /** A task without an overlay has no address that others can reach: its host name resolves to the loopback, as in Debian. */
 function ownHostsOf(task: TaskObject): RuntimeTask['hosts'] {
   if (networkOf(task) === 'isolated') return [{ address: '127.0.1.1', name: '' }];
-  return task.networks.flatMap(({ addresses }) =>
+  // As in Docker, not the address in the ingress network: programs advertise this one to their peers.
+  const requested = task.networks.filter(({ networkId }) =>
+    task.spec.networks?.some(({ target }) => target === networkId),
+  );
+  return (requested.length > 0 ? requested : task.networks).flatMap(({ addresses }) =>
     addresses.map((cidr) => ({ address: cidr.replace(/\/.*$/, ''), name: '' })),
   );
 }

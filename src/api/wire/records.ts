@@ -195,6 +195,8 @@ export interface AttachRequest {
   readonly egress?: boolean;
   /** Id of the engine's container whose namespace it is. */
   readonly container?: string;
+  /** The container's `--dns`. */
+  readonly nameServers?: readonly string[];
 }
 
 /** Requested endpoint of a container on an overlay. */

@@ -4,6 +4,7 @@ export {
   type UserContainer,
   UserContainers,
 } from './io/user-containers.js';
+export { requestedOfSandbox } from './wire/container-json.js';
 export {
   SHORT_ID_CHARS,
   type ShownAttachment,
@@ -11,5 +12,7 @@ export {
   shownInspect,
   splitCreate,
   type UserPort,
+  userHostNames,
+  userNameServers,
   userPorts,
 } from './wire/user-container.js';

@@ -54,6 +54,7 @@ t.test('saves the new name of a container that was renamed while it was stopped'
 
 const TASK = {
   id: 'task1',
+  spec: { container: {} },
   status: { state: 'running' },
   ports: [
     { protocol: 'tcp', targetPort: 80, publishedPort: 8080, publishMode: 'host' },

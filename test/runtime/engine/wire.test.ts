@@ -159,7 +159,7 @@ t.test('splits the options of a task between its container and its sandbox', asy
     Cmd: ['t1'],
     HostConfig: {
       NetworkMode: 'none',
-      Dns: ['127.0.0.11', '10.0.0.1'],
+      Dns: ['127.0.0.11'],
       DnsOptions: ['ndots:2'],
       ExtraHosts: ['db:10.0.0.9', 'data:10.0.0.9', 'h1:10.0.1.5'],
       Sysctls: { 'net.core.somaxconn': '9' },

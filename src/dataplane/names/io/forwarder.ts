@@ -1,6 +1,6 @@
 import { randomInt } from 'node:crypto';
-import { createSocket } from 'node:dgram';
-import { connect, isIPv6 } from 'node:net';
+import { createSocket, type Socket as UdpSocket } from 'node:dgram';
+import { isIPv6, Socket } from 'node:net';
 import type { Transport } from '../core/resolver.js';
 import { isLameResponse, isResponseTo, messageId, withMessageId } from '../wire/dns.js';
 import { frameMessage, MessageSplitter } from './stream-messages.js';
@@ -19,6 +19,17 @@ export interface Upstream {
   readonly address: string;
   readonly port: number;
 }
+
+/** Opens unconnected sockets for the family of a server's address. */
+export interface UpstreamSockets {
+  udp(address: string): Promise<UdpSocket>;
+  tcp(address: string): Socket;
+}
+
+const HOST_SOCKETS: UpstreamSockets = {
+  udp: async (address) => createSocket(isIPv6(address) ? 'udp6' : 'udp4'),
+  tcp: () => new Socket(),
+};
 
 /** Parses `10.0.0.1` or, with a port as in dnsmasq, `10.0.0.1#5353`. */
 export function parseUpstream(text: string): Upstream {
@@ -40,8 +51,12 @@ export async function forwardQuery(
   message: Buffer,
   transport: Transport,
   signal: AbortSignal,
+  sockets = HOST_SOCKETS,
 ): Promise<Buffer | undefined> {
-  const attempt: Attempt = transport === 'udp' ? askByUdp : askByTcp;
+  const attempt: Attempt = async (upstream, ...query) =>
+    transport === 'udp'
+      ? askByUdp(await sockets.udp(upstream.address), upstream, ...query)
+      : askByTcp(sockets.tcp(upstream.address), upstream, ...query);
   return withTimeout(signal, QUERY_TIMEOUT_MS, (deadline) =>
     askEach(upstreams, message, attempt, deadline),
   );
@@ -94,9 +109,13 @@ async function withTimeout<Result>(
   }
 }
 
-function askByUdp(upstream: Upstream, request: Buffer, signal: AbortSignal): Promise<Buffer> {
+function askByUdp(
+  socket: UdpSocket,
+  upstream: Upstream,
+  request: Buffer,
+  signal: AbortSignal,
+): Promise<Buffer> {
   return new Promise((resolve, reject) => {
-    const socket = createSocket(isIPv6(upstream.address) ? 'udp6' : 'udp4');
     let finished = false;
     const finish = (settle: () => void) => {
       if (finished) return;
@@ -113,13 +132,19 @@ function askByUdp(upstream: Upstream, request: Buffer, signal: AbortSignal): Pro
     });
     signal.addEventListener('abort', onAbort, { once: true });
     socket.on('connect', () => socket.send(request));
-    socket.connect(upstream.port, upstream.address);
+    if (signal.aborted) onAbort();
+    else socket.connect(upstream.port, upstream.address);
   });
 }
 
-function askByTcp(upstream: Upstream, request: Buffer, signal: AbortSignal): Promise<Buffer> {
+function askByTcp(
+  socket: Socket,
+  upstream: Upstream,
+  request: Buffer,
+  signal: AbortSignal,
+): Promise<Buffer> {
   return new Promise((resolve, reject) => {
-    const socket = connect({ host: upstream.address, port: upstream.port });
+    socket.connect({ host: upstream.address, port: upstream.port });
     const splitter = new MessageSplitter();
     const onAbort = () => socket.destroy(new Error('no answer in time'));
     signal.addEventListener('abort', onAbort, { once: true });

@@ -6,7 +6,7 @@ import { Prng } from '../../../base/prng.js';
 import type { NameIndex } from '../core/name-table.js';
 import { Resolver, type Transport } from '../core/resolver.js';
 import type { DnsDrop } from '../wire/dns.js';
-import { forwardQuery } from './forwarder.js';
+import { forwardQuery, type UpstreamSockets } from './forwarder.js';
 import { TcpConnections } from './tcp-connections.js';
 
 /** Queries waiting for upstream servers; further ones fail at once (`forwardsRefused`). */
@@ -22,6 +22,10 @@ export interface NameServerConfig {
   readonly names: NameIndex;
   /** From `parseUpstreams`, reached from the agent's own namespace. May include a port: `10.0.0.1#5353`. */
   readonly upstreams: readonly string[];
+  /** Servers that replace `upstreams` for good, and sockets in the served namespace to reach them. */
+  readonly requested?:
+    | { readonly servers: readonly string[]; readonly sockets: UpstreamSockets }
+    | undefined;
   /** Seeds the order of addresses in replies. */
   readonly seed: number;
   readonly log: Logger;
@@ -69,6 +73,7 @@ export class NameServer {
     this.#handle(query, 'tcp', send);
   });
   readonly #closing = new AbortController();
+  readonly #requested: NameServerConfig['requested'];
   #upstreams: readonly string[];
   readonly #drops: Record<DnsDrop, number> = { dns_truncated: 0, dns_not_a_query: 0 };
   readonly #counters = {
@@ -86,8 +91,9 @@ export class NameServer {
     this.#udp = udp;
     this.#tcp = tcp;
     this.#log = config.log;
-    this.#upstreams = config.upstreams;
-    this.#resolver = new Resolver(new Prng(config.seed), config.upstreams.length > 0);
+    this.#requested = config.requested;
+    this.#upstreams = config.requested?.servers ?? config.upstreams;
+    this.#resolver = new Resolver(new Prng(config.seed), this.#upstreams.length > 0);
     this.setNames(config.names);
     setMaxListeners(FORWARDS_MAX, this.#closing.signal);
     this.#serve();
@@ -115,6 +121,7 @@ export class NameServer {
   }
 
   setUpstreams(upstreams: readonly string[]): void {
+    if (this.#requested !== undefined) return;
     this.#upstreams = upstreams;
     this.#resolver.setHasUpstreams(upstreams.length > 0);
   }
@@ -182,7 +189,13 @@ export class NameServer {
   ): Promise<Buffer | undefined> {
     this.#counters.forwardsWaiting += 1;
     const { signal } = this.#closing;
-    const answer = await forwardQuery(this.#upstreams, message, transport, signal);
+    const answer = await forwardQuery(
+      this.#upstreams,
+      message,
+      transport,
+      signal,
+      this.#requested?.sockets,
+    );
     this.#counters.forwardsWaiting -= 1;
     if (signal.aborted) return undefined;
     if (answer === undefined) {

@@ -15,6 +15,8 @@ export interface UserContainer {
   readonly pid: number;
   readonly networkMode: string;
   readonly autoRemove: boolean;
+  /** The engine tried to apply its restart policy while the sandbox was stopped, as after the engine's own start. */
+  readonly awaitsSandbox: boolean;
   readonly resolvConfPath: string;
   readonly labels: Readonly<Record<string, string>>;
 }
@@ -34,6 +36,7 @@ const userInspect = inspectJson.extend({
   HostConfig: z.object({
     NetworkMode: z.string().default(''),
     AutoRemove: z.boolean().default(false),
+    RestartPolicy: z.object({ Name: z.string() }).nullish(),
   }),
   ResolvConfPath: z.string().default(''),
 });
@@ -82,6 +85,9 @@ export class UserContainers {
         pid: found.State.Pid,
         networkMode: found.HostConfig.NetworkMode,
         autoRemove: found.HostConfig.AutoRemove,
+        awaitsSandbox:
+          (found.HostConfig.RestartPolicy?.Name || 'no') !== 'no' &&
+          found.State.Error.includes('cannot join network'),
         resolvConfPath: found.ResolvConfPath,
         labels: found.Config.Labels,
       };
@@ -173,6 +179,10 @@ export class UserContainers {
       query: { all: '1', filters },
     });
     return found.map(({ Id, Names }) => Names[0]?.replace(/^\//, '') ?? Id);
+  }
+
+  async startContainer(id: string): Promise<void> {
+    await this.#quietly({ method: 'POST', path: `/containers/${id}/start` }, [404]);
   }
 
   async remove(id: string): Promise<void> {

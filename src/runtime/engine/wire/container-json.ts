@@ -113,13 +113,12 @@ export function sandboxJson(
  */
 function namesJson({ container, network, hosts }: RuntimeTask, hostname: string | undefined): Json {
   const { dns } = container;
-  const own = network === 'resolver' ? ['127.0.0.11'] : [];
-  const servers = [...own, ...(dns?.nameservers ?? [])];
-  const options = dns?.options ?? (network === 'resolver' ? ['ndots:0'] : undefined);
+  // The resolver forwards to the requested servers.
+  const hasResolver = network === 'resolver';
   return {
-    Dns: servers.length === 0 ? undefined : servers,
+    Dns: hasResolver ? ['127.0.0.11'] : dns?.nameservers,
     DnsSearch: dns?.search,
-    DnsOptions: options,
+    DnsOptions: hasResolver ? resolverOptions(dns?.options ?? []) : dns?.options,
     ExtraHosts: [
       ...(container.hosts ?? []).flatMap(hostEntries),
       ...hosts.flatMap(({ address, name }) =>
@@ -129,8 +128,22 @@ function namesJson({ container, network, hosts }: RuntimeTask, hostname: string 
   };
 }
 
+/** As in Docker, names without a dot are tried before the search domains, unless the user sets `ndots`. */
+export const resolverOptions = (options: readonly string[]): readonly string[] =>
+  options.some((one) => one.startsWith('ndots:')) ? options : [...options, 'ndots:0'];
+
+/** Fields of `HostConfig` that a task's sandbox gets, as `docker inspect` of its container shows them. */
+export const requestedOfSandbox = ({ dns, hosts, sysctls }: ContainerSpec): Json =>
+  compact({
+    Dns: dns?.nameservers,
+    DnsSearch: dns?.search,
+    DnsOptions: dns?.options,
+    ExtraHosts: hosts?.flatMap(hostEntries),
+    Sysctls: sysctls,
+  });
+
 /** As in Docker, `web.example.org` also resolves as `web`. */
-function ownNames(hostname: string | undefined): string[] {
+export function ownNames(hostname: string | undefined): string[] {
   if (hostname === undefined) return [];
   const [short = hostname] = hostname.split('.');
   return short === hostname ? [hostname] : [hostname, short];

@@ -1,4 +1,4 @@
-import { SANDBOX_LABEL } from './container-json.js';
+import { ownNames, resolverOptions, SANDBOX_LABEL } from './container-json.js';
 
 type Json = Readonly<Record<string, unknown>>;
 
@@ -79,7 +79,6 @@ export function userSandboxJson(
   of: { readonly id: string; readonly owner: string; readonly image: string },
 ): Json {
   const sysctls = Object.entries(objectOf(host['Sysctls'])).filter(([name]) => isNetwork(name));
-  const options = textsOf(host['DnsOptions']);
   return {
     Image: of.image,
     // Identifies the process in /proc even if its PID is reused.
@@ -89,9 +88,9 @@ export function userSandboxJson(
     Labels: { [SANDBOX_LABEL]: of.id, [USER_OWNER_LABEL]: of.owner },
     HostConfig: {
       NetworkMode: 'none',
-      // Shoal's resolver, which forwards other names to the host's resolver.
+      // The engine needs the user's servers too: its resolver replaces Shoal's on a user-defined bridge.
       Dns: ['127.0.0.11', ...textsOf(host['Dns'])],
-      DnsOptions: options.length > 0 ? options : ['ndots:0'],
+      DnsOptions: resolverOptions(textsOf(host['DnsOptions'])),
       DnsSearch: textsOf(host['DnsSearch']),
       ExtraHosts: textsOf(host['ExtraHosts']),
       Sysctls: Object.fromEntries(sysctls),
@@ -102,6 +101,15 @@ export function userSandboxJson(
     },
   };
 }
+
+/** Names of the container's own lines in `/etc/hosts`. */
+export function userHostNames({ config }: SandboxOptions, id: string): string[] {
+  const parts = [config['Hostname'] || id.slice(0, SHORT_ID_CHARS), config['Domainname']];
+  return ownNames(parts.filter(Boolean).join('.'));
+}
+
+/** The servers of `--dns`. */
+export const userNameServers = ({ host }: SandboxOptions): string[] => textsOf(host['Dns']);
 
 /** Length of the abbreviated container id. */
 export const SHORT_ID_CHARS = 12;

@@ -1,0 +1,100 @@
+import { join } from 'node:path';
+import t from 'tap';
+import { Dockerd, TEST_IMAGE, whyNoDockerd } from '../support/dockerd.js';
+import { scratch, shoalArgv } from './support/lab.js';
+import { must, run, start, until } from './support/process.js';
+
+const skip = whyNoDockerd() ?? false;
+const TIMEOUT_MS = 60_000;
+
+/** Prints what a program finds out about its names and network; `/etc/hosts` as pairs of address and name. */
+const PROBE = `
+  hostname; hostname -f; hostname -i; cat /etc/hostname; echo $HOSTNAME
+  awk '{ for (i = 2; i <= NF; i++) print $i, $1 }' /etc/hosts
+  grep -m1 ^nameserver /etc/resolv.conf; grep -E '^(search|options)' /etc/resolv.conf
+  touch /etc/hosts /etc/resolv.conf && echo writable
+  cd /proc/sys/net; grep . ipv4/ping_group_range ipv4/ip_unprivileged_port_start core/somaxconn
+  ip route | grep -c ^default`;
+
+/** The server of `--dns` listens on the container's own loopback, where the host cannot reach it. */
+const PROBE_OPTIONS = `
+  ping -c1 -W10 gateway >/dev/null && echo gateway responds
+  echo only.here.test 192.0.2.77 >/zone
+  dnsd -c /zone -i 127.0.0.5 >/dev/null 2>&1 &
+  until netstat -lnu | grep -q 127.0.0.5:53; do sleep 0.1; done
+  nslookup -type=a only.here.test 127.0.0.11 | grep -o 192.0.2.77`;
+
+t.test(
+  "containers on overlays see what those on the engine's networks see",
+  { skip },
+  async (t) => {
+    const engine = await Dockerd.raise();
+    t.teardown(() => engine.remove());
+    const dir = scratch(t);
+    const socket = join(dir, 'shoal.sock');
+    start(
+      t,
+      [
+        ...['nsenter', `--net=/proc/${engine.pid}/ns/net`, ...shoalArgv, 'agent'],
+        ...['--data-dir', join(dir, 'data'), '--socket', socket, '--engine-socket', engine.socket],
+      ],
+      { env: { DOCKER_SERVICE_PREFER_OFFLINE_IMAGE: '1' } },
+    );
+    const argv = (command: string) => ['docker', '-H', `unix://${socket}`, ...command.split(/\s+/)];
+    const docker = async (command: string, ...more: string[]) =>
+      (await must([...argv(command), ...more], { timeoutMs: TIMEOUT_MS })).trim();
+    await until(
+      'the agent responds',
+      TIMEOUT_MS,
+      async () => (await run(argv('version'))).code === 0,
+    );
+    await docker('swarm init --advertise-addr 127.0.0.1');
+    await docker('network create -d overlay --attachable mesh');
+    await docker('network create own');
+
+    async function viewOf(id: string, network: string, probe: string) {
+      const [{ Id, Config, HostConfig, NetworkSettings }] = JSON.parse(await docker('inspect', id));
+      const fields = ['Dns', 'DnsSearch', 'DnsOptions', 'ExtraHosts'].map(
+        (name) => `${name}: ${[...(HostConfig[name] ?? [])].sort()}`,
+      );
+      const output = await docker(`exec ${id} sh -c`, probe);
+      return [Config.Hostname, ...fields, JSON.stringify(HostConfig.Sysctls ?? {}), output]
+        .join('\n')
+        .replaceAll(NetworkSettings.Networks[network].IPAddress, 'ADDRESS')
+        .replaceAll(Id.slice(0, 12), 'ID')
+        .split('\n')
+        .sort();
+    }
+
+    /** @returns The view of the container on the engine's own network. */
+    async function compare(name: string, options: string, probe: string) {
+      const ofService = options.replaceAll('--add-host', '--host');
+      await docker(
+        `service create -d --no-resolve-image --name ${name} --network mesh -p 80 ${ofService} ${TEST_IMAGE}`,
+      );
+      const containerOn = async (network: string) =>
+        viewOf(
+          await docker(`run -d --network ${network} ${options} ${TEST_IMAGE}`),
+          network,
+          probe,
+        );
+      const wanted = await containerOn('own');
+      t.strictSame(await containerOn('mesh'), wanted, `${name}: docker run`);
+      const task = await until(
+        'the task runs',
+        TIMEOUT_MS,
+        async () => (await docker(`ps -qf name=${name}.1`)) || undefined,
+      );
+      t.strictSame(await viewOf(task, 'mesh', probe), wanted, `${name}: task`);
+      return wanted;
+    }
+
+    // Without any option, the engine would add those of this host's resolv.conf.
+    t.ok((await compare('plain', '--dns-option timeout:3', PROBE)).includes('ID ADDRESS'));
+    const options = `--hostname web.example.test --dns 127.0.0.5 --dns-search example.test --dns-option ndots:2
+    --add-host db:192.0.2.9 --add-host gateway:host-gateway --sysctl net.core.somaxconn=777`;
+    const seen = await compare('options', options, PROBE + PROBE_OPTIONS);
+    for (const line of ['web ADDRESS', 'gateway responds', '192.0.2.77', 'core/somaxconn:777'])
+      t.ok(seen.includes(line), line);
+  },
+);
