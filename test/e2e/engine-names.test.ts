@@ -1,5 +1,9 @@
+import { createSocket } from 'node:dgram';
+import { createServer } from 'node:net';
 import { join } from 'node:path';
+import dns from 'dns-packet';
 import t from 'tap';
+import { openTcpListenerInNetns, openUdpInNetns } from '../../src/dataplane/io/index.js';
 import { Dockerd, TEST_IMAGE, whyNoDockerd } from '../support/dockerd.js';
 import { scratch, shoalArgv } from './support/lab.js';
 import { must, run, start, until } from './support/process.js';
@@ -16,13 +20,38 @@ const PROBE = `
   cd /proc/sys/net; grep . ipv4/ping_group_range ipv4/ip_unprivileged_port_start core/somaxconn
   ip route | grep -c ^default`;
 
-/** The server of `--dns` listens on the container's own loopback, where the host cannot reach it. */
 const PROBE_OPTIONS = `
   ping -c1 -W10 gateway >/dev/null && echo gateway responds
-  echo only.here.test 192.0.2.77 >/zone
-  dnsd -c /zone -i 127.0.0.5 >/dev/null 2>&1 &
-  until netstat -lnu | grep -q 127.0.0.5:53; do sleep 0.1; done
-  nslookup -type=a only.here.test 127.0.0.11 | grep -o 192.0.2.77`;
+  nslookup -type=a only.here.test 127.0.0.11 | grep -o 192.0.2.77
+  # A query for the name "x" over TCP, and the address at the end of its answer.
+  (echo 001300010100000100000000000001780000010001 | xxd -r -p; until [ -s /answer ]; do sleep 0.1; done) |
+    nc 127.0.0.11 53 >/answer
+  tail -c4 /answer | xxd -p`;
+
+/** The server of `--dns`. It listens on the container's own loopback, which the host cannot reach. */
+function serveNames(netns: string): () => void {
+  const answerTo = ({ id, questions = [] }: dns.Packet): dns.Packet => ({
+    id,
+    type: 'response',
+    flags: dns.RECURSION_AVAILABLE,
+    questions,
+    answers: questions.map(({ name }) => ({ type: 'A', name, data: '192.0.2.77' })),
+  });
+  const udp = createSocket('udp4', (query, from) => {
+    udp.send(dns.encode(answerTo(dns.decode(query))), from.port, from.address);
+  });
+  udp.bind({ fd: openUdpInNetns(netns, '127.0.0.5', 53) });
+  const tcp = createServer((socket) => {
+    socket.on('error', () => undefined);
+    socket.once('data', (query: Buffer) =>
+      socket.end(dns.streamEncode(answerTo(dns.streamDecode(query)))),
+    );
+  }).listen({ fd: openTcpListenerInNetns(netns, '127.0.0.5', 53) });
+  return () => {
+    udp.close();
+    tcp.close();
+  };
+}
 
 t.test(
   "containers on overlays see what those on the engine's networks see",
@@ -53,11 +82,14 @@ t.test(
     await docker('network create own');
 
     async function viewOf(id: string, network: string, probe: string) {
-      const [{ Id, Config, HostConfig, NetworkSettings }] = JSON.parse(await docker('inspect', id));
+      const [{ Id, State, Config, HostConfig, NetworkSettings }] = JSON.parse(
+        await docker('inspect', id),
+      );
       const fields = ['Dns', 'DnsSearch', 'DnsOptions', 'ExtraHosts'].map(
         (name) => `${name}: ${[...(HostConfig[name] ?? [])].sort()}`,
       );
-      const output = await docker(`exec ${id} sh -c`, probe);
+      const close = serveNames(`/proc/${State.Pid}/ns/net`);
+      const output = await docker(`exec ${id} sh -c`, probe).finally(close);
       return [Config.Hostname, ...fields, JSON.stringify(HostConfig.Sysctls ?? {}), output]
         .join('\n')
         .replaceAll(NetworkSettings.Networks[network].IPAddress, 'ADDRESS')
@@ -94,7 +126,13 @@ t.test(
     const options = `--hostname web.example.test --dns 127.0.0.5 --dns-search example.test --dns-option ndots:2
     --add-host db:192.0.2.9 --add-host gateway:host-gateway --sysctl net.core.somaxconn=777`;
     const seen = await compare('options', options, PROBE + PROBE_OPTIONS);
-    for (const line of ['web ADDRESS', 'gateway responds', '192.0.2.77', 'core/somaxconn:777'])
+    for (const line of [
+      'web ADDRESS',
+      'gateway responds',
+      '192.0.2.77',
+      'c000024d',
+      'core/somaxconn:777',
+    ])
       t.ok(seen.includes(line), line);
   },
 );

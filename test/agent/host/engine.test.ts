@@ -12,7 +12,7 @@ function fakeEngine(t: Test): FakeEngine {
     json:
       path === '/containers/json'
         ? []
-        : { Version: '1', Arch: 'amd64', Plugins: {}, Labels: [`api=${fake.apiVersion}`] },
+        : { Version: '1', ApiVersion: '1', Plugins: {}, Labels: [`api=${fake.apiVersion}`] },
   }));
   t.teardown(() => fake.remove());
   return fake;

@@ -122,7 +122,7 @@ export class EngineClient {
     return `/v${minorOf(offered) < minorOf(NEWEST_VERSION) ? offered : NEWEST_VERSION}`;
   }
 
-  async #send(call: EngineCall, signal: AbortSignal): Promise<IncomingMessage> {
+  async #send(call: EngineCall, signal: AbortSignal, isRetry = false): Promise<IncomingMessage> {
     const query = new URLSearchParams(call.query ?? {}).toString();
     const path = `${await this.#prefix(signal)}${call.path}${query === '' ? '' : `?${query}`}`;
     const answer = await this.#request(path, call, signal);
@@ -130,6 +130,11 @@ export class EngineClient {
     if (status < 400) return answer;
     const text = await textOf(answer, signal, CALL_MS_MAX);
     const { message = text } = (parseJson(text) ?? {}) as { readonly message?: string };
+    if (status === 400 && !isRetry && /^client version \S+ is too (?:old|new)/.test(message)) {
+      // The engine was replaced between two requests.
+      this.renegotiateVersion();
+      return this.#send(call, signal, true);
+    }
     throw new EngineError(status, message.trim() || `the engine answered with status ${status}`);
   }
 
