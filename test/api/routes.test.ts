@@ -220,7 +220,7 @@ t.test('creates, lists, inspects, removes and prunes networks', async (t) => {
   const verbose = await call('GET', '/networks/ov1?verbose=true');
   t.match(verbose.body, {
     Services: {
-      '': { VIP: '', Tasks: [{ EndpointIP: '10.0.1.5', Info: { 'Host IP': '192.168.78.11' } }] },
+      '': { VIP: /^$/, Tasks: [{ EndpointIP: '10.0.1.5', Info: { 'Host IP': '192.168.78.11' } }] },
     },
   });
   t.match(messageOf((await call('DELETE', '/networks/ov1')).body), /is in use by task att0/);
