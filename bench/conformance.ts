@@ -90,10 +90,12 @@ interface Column {
 async function runAll<Tested extends Target, State extends object>(
   target: Tested,
   statements: readonly Statement<Tested, State>[],
+  isEnding: () => boolean,
 ): Promise<ReadonlyMap<string, string>> {
   const results = new Map<string, string>();
   const state = {} as State;
   for (const { id, says, run } of statements) {
+    if (isEnding()) break;
     const startMs = Date.now();
     let result = HOLDS;
     try {
@@ -114,15 +116,21 @@ async function runOn<Tested extends Target, State extends object>(
   statements: readonly Statement<Tested, State>[],
 ): Promise<Column> {
   const target = await open();
-  const onSignal = () => void target.end().finally(() => process.exit(130));
+  let ending: Promise<void> | undefined;
+  const onSignal = () => {
+    ending ??= target.end().finally(() => process.exit(130));
+  };
   process.once('SIGINT', onSignal);
   process.once('SIGTERM', onSignal);
   try {
-    return { name: target.name, results: await runAll(target, statements) };
+    return {
+      name: target.name,
+      results: await runAll(target, statements, () => ending !== undefined),
+    };
   } finally {
     process.off('SIGINT', onSignal);
     process.off('SIGTERM', onSignal);
-    await target.end();
+    await (ending ?? target.end());
   }
 }
 

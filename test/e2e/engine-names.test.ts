@@ -23,8 +23,8 @@ const PROBE = `
 const PROBE_OPTIONS = `
   ping -c1 -W10 gateway >/dev/null && echo gateway responds
   nslookup -type=a only.here.test 127.0.0.11 | grep -o 192.0.2.77
-  # A query for the name "x" over TCP, and the address at the end of its answer.
-  (echo 001300010100000100000000000001780000010001 | xxd -r -p; until [ -s /answer ]; do sleep 0.1; done) |
+  # A query for the name "x.y" over TCP, and the address at the end of its answer.
+  (echo 0015000101000001000000000000017801790000010001 | xxd -r -p; until [ -s /answer ]; do sleep 0.1; done) |
     nc 127.0.0.11 53 >/answer
   tail -c4 /answer | xxd -p`;
 

@@ -24,7 +24,7 @@
     - docker_swarm_service: &service
         name: play
         image: "{{ image }}"
-        replicas: 2
+        replicas: 3
         env: { A: b }
         networks: [{ name: play, aliases: [web] }]
         publish: [{ published_port: 8082, target_port: 80 }]
@@ -39,7 +39,7 @@
         update_config: { parallelism: 2, order: start-first, failure_action: rollback }
         stop_grace_period: 1s
       <<: *twice
-    - docker_swarm_service: { <<: *service, replicas: 3 }
+    - docker_swarm_service: { <<: *service, labels: { tier: web } }
       <<: *twice
     - docker_container: &container
         name: play-client

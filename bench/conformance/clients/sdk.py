@@ -66,7 +66,9 @@ service = client.services.create(
 
 
 def running():
-    return {task["ID"] for task in service.tasks() if task["Status"]["State"] == "running"}
+    tasks = service.tasks()
+    equal([task["Status"] for task in tasks if task["Status"]["State"] in ("failed", "rejected")], [])
+    return {task["ID"] for task in tasks if task["Status"]["State"] == "running"}
 
 
 until(lambda: len(running()), 2)
