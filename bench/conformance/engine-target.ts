@@ -1,7 +1,7 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { packageRoot } from '../../src/base/io/package-root.js';
 import { Lab } from '../../src/cli/lab/lab.js';
 import { DockerEngine, makeRootfs } from '../support/docker-engine.js';
 import { execute, type Finished } from '../support/run.js';
@@ -9,10 +9,14 @@ import { mustSucceed } from './expect.js';
 
 export const IMAGE = 'shoal-test/busybox:1';
 
+/** Gives the agent the secrets folder in the engine's private /run. */
+const SHARE_SECRETS = 'mkdir -p "$0" /run/shoal/files; mount --bind "$0" /run/shoal/files; exec "$@"';
+
 /** A swarm of one node whose agent was started before its Docker engine. The engine has `IMAGE`, and is stopped. */
 export class EngineTarget {
   readonly name = 'shoal';
-  readonly #dir = mkdtempSync(join(tmpdir(), 'shoal-engine-'));
+  /** On a tmpfs, so that the agent mounts none for secrets, which the engine would not see. */
+  readonly #dir = mkdtempSync('/dev/shm/shoal-engine-');
   readonly #prefix = `sg${process.pid % 10_000}`;
   readonly #lab = new Lab({ dir: join(this.#dir, 'lab'), prefix: this.#prefix });
   readonly #running: ChildProcess[] = [];
@@ -38,7 +42,11 @@ export class EngineTarget {
     await this.engine.start();
     this.engine.docker('import', '-c', 'CMD ["sleep","1000000"]', makeRootfs(this.#dir), IMAGE);
     await this.engine.stop();
-    await this.#lab.up({ nodes: 1, extraFlags: ['--engine-socket', this.engine.socket] });
+    const command = [
+      ...['unshare', '-m', 'sh', '-ec', SHARE_SECRETS, join(this.#dir, 'engine/run/shoal/files')],
+      ...[process.execPath, join(packageRoot(), 'dist/main.js')],
+    ];
+    await this.#lab.up({ nodes: 1, command, extraFlags: ['--engine-socket', this.engine.socket] });
   }
 
   get #env(): Record<string, string> {

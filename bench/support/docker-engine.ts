@@ -15,7 +15,7 @@ const CGROUPS = '/sys/fs/cgroup';
 
 /**
  * Runs in a new mount and UTS namespace, then becomes dockerd. A private /run gives each engine a containerd of its own;
- * it outlives a restart and shows the agent's secrets folder. /sys must show the network namespace's devices.
+ * it outlives a restart. /sys must show the network namespace's devices.
  */
 const HOST_SCRIPT = `
 name=$1 dir=$2
@@ -25,9 +25,8 @@ mkdir -p "$dir/cgroup" "$dir/etc" /etc/docker
 mount --rbind ${CGROUPS} "$dir/cgroup"
 mount -t sysfs sysfs /sys
 mount --rbind "$dir/cgroup" ${CGROUPS}
-mkdir -p "$dir/run/lock" "$dir/run/shoal" /run/shoal
-mount --bind /run/shoal "$dir/run/shoal"
-mount --rbind "$dir/run" /run
+mkdir -p "$dir/run/lock"
+mount --bind "$dir/run" /run
 mount --bind "$dir/etc" /etc/docker
 exec "$@" --data-root "$dir/data" --exec-root "$dir/exec" --pidfile "$dir/pid" \\
   -H "unix://$dir/docker.sock" --cgroup-parent "/$name" >>"$dir/log" 2>&1
