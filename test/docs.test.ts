@@ -1,0 +1,39 @@
+import { existsSync, readdirSync, readFileSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import type { Command } from 'commander';
+import t from 'tap';
+import { packageRoot } from '../src/base/io/package-root.js';
+import { makeProgram } from '../src/cli/program.js';
+
+const root = packageRoot();
+const pages = ['.', 'bench', 'docs', 'docs/adr']
+  .flatMap((folder) => readdirSync(join(root, folder)).map((name) => join(folder, name)))
+  .filter((path) => path.endsWith('.md'))
+  .map((path) => ({ path, text: readFileSync(join(root, path), 'utf8') }));
+
+t.test('links lead to files that exist', async (t) => {
+  for (const { path, text } of pages)
+    for (const [, target = ''] of text.matchAll(/\]\(([^#:)]+)[#)]/g))
+      t.ok(existsSync(join(root, dirname(path), target)), `${path}: ${target}`);
+});
+
+/** The first subcommand or long flag that does not exist. */
+function unknownWord(command: Command, words: readonly string[]): string | undefined {
+  const [first = '', ...rest] = words;
+  const sub = command.commands.find((one) => [one.name(), ...one.aliases()].includes(first));
+  // Benchmarks parse their own flags.
+  if (sub !== undefined) return first === 'bench' ? undefined : unknownWord(sub, rest);
+  if (command.commands.length > 0 && /^[a-z-]+$/.test(first) && !first.startsWith('-'))
+    return first;
+  const flags = ['--help', ...command.options.map(({ long }) => long)];
+  return words.find((word) => word.startsWith('--') && !flags.includes(word.split('=')[0]));
+}
+
+t.test('examples use commands and flags that exist', async (t) => {
+  const program = await makeProgram(['agent'], () => {});
+  for (const { path, text } of pages)
+    for (const [, line = ''] of text.matchAll(/^[$#] (?:bin\/)?shoal (.+?)(?: -- | [#|&>]|$)/gm))
+      t.equal(unknownWord(program, line.split(/ +/)), undefined, `${path}: shoal ${line}`);
+  t.equal(unknownWord(program, ['stack', 'nope']), 'nope');
+  t.equal(unknownWord(program, ['stack', 'ls', '--nope']), '--nope');
+});
