@@ -449,11 +449,17 @@ function closest(arms: readonly (readonly z.core.$ZodIssue[])[], path: readonly 
   const found = arms.map((issues) => deepest(issues, path));
   const longest = found.toSorted((a, b) => b.path.length - a.path.length)[0];
   if (longest !== undefined && longest.path.length > path.length) return longest;
-  return { path, message: 'invalid value' };
+  const forms = new Set(found.map(({ message }) => /^must be (.*)/.exec(message)?.[1]));
+  return {
+    path,
+    message: forms.has(undefined) ? 'invalid value' : `must be ${[...forms].join(' or ')}`,
+  };
 }
 
 const TYPE_NAMES: Readonly<Record<string, string>> = {
   string: 'text',
+  number: 'a number',
+  boolean: 'a boolean',
   array: 'a list',
   object: 'a mapping',
   record: 'a mapping',

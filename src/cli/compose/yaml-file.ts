@@ -31,6 +31,7 @@ const INTEGER_TAGS: readonly ScalarTag[] = [
 
 const YAML_ERRORS: Partial<Record<YAMLError['code'], string>> = {
   TAB_AS_INDENT: 'indented with a tab: use spaces',
+  MULTILINE_IMPLICIT_KEY: "expected 'key: value', with a colon and an ordinary space",
   DUPLICATE_KEY: 'duplicate key: remove one of them',
 };
 

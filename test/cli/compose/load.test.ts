@@ -539,6 +539,8 @@ t.test('errors name the file and line of the key', async (t) => {
     ['    prots: []', /compose\.yml:5: services\.web\.prots: unknown key/],
     ['    ports:\n    - 80\n    - x', /compose\.yml:7: services\.web\.ports\[1\]: /],
     ['    labels:\n      a.b: ${X:?}', /compose\.yml:6: services\.web\.labels\.a\.b: required/],
+    ['    environment:', /compose\.yml:5: services\.web\.environment: must be a mapping or a list/],
+    ['    user:\u00a0a\n    tty: true', /compose\.yml:5: .*an ordinary space/],
     ['    init: maybe', /compose\.yml:5: services\.web\.init: must be true or false/],
     ['    networks: [n]', /compose\.yml:5: services\.web\.networks: /],
     ['    env_file: bad.env', /compose\.yml:5: services\.web\.env_file: \S+bad\.env:3: /],
