@@ -1,20 +1,9 @@
 import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
+import { startTimeOf } from '../../base/io/process-start.js';
 import { PreflightError } from './preflight.js';
 
 const LOCK_FILE = 'agent.lock';
-
-/** Start time of a process, in clock ticks since boot; detects a reused pid. `undefined` if it has exited. */
-function startTimeOf(pid: number): string | undefined {
-  try {
-    const stat = readFileSync(`/proc/${pid}/stat`, 'utf8');
-    const afterName = stat.slice(stat.lastIndexOf(')') + 2).split(' ');
-    // Field 3 is the state; a zombie counts as exited.
-    return afterName[0] === 'Z' ? undefined : afterName[19];
-  } catch {
-    return undefined;
-  }
-}
 
 /** Node's recursive mkdir reports ENOENT in place of EROFS or ENOSPC. */
 function makeFolder(path: string): void {

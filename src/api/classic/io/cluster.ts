@@ -1,3 +1,4 @@
+import { mapConcurrently } from '../../../base/io/map-concurrently.js';
 import { requestJson, type Upstream, type UpstreamRequest } from '../../io/upstream.js';
 import {
   asList,
@@ -283,20 +284,4 @@ function stateOf(
 function originOf(member: ClassicMember, { labels }: Engine): Origin {
   const { id, name, ip, address, cpus, memoryBytes } = member;
   return { id, name, ip, address, cpus, memoryBytes, labels: { ...member.labels, ...labels } };
-}
-
-/** Like `Promise.all` over `items.map(work)`, with at most `limit` calls at a time. */
-async function mapConcurrently<Item, Result>(
-  items: readonly Item[],
-  limit: number,
-  work: (item: Item) => Promise<Result>,
-): Promise<Result[]> {
-  const results: Result[] = new Array(items.length);
-  let next = 0;
-  const worker = async () => {
-    for (let at = next++; at < items.length; at = next++)
-      results[at] = await work(items[at] as Item);
-  };
-  await Promise.all(Array.from({ length: Math.min(limit, items.length) }, worker));
-  return results;
 }

@@ -1,6 +1,7 @@
 import { createSocket, type RemoteInfo, type Socket } from 'node:dgram';
 import { once } from 'node:events';
 import { performance } from 'node:perf_hooks';
+import { literalLookup } from '../../../base/io/literal-lookup.js';
 import type { Ticket } from '../../core/balance/backend-set.js';
 import { ANY_ADDRESS } from '../core/bind.js';
 import { ClientShares } from '../core/client-shares.js';
@@ -320,15 +321,6 @@ function socketFor(address: string): Socket {
   return address.includes(':')
     ? createSocket({ type: 'udp6', lookup: literalLookup(6) })
     : createSocket({ type: 'udp4', lookup: literalLookup(4) });
-}
-
-/** Avoids the DNS lookup that `node:dgram` does even for literals. */
-function literalLookup(family: 4 | 6) {
-  return (
-    host: string,
-    _options: unknown,
-    done: (error: null, address: string, family: number) => void,
-  ): void => done(null, host, family);
 }
 
 /** Ignores send errors: datagrams may be lost. */

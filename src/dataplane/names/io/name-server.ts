@@ -1,6 +1,7 @@
 import { createSocket, type RemoteInfo, type Socket as UdpSocket } from 'node:dgram';
 import { once, setMaxListeners } from 'node:events';
 import { createServer, type Server } from 'node:net';
+import { literalLookup } from '../../../base/io/literal-lookup.js';
 import type { Logger } from '../../../base/logger.js';
 import { Prng } from '../../../base/prng.js';
 import type { NameIndex } from '../core/name-table.js';
@@ -101,7 +102,7 @@ export class NameServer {
 
   /** Rejects with the sockets' errors (`EBADF`, `EINVAL`). */
   static async open(config: NameServerConfig): Promise<NameServer> {
-    const udp = createSocket({ type: 'udp4', lookup: literalLookup });
+    const udp = createSocket({ type: 'udp4', lookup: literalLookup(4) });
     const tcp = createServer();
     const server = new NameServer(config, udp, tcp);
     try {
@@ -205,15 +206,6 @@ export class NameServer {
     this.#counters.repliesForwarded += 1;
     return answer;
   }
-}
-
-/** Avoids the DNS lookup that `node:dgram` does even for literals. */
-function literalLookup(
-  host: string,
-  _options: unknown,
-  done: (error: null, address: string, family: number) => void,
-): void {
-  done(null, host, 4);
 }
 
 async function listenUdp(socket: UdpSocket, fd: number): Promise<void> {

@@ -1,4 +1,5 @@
 import { z } from 'zod';
+import { mapConcurrently } from '../../../base/io/map-concurrently.js';
 import type { Logger } from '../../../base/logger.js';
 import type { Health } from '../../../base/service-model.js';
 import type { TaskId } from '../../../base/swarm-model.js';
@@ -537,22 +538,3 @@ const orphanTask = (id: TaskId, containerId: string): KnownTask => ({
   health: 'none',
   labels: {},
 });
-
-/** Maps `items` with at most `concurrency` calls of `work` in progress. */
-async function mapConcurrently<Item, Result>(
-  items: readonly Item[],
-  concurrency: number,
-  work: (item: Item) => Promise<Result>,
-): Promise<Result[]> {
-  const results: Result[] = [];
-  let next = 0;
-  const worker = async () => {
-    while (next < items.length) {
-      const at = next;
-      next += 1;
-      results[at] = await work(items[at] as Item);
-    }
-  };
-  await Promise.all(Array.from({ length: Math.min(concurrency, items.length) }, worker));
-  return results;
-}

@@ -2,6 +2,7 @@
  * The shim for machines without a compiler: `task` supervises a task, `exec` runs a command inside one. It uses the same
  * protocol as `native/supervisor.cc`, but `sh` and util-linux instead of system calls.
  */
+
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
 import {
   closeSync,
@@ -19,11 +20,12 @@ import {
 import { Socket } from 'node:net';
 import { constants as osConstants } from 'node:os';
 import { join } from 'node:path';
+import { startTimeOf } from '../../../base/io/process-start.js';
 import { CLONE_NEWNET } from '../core/linux.js';
 import { type PortableScripts, portableScriptsOf, quote } from '../core/portable-script.js';
 import { decodePlan } from '../wire/plan.js';
 import { LineCutter, LogWriter } from './log-writer.js';
-import { killProcess, type ProcessId, startTimeOf } from './process.js';
+import { killProcess, type ProcessId } from './process.js';
 
 /** Descriptor of the pipe to the agent. */
 const AGENT = 3;

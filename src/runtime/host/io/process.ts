@@ -1,4 +1,5 @@
 import { readdirSync, readFileSync, readlinkSync } from 'node:fs';
+import { startTimeOf } from '../../../base/io/process-start.js';
 import type { TaskProcess } from '../../core/runtime.js';
 import { processOf } from '../core/usage.js';
 
@@ -12,17 +13,6 @@ export interface ProcessId {
   readonly pid: number;
   /** Clock ticks since boot. */
   readonly startTime: string;
-}
-
-/** Start time of a process in clock ticks since boot; `undefined` if it has exited, even if it is still a zombie. */
-export function startTimeOf(pid: number): string | undefined {
-  try {
-    const stat = readFileSync(`/proc/${pid}/stat`, 'utf8');
-    const fields = stat.slice(stat.lastIndexOf(')') + 2).split(' ');
-    return fields[0] === 'Z' ? undefined : fields[19];
-  } catch {
-    return undefined;
-  }
 }
 
 export function killProcess({ pid, startTime }: ProcessId): void {

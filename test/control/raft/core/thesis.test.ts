@@ -30,12 +30,12 @@ t.test('3.10: it brings the target up to date before it sends TimeoutNow', async
 t.test(
   '3.10: the target campaigns at once in a new term, and others vote for it despite their leader',
   async (t) => {
-    const heir = new Single([1, 2, 3]);
-    heir.hear(2, 1, heartbeat());
-    heir.hear(2, 1, { kind: 'timeout_now' });
-    t.match(heir.status, { role: 'candidate', term: 2 });
-    heir.flush();
-    t.match(heir.takeSent().at(-1)?.body, { kind: 'vote', transfer: true });
+    const transferee = new Single([1, 2, 3]);
+    transferee.hear(2, 1, heartbeat());
+    transferee.hear(2, 1, { kind: 'timeout_now' });
+    t.match(transferee.status, { role: 'candidate', term: 2 });
+    transferee.flush();
+    t.match(transferee.takeSent().at(-1)?.body, { kind: 'vote', transfer: true });
 
     const voter = new Single([1, 2, 3]);
     voter.hear(2, 1, heartbeat());
