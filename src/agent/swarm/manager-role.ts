@@ -22,6 +22,7 @@ export interface ManagerRoleOptions {
 export class ManagerRole {
   readonly #options: ManagerRoleOptions;
   #promoting = false;
+  #joining: AbortController | undefined;
 
   constructor(options: ManagerRoleOptions) {
     this.#options = options;
@@ -36,6 +37,8 @@ export class ManagerRole {
     const { local, isActive } = this.#options;
     swarm.session.onIdentity((identity) => {
       local.manager?.useIdentity(identity);
+      // Managers refuse a demoted node; until the attempt ends, it delays leaving and shutdown.
+      if (identity.role !== 'manager') this.#joining?.abort();
       this.#promoteSoon(swarm, saved);
     });
     this.#promoteSoon(swarm, saved);
@@ -88,13 +91,19 @@ export class ManagerRole {
     if (!isActive(swarm) || local.manager !== undefined) return;
     if (swarm.identity.role !== 'manager') return;
     log.info('promoted to manager');
+    const joining = new AbortController();
+    this.#joining = joining;
+    const timer = setTimeout(() => joining.abort(), PROMOTE_MS_MAX).unref();
     try {
-      const signal = AbortSignal.timeout(PROMOTE_MS_MAX);
-      await local.join(saved, swarm.identity, swarm.session.managers(), signal);
+      await local.join(saved, swarm.identity, swarm.session.managers(), joining.signal);
     } catch (error) {
+      if (swarm.identity.role !== 'manager') return log.info('demoted to worker');
       log.error({ err: error }, 'joining the managers failed, retrying');
       this.#promoteLater(swarm, saved);
       return;
+    } finally {
+      clearTimeout(timer);
+      this.#joining = undefined;
     }
     state.setSwarm({ ...saved, manager: true });
     this.#followManager(swarm, saved);
