@@ -11,7 +11,7 @@ export type {
 } from './io/container-backend.js';
 export { HOP_HEADER } from './io/gateway.js';
 export { type ApiConfig, type ApiDependencies, ApiServer, type ApiStats } from './io/server.js';
-export type { TcpAddress, TcpListener, TlsMaterial } from './io/tcp.js';
+export type { TcpListener, TlsMaterial } from './io/tcp.js';
 export type { Upstream } from './io/upstream.js';
 export { ApiError, type ApiErrorDetail, attachRefusal } from './wire/errors.js';
 export type { HostContainer } from './wire/host-container-json.js';

@@ -19,3 +19,9 @@ export function canonicalAddress(text: string): string | undefined {
 export function withoutZone(address: string): string {
   return address.replace(/%.*$/, '');
 }
+
+/** Where a TCP server listens, as `net.Server.listen` takes it. */
+export interface ListenAddress {
+  readonly host: string;
+  readonly port: number;
+}

@@ -3,6 +3,7 @@ import { once } from 'node:events';
 import { request } from 'node:http';
 import { resolve } from 'node:path';
 import type { Command } from 'commander';
+import type { ListenAddress } from '../base/ip-address.js';
 import { socketPathOf } from './agent-client.js';
 import { CliError, usage } from './error.js';
 import { clientOf, SOCKET_FLAG } from './flags.js';
@@ -105,7 +106,7 @@ async function manage(discovery: string, flags: ClassicFlags): Promise<void> {
 }
 
 /** `tcp://0.0.0.0:3376`, `:3376`. */
-function parseHost(text: string): { readonly host: string; readonly port: number } {
+function parseHost(text: string): ListenAddress {
   const match = /^(?:tcp:\/\/)?(?:\[(?<v6>[^\]]+)\]|(?<v4>[^:/]*)):(?<port>\d{1,5})$/.exec(text);
   if (match === null) throw usage(`--host must be tcp://ADDRESS:PORT, not '${text}'`);
   const { v6, v4, port } = match.groups ?? {};

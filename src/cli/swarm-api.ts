@@ -1,6 +1,6 @@
+import { NAMESPACE_LABEL } from '../base/service-model.js';
 import { type AgentClient, notFound } from './agent-client.js';
 import type { Json } from './compose/convert.js';
-import { NAMESPACE_LABEL } from './compose/names.js';
 import { CliError } from './error.js';
 
 /** The fields of Docker's objects that the commands read; all others are passed through unchanged. */

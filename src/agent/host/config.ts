@@ -9,6 +9,7 @@ import {
 import { BIND_WANTED, type BindTo, parseBindTo } from '../../base/access-labels.js';
 import { AgentError } from '../../base/error.js';
 import { groupIdOf } from '../../base/io/groups.js';
+import type { ListenAddress } from '../../base/ip-address.js';
 import { readRestartGrace } from '../../base/restart-grace.js';
 import type { GenericResource } from '../../base/swarm-model.js';
 import { decodeText } from '../../base/text-encoding.js';
@@ -100,11 +101,6 @@ const schema = z.strictObject({
 
 type Parsed = z.output<typeof schema>;
 
-interface ListenAddress {
-  readonly host: string;
-  readonly port: number;
-}
-
 export interface ApiTls {
   readonly address: ListenAddress;
   /** PEM files; absent: the swarm's CA. */
@@ -135,7 +131,7 @@ export interface AgentConfig {
   readonly ingressDriver: Parsed['ingress-driver'];
   readonly ingressThreads: number;
   readonly ingressBind: BindTo | undefined;
-  readonly metricsAddress: { readonly host: string; readonly port: number } | undefined;
+  readonly metricsAddress: ListenAddress | undefined;
   readonly tls: ApiTls | undefined;
   /** Without TLS: gives every client root access to this host. */
   readonly tcpAddress: ListenAddress | undefined;

@@ -1,6 +1,6 @@
 import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
-import { startTimeOf } from '../../base/io/process-start.js';
+import { startTimeOf } from '../../base/io/process-stat.js';
 import { PreflightError } from './preflight.js';
 
 const LOCK_FILE = 'agent.lock';

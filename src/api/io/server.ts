@@ -9,6 +9,7 @@ import type { Duplex } from 'node:stream';
 import Router from 'find-my-way';
 import { AssertionFailed } from '../../base/assert.js';
 import { AgentError } from '../../base/error.js';
+import type { ListenAddress } from '../../base/ip-address.js';
 import type { Logger } from '../../base/logger.js';
 import type { Backend } from '../core/backend.js';
 import { splitVersion } from '../core/version.js';
@@ -32,7 +33,7 @@ import { systemRoutes } from './routes/system.js';
 import { taskRoutes } from './routes/tasks.js';
 import { hostImageRoute, routesWithoutEngine } from './routes/without-engine.js';
 import { listenOnSocket } from './socket.js';
-import { openTcp, type TcpAddress, type TcpListener } from './tcp.js';
+import { openTcp, type TcpListener } from './tcp.js';
 
 /** Open connections on the socket; further ones are dropped. */
 export const CONNECTIONS_MAX = 1024;
@@ -147,7 +148,7 @@ export class ApiServer {
   }
 
   /** Serves the API on a TCP port too. @throws ApiError API_SOCKET_TAKEN, API_SOCKET_REFUSED */
-  async openTcp(address: TcpAddress, security: 'tls' | 'none'): Promise<TcpListener> {
+  async openTcp(address: ListenAddress, security: 'tls' | 'none'): Promise<TcpListener> {
     const listener = await openTcp(this.#server, address, security, this.#log);
     this.#tcpListeners.push(listener);
     return listener;

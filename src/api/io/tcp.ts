@@ -7,17 +7,13 @@ import {
   type Server as TlsServer,
 } from 'node:tls';
 import { portHolder } from '../../base/io/port-holder.js';
+import type { ListenAddress } from '../../base/ip-address.js';
 import type { Logger } from '../../base/logger.js';
 import { ApiError } from '../wire/errors.js';
 
 /** Open connections on the port; further ones are dropped. */
 export const TCP_CONNECTIONS_MAX = 512;
 const HANDSHAKE_MS_MAX = 10_000;
-
-export interface TcpAddress {
-  readonly host: string;
-  readonly port: number;
-}
 
 export interface TlsMaterial {
   readonly certPem: string;
@@ -43,7 +39,7 @@ export interface TcpListener {
  */
 export async function openTcp(
   server: HttpServer,
-  { host, port }: TcpAddress,
+  { host, port }: ListenAddress,
   security: 'tls' | 'none',
   log: Logger,
 ): Promise<TcpListener> {

@@ -1,5 +1,5 @@
-/** Label of all objects of a stack; its value is the name of the stack. */
-export const NAMESPACE_LABEL = 'com.docker.stack.namespace';
+import { NAMESPACE_LABEL } from '../../base/service-model.js';
+
 /** Label with the image name from the compose file, before it is resolved to a digest. */
 export const IMAGE_LABEL = 'com.docker.stack.image';
 

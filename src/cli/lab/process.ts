@@ -1,5 +1,6 @@
 import { readFileSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
+import { startTimeOf, statOf } from '../../base/io/process-stat.js';
 
 /** Identifies a process even if its pid is reused. */
 export interface ProcessRecord {
@@ -13,22 +14,6 @@ function bootId(): string {
   return readFileSync('/proc/sys/kernel/random/boot_id', 'utf8').trim();
 }
 
-/** Fields of proc_pid_stat(5) from the third on; none if the process does not exist or is a zombie. */
-function statOf(pid: number): readonly string[] {
-  try {
-    const text = readFileSync(`/proc/${pid}/stat`, 'utf8');
-    // The process name, in parentheses, may contain spaces.
-    const fields = text.slice(text.lastIndexOf(')') + 2).split(' ');
-    return fields[0] === 'Z' ? [] : fields;
-  } catch {
-    return [];
-  }
-}
-
-function startTicksOf(pid: number): string | undefined {
-  return statOf(pid)[19];
-}
-
 /** @returns 0 if the process has exited or has no parent. */
 export function parentOf(pid: number): number {
   return Number(statOf(pid)[1] ?? 0);
@@ -36,7 +21,7 @@ export function parentOf(pid: number): number {
 
 /** @returns `undefined` if the process has exited. */
 export function recordProcess(pid: number): ProcessRecord | undefined {
-  const startTicks = startTicksOf(pid);
+  const startTicks = startTimeOf(pid);
   return startTicks === undefined ? undefined : { pid, startTicks, bootId: bootId() };
 }
 
@@ -53,7 +38,7 @@ export function commandLineOf(pid: number): readonly string[] {
  * arguments `args`.
  */
 export function isRunning(record: ProcessRecord, args: readonly string[]): boolean {
-  if (record.bootId !== bootId() || startTicksOf(record.pid) !== record.startTicks) return false;
+  if (record.bootId !== bootId() || startTimeOf(record.pid) !== record.startTicks) return false;
   const commandLine = commandLineOf(record.pid);
   // Empty during execve(2), for example by `nsenter`.
   return commandLine.join('') === '' || hasArguments(commandLine, args);

@@ -1,6 +1,9 @@
-import { PREDEFINED_NETWORKS, type ServiceSpec } from '../../base/service-model.js';
+import {
+  NAMESPACE_LABEL,
+  PREDEFINED_NETWORKS,
+  type ServiceSpec,
+} from '../../base/service-model.js';
 import type { Stack, StackNetwork, StackService } from '../compose/convert.js';
-import { NAMESPACE_LABEL } from '../compose/names.js';
 import { about, specError } from '../error.js';
 import type { ServiceJson, SwarmApi } from '../swarm-api.js';
 import { withBlobIds } from './blobs.js';

@@ -1,7 +1,7 @@
 import { type Command, Option } from 'commander';
+import { NAMESPACE_LABEL } from '../../base/service-model.js';
 import { formatCompose, type LoadedCompose, loadCompose, toStack } from '../compose/load.js';
 import { withLocation } from '../compose/locations.js';
-import { NAMESPACE_LABEL } from '../compose/names.js';
 import { printServices, printTasks } from '../docker-tables.js';
 import { CliError, usage } from '../error.js';
 import { clientOf, collect, SOCKET_FLAG } from '../flags.js';

@@ -1,11 +1,7 @@
 import { createServer, type Server } from 'node:http';
 import { portHolder } from '../../base/io/port-holder.js';
+import type { ListenAddress } from '../../base/ip-address.js';
 import { SwarmError } from '../../base/swarm-error.js';
-
-export interface MetricsServerConfig {
-  readonly host: string;
-  readonly port: number;
-}
 
 export interface MetricsServerDependencies {
   readonly contentType: string;
@@ -27,7 +23,7 @@ export class MetricsServer {
 
   /** @throws SwarmError SWARM_PORT_TAKEN */
   static async listen(
-    config: MetricsServerConfig,
+    config: ListenAddress,
     dependencies: MetricsServerDependencies,
   ): Promise<MetricsServer> {
     const server = createServer((request, response) => {

@@ -6,6 +6,7 @@ import {
   STATUS_CODES,
 } from 'node:http';
 import type { Duplex } from 'node:stream';
+import type { ListenAddress } from '../../../base/ip-address.js';
 import type { Logger } from '../../../base/logger.js';
 import type { Prng } from '../../../base/prng.js';
 import { json } from '../../io/call.js';
@@ -17,7 +18,7 @@ import {
   refusalOf,
   send,
 } from '../../io/http.js';
-import { openTcp, type TcpAddress, type TcpListener } from '../../io/tcp.js';
+import { openTcp, type TcpListener } from '../../io/tcp.js';
 import { splice } from '../../io/upstream.js';
 import { badRequest } from '../../wire/errors.js';
 import { engineRequest } from '../../wire/member-names.js';
@@ -108,7 +109,7 @@ export class ClassicServer {
 
   /** @throws ApiError API_SOCKET_TAKEN, API_SOCKET_REFUSED */
   static async open(
-    address: TcpAddress,
+    address: ListenAddress,
     security: 'tls' | 'none',
     options: ClassicOptions,
   ): Promise<ClassicServer> {
@@ -117,7 +118,7 @@ export class ClassicServer {
     return classic;
   }
 
-  async #listen(address: TcpAddress, security: 'tls' | 'none'): Promise<void> {
+  async #listen(address: ListenAddress, security: 'tls' | 'none'): Promise<void> {
     this.#listener = await openTcp(this.#server, address, security, this.#log);
   }
 

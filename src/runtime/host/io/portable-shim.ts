@@ -20,7 +20,7 @@ import {
 import { Socket } from 'node:net';
 import { constants as osConstants } from 'node:os';
 import { join } from 'node:path';
-import { startTimeOf } from '../../../base/io/process-start.js';
+import { startTimeOf } from '../../../base/io/process-stat.js';
 import { CLONE_NEWNET } from '../core/linux.js';
 import { type PortableScripts, portableScriptsOf, quote } from '../core/portable-script.js';
 import { decodePlan } from '../wire/plan.js';

@@ -1,5 +1,5 @@
 import { readdirSync, readFileSync, readlinkSync } from 'node:fs';
-import { startTimeOf } from '../../../base/io/process-start.js';
+import { startTimeOf } from '../../../base/io/process-stat.js';
 import type { TaskProcess } from '../../core/runtime.js';
 import { processOf } from '../core/usage.js';
 

@@ -204,14 +204,14 @@ t.test('stops at corrupt entries and entries of newer versions', async (t) => {
 
 t.test('notifies listeners once per batch, and of the changes made by a restore', async (t) => {
   const { machine } = begun();
-  const told: (readonly Change[])[] = [];
-  const stop = machine.watch((changes) => told.push(changes));
+  const notified: (readonly Change[])[] = [];
+  const stop = machine.watch((changes) => notified.push(changes));
   give(machine, ['', net(1)]);
   give(machine, ['', net(2)], ['', net(2, 3)]);
-  t.equal(told.length, 0);
+  t.equal(notified.length, 0);
   machine.applied();
   machine.applied();
-  const keys = () => told.map((changes) => changes.map(({ table, key }) => [table, key]));
+  const keys = () => notified.map((changes) => changes.map(({ table, key }) => [table, key]));
   t.strictSame(keys(), [
     [
       ['network', networkId(1)],
@@ -224,15 +224,15 @@ t.test('notifies listeners once per batch, and of the changes made by a restore'
   const { state } = machine;
   machine.restore(bytesOf(other));
   t.equal(machine.state, state, 'the state is the same object');
-  t.match(told[1], [
+  t.match(notified[1], [
     { table: 'network', key: networkId(4), before: undefined },
     { table: 'network', key: networkId(1), after: undefined },
   ]);
-  t.equal(told[1]?.length, 2);
+  t.equal(notified[1]?.length, 2);
   stop();
   give(machine, ['', net(5)]);
   machine.applied();
-  t.equal(told.length, 2);
+  t.equal(notified.length, 2);
 });
 
 t.test('a snapshot shows the state at its capture, even if read later', async (t) => {
@@ -332,9 +332,9 @@ t.test('records changes, times and initiators in the history, but no secrets', a
       },
     ],
   );
-  const told = machine.history().map(({ atMs: _, ...entry }) => entry);
+  const notified = machine.history().map(({ atMs: _, ...entry }) => entry);
   const host = { objectKind: 'node', id: nodeId(1), name: 'host' };
-  t.match(told, [
+  t.match(notified, [
     {
       version: 1,
       kind: 'cluster_create',
@@ -349,8 +349,8 @@ t.test('records changes, times and initiators in the history, but no secrets', a
     { version: 7, kind: 'secret_create', objectKind: 'secret', name: 'sec1' },
     { version: 8, kind: 'network_remove', action: 'remove', name: 'net1' },
   ]);
-  t.equal(told.length, 7, 'omits the refused command and the session change');
-  t.notMatch(JSON.stringify(told), /hush|aHVz/);
+  t.equal(notified.length, 7, 'omits the refused command and the session change');
+  t.notMatch(JSON.stringify(notified), /hush|aHVz/);
 });
 
 t.test('keeps the latest 10,000 history entries', async (t) => {
