@@ -9,6 +9,7 @@ import { FACTS_PATH, factsMessage, LOGS_PATH, readJson } from './peer-protocol.j
 
 /** Ends a log stream without records or heartbeats; allows for two lost heartbeats. */
 const SILENCE_MS_MAX = 35_000;
+const BLOCK_BYTES = 32_768;
 
 export interface PeerClientOptions {
   readonly gossip: Pick<Gossip, 'openTunnel'>;
@@ -97,7 +98,7 @@ export class PeerClient {
     try {
       opened.end(JSON.stringify({ ...query, tasks }));
       const reader = new LogFrameReader();
-      for await (const chunk of (await responseOf(opened, nodeId)) as AsyncIterable<Buffer>) {
+      for await (const chunk of blocksOf(await responseOf(opened, nodeId))) {
         // The node is not at fault while the reader pauses.
         clearTimeout(timeout);
         const frames = reader.push(chunk);
@@ -118,6 +119,13 @@ export class PeerClient {
       opened.destroy();
     }
   }
+}
+
+/** After a pause, a whole window of the tunnel arrives at once; decoded, it would take several times its size. */
+async function* blocksOf(chunks: AsyncIterable<Buffer>): AsyncIterable<Buffer> {
+  for await (const chunk of chunks)
+    for (let at = 0; at < chunk.length; at += BLOCK_BYTES)
+      yield chunk.subarray(at, at + BLOCK_BYTES);
 }
 
 /** @throws Error unless the status is 200. */

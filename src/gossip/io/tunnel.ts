@@ -146,6 +146,7 @@ class TunnelDuplex extends Duplex {
   readonly #idle: NodeJS.Timeout;
   #hasEnded = false;
   #isPaused = false;
+  #isResuming = false;
   #waiting: (() => void) | undefined;
 
   constructor(stream: Stream) {
@@ -176,7 +177,12 @@ class TunnelDuplex extends Duplex {
   override _read(): void {
     if (!this.#isPaused) return;
     this.#isPaused = false;
+    // The stream delivers its buffer before it reopens the window. A pause in between would leave the window open, and
+    // the stream would abort when its buffer overflows.
+    this.#isResuming = true;
     if (this.#stream.readStatus === 'paused') this.#stream.resume();
+    this.#isResuming = false;
+    if (this.#isPaused) this.#pause();
   }
 
   override _write(chunk: Buffer, _encoding: string, done: (error?: Error) => void): void {
@@ -206,6 +212,10 @@ class TunnelDuplex extends Duplex {
     this.#idle.refresh();
     if (this.destroyed || this.push(bytes)) return;
     this.#isPaused = true;
+    if (!this.#isResuming) this.#pause();
+  }
+
+  #pause(): void {
     if (this.#stream.readStatus === 'readable') this.#stream.pause();
   }
 

@@ -94,6 +94,22 @@ t.test('a paused reader stops the writer without data loss', async (t) => {
   t.equal(readBytes, sentBytes);
 });
 
+t.test('a reader that pauses again and again loses no data', async (t) => {
+  const planes = await twoPlanes(t);
+  const sentBytes = 12 << 20;
+  planes.get('b').tunnels.onTunnel((tunnel) => {
+    for (let at = 0; at < sentBytes; at += 65_536) tunnel.write(Buffer.alloc(65_536));
+    tunnel.end();
+  });
+  let readBytes = 0;
+  let pauses = 0;
+  for await (const chunk of await planes.get('a').tunnels.open('b', never)) {
+    readBytes += chunk.length;
+    if (pauses++ < 5) await new Promise((resolve) => setTimeout(resolve, 300));
+  }
+  t.equal(readBytes, sentBytes);
+});
+
 t.test('carries HTTP, including an upgrade', async (t) => {
   const planes = await twoPlanes(t);
   const server = createServer((_request, response) => response.end('hello'));
