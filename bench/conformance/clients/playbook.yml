@@ -48,9 +48,12 @@
         networks: [{ name: play, aliases: [client] }]
         published_ports: ["8083:80"]
       <<: *twice
-    - docker_swarm_info: { nodes: true, services: true, tasks: true, services_filters: { name: play } }
+    - docker_swarm_info: { nodes: true, services: true, tasks: true, services_filters: { name: play }, tasks_filters: { service: play } }
       register: result
-      failed_when: result is failed or result.services[0].Replicas != 3
+      # The module fails on a task that has no container yet.
+      until: result is succeeded and result.services[0].Replicas == 3
+      retries: 10
+      delay: 2
     - docker_container: { <<: *container, state: absent, force_kill: true }
     - docker_swarm_service: { name: play, state: absent }
       <<: *twice
