@@ -18,22 +18,15 @@ import { createRequire } from 'node:module';
 import { availableParallelism } from 'node:os';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
+import { checkNode, NODE_MIN } from '../bin/check-node.mjs';
 import { buildBytecode } from './bpf.mjs';
 import { writeBuildInfo } from './build-info.mjs';
 
 export const root = dirname(dirname(fileURLToPath(import.meta.url)));
-const NODE_MIN = /** @type {const} */ ([20, 19]);
 
 /** @param {string} text */
 function report(text) {
   process.stderr.write(`shoal: ${text}\n`);
-}
-
-function checkNode() {
-  const [major = 0, minor = 0] = process.versions.node.split('.').map(Number);
-  if (major > NODE_MIN[0] || (major === NODE_MIN[0] && minor >= NODE_MIN[1])) return;
-  report(`Shoal needs Node ${NODE_MIN.join('.')} or newer, this is ${process.versions.node}`);
-  process.exit(1);
 }
 
 /**
@@ -90,6 +83,10 @@ function installDependencies() {
   run('npm', [
     'install',
     '--no-save',
+    // In `prepare`, the options of the calling npm are in the environment.
+    '--global=false',
+    '--dry-run=false',
+    '--include=dev',
     '--ignore-scripts',
     '--no-audit',
     '--no-fund',
@@ -119,38 +116,46 @@ function buildTypeScript() {
 
 /**
  * Bundles `dist/main.js` and the workers it loads from its own folder: a few files start in half the time of a thousand
- * modules.
+ * modules. Returns the bundled files.
+ *
+ * @param {string} outdir Absolute, or relative to `dist`.
  */
+export function bundleInto(outdir) {
+  const { buildSync } = createRequire(import.meta.url)('esbuild');
+  const { metafile } = buildSync({
+    absWorkingDir: join(root, 'dist'),
+    entryPoints: ['main.js', 'agent/network/dataplane-worker.js', 'gossip/io/swim-worker.js'].map(
+      (path) => join('src', path),
+    ),
+    entryNames: '[name]',
+    chunkNames: 'chunk-[hash]',
+    outdir,
+    metafile: true,
+    bundle: true,
+    splitting: true,
+    platform: 'node',
+    // The ES module of a package, if it has one: a dynamic import of a CommonJS module has no named exports.
+    mainFields: ['module', 'main'],
+    format: 'esm',
+    target: `node${NODE_MIN[0]}`,
+    // Finds its binary relative to its own file.
+    external: ['koffi'],
+    // CommonJS packages in the bundle call `require` for Node's modules.
+    banner: {
+      js: "import { createRequire as createRequireOfBundle } from 'node:module';\nconst require = createRequireOfBundle(import.meta.url);",
+    },
+    logLevel: 'error',
+  });
+  return Object.keys(metafile.inputs);
+}
+
 function bundle() {
   const main = join(root, 'dist', 'main.js');
   const stampFile = join(root, 'dist', '.bundle-stamp');
   const stamp = readFileSync(join(root, 'dist', '.stamp'), 'utf8');
   if (isFresh(stampFile, stamp) && existsSync(main)) return;
   try {
-    const { buildSync } = createRequire(import.meta.url)('esbuild');
-    buildSync({
-      absWorkingDir: join(root, 'dist'),
-      entryPoints: ['main.js', 'agent/network/dataplane-worker.js', 'gossip/io/swim-worker.js'].map(
-        (path) => join('src', path),
-      ),
-      entryNames: '[name]',
-      chunkNames: 'chunk-[hash]',
-      outdir: '.',
-      bundle: true,
-      splitting: true,
-      platform: 'node',
-      // The ES module of a package, if it has one: a dynamic import of a CommonJS module has no named exports.
-      mainFields: ['module', 'main'],
-      format: 'esm',
-      target: `node${NODE_MIN[0]}`,
-      // Finds its binary relative to its own file.
-      external: ['koffi'],
-      // CommonJS packages in the bundle call `require` for Node's modules.
-      banner: {
-        js: "import { createRequire as createRequireOfBundle } from 'node:module';\nconst require = createRequireOfBundle(import.meta.url);",
-      },
-      logLevel: 'error',
-    });
+    bundleInto('.');
   } catch (error) {
     report(`cannot bundle dist/main.js, so commands start slower: ${messageOf(error)}`);
     writeFileSync(main, "import './src/main.js';\n");
@@ -232,15 +237,20 @@ function compile(cxx, flags, sources, folder) {
   return status === 0 ? objects : undefined;
 }
 
-/** @param {NativePart} part */
-function buildNative({ folder, output, what, flags, variants, fallback }) {
+/**
+ * Returns the built file, or undefined if it cannot be built.
+ *
+ * @param {NativePart} part
+ * @param {string} [cross] GNU triplet of another architecture.
+ */
+export function buildNative({ folder, output, what, flags, variants, fallback }, cross) {
   const sources = filesUnder(join(root, folder), /\.cc$/);
   if (sources.length === 0 || process.platform !== 'linux') return;
-  const target = join(root, 'build', output);
+  const target = join(root, 'build', cross ?? '', output);
   const stampFile = `${target}.stamp`;
   const stamp = stampOf([...sources, ...filesUnder(join(root, folder), /\.h$/)]) + process.arch;
-  if (isFresh(stampFile, stamp) && existsSync(target)) return;
-  const cxx = compiler();
+  if (isFresh(stampFile, stamp) && existsSync(target)) return target;
+  const cxx = cross ? `${cross}-g++` : compiler();
   if (cxx === undefined) {
     report(`no C++ compiler found (install g++): ${fallback}`);
     return;
@@ -264,10 +274,11 @@ function buildNative({ folder, output, what, flags, variants, fallback }) {
   // Renamed into place: processes that have the old file mapped keep it.
   renameSync(partial, target);
   writeFileSync(stampFile, stamp);
+  return target;
 }
 
 /** @type {NativePart[]} */
-const NATIVE = [
+export const NATIVE = [
   {
     folder: 'src/dataplane/native',
     output: 'shoal-native.node',

@@ -29,7 +29,7 @@ export function addBenchCommands(program: Command, setExitCode: (code: number) =
 async function runBench(name: string, args: readonly string[]): Promise<number> {
   const path = builtProgram(`bench/${name}.js`);
   if (!existsSync(path)) {
-    const message = `${path} is missing: run 'npm run build'`;
+    const message = `${path} is missing: benchmarks run from a source checkout, after 'npm run build'`;
     throw new CliError({ code: 'CLI_TOOL_FAILED', tool: name }, message);
   }
   return runForeground(process.execPath, [path, ...args]);

@@ -9,6 +9,7 @@ import { EXIT_BUG, EXIT_FAILURE, EXIT_OK, EXIT_USAGE, exitCodeOf } from './error
 import { clientOf, SOCKET_FLAG } from './flags.js';
 import { addFlowCommands } from './flows.js';
 import { addHistoryCommand } from './history.js';
+import { addInstallCommands } from './install.js';
 import { addLabCommands } from './lab/command.js';
 import { addNetworkCommands } from './network.js';
 import { addNodeCommands } from './node.js';
@@ -112,6 +113,7 @@ export async function makeProgram(
   addSnapshotCommands(program);
   addRecoverCommand(program);
   addCertificateCommand(program);
+  addInstallCommands(program);
   addPluginCommands(program);
   addLabCommands(program, setExitCode);
   addBenchCommands(program, setExitCode);

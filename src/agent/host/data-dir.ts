@@ -5,6 +5,17 @@ import { PreflightError } from './preflight.js';
 
 const LOCK_FILE = 'agent.lock';
 
+/** The running process that has locked the data directory. */
+export function lockHolder(dataDir: string): number | undefined {
+  try {
+    const [pid, startTime = ''] = readFileSync(join(dataDir, LOCK_FILE), 'utf8').split(' ');
+    return startTimeOf(Number(pid)) === startTime ? Number(pid) : undefined;
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code === 'ENOENT') return undefined;
+    throw error;
+  }
+}
+
 /** Node's recursive mkdir reports ENOENT in place of EROFS or ENOSPC. */
 function makeFolder(path: string): void {
   if (existsSync(path)) return;
@@ -33,10 +44,10 @@ export function lockDataDir(dataDir: string): () => void {
     } catch (error) {
       if ((error as NodeJS.ErrnoException).code !== 'EEXIST') throw error;
     }
-    const [pid = '', startTime = ''] = readFileSync(path, 'utf8').split(' ');
-    if (startTime !== '' && startTimeOf(Number(pid)) === startTime) {
+    const pid = lockHolder(dataDir);
+    if (pid !== undefined) {
       throw new PreflightError(
-        { code: 'PREFLIGHT_LOCKED', pid: Number(pid) },
+        { code: 'PREFLIGHT_LOCKED', pid },
         `another agent (process ${pid}) uses ${dataDir}: stop it, or choose another --data-dir`,
       );
     }

@@ -23,9 +23,11 @@ const MACHINE: Readonly<Record<string, string>> = {
   ia32: 'i686',
 };
 
+export const AGENT_ID_FILE = 'agent-id';
+
 /** The agent's id, generated at the first start and saved in the data directory. */
 function agentId(dataDir: string): string {
-  const path = join(dataDir, 'agent-id');
+  const path = join(dataDir, AGENT_ID_FILE);
   if (existsSync(path)) return readFileSync(path, 'utf8').trim();
   const hex = randomBytes(16).toString('hex');
   const id = [8, 12, 16, 20].reduce(

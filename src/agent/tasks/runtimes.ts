@@ -12,7 +12,7 @@ import type { StaticFacts } from '../host/facts.js';
 import type { Log } from '../host/log.js';
 
 /** Folder of container secrets, on tmpfs. The engine must see it at the same path. */
-const ENGINE_FILES = '/run/shoal/files';
+export const ENGINE_FILES = '/run/shoal/files';
 const DESCRIBE_RETRY_MS = 5_000;
 
 /** The runtimes of this node's tasks: the host runtime, and containers whenever an engine runs. */

@@ -15,3 +15,9 @@ export function packageRoot(): string {
 export function builtProgram(name: string): string {
   return join(packageRoot(), 'dist', name);
 }
+
+/** Path of a compiled part: in `build` of a checkout, in a folder for each architecture in a package. */
+export function nativePart(name: string): string {
+  const built = join(packageRoot(), 'build', name);
+  return existsSync(built) ? built : join(packageRoot(), 'build', process.arch, name);
+}

@@ -1,7 +1,6 @@
 import { existsSync } from 'node:fs';
 import { createRequire } from 'node:module';
-import { join } from 'node:path';
-import { packageRoot } from '../../base/io/package-root.js';
+import { nativePart } from '../../base/io/package-root.js';
 import type { PacketBatch } from '../core/batch.js';
 import type { ProxyBinding } from '../core/proxy-binding.js';
 
@@ -59,7 +58,7 @@ export interface NativeBinding extends ProxyBinding {
   checksum(bytes: Uint8Array): number;
 }
 
-const ADDON = 'build/shoal-native.node';
+const ADDON = 'shoal-native.node';
 
 let loaded: NativeBinding | undefined;
 let reason = '';
@@ -71,7 +70,7 @@ export function loadNative(): NativeBinding | undefined {
     reason = `the native packet driver requires Linux, not ${process.platform}`;
     return undefined;
   }
-  const path = join(packageRoot(), ADDON);
+  const path = nativePart(ADDON);
   if (!existsSync(path)) {
     reason = `the native packet driver is not built: ${ADDON} is missing (setup requires a C++ compiler)`;
     return undefined;

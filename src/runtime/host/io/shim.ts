@@ -2,11 +2,11 @@ import { spawn } from 'node:child_process';
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Duplex } from 'node:stream';
-import { packageRoot } from '../../../base/io/package-root.js';
+import { nativePart, packageRoot } from '../../../base/io/package-root.js';
 import { failed, RuntimeError } from '../../core/runtime-error.js';
 import type { ProcessId } from './process.js';
 
-const NATIVE_SHIM = 'build/shoal-shim';
+const NATIVE_SHIM = 'shoal-shim';
 const PORTABLE_SHIM = 'dist/src/runtime/host/io/portable-shim.js';
 const ANSWER_BYTES_MAX = 4096;
 
@@ -25,7 +25,7 @@ export interface Shim {
  */
 export function findShim(wanted: Shim['kind'] | undefined): Shim | undefined {
   const root = packageRoot();
-  const native = join(root, NATIVE_SHIM);
+  const native = nativePart(NATIVE_SHIM);
   if (wanted !== 'portable' && existsSync(native)) {
     return {
       kind: 'native',

@@ -1,0 +1,154 @@
+// The installed tree, in layers: the program, the binaries of each architecture, and optionally Node.
+import { spawnSync } from 'node:child_process';
+import { createHash } from 'node:crypto';
+import { existsSync, mkdirSync, readdirSync, readFileSync, realpathSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import { pathToFileURL } from 'node:url';
+import { buildNative, bundleInto, NATIVE, root } from '../setup.mjs';
+import { put, readJson, runTool } from './files.mjs';
+import { bashCompletion, manPage } from './manual.mjs';
+
+const KOFFI = 'node_modules/koffi';
+const COPIED = [
+  'LICENSE',
+  'README.md',
+  'CHANGELOG.md',
+  'bin/check-node.mjs',
+  'dist/build-info.json',
+  'packaging/shoal.service',
+  'packaging/agent.json',
+  // Only what loads the binary; the rest of koffi is its source.
+  ...['index.js', 'src/koffi/index.js', 'src/koffi/src/static.js'].map((name) => join(KOFFI, name)),
+];
+
+/**
+ * Writes all files that do not depend on the architecture.
+ *
+ * @param {string} tree
+ * @returns {Promise<{ version: string, description: string, commit: string, builtAtMs: number }>}
+ */
+export async function stageProgram(tree) {
+  const pages = readdirSync(join(root, 'docs')).filter((name) => name.endsWith('.md'));
+  for (const path of [...COPIED, ...pages.map((name) => join('docs', name))])
+    put(join(tree, path), readFileSync(join(root, path)));
+  put(join(tree, 'bin/shoal'), readFileSync(join(root, 'bin/shoal')), 0o755);
+  // Bundled again: `dist` also holds chunks of earlier builds.
+  put(join(tree, 'THIRD-PARTY-LICENSES'), licensesOf(bundleInto(join(tree, 'dist'))));
+
+  const { name, version, description, license, type, engines, bin, dependencies } = readJson(
+    join(root, 'package.json'),
+  );
+  const { koffi } = dependencies;
+  const manifest = {
+    name,
+    version,
+    description,
+    license,
+    type,
+    engines,
+    bin,
+    dependencies: { koffi },
+  };
+  put(join(tree, 'package.json'), JSON.stringify(manifest, null, 2));
+  put(
+    join(tree, KOFFI, 'package.json'),
+    JSON.stringify({ name: 'koffi', version: koffi, type, main: 'index.js' }),
+  );
+
+  const { makeProgram } = await import(pathToFileURL(join(root, 'dist/src/cli/program.js')).href);
+  const program = await makeProgram(['agent'], () => {});
+  put(join(tree, 'packaging/shoal.1'), manPage(program, version));
+  put(join(tree, 'packaging/shoal.bash'), bashCompletion(program));
+  return { version, description, ...readJson(join(root, 'dist/build-info.json')) };
+}
+
+/** @param {string[]} inputs Files in the bundle. */
+function licensesOf(inputs) {
+  const folders = inputs.flatMap(
+    (path) => /node_modules\/(?:.*node_modules\/)?(?:@[^/]+\/)?[^/]+/.exec(path) ?? [],
+  );
+  const notices = [...new Set([KOFFI, ...folders])].sort().map((folder) => {
+    const { name, version, license } = readJson(join(root, folder, 'package.json'));
+    const texts = readdirSync(join(root, folder))
+      .filter((file) => /^(licen[cs]e|notice|copying)/i.test(file))
+      .map((file) => readFileSync(join(root, folder, file), 'utf8'));
+    return [`== ${name} ${version}: ${license}\n`, ...texts].join('\n');
+  });
+  return notices.join('\n');
+}
+
+/**
+ * Writes the addon, the supervisor and koffi's binary.
+ *
+ * @param {string} tree
+ * @param {import('./architectures.mjs').Architecture} architecture
+ */
+export function stageArchitecture(tree, { name, triplet }) {
+  const cross = name === process.arch ? undefined : triplet;
+  if (cross !== undefined && spawnSync(`${cross}-g++`, ['--version']).status !== 0)
+    throw new Error(
+      `no compiler for ${name}: install g++-${cross.replace('_', '-')}, or give --arch ${process.arch}`,
+    );
+  mkdirSync(join(tree, 'build', name), { recursive: true });
+  for (const part of NATIVE) {
+    const built = buildNative(part, cross);
+    if (built === undefined) throw new Error(`a package for ${name} needs ${part.what}`);
+    runTool(cross ? `${cross}-strip` : 'strip', [
+      '-o',
+      join(tree, 'build', name, part.output),
+      built,
+    ]);
+  }
+  const binary = `linux_${name}/koffi.node`;
+  put(
+    join(tree, KOFFI, 'build/koffi', binary),
+    readFileSync(join(lockedPackage(`@koromix/koffi-linux-${name}`, `${tree}-koffi`), binary)),
+  );
+  return tree;
+}
+
+/**
+ * Folder of a dependency. npm installs only those of this architecture; others are fetched as the lock file records them.
+ *
+ * @param {string} name
+ * @param {string} scratch
+ */
+function lockedPackage(name, scratch) {
+  const path = `node_modules/${name}`;
+  if (existsSync(join(root, path))) return join(root, path);
+  const { version, integrity } = readJson(join(root, 'package-lock.json')).packages[path];
+  mkdirSync(scratch);
+  runTool('npm', ['pack', '--prefer-offline', '--pack-destination', scratch, `${name}@${version}`]);
+  const archive = join(scratch, ...readdirSync(scratch));
+  if (`sha512-${createHash('sha512').update(readFileSync(archive)).digest('base64')}` !== integrity)
+    throw new Error(`${name} from the registry does not match package-lock.json`);
+  runTool('tar', ['-xzf', archive, '-C', scratch]);
+  return join(scratch, 'package');
+}
+
+/**
+ * Writes Node, and a launcher that uses it.
+ *
+ * @param {string} tree
+ * @param {string} node
+ */
+export function addNode(tree, node) {
+  const program = readFileSync(node);
+  if (program.includes('libnode.so.'))
+    throw new Error(
+      `${node} needs the shared library libnode: use a release build of the Node.js project`,
+    );
+  put(join(tree, 'bin/node'), program, 0o755);
+  const prefix = dirname(dirname(realpathSync(node)));
+  const license = ['LICENSE', 'share/doc/nodejs/copyright']
+    .map((name) => join(prefix, name))
+    .find(existsSync);
+  if (license !== undefined) put(join(tree, 'LICENSE.node'), readFileSync(license));
+  const launcher = readFileSync(join(root, 'bin/shoal'), 'utf8');
+  put(
+    join(tree, 'bin/shoal'),
+    launcher.replace('/usr/bin/env node', () => '"$(dirname "$(readlink -f "$0")")/node"'),
+    0o755,
+  );
+  return tree;
+}

@@ -1,0 +1,120 @@
+import { join } from 'node:path';
+import t, { type Test } from 'tap';
+import { BUILD_INFO } from '../../src/base/io/build-info.js';
+import { packageRoot } from '../../src/base/io/package-root.js';
+import { unitText } from '../../src/cli/install.js';
+import { scratch, skipUnless } from './support/lab.js';
+import { Machine } from './support/machine.js';
+import { must, until } from './support/process.js';
+
+const skip = skipUnless('dpkg', 'deb-systemd-helper', 'g++', 'curl', 'nft', 'setpriv');
+const out = scratch(t);
+if (!skip) {
+  const script = join(packageRoot(), 'scripts/package.mjs');
+  await must([process.execPath, script, '--arch', process.arch, '--out', out], {
+    timeoutMs: 300_000,
+    env: { NODE_OPTIONS: '' },
+  });
+}
+
+/** Answers with a number that identifies the process. */
+const SERVER =
+  'const id = String(Math.random()); http.createServer((_, response) => response.end(id)).listen(80)';
+
+/** Processes, interfaces, mounts and rules. Empty tables of iptables and their policies are not rules. */
+const INVENTORY = `
+  for comm in /proc/[0-9]*/comm; do read -r name <$comm && echo $name; done
+  ip -br link | cut -d' ' -f1; ip -n blue -br link | cut -d' ' -f1
+  cut -d' ' -f2 /proc/mounts | grep -E 'shoal|^/sys' | grep -v '^/dev/shm\\|^/tmp'
+  ip rule; ip -6 rule; ip -4 route show table all
+  for link in lo eth0; do for hook in ingress egress; do tc filter show dev $link $hook; done; done
+  (nft list ruleset; iptables-save) | grep shoal || true`;
+
+const eventually = (machine: Machine, script: string) =>
+  until(script, 90_000, () => machine.sh(script).catch(() => undefined));
+
+async function startAgent(machine: Machine): Promise<void> {
+  await machine.sh('setsid shoal agent >/run/log 2>&1 & echo $! >/run/pid');
+  await eventually(machine, 'grep "agent started" /run/log');
+}
+
+const answer = (machine: Machine) => eventually(machine, 'curl -fsm2 192.0.2.1:8080');
+
+/** Installs a package and runs a service behind a published port. */
+async function installAndRun(t: Test, install: string) {
+  const machine = await Machine.boot(t);
+  await machine.sh('ip netns add blue');
+  const before = await machine.sh(INVENTORY);
+  await machine.sh(install);
+  await startAgent(machine);
+  await machine.sh(`
+    shoal swarm init
+    shoal service create --detach --name web -p 8080:80 host ${process.execPath} -e '${SERVER}'
+    shoal network create --attachable mesh
+    shoal network attach mesh --host
+    shoal network attach mesh --netns blue`);
+  t.match(await answer(machine), /^0\.\d+$/);
+  t.equal(JSON.parse(await machine.sh('shoal status --json')).dataPath.driver, 'native');
+  t.match(await machine.sh(INVENTORY), /shoal-shim.*shoal-ingress/s);
+  const checkClean = async () => {
+    // The kernel deletes the interfaces of a namespace shortly after its last process.
+    await until('clean', 20_000, async () => (await machine.sh(INVENTORY)) === before).catch(
+      () => {},
+    );
+    t.equal(await machine.sh(INVENTORY), before, 'nothing is left');
+    await machine.sh('test -s /var/lib/shoal/agent.json; ! command -v shoal');
+  };
+  return { machine, checkClean };
+}
+
+t.test(
+  'the .deb runs a swarm, is upgraded under its tasks, and is removed without a trace',
+  { skip },
+  async (t) => {
+    // This host's Node need not come from a Debian package.
+    const dpkg = 'dpkg --no-triggers --ignore-depends=nodejs';
+    const install = `${dpkg} --path-include='/usr/share/*' -i ${out}/*.deb`;
+    const { machine, checkClean } = await installAndRun(t, install);
+    t.match(
+      await machine.sh('cat /etc/systemd/system/multi-user.target.wants/shoal.service'),
+      /Type=notify/,
+    );
+    t.match(await machine.sh('zcat /usr/share/man/man1/shoal.1.gz'), /socket\\-group/);
+    const complete = (...words: string[]) =>
+      machine.sh(`. /usr/share/bash-completion/completions/shoal
+      COMP_WORDS=(shoal ${words.join(' ')}) COMP_CWORD=${words.length}; _shoal shoal ${words.at(-1)}; echo "\${COMPREPLY[*]}"`);
+    t.equal(await complete('network', 'att'), 'attach');
+    t.equal(await complete('agent', '--validate', '--socket-g'), '--socket-group');
+
+    const task = await answer(machine);
+    await machine.sh(`echo '{"label": ["kept=1"]}' >/etc/shoal/agent.json; ${install}`);
+    t.equal(await answer(machine), task);
+    t.equal(await machine.sh('shoal reload'), 'Applied: label');
+
+    await machine.sh(`${dpkg} -r shoal; test ! -e /usr/lib/shoal`);
+    await checkClean();
+  },
+);
+
+t.test(
+  'the npm package runs a swarm, and is removed without a trace after a crash',
+  { skip },
+  async (t) => {
+    const npm = 'npm --global --prefix=/usr/local --offline --no-audit';
+    const { machine, checkClean } = await installAndRun(t, `${npm} install ${out}/*.tgz`);
+    await machine.sh(`kill -KILL $(cat /run/pid); shoal uninstall; ${npm} uninstall shoal`);
+    await checkClean();
+  },
+);
+
+t.test('the tarball runs from any folder', { skip }, async (t) => {
+  const script =
+    'cd "$0"; sha256sum --quiet -c SHA256SUMS; mkdir "a b"; tar -C "a b" -xf *.tar.gz; ln -s "a b/shoal/bin/shoal" link; ./link version';
+  t.match(
+    await must(['sh', '-ec', script, out], { env: { NODE_OPTIONS: '' } }),
+    `shoal ${BUILD_INFO.version}`,
+  );
+  const unit = unitText(join(out, 'a b/shoal'), '/opt/100%/node');
+  t.match(unit, `\nExecStart="${out}/a b/shoal/bin/shoal" agent\n`);
+  t.match(unit, '\nEnvironment="PATH=/opt/100%%:/usr/local/sbin:');
+});
