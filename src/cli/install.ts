@@ -68,15 +68,19 @@ export function unitText(root: string, node: string): string {
 async function uninstall(flags: UninstallFlags): Promise<void> {
   requireRoot();
   const { loadConfig } = await import('../agent/host/config.js');
+  const { lockHolder } = await import('../agent/host/data-dir.js');
   const { cleanUpHost } = await import('../agent/cleanup.js');
   const config = loadConfig({
     config: flags.config,
     'data-dir': flags.dataDir,
     'engine-socket': flags.engineSocket,
   });
-  if (hasSystemd()) {
-    if (systemctl('show', '--property=LoadState', '--value', UNIT) !== 'not-found')
-      systemctl('stop', UNIT);
+  // The flags may name another agent than that of the service.
+  const isService = () =>
+    (flags.config ?? flags.dataDir) === undefined ||
+    Number(property('MainPID')) === lockHolder(config.dataDir);
+  if (hasSystemd() && isService()) {
+    if (property('LoadState') !== 'not-found') systemctl('stop', UNIT);
     if (isUnitOurs()) {
       systemctl('disable', '--no-reload', UNIT);
       rmSync(UNIT_FILE);
@@ -92,6 +96,7 @@ async function uninstall(flags: UninstallFlags): Promise<void> {
 
 /** As sd_booted(3). */
 const hasSystemd = () => existsSync('/run/systemd/system');
+const property = (name: string) => systemctl('show', `--property=${name}`, '--value', UNIT);
 const isUnitOurs = () =>
   existsSync(UNIT_FILE) && readFileSync(UNIT_FILE, 'utf8').startsWith(HEADER);
 const failed = (message: string) =>

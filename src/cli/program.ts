@@ -9,6 +9,7 @@ import { EXIT_BUG, EXIT_FAILURE, EXIT_OK, EXIT_USAGE, exitCodeOf } from './error
 import { clientOf, SOCKET_FLAG } from './flags.js';
 import { addFlowCommands } from './flows.js';
 import { addHistoryCommand } from './history.js';
+import { addImportCommand } from './import/command.js';
 import { addInstallCommands } from './install.js';
 import { addLabCommands } from './lab/command.js';
 import { addNetworkCommands } from './network.js';
@@ -106,6 +107,7 @@ export async function makeProgram(
   addRunCommand(program, setExitCode);
   addServiceCommands(program);
   addStackCommands(program);
+  addImportCommand(program);
   addStatusCommand(program);
   addReloadCommand(program, setExitCode);
   addFlowCommands(program);

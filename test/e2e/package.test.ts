@@ -23,9 +23,9 @@ const SERVER =
 
 /** Processes, interfaces, mounts and rules. Empty tables of iptables and their policies are not rules. */
 const INVENTORY = `
-  for comm in /proc/[0-9]*/comm; do read -r name <$comm && echo $name; done
+  comms=(/proc/[0-9]*/comm); cat \${comms[@]} | sort
   ip -br link | cut -d' ' -f1; ip -n blue -br link | cut -d' ' -f1
-  cut -d' ' -f2 /proc/mounts | grep -E 'shoal|^/sys' | grep -v '^/dev/shm\\|^/tmp'
+  cut -d' ' -f2 /proc/mounts | grep -vxFf /run/inherited-mounts || true
   ip rule; ip -6 rule; ip -4 route show table all
   for link in lo eth0; do for hook in ingress egress; do tc filter show dev $link $hook; done; done
   (nft list ruleset; iptables-save) | grep shoal || true`;
@@ -43,7 +43,8 @@ const answer = (machine: Machine) => eventually(machine, 'curl -fsm2 192.0.2.1:8
 /** Installs a package and runs a service behind a published port. */
 async function installAndRun(t: Test, install: string) {
   const machine = await Machine.boot(t);
-  await machine.sh('ip netns add blue');
+  // Mounts of the real host disappear here too when other tests end.
+  await machine.sh("cut -d' ' -f2 /proc/mounts >/run/inherited-mounts; ip netns add blue");
   const before = await machine.sh(INVENTORY);
   await machine.sh(install);
   await startAgent(machine);
@@ -54,8 +55,10 @@ async function installAndRun(t: Test, install: string) {
     shoal network attach mesh --host
     shoal network attach mesh --netns blue`);
   t.match(await answer(machine), /^0\.\d+$/);
-  t.equal(JSON.parse(await machine.sh('shoal status --json')).dataPath.driver, 'native');
-  t.match(await machine.sh(INVENTORY), /shoal-shim.*shoal-ingress/s);
+  const info = await machine.sh('curl -fs --unix-socket /run/shoal/docker.sock http://shoal/info');
+  t.match(info, 'native');
+  t.notMatch(info, 'portable', 'the addon is loaded');
+  t.match(await machine.sh(INVENTORY), /shoal-task.*shoal-ingress/s);
   const checkClean = async () => {
     // The kernel deletes the interfaces of a namespace shortly after its last process.
     await until('clean', 20_000, async () => (await machine.sh(INVENTORY)) === before).catch(
@@ -83,7 +86,7 @@ t.test(
     const complete = (...words: string[]) =>
       machine.sh(`. /usr/share/bash-completion/completions/shoal
       COMP_WORDS=(shoal ${words.join(' ')}) COMP_CWORD=${words.length}; _shoal shoal ${words.at(-1)}; echo "\${COMPREPLY[*]}"`);
-    t.equal(await complete('network', 'att'), 'attach');
+    t.equal(await complete('network', 'det'), 'detach');
     t.equal(await complete('agent', '--validate', '--socket-g'), '--socket-group');
 
     const task = await answer(machine);

@@ -59,7 +59,7 @@ function checkStackName(name: string): void {
   throw usage(`a stack name consists of letters, digits, '-', '_' and '.', not '${name}'`);
 }
 
-function timeoutOf(text: string): number {
+export function timeoutOf(text: string): number {
   if (/^\d{1,6}$/.test(text) && Number(text) > 0) return Number(text) * 1000;
   throw usage(`--wait-timeout must be a number of seconds, not '${text}'`);
 }
