@@ -50,13 +50,13 @@ async function stopAgent(dataDir: string): Promise<void> {
 async function removeWorkloads(config: AgentConfig): Promise<void> {
   const log = openLog({ ...config, logLevel: 'warn', logFile: undefined });
   const facts = readFacts(config);
-  const engine = await Engine.find(config, log);
+  const engine = await Engine.watch(config, log);
   const runtimes = await Runtimes.open(config, facts, engine, undefined, log);
   try {
     await Promise.all(
       runtimes.all.filter(({ kind }) => runtimes.kinds.includes(kind)).map(removeTasks),
     );
-    if (engine !== undefined) await stopSandboxes(engine, facts.id);
+    if (engine?.isAway === false) await stopSandboxes(engine, facts.id);
   } finally {
     await runtimes.close();
     engine?.close();
@@ -78,7 +78,7 @@ async function removeTasks(runtime: Runtime): Promise<void> {
 /** Containers of `docker run` are the user's and stay; the processes that hold their overlay networks end. */
 async function stopSandboxes(engine: Engine, owner: string): Promise<void> {
   const containers = new UserContainers(
-    { socketPath: engine.socketPath, owner },
+    { socketPath: () => engine.socketPath, owner },
     { onConnected: () => {}, onEvent: () => {} },
   );
   try {
