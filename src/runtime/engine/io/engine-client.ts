@@ -99,7 +99,8 @@ export class EngineClient {
 
   async #fetch(call: EngineCall): Promise<string> {
     const { msMax = CALL_MS_MAX } = call;
-    const limit = AbortSignal.timeout(msMax);
+    // Grace periods have nanoseconds and no upper limit; timers take whole milliseconds in 31 bits.
+    const limit = AbortSignal.timeout(Math.min(Math.ceil(msMax), 2 ** 31 - 1));
     const signal = call.signal === undefined ? limit : AbortSignal.any([limit, call.signal]);
     return await textOf(await this.#send(call, signal), signal, msMax);
   }

@@ -1,0 +1,25 @@
+import t from 'tap';
+import { EngineClient } from '../../../src/runtime/engine/io/engine-client.js';
+import { FakeEngine } from '../../support/fake-engine.js';
+
+const engine = new FakeEngine(() => ({}));
+const client = new EngineClient(engine.socketPath);
+t.before(() => engine.start());
+t.teardown(() => {
+  client.close();
+  return engine.remove();
+});
+
+t.test('accepts the timeout of any grace period', async (t) => {
+  for (const msMax of [30_000.000_001, 2 ** 31, 2 ** 43])
+    await t.resolves(client.act({ path: '/containers/c/stop', msMax }), `${msMax} ms`);
+});
+
+t.test('negotiates again when the engine refuses the version, but only once', async (t) => {
+  await client.act({ path: '/info' });
+  [engine.apiVersion, engine.minApiVersion] = ['1.44', '1.44'];
+  await client.act({ path: '/info' });
+  t.equal(engine.requests.at(-1)?.version, '1.44');
+  [engine.apiVersion, engine.minApiVersion] = ['1.99', '1.99'];
+  await t.rejects(client.act({ path: '/info' }), { status: 400, message: /too old/ });
+});
