@@ -153,7 +153,7 @@ t.test('rejects invalid flags of lab up', async (t) => {
     logLevel: 'info',
   };
   t.match(upOptionsOf({ ...flags, nodes: '5' }), { nodes: 5, mtuBytes: 1500, driver: 'auto' });
-  for (const wrong of [{ managers: 'x' }, { nodes: 'many' }, { driver: 'kernel' }, { mtu: '' }])
+  for (const wrong of [{ managers: 'x' }, { nodes: 'many' }, { driver: 'dpdk' }, { mtu: '' }])
     t.ok(
       isUsageError(() => upOptionsOf({ ...flags, ...wrong })),
       JSON.stringify(wrong),
