@@ -10,7 +10,8 @@ import { mustSucceed } from './expect.js';
 export const IMAGE = 'shoal-test/busybox:1';
 
 /** Gives the agent the secrets folder in the engine's private /run. */
-const SHARE_SECRETS = 'mkdir -p "$0" /run/shoal/files; mount --bind "$0" /run/shoal/files; exec "$@"';
+const SHARE_SECRETS =
+  'mkdir -p "$0" /run/shoal/files; mount --bind "$0" /run/shoal/files; exec "$@"';
 
 /** A swarm of one node whose agent was started before its Docker engine. The engine has `IMAGE`, and is stopped. */
 export class EngineTarget {

@@ -15,7 +15,8 @@
         failed_when: result is failed or result.changed != item
     - docker_node: { hostname: node1, labels: { rack: r1 } }
       <<: *twice
-    - docker_network: { name: play, driver: overlay, attachable: true, ipam_config: [{ subnet: 10.78.0.0/24 }] }
+    - docker_network:
+        { name: play, driver: overlay, attachable: true, ipam_config: [{ subnet: 10.78.0.0/24 }] }
       <<: *twice
     - docker_secret: { name: play, data: secret }
       <<: *twice
@@ -48,7 +49,14 @@
         networks: [{ name: play, aliases: [client] }]
         published_ports: ["8083:80"]
       <<: *twice
-    - docker_swarm_info: { nodes: true, services: true, tasks: true, services_filters: { name: play }, tasks_filters: { service: play } }
+    - docker_swarm_info:
+        {
+          nodes: true,
+          services: true,
+          tasks: true,
+          services_filters: { name: play },
+          tasks_filters: { service: play },
+        }
       register: result
       # The module fails on a task that has no container yet.
       until: result is succeeded and result.services[0].Replicas == 3

@@ -1,6 +1,7 @@
 import { once } from 'node:events';
 import { Agent, type IncomingMessage, request } from 'node:http';
 import type { z } from 'zod';
+import { timeoutSignal } from '../../../base/io/timeout-signal.js';
 import { parseJson } from '../../../base/json.js';
 
 const CALL_MS_MAX = 30_000;
@@ -99,8 +100,7 @@ export class EngineClient {
 
   async #fetch(call: EngineCall): Promise<string> {
     const { msMax = CALL_MS_MAX } = call;
-    // Grace periods have nanoseconds and no upper limit; timers take whole milliseconds in 31 bits.
-    const limit = AbortSignal.timeout(Math.min(Math.ceil(msMax), 2 ** 31 - 1));
+    const limit = timeoutSignal(msMax);
     const signal = call.signal === undefined ? limit : AbortSignal.any([limit, call.signal]);
     return await textOf(await this.#send(call, signal), signal, msMax);
   }

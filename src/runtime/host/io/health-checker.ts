@@ -1,4 +1,5 @@
 import { CoreDriver, nowMs } from '../../../base/io/driver.js';
+import { timeoutSignal } from '../../../base/io/timeout-signal.js';
 import type { HealthConfig } from '../../../base/service-model.js';
 import {
   HEALTH_OUTPUT_BYTES_MAX,
@@ -57,7 +58,7 @@ export class HealthChecker {
 
   async #probe(): Promise<HealthInput> {
     const timeoutMs = healthTimeoutMs(this.#config);
-    const late = AbortSignal.timeout(timeoutMs);
+    const late = timeoutSignal(timeoutMs);
     const output: Uint8Array[] = [];
     let size = 0;
     const streams: ExecStreams = {
