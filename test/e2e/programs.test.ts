@@ -144,19 +144,20 @@ for (const underlay of UNDERLAYS) {
       writeFileSync(config, nginxConfig(folder));
       const server = startOn(t, lab, 'node2', 'web', 'nginx', '-c', config);
       const startMs = performance.now();
-      const fetch = () => runOn(lab, 'node1', 'sh', '-c', 'curl -sSf http://web/large | sha256sum');
       await until(
         'nginx responds',
         10_000,
         async () => (await runOn(lab, 'node1', 'curl', '-sSfI', 'http://web/large')).code === 0,
       );
-      const [expected, fetched] = await Promise.all([must(['sha256sum', file]), fetch()]);
-      t.equal(fetched.code, 0, fetched.stderr);
-      t.equal(
-        fetched.stdout.split(' ')[0],
-        expected.split(' ')[0],
-        `checksum of ${FILE_BYTES >> 20} MiB`,
+      const fetched = await runOn(
+        lab,
+        'node1',
+        'sh',
+        '-c',
+        'curl -sSf http://web/large | cmp - "$0"',
+        file,
       );
+      t.equal(fetched.code, 0, `all bytes are equal: ${fetched.stdout}${fetched.stderr}`);
       const seconds = (performance.now() - startMs) / 1000;
       t.comment(`${FILE_BYTES >> 20} MiB fetched in ${seconds.toFixed(1)} s`);
       await server.stop('SIGTERM');

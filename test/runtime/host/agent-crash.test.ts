@@ -9,6 +9,7 @@ import { openHostRuntime } from '../../../src/runtime/index.js';
 import { cannotMakeNamespaces } from '../../support/netns-fixture.js';
 
 const root = dirname(dirname(dirname(dirname(fileURLToPath(import.meta.url)))));
+const CGROUP = `shl-crash-${process.pid}`;
 const ID = 'crashtask';
 
 /**
@@ -34,7 +35,7 @@ guard(child_process, 'spawn');
 syncBuiltinESMExports();
 const { openHostRuntime } = await import(index);
 const log = { debug() {}, info() {}, warn() {}, error() {} };
-const runtime = await openHostRuntime({ dataDir, log, cgroupParent: 'shl-crash' });
+const runtime = await openHostRuntime({ dataDir, log, cgroupParent: '${CGROUP}' });
 isArmed = true;
 const say = (word) => fs.writevSync(1, [Buffer.from(word + '\\n')]);
 await runtime.prepare({
@@ -84,7 +85,7 @@ function supervisorsOf(dataDir: string): number[] {
 function cgroupsLeft(): string[] {
   const folder = '/sys/fs/cgroup';
   const parents = existsSync(folder) ? ['', ...readdirSync(folder)] : [];
-  return parents.map((name) => join(folder, name, 'shl-crash')).filter((path) => existsSync(path));
+  return parents.map((name) => join(folder, name, CGROUP)).filter((path) => existsSync(path));
 }
 
 if (cannotMakeNamespaces) t.plan(0, cannotMakeNamespaces);
@@ -99,7 +100,7 @@ else {
     for (let at = 1; at <= steps; at++) {
       const said = await runAgent(dataDir, at);
       t.notMatch(said.join(), /steps/, `killed before step ${at}`);
-      const options = { dataDir, log: silentLogger, cgroupParent: 'shl-crash' };
+      const options = { dataDir, log: silentLogger, cgroupParent: CGROUP };
       const runtime = await openHostRuntime(options);
       const [known, ...others] = await runtime.list();
       t.strictSame(others, []);
