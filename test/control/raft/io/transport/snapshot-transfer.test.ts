@@ -88,14 +88,14 @@ t.test('requests during a snapshot share the next one', async (t) => {
 });
 
 t.test('a member that needs compacted entries gets a snapshot, then the log', async (t) => {
-  const cluster = await three(t);
+  // A leader that steps down on a busy machine aborts its transfer, and reports no success.
+  const cluster = await three(t, { electionTimeoutMs: 5_000 });
   const { leader, late } = await leftBehind(cluster, 20);
   await cluster.start(late.id);
   await cluster.settled();
   t.strictSame(late.machine.commands, leader.machine.commands);
   t.equal(late.machine.restores, 1);
   t.ok(received(late).receivedBytes > 6 * CHUNK);
-  // On a busy machine this may be another leader than the first.
   await until('the sender reports success', () =>
     cluster.up.some(({ running }) => running.status().snapshots.sending.sent > 0),
   );
