@@ -33,7 +33,7 @@ async function refused(
 const createArgs = (name: string, ...args: string[]) => [
   ...['service', 'create', '--detach', '--no-resolve-image', '--name', name],
   // A shell as process 1 ignores SIGTERM.
-  ...['--stop-grace-period', '1s', '--rollback-monitor', '1s', ...args],
+  ...['--stop-grace-period', '1s', ...args],
 ];
 const create = (target: SwarmTarget, name: string, ...args: string[]) =>
   docker(target, ...createArgs(name, ...args));

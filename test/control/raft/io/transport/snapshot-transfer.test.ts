@@ -92,13 +92,14 @@ t.test('a member that needs compacted entries gets a snapshot, then the log', as
   const cluster = await three(t, { electionTimeoutMs: 5_000 });
   const { leader, late } = await leftBehind(cluster, 20);
   await cluster.start(late.id);
+  // Before the comparisons, which block the thread that all members share.
+  await until('the sender reports success', () =>
+    cluster.up.some(({ running }) => running.status().snapshots.sending.sent > 0),
+  );
   await cluster.settled();
   t.strictSame(late.machine.commands, leader.machine.commands);
   t.equal(late.machine.restores, 1);
   t.ok(received(late).receivedBytes > 6 * CHUNK);
-  await until('the sender reports success', () =>
-    cluster.up.some(({ running }) => running.status().snapshots.sending.sent > 0),
-  );
   // It is still there after a restart.
   cluster.kill(late.id);
   await cluster.start(late.id);
