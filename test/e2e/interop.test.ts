@@ -148,7 +148,17 @@ for (const underlay of [IPV4, IPV6]) {
           );
 
           for (const [direction, ...more] of [['kernel to Shoal'], ['Shoal to kernel', '-R']]) {
-            const tcp = await iperfUntil(isFast, kernel, app, address, '-t', '1', '-C', 'cubic', ...more);
+            const tcp = await iperfUntil(
+              isFast,
+              kernel,
+              app,
+              address,
+              '-t',
+              '1',
+              '-C',
+              'cubic',
+              ...more,
+            );
             const text = `${formatRate(tcp.bitsPerSecond)}, ${tcp.retransmits} retransmits`;
             t.comment(`TCP, ${direction}: ${text}`);
             t.ok(isFast(tcp), `TCP, ${direction}: ${text}`);

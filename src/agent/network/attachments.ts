@@ -195,12 +195,14 @@ export class Attachments {
     clearInterval(this.#sweeper);
     await this.#queue(async () => {
       this.#closed = true;
+      const deletions: Promise<void>[] = [];
       for (const attachment of this.list()) {
         this.#attachments.delete(attachment.saved.id);
         this.#deps.removePort(attachment);
         if (forget || !this.#deps.links.outlivesAgent(attachment))
-          await this.#deps.links.delete(attachment);
+          deletions.push(this.#deps.links.delete(attachment));
       }
+      await Promise.all(deletions);
       if (forget) this.#deps.state.setAttachments([]);
     });
   }
