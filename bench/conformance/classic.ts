@@ -511,6 +511,7 @@ export const CLASSIC_STATEMENTS: readonly Statement<ClassicTarget, State>[] = [
     id: 'S1-11',
     says: 'a node that returns is healthy again, without the rescheduled container',
     run: async (t) => {
+      await t.lab.heal();
       await t.restartAgent('node2');
       await until('node2 is healthy', 60, async () => !/Unhealthy/.test(await ok(t, 'info')));
       await mustBeOn(t, 'glob', 'node2');
