@@ -10,7 +10,10 @@ interface NodeJson {
 }
 
 /** A lab of three agents with the host runtime. */
-export async function openShoal(prefix: string, dir: string): Promise<BenchSwarm> {
+export async function openShoal(
+  prefix: string,
+  dir: string,
+): Promise<BenchSwarm & { readonly pids: readonly number[] }> {
   const lab = new Lab({ dir: join(dir, 'shoal'), prefix: `${prefix}s` });
   try {
     const { nodes } = await lab.up({ nodes: 3 });
@@ -24,6 +27,7 @@ export async function openShoal(prefix: string, dir: string): Promise<BenchSwarm
       task: { image: 'host', args: ['sleep', '1000000'] },
       updated: { image: 'host', args: ['sleep', '1000001'] },
       nodes: nodes.map(({ name }) => idOf(name)),
+      pids: nodes.flatMap(({ pid }) => pid ?? []),
       kill: async (node) => {
         const { pid, namespace } = nodes[node] ?? {};
         if (pid === undefined || namespace === undefined) throw new Error('no such node');

@@ -37,11 +37,15 @@ interface ServiceJson {
 }
 
 /** Polls until `isDone`. @throws Error after three minutes. */
-async function until(what: string, isDone: () => Promise<boolean>): Promise<void> {
+export async function until(
+  what: string,
+  isDone: () => Promise<boolean>,
+  pollMs = POLL_MS,
+): Promise<void> {
   const endMs = performance.now() + TIMEOUT_MS;
   while (!(await isDone())) {
     if (performance.now() > endMs) throw new Error(`${what}: not within ${TIMEOUT_MS / 1000} s`);
-    await delay(POLL_MS);
+    await delay(pollMs);
   }
 }
 
@@ -68,12 +72,14 @@ export async function createService(
   name: string,
   replicas: number,
   constraints: readonly string[] = [],
+  networks: readonly string[] = [],
 ): Promise<string> {
   const { ID } = (await client.call('POST', '/services/create', {
     Name: name,
     TaskTemplate: {
       ContainerSpec: { Image: task.image, Args: task.args, StopGracePeriod: 0 },
       Placement: { Constraints: constraints },
+      Networks: networks.map((Target) => ({ Target })),
     },
     Mode: { Replicated: { Replicas: replicas } },
     UpdateConfig: { Parallelism: 1, Delay: 0, Monitor: 1_000_000, Order: 'stop-first' },

@@ -8,6 +8,7 @@ const BENCHES: Readonly<Record<string, string>> = {
   overlay: 'Compare overlay throughput, packet rate and latency with the kernel',
   ingress: 'Compare published ports with HAProxy, nginx and kernel DNAT',
   services: 'Compare creating, scaling, updating and healing services with Docker Swarm',
+  scale: 'Measure the cost of changes in large swarms, and of an agent at rest',
   raft: 'Compare writes, failover and snapshot installation of the raft log with etcd',
 };
 

@@ -24,6 +24,13 @@ export function hostAddresses(interfaces = networkInterfaces()): readonly HostAd
   );
 }
 
+/** The addresses that this host can send VXLAN datagrams from. */
+export function ownAddresses(): readonly string[] {
+  return hostAddresses()
+    .map(({ address }) => address)
+    .filter((address) => !address.startsWith('fe80:'));
+}
+
 const UNDERLAY_MTU_DEFAULT = 1500;
 
 /** MTU of the interface with this address; 1500 if unknown. */

@@ -12,13 +12,13 @@ import {
 } from '../../dataplane/io/index.js';
 import { type KernelPath, withKernelIo, withKernelTotals } from '../../dataplane/kernel/index.js';
 import {
-  diffTables,
   NOTHING_PUBLISHED,
   newOverlayCounters,
   type OverlayStats,
   type PublishedTables,
   readOverlayStats,
   type Tables,
+  type TablesChange,
   type VipOutliers,
 } from '../../dataplane/overlay/index.js';
 import type { Log } from '../host/log.js';
@@ -164,8 +164,7 @@ export class Dataplane {
     if (keys.length > 0) this.#command({ kind: 'keys', keys });
   }
 
-  publish(tables: Tables): void {
-    const { update, published } = diffTables(this.#published, tables);
+  publish({ update, published }: TablesChange): void {
     this.#published = published;
     this.#isBarrierLast = false;
     this.#command({ kind: 'tables', update, keys: this.#keys.setTables(published) });

@@ -1,19 +1,16 @@
 import { randomInt } from 'node:crypto';
 import type { PortItem } from '../../api/index.js';
+import { syncRows } from '../../base/collections.js';
 import { portHolder } from '../../base/io/port-holder.js';
 import type { ServiceEntry } from '../../base/service-model.js';
 import type { Assignments } from '../../control/index.js';
 import {
   type HostModePort,
   Ingress,
-  type IngressEndpoint,
+  IngressTasks,
   type PortProblem,
 } from '../../dataplane/ingress/index.js';
-import {
-  type EndpointRecord,
-  endpointStateOf,
-  ingressSubnets,
-} from '../../dataplane/overlay/index.js';
+import { ingressSubnets } from '../../dataplane/overlay/index.js';
 import type { PublishedTask } from '../../runtime/index.js';
 import type { AgentConfig } from '../host/config.js';
 import { INGRESS_IFNAME } from '../host/interfaces.js';
@@ -29,10 +26,7 @@ const ATTACH_RETRY_MS = 2000;
 type NodeIngressConfig = Pick<AgentConfig, 'ingressBind' | 'ingressDriver' | 'ingressThreads'>;
 
 export interface IngressView {
-  readonly self: string;
   readonly assignments: Assignments;
-  readonly endpoints: readonly { readonly owner: string; readonly record: EndpointRecord }[];
-  readonly members: readonly { readonly id: string; readonly state: string }[];
   readonly attachments: readonly Attachment[];
 }
 
@@ -41,12 +35,17 @@ export interface IngressView {
  * and tasks. All input comes from saved assignments and gossip, so it works while no manager is reachable.
  */
 export class NodeIngress {
+  /** Of all nodes; changes take effect with `applyTasks`. */
+  readonly tasks = new IngressTasks();
   readonly #log: Log;
   readonly #attachments: Attachments;
   readonly #ingress: Ingress;
   readonly #bind: AgentConfig['ingressBind'];
   readonly #hostPorts = new Map<string, readonly HostModePort[]>();
   #view: IngressView | undefined;
+  readonly #services = new Map<string, ServiceEntry>();
+  #subnets: readonly string[] | undefined;
+  #arePortsStale = true;
   #isReconciling = false;
   #isClosed = false;
   #retryTimer: NodeJS.Timeout | undefined;
@@ -64,24 +63,47 @@ export class NodeIngress {
     });
   }
 
+  /** Takes effect with `applyTasks`. */
   update(view: IngressView): void {
     if (this.#isClosed) return;
+    const { services } = view.assignments;
+    if (services !== this.#view?.assignments.services) {
+      const rows = services
+        .filter(concernsIngress)
+        .map((service) => [service.id, service] as const);
+      if (syncRows(this.#services, rows).length > 0) this.#arePortsStale = true;
+    }
+    const subnets = transparentSubnets(view);
+    if (subnets?.join() !== this.#subnets?.join()) this.#arePortsStale = true;
+    this.#subnets = subnets;
     this.#view = view;
+    void this.#reconcile();
+  }
+
+  /** Derives all ports again only if more than their tasks have changed. */
+  applyTasks(): void {
+    const changes = this.tasks.takeChanges();
+    if (!this.#arePortsStale) {
+      this.#ingress.changeTasks(changes);
+      return;
+    }
+    this.#arePortsStale = false;
     this.#ingress.update({
-      services: view.assignments.services,
-      endpoints: endpointsOf(view),
+      services: [...this.#services.values()],
+      endpoints: this.tasks.all(),
       hostPorts: [...this.#hostPorts.values()].flat(),
-      ingressSubnets: transparentSubnets(view),
+      ingressSubnets: this.#subnets,
       bind: this.#bind,
     });
-    void this.#reconcile();
   }
 
   /** Sets the host-mode ports of a local task; an empty list closes them. */
   setHostPorts(taskId: string, ports: readonly HostModePort[]): void {
+    if (ports.length === 0 && !this.#hostPorts.has(taskId)) return;
+    this.#arePortsStale = true;
     if (ports.length === 0) this.#hostPorts.delete(taskId);
     else this.#hostPorts.set(taskId, ports);
-    if (this.#view !== undefined) this.update(this.#view);
+    if (this.#view !== undefined) this.applyTasks();
   }
 
   /** Published ports that are not open on this node, with the reason. */
@@ -187,66 +209,13 @@ function transparentSubnets({
   return subnets.filter((subnet) => hasIpv6 || !subnet.includes(':'));
 }
 
-/** Tasks on the ingress network, on all nodes. */
-function endpointsOf(view: IngressView): IngressEndpoint[] {
-  const { self, assignments, endpoints, members, attachments } = view;
-  const ingress = new Set<string>(
-    assignments.networks.filter((n) => n.spec.ingress).map((n) => n.id),
-  );
-  const states = new Map(members.map(({ id, state }) => [id, state]));
-  const found: IngressEndpoint[] = [];
-  for (const { owner, record } of endpoints) {
-    const state = states.get(owner);
-    if (owner === self || state === undefined || state === 'left') continue;
-    if (record.service === undefined || !ingress.has(record.networkId)) continue;
-    found.push({
-      serviceId: record.service.id,
-      taskId: record.service.taskId,
-      slot: record.service.slot,
-      addresses: record.addresses.map(withoutPrefix),
-      state: endpointStateOf(record, state),
-      isLocal: false,
-      isFailing: record.isFailing,
-      answersDatagrams: record.answersDatagrams === true,
-      answersDatagrams6: record.answersDatagrams6 === true,
-    });
-  }
-  for (const attachment of attachments) {
-    const {
-      saved,
-      assigned,
-      state,
-      answersDatagrams = false,
-      answersDatagrams6 = false,
-    } = attachment;
-    if (assigned?.service === undefined || state !== 'up' || !ingress.has(saved.networkId))
-      continue;
-    found.push({
-      serviceId: assigned.service.id,
-      taskId: assigned.service.taskId,
-      slot: assigned.service.slot,
-      addresses: saved.addresses.map(withoutPrefix),
-      state: assigned.endpointState ?? 'ready',
-      isLocal: true,
-      isFailing: assigned.isFailing,
-      answersDatagrams,
-      answersDatagrams6,
-    });
-  }
-  return found;
+function concernsIngress({ ports, labels }: ServiceEntry): boolean {
+  return ports.length > 0 || Object.keys(labels).some((key) => key.startsWith('shoal.'));
 }
 
 /** `10.0.1.5/24` to `10.0.1.5`. */
 export function withoutPrefix(cidr: string): string {
   return cidr.replace(/\/.*$/, '');
-}
-
-/** A service's virtual addresses on one network. */
-export function vipsOn(service: ServiceEntry, networkId: string): readonly string[] {
-  if (service.endpointMode !== 'vip') return [];
-  return service.virtualIps.flatMap((vip) =>
-    vip.networkId === networkId && vip.address !== undefined ? [withoutPrefix(vip.address)] : [],
-  );
 }
 
 /** Host-mode ports of a local task. */

@@ -3,15 +3,13 @@ import { closeSync, readFileSync } from 'node:fs';
 import { openTcpListenerInNetns, openUdpInNetns } from '../../dataplane/io/index.js';
 import {
   NAME_SERVER_ADDRESS,
-  NameIndex,
   NameServer,
   type NameServerStats,
-  type NetworkNames,
+  type Names,
   parseUpstreams,
   usableUpstreams,
 } from '../../dataplane/names/index.js';
 import type { Log } from '../host/log.js';
-import type { Attachment } from './attachment.js';
 import { tcpSocketIn, udpSocketIn } from './ingress-driver.js';
 
 const DNS_PORT = 53;
@@ -52,25 +50,12 @@ function openTcpOrClose(netns: string | undefined, udpFd: number): number {
   }
 }
 
-/** Caches names per network, and indexes per set of networks and stack, so that namespaces share them. */
-export function sharedIndexes(
-  namesOf: (networkId: string) => NetworkNames,
-): (networkIds: readonly string[], serviceId?: string) => NameIndex {
-  const indexes = new Map<string, NameIndex>();
-  const networks = new Map<string, NetworkNames>();
-  const network = (id: string) => {
-    const names = networks.get(id) ?? namesOf(id);
-    networks.set(id, names);
-    return names;
-  };
-  return (networkIds, serviceId = '') => {
-    const table = networkIds.map(network);
-    const [stack] = table.flatMap(({ stacks }) => stacks?.get(serviceId) ?? []);
-    const key = [...networkIds, stack].join(' ');
-    const index = indexes.get(key) ?? new NameIndex(table, stack);
-    indexes.set(key, index);
-    return index;
-  };
+export interface NamespaceNames {
+  /** As in `Attachment`. */
+  readonly netns: string | undefined;
+  readonly names: Names;
+  /** False if all its networks are internal: queries could carry data out. */
+  readonly hasUpstreams: boolean;
 }
 
 /** One resolver per attached namespace, at 127.0.0.11, from its first attachment to its last. */
@@ -80,6 +65,8 @@ export class NameServers {
   /** By identity of the namespace; resolves to `undefined` if opening failed. */
   readonly #servers = new Map<string, Promise<NameServer | undefined>>();
   readonly #open = new Map<string, NameServer>();
+  readonly #withUpstreams = new Set<string>();
+  #upstreams = hostUpstreams();
   /** Counters of closed resolvers. */
   readonly #closedTotals: Record<string, number> = {};
 
@@ -89,48 +76,39 @@ export class NameServers {
     this.#log = log;
   }
 
-  /**
-   * Opens, updates and closes resolvers to match the attachments.
-   *
-   * @param hasUpstreams Whether a namespace on these networks may query upstream resolvers. Not if all are
-   *   internal: queries could carry data out.
-   */
-  update(
-    attachments: readonly Attachment[],
-    namesOf: (networkId: string) => NetworkNames,
-    hasUpstreams: (networkIds: readonly string[]) => boolean,
-  ): void {
-    const upstreamsOfHost = hostUpstreams();
-    const byNamespace = new Map<string, Attachment[]>();
-    for (const attachment of attachments) {
-      const id = attachment.saved.netnsId;
-      byNamespace.set(id, [...(byNamespace.get(id) ?? []), attachment]);
-    }
-    for (const [id, opening] of this.#servers) {
-      if (byNamespace.has(id)) continue;
+  /** Opens or updates the resolver of the namespace with this identity; `undefined` closes it. */
+  set(id: string, namespace: NamespaceNames | undefined): void {
+    const opening = this.#servers.get(id);
+    if (namespace?.hasUpstreams) this.#withUpstreams.add(id);
+    else this.#withUpstreams.delete(id);
+    if (namespace === undefined) {
       this.#servers.delete(id);
       this.#open.delete(id);
-      void opening.then((server) => this.#close(server));
-    }
-    const indexOf = sharedIndexes(namesOf);
-    for (const [id, own] of byNamespace) {
-      const names = indexOf(
-        own.map((a) => a.saved.networkId),
-        own[0]?.assigned?.service?.id,
+      void opening?.then((server) => this.#close(server));
+    } else if (opening === undefined) {
+      this.reloadUpstreams();
+      this.#servers.set(
+        id,
+        this.#openServer(id, namespace.netns, namespace.names, this.#upstreamsOf(id)),
       );
-      const upstreams = hasUpstreams(own.map((a) => a.saved.networkId)) ? upstreamsOfHost : [];
-      const opening = this.#servers.get(id);
-      if (opening === undefined)
-        this.#servers.set(id, this.#openServer(id, own[0]?.netns, names, upstreams));
-      else
-        void opening.then((server) => {
-          server?.setNames(names);
-          server?.setUpstreams(upstreams);
-        });
+    } else {
+      void opening.then((server) => {
+        server?.setNames(namespace.names);
+        server?.setUpstreams(this.#upstreamsOf(id));
+      });
     }
   }
 
-  /** Resolves when each namespace passed to `update` has its resolver, or opening it has failed. */
+  /** Applies changes of the host's resolvers. */
+  reloadUpstreams(): void {
+    const before = this.#upstreams;
+    this.#upstreams = hostUpstreams();
+    if (before.join() === this.#upstreams.join()) return;
+    for (const [id, opening] of this.#servers)
+      void opening.then((server) => server?.setUpstreams(this.#upstreamsOf(id)));
+  }
+
+  /** Resolves when each namespace passed to `set` has its resolver, or opening it has failed. */
   async opened(): Promise<void> {
     await Promise.all(this.#servers.values());
   }
@@ -156,6 +134,10 @@ export class NameServers {
     await Promise.all(servers.map(async (server) => this.#close(await server)));
   }
 
+  #upstreamsOf(id: string): readonly string[] {
+    return this.#withUpstreams.has(id) ? this.#upstreams : [];
+  }
+
   async #close(server: NameServer | undefined): Promise<void> {
     if (server === undefined) return;
     addUp(this.#closedTotals, countersOf(server.stats()));
@@ -165,7 +147,7 @@ export class NameServers {
   async #openServer(
     id: string,
     netns: string | undefined,
-    names: NameIndex,
+    names: Names,
     upstreams: readonly string[],
   ): Promise<NameServer | undefined> {
     try {

@@ -18,6 +18,7 @@ export class PeerKeys {
   #ring: readonly RingKey[];
   /** Peer of each VTEP index that has keys. */
   #peers: ReadonlyMap<number, string> = new Map();
+  #encryptedPeers: ReadonlyMap<string, string> | undefined;
 
   /** @param ring The first key encrypts; all keys decrypt. */
   constructor(self: string, ring: readonly RingKey[]) {
@@ -35,6 +36,8 @@ export class PeerKeys {
   }
 
   setTables({ tables, vtepIndexes }: PublishedTables): readonly PeerKeysUpdate[] {
+    if (tables.encryptedPeers === this.#encryptedPeers) return [];
+    this.#encryptedPeers = tables.encryptedPeers;
     const peers = new Map<number, string>();
     for (const [key, peer] of tables.encryptedPeers) {
       const index = vtepIndexes.get(key);

@@ -12,6 +12,8 @@ import type { Log } from '../host/log.js';
 const HOLD_MS = 2000;
 /** Interval of flow counts while a drain is waiting. */
 const FLOWS_POLL_MS = 10;
+/** A request often overtakes the gossip message with its records: they count as lost after this time. */
+const OVERDUE_MS = 50;
 /** Requests held at a time; further ones are answered immediately. */
 const HELD_REQUESTS_MAX = 1024;
 /** Timeout of a request: `HOLD_MS` plus the round trip. */
@@ -40,7 +42,7 @@ export function decodeFact(text: string): Fact | undefined {
 
 export interface AcknowledgementDependencies {
   readonly self: string;
-  readonly records: Pick<Records, 'version' | 'isSubscribed' | 'sync'>;
+  readonly records: Pick<Records, 'version' | 'isSubscribed' | 'mayReceive' | 'sync'>;
   /** Whether the tables published last include all records received so far. */
   areTablesCurrent(): boolean;
   /** Resolves when the packet thread uses the tables published last. */
@@ -66,8 +68,8 @@ export interface AcknowledgementStats {
 }
 
 /**
- * Waits until all live nodes have applied the records that this node published, and confirms the same to
- * other nodes. See docs/adr/0020.
+ * Waits until the live nodes of a network have applied the records that this node published, and confirms the
+ * same to other nodes. See docs/adr/0020.
  */
 export class NodeAcknowledgements {
   readonly #deps: AcknowledgementDependencies;
@@ -80,6 +82,7 @@ export class NodeAcknowledgements {
   /** Wakes the requests that wait for new tables. */
   readonly #waiting = new Set<() => void>();
   readonly #closing = new AbortController();
+  #peers: readonly string[] = [];
   #waitCount = 0;
   #acknowledged = 0;
   #expired = 0;
@@ -94,23 +97,30 @@ export class NodeAcknowledgements {
 
   /** @param ids The other members that are not known to be dead. */
   setMembers(ids: readonly string[]): void {
+    this.#peers = ids;
     // This node confirms too: it also has a packet thread and flows.
     this.#driver.input({ kind: 'members', ids: [this.#deps.self, ...ids] });
   }
 
-  /** Resolves when all live nodes have applied this node's records of these topics; false after a timeout. */
+  /** The other live members that receive any of these topics. */
+  peersOn(topics: readonly string[]): readonly string[] {
+    const { records } = this.#deps;
+    return this.#peers.filter((id) => topics.some((topic) => records.mayReceive(topic, id)));
+  }
+
+  /** Resolves when their subscribers have applied this node's records of these topics; false after a timeout. */
   async published(topics: readonly string[], timeoutMs: number): Promise<boolean> {
     const { records, self } = this.#deps;
     const facts = topics.flatMap((topic) => {
       const version = records.version(topic, self);
       return version === undefined ? [] : [encodeFact({ kind: 'has', topic, ...version })];
     });
-    return this.#wait(facts, timeoutMs, true);
+    return this.#wait(facts, topics, timeoutMs, true);
   }
 
-  /** Resolves when no live node has connections to the task; false after a timeout. */
-  freed(taskId: string, timeoutMs: number): Promise<boolean> {
-    return this.#wait([encodeFact({ kind: 'free', taskId })], timeoutMs, false);
+  /** Resolves when no subscriber of the topics has connections to the task; false after a timeout. */
+  freed(taskId: string, timeoutMs: number, topics: readonly string[]): Promise<boolean> {
+    return this.#wait([encodeFact({ kind: 'free', taskId })], topics, timeoutMs, false);
   }
 
   stats(): AcknowledgementStats {
@@ -157,14 +167,20 @@ export class NodeAcknowledgements {
     this.tablesPublished();
   }
 
-  async #wait(facts: readonly string[], timeoutMs: number, isExpected: boolean): Promise<boolean> {
+  async #wait(
+    facts: readonly string[],
+    topics: readonly string[],
+    timeoutMs: number,
+    isExpected: boolean,
+  ): Promise<boolean> {
     if (facts.length === 0 || this.#closing.signal.aborted) return true;
     this.#waitCount += 1;
     const id = this.#waitCount;
+    const among = new Set([this.#deps.self, ...this.peersOn(topics)]);
     const startedMs = performance.now();
     const missing = await new Promise<readonly string[]>((resolve) => {
       this.#waits.set(id, resolve);
-      this.#driver.input({ kind: 'wait', id, facts, forMs: timeoutMs });
+      this.#driver.input({ kind: 'wait', id, facts, forMs: timeoutMs, among });
     });
     if (missing.length === 0) {
       this.#acknowledged += 1;
@@ -221,11 +237,13 @@ export class NodeAcknowledgements {
   /** Requests records that have not arrived: their messages may have been lost. */
   #requestMissing(peer: string, facts: readonly { readonly fact: Fact }[]): void {
     const { records, self } = this.#deps;
-    const isBehind = facts.some(
-      ({ fact }) =>
-        fact.kind === 'has' && records.isSubscribed(fact.topic) && !this.#hasRecords(peer, fact),
-    );
-    if (isBehind && peer !== self) records.sync(peer);
+    const isBehind = () =>
+      facts.some(
+        ({ fact }) =>
+          fact.kind === 'has' && records.isSubscribed(fact.topic) && !this.#hasRecords(peer, fact),
+      );
+    if (peer === self || !isBehind()) return;
+    setTimeout(() => isBehind() && records.sync(peer), OVERDUE_MS).unref();
   }
 
   /** Resolves when new tables are published, or after `timeoutMs`. */

@@ -10,7 +10,7 @@ import type { EndpointRecord } from '../../dataplane/overlay/index.js';
 import { Gossip } from '../../gossip/index.js';
 import type { AgentConfig } from '../host/config.js';
 import { ARCHITECTURE } from '../host/facts.js';
-import { underlayMtuBytes } from '../host/interfaces.js';
+import { ownAddresses, underlayMtuBytes } from '../host/interfaces.js';
 import type { Log } from '../host/log.js';
 import type { SavedSwarm, StateFile } from '../host/state-file.js';
 import { type Attachment, netnsOf, viewOf } from '../network/attachment.js';
@@ -31,6 +31,7 @@ import { RECORD_HEAD_START_MS, TaskInterfaces } from '../tasks/task-interfaces.j
 import { GossipSync } from './gossip-sync.js';
 import { areInternal, attachableNetwork, findNetwork, type Underlay } from './networks.js';
 import { OwnRecords } from './own-records.js';
+import { Subscriptions } from './subscriptions.js';
 import { type RecordStats, TablePublisher } from './table-publisher.js';
 
 export interface ActiveSwarmOptions {
@@ -76,6 +77,7 @@ export class ActiveSwarm {
   readonly #names: NameServers;
   readonly #gossipSync: GossipSync;
   readonly #ownRecords: OwnRecords;
+  readonly #subscriptions: Subscriptions;
   readonly #tables: TablePublisher;
   readonly #unsubscribe: (() => void)[] = [];
   #tasks: NodeTasks | undefined;
@@ -138,7 +140,14 @@ export class ActiveSwarm {
       identityOf: currentIdentityOf,
       confirmedAssignments: () => (session.isConfirmed ? this.#assignments : undefined),
     });
-    this.#gossipSync = new GossipSync(gossip, this.attachments, self);
+    this.#gossipSync = new GossipSync(gossip, self);
+    this.#subscriptions = new Subscriptions({
+      records: gossip.records,
+      assignments: () => this.#assignments,
+      attachments: this.attachments,
+      acknowledgements: this.acknowledgements,
+      onExpired: () => this.#tables.schedule(),
+    });
     this.ingress = new NodeIngress(log, this.attachments, config);
     this.checks = new NodeChecks({
       seed: randomInt(2 ** 32),
@@ -153,6 +162,7 @@ export class ActiveSwarm {
       self,
       underlay: this.underlay,
       staticVteps: config.staticVteps,
+      ownAddresses,
       assignments: () => this.#assignments,
       gossip,
       attachments: this.attachments,
@@ -236,7 +246,7 @@ export class ActiveSwarm {
     const attachment = await this.attachments.attach(request);
     if (request.egress === true) await this.#addEgress(attachment);
     if (this.gossip.members().length > 1) await delay(RECORD_HEAD_START_MS);
-    await this.#names.opened();
+    await this.#usable([attachment.networkId]);
     return attachment;
   }
 
@@ -252,7 +262,7 @@ export class ActiveSwarm {
       .map(viewOf);
   }
 
-  recordStats(): RecordStats | undefined {
+  recordStats(): RecordStats {
     return this.#tables.stats;
   }
 
@@ -278,7 +288,9 @@ export class ActiveSwarm {
     const networkIds = new Set(draining.map(({ networkId }) => networkId));
     const taskIds = new Set(draining.flatMap(({ service }) => service?.taskId ?? []));
     await this.acknowledgements.published([...networkIds], RESTART_DRAIN_MS);
-    await Promise.all([...taskIds].map((id) => this.acknowledgements.freed(id, RESTART_DRAIN_MS)));
+    await Promise.all(
+      [...taskIds].map((id) => this.acknowledgements.freed(id, RESTART_DRAIN_MS, [...networkIds])),
+    );
     await this.gossip.announceRestart(LEAVE_GOSSIP_MS);
     await this.#stop(false);
     await this.gossip.close();
@@ -292,6 +304,7 @@ export class ActiveSwarm {
     if (forget) await this.#tasks?.leave(LEAVE_TASKS_MS);
     else await this.#tasks?.close();
     this.checks.close();
+    this.#subscriptions.close();
     this.acknowledgements.close();
     this.peers.close();
     this.#peerServer.close();
@@ -308,7 +321,7 @@ export class ActiveSwarm {
   #subscribe(): void {
     this.#unsubscribe.push(
       this.session.onAssignments((assignments) => this.#onAssignments(assignments)),
-      this.gossip.records.onChange(() => this.#tables.schedule()),
+      this.gossip.records.onChange((...change) => this.#tables.recordsChanged(...change)),
     );
     // Members and assignments may have changed while the ports were opened, which takes seconds on a busy host.
     // Assignments first: they contain the grace periods of restarting members.
@@ -320,12 +333,15 @@ export class ActiveSwarm {
   }
 
   #onAssignments(assignments: Assignments): void {
+    const { networks } = this.#assignments;
     this.#assignments = assignments;
     this.#gossipSync.update(assignments);
+    this.#subscriptions.update();
     this.dataplane.setRing(assignments.gossipKeys);
-    void this.attachments.reconcile(({ saved }) =>
-      this.#assignments.networks.some(({ id }) => id === saved.networkId),
-    );
+    if (networks !== assignments.networks)
+      void this.attachments.reconcile(({ saved }) =>
+        this.#assignments.networks.some(({ id }) => id === saved.networkId),
+      );
     this.#tables.schedule();
   }
 
@@ -339,8 +355,15 @@ export class ActiveSwarm {
     this.#tables.schedule();
   }
 
+  /** Resolves when new endpoints on these networks can resolve names and reach their peers. */
+  async #usable(networkIds: readonly string[]): Promise<void> {
+    await this.#subscriptions.joined(networkIds);
+    if (!this.#tables.isCurrent) this.#tables.publish();
+    await this.#names.opened();
+  }
+
   #addPort({ saved }: Attachment, fd: number): void {
-    this.#gossipSync.subscribe(this.#assignments);
+    this.#subscriptions.update();
     // The packet thread needs the port in its tables before it gets the TAP.
     this.#tables.publish();
     this.dataplane.addPort(saved.id, fd);
@@ -412,7 +435,7 @@ export class ActiveSwarm {
         portsOf: (serviceId) => this.#service(serviceId)?.ports ?? [],
         listeningPorts,
         drainMs: (serviceId) => balanceOfLabels(this.#service(serviceId)?.labels ?? {}).drainMs,
-        namesOpened: () => this.#names.opened(),
+        usable: (networkIds) => this.#usable(networkIds),
       }),
       publish: (id, published) =>
         this.ingress.setHostPorts(id, published === undefined ? [] : hostPortsOf(published)),

@@ -74,6 +74,7 @@ export function describeDataPath(swarm: ActiveSwarm): Record<string, unknown> {
       name: network.spec.name,
       vni: network.vni,
       subnets: network.subnets.map((s) => s.subnet),
+      subscribed: gossip.records.isSubscribed(network.id),
       endpoints: tables.segments.get(network.vni)?.fdb.size ?? 0,
       recordsDigest: gossip.records.digest(network.id),
       tablesDigest: tablesDigest(tables, network.vni),

@@ -35,8 +35,8 @@ export interface TaskInterfacesDependencies {
   /** Timeout for connections to end before a task of this service is stopped. */
   drainMs(serviceId: string): number;
   readonly checks: Pick<NodeChecks, 'add' | 'remove'>;
-  /** As `NameServers.opened`. */
-  namesOpened(): Promise<void>;
+  /** Resolves when resolvers are open and the records of these networks have arrived. */
+  usable(networkIds: readonly string[]): Promise<void>;
 }
 
 interface Wired {
@@ -80,7 +80,7 @@ export class TaskInterfaces implements TaskNetworks {
     // Tables and names are published at the end of the event loop turn.
     await setImmediate();
     if (this.#deps.hasOthers()) await delay(RECORD_HEAD_START_MS);
-    await this.#deps.namesOpened();
+    await this.#deps.usable(wired.networks);
     if (endpoint === 'ready') this.#startChecks(task.id);
   }
 
@@ -122,8 +122,11 @@ export class TaskInterfaces implements TaskNetworks {
     this.#setEndpoint(id, 'draining');
     await this.#published(id);
     const { acknowledgements, drainMs } = this.#deps;
-    const serviceId = this.#wired.get(id)?.serviceId ?? '';
-    await Promise.all([delay(DRAIN_MS_MIN), acknowledgements.freed(id, drainMs(serviceId))]);
+    const { serviceId = '', networks = [] } = this.#wired.get(id) ?? {};
+    await Promise.all([
+      delay(DRAIN_MS_MIN),
+      acknowledgements.freed(id, drainMs(serviceId), networks),
+    ]);
   }
 
   #startChecks(id: string): void {

@@ -156,14 +156,23 @@ function decode(tables: AssignmentTables): Assignments {
     version: tables.version,
     cluster: tables.cluster,
     gossipKeys: tables.gossipKeys.map(({ id, secret }) => ({ id, secret: fromBase64(secret) })),
-    networks: [...tables.networks.values()],
-    nodes: [...tables.nodes.values()],
-    services: [...tables.services.values()],
-    attachments: [...tables.attachments.values()],
-    tasks: [...tables.tasks.values()],
+    networks: rowsOf(tables.networks),
+    nodes: rowsOf(tables.nodes),
+    services: rowsOf(tables.services),
+    attachments: rowsOf(tables.attachments),
+    tasks: rowsOf(tables.tasks),
     secrets: decodeBlobs(tables.secrets),
     configs: decodeBlobs(tables.configs),
   };
+}
+
+const rowLists = new WeakMap<object, readonly unknown[]>();
+
+/** An unchanged table yields the same array, so that listeners can skip it. */
+function rowsOf<Row>(table: ReadonlyMap<string, Row>): readonly Row[] {
+  const rows = (rowLists.get(table) as readonly Row[] | undefined) ?? [...table.values()];
+  rowLists.set(table, rows);
+  return rows;
 }
 
 /** Data of secrets and configs never changes, so each is decoded once. */

@@ -1,4 +1,5 @@
 export { balanceOfLabels } from '../core/balance/labels.js';
+export { IngressTasks } from './core/ingress-tasks.js';
 export { FLOW_ENDS } from './core/proxy-driver.js';
 export type {
   HostModePort,

@@ -1,20 +1,19 @@
 export { newOverlayCounters, type OverlayStats, readOverlayStats } from './core/counters.js';
 export {
-  collectEndpoints,
   type DeriveStats,
-  deriveTables,
   type LocalPort,
-  type OverlayInputs,
   type OverlayService,
+  type OwnerState,
   segmentMtuBytes,
 } from './core/derive.js';
 export {
-  diffTables,
   NOTHING_PUBLISHED,
   type PublishedTables,
   programVteps,
+  type TablesChange,
   type TablesUpdate,
 } from './core/diff.js';
+export { IncrementalTables } from './core/incremental-tables.js';
 export { ingressAddress6, ingressSubnets } from './core/ingress-addresses.js';
 export { type AddressFamily, overlayMtuBytes } from './core/mtu.js';
 export { type Tables, tablesDigest, VIP_MAC_TEXT } from './core/tables.js';

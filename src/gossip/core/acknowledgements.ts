@@ -6,6 +6,14 @@ import type { Core } from '../../base/core.js';
  * ones.
  */
 const REQUESTS_MAX = 4;
+/**
+ * After a burst, requests to a member are paced, so that each carries the facts of many tasks. The interval grows with
+ * the number of members: a node sends about 50 requests a second.
+ */
+const BURST_REQUESTS = 6;
+const PACE_MS_PER_MEMBER = 20;
+const PACE_MS_MIN = 150;
+const PACE_MS_MAX = 1000;
 /** Facts per request. */
 export const REQUEST_FACTS_MAX = 256;
 /** Timeout of a request. Members answer sooner, with an empty list if no fact holds yet. */
@@ -24,6 +32,8 @@ export type AcknowledgementInput =
       readonly id: number;
       readonly facts: readonly string[];
       readonly forMs: number;
+      /** Only these members must acknowledge. */
+      readonly among?: ReadonlySet<string>;
     }
   /** Ends a wait without reporting it as settled. */
   | { readonly kind: 'cancel'; readonly id: number }
@@ -47,11 +57,20 @@ export interface AcknowledgementReady {
 interface Wait {
   readonly facts: readonly string[];
   readonly deadlineMs: number;
+  readonly among: ReadonlySet<string> | undefined;
+  /** Members that have not acknowledged all facts. */
+  readonly missing: Set<string>;
 }
 
 interface Member {
   /** Acknowledged facts, only while a wait needs them. */
   readonly known: Set<string>;
+  /** Facts that a wait needs from it and that are not acknowledged. */
+  readonly needed: Set<string>;
+  /** Needed facts that are in no pending request. */
+  readonly unsent: Set<string>;
+  /** Advances by one interval per request (GCRA). */
+  pacedUntilMs: number;
   readonly requests: Map<
     number,
     { readonly facts: readonly string[]; readonly deadlineMs: number }
@@ -86,7 +105,12 @@ export class Acknowledgements implements Core<AcknowledgementInput, Acknowledgem
       case 'timeout':
         break;
       case 'wait':
-        this.#onWait(input.id, input.facts, nowMs + input.forMs);
+        this.#onWait(input.id, {
+          facts: input.facts,
+          deadlineMs: nowMs + input.forMs,
+          among: input.among,
+          missing: new Set(),
+        });
         break;
       case 'cancel':
         this.#drop(input.id);
@@ -118,22 +142,22 @@ export class Acknowledgements implements Core<AcknowledgementInput, Acknowledgem
     for (const { deadlineMs } of this.#waits.values()) nextMs = Math.min(nextMs, deadlineMs);
     for (const member of this.#members.values()) {
       for (const { deadlineMs } of member.requests.values()) nextMs = Math.min(nextMs, deadlineMs);
-      if (member.requests.size < REQUESTS_MAX && this.#missingFacts(member, 1).length > 0)
-        nextMs = Math.min(nextMs, member.retryAtMs);
+      nextMs = Math.min(nextMs, this.#nextRequestMs(member));
     }
     return nextMs === Number.POSITIVE_INFINITY ? undefined : nextMs;
   }
 
-  #onWait(id: number, facts: readonly string[], deadlineMs: number): void {
+  #onWait(id: number, wait: Wait): void {
     if (this.#waits.size >= ACKNOWLEDGEMENT_WAITS_MAX) {
       this.#settled.push({ id, missing: [...this.#members.keys()] });
       return;
     }
-    this.#waits.set(id, { facts, deadlineMs });
-    for (const fact of facts) {
+    this.#waits.set(id, wait);
+    for (const fact of wait.facts) {
       const ids = this.#waitsByFact.get(fact) ?? new Set();
       this.#waitsByFact.set(fact, ids.add(id));
     }
+    for (const [name, member] of this.#members) include(wait, name, member);
     this.#settleIfDone(id);
   }
 
@@ -142,26 +166,45 @@ export class Acknowledgements implements Core<AcknowledgementInput, Acknowledgem
     for (const [id, { requests }] of this.#members) {
       if (named.has(id)) continue;
       this.#members.delete(id);
+      for (const { missing } of this.#waits.values()) missing.delete(id);
       for (const request of requests.keys()) this.#memberOf.delete(request);
     }
-    for (const id of named)
-      if (!this.#members.has(id))
-        this.#members.set(id, { known: new Set(), requests: new Map(), retryAtMs: 0, failures: 0 });
+    for (const id of named) {
+      if (this.#members.has(id)) continue;
+      const member: Member = {
+        known: new Set(),
+        needed: new Set(),
+        unsent: new Set(),
+        requests: new Map(),
+        pacedUntilMs: 0,
+        retryAtMs: 0,
+        failures: 0,
+      };
+      this.#members.set(id, member);
+      for (const wait of this.#waits.values()) include(wait, id, member);
+    }
     for (const id of [...this.#waits.keys()]) this.#settleIfDone(id);
   }
 
   #onAnswer(request: number, facts: readonly string[], nowMs: number): void {
+    const name = this.#memberOf.get(request) ?? '';
     const { member, requested } = this.#takeRequest(request);
     if (member === undefined) return;
     const expected = new Set(requested);
     const isProgress = facts.some((fact) => expected.has(fact));
     if (isProgress) member.failures = 0;
     else this.#pause(member, nowMs);
-    for (const fact of facts) {
-      const ids = expected.has(fact) ? this.#waitsByFact.get(fact) : undefined;
-      if (ids === undefined) continue;
-      member.known.add(fact);
-      for (const id of [...ids]) this.#settleIfDone(id);
+    for (const fact of facts) if (expected.has(fact)) this.#acknowledge(name, member, fact);
+  }
+
+  #acknowledge(name: string, { known, needed, unsent }: Member, fact: string): void {
+    if (!needed.delete(fact)) return;
+    unsent.delete(fact);
+    known.add(fact);
+    for (const id of [...(this.#waitsByFact.get(fact) ?? [])]) {
+      const wait = this.#waits.get(id);
+      if (wait?.facts.every((each) => known.has(each))) wait.missing.delete(name);
+      this.#settleIfDone(id);
     }
   }
 
@@ -179,6 +222,7 @@ export class Acknowledgements implements Core<AcknowledgementInput, Acknowledgem
     this.#memberOf.delete(request);
     if (member === undefined || requested === undefined) return {};
     member.requests.delete(request);
+    for (const fact of requested) if (member.needed.has(fact)) member.unsent.add(fact);
     return { member, requested };
   }
 
@@ -189,19 +233,22 @@ export class Acknowledgements implements Core<AcknowledgementInput, Acknowledgem
   }
 
   #onTime(nowMs: number): void {
-    for (const [id, { deadlineMs }] of this.#waits)
-      if (deadlineMs <= nowMs) this.#settle(id, this.#missingOf(id));
+    for (const [id, { deadlineMs, missing }] of this.#waits)
+      if (deadlineMs <= nowMs) this.#settle(id, [...missing]);
     for (const [name, member] of this.#members) {
       for (const [request, { deadlineMs }] of member.requests)
         if (deadlineMs <= nowMs) this.#onFailed(request, nowMs);
-      if (member.retryAtMs <= nowMs) this.#request(name, member, nowMs);
+      this.#request(name, member, nowMs);
     }
   }
 
   #request(name: string, member: Member, nowMs: number): void {
-    while (member.requests.size < REQUESTS_MAX) {
-      const facts = this.#missingFacts(member, REQUEST_FACTS_MAX);
-      if (facts.length === 0) return;
+    while (this.#nextRequestMs(member) <= nowMs) {
+      const facts = [...member.unsent].slice(0, REQUEST_FACTS_MAX);
+      for (const fact of facts) member.unsent.delete(fact);
+      // A full request cannot gain from waiting.
+      if (facts.length < REQUEST_FACTS_MAX)
+        member.pacedUntilMs = Math.max(member.pacedUntilMs, nowMs) + this.#paceMs();
       this.#requestCount += 1;
       member.requests.set(this.#requestCount, { facts, deadlineMs: nowMs + REQUEST_MS_MAX });
       this.#memberOf.set(this.#requestCount, name);
@@ -209,27 +256,17 @@ export class Acknowledgements implements Core<AcknowledgementInput, Acknowledgem
     }
   }
 
-  /** Facts to request from a member. */
-  #missingFacts(member: Member, countMax: number): readonly string[] {
-    const requested = new Set([...member.requests.values()].flatMap(({ facts }) => facts));
-    const missing: string[] = [];
-    for (const fact of this.#waitsByFact.keys()) {
-      if (missing.length >= countMax) break;
-      if (!member.known.has(fact) && !requested.has(fact)) missing.push(fact);
-    }
-    return missing;
+  #nextRequestMs({ requests, unsent, retryAtMs, pacedUntilMs }: Member): number {
+    if (requests.size >= REQUESTS_MAX || unsent.size === 0) return Number.POSITIVE_INFINITY;
+    return Math.max(retryAtMs, pacedUntilMs - (BURST_REQUESTS - 1) * this.#paceMs());
   }
 
-  #missingOf(id: number): readonly string[] {
-    const facts = this.#waits.get(id)?.facts ?? [];
-    const missing: string[] = [];
-    for (const [name, { known }] of this.#members)
-      if (!facts.every((fact) => known.has(fact))) missing.push(name);
-    return missing;
+  #paceMs(): number {
+    return Math.min(Math.max(this.#members.size * PACE_MS_PER_MEMBER, PACE_MS_MIN), PACE_MS_MAX);
   }
 
   #settleIfDone(id: number): void {
-    if (this.#waits.has(id) && this.#missingOf(id).length === 0) this.#settle(id, []);
+    if (this.#waits.get(id)?.missing.size === 0) this.#settle(id, []);
   }
 
   #settle(id: number, missing: readonly string[]): void {
@@ -245,7 +282,19 @@ export class Acknowledgements implements Core<AcknowledgementInput, Acknowledgem
       ids?.delete(id);
       if (ids === undefined || ids.size > 0) continue;
       this.#waitsByFact.delete(fact);
-      for (const { known } of this.#members.values()) known.delete(fact);
+      for (const { known, needed, unsent } of this.#members.values())
+        for (const set of [known, needed, unsent]) set.delete(fact);
     }
+  }
+}
+
+/** Makes the wait depend on a member, if it concerns that member. */
+function include(wait: Wait, name: string, { known, needed, unsent }: Member): void {
+  if (wait.among?.has(name) === false) return;
+  for (const fact of wait.facts) {
+    if (known.has(fact)) continue;
+    wait.missing.add(name);
+    if (!needed.has(fact)) unsent.add(fact);
+    needed.add(fact);
   }
 }

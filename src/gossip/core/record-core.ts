@@ -5,7 +5,13 @@ import { type Delta, DIRECTORY, eventBytes } from '../wire/record-delta.js';
 import type { ExchangeMessage } from '../wire/record-exchange.js';
 import { AntiEntropy, EXCHANGE_LIMITS, type ExchangeEnd } from './anti-entropy.js';
 import { type DialTarget, RecordDialer } from './record-dialer.js';
-import { type Hash, type Merged, RECORD_LIMITS, RecordTable } from './record-table.js';
+import {
+  type Hash,
+  type Merged,
+  RECORD_LIMITS,
+  RecordTable,
+  type TopicChange,
+} from './record-table.js';
 import type { MemberStatus } from './restarts.js';
 
 /** Collects writes for this time into one message. */
@@ -98,7 +104,7 @@ export interface RecordReady {
    * Streams to close after their messages are sent, or to abort if the outcome is not `complete`.
    */
   readonly ends: readonly ExchangeEnd[];
-  readonly changed: readonly string[];
+  readonly changed: readonly TopicChange[];
 }
 
 export type RecordCounter =

@@ -1,5 +1,6 @@
 import { assert } from '../../base/assert.js';
 import { ByteWriter, UINT48_MAX } from '../../base/bytes.js';
+import { compareText, MultiMap } from '../../base/collections.js';
 import {
   type Delta,
   DIRECTORY,
@@ -18,6 +19,12 @@ export interface GossipRecord {
    * The owner is dead or has left. Its records are kept in case it returns, but must not be used.
    */
   readonly suspended: boolean;
+}
+
+/** The owners whose records of a topic may have changed. */
+export interface TopicChange {
+  readonly topic: string;
+  readonly owners: readonly string[];
 }
 
 /** A collision-resistant hash of 32 bytes, such as SHA-256. */
@@ -104,7 +111,8 @@ export class RecordTable {
   readonly #limits: RecordLimits;
   readonly #topics = new Map<string, Topic>();
   readonly #subscriptions = new Map<string, ReadonlyMap<string, Subscription>>();
-  readonly #changed = new Set<string>();
+  /** Owners by topic. */
+  readonly #changed = new MultiMap<string, string>();
   #admitted: ReadonlySet<string> = new Set();
   #suspended: ReadonlySet<string> = new Set();
   readonly #epochMax: number;
@@ -155,7 +163,7 @@ export class RecordTable {
     const epoch = this.#ownLog(state).epoch;
     for (const owner of [...state.pending.keys()]) this.#dropPending(state, owner);
     this.#topics.delete(topic);
-    this.#changed.add(topic);
+    for (const owner of state.logs.keys()) this.#changed.set(topic, owner);
     this.#announce(topic, { epoch, active: false }, nowMs);
   }
 
@@ -171,7 +179,7 @@ export class RecordTable {
     if (before === undefined && log.liveCount >= this.#limits.keysPerOwnerMax) return false;
     log.write(key, value, nowMs);
     log.forget(Number.NEGATIVE_INFINITY, this.#limits.tombstonesPerOwnerMax);
-    this.#touch(topic, state);
+    this.#touch(topic, state, this.#self);
     return true;
   }
 
@@ -209,7 +217,7 @@ export class RecordTable {
     grown.merge(delta, nowMs);
     grown.forget(Number.NEGATIVE_INFINITY, this.#limits.tombstonesPerOwnerMax);
     state.logs.set(owner, grown);
-    this.#touch(topic, state);
+    this.#touch(topic, state, owner);
     if (topic === DIRECTORY) this.#readDirectory(owner, grown);
     this.#mergePending(state, owner, nowMs);
     return 'merged';
@@ -242,7 +250,7 @@ export class RecordTable {
         for (const [key, value] of before.live()) log.write(key, value, nowMs);
       state.logs.set(this.#self, log);
       state.announcedSeq = -1;
-      this.#touch(topic, state);
+      this.#touch(topic, state, this.#self);
     }
     for (const [topic, state] of this.#topics) {
       if (topic === DIRECTORY) continue;
@@ -299,7 +307,9 @@ export class RecordTable {
     const state = this.#topics.get(topic);
     if (state?.recordsDigest !== undefined) return state.recordsDigest;
     const writer = new ByteWriter(4096);
-    const sorted = [...this.records(topic)].sort((a, b) => byOwner(a, b) || order(a.key, b.key));
+    const sorted = [...this.records(topic)].sort(
+      (a, b) => byOwner(a, b) || compareText(a.key, b.key),
+    );
     for (const { owner, key, value } of sorted) {
       writer.text8(owner);
       writer.text8(key);
@@ -322,6 +332,18 @@ export class RecordTable {
     }
     state.records = records;
     return records;
+  }
+
+  /** A value keeps its identity until it is written or received again. */
+  recordsOf(topic: string, owner: string): readonly (readonly [key: string, value: Uint8Array])[] {
+    return [...(this.#topics.get(topic)?.logs.get(owner)?.live() ?? [])];
+  }
+
+  /** False only if another owner is known not to subscribe. Its records may arrive before its directory entry. */
+  mayReceive(topic: string, owner: string): boolean {
+    const topics = this.#subscriptions.get(owner);
+    if (topics === undefined || topics.get(topic)?.active === true) return true;
+    return this.#topics.get(topic)?.logs.has(owner) === true;
   }
 
   /** Other owners that subscribe to the topic. */
@@ -353,10 +375,11 @@ export class RecordTable {
     const differs = (owner: string) => before.has(owner) !== suspended.has(owner);
     const owners = new Set([...before, ...suspended].filter(differs));
     for (const [topic, state] of this.#topics) {
-      const touched = [...owners].some((owner) => (state.logs.get(owner)?.liveCount ?? 0) > 0);
-      if (!touched) continue;
-      state.records = undefined;
-      this.#changed.add(topic);
+      for (const owner of owners) {
+        if ((state.logs.get(owner)?.liveCount ?? 0) === 0) continue;
+        state.records = undefined;
+        this.#changed.set(topic, owner);
+      }
     }
   }
 
@@ -375,9 +398,11 @@ export class RecordTable {
   }
 
   /** Topics changed since the last call, without the directory. */
-  takeChanged(): readonly string[] {
-    this.#changed.delete(DIRECTORY);
-    const changed = [...this.#changed];
+  takeChanged(): readonly TopicChange[] {
+    const changed = [...this.#changed.keys()].map((topic) => ({
+      topic,
+      owners: [...this.#changed.get(topic)],
+    }));
     this.#changed.clear();
     return changed;
   }
@@ -421,11 +446,11 @@ export class RecordTable {
     this.raiseEpoch(this.#epoch, nowMs);
   }
 
-  #touch(topic: string, state: Topic): void {
+  #touch(topic: string, state: Topic, owner: string): void {
     state.vectorDigest = undefined;
     state.recordsDigest = undefined;
     state.records = undefined;
-    this.#changed.add(topic);
+    if (topic !== DIRECTORY) this.#changed.set(topic, owner);
   }
 
   /** Whether the directory invalidates the owner's records of `epoch`. */
@@ -459,7 +484,7 @@ export class RecordTable {
 
   #forgetOwner(topic: string, state: Topic, owner: string): void {
     this.#dropPending(state, owner);
-    if (state.logs.delete(owner)) this.#touch(topic, state);
+    if (state.logs.delete(owner)) this.#touch(topic, state, owner);
   }
 
   #defer(state: Topic, pending: PendingDelta): Merged {
@@ -499,10 +524,6 @@ function same(a: Uint8Array, b: Uint8Array): boolean {
   return a.length === b.length && a.every((byte, i) => byte === b[i]);
 }
 
-function order(a: string, b: string): number {
-  return a < b ? -1 : a > b ? 1 : 0;
-}
-
 function byOwner(a: { readonly owner: string }, b: { readonly owner: string }): number {
-  return order(a.owner, b.owner);
+  return compareText(a.owner, b.owner);
 }

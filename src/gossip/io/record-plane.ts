@@ -16,6 +16,7 @@ import type { GossipRecord } from '../core/record-table.js';
 import {
   type Delta,
   type DeltaDrop,
+  DIRECTORY,
   decodeGossip,
   encodeGossip,
   KEY_BYTES_MAX,
@@ -79,15 +80,21 @@ export interface Records {
   publish(topic: string, key: string, value: Uint8Array | undefined): void;
   /** The list and its values are shared: do not modify them. */
   entries(topic: string): readonly GossipRecord[];
+  /** Keys and values of one owner. A changed value is a new object. */
+  entriesOf(topic: string, owner: string): readonly (readonly [string, Uint8Array])[];
   /**
    * Called after the records of a topic or their `suspended` flags changed. @returns Unsubscribes.
    */
-  onChange(listener: (topic: string) => void): () => void;
+  onChange(listener: (topic: string, owners: readonly string[]) => void): () => void;
   /** Hexadecimal; equal on two nodes if and only if their records are, suspended or not. */
   digest(topic: string): string;
   /** The last known write of an owner, or of this node; `undefined` without any. */
   version(topic: string, owner: string): RecordVersion | undefined;
   isSubscribed(topic: string): boolean;
+  /** The subscribed topics. */
+  topics(): readonly string[];
+  /** Whether another member subscribes to the topic; true while its subscriptions are unknown. */
+  mayReceive(topic: string, member: string): boolean;
   /**
    * A member has writes that are missing here: starts an exchange with it, unless gossip delivers
    * them first.
@@ -126,7 +133,7 @@ export class RecordPlane {
   readonly #driver: CoreDriver<RecordInput, RecordReady>;
   readonly #node: Libp2pNode;
   readonly #streams = new Map<number, ExchangeStream>();
-  readonly #listeners = new Set<(topic: string) => void>();
+  readonly #listeners = new Set<(topic: string, owners: readonly string[]) => void>();
   readonly #counters = new Map<ShellCounter, number>();
   readonly #closing = new AbortController();
   readonly #admitted: Admitted;
@@ -148,6 +155,9 @@ export class RecordPlane {
     unsubscribe: (topic) => this.#driver.input({ kind: 'unsubscribe', topic }),
     publish: (topic, key, value) => this.#publish(topic, key, value),
     entries: (topic) => this.#core.table.records(topic),
+    entriesOf: (topic, owner) => this.#core.table.recordsOf(topic, owner),
+    topics: () => this.#core.table.topics().filter((topic) => topic !== DIRECTORY),
+    mayReceive: (topic, member) => this.#core.table.mayReceive(topic, member),
     onChange: (listener) => {
       this.#listeners.add(listener);
       return () => this.#listeners.delete(listener);
@@ -297,7 +307,8 @@ export class RecordPlane {
       if (outcome === 'complete') stream?.close();
       else stream?.abort();
     }
-    for (const topic of ready.changed) for (const listener of this.#listeners) listener(topic);
+    for (const { topic, owners } of ready.changed)
+      for (const listener of this.#listeners) listener(topic, owners);
   }
 
   /** The promises handle expected errors themselves: any rejection is a bug. */

@@ -1,3 +1,4 @@
+import { setTimeout as delay } from 'node:timers/promises';
 import fc from 'fast-check';
 import t, { type Test } from 'tap';
 import { openLog } from '../../../src/agent/host/log.js';
@@ -28,6 +29,7 @@ class Node {
       records: {
         version: (topic, owner) => this.versions.get(`${topic} ${owner}`),
         isSubscribed: (topic) => this.topics.has(topic),
+        mayReceive: (_topic, member) => member !== 'elsewhere',
         sync: (owner) => this.synced.push(owner),
       },
       areTablesCurrent: () => this.areTablesCurrent,
@@ -72,6 +74,7 @@ t.test('confirms records once the packet thread has applied them', async (t) => 
   node.onApplied = () => order.push('applied');
   const confirmed = node.acknowledgements.confirm('b', ['has net 1 5', 'has other 1 5'], never);
   t.strictSame(await confirmed, ['has other 1 5'], 'records of unsubscribed topics do not matter');
+  while (node.synced.length === 0) await delay(10);
   t.strictSame(node.synced, ['b'], 'requests the missing records');
 
   const waiting = node.acknowledgements.confirm('b', ['has net 1 5'], never);
@@ -99,7 +102,7 @@ t.test('waits until all nodes have confirmed', async (t) => {
     requests.push(`${member}: ${facts.join()}`);
     return facts;
   });
-  node.acknowledgements.setMembers(['b']);
+  node.acknowledgements.setMembers(['b', 'elsewhere']);
   node.set('a', 3);
   t.equal(await node.acknowledgements.published(['net'], 1000), true);
   t.strictSame(requests, ['b: has net 1 3']);
@@ -123,9 +126,9 @@ t.test('times out if a node does not confirm', async (t) => {
 t.test('waits for connections to end, without reporting a timeout', async (t) => {
   const node = new Node(t);
   node.flows = 1;
-  t.equal(await node.acknowledgements.freed('t1', 30), false);
+  t.equal(await node.acknowledgements.freed('t1', 30, ['net']), false);
   t.match(node.acknowledgements.stats(), { expired: 0 });
-  const freed = node.acknowledgements.freed('t1', 10_000);
+  const freed = node.acknowledgements.freed('t1', 10_000, ['net']);
   node.flows = 0;
   t.equal(await freed, true);
 });
@@ -133,8 +136,19 @@ t.test('waits for connections to end, without reporting a timeout', async (t) =>
 t.test('resolves all waits on close', async (t) => {
   const node = new Node(t);
   node.flows = 1;
-  const freed = node.acknowledgements.freed('t1', 10_000);
+  const freed = node.acknowledgements.freed('t1', 10_000, ['net']);
   node.acknowledgements.close();
   t.equal(await freed, true);
-  t.equal(await node.acknowledgements.freed('t1', 10_000), true);
+  t.equal(await node.acknowledgements.freed('t1', 10_000, ['net']), true);
+});
+
+t.test('requests only those records that gossip does not deliver', async (t) => {
+  const node = new Node(t);
+  const requests = ['b', 'c'].map((peer) =>
+    node.acknowledgements.confirm(peer, ['has net 1 5'], AbortSignal.abort()),
+  );
+  node.set('b', 5);
+  await Promise.all(requests);
+  while (node.synced.length === 0) await delay(10);
+  t.strictSame(node.synced, ['c']);
 });

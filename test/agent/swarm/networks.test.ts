@@ -1,8 +1,6 @@
 import t from 'tap';
-import { namesOn } from '../../../src/agent/swarm/network-names.js';
 import { areInternal, attachableNetwork, findNetwork } from '../../../src/agent/swarm/networks.js';
 import type { NetworkObject } from '../../../src/base/swarm-model.js';
-import type { Assignments } from '../../../src/control/index.js';
 
 const network = (id: string, spec: Partial<NetworkObject['spec']> = {}, isSealed = false) =>
   ({
@@ -43,35 +41,4 @@ t.test('is internal only if all networks are', async (t) => {
   t.equal(areInternal({ networks }, ['in']), true);
   t.equal(areInternal({ networks }, ['in', 'out']), false);
   t.equal(areInternal({ networks }, []), false);
-});
-
-t.test('resolves endpoints of live nodes, on their own network', async (t) => {
-  const record = (name: string, networkId = 'a') =>
-    ({ networkId, name, aliases: [], addresses: ['10.0.1.5/24'] }) as never;
-  const inputs = {
-    self: 'me',
-    orderSeed: 1,
-    attachments: [
-      { saved: { networkId: 'a', name: 'local', aliases: [], addresses: [] } },
-    ] as never,
-    assignments: {
-      networks: [network('a'), network('b'), network('i', { ingress: true })],
-      services: [],
-    } as unknown as Assignments,
-    members: [
-      { id: 'alive', state: 'alive' },
-      { id: 'dead', state: 'dead' },
-    ] as const,
-    endpoints: [
-      { owner: 'alive', record: record('remote') },
-      { owner: 'alive', record: record('elsewhere', 'b') },
-      { owner: 'alive', record: record('published', 'i') },
-      { owner: 'dead', record: record('lost') },
-      { owner: 'me', record: record('stale') },
-    ],
-  };
-  const names = (id: string) => namesOn(id, inputs).entries.map(({ name }) => name);
-  t.strictSame(names('a'), ['remote', 'local']);
-  t.strictSame(names('b'), ['elsewhere']);
-  t.strictSame(names('i'), [], 'no names on the ingress network');
 });

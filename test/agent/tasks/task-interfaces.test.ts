@@ -42,7 +42,7 @@ function interfaces(listening: () => ReadonlySet<number>) {
     portsOf: () => [{ protocol: 'tcp', targetPort: 80 }],
     listeningPorts: listening,
     drainMs: () => 7,
-    namesOpened: async () => undefined,
+    usable: async () => undefined,
   });
   return { made, calls };
 }

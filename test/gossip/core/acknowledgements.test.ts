@@ -182,3 +182,33 @@ t.test('every wait completes in time for arbitrary inputs', async () => {
     { numRuns: fuzzRuns(300) },
   );
 });
+
+t.test('asks only the members that a wait concerns', async (t) => {
+  const driven = new Driven('a', 'b');
+  const among = new Set(['b', 'dead']);
+  t.strictSame(driven.step({ kind: 'wait', id: 1, facts: ['x'], forMs: 5000, among }), ['1: b? x']);
+  t.strictSame(driven.wait(2, 'x'), ['2: a? x']);
+  t.strictSame(driven.answer(1, 'x'), ['1 done']);
+  t.strictSame(driven.answer(2, 'x'), ['2 done']);
+});
+
+t.test('confirms a stream of changes with few requests', async (t) => {
+  const core = new Acknowledgements();
+  const counts = { requests: 0, acknowledged: 0 };
+  const step = (input: AcknowledgementInput, nowMs: number) => {
+    core.step(input, nowMs);
+    const { requests, settled } = core.takeReady();
+    counts.requests += requests.length;
+    counts.acknowledged += settled.filter(({ missing }) => missing.length === 0).length;
+    for (const { request, facts } of requests) step({ kind: 'answer', request, facts }, nowMs);
+  };
+  step({ kind: 'members', ids: Array.from({ length: 30 }, (_, i) => `m${i}`) }, 0);
+  for (let id = 0; id < 300; id++)
+    step({ kind: 'wait', id, facts: [`f${id}`], forMs: 1000 }, id * 10);
+  step({ kind: 'timeout' }, core.nextDeadlineMs() ?? 0);
+  t.strictSame(
+    counts,
+    { requests: 30 * (6 + 5), acknowledged: 300 },
+    'a burst, then one per 600 ms',
+  );
+});

@@ -120,7 +120,7 @@ t.test('separate digests for version vectors and records', async (t) => {
     b.records(NET).map(({ suspended }) => suspended),
     [true],
   );
-  t.same(b.takeChanged(), [NET]);
+  t.same(b.takeChanged(), [{ topic: NET, owners: ['a'] }]);
 });
 
 t.test('a delta after a gap is merged when the missing one arrives', async (t) => {

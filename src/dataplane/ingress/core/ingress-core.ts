@@ -6,8 +6,9 @@ import { hashText } from '../../core/balance/hash.js';
 import type { ProxyProtocol } from '../wire/proxy-protocol.js';
 import { addressWords } from './client-address.js';
 import { ClientRates } from './client-rates.js';
+import type { TasksChange } from './ingress-tasks.js';
 import { FLOW_ENDS, type FlowEnd, type Upstream } from './proxy-driver.js';
-import type { PortBackend, PublishedPort } from './published-ports.js';
+import { backendsOf, type PortBackend, type PublishedPort } from './published-ports.js';
 
 /** Backends tried for one flow. */
 const ATTEMPTS_MAX = 16;
@@ -72,7 +73,8 @@ interface Listener {
   readonly number: number;
   port: PublishedPort;
   readonly balancer: Balancer;
-  backends: ReadonlyMap<string, PortBackend>;
+  /** The current ones; `port.backends` are those of the last `apply`. */
+  backends: Map<string, PortBackend>;
   accepted: number;
   active: number;
   bytesUp: number;
@@ -155,6 +157,24 @@ export class IngressCore {
       listener.balancer.replace(port.backends, nowMs);
     }
     return { closed, opened, kept };
+  }
+
+  changeTasks({ serviceId, removed, set, refusedCount }: TasksChange, nowMs: number): void {
+    for (const listener of this.#byKey.values()) {
+      const { port, backends, tasks, balancer } = listener;
+      if (port.serviceId !== serviceId || port.mode !== 'ingress') continue;
+      listener.port = { ...port, refusedCount };
+      const changed = backendsOf(set, port.balance);
+      for (const key of removed) {
+        backends.delete(key);
+        tasks.delete(key);
+      }
+      for (const backend of changed) {
+        backends.set(backend.key, backend);
+        tasks.set(backend.key, tasks.get(backend.key) ?? { connects: 0, failures: 0 });
+      }
+      balancer.change(removed, changed, nowMs);
+    }
   }
 
   accepted(number: number): void {

@@ -1,4 +1,5 @@
 import { type Access, type BindTo, OPEN_ACCESS, readAccess } from '../../../base/access-labels.js';
+import { compareText } from '../../../base/collections.js';
 import type { BackendEntry, BackendState } from '../../core/balance/backend-set.js';
 import { BACKENDS_MAX } from '../../core/balance/backend-set.js';
 import type { BalanceConfig } from '../../core/balance/config.js';
@@ -120,7 +121,7 @@ export function derivePublishedPorts(inputs: IngressInputs): DerivedPorts {
   };
   const read = new Map<string, Pick<PublishedPort, 'access' | 'bind'>>();
   const byService = groupByService(inputs.endpoints);
-  for (const service of [...inputs.services].sort((a, b) => compare(a.id, b.id))) {
+  for (const service of [...inputs.services].sort((a, b) => compareText(a.id, b.id))) {
     const { access, bind = inputs.bind, problems: refused } = readAccess(service.labels);
     read.set(service.id, { access, bind });
     problems.push(...refused.map((label) => `service ${service.name}: ${label}`));
@@ -158,7 +159,7 @@ export function derivePublishedPorts(inputs: IngressInputs): DerivedPorts {
       });
     }
   }
-  for (const host of [...inputs.hostPorts].sort((a, b) => compare(a.taskId, b.taskId))) {
+  for (const host of [...inputs.hostPorts].sort((a, b) => compareText(a.taskId, b.taskId))) {
     const { access, bind } = read.get(host.serviceId) ?? {
       access: OPEN_ACCESS,
       bind: inputs.bind,
@@ -181,7 +182,7 @@ function groupByService(
   return groups;
 }
 
-function backendsOf(
+export function backendsOf(
   endpoints: readonly IngressEndpoint[],
   balance: BalanceConfig,
 ): readonly PortBackend[] {
@@ -206,7 +207,7 @@ function backendsOf(
       };
       return [backend];
     })
-    .sort((a, b) => compare(a.key, b.key));
+    .sort((a, b) => compareText(a.key, b.key));
 }
 
 function hostPortOf(
@@ -237,8 +238,4 @@ function hostPortOf(
 
 function isProtocol(protocol: string): protocol is PortProtocol {
   return protocol === 'tcp' || protocol === 'udp';
-}
-
-function compare(a: string, b: string): number {
-  return a < b ? -1 : a > b ? 1 : 0;
 }

@@ -3,6 +3,7 @@ import { performance } from 'node:perf_hooks';
 import type { Logger } from '../../../base/logger.js';
 import { BIND_ADDRESSES_MAX, bindAddresses, type OwnAddress } from '../core/bind.js';
 import { IngressCore, type PortStats } from '../core/ingress-core.js';
+import type { TasksChange } from '../core/ingress-tasks.js';
 import type { ListenFailure, ProxyDriver, ProxyPolicy } from '../core/proxy-driver.js';
 import {
   derivePublishedPorts,
@@ -131,6 +132,19 @@ export class Ingress {
         isStale: false,
       });
     this.#openPorts(false);
+    this.#resetGoneLater();
+  }
+
+  /** As `update`, if only endpoints have changed. */
+  changeTasks(changes: readonly TasksChange[]): void {
+    if (this.#isClosed || changes.length === 0) return;
+    this.#driver.returnPreselected();
+    for (const change of changes) this.#core.changeTasks(change, performance.now());
+    this.#driver.moveGone?.();
+    this.#resetGoneLater();
+  }
+
+  #resetGoneLater(): void {
     this.#goneTimer ??= setTimeout(() => {
       this.#goneTimer = undefined;
       this.#driver.resetGone();

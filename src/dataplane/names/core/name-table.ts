@@ -63,6 +63,9 @@ export interface NameHit {
   readonly v6: readonly string[];
 }
 
+/** What a resolver answers from. */
+export type Names = Pick<NameIndex, keyof NameIndex>;
+
 /** Indexes a name table. A name that exists on several networks has the addresses of all of them. */
 export class NameIndex {
   readonly #names = new Map<string, Addresses>();

@@ -11,7 +11,7 @@ import {
   UDP_PAYLOAD_BYTES_MAX,
   UDP_PAYLOAD_BYTES_MIN,
 } from '../wire/dns.js';
-import { type NameHit, NameIndex } from './name-table.js';
+import { type NameHit, NameIndex, type Names } from './name-table.js';
 
 /**
  * TTL of all records. Short, because addresses of removed tasks must expire within seconds, and cheap: queries stay on
@@ -37,7 +37,7 @@ export type Outcome =
  */
 export class Resolver {
   readonly #prng: Prng;
-  #index = new NameIndex([]);
+  #index: Names = new NameIndex([]);
   #hasUpstreams: boolean;
 
   constructor(prng: Prng, hasUpstreams: boolean) {
@@ -45,7 +45,7 @@ export class Resolver {
     this.#hasUpstreams = hasUpstreams;
   }
 
-  setNames(index: NameIndex): void {
+  setNames(index: Names): void {
     this.#index = index;
   }
 

@@ -69,7 +69,7 @@ export function serviceNames(
 }
 
 /** The aliases of a task without those that name the whole service. */
-function ownAliases(
+export function ownAliases(
   aliases: readonly string[],
   serviceName: string | undefined,
   service: NamedService | undefined,

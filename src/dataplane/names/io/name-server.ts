@@ -4,7 +4,7 @@ import { createServer, type Server } from 'node:net';
 import { literalLookup } from '../../../base/io/literal-lookup.js';
 import type { Logger } from '../../../base/logger.js';
 import { Prng } from '../../../base/prng.js';
-import type { NameIndex } from '../core/name-table.js';
+import type { Names } from '../core/name-table.js';
 import { Resolver, type Transport } from '../core/resolver.js';
 import type { DnsDrop } from '../wire/dns.js';
 import { forwardQuery, type UpstreamSockets } from './forwarder.js';
@@ -20,7 +20,7 @@ export interface NameServerConfig {
    */
   readonly udpFd: number;
   readonly tcpFd: number;
-  readonly names: NameIndex;
+  readonly names: Names;
   /** From `parseUpstreams`, reached from the agent's own namespace. May include a port: `10.0.0.1#5353`. */
   readonly upstreams: readonly string[];
   /** Servers that replace `upstreams` for good, and sockets in the served namespace to reach them. */
@@ -115,7 +115,7 @@ export class NameServer {
   }
 
   /** Replaces the namespace's names for all further queries. */
-  setNames(names: NameIndex): void {
+  setNames(names: Names): void {
     this.#resolver.setNames(names);
     const omitted = this.#resolver.omittedCount;
     if (omitted > 0) this.#log.warn({ omitted }, 'invalid names or addresses omitted');

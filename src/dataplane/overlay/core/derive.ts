@@ -5,11 +5,7 @@ import { BACKENDS_MAX } from '../../core/balance/backend-set.js';
 import type { BalanceConfig } from '../../core/balance/config.js';
 import { parseAddress } from '../../wire/address.js';
 import { type Mac, parseMac } from '../../wire/ethernet.js';
-import {
-  decodeEndpointRecord,
-  type EndpointRecord,
-  endpointStateOf,
-} from '../wire/endpoint-record.js';
+import { type EndpointRecord, endpointStateOf } from '../wire/endpoint-record.js';
 import { SEGMENTS_MAX } from './counters.js';
 import { ingressSubnets } from './ingress-addresses.js';
 import { type AddressFamily, overlayMtuBytes } from './mtu.js';
@@ -141,18 +137,6 @@ export function segmentMtuBytes(
   const ceiling = overlayMtuBytes(underlayMtuBytes, family, network.isSealed === true);
   if (ceiling === undefined) return undefined;
   return Math.min(network.mtuBytes ?? ceiling, ceiling);
-}
-
-/** Decodes gossip records; malformed ones are counted. */
-export function collectEndpoints(
-  records: readonly { readonly owner: string; readonly value: Uint8Array }[],
-): { readonly endpoints: OverlayInputs['endpoints']; readonly malformed: number } {
-  const endpoints: { owner: string; record: EndpointRecord }[] = [];
-  for (const { owner, value } of records) {
-    const record = decodeEndpointRecord(value);
-    if (record !== undefined) endpoints.push({ owner, record });
-  }
-  return { endpoints, malformed: records.length - endpoints.length };
 }
 
 /**

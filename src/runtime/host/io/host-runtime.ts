@@ -1,6 +1,7 @@
 import { createHash } from 'node:crypto';
 import { EventEmitter } from 'node:events';
-import { mkdirSync, readdirSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdirSync, readdirSync, renameSync, writeFileSync } from 'node:fs';
+import { rm } from 'node:fs/promises';
 import { release } from 'node:os';
 import { join } from 'node:path';
 import type { DescriptorLimits } from '../../../base/descriptor-limits.js';
@@ -98,7 +99,7 @@ class HostRuntime implements Runtime {
       mkdirSync(folder, { recursive: true, mode: 0o700 });
     }
     for (const name of readdirSync(runtime.#trash)) {
-      rmSync(join(runtime.#trash, name), { recursive: true, force: true });
+      await rm(join(runtime.#trash, name), { recursive: true, force: true });
     }
     await Promise.all(readdirSync(runtime.#tasksFolder).map((name) => runtime.#adopt(name)));
     return runtime;
@@ -231,7 +232,7 @@ class HostRuntime implements Runtime {
     } catch (error) {
       if ((error as NodeJS.ErrnoException).code !== 'ENOENT') throw error;
     }
-    rmSync(trash, { recursive: true, force: true });
+    await rm(trash, { recursive: true, force: true });
   }
 
   async list(): Promise<readonly KnownTask[]> {

@@ -1,14 +1,9 @@
 import t from 'tap';
-import {
-  collectEndpoints,
-  deriveTables,
-  type OverlayInputs,
-} from '../../../../src/dataplane/overlay/core/derive.js';
+import { deriveTables, type OverlayInputs } from '../../../../src/dataplane/overlay/core/derive.js';
 import { diffTables, NOTHING_PUBLISHED } from '../../../../src/dataplane/overlay/core/diff.js';
 import { ingressAddress6 } from '../../../../src/dataplane/overlay/core/ingress-addresses.js';
 import { overlayMtuBytes } from '../../../../src/dataplane/overlay/core/mtu.js';
 import { NO_TABLES, tablesDigest } from '../../../../src/dataplane/overlay/core/tables.js';
-import { encodeEndpointRecord } from '../../../../src/dataplane/overlay/wire/endpoint-record.js';
 import { parseMac } from '../../../../src/dataplane/wire/ethernet.js';
 import { endpointOf, inputsOf, macOfEndpoint, portOf } from '../../../support/overlay.js';
 
@@ -284,14 +279,4 @@ t.test('keeps existing indexes, and reuses freed ones with a delay', async (t) =
   published = diffTables(published, tablesOf('d', 'c', 'b')).published;
   t.equal(published.vtepIndexes.get('192.0.2.98 4789'), 0);
   t.strictSame([...published.vtepIndexes.values()].sort(), [0, 1, 2]);
-});
-
-t.test('counts malformed records', async (t) => {
-  const { record } = endpointOf('b', 2);
-  const { endpoints, malformed } = collectEndpoints([
-    { owner: 'b', value: encodeEndpointRecord(record) },
-    { owner: 'c', value: Buffer.from('nonsense') },
-  ]);
-  t.equal(malformed, 1);
-  t.strictSame(endpoints, [{ owner: 'b', record }]);
 });

@@ -1,0 +1,110 @@
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { entryOf } from '../src/base/collections.js';
+import { SimulatedNode } from './scale/changes.js';
+import { measureNetworks, measureRest, measureTasks, type Note } from './scale/lab.js';
+import { openShoal } from './services/shoal.js';
+import { countOf, namesOf, progress, readOptions } from './support/command-line.js';
+import {
+  describe,
+  formatFigure,
+  machineInfo,
+  ownVersions,
+  printTable,
+  writeReport,
+} from './support/report.js';
+import { figureOf } from './support/statistics.js';
+import { requireRoot, requireTools } from './support/tools.js';
+
+const HELP = `shoal bench scale: the cost of changes in large swarms, and of an agent at rest
+
+The part 'changes' simulates one node among up to 1,000. The others run three agents in network namespaces and need root.
+
+  --json FILE    write all results as JSON
+  --rounds N     rounds, in turn (default 3); results are medians
+  --parts LIST   changes,rest,tasks,networks (default: changes)
+  --tasks N      tasks of the part 'tasks' (default 300)
+`;
+
+const PARTS = ['changes', 'rest', 'tasks', 'networks'] as const;
+const NODE_COUNTS = [10, 100, 1000];
+
+function readFlags() {
+  const values = readOptions(HELP, {
+    json: { type: 'string' },
+    rounds: { type: 'string', default: '3' },
+    parts: { type: 'string', default: 'changes' },
+    tasks: { type: 'string', default: '300' },
+  });
+  return {
+    json: values.json,
+    rounds: countOf('rounds', values.rounds),
+    parts: namesOf('parts', values.parts, PARTS),
+    tasks: countOf('tasks', values.tasks),
+  };
+}
+
+async function measureChanges(rounds: number, note: Note): Promise<void> {
+  for (const network of ['overlay', 'ingress']) {
+    progress(`changes on an ${network} network`);
+    const nodes = NODE_COUNTS.map((count) => ({
+      count,
+      node: new SimulatedNode(count, network === 'ingress'),
+    }));
+    for (let round = 0; round < rounds; round++)
+      for (const { count, node } of nodes)
+        note(
+          `change, ${network}, ${count} nodes, ${node.endpoints} endpoints [CPU ms]`,
+          await node.measureChangeMs(),
+        );
+  }
+}
+
+async function measureLab(
+  { parts, rounds, tasks }: ReturnType<typeof readFlags>,
+  note: Note,
+): Promise<void> {
+  requireRoot();
+  requireTools(['ip', 'nsenter']);
+  progress('starting three nodes');
+  const dir = mkdtempSync(join(tmpdir(), 'shoal-bench-scale-'));
+  const opening = openShoal(`sc${process.pid % 10_000}`, dir);
+  const close = () =>
+    opening
+      .then((swarm) => swarm.close())
+      .finally(() => rmSync(dir, { recursive: true, force: true }));
+  const interrupted = new Promise<void>((resolve) => {
+    for (const signal of ['SIGINT', 'SIGTERM'])
+      process.on(signal, () => {
+        process.exitCode = 130;
+        resolve();
+      });
+  });
+  const measure = async () => {
+    const swarm = await opening;
+    if (parts.includes('rest')) await measureRest(swarm, rounds, note);
+    if (parts.includes('tasks')) await measureTasks(swarm, rounds, tasks, note);
+    if (parts.includes('networks')) await measureNetworks(swarm, note);
+  };
+  await Promise.race([measure(), interrupted]).finally(close);
+}
+
+async function main(): Promise<void> {
+  const options = readFlags();
+  const samples = new Map<string, number[]>();
+  const note: Note = (metric, value) => entryOf(samples, metric, (): number[] => []).push(value);
+  if (options.parts.includes('changes')) await measureChanges(options.rounds, note);
+  if (options.parts.some((part) => part !== 'changes')) await measureLab(options, note);
+  const figures = [...samples].map(([metric, values]) => [metric, figureOf(values)] as const);
+  const machine = describe(machineInfo(), ownVersions());
+  process.stdout.write(`${machine}\n`);
+  printTable([
+    ['', 'median (min–max)'],
+    ...figures.map(([metric, figure]) => [metric, formatFigure(figure)]),
+  ]);
+  writeReport(options, { figures: Object.fromEntries(figures) }, machine, []);
+}
+
+await main();
+process.exit();

@@ -1,0 +1,100 @@
+/** Translates services, attachments and endpoint records into the inputs of tables, names and published ports. */
+import { NAMESPACE_LABEL, type ServiceEntry } from '../../base/service-model.js';
+import { balanceOfLabels, type IngressEndpoint } from '../../dataplane/ingress/index.js';
+import type { NamedEndpoint, NamedService } from '../../dataplane/names/index.js';
+import {
+  type EndpointRecord,
+  endpointStateOf,
+  type LocalPort,
+  type OverlayService,
+  type OwnerState,
+} from '../../dataplane/overlay/index.js';
+import type { Attachment } from '../network/attachment.js';
+import { withoutPrefix } from '../network/ingress.js';
+
+/** An endpoint of any node. */
+interface Endpoint extends Omit<LocalPort, 'id'>, Pick<EndpointRecord, 'name' | 'aliases'> {
+  readonly answersDatagrams?: boolean | undefined;
+  readonly answersDatagrams6?: boolean | undefined;
+}
+
+export function localEndpointOf(attachment: Attachment): Endpoint & LocalPort {
+  const { saved, assigned, answersDatagrams, answersDatagrams6 } = attachment;
+  const { service, endpointState: state, isFailing } = assigned ?? {};
+  return { ...saved, service, state, isFailing, answersDatagrams, answersDatagrams6 };
+}
+
+export function remoteEndpointOf(
+  record: EndpointRecord,
+  ownerState: OwnerState | undefined,
+): Endpoint {
+  return { ...record, state: endpointStateOf(record, ownerState) };
+}
+
+export function namedEndpointOf(endpoint: Endpoint | undefined): NamedEndpoint | undefined {
+  if (endpoint === undefined) return undefined;
+  const { name, aliases, addresses, service, state = 'ready', isFailing } = endpoint;
+  return { name, aliases, addresses: addresses.map(withoutPrefix), state, isFailing, service };
+}
+
+/** `undefined` unless the endpoint is a task. */
+export function ingressEndpointOf(
+  endpoint: Endpoint | undefined,
+  isLocal: boolean,
+): IngressEndpoint | undefined {
+  if (endpoint?.service === undefined) return undefined;
+  const { id: serviceId, taskId, slot } = endpoint.service;
+  const {
+    state = 'ready',
+    isFailing,
+    answersDatagrams = false,
+    answersDatagrams6 = false,
+  } = endpoint;
+  const addresses = endpoint.addresses.map(withoutPrefix);
+  return {
+    serviceId,
+    taskId,
+    slot,
+    addresses,
+    state,
+    isLocal,
+    isFailing,
+    answersDatagrams,
+    answersDatagrams6,
+  };
+}
+
+/** `undefined` if the service has no VIP on these networks. */
+export function overlayServiceOf(
+  service: ServiceEntry,
+  networkIds: readonly string[],
+): OverlayService | undefined {
+  const vips = networkIds.flatMap((networkId) =>
+    vipsOn(service, networkId).map((address) => ({ networkId, address })),
+  );
+  if (vips.length === 0) return undefined;
+  return { id: service.id, vips, balance: balanceOfLabels(service.labels).balance };
+}
+
+/** `undefined` if the service is not on the network. */
+export function namedServiceOf(service: ServiceEntry, networkId: string): NamedService | undefined {
+  const network = service.networks.find(({ target }) => target === networkId);
+  if (network === undefined) return undefined;
+  const { id, name, labels } = service;
+  const ports = service.ports.map(({ name, protocol, targetPort: port }) => ({
+    name,
+    protocol,
+    port,
+  }));
+  const aliases = network.aliases ?? [];
+  const { ceiling } = balanceOfLabels(labels).balance.outlier;
+  const stack = labels[NAMESPACE_LABEL];
+  return { id, name, stack, aliases, vips: vipsOn(service, networkId), ports, ceiling };
+}
+
+function vipsOn(service: ServiceEntry, networkId: string): readonly string[] {
+  if (service.endpointMode !== 'vip') return [];
+  return service.virtualIps.flatMap((vip) =>
+    vip.networkId === networkId && vip.address !== undefined ? [withoutPrefix(vip.address)] : [],
+  );
+}

@@ -1,0 +1,216 @@
+import { entryOf, MultiMap, setOrDelete } from '../../../base/collections.js';
+import { canonicalAddress } from '../../../base/ip-address.js';
+import { isEncodableName } from '../wire/dns.js';
+import {
+  addressOfPointer,
+  canonicalName,
+  NameIndex,
+  type Names,
+  type NetworkNames,
+} from './name-table.js';
+import {
+  type NamedEndpoint,
+  type NamedService,
+  ownAliases,
+  serviceNames,
+} from './service-names.js';
+
+/** Labels that can precede the name of a service, as in `_http._tcp.tasks.web`. */
+const PREFIX_LABELS_MAX = 3;
+/** Cached names per `NameView`; then its cache is emptied. */
+const CACHED_NAMES_MAX = 256;
+
+/**
+ * The services and endpoints of one network. A change only updates indexes; names are derived when they are
+ * queried, from the few services and endpoints that can affect the answer.
+ */
+export class NameDirectory {
+  readonly #network: string;
+  readonly #orderSeed: number;
+  readonly #services = new Map<string, NamedService>();
+  readonly #endpoints = new Map<string, NamedEndpoint>();
+  /** By name, alias and address. */
+  readonly #servicesByTerm = new MultiMap<string, NamedService>();
+  readonly #endpointsByTerm = new MultiMap<string, NamedEndpoint>();
+  /** By `SERVICE` and by `SERVICE SLOT`. */
+  readonly #tasks = new MultiMap<string, NamedEndpoint>();
+  #version = 0;
+  #invalidCount = 0;
+
+  /** Parameters as in `serviceNames`. */
+  constructor(network: string, orderSeed: number) {
+    this.#network = network;
+    this.#orderSeed = orderSeed;
+  }
+
+  /** Increases with each change. */
+  get version(): number {
+    return this.#version;
+  }
+
+  /** Services and endpoints. */
+  get size(): number {
+    return this.#services.size + this.#endpoints.size;
+  }
+
+  /** Names that are invalid in DNS. */
+  get invalidCount(): number {
+    return this.#invalidCount;
+  }
+
+  stackOf(serviceId: string): string | undefined {
+    return this.#services.get(serviceId)?.stack;
+  }
+
+  setService(id: string, service: NamedService | undefined): void {
+    // Which aliases are a task's own depends on its service.
+    const tasks = [...this.#tasks.get(id)];
+    const index = (isPresent: boolean) => {
+      const known = this.#services.get(id);
+      if (known) this.#index(this.#servicesByTerm, known, known.aliases, known.vips, isPresent);
+      for (const task of tasks) this.#indexEndpoint(task, isPresent);
+    };
+    index(false);
+    setOrDelete(this.#services, id, service);
+    index(true);
+  }
+
+  setEndpoint(key: string, endpoint: NamedEndpoint | undefined): void {
+    const before = this.#endpoints.get(key);
+    if (before) this.#indexEndpoint(before, false);
+    setOrDelete(this.#endpoints, key, endpoint);
+    if (endpoint) this.#indexEndpoint(endpoint, true);
+  }
+
+  /** The entries that can answer a query for this canonical name. */
+  namesFor(name: string, isSrv: boolean): NetworkNames {
+    const labels = name.split('.');
+    const terms = termsOf(labels);
+    const services = new Set([...terms].flatMap((term) => [...this.#servicesByTerm.get(term)]));
+    const endpoints = [...terms].flatMap((term) => [...this.#endpointsByTerm.get(term)]);
+    const tasks = [...services].flatMap(({ id, vips }) => {
+      const needsAll = isSrv || vips.length === 0 || labels[0] === 'tasks';
+      const groups = needsAll ? [id] : labels.map((slot) => `${id} ${slot}`);
+      return groups.flatMap((group) => [...this.#tasks.get(group)]);
+    });
+    const names = this.#derive(services, new Set([...endpoints, ...tasks]));
+    const isTerm = (text: string) => terms.has(canonicalName(text));
+    const entries = names.entries.filter(
+      (entry) => isTerm(entry.name) || entry.aliases.some(isTerm),
+    );
+    return { ...names, entries };
+  }
+
+  /** The entries that can answer a PTR query for this canonical address. */
+  namesAt(address: string): NetworkNames {
+    return this.#derive(this.#servicesByTerm.get(address), this.#endpointsByTerm.get(address));
+  }
+
+  #derive(
+    services: ReadonlySet<NamedService>,
+    endpoints: ReadonlySet<NamedEndpoint>,
+  ): NetworkNames {
+    const ofTasks = [...endpoints].flatMap((endpoint) => this.#serviceOf(endpoint) ?? []);
+    const all = new Set([...services, ...ofTasks]);
+    return serviceNames(this.#network, [...all], [...endpoints], this.#orderSeed);
+  }
+
+  #serviceOf({ service }: NamedEndpoint): NamedService | undefined {
+    return service && this.#services.get(service.id);
+  }
+
+  #indexEndpoint(endpoint: NamedEndpoint, isPresent: boolean): void {
+    const { service, addresses } = endpoint;
+    const aliases = ownAliases(endpoint.aliases, service?.name, this.#serviceOf(endpoint));
+    this.#index(this.#endpointsByTerm, endpoint, aliases, addresses, isPresent);
+    if (service === undefined) return;
+    this.#tasks.set(service.id, endpoint, isPresent);
+    this.#tasks.set(`${service.id} ${service.slot}`, endpoint, isPresent);
+  }
+
+  #index<Item extends { readonly name: string }>(
+    byTerm: MultiMap<string, Item>,
+    item: Item,
+    aliases: readonly string[],
+    addresses: readonly string[],
+    isPresent: boolean,
+  ): void {
+    this.#version += 1;
+    for (const name of [item.name, ...aliases].map(canonicalName)) {
+      byTerm.set(name, item, isPresent);
+      if (!isEncodableName(name)) this.#invalidCount += isPresent ? 1 : -1;
+    }
+    for (const address of addresses)
+      byTerm.set(canonicalAddress(address) ?? address, item, isPresent);
+  }
+}
+
+/** The parts of a queried name that can be the name of a service or endpoint. */
+function termsOf(labels: readonly string[]): ReadonlySet<string> {
+  const terms = new Set<string>();
+  for (let start = 0; start <= PREFIX_LABELS_MAX; start++)
+    for (let end = start + 1; end <= labels.length; end++)
+      terms.add(labels.slice(start, end).join('.'));
+  return terms;
+}
+
+/** The current names of some networks: answers as a `NameIndex` of all their entries would. */
+export class NameView implements Names {
+  readonly #directories: readonly NameDirectory[];
+  readonly #serviceId: string;
+  readonly #cache = new Map<string, NameIndex>();
+  #cachedVersion = 0;
+
+  /** @param serviceId Of the tasks that ask. */
+  constructor(directories: readonly NameDirectory[], serviceId = '') {
+    this.#directories = directories;
+    this.#serviceId = serviceId;
+  }
+
+  get nameCount(): number {
+    return this.#sum('size');
+  }
+
+  get omittedCount(): number {
+    return this.#sum('invalidCount');
+  }
+
+  lookup(name: string): ReturnType<Names['lookup']> {
+    return this.#indexFor(name, false).lookup(name);
+  }
+
+  isSlotName(name: string): boolean {
+    return this.#indexFor(name, false).isSlotName(name);
+  }
+
+  lookupSrv(name: string): ReturnType<Names['lookupSrv']> {
+    return this.#indexFor(name, true).lookupSrv(name);
+  }
+
+  lookupPointer(name: string): string | undefined {
+    const address = addressOfPointer(canonicalName(name));
+    return address && this.#index((directory) => directory.namesAt(address)).lookupPointer(name);
+  }
+
+  #indexFor(text: string, isSrv: boolean): NameIndex {
+    const version = this.#sum('version');
+    if (version !== this.#cachedVersion || this.#cache.size >= CACHED_NAMES_MAX)
+      this.#cache.clear();
+    this.#cachedVersion = version;
+    const name = canonicalName(text);
+    return entryOf(this.#cache, `${isSrv} ${name}`, () =>
+      this.#index((directory) => directory.namesFor(name, isSrv)),
+    );
+  }
+
+  #index(namesOf: (directory: NameDirectory) => NetworkNames): NameIndex {
+    const [stack] = this.#directories.flatMap(
+      (directory) => directory.stackOf(this.#serviceId) ?? [],
+    );
+    return new NameIndex(this.#directories.map(namesOf), stack);
+  }
+
+  #sum(field: 'version' | 'size' | 'invalidCount'): number {
+    return this.#directories.reduce((sum, directory) => sum + directory[field], 0);
+  }
+}

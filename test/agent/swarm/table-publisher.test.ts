@@ -1,0 +1,194 @@
+import assert from 'node:assert/strict';
+import { setImmediate } from 'node:timers/promises';
+import t, { type Test } from 'tap';
+import type { Attachment } from '../../../src/agent/network/attachment.js';
+import type { NamespaceNames } from '../../../src/agent/network/name-servers.js';
+import { TablePublisher } from '../../../src/agent/swarm/table-publisher.js';
+import { setOrDelete } from '../../../src/base/collections.js';
+import { Prng } from '../../../src/base/prng.js';
+import { IngressTasks } from '../../../src/dataplane/ingress/index.js';
+import { encodeEndpointRecord, type TablesChange } from '../../../src/dataplane/overlay/index.js';
+import { endpointOf, portOf } from '../../support/overlay.js';
+
+const NETWORKS = ['a', 'b', 'ingress'];
+const vniOf = (networkId: string) => 4097 + NETWORKS.indexOf(networkId);
+const taskOf = (name: string) => ({ id: 'web', name: 'web', taskId: name, slot: 1 });
+const networkOf = (id: string) => ({
+  id,
+  vni: vniOf(id),
+  subnets: [{ subnet: '10.0.1.0/24' }],
+  spec: { name: id, ingress: id === 'ingress', internal: id === 'b' },
+});
+
+/** What the node `me` knows. */
+class Inputs {
+  readonly cluster = { dataPathPort: 4789 };
+  networks = NETWORKS.map(networkOf);
+  topics = NETWORKS;
+  services: object[] = [];
+  readonly members = new Map([
+    ['b', 'alive'],
+    ['c', 'dead'],
+  ]);
+  readonly attachments = new Map<string, Attachment>();
+  readonly records = new Map<
+    string,
+    { topic: string; owner: string; key: string; value: Uint8Array; suspended: boolean }
+  >();
+
+  write(topic: string, owner: string, n: number, bytes?: Uint8Array): void {
+    const key = `${topic}-${owner}-${n}`;
+    const { record } = endpointOf(owner, n, {
+      networkId: topic,
+      vni: vniOf(topic),
+      name: key,
+      service: taskOf(key),
+    });
+    this.records.set(key, {
+      topic,
+      owner,
+      key,
+      value: bytes ?? encodeEndpointRecord(record),
+      suspended: false,
+    });
+  }
+
+  attach(networkId: string, netnsId: string, state = 'up'): void {
+    const id = `${networkId}-local`;
+    const saved = { ...portOf(9), id, name: id, aliases: [], networkId, netnsId };
+    this.attachments.set(id, {
+      saved,
+      state,
+      assigned: { purpose: 'task', service: taskOf(id) },
+    } as never);
+  }
+}
+
+function open(t: Test, inputs: Inputs) {
+  const resolvers = new Map<string, NamespaceNames>();
+  const changes: TablesChange[] = [];
+  const tasks = new IngressTasks();
+  const ignore = () => {};
+  const entries = (topic: string) =>
+    [...inputs.records.values()].filter((one) => one.topic === topic);
+  const publisher = new TablePublisher({
+    self: 'me',
+    underlay: { address: '192.0.2.1', family: 'ipv4', mtuBytes: 1500 },
+    staticVteps: [],
+    assignments: () => inputs as never,
+    ownAddresses: () => [],
+    gossip: {
+      members: () => [...inputs.members].map(([id, state]) => ({ id, state }) as never),
+      records: {
+        topics: () => inputs.topics,
+        entries,
+        entriesOf: (topic, owner) =>
+          entries(topic)
+            .filter((one) => one.owner === owner)
+            .map(({ key, value }) => [key, value]),
+      },
+    },
+    attachments: { list: () => [...inputs.attachments.values()] },
+    dataplane: { publish: (change) => changes.push(change) },
+    names: { set: (id, names) => setOrDelete(resolvers, id, names), reloadUpstreams: ignore },
+    ingress: { tasks, update: ignore, applyTasks: ignore },
+    checks: { update: ignore },
+    acknowledgements: { tablesPublished: ignore },
+  });
+  t.teardown(() => publisher.close());
+  publisher.publish();
+  const known = ({ names }: NamespaceNames) =>
+    ['web', ...inputs.records.keys(), ...inputs.attachments.keys()].filter((name) =>
+      names.lookup(name),
+    );
+  const outputs = () => ({
+    tables: changes.at(-1)?.published.tables,
+    stats: publisher.stats,
+    backends: tasks.all().map(({ taskId, state }) => `${taskId} ${state}`),
+    names: Object.fromEntries([...resolvers].map(([id, resolver]) => [id, known(resolver)])),
+    internal: [...resolvers].flatMap(([id, { hasUpstreams }]) => (hasUpstreams ? [] : id)),
+  });
+  return { publisher, changes, outputs };
+}
+
+t.test(
+  'resolves endpoints of live nodes on their own network, and drains those of dead nodes',
+  async (t) => {
+    const inputs = new Inputs();
+    for (const network of NETWORKS) {
+      inputs.attach(network, network);
+      for (const [n, owner] of ['b', 'c', 'me'].entries()) inputs.write(network, owner, n + 1);
+    }
+    inputs.write('a', 'b', 5, Buffer.from('nonsense'));
+    inputs.write('a', 'b', 6, inputs.records.get('b-b-1')?.value);
+    const { names, backends, stats, internal } = open(t, inputs).outputs();
+    t.strictSame(names, { a: ['a-b-1', 'a-local'], b: ['b-b-1', 'b-local'], ingress: [] });
+    t.strictSame(backends, ['ingress-b-1 ready', 'ingress-c-2 draining', 'ingress-local ready']);
+    t.strictSame(internal, ['b']);
+    t.equal(stats.malformed, 2, 'nonsense, and a record of another network');
+  },
+);
+
+t.test('publishes the changes of one turn together', async (t) => {
+  const inputs = new Inputs();
+  inputs.write('a', 'b', 1);
+  const { publisher, changes } = open(t, inputs);
+  for (const n of [2, 3, 4]) {
+    inputs.write('a', 'b', n);
+    publisher.recordsChanged('a', ['b']);
+  }
+  t.equal(publisher.isCurrent, false);
+  await setImmediate();
+  t.equal(publisher.isCurrent, true);
+  t.strictSame(
+    changes.map(({ update }) => update.fdbSet.length),
+    [1, 3],
+  );
+});
+
+t.test('equals a new publisher after any changes', async (t) => {
+  const prng = new Prng(1);
+  const pick = <Item>(...items: Item[]) => items[prng.nextBelow(items.length)] as Item;
+  const most = () => NETWORKS.filter(() => prng.chance(0.75));
+  const inputs = new Inputs();
+  const { publisher, outputs } = open(t, inputs);
+  const service = (ids: string[]) => ({
+    id: 'web',
+    name: 'web',
+    labels: {},
+    ports: [],
+    endpointMode: 'vip',
+    networks: ids.map((target) => ({ target })),
+    virtualIps: ids.map((networkId) => ({ networkId, address: '10.0.1.99/24' })),
+  });
+  for (let step = 0; step < 1000; step++) {
+    const [network, owner, n] = [pick(...NETWORKS), pick('b', 'c'), pick(1, 2, 3)];
+    const change = pick<() => unknown>(
+      () => inputs.attach(network, pick('x', 'y'), pick('up', 'up', 'waiting')),
+      () => inputs.attachments.delete(`${network}-local`),
+      () =>
+        setOrDelete(
+          inputs.members,
+          owner,
+          pick('alive', 'alive', 'restarting', 'dead', 'left', undefined),
+        ),
+      () =>
+        Object.assign(
+          inputs,
+          pick<object>({ topics: most() }, { networks: most().map(networkOf) }),
+        ),
+      () => Object.assign(inputs, { services: prng.chance(0.8) ? [service(most())] : [] }),
+    );
+    if (prng.chance(0.6)) {
+      change();
+      publisher.schedule();
+    } else {
+      inputs.write(network, owner, n, pick(undefined, undefined, Buffer.from('x')));
+      inputs.records.delete(`${network}-${owner}-${pick(1, 2, 3)}`);
+      publisher.recordsChanged(network, [owner]);
+    }
+    if (prng.chance(0.7)) continue;
+    await setImmediate();
+    assert.deepEqual(outputs(), open(t, inputs).outputs());
+  }
+});
