@@ -1,5 +1,16 @@
-import { runIpBatch } from './link.js';
-import { SysError } from './sys.js';
+import { setAddress } from './netlink/addresses.js';
+import { getLink } from './netlink/links.js';
+import {
+  addRule,
+  MAIN_TABLE,
+  type Route,
+  type Rule,
+  removeRoute,
+  removeRule,
+  setNeighbor,
+  setRoute,
+} from './netlink/routes.js';
+import { withNetlink } from './netlink/socket.js';
 
 /**
  * Policy routing for clients outside the overlay. The proxy of published ports connects to tasks from
@@ -17,13 +28,15 @@ const GATEWAY6 = 'fe80::9474';
  * assigns is tentative for a second.
  */
 const SOLICITOR6 = 'fe80::9475/64';
+/** In every namespace. */
+const LOOPBACK_INDEX = 1;
 
 /**
  * Routes a task's replies to clients through the link, to `mac`. Connections that the task opens keep
  * their routes. If `cidr` is an IPv6 address, it is also added to the link.
  *
  * @param cidr The task's address on the link.
- * @throws SysError NETNS_NOT_FOUND, LINK_CHANGE_FAILED.
+ * @throws SysError NETNS_NOT_FOUND, SYS_CALL_FAILED.
  */
 export async function addClientRoutes(
   netns: string | undefined,
@@ -31,22 +44,32 @@ export async function addClientRoutes(
   cidr: string,
   mac: string,
 ): Promise<void> {
-  const table = `table ${CLIENT_TABLE}`;
+  const table = CLIENT_TABLE;
   const address = cidr.replace(/\/.*$/, '');
   const isV6 = address.includes(':');
   const gateway = isV6 ? GATEWAY6 : GATEWAY4;
-  await runWithRules(
-    netns,
-    [
-      ...(isV6 ? [`address replace ${cidr} dev ${name} nodad`] : []),
-      `neigh replace ${gateway} lladdr ${mac} dev ${name} nud permanent`,
-      `route replace default via ${gateway} dev ${name} onlink src ${address} ${table}`,
-      // Specific routes of the main table take precedence; only its default route is skipped.
-      `rule add from ${address} table main suppress_prefixlength 0 pref ${CLIENT_TABLE}`,
-      `rule add from ${address} ${table} pref ${CLIENT_TABLE + 1}`,
-    ],
-    isV6,
-  );
+  await withNetlink(netns, async (netlink) => {
+    const { index: link } = await getLink(netlink, name);
+    if (isV6) await setAddress(netlink, link, cidr);
+    await setNeighbor(netlink, link, gateway, mac);
+    await setRoute(netlink, {
+      destination: allOf(isV6),
+      table,
+      link,
+      gateway,
+      isOnLink: true,
+      source: address,
+    });
+    const rule = { isV6, from: address };
+    // Specific routes of the main table take precedence; only its default route is skipped.
+    await addRule(netlink, {
+      ...rule,
+      priority: table,
+      table: MAIN_TABLE,
+      suppressPrefixLength: 0,
+    });
+    await addRule(netlink, { ...rule, priority: table + 1, table });
+  });
 }
 
 /**
@@ -54,63 +77,35 @@ export async function addClientRoutes(
  * connections. If `cidr` is an IPv6 address, it is also added to the link.
  *
  * @param cidr This node's address on the link; determines the address family.
- * @throws SysError LINK_CHANGE_FAILED.
+ * @throws SysError SYS_CALL_FAILED.
  */
 export async function acceptReplies(name: string, cidr: string): Promise<void> {
   const isV6 = cidr.includes(':');
-  const all = allOf(isV6);
-  const table = `table ${CLIENT_TABLE}`;
-  await runWithRules(
-    undefined,
-    [
-      ...(isV6 ? [cidr, SOLICITOR6] : []).map((own) => `address replace ${own} dev ${name} nodad`),
-      `route replace local ${all} dev lo ${table}`,
-      `rule add from ${all} iif ${name} ${table} pref ${CLIENT_TABLE}`,
-    ],
-    isV6,
-  );
+  const { route, rule } = replyRouting(name, isV6);
+  await withNetlink(undefined, async (netlink) => {
+    const { index } = await getLink(netlink, name);
+    for (const own of isV6 ? [cidr, SOLICITOR6] : []) await setAddress(netlink, index, own);
+    await setRoute(netlink, route);
+    await addRule(netlink, rule);
+  });
 }
 
 /** Reverts `acceptReplies` for both families, also if it was only partly done. */
 export async function stopAcceptingReplies(name: string): Promise<void> {
-  for (const isV6 of [false, true]) {
-    const all = allOf(isV6);
-    const table = `table ${CLIENT_TABLE}`;
-    const rule = `rule del from ${all} iif ${name} ${table} pref ${CLIENT_TABLE}`;
-    const route = `route del local ${all} dev lo ${table}`;
-    for (const line of [rule, route])
-      await runIpBatch(undefined, [line], isV6).catch(() => undefined);
-  }
+  await withNetlink(undefined, async (netlink) => {
+    for (const isV6 of [false, true]) {
+      const { route, rule } = replyRouting(name, isV6);
+      await removeRule(netlink, rule).catch(() => undefined);
+      await removeRoute(netlink, route).catch(() => undefined);
+    }
+  });
 }
 
-/**
- * Runs `ip` commands of which the last ones add rules. iproute2 cannot replace rules: if they exist,
- * they are kept.
- */
-async function runWithRules(
-  netns: string | undefined,
-  lines: readonly string[],
-  isV6: boolean,
-): Promise<void> {
-  try {
-    await runIpBatch(netns, lines, isV6);
-  } catch (error) {
-    const isFailure = error instanceof SysError && error.detail.code === 'LINK_CHANGE_FAILED';
-    if (!isFailure || !/File exists/.test(error.detail.output)) throw error;
-  }
-}
-
-/**
- * Adds rules of one address family; existing ones are kept.
- *
- * @throws SysError NETNS_NOT_FOUND, LINK_CHANGE_FAILED.
- */
-export async function addIpRules(
-  netns: string,
-  lines: readonly string[],
-  isV6: boolean,
-): Promise<void> {
-  for (const line of lines) await runWithRules(netns, [line], isV6);
+function replyRouting(inputLink: string, isV6: boolean): { route: Route; rule: Rule } {
+  return {
+    route: { destination: allOf(isV6), table: CLIENT_TABLE, link: LOOPBACK_INDEX },
+    rule: { isV6, inputLink, table: CLIENT_TABLE, priority: CLIENT_TABLE },
+  };
 }
 
 function allOf(isV6: boolean): string {

@@ -1,5 +1,8 @@
-import { addIpRules, CLIENT_TABLE } from './client-routes.js';
-import { runCommand } from './command.js';
+import { CLIENT_TABLE } from './client-routes.js';
+import { decodeAddress } from './netlink/addresses.js';
+import { findRoute } from './netlink/route-lookup.js';
+import { addRule } from './netlink/routes.js';
+import { withNetlink } from './netlink/socket.js';
 import { addNftTable } from './nft.js';
 
 /** UDP flows of clients that one task's namespace tracks. */
@@ -44,11 +47,12 @@ export interface DatagramRoutes {
 export async function addDatagramRoutes(netns: string, routes: DatagramRoutes): Promise<void> {
   const isV6 = routes.address.includes(':');
   const family = isV6 ? V6 : V4;
-  const rules = routes.ports.map(
-    (port) => `rule add ipproto udp sport ${port} table ${CLIENT_TABLE} pref ${LAST_RULE}`,
-  );
-  await addIpRules(netns, rules, isV6);
-  const defaultSource = await defaultSourceAddress(netns, family);
+  const defaultSource = await withNetlink(netns, async (netlink) => {
+    for (const udpSourcePort of routes.ports)
+      await addRule(netlink, { isV6, udpSourcePort, table: CLIENT_TABLE, priority: LAST_RULE });
+    const source = findRoute(netlink, family.outside)?.source;
+    return source && decodeAddress(source);
+  });
   if (defaultSource === undefined) return;
   await addNftTable(netns, `${family.nft} ${TABLE}`, rulesetOf(routes, defaultSource, family));
 }
@@ -86,11 +90,4 @@ function rulesetOf(
       }
     }
 `;
-}
-
-/** Source address of packets that use the default route; `undefined` without one. */
-async function defaultSourceAddress(netns: string, family: Family): Promise<string | undefined> {
-  const args = [`--net=${netns}`, '--', 'ip', 'route', 'get', family.outside];
-  const { code, stdout } = await runCommand('nsenter', args);
-  return code === 0 ? / src ([\d.a-f:]+)/.exec(stdout)?.[1] : undefined;
 }

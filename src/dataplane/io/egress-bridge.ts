@@ -1,6 +1,10 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { type CommandResult, NOT_INSTALLED, runCommand } from './command.js';
-import { runIpBatch } from './link.js';
+import { configureLink, deleteLink, linkAddress4 } from './link.js';
+import { setAddress } from './netlink/addresses.js';
+import { addBridge, addVeth, getLink, isolatePort, setLink } from './netlink/links.js';
+import { LOCAL_TABLE, MAIN_TABLE, setRoute } from './netlink/routes.js';
+import { ignoring, withNetlink } from './netlink/socket.js';
 import { linkNames } from './netns.js';
 import { SysError } from './sys.js';
 
@@ -33,7 +37,7 @@ export class EgressBridge {
    * Connects a namespace to the bridge; idempotent.
    *
    * @param netns `/proc/PID/ns/net`.
-   * @throws SysError LINK_CHANGE_FAILED
+   * @throws SysError LINK_CHANGE_FAILED, SYS_CALL_FAILED
    */
   join(netns: string): Promise<void> {
     const joined = this.#queue.then(() => this.#join(netns));
@@ -47,7 +51,7 @@ export class EgressBridge {
     this.#subnet = undefined;
     const subnet = await existingSubnet();
     if (subnet === undefined) return;
-    await runCommand('ip', ['link', 'delete', 'dev', BRIDGE]);
+    await deleteLink(undefined, BRIDGE);
     for (const { remove } of rulesOf(subnet)) await runCommand('iptables', ['-w', ...remove]);
     await runCommand('nft', ['delete', 'table', 'ip', 'shoal_out']);
   }
@@ -72,18 +76,34 @@ export class EgressBridge {
     const port = `${PORT_PREFIX}${number}`;
     const host = number + 1;
     const address = `${subnet}.${host >> 8}.${host & 255}`;
-    await runIpBatch(undefined, [
-      `link add name ${port} type veth peer name ${EGRESS_LINK} address ${macOf(address)} netns ${pid}`,
-      `link set dev ${port} master ${BRIDGE}`,
-      `link set dev ${port} type bridge_slave isolated on`,
-      `link set dev ${port} up`,
-    ]);
-    await runIpBatch(netns, [
-      `address replace ${address}/${PREFIX_BITS} dev ${EGRESS_LINK}`,
-      `link set dev ${EGRESS_LINK} up`,
-      `route replace local ${secondAddressOf(address)} dev ${EGRESS_LINK}`,
-      `route replace default via ${subnet}.0.1 dev ${EGRESS_LINK} metric ${METRIC}`,
-    ]);
+    await withNetlink(undefined, async (netlink) => {
+      const { index: master } = await getLink(netlink, BRIDGE);
+      await addVeth(
+        netlink,
+        { name: port, master },
+        { name: EGRESS_LINK, mac: macOf(address) },
+        netns,
+      );
+      await isolatePort(netlink, port);
+      await setLink(netlink, { name: port, isUp: true });
+    });
+    await withNetlink(netns, async (netlink) => {
+      const { index: link } = await getLink(netlink, EGRESS_LINK);
+      await setAddress(netlink, link, `${address}/${PREFIX_BITS}`);
+      await setLink(netlink, { name: EGRESS_LINK, isUp: true });
+      await setRoute(netlink, {
+        destination: `${secondAddressOf(address)}/32`,
+        table: LOCAL_TABLE,
+        link,
+      });
+      await setRoute(netlink, {
+        destination: '0.0.0.0/0',
+        table: MAIN_TABLE,
+        link,
+        gateway: `${subnet}.0.1`,
+        metric: METRIC,
+      });
+    });
   }
 }
 
@@ -100,7 +120,11 @@ export function secondAddressOf(address: string): string {
  * lowest of its current ports.
  */
 function macOf(address: string): string {
-  return ['02', '53', ...address.split('.').map((byte) => Number(byte).toString(16))].join(':');
+  return [
+    '02',
+    '53',
+    ...address.split('.').map((byte) => Number(byte).toString(16).padStart(2, '0')),
+  ].join(':');
 }
 
 /** Creates the bridge and its firewall rules, or adopts those of a previous agent. */
@@ -108,14 +132,9 @@ async function openBridge(): Promise<string> {
   const existing = await existingSubnet();
   const subnet = existing ?? (await freeSubnet());
   if (existing === undefined) {
-    const hasBridge = linkNames(undefined).includes(BRIDGE);
-    await runIpBatch(undefined, [
-      ...(hasBridge
-        ? []
-        : [`link add name ${BRIDGE} address ${macOf(`${subnet}.0.1`)} type bridge`]),
-      `address replace ${subnet}.0.1/${PREFIX_BITS} dev ${BRIDGE}`,
-      `link set dev ${BRIDGE} up`,
-    ]);
+    const bridge = { name: BRIDGE, mac: macOf(`${subnet}.0.1`) };
+    await withNetlink(undefined, (netlink) => addBridge(netlink, bridge)).catch(ignoring('EEXIST'));
+    await configureLink(undefined, { name: BRIDGE, addresses: [`${subnet}.0.1/${PREFIX_BITS}`] });
   }
   const wasForwarding = readFileSync(FORWARDING, 'utf8').trim() === '1';
   if (!(await addIptablesRules(subnet, wasForwarding))) await addNftRules(subnet, wasForwarding);
@@ -124,8 +143,7 @@ async function openBridge(): Promise<string> {
 }
 
 async function existingSubnet(): Promise<string | undefined> {
-  const { stdout } = await runCommand('ip', ['-o', '-4', 'address', 'show', 'dev', BRIDGE]);
-  return /inet (172\.\d+)\.0\.1\//.exec(stdout)?.[1];
+  return /^(172\.\d+)\.0\.1$/.exec((await linkAddress4(undefined, BRIDGE)) ?? '')?.[1];
 }
 
 async function freeSubnet(): Promise<string> {

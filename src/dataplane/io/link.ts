@@ -1,16 +1,12 @@
-import { NOT_INSTALLED, runCommand } from './command.js';
-import { setAddress } from './netlink/addresses.js';
-import { getLink, type LinkSettings, removeLink, setLink } from './netlink/links.js';
+import { findAddress4, setAddress } from './netlink/addresses.js';
+import { findLink, getLink, type LinkSettings, removeLink, setLink } from './netlink/links.js';
 import { withNetlink } from './netlink/socket.js';
-import { netnsIdentity } from './netns.js';
 import { SysError } from './sys.js';
 
 export interface LinkConfig extends LinkSettings {
   /** With prefix length: `10.0.0.2/24`, `fd00::2/64`. */
   readonly addresses?: readonly string[] | undefined;
 }
-
-const OUTPUT_CHARS_MAX = 4096;
 
 /**
  * Sets up a link and brings it and loopback up. Idempotent.
@@ -40,39 +36,10 @@ export async function deleteLink(netns: string | undefined, name: string): Promi
   }
 }
 
-/**
- * Runs iproute2 once over many lines, each an `ip` command without the word `ip`.
- *
- * @param isV6 Passes `-6`, which rules need.
- * @throws SysError NETNS_NOT_FOUND, NETNS_INVALID; LINK_CHANGE_FAILED for the first line that failed
- *   (lines before it are in effect).
- */
-export async function runIpBatch(
-  netns: string | undefined,
-  lines: readonly string[],
-  isV6 = false,
-): Promise<void> {
-  if (netns !== undefined) netnsIdentity(netns);
-  const ip = ['ip', ...(isV6 ? ['-6'] : []), '-batch', '-'];
-  const [command = '', ...args] =
-    netns === undefined ? ip : ['nsenter', `--net=${netns}`, '--', ...ip];
-  const { code, stderr } = await runCommand(command, args, `${lines.join('\n')}\n`);
-  if (code === 0) return;
-  const output = stderr.slice(0, OUTPUT_CHARS_MAX);
-  const message =
-    code === NOT_INSTALLED
-      ? `${command} cannot be run: install iproute2 and util-linux`
-      : describeFailure(lines, output);
-  throw new SysError({ code: 'LINK_CHANGE_FAILED', output }, message);
-}
-
-/** iproute2 reports the line number: `Command failed -:3`. */
-function describeFailure(lines: readonly string[], output: string): string {
-  const line = lines[Number(/Command failed -:(\d+)/.exec(output)?.[1] ?? 0) - 1];
-  const reason = output
-    .split('\n')
-    .filter((text) => text !== '' && !text.startsWith('Command failed'))
-    .join(' ')
-    .replace(/^(Error|RTNETLINK answers): /, '');
-  return `ip ${line ?? ''}: ${reason === '' ? 'failed without an error message' : reason}`;
+/** The first IPv4 address of a link; `undefined` also if the link does not exist. */
+export function linkAddress4(netns: string | undefined, name: string): Promise<string | undefined> {
+  return withNetlink(netns, async (netlink) => {
+    const link = await findLink(netlink, name);
+    return link && findAddress4(netlink, link.index);
+  });
 }

@@ -1,7 +1,7 @@
 import { GATEWAY4 } from './client-routes.js';
-import { runCommand } from './command.js';
 import type { DatagramRoutes } from './datagram-routes.js';
 import { EGRESS_LINK, secondAddressOf } from './egress-bridge.js';
+import { linkAddress4 } from './link.js';
 import { addNftTable } from './nft.js';
 
 const TABLE = 'ip shoal_outbound';
@@ -21,9 +21,7 @@ export async function addOutboundRoutes(
   netns: string,
   { name, address, ports }: DatagramRoutes,
 ): Promise<void> {
-  const show = ['ip', '-o', '-4', 'address', 'show', 'dev', EGRESS_LINK];
-  const { stdout } = await runCommand('nsenter', [`--net=${netns}`, '--', ...show]);
-  const egressAddress = /inet ([\d.]+)/.exec(stdout)?.[1];
+  const egressAddress = await linkAddress4(netns, EGRESS_LINK);
   if (egressAddress === undefined) return;
   const second = secondAddressOf(egressAddress);
   const [own = ''] = address.split('/');

@@ -1,7 +1,7 @@
 import { spawnSync } from 'node:child_process';
 import { closeSync, readSync, writeSync } from 'node:fs';
 import t from 'tap';
-import { configureLink, deleteLink, runIpBatch } from '../../../src/dataplane/io/link.js';
+import { configureLink, deleteLink } from '../../../src/dataplane/io/link.js';
 import {
   freeLinkName,
   inNetns,
@@ -59,7 +59,8 @@ t.test('reads and writes frames with virtio-net headers', { skip }, async (t) =>
   const netns = makeNetns(t);
   const fd = openTap({ netns: netns.path, name: 'eth0', offloads: false, persist: false });
   t.teardown(() => closeSync(fd));
-  await runIpBatch(netns.path, ['link set dev eth0 arp off', 'link set dev eth0 addrgenmode none']);
+  netns.ip('link', 'set', 'dev', 'eth0', 'arp', 'off');
+  netns.ip('link', 'set', 'dev', 'eth0', 'addrgenmode', 'none');
   await configureLink(netns.path, {
     name: 'eth0',
     mac: '02:42:0a:09:00:02',

@@ -1,9 +1,21 @@
 import ipaddr from 'ipaddr.js';
-import { AF_INET, AF_INET6, attribute, NLM_F_CREATE, NLM_F_REPLACE, u8, u32 } from './message.js';
+import {
+  AF_INET,
+  AF_INET6,
+  attribute,
+  decodeAttributes,
+  NLM_F_CREATE,
+  NLM_F_DUMP,
+  NLM_F_REPLACE,
+  u8,
+  u32,
+} from './message.js';
 import type { Netlink } from './socket.js';
 
 // linux/if_addr.h
 const RTM_NEWADDR = 20;
+const RTM_GETADDR = 22;
+const IFADDRMSG_BYTES = 8;
 const IFA_ADDRESS = 1;
 const IFA_LOCAL = 2;
 const IFA_F_NODAD = 2;
@@ -33,4 +45,21 @@ export async function setAddress(netlink: Netlink, index: number, cidr: string):
       attribute(IFA_ADDRESS, bytes),
     ],
   });
+}
+
+export function decodeAddress(bytes: Buffer): string {
+  return ipaddr.fromByteArray([...bytes]).toString();
+}
+
+/** The first IPv4 address of a link. */
+export async function findAddress4(netlink: Netlink, index: number): Promise<string | undefined> {
+  const bodies = await netlink.request({
+    what: 'list addresses',
+    type: RTM_GETADDR,
+    flags: NLM_F_DUMP,
+    parts: [u32(AF_INET, 0)],
+  });
+  const body = bodies.find((each) => each.readUInt32LE(4) === index);
+  const bytes = decodeAttributes(body, IFADDRMSG_BYTES).get(IFA_LOCAL);
+  return bytes && decodeAddress(bytes);
 }

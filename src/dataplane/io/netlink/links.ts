@@ -35,6 +35,8 @@ const IFLA = {
 };
 const IFLA_INFO_KIND = 1;
 const IFLA_INFO_DATA = 2;
+const IFLA_INFO_SLAVE_DATA = 5;
+const IFLA_BRPORT_ISOLATED = 33;
 const VETH_INFO_PEER = 1;
 const IFLA_VXLAN = {
   LEARNING: 7,
@@ -182,6 +184,17 @@ async function addLink(
     flags: NLM_F_CREATE | NLM_F_EXCL,
     parts: [...head, attribute(IFLA.LINKINFO, ...info)],
   });
+}
+
+export function addBridge(netlink: Netlink, settings: LinkSettings): Promise<void> {
+  return addLink(netlink, settings.name, encodeSettings(settings), 'bridge', []);
+}
+
+/** An isolated port of a bridge cannot reach its other isolated ports. */
+export async function isolatePort(netlink: Netlink, name: string): Promise<void> {
+  const data = attribute(IFLA_INFO_SLAVE_DATA, attribute(IFLA_BRPORT_ISOLATED, u8(1)));
+  const parts = [...encodeSettings({ name }), attribute(IFLA.LINKINFO, data)];
+  await netlink.request({ what: `isolate link ${name}`, type: RTM_NEWLINK, parts });
 }
 
 /** @param peerNetns Namespace file; `undefined`: that of the socket. */

@@ -5,7 +5,6 @@ import { connect, createServer } from 'node:net';
 import { promisify } from 'node:util';
 import t from 'tap';
 import { silentLogger } from '../../../../src/base/logger.js';
-import { runIpBatch } from '../../../../src/dataplane/io/link.js';
 import { openTcpListenerInNetns, openUdpInNetns } from '../../../../src/dataplane/io/netns.js';
 import {
   NAME_SERVER_ADDRESS,
@@ -101,7 +100,7 @@ function respond(query: Buffer, rcode: number): Buffer {
 
 t.test('answers dig in the namespace: names, pointers and long replies', { skip }, async (t) => {
   const netns = makeNetns(t);
-  await runIpBatch(netns.path, ['link set dev lo up']);
+  netns.ip('link', 'set', 'dev', 'lo', 'up');
   const server = await NameServer.open({
     udpFd: openUdpInNetns(netns.path, NAME_SERVER_ADDRESS, 53),
     tcpFd: openTcpListenerInNetns(netns.path, NAME_SERVER_ADDRESS, 53),
@@ -145,12 +144,10 @@ t.test('answers dig in the namespace: names, pointers and long replies', { skip 
 t.test('answers getent through resolv.conf', { skip }, async (t) => {
   const netns = makeNetns(t);
   // The C library queries IPv4 only if there is an IPv4 address besides loopback.
-  await runIpBatch(netns.path, [
-    'link set dev lo up',
-    'link add eth0 type bridge',
-    'address add 10.0.0.100/24 dev eth0',
-    'link set dev eth0 up',
-  ]);
+  netns.ip('link', 'set', 'dev', 'lo', 'up');
+  netns.ip('link', 'add', 'eth0', 'type', 'bridge');
+  netns.ip('address', 'add', '10.0.0.100/24', 'dev', 'eth0');
+  netns.ip('link', 'set', 'dev', 'eth0', 'up');
   const server = await NameServer.open({
     udpFd: openUdpInNetns(netns.path, NAME_SERVER_ADDRESS, 53),
     tcpFd: openTcpListenerInNetns(netns.path, NAME_SERVER_ADDRESS, 53),
@@ -192,7 +189,7 @@ t.test('answers while loopback is down', { skip }, async (t) => {
 
 t.test('closes its sockets', { skip }, async (t) => {
   const netns = makeNetns(t);
-  await runIpBatch(netns.path, ['link set dev lo up']);
+  netns.ip('link', 'set', 'dev', 'lo', 'up');
   for (let i = 0; i < 3; i++) {
     const server = await NameServer.open({
       udpFd: openUdpInNetns(netns.path, NAME_SERVER_ADDRESS, 53),

@@ -1,0 +1,45 @@
+import t from 'tap';
+import { addClientRoutes } from '../../../src/dataplane/io/client-routes.js';
+import { addDatagramRoutes } from '../../../src/dataplane/io/datagram-routes.js';
+import { configureLink, linkAddress4 } from '../../../src/dataplane/io/link.js';
+import { makeNetns, cannotMakeNamespaces as skip } from '../../support/netns-fixture.js';
+
+const MAC = '02:53:48:4f:41:4c';
+
+for (const [family, address, gateway] of [
+  ['-4', '10.0.0.2', '169.254.94.74'],
+  ['-6', 'fd00::2', 'fe80::9474'],
+] as const)
+  t.test(
+    `sets the same routes, rules and neighbours as ip ${family}, also twice`,
+    { skip },
+    async (t) => {
+      const [ours, theirs] = [makeNetns(t), makeNetns(t)];
+      const cidr = `${address}/24`;
+      for (const { ip, path } of [ours, theirs]) {
+        ip('tuntap', 'add', 'eth0', 'mode', 'tap');
+        await configureLink(path, { name: 'eth0', addresses: [cidr] });
+      }
+      for (let i = 0; i < 2; i++) {
+        await addClientRoutes(ours.path, 'eth0', cidr, MAC);
+        await addDatagramRoutes(ours.path, { name: 'eth0', address: cidr, ports: [53, 65_000] });
+      }
+      for (const line of [
+        `neigh replace ${gateway} lladdr ${MAC} dev eth0 nud permanent`,
+        `route replace default via ${gateway} dev eth0 onlink src ${address} table 9474`,
+        `rule add from ${address} table main suppress_prefixlength 0 pref 9474`,
+        `rule add from ${address} table 9474 pref 9475`,
+        'rule add ipproto udp sport 53 table 9474 pref 33000',
+        'rule add ipproto udp sport 65000 table 9474 pref 33000',
+      ])
+        theirs.ip(family, ...line.split(' '));
+      for (const show of ['rule', 'neigh', 'route show table 9474']) {
+        const [a, b] = [ours, theirs].map(({ ip }) =>
+          ip('-d', family, ...show.split(' ')).replace(' linkdown', ''),
+        );
+        t.equal(a, b, show);
+      }
+      t.equal(await linkAddress4(ours.path, 'eth0'), family === '-4' ? address : undefined);
+      t.equal(await linkAddress4(ours.path, 'missing'), undefined);
+    },
+  );
