@@ -7,6 +7,7 @@ import {
   NameIndex,
   type Names,
   type NetworkNames,
+  serviceOfSlot,
 } from './name-table.js';
 import {
   type NamedEndpoint,
@@ -180,7 +181,7 @@ export class NameView implements Names {
   }
 
   isSlotName(name: string): boolean {
-    return this.#indexFor(name, false).isSlotName(name);
+    return this.#indexFor(serviceOfSlot(name), false).isSlotName(name);
   }
 
   lookupSrv(name: string): ReturnType<Names['lookupSrv']> {

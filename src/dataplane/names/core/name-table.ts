@@ -53,6 +53,12 @@ export function canonicalName(name: string): string {
   return lower.endsWith('.') ? lower.slice(0, -1) : lower;
 }
 
+/** `web.mesh` for `web.9.mesh`; empty if the name has no slot. */
+export function serviceOfSlot(name: string): string {
+  const [, service = '', network] = SLOT_NAME.exec(canonicalName(name)) ?? [];
+  return network === undefined ? service : `${service}.${network}`;
+}
+
 interface Addresses {
   readonly v4: Set<string>;
   readonly v6: Set<string>;
@@ -107,8 +113,7 @@ export class NameIndex {
 
   /** Whether the name is a slot of a known service, even if the slot is empty. */
   isSlotName(name: string): boolean {
-    const [, service = '', network] = SLOT_NAME.exec(canonicalName(name)) ?? [];
-    return this.#srv.has(network === undefined ? service : `${service}.${network}`);
+    return this.#srv.has(serviceOfSlot(name));
   }
 
   /**
