@@ -21,6 +21,7 @@ import {
   netnsOf,
   viewOf,
 } from './attachment.js';
+import { OperationQueue } from './operation-queue.js';
 import type { PortLinks } from './port-links.js';
 import { enableTransparentProxy } from './transparent-proxy.js';
 
@@ -85,7 +86,8 @@ export interface AssignedAttachment {
  * This node's attachments to overlay networks: creates their interfaces, saves them to disk, and removes them when
  * their namespace disappears.
  *
- * Operations are serialized, so that two requests cannot take the same interface name.
+ * Operations are serialized, so that two requests cannot take the same interface name. Only assigned
+ * attachments with fixed names are added concurrently.
  */
 export class Attachments {
   readonly #hostname: string;
@@ -94,7 +96,7 @@ export class Attachments {
   /** Addresses whose release is not confirmed by a manager yet. */
   readonly #unreleased = new Set<AttachmentId>();
   readonly #sweeper: NodeJS.Timeout;
-  #lastOperation: Promise<unknown> = Promise.resolve();
+  readonly #operations = new OperationQueue();
   #closed = false;
 
   constructor(hostname: string, dependencies: AttachmentDependencies) {
@@ -155,7 +157,7 @@ export class Attachments {
         ifname: ifname ?? freeLinkName(netns, 'eth'),
       };
       return this.#open(saved, network, assigned);
-    });
+    }, ifname && object.id);
   }
 
   /** Removes an attachment made by `addAssigned`. Unknown ids are ignored. */
@@ -207,10 +209,8 @@ export class Attachments {
     });
   }
 
-  #queue<Result>(operation: () => Promise<Result>): Promise<Result> {
-    const result = this.#lastOperation.then(operation);
-    this.#lastOperation = result.catch(() => undefined);
-    return result;
+  #queue<Result>(operation: () => Promise<Result>, key?: string): Promise<Result> {
+    return this.#operations.run(operation, key);
   }
 
   #refuseIfClosed(): void {
@@ -336,6 +336,11 @@ export class Attachments {
         mtuBytes,
         addresses: saved.addresses,
         transmitQueueLength: TRANSMIT_QUEUE_FRAMES,
+        // Its router solicitations and MLD reports would be flooded to every endpoint of the network.
+        omitsLinkLocal:
+          assigned !== undefined &&
+          !isIngress &&
+          !saved.addresses.some((cidr) => cidr.includes(':')),
       });
     } catch (error) {
       this.#attachments.delete(saved.id);
@@ -357,7 +362,7 @@ export class Attachments {
   async #remove(attachment: Attachment): Promise<void> {
     this.#attachments.delete(attachment.saved.id);
     this.#deps.removePort(attachment);
-    this.#save();
+    if (attachment.assigned === undefined) this.#save();
     await this.#deps.links.delete(attachment);
     // The managers release the addresses of assigned attachments themselves.
     if (attachment.assigned === undefined) await this.#release(attachment.saved.id as AttachmentId);

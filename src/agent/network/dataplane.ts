@@ -166,8 +166,11 @@ export class Dataplane {
 
   publish({ update, published }: TablesChange): void {
     this.#published = published;
-    this.#isBarrierLast = false;
-    this.#command({ kind: 'tables', update, keys: this.#keys.setTables(published) });
+    const keys = this.#keys.setTables(published);
+    if ([keys, ...Object.values(update)].some((list) => list?.length > 0)) {
+      this.#isBarrierLast = false;
+      this.#command({ kind: 'tables', update, keys });
+    }
     this.kernel?.apply(update);
   }
 

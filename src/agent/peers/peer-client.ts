@@ -6,6 +6,7 @@ import { type ReadTaskLog, readLocalLogs } from './local-logs.js';
 import { LogFrameReader } from './log-frames.js';
 import type { LogBlock, NodeLogItem } from './log-merge.js';
 import { FACTS_PATH, factsMessage, LOGS_PATH, readJson } from './peer-protocol.js';
+import { TunnelPool } from './tunnel-pool.js';
 
 /** Ends a log stream without records or heartbeats; allows for two lost heartbeats. */
 const SILENCE_MS_MAX = 35_000;
@@ -22,6 +23,9 @@ export interface PeerClientOptions {
 export class PeerClient {
   readonly #options: PeerClientOptions;
   readonly #closing = new AbortController();
+  readonly #pool = new TunnelPool((nodeId) =>
+    this.#options.gossip.openTunnel(nodeId, this.#closing.signal),
+  );
 
   constructor(options: PeerClientOptions) {
     this.#options = options;
@@ -29,6 +33,7 @@ export class PeerClient {
 
   close(): void {
     this.#closing.abort();
+    this.#pool.destroy();
   }
 
   /** Logs of tasks on one node, which may be this one. @throws SwarmError SWARM_UNREACHABLE */
@@ -70,16 +75,19 @@ export class PeerClient {
     facts: readonly string[],
     signal: AbortSignal,
   ): Promise<readonly string[]> {
-    const opened = await this.open(nodeId, 'POST', FACTS_PATH, signal);
+    const opened = request({ method: 'POST', host: nodeId, path: FACTS_PATH, agent: this.#pool });
+    opened.on('error', () => undefined);
     const abort = () => opened.destroy(new Error('aborted'));
     signal.addEventListener('abort', abort);
     try {
       opened.end(JSON.stringify({ facts }));
       const response = await responseOf(opened, nodeId);
       return (await readJson(response, factsMessage)).facts;
+    } catch (error) {
+      opened.destroy();
+      throw error;
     } finally {
       signal.removeEventListener('abort', abort);
-      opened.destroy();
     }
   }
 

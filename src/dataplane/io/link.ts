@@ -1,11 +1,20 @@
 import { findAddress4, setAddress } from './netlink/addresses.js';
-import { findLink, getLink, type LinkSettings, removeLink, setLink } from './netlink/links.js';
+import {
+  findLink,
+  getLink,
+  type LinkSettings,
+  omitLinkLocal,
+  removeLink,
+  setLink,
+} from './netlink/links.js';
 import { withNetlink } from './netlink/socket.js';
 import { SysError } from './sys.js';
 
 export interface LinkConfig extends LinkSettings {
   /** With prefix length: `10.0.0.2/24`, `fd00::2/64`. */
   readonly addresses?: readonly string[] | undefined;
+  /** No IPv6 link-local address. */
+  readonly omitsLinkLocal?: boolean;
 }
 
 /**
@@ -22,6 +31,7 @@ export async function configureLink(netns: string | undefined, config: LinkConfi
     const { index, name } = await getLink(netlink, config.name);
     await setLink(netlink, { name: 'lo', isUp: true });
     await setLink(netlink, config);
+    if (config.omitsLinkLocal) await omitLinkLocal(netlink, name);
     for (const cidr of config.addresses ?? []) await setAddress(netlink, index, cidr);
     await setLink(netlink, { name, isUp: true });
   });

@@ -16,6 +16,7 @@ import { Planes } from '../../gossip/io/planes.js';
 import { itemsOf } from '../../support/blocks.js';
 import { fuzzRuns } from '../../support/fuzz.js';
 
+let tunnelCount = 0;
 const never = new AbortController().signal;
 const QUERY: LogQuery = { stdout: true, stderr: true, follow: false };
 const log = openLog({ logLevel: 'silent' } as never);
@@ -47,7 +48,12 @@ async function twoNodes(
       log,
     });
     const client = new PeerClient({
-      gossip: { openTunnel: (member, signal) => tunnels.open(member, signal) },
+      gossip: {
+        openTunnel: (member, signal) => {
+          tunnelCount += 1;
+          return tunnels.open(member, signal);
+        },
+      },
       self,
       readLog,
     });
@@ -185,4 +191,9 @@ t.test('confirms facts to workers too', async (t) => {
   t.strictSame(await b.confirm('a', ['known to b', 'known to c'], never), ['known to b']);
   const tooMany = Array.from({ length: 257 }, (_, i) => `${i}`);
   await t.rejects(b.confirm('a', tooMany, never), /answered with status 400/);
+  const before = tunnelCount;
+  for (let i = 0; i < 20; i++)
+    t.strictSame(await b.confirm('a', ['known to b'], never), ['known to b']);
+  t.ok(tunnelCount - before <= 2, 'requests share their tunnel');
+  await t.rejects(b.confirm('unknown', [], never), /unreachable/);
 });

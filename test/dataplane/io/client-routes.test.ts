@@ -43,3 +43,10 @@ for (const [family, address, gateway] of [
       t.equal(await linkAddress4(ours.path, 'missing'), undefined);
     },
   );
+
+t.test('omits the link-local address on request', { skip }, async (t) => {
+  const { ip, path } = makeNetns(t);
+  ip('tuntap', 'add', 'eth0', 'mode', 'tap');
+  await configureLink(path, { name: 'eth0', omitsLinkLocal: true });
+  t.match(ip('-d', 'link', 'show', 'eth0'), /addrgenmode none/);
+});

@@ -1,6 +1,7 @@
 import { closeSync } from 'node:fs';
 import { openNetns } from '../netns.js';
 import {
+  AF_INET6,
   attribute,
   be16,
   decodeAttributes,
@@ -28,6 +29,7 @@ const IFLA = {
   MASTER: 10,
   TXQLEN: 13,
   LINKINFO: 18,
+  AF_SPEC: 26,
   GROUP: 27,
   NET_NS_FD: 28,
   NUM_TX_QUEUES: 31,
@@ -37,6 +39,8 @@ const IFLA_INFO_KIND = 1;
 const IFLA_INFO_DATA = 2;
 const IFLA_INFO_SLAVE_DATA = 5;
 const IFLA_BRPORT_ISOLATED = 33;
+const IFLA_INET6_ADDR_GEN_MODE = 8;
+const IN6_ADDR_GEN_MODE_NONE = 1;
 const VETH_INFO_PEER = 1;
 const IFLA_VXLAN = {
   LEARNING: 7,
@@ -148,6 +152,16 @@ export async function listLinks(netlink: Netlink): Promise<Link[]> {
 export async function setLink(netlink: Netlink, settings: LinkSettings): Promise<void> {
   const parts = encodeSettings(settings);
   await netlink.request({ what: `configure link ${settings.name}`, type: RTM_SETLINK, parts });
+}
+
+/** The link gets no IPv6 link-local address when it comes up. */
+export async function omitLinkLocal(netlink: Netlink, name: string): Promise<void> {
+  const mode = attribute(IFLA_INET6_ADDR_GEN_MODE, u8(IN6_ADDR_GEN_MODE_NONE));
+  const parts = [...encodeSettings({ name }), attribute(IFLA.AF_SPEC, attribute(AF_INET6, mode))];
+  // EAFNOSUPPORT: the kernel or the link has no IPv6.
+  await netlink
+    .request({ what: `configure link ${name}`, type: RTM_SETLINK, parts })
+    .catch(ignoring('EAFNOSUPPORT'));
 }
 
 /** Deletes a link, if it exists. */

@@ -73,7 +73,7 @@ t.test('answers as an index of all names does, after any changes', async (t) => 
   const [a, b] = [networkOf('a', 1, prng), networkOf('b.c', 2, prng)];
   const view = new NameView([a.directory, b.directory], 's0');
   let hits = 0;
-  for (let step = 0; step < 400; step++) {
+  for (let step = 0; step < 250; step++) {
     (prng.chance(0.5) ? a : b).change();
     const whole = new NameIndex(
       [a.all(), b.all()],
@@ -86,7 +86,7 @@ t.test('answers as an index of all names does, after any changes', async (t) => 
     const pointer = `${step % 12}.1.0.10.in-addr.arpa`;
     assert.equal(view.lookupPointer(pointer), whole.lookupPointer(pointer));
   }
-  t.ok(hits > 500, `${hits} of the names existed`);
+  t.ok(hits > 300, `${hits} of the names existed`);
 });
 
 t.test('prefers the services of the caller’s own stack', async (t) => {

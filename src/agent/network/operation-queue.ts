@@ -1,0 +1,25 @@
+/** Each lane can occupy a thread of the pool, which files need too. */
+const LANES = 8;
+
+/** Runs operations in order; consecutive ones with different keys may overlap. */
+export class OperationQueue {
+  #exclusive: Promise<unknown> = Promise.resolve();
+  /** The last operation of each lane, and the lanes of the keys, since the last exclusive operation. */
+  readonly #lanes: Promise<unknown>[] = [];
+  readonly #laneOf = new Map<string, number>();
+
+  /** @param key Absent: the operation runs alone. */
+  run<Result>(operation: () => Promise<Result>, key?: string): Promise<Result> {
+    if (key === undefined) {
+      const result = Promise.all([this.#exclusive, ...this.#lanes.splice(0)]).then(operation);
+      this.#exclusive = result.catch(() => undefined);
+      this.#laneOf.clear();
+      return result;
+    }
+    const lane = this.#laneOf.get(key) ?? this.#laneOf.size % LANES;
+    this.#laneOf.set(key, lane);
+    const result = (this.#lanes[lane] ?? this.#exclusive).then(operation);
+    this.#lanes[lane] = result.catch(() => undefined);
+    return result;
+  }
+}
