@@ -143,6 +143,17 @@ t.test('detaches a deleted namespace and releases its address', { skip }, async 
   succeeded(t, await lab.shoal('node2', 'network', 'detach', 'mesh', '--netns', next.name));
 });
 
+t.test('receives the records of a network from its first attachment on', { skip }, async (t) => {
+  const lab = await sharedLab();
+  await lab.createNetwork('late');
+  const first = await lab.addEndpoint(t, 'node1', 'late', { name: 'first' });
+  const status = () => lab.network('node2', 'late');
+  t.match(await status(), { subscribed: false, endpoints: 0 });
+  const second = await lab.addEndpoint(t, 'node2', 'late', { name: 'second' });
+  t.match(await status(), { subscribed: true, endpoints: 2 });
+  t.equal(await second.netns.ping(first.address), 1);
+});
+
 t.test('resolves names and aliases on all nodes', { skip }, async (t) => {
   const lab = await sharedLab();
   const options = { name: 'web', aliases: ['app', 'www'] };

@@ -32,6 +32,7 @@ export interface NetworkStatus {
   readonly id: string;
   readonly name: string;
   readonly vni: number;
+  readonly subscribed: boolean;
   readonly endpoints: number;
   readonly recordsDigest: string;
   readonly tablesDigest: string;
