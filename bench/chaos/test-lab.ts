@@ -22,8 +22,11 @@ export const programPath = (name: string): string =>
 /** A lab with a service under test. */
 export class TestLab {
   readonly lab: Lab;
+  /** Aborts when the removal of the lab begins: no agent may be started afterwards. */
+  readonly ending: AbortSignal;
 
-  constructor(lab: Lab) {
+  constructor(lab: Lab, ending: AbortSignal) {
+    this.ending = ending;
     this.lab = lab;
   }
 
@@ -91,6 +94,9 @@ export class RunningLoad {
 
   constructor(child: ChildProcess) {
     this.#child = child;
+    const end = () => child.kill('SIGTERM');
+    process.once('exit', end);
+    child.once('close', () => process.off('exit', end));
     child.stdout?.on('data', (chunk) => {
       this.#stdout += chunk;
     });
@@ -146,7 +152,9 @@ export async function withLab(
   const parent = mkdtempSync(join(tmpdir(), 'shoal-chaos-'));
   const lab = new Lab({ dir: join(parent, 'lab') });
   let ending: Promise<void> | undefined;
+  const abort = new AbortController();
   const end = () => {
+    abort.abort();
     ending ??= (async () => {
       if (keep) return progress(`lab kept: ${lab.dir}`);
       await lab.down();
@@ -158,7 +166,7 @@ export async function withLab(
     process.once(signal, () => void end().finally(() => process.exit(130)));
   try {
     await lab.up({ nodes: 3, ...shape });
-    await work(new TestLab(lab));
+    await work(new TestLab(lab, abort.signal));
   } finally {
     await end();
   }

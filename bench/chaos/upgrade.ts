@@ -178,6 +178,7 @@ class Upgrades {
   }
 
   async #start(node: string): Promise<void> {
+    this.#test.ending.throwIfAborted();
     await this.#test.lab.startAgent(node, { driver: this.#flags.driver });
     const isBack = ({ Status, ManagerStatus }: Node) =>
       Status.State === 'ready' && ManagerStatus?.Reachability !== 'unreachable';
@@ -303,7 +304,8 @@ export async function upgrade(args: string[]): Promise<void> {
         for (let round = 1; cases.includes('restart') && round <= flags.rounds; round++)
           results.add(await upgrades.restartAll(round));
       } catch (error) {
-        results.add({ name: 'upgrade', isGood: false, text: (error as Error).message });
+        const text = test.ending.aborted ? 'interrupted' : (error as Error).message;
+        results.add({ name: 'upgrade', isGood: false, text });
       }
     },
   );
