@@ -95,6 +95,8 @@ export class TaskWorker {
   /** Namespace and open ports of each published task, as one string. */
   readonly #published = new Map<TaskId, string>();
   readonly #freePorts = new FreePorts();
+  /** Tasks whose status is from the journal: the managers may never have received it. */
+  readonly #unreported: Set<TaskId>;
   #reports = 0;
 
   private constructor(config: WorkerConfig, dependencies: WorkerDependencies) {
@@ -104,6 +106,7 @@ export class TaskWorker {
     this.#journal = new TaskJournal(config.journalPath, this.#statuses, log);
     const remembered = this.#journal.read();
     for (const [id, status] of remembered) this.#statuses.set(id, status);
+    this.#unreported = new Set(remembered.keys());
     this.#core = new TaskCore(config, remembered);
     this.#driver = new CoreDriver(this.#core, (ready) => this.#perform(ready));
   }
@@ -263,8 +266,10 @@ export class TaskWorker {
     const changed = new Map<TaskId, TaskStatus>();
     for (const { id, status } of reports) {
       const { atMs, ...previous } = this.#statuses.get(id) ?? { atMs: 0 };
-      if (isDeepStrictEqual(previous, status)) continue;
-      const stamped = { ...status, atMs: Date.now() };
+      const isSame = isDeepStrictEqual(previous, status);
+      const isUnreported = this.#unreported.delete(id);
+      if (isSame && !isUnreported) continue;
+      const stamped = { ...status, atMs: isSame ? atMs : Date.now() };
       this.#statuses.set(id, stamped);
       changed.set(id, stamped);
     }

@@ -295,3 +295,21 @@ t.test('chooses the runtime by image', async (t) => {
     refusal: /^image nginx:1 needs a container engine, and this node has none/,
   });
 });
+
+t.test('repeats the last report of the previous agent, which may have been lost', async (t) => {
+  for (const state of ['running', 'complete', 'failed']) {
+    const { folder, runtime } = world(t);
+    const first = new Agent(folder, runtime);
+    first.assign(taskObject());
+    let last = await first.reported('running');
+    if (state !== 'running') {
+      runtime.exit(ID, state === 'complete' ? 0 : 1);
+      last = await first.reported(state);
+    }
+    await first.worker.close();
+    const second = new Agent(folder, runtime);
+    t.teardown(() => second.worker.close());
+    second.assign(taskObject());
+    t.strictSame(await second.reported(state), last);
+  }
+});
