@@ -1,4 +1,5 @@
 import t from 'tap';
+import { managerStarting } from '../../src/base/swarm-error.js';
 import type { AttachmentId, AttachmentObject } from '../../src/base/swarm-model.js';
 import { AT_MS, FakeBackend, networkObject } from './fake-backend.js';
 import { serve } from './harness.js';
@@ -88,6 +89,15 @@ t.test("manager routes return the error of the node's state", async (t) => {
       t.match(messageOf(answer.body), words);
     }
   }
+});
+
+t.test('a starting manager answers with a retry hint', async (t) => {
+  const backend = FakeBackend.manager();
+  backend.createNetwork = () => Promise.reject(managerStarting());
+  const { call } = await serve(t, backend);
+  const { status, headers, body } = await call('POST', '/networks/create', overlay('mesh'));
+  t.same([status, headers['retry-after']], [503, '1']);
+  t.match(messageOf(body), /this manager is starting/);
 });
 
 t.test('passes init, join and leave to the backend', async (t) => {

@@ -72,9 +72,12 @@ t.test(
     });
 
     await t.test('tasks of a lost node are excluded until it returns', async (t) => {
+      // The host is lost too: a task whose agent alone is away still answers through its VIP.
+      await lab.lab.partition(['node6']);
       await lab.lab.signalAgent('node6', 'SIGKILL');
       const remaining = () => probes(['node4', 'node5']);
       t.pass(`excluded after ${await untilReached(without('node6'), remaining)} ms`);
+      await lab.lab.heal();
       await lab.lab.startAgent('node6');
       t.pass(`included after ${await untilReached('123', probes)} ms`);
     });
