@@ -101,11 +101,8 @@ t.test('an agent serves the routes, labels and metrics', { skip: skipUnless() },
       .replace(/:image\(.*\)/, 'host')
       .replace(/:\w+/g, 'nothing')
       .replace('*', 'nothing/json');
-    const answer = await answerOf(socket, method, path);
-    if (method === 'HEAD' && answer === '404 ')
-      // It has no body that tells a missing object from a missing route.
-      t.match(await answerOf(socket, 'GET', path), /^404 .*no such/i, route);
-    else t.not(answer, await answerOf(socket, method, '/no/such/path'), route);
+    const missing = await answerOf(socket, method, '/no/such/path');
+    t.not(await answerOf(socket, method, path), missing, route);
   }
 });
 

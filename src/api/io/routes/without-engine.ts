@@ -80,7 +80,8 @@ const fixed = (path: string, value: object, method: Method = 'POST'): Route => (
 
 /** All requests about one object, which cannot exist. Clients such as Terraform take its absence for success. */
 const missing = (path: string, message: (name: string) => string): Route[] =>
-  VERBS.flatMap((method) =>
+  // HEAD keeps its released answer, 501: without a body, a 404 looks like a missing route.
+  VERBS.filter((method) => method !== 'HEAD').flatMap((method) =>
     // `POST /containers/create` and the like are about no object.
     [...(method === 'POST' ? [] : [path]), `${path}/*`].map((one) => ({
       method,
