@@ -89,7 +89,9 @@ cover_root() {
   cd "$1" && pivot_root . . && umount -l . && cd /
 }
 detach_all() {
-  grep " - $1 " /proc/self/mountinfo | cut -d ' ' -f 5 | while read -r point; do umount -l "$point"; done
+  grep " - $1 " /proc/self/mountinfo | cut -d ' ' -f 5 | while read -r point; do umount -l "$point" 2>/dev/null; done
+  # The host may have removed a mount since it was listed.
+  return 0
 }
 `;
 

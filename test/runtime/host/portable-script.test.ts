@@ -1,0 +1,11 @@
+import { spawnSync } from 'node:child_process';
+import t from 'tap';
+import { portableScriptsOf } from '../../../src/runtime/host/core/portable-script.js';
+
+t.test('a mount that vanishes while it is detached does not fail the task', async (t) => {
+  const lines = portableScriptsOf([['x', 'proc']])?.setup.split('\n') ?? [];
+  const step = lines.findIndex((line) => line.startsWith("detach_all 'proc'"));
+  const script = ['umount() { echo tried; return 32; }', ...lines.slice(0, step + 1), 'echo done'];
+  const { stdout } = spawnSync('sh', ['-c', script.join('\n')], { encoding: 'utf8' });
+  t.match(stdout, /^(tried\n)+done\n$/);
+});
