@@ -71,7 +71,7 @@ async function runFile(file, { timeoutSeconds = TIMEOUT_SECONDS, env, isVerbose 
   const startMs = performance.now();
   // With extra certificates, Node parses all root certificates at each start. Tests reach no public server.
   const { NODE_EXTRA_CA_CERTS: _certificates, ...inherited } = process.env;
-  const child = spawn(process.execPath, [`--import=${LOADER}`, join(root, file)], {
+  const child = spawn(process.execPath, [`--import=${LOADER}`, resolve(root, file)], {
     cwd: root,
     env: { ...inherited, TAP_TIMEOUT: String(timeoutSeconds), ...env },
     stdio: ['ignore', 'pipe', 'inherit'],
