@@ -74,8 +74,15 @@ function filesUnder(folder, pattern) {
 }
 
 function installDependencies() {
-  const stampFile = join(root, 'node_modules', '.shoal-stamp');
-  const stamp = stampOf([join(root, 'package-lock.json'), join(root, 'package.json')]);
+  const stampFile = join(root, 'node_modules', '.shoal-installed');
+  // Without paths: a moved or copied checkout keeps its packages.
+  const { dependencies, devDependencies } = JSON.parse(
+    readFileSync(join(root, 'package.json'), 'utf8'),
+  );
+  const stamp = createHash('sha256')
+    .update(readFileSync(join(root, 'package-lock.json')))
+    .update(JSON.stringify([dependencies, devDependencies]))
+    .digest('hex');
   if (isFresh(stampFile, stamp)) return;
   report('installing dependencies');
   // No dependency needs its install script: prebuilt binaries are inside the packages. `npm install` takes the versions of
