@@ -9,6 +9,7 @@ import { classicCommands } from './api/classic-commands.js';
 import { type OpenClassic, openClassic } from './api/classic-endpoint.js';
 import { EngineNetworks } from './api/container-networks.js';
 import { createContainerBackend } from './api/containers.js';
+import { swarmNodes } from './api/swarm-nodes.js';
 import { openTcpListeners, tcpWarnings } from './api/tcp-listeners.js';
 import type { AgentConfig } from './host/config.js';
 import { explainDataDirError, lockDataDir } from './host/data-dir.js';
@@ -131,6 +132,7 @@ async function runLocked(config: AgentConfig, load: () => AgentConfig): Promise<
       backend,
       log: log.child({ part: 'api' }),
       containers: createContainerBackend(node, engine, hostRuntime, networks),
+      nodes: swarmNodes(node),
     },
   );
   let stopRenewal = () => {};

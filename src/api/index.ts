@@ -2,6 +2,7 @@ export type { Logger } from '../base/logger.js';
 export type { Backend, ClassicCommands } from './core/backend.js';
 export { checkServiceSpec } from './core/service-spec.js';
 export type { SwarmManager } from './core/swarm-manager.js';
+export { json, type Route } from './io/call.js';
 export type {
   ContainerBackend,
   ContainerNetworks,
@@ -10,6 +11,8 @@ export type {
   HostContainers,
 } from './io/container-backend.js';
 export { HOP_HEADER } from './io/gateway.js';
+export { PEER_HEADER, PEER_ROLE_HEADER, type SwarmNodes } from './io/routes/other-nodes.js';
+export { SHOAL_PREFIX } from './io/routes/shoal.js';
 export { type ApiConfig, type ApiDependencies, ApiServer, type ApiStats } from './io/server.js';
 export type { TcpListener, TlsMaterial } from './io/tcp.js';
 export type { Upstream } from './io/upstream.js';

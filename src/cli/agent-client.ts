@@ -68,7 +68,11 @@ export class AgentClient {
     const refusal = typeof code === 'string' ? code : undefined;
     // A container engine does not have Shoal's paths.
     if (status === 404 && refusal === undefined && path.startsWith('/shoal/')) {
-      const text = `${this.#socketPath} does not belong to a shoal agent: give --socket`;
+      const node = /^\/shoal\/v1\/nodes\/([^/]+)\//.exec(path)?.[1];
+      const text =
+        node !== undefined && message === 'no such route'
+          ? `node ${node} runs an older version of shoal: upgrade it`
+          : `${this.#socketPath} does not belong to a shoal agent: give --socket`;
       return new CliError({ code: 'CLI_REFUSED', status, refusal }, text);
     }
     const text = typeof message === 'string' && message !== '' ? message : `HTTP status ${status}`;

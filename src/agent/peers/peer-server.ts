@@ -1,7 +1,7 @@
 import { once } from 'node:events';
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
 import type { Duplex } from 'node:stream';
-import { HOP_HEADER } from '../../api/index.js';
+import { HOP_HEADER, PEER_HEADER, PEER_ROLE_HEADER, SHOAL_PREFIX } from '../../api/index.js';
 import type { Gossip } from '../../gossip/index.js';
 import type { LogQuery } from '../../runtime/index.js';
 import type { Log } from '../host/log.js';
@@ -57,7 +57,7 @@ const DOCKER_ROUTES = [
 
 /**
  * Answers requests of other nodes. Any member may have facts confirmed; logs and the Docker API are for
- * managers only.
+ * managers only. Each Shoal route says itself whom it admits (`Route.peers`).
  */
 export class PeerServer {
   readonly #options: PeerServerOptions;
@@ -88,6 +88,10 @@ export class PeerServer {
     try {
       if (request.method === 'POST' && request.url === FACTS_PATH) {
         await this.#serveFacts(request, response);
+      } else if (this.#options.docker !== undefined && request.url?.startsWith(SHOAL_PREFIX)) {
+        request.headers[PEER_HEADER] = this.#peers.get(request.socket) ?? '';
+        request.headers[PEER_ROLE_HEADER] = this.#isFromManager(request) ? 'manager' : 'worker';
+        this.#options.docker.onRequest(request, response);
       } else if (!this.#isFromManager(request)) {
         refuse(response, 403, 'only managers are allowed to do this');
       } else if (request.method === 'POST' && request.url === LOGS_PATH) {

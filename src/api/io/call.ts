@@ -54,6 +54,8 @@ export interface Route {
   handle(call: Call): Reply | Promise<Reply>;
   /** Reads the swarm's objects: the server calls `Backend.freshen` first. */
   readonly readsSwarm?: boolean;
+  /** Nodes that may call this Shoal route through a tunnel. Absent: none. */
+  readonly peers?: 'managers' | 'members';
   refusalContext?(): RefusalContext;
 }
 

@@ -26,6 +26,7 @@ import { blobRoutes } from './routes/blobs.js';
 import { classicRoutes } from './routes/classic.js';
 import { networkRoutes } from './routes/networks.js';
 import { nodeRoutes } from './routes/nodes.js';
+import { authorizePeer, otherNodeRoutes, type SwarmNodes } from './routes/other-nodes.js';
 import { serviceRoutes } from './routes/services.js';
 import { SHOAL_PREFIX, shoalRoutes } from './routes/shoal.js';
 import { swarmRoutes } from './routes/swarm.js';
@@ -59,6 +60,10 @@ export interface ApiDependencies {
   readonly log: Logger;
   /** Absent: no container routes. */
   readonly containers?: ContainerBackend;
+  /** Absent: no routes to other nodes. */
+  readonly nodes?: SwarmNodes;
+  /** Further Shoal routes. */
+  readonly routes?: readonly Route[];
 }
 
 export interface ApiStats {
@@ -97,7 +102,7 @@ export class ApiServer {
 
   private constructor(
     { closeGraceMs = CLOSE_GRACE_MS }: ApiConfig,
-    { backend, log, containers }: ApiDependencies,
+    { backend, log, containers, nodes, routes = [] }: ApiDependencies,
   ) {
     this.#closeGraceMs = closeGraceMs;
     this.#log = log;
@@ -122,6 +127,8 @@ export class ApiServer {
       ...taskRoutes(backend, logs),
       hostImageRoute,
       ...shoalRoutes(backend),
+      ...(nodes ? otherNodeRoutes(nodes, (...request) => this.onRequest(...request)) : []),
+      ...routes,
       ...classicRoutes(backend.classic),
     ].map((route) => this.#gateway.swarmRoute(route));
     const fallbackRoutes = routesWithoutEngine().map((route) =>
@@ -252,6 +259,7 @@ export class ApiServer {
       path = split < 0 ? url : url.slice(0, split);
       const found = this.#find(request.method ?? '', path);
       route = found.route;
+      authorizePeer(route, request);
       if (route.readsSwarm) markStale(response, await this.#backend.freshen());
       const reply = await found.route.handle({
         param: (name) => found.params[name] ?? '',

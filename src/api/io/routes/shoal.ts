@@ -46,14 +46,24 @@ export function shoalRoutes(backend: Backend): Route[] {
         return json({ caPem, certPem, keyPem }, 201);
       },
     },
-    { method: 'GET', path: '/shoal/v1/status', handle: () => json(backend.status()) },
+    {
+      method: 'GET',
+      path: '/shoal/v1/status',
+      peers: 'managers',
+      handle: () => json(backend.status()),
+    },
     {
       method: 'GET',
       path: '/shoal/v1/flows',
       handle: (call) => json(backend.flows(readFlowsQuery(call.query))),
     },
     { method: 'POST', path: '/shoal/v1/reload', handle: async () => json(await backend.reload()) },
-    { method: 'GET', path: '/shoal/v1/ports', handle: () => json(backend.publishedPorts()) },
+    {
+      method: 'GET',
+      path: '/shoal/v1/ports',
+      peers: 'managers',
+      handle: () => json(backend.publishedPorts()),
+    },
     {
       method: 'GET',
       path: '/shoal/v1/metrics',

@@ -1,0 +1,18 @@
+import type { SwarmNodes } from '../../api/index.js';
+import { SwarmError } from '../../base/swarm-error.js';
+import type { SwarmNode } from '../swarm/swarm-node.js';
+import { nodeUpstream } from './containers.js';
+
+/** The nodes of the swarm and their Shoal routes. */
+export function swarmNodes(node: SwarmNode): SwarmNodes {
+  return {
+    list() {
+      const { active } = node;
+      if (active === undefined)
+        throw new SwarmError({ code: 'SWARM_INACTIVE' }, 'this node is in no swarm');
+      const self = active.identity.nodeId;
+      return active.assignments.nodes.map((entry) => ({ ...entry, isSelf: entry.id === self }));
+    },
+    upstream: (nodeId) => nodeUpstream(node, nodeId, ''),
+  };
+}

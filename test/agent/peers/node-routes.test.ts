@@ -1,0 +1,83 @@
+import { join } from 'node:path';
+import t from 'tap';
+import { openLog } from '../../../src/agent/host/log.js';
+import { PeerServer } from '../../../src/agent/peers/peer-server.js';
+import {
+  API_VERSION,
+  ApiServer,
+  json,
+  PEER_HEADER,
+  PEER_ROLE_HEADER,
+  type Route,
+} from '../../../src/api/index.js';
+import { FakeBackend } from '../../api/fake-backend.js';
+import { call, temporaryFolder } from '../../api/harness.js';
+import { Planes } from '../../gossip/io/planes.js';
+
+const log = openLog({ logLevel: 'silent' } as never);
+const planes = new Planes();
+t.teardown(() => planes.close());
+await planes.add('a', 'b');
+planes.setMembers();
+
+async function openNode(self: string) {
+  const { tunnels } = planes.get(self);
+  const socketPath = join(temporaryFolder(t), 'api.sock');
+  const routes = (['managers', 'members'] as const).map(
+    (peers): Route => ({
+      method: 'POST',
+      path: `/shoal/v1/${peers}`,
+      peers,
+      handle: async ({ header, query, body }) =>
+        json([self, header(PEER_HEADER), query.get('q'), await body()]),
+    }),
+  );
+  const api = await ApiServer.listen(
+    { socketPath },
+    {
+      backend: FakeBackend.manager(),
+      log,
+      routes,
+      nodes: {
+        list: () =>
+          ['a', 'b', 'c'].map((id) => ({ id, hostname: `host-${id}`, isSelf: id === self })),
+        upstream: (id) => ({
+          name: id,
+          prefix: '',
+          headers: {},
+          apiVersion: API_VERSION,
+          connect: (signal) => tunnels.open(id, signal),
+        }),
+      },
+    },
+  );
+  t.teardown(() => api.close());
+  new PeerServer({
+    gossip: { onTunnel: (handler) => tunnels.onTunnel(handler) },
+    isManager: (id) => id === 'a',
+    readLog: async function* () {},
+    confirm: async () => [],
+    docker: api,
+    log,
+  });
+  return (path: string, headers = {}) =>
+    call(socketPath, 'POST', `/shoal/v1/nodes/${path}`, [7], headers);
+}
+const manager = await openNode('a');
+const worker = await openNode('b');
+
+t.test('calls a route on a node named by id or host name', async (t) => {
+  t.strictSame((await manager('host-b/managers?q=1')).body, ['b', 'a', '1', [7]]);
+  t.strictSame((await worker('a/members')).body, ['a', 'b', null, [7]]);
+  t.strictSame((await worker('b/managers')).body, ['b', '', null, [7]], 'on itself');
+  t.match(await manager('x/members'), { status: 404, text: 'node x not found' });
+  t.match(await manager('c/members'), { status: 503, text: 'node host-c cannot be reached' });
+});
+
+t.test('admits only the nodes that a route names', async (t) => {
+  t.match(await worker('a/managers'), { status: 403, text: 'only managers' });
+  t.match(await worker('a/managers', { [PEER_ROLE_HEADER]: 'manager' }), { status: 403 });
+  t.match(await manager('b/reload'), { status: 403, text: 'on that node' });
+  t.match(await worker('a/nodes/b/managers'), { status: 404 }, 'no second hop');
+  t.match(await worker('a/../../swarm/leave'), { status: 404 });
+});
