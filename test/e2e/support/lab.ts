@@ -95,7 +95,9 @@ export interface Endpoint {
 }
 
 /** `SHOAL_E2E_DRIVER=native` or `portable` runs the tests on the userspace path. */
-const driver = (process.env['SHOAL_E2E_DRIVER'] ?? 'auto') as NonNullable<LabUpOptions['driver']>;
+export const driver = (process.env['SHOAL_E2E_DRIVER'] ?? 'auto') as NonNullable<
+  LabUpOptions['driver']
+>;
 
 const labs = new Set<string>();
 const folders = new Set<string>();
