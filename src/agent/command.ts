@@ -88,6 +88,10 @@ export function addAgentFlags(command: Command): Command {
       'timing of failure detection: lan, wan or local (default: lan)',
     )
     .option(
+      '--link-profile <profile>',
+      'lan, or wan for a worker on a metered link: little idle traffic, slow failure detection (default: lan)',
+    )
+    .option(
       '--busy-poll-micros <n>',
       'busy-poll time after the last packet (default: 50); the native driver extends it up to 5 times if packets keep arriving shortly after',
     )

@@ -10,6 +10,7 @@ import { BIND_WANTED, type BindTo, parseBindTo } from '../../base/access-labels.
 import { AgentError } from '../../base/error.js';
 import { groupIdOf } from '../../base/io/groups.js';
 import type { ListenAddress } from '../../base/ip-address.js';
+import { LINK_PROFILES, type LinkProfile } from '../../base/link-profile.js';
 import { readRestartGrace } from '../../base/restart-grace.js';
 import type { GenericResource } from '../../base/swarm-model.js';
 import { decodeText } from '../../base/text-encoding.js';
@@ -82,6 +83,7 @@ const schema = z.strictObject({
   'classic-discovery': z.string().min(1).optional(),
   'gossip-port': z.coerce.number().int().min(1).max(65_535).default(7946),
   'gossip-profile': z.enum(['lan', 'wan', 'local']).default('lan'),
+  'link-profile': z.enum(LINK_PROFILES).default('lan'),
   'busy-poll-micros': z.coerce.number().int().min(0).max(10_000).default(50),
   'source-ports': z.coerce.number().int().min(1).max(64).default(4),
   'receive-buffer-bytes': z.coerce
@@ -140,6 +142,7 @@ export interface AgentConfig {
   readonly classic: ClassicConfig | undefined;
   readonly gossipPort: number;
   readonly gossipProfile: Parsed['gossip-profile'];
+  readonly linkProfile: LinkProfile;
   readonly busyPollMicros: number;
   readonly sourcePorts: number;
   readonly receiveBufferBytes: number;
@@ -254,6 +257,7 @@ function fromKeys(keys: Parsed): AgentConfig {
     classic: classicOf(keys),
     gossipPort: keys['gossip-port'],
     gossipProfile: keys['gossip-profile'],
+    linkProfile: keys['link-profile'],
     busyPollMicros: keys['busy-poll-micros'],
     sourcePorts: keys['source-ports'],
     receiveBufferBytes: keys['receive-buffer-bytes'],

@@ -1,6 +1,7 @@
 import { SUPPORTED_LEVEL } from '../../base/feature-level.js';
 import { RUNTIME_PLUGIN } from '../../base/host-image.js';
 import { FULL_VERSION } from '../../base/io/build-info.js';
+import { LINK_PROFILE_LABEL } from '../../base/link-profile.js';
 import type { NodeAvailability } from '../../base/swarm-model.js';
 import type { NodeRegistration } from '../../control/index.js';
 import type { Runtime, RuntimeDescription } from '../../runtime/index.js';
@@ -38,6 +39,7 @@ export function registrationOf(
         {},
         ...runtimes.descriptions.map(({ labels }) => labels),
         facts.labels,
+        config.linkProfile === 'wan' && { [LINK_PROFILE_LABEL]: config.linkProfile },
       ),
       plugins: pluginsOf(runtimes),
     },

@@ -1,4 +1,5 @@
 import { levelOf } from '../../../base/feature-level.js';
+import { isMetered } from '../../../base/link-profile.js';
 import { readRestartGrace } from '../../../base/restart-grace.js';
 import type { ServiceEntry, ServiceObject } from '../../../base/service-model.js';
 import type {
@@ -68,6 +69,7 @@ function entryOf(node: NodeObject, before: NodeEntry | undefined): NodeEntry {
     gossipPort: node.gossipPort,
     restartGraceMs: readRestartGrace({ ...node.description.engineLabels, ...node.spec.labels })
       .graceMs,
+    ...(isMetered(node.description.engineLabels) && { isMetered: true }),
   };
   const kept = before !== undefined && isSameEntry(before, entry) ? before : entry;
   entries.set(node, kept);
@@ -75,7 +77,9 @@ function entryOf(node: NodeObject, before: NodeEntry | undefined): NodeEntry {
 }
 
 function isSameEntry(a: NodeEntry, b: NodeEntry): boolean {
-  return (Object.keys(b) as (keyof NodeEntry)[]).every((field) => a[field] === b[field]);
+  return (Object.keys({ ...a, ...b }) as (keyof NodeEntry)[]).every(
+    (field) => a[field] === b[field],
+  );
 }
 
 const serviceEntries = new WeakMap<ServiceObject, ServiceEntry>();

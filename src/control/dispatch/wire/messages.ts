@@ -74,6 +74,8 @@ export interface NodeEntry {
   readonly gossipPort: number;
   /** Absent if the manager is older than this field. */
   readonly restartGraceMs?: number;
+  /** The node has the link profile `wan`: other nodes must not poll it. */
+  readonly isMetered?: boolean;
 }
 
 export interface ClusterFacts {
@@ -223,6 +225,7 @@ const nodeEntrySchema: z.ZodType<NodeEntry> = z.object({
   gossipAddress: textSchema,
   gossipPort: portSchema,
   restartGraceMs: z.number().min(0).exactOptional(),
+  isMetered: z.boolean().exactOptional(),
 });
 
 const changeSchema: z.ZodType<AssignmentsChange> = z.object({
