@@ -105,7 +105,7 @@ function installDependencies() {
 function buildTypeScript() {
   const stampFile = join(root, 'dist', '.stamp');
   const stamp = stampOf([
-    ...filesUnder(join(root, 'src'), /\.ts$/),
+    ...filesUnder(join(root, 'src'), /\.(tsx?|css)$/),
     ...filesUnder(join(root, 'bench'), /\.ts$/),
     join(root, 'tsconfig.json'),
     join(root, 'tsconfig.build.json'),
@@ -153,7 +153,18 @@ export function bundleInto(outdir) {
     },
     logLevel: 'error',
   });
-  return Object.keys(metafile.inputs);
+  // Reports and the status page embed these two files.
+  const page = buildSync({
+    absWorkingDir: join(root, 'dist'),
+    entryPoints: ['page.tsx', 'page.css'].map((name) => join(root, 'src/observe/browser', name)),
+    outdir,
+    metafile: true,
+    bundle: true,
+    minify: true,
+    target: 'es2022',
+    logLevel: 'error',
+  });
+  return Object.keys({ ...metafile.inputs, ...page.metafile.inputs });
 }
 
 function bundle() {

@@ -1,3 +1,5 @@
+import { printable } from '../base/printable.js';
+
 /** Orders names like people do: `web2` before `web10`. */
 export function compareNames(a: string, b: string): number {
   return a.localeCompare(b, 'en', { numeric: true });
@@ -8,7 +10,7 @@ export function formatTable(
   header: readonly string[],
   rows: readonly (readonly string[])[],
 ): string {
-  const lines = [header, ...rows];
+  const lines = [header, ...rows].map((line) => line.map(printable));
   const widths = header.map((_, column) =>
     Math.max(...lines.map((line) => (line[column] ?? '').length)),
   );
@@ -31,7 +33,7 @@ export function formatValue(value: unknown, indent = ''): string {
   if (entries.length === 0) return `${indent}none`;
   return entries
     .map(([key, item]) => {
-      const label = key === '-' ? '-' : `${key}:`;
+      const label = key === '-' ? '-' : `${printable(key)}:`;
       if (typeof item !== 'object' || item === null)
         return `${indent}${label} ${formatScalar(item)}`;
       if (Object.keys(item).length === 0) return `${indent}${label} none`;
@@ -41,7 +43,7 @@ export function formatValue(value: unknown, indent = ''): string {
 }
 
 function formatScalar(value: unknown): string {
-  return value === undefined || value === null ? '-' : String(value);
+  return value === undefined || value === null ? '-' : printable(String(value));
 }
 
 export function printJson(value: unknown): void {

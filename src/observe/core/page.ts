@@ -1,0 +1,85 @@
+/** The content of a report or of a view of the status page. All strings are shown as text: callers escape nothing. */
+export interface Page {
+  readonly title: string;
+  readonly subtitle?: string;
+  readonly blocks: readonly Block[];
+}
+
+/** Adjacent heat maps, bars and plots are arranged side by side. */
+export type Block =
+  | { readonly kind: 'heading'; readonly text: string }
+  /** With a tone: a notice in a box. */
+  | { readonly kind: 'text'; readonly text: string; readonly tone?: Tone }
+  | { readonly kind: 'facts'; readonly facts: readonly (readonly [label: string, value: Cell])[] }
+  | Table
+  | HeatMap
+  | Bars
+  | Plot;
+
+export type Tone = 'good' | 'warning' | 'bad' | 'muted';
+
+export type Cell =
+  | string
+  /** `view` links to a view of the status page. */
+  | { readonly text: string; readonly tone?: Tone | undefined; readonly view?: string };
+
+export interface Table {
+  readonly kind: 'table';
+  readonly header: readonly string[];
+  readonly rows: readonly (readonly Cell[])[];
+  /** Shown instead of a table without rows. */
+  readonly empty?: string;
+}
+
+interface Chart {
+  readonly title: string;
+  readonly unit: string;
+}
+
+/** A value for each ordered pair of `names`: `values[from][to]`, `null` if not measured. */
+export interface HeatMap extends Chart {
+  readonly kind: 'heat-map';
+  readonly names: readonly string[];
+  readonly values: readonly (readonly (number | null)[])[];
+  readonly better: 'higher' | 'lower';
+}
+
+export interface Bars extends Chart {
+  readonly kind: 'bars';
+  readonly bars: readonly {
+    readonly name: string;
+    readonly value: number;
+    /** Drawn as marks on the bar. */
+    readonly samples?: readonly number[];
+  }[];
+}
+
+/** Lines over a common axis: a timeline or a distribution. */
+export interface Plot extends Chart {
+  readonly kind: 'plot';
+  readonly xLabel: string;
+  /** Ascending numbers, or labels at equal distances. */
+  readonly x: readonly number[] | readonly string[];
+  /** `null` leaves a gap. */
+  readonly series: readonly {
+    readonly name: string;
+    readonly values: readonly (number | null)[];
+  }[];
+  /** Shaded ranges of `x`, such as faults; a line if `from` equals `to`. */
+  readonly bands?: readonly {
+    readonly from: number;
+    readonly to: number;
+    readonly label: string;
+  }[];
+  readonly isLogarithmic?: boolean;
+  /** Takes the whole width of the page. */
+  readonly isWide?: boolean;
+}
+
+export const textOf = (cell: Cell): string => (typeof cell === 'string' ? cell : cell.text);
+
+/** Three significant digits, and all digits before the point: `0.0421`, `9.4`, `12,345`. */
+export function formatNumber(value: number): string {
+  if (Math.abs(value) < 1000) return String(Number(value.toPrecision(3)));
+  return String(Math.round(value)).replace(/\B(?=(\d{3})+$)/g, ',');
+}
