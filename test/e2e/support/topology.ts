@@ -42,7 +42,12 @@ const GATEWAY = 254;
  * `backbone`; names have up to 13 characters.
  */
 export class Topology extends TestLab {
-  #hasIpv6 = false;
+  readonly #hasIpv6: boolean;
+
+  private constructor(dir: string, hasIpv6: boolean) {
+    super(dir);
+    this.#hasIpv6 = hasIpv6;
+  }
 
   /** Builds the network, starts all agents and forms a swarm whose manager is the first node. */
   static async swarm(t: Teardown, plan: TopologyPlan, options: LabUpOptions = {}) {
@@ -56,8 +61,7 @@ export class Topology extends TestLab {
 
   /** Builds only the network. */
   static async build(t: Teardown, plan: TopologyPlan): Promise<Topology> {
-    const made = new Topology(labFolder(t));
-    made.#hasIpv6 = plan.ipv6 ?? false;
+    const made = new Topology(labFolder(t), plan.ipv6 ?? false);
     await made.#addRouter(BACKBONE);
     await made.#addNodes(BACKBONE, plan.nodes ?? []);
     for (const [index, [router, site]] of Object.entries(plan.sites ?? {}).entries())
