@@ -30,6 +30,7 @@ import { NodeChecks } from '../tasks/task-checks.js';
 import { RECORD_HEAD_START_MS, TaskInterfaces } from '../tasks/task-interfaces.js';
 import { GossipSync } from './gossip-sync.js';
 import { areInternal, attachableNetwork, findNetwork, type Underlay } from './networks.js';
+import { NodePaths } from './node-paths.js';
 import { OwnRecords } from './own-records.js';
 import { Subscriptions } from './subscriptions.js';
 import { type RecordStats, TablePublisher } from './table-publisher.js';
@@ -72,6 +73,7 @@ export class ActiveSwarm {
   readonly egress = new EgressBridge();
   readonly acknowledgements: NodeAcknowledgements;
   readonly checks: NodeChecks;
+  readonly paths: NodePaths;
   readonly #options: ActiveSwarmOptions;
   readonly #peerServer: PeerServer;
   readonly #names: NameServers;
@@ -158,6 +160,7 @@ export class ActiveSwarm {
       openIn: openTcpClientInNetns,
       changed: (taskId, isFailing) => this.#onTaskChecked(taskId, isFailing),
     });
+    this.paths = new NodePaths(self, () => this.#assignments);
     this.#tables = new TablePublisher({
       self,
       underlay: this.underlay,

@@ -68,6 +68,7 @@ export function describeDataPath(swarm: ActiveSwarm): Record<string, unknown> {
       underlayMtuBytes: underlay.mtuBytes,
     },
     members: gossip.members(),
+    paths: swarm.paths.list(),
     ...(manager && { raft: describeRaft(manager) }),
     networks: assignments.networks.map((network) => ({
       id: network.id,

@@ -1,0 +1,42 @@
+/**
+ * `unknown`: not probed yet, or an older agent; VXLAN is sent to its advertised address.
+ * `unreachable`: no probe is answered; its tasks get no new flows from this node.
+ */
+export const PATH_STATES = ['direct', 'relayed', 'unreachable', 'unknown'] as const;
+
+/** The data path from this node to another one: an entry of `paths` in `GET /shoal/status`. */
+export interface PathStatus {
+  /** Id of the other node. */
+  readonly node: string;
+  readonly hostname: string;
+  readonly state: (typeof PATH_STATES)[number];
+  /**
+   * Direct: `vxlan`, or `udp`, encrypted through a hole in a NAT or firewall. Relayed: `relay`, through the node `via`,
+   * or `tcp`, over the gossip port.
+   */
+  readonly transport: 'vxlan' | 'udp' | 'relay' | 'tcp';
+  /** Address and port of a direct path. */
+  readonly endpoint?: string;
+  /** Id of the relay. */
+  readonly via?: string;
+  /** Smoothed round-trip time. */
+  readonly rttMs?: number;
+  /** Share of recent probes without an answer, 0 to 1. */
+  readonly loss?: number;
+  /** Largest underlay packet that arrives. */
+  readonly mtuBytes?: number;
+  /** Largest packet of an unencrypted overlay that is sent in one piece. */
+  readonly innerMtuBytes?: number;
+  /** Last change of state, transport, relay or MTU; RFC 3339. */
+  readonly changedAt: string;
+  readonly cause:
+    | 'none'
+    | 'not_probed'
+    | 'older_agent'
+    | 'node_down'
+    | 'nat'
+    | 'port_blocked'
+    | 'small_mtu';
+  /** The cause as a sentence, with the remedy if there is one. */
+  readonly reason: string;
+}
