@@ -25,6 +25,7 @@ import type {
   RuntimeTask,
 } from '../../src/runtime/core/runtime.js';
 import { RuntimeError } from '../../src/runtime/core/runtime-error.js';
+import { until } from '../e2e/support/process.js';
 import { itemsOf } from '../support/blocks.js';
 
 /** Adapts the suite to an implementation. */
@@ -312,6 +313,31 @@ export function runtimeConformance(t: Test, bed: RuntimeBed): void {
     t.equal(lines[0], lines[1]);
     t.equal(events.length, 1, 'one event per exit');
   });
+
+  t.test(
+    'prepares a task again that lost its namespaces, with its log and anonymous volumes',
+    async (t) => {
+      const runtime = await bed.open(t);
+      const { exitOf, events } = watch(t, runtime);
+      const container = { mounts: [{ type: 'volume' as const, target: '/mnt' }] };
+      const task = sh('echo run >>/mnt/runs; wc -l </mnt/runs', { container });
+      const { netns = '' } = await runtime.prepare(task, never);
+      await runtime.start(task.id);
+      await exitOf(task.id);
+      process.kill(Number(netns.split('/')[2]), 'SIGKILL');
+      await until('the task has a new namespace', 30_000, async () => {
+        const prepared = await runtime.prepare(task, never).catch(() => undefined);
+        return prepared !== undefined && prepared.netns !== netns;
+      });
+      events.length = 0;
+      await runtime.start(task.id);
+      await exitOf(task.id);
+      t.strictSame(
+        (await logsOf(runtime, task.id)).map((r) => text(r.data).trim()),
+        ['1', '2'],
+      );
+    },
+  );
 
   t.test('sets environment, working directory and host name', async (t) => {
     const runtime = await bed.open(t);

@@ -17,7 +17,7 @@ export interface Runtime {
   describe(): Promise<RuntimeDescription>;
   /**
    * Creates everything that the task needs without starting it. Idempotent. Rejects soon after `signal` aborts;
-   * `remove` deletes what was created by then.
+   * `remove` deletes what was created by then. For an exited task it creates again what a reboot has destroyed.
    *
    * @throws RuntimeError `RUNTIME_REJECTED`, `RUNTIME_FAILED`
    */

@@ -32,7 +32,7 @@ import type {
   TaskReady,
 } from './task-input.js';
 import { TaskOutputs } from './task-outputs.js';
-import { restoreStatus, TaskTransitions } from './task-transitions.js';
+import { planRestart, restoreStatus, TaskTransitions } from './task-transitions.js';
 
 /** Tasks of one node; further ones are rejected. */
 export const TASKS_MAX = 2000;
@@ -226,6 +226,8 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
     } else if (isNew) {
       // Found running without a saved status: the managers know which ports were chosen.
       if (entry.knownPorts.length === 0) entry.knownPorts = status.ports ?? [];
+      // It may have ended before this agent started, or before its restart policy was known.
+      if (isEnded(entry)) planRestart(entry, nowMs);
       this.#out.report(entry);
     }
     if (entry.presence === 'unknown' && this.#listed.has(entry.runtime))
@@ -485,6 +487,8 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
     entry.restartsMs.push(nowMs);
     if (entry.restartsMs.length > RESTARTS_REMEMBERED_MAX) entry.restartsMs.shift();
     entry.restartAtMs = undefined;
+    // Prepared again: namespaces and files of secrets do not survive a reboot.
+    if (entry.presence === 'exited') entry.presence = 'partial';
     entry.exitCode = undefined;
     entry.error = undefined;
     entry.isUnhealthy = false;

@@ -11,7 +11,7 @@ import type { AssignedTask, TaskAction, TaskStatusDraft } from './task-input.js'
 
 /**
  * What the runtime has of a task. `unknown`: the runtime has not been listed yet. `partial`: possible leftovers of a
- * preparation that failed or was cancelled.
+ * preparation that failed or was cancelled, or of an earlier run.
  */
 type Presence = 'unknown' | 'absent' | 'partial' | 'prepared' | 'running' | 'exited';
 

@@ -204,12 +204,7 @@ export class TaskTransitions {
     if (state === 'complete') entry.message = 'finished';
     if (state === 'shutdown') entry.message = 'shutdown';
     entry.isAcknowledged = false;
-    const { assigned } = entry;
-    const mayRestart =
-      assigned !== undefined && assigned.refusal === undefined && !shouldStop(entry);
-    entry.restartAtMs = mayRestart
-      ? restartAtMs(assigned.task, state !== 'complete', entry.restartsMs, nowMs)
-      : undefined;
+    planRestart(entry, nowMs);
     this.#out.report(entry);
   }
 
@@ -218,6 +213,16 @@ export class TaskTransitions {
     entry.retries = 0;
     this.kept.delete(entry.id);
   }
+}
+
+/** Sets the time at which this node restarts an ended task if no manager is reachable. */
+export function planRestart(entry: TaskEntry, nowMs: number): void {
+  const { assigned, state } = entry;
+  const wasStopped = shouldStop(entry) || state === 'shutdown' || state === 'orphaned';
+  entry.restartAtMs =
+    assigned === undefined || assigned.refusal !== undefined || wasStopped
+      ? undefined
+      : restartAtMs(assigned.task, state !== 'complete', entry.restartsMs, nowMs);
 }
 
 export function restoreStatus(

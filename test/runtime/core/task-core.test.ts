@@ -97,14 +97,16 @@ class Driven {
   }
 }
 
-/** Brings a task on the network `mesh` to the state `running`. */
-function runningTask(overrides: Parameters<typeof taskObject>[0] = {}): Driven {
-  const driven = new Driven()
-    .assign(taskObject({ networks: MESH, ...overrides }))
+const bringUp = (driven: Driven) =>
+  driven
     .answer('prepare', PREPARED)
     .answer('wire', DONE)
     .answer('start', STARTED)
     .answer('announce', DONE);
+
+/** Brings a task on the network `mesh` to the state `running`. */
+function runningTask(overrides: Parameters<typeof taskObject>[0] = {}): Driven {
+  const driven = bringUp(new Driven().assign(taskObject({ networks: MESH, ...overrides })));
   driven.takeActionKinds();
   driven.takeReports();
   return driven;
@@ -433,11 +435,7 @@ t.test('restarts a task itself while no manager is reachable', async (t) => {
   driven.pass(4999);
   t.strictSame(driven.takeActionKinds(), [], 'restart delay of the policy');
   driven.pass(1);
-  t.strictSame(driven.takeActionKinds(), ['wire']);
-  driven.step({ kind: 'done', id: ID, action: 5, outcome: DONE });
-  driven.step({ kind: 'done', id: ID, action: 6, outcome: STARTED });
-  t.strictSame(driven.takeActionKinds(), ['start', 'announce']);
-  driven.step({ kind: 'done', id: ID, action: 7, outcome: DONE });
+  bringUp(driven);
   t.equal(
     driven.takeReports().at(-1),
     'running: started (restarted once while no manager was reachable)',
@@ -463,6 +461,32 @@ t.test(
   },
 );
 
+t.test(
+  'starts tasks after a power failure, whatever the journal and the runtime have kept',
+  async (t) => {
+    const remains: KnownTask = { ...running, state: 'exited', exitCode: 137, netns: '/gone' };
+    const tasks = [{ task: taskObject({ networks: MESH }), runtime: 'host' as const }];
+    for (const state of [
+      undefined,
+      'preparing',
+      'starting',
+      'running',
+      'failed',
+      'complete',
+    ] as const)
+      for (const found of [[], [remains]]) {
+        const driven = new Driven(found, new Map(state && [[ID, { state, message: '' }]]));
+        driven.step({ kind: 'managers', isReachable: false });
+        bringUp(driven.step({ kind: 'assignments', tasks, isConfirmed: false }).pass(10_000));
+        t.match(
+          driven.actions.filter(({ kind }) => kind === 'wire'),
+          [{ netns: '/run/netns/1' }],
+        );
+        t.match(driven.reports.at(-1), /^running/, `${state}, ${found.length} found`);
+      }
+  },
+);
+
 t.test('follows the restart policy', async (t) => {
   const restarts = (spec: object, exitCode: number, jobIteration?: number) => {
     const driven = runningTask({ spec, ...(jobIteration !== undefined && { jobIteration }) });
@@ -470,8 +494,8 @@ t.test('follows the restart policy', async (t) => {
     let count = 0;
     for (; count < 5; count += 1) {
       driven.step({ kind: 'exited', id: ID, exitCode }).pass(6000);
-      if (driven.actions.at(-1)?.kind !== 'wire') break;
-      driven.answer('wire', DONE).answer('start', STARTED).answer('announce', DONE);
+      if (driven.actions.at(-1)?.kind !== 'prepare') break;
+      bringUp(driven);
     }
     return count;
   };
@@ -488,12 +512,16 @@ t.test('follows the restart policy', async (t) => {
 
 t.test('prepares a task again if the runtime has lost it before a restart', async (t) => {
   const driven = runningTask().step({ kind: 'managers', isReachable: false }).pass(60_000);
-  driven.step({ kind: 'exited', id: ID, exitCode: 1 }).pass(5000).answer('wire', DONE);
+  driven
+    .step({ kind: 'exited', id: ID, exitCode: 1 })
+    .pass(5000)
+    .answer('prepare', PREPARED)
+    .answer('wire', DONE);
   driven.takeActionKinds();
   driven.step({
     kind: 'done',
     id: ID,
-    action: 6,
+    action: 7,
     outcome: { kind: 'failed', error: 'no such task', isGone: true },
   });
   t.strictSame(driven.takeActionKinds(), ['prepare']);

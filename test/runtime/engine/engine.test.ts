@@ -176,6 +176,14 @@ t.test('runs tasks in a real engine', { skip, timeout: 180_000 }, async (t) => {
     const written = lines.filter((line) => line.startsWith('stdout'));
     t.strictSame(written, ['stdout: geheim\n', 'stdout: port = 1\n', 'stdout: 65534 7 440\n']);
     t.ok(lines.some((line) => /^stderr: .*Read-only/.test(line)));
+
+    rmSync(`${filesDir}/${id}`, { recursive: true });
+    events.length = 0;
+    await runtime.prepare(task, never);
+    await runtime.start(id);
+    await eventOf(id, 'exited');
+    const secrets = (await linesOf(id)).filter((line) => line.includes('geheim'));
+    t.equal(secrets.length, 2, 'written again after a reboot');
     await runtime.remove(id);
     t.throws(() => readlinkSync(`${filesDir}/${id}`), { code: 'ENOENT' });
   });

@@ -136,7 +136,8 @@ export class EngineRuntime implements Runtime {
       signal.throwIfAborted();
       const existing = await this.#container(TASK_LABEL, task.id);
       if (existing === undefined) await this.#images.ensure(task, signal);
-      const files = existing === undefined ? await this.#files.write(task) : [];
+      // Also for an existing container: the files are in memory, and lost at a reboot.
+      const files = await this.#files.write(task);
       signal.throwIfAborted();
       if (task.network === 'host') {
         const json = containerJson(task, this.#config.owner, undefined, files);

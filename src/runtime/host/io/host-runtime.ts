@@ -119,7 +119,9 @@ class HostRuntime implements Runtime {
 
   async prepare(task: RuntimeTask, signal: AbortSignal): Promise<PreparedTask> {
     const known = this.#tasks.get(task.id);
-    if (known !== undefined) return known.prepared;
+    if (known?.hasSupervisor === true) return known.prepared;
+    known?.close();
+    this.#tasks.delete(task.id);
     const running = this.#preparing.get(task.id) ?? this.#prepare(task, signal);
     this.#preparing.set(task.id, running);
     try {
@@ -135,7 +137,7 @@ class HostRuntime implements Runtime {
     }
     if (!/^[a-z0-9]{1,64}$/.test(task.id)) throw rejected(`invalid task id: ${task.id}`);
     const folder = new TaskFolder(join(this.#tasksFolder, task.id));
-    mkdirSync(folder.path, { mode: 0o700 });
+    folder.reset();
     let cgroupFolders: readonly string[] = [];
     try {
       checkBindSources(task);

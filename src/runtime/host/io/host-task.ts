@@ -188,6 +188,11 @@ export class HostTask {
     if (this.isRestartable) this.folder.send('end');
   }
 
+  /** Without it the task's namespaces are gone. */
+  get hasSupervisor(): boolean {
+    return !this.#hasSupervisorExited;
+  }
+
   /** Whether the task has exited and its supervisor still exists. */
   get isRestartable(): boolean {
     return this.exit !== undefined && !this.#hasSupervisorExited;

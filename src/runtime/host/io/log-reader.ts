@@ -2,6 +2,7 @@ import { watch } from 'node:fs';
 import { type FileHandle, open, readdir } from 'node:fs/promises';
 import type { LogQuery, LogRecord } from '../../core/runtime.js';
 import { parseLogRecord } from '../wire/log-record.js';
+import { logNumbers } from './task-folder.js';
 
 const CHUNK_BYTES = 65_536;
 /** Longest line of a log file; longer ones are corrupt. */
@@ -62,11 +63,7 @@ function nanoseconds(ms: number): bigint {
 }
 
 async function fileNumbers(folder: string): Promise<number[]> {
-  const names = await readdir(folder).catch(() => []);
-  return names
-    .flatMap((name) => /^log\.(\d+)$/.exec(name)?.[1] ?? [])
-    .map(Number)
-    .sort((a, b) => a - b);
+  return logNumbers(await readdir(folder).catch(() => []));
 }
 
 async function openLog(folder: string, file: number): Promise<FileHandle | undefined> {

@@ -1,4 +1,4 @@
-import { closeSync, ftruncateSync, openSync, rmSync, writeSync } from 'node:fs';
+import { closeSync, fstatSync, ftruncateSync, openSync, rmSync, writeSync } from 'node:fs';
 import { join } from 'node:path';
 
 /** Longer lines are split, as in Docker. */
@@ -28,7 +28,7 @@ export class LogWriter {
     if (this.#fd !== undefined) closeSync(this.#fd);
     this.#number += 1;
     this.#fd = openSync(join(this.#folder, `log.${this.#number}`), 'a', 0o600);
-    this.#size = 0;
+    this.#size = fstatSync(this.#fd).size;
     const oldest = this.#number - this.#filesMax;
     if (oldest > 0) rmSync(join(this.#folder, `log.${oldest}`), { force: true });
   }

@@ -1,10 +1,13 @@
 import {
   closeSync,
   constants,
+  mkdirSync,
   openSync,
+  readdirSync,
   readFileSync,
   readSync,
   renameSync,
+  rmSync,
   writeFileSync,
   writeSync,
 } from 'node:fs';
@@ -30,6 +33,14 @@ export interface Exit {
 const RECORD_FILE = 'task.json';
 const { O_RDONLY, O_WRONLY, O_NONBLOCK } = constants;
 
+/** Numbers of the log files among these names, oldest first. */
+export function logNumbers(names: readonly string[]): number[] {
+  return names
+    .flatMap((name) => /^log\.(\d+)$/.exec(name)?.[1] ?? [])
+    .map(Number)
+    .sort((a, b) => a - b);
+}
+
 /** Files and pipes shared by a task's supervisor and the agent; see `docs/task-folder.md`. */
 export class TaskFolder {
   readonly path: string;
@@ -40,6 +51,16 @@ export class TaskFolder {
 
   file(name: string): string {
     return join(this.path, name);
+  }
+
+  /** Makes the folder ready for a new supervisor. Anonymous volumes and the newest log file of an earlier one remain. */
+  reset(): void {
+    mkdirSync(this.path, { recursive: true, mode: 0o700 });
+    const names = readdirSync(this.path);
+    const log = `log.${logNumbers(names).at(-1)}`;
+    for (const name of names)
+      if (name !== 'volumes' && name !== log) rmSync(this.file(name), { recursive: true });
+    if (names.includes(log)) renameSync(this.file(log), this.file('log.1'));
   }
 
   #read(name: string): string | undefined {

@@ -20,8 +20,10 @@ void LogWriter::next_file() {
   if (fd_ >= 0) close(fd_);
   number_++;
   snprintf(name, sizeof(name), "log.%u", number_);
-  fd_ = openat(folder_, name, O_CREAT | O_TRUNC | O_WRONLY | O_APPEND | O_CLOEXEC, 0600);
-  size_ = 0;
+  fd_ = openat(folder_, name, O_CREAT | O_WRONLY | O_APPEND | O_CLOEXEC, 0600);
+  // The first file may be from before a reboot.
+  off_t end = lseek(fd_, 0, SEEK_END);
+  size_ = end < 0 ? 0 : static_cast<uint64_t>(end);
   if (number_ <= files_max_) return;
   snprintf(name, sizeof(name), "log.%u", number_ - files_max_);
   unlinkat(folder_, name, 0);
