@@ -53,7 +53,7 @@ export const EXIT_RUN_FAILED = 125;
 /** Exit code of a failed command. */
 export function exitCodeOf(error: AgentError<{ readonly code: string }>): number {
   // The service unit does not restart the agent after this exit code.
-  if (error.code === 'CONFIG_INVALID') return EXIT_USAGE;
+  if (error.code === 'CONFIG_INVALID' || error.code === 'PREFLIGHT_CLONED') return EXIT_USAGE;
   if (!(error instanceof CliError)) return EXIT_FAILURE;
   switch (error.detail.code) {
     case 'CLI_USAGE':

@@ -20,6 +20,13 @@ export function collect(value: string, all: readonly string[] = []): readonly st
   return [...all, value];
 }
 
+export const LABEL_ADD_FLAG = [
+  '--label-add <key=value>',
+  'add or update a label; repeatable',
+  collect,
+] as const;
+export const LABEL_RM_FLAG = ['--label-rm <key>', 'remove a label; repeatable', collect] as const;
+
 /** Throws a usage error unless `limit` is valid for the API. */
 export function checkLimit(limit: string): void {
   if (/^[1-9]\d{0,4}$/.test(limit) && Number(limit) <= 10_000) return;

@@ -2,7 +2,7 @@ import type { Command } from 'commander';
 import type { AgentClient } from './agent-client.js';
 import { printTasks, titleCase } from './docker-tables.js';
 import { usage } from './error.js';
-import { clientOf, collect, SOCKET_FLAG } from './flags.js';
+import { clientOf, LABEL_ADD_FLAG, LABEL_RM_FLAG, SOCKET_FLAG } from './flags.js';
 import { compareNames, formatTable, printJson } from './output.js';
 import { mappingOf } from './service/values.js';
 import { SwarmApi } from './swarm-api.js';
@@ -161,8 +161,8 @@ export function addNodeCommands(program: Command): void {
     .description('Update a node')
     .option('--availability <state>', 'availability: active, pause or drain')
     .option('--role <role>', 'role: worker or manager')
-    .option('--label-add <key=value>', 'add or update a label; repeatable', collect)
-    .option('--label-rm <key>', 'remove a label; repeatable', collect)
+    .option(...LABEL_ADD_FLAG)
+    .option(...LABEL_RM_FLAG)
     .option(...SOCKET_FLAG)
     .action(update);
   for (const [verb, role, description] of [

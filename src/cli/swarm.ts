@@ -2,7 +2,8 @@ import type { Command } from 'commander';
 import type { AgentClient } from './agent-client.js';
 import { addClassicCommands, isDiscovery, joinGroup, leaveGroup } from './classic.js';
 import { usage } from './error.js';
-import { clientOf, collect, SOCKET_FLAG } from './flags.js';
+import { clientOf, collect, LABEL_ADD_FLAG, LABEL_RM_FLAG, SOCKET_FLAG } from './flags.js';
+import { mappingOf } from './service/values.js';
 
 const CONTROL_PORT = 2377;
 
@@ -22,11 +23,13 @@ interface SwarmFlags {
   readonly rotate?: boolean;
   readonly quiet?: boolean;
   readonly addr?: string;
+  readonly labelAdd?: readonly string[];
+  readonly labelRm?: readonly string[];
 }
 
 interface SwarmJson {
   readonly Version: { readonly Index: number };
-  readonly Spec: unknown;
+  readonly Spec: { readonly Labels?: Readonly<Record<string, string>> };
   readonly JoinTokens: { readonly Worker: string; readonly Manager: string };
 }
 
@@ -120,6 +123,18 @@ async function joinToken(role: string, flags: SwarmFlags): Promise<void> {
   console.log(role === 'worker' ? JoinTokens.Worker : JoinTokens.Manager);
 }
 
+async function update(flags: SwarmFlags): Promise<void> {
+  const { labelAdd, labelRm } = flags;
+  if (labelAdd === undefined && labelRm === undefined)
+    throw usage('nothing to update: give --label-add or --label-rm');
+  const client = clientOf(flags);
+  const { Version, Spec } = (await client.call('GET', '/swarm')) as SwarmJson;
+  const kept = Object.entries(Spec.Labels ?? {}).filter(([key]) => !labelRm?.includes(key));
+  const Labels = { ...Object.fromEntries(kept), ...mappingOf(labelAdd) };
+  await client.call('POST', `/swarm/update?version=${Version.Index}`, { ...Spec, Labels });
+  console.log('Swarm updated.');
+}
+
 async function printUnlockKey(client: AgentClient): Promise<void> {
   const { UnlockKey } = (await client.call('GET', '/swarm/unlockkey')) as { UnlockKey: string };
   console.log(
@@ -209,6 +224,13 @@ export function addSwarmCommands(program: Command): void {
     .option('-q, --quiet', 'print only the token')
     .option(...SOCKET_FLAG)
     .action(joinToken);
+  swarm
+    .command('update')
+    .description("Change the swarm's labels, which are defaults for its services and secrets")
+    .option(...LABEL_ADD_FLAG)
+    .option(...LABEL_RM_FLAG)
+    .option(...SOCKET_FLAG)
+    .action(update);
   swarm
     .command('unlock-key')
     .description('Print the unlock key of the managers')

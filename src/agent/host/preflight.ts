@@ -8,6 +8,8 @@ export type PreflightErrorDetail =
   | { readonly code: 'PREFLIGHT_COMMAND'; readonly command: string }
   /** The data directory cannot be written, or a file in it is corrupt. */
   | { readonly code: 'PREFLIGHT_DATA_DIR'; readonly path: string }
+  /** An agent on another host uses the same identity. */
+  | { readonly code: 'PREFLIGHT_CLONED' }
   /** Another agent uses the same data directory. */
   | { readonly code: 'PREFLIGHT_LOCKED'; readonly pid: number };
 

@@ -32,6 +32,7 @@ import type { SavedSwarm, StateFile } from '../host/state-file.js';
 import type { NodeDocker } from '../peers/peer-server.js';
 import type { Runtimes } from '../tasks/runtimes.js';
 import { ActiveSwarm } from './active-swarm.js';
+import { CloneGuard } from './clone-guard.js';
 import { LocalManager } from './local-manager.js';
 import { ManagerRole } from './manager-role.js';
 import { registrationOf } from './registration.js';
@@ -73,6 +74,7 @@ type Phase =
 export class SwarmNode {
   readonly #options: SwarmNodeOptions;
   readonly #local: LocalManager;
+  readonly #clones: CloneGuard;
   #phase: Phase;
   #lastOperation: Promise<unknown> = Promise.resolve();
   readonly #role: ManagerRole;
@@ -82,6 +84,7 @@ export class SwarmNode {
   constructor(options: SwarmNodeOptions) {
     this.#options = options;
     const { config, log, onFatal } = options;
+    this.#clones = new CloneGuard(config.dataDir);
     this.#local = new LocalManager({
       dataDir: config.dataDir,
       log,
@@ -177,6 +180,7 @@ export class SwarmNode {
       this.#phase = { kind: 'inactive' };
       return;
     }
+    await this.#clones.check(saved.managers, identity);
     log.info(
       { node: identity.nodeId, manager: saved.manager },
       'restoring the connection to the swarm',
@@ -222,6 +226,7 @@ export class SwarmNode {
       this.#refuseIfMember();
       const addresses = this.#resolve(request);
       await forgetSwarm(this.#options.config.dataDir);
+      this.#clones.trust();
       const identity = await this.#local.create(addresses, {
         clusterSpec: { ...request.spec, autolock: request.autolock },
         ...(request.defaultAddressPool.length > 0
@@ -388,6 +393,7 @@ export class SwarmNode {
     const { config, log, state } = this.#options;
     try {
       await forgetSwarm(config.dataDir);
+      this.#clones.trust();
       const attempt = JoinAttempt.start({
         token: request.joinToken,
         remotes: [...remotes],
@@ -422,6 +428,8 @@ export class SwarmNode {
       saveOptions: () => this.#local.saveOptions(),
       // Not the advertised address: behind NAT the host may be unable to connect to it.
       localManager: () => this.#local.address(localAddressOf(saved.listen)),
+      beforeHello: () => this.#checkForClone(),
+      onReplaced: () => this.#clones.suspect(),
       extraManagers: () => this.#gossipedManagers(),
     });
     this.#session = session;
@@ -451,6 +459,20 @@ export class SwarmNode {
       await this.#local.close();
       throw error;
     }
+  }
+
+  /** The check at the start may have reached no manager, or not all. @returns Whether it was due. */
+  async #checkForClone(): Promise<boolean> {
+    const session = this.#session;
+    if (!this.#clones.isDue || session === undefined) return false;
+    try {
+      await this.#clones.check(session.managers(), session.identity);
+      this.#clones.trust();
+    } catch (error) {
+      await session.close();
+      this.#options.onFatal(error as Error);
+    }
+    return true;
   }
 
   #follow(swarm: ActiveSwarm, saved: SavedSwarm): void {

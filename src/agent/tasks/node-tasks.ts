@@ -83,7 +83,7 @@ export class NodeTasks {
     this.#assignments = assignments;
     const { isConfirmed } = this.#options.session;
     const tasks = assignments.tasks.map((task) => {
-      // Saved assignments contain no secrets: tasks that need one wait for a manager.
+      // Tasks that need a secret that was not saved wait for a manager.
       const lacks = isConfirmed ? undefined : missingBlobOf(task, assignments);
       return { task, ...this.#choose(task), ...(lacks !== undefined && { lacks }) };
     });

@@ -8,6 +8,7 @@ import type {
   TaskSpec,
   UpdateConfig,
 } from '../../base/service-model.js';
+import { readSiteLabels } from '../../base/site-labels.js';
 import { checkTemplates } from '../../base/templates.js';
 import { badRequest, controlRefusal } from '../wire/errors.js';
 import { compareVersions } from './version.js';
@@ -64,7 +65,11 @@ export function checkServiceSpec(spec: ServiceSpec): void {
     labels,
     (endpoint?.ports ?? []).filter(({ publishMode: mode }) => mode !== 'host'),
   );
-  const [problem] = [...readAccess(labels).problems, ...problems];
+  const [problem] = [
+    ...readAccess(labels).problems,
+    ...readSiteLabels(labels).problems,
+    ...problems,
+  ];
   if (problem !== undefined) throw controlRefusal('InvalidArgument', problem);
   const constraints = parseConstraints(task.placement?.constraints ?? []);
   if (typeof constraints === 'string') throw controlRefusal('Unknown', constraints);

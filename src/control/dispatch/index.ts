@@ -8,6 +8,7 @@ export {
 } from './core/assignments.js';
 export type { MembershipState } from './core/liveness.js';
 export type { PeerFacts } from './io/agent-session.js';
+export { refuseExpired } from './io/agent-session.js';
 export { ASSIGNMENTS_NAME } from './io/assignments-file.js';
 export {
   type DispatchBackend,
@@ -15,5 +16,6 @@ export {
   type DispatcherStats,
   type RowChange,
 } from './io/dispatcher.js';
+export { findOtherAgent } from './io/other-agent.js';
 export { Session, type SessionConfig, type SessionEnd } from './io/session.js';
 export type { ClusterFacts, NodeEntry } from './wire/messages.js';

@@ -1,4 +1,13 @@
 /** The swarm's CA, node certificates, join tokens, and the protocol to obtain them (`shoal-ca/1`). */
+
+export {
+  type CertifiedNode,
+  digestOf,
+  type IssuerFacts,
+  readNodeCertificate,
+  readPeerCertificate,
+  type ShowsCertificate,
+} from '../io/certificates.js';
 export {
   cancelRotation,
   finishRotation,
@@ -38,14 +47,6 @@ export {
   type CaServerBackend,
   type CaServerStats,
 } from './io/ca-service.js';
-export {
-  type CertifiedNode,
-  digestOf,
-  type IssuerFacts,
-  readNodeCertificate,
-  readPeerCertificate,
-  type ShowsCertificate,
-} from './io/certificates.js';
 export {
   adoptTrust,
   type LoadOptions,

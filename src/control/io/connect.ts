@@ -2,6 +2,7 @@ import { connect, type TLSSocket } from 'node:tls';
 import type { ControlAddress } from '../wire/model.js';
 import { MANAGER_NAME } from '../wire/protocol.js';
 import { Channel } from './channel.js';
+import { verifyManager } from './verify-manager.js';
 
 export interface ConnectOptions {
   readonly remote: ControlAddress;
@@ -24,7 +25,8 @@ export function connectTls(options: ConnectOptions): Promise<TLSSocket> {
       servername: MANAGER_NAME,
       ALPNProtocols: [options.alpn],
       minVersion: 'TLSv1.3',
-      rejectUnauthorized: caPem !== undefined,
+      // Verified below, before anything is sent.
+      rejectUnauthorized: false,
       ...(caPem === undefined ? {} : { ca: caPem }),
       ...(keyPem === undefined || certPem === undefined ? {} : { key: keyPem, cert: certPem }),
     });
@@ -46,6 +48,8 @@ export function connectTls(options: ConnectOptions): Promise<TLSSocket> {
     socket.once('close', () => settle(new Error('connection closed')));
     socket.once('secureConnect', () => {
       socket.removeListener('error', settle);
+      const refusal = caPem === undefined ? undefined : verifyManager(socket, caPem);
+      if (refusal !== undefined) return settle(refusal);
       if (socket.alpnProtocol !== options.alpn) return settle(new Error('not a control port'));
       socket.setNoDelay(true);
       socket.setKeepAlive(true, 10_000);

@@ -1,5 +1,5 @@
-import { mkdir, open, readFile, rename, rm } from 'node:fs/promises';
-import { dirname } from 'node:path';
+import { mkdir, open, readdir, readFile, rename, rm } from 'node:fs/promises';
+import { basename, dirname, join } from 'node:path';
 
 /** The control plane's files contain keys and tokens. */
 export const PRIVATE_FILE_MODE = 0o600;
@@ -38,6 +38,14 @@ export async function writeFileAtomic(path: string, content: string | Uint8Array
     throw error;
   }
   await syncFolder(dirname(path));
+}
+
+/** Removes what `writeFileAtomic` left behind in a crash. */
+export async function removeTemporaries(path: string): Promise<void> {
+  const folder = dirname(path);
+  for (const name of await readdir(folder).catch(() => []))
+    if (name.startsWith(`${basename(path)}.`) && name.endsWith('.tmp'))
+      await rm(join(folder, name), { force: true });
 }
 
 export async function readFileIfAny(path: string): Promise<Buffer | undefined> {

@@ -23,6 +23,7 @@ export function dispatchBackend(
   return {
     log,
     self: group.nodeId,
+    nowMs: () => group.nowMs(),
     source: () => ({
       era: group.member.era,
       version: state.version,

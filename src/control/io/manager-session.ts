@@ -33,7 +33,7 @@ export interface Assignments {
    * the node has reported.
    */
   readonly tasks: readonly AssignedTask[];
-  /** Secrets of tasks that should run. Not saved on disk: empty after a start without a manager. */
+  /** Secrets of tasks that should run. After a start without a manager only those that were saved. */
   readonly secrets: ReadonlyMap<SecretId, TaskBlob>;
   /** Configs of tasks that should run. */
   readonly configs: ReadonlyMap<ConfigId, TaskBlob>;
@@ -60,6 +60,10 @@ export interface ManagerSessionConfig {
   readonly localManager?: () => ControlAddress | undefined;
   /** Further addresses of managers, from gossip. */
   readonly extraManagers?: () => readonly ControlAddress[];
+  /** Called when a manager is reachable, before a session opens. True: it took time, connect again. */
+  readonly beforeHello?: () => Promise<boolean>;
+  /** Another agent with this node's identity has taken over the session. */
+  readonly onReplaced?: () => void;
 }
 
 /** A node's session with a manager, including the renewal of the node's certificate. */
@@ -70,11 +74,14 @@ export class ManagerSession extends Session {
   private constructor(config: ManagerSessionConfig, renewal: Renewal) {
     super({
       dataDir: config.dataDir,
+      seed: config.identity.seed,
       managers: config.managers,
       log: config.log,
       registration: config.registration,
       credentials: (remote) => renewal.credentials(remote),
-      renewedFor: (socket, remote) => renewal.renewedFor(socket, remote),
+      renewedFor: async (socket, remote) =>
+        (await renewal.renewedFor(socket, remote)) || (await config.beforeHello?.()) === true,
+      onReplaced: () => config.onReplaced?.(),
       ...(config.localManager && { localManager: config.localManager }),
       ...(config.extraManagers && { extraManagers: config.extraManagers }),
     });

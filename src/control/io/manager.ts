@@ -1,7 +1,9 @@
+import type { TLSSocket } from 'node:tls';
 import { z } from 'zod';
 import { SUPPORTED_LEVEL } from '../../base/feature-level.js';
 import { readRestartGrace } from '../../base/restart-grace.js';
 import type { ServiceObject, ServiceSpec, TaskObject } from '../../base/service-model.js';
+import { readSiteLabels } from '../../base/site-labels.js';
 import { SwarmError } from '../../base/swarm-error.js';
 import type {
   AttachmentObject,
@@ -10,6 +12,7 @@ import type {
   ConfigId,
   ConfigObject,
   ConfigSpec,
+  Labels,
   ManagerStatus,
   NetworkId,
   NetworkObject,
@@ -36,6 +39,7 @@ import {
   type DispatcherStats,
   formatControlAddress,
   type MembershipState,
+  refuseExpired,
 } from '../dispatch/index.js';
 import { type LeaderClientStats, NotLeader } from '../forward/index.js';
 import {
@@ -48,8 +52,10 @@ import {
   newJoinToken,
   type PeerStats,
   publicTrust,
+  readPeerCertificate,
   refuseExternalCas,
   startRotation,
+  trustBundle,
 } from '../identity/index.js';
 import { Outdated } from '../orchestrate/index.js';
 import { generateUnlockKey, type RaftNodeStatus } from '../raft/index.js';
@@ -132,7 +138,7 @@ export class Manager {
           const peer = group.agentAuthorizer.authorize(socket, remoteAddress);
           if (peer !== undefined && !this.#closed)
             this.#dispatcher.accept(socket, peer.nodeId, remoteAddress, { issuer: peer.issuer });
-          else socket.destroy();
+          else this.#refuse(socket);
         },
       },
       {
@@ -316,6 +322,7 @@ export class Manager {
 
   /** @throws SwarmError `SWARM_OUT_OF_SEQUENCE`, `SWARM_INVALID`, `SWARM_UNSUPPORTED`. */
   async updateCluster(version: number, spec: ClusterSpec, rotation: Rotation = {}): Promise<void> {
+    checkLabels(spec.labels);
     refuseExternalCas(spec.ca?.externalCas ?? []);
     const { rootCaPem } = this.cluster();
     const needsKey = rotation.managerUnlockKey === true || this.unlockKey() === undefined;
@@ -373,11 +380,13 @@ export class Manager {
   }
 
   /** @param data Base64. */
-  createSecret(spec: SecretSpec, data: string): Promise<string> {
+  async createSecret(spec: SecretSpec, data: string): Promise<string> {
+    checkLabels(spec.labels);
     return this.#propose({ kind: 'secret_create', id: newId<SecretId>(), spec, data });
   }
 
   async updateSecret(id: string, version: number, update: BlobUpdate): Promise<void> {
+    checkLabels(update.labels);
     await this.#propose({ kind: 'secret_update', id: id as SecretId, version, ...update });
   }
 
@@ -486,6 +495,13 @@ export class Manager {
 
   async #propose(body: CommandBody): Promise<string> {
     return (await this.#group.propose(body)).id;
+  }
+
+  #refuse(socket: TLSSocket): void {
+    const nowMs = this.#group.nowMs();
+    const peer = readPeerCertificate(socket, trustBundle(this.#group.ca));
+    if (peer !== undefined && peer.expiresAtMs < nowMs) refuseExpired(socket, nowMs);
+    else socket.destroy();
   }
 
   #leaderId(): NodeId | undefined {
@@ -611,4 +627,10 @@ export class Manager {
       }
     }
   }
+}
+
+/** Not in the store, whose rules for existing commands must not change. */
+function checkLabels(labels: Labels): void {
+  const [problem] = readSiteLabels(labels).problems;
+  if (problem !== undefined) throw new SwarmError({ code: 'SWARM_INVALID' }, problem);
 }

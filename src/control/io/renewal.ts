@@ -80,13 +80,15 @@ export class Renewal {
    * @throws SwarmError if the manager refuses the renewal.
    */
   async credentials(remote: ControlAddress): Promise<NodeIdentity> {
-    if (this.#reason() !== undefined && Date.now() >= this.#notBeforeMs) await this.#renew(remote);
+    if (this.#reason() !== undefined && performance.now() >= this.#notBeforeMs)
+      await this.#renew(remote);
     return this.#identity;
   }
 
   /** Renews if the manager's certificate is from a new root CA. @returns True if renewed. */
   async renewedFor(socket: TLSSocket, remote: ControlAddress): Promise<boolean> {
-    if (!showsNewRoot(this.#identity, socket) || Date.now() < this.#notBeforeMs) return false;
+    if (!showsNewRoot(this.#identity, socket) || performance.now() < this.#notBeforeMs)
+      return false;
     const before = this.#identity;
     await this.#renew(remote);
     return this.#identity !== before;
@@ -104,7 +106,7 @@ export class Renewal {
     if (reason === undefined || this.#timer !== undefined || this.#stopped) return;
     const nodes = this.#session?.tables?.nodes.size ?? 1;
     const spreadMs = reason === 'root' ? rotationDelayMs(nodes, this.#fraction) : 0;
-    const waitMs = Math.max(spreadMs, this.#notBeforeMs - Date.now(), 0);
+    const waitMs = Math.max(spreadMs, this.#notBeforeMs - performance.now(), 0);
     this.#timer = setTimeout(() => {
       this.#timer = undefined;
       void this.#renewAnywhere().finally(() => this.#check());
@@ -132,7 +134,7 @@ export class Renewal {
     const role = tables?.nodes.get(this.#identity.nodeId)?.role;
     const keepsRole = role === 'worker' && this.#config.isManager();
     return renewalReason(this.#identity, {
-      nowMs: Date.now(),
+      nowMs: this.#session?.clock.nowMs() ?? Date.now(),
       fraction: this.#fraction,
       role: keepsRole ? undefined : role,
       caPem: tables?.cluster.rootCaPem,
@@ -157,7 +159,7 @@ export class Renewal {
     this.#renewing ??= this.#requestCertificate(remote).finally(() => {
       this.#renewing = undefined;
       const retryMs = this.#reason() === undefined ? RETRY_MS : RETRY_SOON_MS;
-      this.#notBeforeMs = Date.now() + retryMs;
+      this.#notBeforeMs = performance.now() + retryMs;
     });
     return this.#renewing;
   }

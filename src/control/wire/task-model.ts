@@ -40,7 +40,14 @@ export interface AssignedBlob<Id extends string> {
   readonly data: string;
 }
 
-export type AssignedSecret = AssignedBlob<SecretId>;
+/** Older managers send neither field. */
+export interface AssignedSecret extends AssignedBlob<SecretId> {
+  /** Changes with the secret's labels. */
+  readonly version?: number;
+  /** `default`: as `ClusterFacts.savesSecrets` says. Absent: in memory. */
+  readonly storage?: 'disk' | 'memory' | 'default';
+}
+
 export type AssignedConfig = AssignedBlob<ConfigId>;
 
 /** Status of a task, as reported by its node. */
@@ -296,6 +303,8 @@ const blobFields = {
 export const assignedSecretSchema: z.ZodType<AssignedSecret> = z.object({
   id: secretIdSchema,
   ...blobFields,
+  version: number.exactOptional(),
+  storage: z.enum(['disk', 'memory', 'default']).catch('memory').exactOptional(),
 });
 export const assignedConfigSchema: z.ZodType<AssignedConfig> = z.object({
   id: configIdSchema,

@@ -277,6 +277,7 @@ export class Cluster {
     const identity = await issueIdentity(this.#authority, id, 'worker');
     const session = new Session({
       dataDir: join(this.#dir, id),
+      seed: Buffer.from(id),
       managers: this.managers.map(({ remote }) => remote),
       log: silent,
       registration: () => REGISTRATION,

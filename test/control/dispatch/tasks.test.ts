@@ -4,8 +4,10 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import t from 'tap';
 import type { TaskState, TaskStatus } from '../../../src/base/service-model.js';
 import { ASSIGNMENTS_NAME } from '../../../src/control/dispatch/index.js';
+import { AssignmentsFile } from '../../../src/control/dispatch/io/assignments-file.js';
+import { ONLY_ROW } from '../../../src/control/store/index.js';
 import { secretId, serviceId, serviceSpec, taskId } from '../store/core/commands.js';
-import { networkId, networkSpec, nodeId } from '../support.js';
+import { CLUSTER_SPEC, networkId, networkSpec, nodeId, silent } from '../support.js';
 import { Cluster, type Log, until } from './cluster-support.js';
 
 const a = nodeId('a');
@@ -45,7 +47,7 @@ function run(log: Log, n: number): void {
   log.commit({ kind: 'task_assign', id: taskId(n), nodeId: a, status: status('assigned') });
 }
 
-t.test('tasks arrive with their secrets, which are not written to disk', async (t) => {
+t.test('tasks arrive with their secrets, which are not saved in plain text', async (t) => {
   await Cluster.run(1, async (cluster) => {
     const { log } = cluster;
     cluster.join(a);
@@ -65,7 +67,10 @@ t.test('tasks arrive with their secrets, which are not written to disk', async (
 
     const second = await cluster.agent(a, { dataDir });
     t.ok(second.tables?.tasks.has(taskId(1)), 'from the disk');
-    await until('the secret arrives', () => second.tables?.secrets.size === 1);
+    await until(
+      'the secret arrives',
+      () => second.isConfirmed && second.tables?.secrets.size === 1,
+    );
     t.equal(
       cluster.managers[0]?.dispatcher.stats().fullSends,
       1,
@@ -79,6 +84,57 @@ t.test('tasks arrive with their secrets, which are not written to disk', async (
     t.equal(second.tables?.services.size, 0);
   });
   t.testdir();
+});
+
+t.test('nodes save secrets as the labels say, and until no task needs them', async (t) => {
+  await Cluster.run(1, async (cluster) => {
+    const { log } = cluster;
+    const dataDir = t.testdir();
+    const labelsOf = (value?: string) => (value ? { 'shoal.secret-storage': value } : {});
+    const setCluster = (value?: string, autolock = false) =>
+      log.commit({
+        kind: 'cluster_update',
+        version: log.state.row('cluster', ONLY_ROW)?.version ?? 0,
+        spec: { ...CLUSTER_SPEC, labels: labelsOf(value), autolock },
+        joinTokens: {},
+        unlockKey: 'key',
+      });
+    const setSecret = (value?: string) =>
+      log.commit({
+        kind: 'secret_update',
+        id: secretId(1),
+        version: log.state.row('secret', secretId(1))?.version ?? 0,
+        labels: labelsOf(value),
+      });
+    cluster.join(a);
+    for (const [what, change, isSaved] of [
+      ['by default', () => deploy(log, 1), true],
+      ['off for the secret', () => setSecret('memory'), false],
+      ['label removed', () => setSecret(), true],
+      ['autolock', () => setCluster(undefined, true), false],
+      ['on despite autolock', () => setCluster('disk', true), true],
+      ['off for the cluster', () => setCluster('memory'), false],
+      ['on for the secret', () => setSecret('disk'), true],
+      [
+        'unused',
+        () => log.commit({ kind: 'task_desired', id: taskId(1), desiredState: 'shutdown' }),
+        false,
+      ],
+    ] as const) {
+      const session = await cluster.agent(a, { dataDir });
+      await until('connected', () => session.isConfirmed && session.hasQuorum);
+      change();
+      const { version } = log.state;
+      await until(what, () => (session.tables?.version ?? 0) >= version);
+      await session.close();
+      const { encryptedSecrets } = JSON.parse(
+        await readFile(join(dataDir, ASSIGNMENTS_NAME), 'utf8'),
+      );
+      t.equal(encryptedSecrets.length, Number(isSaved), what);
+      const saved = await new AssignmentsFile(dataDir, Buffer.from(a), silent).read();
+      t.equal(saved?.tables.secrets.get(secretId(1))?.data, isSaved ? SECRET : undefined);
+    }
+  });
 });
 
 t.test('reports are batched, in order, and repeated to the next manager', async (t) => {

@@ -109,7 +109,7 @@ t.test('refusals are counted by reason and logged once', async (t) => {
     const recent = await expired(world, member, 300 * DAY_MS);
     t.equal((await world.renew(recent)).nodeId, member.nodeId, 'expired recently');
     const old = await expired(world, member, 400 * DAY_MS);
-    await refused('expired for too long', world.renew(old), 'SWARM_TOKEN_REFUSED');
+    await t.resolves(world.renew(old), 'expiry is no reason: the key is that of a member');
 
     const unknown = await world.joined();
     world.members.delete(unknown.nodeId);
@@ -122,7 +122,7 @@ t.test('refusals are counted by reason and logged once', async (t) => {
       foreign_ca: 1,
       wrong_cluster: 0,
       removed: 3,
-      expired: 1,
+      expired: 0,
       wrong_role: 0,
       wrong_token: 2,
       no_proof: 0,
@@ -133,7 +133,7 @@ t.test('refusals are counted by reason and logged once', async (t) => {
     });
     t.strictSame(
       world.logged.map(({ fields }) => fields['reason']),
-      ['wrong_token', 'foreign_ca', 'expired', 'not_member', 'removed'],
+      ['wrong_token', 'foreign_ca', 'not_member', 'removed'],
     );
     t.notOk(JSON.stringify(world.logged).includes(stale), 'no token in the log');
   });

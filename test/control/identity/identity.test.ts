@@ -21,7 +21,6 @@ import {
   renewalAtMs,
   saveIdentity,
 } from '../../../src/control/identity/index.js';
-import { digestOf } from '../../../src/control/identity/io/certificates.js';
 import { checkRequest, makeRequest } from '../../../src/control/identity/io/keys.js';
 import { parseCaReply, parseCaRequest } from '../../../src/control/identity/wire/ca-messages.js';
 import {
@@ -29,6 +28,7 @@ import {
   joinSecret,
   parseJoinToken,
 } from '../../../src/control/identity/wire/token.js';
+import { digestOf } from '../../../src/control/io/certificates.js';
 import { nodeId, withFolder } from '../support.js';
 
 const FUZZ_FACTOR = Number(process.env['FUZZ_FACTOR'] ?? 1);

@@ -18,9 +18,9 @@ import {
   startRotation,
   trustBundle,
 } from '../../../src/control/identity/index.js';
-import { issuerNameOf } from '../../../src/control/identity/wire/der.js';
-import { joinPem, pemBlocks } from '../../../src/control/identity/wire/pem.js';
 import { connectTls } from '../../../src/control/io/connect.js';
+import { issuerNameOf } from '../../../src/control/wire/der.js';
+import { joinPem, pemBlocks } from '../../../src/control/wire/pem.js';
 import { ALPN_DISPATCH } from '../../../src/control/wire/protocol.js';
 import { nodeId } from '../support.js';
 import { CaWorld, clusterId, DAY_MS } from './world.js';

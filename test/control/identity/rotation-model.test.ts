@@ -22,7 +22,7 @@ import {
   startRotation,
   trustBundle,
 } from '../../../src/control/identity/index.js';
-import { pemBlocks } from '../../../src/control/identity/wire/pem.js';
+import { pemBlocks } from '../../../src/control/wire/pem.js';
 import { nodeId, withFolder } from '../support.js';
 import { clusterId, DAY_MS } from './world.js';
 

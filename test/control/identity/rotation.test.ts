@@ -18,7 +18,7 @@ import {
   rotationProgress,
   trustBundle,
 } from '../../../src/control/identity/index.js';
-import { pemBlocks } from '../../../src/control/identity/wire/pem.js';
+import { pemBlocks } from '../../../src/control/wire/pem.js';
 import { CaWorld, clusterId, codeOf, DAY_MS } from './world.js';
 
 const progress = (world: CaWorld, ...nodes: NodeIdentity[]) =>

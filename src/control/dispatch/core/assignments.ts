@@ -2,6 +2,7 @@ import { levelOf } from '../../../base/feature-level.js';
 import { isMetered } from '../../../base/link-profile.js';
 import { readRestartGrace } from '../../../base/restart-grace.js';
 import type { ServiceEntry, ServiceObject } from '../../../base/service-model.js';
+import { readSiteLabels } from '../../../base/site-labels.js';
 import type {
   AttachmentId,
   ClusterObject,
@@ -131,6 +132,8 @@ export function projectShared(
   const managerAt = ({ manager }: NodeObject) => manager && parseControlAddress(manager.address);
   const leader = nodes.find((node) => node.id === source.leader);
   const leaderAddress = leader && managerAt(leader);
+  // Autolock is turned on so that a stolen disk reveals no secret.
+  const { secretStorage = spec.autolock ? 'memory' : 'disk' } = readSiteLabels(spec.labels);
   return {
     era: source.era ?? 0,
     version: source.version,
@@ -138,6 +141,7 @@ export function projectShared(
       id,
       dataPathPort,
       featureLevel: levelOf(source.cluster),
+      savesSecrets: secretStorage === 'disk',
       rootCaPem,
       heartbeatMs: spec.dispatcherHeartbeatMs,
       managers: nodes.flatMap((node) => managerAt(node) ?? []),
@@ -247,7 +251,7 @@ export interface Since {
   readonly version: number;
   readonly self: NodeId;
   readonly removals: readonly Removal[];
-  /** The agent has restarted: it needs all its secrets, which are not saved on disk. */
+  /** The agent has restarted: it needs all its secrets, which may not be saved on disk. */
   readonly lacksSecrets: boolean;
 }
 
@@ -305,7 +309,9 @@ function ownSince(
     },
     tasks: { put: tasks, remove: removed.tasks },
     secrets: {
-      put: [...own.secrets.values()].filter(({ id }) => lacksSecrets || secretIds.has(id)),
+      put: [...own.secrets.values()].filter(
+        (row) => lacksSecrets || secretIds.has(row.id) || (row.version ?? 0) > version,
+      ),
       remove: [],
     },
     configs: { put: [...own.configs.values()].filter(({ id }) => configIds.has(id)), remove: [] },

@@ -3,9 +3,11 @@ import {
   type ServiceObject,
   type TaskObject,
 } from '../../../base/service-model.js';
+import { readSiteLabels } from '../../../base/site-labels.js';
 import type {
   AttachmentId,
   ConfigId,
+  Labels,
   SecretId,
   TaskId,
   Templating,
@@ -36,7 +38,12 @@ export const NO_OWN_ASSIGNMENTS: OwnAssignments = {
 };
 
 interface BlobRow {
-  readonly spec: { readonly name: string; readonly templating?: Templating };
+  readonly version: number;
+  readonly spec: {
+    readonly name: string;
+    readonly labels: Labels;
+    readonly templating?: Templating;
+  };
   readonly data: string;
 }
 
@@ -62,8 +69,12 @@ export function projectOwn(source: OwnSource, before: OwnAssignments): OwnAssign
   return {
     attachments: new Map([...source.attachments].map((row) => [row.id, row])),
     tasks,
-    secrets: blobsOf(secretIds, (id) => source.secret(id), before.secrets),
-    configs: blobsOf(configIds, (id) => source.config(id), before.configs),
+    secrets: blobsOf(secretIds, (id) => secretOf(id, source.secret(id), before.secrets.get(id))),
+    // Data never changes; only labels do, which are not sent.
+    configs: blobsOf(configIds, (id) => {
+      const row = source.config(id);
+      return before.configs.get(id) ?? (row && blobOf(id, row));
+    }),
   };
 }
 
@@ -116,19 +127,28 @@ export function referencesOf(tasks: Iterable<TaskObject>): {
   return { secretIds, configIds };
 }
 
-function blobsOf<Id extends string>(
+function blobsOf<Id, Blob>(
   ids: ReadonlySet<Id>,
-  find: (id: Id) => BlobRow | undefined,
-  before: ReadonlyMap<Id, AssignedBlob<Id>>,
-): ReadonlyMap<Id, AssignedBlob<Id>> {
-  const blobs = new Map<Id, AssignedBlob<Id>>();
+  find: (id: Id) => Blob | undefined,
+): ReadonlyMap<Id, Blob> {
+  const blobs = new Map<Id, Blob>();
   for (const id of ids) {
-    const row = find(id);
-    // Data never changes; only labels do, which are not sent.
-    const blob = before.get(id) ?? (row && blobOf(id, row));
+    const blob = find(id);
     if (blob !== undefined) blobs.set(id, blob);
   }
   return blobs;
+}
+
+function secretOf(
+  id: SecretId,
+  row: BlobRow | undefined,
+  before: AssignedSecret | undefined,
+): AssignedSecret | undefined {
+  if (row === undefined) return before;
+  const storage = readSiteLabels(row.spec.labels).secretStorage ?? 'default';
+  return before?.storage === storage
+    ? before
+    : { ...blobOf(id, row), version: row.version, storage };
 }
 
 function blobOf<Id extends string>(id: Id, { spec, data }: BlobRow): AssignedBlob<Id> {

@@ -1,3 +1,5 @@
+import type { Duplex } from 'node:stream';
+import { setTimeout as delay } from 'node:timers/promises';
 import type { NodeId } from '../../../base/swarm-model.js';
 import type { Channel } from '../../io/channel.js';
 import { encodeFrame } from '../../wire/frame.js';
@@ -19,6 +21,12 @@ import type { AssignmentsChange, ManagerMessage } from '../wire/messages.js';
 export interface PeerFacts {
   readonly issuer: { readonly subject: string; readonly publicKey: string };
 }
+
+const GOODBYE_MS_MAX = 2_000;
+const TIME_INTERVAL_MS = 300_000;
+/** Time for a live agent to respond to a probe. */
+const PROBE_MS_MAX = 2_000;
+const PROBE_POLL_MS = 50;
 
 /** Encoded shared assignments, for all agents that need them in full. */
 const sharedFrames = new WeakMap<SharedAssignments, readonly Uint8Array[]>();
@@ -51,6 +59,14 @@ export class SharedChange {
   }
 }
 
+/** Closes a connection with an expired certificate. The time makes a node with a slow clock renew it. */
+export function refuseExpired(stream: Duplex, nowMs: number): void {
+  const goodbye: ManagerMessage = { kind: 'goodbye', reason: 'closing', nowMs };
+  stream.on('error', () => {});
+  stream.resume().end(encodeFrame(goodbye));
+  setTimeout(() => stream.destroy(), GOODBYE_MS_MAX).unref();
+}
+
 /** The manager's side of one agent's session. */
 export class AgentSession {
   readonly nodeId: NodeId;
@@ -72,6 +88,9 @@ export class AgentSession {
   lacksSecrets = false;
   /** The agent was upgraded: its saved assignments lack what the previous version ignored. */
   hasNewVersion = false;
+  /** Messages received since the `welcome`. */
+  received = 0;
+  #timeSentMs = Number.NEGATIVE_INFINITY;
   #sentOwn: OwnAssignments = NO_OWN_ASSIGNMENTS;
   #wake: (() => void) | undefined;
 
@@ -89,6 +108,25 @@ export class AgentSession {
 
   send(message: ManagerMessage): void {
     this.channel.send(message);
+  }
+
+  /** The manager's time for a heartbeat, unless the agent has received it recently. */
+  timeIfDue(nowMs: number): { readonly nowMs?: number } {
+    if (Math.abs(nowMs - this.#timeSentMs) < TIME_INTERVAL_MS) return {};
+    this.#timeSentMs = nowMs;
+    return { nowMs };
+  }
+
+  /** Probes the agent: the connection to a host that lost its power stays open. */
+  async responds(): Promise<boolean> {
+    const before = this.received;
+    this.send({ kind: 'probe' });
+    for (let waitedMs = 0; waitedMs < PROBE_MS_MAX; waitedMs += PROBE_POLL_MS) {
+      await delay(PROBE_POLL_MS);
+      if (this.channel.closed) return false;
+      if (this.received > before) return true;
+    }
+    return false;
   }
 
   /** Resolves after `timeoutMs`, or when the session closes. */

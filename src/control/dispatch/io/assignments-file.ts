@@ -1,9 +1,16 @@
 import { join } from 'node:path';
 import type { Logger } from '../../../base/logger.js';
-import { makePrivateFolder, readFileIfAny, writeFileAtomic } from '../../io/files.js';
+import {
+  makePrivateFolder,
+  readFileIfAny,
+  removeTemporaries,
+  writeFileAtomic,
+} from '../../io/files.js';
 import { type ControlAddress, controlAddressSchema } from '../../wire/model.js';
+import type { AssignedSecret } from '../../wire/task-model.js';
 import { type AssignmentTables, applyChange, fullChange } from '../core/assignments.js';
 import { parseAssignmentsChange } from '../wire/messages.js';
+import { SecretCipher } from './secret-cipher.js';
 
 export const ASSIGNMENTS_NAME = 'assignments.json';
 
@@ -13,7 +20,7 @@ export interface SavedAssignments {
   readonly manager: ControlAddress | undefined;
 }
 
-/** Secrets and registry credentials are not written to disk; the next session sends them again. */
+/** Secrets and registry credentials are never written in plain text. */
 function withoutSecrets(tables: AssignmentTables): AssignmentTables {
   const tasks = [...tables.tasks].map(([id, { registryAuth: _, ...task }]) => [id, task] as const);
   return { ...tables, secrets: new Map(), tasks: new Map(tasks) };
@@ -24,10 +31,13 @@ export class AssignmentsFile {
   readonly #path: string;
   readonly #dataDir: string;
   readonly #log: Logger;
+  readonly #cipher: SecretCipher;
   #next: SavedAssignments | undefined;
   #writing: Promise<void> | undefined;
 
-  constructor(dataDir: string, log: Logger) {
+  /** @param seed The node's private key. */
+  constructor(dataDir: string, seed: Uint8Array, log: Logger) {
+    this.#cipher = new SecretCipher(seed);
     this.#path = join(dataDir, ASSIGNMENTS_NAME);
     this.#dataDir = dataDir;
     this.#log = log;
@@ -35,12 +45,18 @@ export class AssignmentsFile {
 
   /** `undefined` if the file is missing or corrupt; the next session replaces it. */
   async read(): Promise<SavedAssignments | undefined> {
+    // They may contain secrets that are no longer assigned.
+    await removeTemporaries(this.#path);
     const bytes = await readFileIfAny(this.#path);
     if (bytes === undefined) return undefined;
     try {
-      const value = JSON.parse(bytes.toString()) as { readonly manager?: unknown };
+      const value = JSON.parse(bytes.toString()) as {
+        readonly manager?: unknown;
+        readonly encryptedSecrets?: unknown;
+      };
       const change = parseAssignmentsChange(value);
-      const tables = change && applyChange(undefined, change);
+      const secrets = { put: this.#decrypt(value.encryptedSecrets), remove: [] };
+      const tables = change && applyChange(undefined, { ...change, secrets });
       if (tables === undefined) throw new Error('unexpected format');
       return { tables, manager: controlAddressSchema.safeParse(value.manager).data };
     } catch (error) {
@@ -59,10 +75,30 @@ export class AssignmentsFile {
     await this.#writing;
   }
 
+  #encrypt({ secrets, cluster }: AssignmentTables): string[] {
+    return [...secrets.values()]
+      .filter(
+        ({ storage }) => storage === 'disk' || (storage === 'default' && cluster.savesSecrets),
+      )
+      .map((secret) => this.#cipher.encrypt(secret));
+  }
+
+  #decrypt(saved: unknown): AssignedSecret[] {
+    if (!Array.isArray(saved)) return [];
+    const secrets = saved.flatMap((text) => this.#cipher.decrypt(text) ?? []);
+    if (secrets.length < saved.length)
+      this.#log.warn({ file: this.#path }, 'saved secrets are corrupt: ignored');
+    return secrets;
+  }
+
   async #run(): Promise<void> {
     while (this.#next !== undefined) {
       const { tables, manager } = this.#next;
-      const text = JSON.stringify({ ...fullChange(withoutSecrets(tables)), manager });
+      const text = JSON.stringify({
+        ...fullChange(withoutSecrets(tables)),
+        manager,
+        encryptedSecrets: this.#encrypt(tables),
+      });
       this.#next = undefined;
       try {
         await makePrivateFolder(this.#dataDir);

@@ -36,7 +36,12 @@ import {
   projectOwn,
 } from '../core/own-assignments.js';
 import { Removals } from '../core/removals.js';
-import { type AgentMessage, type GoodbyeReason, parseAgentMessage } from '../wire/messages.js';
+import {
+  type AgentMessage,
+  type GoodbyeReason,
+  type Heartbeat,
+  parseAgentMessage,
+} from '../wire/messages.js';
 import { AgentSession, type PeerFacts, SharedChange } from './agent-session.js';
 
 const HELLO_MS_MAX = 5_000;
@@ -56,6 +61,7 @@ export interface DispatchBackend {
   readonly log: Logger;
   /** This manager's node. */
   readonly self: NodeId;
+  nowMs?(): number;
   source(): AssignmentsSource;
   own(node: NodeId): OwnSource;
   /** `undefined` if the node is no member, or if the local state is not up to date. */
@@ -289,6 +295,9 @@ export class Dispatcher {
       const row = (after ?? before) as KeyedAttachment | undefined;
       if (row !== undefined) this.#outdatedOwn.add(row.nodeId);
     }
+    // A label may have changed whether nodes save the secret.
+    if (table === 'secret' && before !== undefined && after !== undefined)
+      for (const nodeId of this.#sessions.keys()) this.#outdatedOwn.add(nodeId);
     if (table !== 'task') return;
     const [from, to] = [before, after] as (TaskObject | undefined)[];
     const nodeId = to?.nodeId ?? from?.nodeId;
@@ -325,8 +334,17 @@ export class Dispatcher {
     if (message.kind === 'hello') {
       if (session.number === 0) void this.#onHello(session, message);
       else this.#refuse(session);
-    } else if (session.sentShared === undefined) this.#refuse(session);
+    } else if (message.kind === 'session_query') void this.#onQuery(session);
+    else if (session.sentShared === undefined) this.#refuse(session);
     else this.#onSessionMessage(session, message);
+  }
+
+  async #onQuery(asker: AgentSession): Promise<void> {
+    if (asker.requests++ > 0) return this.#refuse(asker);
+    const session = this.#sessions.get(asker.nodeId);
+    const isLive = session !== undefined && (await session.responds());
+    asker.send({ kind: 'session_state', ...(isLive && { address: session.remoteAddress }) });
+    asker.channel.end();
   }
 
   #onUnsupported(session: AgentSession, { request }: Unsupported): void {
@@ -336,9 +354,10 @@ export class Dispatcher {
 
   #onSessionMessage(
     session: AgentSession,
-    message: Exclude<AgentMessage, { kind: 'hello' }>,
+    message: Exclude<AgentMessage, { kind: 'hello' | 'session_query' }>,
   ): void {
     const { nodeId, number } = session;
+    session.received++;
     this.#liveness.input({ kind: 'received', nodeId, number });
     if (message.kind === 'registration') {
       session.registration = message.registration;
@@ -348,9 +367,10 @@ export class Dispatcher {
     else void this.#answer(session, message);
   }
 
-  #heartbeatOf(session: AgentSession): { readonly heartbeatMs: number; readonly stale: boolean } {
+  #heartbeatOf(session: AgentSession): Heartbeat {
     const stale = !session.isRegistered || this.#backend.stale?.() === true;
-    return { heartbeatMs: this.#shared.cluster.heartbeatMs, stale };
+    const time = session.timeIfDue(this.#backend.nowMs?.() ?? Date.now());
+    return { heartbeatMs: this.#shared.cluster.heartbeatMs, stale, ...time };
   }
 
   async #onHello(

@@ -26,6 +26,7 @@ import {
   parseManagerMessage,
 } from '../wire/messages.js';
 import { AssignmentsFile } from './assignments-file.js';
+import { ManagerClock } from './manager-clock.js';
 import { TaskReports } from './task-reports.js';
 
 const CONNECT_MS_MAX = 5_000;
@@ -65,6 +66,8 @@ export interface SessionCredentials {
 
 export interface SessionConfig {
   readonly dataDir: string;
+  /** The node's private key; encrypts the saved secrets. */
+  readonly seed: Uint8Array;
   /** Initial addresses; more are learned from the assignments. */
   readonly managers: readonly ControlAddress[];
   /** The manager on this node, if any. */
@@ -76,10 +79,12 @@ export interface SessionConfig {
   /** Called before each connection; may renew the certificate. */
   credentials(remote: ControlAddress): Promise<SessionCredentials>;
   /**
-   * Called after each TLS handshake. Renews this node's certificate if the manager's certificate shows
-   * that the root CA was replaced. True: renewed, connect again.
+   * Called after each TLS handshake. True: connect again, for example because the manager's certificate
+   * showed a new root CA and that of this node was renewed.
    */
   renewedFor?(socket: TLSSocket, remote: ControlAddress): Promise<boolean>;
+  /** Another agent with this node's identity has taken over the session. */
+  onReplaced?(): void;
 }
 
 /** Why the session ended for good. */
@@ -104,6 +109,7 @@ interface Pending {
  * latest assignments. Pending requests are repeated on each new connection; all are idempotent.
  */
 export class Session {
+  readonly clock: ManagerClock;
   readonly #config: SessionConfig;
   readonly #file: AssignmentsFile;
   readonly #prng = new Prng(randomBytes(4).readUInt32LE());
@@ -122,7 +128,7 @@ export class Session {
       for (const listener of this.#reportListeners) listener(reports);
     },
   });
-  /** The assignments are from the disk, where secrets are not saved. */
+  /** The assignments are from the disk, where secrets may be missing. */
   #lacksSecrets = false;
   #tables: AssignmentTables | undefined;
   /** New assignments of which more parts follow. */
@@ -159,7 +165,8 @@ export class Session {
 
   constructor(config: SessionConfig) {
     this.#config = config;
-    this.#file = new AssignmentsFile(config.dataDir, config.log);
+    this.#file = new AssignmentsFile(config.dataDir, config.seed, config.log);
+    this.clock = new ManagerClock(config.log);
   }
 
   /** Loads the saved assignments, then connects in the background. Call once. */
@@ -382,13 +389,15 @@ export class Session {
     });
     this.#number = Math.max(this.#number + 1, Date.now());
     const { era, version } = this.#oldestAccepted();
+    const secrets = [...(this.#tables?.secrets.values() ?? [])];
     this.#send({
       kind: 'hello',
       registration: this.#config.registration(),
       session: this.#number,
       era,
       version,
-      bare: this.#lacksSecrets,
+      // Secrets from an older manager do not say whether they may be saved.
+      bare: this.#lacksSecrets || secrets.some(({ storage }) => storage === undefined),
     });
     this.#timer = setTimeout(() => this.#channel?.destroy(), WELCOME_MS_MAX);
   }
@@ -436,6 +445,7 @@ export class Session {
   }
 
   #handle(message: ManagerMessage): void {
+    if ('nowMs' in message) this.clock.set(message.nowMs);
     switch (message.kind) {
       case 'welcome':
         this.#onHeartbeat(message);
@@ -443,6 +453,8 @@ export class Session {
         break;
       case 'heartbeat':
         this.#onHeartbeat(message);
+        break;
+      case 'session_state':
         break;
       case 'probe':
         this.#send({ kind: 'heartbeat' });
@@ -551,6 +563,7 @@ export class Session {
       if (this.#isOpen) {
         this.#config.log.error({}, 'another agent uses the identity of this node');
         this.#retryMs = REPLACED_RETRY_MS;
+        this.#config.onReplaced?.();
       }
     }
     this.#channel?.destroy();

@@ -82,6 +82,8 @@ export interface ClusterFacts {
   readonly id: ClusterId;
   readonly dataPathPort: number;
   readonly featureLevel?: number;
+  /** Nodes save secrets that have no label of their own for it. */
+  readonly savesSecrets?: boolean;
   readonly heartbeatMs: number;
   readonly rootCaPem: string;
   readonly managers: readonly ControlAddress[];
@@ -107,7 +109,7 @@ export interface AssignmentsChange {
   readonly services?: TableChange<ServiceId, ServiceEntry>;
   readonly attachments?: TableChange<AttachmentId, KeyedAttachment>;
   readonly tasks?: TableChange<TaskId, AssignedTask>;
-  /** Never saved on disk. Agents drop secrets and configs that no task uses. */
+  /** Agents drop secrets and configs that no task uses. */
   readonly secrets?: TableChange<SecretId, AssignedSecret>;
   readonly configs?: TableChange<ConfigId, AssignedConfig>;
 }
@@ -125,6 +127,8 @@ export type AgentMessage =
       /** The agent has restarted and lacks the contents of its secrets. */
       readonly bare: boolean;
     }
+  /** In place of `hello`: asks whether the node has a live session. Answered by `session_state`. */
+  | { readonly kind: 'session_query'; readonly request: number }
   | { readonly kind: 'heartbeat' }
   /** Status of tasks; answered when committed. */
   | { readonly kind: 'status'; readonly request: number; readonly reports: readonly TaskReport[] }
@@ -133,13 +137,22 @@ export type AgentMessage =
   | { readonly kind: 'detach'; readonly request: number; readonly id: AttachmentId }
   | { readonly kind: 'leave'; readonly request: number };
 
+export interface Heartbeat {
+  readonly heartbeatMs: number;
+  readonly stale: boolean;
+  /** The manager's time; sent every few minutes. */
+  readonly nowMs?: number;
+}
+
 export type ManagerMessage =
   /**
    * Accepts the session. `stale`: the manager has no quorum, so its state may be out of date and changes
    * fail; or the session is not registered yet. A second `welcome` follows the registration.
    */
-  | { readonly kind: 'welcome'; readonly heartbeatMs: number; readonly stale: boolean }
-  | { readonly kind: 'heartbeat'; readonly heartbeatMs: number; readonly stale: boolean }
+  | ({ readonly kind: 'welcome' } & Heartbeat)
+  | ({ readonly kind: 'heartbeat' } & Heartbeat)
+  /** `address`: where the session comes from; absent without one. */
+  | { readonly kind: 'session_state'; readonly address?: string }
   | { readonly kind: 'probe' }
   | {
       readonly kind: 'assignments';
@@ -156,6 +169,8 @@ export type ManagerMessage =
       readonly reason: GoodbyeReason;
       /** For `replaced`: number of the newer session. */
       readonly session?: number;
+      /** The manager's time, by which the node's certificate has expired. */
+      readonly nowMs?: number;
     };
 
 /**
@@ -177,6 +192,7 @@ const agentMessageSchema: z.ZodType<AgentMessage> = z.discriminatedUnion('kind',
     version: versionSchema,
     bare: z.boolean().default(false),
   }),
+  z.object({ kind: z.literal('session_query'), request: requestSchema }),
   z.object({ kind: z.literal('heartbeat') }),
   z.object({
     kind: z.literal('status'),
@@ -236,6 +252,7 @@ const changeSchema: z.ZodType<AssignmentsChange> = z.object({
       id: clusterIdSchema,
       dataPathPort: portSchema,
       featureLevel: z.int().min(1).exactOptional(),
+      savesSecrets: z.boolean().exactOptional(),
       heartbeatMs: z.number().positive(),
       rootCaPem: z.string(),
       managers: z.array(controlAddressSchema),
@@ -266,17 +283,16 @@ const changeSchema: z.ZodType<AssignmentsChange> = z.object({
     .exactOptional(),
 });
 
+const heartbeatFields = {
+  heartbeatMs: z.number().positive(),
+  stale: z.boolean(),
+  nowMs: z.number().exactOptional(),
+};
+
 const managerMessageSchema: z.ZodType<ManagerMessage> = z.discriminatedUnion('kind', [
-  z.object({
-    kind: z.literal('welcome'),
-    heartbeatMs: z.number().positive(),
-    stale: z.boolean(),
-  }),
-  z.object({
-    kind: z.literal('heartbeat'),
-    heartbeatMs: z.number().positive(),
-    stale: z.boolean(),
-  }),
+  z.object({ kind: z.literal('welcome'), ...heartbeatFields }),
+  z.object({ kind: z.literal('heartbeat'), ...heartbeatFields }),
+  z.object({ kind: z.literal('session_state'), address: nameSchema.exactOptional() }),
   z.object({ kind: z.literal('probe') }),
   z.object({
     kind: z.literal('assignments'),
@@ -294,6 +310,7 @@ const managerMessageSchema: z.ZodType<ManagerMessage> = z.discriminatedUnion('ki
     kind: z.literal('goodbye'),
     reason: z.enum(['removed', 'replaced', 'behind', 'closing']),
     session: z.int().min(0).exactOptional(),
+    nowMs: z.number().exactOptional(),
   }),
 ]);
 

@@ -1,10 +1,10 @@
 import { assert } from '../../../base/assert.js';
+import { joinPem } from '../../wire/pem.js';
 import type { CaState, RetiredRoot } from '../wire/ca-state.js';
-import { joinPem } from '../wire/pem.js';
 
 /**
  * Time after a rotation in which certificates of the old root CA can still be renewed, for nodes that were
- * offline. As long as for expired certificates.
+ * offline.
  */
 export const RETIRED_ROOT_MS = 366 * 86_400_000;
 /** Retired root CAs to keep; the oldest are dropped. */

@@ -4,14 +4,16 @@ import type { Logger } from '../../../base/logger.js';
 import { Prng } from '../../../base/prng.js';
 import { SwarmError } from '../../../base/swarm-error.js';
 import { Backoff } from '../../core/backoff.js';
+import { describeSkew } from '../../core/clock-skew.js';
+import { digestOf } from '../../io/certificates.js';
 import { ask, connectTls } from '../../io/connect.js';
+import { ManagerExpired } from '../../io/verify-manager.js';
 import type { ControlAddress, NodeRegistration } from '../../wire/model.js';
+import { pemBlocks } from '../../wire/pem.js';
 import { ALPN_CA } from '../../wire/protocol.js';
 import { errorOf } from '../../wire/refusal.js';
 import { type CaReply, type CaRequest, parseCaReply } from '../wire/ca-messages.js';
-import { pemBlocks } from '../wire/pem.js';
 import { type JoinToken, parseJoinToken } from '../wire/token.js';
-import { digestOf } from './certificates.js';
 import { makeIdentity, type NodeIdentity, type SaveOptions, saveIdentity } from './identity.js';
 import { makeRequest } from './keys.js';
 
@@ -132,8 +134,15 @@ async function joinAt(
     request: makeRequest(seed, token.caDigest),
     registration: options.node,
   };
-  const reply = await exchange(await connectTls({ ...common, caPem }), request, options.signal);
-  return accept(reply, seed);
+  const socket = await connectTls({ ...common, caPem }).catch((error) => {
+    if (!(error instanceof ManagerExpired)) throw error;
+    // The time is not authenticated, so it only explains the refusal.
+    const skew = 'nowMs' in first ? describeSkew(Date.now() - first.nowMs) : undefined;
+    if (skew === undefined) throw error;
+    const message = `the manager's certificate appears expired, because ${skew}`;
+    throw new SwarmError({ code: 'SWARM_INVALID' }, message);
+  });
+  return accept(await exchange(socket, request, options.signal), seed);
 }
 
 export interface RenewOptions extends SaveOptions {

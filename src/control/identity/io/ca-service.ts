@@ -3,17 +3,17 @@ import type { TLSSocket } from 'node:tls';
 import type { Logger } from '../../../base/logger.js';
 import { SwarmError } from '../../../base/swarm-error.js';
 import type { ClusterId, NodeId, NodeRole } from '../../../base/swarm-model.js';
+import { digestsOf } from '../../io/certificates.js';
 import { Channel } from '../../io/channel.js';
 import type { ControlAddress, NodeRegistration } from '../../wire/model.js';
+import { joinPem } from '../../wire/pem.js';
 import { refusalOf } from '../../wire/refusal.js';
 import { graceRoots, trustBundle } from '../core/ca-state.js';
 import { peerIdOf } from '../core/peer-id.js';
 import { RecentKeys } from '../core/recent-keys.js';
 import { type CaReply, type CaRequest, parseCaRequest } from '../wire/ca-messages.js';
 import type { CaState } from '../wire/ca-state.js';
-import { joinPem } from '../wire/pem.js';
 import type { IssuedCertificate } from './authority.js';
-import { digestsOf } from './certificates.js';
 import { checkRequest } from './keys.js';
 import { authorizePeer, type PeerRefusal } from './peer-authorizer.js';
 
@@ -24,8 +24,6 @@ const CONVERSATIONS_MAX = 1_024;
 const CONVERSATIONS_PER_ADDRESS_MAX = 128;
 /** The registration of a joining node is the largest request. */
 const REQUEST_BYTES_MAX = 262_144;
-/** Time after its expiry in which a certificate can still be renewed, for nodes that were offline. */
-const EXPIRED_GRACE_MS = 366 * 86_400_000;
 /** Refusals that are remembered, to log each once. */
 const LOGGED_MAX = 1_024;
 
@@ -211,7 +209,8 @@ export class CaServer {
 
   async #reply(request: CaRequest, socket: TLSSocket, remoteAddress: string): Promise<CaReply> {
     try {
-      if (request.kind === 'ca_get') return { kind: 'ca', caPem: trustBundle(this.#backend.ca()) };
+      if (request.kind === 'ca_get')
+        return { kind: 'ca', caPem: trustBundle(this.#backend.ca()), nowMs: this.#backend.nowMs() };
       if (request.kind === 'join') return await this.#join(request, remoteAddress);
       return await this.#renew(request, socket);
     } catch (error) {
@@ -262,7 +261,7 @@ export class CaServer {
   }
 
   /**
-   * The old certificate authenticates the node, also for a while after its expiry or the retirement of its root
+   * The old certificate authenticates the node, also after its expiry and for a while after the retirement of its root
    * CA. This is safe because the key must match the one in the store: a stolen retired root CA is not enough to
    * obtain a certificate.
    */
@@ -280,7 +279,7 @@ export class CaServer {
       trust,
       clusterId,
       isRemoved: (node) => backend.isRemoved(node),
-      nowMs: nowMs - EXPIRED_GRACE_MS,
+      nowMs: Number.NEGATIVE_INFINITY,
     });
     if (!('ok' in peer)) throw refusedPeer(peer.refused, peer.node?.nodeId);
     const { nodeId, publicKey } = peer.ok;

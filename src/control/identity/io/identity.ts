@@ -1,15 +1,15 @@
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { ClusterId, NodeId, NodeRole } from '../../../base/swarm-model.js';
-import { makePrivateFolder, readFileIfAny, writeFileAtomic } from '../../io/files.js';
-import { peerIdOf } from '../core/peer-id.js';
 import {
   type CertifiedNode,
   certificatesOf,
   type IssuerFacts,
   publicKeyOf,
   readNodeCertificate,
-} from './certificates.js';
+} from '../../io/certificates.js';
+import { makePrivateFolder, readFileIfAny, writeFileAtomic } from '../../io/files.js';
+import { peerIdOf } from '../core/peer-id.js';
 import { privateKeyOf, rawPublicKeyOf } from './keys.js';
 
 const SEED_BYTES = 32;

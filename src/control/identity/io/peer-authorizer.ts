@@ -1,13 +1,13 @@
 import type { Logger } from '../../../base/logger.js';
 import type { ClusterId, NodeId, NodeRole } from '../../../base/swarm-model.js';
-import { RecentKeys } from '../core/recent-keys.js';
 import {
   type CertifiedNode,
   certificatesOf,
   readNodeCertificate,
   type ShowsCertificate,
   shownBy,
-} from './certificates.js';
+} from '../../io/certificates.js';
+import { RecentKeys } from '../core/recent-keys.js';
 import type { NodeIdentity } from './identity.js';
 
 /** Rejected peers that are remembered, to log each once. */

@@ -32,7 +32,7 @@ export type CaRequest =
 
 export type CaReply =
   /** All root CAs of the swarm; a joining node trusts the one that its token names. */
-  | { readonly kind: 'ca'; readonly caPem: string }
+  | { readonly kind: 'ca'; readonly caPem: string; readonly nowMs?: number }
   | {
       readonly kind: 'certificate';
       readonly nodeId: NodeId;
@@ -70,7 +70,7 @@ const caRequestSchema: z.ZodType<CaRequest> = z.union([
 ]);
 
 const caReplySchema: z.ZodType<CaReply> = z.union([
-  z.object({ kind: z.literal('ca'), caPem: pemSchema }),
+  z.object({ kind: z.literal('ca'), caPem: pemSchema, nowMs: z.number().exactOptional() }),
   z.object({
     kind: z.literal('certificate'),
     nodeId: nodeIdSchema,

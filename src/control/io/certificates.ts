@@ -1,8 +1,8 @@
 import { createHash, X509Certificate } from 'node:crypto';
-import type { ClusterId, NodeId, NodeRole } from '../../../base/swarm-model.js';
-import { MANAGER_NAME, WORKER_NAME } from '../../wire/protocol.js';
+import type { ClusterId, NodeId, NodeRole } from '../../base/swarm-model.js';
 import { issuerNameOf } from '../wire/der.js';
 import { pemBlocks } from '../wire/pem.js';
+import { MANAGER_NAME, WORKER_NAME } from '../wire/protocol.js';
 
 /** Intermediates used per chain. */
 const INTERMEDIATES_MAX = 8;

@@ -1,0 +1,31 @@
+import type { Logger } from '../../../base/logger.js';
+import { describeSkew } from '../../core/clock-skew.js';
+
+/** The time of the managers, by which certificates expire. Setting this node's clock does not affect it. */
+export class ManagerClock {
+  readonly #log: Logger;
+  /** The manager's time minus the monotonic time. */
+  #originMs: number | undefined;
+  #logged: string | undefined;
+
+  constructor(log: Logger) {
+    this.#log = log;
+  }
+
+  set(nowMs: number): void {
+    this.#originMs = nowMs - performance.now();
+    const { problem } = this;
+    if (problem !== undefined && problem !== this.#logged)
+      this.#log.warn({ problem }, 'clock skew detected');
+    this.#logged = problem;
+  }
+
+  /** This node's time until a manager has sent its own. */
+  nowMs(): number {
+    return this.#originMs === undefined ? Date.now() : this.#originMs + performance.now();
+  }
+
+  get problem(): string | undefined {
+    return describeSkew(Date.now() - this.nowMs());
+  }
+}

@@ -1,0 +1,31 @@
+import { ask, connectTls } from '../../io/connect.js';
+import type { ControlAddress } from '../../wire/model.js';
+import { ALPN_DISPATCH } from '../../wire/protocol.js';
+import { type AgentMessage, parseManagerMessage } from '../wire/messages.js';
+import type { SessionCredentials } from './session.js';
+
+/** Delays the start of a node that boots while it is cut off. */
+const CONNECT_MS_MAX = 2_000;
+const ANSWER_MS_MAX = 5_000;
+
+/**
+ * Asks all managers whether this node has a live session. Call while this agent has none.
+ *
+ * @returns The address that the session comes from.
+ */
+export async function findOtherAgent(
+  managers: readonly ControlAddress[],
+  { keyPem, certPem, caPem }: SessionCredentials,
+): Promise<string | undefined> {
+  const options = { alpn: ALPN_DISPATCH, keyPem, certPem, caPem, timeoutMs: CONNECT_MS_MAX };
+  const query: AgentMessage = { kind: 'session_query', request: 0 };
+  const replies = await Promise.all(
+    managers.map((remote) =>
+      connectTls({ remote, ...options })
+        .then((socket) => ask(socket, query, ANSWER_MS_MAX))
+        .then(parseManagerMessage, () => undefined),
+    ),
+  );
+  const answers = replies.filter((reply) => reply?.kind === 'session_state');
+  return answers.find(({ address }) => address !== undefined)?.address;
+}

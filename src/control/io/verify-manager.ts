@@ -1,0 +1,29 @@
+import type { TLSSocket } from 'node:tls';
+import { readPeerCertificate } from './certificates.js';
+
+/** The manager's certificate is genuine, but has expired by this node's clock. */
+export class ManagerExpired extends Error {}
+
+/**
+ * Why the server of a TLS connection is not accepted as a manager; `undefined` if it is.
+ *
+ * A certificate that is not valid yet is accepted, as in `authorizePeer`. An expired one is not: it may be that of
+ * a former manager.
+ */
+export function verifyManager(socket: TLSSocket, caPem: string): Error | undefined {
+  if (socket.authorized) return undefined;
+  const code = String(socket.authorizationError);
+  // OpenSSL reports only the last of several errors, so signatures and role are verified again.
+  const isTimeError = code === 'CERT_NOT_YET_VALID' || code === 'CERT_HAS_EXPIRED';
+  const peer = isTimeError ? readPeerCertificate(socket, caPem) : undefined;
+  if (peer?.role !== 'manager')
+    return Object.assign(
+      new Error(`the certificate is not that of a manager of this swarm (${code})`),
+      { code },
+    );
+  if (code === 'CERT_NOT_YET_VALID' && Date.now() < peer.expiresAtMs) return undefined;
+  const day = (atMs: number) => new Date(atMs).toISOString().slice(0, 10);
+  return new ManagerExpired(
+    `the manager's certificate has expired: it ends on ${day(peer.expiresAtMs)}, and the clock of this node shows ${day(Date.now())}: synchronize both clocks with NTP`,
+  );
+}
