@@ -322,6 +322,14 @@ export const NATIVE = [
     variants: [['-static'], []],
     fallback: 'the agent will use its portable supervisor (more memory per task)',
   },
+  {
+    folder: 'src/agent/bench/native',
+    output: 'shoal-load',
+    what: 'the load generator',
+    flags: ['-O2', '-pthread'],
+    variants: [['-pthread']],
+    fallback: "'shoal bench' cannot measure this node",
+  },
 ];
 
 /**

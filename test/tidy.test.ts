@@ -126,7 +126,7 @@ const AGENT_LEVELS = [
   ['network', 'peers'],
   ['tasks'],
   ['swarm'],
-  ['api', 'metrics'],
+  ['api', 'bench', 'metrics'],
   [''],
 ] as const;
 

@@ -1,3 +1,7 @@
+import { quantileOf } from '../../src/base/quantile.js';
+
+export { quantileOf };
+
 /** Median and spread of a metric over the rounds of a run. */
 export interface Figure {
   readonly median: number;
@@ -15,10 +19,6 @@ export function figureOf(samples: readonly number[]): Figure | undefined {
   const median = sorted.length % 2 === 1 ? upper : (upper + (sorted[middle - 1] as number)) / 2;
   return { median, min: sorted[0] as number, max: sorted[sorted.length - 1] as number, samples };
 }
-
-/** @param sorted Ascending. @param share 0 to 1. @returns 0 without values. */
-export const quantileOf = (sorted: readonly number[], share: number): number =>
-  sorted[Math.floor((sorted.length - 1) * share)] ?? 0;
 
 export interface Rate {
   readonly perSecond: number;

@@ -11,6 +11,7 @@ import { EngineNetworks } from './api/container-networks.js';
 import { createContainerBackend } from './api/containers.js';
 import { swarmNodes } from './api/swarm-nodes.js';
 import { openTcpListeners, tcpWarnings } from './api/tcp-listeners.js';
+import { benchRoutes } from './bench/routes.js';
 import type { AgentConfig } from './host/config.js';
 import { explainDataDirError, lockDataDir } from './host/data-dir.js';
 import { Engine } from './host/engine.js';
@@ -133,6 +134,7 @@ async function runLocked(config: AgentConfig, load: () => AgentConfig): Promise<
       log: log.child({ part: 'api' }),
       containers: createContainerBackend(node, engine, hostRuntime, networks),
       nodes: swarmNodes(node),
+      routes: [...benchRoutes(node)],
     },
   );
   let stopRenewal = () => {};

@@ -17,6 +17,7 @@ export { type ApiConfig, type ApiDependencies, ApiServer, type ApiStats } from '
 export type { TcpListener, TlsMaterial } from './io/tcp.js';
 export type { Upstream } from './io/upstream.js';
 export { ApiError, type ApiErrorDetail, attachRefusal } from './wire/errors.js';
+export { read as readBody } from './wire/fields.js';
 export type { HostContainer } from './wire/host-container-json.js';
 export type {
   AttachRequest,

@@ -1,4 +1,5 @@
 import { type IncomingMessage, type OutgoingHttpHeaders, request } from 'node:http';
+import { createInterface } from 'node:readline';
 import type { Writable } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
 import { CliError, usage } from './error.js';
@@ -118,6 +119,49 @@ export class AgentClient {
       outgoing.on('timeout', () => outgoing.destroy(this.#timeoutError()));
       outgoing.on('error', (error) => reject(this.#unreachable(error)));
       outgoing.end();
+    });
+  }
+
+  /**
+   * Posts a request whose response stays open after its first line, until the client's signal aborts.
+   *
+   * @param onClose Called when a successful response ends.
+   * @returns The first line, as `call` does.
+   */
+  hold(path: string, body: unknown, onClose: () => void): Promise<unknown> {
+    return new Promise((resolve, reject) => {
+      const outgoing = request({
+        socketPath: this.#socketPath,
+        method: 'POST',
+        path,
+        headers: { host: 'shoal', connection: 'close', 'content-type': 'application/json' },
+        timeout: this.#timeoutMs,
+        signal: this.#signal,
+      });
+      const fail = (error: Error) => reject(this.#unreachable(error));
+      outgoing.on('response', (response) => {
+        const { statusCode: status = 500 } = response;
+        if (status >= 400) {
+          textOf(response).then(
+            (text) => reject(this.#refused(status, parseBody(text), path)),
+            fail,
+          );
+          return;
+        }
+        response.once('close', () => {
+          fail(new Error('empty response'));
+          onClose();
+        });
+        createInterface(response)
+          .on('error', fail)
+          .once('line', (line) => {
+            outgoing.setTimeout(0);
+            resolve(parseBody(line));
+          });
+      });
+      outgoing.on('timeout', () => outgoing.destroy(this.#timeoutError()));
+      outgoing.on('error', fail);
+      outgoing.end(JSON.stringify(body));
     });
   }
 

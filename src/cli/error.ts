@@ -9,6 +9,8 @@ export type CliErrorDetail =
   | { readonly code: 'CLI_REFUSED'; readonly status: number; readonly refusal: string | undefined }
   /** `shoal run` failed before the command could start. */
   | { readonly code: 'CLI_RUN_FAILED' }
+  /** `shoal bench` cannot measure, or ended early. */
+  | { readonly code: 'CLI_BENCH_FAILED' }
   /** An external program failed or is not installed. */
   | { readonly code: 'CLI_TOOL_FAILED'; readonly tool: string }
   /** The lab is not in the state that the command requires. */

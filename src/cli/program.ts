@@ -3,7 +3,7 @@ import { AssertionFailed } from '../base/assert.js';
 import { AgentError } from '../base/error.js';
 import { SUPPORTED_LEVEL } from '../base/feature-level.js';
 import { BUILD_INFO } from '../base/io/build-info.js';
-import { addBenchCommands } from './bench.js';
+import { addBenchCommands } from './bench/command.js';
 import { addCertificateCommand } from './certificate.js';
 import { EXIT_BUG, EXIT_FAILURE, EXIT_OK, EXIT_USAGE, exitCodeOf } from './error.js';
 import { clientOf, SOCKET_FLAG } from './flags.js';

@@ -161,11 +161,11 @@ function BarsView({ bars }: Bars) {
   return (
     <table class="bars">
       <tbody>
-        {bars.map(({ name, value, samples }, i) => (
+        {bars.map(({ name, value, samples, isReference }, i) => (
           <tr key={i}>
             <th scope="row">{printable(name)}</th>
             <td class="bar">
-              <div style={{ width: shareOf(value) }} />
+              <div class={isReference ? 'reference' : undefined} style={{ width: shareOf(value) }} />
               {samples?.map((sample, j) => (
                 <i key={j} style={{ left: shareOf(sample) }} title={formatNumber(sample)} />
               ))}

@@ -49,6 +49,8 @@ export interface Bars extends Chart {
   readonly bars: readonly {
     readonly name: string;
     readonly value: number;
+    /** Drawn in grey: a baseline. */
+    readonly isReference?: boolean;
     /** Drawn as marks on the bar. */
     readonly samples?: readonly number[];
   }[];

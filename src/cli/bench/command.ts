@@ -1,8 +1,9 @@
 import { existsSync } from 'node:fs';
 import type { Command } from 'commander';
-import { builtProgram } from '../base/io/package-root.js';
-import { CliError } from './error.js';
-import { runForeground } from './foreground.js';
+import { builtProgram } from '../../base/io/package-root.js';
+import { CliError } from '../error.js';
+import { runForeground } from '../foreground.js';
+import { addSwarmBenches } from './flags.js';
 
 const BENCHES: Readonly<Record<string, string>> = {
   overlay: 'Compare overlay throughput, packet rate and latency with the kernel',
@@ -12,9 +13,11 @@ const BENCHES: Readonly<Record<string, string>> = {
   raft: 'Compare writes, failover and snapshot installation of the raft log with etcd',
 };
 
-/** Declares `shoal bench …`: separate programs that receive the remaining arguments unchanged. */
+/** Declares `shoal bench …`. Those of `BENCHES` are separate programs that receive the remaining arguments unchanged. */
 export function addBenchCommands(program: Command, setExitCode: (code: number) => void): void {
   const bench = program.command('bench').description('Run benchmarks against a baseline');
+  addSwarmBenches(bench.commandsGroup('On the running swarm:'), setExitCode);
+  bench.commandsGroup('In a lab on this machine, from a source checkout:');
   for (const [name, description] of Object.entries(BENCHES)) {
     bench
       .command(name)

@@ -1,0 +1,103 @@
+// The receiving end of trials: one port, for TCP and UDP.
+#include <thread>
+
+#include "load.h"
+
+namespace shoal {
+namespace {
+
+/// Connections served at once; more wait in the listen queue.
+constexpr int CONNECTIONS_MAX = 64;
+
+void sink(int fd, uint64_t key, uint64_t warm_up, uint64_t duration) {
+  char chunk[CHUNK_BYTES];
+  const int64_t started = now();
+  uint64_t bytes = 0, from = 0;
+  bool has_replied = false;
+  // Reads until the client closes: closing with unread data would reset the connection, and lose the reply.
+  for (ssize_t size; (size = read(fd, chunk, sizeof(chunk))) > 0;) {
+    const uint64_t age = now() - started;
+    if (age <= warm_up) from = age;
+    else bytes += size;
+    if (age < warm_up + duration || has_replied) continue;
+    has_replied = send_message(fd, Message(key, SINK, bytes, age - from));
+  }
+}
+
+void serve_connections(int listener, uint64_t key) {
+  for (;;) {
+    int fd = accept(listener, nullptr, nullptr);
+    if (fd < 0 && errno == EMFILE) fail("accept");
+    if (fd < 0) continue;
+    for (Message message; receive_message(fd, message);) {
+      if (message.is(key, SINK)) sink(fd, key, message.first(), message.second());
+      if (!message.is(key, ECHO) || !send_message(fd, message)) break;
+    }
+    close(fd);
+  }
+}
+
+[[noreturn]] void serve_datagrams(int fd, uint64_t key) {
+  Message messages[BATCH];
+  Address senders[BATCH];
+  iovec parts[BATCH];
+  mmsghdr headers[BATCH] = {};
+  for (int i = 0; i < BATCH; i++) {
+    parts[i] = {&messages[i], sizeof(Message)};
+    headers[i].msg_hdr.msg_iov = &parts[i];
+    headers[i].msg_hdr.msg_iovlen = 1;
+    headers[i].msg_hdr.msg_name = &senders[i];
+    headers[i].msg_hdr.msg_namelen = sizeof(Address);
+  }
+  struct {
+    uint64_t id, count;
+    int64_t first_at, last_at;
+  } flood = {};
+  for (;;) {
+    const int count = recvmmsg(fd, headers, BATCH, MSG_WAITFORONE, nullptr);
+    const int64_t at = now();
+    for (int i = 0; i < count; i++) {
+      Message &message = messages[i];
+      if (headers[i].msg_len != sizeof(Message)) continue;
+      if (message.is(key, FLOOD)) {
+        if (flood.id != message.first()) flood = {message.first(), 0, at, at};
+        flood.count++;
+        flood.last_at = at;
+        continue;
+      }
+      if (message.is(key, FLOOD_COUNT)) {
+        const uint64_t received = flood.id == message.first() ? flood.count : 0;
+        message = Message(key, FLOOD_COUNT, received, flood.last_at - flood.first_at);
+      } else if (!message.is(key, ECHO)) {
+        continue;
+      }
+      sendto(fd, &message, sizeof(message), 0, &senders[i].any, headers[i].msg_hdr.msg_namelen);
+    }
+  }
+}
+
+int bound_socket(Address address, int type) {
+  int fd = open_socket(address, type);
+  if (type == SOCK_STREAM) set_option(fd, SOL_SOCKET, SO_REUSEADDR, 1);
+  if (bind(fd, &address.any, sizeof(address)) == 0) return fd;
+  if (errno != EADDRNOTAVAIL) fail("bind");
+  // Behind a NAT, the advertised address is not one of this host.
+  if (address.any.sa_family == AF_INET) address.v4.sin_addr = {};
+  else address.v6.sin6_addr = in6addr_any;
+  if (bind(fd, &address.any, sizeof(address)) != 0) fail("bind");
+  return fd;
+}
+
+}  // namespace
+
+void serve(uint64_t key, Address address) {
+  const int listener = bound_socket(address, SOCK_STREAM);
+  const int datagrams = bound_socket(address, SOCK_DGRAM);
+  if (listen(listener, SOMAXCONN) != 0) fail("listen");
+  for (int i = 0; i < CONNECTIONS_MAX; i++) std::thread(serve_connections, listener, key).detach();
+  puts("listening");
+  fflush(stdout);
+  serve_datagrams(datagrams, key);
+}
+
+}  // namespace shoal

@@ -1,0 +1,79 @@
+import { usage } from '../error.js';
+import type { Bench, Metric, Unit } from './metrics.js';
+import { formatQuantity, parseQuantity } from './quantities.js';
+import { labelOf, percentOf, type Row } from './result.js';
+
+const COMPARISONS: Readonly<Record<string, (value: number, limit: number) => boolean>> = {
+  '>=': (value, limit) => value >= limit,
+  '<=': (value, limit) => value <= limit,
+  '>': (value, limit) => value > limit,
+  '<': (value, limit) => value < limit,
+  '=': (value, limit) => value === limit,
+  '==': (value, limit) => value === limit,
+};
+const EXAMPLES: Readonly<Record<Unit, string>> = {
+  'bit/s': '5Gbit',
+  '/s': '20k',
+  bytes: '1450',
+  ms: '2ms',
+  '%': '0.1%',
+};
+
+export interface Expectation {
+  readonly text: string;
+  readonly metric: Metric;
+  /** The value is a percentage of the baseline. */
+  readonly isRelative: boolean;
+  holds(value: number): boolean;
+}
+
+export interface Verdict {
+  readonly condition: string;
+  /** Rows that do not meet it, with their values. */
+  readonly failures: readonly string[];
+}
+
+/** Parses `tcp1>=5Gbit,p99<=2ms,tcp4>=90%`. @throws CliError CLI_USAGE */
+export function parseExpectations(list: string, bench: Bench): Expectation[] {
+  return list
+    .replace(/,\s*$/, '')
+    .split(',')
+    .map((part) => {
+      const text = part.trim();
+      const [, name = '', operator = '', quantity = ''] =
+        /^([\w-]+)\s*([<>=]+)\s*(.*)$/.exec(text) ?? [];
+      const compare = COMPARISONS[operator];
+      if (compare === undefined)
+        throw usage(
+          `--expect takes conditions in quotes, such as "${bench.expect}", not '${text}'`,
+        );
+      const metric = bench.metrics.find((one) => one.name === name.toLowerCase());
+      if (metric === undefined)
+        throw usage(
+          `--expect: unknown metric '${name}': use ${bench.metrics.map((one) => one.name).join(', ')}`,
+        );
+      const isRelative = bench.paths !== undefined && metric.unit !== '%' && quantity.endsWith('%');
+      const limit = parseQuantity(quantity, isRelative ? '%' : metric.unit);
+      if (limit === undefined)
+        throw usage(
+          `--expect: ${name} takes a value such as ${EXAMPLES[metric.unit]}, not '${quantity}'`,
+        );
+      return { text, metric, isRelative, holds: (value) => compare(value, limit) };
+    });
+}
+
+/** A value that was not measured fails. */
+export function judge(
+  { text, metric, isRelative, holds }: Expectation,
+  rows: readonly Row[],
+): Verdict {
+  const failures = rows.flatMap((row) => {
+    const own = row.values[metric.name];
+    const value = isRelative ? percentOf(own, row.baseline?.values[metric.name]) : own;
+    if (value === undefined) return `${labelOf(row)} not measured`;
+    return holds(value)
+      ? []
+      : `${labelOf(row)} ${formatQuantity(value, isRelative ? '%' : metric.unit)}`;
+  });
+  return { condition: text, failures };
+}

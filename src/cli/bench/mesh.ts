@@ -1,0 +1,137 @@
+import { usage } from '../error.js';
+import { SwarmApi } from '../swarm-api.js';
+import type { BenchNode } from './nodes.js';
+import { type Figures, failedPercent, setLatency } from './result.js';
+import { type Endpoint, type Session, warmUpMsOf } from './session.js';
+
+/** A flood has no congestion control and needs no slow start, so it is kept short. */
+const FLOOD_SHARE = 0.25;
+
+/** The overlay or the underlay from one node to another. */
+interface Path {
+  readonly from: Endpoint;
+  readonly to: Endpoint;
+  readonly figures: Figures;
+}
+
+/** Groups pairs into rounds of at most `size`, in which no node occurs twice. */
+export function roundsOf<Pair extends { readonly from: unknown; readonly to: unknown }>(
+  pairs: readonly Pair[],
+  size: number,
+): Pair[][] {
+  const rounds: { pairs: Pair[]; busy: Set<unknown> }[] = [];
+  for (const pair of pairs) {
+    const round = rounds.find(
+      ({ pairs, busy }) => pairs.length < size && !busy.has(pair.from) && !busy.has(pair.to),
+    ) ?? { pairs: [] as Pair[], busy: new Set() };
+    if (round.pairs.push(pair) === 1) rounds.push(round);
+    round.busy.add(pair.from).add(pair.to);
+  }
+  return rounds.map((round) => round.pairs);
+}
+
+export async function benchMesh(session: Session, nodes: readonly BenchNode[]): Promise<void> {
+  const { durationMs, parallel } = session.settings;
+  const network = await networkOf(session);
+  const [overlay, underlay] = await Promise.all([
+    session.openEndpoints(nodes, network),
+    session.openEndpoints(nodes),
+  ]);
+  const pairs = nodes.flatMap((from, i) =>
+    nodes.flatMap((to, j) => {
+      if (i === j) return [];
+      const row = session.addRow(from, to);
+      const paths: Path[] = [
+        { from: overlay[i]!, to: overlay[j]!, figures: row },
+        { from: underlay[i]!, to: underlay[j]!, figures: row.baseline! },
+      ];
+      return { from, to, paths };
+    }),
+  );
+  const idleRounds = roundsOf(pairs, nodes.length);
+  const rounds = roundsOf(pairs, parallel);
+  const pathsOf = (some: typeof pairs) =>
+    some.flatMap(({ paths }) => paths).filter(({ figures }) => figures.problem === undefined);
+  const streamsMs = (paths: readonly Path[]) =>
+    paths.reduce((sum, path) => sum + 2 * (warmUpOf(session, path) + durationMs), 0);
+  const loadedMs = (from: number) =>
+    rounds
+      .slice(from)
+      .reduce(
+        (sum, round) =>
+          sum + streamsMs(pathsOf(round)) / round.length + 2 * FLOOD_SHARE * durationMs,
+        0,
+      );
+  session.needsTime(
+    idleRounds.length * durationMs + loadedMs(0),
+    'use --parallel, fewer --nodes or --seconds',
+  );
+
+  for (const [i, round] of idleRounds.entries()) {
+    session.progress(`latency, loss and MTU, ${i + 1} of ${idleRounds.length}`);
+    await Promise.all(
+      pathsOf(round).map((path) => session.attempt(path.figures, () => measureIdle(session, path))),
+    );
+  }
+  const working = pathsOf(pairs);
+  // The nearest pair is likely the fastest.
+  const [nearest] = working.toSorted(
+    (a, b) => (a.figures.values['p50'] ?? 0) - (b.figures.values['p50'] ?? 0),
+  );
+  if (nearest === undefined) return;
+  await session.planVolume(streamsMs(working), nearest.from, nearest.to);
+  for (const [i, round] of rounds.entries()) {
+    const names = round.map(({ from, to }) => `${from.name} → ${to.name}`).join(', ');
+    session.progress(
+      `throughput, ${i + 1} of ${rounds.length}, about ${Math.ceil(loadedMs(i) / 1000)} s left: ${names}`,
+    );
+    await Promise.all(
+      round.map(async ({ paths }) => {
+        for (const path of paths)
+          await session.attempt(path.figures, () => measureLoaded(session, path));
+      }),
+    );
+  }
+}
+
+async function networkOf(session: Session): Promise<string> {
+  const { network: name } = session.settings;
+  if (name === undefined) return session.createNetwork();
+  const network = await new SwarmApi(session.client).network(name);
+  if (network?.Scope !== 'swarm')
+    throw usage(`--network: no overlay network '${name}': see 'shoal network ls'`);
+  return network.Id;
+}
+
+const warmUpOf = ({ settings }: Session, { figures }: Path) =>
+  warmUpMsOf(settings.durationMs, figures.values['p50']);
+
+async function measureIdle(session: Session, { from, to, figures }: Path): Promise<void> {
+  const pings = await session.trial('ping', from, to);
+  setLatency(figures, 'idle', pings);
+  figures.values['loss'] = failedPercent(pings);
+  figures.values['mtu'] = (await session.trial('mtu', from, to)).value;
+}
+
+async function measureLoaded(session: Session, path: Path): Promise<void> {
+  const { from, to, figures } = path;
+  const { durationMs } = session.settings;
+  const warmUpMs = warmUpOf(session, path);
+  const stream = (streams: number) => session.trial('stream', from, to, { warmUpMs, streams });
+  figures.values['tcp1'] = (
+    await session.volume.send(warmUpMs + durationMs, () => stream(1))
+  ).value;
+  await session.volume.send(warmUpMs + durationMs, async () => {
+    const [streams, pings] = await Promise.all([
+      stream(4),
+      session.trial('ping', from, to, { warmUpMs }),
+    ]);
+    figures.values['tcp4'] = streams.value;
+    setLatency(figures, 'loaded', pings);
+    return streams;
+  });
+  const flood = await session.trial('flood', from, to, {
+    durationMs: Math.ceil(FLOOD_SHARE * durationMs),
+  });
+  figures.values['pps'] = flood.value;
+}

@@ -1,0 +1,90 @@
+import { z } from 'zod';
+import { distribution, type TrialResult } from '../../agent/bench/protocol.js';
+import { parseJson } from '../../base/json.js';
+import { quantileOf } from '../../base/quantile.js';
+import { readText } from '../compose/read-text.js';
+import { usage } from '../error.js';
+import { BENCH_NAMES, type BenchName } from './metrics.js';
+
+export const RESULT_FORMAT = 1;
+const FILE_BYTES_MAX = 64 << 20;
+
+const figures = z.object({
+  /** By the names of metrics, in their units. */
+  values: z.record(z.string(), z.number().optional()),
+  /** By the kind of load. */
+  latencies: z.record(z.string(), distribution),
+  /** Why values are missing. */
+  problem: z.string().optional(),
+});
+
+const row = figures.extend({
+  from: z.string(),
+  to: z.string().optional(),
+  baseline: figures.optional(),
+});
+
+/** What `--json` writes and `--compare` reads. */
+const result = z.object({
+  format: z.literal(RESULT_FORMAT),
+  bench: z.enum(BENCH_NAMES),
+  version: z.string(),
+  startedAt: z.string(),
+  tookMs: z.number(),
+  settings: z.looseObject({
+    durationMs: z.number(),
+    bitsPerSecond: z.number(),
+    parallel: z.number(),
+    network: z.string().optional(),
+  }),
+  /** Packet drivers by node. */
+  drivers: z.record(z.string(), z.string()),
+  rows: z.array(row),
+  notes: z.array(z.string()),
+  /** Why the run ended early. */
+  stoppedBy: z.string().optional(),
+});
+
+export type Figures = z.infer<typeof figures>;
+export type Row = z.infer<typeof row>;
+export type Result = z.infer<typeof result>;
+
+export const noFigures = (): Figures => ({ values: {}, latencies: {} });
+
+export const labelOf = ({ from, to }: Row): string => (to === undefined ? from : `${from} → ${to}`);
+
+/** Sets `p50` and `p99`, or for another load than `idle` for example `loaded-p50`. */
+export function setLatency(figures: Figures, load: string, { latency }: TrialResult): void {
+  if (latency === undefined) return;
+  const prefix = load === 'idle' ? '' : `${load}-`;
+  figures.latencies[load] = latency;
+  figures.values[`${prefix}p50`] = latency.p50;
+  figures.values[`${prefix}p99`] = latency.p99;
+}
+
+export function failedPercent(...trials: readonly TrialResult[]): number {
+  const sum = (key: 'done' | 'failed') => trials.reduce((total, trial) => total + trial[key], 0);
+  return (100 * sum('failed')) / (sum('done') + sum('failed') || 1);
+}
+
+/** A quantile of the values that exist; by default the median. */
+export function quantile(values: readonly (number | undefined)[], share = 0.5): number | undefined {
+  const sorted = values.filter((value) => value !== undefined).sort((a, b) => a - b);
+  return sorted.length === 0 ? undefined : quantileOf(sorted, share);
+}
+
+/** `undefined` unless both exist and `whole` is not 0. */
+export const percentOf = (part: number | undefined, whole: number | undefined) =>
+  part === undefined || !whole ? undefined : (100 * part) / whole;
+
+/** @throws CliError unless the file has a result of `bench`. */
+export function readResult(path: string, bench: BenchName): Result {
+  const json = parseJson(readText(path, FILE_BYTES_MAX, false));
+  if (z.object({ format: z.int().gt(RESULT_FORMAT) }).safeParse(json).success)
+    throw usage(`${path} was written by a newer version of shoal: upgrade this one`);
+  const { data } = result.safeParse(json);
+  if (data?.bench === bench) return data;
+  throw usage(
+    `${path} is no result of this benchmark: give --compare a file from 'shoal bench ${bench} --json'`,
+  );
+}
