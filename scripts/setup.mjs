@@ -131,9 +131,12 @@ export function bundleInto(outdir) {
   const { buildSync } = createRequire(import.meta.url)('esbuild');
   const { metafile } = buildSync({
     absWorkingDir: join(root, 'dist'),
-    entryPoints: ['main.js', 'agent/network/dataplane-worker.js', 'gossip/io/swim-worker.js'].map(
-      (path) => join('src', path),
-    ),
+    entryPoints: [
+      'main.js',
+      'agent/network/dataplane-worker.js',
+      'agent/network/proxy/shoal-proxy.js',
+      'gossip/io/swim-worker.js',
+    ].map((path) => join('src', path)),
     entryNames: '[name]',
     chunkNames: 'chunk-[hash]',
     outdir,
@@ -177,6 +180,10 @@ function bundle() {
   } catch (error) {
     report(`cannot bundle dist/main.js, so commands start slower: ${messageOf(error)}`);
     writeFileSync(main, "import './src/main.js';\n");
+    writeFileSync(
+      join(root, 'dist/shoal-proxy.js'),
+      "import './src/agent/network/proxy/shoal-proxy.js';\n",
+    );
   }
   // A running agent may still load chunks of its own build: delete only those older than a day.
   const oldest = Date.now() - 24 * 60 * 60 * 1000;

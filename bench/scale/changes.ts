@@ -166,7 +166,9 @@ export class SimulatedNode {
           vtep.apply(structuredClone(update));
         },
       },
-      names: { set: ignore, reloadUpstreams: ignore },
+      inherited: () => new Map(),
+      nameServersOf: () => [],
+      proxy: { set: (...change) => JSON.stringify(change) },
       ingress: {
         tasks,
         update: ignore,

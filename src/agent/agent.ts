@@ -113,7 +113,10 @@ async function runLocked(config: AgentConfig, load: () => AgentConfig): Promise<
     node,
     classic: classicCommands(classic),
     reload: () => reloader.reload(),
-    status: () => node.status(),
+    status: async () => {
+      await node.active?.proxy.refresh();
+      return node.status();
+    },
     metrics: () => metrics.text(),
   });
   const networks =

@@ -13,6 +13,7 @@ import { INGRESS_IFNAME } from './host/interfaces.js';
 import { openLog } from './host/log.js';
 import { type SavedAttachment, StateFile } from './host/state-file.js';
 import { identityOf, netnsOf } from './network/attachment.js';
+import { endProxies } from './network/proxy/processes.js';
 import { ENGINE_FILES, Runtimes } from './tasks/runtimes.js';
 
 const AGENT_STOP_MS = 15_000;
@@ -31,7 +32,7 @@ export async function cleanUpHost(config: AgentConfig): Promise<boolean> {
   await stopAgent(dataDir);
   const unlock = lockDataDir(dataDir);
   try {
-    await removeWorkloads(config);
+    await removeWorkloads(config).finally(() => endProxies(dataDir));
     await removeNetworking(StateFile.load(join(dataDir, 'agent.json')).attachments);
   } finally {
     unlock();

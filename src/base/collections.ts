@@ -96,3 +96,13 @@ export function syncRows<Row>(
   }
   return changes;
 }
+
+/** The sum for each name. */
+export function addCounts<Name extends string>(
+  counts: Readonly<Record<Name, number>>,
+  more: Readonly<Record<string, number>>,
+): Record<Name, number> {
+  const sums: Record<string, number> = { ...counts };
+  for (const [name, count] of Object.entries(more)) sums[name] = (sums[name] ?? 0) + count;
+  return sums;
+}

@@ -498,14 +498,14 @@ export class FakeBackend implements Backend, SwarmManager {
     return this.assignedObjects;
   }
 
-  flows({ service, limit }: FlowsQuery): FlowsAnswer {
+  async flows({ service, limit }: FlowsQuery): Promise<FlowsAnswer> {
     const flows = this.openFlows.filter(
       ({ serviceName }) => serviceName === (service ?? serviceName),
     );
     return { total: flows.length, flows: flows.slice(0, limit) };
   }
 
-  publishedPorts(): readonly PortItem[] {
+  async publishedPorts(): Promise<readonly PortItem[]> {
     return [];
   }
 

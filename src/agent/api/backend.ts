@@ -130,7 +130,10 @@ export function createBackend(options: BackendOptions): Backend {
 
     classic: options.classic,
     flows: ({ service, limit }) => active().ingress.flows(service, limit),
-    publishedPorts: () => portItems(active().ingress.stats().ports),
+    publishedPorts: async () => {
+      await active().proxy.refresh();
+      return portItems(active().ingress.stats().ports);
+    },
     reload: options.reload,
     status: () => options.status(),
     metrics: () => options.metrics(),

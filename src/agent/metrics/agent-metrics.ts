@@ -18,6 +18,7 @@ function labelled(label: string, values: Readonly<Record<string, number>> | unde
 /** Declares the agent's metrics. Those that dockerd also has use its names. */
 export function createMetrics(node: SwarmNode): Metrics {
   const metrics = new Metrics();
+  metrics.beforeRead = async () => node.active?.proxy.refresh();
   const active = () => node.active;
   const outliers = () => (node.active === undefined ? [] : vipOutliers(node.active));
   metrics.add({

@@ -50,6 +50,15 @@ export function identityOf(netns: string | undefined): string {
   return netnsIdentity(netns ?? '/proc/self/ns/net');
 }
 
+/** `undefined` if the namespace was deleted. */
+export function currentIdentityOf(netns: string | undefined): string | undefined {
+  try {
+    return identityOf(netns);
+  } catch {
+    return undefined;
+  }
+}
+
 export function matches({ saved, netns }: Attachment, request: DetachRequest): boolean {
   if (request.id !== undefined && !saved.id.startsWith(request.id)) return false;
   if (

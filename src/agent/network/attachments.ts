@@ -16,6 +16,7 @@ import type { SavedAttachment, StateFile } from '../host/state-file.js';
 import {
   type Assigned,
   type Attachment,
+  currentIdentityOf,
   identityOf,
   matches,
   netnsOf,
@@ -192,8 +193,11 @@ export class Attachments {
     });
   }
 
-  /** @param forget Also deletes the saved attachments and the interfaces of running tasks. */
-  async close(forget: boolean): Promise<void> {
+  /**
+   * @param forget Also deletes the saved attachments and the interfaces of running tasks.
+   * @param hasPorts The node goes on serving published ports.
+   */
+  async close(forget: boolean, hasPorts = false): Promise<void> {
     clearInterval(this.#sweeper);
     await this.#queue(async () => {
       this.#closed = true;
@@ -201,7 +205,7 @@ export class Attachments {
       for (const attachment of this.list()) {
         this.#attachments.delete(attachment.saved.id);
         this.#deps.removePort(attachment);
-        if (forget || !this.#deps.links.outlivesAgent(attachment))
+        if (forget || !this.#deps.links.outlivesAgent(attachment, hasPorts))
           deletions.push(this.#deps.links.delete(attachment));
       }
       await Promise.all(deletions);
@@ -424,15 +428,6 @@ function defaultName(target: AttachTarget, hostname: string): string {
       return `pid-${target.pid}`;
     case 'host':
       return hostname;
-  }
-}
-
-/** `undefined` if the namespace was deleted. */
-export function currentIdentityOf(netns: string | undefined): string | undefined {
-  try {
-    return identityOf(netns);
-  } catch {
-    return undefined;
   }
 }
 

@@ -7,6 +7,8 @@ import {
   type NamespaceSockets,
   NativeProxyDriver,
   PortableProxyDriver,
+  type ProxyDriver,
+  type TakeSocket,
 } from '../../dataplane/ingress/index.js';
 import {
   loadNative,
@@ -26,15 +28,23 @@ const sockets: NamespaceSockets = { tcp: tcpSocketIn, udp: udpSocketIn, as: tcpS
  *
  * @throws SwarmError SWARM_UNSUPPORTED if `native` is configured but not available.
  */
-export function openIngressDriver(config: IngressDriverConfig): IngressOptions['driver'] {
-  const binding = config.ingressDriver === 'portable' ? undefined : loadNative();
-  if (binding === undefined && config.ingressDriver === 'native')
-    throw new SwarmError({ code: 'SWARM_UNSUPPORTED' }, nativeUnavailableReason());
+export function ingressDriverKind({ ingressDriver }: IngressDriverConfig): ProxyDriver['kind'] {
+  if (ingressDriver !== 'portable' && loadNative() !== undefined) return 'native';
+  if (ingressDriver !== 'native') return 'portable';
+  throw new SwarmError({ code: 'SWARM_UNSUPPORTED' }, nativeUnavailableReason());
+}
+
+/** @throws As `ingressDriverKind`. */
+export function openIngressDriver(
+  config: IngressDriverConfig,
+  takeSocket?: TakeSocket,
+): IngressOptions['driver'] {
+  const binding = ingressDriverKind(config) === 'native' ? loadNative() : undefined;
   const threads = config.ingressThreads;
   return (policy) =>
     binding === undefined
-      ? new PortableProxyDriver(policy, { sockets })
-      : new NativeProxyDriver(policy, { binding, threads });
+      ? new PortableProxyDriver(policy, { sockets, takeSocket })
+      : new NativeProxyDriver(policy, { binding, threads, takeSocket });
 }
 
 export function tcpSocketIn(netns: string, address: string): Socket {

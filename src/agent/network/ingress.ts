@@ -1,10 +1,11 @@
 import { randomInt } from 'node:crypto';
 import type { PortItem } from '../../api/index.js';
-import { syncRows } from '../../base/collections.js';
+import { addCounts, syncRows } from '../../base/collections.js';
 import { portHolder } from '../../base/io/port-holder.js';
 import type { ServiceEntry } from '../../base/service-model.js';
 import type { Assignments } from '../../control/index.js';
 import {
+  addPortStats,
   type HostModePort,
   Ingress,
   IngressTasks,
@@ -15,9 +16,11 @@ import type { PublishedTask } from '../../runtime/index.js';
 import type { AgentConfig } from '../host/config.js';
 import { INGRESS_IFNAME } from '../host/interfaces.js';
 import type { Log } from '../host/log.js';
-import type { Attachment } from './attachment.js';
+import { type Attachment, currentIdentityOf } from './attachment.js';
 import type { Attachments } from './attachments.js';
-import { openIngressDriver } from './ingress-driver.js';
+import { ingressDriverKind } from './ingress-driver.js';
+import type { ProxyClient } from './proxy/client.js';
+import { remoteDriver } from './proxy/remote-driver.js';
 
 /** Allocation key of the host's own attachment to the ingress network. */
 const INGRESS_KEY = 'ingress';
@@ -40,8 +43,11 @@ export class NodeIngress {
   readonly #log: Log;
   readonly #attachments: Attachments;
   readonly #ingress: Ingress;
+  readonly #proxy: ProxyClient;
   readonly #bind: AgentConfig['ingressBind'];
   readonly #hostPorts = new Map<string, readonly HostModePort[]>();
+  /** Tasks whose host ports are still those of the previous agent. */
+  readonly #inheritedTasks = new Set<string>();
   #view: IngressView | undefined;
   readonly #services = new Map<string, ServiceEntry>();
   #subnets: readonly string[] | undefined;
@@ -51,16 +57,24 @@ export class NodeIngress {
   #retryTimer: NodeJS.Timeout | undefined;
 
   /** @throws SwarmError SWARM_UNSUPPORTED if the configured driver is not available. */
-  constructor(log: Log, attachments: Attachments, config: NodeIngressConfig) {
+  constructor(log: Log, attachments: Attachments, config: NodeIngressConfig, proxy: ProxyClient) {
+    const kind = ingressDriverKind(config);
+    this.#proxy = proxy;
     this.#log = log;
     this.#bind = config.ingressBind;
     this.#attachments = attachments;
     this.#ingress = new Ingress({
       seed: randomInt(2 ** 32),
       log,
-      driver: openIngressDriver(config),
+      driver: () => remoteDriver(kind, proxy),
       portHolder,
     });
+    const inherited = proxy.inherited.of('ports').get('');
+    this.#subnets = inherited?.ingressSubnets;
+    for (const port of inherited?.hostPorts ?? []) {
+      this.#hostPorts.set(port.taskId, [...(this.#hostPorts.get(port.taskId) ?? []), port]);
+      this.#inheritedTasks.add(port.taskId);
+    }
   }
 
   /** Takes effect with `applyTasks`. */
@@ -73,7 +87,8 @@ export class NodeIngress {
         .map((service) => [service.id, service] as const);
       if (syncRows(this.#services, rows).length > 0) this.#arePortsStale = true;
     }
-    const subnets = transparentSubnets(view);
+    this.#dropInherited(view.assignments);
+    const subnets = transparentSubnets(view, this.#subnets);
     if (subnets?.join() !== this.#subnets?.join()) this.#arePortsStale = true;
     this.#subnets = subnets;
     this.#view = view;
@@ -84,21 +99,28 @@ export class NodeIngress {
   applyTasks(): void {
     const changes = this.tasks.takeChanges();
     if (!this.#arePortsStale) {
+      this.#proxy.flush();
       this.#ingress.changeTasks(changes);
       return;
     }
     this.#arePortsStale = false;
-    this.#ingress.update({
+    const bind = this.#bind;
+    const ports = {
       services: [...this.#services.values()],
-      endpoints: this.tasks.all(),
       hostPorts: [...this.#hostPorts.values()].flat(),
       ingressSubnets: this.#subnets,
-      bind: this.#bind,
+    };
+    this.#proxy.set('ports', '', {
+      ...ports,
+      bind: bind && { ...bind, interfaces: [...bind.interfaces] },
     });
+    this.#proxy.flush();
+    this.#ingress.update({ ...ports, bind, endpoints: this.tasks.all() });
   }
 
   /** Sets the host-mode ports of a local task; an empty list closes them. */
   setHostPorts(taskId: string, ports: readonly HostModePort[]): void {
+    this.#inheritedTasks.delete(taskId);
     if (ports.length === 0 && !this.#hostPorts.has(taskId)) return;
     this.#arePortsStale = true;
     if (ports.length === 0) this.#hostPorts.delete(taskId);
@@ -111,16 +133,39 @@ export class NodeIngress {
     return this.#ingress.problems();
   }
 
-  flowsTo(taskId: string): number {
-    return this.#ingress.flowsTo(taskId);
+  /** Open and connecting TCP flows to each of the tasks. */
+  async flowsTo(taskIds: readonly string[]): Promise<number[]> {
+    const proxied = await this.#proxy.flowsTo(taskIds);
+    return taskIds.map((id, i) => this.#ingress.flowsTo(id) + (proxied[i] ?? 0));
   }
 
-  flows(...query: Parameters<Ingress['flows']>): ReturnType<Ingress['flows']> {
-    return this.#ingress.flows(...query);
+  async flows(
+    service: string | undefined,
+    countMax: number,
+  ): Promise<ReturnType<Ingress['flows']>> {
+    const parts = [
+      this.#ingress.flows(service, countMax),
+      ...(await this.#proxy.flows(service, countMax)),
+    ];
+    return {
+      total: parts.reduce((sum, { total }) => sum + total, 0),
+      flows: parts.flatMap(({ flows }) => flows).slice(0, countMax),
+    };
   }
 
+  /** Includes the proxy's counters as of `ProxyClient.refresh`. */
   stats(): ReturnType<Ingress['stats']> {
-    return this.#ingress.stats();
+    const own = this.#ingress.stats();
+    const ended = [...this.#proxy.rows.of('counters').values()].flat();
+    const others = this.#proxy.stats().map(({ ingress }) => ingress);
+    return {
+      ...own,
+      flows: others.reduce((sum, { flows }) => sum + flows, own.flows),
+      datagramDrops: others
+        .map((other) => other.datagramDrops)
+        .reduce(addCounts, own.datagramDrops),
+      ports: addPortStats(own.ports, [...ended, ...others.flatMap(({ ports }) => ports)]),
+    };
   }
 
   /** The host's own attachment is removed by `Attachments.close`. */
@@ -128,6 +173,18 @@ export class NodeIngress {
     this.#isClosed = true;
     clearTimeout(this.#retryTimer);
     await this.#ingress.close();
+  }
+
+  /** Closes the inherited host ports of tasks that ended before this agent adopted them. */
+  #dropInherited({ tasks }: Assignments): void {
+    for (const id of this.#inheritedTasks) {
+      const netns = this.#hostPorts.get(id)?.[0]?.netns;
+      const desired = tasks.find((task) => task.id === id)?.desiredState;
+      if (desired === 'running' && currentIdentityOf(netns) !== undefined) continue;
+      this.#inheritedTasks.delete(id);
+      this.#hostPorts.delete(id);
+      this.#arePortsStale = true;
+    }
   }
 
   /** Makes the host's own attachment match the latest assignments. */
@@ -195,15 +252,17 @@ export function portItems(ports: ReturnType<Ingress['stats']>['ports']): readonl
  * Subnets of the ingress network whose tasks can be connected to from the client's own address; `undefined`
  * if this host does not support it.
  */
-function transparentSubnets({
-  assignments,
-  attachments,
-}: IngressView): readonly string[] | undefined {
+function transparentSubnets(
+  { assignments, attachments }: IngressView,
+  before: readonly string[] | undefined,
+): readonly string[] | undefined {
   const own = attachments.find(
     ({ assigned, state }) => assigned?.purpose === 'ingress' && state === 'up',
   );
-  const network = assignments.networks.find(({ id }) => id === own?.saved.networkId);
-  if (own?.transparentFamilies === undefined || network === undefined) return undefined;
+  // The interface of the previous agent works until it is adopted.
+  if (own === undefined) return before;
+  const network = assignments.networks.find(({ id }) => id === own.saved.networkId);
+  if (own.transparentFamilies === undefined || network === undefined) return undefined;
   const hasIpv6 = own.transparentFamilies.includes('ipv6');
   const subnets = ingressSubnets(network.id, network.subnets);
   return subnets.filter((subnet) => hasIpv6 || !subnet.includes(':'));

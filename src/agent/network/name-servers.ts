@@ -1,6 +1,12 @@
 import { randomInt } from 'node:crypto';
 import { closeSync, readFileSync } from 'node:fs';
-import { openTcpListenerInNetns, openUdpInNetns } from '../../dataplane/io/index.js';
+import { addCounts } from '../../base/collections.js';
+import type { Logger } from '../../base/logger.js';
+import {
+  type InheritedSockets,
+  openTcpListenerInNetns,
+  openUdpInNetns,
+} from '../../dataplane/io/index.js';
 import {
   NAME_SERVER_ADDRESS,
   NameServer,
@@ -9,12 +15,12 @@ import {
   parseUpstreams,
   usableUpstreams,
 } from '../../dataplane/names/index.js';
-import type { Log } from '../host/log.js';
+import { currentIdentityOf } from './attachment.js';
 import { tcpSocketIn, udpSocketIn } from './ingress-driver.js';
 
 const DNS_PORT = 53;
 
-/** Totals over all resolvers of this node since the agent started. */
+/** Totals over all resolvers of this node since the proxy process started. */
 export interface NameTotals {
   /** Gauge of open resolvers. */
   readonly servers: number;
@@ -40,39 +46,30 @@ function hostUpstreams(): readonly string[] {
   }
 }
 
-/** Opens the TCP listener, or closes `udpFd` and throws. */
-function openTcpOrClose(netns: string | undefined, udpFd: number): number {
-  try {
-    return openTcpListenerInNetns(netns, NAME_SERVER_ADDRESS, DNS_PORT);
-  } catch (error) {
-    closeSync(udpFd);
-    throw error;
-  }
-}
-
 export interface NamespaceNames {
   /** As in `Attachment`. */
   readonly netns: string | undefined;
   readonly names: Names;
   /** False if all its networks are internal: queries could carry data out. */
   readonly hasUpstreams: boolean;
+  /** The `--dns` of the task or container; read when the resolver opens. */
+  readonly requested: readonly string[];
 }
 
 /** One resolver per attached namespace, at 127.0.0.11, from its first attachment to its last. */
 export class NameServers {
-  readonly #log: Log;
-  readonly #requestedOf: (netnsId: string) => readonly string[];
+  readonly #log: Logger;
+  readonly #inherited: InheritedSockets;
   /** By identity of the namespace; resolves to `undefined` if opening failed. */
   readonly #servers = new Map<string, Promise<NameServer | undefined>>();
   readonly #open = new Map<string, NameServer>();
   readonly #withUpstreams = new Set<string>();
   #upstreams = hostUpstreams();
   /** Counters of closed resolvers. */
-  readonly #closedTotals: Record<string, number> = {};
+  #closedTotals: Record<string, number> = {};
 
-  /** @param requestedOf The `--dns` of the task or container in a namespace. */
-  constructor(log: Log, requestedOf: (netnsId: string) => readonly string[] = () => []) {
-    this.#requestedOf = requestedOf;
+  constructor(log: Logger, inherited: InheritedSockets) {
+    this.#inherited = inherited;
     this.#log = log;
   }
 
@@ -82,15 +79,15 @@ export class NameServers {
     if (namespace?.hasUpstreams) this.#withUpstreams.add(id);
     else this.#withUpstreams.delete(id);
     if (namespace === undefined) {
+      const open = this.#open.get(id);
       this.#servers.delete(id);
       this.#open.delete(id);
-      void opening?.then((server) => this.#close(server));
+      // At once if possible: the next update may open it again.
+      if (open !== undefined) void this.#close(open);
+      else void opening?.then((server) => this.#close(server));
     } else if (opening === undefined) {
       this.reloadUpstreams();
-      this.#servers.set(
-        id,
-        this.#openServer(id, namespace.netns, namespace.names, this.#upstreamsOf(id)),
-      );
+      this.#servers.set(id, this.#openServer(id, namespace));
     } else {
       void opening.then((server) => {
         server?.setNames(namespace.names);
@@ -114,8 +111,9 @@ export class NameServers {
   }
 
   stats(): NameTotals {
-    const totals = { ...this.#closedTotals };
-    for (const server of this.#open.values()) addUp(totals, countersOf(server.stats()));
+    let totals = this.#closedTotals;
+    for (const server of this.#open.values())
+      totals = addCounts(totals, countersOf(server.stats()));
     const { queriesUdp = 0, queriesTcp = 0, ...rest } = totals;
     const { repliesLocal = 0, repliesForwarded = 0, ...refusals } = rest;
     return {
@@ -140,26 +138,36 @@ export class NameServers {
 
   async #close(server: NameServer | undefined): Promise<void> {
     if (server === undefined) return;
-    addUp(this.#closedTotals, countersOf(server.stats()));
+    this.#closedTotals = addCounts(this.#closedTotals, countersOf(server.stats()));
     await server.close();
+  }
+
+  #openSockets(id: string, netns: string | undefined): { udpFd: number; tcpFd: number } {
+    const at = [NAME_SERVER_ADDRESS, DNS_PORT] as const;
+    const udpFd = this.#inherited.take(id, 'udp', ...at)?.fd ?? openUdpInNetns(netns, ...at);
+    try {
+      const tcpFd =
+        this.#inherited.take(id, 'tcp', ...at)?.fd ?? openTcpListenerInNetns(netns, ...at);
+      return { udpFd, tcpFd };
+    } catch (error) {
+      closeSync(udpFd);
+      throw error;
+    }
   }
 
   async #openServer(
     id: string,
-    netns: string | undefined,
-    names: Names,
-    upstreams: readonly string[],
+    { netns, names, requested }: NamespaceNames,
   ): Promise<NameServer | undefined> {
+    // The namespace may have been deleted since the agent saw it.
+    if (currentIdentityOf(netns) !== id) return undefined;
     try {
-      const udpFd = openUdpInNetns(netns, NAME_SERVER_ADDRESS, DNS_PORT);
-      const tcpFd = openTcpOrClose(netns, udpFd);
       const seed = randomInt(2 ** 32);
       const server = await NameServer.open({
-        udpFd,
-        tcpFd,
+        ...this.#openSockets(id, netns),
         names,
-        upstreams,
-        requested: requestedIn(netns, usableUpstreams(this.#requestedOf(id))),
+        upstreams: this.#upstreamsOf(id),
+        requested: requestedIn(netns, usableUpstreams(requested)),
         seed,
         log: this.#log,
       });
@@ -182,6 +190,22 @@ function requestedIn(netns: string | undefined, servers: readonly string[]) {
   return { servers, sockets: { udp, tcp } };
 }
 
-function addUp(totals: Record<string, number>, more: Readonly<Record<string, number>>): void {
-  for (const [name, count] of Object.entries(more)) totals[name] = (totals[name] ?? 0) + count;
+/** The sum over several processes. */
+export function addNameTotals(all: readonly NameTotals[]): NameTotals {
+  return all.reduce(
+    (sum, more) => ({
+      servers: sum.servers + more.servers,
+      queries: sum.queries + more.queries,
+      byTransport: addCounts(sum.byTransport, more.byTransport),
+      replies: addCounts(sum.replies, more.replies),
+      refusals: addCounts(sum.refusals, more.refusals),
+    }),
+    {
+      servers: 0,
+      queries: 0,
+      byTransport: { udp: 0, tcp: 0 },
+      replies: { local: 0, forwarded: 0 },
+      refusals: {},
+    },
+  );
 }

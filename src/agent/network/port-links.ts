@@ -37,9 +37,9 @@ export class PortLinks {
     return tap;
   }
 
-  /** Whether the interface stays when the agent stops: it carries packets meanwhile, or a task or container has it. */
-  outlivesAgent({ saved, assigned }: Attachment): boolean {
-    if (assigned !== undefined) return assigned.purpose === 'task';
+  /** Whether the interface stays when the agent stops: it carries packets meanwhile, or a task, container or published port uses it. */
+  outlivesAgent({ saved, assigned }: Attachment, hasPorts: boolean): boolean {
+    if (assigned !== undefined) return assigned.purpose === 'task' || hasPorts;
     return saved.container !== undefined || this.#kernel?.hasPort(saved.id) === true;
   }
 

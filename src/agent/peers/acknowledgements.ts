@@ -45,10 +45,10 @@ export interface AcknowledgementDependencies {
   readonly records: Pick<Records, 'version' | 'isSubscribed' | 'mayReceive' | 'sync'>;
   /** Whether the tables published last include all records received so far. */
   areTablesCurrent(): boolean;
-  /** Resolves when the packet thread uses the tables published last. */
+  /** Resolves when the packet thread and the proxy use the tables published last. */
   tablesApplied(): Promise<void>;
-  /** Connections from this node to a task. */
-  flowsTo(taskId: string): number;
+  /** Connections from this node to each of the tasks. */
+  flowsTo(taskIds: readonly string[]): Promise<readonly number[]>;
   /** Resolves to those of the facts that hold on another node. */
   request(
     nodeId: string,
@@ -146,11 +146,14 @@ export class NodeAcknowledgements {
       const fact = decodeFact(text);
       return fact === undefined ? [] : [{ text, fact }];
     });
-    const waitsForFlows = facts.some(({ fact }) => fact.kind === 'free');
+    const taskIds = facts.flatMap(({ fact }) => (fact.kind === 'free' ? fact.taskId : []));
+    const waitsForFlows = taskIds.length > 0;
     const untilMs = performance.now() + HOLD_MS;
     this.#requestMissing(peer, facts);
     for (;;) {
-      const found = facts.filter(({ fact }) => this.#holds(peer, fact));
+      const flows = waitsForFlows ? await this.#deps.flowsTo(taskIds) : [];
+      const free = new Set(taskIds.filter((_, i) => flows[i] === 0));
+      const found = facts.filter(({ fact }) => this.#holds(peer, fact, free));
       const leftMs = untilMs - performance.now();
       const isOver = signal.aborted || leftMs <= 0 || this.#waiting.size >= HELD_REQUESTS_MAX;
       if (found.length > 0) await this.#deps.tablesApplied();
@@ -220,9 +223,9 @@ export class NodeAcknowledgements {
     }
   }
 
-  #holds(peer: string, fact: Fact): boolean {
-    const { records, areTablesCurrent, flowsTo } = this.#deps;
-    if (fact.kind === 'free') return flowsTo(fact.taskId) === 0;
+  #holds(peer: string, fact: Fact, freeTasks: ReadonlySet<string>): boolean {
+    const { records, areTablesCurrent } = this.#deps;
+    if (fact.kind === 'free') return freeTasks.has(fact.taskId);
     // Records of other topics do not affect this node.
     if (!records.isSubscribed(fact.topic)) return true;
     return this.#hasRecords(peer, fact) && areTablesCurrent();

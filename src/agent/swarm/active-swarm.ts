@@ -13,12 +13,13 @@ import { ARCHITECTURE } from '../host/facts.js';
 import { ownAddresses, underlayMtuBytes } from '../host/interfaces.js';
 import type { Log } from '../host/log.js';
 import type { SavedSwarm, StateFile } from '../host/state-file.js';
-import { type Attachment, netnsOf, viewOf } from '../network/attachment.js';
-import { Attachments, currentIdentityOf } from '../network/attachments.js';
+import { type Attachment, currentIdentityOf, netnsOf, viewOf } from '../network/attachment.js';
+import { Attachments } from '../network/attachments.js';
 import type { Dataplane } from '../network/dataplane.js';
 import { hostPortsOf, NodeIngress } from '../network/ingress.js';
-import { NameServers, type NameTotals } from '../network/name-servers.js';
+import { addNameTotals, type NameTotals } from '../network/name-servers.js';
 import { openDataplane } from '../network/open-dataplane.js';
+import { ProxyClient } from '../network/proxy/client.js';
 import { NodeAcknowledgements } from '../peers/acknowledgements.js';
 import type { ReadTaskLog } from '../peers/local-logs.js';
 import { PeerClient } from '../peers/peer-client.js';
@@ -29,6 +30,7 @@ import type { Runtimes } from '../tasks/runtimes.js';
 import { NodeChecks } from '../tasks/task-checks.js';
 import { RECORD_HEAD_START_MS, TaskInterfaces } from '../tasks/task-interfaces.js';
 import { GossipSync } from './gossip-sync.js';
+import { InheritedView } from './inherited-view.js';
 import { areInternal, attachableNetwork, findNetwork, type Underlay } from './networks.js';
 import { NodePaths } from './node-paths.js';
 import { OwnRecords } from './own-records.js';
@@ -69,6 +71,7 @@ export class ActiveSwarm {
   /** Requests to other nodes. */
   readonly peers: PeerClient;
   readonly ingress: NodeIngress;
+  readonly proxy: ProxyClient;
   /** External connectivity of tasks and containers. */
   readonly egress = new EgressBridge();
   readonly acknowledgements: NodeAcknowledgements;
@@ -76,7 +79,7 @@ export class ActiveSwarm {
   readonly paths: NodePaths;
   readonly #options: ActiveSwarmOptions;
   readonly #peerServer: PeerServer;
-  readonly #names: NameServers;
+  readonly #view: InheritedView;
   readonly #gossipSync: GossipSync;
   readonly #ownRecords: OwnRecords;
   readonly #subscriptions: Subscriptions;
@@ -86,7 +89,12 @@ export class ActiveSwarm {
   #assignments: Assignments;
   #isClosed = false;
 
-  private constructor(options: ActiveSwarmOptions, gossip: Gossip, dataplane: Dataplane) {
+  private constructor(
+    options: ActiveSwarmOptions,
+    gossip: Gossip,
+    dataplane: Dataplane,
+    proxy: ProxyClient,
+  ) {
     const { config, log, session, state, saved, identity, docker } = options;
     const self = identity.nodeId;
     const { dataPathAddress: address } = saved;
@@ -94,6 +102,7 @@ export class ActiveSwarm {
     this.session = session;
     this.gossip = gossip;
     this.dataplane = dataplane;
+    this.proxy = proxy;
     this.#assignments = options.assignments;
     this.underlay = {
       address,
@@ -115,12 +124,19 @@ export class ActiveSwarm {
       self,
       records: gossip.records,
       areTablesCurrent: () => this.#tables.isCurrent,
-      tablesApplied: () => dataplane.applied(),
-      flowsTo: (taskId) => this.ingress.flowsTo(taskId),
+      tablesApplied: () => dataplane.applied().then(() => proxy.applied()),
+      flowsTo: (taskIds) => this.ingress.flowsTo(taskIds),
       request: (...query) => this.peers.confirm(...query),
       log,
     });
-    this.#names = new NameServers(log, (netnsId) => this.#nameServersIn(netnsId));
+    this.#view = new InheritedView({
+      gossip,
+      rows: proxy.inherited,
+      isExpected: (id) =>
+        this.#assignments.nodes.some((node) => node.id === id && node.state !== 'down'),
+      onMembers: () => this.#onMembers(),
+      onRecords: (...change) => this.#tables.recordsChanged(...change),
+    });
     this.attachments = new Attachments(config.hostname, {
       state,
       log,
@@ -150,7 +166,7 @@ export class ActiveSwarm {
       acknowledgements: this.acknowledgements,
       onExpired: () => this.#tables.schedule(),
     });
-    this.ingress = new NodeIngress(log, this.attachments, config);
+    this.ingress = new NodeIngress(log, this.attachments, config, proxy);
     this.checks = new NodeChecks({
       seed: randomInt(2 ** 32),
       checkOf: (serviceId) => {
@@ -167,10 +183,12 @@ export class ActiveSwarm {
       staticVteps: config.staticVteps,
       ownAddresses,
       assignments: () => this.#assignments,
-      gossip,
+      gossip: this.#view,
+      inherited: () => this.#ownRecords.inherited,
       attachments: this.attachments,
       dataplane,
-      names: this.#names,
+      proxy,
+      nameServersOf: (...endpoint) => this.#nameServersOf(...endpoint),
       ingress: this.ingress,
       checks: this.checks,
       acknowledgements: this.acknowledgements,
@@ -218,7 +236,8 @@ export class ActiveSwarm {
       throw error;
     }
     log.info({ driver: dataplane.driver, reason: dataplane.reason }, 'data path opened');
-    const swarm = new ActiveSwarm(options, gossip, dataplane);
+    const proxy = await ProxyClient.open({ ...config, nodeId: identity.nodeId, log });
+    const swarm = new ActiveSwarm(options, gossip, dataplane, proxy);
     swarm.#subscribe();
     await swarm.attachments.restore();
     swarm.#openTasks();
@@ -270,7 +289,7 @@ export class ActiveSwarm {
   }
 
   nameStats(): NameTotals {
-    return this.#names.stats();
+    return addNameTotals(this.proxy.stats().map(({ names }) => names));
   }
 
   /** Whether a container that is on exactly these networks gets external connectivity. */
@@ -312,12 +331,13 @@ export class ActiveSwarm {
     this.peers.close();
     this.#peerServer.close();
     await this.ingress.close();
-    await this.attachments.close(forget);
+    await this.proxy.close(forget);
+    await this.attachments.close(forget, this.proxy.rows.hasPorts);
     if (forget) this.#ownRecords.close(true);
     if (forget) await this.egress.remove();
     this.#isClosed = true;
     this.#tables.close();
-    await this.#names.close();
+    this.#view.close();
     await this.dataplane.close(forget);
   }
 
@@ -350,9 +370,12 @@ export class ActiveSwarm {
 
   #onMembers(): void {
     const members = this.gossip.members();
-    const peers = members.filter(
-      ({ id, state }) => id !== this.identity.nodeId && (state === 'alive' || state === 'suspect'),
-    );
+    const peers = this.#view
+      .members()
+      .filter(
+        ({ id, state }) =>
+          id !== this.identity.nodeId && (state === 'alive' || state === 'suspect'),
+      );
     this.acknowledgements.setMembers(peers.map(({ id }) => id));
     this.manager?.reportMembership(new Map(members.map(({ id, state }) => [id, state])));
     this.#tables.schedule();
@@ -362,7 +385,7 @@ export class ActiveSwarm {
   async #usable(networkIds: readonly string[]): Promise<void> {
     await this.#subscriptions.joined(networkIds);
     if (!this.#tables.isCurrent) this.#tables.publish();
-    await this.#names.opened();
+    await this.proxy.applied();
   }
 
   #addPort({ saved }: Attachment, fd: number): void {
@@ -469,10 +492,11 @@ export class ActiveSwarm {
     return this.hasEgress(task.networks.map(({ networkId }) => networkId));
   }
 
-  #nameServersIn(netnsId: string): readonly string[] {
-    const { saved, assigned } =
-      this.attachments.list().find((one) => one.saved.netnsId === netnsId) ?? {};
-    const task = this.#assignments.tasks.find(({ id }) => id === assigned?.service?.taskId);
+  #nameServersOf(attachmentId: string, taskId: string | undefined): readonly string[] {
+    const saved =
+      this.attachments.list().find((one) => one.saved.id === attachmentId)?.saved ??
+      this.#options.state.attachments.find(({ id }) => id === attachmentId);
+    const task = this.#assignments.tasks.find(({ id }) => id === taskId);
     return saved?.nameServers ?? task?.spec.container.dns?.nameservers ?? [];
   }
 

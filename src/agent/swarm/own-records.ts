@@ -22,7 +22,7 @@ const fileSchema = z.object({
   record: z.looseObject({}),
 });
 
-interface OwnEndpoint {
+export interface OwnEndpoint {
   /** As in `Attachment`. */
   readonly netns?: string | undefined;
   readonly netnsId: string;
@@ -58,6 +58,10 @@ export class OwnRecords {
   constructor(options: OwnRecordsOptions) {
     this.#options = options;
     this.#folder = join(options.dataDir, 'endpoints');
+  }
+
+  get inherited(): ReadonlyMap<string, OwnEndpoint> {
+    return this.#inherited;
   }
 
   /** Publishes the saved records. Call in the event loop turn in which gossip admits its first peers. */

@@ -91,6 +91,7 @@ export function describeDataPath(swarm: ActiveSwarm): Record<string, unknown> {
     },
     tasks: Object.fromEntries(swarm.tasks?.stats().tasks ?? []),
     names: swarm.nameStats(),
+    proxies: swarm.proxy.processes(),
     ingress: { ...ingress.stats(), problems: ingress.problems() },
     vipOutliers: vipOutliers(swarm),
     gossip: gossip.stats(),

@@ -29,6 +29,7 @@ import type { StaticFacts } from '../host/facts.js';
 import { hostAddresses } from '../host/interfaces.js';
 import type { Log } from '../host/log.js';
 import type { SavedSwarm, StateFile } from '../host/state-file.js';
+import { endProxies } from '../network/proxy/processes.js';
 import type { NodeDocker } from '../peers/peer-server.js';
 import type { Runtimes } from '../tasks/runtimes.js';
 import { ActiveSwarm } from './active-swarm.js';
@@ -148,7 +149,7 @@ export class SwarmNode {
   async restore(): Promise<void> {
     const { state, log } = this.#options;
     const saved = state.swarm;
-    if (saved === undefined) return;
+    if (saved === undefined) return endProxies(this.#options.config.dataDir);
     await this.#queue(async () => {
       if (saved.manager && (await this.#local.isLocked())) {
         log.warn('swarm is locked: run docker swarm unlock');
@@ -586,6 +587,7 @@ export class SwarmNode {
   async #forget(): Promise<void> {
     this.#options.state.setSwarm(undefined);
     this.#options.state.setAttachments([]);
+    await endProxies(this.#options.config.dataDir);
     await forgetSwarm(this.#options.config.dataDir);
   }
 }

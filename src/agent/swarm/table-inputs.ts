@@ -13,7 +13,7 @@ import type { Attachment } from '../network/attachment.js';
 import { withoutPrefix } from '../network/ingress.js';
 
 /** An endpoint of any node. */
-interface Endpoint extends Omit<LocalPort, 'id'>, Pick<EndpointRecord, 'name' | 'aliases'> {
+export interface Endpoint extends Omit<LocalPort, 'id'>, Pick<EndpointRecord, 'name' | 'aliases'> {
   readonly answersDatagrams?: boolean | undefined;
   readonly answersDatagrams6?: boolean | undefined;
 }

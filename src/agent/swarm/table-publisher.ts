@@ -1,26 +1,28 @@
-import { randomInt } from 'node:crypto';
-import { entryOf, MultiMap, syncRows } from '../../base/collections.js';
+import { entryOf, MultiMap, setOrDelete, syncRows } from '../../base/collections.js';
 import type { ServiceEntry } from '../../base/service-model.js';
 import type { NetworkObject } from '../../base/swarm-model.js';
 import type { Assignments } from '../../control/index.js';
-import { NameDirectory, NameView } from '../../dataplane/names/index.js';
+import type { IngressEndpoint } from '../../dataplane/ingress/index.js';
+import type { NamedEndpoint } from '../../dataplane/names/index.js';
 import {
   type DeriveStats,
   decodeEndpointRecord,
   IncrementalTables,
   type OwnerState,
 } from '../../dataplane/overlay/index.js';
-import type { Gossip, Records } from '../../gossip/index.js';
 import type { AgentConfig } from '../host/config.js';
 import type { Attachment } from '../network/attachment.js';
 import type { Attachments } from '../network/attachments.js';
 import type { Dataplane } from '../network/dataplane.js';
 import type { NodeIngress } from '../network/ingress.js';
-import type { NameServers } from '../network/name-servers.js';
+import type { ProxyClient } from '../network/proxy/client.js';
 import type { NodeAcknowledgements } from '../peers/acknowledgements.js';
 import type { NodeChecks } from '../tasks/task-checks.js';
+import type { GossipView } from './inherited-view.js';
 import { areInternal, type Underlay } from './networks.js';
+import type { OwnEndpoint } from './own-records.js';
 import {
+  type Endpoint,
   ingressEndpointOf,
   localEndpointOf,
   namedEndpointOf,
@@ -29,8 +31,10 @@ import {
   remoteEndpointOf,
 } from './table-inputs.js';
 
-/** The host's addresses and resolvers are read again this long after a change: that is slow with many interfaces. */
+/** The host's addresses are read again this long after a change: that is slow with many interfaces. */
 const HOST_REFRESH_MS = 5000;
+
+const decoder = new TextDecoder();
 
 export interface TablePublisherOptions {
   /** Id of this node. */
@@ -39,12 +43,15 @@ export interface TablePublisherOptions {
   readonly staticVteps: AgentConfig['staticVteps'];
   readonly assignments: () => Assignments;
   readonly ownAddresses: () => readonly string[];
-  readonly gossip: Pick<Gossip, 'members'> & {
-    readonly records: Pick<Records, 'topics' | 'entries' | 'entriesOf'>;
-  };
+  readonly gossip: GossipView;
+  /** Endpoints of the previous agent that are not attached again yet; they keep their names and flows. */
+  readonly inherited: () => ReadonlyMap<string, OwnEndpoint>;
   readonly attachments: Pick<Attachments, 'list'>;
   readonly dataplane: Pick<Dataplane, 'publish'>;
-  readonly names: Pick<NameServers, 'set' | 'reloadUpstreams'>;
+  /** Flushed by `ingress.applyTasks`. */
+  readonly proxy: Pick<ProxyClient, 'set'>;
+  /** The `--dns` of a container or task. */
+  readonly nameServersOf: (attachmentId: string, taskId: string | undefined) => readonly string[];
   readonly ingress: Pick<NodeIngress, 'tasks' | 'update' | 'applyTasks'>;
   readonly checks: Pick<NodeChecks, 'update'>;
   readonly acknowledgements: Pick<NodeAcknowledgements, 'tablesPublished'>;
@@ -55,8 +62,8 @@ export type RecordStats = Readonly<DeriveStats> & { readonly malformed: number }
 
 /** A network that this node takes part in. */
 interface JoinedNetwork {
-  /** `undefined` on the ingress network, whose tasks are reached through published ports only. */
-  readonly names: NameDirectory | undefined;
+  /** Identifies its names; `undefined` on the ingress network, whose tasks are reached through published ports only. */
+  readonly names: string | undefined;
   /** Encoded records by owner and key. */
   readonly values: Map<string, Map<string, Uint8Array>>;
 }
@@ -69,17 +76,22 @@ interface JoinedNetwork {
 export class TablePublisher {
   readonly #options: TablePublisherOptions;
   readonly #tables: IncrementalTables;
-  readonly #nameOrderSeed = randomInt(2 ** 32);
 
   readonly #members = new Map<string, OwnerState>();
   readonly #networks = new Map<string, NetworkObject>();
   readonly #services = new Map<string, ServiceEntry>();
   readonly #attachments = new Map<string, Attachment>();
+  readonly #inherited = new Map<string, OwnEndpoint>();
   #serviceList: Assignments['services'] = [];
 
   /** By network id. */
   readonly #joined = new Map<string, JoinedNetwork>();
   readonly #servicesByNetwork = new MultiMap<string, string>();
+  /** This node's endpoints whose interface is up. */
+  readonly #serving = new Map<
+    string,
+    Omit<OwnEndpoint, 'record'> & { readonly record: Endpoint }
+  >();
   /** The attachments that give a namespace a resolver. */
   readonly #resolvingByNamespace = new MultiMap<string, string>();
   readonly #malformed = new Set<string>();
@@ -147,6 +159,7 @@ export class TablePublisher {
     clearImmediate(this.#scheduled);
     this.#scheduled = undefined;
     if (this.#hasOtherChanges) this.#syncOthers();
+    this.#syncInherited();
     for (const networkId of this.#changedOwners.keys())
       for (const owner of this.#changedOwners.get(networkId)) this.#syncRecords(networkId, owner);
     this.#changedOwners.clear();
@@ -158,7 +171,6 @@ export class TablePublisher {
 
   #refreshHost(): void {
     this.#tables.setOwnAddresses(this.#options.ownAddresses());
-    this.#options.names.reloadUpstreams();
     this.#pass();
     this.#hostRefresh = undefined;
   }
@@ -178,6 +190,7 @@ export class TablePublisher {
     const rows = this.#options.gossip.members().map(({ id, state }) => [id, state] as const);
     for (const { id, after } of syncRows(this.#members, rows)) {
       this.#tables.setMember(id, after);
+      this.#options.proxy.set('members', id, after);
       for (const [networkId, { values }] of this.#joined)
         for (const [key, value] of values.get(id) ?? []) this.#setRecord(networkId, id, key, value);
     }
@@ -197,12 +210,14 @@ export class TablePublisher {
       else if (before === undefined) this.#join(after);
       for (const serviceId of this.#servicesByNetwork.get(id)) this.#setService(serviceId, [id]);
       for (const attachment of this.#attachments.values())
-        if (attachment.saved.networkId === id) this.#setAttachment(attachment.saved, attachment);
+        if (attachment.saved.networkId === id) this.#setLocal(attachment.saved.id);
+      for (const [key, { record }] of this.#inherited)
+        if (record.networkId === id) this.#setLocal(key);
     }
   }
 
   #join({ id, spec }: NetworkObject): void {
-    const names = spec.ingress ? undefined : new NameDirectory(spec.name, this.#nameOrderSeed);
+    const names = spec.ingress ? undefined : `${id} ${spec.name}`;
     this.#joined.set(id, { names, values: new Map() });
     for (const { owner } of this.#options.gossip.records.entries(id))
       this.#changedOwners.set(id, owner);
@@ -234,10 +249,12 @@ export class TablePublisher {
       (each) => this.#joined.get(each)?.names !== undefined,
     );
     this.#tables.setService(id, service && overlayServiceOf(service, overlays));
-    for (const networkId of networkIds)
-      this.#joined
-        .get(networkId)
-        ?.names?.setService(id, service && namedServiceOf(service, networkId));
+    for (const networkId of networkIds) {
+      const network = this.#joined.get(networkId)?.names;
+      const named = service && namedServiceOf(service, networkId);
+      const row = network && named ? { network, service: named } : undefined;
+      this.#options.proxy.set('services', `${networkId} ${id}`, row);
+    }
   }
 
   #syncRecords(networkId: string, owner: string): void {
@@ -260,50 +277,77 @@ export class TablePublisher {
     this.#tables.setEndpoint(id, record && { owner, record });
     const state = this.#members.get(owner);
     const endpoint = state === 'left' ? undefined : record && remoteEndpointOf(record, state);
-    const names = this.#joined.get(networkId)?.names;
-    if (names === undefined)
-      this.#options.ingress.tasks.set(id, state && ingressEndpointOf(endpoint, false));
-    else names.setEndpoint(id, state === 'dead' ? undefined : namedEndpointOf(endpoint));
+    this.#options.proxy.set('records', id, record && decoder.decode(value));
+    if (this.#joined.get(networkId)?.names === undefined)
+      this.#setBackend(id, state && ingressEndpointOf(endpoint, false));
+    else this.#setName(networkId, id, state === 'dead' ? undefined : namedEndpointOf(endpoint));
+  }
+
+  #setBackend(id: string, backend: IngressEndpoint | undefined): void {
+    this.#options.ingress.tasks.set(id, backend);
+    this.#options.proxy.set('backends', id, backend);
+  }
+
+  #setName(networkId: string, id: string, endpoint: NamedEndpoint | undefined): void {
+    const network = this.#joined.get(networkId)?.names;
+    this.#options.proxy.set(
+      'endpoints',
+      id,
+      network && endpoint ? { network, endpoint } : undefined,
+    );
   }
 
   #syncAttachments(attachments: readonly Attachment[]): void {
     const rows = attachments.map((attachment) => [attachment.saved.id, attachment] as const);
-    for (const { before, after } of syncRows(this.#attachments, rows)) {
-      if (before && before.saved.netnsId !== after?.saved.netnsId)
-        this.#setAttachment(before.saved, undefined);
-      if (after) this.#setAttachment(after.saved, after);
-    }
+    for (const { id } of syncRows(this.#attachments, rows)) this.#setLocal(id);
   }
 
-  #setAttachment(
-    { id, networkId, netnsId }: Attachment['saved'],
-    attachment: Attachment | undefined,
-  ): void {
-    const endpoint = attachment && localEndpointOf(attachment);
-    const isUp = attachment?.state === 'up';
-    const isBackend = isUp && this.#networks.get(networkId)?.spec.ingress === true;
-    this.#tables.setPort(id, endpoint);
-    this.#joined.get(networkId)?.names?.setEndpoint(id, namedEndpointOf(endpoint));
-    this.#options.ingress.tasks.set(id, isBackend ? ingressEndpointOf(endpoint, true) : undefined);
-    // A resolver binds to the loopback interface, which comes up together with the attachment. The
-    // host's own interface on the ingress network must not give the host a resolver.
-    this.#resolvingByNamespace.set(netnsId, id, isUp && attachment.assigned?.purpose !== 'ingress');
-    this.#setResolver(netnsId);
+  #syncInherited(): void {
+    for (const { id } of syncRows(this.#inherited, [...this.#options.inherited()]))
+      this.#setLocal(id);
   }
 
-  #setResolver(netnsId: string): void {
-    const own = [...this.#resolvingByNamespace.get(netnsId)].flatMap(
-      (id) => this.#attachments.get(id) ?? [],
-    );
-    const networkIds = own.map(({ saved }) => saved.networkId);
-    const directories = networkIds.flatMap((id) => this.#joined.get(id)?.names ?? []);
+  #setLocal(id: string): void {
+    const attachment = this.#attachments.get(id);
+    const port = attachment && localEndpointOf(attachment);
+    const before = this.#serving.get(id);
+    const serving =
+      port && attachment.state === 'up'
+        ? { netns: attachment.netns, netnsId: attachment.saved.netnsId, record: port }
+        : this.#inherited.get(id);
+    const endpoint = serving?.record ?? port;
+    const networkId = endpoint?.networkId ?? '';
+    const isIngress = this.#networks.get(networkId)?.spec.ingress === true;
+    // The order of attaching decides between equal names on several networks, also after a restart.
+    if (before && before !== serving && before === this.#inherited.get(id))
+      this.#resolvingByNamespace.set(before.netnsId, id, false);
+    setOrDelete(this.#serving, id, serving);
+    this.#tables.setPort(id, port);
+    this.#setName(networkId, id, namedEndpointOf(endpoint));
+    this.#setBackend(id, isIngress ? ingressEndpointOf(serving?.record, true) : undefined);
+    if (before && before.netnsId !== serving?.netnsId) this.#setResolver(before.netnsId, id, false);
+    // The host's own interface on the ingress network must not give the host a resolver.
+    const isHostIngress =
+      attachment?.assigned?.purpose === 'ingress' || (isIngress && endpoint?.service === undefined);
+    if (serving) this.#setResolver(serving.netnsId, id, !isHostIngress);
+  }
+
+  #setResolver(netnsId: string, id: string, isResolving: boolean): void {
+    const { proxy, assignments, nameServersOf } = this.#options;
+    this.#resolvingByNamespace.set(netnsId, id, isResolving);
+    const ids = [...this.#resolvingByNamespace.get(netnsId)];
+    const own = ids.flatMap((each) => this.#serving.get(each) ?? []);
+    const networkIds = own.map(({ record }) => record.networkId);
     const [first] = own;
-    this.#options.names.set(
+    proxy.set(
+      'resolvers',
       netnsId,
       first && {
         netns: first.netns,
-        names: new NameView(directories, first.assigned?.service?.id),
-        hasUpstreams: !areInternal(this.#options.assignments(), networkIds),
+        networks: networkIds.flatMap((each) => this.#joined.get(each)?.names ?? []),
+        serviceId: first.record.service?.id,
+        hasUpstreams: !areInternal(assignments(), networkIds),
+        requested: nameServersOf(ids[0] ?? '', first.record.service?.taskId),
       },
     );
   }

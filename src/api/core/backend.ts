@@ -75,9 +75,9 @@ export interface Backend {
   /** Reads the agent's configuration again. @throws SwarmError SWARM_INVALID */
   reload(): Promise<ReloadResult>;
   /** Open flows of this node. @throws SwarmError outside a swarm. */
-  flows(query: FlowsQuery): FlowsAnswer;
+  flows(query: FlowsQuery): Promise<FlowsAnswer>;
   /** @throws SwarmError outside a swarm. */
-  publishedPorts(): readonly PortItem[];
+  publishedPorts(): Promise<readonly PortItem[]>;
   /** Prometheus text. */
   metrics(): Promise<string>;
 

@@ -16,3 +16,7 @@ export function statOf(pid: number): readonly string[] {
 export function startTimeOf(pid: number): string | undefined {
   return statOf(pid)[19];
 }
+
+export function bootId(): string {
+  return readFileSync('/proc/sys/kernel/random/boot_id', 'utf8').trim();
+}

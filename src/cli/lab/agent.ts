@@ -2,6 +2,7 @@ import { spawn } from 'node:child_process';
 import { closeSync, existsSync, mkdirSync, openSync, readFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
+import { endProxies } from '../../agent/network/proxy/processes.js';
 import { MEMORY_ENVIRONMENT, MEMORY_FLAGS } from '../../base/io/memory-settings.js';
 import { builtProgram } from '../../base/io/package-root.js';
 import { silentLogger } from '../../base/logger.js';
@@ -121,8 +122,9 @@ export async function untilAgentAnswers(node: LabNode, signal?: AbortSignal): Pr
   throw agentError(node, `the agent did not respond within ${START_TIMEOUT_MS / 1000} s`);
 }
 
-/** Removes the host tasks of a node after its agent has exited: they outlive the agent. */
+/** Removes the proxy and the host tasks of a node after its agent has exited: they outlive the agent. */
 export async function endTasks(dataDir: string): Promise<void> {
+  await endProxies(dataDir);
   const folder = join(dataDir, 'host');
   if (!existsSync(folder)) return;
   // Loaded on demand, so that other commands start faster.

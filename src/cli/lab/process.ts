@@ -1,6 +1,6 @@
 import { readFileSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
-import { startTimeOf, statOf } from '../../base/io/process-stat.js';
+import { bootId, startTimeOf, statOf } from '../../base/io/process-stat.js';
 
 /** Identifies a process even if its pid is reused. */
 export interface ProcessRecord {
@@ -8,10 +8,6 @@ export interface ProcessRecord {
   /** Field 22 of proc_pid_stat(5), clock ticks since boot. */
   readonly startTicks: string;
   readonly bootId: string;
-}
-
-function bootId(): string {
-  return readFileSync('/proc/sys/kernel/random/boot_id', 'utf8').trim();
 }
 
 /** @returns 0 if the process has exited or has no parent. */

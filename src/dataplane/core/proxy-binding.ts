@@ -90,6 +90,7 @@ export interface ProxyBinding {
    * Opens a TCP listener at these addresses, or moves it there. `::` includes IPv4.
    *
    * @param listener Unique among TCP and UDP listeners.
+   * @param inherited For each address a bound socket to take over, or -1.
    * @returns For each address 0 or a negative errno.
    */
   proxyListen(
@@ -97,6 +98,7 @@ export interface ProxyBinding {
     listener: number,
     port: number,
     addresses: readonly string[],
+    inherited?: Int32Array,
   ): Int32Array;
   /** The same for UDP. Flows to removed addresses end. */
   proxyListenDatagrams(
@@ -104,6 +106,7 @@ export interface ProxyBinding {
     listener: number,
     port: number,
     addresses: readonly string[],
+    inherited?: Int32Array,
   ): Int32Array;
   /** @returns Unused preselected backends. */
   proxyUnlisten(handle: ProxyHandle, listener: number): Int32Array;

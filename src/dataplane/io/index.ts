@@ -4,6 +4,7 @@ export { acceptReplies, addClientRoutes, stopAcceptingReplies } from './client-r
 export { addDatagramRoutes } from './datagram-routes.js';
 export { deriveEncryptionKeys, type RingKey } from './derive-keys.js';
 export { EGRESS_BRIDGE, EgressBridge } from './egress-bridge.js';
+export { InheritedSockets, listeningSockets } from './inherited-sockets.js';
 export { configureLink, deleteLink } from './link.js';
 export { loadNative, nativeUnavailableReason } from './native-binding.js';
 export { type NetworkChange, watchIpsec, watchNetwork } from './netlink/changes.js';

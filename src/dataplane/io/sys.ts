@@ -37,6 +37,8 @@ function loadCalls() {
     setsockopt: libc.func('setsockopt', 'int', ['int', 'int', 'int', 'void *', 'uint']),
     bind: libc.func('bind', 'int', ['int', 'void *', 'uint']),
     getsockname: libc.func('getsockname', 'int', ['int', 'void *', 'void *']),
+    getpeername: libc.func('getpeername', 'int', ['int', 'void *', 'void *']),
+    getsockopt: libc.func('getsockopt', 'int', ['int', 'int', 'int', 'void *', 'void *']),
     connect: libc.func('connect', 'int', ['int', 'void *', 'uint']),
     send: libc.func('send', 'long', ['int', 'void *', 'size_t', 'int']),
     recv: libc.func('recv', 'long', ['int', 'void *', 'size_t', 'int']),

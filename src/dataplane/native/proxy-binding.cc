@@ -131,9 +131,12 @@ napi_value arrayOf(napi_env env, const std::vector<int32_t>& numbers) {
 
 /** Calls `listen` with the valid addresses; the others get EADDRNOTAVAIL. */
 template <typename Listen>
-napi_value listenAtAll(napi_env env, napi_value addresses, Listen listen) {
+napi_value listenAtAll(napi_env env, const Arguments& args, Listen listen) {
+  napi_value addresses = args.values[3];
   uint32_t count = 0;
   napi_get_array_length(env, addresses, &count);
+  const auto* inherited =
+      static_cast<const int32_t*>(bytesOf(env, args.values[4], count * sizeof(int32_t)));
   std::vector<ListenAddress> known;
   std::vector<int32_t> results(count, -EADDRNOTAVAIL);
   std::vector<uint32_t> indices;
@@ -143,6 +146,7 @@ napi_value listenAtAll(napi_env env, napi_value addresses, Listen listen) {
     if (napi_get_element(env, addresses, i, &text) != napi_ok ||
         !ListenAddress::parse(textOf(env, text), &address))
       continue;
+    if (inherited != nullptr) address.inherited = inherited[i];
     known.push_back(address);
     indices.push_back(i);
   }
@@ -151,16 +155,16 @@ napi_value listenAtAll(napi_env env, napi_value addresses, Listen listen) {
   return arrayOf(env, results);
 }
 
-/** proxyListen(handle, listener, port, addresses): for each address 0 or a negative errno. */
+/** proxyListen(handle, listener, port, addresses, inherited): for each address 0 or a negative errno. */
 PROXY_FUNCTION(proxyListen) {
-  return listenAtAll(env, args.values[3], [&](const std::vector<ListenAddress>& addresses) {
+  return listenAtAll(env, args, [&](const std::vector<ListenAddress>& addresses) {
     return proxy->listen(integer32(env, args.values[1]),
                          static_cast<uint16_t>(integer32(env, args.values[2])), addresses);
   });
 }
 
 PROXY_FUNCTION(proxyListenDatagrams) {
-  return listenAtAll(env, args.values[3], [&](const std::vector<ListenAddress>& addresses) {
+  return listenAtAll(env, args, [&](const std::vector<ListenAddress>& addresses) {
     return proxy->listenDatagrams(integer32(env, args.values[1]),
                                   static_cast<uint16_t>(integer32(env, args.values[2])), addresses);
   });

@@ -65,7 +65,11 @@ export class Metrics {
     });
   }
 
-  text(): Promise<string> {
+  /** Fetches values that sources cannot read synchronously. */
+  beforeRead = async (): Promise<void> => {};
+
+  async text(): Promise<string> {
+    await this.beforeRead();
     return this.#registry.metrics();
   }
 

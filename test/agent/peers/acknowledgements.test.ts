@@ -34,7 +34,7 @@ class Node {
       },
       areTablesCurrent: () => this.areTablesCurrent,
       tablesApplied: async () => this.onApplied(),
-      flowsTo: () => this.flows,
+      flowsTo: async (ids) => ids.map(() => this.flows),
       request,
       log,
     });

@@ -3,6 +3,9 @@ import { setImmediate } from 'node:timers/promises';
 import t, { type Test } from 'tap';
 import type { Attachment } from '../../../src/agent/network/attachment.js';
 import type { NamespaceNames } from '../../../src/agent/network/name-servers.js';
+import { NameRows } from '../../../src/agent/network/proxy/name-rows.js';
+import { Rows } from '../../../src/agent/network/proxy/protocol.js';
+import type { OwnEndpoint } from '../../../src/agent/swarm/own-records.js';
 import { TablePublisher } from '../../../src/agent/swarm/table-publisher.js';
 import { setOrDelete } from '../../../src/base/collections.js';
 import { Prng } from '../../../src/base/prng.js';
@@ -31,6 +34,7 @@ class Inputs {
     ['c', 'dead'],
   ]);
   readonly attachments = new Map<string, Attachment>();
+  readonly inherited = new Map<string, OwnEndpoint>();
   readonly records = new Map<
     string,
     { topic: string; owner: string; key: string; value: Uint8Array; suspended: boolean }
@@ -66,6 +70,8 @@ class Inputs {
 
 function open(t: Test, inputs: Inputs) {
   const resolvers = new Map<string, NamespaceNames>();
+  const rows = new Rows();
+  const names = new NameRows({ set: (id, view) => setOrDelete(resolvers, id, view) }, 1);
   const changes: TablesChange[] = [];
   const tasks = new IngressTasks();
   const ignore = () => {};
@@ -90,7 +96,16 @@ function open(t: Test, inputs: Inputs) {
     },
     attachments: { list: () => [...inputs.attachments.values()] },
     dataplane: { publish: (change) => changes.push(change) },
-    names: { set: (id, names) => setOrDelete(resolvers, id, names), reloadUpstreams: ignore },
+    inherited: () => inputs.inherited,
+    nameServersOf: () => [],
+    proxy: {
+      set: (table, key, row) => {
+        const change = JSON.parse(JSON.stringify({ table, key, row }));
+        names.apply(change, rows);
+        rows.apply(change);
+        names.prune(rows);
+      },
+    },
     ingress: { tasks, update: ignore, applyTasks: ignore },
     checks: { update: ignore },
     acknowledgements: { tablesPublished: ignore },

@@ -50,19 +50,19 @@ export function shoalRoutes(backend: Backend): Route[] {
       method: 'GET',
       path: '/shoal/v1/status',
       peers: 'managers',
-      handle: () => json(backend.status()),
+      handle: async () => json(await backend.status()),
     },
     {
       method: 'GET',
       path: '/shoal/v1/flows',
-      handle: (call) => json(backend.flows(readFlowsQuery(call.query))),
+      handle: async (call) => json(await backend.flows(readFlowsQuery(call.query))),
     },
     { method: 'POST', path: '/shoal/v1/reload', handle: async () => json(await backend.reload()) },
     {
       method: 'GET',
       path: '/shoal/v1/ports',
       peers: 'managers',
-      handle: () => json(backend.publishedPorts()),
+      handle: async () => json(await backend.publishedPorts()),
     },
     {
       method: 'GET',

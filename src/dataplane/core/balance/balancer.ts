@@ -188,6 +188,14 @@ export class Balancer {
     return ticket;
   }
 
+  /** As `choose`, for a flow that this backend serves already, ready or draining. */
+  resume(key: string): Ticket {
+    const ticket = this.#set.ticketOfKey(key);
+    const slot = this.#set.slotOf(ticket);
+    if (slot !== -1) this.#set.active[slot] = (this.#set.active[slot] as number) + 1;
+    return ticket;
+  }
+
   /**
    * Whether the next choices depend on neither clients, time nor the outcome of flows, so that they can
    * be made in advance. Unused ones are returned through `withdraw`.

@@ -17,6 +17,9 @@ const CONNECT_MS = 3500;
 /** Connect timeout of the first backend while others remain; doubled for each further one. */
 const CONNECT_ELSE_MS = 500;
 
+/** UDP flows of another process can be resumed until they would have timed out there. */
+const RESUME_MS = 120_000;
+
 /** Ranges of client addresses that are valid in a task's namespace too: all but loopback and link-local. */
 const CLIENT_RANGES: ReadonlySet<string> = new Set([
   'unicast',
@@ -88,6 +91,8 @@ interface Listener {
   /** Tickets held by flows and preselected backends. */
   ticketCount: number;
   rates: ClientRates | undefined;
+  /** Tasks by `clientKey`; see `resume`. */
+  resumable?: { readonly tasks: Map<string, string>; readonly untilMs: number } | undefined;
 }
 
 /**
@@ -177,6 +182,14 @@ export class IngressCore {
     }
   }
 
+  /** The next flow of this client to the port continues one of another process, and gets the same task. */
+  resume(key: string, address: string, port: number, taskId: string, nowMs: number): void {
+    const listener = this.#byKey.get(key);
+    if (listener === undefined) return;
+    listener.resumable ??= { tasks: new Map(), untilMs: nowMs + RESUME_MS };
+    listener.resumable.tasks.set(clientKey(addressWords(address), port), taskId);
+  }
+
   accepted(number: number): void {
     const listener = this.#byNumber.get(number);
     if (listener === undefined) return;
@@ -202,7 +215,9 @@ export class IngressCore {
       return 'refused';
     }
     const ports = (clientPort << 16) | port.port;
-    const ticket = balancer.choose(this.#client, ports, nowMs, tried);
+    const ticket =
+      this.#resumed(listener, clientPort, nowMs) ??
+      balancer.choose(this.#client, ports, nowMs, tried);
     if (ticket === NO_BACKEND) return undefined;
     const backend = listener.backends.get(balancer.keyOf(ticket) ?? '');
     if (backend === undefined) return undefined;
@@ -228,7 +243,7 @@ export class IngressCore {
   canPreselect(number: number, nowMs: number): boolean {
     const listener = this.#byNumber.get(number);
     if (listener === undefined || isLimited(listener.port.access)) return false;
-    return listener.balancer.isPredictable(nowMs);
+    return listener.resumable === undefined && listener.balancer.isPredictable(nowMs);
   }
 
   returned(number: number, ticket: Ticket): void {
@@ -390,6 +405,17 @@ export class IngressCore {
     return listener;
   }
 
+  #resumed(listener: Listener, clientPort: number, nowMs: number): Ticket | undefined {
+    if (listener.resumable === undefined) return undefined;
+    const { tasks, untilMs } = listener.resumable;
+    if (nowMs >= untilMs) tasks.clear();
+    const key = clientKey(this.#client, clientPort);
+    const ticket = listener.balancer.resume(tasks.get(key) ?? '');
+    tasks.delete(key);
+    if (tasks.size === 0) listener.resumable = undefined;
+    return ticket === NO_BACKEND ? undefined : ticket;
+  }
+
   #refusalOf({ port, rates, ticketCount }: Listener, nowMs: number): Refusal | undefined {
     const { allowFrom, openFlowsMax } = port.access;
     if (allowFrom !== undefined && !rangesInclude(allowFrom, this.#client)) return 'allow_from';
@@ -446,6 +472,8 @@ export class IngressCore {
     this.#client.set(addressWords(address));
   }
 }
+
+const clientKey = (words: Int32Array, port: number) => `${words.join()} ${port}`;
 
 /** Whether backends must be selected per client, and cannot be preselected. */
 function isLimited({ allowFrom, openFlowsMax, flowsPerSecondMax }: Access): boolean {

@@ -67,6 +67,13 @@ export function listFlows(
   return found;
 }
 
+/** Transfers the socket at this address to the caller, if one was inherited from another process. */
+export type TakeSocket = (
+  protocol: PortProtocol,
+  address: string,
+  port: number,
+) => { readonly fd: number; readonly isIpv6: boolean } | undefined;
+
 export interface ListenFailure {
   readonly address: string;
   /** `EADDRINUSE`, `EACCES`, … */

@@ -1,5 +1,6 @@
 import { networkInterfaces } from 'node:os';
 import { performance } from 'node:perf_hooks';
+import { setImmediate } from 'node:timers/promises';
 import type { Logger } from '../../../base/logger.js';
 import { BIND_ADDRESSES_MAX, bindAddresses, type OwnAddress } from '../core/bind.js';
 import { IngressCore, type PortStats } from '../core/ingress-core.js';
@@ -47,6 +48,7 @@ interface OpenPort {
   openAt: readonly string[];
   omitted: number;
   problem: string | undefined;
+  failures?: readonly ListenFailure[];
   isOpening: boolean;
   /** The addresses have changed while it was being opened. */
   isStale: boolean;
@@ -68,6 +70,8 @@ export interface FlowItem {
   readonly bytesUp?: number;
   readonly bytesDown?: number;
 }
+
+export type IngressStats = ReturnType<Ingress['stats']>;
 
 /** The ingress of one node: listens on published ports and balances their flows. Works without managers. */
 export class Ingress {
@@ -216,6 +220,36 @@ export class Ingress {
     };
   }
 
+  /** Resolves when each port is open or has failed to open. */
+  async opened(): Promise<void> {
+    for (const open of this.#ports.values()) while (open.isOpening) await setImmediate();
+  }
+
+  /** Opens a port, such as `tcp/80`, where it is not open yet. @returns The addresses that failed. */
+  async retry(key: string): Promise<readonly ListenFailure[]> {
+    for (const [listener, open] of this.#ports) {
+      if (open.port.key !== key) continue;
+      if (open.port.bind !== undefined) this.#own = (this.#options.ownAddresses ?? ownAddresses)();
+      await this.#open(listener, open);
+      return open.failures ?? [];
+    }
+    return [];
+  }
+
+  /** Closes all listeners for good; TCP flows continue. @returns The UDP flows, for a successor's `resume`. */
+  retire(): readonly FlowItem[] {
+    const { flows } = this.flows(undefined, Number.POSITIVE_INFINITY);
+    this.#isClosed = true;
+    for (const listener of [...this.#ports.keys()]) this.#close(listener);
+    return flows.filter(({ port }) => port.startsWith('udp/'));
+  }
+
+  /** Further datagrams of these flows go to the same tasks. */
+  resume(flows: readonly FlowItem[]): void {
+    for (const { port, client, clientPort, taskId = '' } of flows)
+      this.#core.resume(port, client, clientPort, taskId, performance.now());
+  }
+
   async close(): Promise<void> {
     this.#isClosed = true;
     clearInterval(this.#retry);
@@ -254,11 +288,12 @@ export class Ingress {
       // The port may have been removed meanwhile.
       if (this.#ports.get(listener) !== open) {
         this.#driver.close(listener);
-        return;
+        break;
       }
       open.openAt = addresses.filter(
         (address) => !failures.some((failure) => failure.address === address),
       );
+      open.failures = failures;
       this.#updateProblem(open, failures);
     } while (open.isStale);
     open.isOpening = false;

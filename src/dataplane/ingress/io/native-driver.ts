@@ -20,6 +20,7 @@ import {
   type OpenFlow,
   type ProxyDriver,
   type ProxyPolicy,
+  type TakeSocket,
   type Upstream,
 } from '../core/proxy-driver.js';
 import type { PortProtocol } from '../core/published-ports.js';
@@ -56,6 +57,7 @@ export function proxyThreads(processors: number): number {
 
 export interface NativeDriverOptions {
   readonly binding: ProxyBinding;
+  readonly takeSocket?: TakeSocket | undefined;
   readonly tcpFlowsMax?: number;
   readonly udpFlowsMax?: number;
   readonly udpIdleTimeoutMs?: number;
@@ -109,6 +111,7 @@ export class NativeProxyDriver implements ProxyDriver {
   readonly #policy: ProxyPolicy;
   readonly #binding: ProxyBinding;
   readonly #handle: ProxyHandle;
+  readonly #takeSocket: TakeSocket | undefined;
   readonly #preselectedMax: number;
   /** By open listener. */
   readonly #preselections = new Map<number, Preselection>();
@@ -138,6 +141,7 @@ export class NativeProxyDriver implements ProxyDriver {
     const { binding } = options;
     this.#policy = policy;
     this.#binding = binding;
+    this.#takeSocket = options.takeSocket;
     this.#preselectedMax = Math.min(options.preselectedMax ?? PRESELECTED_MAX, PRESELECTED_MAX);
     this.#handle = binding.proxyOpen({
       threads: options.threads ?? 1,
@@ -164,10 +168,14 @@ export class NativeProxyDriver implements ProxyDriver {
     port: number,
     addresses: readonly string[],
   ): Promise<readonly ListenFailure[]> {
+    const fds = Int32Array.from(
+      addresses,
+      (at) => this.#takeSocket?.(protocol, at, port)?.fd ?? -1,
+    );
     const results =
       protocol === 'tcp'
-        ? this.#binding.proxyListen(this.#handle, listener, port, addresses)
-        : this.#binding.proxyListenDatagrams(this.#handle, listener, port, addresses);
+        ? this.#binding.proxyListen(this.#handle, listener, port, addresses, fds)
+        : this.#binding.proxyListenDatagrams(this.#handle, listener, port, addresses, fds);
     if (protocol === 'udp') this.#udpListeners.add(listener);
     if (!this.#preselections.has(listener))
       this.#preselections.set(listener, {

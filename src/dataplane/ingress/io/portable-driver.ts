@@ -1,6 +1,12 @@
 import type { Socket as UdpSocket } from 'node:dgram';
 import type { Socket } from 'node:net';
-import type { ListenFailure, OpenFlow, ProxyDriver, ProxyPolicy } from '../core/proxy-driver.js';
+import type {
+  ListenFailure,
+  OpenFlow,
+  ProxyDriver,
+  ProxyPolicy,
+  TakeSocket,
+} from '../core/proxy-driver.js';
 import type { PortProtocol } from '../core/published-ports.js';
 import { TcpProxy } from './tcp-proxy.js';
 import { UdpProxy } from './udp-proxy.js';
@@ -15,6 +21,7 @@ export interface NamespaceSockets {
 
 export interface PortableDriverOptions {
   readonly sockets: NamespaceSockets;
+  readonly takeSocket?: TakeSocket | undefined;
   readonly tcpFlowsMax?: number;
   readonly udpFlowsMax?: number;
   readonly udpIdleTimeoutMs?: number;
@@ -27,15 +34,17 @@ export class PortableProxyDriver implements ProxyDriver {
   readonly #udp: UdpProxy;
 
   constructor(policy: ProxyPolicy, options: PortableDriverOptions) {
-    const { sockets, tcpFlowsMax, udpFlowsMax, udpIdleTimeoutMs } = options;
+    const { sockets, takeSocket, tcpFlowsMax, udpFlowsMax, udpIdleTimeoutMs } = options;
     this.#tcp = new TcpProxy({
       policy,
+      takeSocket,
       openIn: sockets.tcp,
       ...(sockets.as && { openAs: sockets.as }),
       ...(tcpFlowsMax !== undefined && { flowsMax: tcpFlowsMax }),
     });
     this.#udp = new UdpProxy({
       policy,
+      takeSocket,
       openIn: sockets.udp,
       ...(udpFlowsMax !== undefined && { flowsMax: udpFlowsMax }),
       ...(udpIdleTimeoutMs === undefined ? {} : { idleTimeoutMs: udpIdleTimeoutMs }),

@@ -12,7 +12,7 @@ import type {
   ProxyPolicy,
   Upstream,
 } from '../core/proxy-driver.js';
-import { listFlows } from '../core/proxy-driver.js';
+import { listFlows, type TakeSocket } from '../core/proxy-driver.js';
 import { type FlowAddress, proxyHeader } from '../wire/proxy-protocol.js';
 import { errnoOf, isWithoutIpv6, ListenSockets } from './listen-sockets.js';
 
@@ -32,6 +32,7 @@ export interface TcpProxyDependencies {
   readonly openIn: (netns: string, address: string) => Socket;
   /** A socket that connects from the client's address and port; 0: any port. */
   readonly openAs?: (address: string, port: number) => Socket;
+  readonly takeSocket?: TakeSocket | undefined;
   readonly flowsMax?: number;
 }
 
@@ -87,8 +88,10 @@ export class TcpProxy {
       { allowHalfOpen: true, pauseOnConnect: true, noDelay: true, keepAlive: true },
       (socket) => this.#onConnection(listener, socket),
     );
+    const fd = this.#deps.takeSocket?.('tcp', address, port)?.fd;
     try {
-      await listen(server, address, port);
+      if (fd === undefined) await listen(server, address, port);
+      else await once(server.listen({ fd }, BACKLOG), 'listening');
     } catch (error) {
       if (!isWithoutIpv6(address, error)) throw error;
       await listen(server, '0.0.0.0', port);

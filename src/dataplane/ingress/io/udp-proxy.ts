@@ -12,7 +12,7 @@ import type {
   ProxyPolicy,
   Upstream,
 } from '../core/proxy-driver.js';
-import { listFlows } from '../core/proxy-driver.js';
+import { listFlows, type TakeSocket } from '../core/proxy-driver.js';
 import { proxyHeader } from '../wire/proxy-protocol.js';
 import { isWithoutIpv6, ListenSockets } from './listen-sockets.js';
 
@@ -36,6 +36,7 @@ export interface UdpProxyDependencies {
   /** A bound socket in a network namespace. */
   readonly openIn: (netns: string, address: string) => Promise<Socket>;
   readonly idleTimeoutMs?: number;
+  readonly takeSocket?: TakeSocket | undefined;
   readonly flowsMax?: number;
 }
 
@@ -78,7 +79,10 @@ export class UdpProxy {
     addresses: readonly string[],
   ): Promise<readonly ListenFailure[]> {
     return this.#sockets.open(listener, addresses, async (listenAddress) => {
-      const socket = await bindAt(listenAddress, port);
+      const inherited = this.#deps.takeSocket?.('udp', listenAddress, port);
+      const socket = inherited
+        ? socketFor(inherited.isIpv6 ? '::' : '0.0.0.0').bind({ fd: inherited.fd })
+        : await bindAt(listenAddress, port);
       socket.on('error', () => undefined);
       socket.on('message', (datagram, client) =>
         this.#onDatagram(listener, listenAddress, socket, datagram, client),

@@ -36,6 +36,12 @@ bool watch(int epoll, int fd, uint64_t tag) {
   return epoll_ctl(epoll, EPOLL_CTL_ADD, fd, &event) == 0;
 }
 
+/** epoll would go on reporting a socket that another process has inherited. */
+void closeWatched(int epoll, int fd) {
+  epoll_ctl(epoll, EPOLL_CTL_DEL, fd, nullptr);
+  close(fd);
+}
+
 /** Hashes the object's bytes. */
 template <typename Key>
 size_t hashOf(const Key& key, uint64_t seed) {
@@ -288,7 +294,7 @@ void DatagramRelay::closeSockets(int number, const std::vector<ListenSocket>& so
               all.end());
     for (int32_t slot = lru_.first(); slot >= 0; slot = at(slot)->after)
       if (at(slot)->portFd == socket.fd) at(slot)->portFd = -1;
-    close(socket.fd);
+    closeWatched(epoll_, socket.fd);
   }
 }
 
@@ -300,7 +306,7 @@ void DatagramRelay::removePort(int number) {
     slot = flow->after;
     if (flow->key.port == number) finish(flow, FlowEnd::kClosed);
   }
-  for (const ListenSocket& socket : found->second->sockets) close(socket.fd);
+  for (const ListenSocket& socket : found->second->sockets) closeWatched(epoll_, socket.fd);
   ports_.erase(found);
 }
 

@@ -91,16 +91,19 @@ void setReceiveBytes(int fd, int bytes) {
     setOption(fd, SOL_SOCKET, SO_RCVBUF, bytes);
 }
 
+bool setPortOptions(int fd, int family) {
+  setReceiveBytes(fd, kPortBufferBytes);
+  return family == AF_INET6 ? setOption(fd, IPPROTO_IPV6, IPV6_RECVPKTINFO, 1)
+                            : setOption(fd, IPPROTO_IP, IP_PKTINFO, 1);
+}
+
 /** Binds without SO_REUSEADDR: for UDP, it would let another program bind the same port. */
 int bindDatagrams(const Endpoint& own) {
   const int family = own.any.sa_family;
   const int fd = openSocket(family, SOCK_DGRAM);
   if (fd < 0) return fd;
-  const bool isSet = family == AF_INET6 ? setOption(fd, IPPROTO_IPV6, IPV6_V6ONLY, 0) &&
-                                              setOption(fd, IPPROTO_IPV6, IPV6_RECVPKTINFO, 1)
-                                        : setOption(fd, IPPROTO_IP, IP_PKTINFO, 1);
-  setReceiveBytes(fd, kPortBufferBytes);
-  if (!isSet || bind(fd, &own.any, own.length()) != 0) return failed(fd);
+  if (family == AF_INET6 && !setOption(fd, IPPROTO_IPV6, IPV6_V6ONLY, 0)) return failed(fd);
+  if (!setPortOptions(fd, family) || bind(fd, &own.any, own.length()) != 0) return failed(fd);
   return fd;
 }
 
@@ -239,6 +242,10 @@ bool contains(const std::vector<ListenSocket>& sockets, const ListenAddress& add
 }
 
 int listenAt(const ListenAddress& address, uint16_t port, int backlog) {
+  if (address.inherited >= 0) {
+    setTcpOptions(address.inherited);
+    return address.inherited;
+  }
   const int fd = listenOn(endpointOf(address, AF_INET6, port), backlog);
   return shouldTryIpv4(address, fd) ? listenOn(endpointOf(address, AF_INET, port), backlog) : fd;
 }
@@ -277,6 +284,13 @@ int startConnect(const Backend& backend, const Endpoint& client, int64_t nowNano
 }
 
 int bindAt(const ListenAddress& address, uint16_t port) {
+  if (address.inherited >= 0) {
+    int family = 0;
+    socklen_t length = sizeof family;
+    getsockopt(address.inherited, SOL_SOCKET, SO_DOMAIN, &family, &length);
+    return setPortOptions(address.inherited, family) ? address.inherited
+                                                     : failed(address.inherited);
+  }
   const int fd = bindDatagrams(endpointOf(address, AF_INET6, port));
   return shouldTryIpv4(address, fd) ? bindDatagrams(endpointOf(address, AF_INET, port)) : fd;
 }

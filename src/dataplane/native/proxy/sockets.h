@@ -41,6 +41,8 @@ struct Endpoint {
 struct ListenAddress {
   in6_addr ip = in6addr_any;
   uint32_t scope = 0;
+  /** A socket that is bound there already, inherited from another process; -1: none. */
+  int inherited = -1;
 
   /** @returns False for an invalid literal or an unknown interface in its zone. */
   static bool parse(const std::string& text, ListenAddress* address);

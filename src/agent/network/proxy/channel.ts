@@ -1,0 +1,116 @@
+import type { Duplex } from 'node:stream';
+import { encodeFrame, FrameDecoder } from '../../../base/frames.js';
+
+/** Holds all rows of the largest swarm. */
+const FRAME_BYTES_MAX = 256 << 20;
+/** Counted in timer ticks, so that a pause of this process is not blamed on the other. */
+const UNANSWERED_SECONDS_MAX = 30;
+
+interface Message {
+  readonly id: number;
+  /** Absent in answers. */
+  readonly method?: string;
+  readonly args?: unknown[];
+  readonly result?: unknown;
+  readonly error?: string;
+}
+
+type Calls<Self> = { [Name in keyof Self]: (...args: never[]) => unknown };
+
+/** Calls between two processes, as JSON in frames. Each side executes them one after another. */
+export class Channel<Remote extends Calls<Remote>> {
+  /** Also resolves after invalid input, and if the other side stops answering. */
+  readonly closed: Promise<void>;
+  readonly #stream: Duplex;
+  readonly #handlers: ReadonlyMap<string, (...args: unknown[]) => unknown>;
+  readonly #pending = new Map<number, (answer: Omit<Message, 'id'>) => void>();
+  #executed: Promise<void> = Promise.resolve();
+  #lastId = 0;
+  #watchdog: NodeJS.Timeout | undefined;
+
+  constructor(stream: Duplex, handlers: object) {
+    this.#stream = stream;
+    this.#handlers = new Map(Object.entries(handlers));
+    const decoder = new FrameDecoder(FRAME_BYTES_MAX);
+    stream.on('data', (chunk: Buffer) => {
+      try {
+        for (const body of decoder.push(chunk))
+          this.#receive(JSON.parse(new TextDecoder().decode(body)));
+        if (decoder.broken) this.close();
+      } catch {
+        this.close();
+      }
+    });
+    stream.on('error', () => this.close());
+    this.closed = new Promise((resolve) =>
+      stream.once('close', () => {
+        for (const settle of this.#pending.values()) settle({ error: 'connection closed' });
+        resolve();
+      }),
+    );
+  }
+
+  /** Rejects if the handler throws or the channel closes. */
+  call<Name extends keyof Remote & string>(
+    method: Name,
+    ...args: Parameters<Remote[Name]>
+  ): Promise<Awaited<ReturnType<Remote[Name]>>> {
+    if (this.#stream.destroyed) return Promise.reject(new Error('connection closed'));
+    this.#lastId += 1;
+    const id = this.#lastId;
+    return new Promise((resolve, reject) => {
+      this.#pending.set(id, ({ result, error }) => {
+        this.#pending.delete(id);
+        this.#resetWatchdog();
+        if (error === undefined) resolve(result as never);
+        else reject(new Error(error));
+      });
+      if (this.#pending.size === 1) this.#resetWatchdog();
+      this.#send({ id, method, args });
+    });
+  }
+
+  /** A call without an answer. Dropped while the other side does not read. */
+  notify<Name extends keyof Remote & string>(
+    method: Name,
+    ...args: Parameters<Remote[Name]>
+  ): void {
+    if (!this.#stream.writableNeedDrain) this.#send({ id: 0, method, args });
+  }
+
+  close(): void {
+    this.#stream.destroy();
+  }
+
+  #resetWatchdog(): void {
+    clearInterval(this.#watchdog);
+    if (this.#pending.size === 0) return;
+    let seconds = 0;
+    this.#watchdog = setInterval(() => {
+      seconds += 1;
+      if (seconds >= UNANSWERED_SECONDS_MAX) this.close();
+    }, 1000);
+  }
+
+  #receive(message: Message): void {
+    const { id, method, args = [] } = message;
+    if (method === undefined) this.#pending.get(id)?.(message);
+    else this.#executed = this.#executed.then(() => this.#execute(id, method, args));
+  }
+
+  async #execute(id: number, method: string, args: unknown[]): Promise<void> {
+    try {
+      const handler = this.#handlers.get(method);
+      if (handler === undefined) throw new Error(`unknown call ${method}`);
+      const result = await handler(...args);
+      if (id !== 0) this.#send({ id, result });
+    } catch (error) {
+      if (id !== 0) this.#send({ id, error: (error as Error).message });
+    }
+  }
+
+  #send(message: Message): void {
+    if (this.#stream.writable)
+      this.#stream.write(encodeFrame(Buffer.from(JSON.stringify(message))));
+  }
+}

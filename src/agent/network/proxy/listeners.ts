@@ -1,0 +1,87 @@
+import { randomInt } from 'node:crypto';
+import { type Logger, silentLogger } from '../../../base/logger.js';
+import { type FlowItem, Ingress, IngressTasks } from '../../../dataplane/ingress/index.js';
+import type { InheritedSockets } from '../../../dataplane/io/index.js';
+import { currentIdentityOf, identityOf } from '../attachment.js';
+import { type IngressDriverConfig, openIngressDriver } from '../ingress-driver.js';
+import { NameServers } from '../name-servers.js';
+import { NameRows } from './name-rows.js';
+import { type ProxyStats, type RowChange, Rows } from './protocol.js';
+
+/** The host's resolvers are read again this long after a change. */
+const REFRESH_MS = 5000;
+
+/** In the proxy process: serves the published ports and names that the rows describe. */
+export class Listeners {
+  readonly ingress: Ingress;
+  readonly #tasks = new IngressTasks();
+  readonly #servers: NameServers;
+  readonly #names: NameRows;
+  readonly #inherited: InheritedSockets;
+  #rows = new Rows();
+  #refresh: NodeJS.Timeout | undefined;
+
+  constructor(config: IngressDriverConfig, inherited: InheritedSockets, log: Logger) {
+    const host = identityOf(undefined);
+    this.#inherited = inherited;
+    this.ingress = new Ingress({
+      seed: randomInt(2 ** 32),
+      driver: openIngressDriver(config, (...socket) => inherited.take(host, ...socket)),
+      // The agent derives the same ports, and reports their problems.
+      log: silentLogger,
+      portHolder: () => '',
+    });
+    this.#servers = new NameServers(log, inherited);
+    this.#names = new NameRows(this.#servers, randomInt(2 ** 32));
+  }
+
+  get rows(): Rows {
+    return this.#rows;
+  }
+
+  /** Applies the changes at once. Resolves when their sockets are open. */
+  async update(changes: readonly RowChange[], flows: readonly FlowItem[] = []): Promise<void> {
+    for (const change of changes) {
+      this.#names.apply(change, this.#rows);
+      if (change.table === 'backends') this.#tasks.set(change.key, change.row);
+      this.#rows.apply(change);
+    }
+    const tasks = this.#tasks.takeChanges();
+    const ports = changes.findLast((change) => change.table === 'ports')?.row;
+    if (ports === undefined) this.ingress.changeTasks(tasks);
+    else {
+      const bind = ports.bind && { ...ports.bind, interfaces: new Set(ports.bind.interfaces) };
+      this.ingress.update({ ...ports, bind, endpoints: this.#tasks.all() });
+      this.ingress.resume(flows);
+      await this.ingress.opened();
+    }
+    if (changes.some(({ table }) => table === 'resolvers')) await this.#servers.opened();
+    this.#inherited.close();
+    this.#refresh ??= setTimeout(() => {
+      this.#refresh = undefined;
+      this.#servers.reloadUpstreams();
+      this.#names.prune(this.#rows);
+    }, REFRESH_MS);
+  }
+
+  /** Closes the resolvers of deleted namespaces, which their sockets would keep alive. */
+  async sweep(): Promise<void> {
+    const gone = [...this.#rows.of('resolvers')].filter(
+      ([id, { netns }]) => currentIdentityOf(netns) !== id,
+    );
+    if (gone.length > 0) await this.update(gone.map(([key]) => ({ table: 'resolvers', key })));
+  }
+
+  stats(): ProxyStats {
+    return { ingress: this.ingress.stats(), names: this.#servers.stats() };
+  }
+
+  /** As in `ProxyCalls`. */
+  async retire(): Promise<readonly FlowItem[]> {
+    const flows = this.ingress.retire();
+    this.#rows = new Rows();
+    this.#inherited.close();
+    await this.#servers.close();
+    return flows;
+  }
+}

@@ -1,0 +1,148 @@
+/** What the agent and its proxy process exchange. See docs/adr/0031. */
+import type { BindTo } from '../../../base/access-labels.js';
+import { entryOf, setOrDelete } from '../../../base/collections.js';
+import type {
+  FlowItem,
+  IngressEndpoint,
+  IngressInputs,
+  IngressStats,
+  ListenFailure,
+  PortStats,
+} from '../../../dataplane/ingress/index.js';
+import type { NamedEndpoint, NamedService } from '../../../dataplane/names/index.js';
+import type { OwnerState } from '../../../dataplane/overlay/index.js';
+import type { IngressDriverConfig } from '../ingress-driver.js';
+import type { NameTotals } from '../name-servers.js';
+
+/** Version of `RowTypes`. An agent ignores the rows of another version. */
+export const ROWS_FORMAT = 1;
+
+/** The id and the name of a network, separated by a space. */
+type NetworkLabel = string;
+
+/** The whole input of the proxy process, by table. */
+export interface RowTypes {
+  /** One row. */
+  ports: Omit<IngressInputs, 'endpoints' | 'bind'> & {
+    readonly bind: { ranges: BindTo['ranges']; interfaces: readonly string[] } | undefined;
+  };
+  backends: IngressEndpoint;
+  services: { readonly network: NetworkLabel; readonly service: NamedService };
+  endpoints: { readonly network: NetworkLabel; readonly endpoint: NamedEndpoint };
+  /** By identity of the namespace. */
+  resolvers: {
+    readonly netns: string | undefined;
+    readonly networks: readonly NetworkLabel[];
+    readonly serviceId: string | undefined;
+    readonly hasUpstreams: boolean;
+    /** The `--dns` of the task or container. */
+    readonly requested: readonly string[];
+  };
+
+  // Only stored for the next agent.
+  members: OwnerState;
+  /** Endpoint records of other nodes, by `NETWORK OWNER KEY`. */
+  records: string;
+  /** Counters of published ports that no running proxy process has, by their source. */
+  counters: readonly PortStats[];
+}
+
+export type Table = keyof RowTypes;
+
+/** Without a row: deletes it. */
+export type RowChange = {
+  [T in Table]: { readonly table: T; readonly key: string; readonly row?: RowTypes[T] | undefined };
+}[Table];
+
+export class Rows {
+  readonly #tables = new Map<Table, Map<string, unknown>>();
+
+  constructor(changes: readonly RowChange[] = []) {
+    for (const change of changes) this.apply(change);
+  }
+
+  /** Whether they ask for any socket. */
+  get needSockets(): boolean {
+    return this.hasPorts || this.of('resolvers').size > 0;
+  }
+
+  get hasPorts(): boolean {
+    const { services = [], hostPorts = [] } = this.of('ports').get('') ?? {};
+    return hostPorts.length > 0 || services.some(({ ports }) => ports.length > 0);
+  }
+
+  of<T extends Table>(table: T): ReadonlyMap<string, RowTypes[T]> {
+    return this.#table(table) as Map<string, RowTypes[T]>;
+  }
+
+  apply({ table, key, row }: RowChange): void {
+    setOrDelete(this.#table(table), key, row);
+  }
+
+  /** The changes that turn `before` into these rows. */
+  changesFrom(before = new Rows()): RowChange[] {
+    const deleted = before.#all().filter(({ table, key }) => !this.of(table).has(key));
+    return [...deleted.map(({ table, key }) => ({ table, key })), ...this.#all()];
+  }
+
+  #all(): RowChange[] {
+    return [...this.#tables].flatMap(([table, rows]) =>
+      Array.from(rows, ([key, row]) => ({ table, key, row }) as RowChange),
+    );
+  }
+
+  #table(table: Table): Map<string, unknown> {
+    return entryOf(this.#tables, table, () => new Map());
+  }
+}
+
+/** The command line argument of a proxy process, as JSON. */
+export interface ProxySettings extends IngressDriverConfig {
+  readonly socketStem: string;
+  readonly dataDir: string;
+  /** The node and its network namespace. */
+  readonly owner: string;
+}
+
+export interface Command {
+  readonly argv: readonly string[];
+  readonly env: Readonly<Record<string, string>>;
+}
+
+export interface Hello {
+  readonly settings: ProxySettings;
+  readonly version: string;
+  readonly format: number;
+  readonly rows: readonly RowChange[];
+}
+
+export interface ProxyStats {
+  readonly ingress: IngressStats;
+  readonly names: NameTotals;
+}
+
+/** All but `update` and `listen` are also sent to processes of other versions, and may only be extended. */
+export interface ProxyCalls {
+  /** Makes the caller the process's agent. */
+  hello(): Hello;
+  /** @param flows The result of the predecessor's `retire`. */
+  update(changes: readonly RowChange[], flows: readonly FlowItem[]): Promise<void>;
+  /** Tries again to open a port, such as `tcp/80`, where it is not open. */
+  listen(port: string): Promise<readonly ListenFailure[]>;
+  stats(): ProxyStats;
+  flows(query: { service: string | undefined; countMax: number }): {
+    total: number;
+    flows: FlowItem[];
+  };
+  flowsTo(taskIds: readonly string[]): number[];
+  /** Starts a process that inherits all listening sockets. @returns Its pid. */
+  spawn(command: Command): Promise<number>;
+  /** Closes the listening sockets; the process exits after its last connection. @returns The UDP flows. */
+  retire(): Promise<readonly FlowItem[]>;
+}
+
+export interface AgentCalls {
+  log(level: 'info' | 'warn' | 'error', fields: object, message: string): void;
+  /** The last counters of a retired process. */
+  finished(stats: ProxyStats): void;
+}

@@ -1,0 +1,102 @@
+import { entryOf } from '../../base/collections.js';
+import type { OwnerState } from '../../dataplane/overlay/index.js';
+import type { Records } from '../../gossip/index.js';
+import type { Rows } from '../network/proxy/protocol.js';
+
+const CHECK_INTERVAL_MS = 250;
+/** What gossip has not confirmed after 30 s is dropped, unless its owner's agent is restarting too. */
+const CHECKS_MAX = 120;
+
+type Entries = (readonly [key: string, value: Uint8Array])[];
+
+/** The members and endpoint records from which tables are derived. */
+export interface GossipView {
+  members(): readonly { readonly id: string; readonly state: OwnerState }[];
+  readonly records: Pick<Records, 'topics' | 'entriesOf'> & {
+    entries(topic: string): readonly { readonly owner: string }[];
+  };
+}
+
+export interface InheritedViewOptions {
+  readonly gossip: GossipView & { readonly records: Pick<Records, 'version' | 'mayReceive'> };
+  /** Of the previous agent. */
+  readonly rows: Rows;
+  /** False for nodes that the managers have removed or marked down. */
+  isExpected(nodeId: string): boolean;
+  onMembers(): void;
+  onRecords(topic: string, owners: readonly string[]): void;
+}
+
+/**
+ * Gossip's view, completed by that of the previous agent. A starting agent hears from other nodes one by one; until
+ * then their endpoints stay in its tables, names and backends.
+ */
+export class InheritedView implements GossipView {
+  readonly records: GossipView['records'];
+  readonly #options: InheritedViewOptions;
+  readonly #members: Map<string, OwnerState>;
+  /** By topic and owner. */
+  readonly #entries = new Map<string, Map<string, Entries>>();
+  readonly #timer: NodeJS.Timeout;
+  #checks = 0;
+
+  constructor(options: InheritedViewOptions) {
+    const { records } = options.gossip;
+    this.#options = options;
+    this.#members = new Map(options.rows.of('members'));
+    for (const [id, text] of options.rows.of('records')) {
+      const [topic = '', owner = '', ...key] = id.split(' ');
+      const owners = entryOf(this.#entries, topic, () => new Map<string, Entries>());
+      entryOf(owners, owner, (): Entries => []).push([key.join(' '), Buffer.from(text)]);
+    }
+    this.records = {
+      topics: () => records.topics(),
+      entries: (topic) => [
+        ...records.entries(topic),
+        ...Array.from(this.#entries.get(topic)?.keys() ?? [], (owner) => ({ owner })),
+      ],
+      entriesOf: (topic, owner) => {
+        const inherited = this.#entries.get(topic)?.get(owner);
+        return inherited && !this.#isKnown(topic, owner)
+          ? inherited
+          : records.entriesOf(topic, owner);
+      },
+    };
+    this.#timer = setInterval(() => this.check(), CHECK_INTERVAL_MS).unref();
+  }
+
+  members(): ReturnType<GossipView['members']> {
+    const members = this.#options.gossip.members();
+    if (this.#members.size === 0) return members;
+    for (const { id } of members) this.#members.delete(id);
+    return [...members, ...Array.from(this.#members, ([id, state]) => ({ id, state }))];
+  }
+
+  /** Drops what gossip has replaced, and what has expired. */
+  check(): void {
+    const { gossip, isExpected, onMembers, onRecords } = this.#options;
+    this.#checks += 1;
+    const states = new Map(gossip.members().map(({ id, state }) => [id, state]));
+    const isExpired = (id: string) =>
+      !isExpected(id) || (this.#checks >= CHECKS_MAX && states.get(id) !== 'restarting');
+    const members = [...this.#members.keys()].filter((id) => states.has(id) || isExpired(id));
+    for (const id of members) this.#members.delete(id);
+    if (members.length > 0) onMembers();
+    for (const [topic, entries] of this.#entries) {
+      const owners = [...entries.keys()].filter((id) => this.#isKnown(topic, id) || isExpired(id));
+      for (const owner of owners) entries.delete(owner);
+      if (entries.size === 0) this.#entries.delete(topic);
+      if (owners.length > 0) onRecords(topic, owners);
+    }
+    if (this.#members.size + this.#entries.size === 0) this.close();
+  }
+
+  close(): void {
+    clearInterval(this.#timer);
+  }
+
+  #isKnown(topic: string, owner: string): boolean {
+    const { records } = this.#options.gossip;
+    return records.version(topic, owner) !== undefined || !records.mayReceive(topic, owner);
+  }
+}

@@ -1,0 +1,92 @@
+/** Passes listening sockets to a child process. The sockets describe themselves, so their order does not matter. */
+import { closeSync, fstatSync, readdirSync } from 'node:fs';
+import ipaddr from 'ipaddr.js';
+import { calls, int32 } from './sys.js';
+
+const SOL_SOCKET = 1;
+const SO_ACCEPTCONN = 30;
+const SO_PROTOCOL = 38;
+const SO_DOMAIN = 39;
+const AF_INET = 2;
+const AF_INET6 = 10;
+const IPPROTO_TCP = 6;
+const IPPROTO_UDP = 17;
+/** Opens the network namespace of a socket; linux/sockios.h. */
+const SIOCGSKNS = 0x894c;
+const SOCKADDR_IN6_BYTES = 28;
+
+type Protocol = 'tcp' | 'udp';
+
+const optionValue = int32(0);
+const optionBytes = int32(4);
+
+/** -1 if `fd` is no socket. */
+function optionOf(fd: number, name: number): number {
+  const result = calls().getsockopt(fd, SOL_SOCKET, name, optionValue, optionBytes);
+  return result === 0 ? (optionValue[0] as number) : -1;
+}
+
+/** Descriptors of this process's TCP listeners and unconnected UDP sockets. */
+export function listeningSockets(): number[] {
+  const peer = Buffer.alloc(SOCKADDR_IN6_BYTES);
+  return readdirSync('/proc/self/fd')
+    .map(Number)
+    .filter((fd) => {
+      const protocol = optionOf(fd, SO_PROTOCOL);
+      if (protocol === IPPROTO_TCP) return optionOf(fd, SO_ACCEPTCONN) === 1;
+      return protocol === IPPROTO_UDP && calls().getpeername(fd, peer, int32(peer.length)) !== 0;
+    });
+}
+
+/** IPv4 and mapped addresses are the same, and so are the wildcards of both families. */
+function keyOf(netnsId: string, protocol: Protocol, address: string, port: number): string {
+  const ip = ipaddr.process(address.replace(/%.*$/, ''));
+  return `${netnsId} ${protocol} ${ip.range() === 'unspecified' ? '*' : ip} ${port}`;
+}
+
+function describe(fd: number): string | undefined {
+  const family = optionOf(fd, SO_DOMAIN);
+  if (family !== AF_INET && family !== AF_INET6) return undefined;
+  const netns = calls().ioctlValue(fd, SIOCGSKNS, 0);
+  if (netns === -1) return undefined;
+  const { dev, ino } = fstatSync(netns, { bigint: true });
+  closeSync(netns);
+  const own = Buffer.alloc(SOCKADDR_IN6_BYTES);
+  calls().getsockname(fd, own, int32(own.length));
+  const bytes = family === AF_INET ? own.subarray(4, 8) : own.subarray(8, 24);
+  const protocol = optionOf(fd, SO_PROTOCOL) === IPPROTO_TCP ? 'tcp' : 'udp';
+  const address = ipaddr.fromByteArray([...bytes]).toString();
+  return keyOf(`${dev}:${ino}`, protocol, address, own.readUInt16BE(2));
+}
+
+/** Owns inherited sockets until they are taken. */
+export class InheritedSockets {
+  readonly #fds = new Map<string, number>();
+
+  constructor(fds: readonly number[]) {
+    for (const fd of fds) {
+      const key = describe(fd);
+      if (key === undefined || this.#fds.has(key)) closeSync(fd);
+      else this.#fds.set(key, fd);
+    }
+  }
+
+  /** @param netnsId As from `netnsIdentity`. */
+  take(
+    netnsId: string,
+    protocol: Protocol,
+    address: string,
+    port: number,
+  ): { readonly fd: number; readonly isIpv6: boolean } | undefined {
+    const key = keyOf(netnsId, protocol, address, port);
+    const fd = this.#fds.get(key);
+    this.#fds.delete(key);
+    return fd === undefined ? undefined : { fd, isIpv6: optionOf(fd, SO_DOMAIN) === AF_INET6 };
+  }
+
+  /** Closes those that were not taken. */
+  close(): void {
+    for (const fd of this.#fds.values()) closeSync(fd);
+    this.#fds.clear();
+  }
+}
