@@ -111,6 +111,9 @@ async function untilDriver(driver: string) {
       status.attachments[0]?.state === 'up' &&
       status.dataPath
     );
+  }).catch(async ({ message }) => {
+    const { state, dataPath, attachments } = await lab.status('node2');
+    throw new Error(`${message}: ${JSON.stringify([state, dataPath, attachments])}`);
   });
 }
 

@@ -15,7 +15,6 @@ import {
   type PacketIoKind,
   STATS_FIELDS,
 } from '../../dataplane/io/index.js';
-import { openVipPairs } from '../../dataplane/kernel/index.js';
 import {
   DEFAULT_SEGMENT_LIMITS,
   programVteps,
@@ -29,8 +28,6 @@ import type { PeerKeysUpdate } from './peer-keys.js';
 export interface DataplaneWorkerData {
   readonly driver: PacketIoKind | 'auto';
   readonly io: PacketIoConfig;
-  /** Set on the kernel path. */
-  readonly vipPairsFd: number | undefined;
   /** Float64Array of `OVERLAY_COUNTERS_LENGTH`, read by the main thread at any time. */
   readonly counters: SharedArrayBuffer;
   /** Float64Array of `STATS_FIELDS.length`, read by the main thread at any time. */
@@ -67,7 +64,6 @@ export type DataplaneReport =
   | { readonly kind: 'passed'; readonly number: number }
   /** The complete list, sent when it changes. */
   | { readonly kind: 'outliers'; readonly outliers: readonly VipOutliers[] }
-  | { readonly kind: 'kernel-failed'; readonly reason: string }
   | { readonly kind: 'port-taken'; readonly port: number }
   | { readonly kind: 'failed'; readonly message: string };
 
@@ -83,17 +79,13 @@ const TICK_INTERVAL_MS = 100;
 function run(port: MessagePort, data: DataplaneWorkerData): void {
   const ioCounters = new Float64Array(data.ioCounters);
   const report = (message: DataplaneReport) => port.postMessage(message);
-  const vipFlows =
-    data.vipPairsFd === undefined
-      ? undefined
-      : openVipPairs(data.vipPairsFd, (reason) => report({ kind: 'kernel-failed', reason }));
   const vtep = new Vtep(
     {
       limits: DEFAULT_SEGMENT_LIMITS,
       hashSeed: randomInt(2 ** 32),
       counters: new Float64Array(data.counters),
     },
-    { now: () => performance.now(), vipFlows },
+    { now: () => performance.now() },
   );
   let io: PacketIo;
 

@@ -93,7 +93,6 @@ export class Dataplane {
     worker.on('error', onFailure);
     worker.on('message', (report: DataplaneReport) => {
       if (report.kind === 'passed') this.#passed(report.number);
-      if (report.kind === 'kernel-failed') this.kernel?.fail(report.reason);
       if (report.kind === 'outliers') this.#outliers = report.outliers;
     });
     worker.on('exit', () => {
@@ -123,7 +122,6 @@ export class Dataplane {
     const workerData: DataplaneWorkerData = {
       driver: config.driver,
       io: config.io,
-      vipPairsFd: config.kernel?.vipPairsFd,
       counters: counters.buffer as SharedArrayBuffer,
       ioCounters: ioCounters.buffer as SharedArrayBuffer,
     };
@@ -204,13 +202,9 @@ export class Dataplane {
     if (index !== undefined) this.#command({ kind: 'remove-port', index });
   }
 
-  /** Whether a port answers new flows while no agent runs. Replies to outside clients need the packet thread. */
-  servesWithoutAgent(id: string, vni: number): boolean {
-    return (
-      this.driver === 'kernel' &&
-      this.kernel?.hasPort(id) === true &&
-      !this.tables.segments.get(vni)?.isIngress
-    );
+  /** Whether a port answers new flows while no agent runs. */
+  servesWithoutAgent(id: string): boolean {
+    return this.driver === 'kernel' && this.kernel?.hasPort(id) === true;
   }
 
   get tables(): Tables {
@@ -219,12 +213,15 @@ export class Dataplane {
 
   overlayStats(): OverlayStats {
     const stats = readOverlayStats(this.#counters);
-    return this.kernel ? withKernelTotals(stats, this.kernel.counters()) : stats;
+    this.kernel?.flows.deliverEvents();
+    return this.kernel
+      ? withKernelTotals(stats, this.kernel.counters(), this.kernel.flows.vips.totals)
+      : stats;
   }
 
   /** VIP services whose tasks this node has ever ejected as outliers. */
   vipOutliers(): readonly VipOutliers[] {
-    return this.#outliers;
+    return this.kernel?.flows.vips.addOutliers(this.#outliers) ?? this.#outliers;
   }
 
   ioStats(): PacketIoStats {

@@ -8,6 +8,7 @@ import {
   addPortStats,
   type HostModePort,
   Ingress,
+  type IngressOptions,
   IngressTasks,
   type PortProblem,
 } from '../../dataplane/ingress/index.js';
@@ -44,6 +45,7 @@ export class NodeIngress {
   readonly #attachments: Attachments;
   readonly #ingress: Ingress;
   readonly #proxy: ProxyClient;
+  readonly #detours: number | undefined;
   readonly #bind: AgentConfig['ingressBind'];
   readonly #hostPorts = new Map<string, readonly HostModePort[]>();
   /** Tasks whose host ports are still those of the previous agent. */
@@ -57,8 +59,16 @@ export class NodeIngress {
   #retryTimer: NodeJS.Timeout | undefined;
 
   /** @throws SwarmError SWARM_UNSUPPORTED if the configured driver is not available. */
-  constructor(log: Log, attachments: Attachments, config: NodeIngressConfig, proxy: ProxyClient) {
+  constructor(
+    log: Log,
+    attachments: Attachments,
+    config: NodeIngressConfig,
+    proxy: ProxyClient,
+    kernel?: IngressOptions['offload'],
+  ) {
     const kind = ingressDriverKind(config);
+    const offload = config.ingressDriver === 'auto' ? kernel : undefined;
+    this.#detours = offload?.detours;
     this.#proxy = proxy;
     this.#log = log;
     this.#bind = config.ingressBind;
@@ -67,6 +77,7 @@ export class NodeIngress {
       seed: randomInt(2 ** 32),
       log,
       driver: () => remoteDriver(kind, proxy),
+      offload,
       portHolder,
     });
     const inherited = proxy.inherited.of('ports').get('');
@@ -112,6 +123,7 @@ export class NodeIngress {
     };
     this.#proxy.set('ports', '', {
       ...ports,
+      detours: this.#detours,
       bind: bind && { ...bind, interfaces: [...bind.interfaces] },
     });
     this.#proxy.flush();

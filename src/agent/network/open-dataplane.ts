@@ -49,6 +49,8 @@ async function openWithKernel(
   const kernel = await KernelPath.open({
     nodeId: self,
     udpPort: io.udpPort,
+    onProxyOnly: (reason) =>
+      log.warn({ reason }, 'published ports use the proxy: the kernel path needs nftables'),
     onBypass: (reason) =>
       reason === undefined
         ? log.info({}, 'kernel path resumed')

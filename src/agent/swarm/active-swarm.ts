@@ -166,7 +166,13 @@ export class ActiveSwarm {
       acknowledgements: this.acknowledgements,
       onExpired: () => this.#tables.schedule(),
     });
-    this.ingress = new NodeIngress(log, this.attachments, config, proxy);
+    this.ingress = new NodeIngress(
+      log,
+      this.attachments,
+      config,
+      proxy,
+      this.dataplane.kernel?.flows,
+    );
     this.checks = new NodeChecks({
       seed: randomInt(2 ** 32),
       checkOf: (serviceId) => {
@@ -427,7 +433,7 @@ export class ActiveSwarm {
       ...(service && { service }),
       ...(endpointState && { state: endpointState }),
       ...(isFailing && { isFailing }),
-      ...(service && this.dataplane.servesWithoutAgent(saved.id, vni) && { outlivesAgent: true }),
+      ...(service && this.dataplane.servesWithoutAgent(saved.id) && { outlivesAgent: true }),
       ...(answersDatagrams && { answersDatagrams }),
       ...(answersDatagrams6 && { answersDatagrams6 }),
     };

@@ -22,7 +22,7 @@ import { withNetlink } from './netlink/socket.js';
 export const CLIENT_TABLE = 9474;
 /** Next hops in a task's namespace, with the MAC of the VTEP. Link-local, so they conflict with nothing. */
 export const GATEWAY4 = '169.254.94.74';
-const GATEWAY6 = 'fe80::9474';
+export const GATEWAY6 = 'fe80::9474';
 /**
  * Source address of neighbour solicitations on the proxy's node. The link-local address that the kernel
  * assigns is tentative for a second.

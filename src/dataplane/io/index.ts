@@ -1,6 +1,12 @@
 export type { EncryptionKeys } from '../core/encryption.js';
 export type { PacketIo, PacketIoConfig, PacketIoKind, PacketIoStats } from '../core/packet-io.js';
-export { acceptReplies, addClientRoutes, stopAcceptingReplies } from './client-routes.js';
+export {
+  acceptReplies,
+  addClientRoutes,
+  GATEWAY4,
+  GATEWAY6,
+  stopAcceptingReplies,
+} from './client-routes.js';
 export { addDatagramRoutes } from './datagram-routes.js';
 export { deriveEncryptionKeys, type RingKey } from './derive-keys.js';
 export { EGRESS_BRIDGE, EgressBridge } from './egress-bridge.js';
@@ -20,7 +26,9 @@ export {
   removeLinks,
   setLink,
 } from './netlink/links.js';
+export { attribute, text } from './netlink/message.js';
 export { findRoute } from './netlink/route-lookup.js';
+export { MAIN_TABLE, setNeighbor, setRoute } from './netlink/routes.js';
 export { ignoring, Netlink, withNetlink } from './netlink/socket.js';
 export {
   freeLinkName,
@@ -32,6 +40,7 @@ export {
   openTcpListenerInNetns,
   openUdpInNetns,
 } from './netns.js';
+export { runNft } from './nft.js';
 export { openPacketIo } from './open.js';
 export { addOutboundRoutes } from './outbound-routes.js';
 export { portTaken } from './portable-sys.js';
@@ -45,4 +54,4 @@ export {
   sendUnixDatagram,
   signalEventfd,
 } from './sys.js';
-export { openTap } from './tap.js';
+export { openTap, VNET_HEADER_BYTES } from './tap.js';

@@ -22,3 +22,9 @@ export async function addNftTable(netns: string, table: string, ruleset: string)
     return;
   throw new SysError({ code: 'LINK_CHANGE_FAILED', output }, `nft: ${output}`);
 }
+
+/** Runs commands as one transaction in the caller's namespace. @throws As `addNftTable`. */
+export async function runNft(commands: string): Promise<void> {
+  const { code, stderr: output } = await runCommand('nft', ['-f', '-'], commands);
+  if (code !== 0) throw new SysError({ code: 'LINK_CHANGE_FAILED', output }, `nft: ${output}`);
+}

@@ -42,6 +42,10 @@ function loadCalls() {
     connect: libc.func('connect', 'int', ['int', 'void *', 'uint']),
     send: libc.func('send', 'long', ['int', 'void *', 'size_t', 'int']),
     recv: libc.func('recv', 'long', ['int', 'void *', 'size_t', 'int']),
+    read: libc.func('read', 'long', ['int', 'void *', 'size_t']),
+    getpagesize: libc.func('getpagesize', 'int', []),
+    mmap: libc.func('mmap', 'intptr_t', ['void *', 'size_t', 'int', 'int', 'int', 'long']),
+    munmap: libc.func('munmap', 'int', ['intptr_t', 'size_t']),
     syscall: libc.func('syscall', 'long', ['long', 'long', 'void *', 'long']),
     listen: libc.func('listen', 'int', ['int', 'int']),
   };

@@ -16,8 +16,9 @@ export {
 export { IncrementalTables } from './core/incremental-tables.js';
 export { ingressAddress6, ingressSubnets } from './core/ingress-addresses.js';
 export { type AddressFamily, overlayMtuBytes } from './core/mtu.js';
+export { errorBytes4, errorBytes6, writeProhibited4, writeProhibited6 } from './core/replies.js';
 export { type Tables, tablesDigest, VIP_MAC_TEXT } from './core/tables.js';
-export type { VipFlowObserver } from './core/vip-flows.js';
+export { resetFrameBytes, writeReset } from './core/tcp-reset.js';
 export type { VipOutliers } from './core/vip-services.js';
 export { DEFAULT_SEGMENT_LIMITS, Vtep } from './core/vtep.js';
 export {

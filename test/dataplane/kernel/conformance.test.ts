@@ -1,13 +1,11 @@
 // Runs the same frames through the eBPF programs (BPF_PROG_TEST_RUN) and the packet core. The programs either do exactly
 // what the core does, or punt the packet unchanged. test/e2e/data-paths.test.ts compares them on real links.
 import { deepStrictEqual as same } from 'node:assert';
-import { closeSync } from 'node:fs';
 import t, { type Test } from 'tap';
 import { Prng } from '../../../src/base/prng.js';
 import { PacketBatch, TO_PORT } from '../../../src/dataplane/core/batch.js';
-import { isErrno, openUdpSocket } from '../../../src/dataplane/io/sys.js';
+import { isErrno } from '../../../src/dataplane/io/sys.js';
 import { KernelTables } from '../../../src/dataplane/kernel/core/kernel-tables.js';
-import { VipPairs } from '../../../src/dataplane/kernel/core/vip-pairs.js';
 import { runProgram } from '../../../src/dataplane/kernel/io/bpf.js';
 import { Programs } from '../../../src/dataplane/kernel/io/programs.js';
 import { CONSTANTS, encode, indexKey } from '../../../src/dataplane/kernel/wire/layout.js';
@@ -232,35 +230,6 @@ t.test(
       t.equal(kernel('from_endpoint', frameOf(1, 3)).counted, 'punts');
       t.equal(kernel('from_ethernet', datagramOf(frameOf(3, 1))).verdict, TC_ACT.UNSPEC);
     }
-  },
-);
-
-t.test('the ingress network punts packets of outside clients', { skip }, async (t) => {
-  const { kernel } = openPaths(t, { segment: { isIngress: true } });
-  const outside = { source: '198.51.100.7' };
-  t.equal(kernel('from_ethernet', datagramOf(frameOf(3, 1))).counted, 'rx_frames');
-  t.equal(kernel('from_ethernet', datagramOf(frameOf(3, 1, outside))).counted, 'punts');
-  t.equal(kernel('from_endpoint', frameOf(1, 2, outside)).counted, 'punts');
-});
-
-t.test(
-  'a backend is punted while it has flows through a VIP and the agent runs',
-  { skip },
-  async (t) => {
-    const { kernel, programs } = openPaths(t);
-    const way = (to: number) => kernel('from_ethernet', datagramOf(frameOf(3, to))).counted;
-    const socket = openUdpSocket('127.0.0.1', 0);
-    programs.maps.sockets.set(indexKey(0), indexKey(socket));
-    const pairs = new VipPairs(programs.maps.vip_pairs);
-    const open = (flow: number) => pairs.opened(flow, 4097, 0x0a00_0103, 0x0a00_0101);
-    [7, 8].forEach(open);
-    pairs.closed(7);
-    t.same([way(1), way(2)], ['punts', 'rx_frames']);
-    pairs.closed(8);
-    t.equal(way(1), 'rx_frames');
-    open(7);
-    closeSync(socket);
-    t.equal(way(1), 'rx_frames');
   },
 );
 

@@ -9,7 +9,6 @@ import {
   MAPS,
   STRUCTS,
 } from '../../../src/dataplane/kernel/wire/layout.js';
-import { VIP_FLOWS_MAX } from '../../../src/dataplane/overlay/core/flow-table.js';
 import {
   FDB_ENTRIES_MAX,
   NEIGHBORS_MAX,
@@ -49,7 +48,7 @@ t.test(
       claims.push(`sizeof(struct ${name}) == ${at}`);
     }
     const input = [
-      '#include "layout.h"',
+      '#include "flow-layout.h"',
       ...claims.map((claim) => `_Static_assert(${claim}, "");`),
     ].join('\n');
     const { status, stderr } = spawnSync('clang', ['-fsyntax-only', '-xc', '-'], {
@@ -63,10 +62,8 @@ t.test(
 
 t.test('the maps hold full tables', async (t) => {
   t.same(
-    [MAPS.endpoints, MAPS.neighbors, MAPS.ports, MAPS.vip_pairs].map(
-      ({ entriesMax }) => entriesMax,
-    ),
-    [FDB_ENTRIES_MAX, NEIGHBORS_MAX, 2 * PORTS_MAX, VIP_FLOWS_MAX],
+    [MAPS.endpoints, MAPS.neighbors, MAPS.ports].map(({ entriesMax }) => entriesMax),
+    [FDB_ENTRIES_MAX, NEIGHBORS_MAX, 2 * PORTS_MAX],
   );
 });
 

@@ -2,6 +2,7 @@ import { randomInt } from 'node:crypto';
 import { type Logger, silentLogger } from '../../../base/logger.js';
 import { type FlowItem, Ingress, IngressTasks } from '../../../dataplane/ingress/index.js';
 import type { InheritedSockets } from '../../../dataplane/io/index.js';
+import { findDetour } from '../../../dataplane/kernel/index.js';
 import { currentIdentityOf, identityOf } from '../attachment.js';
 import { type IngressDriverConfig, openIngressDriver } from '../ingress-driver.js';
 import { NameServers } from '../name-servers.js';
@@ -25,6 +26,7 @@ export class Listeners {
     const host = identityOf(undefined);
     this.#inherited = inherited;
     this.ingress = new Ingress({
+      findDetour,
       seed: randomInt(2 ** 32),
       driver: openIngressDriver(config, (...socket) => inherited.take(host, ...socket)),
       // The agent derives the same ports, and reports their problems.

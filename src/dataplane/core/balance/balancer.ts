@@ -181,19 +181,29 @@ export class Balancer {
     if (slot === -1) slot = this.#byPreference(client, ports);
     this.#tried = NONE_TRIED;
     if (slot === -1) return NO_BACKEND;
-    this.#set.active[slot] = (this.#set.active[slot] as number) + 1;
-    this.#outliers.chosen(slot);
-    const ticket = this.#set.ticketOf(slot);
+    const ticket = this.#count(slot);
     this.#affinity?.set(client, ticket, nowMs, this.#config.affinityMs);
     return ticket;
   }
 
   /** As `choose`, for a flow that this backend serves already, ready or draining. */
   resume(key: string): Ticket {
-    const ticket = this.#set.ticketOfKey(key);
-    const slot = this.#set.slotOf(ticket);
-    if (slot !== -1) this.#set.active[slot] = (this.#set.active[slot] as number) + 1;
-    return ticket;
+    const slot = this.#set.slotOf(this.#set.ticketOfKey(key));
+    return slot === -1 ? NO_BACKEND : this.#count(slot);
+  }
+
+  /** Keys of the backends that new flows go to, as far as that depends on neither client nor load. */
+  candidates(): string[] {
+    const { ready, isLocal } = this.#set;
+    const healthy = ready.filter((slot) => !this.#outliers.isEjected(slot));
+    const local = healthy.filter((slot) => this.#config.preferLocal && isLocal[slot] === 1);
+    const slots = [local, healthy].find(({ length }) => length > 0) ?? ready;
+    return Array.from(slots, (slot) => this.keyOf(this.#set.ticketOf(slot)) as string);
+  }
+
+  /** Whether the next flows take the `candidates` in turn. */
+  isRoundRobin(nowMs: number): boolean {
+    return this.#config.method === 'rr' && this.isPredictable(nowMs);
   }
 
   /**
@@ -277,6 +287,12 @@ export class Balancer {
     if (slot === -1) return;
     this.#outliers.ended(slot);
     this.#set.active[slot] = Math.max(0, (this.#set.active[slot] as number) - 1);
+  }
+
+  #count(slot: number): Ticket {
+    this.#set.active[slot] = (this.#set.active[slot] as number) + 1;
+    this.#outliers.chosen(slot);
+    return this.#set.ticketOf(slot);
   }
 
   #areTimeoutsUsual(nowMs: number): boolean {

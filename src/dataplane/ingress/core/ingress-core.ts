@@ -3,6 +3,7 @@ import { type Access, rangesInclude } from '../../../base/access-labels.js';
 import { NO_BACKEND, type Ticket } from '../../core/balance/backend-set.js';
 import { Balancer } from '../../core/balance/balancer.js';
 import { hashText } from '../../core/balance/hash.js';
+import { type FlowCounters, numberOfAddress } from '../../core/flow-service.js';
 import type { ProxyProtocol } from '../wire/proxy-protocol.js';
 import { addressWords } from './client-address.js';
 import { ClientRates } from './client-rates.js';
@@ -102,6 +103,10 @@ interface Listener {
  * outlive their listener.
  */
 export class IngressCore {
+  /** As `FindDetour`; set beside the kernel path. */
+  findDetour:
+    | ((client: number[], clientPort: number, port: number) => number | undefined)
+    | undefined;
   readonly #seed: number;
   readonly #byKey = new Map<string, Listener>();
   readonly #byNumber = new Map<number, Listener>();
@@ -109,6 +114,7 @@ export class IngressCore {
   #subnets: readonly [ipaddr.IPv4 | ipaddr.IPv6, number][] | undefined;
   #clientText = '';
   #nextNumber = 1;
+  #offloadedCount = 0;
 
   /** @param seed Specific to this node. */
   constructor(seed: number) {
@@ -217,6 +223,7 @@ export class IngressCore {
     const ports = (clientPort << 16) | port.port;
     const ticket =
       this.#resumed(listener, clientPort, nowMs) ??
+      (tried.length === 0 ? this.#detoured(listener, clientPort) : undefined) ??
       balancer.choose(this.#client, ports, nowMs, tried);
     if (ticket === NO_BACKEND) return undefined;
     const backend = listener.backends.get(balancer.keyOf(ticket) ?? '');
@@ -243,6 +250,7 @@ export class IngressCore {
   canPreselect(number: number, nowMs: number): boolean {
     const listener = this.#byNumber.get(number);
     if (listener === undefined || isLimited(listener.port.access)) return false;
+    if (this.#mayDetour(listener)) return false;
     return listener.resumable === undefined && listener.balancer.isPredictable(nowMs);
   }
 
@@ -266,10 +274,7 @@ export class IngressCore {
   connected(number: number, ticket: Ticket, latencyMs: number): void {
     const listener = this.#byNumber.get(number);
     if (listener === undefined) return;
-    listener.connects += 1;
-    listener.connectMsTotal += latencyMs;
-    const task = listener.tasks.get(listener.balancer.keyOf(ticket) ?? '');
-    if (task !== undefined) task.connects += 1;
+    countConnect(listener, ticket, latencyMs);
     listener.balancer.connected(ticket, latencyMs);
   }
 
@@ -284,9 +289,7 @@ export class IngressCore {
   failed(number: number, ticket: Ticket, nowMs: number): void {
     const listener = this.#byNumber.get(number);
     if (listener === undefined) return;
-    listener.connectFailures += 1;
-    const task = listener.tasks.get(listener.balancer.keyOf(ticket) ?? '');
-    if (task !== undefined) task.failures += 1;
+    countFailure(listener, ticket);
     listener.balancer.failed(ticket, nowMs);
   }
 
@@ -306,6 +309,45 @@ export class IngressCore {
     listener.bytesDown += bytesDown;
     const isClosed = this.#byKey.get(listener.port.key) !== listener;
     if (isClosed && listener.active === 0) this.#byNumber.delete(number);
+  }
+
+  /** What the kernel path needs of a port; `undefined` in host mode, and until the host is on the ingress network. */
+  offloadView(number: number) {
+    const listener = this.#byNumber.get(number);
+    if (listener?.port.mode !== 'ingress' || this.#subnets === undefined) return undefined;
+    const { port, balancer, backends } = listener;
+    const adopted = () => {
+      listener.active += 1;
+      listener.ticketCount += 1;
+      this.#offloadedCount += 1;
+    };
+    const counters: FlowCounters = {
+      adopted,
+      connected: (ticket, latencyMs) => {
+        adopted();
+        listener.accepted += 1;
+        countConnect(listener, ticket, latencyMs);
+      },
+      failed: (ticket) => countFailure(listener, ticket),
+      ended: (end, bytesUp, bytesDown) => {
+        listener.ticketCount -= 1;
+        this.#offloadedCount -= 1;
+        this.ended(number, end, bytesUp, bytesDown);
+      },
+    };
+    return {
+      port,
+      balancer,
+      backends,
+      counters,
+      needsProxy: needsProxy(port),
+      targetsOf: (backend: PortBackend) => this.#clientTargets('', port.protocol, backend),
+    };
+  }
+
+  /** Open flows on the kernel path. */
+  get offloadedCount(): number {
+    return this.#offloadedCount;
   }
 
   /** Open and connecting TCP flows to a task, including those of closed ports. */
@@ -416,6 +458,19 @@ export class IngressCore {
     return ticket === NO_BACKEND ? undefined : ticket;
   }
 
+  #mayDetour({ port }: Listener): boolean {
+    return this.findDetour !== undefined && port.protocol === 'udp' && !needsProxy(port);
+  }
+
+  #detoured(listener: Listener, clientPort: number): Ticket | undefined {
+    if (!this.#mayDetour(listener)) return undefined;
+    const number = this.findDetour?.([...this.#client], clientPort, listener.port.port);
+    for (const { key, address } of number === undefined ? [] : listener.backends.values())
+      if (numberOfAddress([...addressWords(address)]) === number)
+        return listener.balancer.resume(key);
+    return undefined;
+  }
+
   #refusalOf({ port, rates, ticketCount }: Listener, nowMs: number): Refusal | undefined {
     const { allowFrom, openFlowsMax } = port.access;
     if (allowFrom !== undefined && !rangesInclude(allowFrom, this.#client)) return 'allow_from';
@@ -475,6 +530,19 @@ export class IngressCore {
 
 const clientKey = (words: Int32Array, port: number) => `${words.join()} ${port}`;
 
+function countConnect(listener: Listener, ticket: Ticket, latencyMs: number): void {
+  listener.connects += 1;
+  listener.connectMsTotal += latencyMs;
+  const task = listener.tasks.get(listener.balancer.keyOf(ticket) ?? '');
+  if (task !== undefined) task.connects += 1;
+}
+
+function countFailure(listener: Listener, ticket: Ticket): void {
+  listener.connectFailures += 1;
+  const task = listener.tasks.get(listener.balancer.keyOf(ticket) ?? '');
+  if (task !== undefined) task.failures += 1;
+}
+
 /** Whether backends must be selected per client, and cannot be preselected. */
 function isLimited({ allowFrom, openFlowsMax, flowsPerSecondMax }: Access): boolean {
   return allowFrom !== undefined || openFlowsMax > 0 || flowsPerSecondMax > 0;
@@ -482,6 +550,10 @@ function isLimited({ allowFrom, openFlowsMax, flowsPerSecondMax }: Access): bool
 
 function zeros<Word extends string>(words: readonly Word[]): Record<Word, number> {
   return Object.fromEntries(words.map((word) => [word, 0])) as Record<Word, number>;
+}
+
+function needsProxy(port: PublishedPort): boolean {
+  return !isPreserved(port) || isLimited(port.access);
 }
 
 function isPreserved({ clientAddress, mode }: PublishedPort): boolean {

@@ -61,6 +61,8 @@ export interface IngressInputs {
    * never.
    */
   readonly ingressSubnets?: readonly string[] | undefined;
+  /** `FlowOffload.detours`. */
+  readonly detours?: number | undefined;
   /** Addresses for ports of services without `shoal.bind`; absent: all. */
   readonly bind?: BindTo | undefined;
 }

@@ -2,9 +2,11 @@ import { networkInterfaces } from 'node:os';
 import { performance } from 'node:perf_hooks';
 import { setImmediate } from 'node:timers/promises';
 import type { Logger } from '../../../base/logger.js';
+import type { FindDetour, FlowOffload } from '../../core/flow-service.js';
 import { BIND_ADDRESSES_MAX, bindAddresses, type OwnAddress } from '../core/bind.js';
 import { IngressCore, type PortStats } from '../core/ingress-core.js';
 import type { TasksChange } from '../core/ingress-tasks.js';
+import { OffloadedPorts } from '../core/offloaded-ports.js';
 import type { ListenFailure, ProxyDriver, ProxyPolicy } from '../core/proxy-driver.js';
 import {
   derivePublishedPorts,
@@ -17,6 +19,9 @@ export interface IngressOptions {
   readonly seed: number;
   readonly log: Logger;
   readonly driver: (policy: ProxyPolicy) => ProxyDriver;
+  /** The kernel path, which then carries the flows of outside clients. */
+  readonly offload?: FlowOffload | undefined;
+  readonly findDetour?: FindDetour;
   /** The process that listens on a port, for error messages: `process 812 (nginx)`. */
   readonly portHolder: (protocol: 'tcp' | 'udp', port: number) => string;
   /** Default: the addresses of the host's interfaces. */
@@ -77,6 +82,7 @@ export type IngressStats = ReturnType<Ingress['stats']>;
 export class Ingress {
   readonly #core: IngressCore;
   readonly #driver: ProxyDriver;
+  readonly #offloaded: OffloadedPorts | undefined;
   readonly #log: Logger;
   readonly #options: IngressOptions;
   /** By listener. */
@@ -93,6 +99,7 @@ export class Ingress {
     const core = new IngressCore(options.seed);
     this.#core = core;
     const now = () => performance.now();
+    this.#offloaded = options.offload && new OffloadedPorts(core, options.offload);
     this.#driver = options.driver({
       accepted: (listener) => core.accepted(listener),
       choose: (listener, address, port, tried) =>
@@ -117,6 +124,10 @@ export class Ingress {
     const { ports, problems } = derivePublishedPorts(inputs);
     this.#logProblems(problems);
     this.#driver.returnPreselected();
+    this.#core.findDetour =
+      inputs.detours === undefined
+        ? undefined
+        : this.#options.findDetour?.bind(undefined, inputs.detours);
     this.#core.setIngressSubnets(inputs.ingressSubnets);
     const { closed, opened, kept } = this.#core.apply(ports, performance.now());
     this.#driver.moveGone?.();
@@ -136,6 +147,7 @@ export class Ingress {
         isStale: false,
       });
     this.#openPorts(false);
+    this.#offloadPorts(() => true);
     this.#resetGoneLater();
   }
 
@@ -145,7 +157,21 @@ export class Ingress {
     this.#driver.returnPreselected();
     for (const change of changes) this.#core.changeTasks(change, performance.now());
     this.#driver.moveGone?.();
+    const changed = new Set(changes.map(({ serviceId }) => serviceId));
+    this.#offloadPorts(({ serviceId }) => changed.has(serviceId));
     this.#resetGoneLater();
+  }
+
+  /** A port that opens for the first time follows when it is open. */
+  #offloadPorts(isChanged: (port: PublishedPort) => boolean): void {
+    for (const [listener, { port, openAt, isOpening }] of this.#ports)
+      if (isChanged(port) && (openAt.length > 0 || !isOpening))
+        this.#offloaded?.set(listener, openAt);
+  }
+
+  #deliverEvents(): void {
+    this.#driver.deliverEvents();
+    this.#options.offload?.deliverEvents();
   }
 
   #resetGoneLater(): void {
@@ -157,15 +183,17 @@ export class Ingress {
 
   /** Open and connecting TCP flows from this node to a task. */
   flowsTo(taskId: string): number {
-    this.#driver.deliverEvents();
+    this.#deliverEvents();
     return this.#core.flowsTo(taskId);
   }
 
   /** Open flows of one service (id or name) or of all, at most `countMax`; `total` counts all. */
   flows(service: string | undefined, countMax: number): { total: number; flows: FlowItem[] } {
-    this.#driver.deliverEvents();
+    this.#deliverEvents();
     const listeners = this.#core.listeners(service);
-    const flows = this.#driver.flows(listeners, countMax).flatMap((flow) => {
+    const proxied = this.#driver.flows(listeners, countMax);
+    const offloaded = this.#offloaded?.flows(listeners, countMax - proxied.length) ?? [];
+    const flows = [...proxied, ...offloaded].flatMap((flow) => {
       const { listener, ticket, clientAddress, clientPort, startedMs, ...bytes } = flow;
       const found = this.#core.resolve(listener, ticket);
       if (found === undefined) return [];
@@ -200,6 +228,8 @@ export class Ingress {
   stats(): {
     readonly driver: string;
     readonly flows: number;
+    /** Of `flows`. */
+    readonly kernelFlows: number;
     readonly datagramDrops: Readonly<Record<string, number>>;
     readonly ports: readonly (PortStats & {
       readonly open: boolean;
@@ -207,11 +237,12 @@ export class Ingress {
       readonly openAt: readonly string[];
     })[];
   } {
-    this.#driver.deliverEvents();
+    this.#deliverEvents();
     const byKey = new Map([...this.#ports.values()].map((open) => [open.port.key, open]));
     return {
       driver: this.#driver.kind,
-      flows: this.#driver.flowCount,
+      flows: this.#driver.flowCount + this.#core.offloadedCount,
+      kernelFlows: this.#core.offloadedCount,
       datagramDrops: this.#driver.datagramDrops?.() ?? {},
       ports: this.#core.stats().map((port) => {
         const { openAt = [], problem } = byKey.get(port.key) ?? {};
@@ -294,6 +325,7 @@ export class Ingress {
         (address) => !failures.some((failure) => failure.address === address),
       );
       open.failures = failures;
+      this.#offloaded?.set(listener, open.openAt);
       this.#updateProblem(open, failures);
     } while (open.isStale);
     open.isOpening = false;
@@ -322,6 +354,7 @@ export class Ingress {
 
   #close(listener: number): void {
     this.#ports.delete(listener);
+    this.#offloaded?.remove(listener);
     this.#driver.close(listener);
   }
 

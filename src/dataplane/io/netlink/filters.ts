@@ -27,14 +27,19 @@ const PRIORITY = 21_320;
 /** The link, its qdisc or the filter does not exist. */
 const absent = ignoring('ENODEV', 'ENOENT', 'EINVAL');
 
-/** Names Shoal's one filter of a link. */
-const filterOf = (index: number) => [
-  u32(0, index, 1, CLSACT.ingress, PRIORITY * 0x1_0000 + ETH_P_ALL),
+/** Names one of Shoal's filters of a link; they run in the order of their ranks. */
+const filterOf = (index: number, rank = 0) => [
+  u32(0, index, 1, CLSACT.ingress, (PRIORITY + rank) * 0x1_0000 + ETH_P_ALL),
   attribute(TCA_KIND, text('bpf')),
 ];
 
 /** Attaches an eBPF program to the ingress of a link, or replaces it atomically. Other filters stay. */
-export async function setFilter(netlink: Netlink, index: number, program: number): Promise<void> {
+export async function setFilter(
+  netlink: Netlink,
+  index: number,
+  program: number,
+  rank = 0,
+): Promise<void> {
   await netlink
     .request({
       what: 'add a clsact qdisc (module sch_ingress)',
@@ -53,7 +58,7 @@ export async function setFilter(netlink: Netlink, index: number, program: number
     what: 'add a tc filter (module cls_bpf)',
     type: RTM_NEWTFILTER,
     flags: NLM_F_CREATE,
-    parts: [...filterOf(index), options],
+    parts: [...filterOf(index, rank), options],
   });
 }
 
@@ -70,8 +75,8 @@ export async function filterProgramId(
 }
 
 /** The qdisc stays, since others may use it. */
-export async function removeFilter(netlink: Netlink, index: number): Promise<void> {
+export async function removeFilter(netlink: Netlink, index: number, rank = 0): Promise<void> {
   await netlink
-    .request({ what: 'delete a tc filter', type: RTM_DELTFILTER, parts: filterOf(index) })
+    .request({ what: 'delete a tc filter', type: RTM_DELTFILTER, parts: filterOf(index, rank) })
     .catch(absent);
 }

@@ -1,7 +1,7 @@
 // Delivery to endpoints of this node.
 #pragma once
 
-#include "frame.h"
+#include "returns.h"
 
 /** Passes a unicast frame to the other end of a veth. */
 INLINE int deliver(Skb skb, __u32 veth, __u16 flags) {
@@ -17,25 +17,43 @@ INLINE int drop(struct counters* count) {
   return TC_ACT_SHOT;
 }
 
-/** Destination unreachable, source quench, redirect, time exceeded, parameter problem. */
-#define ICMP_ERRORS (1 << 3 | 1 << 4 | 1 << 5 | 1 << 11 | 1 << 12)
-#define ICMPV6_ERROR_MAX 127
+/** The host's routes through the gate give the next hop. */
+INLINE int to_gate(__u32 link) { return bpf_redirect_neigh(link, 0, 0, 0); }
 
-INLINE bool is_icmp_error(Skb skb, const struct packet* packet) {
-  if (packet->protocol != IPPROTO_ICMP && packet->protocol != IPPROTO_ICMPV6) return false;
-  if (packet->is_fragment) return false;
-  __u32 type = transport_byte(skb, packet, 0);
-  if (packet->protocol == IPPROTO_ICMPV6) return type <= ICMPV6_ERROR_MAX;
-  return type < 16 && (ICMP_ERRORS >> type & 1);
+/** Outside clients reach it, while the host's own attachment sends for them. */
+INLINE bool is_published_task(__u16 flags) {
+  return (flags & (IS_INGRESS | IS_ON_HOST)) == IS_INGRESS;
 }
 
-/**
- * Whether the packet thread must see a packet to a local endpoint: it learns return paths from clients outside the
- * overlay, and translates the replies and ICMP errors of flows through VIPs.
- */
-INLINE bool needs_agent(Skb skb, __u32 vni, const struct packet* packet, __u16 flags) {
-  if ((flags & IS_INGRESS) && !find_neighbor(vni, packet->source)) return true;
-  struct vip_pair pair = {vni, packet->source.words[3], packet->destination.words[3]};
-  if (!bpf_map_lookup_elem(&vip_pairs, &pair) && !is_icmp_error(skb, packet)) return false;
-  return is_agent_running();
+/** While no agent runs, a refused SYN waits this often for its retransmission, which goes to the next backend. */
+#define SILENT_REFUSALS 2
+
+/** Rewrites a backend's packet to come from the frontend. */
+INLINE int to_client(Skb skb, __u32 veth) {
+  struct segment segment;
+  struct reply front;
+  if (!read_segment(skb, veth, false, &segment)) return CONTINUE;
+  struct flow* flow = find_by_reply(&segment.key, &front);
+  if (!flow) return CONTINUE;
+  if (segment.is_error) return to_balancer(skb, veth, ASK_ERROR_DOWN);
+  if (flow->state == FLOW_OPENING && !is_udp(&segment) && !(segment.header.flags & TCP_SYN)) {
+    if (is_agent_running()) return to_balancer(skb, veth, ASK_REFUSED);
+    if (flow->attempts < SILENT_REFUSALS) return TC_ACT_SHOT;
+  }
+  __u32 link = flow->link;
+  rewrite(skb, &segment, &front, false);
+  exchange(&segment.key, &front);
+  track(&segment, flow, false);
+  return link ? to_gate(link) : CONTINUE;
+}
+
+/** The last step of every unicast frame to an attachment, whichever way it came. */
+INLINE int arrive(Skb skb, __u32 vni, __u32 veth, __u16 flags) {
+  if (is_published_task(flags)) {
+    if (!learn_return(skb, vni, veth)) return to_balancer(skb, veth, ASK_CONFLICT);
+  } else {
+    int verdict = to_client(skb, veth);
+    if (verdict != CONTINUE) return verdict;
+  }
+  return deliver(skb, veth, flags);
 }

@@ -100,6 +100,8 @@ INLINE bool is_same_mac(const struct mac* a, const struct mac* b) {
 
 INLINE bool is_group(const struct mac* mac) { return mac->words[0] & be16(0x0100); }
 
+INLINE __u32 mix(__u32 hash, __u32 word) { return (hash ^ hash >> 15 ^ word) * 0x9e3779b1; }
+
 /** RFC 1071. @param bytes A constant multiple of 4. */
 INLINE __be16 checksum(const void* data, int bytes, __u64 sum) {
 #pragma unroll

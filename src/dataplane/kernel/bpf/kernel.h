@@ -16,8 +16,8 @@
 #define be16(value) __builtin_bswap16(value)
 #define be32(value) __builtin_bswap32(value)
 
-extern char settings, ports, endpoints, neighbors, addresses, underlays, vip_pairs, sockets,
-    counters, fragments;
+extern char settings, ports, endpoints, neighbors, addresses, underlays, sockets, counters,
+    fragments, fragmented;
 
 typedef struct __sk_buff* Skb;
 
@@ -26,11 +26,18 @@ typedef struct __sk_buff* Skb;
 
 HELPER(long, csum_level, Skb, __u64 level);
 HELPER(__u32, get_prandom_u32, void);
+HELPER(__u64, ktime_get_coarse_ns, void);
+HELPER(__u64, ktime_get_ns, void);
+HELPER(long, l3_csum_replace, Skb, __u32 offset, __u64 from, __u64 to, __u64 size);
 HELPER(long, l4_csum_replace, Skb, __u32 offset, __u64 from, __u64 to, __u64 flags);
+HELPER(long, map_delete_elem, void* map, const void* key);
 HELPER(void*, map_lookup_elem, void* map, const void* key);
+HELPER(long, map_update_elem, void* map, const void* key, const void* value, __u64 flags);
 HELPER(long, redirect, __u32 ifindex, __u64 flags);
 HELPER(long, redirect_neigh, __u32 ifindex, struct bpf_redir_neigh*, int size, __u64 flags);
 HELPER(long, redirect_peer, __u32 ifindex, __u64 flags);
+HELPER(void*, ringbuf_reserve, void* ring, __u64 size, __u64 flags);
+HELPER(void, ringbuf_submit, void* record, __u64 flags);
 HELPER(long, set_hash, Skb, __u32 hash);
 HELPER(long, sk_assign, void* context, void* socket, __u64 flags);
 HELPER(long, sk_release, void* socket);
@@ -40,6 +47,9 @@ HELPER(long, skb_get_tunnel_key, Skb, struct bpf_tunnel_key*, __u32 size, __u64 
 HELPER(long, skb_load_bytes, Skb, __u32 offset, void* to, __u64 size);
 HELPER(long, skb_set_tunnel_key, Skb, struct bpf_tunnel_key*, __u32 size, __u64 flags);
 HELPER(long, skb_store_bytes, Skb, __u32 offset, const void* from, __u32 size, __u64 flags);
+
+/** No verdict yet. */
+#define CONTINUE -2
 
 #define AF_INET 2
 #define PACKET_HOST 0

@@ -84,13 +84,6 @@ struct neighbor_key {
   struct address address;
 };
 
-/** A backend and a local client with a flow through a VIP, by the last words of their addresses. */
-struct vip_pair {
-  __u32 vni;
-  __be32 backend;
-  __be32 client;
-};
-
 /** Per CPU. */
 struct counters {
   __u64 tx_frames;

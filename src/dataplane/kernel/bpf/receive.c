@@ -80,8 +80,8 @@ INLINE bool may_be_train(Skb skb, const struct tunnel* tunnel) {
   return tunnel->checksum && (skb->protocol == be16(ETH_P_IP) || !selects_device(tunnel->source_port));
 }
 
-/** TC_ACT_UNSPEC leaves a packet to the next filter and the host. */
-INLINE int receive(Skb skb, __u32 link_header_bytes) {
+/** TC_ACT_UNSPEC leaves a packet to the next filter and the host. @param port Set if it is decapsulated. */
+INLINE int receive(Skb skb, __u32 link_header_bytes, struct port* port) {
   struct packet outer;
   if (skb->pkt_type != PACKET_HOST || skb->vlan_present ||
       !read_packet(skb, link_header_bytes, skb->protocol, &outer) ||
@@ -108,9 +108,7 @@ INLINE int receive(Skb skb, __u32 link_header_bytes) {
   if (!found) goto punt;
   struct endpoint to = *found;
   struct packet inner;
-  if (!read_packet(skb, frame + ETH_HLEN, ethernet.type, &inner) ||
-      needs_agent(skb, vni, &inner, to.flags))
-    goto punt;
+  if (!read_packet(skb, frame + ETH_HLEN, ethernet.type, &inner)) goto punt;
   if (is_train) return pass(skb, outer.transport, &tunnel, true);
   if ((skb->gso_size && inner.end != skb->len) || !fits(skb, &inner, to.mtu)) goto punt;
 
@@ -120,7 +118,8 @@ INLINE int receive(Skb skb, __u32 link_header_bytes) {
     return pass(skb, outer.transport, &tunnel, true);
   if (bpf_skb_store_bytes(skb, 0, &ethernet, ETH_HLEN, 0)) return drop(count);
   count_received(count, skb->len, datagrams);
-  return deliver(skb, to.ifindex, to.flags);
+  *port = (struct port){.vni = vni, .veth = to.ifindex, .flags = to.flags};
+  return CONTINUE;
 
 punt:
   count->punts++;
@@ -128,10 +127,14 @@ punt:
 }
 
 /** At an underlay with Ethernet headers. */
-PROGRAM(from_ethernet)(Skb skb) { return receive(skb, ETH_HLEN); }
+PROGRAM(from_ethernet)(Skb skb) {
+  struct port port = {};
+  int verdict = receive(skb, ETH_HLEN, &port);
+  return verdict == CONTINUE ? arrive(skb, port.vni, port.veth, port.flags) : verdict;
+}
 
 /** At an underlay without link headers, such as WireGuard or TUN. */
-PROGRAM(from_ip)(Skb skb) { return receive(skb, 0); }
+PROGRAM(from_ip)(Skb skb) { return receive(skb, 0, 0); }
 
 INLINE bool read_tunnel_key(Skb skb, __u32* vni, struct address* sender) {
   struct bpf_tunnel_key key = {};
@@ -159,7 +162,7 @@ PROGRAM(from_device)(Skb skb) {
   struct endpoint* to = admit(vni, &ethernet, &sender);
   if (!to) return drop(count);
   count_received(count, skb->len, datagram_count(skb));
-  return deliver(skb, to->ifindex, to->flags);
+  return arrive(skb, vni, to->ifindex, to->flags);
 }
 
 /** Whether `receive` has seen the datagram, and so has chosen its source port. */

@@ -90,6 +90,12 @@ export class KernelTables {
     if (entry !== undefined) this.#writeEndpoint(entry);
   }
 
+  /** Whether the port is the host's own attachment to the ingress network. */
+  isEntry(index: number): boolean {
+    const segment = this.#segments.get(this.#ports.get(index)?.vni ?? -1);
+    return segment?.isIngress === true && this.#links.get(index)?.isOnHost === true;
+  }
+
   /** Whether the maps have endpoints of an earlier agent that the tables lack. */
   get isAhead(): boolean {
     return this.#maps.endpoints.hasAdopted;
@@ -158,7 +164,10 @@ export class KernelTables {
     if (links === undefined) return;
     const port = this.#ports.get(index);
     const segment = port && this.#segments.get(port.vni);
-    const flags = (links.isOnHost ? IS_ON_HOST : 0) | (port?.isTrusted ? IS_TRUSTED : 0);
+    const flags =
+      (links.isOnHost ? IS_ON_HOST : 0) |
+      (port?.isTrusted ? IS_TRUSTED : 0) |
+      (segment?.isIngress ? IS_INGRESS : 0);
     const value = segment && encode('port', { ...port, ...links, mtu: segment.mtuBytes, flags });
     // The way back from the packet thread first.
     for (const ifindex of [links.tap, links.veth]) this.#maps.ports.write(indexKey(ifindex), value);

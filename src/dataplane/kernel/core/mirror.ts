@@ -27,6 +27,10 @@ export class Mirror {
     return this.#adopted.size > 0;
   }
 
+  has(key: Buffer): boolean {
+    return this.#own.has(textOf(key)) || this.#adopted.has(textOf(key));
+  }
+
   /** @param value `undefined` deletes the entry, unless it is adopted. */
   write(key: Buffer, value: Buffer | undefined): void {
     const id = textOf(key);
@@ -40,9 +44,21 @@ export class Mirror {
     this.#adopted.delete(id);
   }
 
-  /** Deletes the adopted entries that were not set again. */
-  settle(): void {
-    for (const id of this.#adopted.keys()) this.#map.delete(Buffer.from(id, 'latin1'));
-    this.#adopted.clear();
+  /** Makes these the only entries. */
+  replace(entries: readonly (readonly [Buffer, Buffer])[]): void {
+    for (const [id, text] of this.#own) this.#adopted.set(id, text);
+    this.#own.clear();
+    for (const [key, value] of entries) this.write(key, value);
+    this.settle();
+  }
+
+  /** Deletes the adopted entries that were not set again. @param value Only those that have it. */
+  settle(value?: Buffer): void {
+    const wanted = value && textOf(value);
+    for (const [id, text] of this.#adopted) {
+      if (text !== (wanted ?? text)) continue;
+      this.#map.delete(Buffer.from(id, 'latin1'));
+      this.#adopted.delete(id);
+    }
   }
 }

@@ -13,7 +13,11 @@ function add<Name extends string>(
   return sums;
 }
 
-export function withKernelTotals(stats: OverlayStats, kernel: KernelCounters): OverlayStats {
+export function withKernelTotals(
+  stats: OverlayStats,
+  kernel: KernelCounters,
+  vips: Partial<OverlayStats['totals']>,
+): OverlayStats {
   return {
     ...stats,
     replies: add(stats.replies, {
@@ -21,6 +25,7 @@ export function withKernelTotals(stats: OverlayStats, kernel: KernelCounters): O
       neighbor_advertisement: kernel.advertisements,
     }),
     totals: add(stats.totals, {
+      ...vips,
       txFrames: kernel.tx_frames,
       txBytes: kernel.tx_bytes,
       rxFrames: kernel.rx_frames,

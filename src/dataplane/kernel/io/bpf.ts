@@ -1,5 +1,6 @@
 /** bpf(2). The attributes of each command are listed in the order of `union bpf_attr` in linux/bpf.h. */
 import { readFileSync } from 'node:fs';
+import { constants } from 'node:os';
 import koffi from 'koffi';
 import { calls, check, isErrno } from '../../io/index.js';
 import type { ByteMap } from '../core/mirror.js';
@@ -12,23 +13,26 @@ const COMMANDS = {
   MAP_LOOKUP_ELEM: 1,
   MAP_UPDATE_ELEM: 2,
   MAP_DELETE_ELEM: 3,
-  MAP_GET_NEXT_KEY: 4,
   PROG_LOAD: 5,
   PROG_TEST_RUN: 10,
   PROG_GET_FD_BY_ID: 13,
   MAP_GET_FD_BY_ID: 14,
   OBJ_GET_INFO_BY_FD: 15,
+  MAP_LOOKUP_BATCH: 24,
   LINK_CREATE: 28,
   PROG_BIND_MAP: 35,
 } as const;
 
-const MAP_TYPES = { hash: 1, array: 2, 'per-cpu': 6, sockets: 15 } as const;
+const MAP_TYPES = { hash: 1, array: 2, 'per-cpu': 6, lru: 9, sockets: 15, ring: 27 } as const;
 const BPF_F_NO_PREALLOC = 1;
 const PROGRAM_TYPES = { tc: 3, 'socket-lookup': 30 } as const;
 const BPF_SK_LOOKUP = 36;
 const NAME_BYTES = 16;
 const ATTRIBUTE_BYTES = 96;
 const LOG_BYTES = 4 << 20;
+/** A signal, such as the end of a child process, interrupts the verifier. */
+const LOAD_ATTEMPTS = 16;
+const BATCH_ENTRIES = 512;
 /** Of one program. */
 const MAPS_MAX = 64;
 
@@ -49,23 +53,23 @@ function pack(attributes: readonly Attribute[]): Buffer & { readonly targets: un
   return Object.assign(bytes, { targets: attributes });
 }
 
-function call(command: keyof typeof COMMANDS, packed: Buffer): number {
+function syscall(command: keyof typeof COMMANDS, packed: Buffer): number {
   const number = SYSCALLS[process.arch];
   if (number === undefined) throw new Error(`the eBPF programs are not built for ${process.arch}`);
-  return check(calls().syscall(number, COMMANDS[command], packed, packed.length), `BPF_${command}`);
+  return calls().syscall(number, COMMANDS[command], packed, packed.length);
 }
+
+const call = (command: keyof typeof COMMANDS, packed: Buffer) =>
+  check(syscall(command, packed), `BPF_${command}`);
 
 const bpf = (command: keyof typeof COMMANDS, ...attributes: Attribute[]) =>
   call(command, pack(attributes));
 
-/** @returns False if there is no such entry. */
-function onEntry(command: keyof typeof COMMANDS, ...attributes: Attribute[]): boolean {
-  try {
-    return bpf(command, ...attributes) === 0;
-  } catch (error) {
-    if (isErrno(error, 'ENOENT')) return false;
-    throw error;
-  }
+/** @returns False if there is no such entry, which is too common for an exception. */
+function onEntry(command: keyof typeof COMMANDS, packed: Buffer): boolean {
+  const result = syscall(command, packed);
+  if (result === -1 && koffi.errno() === constants.errno.ENOENT) return false;
+  return check(result, `BPF_${command}`) === 0;
 }
 
 /** An upper bound: the file has ranges such as `0-3,8-11`. */
@@ -87,8 +91,8 @@ export class BpfMap implements ByteMap {
   }
 
   get(key: Buffer): Buffer | undefined {
-    const value = Buffer.alloc(this.#valueBytes);
-    return onEntry('MAP_LOOKUP_ELEM', this.fd, key, value) ? value : undefined;
+    const value = Buffer.allocUnsafe(this.#valueBytes).fill(0);
+    return onEntry('MAP_LOOKUP_ELEM', pack([this.fd, key, value])) ? value : undefined;
   }
 
   set(key: Buffer, value: Buffer): void {
@@ -96,17 +100,25 @@ export class BpfMap implements ByteMap {
   }
 
   delete(key: Buffer): void {
-    onEntry('MAP_DELETE_ELEM', this.fd, key);
+    onEntry('MAP_DELETE_ELEM', pack([this.fd, key]));
   }
 
-  entries(): [Buffer, Buffer][] {
-    const entries: [Buffer, Buffer][] = [];
-    for (let previous: Buffer | null = null; ; ) {
-      const key = Buffer.alloc(this.#keyBytes);
-      if (!onEntry('MAP_GET_NEXT_KEY', this.fd, previous, key)) return entries;
-      const value = this.get(key);
-      if (value !== undefined) entries.push([key, value]);
-      previous = key;
+  entries(): (readonly [Buffer, Buffer])[] {
+    return [...this.batches()].flat();
+  }
+
+  /** Goes by the buckets of a hash map, so changes meanwhile do not disturb it. */
+  *batches(): Generator<(readonly [Buffer, Buffer])[]> {
+    const bucket = Buffer.alloc(4);
+    for (let hasMore = true; hasMore; ) {
+      const keys = Buffer.allocUnsafeSlow(BATCH_ENTRIES * this.#keyBytes);
+      const values = Buffer.allocUnsafeSlow(BATCH_ENTRIES * this.#valueBytes);
+      const packed = pack([bucket, bucket, keys, values, BATCH_ENTRIES, this.fd]);
+      hasMore = onEntry('MAP_LOOKUP_BATCH', packed);
+      yield Array.from({ length: packed.readUInt32LE(32) }, (_, i) => [
+        keys.subarray(i * this.#keyBytes, (i + 1) * this.#keyBytes),
+        values.subarray(i * this.#valueBytes, (i + 1) * this.#valueBytes),
+      ]);
     }
   }
 }
@@ -124,11 +136,13 @@ export function createMap(
 export function loadProgram(name: string, type: keyof typeof PROGRAM_TYPES, code: Buffer): number {
   const program = [PROGRAM_TYPES[type], code.length / 8, code, Buffer.from('Apache-2.0\0')];
   const rest = [0, 0, name, 0, type === 'tc' ? 0 : BPF_SK_LOOKUP];
-  try {
-    return bpf('PROG_LOAD', ...program, 0, 0, null, ...rest);
-  } catch (error) {
-    if (isErrno(error, 'EPERM')) throw error;
-  }
+  for (let attempt = 0; attempt < LOAD_ATTEMPTS; attempt++)
+    try {
+      return bpf('PROG_LOAD', ...program, 0, 0, null, ...rest);
+    } catch (error) {
+      if (isErrno(error, 'EPERM')) throw error;
+      if (!isErrno(error, 'EAGAIN')) break;
+    }
   // Again with a log, which slows the verifier down.
   const log = Buffer.alloc(LOG_BYTES);
   try {
@@ -152,6 +166,16 @@ export function bindMap(program: number, map: number): void {
 /** @returns A descriptor. */
 export const openProgram = (id: number): number => bpf('PROG_GET_FD_BY_ID', id);
 
+/** @returns A descriptor. */
+export const openMap = (id: number): number => bpf('MAP_GET_FD_BY_ID', id);
+
+export function mapInfo(fd: number): { id: number; name: string } {
+  // In `struct bpf_map_info`, 6 words precede the name.
+  const info = Buffer.alloc(24 + NAME_BYTES);
+  bpf('OBJ_GET_INFO_BY_FD', fd, info.length, info);
+  return { id: info.readUInt32LE(4), name: info.toString('latin1', 24, info.indexOf(0, 24)) };
+}
+
 /** Opens the maps of a program. @returns Descriptors by name. */
 export function mapsOfProgram(program: number): Map<string, number> {
   const ids = Buffer.alloc(MAPS_MAX * 4);
@@ -160,11 +184,8 @@ export function mapsOfProgram(program: number): Map<string, number> {
   bpf('OBJ_GET_INFO_BY_FD', program, 64, info);
   const maps = new Map<string, number>();
   for (let i = 0; i < info.readUInt32LE(52); i++) {
-    const fd = bpf('MAP_GET_FD_BY_ID', ids.readUInt32LE(i * 4));
-    // In `struct bpf_map_info`, 6 words precede the name.
-    const mapInfo = Buffer.alloc(24 + NAME_BYTES);
-    bpf('OBJ_GET_INFO_BY_FD', fd, mapInfo.length, mapInfo);
-    maps.set(mapInfo.toString('latin1', 24, mapInfo.indexOf(0, 24)), fd);
+    const fd = openMap(ids.readUInt32LE(i * 4));
+    maps.set(mapInfo(fd).name, fd);
   }
   return maps;
 }

@@ -16,8 +16,12 @@ import {
   withNetlink,
 } from '../../io/index.js';
 import { CONSTANTS } from '../wire/layout.js';
+import { stopDiverting } from './firewall.js';
 
 export const DEVICE_NAME = 'shoal-vxlan';
+export const BALANCER_NAME = 'shoal-flows';
+/** Rank of `from_outside` among the filters of a link. */
+export const GATE_FILTER = 1;
 /** The programs enforce the MTU of each network, so these links need not. The largest that all of them accept. */
 export const LINK_MTU_BYTES = 65_520;
 
@@ -30,7 +34,8 @@ export function tagOf({ name }: Link): string | undefined {
   return /^sh[vt]([0-9a-f]{12})$/.exec(name)?.[1];
 }
 
-export const isOwnLink = (link: Link) => link.name === DEVICE_NAME || tagOf(link) !== undefined;
+export const isOwnLink = (link: Link) =>
+  link.name === DEVICE_NAME || link.name === BALANCER_NAME || tagOf(link) !== undefined;
 
 /**
  * One process per network namespace may own the links. An abstract socket has that scope, and ends with the process.
@@ -73,7 +78,11 @@ export async function raiseDevice(
 /** Removes the links and filters, and with them the programs and maps. The caller holds the lock. */
 export async function removeDevices(netlink: Netlink): Promise<void> {
   const links = await listLinks(netlink);
-  for (const link of links) if (!isOwnLink(link)) await removeFilter(netlink, link.index);
+  for (const link of links)
+    if (!isOwnLink(link))
+      for (const rank of [0, GATE_FILTER]) await removeFilter(netlink, link.index, rank);
+  // Without the filters the table does nothing.
+  await stopDiverting().catch(() => {});
   await removeLinks(
     netlink,
     links.filter(isOwnLink).map(({ name }) => name),

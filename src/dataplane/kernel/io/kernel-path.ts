@@ -15,7 +15,9 @@ import type { TablesUpdate } from '../../overlay/index.js';
 import { KernelTables } from '../core/kernel-tables.js';
 import { CONSTANTS, encode, indexKey, type KernelCounters } from '../wire/layout.js';
 import { attachSocketLookup } from './bpf.js';
-import { removeDevices, tagOf } from './devices.js';
+import { BALANCER_NAME, removeDevices, tagOf } from './devices.js';
+import { Gates } from './gates.js';
+import { KernelFlows } from './kernel-flows.js';
 import { type Started, start } from './start.js';
 import { Underlays } from './underlays.js';
 import { type VethRequest, Veths } from './veths.js';
@@ -32,6 +34,8 @@ export interface KernelPathOptions {
   readonly udpPort: number;
   /** Called when `bypassReason` changes. */
   readonly onBypass: (reason: string | undefined) => void;
+  /** Called once, if published ports cannot use the kernel path. */
+  readonly onProxyOnly: (reason: string) => void;
 }
 
 /**
@@ -39,6 +43,8 @@ export interface KernelPathOptions {
  * routes. After a failure the programs pass every packet to the packet thread, so attachments keep working.
  */
 export class KernelPath {
+  readonly flows: KernelFlows;
+  readonly #gates: Gates;
   readonly #veths: Veths;
   readonly #started: Started;
   readonly #onBypass: KernelPathOptions['onBypass'];
@@ -64,6 +70,11 @@ export class KernelPath {
     this.#tables = new KernelTables(programs.maps, options.udpPort, (address) =>
       this.#underlays.routeTo(address),
     );
+    this.#gates = new Gates(programs, options.onProxyOnly);
+    this.flows = new KernelFlows(started, {
+      guard: (change) => this.#guard(change),
+      onEntry: () => this.#updateGates(),
+    });
   }
 
   /** @throws With a reason for users, if this host cannot run it; SwarmError SWARM_PORT_TAKEN. */
@@ -77,11 +88,6 @@ export class KernelPath {
       this.#failure ??
       (this.#hasIpsec ? 'the host has IPsec policies, which it would not obey' : undefined)
     );
-  }
-
-  /** For `openVipPairs` in the packet thread. */
-  get vipPairsFd(): number {
-    return this.#started.programs.maps.vip_pairs.fd;
   }
 
   /** Diverts punted datagrams to the packet thread's sockets, and starts to follow the host's network. */
@@ -108,6 +114,7 @@ export class KernelPath {
   /** In effect on return. */
   apply(update: TablesUpdate): void {
     this.#guard(() => this.#tables.apply(update));
+    this.#guard(() => this.flows.vips.apply(update, performance.now()));
   }
 
   /** As `Veths.open`. After a failure the maps are no longer updated, so new ports must be TAPs. */
@@ -132,7 +139,11 @@ export class KernelPath {
   /** Connects a port of the tables to its veth, if it has one. */
   addPort(id: string, index: number): void {
     const links = this.#veths.get(id);
-    if (links !== undefined) this.#guard(() => this.#tables.setLinks(index, links));
+    if (links === undefined) return;
+    this.#guard(() => {
+      this.#tables.setLinks(index, links);
+      if (this.#tables.isEntry(index)) this.flows.setEntry(links.veth);
+    });
   }
 
   counters(): KernelCounters {
@@ -142,6 +153,7 @@ export class KernelPath {
   fail(reason: string): void {
     if (this.#failure !== undefined) return;
     this.#failure = `${reason}; restart the agent to try again`;
+    this.flows.abandon();
     this.#writeSettings();
     this.#onBypass(this.bypassReason);
   }
@@ -159,6 +171,7 @@ export class KernelPath {
     for (const stop of this.#stops.splice(0)) stop();
     await Promise.all([this.#work, this.#veths.removed()]);
     this.#lastCounters = this.counters();
+    this.flows.close();
     this.#underlays.close();
     this.#started.programs.close();
     await withNetlink(undefined, async (netlink) => {
@@ -189,14 +202,16 @@ export class KernelPath {
 
   #onChange(change: NetworkChange): void {
     if (change.kind === 'routes') this.#refreshSoon(change.isIpv6);
-    else if (change.index === this.#started.settings.device)
+    else if ([this.#started.settings.device, this.#started.balancer.index].includes(change.index))
       this.#queue((netlink) => this.#checkDevice(netlink));
     else if (change.kind === 'filter-removed') this.#attach(change.index);
-    else if (this.#underlays.has(change.index)) this.#refreshSoon(false, true);
+    else if (this.#underlays.has(change.index) || this.#gates.has(change.index))
+      this.#refreshSoon(false, true);
   }
 
   /** Also restores a filter that another tool has removed. */
   #attach(index: number): void {
+    if (this.#gates.forget(index)) this.#updateGates();
     const program = this.#veths.programOf(index);
     if (program !== undefined)
       this.#queue((netlink) => setFilter(netlink, index, program).catch(ignoring('ENODEV')));
@@ -205,10 +220,18 @@ export class KernelPath {
   }
 
   async #checkDevice(netlink: Netlink): Promise<void> {
-    const { settings, programs } = this.#started;
+    const { settings, programs, balancer } = this.#started;
     if (!(await findLink(netlink, settings.device))?.isUp)
       throw new Error('its vxlan device was deleted or set down');
     await setFilter(netlink, settings.device, programs.fds.from_device);
+    if (!(await findLink(netlink, balancer.index))?.isUp)
+      throw new Error(`its link ${BALANCER_NAME} was deleted or set down`);
+    await setFilter(netlink, balancer.index, programs.fds.from_balancer);
+  }
+
+  #updateGates(): void {
+    const { entry } = this.flows;
+    if (entry !== 0) this.#queue((netlink) => this.#gates.update(netlink, entry));
   }
 
   #refreshSoon(...families: boolean[]): void {
@@ -224,10 +247,12 @@ export class KernelPath {
     this.#staleFamilies.clear();
     this.#writeSettings();
     if (changed.size > 0) this.#tables.reroute(changed);
+    this.#updateGates();
   }
 
   async #settle(netlink: Netlink): Promise<void> {
     this.#tables.settle();
+    this.flows.settle();
     const links = await listLinks(netlink);
     await this.#underlays.settle(netlink, links);
     this.#writeSettings();

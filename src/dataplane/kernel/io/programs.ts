@@ -1,9 +1,11 @@
 import { closeSync } from 'node:fs';
+import { totalmem } from 'node:os';
 import { isErrno } from '../../io/index.js';
 import { ETHERNET_TYPE_OFFSET, ETHERTYPE_IPV4 } from '../../wire/ethernet.js';
 import { BYTECODE } from '../wire/bytecode.js';
 import {
   decodeCounters,
+  FLOWS_MAX,
   indexKey,
   type KernelCounters,
   LAYOUT_VERSION,
@@ -32,12 +34,21 @@ interface Compiled {
 /** BPF_PSEUDO_MAP_FD as source register. */
 const LOADS_MAP = 0x10;
 
+/** Of the host's memory, for each flow that the maps may hold. */
+const MEMORY_BYTES_PER_FLOW = 16_384;
+const FLOWS_MIN = 65_536;
+
 /** The loaded programs and their maps. */
 export class Programs {
   readonly maps = {} as Record<MapName, BpfMap>;
   readonly fds = {} as Record<ProgramName, number>;
   /** The `SETTING_DECAP_…` flags that this kernel supports. */
   readonly features: number;
+  /** A power of two, as the kernel's bucket arrays are. */
+  readonly flowsMax = Math.min(
+    FLOWS_MAX,
+    Math.max(FLOWS_MIN, 2 ** Math.round(Math.log2(totalmem() / MEMORY_BYTES_PER_FLOW))),
+  );
   readonly #open: number[] = [];
   readonly #baseline: KernelCounters | undefined;
 
@@ -87,10 +98,11 @@ export class Programs {
     this.#open.push(...(found?.values() ?? []));
     for (const name of Object.keys(MAPS) as MapName[]) {
       const label = `sh${LAYOUT_VERSION}_${name}`;
-      this.maps[name] = new BpfMap(
-        found?.get(label) ?? this.#own(createMap(label, MAPS[name])),
-        MAPS[name],
-      );
+      const shape =
+        MAPS[name].entriesMax === FLOWS_MAX
+          ? { ...MAPS[name], entriesMax: this.flowsMax }
+          : MAPS[name];
+      this.maps[name] = new BpfMap(found?.get(label) ?? this.#own(createMap(label, shape)), shape);
     }
   }
 

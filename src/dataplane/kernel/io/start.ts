@@ -1,21 +1,32 @@
 import { createHash } from 'node:crypto';
+import { closeSync } from 'node:fs';
 import type { Server } from 'node:net';
 import {
   filterProgramId,
   findLink,
   isErrno,
   type Netlink,
+  openTap,
   portTaken,
   withNetlink,
 } from '../../io/index.js';
 import { indexKey } from '../wire/layout.js';
-import { DEVICE_NAME, lockNamespace, raiseDevice, removeDevices } from './devices.js';
+import {
+  BALANCER_NAME,
+  DEVICE_NAME,
+  lockNamespace,
+  raiseDevice,
+  raiseLink,
+  removeDevices,
+} from './devices.js';
 import { Programs } from './programs.js';
 
 /** What a running kernel path owns. */
 export interface Started {
   readonly lock: Server;
   readonly programs: Programs;
+  /** The TAP for questions about flows. */
+  readonly balancer: { readonly fd: number; readonly index: number };
   readonly settings: { readonly owner: number; readonly device: number; readonly udp_port: number };
 }
 
@@ -29,15 +40,22 @@ export async function start(nodeId: string, udpPort: number): Promise<Started> {
   if (lock === undefined) throw new Error('another agent in this network namespace uses it');
   const owner = createHash('sha256').update(`${nodeId} ${udpPort}`).digest().readUInt32LE();
   let programs: Programs | undefined;
+  let fd: number | undefined;
   try {
     return await withNetlink(undefined, async (netlink) => {
       programs = await load(netlink, owner, udpPort);
-      // The flows ended with the earlier packet thread.
-      for (const [key] of programs.maps.vip_pairs.entries()) programs.maps.vip_pairs.delete(key);
       const device = await raiseDevice(netlink, udpPort, programs.fds.from_device);
-      return { lock, programs, settings: { owner, device, udp_port: udpPort } };
+      fd = openTap({ name: BALANCER_NAME, offloads: false, persist: true });
+      const index = await raiseLink(netlink, BALANCER_NAME, programs.fds.from_balancer);
+      return {
+        lock,
+        programs,
+        balancer: { fd, index },
+        settings: { owner, device, udp_port: udpPort },
+      };
     });
   } catch (error) {
+    if (fd !== undefined) closeSync(fd);
     programs?.close();
     lock.close();
     throw isErrno(error, 'EADDRINUSE') ? portTaken(udpPort, error) : error;

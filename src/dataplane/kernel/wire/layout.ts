@@ -1,4 +1,5 @@
 /** Keys and values of the maps: the twin of ../bpf/layout.h, which describes the fields. */
+import { FLOW_CONSTANTS, FLOW_STRUCTS } from './flow-layout.js';
 
 /** Part of each map's name. Increase it when a layout or a meaning changes: other versions are not adopted. */
 export const LAYOUT_VERSION = 1;
@@ -15,6 +16,7 @@ export const CONSTANTS = {
   SEND_DIRECT: 16,
   SEND_BY_DEVICE: 32,
   SOURCE_PORT_MIN: 0xf000,
+  ...FLOW_CONSTANTS,
 } as const;
 
 export const FIELD_BYTES = {
@@ -53,7 +55,6 @@ export const STRUCTS = {
     flags: 'u16',
   },
   neighbor_key: { vni: 'u32', address: 'address' },
-  vip_pair: { vni: 'u32', backend: 'be32', client: 'be32' },
   counters: {
     tx_frames: 'u64',
     tx_bytes: 'u64',
@@ -69,6 +70,7 @@ export const STRUCTS = {
     drops: 'u64',
   },
   fragment: { packet: 'u32', hash: 'u32' },
+  ...FLOW_STRUCTS,
 } as const satisfies Record<string, Record<string, FieldType>>;
 
 type Structs = typeof STRUCTS;
@@ -80,27 +82,67 @@ export type Fields<Name extends keyof Structs> = {
     : number;
 };
 
-export function sizeOf(name: keyof Structs): number {
-  return Object.values<FieldType>(STRUCTS[name]).reduce((sum, type) => sum + FIELD_BYTES[type], 0);
+interface Placed {
+  readonly field: string;
+  readonly type: FieldType;
+  readonly at: number;
 }
 
+const LAYOUTS = Object.fromEntries(
+  Object.entries(STRUCTS).map(([name, types]) => {
+    let size = 0;
+    const fields = Object.entries<FieldType>(types).map(([field, type]) => {
+      size += FIELD_BYTES[type];
+      return { field, type, at: size - FIELD_BYTES[type] };
+    });
+    return [name, { size, fields }];
+  }),
+) as Record<keyof Structs, { size: number; fields: Placed[] }>;
+
+export function sizeOf(name: keyof Structs): number {
+  return LAYOUTS[name].size;
+}
+
+/** For readers that cannot afford `decode`. */
+export function offsetsOf<Name extends keyof Structs>(name: Name) {
+  const entries = LAYOUTS[name].fields.map(({ field, at }) => [field, at]);
+  return Object.fromEntries(entries) as Record<keyof Structs[Name], number>;
+}
+
+export const readU64 = (bytes: Buffer, at: number): number =>
+  bytes.readUInt32LE(at) + bytes.readUInt32LE(at + 4) * 2 ** 32;
+
+export const readWords = (bytes: Buffer, at: number): number[] =>
+  [0, 4, 8, 12].map((word) => bytes.readInt32BE(at + word));
+
 /** Missing fields are zero. */
-export function encode<Name extends Exclude<keyof Structs, 'counters'>>(
+export function encode<Name extends keyof Structs>(
   name: Name,
   fields: Partial<Fields<Name>>,
 ): Buffer {
-  const bytes = Buffer.alloc(sizeOf(name));
-  let at = 0;
-  for (const [field, type] of Object.entries<FieldType>(STRUCTS[name])) {
+  const bytes = Buffer.allocUnsafe(sizeOf(name)).fill(0);
+  for (const { field, type, at } of LAYOUTS[name].fields) {
     const value = (fields as Record<string, number | readonly number[]>)[field] ?? [];
     if (typeof value !== 'number')
       for (const [i, word] of value.entries()) bytes.writeInt32BE(word | 0, at + i * 4);
     else if (type === 'be32') bytes.writeInt32BE(value | 0, at);
+    else if (type === 'u64') bytes.writeBigUInt64LE(BigInt(value), at);
     else if (type === 'be16' || type === 'mac') bytes.writeUIntBE(value, at, FIELD_BYTES[type]);
     else bytes.writeUIntLE(value, at, FIELD_BYTES[type]);
-    at += FIELD_BYTES[type];
   }
   return bytes;
+}
+
+export function decode<Name extends keyof Structs>(name: Name, bytes: Buffer): Fields<Name> {
+  const fields: Record<string, number | number[]> = {};
+  for (const { field, type, at } of LAYOUTS[name].fields) {
+    if (type === 'address') fields[field] = readWords(bytes, at);
+    else if (type === 'u64') fields[field] = readU64(bytes, at);
+    else if (type === 'u16' || type === 'u32')
+      fields[field] = bytes.readUIntLE(at, FIELD_BYTES[type]);
+    else fields[field] = bytes.readUIntBE(at, FIELD_BYTES[type]);
+  }
+  return fields as Fields<Name>;
 }
 
 /** The key of an array, or an interface index. */
@@ -124,7 +166,7 @@ export function decodeCounters(perCpu: Buffer, baseline?: KernelCounters): Kerne
 }
 
 export interface MapShape {
-  readonly type: 'hash' | 'array' | 'per-cpu' | 'sockets';
+  readonly type: 'hash' | 'array' | 'per-cpu' | 'sockets' | 'lru' | 'ring';
   readonly keyBytes: number;
   readonly valueBytes: number;
   readonly entriesMax: number;
@@ -137,6 +179,16 @@ const shape = (
   entriesMax: number,
 ): MapShape => ({ type, keyBytes, valueBytes, entriesMax });
 
+/** Established flows of a node, and as many return paths; fewer on a host with little memory. */
+export const FLOWS_MAX = 1 << 20;
+/** Flows that are opening or have just closed. These maps are allocated at once. */
+export const NEW_FLOWS_MAX = 16_384;
+
+const established = (value: keyof Structs) =>
+  shape('hash', sizeOf('flow_key'), sizeOf(value), FLOWS_MAX);
+const recent = (value: keyof Structs) =>
+  shape('lru', sizeOf('flow_key'), sizeOf(value), NEW_FLOWS_MAX);
+
 /** The sizes follow the limits of the packet thread's tables. */
 export const MAPS = {
   settings: shape('array', 4, sizeOf('settings'), 1),
@@ -147,11 +199,31 @@ export const MAPS = {
   addresses: shape('hash', sizeOf('address'), 1, 1024),
   /** Interfaces that have a receive program. */
   underlays: shape('hash', 4, 1, 8192),
-  vip_pairs: shape('hash', sizeOf('vip_pair'), 1, 65_536),
   /** The packet thread's sockets: IPv4, IPv6. */
   sockets: shape('sockets', 4, 4, 2),
   counters: shape('per-cpu', 4, sizeOf('counters'), 1),
   fragments: shape('per-cpu', 4, sizeOf('fragment'), 1),
+  flow_setup: shape('array', 4, sizeOf('flow_setup'), 1),
+  flow_state: shape('array', 4, 4 + CONSTANTS.MARK_COUNT, 1),
+  frontends: shape('hash', sizeOf('frontend'), sizeOf('service_id'), 65_536),
+  services: shape('hash', sizeOf('service_id'), sizeOf('service'), 32_768),
+  turns: shape('hash', sizeOf('service_item'), 4, 131_072),
+  backends: shape('hash', sizeOf('service_item'), sizeOf('backend'), 131_072),
+  gates: shape('hash', 4, sizeOf('gate'), 1024),
+  /** The host's addresses on which published ports use the kernel path. */
+  locals: shape('hash', sizeOf('address'), 1, 4096),
+  flows: established('flow'),
+  new_flows: recent('flow'),
+  replies: established('reply'),
+  new_replies: recent('reply'),
+  returns: established('return_path'),
+  new_returns: recent('return_path'),
+  /** The ports of fragmented packets. */
+  fragmented: shape('lru', sizeOf('flow_key'), 4, 4096),
+  detours: shape('lru', sizeOf('detour'), 4, 4096),
+  firsts: shape('array', 4, CONSTANTS.FIRST_FRAME_BYTES, CONSTANTS.FIRST_FRAMES),
+  /** In bytes. */
+  events: shape('ring', 0, 0, 1 << 21),
 } as const;
 
 export type MapName = keyof typeof MAPS;

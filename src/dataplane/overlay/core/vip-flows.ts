@@ -31,12 +31,6 @@ const LATE_SYN_MS = 5000;
 /** Calls of `FlowTable.nextIdle` per batch. */
 const EXPIRY_CHECKS = 4;
 
-/** Follows the flows through VIPs. Addresses are given by their last word. */
-export interface VipFlowObserver {
-  opened(flow: number, vni: number, backend: number, client: number): void;
-  closed(flow: number): void;
-}
-
 /** Finds, creates and removes the flows of packets through VIPs. */
 export class VipFlows {
   readonly #packet: VipPacket;
@@ -47,7 +41,6 @@ export class VipFlows {
   readonly #resets: VipResets;
   readonly #tables: SegmentTable;
   readonly #counters: CounterWriter;
-  readonly #observer: VipFlowObserver | undefined;
   /** Backends that the current packet's flow must not use. */
   readonly #tried: Ticket[] = [];
   /** Flows whose client is their backend. */
@@ -61,9 +54,7 @@ export class VipFlows {
     resets: VipResets,
     tables: SegmentTable,
     counters: CounterWriter,
-    observer: VipFlowObserver | undefined,
   ) {
-    this.#observer = observer;
     this.#packet = packet;
     this.#flows = flows;
     this.#services = services;
@@ -116,12 +107,6 @@ export class VipFlows {
         else this.#counters.drop('vip_no_backend');
         return -1;
       }
-      this.#observer?.opened(
-        flow,
-        segment.vni,
-        this.#flows.word(flow, BACKEND + 3),
-        this.#flows.word(flow, CLIENT + 3),
-      );
     }
     this.#tracker.track(view, flow, true);
     return flow;
@@ -194,7 +179,6 @@ export class VipFlows {
   }
 
   remove(flow: number): void {
-    this.#observer?.closed(flow);
     this.#tracker.release(flow);
     if (this.#flows.hairpin[flow] === 1) this.#hairpins -= 1;
     this.#flows.remove(flow);

@@ -10,7 +10,7 @@ import { BACKEND, CLIENT, FlowTable, PORTS, SEGMENT_PROTOCOL, VIP } from './flow
 import type { GeneratedFrames } from './generated-frames.js';
 import type { SegmentState, SegmentTable } from './segments.js';
 import { VIP_MAC } from './tables.js';
-import { type VipFlowObserver, VipFlows } from './vip-flows.js';
+import { VipFlows } from './vip-flows.js';
 import { VipIcmp } from './vip-icmp.js';
 import { VipPacket } from './vip-packet.js';
 import { VipResets } from './vip-resets.js';
@@ -57,7 +57,6 @@ export class VipPlane {
     counters: CounterWriter,
     seed: number,
     flowsMax?: number,
-    observer?: VipFlowObserver,
   ) {
     const packet = this.#packet;
     const table = new FlowTable(seed, flowsMax);
@@ -69,16 +68,7 @@ export class VipPlane {
     this.#services = services;
     this.#tracker = tracker;
     this.#resets = resets;
-    this.#flows = new VipFlows(
-      packet,
-      table,
-      services,
-      tracker,
-      resets,
-      tables,
-      counters,
-      observer,
-    );
+    this.#flows = new VipFlows(packet, table, services, tracker, resets, tables, counters);
     this.#icmp = new VipIcmp(packet, table);
   }
 

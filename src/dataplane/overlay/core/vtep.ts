@@ -8,7 +8,6 @@ import { GeneratedFrames } from './generated-frames.js';
 import { Ingress } from './ingress.js';
 import { IngressClients } from './ingress-clients.js';
 import { type SegmentLimits, SegmentTable } from './segments.js';
-import type { VipFlowObserver } from './vip-flows.js';
 import type { VipOutliers } from './vip-services.js';
 import { VipPlane } from './vips.js';
 
@@ -26,7 +25,6 @@ export interface VtepConfig {
 export interface VtepDependencies {
   /** Monotonic milliseconds; called at most once per batch. */
   readonly now: () => number;
-  readonly vipFlows?: VipFlowObserver | undefined;
 }
 
 /** Enough for neighbour discovery and service announcements of a /16, not for a broadcast storm. */
@@ -60,14 +58,7 @@ export class Vtep implements PacketHandler {
     const counters = new CounterWriter(config.counters);
     const clock = new BatchClock(dependencies.now);
     const frames = new GeneratedFrames(tables, counters);
-    const vips = new VipPlane(
-      tables,
-      frames,
-      counters,
-      hashSeed,
-      vipFlowsMax,
-      dependencies.vipFlows,
-    );
+    const vips = new VipPlane(tables, frames, counters, hashSeed, vipFlowsMax);
     const clients = new IngressClients(tables, frames, counters, clock, hashSeed);
     this.#tables = tables;
     this.#countersBlock = config.counters;

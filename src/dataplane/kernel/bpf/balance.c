@@ -1,0 +1,143 @@
+// Opens flows, for first packets from the other programs and from the agent. Each frame starts with a `struct note`.
+#include "deliver.h"
+
+/** Linux chooses client ports from here upwards. */
+#define EPHEMERAL_MIN 32768
+#define MOVED_MIN 1024
+#define PORT_ATTEMPTS 4
+
+/** A port that the client is unlikely to use for the backend directly. */
+INLINE __be16 moved_port(__u32 number) {
+  return be16(MOVED_MIN + number % (EPHEMERAL_MIN - MOVED_MIN));
+}
+
+/** The frame continues as if the attachment had sent it. */
+INLINE int resend(Skb skb, const struct port* port, struct mac destination) {
+  set_macs(skb, destination, port->mac);
+  return bpf_redirect(port->veth, BPF_F_INGRESS);
+}
+
+/** Leaves a flow to the proxy, or one to a VIP to the packet thread, which refuses and counts it. */
+INLINE int decline(Skb skb, const struct port* port, const struct flow_key* key, struct flow* flow) {
+  if (!flow->link) {
+    set_macs(skb, VIP_MAC, port->mac);
+    return bpf_redirect(port->tap, 0);
+  }
+  struct gate* gate = lookup(&gates, flow->link);
+  flow->state = FLOW_PROXIED;
+  if (!gate || bpf_map_update_elem(&new_flows, key, flow, BPF_ANY)) return TC_ACT_SHOT;
+  set_macs(skb, gate->mac, port->mac);
+  return bpf_redirect(flow->link, BPF_F_INGRESS);
+}
+
+INLINE __u32 next_in_turn(const struct flow* flow, struct service* service) {
+  struct service_item key = {flow->vni, flow->number, __sync_fetch_and_add(&service->turn, 1)};
+  key.item %= service->turn_count;
+  __u32* backend = bpf_map_lookup_elem(&turns, &key);
+  if (backend) return *backend;
+  // The agent has just shortened the list.
+  key.item = 0;
+  backend = bpf_map_lookup_elem(&turns, &key);
+  return backend ? *backend : 0;
+}
+
+INLINE bool locate_backend(__u32 vni, const struct flow_key* key, struct flow* flow) {
+  struct backend* backend = find_backend(flow);
+  if (!backend) return false;
+  flow->server = is_mapped(&key->server) ? backend->address4 : backend->address6;
+  struct mac* mac = find_neighbor(vni, flow->server);
+  if (!mac) return false;
+  flow->mac = *mac;
+  if (is_same_address(&flow->server, &key->client)) {
+    // A task that calls itself sees the VIP as its client.
+    flow->server = key->server;
+    flow->mac = VIP_MAC;
+  }
+  return true;
+}
+
+/** Moves the client's port until no other flow has the same replies. */
+INLINE bool find_port(const struct flow_key* key, struct flow* flow) {
+  struct flow_key back = *key;
+  struct reply side = backend_of(flow);
+  exchange(&back, &side);
+  set_mark(&back);
+#pragma nounroll
+  for (int i = 0; i < PORT_ATTEMPTS; i++) {
+    struct flow* other = find_by_reply(&back, &side);
+    if (!other || other->state == FLOW_CLOSED) return true;
+    back.client_port = flow->client_port = moved_port(bpf_get_prandom_u32());
+  }
+  return false;
+}
+
+INLINE void keep_first_frame(Skb skb, __u32 id) {
+  __u32* slot = lookup(&firsts, id % FIRST_FRAMES);
+  __u64 last = skb->len - 1;
+  // The verifier must see the bound on the register that is passed.
+  asm volatile("" : "+r"(last));
+  if (slot && last < FIRST_FRAME_BYTES && !bpf_skb_load_bytes(skb, 0, slot, last + 1)) *slot = id;
+}
+
+INLINE int open_flow(Skb skb, const struct port* port, __u16 what, __u32 backend) {
+  struct segment segment;
+  struct flow_key* key = &segment.key;
+  struct flow_state* state = lookup(&flow_state, 0);
+  if (!state || !read_segment(skb, port->veth, true, &segment)) return TC_ACT_SHOT;
+  struct flow* old = FIND(flows, key);
+  if (old && what <= DO_OPEN && is_usable(&segment, old)) return resend(skb, port, VIP_MAC);
+  // Only `from_outside` begins the flows of published ports.
+  if (!old && (port->flags & IS_INGRESS)) return TC_ACT_SHOT;
+
+  struct flow flow = {.opened = now(), .backend = backend, .client_port = key->client_port};
+  flow.seen = flow.opened;
+  flow.next_up = be32(segment.header.sequence) + 1;
+  if (old) {
+    flow.link = old->link;
+    if (old->state == FLOW_DISPLACED && find_backend(old)) flow.backend = old->backend;
+    if (what == DO_REOPEN || old->state == FLOW_DISPLACED ||
+        (old->state == FLOW_OPENING && !is_udp(&segment)))
+      flow.attempts = old->attempts + 1;
+  }
+  struct service_id* id = find_frontend(flow.link ? 0 : port->vni, key);
+  struct service* service = 0;
+  if (id && what != DO_PROXY) {
+    flow.vni = id->vni;
+    flow.number = id->number;
+    service = bpf_map_lookup_elem(&services, id);
+  }
+  if (service && what == DO_BALANCE && !flow.backend && (service->asks_agent || flow.attempts) &&
+      is_agent_running())
+    return to_balancer(skb, port->veth, ASK_BACKEND);
+  if (old) retire(key, old);
+  if (!service) return decline(skb, port, key, &flow);
+
+  if (!flow.backend) flow.backend = next_in_turn(&flow, service);
+  flow.server_port = service->target_port ?: key->server_port;
+  if (flow.attempts) flow.client_port = moved_port(bpf_get_prandom_u32());
+  else if (!flow.link && !is_udp(&segment) && be16(key->client_port) >= EPHEMERAL_MIN)
+    flow.client_port = moved_port(be16(key->client_port));
+  if (!locate_backend(port->vni, key, &flow) || !find_port(key, &flow))
+    return decline(skb, port, key, &flow);
+  flow.id = (__sync_fetch_and_add(&state->last_id, 1) & 0x3fffffff) + 1;
+  flow.state = FLOW_OPENING;
+  store(&new_flows, &new_replies, key, &flow);
+  // Without its entry the frame would come back for ever.
+  if (!bpf_map_lookup_elem(&new_flows, key)) return TC_ACT_SHOT;
+  keep_first_frame(skb, flow.id);
+  report(key, &flow, EVENT_OPENED);
+  return resend(skb, port, VIP_MAC);
+}
+
+/** At the balancer's TAP. */
+PROGRAM(from_balancer)(Skb skb) {
+  struct note note;
+  struct port* port = LOAD(skb, 0, &note) ? lookup(&ports, note.veth) : 0;
+  if (!port) return TC_ACT_SHOT;
+  if (note.what == DO_SEND) return resend(skb, port, note.argument);
+  __u32 number = be16(note.argument.words[1]) << 16 | be16(note.argument.words[2]);
+  if (note.what != DO_ANSWER)
+    return open_flow(skb, port, note.what, note.what == DO_BALANCE ? 0 : number);
+  set_macs(skb, port->mac, VIP_MAC);
+  return number ? to_gate(number) : deliver(skb, port->veth, port->flags);
+}

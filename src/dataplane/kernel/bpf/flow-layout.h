@@ -1,0 +1,200 @@
+// Keys and values of the maps for flows to services. The twin of ../wire/flow-layout.ts.
+#pragma once
+
+#include "layout.h"
+
+struct flow_setup {
+  /** Interface index of the balancer's TAP. */
+  __u32 balancer;
+  /** The veth of the host's own attachment to the ingress network, for which outside clients send. */
+  __u32 entry;
+  /** 0 after a failure: new flows go to the packet thread and the proxy. */
+  __u32 is_current;
+};
+
+/** What clients connect to. A VIP has no port and protocol; a published port has no VNI, and maybe no address. */
+struct frontend {
+  __u32 vni;
+  struct address address;
+  __be16 port;
+  __u16 protocol;
+};
+
+/** The same for every agent of a node, so that the next one can adopt flows. */
+struct service_id {
+  __u32 vni;
+  __u32 number;
+};
+
+struct service {
+  /** Counted up by the programs. */
+  __u32 turn;
+  __u32 turn_count;
+  /** 0: the frontend's. */
+  __be16 target_port;
+  /** While an agent runs, it chooses each backend itself. */
+  __u16 asks_agent;
+};
+
+/** In `turns` the item is a position; in `backends`, and as the value of `turns`, the number of a backend. */
+struct service_item {
+  __u32 vni;
+  __u32 number;
+  __u32 item;
+};
+
+/** An address is zero if the backend takes no flows of that family. */
+struct backend {
+  struct address address4;
+  struct address address6;
+};
+
+/** A link on which outside clients arrive. */
+struct gate {
+  __u16 mtu;
+  struct mac mac;
+};
+
+/** The server is the frontend in `flows`, and the backend in `replies` and `returns`. */
+struct flow_key {
+  struct address client;
+  struct address server;
+  /** Of the attachment that the flow passes. */
+  __u32 veth;
+  __be16 client_port;
+  __be16 server_port;
+  __u32 protocol;
+};
+
+/** The first packet is on its way through the host's firewall. */
+#define FLOW_PENDING 1
+/** Its packets are left to the proxy. */
+#define FLOW_PROXIED 2
+/** UDP: the client uses its port for the backend directly, so the flow needs another. */
+#define FLOW_DISPLACED 3
+#define FLOW_OPENING 4
+/** TCP: the backend has sent its SYN. */
+#define FLOW_ACCEPTED 5
+#define FLOW_ESTABLISHED 6
+#define FLOW_CLOSED 7
+
+#define EXCHANGE_REQUESTED 1
+#define EXCHANGE_ANSWERED 2
+
+/** `up` is from the client to the backend. Times are nanoseconds of CLOCK_MONOTONIC. */
+struct flow {
+  __u64 opened;
+  __u64 seen;
+  __u64 bytes_up;
+  __u64 bytes_down;
+  /** The next TCP sequence numbers. */
+  __u32 next_up;
+  __u32 next_down;
+  __u32 id;
+  __u32 vni;
+  __u32 number;
+  __u32 backend;
+  /** The gate of an outside client, else 0. */
+  __u32 link;
+  /** The backend's address and port, the client's port towards it, and its MAC. */
+  struct address server;
+  __be16 client_port;
+  __be16 server_port;
+  struct mac mac;
+  __u16 state;
+  __u16 exchange;
+  /** Earlier attempts to open this flow. */
+  __u16 attempts;
+  __u16 fin_up;
+  __u16 fin_down;
+};
+
+/** Leads from a backend's packet to its flow. Stale if that has another id. */
+struct reply {
+  struct address server;
+  __be16 client_port;
+  __be16 server_port;
+  __u32 id;
+};
+
+/** A UDP flow of which the proxy gets large datagrams. The value is the number of its backend. */
+struct detour {
+  struct address client;
+  __be16 client_port;
+  __be16 server_port;
+};
+
+/** On a task's node: the node that an outside client has entered through. */
+struct return_path {
+  __u64 seen;
+  /** What the client acknowledges to complete the handshake. */
+  __u32 next_down;
+  struct mac mac;
+  __u16 state;
+  __u16 fin_up;
+  /** FIN_FIRST if the task's kernel keeps the connection in TIME-WAIT. */
+  __u16 fin_down;
+};
+
+#define FIN_FIRST 2
+
+#define EVENT_OPENED 1
+#define EVENT_ACCEPTED 2
+#define EVENT_ESTABLISHED 3
+#define EVENT_REQUEST 4
+#define EVENT_RESPONSE 5
+#define EVENT_CLOSED 6
+#define EVENT_CLIENT_RESET 7
+#define EVENT_BACKEND_RESET 8
+/** A reset by the backend before its first byte. */
+#define EVENT_ABORTED 9
+
+struct event {
+  __u64 time;
+  __u64 bytes_up;
+  __u64 bytes_down;
+  __u32 id;
+  __u32 vni;
+  __u32 number;
+  __u32 backend;
+  __u32 kind;
+  __be16 server_port;
+  __u16 protocol;
+};
+
+// To the agent.
+/** A first packet needs a backend. */
+#define ASK_BACKEND 1
+/** A backend has answered a SYN with something else than its own. */
+#define ASK_REFUSED 2
+/** ICMP errors about a flow. */
+#define ASK_ERROR_UP 3
+#define ASK_ERROR_DOWN 4
+/** Another node already sends this client's address and port to the task. */
+#define ASK_CONFLICT 5
+// To `from_balancer`.
+/** From another program: open the flow, or ask the agent. */
+#define DO_BALANCE 6
+/** Open the flow; the argument is the backend, or 0 for the next in turn. */
+#define DO_OPEN 7
+/** The same for a flow that exists, from another port of the client. */
+#define DO_REOPEN 8
+#define DO_PROXY 9
+/** Send the packet to the attachment, or out of the gate in the argument. */
+#define DO_ANSWER 10
+/** Send the packet from the attachment to the MAC in the argument. */
+#define DO_SEND 11
+
+/** Replaces the two MACs of frames on the balancer's TAP. */
+struct note {
+  __u32 veth;
+  __u16 what;
+  struct mac argument;
+};
+
+/** First frames of the latest flows, by id, which the agent sends again if a backend refuses. */
+#define FIRST_FRAMES 1024
+#define FIRST_FRAME_BYTES 1520
+#define MARK_COUNT 65536
+/** `skb->priority` of a first packet in the host's firewall: "SHOA". */
+#define FIREWALL_TAG 0x53484f41

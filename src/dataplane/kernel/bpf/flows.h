@@ -1,0 +1,249 @@
+// The flow tables, and the state of each flow as its packets show it.
+//
+// Each table is two maps. Flows begin and end in a small LRU map (`new_…`), and are copied to the large one for as long
+// as they are established. So a flood of first packets replaces no established flow.
+#pragma once
+
+#include "segment.h"
+
+extern char flow_setup, flow_state, frontends, services, turns, backends, gates, locals, flows,
+    new_flows, replies, new_replies, returns, new_returns, detours, firsts, events;
+
+#define MILLISECOND 1000000ll
+#define SECOND (1000 * MILLISECOND)
+/** Sequence numbers further than this from the expected one are ignored: they may be forged. */
+#define WINDOW_BYTES (1 << 24)
+
+/** Of all VIPs, and of the gateway to outside clients. */
+#define VIP_MAC ((struct mac){{be16(0x0253), be16(0x484f), be16(0x414c)}})
+
+#define FIND(table, key) \
+  (bpf_map_lookup_elem(&table, key) ?: bpf_map_lookup_elem(&new_##table, key))
+
+/** Written by the programs alone. */
+struct flow_state {
+  __u32 last_id;
+  __u8 marks[MARK_COUNT];
+};
+
+/** Set for each server that has ever had a flow: all other traffic saves the look-ups. */
+INLINE __u8* mark_of(const struct flow_key* key) {
+  struct flow_state* state = lookup(&flow_state, 0);
+  __u32 hash = mix(mix(key->veth, key->server.words[3]), key->server_port);
+  return state ? &state->marks[hash >> 16] : 0;
+}
+
+INLINE bool is_marked(const struct flow_key* key) {
+  __u8* mark = mark_of(key);
+  return mark && *mark;
+}
+
+INLINE void set_mark(const struct flow_key* key) {
+  __u8* mark = mark_of(key);
+  if (mark && !*mark) *mark = 1;
+}
+
+INLINE __u64 now(void) { return bpf_ktime_get_coarse_ns(); }
+
+INLINE __s64 age(__u64 time) { return now() - time; }
+
+INLINE bool is_vip_mac(const struct mac* mac) { return is_same_mac(mac, &VIP_MAC); }
+
+INLINE void set_macs(Skb skb, struct mac destination, struct mac source) {
+  struct mac macs[2] = {destination, source};
+  bpf_skb_store_bytes(skb, 0, macs, sizeof macs, 0);
+}
+
+/** Passes the frame to `from_balancer` (DO_BALANCE) or to the agent. The source MAC becomes the argument. */
+INLINE int to_balancer(Skb skb, __u32 veth, __u16 what) {
+  struct flow_setup* setup = lookup(&flow_setup, 0);
+  struct note note = {.veth = veth, .what = what};
+  if (!setup || bpf_skb_store_bytes(skb, 0, &note, sizeof(struct mac), 0)) return TC_ACT_SHOT;
+  return bpf_redirect(setup->balancer, what == DO_BALANCE ? BPF_F_INGRESS : 0);
+}
+
+INLINE struct reply backend_of(const struct flow* flow) {
+  return (struct reply){flow->server, flow->client_port, flow->server_port, flow->id};
+}
+
+/** Turns the key of a flow into that of its replies, or back. `side` gets what the key had. */
+INLINE void exchange(struct flow_key* key, struct reply* side) {
+  struct reply old = {key->server, key->client_port, key->server_port, side->id};
+  key->server = side->server;
+  key->client_port = side->client_port;
+  key->server_port = side->server_port;
+  *side = old;
+}
+
+/** The flow of a backend's packet. @param front Set to the flow's other side. */
+INLINE struct flow* find_by_reply(struct flow_key* key, struct reply* front) {
+  struct reply* reply = is_marked(key) ? FIND(replies, key) : 0;
+  if (!reply) return 0;
+  *front = *reply;
+  exchange(key, front);
+  struct flow* flow = FIND(flows, key);
+  exchange(key, front);
+  return flow && flow->id == front->id && flow->state >= FLOW_OPENING ? flow : 0;
+}
+
+/** A full ring loses the event; the agent's sweep corrects its counts. */
+INLINE void report(const struct flow_key* key, const struct flow* flow, __u32 kind) {
+  struct event* event = bpf_ringbuf_reserve(&events, sizeof *event, 0);
+  if (!event) return;
+  *event = (struct event){bpf_ktime_get_ns(), flow->bytes_up, flow->bytes_down, flow->id,
+                          flow->vni, flow->number, flow->backend, kind, flow->server_port,
+                          key->protocol};
+  bpf_ringbuf_submit(event, 0);
+}
+
+/** Writes a flow and its reply. If a map is full, the flow stays where it was. */
+INLINE void store(void* flow_map, void* reply_map, struct flow_key* key, const struct flow* flow) {
+  struct reply side = backend_of(flow);
+  exchange(key, &side);
+  long error = bpf_map_update_elem(reply_map, key, &side, BPF_ANY);
+  exchange(key, &side);
+  if (!error) bpf_map_update_elem(flow_map, key, flow, BPF_ANY);
+}
+
+/** Deletes a flow from the large maps; the pointer is then stale. */
+INLINE void release(struct flow_key* key, const struct flow* flow) {
+  struct reply side = backend_of(flow);
+  bpf_map_delete_elem(&flows, key);
+  exchange(key, &side);
+  struct reply* reply = bpf_map_lookup_elem(&replies, key);
+  if (reply && reply->id == side.id) bpf_map_delete_elem(&replies, key);
+  exchange(key, &side);
+}
+
+/** Deletes a flow whose key a new one takes. */
+INLINE void retire(struct flow_key* key, const struct flow* flow) {
+  if (flow->id && flow->state != FLOW_CLOSED) {
+    report(key, flow, EVENT_CLOSED);
+    release(key, flow);
+  }
+  bpf_map_delete_elem(&new_flows, key);
+}
+
+INLINE void establish(struct flow_key* key, struct flow* flow) {
+  flow->state = FLOW_ESTABLISHED;
+  report(key, flow, EVENT_ESTABLISHED);
+  store(&flows, &replies, key, flow);
+}
+
+/** The flow stays in the LRU maps, for retransmissions. */
+INLINE void finish(struct flow_key* key, struct flow* flow, __u32 kind) {
+  bool is_established = flow->state == FLOW_ESTABLISHED;
+  flow->state = FLOW_CLOSED;
+  report(key, flow, kind);
+  if (!is_established) return;
+  struct flow* copy = bpf_map_lookup_elem(&new_flows, key);
+  // A short flow is still there.
+  if (copy && age(flow->opened) < 100 * MILLISECOND) copy->state = FLOW_CLOSED;
+  else store(&new_flows, &new_replies, key, flow);
+  release(key, flow);
+}
+
+/** Reports the first data of each direction. */
+INLINE void track_data(const struct flow_key* key, struct flow* flow, bool is_up) {
+  __u16 reached = is_up ? EXCHANGE_REQUESTED : EXCHANGE_ANSWERED;
+  if (flow->exchange >= reached) return;
+  flow->exchange = reached;
+  report(key, flow, is_up ? EVENT_REQUEST : EVENT_RESPONSE);
+}
+
+/** @returns An event that changes the state, or 0. */
+INLINE __u32 track_tcp(const struct segment* segment, struct flow* flow, bool is_up) {
+  __u8 flags = segment->header.flags;
+  __u32 sequence = be32(segment->header.sequence);
+  __u32 acknowledgment = be32(segment->header.acknowledgment);
+  if (flags & TCP_SYN) {
+    if (is_up) return 0;
+    flow->next_down = sequence + 1;
+    flow->next_up = acknowledgment;
+    flow->fin_up = flow->fin_down = 0;
+    if (flow->state != FLOW_OPENING) return 0;
+    flow->state = FLOW_ACCEPTED;
+    report(&segment->key, flow, EVENT_ACCEPTED);
+    return 0;
+  }
+  __u32* next = is_up ? &flow->next_up : &flow->next_down;
+  __s32 advance = sequence + segment->payload - *next;
+  if (flow->state != FLOW_OPENING && (advance > WINDOW_BYTES || advance < -WINDOW_BYTES)) return 0;
+  if (flags & TCP_RST) {
+    if (is_up) return EVENT_CLIENT_RESET;
+    return flow->exchange == EXCHANGE_ANSWERED || flow->fin_up ? EVENT_BACKEND_RESET : EVENT_ABORTED;
+  }
+  bool has_data = advance > 0 && segment->payload;
+  if (has_data) {
+    *next += advance;
+    *(is_up ? &flow->bytes_up : &flow->bytes_down) += advance;
+  }
+  // A backend that closes has answered.
+  if (has_data || (!is_up && (flags & TCP_FIN))) track_data(&segment->key, flow, is_up);
+  if (flags & TCP_FIN) *(is_up ? &flow->fin_up : &flow->fin_down) = 1;
+  if (flow->fin_up && flow->fin_down) return EVENT_CLOSED;
+  // Only the client's true host knows the backend's sequence number.
+  bool is_proven = is_up && acknowledgment == flow->next_down;
+  return is_proven && flow->state == FLOW_ACCEPTED ? EVENT_ESTABLISHED : 0;
+}
+
+/** A second datagram in one direction establishes the flow. */
+INLINE __u32 track_udp(const struct segment* segment, struct flow* flow, bool is_up) {
+  __u64* bytes = is_up ? &flow->bytes_up : &flow->bytes_down;
+  bool is_repeated = *bytes;
+  *bytes += segment->payload;
+  if (!is_up) track_data(&segment->key, flow, false);
+  return is_repeated && flow->state == FLOW_OPENING ? EVENT_ESTABLISHED : 0;
+}
+
+/** `segment` has the key of the flow. The pointer to the flow is stale afterwards. */
+INLINE void track(struct segment* segment, struct flow* flow, bool is_up) {
+  if (flow->state == FLOW_CLOSED) return;
+  flow->seen = now();
+  __u32 kind = 0;
+  if (is_udp(segment)) kind = track_udp(segment, flow, is_up);
+  else if (segment->offset) kind = track_tcp(segment, flow, is_up);
+  if (kind == EVENT_ESTABLISHED) establish(&segment->key, flow);
+  else if (kind) finish(&segment->key, flow, kind);
+}
+
+INLINE struct backend* find_backend(const struct flow* flow) {
+  struct service_item key = {flow->vni, flow->number, flow->backend};
+  return bpf_map_lookup_elem(&backends, &key);
+}
+
+/** A repeated SYN gets another backend; the first retransmission comes after 1 s (RFC 6298 §2). */
+#define RETRY_AFTER (900 * MILLISECOND)
+
+/** Whether a client's packet can follow the flow as it is. */
+INLINE bool is_usable(const struct segment* segment, const struct flow* flow) {
+  if (flow->state < FLOW_OPENING) return false;
+  if (!may_open(segment)) return true;
+  if (is_udp(segment)) return find_backend(flow);
+  if (flow->state != FLOW_OPENING) return flow->state != FLOW_CLOSED;
+  return age(flow->opened) < RETRY_AFTER;
+}
+
+/** Rewrites a client's packet, except for the MACs. @returns The backend's MAC. */
+INLINE struct mac to_backend(Skb skb, struct segment* segment, struct flow* flow) {
+  struct mac mac = flow->mac;
+  struct reply to = backend_of(flow);
+  rewrite(skb, segment, &to, true);
+  track(segment, flow, true);
+  return mac;
+}
+
+/** @param vni 0 for a published port. */
+INLINE struct service_id* find_frontend(__u32 vni, const struct flow_key* key) {
+  struct flow_setup* setup = lookup(&flow_setup, 0);
+  if (!setup || !setup->is_current) return 0;
+  struct frontend front = {.vni = vni};
+  if (!vni) {
+    front.port = key->server_port;
+    front.protocol = key->protocol;
+    struct service_id* everywhere = bpf_map_lookup_elem(&frontends, &front);
+    if (everywhere) return everywhere;
+  }
+  front.address = key->server;
+  return bpf_map_lookup_elem(&frontends, &front);
+}

@@ -1,0 +1,120 @@
+// Forwards an attachment's frame to one known endpoint, or punts it to the packet thread.
+#pragma once
+
+#include "deliver.h"
+
+#define TTL 64
+
+INLINE int punt(const struct port* port, struct counters* count) {
+  count->punts++;
+  return bpf_redirect(port->tap, 0);
+}
+
+/** Equal for all packets of a flow, fragments included, so that they stay in order. The upper bits are the best. */
+INLINE __u32 flow_hash(Skb skb, const struct packet* packet) {
+  // Connected sockets set a hash. TCP changes it after a timeout, to try another path.
+  if (skb->hash) return skb->hash;
+  __u32 hosts = mix(mix(packet->protocol, packet->source.words[3]), packet->destination.words[3]);
+  if (packet->protocol != IPPROTO_TCP && packet->protocol != IPPROTO_UDP) return hosts;
+  __u32 port_numbers;
+  __u32 hash = LOAD(skb, packet->transport, &port_numbers) ? mix(hosts, port_numbers) : hosts;
+  struct fragment* last = packet->is_fragment ? lookup(&fragments, 0) : 0;
+  if (!last) return hash;
+  __u32 id = mix(hosts, packet->id);
+  if (!packet->is_later_fragment) *last = (struct fragment){id, hash};
+  return last->packet == id ? last->hash : hosts;
+}
+
+/** Fails for a packet that the endpoint has encapsulated itself. */
+INLINE bool make_room(Skb skb) {
+  return skb->len - ETH_HLEN + OVERHEAD_BYTES <= 0xffff &&
+         !bpf_skb_adjust_room(skb, OVERHEAD_BYTES, BPF_ADJ_ROOM_MAC,
+                              BPF_F_ADJ_ROOM_FIXED_GSO | BPF_F_ADJ_ROOM_ENCAP_L3_IPV4 |
+                                  BPF_F_ADJ_ROOM_ENCAP_L4_UDP | BPF_F_ADJ_ROOM_ENCAP_L2_ETH |
+                                  BPF_F_ADJ_ROOM_ENCAP_L2(ETH_HLEN));
+}
+
+/** Fills the room. DF stays clear, as with the kernel's vxlan device: routers may fragment. */
+INLINE int send_direct(Skb skb, const struct ethernet* ethernet, const struct endpoint* to,
+                       __u32 vni, __u32 hash) {
+  __u32 length = skb->len - ETH_HLEN;
+  struct {
+    struct ipv4 ip;
+    struct tunnel tunnel;
+    struct ethernet inner;
+  } head = {
+      {IPV4_WITHOUT_OPTIONS, 0, be16(length), bpf_get_prandom_u32(), 0, TTL, IPPROTO_UDP, 0,
+       to->source, to->vtep.words[3]},
+      {be16(SOURCE_PORT_MIN | hash >> 20), to->udp_port, be16(length - sizeof(struct ipv4)), 0,
+       VXLAN_FLAGS, be32(vni << 8)},
+      *ethernet,
+  };
+  head.ip.checksum = checksum(&head.ip, sizeof head.ip, 0);
+  if (bpf_skb_store_bytes(skb, ETH_HLEN, &head, OVERHEAD_BYTES, BPF_F_RECOMPUTE_CSUM))
+    return TC_ACT_SHOT;
+  // The kernel writes the outer Ethernet header.
+  struct bpf_redir_neigh hop = {.nh_family = AF_INET, .ipv4_nh = to->next_hop};
+  return bpf_redirect_neigh(to->ifindex, &hop, sizeof hop, 0);
+}
+
+INLINE bool set_tunnel_key(Skb skb, const struct endpoint* to, __u32 vni) {
+  struct bpf_tunnel_key key = {};
+  key.tunnel_id = vni;
+  key.tunnel_ttl = TTL;
+  if (is_mapped(&to->vtep)) {
+    key.remote_ipv4 = be32(to->vtep.words[3]);
+    return !bpf_skb_set_tunnel_key(skb, &key, TUNNEL_KEY_BYTES, BPF_F_ZERO_CSUM_TX);
+  }
+  *(struct address*)key.remote_ipv6 = to->vtep;
+  return !bpf_skb_set_tunnel_key(skb, &key, TUNNEL_KEY_BYTES, BPF_F_TUNINFO_IPV6);
+}
+
+INLINE int send_remote(Skb skb, const struct port* port, const struct ethernet* ethernet,
+                       const struct packet* packet, const struct endpoint* found, __u32 device,
+                       struct counters* count) {
+  // A copy, because the kernel may reuse the memory of a replaced entry at once.
+  struct endpoint to = *found;
+  __u32 bytes = skb->len;
+  __u32 hash = flow_hash(skb, packet);
+  __u32 datagrams = datagram_count(skb);
+  int verdict;
+  if ((to.flags & SEND_DIRECT) && make_room(skb)) {
+    verdict = send_direct(skb, ethernet, &to, port->vni, hash);
+  } else if ((to.flags & SEND_BY_DEVICE) && set_tunnel_key(skb, &to, port->vni)) {
+    verdict = bpf_redirect(device, 0);
+  } else {
+    return punt(port, count);
+  }
+  if (verdict == TC_ACT_SHOT) return drop(count);
+  bpf_set_hash(skb, hash);
+  count->tx_frames++;
+  count->tx_bytes += bytes;
+  count->tx_datagrams += datagrams;
+  return verdict;
+}
+
+/** @param local Set if the result is CONTINUE: the frame is for an attachment of this node. */
+INLINE int route(Skb skb, const struct port* port, struct endpoint** local) {
+  struct settings* config = lookup(&settings, 0);
+  struct counters* count = lookup(&counters, 0);
+  struct ethernet ethernet;
+  struct packet packet;
+  if (!config || !count || !LOAD(skb, 0, &ethernet)) return TC_ACT_SHOT;
+  struct endpoint* to = find_endpoint(port->vni, &ethernet.destination);
+  if (!to || (config->flags & SETTING_BYPASS) ||
+      !read_packet(skb, ETH_HLEN, ethernet.type, &packet) || !fits(skb, &packet, port->mtu))
+    return punt(port, count);
+  if (!(to->flags & IS_LOCAL))
+    return send_remote(skb, port, &ethernet, &packet, to, config->device, count);
+  if (to->ifindex == port->veth) return punt(port, count);
+  count->local_frames++;
+  count->local_bytes += skb->len;
+  *local = to;
+  return CONTINUE;
+}
+
+INLINE int forward(Skb skb, const struct port* port) {
+  struct endpoint* local = 0;
+  int verdict = route(skb, port, &local);
+  return local ? arrive(skb, port->vni, local->ifindex, local->flags) : verdict;
+}

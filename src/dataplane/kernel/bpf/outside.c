@@ -1,0 +1,98 @@
+// Packets of outside clients to published ports. TC_ACT_UNSPEC leaves a packet to the host, and so to the proxy.
+#include "forward.h"
+
+/** A first packet that has not come back from the firewall by then was dropped, or has reached the proxy. */
+#define PENDING_MAX (500 * MILLISECOND)
+#define TCP_OPTION_MSS be16(0x0204)
+
+/** Whether the address means the same in a task's namespace. */
+INLINE bool is_routable(__u32 vni, const struct address* client) {
+  if (find_neighbor(vni, *client)) return false;
+  if (!is_mapped(client)) return client->words[0] && be32(client->words[0]) >> 24 < 0xfe;
+  __u32 address = be32(client->words[3]);
+  return address >> 24 != 0 && address >> 24 != 127 && address >> 16 != 0xa9fe;
+}
+
+/** Nothing would fragment a reply that is too large for the gate. */
+INLINE bool replies_fit(Skb skb, const struct segment* segment, __u32 overlay_mtu) {
+  struct gate* gate = lookup(&gates, skb->ifindex);
+  if (!gate) return false;
+  if (gate->mtu >= overlay_mtu) return true;
+  __be16 option[2];
+  return !is_udp(segment) && LOAD(skb, segment->offset + TCP_BYTES, &option) &&
+         option[0] == TCP_OPTION_MSS &&
+         be16(option[1]) + segment->offset - ETH_HLEN + TCP_BYTES <= gate->mtu;
+}
+
+/** Tags a first packet. If the host's firewall accepts it, io/firewall.ts sends it out of the entry attachment. */
+INLINE void offer(Skb skb, const struct segment* segment, const struct port* port, bool is_whole) {
+  const struct flow_key* key = &segment->key;
+  struct settings* config = lookup(&settings, 0);
+  if (!config || !find_frontend(0, key) || !bpf_map_lookup_elem(&locals, &key->server)) return;
+  bool is_taken = is_whole && !(config->flags & SETTING_BYPASS) &&
+                  is_routable(port->vni, &key->client) && replies_fit(skb, segment, port->mtu);
+  struct flow flow = {.opened = now(), .link = skb->ifindex};
+  flow.seen = flow.opened;
+  flow.next_up = be32(segment->header.sequence) + 1;
+  flow.state = is_taken ? FLOW_PENDING : FLOW_PROXIED;
+  set_mark(key);
+  if (!bpf_map_update_elem(&new_flows, key, &flow, BPF_ANY) && is_taken)
+    skb->priority = FIREWALL_TAG;
+}
+
+/** Whether the packet starts a new flow with the key of this one. */
+INLINE bool is_over(const struct segment* segment, const struct flow* flow) {
+  if (is_udp(segment)) return flow->state < FLOW_DISPLACED && age(flow->seen) > RETURN_IDLE;
+  return flow->state == FLOW_CLOSED || flow->next_up != be32(segment->header.sequence) + 1;
+}
+
+/** The proxy reassembles datagrams, and fragments them for the overlay. */
+INLINE bool is_forwardable(Skb skb, __u32 mtu) {
+  struct packet packet;
+  return read_packet(skb, ETH_HLEN, skb->protocol, &packet) && !packet.is_fragment &&
+         fits(skb, &packet, mtu);
+}
+
+/** For a packet that may start a flow, and has no usable one. */
+INLINE int begin(Skb skb, struct segment* segment, struct flow* flow, const struct port* port) {
+  bool is_whole = is_forwardable(skb, port->mtu);
+  if (!flow || is_over(segment, flow)) {
+    if (flow) retire(&segment->key, flow);
+    offer(skb, segment, port, is_whole);
+    return TC_ACT_UNSPEC;
+  }
+  if (flow->state >= FLOW_DISPLACED)
+    return is_whole ? to_balancer(skb, port->veth, DO_BALANCE) : TC_ACT_UNSPEC;
+  flow->seen = now();
+  if (flow->state != FLOW_PENDING) return TC_ACT_UNSPEC;
+  if (age(flow->opened) > PENDING_MAX) flow->state = FLOW_PROXIED;
+  else if (is_whole) skb->priority = FIREWALL_TAG;
+  return TC_ACT_UNSPEC;
+}
+
+INLINE int enter(Skb skb, const struct port* port) {
+  struct segment segment;
+  if (!read_segment(skb, port->veth, true, &segment)) return TC_ACT_UNSPEC;
+  struct flow* flow = is_marked(&segment.key) ? FIND(flows, &segment.key) : 0;
+  if (!flow || !is_usable(&segment, flow))
+    return may_open(&segment) ? begin(skb, &segment, flow, port) : TC_ACT_UNSPEC;
+  if (segment.is_error) return to_balancer(skb, port->veth, ASK_ERROR_UP);
+  if (is_udp(&segment) && !is_forwardable(skb, port->mtu)) {
+    struct detour detour = {segment.key.client, segment.key.client_port, segment.key.server_port};
+    flow->seen = now();
+    bpf_map_update_elem(&detours, &detour, &flow->backend, BPF_ANY);
+    return TC_ACT_UNSPEC;
+  }
+  set_macs(skb, to_backend(skb, &segment, flow), port->mac);
+  return CONTINUE;
+}
+
+/** At each gate. */
+PROGRAM(from_outside)(Skb skb) {
+  struct flow_setup* setup = lookup(&flow_setup, 0);
+  if (!setup || skb->pkt_type != PACKET_HOST || skb->vlan_present) return TC_ACT_UNSPEC;
+  struct port* port = lookup(&ports, setup->entry);
+  if (!port) return TC_ACT_UNSPEC;
+  int verdict = enter(skb, port);
+  return verdict == CONTINUE ? forward(skb, port) : verdict;
+}

@@ -1,0 +1,78 @@
+// Return paths on a task's node, as overlay/core/return-paths.ts keeps them: a reply to an outside client goes to the
+// node that the client's packets came from.
+#pragma once
+
+#include "flows.h"
+
+#define RETURN_IDLE (150 * SECOND)
+#define TIME_WAIT (60 * SECOND)
+
+/** Whether another node may not take the same addresses and ports. */
+INLINE bool is_taken(__u32 vni, const struct segment* segment, const struct return_path* path) {
+  if (!find_endpoint(vni, &path->mac)) return false;
+  if (path->state == FLOW_CLOSED) return path->fin_down == FIN_FIRST && age(path->seen) < TIME_WAIT;
+  return (path->state == FLOW_ESTABLISHED && !is_udp(segment)) || age(path->seen) < RETURN_IDLE;
+}
+
+INLINE void track_return(const struct segment* segment, struct return_path* path, bool is_up) {
+  __u8 flags = segment->header.flags;
+  __u16 before = path->state;
+  path->seen = now();
+  if (before == FLOW_CLOSED) return;
+  if (flags & TCP_SYN) {
+    if (!is_up) path->next_down = be32(segment->header.sequence) + 1;
+    return;
+  }
+  if ((flags & TCP_FIN) && is_up) path->fin_up = 1;
+  else if ((flags & TCP_FIN) && !path->fin_down) path->fin_down = path->fin_up ? 1 : FIN_FIRST;
+  if ((flags & TCP_RST) || (path->fin_up && path->fin_down)) {
+    path->state = FLOW_CLOSED;
+    if (before != FLOW_ESTABLISHED) return;
+    struct return_path* copy = bpf_map_lookup_elem(&new_returns, &segment->key);
+    if (copy) *copy = *path;
+    else bpf_map_update_elem(&new_returns, &segment->key, path, BPF_ANY);
+    bpf_map_delete_elem(&returns, &segment->key);
+    return;
+  }
+  if (before == FLOW_ESTABLISHED) return;
+  if (is_udp(segment) && !is_up && before == FLOW_OPENING) {
+    path->state = FLOW_ACCEPTED;
+  } else if (is_udp(segment) || (is_up ? be32(segment->header.acknowledgment) == path->next_down
+                                       : segment->payload)) {
+    path->state = FLOW_ESTABLISHED;
+    bpf_map_update_elem(&returns, &segment->key, path, BPF_ANY);
+  }
+}
+
+/** For a frame to a task on the ingress network. @returns False on a conflict. */
+INLINE bool learn_return(Skb skb, __u32 vni, __u32 veth) {
+  struct segment segment;
+  struct mac sender;
+  if (!read_segment(skb, veth, true, &segment) || !segment.offset ||
+      !LOAD(skb, sizeof sender, &sender))
+    return true;
+  struct return_path* path = FIND(returns, &segment.key);
+  if (!path) {
+    if (find_neighbor(vni, segment.key.client)) return true;
+  } else if (!is_same_mac(&path->mac, &sender)) {
+    if (is_taken(vni, &segment, path)) return false;
+    bpf_map_delete_elem(&returns, &segment.key);
+  } else if (path->state != FLOW_CLOSED || !is_syn(&segment)) {
+    track_return(&segment, path, true);
+    return true;
+  }
+  struct return_path fresh = {.seen = now(), .mac = sender, .state = FLOW_OPENING};
+  bpf_map_update_elem(&new_returns, &segment.key, &fresh, BPF_ANY);
+  return true;
+}
+
+/** For a task's frame to a client. @returns False if no path is known. */
+INLINE bool steer_return(Skb skb, __u32 veth, struct mac* to) {
+  struct segment segment;
+  if (!read_segment(skb, veth, false, &segment)) return false;
+  struct return_path* path = FIND(returns, &segment.key);
+  if (!path) return false;
+  *to = path->mac;
+  if (segment.offset) track_return(&segment, path, false);
+  return true;
+}

@@ -1,0 +1,350 @@
+// VIPs and published ports on the kernel path, on real links. test/dataplane/kernel/flows.test.ts has single packets.
+import { randomBytes } from 'node:crypto';
+import { once } from 'node:events';
+import t, { type Test } from 'tap';
+import type { FlowItem } from '../../src/dataplane/ingress/io/ingress.js';
+import { skipWithoutBpf } from '../support/bpf.js';
+import { connectIn, datagramsIn, GREETER } from './support/flow-clients.js';
+import { hostOf, shared, skipUnless, TestLab } from './support/lab.js';
+import { Netns } from './support/netns.js';
+import { EVENT_TIMEOUT_MS, must, until } from './support/process.js';
+
+const skip = skipUnless('nft', 'ethtool', 'tc') || skipWithoutBpf();
+const CLIENT = ['10.213.0.200', 'fd00:213::200'] as const;
+const BOTH = ['node1', 'node2'];
+
+interface Way {
+  netns: string;
+  host: string;
+  port: number;
+  own: string;
+}
+interface Service {
+  Version: { Index: number };
+  Endpoint: { VirtualIPs: { Addr: string; IPv6Addr: string }[] };
+}
+interface Task {
+  Status: { State: string; ContainerStatus: { PID: number } };
+  NetworksAttachments: { Addresses: string[] }[];
+}
+
+const specOf = (Labels = {}) => ({
+  Name: 'web',
+  Labels: { 'shoal.outlier': 'off', 'shoal.drain': '100ms', ...Labels },
+  Mode: { Global: {} },
+  TaskTemplate: {
+    ContainerSpec: {
+      Image: 'host',
+      Args: [process.execPath, '-e', GREETER],
+      Env: ['HOST={{.Node.Hostname}}'],
+    },
+    Networks: [{ Target: 'mesh' }],
+  },
+  EndpointSpec: {
+    Ports: ['tcp', 'udp'].flatMap((Protocol) =>
+      [80, 81].map((TargetPort) => ({ Protocol, TargetPort, PublishedPort: 8000 + TargetPort })),
+    ),
+  },
+});
+
+const world = shared(async () => {
+  const lab = await TestLab.up(t, { nodes: 2, ipv6: true, driver: 'kernel' });
+  await lab.createNetwork('mesh', {
+    EnableIPv6: true,
+    IPAM: { Config: [{ Subnet: '10.60.0.0/24' }, { Subnet: 'fd00:60::/64' }] },
+  });
+  await lab.call('node1', 'POST', '/services/create', specOf());
+  const inside = await lab.addEndpoint(t, 'node2', 'mesh', { name: 'a' });
+  const outside = await lab.addHost(t, `${CLIENT[0]}/16`, `${CLIENT[1]}/64`);
+  const service = () => lab.call('node1', 'GET', '/services/web') as Promise<Service>;
+  const running = async () =>
+    ((await lab.call('node1', 'GET', '/tasks')) as Task[]).filter(
+      (task) => task.Status.State === 'running',
+    );
+  await until('both tasks run', 60_000, async () => (await running()).length === 2);
+  const vip = (await service()).Endpoint.VirtualIPs.find(({ Addr }) => Addr.startsWith('10.60.'));
+  const { address, address6 = '' } = lab.lab.node('node2');
+  const vips = [vip?.Addr, vip?.IPv6Addr].map((cidr, i) => ({
+    netns: inside.netns.path,
+    host: hostOf(cidr),
+    port: 80,
+    own: hostOf(inside.attached.addresses[i]),
+  })) as [Way, Way];
+  const published = [address, address6].map((host, i) => ({
+    netns: outside.path,
+    host,
+    port: 8080,
+    own: CLIENT[i],
+  })) as [Way, Way];
+  const on = (node: string, line: string) => must(lab.lab.commandIn(node, ['sh', '-ec', line]));
+  for (const node of BOTH)
+    await until(`${node} has its gate`, EVENT_TIMEOUT_MS, async () =>
+      (await on(node, 'tc filter show dev eth0 ingress')).includes('21321'),
+    );
+  const label = async (labels: Record<string, string>) =>
+    lab.call(
+      'node1',
+      'POST',
+      `/services/web/update?version=${(await service()).Version.Index}`,
+      specOf(labels),
+    );
+  return {
+    lab,
+    inside,
+    outside,
+    on,
+    label,
+    running,
+    vips,
+    published,
+    ways: [...vips, ...published],
+  };
+});
+
+const connect = (t: Test, { netns, host, port }: Way, options = {}) =>
+  connectIn(t, netns, host, port, options);
+const ask = async (
+  t: Test,
+  { netns, host, port }: Way,
+  data?: Buffer | string,
+  timeoutMs?: number,
+) => (await datagramsIn(t, netns, host)).ask(host, port, data, timeoutMs);
+
+async function nodesOf(count: number, flow: () => Promise<{ node: string }>): Promise<string[]> {
+  const nodes: string[] = [];
+  while (nodes.length < count) nodes.push((await flow()).node);
+  return nodes.sort();
+}
+
+/** Connections that the proxy of node2 has accepted. */
+const proxied = async () =>
+  (await world()).on('node2', "ss -Htn state established 'sport = :8080'");
+
+t.test('flows take turns, keep their client address, and pass no proxy', { skip }, async (t) => {
+  const { ways, on, outside } = await world();
+  // Without offloads the receivers verify every checksum.
+  for (const offloads of ['tx on rx on', 'tx off rx off gro on']) {
+    for (const node of BOTH) await on(node, `ethtool -K eth0 ${offloads}`);
+    await outside.must(['ethtool', '-K', 'eth0', ...offloads.split(' ')]);
+    for (const way of ways) {
+      const tcp = [await connect(t, way), await connect(t, way)];
+      const udp = [await ask(t, way), await ask(t, way)];
+      for (const pair of [tcp, udp])
+        t.same(
+          pair.map(({ node, address }) => [node, address]).sort(),
+          BOTH.map((node) => [node, way.own]),
+          way.host,
+        );
+      for (const { echoes } of tcp) t.ok(await echoes(randomBytes(1e6)));
+      for (const { from } of udp) t.equal(from, `${way.host} ${way.port}`);
+    }
+  }
+  t.equal(await proxied(), '');
+});
+
+t.test('datagrams of any size stay with their flow', { skip }, async (t) => {
+  for (const { netns, host, port, own } of (await world()).ways)
+    for (const sizes of [
+      [10, 1440, 5000, 10],
+      [10, 5000, 1440],
+      [5000, 10, 10, 1440],
+    ]) {
+      const client = await datagramsIn(t, netns, host);
+      const seen = new Set<string>();
+      for (const data of sizes.map((size) => randomBytes(size))) {
+        const answer = await client.ask(host, port, data);
+        t.same(
+          [answer.rest.equals(data), answer.address, answer.from],
+          [true, own, `${host} ${port}`],
+        );
+        seen.add(`${answer.node} ${answer.port}`);
+      }
+      t.equal(seen.size, 1, `${host}: ${sizes}`);
+    }
+});
+
+t.test('a task reaches itself through its VIP', { skip }, async (t) => {
+  for (const vip of (await world()).vips) {
+    const way = { ...vip, netns: `/proc/${await hostPid()}/ns/net` };
+    const pair = [await connect(t, way), await connect(t, way)];
+    t.equal(pair.filter(({ address }) => address === vip.host).length, 1);
+    for (const { echoes } of pair) t.ok(await echoes(randomBytes(1e5)));
+    t.same(await nodesOf(2, () => ask(t, way, randomBytes(4000))), BOTH);
+  }
+});
+
+async function hostPid(): Promise<number> {
+  return (await (await world()).running())[0]?.Status.ContainerStatus.PID ?? 0;
+}
+
+t.test('one client port serves a VIP and its tasks at once', { skip }, async (t) => {
+  const {
+    vips: [vip],
+    running,
+  } = await world();
+  const tasks = (await running()).flatMap((task) =>
+    task.NetworksAttachments.flatMap(({ Addresses }) =>
+      Addresses.filter((cidr) => cidr.startsWith('10.60.')).map(hostOf),
+    ),
+  );
+  for (const [localPort, hosts] of [
+    [40_000, [vip.host, ...tasks]],
+    [40_001, [...tasks, vip.host]],
+    [20_000, [...tasks, vip.host]],
+  ] as const) {
+    const open: Awaited<ReturnType<typeof connect>>[] = [];
+    for (const host of hosts) open.push(await connect(t, { ...vip, host }, { localPort }));
+    for (const { echoes } of open) t.ok(await echoes());
+    const client = await datagramsIn(t, vip.netns, vip.host);
+    for (const host of [...hosts, ...hosts])
+      t.equal((await client.ask(host, 80)).from, `${host} 80`);
+  }
+});
+
+t.test('one client port enters through two nodes to one task', { skip }, async (t) => {
+  const { lab, label, published } = await world();
+  await label({ 'shoal.balance': 'sh' });
+  t.teardown(() => label({}));
+  const { address, address6 } = lab.lab.node('node1');
+  for (const [i, second] of published.entries()) {
+    const ways = [{ ...second, host: [address, address6][i] ?? '' }, second];
+    for (const way of ways)
+      await until(
+        'the client keeps its task',
+        EVENT_TIMEOUT_MS,
+        async () => new Set(await nodesOf(4, () => ask(t, way))).size === 1,
+      );
+    const client = await datagramsIn(t, second.netns, second.host);
+    const open: Awaited<ReturnType<typeof connect>>[] = [];
+    for (const way of ways) open.push(await connect(t, way, { localPort: 23_456 }));
+    for (const { echoes, node, address } of open)
+      t.same([await echoes(), node, address], [true, open[0]?.node, second.own]);
+    for (const { host } of [...ways, ...ways])
+      t.match(await client.ask(host, 8080), { from: `${host} 8080`, address: second.own });
+  }
+  t.equal(await proxied(), '');
+});
+
+t.test("the host's firewall and the access labels apply", { skip }, async (t) => {
+  const { on, label, published } = await world();
+  const chain =
+    'chain in { type filter hook input priority 0; meta l4proto { tcp, udp } th dport 8080 drop; };';
+  await on('node2', `nft 'table inet wall { ${chain} }'`);
+  await Promise.all(
+    published.flatMap((way) => [
+      t.rejects(connect(t, way, { timeoutMs: 400 })),
+      t.rejects(ask(t, way, 'x', 400)),
+    ]),
+  );
+  await on('node2', 'nft delete table inet wall');
+  const isAdmitted = () =>
+    connect(t, published[0]).then(
+      () => true,
+      () => false,
+    );
+  await label({ 'shoal.allow-from': '192.0.2.0/24' });
+  await until('the client is refused', EVENT_TIMEOUT_MS, async () => !(await isAdmitted()));
+  await label({});
+  await until('the client is admitted', EVENT_TIMEOUT_MS, isAdmitted);
+});
+
+t.test('ICMP errors reach the client and the task', { skip }, async (t) => {
+  const { vips, published, outside } = await world();
+  for (const { netns, host } of vips) {
+    const { socket } = await datagramsIn(t, netns, host);
+    socket.connect(9, host, () => socket.send('x'));
+    t.match(await once(socket, 'error'), [{ code: 'ECONNREFUSED' }]);
+  }
+  // The client is behind a router whose link to it is small: the task must lower its path MTU.
+  const far = await Netns.make(t);
+  const { on } = await world();
+  await outside.must([
+    'sh',
+    '-ec',
+    `
+    ip link add far type veth peer name eth0 netns ${far.name}
+    ip address add 10.214.0.1/24 dev far; ip address add fd00:214::1/64 dev far nodad; ip link set far up
+    ip route add 10.214.0.2 dev far mtu lock 1300; ip route add fd00:214::2 dev far mtu lock 1300
+    echo 1 | tee /proc/sys/net/ipv4/ip_forward /proc/sys/net/ipv6/conf/all/forwarding`,
+  ]);
+  await far.must([
+    'sh',
+    '-ec',
+    `
+    ip address add 10.214.0.2/24 dev eth0; ip address add fd00:214::2/64 dev eth0 nodad; ip link set eth0 up
+    ip route add default via 10.214.0.1; ip route add default via fd00:214::1`,
+  ]);
+  await on(
+    'node2',
+    `ip route add 10.214.0.2 via ${CLIENT[0]}; ip route add fd00:214::2 via ${CLIENT[1]}`,
+  );
+  for (const way of [...published, ...published])
+    t.ok(await (await connect(t, { ...way, netns: far.path })).echoes(randomBytes(1e5)), way.host);
+  t.notMatch(await proxied(), /214/);
+});
+
+t.test('a task that refuses costs another attempt, not an error', { skip }, async (t) => {
+  const { vips, published } = await world();
+  const { node: closed } = await ask(t, vips[0], 'close');
+  const others = new Array(4).fill(BOTH.find((node) => node !== closed));
+  t.same(await nodesOf(4, () => connect(t, { ...vips[0], port: 81 })), others);
+  for (const way of published)
+    t.same(await nodesOf(4, () => connect(t, { ...way, port: 8081 })), others);
+  t.same(await nodesOf(4, () => ask(t, { ...published[0], port: 8081 })), others);
+  for (const way of vips)
+    await t.rejects(connect(t, { ...way, port: 9 }), { code: 'ECONNREFUSED' });
+});
+
+t.test(
+  'old and new flows go on without the agent, and the next one adopts them',
+  { skip },
+  async (t) => {
+    const { lab, ways } = await world();
+    const open: Awaited<ReturnType<typeof connect>>[] = [];
+    for (const signal of ['SIGKILL', 'SIGTERM'] as const) {
+      for (const way of ways) open.push(await connect(t, way));
+      await lab.lab.stopAgent('node2', signal);
+      for (const way of ways) {
+        open.push(await connect(t, way));
+        t.same(await nodesOf(2, () => ask(t, way)), BOTH, `${signal}: ${way.host}`);
+      }
+      for (const { echoes } of open) t.ok(await echoes());
+      await lab.lab.startAgent('node2', { driver: 'kernel' });
+      const ports = open
+        .filter(({ socket }) => socket.remotePort === 8080)
+        .map(({ socket }) => socket.localPort);
+      await until('the flows are listed, and both tasks used', EVENT_TIMEOUT_MS, async () => {
+        for (const { echoes } of open) await echoes();
+        const { flows } = (await lab
+          .call('node2', 'GET', '/shoal/v1/flows')
+          .catch(() => ({ flows: [] }))) as { flows: FlowItem[] };
+        for (const way of ways)
+          if (new Set(await nodesOf(2, () => ask(t, way))).size < 2) return false;
+        return ports.every((port) => flows.some((flow) => flow.clientPort === port && flow.taskId));
+      });
+    }
+  },
+);
+
+t.test('after a flush of nftables the proxy serves', { skip }, async (t) => {
+  const { on, published } = await world();
+  await on('node2', 'nft flush ruleset');
+  for (const way of published) {
+    t.ok(await (await connect(t, way)).echoes());
+    t.equal((await ask(t, way)).address, way.own);
+  }
+  // Any change of a route has the table checked at once.
+  await on('node2', 'ip route add 192.0.2.0/24 dev eth0');
+  await until('the table is restored', EVENT_TIMEOUT_MS, async () =>
+    (await on('node2', 'nft list tables')).includes('ip6 shoal_ports'),
+  );
+});
+
+t.test('leaving the swarm removes the table and the filters', { skip }, async (t) => {
+  const { lab, on } = await world();
+  await lab.call('node2', 'POST', '/swarm/leave');
+  t.notMatch(
+    await on('node2', 'nft list tables; tc filter show dev eth0 ingress; ip link'),
+    /shoal_ports|bpf|shoal-flows/,
+  );
+});
