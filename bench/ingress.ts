@@ -2,6 +2,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
+import { BALANCE_METHODS } from '../src/dataplane/core/balance/config.js';
 import { openHosts } from './ingress/hosts.js';
 import {
   DIRECT_UDP_OFFSET,
@@ -43,6 +44,8 @@ const HELP = `shoal bench ingress: published ports compared with HAProxy and oth
 
 A client host, a node and a host with three backends are network namespaces in a row, joined by veths.
 All proxies listen on the node at the same time and are measured in turn within each round.
+The paths …-port and …-vip have their backend on a second node, behind an overlay: Shoal's kernel path, and DNAT
+into the kernel's vxlan, as in Docker's mesh.
 Needs root, ethtool, gcc and every proxy of --paths.
 
   --json FILE         write all results as JSON, with ratios of Shoal (native driver) to HAProxy
@@ -60,6 +63,7 @@ Needs root, ethtool, gcc and every proxy of --paths.
   --rate N            requests per second of the latency measurement on kept connections (default 10000)
   --connect-rate N    connections per second of the other latency measurement (default 3000)
   --idle N            idle connections during the memory measurement (default 9000)
+  --balance METHOD    shoal.balance on the kernel path (default rr; for the others the agent chooses each backend)
   --proxy-flag F      a flag for Shoal's proxy, repeatable
 `;
 
@@ -104,6 +108,7 @@ function readFlags() {
     rate: { type: 'string', default: '10000' },
     'connect-rate': { type: 'string', default: '3000' },
     idle: { type: 'string', default: '9000' },
+    balance: { type: 'string', default: 'rr' },
     'proxy-flag': { type: 'string', multiple: true, default: [] },
   });
   return {
@@ -120,26 +125,39 @@ function readFlags() {
       connections: numberOf('connect-rate', values['connect-rate']),
     },
     idle: countOf('idle', values.idle),
+    balance: namesOf('balance', values.balance, BALANCE_METHODS)[0] ?? 'rr',
     flags: values['proxy-flag'],
   };
 }
 
-/** Medians of one of our drivers over those of HAProxy, with or without splice, whichever is better. */
+const HAPROXY = ['haproxy', 'haproxy-splice'];
+
+/** Medians of one of our paths over those of the best of the peers. */
 function ratiosOf(
   figures: ReadonlyMap<string, Figures<Round>>,
   driver: string,
+  peers: readonly string[] = HAPROXY,
 ): Record<string, number> {
   const ratios: Record<string, number> = {};
   for (const [name, metric] of Object.entries(RATIOS)) {
     const mine = figures.get(driver)?.[metric]?.median;
-    const theirs = ['haproxy', 'haproxy-splice'].flatMap(
-      (path) => figures.get(path)?.[metric]?.median ?? [],
-    );
+    const theirs = peers.flatMap((path) => figures.get(path)?.[metric]?.median ?? []);
     if (mine === undefined || theirs.length === 0) continue;
     const best = HIGHER_IS_BETTER.has(metric) ? Math.max(...theirs) : Math.min(...theirs);
-    ratios[name] = Number((mine / best).toFixed(3));
+    if (best > 0) ratios[name] = Number((mine / best).toFixed(3));
   }
   return ratios;
+}
+
+/** By `kernel-port / dnat` and the like, for the pairs that were measured. */
+function kernelRatiosOf(figures: ReadonlyMap<string, Figures<Round>>) {
+  const pairs = ['port', 'vip'].flatMap((entry) =>
+    [[`dnat-${entry}`], ['dnat'], HAPROXY].map(
+      (peers) =>
+        [`kernel-${entry} / ${peers[0]}`, ratiosOf(figures, `kernel-${entry}`, peers)] as const,
+    ),
+  );
+  return Object.fromEntries(pairs.filter(([, ratios]) => Object.keys(ratios).length > 0));
 }
 
 async function main(): Promise<number> {
@@ -169,6 +187,8 @@ async function main(): Promise<number> {
       tcpPort: TCP_PORT,
       udpPort: UDP_PORT,
       lifetimeMs: LIFETIME_MS,
+      wire: options.wire,
+      balance: options.balance,
       flags: options.flags,
     };
     for (const [i, name] of options.paths.entries())
@@ -195,6 +215,9 @@ async function main(): Promise<number> {
     const driver = options.paths.includes('native') ? 'native' : 'portable';
     const ratios = ratiosOf(figures, driver);
     process.stdout.write(`${driver} / haproxy: ${JSON.stringify(ratios)}\n`);
+    const kernelRatios = kernelRatiosOf(figures);
+    for (const [pair, values] of Object.entries(kernelRatios))
+      process.stdout.write(`${pair}: ${JSON.stringify(values)}\n`);
     const report = {
       bench: 'ingress',
       machine,
@@ -205,6 +228,7 @@ async function main(): Promise<number> {
       flags: options.flags,
       units: UNITS,
       ratios,
+      kernelRatios,
       idle: { connections: options.idle, bytes: idle },
       figures: Object.fromEntries(figures),
     };

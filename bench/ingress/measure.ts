@@ -77,7 +77,7 @@ async function load(
   const target = [path.address, String(path.port)];
   try {
     const argv = [tool, mode, ...target, ...rest];
-    const { done } = startIn(hosts.client, (seconds + 30) * 1000, ...argv);
+    const { done } = startIn(path.client ?? hosts.client, (seconds + 30) * 1000, ...argv);
     const result = JSON.parse(await done) as Result;
     const failed = result['failed'] ?? 0;
     if (failed > 0) progress(`${path.title}, ${mode}: ${failed} failed`);
@@ -178,7 +178,7 @@ export async function idleBytes(
 ): Promise<number> {
   const before = rssBytesOf(path.pids);
   const { child, done } = startIn(
-    hosts.client,
+    path.client ?? hosts.client,
     60_000,
     tools.tcp,
     'idle',

@@ -6,12 +6,16 @@ import { proxyThreads } from '../../src/dataplane/ingress/index.js';
 import { childrenOf } from '../support/proc.js';
 import { type Running, run, startIn, tryRun, until } from '../support/run.js';
 import type { Tool } from '../support/tools.js';
+import type { WireMode } from '../support/wire.js';
 import type { Hosts } from './hosts.js';
+import { openDnatMesh, openShoalMesh } from './mesh.js';
 
 /** A path of connections from the client to the backends. */
 export interface ProxyPath {
   readonly name: string;
   readonly title: string;
+  /** Network namespace of the client, if the path has its own. */
+  readonly client?: string;
   readonly address: string;
   readonly port: number;
   readonly udp: boolean;
@@ -30,6 +34,9 @@ export interface PathContext {
   readonly tcpPort: number;
   readonly udpPort: number;
   readonly lifetimeMs: number;
+  readonly wire: WireMode;
+  /** `shoal.balance` on the kernel path. */
+  readonly balance: string;
   /** For Shoal's proxy. */
   readonly flags: readonly string[];
 }
@@ -77,6 +84,10 @@ export const PATHS = {
   'native-1': shoal('native-1', '--threads=1'),
   'native-asks': shoal('native-asks', THREADS, '--preselectedMax=0'),
   portable: shoal('portable'),
+  'dnat-port': { tools: ['nft'], open: (context, port) => openDnatMesh(context, port, 'port') },
+  'kernel-port': { tools: ['nft'], open: (context, port) => openShoalMesh(context, port, 'port') },
+  'dnat-vip': { tools: ['nft'], open: (context, port) => openDnatMesh(context, port, 'vip') },
+  'kernel-vip': { tools: ['nft'], open: (context, port) => openShoalMesh(context, port, 'vip') },
 } as const satisfies Readonly<Record<string, PathKind>>;
 export type PathName = keyof typeof PATHS;
 

@@ -50,7 +50,7 @@ const KERNEL_VNI = '4097';
 const OVERLAY_MTU = 1450;
 
 /** The kernel's vxlan device in Docker's topology: application, veth, bridge, vxlan, underlay. */
-export function kernelVxlan(prefix: string): DataPath {
+export function kernelVxlan(prefix: string): DataPath & { readonly clientHost: string } {
   const hosts = [`${prefix}-k1`, `${prefix}-k2`] as const;
   const apps = [`${prefix}-kc`, `${prefix}-ks`] as const;
   for (const name of [...hosts, ...apps]) addNetns(name);
@@ -81,6 +81,7 @@ export function kernelVxlan(prefix: string): DataPath {
   return {
     name: 'kernel',
     title: 'kernel vxlan, bridge and veth',
+    clientHost: hosts[0],
     client: apps[0],
     server: apps[1],
     serverAddress: '10.92.0.2',

@@ -24,7 +24,7 @@ export async function shoalPath(
   dir: string,
   name: keyof typeof VARIANTS,
   extraFlags: readonly string[],
-): Promise<DataPath> {
+): Promise<DataPath & { readonly clientHost: string; readonly manager: AgentClient }> {
   const { driver, letter, isEncrypted } = VARIANTS[name];
   const lab = new Lab({ dir: join(dir, name), prefix: `${prefix}-${letter}` });
   const apps = [`${prefix}-${letter}c`, `${prefix}-${letter}s`] as const;
@@ -35,8 +35,8 @@ export async function shoalPath(
   try {
     const status = await lab.up({ nodes: 2, wire: 'direct', driver, extraFlags });
     const clients = status.nodes.map((node) => new AgentClient(node.socket));
-    const [manager] = clients;
-    await manager?.call('POST', '/networks/create', {
+    const manager = clients[0] as AgentClient;
+    await manager.call('POST', '/networks/create', {
       Name: 'bench',
       Driver: 'overlay',
       Attachable: true,
@@ -51,6 +51,8 @@ export async function shoalPath(
     return {
       name,
       title: `shoal, ${driver} driver${isEncrypted ? ', encrypted' : ''}`,
+      manager,
+      clientHost: status.nodes[0]?.namespace ?? '',
       client: apps[0],
       server: apps[1],
       serverAddress: (attached[1]?.addresses[0] ?? '').replace(/\/.*/, ''),

@@ -1,0 +1,139 @@
+/** Paths whose backend is behind an overlay, on a second node. Each has hosts of its own. */
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { kernelVxlan } from '../overlay/paths.js';
+import { shoalPath } from '../overlay/shoal-path.js';
+import { run, startIn, tryRun, until } from '../support/run.js';
+import { compileLoad } from '../support/tools.js';
+import { addNetns, deleteNetns, joinByVeth, setOffloads } from '../support/wire.js';
+import type { PathContext, ProxyPath } from './paths.js';
+
+/** `port`: an outside client connects to the first node. `vip`: a client on the first node's overlay. */
+type Entry = 'port' | 'vip';
+
+const NODE_ADDRESS = '10.94.0.1';
+const DOCKER_VIP = '10.92.0.100';
+const START_MS = 30_000;
+
+const inNetns = (netns: string, ...argv: string[]) => [`--net=/run/netns/${netns}`, '--', ...argv];
+
+function serverArgv({ tcpPort, lifetimeMs }: PathContext): string[] {
+  return [compileLoad('tcp-load'), 'serve', String(tcpPort), String(lifetimeMs / 1000)];
+}
+
+function addOutsideClient(client: string, node: string, { wire }: PathContext): void {
+  addNetns(client);
+  joinByVeth(
+    { netns: client, device: 'outside', address: '10.94.0.2/24' },
+    { netns: node, device: 'outside', address: `${NODE_ADDRESS}/24` },
+  );
+  for (const netns of [client, node])
+    setOffloads(netns, 'outside', wire, wire === 'wire' ? 'on' : 'off');
+  // As the client of the other paths.
+  run('nsenter', ...inNetns(client, 'sysctl', '-qw', 'net.ipv4.ip_local_port_range=1024 65000'));
+}
+
+/**
+ * Docker's mesh with nftables in place of IPVS: the first node translates both addresses, and routes into the kernel's
+ * vxlan. Docker also crosses a namespace and a bridge more.
+ */
+export async function openDnatMesh(
+  context: PathContext,
+  port: number,
+  entry: Entry,
+): Promise<ProxyPath> {
+  const prefix = `${context.hosts.node}${port}`;
+  const overlay = kernelVxlan(prefix);
+  const [node, outside] = [overlay.clientHost, `${prefix}-o`];
+  const server = startIn(overlay.server, context.lifetimeMs, ...serverArgv(context));
+  server.done.catch(() => undefined);
+  const close = async () => {
+    server.child.kill('SIGKILL');
+    deleteNetns(outside);
+    await overlay.close();
+  };
+  try {
+    overlay.setWire(context.wire, context.wire === 'wire' ? 'on' : 'off');
+    addOutsideClient(outside, node, context);
+    run('ip', '-n', node, 'address', 'add', `${DOCKER_VIP}/24`, 'dev', 'br0');
+    run('nsenter', ...inNetns(node, 'sysctl', '-qw', 'net.ipv4.ip_forward=1'));
+    const file = join(context.dir, `${port}.nft`);
+    writeFileSync(
+      file,
+      `table ip bench {
+  chain before { type nat hook prerouting priority -100; tcp dport ${port} dnat to ${overlay.serverAddress}:${context.tcpPort}; }
+  chain after { type nat hook postrouting priority 100; ct status dnat snat to ${DOCKER_VIP}; }
+}
+`,
+    );
+    run('nsenter', ...inNetns(node, 'nft', '-f', file));
+  } catch (error) {
+    await close();
+    throw error;
+  }
+  return {
+    name: `dnat-${entry}`,
+    title: `DNAT and vxlan, ${entry}`,
+    ...(entry === 'port'
+      ? { client: outside, address: NODE_ADDRESS }
+      : { client: overlay.client, address: DOCKER_VIP }),
+    port,
+    udp: false,
+    pids: [],
+    close,
+  };
+}
+
+/** Two agents on the kernel path, and a service with its task on the second. */
+export async function openShoalMesh(
+  context: PathContext,
+  port: number,
+  entry: Entry,
+): Promise<ProxyPath> {
+  const prefix = `si${process.pid}${entry[0]}`;
+  const overlay = await shoalPath(prefix, join(context.dir, entry), 'kernel-path', []);
+  const outside = `${prefix}-o`;
+  const close = async () => {
+    deleteNetns(outside);
+    await overlay.close();
+  };
+  try {
+    overlay.setWire(context.wire, context.wire === 'wire' ? 'on' : 'off');
+    addOutsideClient(outside, overlay.clientHost, context);
+    await overlay.manager.call('POST', '/services/create', {
+      Name: 'bench',
+      Labels: { 'shoal.balance': context.balance },
+      TaskTemplate: {
+        ContainerSpec: { Image: 'host', Args: serverArgv(context) },
+        Networks: entry === 'vip' ? [{ Target: 'bench' }] : [],
+        Placement: { Constraints: ['node.hostname==node2'] },
+      },
+      EndpointSpec: {
+        Ports: entry === 'port' ? [{ PublishedPort: port, TargetPort: context.tcpPort }] : [],
+      },
+    });
+    const { Endpoint } = (await overlay.manager.call('GET', '/services/bench')) as {
+      Endpoint: { VirtualIPs: { Addr: string }[] };
+    };
+    const vip = Endpoint.VirtualIPs[0]?.Addr.replace(/\/.*/, '') ?? '';
+    const target =
+      entry === 'port'
+        ? { client: outside, address: NODE_ADDRESS, port }
+        : { client: overlay.client, address: vip, port: context.tcpPort };
+    const request = `exec 3<>/dev/tcp/${target.address}/${target.port} && printf c%63s >&3 && test $(wc -c <&3) -gt 0`;
+    await until('the task answers', START_MS, () =>
+      tryRun('nsenter', ...inNetns(target.client, 'timeout', '2', 'bash', '-c', request)),
+    );
+    return {
+      name: `kernel-${entry}`,
+      title: `shoal, kernel path, ${entry}`,
+      ...target,
+      udp: false,
+      pids: overlay.pids,
+      close,
+    };
+  } catch (error) {
+    await close();
+    throw error;
+  }
+}
