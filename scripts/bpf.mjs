@@ -7,18 +7,21 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 
 export const BPF_FOLDER = fileURLToPath(new URL('../src/dataplane/kernel/bpf', import.meta.url));
-export const BYTECODE_FILE = join(BPF_FOLDER, '../wire/bytecode.ts');
+const FAULT_FOLDER = fileURLToPath(new URL('../src/fault/bpf', import.meta.url));
+const MODULE = '../wire/bytecode.ts';
+export const BYTECODE_FILE = join(BPF_FOLDER, MODULE);
 const FLAGS =
   '-target bpfel -mcpu=v3 -O2 -ffreestanding -fno-strict-aliasing -Wall -Wextra -Werror';
 
-const sourceNames = () =>
-  readdirSync(BPF_FOLDER)
+/** @param {string} folder */
+const sourceNames = (folder) =>
+  readdirSync(folder)
     .filter((name) => /\.[ch]$/.test(name))
     .sort();
 
-export function sourceHash() {
+export function sourceHash(folder = BPF_FOLDER) {
   const hash = createHash('sha256').update(FLAGS);
-  for (const name of sourceNames()) hash.update(readFileSync(join(BPF_FOLDER, name)));
+  for (const name of sourceNames(folder)) hash.update(readFileSync(join(folder, name)));
   return hash.digest('hex');
 }
 
@@ -64,14 +67,14 @@ function programsOf(elf) {
 }
 
 /** The text of the module. */
-export function compileBytecode() {
+export function compileBytecode(folder = BPF_FOLDER) {
   const flags = [...FLAGS.split(' '), `-I/usr/include/${machine()}-linux-gnu`, '-c', '-o', '-'];
-  const programs = sourceNames()
+  const programs = sourceNames(folder)
     .filter((name) => name.endsWith('.c'))
-    .flatMap((name) => programsOf(execFileSync('clang', [...flags, name], { cwd: BPF_FOLDER })));
+    .flatMap((name) => programsOf(execFileSync('clang', [...flags, name], { cwd: folder })));
   return [
     `// Generated from ../bpf by scripts/bpf.mjs with clang ${clangVersion()}. Do not edit.`,
-    `// Source hash: ${sourceHash()}`,
+    `// Source hash: ${sourceHash(folder)}`,
     '// biome-ignore format: generated',
     'export const BYTECODE = {',
     ...programs.map(({ name, ...program }) => `  ${name}: ${JSON.stringify(program)},`),
@@ -81,12 +84,14 @@ export function compileBytecode() {
 
 /** @param {(text: string) => void} report */
 export function buildBytecode(report) {
-  if (existsSync(BYTECODE_FILE) && readFileSync(BYTECODE_FILE, 'utf8').includes(sourceHash()))
-    return;
-  if (clangVersion() === undefined) {
-    report('the eBPF sources have changed, but the committed programs are used: install clang');
-    return;
+  for (const folder of [BPF_FOLDER, FAULT_FOLDER]) {
+    const file = join(folder, MODULE);
+    if (existsSync(file) && readFileSync(file, 'utf8').includes(sourceHash(folder))) continue;
+    if (clangVersion() === undefined) {
+      report('the eBPF sources have changed, but the committed programs are used: install clang');
+      return;
+    }
+    report('building the eBPF programs');
+    writeFileSync(file, compileBytecode(folder));
   }
-  report('building the eBPF programs');
-  writeFileSync(BYTECODE_FILE, compileBytecode());
 }

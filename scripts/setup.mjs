@@ -136,6 +136,7 @@ export function bundleInto(outdir) {
       'agent/network/dataplane-worker.js',
       'agent/network/proxy/shoal-proxy.js',
       'gossip/io/swim-worker.js',
+      'fault/io/fault-injector.js',
     ].map((path) => join('src', path)),
     entryNames: '[name]',
     chunkNames: 'chunk-[hash]',

@@ -14,6 +14,7 @@ const SUBSYSTEMS = [
   'dataplane/kernel',
   'dataplane/io',
   'dataplane',
+  'fault',
   'gossip',
   'control/raft',
   'control/store',
@@ -63,6 +64,9 @@ function mayImport(from: Location, to: Location): boolean {
     if (to.subsystem === 'dataplane/overlay') return from.layer !== 'wire';
     if (to.subsystem === 'dataplane/io') return from.layer === 'io';
   }
+  // The fault injector uses the data plane's system calls and eBPF loader.
+  if (from.subsystem === 'fault' && from.layer === 'io' && to.layer === 'index')
+    return to.subsystem === 'dataplane/io' || to.subsystem === 'dataplane/kernel';
   // A parent imports its nested subsystems only through their index.ts.
   if (isParent(from.subsystem, to.subsystem) && to.layer === 'index') {
     return from.layer === 'io' || from.layer === 'index';
@@ -126,7 +130,7 @@ const AGENT_LEVELS = [
   ['network', 'peers'],
   ['tasks'],
   ['swarm'],
-  ['api', 'bench', 'metrics'],
+  ['api', 'bench', 'faults', 'metrics'],
   [''],
 ] as const;
 

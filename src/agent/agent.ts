@@ -12,6 +12,7 @@ import { createContainerBackend } from './api/containers.js';
 import { swarmNodes } from './api/swarm-nodes.js';
 import { openTcpListeners, tcpWarnings } from './api/tcp-listeners.js';
 import { benchRoutes } from './bench/routes.js';
+import { beforeAgentStarts, faultRoutes } from './faults/faults.js';
 import type { AgentConfig } from './host/config.js';
 import { explainDataDirError, lockDataDir } from './host/data-dir.js';
 import { Engine } from './host/engine.js';
@@ -34,6 +35,8 @@ const EXIT_SOFTWARE = 70;
 class ExitCode {
   readonly requested: Promise<number>;
   request!: (code: number) => void;
+  /** Set by the fault `stop`: called instead of exiting. */
+  restart: (() => Promise<never>) | undefined;
 
   constructor() {
     this.requested = new Promise((resolve) => {
@@ -51,6 +54,9 @@ class ExitCode {
  */
 export async function runAgent(config: AgentConfig, load: () => AgentConfig): Promise<number> {
   preflight();
+  await beforeAgentStarts(config, async () =>
+    (await import('./cleanup.js')).cleanUpHost(config, 0),
+  );
   let unlock = () => {};
   try {
     unlock = lockDataDir(config.dataDir);
@@ -129,6 +135,18 @@ async function runLocked(config: AgentConfig, load: () => AgentConfig): Promise<
       backend,
       log: log.child({ part: 'containers' }),
     });
+  const faults = faultRoutes(config, reloader, {
+    dataDir: config.dataDir,
+    log: log.child({ part: 'faults' }),
+    node,
+    nodes: swarmNodes(node),
+    backend,
+    emit: backend.emit,
+    stop(restart) {
+      exitCode.restart = restart;
+      exitCode.request(0);
+    },
+  });
   mkdirSync(dirname(config.socket), { recursive: true, mode: 0o755 });
   const api = await ApiServer.listen(
     { socketPath: config.socket, group: config.socketGroup },
@@ -137,7 +155,7 @@ async function runLocked(config: AgentConfig, load: () => AgentConfig): Promise<
       log: log.child({ part: 'api' }),
       containers: createContainerBackend(node, engine, hostRuntime, networks),
       nodes: swarmNodes(node),
-      routes: [...benchRoutes(node)],
+      routes: [...benchRoutes(node), ...faults],
     },
   );
   let stopRenewal = () => {};
@@ -183,15 +201,17 @@ async function runLocked(config: AgentConfig, load: () => AgentConfig): Promise<
   if (config.logFile === undefined && process.stderr.isTTY) printNextSteps(config, node);
 
   const code = await exitCode.requested;
-  serviceManager.stopping();
+  if (exitCode.restart === undefined) serviceManager.stopping();
   log.info({ code }, 'agent stopping');
   const timer = setTimeout(() => {
     log.error({ timeoutMs: SHUTDOWN_TIMEOUT_MS }, 'shutdown timed out');
-    process.exit(1);
+    if (exitCode.restart === undefined) process.exit(1);
+    void exitCode.restart();
   }, SHUTDOWN_TIMEOUT_MS);
   await stop();
   clearTimeout(timer);
   log.info('agent stopped');
+  await exitCode.restart?.();
   return code;
 }
 
@@ -199,6 +219,7 @@ function handleProcessEvents(log: Log, exitCode: ExitCode): void {
   for (const signal of ['SIGTERM', 'SIGINT'] as const) {
     process.on(signal, () => {
       log.info({ signal }, 'signal received');
+      exitCode.restart = undefined;
       exitCode.request(0);
     });
   }

@@ -26,13 +26,13 @@ const TASK_GRACE_MS = 10_000;
  *
  * @returns False if no agent has used the data directory. Interfaces may belong to another agent then, and stay.
  */
-export async function cleanUpHost(config: AgentConfig): Promise<boolean> {
+export async function cleanUpHost(config: AgentConfig, graceMs = TASK_GRACE_MS): Promise<boolean> {
   const { dataDir } = config;
   if (!existsSync(join(dataDir, AGENT_ID_FILE))) return false;
   await stopAgent(dataDir);
   const unlock = lockDataDir(dataDir);
   try {
-    await removeWorkloads(config).finally(() => endProxies(dataDir));
+    await removeWorkloads(config, graceMs).finally(() => endProxies(dataDir));
     await removeNetworking(StateFile.load(join(dataDir, 'agent.json')).attachments);
   } finally {
     unlock();
@@ -48,14 +48,16 @@ async function stopAgent(dataDir: string): Promise<void> {
   while (lockHolder(dataDir) === pid && performance.now() < deadlineMs) await delay(50);
 }
 
-async function removeWorkloads(config: AgentConfig): Promise<void> {
+async function removeWorkloads(config: AgentConfig, graceMs: number): Promise<void> {
   const log = openLog({ ...config, logLevel: 'warn', logFile: undefined });
   const facts = readFacts(config);
   const engine = await Engine.watch(config, log);
   const runtimes = await Runtimes.open(config, facts, engine, undefined, log);
   try {
     await Promise.all(
-      runtimes.all.filter(({ kind }) => runtimes.kinds.includes(kind)).map(removeTasks),
+      runtimes.all
+        .filter(({ kind }) => runtimes.kinds.includes(kind))
+        .map((runtime) => removeTasks(runtime, graceMs)),
     );
     if (engine?.isAway === false) await stopSandboxes(engine, facts.id);
   } finally {
@@ -68,9 +70,9 @@ async function removeWorkloads(config: AgentConfig): Promise<void> {
   rmSync(secrets, { recursive: true, force: true });
 }
 
-async function removeTasks(runtime: Runtime): Promise<void> {
+async function removeTasks(runtime: Runtime, graceMs: number): Promise<void> {
   const removals = (await runtime.list()).map(async ({ id }) => {
-    await runtime.stop(id, { graceMs: TASK_GRACE_MS });
+    await runtime.stop(id, { graceMs });
     await runtime.remove(id);
   });
   await Promise.all(removals);

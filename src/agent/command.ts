@@ -24,6 +24,10 @@ export function addAgentFlags(command: Command): Command {
       '--engine-socket <path>',
       'API socket of the container engine, or none (default: detect Docker or Podman)',
     )
+    .option(
+      '--allow-faults',
+      "let managers disrupt this node with 'shoal fault' and 'shoal gameday'",
+    )
     .option('--hostname <name>', "name of this node (default: the host's name)")
     .option('--log-level <level>', 'trace, debug, info, warn, error or silent (default: info)')
     .option('--log-file <file>', 'append the log to a file instead of standard output')

@@ -1,5 +1,5 @@
 export type { Logger } from '../base/logger.js';
-export type { Backend, ClassicCommands } from './core/backend.js';
+export { type Backend, type ClassicCommands, requireManager } from './core/backend.js';
 export { checkServiceSpec } from './core/service-spec.js';
 export type { SwarmManager } from './core/swarm-manager.js';
 export { json, type Route } from './io/call.js';
@@ -15,7 +15,7 @@ export { PEER_HEADER, PEER_ROLE_HEADER, type SwarmNodes } from './io/routes/othe
 export { SHOAL_PREFIX } from './io/routes/shoal.js';
 export { type ApiConfig, type ApiDependencies, ApiServer, type ApiStats } from './io/server.js';
 export type { TcpListener, TlsMaterial } from './io/tcp.js';
-export type { Upstream } from './io/upstream.js';
+export { requestJson, type Upstream } from './io/upstream.js';
 export { ApiError, type ApiErrorDetail, attachRefusal } from './wire/errors.js';
 export { read as readBody } from './wire/fields.js';
 export type { HostContainer } from './wire/host-container-json.js';

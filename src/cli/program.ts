@@ -6,6 +6,7 @@ import { BUILD_INFO } from '../base/io/build-info.js';
 import { addBenchCommands } from './bench/command.js';
 import { addCertificateCommand } from './certificate.js';
 import { EXIT_BUG, EXIT_FAILURE, EXIT_OK, EXIT_USAGE, exitCodeOf } from './error.js';
+import { addFaultCommands } from './fault.js';
 import { clientOf, SOCKET_FLAG } from './flags.js';
 import { addFlowCommands } from './flows.js';
 import { addHistoryCommand } from './history.js';
@@ -117,6 +118,7 @@ export async function makeProgram(
   addCertificateCommand(program);
   addInstallCommands(program);
   addPluginCommands(program);
+  addFaultCommands(program);
   addLabCommands(program, setExitCode);
   addBenchCommands(program, setExitCode);
   program

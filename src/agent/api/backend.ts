@@ -37,7 +37,9 @@ export interface BackendOptions {
 }
 
 /** Connects the API to this node. */
-export function createBackend(options: BackendOptions): Backend {
+export function createBackend(
+  options: BackendOptions,
+): Backend & { emit(event: Omit<SwarmEvent, 'atMs'>): void } {
   const { node } = options;
   const listeners = new Set<(event: SwarmEvent) => void>();
   const emit = (event: Omit<SwarmEvent, 'atMs'>) => {
@@ -74,6 +76,7 @@ export function createBackend(options: BackendOptions): Backend {
   );
 
   return {
+    emit,
     get manager() {
       return node.active?.manager;
     },

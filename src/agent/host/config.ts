@@ -73,6 +73,7 @@ const schema = z.strictObject({
   'tls-cert': z.string().min(1).optional(),
   'tls-key': z.string().min(1).optional(),
   'tls-ca': z.string().min(1).optional(),
+  'allow-faults': z.boolean().default(false),
   'tcp-address': z.string().default('none'),
   'tcp-insecure': z.boolean().default(false),
   'classic-address': z.string().default('none'),

@@ -16,6 +16,11 @@ export function lockHolder(dataDir: string): number | undefined {
   }
 }
 
+/** Releases the lock of the program that this process ran before execve(2). */
+export function releaseOwnLock(dataDir: string): void {
+  if (lockHolder(dataDir) === process.pid) rmSync(join(dataDir, LOCK_FILE));
+}
+
 /** Node's recursive mkdir reports ENOENT in place of EROFS or ENOSPC. */
 function makeFolder(path: string): void {
   if (existsSync(path)) return;

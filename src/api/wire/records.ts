@@ -260,8 +260,8 @@ export interface TaskLogRecord {
 
 /** A line of `docker events`. */
 export interface SwarmEvent {
-  readonly kind: ObjectKind;
-  readonly action: 'create' | 'update' | 'remove' | 'connect' | 'disconnect';
+  readonly kind: ObjectKind | 'fault';
+  readonly action: 'create' | 'update' | 'remove' | 'connect' | 'disconnect' | 'start' | 'end';
   readonly id: string;
   /** Includes `name`. */
   readonly attributes: Labels;

@@ -1,5 +1,6 @@
 import { closeSync, fsyncSync, openSync, renameSync, writeSync } from 'node:fs';
 import { dirname } from 'node:path';
+import { flushedSync } from './slow-disk.js';
 
 /**
  * Replaces a file. A crash leaves either the old or the new content.
@@ -15,6 +16,7 @@ export function writeFileAtomically(path: string, data: string | Uint8Array, mod
       done += writeSync(fd, bytes, done, bytes.length - done);
     }
     fsyncSync(fd);
+    flushedSync();
   } finally {
     closeSync(fd);
   }

@@ -23,19 +23,23 @@ export async function applyMemorySettings(): Promise<void> {
   // execve would close the IPC channel to the parent process, and drop options such as --inspect.
   if (process.platform !== 'linux' || process.channel !== undefined || process.execArgv.length > 0)
     return;
-  try {
-    const { default: koffi } = await import('koffi');
-    const libc = koffi.load(null);
-    const execve = libc.func('execve', 'int', ['str', 'str *', 'str *']);
-    const fcntl = libc.func('fcntl', 'int', ['int', 'int', 'long']);
-    // Node sets FD_CLOEXEC on the standard streams.
-    for (const descriptor of [0, 1, 2]) fcntl(descriptor, F_SETFD, 0);
-    const argv = [process.execPath, ...MEMORY_FLAGS, ...process.argv.slice(1)];
-    const pairs = Object.entries({ ...env, ...MEMORY_ENVIRONMENT }).map(
-      ([key, value]) => `${key}=${value}`,
-    );
-    execve(process.execPath, [...argv, null], [...pairs, null]);
-  } catch {
-    // Continue without the settings.
-  }
+  const pairs = Object.entries({ ...env, ...MEMORY_ENVIRONMENT }).map(
+    ([key, value]) => `${key}=${value}`,
+  );
+  await replaceProcess(MEMORY_FLAGS, pairs).catch(() => {});
+}
+
+/** Runs this program again by execve(2). Returns only if that fails. @param environment `KEY=VALUE`. */
+export async function replaceProcess(
+  nodeFlags: readonly string[],
+  environment: readonly string[],
+): Promise<void> {
+  const { default: koffi } = await import('koffi');
+  const libc = koffi.load(null);
+  const execve = libc.func('execve', 'int', ['str', 'str *', 'str *']);
+  const fcntl = libc.func('fcntl', 'int', ['int', 'int', 'long']);
+  // Node sets FD_CLOEXEC on the standard streams.
+  for (const descriptor of [0, 1, 2]) fcntl(descriptor, F_SETFD, 0);
+  const argv = [process.execPath, ...nodeFlags, ...process.argv.slice(1)];
+  execve(process.execPath, [...argv, null], [...environment, null]);
 }

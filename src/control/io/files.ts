@@ -1,5 +1,6 @@
 import { mkdir, open, readdir, readFile, rename, rm } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
+import { flushed } from '../../base/io/slow-disk.js';
 
 /** The control plane's files contain keys and tokens. */
 export const PRIVATE_FILE_MODE = 0o600;
@@ -28,7 +29,7 @@ export async function writeFileAtomic(path: string, content: string | Uint8Array
     const file = await open(temporary, 'w', PRIVATE_FILE_MODE);
     try {
       await file.writeFile(content);
-      await file.sync();
+      await flushed(file.sync());
     } finally {
       await file.close();
     }

@@ -22,6 +22,7 @@ export {
   getLink,
   type Link,
   listLinks,
+  omitLinkLocal,
   queryLink,
   removeLinks,
   setLink,
@@ -54,4 +55,5 @@ export {
   sendUnixDatagram,
   signalEventfd,
 } from './sys.js';
-export { openTap, VNET_HEADER_BYTES } from './tap.js';
+
+export { openPlainTap, openTap, VNET_HEADER_BYTES } from './tap.js';

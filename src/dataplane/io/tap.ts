@@ -19,6 +19,7 @@ const TUNSETPERSIST = 0x4004_54cb;
 const TUNSETOFFLOAD = 0x4004_54d0;
 const TUNSETVNETHDRSZ = 0x4004_54d8;
 
+const IFF_TUN = 0x0001;
 const IFF_TAP = 0x0002;
 const IFF_MULTI_QUEUE = 0x0100;
 const IFF_NO_PI = 0x1000;
@@ -62,21 +63,31 @@ export function openTap(options: TapOptions): number {
 }
 
 function openTapHere(options: TapOptions): number {
+  const queues = options.multiQueue === true ? IFF_MULTI_QUEUE : 0;
+  return openDevice(options.name, IFF_TAP | IFF_VNET_HDR | queues, (fd) => {
+    check(calls().ioctlPointer(fd, TUNSETVNETHDRSZ, int32(VNET_HEADER_BYTES)), 'TUNSETVNETHDRSZ');
+    setOffloads(fd, options.offloads);
+    setTapPersistence(fd, options.persist);
+  });
+}
+
+function openDevice(name: string, flags: number, configure: (fd: number) => void): number {
   const c = calls();
   const path = '/dev/net/tun';
   const fd = check(c.open(path, O_RDWR | O_NONBLOCK | O_CLOEXEC), `open ${path}`);
   try {
-    const queues = options.multiQueue === true ? IFF_MULTI_QUEUE : 0;
-    const ifreq = encodeIfreq(options.name, IFF_TAP | IFF_NO_PI | IFF_VNET_HDR | queues);
-    check(c.ioctlPointer(fd, TUNSETIFF, ifreq), `TUNSETIFF ${options.name}`);
-    check(c.ioctlPointer(fd, TUNSETVNETHDRSZ, int32(VNET_HEADER_BYTES)), 'TUNSETVNETHDRSZ');
-    setOffloads(fd, options.offloads);
-    setTapPersistence(fd, options.persist);
+    check(c.ioctlPointer(fd, TUNSETIFF, encodeIfreq(name, flags | IFF_NO_PI)), `TUNSETIFF ${name}`);
+    configure(fd);
   } catch (error) {
     closeSync(fd);
     throw error;
   }
   return fd;
+}
+
+/** Creates a TAP, or a TUN for `ip`, without offloads or virtio-net headers. It ends with the descriptor. */
+export function openPlainTap(name: string, framing: 'ethernet' | 'ip'): number {
+  return openDevice(name, framing === 'ip' ? IFF_TUN : IFF_TAP, () => {});
 }
 
 function setOffloads(fd: number, offloads: boolean): void {

@@ -19,7 +19,12 @@ const TCA_KIND = 1;
 const TCA_OPTIONS = 2;
 const TCA_BPF = { FD: 6, NAME: 7, FLAGS: 8, ID: 11 };
 const TCA_BPF_FLAG_ACT_DIRECT = 1;
-const CLSACT = { handle: 0xffff_0000, parent: 0xffff_fff1, ingress: 0xffff_fff2 };
+const CLSACT = {
+  handle: 0xffff_0000,
+  parent: 0xffff_fff1,
+  ingress: 0xffff_fff2,
+  egress: 0xffff_fff3,
+};
 const ETH_P_ALL = be16(3).readUInt16LE();
 
 /** After the low numbers that operators choose, before those that tc assigns (49152 downwards). */
@@ -27,18 +32,21 @@ const PRIORITY = 21_320;
 /** The link, its qdisc or the filter does not exist. */
 const absent = ignoring('ENODEV', 'ENOENT', 'EINVAL');
 
+type Hook = 'ingress' | 'egress';
+
 /** Names one of Shoal's filters of a link; they run in the order of their ranks. */
-const filterOf = (index: number, rank = 0) => [
-  u32(0, index, 1, CLSACT.ingress, (PRIORITY + rank) * 0x1_0000 + ETH_P_ALL),
+const filterOf = (index: number, rank = 0, hook: Hook = 'ingress') => [
+  u32(0, index, 1, CLSACT[hook], (PRIORITY + rank) * 0x1_0000 + ETH_P_ALL),
   attribute(TCA_KIND, text('bpf')),
 ];
 
-/** Attaches an eBPF program to the ingress of a link, or replaces it atomically. Other filters stay. */
+/** Attaches an eBPF program to a link, or replaces it atomically. Other filters stay. */
 export async function setFilter(
   netlink: Netlink,
   index: number,
   program: number,
   rank = 0,
+  hook?: Hook,
 ): Promise<void> {
   await netlink
     .request({
@@ -58,7 +66,7 @@ export async function setFilter(
     what: 'add a tc filter (module cls_bpf)',
     type: RTM_NEWTFILTER,
     flags: NLM_F_CREATE,
-    parts: [...filterOf(index, rank), options],
+    parts: [...filterOf(index, rank, hook), options],
   });
 }
 
@@ -75,8 +83,17 @@ export async function filterProgramId(
 }
 
 /** The qdisc stays, since others may use it. */
-export async function removeFilter(netlink: Netlink, index: number, rank = 0): Promise<void> {
+export async function removeFilter(
+  netlink: Netlink,
+  index: number,
+  rank = 0,
+  hook?: Hook,
+): Promise<void> {
   await netlink
-    .request({ what: 'delete a tc filter', type: RTM_DELTFILTER, parts: filterOf(index, rank) })
+    .request({
+      what: 'delete a tc filter',
+      type: RTM_DELTFILTER,
+      parts: filterOf(index, rank, hook),
+    })
     .catch(absent);
 }

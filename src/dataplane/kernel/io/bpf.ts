@@ -35,6 +35,9 @@ const LOAD_ATTEMPTS = 16;
 const BATCH_ENTRIES = 512;
 /** Of one program. */
 const MAPS_MAX = 64;
+/** BPF_PSEUDO_MAP_FD as source register. */
+const LOADS_MAP = 0x10;
+const BPF_TCX_EGRESS = 47;
 
 /** A 32-bit number, an object name, or a pointer. */
 type Attribute = number | string | Buffer | null;
@@ -132,6 +135,26 @@ export function createMap(
   return bpf('MAP_CREATE', MAP_TYPES[type], keyBytes, valueBytes, entriesMax, flags, 0, 0, name);
 }
 
+export interface Compiled<MapName extends string> {
+  /** Base64. */
+  readonly code: string;
+  /** Byte offsets of the instructions that load a map. */
+  readonly maps: readonly (readonly [number, MapName])[];
+}
+
+/** The instructions, with the descriptors of their maps. */
+export function linkProgram<MapName extends string>(
+  compiled: Compiled<MapName>,
+  maps: Readonly<Record<MapName, BpfMap>>,
+): Buffer {
+  const code = Buffer.from(compiled.code, 'base64');
+  for (const [at, map] of compiled.maps) {
+    code.writeUInt8(code.readUInt8(at + 1) | LOADS_MAP, at + 1);
+    code.writeUInt32LE(maps[map].fd, at + 4);
+  }
+  return code;
+}
+
 /** @returns A descriptor. @throws With the verifier's reason, if it rejects the program. */
 export function loadProgram(name: string, type: keyof typeof PROGRAM_TYPES, code: Buffer): number {
   const program = [PROGRAM_TYPES[type], code.length / 8, code, Buffer.from('Apache-2.0\0')];
@@ -193,6 +216,11 @@ export function mapsOfProgram(program: number): Map<string, number> {
 /** @returns A descriptor; closing it detaches the program. */
 export function attachSocketLookup(program: number, netns: number): number {
   return bpf('LINK_CREATE', program, netns, BPF_SK_LOOKUP);
+}
+
+/** @returns A descriptor; closing it detaches the program. @throws SysError `EINVAL` before Linux 6.6. */
+export function attachEgress(program: number, linkIndex: number): number {
+  return bpf('LINK_CREATE', program, linkIndex, BPF_TCX_EGRESS);
 }
 
 /** Runs a tc program on a frame, as if from loopback. Nothing is sent. @param context A `struct __sk_buff`. */

@@ -15,7 +15,9 @@ import {
 import {
   BpfMap,
   bindMap,
+  type Compiled,
   createMap,
+  linkProgram,
   loadProgram,
   mapsOfProgram,
   openProgram,
@@ -23,16 +25,6 @@ import {
 } from './bpf.js';
 
 export type ProgramName = keyof typeof BYTECODE;
-
-interface Compiled {
-  /** Base64. */
-  readonly code: string;
-  /** Byte offsets of the instructions that load a map. */
-  readonly maps: readonly (readonly [number, MapName])[];
-}
-
-/** BPF_PSEUDO_MAP_FD as source register. */
-const LOADS_MAP = 0x10;
 
 /** Of the host's memory, for each flow that the maps may hold. */
 const MEMORY_BYTES_PER_FLOW = 16_384;
@@ -56,7 +48,10 @@ export class Programs {
    * @param predecessor Id of an earlier agent's `from_device`, whose maps are adopted.
    * @throws With a reason for users, if this host cannot run the programs.
    */
-  constructor(predecessor?: number, bytecode: Readonly<Record<ProgramName, Compiled>> = BYTECODE) {
+  constructor(
+    predecessor?: number,
+    bytecode: Readonly<Record<ProgramName, Compiled<MapName>>> = BYTECODE,
+  ) {
     try {
       this.#openMaps(predecessor);
       for (const name of Object.keys(bytecode) as ProgramName[])
@@ -106,12 +101,8 @@ export class Programs {
     }
   }
 
-  #load(name: ProgramName, compiled: Compiled): number {
-    const code = Buffer.from(compiled.code, 'base64');
-    for (const [at, map] of compiled.maps) {
-      code.writeUInt8(code.readUInt8(at + 1) | LOADS_MAP, at + 1);
-      code.writeUInt32LE(this.maps[map].fd, at + 4);
-    }
+  #load(name: ProgramName, compiled: Compiled<MapName>): number {
+    const code = linkProgram(compiled, this.maps);
     return this.#own(loadProgram(name, name === 'select_socket' ? 'socket-lookup' : 'tc', code));
   }
 

@@ -1,6 +1,7 @@
 import { constants, write as writeCallback } from 'node:fs';
 import { open, readdir, rename, rm, stat } from 'node:fs/promises';
 import { join } from 'node:path';
+import { flushed } from '../../../../base/io/slow-disk.js';
 import { errnoOf, makePrivateFolder, PRIVATE_FILE_MODE, syncFolder } from '../../../io/files.js';
 
 /** File operations of the storage; tests substitute files that fail or lose writes. */
@@ -72,9 +73,9 @@ export const realFiles: FileLayer = {
           writing.delete(written),
         );
         writing.add(written);
-        return written;
+        return mode === 'durable' ? flushed(written) : written;
       },
-      sync: () => handle.sync(),
+      sync: () => flushed(handle.sync()),
       truncate: (sizeBytes) => handle.truncate(sizeBytes),
       async close() {
         // These writes bypass the handle. After close, the file descriptor could be reused for another file.

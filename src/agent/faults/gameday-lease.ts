@@ -1,0 +1,41 @@
+import { GAMEDAY_LEASE_LABEL, GAMEDAY_SERVICE } from '../../base/fault-names.js';
+import { parseDurationMs } from '../../base/label-reader.js';
+import type { Log } from '../host/log.js';
+import type { SwarmNode } from '../swarm/swarm-node.js';
+
+const LEASE_MS = { min: 1_000, max: 86_400_000 };
+
+/** Removes the service of a `shoal gameday` that was killed: a running one updates it every second. */
+export function watchGamedayLease(node: SwarmNode, log: Log): void {
+  let timer: NodeJS.Timeout | undefined;
+  node.onManager((manager) => {
+    const find = () => manager.services().find(({ spec }) => spec.name === GAMEDAY_SERVICE);
+    const renew = () => {
+      clearTimeout(timer);
+      const service = find();
+      const leaseMs = parseDurationMs(service?.spec.labels[GAMEDAY_LEASE_LABEL] ?? '');
+      if (service === undefined || leaseMs === undefined) return;
+      const expire = async () => {
+        if (node.active?.manager !== manager) return;
+        renew();
+        // This manager may have been cut off from the updates.
+        if ((await manager.fresh()) !== undefined || find()?.version !== service.version) return;
+        await manager.removeService(service.id);
+        log.warn({ service: service.id }, 'abandoned game day service removed');
+      };
+      timer = setTimeout(
+        () => void expire().catch(() => {}),
+        Math.min(Math.max(leaseMs, LEASE_MS.min), LEASE_MS.max),
+      ).unref();
+    };
+    renew();
+    manager.onChange((changes) => {
+      if (
+        changes.some(
+          (change) => change.table === 'service' && change.after?.spec.name === GAMEDAY_SERVICE,
+        )
+      )
+        renew();
+    });
+  });
+}

@@ -1,0 +1,11 @@
+/** In the agent's data directory while a fault injector runs. Deleting it ends the node's faults. */
+export const FAULT_SOCKET = 'fault.sock';
+
+/** In the environment of an agent that a fault has restarted: the kind of the fault. */
+export const FAULT_RESTART_VARIABLE = 'SHOAL_FAULT_RESTART';
+
+/** The service that `shoal gameday` creates. */
+export const GAMEDAY_SERVICE = 'shoal-gameday';
+
+/** Its label: the time without an update after which the managers remove it. */
+export const GAMEDAY_LEASE_LABEL = 'shoal.gameday.lease';

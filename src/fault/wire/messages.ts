@@ -1,0 +1,140 @@
+import { z } from 'zod';
+
+/** On one node. */
+export const FAULTS_MAX = 32;
+export const DURATION_MS_MIN = 100;
+export const DURATION_MS_MAX = 3_600_000;
+export const DELAY_MS_MAX = 10_000;
+export const CLOCK_STEP_MS_MAX = 86_400_000;
+export const RATE_BITS_MIN = 8_000;
+export const TEXT_CHARS_MAX = 200;
+const NODES_MAX = 4_096;
+
+export const SWARM_PLANES = ['data', 'gossip', 'control'] as const;
+/** `all`: every IP packet, also those of other programs. */
+export const PLANES = [...SWARM_PLANES, 'all'] as const;
+export type Plane = (typeof PLANES)[number];
+
+const delayMs = z.number().min(0).max(DELAY_MS_MAX);
+const durationMs = z.number().min(DURATION_MS_MIN).max(DURATION_MS_MAX);
+const faultId = z.string().max(64);
+const text = z.string().max(TEXT_CHARS_MAX);
+
+export const effectSchema = z.discriminatedUnion('kind', [
+  z.object({ kind: z.enum(['partition', 'pause', 'stop', 'kill', 'reboot']) }),
+  z.object({ kind: z.enum(['loss', 'duplicate', 'reorder']), share: z.number().positive().max(1) }),
+  z
+    .object({ kind: z.literal('delay'), ms: delayMs.positive(), jitterMs: delayMs })
+    .refine(({ ms, jitterMs }) => jitterMs <= ms),
+  z.object({ kind: z.literal('rate'), bitsPerSecond: z.number().min(RATE_BITS_MIN) }),
+  z.object({ kind: z.literal('disk-slow'), ms: delayMs.positive() }),
+  z.object({
+    kind: z.literal('clock'),
+    ms: z.number().min(-CLOCK_STEP_MS_MAX).max(CLOCK_STEP_MS_MAX),
+  }),
+]);
+export type Effect = z.infer<typeof effectSchema>;
+export type FaultKind = Effect['kind'];
+
+/** A fault as users write it: the arguments and flags of `shoal fault add`. */
+export const faultRequestSchema = z.strictObject({
+  fault: z.string().max(16_384),
+  for: text.optional(),
+  after: text.optional(),
+  flap: text.optional(),
+  plane: text.optional(),
+  'one-way': z.boolean().optional(),
+});
+export type FaultRequest = z.infer<typeof faultRequestSchema>;
+
+/** Faults that start together, or not at all. */
+export const addRequestSchema = z.strictObject({
+  faults: z.array(faultRequestSchema).min(1).max(FAULTS_MAX),
+  user: text.default('unknown'),
+});
+
+const faultSchema = z.object({
+  id: faultId,
+  /** For people, with the names of the nodes. */
+  text,
+  /** `user@node`. */
+  by: z.string().max(512),
+  effect: effectSchema,
+  planes: z.array(z.enum(PLANES)).max(PLANES.length),
+  afterMs: z.number().min(0).max(DURATION_MS_MAX),
+  forMs: durationMs,
+  /** On for this long, then off for as long. */
+  flapMs: durationMs.optional(),
+});
+export type Fault = z.infer<typeof faultSchema>;
+
+/** One node's part of a fault. A node that only receives, or that asked for the fault, has an empty one. */
+export const partSchema = z.object({
+  fault: faultSchema,
+  /** Whether a fault of nodes applies to this one. */
+  isSubject: z.boolean(),
+  /** Packets to these nodes are affected. */
+  peers: z.array(z.string().max(64)).max(NODES_MAX),
+});
+export type Part = z.infer<typeof partSchema>;
+
+/** Packets to `address` that have `port` as source or destination; all of them for 0. */
+export interface Target {
+  readonly peer: string;
+  readonly address: string;
+  readonly port: number;
+}
+
+/** A part with the addresses under which this node knows the peers. */
+export interface LocalPart extends Omit<Part, 'peers'> {
+  readonly targets: readonly Target[];
+}
+
+export const partStatesSchema = z
+  .array(
+    partSchema.omit({ peers: true }).extend({
+      /** `waiting`: started, but before `afterMs` or between two flaps. */
+      state: z.enum(['prepared', 'waiting', 'active']),
+      leftMs: z.number(),
+    }),
+  )
+  .max(FAULTS_MAX);
+export type PartState = z.infer<typeof partStatesSchema>[number];
+
+/** Any member may send these, and repeating one changes nothing. The answer lists the node's parts afterwards. */
+export const controlSchema = z.discriminatedUnion('op', [
+  z.object({ op: z.literal('list') }),
+  z.object({ op: z.enum(['start', 'end']), ids: z.array(faultId).max(FAULTS_MAX) }),
+]);
+export type Control = z.infer<typeof controlSchema>;
+
+/** Agent to injector. */
+export type InjectorRequest =
+  | Control
+  | { readonly op: 'hello'; readonly pid: number }
+  | {
+      readonly op: 'prepare';
+      readonly parts: readonly LocalPart[];
+      readonly nodeId: string;
+      /** The gossip keys in base64. */
+      readonly secrets: readonly string[];
+    };
+
+/** Injector to agent: an answer for each request, in order, and a message for each change. */
+export interface InjectorMessage {
+  readonly isAnswer: boolean;
+  readonly parts: readonly PartState[];
+  readonly error?: string;
+}
+
+/** A fault in answers of the API. */
+export interface ListedFault extends Fault, Pick<PartState, 'state' | 'leftMs'> {
+  /** Ids of the nodes that a fault of nodes applies to. */
+  readonly subjects: readonly string[];
+}
+
+export interface FaultList {
+  readonly faults: readonly ListedFault[];
+  /** Names of nodes that did not answer. */
+  readonly unreachable: readonly string[];
+}

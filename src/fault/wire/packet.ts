@@ -1,0 +1,76 @@
+/** The twin of bpf/divert.c. */
+import ipaddr from 'ipaddr.js';
+import type { Target } from './messages.js';
+
+export const EXEMPT_PRIORITY = 0x5348_0000;
+
+export const MAPS = {
+  links: { type: 'hash', keyBytes: 4, valueBytes: 16, entriesMax: 256 },
+  targets: { type: 'hash', keyBytes: 20, valueBytes: 1, entriesMax: 32_768 },
+} as const;
+
+const PROTOCOL = { tcp: 6, udp: 17, fragment: 44 };
+
+export function encodeLink(leaseNs: bigint, tap: number, headerBytes: number): Buffer {
+  const value = Buffer.alloc(MAPS.links.valueBytes);
+  value.writeBigUInt64LE(leaseNs);
+  value.writeUInt32LE(tap, 8);
+  value.writeUInt32LE(headerBytes, 12);
+  return value;
+}
+
+export const addressBytes = (address: string): Buffer =>
+  Buffer.from(ipaddr.process(address).toByteArray());
+
+export function encodeTarget({ address, port }: Target): Buffer {
+  const key = Buffer.alloc(MAPS.targets.keyBytes);
+  const bytes = addressBytes(address);
+  key.writeUInt16BE(0xffff, 10);
+  key.set(bytes, 16 - bytes.length);
+  key.writeUInt16BE(port, 16);
+  return key;
+}
+
+export interface Destination {
+  /** The 4 or 16 bytes of the address as Latin-1. */
+  readonly host: string;
+  /** Both 0 if the packet has none. */
+  readonly sourcePort: number;
+  readonly port: number;
+}
+
+export const hostOf = (address: string): string => addressBytes(address).toString('latin1');
+
+/** @param at Offset of the IP header. @returns `undefined` if there is none. */
+export function readDestination(frame: Buffer, at: number): Destination | undefined {
+  const first = frame[at] ?? 0;
+  if (first >> 4 === 4 && frame.length >= at + 20) {
+    const protocol = frame.readUInt16BE(at + 6) & 0x1fff ? undefined : frame[at + 9];
+    return withPorts(
+      frame,
+      frame.toString('latin1', at + 16, at + 20),
+      protocol,
+      at + (first & 15) * 4,
+    );
+  }
+  if (first >> 4 !== 6 || frame.length < at + 40) return undefined;
+  const host = frame.toString('latin1', at + 24, at + 40);
+  const isFirstFragment =
+    frame[at + 6] === PROTOCOL.fragment &&
+    frame.length >= at + 48 &&
+    frame.readUInt16BE(at + 42) < 8;
+  return isFirstFragment
+    ? withPorts(frame, host, frame[at + 40], at + 48)
+    : withPorts(frame, host, frame[at + 6], at + 40);
+}
+
+function withPorts(
+  frame: Buffer,
+  host: string,
+  protocol: number | undefined,
+  at: number,
+): Destination {
+  return (protocol === PROTOCOL.tcp || protocol === PROTOCOL.udp) && frame.length >= at + 4
+    ? { host, sourcePort: frame.readUInt16BE(at), port: frame.readUInt16BE(at + 2) }
+    : { host, sourcePort: 0, port: 0 };
+}
