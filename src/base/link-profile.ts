@@ -13,3 +13,11 @@ export const LINK_PROFILE_LABEL = 'shoal.link-profile';
 export function isMetered(engineLabels: Labels): boolean {
   return engineLabels[LINK_PROFILE_LABEL] === 'wan';
 }
+
+/** Short enough to keep the mapping in a NAT. */
+const METERED_HEARTBEAT_MS = 200_000;
+
+/** Interval of a node's heartbeats, given the swarm's. */
+export function heartbeatMsOf(engineLabels: Labels | undefined, swarmMs: number): number {
+  return isMetered(engineLabels ?? {}) ? Math.max(swarmMs, METERED_HEARTBEAT_MS) : swarmMs;
+}

@@ -30,9 +30,9 @@ export type SwarmErrorDetail =
   /** The manager's CA does not match the digest in the token (`expected`, hex). */
   | { readonly code: 'SWARM_CA_MISMATCH'; readonly expected: string }
   /** No manager responded in time; joining continues in the background. */
-  | { readonly code: 'SWARM_JOIN_TIMEOUT' }
+  | { readonly code: 'SWARM_JOIN_TIMEOUT'; readonly reason?: string }
   /** No manager is reachable; retry later. */
-  | { readonly code: 'SWARM_NO_MANAGER' }
+  | { readonly code: 'SWARM_NO_MANAGER'; readonly isUnreachable?: boolean }
   /** The managers have no quorum. */
   | { readonly code: 'SWARM_NO_QUORUM' }
   /** The change may have been committed; read the object before a retry. */

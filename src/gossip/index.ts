@@ -4,7 +4,9 @@ import { canonicalAddress } from '../base/ip-address.js';
 import type { Logger } from '../base/logger.js';
 import { SwarmError } from '../base/swarm-error.js';
 import { PROFILES, type SwimProfile } from './core/config.js';
+import { type MeteredLinks, meteredMembers } from './core/metered.js';
 import type { ExpectedMember } from './core/restarts.js';
+import type { Hub } from './io/connections.js';
 import { type Member, type MemberChange, MemberList } from './io/member-list.js';
 import type { GossipKey } from './io/packet-cipher.js';
 import { RecordPlane, type RecordPlaneStats, type Records } from './io/record-plane.js';
@@ -50,9 +52,13 @@ export interface GossipStats extends SwimNodeStats {
 
 /** Cluster membership and failure detection (SWIM), and replicated records (libp2p gossipsub). */
 export class Gossip {
+  readonly #config: GossipConfig;
   readonly #swim: Swim;
   readonly #members: MemberList;
   readonly #plane: RecordPlane;
+  #hubs: ReadonlySet<string> = new Set();
+  #links: MeteredLinks = { metered: new Set(), nearby: new Set() };
+  #metered: ReadonlySet<string> = new Set();
   #isClosed = false;
   #isUpdateScheduled = false;
 
@@ -68,18 +74,36 @@ export class Gossip {
     );
     members.onChange((change) => logChange(log, self, change));
     const swimConfig = { self, bindAddress, port, advertise, profile, keys };
-    const swim = await Swim.open(swimConfig, members);
-    let plane: RecordPlane;
+    let plane: RecordPlane | undefined;
+    let gossip: Gossip | undefined;
+    const swim = await Swim.open(swimConfig, {
+      onChanges: (changes) => members.onChanges(changes),
+      onRoundTrips: (roundTrips) => members.onRoundTrips(roundTrips),
+      onIndirect: (indirect) => {
+        members.onIndirect(indirect);
+        if (gossip !== undefined) gossip.#scheduleUpdate();
+      },
+      sendByStream: (member, datagram) => plane?.datagrams.send(member, datagram),
+    });
     try {
-      plane = await RecordPlane.open({ self, seed: config.seed, bindAddress, port, log });
+      plane = await RecordPlane.open({
+        ...config,
+        onConnection: (member, isOpen) => {
+          if (gossip !== undefined) gossip.#onConnection(member, isOpen);
+        },
+        onUnreachable: (member) => gossip?.verify(member),
+        onDatagram: (datagram) => swim.receiveFromStream(datagram),
+      });
     } catch (error) {
       await swim.close();
       throw error;
     }
-    return new Gossip(swim, members, plane);
+    gossip = new Gossip(config, swim, members, plane);
+    return gossip;
   }
 
-  private constructor(swim: Swim, members: MemberList, plane: RecordPlane) {
+  private constructor(config: GossipConfig, swim: Swim, members: MemberList, plane: RecordPlane) {
+    this.#config = config;
     this.#swim = swim;
     this.#members = members;
     this.#plane = plane;
@@ -106,6 +130,24 @@ export class Gossip {
     this.#members.setExpected(members);
   }
 
+  /** Sets the members that all others stay connected to, and that relay between them. May include this one. */
+  setHubs(hubs: readonly Hub[]): void {
+    this.#hubs = new Set(hubs.map(({ id }) => id));
+    this.#plane.setHubs(hubs);
+  }
+
+  /** Members across a metered link are not polled: call `verify` when one may have failed. */
+  setMetered(links: MeteredLinks): void {
+    this.#links = links;
+    this.#scheduleUpdate();
+  }
+
+  /** Announces a new address of this host. @param address In the form of `canonicalAddress`. */
+  move(address: string): void {
+    this.#swim.input({ kind: 'move', endpoint: { address, port: this.#config.advertisePort } });
+    this.#plane.reconnect();
+  }
+
   /**
    * Opens a byte stream to an admitted member, which accepts it with `onTunnel`.
    *
@@ -122,12 +164,20 @@ export class Gossip {
 
   /** Probes a member immediately, for instance after a connection to it broke. */
   check(member: string): void {
-    if (isMemberId(member)) this.#swim.check(member);
+    if (isMemberId(member)) this.#swim.input({ kind: 'check', member });
+  }
+
+  /** Looks for a route to a member, even across a metered link. */
+  verify(member: string): void {
+    if (isMemberId(member)) this.#swim.input({ kind: 'verify', member });
   }
 
   /** Contacts the seeds until a member answers, and again whenever no other member is active. */
   join(seeds: readonly { readonly address: string; readonly port: number }[]): void {
-    this.#swim.join(seeds.map(({ address, port }) => ({ address, port })));
+    this.#swim.input({
+      kind: 'join',
+      seeds: seeds.map(({ address, port }) => ({ address, port })),
+    });
   }
 
   /** One to three keys. The first encrypts, all decrypt. */
@@ -183,14 +233,33 @@ export class Gossip {
     await this.#plane.close();
   }
 
+  #onConnection(member: string, isOpen: boolean): void {
+    const isHub = this.#hubs.has(member);
+    if (isOpen && isHub && isMemberId(member)) this.#swim.input({ kind: 'connected', member });
+    if (isOpen || !this.#metered.has(member)) return;
+    // The loss of a hub may be that of the link.
+    for (const id of isHub ? this.#metered : [member]) this.verify(id);
+  }
+
   /** Passes the members to the record plane, once per event loop iteration. */
   #scheduleUpdate(): void {
     if (this.#isUpdateScheduled) return;
     this.#isUpdateScheduled = true;
     setImmediate(() => {
       this.#isUpdateScheduled = false;
-      if (!this.#isClosed) this.#plane.setMembers(this.#members.all());
+      if (!this.#isClosed) this.#update();
     });
+  }
+
+  #update(): void {
+    const members = this.#members.all();
+    const metered = meteredMembers(this.#config.self, members, this.#links);
+    if (metered.size + this.#metered.size > 0)
+      this.#swim.input({ kind: 'metered', members: metered });
+    this.#metered = metered;
+    this.#plane.setMembers(
+      members.map((member) => ({ ...member, isMetered: metered.has(member.id) })),
+    );
   }
 }
 

@@ -112,7 +112,7 @@ t.test('recovers from a partition after members are declared dead', { skip }, as
   const alone = await Netns.make(t);
   await t.rejects(
     lab.attach('node3', 'mesh', alone, { name: 'alone' }),
-    /swarm does not have a leader/,
+    /no manager can be reached from this node: manager 10\.213\.0\.11:2377/,
     'no addresses are allocated without a manager',
   );
 

@@ -2,6 +2,7 @@ import { Prng } from '../../src/base/prng.js';
 import { lanConfig, type SwimConfig } from '../../src/gossip/core/config.js';
 import { type Change, Membership, type SwimInput } from '../../src/gossip/core/membership.js';
 import type { ConnectResult } from '../../src/gossip/core/probe.js';
+import { type Route, streamRoute } from '../../src/gossip/core/reachability.js';
 import type { Endpoint } from '../../src/gossip/wire/endpoint.js';
 import { decodePacket, encodePacket, type Packet } from '../../src/gossip/wire/packet.js';
 import type { MemberId, MemberState } from '../../src/gossip/wire/update.js';
@@ -29,6 +30,16 @@ export interface Seen {
   readonly to: MemberState;
 }
 
+/** The link between a node and the others. */
+export interface Link {
+  /** Admits only replies, for 30 s; `symmetric` has one mapping per destination. */
+  readonly nat?: 'port-restricted' | 'symmetric';
+  readonly dropsUdp?: boolean;
+  /** In each direction. */
+  readonly delayMs?: number;
+  readonly loss?: number;
+}
+
 interface Node {
   readonly id: MemberId;
   endpoint: Endpoint;
@@ -51,6 +62,7 @@ interface Event {
 }
 
 const ENCRYPTION_BYTES = 30;
+const MAPPING_MS = 30_000;
 
 /** Membership cores on a virtual network and clock. All randomness comes from one seed. */
 export class SwimWorld {
@@ -66,6 +78,13 @@ export class SwimWorld {
   readonly #group = new Map<string, number>();
   readonly seen: Seen[] = [];
   readonly violations: string[] = [];
+  readonly links = new Map<string, Link>();
+  /** Relays streams; without one, they carry nothing. */
+  hub: string | undefined;
+  /** Sent and received, by node. */
+  readonly packetsOf = new Map<string, number>();
+  /** By outer and remote endpoint. */
+  readonly #mappings = new Map<string, { readonly node: Node; readonly usedMs: number }>();
   packets = 0;
   bytes = 0;
 
@@ -95,7 +114,7 @@ export class SwimWorld {
       plannedMs: undefined,
     };
     this.nodes.set(id, node);
-    this.#byEndpoint.set(keyOf(endpoint), node);
+    if (this.links.get(id)?.nat === undefined) this.#byEndpoint.set(keyOf(endpoint), node);
     const at = seeds.map((seed) => this.node(seed).endpoint);
     this.#step(node, at.length > 0 ? { kind: 'join', seeds: at } : { kind: 'timeout' });
   }
@@ -104,6 +123,14 @@ export class SwimWorld {
     const node = this.nodes.get(id);
     if (node === undefined) throw new Error(`no node ${id}`);
     return node;
+  }
+
+  move(id: string, address: string): void {
+    const node = this.node(id);
+    this.#byEndpoint.delete(keyOf(node.endpoint));
+    node.endpoint = { ...node.endpoint, address };
+    this.#byEndpoint.set(keyOf(node.endpoint), node);
+    this.#step(node, { kind: 'move', endpoint: node.endpoint });
   }
 
   /** The process exits; its host refuses connections. */
@@ -243,7 +270,8 @@ export class SwimWorld {
     for (const input of backlog) this.#step(node, input);
   }
 
-  #transmit(from: Node, to: Endpoint, packet: Packet): void {
+  #transmit(from: Node, to: Route, packet: Packet): void {
+    if (to.stream !== undefined && this.nodes.get(this.hub ?? '')?.state !== 'up') return;
     const bytes = encodePacket(packet);
     this.packets += 1;
     this.bytes += bytes.length + ENCRYPTION_BYTES;
@@ -251,24 +279,65 @@ export class SwimWorld {
       this.violations.push(`${from.id} sent ${bytes.length} bytes`);
     }
     if (this.prng.chance(this.loss)) return;
-    const source = from.endpoint;
+    const source = to.stream === undefined ? this.#translate(from, to) : streamRoute(from.id);
+    this.#count(from);
     this.#at(this.nowMs + this.#latencyMs(), () => {
-      const target = this.#byEndpoint.get(keyOf(to));
+      const target =
+        to.stream === undefined
+          ? (this.#nodeAt(from, to) ?? this.#behind(to, source))
+          : this.nodes.get(to.stream);
       if (target === undefined || !this.#reaches(from, target)) return;
+      if (this.#drops(from, to) || this.#drops(target, to)) return;
       const decoded = decodePacket(bytes);
       if (typeof decoded === 'string') throw new Error(`${from.id} sent what is ${decoded}`);
-      this.#step(target, { kind: 'packet', source, packet: decoded.packet });
+      this.#count(target);
+      const deliver = () => this.#step(target, { kind: 'packet', source, packet: decoded.packet });
+      this.#at(this.nowMs + this.#delayMs(from, target), deliver);
     });
   }
 
+  #count({ id }: Node): void {
+    this.packetsOf.set(id, (this.packetsOf.get(id) ?? 0) + 1);
+  }
+
+  #nodeAt(from: Node, to: Endpoint): Node | undefined {
+    return keyOf(to) === keyOf(from.endpoint) ? from : this.#byEndpoint.get(keyOf(to));
+  }
+
+  /** @returns The source that the receiver sees. */
+  #translate(node: Node, to: Endpoint): Endpoint {
+    const nat = this.links.get(node.id)?.nat;
+    if (nat === undefined) return node.endpoint;
+    const outer = {
+      address: `${node.id} ${nat === 'symmetric' ? keyOf(to) : ''}`.slice(0, 40),
+      port: 1,
+    };
+    this.#mappings.set(`${keyOf(outer)} ${keyOf(to)}`, { node, usedMs: this.nowMs });
+    return outer;
+  }
+
+  #behind(outer: Endpoint, source: Endpoint): Node | undefined {
+    const mapping = this.#mappings.get(`${keyOf(outer)} ${keyOf(source)}`);
+    return mapping && this.nowMs - mapping.usedMs < MAPPING_MS ? mapping.node : undefined;
+  }
+
+  #drops({ id }: Node, { stream }: Route): boolean {
+    const { dropsUdp = false, loss = 0 } = this.links.get(id) ?? {};
+    return (dropsUdp && stream === undefined) || (loss > 0 && this.prng.chance(loss));
+  }
+
+  #delayMs(...ends: readonly (Node | undefined)[]): number {
+    return ends.reduce((sum, end) => sum + (this.links.get(end?.id ?? '')?.delayMs ?? 0), 0);
+  }
+
   #connect(from: Node, id: number, to: Endpoint, timeoutMs: number): void {
-    const target = this.#byEndpoint.get(keyOf(to));
+    const target = this.#nodeAt(from, to);
     const isReached = target !== undefined && target.state !== 'off' && this.#reaches(from, target);
     let result: ConnectResult = 'timeout';
     if (isReached && target.state === 'exited') result = 'refused';
     else if (isReached) result = target.stalledUntilMs > this.nowMs ? 'connected' : 'answered';
     const isSlow = result === 'timeout' || result === 'connected';
-    const delayMs = isSlow ? timeoutMs : 2 * this.#latencyMs();
+    const delayMs = isSlow ? timeoutMs : 2 * this.#latencyMs() + 4 * this.#delayMs(from, target);
     const { life } = from;
     this.#at(this.nowMs + delayMs, () => {
       if (this.nodes.get(from.id)?.life === life) {

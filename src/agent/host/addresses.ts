@@ -220,3 +220,51 @@ export function updateAddresses(saved: SavedSwarm, host: readonly HostAddress[])
     return saved;
   }
 }
+
+export function isRoutableIpv6(address: string): boolean {
+  return address.includes(':') && address !== '::1' && !address.startsWith('fe80:');
+}
+
+/**
+ * Replaces each address that the running host has lost by the new one of the same interface and family.
+ *
+ * @param before The host's addresses when it had all of the node's.
+ * @returns `undefined` while one has no replacement, or several.
+ */
+export function followAddresses<Node extends NodeAddresses>(
+  node: Node,
+  before: readonly HostAddress[],
+  host: readonly HostAddress[],
+): Node | undefined {
+  const [listen, advertise, dataPathAddress] = [
+    node.listen.address,
+    node.advertise.address,
+    node.dataPathAddress,
+  ].map((address) => replacementOf(address, before, host));
+  if (listen === undefined || advertise === undefined || dataPathAddress === undefined)
+    return undefined;
+  return {
+    ...node,
+    listen: { ...node.listen, address: listen },
+    advertise: { ...node.advertise, address: advertise },
+    dataPathAddress,
+  };
+}
+
+function replacementOf(
+  address: string,
+  before: readonly HostAddress[],
+  host: readonly HostAddress[],
+): string | undefined {
+  const old = before.find((one) => one.address === address);
+  if (old === undefined || host.some((one) => one.address === address)) return address;
+  // An address that the interface had all along has another purpose, such as a virtual IP.
+  const added = host.filter(
+    (one) =>
+      isReachable(one) &&
+      one.interfaceName === old.interfaceName &&
+      one.family === old.family &&
+      !before.some((known) => known.address === one.address),
+  );
+  return added.length === 1 ? added[0]?.address : undefined;
+}

@@ -1,5 +1,6 @@
 import { execFileSync } from 'node:child_process';
 import { networkInterfaces } from 'node:os';
+import ipaddr from 'ipaddr.js';
 import { EGRESS_BRIDGE } from '../../dataplane/io/index.js';
 import type { HostAddress } from './addresses.js';
 
@@ -29,6 +30,15 @@ export function ownAddresses(): readonly string[] {
   return hostAddresses()
     .map(({ address }) => address)
     .filter((address) => !address.startsWith('fe80:'));
+}
+
+/** @returns A test whether an address is in one of the present subnets of this host. */
+export function onLinkTest(): (address: string) => boolean {
+  const subnets = Object.values(networkInterfaces())
+    .flatMap((addresses) => addresses ?? [])
+    .flatMap(({ cidr }) => (cidr === null ? [] : [ipaddr.parseCIDR(cidr)]));
+  return (address) =>
+    ipaddr.isValid(address) && ipaddr.subnetMatch(ipaddr.parse(address), { subnets }) === 'subnets';
 }
 
 const UNDERLAY_MTU_DEFAULT = 1500;

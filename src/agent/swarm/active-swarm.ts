@@ -8,6 +8,7 @@ import { balanceOfLabels } from '../../dataplane/ingress/index.js';
 import { EgressBridge, listeningPorts, openTcpClientInNetns } from '../../dataplane/io/index.js';
 import type { EndpointRecord } from '../../dataplane/overlay/index.js';
 import { Gossip } from '../../gossip/index.js';
+import { isRoutableIpv6 } from '../host/addresses.js';
 import type { AgentConfig } from '../host/config.js';
 import { ARCHITECTURE } from '../host/facts.js';
 import { ownAddresses, underlayMtuBytes } from '../host/interfaces.js';
@@ -66,7 +67,7 @@ export class ActiveSwarm {
   readonly session: ManagerSession;
   readonly gossip: Gossip;
   readonly dataplane: Dataplane;
-  readonly underlay: Underlay;
+  underlay: Underlay;
   readonly attachments: Attachments;
   /** Requests to other nodes. */
   readonly peers: PeerClient;
@@ -158,7 +159,7 @@ export class ActiveSwarm {
       identityOf: currentIdentityOf,
       confirmedAssignments: () => (session.isConfirmed ? this.#assignments : undefined),
     });
-    this.#gossipSync = new GossipSync(gossip, self);
+    this.#gossipSync = new GossipSync(gossip, self, session);
     this.#subscriptions = new Subscriptions({
       records: gossip.records,
       assignments: () => this.#assignments,
@@ -210,7 +211,10 @@ export class ActiveSwarm {
     const { config, log, saved, identity, assignments } = options;
     const gossip = await Gossip.open({
       self: identity.nodeId,
-      bindAddress: saved.advertise.address.includes(':') ? '::' : '0.0.0.0',
+      bindAddress:
+        saved.advertise.address.includes(':') || ownAddresses().some(isRoutableIpv6)
+          ? '::'
+          : '0.0.0.0',
       port: config.gossipPort,
       advertiseAddress: saved.advertise.address,
       advertisePort: config.gossipPort,
@@ -290,6 +294,16 @@ export class ActiveSwarm {
       .map(viewOf);
   }
 
+  /** Announces new addresses of this host. Tasks and their interfaces are not touched. */
+  move({ advertise, dataPathAddress: address }: SavedSwarm): void {
+    this.underlay = { ...this.underlay, address };
+    this.#tables.move(address);
+    this.gossip.move(advertise.address);
+    this.#ownRecords.move(address);
+    this.manager?.move(advertise.address);
+    this.session.reopen();
+  }
+
   recordStats(): RecordStats {
     return this.#tables.stats;
   }
@@ -350,6 +364,7 @@ export class ActiveSwarm {
   #subscribe(): void {
     this.#unsubscribe.push(
       this.session.onAssignments((assignments) => this.#onAssignments(assignments)),
+      this.gossip.onMembers((change) => this.#gossipSync.onMember(change)),
       this.gossip.records.onChange((...change) => this.#tables.recordsChanged(...change)),
     );
     // Members and assignments may have changed while the ports were opened, which takes seconds on a busy host.

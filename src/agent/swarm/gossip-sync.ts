@@ -1,22 +1,36 @@
+import { compareText } from '../../base/collections.js';
 import { RESTART_GRACE_MS } from '../../base/restart-grace.js';
-import type { Assignments } from '../../control/index.js';
-import type { Gossip } from '../../gossip/index.js';
+import type { Assignments, ManagerSession } from '../../control/index.js';
+import type { Gossip, MemberChange } from '../../gossip/index.js';
+import { onLinkTest } from '../host/interfaces.js';
 
-/** Configures gossip from the managers' assignments: keys, admitted members, addresses. */
+/** Managers that relay gossip. Each node keeps a connection to each of them. */
+const HUBS_MAX = 3;
+
+type Session = Pick<ManagerSession, 'remoteAddress' | 'abandon'>;
+
+/** Configures gossip from the managers' assignments: keys, admitted members, addresses, hubs, metered links. */
 export class GossipSync {
   readonly #gossip: Gossip;
   readonly #self: string;
+  readonly #session: Session;
+  #alternateAddress: string | undefined;
+  #isMetered = false;
   #nodes: Assignments['nodes'] | undefined;
 
-  constructor(gossip: Gossip, self: string) {
+  constructor(gossip: Gossip, self: string, session: Session) {
+    this.#session = session;
     this.#gossip = gossip;
     this.#self = self;
   }
 
   update(assignments: Assignments): void {
     this.#gossip.setKeys(assignments.gossipKeys);
-    if (assignments.nodes === this.#nodes) return;
+    const alternateAddress = this.#alternateAddressIn(assignments);
+    if (assignments.nodes === this.#nodes && alternateAddress === this.#alternateAddress) return;
+    this.#alternateAddress = alternateAddress;
     this.#nodes = assignments.nodes;
+    this.#isMetered = assignments.nodes.some(({ id, isMetered }) => id === this.#self && isMetered);
     const peers = assignments.nodes.filter(({ id }) => id !== this.#self);
     this.#gossip.setAdmitted(new Map(peers.map(({ id, peerId }) => [id, peerId])));
     this.#gossip.setExpected(
@@ -29,10 +43,62 @@ export class GossipSync {
           ]),
       ),
     );
+    this.#setHubs(assignments.nodes);
+    this.#setMetered(assignments.nodes);
     this.#gossip.join(
       peers
         .filter(({ gossipAddress }) => gossipAddress !== '')
         .map(({ gossipAddress, gossipPort }) => ({ address: gossipAddress, port: gossipPort })),
     );
+  }
+
+  /** Gossip notices before the session's heartbeats that a manager has moved, or on a metered link, failed. */
+  onMember({ member, previousAddress }: MemberChange): void {
+    const isGone =
+      previousAddress !== member.address || (this.#isMetered && member.state === 'dead');
+    if (isGone && previousAddress !== undefined) this.#session.abandon(previousAddress);
+  }
+
+  /** The session may reach a manager at an address that is not advertised: a forwarded one, or of the other family. */
+  #alternateAddressIn({ nodes }: Assignments): string | undefined {
+    const { remoteAddress } = this.#session;
+    const isKnown = nodes.some(
+      ({ id, role, gossipAddress }) =>
+        role === 'manager' && (id === this.#self || gossipAddress === remoteAddress),
+    );
+    return isKnown ? undefined : remoteAddress;
+  }
+
+  #setHubs(nodes: Assignments['nodes']): void {
+    const alternateAddress = this.#alternateAddress;
+    this.#gossip.setHubs(
+      nodes
+        .filter(
+          ({ role, state, gossipAddress }) =>
+            role === 'manager' && state !== 'down' && gossipAddress !== '',
+        )
+        .sort((a, b) => compareText(a.id, b.id))
+        .slice(0, HUBS_MAX)
+        .map(({ id, gossipAddress: address, gossipPort: port }) => ({
+          id,
+          address,
+          port,
+          alternateAddress,
+          isMetered: this.#isMetered,
+        })),
+    );
+  }
+
+  #setMetered(nodes: Assignments['nodes']): void {
+    const metered = nodes.filter(({ isMetered }) => isMetered);
+    const isOnLink = this.#isMetered ? onLinkTest() : () => false;
+    const nearby = metered.filter(({ gossipAddress }) => isOnLink(gossipAddress));
+    this.#gossip.setMetered({
+      metered: new Set(metered.map(({ id }) => id)),
+      nearby: new Set(nearby.map(({ id }) => id)),
+    });
+    // Only its missing heartbeats show that a node across a metered link has failed.
+    for (const { id, state } of this.#isMetered ? nodes : metered)
+      if (state === 'down') this.#gossip.verify(id);
   }
 }

@@ -95,7 +95,12 @@ export class ManagerRole {
     this.#joining = joining;
     const timer = setTimeout(() => joining.abort(), PROMOTE_MS_MAX).unref();
     try {
-      await local.join(saved, swarm.identity, swarm.session.managers(), joining.signal);
+      await local.join(
+        state.swarm ?? saved,
+        swarm.identity,
+        swarm.session.managers(),
+        joining.signal,
+      );
     } catch (error) {
       if (swarm.identity.role !== 'manager') return log.info('demoted to worker');
       log.error({ err: error }, 'joining the managers failed, retrying');
@@ -105,7 +110,7 @@ export class ManagerRole {
       clearTimeout(timer);
       this.#joining = undefined;
     }
-    state.setSwarm({ ...saved, manager: true });
+    state.setSwarm({ ...(state.swarm ?? saved), manager: true });
     this.#followManager(swarm, saved);
   }
 
@@ -120,7 +125,7 @@ export class ManagerRole {
     log.info('demoted to worker');
     const managers = [...swarm.session.managers()];
     await local.end(swarm.identity);
-    state.setSwarm({ ...saved, managers, manager: false });
+    state.setSwarm({ ...(state.swarm ?? saved), managers, manager: false });
     // The session was with the local manager. Another manager issues the worker certificate.
     swarm.session.reopen();
     // Promoted again in the meantime: no new certificate is issued, so nothing else triggers the promotion.

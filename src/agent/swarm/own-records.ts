@@ -91,6 +91,11 @@ export class OwnRecords {
     });
   }
 
+  /** Publishes all records with a new address. The saved ones get it in `restore`. */
+  move(vtepAddress: string): void {
+    for (const [id, record] of this.#published) this.#send(id, { ...record, vtepAddress });
+  }
+
   withdraw(networkId: string, id: string): void {
     if (this.#isClosed) return;
     this.#inherited.delete(id);

@@ -52,6 +52,7 @@ export function describeDataPath(swarm: ActiveSwarm): Record<string, unknown> {
     role: identity.role,
     manager: manager !== undefined,
     managerReachable: session.connected,
+    ...(session.problem && { managerProblem: session.problem }),
     version: FULL_VERSION,
     featureLevel: {
       current: levelOf(assignments.cluster),

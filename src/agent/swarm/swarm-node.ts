@@ -13,6 +13,7 @@ import {
   type NodeRegistration,
   parseSnapshotFile,
 } from '../../control/index.js';
+import { watchNodeAddresses } from '../host/address-watch.js';
 import {
   type AddressOptions,
   formatHostPort,
@@ -29,6 +30,7 @@ import type { StaticFacts } from '../host/facts.js';
 import { hostAddresses } from '../host/interfaces.js';
 import type { Log } from '../host/log.js';
 import type { SavedSwarm, StateFile } from '../host/state-file.js';
+import { inWorkingFamily } from '../host/working-family.js';
 import { endProxies } from '../network/proxy/processes.js';
 import type { NodeDocker } from '../peers/peer-server.js';
 import type { Runtimes } from '../tasks/runtimes.js';
@@ -81,6 +83,9 @@ export class SwarmNode {
   readonly #role: ManagerRole;
   /** The latest session; it exists before the swarm is active. */
   #session: ManagerSession | undefined;
+
+  /** What a pending join is waiting for. */
+  #joinReason = '';
 
   constructor(options: SwarmNodeOptions) {
     this.#options = options;
@@ -197,7 +202,7 @@ export class SwarmNode {
     }
     const renewed = saved.manager ? await this.#local.open(now, identity) : identity;
     await this.#activate(now, renewed);
-    if (lacksAddress(now, host)) this.#awaitAddress(now);
+    if (lacksAddress(now, host) || lacksAddress(now, hostAddresses())) this.#awaitAddress(now);
   }
 
   /** After a start without network: connects again when it is up, because its address and MTU were unknown. */
@@ -266,6 +271,7 @@ export class SwarmNode {
     const addresses = this.#resolve(request);
     const cancel = new AbortController();
     this.#phase = { kind: 'pending', cancel, remotes };
+    this.#joinReason = `connecting to ${remotes.map(formatHostPort).join(', ')}`;
     const attempt = this.#queue(() => this.#join(request, remotes, addresses, cancel));
     let timer: NodeJS.Timeout | undefined;
     const timeout = new Promise<never>((_, reject) => {
@@ -273,7 +279,7 @@ export class SwarmNode {
         () =>
           reject(
             new SwarmError(
-              { code: 'SWARM_JOIN_TIMEOUT' },
+              { code: 'SWARM_JOIN_TIMEOUT', reason: this.#joinReason },
               'no manager answered in time: still trying in the background',
             ),
           ),
@@ -340,7 +346,8 @@ export class SwarmNode {
         nodeId: '',
         address: formatHostPort(remote),
       }));
-      return { ...NO_SWARM, state: 'pending', remoteManagers };
+      const error = phase.kind === 'pending' ? this.#joinReason : '';
+      return { ...NO_SWARM, state: 'pending', remoteManagers, error };
     }
     if (phase.kind === 'inactive') return { ...NO_SWARM, state: 'inactive' };
     return describeSwarm(phase.swarm, this.#options.state.swarm?.advertise.address ?? '');
@@ -402,11 +409,23 @@ export class SwarmNode {
         dataDir: config.dataDir,
         log: log.child({ part: 'control' }),
         signal: cancel.signal,
+        onRetry: (reason) => {
+          this.#joinReason = reason;
+        },
       });
       const { identity, managers } = await attempt.done;
       const manager = identity.role === 'manager';
-      const saved: SavedSwarm = { ...addresses, managers: [...managers], manager };
-      if (manager) await this.#local.join(addresses, identity, managers, cancel.signal);
+      // The given addresses are kept: a name, or one of the other family, may work when the advertised ones do not.
+      const known = [
+        ...new Map([...managers, ...remotes].map((one) => [formatHostPort(one), one])).values(),
+      ];
+      const chosen = await inWorkingFamily(request, addresses, known);
+      const saved: SavedSwarm = { ...chosen, managers: known, manager };
+      if (manager) {
+        this.#joinReason = `joining the managers: they need a quorum, and must reach this node at ${formatHostPort(chosen.advertise)}`;
+        await this.#local.join(chosen, identity, managers, cancel.signal);
+      }
+      this.#joinReason = 'admitted: waiting for the first assignments';
       await this.#activate(saved, identity);
       state.setSwarm(saved);
     } catch (error) {
@@ -423,12 +442,12 @@ export class SwarmNode {
     const session = await ManagerSession.open({
       identity,
       managers: saved.managers,
-      registration: () => this.#registration(saved, 'active'),
+      registration: () => this.#registration(state.swarm ?? saved, 'active'),
       dataDir: config.dataDir,
       log: log.child({ part: 'control' }),
       saveOptions: () => this.#local.saveOptions(),
       // Not the advertised address: behind NAT the host may be unable to connect to it.
-      localManager: () => this.#local.address(localAddressOf(saved.listen)),
+      localManager: () => this.#local.address(localAddressOf((state.swarm ?? saved).listen)),
       beforeHello: () => this.#checkForClone(),
       onReplaced: () => this.#clones.suspect(),
       extraManagers: () => this.#gossipedManagers(),
@@ -481,6 +500,33 @@ export class SwarmNode {
       if (end === 'removed') void this.#queue(() => this.#onRemoved(swarm));
     });
     this.#role.follow(swarm, saved);
+    const { log, onFatal } = this.#options;
+    swarm.session.onEnd(
+      watchNodeAddresses(
+        saved,
+        log,
+        (moved) => void this.#queue(() => this.#move(swarm, moved)).catch(onFatal),
+      ),
+    );
+  }
+
+  async #move(
+    swarm: ActiveSwarm,
+    { listen, advertise, dataPathAddress }: NodeAddresses,
+  ): Promise<void> {
+    const { state, log } = this.#options;
+    const saved = state.swarm;
+    if (this.active !== swarm || saved === undefined) return;
+    const moved = { ...saved, listen, advertise, dataPathAddress };
+    log.warn(
+      { from: saved.advertise.address, to: advertise.address, dataPathAddress },
+      'advertised address changed',
+    );
+    state.setSwarm(moved);
+    if (!saved.manager || listen.address === saved.listen.address) return swarm.move(moved);
+    // The control port is bound to the old address.
+    await this.#suspend();
+    await this.#reconnect(moved);
   }
 
   /** Recovers from the loss of a quorum: this node becomes the only manager. @returns This node's id. */

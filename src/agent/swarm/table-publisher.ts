@@ -133,6 +133,13 @@ export class TablePublisher {
     this.#passSoon();
   }
 
+  /** This node's VTEP has a new address. */
+  move(address: string): void {
+    this.#tables.setOwnAddresses(this.#options.ownAddresses());
+    this.#tables.move(address);
+    this.schedule();
+  }
+
   recordsChanged(networkId: string, owners: readonly string[]): void {
     for (const owner of owners) this.#changedOwners.set(networkId, owner);
     this.#passSoon();

@@ -173,8 +173,12 @@ export function swarmRefusal(
         message: `remote CA does not match fingerprint. Expected: ${detail.expected}`,
       };
     case 'SWARM_JOIN_TIMEOUT':
-      return { status: 503, message: TIMEOUT_TEXT };
+      return {
+        status: 503,
+        message: detail.reason ? `${TIMEOUT_TEXT} Reason: ${detail.reason}` : TIMEOUT_TEXT,
+      };
     case 'SWARM_NO_MANAGER':
+      return { status: 500, message: detail.isUnreachable ? message : NO_LEADER_TEXT };
     case 'SWARM_NO_QUORUM':
       return { status: 500, message: NO_LEADER_TEXT };
     case 'SWARM_LOCKED':

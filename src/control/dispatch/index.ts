@@ -1,8 +1,9 @@
 /** Sessions between agents and managers (`shoal-dispatch/1`): assignments, requests, node health. */
+
+export { formatControlAddress } from '../wire/model.js';
 export {
   type AssignmentsSource,
   type AssignmentTables,
-  formatControlAddress,
   parseControlAddress,
   type SharedAssignments,
 } from './core/assignments.js';

@@ -1,8 +1,35 @@
 import { connect, type TLSSocket } from 'node:tls';
-import type { ControlAddress } from '../wire/model.js';
-import { MANAGER_NAME } from '../wire/protocol.js';
+import { type ControlAddress, formatControlAddress } from '../wire/model.js';
+import { ALPN_DISPATCH, MANAGER_NAME } from '../wire/protocol.js';
 import { Channel } from './channel.js';
+import { errnoOf } from './files.js';
 import { verifyManager } from './verify-manager.js';
+
+const KEEPALIVE_MS = 10_000;
+/** For names with several addresses. Node gives up an address after this time; its default is less than a slow round trip. */
+const NAME_ATTEMPTS = { autoSelectFamily: true, autoSelectFamilyAttemptTimeout: 1_200 };
+
+export const NO_ANSWER =
+  'no answer: check that the host is up and that no firewall drops this TCP port';
+const CAUSES: Readonly<Record<string, string>> = {
+  ECONNREFUSED: 'connection refused: check that a manager runs there',
+  EHOSTUNREACH: 'host unreachable: check the address, and that the host is up',
+  ENETUNREACH: 'network unreachable: this host has no route to that address',
+  ENOTFOUND: 'unknown host name: check the name',
+  EAI_AGAIN: 'name lookup failed: check the DNS servers of this host',
+  ETIMEDOUT: NO_ANSWER,
+};
+
+/** Why a manager cannot be used, for operators. */
+export function describeFailure(remote: ControlAddress, error: unknown): string {
+  const cause = CAUSES[errnoOf(error) ?? ''] ?? (error instanceof Error ? error.message : error);
+  return `manager ${formatControlAddress(remote)}: ${cause}`;
+}
+
+/** Sessions have heartbeats instead, whose interval suits the link. */
+export function keepAlive(socket: TLSSocket): void {
+  if (socket.alpnProtocol !== ALPN_DISPATCH) socket.setKeepAlive(true, KEEPALIVE_MS);
+}
 
 export interface ConnectOptions {
   readonly remote: ControlAddress;
@@ -22,6 +49,7 @@ export function connectTls(options: ConnectOptions): Promise<TLSSocket> {
     const socket = connect({
       host: remote.address,
       port: remote.port,
+      ...NAME_ATTEMPTS,
       servername: MANAGER_NAME,
       ALPNProtocols: [options.alpn],
       minVersion: 'TLSv1.3',
@@ -41,7 +69,17 @@ export function connectTls(options: ConnectOptions): Promise<TLSSocket> {
       }
     };
     const onAbort = () => settle(new Error('cancelled'));
-    const timer = setTimeout(() => settle(new Error('connection timed out')), options.timeoutMs);
+    const timer = setTimeout(
+      () =>
+        settle(
+          new Error(
+            socket.connecting
+              ? NO_ANSWER
+              : 'TLS handshake timed out: the host is overloaded, or the path drops large packets',
+          ),
+        ),
+      options.timeoutMs,
+    );
     if (signal?.aborted === true) return onAbort();
     signal?.addEventListener('abort', onAbort, { once: true });
     socket.once('error', settle);
@@ -52,7 +90,7 @@ export function connectTls(options: ConnectOptions): Promise<TLSSocket> {
       if (refusal !== undefined) return settle(refusal);
       if (socket.alpnProtocol !== options.alpn) return settle(new Error('not a control port'));
       socket.setNoDelay(true);
-      socket.setKeepAlive(true, 10_000);
+      keepAlive(socket);
       settle();
     });
   });

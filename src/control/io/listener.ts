@@ -1,9 +1,11 @@
 import type { Socket } from 'node:net';
 import { createServer, type Server, type TLSSocket } from 'node:tls';
 import { portHolder } from '../../base/io/port-holder.js';
+import { loadSegmentLimiter } from '../../base/io/tcp-segments.js';
 import type { Logger } from '../../base/logger.js';
 import { SwarmError } from '../../base/swarm-error.js';
 import type { ControlAddress } from '../wire/model.js';
+import { keepAlive } from './connect.js';
 import { errnoOf } from './files.js';
 
 /** Open connections; further ones are closed. */
@@ -76,11 +78,15 @@ export class Listener {
   static async open(config: ListenerConfig): Promise<Listener> {
     const listener = new Listener(config);
     const { address, port } = config.listen;
+    const limitSegments = await loadSegmentLimiter();
+    // As in Docker, 0.0.0.0 includes IPv6. Without a host, Node binds `::` where IPv6 exists.
+    const host = address === '0.0.0.0' ? undefined : address;
     try {
       await new Promise<void>((resolve, reject) => {
         listener.#server.once('error', reject);
-        listener.#server.listen({ host: address, port, backlog: 1024 }, () => {
+        listener.#server.listen({ host, port, backlog: 1024 }, () => {
           listener.#server.removeListener('error', reject);
+          limitSegments(listener.#server);
           resolve();
         });
       });
@@ -154,7 +160,7 @@ export class Listener {
   #onSecure(socket: TLSSocket): void {
     this.#settlers.get(remoteOf(socket))?.();
     socket.setNoDelay(true);
-    socket.setKeepAlive(true, 10_000);
+    keepAlive(socket);
     const remoteAddress = plainAddress(socket.remoteAddress);
     if (this.#config.protocols.includes(socket.alpnProtocol || ''))
       this.#config.onSocket(socket, remoteAddress);

@@ -135,6 +135,7 @@ export class ManagerGroup {
   readonly #methods: Record<string, ForwardMethod>;
   /** Failed raft connections per manager; selects the next of its addresses. */
   readonly #failedDials = new Map<NodeId, number>();
+  #movedTo: string | undefined;
   #identity: NodeIdentity;
   #services: Services | undefined;
 
@@ -285,7 +286,11 @@ export class ManagerGroup {
 
   get advertised(): ControlAddress {
     const { address, port } = this.options.advertise;
-    return { address, port: port || this.port };
+    return { address: this.#movedTo ?? address, port: port || this.port };
+  }
+
+  move(address: string): void {
+    this.#movedTo = address;
   }
 
   get identity(): NodeIdentity {

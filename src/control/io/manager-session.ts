@@ -1,6 +1,5 @@
 import type { Logger } from '../../base/logger.js';
 import type { ServiceEntry } from '../../base/service-model.js';
-import { SwarmError } from '../../base/swarm-error.js';
 import type { ConfigId, NetworkObject, SecretId, Templating } from '../../base/swarm-model.js';
 import {
   type AssignmentTables,
@@ -145,8 +144,7 @@ export class ManagerSession extends Session {
       });
       const timer = setTimeout(() => {
         unsubscribe();
-        const message = 'no manager can be reached: try again later';
-        reject(new SwarmError({ code: 'SWARM_NO_MANAGER' }, message));
+        reject(this.timeoutError(timeoutMs));
       }, timeoutMs);
     });
   }

@@ -608,12 +608,18 @@ export class Manager {
     return {};
   }
 
+  /** Advertises a new address of this host. */
+  move(address: string): void {
+    this.#group.move(address);
+    void this.#publishAddress();
+  }
+
   /** Updates this manager's row if its address has changed. */
   async #publishAddress(): Promise<void> {
     const { nodeId } = this.#group;
     const { raftId } = this.#group.member;
-    const address = formatControlAddress(this.#group.advertised);
     while (!this.#closed) {
+      const address = formatControlAddress(this.#group.advertised);
       const own = this.#state.row('node', nodeId)?.manager;
       if (own === undefined || (own.raftId === raftId && own.address === address)) return;
       try {

@@ -164,3 +164,7 @@ export interface GossipKeyText {
   readonly id: number;
   readonly secret: string;
 }
+
+export function formatControlAddress({ address, port }: ControlAddress): string {
+  return address.includes(':') ? `[${address}]:${port}` : `${address}:${port}`;
+}

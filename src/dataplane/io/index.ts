@@ -13,7 +13,7 @@ export { EGRESS_BRIDGE, EgressBridge } from './egress-bridge.js';
 export { InheritedSockets, listeningSockets } from './inherited-sockets.js';
 export { configureLink, deleteLink } from './link.js';
 export { loadNative, nativeUnavailableReason } from './native-binding.js';
-export { type NetworkChange, watchIpsec, watchNetwork } from './netlink/changes.js';
+export { type NetworkChange, watchAddresses, watchIpsec, watchNetwork } from './netlink/changes.js';
 export { filterProgramId, removeFilter, setFilter } from './netlink/filters.js';
 export {
   addExternalVxlan,

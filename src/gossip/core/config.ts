@@ -72,7 +72,7 @@ export interface SwimConfig {
   /** Interval of join attempts until a member answers. */
   readonly joinRetryMs: number;
 
-  /** Largest encrypted datagram: below any path MTU met in practice. */
+  /** Largest encrypted datagram: with UDP and IPv6 headers, it fits the minimum MTU of IPv6. */
   readonly packetBytesMax: number;
   readonly membersMax: number;
   /** Concurrent indirect probes relayed for other members. */
@@ -116,7 +116,7 @@ export function lanConfig(): SwimConfig {
     syncPacketsMax: 16,
     syncPacketsPerSecondMax: 500,
     joinRetryMs: 1_000,
-    packetBytesMax: 1_400,
+    packetBytesMax: 1_232,
     membersMax: 10_000,
     relaysMax: 256,
     checksMax: 64,
@@ -124,7 +124,7 @@ export function lanConfig(): SwimConfig {
   });
 }
 
-/** Distant sites: round trips of hundreds of milliseconds, bursts of loss, smaller path MTUs. */
+/** Distant sites: round trips of hundreds of milliseconds, bursts of loss. */
 export function wanConfig(): SwimConfig {
   return validated({
     ...lanConfig(),
@@ -140,7 +140,6 @@ export function wanConfig(): SwimConfig {
     gossipToTheDeadMs: 60_000,
     syncIntervalMs: 60_000,
     syncRetryMs: 1_000,
-    packetBytesMax: 1_280,
   });
 }
 
@@ -175,6 +174,6 @@ function validated(config: SwimConfig): SwimConfig {
     'suspicionMult is at least 2: it minus 2 confirmations are expected',
   );
   assert(config.suspicionMaxMult >= 1, 'confirmations only shorten a suspicion');
-  assert(config.packetBytesMax <= 1_472, 'a datagram fits an Ethernet frame');
+  assert(config.packetBytesMax <= 1_232, 'a datagram fits an MTU of 1280 bytes');
   return config;
 }

@@ -1,7 +1,9 @@
 import type { Prng } from '../../base/prng.js';
+import { sameEndpoint } from '../wire/endpoint.js';
 import { DIGEST_BUCKETS } from '../wire/packet.js';
 import type { MemberId, MemberUpdate } from '../wire/update.js';
 import type { Suspicion } from './lifeguard.js';
+import { Reachability } from './reachability.js';
 import { bucketOf, ringPositionOf, updateHash } from './update.js';
 
 const DRAWS_PER_WANTED = 4;
@@ -16,6 +18,7 @@ export interface KnownMember {
   correctedMs: number;
   /** Smoothed round trip of direct probes; `undefined` before the first ack. */
   rttMs: number | undefined;
+  reachability: Reachability;
   readonly ringPosition: number;
   /** Digest bucket. */
   readonly bucket: number;
@@ -30,6 +33,8 @@ export class MemberTable {
   readonly #inactive = new Set<KnownMember>();
   readonly #suspects = new Set<KnownMember>();
   readonly #buckets: number[] = new Array(DIGEST_BUCKETS).fill(0);
+  /** Members across a metered link, and this member if it is behind one. */
+  metered: ReadonlySet<string> = new Set();
 
   get size(): number {
     return this.#list.length;
@@ -62,6 +67,10 @@ export class MemberTable {
     return this.#byId.get(id);
   }
 
+  isMetered({ update }: KnownMember): boolean {
+    return this.metered.has(update.member);
+  }
+
   /** Adds a member or replaces its update. `suspicion` is set for the state `suspect` only. */
   set(
     update: MemberUpdate,
@@ -76,6 +85,7 @@ export class MemberTable {
         inactiveSinceMs,
         correctedMs: Number.NEGATIVE_INFINITY,
         rttMs: undefined,
+        reachability: new Reachability(update.member, update.endpoint),
         ringPosition: ringPositionOf(update.member),
         bucket: bucketOf(update.member),
         index: this.#list.length,
@@ -84,6 +94,8 @@ export class MemberTable {
       this.#list.push(member);
     } else {
       this.#toggleHash(member.update);
+      if (!sameEndpoint(update.endpoint, member.update.endpoint))
+        member.reachability = new Reachability(update.member, update.endpoint);
       member.update = update;
       member.suspicion = suspicion;
       member.inactiveSinceMs = inactiveSinceMs;
@@ -129,12 +141,12 @@ export class MemberTable {
     return [...found, ...prng.shuffle(rest).slice(0, count - found.length)];
   }
 
-  /** The next active member on the ring after `position`; `undefined` without others. */
+  /** The next active, unmetered member on the ring after `position`; `undefined` without others. */
   successorOf(position: number): KnownMember | undefined {
     let first: KnownMember | undefined;
     let next: KnownMember | undefined;
     for (const member of this.#list) {
-      if (member.inactiveSinceMs !== undefined) continue;
+      if (member.inactiveSinceMs !== undefined || this.isMetered(member)) continue;
       if (first === undefined || member.ringPosition < first.ringPosition) first = member;
       if (member.ringPosition <= position) continue;
       if (next === undefined || member.ringPosition < next.ringPosition) next = member;

@@ -22,18 +22,27 @@ import {
   type ProbeStats,
   type RoundTrip,
 } from './probe.js';
+import { type Route, streamRoute } from './reachability.js';
 import { StateSync, type StateSyncStats } from './state-sync.js';
 import { overrides } from './update.js';
 
 export type SwimInput =
   | { readonly kind: 'timeout' }
-  | { readonly kind: 'packet'; readonly source: Endpoint; readonly packet: Packet }
+  | { readonly kind: 'packet'; readonly source: Route; readonly packet: Packet }
   /** Result of the `Connect` with this id. */
   | { readonly kind: 'connect'; readonly id: number; readonly result: ConnectResult }
   /** Contacts the seeds until a member answers, and again whenever no other member is active. */
   | { readonly kind: 'join'; readonly seeds: readonly Endpoint[] }
   /** Hint that the member may have failed, such as a broken connection: checks it immediately. */
   | { readonly kind: 'check'; readonly member: MemberId }
+  /** Finds a route to the member; one across a metered link is probed again until it answers. */
+  | { readonly kind: 'verify'; readonly member: MemberId }
+  /** A stream to the member is available. It may be the only way to find the others. */
+  | { readonly kind: 'connected'; readonly member: MemberId }
+  /** As `MemberTable.metered`. */
+  | { readonly kind: 'metered'; readonly members: ReadonlySet<string> }
+  /** This member has a new address. */
+  | { readonly kind: 'move'; readonly endpoint: Endpoint }
   /** `isRestart`: announces the exit of this process instead of a departure for good. */
   | { readonly kind: 'leave'; readonly isRestart?: boolean };
 
@@ -44,6 +53,8 @@ export interface SwimReady {
   readonly connects: readonly Connect[];
   /** Measured by direct probes. */
   readonly roundTrips: readonly RoundTrip[];
+  /** Members that only detours reach; the same object until its contents change. */
+  readonly indirect: ReadonlySet<string>;
   /** The leave messages are sent: the socket may be closed. */
   readonly hasLeft: boolean;
 }
@@ -91,7 +102,7 @@ const CONFLICT_REFUTATION_PERIOD_MS = 60_000;
 const CORRECTION_INTERVAL_MS = 200;
 /** Delays the first broadcast after an idle time, so that it carries more updates. */
 const GOSSIP_DELAY_MS_MAX = 10;
-/** Members that receive the leave message directly, twice. */
+/** Members that are sent a new address directly, and the leave message twice. */
 const LEAVE_FANOUT = 16;
 const LEAVE_REPEAT_MS = 100;
 
@@ -113,6 +124,8 @@ export class Membership implements Core<SwimInput, SwimReady> {
   #seeds: readonly Endpoint[] = [];
   #changes: Change[] = [];
   #roundTrips: RoundTrip[] = [];
+  #indirect: ReadonlySet<string> = new Set();
+  #nextMeteredSyncMs = 0;
   #deadlineMs: number | undefined;
   #lastGossipMs = Number.NEGATIVE_INFINITY;
   #nextGossipMs: number | undefined;
@@ -159,8 +172,7 @@ export class Membership implements Core<SwimInput, SwimReady> {
     this.#awareness = new Awareness(config.awarenessMax);
     this.#out = new Outbox(this.#self, this.#queue, payloadBytesMax);
     this.#out.retransmitLimit = retransmitLimit(config.retransmitMult, 1);
-    const { id } = identity;
-    this.#prober = new Prober(config, id, this.#table, this.#out, this.#awareness, prng);
+    this.#prober = new Prober(config, this.#self, this.#table, this.#out, this.#awareness, prng);
     const own = () => this.#ownUpdate();
     this.#stateSync = new StateSync(config, this.#table, this.#out, prng, own);
   }
@@ -191,6 +203,7 @@ export class Membership implements Core<SwimInput, SwimReady> {
       changes: this.#changes,
       ...this.#out.take(),
       roundTrips: this.#roundTrips,
+      indirect: this.#indirect,
       hasLeft: this.#hasLeft,
     };
     this.#changes = [];
@@ -213,6 +226,8 @@ export class Membership implements Core<SwimInput, SwimReady> {
       case 'join':
         this.#seeds = input.seeds.slice(0, this.#config.seedsMax);
         this.#nextJoinMs = nowMs;
+        // New seeds indicate a change of members, which gossip may have missed.
+        this.#nextMeteredSyncMs = nowMs;
         this.#onTimeout(nowMs);
         break;
       case 'check': {
@@ -220,6 +235,18 @@ export class Membership implements Core<SwimInput, SwimReady> {
         if (member !== undefined && isActive(member)) this.#prober.check(member, true, nowMs);
         break;
       }
+      case 'verify':
+        this.#verify(input.member, nowMs);
+        break;
+      case 'connected':
+        this.#onConnected(input.member, nowMs);
+        break;
+      case 'metered':
+        this.#table.metered = input.members;
+        break;
+      case 'move':
+        this.#move(input.endpoint);
+        break;
       case 'leave':
         this.#onLeave(input.isRestart === true, nowMs);
         break;
@@ -261,9 +288,44 @@ export class Membership implements Core<SwimInput, SwimReady> {
     if (this.#nextGossipMs !== undefined && nowMs >= this.#nextGossipMs) this.#gossip(nowMs);
   }
 
+  // ---- routes
+
+  #verify(id: MemberId, nowMs: number): void {
+    const member = this.#table.get(id);
+    if (member === undefined || !isActive(member) || this.#isLeaving) return;
+    member.reachability.isVerified = false;
+    if (!this.#table.isMetered(member)) this.#prober.pingOnce(member, nowMs);
+  }
+
+  #onConnected(id: MemberId, nowMs: number): void {
+    const member = this.#table.get(id);
+    const isInContact =
+      member !== undefined &&
+      isAlive(member) &&
+      !member.reachability.isIndirect &&
+      !this.#table.isMetered(member);
+    if (!isInContact && !this.#isLeaving) this.#stateSync.start(streamRoute(id), false, nowMs);
+  }
+
+  #move(endpoint: Endpoint): void {
+    if (this.#isLeaving) return;
+    this.#self.endpoint = endpoint;
+    this.#announce(Math.min(INCARNATION_MAX, this.#self.incarnation + 1) as Incarnation);
+    const messages = [updateMessage(this.#ownUpdate())];
+    for (const { reachability } of this.#table.random(LEAVE_FANOUT, this.#prng, isActive))
+      for (const route of reachability.routes) this.#out.sendBare(route, messages);
+  }
+
+  #updateIndirect(id: MemberId): void {
+    const isIndirect = this.#table.get(id)?.reachability.isIndirect === true;
+    if (isIndirect === this.#indirect.has(id)) return;
+    const others = [...this.#indirect].filter((other) => other !== id);
+    this.#indirect = new Set(isIndirect ? [...others, id] : others);
+  }
+
   // ---- received packets
 
-  #onPacket(source: Endpoint, packet: Packet, nowMs: number): void {
+  #onPacket(source: Route, packet: Packet, nowMs: number): void {
     if (packet.from === this.#self.id) {
       this.#stats.packetsFromSelf += 1;
       return;
@@ -273,17 +335,19 @@ export class Membership implements Core<SwimInput, SwimReady> {
     if (isFirstContact) this.#stateSync.start(source, true, nowMs);
     for (const message of packet.messages) this.#onMessage(source, packet, message, nowMs);
     this.#correctSender(source, packet, nowMs);
+    this.#table.get(packet.from)?.reachability.onPacket(source);
+    this.#updateIndirect(packet.from);
     if (isFirstContact) this.#queue.put(this.#ownUpdate());
   }
 
-  #onMessage(source: Endpoint, packet: Packet, message: Message, nowMs: number): void {
+  #onMessage(source: Route, packet: Packet, message: Message, nowMs: number): void {
     switch (message.kind) {
       case 'ping':
         if (this.#prober.onPing(message.seq, message.target, source)) return;
         this.#stats.pingsForOthers += 1;
         return;
       case 'ack':
-        this.#onRoundTrip(this.#prober.onAck(message.seq, nowMs));
+        this.#onRoundTrip(this.#prober.onAck(message.seq, packet.from, nowMs));
         return;
       case 'nack':
         this.#prober.onNack(message.seq);
@@ -318,7 +382,7 @@ export class Membership implements Core<SwimInput, SwimReady> {
    * incarnation, the sender receives that update and refutes it. A state sync follows with senders
    * that are unknown, dead or left.
    */
-  #correctSender(source: Endpoint, packet: Packet, nowMs: number): void {
+  #correctSender(source: Route, packet: Packet, nowMs: number): void {
     const member = this.#table.get(packet.from);
     if (member === undefined) {
       this.#stateSync.start(source, false, nowMs);
@@ -326,10 +390,10 @@ export class Membership implements Core<SwimInput, SwimReady> {
     }
     const { update } = member;
     if (packet.incarnation > update.incarnation) {
-      if (!isActive(member)) this.#stateSync.start(source, false, nowMs);
-      // From its known endpoint, the packet itself refutes the suspicion.
-      if (sameEndpoint(source, update.endpoint))
-        this.#apply(refutedBy(packet, update), undefined, nowMs, true);
+      // From its known endpoint, the packet itself refutes the suspicion. Otherwise the member may have moved.
+      const isAtEndpoint = sameEndpoint(source, update.endpoint);
+      if (!isActive(member) || !isAtEndpoint) this.#stateSync.start(source, false, nowMs);
+      if (isAtEndpoint) this.#apply(refutedBy(packet, update), undefined, nowMs, true);
       return;
     }
     if (isAlive(member) && packet.incarnation === update.incarnation) return;
@@ -339,7 +403,7 @@ export class Membership implements Core<SwimInput, SwimReady> {
     if (!isActive(member)) this.#stateSync.start(source, false, nowMs);
   }
 
-  #onUpdate(update: MemberUpdate, source: Endpoint, from: MemberId, nowMs: number): void {
+  #onUpdate(update: MemberUpdate, source: Route, from: MemberId, nowMs: number): void {
     if (update.member === this.#self.id) {
       this.#onUpdateAboutSelf(update, nowMs);
       return;
@@ -364,7 +428,7 @@ export class Membership implements Core<SwimInput, SwimReady> {
     if (update.exited === true) this.#maybeCheckExit(update, from, nowMs);
   }
 
-  #onNewMember(update: MemberUpdate, source: Endpoint, nowMs: number): void {
+  #onNewMember(update: MemberUpdate, source: Route, nowMs: number): void {
     const ageMs = (update.ageSeconds ?? 0) * 1000;
     if (isInactive(update) && ageMs >= this.#config.forgetAfterMs) {
       this.#stats.claimsExpired += 1;
@@ -401,7 +465,11 @@ export class Membership implements Core<SwimInput, SwimReady> {
       this.#awareness.change(1);
     }
     // With an equal incarnation the suspicion would override this update.
-    this.#self.incarnation = (update.incarnation + 1) as Incarnation;
+    this.#announce((update.incarnation + 1) as Incarnation);
+  }
+
+  #announce(incarnation: Incarnation): void {
+    this.#self.incarnation = incarnation;
     this.#queue.put(this.#ownUpdate());
     this.#changes.push({ update: this.#ownUpdate(), from: 'alive', forgotten: false });
   }
@@ -483,7 +551,7 @@ export class Membership implements Core<SwimInput, SwimReady> {
     const wanted = (member: KnownMember) =>
       isAlive(member) && member.update.member !== update.member;
     for (const member of this.#table.random(this.#config.gossipFanout, this.#prng, wanted)) {
-      this.#out.send(member.update.endpoint, [updateMessage(update)]);
+      this.#out.sendCopies(member.reachability.routes, [updateMessage(update)]);
     }
   }
 
@@ -528,6 +596,7 @@ export class Membership implements Core<SwimInput, SwimReady> {
       : undefined;
     const { ageSeconds: _, ...kept } = update;
     this.#table.set(kept, suspicion, inactiveSinceMs);
+    this.#updateIndirect(update.member);
     this.#stats.claimsNew += 1;
     if (isBroadcast) this.#queue.put(kept);
 
@@ -567,7 +636,7 @@ export class Membership implements Core<SwimInput, SwimReady> {
     const packets = Math.ceil(this.#queue.size / UPDATES_PER_PACKET);
     const packetsEach = Math.min(GOSSIP_PACKETS_MAX, packets);
     for (const target of targets) {
-      for (let i = 0; i < packetsEach; i++) this.#out.send(target.update.endpoint, []);
+      for (let i = 0; i < packetsEach; i++) this.#out.sendCopies(target.reachability.routes, []);
     }
   }
 
@@ -580,15 +649,21 @@ export class Membership implements Core<SwimInput, SwimReady> {
     for (const seed of this.#prng.shuffle([...this.#seeds]).slice(0, SEEDS_PER_ATTEMPT)) {
       if (!sameEndpoint(seed, this.#self.endpoint)) this.#stateSync.sendDigest(seed);
     }
-    this.#nextJoinMs = nowMs + this.#config.joinRetryMs * (0.75 + this.#prng.nextFloat() / 2);
+    const isMetered = this.#table.metered.has(this.#self.id);
+    const retryMs = isMetered ? METERED_JOIN_RETRY_MS : this.#config.joinRetryMs;
+    this.#nextJoinMs = nowMs + retryMs * (0.75 + this.#prng.nextFloat() / 2);
   }
 
   /** Gossip may miss members: syncs are frequent after a change, then at doubling intervals. */
   #syncWithRandom(nowMs: number): void {
     this.#syncIntervalMs = Math.min(2 * this.#syncIntervalMs, this.#config.syncIntervalMs);
     this.#nextSyncMs = undefined;
-    const [member] = this.#table.random(1, this.#prng, isAlive);
-    if (member !== undefined) this.#stateSync.start(member.update.endpoint, false, nowMs);
+    const isMeteredDue = this.#table.metered.has(this.#self.id) && nowMs >= this.#nextMeteredSyncMs;
+    if (isMeteredDue) this.#nextMeteredSyncMs = nowMs + METERED_SYNC_INTERVAL_MS;
+    const wanted = (one: KnownMember) =>
+      isAlive(one) && this.#table.isMetered(one) === isMeteredDue;
+    const [member] = this.#table.random(1, this.#prng, wanted);
+    if (member !== undefined) this.#stateSync.start(member.reachability.route, false, nowMs);
   }
 
   /**
@@ -609,7 +684,7 @@ export class Membership implements Core<SwimInput, SwimReady> {
       }
       const isRecent = ageMs < config.reconnectFastForMs && member.update.state === 'dead';
       isAnyRecent ||= isRecent;
-      if (member.update.state === 'dead' && (isRecent || isSlowDue)) dead.push(member);
+      if (this.#isPingDue(member, isRecent, isSlowDue)) dead.push(member);
     }
     for (const member of this.#prng.shuffle(dead).slice(0, config.reconnectFanout)) {
       this.#prober.pingOnce(member, nowMs);
@@ -623,6 +698,12 @@ export class Membership implements Core<SwimInput, SwimReady> {
     const isFast = isAnyRecent || suspects.length > 0;
     this.#nextReconnectMs =
       nowMs + (isFast ? config.reconnectFastIntervalMs : config.reconnectSlowIntervalMs);
+  }
+
+  /** Across a metered link, pings are rare and end early: a member that returns connects to a hub. */
+  #isPingDue(member: KnownMember, isRecent: boolean, isSlowDue: boolean): boolean {
+    if (member.update.state !== 'dead') return false;
+    return this.#table.isMetered(member) ? isRecent && isSlowDue : isRecent || isSlowDue;
   }
 
   #onLeave(isRestart: boolean, nowMs: number): void {
@@ -646,7 +727,7 @@ export class Membership implements Core<SwimInput, SwimReady> {
       ? { ...this.#ownUpdate(), state: 'dead', exited: true }
       : { ...this.#ownUpdate(), state: 'left' };
     for (const member of this.#table.random(LEAVE_FANOUT, this.#prng, isActive)) {
-      this.#out.send(member.update.endpoint, [updateMessage(update)]);
+      this.#out.sendCopies(member.reachability.routes, [updateMessage(update)]);
     }
   }
 
@@ -655,6 +736,7 @@ export class Membership implements Core<SwimInput, SwimReady> {
   #forget(member: KnownMember): void {
     this.#stats.membersForgotten += 1;
     this.#table.forget(member);
+    this.#updateIndirect(member.update.member);
     this.#queue.drop(member.update.member);
     this.#changes.push({ update: member.update, from: member.update.state, forgotten: true });
   }
@@ -721,6 +803,8 @@ const UPDATES_PER_PACKET = 30;
 const GOSSIP_PACKETS_MAX = 4;
 /** First sync interval after a change, doubled up to `syncIntervalMs`. */
 const SYNC_INTERVAL_MS_MIN = 1_000;
+const METERED_SYNC_INTERVAL_MS = 3_600_000;
+const METERED_JOIN_RETRY_MS = 30_000;
 
 function isInactive(update: MemberUpdate): boolean {
   return update.state === 'dead' || update.state === 'left';

@@ -2,16 +2,17 @@ import type { Endpoint } from '../wire/endpoint.js';
 import { type Message, messageBytes, type Packet, packetHeaderBytes } from '../wire/packet.js';
 import type { Incarnation, MemberId, MemberUpdate } from '../wire/update.js';
 import type { BroadcastQueue } from './broadcast-queue.js';
+import type { Route } from './reachability.js';
 
 /** This member. */
 export interface Self {
   readonly id: MemberId;
-  readonly endpoint: Endpoint;
+  endpoint: Endpoint;
   incarnation: Incarnation;
 }
 
 export interface Send {
-  readonly to: Endpoint;
+  readonly to: Route;
   readonly packet: Packet;
 }
 
@@ -40,7 +41,12 @@ export class Outbox {
   }
 
   /** `messages` must fit into one packet. */
-  send(to: Endpoint, messages: readonly Message[]): void {
+  send(to: Route, messages: readonly Message[]): void {
+    this.sendCopies([to], messages);
+  }
+
+  /** Sends one packet by several routes to the same member. */
+  sendCopies(routes: readonly Route[], messages: readonly Message[]): void {
     let bytes = packetHeaderBytes(this.#self.id);
     for (const message of messages) bytes += messageBytes(message);
     const updates = this.#queue.take(
@@ -49,7 +55,13 @@ export class Outbox {
       this.retransmitLimit,
     );
     if (messages.length === 0 && updates.length === 0) return;
-    this.#push(to, [...messages, ...updates.map(updateMessage)]);
+    for (const to of routes) this.sendBare(to, [...messages, ...updates.map(updateMessage)]);
+  }
+
+  /** Without piggybacked updates, for a route that is unlikely to work. */
+  sendBare(to: Route, messages: readonly Message[]): void {
+    const { id, incarnation } = this.#self;
+    this.#sends.push({ to, packet: { from: id, incarnation, messages } });
   }
 
   /**
@@ -57,7 +69,7 @@ export class Outbox {
    *
    * @returns Number of packets. Updates beyond `packetsMax` packets are not sent.
    */
-  sendUpdates(to: Endpoint, updates: Iterable<MemberUpdate>, packetsMax: number): number {
+  sendUpdates(to: Route, updates: Iterable<MemberUpdate>, packetsMax: number): number {
     const headerBytes = packetHeaderBytes(this.#self.id);
     let packets = 0;
     let messages: Message[] = [];
@@ -66,7 +78,7 @@ export class Outbox {
       const message = updateMessage(update);
       const needed = messageBytes(message);
       if (bytes + needed > this.#payloadBytesMax) {
-        this.#push(to, messages);
+        this.sendBare(to, messages);
         packets += 1;
         if (packets >= packetsMax) return packets;
         messages = [];
@@ -76,7 +88,7 @@ export class Outbox {
       bytes += needed;
     }
     if (messages.length === 0) return packets;
-    this.#push(to, messages);
+    this.sendBare(to, messages);
     return packets + 1;
   }
 
@@ -89,11 +101,6 @@ export class Outbox {
     this.#sends = [];
     this.#connects = [];
     return taken;
-  }
-
-  #push(to: Endpoint, messages: readonly Message[]): void {
-    const { id, incarnation } = this.#self;
-    this.#sends.push({ to, packet: { from: id, incarnation, messages } });
   }
 }
 

@@ -1,5 +1,5 @@
 import type { Prng } from '../../base/prng.js';
-import type { Endpoint } from '../wire/endpoint.js';
+import { type Endpoint, sameEndpoint } from '../wire/endpoint.js';
 import type { Message } from '../wire/packet.js';
 import type { MemberId } from '../wire/update.js';
 import type { SwimConfig } from './config.js';
@@ -11,9 +11,21 @@ import {
   type KnownMember,
   type MemberTable,
 } from './member-table.js';
-import { type Outbox, updateMessage } from './outbox.js';
+import { type Outbox, type Self, updateMessage } from './outbox.js';
 import { ProbeOrder } from './probe-order.js';
+import type { Route } from './reachability.js';
 import { ringPositionOf } from './update.js';
+
+// The low bits of a sequence number, by which an ack shows which ping it answers.
+/** Not sent by the direct route. */
+const DETOUR = 1;
+/** Not the first ping of its probe. */
+const REPEATED = 2;
+const SEQ_STEP = 4;
+/** The probe of a distant member lasts this many round trips, so that lost packets can be repeated. */
+const PROBE_ROUND_TRIPS = 6;
+/** A longer time is a stall of either member. */
+const ROUND_TRIP_MS_MAX = 2_000;
 
 /**
  * Result of a TCP probe. `answered`: the process replied. `connected`: only the kernel accepted, as
@@ -41,13 +53,15 @@ interface Probe {
   indirectAtMs: number | undefined;
   /** When the ping is repeated, in a probe period that local health awareness extends. */
   repeatAtMs: number;
+  /** When the next probe starts if this one is answered. */
+  nextMs: number;
   endMs: number;
   nacksMissing: number;
 }
 
 /** A probe for another member. */
 interface Relay {
-  readonly requester: Endpoint;
+  readonly requester: Route;
   readonly requesterSeq: number;
   /** When the `nack` is sent; `undefined` afterwards. */
   nackAtMs: number | undefined;
@@ -78,7 +92,7 @@ export interface ProbeStats {
 /** SWIM's failure detector: direct probes, indirect probes and exit checks. */
 export class Prober {
   readonly #config: SwimConfig;
-  readonly #self: MemberId;
+  readonly #self: Self;
   readonly #table: MemberTable;
   readonly #out: Outbox;
   readonly #awareness: Awareness;
@@ -86,6 +100,8 @@ export class Prober {
   readonly #order: ProbeOrder;
   readonly #ringPosition: number;
   #probe: Probe | undefined;
+  /** The last failed probe. A late ack shows that its member is distant. */
+  #failed: Probe | undefined;
   readonly #relays = new Map<number, Relay>();
   readonly #checks = new Map<number, Check>();
   readonly #checkedMembers = new Set<MemberId>();
@@ -104,7 +120,7 @@ export class Prober {
 
   constructor(
     config: SwimConfig,
-    self: MemberId,
+    self: Self,
     table: MemberTable,
     out: Outbox,
     awareness: Awareness,
@@ -117,8 +133,8 @@ export class Prober {
     this.#awareness = awareness;
     this.#prng = prng;
     this.#order = new ProbeOrder(prng);
-    this.#ringPosition = ringPositionOf(self);
-    this.#seq = prng.nextUint32();
+    this.#ringPosition = ringPositionOf(self.id);
+    this.#seq = withoutFlags(prng.nextUint32());
   }
 
   add(member: MemberId, nowMs: number): void {
@@ -138,7 +154,8 @@ export class Prober {
 
   /** Sends a ping without a timeout: any reply proves that the member is alive. */
   pingOnce(member: KnownMember, nowMs: number): void {
-    this.#out.send(member.update.endpoint, this.#ping(member, this.#nextSeq(), nowMs));
+    const { isDirect } = member.reachability;
+    this.#sendPing(member, this.#nextSeq(), nowMs, isActive(member) && !isDirect);
   }
 
   /**
@@ -148,9 +165,10 @@ export class Prober {
    */
   check(member: KnownMember, connectNow: boolean, nowMs: number): void {
     const id = member.update.member;
+    if (!this.#mayConnect(member)) return;
     if (this.#checkedMembers.has(id) || this.#checks.size >= this.#config.checksMax) return;
     const seq = this.#nextSeq();
-    const timeoutAtMs = nowMs + this.#awareness.scale(this.#config.exitCheckMs);
+    const timeoutAtMs = nowMs + this.#timeoutMs(member, this.#config.exitCheckMs, 1.5);
     const check: Check = {
       member: id,
       timeoutAtMs,
@@ -161,17 +179,17 @@ export class Prober {
     this.#checks.set(seq, check);
     this.#checkedMembers.add(id);
     this.stats.checks += 1;
-    this.#out.send(member.update.endpoint, this.#ping(member, seq, nowMs));
+    this.#sendPing(member, seq, nowMs, connectNow && !member.reachability.isDirect);
     if (connectNow) this.#connect(seq, check, member.update.endpoint);
   }
 
-  onPing(seq: number, target: MemberId | undefined, from: Endpoint): boolean {
-    if (target !== undefined && target !== this.#self) return false;
+  onPing(seq: number, target: MemberId | undefined, from: Route): boolean {
+    if (target !== undefined && target !== this.#self.id) return false;
     this.#out.send(from, [{ kind: 'ack', seq }]);
     return true;
   }
 
-  onPingRequest(seq: number, target: MemberId, at: Endpoint, from: Endpoint, nowMs: number): void {
+  onPingRequest(seq: number, target: MemberId, at: Endpoint, from: Route, nowMs: number): void {
     if (this.#relays.size >= this.#config.relaysMax) {
       this.stats.relaysRefused += 1;
       return;
@@ -186,12 +204,19 @@ export class Prober {
     });
     this.stats.relays += 1;
     const known = this.#table.get(target);
+    if (known !== undefined && sameEndpoint(at, known.update.endpoint)) {
+      this.#sendPing(known, own, nowMs);
+      return;
+    }
     const suspicion = known === undefined ? [] : this.#suspicionOf(known, nowMs);
     this.#out.send(at, [{ kind: 'ping', seq: own, target }, ...suspicion]);
   }
 
   /** @returns The round trip, if this acknowledges a direct probe. */
-  onAck(seq: number, nowMs: number): RoundTrip | undefined {
+  onAck(acked: number, from: MemberId, nowMs: number): RoundTrip | undefined {
+    const seq = withoutFlags(acked);
+    const reachability = this.#table.get(from)?.reachability;
+    reachability?.onAck((acked & DETOUR) !== 0);
     const relay = this.#relays.get(seq);
     if (relay !== undefined) {
       this.#relays.delete(seq);
@@ -200,19 +225,22 @@ export class Prober {
     }
     const check = this.#checks.get(seq);
     if (check !== undefined) return void this.#endCheck(seq, check);
-    const probe = this.#probe;
-    if (probe?.seq !== seq) return undefined;
-    this.#probe = undefined;
-    this.#awareness.change(-1);
+    const probe = [this.#probe, this.#failed].find((one) => one?.seq === seq);
+    if (probe === undefined) return undefined;
+    if (probe === this.#probe) {
+      this.#endProbe(probe);
+      this.#awareness.change(-1);
+    }
     const { member, sentMs } = probe;
-    // Later acks may come from a relay or answer the repeated ping.
     const rttMs = nowMs - sentMs;
-    if (probe.indirectAtMs === undefined || rttMs >= this.#config.probeIntervalMs) return undefined;
+    if (from !== member || (acked & REPEATED) !== 0 || rttMs > ROUND_TRIP_MS_MAX) return undefined;
+    reachability?.onRoundTrip(rttMs);
     return { member, rttMs };
   }
 
   onNack(seq: number): void {
-    if (this.#probe?.seq === seq && this.#probe.nacksMissing > 0) this.#probe.nacksMissing -= 1;
+    if (this.#probe?.seq === withoutFlags(seq) && this.#probe.nacksMissing > 0)
+      this.#probe.nacksMissing -= 1;
   }
 
   onConnect(seq: number, result: ConnectResult): ProbeFailure | undefined {
@@ -227,7 +255,7 @@ export class Prober {
     const probe = this.#probe;
     if (probe?.seq !== seq) return undefined;
     if (result === 'answered') {
-      this.#probe = undefined;
+      this.#endProbe(probe);
       this.stats.probesTcpOnly += 1;
       return undefined;
     }
@@ -256,6 +284,7 @@ export class Prober {
     if (probe !== undefined) {
       if (probe.indirectAtMs !== undefined) probe.indirectAtMs += byMs;
       probe.repeatAtMs += byMs;
+      probe.nextMs += byMs;
       probe.endMs += byMs;
     }
     if (this.#nextProbeMs !== undefined) this.#nextProbeMs += byMs;
@@ -289,12 +318,13 @@ export class Prober {
       probe.repeatAtMs = nowMs + this.#config.probeIntervalMs;
       const member = this.#table.get(probe.member);
       if (member !== undefined && nowMs < probe.endMs) {
-        this.#out.send(member.update.endpoint, this.#ping(member, probe.seq, nowMs));
+        this.#sendPing(member, probe.seq + REPEATED, nowMs);
       }
     }
     if (this.#nextProbeMs === undefined || nowMs < this.#nextProbeMs) return;
     if (probe !== undefined && this.#probe === probe) {
       this.stats.probesFailed += 1;
+      this.#failed = probe;
       // Each relay that sent neither ack nor nack indicates a problem of this member itself.
       this.#awareness.change(probe.nacksMissing);
       failures.push({ member: probe.member, exited: false });
@@ -304,23 +334,53 @@ export class Prober {
 
   #startProbe(nowMs: number): void {
     const { probeIntervalMs, probeTimeoutMs } = this.#config;
-    const endMs = nowMs + this.#awareness.scale(probeIntervalMs);
-    this.#nextProbeMs = endMs;
+    const nextMs = nowMs + this.#awareness.scale(probeIntervalMs);
+    this.#nextProbeMs = nextMs;
     this.#probe = undefined;
-    const member = this.#table.get(this.#order.next() ?? ('' as MemberId));
+    const member = this.#nextMember();
     if (member === undefined) return;
+    const endMs = nowMs + this.#timeoutMs(member, probeIntervalMs, PROBE_ROUND_TRIPS);
+    this.#nextProbeMs = endMs;
     const seq = this.#nextSeq();
     this.#probe = {
       member: member.update.member,
       seq,
       sentMs: nowMs,
-      indirectAtMs: nowMs + this.#awareness.scale(probeTimeoutMs),
+      indirectAtMs: nowMs + this.#timeoutMs(member, probeTimeoutMs, 1.5),
       repeatAtMs: nowMs + probeIntervalMs,
+      nextMs,
       endMs,
       nacksMissing: 0,
     };
     this.stats.probes += 1;
-    this.#out.send(member.update.endpoint, this.#ping(member, seq, nowMs));
+    this.#sendPing(member, seq, nowMs);
+  }
+
+  /** Members across a metered link are probed only until they answer. */
+  #nextMember(): KnownMember | undefined {
+    for (let left = this.#table.activeCount; left > 0; left--) {
+      const member = this.#table.get(this.#order.next() ?? ('' as MemberId));
+      if (member === undefined || !this.#table.isMetered(member)) return member;
+      if (!isAlive(member) || !member.reachability.isVerified) return member;
+    }
+    return undefined;
+  }
+
+  /** The probe was answered. */
+  #endProbe(probe: Probe): void {
+    this.#probe = undefined;
+    this.#nextProbeMs = probe.nextMs;
+    const member = this.#table.get(probe.member);
+    if (member !== undefined) member.reachability.isVerified = true;
+  }
+
+  #timeoutMs({ reachability }: KnownMember, configuredMs: number, roundTrips: number): number {
+    return Math.max(this.#awareness.scale(configuredMs), roundTrips * reachability.roundTripMs);
+  }
+
+  /** A TCP probe proves nothing if the address belongs to another host here, as private addresses may. */
+  #mayConnect({ reachability, update }: KnownMember): boolean {
+    return !reachability.isIndirect && !sameEndpoint(update.endpoint, this.#self.endpoint);
   }
 
   #startIndirectProbe(probe: Probe, nowMs: number): void {
@@ -331,16 +391,22 @@ export class Prober {
     const relays = this.#table.random(
       this.#config.indirectProbesCount,
       this.#prng,
-      (member) => isAlive(member) && member !== target,
+      (member) =>
+        isAlive(member) &&
+        member !== target &&
+        !member.reachability.isIndirect &&
+        !this.#table.isMetered(member),
     );
     // Without relays, the missing ack counts like one missing nack.
     probe.nacksMissing = Math.max(1, relays.length);
     const { endpoint } = target.update;
     for (const relay of relays) {
       this.#out.send(relay.update.endpoint, [
-        { kind: 'pingRequest', seq: probe.seq, target: probe.member, endpoint },
+        { kind: 'pingRequest', seq: probe.seq + DETOUR, target: probe.member, endpoint },
       ]);
     }
+    this.#pingDetours(target, probe.seq + REPEATED, nowMs);
+    if (!this.#mayConnect(target)) return;
     this.#out.connect({ id: probe.seq, endpoint, timeoutMs: Math.max(1, probe.endMs - nowMs) });
   }
 
@@ -363,12 +429,17 @@ export class Prober {
           this.#endCheck(seq, check);
           continue;
         }
-        if (!check.connecting) this.#connect(seq, check, member.update.endpoint);
+        if (!check.connecting) this.#continueCheck(seq, check, member, nowMs);
         const failure = this.#confirmExit(seq, check);
         if (failure !== undefined) failures.push(failure);
       }
       if (nowMs >= check.endMs) this.#endCheck(seq, check);
     }
+  }
+
+  #continueCheck(seq: number, check: Check, member: KnownMember, nowMs: number): void {
+    if (!member.reachability.isDirect) this.#pingDetours(member, seq, nowMs);
+    this.#connect(seq, check, member.update.endpoint);
   }
 
   #connect(seq: number, check: Check, endpoint: Endpoint): void {
@@ -388,6 +459,22 @@ export class Prober {
     this.#checkedMembers.delete(check.member);
   }
 
+  /** The direct route is always tried: that shows when it works again. */
+  #sendPing(member: KnownMember, seq: number, nowMs: number, triesDetours = false): void {
+    const { isIndirect } = member.reachability;
+    const ping = this.#ping(member, seq, nowMs);
+    if (isIndirect) this.#out.sendBare(member.update.endpoint, ping);
+    else this.#out.send(member.update.endpoint, ping);
+    if (isIndirect || triesDetours) this.#pingDetours(member, seq, nowMs);
+  }
+
+  #pingDetours(member: KnownMember, seq: number, nowMs: number): void {
+    const routes = member.reachability.tryDetours();
+    const ping = this.#ping(member, seq + DETOUR, nowMs);
+    if (member.reachability.isIndirect) this.#out.sendCopies(routes, ping);
+    else for (const route of routes) this.#out.sendBare(route, ping);
+  }
+
   #ping(member: KnownMember, seq: number, nowMs: number): Message[] {
     const { member: target } = member.update;
     return [{ kind: 'ping', seq, target }, ...this.#suspicionOf(member, nowMs)];
@@ -401,7 +488,11 @@ export class Prober {
   }
 
   #nextSeq(): number {
-    this.#seq = (this.#seq + 1) >>> 0;
+    this.#seq = (this.#seq + SEQ_STEP) >>> 0;
     return this.#seq;
   }
+}
+
+function withoutFlags(seq: number): number {
+  return seq - (seq % SEQ_STEP);
 }

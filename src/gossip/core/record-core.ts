@@ -21,6 +21,8 @@ const GOSSIP_BYTES = 64 * 1024;
 /** Larger deltas are left to anti-entropy. The limit of gossipsub messages is 1 MiB. */
 const GOSSIP_BYTES_MAX = 256 * 1024;
 const ROUND_MS = 10_000;
+/** A member behind a metered link starts the rounds across it, at this interval. */
+const METERED_ROUND_MS = 3_600_000;
 const ROUND_JITTER = 0.3;
 /**
  * After a new subscription or connection, gossipsub may not know all receivers yet. For
@@ -67,6 +69,8 @@ export type RecordInput =
       readonly value: Uint8Array | undefined;
     }
   | { readonly kind: 'members'; readonly members: readonly RecordMember[] }
+  /** Members to stay connected to, whatever SWIM knows about them. */
+  | { readonly kind: 'hubs'; readonly hubs: readonly DialTarget[] }
   | { readonly kind: 'admitted'; readonly ids: ReadonlySet<string> }
   /** The first connection to a member opened. */
   | { readonly kind: 'connected'; readonly member: string; readonly outbound: boolean }
@@ -145,6 +149,8 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
   readonly #counters = new Map<RecordCounter, number>();
   #members: ReadonlyMap<string, RecordMember> = new Map();
   #admitted: ReadonlySet<string> = new Set();
+  #hubs: readonly DialTarget[] = [];
+  #meteredRoundMs = 0;
   #flushMs = Number.POSITIVE_INFINITY;
   #roundMs: number | undefined;
   #compareOftenUntilMs = 0;
@@ -235,6 +241,10 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
       case 'members':
         this.#onMembers(input.members, nowMs);
         break;
+      case 'hubs':
+        this.#hubs = input.hubs;
+        this.#isPlanStale = true;
+        break;
       case 'admitted':
         this.#onAdmitted(input.ids, nowMs);
         break;
@@ -322,7 +332,8 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
     this.#planConnections(nowMs);
     for (const member of members) {
       const was = before.get(member.id)?.state;
-      if (gone(member)) this.#dialer.disconnect(member.id);
+      // A new connection with a dead member stays: it may be the only route for the refutation.
+      if (gone(member) && was !== member.state) this.#dialer.disconnect(member.id);
       else if (member.state === 'alive' && was !== undefined && was !== 'alive') {
         // An open connection may be stalled in TCP retransmission: an exchange will show it.
         this.#dialer.dialNow(member.id, nowMs);
@@ -396,7 +407,16 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
     const topic = topics[this.#prng.nextBelow(topics.length)] ?? DIRECTORY;
     const sharing = this.#connectedTo(topic);
     const members = sharing.length > 0 ? sharing : this.#dialer.connected();
-    for (const member of this.#pick(members, 1)) this.#scheduleExchange(member, nowMs);
+    for (const member of this.#pick(this.#dueInRound(members, nowMs), 1))
+      this.#scheduleExchange(member, nowMs);
+  }
+
+  #dueInRound(members: readonly string[], nowMs: number): readonly string[] {
+    const isMetered = (id: string) => this.#members.get(id)?.isMetered === true;
+    if (isMetered(this.#self) && nowMs < this.#compareOftenUntilMs) return members;
+    const isMeteredDue = isMetered(this.#self) && nowMs >= this.#meteredRoundMs;
+    if (isMeteredDue) this.#meteredRoundMs = nowMs + METERED_ROUND_MS;
+    return members.filter((id) => isMetered(id) === isMeteredDue);
   }
 
   #compareOften(nowMs: number): void {
@@ -495,15 +515,17 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
   #planConnections(nowMs: number): void {
     this.#isPlanStale = false;
     const targets = new Map<string, DialTarget>();
-    for (const { id, address, port, state } of this.#members.values()) {
+    for (const { state, ...target } of this.#members.values()) {
+      const { id } = target;
       if (id === this.#self || !this.#admitted.has(id)) continue;
-      if (state === 'alive' || state === 'suspect') targets.set(id, { id, address, port });
+      if (state === 'alive' || state === 'suspect') targets.set(id, target);
     }
     const topics = this.table
       .topics()
       .filter((topic) => topic !== DIRECTORY)
       .map((topic) => this.table.subscribersOf(topic));
-    this.#dialer.plan(targets, topics, nowMs);
+    const hubs = this.#hubs.filter(({ id }) => id !== this.#self && this.#admitted.has(id));
+    this.#dialer.plan(targets, topics, nowMs, hubs);
   }
 
   #connectedTo(topic: string): readonly string[] {

@@ -4,11 +4,14 @@ import type { Prng } from '../../base/prng.js';
 /** Neighbours dialed on the ring of all members and on the ring of each topic. */
 const SWARM_DEGREE = 8;
 const TOPIC_DEGREE = 4;
+/** Neighbours dialed on rings that include members across a metered link. */
+const METERED_DEGREE = 2;
 /** Limit of dialed members. The libp2p connection limit leaves room for as many incoming ones. */
 const WANTED_MAX = 40;
 
 const RETRY_MS_MIN = 100;
 const RETRY_MS_MAX = 1_000;
+const METERED_RETRY_MS_MAX = 30_000;
 /** The member with the greater id dials later, so that the two open one connection, not two. */
 const YIELD_MS = 500;
 /** How long an unwanted connection stays open. */
@@ -53,6 +56,10 @@ export interface DialTarget {
   readonly id: string;
   readonly address: string;
   readonly port: number;
+  /** Across a metered link; for this member itself: behind one. */
+  readonly isMetered?: boolean;
+  /** Not reachable by UDP at its address. */
+  readonly isIndirect?: boolean;
 }
 
 export interface DialReady {
@@ -102,17 +109,20 @@ export class RecordDialer {
    *
    * @param targets Other members that can be dialed.
    * @param topics Other subscribers of each subscribed topic.
+   * @param hubs Dialed even if they are not among the targets.
    */
   plan(
     targets: ReadonlyMap<string, DialTarget>,
     topics: readonly (readonly string[])[],
     nowMs: number,
+    hubs: readonly DialTarget[] = [],
   ): void {
-    const wanted = this.#wanted(targets, topics);
+    const wanted = this.#wanted(targets, topics, hubs);
     for (const id of wanted) if (!this.#links.has(id)) this.#links.set(id, idleLink());
     for (const [id, link] of this.#links) {
-      const moved = differ(link.target, targets.get(id));
-      link.target = targets.get(id);
+      const target = targets.get(id) ?? hubs.find((hub) => hub.id === id);
+      const moved = differ(link.target, target);
+      link.target = target;
       if (link.wanted === wanted.has(id) && !(moved && link.state === 'idle')) continue;
       link.wanted = wanted.has(id);
       link.attemptCount = 0;
@@ -150,7 +160,8 @@ export class RecordDialer {
       this.#links.delete(id);
       return;
     }
-    const stepMs = Math.min(RETRY_MS_MAX, RETRY_MS_MIN * 2 ** Math.min(link.attemptCount, 8));
+    const stepMsMax = link.target?.isMetered ? METERED_RETRY_MS_MAX : RETRY_MS_MAX;
+    const stepMs = Math.min(stepMsMax, RETRY_MS_MIN * 2 ** Math.min(link.attemptCount, 9));
     link.attemptCount += 1;
     // Jitter, so that two members that dial each other don't collide repeatedly.
     link.deadlineMs = nowMs + stepMs * (0.5 + this.#prng.nextFloat() / 2);
@@ -209,12 +220,19 @@ export class RecordDialer {
   #wanted(
     targets: ReadonlyMap<string, DialTarget>,
     topics: readonly (readonly string[])[],
+    hubs: readonly DialTarget[],
   ): ReadonlySet<string> {
     const rings = [
       ...topics.map((ids) => ({ ids: ids.filter((id) => targets.has(id)), degree: TOPIC_DEGREE })),
       { ids: [...targets.keys()], degree: SWARM_DEGREE },
-    ].map(({ ids, degree }) => ringNeighbours(this.#self, ids, degree));
-    const wanted = new Set<string>();
+    ].flatMap(({ ids, degree }) => {
+      const unmetered = ids.filter((id) => !targets.get(id)?.isMetered);
+      return [
+        ringNeighbours(this.#self, unmetered, degree),
+        unmetered.length < ids.length ? ringNeighbours(this.#self, ids, METERED_DEGREE) : [],
+      ];
+    });
+    const wanted = new Set(hubs.map(({ id }) => id));
     // Successors first: they alone connect each ring.
     for (let rank = 0; rank < SWARM_DEGREE; rank++) {
       for (const ring of rings) {

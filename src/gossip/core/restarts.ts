@@ -26,6 +26,8 @@ export type RestartsInput =
   /** All other members that may restart. */
   | { readonly kind: 'expected'; readonly members: ReadonlyMap<string, ExpectedMember> }
   | { readonly kind: 'changes'; readonly changes: readonly Change[] }
+  /** Members whose hosts cannot be probed: an announced exit is trusted for the grace period. */
+  | { readonly kind: 'indirect'; readonly members: ReadonlySet<string> }
   /** Result of the `Connect` with this id. */
   | { readonly kind: 'connect'; readonly id: number; readonly result: ConnectResult };
 
@@ -61,6 +63,7 @@ export class Restarts implements Core<RestartsInput, RestartsReady> {
   readonly #probes = new Map<number, { readonly absent: Absent; readonly sentMs: number }>();
   #expected: ReadonlyMap<string, ExpectedMember> = new Map();
   #restarting: ReadonlySet<string> = new Set();
+  #indirect: ReadonlySet<string> = new Set();
   #connects: Connect[] = [];
   #probeCount = 0;
   #deadlineMs = Number.POSITIVE_INFINITY;
@@ -72,6 +75,7 @@ export class Restarts implements Core<RestartsInput, RestartsReady> {
 
   step(input: RestartsInput, nowMs: number): void {
     if (input.kind === 'expected') this.#onExpected(input.members, nowMs);
+    else if (input.kind === 'indirect') this.#indirect = input.members;
     else if (input.kind === 'connect') this.#onConnect(input.id, input.result);
     else if (input.kind === 'changes')
       for (const change of input.changes) this.#onChange(change, nowMs);
@@ -136,7 +140,7 @@ export class Restarts implements Core<RestartsInput, RestartsReady> {
       if (nowMs >= endMs || absent.failures >= FAILURES_MAX) continue;
       if (absent.hasExited) restarting.add(id);
       const isDue = absent.probeAtMs <= nowMs;
-      if (isDue) due.push(absent);
+      if (isDue && !this.#indirect.has(id)) due.push(absent);
       this.#deadlineMs = Math.min(this.#deadlineMs, endMs, isDue ? endMs : absent.probeAtMs);
     }
     due.sort((a, b) => a.probeAtMs - b.probeAtMs);

@@ -1,14 +1,14 @@
 import type { Prng } from '../../base/prng.js';
-import type { Endpoint } from '../wire/endpoint.js';
 import type { Message } from '../wire/packet.js';
 import type { MemberUpdate } from '../wire/update.js';
 import type { SwimConfig } from './config.js';
 import { currentUpdate, type KnownMember, type MemberTable } from './member-table.js';
 import { type Outbox, updateMessage } from './outbox.js';
+import type { Route } from './reachability.js';
 import { bucketOf } from './update.js';
 
 interface Sync {
-  readonly to: Endpoint;
+  readonly to: Route;
   readonly isJoin: boolean;
   roundsLeft: number;
   nextMs: number;
@@ -62,7 +62,7 @@ export class StateSync {
   }
 
   /** Starts a sync with the member at `to`, unless one is active. */
-  start(to: Endpoint, isJoin: boolean, nowMs: number): void {
+  start(to: Route, isJoin: boolean, nowMs: number): void {
     const key = keyOf(to);
     if (this.#syncs.has(key)) return;
     if (this.#syncs.size >= this.#config.syncsMax) {
@@ -76,16 +76,16 @@ export class StateSync {
   }
 
   /** Sends one digest, for instance to a seed that may be down. */
-  sendDigest(to: Endpoint): void {
+  sendDigest(to: Route): void {
     this.#out.send(to, [updateMessage(this.#own()), this.#digest(true, false)]);
   }
 
   /** Whether `from` answers our join: its updates are known to the rest of the cluster. */
-  isJoining(from: Endpoint): boolean {
+  isJoining(from: Route): boolean {
     return this.#syncs.get(keyOf(from))?.isJoin === true;
   }
 
-  onDigest(from: Endpoint, digest: Message & { readonly kind: 'digest' }, nowMs: number): void {
+  onDigest(from: Route, digest: Message & { readonly kind: 'digest' }, nowMs: number): void {
     const own = this.#table.digestWith(this.#own());
     const different = new Set<number>();
     for (const [i, bucket] of own.entries()) if (bucket !== digest.buckets[i]) different.add(i);
@@ -125,7 +125,7 @@ export class StateSync {
   /**
    * Delays the next request: a member that answers N others needs about this time for all of them.
    */
-  #postpone(from: Endpoint, nowMs: number): void {
+  #postpone(from: Route, nowMs: number): void {
     const sync = this.#syncs.get(keyOf(from));
     if (sync === undefined) return;
     const spreadMs = BUSY_SPREAD_MS_PER_MEMBER * (this.#table.size + 1);
@@ -133,7 +133,7 @@ export class StateSync {
   }
 
   /** @returns False if the rate limit is reached. */
-  #sendDifferent(to: Endpoint, buckets: ReadonlySet<number>, nowMs: number): boolean {
+  #sendDifferent(to: Route, buckets: ReadonlySet<number>, nowMs: number): boolean {
     const perSecond = this.#config.syncPacketsPerSecondMax;
     const refill = ((nowMs - this.#tokensAtMs) / 1000) * perSecond;
     this.#tokens = Math.min(perSecond, this.#tokens + refill);
@@ -167,6 +167,6 @@ export class StateSync {
 
 const BUSY_SPREAD_MS_PER_MEMBER = 20;
 
-function keyOf(endpoint: Endpoint): string {
-  return `${endpoint.address} ${endpoint.port}`;
+function keyOf({ address, port, stream }: Route): string {
+  return stream ?? `${address} ${port}`;
 }

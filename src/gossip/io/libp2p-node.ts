@@ -1,11 +1,13 @@
 import { createHash } from 'node:crypto';
 import { isIP } from 'node:net';
+import type { Duplex } from 'node:stream';
 import type { Message } from '@libp2p/gossipsub';
-import type { Ed25519PrivateKey, PeerId } from '@libp2p/interface';
+import type { Ed25519PrivateKey, PeerId, Upgrader } from '@libp2p/interface';
 import type { Multiaddr } from '@multiformats/multiaddr';
 import { portHolder } from '../../base/io/port-holder.js';
+import { loadSegmentLimiter } from '../../base/io/tcp-segments.js';
 import { SwarmError } from '../../base/swarm-error.js';
-import { guardedYamux } from './libp2p-workarounds.js';
+import { guardedYamux, withServers } from './libp2p-workarounds.js';
 
 /** Loads libp2p after the polyfill in `libp2p-workarounds.ts`. */
 async function loadModules() {
@@ -43,8 +45,12 @@ function modules(): Promise<Modules> {
   return loading;
 }
 
-/** In both directions. Records use up to 80 connections, tunnels the rest. */
-const CONNECTIONS_MAX = 256;
+/** In both directions. Records use up to 80 connections, and a hub has one with each member. */
+const CONNECTIONS_MAX = 4_096;
+/** The handshake takes four round trips, possibly over two slow links. */
+export const HANDSHAKE_MS_MAX = 15_000;
+/** yamux needs its first ping to size windows. TCP keepalive replaces the others. */
+const YAMUX_PING_INTERVAL_MS = 86_400_000;
 const MESSAGE_BYTES_MAX = 1 << 20;
 const MESSAGE_ID_BYTES = 16;
 
@@ -55,6 +61,8 @@ export interface Libp2pConfig {
   readonly port: number;
   /** Whether an authenticated peer may connect. */
   readonly admits: (peer: PeerId) => boolean;
+  /** Called with an authenticated peer before its incoming connection is listed. */
+  readonly onInbound?: (peer: PeerId) => void;
 }
 
 /** @param seed 32-byte Ed25519 seed. */
@@ -72,7 +80,7 @@ export async function dialAddress(address: string, port: number, peer: string): 
 export type Libp2pNode = Awaited<ReturnType<typeof createNode>>;
 
 /** Creates a node that does not listen until `startNode`, so that handlers can be added first. */
-export async function createNode({ seed, bindAddress, port, admits }: Libp2pConfig) {
+export async function createNode({ seed, bindAddress, port, admits, onInbound }: Libp2pConfig) {
   const m = await modules();
   const listen = [`${hostPart(bindAddress)}/tcp/${port}`];
   // libp2p binds IPv6 sockets to IPv6 only.
@@ -81,24 +89,69 @@ export async function createNode({ seed, bindAddress, port, admits }: Libp2pConf
     start: false,
     privateKey: await keyOf(seed),
     addresses: { listen },
-    transports: [m.tcp({ backlog: 128 })],
+    transports: [
+      withServers(
+        m.tcp({
+          backlog: 128,
+          inboundSocketInactivityTimeout: 0,
+          outboundSocketInactivityTimeout: 0,
+        }),
+        await loadSegmentLimiter(),
+      ),
+    ],
     connectionEncrypters: [m.noise()],
-    streamMuxers: [guardedYamux(m.yamux())],
+    streamMuxers: [guardedYamux(m.yamux({ keepAliveInterval: YAMUX_PING_INTERVAL_MS }))],
     connectionManager: {
       maxConnections: CONNECTIONS_MAX,
       // High: SWIM's TCP probes use the same port, and many nodes may share a NAT address.
       inboundConnectionThreshold: 1_000,
       maxIncomingPendingConnections: 64,
-      inboundUpgradeTimeout: 5_000,
+      addressDialTimeout: HANDSHAKE_MS_MAX,
+      inboundUpgradeTimeout: HANDSHAKE_MS_MAX,
     },
     connectionMonitor: { enabled: false },
     connectionGater: {
       denyDialPeer: (peer) => !admits(peer),
-      denyInboundEncryptedConnection: (peer) => !admits(peer),
+      denyInboundEncryptedConnection: (peer) => {
+        onInbound?.(peer);
+        return !admits(peer);
+      },
       denyOutboundEncryptedConnection: (peer) => !admits(peer),
     },
-    services: { identify: m.identify(), gossip: m.gossipsub(gossipsubSettings()) },
+    services: {
+      identify: m.identify(),
+      gossip: m.gossipsub(gossipsubSettings()),
+      circuits: ({ upgrader }: { upgrader: Upgrader }) => ({ upgrader }),
+    },
   });
+}
+
+/**
+ * Makes a relayed byte stream a connection like any other, with noise from end to end.
+ *
+ * @param peer The expected peer id if this node dials.
+ */
+export async function upgradeCircuit(
+  node: Libp2pNode,
+  circuit: Duplex,
+  signal: AbortSignal,
+  peer?: string,
+): Promise<void> {
+  const { multiaddr } = await modules();
+  const { CircuitConnection } = await import('./circuit-connection.js');
+  const { upgrader } = node.services.circuits;
+  const connection = new CircuitConnection(circuit, {
+    remoteAddr: multiaddr(peer === undefined ? '/p2p-circuit' : `/p2p-circuit/p2p/${peer}`),
+    direction: peer === undefined ? 'inbound' : 'outbound',
+    log: node.logger.forComponent('circuit'),
+  });
+  try {
+    if (peer === undefined) await upgrader.upgradeInbound(connection, { signal });
+    else await upgrader.upgradeOutbound(connection, { signal });
+  } catch (error) {
+    circuit.destroy();
+    throw error;
+  }
 }
 
 /** @throws SwarmError SWARM_PORT_TAKEN */

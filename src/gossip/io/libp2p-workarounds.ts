@@ -1,6 +1,7 @@
 // Workarounds for libp2p. Import this module statically and libp2p dynamically, so that the polyfill is
 // installed first.
-import type { StreamMuxerFactory } from '@libp2p/interface';
+import type { Server, Socket } from 'node:net';
+import type { Connection, StreamMuxerFactory, Transport } from '@libp2p/interface';
 
 interface Resolvers<T> {
   readonly promise: Promise<T>;
@@ -74,4 +75,27 @@ function guardMuxer(muxer: GuardedMuxer): void {
     };
     return stream;
   };
+}
+
+/** Passes each listening server of the TCP transport, a private field (@libp2p/tcp 11.0.28), to `onListening`. */
+export function withServers<Components>(
+  tcp: (components: Components) => Transport,
+  onListening: (server: Server) => void,
+): (components: Components) => Transport {
+  return (components) => {
+    const transport = tcp(components);
+    const createListener = transport.createListener.bind(transport);
+    transport.createListener = (options) => {
+      const listener = createListener(options);
+      const { server } = listener as unknown as { readonly server: Server };
+      server.on('listening', () => onListening(server));
+      return listener;
+    };
+    return transport;
+  };
+}
+
+/** The TCP socket, from private fields (libp2p 3.3.11); `undefined` for a relayed connection. */
+export function socketOf(connection: Connection): Socket | undefined {
+  return (connection as unknown as { readonly maConn: { readonly socket?: Socket } }).maConn.socket;
 }

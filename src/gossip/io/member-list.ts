@@ -19,6 +19,8 @@ export interface Member {
   readonly incarnation: number;
   /** Smoothed round trip in milliseconds; absent before the first ack. */
   readonly rttMs?: number;
+  /** UDP does not reach it at its address, because of NAT or a firewall: gossip takes a detour. */
+  readonly isIndirect?: boolean;
 }
 
 export interface MemberChange {
@@ -28,6 +30,7 @@ export interface MemberChange {
    * changed, or for this member itself, the incarnation.
    */
   readonly from: MemberStatus | undefined;
+  readonly previousAddress: string | undefined;
   /** Removed from the list, a day after the member died or left. */
   readonly forgotten: boolean;
 }
@@ -42,6 +45,7 @@ export class MemberList {
   readonly #bindAddress: string;
   #expected: ReadonlyMap<string, ExpectedMember> = new Map();
   #restarting: ReadonlySet<string> = new Set();
+  #indirect: ReadonlySet<string> = new Set();
   /** Applied together with their effect on restarts, so that a restarting member never appears dead. */
   #pending: readonly Change[] = [];
 
@@ -54,7 +58,9 @@ export class MemberList {
   }
 
   all(): Member[] {
-    return [...this.#members.values()];
+    return [...this.#members.values()].map((member) =>
+      this.#indirect.has(member.id) ? { ...member, isIndirect: true } : member,
+    );
   }
 
   countByState(): Record<MemberState, number> {
@@ -76,6 +82,11 @@ export class MemberList {
   onChanges(changes: readonly Change[]): void {
     this.#pending = changes;
     this.#restarts.input({ kind: 'changes', changes });
+  }
+
+  onIndirect(members: ReadonlySet<string>): void {
+    this.#indirect = members;
+    this.#restarts.input({ kind: 'indirect', members });
   }
 
   onRoundTrips(roundTrips: readonly RoundTrip[]): void {
@@ -125,9 +136,9 @@ export class MemberList {
   }
 
   #put(member: Member, forgotten: boolean): void {
-    const from = this.#members.get(member.id)?.state;
+    const { state: from, address: previousAddress } = this.#members.get(member.id) ?? {};
     if (forgotten) this.#members.delete(member.id);
     else this.#members.set(member.id, member);
-    for (const listener of this.#listeners) listener({ member, from, forgotten });
+    for (const listener of this.#listeners) listener({ member, from, previousAddress, forgotten });
   }
 }

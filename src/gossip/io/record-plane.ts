@@ -11,7 +11,6 @@ import {
   type RecordMember,
   type RecordReady,
 } from '../core/record-core.js';
-import type { DialTarget } from '../core/record-dialer.js';
 import type { GossipRecord } from '../core/record-table.js';
 import {
   type Delta,
@@ -24,16 +23,19 @@ import {
   VALUE_BYTES_MAX,
 } from '../wire/record-delta.js';
 import type { ExchangeDrop } from '../wire/record-exchange.js';
+import { Connections, type Hub } from './connections.js';
+import { DatagramStreams } from './datagram-streams.js';
 import { ExchangeStream } from './exchange-stream.js';
 import {
   createNode,
-  dialAddress,
   type Libp2pNode,
   listenPort,
   peerIdOf,
   startNode,
+  upgradeCircuit,
 } from './libp2p-node.js';
-import { TUNNEL_PROTOCOL, TUNNELS_PER_MEMBER_MAX, Tunnels, unreachableMember } from './tunnel.js';
+import { Relay } from './relay.js';
+import { REQUEST_TUNNEL, Tunnels } from './tunnel.js';
 
 export type { RecordMember } from '../core/record-core.js';
 export type { GossipRecord } from '../core/record-table.js';
@@ -43,7 +45,6 @@ const EXCHANGE_PROTOCOL = '/shoal/ae/1';
 const TOPIC_PREFIX = '/shoal/n/';
 /** Concurrent exchange streams per peer and direction, including those being closed. */
 const EXCHANGE_STREAMS_MAX = 8;
-const DIAL_MS_MAX = 5_000;
 const OPEN_MS_MAX = 5_000;
 /** Up to this many subscribers receive own deltas directly instead of through the mesh. */
 const FLOOD_PEERS_MAX = 8;
@@ -57,6 +58,12 @@ export interface RecordPlaneConfig {
   /** TCP port; 0 selects a free one. */
   readonly port: number;
   readonly log: Logger;
+  /** The first connection to a member opened, or the last one closed. */
+  readonly onConnection?: (member: string, isOpen: boolean) => void;
+  /** A member does not answer at its address. */
+  readonly onUnreachable?: (member: string) => void;
+  /** A SWIM datagram arrived by stream. */
+  readonly onDatagram?: (datagram: Uint8Array) => void;
 }
 
 /** The last write of an owner. Each start of its agent begins a higher epoch. */
@@ -112,14 +119,7 @@ export interface RecordPlaneStats {
   readonly tunnels: number;
 }
 
-type ShellCounter =
-  | DeltaDrop
-  | ExchangeDrop
-  | 'gossip_topic_mismatch'
-  | 'stranger_refused'
-  | 'dials'
-  | 'dial_failed'
-  | 'publish_failed';
+type ShellCounter = DeltaDrop | ExchangeDrop | 'gossip_topic_mismatch' | 'publish_failed';
 
 /**
  * Runs {@link RecordCore} on libp2p over TCP: gossipsub carries deltas, and streams of the protocol
@@ -136,17 +136,10 @@ export class RecordPlane {
   readonly #listeners = new Set<(topic: string, owners: readonly string[]) => void>();
   readonly #counters = new Map<ShellCounter, number>();
   readonly #closing = new AbortController();
-  readonly #admitted: Admitted;
-  /** Member ids as reported to the core: a peer may get another member id while it is connected. */
-  readonly #connected = new Map<string, string>();
-  readonly #dialing = new Map<string, AbortController>();
-  /** Active dials by member. */
-  readonly #dials = new Map<string, Promise<void>>();
-  #targets: ReadonlyMap<string, DialTarget> = new Map();
-  readonly tunnels = new Tunnels({
-    connect: (member, signal) => this.#connect(member, signal),
-    pin: (member, isPinned) => this.#driver.input({ kind: 'pinned', member, isPinned }),
-  });
+  readonly #connections: Connections;
+  readonly #relay: Relay;
+  readonly tunnels: Tunnels;
+  readonly datagrams: DatagramStreams;
   #inboundExchanges = 0;
   #port = 0;
 
@@ -168,11 +161,23 @@ export class RecordPlane {
     sync: (member) => this.#driver.input({ kind: 'sync', member }),
   };
 
-  private constructor(config: RecordPlaneConfig, node: Libp2pNode, admitted: Admitted) {
+  private constructor(config: RecordPlaneConfig, node: Libp2pNode) {
     this.#self = config.self;
     this.#log = config.log;
     this.#node = node;
-    this.#admitted = admitted;
+    this.#connections = new Connections(node, {
+      ...config,
+      input: (input) => this.#driver.input(input),
+      openCircuit: (...request) => this.#relay.open(...request),
+    });
+    const { signal } = this.#closing;
+    this.#relay = new Relay(this.#connections, signal, (circuit) =>
+      upgradeCircuit(node, circuit, signal),
+    );
+    this.tunnels = new Tunnels(REQUEST_TUNNEL, this.#connections);
+    this.datagrams = new DatagramStreams(this.#connections, signal, (datagram) =>
+      config.onDatagram?.(datagram),
+    );
     this.peerId = node.peerId.toString();
     this.#core = new RecordCore({
       self: config.self,
@@ -185,11 +190,15 @@ export class RecordPlane {
 
   /** @throws SwarmError SWARM_PORT_TAKEN */
   static async open(config: RecordPlaneConfig): Promise<RecordPlane> {
-    const admitted = new Admitted();
     const { seed, bindAddress, port } = config;
-    const admits = (peer: PeerId) => admitted.admits(peer.toString());
-    const node = await createNode({ seed, bindAddress, port, admits });
-    const plane = new RecordPlane(config, node, admitted);
+    const node: Libp2pNode = await createNode({
+      seed,
+      bindAddress,
+      port,
+      admits: (peer): boolean => plane.#connections.admits(peer),
+      onInbound: (peer): void => plane.#connections.closeStale(peer),
+    });
+    const plane = new RecordPlane(config, node);
     await plane.#start(port);
     return plane;
   }
@@ -203,20 +212,24 @@ export class RecordPlane {
    * their records removed.
    */
   setAdmitted(members: ReadonlyMap<string, string>): void {
-    this.#admitted.set(members);
+    this.#connections.setAdmitted(members);
     this.#driver.input({ kind: 'admitted', ids: new Set([...members.keys(), this.#self]) });
-    for (const connection of this.#node.getConnections()) {
-      const peer = connection.remotePeer.toString();
-      const renamed = this.#connected.get(peer) !== this.#admitted.memberOf(peer);
-      if (renamed) connection.abort(new Error('peer is not a member'));
-    }
+  }
+
+  /** Sets the members that all others stay connected to, and that relay between them. May include this one. */
+  setHubs(hubs: readonly Hub[]): void {
+    this.#connections.setHubs(hubs);
+    this.#driver.input({ kind: 'hubs', hubs });
+  }
+
+  /** Replaces all connections, after the address of this host has changed. */
+  reconnect(): void {
+    this.#connections.abortAll();
   }
 
   /** Sets the members to connect to. Records of dead and left members are suspended. */
   setMembers(members: readonly RecordMember[]): void {
-    const isReachable = ({ id, state }: RecordMember) =>
-      id !== this.#self && (state === 'alive' || state === 'suspect');
-    this.#targets = new Map(members.filter(isReachable).map((member) => [member.id, member]));
+    this.#connections.setMembers(members);
     this.#driver.input({ kind: 'members', members });
   }
 
@@ -224,8 +237,8 @@ export class RecordPlane {
     const counters: Record<string, number> = {};
     for (const [name, count] of this.#core.counters) counters[name] = count;
     for (const [name, count] of this.#counters) counters[name] = count;
-    counters['stranger_refused'] = this.#admitted.refusedCount;
-    const { size: connections } = this.#connected;
+    Object.assign(counters, this.#connections.counters, this.#relay.counters);
+    const { count: connections } = this.#connections;
     const { count: tunnels } = this.tunnels;
     return { counters, connections, tunnels, ...this.#core.table.counts() };
   }
@@ -237,27 +250,25 @@ export class RecordPlane {
     for (const stream of this.#streams.values()) stream.abort();
     this.#streams.clear();
     this.#listeners.clear();
-    // Abort: a graceful close would wait half a second for each unreachable peer.
-    for (const connection of this.#node.getConnections())
-      connection.abort(new Error('node is closing'));
+    this.#connections.close();
     await this.#node.stop();
   }
 
   async #start(port: number): Promise<void> {
     const node = this.#node;
-    node.addEventListener('peer:connect', ({ detail }) => this.#onPeerConnected(detail));
-    node.addEventListener('peer:disconnect', ({ detail }) => this.#onPeerDisconnected(detail));
     await node.handle(
       EXCHANGE_PROTOCOL,
       (stream, connection) => this.#onInbound(stream, connection),
       { maxInboundStreams: EXCHANGE_STREAMS_MAX, maxOutboundStreams: EXCHANGE_STREAMS_MAX },
     );
-    await node.handle(
-      TUNNEL_PROTOCOL,
-      (stream, { remotePeer }) =>
-        this.tunnels.accept(stream, this.#admitted.memberOf(remotePeer.toString())),
-      { maxInboundStreams: TUNNELS_PER_MEMBER_MAX, maxOutboundStreams: TUNNELS_PER_MEMBER_MAX },
-    );
+    for (const tunnels of [this.tunnels, this.datagrams.tunnels, ...this.#relay.tunnels]) {
+      const { protocol, perMemberMax } = tunnels.kind;
+      await node.handle(
+        protocol,
+        (stream, { remotePeer }) => tunnels.accept(stream, this.#connections.memberOf(remotePeer)),
+        { maxInboundStreams: perMemberMax, maxOutboundStreams: perMemberMax },
+      );
+    }
     await startNode(node, port);
     this.#port = listenPort(node);
     this.#driver.start();
@@ -296,8 +307,8 @@ export class RecordPlane {
   #perform(ready: RecordReady): void {
     for (const topic of ready.subscribe) this.#subscribeGossip(topic);
     for (const topic of ready.unsubscribe) this.#unsubscribeGossip(topic);
-    for (const member of ready.disconnects) this.#disconnect(member);
-    for (const target of ready.dials) void this.#startDial(target);
+    for (const member of ready.disconnects) this.#connections.disconnect(member);
+    for (const target of ready.dials) this.#connections.dial(target);
     for (const delta of ready.gossip) this.#background(this.#gossip(delta));
     for (const { exchange, member } of ready.opens) this.#background(this.#open(exchange, member));
     for (const { exchange, message } of ready.messages) this.#streams.get(exchange)?.send(message);
@@ -362,98 +373,10 @@ export class RecordPlane {
     this.#driver.input({ kind: 'undelivered', topic: delta.topic });
   }
 
-  #startDial(target: DialTarget): Promise<void> {
-    const dial = this.#dial(target).finally(() => {
-      if (this.#dials.get(target.id) === dial) this.#dials.delete(target.id);
-    });
-    this.#dials.set(target.id, dial);
-    this.#background(dial);
-    return dial;
-  }
-
-  /**
-   * Returns an open connection. Tunnels may also dial members that the record dialer does not need.
-   */
-  async #connect(member: string, signal: AbortSignal): Promise<Connection> {
-    const peer = this.#admitted.peerOf(member) ?? '';
-    const target = this.#targets.get(member);
-    if (target !== undefined && this.#connectionsOf(peer).length === 0) {
-      await raced(this.#dials.get(member) ?? this.#startDial(target), signal);
-    }
-    const connection = this.#connectionsOf(peer)[0];
-    if (connection === undefined) throw unreachableMember(member);
-    return connection;
-  }
-
-  async #dial({ id, address, port }: DialTarget): Promise<void> {
-    const peer = this.#admitted.peerOf(id);
-    const abort = new AbortController();
-    this.#dialing.set(id, abort);
-    try {
-      if (peer === undefined) return;
-      this.#count('dials');
-      const signal = AbortSignal.any([
-        this.#closing.signal,
-        abort.signal,
-        AbortSignal.timeout(DIAL_MS_MAX),
-      ]);
-      const connection = await this.#node.dial(await dialAddress(address, port, peer), { signal });
-      if (connection.status === 'open') this.#onPeerConnected(connection.remotePeer);
-    } catch (error) {
-      this.#count('dial_failed');
-      this.#log.debug({ error, member: id, address, port }, 'dial failed');
-    } finally {
-      this.#dialing.delete(id);
-      // Required for every dial that ends without a connection: the core waits for this input.
-      if (peer === undefined || !this.#connected.has(peer)) {
-        this.#driver.input({ kind: 'disconnected', member: id });
-      }
-    }
-  }
-
-  #disconnect(member: string): void {
-    this.#dialing.get(member)?.abort();
-    for (const [peer, id] of this.#connected) {
-      if (id !== member) continue;
-      for (const connection of this.#connectionsOf(peer)) {
-        connection.abort(new Error('connection not needed'));
-      }
-    }
-  }
-
-  #onPeerConnected(peerId: PeerId): void {
-    const peer = peerId.toString();
-    const member = this.#admitted.memberOf(peer);
-    const connections = this.#connectionsOf(peer);
-    if (member === undefined) {
-      for (const connection of connections) connection.abort(new Error('peer is not a member'));
-      return;
-    }
-    if (this.#connected.has(peer)) return;
-    this.#connected.set(peer, member);
-    const outbound = connections.some(({ direction }) => direction === 'outbound');
-    this.#driver.input({ kind: 'connected', member, outbound });
-  }
-
-  #onPeerDisconnected(peerId: PeerId): void {
-    const peer = peerId.toString();
-    const member = this.#connected.get(peer);
-    if (member === undefined) return;
-    this.#connected.delete(peer);
-    this.#driver.input({ kind: 'disconnected', member });
-  }
-
-  #connectionsOf(peer: string): Connection[] {
-    return this.#node
-      .getConnections()
-      .filter(({ remotePeer, status }) => remotePeer.toString() === peer && status === 'open');
-  }
-
   async #open(exchange: number, member: string): Promise<void> {
     const stream = this.#newStream(exchange);
     try {
-      const peer = this.#admitted.peerOf(member) ?? '';
-      const connection = this.#connectionsOf(peer)[0];
+      const [connection] = this.#connections.to(member);
       if (connection === undefined) throw new Error('not connected');
       const signal = AbortSignal.any([this.#closing.signal, AbortSignal.timeout(OPEN_MS_MAX)]);
       const options = { signal, maxOutboundStreams: EXCHANGE_STREAMS_MAX };
@@ -465,7 +388,7 @@ export class RecordPlane {
   }
 
   #onInbound(stream: Stream, connection: Connection): void {
-    const member = this.#admitted.memberOf(connection.remotePeer.toString());
+    const member = this.#connections.memberOf(connection.remotePeer);
     if (member === undefined || this.#closing.signal.aborted) {
       stream.abort(new Error('peer is not a member'));
       return;
@@ -492,21 +415,6 @@ export class RecordPlane {
   }
 }
 
-/** Stops waiting when `signal` aborts; the work continues. @throws The abort reason. */
-async function raced(work: Promise<void>, signal: AbortSignal): Promise<void> {
-  signal.throwIfAborted();
-  let abort = () => {};
-  const aborted = new Promise<never>((_, reject) => {
-    abort = () => reject(signal.reason);
-  });
-  signal.addEventListener('abort', abort);
-  try {
-    await Promise.race([work, aborted]);
-  } finally {
-    signal.removeEventListener('abort', abort);
-  }
-}
-
 interface FloodPublisher {
   getSubscribers(topic: string): readonly PeerId[];
   publish(
@@ -514,32 +422,6 @@ interface FloodPublisher {
     data: Uint8Array,
     options?: { readonly floodPublish: boolean },
   ): Promise<PublishResult>;
-}
-
-/** Peer ids of the admitted members, in both directions. */
-class Admitted {
-  refusedCount = 0;
-  #peers: ReadonlyMap<string, string> = new Map();
-  #members: ReadonlyMap<string, string> = new Map();
-
-  set(members: ReadonlyMap<string, string>): void {
-    this.#peers = new Map(members);
-    this.#members = new Map([...members].map(([member, peer]) => [peer, member]));
-  }
-
-  memberOf(peer: string): string | undefined {
-    return this.#members.get(peer);
-  }
-
-  peerOf(member: string): string | undefined {
-    return this.#peers.get(member);
-  }
-
-  admits(peer: string): boolean {
-    if (this.#members.has(peer)) return true;
-    this.refusedCount += 1;
-    return false;
-  }
 }
 
 function invalid(what: string, bytesMax: number): SwarmError {

@@ -17,6 +17,7 @@ import {
 } from '../core/membership.js';
 import type { Connect, Send } from '../core/outbox.js';
 import type { RoundTrip } from '../core/probe.js';
+import { streamRoute } from '../core/reachability.js';
 import type { Endpoint } from '../wire/endpoint.js';
 import { decodePacket, encodePacket, type PacketDrop } from '../wire/packet.js';
 import type { MemberId } from '../wire/update.js';
@@ -42,7 +43,12 @@ export interface SwimNodeConfig {
 export interface SwimEvents {
   onChanges(changes: readonly Change[]): void;
   onRoundTrips(roundTrips: readonly RoundTrip[]): void;
+  onIndirect(members: ReadonlySet<string>): void;
+  sendByStream(member: MemberId, datagram: Uint8Array): void;
 }
+
+/** The inputs that do not come from the socket or a timer. */
+export type SwimCommand = Exclude<SwimInput, { kind: 'timeout' | 'packet' | 'connect' | 'leave' }>;
 
 export type DropReason =
   | PacketDrop
@@ -86,6 +92,7 @@ export class SwimNode {
   readonly #guard = new FloodGuard(FLOOD_LIMITS);
   readonly #core: Membership;
   readonly #driver: CoreDriver<SwimInput, SwimReady>;
+  #indirect: ReadonlySet<string>;
   #tcpProbes = 0;
   #hasLeft: (() => void) | undefined;
   #isClosed = false;
@@ -141,6 +148,7 @@ export class SwimNode {
     const identity = { id: config.self, endpoint: config.advertise };
     const prng = new Prng(randomBytes(6).readUIntBE(0, 6));
     this.#core = new Membership(swim, identity, swim.packetBytesMax - ENCRYPTION_BYTES, prng);
+    this.#indirect = this.#core.takeReady().indirect;
     this.#driver = new CoreDriver(this.#core, (ready) => this.#perform(ready));
     socket.on('message', (datagram, remote) => this.#onDatagram(datagram, remote));
     // Errors of `send` go to its callback; other socket errors need no action.
@@ -150,12 +158,12 @@ export class SwimNode {
     this.#driver.start();
   }
 
-  join(seeds: readonly Endpoint[]): void {
-    this.#driver.input({ kind: 'join', seeds });
+  input(command: SwimCommand): void {
+    this.#driver.input(command);
   }
 
-  check(member: MemberId): void {
-    this.#driver.input({ kind: 'check', member });
+  receiveFromStream(datagram: Uint8Array): void {
+    this.#onDatagram(Buffer.from(datagram));
   }
 
   setKeys(keys: readonly GossipKey[]): void {
@@ -189,7 +197,8 @@ export class SwimNode {
     await closed;
   }
 
-  #onDatagram(datagram: Buffer, remote: RemoteInfo): void {
+  /** @param remote Absent for a datagram from a stream. */
+  #onDatagram(datagram: Buffer, remote?: RemoteInfo): void {
     if (this.#isClosed) return;
     this.#counts.packetsReceived += 1;
     this.#counts.bytesReceived += datagram.length;
@@ -203,7 +212,7 @@ export class SwimNode {
       return;
     }
     const arrivedMs = nowMs();
-    const sender = `${remote.address} ${remote.port}`;
+    const sender = remote === undefined ? 'stream' : `${remote.address} ${remote.port}`;
     if (!this.#guard.allows(sender, arrivedMs)) {
       this.#drop('source_throttled');
       return;
@@ -222,8 +231,10 @@ export class SwimNode {
       return;
     }
     this.#counts.messagesUnknown += decoded.messagesUnknown;
-    const address = canonicalAddress(remote.address) ?? remote.address;
-    const source = { address, port: remote.port };
+    const source =
+      remote === undefined
+        ? streamRoute(decoded.packet.from)
+        : { address: canonicalAddress(remote.address) ?? remote.address, port: remote.port };
     this.#driver.input({ kind: 'packet', source, packet: decoded.packet });
   }
 
@@ -233,6 +244,8 @@ export class SwimNode {
 
   #perform(ready: SwimReady): void {
     if (ready.changes.length > 0) this.#events.onChanges(ready.changes);
+    if (ready.indirect !== this.#indirect) this.#events.onIndirect(ready.indirect);
+    this.#indirect = ready.indirect;
     for (const send of ready.sends) this.#send(send);
     for (const connect of ready.connects) this.#connect(connect);
     if (ready.roundTrips.length > 0) this.#events.onRoundTrips(ready.roundTrips);
@@ -245,6 +258,10 @@ export class SwimNode {
     const datagram = this.#cipher.encrypt(encodePacket(packet));
     this.#counts.packetsSent += 1;
     this.#counts.bytesSent += datagram.length;
+    if (to.stream !== undefined) {
+      this.#events.sendByStream(to.stream, datagram);
+      return;
+    }
     const isMapped = this.#socket.address().family === 'IPv6' && isIP(to.address) === 4;
     this.#socket.send(
       datagram,

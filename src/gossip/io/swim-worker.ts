@@ -1,16 +1,20 @@
 import { parentPort, workerData } from 'node:worker_threads';
-import { assert, unreachable } from '../../base/assert.js';
+import { assert } from '../../base/assert.js';
 import type { Change } from '../core/membership.js';
 import type { RoundTrip } from '../core/probe.js';
-import type { Endpoint } from '../wire/endpoint.js';
 import type { MemberId } from '../wire/update.js';
 import type { GossipKey } from './packet-cipher.js';
-import { SwimNode, type SwimNodeConfig, type SwimNodeStats } from './swim-node.js';
+import {
+  type SwimCommand,
+  SwimNode,
+  type SwimNodeConfig,
+  type SwimNodeStats,
+} from './swim-node.js';
 
 /** Messages to the worker. */
 export type ToSwimWorker =
-  | { readonly kind: 'join'; readonly seeds: readonly Endpoint[] }
-  | { readonly kind: 'check'; readonly member: MemberId }
+  | SwimCommand
+  | { readonly kind: 'datagram'; readonly datagram: Uint8Array }
   | { readonly kind: 'keys'; readonly keys: readonly GossipKey[] }
   | { readonly kind: 'leave'; readonly isRestart: boolean };
 
@@ -20,6 +24,8 @@ export type FromSwimWorker =
   | { readonly kind: 'failed'; readonly code: unknown; readonly text: string }
   | { readonly kind: 'changes'; readonly changes: readonly Change[] }
   | { readonly kind: 'roundTrips'; readonly roundTrips: readonly RoundTrip[] }
+  | { readonly kind: 'indirect'; readonly members: ReadonlySet<string> }
+  | { readonly kind: 'datagram'; readonly member: MemberId; readonly datagram: Uint8Array }
   | { readonly kind: 'stats'; readonly stats: SwimNodeStats }
   | { readonly kind: 'left' };
 
@@ -35,6 +41,10 @@ const post = (message: FromSwimWorker): void => port.postMessage(message);
 async function run(): Promise<void> {
   const shell = await SwimNode.open(workerData as SwimNodeConfig, {
     onChanges: (changes) => post({ kind: 'changes', changes }),
+    onIndirect: (members) => post({ kind: 'indirect', members }),
+    // A copy, or the whole buffer pool would be cloned.
+    sendByStream: (member, bytes) =>
+      post({ kind: 'datagram', member, datagram: new Uint8Array(bytes) }),
     onRoundTrips: (measured) => {
       for (const roundTrip of measured) roundTrips.set(roundTrip.member, roundTrip);
     },
@@ -49,16 +59,14 @@ async function run(): Promise<void> {
 
   port?.on('message', (message: ToSwimWorker) => {
     switch (message.kind) {
-      case 'join':
-        return shell.join(message.seeds);
-      case 'check':
-        return shell.check(message.member);
+      case 'datagram':
+        return shell.receiveFromStream(message.datagram);
       case 'keys':
         return shell.setKeys(message.keys);
       case 'leave':
         return void shell.leave(message.isRestart).then(() => post({ kind: 'left' }));
       default:
-        return unreachable(message);
+        return shell.input(message);
     }
   });
 }

@@ -1,10 +1,8 @@
 import { Worker } from 'node:worker_threads';
 import { portHolder } from '../../base/io/port-holder.js';
 import { SwarmError } from '../../base/swarm-error.js';
-import type { Endpoint } from '../wire/endpoint.js';
-import type { MemberId } from '../wire/update.js';
 import type { GossipKey } from './packet-cipher.js';
-import type { SwimEvents, SwimNodeConfig, SwimNodeStats } from './swim-node.js';
+import type { SwimCommand, SwimEvents, SwimNodeConfig, SwimNodeStats } from './swim-node.js';
 import type { FromSwimWorker, ToSwimWorker } from './swim-worker.js';
 
 /** Limit for starting the worker, which loads only a few small modules. */
@@ -48,12 +46,12 @@ export class Swim {
     });
   }
 
-  join(seeds: readonly Endpoint[]): void {
-    this.#post({ kind: 'join', seeds });
+  input(command: SwimCommand): void {
+    this.#post(command);
   }
 
-  check(member: MemberId): void {
-    this.#post({ kind: 'check', member });
+  receiveFromStream(datagram: Uint8Array): void {
+    this.#post({ kind: 'datagram', datagram: new Uint8Array(datagram) });
   }
 
   setKeys(keys: readonly GossipKey[]): void {
@@ -86,6 +84,9 @@ export class Swim {
     if (this.#isClosed) return;
     if (message.kind === 'changes') this.#events.onChanges(message.changes);
     else if (message.kind === 'roundTrips') this.#events.onRoundTrips(message.roundTrips);
+    else if (message.kind === 'indirect') this.#events.onIndirect(message.members);
+    else if (message.kind === 'datagram')
+      this.#events.sendByStream(message.member, message.datagram);
     else if (message.kind === 'stats') this.#stats = message.stats;
     else if (message.kind === 'left') this.#hasLeft?.();
   }

@@ -2,12 +2,21 @@ import { Duplex } from 'node:stream';
 import type { Connection, Stream } from '@libp2p/interface';
 import { SwarmError } from '../../base/swarm-error.js';
 
-/** Byte streams between two members, for requests between their agents. */
-export const TUNNEL_PROTOCOL = '/shoal/tunnel/1';
-/** Concurrent tunnels per member and direction. */
+export interface TunnelKind {
+  readonly protocol: string;
+  /** Concurrent tunnels per member and direction. */
+  readonly perMemberMax: number;
+  /** Absent: a tunnel may last as long as its connection. */
+  readonly idleMsMax?: number;
+}
+
 export const TUNNELS_PER_MEMBER_MAX = 64;
-/** Closes leaked tunnels. Long enough for an interactive shell left open. */
-const TUNNEL_IDLE_MS_MAX = 4 * 3_600_000;
+/** Requests between agents. The idle time is long enough for an interactive shell left open. */
+export const REQUEST_TUNNEL: TunnelKind = {
+  protocol: '/shoal/tunnel/1',
+  perMemberMax: TUNNELS_PER_MEMBER_MAX,
+  idleMsMax: 4 * 3_600_000,
+};
 /** Limit for dialing the member and opening the stream. */
 const TUNNEL_OPEN_MS_MAX = 10_000;
 /**
@@ -24,8 +33,8 @@ interface Windowed {
 export interface TunnelConnections {
   /** Returns an open connection, dialing the member if necessary. */
   connect(member: string, signal: AbortSignal): Promise<Connection>;
-  /** While pinned, connections to the member stay open even if no ring needs them. */
-  pin(member: string, isPinned: boolean): void;
+  /** Keeps connections to the member open even if no ring needs them. @returns Ends that. */
+  pin?(member: string): () => void;
 }
 
 /** Called with each tunnel from another member. `from` is authenticated. */
@@ -33,15 +42,17 @@ export type TunnelHandler = (tunnel: Duplex, from: string) => void;
 
 type Direction = 'inbound' | 'outbound';
 
-/** Tunnels of this node in both directions. */
+/** Byte streams of one kind between this member and others, in both directions. */
 export class Tunnels {
+  readonly kind: TunnelKind;
   readonly #connections: TunnelConnections;
   /** Open tunnels by direction and member. */
   readonly #open = { inbound: new Map<string, number>(), outbound: new Map<string, number>() };
   readonly #closing = new AbortController();
   #handler: TunnelHandler | undefined;
 
-  constructor(connections: TunnelConnections) {
+  constructor(kind: TunnelKind, connections: TunnelConnections) {
+    this.kind = kind;
     this.#connections = connections;
   }
 
@@ -71,9 +82,9 @@ export class Tunnels {
       const limit = AbortSignal.timeout(TUNNEL_OPEN_MS_MAX);
       const ending = AbortSignal.any([signal, limit, this.#closing.signal]);
       const connection = await this.#connections.connect(member, ending);
-      const stream = await connection.newStream(TUNNEL_PROTOCOL, {
+      const stream = await connection.newStream(this.kind.protocol, {
         signal: ending,
-        maxOutboundStreams: TUNNELS_PER_MEMBER_MAX,
+        maxOutboundStreams: this.kind.perMemberMax,
       });
       return this.#wrap(stream, release);
     } catch (error) {
@@ -102,7 +113,7 @@ export class Tunnels {
   }
 
   #wrap(stream: Stream, release: () => void): Duplex {
-    const tunnel = new TunnelDuplex(stream);
+    const tunnel = new TunnelDuplex(stream, this.kind.idleMsMax);
     tunnel.once('close', release);
     // Without a listener, an error before or after use would end the process.
     tunnel.on('error', () => undefined);
@@ -113,9 +124,9 @@ export class Tunnels {
   #reserve(direction: Direction, member: string): (() => void) | undefined {
     const counts = this.#open[direction];
     const count = counts.get(member) ?? 0;
-    if (count >= TUNNELS_PER_MEMBER_MAX || this.#closing.signal.aborted) return undefined;
+    if (count >= this.kind.perMemberMax || this.#closing.signal.aborted) return undefined;
     counts.set(member, count + 1);
-    this.#connections.pin(member, true);
+    const unpin = this.#connections.pin?.(member);
     let isOpen = true;
     return () => {
       if (!isOpen) return;
@@ -123,8 +134,7 @@ export class Tunnels {
       const left = (counts.get(member) ?? 1) - 1;
       if (left > 0) counts.set(member, left);
       else counts.delete(member);
-      const isPinned = this.#open.inbound.has(member) || this.#open.outbound.has(member);
-      if (!isPinned) this.#connections.pin(member, false);
+      unpin?.();
     };
   }
 }
@@ -143,21 +153,21 @@ export function unreachableMember(member: string, cause?: unknown): SwarmError {
  */
 class TunnelDuplex extends Duplex {
   readonly #stream: Stream;
-  readonly #idle: NodeJS.Timeout;
+  readonly #idle: NodeJS.Timeout | undefined;
   #hasEnded = false;
   #isPaused = false;
   #isResuming = false;
   #waiting: (() => void) | undefined;
 
-  constructor(stream: Stream) {
+  constructor(stream: Stream, idleMsMax: number | undefined) {
     super({ allowHalfOpen: true });
     this.#stream = stream;
     (stream as Windowed).maxStreamWindowSize = WINDOW_BYTES_MAX;
-    this.#idle = setTimeout(
-      () => this.destroy(new Error('tunnel idle for too long')),
-      TUNNEL_IDLE_MS_MAX,
-    );
-    this.#idle.unref();
+    if (idleMsMax !== undefined)
+      this.#idle = setTimeout(
+        () => this.destroy(new Error('tunnel idle for too long')),
+        idleMsMax,
+      ).unref();
     stream.addEventListener('message', ({ data }) => this.#onData(data.subarray()));
     stream.addEventListener('remoteCloseWrite', () => {
       this.#hasEnded = true;
@@ -186,7 +196,7 @@ class TunnelDuplex extends Duplex {
   }
 
   override _write(chunk: Buffer, _encoding: string, done: (error?: Error) => void): void {
-    this.#idle.refresh();
+    this.#idle?.refresh();
     try {
       this.#stream.send(chunk);
     } catch (error) {
@@ -209,7 +219,7 @@ class TunnelDuplex extends Duplex {
   }
 
   #onData(bytes: Uint8Array): void {
-    this.#idle.refresh();
+    this.#idle?.refresh();
     if (this.destroyed || this.push(bytes)) return;
     this.#isPaused = true;
     if (!this.#isResuming) this.#pause();

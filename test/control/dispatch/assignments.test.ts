@@ -8,7 +8,6 @@ import {
   changeSince,
   diffOwn,
   diffShared,
-  formatControlAddress,
   fullChange,
   parseControlAddress,
   projectShared,
@@ -28,6 +27,7 @@ import {
 import type { CommandBody } from '../../../src/control/store/core/command.js';
 import { ONLY_ROW } from '../../../src/control/store/core/state.js';
 import { ASSIGNMENTS_BYTES_MAX, encodeFrame } from '../../../src/control/wire/frame.js';
+import { formatControlAddress } from '../../../src/control/wire/model.js';
 import type { AssignedTask } from '../../../src/control/wire/task-model.js';
 import { configId, secretId, serviceId, serviceSpec, taskId } from '../store/core/commands.js';
 import {

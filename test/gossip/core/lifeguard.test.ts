@@ -99,7 +99,7 @@ t.test('the local health score is bounded and scales timeouts', async (t) => {
 });
 
 t.test('profiles override single settings of the LAN profile', async (t) => {
-  t.equal(wanConfig().packetBytesMax, 1_280);
+  t.equal(wanConfig().probeIntervalMs, 5_000);
   t.equal(wanConfig().membersMax, lan.membersMax);
   t.equal(localConfig().probeTimeoutMs, 200);
   t.equal(localConfig().probeIntervalMs, lan.probeIntervalMs);

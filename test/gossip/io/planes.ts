@@ -2,7 +2,11 @@ import { createHash } from 'node:crypto';
 import { setTimeout as delay } from 'node:timers/promises';
 import { inspect } from 'node:util';
 import type { Logger } from '../../../src/base/logger.js';
-import { type RecordMember, RecordPlane } from '../../../src/gossip/io/record-plane.js';
+import {
+  type RecordMember,
+  RecordPlane,
+  type RecordPlaneConfig,
+} from '../../../src/gossip/io/record-plane.js';
 
 const quiet = () => {};
 export const log: Logger = {
@@ -14,8 +18,19 @@ export const log: Logger = {
 
 export const seedOf = (id: string) => createHash('sha256').update(id).digest();
 
-export async function openPlane(id: string, port = 0): Promise<RecordPlane> {
-  return RecordPlane.open({ self: id, seed: seedOf(id), bindAddress: '127.0.0.1', port, log });
+export async function openPlane(
+  id: string,
+  port = 0,
+  more: Partial<RecordPlaneConfig> = {},
+): Promise<RecordPlane> {
+  return RecordPlane.open({
+    self: id,
+    seed: seedOf(id),
+    bindAddress: '127.0.0.1',
+    port,
+    log,
+    ...more,
+  });
 }
 
 /** Record planes on the loopback interface. Tests set their members. */

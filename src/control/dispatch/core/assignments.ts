@@ -118,10 +118,6 @@ export function parseControlAddress(text: string): ControlAddress | undefined {
   return address === undefined || port > 65_535 ? undefined : { address, port };
 }
 
-export function formatControlAddress({ address, port }: ControlAddress): string {
-  return address.includes(':') ? `[${address}]:${port}` : `${address}:${port}`;
-}
-
 /** @param before The previous result; unchanged entries are reused. */
 export function projectShared(
   source: AssignmentsSource,

@@ -1,4 +1,5 @@
 import type { Core } from '../../../base/core.js';
+import { heartbeatMsOf } from '../../../base/link-profile.js';
 import type { NodeId, NodeObject } from '../../../base/swarm-model.js';
 
 /** State of a node according to gossip. `restarting`: its host is up, but its agent is not running. */
@@ -18,7 +19,9 @@ const RETURN_MS = 10_000;
 /** Interval at which a report is repeated until the state shows it. */
 const REPORT_RETRY_MS = 2_000;
 
-export type NodeRow = Pick<NodeObject, 'id' | 'state' | 'session'>;
+export type NodeRow = Pick<NodeObject, 'id' | 'state' | 'session'> & {
+  readonly description?: Pick<NodeObject['description'], 'engineLabels'>;
+};
 
 export type LivenessInput =
   /** All nodes of the current state. Rows are immutable: a changed row is a new object. */
@@ -237,6 +240,9 @@ export class Liveness implements Core<LivenessInput, LivenessReady> {
     if (this.#membership.get(nodeId) !== 'suspect') node.suspectSinceMs = undefined;
     else node.suspectSinceMs ??= nowMs;
     if (this.#membership.get(nodeId) !== 'dead') node.returnedMs = undefined;
+    // After a refutation, a probe that is delayed by packet loss must not close the session.
+    if (local !== undefined && this.#membership.get(nodeId) === 'alive')
+      local.probeDeadlineMs = undefined;
     if (local?.open === true) this.#evaluateSession(nodeId, node, local, nowMs);
     if (local?.open === true) {
       node.lostSinceMs = undefined;
@@ -248,7 +254,7 @@ export class Liveness implements Core<LivenessInput, LivenessReady> {
   #evaluateSession(nodeId: NodeId, node: MonitoredNode, local: LocalSession, nowMs: number): void {
     const { row, suspectSinceMs } = node;
     const { number } = local;
-    const timeoutAtMs = local.receivedMs + MISSED_HEARTBEATS_MAX * this.#heartbeatMs;
+    const timeoutAtMs = local.receivedMs + this.#timeoutMs(row);
     if (numberOf(row) > number) {
       local.open = false;
       this.#closes.push({ nodeId, number, reason: 'moved' });
@@ -299,7 +305,7 @@ export class Liveness implements Core<LivenessInput, LivenessReady> {
     const { local } = node;
     const wasLocal = responsibility === 'own' && local?.number === ifSession;
     node.lostSinceMs ??= wasLocal && !node.wasRestarting ? local.receivedMs : nowMs;
-    const downAtMs = node.lostSinceMs + MISSED_HEARTBEATS_MAX * this.#heartbeatMs;
+    const downAtMs = node.lostSinceMs + this.#timeoutMs(row);
     // Ignore suspicions about sessions of other managers: after a start they may be out of date.
     const suspectSinceMs = local?.number === ifSession ? node.suspectSinceMs : undefined;
     const goneAtMs = (suspectSinceMs ?? Number.POSITIVE_INFINITY) + SUSPECT_MS;
@@ -346,6 +352,10 @@ export class Liveness implements Core<LivenessInput, LivenessReady> {
     }
     const state = this.#membership.get(nodeId);
     return state === 'dead' || state === 'left';
+  }
+
+  #timeoutMs(row: NodeRow | undefined): number {
+    return MISSED_HEARTBEATS_MAX * heartbeatMsOf(row?.description?.engineLabels, this.#heartbeatMs);
   }
 
   #wakeAt(deadlineMs: number): void {

@@ -1,6 +1,7 @@
 import type { Duplex } from 'node:stream';
 import { setTimeout as delay } from 'node:timers/promises';
 import { CoreDriver } from '../../../base/io/driver.js';
+import { heartbeatMsOf } from '../../../base/link-profile.js';
 import type { Logger } from '../../../base/logger.js';
 import type { ServiceObject, TaskObject } from '../../../base/service-model.js';
 import type {
@@ -370,7 +371,8 @@ export class Dispatcher {
   #heartbeatOf(session: AgentSession): Heartbeat {
     const stale = !session.isRegistered || this.#backend.stale?.() === true;
     const time = session.timeIfDue(this.#backend.nowMs?.() ?? Date.now());
-    return { heartbeatMs: this.#shared.cluster.heartbeatMs, stale, ...time };
+    const labels = this.#backend.node(session.nodeId)?.description.engineLabels;
+    return { heartbeatMs: heartbeatMsOf(labels, this.#shared.cluster.heartbeatMs), stale, ...time };
   }
 
   async #onHello(

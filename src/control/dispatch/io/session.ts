@@ -6,7 +6,7 @@ import { SwarmError } from '../../../base/swarm-error.js';
 import type { AttachmentId } from '../../../base/swarm-model.js';
 import { Backoff } from '../../core/backoff.js';
 import { Channel } from '../../io/channel.js';
-import { connectTls } from '../../io/connect.js';
+import { connectTls, describeFailure, NO_ANSWER } from '../../io/connect.js';
 import { ASSIGNMENTS_BYTES_MAX } from '../../wire/frame.js';
 import type {
   AttachRequest,
@@ -57,6 +57,10 @@ const REQUEST_MS_MAX = 10_000;
 const REQUESTS_MAX = 256;
 const MISSED_HEARTBEATS_MAX = 3;
 const DEFAULT_HEARTBEAT_MS = 5_000;
+/** Time for the manager to respond to any message, however long the heartbeat interval is. */
+const RESPONSE_MS_MAX = 30_000;
+/** The longest pause between attempts as a share of the heartbeat interval, which is long on a metered link. */
+const RETRY_SHARE = 0.15;
 
 export interface SessionCredentials {
   readonly keyPem: string;
@@ -160,6 +164,10 @@ export class Session {
   /** The registration may have changed between hello and welcome. */
   #isRegistrationDue = false;
   #timer: NodeJS.Timeout | undefined;
+  #responseTimer: NodeJS.Timeout | undefined;
+  #remoteAddress: string | undefined;
+  #problem = 'connecting';
+  #failedRounds = 0;
   /** Last logged cause of a failed connection. */
   #loggedCause: string | undefined;
 
@@ -190,6 +198,16 @@ export class Session {
   /** The manager of the current session. */
   get remote(): ControlAddress | undefined {
     return this.#isOpen ? this.#remote : undefined;
+  }
+
+  /** IP address of the last manager that was connected; `remote` may be a name. */
+  get remoteAddress(): string | undefined {
+    return this.#remoteAddress;
+  }
+
+  /** Why there is no session. */
+  get problem(): string | undefined {
+    return this.#isOpen ? undefined : this.#problem;
   }
 
   get ended(): SessionEnd | undefined {
@@ -239,6 +257,11 @@ export class Session {
     if (this.#channel === undefined) return;
     this.#isReopening = true;
     this.#channel.destroy();
+  }
+
+  /** Closes a connection to this address, which its manager no longer has. */
+  abandon(address: string): void {
+    if (address === this.#remoteAddress) this.#channel?.destroy();
   }
 
   /** @throws SwarmError a refusal, or `SWARM_NO_MANAGER` after the timeout. */
@@ -332,7 +355,12 @@ export class Session {
       if (this.#leftStale)
         this.#stalePatienceMs = Math.min(STALE_MAX_MS, this.#stalePatienceMs * 2);
       this.#leftStale = false;
-      return this.#retry(this.#backoff.take());
+      this.#failedRounds += 1;
+      const slowMs = Math.min(
+        this.#failedRounds ** 2 * RETRY_FIRST_MS,
+        RETRY_SHARE * this.#heartbeatMs,
+      );
+      return this.#retry(Math.max(this.#backoff.take(), slowMs > RETRY_MAX_MS ? slowMs : 0));
     }
     try {
       const credentials = await this.#config.credentials(remote);
@@ -367,6 +395,7 @@ export class Session {
   /** Logs a cause only when it differs from the previous one. */
   #logFailure(remote: ControlAddress | undefined, error: unknown): void {
     const cause = error instanceof Error ? error.message : String(error);
+    this.#problem = remote === undefined ? cause : describeFailure(remote, error);
     if (cause === this.#loggedCause) return;
     this.#loggedCause = cause;
     this.#config.log.warn({ remote, cause }, 'connection to manager failed: retrying');
@@ -382,6 +411,8 @@ export class Session {
     this.#receivedAtMs = performance.now();
     this.#partial = undefined;
     this.#remote = remote;
+    this.#remoteAddress = socket.remoteAddress;
+    this.#problem = describeFailure(remote, 'the session was closed');
     this.#channel = new Channel(socket, {
       receiveBytesMax: ASSIGNMENTS_BYTES_MAX,
       onMessage: (value) => this.#onMessage(value),
@@ -399,7 +430,7 @@ export class Session {
       // Secrets from an older manager do not say whether they may be saved.
       bare: this.#lacksSecrets || secrets.some(({ storage }) => storage === undefined),
     });
-    this.#timer = setTimeout(() => this.#channel?.destroy(), WELCOME_MS_MAX);
+    this.#timer = setTimeout(() => this.#timeOut(), WELCOME_MS_MAX);
   }
 
   /** Oldest state to accept: the current one, or any after `BEHIND_MS_MAX` without such a manager. */
@@ -409,7 +440,18 @@ export class Session {
     return acceptsAny || this.#tables === undefined ? { era: 0, version: 0 } : this.#tables;
   }
 
+  #timeOut(): void {
+    if (this.#remote !== undefined) this.#problem = describeFailure(this.#remote, NO_ANSWER);
+    this.#channel?.destroy();
+  }
+
+  #clearResponseTimer(): void {
+    clearTimeout(this.#responseTimer);
+    this.#responseTimer = undefined;
+  }
+
   #onClose(): void {
+    this.#clearResponseTimer();
     clearTimeout(this.#timer);
     const wasOpen = this.#isOpen;
     this.#isOpen = false;
@@ -431,9 +473,12 @@ export class Session {
 
   #send(message: AgentMessage): void {
     this.#channel?.send(message);
+    if (this.#heartbeatMs > RESPONSE_MS_MAX && message.kind !== 'registration')
+      this.#responseTimer ??= setTimeout(() => this.#timeOut(), RESPONSE_MS_MAX).unref();
   }
 
   #onMessage(value: unknown): void {
+    this.#clearResponseTimer();
     this.#receivedAtMs = performance.now();
     const message = parseManagerMessage(value, (detail) =>
       this.#config.log.warn(detail, 'unknown value from manager ignored'),
@@ -495,6 +540,7 @@ export class Session {
     this.#openedAtMs = performance.now();
     this.#lastRemote = this.#remote;
     this.#loggedCause = undefined;
+    this.#failedRounds = 0;
     if (!this.#isStale) this.#choice.startRound();
     this.#beat();
     for (const [request, { message }] of this.#pending) this.#send({ request, ...message });
@@ -506,7 +552,11 @@ export class Session {
   /** Sends heartbeats; closes the connection if nothing arrives or the manager has no quorum for too long. */
   #beat(): void {
     const idleMs = performance.now() - this.#receivedAtMs;
-    if (idleMs > MISSED_HEARTBEATS_MAX * this.#heartbeatMs || this.#leaveStale()) {
+    if (idleMs > MISSED_HEARTBEATS_MAX * this.#heartbeatMs) {
+      this.#timeOut();
+      return;
+    }
+    if (this.#leaveStale()) {
       this.#channel?.destroy();
       return;
     }
@@ -569,6 +619,18 @@ export class Session {
     this.#channel?.destroy();
   }
 
+  /** The error for a caller that has waited this long. */
+  protected timeoutError(waitedMs: number): SwarmError {
+    const isSilent = performance.now() - this.#receivedAtMs > 0.9 * waitedMs;
+    const problem =
+      this.problem ?? (isSilent && this.#remote && describeFailure(this.#remote, NO_ANSWER));
+    if (!problem) return noManager('the managers did not respond in time: try again later');
+    return new SwarmError(
+      { code: 'SWARM_NO_MANAGER', isUnreachable: true },
+      `no manager can be reached from this node: ${problem}`,
+    );
+  }
+
   #notify(): void {
     for (const listener of this.#listeners) listener();
   }
@@ -581,7 +643,7 @@ export class Session {
     return new Promise((resolve, reject) => {
       const timer = setTimeout(() => {
         this.#pending.delete(request);
-        reject(noManager('no manager can be reached: try again later'));
+        reject(this.timeoutError(timeoutMs));
       }, timeoutMs);
       this.#pending.set(request, { message, timer, resolve, reject });
       if (this.#isOpen) this.#send({ request, ...message });

@@ -6,7 +6,7 @@ import { SwarmError } from '../../../base/swarm-error.js';
 import { Backoff } from '../../core/backoff.js';
 import { describeSkew } from '../../core/clock-skew.js';
 import { digestOf } from '../../io/certificates.js';
-import { ask, connectTls } from '../../io/connect.js';
+import { ask, connectTls, describeFailure } from '../../io/connect.js';
 import { ManagerExpired } from '../../io/verify-manager.js';
 import type { ControlAddress, NodeRegistration } from '../../wire/model.js';
 import { pemBlocks } from '../../wire/pem.js';
@@ -30,6 +30,8 @@ export interface JoinOptions extends SaveOptions {
   readonly log: Logger;
   /** The node's private key, 32 bytes; generated if absent. The same key always gets the same node. */
   readonly seed?: Uint8Array;
+  /** Called with the reason of each attempt that is repeated. */
+  readonly onRetry?: (reason: string) => void;
   /** Cancels the join, also in the background. */
   readonly signal?: AbortSignal;
 }
@@ -99,6 +101,7 @@ async function joinUntilAnswered(options: JoinOptions, token: JoinToken): Promis
       throwIfCancelled(options.signal);
       if (error instanceof SwarmError && error.code !== 'SWARM_NO_MANAGER') throw error;
       options.log.warn({ remote, err: error }, 'join failed: retrying');
+      options.onRetry?.(describeFailure(remote, error));
     }
     await sleep(backoff.take(), undefined, { signal: options.signal }).catch(() => {});
     throwIfCancelled(options.signal);

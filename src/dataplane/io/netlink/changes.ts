@@ -5,6 +5,9 @@ import { Netlink } from './socket.js';
 // linux/rtnetlink.h
 /** RTNLGRP_LINK, TC, IPV4_IFADDR, IPV4_ROUTE, IPV4_RULE, IPV6_ROUTE, IPV6_RULE. */
 const GROUPS = [1, 4, 5, 7, 8, 11, 19];
+/** RTNLGRP_IPV4_IFADDR, IPV6_IFADDR. */
+const ADDRESS_GROUPS = [5, 9];
+const RT_SCOPE_LINK = 253;
 const RTM = { NEWLINK: 16, DELLINK: 17, NEWQDISC: 36, DELQDISC: 37, DELTFILTER: 45 };
 
 // linux/xfrm.h
@@ -32,6 +35,14 @@ export function watchNetwork(onChange: (change: NetworkChange) => void): () => v
     const change = changeOf(message);
     if (change !== undefined) onChange(change);
   });
+  return () => netlink.close();
+}
+
+/** Reports that an address was added or removed, unless it is link-local. @returns A function that stops it. */
+export function watchAddresses(onChange: () => void): () => void {
+  const netlink = new Netlink();
+  // The scope is the fourth byte of `struct ifaddrmsg`.
+  netlink.subscribe(ADDRESS_GROUPS, ({ body }) => body[3] !== RT_SCOPE_LINK && onChange());
   return () => netlink.close();
 }
 

@@ -27,7 +27,7 @@ import {
   vtepKey,
 } from './tables.js';
 
-/** The inputs that do not change while a node is in a swarm. */
+/** The inputs that describe this node. */
 export type NodeSettings = Pick<
   OverlayInputs,
   'self' | 'family' | 'underlayMtuBytes' | 'staticVteps'
@@ -49,8 +49,8 @@ interface Placed {
  * each update is therefore computed by `deriveTables`.
  */
 export class IncrementalTables {
-  readonly #settings: NodeSettings;
-  readonly #selfKey: VtepKey;
+  #settings: NodeSettings;
+  #selfKey: VtepKey;
   readonly #writer = new TableWriter(NOTHING_PUBLISHED);
 
   #ownAddresses: readonly string[] = [];
@@ -83,6 +83,17 @@ export class IncrementalTables {
     this.#selfKey = vtepKey(settings.self.vtep);
     this.#own = selectOwnAddresses({ ...settings, ownAddresses: [] });
     this.setNetworks([]);
+  }
+
+  /** This node's VTEP has a new address. */
+  move(address: string): void {
+    const { id, vtep } = this.#settings.self;
+    this.#settings = { ...this.#settings, self: { id, vtep: { ...vtep, address } } };
+    this.#selfKey = vtepKey(this.#settings.self.vtep);
+    this.setOwnAddresses(this.#ownAddresses);
+    for (const key of this.#endpoints.keys()) this.#placeEndpoint(key);
+    for (const [key, port] of this.#ports) this.setPort(key, port);
+    for (const [i, other] of this.#settings.staticVteps.entries()) this.#placeStatic(i, other);
   }
 
   setOwnAddresses(ownAddresses: readonly string[]): void {

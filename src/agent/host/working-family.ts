@@ -1,0 +1,46 @@
+import { connect, isIP } from 'node:net';
+import {
+  type AddressOptions,
+  type HostPort,
+  type NodeAddresses,
+  resolveAddresses,
+} from './addresses.js';
+import { hostAddresses } from './interfaces.js';
+
+const CONNECT_MS_MAX = 2_500;
+
+/**
+ * The addresses of a joining node, in the other family if that is the one in which it reaches the managers. An address
+ * that the operator has named stays.
+ *
+ * @param managers In order of preference.
+ */
+export async function inWorkingFamily(
+  options: AddressOptions,
+  chosen: NodeAddresses,
+  managers: readonly HostPort[],
+): Promise<NodeAddresses> {
+  const { address } = chosen.advertise;
+  const isNamed = options.advertiseAddress !== '' || chosen.listen.address === address;
+  if (isNamed || managers.every((manager) => isIP(manager.address) === isIP(address)))
+    return chosen;
+  for await (const source of managers.map(sourceAddressTo)) {
+    if (source === undefined) continue;
+    if (isIP(source) === isIP(address)) break;
+    return resolveAddresses({ ...options, advertiseAddress: source }, hostAddresses());
+  }
+  return chosen;
+}
+
+/** `undefined` if no connection opens. */
+function sourceAddressTo({ address: host, port }: HostPort): Promise<string | undefined> {
+  return new Promise((resolve) => {
+    const socket = connect({ host, port, timeout: CONNECT_MS_MAX });
+    const finish = (source?: string) => {
+      socket.destroy();
+      resolve(source);
+    };
+    socket.on('connect', () => finish(socket.localAddress));
+    socket.on('timeout', () => finish()).on('error', () => finish());
+  });
+}

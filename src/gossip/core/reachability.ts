@@ -1,0 +1,82 @@
+import { type Endpoint, sameEndpoint } from '../wire/endpoint.js';
+import type { MemberId } from '../wire/update.js';
+
+/** Destination or source of a packet: a UDP endpoint, or a stream. */
+export interface Route extends Endpoint {
+  /** The packet travels over TCP connections to or from this member, if necessary through a relay. */
+  readonly stream?: MemberId;
+}
+
+export function streamRoute(member: MemberId): Route {
+  return { address: '', port: 0, stream: member };
+}
+
+/** Consecutive pings answered only by a detour after which a direct route that has worked counts as broken. */
+const MISSES_MAX = 3;
+
+/**
+ * How packets reach one member. The direct route is UDP to its advertised endpoint. The detours are a stream, and UDP to
+ * the source of its last datagram, which is its mapping in a NAT.
+ */
+export class Reachability {
+  readonly #member: MemberId;
+  readonly #advertised: Endpoint;
+  #observed: Endpoint | undefined;
+  /** One miss is enough for a route that has never worked. */
+  #misses = MISSES_MAX - 1;
+  #awaitsDetour = false;
+  #lastRoundTripMs = 0;
+  /** The lesser of the last two, so that a stall is not taken for distance; 0 before. */
+  roundTripMs = 0;
+  /** The member has answered since the last reason to doubt it. */
+  isVerified = false;
+
+  constructor(member: MemberId, advertised: Endpoint) {
+    this.#member = member;
+    this.#advertised = advertised;
+  }
+
+  /** Only detours work. The advertised address may then be that of another host. */
+  get isIndirect(): boolean {
+    return this.#misses >= MISSES_MAX;
+  }
+
+  /** The last answer came by the direct route. */
+  get isDirect(): boolean {
+    return this.#misses === 0;
+  }
+
+  /** For packets that are sent once. */
+  get routes(): readonly Route[] {
+    if (!this.isIndirect) return [this.#advertised];
+    return [this.#observed ?? this.#advertised, streamRoute(this.#member)];
+  }
+
+  /** For packets that are repeated until they are answered. */
+  get route(): Route {
+    return this.isIndirect ? streamRoute(this.#member) : this.#advertised;
+  }
+
+  /** @returns The detours, for a ping that follows one on the direct route. */
+  tryDetours(): readonly Route[] {
+    this.#awaitsDetour = true;
+    return [...(this.#observed ? [this.#observed] : []), streamRoute(this.#member)];
+  }
+
+  onPacket(source: Route): void {
+    if (source.stream === undefined)
+      this.#observed = sameEndpoint(source, this.#advertised) ? undefined : source;
+  }
+
+  onRoundTrip(rttMs: number): void {
+    this.roundTripMs = Math.min(rttMs, this.#lastRoundTripMs);
+    this.#lastRoundTripMs = rttMs;
+  }
+
+  onAck(isDetour: boolean): void {
+    if (!isDetour) this.#misses = 0;
+    else if (this.#awaitsDetour && !this.isIndirect) this.#misses += 1;
+    this.#awaitsDetour = false;
+    this.isVerified = true;
+  }
+}

@@ -1,0 +1,355 @@
+import { randomInt } from 'node:crypto';
+import { EventEmitter, once } from 'node:events';
+import type { Duplex } from 'node:stream';
+import type { Connection, PeerId } from '@libp2p/interface';
+import { setOrDelete } from '../../base/collections.js';
+import type { Logger } from '../../base/logger.js';
+import { Prng } from '../../base/prng.js';
+import type { RecordInput, RecordMember } from '../core/record-core.js';
+import type { DialTarget } from '../core/record-dialer.js';
+import { dialAddress, HANDSHAKE_MS_MAX, type Libp2pNode, upgradeCircuit } from './libp2p-node.js';
+import { socketOf } from './libp2p-workarounds.js';
+import { probeTcp } from './tcp-probe.js';
+import { unreachableMember } from './tunnel.js';
+
+/** For TCP's own handshake: three attempts. */
+const CONNECT_MS_MAX = 4_000;
+/** SWIM looks for another route to a member that has not accepted by then. */
+const UNREACHABLE_MS = 1_000;
+/** Relays tried per dial. */
+const RELAYS_MAX = 3;
+/** Interval of checks whether a relayed connection can be replaced by a direct one. */
+const DIRECT_RETRY_MS = 30_000;
+const KEEPALIVE_MS = 30_000;
+/** The dialing side keeps the mapping in a NAT, some of which expire after four minutes. */
+const METERED_KEEPALIVE_MS = { outbound: 220_000, inbound: 1_800_000 };
+
+export interface Hub extends DialTarget {
+  /** Tried before the advertised address, which this member may be unable to reach. */
+  readonly alternateAddress?: string | undefined;
+}
+
+export interface ConnectionsConfig {
+  readonly self: string;
+  readonly bindAddress: string;
+  readonly log: Logger;
+  input(input: Extract<RecordInput, { kind: 'connected' | 'disconnected' | 'pinned' }>): void;
+  openCircuit(relay: string, target: string, signal: AbortSignal): Promise<Duplex>;
+  onConnection?(member: string, isOpen: boolean): void;
+  onUnreachable?(member: string): void;
+}
+
+/** A sequence of attempts to connect to one member. */
+interface Dial {
+  isCancelled: boolean;
+  attempt: AbortController;
+  /** The attempt is direct, and no host has answered yet. */
+  isConnecting: boolean;
+}
+
+/** libp2p's connections by member: admits peers, dials them directly or through a relay, and closes stale connections. */
+export class Connections {
+  readonly counters = { dials: 0, dial_failed: 0, stranger_refused: 0 };
+  readonly #node: Libp2pNode;
+  readonly #config: ConnectionsConfig;
+  readonly #prng = new Prng(randomInt(2 ** 47));
+  /** Peer ids by member, and the reverse. */
+  #peers: ReadonlyMap<string, string> = new Map();
+  #members: ReadonlyMap<string, string> = new Map();
+  /** Members that are alive or suspect. */
+  #targets: ReadonlyMap<string, RecordMember> = new Map();
+  #hubs: ReadonlyMap<string, Hub> = new Map();
+  /** By the member id that was reported to the core: a peer may get another while it is connected. */
+  readonly #connected = new Map<string, PeerId>();
+  readonly #dials = new Map<string, Dial>();
+  readonly #pins = new Map<string, number>();
+  /** Emits `settled MEMBER` when the member connects or its dial ends. */
+  readonly #events = new EventEmitter().setMaxListeners(0);
+
+  constructor(node: Libp2pNode, config: ConnectionsConfig) {
+    this.#node = node;
+    this.#config = config;
+    node.addEventListener('connection:open', ({ detail }) => this.#onOpen(detail));
+    node.addEventListener('peer:connect', ({ detail }) => this.#onConnected(detail));
+    node.addEventListener('peer:disconnect', ({ detail }) => this.#onDisconnected(detail));
+  }
+
+  /** Number of connected members. */
+  get count(): number {
+    return this.#connected.size;
+  }
+
+  /** @param peers Peer ids by member. Other peers are disconnected. */
+  setAdmitted(peers: ReadonlyMap<string, string>): void {
+    this.#peers = new Map(peers);
+    this.#members = new Map([...peers].map(([member, peer]) => [peer, member]));
+    for (const [member, peer] of this.#connected)
+      if (this.memberOf(peer) !== member) this.disconnect(member);
+  }
+
+  setHubs(hubs: readonly Hub[]): void {
+    const before = this.#hubs;
+    this.#hubs = new Map(hubs.map((hub) => [hub.id, hub]));
+    for (const { id, alternateAddress } of hubs)
+      if (alternateAddress !== before.get(id)?.alternateAddress) this.#skipConnect(id);
+  }
+
+  setMembers(members: readonly RecordMember[]): void {
+    const before = this.#targets;
+    const isTarget = ({ id, state }: RecordMember) =>
+      id !== this.#config.self && (state === 'alive' || state === 'suspect');
+    this.#targets = new Map(members.filter(isTarget).map((member) => [member.id, member]));
+    for (const member of this.#targets.values()) this.#onMember(member, before.get(member.id));
+  }
+
+  memberOf(peer: PeerId): string | undefined {
+    return this.#members.get(peer.toString());
+  }
+
+  admits(peer: PeerId): boolean {
+    if (this.memberOf(peer) !== undefined) return true;
+    this.counters.stranger_refused += 1;
+    return false;
+  }
+
+  /** Open connections, direct or relayed. */
+  to(member: string): Connection[] {
+    const peer = this.#connected.get(member);
+    const all = peer === undefined ? [] : this.#node.getConnections(peer);
+    return all.filter(({ status }) => status === 'open');
+  }
+
+  isDirect(member: string): boolean {
+    return this.to(member).some(socketOf);
+  }
+
+  /** An existing direct connection. @throws SwarmError SWARM_UNREACHABLE */
+  direct(member: string): Promise<Connection> {
+    const connection = this.to(member).find(socketOf);
+    return connection ? Promise.resolve(connection) : Promise.reject(unreachableMember(member));
+  }
+
+  isHub(member: string): boolean {
+    return this.#hubs.has(member);
+  }
+
+  /** A random few of the directly connected members, hubs first. */
+  relays(): string[] {
+    const usable = (ids: Iterable<string>) =>
+      this.#prng.shuffle(
+        [...ids].filter((id) => this.#targets.get(id)?.state === 'alive' && this.isDirect(id)),
+      );
+    const others = [...this.#connected.keys()].filter(
+      (id) => !this.isHub(id) && !this.#prefersRelay(id),
+    );
+    return [...usable(this.#hubs.keys()), ...usable(others)].slice(0, RELAYS_MAX);
+  }
+
+  /** Returns an open connection, dialing if necessary. @throws SwarmError SWARM_UNREACHABLE */
+  async connect(member: string, signal: AbortSignal): Promise<Connection> {
+    const target = this.#targets.get(member);
+    if (target !== undefined && this.to(member).length === 0) {
+      this.dial(target);
+      await once(this.#events, `settled ${member}`, { signal });
+    }
+    const [connection] = this.to(member);
+    if (connection === undefined) throw unreachableMember(member);
+    return connection;
+  }
+
+  /** Keeps the connection open even if no ring needs it. @returns Ends that; call it once. */
+  pin(member: string): () => void {
+    const change = (by: number) => {
+      const count = (this.#pins.get(member) ?? 0) + by;
+      setOrDelete(this.#pins, member, count === 0 ? undefined : count);
+      this.#config.input({ kind: 'pinned', member, isPinned: count > 0 });
+    };
+    change(1);
+    return () => change(-1);
+  }
+
+  dial(target: DialTarget): void {
+    const { id: member } = target;
+    if (this.#dials.has(member)) return;
+    const dial = { isCancelled: false, attempt: new AbortController(), isConnecting: false };
+    this.#dials.set(member, dial);
+    this.counters.dials += 1;
+    void this.#dial(target, dial).then(() => {
+      this.#dials.delete(member);
+      this.#events.emit(`settled ${member}`);
+      if (this.#connected.has(member)) return;
+      this.counters.dial_failed += 1;
+      // Required for every dial that ends without a connection: the core waits for this input.
+      this.#config.input({ kind: 'disconnected', member });
+    });
+  }
+
+  /** Also cancels a dial. Aborts: a graceful close would wait for an unreachable peer. */
+  disconnect(member: string): void {
+    const dial = this.#dials.get(member);
+    if (dial !== undefined) dial.isCancelled = true;
+    dial?.attempt.abort();
+    for (const connection of this.to(member)) connection.abort(new Error('disconnected'));
+  }
+
+  /**
+   * A peer dials only if it has no connection. Those that exist here are dead, for instance because a NAT lost its
+   * mappings, unless both sides are dialing at the same time.
+   */
+  closeStale(peer: PeerId): void {
+    for (const connection of this.#node.getConnections(peer)) {
+      const ageMs = Date.now() - connection.timeline.open;
+      if (connection.direction === 'inbound' || ageMs > 2 * HANDSHAKE_MS_MAX)
+        connection.abort(new Error('connection replaced'));
+    }
+  }
+
+  abortAll(): void {
+    for (const member of [...this.#dials.keys(), ...this.#connected.keys()])
+      this.disconnect(member);
+  }
+
+  close(): void {
+    this.#targets = new Map();
+    this.abortAll();
+  }
+
+  #onMember(
+    { id, address, isIndirect, isMetered }: RecordMember,
+    was: RecordMember | undefined,
+  ): void {
+    if (isMetered !== was?.isMetered)
+      for (const connection of this.to(id)) this.#keepAlive(id, connection);
+    if (was === undefined) return;
+    if (address !== was.address || (isIndirect && !was.isIndirect && this.#mayRelay(id)))
+      this.#skipConnect(id);
+    if (address === was.address) return;
+    // All of them: gossipsub opens its stream again only after the last connection has closed.
+    if (this.to(id).some((one) => socketOf(one)?.remoteAddress === was.address))
+      this.disconnect(id);
+  }
+
+  #skipConnect(member: string): void {
+    const dial = this.#dials.get(member);
+    if (dial?.isConnecting) dial.attempt.abort();
+  }
+
+  /** Connections with hubs must be direct, because they carry the circuits. */
+  #mayRelay(member: string): boolean {
+    return !this.isHub(member) && !this.isHub(this.#config.self);
+  }
+
+  /** On a metered link, a circuit needs no keepalive of its own. */
+  #prefersRelay(member: string): boolean {
+    const target = this.#targets.get(member);
+    return target?.isIndirect === true || target?.isMetered === true;
+  }
+
+  async #dial(target: DialTarget, dial: Dial): Promise<void> {
+    const { id } = target;
+    const isRelayFirst = this.#prefersRelay(id);
+    if (isRelayFirst) await this.#dialRelayed(id, dial);
+    const address = this.#hubs.get(id)?.alternateAddress;
+    if (address !== undefined) await this.#dialDirect({ ...target, address }, dial);
+    const hasHostAnswered = await this.#dialDirect(target, dial);
+    const hasMoved = this.#targets.get(id)?.address !== target.address;
+    if (!isRelayFirst && !hasHostAnswered && !hasMoved) await this.#dialRelayed(id, dial);
+  }
+
+  /** @returns Whether a host accepted or refused the TCP connection. */
+  async #dialDirect({ id, address, port }: DialTarget, dial: Dial): Promise<boolean> {
+    const timers = [
+      setTimeout(() => dial.isConnecting && this.#config.onUnreachable?.(id), UNREACHABLE_MS),
+      setTimeout(() => this.#skipConnect(id), CONNECT_MS_MAX),
+    ];
+    const onProgress = ({ type }: { readonly type: string }) => {
+      if (type.startsWith('upgrader:')) dial.isConnecting = false;
+    };
+    dial.isConnecting = true;
+    const error = await this.#attempt(id, dial, async (peer, signal) => {
+      await this.#node.dial(await dialAddress(address, port, peer), { signal, onProgress });
+    });
+    timers.forEach(clearTimeout);
+    const hasAnswered = !dial.isConnecting || String(error).includes('ECONNREFUSED');
+    dial.isConnecting = false;
+    if (error !== undefined) this.#config.onUnreachable?.(id);
+    return hasAnswered;
+  }
+
+  async #dialRelayed(member: string, dial: Dial): Promise<void> {
+    for (const relay of this.#mayRelay(member) ? this.relays() : [])
+      await this.#attempt(member, dial, async (peer, signal) => {
+        const circuit = await this.#config.openCircuit(relay, member, signal);
+        await upgradeCircuit(this.#node, circuit, signal, peer);
+      });
+  }
+
+  /** Does nothing after the member has connected. @returns The error, if any. */
+  async #attempt(
+    member: string,
+    dial: Dial,
+    connect: (peer: string, signal: AbortSignal) => Promise<void>,
+  ): Promise<unknown> {
+    const peer = this.#peers.get(member);
+    if (peer === undefined || dial.isCancelled || this.#connected.has(member)) return undefined;
+    dial.attempt = new AbortController();
+    const timer = setTimeout(() => dial.attempt.abort(), HANDSHAKE_MS_MAX);
+    try {
+      return await connect(peer, dial.attempt.signal);
+    } catch (error) {
+      this.#config.log.debug({ error: String(error), member }, 'dial failed');
+      return error;
+    } finally {
+      clearTimeout(timer);
+    }
+  }
+
+  #onOpen(connection: Connection): void {
+    const member = this.memberOf(connection.remotePeer) ?? '';
+    this.#keepAlive(member, connection);
+    if (socketOf(connection) !== undefined) return;
+    const timer = setInterval(() => this.#retryDirect(member), DIRECT_RETRY_MS).unref();
+    connection.addEventListener('close', () => clearInterval(timer));
+  }
+
+  /** Closes a relayed connection that is no longer necessary; the next one is direct. */
+  #retryDirect(member: string): void {
+    const target = this.#targets.get(member);
+    if (target === undefined || this.isDirect(member)) return;
+    if (!this.#mayRelay(member)) this.disconnect(member);
+    else if (!this.#prefersRelay(member))
+      probeTcp(target, CONNECT_MS_MAX, this.#config.bindAddress, (result) => {
+        if (result === 'answered' && !this.#pins.has(member)) this.disconnect(member);
+      });
+  }
+
+  #keepAlive(member: string, connection: Connection): void {
+    const isMetered = this.#targets.get(member)?.isMetered === true;
+    const idleMs = isMetered ? METERED_KEEPALIVE_MS[connection.direction] : KEEPALIVE_MS;
+    socketOf(connection)?.setKeepAlive(true, idleMs);
+  }
+
+  #onConnected(peer: PeerId): void {
+    const member = this.memberOf(peer);
+    const connections = this.#node.getConnections(peer);
+    if (member === undefined) {
+      for (const connection of connections) connection.abort(new Error('peer is not a member'));
+      return;
+    }
+    this.#connected.set(member, peer);
+    this.#skipConnect(member);
+    const outbound = connections.some(({ direction }) => direction === 'outbound');
+    this.#config.input({ kind: 'connected', member, outbound });
+    this.#config.onConnection?.(member, true);
+    this.#events.emit(`settled ${member}`);
+  }
+
+  #onDisconnected(peer: PeerId): void {
+    for (const [member, connected] of this.#connected) {
+      if (!connected.equals(peer)) continue;
+      this.#connected.delete(member);
+      this.#config.input({ kind: 'disconnected', member });
+      this.#config.onConnection?.(member, false);
+    }
+  }
+}

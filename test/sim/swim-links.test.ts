@@ -1,0 +1,154 @@
+import t from 'tap';
+import { meteredMembers } from '../../src/gossip/core/metered.js';
+import type { MemberId } from '../../src/gossip/wire/update.js';
+import { everyMs, type Link, names, QUIET, SwimWorld } from './swim-world.js';
+
+const seeds = Array.from({ length: Number(process.env['SIM_SEEDS'] ?? 3) }, (_, i) => i + 1);
+const HUB = 'n1' as MemberId;
+
+/** A hub, and a member per link. All members behind NAT have the same address. */
+function worldOf(seed: number, links: readonly Link[]): SwimWorld {
+  const world = new SwimWorld({ ...QUIET, seed });
+  world.hub = HUB;
+  world.start(HUB, []);
+  for (const [i, link] of links.entries()) {
+    const id = `n${i + 2}`;
+    world.links.set(id, link);
+    world.start(id, [HUB], link.nat && '192.168.1.10');
+    world.input(id, { kind: 'connected', member: HUB });
+  }
+  world.run(30_000);
+  return world;
+}
+
+const within = (world: SwimWorld, ms: number, test: () => boolean) =>
+  world.run(world.nowMs + ms, everyMs(world, 50, test));
+const isDead = (world: SwimWorld, member: string) =>
+  world.up.every(({ id }) => world.view(id, member)?.state === 'dead');
+const accusations = (world: SwimWorld) => world.seen.filter(({ to }) => to !== 'alive');
+const indirectAt = (world: SwimWorld, id: string) =>
+  [...world.node(id).core.takeReady().indirect].sort();
+
+const HIDDEN: readonly Link[] = [
+  { nat: 'port-restricted' },
+  { nat: 'symmetric' },
+  { dropsUdp: true },
+  { nat: 'symmetric', dropsUdp: true },
+];
+
+t.test(
+  'members behind NAT or without UDP are never suspected, and their failure is detected',
+  async (t) => {
+    for (const seed of seeds) {
+      const world = worldOf(seed, [...HIDDEN, {}]);
+      world.run(120_000);
+      t.ok(world.isConverged(), `seed ${seed}: converged`);
+      t.strictSame(accusations(world), [], `seed ${seed}: no suspicion`);
+      t.strictSame(indirectAt(world, 'n6'), ['n2', 'n3', 'n4', 'n5'], `seed ${seed}: from outside`);
+      t.strictSame(indirectAt(world, 'n2'), ['n3', 'n4', 'n5'], `seed ${seed}: from behind NAT`);
+      for (const id of ['n2', 'n3', 'n4', 'n5']) {
+        world.powerOff(id);
+        t.ok(
+          within(world, 30_000, () => isDead(world, id)),
+          `seed ${seed}: ${id} is dead`,
+        );
+      }
+      t.strictSame(world.violations, []);
+    }
+  },
+);
+
+t.test('members behind NAT outlive the hub while they reach another member', async (t) => {
+  for (const seed of seeds) {
+    const world = worldOf(seed, [{ nat: 'symmetric' }, { nat: 'symmetric' }, {}]);
+    world.powerOff(HUB);
+    world.run(120_000);
+    t.strictSame(
+      accusations(world).filter(({ member }) => member !== HUB),
+      [],
+      `seed ${seed}`,
+    );
+  }
+});
+
+t.test('routes follow a firewall that starts and stops dropping UDP', async (t) => {
+  for (const seed of seeds) {
+    const world = worldOf(seed, [{}, {}]);
+    world.links.set('n3', { dropsUdp: true });
+    world.run(60_000);
+    t.strictSame(indirectAt(world, 'n2'), ['n3']);
+    world.links.delete('n3');
+    world.run(70_000);
+    t.strictSame([indirectAt(world, 'n2'), accusations(world)], [[], []], `seed ${seed}`);
+  }
+});
+
+t.test('a new address is known to all, even if its announcement is lost', async (t) => {
+  for (const seed of seeds) {
+    const world = worldOf(seed, [...HIDDEN, {}, {}]);
+    world.move('n6', '10.9.0.1');
+    t.ok(
+      within(world, 100, () => world.isConverged()),
+      `seed ${seed}: at once`,
+    );
+    world.partition([['n6']]);
+    world.move('n6', '10.9.0.2');
+    world.run(world.nowMs + 800);
+    world.heal();
+    t.ok(
+      within(world, 5_000, () => world.isConverged()),
+      `seed ${seed}: after a loss`,
+    );
+  }
+});
+
+t.test(
+  '5 % loss and 300 ms each way for ten minutes cause no death and hardly a suspicion',
+  async (t) => {
+    const bad = { loss: 0.05, delayMs: 300 };
+    for (const seed of seeds) {
+      const world = worldOf(seed, [bad, { ...bad, nat: 'symmetric' }, {}]);
+      world.seen.length = 0;
+      world.run(630_000);
+      t.notOk(
+        world.seen.some(({ to }) => to === 'dead'),
+        `seed ${seed}: no death`,
+      );
+      const count = accusations(world).filter(({ by }) => by === HUB).length;
+      t.ok(count <= 3, `seed ${seed}: ${count} suspicions`);
+    }
+  },
+);
+
+t.test('a metered member is silent until its failure is suspected', async (t) => {
+  const world = worldOf(1, [{ nat: 'symmetric' }, {}, {}]);
+  const members = names(4).map((id) => ({ id }));
+  const links = { metered: new Set(['n2']), nearby: new Set<string>() };
+  for (const { id } of members)
+    world.input(id, { kind: 'metered', members: meteredMembers(id, members, links) });
+  world.run(120_000);
+  world.packetsOf.clear();
+  world.run(world.nowMs + 3_700_000);
+  t.equal(world.packetsOf.get('n2'), 2, 'one exchange of digests an hour');
+  world.powerOff('n4');
+  t.ok(
+    within(world, 40_000, () => isDead(world, 'n4')),
+    'it learns of other failures',
+  );
+  world.powerOff('n2');
+  world.input(HUB, { kind: 'verify', member: 'n2' as MemberId });
+  t.ok(within(world, 30_000, () => isDead(world, 'n2')));
+});
+
+t.test('links within a site are not metered', async (t) => {
+  const members = [
+    { id: 'neighbour' },
+    { id: 'same-subnet', isIndirect: true },
+    { id: 'far' },
+    { id: 'hub' },
+  ];
+  const metered = new Set(['self', 'neighbour', 'same-subnet', 'far']);
+  const links = { metered, nearby: new Set(['neighbour', 'same-subnet']) };
+  t.strictSame([...meteredMembers('self', members, links)], ['self', 'same-subnet', 'far', 'hub']);
+  t.strictSame(meteredMembers('hub', members, links), metered);
+});
