@@ -28,9 +28,10 @@ export interface LinkConfig extends LinkSettings {
  */
 export async function configureLink(netns: string | undefined, config: LinkConfig): Promise<void> {
   await withNetlink(netns, async (netlink) => {
-    const { index, name } = await getLink(netlink, config.name);
+    const { index, name, mac } = await getLink(netlink, config.name);
     await setLink(netlink, { name: 'lo', isUp: true });
-    await setLink(netlink, config);
+    // Setting even the same MAC deletes the link's permanent neighbours.
+    await setLink(netlink, config.mac === mac ? { ...config, mac: undefined } : config);
     if (config.omitsLinkLocal) await omitLinkLocal(netlink, name);
     for (const cidr of config.addresses ?? []) await setAddress(netlink, index, cidr);
     await setLink(netlink, { name, isUp: true });

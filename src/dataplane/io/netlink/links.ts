@@ -65,6 +65,8 @@ export interface Link {
   readonly kind: string;
   /** The first header of a received packet. */
   readonly framing: 'ethernet' | 'ip' | 'other';
+  /** `02:42:0a:00:00:02`. */
+  readonly mac: string | undefined;
   readonly isUp: boolean;
   readonly mtuBytes: number;
   /** Of a veth: the index of its other end, in that end's namespace. */
@@ -115,6 +117,7 @@ function decodeLink(body: Buffer): Link {
     name: readText(values.get(IFLA.IFNAME)),
     kind,
     framing: FRAMINGS[body.readUInt16LE(2)] ?? 'other',
+    mac: values.get(IFLA.ADDRESS)?.toString('hex').replace(/..\B/g, '$&:'),
     isUp: (body.readUInt32LE(8) & IFF_UP) !== 0,
     mtuBytes: values.get(IFLA.MTU)?.readUInt32LE() ?? 0,
     peerIndex: kind === 'veth' ? values.get(IFLA.LINK)?.readUInt32LE() : undefined,

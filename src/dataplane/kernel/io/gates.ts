@@ -40,7 +40,8 @@ export class Gates {
   async update(netlink: Netlink, entry: number): Promise<void> {
     if (entry !== this.#divertedTo || !isDiverting()) {
       const inner = (await findLink(netlink, entry))?.peerIndex;
-      if (inner === undefined) return;
+      // Its routes appear when it has been configured, which leads here again.
+      if (inner === undefined || !(await findLink(netlink, inner))?.isUp) return;
       try {
         await divertFirstPackets(netlink, inner);
       } catch (error) {
