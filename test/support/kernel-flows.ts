@@ -1,0 +1,242 @@
+import { closeSync } from 'node:fs';
+import type { Test } from 'tap';
+import { DEFAULT_BALANCE } from '../../src/dataplane/core/balance/config.js';
+import { numberOfAddress } from '../../src/dataplane/core/flow-service.js';
+import { addressWords } from '../../src/dataplane/ingress/core/client-address.js';
+import { openUdpSocket } from '../../src/dataplane/io/sys.js';
+import { FlowLedger } from '../../src/dataplane/kernel/core/flow-ledger.js';
+import { FlowQuestions } from '../../src/dataplane/kernel/core/flow-questions.js';
+import { FlowSender } from '../../src/dataplane/kernel/core/flow-sender.js';
+import { FlowStore } from '../../src/dataplane/kernel/core/flow-store.js';
+import { FlowSweep } from '../../src/dataplane/kernel/core/flow-sweep.js';
+import { ServiceTables } from '../../src/dataplane/kernel/core/service-tables.js';
+import { VipBalancers } from '../../src/dataplane/kernel/core/vip-balancers.js';
+import { runProgram } from '../../src/dataplane/kernel/io/bpf.js';
+import { EventRing } from '../../src/dataplane/kernel/io/event-ring.js';
+import { Programs } from '../../src/dataplane/kernel/io/programs.js';
+import { CONSTANTS, encode, indexKey, MAPS } from '../../src/dataplane/kernel/wire/layout.js';
+import type { AddressWords } from '../../src/dataplane/overlay/core/diff.js';
+import { VIP_MAC_TEXT } from '../../src/dataplane/overlay/index.js';
+import { checksum, checksum6, ethernet, ip4, ipv4, ipv6, mac, udp } from './frames.js';
+
+export const [FIN, SYN, RST, ACK] = [1, 2, 4, 16];
+/** Stations are numbers; the others are backends. */
+export const [CLIENT, VIP] = [1, 100];
+const TC_ACT_SHOT = 2;
+const VNI = 7;
+
+export interface Segment {
+  from: number;
+  to: number;
+  ports: readonly [number, number];
+  /** Absent: UDP. */
+  flags?: number;
+  sequence?: number;
+  acknowledgment?: number;
+  data?: Buffer;
+  is6?: boolean;
+  /** Of IPv4. */
+  options?: Buffer;
+}
+
+const addressOf = (n: number, is6 = false) => (is6 ? `fd00:1::${n}` : `10.0.1.${n}`);
+const wordsOf = (n: number, is6 = false) =>
+  [...addressWords(addressOf(n, is6))] as unknown as AddressWords;
+export const macOf = (n: number) =>
+  n === VIP ? VIP_MAC_TEXT : `02:00:00:00:00:${n.toString(16).padStart(2, '0')}`;
+const macNumber = (n: number) => mac(macOf(n)).readUIntBE(0, 6);
+
+function transportOf({
+  ports,
+  flags,
+  sequence = 0,
+  acknowledgment = 0,
+  data = Buffer.alloc(0),
+}: Segment): Buffer {
+  if (flags === undefined) return udp(...ports, data);
+  const tcp = udp(...ports, Buffer.concat([Buffer.alloc(12), data]));
+  tcp.writeUInt32BE(sequence >>> 0, 4);
+  tcp.writeUInt32BE(acknowledgment >>> 0, 8);
+  tcp.writeUInt16BE(0x5000 | flags, 12);
+  return tcp;
+}
+
+/** With valid checksums. */
+export function frameOf(segment: Segment): Buffer {
+  const { from, to, is6, options = Buffer.alloc(0) } = segment;
+  const [source, destination] = [addressOf(from, is6), addressOf(to, is6)];
+  const [protocol, field] = segment.flags === undefined ? [17, 6] : [6, 16];
+  const body = transportOf(segment);
+  const length = Buffer.of(0, protocol, body.length >> 8, body.length);
+  const sum = is6
+    ? checksum6(source, destination, protocol, body)
+    : checksum(Buffer.concat([ip4(source), ip4(destination), length, body]));
+  body.writeUInt16BE(protocol === 17 ? sum || 0xffff : sum, field);
+  if (is6)
+    return ethernet(
+      macOf(to),
+      macOf(from),
+      0x86dd,
+      ipv6({ source, destination, next: protocol }, body),
+    );
+  const packet = ipv4({ source, destination, protocol }, Buffer.concat([options, body]));
+  packet.fill(0, 10, 12)[0] = 0x45 + options.length / 4;
+  packet.writeUInt16BE(checksum(packet.subarray(0, 20 + options.length)), 10);
+  return ethernet(macOf(to), macOf(from), 0x0800, packet);
+}
+
+/** The programs with one attachment, `CLIENT`, and the cores of an agent. Frames go between them by BPF_PROG_TEST_RUN. */
+export class FlowRig {
+  readonly programs = new Programs();
+  /** Frames that have left the programs. */
+  readonly out: Buffer[] = [];
+  agent = this.#newAgent();
+  readonly #ring = new EventRing(this.programs.maps.events.fd, MAPS.events.entriesMax);
+  readonly #socket = openUdpSocket('127.0.0.1', 0);
+
+  constructor(t: Test, flags = 0) {
+    const { maps } = this.programs;
+    t.teardown(() => {
+      closeSync(this.#socket);
+      this.#ring.close();
+      this.programs.close();
+    });
+    // Test runs arrive on loopback.
+    maps.ports.set(
+      indexKey(1),
+      encode('port', { vni: VNI, veth: 1, tap: 2, mtu: 1450, mac: macNumber(CLIENT), flags }),
+    );
+    maps.flow_setup.set(indexKey(0), encode('flow_setup', { balancer: 3, is_current: 1 }));
+    for (let n = 2; n < 10; n++) {
+      for (const is6 of [false, true])
+        maps.neighbors.set(
+          encode('neighbor_key', { vni: VNI, address: wordsOf(n, is6) }),
+          mac(macOf(n)),
+        );
+      maps.endpoints.set(
+        encode('endpoint_key', { vni: VNI, mac: macNumber(n) }),
+        encode('endpoint', {}),
+      );
+    }
+    this.startAgent();
+  }
+
+  get nowMs(): number {
+    return Number(process.hrtime.bigint()) / 1e6;
+  }
+
+  stopAgent(): void {
+    this.programs.maps.sockets.delete(indexKey(0));
+  }
+
+  startAgent(): void {
+    this.programs.maps.sockets.set(indexKey(0), indexKey(this.#socket));
+    this.loseEvents();
+    this.agent = this.#newAgent();
+  }
+
+  setBackends(ready: readonly number[], balance = {}, draining: readonly number[] = []): void {
+    const backends = [...ready, ...draining].map((n) => ({
+      key: String(n),
+      state: ready.includes(n) ? ('ready' as const) : ('draining' as const),
+      weight: n,
+      isLocal: n === 2,
+      mac: macNumber(n),
+      words4: wordsOf(n),
+      words6: wordsOf(n, true),
+    }));
+    const addresses = [wordsOf(VIP), wordsOf(VIP, true)];
+    const vipsSet = [
+      {
+        vni: VNI,
+        serviceId: 'web',
+        addresses,
+        balance: { ...DEFAULT_BALANCE, ...balance },
+        backends,
+      },
+    ];
+    this.agent.vips.apply({ vipsSet, vipsRemoved: [], backendsChanged: [] }, this.nowMs);
+  }
+
+  /** Open flows, as the balancer counts them. */
+  activeOf(backend: number): number | undefined {
+    this.deliverEvents();
+    return this.agent.tables
+      .get({ vni: VNI, number: numberOfAddress(wordsOf(VIP)) })
+      ?.service.balancer.activeOf(String(backend));
+  }
+
+  deliverEvents(): void {
+    const { ledger } = this.agent;
+    ledger.tick(this.nowMs, this.#ring.read((bytes, at) => ledger.handle(bytes, at)) === 'full');
+  }
+
+  loseEvents(): void {
+    this.#ring.read(() => {});
+  }
+
+  /** @returns The frames that the sweep has sent. */
+  sweep(afterMs = 0): Buffer[] {
+    this.deliverEvents();
+    const nowMs = this.nowMs + afterMs;
+    Array.from(this.agent.sweep.flows(nowMs));
+    Array.from(this.agent.sweep.returnPaths(nowMs));
+    return this.out.splice(0);
+  }
+
+  /** From the attachment or to it. @returns What comes out; empty if nothing. */
+  pass(frame: Buffer): Buffer {
+    this.#run(frame[11] === CLIENT ? 'from_endpoint' : 'from_agent', frame);
+    return Buffer.concat(this.out.splice(0));
+  }
+
+  /** Sends a first packet. The backend is the last byte of the MAC that it goes to. */
+  open(port: number, { isUdp = false, service = 80 } = {}) {
+    const up = (more: Partial<Segment> = {}) =>
+      this.pass(frameOf({ from: CLIENT, to: VIP, ports: [port, service], ...more }));
+    const first = up(isUdp ? { data: Buffer.from('x') } : { flags: SYN, sequence: 99 });
+    const [backend, moved] = [first.readUInt8(5), first.readUInt16BE(34)];
+    const down = (more: Partial<Segment> = {}) =>
+      this.pass(frameOf({ from: backend, to: CLIENT, ports: [service, moved], ...more }));
+    return { backend, moved, up, down };
+  }
+
+  /** The next sequence numbers are 100 and 500. */
+  connect(port: number, service = 80) {
+    const flow = this.open(port, { service });
+    flow.down({ flags: SYN | ACK, sequence: 499, acknowledgment: 100 });
+    flow.up({ flags: ACK, sequence: 100, acknowledgment: 500 });
+    return flow;
+  }
+
+  #run(name: 'from_endpoint' | 'from_agent' | 'from_balancer', sent: Buffer, hops = 0): void {
+    const { verdict, frame } = runProgram(this.programs.fds[name], sent);
+    if (verdict === TC_ACT_SHOT) return;
+    const what = frame.readUInt32LE() === 1 ? frame[4] : undefined;
+    // A test run does not show where a frame is redirected to: one that keeps coming back was declined.
+    if (name === 'from_balancer' && frame.subarray(0, 6).equals(mac(VIP_MAC_TEXT)) && hops < 2)
+      this.#run('from_endpoint', frame, hops + 1);
+    else if (what === undefined) this.out.push(frame);
+    else if (what === CONSTANTS.DO_BALANCE) this.#run('from_balancer', frame, hops + 1);
+    else {
+      this.deliverEvents();
+      this.agent.questions.answer(frame, this.nowMs);
+    }
+  }
+
+  #newAgent() {
+    const tables = new ServiceTables(this.programs.maps);
+    const ledger = new FlowLedger(tables, 0);
+    const sender = new FlowSender((frame) => this.#run('from_balancer', frame));
+    const parts = { tables, ledger, sender, store: new FlowStore(this.programs.maps) };
+    const sweep = new FlowSweep(parts, this.programs.flowsMax);
+    const vips: VipBalancers = new VipBalancers(1, {
+      set: (service): void => {
+        sweep.removed(service, tables.set(service, this.nowMs), this.nowMs);
+        ledger.place(service);
+      },
+      remove: (id) => tables.remove(id),
+    });
+    return { ...parts, sweep, vips, questions: new FlowQuestions(parts) };
+  }
+}
