@@ -5,7 +5,14 @@ import t, { type Test } from 'tap';
 import { Prng } from '../../../src/base/prng.js';
 import { FlowQuestions } from '../../../src/dataplane/kernel/core/flow-questions.js';
 import { FlowSender } from '../../../src/dataplane/kernel/core/flow-sender.js';
-import { CONSTANTS, encode, NEW_FLOWS_MAX } from '../../../src/dataplane/kernel/wire/layout.js';
+import { runProgram } from '../../../src/dataplane/kernel/io/bpf.js';
+import {
+  CONSTANTS,
+  encode,
+  indexKey,
+  NEW_FLOWS_MAX,
+  PRESENT,
+} from '../../../src/dataplane/kernel/wire/layout.js';
 import { skipWithoutBpf } from '../../support/bpf.js';
 import { bytes, checksum, ethernet, ipv4, mac } from '../../support/frames.js';
 import { fuzzRuns } from '../../support/fuzz.js';
@@ -368,3 +375,26 @@ t.test('a task answers through the node that its client entered by', { skip }, a
     'until the flows have ended',
   );
 });
+
+t.test(
+  'beyond a rate, first packets of outside clients are left to the proxy',
+  { skip },
+  async (t) => {
+    const rig = new FlowRig(t);
+    const { maps, fds } = rig.programs;
+    maps.flow_setup.set(indexKey(0), encode('flow_setup', { entry: 1, is_current: 1 }));
+    maps.frontends.set(encode('frontend', { port: 80, protocol: 6 }), encode('service_id', {}));
+    maps.locals.set(encode('address', { words: [0, 0, 0xffff, 0x0a00_013c] }), PRESENT);
+    const synOf = (port: number, to = 60) =>
+      frameOf({ from: 50, to, ports: [port, 80], flags: SYN }).fill(0, 0, 6);
+    runProgram(fds.from_outside, synOf(1, 61));
+    t.same(maps.new_flows.entries(), [], 'nothing for a packet that the host only routes');
+    const frames = Array.from({ length: 3 * CONSTANTS.UNPROVEN_MAX }, (_, port) => synOf(port));
+    const startMs = rig.nowMs;
+    for (const frame of frames) same(runProgram(fds.from_outside, frame), { verdict: -1, frame });
+    // The programs' clock lags by a tick.
+    const seconds = 1 + Math.ceil((rig.nowMs - startMs + 10) / 1000);
+    const shares = maps.new_flows.entries().length / CONSTANTS.UNPROVEN_MAX;
+    t.ok(shares >= 1 && shares <= seconds);
+  },
+);

@@ -196,5 +196,7 @@ struct note {
 #define FIRST_FRAMES 1024
 #define FIRST_FRAME_BYTES 1520
 #define MARK_COUNT 65536
+/** In one second; further new flows of outside clients go to the proxy. */
+#define UNPROVEN_MAX 4096
 /** `skb->priority` of a first packet in the host's firewall: "SHOA". */
 #define FIREWALL_TAG 0x53484f41

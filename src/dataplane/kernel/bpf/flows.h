@@ -23,6 +23,9 @@ extern char flow_setup, flow_state, frontends, services, turns, backends, gates,
 /** Written by the programs alone. */
 struct flow_state {
   __u32 last_id;
+  /** Flows of outside clients that have begun in this second, less those that were established. */
+  __u32 second;
+  __s32 unproven;
   __u8 marks[MARK_COUNT];
 };
 
@@ -125,6 +128,8 @@ INLINE void retire(struct flow_key* key, const struct flow* flow) {
 }
 
 INLINE void establish(struct flow_key* key, struct flow* flow) {
+  struct flow_state* state = lookup(&flow_state, 0);
+  if (state && flow->link) state->unproven--;
   flow->state = FLOW_ESTABLISHED;
   report(key, flow, EVENT_ESTABLISHED);
   store(&flows, &replies, key, flow);

@@ -24,11 +24,26 @@ INLINE bool replies_fit(Skb skb, const struct segment* segment, __u32 overlay_mt
          be16(option[1]) + segment->offset - ETH_HLEN + TCP_BYTES <= gate->mtu;
 }
 
+/** A flood would replace handshakes before they complete. The proxy's socket withstands it with SYN cookies. */
+INLINE bool is_flooded(void) {
+  struct flow_state* state = lookup(&flow_state, 0);
+  if (!state) return true;
+  __u32 second = now() / SECOND;
+  if (state->second != second) {
+    state->second = second;
+    state->unproven = 0;
+  }
+  if (state->unproven >= UNPROVEN_MAX) return true;
+  state->unproven++;
+  return false;
+}
+
 /** Tags a first packet. If the host's firewall accepts it, io/firewall.ts sends it out of the entry attachment. */
 INLINE void offer(Skb skb, const struct segment* segment, const struct port* port, bool is_whole) {
   const struct flow_key* key = &segment->key;
   struct settings* config = lookup(&settings, 0);
   if (!config || !find_frontend(0, key) || !bpf_map_lookup_elem(&locals, &key->server)) return;
+  if (is_flooded()) return;
   bool is_taken = is_whole && !(config->flags & SETTING_BYPASS) &&
                   is_routable(port->vni, &key->client) && replies_fit(skb, segment, port->mtu);
   struct flow flow = {.opened = now(), .link = skb->ifindex};

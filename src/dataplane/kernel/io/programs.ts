@@ -1,5 +1,5 @@
 import { closeSync } from 'node:fs';
-import { totalmem } from 'node:os';
+import { availableParallelism, totalmem } from 'node:os';
 import { isErrno } from '../../io/index.js';
 import { ETHERNET_TYPE_OFFSET, ETHERTYPE_IPV4 } from '../../wire/ethernet.js';
 import { BYTECODE } from '../wire/bytecode.js';
@@ -11,6 +11,7 @@ import {
   LAYOUT_VERSION,
   MAPS,
   type MapName,
+  type MapShape,
 } from '../wire/layout.js';
 import {
   BpfMap,
@@ -28,6 +29,7 @@ export type ProgramName = keyof typeof BYTECODE;
 
 /** Of the host's memory, for each flow that the maps may hold. */
 const MEMORY_BYTES_PER_FLOW = 16_384;
+const CPUS_PER_LRU = 8;
 const FLOWS_MIN = 65_536;
 
 /** The loaded programs and their maps. */
@@ -93,12 +95,15 @@ export class Programs {
     this.#open.push(...(found?.values() ?? []));
     for (const name of Object.keys(MAPS) as MapName[]) {
       const label = `sh${LAYOUT_VERSION}_${name}`;
-      const shape =
-        MAPS[name].entriesMax === FLOWS_MAX
-          ? { ...MAPS[name], entriesMax: this.flowsMax }
-          : MAPS[name];
+      const shape = { ...MAPS[name], entriesMax: this.#entriesOf(MAPS[name]) };
       this.maps[name] = new BpfMap(found?.get(label) ?? this.#own(createMap(label, shape)), shape);
     }
+  }
+
+  #entriesOf({ type, entriesMax }: MapShape): number {
+    // Each CPU keeps free entries of an LRU map to itself.
+    if (type === 'lru') return entriesMax * Math.ceil(availableParallelism() / CPUS_PER_LRU);
+    return entriesMax === FLOWS_MAX ? this.flowsMax : entriesMax;
   }
 
   #load(name: ProgramName, compiled: Compiled<MapName>): number {

@@ -204,7 +204,7 @@ export const MAPS = {
   counters: shape('per-cpu', 4, sizeOf('counters'), 1),
   fragments: shape('per-cpu', 4, sizeOf('fragment'), 1),
   flow_setup: shape('array', 4, sizeOf('flow_setup'), 1),
-  flow_state: shape('array', 4, 4 + CONSTANTS.MARK_COUNT, 1),
+  flow_state: shape('array', 4, 12 + CONSTANTS.MARK_COUNT, 1),
   frontends: shape('hash', sizeOf('frontend'), sizeOf('service_id'), 65_536),
   services: shape('hash', sizeOf('service_id'), sizeOf('service'), 32_768),
   turns: shape('hash', sizeOf('service_item'), 4, 131_072),
