@@ -55,14 +55,6 @@ async function createService(test: TestLab): Promise<void> {
   await test.untilRunning('web', REPLICAS);
 }
 
-async function vipOf(test: TestLab): Promise<string> {
-  const format = '{{range .Endpoint.VirtualIPs}}{{.NetworkID}} {{.Addr}}\n{{end}}';
-  const vips = await test.docker('service', 'inspect', '--format', format, 'web');
-  const mesh = await test.docker('network', 'inspect', '--format', '{{.ID}}', 'mesh');
-  const line = vips.split('\n').find((text) => text.startsWith(mesh)) ?? '';
-  return (line.split(' ')[1] ?? '').replace(/\/.*/, '');
-}
-
 async function even(test: TestLab, { connections }: Flags): Promise<CaseResult[]> {
   const results: CaseResult[] = [];
   for (const algorithm of ALGORITHMS) {
@@ -99,7 +91,7 @@ async function even(test: TestLab, { connections }: Flags): Promise<CaseResult[]
 }
 
 async function evict(test: TestLab): Promise<CaseResult[]> {
-  const target = `${await vipOf(test)}:81`;
+  const target = `${await test.vipOf('web', 'mesh')}:81`;
   const options: EvictOptions = { mode: 'evict', target, flows: EVICTING_FLOWS_MAX };
   const result = await test.attached<EvictResult>('node1', 'mesh', CLIENT, options);
   await delay(1_000);
@@ -118,7 +110,7 @@ async function idle(test: TestLab, { idleMinutes }: Flags): Promise<CaseResult[]
   const addresses = test.lab.nodes.flatMap(({ address, address6 }) => [address, address6 ?? []]);
   const targets = ['127.0.0.1', ...addresses.flat()].map((address) => `${address}:${ECHO_PORT}`);
   const options: IdleOptions = { mode: 'idle', minutes: idleMinutes, targets };
-  const ofVip: IdleOptions = { ...options, targets: [`${await vipOf(test)}:81`] };
+  const ofVip: IdleOptions = { ...options, targets: [`${await test.vipOf('web', 'mesh')}:81`] };
   const results = await Promise.all([
     test.program<readonly IdleResult[]>('node1', CLIENT, options),
     test.attached<readonly IdleResult[]>('node1', 'mesh', CLIENT, ofVip),

@@ -7,6 +7,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { packageRoot } from '../../src/base/io/package-root.js';
 import { Lab, type LabUpOptions } from '../../src/cli/lab/lab.js';
+import { netnsPath } from '../../src/cli/lab/tools.js';
 import { namesOf, progress, type readOptions } from '../support/command-line.js';
 import { outputOf } from '../support/run.js';
 import { compileLoad } from '../support/tools.js';
@@ -74,17 +75,35 @@ export class TestLab {
     }
   }
 
-  /** Starts an HTTP load on node1. */
-  async startLoad(options: LoadOptions): Promise<RunningLoad> {
-    const withTool = { onceTool: compileLoad('http-once'), ...options };
-    const argv = [process.execPath, programPath('http-load'), JSON.stringify(withTool)];
-    const [program = '', ...args] = this.lab.commandIn('node1', argv);
-    const child = spawn(program, args, { stdio: ['ignore', 'pipe', 'pipe'] });
-    const load = new RunningLoad(child);
-    await once(child.stderr, 'data');
-    load.startedMs = performance.now();
-    return load;
+  async vipOf(service: string, network: string): Promise<string> {
+    const format = '{{range .Endpoint.VirtualIPs}}{{.NetworkID}} {{.Addr}}\n{{end}}';
+    const vips = await this.docker('service', 'inspect', '--format', format, service);
+    const id = await this.docker('network', 'inspect', '--format', '{{.ID}}', network);
+    const line = vips.split('\n').find((text) => text.startsWith(id)) ?? '';
+    return (line.split(' ')[1] ?? '').replace(/\/.*/, '');
   }
+
+  /** Starts an HTTP load on node1. */
+  startLoad(options: LoadOptions): Promise<RunningLoad> {
+    const withTool = { onceTool: compileLoad('http-once'), ...options };
+    return startProgram(this.lab.node('node1').netns, 'http-load', withTool);
+  }
+}
+
+/** Starts a load of `programs/` in a named network namespace. */
+export async function startProgram(
+  netns: string,
+  name: string,
+  options: object,
+): Promise<RunningLoad> {
+  const argv = [process.execPath, programPath(name), JSON.stringify(options)];
+  const child = spawn('nsenter', [`--net=${netnsPath(netns)}`, ...argv], {
+    stdio: ['ignore', 'pipe', 'pipe'],
+  });
+  const load = new RunningLoad(child);
+  await once(child.stderr, 'data');
+  load.startedMs = performance.now();
+  return load;
 }
 
 export class RunningLoad {

@@ -1,22 +1,21 @@
 import { spawnSync } from 'node:child_process';
 import { existsSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
-import { setTimeout as delay } from 'node:timers/promises';
 import { deleteLink, EgressBridge, stopAcceptingReplies } from '../dataplane/io/index.js';
 import { removeKernelPath } from '../dataplane/kernel/index.js';
 import { type Runtime, UserContainers } from '../runtime/index.js';
 import type { AgentConfig } from './host/config.js';
-import { lockDataDir, lockHolder } from './host/data-dir.js';
+import { lockDataDir } from './host/data-dir.js';
 import { Engine } from './host/engine.js';
 import { AGENT_ID_FILE, readFacts } from './host/facts.js';
 import { INGRESS_IFNAME } from './host/interfaces.js';
 import { openLog } from './host/log.js';
+import { stopAgent } from './host/replace.js';
 import { type SavedAttachment, StateFile } from './host/state-file.js';
 import { identityOf, netnsOf } from './network/attachment.js';
 import { endProxies } from './network/proxy/processes.js';
 import { ENGINE_FILES, Runtimes } from './tasks/runtimes.js';
 
-const AGENT_STOP_MS = 15_000;
 /** Docker's default. */
 const TASK_GRACE_MS = 10_000;
 
@@ -38,14 +37,6 @@ export async function cleanUpHost(config: AgentConfig, graceMs = TASK_GRACE_MS):
     unlock();
   }
   return true;
-}
-
-async function stopAgent(dataDir: string): Promise<void> {
-  const pid = lockHolder(dataDir);
-  if (pid === undefined) return;
-  process.kill(pid, 'SIGTERM');
-  const deadlineMs = performance.now() + AGENT_STOP_MS;
-  while (lockHolder(dataDir) === pid && performance.now() < deadlineMs) await delay(50);
 }
 
 async function removeWorkloads(config: AgentConfig, graceMs: number): Promise<void> {

@@ -11,6 +11,10 @@ export function addAgentFlags(command: Command): Command {
       `JSON file with these flags as keys (default: ${CONFIG_FILE_DEFAULT} if it exists)`,
     )
     .option('--validate', 'check the configuration and exit')
+    .option(
+      '--replace',
+      'take over from the agent that uses the data directory, as after an upgrade; restarts its systemd service if it has one',
+    )
     .option('--data-dir <dir>', 'directory for certificates and state (default: /var/lib/shoal)')
     .option(
       '--socket <path>',
@@ -124,12 +128,25 @@ function toKeys(options: Readonly<Record<string, unknown>>): Record<string, unkn
 
 /** @returns The exit code. */
 export async function runAgentCommand(options: Readonly<Record<string, unknown>>): Promise<number> {
-  const { validate, ...flags } = toKeys(options);
+  const { validate, replace, ...flags } = toKeys(options);
   const config = loadConfig(flags);
   if (validate) {
     process.stdout.write('configuration OK\n');
     return 0;
   }
   const { runAgent } = await import('./agent.js');
+  if (replace) {
+    const { preflight } = await import('./host/preflight.js');
+    const { restartService, stopAgent } = await import('./host/replace.js');
+    preflight();
+    const settings = Object.keys(flags).filter((name) => name !== 'config' && name !== 'data-dir');
+    const service = restartService(config.dataDir, settings);
+    if (service !== undefined) {
+      process.stdout.write(`Restarted ${service}.\n`);
+      return 0;
+    }
+    // As late as possible: this program has loaded, and accepts its configuration.
+    await stopAgent(config.dataDir);
+  }
   return runAgent(config, () => loadConfig(flags));
 }

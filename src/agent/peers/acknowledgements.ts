@@ -19,6 +19,9 @@ const HELD_REQUESTS_MAX = 1024;
 /** Timeout of a request: `HOLD_MS` plus the round trip. */
 const ANSWER_MS_MAX = 4000;
 
+/** Drains wait for an agent that has been away for less than this. */
+const RESTARTING_MS_MAX = 10_000;
+
 /** A condition that nodes confirm to each other. */
 export type Fact =
   /** The node has applied the requesting node's records of this topic up to this version. */
@@ -83,6 +86,10 @@ export class NodeAcknowledgements {
   readonly #waiting = new Set<() => void>();
   readonly #closing = new AbortController();
   #peers: readonly string[] = [];
+  /** Until when each restarting member is waited for. */
+  #restarting = new Map<string, number>();
+  #restartingTimer: NodeJS.Timeout | undefined;
+  #drains = 0;
   #waitCount = 0;
   #acknowledged = 0;
   #expired = 0;
@@ -95,17 +102,49 @@ export class NodeAcknowledgements {
     this.setMembers([]);
   }
 
-  /** @param ids The other members that are not known to be dead. */
-  setMembers(ids: readonly string[]): void {
+  /**
+   * @param ids The other members that are not known to be dead.
+   * @param restarting Those whose agent is away.
+   */
+  setMembers(ids: readonly string[], restarting: readonly string[] = []): void {
     this.#peers = ids;
+    const untilMs = performance.now() + RESTARTING_MS_MAX;
+    this.#restarting = new Map(restarting.map((id) => [id, this.#restarting.get(id) ?? untilMs]));
+    this.#updateMembers();
+  }
+
+  /**
+   * During `drain`, waits include nodes whose agent has just gone: their connections go on, and they send a task new
+   * ones until their next agent knows better.
+   */
+  async whileDraining(drain: () => Promise<unknown>): Promise<void> {
+    this.#drains += 1;
+    if (this.#restarting.size > 0) this.#updateMembers();
+    try {
+      await drain();
+    } finally {
+      this.#drains -= 1;
+      if (this.#restarting.size > 0) this.#updateMembers();
+    }
+  }
+
+  #updateMembers(): void {
+    const nowMs = performance.now();
+    const awaited = [...this.#restarting].filter(
+      ([, untilMs]) => this.#drains > 0 && untilMs > nowMs,
+    );
+    clearTimeout(this.#restartingTimer);
+    if (awaited.length > 0)
+      this.#restartingTimer = setTimeout(() => this.#updateMembers(), 500).unref();
     // This node confirms too: it also has a packet thread and flows.
-    this.#driver.input({ kind: 'members', ids: [this.#deps.self, ...ids] });
+    const ids = [this.#deps.self, ...this.#peers, ...awaited.map(([id]) => id)];
+    this.#driver.input({ kind: 'members', ids });
   }
 
   /** The other live members that receive any of these topics. */
-  peersOn(topics: readonly string[]): readonly string[] {
+  peersOn(topics: readonly string[], peers = this.#peers): readonly string[] {
     const { records } = this.#deps;
-    return this.#peers.filter((id) => topics.some((topic) => records.mayReceive(topic, id)));
+    return peers.filter((id) => topics.some((topic) => records.mayReceive(topic, id)));
   }
 
   /** Resolves when their subscribers have applied this node's records of these topics; false after a timeout. */
@@ -179,7 +218,8 @@ export class NodeAcknowledgements {
     if (facts.length === 0 || this.#closing.signal.aborted) return true;
     this.#waitCount += 1;
     const id = this.#waitCount;
-    const among = new Set([this.#deps.self, ...this.peersOn(topics)]);
+    const peers = this.peersOn(topics, [...this.#peers, ...this.#restarting.keys()]);
+    const among = new Set([this.#deps.self, ...peers]);
     const startedMs = performance.now();
     const missing = await new Promise<readonly string[]>((resolve) => {
       this.#waits.set(id, resolve);

@@ -397,7 +397,10 @@ export class ActiveSwarm {
         ({ id, state }) =>
           id !== this.identity.nodeId && (state === 'alive' || state === 'suspect'),
       );
-    this.acknowledgements.setMembers(peers.map(({ id }) => id));
+    this.acknowledgements.setMembers(
+      peers.map(({ id }) => id),
+      members.flatMap(({ id, state }) => (state === 'restarting' ? id : [])),
+    );
     this.manager?.reportMembership(new Map(members.map(({ id, state }) => [id, state])));
     this.#tables.schedule();
   }

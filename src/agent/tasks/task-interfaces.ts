@@ -27,7 +27,7 @@ export interface TaskInterfacesDependencies {
   >;
   /** Whether the swarm has other members. */
   hasOthers(): boolean;
-  readonly acknowledgements: Pick<NodeAcknowledgements, 'published' | 'freed'>;
+  readonly acknowledgements: Pick<NodeAcknowledgements, 'published' | 'freed' | 'whileDraining'>;
   /** Published ports of a service. */
   portsOf(serviceId: string): readonly { readonly protocol: string; readonly targetPort: number }[];
   /** Ports with a listener in the namespace. @throws Error if the namespace is gone. */
@@ -115,7 +115,11 @@ export class TaskInterfaces implements TaskNetworks {
    * Idle connections must end too: they cannot be told apart from those that the program has not accepted yet,
    * which would be reset when it exits.
    */
-  async drain(id: string): Promise<void> {
+  drain(id: string): Promise<void> {
+    return this.#deps.acknowledgements.whileDraining(() => this.#drain(id));
+  }
+
+  async #drain(id: string): Promise<void> {
     const wired = this.#wired.get(id);
     if (wired !== undefined) wired.isDraining = true;
     this.#deps.checks.remove(id);

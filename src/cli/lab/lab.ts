@@ -1,5 +1,6 @@
 import { rmdirSync, rmSync } from 'node:fs';
 import { join, resolve } from 'node:path';
+import { setTimeout as delay } from 'node:timers/promises';
 import { CliError, usage } from '../error.js';
 import {
   agentRuns,
@@ -195,6 +196,18 @@ export class Lab {
     const node = this.node(name);
     this.commandIn(name, []);
     if (!agentRuns(node)) this.#start(node, options);
+    await untilAgentAnswers(this.node(name), options.signal);
+  }
+
+  /** As `startAgent`, with `--replace`: also if an agent runs. */
+  async replaceAgent(name: string, options: LabUpOptions = {}): Promise<void> {
+    const node = this.node(name);
+    this.#start(node, { ...options, extraFlags: [...(options.extraFlags ?? []), '--replace'] });
+    while (agentRuns(node) && agentRuns(this.node(name))) await delay(25);
+    if (agentRuns(node)) {
+      this.#replaceNode(node);
+      throw new CliError({ code: 'LAB_AGENT_FAILED', node: name }, `${name}: the new agent exited`);
+    }
     await untilAgentAnswers(this.node(name), options.signal);
   }
 

@@ -99,6 +99,10 @@ function stepToReady(
 }
 
 function stepToStop(entry: TaskEntry): TaskStep | undefined {
+  // A task of the previous agent may still have connections. If attaching it fails, it stops without a drain.
+  const isAdopted = !isConnected(entry) && entry.state === 'running' && entry.retries === 0;
+  const adoption = isAdopted && !entry.hasStopTimedOut ? wire(entry, 'draining') : undefined;
+  if (adoption !== undefined) return adoption;
   if (entry.isWired && !entry.isDrained) return act({ kind: 'drain' }, DRAIN_MS_MAX);
   if (entry.retryAtMs !== undefined) return undefined;
   const { stopSignal, stopGracePeriodMs = GRACE_MS } = entry.assigned?.task.spec.container ?? {};
@@ -123,9 +127,12 @@ function stepAfterEnd(entry: TaskEntry): TaskStep | undefined {
   return entry.retryAtMs === undefined ? act({ kind: 'remove' }, REMOVE_MS_MAX) : undefined;
 }
 
-function wire({ assigned, netns, state }: TaskEntry): TaskStep | undefined {
+function wire(
+  { assigned, netns, state }: TaskEntry,
+  running: 'ready' | 'draining' = 'ready',
+): TaskStep | undefined {
   if (assigned === undefined || netns === undefined) return undefined;
-  const endpoint = state === 'running' ? 'ready' : 'starting';
+  const endpoint = state === 'running' ? running : 'starting';
   return act({ kind: 'wire', task: assigned.task, netns, endpoint }, WIRE_MS_MAX);
 }
 

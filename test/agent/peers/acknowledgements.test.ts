@@ -152,3 +152,17 @@ t.test('requests only those records that gossip does not deliver', async (t) => 
   while (node.synced.length === 0) await delay(10);
   t.strictSame(node.synced, ['c']);
 });
+
+t.test('only drains wait for a node whose agent restarts', async (t) => {
+  let isAway = true;
+  const { acknowledgements } = new Node(t, async (_, facts) => (isAway ? [] : facts));
+  acknowledgements.setMembers([], ['b']);
+  await acknowledgements.whileDraining(async () => {
+    t.equal(await acknowledgements.freed('t1', 30, ['net']), false);
+    const freed = acknowledgements.freed('t1', 10_000, ['net']);
+    isAway = false;
+    t.equal(await freed, true);
+  });
+  isAway = true;
+  t.equal(await acknowledgements.freed('t1', 5000, ['net']), true);
+});

@@ -113,9 +113,14 @@ function open(t: Test, inputs: Inputs) {
   t.teardown(() => publisher.close());
   publisher.publish();
   const known = ({ names }: NamespaceNames) =>
-    ['web', ...inputs.records.keys(), ...inputs.attachments.keys()].filter((name) =>
-      names.lookup(name),
-    );
+    [
+      ...new Set([
+        'web',
+        ...inputs.records.keys(),
+        ...inputs.attachments.keys(),
+        ...inputs.inherited.keys(),
+      ]),
+    ].filter((name) => names.lookup(name));
   const outputs = () => ({
     tables: changes.at(-1)?.published.tables,
     stats: publisher.stats,
@@ -141,6 +146,33 @@ t.test(
     t.strictSame(backends, ['ingress-b-1 ready', 'ingress-c-2 draining', 'ingress-local ready']);
     t.strictSame(internal, ['b']);
     t.equal(stats.malformed, 2, 'nonsense, and a record of another network');
+  },
+);
+
+t.test(
+  'endpoints of the previous agent keep names and flows while they are attached again',
+  async (t) => {
+    const inputs = new Inputs();
+    for (const networkId of NETWORKS) {
+      const id = `${networkId}-local`;
+      const { record } = endpointOf('me', 9, { networkId, name: id, service: taskOf(id) });
+      inputs.inherited.set(id, { netnsId: 'task', record });
+    }
+    const { publisher, outputs } = open(t, inputs);
+    const served = () => [outputs().names['task']?.sort(), outputs().backends];
+    const all = [['a-local', 'b-local'], ['ingress-local ready']];
+    t.strictSame(served(), all);
+    for (const networkId of ['ingress', 'a'])
+      for (const state of ['waiting', 'up']) {
+        inputs.attach(networkId, 'task', state);
+        if (state === 'up') inputs.inherited.delete(`${networkId}-local`);
+        publisher.publish();
+        t.strictSame(served(), all, `${networkId} ${state}`);
+      }
+    inputs.inherited.clear();
+    inputs.attachments.clear();
+    publisher.publish();
+    t.strictSame(served(), [undefined, []]);
   },
 );
 

@@ -34,6 +34,7 @@ function interfaces(listening: () => ReadonlySet<number>) {
         calls.push(`published ${topics.join()}`);
         return true;
       },
+      whileDraining: async (drain) => void (await drain()),
       freed: async (id, forMs) => {
         calls.push(`freed ${id} within ${forMs} ms`);
         return true;

@@ -376,6 +376,18 @@ t.test('takes over a running task without restarting it', async (t) => {
   t.strictSame(driven.takeReports(), ['running: started'], 'status unchanged');
 });
 
+t.test('continues the drain of a task that the previous agent was stopping', async (t) => {
+  const remembered = new Map([[ID, { state: 'running' as const, message: 'started' }]]);
+  const task = taskObject({ networks: MESH, desiredState: 'shutdown' });
+  const adopt = () => new Driven([running], remembered).assign(task);
+  const driven = adopt();
+  t.match(driven.actions, [{ kind: 'wire', endpoint: 'draining' }]);
+  driven.answer('wire', DONE).answer('drain', DONE);
+  t.strictSame(driven.takeActionKinds(), ['wire', 'drain', 'stop']);
+  const unattached = adopt().answer('wire', failed('no')).pass(5000);
+  t.strictSame(unattached.takeActionKinds(), ['wire', 'stop']);
+});
+
 t.test('reports a running task without a saved status', async (t) => {
   const driven = new Driven([running]).assign(taskObject());
   t.equal(driven.takeReports().at(-1), 'running: started');

@@ -1,0 +1,55 @@
+/** `shoal agent --replace`. */
+import { spawnSync } from 'node:child_process';
+import { readFileSync } from 'node:fs';
+import { setTimeout as delay } from 'node:timers/promises';
+import { lockHolder } from './data-dir.js';
+import { PreflightError } from './preflight.js';
+
+/** Longer than an agent's own limit for stopping. */
+const STOP_MS_MAX = 15_000;
+
+/** Stops the agent that uses the data directory, if any; kills one that hangs. Tasks and connections go on. */
+export async function stopAgent(dataDir: string): Promise<void> {
+  const pid = lockHolder(dataDir);
+  if (pid === undefined) return;
+  for (const signal of ['SIGTERM', 'SIGKILL'] as const) {
+    if (lockHolder(dataDir) !== pid) return;
+    process.kill(pid, signal);
+    const deadlineMs = performance.now() + STOP_MS_MAX;
+    while (lockHolder(dataDir) === pid && performance.now() < deadlineMs) await delay(10);
+  }
+}
+
+const systemctl = (...args: string[]) => spawnSync('systemctl', args, { encoding: 'utf8' });
+
+/** The systemd service whose main process this is. */
+function serviceOf(pid: number): string | undefined {
+  const unit = /\/([^/\n]+\.service)$/m.exec(readFileSync(`/proc/${pid}/cgroup`, 'utf8'))?.[1];
+  if (unit === undefined) return undefined;
+  const { stdout } = systemctl('show', '--property=MainPID', '--value', unit);
+  return Number(stdout) === pid ? unit : undefined;
+}
+
+/**
+ * Has systemd replace the agent, if it runs it: it would otherwise start a second one.
+ *
+ * @param flags Given flags that the service would not get.
+ * @returns The service, whose new agent is ready.
+ * @throws PreflightError PREFLIGHT_LOCKED, PREFLIGHT_COMMAND
+ */
+export function restartService(dataDir: string, flags: readonly string[]): string | undefined {
+  const pid = lockHolder(dataDir);
+  const unit = pid === undefined ? undefined : serviceOf(pid);
+  if (pid === undefined || unit === undefined) return undefined;
+  if (flags.length > 0)
+    throw new PreflightError(
+      { code: 'PREFLIGHT_LOCKED', pid },
+      `the agent runs as ${unit}, which would not get --${flags[0]}: set it in the configuration file instead`,
+    );
+  if (systemctl('restart', unit).status !== 0)
+    throw new PreflightError(
+      { code: 'PREFLIGHT_COMMAND', command: 'systemctl' },
+      `restarting ${unit} failed: see 'journalctl -u ${unit}'`,
+    );
+  return unit;
+}
