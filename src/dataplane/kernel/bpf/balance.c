@@ -62,6 +62,7 @@ INLINE bool find_port(const struct flow_key* key, struct flow* flow) {
   struct reply side = backend_of(flow);
   exchange(&back, &side);
   set_mark(&back);
+  set_mark(ATTACHMENT(key->veth));
 #pragma nounroll
   for (int i = 0; i < PORT_ATTEMPTS; i++) {
     struct flow* other = find_by_reply(&back, &side);

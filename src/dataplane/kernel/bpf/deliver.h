@@ -51,7 +51,7 @@ INLINE int to_client(Skb skb, __u32 veth) {
 INLINE int arrive(Skb skb, __u32 vni, __u32 veth, __u16 flags) {
   if (is_published_task(flags)) {
     if (!learn_return(skb, vni, veth)) return to_balancer(skb, veth, ASK_CONFLICT);
-  } else {
+  } else if (is_marked(ATTACHMENT(veth))) {
     int verdict = to_client(skb, veth);
     if (verdict != CONTINUE) return verdict;
   }

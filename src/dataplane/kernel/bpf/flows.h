@@ -46,6 +46,9 @@ INLINE void set_mark(const struct flow_key* key) {
   if (mark && !*mark) *mark = 1;
 }
 
+/** The mark of all flows of an attachment: without it, packets need not even be read. */
+#define ATTACHMENT(index) (&(struct flow_key){.veth = index})
+
 INLINE __u64 now(void) { return bpf_ktime_get_coarse_ns(); }
 
 INLINE __s64 age(__u64 time) { return now() - time; }

@@ -51,6 +51,7 @@ INLINE int translate(Skb skb, const struct port* port, bool is_to_vip) {
       bpf_skb_store_bytes(skb, 0, &entry, sizeof entry, 0);
     return CONTINUE;
   }
+  if (!is_to_vip && !is_marked(ATTACHMENT(port->veth))) return CONTINUE;
   struct segment segment;
   if (!read_segment(skb, port->veth, true, &segment)) return CONTINUE;
   if (is_to_vip) return to_service(skb, port, &segment);
