@@ -29,6 +29,12 @@ export function addIngressMetrics(metrics: Metrics, ingress: () => NodeIngress |
     },
   });
   metrics.add({
+    name: 'shoal_ingress_kernel_flows',
+    help: 'Open flows of published ports that the kernel path carries.',
+    kind: 'gauge',
+    read: () => [{ labels: {}, value: ingress()?.stats().kernelFlows ?? 0 }],
+  });
+  metrics.add({
     name: 'shoal_ingress_accepted_total',
     help: 'Flows accepted at published ports.',
     kind: 'counter',
