@@ -18,6 +18,7 @@ export class CoreDriver<Input, Ready> {
   #running = false;
   #stopped = false;
   #timer: NodeJS.Timeout | undefined;
+  #timerMs: number | undefined;
 
   /** @param now Monotonic clock in milliseconds. */
   constructor(
@@ -59,12 +60,19 @@ export class CoreDriver<Input, Ready> {
   }
 
   #schedule(): void {
-    clearTimeout(this.#timer);
-    this.#timer = undefined;
     const deadlineMs = this.#core.nextDeadlineMs();
+    if (deadlineMs === this.#timerMs) return;
+    clearTimeout(this.#timer);
+    this.#timerMs = deadlineMs;
     if (this.#stopped || deadlineMs === undefined) return;
-    // Rounded up: a timer that fires a fraction of a millisecond early would cause a busy loop.
-    const delayMs = Math.max(0, Math.ceil(deadlineMs - this.#now()));
-    this.#timer = setTimeout(() => this.input({ kind: 'timeout' }), Math.min(delayMs, 0x7fff_ffff));
+    // Node's timers count whole milliseconds, and fire up to one early: that would need a second wake-up.
+    const delayMs = Math.max(0, Math.ceil(deadlineMs - this.#now()) + 1);
+    this.#timer = setTimeout(
+      () => {
+        this.#timerMs = undefined;
+        this.input({ kind: 'timeout' });
+      },
+      Math.min(delayMs, 0x7fff_ffff),
+    );
   }
 }

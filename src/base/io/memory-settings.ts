@@ -4,10 +4,18 @@ const F_SETFD = 2;
 export const MEMORY_ENVIRONMENT = { SHOAL_LEAN: '1', MALLOC_ARENA_MAX: '1' } as const;
 
 /**
+ * Optimizes a function after 15 times as much work as by default: compiling those that run only now and then took a tenth
+ * of an agent's CPU time, and 5 MB. The option is specific to the V8 of Node 20.
+ */
+export const COMPILER_FLAGS = process.versions.v8.startsWith('11.3.')
+  ? ['--interrupt-budget=1000000']
+  : [];
+
+/**
  * By default V8's young generation grows to 48 MB per thread, and glibc keeps a malloc arena per thread: together a
  * quarter of the agent's memory. A young generation of 12 MB (three semi-spaces) causes no measurable slowdown.
  */
-export const MEMORY_FLAGS = ['--max-semi-space-size=4'] as const;
+export const MEMORY_FLAGS = ['--max-semi-space-size=4', ...COMPILER_FLAGS] as const;
 
 /**
  * Replaces this process by execve(2) (same pid and standard streams) to apply settings that Node and the C library read
