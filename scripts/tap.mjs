@@ -4,13 +4,13 @@ import { once } from 'node:events';
 import { readdirSync, statSync } from 'node:fs';
 import { join, relative, resolve } from 'node:path';
 import { createInterface } from 'node:readline';
+import { schedule } from './schedule.mjs';
 import { root } from './setup.mjs';
 import { bundlePackages } from './test-loader/packages.mjs';
-import { stripAll } from './test-loader/strip.mjs';
+import { withSourcePaths, writeTree } from './test-loader/tree.mjs';
 
 const LOADER = new URL('./test-loader/typescript.mjs', import.meta.url).href;
-/** Tests wait about a third of their time, so three files keep two processors busy. */
-const JOBS = 3;
+const RUN_COPY = join(root, 'scripts/test-loader/run-copy.mjs');
 const TIMEOUT_SECONDS = 420;
 /** After its timeout, a file has this long to remove what it created. */
 const TEARDOWN_SECONDS = 60;
@@ -43,18 +43,19 @@ export function testFilesOf(path) {
  * @returns {Promise<number>} Exit code.
  */
 export async function runTests(files, options) {
-  await Promise.all([bundlePackages(), stripAll()]);
+  await bundlePackages();
+  const copies = await writeTree();
+  const { COMPILER_FLAGS } = await import(
+    new URL('../dist/src/base/io/memory-settings.js', import.meta.url).href
+  );
   /** @type {Counts} */
   const counts = { passed: 0, failed: 0, skipped: [] };
-  // Labs take longest, so they start first; one job runs the lighter files beside them.
-  const labs = files.filter((file) => file.startsWith('test/e2e/'));
-  const others = files.filter((file) => !labs.includes(file));
-  const jobs = Array.from({ length: options.jobs ?? JOBS }, async (_, job) => {
-    for (const queue of job === 0 ? [others, labs] : [labs, others])
-      for (let file = queue.shift(); file !== undefined; file = queue.shift())
-        await runFile(file, options, counts);
+  await schedule(files, options.jobs, (file) => {
+    const path = resolve(root, file);
+    const copy = copies.get(path);
+    const loader = copy === undefined ? [`--import=${LOADER}`] : [RUN_COPY, copy];
+    return runFile(file, [...COMPILER_FLAGS, ...loader, path], options, counts);
   });
-  await Promise.all(jobs);
   const { passed, failed, skipped } = counts;
   for (const line of skipped) process.stdout.write(`skipped: ${line}\n`);
   const skips = skipped.length > 0 ? `, ${skipped.length} skipped` : '';
@@ -64,14 +65,15 @@ export async function runTests(files, options) {
 
 /**
  * @param {string} file
+ * @param {string[]} args Of Node.
  * @param {Options} options
  * @param {Counts} counts
  */
-async function runFile(file, { timeoutSeconds = TIMEOUT_SECONDS, env, isVerbose }, counts) {
+async function runFile(file, args, { timeoutSeconds = TIMEOUT_SECONDS, env, isVerbose }, counts) {
   const startMs = performance.now();
   // With extra certificates, Node parses all root certificates at each start. Tests reach no public server.
   const { NODE_EXTRA_CA_CERTS: _certificates, ...inherited } = process.env;
-  const child = spawn(process.execPath, [`--import=${LOADER}`, resolve(root, file)], {
+  const child = spawn(process.execPath, args, {
     cwd: root,
     env: { ...inherited, TAP_TIMEOUT: String(timeoutSeconds), ...env },
     stdio: ['ignore', 'pipe', 'inherit'],
@@ -92,7 +94,7 @@ async function runFile(file, { timeoutSeconds = TIMEOUT_SECONDS, env, isVerbose 
 /** @param {NodeJS.ReadableStream} input */
 async function linesOf(input) {
   const lines = [];
-  for await (const line of createInterface({ input })) lines.push(line);
+  for await (const line of createInterface({ input })) lines.push(withSourcePaths(line));
   return lines;
 }
 

@@ -263,7 +263,7 @@ class BitSet {
     while (full < words.length && words[full] === 0xffffffff) full += 1;
     let key = `${full}`;
     for (let i = full; i < words.length; i++)
-      if (words[i] !== 0) key += `,${i - full}:${(words[i] as number).toString(36)}`;
+      if (words[i] !== 0) key += `,${i - full}:${(words[i] as number) | 0}`;
     return key;
   }
 }

@@ -4,7 +4,7 @@ import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 
 const root = new URL('../../', import.meta.url);
-const LARGE = /^(tap|zod|fast-check|libp2p|@libp2p\/.+|@multiformats\/.+)$/;
+const LARGE = /^(tap|zod|fast-check|@peculiar\/x509|libp2p|@libp2p\/.+|@multiformats\/.+)$/;
 const hash = createHash('sha256')
   .update(readFileSync(new URL('package-lock.json', root)))
   .update(readFileSync(new URL(import.meta.url)))
@@ -38,6 +38,7 @@ export async function bundlePackages() {
     bundle: true,
     splitting: true,
     platform: 'node',
+    mainFields: ['module', 'main'],
     format: 'esm',
     banner: {
       js: "const require = process.getBuiltinModule('module').createRequire(import.meta.url);",

@@ -1,13 +1,6 @@
 // TypeScript sources with their types blanked out, cached by the hash of the source.
 import { createHash } from 'node:crypto';
-import {
-  existsSync,
-  mkdirSync,
-  readdirSync,
-  readFileSync,
-  renameSync,
-  writeFileSync,
-} from 'node:fs';
+import { existsSync, mkdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 
@@ -22,17 +15,17 @@ export async function stripTypes(text) {
   const source = blank(text, (node) => {
     throw new Error(`not erasable: ${node.getText()}`);
   });
-  mkdirSync(cache, { recursive: true });
-  const partial = `${path}.${process.pid}`;
-  writeFileSync(partial, source);
-  renameSync(partial, path);
+  writeAtomically(path, source);
   return source;
 }
 
-/** Fills the cache in one process; otherwise each test process that misses it loads a compiler. */
-export async function stripAll() {
-  for (const folder of ['src', 'bench', 'test'])
-    for (const name of readdirSync(join(root, folder), { encoding: 'utf8', recursive: true }))
-      if (/(?<!\.d)\.ts$/.test(name))
-        await stripTypes(readFileSync(join(root, folder, name), 'utf8'));
+/**
+ * @param {string} path
+ * @param {string} text
+ */
+export function writeAtomically(path, text) {
+  mkdirSync(dirname(path), { recursive: true });
+  const partial = `${path}.${process.pid}`;
+  writeFileSync(partial, text);
+  renameSync(partial, path);
 }

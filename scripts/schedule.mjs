@@ -1,0 +1,48 @@
+// Decides when each test file starts.
+import { cpus } from 'node:os';
+import { setTimeout as delay } from 'node:timers/promises';
+
+/** More labs side by side would slow each other until their timeouts expire. */
+const JOBS = 3;
+/** These start a file only while processors are idle. */
+const SPARE_JOBS = 2;
+const IDLE_SAMPLE_MS = 200;
+const IDLE_PROCESSORS_MIN = 0.3;
+
+/** @param {string} file */
+function kindOf(file) {
+  if (file.startsWith('test/e2e/')) return 'lab';
+  if (/\bsim\b|-model\./.test(file)) return 'simulation';
+  return /\/(core|wire|base|compose|store|orchestrate)\/|fuzz/.test(file) ? 'pure' : 'io';
+}
+
+async function idleProcessors() {
+  const idleMs = () => cpus().reduce((sum, { times }) => sum + times.idle, 0);
+  const [beforeMs, startMs] = [idleMs(), performance.now()];
+  await delay(IDLE_SAMPLE_MS);
+  return (idleMs() - beforeMs) / (performance.now() - startMs);
+}
+
+/**
+ * Files that wait for processes and timers start first; those that only compute fill their pauses, and the end.
+ *
+ * @param {readonly string[]} files
+ * @param {number | undefined} jobs A fixed number of files at a time.
+ * @param {(file: string) => Promise<void>} run
+ */
+export async function schedule(files, jobs, run) {
+  const waiting = new Set(files);
+  /** @param {ReturnType<typeof kindOf>[]} kinds @param {boolean} isSpare */
+  const work = async (kinds, isSpare) => {
+    for (const file of kinds.flatMap((kind) => files.filter((each) => kindOf(each) === kind))) {
+      while (isSpare && waiting.has(file) && (await idleProcessors()) < IDLE_PROCESSORS_MIN);
+      if (waiting.delete(file)) await run(file);
+    }
+  };
+  await Promise.all([
+    ...Array.from({ length: jobs ?? JOBS }, () => work(['lab', 'io', 'simulation', 'pure'], false)),
+    ...Array.from({ length: jobs === undefined ? SPARE_JOBS : 0 }, () =>
+      work(['io', 'simulation', 'pure'], true),
+    ),
+  ]);
+}
