@@ -40,7 +40,7 @@ export function certificatesOf(pem: string): readonly X509Certificate[] | undefi
 const parsedBundles = new Map<string, readonly X509Certificate[]>();
 
 /** As `certificatesOf`, cached: all connections are verified against the same few bundles. */
-function rootsOf(caPem: string): readonly X509Certificate[] {
+export function rootsOf(caPem: string): readonly X509Certificate[] {
   const known = parsedBundles.get(caPem);
   if (known !== undefined) return known;
   const roots = certificatesOf(caPem) ?? [];

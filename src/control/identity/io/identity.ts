@@ -7,6 +7,7 @@ import {
   type IssuerFacts,
   publicKeyOf,
   readNodeCertificate,
+  rootsOf,
 } from '../../io/certificates.js';
 import { makePrivateFolder, readFileIfAny, writeFileAtomic } from '../../io/files.js';
 import { peerIdOf } from '../core/peer-id.js';
@@ -189,7 +190,7 @@ export function renewalReason(
   { nowMs, fraction, role, caPem }: RenewalFacts,
 ): 'role' | 'root' | 'age' | undefined {
   if (role !== undefined && role !== identity.role) return 'role';
-  const signing = certificatesOf(caPem ?? '')?.at(-1);
+  const signing = rootsOf(caPem ?? '').at(-1);
   if (signing !== undefined && publicKeyOf(signing) !== identity.issuer.publicKey) return 'root';
   return nowMs >= renewalAtMs(identity, fraction) ? 'age' : undefined;
 }

@@ -117,6 +117,10 @@ function lacksSector(bytes: Buffer, start: number, end: number): boolean {
 }
 
 export function isZero(bytes: Uint8Array, start: number, end: number): boolean {
-  for (let i = start; i < end; i++) if (bytes[i] !== 0) return false;
-  return true;
+  if (start >= end) return true;
+  // Each byte equals the next: one memcmp for the megabytes of a preallocated segment.
+  return (
+    bytes[end - 1] === 0 &&
+    Buffer.compare(bytes.subarray(start, end - 1), bytes.subarray(start + 1, end)) === 0
+  );
 }

@@ -145,21 +145,24 @@ function isCommitUpdate(message: RaftMessage): boolean {
   return message.kind === 'append' && message.entries.length === 0;
 }
 
-const STALL_CHECK_MS = 50;
+/** A periodic timer that reports how late it fires: the event loop was blocked, or the process did not run. */
+export class Ticker {
+  readonly #onTick: (lateMs: number) => void;
+  #timer: NodeJS.Timeout | undefined;
 
-/** Detects, afterwards, that the event loop was blocked or the process did not run. */
-export class StallDetector {
-  readonly #timer: NodeJS.Timeout;
-  #lastMs = nowMs();
+  constructor(onTick: (lateMs: number) => void) {
+    this.#onTick = onTick;
+  }
 
-  /** @param onStall Called after each stall longer than `thresholdMs`, with its duration. */
-  constructor(thresholdMs: number, onStall: (stalledMs: number) => void) {
+  /** Also changes the interval. */
+  start(intervalMs: number): void {
+    this.stop();
+    let lastMs = nowMs();
     this.#timer = setInterval(() => {
-      const now = nowMs();
-      const stalledMs = now - this.#lastMs - STALL_CHECK_MS;
-      this.#lastMs = now;
-      if (stalledMs > thresholdMs) onStall(stalledMs);
-    }, STALL_CHECK_MS);
+      const dueMs = lastMs + intervalMs;
+      lastMs = nowMs();
+      this.#onTick(lastMs - dueMs);
+    }, intervalMs);
   }
 
   stop(): void {

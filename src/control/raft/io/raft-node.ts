@@ -16,7 +16,7 @@ import type {
 import { Applier, readSnapshot } from './applier.js';
 import { PersistQueue } from './persist-queue.js';
 import { Proposals } from './proposals.js';
-import { RaftLoop, StallDetector } from './raft-loop.js';
+import { RaftLoop, Ticker } from './raft-loop.js';
 import type { RaftNodeConfig, RaftNodeStatus, RaftPurpose } from './raft-node-config.js';
 import { Reads } from './reads.js';
 import { Snapshotter } from './snapshotter.js';
@@ -30,6 +30,8 @@ export const PROPOSAL_BYTES_MAX = 1_536 * 1_024;
 /** Event loop stalls of a leader that are logged, and that make it transfer leadership. */
 const STALL_LOG_MS = 300;
 const STALL_TRANSFER_MS = 1_000;
+/** The only member has no connections to keep alive. */
+const ALONE_TICK_FACTOR = 10;
 /** Time for leadership transfer and pending proposals when closing. */
 const CLOSE_TRANSFER_MS_MAX = 1_000;
 
@@ -47,8 +49,8 @@ export class RaftNode {
   readonly #snapshotter: Snapshotter;
   readonly #sender: SnapshotSender;
   readonly #receiver: SnapshotReceiver;
-  readonly #stallDetector: StallDetector;
-  readonly #ticker: NodeJS.Timeout;
+  readonly #heartbeatMs: number;
+  readonly #ticker = new Ticker((lateMs) => this.#tick(lateMs));
   /** Callbacks of the snapshot receiver: called once the received snapshot is stored and applied, or was ignored. */
   readonly #snapshotWaiters: (() => void)[] = [];
   readonly #listeners = new Set<(status: RaftStatus) => void>();
@@ -170,9 +172,8 @@ export class RaftNode {
           this.#loop.input({ kind: 'message', message });
         }),
     });
-    this.#stallDetector = new StallDetector(STALL_LOG_MS, (stalledMs) => this.#onStall(stalledMs));
-    this.#ticker = setInterval(() => this.#tick(), raft.heartbeatMs);
-    this.#transport.setMembers(this.#status.members);
+    this.#heartbeatMs = raft.heartbeatMs;
+    this.#onMembers();
     this.#loop.wake();
   }
 
@@ -384,7 +385,7 @@ export class RaftNode {
   #onStatus(status: RaftStatus): void {
     const before = this.#status;
     this.#status = status;
-    if (status.members !== before.members) this.#transport.setMembers(status.members);
+    if (status.members !== before.members) this.#onMembers();
     if (status.leader !== before.leader || status.term !== before.term) this.#onLeader(before);
     for (const listener of [...this.#listeners]) listener(status);
   }
@@ -431,7 +432,16 @@ export class RaftNode {
     storage.compact(Math.max(0, meta.index - keepEntries));
   }
 
-  #tick(): void {
+  #onMembers(): void {
+    if (this.#state === 'closed') return;
+    const { id, members } = this.#status;
+    this.#transport.setMembers(members);
+    const isAlone = members.length === 1 && members[0]?.id === id;
+    this.#ticker.start(this.#heartbeatMs * (isAlone ? ALONE_TICK_FACTOR : 1));
+  }
+
+  #tick(lateMs: number): void {
+    if (lateMs > STALL_LOG_MS) this.#onStall(lateMs);
     this.#transport.tick();
     this.#sender.tick();
     this.#receiver.tick();
@@ -479,8 +489,7 @@ export class RaftNode {
     this.#transport.stop(graceful);
     this.#sender.stop();
     void this.#receiver.stop();
-    this.#stallDetector.stop();
-    clearInterval(this.#ticker);
+    this.#ticker.stop();
     clearTimeout(this.#outcomeTimer);
     this.#proposals.close(closedError());
     this.#reads.close(closedError());
