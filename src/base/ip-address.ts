@@ -1,5 +1,12 @@
 import ipaddr from 'ipaddr.js';
 
+const DOTTED_DECIMAL = /^(?:(?:25[0-5]|2[0-4]\d|1\d\d|[1-9]?\d)(?:\.(?!$)|$)){4}$/;
+
+/** Four decimal parts without leading zeros. Many times faster than the check of ipaddr.js. */
+export function isDottedDecimal(text: string): boolean {
+  return DOTTED_DECIMAL.test(text);
+}
+
 /**
  * The canonical text of an IP address, so that equal addresses are equal strings: IPv4 as four decimal parts, IPv6 as in
  * RFC 5952 with its zone. An IPv4-mapped IPv6 address, as dual-stack sockets report IPv4 peers, becomes the IPv4 address.
@@ -7,7 +14,7 @@ import ipaddr from 'ipaddr.js';
  * @returns `undefined` if the text is not an address; abbreviated or octal IPv4 forms are not accepted.
  */
 export function canonicalAddress(text: string): string | undefined {
-  if (ipaddr.IPv4.isValidFourPartDecimal(text)) return text;
+  if (isDottedDecimal(text)) return text;
   if (!text.includes(':') || !ipaddr.IPv6.isValid(text)) return undefined;
   const parsed = ipaddr.IPv6.parse(text);
   return parsed.isIPv4MappedAddress()

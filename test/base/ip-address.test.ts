@@ -1,5 +1,6 @@
+import ipaddr from 'ipaddr.js';
 import t from 'tap';
-import { canonicalAddress, withoutZone } from '../../src/base/ip-address.js';
+import { canonicalAddress, isDottedDecimal, withoutZone } from '../../src/base/ip-address.js';
 
 t.test('gives equal addresses equal text', async (t) => {
   const cases = [
@@ -25,4 +26,31 @@ t.test('gives equal addresses equal text', async (t) => {
 t.test('removes a zone', async (t) => {
   t.equal(withoutZone('fe80::1%eth0'), 'fe80::1');
   t.equal(withoutZone('10.0.0.1'), '10.0.0.1');
+});
+
+t.test('recognizes the same dotted decimals as ipaddr.js', async (t) => {
+  const parts = [
+    ...Array(300).keys(),
+    '',
+    '00',
+    '01',
+    '0x1',
+    '1.',
+    '1.1',
+    '1\n',
+    ' 1',
+    '-1',
+    '1000',
+  ];
+  const texts = parts.flatMap((n) => [
+    `${n}.2.3.4`,
+    `1.${n}.3.4`,
+    `1.2.3.${n}`,
+    `1.2.${n}`,
+    `${n}`,
+  ]);
+  t.strictSame(
+    texts.filter(isDottedDecimal),
+    texts.filter((text) => ipaddr.IPv4.isValidFourPartDecimal(text)),
+  );
 });

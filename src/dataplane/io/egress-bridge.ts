@@ -2,7 +2,7 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { type CommandResult, NOT_INSTALLED, runCommand } from './command.js';
 import { configureLink, deleteLink, linkAddress4 } from './link.js';
 import { setAddress } from './netlink/addresses.js';
-import { addBridge, addVeth, getLink, isolatePort, setLink } from './netlink/links.js';
+import { addBridge, addVeth, isolatePort, omitLinkLocal, setLink } from './netlink/links.js';
 import { LOCAL_TABLE, MAIN_TABLE, setRoute } from './netlink/routes.js';
 import { ignoring, withNetlink } from './netlink/socket.js';
 import { linkNames } from './netns.js';
@@ -21,6 +21,7 @@ const METRIC = 500;
 const SUBNETS = Array.from({ length: 14 }, (_, i) => `172.${31 - i}`);
 const PREFIX_BITS = 16;
 const EGRESS_NAMESPACES_MAX = 4_096;
+const PORTS_PER_LISTING = 32;
 const FORWARDING = '/proc/sys/net/ipv4/ip_forward';
 
 /**
@@ -32,6 +33,7 @@ export class EgressBridge {
   #queue: Promise<unknown> = Promise.resolve();
   /** First two bytes of the subnet. */
   #subnet: Promise<string> | undefined;
+  #freePorts: number[] = [];
 
   /**
    * Connects a namespace to the bridge; idempotent.
@@ -68,43 +70,49 @@ export class EgressBridge {
       this.#subnet = undefined;
       throw error;
     }
-    const links = new Set(linkNames(undefined));
-    let number = 1;
-    while (links.has(`${PORT_PREFIX}${number}`)) number += 1;
-    if (number > EGRESS_NAMESPACES_MAX)
+    if (this.#freePorts.length === 0) this.#freePorts = freePorts();
+    const number = this.#freePorts.shift();
+    if (number === undefined)
       throw failed(`the limit of ${EGRESS_NAMESPACES_MAX} namespaces is reached`);
     const port = `${PORT_PREFIX}${number}`;
     const host = number + 1;
     const address = `${subnet}.${host >> 8}.${host & 255}`;
     await withNetlink(undefined, async (netlink) => {
-      const { index: master } = await getLink(netlink, BRIDGE);
-      await addVeth(
-        netlink,
-        { name: port, master },
-        { name: EGRESS_LINK, mac: macOf(address) },
-        netns,
-      );
-      await isolatePort(netlink, port);
+      const end = { name: port, master: netlink.indexOf(BRIDGE) };
+      await addVeth(netlink, end, { name: EGRESS_LINK, mac: macOf(address) }, netns);
+      await Promise.all([isolatePort(netlink, port), omitLinkLocal(netlink, port)]);
       await setLink(netlink, { name: port, isUp: true });
     });
     await withNetlink(netns, async (netlink) => {
-      const { index: link } = await getLink(netlink, EGRESS_LINK);
-      await setAddress(netlink, link, `${address}/${PREFIX_BITS}`);
-      await setLink(netlink, { name: EGRESS_LINK, isUp: true });
-      await setRoute(netlink, {
-        destination: `${secondAddressOf(address)}/32`,
-        table: LOCAL_TABLE,
-        link,
-      });
-      await setRoute(netlink, {
-        destination: '0.0.0.0/0',
-        table: MAIN_TABLE,
-        link,
-        gateway: `${subnet}.0.1`,
-        metric: METRIC,
-      });
+      const link = netlink.indexOf(EGRESS_LINK);
+      const gateway = `${subnet}.0.1`;
+      await Promise.all([
+        setAddress(netlink, link, `${address}/${PREFIX_BITS}`),
+        setLink(netlink, { name: EGRESS_LINK, isUp: true }),
+        setRoute(netlink, {
+          destination: `${secondAddressOf(address)}/32`,
+          table: LOCAL_TABLE,
+          link,
+        }),
+        setRoute(netlink, {
+          destination: '0.0.0.0/0',
+          table: MAIN_TABLE,
+          link,
+          gateway,
+          metric: METRIC,
+        }),
+      ]);
     });
   }
+}
+
+/** The lowest unused port numbers. Several, because listing many links is slow. */
+function freePorts(): number[] {
+  const links = new Set(linkNames(undefined));
+  const free: number[] = [];
+  for (let n = 1; n <= EGRESS_NAMESPACES_MAX && free.length < PORTS_PER_LISTING; n++)
+    if (!links.has(`${PORT_PREFIX}${n}`)) free.push(n);
+  return free;
 }
 
 /** A namespace's second address on the bridge, in the upper half of the subnet: see `addOutboundRoutes`. */

@@ -33,6 +33,7 @@ export { MAIN_TABLE, setNeighbor, setRoute } from './netlink/routes.js';
 export { ignoring, Netlink, withNetlink } from './netlink/socket.js';
 export {
   freeLinkName,
+  linkNames,
   listeningPorts,
   netnsIdentity,
   netnsPathOf,

@@ -28,13 +28,16 @@ export interface LinkConfig extends LinkSettings {
  */
 export async function configureLink(netns: string | undefined, config: LinkConfig): Promise<void> {
   await withNetlink(netns, async (netlink) => {
-    const { index, name, mac } = await getLink(netlink, config.name);
-    await setLink(netlink, { name: 'lo', isUp: true });
-    // Setting even the same MAC deletes the link's permanent neighbours.
-    await setLink(netlink, config.mac === mac ? { ...config, mac: undefined } : config);
-    if (config.omitsLinkLocal) await omitLinkLocal(netlink, name);
-    for (const cidr of config.addresses ?? []) await setAddress(netlink, index, cidr);
-    await setLink(netlink, { name, isUp: true });
+    const { name, addresses = [] } = config;
+    const { index, mac } = await getLink(netlink, name);
+    await Promise.all([
+      setLink(netlink, { name: 'lo', isUp: true }),
+      // Setting even the same MAC deletes the link's permanent neighbours.
+      setLink(netlink, config.mac === mac ? { ...config, mac: undefined } : config),
+      config.omitsLinkLocal && omitLinkLocal(netlink, name),
+      ...addresses.map((cidr) => setAddress(netlink, index, cidr)),
+      setLink(netlink, { name, isUp: true }),
+    ]);
   });
 }
 

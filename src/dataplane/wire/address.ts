@@ -1,4 +1,5 @@
 import ipaddr from 'ipaddr.js';
+import { isDottedDecimal } from '../../base/ip-address.js';
 
 /** Addresses on the packet path are IPv6, or IPv4 as `::ffff:a.b.c.d` (RFC 4291 §2.5.5.2). */
 export const ADDRESS_BYTES = 16;
@@ -8,8 +9,10 @@ export const ADDRESS_BYTES = 16;
  * short forms of `inet_aton` are rejected.
  */
 export function parseAddress(text: string): Uint8Array | undefined {
-  if (ipaddr.IPv4.isValidFourPartDecimal(text)) {
-    return Uint8Array.from(ipaddr.IPv4.parse(text).toIPv4MappedAddress().toByteArray());
+  if (isDottedDecimal(text)) {
+    const bytes = new Uint8Array(ADDRESS_BYTES).fill(0xff, 10, 12);
+    bytes.set(text.split('.').map(Number), 12);
+    return bytes;
   }
   if (!text.includes(':') || text.includes('%') || !ipaddr.IPv6.isValid(text)) return undefined;
   return Uint8Array.from(ipaddr.IPv6.parse(text).toByteArray());

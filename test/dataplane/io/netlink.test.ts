@@ -61,3 +61,23 @@ t.test('creates veth pairs across namespaces, and deletes many at once', { skip 
     t.equal(await findLink(netlink, 'v1'), undefined);
   });
 });
+
+t.test('concurrent requests run in order, and each gets its own reply', { skip }, async (t) => {
+  const mtus = Array.from({ length: 50 }, (_, i) => 1300 + i);
+  // The socket is closed while they are pending.
+  const pending = await withNetlink(makeNetns(t).path, async (netlink) =>
+    mtus.map((mtuBytes) =>
+      Promise.all([
+        setLink(netlink, { name: 'lo', mtuBytes }),
+        getLink(netlink, `no${mtuBytes}`).catch(({ message }) => message),
+        (mtuBytes % 9 === 0 ? listLinks(netlink).then(([lo]) => lo) : getLink(netlink, 'lo')).then(
+          (lo) => lo?.mtuBytes,
+        ),
+      ]),
+    ),
+  );
+  t.strictSame(
+    await Promise.all(pending),
+    mtus.map((mtu) => [undefined, `find link no${mtu}: ENODEV`, mtu]),
+  );
+});

@@ -48,7 +48,7 @@ export async function setFilter(
   rank = 0,
   hook?: Hook,
 ): Promise<void> {
-  await netlink
+  const qdisc = netlink
     .request({
       what: 'add a clsact qdisc (module sch_ingress)',
       type: RTM_NEWQDISC,
@@ -62,12 +62,14 @@ export async function setFilter(
     attribute(TCA_BPF.NAME, text('shoal')),
     attribute(TCA_BPF.FLAGS, u32(TCA_BPF_FLAG_ACT_DIRECT)),
   );
-  await netlink.request({
+  const filter = netlink.request({
     what: 'add a tc filter (module cls_bpf)',
     type: RTM_NEWTFILTER,
     flags: NLM_F_CREATE,
     parts: [...filterOf(index, rank, hook), options],
   });
+  // A failure of the qdisc is the cause of the filter's.
+  await filter.finally(() => qdisc);
 }
 
 /** The id of the program that `setFilter` attached, if any. */

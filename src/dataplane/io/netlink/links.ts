@@ -179,8 +179,9 @@ const REMOVAL_GROUP = 0x5348_4f41;
 
 /** Deletes the links that exist, in the time of one: the kernel waits once for all of a group. */
 export async function removeLinks(netlink: Netlink, names: readonly string[]): Promise<void> {
-  for (const name of names)
-    await setLink(netlink, { name, group: REMOVAL_GROUP }).catch(ignoring('ENODEV'));
+  await Promise.all(
+    names.map((name) => setLink(netlink, { name, group: REMOVAL_GROUP }).catch(ignoring('ENODEV'))),
+  );
   const parts = [header(), attribute(IFLA.GROUP, u32(REMOVAL_GROUP))];
   await netlink
     .request({ what: 'delete links', type: RTM_DELLINK, parts })

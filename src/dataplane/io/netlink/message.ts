@@ -25,9 +25,14 @@ export interface Message {
 const aligned = (bytes: number) => (bytes + 3) & ~3;
 
 export const u8 = (...values: number[]): Buffer => Buffer.from(values);
-export const u32 = (...values: number[]): Buffer => Buffer.from(Uint32Array.from(values).buffer);
 export const be16 = (value: number): Buffer => u8(value >> 8, value & 0xff);
 export const text = (value: string): Buffer => Buffer.from(`${value}\0`);
+
+export function u32(...values: number[]): Buffer {
+  const bytes = Buffer.allocUnsafe(4 * values.length);
+  for (let i = 0; i < values.length; i++) bytes.writeInt32LE(values[i]! | 0, 4 * i);
+  return bytes;
+}
 
 export function readText(value: Buffer | undefined): string {
   return value?.toString().split('\0', 1)[0] ?? '';

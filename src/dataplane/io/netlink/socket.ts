@@ -1,13 +1,24 @@
 import { closeSync } from 'node:fs';
-import { promisify } from 'node:util';
 import koffi from 'koffi';
+import { assert } from '../../../base/assert.js';
 import { inNetnsOrHere } from '../netns.js';
-import { calls, check, errnoError, int32, isErrno, O_CLOEXEC, O_NONBLOCK } from '../sys.js';
+import {
+  calls,
+  check,
+  encodeIfreq,
+  errnoError,
+  IFNAMSIZ,
+  int32,
+  isErrno,
+  O_CLOEXEC,
+  O_NONBLOCK,
+} from '../sys.js';
 import {
   decodeAttributes,
   decodeMessages,
   encodeMessage,
   type Message,
+  NLM_F_DUMP,
   readText,
   u32,
 } from './message.js';
@@ -25,6 +36,9 @@ const NLMSG_ERROR = 2;
 const NLMSG_DONE = 3;
 const NLMSGERR_BYTES = 20;
 const NLMSGERR_ATTR_MSG = 1;
+const SIOCGIFINDEX = 0x8933;
+/** Their replies must fit the socket's receive buffer. */
+const BATCH_REQUESTS_MAX = 16;
 
 /** The kernel sends at most 32 KiB at a time. */
 const received = Buffer.alloc(32 * 1024);
@@ -37,9 +51,18 @@ export interface Request {
   readonly parts: readonly Buffer[];
 }
 
-/** A netlink socket in one network namespace, for one request at a time. */
+interface Queued {
+  readonly request: Request;
+  resolve(bodies: Buffer[]): void;
+  reject(error: unknown): void;
+}
+
+/** A netlink socket in one network namespace. */
 export class Netlink {
   readonly #fd: number;
+  readonly #queue: Queued[] = [];
+  #sending: Promise<void> | undefined;
+  #isClosed = false;
   #poll: ReturnType<typeof koffi.node.poll> | undefined;
 
   /**
@@ -57,15 +80,29 @@ export class Netlink {
 
   /**
    * The kernel executes a request inside send(2), where it may wait for the RTNL lock or an RCU grace
-   * period. So the call runs on a thread of the pool.
+   * period. So the call runs on a thread of the pool. Requests made without an `await` between them share
+   * one call: they are executed in order, also after one has failed.
    *
    * @returns The bodies of the replies.
    * @throws SysError SYS_CALL_FAILED.
    */
-  async request(request: Request): Promise<Buffer[]> {
-    const bytes = encodeRequest(request);
-    await promisify(calls().send.async)(this.#fd, bytes, bytes.length, 0);
-    return this.#replies(request.what);
+  request(request: Request): Promise<Buffer[]> {
+    return new Promise((resolve, reject) => {
+      assert(!this.#isClosed, 'the netlink socket is open');
+      this.#queue.push({ request, resolve, reject });
+      this.#sending ??= Promise.resolve().then(() => this.#sendQueued());
+    });
+  }
+
+  /**
+   * Takes no lock. Not for testing whether a link exists: for an unknown name the kernel runs modprobe.
+   *
+   * @throws SysError `ENODEV`
+   */
+  indexOf(name: string): number {
+    const ifreq = encodeIfreq(name);
+    check(calls().ioctlPointer(this.#fd, SIOCGIFINDEX, ifreq), `find link ${name}`);
+    return ifreq.readInt32LE(IFNAMSIZ);
   }
 
   /** Like `request`, on this thread: for look-ups. */
@@ -96,8 +133,31 @@ export class Netlink {
   }
 
   close(): void {
+    this.#isClosed = true;
     this.#poll?.close();
-    closeSync(this.#fd);
+    if (this.#sending === undefined) closeSync(this.#fd);
+  }
+
+  async #sendQueued(): Promise<void> {
+    while (this.#queue.length > 0) {
+      // A dump ends a batch: its replies would mix with those of later requests.
+      const count = this.#queue.findIndex(({ request }) => request.flags === NLM_F_DUMP) + 1;
+      const batch = this.#queue.splice(0, Math.min(count || Infinity, BATCH_REQUESTS_MAX));
+      const bytes = Buffer.concat(batch.map(({ request }) => encodeRequest(request)));
+      const failure = await new Promise((resolve) =>
+        calls().send.async(this.#fd, bytes, bytes.length, 0, resolve),
+      ).catch((error) => error);
+      for (const { request, resolve, reject } of batch) {
+        try {
+          if (failure) reject(failure);
+          else resolve(this.#replies(request.what));
+        } catch (error) {
+          reject(error);
+        }
+      }
+    }
+    this.#sending = undefined;
+    if (this.#isClosed) closeSync(this.#fd);
   }
 
   /** Never waits: replies are queued before send(2) returns, and a dump continues inside recv(2). */

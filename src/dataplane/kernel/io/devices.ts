@@ -1,11 +1,10 @@
 /** The links of the kernel path in the agent's namespace. They outlive the agent, and are found by name. */
 import { once } from 'node:events';
-import { writeFile } from 'node:fs/promises';
+import { closeSync, openSync, write } from 'node:fs';
 import { createServer, type Server } from 'node:net';
 import {
   addExternalVxlan,
   findLink,
-  getLink,
   type Link,
   listLinks,
   type Netlink,
@@ -56,12 +55,19 @@ export function lockNamespace(): Promise<Server | undefined> {
 
 /** Attaches the program, then brings the link up. @returns Its index. */
 export async function raiseLink(netlink: Netlink, name: string, program: number): Promise<number> {
-  const { index } = await getLink(netlink, name);
+  const index = netlink.indexOf(name);
   // The host would send neighbour discovery on the link. The file is missing on a kernel without IPv6.
-  await writeFile(`/proc/sys/net/ipv6/conf/${name}/disable_ipv6`, '1').catch(() => {});
-  await setFilter(netlink, index, program);
+  const disabled = disableIpv6(name).catch(() => {});
+  await Promise.all([disabled, setFilter(netlink, index, program)]);
   await setLink(netlink, { name, mtuBytes: LINK_MTU_BYTES, isUp: true });
   return index;
+}
+
+/** Only the write waits for the RTNL lock. */
+async function disableIpv6(name: string): Promise<void> {
+  const fd = openSync(`/proc/sys/net/ipv6/conf/${name}/disable_ipv6`, 'w');
+  await new Promise((resolve) => write(fd, '1', resolve));
+  closeSync(fd);
 }
 
 /** Creates or adopts the vxlan device. @returns Its index. @throws SysError `EADDRINUSE` */

@@ -4,6 +4,7 @@ import {
   addVeth,
   findLink,
   type Link,
+  linkNames,
   type Netlink,
   netnsIdentity,
   openTap,
@@ -61,7 +62,7 @@ export class Veths {
     const findInner = () => withNetlink(netns, (inside) => findLink(inside, name));
     return withNetlink(undefined, async (netlink) => {
       // An existing link may be waiting for its removal.
-      const inner = (await findInner()) && (await this.#removal.then(findInner));
+      const inner = linkNames(netns).includes(name) && (await this.#removal.then(findInner));
       const tag = inner ? await tagOfPeer(netlink, inner) : randomBytes(TAG_BYTES).toString('hex');
       if (tag === undefined || this.#tags.has(tag)) return undefined;
       this.#tags.add(tag);
@@ -113,8 +114,10 @@ export class Veths {
     // Persistent: closing the last descriptor would otherwise block the packet thread while the link is deleted.
     const fd = openTap({ name: tapName(tag), offloads, persist: true });
     try {
-      const tap = await raiseLink(netlink, tapName(tag), fds.from_agent);
-      const veth = await raiseLink(netlink, vethName(tag), fds.from_endpoint);
+      const [tap, veth] = await Promise.all([
+        raiseLink(netlink, tapName(tag), fds.from_agent),
+        raiseLink(netlink, vethName(tag), fds.from_endpoint),
+      ]);
       this.#ports.set(id, { tag, veth, tap, isOnHost });
       return fd;
     } catch (error) {

@@ -1,6 +1,7 @@
 import ipaddr from 'ipaddr.js';
 import { z } from 'zod';
 import { assert } from '../../../base/assert.js';
+import { isDottedDecimal } from '../../../base/ip-address.js';
 import { parseAddress } from '../../wire/address.js';
 import { formatMac, MAC_GROUP_BIT_HIGH, macHigh, parseMac } from '../../wire/ethernet.js';
 import { VNI_MAX } from '../../wire/vxlan.js';
@@ -135,6 +136,7 @@ export function decodeEndpointRecord(bytes: Uint8Array): EndpointRecord | undefi
 }
 
 function isCanonicalAddress(text: string): boolean {
+  if (isDottedDecimal(text)) return true;
   return parseAddress(text) !== undefined && ipaddr.process(text).toString() === text;
 }
 
