@@ -170,6 +170,7 @@ export class Attachments {
   }
 
   setEndpointState(id: string, endpointState: NonNullable<EndpointRecord['state']>): void {
+    if (this.#attachments.get(id)?.assigned?.endpointState === endpointState) return;
     this.#changeAssigned(id, (assigned) => ({ ...assigned, endpointState }));
   }
 

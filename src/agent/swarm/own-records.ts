@@ -1,4 +1,14 @@
-import { mkdirSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import {
+  closeSync,
+  constants,
+  fstatSync,
+  mkdirSync,
+  openSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs';
 import { join } from 'node:path';
 import { z } from 'zod';
 import type { Logger } from '../../base/logger.js';
@@ -84,11 +94,9 @@ export class OwnRecords {
     if (this.#isClosed) return;
     this.#inherited.delete(id);
     this.#send(id, endpoint.record);
-    this.#onDisk(() => {
-      const partial = `${this.#folder}.partial`;
-      writeFileSync(partial, JSON.stringify({ schema: 1, ...endpoint }), { mode: 0o600 });
-      renameSync(partial, join(this.#folder, id));
-    });
+    this.#onDisk(() =>
+      overwrite(join(this.#folder, id), JSON.stringify({ schema: 1, ...endpoint })),
+    );
   }
 
   /** Publishes all records with a new address. The saved ones get it in `restore`. */
@@ -174,6 +182,19 @@ export class OwnRecords {
       this.#options.log.warn({ error: (error as Error).message }, 'endpoint records not saved');
       return undefined;
     }
+  }
+}
+
+/**
+ * Pads with spaces: replacing or truncating a file makes ext4 write it to disk at once. A record is smaller than a page,
+ * so a process that is killed has written all of it or nothing.
+ */
+function overwrite(path: string, json: string): void {
+  const fd = openSync(path, constants.O_WRONLY | constants.O_CREAT, 0o600);
+  try {
+    writeFileSync(fd, json + ' '.repeat(Math.max(0, fstatSync(fd).size - Buffer.byteLength(json))));
+  } finally {
+    closeSync(fd);
   }
 }
 

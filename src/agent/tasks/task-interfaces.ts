@@ -5,6 +5,7 @@ import type { AttachmentId } from '../../base/swarm-model.js';
 import type { EndpointState, TaskNetworks } from '../../runtime/index.js';
 import type { Attachments } from '../network/attachments.js';
 import type { NodeAcknowledgements } from '../peers/acknowledgements.js';
+import { BatchGate } from './batch-gate.js';
 import type { NodeChecks } from './task-checks.js';
 
 /**
@@ -53,6 +54,8 @@ interface Wired {
 export class TaskInterfaces implements TaskNetworks {
   readonly #deps: TaskInterfacesDependencies;
   readonly #wired = new Map<string, Wired>();
+  /** Tasks that pass together share gossip messages, table updates and confirmations. */
+  readonly #gates = { wire: new BatchGate(), announce: new BatchGate() };
 
   constructor(dependencies: TaskInterfacesDependencies) {
     this.#deps = dependencies;
@@ -69,6 +72,9 @@ export class TaskInterfaces implements TaskNetworks {
       networks: task.networks.map(({ networkId }) => networkId),
     };
     this.#wired.set(task.id, wired);
+    // Adopted tasks already run.
+    if (endpoint === 'starting') await this.#gates.wire.pass();
+    if (this.#wired.get(task.id) !== wired) return;
     for (const [index, network] of task.networks.entries()) {
       await this.#attach(task, network, index, netns, endpoint);
       // `unwire` was called during the await.
@@ -102,6 +108,7 @@ export class TaskInterfaces implements TaskNetworks {
   async announce(id: string): Promise<void> {
     const wired = this.#wired.get(id);
     await this.#untilListening(id);
+    await this.#gates.announce.pass();
     // The task may have been stopped or replaced during the await.
     if (wired === undefined || wired.isDraining || this.#wired.get(id) !== wired) return;
     this.#setEndpoint(id, 'ready');
@@ -171,6 +178,8 @@ export class TaskInterfaces implements TaskNetworks {
 
   async #published(id: string): Promise<void> {
     const networks = this.#wired.get(id)?.networks ?? [];
+    // All tasks of this turn then wait for the same version of the records.
+    await setImmediate();
     await this.#deps.acknowledgements.published(networks, ACKNOWLEDGED_MS_MAX);
   }
 

@@ -1,0 +1,20 @@
+import { setImmediate } from 'node:timers/promises';
+import t from 'tap';
+import { BatchGate } from '../../../src/agent/tasks/batch-gate.js';
+
+t.test('the first callers of each burst pass at once, all others together', async (t) => {
+  let nowMs = 5000;
+  const gate = new BatchGate(() => nowMs);
+  const timers = t.capture(globalThis, 'setTimeout');
+  for (let burst = 0; burst < 2; burst++) {
+    let passed = 0;
+    for (let i = 0; i < 100; i++) void gate.pass().then(() => passed++);
+    await setImmediate();
+    const calls = timers.args();
+    t.strictSame([passed, calls.map(([, delayMs]) => delayMs)], [4, [250]]);
+    calls[0]?.[0]();
+    await setImmediate();
+    t.equal(passed, 100);
+    nowMs += 1250;
+  }
+});
