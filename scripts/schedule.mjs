@@ -24,7 +24,7 @@ async function idleProcessors() {
 }
 
 /**
- * Files that wait for processes and timers start first; those that only compute fill their pauses, and the end.
+ * Files that wait for processes and timers start first; those that only compute fill their pauses.
  *
  * @param {readonly string[]} files
  * @param {number | undefined} jobs A fixed number of files at a time.
@@ -42,7 +42,7 @@ export async function schedule(files, jobs, run) {
   await Promise.all([
     ...Array.from({ length: jobs ?? JOBS }, () => work(['lab', 'io', 'simulation', 'pure'], false)),
     ...Array.from({ length: jobs === undefined ? SPARE_JOBS : 0 }, () =>
-      work(['io', 'simulation', 'pure'], true),
+      work(['simulation', 'pure', 'io'], true),
     ),
   ]);
 }
