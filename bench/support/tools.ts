@@ -26,6 +26,7 @@ const PACKAGES = {
   nginx: 'nginx',
   nsenter: 'util-linux',
   ss: 'iproute2',
+  ping: 'iputils-ping',
   sysctl: 'procps',
   '/usr/lib/nginx/modules/ngx_stream_module.so': 'libnginx-mod-stream',
   '/usr/lib/python3/dist-packages/docker': 'python3-docker',

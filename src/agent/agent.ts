@@ -3,6 +3,7 @@ import { dirname, join } from 'node:path';
 import { ApiServer } from '../api/index.js';
 import { AssertionFailed } from '../base/assert.js';
 import { raiseDescriptorLimits } from '../base/io/descriptor-limits.js';
+import { Throttle } from '../base/io/throttle.js';
 import { MetricsServer } from '../observe/index.js';
 import { createBackend } from './api/backend.js';
 import { classicCommands } from './api/classic-commands.js';
@@ -19,6 +20,7 @@ import { Engine } from './host/engine.js';
 import { readFacts } from './host/facts.js';
 import { type Log, LogOutput, openLog } from './host/log.js';
 import { preflight } from './host/preflight.js';
+import { openPullProxy } from './host/pull-proxy.js';
 import { Reloader } from './host/reloader.js';
 import { ServiceManager } from './host/service-manager.js';
 import { StateFile } from './host/state-file.js';
@@ -94,7 +96,8 @@ async function runLocked(config: AgentConfig, load: () => AgentConfig): Promise<
     onUpgrade: (...request: Parameters<ApiServer['onUpgrade']>) => api.onUpgrade(...request),
   };
   const runtimes = await Runtimes.open(config, facts, engine, descriptors?.started, log);
-  const node = new SwarmNode({ config, facts, state, log, onFatal, docker, runtimes });
+  const throttle = config.transfers && new Throttle(config.transfers.bytesPerSecond);
+  const node = new SwarmNode({ config, facts, state, log, onFatal, docker, runtimes, throttle });
   reloader.handle(['label', 'generic-resource'], ({ labels, genericResources }, isChanged) => {
     Object.assign(facts, { labels, genericResources });
     if (isChanged) node.active?.session.refreshRegistration();
@@ -158,11 +161,13 @@ async function runLocked(config: AgentConfig, load: () => AgentConfig): Promise<
       routes: [...benchRoutes(node), ...faults],
     },
   );
+  let closePullProxy = () => {};
   let stopRenewal = () => {};
   let classicEndpoint: OpenClassic | undefined;
   let metricsServer: MetricsServer | undefined;
   const stop = async () => {
     stopRenewal();
+    closePullProxy();
     await classicEndpoint?.close();
     await api.close();
     await metricsServer?.close();
@@ -179,6 +184,8 @@ async function runLocked(config: AgentConfig, load: () => AgentConfig): Promise<
         health: () => node.health(),
       });
     }
+    const pullProxyPort = config.transfers?.pullProxyPort;
+    if (throttle && pullProxyPort) closePullProxy = await openPullProxy(pullProxyPort, throttle);
     stopRenewal = await openTcpListeners({ api, config, node, log, reloader });
     if (config.classic !== undefined) classicEndpoint = await openClassic(classic, config.classic);
     await node.restore();

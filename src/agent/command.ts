@@ -100,6 +100,14 @@ export function addAgentFlags(command: Command): Command {
       'lan, or wan for a worker on a metered link: little idle traffic, slow failure detection (default: lan)',
     )
     .option(
+      '--transfer-bytes-per-second <n>',
+      'limit of logs, exec and copies for other nodes, together with pulls through --pull-proxy-port (default: none)',
+    )
+    .option(
+      '--pull-proxy-port <port>',
+      "port of an HTTPS proxy on 127.0.0.1 that limits the container engine's image pulls (default: none)",
+    )
+    .option(
       '--busy-poll-micros <n>',
       'busy-poll time after the last packet (default: 50); the native driver extends it up to 5 times if packets keep arriving shortly after',
     )

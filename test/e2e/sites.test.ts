@@ -52,7 +52,9 @@ t.test('sites behind NAT, small MTUs and firewalls', { skip }, async (t) => {
   });
   await net.drop('r3', 'forward', 'udp dport 7946');
   await Promise.all([
-    net.lab.startAgent('nat2', { extraFlags: ['--link-profile', 'wan'] }),
+    net.lab.startAgent('nat2', {
+      extraFlags: ['--link-profile', 'wan', '--transfer-bytes-per-second', '100000'],
+    }),
     net.startAgents(),
   ]);
   await net.init();

@@ -85,6 +85,8 @@ const schema = z.strictObject({
   'gossip-port': z.coerce.number().int().min(1).max(65_535).default(7946),
   'gossip-profile': z.enum(['lan', 'wan', 'local']).default('lan'),
   'link-profile': z.enum(LINK_PROFILES).default('lan'),
+  'transfer-bytes-per-second': z.coerce.number().int().min(4096).optional(),
+  'pull-proxy-port': z.coerce.number().int().min(1).max(65_535).optional(),
   'busy-poll-micros': z.coerce.number().int().min(0).max(10_000).default(50),
   'source-ports': z.coerce.number().int().min(1).max(64).default(4),
   'receive-buffer-bytes': z.coerce
@@ -119,6 +121,11 @@ export interface ClassicConfig {
   readonly discovery?: string;
 }
 
+export interface TransferLimit {
+  readonly bytesPerSecond: number;
+  readonly pullProxyPort: number | undefined;
+}
+
 export interface AgentConfig {
   /** The settings from which the other fields are derived. */
   readonly keys: Parsed;
@@ -144,6 +151,8 @@ export interface AgentConfig {
   readonly gossipPort: number;
   readonly gossipProfile: Parsed['gossip-profile'];
   readonly linkProfile: LinkProfile;
+  /** Limit of logs, exec, copies and image pulls together. */
+  readonly transfers: TransferLimit | undefined;
   readonly busyPollMicros: number;
   readonly sourcePorts: number;
   readonly receiveBufferBytes: number;
@@ -259,6 +268,7 @@ function fromKeys(keys: Parsed): AgentConfig {
     gossipPort: keys['gossip-port'],
     gossipProfile: keys['gossip-profile'],
     linkProfile: keys['link-profile'],
+    transfers: transfersOf(keys),
     busyPollMicros: keys['busy-poll-micros'],
     sourcePorts: keys['source-ports'],
     receiveBufferBytes: keys['receive-buffer-bytes'],
@@ -271,6 +281,13 @@ function fromKeys(keys: Parsed): AgentConfig {
     genericResources: genericResourcesOf(keys),
     staticVteps: keys['static-vteps'],
   };
+}
+
+function transfersOf(keys: Parsed): TransferLimit | undefined {
+  const { 'transfer-bytes-per-second': bytesPerSecond, 'pull-proxy-port': pullProxyPort } = keys;
+  if (bytesPerSecond !== undefined) return { bytesPerSecond, pullProxyPort };
+  if (pullProxyPort === undefined) return undefined;
+  throw invalid('pull-proxy-port', '--pull-proxy-port requires --transfer-bytes-per-second');
 }
 
 function bindOf(text: string | undefined): BindTo | undefined {

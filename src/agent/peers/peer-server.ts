@@ -2,6 +2,7 @@ import { once } from 'node:events';
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
 import type { Duplex } from 'node:stream';
 import { HOP_HEADER, PEER_HEADER, PEER_ROLE_HEADER, SHOAL_PREFIX } from '../../api/index.js';
+import type { Throttle } from '../../base/io/throttle.js';
 import type { Gossip } from '../../gossip/index.js';
 import type { LogQuery } from '../../runtime/index.js';
 import type { Log } from '../host/log.js';
@@ -29,6 +30,8 @@ export interface PeerServerOptions {
   readonly gossip: Pick<Gossip, 'onTunnel'>;
   isManager(nodeId: string): boolean;
   readonly readLog: ReadTaskLog;
+  /** Limits transfers for managers. */
+  readonly throttle?: Throttle | undefined;
   readonly docker?: NodeDocker;
   /** As `NodeAcknowledgements.confirm`. */
   confirm(
@@ -72,7 +75,8 @@ export class PeerServer {
     this.#server = createServer({ headersTimeout: ANSWER_MS_MAX, requestTimeout: 0 });
     this.#server.on('request', (request, response) => void this.#serve(request, response));
     this.#server.on('upgrade', (request, socket, head) => this.#upgrade(request, socket, head));
-    this.#unsubscribe = options.gossip.onTunnel((tunnel, peer) => {
+    this.#unsubscribe = options.gossip.onTunnel((raw, peer) => {
+      const tunnel = (options.isManager(peer) && options.throttle?.wrap(raw)) || raw;
       this.#peers.set(tunnel, peer);
       this.#server.emit('connection', tunnel);
     });

@@ -2,6 +2,7 @@ import { randomInt } from 'node:crypto';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { AttachRequest, DetachRequest, LocalAttachment } from '../../api/index.js';
 import { readCheck } from '../../base/check-labels.js';
+import type { Throttle } from '../../base/io/throttle.js';
 import { SwarmError } from '../../base/swarm-error.js';
 import type { Assignments, Manager, ManagerSession, NodeIdentity } from '../../control/index.js';
 import { balanceOfLabels } from '../../dataplane/ingress/index.js';
@@ -53,6 +54,7 @@ export interface ActiveSwarmOptions {
   readonly onFatal: (error: Error) => void;
   /** This node's Docker API, served to managers. */
   readonly docker?: NodeDocker;
+  readonly throttle?: Throttle | undefined;
   readonly runtimes: Runtimes;
 }
 
@@ -113,6 +115,7 @@ export class ActiveSwarm {
     const readLog: ReadTaskLog = (...query) => this.#readLog(...query);
     this.peers = new PeerClient({ gossip, self, readLog });
     this.#peerServer = new PeerServer({
+      throttle: options.throttle,
       gossip,
       isManager: (id) =>
         this.#assignments.nodes.some((node) => node.id === id && node.role === 'manager'),

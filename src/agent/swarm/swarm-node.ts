@@ -1,6 +1,7 @@
 import { discoveryLabel } from '../../api/classic/index.js';
 import type { InitRequest, JoinRequest, LocalSwarm } from '../../api/index.js';
 import { FULL_VERSION } from '../../base/io/build-info.js';
+import type { Throttle } from '../../base/io/throttle.js';
 import { managerStarting, SwarmError } from '../../base/swarm-error.js';
 import type { NodeAvailability } from '../../base/swarm-model.js';
 import {
@@ -56,6 +57,7 @@ export interface SwarmNodeOptions {
   readonly onFatal: (error: Error) => void;
   /** This node's Docker API, served to managers. */
   readonly docker?: NodeDocker;
+  readonly throttle?: Throttle | undefined;
   readonly runtimes: Runtimes;
 }
 
@@ -466,6 +468,7 @@ export class SwarmNode {
         assignments,
         onFatal,
         runtimes,
+        throttle: this.#options.throttle,
         ...(docker === undefined ? {} : { docker }),
       });
       this.#phase = { kind: 'active', swarm };

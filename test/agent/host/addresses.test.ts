@@ -1,6 +1,7 @@
 import t from 'tap';
 import {
   defaultAdvertiseAddress,
+  followAddresses,
   formatHostPort,
   type HostAddress,
   localAddressOf,
@@ -165,4 +166,34 @@ t.test('keeps the address while only other networks are up', async (t) => {
     const { advertise } = updateAddresses(saved, [...early.flat(), ...on(name, '192.0.2.9')]);
     t.equal(advertise.address, '192.0.2.9', `a new lease on ${name}`);
   }
+});
+
+t.test('a running node follows only the one new address of its interface', async (t) => {
+  const options = { listenAddress: '', advertiseAddress: '10.2.0.5', dataPathAddress: 'eth0' };
+  const node = resolveAddresses(options, HOST);
+  const follow = (lost: string, interfaceName: string, ...added: string[]) => {
+    const moved = followAddresses(node, HOST, [
+      ...HOST.filter(({ address }) => address !== lost),
+      ...added.map(
+        (address): HostAddress => ({
+          interfaceName,
+          address,
+          family: address.includes(':') ? 'IPv6' : 'IPv4',
+          loopback: false,
+        }),
+      ),
+    ]);
+    return moved && `${moved.advertise.address} ${moved.dataPathAddress}`;
+  };
+  t.equal(follow('10.2.0.5', 'two0', '10.2.0.9'), '10.2.0.9 10.1.0.5');
+  t.equal(follow('10.1.0.5', 'eth0', '10.1.0.9'), '10.2.0.5 10.1.0.9', 'the data path alone');
+  t.equal(follow('', 'two0', '10.2.0.9'), '10.2.0.5 10.1.0.5', 'an additional address');
+  t.equal(follow('10.2.0.5', 'two0'), undefined, 'not an older secondary address');
+  t.equal(follow('10.2.0.5', 'vpn0', '10.8.0.1'), undefined, 'not another interface');
+  t.equal(
+    follow('10.2.0.5', 'two0', '169.254.3.3', 'fd00::9'),
+    undefined,
+    'not link-local or IPv6',
+  );
+  t.equal(follow('10.2.0.5', 'two0', '10.2.0.8', '10.2.0.9'), undefined, 'not one of two');
 });

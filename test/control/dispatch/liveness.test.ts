@@ -341,3 +341,24 @@ t.test('a returning node is not down again before gossip can find it', async (t)
     'a new failure counts at once',
   );
 });
+
+t.test('a refuted suspicion does not close a session whose probe is late', async (t) => {
+  const { seen } = play(
+    [0, open(), mine],
+    [100, gossip('suspect')],
+    [900, gossip('alive')],
+    [5_000, timeout],
+  );
+  t.strictSame(seen, ['100 probe']);
+});
+
+t.test('a node on a metered link is down after ten minutes', async (t) => {
+  const description = { engineLabels: { 'shoal.link-profile': 'wan' } };
+  const node: NodeRow = { id: a, state: 'ready', session: { manager: ME, number: 1 }, description };
+  const { seen } = play(
+    [0, open(), { kind: 'nodes', nodes: [node] }],
+    [599_999, timeout],
+    [600_000, timeout],
+  );
+  t.strictSame(seen, ['600000 down #1 heartbeat failure', '600000 close #1 timeout']);
+});

@@ -89,3 +89,15 @@ t.test('concurrent probes are limited, and each host gets its turn', async (t) =
   for (let id = 1; id <= 200; id++) core.step({ kind: 'connect', id, result: 'refused' }, 4000);
   t.equal(core.takeReady().restarting.size, 200);
 });
+
+t.test(
+  'behind NAT only an announced exit is a restart, whatever answers at the address',
+  async (t) => {
+    const indirect: [number, RestartsInput] = [0, { kind: 'indirect', members: new Set(['a']) }];
+    t.strictSame(
+      play(() => 'timeout', alive, indirect, exit),
+      [1000, 61_000],
+    );
+    t.strictSame(play(up, alive, indirect, suspect), []);
+  },
+);
