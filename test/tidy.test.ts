@@ -12,6 +12,7 @@ const SUBSYSTEMS = [
   'dataplane/ingress',
   'dataplane/names',
   'dataplane/kernel',
+  'dataplane/paths',
   'dataplane/io',
   'dataplane',
   'fault',
@@ -59,8 +60,8 @@ function mayImport(from: Location, to: Location): boolean {
     return to.layer === 'root' || to.layer === 'index' || to.subsystem === 'base';
   }
   if (to.layer === 'root') return false;
-  // The kernel path mirrors the overlay's tables, and uses the system calls of `dataplane/io`.
-  if (from.subsystem === 'dataplane/kernel' && to.layer === 'index') {
+  // Both follow the overlay's tables, and use the system calls of `dataplane/io`.
+  if (['dataplane/kernel', 'dataplane/paths'].includes(from.subsystem) && to.layer === 'index') {
     if (to.subsystem === 'dataplane/overlay') return from.layer !== 'wire';
     if (to.subsystem === 'dataplane/io') return from.layer === 'io';
   }

@@ -149,6 +149,7 @@ export class SimulatedNode {
       self: 'self',
       underlay: { address: '198.19.0.1', family: 'ipv4', mtuBytes: 1500 },
       staticVteps: [],
+      paths: { adapt: (_, record) => record, noteRecord() {} },
       assignments: () => assignments,
       ownAddresses: () => [],
       gossip: {

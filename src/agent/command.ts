@@ -112,6 +112,10 @@ export function addAgentFlags(command: Command): Command {
       'busy-poll time after the last packet (default: 50); the native driver extends it up to 5 times if packets keep arriving shortly after',
     )
     .option(
+      '--relay-limit-mbit <n>',
+      'Mbit/s relayed between other nodes; 0: none (default: 100, 0 with --link-profile wan)',
+    )
+    .option(
       '--source-ports <n>',
       'outer UDP source ports over which flows are distributed (default: 4)',
     )

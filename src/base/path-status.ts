@@ -4,7 +4,7 @@
  */
 export const PATH_STATES = ['direct', 'relayed', 'unreachable', 'unknown'] as const;
 
-/** The data path from this node to another one: an entry of `paths` in `GET /shoal/status`. */
+/** The data path from this node to another one: an entry of `paths` in `GET /shoal/v1/status`. */
 export interface PathStatus {
   /** Id of the other node. */
   readonly node: string;
@@ -40,3 +40,11 @@ export interface PathStatus {
   /** The cause as a sentence, with the remedy if there is one. */
   readonly reason: string;
 }
+
+/** Engine labels by which a node names the peers that it does not reach in the ordinary way. */
+export const PATH_LABELS = {
+  unreachable: 'shoal.paths.unreachable',
+  relayed: 'shoal.paths.relayed',
+  punched: 'shoal.paths.punched',
+  mtu: 'shoal.paths.mtu',
+} as const;

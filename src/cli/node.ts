@@ -1,4 +1,5 @@
 import type { Command } from 'commander';
+import { PATH_LABELS } from '../base/path-status.js';
 import type { AgentClient } from './agent-client.js';
 import { printTasks, titleCase } from './docker-tables.js';
 import { usage } from './error.js';
@@ -31,7 +32,10 @@ interface NodeJson {
   readonly Spec: NodeSpecJson;
   readonly Description: {
     readonly Hostname: string;
-    readonly Engine: { readonly EngineVersion: string };
+    readonly Engine: {
+      readonly EngineVersion: string;
+      readonly Labels?: Readonly<Record<string, string>>;
+    };
   };
   readonly Status: { readonly State: string };
   readonly ManagerStatus?: { readonly Leader?: boolean; readonly Reachability: string };
@@ -60,9 +64,19 @@ async function list(flags: NodeFlags): Promise<void> {
     return;
   }
   const self = await selfId(client);
+  // Otherwise the columns are Docker's.
+  const showsPaths = sorted.some((node) => pathsOf(node) !== '');
   console.log(
     formatTable(
-      ['ID', 'HOSTNAME', 'STATUS', 'AVAILABILITY', 'MANAGER STATUS', 'ENGINE VERSION'],
+      [
+        'ID',
+        'HOSTNAME',
+        'STATUS',
+        'AVAILABILITY',
+        'MANAGER STATUS',
+        'ENGINE VERSION',
+        ...(showsPaths ? ['PATHS'] : []),
+      ],
       sorted.map((node) => [
         `${node.ID}${node.ID === self ? ' *' : ''}`,
         node.Description.Hostname,
@@ -70,9 +84,17 @@ async function list(flags: NodeFlags): Promise<void> {
         titleCase(node.Spec.Availability),
         managerStatus(node),
         node.Description.Engine.EngineVersion,
+        ...(showsPaths ? [pathsOf(node)] : []),
       ]),
     ),
   );
+}
+
+function pathsOf({ Description, Status }: NodeJson): string {
+  const labels = Status.State === 'ready' ? Description.Engine.Labels : undefined;
+  return Object.entries(PATH_LABELS)
+    .flatMap(([kind, key]) => (labels?.[key] ? `${kind}: ${labels[key]}` : []))
+    .join('; ');
 }
 
 function managerStatus({ ManagerStatus }: NodeJson): string {

@@ -87,6 +87,8 @@ const schema = z.strictObject({
   'link-profile': z.enum(LINK_PROFILES).default('lan'),
   'transfer-bytes-per-second': z.coerce.number().int().min(4096).optional(),
   'pull-proxy-port': z.coerce.number().int().min(1).max(65_535).optional(),
+  /** Traffic relayed between other nodes; absent: 100, or 0 with the link profile `wan`. */
+  'relay-limit-mbit': z.coerce.number().min(0).max(100_000).optional(),
   'busy-poll-micros': z.coerce.number().int().min(0).max(10_000).default(50),
   'source-ports': z.coerce.number().int().min(1).max(64).default(4),
   'receive-buffer-bytes': z.coerce
@@ -153,6 +155,7 @@ export interface AgentConfig {
   readonly linkProfile: LinkProfile;
   /** Limit of logs, exec, copies and image pulls together. */
   readonly transfers: TransferLimit | undefined;
+  readonly relayBytesPerSecond: number;
   readonly busyPollMicros: number;
   readonly sourcePorts: number;
   readonly receiveBufferBytes: number;
@@ -269,6 +272,8 @@ function fromKeys(keys: Parsed): AgentConfig {
     gossipProfile: keys['gossip-profile'],
     linkProfile: keys['link-profile'],
     transfers: transfersOf(keys),
+    relayBytesPerSecond:
+      ((keys['relay-limit-mbit'] ?? (keys['link-profile'] === 'wan' ? 0 : 100)) * 1e6) / 8,
     busyPollMicros: keys['busy-poll-micros'],
     sourcePorts: keys['source-ports'],
     receiveBufferBytes: keys['receive-buffer-bytes'],

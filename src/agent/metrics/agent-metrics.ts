@@ -4,6 +4,7 @@ import { vipOutliers } from '../swarm/status.js';
 import type { SwarmNode } from '../swarm/swarm-node.js';
 import { addIngressMetrics } from './ingress-metrics.js';
 import { addManagerMetrics } from './manager-metrics.js';
+import { addPathMetrics } from './path-metrics.js';
 
 const snake = (name: string) => name.replace(/[A-Z]/g, (c) => `_${c.toLowerCase()}`);
 
@@ -141,6 +142,14 @@ export function createMetrics(node: SwarmNode): Metrics {
               value: 1,
             },
           ],
+  });
+  addPathMetrics(metrics, () => active()?.paths.list() ?? []);
+  metrics.add({
+    name: 'shoal_path_traffic_total',
+    help: 'Probes, frames that were not sent as VXLAN, relayed bytes, and their drops.',
+    kind: 'counter',
+    labelNames: ['what'],
+    read: () => labelled('what', active()?.dataplane.pathCounters.read()),
   });
   addIngressMetrics(metrics, () => active()?.ingress);
   metrics.add({

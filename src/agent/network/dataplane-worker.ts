@@ -22,12 +22,19 @@ import {
   type VipOutliers,
   Vtep,
 } from '../../dataplane/overlay/index.js';
+import {
+  type PathCommand,
+  type PathEvent,
+  PathPlane,
+  type PathPlaneConfig,
+} from '../../dataplane/paths/index.js';
 import type { PeerKeysUpdate } from './peer-keys.js';
 
 /** The packet thread's `workerData`. */
 export interface DataplaneWorkerData {
   readonly driver: PacketIoKind | 'auto';
   readonly io: PacketIoConfig;
+  readonly paths: PathPlaneConfig;
   /** Float64Array of `OVERLAY_COUNTERS_LENGTH`, read by the main thread at any time. */
   readonly counters: SharedArrayBuffer;
   /** Float64Array of `STATS_FIELDS.length`, read by the main thread at any time. */
@@ -49,6 +56,7 @@ export type DataplaneCommand =
   | { readonly kind: 'remove-port'; readonly index: number }
   /** Answered with `passed` once all earlier commands are applied. */
   | { readonly kind: 'barrier'; readonly number: number }
+  | { readonly kind: 'paths'; readonly command: PathCommand }
   | { readonly kind: 'stop' };
 
 /** Packet thread to main thread. */
@@ -64,6 +72,7 @@ export type DataplaneReport =
   | { readonly kind: 'passed'; readonly number: number }
   /** The complete list, sent when it changes. */
   | { readonly kind: 'outliers'; readonly outliers: readonly VipOutliers[] }
+  | { readonly kind: 'paths'; readonly event: PathEvent }
   | { readonly kind: 'port-taken'; readonly port: number }
   | { readonly kind: 'failed'; readonly message: string };
 
@@ -99,12 +108,17 @@ function run(port: MessagePort, data: DataplaneWorkerData): void {
         programVteps(command.update, io);
         setKeys(command.keys);
         vtep.apply(command.update);
+        paths.handler.apply(command.update);
+        return true;
+      case 'paths':
+        paths.command(command.command);
         return true;
       case 'keys':
         setKeys(command.keys);
         return true;
       case 'nonces':
         io.allowNonces(command.first, command.count);
+        paths.cipher.allowNonces(command.first, command.count);
         return true;
       case 'add-port':
         io.addPort(command.index, command.fd);
@@ -116,11 +130,13 @@ function run(port: MessagePort, data: DataplaneWorkerData): void {
         report({ kind: 'passed', number: command.number });
         return true;
       case 'stop':
+        paths.close();
         return false;
     }
   };
   const tick = () => {
     vtep.tick();
+    paths.tick();
     const outliers = vtep.changedOutliers();
     if (outliers !== undefined) report({ kind: 'outliers', outliers });
   };
@@ -135,17 +151,18 @@ function run(port: MessagePort, data: DataplaneWorkerData): void {
 
   const opened = openPacketIo(data.driver, data.io, { poll, stats: ioCounters });
   io = opened.io;
+  const paths = new PathPlane(data.paths, io, vtep, (event) => report({ kind: 'paths', event }));
   const { reason, wakeFd } = opened;
   const { receiverFds, canEncrypt } = io;
   report({ kind: 'ready', driver: io.kind, reason, wakeFd, receiverFds, canEncrypt });
   if (wakeFd !== undefined) {
     // The native driver's loop: returns after `stop`.
-    io.start(vtep);
+    io.start(paths.handler);
     port.close();
     return;
   }
 
-  io.start(vtep);
+  io.start(paths.handler);
   const ticking = setInterval(() => {
     tick();
     const stats = io.stats();

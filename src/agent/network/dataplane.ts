@@ -1,3 +1,4 @@
+import { isDeepStrictEqual } from 'node:util';
 import { Worker } from 'node:worker_threads';
 import { portHolder } from '../../base/io/port-holder.js';
 import { SwarmError } from '../../base/swarm-error.js';
@@ -21,6 +22,13 @@ import {
   type TablesChange,
   type VipOutliers,
 } from '../../dataplane/overlay/index.js';
+import {
+  type Detour,
+  type PathCommand,
+  PathCounters,
+  type PathEvent,
+  type PathPlaneConfig,
+} from '../../dataplane/paths/index.js';
 import type { Log } from '../host/log.js';
 import type { DataplaneCommand, DataplaneReport, DataplaneWorkerData } from './dataplane-worker.js';
 import { kernelOffReason } from './driver-info.js';
@@ -40,6 +48,7 @@ export interface DataplaneConfig {
   readonly self: string;
   /** The swarm's keys, from which those of encrypted networks are derived. The first key encrypts. */
   readonly ring: readonly RingKey[];
+  readonly paths: Pick<PathPlaneConfig, 'dataPort' | 'relayBytesPerSecond'>;
   readonly dataDir: string;
   readonly log: Log;
   /** Gets the same tables, and is closed with the packet thread. */
@@ -52,6 +61,7 @@ export interface DataplaneConfig {
 export class Dataplane {
   readonly kernel: KernelPath | undefined;
   readonly links: PortLinks;
+  readonly pathCounters: PathCounters;
   /** Whether the driver supports encrypted networks. */
   readonly canEncrypt: boolean;
   readonly #driver: PacketIoKind;
@@ -71,6 +81,7 @@ export class Dataplane {
   #barrierCount = 0;
   /** No tables were published since the last barrier. */
   #isBarrierLast = false;
+  #ring: readonly RingKey[] = [];
   #closing = false;
 
   private constructor(
@@ -79,9 +90,11 @@ export class Dataplane {
     ready: Extract<DataplaneReport, { kind: 'ready' }>,
     counters: Float64Array,
     ioCounters: Float64Array,
+    pathCounters: PathCounters,
     onFailure: (error: Error) => void,
   ) {
     this.#worker = worker;
+    this.pathCounters = pathCounters;
     this.#driver = ready.driver;
     this.#reason = config.explain?.(ready.reason) ?? ready.reason;
     this.kernel = config.kernel;
@@ -103,7 +116,9 @@ export class Dataplane {
     this.#nonces = new NonceCounter(config.dataDir, Date.now());
     this.#sendNonces();
     this.#nonceTimer = setInterval(() => {
-      if (this.#nonces.extend(this.ioStats().datagramsSealed)) this.#sendNonces();
+      // Envelopes have other keys, so both use the same range.
+      const used = Math.max(this.ioStats().datagramsSealed, pathCounters.read().envelopesEncrypted);
+      if (this.#nonces.extend(used)) this.#sendNonces();
     }, NONCE_INTERVAL_MS).unref();
   }
 
@@ -119,9 +134,11 @@ export class Dataplane {
   ): Promise<Dataplane> {
     const counters = newOverlayCounters(true);
     const ioCounters = new Float64Array(new SharedArrayBuffer(STATS_FIELDS.length * 8));
+    const pathCounters = new PathCounters();
     const workerData: DataplaneWorkerData = {
       driver: config.driver,
       io: config.io,
+      paths: { ...config.paths, self: config.self, counters: pathCounters.memory },
       counters: counters.buffer as SharedArrayBuffer,
       ioCounters: ioCounters.buffer as SharedArrayBuffer,
     };
@@ -136,7 +153,7 @@ export class Dataplane {
     try {
       const ready = await firstReport(worker);
       config.kernel?.connect(ready.receiverFds);
-      return new Dataplane(worker, config, ready, counters, ioCounters, onFailure);
+      return new Dataplane(worker, config, ready, counters, ioCounters, pathCounters, onFailure);
     } catch (error) {
       await worker.terminate();
       throw error;
@@ -158,8 +175,33 @@ export class Dataplane {
 
   /** Replaces the swarm's keys. Datagrams in flight can be decrypted while their key is in the ring. */
   setRing(ring: readonly RingKey[]): void {
+    if (!isDeepStrictEqual(ring, this.#ring)) this.commandPaths({ kind: 'ring', ring });
+    this.#ring = ring;
     const keys = this.#keys.setRing(ring);
     if (keys.length > 0) this.#command({ kind: 'keys', keys });
+  }
+
+  commandPaths(command: PathCommand): void {
+    if (!this.#closing) this.#command({ kind: 'paths', command });
+  }
+
+  onPathEvent(listener: (event: PathEvent) => void): void {
+    this.#worker.on('message', (report: DataplaneReport) => {
+      if (report.kind === 'paths') listener(report.event);
+    });
+  }
+
+  /** Replaces all detours. The kernel path punts what cannot be sent as VXLAN. */
+  setDetours(detours: readonly Detour[]): void {
+    this.commandPaths({ kind: 'detours', detours });
+    this.kernel?.setPathLimits(
+      new Map(
+        detours.map(({ address, isVxlan, innerMtuBytes }) => [
+          address,
+          isVxlan ? innerMtuBytes : 0,
+        ]),
+      ),
+    );
   }
 
   publish({ update, published }: TablesChange): void {

@@ -49,3 +49,6 @@ export async function readJson<Body>(
   }
   return schema.parse(JSON.parse(Buffer.concat(chunks).toString()));
 }
+
+/** The body is a stream of frames, each an envelope of the data path. Any member may send it. */
+export const ENVELOPES_PATH = '/envelopes';

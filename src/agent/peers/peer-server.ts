@@ -6,12 +6,14 @@ import type { Throttle } from '../../base/io/throttle.js';
 import type { Gossip } from '../../gossip/index.js';
 import type { LogQuery } from '../../runtime/index.js';
 import type { Log } from '../host/log.js';
+import { readEnvelopes } from './envelope-streams.js';
 import { type ReadTaskLog, readLocalLogs } from './local-logs.js';
 import { encodeLogFrame, type LogFrame } from './log-frames.js';
 import {
   ANSWER_MS_MAX,
   DOCKER_PREFIX,
   ENGINE_PREFIX,
+  ENVELOPES_PATH,
   FACTS_PATH,
   factsMessage,
   HEARTBEAT_MS,
@@ -39,6 +41,8 @@ export interface PeerServerOptions {
     facts: readonly string[],
     signal: AbortSignal,
   ): Promise<readonly string[]>;
+  /** Receives the data path's envelopes, which are authenticated later. */
+  readonly onEnvelopes?: (envelopes: readonly Uint8Array[]) => void;
   readonly log: Log;
 }
 
@@ -92,6 +96,9 @@ export class PeerServer {
     try {
       if (request.method === 'POST' && request.url === FACTS_PATH) {
         await this.#serveFacts(request, response);
+      } else if (this.#options.onEnvelopes !== undefined && request.url === ENVELOPES_PATH) {
+        await readEnvelopes(request, this.#options.onEnvelopes);
+        response.end();
       } else if (this.#options.docker !== undefined && request.url?.startsWith(SHOAL_PREFIX)) {
         request.headers[PEER_HEADER] = this.#peers.get(request.socket) ?? '';
         request.headers[PEER_ROLE_HEADER] = this.#isFromManager(request) ? 'manager' : 'worker';

@@ -121,6 +121,7 @@ export class ActiveSwarm {
         this.#assignments.nodes.some((node) => node.id === id && node.role === 'manager'),
       readLog,
       ...(docker !== undefined && { docker }),
+      onEnvelopes: (envelopes) => dataplane.commandPaths({ kind: 'tcp-received', envelopes }),
       confirm: (...query) => this.acknowledgements.confirm(...query),
       log,
     });
@@ -186,7 +187,19 @@ export class ActiveSwarm {
       openIn: openTcpClientInNetns,
       changed: (taskId, isFailing) => this.#onTaskChecked(taskId, isFailing),
     });
-    this.paths = new NodePaths(self, () => this.#assignments);
+    this.paths = new NodePaths({
+      self,
+      isMetered: config.linkProfile === 'wan',
+      log,
+      gossip,
+      peers: this.peers,
+      dataplane,
+      assignments: () => this.#assignments,
+      underlay: () => this.underlay,
+      ownAddresses,
+      onRecordsAffected: (owner) => this.#tables.pathChanged(owner),
+      onLabels: () => session.refreshRegistration(),
+    });
     this.#tables = new TablePublisher({
       self,
       underlay: this.underlay,
@@ -199,6 +212,7 @@ export class ActiveSwarm {
       dataplane,
       proxy,
       nameServersOf: (...endpoint) => this.#nameServersOf(...endpoint),
+      paths: this.paths,
       ingress: this.ingress,
       checks: this.checks,
       acknowledgements: this.acknowledgements,
@@ -239,6 +253,10 @@ export class ActiveSwarm {
           },
           self: identity.nodeId,
           ring: assignments.gossipKeys,
+          paths: {
+            dataPort: assignments.cluster.dataPathPort,
+            relayBytesPerSecond: config.relayBytesPerSecond,
+          },
           dataDir: config.dataDir,
           log,
         },
@@ -301,6 +319,7 @@ export class ActiveSwarm {
   move({ advertise, dataPathAddress: address }: SavedSwarm): void {
     this.underlay = { ...this.underlay, address };
     this.#tables.move(address);
+    this.paths.schedule();
     this.gossip.move(advertise.address);
     this.#ownRecords.move(address);
     this.manager?.move(advertise.address);
@@ -351,6 +370,7 @@ export class ActiveSwarm {
     this.checks.close();
     this.#subscriptions.close();
     this.acknowledgements.close();
+    this.paths.close();
     this.peers.close();
     this.#peerServer.close();
     await this.ingress.close();
@@ -380,9 +400,10 @@ export class ActiveSwarm {
   }
 
   #onAssignments(assignments: Assignments): void {
-    const { networks } = this.#assignments;
+    const { networks, nodes } = this.#assignments;
     this.#assignments = assignments;
     this.#gossipSync.update(assignments);
+    if (nodes !== assignments.nodes) this.paths.schedule();
     this.#subscriptions.update();
     this.dataplane.setRing(assignments.gossipKeys);
     if (networks !== assignments.networks)
@@ -404,6 +425,7 @@ export class ActiveSwarm {
       peers.map(({ id }) => id),
       members.flatMap(({ id, state }) => (state === 'restarting' ? id : [])),
     );
+    this.paths.schedule();
     this.manager?.reportMembership(new Map(members.map(({ id, state }) => [id, state])));
     this.#tables.schedule();
   }

@@ -1,28 +1,336 @@
+import { isDeepStrictEqual } from 'node:util';
+import { entryOf, MultiMap } from '../../base/collections.js';
+import { canonicalAddress } from '../../base/ip-address.js';
 import type { PathStatus } from '../../base/path-status.js';
 import type { Assignments } from '../../control/index.js';
+import {
+  type EndpointRecord,
+  type OwnerState,
+  UNDERLAY_MTU_AMPLE_BYTES,
+} from '../../dataplane/overlay/index.js';
+import {
+  type Detour,
+  type LocalNode,
+  nodeTag,
+  type PathEvent,
+  type PathReport,
+  type PeerEntry,
+} from '../../dataplane/paths/index.js';
+import type { Gossip } from '../../gossip/index.js';
+import type { Log } from '../host/log.js';
+import type { Dataplane } from '../network/dataplane.js';
+import { EnvelopeStreams } from '../peers/envelope-streams.js';
+import type { PeerClient } from '../peers/peer-client.js';
+import type { Underlay } from './networks.js';
+import { describePath, labelsOfPaths, type PathFacts } from './path-reasons.js';
 
-/** The data paths from this node to all others. */
+/** Changes within this time make one write to the store; it grows with the swarm, all of which may see one change. */
+const LABEL_DELAY_MS = { base: 2000, perNode: 100 };
+/** A metered node probes its VXLAN paths this often while it sends frames. */
+const TRAFFIC_CHECK_MS = 5000;
+const IP_PACKET_BYTES_MAX = 0xffff;
+
+export interface NodePathsOptions {
+  readonly self: string;
+  readonly isMetered: boolean;
+  readonly log: Log;
+  readonly gossip: Pick<Gossip, 'members'>;
+  readonly peers: Pick<PeerClient, 'open'>;
+  readonly dataplane: Pick<
+    Dataplane,
+    'commandPaths' | 'onPathEvent' | 'setDetours' | 'overlayStats'
+  >;
+  assignments(): Pick<Assignments, 'nodes' | 'cluster'>;
+  underlay(): Underlay;
+  ownAddresses(): readonly string[];
+  /** `adapt` has a new result for this node's records. */
+  onRecordsAffected(owner: string): void;
+  onLabels(): void;
+}
+
+interface Peer {
+  hostname: string;
+  /** According to the managers. */
+  assignedAddress: string;
+  /** From the managers or from its records, whichever changed last. */
+  address: string;
+  memberState?: OwnerState | undefined;
+  /** As the packet thread knows it. */
+  entry?: PeerEntry;
+  report?: PathReport;
+  detour?: Detour | undefined;
+  isAvoided: boolean;
+  /** At the last change. */
+  facts?: PathFacts;
+  changedAtMs: number;
+}
+
+/** The main thread's part of the paths: names the peers to probe, and passes the results to tables, log and labels. */
 export class NodePaths {
-  readonly #self: string;
-  readonly #assignments: () => Assignments;
-  readonly #startedAt = new Date().toISOString();
+  readonly #options: NodePathsOptions;
+  readonly #peers = new Map<string, Peer>();
+  readonly #streams: EnvelopeStreams;
+  readonly #trafficTimer: NodeJS.Timeout | undefined;
+  #local: LocalNode;
+  #labels: Readonly<Record<string, string>> = {};
+  #labelTimer: NodeJS.Timeout | undefined;
+  #scheduled: NodeJS.Immediate | undefined;
+  #framesSent = 0;
+  #isClosed = false;
 
-  constructor(self: string, assignments: () => Assignments) {
-    this.#self = self;
-    this.#assignments = assignments;
+  constructor(options: NodePathsOptions) {
+    const { dataplane, peers, isMetered } = options;
+    this.#options = options;
+    this.#local = this.#currentLocal();
+    this.#streams = new EnvelopeStreams(peers, (peer) =>
+      dataplane.commandPaths({ kind: 'older', peer }),
+    );
+    dataplane.onPathEvent((event) => this.#onEvent(event));
+    dataplane.commandPaths({ kind: 'local', local: this.#local });
+    if (isMetered)
+      this.#trafficTimer = setInterval(() => this.#checkTraffic(), TRAFFIC_CHECK_MS).unref();
+  }
+
+  /** For this node's description. */
+  get labels(): Readonly<Record<string, string>> {
+    return this.#labels;
   }
 
   list(): readonly PathStatus[] {
-    return this.#assignments()
-      .nodes.filter(({ id }) => id !== this.#self)
-      .map(({ id, hostname }) => ({
-        node: id,
-        hostname,
-        state: 'unknown',
-        transport: 'vxlan',
-        changedAt: this.#startedAt,
-        cause: 'not_probed',
-        reason: 'not probed yet',
-      }));
+    return Array.from(this.#peers, ([node, peer]) => ({
+      node,
+      hostname: peer.hostname,
+      ...this.#describe(peer),
+      changedAt: new Date(peer.changedAtMs).toISOString(),
+    }));
   }
+
+  /** Advertised addresses by those that stand for them in the tables. */
+  aliases(): ReadonlyMap<string, string> {
+    return new Map(
+      [...this.#peers.values()].flatMap(({ detour, address }) =>
+        detour ? [[detour.address, address]] : [],
+      ),
+    );
+  }
+
+  /** Nodes, members or this node's address have changed. */
+  schedule(): void {
+    if (!this.#isClosed) this.#scheduled ??= setImmediate(() => this.#sync());
+  }
+
+  /** A new record names its owner's address, also while no manager is reachable. */
+  noteRecord(owner: string, { vtepAddress }: EndpointRecord): void {
+    const peer = this.#peers.get(owner);
+    if (peer === undefined || peer.address === vtepAddress) return;
+    peer.address = vtepAddress;
+    this.schedule();
+  }
+
+  /** Another node's record as this node must use it, given the path to that node. */
+  adapt(owner: string, record: EndpointRecord): EndpointRecord {
+    const { detour, isAvoided } = this.#peers.get(owner) ?? {};
+    const drained =
+      isAvoided && record.service ? ({ ...record, state: 'draining' } as const) : record;
+    if (detour === undefined) return drained;
+    // Detours need the agents at both ends.
+    const { outlivesAgent: _, ...rest } = drained;
+    return { ...rest, vtepAddress: detour.address };
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    clearImmediate(this.#scheduled);
+    clearTimeout(this.#labelTimer);
+    clearInterval(this.#trafficTimer);
+    this.#streams.close();
+  }
+
+  #currentLocal(): LocalNode {
+    const { underlay, assignments, isMetered } = this.#options;
+    const { address, mtuBytes } = underlay();
+    return {
+      address,
+      port: assignments().cluster.dataPathPort,
+      mtuBytes: Math.min(mtuBytes, IP_PACKET_BYTES_MAX),
+      isMetered,
+    };
+  }
+
+  #onEvent(event: PathEvent): void {
+    if (this.#isClosed) return;
+    if (event.kind === 'tcp-send') {
+      this.#streams.send(event.peer, event.bytes);
+      this.#options.dataplane.commandPaths({ kind: 'tcp-taken', bytes: event.bytes.length });
+      return;
+    }
+    const { path } = event;
+    const peer = this.#peers.get(path.peer.id);
+    if (peer === undefined) return;
+    peer.report = path;
+    // The next search opens a new stream instead of waiting for a broken one.
+    if (path.state === 'unreachable' && !peer.isAvoided) this.#streams.close(path.peer.id);
+    const isOrdinary =
+      path.state !== 'unreachable' && !this.#needsDetour(peer) && !peer.detour && !peer.isAvoided;
+    if (this.#noteChange(path.peer.id, peer) && !isOrdinary) this.schedule();
+  }
+
+  #sync(): void {
+    this.#scheduled = undefined;
+    const { dataplane } = this.#options;
+    const local = this.#currentLocal();
+    if (!isDeepStrictEqual(local, this.#local)) dataplane.commandPaths({ kind: 'local', local });
+    this.#local = local;
+    const removed = this.#readNodes();
+    const set: PeerEntry[] = [];
+    for (const [id, peer] of this.#peers) {
+      const { address, memberState, entry } = peer;
+      const isLive = memberState === 'alive' || memberState === 'suspect';
+      this.#noteChange(id, peer);
+      if (entry?.address === address && entry.isLive === isLive) continue;
+      if (entry !== undefined) this.#streams.close(id);
+      peer.entry = { id, address, isLive };
+      set.push(peer.entry);
+    }
+    if (set.length + removed.length > 0) dataplane.commandPaths({ kind: 'peers', set, removed });
+    if (removed.length > 0) this.#labelSoon();
+    if (this.#decideDetours() || removed.length > 0)
+      dataplane.setDetours([...this.#peers.values()].flatMap(({ detour }) => detour ?? []));
+  }
+
+  /** @returns The nodes that were removed. */
+  #readNodes(): string[] {
+    const { self, assignments, gossip } = this.#options;
+    const states = new Map(gossip.members().map(({ id, state }) => [id, state]));
+    const removed = new Set(this.#peers.keys());
+    for (const { id, hostname, dataPathAddress } of assignments().nodes) {
+      const known = this.#peers.get(id);
+      const address =
+        known?.assignedAddress === dataPathAddress
+          ? known.address
+          : canonicalAddress(dataPathAddress);
+      if (id === self || address === undefined) continue;
+      removed.delete(id);
+      const read = {
+        hostname,
+        address,
+        assignedAddress: dataPathAddress,
+        memberState: states.get(id),
+      };
+      Object.assign(
+        entryOf(this.#peers, id, () => ({ ...read, isAvoided: false, changedAtMs: 0 })),
+        read,
+      );
+    }
+    for (const id of removed) this.#peers.delete(id);
+    return [...removed];
+  }
+
+  /** @returns Whether any has changed. */
+  #decideDetours(): boolean {
+    let users: MultiMap<string, string> | undefined;
+    let hasChanged = false;
+    for (const [id, peer] of this.#peers) {
+      let detour: Detour | undefined;
+      if (this.#needsDetour(peer)) {
+        users ??= this.#usersOfAddresses();
+        detour = detourOf(id, peer, users.get(peer.address).size > 1);
+      }
+      const isAvoided = peer.report?.state === 'unreachable';
+      if (isAvoided === peer.isAvoided && isDeepStrictEqual(detour, peer.detour)) continue;
+      Object.assign(peer, { detour, isAvoided });
+      this.#options.onRecordsAffected(id);
+      hasChanged = true;
+    }
+    return hasChanged;
+  }
+
+  #needsDetour(peer: Peer): boolean {
+    const { report } = peer;
+    if (report === undefined || isDown(peer)) return false;
+    const { route, mtuBytes = Number.POSITIVE_INFINITY } = report;
+    return (
+      route.kind !== 'vxlan' || mtuBytes < Math.max(this.#local.mtuBytes, UNDERLAY_MTU_AMPLE_BYTES)
+    );
+  }
+
+  #usersOfAddresses(): MultiMap<string, string> {
+    const { self, ownAddresses } = this.#options;
+    const users = new MultiMap<string, string>();
+    for (const address of [this.#local.address, ...ownAddresses()]) users.set(address, self);
+    for (const [id, { address }] of this.#peers) users.set(address, id);
+    return users;
+  }
+
+  #describe(peer: Peer): PathFacts {
+    return describePath(
+      peer.report,
+      isDown(peer),
+      this.#local,
+      (id) => this.#peers.get(id)?.hostname ?? id,
+    );
+  }
+
+  /** @returns Whether more than latency and loss has changed. */
+  #noteChange(node: string, peer: Peer): boolean {
+    const before = peer.facts;
+    const facts = this.#describe(peer);
+    const { state, transport, reason, mtuBytes } = facts;
+    const isSame = before?.state === state && before.reason === reason;
+    if (isSame && before.mtuBytes === mtuBytes) return false;
+    peer.facts = facts;
+    peer.changedAtMs = Date.now();
+    if (isSame || !(isNotable(facts) || isNotable(before))) return true;
+    const { log } = this.#options;
+    const fields = { node, hostname: peer.hostname, state, transport, reason };
+    if (facts.cause === 'port_blocked') log.warn(fields, 'data path blocked');
+    else log.info(fields, 'data path changed');
+    this.#labelSoon();
+    return true;
+  }
+
+  #labelSoon(): void {
+    this.#labelTimer ??= setTimeout(
+      () => {
+        this.#labelTimer = undefined;
+        const labels = labelsOfPaths(this.list());
+        if (isDeepStrictEqual(labels, this.#labels)) return;
+        this.#labels = labels;
+        this.#options.onLabels();
+      },
+      LABEL_DELAY_MS.base + LABEL_DELAY_MS.perNode * this.#peers.size * Math.random(),
+    ).unref();
+  }
+
+  #checkTraffic(): void {
+    const { dataplane } = this.#options;
+    const { txFrames } = dataplane.overlayStats().totals;
+    if (txFrames !== this.#framesSent) dataplane.commandPaths({ kind: 'traffic', peer: undefined });
+    this.#framesSent = txFrames;
+  }
+}
+
+function isDown({ memberState }: Peer): boolean {
+  return memberState === 'dead' || memberState === 'left';
+}
+
+function isNotable(facts: PathFacts | undefined): boolean {
+  return facts?.cause === 'nat' || facts?.cause === 'port_blocked' || facts?.cause === 'small_mtu';
+}
+
+/** @param isShared Another node has the same address, behind another NAT. */
+function detourOf(id: string, { report, address }: Peer, isShared: boolean): Detour {
+  const isVxlan = report?.route.kind === 'vxlan';
+  return {
+    peer: id,
+    address: isShared && !isVxlan ? aliasOf(id) : address,
+    isVxlan,
+    innerMtuBytes: report?.innerMtuBytes ?? 0,
+  };
+}
+
+/** An address for a node's VTEP in the tables, from the discard prefix of RFC 6666. */
+function aliasOf(id: string): string {
+  const groups = nodeTag(id).toString(16).padStart(12, '0').replace(/.{4}/g, ':$&');
+  return canonicalAddress(`100:${groups}`) as string;
 }

@@ -390,7 +390,10 @@ export class SwarmNode {
       discoveryLabel(token),
       address,
     ]);
-    const grouped = { ...facts, labels: { ...facts.labels, ...Object.fromEntries(groups) } };
+    const grouped = {
+      ...facts,
+      labels: { ...facts.labels, ...Object.fromEntries(groups), ...this.active?.paths.labels },
+    };
     return registrationOf(config, grouped, runtimes, addresses, availability);
   }
 

@@ -21,6 +21,7 @@ import type { NodeChecks } from '../tasks/task-checks.js';
 import type { GossipView } from './inherited-view.js';
 import { areInternal, type Underlay } from './networks.js';
 import type { OwnEndpoint } from './own-records.js';
+import type { NodePaths } from './node-paths.js';
 import {
   type Endpoint,
   ingressEndpointOf,
@@ -52,6 +53,7 @@ export interface TablePublisherOptions {
   readonly proxy: Pick<ProxyClient, 'set'>;
   /** The `--dns` of a container or task. */
   readonly nameServersOf: (attachmentId: string, taskId: string | undefined) => readonly string[];
+  readonly paths: Pick<NodePaths, 'adapt' | 'noteRecord'>;
   readonly ingress: Pick<NodeIngress, 'tasks' | 'update' | 'applyTasks'>;
   readonly checks: Pick<NodeChecks, 'update'>;
   readonly acknowledgements: Pick<NodeAcknowledgements, 'tablesPublished'>;
@@ -145,6 +147,11 @@ export class TablePublisher {
     this.#passSoon();
   }
 
+  pathChanged(owner: string): void {
+    this.#setRecordsOf(owner);
+    this.#passSoon();
+  }
+
   /** As `schedule`, without waiting for the end of the turn. */
   publish(): void {
     this.#hasOtherChanges = true;
@@ -198,9 +205,14 @@ export class TablePublisher {
     for (const { id, after } of syncRows(this.#members, rows)) {
       this.#tables.setMember(id, after);
       this.#options.proxy.set('members', id, after);
-      for (const [networkId, { values }] of this.#joined)
-        for (const [key, value] of values.get(id) ?? []) this.#setRecord(networkId, id, key, value);
+      this.#setRecordsOf(id);
     }
+  }
+
+  #setRecordsOf(owner: string): void {
+    for (const [networkId, { values }] of this.#joined)
+      for (const [key, value] of values.get(owner) ?? [])
+        this.#setRecord(networkId, owner, key, value);
   }
 
   #syncNetworks(networks: Assignments['networks'], attachments: readonly Attachment[]): void {
@@ -271,14 +283,22 @@ export class TablePublisher {
     if (values === undefined || owner === self) return;
     const known = entryOf(values, owner, () => new Map<string, Uint8Array>());
     for (const { id, after } of syncRows(known, gossip.records.entriesOf(networkId, owner)))
-      this.#setRecord(networkId, owner, id, after);
+      this.#setRecord(networkId, owner, id, after, true);
     if (known.size === 0) values.delete(owner);
   }
 
-  #setRecord(networkId: string, owner: string, key: string, value: Uint8Array | undefined): void {
+  #setRecord(
+    networkId: string,
+    owner: string,
+    key: string,
+    value: Uint8Array | undefined,
+    isNew = false,
+  ): void {
+    const { paths } = this.#options;
     const id = `${networkId} ${owner} ${key}`;
     const decoded = value && decodeEndpointRecord(value);
-    const record = decoded?.networkId === networkId ? decoded : undefined;
+    if (isNew && decoded) paths.noteRecord(owner, decoded);
+    const record = decoded?.networkId === networkId ? paths.adapt(owner, decoded) : undefined;
     if (value !== undefined && record === undefined) this.#malformed.add(id);
     else this.#malformed.delete(id);
     this.#tables.setEndpoint(id, record && { owner, record });

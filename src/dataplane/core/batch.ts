@@ -23,6 +23,10 @@ export const GSO_UDP_L4 = 5;
 
 /** `rowFlags`: the inner transport checksum is partial; the driver completes it when sending. */
 export const ROW_NEEDS_CHECKSUM = 1;
+/** `rowFlags`: the frame came in an envelope (`dataplane/paths`) from the node of `rowVtep`. */
+export const ROW_FROM_ENVELOPE = 2;
+/** `rowFlags`: an envelope without a frame for this node. */
+export const ROW_CONSUMED = 4;
 
 /**
  * A batch of packets in one direction. The driver fills the rows, the packet core appends outputs that
@@ -46,7 +50,7 @@ export class PacketBatch {
   readonly rowGsoType = new Uint8Array(ROWS_MAX);
   readonly rowGsoSize = new Uint16Array(ROWS_MAX);
   readonly rowFlags = new Uint8Array(ROWS_MAX);
-  /** Ingress: arena offset of the sender's address, 16 bytes, IPv4 as `::ffff:a.b.c.d`. */
+  /** Ingress: arena offset of the sender's address, 16 bytes, IPv4 as `::ffff:a.b.c.d`; its UDP port follows. */
   readonly rowSender = new Int32Array(ROWS_MAX);
   /** Ingress: index + 1 of the VTEP whose key decrypted the datagram, or `NOT_ENCRYPTED`. */
   readonly rowVtep = new Int32Array(ROWS_MAX);
@@ -102,6 +106,23 @@ export class PacketBatch {
   /** @param row Row of the frame, or -1. */
   emitToPort(row: number, offset: number, length: number, port: number): void {
     this.#emit(TO_PORT, row, offset, length, port, 0, 0);
+  }
+
+  /** The frame of an output, as a view. */
+  frameOf(out: number): Buffer {
+    const offset = this.outOffset[out] as number;
+    return this.arena.subarray(offset, offset + (this.outLength[out] as number));
+  }
+
+  /** Overwrites an output, to close the gap that removed ones leave. */
+  moveOutput(from: number, to: number): void {
+    this.outKind[to] = this.outKind[from] as number;
+    this.outRow[to] = this.outRow[from] as number;
+    this.outOffset[to] = this.outOffset[from] as number;
+    this.outLength[to] = this.outLength[from] as number;
+    this.outTarget[to] = this.outTarget[from] as number;
+    this.outVni[to] = this.outVni[from] as number;
+    this.outHash[to] = this.outHash[from] as number;
   }
 
   /**

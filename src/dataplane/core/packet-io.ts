@@ -69,6 +69,13 @@ export interface PacketIo {
    * again with the same `first` and a higher count. Nothing is encrypted without.
    */
   allowNonces(first: bigint, count: number): void;
+  /**
+   * For a handler that sends an output itself: its frames, segmented and with checksums. They are valid until the next
+   * call or the end of the batch.
+   */
+  finishOutput(batch: PacketBatch, out: number): readonly Buffer[];
+  /** Between two batches: performs the outputs of generated frames that `fill` adds to an empty batch, if one is free. */
+  inject(fill: (batch: PacketBatch) => void): void;
   /** Starts moving packets; `handler` is called on this thread. */
   start(handler: PacketHandler): void;
   /** Closes everything. The handler is not called after the promise resolves. */

@@ -20,24 +20,26 @@ const ID_BYTES = 3;
  * other keys.
  *
  * @param ring The first key encrypts, all keys decrypt.
+ * @param label Separates the keys of different protocols.
  */
 export function deriveEncryptionKeys(
   ring: readonly RingKey[],
   self: string,
   peer: string,
+  label = LABEL,
 ): EncryptionKeys | undefined {
   const [first] = ring;
   if (first === undefined) return undefined;
   return {
-    encrypt: derive(first, self, peer),
-    decrypt: ring.map((key) => derive(key, peer, self)),
+    encrypt: derive(first, self, peer, label),
+    decrypt: ring.map((key) => derive(key, peer, self, label)),
   };
 }
 
-function derive({ secret }: RingKey, from: string, to: string): EncryptionKey {
+function derive({ secret }: RingKey, from: string, to: string, label: string): EncryptionKey {
   const bytes = KEY_SECRET_BYTES + KEY_SALT_BYTES + ID_BYTES;
   const derived = Buffer.from(
-    hkdfSync('sha256', secret, new Uint8Array(0), `${LABEL}\0${from}\0${to}`, bytes),
+    hkdfSync('sha256', secret, new Uint8Array(0), `${label}\0${from}\0${to}`, bytes),
   );
   return {
     secret: derived.subarray(0, KEY_SECRET_BYTES),

@@ -51,6 +51,8 @@ export {
   boundPort,
   calls,
   check,
+  encodeSocketAddress,
+  int32,
   isErrno,
   openTcpSocketAs,
   sendUnixDatagram,

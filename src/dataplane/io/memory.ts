@@ -207,6 +207,16 @@ export class MemoryPacketIo implements PacketIo {
     this.#cipher.allow(first, count);
   }
 
+  finishOutput(batch: PacketBatch, out: number): readonly Buffer[] {
+    return [batch.frameOf(out)];
+  }
+
+  inject(fill: (batch: PacketBatch) => void): void {
+    this.#batch.clear();
+    fill(this.#batch);
+    this.#perform();
+  }
+
   start(handler: PacketHandler): void {
     this.#handler = handler;
   }
@@ -259,7 +269,7 @@ export class MemoryPacketIo implements PacketIo {
       const batch = this.#batch;
       batch.clear();
       let end = 0;
-      for (const { from, payload } of this.#received.splice(0, ROWS_PER_BATCH)) {
+      for (const { from, fromPort, payload } of this.#received.splice(0, ROWS_PER_BATCH)) {
         this.#stats.add('datagramsReceived', 1);
         this.#stats.add('datagramBytesReceived', payload.length);
         const decrypted =
@@ -269,6 +279,7 @@ export class MemoryPacketIo implements PacketIo {
         if (decrypted === undefined) continue;
         const sender = end;
         batch.arena.set(parseAddress(from) ?? new Uint8Array(ADDRESS_BYTES), sender);
+        batch.view.setUint16(sender + ADDRESS_BYTES, fromPort);
         const row = this.#appendRow(sender + ADDRESS_BYTES, decrypted.payload);
         end = (batch.rowOffset[row] as number) + decrypted.payload.length;
         batch.rowSender[row] = sender;
@@ -296,8 +307,7 @@ export class MemoryPacketIo implements PacketIo {
   #perform(): void {
     const batch = this.#batch;
     for (let out = 0; out < batch.outCount; out++) {
-      const offset = batch.outOffset[out] as number;
-      const frame = batch.arena.subarray(offset, offset + (batch.outLength[out] as number));
+      const frame = batch.frameOf(out);
       const target = batch.outTarget[out] as number;
       const vni = batch.outVni[out] as number;
       const hash = batch.outHash[out] as number;

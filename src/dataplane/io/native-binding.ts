@@ -50,6 +50,8 @@ export interface NativeBinding extends ProxyBinding {
   readUnderlay(handle: NativeHandle): number;
   performEgress(handle: NativeHandle, outputs: number): void;
   performIngress(handle: NativeHandle, outputs: number): void;
+  /** Writes the finished frames of an egress output, each after its length (32 bits, big-endian). @returns Bytes written. */
+  finishOutput(handle: NativeHandle, output: number, to: Uint8Array): number;
   /** For tests: segments and encapsulates a frame with virtio-net header. */
   segment(frame: Uint8Array, vni: number): Uint8Array[];
   /** For tests: the frames, with virtio-net headers, that one batch of datagrams is joined to. */

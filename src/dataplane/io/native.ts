@@ -20,6 +20,8 @@ const EGRESS_ROW_BYTES = 1024 * 1024 + 128 * 1024;
 const INGRESS_ROW_BYTES = 256 * 65_728;
 /** Interval between calls of `poll` when nothing wakes the loop. */
 const POLL_INTERVAL_MS = 100;
+/** A super-frame in small segments, each with its headers. */
+const FINISHED_BYTES_MAX = 256 * 1024;
 const SOURCE_PORTS_MAX = 64;
 const KEY_ID_BYTES = 3;
 const PACKED_KEY_BYTES = KEY_ID_BYTES + KEY_SECRET_BYTES + KEY_SALT_BYTES;
@@ -61,6 +63,7 @@ export class NativePacketIo implements PacketIo {
   readonly #stats: Float64Array;
   readonly #egress = new PacketBatch(EGRESS_ROW_BYTES);
   readonly #ingress = new PacketBatch(INGRESS_ROW_BYTES);
+  #finished: Buffer | undefined;
   #running = false;
   #stopping = false;
   #closed = false;
@@ -132,6 +135,26 @@ export class NativePacketIo implements PacketIo {
 
   allowNonces(first: bigint, count: number): void {
     this.#native.allowNonces(this.#handle, first, BigInt(count));
+  }
+
+  finishOutput(batch: PacketBatch, out: number): readonly Buffer[] {
+    const row = batch.outRow[out] as number;
+    if (batch !== this.#egress || row === -1) return [batch.frameOf(out)];
+    this.#finished ??= Buffer.allocUnsafeSlow(FINISHED_BYTES_MAX);
+    const end = this.#native.finishOutput(this.#handle, out, this.#finished);
+    const frames: Buffer[] = [];
+    for (let at = 0; at < end; ) {
+      const start = at + 4;
+      at = start + this.#finished.readUInt32BE(at);
+      frames.push(this.#finished.subarray(start, at));
+    }
+    return frames;
+  }
+
+  inject(fill: (batch: PacketBatch) => void): void {
+    this.#ingress.clear();
+    fill(this.#ingress);
+    this.#native.performIngress(this.#handle, this.#ingress.outCount);
   }
 
   /** Blocks until `poll` returns false or calls `stop`; the driver is then closed. */

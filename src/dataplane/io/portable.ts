@@ -170,6 +170,19 @@ export class PortablePacketIo implements PacketIo {
     this.#cipher.allow(first, count);
   }
 
+  finishOutput(batch: PacketBatch, out: number): readonly Buffer[] {
+    if (!isSuperFrame(batch, out)) return [batch.frameOf(out)];
+    this.#stats.add('datagramSendDrops', 1);
+    return [];
+  }
+
+  inject(fill: (batch: PacketBatch) => void): void {
+    const pending = this.#freeBatch();
+    if (pending === undefined) return;
+    fill(pending.batch);
+    this.#perform(pending);
+  }
+
   start(handler: PacketHandler): void {
     this.#handler = handler;
     for (const port of this.#ports.values()) this.#watch(port);
@@ -291,10 +304,11 @@ export class PortablePacketIo implements PacketIo {
       datagram[0] === ENCRYPTED_MARKER
         ? this.#cipher.decrypt(datagram, this.#stats)
         : { vtep: NOT_ENCRYPTED, payload: datagram };
-    if (decrypted !== undefined) this.#appendDatagram(from, decrypted.payload, decrypted.vtep);
+    if (decrypted !== undefined)
+      this.#appendDatagram(from, sender.port, decrypted.payload, decrypted.vtep);
   }
 
-  #appendDatagram(from: Uint8Array, payload: Buffer, vtep: number): void {
+  #appendDatagram(from: Uint8Array, port: number, payload: Buffer, vtep: number): void {
     this.#received ??= this.#freeBatch();
     if (this.#received === undefined) {
       this.#batchDrops += 1;
@@ -305,6 +319,7 @@ export class PortablePacketIo implements PacketIo {
     const addressAt = this.#received.used;
     const offset = addressAt + HEADROOM_BYTES;
     batch.arena.set(from, addressAt);
+    batch.view.setUint16(addressAt + from.length, port);
     batch.arena.set(payload, offset);
     batch.rowOffset[row] = offset;
     batch.rowLength[row] = payload.length;
@@ -419,8 +434,7 @@ export class PortablePacketIo implements PacketIo {
   }
 
   #encrypt(batch: PacketBatch, out: number): Buffer | undefined {
-    const offset = batch.outOffset[out] as number;
-    const frame = batch.arena.subarray(offset, offset + (batch.outLength[out] as number));
+    const frame = batch.frameOf(out);
     const vtep = batch.outTarget[out] as number;
     return this.#cipher.encrypt(vtep, batch.outVni[out] as number, frame, this.#stats);
   }

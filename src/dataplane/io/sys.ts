@@ -41,6 +41,7 @@ function loadCalls() {
     getsockopt: libc.func('getsockopt', 'int', ['int', 'int', 'int', 'void *', 'void *']),
     connect: libc.func('connect', 'int', ['int', 'void *', 'uint']),
     send: libc.func('send', 'long', ['int', 'void *', 'size_t', 'int']),
+    sendto: libc.func('sendto', 'long', ['int', 'void *', 'size_t', 'int', 'void *', 'uint']),
     recv: libc.func('recv', 'long', ['int', 'void *', 'size_t', 'int']),
     read: libc.func('read', 'long', ['int', 'void *', 'size_t']),
     getpagesize: libc.func('getpagesize', 'int', []),
@@ -124,7 +125,7 @@ export function encodeIfreq(name: string, flags = 0): Buffer {
 const LISTEN_BACKLOG = 64;
 
 /** Encodes a `sockaddr_in` or `sockaddr_in6`; only the family is in host byte order. */
-function encodeSocketAddress(address: string, port: number): Buffer {
+export function encodeSocketAddress(address: string, port: number): Buffer {
   const bytes = ipaddr.parse(address).toByteArray();
   const target = Buffer.alloc(isIPv4(address) ? 16 : 28);
   const family = isIPv4(address) ? AF_INET : AF_INET6;

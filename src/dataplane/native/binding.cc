@@ -216,6 +216,14 @@ DRIVER_FUNCTION(performIngress) {
   return nullptr;
 }
 
+DRIVER_FUNCTION(finishOutput) {
+  void* to = nullptr;
+  size_t capacity = 0;
+  napi_get_typedarray_info(env, args.values[2], nullptr, &capacity, &to, nullptr, nullptr);
+  const int output = integer32(env, args.values[1]);
+  return integerValue(env, driver->finishOutput(output, static_cast<uint8_t*>(to), capacity));
+}
+
 #undef DRIVER_FUNCTION
 
 napi_value copyOut(napi_env env, const std::vector<uint8_t>& bytes) {
@@ -359,6 +367,7 @@ NAPI_MODULE_INIT() {
       {"readUnderlay", readUnderlay},
       {"performEgress", performEgress},
       {"performIngress", performIngress},
+      {"finishOutput", finishOutput},
       {"segment", segment},
       {"coalesce", coalesce},
       {"checksum", checksum},

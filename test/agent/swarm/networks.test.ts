@@ -36,6 +36,13 @@ t.test('refuses networks that this node cannot carry', async (t) => {
   });
 });
 
+t.test('on a small underlay only networks with IPv6 keep an MTU of 1280', async (t) => {
+  const underlay = { address: '192.0.2.1', family: 'ipv4', mtuBytes: 1280 } as const;
+  const with6 = { ...network('a'), subnets: [{ subnet: 'fd00::/64', gateway: 'fd00::1' }] };
+  t.equal(attachableNetwork(network('a'), underlay, true).mtuBytes, 1230);
+  t.equal(attachableNetwork(with6 as NetworkObject, underlay, true).mtuBytes, 1280);
+});
+
 t.test('is internal only if all networks are', async (t) => {
   const networks = [network('in', { internal: true }), network('out')];
   t.equal(areInternal({ networks }, ['in']), true);

@@ -81,6 +81,7 @@ function open(t: Test, inputs: Inputs) {
     self: 'me',
     underlay: { address: '192.0.2.1', family: 'ipv4', mtuBytes: 1500 },
     staticVteps: [],
+    paths: { adapt: (_, record) => record, noteRecord() {} },
     assignments: () => inputs as never,
     ownAddresses: () => [],
     gossip: {

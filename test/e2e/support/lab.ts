@@ -3,6 +3,7 @@ import { existsSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { builtProgram } from '../../../src/base/io/package-root.js';
+import type { PathStatus } from '../../../src/base/path-status.js';
 import { AgentClient } from '../../../src/cli/agent-client.js';
 import { Lab, type LabUpOptions } from '../../../src/cli/lab/lab.js';
 import { statesAtManager } from '../../../src/cli/lab/swarm.js';
@@ -60,12 +61,14 @@ export interface Status {
     readonly underlayMtuBytes: number;
   };
   readonly members: readonly Member[];
+  readonly paths: readonly PathStatus[];
   readonly networks: readonly NetworkStatus[];
   readonly attachments: readonly Attached[];
   readonly counters: {
     readonly io: Readonly<Record<string, number>>;
     readonly drops: Readonly<Record<string, number>>;
     readonly replies: Readonly<Record<string, number>>;
+    readonly paths: Readonly<Record<string, number>>;
     readonly kernel?: Readonly<Record<string, number>>;
     readonly totals: Readonly<Record<string, number>>;
   };

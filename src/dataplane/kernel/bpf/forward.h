@@ -93,6 +93,12 @@ INLINE int send_remote(Skb skb, const struct port* port, const struct ethernet* 
   return verdict;
 }
 
+/** On a path with a smaller MTU the packet thread clamps the MSS, and splits what does not fit. */
+INLINE bool suits_path(Skb skb, const struct packet* packet, __u32 mtu) {
+  return fits(skb, packet, mtu) &&
+         !(packet->protocol == IPPROTO_TCP && (transport_byte(skb, packet, 13) & TCP_SYN));
+}
+
 /** @param local Set if the result is CONTINUE: the frame is for an attachment of this node. */
 INLINE int route(Skb skb, const struct port* port, struct endpoint** local) {
   struct settings* config = lookup(&settings, 0);
@@ -104,6 +110,7 @@ INLINE int route(Skb skb, const struct port* port, struct endpoint** local) {
   if (!to || (config->flags & SETTING_BYPASS) ||
       !read_packet(skb, ETH_HLEN, ethernet.type, &packet) || !fits(skb, &packet, port->mtu))
     return punt(port, count);
+  if (to->mtu < port->mtu && !suits_path(skb, &packet, to->mtu)) return punt(port, count);
   if (!(to->flags & IS_LOCAL))
     return send_remote(skb, port, &ethernet, &packet, to, config->device, count);
   if (to->ifindex == port->veth) return punt(port, count);

@@ -35,6 +35,21 @@ INLINE int pass(Skb skb, __u32 offset, const struct tunnel* tunnel, bool to_devi
   return TC_ACT_UNSPEC;
 }
 
+/** The first word of an envelope (paths/wire/envelope.ts): its marker, and its `port bit` field clear. */
+INLINE bool is_envelope(const struct tunnel* tunnel) {
+  return (tunnel->flags & be32(0xff00ffff)) == be32(0x50000000);
+}
+
+/** As `pass` to the packet thread, which must learn a NAT's port: its top bit moves into the envelope. No sum changes. */
+INLINE int pass_envelope(Skb skb, __u32 offset, struct tunnel* tunnel) {
+  if (!selects_device(tunnel->source_port)) return TC_ACT_UNSPEC;
+  if (skb->gso_size) return pass(skb, offset, tunnel, false);
+  tunnel->source_port &= be16(0x7fff);
+  tunnel->flags |= be32(0x8000);
+  bpf_skb_store_bytes(skb, offset, tunnel, sizeof *tunnel, 0);
+  return TC_ACT_UNSPEC;
+}
+
 /**
  * A super-frame with the state of its tunnel is lost when UDP segments it, and would mislead a NIC that an endpoint
  * routes it to. TCP receives it whole. All packets of a connection take one way, or they would overtake each other.
@@ -97,6 +112,7 @@ INLINE int receive(Skb skb, __u32 link_header_bytes, struct port* port) {
   struct address destination = outer.destination;
   if (tunnel.destination_port != config->udp_port || !bpf_map_lookup_elem(&addresses, &destination))
     return TC_ACT_UNSPEC;
+  if (is_envelope(&tunnel)) return pass_envelope(skb, outer.transport, &tunnel);
 
   __u32 vni = be32(tunnel.vni) >> 8;
   __u32 frame = outer.transport + sizeof tunnel;

@@ -40,6 +40,7 @@ export class KernelTables {
   /** By VNI and MAC. */
   readonly #fdb = new Map<number, Map<number, Entry<'fdbSet'>>>();
   #addresses: readonly Buffer[] = [];
+  #pathLimits: ReadonlyMap<string, number> = new Map();
 
   /**
    * @param udpPort Of the vxlan device.
@@ -103,6 +104,16 @@ export class KernelTables {
 
   vtepAddresses(): Set<string> {
     return new Set(Array.from(this.#vteps.values(), ({ address }) => address));
+  }
+
+  /** @param limits By VTEP address: the largest inner packet that arrives as VXLAN. 0: none does. */
+  setPathLimits(limits: ReadonlyMap<string, number>): void {
+    const before = this.#pathLimits;
+    this.#pathLimits = limits;
+    const addresses = [...before.keys(), ...limits.keys()];
+    this.reroute(
+      new Set(addresses.filter((address) => before.get(address) !== limits.get(address))),
+    );
   }
 
   /** Called when `routeTo` has new results for these addresses. */
@@ -191,16 +202,19 @@ export class KernelTables {
     return encode('endpoint', { ifindex: links.veth, mtu: mtuBytes, flags });
   }
 
-  #remoteEndpoint(index: number, mtuBytes: number): Buffer | undefined {
+  #remoteEndpoint(index: number, segmentBytes: number): Buffer | undefined {
     const vtep = this.#vteps.get(index);
     const route = vtep && this.#routeTo(vtep.address);
     if (vtep === undefined || route === undefined) return undefined;
+    const mtuBytes = Math.min(segmentBytes, this.#pathLimits.get(vtep.address) ?? segmentBytes);
+    if (mtuBytes === 0) return undefined;
     const family = vtep.address.includes(':') ? 'ipv6' : 'ipv4';
     const fits = mtuBytes <= (overlayMtuBytes(route.mtuBytes, family, false) ?? 0);
     const direct = fits ? route.direct : undefined;
     // The device sends to its own port only, and fragments IPv4 only.
     const byDevice = vtep.udpPort === this.#udpPort && (fits || family === 'ipv4');
     return encode('endpoint', {
+      mtu: mtuBytes,
       vtep: vtep.words,
       udp_port: vtep.udpPort,
       flags: (direct ? SEND_DIRECT : 0) | (byDevice ? SEND_BY_DEVICE : 0),

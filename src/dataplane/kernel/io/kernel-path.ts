@@ -117,6 +117,11 @@ export class KernelPath {
     this.#guard(() => this.flows.vips.apply(update, performance.now()));
   }
 
+  /** As `KernelTables.setPathLimits`. */
+  setPathLimits(limits: ReadonlyMap<string, number>): void {
+    this.#guard(() => this.#tables.setPathLimits(limits));
+  }
+
   /** As `Veths.open`. After a failure the maps are no longer updated, so new ports must be TAPs. */
   async openPort(id: string, request: VethRequest): Promise<number | undefined> {
     const fd = await this.#veths.open(id, request);

@@ -20,8 +20,12 @@ constexpr uint32_t kReadBytesMax = 512 * 1024;
 constexpr int kTrainsPerReadMin = 8;
 /** MTU of an inner network, to segment super-frames whose segment size is unknown. */
 constexpr uint32_t kAssumedInnerMtu = 1280;
+/** Clear in encrypted datagrams and in envelopes. */
+constexpr uint8_t kVxlanFlagI = 0x08;
 
 void writeSender(uint8_t* at, const sockaddr_storage* sender) {
+  // Both families have the port at the same offset.
+  memcpy(at + 16, &reinterpret_cast<const sockaddr_in*>(sender)->sin_port, 2);
   if (sender->ss_family == AF_INET6) {
     memcpy(at, &reinterpret_cast<const sockaddr_in6*>(sender)->sin6_addr, 16);
     return;
@@ -132,7 +136,7 @@ bool Driver::addRows(const Train& train, int* rows) {
   uint8_t* sender = train.bytes - kSlotHeadBytes;
   writeSender(sender, train.sender);
   uint32_t segment = train.segmentSize;
-  if (train.isJoined && train.bytes[0] != kEncryptedMarker) {
+  if (train.isJoined && (train.bytes[0] & kVxlanFlagI) != 0) {
     // A UDP super-frame that was encapsulated by a kernel and never segmented (veth) reports the segment size of
     // the inner packet, but is one datagram.
     FrameView view;

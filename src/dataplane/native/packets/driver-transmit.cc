@@ -44,6 +44,37 @@ void Driver::performIngress(int outputs) {
   flushQueues();
 }
 
+int Driver::finishOutput(int output, uint8_t* to, size_t capacity) {
+  if (static_cast<uint32_t>(output) >= egress_.outputsMax || !isInBounds(egress_, output)) return 0;
+  const int32_t offset = egress_.outOffset[output];
+  const uint32_t length = static_cast<uint32_t>(egress_.outLength[output]);
+  const uint8_t* frame = egress_.arena + offset;
+  const Offload offload = offloadAt(egress_, egress_.outRow[output], offset);
+  size_t used = 0;
+  auto append = [&](const uint8_t* head, uint32_t headBytes, const uint8_t* body, uint32_t bodyBytes) {
+    if (used + 4 + headBytes + bodyBytes > capacity) return false;
+    store32(to + used, htonl(headBytes + bodyBytes));
+    memcpy(to + used + 4, head, headBytes);
+    memcpy(to + used + 4 + headBytes, body, bodyBytes);
+    used += 4 + headBytes + bodyBytes;
+    return true;
+  };
+  Segmenter segmenter;
+  if (offload.gsoType == kGsoNone) {
+    if (append(frame, length, frame, 0) && offload.flags != 0 &&
+        !completeChecksum(to + 4, length, offload))
+      used = 0;
+  } else if (segmenter.begin(frame, length, offload, 0)) {
+    uint8_t block[kHeaderBlockBytes];
+    const uint8_t* payload;
+    uint32_t payloadLength;
+    while (const uint32_t headers = segmenter.next(block, &payload, &payloadLength))
+      if (!append(block + kVxlanBytes, headers - kVxlanBytes, payload, payloadLength)) break;
+  }
+  if (used == 0) stats_.at(Stat::kDatagramSendDrops) += 1;
+  return static_cast<int>(used);
+}
+
 bool Driver::isInBounds(const BatchMemory& batch, int output) const {
   const int64_t offset = batch.outOffset[output];
   const int64_t length = batch.outLength[output];

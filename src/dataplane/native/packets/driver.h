@@ -75,6 +75,8 @@ class Driver final : FrameSink {
   int readUnderlay();
   void performEgress(int outputs);
   void performIngress(int outputs);
+  /** Writes the finished frames of an egress output, each after its length. @returns Bytes written. */
+  int finishOutput(int output, uint8_t* to, size_t capacity);
 
   bool write(int port, const VnetHeader& header, iovec* pieces, int count) override;
   bool acceptsUdpGso(int port) const override;

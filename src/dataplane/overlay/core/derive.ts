@@ -5,6 +5,7 @@ import { BACKENDS_MAX } from '../../core/balance/backend-set.js';
 import type { BalanceConfig } from '../../core/balance/config.js';
 import { parseAddress } from '../../wire/address.js';
 import { type Mac, parseMac } from '../../wire/ethernet.js';
+import { IPV6_MTU_MIN_BYTES } from '../../wire/ipv6.js';
 import { type EndpointRecord, endpointStateOf } from '../wire/endpoint-record.js';
 import { SEGMENTS_MAX } from './counters.js';
 import { ingressSubnets } from './ingress-addresses.js';
@@ -134,8 +135,11 @@ export function segmentMtuBytes(
   underlayMtuBytes: number,
   family: AddressFamily,
 ): number | undefined {
-  const ceiling = overlayMtuBytes(underlayMtuBytes, family, network.isSealed === true);
-  if (ceiling === undefined) return undefined;
+  const fitting = overlayMtuBytes(underlayMtuBytes, family, network.isSealed === true);
+  if (fitting === undefined) return undefined;
+  // IPv6 needs 1,280 bytes (RFC 8200 §5). `dataplane/paths` splits what does not fit the underlay.
+  const hasIpv6 = subnetsOf(network).some((subnet) => subnet.includes(':'));
+  const ceiling = hasIpv6 ? Math.max(fitting, IPV6_MTU_MIN_BYTES) : fitting;
   return Math.min(network.mtuBytes ?? ceiling, ceiling);
 }
 

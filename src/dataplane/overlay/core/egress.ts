@@ -15,14 +15,7 @@ import type { BatchClock } from './batch-clock.js';
 import { type CounterWriter, REPLY_INDEX, TOTAL_INDEX } from './counters.js';
 import type { IngressClients } from './ingress-clients.js';
 import { FlowHasher, packetBytes } from './inner.js';
-import {
-  errorBytes4,
-  errorBytes6,
-  maySendFragmentationNeeded,
-  maySendPacketTooBig,
-  writeFragmentationNeeded,
-  writePacketTooBig,
-} from './replies.js';
+import { emitTooBig, maySendTooBig } from './replies.js';
 import type { SegmentState, SegmentTable } from './segments.js';
 import { isVipMac, VIP_DONE, VIP_RETURN, type VipPlane } from './vips.js';
 import { ABSENT } from './word-table.js';
@@ -208,14 +201,10 @@ export class Egress {
   ): undefined {
     const { view } = batch;
     const { mtuBytes, icmpBucket } = segment;
-    const is4 = etherType === ETHERTYPE_IPV4 && maySendFragmentationNeeded(view, offset, end);
-    const is6 = etherType === ETHERTYPE_IPV6 && maySendPacketTooBig(view, offset, end);
-    if ((!is4 && !is6) || !icmpBucket.take(this.#clock.nowMs))
+    if (!maySendTooBig(view, offset, end) || !icmpBucket.take(this.#clock.nowMs))
       return this.#counters.drop('mtu_exceeded');
-    const write = is4 ? writeFragmentationNeeded : writePacketTooBig;
-    const reply = write(batch, offset, end, mtuBytes);
-    if (reply === -1 || batch.outCount >= OUTPUTS_MAX) return this.#counters.drop('batch_full');
-    batch.emitToPort(-1, reply, (is4 ? errorBytes4 : errorBytes6)(offset, end), port);
+    if (!emitTooBig(batch, port, offset, end, mtuBytes)) return this.#counters.drop('batch_full');
+    const is4 = etherType === ETHERTYPE_IPV4;
     this.#counters.add(is4 ? REPLY_INDEX.fragmentation_needed : REPLY_INDEX.packet_too_big, 1);
   }
 }

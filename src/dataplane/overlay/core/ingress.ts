@@ -3,6 +3,8 @@ import {
   NOT_ENCRYPTED,
   OUTPUTS_MAX,
   type PacketBatch,
+  ROW_CONSUMED,
+  ROW_FROM_ENVELOPE,
   ROW_NEEDS_CHECKSUM,
 } from '../../core/batch.js';
 import { ASSUMED_INNER_MTU_BYTES } from '../../core/unfinished-frame.js';
@@ -72,6 +74,8 @@ export class Ingress {
   handle(batch: PacketBatch, row: number): undefined {
     const { view } = batch;
     const counters = this.#counters;
+    const flags = batch.rowFlags[row] as number;
+    if (flags === ROW_CONSUMED) return;
     const start = batch.rowOffset[row] as number;
     const end = start + (batch.rowLength[row] as number);
     const vni = decodeVxlanHeader(view, start, end);
@@ -83,12 +87,17 @@ export class Ingress {
         ? this.#admitFromAddress(view, sender, vni)
         : this.#admitFromVtep(keyVtep, vni);
     if (segment === undefined) return;
+    // Envelopes are always encrypted, and carry frames from nodes with a larger MTU.
+    const isVxlan = flags !== ROW_FROM_ENVELOPE;
+    if (isVxlan && !segment.isEncrypted && keyVtep !== NOT_ENCRYPTED)
+      return counters.drop('seal_unexpected');
 
     const offset = start + VXLAN_HEADER_BYTES;
     const length = end - offset;
     if (length < ETHERNET_HEADER_BYTES) return counters.drop('inner_truncated');
     const etherType = view.getUint16(offset + ETHERNET_TYPE_OFFSET);
     if (
+      isVxlan &&
       length > segment.mtuBytes + FRAME_OVERHEAD_BYTES_MAX &&
       !this.#hasSegmentsWithin(batch, row, offset, end, etherType, segment.mtuBytes)
     )
@@ -163,8 +172,6 @@ export class Ingress {
     if (!this.#tables.isSender(segment.slot, a, b, c, d))
       return this.#counters.drop('vtep_unknown');
     if (segment.isEncrypted && keyVtep === NOT_ENCRYPTED) return this.#counters.drop('unsealed');
-    if (!segment.isEncrypted && keyVtep !== NOT_ENCRYPTED)
-      return this.#counters.drop('seal_unexpected');
     this.#vni = vni;
     this.#keyVtep = keyVtep;
     this.#segment = segment;

@@ -7,6 +7,17 @@ import { VXLAN_HEADER_BYTES } from '../../wire/vxlan.js';
 
 const OUTER_IP_BYTES = { ipv4: IPV4_HEADER_BYTES, ipv6: IPV6_HEADER_BYTES } as const;
 
+const OVERLAY_MTU_MIN_BYTES = 576;
+
+/** From this underlay MTU on, the smallest MTU of an IPv6 overlay fits in every case. */
+export const UNDERLAY_MTU_AMPLE_BYTES =
+  IPV6_MTU_MIN_BYTES +
+  ETHERNET_HEADER_BYTES +
+  VXLAN_HEADER_BYTES +
+  ENCRYPTION_OVERHEAD_BYTES +
+  UDP_HEADER_BYTES +
+  IPV6_HEADER_BYTES;
+
 export type AddressFamily = keyof typeof OUTER_IP_BYTES;
 
 /**
@@ -16,7 +27,7 @@ export type AddressFamily = keyof typeof OUTER_IP_BYTES;
  *
  * @param underlayMtuBytes IP MTU of the underlay link.
  * @param family Address family of the outer header.
- * @returns `undefined` if the result is below the IPv6 minimum of 1280 bytes (RFC 8200 §5).
+ * @returns `undefined` if the result is below the 576 bytes that IPv4 hosts assume (RFC 791).
  */
 export function overlayMtuBytes(
   underlayMtuBytes: number,
@@ -27,5 +38,5 @@ export function overlayMtuBytes(
   const innerBytes = ETHERNET_HEADER_BYTES + VXLAN_HEADER_BYTES + encryptionBytes;
   const overheadBytes = innerBytes + UDP_HEADER_BYTES + OUTER_IP_BYTES[family];
   const mtuBytes = underlayMtuBytes - overheadBytes;
-  return mtuBytes >= IPV6_MTU_MIN_BYTES ? mtuBytes : undefined;
+  return mtuBytes >= OVERLAY_MTU_MIN_BYTES ? mtuBytes : undefined;
 }

@@ -1,4 +1,4 @@
-import type { PacketBatch } from '../../core/batch.js';
+import { OUTPUTS_MAX, type PacketBatch } from '../../core/batch.js';
 import {
   ARP_BYTES,
   ARP_REPLY,
@@ -9,6 +9,7 @@ import {
 import {
   ETHERNET_HEADER_BYTES,
   ETHERNET_SOURCE_OFFSET,
+  ETHERNET_TYPE_OFFSET,
   ETHERTYPE_ARP,
   ETHERTYPE_IPV4,
   ETHERTYPE_IPV6,
@@ -120,12 +121,34 @@ export function writeAdvertisement(batch: PacketBatch, offset: number, targetMac
 
 const REPLY_TTL = 64;
 
+/** Whether the sender of the frame at `offset` may be notified of a smaller MTU. */
+export function maySendTooBig(view: DataView, offset: number, end: number): boolean {
+  const etherType = view.getUint16(offset + ETHERNET_TYPE_OFFSET);
+  if (etherType === ETHERTYPE_IPV4) return maySendFragmentationNeeded(view, offset, end);
+  return etherType === ETHERTYPE_IPV6 && maySendPacketTooBig(view, offset, end);
+}
+
+/** Adds the ICMP error that `maySendTooBig` allows. @returns False if the batch is full. */
+export function emitTooBig(
+  batch: PacketBatch,
+  port: number,
+  offset: number,
+  end: number,
+  mtuBytes: number,
+): boolean {
+  const is4 = batch.view.getUint16(offset + ETHERNET_TYPE_OFFSET) === ETHERTYPE_IPV4;
+  const reply = (is4 ? writeFragmentationNeeded : writePacketTooBig)(batch, offset, end, mtuBytes);
+  if (reply === -1 || batch.outCount >= OUTPUTS_MAX) return false;
+  batch.emitToPort(-1, reply, (is4 ? errorBytes4 : errorBytes6)(offset, end), port);
+  return true;
+}
+
 /**
  * Whether "fragmentation needed" may be sent for a too large IPv4 packet: only if DF is set, and
  * subject to RFC 1122 §3.2.2. Without DF a router would fragment, which a VTEP must not do, so the
  * packet is dropped silently.
  */
-export function maySendFragmentationNeeded(view: DataView, offset: number, end: number): boolean {
+function maySendFragmentationNeeded(view: DataView, offset: number, end: number): boolean {
   const ip = offset + ETHERNET_HEADER_BYTES;
   const headerBytes = decodeIpv4Header(view, ip, end);
   if (typeof headerBytes !== 'number' || isToGroup(view, offset)) return false;
@@ -143,7 +166,7 @@ export function errorBytes4(offset: number, end: number): number {
 }
 
 /** Sent in the name of the packet's destination, since a VTEP has no address in the overlay. */
-export function writeFragmentationNeeded(
+function writeFragmentationNeeded(
   batch: PacketBatch,
   offset: number,
   end: number,
@@ -194,7 +217,7 @@ function writeError4(batch: PacketBatch, offset: number, end: number): number {
 }
 
 /** Whether "packet too big" may be sent for an IPv6 packet, RFC 4443 §2.4 (e). */
-export function maySendPacketTooBig(view: DataView, offset: number, end: number): boolean {
+function maySendPacketTooBig(view: DataView, offset: number, end: number): boolean {
   const ip = offset + ETHERNET_HEADER_BYTES;
   const nextHeader = decodeIpv6Header(view, ip, end);
   if (typeof nextHeader !== 'number' || isToGroup(view, offset)) return false;
@@ -212,7 +235,7 @@ export function errorBytes6(offset: number, end: number): number {
   return ETHERNET_HEADER_BYTES + IPV6_HEADER_BYTES + ICMPV6_HEADER_BYTES + quoted6(offset, end);
 }
 
-export function writePacketTooBig(
+function writePacketTooBig(
   batch: PacketBatch,
   offset: number,
   end: number,

@@ -1,4 +1,5 @@
 import { assert } from '../../../base/assert.js';
+import { TokenBucket } from '../../core/token-bucket.js';
 import { type Mac, macHigh, macLow, macOf } from '../../wire/ethernet.js';
 import { SEGMENTS_MAX, segmentCountersAt } from './counters.js';
 import {
@@ -22,34 +23,6 @@ export interface SegmentLimits {
   /** Generated ICMP errors. */
   readonly icmpPerSecond: number;
   readonly icmpBurst: number;
-}
-
-/** Rate limiter: `perSecond` on average, up to `burst` at once. */
-class TokenBucket {
-  readonly #perMs: number;
-  readonly #burst: number;
-  #tokens: number;
-  #filledMs: number;
-
-  /** @param nowMs Monotonic milliseconds; the bucket starts full. */
-  constructor(perSecond: number, burst: number, nowMs: number) {
-    this.#perMs = perSecond / 1000;
-    this.#burst = burst;
-    this.#tokens = burst;
-    this.#filledMs = nowMs;
-  }
-
-  /** @returns False if the rate is exceeded. */
-  take(nowMs: number): boolean {
-    const elapsedMs = nowMs - this.#filledMs;
-    if (elapsedMs > 0) {
-      this.#tokens = Math.min(this.#burst, this.#tokens + elapsedMs * this.#perMs);
-      this.#filledMs = nowMs;
-    }
-    if (this.#tokens < 1) return false;
-    this.#tokens -= 1;
-    return true;
-  }
 }
 
 /** State of one segment in the packet thread. */

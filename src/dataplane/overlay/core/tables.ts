@@ -111,12 +111,19 @@ export const NO_TABLES: Tables = {
 /**
  * Digest of the tables that all nodes of a segment must agree on (FDB and neighbours, without static
  * entries), to compare nodes: 16 hex digits, not cryptographic.
+ *
+ * @param aliases Advertised addresses by those that stand for them on this node.
  */
-export function tablesDigest(tables: Tables, vni: number): string {
+export function tablesDigest(
+  tables: Tables,
+  vni: number,
+  aliases?: ReadonlyMap<string, string>,
+): string {
   const segment = tables.segments.get(vni);
   const lines: string[] = [];
   for (const [mac, { vtep, isStatic }] of segment?.fdb ?? []) {
-    if (!isStatic) lines.push(`${mac} ${vtep}`);
+    const advertised = vtep.replace(/\S+/, (address) => aliases?.get(address) ?? address);
+    if (!isStatic) lines.push(`${mac} ${advertised}`);
   }
   for (const [address, mac] of segment?.neighbors ?? []) lines.push(`${address} ${mac}`);
   let a = 0x811c_9dc5;

@@ -15,13 +15,13 @@ t.test('subtracts 50 bytes over IPv4, 70 over IPv6, and 28 for encryption', asyn
     [1500, 'ipv6', 1430],
     [9000, 'ipv4', 8950],
     [1330, 'ipv4', 1280],
-    [1329, 'ipv4', undefined],
+    [1280, 'ipv4', 1230],[626, 'ipv4', 576],[625, 'ipv4', undefined],
     [1350, 'ipv6', 1280],
-    [1349, 'ipv6', undefined],
+    [645, 'ipv6', undefined],
     [0, 'ipv4', undefined],
     [1500, 'ipv4', 1422, true],
     [1500, 'ipv6', 1402, true],
-    [1357, 'ipv4', undefined, true],
+    [653, 'ipv4', undefined, true],
   ] as const;
   for (const [underlay, family, want, isEncrypted = false] of cases)
     t.equal(overlayMtuBytes(underlay, family, isEncrypted), want, `${underlay} ${family}`);
@@ -107,7 +107,7 @@ t.test('counts omitted records by reason', async (t) => {
       { endpoints: [endpointOf('b', 2, { vtepAddress: '192.0.2.1' })] },
       'vtepClaimed',
     ],
-    ['underlay MTU too small', { underlayMtuBytes: 1000 }, 'refused'],
+    ['underlay MTU too small', { underlayMtuBytes: 600 }, 'refused'],
   ];
   for (const [name, change, reason] of cases) {
     const { tables, stats } = deriveTables(

@@ -1,0 +1,81 @@
+import type { ClientRequest, IncomingMessage } from 'node:http';
+import { FrameDecoder } from '../../base/frames.js';
+import type { PeerClient } from './peer-client.js';
+import { ENVELOPES_PATH } from './peer-protocol.js';
+
+const STREAMS_MAX = 64;
+/** Longer than the interval of probes on a path in use. */
+const IDLE_MS_MAX = 30_000;
+/** Per stream. More is dropped, as by a router. */
+const QUEUE_BYTES_MAX = 512 * 1024;
+const ENVELOPE_BYTES_MAX = 128 * 1024;
+
+interface Stream {
+  readonly closing: AbortController;
+  readonly idle: NodeJS.Timeout;
+  request?: ClientRequest;
+}
+
+/** The data path of last resort: envelopes in the body of an endless request to each peer, over the gossip port. */
+export class EnvelopeStreams {
+  readonly #peers: Pick<PeerClient, 'open'>;
+  readonly #onUnsupported: (peer: string) => void;
+  readonly #streams = new Map<string, Stream>();
+
+  constructor(peers: Pick<PeerClient, 'open'>, onUnsupported: (peer: string) => void) {
+    this.#peers = peers;
+    this.#onUnsupported = onUnsupported;
+  }
+
+  /** Best effort. @param bytes Whole frames. */
+  send(peer: string, bytes: Uint8Array): void {
+    const stream = this.#streams.get(peer);
+    if (stream === undefined) {
+      if (this.#streams.size < STREAMS_MAX) void this.#open(peer, bytes);
+    } else if (stream.request !== undefined && stream.request.writableLength < QUEUE_BYTES_MAX) {
+      stream.idle.refresh();
+      stream.request.write(bytes);
+    }
+  }
+
+  /** @param peer Default: all. */
+  close(peer?: string): void {
+    for (const [id, { closing }] of this.#streams) if (id === (peer ?? id)) closing.abort();
+  }
+
+  async #open(peer: string, first: Uint8Array): Promise<void> {
+    const closing = new AbortController();
+    const close = () => closing.abort();
+    const stream: Stream = { closing, idle: setTimeout(close, IDLE_MS_MAX).unref() };
+    this.#streams.set(peer, stream);
+    closing.signal.addEventListener('abort', () => {
+      this.#streams.delete(peer);
+      clearTimeout(stream.idle);
+      stream.request?.destroy();
+    });
+    const request = await this.#peers
+      .open(peer, 'POST', ENVELOPES_PATH, closing.signal)
+      .catch(close);
+    if (!request) return;
+    if (closing.signal.aborted) return void request.destroy();
+    stream.request = request.once('close', close).once('response', ({ statusCode }) => {
+      // Older agents refuse the route to workers, and do not find it for managers.
+      if (statusCode === 403 || statusCode === 404) this.#onUnsupported(peer);
+      close();
+    });
+    request.write(first);
+  }
+}
+
+/** The other end of a stream. @throws Error if it breaks or is malformed. */
+export async function readEnvelopes(
+  request: IncomingMessage,
+  onEnvelopes: (envelopes: readonly Uint8Array[]) => void,
+): Promise<void> {
+  const decoder = new FrameDecoder(ENVELOPE_BYTES_MAX);
+  for await (const chunk of request) {
+    const envelopes = decoder.push(chunk);
+    if (decoder.broken) throw new Error('envelope too large');
+    if (envelopes.length > 0) onEnvelopes(envelopes);
+  }
+}

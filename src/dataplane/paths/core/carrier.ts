@@ -1,0 +1,305 @@
+import { entryOf } from '../../../base/collections.js';
+import type { Prng } from '../../../base/prng.js';
+import { TokenBucket } from '../../core/token-bucket.js';
+import { ETHERNET_HEADER_BYTES } from '../../wire/ethernet.js';
+import { IPV4_HEADER_BYTES } from '../../wire/ipv4.js';
+import { IPV6_HEADER_BYTES, IPV6_MTU_MIN_BYTES } from '../../wire/ipv6.js';
+import { UDP_HEADER_BYTES } from '../../wire/udp.js';
+import { VXLAN_HEADER_BYTES } from '../../wire/vxlan.js';
+import { ENVELOPE_OVERHEAD_BYTES } from '../wire/envelope.js';
+import {
+  decodeMessage,
+  type Endpoint,
+  encodeMessage,
+  FORWARD_HEADER_BYTES,
+  type Forward,
+  FRAME_MESSAGE_HEADER_BYTES,
+  type Message,
+  type Probe,
+} from '../wire/messages.js';
+import type { PathCounters } from './counters.js';
+import { fragmentsOf, MESSAGE_BYTES_MAX, Reassembly } from './fragments.js';
+import type { Path } from './path.js';
+import { type LocalNode, PathFinder, type PathInput } from './path-finder.js';
+import { isDirect, type Route, TCP, VXLAN } from './route.js';
+
+/** Probes have their own limit, so that a saturated relay is not taken for a broken one. */
+const RELAYED_PROBE_BYTES_PER_SECOND = 2_000_000;
+/** TCP is served by the main thread. */
+const TCP_BYTES_PER_SECOND = 12_500_000;
+const BURST_SECONDS = 0.25;
+/** Frames kept per path while it is woken, and paths with such frames. */
+const HELD_FRAMES_MAX = 16;
+const HELD_PATHS_MAX = 64;
+const TRAFFIC_REPORT_MS = 1000;
+
+/** Encrypts messages between this node and each member. */
+export interface EnvelopeCipher {
+  tagOf(node: string): number;
+  peerOf(tag: number): string | undefined;
+  /** `undefined` without a key or nonce. */
+  encrypt(peer: string, message: Buffer): Buffer | undefined;
+  /** `undefined` unless the envelope is a member's, unmodified and new. The message is a copy. */
+  decrypt(envelope: Buffer): { readonly peer: string; readonly message: Buffer } | undefined;
+}
+
+export interface PathReport
+  extends Pick<Path, 'peer' | 'state' | 'route' | 'rttMs' | 'loss' | 'mtuBytes'> {
+  /** Largest inner IP packet that is sent in one piece; `undefined` on a VXLAN route that is not measured. */
+  readonly innerMtuBytes: number | undefined;
+  /** At either end. */
+  readonly hasNat: boolean;
+}
+
+export interface CarrierOptions {
+  readonly self: string;
+  readonly local: LocalNode;
+  /** Of frames between other nodes; 0: this node is no relay. */
+  readonly relayBytesPerSecond: number;
+  readonly prng: Prng;
+  readonly cipher: EnvelopeCipher;
+  readonly counters: PathCounters;
+  /** @returns Whether it was sent. */
+  sendUdp(envelope: Buffer, to: Endpoint, isFromDataPort: boolean): boolean;
+  sendTcp(envelope: Buffer, peer: string): void;
+  report(path: PathReport): void;
+}
+
+export interface ReceivedFrame {
+  readonly peer: string;
+  readonly vni: number;
+  readonly body: Buffer;
+}
+
+/**
+ * Carries probes and frames in envelopes, on the routes that its `PathFinder` chooses, and relays those of other nodes.
+ * A relay forwards only what it received directly, and only on a direct route: nothing can loop.
+ */
+export class Carrier {
+  readonly #options: CarrierOptions;
+  readonly #counters: PathCounters;
+  readonly #finder: PathFinder;
+  readonly #ownTag: number;
+  readonly #reassembly = new Reassembly();
+  readonly #relayedFrames: TokenBucket;
+  readonly #relayedProbes = bucketOf(RELAYED_PROBE_BYTES_PER_SECOND);
+  readonly #tcpFrames = bucketOf(TCP_BYTES_PER_SECOND);
+  readonly #trafficReportedMs = new WeakMap<Path, number>();
+  /** By peer. */
+  readonly #held = new Map<string, Buffer[]>();
+
+  constructor(options: CarrierOptions) {
+    this.#options = options;
+    this.#counters = options.counters;
+    this.#finder = new PathFinder(options.local, options.prng);
+    this.#ownTag = options.cipher.tagOf(options.self);
+    this.#relayedFrames = bucketOf(options.relayBytesPerSecond);
+  }
+
+  nextDeadlineMs(): number | undefined {
+    return this.#finder.nextDeadlineMs();
+  }
+
+  /** Advertised address. */
+  addressOf(peer: string): string | undefined {
+    return this.#finder.pathTo(peer)?.peer.address;
+  }
+
+  step(input: PathInput, nowMs: number): void {
+    if (input.kind === 'peers') for (const id of input.removed) this.#held.delete(id);
+    this.#finder.step(input, nowMs);
+    const { probes, updated } = this.#finder.takeReady();
+    for (const { path, route, probe, packetBytes } of probes) {
+      const paddedBytes = packetBytes && this.#messageBytesMax(path, route, packetBytes);
+      this.#counters.add('probesSent');
+      this.#send(path, route, encodeMessage(probe, paddedBytes), true);
+    }
+    for (const path of updated) {
+      this.#options.report(this.#reportOf(path));
+      for (const message of this.#held.get(path.peer.id) ?? [])
+        this.#sendData(path, message, nowMs);
+      this.#held.delete(path.peer.id);
+    }
+  }
+
+  /** Sends an Ethernet frame of any size. */
+  sendFrame(peer: string, vni: number, body: Buffer, nowMs: number): undefined {
+    const path = this.#finder.pathTo(peer);
+    if (path === undefined) return this.#counters.add('noRouteDrops');
+    const message = encodeMessage({ kind: 'frame', vni, body });
+    this.#reportTraffic(path, nowMs);
+    if (!path.isAsleep(nowMs) || !path.peer.isLive) return this.#sendData(path, message, nowMs);
+    if (this.#held.size >= HELD_PATHS_MAX) return this.#counters.add('limitDrops');
+    const held = entryOf(this.#held, peer, (): Buffer[] => []);
+    if (held.length >= HELD_FRAMES_MAX) return this.#counters.add('limitDrops');
+    held.push(message);
+  }
+
+  /**
+   * Handles an envelope; never throws.
+   *
+   * @param source Reads the datagram's source; `undefined`: received over TCP.
+   */
+  receive(
+    envelope: Buffer,
+    source: (() => Endpoint) | undefined,
+    nowMs: number,
+  ): ReceivedFrame | undefined {
+    const outer = this.#open(envelope);
+    if (outer === undefined) return undefined;
+    const { path, message } = outer;
+    if (message.kind !== 'forward')
+      return this.#accept(
+        path,
+        message,
+        (probe) => (source ? directRoute(path, probe, source()) : TCP),
+        nowMs,
+      );
+    if (source === undefined) return this.#counters.add('rejectedDrops');
+    if (message.target !== this.#ownTag) return this.#relay(message, nowMs);
+    const inner = this.#open(message.body);
+    return (
+      inner &&
+      this.#accept(inner.path, inner.message, () => ({ kind: 'relay', via: path.peer.id }), nowMs)
+    );
+  }
+
+  #open(envelope: Buffer): { path: Path; message: Message } | undefined {
+    const decrypted = this.#options.cipher.decrypt(envelope);
+    const path = decrypted && this.#finder.pathTo(decrypted.peer);
+    const message = decrypted && decodeMessage(decrypted.message);
+    return path && message ? { path, message } : this.#counters.add('rejectedDrops');
+  }
+
+  #accept(
+    path: Path,
+    message: Message,
+    routeBack: (probe: Probe) => Route | undefined,
+    nowMs: number,
+  ): ReceivedFrame | undefined {
+    const peer = path.peer.id;
+    if (!('body' in message)) {
+      const route = routeBack(message);
+      if (route !== undefined) this.step({ kind: 'probe', peer, route, probe: message }, nowMs);
+      return undefined;
+    }
+    let whole: Message | undefined = message;
+    if (message.kind === 'fragment') {
+      const bytes = this.#reassembly.add(peer, message, nowMs);
+      if (bytes === undefined) return undefined;
+      whole = decodeMessage(bytes);
+    }
+    if (whole?.kind !== 'frame') return this.#counters.add('rejectedDrops');
+    this.#counters.add('framesReceived');
+    return { peer, vni: whole.vni, body: whole.body };
+  }
+
+  #relay(message: Forward, nowMs: number): undefined {
+    const { cipher, relayBytesPerSecond } = this.#options;
+    const { target, isProbe, body } = message;
+    const path = this.#directPath(cipher.peerOf(target));
+    if (path === undefined || relayBytesPerSecond === 0) return this.#noRoute(isProbe);
+    if (!(isProbe ? this.#relayedProbes : this.#relayedFrames).take(nowMs, body.length))
+      return this.#counters.add('limitDrops');
+    if (!isProbe) this.#counters.add('bytesRelayed', body.length);
+    if (!isProbe || path.route.kind === 'udp') this.#reportTraffic(path, nowMs);
+    this.#send(path, path.route, encodeMessage(message), isProbe);
+  }
+
+  #reportTraffic(path: Path, nowMs: number): void {
+    const lastMs = this.#trafficReportedMs.get(path);
+    if (lastMs !== undefined && nowMs - lastMs < TRAFFIC_REPORT_MS) return;
+    this.#trafficReportedMs.set(path, nowMs);
+    this.step({ kind: 'traffic', peer: path.peer.id }, nowMs);
+    const relay = path.route.kind === 'relay' && this.#directPath(path.route.via);
+    if (relay) this.#reportTraffic(relay, nowMs);
+  }
+
+  #sendData(path: Path, message: Buffer, nowMs: number): undefined {
+    const { route } = path;
+    if (route.kind === 'tcp' && !this.#tcpFrames.take(nowMs, message.length))
+      return this.#counters.add('limitDrops');
+    const bytesMax = this.#messageBytesMax(path, route, path.mtuBytes);
+    this.#counters.add('framesSent');
+    if (message.length <= bytesMax) return this.#send(path, route, message, false);
+    this.#counters.add('framesFragmented');
+    for (const fragment of fragmentsOf(message, this.#options.prng.nextUint32(), bytesMax))
+      this.#send(path, route, encodeMessage(fragment), false);
+  }
+
+  #send({ peer }: Path, route: Route, message: Buffer, isProbe: boolean): undefined {
+    const { cipher, sendTcp } = this.#options;
+    const body = cipher.encrypt(peer.id, message);
+    if (body === undefined) return this.#noRoute(isProbe);
+    this.#counters.add('envelopesEncrypted');
+    if (route.kind === 'tcp') sendTcp(body, peer.id);
+    else if (route.kind === 'relay') {
+      const relay = this.#directPath(route.via);
+      if (relay === undefined) return this.#noRoute(isProbe);
+      const target = cipher.tagOf(peer.id);
+      this.#send(
+        relay,
+        relay.route,
+        encodeMessage({ kind: 'forward', isProbe, target, body }),
+        isProbe,
+      );
+    } else if (!this.#sendUdp(body, route, peer.address) && !isProbe)
+      this.#counters.add('sendDrops');
+  }
+
+  #sendUdp(envelope: Buffer, route: Route, advertised: string): boolean {
+    const { address, port } = this.#finder.local;
+    const to = route.kind === 'udp' ? route.endpoint : { address: advertised, port };
+    // Nodes behind different NATs may have the same address.
+    const isSelf = to.address === address && to.port === port;
+    return !isSelf && this.#options.sendUdp(envelope, to, route.kind === 'udp');
+  }
+
+  /** Probes are expected to meet dead ends. */
+  #noRoute(isProbe: boolean): undefined {
+    if (!isProbe) this.#counters.add('noRouteDrops');
+  }
+
+  #directPath(peer: string | undefined): Path | undefined {
+    const path = peer === undefined ? undefined : this.#finder.pathTo(peer);
+    return path?.state === 'working' && isDirect(path.route) ? path : undefined;
+  }
+
+  /** @param packetBytes Default: BASE_PLPMTU of RFC 8899 §5.1.2, until the path is measured. */
+  #messageBytesMax(path: Path, route: Route, packetBytes = IPV6_MTU_MIN_BYTES): number {
+    if (route.kind === 'tcp') return MESSAGE_BYTES_MAX;
+    if (route.kind === 'relay') {
+      const relay = this.#directPath(route.via);
+      const outerBytes = this.#messageBytesMax(relay ?? path, relay?.route ?? VXLAN, packetBytes);
+      return outerBytes - FORWARD_HEADER_BYTES - ENVELOPE_OVERHEAD_BYTES;
+    }
+    const { address } = route.kind === 'udp' ? route.endpoint : path.peer;
+    const ipBytes = address.includes(':') ? IPV6_HEADER_BYTES : IPV4_HEADER_BYTES;
+    return packetBytes - ipBytes - UDP_HEADER_BYTES - ENVELOPE_OVERHEAD_BYTES;
+  }
+
+  #reportOf(path: Path): PathReport {
+    const { peer, state, route, rttMs, loss, mtuBytes } = path;
+    const bytes = this.#messageBytesMax(path, route, mtuBytes) - ETHERNET_HEADER_BYTES;
+    const innerMtuBytes =
+      route.kind === 'vxlan'
+        ? mtuBytes && bytes + ENVELOPE_OVERHEAD_BYTES - VXLAN_HEADER_BYTES
+        : bytes - FRAME_MESSAGE_HEADER_BYTES;
+    const hasNat = path.isBehindNat || this.#finder.isBehindNat;
+    return { peer, state, route, rttMs, loss, mtuBytes, innerMtuBytes, hasNat };
+  }
+}
+
+/** VXLAN is accepted only from the advertised address, so its probes are too. */
+function directRoute({ peer }: Path, { isVxlan }: Probe, endpoint: Endpoint): Route | undefined {
+  if (!isVxlan) return { kind: 'udp', endpoint };
+  return endpoint.address === peer.address ? VXLAN : undefined;
+}
+
+function bucketOf(bytesPerSecond: number): TokenBucket {
+  return new TokenBucket(
+    bytesPerSecond,
+    Math.max(bytesPerSecond * BURST_SECONDS, MESSAGE_BYTES_MAX),
+    0,
+  );
+}

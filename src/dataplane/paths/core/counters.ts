@@ -1,0 +1,42 @@
+const NAMES = [
+  'probesSent',
+  'framesSent',
+  'framesReceived',
+  'framesFragmented',
+  /** For other nodes. */
+  'bytesRelayed',
+  /** Each uses one nonce. */
+  'envelopesEncrypted',
+  /** Not from a member, modified, replayed or malformed. */
+  'rejectedDrops',
+  'noRouteDrops',
+  /** Over the rate of the relay or of TCP, or a full queue. */
+  'limitDrops',
+  /** Refused by the kernel. */
+  'sendDrops',
+] as const;
+
+type Name = (typeof NAMES)[number];
+
+/** In memory that the packet thread writes and the main thread reads. */
+export class PathCounters {
+  readonly memory: SharedArrayBuffer;
+  readonly #values: Float64Array;
+
+  constructor(memory = new SharedArrayBuffer(NAMES.length * 8)) {
+    this.memory = memory;
+    this.#values = new Float64Array(memory);
+  }
+
+  add(name: Name, amount = 1): undefined {
+    const index = NAMES.indexOf(name);
+    this.#values[index] = (this.#values[index] as number) + amount;
+  }
+
+  read(): Readonly<Record<Name, number>> {
+    return Object.fromEntries(NAMES.map((name, i) => [name, this.#values[i]])) as Record<
+      Name,
+      number
+    >;
+  }
+}

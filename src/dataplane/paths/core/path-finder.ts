@@ -1,0 +1,423 @@
+import { compareText } from '../../../base/collections.js';
+import type { Core } from '../../../base/core.js';
+import type { Prng } from '../../../base/prng.js';
+import type { Endpoint, Probe } from '../wire/messages.js';
+import { MTU_MIN_BYTES, MtuSearch } from './mtu-search.js';
+import { Path, type PeerEntry } from './path.js';
+import { type Attempt, compareRoutes, isDirect, isSameRoute, type Route, VXLAN } from './route.js';
+import { RouteSearch } from './route-search.js';
+import {
+  delayMs,
+  JITTER,
+  METERED,
+  mayImprove,
+  type Pace,
+  roundMs,
+  searchMode,
+  UNMETERED,
+} from './schedule.js';
+
+const SEARCHES_MAX = 64;
+/** Routine searches start in groups of this size, this far apart. */
+const STARTS_MAX = 8;
+const START_INTERVAL_MS = 200;
+/** Relays that all nodes try first, and to which nodes behind NAT keep a path awake. */
+const HOME_RELAYS = 2;
+const RANDOM_RELAYS = 2;
+/** Other paths that are checked when one fails. If this node is the cause, the checks spread to all. */
+const SAMPLED_PATHS = 3;
+
+/** This node. */
+export interface LocalNode {
+  /** Advertised data path address, canonical. */
+  readonly address: string;
+  /** Data port of all nodes. */
+  readonly port: number;
+  readonly mtuBytes: number;
+  readonly isMetered: boolean;
+}
+
+export type PathInput =
+  | { readonly kind: 'timeout' }
+  | { readonly kind: 'local'; readonly local: LocalNode }
+  | {
+      readonly kind: 'peers';
+      readonly set: readonly PeerEntry[];
+      readonly removed: readonly string[];
+    }
+  /** Authenticated. `route` leads back to the sender. */
+  | { readonly kind: 'probe'; readonly peer: string; readonly route: Route; readonly probe: Probe }
+  /** Frames are being sent; `undefined`: to any peers. */
+  | { readonly kind: 'traffic'; readonly peer: string | undefined }
+  /** The peer's agent has no probes. */
+  | { readonly kind: 'older'; readonly peer: string };
+
+export interface PathReady {
+  readonly probes: (Attempt & { readonly path: Path; readonly probe: Probe })[];
+  /** Paths with a new state or measurement. */
+  readonly updated: Set<Path>;
+}
+
+/** A running search. */
+interface Job {
+  readonly search: RouteSearch | MtuSearch;
+  /** By probe id. */
+  readonly unanswered: Map<number, Attempt & { readonly sentMs: number; readonly round: number }>;
+  readonly hasTraffic: boolean;
+  round: number;
+  deadlineMs: number;
+}
+
+/** Finds and monitors the route and the MTU to each peer. Each node decides alone how it sends. */
+export class PathFinder implements Core<PathInput, PathReady> {
+  readonly #prng: Prng;
+  readonly #paths = new Map<string, Path>();
+  readonly #jobs = new Map<Path, Job>();
+  #local: LocalNode;
+  #publicEndpoint: Endpoint | undefined;
+  /** Cache of `#relays`. */
+  #rankedRelays: readonly Path[] | undefined;
+  #startAtMs = Number.POSITIVE_INFINITY;
+  #nowMs = 0;
+  #ready: PathReady = { probes: [], updated: new Set() };
+
+  constructor(local: LocalNode, prng: Prng) {
+    this.#local = local;
+    this.#prng = prng;
+  }
+
+  get local(): LocalNode {
+    return this.#local;
+  }
+
+  get isBehindNat(): boolean {
+    return this.#publicEndpoint !== undefined;
+  }
+
+  pathTo(peer: string): Path | undefined {
+    return this.#paths.get(peer);
+  }
+
+  step(input: PathInput, nowMs: number): void {
+    this.#nowMs = nowMs;
+    if (input.kind === 'timeout') this.#onTimeout();
+    else if (input.kind === 'local') this.#setLocal(input.local);
+    else if (input.kind === 'peers') {
+      for (const id of input.removed) this.#remove(id);
+      for (const peer of input.set) this.#setPeer(peer);
+    } else {
+      const path = input.peer === undefined ? this.#leastRecent(1)[0] : this.#paths.get(input.peer);
+      if (path === undefined) return;
+      if (input.kind === 'traffic') this.#onTraffic(path);
+      else if (input.kind === 'older') this.#reset(path.peer).state = 'older';
+      else this.#onMessage(path, input.route, input.probe);
+    }
+  }
+
+  takeReady(): PathReady {
+    const ready = this.#ready;
+    this.#ready = { probes: [], updated: new Set() };
+    return ready;
+  }
+
+  nextDeadlineMs(): number | undefined {
+    let deadlineMs = this.#startAtMs;
+    for (const job of this.#jobs.values()) deadlineMs = Math.min(deadlineMs, job.deadlineMs);
+    return Number.isFinite(deadlineMs) ? deadlineMs : undefined;
+  }
+
+  #setLocal(local: LocalNode): void {
+    this.#local = local;
+    this.#publicEndpoint = undefined;
+    for (const { peer } of [...this.#paths.values()]) this.#reset(peer);
+  }
+
+  #setPeer(peer: PeerEntry): void {
+    const path = this.#paths.get(peer.id);
+    if (path?.peer.address !== peer.address) {
+      this.#reset(peer);
+      return;
+    }
+    path.peer = peer;
+    this.#jobs.delete(path);
+    this.#rankedRelays = undefined;
+    // Its agent was away, which says nothing about the path.
+    if (path.state !== 'working') path.state = 'new';
+    path.fruitless = 0;
+    this.#ready.updated.add(path);
+    this.#setDue(path, 0);
+  }
+
+  #reset(peer: PeerEntry): Path {
+    const path = new Path(peer);
+    this.#remove(peer.id);
+    this.#paths.set(peer.id, path);
+    this.#ready.updated.add(path);
+    this.#setDue(path, 0);
+    return path;
+  }
+
+  #remove(id: string): void {
+    const path = this.#paths.get(id);
+    if (path !== undefined) this.#jobs.delete(path);
+    this.#paths.delete(id);
+    this.#rankedRelays = undefined;
+  }
+
+  #onTimeout(): void {
+    const nowMs = this.#nowMs;
+    for (const [path, job] of this.#jobs) if (job.deadlineMs <= nowMs) this.#nextRound(path, job);
+    if (nowMs < this.#startAtMs) return;
+    let starts = Math.min(STARTS_MAX, SEARCHES_MAX / 2 - this.#jobs.size);
+    let nextMs = Number.POSITIVE_INFINITY;
+    for (const path of this.#paths.values()) {
+      if (!this.#isIdle(path)) continue;
+      if (path.dueMs <= nowMs && starts-- > 0) this.#searchRoute(path, false);
+      else nextMs = Math.min(nextMs, path.dueMs);
+    }
+    this.#startAtMs = Math.max(nextMs, nowMs + START_INTERVAL_MS);
+  }
+
+  #onTraffic(path: Path): void {
+    if (this.#nowMs - path.searchedMs >= this.#pace(path).busyMs) this.#searchNow(path, true);
+  }
+
+  #onMessage(path: Path, route: Route, probe: Probe): void {
+    const { isBehindNat, source } = path;
+    path.remote = probe;
+    if (isBehindNat !== path.isBehindNat) this.#rankedRelays = undefined;
+    if (route.kind === 'udp') path.source = route.endpoint;
+    if (probe.kind === 'answer') {
+      this.#onAnswer(path, probe);
+      return;
+    }
+    const observed = route.kind === 'udp' ? route.endpoint : undefined;
+    if (probe.id !== 0) this.#send(path, { route }, { kind: 'answer', id: probe.id, observed });
+    // Hole punching: these probes open this node's NAT for those of the peer.
+    if (probe.isSearching && !isDirect(route))
+      for (const direct of this.#udpRoutes(path))
+        this.#send(path, { route: direct, isSearching: true }, {});
+    const hasMoved =
+      route.kind === 'udp' &&
+      path.route.kind === 'udp' &&
+      !(source && isSameRoute(route, { kind: 'udp', endpoint: source }));
+    this.#follow(path, route, probe.isNewRoute || hasMoved, probe.isSearching);
+  }
+
+  /** Searches early if the peer seems to know better. Its own searches are no evidence, or two would never rest. */
+  #follow(path: Path, route: Route, isNewRoute: boolean, isSearching: boolean): void {
+    if (path.state === 'older') {
+      path.state = 'new';
+      this.#searchNow(path, false);
+    } else if (path.state !== 'working') {
+      if (!isSearching) this.#searchNow(path, false);
+    } else if (isNewRoute && !isSameRoute(route, path.route)) {
+      if (compareRoutes(route, path.route) < 0) {
+        path.improvedMs = Number.NEGATIVE_INFINITY;
+        path.fruitless = 0;
+      }
+      if (this.#jobs.get(path)?.search instanceof MtuSearch) this.#jobs.delete(path);
+      this.#searchNow(path, false);
+    }
+  }
+
+  #onAnswer(path: Path, { id, observed }: Probe): void {
+    const job = this.#jobs.get(path);
+    const attempt = job?.unanswered.get(id);
+    if (job === undefined || attempt === undefined) return;
+    job.unanswered.delete(id);
+    if (observed !== undefined && observed.address !== this.#local.address)
+      this.#publicEndpoint = observed;
+    const { search } = job;
+    if (isSameRoute(attempt.route, path.route)) {
+      path.addRtt(this.#nowMs - attempt.sentMs);
+      const isRoutine =
+        search instanceof RouteSearch && !search.isConfirmed && search.mode !== 'wake';
+      if (isRoutine && path.state === 'working') path.addLoss(attempt.round);
+    }
+    if (search.onAnswer(attempt)) this.#nextRound(path, job);
+  }
+
+  #isIdle(path: Path): boolean {
+    return path.peer.isLive && path.state !== 'older' && !this.#jobs.has(path);
+  }
+
+  #searchNow(path: Path, hasTraffic: boolean): void {
+    if (!this.#isIdle(path)) return;
+    if (this.#jobs.size < SEARCHES_MAX) this.#searchRoute(path, hasTraffic);
+    else this.#setDue(path, 0);
+  }
+
+  #searchRoute(path: Path, hasTraffic: boolean): void {
+    const mode = searchMode(path, this.#pace(path), this.#nowMs);
+    const search = new RouteSearch(mode, path.route, path.state === 'working' ? path.loss : 0, {
+      direct: () => [VXLAN, ...this.#udpRoutes(path)],
+      relays: (includesRandom) => this.#relayRoutes(path, includesRandom),
+    });
+    this.#start(path, search, hasTraffic);
+  }
+
+  #start(path: Path, search: Job['search'], hasTraffic: boolean): void {
+    const job = { search, hasTraffic, unanswered: new Map(), round: 0, deadlineMs: 0 };
+    this.#jobs.set(path, job);
+    this.#nextRound(path, job);
+  }
+
+  #nextRound(path: Path, job: Job): void {
+    const { search, round } = job;
+    const attempts = search.nextRound();
+    for (const attempt of attempts) {
+      const id = this.#prng.nextUint32() || 1;
+      job.unanswered.set(id, { ...attempt, sentMs: this.#nowMs, round });
+      this.#send(path, attempt, { id });
+    }
+    job.round += 1;
+    job.deadlineMs = this.#nowMs + roundMs(path, round);
+    if (attempts.length > 0) return;
+    this.#jobs.delete(path);
+    this.#ready.updated.add(path);
+    if (search instanceof RouteSearch) this.#endRouteSearch(path, search, job.hasTraffic);
+    else this.#endMtuSearch(path, search);
+  }
+
+  #endRouteSearch(
+    path: Path,
+    { result, mode, isConfirmed }: RouteSearch,
+    hasTraffic: boolean,
+  ): void {
+    const nowMs = this.#nowMs;
+    const { state } = path;
+    const pace = this.#pace(path);
+    path.searchedMs = nowMs;
+    if (result === undefined) path.fail();
+    else if (path.succeed(result, mode, nowMs) && (state !== 'new' || result.kind !== 'vxlan'))
+      for (let copy = 0; copy < 2; copy++)
+        this.#send(path, { route: result }, { isNewRoute: true });
+    if (state !== 'working' || mode === 'improve' || !isConfirmed) this.#rankedRelays = undefined;
+    if (state === 'working' && mode !== 'wake' && !isConfirmed)
+      for (const other of this.#leastRecent(SAMPLED_PATHS)) this.#setDue(other, 0);
+    this.#schedule(path, state === 'new');
+    if (result === undefined) return;
+    if (mode === 'wake' && mayImprove(path, pace, nowMs)) this.#searchRoute(path, hasTraffic);
+    else if (result.kind !== 'tcp') this.#searchMtu(path, hasTraffic);
+  }
+
+  #schedule(path: Path, isFirst: boolean): void {
+    const intervalMs = Math.max(this.#intervalMs(), 1000 * (path.remote?.intervalSeconds ?? 0));
+    const isHome =
+      path.route.kind === 'udp' &&
+      !path.isBehindNat &&
+      this.#relays()
+        .filter(({ route }) => route.kind === 'udp')
+        .indexOf(path) < HOME_RELAYS;
+    const random = this.#prng.nextFloat();
+    // The first searches are close together; the next ones are spread over the interval.
+    const share = isFirst && path.route.kind === 'vxlan' ? random : 1 + JITTER * (2 * random - 1);
+    this.#setDue(path, share * delayMs(path, this.#pace(path), intervalMs, isHome, this.#nowMs));
+  }
+
+  #searchMtu(path: Path, hasTraffic: boolean): void {
+    const nowMs = this.#nowMs;
+    const pace = this.#pace(path);
+    const known = path.mtuBytes;
+    const isDue =
+      (hasTraffic || pace === UNMETERED) && nowMs - path.mtuConfirmedMs >= pace.mtuConfirmMs;
+    if (known !== undefined && !isDue) return;
+    const raises = known === undefined || nowMs - path.mtuRaisedMs >= pace.mtuRaiseMs;
+    if (raises) path.mtuRaisedMs = nowMs;
+    const interfaces = Math.min(this.#local.mtuBytes, path.remote?.mtuBytes ?? MTU_MIN_BYTES);
+    this.#start(
+      path,
+      new MtuSearch(path.route, raises ? interfaces : Math.min(known, interfaces)),
+      false,
+    );
+  }
+
+  #endMtuSearch(path: Path, { result }: MtuSearch): void {
+    if (result === undefined) {
+      this.#setDue(path, Math.min(path.dueMs - this.#nowMs, this.#pace(path).busyMs));
+      return;
+    }
+    if (result < (path.mtuBytes ?? 0))
+      for (const other of this.#leastRecent(SAMPLED_PATHS)) this.#searchNow(other, true);
+    path.mtuBytes = result;
+    path.mtuConfirmedMs = this.#nowMs;
+    this.#setDue(path, path.dueMs - this.#nowMs);
+  }
+
+  #setDue(path: Path, afterMs: number): void {
+    path.dueMs = this.#nowMs + Math.max(0, afterMs);
+    this.#startAtMs = Math.min(this.#startAtMs, path.dueMs);
+  }
+
+  /** Paths that carry VXLAN, whose traffic this core does not see. */
+  #leastRecent(count: number): Path[] {
+    return [...this.#paths.values()]
+      .filter(
+        (path) =>
+          this.#isIdle(path) &&
+          path.state === 'working' &&
+          path.route.kind === 'vxlan' &&
+          path.dueMs > this.#nowMs,
+      )
+      .sort((a, b) => a.searchedMs - b.searchedMs)
+      .slice(0, count);
+  }
+
+  #udpRoutes({ peer, source, remote }: Path): Route[] {
+    const endpoints = [
+      source,
+      remote?.publicEndpoint,
+      { address: peer.address, port: this.#local.port },
+    ];
+    const routes = endpoints.flatMap((endpoint): Route[] =>
+      endpoint ? [{ kind: 'udp', endpoint }] : [],
+    );
+    return routes.filter(
+      (route, i) => routes.findIndex((other) => isSameRoute(other, route)) === i,
+    );
+  }
+
+  #relayRoutes(target: Path, includesRandom: boolean): Route[] {
+    const relays = this.#relays().filter((path) => path !== target);
+    const chosen = relays.splice(0, HOME_RELAYS);
+    for (let i = 0; includesRandom && i < RANDOM_RELAYS; i++)
+      chosen.push(...relays.splice(this.#prng.nextBelow(relays.length), 1));
+    return chosen.map(({ peer }) => ({ kind: 'relay', via: peer.id }));
+  }
+
+  /** Peers with a direct path, in an order that all nodes share. */
+  #relays(): readonly Path[] {
+    const rank = (path: Path) => 2 * Number(path.isBehindNat) + Number(path.remote?.isMetered);
+    this.#rankedRelays ??= [...this.#paths.values()]
+      .filter(({ peer, state, route }) => peer.isLive && state === 'working' && isDirect(route))
+      .sort((a, b) => rank(a) - rank(b) || compareText(a.peer.id, b.peer.id));
+    return this.#rankedRelays;
+  }
+
+  #pace(path?: Path): Pace {
+    return this.#local.isMetered || path?.remote?.isMetered ? METERED : UNMETERED;
+  }
+
+  #intervalMs(): number {
+    const { busyMs, spacingMs } = this.#pace();
+    return Math.max(busyMs, spacingMs * this.#paths.size);
+  }
+
+  #send(path: Path, attempt: Attempt, fields: Partial<Probe>): void {
+    const probe: Probe = {
+      kind: 'probe',
+      id: 0,
+      isVxlan: attempt.route.kind === 'vxlan',
+      isSearching: attempt.isSearching === true,
+      isNewRoute: false,
+      isMetered: this.#local.isMetered,
+      intervalSeconds: Math.floor(this.#intervalMs() / 1000),
+      mtuBytes: this.#local.mtuBytes,
+      publicEndpoint: this.#publicEndpoint,
+      observed: undefined,
+      ...fields,
+    };
+    this.#ready.probes.push({ ...attempt, path, probe });
+  }
+}

@@ -1,0 +1,130 @@
+import type { Endpoint, Probe } from '../wire/messages.js';
+import { compareRoutes, isSameRoute, type Route, VXLAN } from './route.js';
+import type { SearchMode } from './route-search.js';
+
+/** NATs forget idle UDP flows after 30 s or more. */
+export const NAT_MEMORY_MS = 28_000;
+/** A route that has failed is not taken again for this time, which quadruples while it keeps failing. */
+const HOLD_MS = { first: 2000, max: 512_000, forgotten: 900_000 };
+const RTT_SAMPLES = 5;
+/** Loss is averaged over about this many probes. */
+const LOSS_PROBES = 50;
+const NEVER = Number.NEGATIVE_INFINITY;
+
+export interface PeerEntry {
+  readonly id: string;
+  /** Advertised data path address, canonical. */
+  readonly address: string;
+  /** Whether gossip considers its agent running. Other peers keep their route and are not probed. */
+  readonly isLive: boolean;
+}
+
+/** What is known about the path to one peer. Times are monotonic milliseconds. */
+export class Path {
+  peer: PeerEntry;
+  /** `silent`: has never answered, so it may be an older agent. `older`: is one. */
+  state: 'new' | 'silent' | 'older' | 'working' | 'unreachable' = 'new';
+  route: Route = VXLAN;
+  mtuBytes: number | undefined;
+  /** The peer's last message, which describes it. */
+  remote: Probe | undefined;
+  /** Source of the last probe from the peer's data port. */
+  source: Endpoint | undefined;
+
+  dueMs = NEVER;
+  searchedMs = NEVER;
+  confirmedMs = NEVER;
+  improvedMs = NEVER;
+  mtuConfirmedMs = NEVER;
+  mtuRaisedMs = NEVER;
+  heldUntilMs = NEVER;
+  /** Searches that failed, or found no better route, since the last change. */
+  fruitless = 0;
+
+  #holdMs = 0;
+  #rtts: readonly number[] = [];
+  #probes = 0;
+  #lost = 0;
+
+  constructor(peer: PeerEntry) {
+    this.peer = peer;
+  }
+
+  /** The median, which a pause of either process does not distort. */
+  get rttMs(): number | undefined {
+    return this.#rtts.toSorted((a, b) => a - b)[(this.#rtts.length - 1) >> 1];
+  }
+
+  get loss(): number {
+    return this.#probes === 0 ? 0 : this.#lost / this.#probes;
+  }
+
+  get isBehindNat(): boolean {
+    const { route, remote, peer } = this;
+    return (
+      remote?.publicEndpoint !== undefined ||
+      (route.kind === 'udp' && route.endpoint.address !== peer.address)
+    );
+  }
+
+  /** Whether NATs on the route may have forgotten it. */
+  isAsleep(nowMs: number): boolean {
+    const { kind } = this.route;
+    return (
+      this.state === 'working' &&
+      (kind === 'udp' || kind === 'relay') &&
+      nowMs - this.confirmedMs > NAT_MEMORY_MS
+    );
+  }
+
+  addRtt(rttMs: number): void {
+    this.#rtts = [...this.#rtts.slice(1 - RTT_SAMPLES), rttMs];
+  }
+
+  /** One probe was answered after `lost` were not. */
+  addLoss(lost: number): void {
+    const weight = (1 - 1 / LOSS_PROBES) ** (lost + 1);
+    this.#probes = this.#probes * weight + lost + 1;
+    this.#lost = this.#lost * weight + lost;
+  }
+
+  /** Records a successful search. @returns Whether the route is new or works again. */
+  succeed(route: Route, mode: SearchMode, nowMs: number): boolean {
+    const isSame = isSameRoute(route, this.route);
+    const isNew = !isSame || this.state !== 'working';
+    if (this.state === 'working' && compareRoutes(route, this.route) > 0) this.#hold(nowMs);
+    if (!isSame) this.#setRoute(route);
+    if (isNew || mode === 'improve') {
+      this.improvedMs = nowMs;
+      this.fruitless = isNew ? 0 : this.fruitless + 1;
+    }
+    this.state = 'working';
+    this.confirmedMs = nowMs;
+    return isNew;
+  }
+
+  fail(): void {
+    this.fruitless = this.state === 'working' ? 0 : this.fruitless + 1;
+    this.state = this.remote === undefined ? 'silent' : 'unreachable';
+  }
+
+  #setRoute(route: Route): void {
+    // A NAT that has chosen another port has not changed the path.
+    const isRebound =
+      route.kind === 'udp' &&
+      this.route.kind === 'udp' &&
+      route.endpoint.address === this.route.endpoint.address;
+    this.route = route;
+    if (isRebound) return;
+    this.mtuBytes = undefined;
+    this.#rtts = [];
+    this.#probes = 0;
+    this.#lost = 0;
+  }
+
+  #hold(nowMs: number): void {
+    const isRepeated = nowMs - this.heldUntilMs < HOLD_MS.forgotten;
+    this.#holdMs = isRepeated ? Math.min(this.#holdMs * 4, HOLD_MS.max) : HOLD_MS.first;
+    this.heldUntilMs = nowMs + this.#holdMs;
+  }
+}

@@ -1,0 +1,122 @@
+import { entryOf } from '../../../base/collections.js';
+import { type Attempt, compareRoutes, isSameRoute, type Route, routeKey, TCP } from './route.js';
+
+/**
+ * `verify`: tries other routes only if the current one does not answer. `improve`: also tries better ones. `wake`: NATs
+ * may have forgotten the idle route, so the peer must be asked to open it. `retry`: the last search has failed.
+ */
+export type SearchMode = 'verify' | 'improve' | 'wake' | 'retry';
+
+/** The first round that tries other routes, random relays and TCP; and the number of rounds without any answer. */
+const SCHEDULES = {
+  verify: { others: 2, anyRelay: 5, tcp: 8, rounds: 20 },
+  improve: { others: 2, anyRelay: 5, tcp: 8, rounds: 20 },
+  wake: { others: 0, anyRelay: 6, tcp: 1, rounds: 20 },
+  retry: { others: 0, anyRelay: 0, tcp: 0, rounds: 3 },
+} as const;
+/** Enough to exchange public endpoints and open both NATs. */
+const IMPROVE_ROUNDS = 4;
+const ROUNDS_MAX = 32;
+
+/** Rounds in which a route must answer to be chosen. The better ones, which are probed too, have failed as often. */
+const WINS = { vxlan: 3, udp: 3, relay: 4, tcp: 8 } as const;
+/** A lossy route is left when chance would explain its silence less often than this. */
+const CHANCE_MAX = 1e-6;
+
+export interface Candidates {
+  direct(): readonly Route[];
+  relays(includesRandom: boolean): readonly Route[];
+}
+
+interface Score {
+  readonly route: Route;
+  wins: number;
+  lastRound: number;
+}
+
+/** Decides, in rounds of probes, which route to one peer is used. A route is left only for one that answers. */
+export class RouteSearch {
+  readonly mode: SearchMode;
+  /** Set when the search has succeeded. */
+  result: Route | undefined;
+  /** The current route has answered. */
+  isConfirmed = false;
+  readonly #current: Route;
+  readonly #candidates: Candidates;
+  readonly #missesMin: number;
+  /** Of the other routes, in the order of their first answers. */
+  readonly #scores = new Map<string, Score>();
+  #round = 0;
+  #misses = 0;
+
+  /** @param loss Of the current route. */
+  constructor(mode: SearchMode, current: Route, loss: number, candidates: Candidates) {
+    this.mode = mode;
+    this.#current = current;
+    this.#candidates = candidates;
+    this.#missesMin = Math.log(CHANCE_MAX) / Math.log(Math.min(2 * loss, 0.65));
+  }
+
+  /** @returns Whether the round is complete. */
+  onAnswer({ route }: Attempt): boolean {
+    if (isSameRoute(route, this.#current)) {
+      this.isConfirmed = true;
+      return this.mode !== 'improve';
+    }
+    const score = entryOf(this.#scores, routeKey(route), () => ({ route, wins: 0, lastRound: -1 }));
+    // Delayed answers that arrive together count once.
+    if (score.lastRound !== this.#round) score.wins += 1;
+    score.lastRound = this.#round;
+    return false;
+  }
+
+  /** No attempts: the search is over. */
+  nextRound(): readonly Attempt[] {
+    const rivals = [...this.#scores.values()]
+      .filter(({ route, lastRound }) => this.#isWanted(route) && this.#round - lastRound < 3)
+      .sort((a, b) => compareRoutes(a.route, b.route) || b.wins - a.wins);
+    const [best] = rivals;
+    const mayLeave = this.isConfirmed || this.#misses >= this.#missesMin;
+    if (mayLeave && best !== undefined && best.wins >= WINS[best.route.kind]) {
+      this.result = best.route;
+      return [];
+    }
+    if (this.#round >= (best === undefined ? this.#roundsWithoutRival() : ROUNDS_MAX)) {
+      this.result = this.isConfirmed ? this.#current : best?.route;
+      return [];
+    }
+    const attempts = this.#attempts(rivals.map(({ route }) => route));
+    this.#round += 1;
+    return attempts;
+  }
+
+  #roundsWithoutRival(): number {
+    if (!this.isConfirmed) return SCHEDULES[this.mode].rounds;
+    return this.mode === 'improve' ? IMPROVE_ROUNDS : 0;
+  }
+
+  #isWanted(route: Route): boolean {
+    if (!this.isConfirmed) return !isSameRoute(route, this.#current);
+    return this.mode === 'improve' && compareRoutes(route, this.#current) < 0;
+  }
+
+  #attempts(rivals: readonly Route[]): readonly Attempt[] {
+    const { others, anyRelay, tcp } = SCHEDULES[this.mode];
+    const round = this.#round;
+    const isSearching = this.isConfirmed || round >= others;
+    const copies = !this.isConfirmed && rivals.length > 0 ? 3 : 1;
+    const routes = new Array<Route>(copies).fill(this.#current);
+    this.#misses += copies;
+    if (isSearching) {
+      const hasUdpRival = rivals.some(({ kind }) => kind !== 'tcp');
+      const all = [
+        ...rivals,
+        ...this.#candidates.direct(),
+        ...(hasUdpRival ? [] : this.#candidates.relays(this.isConfirmed || round >= anyRelay)),
+        ...(hasUdpRival || round < tcp ? [] : [TCP]),
+      ].filter((route) => this.#isWanted(route));
+      routes.push(...new Map(all.map((route) => [routeKey(route), route])).values());
+    }
+    return routes.map((route) => ({ route, isSearching }));
+  }
+}

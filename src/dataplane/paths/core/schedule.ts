@@ -1,0 +1,92 @@
+/** When paths are probed. The cost at rest does not grow with the swarm: the interval per peer does. */
+import { NAT_MEMORY_MS, type Path } from './path.js';
+import type { SearchMode } from './route-search.js';
+
+export interface Pace {
+  /** Between routine probes of one node, over all its peers. */
+  readonly spacingMs: number;
+  /** Between probes of a path that carries traffic, and the shortest routine interval. */
+  readonly busyMs: number;
+  /** Longest time between searches for a better route, while the path is probed at all. */
+  readonly improveMs: number;
+  /** Longest time between searches for an unreachable peer. */
+  readonly retryMs: number;
+  /** Routine intervals between probes of a sleeping path, which cost more. */
+  readonly sleepFactor: number;
+  /** Between probes of the known MTU. */
+  readonly mtuConfirmMs: number;
+  /** Between searches for a larger MTU: PMTU_RAISE_TIMER of RFC 8899 §5.1.1. */
+  readonly mtuRaiseMs: number;
+}
+
+export const UNMETERED: Pace = {
+  spacingMs: 1500,
+  busyMs: 5000,
+  improveMs: 30_000,
+  retryMs: 30_000,
+  sleepFactor: 8,
+  mtuConfirmMs: 12_000,
+  mtuRaiseMs: 600_000,
+};
+
+export const METERED: Pace = {
+  spacingMs: 900_000,
+  busyMs: 15_000,
+  improveMs: 600_000,
+  retryMs: 3_600_000,
+  sleepFactor: 48,
+  mtuConfirmMs: 120_000,
+  mtuRaiseMs: 6 * 3_600_000,
+};
+
+/** Intervals vary by this share, so that nodes do not probe in step. */
+export const JITTER = 0.2;
+const KEEPALIVE_MS = NAT_MEMORY_MS * 0.75;
+const BACKOFF_FIRST_MS = 2000;
+/** After a change, better routes are sought this often even on an idle path: relays may not have been ready. */
+const EAGER_SEARCHES = 3;
+
+/**
+ * Time until the next search.
+ *
+ * @param intervalMs Routine interval that both nodes accept.
+ * @param isHome The peer is a relay through which others can wake their paths to this node.
+ */
+export function delayMs(
+  path: Path,
+  pace: Pace,
+  intervalMs: number,
+  isHome: boolean,
+  nowMs: number,
+): number {
+  if (path.state !== 'working') return backoffMs(path, Math.min(pace.retryMs, intervalMs));
+  if (path.route.kind === 'vxlan') return intervalMs;
+  const staysAwake = intervalMs <= KEEPALIVE_MS || (isHome && pace === UNMETERED);
+  const routineMs = staysAwake ? Math.min(intervalMs, KEEPALIVE_MS) : intervalMs * pace.sleepFactor;
+  if (path.fruitless >= EAGER_SEARCHES) return routineMs;
+  return Math.min(routineMs, (improveAtMs(path, pace) - nowMs) / (1 - JITTER));
+}
+
+export function searchMode(path: Path, pace: Pace, nowMs: number): SearchMode {
+  if (path.state === 'new') return 'verify';
+  if (path.state !== 'working') return 'retry';
+  if (path.isAsleep(nowMs)) return 'wake';
+  return mayImprove(path, pace, nowMs) ? 'improve' : 'verify';
+}
+
+export function mayImprove(path: Path, pace: Pace, nowMs: number): boolean {
+  return path.route.kind !== 'vxlan' && nowMs >= improveAtMs(path, pace);
+}
+
+/** How long a round waits for answers. Later ones still count. */
+export function roundMs(path: Path, round: number): number {
+  return Math.min(Math.max(round < 16 ? 250 : 1000, 1.5 * (path.rttMs ?? 0)), 3000);
+}
+
+function improveAtMs(path: Path, pace: Pace): number {
+  return Math.max(path.heldUntilMs, path.improvedMs + backoffMs(path, pace.improveMs));
+}
+
+function backoffMs({ fruitless }: Path, maxMs: number): number {
+  return Math.min(BACKOFF_FIRST_MS * 2 ** fruitless, maxMs);
+}

@@ -1,0 +1,12 @@
+export type { PathReport } from './core/carrier.js';
+export { PathCounters } from './core/counters.js';
+export type { PeerEntry } from './core/path.js';
+export type { LocalNode } from './core/path-finder.js';
+export type { Detour } from './core/path-handler.js';
+export { nodeTag } from './io/cipher.js';
+export {
+  type PathCommand,
+  type PathEvent,
+  PathPlane,
+  type PathPlaneConfig,
+} from './io/path-plane.js';

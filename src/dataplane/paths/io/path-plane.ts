@@ -1,0 +1,133 @@
+import { randomInt } from 'node:crypto';
+import { entryOf } from '../../../base/collections.js';
+import { encodeFrame } from '../../../base/frames.js';
+import { nowMs } from '../../../base/io/driver.js';
+import { Prng } from '../../../base/prng.js';
+import type { PacketHandler, PacketIo } from '../../core/packet-io.js';
+import type { RingKey } from '../../io/index.js';
+import { Carrier, type PathReport } from '../core/carrier.js';
+import { PathCounters } from '../core/counters.js';
+import type { PathInput } from '../core/path-finder.js';
+import { type Detour, PathHandler } from '../core/path-handler.js';
+import { RingCipher } from './cipher.js';
+import { EnvelopeSockets } from './sockets.js';
+
+/** Envelopes for TCP that the main thread has not taken yet. */
+const TCP_QUEUE_BYTES_MAX = 2 << 20;
+
+export interface PathPlaneConfig {
+  readonly self: string;
+  readonly dataPort: number;
+  readonly relayBytesPerSecond: number;
+  /** `PathCounters.memory`. */
+  readonly counters: SharedArrayBuffer;
+}
+
+/** Main thread to packet thread. `local` precedes the first peers. */
+export type PathCommand =
+  | Exclude<PathInput, { kind: 'timeout' | 'probe' }>
+  | { readonly kind: 'ring'; readonly ring: readonly RingKey[] }
+  | { readonly kind: 'detours'; readonly detours: readonly Detour[] }
+  | { readonly kind: 'tcp-received'; readonly envelopes: readonly Uint8Array[] }
+  | { readonly kind: 'tcp-taken'; readonly bytes: number };
+
+/** Packet thread to main thread. */
+export type PathEvent =
+  | { readonly kind: 'path'; readonly path: PathReport }
+  /** Envelopes as frames of a stream. Answered with `tcp-taken`. */
+  | { readonly kind: 'tcp-send'; readonly peer: string; readonly bytes: Uint8Array };
+
+/** The packet thread's part of the paths: wires handler, carrier, cipher and sockets. */
+export class PathPlane {
+  /** For the driver, in place of the overlay's packet core. */
+  readonly handler: PacketHandler & Pick<PathHandler, 'apply'>;
+  readonly cipher: RingCipher;
+  readonly #handler: PathHandler;
+  readonly #carrier: Carrier;
+  readonly #sockets: EnvelopeSockets;
+  readonly #counters: PathCounters;
+  readonly #emit: (event: PathEvent) => void;
+  /** By peer. */
+  readonly #tcpQueues = new Map<string, Buffer[]>();
+  #tcpBytes = 0;
+
+  constructor(
+    config: PathPlaneConfig,
+    io: PacketIo,
+    overlay: PacketHandler,
+    emit: (event: PathEvent) => void,
+  ) {
+    const { self, dataPort, relayBytesPerSecond } = config;
+    const counters = new PathCounters(config.counters);
+    this.#counters = counters;
+    this.#emit = emit;
+    this.cipher = new RingCipher(self);
+    this.#sockets = new EnvelopeSockets(dataPort);
+    const carrier = new Carrier({
+      self,
+      local: { address: '', port: dataPort, mtuBytes: 0, isMetered: false },
+      relayBytesPerSecond,
+      prng: new Prng(randomInt(2 ** 47)),
+      cipher: this.cipher,
+      counters,
+      sendUdp: (envelope, to, isFromDataPort) => this.#sockets.send(envelope, to, isFromDataPort),
+      sendTcp: (envelope, peer) => this.#queueTcp(envelope, peer),
+      report: (path) => emit({ kind: 'path', path }),
+    });
+    const handler = new PathHandler({ overlay, carrier, io, counters, dataPort, now: nowMs });
+    this.#carrier = carrier;
+    this.#handler = handler;
+    this.handler = {
+      apply: (update) => handler.apply(update),
+      egress: (batch) => {
+        handler.egress(batch);
+        this.#flushTcp();
+      },
+      ingress: (batch) => {
+        handler.ingress(batch);
+        this.#flushTcp();
+      },
+    };
+  }
+
+  /** Called between two batches. */
+  command(command: PathCommand): void {
+    if (command.kind === 'peers') {
+      for (const id of command.removed) this.cipher.removePeer(id);
+      for (const { id } of command.set) this.cipher.addPeer(id);
+    }
+    if (command.kind === 'ring') this.cipher.setRing(command.ring);
+    else if (command.kind === 'detours') this.#handler.setDetours(command.detours);
+    else if (command.kind === 'tcp-taken') this.#tcpBytes -= command.bytes;
+    else if (command.kind === 'tcp-received')
+      for (const { buffer, byteOffset, length } of command.envelopes)
+        this.#handler.receiveTcp(Buffer.from(buffer, byteOffset, length));
+    else this.#carrier.step(command, nowMs());
+    this.tick();
+  }
+
+  tick(): void {
+    const deadlineMs = this.#carrier.nextDeadlineMs();
+    if (deadlineMs !== undefined && deadlineMs <= nowMs())
+      this.#carrier.step({ kind: 'timeout' }, nowMs());
+    this.#flushTcp();
+  }
+
+  close(): void {
+    this.#sockets.close();
+  }
+
+  #queueTcp(envelope: Buffer, peer: string): undefined {
+    if (this.#tcpBytes > TCP_QUEUE_BYTES_MAX) return this.#counters.add('limitDrops');
+    const frame = encodeFrame(envelope);
+    this.#tcpBytes += frame.length;
+    entryOf(this.#tcpQueues, peer, (): Buffer[] => []).push(frame);
+  }
+
+  #flushTcp(): void {
+    if (this.#tcpQueues.size === 0) return;
+    for (const [peer, frames] of this.#tcpQueues)
+      this.#emit({ kind: 'tcp-send', peer, bytes: Buffer.concat(frames) });
+    this.#tcpQueues.clear();
+  }
+}

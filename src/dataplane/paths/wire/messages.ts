@@ -1,0 +1,171 @@
+/** The plaintext of an envelope: a type byte, then the fields in the order of `encodeMessage`. */
+import { ByteReader, ByteWriter } from '../../../base/bytes.js';
+import { ADDRESS_BYTES, formatAddress, parseAddress } from '../../wire/address.js';
+import { NODE_TAG_BYTES } from './envelope.js';
+
+export interface Endpoint {
+  readonly address: string;
+  readonly port: number;
+}
+
+/** Bytes after the fields are padding. */
+export interface Probe {
+  readonly kind: 'probe' | 'answer';
+  /** Repeated by the answer; 0: no answer is wanted. */
+  readonly id: number;
+  /** Sent as VXLAN is: from any port to the advertised address. */
+  readonly isVxlan: boolean;
+  /** The sender looks for a route, and asks the receiver to open its NAT. */
+  readonly isSearching: boolean;
+  /** The sender has just chosen the route of this probe. */
+  readonly isNewRoute: boolean;
+  readonly isMetered: boolean;
+  /** Shortest interval of routine probes that the sender accepts. */
+  readonly intervalSeconds: number;
+  /** Of the sender's interface. */
+  readonly mtuBytes: number;
+  /** The sender's data port outside its NAT. */
+  readonly publicEndpoint: Endpoint | undefined;
+  /** In an answer: the source of the probe. */
+  readonly observed: Endpoint | undefined;
+}
+
+/** Part of a message that exceeds the path MTU. */
+export interface Fragment {
+  readonly kind: 'fragment';
+  readonly id: number;
+  readonly index: number;
+  readonly count: number;
+  readonly body: Buffer;
+}
+
+/** To a relay, `body` being an envelope for `target`; and from the relay to `target`. */
+export interface Forward {
+  readonly kind: 'forward';
+  readonly isProbe: boolean;
+  readonly target: number;
+  readonly body: Buffer;
+}
+
+export type Message =
+  | Probe
+  | Fragment
+  | Forward
+  | { readonly kind: 'frame'; readonly vni: number; readonly body: Buffer };
+
+export const FRAME_MESSAGE_HEADER_BYTES = 4;
+export const FRAGMENT_HEADER_BYTES = 7;
+export const FORWARD_HEADER_BYTES = 2 + NODE_TAG_BYTES;
+
+const KINDS = ['probe', 'answer', 'frame', 'fragment', 'forward'] as const;
+const FLAG = { vxlan: 1, searching: 2, newRoute: 4, metered: 8 };
+
+/** @param paddedBytes Smallest size of a probe. */
+export function encodeMessage(message: Message, paddedBytes = 0): Buffer {
+  const writer = new ByteWriter(
+    'body' in message ? message.body.length + FORWARD_HEADER_BYTES : 64,
+  );
+  writer.u8(KINDS.indexOf(message.kind));
+  switch (message.kind) {
+    case 'frame':
+      writer.u8(message.vni >>> 16);
+      writer.u16(message.vni & 0xffff);
+      break;
+    case 'fragment':
+      writer.u32(message.id);
+      writer.u8(message.index);
+      writer.u8(message.count);
+      break;
+    case 'forward':
+      writer.flag(message.isProbe);
+      writer.u48(message.target);
+      break;
+    default:
+      writeProbe(writer, message);
+  }
+  writer.bytes(
+    'body' in message ? message.body : Buffer.alloc(Math.max(0, paddedBytes - writer.sizeBytes)),
+  );
+  return writer.finish();
+}
+
+/** `undefined` if the message is malformed or of a newer version. Bodies are views. */
+export function decodeMessage(bytes: Buffer): Message | undefined {
+  const reader = new ByteReader(bytes);
+  const kind = KINDS[reader.u8()];
+  const message = kind && readFields(reader, kind);
+  return reader.failed ? undefined : message;
+}
+
+function readFields(reader: ByteReader, kind: Message['kind']): Message {
+  switch (kind) {
+    case 'frame':
+      return {
+        kind,
+        vni: (reader.u8() << 16) | reader.u16(),
+        body: reader.bytes(reader.remaining),
+      };
+    case 'fragment':
+      return {
+        kind,
+        id: reader.u32(),
+        index: reader.u8(),
+        count: reader.u8(),
+        body: reader.bytes(reader.remaining),
+      };
+    case 'forward':
+      return {
+        kind,
+        isProbe: reader.flag(),
+        target: reader.u48(),
+        body: reader.bytes(reader.remaining),
+      };
+    default:
+      return readProbe(reader, kind);
+  }
+}
+
+function writeProbe(writer: ByteWriter, probe: Probe): void {
+  writer.u8(
+    (probe.isVxlan ? FLAG.vxlan : 0) |
+      (probe.isSearching ? FLAG.searching : 0) |
+      (probe.isNewRoute ? FLAG.newRoute : 0) |
+      (probe.isMetered ? FLAG.metered : 0),
+  );
+  writer.u32(probe.id);
+  writer.varint(probe.intervalSeconds);
+  writer.u16(probe.mtuBytes);
+  writeEndpoint(writer, probe.publicEndpoint);
+  writeEndpoint(writer, probe.observed);
+}
+
+function readProbe(reader: ByteReader, kind: Probe['kind']): Probe {
+  const flags = reader.u8();
+  return {
+    kind,
+    isVxlan: (flags & FLAG.vxlan) !== 0,
+    isSearching: (flags & FLAG.searching) !== 0,
+    isNewRoute: (flags & FLAG.newRoute) !== 0,
+    isMetered: (flags & FLAG.metered) !== 0,
+    id: reader.u32(),
+    intervalSeconds: reader.varint(0xffff_ffff),
+    mtuBytes: reader.u16(),
+    publicEndpoint: readEndpoint(reader),
+    observed: readEndpoint(reader),
+  };
+}
+
+function writeEndpoint(writer: ByteWriter, endpoint: Endpoint | undefined): void {
+  const address = endpoint && parseAddress(endpoint.address);
+  writer.flag(address !== undefined);
+  if (endpoint === undefined || address === undefined) return;
+  writer.bytes(address);
+  writer.u16(endpoint.port);
+}
+
+function readEndpoint(reader: ByteReader): Endpoint | undefined {
+  if (!reader.flag()) return undefined;
+  const address = reader.bytes(ADDRESS_BYTES);
+  const port = reader.u16();
+  return reader.failed ? undefined : { address: formatAddress(address), port };
+}

@@ -1,0 +1,278 @@
+/** Carriers with real encryption on a simulated underlay with NATs, firewalls, loss and small MTUs. */
+import { entryOf } from '../../src/base/collections.js';
+import { Prng } from '../../src/base/prng.js';
+import {
+  Carrier,
+  type PathReport,
+  type ReceivedFrame,
+} from '../../src/dataplane/paths/core/carrier.js';
+import { PathCounters } from '../../src/dataplane/paths/core/counters.js';
+import type { PathInput } from '../../src/dataplane/paths/core/path-finder.js';
+import { RingCipher } from '../../src/dataplane/paths/io/cipher.js';
+import type { Endpoint } from '../../src/dataplane/paths/wire/messages.js';
+
+export const PORT = 4789;
+/** RFC 3489 §5. */
+export const NAT_KINDS = ['full-cone', 'restricted', 'port-restricted', 'symmetric'] as const;
+export type NatKind = (typeof NAT_KINDS)[number];
+
+const NAT_TIMEOUT_MS = 30_000;
+const IP_UDP_BYTES = 28;
+const ETHERNET_BYTES = 14;
+/** Headers of all layers and an acknowledgement, and a share of opening the stream. */
+const TCP_OVERHEAD_BYTES = 400;
+
+interface Mapping {
+  readonly insidePort: number;
+  readonly port: number;
+  /** Only outgoing packets refresh it. */
+  usedMs: number;
+  readonly permitted: Map<string, number>;
+}
+
+class Nat {
+  readonly #kind: NatKind;
+  readonly #mappings = new Map<string, Mapping>();
+  #ports = 0;
+
+  constructor(kind: NatKind) {
+    this.#kind = kind;
+  }
+
+  /** @returns The outside port. */
+  outbound(insidePort: number, to: Endpoint, nowMs: number): number {
+    const key = this.#kind === 'symmetric' ? `${insidePort} ${this.#filter(to)}` : `${insidePort}`;
+    if (nowMs - (this.#mappings.get(key)?.usedMs ?? nowMs) > NAT_TIMEOUT_MS)
+      this.#mappings.delete(key);
+    const mapping = entryOf(this.#mappings, key, () => ({
+      insidePort,
+      port: 10_000 + (this.#ports++ % 50_000),
+      usedMs: 0,
+      permitted: new Map(),
+    }));
+    mapping.usedMs = nowMs;
+    mapping.permitted.set(this.#filter(to), nowMs);
+    return mapping.port;
+  }
+
+  /** @returns The inside port. */
+  inbound(port: number, from: Endpoint, nowMs: number): number | undefined {
+    const mapping = [...this.#mappings.values()].find((one) => one.port === port);
+    const sinceMs = mapping?.permitted.get(this.#filter(from));
+    return sinceMs !== undefined && nowMs - sinceMs <= NAT_TIMEOUT_MS
+      ? mapping?.insidePort
+      : undefined;
+  }
+
+  #filter({ address, port }: Endpoint): string {
+    if (this.#kind === 'full-cone') return '';
+    return this.#kind === 'restricted' ? address : `${address} ${port}`;
+  }
+}
+
+export interface NodePlan {
+  readonly nat?: NatKind | undefined;
+  readonly isMetered?: boolean;
+  readonly relayBytesPerSecond?: number;
+  /** Default: all other nodes. */
+  readonly peers?: readonly string[];
+}
+
+export interface SimNode {
+  readonly id: string;
+  readonly plan: NodePlan;
+  readonly carrier: Carrier;
+  readonly cipher: RingCipher;
+  readonly counters: PathCounters;
+  readonly reports: Map<string, PathReport>;
+  readonly frames: ReceivedFrame[];
+  address: string;
+  outside: string;
+  nat: Nat | undefined;
+  /** Of its link; larger packets vanish. */
+  mtuBytes: number;
+  /** On its link, in both directions. */
+  bytes: number;
+  timerMs: number | undefined;
+}
+
+export class PathsWorld {
+  readonly prng: Prng;
+  /** Of `summary`, at any node. */
+  readonly changes: string[] = [];
+  nowMs = 0;
+  loss = 0;
+  delayMs = 10;
+  hasTcp = true;
+  blocks: (from: string, to: string) => boolean = () => false;
+  onDatagram: (envelope: Buffer, to: string) => void = () => {};
+  readonly #nodes = new Map<string, SimNode>();
+  readonly #byOutside = new Map<string, SimNode>();
+  /** Latest first. */
+  readonly #events: { readonly atMs: number; run(): void }[] = [];
+  #addresses = 0;
+
+  constructor(seed: number, plans: Readonly<Record<string, NodePlan>>) {
+    this.prng = new Prng(seed);
+    for (const [id, plan] of Object.entries(plans)) this.#add(id, plan);
+    for (const node of this.#nodes.values())
+      for (const peer of node.plan.peers ?? this.#nodes.keys()) this.introduce(node.id, peer);
+  }
+
+  node(id: string): SimNode {
+    return this.#nodes.get(id)!;
+  }
+
+  report(from: string, to: string): PathReport {
+    return this.node(from).reports.get(to)!;
+  }
+
+  /** The transport of a working path, otherwise its state. */
+  kind(from: string, to: string): string {
+    const { state, route } = this.report(from, to);
+    return state === 'working' ? route.kind : state;
+  }
+
+  step(id: string, input: PathInput): void {
+    this.node(id).carrier.step(input, this.nowMs);
+    this.#arm(this.node(id));
+  }
+
+  introduce(to: string, id: string, isLive = true): void {
+    if (id === to) return;
+    this.node(to).cipher.addPeer(id);
+    this.step(to, {
+      kind: 'peers',
+      set: [{ id, address: this.node(id).address, isLive }],
+      removed: [],
+    });
+  }
+
+  /** From one NAT to another, the node keeps its address, and no node is notified. */
+  move(id: string, nat: NatKind | undefined): void {
+    const node = this.node(id);
+    const { address } = node;
+    this.#byOutside.delete(node.outside);
+    Object.assign(node, this.#location(nat));
+    this.#byOutside.set(node.outside, node);
+    if (node.address === address) return;
+    this.step(id, { kind: 'local', local: localOf(node.address, node.plan) });
+    for (const other of this.#nodes.keys()) this.introduce(other, id);
+  }
+
+  send(from: string, to: string, frame: Buffer): void {
+    this.node(from).carrier.sendFrame(to, 7, frame, this.nowMs);
+    this.#arm(this.node(from));
+  }
+
+  run(seconds: number): void {
+    const endMs = this.nowMs + seconds * 1000;
+    while ((this.#events.at(-1)?.atMs ?? endMs) < endMs) {
+      const event = this.#events.pop()!;
+      this.nowMs = Math.max(this.nowMs, event.atMs);
+      event.run();
+    }
+    this.nowMs = endMs;
+  }
+
+  #location(nat: NatKind | undefined) {
+    const number = ++this.#addresses;
+    const outside = `198.18.${number >> 8}.${number & 0xff}`;
+    return { outside, address: nat ? '192.168.1.10' : outside, nat: nat && new Nat(nat) };
+  }
+
+  #add(id: string, plan: NodePlan): void {
+    const location = this.#location(plan.nat);
+    const cipher = new RingCipher(id);
+    const counters = new PathCounters();
+    cipher.setRing([{ secret: Buffer.alloc(32, 1) }]);
+    cipher.allowNonces(0n, 2 ** 40);
+    const carrier = new Carrier({
+      self: id,
+      local: localOf(location.address, plan),
+      relayBytesPerSecond: plan.relayBytesPerSecond ?? 1e7,
+      prng: this.prng,
+      cipher,
+      counters,
+      sendUdp: (envelope, to, isFromDataPort) =>
+        this.#sendUdp(node, envelope, to, isFromDataPort ? PORT : 40_000),
+      sendTcp: (envelope, peer) => this.#sendTcp(node, envelope, this.node(peer)),
+      report: (path) => {
+        const before = node.reports.get(path.peer.id);
+        node.reports.set(path.peer.id, path);
+        if (before && summary(before) !== summary(path))
+          this.changes.push(
+            `${Math.round(this.nowMs)} ms: ${id} to ${path.peer.id}: ${summary(path)}`,
+          );
+      },
+    });
+    const parts = { id, plan, carrier, cipher, counters, ...location };
+    const node: SimNode = {
+      ...parts,
+      reports: new Map(),
+      frames: [],
+      mtuBytes: 1500,
+      bytes: 0,
+      timerMs: undefined,
+    };
+    this.#nodes.set(id, node);
+    this.#byOutside.set(node.outside, node);
+  }
+
+  #sendUdp(from: SimNode, envelope: Buffer, to: Endpoint, port: number): boolean {
+    const bytes = IP_UDP_BYTES + envelope.length;
+    const target = this.#byOutside.get(to.address);
+    const source = {
+      address: from.outside,
+      port: from.nat?.outbound(port, to, this.nowMs) ?? port,
+    };
+    from.bytes += ETHERNET_BYTES + bytes;
+    if (target === undefined || bytes > Math.min(from.mtuBytes, target.mtuBytes)) return true;
+    if (this.blocks(from.id, target.id) || this.prng.chance(this.loss)) return true;
+    this.onDatagram(envelope, target.id);
+    this.#at(this.nowMs + this.delayMs * (1 + this.prng.nextFloat() / 10), () => {
+      target.bytes += ETHERNET_BYTES + bytes;
+      if ((target.nat ? target.nat.inbound(to.port, source, this.nowMs) : to.port) === PORT)
+        this.#receive(target, envelope, () => source);
+    });
+    return true;
+  }
+
+  #sendTcp(from: SimNode, envelope: Buffer, target: SimNode): void {
+    if (!this.hasTcp) return;
+    for (const node of [from, target]) node.bytes += TCP_OVERHEAD_BYTES + envelope.length;
+    this.#at(this.nowMs + 2 * this.delayMs, () => this.#receive(target, envelope, undefined));
+  }
+
+  #receive(node: SimNode, envelope: Buffer, source: (() => Endpoint) | undefined): void {
+    const frame = node.carrier.receive(envelope, source, this.nowMs);
+    if (frame !== undefined) node.frames.push(frame);
+    this.#arm(node);
+  }
+
+  #arm(node: SimNode): void {
+    const atMs = node.carrier.nextDeadlineMs();
+    if (atMs === undefined || atMs === node.timerMs) return;
+    node.timerMs = atMs;
+    this.#at(atMs, () => {
+      if (node.timerMs !== atMs) return;
+      node.timerMs = undefined;
+      this.step(node.id, { kind: 'timeout' });
+    });
+  }
+
+  #at(atMs: number, run: () => void): void {
+    this.#events.splice(this.#events.findLastIndex((event) => event.atMs > atMs) + 1, 0, {
+      atMs,
+      run,
+    });
+  }
+}
+
+function localOf(address: string, { isMetered = false }: NodePlan) {
+  return { address, port: PORT, mtuBytes: 1500, isMetered };
+}
+
+function summary({ state, route, mtuBytes }: PathReport): string {
+  return `${state} ${route.kind === 'relay' ? `via ${route.via}` : route.kind} ${mtuBytes}`;
+}

@@ -1,0 +1,263 @@
+import assert from 'node:assert/strict';
+import t from 'tap';
+import { encodeMessage } from '../../src/dataplane/paths/wire/messages.js';
+import { fuzzRuns } from '../support/fuzz.js';
+import { NAT_KINDS, type NatKind, type NodePlan, PathsWorld } from './paths-world.js';
+
+const LOCATIONS = [undefined, ...NAT_KINDS];
+const TRIO = { a: {}, b: {}, r: {} };
+const TWO_SITES = { a: { nat: 'symmetric' }, b: { nat: 'symmetric' }, r: {} } as const;
+const FRAME = Buffer.alloc(1464, 'plain text ');
+const SOURCE = () => ({ address: '192.0.2.1', port: 1 });
+const seeds = (runs: number) => Array.from({ length: fuzzRuns(runs) }, (_, i) => i + 1);
+
+/** Holes cannot be punched if one NAT's port is unpredictable and the other NAT filters by port. */
+function bestKind(a: NatKind | undefined, b: NatKind | undefined): string {
+  if (a === undefined && b === undefined) return 'vxlan';
+  const filtersPorts = [a, b].every((nat) => nat === 'symmetric' || nat === 'port-restricted');
+  return filtersPorts && [a, b].includes('symmetric') ? 'relay' : 'udp';
+}
+
+function assertPair(world: PathsWorld, a: string, b: string, kind: string): void {
+  for (const [from, to] of [
+    [a, b],
+    [b, a],
+  ] as const) {
+    const message = `${from} to ${to} is ${kind} at ${world.nowMs} ms\n${world.changes.slice(-25).join('\n')}`;
+    assert.equal(world.kind(from, to), kind, message);
+    world.send(from, to, FRAME);
+    world.run(0.1);
+    assert.deepEqual(
+      world.node(to).frames.splice(0),
+      [{ peer: from, vni: 7, body: FRAME }],
+      message,
+    );
+  }
+}
+
+function changesWithin(world: PathsWorld, seconds: number): string[] {
+  const before = world.changes.length;
+  world.run(seconds);
+  return world.changes.slice(before);
+}
+
+function settled(plans: Record<string, NodePlan>, seed = 1): PathsWorld {
+  const world = new PathsWorld(seed, plans);
+  world.run(15);
+  return world;
+}
+
+t.test('every pair of NATs gets its best route and keeps it', async (t) => {
+  for (const a of LOCATIONS)
+    for (const b of LOCATIONS)
+      for (const seed of seeds(1)) {
+        const world = settled({ a: { nat: a }, b: { nat: b }, r: {} }, seed);
+        assertPair(world, 'a', 'b', bestKind(a, b));
+        t.same(changesWithin(world, 90), [], `${a} and ${b}`);
+      }
+});
+
+t.test('nodes that move between NATs converge, with and without TCP', async (t) => {
+  for (const seed of seeds(4)) {
+    const at: Record<string, NatKind | undefined> = {};
+    const world = settled({ ...TRIO, c: {} }, seed);
+    world.hasTcp = seed % 2 === 0;
+    for (let move = 0; move < 5; move++) {
+      const id = 'abc'.charAt(world.prng.nextBelow(3));
+      at[id] = LOCATIONS[world.prng.nextBelow(LOCATIONS.length)];
+      world.move(id, at[id]);
+      world.run(25);
+      for (const other of 'abcr'.replace(id, ''))
+        assert.equal(world.report(other, id).state, 'working');
+      world.run(50);
+      for (const [a = '', b = ''] of ['ab', 'ac', 'bc', 'ar'])
+        assertPair(world, a, b, bestKind(at[a], at[b]));
+    }
+    t.same(changesWithin(world, 90), [], `seed ${seed}`);
+  }
+});
+
+t.test('a blocked port leads to a relay, then TCP, then no path; and back', async (t) => {
+  for (const blocked of [['ab'], ['ab', 'ba']]) {
+    const world = settled(TRIO);
+    world.blocks = (from, to) => blocked.includes(from + to);
+    world.run(10);
+    assertPair(world, 'a', 'b', 'relay');
+    world.blocks = (_, to) => to === 'b';
+    world.run(15);
+    assertPair(world, 'a', 'b', 'tcp');
+    world.hasTcp = false;
+    world.run(15);
+    t.same([world.kind('a', 'b'), world.kind('a', 'r')], ['unreachable', 'vxlan']);
+    world.blocks = () => false;
+    world.run(8);
+    assertPair(world, 'a', 'b', 'vxlan');
+  }
+});
+
+t.test('the only usable relay among many is found', async (t) => {
+  const world = settled(Object.fromEntries([...'abcdefgh'].map((id) => [id, {}])));
+  world.blocks = (from, to) => (from + to).includes('b') && !(from + to).includes('h');
+  world.run(90);
+  t.same(world.report('a', 'b').route, { kind: 'relay', via: 'h' });
+});
+
+t.test('a flapping link is taken ever more rarely', async (t) => {
+  const world = settled(TRIO);
+  world.blocks = (from, to) => from + to === 'ab' && world.nowMs % 30_000 < 15_000;
+  const returns = changesWithin(world, 1200).filter((change) =>
+    /a to b: working vxlan undefined/.test(change),
+  );
+  t.ok(returns.length >= 2 && returns.length <= 7, `${returns.length} returns in 40 cycles`);
+});
+
+t.test('loss and delay are measured and change nothing', async (t) => {
+  for (const seed of seeds(1))
+    for (const [loss, delayMs] of [
+      [0.05, 300],
+      [0.2, 50],
+    ] as const) {
+      const world = settled({ a: {}, b: {}, n: { nat: 'port-restricted' } }, seed);
+      Object.assign(world, { loss, delayMs });
+      t.same(changesWithin(world, 600), [], `${loss} loss, seed ${seed}`);
+      const { rttMs = 0, loss: measured } = world.report('a', 'b');
+      t.ok(rttMs >= 2 * delayMs && rttMs <= 2.2 * delayMs, `${rttMs} ms`);
+      t.ok(measured > 0 && Math.abs(measured - (1 - (1 - loss) ** 2)) < 0.2, `${measured} lost`);
+    }
+});
+
+t.test('the path MTU is found to the byte, after it falls and after it rises', async (t) => {
+  for (const seed of seeds(4)) {
+    const isRelayed = seed % 2 === 0;
+    const world = settled(isRelayed ? TWO_SITES : TRIO, seed);
+    const mtuBytes = 576 + world.prng.nextBelow(924);
+    world.node('b').mtuBytes = mtuBytes;
+    world.run(25);
+    t.has(world.report('a', 'b'), { mtuBytes, innerMtuBytes: mtuBytes - (isRelayed ? 122 : 50) });
+    t.equal(world.report('a', 'r').mtuBytes, 1500);
+    assertPair(world, 'a', 'b', isRelayed ? 'relay' : 'vxlan');
+    world.node('b').mtuBytes = 1500;
+    world.run(620);
+    t.equal(world.report('a', 'b').mtuBytes, 1500);
+  }
+});
+
+t.test('peers that never answer, older agents and restarting ones keep VXLAN', async (t) => {
+  const world = settled({ a: {}, b: {}, old: { peers: [] } });
+  t.has(world.report('a', 'old'), { state: 'silent', route: { kind: 'vxlan' } });
+  world.step('a', { kind: 'older', peer: 'old' });
+  world.introduce('a', 'b', false);
+  world.blocks = () => true;
+  world.hasTcp = false;
+  world.run(1);
+  const { bytes } = world.node('a');
+  world.run(60);
+  t.same([world.kind('a', 'old'), world.kind('a', 'b')], ['older', 'vxlan']);
+  t.equal(world.node('a').bytes, bytes, 'they are not probed');
+  world.blocks = () => false;
+  world.introduce('old', 'a');
+  world.run(1);
+  t.equal(world.kind('a', 'old'), 'vxlan', 'after an upgrade');
+});
+
+t.test('a relay carries ciphertext of members, once, within its limit', async (t) => {
+  const world = settled({ ...TWO_SITES, r: { relayBytesPerSecond: 100_000 } });
+  const relay = world.node('r');
+  const toRelay: Buffer[] = [];
+  world.onDatagram = (envelope, to) => to === 'r' && toRelay.push(envelope);
+  world.send('a', 'b', FRAME.subarray(0, 500));
+  const forward = relay.cipher.decrypt(toRelay.at(-1)!)!.message;
+  t.ok(
+    forward.length > 500 && !forward.includes('plain text'),
+    'the relay decrypts only the outer envelope',
+  );
+  world.run(1);
+  t.has(relay.counters.read(), { rejectedDrops: 1, bytesRelayed: 0 }, 'a second copy is rejected');
+
+  const changes: string[] = [];
+  for (let i = 0; i < 3000; i++) {
+    world.send('a', 'b', FRAME.subarray(0, 962));
+    changes.push(...changesWithin(world, 0.004));
+  }
+  const { length } = world.node('b').frames;
+  t.ok(length >= 1200 && length <= 1266, `${length} kB in 12 s`);
+  t.same(changes, [], 'saturation is no failure');
+
+  relay.cipher.removePeer('a');
+  world.step('r', { kind: 'peers', set: [], removed: ['a'] });
+  const { bytesRelayed } = relay.counters.read();
+  world.run(0.1);
+  world.send('a', 'b', FRAME);
+  world.run(0.1);
+  t.has(relay.counters.read(), { bytesRelayed }, 'nothing from a removed node');
+  t.equal(settled({ ...TWO_SITES, r: { relayBytesPerSecond: 0 } }).kind('a', 'b'), 'tcp');
+});
+
+t.test('no datagram passes two relays', async (t) => {
+  const world = settled({ ...TRIO, c: {} });
+  const { cipher } = world.node('a');
+  const forward = (relay: string, to: string, body: Buffer) =>
+    cipher.encrypt(
+      relay,
+      encodeMessage({ kind: 'forward', isProbe: false, target: cipher.tagOf(to), body }),
+    )!;
+  world
+    .node('r')
+    .carrier.receive(
+      forward('r', 'b', forward('b', 'c', FRAME.subarray(0, 99))),
+      SOURCE,
+      world.nowMs,
+    );
+  world.run(1);
+  t.has(world.node('b').counters.read(), { rejectedDrops: 1, bytesRelayed: 0 });
+  world.blocks = (from, to) => from + to === 'bc';
+  world.run(10);
+  world.node('b').carrier.receive(forward('b', 'c', FRAME), SOURCE, world.nowMs);
+  t.has(world.node('b').counters.read(), { noRouteDrops: 1, bytesRelayed: 0 });
+});
+
+t.test(
+  'a metered node stays below 2 bytes a second, and its paths wake without loss',
+  async (t) => {
+    const day = 86_400;
+    for (const nat of LOCATIONS) {
+      const isMetered = true;
+      const world = settled({
+        a: { nat, isMetered },
+        b: { nat: 'port-restricted', isMetered },
+        r: {},
+      });
+      world.run(600);
+      world.node('a').bytes = 0;
+      world.run(10 * day);
+      const rate = world.node('a').bytes / (10 * day);
+      t.ok(rate < 2, `${nat}: ${rate.toFixed(2)} bytes/s`);
+      for (const from of ['r', 'b']) {
+        world.send(from, 'a', FRAME);
+        world.run(4);
+        t.equal(world.node('a').frames.splice(0).length, 1, `from ${from}`);
+        world.run(600);
+      }
+    }
+  },
+);
+
+t.test(
+  'among 1,000 nodes one probes once in 1.5 s, and soon notices that it is blocked',
+  async (t) => {
+    const others = Array.from({ length: 999 }, (_, i) => `n${i}`);
+    const world = settled({
+      a: {},
+      ...Object.fromEntries(others.map((id) => [id, { peers: ['a'] }])),
+    });
+    world.run(15);
+    t.ok(others.every((id) => world.report('a', id).mtuBytes === 1500));
+    world.node('a').bytes = 0;
+    world.run(300);
+    const rate = world.node('a').bytes / 300;
+    t.ok(rate < 3000, `${Math.round(rate)} bytes/s`);
+    world.blocks = () => true;
+    world.run(25);
+    t.ok(others.filter((id) => world.kind('a', id) === 'tcp').length > 100);
+  },
+);
