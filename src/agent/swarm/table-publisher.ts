@@ -20,8 +20,8 @@ import type { NodeAcknowledgements } from '../peers/acknowledgements.js';
 import type { NodeChecks } from '../tasks/task-checks.js';
 import type { GossipView } from './inherited-view.js';
 import { areInternal, type Underlay } from './networks.js';
-import type { OwnEndpoint } from './own-records.js';
 import type { NodePaths } from './node-paths.js';
+import type { OwnEndpoint } from './own-records.js';
 import {
   type Endpoint,
   ingressEndpointOf,

@@ -15,10 +15,16 @@ export {
 } from './core/diff.js';
 export { IncrementalTables } from './core/incremental-tables.js';
 export { ingressAddress6, ingressSubnets } from './core/ingress-addresses.js';
-export { errorBytes4, errorBytes6, writeProhibited4, writeProhibited6 } from './core/replies.js';
 export { packetBytes } from './core/inner.js';
 export { type AddressFamily, overlayMtuBytes, UNDERLAY_MTU_AMPLE_BYTES } from './core/mtu.js';
-export { emitTooBig, maySendTooBig } from './core/replies.js';
+export {
+  emitTooBig,
+  errorBytes4,
+  errorBytes6,
+  maySendTooBig,
+  writeProhibited4,
+  writeProhibited6,
+} from './core/replies.js';
 export { type Tables, tablesDigest, VIP_MAC_TEXT } from './core/tables.js';
 export { resetFrameBytes, writeReset } from './core/tcp-reset.js';
 export type { VipOutliers } from './core/vip-services.js';

@@ -115,7 +115,11 @@ t.test('a path limits the MTU of remote endpoints, or removes them', async (t) =
   const { tables, publish } = startAgent(newMaps());
   const remote = endpointOf('b', 2);
   const { endpoints } = publish({ ports: [portOf(1)], endpoints: [remote] });
-  for (const [limit, mtu] of [[1300, 1300], [0, undefined], [undefined, 1450]]) {
+  for (const [limit, mtu] of [
+    [1300, 1300],
+    [0, undefined],
+    [undefined, 1450],
+  ]) {
     tables.setPathLimits(new Map(limit === undefined ? [] : [[remote.record.vtepAddress, limit]]));
     t.equal(endpoints.values.get('0110000002420a0001020000')?.readUInt32LE(4), mtu);
   }

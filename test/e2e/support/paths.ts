@@ -11,7 +11,7 @@ export const PATH_TIMEOUT_MS = 3 * EVENT_TIMEOUT_MS;
 const SERVER = `
 import os, socket, threading
 def serve(c):
-    c.sendall(os.environ.get('NODE', '').encode() + b'\\n')
+    c.sendall(os.environ.get('ECHO_NAME', '').encode() + b'\\n')
     while data := c.recv(65536): c.sendall(data)
 s = socket.create_server(('::', 80), family=socket.AF_INET6, dualstack_ipv6=True)
 print('listening', flush=True)
@@ -51,7 +51,7 @@ export async function startEchoSwarm(
       ContainerSpec: {
         Image: 'host',
         Args: ['python3', '-c', SERVER],
-        Env: ['NODE={{.Node.Hostname}}'],
+        Env: ['ECHO_NAME={{.Node.Hostname}}'],
       },
       Networks: [{ Target: 'mesh' }],
     },

@@ -119,15 +119,13 @@ export class RingCipher implements EnvelopeCipher {
     if (keys === undefined) return undefined;
     peer.sending = keyOf(keys.encrypt);
     // Keys that stay keep their replay window.
-    peer.receiving = keys.decrypt
-      .map(keyOf)
-      .map(
-        (key) =>
-          peer.receiving.find(({ secret }) => secret.equals(key.secret)) ?? {
-            ...key,
-            window: new ReplayWindow(),
-          },
-      );
+    peer.receiving = keys.decrypt.map(keyOf).map(
+      (key) =>
+        peer.receiving.find(({ secret }) => secret.equals(key.secret)) ?? {
+          ...key,
+          window: new ReplayWindow(),
+        },
+    );
     return peer;
   }
 }

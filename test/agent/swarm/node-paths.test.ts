@@ -1,0 +1,128 @@
+import { setImmediate as turn } from 'node:timers/promises';
+import t, { type Test } from 'tap';
+import { NodePaths } from '../../../src/agent/swarm/node-paths.js';
+import { labelsOfPaths } from '../../../src/agent/swarm/path-reasons.js';
+import type {
+  Detour,
+  PathCommand,
+  PathEvent,
+  PathReport,
+} from '../../../src/dataplane/paths/index.js';
+import { endpointOf } from '../../support/overlay.js';
+
+const HOME = '192.168.1.10';
+const RELAYED = { route: { kind: 'relay', via: 'b' }, hasNat: true, innerMtuBytes: 1378 } as const;
+const task = endpointOf('b', 2, {
+  service: { id: 's', name: 's', taskId: 't', slot: 1 },
+  state: 'ready',
+  outlivesAgent: true,
+}).record;
+
+async function open(t: Test) {
+  const nodes = Object.entries({ a: '192.0.2.1', b: '192.0.2.2', c: HOME, d: HOME }).map(
+    ([id, dataPathAddress]) => ({ id, hostname: `host-${id}`, dataPathAddress, state: 'alive' }),
+  );
+  const seen = {
+    detours: [] as readonly Detour[],
+    commands: [] as PathCommand[],
+    affected: [] as string[],
+    logs: [] as string[],
+  };
+  const log = (_: unknown, message: string) => seen.logs.push(message);
+  let emit: (event: PathEvent) => void;
+  const paths = new NodePaths({
+    self: 'a',
+    isMetered: false,
+    log: { info: log, warn: log } as never,
+    gossip: { members: () => nodes as never },
+    peers: undefined as never,
+    dataplane: {
+      commandPaths: (command) => seen.commands.push(command),
+      onPathEvent: (listener) => {
+        emit = listener;
+      },
+      setDetours: (detours) => Object.assign(seen, { detours }),
+      overlayStats: undefined as never,
+    },
+    assignments: () => ({ nodes, cluster: { dataPathPort: 4789 } }) as never,
+    underlay: () => ({ address: '192.0.2.1', family: 'ipv4', mtuBytes: 1500 }),
+    ownAddresses: () => [],
+    onRecordsAffected: (owner) => seen.affected.push(owner),
+    onLabels() {},
+  });
+  t.teardown(() => paths.close());
+  const report = (id: string, fields: Partial<PathReport> = {}) => {
+    const peer = {
+      id,
+      address: nodes.find((node) => node.id === id)!.dataPathAddress,
+      isLive: true,
+    };
+    const measured = { rttMs: 1, loss: 0, mtuBytes: 1500, innerMtuBytes: 1450, hasNat: false };
+    emit({
+      kind: 'path',
+      path: { peer, state: 'working', route: { kind: 'vxlan' }, ...measured, ...fields },
+    });
+    return turn();
+  };
+  paths.schedule();
+  await turn();
+  return { paths, nodes, seen, report };
+}
+
+t.test('ordinary paths and older agents change no record, label or log', async (t) => {
+  const { paths, seen, report } = await open(t);
+  await report('b');
+  await report('c', { state: 'older', mtuBytes: undefined });
+  t.same(
+    paths.list().map(({ state, cause }) => `${state} ${cause}`),
+    ['direct none', 'unknown older_agent', 'unknown not_probed'],
+  );
+  t.same([seen.detours, seen.affected, seen.logs, labelsOfPaths(paths.list())], [[], [], [], {}]);
+  t.equal(paths.adapt('b', task), task);
+});
+
+t.test('the tasks of an unreachable node drain until it answers', async (t) => {
+  const { paths, seen, report } = await open(t);
+  await report('b', { state: 'unreachable' });
+  await report('b', { state: 'unreachable' });
+  t.equal(paths.adapt('b', task).state, 'draining');
+  t.same(labelsOfPaths(paths.list()), { 'shoal.paths.unreachable': 'host-b' });
+  await report('b');
+  t.equal(paths.adapt('b', task), task);
+  t.same(
+    [seen.affected, seen.logs],
+    [
+      ['b', 'b'],
+      ['data path blocked', 'data path changed'],
+    ],
+  );
+});
+
+t.test('a detour never takes the traffic of another node with the same address', async (t) => {
+  const { paths, nodes, seen, report } = await open(t);
+  await report('c', { mtuBytes: 1400, innerMtuBytes: 1350 });
+  await report('d', RELAYED);
+  const { vtepAddress, outlivesAgent } = paths.adapt('d', task);
+  t.match(vtepAddress, /^100::/);
+  t.same([paths.aliases().get(vtepAddress), outlivesAgent], [HOME, undefined]);
+  t.same(seen.detours, [
+    { peer: 'c', address: HOME, isVxlan: true, innerMtuBytes: 1350 },
+    { peer: 'd', address: vtepAddress, isVxlan: false, innerMtuBytes: 1378 },
+  ]);
+  t.same(labelsOfPaths(paths.list()), {
+    'shoal.paths.mtu': 'host-c 1400',
+    'shoal.paths.relayed': 'host-d via host-b (NAT)',
+  });
+  nodes.pop();
+  nodes[2]!.state = 'dead';
+  paths.schedule();
+  await turn();
+  t.same(seen.detours, [], 'dead and removed nodes have none');
+});
+
+t.test('a record changes the probed address without a manager', async (t) => {
+  const { paths, seen } = await open(t);
+  paths.noteRecord('b', { ...task, vtepAddress: '192.0.2.9' });
+  await turn();
+  t.has(seen.commands.at(-1), { set: [{ id: 'b', address: '192.0.2.9' }] });
+});
