@@ -49,6 +49,7 @@ into the kernel's vxlan, as in Docker's mesh.
 Needs root, ethtool, gcc and every proxy of --paths.
 
   --json FILE         write all results as JSON, with ratios of Shoal (native driver) to HAProxy
+  --html FILE         write a page with plots
   --svg FILE          write a plot
   --rounds N          rounds (default 3); results are medians
   --seconds N         duration of each measurement (default 1.5)
@@ -98,6 +99,7 @@ const LIFETIME_MS = 3_600_000;
 function readFlags() {
   const values = readOptions(HELP, {
     json: { type: 'string' },
+    html: { type: 'string' },
     svg: { type: 'string' },
     rounds: { type: 'string', default: '3' },
     seconds: { type: 'string', default: '1.5' },
@@ -113,6 +115,7 @@ function readFlags() {
   });
   return {
     json: values.json,
+    html: values.html,
     svg: values.svg,
     rounds: countOf('rounds', values.rounds),
     seconds: numberOf('seconds', values.seconds),

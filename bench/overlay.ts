@@ -36,6 +36,7 @@ Two hosts are two network namespaces joined by a veth; each has an application n
 Needs root, iperf3, ethtool and gcc.
 
   --json FILE       write all results as JSON, with ratios to the kernel's vxlan
+  --html FILE       write a page with plots
   --svg FILE        write a plot
   --rounds N        rounds per wire (default 3); results are medians
   --seconds N       duration of each measurement, rounded up for TCP (default 2)
@@ -93,6 +94,7 @@ const REST_SECONDS = 10;
 function readFlags() {
   const values = readOptions(HELP, {
     json: { type: 'string' },
+    html: { type: 'string' },
     svg: { type: 'string' },
     rounds: { type: 'string', default: '3' },
     seconds: { type: 'string', default: '2' },
@@ -104,6 +106,7 @@ function readFlags() {
   });
   return {
     json: values.json,
+    html: values.html,
     svg: values.svg,
     rounds: countOf('rounds', values.rounds),
     seconds: numberOf('seconds', values.seconds, { min: 1 }),

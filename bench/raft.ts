@@ -36,6 +36,7 @@ the leader. Shoal's members use mutual TLS and encrypt their disks; etcd's do ne
 Unless --only shoal is given, needs etcd-server, golang-go and golang-etcd-server-dev.
 
   --json FILE       write all results as JSON, with ratios of Shoal to etcd
+  --html FILE       write a page with plots
   --svg FILE        write a plot
   --rounds N        rounds of writes, in turn (default 3); results are medians
   --seconds N       duration of each load (default 3)
@@ -68,6 +69,7 @@ type Samples = Record<string, number[]>;
 function readFlags() {
   const values = readOptions(HELP, {
     json: { type: 'string' },
+    html: { type: 'string' },
     svg: { type: 'string' },
     rounds: { type: 'string', default: '3' },
     seconds: { type: 'string', default: '3' },
@@ -80,6 +82,7 @@ function readFlags() {
   });
   return {
     json: values.json,
+    html: values.html,
     svg: values.svg,
     rounds: countOf('rounds', values.rounds),
     seconds: numberOf('seconds', values.seconds),

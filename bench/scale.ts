@@ -22,6 +22,7 @@ const HELP = `shoal bench scale: the cost of changes in large swarms, and of an 
 The part 'changes' simulates one node among up to 1,000. The others run three agents in network namespaces and need root.
 
   --json FILE    write all results as JSON
+  --html FILE    write a page with plots
   --rounds N     rounds, in turn (default 3); results are medians
   --parts LIST   changes,rest,tasks,networks (default: changes)
   --tasks N      tasks of the part 'tasks' (default 300)
@@ -33,12 +34,14 @@ const NODE_COUNTS = [10, 100, 1000];
 function readFlags() {
   const values = readOptions(HELP, {
     json: { type: 'string' },
+    html: { type: 'string' },
     rounds: { type: 'string', default: '3' },
     parts: { type: 'string', default: 'changes' },
     tasks: { type: 'string', default: '300' },
   });
   return {
     json: values.json,
+    html: values.html,
     rounds: countOf('rounds', values.rounds),
     parts: namesOf('parts', values.parts, PARTS),
     tasks: countOf('tasks', values.tasks),
@@ -103,7 +106,12 @@ async function main(): Promise<void> {
     ['', 'median (min–max)'],
     ...figures.map(([metric, figure]) => [metric, formatFigure(figure)]),
   ]);
-  writeReport(options, { figures: Object.fromEntries(figures) }, machine, []);
+  const panels = figures.map(([title, figure]) => ({
+    title,
+    unit: '',
+    bars: [{ name: 'shoal', figure }],
+  }));
+  writeReport(options, { figures: Object.fromEntries(figures) }, `Scale on ${machine}`, panels);
 }
 
 await main();

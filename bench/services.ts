@@ -32,6 +32,7 @@ Three nodes of each, in network namespaces; tasks only sleep. Shoal runs them wi
 busybox containers. Needs root and, unless --only shoal is given, docker.io and busybox-static.
 
   --json FILE    write all results as JSON, with ratios of Shoal to Docker
+  --html FILE    write a page with plots
   --rounds N     rounds, in turn (default 3); results are medians
   --parts LIST   create,scale,update,lost,many,memory (default: all)
   --tasks N      tasks of the part 'many', which runs with Shoal only (default 1000)
@@ -46,6 +47,7 @@ type Name = BenchSwarm['name'];
 function readFlags() {
   const values = readOptions(HELP, {
     json: { type: 'string' },
+    html: { type: 'string' },
     rounds: { type: 'string', default: '3' },
     parts: { type: 'string', default: PARTS.join(',') },
     tasks: { type: 'string', default: '1000' },
@@ -53,6 +55,7 @@ function readFlags() {
   });
   return {
     json: values.json,
+    html: values.html,
     rounds: countOf('rounds', values.rounds),
     parts: namesOf('parts', values.parts, PARTS),
     tasks: countOf('tasks', values.tasks),
@@ -199,17 +202,23 @@ async function main(): Promise<number> {
       const ratio = ratioOf(figures.shoal[metric], figures.docker[metric]);
       if (ratio !== undefined) ratios[metric] = ratio;
     }
+    const unitOf = (metric: string) => (metric.startsWith('rss') ? 'MiB' : 's');
     const machine = describe(machineInfo(), ownVersions());
     process.stdout.write(`${machine}\n`);
     printTable([
       ['median (min–max)', ...NAMES, 'shoal/docker'],
       ...metrics.map((metric) => [
-        `${metric} [${metric.startsWith('rss') ? 'MiB' : 's'}]`,
+        `${metric} [${unitOf(metric)}]`,
         ...NAMES.map((name) => formatFigure(figures[name][metric])),
         String(ratios[metric] ?? ''),
       ]),
     ]);
-    writeReport(options, { figures, ratios }, machine, []);
+    const panels = metrics.map((metric) => ({
+      title: metric,
+      unit: unitOf(metric),
+      bars: NAMES.map((name) => ({ name, figure: figures[name][metric] })),
+    }));
+    writeReport(options, { figures, ratios }, `Services on ${machine}`, panels);
     return 0;
   } finally {
     process.off('SIGINT', onSignal);

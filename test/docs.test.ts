@@ -21,8 +21,9 @@ t.test('links lead to files that exist', async (t) => {
 function unknownWord(command: Command, words: readonly string[]): string | undefined {
   const [first = '', ...rest] = words;
   const sub = command.commands.find((one) => [one.name(), ...one.aliases()].includes(first));
-  // Benchmarks parse their own flags.
-  if (sub !== undefined) return first === 'bench' ? undefined : unknownWord(sub, rest);
+  if (sub !== undefined) return unknownWord(sub, rest);
+  // Benchmarks in a lab parse their own flags.
+  if (command.parent?.name() === 'bench' && command.options.length === 0) return undefined;
   if (command.commands.length > 0 && /^[a-z-]+$/.test(first) && !first.startsWith('-'))
     return first;
   const flags = ['--help', ...command.options.map(({ long }) => long)];

@@ -131,7 +131,7 @@ const AGENT_LEVELS = [
   ['network', 'peers'],
   ['tasks'],
   ['swarm'],
-  ['api', 'bench', 'faults', 'metrics'],
+  ['api', 'bench', 'faults', 'metrics', 'page'],
   [''],
 ] as const;
 

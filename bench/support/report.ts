@@ -2,6 +2,7 @@ import { spawnSync } from 'node:child_process';
 import { writeFileSync } from 'node:fs';
 import { cpus, release, totalmem } from 'node:os';
 import { packageRoot } from '../../src/base/io/package-root.js';
+import { type Block, type Page, pageHtml } from '../../src/observe/index.js';
 import { progress } from './command-line.js';
 import { type Panel, plotSvg } from './plot.js';
 import { type Figure, figureOf } from './statistics.js';
@@ -131,13 +132,40 @@ export function panelsOf<Round>(
   }));
 }
 
-/** Writes the files that `--json` and `--svg` name. */
+function pageOf(title: string, all: readonly Panel[]): Page {
+  const panels = all.filter(({ bars }) => bars.some(({ figure }) => figure !== undefined));
+  const names = [...new Set(panels.flatMap(({ bars }) => bars.map(({ name }) => name)))];
+  const charts = panels.map(
+    (panel): Block => ({
+      ...panel,
+      kind: 'bars',
+      bars: panel.bars.flatMap(({ name, figure }) =>
+        figure
+          ? { name, value: figure.median, samples: figure.samples.filter(Number.isFinite) }
+          : [],
+      ),
+    }),
+  );
+  const rows = panels.map(({ title, unit, bars }) => [
+    title,
+    unit,
+    ...names.map((name) => formatFigure(bars.find((bar) => bar.name === name)?.figure)),
+  ]);
+  return {
+    title,
+    subtitle: 'Bars are medians; each mark is one round.',
+    blocks: [...charts, { kind: 'table', header: ['median (min–max)', 'unit', ...names], rows }],
+  };
+}
+
+/** Writes the files that `--json`, `--html` and `--svg` name. */
 export function writeReport(
-  files: { readonly json?: string | undefined; readonly svg?: string | undefined },
+  files: Readonly<Partial<Record<'json' | 'html' | 'svg', string | undefined>>>,
   report: object,
   title: string,
   panels: readonly Panel[],
 ): void {
   if (files.json !== undefined) writeFileSync(files.json, `${JSON.stringify(report, null, 1)}\n`);
+  if (files.html !== undefined) writeFileSync(files.html, pageHtml(pageOf(title, panels)));
   if (files.svg !== undefined) writeFileSync(files.svg, plotSvg(title, panels, formatNumber));
 }

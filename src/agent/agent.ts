@@ -26,6 +26,7 @@ import { ServiceManager } from './host/service-manager.js';
 import { StateFile } from './host/state-file.js';
 import { createMetrics } from './metrics/agent-metrics.js';
 import { plannedDataPathDriver, plannedIngressDriver } from './network/driver-info.js';
+import { StatusPage } from './page/status-page.js';
 import { SwarmNode } from './swarm/swarm-node.js';
 import { Runtimes } from './tasks/runtimes.js';
 
@@ -128,6 +129,7 @@ async function runLocked(config: AgentConfig, load: () => AgentConfig): Promise<
     },
     metrics: () => metrics.text(),
   });
+  const page = new StatusPage(node, config.hostname, backend);
   const networks =
     engine &&
     new EngineNetworks({
@@ -158,7 +160,7 @@ async function runLocked(config: AgentConfig, load: () => AgentConfig): Promise<
       log: log.child({ part: 'api' }),
       containers: createContainerBackend(node, engine, hostRuntime, networks),
       nodes: swarmNodes(node),
-      routes: [...benchRoutes(node), ...faults],
+      routes: [...benchRoutes(node), ...faults, ...page.routes()],
     },
   );
   let closePullProxy = () => {};
@@ -182,6 +184,7 @@ async function runLocked(config: AgentConfig, load: () => AgentConfig): Promise<
         contentType: metrics.contentType,
         metrics: () => metrics.text(),
         health: () => node.health(),
+        view: (query) => page.view(query, false),
       });
     }
     const pullProxyPort = config.transfers?.pullProxyPort;

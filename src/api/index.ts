@@ -1,5 +1,6 @@
 export type { Logger } from '../base/logger.js';
 export { type Backend, type ClassicCommands, requireManager } from './core/backend.js';
+export { countTasks } from './core/selection.js';
 export { checkServiceSpec } from './core/service-spec.js';
 export type { SwarmManager } from './core/swarm-manager.js';
 export { json, type Route } from './io/call.js';

@@ -24,6 +24,7 @@ import { addServiceCommands } from './service/command.js';
 import { addSnapshotCommands } from './snapshot.js';
 import { addStackCommands } from './stack/command.js';
 import { addSwarmCommands } from './swarm.js';
+import { addUiCommand } from './ui.js';
 
 /**
  * Runs the `shoal` command.
@@ -110,6 +111,7 @@ export async function makeProgram(
   addStackCommands(program);
   addImportCommand(program);
   addStatusCommand(program);
+  addUiCommand(program);
   addReloadCommand(program, setExitCode);
   addFlowCommands(program);
   addHistoryCommand(program);

@@ -89,6 +89,10 @@ t.test(
     t.equal(await complete('network', 'det'), 'detach');
     t.equal(await complete('agent', '--validate', '--socket-g'), '--socket-group');
 
+    t.match(await machine.sh('curl -fs 127.0.0.1:9477/'), 'Filter rows', 'the status page');
+    t.match(await machine.sh('shoal bench names --seconds 0.05'), 'New name resolves');
+    await machine.sh('grep "== uplot" /usr/share/doc/shoal/copyright');
+
     const task = await answer(machine);
     await machine.sh(`echo '{"label": ["kept=1"]}' >/etc/shoal/agent.json; ${install}`);
     t.equal(await answer(machine), task);

@@ -59,15 +59,13 @@ export class BenchRuns {
 
   #schedule(): void {
     this.#timer ??= setTimeout(async () => {
-      await this.#sweep();
+      if (this.#manager) await this.sweep(this.#manager);
       this.#timer = undefined;
       if (this.#manager && objectsOf(this.#manager).length > 0) this.#schedule();
     }, SWEEP_INTERVAL_MS).unref();
   }
 
-  async #sweep(): Promise<void> {
-    const manager = this.#manager;
-    if (manager === undefined) return;
+  async sweep(manager: Manager): Promise<void> {
     const ownerOf = (run: string) => run.slice(0, run.indexOf('/'));
     const away = objectsOf(manager).filter(({ run }) => {
       const owner = manager.node(ownerOf(run));

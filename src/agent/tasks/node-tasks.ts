@@ -63,6 +63,10 @@ export class NodeTasks {
     return this.#worker.logs(id, query, signal);
   }
 
+  status(id: TaskId): ReturnType<TaskWorker['status']> {
+    return this.#worker.status(id);
+  }
+
   stats(): ReturnType<TaskWorker['stats']> {
     return this.#worker.stats();
   }

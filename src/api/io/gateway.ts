@@ -10,6 +10,7 @@ import { mergeWithEngine } from './engine-merge.js';
 import { HostRoutes } from './host-routes.js';
 import { readJson } from './http.js';
 import { OverlayContainers } from './overlay-containers.js';
+import { refuseCrossSite } from './tcp.js';
 import { forward, optionalJson, requestJson, splice, type Upstream } from './upstream.js';
 
 /** Exec ids on other nodes remembered, to route requests about them. */
@@ -86,6 +87,7 @@ export class Gateway {
 
   /** Handles protocol upgrades: attach, exec and build sessions. */
   async upgrade(request: IncomingMessage, socket: Duplex, head: Buffer): Promise<void> {
+    refuseCrossSite(request);
     const exec = EXEC.exec(request.url ?? '')?.[1] ?? '';
     if (this.#host?.execs.has(exec) === true) {
       await this.#host.execs.attach(exec, request, socket, head);

@@ -34,7 +34,7 @@ import { systemRoutes } from './routes/system.js';
 import { taskRoutes } from './routes/tasks.js';
 import { hostImageRoute, routesWithoutEngine } from './routes/without-engine.js';
 import { listenOnSocket } from './socket.js';
-import { openTcp, type TcpListener } from './tcp.js';
+import { openTcp, refuseCrossSite, type TcpListener } from './tcp.js';
 
 /** Open connections on the socket; further ones are dropped. */
 export const CONNECTIONS_MAX = 1024;
@@ -260,6 +260,7 @@ export class ApiServer {
       const found = this.#find(request.method ?? '', path);
       route = found.route;
       authorizePeer(route, request);
+      refuseCrossSite(request);
       if (route.readsSwarm) markStale(response, await this.#backend.freshen());
       const reply = await found.route.handle({
         param: (name) => found.params[name] ?? '',

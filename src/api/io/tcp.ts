@@ -1,5 +1,5 @@
 import type { X509Certificate } from 'node:crypto';
-import type { Server as HttpServer } from 'node:http';
+import type { Server as HttpServer, IncomingMessage } from 'node:http';
 import { createServer as createTcpServer, type Server, type Socket } from 'node:net';
 import {
   createServer as createTlsServer,
@@ -90,6 +90,24 @@ export async function openTcp(
         for (const socket of open) socket.destroy();
       }),
   };
+}
+
+/**
+ * A browser that has a client certificate for the status page presents it for requests of any web site.
+ *
+ * @throws ApiError API_FORBIDDEN for those, except for links that the user follows.
+ */
+export function refuseCrossSite({ socket, method, headers }: IncomingMessage): void {
+  if (!('encrypted' in socket)) return;
+  const { origin, host, upgrade } = headers;
+  const isLink = method === 'GET' && headers['sec-fetch-dest'] === 'document';
+  // Not every browser sends Fetch Metadata for a WebSocket; all send the origin (RFC 6455 §10.2).
+  const isForeign =
+    upgrade?.toLowerCase() === 'websocket'
+      ? origin !== undefined && !origin.endsWith(`//${host}`)
+      : /^(?:cross|same)-site$/.test(String(headers['sec-fetch-site'])) && !isLink;
+  if (isForeign)
+    throw new ApiError({ code: 'API_FORBIDDEN' }, 'requests of other web sites are not allowed');
 }
 
 function isAuthorized(socket: TLSSocket, material: TlsMaterial | undefined): boolean {

@@ -67,7 +67,8 @@ export function judge(
   { text, metric, isRelative, holds }: Expectation,
   rows: readonly Row[],
 ): Verdict {
-  const failures = rows.flatMap((row) => {
+  const measured = rows.filter(({ values }) => values[metric.name] !== undefined);
+  const failures = (metric.isSparse && measured.length > 0 ? measured : rows).flatMap((row) => {
     const own = row.values[metric.name];
     const value = isRelative ? percentOf(own, row.baseline?.values[metric.name]) : own;
     if (value === undefined) return `${labelOf(row)} not measured`;

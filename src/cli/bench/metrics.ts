@@ -5,6 +5,8 @@ export interface Metric {
   readonly name: string;
   readonly unit: Unit;
   readonly title: string;
+  /** Only some rows have it. */
+  readonly isSparse?: boolean;
 }
 
 export interface Bench {
@@ -64,7 +66,7 @@ export const BENCHES: Readonly<Record<BenchName, Bench>> = {
       ...latencies('Write, one client'),
       ...latencies(`Write, ${CLIENTS.control} clients`, 'loaded-'),
       ...latencies('Linearizable read', 'read-'),
-      metric('failover', 'ms', 'Pause without the leader'),
+      { ...metric('failover', 'ms', 'Pause without the leader'), isSparse: true },
       ERRORS,
     ],
     expect: 'writes>=1000,p99<=20ms',

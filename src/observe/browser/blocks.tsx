@@ -165,7 +165,10 @@ function BarsView({ bars }: Bars) {
           <tr key={i}>
             <th scope="row">{printable(name)}</th>
             <td class="bar">
-              <div class={isReference ? 'reference' : undefined} style={{ width: shareOf(value) }} />
+              <div
+                class={isReference ? 'reference' : undefined}
+                style={{ width: shareOf(value) }}
+              />
               {samples?.map((sample, j) => (
                 <i key={j} style={{ left: shareOf(sample) }} title={formatNumber(sample)} />
               ))}

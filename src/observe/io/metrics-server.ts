@@ -2,18 +2,22 @@ import { createServer, type Server } from 'node:http';
 import { portHolder } from '../../base/io/port-holder.js';
 import type { ListenAddress } from '../../base/ip-address.js';
 import { SwarmError } from '../../base/swarm-error.js';
+import { VIEW_PATH } from '../core/views.js';
+import { isLocalRequest, servePage, type ViewSource } from './serve-page.js';
 
 export interface MetricsServerDependencies {
   readonly contentType: string;
   metrics(): Promise<string>;
   /** The response status is 200 if `ok`, else 503. */
   health(): { readonly ok: boolean; readonly detail: unknown };
+  /** Absent: no status page. */
+  readonly view?: ViewSource;
 }
 
 const CONNECTIONS_MAX = 64;
 const REQUEST_TIMEOUT_MS = 10_000;
 
-/** Serves `/metrics` and `/healthz` over plain HTTP. */
+/** Serves `/metrics` and `/healthz` over plain HTTP, and the status page to clients on this host. */
 export class MetricsServer {
   readonly #server: Server;
 
@@ -39,8 +43,14 @@ export class MetricsServer {
           (text) => response.writeHead(200, { 'Content-Type': dependencies.contentType }).end(text),
           () => response.writeHead(500).end(),
         );
-      } else {
+      } else if (dependencies.view === undefined || (path !== '/' && path !== VIEW_PATH)) {
         response.writeHead(404).end();
+      } else if (isLocalRequest(request)) {
+        void servePage(request.url ?? '', response, dependencies.view);
+      } else {
+        response
+          .writeHead(403)
+          .end("The status page is served only on loopback: use 'shoal ui' or --tls-address.\n");
       }
     });
     server.maxConnections = CONNECTIONS_MAX;

@@ -24,6 +24,9 @@ interface Shown {
   readonly cert?: string;
   readonly key?: string;
   readonly ca?: string;
+  readonly method?: string;
+  readonly path?: string;
+  readonly headers?: Readonly<Record<string, string>>;
 }
 
 /** Status, or the connection error. */
@@ -56,6 +59,32 @@ async function swarmCa() {
     }),
   };
 }
+
+t.test("other web sites cannot use a browser's client certificate", async (t) => {
+  const { api } = await serve(t);
+  const { server, client } = await swarmCa();
+  const listener = await api.openTcp({ host: '127.0.0.1', port: 0 }, 'tls');
+  listener.useTls(server);
+  const send = (headers: Record<string, string>, more: Shown = {}) =>
+    get(listener.port, {
+      ca: server.caPem,
+      cert: client.certPem,
+      key: client.keyPem,
+      headers,
+      ...more,
+    });
+  const link = { 'sec-fetch-site': 'cross-site', 'sec-fetch-dest': 'document' };
+  t.equal(await send({ 'sec-fetch-site': 'same-origin' }), 200);
+  t.equal(await send(link), 200);
+  t.equal(await send(link, { method: 'POST', path: '/swarm/leave?force=1' }), 403, 'a form');
+  t.equal(await send({ 'sec-fetch-site': 'same-site' }), 403);
+  const upgrade = { connection: 'upgrade', upgrade: 'websocket' };
+  t.equal(await send({ ...upgrade, origin: 'https://other.example' }), 403);
+  t.equal(
+    await send({ ...upgrade, origin: `https://127.0.0.1:${listener.port}` }),
+    await send(upgrade),
+  );
+});
 
 t.test('TLS accepts only clients with a valid certificate', async (t) => {
   const { api } = await serve(t);

@@ -119,10 +119,10 @@ void flood(const Trial &trial, Result &result) {
   }
   Pacer pacer(trial);
   const size_t count = pacer.burst(PACKET_BYTES, BATCH * PACKET_BYTES) / PACKET_BYTES;
-  while (now() < started + trial.duration) {
+  do {
     sendmmsg(fd, headers, count, 0);
     pacer.sent(count * PACKET_BYTES);
-  }
+  } while (now() < started + trial.duration);
   const uint64_t took = now() - started;
   for (const int64_t end = now() + TIMEOUT; now() < end;) {
     const int64_t retry = now() + 50 * MS;
@@ -179,7 +179,7 @@ void ping(const Trial &trial, Result &result) {
 /// Searches with probes that must not be fragmented (RFC 8899), so it needs no ICMP.
 void mtu(const Trial &trial, Result &result) {
   constexpr int SIZES = 12, COPIES = 4;
-  const int64_t patience = 250 * MS + 2 * first_echo(must_connect(trial, SOCK_DGRAM), trial);
+  const int64_t patience = LOSS_TIMEOUT + first_echo(must_connect(trial, SOCK_DGRAM), trial);
   // Not connected: EMSGSIZE then means the MTU of the interface, not an earlier ICMP error.
   const int fd = open_socket(trial.target, SOCK_DGRAM);
   const bool is_v4 = trial.target.any.sa_family == AF_INET;

@@ -1,0 +1,71 @@
+import { randomBytes } from 'node:crypto';
+import { once } from 'node:events';
+import { createServer } from 'node:http';
+import type { AddressInfo } from 'node:net';
+import type { Command } from 'commander';
+import { CliError, usage } from './error.js';
+import { clientOf, SOCKET_FLAG } from './flags.js';
+
+const CONNECTIONS_MAX = 64;
+const TIMEOUT_MS = 15_000;
+
+interface UiFlags {
+  readonly listen: string;
+  readonly node?: string;
+  readonly socket?: string;
+}
+
+/** Passes on only the requests for views, so a browser can change nothing. The HTML is this program's own. */
+async function serve(flags: UiFlags): Promise<void> {
+  const [, host = '127.0.0.1', port] =
+    /^(?:(\[[^\]]+\]|[^:]+)?:)?(\d{1,5})$/.exec(flags.listen) ?? [];
+  if (port === undefined || Number(port) > 65_535)
+    throw usage(`--listen must be a port or ADDRESS:PORT, not '${flags.listen}'`);
+  const { servePage, VIEW_PATH } = await import('../observe/index.js');
+  const client = clientOf(flags, TIMEOUT_MS);
+  const path =
+    flags.node === undefined
+      ? VIEW_PATH
+      : VIEW_PATH.replace('/v1/', `/v1/nodes/${encodeURIComponent(flags.node)}/`);
+  await client.call('GET', path);
+
+  const view = (query: URLSearchParams) => client.call('GET', `${path}?${query}`);
+  // Keeps out other users of this host, and web sites.
+  const secret = `/${randomBytes(16).toString('base64url')}`;
+  const server = createServer(({ method, url = '' }, response) => {
+    if (method === 'GET' && url.startsWith(secret))
+      void servePage(url.slice(secret.length) || '/', response, view);
+    else response.writeHead(403).end("Open the whole address that 'shoal ui' printed.\n");
+  });
+  server.maxConnections = CONNECTIONS_MAX;
+  await once(server.listen(Number(port), host.replace(/^\[|\]$/g, '')), 'listening').catch(
+    ({ code }) => {
+      throw new CliError(
+        { code: 'CLI_TOOL_FAILED', tool: 'ui' },
+        `cannot listen on ${host}:${port} (${code}): choose another address with --listen`,
+      );
+    },
+  );
+  const stopped = Promise.race([once(process, 'SIGINT'), once(process, 'SIGTERM')]);
+  console.log(`http://${host}:${(server.address() as AddressInfo).port}${secret}/`);
+  console.error('Open this address in a browser. Press Ctrl-C to stop.');
+  await stopped;
+}
+
+export function addUiCommand(program: Command): void {
+  program
+    .command('ui')
+    .description("Serve the status page to a browser, through the agent's socket")
+    .option('--listen <address>', 'PORT or ADDRESS:PORT; port 0 is a free one', '127.0.0.1:0')
+    .option('--node <name>', 'show the page of another node; needs the socket of a manager')
+    .option(...SOCKET_FLAG)
+    .addHelpText(
+      'after',
+      `
+Examples:
+  shoal ui
+  shoal ui --node edge7
+  ssh -t -L 8000:127.0.0.1:8000 manager1 sudo shoal ui --listen 8000`,
+    )
+    .action(serve);
+}
