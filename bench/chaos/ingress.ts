@@ -1,5 +1,6 @@
 import { readFileSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
+import type { LabDriver } from '../../src/cli/lab/agent.js';
 import { countOf, numberOf, readOptions } from '../support/command-line.js';
 import { compileLoad, requireRoot, requireTools } from '../support/tools.js';
 import { bodyOf, call, closeConnections } from './api.js';
@@ -24,6 +25,8 @@ const HEALTH_CHECK = [
 const CONVERGED_MS_MAX = 120_000;
 /** After a kill, new connections through the remaining nodes may fail for this long. */
 const OUTAGE_MS_MAX = 1_000;
+/** A killed task's kernel accepts connections until its process has exited. */
+const EXIT_MS_MAX = 50;
 /** A sick task may receive requests for this long. */
 const EJECTED_MS_MAX = 2_000;
 const WARM_UP_MS = 11_000;
@@ -134,10 +137,10 @@ class Service {
     return pids;
   }
 
-  /** A task's process on node2. */
-  async victim(): Promise<number> {
-    const [pid] = await this.pidsOn('node2');
-    if (pid === undefined) throw new Error('no task runs on node2');
+  /** A task's process. */
+  async victim(node = 'node2'): Promise<number> {
+    const [pid] = await this.pidsOn(node);
+    if (pid === undefined) throw new Error(`no task runs on ${node}`);
     return pid;
   }
 }
@@ -162,20 +165,21 @@ const CHANGES = {
 
 interface Kill {
   readonly node: string;
-  cause(test: TestLab, service: Service): Promise<unknown>;
-  recover?(test: TestLab): Promise<unknown>;
+  /** @param pid Of a task on the node. */
+  cause(test: TestLab, pid: number): Promise<unknown>;
+  recover?(test: TestLab, driver: LabDriver): Promise<unknown>;
 }
 
 /** Failures that may break the requests in progress at the killed task or node. */
 const KILLS = {
   'kill-task': {
     node: 'node2',
-    cause: async (_, service) => process.kill(await service.victim(), 'SIGKILL'),
+    cause: async (_, pid) => process.kill(pid, 'SIGKILL'),
   },
   'kill-agent': {
     node: 'node3',
     cause: ({ lab }) => lab.signalAgent('node3', 'SIGKILL'),
-    recover: ({ lab }) => lab.startAgent('node3'),
+    recover: ({ lab }, driver) => lab.startAgent('node3', { driver }),
   },
   'kill-node': {
     node: 'node3',
@@ -203,8 +207,8 @@ const CASES = [CHANGES, KILLS, SICKNESSES].flatMap((cases) => Object.keys(cases)
 const HELP = `npm run chaos -- ingress: requests to a published port while its service changes and fails
 
 Three nodes with a load on every node: new connections, kept connections and long downloads. No request may fail
-while the service is updated, scaled or drained. After a kill, requests may fail for less than ${OUTAGE_MS_MAX} ms. A
-task that hangs, resets connections or is slow must not receive requests after ${EJECTED_MS_MAX} ms.
+while the service is updated, scaled or drained. A killed task may cost only its open requests; after the loss of an
+agent or node, requests may fail for less than ${OUTAGE_MS_MAX} ms. A task that hangs, resets connections or is slow must not receive requests after ${EJECTED_MS_MAX} ms.
 
   --only LIST           ${CASES.join(',')}
   --rounds N            repetitions of all cases (default 1)
@@ -318,18 +322,19 @@ async function runKill(name: KillName, context: CaseContext): Promise<CaseResult
   const kill: Kill = KILLS[name];
   // A restarted node receives tasks only when the service changes.
   if ((await service.pidsOn(kill.node)).length === 0) await service.force();
+  const pid = await service.victim(kill.node);
   const remaining = name === 'kill-task' ? NODES : ['node1', 'node2'];
   const load = await startLoad(test, remaining, flags);
   await delay(2_000);
   const killedAtMs = load.nowMs();
-  await kill.cause(test, service);
+  await kill.cause(test, pid);
   await delay(10_000);
   const told = await load.stop();
-  await kill.recover?.(test);
+  await kill.recover?.(test, flags.driver);
   await service.untilConverged();
   const lastFailedMs = told.new?.lastFailedMs ?? null;
   const outageMs = lastFailedMs === null ? 0 : Math.max(0, lastFailedMs - killedAtMs);
-  const isGood = outageMs < OUTAGE_MS_MAX;
+  const isGood = outageMs < (name === 'kill-task' ? EXIT_MS_MAX : OUTAGE_MS_MAX);
   return { name, killedAtMs, told, failed: failuresIn(told), outageMs, isGood };
 }
 

@@ -26,6 +26,8 @@ import { remoteDriver } from './proxy/remote-driver.js';
 /** Allocation key of the host's own attachment to the ingress network. */
 const INGRESS_KEY = 'ingress';
 const ATTACH_RETRY_MS = 2000;
+/** A crash loses at most this much of the kernel path's counters. */
+const SAVE_INTERVAL_MS = 15_000;
 
 type NodeIngressConfig = Pick<AgentConfig, 'ingressBind' | 'ingressDriver' | 'ingressThreads'>;
 
@@ -45,7 +47,7 @@ export class NodeIngress {
   readonly #attachments: Attachments;
   readonly #ingress: Ingress;
   readonly #proxy: ProxyClient;
-  readonly #detours: number | undefined;
+  readonly #offload: IngressOptions['offload'];
   readonly #bind: AgentConfig['ingressBind'];
   readonly #hostPorts = new Map<string, readonly HostModePort[]>();
   /** Tasks whose host ports are still those of the previous agent. */
@@ -56,6 +58,8 @@ export class NodeIngress {
   #arePortsStale = true;
   #isReconciling = false;
   #isClosed = false;
+  readonly #saveTimer = setInterval(() => this.#saveCounters(), SAVE_INTERVAL_MS).unref();
+  #savedActivity = '0 0';
   #retryTimer: NodeJS.Timeout | undefined;
 
   /** @throws SwarmError SWARM_UNSUPPORTED if the configured driver is not available. */
@@ -68,7 +72,7 @@ export class NodeIngress {
   ) {
     const kind = ingressDriverKind(config);
     const offload = config.ingressDriver === 'auto' ? kernel : undefined;
-    this.#detours = offload?.detours;
+    this.#offload = offload;
     this.#proxy = proxy;
     this.#log = log;
     this.#bind = config.ingressBind;
@@ -123,7 +127,7 @@ export class NodeIngress {
     };
     this.#proxy.set('ports', '', {
       ...ports,
-      detours: this.#detours,
+      detours: this.#offload?.detours,
       bind: bind && { ...bind, interfaces: [...bind.interfaces] },
     });
     this.#proxy.flush();
@@ -145,8 +149,10 @@ export class NodeIngress {
     return this.#ingress.problems();
   }
 
-  /** Open and connecting TCP flows to each of the tasks. */
+  /** Open and connecting TCP flows to each of the tasks; at least 1 while those of the previous agent are unknown. */
   async flowsTo(taskIds: readonly string[]): Promise<number[]> {
+    if (this.#view === undefined || this.#offload?.isAdopting) return taskIds.map(() => 1);
+    await this.#ingress.opened();
     const proxied = await this.#proxy.flowsTo(taskIds);
     return taskIds.map((id, i) => this.#ingress.flowsTo(id) + (proxied[i] ?? 0));
   }
@@ -167,8 +173,8 @@ export class NodeIngress {
 
   /** Includes the proxy's counters as of `ProxyClient.refresh`. */
   stats(): ReturnType<Ingress['stats']> {
-    const own = this.#ingress.stats();
-    const ended = [...this.#proxy.rows.of('counters').values()].flat();
+    const own = this.#saveCounters();
+    const ended = this.#proxy.rows.of('counters').get('ended') ?? [];
     const others = this.#proxy.stats().map(({ ingress }) => ingress);
     return {
       ...own,
@@ -184,7 +190,21 @@ export class NodeIngress {
   async close(): Promise<void> {
     this.#isClosed = true;
     clearTimeout(this.#retryTimer);
+    clearInterval(this.#saveTimer);
+    this.#saveCounters();
     await this.#ingress.close();
+  }
+
+  /** Leaves this agent's counters for the next one. Also done whenever they are read, so that no reader sees one fall. */
+  #saveCounters(): ReturnType<Ingress['stats']> {
+    const own = this.#ingress.stats();
+    const attempts = own.ports.reduce((sum, port) => sum + port.accepted + port.connectFailures + port.ejections, 0);
+    const activity = `${attempts} ${own.flows}`;
+    if (activity === this.#savedActivity) return own;
+    this.#savedActivity = activity;
+    this.#proxy.set('counters', 'agent', own.ports);
+    this.#proxy.flush();
+    return own;
   }
 
   /** Closes the inherited host ports of tasks that ended before this agent adopted them. */

@@ -509,6 +509,7 @@ export class ActiveSwarm {
         acknowledgements: this.acknowledgements,
         portsOf: (serviceId) => this.#service(serviceId)?.ports ?? [],
         listeningPorts,
+        onUnwire: (taskId) => this.#ownRecords.withdrawTask(taskId),
         drainMs: (serviceId) => balanceOfLabels(this.#service(serviceId)?.labels ?? {}).drainMs,
         usable: (networkIds) => this.#usable(networkIds),
       }),

@@ -112,6 +112,12 @@ export class OwnRecords {
     this.#delete(id);
   }
 
+  /** Withdraws the inherited records of a task that has ended. */
+  withdrawTask(taskId: string): void {
+    for (const [id, { record }] of this.#inherited)
+      if (record.service?.taskId === taskId) this.withdraw(record.networkId, id);
+  }
+
   /** Withdraws inherited records whose namespace is gone, or that the managers no longer assign. */
   sweep(): void {
     if (this.#inherited.size === 0) clearInterval(this.#sweeper);

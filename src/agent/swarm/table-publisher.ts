@@ -349,7 +349,8 @@ export class TablePublisher {
     if (before && before !== serving && before === this.#inherited.get(id))
       this.#resolvingByNamespace.set(before.netnsId, id, false);
     setOrDelete(this.#serving, id, serving);
-    this.#tables.setPort(id, port);
+    // An inherited port has no TAP yet: its frames are dropped, where a VIP without it would refuse them.
+    this.#tables.setPort(id, port ?? (endpoint && { ...endpoint, id }));
     this.#setName(networkId, id, namedEndpointOf(endpoint));
     this.#setBackend(id, isIngress ? ingressEndpointOf(serving?.record, true) : undefined);
     if (before && before.netnsId !== serving?.netnsId) this.#setResolver(before.netnsId, id, false);

@@ -36,6 +36,8 @@ export interface TaskInterfacesDependencies {
   /** Timeout for connections to end before a task of this service is stopped. */
   drainMs(serviceId: string): number;
   readonly checks: Pick<NodeChecks, 'add' | 'remove'>;
+  /** Also called for a task that only the previous agent had attached. */
+  onUnwire?(taskId: string): void;
   /** Resolves when resolvers are open and the records of these networks have arrived. */
   usable(networkIds: readonly string[]): Promise<void>;
 }
@@ -93,6 +95,7 @@ export class TaskInterfaces implements TaskNetworks {
   unwire(id: string): void {
     const attachments = this.#wired.get(id)?.attachments ?? [];
     this.#wired.delete(id);
+    this.#deps.onUnwire?.(id);
     this.#deps.checks.remove(id);
     for (const attachment of attachments) {
       // Removal is queued; stop new work immediately.

@@ -60,6 +60,8 @@ export interface KernelFlow {
 
 /** The kernel path, as the ingress uses it. */
 export interface FlowOffload {
+  /** Flows of an earlier agent may not be counted yet. */
+  readonly isAdopting?: boolean;
   /** Adds or updates a service, after its balancer. In effect on return. */
   set(service: FlowService): void;
   /** Open TCP flows continue while their tasks exist. */

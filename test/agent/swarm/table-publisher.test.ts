@@ -160,8 +160,8 @@ t.test(
       inputs.inherited.set(id, { netnsId: 'task', record });
     }
     const { publisher, outputs } = open(t, inputs);
-    const served = () => [outputs().names['task']?.sort(), outputs().backends];
-    const all = [['a-local', 'b-local'], ['ingress-local ready']];
+    const served = () => [outputs().names['task']?.sort(), outputs().backends, outputs().tables?.ports.size];
+    const all = [['a-local', 'b-local'], ['ingress-local ready'], 3];
     t.strictSame(served(), all);
     for (const networkId of ['ingress', 'a'])
       for (const state of ['waiting', 'up']) {
@@ -173,7 +173,7 @@ t.test(
     inputs.inherited.clear();
     inputs.attachments.clear();
     publisher.publish();
-    t.strictSame(served(), [undefined, []]);
+    t.strictSame(served(), [undefined, [], 0]);
   },
 );
 

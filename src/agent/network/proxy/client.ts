@@ -92,7 +92,7 @@ export class ProxyClient {
     const client = new ProxyClient(options);
     for (const found of findProxies(options.dataDir))
       await client.#adopt(found).catch(() => endProxy(found));
-    client.set('counters', 'retired', client.inherited.of('counters').get('retired'));
+    client.set('counters', 'ended', endedCounters([...client.inherited.of('counters').values()].flat()));
     return client;
   }
 
@@ -299,8 +299,8 @@ export class ProxyClient {
   async #onClosed(connection: Connection): Promise<void> {
     this.#connections.delete(connection);
     if (this.#isClosed) return;
-    const counters = [this.rows.of('counters').get('retired'), connection.stats?.ingress.ports];
-    this.set('counters', 'retired', endedCounters(counters.flatMap((ports) => ports ?? [])));
+    const counters = [this.rows.of('counters').get('ended'), connection.stats?.ingress.ports];
+    this.set('counters', 'ended', endedCounters(counters.flatMap((ports) => ports ?? [])));
     // One that hangs still has the ports.
     await endProxy(connection);
     if (this.#adopted?.connection === connection) this.#adopted = undefined;

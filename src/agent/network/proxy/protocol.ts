@@ -43,7 +43,7 @@ export interface RowTypes {
   members: OwnerState;
   /** Endpoint records of other nodes, by `NETWORK OWNER KEY`. */
   records: string;
-  /** Counters of published ports that no running proxy process has, by their source. */
+  /** Of published ports. `agent`: the kernel path's; `ended`: those of earlier agents and proxy processes. */
   counters: readonly PortStats[];
 }
 

@@ -30,6 +30,7 @@ interface Hooks {
 /** VIPs and published ports on the kernel path: runs the cores with the programs' events, their questions and timers. */
 export class KernelFlows implements FlowOffload {
   readonly vips = new VipBalancers(randomInt(2 ** 32), this);
+  isAdopting = false;
   readonly #programs: Started['programs'];
   readonly #hooks: Hooks;
   readonly #parts: FlowParts;
@@ -66,7 +67,8 @@ export class KernelFlows implements FlowOffload {
       questions.answer(frame, performance.now());
     });
     this.#setup = decode('flow_setup', maps.flow_setup.get(indexKey(0)) as Buffer);
-    if (this.#setup.balancer !== 0) this.#run(this.#sweep.flows(performance.now()));
+    this.isAdopting = this.#setup.balancer !== 0;
+    if (this.isAdopting) this.#run(this.#sweep.flows(performance.now()));
     this.#writeSetup({ balancer: balancer.index, is_current: 1 });
     this.#sweeps = setInterval(() => this.#run(this.#sweepAll()), SWEEP_INTERVAL_MS);
   }
@@ -133,6 +135,7 @@ export class KernelFlows implements FlowOffload {
 
   /** The maps are no longer updated: open flows continue, and new ones go to the packet thread and the proxy. */
   abandon(): void {
+    this.isAdopting = false;
     this.#writeSetup({ is_current: 0 });
   }
 
@@ -195,6 +198,7 @@ export class KernelFlows implements FlowOffload {
       this.#hooks.guard(() => {
         this.deliverEvents();
         this.#isSweeping = !sweep.next().done;
+        this.isAdopting &&= this.#isSweeping;
         if (this.#isSweeping) setImmediate(step);
         else if (this.#sweep.hasRemovals) this.#sweepSoon();
       });

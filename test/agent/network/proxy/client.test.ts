@@ -152,7 +152,7 @@ t.test('a successor takes over the sockets, also with another driver', { skip },
   for (const socket of kept) socket.end();
   await until(() => running().length === 1 && proxy.processes().length === 1);
   await proxy.refresh();
-  const parts = [proxy.rows.of('counters').get('retired'), proxy.stats()[0]?.ingress.ports];
+  const parts = [proxy.rows.of('counters').get('ended'), proxy.stats()[0]?.ingress.ports];
   const [before = 0, now = 0] = parts.map(
     (ports) => ports?.find(({ key }) => key === `tcp/${port}`)?.accepted,
   );
