@@ -46,7 +46,7 @@ function locationOf(path: string): Location {
   const subsystem = SUBSYSTEMS.find((name) => inside.startsWith(`${name}/`));
   if (subsystem === undefined) return { subsystem: '', layer: 'root' };
   const rest = inside.slice(subsystem.length + 1);
-  if (rest === 'index.ts') return { subsystem, layer: 'index' };
+  if (/^(\w+-)?index\.ts$/.test(rest)) return { subsystem, layer: 'index' };
   if (ONLY_IO.has(subsystem)) return { subsystem, layer: 'io' };
   const layer = LAYERS.find((name) => rest.startsWith(`${name}/`));
   if (layer !== undefined) return { subsystem, layer };

@@ -1,8 +1,9 @@
 import { setTimeout as delay } from 'node:timers/promises';
+import { netnsPath } from '../../src/cli/lab/tools.js';
 import { countOf, numberOf, progress, readOptions } from '../support/command-line.js';
 import { outputOf } from '../support/run.js';
 import { compileLoad, requireRoot, requireTools } from '../support/tools.js';
-import { bodyOf, call, closeConnections } from './api.js';
+import { bodyOf, call, closeConnections, outcomeOf } from './api.js';
 import type { OpenFlowsOptions, OpenFlowsReport } from './programs/open-flows.js';
 import {
   type CaseResult,
@@ -17,6 +18,8 @@ import {
 } from './test-lab.js';
 
 const GAP_MS_MAX = 100;
+/** Replies that are in flight when the proxy process is replaced are lost; a busy task is this late. */
+const BUSY_REPLY_MS = 1000;
 
 const HELP = `npm run chaos -- restart: connections, requests, datagrams and name look-ups while agents restart
 
@@ -26,7 +29,7 @@ published port fall, and no UDP flow change its task or pause for ${GAP_MS_MAX} 
 
   --only LIST       clients, which share connections and requests equally:
                     outside: another host, to the published ports of all nodes
-                    vip: a namespace on node2, to the virtual IPs; it also looks up names
+                    vip: a namespace on node1, to the virtual IPs; it also looks up names
                     proxy: node1 itself, to its published ports on loopback
   --restarts N      default 20
   --nodes N         default 3; each runs one task of each service
@@ -34,7 +37,8 @@ published port fall, and no UDP flow change its task or pause for ${GAP_MS_MAX} 
   --rate N          requests per second, each on a new connection (default 1000)
   --datagrams N     per second and client (default 1000)
   --away-seconds N  time without an agent after a signal (default 1)
-  --no-targets      for a busy machine: only lost datagrams count as a pause, not late ones
+  --no-targets      for a busy machine: late datagrams are no pause, and an upgrade may cost
+                    the proxy the replies of ${BUSY_REPLY_MS} ms
 ${COMMON_HELP}
 Exit code 1: something was lost; 2: wrong arguments or a missing tool.
 `;
@@ -160,11 +164,12 @@ async function placeClient(test: TestLab, name: (typeof CLIENTS)[number]): Promi
     return { netns, web: addresses, echo: addresses };
   }
   await outputOf(['ip', 'netns', 'add', netns]);
-  const body = { network: 'mesh', target: { kind: 'netns', path: netns }, aliases: [] };
-  await call(lab.node('node2').socket, 'POST', '/shoal/v1/attachments', {
+  const body = { network: 'mesh', target: { kind: 'netns', path: netnsPath(netns) }, aliases: [] };
+  const reply = await call(lab.node('node1').socket, 'POST', '/shoal/v1/attachments', {
     body,
     timeoutMs: WAIT_MS_MAX,
   });
+  if (outcomeOf(reply) !== 'done') throw new Error(`cannot attach: ${JSON.stringify(reply)}`);
   return {
     netns,
     web: [await test.vipOf('web', 'mesh')],
@@ -207,7 +212,9 @@ async function startClient(
     const isGood =
       requests?.failed === 0 &&
       flows.lostConnections + flows.moves + flows.failedLookups === 0 &&
-      (flags.hasTargets ? flows.gapMs : flows.lossMs) < GAP_MS_MAX;
+      (flags.hasTargets
+        ? flows.gapMs < GAP_MS_MAX
+        : flows.lossMs < (name === 'proxy' ? BUSY_REPLY_MS : GAP_MS_MAX));
     return {
       name,
       isGood,

@@ -1,7 +1,6 @@
 export { withKernelIo, withKernelTotals } from './core/stats.js';
 
 export { attachEgress, BpfMap, createMap, linkProgram, loadProgram } from './io/bpf.js';
-export { findDetour } from './io/detours.js';
 
 export { removeKernelPath } from './io/devices.js';
 export { KernelPath } from './io/kernel-path.js';

@@ -2,7 +2,7 @@ import { randomInt } from 'node:crypto';
 import { type Logger, silentLogger } from '../../../base/logger.js';
 import { type FlowItem, Ingress, IngressTasks } from '../../../dataplane/ingress/index.js';
 import type { InheritedSockets } from '../../../dataplane/io/index.js';
-import { findDetour } from '../../../dataplane/kernel/index.js';
+import { findDetour } from '../../../dataplane/kernel/proxy-index.js';
 import { currentIdentityOf, identityOf } from '../attachment.js';
 import { type IngressDriverConfig, openIngressDriver } from '../ingress-driver.js';
 import { NameServers } from '../name-servers.js';
