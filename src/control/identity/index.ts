@@ -1,5 +1,6 @@
 /** The swarm's CA, node certificates, join tokens, and the protocol to obtain them (`shoal-ca/1`). */
 
+export { rawPublicKeyOf } from '../../base/io/ed25519.js';
 export {
   type CertifiedNode,
   digestOf,
@@ -63,7 +64,6 @@ export {
   type Unwrap,
   type Wrap,
 } from './io/identity.js';
-export { rawPublicKeyOf } from './io/keys.js';
 export {
   authorizePeer,
   type PeerAuthorization,

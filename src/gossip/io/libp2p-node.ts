@@ -2,48 +2,16 @@ import { createHash } from 'node:crypto';
 import { isIP } from 'node:net';
 import type { Duplex } from 'node:stream';
 import type { Message } from '@libp2p/gossipsub';
-import type { Ed25519PrivateKey, PeerId, Upgrader } from '@libp2p/interface';
+import type { PeerId, PrivateKey, Upgrader } from '@libp2p/interface';
 import type { Multiaddr } from '@multiformats/multiaddr';
+import { rawPublicKeyOf } from '../../base/io/ed25519.js';
 import { portHolder } from '../../base/io/port-holder.js';
 import { loadSegmentLimiter } from '../../base/io/tcp-segments.js';
 import { SwarmError } from '../../base/swarm-error.js';
-import { guardedYamux, withServers } from './libp2p-workarounds.js';
+import { gatherWrites, guardedYamux, withServers } from './libp2p-workarounds.js';
 
 /** Loads libp2p after the polyfill in `libp2p-workarounds.ts`. */
-async function loadModules() {
-  const [core, gossipsub, tcp, noise, yamux, identify, keys, peerId, multiaddr] = await Promise.all(
-    [
-      import('libp2p'),
-      import('@libp2p/gossipsub'),
-      import('@libp2p/tcp'),
-      import('@libp2p/noise'),
-      import('@libp2p/yamux'),
-      import('@libp2p/identify'),
-      import('@libp2p/crypto/keys'),
-      import('@libp2p/peer-id'),
-      import('@multiformats/multiaddr'),
-    ],
-  );
-  return {
-    createLibp2p: core.createLibp2p,
-    gossipsub: gossipsub.gossipsub,
-    tcp: tcp.tcp,
-    noise: noise.noise,
-    yamux: yamux.yamux,
-    identify: identify.identify,
-    generateKeyPairFromSeed: keys.generateKeyPairFromSeed,
-    peerIdFromPrivateKey: peerId.peerIdFromPrivateKey,
-    multiaddr: multiaddr.multiaddr,
-  };
-}
-
-type Modules = Awaited<ReturnType<typeof loadModules>>;
-let loading: Promise<Modules> | undefined;
-
-function modules(): Promise<Modules> {
-  loading ??= loadModules();
-  return loading;
-}
+const modules = () => import('./libp2p-modules.js');
 
 /** In both directions. Records use up to 80 connections, and a hub has one with each member. */
 const CONNECTIONS_MAX = 4_096;
@@ -137,8 +105,7 @@ export async function upgradeCircuit(
   signal: AbortSignal,
   peer?: string,
 ): Promise<void> {
-  const { multiaddr } = await modules();
-  const { CircuitConnection } = await import('./circuit-connection.js');
+  const { multiaddr, CircuitConnection } = await modules();
   const { upgrader } = node.services.circuits;
   const connection = new CircuitConnection(circuit, {
     remoteAddr: multiaddr(peer === undefined ? '/p2p-circuit' : `/p2p-circuit/p2p/${peer}`),
@@ -156,6 +123,7 @@ export async function upgradeCircuit(
 
 /** @throws SwarmError SWARM_PORT_TAKEN */
 export async function startNode(node: Libp2pNode, port: number): Promise<void> {
+  node.addEventListener('connection:open', ({ detail }) => gatherWrites(detail));
   try {
     await node.start();
   } catch (error) {
@@ -180,9 +148,10 @@ export function listenPort(node: Libp2pNode): number {
   return 0;
 }
 
-async function keyOf(seed: Uint8Array): Promise<Ed25519PrivateKey> {
-  const { generateKeyPairFromSeed } = await modules();
-  return generateKeyPairFromSeed('Ed25519', seed);
+/** libp2p would derive the public key in JavaScript, which takes 50 ms. */
+async function keyOf(seed: Uint8Array): Promise<PrivateKey> {
+  const { privateKeyFromRaw } = await modules();
+  return privateKeyFromRaw(Uint8Array.of(...seed, ...rawPublicKeyOf(seed)));
 }
 
 function hostPart(address: string): string {
@@ -215,7 +184,7 @@ function gossipsubSettings() {
     fallbackToFloodsub: false,
     allowPublishToZeroTopicPeers: true,
     ignoreDuplicatePublishError: true,
-    scoreParams: { IPColocationFactorWeight: 0, behaviourPenaltyWeight: 0 },
+    scoreParams: { IPColocationFactorWeight: 0, behaviourPenaltyWeight: 0, decayInterval: 60_000 },
     idontwantMinDataSize: 4_096,
     maxInboundDataLength: MESSAGE_BYTES_MAX,
     maxOutboundBufferSize: 16 * MESSAGE_BYTES_MAX,

@@ -28,8 +28,13 @@ if (!('withResolvers' in Promise)) {
   });
 }
 
-/** Internal methods of yamux (@libp2p/yamux 8.0.3). */
+const STREAM_ESTABLISHED = 3;
+
+/** Internal members of yamux (@libp2p/yamux 8.0.3). */
 interface GuardedStream {
+  readonly state: number;
+  readonly recvWindow: number;
+  readonly recvWindowCapacity: number;
   sendWindowUpdate(): void;
   abort(error: Error): void;
 }
@@ -67,6 +72,12 @@ function guardMuxer(muxer: GuardedMuxer): void {
     const stream = newStream(...args);
     const sendWindowUpdate = stream.sendWindowUpdate.bind(stream);
     stream.sendWindowUpdate = () => {
+      // yamux would answer every data frame. The sender has more than three quarters of its window left.
+      if (
+        stream.state === STREAM_ESTABLISHED &&
+        stream.recvWindowCapacity > 0.75 * stream.recvWindow
+      )
+        return;
       try {
         sendWindowUpdate();
       } catch (error) {
@@ -98,4 +109,18 @@ export function withServers<Components>(
 /** The TCP socket, from private fields (libp2p 3.3.11); `undefined` for a relayed connection. */
 export function socketOf(connection: Connection): Socket | undefined {
   return (connection as unknown as { readonly maConn: { readonly socket?: Socket } }).maConn.socket;
+}
+
+/** libp2p writes the length and the body of each frame separately: sends those of one tick in one system call. */
+export function gatherWrites(connection: Connection): void {
+  const socket = socketOf(connection);
+  if (socket === undefined) return;
+  const write = socket.write.bind(socket) as (...args: unknown[]) => boolean;
+  socket.write = (...args: unknown[]) => {
+    if (socket.writableCorked === 0) {
+      socket.cork();
+      process.nextTick(() => socket.uncork());
+    }
+    return write(...args);
+  };
 }

@@ -262,7 +262,7 @@ export class SwimNode {
       this.#events.sendByStream(to.stream, datagram);
       return;
     }
-    const isMapped = this.#socket.address().family === 'IPv6' && isIP(to.address) === 4;
+    const isMapped = this.#config.bindAddress.includes(':') && isIP(to.address) === 4;
     this.#socket.send(
       datagram,
       to.port,

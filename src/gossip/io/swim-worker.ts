@@ -1,5 +1,6 @@
 import { parentPort, workerData } from 'node:worker_threads';
 import { assert } from '../../base/assert.js';
+import { SharedJson } from '../../base/io/shared-json.js';
 import type { Change } from '../core/membership.js';
 import type { RoundTrip } from '../core/probe.js';
 import type { MemberId } from '../wire/update.js';
@@ -20,18 +21,24 @@ export type ToSwimWorker =
 
 /** Messages from the worker. The first one is `opened` or `failed`. */
 export type FromSwimWorker =
-  | { readonly kind: 'opened'; readonly stats: SwimNodeStats }
+  | {
+      readonly kind: 'opened';
+      readonly stats: SwimNodeStats;
+      readonly statsMemory: SharedArrayBuffer;
+    }
   | { readonly kind: 'failed'; readonly code: unknown; readonly text: string }
   | { readonly kind: 'changes'; readonly changes: readonly Change[] }
   | { readonly kind: 'roundTrips'; readonly roundTrips: readonly RoundTrip[] }
   | { readonly kind: 'indirect'; readonly members: ReadonlySet<string> }
   | { readonly kind: 'datagram'; readonly member: MemberId; readonly datagram: Uint8Array }
-  | { readonly kind: 'stats'; readonly stats: SwimNodeStats }
   | { readonly kind: 'left' };
 
 const STATS_INTERVAL_MS = 1_000;
+const STATS_BYTES_MAX = 16_384;
+/** Round trips wake the main thread: after this many intervals without a change of members, only once in as many. */
+const QUIET_INTERVALS = 10;
 
-/** Latest round trips, sent once per interval. */
+/** Latest round trips that are not sent yet. */
 const roundTrips = new Map<MemberId, RoundTrip>();
 
 const port = parentPort;
@@ -39,8 +46,12 @@ assert(port !== null, 'runs as the entry point of a worker');
 const post = (message: FromSwimWorker): void => port.postMessage(message);
 
 async function run(): Promise<void> {
+  let intervals = 0;
   const shell = await SwimNode.open(workerData as SwimNodeConfig, {
-    onChanges: (changes) => post({ kind: 'changes', changes }),
+    onChanges: (changes) => {
+      intervals = 0;
+      post({ kind: 'changes', changes });
+    },
     onIndirect: (members) => post({ kind: 'indirect', members }),
     // A copy, or the whole buffer pool would be cloned.
     sendByStream: (member, bytes) =>
@@ -49,10 +60,14 @@ async function run(): Promise<void> {
       for (const roundTrip of measured) roundTrips.set(roundTrip.member, roundTrip);
     },
   });
-  post({ kind: 'opened', stats: shell.stats() });
+  const statsMemory = new SharedArrayBuffer(STATS_BYTES_MAX);
+  const stats = new SharedJson<SwimNodeStats>(statsMemory);
+  post({ kind: 'opened', stats: shell.stats(), statsMemory });
 
   setInterval(() => {
-    post({ kind: 'stats', stats: shell.stats() });
+    stats.write(shell.stats());
+    intervals += 1;
+    if (intervals > QUIET_INTERVALS && intervals % QUIET_INTERVALS !== 0) return;
     if (roundTrips.size > 0) post({ kind: 'roundTrips', roundTrips: [...roundTrips.values()] });
     roundTrips.clear();
   }, STATS_INTERVAL_MS);

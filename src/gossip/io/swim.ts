@@ -1,5 +1,6 @@
 import { Worker } from 'node:worker_threads';
 import { portHolder } from '../../base/io/port-holder.js';
+import { SharedJson } from '../../base/io/shared-json.js';
 import { SwarmError } from '../../base/swarm-error.js';
 import type { GossipKey } from './packet-cipher.js';
 import type { SwimCommand, SwimEvents, SwimNodeConfig, SwimNodeStats } from './swim-node.js';
@@ -12,6 +13,7 @@ const WORKER_START_MS_MAX = 30_000;
 export class Swim {
   readonly #worker: Worker;
   readonly #events: SwimEvents;
+  readonly #sharedStats: SharedJson<SwimNodeStats>;
   #stats: SwimNodeStats;
   #hasLeft: (() => void) | undefined;
   #isClosed = false;
@@ -29,16 +31,21 @@ export class Swim {
       worker.once('message', (message: FromSwimWorker) => {
         clearTimeout(timer);
         worker.off('error', reject);
-        if (message.kind === 'opened') resolve(new Swim(worker, events, message.stats));
+        if (message.kind === 'opened') resolve(new Swim(worker, events, message));
         else reject(startError(message, config));
       });
     });
   }
 
-  private constructor(worker: Worker, events: SwimEvents, stats: SwimNodeStats) {
+  private constructor(
+    worker: Worker,
+    events: SwimEvents,
+    { stats, statsMemory }: Extract<FromSwimWorker, { kind: 'opened' }>,
+  ) {
     this.#worker = worker;
     this.#events = events;
     this.#stats = stats;
+    this.#sharedStats = new SharedJson(statsMemory);
     worker.on('message', (message: FromSwimWorker) => this.#onMessage(message));
     // An exception in the worker is a bug: it ends the process, as in the main thread.
     worker.on('error', (error) => {
@@ -60,6 +67,7 @@ export class Swim {
 
   /** At most one second old. */
   stats(): SwimNodeStats {
+    this.#stats = this.#sharedStats.read() ?? this.#stats;
     return this.#stats;
   }
 
@@ -87,7 +95,6 @@ export class Swim {
     else if (message.kind === 'indirect') this.#events.onIndirect(message.members);
     else if (message.kind === 'datagram')
       this.#events.sendByStream(message.member, message.datagram);
-    else if (message.kind === 'stats') this.#stats = message.stats;
     else if (message.kind === 'left') this.#hasLeft?.();
   }
 }

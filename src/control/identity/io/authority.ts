@@ -1,13 +1,13 @@
 import { KeyObject, randomBytes, webcrypto, X509Certificate } from 'node:crypto';
 import type { Name } from '@peculiar/x509';
 import { assert } from '../../../base/assert.js';
+import { spkiOf } from '../../../base/io/ed25519.js';
 import type { ClusterId, NodeId, NodeRole } from '../../../base/swarm-model.js';
 import { digestOf, type IssuerFacts } from '../../io/certificates.js';
 import { API_NAME, CLIENT_NAME, MANAGER_NAME, WORKER_NAME } from '../../wire/protocol.js';
 import { issuerChain, issuingRoot, trustBundle } from '../core/ca-state.js';
 import type { CaState } from '../wire/ca-state.js';
 import { formatJoinToken, joinSecret } from '../wire/token.js';
-import { spkiOf } from './keys.js';
 import { loadX509, pemOf, signerOf, wholeSeconds, type X509 } from './x509.js';
 
 const CA_LIFE_MS = 20 * 365 * 86_400_000;

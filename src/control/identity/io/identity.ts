@@ -1,5 +1,6 @@
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
+import { privateKeyOf, rawPublicKeyOf } from '../../../base/io/ed25519.js';
 import type { ClusterId, NodeId, NodeRole } from '../../../base/swarm-model.js';
 import {
   type CertifiedNode,
@@ -11,7 +12,6 @@ import {
 } from '../../io/certificates.js';
 import { makePrivateFolder, readFileIfAny, writeFileAtomic } from '../../io/files.js';
 import { peerIdOf } from '../core/peer-id.js';
-import { privateKeyOf, rawPublicKeyOf } from './keys.js';
 
 const SEED_BYTES = 32;
 

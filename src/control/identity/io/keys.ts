@@ -1,29 +1,8 @@
-import { createPrivateKey, createPublicKey, type KeyObject, sign, verify } from 'node:crypto';
+import { createPublicKey, sign, verify } from 'node:crypto';
+import { privateKeyOf, rawPublicKeyOf, spkiOf } from '../../../base/io/ed25519.js';
 import { type CertificateRequest, requestStatement } from '../wire/ca-messages.js';
 
-/** Prefixes of PKCS #8 and SubjectPublicKeyInfo for Ed25519 (RFC 8410); 32 bytes of key follow. */
-const PRIVATE_PREFIX = Buffer.from('302e020100300506032b657004220420', 'hex');
-const PUBLIC_PREFIX = Buffer.from('302a300506032b6570032100', 'hex');
 const KEY_BYTES = 32;
-
-/** @param seed Ed25519 private key, 32 bytes. */
-export function privateKeyOf(seed: Uint8Array): KeyObject {
-  return createPrivateKey({
-    key: Buffer.concat([PRIVATE_PREFIX, seed]),
-    format: 'der',
-    type: 'pkcs8',
-  });
-}
-
-/** The public key, 32 bytes. */
-export function rawPublicKeyOf(seed: Uint8Array): Buffer {
-  const spki = createPublicKey(privateKeyOf(seed)).export({ format: 'der', type: 'spki' });
-  return spki.subarray(PUBLIC_PREFIX.length);
-}
-
-export function spkiOf(rawPublicKey: Uint8Array): Buffer {
-  return Buffer.concat([PUBLIC_PREFIX, rawPublicKey]);
-}
 
 export function makeRequest(seed: Uint8Array, caDigest: string): CertificateRequest {
   const publicKey = rawPublicKeyOf(seed).toString('base64');

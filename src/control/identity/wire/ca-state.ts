@@ -1,4 +1,4 @@
-import { z } from 'zod';
+import * as z from 'zod';
 
 /** A new root CA during a rotation. */
 export interface RootRotation {
