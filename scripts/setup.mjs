@@ -121,6 +121,15 @@ function buildTypeScript() {
   writeFileSync(stampFile, stamp);
 }
 
+/** Each is bundled alone, so that it loads only the modules that it uses (`sideEffects` in package.json). */
+const PROGRAMS = [
+  'main.js',
+  'agent/network/dataplane-worker.js',
+  'agent/network/proxy/shoal-proxy.js',
+  'gossip/io/swim-worker.js',
+  'fault/io/fault-injector.js',
+];
+
 /**
  * Bundles `dist/main.js` and the workers it loads from its own folder: a few files start in half the time of a thousand
  * modules. Returns the bundled files.
@@ -129,34 +138,31 @@ function buildTypeScript() {
  */
 export function bundleInto(outdir) {
   const { buildSync } = createRequire(import.meta.url)('esbuild');
-  const { metafile } = buildSync({
-    absWorkingDir: join(root, 'dist'),
-    entryPoints: [
-      'main.js',
-      'agent/network/dataplane-worker.js',
-      'agent/network/proxy/shoal-proxy.js',
-      'gossip/io/swim-worker.js',
-      'fault/io/fault-injector.js',
-    ].map((path) => join('src', path)),
-    entryNames: '[name]',
-    chunkNames: 'chunk-[hash]',
-    outdir,
-    metafile: true,
-    bundle: true,
-    splitting: true,
-    platform: 'node',
-    // The ES module of a package, if it has one: a dynamic import of a CommonJS module has no named exports.
-    mainFields: ['module', 'main'],
-    format: 'esm',
-    target: `node${NODE_MIN[0]}`,
-    // Finds its binary relative to its own file.
-    external: ['koffi'],
-    // CommonJS packages in the bundle call `require` for Node's modules.
-    banner: {
-      js: "import { createRequire as createRequireOfBundle } from 'node:module';\nconst require = createRequireOfBundle(import.meta.url);",
-    },
-    logLevel: 'error',
-  });
+  const programs = PROGRAMS.map((program) =>
+    buildSync({
+      absWorkingDir: join(root, 'dist'),
+      entryPoints: [join('src', program)],
+      entryNames: '[name]',
+      chunkNames: 'chunk-[hash]',
+      outdir,
+      metafile: true,
+      bundle: true,
+      splitting: true,
+      platform: 'node',
+      // The ES module of a package, if it has one: a dynamic import of a CommonJS module has no named exports.
+      mainFields: ['module', 'main'],
+      format: 'esm',
+      target: `node${NODE_MIN[0]}`,
+      // Finds its binary relative to its own file.
+      external: ['koffi'],
+      // CommonJS packages in the bundle call `require` for Node's modules.
+      banner: {
+        js: "import { createRequire as createRequireOfBundle } from 'node:module';\nconst require = createRequireOfBundle(import.meta.url);",
+      },
+      logLevel: 'error',
+      logOverride: { 'ignored-bare-import': 'error' },
+    }),
+  );
   // Reports and the status page embed these two files.
   const page = buildSync({
     absWorkingDir: join(root, 'dist'),
@@ -168,7 +174,7 @@ export function bundleInto(outdir) {
     target: 'es2022',
     logLevel: 'error',
   });
-  return Object.keys({ ...metafile.inputs, ...page.metafile.inputs });
+  return [...programs, page].flatMap(({ metafile }) => Object.keys(metafile.inputs));
 }
 
 function bundle() {

@@ -221,3 +221,11 @@ t.test('mayImport allows and rejects known pairs', async (t) => {
   for (const [from, to, want] of cases)
     t.equal(mayImport(locationOf(from), locationOf(to)), want, `${from} to ${to}`);
 });
+
+t.test('zod is imported as a namespace, so that the bundle omits its unused parts', async (t) => {
+  const names = readdirSync(join(root, 'src'), { encoding: 'utf8', recursive: true });
+  const importsAll = (name: string) =>
+    /^import \{.*\bz\b.*'zod'/m.test(readFileSync(join(root, 'src', name), 'utf8'));
+  const found = names.filter((name) => name.endsWith('.ts') && importsAll(name));
+  t.strictSame(found, [], "write: import * as z from 'zod'");
+});

@@ -1,7 +1,7 @@
 import { spawnSync } from 'node:child_process';
 import { homedir } from 'node:os';
 import { join } from 'node:path';
-import { z } from 'zod';
+import * as z from 'zod';
 import { familiarImageName } from '../base/image-name.js';
 import { parseJson } from '../base/json.js';
 import { readText } from './compose/read-text.js';

@@ -1,6 +1,6 @@
 import { existsSync, readFileSync } from 'node:fs';
 import { availableParallelism, hostname } from 'node:os';
-import { z } from 'zod';
+import * as z from 'zod';
 import {
   CLASSIC_STRATEGIES,
   type ClassicStrategy,

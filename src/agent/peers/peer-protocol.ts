@@ -1,5 +1,5 @@
 import type { IncomingMessage } from 'node:http';
-import { z } from 'zod';
+import * as z from 'zod';
 import { REQUEST_FACTS_MAX } from '../../gossip/index.js';
 
 /** HTTP requests between the nodes of a swarm, sent through tunnels of the gossip layer. */

@@ -10,7 +10,7 @@ import {
   writeFileSync,
 } from 'node:fs';
 import { join } from 'node:path';
-import { z } from 'zod';
+import * as z from 'zod';
 import type { Logger } from '../../base/logger.js';
 import { compareTaskStates } from '../../base/service-model.js';
 import type { Assignments } from '../../control/index.js';

@@ -1,4 +1,4 @@
-import { z } from 'zod';
+import * as z from 'zod';
 import { badRequest } from './errors.js';
 import { isAddress, listOf, read, whole } from './fields.js';
 import type { AttachRequest, DetachRequest } from './records.js';

@@ -1,4 +1,4 @@
-import { z } from 'zod';
+import * as z from 'zod';
 import type { SecretSpec } from '../../base/swarm-model.js';
 import type { BlobUpdate } from '../../base/swarm-requests.js';
 import { labels, optionalObject, read, refuseUnsupported, text } from './fields.js';

@@ -1,5 +1,5 @@
 import ipaddr from 'ipaddr.js';
-import { z } from 'zod';
+import * as z from 'zod';
 import { SwarmError } from '../../base/swarm-error.js';
 import { badRequest } from './errors.js';
 import { withMemberNames } from './member-names.js';

@@ -1,4 +1,4 @@
-import { z } from 'zod';
+import * as z from 'zod';
 
 /**
  * Renames members of a JSON value to the letter case of `schema`, as Go's `encoding/json` matches them: an

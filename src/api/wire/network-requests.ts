@@ -1,4 +1,4 @@
-import { z } from 'zod';
+import * as z from 'zod';
 import type { NetworkSpec, SubnetSpec } from '../../base/swarm-model.js';
 import { badRequest } from './errors.js';
 import {

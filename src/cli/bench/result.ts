@@ -1,4 +1,4 @@
-import { z } from 'zod';
+import * as z from 'zod';
 import { distribution, type TrialResult } from '../../agent/bench/protocol.js';
 import { parseJson } from '../../base/json.js';
 import { quantileOf } from '../../base/quantile.js';

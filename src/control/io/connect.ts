@@ -55,7 +55,8 @@ export function connectTls(options: ConnectOptions): Promise<TLSSocket> {
       minVersion: 'TLSv1.3',
       // Verified below, before anything is sent.
       rejectUnauthorized: false,
-      ...(caPem === undefined ? {} : { ca: caPem }),
+      // Without a list, Node would parse all its public root certificates.
+      ca: caPem ?? [],
       ...(keyPem === undefined || certPem === undefined ? {} : { key: keyPem, cert: certPem }),
     });
     const settle = (error?: Error) => {

@@ -1,7 +1,7 @@
 import { randomBytes } from 'node:crypto';
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
-import { z } from 'zod';
+import * as z from 'zod';
 import type { Logger } from '../../base/logger.js';
 import type { LoadOptions, SaveOptions } from '../identity/index.js';
 import { type DiskStorage, KeyStore, openRaftStorage } from '../raft/index.js';

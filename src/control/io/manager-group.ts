@@ -1,6 +1,6 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import type { TLSSocket } from 'node:tls';
-import { z } from 'zod';
+import * as z from 'zod';
 import { assert } from '../../base/assert.js';
 import { SUPPORTED_LEVEL } from '../../base/feature-level.js';
 import type { Logger } from '../../base/logger.js';

@@ -1,5 +1,5 @@
 import type { TLSSocket } from 'node:tls';
-import { z } from 'zod';
+import * as z from 'zod';
 import { SUPPORTED_LEVEL } from '../../base/feature-level.js';
 import { readRestartGrace } from '../../base/restart-grace.js';
 import type { ServiceObject, ServiceSpec, TaskObject } from '../../base/service-model.js';

@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto';
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import { z } from 'zod';
+import * as z from 'zod';
 import { compareText } from '../../base/collections.js';
 import type { Logger } from '../../base/logger.js';
 import type { NodeId } from '../../base/swarm-model.js';

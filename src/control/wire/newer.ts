@@ -1,4 +1,4 @@
-import { z } from 'zod';
+import * as z from 'zod';
 
 /** A well-formed message of a newer version. */
 export interface Unsupported {

@@ -1,4 +1,4 @@
-import { z } from 'zod';
+import * as z from 'zod';
 import { SwarmError, type SwarmErrorDetail } from '../../base/swarm-error.js';
 import { textSchema } from './model.js';
 

@@ -8,7 +8,7 @@ import { createSecretKey, hkdfSync, type KeyObject, randomFillSync, randomUUID }
 import { createSocket } from 'node:dgram';
 import { on } from 'node:events';
 import koffi from 'koffi';
-import { z } from 'zod';
+import * as z from 'zod';
 import { AEAD_TAG_BYTES, decryptAead, encryptAead } from '../../base/io/aead.js';
 import { parseJson } from '../../base/json.js';
 import { calls, check, isErrno } from '../../dataplane/io/index.js';

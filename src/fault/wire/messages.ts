@@ -1,4 +1,4 @@
-import { z } from 'zod';
+import * as z from 'zod';
 
 /** On one node. */
 export const FAULTS_MAX = 32;

@@ -4,6 +4,7 @@ import { request } from 'node:http';
 import { request as requestTls } from 'node:https';
 import { join } from 'node:path';
 import t from 'tap';
+import { privateKeyOf, rawPublicKeyOf } from '../../../src/base/io/ed25519.js';
 import type { ClusterId, NodeId } from '../../../src/base/swarm-model.js';
 import {
   createAuthority,
@@ -11,7 +12,6 @@ import {
   issueApiCertificate,
   issueNodeCertificate,
 } from '../../../src/control/identity/index.js';
-import { privateKeyOf, rawPublicKeyOf } from '../../../src/control/identity/io/keys.js';
 import { CLIENT_NAME } from '../../../src/control/wire/protocol.js';
 import { serve, temporaryFolder } from '../harness.js';
 

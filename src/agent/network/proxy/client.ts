@@ -3,7 +3,7 @@ import { connect } from 'node:net';
 import { resolve } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { FULL_VERSION } from '../../../base/io/build-info.js';
-import { MEMORY_ENVIRONMENT } from '../../../base/io/memory-settings.js';
+import { COMPILER_FLAGS, MEMORY_ENVIRONMENT } from '../../../base/io/memory-settings.js';
 import { builtProgram } from '../../../base/io/package-root.js';
 import type { Logger } from '../../../base/logger.js';
 import {
@@ -46,7 +46,7 @@ const REFRESH_MS_MAX = 3000;
 /** Beyond that, the oldest retired process is ended. */
 const RETIRED_MAX = 8;
 /** A small young generation and few helper threads save memory. */
-const NODE_FLAGS = ['--max-semi-space-size=2', '--v8-pool-size=1'];
+const NODE_FLAGS = ['--max-semi-space-size=2', '--v8-pool-size=1', ...COMPILER_FLAGS];
 
 export interface ProxyClientOptions extends IngressDriverConfig {
   readonly dataDir: string;

@@ -1,4 +1,4 @@
-import { z } from 'zod';
+import * as z from 'zod';
 import type { NodeId } from '../../../base/swarm-model.js';
 import { type ControlAddress, controlAddressSchema, nodeIdSchema } from '../../wire/model.js';
 import { parseTolerantly, type Unsupported } from '../../wire/newer.js';

@@ -1,5 +1,5 @@
 import ipaddr from 'ipaddr.js';
-import { z } from 'zod';
+import * as z from 'zod';
 import { assert } from '../../../base/assert.js';
 import { isDottedDecimal } from '../../../base/ip-address.js';
 import { parseAddress } from '../../wire/address.js';

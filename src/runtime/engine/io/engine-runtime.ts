@@ -1,4 +1,4 @@
-import { z } from 'zod';
+import * as z from 'zod';
 import { mapConcurrently } from '../../../base/io/map-concurrently.js';
 import type { Logger } from '../../../base/logger.js';
 import type { Health } from '../../../base/service-model.js';

@@ -1,4 +1,4 @@
-import { z } from 'zod';
+import * as z from 'zod';
 import { parseJson } from '../../../base/json.js';
 import type { RuntimeTask } from '../../core/runtime.js';
 import { pullJson } from '../wire/inspect-json.js';

@@ -1,5 +1,5 @@
 import { readFile, writeFile } from 'node:fs/promises';
-import { z } from 'zod';
+import * as z from 'zod';
 import { inspectJson, listJson } from '../wire/inspect-json.js';
 import { type SandboxOptions, USER_OWNER_LABEL, userSandboxJson } from '../wire/user-container.js';
 import { EngineClient, EngineError, type EngineSocket, WORK_MS_MAX } from './engine-client.js';
