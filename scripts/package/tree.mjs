@@ -17,6 +17,7 @@ const COPIED = [
   'dist/build-info.json',
   'packaging/shoal.service',
   'packaging/agent.json',
+  ...readdirSync(join(root, 'packaging/gameday')).map((name) => join('packaging/gameday', name)),
   // Only what loads the binary; the rest of koffi is its source.
   ...['index.js', 'src/koffi/index.js', 'src/koffi/src/static.js'].map((name) => join(KOFFI, name)),
 ];

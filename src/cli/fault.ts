@@ -63,9 +63,14 @@ const noAnswerFrom = ({ unreachable }: FaultList) =>
 async function list(flags: Flags): Promise<void> {
   const listed = (await clientOf(flags).call('GET', PATH)) as FaultList;
   if (flags.json) return printJson(listed);
-  const rows = listed.faults.map(({ id, text, planes, state, leftMs, by }) =>
-    [id, text, planes.join() || '-', state, `${Math.ceil(leftMs / 1000)}s`, by].map(printable),
-  );
+  const rows = listed.faults.map(({ id, text, planes, state, leftMs, by }) => [
+    id,
+    text,
+    planes.join() || '-',
+    state,
+    `${Math.ceil(leftMs / 1000)}s`,
+    by,
+  ]);
   console.log(formatTable(['ID', 'FAULT', 'PLANES', 'STATE', 'ENDS IN', 'BY'], rows));
   if (listed.unreachable.length > 0) console.error(`shoal: ${noAnswerFrom(listed)}`);
 }

@@ -1,4 +1,6 @@
+import { accessSync, constants, statSync } from 'node:fs';
 import { isIP } from 'node:net';
+import { dirname } from 'node:path';
 import { AgentClient, socketPathOf } from './agent-client.js';
 import { usage } from './error.js';
 
@@ -45,4 +47,16 @@ const LABEL_PATTERN = /^[a-zA-Z0-9_]([a-zA-Z0-9_.-]{0,251}[a-zA-Z0-9_])?$/;
 export function checkName(flag: string, name: string): void {
   if (LABEL_PATTERN.test(name)) return;
   throw usage(`${flag} must be a host name of letters, digits, '-', '_' and '.', not '${name}'`);
+}
+
+/** Throws a usage error unless a report can be written to `path`. */
+export function checkWritable(path: string): void {
+  try {
+    const existing = statSync(path, { throwIfNoEntry: false });
+    accessSync(existing ? path : `${dirname(path)}/`, constants.W_OK);
+    if (/[^/]$/.test(path) && !existing?.isDirectory()) return;
+  } catch {
+    // Reported below.
+  }
+  throw usage(`cannot write '${path}': name a file in a folder that exists and is writable`);
 }

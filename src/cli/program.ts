@@ -9,6 +9,7 @@ import { EXIT_BUG, EXIT_FAILURE, EXIT_OK, EXIT_USAGE, exitCodeOf } from './error
 import { addFaultCommands } from './fault.js';
 import { clientOf, SOCKET_FLAG } from './flags.js';
 import { addFlowCommands } from './flows.js';
+import { addGamedayCommand } from './gameday/command.js';
 import { addHistoryCommand } from './history.js';
 import { addImportCommand } from './import/command.js';
 import { addInstallCommands } from './install.js';
@@ -121,6 +122,7 @@ export async function makeProgram(
   addInstallCommands(program);
   addPluginCommands(program);
   addFaultCommands(program);
+  addGamedayCommand(program, setExitCode);
   addLabCommands(program, setExitCode);
   addBenchCommands(program, setExitCode);
   program

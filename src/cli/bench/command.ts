@@ -11,6 +11,7 @@ const BENCHES: Readonly<Record<string, string>> = {
   services: 'Compare creating, scaling, updating and healing services with Docker Swarm',
   scale: 'Measure the cost of changes in large swarms, and of an agent at rest',
   raft: 'Compare writes, failover and snapshot installation of the raft log with etcd',
+  faults: "Measure how exact the faults of 'shoal fault' are",
 };
 
 /** Declares `shoal bench …`. Those of `BENCHES` are separate programs that receive the remaining arguments unchanged. */

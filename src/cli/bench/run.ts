@@ -1,11 +1,10 @@
-import { accessSync, constants, statSync, writeFileSync } from 'node:fs';
-import { dirname } from 'node:path';
+import { writeFileSync } from 'node:fs';
 import { createInterface } from 'node:readline/promises';
 import { FULL_VERSION } from '../../base/io/build-info.js';
 import { printable } from '../../base/printable.js';
 import { formatNumber, pageHtml } from '../../observe/index.js';
 import { CliError, EXIT_FAILURE, EXIT_OK, exitCodeOf, usage } from '../error.js';
-import { clientOf } from '../flags.js';
+import { checkWritable, clientOf } from '../flags.js';
 import { exitCodeOfSignal } from '../foreground.js';
 import { benchControl } from './control.js';
 import { judge, parseExpectations } from './expect.js';
@@ -119,15 +118,4 @@ async function warnOfVolume(
   }).finally(() => terminal.close());
   if (!/^y(es)?$/i.test(answer.trim())) stop.abort(benchFailure('the volume was not confirmed'));
   stop.signal.throwIfAborted();
-}
-
-function checkWritable(path: string): void {
-  try {
-    const existing = statSync(path, { throwIfNoEntry: false });
-    accessSync(existing ? path : `${dirname(path)}/`, constants.W_OK);
-    if (/[^/]$/.test(path) && !existing?.isDirectory()) return;
-  } catch {
-    // Reported below.
-  }
-  throw usage(`cannot write '${path}': name a file in a folder that exists and is writable`);
 }

@@ -42,8 +42,12 @@ export function nameOfFile(path: string): string {
   return near.startsWith('..') ? path : near;
 }
 
-/** Reads the first document of a compose file, without interpolation. @throws CliError CLI_SPEC */
-export function readYamlFile(path: string, warn: (message: string) => void): Layer {
+/** Reads the first document of a compose file or scenario, without interpolation. @throws CliError CLI_SPEC */
+export function readYamlFile(
+  path: string,
+  warn: (message: string) => void,
+  mainKey = 'services',
+): Layer {
   const name = nameOfFile(path);
   const lineCounter = new LineCounter();
   const lineAt = (offset: number) => `${name}:${lineCounter.linePos(offset).line}`;
@@ -57,7 +61,7 @@ export function readYamlFile(path: string, warn: (message: string) => void): Lay
   }).filter(
     ({ contents, errors }) => errors.length > 0 || !isScalar(contents) || contents.value !== null,
   );
-  if (document === undefined) throw specError(name, 'the file is empty: it must define services');
+  if (document === undefined) throw specError(name, `the file is empty: it must define ${mainKey}`);
   const [error] = document.errors;
   if (error !== undefined)
     throw specError(
@@ -67,7 +71,7 @@ export function readYamlFile(path: string, warn: (message: string) => void): Lay
   if (second !== undefined) warn(`${name}: only the first of several YAML documents is used`);
   const index = new KeyIndex(document, lineAt);
   const tree = valueOfDocument(document, name);
-  if (!isTree(tree)) throw specError(name, 'the file must be a mapping with services, networks, …');
+  if (!isTree(tree)) throw specError(name, `the file must be a mapping with ${mainKey}`);
   return {
     tree: withoutKeys(tree, index.reset),
     replaced: [...index.reset, ...index.overridden],

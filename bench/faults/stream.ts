@@ -1,0 +1,90 @@
+import { createSocket } from 'node:dgram';
+import { setTimeout as delay } from 'node:timers/promises';
+import { AgentClient } from '../../src/cli/agent-client.js';
+import type { Lab } from '../../src/cli/lab/lab.js';
+import { netnsPath } from '../../src/cli/lab/tools.js';
+import { boundPort, calls, openUdpInNetns } from '../../src/dataplane/io/index.js';
+
+const SOL_SOCKET = 1;
+const SO_RCVBUFFORCE = 33;
+const BURST_MAX = 50;
+const PAYLOAD_BYTES = 1000;
+/** With inner UDP, IPv4 and Ethernet, VXLAN, and outer UDP and IPv4. */
+const WIRE_BITS = 8 * (PAYLOAD_BYTES + 78);
+
+export interface StreamEnd {
+  readonly netns: string;
+  readonly address: string;
+}
+
+/** Attaches the namespace of a lab's node to an overlay. */
+export async function attachNode(lab: Lab, name: string, network: string): Promise<StreamEnd> {
+  const { socket, netns } = lab.node(name);
+  const request = { network, target: { kind: 'host' }, name, aliases: [] };
+  const { addresses } = (await new AgentClient(socket).call(
+    'POST',
+    '/shoal/v1/attachments',
+    request,
+  )) as { addresses: string[] };
+  return { netns: netnsPath(netns), address: addresses[0]?.split('/')[0] ?? '' };
+}
+
+function openEnd({ netns, address }: StreamEnd) {
+  const fd = openUdpInNetns(netns, address, 0);
+  calls().setsockopt(fd, SOL_SOCKET, SO_RCVBUFFORCE, Int32Array.of(32 << 20), 4);
+  return { port: boundPort(fd), socket: createSocket('udp4').bind({ fd }) };
+}
+
+/** Sends numbered datagrams in one direction; ends when none has arrived for `quietMs`. Both ends read the same clock. */
+export async function measureStream(
+  from: StreamEnd,
+  to: StreamEnd,
+  count: number,
+  perSecond: number,
+  quietMs = 500,
+) {
+  const [sender, receiver] = [openEnd(from), openEnd(to)];
+  const seen = new Set<number>();
+  const delaysMs: number[] = [];
+  const arrivalsMs: number[] = [];
+  let repeated = 0;
+  let late = 0;
+  let highest = -1;
+  receiver.socket.on('message', (data) => {
+    const number = data.readUInt32BE();
+    if (seen.has(number)) return void repeated++;
+    seen.add(number);
+    if (number < highest) late++;
+    highest = Math.max(highest, number);
+    arrivalsMs.push(performance.now());
+    delaysMs.push(performance.now() - data.readDoubleBE(4));
+  });
+  const startMs = performance.now();
+  for (let sent = 0; sent < count; await delay(1)) {
+    const due = Math.min(
+      count,
+      sent + BURST_MAX,
+      ((performance.now() - startMs) * perSecond) / 1000,
+    );
+    for (; sent < due; sent++) {
+      const data = Buffer.alloc(PAYLOAD_BYTES);
+      data.writeDoubleBE(performance.now(), data.writeUInt32BE(sent));
+      sender.socket.send(data, receiver.port, to.address, () => {});
+    }
+  }
+  for (let before = -1; before !== seen.size && seen.size < count; await delay(quietMs))
+    before = seen.size;
+  sender.socket.close();
+  receiver.socket.close();
+  return {
+    loss: 1 - seen.size / count,
+    duplicate: repeated / seen.size,
+    reorder: late / seen.size,
+    delaysMs: delaysMs.sort((a, b) => a - b),
+    bitsPerSecond: (1000 * WIRE_BITS * seen.size) / ((arrivalsMs.at(-1) ?? Infinity) - startMs),
+    longestGapMs: arrivalsMs.reduce(
+      (longest, atMs, i) => Math.max(longest, atMs - (arrivalsMs[i - 1] ?? atMs)),
+      0,
+    ),
+  };
+}

@@ -1,0 +1,12 @@
+description: The leader's agent crashes and returns.
+variables:
+  for: 15s
+steps:
+  - wait: 3s
+  - fault: kill @leader
+    for: "{for}"
+  - wait: 3s
+expect:
+  - requests.outage <= 5s
+  - healed within 10s
+  - writes.lost == 0

@@ -1,0 +1,146 @@
+import { parseDurationMs } from '../../base/label-reader.js';
+import { usage } from '../error.js';
+import {
+  type Change,
+  countedRequests,
+  failures,
+  latencyMs,
+  outageMs,
+  type Recording,
+  type Sample,
+  successPercent,
+  type Window,
+} from './recording.js';
+
+export const formatMs = (ms: number) =>
+  ms < 1000 ? `${Number(ms.toPrecision(3))}ms` : `${Number((ms / 1000).toFixed(2))}s`;
+/** Rounded down, so that one failure never shows as 100%. */
+export const formatPercent = (value: number) => `${Math.floor(value * 100 + 1e-6) / 100}%`;
+
+const UNITS = {
+  percent: {
+    example: '99.9%',
+    format: formatPercent,
+    parse: (text: string) =>
+      /^(100|\d?\d(\.\d+)?)%$/.test(text) ? Number.parseFloat(text) : undefined,
+  },
+  time: { example: '3s', format: formatMs, parse: parseDurationMs },
+  count: {
+    example: '0',
+    format: String,
+    parse: (text: string) => (/^\d+$/.test(text) ? Number(text) : undefined),
+  },
+};
+
+type Metric = readonly [
+  name: string,
+  unit: keyof typeof UNITS,
+  measure: (recording: Recording) => number | undefined,
+];
+
+const ofSamples = (name: 'requests' | 'writes'): Metric[] => {
+  const of =
+    (measure: (samples: readonly Sample[]) => number | undefined) => (recording: Recording) =>
+      recording[name].length === 0 ? undefined : measure(recording[name]);
+  return [
+    [`${name}.total`, 'count', (recording) => recording[name].length],
+    [`${name}.failed`, 'count', of((samples) => failures(samples).length)],
+    [`${name}.success`, 'percent', of(successPercent)],
+    [`${name}.outage`, 'time', of(outageMs)],
+    [`${name}.p50`, 'time', of((samples) => latencyMs(samples, 0.5))],
+    [`${name}.p99`, 'time', of((samples) => latencyMs(samples, 0.99))],
+  ];
+};
+
+const ofChanges = (name: Change['kind']): Metric => [
+  name,
+  'count',
+  ({ changes }) => changes.filter(({ kind }) => kind === name).length,
+];
+
+const METRICS: readonly Metric[] = [
+  [
+    'healed',
+    'time',
+    ({ steps }) => steps.flatMap(({ healedMs }) => healedMs ?? []).sort((a, b) => b - a)[0],
+  ],
+  ...ofSamples('requests'),
+  ...ofSamples('writes'),
+  ...(['writes.lost', 'tasks.replaced', 'nodes.down', 'leader.changes'] as const).map(ofChanges),
+];
+
+const OPERATORS = {
+  '>=': (a: number, b: number) => a >= b,
+  '<=': (a: number, b: number) => a <= b,
+  '==': (a: number, b: number) => a === b,
+  '>': (a: number, b: number) => a > b,
+  '<': (a: number, b: number) => a < b,
+  within: (a: number, b: number) => a <= b,
+};
+
+export interface Assertion {
+  readonly text: string;
+  readonly metric: string;
+  readonly operator: keyof typeof OPERATORS;
+  readonly limit: number;
+}
+
+/** By name; percent, milliseconds or a count. Absent if there was nothing to measure. */
+export type Measurements = Readonly<Record<string, number | undefined>>;
+
+export interface Verdict {
+  readonly assertion: string;
+  readonly measured: string;
+  readonly passed: boolean;
+}
+
+const unitOf = (metric: string) => METRICS.find(([name]) => name === metric)?.[1];
+
+/** @throws CliError */
+export function parseAssertion(text: string): Assertion {
+  const [, metric, operator, value = ''] =
+    /^([\w.]+) *(>=|<=|==|>|<| within) *(.+)$/.exec(text.trim()) ?? [];
+  if (metric === undefined)
+    throw usage(
+      `'${text}' is not an assertion: write for example 'requests.success >= 99.9%' or 'healed within 3s'`,
+    );
+  const unit = unitOf(metric);
+  if (unit === undefined)
+    throw usage(`unknown metric '${metric}': use ${METRICS.map(([name]) => name).join(', ')}`);
+  const limit = UNITS[unit].parse(value.replace(/ (?=\D)/, ''));
+  if (limit === undefined)
+    throw usage(`${metric} needs a value such as ${UNITS[unit].example}, not '${value}'`);
+  return { text, metric, operator: operator?.trim() as Assertion['operator'], limit };
+}
+
+export function measure(
+  recording: Recording,
+  { fromMs, toMs }: Window = { fromMs: 0, toMs: Infinity },
+): Measurements {
+  const isInside = ({ atMs }: { atMs: number }) => atMs >= fromMs && atMs < toMs;
+  const inside = {
+    requests: countedRequests(recording).filter(isInside),
+    writes: recording.writes.filter(isInside),
+    changes: recording.changes.filter(isInside),
+    steps: recording.steps.filter((step) => isInside({ atMs: step.fromMs })),
+  };
+  return Object.fromEntries(METRICS.map(([name, , of]) => [name, of(inside)]));
+}
+
+export function formatMeasurement(metric: string, value: number | undefined): string {
+  if (value === undefined) return 'not measured';
+  return value === Infinity ? 'never' : UNITS[unitOf(metric) ?? 'count'].format(value);
+}
+
+/** An assertion about something that was not measured fails. */
+export function judge(
+  { text, metric, operator, limit }: Assertion,
+  measurements: Measurements,
+): Verdict {
+  const value = measurements[metric];
+  return {
+    assertion: text,
+    measured: formatMeasurement(metric, value),
+    passed: value !== undefined && OPERATORS[operator](value, limit),
+  };
+}

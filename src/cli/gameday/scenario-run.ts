@@ -1,0 +1,321 @@
+import { spawn } from 'node:child_process';
+import { setTimeout as delay } from 'node:timers/promises';
+import { AgentError } from '../../base/error.js';
+import {
+  type FaultNode,
+  interruptsAgent,
+  type ListedFault,
+  parseFault,
+  planFault,
+  selectNodes,
+} from '../../fault/index.js';
+import type { AgentClient } from '../agent-client.js';
+import { CliError } from '../error.js';
+import { addFaults } from '../fault.js';
+import { exitOf } from '../foreground.js';
+import {
+  type Assertion,
+  formatMs,
+  judge,
+  type Measurements,
+  measure,
+  type Verdict,
+} from './assertions.js';
+import type { Change, Recording, Sample, StepRecord, Window } from './recording.js';
+import { type RequestTarget, requestTargets, sendAtRate, sendRequest } from './requests.js';
+import { at, faultsLengthMs, NODE_VARIABLE, type Scenario, type Step } from './scenario.js';
+import type { GamedayService } from './service.js';
+import { SwarmWatch } from './watch.js';
+
+const HEAL_MS_MAX = 120_000;
+const HEAL_POLL_MS = 200;
+const OBSERVE_INTERVAL_MS = 500;
+const WRITE_INTERVAL_MS = 1_000;
+const COMMAND_MS_MAX = 600_000;
+const REQUESTS_MAX = 2_000_000;
+/** A fault with more flaps is drawn as one band. */
+const FLAP_BANDS_MAX = 50;
+
+export interface RunContext {
+  readonly client: AgentClient;
+  readonly service: GamedayService;
+  readonly nodes: readonly FaultNode[];
+  /** Aborted with a `CliError`. */
+  readonly stop: AbortController;
+  /** Faults that may still be in effect; the caller ends them. */
+  readonly faultIds: Set<string>;
+  progress(text: string): void;
+}
+
+export interface Outcome {
+  readonly scenario: Scenario;
+  readonly url: string;
+  readonly recording: Recording;
+  readonly measurements: Measurements;
+  readonly verdicts: readonly Verdict[];
+  /** Why the scenario did not run to its end. */
+  readonly stoppedBy: string | undefined;
+}
+
+const failure = (message: string) =>
+  new CliError({ code: 'CLI_TOOL_FAILED', tool: 'gameday' }, message);
+
+/** The steps, with those that have `each` repeated. @throws CliError if the swarm lacks a node that they name. */
+export function expandSteps({ name, steps, load }: Scenario, nodes: readonly FaultNode[]): Step[] {
+  at(`${name}: load.via`, () => selectNodes(load.via, nodes));
+  return steps.flatMap((step, i) =>
+    at(`${name}: step ${i + 1}`, () => {
+      // Ids, because a host name may mean something to the shell.
+      const forNode = ({ id }: FaultNode): Step => ({
+        ...step,
+        faults: step.faults.map((one) => ({
+          ...one,
+          fault: one.fault.replaceAll(NODE_VARIABLE, id),
+        })),
+        run: step.run?.replaceAll(NODE_VARIABLE, id),
+      });
+      const repeated =
+        step.each === undefined ? [step] : selectNodes(step.each, nodes).map(forNode);
+      for (const fault of repeated.flatMap(({ faults }) => faults))
+        planFault(parseFault(fault), nodes, { id: '', by: '' });
+      return repeated;
+    }),
+  );
+}
+
+/** One run of a scenario: its steps, under a load of requests and writes. */
+export class ScenarioRun {
+  readonly #scenario: Scenario;
+  readonly #context: RunContext;
+  readonly #signal: AbortSignal;
+  readonly #url: string;
+  readonly #targets: readonly RequestTarget[];
+  readonly #watch: SwarmWatch;
+  readonly #hasTasks: boolean;
+  readonly #recording: Recording = { requests: [], writes: [], steps: [], changes: [] };
+  readonly #write = joined(() => this.#writeOnce());
+  readonly #observe = joined(() => this.#watch.observe().catch(messageOf));
+  #startMs = 0;
+
+  /** @param serviceId The service whose tasks are watched. */
+  constructor(scenario: Scenario, serviceId: string | undefined, context: RunContext) {
+    const { client, nodes, service } = context;
+    this.#scenario = scenario;
+    this.#context = context;
+    this.#signal = context.stop.signal;
+    this.#url = scenario.load.url ?? `http://${NODE_VARIABLE}:${service.port}/`;
+    this.#targets = requestTargets(this.#url, selectNodes(scenario.load.via, nodes));
+    this.#hasTasks = serviceId !== undefined;
+    this.#watch = new SwarmWatch(client.socketPath, nodes, serviceId, (...change) =>
+      this.#note(...change),
+    );
+  }
+
+  async run(): Promise<Outcome> {
+    const scenario = this.#scenario;
+    const recording = this.#recording;
+    let steps: Step[] = [];
+    let stopLoad = async () => {};
+    let stoppedBy: string | undefined;
+    try {
+      steps = expandSteps(scenario, this.#context.nodes);
+      await this.#untilHealthy('no fault was started, because the swarm is not healthy').finally(
+        () => {
+          recording.writes.length = 0;
+          recording.changes.length = 0;
+        },
+      );
+      this.#startMs = performance.now();
+      stopLoad = this.#startLoad();
+      for (const step of steps) await this.#runStep(step);
+    } catch (error) {
+      stoppedBy = messageOf(this.#signal.reason ?? error);
+    } finally {
+      await stopLoad();
+    }
+    const measured = (window?: Window) => ({
+      ...measure(recording, window),
+      ...(!this.#hasTasks && { 'tasks.replaced': undefined }),
+    });
+    const ofStep = (record: StepRecord, assertion: Assertion) =>
+      judge({ ...assertion, text: `${record.text}: ${assertion.text}` }, measured(record));
+    const measurements = measured();
+    const verdicts = [
+      ...recording.steps.flatMap(
+        (record, i) => steps[i]?.expect.map((assertion) => ofStep(record, assertion)) ?? [],
+      ),
+      ...(stoppedBy === undefined
+        ? scenario.expect.map((assertion) => judge(assertion, measurements))
+        : []),
+    ];
+    return { scenario, url: this.#url, recording, measurements, verdicts, stoppedBy };
+  }
+
+  async #runStep({ faults, run, waitMs }: Step): Promise<void> {
+    const { client, faultIds, progress } = this.#context;
+    this.#signal.throwIfAborted();
+    const fromMs = this.#now();
+    const added = faults.length > 0 ? await addFaults(client, faults) : [];
+    for (const { id } of added) faultIds.add(id);
+    const startMs = this.#now();
+    const actions = [
+      ...added.map((fault) => `${fault.text} for ${formatMs(fault.forMs)}`),
+      ...(run === undefined ? [] : [`run ${run.trim()}`]),
+    ];
+    const text = actions.join('; ') || `wait ${formatMs(waitMs)}`;
+    const bands = added.flatMap((fault) => bandsOf(fault, startMs));
+    const down = added.flatMap(({ effect, subjects }) =>
+      interruptsAgent(effect.kind) ? subjects : [],
+    );
+    const sleepUntil = (atMs: number) =>
+      delay(Math.max(0, atMs - this.#now()), undefined, { signal: this.#signal });
+    let healedMs: number | undefined;
+    progress(text);
+    try {
+      if (run !== undefined) {
+        await runCommand(run, client.socketPath, this.#signal);
+        bands.push({ fromMs: startMs, toMs: this.#now(), label: 'run' });
+      }
+      if (actions.length > 0) {
+        await sleepUntil(startMs + faultsLengthMs(faults));
+        const endMs = this.#now();
+        healedMs = Infinity;
+        await this.#untilHealthy(`not healed within ${formatMs(HEAL_MS_MAX)}`);
+        healedMs = this.#now() - endMs;
+        faultIds.clear();
+        progress(`healed after ${formatMs(healedMs)}`);
+      }
+      await sleepUntil(startMs + waitMs);
+    } finally {
+      this.#recording.steps.push({
+        text,
+        fromMs,
+        toMs: this.#now(),
+        bands,
+        down,
+        ...(healedMs !== undefined && { healedMs }),
+      });
+    }
+  }
+
+  async #untilHealthy(otherwise: string): Promise<void> {
+    const startMs = performance.now();
+    for (let reportAtMs = 5_000; ; await delay(HEAL_POLL_MS, undefined, { signal: this.#signal })) {
+      const problem =
+        (await this.#watch.askNodes([...this.#context.faultIds])) ??
+        (await this.#observe()) ??
+        (await this.#probeTargets()) ??
+        (await this.#write());
+      if (problem === undefined) return;
+      const waitedMs = performance.now() - startMs;
+      if (waitedMs > HEAL_MS_MAX) throw failure(`${otherwise}: ${problem}`);
+      if (waitedMs < reportAtMs) continue;
+      reportAtMs = 2 * waitedMs;
+      this.#context.progress(`waiting: ${problem}`);
+    }
+  }
+
+  async #probeTargets(): Promise<string | undefined> {
+    const probes = this.#targets.map(async ({ url }) => {
+      const error = await sendRequest(url, this.#scenario.load.timeoutMs);
+      return error && `${url} fails (${error})`;
+    });
+    return (await Promise.all(probes)).find(Boolean);
+  }
+
+  /** @returns Stops it. */
+  #startLoad(): () => Promise<void> {
+    const { rate, timeoutMs } = this.#scenario.load;
+    const stops = [
+      sendAtRate(rate, (index) => {
+        if (index > REQUESTS_MAX)
+          this.#context.stop.abort(failure(`more than ${REQUESTS_MAX} requests: lower load.rate`));
+        const { node, url } = this.#targets[index % this.#targets.length] as RequestTarget;
+        return this.#sample(this.#recording.requests, node, () => sendRequest(url, timeoutMs));
+      }),
+      sendAtRate(1000 / WRITE_INTERVAL_MS, this.#write),
+      sendAtRate(1000 / OBSERVE_INTERVAL_MS, this.#observe),
+    ];
+    return async () => void (await Promise.all(stops.map((stop) => stop())));
+  }
+
+  #writeOnce(): Promise<string | undefined> {
+    return this.#sample(this.#recording.writes, '', () =>
+      this.#context.service.write().then((lost) => {
+        for (let i = 0; i < lost; i++)
+          this.#note('writes.lost', 'an acknowledged write is missing');
+        return undefined;
+      }, messageOf),
+    );
+  }
+
+  async #sample(
+    samples: Sample[],
+    node: string,
+    attempt: () => Promise<string | undefined>,
+  ): Promise<string | undefined> {
+    const atMs = this.#now();
+    const error = await attempt();
+    samples.push({ atMs, tookMs: this.#now() - atMs, node, error });
+    return error;
+  }
+
+  #note(kind: Change['kind'], text: string): void {
+    this.#recording.changes.push({ atMs: this.#now(), kind, text });
+  }
+
+  #now(): number {
+    return performance.now() - this.#startMs;
+  }
+}
+
+/** Rethrows a bug. */
+function messageOf(error: unknown): string {
+  if (error instanceof AgentError) return error.message;
+  throw error;
+}
+
+/** A call during another one shares its result. */
+function joined<Result>(work: () => Promise<Result>): () => Promise<Result> {
+  let running: Promise<Result> | undefined;
+  return () => {
+    running ??= work().finally(() => {
+      running = undefined;
+    });
+    return running;
+  };
+}
+
+function bandsOf({ text, afterMs, forMs, flapMs = forMs }: ListedFault, startMs: number) {
+  const onMs = forMs / flapMs > 2 * FLAP_BANDS_MAX ? forMs : flapMs;
+  return Array.from({ length: Math.ceil(forMs / onMs / 2) }, (_, i) => ({
+    fromMs: startMs + afterMs + 2 * i * onMs,
+    toMs: startMs + afterMs + Math.min((2 * i + 1) * onMs, forMs),
+    label: i === 0 ? text : '',
+  }));
+}
+
+/** Kills the command's process group when descriptor 3 closes: also if this process is killed. */
+const SUPERVISED = '(read _ <&3; kill -9 0) >/dev/null 2>&1 & exec /bin/sh -ec "$0" 3<&-';
+
+/** Its output goes to stderr. `docker` and `shoal` in it use this run's agent. */
+async function runCommand(command: string, socketPath: string, signal: AbortSignal): Promise<void> {
+  signal.throwIfAborted();
+  const { DOCKER_CONTEXT: _, ...env } = process.env;
+  const child = spawn('/bin/sh', ['-c', SUPERVISED, command], {
+    detached: true,
+    stdio: ['ignore', 2, 2, 'pipe'],
+    env: { ...env, DOCKER_HOST: `unix://${socketPath}`, SHOAL_SOCKET: socketPath },
+  });
+  const end = () => child.stdio[3]?.destroy();
+  const timer = setTimeout(end, COMMAND_MS_MAX);
+  signal.addEventListener('abort', end);
+  try {
+    const code = await exitOf(child);
+    if (code !== 0) throw failure(`'${command.trim()}' ended with exit code ${code}`);
+  } finally {
+    clearTimeout(timer);
+    signal.removeEventListener('abort', end);
+    end();
+  }
+}
