@@ -171,7 +171,7 @@ export class KernelFlows implements FlowOffload {
     if (this.#eventTimer !== undefined) return;
     this.#poll.stop();
     this.#eventTimer = setInterval(() => {
-      if (this.deliverEvents() || this.#parts.ledger.isWaiting) return;
+      if (this.deliverEvents() || (this.#setup.is_current && this.#parts.ledger.isWaiting)) return;
       clearInterval(this.#eventTimer);
       this.#eventTimer = undefined;
       this.#poll.start({ readable: true }, this.#onEvents);
