@@ -9,6 +9,8 @@ export interface SiteLabels {
   readonly onReturn: 'keep-replacement' | 'keep-original' | undefined;
   /** Where nodes keep a secret. */
   readonly secretStorage: 'disk' | 'memory' | undefined;
+  /** Of the cluster: CIDR blocks that automatic subnets avoid. A rule of the store, so the syntax is fixed. */
+  readonly reservedSubnets: readonly string[];
   /** One sentence for each invalid label. */
   readonly problems: readonly string[];
 }
@@ -35,6 +37,12 @@ export function readSiteLabels(labels: Labels): SiteLabels {
     ),
     onReturn: oneOf('shoal.on-return', 'keep-replacement', 'keep-original'),
     secretStorage: oneOf('shoal.secret-storage', 'memory', 'disk'),
+    reservedSubnets: reader.read(
+      'shoal.reserved-subnets',
+      [],
+      parseSubnets,
+      'IPv4 subnets such as 10.0.0.0/24,10.8.0.0/16',
+    ),
     problems: reader.problems,
   };
 }
@@ -43,4 +51,11 @@ function parseReplaceAfter(text: string): number | undefined {
   if (text === 'never') return Number.POSITIVE_INFINITY;
   const durationMs = parseDurationMs(text);
   return durationMs !== undefined && durationMs <= REPLACE_AFTER_MS_MAX ? durationMs : undefined;
+}
+
+function parseSubnets(text: string): readonly string[] | undefined {
+  const subnets = text.split(',').map((one) => one.trim());
+  const isValid = (one: string) =>
+    /^((25[0-5]|2[0-4]\d|1\d\d|[1-9]?\d)(\.(?=\d)|(?=\/))){4}\/(3[0-2]|[12]?\d)$/.test(one);
+  return subnets.every(isValid) ? subnets : undefined;
 }

@@ -30,6 +30,11 @@ export type NodeRole = 'worker' | 'manager';
 export type NodeAvailability = 'active' | 'pause' | 'drain';
 export type NodeState = 'unknown' | 'down' | 'ready' | 'disconnected';
 
+/** `stateMessage` of a node that is down and will not return. */
+export const NODE_LEFT_MESSAGE = 'the node left the swarm';
+/** Routes that a node reports. */
+export const ROUTES_MAX = 64;
+
 /** Desired state of a node, set by the operator. */
 export interface NodeSpec {
   readonly name: string;
@@ -55,6 +60,8 @@ export interface NodeDescription {
   readonly engineVersion: string;
   /** Highest supported feature level; read it with `levelOf`. */
   readonly featureLevel?: number;
+  /** IPv4 destinations of the host's routes, in CIDR notation; absent from older nodes. */
+  readonly routes?: readonly string[];
   readonly engineLabels: Labels;
   /** Network drivers and other plugins, shown by `docker node inspect`. */
   readonly plugins: readonly { readonly type: string; readonly name: string }[];

@@ -228,8 +228,14 @@ async function createNetwork(name: string, flags: NetworkFlags): Promise<void> {
     Labels: mappingOf(flags.label),
     Options: mappingOf(flags.opt),
     IPAM: { Driver: 'default', Config: config },
-  })) as { readonly Id: string };
+  })) as { readonly Id: string; readonly Warning?: string };
+  if (made.Warning) console.error(`WARNING: ${made.Warning}`);
   console.log(made.Id);
+}
+
+async function moveIngress(flags: NetworkFlags): Promise<void> {
+  const moved = await clientOf(flags).call('POST', '/shoal/v1/ingress/move');
+  console.log(`Ingress network moved to ${(moved as { subnets: string[] }).subnets.join(', ')}.`);
 }
 
 async function listNetworks(flags: NetworkFlags): Promise<void> {
@@ -293,4 +299,11 @@ function addNetworkObjectCommands(network: Command): void {
     .description('Remove networks')
     .option(...SOCKET_FLAG)
     .action(removeNetworks);
+  network
+    .command('move-ingress')
+    .description(
+      "Move the ingress network off the nodes' LANs; restarts all tasks with ingress ports at once",
+    )
+    .option(...SOCKET_FLAG)
+    .action(moveIngress);
 }

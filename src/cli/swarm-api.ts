@@ -152,7 +152,11 @@ export class SwarmApi {
   }
 
   async createNetwork(body: unknown): Promise<string> {
-    const made = (await this.#client.call('POST', '/networks/create', body)) as { Id: string };
+    const made = (await this.#client.call('POST', '/networks/create', body)) as {
+      Id: string;
+      Warning?: string;
+    };
+    if (made.Warning) console.error(`WARNING: ${made.Warning}`);
     return made.Id;
   }
 

@@ -96,7 +96,9 @@ async function join(address: string, flags: SwarmFlags): Promise<void> {
   });
   const info = (await client.call('GET', '/info')) as {
     readonly Swarm: { readonly ControlAvailable: boolean };
+    readonly Warnings?: readonly string[] | null;
   };
+  for (const warning of info.Warnings ?? []) console.error(warning);
   console.log(
     `This node joined a swarm as a ${info.Swarm.ControlAvailable ? 'manager' : 'worker'}.`,
   );

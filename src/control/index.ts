@@ -51,6 +51,7 @@ export {
 } from './io/recovery.js';
 export { KeyStore, RaftStorageError } from './raft/index.js';
 export type { Change as StoreChange } from './store/index.js';
+export { blocksOfNode, subnetConflict } from './store/index.js';
 export type {
   ControlAddress,
   KeyedAttachment,

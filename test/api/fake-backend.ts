@@ -412,6 +412,14 @@ export class FakeBackend implements Backend, SwarmManager {
     return this.attachmentObjects;
   }
 
+  subnetConflicts(): string[] {
+    return [];
+  }
+
+  moveIngress(): Promise<NetworkObject> {
+    return Promise.reject(new SwarmError({ code: 'SWARM_INVALID' }, 'no overlap'));
+  }
+
   async createNetwork(spec: NetworkSpec): Promise<NetworkObject> {
     this.#ask('createNetwork', spec);
     if (this.networkObjects.some((network) => network.spec.name === spec.name)) {

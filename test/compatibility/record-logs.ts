@@ -48,6 +48,11 @@ function fitted(state: ReadonlyState, command: Command): Command {
     const description = { ...command.node.description, featureLevel: level };
     return { ...command, node: { ...command.node, description } };
   }
+  const node = command.kind === 'node_observe' && level > 2 && state.row('node', command.nodeId);
+  if (node) {
+    const description = { ...node.description, routes: [`10.0.${(command.atMs % 3) * 4}.0/22`] };
+    return { ...command, observation: { ...command.observation, description } };
+  }
   if ('specVersion' in command) return { ...command, specVersion: specVersion(command.id) };
   if (!('version' in command)) return command;
   const key = 'id' in command ? command.id : 'nodeId' in command ? command.nodeId : ONLY_ROW;

@@ -17,6 +17,7 @@ import { type DriverInfo, dataPathDriverName } from '../network/driver-info.js';
 import { portItems } from '../network/ingress.js';
 import type { ActiveSwarm } from '../swarm/active-swarm.js';
 import { explainRecovery } from '../swarm/recovery-report.js';
+import { warningsOf } from '../swarm/status.js';
 import type { SwarmNode } from '../swarm/swarm-node.js';
 import { taskLogs } from '../tasks/task-logs.js';
 import { assignedAttachments } from './local-tasks.js';
@@ -86,6 +87,7 @@ export function createBackend(
       ingressDriver: options.ingressDriver,
       warnings: options.warnings,
     }),
+    problems: () => (node.active === undefined ? [] : warningsOf(node.active)),
     swarm: (): LocalSwarm => node.describe(),
     init: (request) => node.init(request),
     join: (request) => node.join(request),

@@ -43,6 +43,8 @@ export interface IngressView {
 export class NodeIngress {
   /** Of all nodes; changes take effect with `applyTasks`. */
   readonly tasks = new IngressTasks();
+  /** Whether the host may have an address on the ingress network; call `checkAttachment` after a change. */
+  mayAttach: (network: Assignments['networks'][number]) => boolean = () => true;
   readonly #log: Log;
   readonly #attachments: Attachments;
   readonly #ingress: Ingress;
@@ -107,6 +109,10 @@ export class NodeIngress {
     if (subnets?.join() !== this.#subnets?.join()) this.#arePortsStale = true;
     this.#subnets = subnets;
     this.#view = view;
+    void this.#reconcile();
+  }
+
+  checkAttachment(): void {
     void this.#reconcile();
   }
 
@@ -252,7 +258,8 @@ export class NodeIngress {
     const assignments = this.#view?.assignments;
     const row = assignments?.attachments.find(
       ({ key, networkId }) =>
-        key === INGRESS_KEY && assignments.networks.some(({ id }) => id === networkId),
+        key === INGRESS_KEY &&
+        assignments.networks.some((one) => one.id === networkId && this.mayAttach(one)),
     );
     const existing = this.#attachments.list().filter((a) => a.assigned?.purpose === 'ingress');
     return {

@@ -33,6 +33,7 @@ import { NodeChecks } from '../tasks/task-checks.js';
 import { RECORD_HEAD_START_MS, TaskInterfaces } from '../tasks/task-interfaces.js';
 import { GossipSync } from './gossip-sync.js';
 import { InheritedView } from './inherited-view.js';
+import { LocalRoutes } from './local-routes.js';
 import { areInternal, attachableNetwork, findNetwork, type Underlay } from './networks.js';
 import { NodePaths } from './node-paths.js';
 import { OwnRecords } from './own-records.js';
@@ -78,6 +79,7 @@ export class ActiveSwarm {
   /** External connectivity of tasks and containers. */
   readonly egress = new EgressBridge();
   readonly acknowledgements: NodeAcknowledgements;
+  readonly routes: LocalRoutes;
   readonly checks: NodeChecks;
   readonly paths: NodePaths;
   readonly #options: ActiveSwarmOptions;
@@ -178,6 +180,17 @@ export class ActiveSwarm {
       proxy,
       this.dataplane.kernel?.flows,
     );
+    this.routes = new LocalRoutes({
+      hostname: config.hostname,
+      state,
+      log,
+      assignments: () => this.#assignments,
+      onChange: () => {
+        session.refreshRegistration();
+        this.ingress.checkAttachment();
+      },
+    });
+    this.ingress.mayAttach = (network) => this.routes.mayAttachHost(network);
     this.checks = new NodeChecks({
       seed: randomInt(2 ** 32),
       checkOf: (serviceId) => {
@@ -368,6 +381,7 @@ export class ActiveSwarm {
     if (forget) await this.#tasks?.leave(LEAVE_TASKS_MS);
     else await this.#tasks?.close();
     this.checks.close();
+    this.routes.close();
     this.#subscriptions.close();
     this.acknowledgements.close();
     this.paths.close();

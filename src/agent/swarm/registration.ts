@@ -19,7 +19,7 @@ interface NodeRuntimes {
 /** The description that this node sends to the managers. */
 export function registrationOf(
   config: AgentConfig,
-  facts: StaticFacts,
+  facts: StaticFacts & { readonly routes: readonly string[] },
   runtimes: NodeRuntimes,
   addresses: NodeAddresses,
   availability: NodeAvailability,
@@ -35,6 +35,7 @@ export function registrationOf(
       ...(genericResources.length > 0 && { genericResources }),
       engineVersion: FULL_VERSION,
       featureLevel: SUPPORTED_LEVEL,
+      routes: facts.routes,
       engineLabels: Object.assign(
         {},
         ...runtimes.descriptions.map(({ labels }) => labels),

@@ -41,6 +41,15 @@ export function describeSwarm(swarm: ActiveSwarm, nodeAddress: string): LocalSwa
   };
 }
 
+/** Problems that need an operator, each with its remedy; also printed by `docker info`. */
+export function warningsOf({ session, manager, routes, tasks }: ActiveSwarm): string[] {
+  return [
+    session.clock.problem ?? [],
+    manager?.subnetConflicts() ?? routes.conflicts(),
+    tasks?.waiting() ?? [],
+  ].flat();
+}
+
 /** `shoal status`: everything needed to inspect a node's data path, and to compare it between nodes. */
 export function describeDataPath(swarm: ActiveSwarm): Record<string, unknown> {
   const { identity, session, manager, assignments, dataplane, underlay, gossip, ingress } = swarm;
@@ -53,6 +62,8 @@ export function describeDataPath(swarm: ActiveSwarm): Record<string, unknown> {
     manager: manager !== undefined,
     managerReachable: session.connected,
     ...(session.problem && { managerProblem: session.problem }),
+    warnings: warningsOf(swarm),
+    ...(manager && { serviceProblems: manager.serviceProblems() }),
     version: FULL_VERSION,
     featureLevel: {
       current: levelOf(assignments.cluster),

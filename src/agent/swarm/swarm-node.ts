@@ -38,6 +38,7 @@ import type { Runtimes } from '../tasks/runtimes.js';
 import { ActiveSwarm } from './active-swarm.js';
 import { CloneGuard } from './clone-guard.js';
 import { LocalManager } from './local-manager.js';
+import { underlayRoutes } from './local-routes.js';
 import { ManagerRole } from './manager-role.js';
 import { registrationOf } from './registration.js';
 import { describeDataPath, describeSwarm, NO_SWARM } from './status.js';
@@ -393,6 +394,7 @@ export class SwarmNode {
     const grouped = {
       ...facts,
       labels: { ...facts.labels, ...Object.fromEntries(groups), ...this.active?.paths.labels },
+      routes: underlayRoutes(this.#options.state),
     };
     return registrationOf(config, grouped, runtimes, addresses, availability);
   }

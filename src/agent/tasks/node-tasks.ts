@@ -1,5 +1,5 @@
 import { join } from 'node:path';
-import type { TaskObject } from '../../base/service-model.js';
+import { type TaskObject, taskName } from '../../base/service-model.js';
 import type { TaskId } from '../../base/swarm-model.js';
 import type { NodeFacts } from '../../base/templates.js';
 import type { Assignments, ManagerSession } from '../../control/index.js';
@@ -69,6 +69,15 @@ export class NodeTasks {
 
   stats(): ReturnType<TaskWorker['stats']> {
     return this.#worker.stats();
+  }
+
+  /** One sentence for each task that cannot start until a manager sends its secrets. */
+  waiting(): string[] {
+    return this.#assignments.tasks.flatMap((task) => {
+      const { message } = this.#worker.status(task.id) ?? {};
+      const lacks = missingBlobOf(task, this.#assignments);
+      return lacks !== undefined && message === lacks ? `task ${taskName(task)} is ${lacks}` : [];
+    });
   }
 
   /** Tasks keep running. */

@@ -31,6 +31,8 @@ export interface Backend {
   /** The manager on this node; `undefined` on workers, outside a swarm, and while it is locked. */
   readonly manager: SwarmManager | undefined;
   facts(): HostFacts;
+  /** Current problems of this node and its swarm. */
+  problems?(): readonly string[];
   swarm(): LocalSwarm;
   /**
    * Called before the swarm's objects are read. On a manager, waits a bounded time until the local

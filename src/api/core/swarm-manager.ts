@@ -37,6 +37,10 @@ export interface SwarmManager {
   removeNode(id: string, force: boolean): Promise<void>;
 
   createNetwork(spec: NetworkSpec): Promise<NetworkObject>;
+  /** One sentence for each network that overlaps a route of a node. */
+  subnetConflicts(networks: readonly NetworkObject[]): readonly string[];
+  /** Gives the ingress network a subnet without such an overlap. */
+  moveIngress(): Promise<NetworkObject>;
   removeNetwork(id: string): Promise<void>;
 
   secrets(): readonly SecretObject[];

@@ -4,7 +4,7 @@ import { splitWords } from '../compose/words.js';
 import { printServices, printTasks } from '../docker-tables.js';
 import { CliError, usage } from '../error.js';
 import { clientOf, collect, SOCKET_FLAG } from '../flags.js';
-import { printJson } from '../output.js';
+import { formatValue, printJson } from '../output.js';
 import { REGISTRY_AUTH_FLAG, registryAuthOf } from '../registry-auth.js';
 import { withBlobIds } from '../stack/blobs.js';
 import { type WaitOptions, waitConverged } from '../stack/wait.js';
@@ -97,7 +97,13 @@ async function scale(pairs: readonly string[], flags: CommonFlags): Promise<void
 }
 
 async function list(flags: CommonFlags): Promise<void> {
-  printServices(await new SwarmApi(clientOf(flags)).allServices(), flags);
+  const client = clientOf(flags);
+  printServices(await new SwarmApi(client).allServices(), flags);
+  if (flags.json || flags.quiet) return;
+  // The socket may be that of a Docker Engine.
+  const status = await client.call('GET', '/shoal/v1/status').catch(() => ({}));
+  const { serviceProblems = {} } = status as { serviceProblems?: object };
+  if (Object.keys(serviceProblems).length > 0) console.error(formatValue(serviceProblems));
 }
 
 async function ps(names: readonly string[], flags: CommonFlags): Promise<void> {

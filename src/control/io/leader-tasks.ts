@@ -1,6 +1,6 @@
 import { randomBytes } from 'node:crypto';
 import { SUPPORTED_LEVEL } from '../../base/feature-level.js';
-import { isTerminal, type TaskObject } from '../../base/service-model.js';
+import { compareTaskStates, isTerminal, type TaskObject } from '../../base/service-model.js';
 import type { NetworkId, NodeId } from '../../base/swarm-model.js';
 import { finishRotation, newJoinToken, publicTrust, rotationProgress } from '../identity/index.js';
 import { type Member, RaftError } from '../raft/index.js';
@@ -10,6 +10,7 @@ import {
   levelRefusal,
   nodesWithoutIngress,
   type ReadonlyState,
+  shouldMoveIngress,
 } from '../store/index.js';
 import { formatMemberContext, parseMemberContext } from '../wire/member-context.js';
 import { newId } from './ids.js';
@@ -42,6 +43,8 @@ export class LeaderTasks {
   #closed = false;
   /** Next check of the ingress network. */
   #ingressAtMs = 0;
+  /** Version of the state at the last check of the ingress subnet. */
+  #subnetVersion = 0;
   /** Term, snapshot and managers at the last state check. */
   #checkedAt = '';
 
@@ -90,6 +93,7 @@ export class LeaderTasks {
       () => this.#settleRoles(),
       () => this.#rotateGossipKeys(),
       () => this.#finishRotation(),
+      () => this.#moveUnusedIngress(),
       () => this.#settleIngress(),
       () => this.#orphanTasks(),
       () => this.#raiseLevel(),
@@ -180,6 +184,17 @@ export class LeaderTasks {
     this.#ingressAtMs = 0;
   }
 
+  async #moveUnusedIngress(): Promise<void> {
+    const { state } = this.#group.replica;
+    if (state.version === this.#subnetVersion) return;
+    this.#subnetVersion = state.version;
+    if (!shouldMoveIngress(state)) return;
+    if (
+      await this.#proposeIfAllowed({ kind: 'ingress_move', id: newId<NetworkId>(), ifUnused: true })
+    )
+      this.#group.log.info({}, 'ingress network moved: subnet overlapped a route');
+  }
+
   /** Marks tasks of nodes that have been down for a day as orphaned. */
   async #orphanTasks(): Promise<void> {
     const { replica, log } = this.#group;
@@ -259,8 +274,12 @@ export class LeaderTasks {
   }
 }
 
+/** Without tasks that are kept for the node's return: they need their addresses. */
 function lostTasks(state: ReadonlyState, node: NodeId): readonly TaskObject[] {
   return [...state.tasksOnNode(node)]
     .flatMap((id) => state.row('task', id) ?? [])
-    .filter(({ status }) => !isTerminal(status.state));
+    .filter(
+      ({ status, desiredState }) =>
+        !isTerminal(status.state) && compareTaskStates(desiredState, 'shutdown') >= 0,
+    );
 }

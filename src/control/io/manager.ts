@@ -66,6 +66,10 @@ import {
   type HistoryEntry,
   levelObstacles,
   ONLY_ROW,
+  serviceProblem,
+  subnetConflict,
+  underlayBlocks,
+  withNodeProblem,
 } from '../store/index.js';
 import { parseMemberContext } from '../wire/member-context.js';
 import { newId } from './ids.js';
@@ -263,16 +267,35 @@ export class Manager {
   }
 
   tasks(): TaskObject[] {
-    return [...this.#state.rows('task')];
+    return [...this.#state.rows('task')].map((task) =>
+      withNodeProblem(this.#state, task, this.#group.nowMs()),
+    );
   }
 
   task(id: string): TaskObject | undefined {
-    return this.#state.row('task', id);
+    const task = this.#state.row('task', id);
+    return task && withNodeProblem(this.#state, task, this.#group.nowMs());
   }
 
   tasksOfService(id: string): TaskObject[] {
     const ids = this.#state.tasksOfService(id as ServiceId);
-    return [...ids].flatMap((taskId) => this.#state.row('task', taskId) ?? []);
+    return [...ids].flatMap((taskId) => this.task(taskId) ?? []);
+  }
+
+  /** One sentence for each service whose tasks do not all run, by its name. */
+  serviceProblems(): Record<string, string> {
+    return Object.fromEntries(
+      this.services().flatMap((service) => {
+        const problem = serviceProblem(this.#state, service, this.#group.nowMs());
+        return problem === undefined ? [] : [[service.spec.name, problem]];
+      }),
+    );
+  }
+
+  /** One sentence for each of these networks that overlaps a route of any node. */
+  subnetConflicts(networks: readonly NetworkObject[] = this.networks()): string[] {
+    const blocks = underlayBlocks(this.#state);
+    return networks.flatMap((network) => subnetConflict(network, blocks) ?? []);
   }
 
   /** True if replacing the task by the service's current spec would change nothing that matters to it. */
@@ -374,6 +397,16 @@ export class Manager {
     return findNetwork(this.#state, id);
   }
 
+  /** @throws SwarmError as `moveIngress` of the store. */
+  async moveIngress(): Promise<NetworkObject> {
+    const id = await this.#propose({
+      kind: 'ingress_move',
+      id: newId<NetworkId>(),
+      ifUnused: false,
+    });
+    return findNetwork(this.#state, id);
+  }
+
   /** @param ref Id, name, or unique prefix of an id. @throws SwarmError `SWARM_NOT_FOUND`, `SWARM_IN_USE`. */
   async removeNetwork(ref: string): Promise<void> {
     await this.#propose({ kind: 'network_remove', ref });
@@ -415,7 +448,7 @@ export class Manager {
       spec,
       ...(encoded !== undefined && { registryAuth: encoded }),
     });
-    return { id, warnings: [] };
+    return this.#answerFor(id);
   }
 
   /** @throws SwarmError as `createService`, and `SWARM_NOT_FOUND`, `SWARM_OUT_OF_SEQUENCE`. */
@@ -432,7 +465,7 @@ export class Manager {
       ...(!rollback && { spec }),
       ...(encoded !== undefined && { registryAuth: encoded }),
     });
-    return { id, warnings: [] };
+    return this.#answerFor(id);
   }
 
   /** Resolves before the service's tasks have stopped. @throws SwarmError `SWARM_NOT_FOUND`. */
@@ -495,6 +528,14 @@ export class Manager {
 
   async #propose(body: CommandBody): Promise<string> {
     return (await this.#group.propose(body)).id;
+  }
+
+  #answerFor(id: string): ServiceAnswer {
+    const ids = new Set(this.service(id)?.endpoint.virtualIps.map(({ networkId }) => networkId));
+    return {
+      id,
+      warnings: this.subnetConflicts([...ids].flatMap((one) => this.network(one) ?? [])),
+    };
   }
 
   #refuse(socket: TLSSocket): void {

@@ -1,6 +1,6 @@
 import { unreachable } from '../../base/assert.js';
 import type { ServiceObject, TaskObject } from '../../base/service-model.js';
-import type { NodeId, NodeObject, ServiceId, TaskId } from '../../base/swarm-model.js';
+import type { Labels, NodeId, NodeObject, ServiceId, TaskId } from '../../base/swarm-model.js';
 import {
   type OrchestrateCommand,
   STRATEGY_LABEL,
@@ -21,7 +21,11 @@ export class StoreView implements View {
   }
 
   get strategy(): string | undefined {
-    return this.#state.row('cluster', ONLY_ROW)?.spec.labels[STRATEGY_LABEL];
+    return this.clusterLabels[STRATEGY_LABEL];
+  }
+
+  get clusterLabels(): Labels {
+    return this.#state.row('cluster', ONLY_ROW)?.spec.labels ?? {};
   }
 
   node(id: NodeId): NodeObject | undefined {

@@ -12,6 +12,7 @@ import type {
   NodeRole,
   NodeState,
 } from '../../base/swarm-model.js';
+import { ROUTES_MAX } from '../../base/swarm-model.js';
 import { withFallback } from './newer.js';
 
 /** Largest text field accepted from a peer. */
@@ -92,6 +93,7 @@ export const registrationSchema: z.ZodType<NodeRegistration> = z.object({
     genericResources: z.array(genericResourceSchema).max(LIST_ENTRIES_MAX).exactOptional(),
     engineVersion: textSchema,
     featureLevel: z.int().min(1).exactOptional(),
+    routes: z.array(z.string().max(64)).max(ROUTES_MAX).exactOptional(),
     engineLabels: labelsSchema,
     plugins: z.array(z.object({ type: textSchema, name: textSchema })).max(LIST_ENTRIES_MAX),
   }),

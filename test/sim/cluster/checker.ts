@@ -21,6 +21,10 @@ export class Checker {
   readonly #running = new Map<string, Map<TaskId, { task: TaskObject; node: SimNode }>>();
   /** Replacement tasks of slots that an update has stopped. */
   readonly #replaced = new Map<ServiceId, Map<string, TaskId>>();
+  /** Running tasks whose node had been down when another task of their slot was created. */
+  readonly #standby = new Set<TaskId>();
+  /** When nodes were last down in the store. */
+  readonly #downMs = new Map<NodeId, number>();
   readonly services = new Set<ServiceId>();
   replacements = 0;
   restarts = 0;
@@ -34,13 +38,27 @@ export class Checker {
     const slots = new Map<string, TaskObject>();
     for (const change of changes) {
       if (change.table === 'service') this.#onService(change.before, change.after);
+      if (change.table === 'node' && change.before?.state === 'down')
+        this.#downMs.set(change.before.id, this.#world.time.nowMs);
       if (change.table !== 'task') continue;
       const { before, after } = change;
+      if (!before && after) this.#onCreated(after);
       if (before && after) checkProgress(before, after);
       if (after !== undefined) slots.set(slotOf(after), after);
     }
     this.#countUpdates(commands);
     for (const task of slots.values()) this.#checkSlot(task);
+  }
+
+  #onCreated(task: TaskObject): void {
+    const { store, time } = this.#world;
+    for (const other of store.tasksOfService(task.serviceId)) {
+      const { id, nodeId, status } = other;
+      if (!nodeId || slotOf(other) !== slotOf(task) || status.state !== 'running') continue;
+      // The node may have returned while the command was committed.
+      const wasDown = time.nowMs - (this.#downMs.get(nodeId) ?? -Infinity) < 1_000;
+      if (wasDown || store.node(nodeId)?.state === 'down') this.#standby.add(id);
+    }
   }
 
   #onService(before: ServiceObject | undefined, after: ServiceObject | undefined): void {
@@ -56,13 +74,14 @@ export class Checker {
       throw new Violation(`service ${id} purged before its tasks`);
   }
 
-  /** A slot has one task desired to run; two during a start-first update. */
+  /** A slot has one task desired to run; two during a start-first update. Standby tasks do not count. */
   #checkSlot(task: TaskObject): void {
     const { store } = this.#world;
     const service = store.service(task.serviceId);
     const wanted = [...store.tasksOfService(task.serviceId)].filter(
       (other) =>
         slotOf(other) === slotOf(task) &&
+        !this.#standby.has(other.id) &&
         (other.desiredState === 'running' || other.desiredState === 'complete') &&
         !isTerminal(other.status.state),
     );

@@ -87,7 +87,11 @@ export class Nemesis {
     const attempts = prng.chance(0.2) ? { maxAttempts: 1 + prng.nextBelow(3) } : {};
     return {
       name,
-      labels: prng.chance(0.2) ? { 'shoal.strategy': prng.chance(0.5) ? 'binpack' : 'random' } : {},
+      labels: {
+        ...(prng.chance(0.2) && { 'shoal.strategy': this.#pick(['binpack', 'random']) }),
+        ...(prng.chance(0.3) && { 'shoal.replace-after': this.#pick(['5s', 'never']) }),
+        ...(prng.chance(0.3) && { 'shoal.on-return': 'keep-original' }),
+      },
       mode,
       task: {
         container: {

@@ -12,6 +12,8 @@ import { ClusterWorld } from './world.js';
  *                                  constraint=node.labels.zone==x, condition=none, host-port=80, max-per-node=1
  *   at 5 COMMAND                   schedules a command:
  *     lose a, return a             the node crashes, and recovers
+ *     cut a, leave a               the node is cut off until `return`; it leaves the swarm
+ *     cluster shoal.replace-after=1m        sets labels; also an option of `service`
  *     drain a, pause a, activate a
  *     update web image=bad:2       scale web 5     rollback web     remove web
  *     leader                       elects another leader
@@ -84,7 +86,7 @@ class Scenario {
     const port = Number(options.get('host-port') ?? 0);
     const spec: ServiceSpec = {
       name,
-      labels: {},
+      labels: labelsOf(args),
       mode: args.includes('global')
         ? { kind: 'global' }
         : { kind: 'replicated', replicas: Number(options.get('replicas') ?? 1) },
@@ -113,11 +115,18 @@ class Scenario {
     const node = world.nodes.get(target as NodeId);
     const availability = { drain: 'drain', pause: 'pause', activate: 'active' } as const;
     if (verb === 'leader') world.changeLeader();
-    else if (verb === 'lose') {
+    else if (verb === 'cluster') world.commit(() => [world.store.withLabels(labelsOf([target]))]);
+    else if (verb === 'leave')
+      world.commit(() => [{ kind: 'node_leave', nodeId: target as NodeId }]);
+    else if (verb === 'cut' && node !== undefined) {
+      node.isPartitioned = true;
+      world.detect(node.id);
+    } else if (verb === 'lose') {
       node?.crash();
       world.detect(target as NodeId);
     } else if (verb === 'return' && node !== undefined) {
       node.isUp = true;
+      node.isPartitioned = false;
       world.detect(node.id);
     } else if (verb === 'remove')
       world.commit(() => [{ kind: 'service_remove', id: idOf(target) }]);
@@ -186,9 +195,11 @@ class Scenario {
 }
 
 const positionOf = ({ slot, nodeId }: TaskObject) =>
-  slot > 0 ? `${slot}@${nodeId}` : `@${nodeId}`;
+  slot > 0 ? `${slot}@${nodeId ?? '?'}` : `@${nodeId}`;
 const idOf = (name: string) => `${name}x`.padEnd(25, '0') as ServiceId;
 const seconds = (text: string | undefined) => Number(text) * 1_000;
+const labelsOf = (words: readonly string[]) =>
+  Object.fromEntries(words.filter((word) => word.startsWith('shoal.')).map(pairOf));
 const isPair = (word: string) => /^[a-z-]+=/.test(word);
 
 function pairOf(word: string): readonly [string, string] {

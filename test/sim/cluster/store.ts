@@ -3,6 +3,7 @@ import { StoreView, viewChanges } from '../../../src/control/io/orchestrate-stor
 import type { ViewChange } from '../../../src/control/orchestrate/core/view.js';
 import type { CommandBody } from '../../../src/control/store/core/command.js';
 import { apply } from '../../../src/control/store/core/decide.js';
+import { clusterOf } from '../../../src/control/store/core/decision.js';
 import { State } from '../../../src/control/store/core/state.js';
 import { clusterCreate } from '../../control/support.js';
 
@@ -19,6 +20,11 @@ export class ClusterStore extends StoreView {
 
   get version(): number {
     return this.#state.version;
+  }
+
+  withLabels(labels: Record<string, string>): CommandBody {
+    const { version, spec } = clusterOf(this.#state);
+    return { kind: 'cluster_update', version, spec: { ...spec, labels }, joinTokens: {} };
   }
 
   /** Applies all commands, or returns why they were refused. */

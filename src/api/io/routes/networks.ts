@@ -79,10 +79,19 @@ export function networkRoutes(backend: Backend): Route[] {
       path: '/networks/create',
       handle: async (call) => {
         const spec = readNetworkSpec(await call.body());
-        const { id } = await requireManager(backend).createNetwork(spec);
-        return json({ Id: id, Warning: '' }, 201);
+        const manager = requireManager(backend);
+        const network = await manager.createNetwork(spec);
+        return json({ Id: network.id, Warning: manager.subnetConflicts([network]).join() }, 201);
       },
       refusalContext: () => ({ creatingNetwork: true }),
+    },
+    {
+      method: 'POST',
+      path: '/shoal/v1/ingress/move',
+      handle: async () => {
+        const { id, subnets } = await requireManager(backend).moveIngress();
+        return json({ id, subnets: subnets.map(({ subnet }) => subnet) });
+      },
     },
     ...readingSwarm([
       {

@@ -27,7 +27,12 @@ export function systemRoutes(backend: Backend, events: EventStreams): Route[] {
     {
       method: 'GET',
       path: '/info',
-      handle: (call) => json(infoJson(backend.facts(), backend.swarm(), call.nowMs, events.count)),
+      handle: (call) => {
+        const facts = backend.facts();
+        const current = (backend.problems?.() ?? []).map((text) => `WARNING: ${text}`);
+        const warnings = [...facts.warnings, ...current];
+        return json(infoJson({ ...facts, warnings }, backend.swarm(), call.nowMs, events.count));
+      },
     },
     { method: 'GET', path: '/events', handle: (call) => events.reply(call) },
   ];

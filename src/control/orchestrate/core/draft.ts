@@ -17,6 +17,10 @@ export interface DraftScope {
   readonly newTaskId: () => TaskId;
   /** When this leader first saw a task with a delayed start. */
   readonly firstSeenMs: (task: TaskObject) => number;
+  /** Since when nodes have been down. */
+  readonly downAtMs: ReadonlyMap<NodeId, number>;
+  /** When nodes that were down under this leader returned. */
+  readonly returnedAtMs: ReadonlyMap<NodeId, number>;
   /** Tasks rejected by the constraint enforcer. */
   readonly noncompliant: ReadonlySet<TaskId>;
   /**
@@ -67,6 +71,10 @@ export class Draft {
   readonly service: ServiceObject;
   readonly scope: DraftScope;
   readonly tasks: Map<TaskId, TaskObject>;
+  /** Tasks of nodes that are down, which are neither replaced nor updated now. */
+  readonly kept = new Set<TaskId>();
+  /** By slot; see `setStandby`. */
+  readonly standby = new Map<number | NodeId, TaskObject>();
   readonly #loads: AssumedLoads;
   readonly #groups: OrchestrateCommand[][] = [];
   readonly #creations = new Map<TaskId, Creation>();
@@ -129,6 +137,14 @@ export class Draft {
     if (compareTaskStates(task.desiredState, desiredState) >= 0) return;
     this.push({ kind: 'task_desired', id: task.id, desiredState });
     this.#set(task, { ...task, desiredState });
+  }
+
+  /** The task continues until its replacement takes over, but counts as stopped for the rest of this pass. */
+  setStandby(task: TaskObject): void {
+    const stopped = { ...task, desiredState: 'shutdown' as const };
+    this.kept.delete(task.id);
+    this.standby.set(task.slot, stopped);
+    this.#set(task, stopped);
   }
 
   /** Takes one task from the pass's budget; if it is exhausted, another pass follows at once. */

@@ -8,6 +8,7 @@ import {
   type TaskObject,
 } from '../../../base/service-model.js';
 import type { NodeId, NodeObject, ServiceId, TaskId } from '../../../base/swarm-model.js';
+import { awaitsSite, settleCutOff } from './cut-off.js';
 import { AssumedLoads, Draft, type DraftScope } from './draft.js';
 import { noncompliantTasks } from './enforcer.js';
 import { isActive, NodeLoads } from './node-load.js';
@@ -21,7 +22,7 @@ import {
   reconcileReplicatedJob,
 } from './services.js';
 import { slotsAwaitingStop, stopBlockingTasks } from './start-first.js';
-import { isFinished, keyOf } from './task-state.js';
+import { isDown, isFinished, keyOf } from './task-state.js';
 import type { CommandGroup, View, ViewChange } from './view.js';
 
 /** Changes within this time are reconciled in one pass. */
@@ -82,6 +83,10 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
   readonly #pending = new Set<TaskId>();
   readonly #wakes = new Map<ServiceId, number>();
   readonly #firstSeenMs = new Map<TaskId, number>();
+  readonly #downAtMs = new Map<NodeId, number>();
+  readonly #returnedAtMs = new Map<NodeId, number>();
+  /** Services that had standby tasks in their last pass. */
+  readonly #withStandby = new Set<ServiceId>();
   /** Services with refused commands, and the reason. */
   readonly #refused = new Map<ServiceId, { readonly untilMs: number; readonly reason: string }>();
   readonly #stats = { passes: 0, commands: 0, refused: 0 };
@@ -94,7 +99,11 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
   constructor(config: OrchestratorConfig, view: View, nowMs: number) {
     this.#config = config;
     this.#view = view;
-    for (const node of view.nodes()) this.#loads.setNode(node.id, node);
+    for (const node of view.nodes()) {
+      this.#loads.setNode(node.id, node);
+      // The last change of a node that is down is usually that of its state.
+      if (node.state === 'down') this.#downAtMs.set(node.id, Math.min(node.updatedAtMs, nowMs));
+    }
     for (const task of view.tasks()) {
       this.#loads.change(undefined, task, nowMs);
       this.#trackTask(task, nowMs);
@@ -165,6 +174,7 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
     const id = (after ?? before)?.id;
     if (id === undefined) return;
     this.#loads.setNode(id, after);
+    this.#trackNode(id, after, nowMs);
     if (before !== undefined && after !== undefined && isEquivalent(before, after)) return;
     this.#dirtyNodes.add(id);
     this.#shouldSchedule = true;
@@ -173,6 +183,12 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
       if (spec.mode.kind === 'global' || spec.mode.kind === 'global-job')
         this.#markDirty(service, nowMs);
     this.#schedulePass(nowMs);
+  }
+
+  #trackNode(id: NodeId, node: NodeObject | undefined, nowMs: number): void {
+    if (node?.state === 'down') this.#downAtMs.set(id, this.#downAtMs.get(id) ?? nowMs);
+    else if (this.#downAtMs.delete(id)) this.#returnedAtMs.set(id, nowMs);
+    if (isDown(node)) this.#returnedAtMs.delete(id);
   }
 
   #onTask(before: TaskObject | undefined, after: TaskObject | undefined, nowMs: number): void {
@@ -206,7 +222,7 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
     if (before === undefined || after === undefined) return true;
     if (before.desiredState !== after.desiredState || before.nodeId !== after.nodeId) return true;
     if (before.status.state === after.status.state) return false;
-    if (isTerminal(after.status.state)) return true;
+    if (isTerminal(after.status.state) || this.#withStandby.has(after.serviceId)) return true;
     if (after.status.state !== 'running') return false;
     // A running task lets a rolling update continue, and a paused one finish the slots it has
     // started.
@@ -253,28 +269,39 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
         nowMs,
         newTaskId: this.#config.newTaskId,
         firstSeenMs: (task) => this.#firstSeenMs.get(task.id) ?? nowMs,
+        downAtMs: this.#downAtMs,
+        returnedAtMs: this.#returnedAtMs,
         noncompliant: this.#findNoncompliant(),
         budget: { left: TASKS_PER_PASS_MAX },
       },
       this.#loads,
     );
-    const dirty = [...this.#dirty];
-    this.#dirty.clear();
-    for (const id of dirty) {
-      this.#wakes.delete(id);
-      if ((this.#refused.get(id)?.untilMs ?? 0) <= nowMs) this.#refused.delete(id);
-      const draft = pass.draft(id);
-      if (draft !== undefined) reconcile(draft);
-    }
+    this.#reconcileDirty(pass, nowMs);
     this.#scheduleTasks(pass, nowMs);
     this.#groups.push(...pass.groups());
     for (const { service, wakeAtMs } of pass.drafts())
-      if (wakeAtMs !== undefined) this.#wakes.set(service.id, wakeAtMs);
+      if (wakeAtMs !== undefined)
+        this.#wakes.set(service.id, Math.min(wakeAtMs, this.#wakes.get(service.id) ?? wakeAtMs));
     for (const [id, { untilMs }] of this.#refused)
       this.#wakes.set(id, Math.min(untilMs, this.#wakes.get(id) ?? untilMs));
     this.#loads.prune((id) => this.#view.node(id) !== undefined);
     for (const group of this.#groups) this.#stats.commands += group.length;
     this.#isBusy = this.#groups.length > 0;
+  }
+
+  #reconcileDirty(pass: Pass, nowMs: number): void {
+    // The scheduler must know which pending tasks are replacements of standby tasks.
+    const dirty = new Set([...this.#dirty, ...(this.#shouldSchedule ? this.#withStandby : [])]);
+    this.#dirty.clear();
+    for (const id of dirty) {
+      this.#wakes.delete(id);
+      this.#withStandby.delete(id);
+      if ((this.#refused.get(id)?.untilMs ?? 0) <= nowMs) this.#refused.delete(id);
+      const draft = pass.draft(id);
+      if (draft === undefined) continue;
+      reconcile(draft);
+      if (draft.standby.size > 0) this.#withStandby.add(id);
+    }
   }
 
   #findNoncompliant(): ReadonlySet<TaskId> {
@@ -372,6 +399,7 @@ function reconcile(draft: Draft): void {
   }
   if (service.pendingDelete === true) removeService(draft);
   else {
+    settleCutOff(draft);
     reap(draft, reconcileMode(draft, service));
     startReady(draft);
   }
@@ -406,7 +434,7 @@ function scheduleTasks(draft: Draft, scope: SchedulerScope, refusal: string | un
   const awaiting = slotsAwaitingStop(draft);
   const unplaced: TaskObject[] = [];
   for (const task of [...draft.tasks.values()]) {
-    if (!isPending(task) || awaiting.has(keyOf(task))) continue;
+    if (!isPending(task) || awaiting.has(keyOf(task)) || awaitsSite(draft, task)) continue;
     let scheduler = schedulers.get(task.specVersion);
     if (scheduler === undefined) {
       scheduler = new GroupScheduler(task, scope);
@@ -455,6 +483,7 @@ function hasChoice({ spec: { mode } }: ServiceObject): boolean {
 function isEquivalent(a: NodeObject, b: NodeObject): boolean {
   return (
     a.state === b.state &&
+    a.stateMessage === b.stateMessage &&
     a.spec === b.spec &&
     a.address === b.address &&
     a.observedRole === b.observedRole &&

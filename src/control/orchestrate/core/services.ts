@@ -32,9 +32,10 @@ export function reconcileReplicated(draft: Draft, replicas: number): ReadonlySet
   }
   for (const rows of vacant.values())
     if (!used.has(rows[0]?.slot ?? 0)) for (const task of rows) draft.desire(task, 'remove');
-  for (const { live } of order.slice(replicas))
-    for (const task of live) draft.desire(task, 'remove');
-  return update(draft, order.slice(0, replicas));
+  for (const { key, live } of order.slice(replicas))
+    for (const task of live.concat(draft.standby.get(key) ?? [])) draft.desire(task, 'remove');
+  const isReachable = ({ live }: Slot) => !live.some(({ id }) => draft.kept.has(id));
+  return update(draft, order.slice(0, replicas).filter(isReachable));
 }
 
 /** Runs one task on each node that satisfies the constraints. */
@@ -45,7 +46,7 @@ export function reconcileGlobal(draft: Draft): ReadonlySet<TaskId> {
       const node = draft.nodeOf(task);
       // A removed node needs no task history.
       if (node === undefined) draft.desire(task, 'remove');
-      else if (!isWanted(task)) continue;
+      else if (!isWanted(task) || draft.kept.has(task.id)) continue;
       else if (isInvalid(node) || !isAllowed(draft, node)) draft.desire(task, 'shutdown');
       else if (!isTerminal(task.status.state)) continue;
       else if (node.spec.availability === 'pause') draft.desire(task, 'shutdown');
@@ -102,6 +103,7 @@ export function reconcileGlobalJob(draft: Draft): void {
     for (const task of rows) {
       if (!isOfIteration(draft, task) || !isWanted(task) || task.status.state === 'complete')
         continue;
+      if (draft.kept.has(task.id)) continue;
       const node = draft.nodeOf(task);
       if (isInvalid(node) || draft.isNoncompliant(task)) draft.desire(task, 'shutdown');
       else if (isTerminal(task.status.state)) restart(draft, task, rows);
@@ -133,7 +135,7 @@ function isOfIteration({ service }: Draft, task: TaskObject): boolean {
 function needsRestart(draft: Draft, task: TaskObject): boolean {
   if (draft.isJob && task.status.state === 'complete') return false;
   if (isTerminal(task.status.state) || draft.isNoncompliant(task)) return true;
-  return task.nodeId !== undefined && isInvalid(draft.nodeOf(task));
+  return task.nodeId !== undefined && isInvalid(draft.nodeOf(task)) && !draft.kept.has(task.id);
 }
 
 /** @param rows Previous tasks of the slot, which may still be stopping. */

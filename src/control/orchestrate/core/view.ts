@@ -8,6 +8,7 @@ import type {
 } from '../../../base/service-model.js';
 import type {
   GenericResource,
+  Labels,
   NetworkId,
   NodeId,
   NodeObject,
@@ -21,6 +22,7 @@ export interface View {
   readonly taskHistoryRetentionLimit: number;
   /** Default strategy (`spread`, `binpack` or `random`); `undefined`: `spread`. */
   readonly strategy: string | undefined;
+  readonly clusterLabels: Labels;
   node(id: NodeId): NodeObject | undefined;
   nodes(): Iterable<NodeObject>;
   /** Includes services marked for removal. */

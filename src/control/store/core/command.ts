@@ -135,6 +135,8 @@ export type CommandBody =
   | { readonly kind: 'network_remove'; readonly ref: string }
   /** Creates the initial ingress network; no effect on it if one exists. */
   | { readonly kind: 'ingress_create'; readonly id: NetworkId }
+  /** Replaces the ingress network by one that overlaps no route. `ifUnused`: only if `shouldMoveIngress`. */
+  | { readonly kind: 'ingress_move'; readonly id: NetworkId; readonly ifUnused: boolean }
   /** Attaches the nodes that are not on the ingress network yet. */
   | { readonly kind: 'ingress_attach' }
   | {

@@ -12,12 +12,14 @@ import {
   newMeta,
   secretsOf,
 } from './decision.js';
+import { clusterLevel } from './level.js';
 import { ATTACHMENTS_PER_NODE_MAX } from './limits.js';
 import { checkNetworkSpec, INGRESS_VNI, lowestFreeVni } from './network-spec.js';
 import { exhausted, invalid, notFound, precondition, refuse } from './refuse.js';
+import { underlayBlocks } from './routes.js';
 import { networksOf } from './service-spec.js';
 import { type Change, ONLY_ROW, type ReadonlyState } from './state.js';
-import { allocateSubnets } from './subnets.js';
+import { allocateSubnets, type SubnetPools } from './subnets.js';
 import { isReservedKey, taskIdOfKey } from './task-attachments.js';
 
 export const NETWORKS_MAX = 4_096;
@@ -38,22 +40,29 @@ export function createNetwork(
     );
   const ingress = spec.ingress ? others.find((other) => other.spec.ingress) : undefined;
   if (ingress !== undefined) throw invalid(`ingress network (${ingress.id}) is already present`);
-  const cluster = clusterOf(state);
   const network: NetworkObject = {
     id: command.id,
     ...newMeta(state, command.atMs),
     spec,
     vni: chooseVni(others, spec.ingress, wantedVni),
-    subnets: allocateSubnets(spec, {
-      defaultAddressPool: cluster.defaultAddressPool,
-      subnetSize: cluster.subnetSize,
-      ulaPrefix: secretsOf(state).ulaPrefix,
-      taken: others.flatMap((other) => other.subnets.map((subnet) => cidrOf(subnet.subnet))),
-    }),
+    subnets: allocateSubnets(spec, poolsOf(state)),
     ...(mtuBytes === undefined ? {} : { mtuBytes }),
     ...(isEncrypted && { isSealed: isEncrypted }),
   };
   return { id: network.id, changes: [change(state, 'network', network.id, network)] };
+}
+
+export function poolsOf(state: ReadonlyState): Required<SubnetPools> {
+  const { defaultAddressPool, subnetSize } = clusterOf(state);
+  return {
+    defaultAddressPool,
+    subnetSize,
+    ulaPrefix: secretsOf(state).ulaPrefix,
+    taken: [...state.rows('network')].flatMap(({ subnets }) =>
+      subnets.map(({ subnet }) => cidrOf(subnet)),
+    ),
+    avoided: clusterLevel(state) >= 3 ? underlayBlocks(state).map(({ cidr }) => cidr) : [],
+  };
 }
 
 function chooseVni(
@@ -74,6 +83,11 @@ export function removeNetwork(
 ): Decision {
   const network = findNetwork(state, command.ref);
   checkUnused(state, network);
+  return deleteNetwork(state, network);
+}
+
+/** Deletes a network with its attachments. */
+export function deleteNetwork(state: ReadonlyState, network: NetworkObject): Decision {
   const holders = [...new Set(state.addressesOn(network.id).values())].sort();
   const changes: Change[] = holders.flatMap((id) =>
     state.row('attachment', id) === undefined ? [] : [change(state, 'attachment', id, undefined)],

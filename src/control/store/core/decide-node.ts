@@ -1,5 +1,11 @@
 import { isTerminal } from '../../../base/service-model.js';
-import type { NodeDescription, NodeId, NodeObject, NodeSpec } from '../../../base/swarm-model.js';
+import {
+  NODE_LEFT_MESSAGE,
+  type NodeDescription,
+  type NodeId,
+  type NodeObject,
+  type NodeSpec,
+} from '../../../base/swarm-model.js';
 import type { NodeObservation } from './command.js';
 import {
   type CommandOf,
@@ -136,7 +142,7 @@ export function resetNodeStates(
  */
 export function leaveSwarm(state: ReadonlyState, command: CommandOf<'node_leave'>): Decision {
   const node = nodeOf(state, command.nodeId);
-  const observation = { state: 'down', stateMessage: 'the node left the swarm' } as const;
+  const observation = { state: 'down', stateMessage: NODE_LEFT_MESSAGE } as const;
   return {
     id: node.id,
     changes: [

@@ -35,6 +35,7 @@ import {
 } from './decide-task.js';
 import type { CommandOf, Decision } from './decision.js';
 import { raiseLevel } from './level.js';
+import { moveIngress } from './move-ingress.js';
 import { invalid } from './refuse.js';
 import type { ReadonlyState, State } from './state.js';
 
@@ -63,6 +64,7 @@ const DECIDE_BY_KIND: { readonly [Kind in CommandBody['kind']]: Decide<Kind> } =
   network_create: createNetwork,
   network_remove: removeNetwork,
   ingress_create: createIngress,
+  ingress_move: moveIngress,
   ingress_attach: attachNodesToIngress,
   attachment_create: createAttachment,
   attachment_remove: removeAttachment,

@@ -13,6 +13,7 @@ export function clusterLevel(state: ReadonlyState): number {
 
 /** Lowest level at which all managers understand a command. Every new kind, field and value belongs here. */
 function requiredLevel(command: CommandBody): number {
+  if (command.kind === 'ingress_move') return 3;
   return command.kind === 'state_check' ? 2 : 1;
 }
 

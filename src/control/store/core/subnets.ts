@@ -33,6 +33,8 @@ export interface SubnetPools {
   readonly ulaPrefix: string;
   /** Subnets of all existing networks. */
   readonly taken: readonly Cidr[];
+  /** Automatic IPv4 subnets overlap these only if the pools have no other room. */
+  readonly avoided?: readonly Cidr[];
 }
 
 /**
@@ -173,12 +175,18 @@ function firstAddress(cidr: Cidr, reserved: ReadonlySet<string>): string {
   throw invalid(`subnet ${formatCidr(cidr)} has no address left for its gateway`);
 }
 
-function defaultBlock(pools: SubnetPools, taken: readonly Cidr[]): Cidr {
+export function freeBlock(pools: SubnetPools, taken: readonly Cidr[]): Cidr | undefined {
   for (const text of pools.defaultAddressPool) {
     const pool = parseCidr(text);
     const block = pool && firstFreeBlock(pool, pools.subnetSize, taken);
     if (block !== undefined) return block;
   }
+  return undefined;
+}
+
+function defaultBlock(pools: SubnetPools, taken: readonly Cidr[]): Cidr {
+  const block = freeBlock(pools, [...taken, ...(pools.avoided ?? [])]) ?? freeBlock(pools, taken);
+  if (block !== undefined) return block;
   throw exhausted(
     'subnet',
     'could not find an available, non-overlapping IPv4 address pool among the defaults to assign to the network',

@@ -11,7 +11,9 @@ import { compareTaskStates, isTerminal } from '../../../../src/base/service-mode
 import type { NetworkId } from '../../../../src/base/swarm-model.js';
 import type { Command, CommandBody } from '../../../../src/control/store/core/command.js';
 import { apply } from '../../../../src/control/store/core/decide.js';
+import { clusterOf } from '../../../../src/control/store/core/decision.js';
 import { derivedId } from '../../../../src/control/store/core/derived-id.js';
+import { serviceProblem } from '../../../../src/control/store/core/problems.js';
 import { ONLY_ROW, State } from '../../../../src/control/store/core/state.js';
 import {
   attachmentId,
@@ -531,3 +533,78 @@ function check(state: State, before: ReadonlyMap<string, TaskObject>): void {
       throw new Error(`${id} moved to another node`);
   }
 }
+
+function setRoutes(bench: Bench, ...routes: string[]): void {
+  const description = { ...node(nodeId(2)).description, routes };
+  bench.do({ kind: 'node_observe', nodeId: nodeId(2), observation: { description } });
+}
+
+const subnetOf = (bench: Bench, id: string) => bench.state.row('network', id)?.subnets[0]?.subnet;
+
+t.test('automatic subnets avoid routes, node addresses and reserved subnets', async (t) => {
+  const bench = begun();
+  setRoutes(bench, '10.0.0.0/16', 'nonsense');
+  t.equal(subnetOf(bench, bench.network(2)), '10.0.2.0/24', 'not below level 3');
+  bench.do({ kind: 'cluster_level', level: 3 });
+  bench.do({ kind: 'node_observe', nodeId: nodeId(1), observation: { address: '10.1.0.9' } });
+  const { version, spec } = clusterOf(bench.state);
+  const labels = { 'shoal.reserved-subnets': '10.1.1.0/24, 10.1.2.128/25' };
+  bench.do({ kind: 'cluster_update', version, spec: { ...spec, labels }, joinTokens: {} });
+  t.equal(subnetOf(bench, bench.network(3)), '10.1.3.0/24');
+  setRoutes(bench, '10.0.0.0/9', '10.128.0.0/9');
+  t.equal(subnetOf(bench, bench.network(4)), '10.0.3.0/24', 'unless they cover the pool');
+});
+
+t.test('the ingress network moves by itself only while it is unused', async (t) => {
+  const bench = begun();
+  const move = (id: string, ifUnused: boolean) =>
+    subnetOf(bench, bench.do({ kind: 'ingress_move', id: networkId(id), ifUnused }));
+  bench.do({ kind: 'cluster_level', level: 3 });
+  t.equal(move('j', true), undefined);
+  t.throws(() => move('j', false), /overlaps no route/);
+  setRoutes(bench, '10.0.0.0/9', '10.128.0.0/9');
+  t.equal(move('j', true), undefined);
+  t.throws(() => move('j', false), { code: 'SWARM_EXHAUSTED' });
+  setRoutes(bench, '10.0.0.0/24');
+  t.equal(move('j', true), '10.0.2.0/24');
+  t.equal(bench.state.size('attachment'), 0);
+
+  bench.do(create(1, 'web', { ...on(1), endpoint: { mode: 'vip', ports: [port(80)] } }));
+  bench.do(create(2, 'db', on(1)));
+  for (const n of [1, 2]) run(bench, n, n);
+  setRoutes(bench, '10.0.0.0/22');
+  t.equal(move('k', true), undefined);
+  t.equal(move('k', false), '10.0.4.0/24');
+  t.strictSame(service(bench, 1).endpoint.virtualIps, [
+    { networkId: networkId('k'), address: '10.0.4.2/24' },
+    { networkId: networkId(1), address: '10.0.1.2/24' },
+  ]);
+  t.strictSame(
+    [1, 2].map((n) => task(bench, n).desiredState),
+    ['remove', 'running'],
+  );
+});
+
+t.test('says why the tasks of a service do not run', async (t) => {
+  const bench = begun();
+  const problem = (nowMs = 60_000) => serviceProblem(bench.state, service(bench, 1), nowMs);
+  const report = (n: number, state: TaskState, more: Partial<TaskStatus> = {}) => {
+    bench.do({
+      kind: 'task_status',
+      reports: [{ taskId: taskId(n), status: { ...status(state), ...more } }],
+    });
+    return problem();
+  };
+  bench.do(create(1, 'web', { mode: { kind: 'global' } }));
+  t.match(problem(), /no active node/);
+  run(bench, 1, 1);
+  t.equal(problem(2), 'a task is assigned');
+  t.match(problem(), /node host has not accepted the task: .*2377/);
+  t.equal(report(1, 'preparing', { error: 'no engine' }), 'no engine');
+  t.match(report(1, 'starting', { health: 'starting' }), /health check/);
+  t.equal(report(1, 'failed', { error: 'exit 1' }), 'the last task failed: exit 1');
+  run(bench, 2, 1);
+  t.equal(report(2, 'running'), undefined);
+  bench.do({ kind: 'node_observe', nodeId: nodeId(1), observation: { state: 'down' } });
+  t.match(problem(), /node host is down/);
+});

@@ -199,6 +199,9 @@ export const bodies: Readonly<Record<CommandBody['kind'], fc.Arbitrary<CommandBo
   })),
   network_remove: few.map((n) => ({ kind: 'network_remove', ref: `net${n}` })),
   ingress_create: few.map((n) => ({ kind: 'ingress_create', id: networkId(`i${n}`) })),
+  ingress_move: fc
+    .tuple(fc.nat(99), fc.boolean())
+    .map(([n, ifUnused]) => ({ kind: 'ingress_move', id: networkId(`m${n}`), ifUnused })),
   ingress_attach: fc.constant({ kind: 'ingress_attach' }),
   attachment_create: fc.tuple(fc.nat(12), few, few).map(([n, on, to]) => ({
     kind: 'attachment_create',

@@ -1,0 +1,78 @@
+import type { NetworkObject } from '../../base/swarm-model.js';
+import { type Assignments, blocksOfNode, subnetConflict } from '../../control/index.js';
+import { EGRESS_BRIDGE } from '../../dataplane/io/index.js';
+import { INGRESS_IFNAME } from '../host/interfaces.js';
+import type { Log } from '../host/log.js';
+import { hostRoutes } from '../host/routes.js';
+import type { StateFile } from '../host/state-file.js';
+
+const POLL_MS = 10_000;
+
+/** Routes of this host, without those to its overlays. */
+export function underlayRoutes({ attachments }: StateFile): string[] {
+  const own = attachments.flatMap(({ target, ifname }) => (target.kind === 'host' ? ifname : []));
+  return hostRoutes(new Set([INGRESS_IFNAME, EGRESS_BRIDGE, ...own]));
+}
+
+interface LocalRoutesOptions {
+  readonly hostname: string;
+  readonly state: StateFile;
+  readonly log: Log;
+  assignments(): Assignments;
+  onChange(): void;
+}
+
+/** Follows the routes of this host, and finds overlays that overlap them. */
+export class LocalRoutes {
+  readonly #options: LocalRoutesOptions;
+  readonly #timer: NodeJS.Timeout;
+  #routes: readonly string[];
+  #checked: Assignments['networks'] | undefined;
+  #conflicts: readonly string[] = [];
+
+  constructor(options: LocalRoutesOptions) {
+    this.#options = options;
+    this.#routes = underlayRoutes(options.state);
+    this.#timer = setInterval(() => this.#poll(), POLL_MS).unref();
+  }
+
+  /** One sentence for each network; new ones are logged. */
+  conflicts(): readonly string[] {
+    const { hostname, log, assignments } = this.#options;
+    const { networks } = assignments();
+    if (networks === this.#checked) return this.#conflicts;
+    const blocks = blocksOfNode({ hostname, address: '', routes: this.#routes });
+    const conflicts = networks.flatMap((network) => subnetConflict(network, blocks) ?? []);
+    for (const problem of conflicts)
+      if (!this.#conflicts.includes(problem)) log.warn({ problem }, 'subnet overlaps a route');
+    this.#checked = networks;
+    this.#conflicts = conflicts;
+    return conflicts;
+  }
+
+  /** False if an address of this network on the host would cut it off from its LAN or from a manager. */
+  mayAttachHost(network: NetworkObject): boolean {
+    if (network.subnets.some(({ subnet }) => this.#routes.includes(subnet))) return false;
+    const own = this.#options.state.swarm?.advertise.address;
+    const managers = this.#options
+      .assignments()
+      .cluster.managers.flatMap(({ address }) =>
+        address === own ? [] : blocksOfNode({ hostname: '', address }),
+      );
+    return subnetConflict(network, managers) === undefined;
+  }
+
+  close(): void {
+    clearInterval(this.#timer);
+  }
+
+  #poll(): void {
+    const routes = underlayRoutes(this.#options.state);
+    if (routes.join() !== this.#routes.join()) {
+      this.#routes = routes;
+      this.#checked = undefined;
+      this.#options.onChange();
+    }
+    this.conflicts();
+  }
+}

@@ -1,0 +1,112 @@
+import { compareTaskStates, isTerminal, type TaskObject } from '../../../base/service-model.js';
+import { readSiteLabels } from '../../../base/site-labels.js';
+import { NODE_LEFT_MESSAGE, type NodeObject } from '../../../base/swarm-model.js';
+import type { Draft } from './draft.js';
+import { isAllowed, Outdated } from './outdated.js';
+import { shouldRestart } from './restart.js';
+import { isDown, isFinished, isInvalid, isWanted, keyOf, slotRows } from './task-state.js';
+
+// A node that is down may only be cut off, and still serve its site. A desired state cannot be taken back, so its
+// tasks are told to stop only when their replacements start.
+
+/** Time for a returning node to report tasks that have ended. */
+const REPORT_MS = 5_000;
+/** Time for the other nodes of a site to return after the first one. */
+const SITE_RETURN_MS = 30_000;
+
+/** Fills `draft.kept` and `draft.standby`, and decides between the two tasks of a slot. Call before reconciling. */
+export function settleCutOff(draft: Draft): void {
+  const { labels, mode } = draft.service.spec;
+  const [own, cluster] = [readSiteLabels(labels), readSiteLabels(draft.scope.view.clusterLabels)];
+  const delayMs = own.replaceAfterMs ?? cluster.replaceAfterMs ?? 0;
+  for (const task of draft.tasks.values()) {
+    if (!isCutOff(draft, task)) continue;
+    // No other node can take over the task of a global service.
+    const isBound = mode.kind === 'global' && task.status.state === 'running';
+    const sinceMs = (task.nodeId && draft.scope.downAtMs.get(task.nodeId)) ?? draft.nowMs;
+    if (isBound || waitsUntil(draft, sinceMs + delayMs)) draft.kept.add(task.id);
+  }
+  if (mode.kind !== 'replicated') return;
+  const keepsOriginal = (own.onReturn ?? cluster.onReturn) === 'keep-original';
+  const outdated = new Outdated(draft);
+  for (const rows of slotRows(draft).values()) settleSlot(draft, rows, outdated, keepsOriginal);
+}
+
+function settleSlot(
+  draft: Draft,
+  rows: readonly TaskObject[],
+  outdated: Outdated,
+  keepsOriginal: boolean,
+): void {
+  const [original, replacement] = rows.filter(isWanted);
+  if (original?.status.state !== 'running') return;
+  const isAway = isCutOff(draft, original);
+  if (replacement === undefined) {
+    if (isAway && !draft.kept.has(original.id) && !outdated.has(original))
+      replace(draft, original, rows);
+    return;
+  }
+  // Other pairs belong to a start-first update.
+  if (outdated.has(original) !== outdated.has(replacement)) return;
+  const node = draft.nodeOf(original);
+  if (!isAway && (isInvalid(node) || draft.isNoncompliant(original))) return;
+  const isTakenOver = hasStarted(replacement) && !keepsOriginal;
+  if (isTakenOver || (isAway && outdated.has(original))) draft.desire(original, 'shutdown');
+  else if (isAway || (!outdated.has(original) && isReporting(draft, node)))
+    draft.setStandby(original);
+  else withdraw(draft, rows.slice(rows.indexOf(original) + 1));
+}
+
+function replace(draft: Draft, task: TaskObject, rows: readonly TaskObject[]): void {
+  if (!shouldRestart(draft, task, rows)) {
+    draft.kept.add(task.id);
+    return;
+  }
+  draft.setStandby(task);
+  draft.create({ slot: task.slot, desiredState: 'ready', startsAtMs: draft.nowMs });
+}
+
+/** Replacements that never started leave no history, and do not count as restart attempts. */
+function withdraw(draft: Draft, replacements: readonly TaskObject[]): void {
+  for (const task of replacements)
+    draft.desire(task, task.runningAtMs === undefined ? 'remove' : 'shutdown');
+}
+
+/**
+ * Whether a pending replacement waits although a node may be free. The nodes of a site return one by one, and the
+ * first must not get the tasks that run on the others.
+ */
+export function awaitsSite(draft: Draft, task: TaskObject): boolean {
+  const original = draft.standby.get(keyOf(task));
+  if (original === undefined) return false;
+  if (!isDown(draft.nodeOf(original))) return true;
+  let firstMs: number | undefined;
+  for (const [id, atMs] of draft.scope.returnedAtMs) {
+    const node = atMs > task.createdAtMs ? draft.scope.view.node(id) : undefined;
+    if (node !== undefined && isAllowed(draft, node)) firstMs = Math.min(firstMs ?? atMs, atMs);
+  }
+  return firstMs !== undefined && waitsUntil(draft, firstMs + SITE_RETURN_MS);
+}
+
+function isCutOff(draft: Draft, task: TaskObject): boolean {
+  const node = draft.nodeOf(task);
+  if (node?.state !== 'down' || !isWanted(task) || isFinished(task)) return false;
+  const isGivenUp = node.spec.availability === 'drain' || node.stateMessage === NODE_LEFT_MESSAGE;
+  return !isGivenUp && !draft.isNoncompliant(task) && isAllowed(draft, node);
+}
+
+function isReporting(draft: Draft, node: NodeObject | undefined): boolean {
+  const atMs = node && draft.scope.returnedAtMs.get(node.id);
+  return atMs !== undefined && waitsUntil(draft, atMs + REPORT_MS);
+}
+
+function hasStarted({ status: { state } }: TaskObject): boolean {
+  return compareTaskStates(state, 'starting') >= 0 && !isTerminal(state);
+}
+
+/** Whether the time is in the future; the service is then reconciled again at that time. */
+function waitsUntil(draft: Draft, atMs: number): boolean {
+  if (atMs <= draft.nowMs) return false;
+  if (Number.isFinite(atMs)) draft.wakeAt(atMs);
+  return true;
+}

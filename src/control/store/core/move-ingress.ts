@@ -1,0 +1,95 @@
+import { isTerminal, type ServiceObject } from '../../../base/service-model.js';
+import type { NetworkObject } from '../../../base/swarm-model.js';
+import { AddressPlan } from './address-plan.js';
+import { cidrOf } from './addresses.js';
+import { deleteNetwork, poolsOf } from './decide-network.js';
+import { type CommandOf, change, type Decision, newMeta, touched } from './decision.js';
+import { formatCidr } from './ip.js';
+import { INGRESS_VNI, lowestFreeVni } from './network-spec.js';
+import { exhausted, notFound, precondition } from './refuse.js';
+import { subnetConflict, underlayBlocks } from './routes.js';
+import type { Change, ReadonlyState } from './state.js';
+import { allocateSubnets, freeBlock } from './subnets.js';
+import { INGRESS_KEY, ingressOf } from './task-attachments.js';
+
+/** Whether the ingress network overlaps a route, and can move without affecting a service or a user's choice. */
+export function shouldMoveIngress(state: ReadonlyState): boolean {
+  const ingress = ingressOf(state);
+  if (ingress === undefined || ingress.spec.ipam.some(({ subnet }) => subnet !== '')) return false;
+  for (const user of state.addressesOn(ingress.id).values())
+    if (state.row('attachment', user)?.key !== INGRESS_KEY) return false;
+  return (
+    subnetConflict(ingress, underlayBlocks(state)) !== undefined &&
+    freeSubnet(state, ingress) !== undefined
+  );
+}
+
+/** A subnet of the same size that overlaps nothing. */
+function freeSubnet(state: ReadonlyState, { subnets: [first] }: NetworkObject): string | undefined {
+  const pools = poolsOf(state);
+  const subnetSize = first === undefined ? pools.subnetSize : cidrOf(first.subnet).prefix;
+  const block = freeBlock({ ...pools, subnetSize }, [...pools.taken, ...pools.avoided]);
+  return block && formatCidr(block);
+}
+
+/** Services get new virtual IPs, and their tasks are replaced. The leader attaches the nodes afterwards. */
+export function moveIngress(
+  state: ReadonlyState,
+  { id, ifUnused, atMs }: CommandOf<'ingress_move'>,
+): Decision {
+  if (state.row('network', id) !== undefined || (ifUnused && !shouldMoveIngress(state)))
+    return { id, changes: [] };
+  const old = ingressOf(state);
+  if (old === undefined) throw notFound('network', 'ingress');
+  if (subnetConflict(old, underlayBlocks(state)) === undefined)
+    throw precondition(
+      'the ingress network overlaps no route: to free its subnet for a new site, add it to the label shoal.reserved-subnets of the swarm first',
+    );
+  const subnet = freeSubnet(state, old);
+  if (subnet === undefined)
+    throw exhausted(
+      'subnet',
+      "all subnets of the swarm's address pool overlap routes or networks: remove the ingress network, and create it with --ingress --subnet",
+    );
+  const network: NetworkObject = {
+    ...old,
+    id,
+    ...newMeta(state, atMs),
+    spec: { ...old.spec, ipam: [] },
+    // Nodes that are cut off still use the old one.
+    vni: lowestFreeVni(INGRESS_VNI, new Set([...state.rows('network')].map(({ vni }) => vni))),
+    subnets: allocateSubnets({ ipam: [{ subnet }], ipv6: old.spec.ipv6 }, poolsOf(state)),
+  };
+  const plan = new AddressPlan(state);
+  const changes = [...deleteNetwork(state, old).changes, change(state, 'network', id, network)];
+  for (const service of [...state.rows('service')].sort((a, b) => (a.id < b.id ? -1 : 1))) {
+    changes.push(...removeTasks(state, service, old, atMs));
+    const others = service.endpoint.virtualIps.filter(({ networkId }) => networkId !== old.id);
+    if (others.length === service.endpoint.virtualIps.length) continue;
+    const moved = plan.virtual(network).map((address) => ({ networkId: id, address }));
+    const endpoint = { ...service.endpoint, virtualIps: [...moved, ...others] };
+    changes.push(
+      change(state, 'service', service.id, { ...touched(state, service, atMs), endpoint }),
+    );
+  }
+  return { id, changes: [...changes, ...plan.changes()] };
+}
+
+/** The slot of a removed task is filled whatever the restart policy says. */
+function removeTasks(
+  state: ReadonlyState,
+  service: ServiceObject,
+  network: NetworkObject,
+  atMs: number,
+): Change[] {
+  return [...state.tasksOfService(service.id)]
+    .sort()
+    .flatMap((id) => state.row('task', id) ?? [])
+    .filter(
+      ({ status, networks }) =>
+        !isTerminal(status.state) && networks.some(({ networkId }) => networkId === network.id),
+    )
+    .map((task) =>
+      change(state, 'task', task.id, { ...touched(state, task, atMs), desiredState: 'remove' }),
+    );
+}

@@ -1,0 +1,57 @@
+import {
+  compareTaskStates,
+  isTerminal,
+  type ServiceObject,
+  type TaskObject,
+} from '../../../base/service-model.js';
+import type { ReadonlyState } from './state.js';
+
+/** A node accepts a task within a round trip. */
+const ACCEPT_MS_MAX = 10_000;
+
+const isWanted = ({ desiredState, status }: TaskObject) =>
+  compareTaskStates(desiredState, 'shutdown') < 0 && !isTerminal(status.state);
+
+/** Adds an error that the task's node cannot report itself. It is not stored, so it ends with its cause. */
+export function withNodeProblem(state: ReadonlyState, task: TaskObject, nowMs: number): TaskObject {
+  const error = isWanted(task) ? nodeProblem(state, task, nowMs) : undefined;
+  return error === undefined ? task : { ...task, status: { ...task.status, error } };
+}
+
+function nodeProblem(
+  state: ReadonlyState,
+  { nodeId, status }: TaskObject,
+  nowMs: number,
+): string | undefined {
+  const node = nodeId && state.row('node', nodeId);
+  if (node === undefined) return undefined;
+  const { hostname } = node.description;
+  if (node.state === 'down') return `node ${hostname} is down: this is the task's last known state`;
+  if (status.state !== 'assigned' || nowMs - status.atMs < ACCEPT_MS_MAX) return undefined;
+  return `node ${hostname} has not accepted the task: check its agent, and port 2377/tcp and the MTU on its path to the managers`;
+}
+
+/** Why not all tasks of a service are known to run; `undefined` if they are, and for jobs. */
+export function serviceProblem(
+  state: ReadonlyState,
+  { id, job, spec: { mode } }: ServiceObject,
+  nowMs: number,
+): string | undefined {
+  if (job !== undefined) return undefined;
+  const tasks = [...state.tasksOfService(id)]
+    .flatMap((taskId) => state.row('task', taskId) ?? [])
+    .map((task) => withNodeProblem(state, task, nowMs))
+    .sort((a, b) => b.createdAtMs - a.createdAtMs);
+  const wanted = tasks.filter(isWanted);
+  const stuck = wanted.findLast(({ status }) => status.error !== undefined);
+  if (stuck !== undefined) return stuck.status.error;
+  const starting = wanted.find(({ status }) => status.state !== 'running');
+  if (starting === undefined && wanted.length >= (mode.kind === 'replicated' ? mode.replicas : 1))
+    return undefined;
+  const ended = tasks.find(({ status }) => isTerminal(status.state))?.status;
+  if (ended?.error !== undefined) return `the last task failed: ${ended.error}`;
+  if (ended?.state === 'complete') return 'the last task exited with 0';
+  if (starting?.status.health === 'starting') return 'a task waits for its health check';
+  if (starting !== undefined) return `a task is ${starting.status.state}`;
+  return mode.kind === 'global' ? 'no active node satisfies its constraints' : undefined;
+}

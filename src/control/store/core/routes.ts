@@ -1,0 +1,62 @@
+import { readSiteLabels } from '../../../base/site-labels.js';
+import type { NetworkObject } from '../../../base/swarm-model.js';
+import { clusterOf } from './decision.js';
+import { type Cidr, overlaps, parseCidr } from './ip.js';
+import type { ReadonlyState } from './state.js';
+
+/** Addresses outside the overlays that nodes or their tasks must be able to reach. */
+export interface UnderlayBlock {
+  readonly cidr: Cidr;
+  /** `the route 10.0.0.0/24 of node edge1`. */
+  readonly text: string;
+}
+
+interface NodeUnderlay {
+  readonly hostname: string;
+  readonly address: string;
+  readonly routes?: readonly string[] | undefined;
+}
+
+function blockOf(block: string, text: string): UnderlayBlock[] {
+  const cidr = parseCidr(block);
+  return cidr === undefined ? [] : [{ cidr, text }];
+}
+
+export function blocksOfNode({ hostname, address, routes = [] }: NodeUnderlay): UnderlayBlock[] {
+  const host = `${address}/${address.includes(':') ? 128 : 32}`;
+  return [
+    ...routes.flatMap((route) => blockOf(route, `the route ${route} of node ${hostname}`)),
+    ...blockOf(host, `the address ${address} of node ${hostname}`),
+  ];
+}
+
+const parsed = new WeakMap<object, readonly UnderlayBlock[]>();
+
+/** Includes nodes that are down: they may return. */
+export function underlayBlocks(state: ReadonlyState): UnderlayBlock[] {
+  const { reservedSubnets } = readSiteLabels(clusterOf(state).spec.labels);
+  const blocks = reservedSubnets.flatMap((one) => blockOf(one, `the reserved subnet ${one}`));
+  for (const node of state.rows('node')) {
+    const own = parsed.get(node) ?? blocksOfNode({ ...node.description, address: node.address });
+    parsed.set(node, own);
+    blocks.push(...own);
+  }
+  return blocks;
+}
+
+/** Describes an overlap of a network with the underlay, and its remedy; `undefined` if there is none. */
+export function subnetConflict(
+  { spec, subnets }: Pick<NetworkObject, 'spec' | 'subnets'>,
+  blocks: readonly UnderlayBlock[],
+): string | undefined {
+  for (const { subnet } of subnets) {
+    const cidr = parseCidr(subnet);
+    const block = cidr && blocks.find((one) => overlaps(one.cidr, cidr));
+    if (block === undefined) continue;
+    const consequence = spec.ingress
+      ? "published ports fail for those addresses: run 'shoal network move-ingress' on a manager"
+      : 'its tasks cannot reach those addresses: create it again with another --subnet';
+    return `network ${spec.name} (${subnet}) overlaps ${block.text}, so ${consequence}`;
+  }
+  return undefined;
+}
