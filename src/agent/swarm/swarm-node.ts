@@ -38,7 +38,7 @@ import type { Runtimes } from '../tasks/runtimes.js';
 import { ActiveSwarm } from './active-swarm.js';
 import { CloneGuard } from './clone-guard.js';
 import { LocalManager } from './local-manager.js';
-import { underlayRoutes } from './local-routes.js';
+import { ingressHint, underlayRoutes } from './local-routes.js';
 import { ManagerRole } from './manager-role.js';
 import { registrationOf } from './registration.js';
 import { describeDataPath, describeSwarm, NO_SWARM } from './status.js';
@@ -282,7 +282,10 @@ export class SwarmNode {
         () =>
           reject(
             new SwarmError(
-              { code: 'SWARM_JOIN_TIMEOUT', reason: this.#joinReason },
+              {
+                code: 'SWARM_JOIN_TIMEOUT',
+                reason: this.#joinReason + ingressHint(addresses.advertise.address, remotes),
+              },
               'no manager answered in time: still trying in the background',
             ),
           ),
