@@ -98,7 +98,7 @@ t.test(
           );
         });
       await until('the site is down', WAIT_MS, async () =>
-        (await tasks()).every(({ Status }) => Status.Err),
+        (await tasks()).every(({ ID, Status }) => !ids.includes(ID) || Status.Err),
       );
       t.match((await lab.shoal('m', 'service', 'ls')).stderr, /vault: node e\d is down/);
     });
