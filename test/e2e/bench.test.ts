@@ -104,8 +104,7 @@ t.test('shoal bench on a swarm', { skip }, async (t) => {
       rows.map(({ baseline }) => baseline?.values['mtu']),
       [1234, 1500, 1500, 1500, 1500, 1500],
     );
-    // 12 or 13 of 62.
-    t.ok(Math.abs(rows[0]!.baseline!.values['loss']! - 20) < 1.1, stdout);
+    t.equal(rows[0]!.baseline!.values['loss'], 20);
     t.equal(rows[1]!.baseline!.values['loss'], 0);
     t.match(readFileSync(html, 'utf8'), '"kind":"heat-map"');
     await checkClean(t);
@@ -154,7 +153,7 @@ t.test('shoal bench on a swarm', { skip }, async (t) => {
     await checkClean(t);
   });
 
-  /** Waits for two endpoints on each node and a pair's trials. */
+  /** Waits for two endpoints and two trials on each node. */
   const longRun = async (t: Test) => {
     await until('all nodes are ready', WAIT_MS, async () =>
       ((await list('node2', '/shoal/v1/nodes')) as { state: string }[]).every(
@@ -174,7 +173,7 @@ t.test('shoal bench on a swarm', { skip }, async (t) => {
     );
     const pids = await until('trials run', WAIT_MS, async () => {
       const all = await generators();
-      return all.length === 8 && all;
+      return all.length === 12 && all;
     });
     return { running, pids };
   };

@@ -2,7 +2,7 @@ import { usage } from '../error.js';
 import { SwarmApi } from '../swarm-api.js';
 import type { BenchNode } from './nodes.js';
 import { type Figures, failedPercent, setLatency } from './result.js';
-import { type Endpoint, type Session, warmUpMsOf } from './session.js';
+import { type Endpoint, phasesOf, type Session } from './session.js';
 
 /** A flood has no congestion control and needs no slow start, so it is kept short. */
 const FLOOD_SHARE = 0.25;
@@ -45,15 +45,21 @@ export async function benchMesh(session: Session, nodes: readonly BenchNode[]): 
         { from: overlay[i]!, to: overlay[j]!, figures: row },
         { from: underlay[i]!, to: underlay[j]!, figures: row.baseline! },
       ];
-      return { from, to, paths };
+      return { from, to, paths, distance: (j - i + nodes.length) % nodes.length };
     }),
   );
-  const idleRounds = roundsOf(pairs, nodes.length);
+  // In each, every node sends to one other.
+  const idleRounds = nodes
+    .slice(1)
+    .map((_, i) => pairs.filter(({ distance }) => distance === i + 1));
   const rounds = roundsOf(pairs, parallel);
   const pathsOf = (some: typeof pairs) =>
     some.flatMap(({ paths }) => paths).filter(({ figures }) => figures.problem === undefined);
   const streamsMs = (paths: readonly Path[]) =>
-    paths.reduce((sum, path) => sum + 2 * (warmUpOf(session, path) + durationMs), 0);
+    paths.reduce(
+      (sum, path) => sum + 2 * phasesOf(durationMs, path.figures.values['p50']).totalMs,
+      0,
+    );
   const loadedMs = (from: number) =>
     rounds
       .slice(from)
@@ -69,9 +75,10 @@ export async function benchMesh(session: Session, nodes: readonly BenchNode[]): 
 
   for (const [i, round] of idleRounds.entries()) {
     session.progress(`latency, loss and MTU, ${i + 1} of ${idleRounds.length}`);
-    await Promise.all(
-      pathsOf(round).map((path) => session.attempt(path.figures, () => measureIdle(session, path))),
-    );
+    for (const measure of [measureIdle, measureMtu])
+      await Promise.all(
+        pathsOf(round).map((path) => session.attempt(path.figures, () => measure(session, path))),
+      );
   }
   const working = pathsOf(pairs);
   // The nearest pair is likely the fastest.
@@ -103,28 +110,27 @@ async function networkOf(session: Session): Promise<string> {
   return network.Id;
 }
 
-const warmUpOf = ({ settings }: Session, { figures }: Path) =>
-  warmUpMsOf(settings.durationMs, figures.values['p50']);
-
 async function measureIdle(session: Session, { from, to, figures }: Path): Promise<void> {
   const pings = await session.trial('ping', from, to);
   setLatency(figures, 'idle', pings);
   figures.values['loss'] = failedPercent(pings);
+}
+
+async function measureMtu(session: Session, { from, to, figures }: Path): Promise<void> {
   figures.values['mtu'] = (await session.trial('mtu', from, to)).value;
 }
 
-async function measureLoaded(session: Session, path: Path): Promise<void> {
-  const { from, to, figures } = path;
+async function measureLoaded(session: Session, { from, to, figures }: Path): Promise<void> {
   const { durationMs } = session.settings;
-  const warmUpMs = warmUpOf(session, path);
-  const stream = (streams: number) => session.trial('stream', from, to, { warmUpMs, streams });
-  figures.values['tcp1'] = (
-    await session.volume.send(warmUpMs + durationMs, () => stream(1))
-  ).value;
-  await session.volume.send(warmUpMs + durationMs, async () => {
+  const { totalMs, ...phases } = phasesOf(durationMs, figures.values['p50']);
+  const stream = (streams: number) => session.trial('stream', from, to, { ...phases, streams });
+  const { value } = await session.volume.send(totalMs, () => stream(1));
+  figures.values['tcp1'] = value;
+  await session.volume.send(totalMs, async () => {
+    // Pings use a twentieth of their limit, and so take 1 % from the streams.
     const [streams, pings] = await Promise.all([
       stream(4),
-      session.trial('ping', from, to, { warmUpMs }),
+      session.trial('ping', from, to, { ...phases, bitsPerSecond: value / 5 }),
     ]);
     figures.values['tcp4'] = streams.value;
     setLatency(figures, 'loaded', pings);

@@ -4,7 +4,7 @@ import { SwarmApi } from '../swarm-api.js';
 import { CLIENTS } from './metrics.js';
 import type { BenchNode } from './nodes.js';
 import { type Figures, failedPercent, setLatency } from './result.js';
-import { benchFailure, type Endpoint, type Session, type Target, warmUpMsOf } from './session.js';
+import { benchFailure, type Endpoint, phasesOf, type Session, type Target } from './session.js';
 
 const START_MS_MAX = 45_000;
 const TRIALS_PER_PATH = 4;
@@ -20,11 +20,7 @@ export async function benchPorts(session: Session, nodes: readonly BenchNode[]):
     const from = hosts.at(i - 1)!;
     return { from, to, row: session.addRow(from.node, to.node) };
   });
-  await session.planVolume(
-    2 * nodes.length * (warmUpMsOf(durationMs) + durationMs),
-    hosts.at(-1)!,
-    { ...hosts[0]!, port },
-  );
+  await session.planVolume(2 * nodes.length * durationMs, hosts.at(-1)!, { ...hosts[0]!, port });
   for (const [i, { from, to, row }] of pairs.entries()) {
     session.progress(`port ${port} of ${to.node.name}, ${i + 1} of ${pairs.length}`);
     await session.attempt(row, () => measure(session, from, { ...to, port }, row));
@@ -47,9 +43,9 @@ async function measure(
   const connections = await session.trial('connections', from, to, { streams });
   figures.values['connections'] = connections.value;
   figures.values['errors'] = failedPercent(requests, single, connections);
-  const warmUpMs = warmUpMsOf(durationMs, requests.latency?.p50);
-  const stream = await session.volume.send(warmUpMs + durationMs, () =>
-    session.trial('stream', from, to, { warmUpMs }),
+  const { totalMs, ...phases } = phasesOf(durationMs, requests.latency?.p50);
+  const stream = await session.volume.send(totalMs, () =>
+    session.trial('stream', from, to, phases),
   );
   figures.values['tcp1'] = stream.value;
 }

@@ -37,7 +37,9 @@ export interface Endpoint extends Target {
 }
 
 type Trial = z.input<typeof trialRequest>;
-type TrialOptions = Partial<Pick<Trial, 'durationMs' | 'warmUpMs' | 'streams' | 'name'>>;
+type TrialOptions = Partial<
+  Pick<Trial, 'durationMs' | 'warmUpMs' | 'streams' | 'bitsPerSecond' | 'name'>
+>;
 
 export interface SessionOptions {
   readonly socketPath: string;
@@ -51,9 +53,15 @@ export interface SessionOptions {
 export const benchFailure = (message: string) =>
   new CliError({ code: 'CLI_BENCH_FAILED' }, message);
 
-/** Time for TCP's slow start, which is not measured: 12 round trips open a window of 40 MB. */
-export const warmUpMsOf = (durationMs: number, roundTripMs = 0) =>
-  Math.round(Math.min(Math.max(durationMs / 5, 12 * roundTripMs), 10_000));
+/**
+ * Divides the time of a stream into TCP's slow start, where 12 round trips open a window of 40 MB, and the measurement.
+ * On a long path both take longer than `ms` together.
+ */
+export function phasesOf(ms: number, roundTripMs = 0) {
+  const warmUpMs = Math.round(Math.min(Math.max(ms / 5, 12 * roundTripMs), 10_000));
+  const durationMs = Math.round(Math.max(ms - warmUpMs, 0.75 * warmUpMs));
+  return { warmUpMs, durationMs, totalMs: warmUpMs + durationMs };
+}
 
 /** A run on the swarm. All that it creates depends on open connections, so the agents remove it when this process ends. */
 export class Session {

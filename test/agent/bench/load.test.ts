@@ -50,7 +50,7 @@ for (const address of ['127.0.0.1', '::1'])
     t.match(await netns.run(argv('requests', '1')), { code: 1, stderr: 'no reply over TCP' });
     for (const kind of ['stream', 'flood', 'requests', 'connections'])
       t.ok((await trial(kind)).value > 0, kind);
-    t.equal((await trial('ping')).latenciesMs.length, 50);
+    t.equal((await trial('ping')).latenciesMs.length, 10);
     for (const mtu of [1280, 1481, 1482, 1483, 9000]) {
       await netns.must(['ip', 'link', 'set', 'lo', 'mtu', String(mtu)]);
       t.equal((await trial('mtu')).value, mtu);

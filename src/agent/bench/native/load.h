@@ -27,7 +27,7 @@ constexpr int BATCH = 64;
 enum Operation : uint8_t {
   /// Sent back unchanged, without the padding of a longer datagram.
   ECHO = 1,
-  /// TCP: discard what follows for `first` ns, count it for `second` ns, reply with bytes and ns.
+  /// TCP: discard all that follows.
   SINK = 2,
   /// UDP: count this datagram for the flood with the id `first`.
   FLOOD = 3,

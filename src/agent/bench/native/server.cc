@@ -9,19 +9,10 @@ namespace {
 /// Connections served at once; more wait in the listen queue.
 constexpr int CONNECTIONS_MAX = 64;
 
-void sink(int fd, uint64_t key, uint64_t warm_up, uint64_t duration) {
+/// Copies the data like an application does.
+void sink(int fd) {
   char chunk[CHUNK_BYTES];
-  const int64_t started = now();
-  uint64_t bytes = 0, from = 0;
-  bool has_replied = false;
-  // Reads until the client closes: closing with unread data would reset the connection, and lose the reply.
-  for (ssize_t size; (size = read(fd, chunk, sizeof(chunk))) > 0;) {
-    const uint64_t age = now() - started;
-    if (age <= warm_up) from = age;
-    else bytes += size;
-    if (age < warm_up + duration || has_replied) continue;
-    has_replied = send_message(fd, Message(key, SINK, bytes, age - from));
-  }
+  while (read(fd, chunk, sizeof(chunk)) > 0) continue;
 }
 
 void serve_connections(int listener, uint64_t key) {
@@ -30,7 +21,7 @@ void serve_connections(int listener, uint64_t key) {
     if (fd < 0 && errno == EMFILE) fail("accept");
     if (fd < 0) continue;
     for (Message message; receive_message(fd, message);) {
-      if (message.is(key, SINK)) sink(fd, key, message.first(), message.second());
+      if (message.is(key, SINK)) sink(fd);
       if (!message.is(key, ECHO) || !send_message(fd, message)) break;
     }
     close(fd);

@@ -1,6 +1,8 @@
 // The sending end. Each stream of a trial is a thread with blocking sockets; `protocol.ts` describes the kinds.
+#include <linux/sockios.h>
 #include <poll.h>
 #include <stdlib.h>
+#include <sys/ioctl.h>
 
 #include <algorithm>
 #include <thread>
@@ -94,16 +96,30 @@ void stream(const Trial &trial, Result &result) {
   Pacer pacer(trial);
   const size_t size = pacer.burst(256, sizeof(chunk));
   if (size < sizeof(chunk)) set_option(fd, IPPROTO_TCP, TCP_NODELAY, 1);
-  if (!send_message(fd, Message(trial.key, SINK, trial.warm_up, trial.duration))) fail("send");
-  const int64_t end = now() + trial.warm_up + trial.duration + TIMEOUT;
-  while (now() < end && wait_for(fd, POLLIN | POLLOUT, end) == POLLOUT) {
-    const ssize_t sent = send(fd, chunk, size, MSG_DONTWAIT | MSG_NOSIGNAL);
-    if (sent > 0) pacer.sent(sent);
-  }
-  Message reply;
-  if (!wait_for(fd, POLLIN, end) || !receive_message(fd, reply) || !reply.is(trial.key, SINK) || reply.second() == 0)
-    fail("the transfer stalled or was reset", 0);
-  result.value = 8.0 * reply.first() * SECOND / reply.second();
+  if (!send_message(fd, Message(trial.key, SINK))) fail("send");
+  int64_t written = 0;
+  // Returns the bytes that have arrived. Unlike the receiver's reads these include segments behind a lost one, which
+  // would otherwise count for a later moment, and distort a short trial.
+  const auto send_for = [&](int64_t duration) {
+    for (const int64_t end = now() + duration; wait_for(fd, POLLOUT, end) && now() < end;) {
+      const ssize_t sent = send(fd, chunk, size, MSG_DONTWAIT | MSG_NOSIGNAL);
+      if (sent < 0 && errno != EAGAIN) fail("send");
+      if (sent < 0) continue;
+      written += sent;
+      pacer.sent(sent);
+    }
+    int unacknowledged;
+    tcp_info info;
+    socklen_t length = sizeof(info);
+    if (ioctl(fd, SIOCOUTQ, &unacknowledged) != 0 || getsockopt(fd, IPPROTO_TCP, TCP_INFO, &info, &length) != 0)
+      fail("TCP_INFO");
+    return std::max<int64_t>(written - unacknowledged + info.tcpi_sacked * std::min<int64_t>(info.tcpi_snd_mss, size), 0);
+  };
+  const int64_t before = send_for(trial.warm_up), started = now();
+  int64_t after = send_for(trial.duration);
+  for (; after <= before; after = send_for(20 * MS))
+    if (now() > started + TIMEOUT) fail("the transfer stalled", 0);
+  result.value = 8.0 * (after - before) * SECOND / (now() - started);
   close(fd);
 }
 
@@ -156,7 +172,7 @@ void ping(const Trial &trial, Result &result) {
   int64_t due = now() + trial.warm_up;
   const int64_t patience = LOSS_TIMEOUT + first_echo(fd, trial);
   // A twentieth of the bandwidth, because it also runs beside streams.
-  const int64_t interval = std::max(MS, Pacer(trial).time_of(20 * PACKET_BYTES));
+  const int64_t interval = std::max(5 * MS, Pacer(trial).time_of(20 * PACKET_BYTES));
   // 0 unless a reply is outstanding.
   std::vector<int64_t> sent_at(std::max<int64_t>(trial.duration / interval, 1));
   for (size_t sent = 0; result.done < sent_at.size();) {
