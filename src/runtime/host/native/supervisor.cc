@@ -88,16 +88,22 @@ unsigned long long start_time_of(pid_t pid) {
 }
 
 /// Replaces a file of the task's folder atomically.
-static void write_record(const char *name, const char *text, bool durably) {
+static void write_record(const char *name, const char *text) {
   char partial[32];
   snprintf(partial, sizeof(partial), "%s.partial", name);
   int fd = openat(self.folder, partial, O_CREAT | O_TRUNC | O_WRONLY | O_CLOEXEC, 0600);
   if (fd < 0) return;
   bool done = write_text(fd, text);
-  if (durably) fsync(fd);
   close(fd);
   if (done) renameat(self.folder, partial, self.folder, name);
-  if (durably) fsync(self.folder);
+}
+
+static void sync_record(const char *name) {
+  int fd = openat(self.folder, name, O_RDONLY | O_CLOEXEC);
+  if (fd < 0) return;
+  fsync(fd);
+  close(fd);
+  fsync(self.folder);
 }
 
 static void wake_agent() {
@@ -191,7 +197,7 @@ static void on_report() {
   if (self.message_size > 0) return;
   char text[128];
   snprintf(text, sizeof(text), "%lu %d %llu %llu\n", self.run, self.first, start_time_of(self.first), now_ns());
-  write_record("started", text, false);
+  write_record("started", text);
   self.phase = Phase::RUNNING;
   wake_agent();
   if (self.pending_signal != 0) kill_first(self.pending_signal);
@@ -233,8 +239,10 @@ static void finish_run(int code, const char *error) {
   self.oom_kills = kills;
   self.first = 0;
   self.phase = Phase::IDLE;
-  write_record("exited", text, true);
+  write_record("exited", text);
+  // Before the disk is waited for: other nodes send the task connections until they know.
   wake_agent();
+  sync_record("exited");
 }
 
 /// @param streams Receives the command's ends.
@@ -425,7 +433,7 @@ void run_supervisor(int agent) {
   if (chdir("/") != 0) fail_prepare("no root directory");
   char answer[80];
   snprintf(answer, sizeof(answer), "R %d %llu\n", getpid(), start_time_of(getpid()));
-  write_record("prepared", answer + 2, false);
+  write_record("prepared", answer + 2);
   answer_agent(answer);
   supervise();
 }
