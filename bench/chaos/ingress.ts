@@ -256,7 +256,7 @@ interface IngressStatus {
   readonly ingress: {
     readonly ports: readonly {
       readonly ends: Readonly<Record<string, number>>;
-      readonly backends: { readonly ejected: number };
+      readonly backends: { readonly ejected: number; readonly ready: number };
     }[];
   };
 }
@@ -286,6 +286,8 @@ interface CaseResult {
   readonly ends?: Readonly<Record<string, number>>;
   readonly killedAtMs?: number;
   readonly outageMs?: number;
+  /** Until no node counted a killed task as ready. */
+  readonly knownMs?: number | undefined;
   readonly sick?: {
     readonly lastGivenMs: number;
     readonly affected: number;
@@ -317,6 +319,18 @@ async function runChange(name: ChangeName, context: CaseContext): Promise<CaseRe
   return { name, tookMs, told, failed, isGood, problem, ends: await abnormalEnds(test) };
 }
 
+/** @returns Milliseconds until all nodes have a ready task less. */
+async function untilTaskMissed({ lab }: TestLab): Promise<number> {
+  const startMs = performance.now();
+  const tookMs = () => Math.round(performance.now() - startMs);
+  const waits = lab.nodes.map(async ({ socket }) => {
+    while ((await portStatus(socket))?.backends.ready === REPLICAS && tookMs() < 10_000)
+      await delay(5);
+  });
+  await Promise.all(waits);
+  return tookMs();
+}
+
 async function runKill(name: KillName, context: CaseContext): Promise<CaseResult> {
   const { test, service, flags } = context;
   const kill: Kill = KILLS[name];
@@ -328,14 +342,17 @@ async function runKill(name: KillName, context: CaseContext): Promise<CaseResult
   await delay(2_000);
   const killedAtMs = load.nowMs();
   await kill.cause(test, pid);
-  await delay(10_000);
+  const [knownMs] = await Promise.all([
+    name === 'kill-task' ? untilTaskMissed(test) : undefined,
+    delay(10_000),
+  ]);
   const told = await load.stop();
   await kill.recover?.(test, flags.driver);
   await service.untilConverged();
   const lastFailedMs = told.new?.lastFailedMs ?? null;
   const outageMs = lastFailedMs === null ? 0 : Math.max(0, lastFailedMs - killedAtMs);
   const isGood = outageMs < (name === 'kill-task' ? EXIT_MS_MAX : OUTAGE_MS_MAX);
-  return { name, killedAtMs, told, failed: failuresIn(told), outageMs, isGood };
+  return { name, killedAtMs, told, failed: failuresIn(told), outageMs, knownMs, isGood };
 }
 
 /** Runs a load that is not measured until tasks are warm and no backend is ejected; re-admission needs traffic. */
@@ -403,13 +420,15 @@ function run(name: CaseName, context: CaseContext): Promise<CaseResult> {
   return isIn(KILLS, name) ? runKill(name, context) : runSickness(name, context);
 }
 
-function summaryOf({ tookMs, outageMs, sick }: CaseResult): string {
+function summaryOf({ tookMs, outageMs, knownMs, sick }: CaseResult): string {
   if (sick !== undefined)
     return (
       `last request ${sick.lastGivenMs} ms after the task became sick (${sick.affected} affected), ` +
       `first ${sick.backMs} ms after its recovery, full share after ${sick.fullMs} ms`
     );
-  return outageMs === undefined ? `took ${tookMs} ms` : `new connections failed for ${outageMs} ms`;
+  if (outageMs === undefined) return `took ${tookMs} ms`;
+  const known = knownMs === undefined ? '' : `, known to all nodes after ${knownMs} ms`;
+  return `new connections failed for ${outageMs} ms${known}`;
 }
 
 function print(result: CaseResult): void {

@@ -25,7 +25,8 @@ const HELP = `npm run chaos -- restart: connections, requests, datagrams and nam
 
 Each node in turn is restarted in three ways: SIGTERM, 'shoal agent --replace' with a new proxy process as in an
 upgrade, and SIGKILL. No connection may be lost, no request or look-up fail, no task restart, no counter of a
-published port fall, and no UDP flow change its task or pause for ${GAP_MS_MAX} ms.
+published port fall, and no UDP flow change its task or pause for ${GAP_MS_MAX} ms. With --driver native or portable the overlay pauses with
+the agent: datagrams may be lost, and the client vip, whose connections would be reset, is left out.
 
   --only LIST       clients, which share connections and requests equally:
                     outside: another host, to the published ports of all nodes
@@ -48,6 +49,7 @@ const KINDS = ['SIGTERM', 'replace', 'SIGKILL'] as const;
 /** Published, and of the tasks. */
 const PORTS = { web: 80, echo: 81 } as const;
 const OUTSIDE_CIDR = '10.213.255.1/16';
+const REQUEST_MS_MAX = 30_000;
 const WAIT_MS_MAX = 90_000;
 
 function readFlags(args: string[]) {
@@ -65,8 +67,12 @@ function readFlags(args: string[]) {
     },
     args,
   );
+  const common = commonFlags(values, CLIENTS);
+  const isUserspace = common.driver !== 'auto';
   return {
-    ...commonFlags(values, CLIENTS),
+    ...common,
+    ...(isUserspace && values.only === undefined && { cases: ['outside', 'proxy'] as const }),
+    isUserspace,
     restarts: countOf('restarts', values.restarts),
     nodes: countOf('nodes', values.nodes, { min: 2, max: 16 }),
     connections: countOf('connections', values.connections),
@@ -195,6 +201,7 @@ async function startClient(
   const load = await startProgram(netns, 'http-load', {
     targets: web.map((address) => `${address}:${PORTS.web}`),
     rate: share(flags.rate),
+    timeoutMs: REQUEST_MS_MAX,
     onceTool: compileLoad('http-once'),
   });
   return async () => {
@@ -209,12 +216,12 @@ async function startClient(
       ...(flows.lookups > 0 ? [`${flows.failedLookups} of ${flows.lookups} look-ups failed`] : []),
     ];
     const failures = [...flows.failures, ...(requests?.failures.slice(0, 8) ?? [])];
+    const lossMsMax = name === 'proxy' ? BUSY_REPLY_MS : GAP_MS_MAX;
+    const isSteady = flags.hasTargets ? flows.gapMs < GAP_MS_MAX : flows.lossMs < lossMsMax;
     const isGood =
       requests?.failed === 0 &&
       flows.lostConnections + flows.moves + flows.failedLookups === 0 &&
-      (flags.hasTargets
-        ? flows.gapMs < GAP_MS_MAX
-        : flows.lossMs < (name === 'proxy' ? BUSY_REPLY_MS : GAP_MS_MAX));
+      (isSteady || flags.isUserspace);
     return {
       name,
       isGood,

@@ -126,3 +126,19 @@ t.test(
     }
   },
 );
+
+t.test(
+  '--replace stops the running agent only for a valid configuration',
+  { skip: skipUnless() },
+  async (t) => {
+    const { netns, socket, agent } = await makeHost(t);
+    const old = netns.start(t, [...agent, '--replace']);
+    await printed(old.output, /agent started/);
+    t.match(await netns.run([...agent, '--replace', '--gossip-port', 'x']), { code: 2 });
+    t.notMatch(old.output(), /signal received/);
+    const next = netns.start(t, [...agent, '--replace', '--label', 'new=1']);
+    await printed(next.output, /agent started/);
+    await printed(old.output, /agent stopped/);
+    t.match(await new AgentClient(socket).call('GET', '/info'), { Labels: ['new=1'] });
+  },
+);

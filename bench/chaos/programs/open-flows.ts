@@ -41,7 +41,7 @@ const OPENING_MAX = 64;
 /** Echoes per second over all connections. */
 const ECHO_RATE = 200;
 const LOOKUP_RATE = 20;
-const TIMEOUT_MS = 30_000;
+const TIMEOUT_MS = 60_000;
 const FAILURES_MAX = 8;
 const hostOf = (index: number) => hosts[index % hosts.length] ?? '';
 let startedMs = performance.now();
@@ -142,7 +142,8 @@ class DatagramFlow {
 
   #endGap(next: number): void {
     const gapMs = Math.round(performance.now() - (this.#sentMs[this.#next] ?? 0));
-    if (next - this.#next > 3) note(`${next - this.#next - 1} datagrams to ${this.#host} lost`);
+    if (next - this.#next > 3 && report.failures.length < 2)
+      note(`${next - this.#next - 1} datagrams to ${this.#host} lost`);
     report.gapMs = Math.max(report.gapMs, gapMs);
     this.#next = next;
   }

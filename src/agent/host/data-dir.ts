@@ -53,7 +53,7 @@ export function lockDataDir(dataDir: string): () => void {
     if (pid !== undefined) {
       throw new PreflightError(
         { code: 'PREFLIGHT_LOCKED', pid },
-        `another agent (process ${pid}) uses ${dataDir}: stop it, or choose another --data-dir`,
+        `another agent (process ${pid}) uses ${dataDir}: stop it, or choose another --data-dir; --replace takes its place`,
       );
     }
     rmSync(path, { force: true });

@@ -463,6 +463,12 @@ export class ActiveSwarm {
     if (state === 'up') {
       const record = this.#recordOf(attachment);
       this.#ownRecords.publish(saved.id, { netns, netnsId: saved.netnsId, record });
+      if (attachment.assigned?.purpose === 'ingress')
+        this.proxy.set(
+          'overlay',
+          '',
+          this.dataplane.servesWithoutAgent(saved.id) ? 'kernel' : 'agent',
+        );
     }
     this.#tables.schedule();
   }

@@ -10,7 +10,6 @@ export {
 export { addDatagramRoutes } from './datagram-routes.js';
 export { deriveEncryptionKeys, type RingKey } from './derive-keys.js';
 export { EGRESS_BRIDGE, EgressBridge } from './egress-bridge.js';
-export { InheritedSockets, listeningSockets } from './inherited-sockets.js';
 export { configureLink, deleteLink } from './link.js';
 export { loadNative, nativeUnavailableReason } from './native-binding.js';
 export { type NetworkChange, watchAddresses, watchIpsec, watchNetwork } from './netlink/changes.js';
@@ -46,6 +45,7 @@ export { runNft } from './nft.js';
 export { openPacketIo } from './open.js';
 export { addOutboundRoutes } from './outbound-routes.js';
 export { portTaken } from './portable-sys.js';
+export { InheritedSockets, listeningSockets, probeTransparentSockets } from './process-sockets.js';
 export { readStats, STATS_FIELDS } from './stats.js';
 export {
   boundPort,

@@ -78,6 +78,7 @@ export class ProxyClient {
   readonly #changes = new Map<string, RowChange>();
   #applied: Promise<unknown> = Promise.resolve();
   #refreshing: Promise<unknown> | undefined;
+  #shouldResume = false;
   #isStarting = false;
   #startedMs = Number.NEGATIVE_INFINITY;
   #isClosed = false;
@@ -92,7 +93,13 @@ export class ProxyClient {
     const client = new ProxyClient(options);
     for (const found of findProxies(options.dataDir))
       await client.#adopt(found).catch(() => endProxy(found));
-    client.set('counters', 'ended', endedCounters([...client.inherited.of('counters').values()].flat()));
+    client.set(
+      'counters',
+      'ended',
+      endedCounters([...client.inherited.of('counters').values()].flat()),
+    );
+    const overlay = client.inherited.of('overlay').get('');
+    client.set('overlay', '', overlay === 'agent' ? 'down' : overlay);
     return client;
   }
 
@@ -105,6 +112,7 @@ export class ProxyClient {
   set<T extends Table>(table: T, key: string, row: RowTypes[T] | undefined): void {
     if (this.#isClosed || this.rows.of(table).get(key) === row) return;
     const change = { table, key, row } as RowChange;
+    this.#shouldResume ||= endsPause(change, this.rows);
     this.rows.apply(change);
     if (this.#current !== undefined) this.#changes.set(`${table} ${key}`, change);
   }
@@ -116,6 +124,9 @@ export class ProxyClient {
       if (this.#changes.size > 0)
         this.#applied = this.#update(this.#current, [...this.#changes.values()]);
       this.#changes.clear();
+      if (!this.#shouldResume || this.rows.of('overlay').get('') === 'down') return;
+      this.#shouldResume = false;
+      void this.#askAll(({ channel }) => channel.call('resume'));
     } else if (!this.#isStarting && (this.#adopted !== undefined || this.rows.needSockets)) {
       this.#isStarting = true;
       this.#applied = this.#start()
@@ -309,4 +320,14 @@ export class ProxyClient {
     this.#current = undefined;
     this.flush();
   }
+}
+
+/** Whether the change shows that the overlay of this node or another is back after a restart. */
+function endsPause({ table, key, row }: RowChange, before: Rows): boolean {
+  if (table === 'overlay') return before.of(table).get(key) === 'down';
+  if (table !== 'backends' || row?.state !== 'ready') return false;
+  const state = before.of(table).get(key)?.state;
+  // An inherited task of this node is set again when it is attached.
+  const isAdopted = row.isLocal && state === 'ready' && before.of('overlay').get('') !== 'kernel';
+  return state === 'draining' || isAdopted;
 }

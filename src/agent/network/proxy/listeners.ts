@@ -1,7 +1,8 @@
 import { randomInt } from 'node:crypto';
+import { setTimeout as delay } from 'node:timers/promises';
 import { type Logger, silentLogger } from '../../../base/logger.js';
 import { type FlowItem, Ingress, IngressTasks } from '../../../dataplane/ingress/index.js';
-import type { InheritedSockets } from '../../../dataplane/io/index.js';
+import { type InheritedSockets, probeTransparentSockets } from '../../../dataplane/io/index.js';
 import { findDetour } from '../../../dataplane/kernel/proxy-index.js';
 import { currentIdentityOf, identityOf } from '../attachment.js';
 import { type IngressDriverConfig, openIngressDriver } from '../ingress-driver.js';
@@ -11,6 +12,9 @@ import { type ProxyStats, type RowChange, Rows } from './protocol.js';
 
 /** The host's resolvers are read again this long after a change. */
 const REFRESH_MS = 5000;
+/** New connections wait this long for an agent that carries the overlay. */
+const HOLD_MS_MAX = 30_000;
+const PROBE_DELAY_MS = 100;
 
 /** In the proxy process: serves the published ports and names that the rows describe. */
 export class Listeners {
@@ -20,6 +24,9 @@ export class Listeners {
   readonly #names: NameRows;
   readonly #inherited: InheritedSockets;
   #rows = new Rows();
+  #hold: NodeJS.Timeout | undefined;
+  #probed: Promise<void> = Promise.resolve();
+  #isProbeDue = false;
   #refresh: NodeJS.Timeout | undefined;
 
   constructor(config: IngressDriverConfig, inherited: InheritedSockets, log: Logger) {
@@ -48,6 +55,8 @@ export class Listeners {
       if (change.table === 'backends') this.#tasks.set(change.key, change.row);
       this.#rows.apply(change);
     }
+    if (changes.some(({ table, row }) => table === 'overlay' && row === 'down'))
+      this.setOverlayDown(true);
     const tasks = this.#tasks.takeChanges();
     const ports = changes.findLast((change) => change.table === 'ports')?.row;
     if (ports === undefined) this.ingress.changeTasks(tasks);
@@ -64,6 +73,27 @@ export class Listeners {
       this.#servers.reloadUpstreams();
       this.#names.prune(this.#rows);
     }, REFRESH_MS);
+  }
+
+  setOverlayDown(isDown: boolean): void {
+    clearTimeout(this.#hold);
+    if (isDown) this.#hold = setTimeout(() => this.setOverlayDown(false), HOLD_MS_MAX);
+    this.ingress.setOverlayDown(isDown);
+  }
+
+  /**
+   * A new packet thread learns the return path of a connection from the next packet to the task. Without a probe, a
+   * download would wait for the next keep-alive.
+   */
+  probe(): void {
+    if (this.#isProbeDue) return;
+    this.#isProbeDue = true;
+    this.#probed = this.#probed.then(async () => {
+      await delay(PROBE_DELAY_MS);
+      this.#isProbeDue = false;
+      // Fails if no descriptor is left.
+      await probeTransparentSockets().catch(() => {});
+    });
   }
 
   /** Closes the resolvers of deleted namespaces, which their sockets would keep alive. */

@@ -26,6 +26,8 @@ export interface RowTypes {
   ports: Omit<IngressInputs, 'endpoints' | 'bind'> & {
     readonly bind: { ranges: BindTo['ranges']; interfaces: readonly string[] } | undefined;
   };
+  /** One row: what carries the ingress network. `down`: the agent will, once it has attached the host again. */
+  overlay: 'kernel' | 'agent' | 'down';
   backends: IngressEndpoint;
   services: { readonly network: NetworkLabel; readonly service: NamedService };
   endpoints: { readonly network: NetworkLabel; readonly endpoint: NamedEndpoint };
@@ -135,6 +137,8 @@ export interface ProxyCalls {
     flows: FlowItem[];
   };
   flowsTo(taskIds: readonly string[]): number[];
+  /** The overlay reaches tasks again: waiting connections go on, and idle ones send a probe. */
+  resume(): void;
   /** Starts a process that inherits all listening sockets. @returns Its pid. */
   spawn(command: Command): Promise<number>;
   /** Closes the listening sockets; the process exits after its last connection. @returns The UDP flows. */

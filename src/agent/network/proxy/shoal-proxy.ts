@@ -52,6 +52,10 @@ function serve(socket: Socket): void {
     stats: () => listeners.stats(),
     flows: ({ service, countMax }) => ingress.flows(service, countMax),
     flowsTo: (taskIds) => taskIds.map((id) => ingress.flowsTo(id)),
+    resume: () => {
+      listeners.setOverlayDown(false);
+      listeners.probe();
+    },
     spawn: (command) => spawnProxy(command, listeningSockets()),
     retire: () => {
       isRetired = true;
@@ -62,6 +66,7 @@ function serve(socket: Socket): void {
   void channel.closed.then(() => {
     if (agent !== channel) return;
     agent = undefined;
+    if (listeners.rows.of('overlay').get('') === 'agent') listeners.setOverlayDown(true);
     return check();
   });
 }

@@ -90,6 +90,8 @@ export class Ingress {
   #own: readonly OwnAddress[] = [];
   readonly #logged = new Set<string>();
   readonly #retry: NodeJS.Timeout;
+  /** Flows that wait for the overlay; the driver limits their number. */
+  #held: (() => void)[] | undefined;
   #goneTimer: NodeJS.Timeout | undefined;
   #isClosed = false;
 
@@ -104,13 +106,16 @@ export class Ingress {
       accepted: (listener) => core.accepted(listener),
       choose: (listener, address, port, tried) =>
         core.choose(listener, address, port, tried, now()),
-      canPreselect: (listener) => core.canPreselect(listener, now()),
+      hold: (listener) =>
+        this.#isHeld(listener) ? (resume) => this.#held?.push(resume) : undefined,
+      canPreselect: (listener) => !this.#isHeld(listener) && core.canPreselect(listener, now()),
       returned: (listener, ticket) => core.returned(listener, ticket),
       isLive: (listener, ticket) => core.isLive(listener, ticket),
       connected: (listener, ticket, latencyMs) => core.connected(listener, ticket, latencyMs),
       responded: (listener, ticket, waitedMs) => core.responded(listener, ticket, now(), waitedMs),
-      timedOut: (listener, ticket) => core.timedOut(listener, ticket, now()),
-      failed: (listener, ticket) => core.failed(listener, ticket, now()),
+      timedOut: (listener, ticket) =>
+        this.#isHeld(listener) || core.timedOut(listener, ticket, now()),
+      failed: (listener, ticket) => this.#isHeld(listener) || core.failed(listener, ticket, now()),
       released: (listener, ticket) => core.released(listener, ticket),
       ended: (listener, end, up, down) => core.ended(listener, end, up, down),
     });
@@ -249,6 +254,20 @@ export class Ingress {
         return { ...port, open: problem === undefined, openAt };
       }),
     };
+  }
+
+  /** While the overlay is down, new connections wait, and failures do not count against tasks. */
+  setOverlayDown(isDown: boolean): void {
+    const held = this.#held;
+    if (isDown === (held !== undefined)) return;
+    this.#held = isDown ? [] : undefined;
+    this.#driver.returnPreselected();
+    for (const resume of held ?? []) resume();
+  }
+
+  #isHeld(listener: number): boolean {
+    const port = this.#held && this.#core.resolve(listener, undefined)?.port;
+    return port?.mode === 'ingress' && port.protocol === 'tcp';
   }
 
   /** Resolves when each port is open or has failed to open. */

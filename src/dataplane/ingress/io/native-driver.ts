@@ -361,6 +361,21 @@ export class NativeProxyDriver implements ProxyDriver {
   }
 
   #onNeedsBackend(at: number, listener: number): void {
+    const hold = this.#policy.hold?.(listener);
+    if (hold === undefined) {
+      this.#assign(at, listener);
+      return;
+    }
+    const event = this.#events.slice(at, at + EVENT_WORDS);
+    event[EVENT.detail] = 0;
+    hold(() => {
+      this.#events.set(event);
+      this.#assign(0, listener);
+      this.#sendAssignments();
+    });
+  }
+
+  #assign(at: number, listener: number): void {
     const events = this.#events;
     const flow = events[at + EVENT.flow] as number;
     const hasFailed = events[at + EVENT.detail] === 1;

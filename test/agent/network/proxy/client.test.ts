@@ -159,6 +159,27 @@ t.test('a successor takes over the sockets, also with another driver', { skip },
   t.equal(before + now, accepted, 'each connection is counted once');
 });
 
+for (const ingressDriver of ['auto', 'portable'] as const)
+  t.test(
+    `${ingressDriver}: new connections wait for an agent that carries the overlay`,
+    { skip },
+    async (t) => {
+      const { port, open, publish } = await makeHost(t);
+      const first = await open({ ingressDriver });
+      first.set('overlay', '', 'agent');
+      await publish(first);
+      await first.close(false);
+      const second = await publish(await open({ ingressDriver }), []);
+      const echoed = echo((await client(t, port)).on('error', () => {}));
+      await until(() => second.stats()[0]?.ingress.ports[0]?.accepted === 1);
+      await publish(second);
+      t.equal(await flowsOf(second), 0, 'neither refused nor connected');
+      second.set('overlay', '', 'agent');
+      second.flush();
+      t.equal(await echoed, 'x');
+    },
+  );
+
 t.test('replaces a process that crashes, and ends that of another node', { skip }, async (t) => {
   const { port, open, publish, running } = await makeHost(t);
   const proxy = await publish(await open());
@@ -168,8 +189,9 @@ t.test('replaces a process that crashes, and ends that of another node', { skip 
   t.strictSame(await proxy.listen(`tcp/${port}`), []);
   t.equal(await echo((await client(t, port)).on('error', () => {})), 'x');
   await proxy.close(false);
-  t.notOk((await open({ nodeId: 'n2' })).inherited.hasPorts);
-  t.strictSame(running(), []);
+  const other = await open({ nodeId: 'n2' });
+  t.notOk(other.inherited.hasPorts);
+  t.equal(running().length, 0);
   t.notOk(await isOpenAt(port, '127.0.0.1'));
 });
 

@@ -1,5 +1,6 @@
-/** Passes listening sockets to a child process. The sockets describe themselves, so their order does not matter. */
+/** Finds this process's sockets by their properties, whichever driver has opened them. */
 import { closeSync, fstatSync, readdirSync } from 'node:fs';
+import { setTimeout as delay } from 'node:timers/promises';
 import ipaddr from 'ipaddr.js';
 import { calls, int32 } from './sys.js';
 
@@ -9,6 +10,9 @@ const SO_PROTOCOL = 38;
 const SO_DOMAIN = 39;
 const AF_INET = 2;
 const AF_INET6 = 10;
+const IPPROTO_IP = 0;
+const IP_TRANSPARENT = 19;
+const TCP_KEEPIDLE = 4;
 const IPPROTO_TCP = 6;
 const IPPROTO_UDP = 17;
 /** Opens the network namespace of a socket; linux/sockios.h. */
@@ -21,8 +25,8 @@ const optionValue = int32(0);
 const optionBytes = int32(4);
 
 /** -1 if `fd` is no socket. */
-function optionOf(fd: number, name: number): number {
-  const result = calls().getsockopt(fd, SOL_SOCKET, name, optionValue, optionBytes);
+function optionOf(fd: number, name: number, level = SOL_SOCKET): number {
+  const result = calls().getsockopt(fd, level, name, optionValue, optionBytes);
   return result === 0 ? (optionValue[0] as number) : -1;
 }
 
@@ -36,6 +40,21 @@ export function listeningSockets(): number[] {
       if (protocol === IPPROTO_TCP) return optionOf(fd, SO_ACCEPTCONN) === 1;
       return protocol === IPPROTO_UDP && calls().getpeername(fd, peer, int32(peer.length)) !== 0;
     });
+}
+
+/** Has each idle TCP connection from a foreign address send a keep-alive probe. Calls must not overlap. */
+export async function probeTransparentSockets(): Promise<void> {
+  const setIdle = (fd: number, seconds: number) =>
+    calls().setsockopt(fd, IPPROTO_TCP, TCP_KEEPIDLE, int32(seconds), 4);
+  const sockets = readdirSync('/proc/self/fd')
+    .map(Number)
+    .filter((fd) => optionOf(fd, IP_TRANSPARENT, IPPROTO_IP) === 1)
+    .map((fd) => [fd, optionOf(fd, TCP_KEEPIDLE, IPPROTO_TCP)] as const);
+  for (const [fd] of sockets) setIdle(fd, 1);
+  await delay(1500);
+  // The descriptor may be another socket's by now.
+  for (const [fd, seconds] of sockets)
+    if (optionOf(fd, TCP_KEEPIDLE, IPPROTO_TCP) === 1) setIdle(fd, seconds);
 }
 
 /** IPv4 and mapped addresses are the same, and so are the wildcards of both families. */
