@@ -7,6 +7,7 @@ import { boundPort, calls, openUdpInNetns } from '../../src/dataplane/io/index.j
 
 const SOL_SOCKET = 1;
 const SO_RCVBUFFORCE = 33;
+const TICK_MS = 5;
 const BURST_MAX = 50;
 const PAYLOAD_BYTES = 1000;
 /** With inner UDP, IPv4 and Ethernet, VXLAN, and outer UDP and IPv4. */
@@ -48,12 +49,14 @@ export async function measureStream(
   const delaysMs: number[] = [];
   const arrivalsMs: number[] = [];
   let repeated = 0;
+  let idleTicks = 0;
   let late = 0;
   let highest = -1;
   receiver.socket.on('message', (data) => {
     const number = data.readUInt32BE();
     if (seen.has(number)) return void repeated++;
     seen.add(number);
+    idleTicks = 0;
     if (number < highest) late++;
     highest = Math.max(highest, number);
     arrivalsMs.push(performance.now());
@@ -72,8 +75,8 @@ export async function measureStream(
       sender.socket.send(data, receiver.port, to.address, () => {});
     }
   }
-  for (let before = -1; before !== seen.size && seen.size < count; await delay(quietMs))
-    before = seen.size;
+  // Counted in ticks, which a busy machine stretches.
+  for (; idleTicks * TICK_MS < quietMs && seen.size < count; idleTicks++) await delay(TICK_MS);
   sender.socket.close();
   receiver.socket.close();
   return {

@@ -7,7 +7,7 @@ steps:
     for: "{for}"
   - wait: 3s
 expect:
-  - requests.outage <= 5s
+  - requests.success >= 99.9%
   - healed within 15s
   - tasks.replaced == 0
   - writes.lost == 0

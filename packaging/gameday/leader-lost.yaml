@@ -7,6 +7,6 @@ steps:
     for: "{for}"
   - wait: 3s
 expect:
-  - requests.outage <= 5s
+  - requests.success >= 99.9%
   - healed within 10s
   - writes.lost == 0

@@ -57,11 +57,15 @@ class ExitCode {
  */
 export async function runAgent(config: AgentConfig, load: () => AgentConfig): Promise<number> {
   preflight();
-  await beforeAgentStarts(config, async () =>
-    (await import('./cleanup.js')).cleanUpHost(config, 0),
-  );
   let unlock = () => {};
   try {
+    await beforeAgentStarts(config, async () => {
+      const { cleanUpHost } = await import('./cleanup.js');
+      // The agent must return in any case.
+      await cleanUpHost(config, 0).catch(({ message }: Error) =>
+        openLog(config).error({ error: message }, 'simulated reboot incomplete'),
+      );
+    });
     unlock = lockDataDir(config.dataDir);
     return await runLocked(config, load);
   } catch (error) {

@@ -1,4 +1,5 @@
 import type { Command } from 'commander';
+import { FAULT_RESTART_VARIABLE } from '../base/fault-names.js';
 import { CONFIG_FILE_DEFAULT, loadConfig } from './host/config.js';
 
 const repeated = (text: string, all: string[] = []) => [...all, text];
@@ -147,7 +148,8 @@ export async function runAgentCommand(options: Readonly<Record<string, unknown>>
     return 0;
   }
   const { runAgent } = await import('./agent.js');
-  if (replace) {
+  // After a restart by a fault, the agent to replace would be this process.
+  if (replace && process.env[FAULT_RESTART_VARIABLE] === undefined) {
     const { preflight } = await import('./host/preflight.js');
     const { restartService, stopAgent } = await import('./host/replace.js');
     preflight();

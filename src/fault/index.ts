@@ -16,7 +16,6 @@ export {
   type ListedFault,
   type Part,
   type PartState,
-  type Plane,
   partSchema,
   partStatesSchema,
   type Target,

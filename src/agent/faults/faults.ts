@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { ApiError, type Route } from '../../api/index.js';
 import { FAULT_RESTART_VARIABLE, FAULT_SOCKET } from '../../base/fault-names.js';
 import type { AgentConfig } from '../host/config.js';
-import { releaseOwnLock } from '../host/data-dir.js';
+import { lockDataDir, releaseOwnLock } from '../host/data-dir.js';
 import type { Reloader } from '../host/reloader.js';
 import { watchGamedayLease } from './gameday-lease.js';
 import type { HandlerOptions, Handlers } from './handlers.js';
@@ -21,12 +21,14 @@ export async function beforeAgentStarts(
   const kind = process.env[FAULT_RESTART_VARIABLE];
   delete process.env[FAULT_RESTART_VARIABLE];
   if (kind === undefined && !hasInjector(dataDir)) return;
-  if (!keys['allow-faults']) endInjector(dataDir);
   const { reapInheritedChildren, untilRestartIsDue } = await import('./restart.js');
   if (kind !== undefined) reapInheritedChildren();
   releaseOwnLock(dataDir);
   if (kind === 'reboot') await reboot();
-  await untilRestartIsDue(dataDir);
+  // A second agent fails here, before it disturbs the faults of the first.
+  const unlock = lockDataDir(dataDir);
+  if (!keys['allow-faults']) endInjector(dataDir);
+  await untilRestartIsDue(dataDir).finally(unlock);
 }
 
 const hasInjector = (dataDir: string) => existsSync(join(dataDir, FAULT_SOCKET));

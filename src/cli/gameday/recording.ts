@@ -27,8 +27,8 @@ export interface StepRecord extends Window {
   readonly text: string;
   /** When its faults and its command were in effect. */
   readonly bands: readonly (Window & { readonly label: string })[];
-  /** Ids of the nodes whose agents it took down. */
-  readonly down: readonly string[];
+  /** Ids of the nodes that it rebooted. */
+  readonly rebooted: readonly string[];
   /** From the end of its faults; absent for a wait. Infinite if the swarm did not heal. */
   readonly healedMs?: number;
 }
@@ -39,13 +39,14 @@ export interface Change {
   readonly text: string;
 }
 
-/** Without requests to a node that a step had taken down: a load balancer would not have sent them. */
+/** Without requests to a node that was rebooting: a load balancer would not have sent them. */
 export function countedRequests({ requests, steps }: Recording): Sample[] {
-  const outages = steps.filter(({ down }) => down.length > 0);
+  const outages = steps.filter(({ rebooted }) => rebooted.length > 0);
   return requests.filter(
     ({ atMs, tookMs, node }) =>
       !outages.some(
-        ({ fromMs, toMs, down }) => atMs + tookMs >= fromMs && atMs < toMs && down.includes(node),
+        ({ fromMs, toMs, rebooted }) =>
+          atMs + tookMs >= fromMs && atMs < toMs && rebooted.includes(node),
       ),
   );
 }

@@ -89,7 +89,7 @@ function failureRows(recording: Recording, nodes: readonly FaultNode[]): string[
     entryOf(rows, cells.join('\0'), () => ({ cells, count: 0 })).count++;
   for (const sample of failures(recording.requests))
     add(
-      counted.has(sample) ? 'request' : 'request to a node taken down (not counted)',
+      counted.has(sample) ? 'request' : 'request to a rebooting node (not counted)',
       names.get(sample.node) ?? '-',
       sample.error ?? '',
     );

@@ -54,9 +54,9 @@ export function sendAtRate(
   const startMs = performance.now();
   let sent = 0;
   const timer = setInterval(() => {
-    const due = Math.floor(((performance.now() - startMs) * perSecond) / 1000);
+    const due = Math.round(((performance.now() - startMs) * perSecond) / 1000);
     // After this process was suspended, at most one second is made up for.
-    for (sent = Math.max(sent, due - Math.ceil(perSecond)); sent <= due; sent++) {
+    for (sent = Math.max(sent, due - Math.ceil(perSecond)); sent < due; sent++) {
       const call = send(sent).finally(() => open.delete(call));
       open.add(call);
     }

@@ -3,7 +3,6 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { AgentError } from '../../base/error.js';
 import {
   type FaultNode,
-  interruptsAgent,
   type ListedFault,
   parseFault,
   planFault,
@@ -93,7 +92,9 @@ export class ScenarioRun {
   readonly #watch: SwarmWatch;
   readonly #hasTasks: boolean;
   readonly #recording: Recording = { requests: [], writes: [], steps: [], changes: [] };
-  readonly #write = joined(() => this.#writeOnce());
+  readonly #sharedWrite = joined(() => this.#writeOnce());
+  /** Each second of a write that hangs counts as one. */
+  readonly #write = () => this.#sample(this.#recording.writes, '', this.#sharedWrite);
   readonly #observe = joined(() => this.#watch.observe().catch(messageOf));
   #startMs = 0;
 
@@ -164,8 +165,8 @@ export class ScenarioRun {
     ];
     const text = actions.join('; ') || `wait ${formatMs(waitMs)}`;
     const bands = added.flatMap((fault) => bandsOf(fault, startMs));
-    const down = added.flatMap(({ effect, subjects }) =>
-      interruptsAgent(effect.kind) ? subjects : [],
+    const rebooted = added.flatMap(({ effect, subjects }) =>
+      effect.kind === 'reboot' ? subjects : [],
     );
     const sleepUntil = (atMs: number) =>
       delay(Math.max(0, atMs - this.#now()), undefined, { signal: this.#signal });
@@ -192,7 +193,7 @@ export class ScenarioRun {
         fromMs,
         toMs: this.#now(),
         bands,
-        down,
+        rebooted,
         ...(healedMs !== undefined && { healedMs }),
       });
     }
@@ -240,13 +241,10 @@ export class ScenarioRun {
   }
 
   #writeOnce(): Promise<string | undefined> {
-    return this.#sample(this.#recording.writes, '', () =>
-      this.#context.service.write().then((lost) => {
-        for (let i = 0; i < lost; i++)
-          this.#note('writes.lost', 'an acknowledged write is missing');
-        return undefined;
-      }, messageOf),
-    );
+    return this.#context.service.write().then((lost) => {
+      for (let i = 0; i < lost; i++) this.#note('writes.lost', 'an acknowledged write is missing');
+      return undefined;
+    }, messageOf);
   }
 
   async #sample(

@@ -1,6 +1,6 @@
 import { existsSync, readdirSync } from 'node:fs';
 import { basename, join } from 'node:path';
-import { z } from 'zod';
+import * as z from 'zod';
 import { AgentError } from '../../base/error.js';
 import { packageRoot } from '../../base/io/package-root.js';
 import { printable } from '../../base/printable.js';

@@ -130,7 +130,8 @@ export class SwarmWatch {
         running.has(ID) === (DesiredState === 'running' || DesiredState === 'ready'),
     );
     if (isSettled && RunningTasks >= Math.max(DesiredTasks, 1)) return undefined;
-    const error = tasks.findLast(({ Status }) => Status.Err)?.Status.Err;
+    const error =
+      RunningTasks < DesiredTasks && tasks.findLast(({ Status }) => Status.Err)?.Status.Err;
     return `tasks are starting or stopping, ${RunningTasks} of ${DesiredTasks} run${error ? ` (${error})` : ''}`;
   }
 }

@@ -1,0 +1,161 @@
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import fc from 'fast-check';
+import t from 'tap';
+import { CliError } from '../../src/cli/error.js';
+import { judge, measure, parseAssertion } from '../../src/cli/gameday/assertions.js';
+import { pageMarkdown } from '../../src/cli/gameday/markdown.js';
+import type { Recording } from '../../src/cli/gameday/recording.js';
+import { reportPage } from '../../src/cli/gameday/report.js';
+import { type Overrides, parseScenario, readScenario } from '../../src/cli/gameday/scenario.js';
+import { pageHtml } from '../../src/observe/index.js';
+import { scratch } from '../e2e/support/lab.js';
+import { fuzzRuns } from '../support/fuzz.js';
+
+const path = join(scratch(t), 'mine.yaml');
+
+function read(text: string, overrides?: Overrides) {
+  writeFileSync(path, text);
+  return readScenario(path, overrides);
+}
+
+t.test('reads variables, and shortens a step in proportion', async (t) => {
+  const text = `
+variables: { who: a, time: 10s }
+steps:
+  - wait: 1m
+  - for: "{time}"
+    faults: [{ fault: "pause {who}", after: 10s }, { fault: "partition {node}", flap: 2s }]`;
+  const { name, steps } = read(text, { short: true, variables: new Map([['who', '$&"']]) });
+  t.equal(name, 'mine');
+  t.equal(steps[0]?.waitMs, 200);
+  t.strictSame(steps[1]?.faults, [
+    { fault: 'pause $&"', after: '1000ms', for: '1000ms' },
+    { fault: 'partition {node}', after: '0ms', for: '1000ms', flap: '200ms' },
+  ]);
+});
+
+t.test('names the line and the remedy of a mistake', async (t) => {
+  const step = 'steps:\n  - wait: 1s\n';
+  for (const [text, message] of [
+    ['', /must define steps/],
+    ['name: x', /mine.yaml: 'steps' is missing/],
+    [`${step}  - wait: 5`, /:3: steps\[1\].wait: a duration needs a unit, such as 5s/],
+    [`${step}  - falt: pause a`, /:3: steps\[1\].falt: unknown key/],
+    [`${step}  - fault: loss a-b`, /:3: steps\[1\]: loss needs a percentage/],
+    [`${step}  - for: 3s`, /:3: steps\[1\].for: needs 'fault'/],
+    [`${step}  - {}`, /a step needs/],
+    [`${step}expect: [fast]`, /:3: expect\[0\]: 'fast' is not an assertion/],
+    [`${step}expect: [speed > 1]`, /unknown metric 'speed': use healed/],
+    [`${step}expect: [requests.success >= 0.99]`, /such as 99.9%/],
+    [`${step}load: { url: web }`, /:3: load.url: 'web' is not an HTTP URL/],
+  ] as const)
+    t.throws(() => read(text), message);
+});
+
+t.test('any value is a scenario or refused', async () => {
+  const value = fc.oneof(
+    fc.jsonValue({ maxDepth: 1 }),
+    fc.constantFrom('1s', 'pause a', '{x}', ['healed within 1s']),
+    fc.array(fc.string()),
+  );
+  const some = (...keys: string[]) =>
+    fc.dictionary(fc.constantFrom(...keys), value, { maxKeys: 2 });
+  const file = fc.record(
+    {
+      steps: fc.array(some('fault', 'faults', 'for', 'wait', 'expect', 'plane'), { maxLength: 2 }),
+      load: some('url', 'rate', 'timeout'),
+      variables: some('x'),
+    },
+    { requiredKeys: ['steps'] },
+  );
+  fc.assert(
+    fc.property(file, fc.boolean(), (tree, short) => {
+      try {
+        parseScenario(tree, 'file', { short });
+      } catch (error) {
+        if (!(error instanceof CliError)) throw error;
+      }
+    }),
+    { numRuns: fuzzRuns(500), seed: 1 },
+  );
+});
+
+/** Ten seconds of requests to two nodes. Node b reboots from 2 s to 4 s, and node a fails in its first half. */
+const recordingOf = (text: string): Recording => ({
+  requests: Array.from({ length: 1000 }, (_, i) => ({
+    atMs: 10 * i,
+    tookMs: i < 900 ? 5 : 50,
+    node: i % 2 ? 'b' : 'a',
+    error: (i >= 200 && i < (i % 2 ? 400 : 300)) || i === 800 ? text : undefined,
+  })),
+  writes: [],
+  steps: [
+    {
+      text,
+      fromMs: 2000,
+      toMs: 4000,
+      rebooted: ['b'],
+      healedMs: 500,
+      bands: [{ fromMs: 2000, toMs: 3500, label: text }],
+    },
+    { text: 'wait', fromMs: 4000, toMs: 10_000, rebooted: [], bands: [] },
+  ],
+  changes: [{ atMs: 2500, kind: 'nodes.down', text }],
+});
+
+t.test('measures and judges a recording', async (t) => {
+  const recording = recordingOf('timeout');
+  for (const [assertion, measured, passed] of [
+    ['requests.total == 900', '900', true],
+    ['requests.failed<51', '51', false],
+    ['requests.success >= 99.9 %', '94.33%', false],
+    ['requests.outage <= 1s', '985ms', true],
+    ['requests.p50 > 5ms', '5ms', false],
+    ['requests.p99 <= 50ms', '50ms', true],
+    ['healed within 400ms', '500ms', false],
+    ['nodes.down == 0', '1', false],
+    ['writes.failed == 0', 'not measured', false],
+  ] as const)
+    t.strictSame(judge(parseAssertion(assertion), measure(recording)), {
+      assertion,
+      measured,
+      passed,
+    });
+  t.has(
+    measure(recording, recording.steps[1]),
+    { 'requests.failed': 1, 'nodes.down': 0 },
+    'of one step',
+  );
+});
+
+t.test('reports draw the faults, and keep names as text', async (t) => {
+  const text = '</script><b>"x"|[a](b)\n```\x1b[2J';
+  const recording = recordingOf(text);
+  const scenario = parseScenario(
+    { name: text, description: text, steps: [{ wait: '1s' }] },
+    '',
+    {},
+  );
+  const verdicts = [{ assertion: text, measured: '1', passed: false }];
+  const page = reportPage(
+    [
+      {
+        scenario,
+        url: text,
+        recording,
+        measurements: measure(recording),
+        verdicts,
+        stoppedBy: text,
+      },
+    ],
+    [],
+    '',
+  );
+  const markdown = pageMarkdown(page);
+  t.match(markdown, '## \\</script\\>\\<b\\>"x"\\|\\[a\\](b)\\\\x0a\\`\\`\\`\\\\x1b\\[2J\n');
+  t.notMatch(markdown.replaceAll('\n', ''), /[^\\][<[]|"\||\p{Cc}/u);
+  t.match(markdown, 'requests     ████▁▁██████████▇███  0 to 100 %');
+  t.match(markdown, 'faults       ····###·············');
+  t.notMatch(pageHtml(page), '<b>"x');
+});
