@@ -2,6 +2,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
+import type { PathStatus } from '../src/base/path-status.js';
 import { AgentClient } from '../src/cli/agent-client.js';
 import type { LabDriver } from '../src/cli/lab/agent.js';
 import { Lab } from '../src/cli/lab/lab.js';
@@ -11,15 +12,15 @@ import { machineInfo, printTable, writeReport } from './support/report.js';
 import { outputOf, run, startIn } from './support/run.js';
 import { requireRoot, requireTools } from './support/tools.js';
 
-const HELP = `shoal bench sites: address changes, and the traffic of idle workers
+const HELP = `shoal bench sites: address changes, blocked data ports, and the traffic of idle workers
 
-  --parts LIST   move,idle (default: all)
+  --parts LIST   move,paths,idle (default: all)
   --rounds N     address changes per node and driver (default 3)
   --seconds S    duration of 'idle' (default 3600, the longest interval of the wan profile)
   --json FILE    write the results as JSON
 `;
 
-const PARTS = ['move', 'idle'] as const;
+const PARTS = ['move', 'paths', 'idle'] as const;
 const PORTS = [2377, 7946, 4789];
 const MONTH_SECONDS = 30 * 86_400;
 /** The exchanges that follow a join have ended by then. */
@@ -89,6 +90,54 @@ async function move(lab: Lab, endpoints: readonly Endpoint[], index: number, rou
   return longestMs;
 }
 
+/** Blocks more and more of the second node's data port, and measures one TCP stream on each transport. */
+async function paths(lab: Lab, [from, to]: readonly Endpoint[]): Promise<void> {
+  const blocked = {
+    vxlan: 'udp sport 0',
+    udp: 'udp sport != 4789',
+    relay: `ip saddr ${lab.node('node1').address}`,
+    tcp: '',
+  };
+  const uses = async (node: string, peer: string, transport: string) => {
+    const status = await new AgentClient(lab.node(node).socket).call('GET', '/shoal/v1/status');
+    return (status as { paths: PathStatus[] }).paths.some(
+      (path) => path.hostname === peer && path.transport === transport,
+    );
+  };
+  for (const [transport, match] of Object.entries(blocked)) {
+    const chain = `chain input { type filter hook input priority 0; udp dport 4789 ${match} drop; }`;
+    await outputOf(lab.commandIn('node2', ['nft', `table inet blocked { ${chain}; }`]));
+    const startMs = performance.now();
+    while (
+      !(await uses('node1', 'node2', transport)) ||
+      !(await uses('node2', 'node1', transport))
+    ) {
+      if (performance.now() - startMs > 60_000)
+        throw new Error(`no path by ${transport} within a minute`);
+      await delay(200, undefined, { signal });
+    }
+    if (transport !== 'vxlan')
+      results[`path by ${transport}, chosen after s`] = (performance.now() - startMs) / 1000;
+    const server = startIn(to?.netns ?? '', 30_000, 'iperf3', '-s', '-1');
+    await delay(1000, undefined, { signal });
+    const client = [
+      'ip',
+      'netns',
+      'exec',
+      from?.netns ?? '',
+      'iperf3',
+      '-J',
+      '-t4',
+      '-O1',
+      '-c',
+      to?.address ?? '',
+    ];
+    const [output] = await Promise.all([outputOf(client), server.done]);
+    results[`path by ${transport}, Mbit/s`] =
+      JSON.parse(output).end.sum_received.bits_per_second / 1e6;
+  }
+}
+
 /** Counts IP packets in both directions. */
 async function idle(lab: Lab, node: string, profile: string, seconds: number): Promise<void> {
   const nft = (script: string) => outputOf(lab.commandIn(node, ['nft', script]));
@@ -129,6 +178,10 @@ async function main(): Promise<void> {
         for (const [index, role] of ['manager', 'worker'].entries())
           results[`${role} moves, ${driver}, ms`] = await move(lab, endpoints, index, rounds);
       });
+  if (parts.includes('paths')) {
+    requireTools(['iperf3']);
+    await withSwarm('auto', 'lan', paths);
+  }
   if (parts.includes('idle'))
     await withSwarm('auto', 'wan', async (lab) => {
       progress(`idle for ${seconds} s`);

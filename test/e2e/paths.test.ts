@@ -13,6 +13,8 @@ import { must, until } from './support/process.js';
 import { EchoStream } from './support/tcp.js';
 import { Topology } from './support/topology.js';
 
+t.jobs = 2;
+
 t.test(
   'small MTUs and blocked ports',
   { skip: skipUnless('nft', 'python3', 'curl'), timeout: 280_000 },
@@ -97,5 +99,19 @@ t.test(
     await untilPath(lab, 'a', 'c', { state: 'direct', transport: 'vxlan', mtuBytes: 1400 });
     await served('a b c');
     t.ok(stream.isOpen, 'a connection outlives all changes');
+  },
+);
+
+t.test(
+  'a data port that another overlay holds is named, and another can be used',
+  { skip: skipUnless() },
+  async (t) => {
+    const lab = await Topology.build(t, { nodes: ['a', 'b'] });
+    await lab.ip('a', 'link add other up type vxlan id 7 dstport 4789 dev eth0');
+    await lab.startAgents();
+    await t.rejects(lab.init(), /4789\/udp is taken by .*vxlan device.*--data-path-port/);
+    await lab.init({ DataPathPort: 4790 });
+    await lab.join('b');
+    await untilPath(lab, 'a', 'b', { state: 'direct', cause: 'none', mtuBytes: 1500 });
   },
 );

@@ -282,7 +282,7 @@ export class NodePaths {
     peer.changedAtMs = Date.now();
     if (isSame || !(isNotable(facts) || isNotable(before))) return true;
     const { log } = this.#options;
-    const fields = { node, hostname: peer.hostname, state, transport, reason };
+    const fields = { peer: node, hostname: peer.hostname, state, transport, reason };
     if (facts.cause === 'port_blocked') log.warn(fields, 'data path blocked');
     else log.info(fields, 'data path changed');
     this.#labelSoon();

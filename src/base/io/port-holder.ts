@@ -37,9 +37,8 @@ function inodesOf(protocol: 'tcp' | 'udp', port: number): Set<string> {
  */
 export function portHolder(protocol: 'tcp' | 'udp', port: number): string {
   const inodes = inodesOf(protocol, port);
-  if (inodes.size === 0) {
-    return protocol === 'udp' ? 'the kernel (a vxlan device, perhaps)' : 'another program';
-  }
+  const unknown = protocol === 'udp' ? 'another program or a vxlan device' : 'another program';
+  if (inodes.size === 0) return unknown;
   const pids = readdirSync('/proc').filter((name) => /^\d+$/.test(name));
   for (const pid of pids.slice(0, PROCESSES_MAX)) {
     try {
@@ -52,5 +51,5 @@ export function portHolder(protocol: 'tcp' | 'udp', port: number): string {
       // The process has ended or belongs to another user.
     }
   }
-  return 'another program';
+  return unknown;
 }

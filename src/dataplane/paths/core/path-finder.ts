@@ -184,6 +184,7 @@ export class PathFinder implements Core<PathInput, PathReady> {
 
   #onMessage(path: Path, route: Route, probe: Probe): void {
     const { isBehindNat, source } = path;
+    if (probe.mtuBytes !== path.remote?.mtuBytes) path.mtuRaisedMs = Number.NEGATIVE_INFINITY;
     path.remote = probe;
     if (isBehindNat !== path.isBehindNat) this.#rankedRelays = undefined;
     if (route.kind === 'udp') path.source = route.endpoint;

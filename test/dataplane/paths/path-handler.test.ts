@@ -1,0 +1,92 @@
+import t from 'tap';
+import { PacketBatch, TO_PORT } from '../../../src/dataplane/core/batch.js';
+import { PathCounters } from '../../../src/dataplane/paths/core/counters.js';
+import { PathHandler } from '../../../src/dataplane/paths/core/path-handler.js';
+import { ethernet, ipv4, ipv6 } from '../../support/frames.js';
+
+const [PLAIN, ENCRYPTED, INGRESS] = [1, 2, 3];
+const [ORDINARY, NARROW, RELAYED] = [0, 1, 2];
+const [TCP, UDP] = [6, 17];
+const MACS = ['02:00:00:00:00:02', '02:00:00:00:00:01'] as const;
+
+function frame4(protocol: number, bytes: number): Buffer {
+  const packet = ipv4(
+    { source: '10.0.0.1', destination: '10.0.0.2', protocol },
+    Buffer.alloc(bytes - 20),
+  );
+  // Don't fragment.
+  return ethernet(...MACS, 0x0800, packet.fill(0x40, 6, 7));
+}
+
+const frame6 = (bytes: number) =>
+  ethernet(
+    ...MACS,
+    0x86dd,
+    ipv6({ source: 'fd00::1', destination: 'fd00::2', next: TCP }, Buffer.alloc(bytes - 40)),
+  );
+
+function outcome(frame: Buffer, vni: number, vteps: readonly number[]): string {
+  const events: string[] = [];
+  const handler = new PathHandler({
+    overlay: {
+      egress(batch) {
+        for (const vtep of vteps)
+          batch.emitToVtep(0, 0, frame.length, vtep, vni, 0, vni === ENCRYPTED);
+      },
+      ingress() {},
+    },
+    carrier: {
+      sendFrame: () => void events.push('envelope'),
+      receive: () => undefined,
+      addressOf: () => undefined,
+    },
+    io: { finishOutput: (batch, out) => [batch.frameOf(out)], inject() {} },
+    counters: new PathCounters(),
+    dataPort: 4789,
+    now: () => 0,
+  });
+  handler.setDetours(
+    [NARROW, RELAYED].map((vtep) => ({
+      peer: `${vtep}`,
+      address: `192.0.2.${vtep}`,
+      isVxlan: vtep === NARROW,
+      innerMtuBytes: 1230,
+    })),
+  );
+  const vtepsSet = [ORDINARY, NARROW, RELAYED].map((index) => ({
+    index,
+    address: `192.0.2.${index}`,
+    udpPort: 4789,
+  }));
+  handler.apply({
+    vtepsSet,
+    vtepsRemoved: [],
+    segmentsSet: [{ vni: INGRESS, isIngress: true }],
+  } as never);
+  const batch = new PacketBatch(2048);
+  batch.arena.set(frame);
+  handler.egress(batch);
+  for (let out = 0; out < batch.outCount; out++) {
+    const mtuBytes = batch.frameOf(out).readUInt16BE(frame[12] === 0x08 ? 40 : 60);
+    events.push(
+      batch.outKind[out] === TO_PORT ? `icmp ${mtuBytes}` : `vxlan ${batch.outTarget[out]}`,
+    );
+  }
+  return events.join(', ');
+}
+
+t.test('every frame is sent once, and TCP is notified of the MTU', async (t) => {
+  for (const [frame, vni, vteps, want] of [
+    [frame4(TCP, 1450), PLAIN, [ORDINARY], 'vxlan 0'],
+    [frame4(TCP, 1230), PLAIN, [NARROW], 'vxlan 1'],
+    [frame4(TCP, 1231), PLAIN, [NARROW], 'envelope, icmp 1230'],
+    [frame4(UDP, 1231), PLAIN, [NARROW], 'envelope'],
+    [frame4(TCP, 1231), INGRESS, [NARROW], 'envelope'],
+    [frame4(TCP, 1203), ENCRYPTED, [NARROW], 'envelope, icmp 1202'],
+    [frame4(TCP, 1230), ENCRYPTED, [RELAYED], 'envelope'],
+    [frame6(1280), PLAIN, [NARROW], 'envelope'],
+    [frame6(1281), PLAIN, [RELAYED], 'envelope, icmp 1280'],
+    [frame4(UDP, 100), PLAIN, [RELAYED, ORDINARY, NARROW], 'envelope, vxlan 0, vxlan 1'],
+  ] as const)
+    t.equal(outcome(frame, vni, vteps), want);
+});
