@@ -1,6 +1,7 @@
 /** Carriers with real encryption on a simulated underlay with NATs, firewalls, loss and small MTUs. */
 import { entryOf } from '../../src/base/collections.js';
 import { Prng } from '../../src/base/prng.js';
+import { loadNative } from '../../src/dataplane/io/native-binding.js';
 import {
   Carrier,
   type PathReport,
@@ -183,7 +184,7 @@ export class PathsWorld {
 
   #add(id: string, plan: NodePlan): void {
     const location = this.#location(plan.nat);
-    const cipher = new RingCipher(id);
+    const cipher = new RingCipher(id, loadNative());
     const counters = new PathCounters();
     cipher.setRing([{ secret: Buffer.alloc(32, 1) }]);
     cipher.allowNonces(0n, 2 ** 40);

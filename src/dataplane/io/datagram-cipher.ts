@@ -1,6 +1,4 @@
-import { createSecretKey, type KeyObject } from 'node:crypto';
 import { assert } from '../../base/assert.js';
-import { decryptAead, encryptAead } from '../../base/io/aead.js';
 import {
   DECRYPTION_KEYS_MAX,
   type EncryptionKey,
@@ -10,13 +8,13 @@ import {
   ReplayWindow,
 } from '../core/encryption.js';
 import {
-  ENCRYPTED_HEADER_BYTES,
   ENCRYPTION_OVERHEAD_BYTES,
   encodeEncryptedHeader,
   readKeyId,
   readNonceCounter,
 } from '../wire/encrypted.js';
 import { encodeVxlanHeader, VXLAN_HEADER_BYTES } from '../wire/vxlan.js';
+import { type AeadKey, openAeadKey } from './aead-key.js';
 import type { StatsCounter } from './stats.js';
 
 /** Drop reasons; each is also the name of a driver's counter. */
@@ -33,19 +31,15 @@ export interface Decrypted {
   readonly payload: Buffer;
 }
 
-const SHAPE = { headerBytes: ENCRYPTED_HEADER_BYTES, authenticatedBytes: ENCRYPTED_HEADER_BYTES };
-const NONCE_BYTES = 12;
-const COUNTER_OFFSET = 4;
-
 interface SendingKey {
   readonly key: EncryptionKey;
-  readonly secret: KeyObject;
+  readonly secret: AeadKey;
   counter: bigint;
 }
 
 interface ReceivingKey {
   readonly key: EncryptionKey;
-  readonly secret: KeyObject;
+  readonly secret: AeadKey;
   readonly vtep: number;
   readonly window: ReplayWindow;
 }
@@ -130,7 +124,7 @@ export class DatagramCipher {
     const datagram = Buffer.allocUnsafe(payload.length + ENCRYPTION_OVERHEAD_BYTES);
     const view = new DataView(datagram.buffer, datagram.byteOffset, datagram.length);
     encodeEncryptedHeader(view, 0, sending.key.id, counter);
-    encryptAead(datagram, SHAPE, sending.secret, nonceOf(sending.key, datagram), payload);
+    sending.secret.encrypt(datagram, payload);
     stats.add('datagramsSealed', 1);
     return datagram;
   }
@@ -154,10 +148,10 @@ export class DatagramCipher {
     if (candidates === undefined) return 'openUnknownKeyDrops';
     const counter = readNonceCounter(view, 0);
     let drop: DecryptDrop = 'openReplayedDrops';
-    for (const { key, secret, vtep, window } of candidates) {
+    for (const { secret, vtep, window } of candidates) {
       if (!window.isNew(counter)) continue;
       drop = 'openBadTagDrops';
-      const payload = decryptAead(datagram, SHAPE, secret, nonceOf(key, datagram));
+      const payload = secret.decrypt(datagram);
       if (payload === undefined) continue;
       window.accept(counter);
       return { vtep: vtep + 1, payload };
@@ -166,17 +160,10 @@ export class DatagramCipher {
   }
 }
 
-function nonceOf({ salt }: EncryptionKey, datagram: Buffer): Buffer {
-  const nonce = Buffer.allocUnsafe(NONCE_BYTES);
-  nonce.set(salt, 0);
-  nonce.set(datagram.subarray(COUNTER_OFFSET, ENCRYPTED_HEADER_BYTES), KEY_SALT_BYTES);
-  return nonce;
-}
-
-function secretOf(key: EncryptionKey): { readonly key: EncryptionKey; readonly secret: KeyObject } {
+function secretOf(key: EncryptionKey): { readonly key: EncryptionKey; readonly secret: AeadKey } {
   assert(key.secret.length === KEY_SECRET_BYTES, 'the secret has 32 bytes');
   assert(key.salt.length === KEY_SALT_BYTES, 'the salt has 4 bytes');
-  return { key, secret: createSecretKey(key.secret) };
+  return { key, secret: openAeadKey(key) };
 }
 
 function isSame(a: EncryptionKey, b: EncryptionKey): boolean {

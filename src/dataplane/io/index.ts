@@ -1,5 +1,6 @@
 export type { EncryptionKeys } from '../core/encryption.js';
 export type { PacketIo, PacketIoConfig, PacketIoKind, PacketIoStats } from '../core/packet-io.js';
+export { type AeadKey, openAeadKey } from './aead-key.js';
 export {
   acceptReplies,
   addClientRoutes,
@@ -58,5 +59,4 @@ export {
   sendUnixDatagram,
   signalEventfd,
 } from './sys.js';
-
 export { openPlainTap, openTap, VNET_HEADER_BYTES } from './tap.js';

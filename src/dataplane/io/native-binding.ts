@@ -6,6 +6,7 @@ import type { ProxyBinding } from '../core/proxy-binding.js';
 
 /** An open native driver. */
 export type NativeHandle = { readonly opaque: unique symbol };
+export type NativeCipher = { readonly cipher: unique symbol };
 
 // Bits of the result of `wait`.
 export const PORTS_READY = 1;
@@ -44,6 +45,12 @@ export interface NativeBinding extends ProxyBinding {
   allowNonces(handle: NativeHandle, first: bigint, count: bigint): void;
   /** @param keys Id (3 bytes), secret (32) and salt (4) of each key, the encrypting one first; empty: removes the keys. */
   setKeys(handle: NativeHandle, index: number, keys: Uint8Array): void;
+  /** Requires `canEncrypt`. @param key Packed as for `setKeys`. */
+  openCipher(key: Uint8Array, encrypts: 0 | 1): NativeCipher;
+  closeCipher(cipher: NativeCipher): void;
+  encrypt(cipher: NativeCipher, datagram: Uint8Array, plain: Uint8Array): void;
+  /** In place. @returns 1 if the datagram is authentic. */
+  decrypt(cipher: NativeCipher, datagram: Uint8Array): 0 | 1;
   raisePriority(handle: NativeHandle): void;
   wait(handle: NativeHandle, timeoutMs: number): number;
   readPorts(handle: NativeHandle): number;

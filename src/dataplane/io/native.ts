@@ -1,6 +1,6 @@
 import { assert } from '../../base/assert.js';
 import { PacketBatch } from '../core/batch.js';
-import { type EncryptionKeys, KEY_SALT_BYTES, KEY_SECRET_BYTES } from '../core/encryption.js';
+import type { EncryptionKeys } from '../core/encryption.js';
 import type {
   PacketHandler,
   PacketIo,
@@ -9,6 +9,7 @@ import type {
   PacketIoStats,
 } from '../core/packet-io.js';
 import { parseAddress } from '../wire/address.js';
+import { packKey } from './aead-key.js';
 import type { NativeBinding, NativeHandle } from './native-binding.js';
 import { PORTS_READY, UNDERLAY_READY, WOKEN } from './native-binding.js';
 import { portTaken } from './portable-sys.js';
@@ -23,8 +24,6 @@ const POLL_INTERVAL_MS = 100;
 /** A super-frame in small segments, each with its headers. */
 const FINISHED_BYTES_MAX = 256 * 1024;
 const SOURCE_PORTS_MAX = 64;
-const KEY_ID_BYTES = 3;
-const PACKED_KEY_BYTES = KEY_ID_BYTES + KEY_SECRET_BYTES + KEY_SALT_BYTES;
 
 export interface NativeDependencies {
   readonly binding: NativeBinding;
@@ -123,14 +122,7 @@ export class NativePacketIo implements PacketIo {
 
   setKeys(index: number, keys: EncryptionKeys | undefined): void {
     const all = keys === undefined ? [] : [keys.encrypt, ...keys.decrypt];
-    const packed = Buffer.alloc(all.length * PACKED_KEY_BYTES);
-    for (const [i, { id, secret, salt }] of all.entries()) {
-      const at = i * PACKED_KEY_BYTES;
-      packed.writeUIntBE(id, at, KEY_ID_BYTES);
-      packed.set(secret, at + KEY_ID_BYTES);
-      packed.set(salt, at + KEY_ID_BYTES + KEY_SECRET_BYTES);
-    }
-    this.#native.setKeys(this.#handle, index, packed);
+    this.#native.setKeys(this.#handle, index, Buffer.concat(all.map(packKey)));
   }
 
   allowNonces(first: bigint, count: number): void {

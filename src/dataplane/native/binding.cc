@@ -332,6 +332,61 @@ napi_value canEncrypt(napi_env env, napi_callback_info) {
   return result;
 }
 
+struct Bytes {
+  uint8_t* data = nullptr;
+  size_t length = 0;
+
+  Bytes(napi_env env, napi_value array) {
+    void* start = nullptr;
+    napi_get_typedarray_info(env, array, nullptr, &length, &start, nullptr, nullptr);
+    data = static_cast<uint8_t*>(start);
+  }
+};
+
+Cipher* cipherOf(napi_env env, napi_value value) {
+  void* cipher = nullptr;
+  napi_get_value_external(env, value, &cipher);
+  return static_cast<Cipher*>(cipher);
+}
+
+/** openCipher(packedKey, encrypts) */
+napi_value openCipher(napi_env env, napi_callback_info info) {
+  Arguments args(env, info);
+  const Bytes key(env, args.values[0]);
+  if (key.length != sizeof(EncryptionKey)) return fail(env, "EINVAL", "a key must have 39 bytes");
+  auto* cipher = new Cipher(*reinterpret_cast<const EncryptionKey*>(key.data),
+                            integer32(env, args.values[1]) != 0);
+  napi_value external;
+  napi_create_external(env, cipher, nullptr, nullptr, &external);
+  return external;
+}
+
+/** closeCipher(cipher). Finalizers would not do: they need the event loop, which the driver blocks. */
+napi_value closeCipher(napi_env env, napi_callback_info info) {
+  delete cipherOf(env, Arguments(env, info).values[0]);
+  return nullptr;
+}
+
+/** encrypt(cipher, datagram, plain) */
+napi_value encryptDatagram(napi_env env, napi_callback_info info) {
+  Arguments args(env, info);
+  Cipher* cipher = cipherOf(env, args.values[0]);
+  const Bytes to(env, args.values[1]), plain(env, args.values[2]);
+  if (cipher == nullptr || to.length != plain.length + kEncryptionBytes ||
+      !cipher->encrypt(to.data, plain.data, static_cast<uint32_t>(plain.length), nullptr, 0))
+    return fail(env, "EINVAL", "encryption failed");
+  return nullptr;
+}
+
+/** decrypt(cipher, datagram) */
+napi_value decryptDatagram(napi_env env, napi_callback_info info) {
+  Arguments args(env, info);
+  Cipher* cipher = cipherOf(env, args.values[0]);
+  const Bytes datagram(env, args.values[1]);
+  return integerValue(env, cipher != nullptr && datagram.length >= kEncryptionBytes &&
+                               cipher->decrypt(datagram.data, static_cast<uint32_t>(datagram.length)));
+}
+
 /** For tests. checksum(bytes): the sum folded to 16 bits, in memory order. */
 napi_value checksum(napi_env env, napi_callback_info info) {
   Arguments args(env, info);
@@ -361,6 +416,10 @@ NAPI_MODULE_INIT() {
       {"allowNonces", allowNonces},
       {"setKeys", setKeys},
       {"canEncrypt", canEncrypt},
+      {"openCipher", openCipher},
+      {"closeCipher", closeCipher},
+      {"encrypt", encryptDatagram},
+      {"decrypt", decryptDatagram},
       {"raisePriority", raisePriority},
       {"wait", wait},
       {"readPorts", readPorts},

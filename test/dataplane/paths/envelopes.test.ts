@@ -3,6 +3,7 @@ import { createSocket } from 'node:dgram';
 import { once } from 'node:events';
 import t from 'tap';
 import { Prng } from '../../../src/base/prng.js';
+import { loadNative } from '../../../src/dataplane/io/native-binding.js';
 import { fragmentsOf, Reassembly } from '../../../src/dataplane/paths/core/fragments.js';
 import { clampMss } from '../../../src/dataplane/paths/core/tcp-mss.js';
 import { RingCipher } from '../../../src/dataplane/paths/io/cipher.js';
@@ -48,7 +49,8 @@ function damaged(prng: Prng, original: Buffer, from = 0): Buffer {
 const ringOf = (...fills: number[]) => fills.map((fill) => ({ secret: Buffer.alloc(32, fill) }));
 
 function cipherOf(self: string, ring = ringOf(1), nonces = 100): RingCipher {
-  const cipher = new RingCipher(self);
+  // Both implementations must agree.
+  const cipher = new RingCipher(self, self === 'b' ? loadNative() : undefined);
   cipher.setRing(ring);
   cipher.allowNonces(5n, nonces);
   for (const peer of 'abc') cipher.addPeer(peer);
@@ -93,6 +95,7 @@ t.test('an envelope is accepted by its receiver only, unmodified and once', asyn
     assert.equal(b.decrypt(envelope.subarray(0, at)), undefined);
   }
   t.same(b.decrypt(envelope), { peer: 'a', message: body });
+  t.same(a.decrypt(b.encrypt('a', body)!), { peer: 'b', message: body });
   b.setRing(ringOf(2, 1));
   t.notOk(b.decrypt(envelope), 'replayed after a rotation');
   a.removePeer('b');

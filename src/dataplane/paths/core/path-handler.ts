@@ -22,6 +22,8 @@ import type { PathCounters } from './counters.js';
 import { clampMss, findTcp } from './tcp-mss.js';
 
 const ICMP_PER_SECOND = 100;
+/** So many jumbo frames fit the scratch area of a batch. */
+const INJECTED_ROWS_MAX = 24;
 
 /** A peer to which not every frame can be sent as VXLAN. */
 export interface Detour {
@@ -97,15 +99,21 @@ export class PathHandler implements PacketHandler {
     this.#divert(batch);
   }
 
-  /** Handles an envelope that came over TCP; called between two batches. */
-  receiveTcp(envelope: Buffer): void {
-    const { carrier, io, overlay, now } = this.#options;
-    const frame = carrier.receive(envelope, undefined, now());
-    if (frame === undefined) return;
+  /** Handles envelopes that came over TCP; called between two batches. */
+  receiveTcp(envelopes: readonly Buffer[]): void {
+    const { carrier, now } = this.#options;
+    const frames = envelopes.flatMap(
+      (envelope) => carrier.receive(envelope, undefined, now()) ?? [],
+    );
+    while (frames.length > 0) this.#inject(frames.splice(0, INJECTED_ROWS_MAX));
+  }
+
+  #inject(frames: readonly ReceivedFrame[]): void {
+    const { io, overlay } = this.#options;
     io.inject((batch) => {
-      batch.rowCount = 1;
-      batch.rowLength[0] = 0;
-      this.#setRow(batch, 0, frame);
+      batch.rowCount = frames.length;
+      batch.rowLength.fill(0, 0, frames.length);
+      for (const [row, frame] of frames.entries()) this.#setRow(batch, row, frame);
       overlay.ingress(batch);
       batch.outRow.fill(-1, 0, batch.outCount);
       this.#divert(batch);

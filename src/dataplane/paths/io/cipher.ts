@@ -1,11 +1,16 @@
-import { createHash, createSecretKey, type KeyObject } from 'node:crypto';
-import { decryptAead, encryptAead } from '../../../base/io/aead.js';
-import { type EncryptionKey, KEY_SALT_BYTES, ReplayWindow } from '../../core/encryption.js';
-import { deriveEncryptionKeys, type RingKey } from '../../io/index.js';
+import { createHash } from 'node:crypto';
+import { type EncryptionKey, ReplayWindow } from '../../core/encryption.js';
+import {
+  type AeadKey,
+  deriveEncryptionKeys,
+  type loadNative,
+  openAeadKey,
+  type RingKey,
+} from '../../io/index.js';
 import type { EnvelopeCipher } from '../core/carrier.js';
 import {
+  AUTHENTICATED_OFFSET,
   COUNTER_OFFSET,
-  ENVELOPE_HEADER_BYTES,
   ENVELOPE_MARKER,
   ENVELOPE_OVERHEAD_BYTES,
   KEY_ID_OFFSET,
@@ -15,13 +20,11 @@ import {
 } from '../wire/envelope.js';
 
 const LABEL = 'shoal path 1';
-const SHAPE = { headerBytes: ENVELOPE_HEADER_BYTES, authenticatedBytes: PORT_BIT_OFFSET };
 
 interface Key {
   readonly id: number;
-  readonly secret: KeyObject;
-  /** Starts with the salt. */
-  readonly nonce: Buffer;
+  readonly secret: Uint8Array;
+  readonly aead: AeadKey;
 }
 
 interface Peer {
@@ -39,6 +42,7 @@ export function nodeTag(id: string): number {
 /** One key per pair of nodes, direction and key of the swarm's ring. Nonces follow the rules of `DatagramCipher`. */
 export class RingCipher implements EnvelopeCipher {
   readonly #self: string;
+  readonly #native: ReturnType<typeof loadNative>;
   readonly #ownTag: number;
   readonly #peers = new Map<string, Peer>();
   readonly #idsByTag = new Map<number, string>();
@@ -47,7 +51,8 @@ export class RingCipher implements EnvelopeCipher {
   #allowed = 0;
   #used = 0;
 
-  constructor(self: string) {
+  constructor(self: string, native?: ReturnType<typeof loadNative>) {
+    this.#native = native;
     this.#self = self;
     this.#ownTag = nodeTag(self);
   }
@@ -60,7 +65,7 @@ export class RingCipher implements EnvelopeCipher {
 
   setRing(ring: readonly RingKey[]): void {
     this.#ring = ring;
-    for (const peer of this.#peers.values()) peer.sending = undefined;
+    for (const peer of this.#peers.values()) closeKeys(peer);
   }
 
   addPeer(id: string): void {
@@ -71,7 +76,10 @@ export class RingCipher implements EnvelopeCipher {
   }
 
   removePeer(id: string): void {
-    this.#idsByTag.delete(this.tagOf(id));
+    const peer = this.#peers.get(id);
+    if (peer === undefined) return;
+    closeKeys(peer);
+    this.#idsByTag.delete(peer.tag);
     this.#peers.delete(id);
   }
 
@@ -95,18 +103,19 @@ export class RingCipher implements EnvelopeCipher {
     envelope.writeUInt16BE(0, PORT_BIT_OFFSET);
     envelope.writeUIntBE(this.#ownTag, SENDER_OFFSET, NODE_TAG_BYTES);
     envelope.writeBigUInt64BE(counter, COUNTER_OFFSET);
-    encryptAead(envelope, SHAPE, peer.sending.secret, nonceOf(peer.sending, envelope), message);
+    peer.sending.aead.encrypt(envelope.subarray(AUTHENTICATED_OFFSET), message);
     return envelope;
   }
 
   decrypt(envelope: Buffer): ReturnType<EnvelopeCipher['decrypt']> {
-    if (envelope.length <= ENVELOPE_OVERHEAD_BYTES) return undefined;
+    if (envelope.length <= ENVELOPE_OVERHEAD_BYTES || envelope[0] !== ENVELOPE_MARKER)
+      return undefined;
     const peer = this.peerOf(envelope.readUIntBE(SENDER_OFFSET, NODE_TAG_BYTES));
     if (peer === undefined) return undefined;
     const counter = envelope.readBigUInt64BE(COUNTER_OFFSET);
     for (const key of this.#withKeys(peer)?.receiving ?? []) {
       if (key.id !== envelope[KEY_ID_OFFSET]) continue;
-      const message = decryptAead(envelope, SHAPE, key.secret, nonceOf(key, envelope));
+      const message = key.aead.decrypt(envelope.subarray(AUTHENTICATED_OFFSET));
       if (message !== undefined && key.window.accept(counter)) return { peer, message };
     }
     return undefined;
@@ -117,26 +126,21 @@ export class RingCipher implements EnvelopeCipher {
     if (peer === undefined || peer.sending !== undefined) return peer;
     const keys = deriveEncryptionKeys(this.#ring, this.#self, id, LABEL);
     if (keys === undefined) return undefined;
-    peer.sending = keyOf(keys.encrypt);
+    peer.sending = this.#open(keys.encrypt);
     // Keys that stay keep their replay window.
-    peer.receiving = keys.decrypt.map(keyOf).map(
-      (key) =>
-        peer.receiving.find(({ secret }) => secret.equals(key.secret)) ?? {
-          ...key,
-          window: new ReplayWindow(),
-        },
-    );
+    peer.receiving = keys.decrypt.map((key) => {
+      const known = peer.receiving.find(({ secret }) => Buffer.compare(secret, key.secret) === 0);
+      return { ...this.#open(key), window: known?.window ?? new ReplayWindow() };
+    });
     return peer;
+  }
+
+  #open(key: EncryptionKey): Key {
+    return { id: key.id & 0xff, secret: key.secret, aead: openAeadKey(key, this.#native) };
   }
 }
 
-function keyOf({ id, secret, salt }: EncryptionKey): Key {
-  const nonce = Buffer.alloc(KEY_SALT_BYTES + ENVELOPE_HEADER_BYTES - COUNTER_OFFSET);
-  nonce.set(salt);
-  return { id: id & 0xff, secret: createSecretKey(secret), nonce };
-}
-
-function nonceOf({ nonce }: Key, envelope: Buffer): Buffer {
-  envelope.copy(nonce, KEY_SALT_BYTES, COUNTER_OFFSET, ENVELOPE_HEADER_BYTES);
-  return nonce;
+function closeKeys(peer: Peer): void {
+  for (const key of [peer.sending, ...peer.receiving]) key?.aead.close();
+  peer.sending = undefined;
 }

@@ -4,7 +4,7 @@ import { encodeFrame } from '../../../base/frames.js';
 import { nowMs } from '../../../base/io/driver.js';
 import { Prng } from '../../../base/prng.js';
 import type { PacketHandler, PacketIo } from '../../core/packet-io.js';
-import type { RingKey } from '../../io/index.js';
+import { loadNative, type RingKey } from '../../io/index.js';
 import { Carrier, type PathReport } from '../core/carrier.js';
 import { PathCounters } from '../core/counters.js';
 import type { PathInput } from '../core/path-finder.js';
@@ -61,7 +61,7 @@ export class PathPlane {
     const counters = new PathCounters(config.counters);
     this.#counters = counters;
     this.#emit = emit;
-    this.cipher = new RingCipher(self);
+    this.cipher = new RingCipher(self, io.kind === 'native' ? loadNative() : undefined);
     this.#sockets = new EnvelopeSockets(dataPort);
     const carrier = new Carrier({
       self,
@@ -100,8 +100,11 @@ export class PathPlane {
     else if (command.kind === 'detours') this.#handler.setDetours(command.detours);
     else if (command.kind === 'tcp-taken') this.#tcpBytes -= command.bytes;
     else if (command.kind === 'tcp-received')
-      for (const { buffer, byteOffset, length } of command.envelopes)
-        this.#handler.receiveTcp(Buffer.from(buffer, byteOffset, length));
+      this.#handler.receiveTcp(
+        command.envelopes.map(({ buffer, byteOffset, length }) =>
+          Buffer.from(buffer, byteOffset, length),
+        ),
+      );
     else this.#carrier.step(command, nowMs());
     this.tick();
   }
@@ -115,6 +118,7 @@ export class PathPlane {
 
   close(): void {
     this.#sockets.close();
+    this.cipher.setRing([]);
   }
 
   #queueTcp(envelope: Buffer, peer: string): undefined {
