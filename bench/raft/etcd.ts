@@ -1,12 +1,10 @@
-import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
+import { type ChildProcess, spawn } from 'node:child_process';
 import { closeSync, mkdirSync, openSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { setTimeout as delay } from 'node:timers/promises';
-import { packageRoot } from '../../src/base/io/package-root.js';
-import { refuse } from '../support/command-line.js';
 import { cpuMsOf, rssBytesOf } from '../support/proc.js';
-import type { Tool } from '../support/tools.js';
+import { compileGo, GO_PATH, type Tool } from '../support/tools.js';
 import {
   type Cluster,
   FILL_COUNT,
@@ -39,8 +37,6 @@ interface Member {
   readonly peer: string;
 }
 
-/** Debian keeps the sources of packaged Go libraries here. */
-const GO_PATH = '/usr/share/gocode';
 export const ETCD_TOOLS: readonly Tool[] = [
   'etcd',
   'go',
@@ -48,18 +44,7 @@ export const ETCD_TOOLS: readonly Tool[] = [
 ];
 
 /** @returns Path of the load program, which uses etcd's own client library. */
-export function compileEtcdLoad(): string {
-  const build = join(packageRoot(), 'build');
-  mkdirSync(build, { recursive: true });
-  const output = join(build, 'etcd-load');
-  const source = join(packageRoot(), 'bench/raft/etcd-load/main.go');
-  const { status, stderr } = spawnSync('go', ['build', '-o', output, source], {
-    encoding: 'utf8',
-    env: { ...process.env, GOPATH: GO_PATH, GO111MODULE: 'off' },
-  });
-  if (status !== 0) refuse(`cannot compile etcd's load program: ${stderr.trim()}`);
-  return output;
-}
+export const compileEtcdLoad = (): string => compileGo('raft/etcd-load');
 
 /** Three members with etcd's defaults: no TLS, fsync on. */
 export class EtcdCluster implements Cluster {

@@ -30,6 +30,7 @@ const PACKAGES = {
   sysctl: 'procps',
   '/usr/lib/nginx/modules/ngx_stream_module.so': 'libnginx-mod-stream',
   '/usr/lib/python3/dist-packages/docker': 'python3-docker',
+  '/usr/share/gocode/src/github.com/hashicorp/serf': 'golang-github-hashicorp-serf-dev',
   '/usr/share/gocode/src/go.etcd.io/etcd/clientv3': 'golang-etcd-server-dev',
 } as const;
 
@@ -92,5 +93,24 @@ export function compileLoad(name: string): string {
     refuse(`cannot compile bench/load/${name}.c`);
   renameSync(partial, output);
   compiled.add(name);
+  return output;
+}
+
+/** Where Debian installs Go libraries. */
+export const GO_PATH = '/usr/share/gocode';
+
+/** Compiles `main.go` in a folder of `bench` into the build folder. @returns The path of the program. */
+export function compileGo(folder: string): string {
+  const root = packageRoot();
+  const output = join(root, 'build', basename(folder));
+  const { status } = spawnSync(
+    'go',
+    ['build', '-o', output, join(root, 'bench', folder, 'main.go')],
+    {
+      stdio: ['ignore', 2, 2],
+      env: { ...process.env, GOPATH: GO_PATH, GO111MODULE: 'off' },
+    },
+  );
+  if (status !== 0) refuse(`cannot compile bench/${folder}/main.go`);
   return output;
 }

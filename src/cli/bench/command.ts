@@ -10,6 +10,7 @@ const BENCHES: Readonly<Record<string, string>> = {
   ingress: 'Compare published ports with HAProxy, nginx and kernel DNAT',
   services: 'Compare creating, scaling, updating and healing services with Docker Swarm',
   scale: 'Measure the cost of changes in large swarms, and of an agent at rest',
+  gossip: 'Compare failure detection and propagation with serf and memberlist',
   raft: 'Compare writes, failover and snapshot installation of the raft log with etcd',
   faults: "Measure how exact the faults of 'shoal fault' are",
 };
