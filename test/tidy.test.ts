@@ -13,6 +13,7 @@ const SUBSYSTEMS = [
   'dataplane/names',
   'dataplane/kernel',
   'dataplane/paths',
+  'dataplane/inspect',
   'dataplane/io',
   'dataplane',
   'fault',
@@ -30,6 +31,7 @@ const SUBSYSTEMS = [
   'api/classic',
   'api',
   'observe',
+  'diagnose',
   'cli',
 ] as const;
 
@@ -131,7 +133,7 @@ const AGENT_LEVELS = [
   ['network', 'peers'],
   ['tasks'],
   ['swarm'],
-  ['api', 'bench', 'faults', 'metrics', 'page'],
+  ['api', 'bench', 'diagnose', 'faults', 'metrics', 'page'],
   [''],
 ] as const;
 

@@ -18,6 +18,8 @@ const COPIED = [
   'packaging/shoal.service',
   'packaging/agent.json',
   ...readdirSync(join(root, 'packaging/gameday')).map((name) => join('packaging/gameday', name)),
+  'packaging/monitoring/alerts.yml',
+  'packaging/monitoring/dashboard.json',
   // Only what loads the binary; the rest of koffi is its source.
   ...['index.js', 'src/koffi/index.js', 'src/koffi/src/static.js'].map((name) => join(KOFFI, name)),
 ];

@@ -13,6 +13,7 @@ import { createContainerBackend } from './api/containers.js';
 import { swarmNodes } from './api/swarm-nodes.js';
 import { openTcpListeners, tcpWarnings } from './api/tcp-listeners.js';
 import { benchRoutes } from './bench/routes.js';
+import { diagnoseRoutes } from './diagnose/routes.js';
 import { beforeAgentStarts, faultRoutes } from './faults/faults.js';
 import type { AgentConfig } from './host/config.js';
 import { explainDataDirError, lockDataDir } from './host/data-dir.js';
@@ -164,7 +165,12 @@ async function runLocked(config: AgentConfig, load: () => AgentConfig): Promise<
       log: log.child({ part: 'api' }),
       containers: createContainerBackend(node, engine, hostRuntime, networks),
       nodes: swarmNodes(node),
-      routes: [...benchRoutes(node), ...faults, ...page.routes()],
+      routes: [
+        ...benchRoutes(node),
+        ...faults,
+        ...page.routes(),
+        ...diagnoseRoutes({ config, node, engine, log }),
+      ],
     },
   );
   let closePullProxy = () => {};

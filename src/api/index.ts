@@ -3,7 +3,7 @@ export { type Backend, type ClassicCommands, requireManager } from './core/backe
 export { countTasks } from './core/selection.js';
 export { checkServiceSpec } from './core/service-spec.js';
 export type { SwarmManager } from './core/swarm-manager.js';
-export { json, type Route } from './io/call.js';
+export { json, type Reply, type Route } from './io/call.js';
 export type {
   ContainerBackend,
   ContainerNetworks,

@@ -3,8 +3,10 @@ import { AssertionFailed } from '../base/assert.js';
 import { AgentError } from '../base/error.js';
 import { SUPPORTED_LEVEL } from '../base/feature-level.js';
 import { BUILD_INFO } from '../base/io/build-info.js';
+import { printable } from '../base/printable.js';
 import { addBenchCommands } from './bench/command.js';
 import { addCertificateCommand } from './certificate.js';
+import { addDiagnoseCommands } from './diagnose/command.js';
 import { EXIT_BUG, EXIT_FAILURE, EXIT_OK, EXIT_USAGE, exitCodeOf } from './error.js';
 import { addFaultCommands } from './fault.js';
 import { clientOf, SOCKET_FLAG } from './flags.js';
@@ -71,7 +73,7 @@ export function reportBug(error: unknown): number {
 }
 
 function oneLine(text: string): string {
-  return text.trim().replaceAll(/\s*\n\s*/g, ' ');
+  return printable(text.trim().replaceAll(/\s*\n\s*/g, ' '));
 }
 
 /** commander also throws after it printed help or the version: exit code 0. */
@@ -115,6 +117,7 @@ export async function makeProgram(
   addUiCommand(program);
   addReloadCommand(program, setExitCode);
   addFlowCommands(program);
+  addDiagnoseCommands(program, setExitCode);
   addHistoryCommand(program);
   addSnapshotCommands(program);
   addRecoverCommand(program);

@@ -82,6 +82,10 @@ t.test(
       await machine.sh('cat /etc/systemd/system/multi-user.target.wants/shoal.service'),
       /Type=notify/,
     );
+    t.match(
+      await machine.sh('ls /usr/lib/shoal/packaging/monitoring'),
+      /alerts.yml\s+dashboard.json/,
+    );
     t.match(await machine.sh('zcat /usr/share/man/man1/shoal.1.gz'), /socket\\-group/);
     const complete = (...words: string[]) =>
       machine.sh(`. /usr/share/bash-completion/completions/shoal

@@ -3,8 +3,8 @@ import { request } from 'node:http';
 import { connect } from 'node:net';
 import type { Duplex } from 'node:stream';
 import { API_VERSION, type Upstream } from '../../api/index.js';
+import type { Logger } from '../../base/logger.js';
 import type { AgentConfig } from './config.js';
-import type { Log } from './log.js';
 
 /** Default sockets of Docker and Podman, in order of preference. */
 const SOCKETS = ['/run/docker.sock', '/var/run/docker.sock', '/run/podman/podman.sock'];
@@ -30,7 +30,7 @@ export class Engine implements Upstream {
   readonly headers = {};
   readonly #config: EngineConfig;
   readonly #options: EngineOptions;
-  readonly #log: Log;
+  readonly #log: Logger;
   readonly #listeners = new Set<() => void>();
   #socketPath: string | undefined;
   #apiVersion = API_VERSION;
@@ -38,7 +38,7 @@ export class Engine implements Upstream {
   #isClosed = false;
   #timer: NodeJS.Timeout | undefined;
 
-  private constructor(config: EngineConfig, log: Log, options: EngineOptions) {
+  private constructor(config: EngineConfig, log: Logger, options: EngineOptions) {
     this.#config = config;
     this.#options = options;
     this.#log = log;
@@ -48,7 +48,7 @@ export class Engine implements Upstream {
   /** @returns `undefined` if the configuration rules an engine out. */
   static async watch(
     config: EngineConfig,
-    log: Log,
+    log: Logger,
     options: EngineOptions = { sockets: SOCKETS, pingIntervalMs: 1_000 },
   ): Promise<Engine | undefined> {
     if (config.engineSocket === 'none') return undefined;

@@ -151,6 +151,18 @@ export function createMetrics(node: SwarmNode): Metrics {
     labelNames: ['what'],
     read: () => labelled('what', active()?.dataplane.pathCounters.read()),
   });
+  metrics.add({
+    name: 'shoal_certificate_remaining_ratio',
+    help: "Remaining share of the lifetime of this node's certificate. It is renewed at 0.2 or more.",
+    kind: 'gauge',
+    labelNames: ['role'],
+    read: () => {
+      if (node.active === undefined) return [];
+      const { role, notBeforeMs, expiresAtMs } = node.active.identity;
+      const leftMs = expiresAtMs - node.active.session.clock.nowMs();
+      return [{ labels: { role }, value: leftMs / (expiresAtMs - notBeforeMs) }];
+    },
+  });
   addIngressMetrics(metrics, () => active()?.ingress);
   metrics.add({
     name: 'shoal_vip_ejections_total',

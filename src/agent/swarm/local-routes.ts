@@ -43,7 +43,7 @@ export class LocalRoutes {
   constructor(options: LocalRoutesOptions) {
     this.#options = options;
     this.#routes = underlayRoutes(options.state);
-    this.#timer = setInterval(() => this.#poll(), POLL_MS).unref();
+    this.#timer = setInterval(() => this.refresh(), POLL_MS).unref();
   }
 
   /** One sentence for each network; new ones are logged. */
@@ -76,7 +76,7 @@ export class LocalRoutes {
     clearInterval(this.#timer);
   }
 
-  #poll(): void {
+  refresh(): void {
     const routes = underlayRoutes(this.#options.state);
     if (routes.join() !== this.#routes.join()) {
       this.#routes = routes;

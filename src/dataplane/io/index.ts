@@ -8,6 +8,7 @@ export {
   GATEWAY6,
   stopAcceptingReplies,
 } from './client-routes.js';
+export { runCommand } from './command.js';
 export { addDatagramRoutes } from './datagram-routes.js';
 export { deriveEncryptionKeys, type RingKey } from './derive-keys.js';
 export { EGRESS_BRIDGE, EgressBridge } from './egress-bridge.js';
@@ -33,6 +34,7 @@ export { MAIN_TABLE, setNeighbor, setRoute } from './netlink/routes.js';
 export { ignoring, Netlink, withNetlink } from './netlink/socket.js';
 export {
   freeLinkName,
+  inNetnsOrHere,
   linkNames,
   listeningPorts,
   netnsIdentity,
@@ -47,6 +49,7 @@ export { openPacketIo } from './open.js';
 export { addOutboundRoutes } from './outbound-routes.js';
 export { portTaken } from './portable-sys.js';
 export { InheritedSockets, listeningSockets, probeTransparentSockets } from './process-sockets.js';
+export { openTcpSocketWithMss, openTcpSocketWithSequence, RawSocket } from './raw-socket.js';
 export { readStats, STATS_FIELDS } from './stats.js';
 export {
   boundPort,

@@ -47,6 +47,7 @@ function loadCalls() {
     getpagesize: libc.func('getpagesize', 'int', []),
     mmap: libc.func('mmap', 'intptr_t', ['void *', 'size_t', 'int', 'int', 'int', 'long']),
     munmap: libc.func('munmap', 'int', ['intptr_t', 'size_t']),
+    recvfrom: libc.func('recvfrom', 'long', ['int', 'void *', 'size_t', 'int', 'void *', 'void *']),
     syscall: libc.func('syscall', 'long', ['long', 'long', 'void *', 'long']),
     listen: libc.func('listen', 'int', ['int', 'int']),
   };

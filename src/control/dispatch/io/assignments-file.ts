@@ -1,4 +1,5 @@
 import { join } from 'node:path';
+import { parseJson } from '../../../base/json.js';
 import type { Logger } from '../../../base/logger.js';
 import {
   makePrivateFolder,
@@ -18,6 +19,12 @@ export interface SavedAssignments {
   readonly tables: AssignmentTables;
   /** Manager of the last session. */
   readonly manager: ControlAddress | undefined;
+}
+
+/** Changes nothing, so it may run beside an agent. */
+export async function savedDataPathPort(dataDir: string): Promise<number | undefined> {
+  const bytes = await readFileIfAny(join(dataDir, ASSIGNMENTS_NAME));
+  return bytes && parseAssignmentsChange(parseJson(bytes.toString()))?.cluster?.dataPathPort;
 }
 
 /** Secrets and registry credentials are never written in plain text. */

@@ -1,0 +1,39 @@
+import { randomUUID } from 'node:crypto';
+import { existsSync } from 'node:fs';
+import { open, rm, statfs } from 'node:fs/promises';
+import { dirname, join, resolve } from 'node:path';
+import { setTimeout as delay } from 'node:timers/promises';
+import type { DiskFacts } from '../../diagnose/index.js';
+
+const FLUSHES = 5;
+const MEASURE_MS_MAX = 5000;
+
+/** Measures the file system that holds the folder, or would hold it. */
+export async function measureDisk(folder: string): Promise<DiskFacts> {
+  let path = resolve(folder);
+  while (!existsSync(path)) path = dirname(path);
+  const { bsize, bavail, blocks } = await statfs(path);
+  const flush = await Promise.race([
+    medianFlushMs(path).catch(({ code = 'EIO' }: NodeJS.ErrnoException) => code),
+    delay(MEASURE_MS_MAX, MEASURE_MS_MAX / FLUSHES, { ref: false }),
+  ]);
+  return { path, freeBytes: bavail * bsize, totalBytes: blocks * bsize, flush };
+}
+
+async function medianFlushMs(folder: string): Promise<number> {
+  const path = join(folder, `.doctor-${randomUUID()}`);
+  const file = await open(path, 'wx', 0o600);
+  try {
+    await rm(path);
+    const tookMs: number[] = [];
+    while (tookMs.length < FLUSHES) {
+      await file.write(Buffer.alloc(4096, 1));
+      const startMs = performance.now();
+      await file.datasync();
+      tookMs.push(performance.now() - startMs);
+    }
+    return tookMs.sort((a, b) => a - b)[FLUSHES >> 1] ?? 0;
+  } finally {
+    await file.close();
+  }
+}

@@ -1,0 +1,52 @@
+import type { ServiceEntry } from '../../base/service-model.js';
+import { SwarmError } from '../../base/swarm-error.js';
+import type { NetworkObject } from '../../base/swarm-model.js';
+import { decodeEndpointRecord, type EndpointRecord } from '../../dataplane/overlay/index.js';
+import type { Attachment } from '../network/attachment.js';
+import { withoutPrefix } from '../network/ingress.js';
+import type { ActiveSwarm } from '../swarm/active-swarm.js';
+import { findNetwork } from '../swarm/networks.js';
+
+export const invalid = (message: string) => new SwarmError({ code: 'SWARM_INVALID' }, message);
+
+export function requireNetwork({ assignments }: ActiveSwarm, reference: string): NetworkObject {
+  const network = findNetwork(assignments.networks, reference);
+  if (network !== undefined) return network;
+  throw invalid(`network ${reference} not found: see 'shoal network ls'`);
+}
+
+export function requireService({ assignments }: ActiveSwarm, reference: string): ServiceEntry {
+  const service = assignments.services.find(
+    ({ id, name }) => id === reference || name === reference,
+  );
+  if (service !== undefined) return service;
+  throw invalid(`service ${reference} not found: see 'shoal service ls'`);
+}
+
+/** `web.2` for a replica, as in DNS. */
+function shortName(name: string, service: EndpointRecord['service']): string {
+  if (service === undefined) return name;
+  return `${service.name}.${service.slot || service.taskId.slice(0, 12)}`;
+}
+
+export const nameOf = ({ saved, assigned }: Attachment) => shortName(saved.name, assigned?.service);
+
+export const localEndpoints = (swarm: ActiveSwarm) =>
+  swarm.attachments.list().filter(({ state }) => state === 'up');
+
+/** The endpoints of all nodes, if this one is on the network. */
+export function endpointsOn(swarm: ActiveSwarm, networkId: string) {
+  return swarm.gossip.records.entries(networkId).flatMap(({ owner, value, suspended }) => {
+    const record = decodeEndpointRecord(value);
+    if (record === undefined) return [];
+    const { name, service, mac, addresses, state = 'ready', isFailing } = record;
+    return {
+      node: owner,
+      name: shortName(name, service),
+      service,
+      mac,
+      addresses: addresses.map(withoutPrefix),
+      isReady: state === 'ready' && !isFailing && !suspended,
+    };
+  });
+}

@@ -1,0 +1,117 @@
+/** The checks of `shoal doctor` that need no running agent. */
+import { X509Certificate } from 'node:crypto';
+import { readFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { silentLogger } from '../../base/logger.js';
+import { loadIdentity, type NodeIdentity, savedDataPathPort } from '../../control/index.js';
+import {
+  type CertificateFacts,
+  certificateFindings,
+  diskFindings,
+  engineFindings,
+  type Finding,
+  failure,
+  textAndRemedy,
+  warning,
+} from '../../diagnose/index.js';
+import { type AgentConfig, ConfigError, loadConfig } from '../host/config.js';
+import { lockHolder } from '../host/data-dir.js';
+import { Engine } from '../host/engine.js';
+import { ownAddresses } from '../host/interfaces.js';
+import { PreflightError, preflight } from '../host/preflight.js';
+import { StateFile } from '../host/state-file.js';
+import { measureDisk } from './disk.js';
+import { duplicateAddresses, takenPorts } from './host-network.js';
+
+const DATA_PORT_DEFAULT = 4789;
+const CONTROL_PORT_DEFAULT = 2377;
+const ADDRESSES_MAX = 16;
+
+export type Checks = Readonly<Record<string, () => Finding[] | Promise<Finding[]>>>;
+
+/** Runs the checks concurrently. One that throws becomes a finding. */
+export async function runChecks(checks: Checks): Promise<Finding[]> {
+  const results = Object.entries(checks).map(async ([name, check]) => {
+    try {
+      return await check();
+    } catch (error) {
+      const { message } = error as Error;
+      if (error instanceof PreflightError) return failure('requirement', ...textAndRemedy(message));
+      if (error instanceof ConfigError)
+        return failure('configuration', message, 'correct the configuration');
+      return warning(
+        'not_checked',
+        `${name} not checked (${message})`,
+        'remove that obstacle, and try again',
+      );
+    }
+  });
+  return (await Promise.all(results)).flat();
+}
+
+function validityOf(use: CertificateFacts['use'], pem: string): CertificateFacts {
+  const { validFrom, validTo } = new X509Certificate(pem);
+  return { use, notBeforeMs: Date.parse(validFrom), expiresAtMs: Date.parse(validTo) };
+}
+
+export function identityFindings({ certPem, caPem }: NodeIdentity, nowMs: number): Finding[] {
+  // During a rotation, the last root is the one that stays.
+  const root = caPem.slice(caPem.lastIndexOf('-----BEGIN'));
+  return [validityOf('node', certPem), validityOf('root', root)].flatMap((one) =>
+    certificateFindings(one, nowMs),
+  );
+}
+
+/** For every host. */
+export function commonChecks(config: AgentConfig, engine: Engine | undefined): Checks {
+  const file = config.keys['tls-cert'];
+  return {
+    disk: async () => diskFindings(await measureDisk(config.dataDir)),
+    engine: () => (engine === undefined ? [] : engineFindings(engine)),
+    '--tls-cert': async () =>
+      file === undefined
+        ? []
+        : certificateFindings(validityOf('api', await readFile(file, 'utf8')), Date.now()),
+  };
+}
+
+/** For a host that takes part in no swarm at present. @param mayHoldPorts An agent may have opened them. */
+export function idleChecks({ dataDir, gossipPort }: AgentConfig, mayHoldPorts: boolean): Checks {
+  return {
+    addresses: () => duplicateAddresses(ownAddresses().slice(0, ADDRESSES_MAX)),
+    async ports() {
+      const { swarm } = StateFile.load(join(dataDir, 'agent.json'));
+      if (mayHoldPorts) return [];
+      const control =
+        swarm?.manager === false ? undefined : (swarm?.listen.port ?? CONTROL_PORT_DEFAULT);
+      return takenPorts({
+        data: (await savedDataPathPort(dataDir)) ?? DATA_PORT_DEFAULT,
+        gossip: gossipPort,
+        control,
+      });
+    },
+    async certificates() {
+      const identity = await loadIdentity(dataDir, { unwrap: undefined });
+      return identity === undefined || 'locked' in identity
+        ? []
+        : identityFindings(identity, Date.now());
+    },
+  };
+}
+
+/** Examines this host in the process of the command. @param flags As those of the agent. */
+export function examineWithoutAgent(flags: Readonly<Record<string, unknown>>): Promise<Finding[]> {
+  return runChecks({
+    requirements() {
+      preflight();
+      return [];
+    },
+    async host() {
+      const config = loadConfig(flags);
+      const engine = await Engine.watch(config, silentLogger);
+      engine?.close();
+      const isRunning = lockHolder(config.dataDir) !== undefined;
+      return runChecks({ ...commonChecks(config, engine), ...idleChecks(config, isRunning) });
+    },
+  });
+}

@@ -1,0 +1,112 @@
+import { readFile } from 'node:fs/promises';
+import {
+  type Examination,
+  type Finding,
+  failure,
+  isVmware,
+  note,
+  PUBLISHED_PORTS_MAX,
+  textAndRemedy,
+  warning,
+} from '../../diagnose/index.js';
+import type { AgentConfig } from '../host/config.js';
+import type { Engine } from '../host/engine.js';
+import type { ActiveSwarm } from '../swarm/active-swarm.js';
+import type { SwarmNode } from '../swarm/swarm-node.js';
+import { commonChecks, identityFindings, idleChecks, runChecks } from './host-checks.js';
+import { duplicateAddresses, linkOf } from './host-network.js';
+
+/** What a running agent finds out alone. */
+export async function examineNode(
+  config: AgentConfig,
+  node: SwarmNode,
+  engine: Engine | undefined,
+): Promise<Examination> {
+  const { active: swarm } = node;
+  const { state, error, nodeAddress } = node.describe();
+  const common = commonChecks(config, engine);
+  if (swarm === undefined) {
+    const findings = await runChecks({ ...common, ...idleChecks(config, state === 'pending') });
+    return { findings: [stateFinding(state, error), ...findings] };
+  }
+  await swarm.proxy.refresh();
+  swarm.routes.refresh();
+  const findings = await runChecks({
+    ...common,
+    addresses: () => duplicateAddresses([...new Set([nodeAddress, swarm.underlay.address])]),
+    certificates: () => identityFindings(swarm.identity, swarm.session.clock.nowMs()),
+    swarm: () => [...swarmFindings(swarm)],
+  });
+  const published = publishedAt(swarm, nodeAddress);
+  if (published.length > PUBLISHED_PORTS_MAX)
+    findings.push(
+      note(
+        'not_checked',
+        `only ${PUBLISHED_PORTS_MAX} of its ${published.length} published ports are probed`,
+        "try others with 'shoal trace --published'",
+      ),
+    );
+  const link = linkOf(swarm.underlay.address);
+  const vendor = await readFile('/sys/class/dmi/id/sys_vendor', 'utf8').catch(() => '');
+  const network = {
+    link: link?.name ?? 'INTERFACE',
+    isVmware: isVmware(vendor, link?.mac ?? ''),
+    published: published.slice(0, PUBLISHED_PORTS_MAX),
+    paths: [...swarm.paths.list()],
+  };
+  return { findings, network };
+}
+
+function stateFinding(state: string, error: string): Finding {
+  if (state === 'inactive')
+    return note('swarm_state', 'is in no swarm', "run 'docker swarm init' or 'docker swarm join'");
+  if (state === 'locked') return failure('swarm_state', 'is locked', "run 'docker swarm unlock'");
+  return failure(
+    'swarm_state',
+    `is not active in its swarm: ${error || state}`,
+    "read the agent's log",
+  );
+}
+
+/** Problems that the agent's subsystems know themselves. */
+function* swarmFindings(swarm: ActiveSwarm): Generator<Finding> {
+  if (!swarm.session.connected)
+    yield failure(
+      'no_manager',
+      ...textAndRemedy(
+        swarm.session.problem ?? 'has no session with a manager: check that one runs',
+      ),
+    );
+  if (swarm.manager?.stats().raft.leader === 0)
+    yield failure(
+      'no_leader',
+      'knows no leader: changes are refused',
+      "start or reconnect the other managers, or see 'shoal recover'",
+    );
+  const { problem } = swarm.session.clock;
+  if (problem !== undefined) yield warning('clock_skew', ...textAndRemedy(problem));
+  for (const conflict of swarm.routes.conflicts())
+    yield failure('subnet_overlap', ...textAndRemedy(conflict));
+  for (const { key, serviceName, message } of swarm.ingress.problems())
+    yield failure(
+      'port_taken',
+      `${key} of ${serviceName} is not open: ${message}`,
+      'free the port, or publish another',
+    );
+  const { addressConflicts, macConflicts } = swarm.recordStats();
+  if (addressConflicts + macConflicts > 0)
+    yield failure(
+      'duplicate_address',
+      'overlay endpoints share an address, and the newer ones are ignored',
+      "compare 'shoal network attachments' on the nodes, and attach the newer endpoint again",
+    );
+}
+
+function publishedAt({ ingress }: ActiveSwarm, address: string) {
+  return ingress.stats().ports.flatMap(({ key, serviceName, open, openAt, backends }) => {
+    const port = /^tcp\/(\d+)/.exec(key)?.[1];
+    const isOpen =
+      open && backends.ready > 0 && openAt.some((one) => ['::', '0.0.0.0', address].includes(one));
+    return port !== undefined && isOpen ? { port: Number(port), service: serviceName } : [];
+  });
+}

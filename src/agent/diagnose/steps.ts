@@ -1,0 +1,115 @@
+import type * as z from 'zod';
+import { json, type Reply } from '../../api/index.js';
+import { AgentError } from '../../base/error.js';
+import { parseJson } from '../../base/json.js';
+import { SwarmError } from '../../base/swarm-error.js';
+import {
+  captureRequest,
+  type Examination,
+  probeRequest,
+  runRequest,
+  traceRequest,
+  warning,
+  watchRequest,
+} from '../../diagnose/index.js';
+import type { AgentConfig } from '../host/config.js';
+import type { Engine } from '../host/engine.js';
+import type { Log } from '../host/log.js';
+import type { ActiveSwarm } from '../swarm/active-swarm.js';
+import type { SwarmNode } from '../swarm/swarm-node.js';
+import { Capture } from './capture.js';
+import { invalid } from './endpoints.js';
+import { examineNode } from './node-checks.js';
+import { sendProbes, watchProbes } from './probes.js';
+import { sendRequest } from './trace-request.js';
+import { listenersOf, watchRequestOf } from './trace-watch.js';
+import { Watches } from './watches.js';
+
+export interface DiagnoseContext {
+  readonly config: AgentConfig;
+  readonly node: SwarmNode;
+  readonly engine: Engine | undefined;
+  readonly log: Log;
+}
+
+const CAPTURES_MAX = 4;
+
+function parse<Value>(schema: z.ZodType<Value>, value: unknown): Value {
+  const { data, error } = schema.safeParse(value);
+  if (error === undefined) return data;
+  throw invalid(`invalid request: ${error.issues[0]?.path.join('.')}: ${error.issues[0]?.message}`);
+}
+
+/** This node's part of the commands. `diagnose/wire` has the order of the steps. */
+export class Steps {
+  readonly #context: DiagnoseContext;
+  readonly #watches = new Watches();
+  #captures = 0;
+
+  constructor(context: DiagnoseContext) {
+    this.#context = context;
+  }
+
+  async perform(step: string, body: unknown): Promise<Reply> {
+    switch (step) {
+      case 'examine':
+        return json(await this.#examine(parse(runRequest, body).run));
+      case 'probe':
+        return json(await sendProbes(this.#swarm, parse(probeRequest, body)));
+      case 'watch': {
+        const request = parse(watchRequest, body);
+        this.#watches.start(request.run, (keep) => watchRequestOf(this.#swarm, request, keep));
+        return json(listenersOf(this.#swarm, request.service));
+      }
+      case 'request':
+        return json(await sendRequest(this.#swarm, parse(traceRequest, body)));
+      case 'arrivals':
+      case 'sightings':
+        return json(this.#watches.finish(parse(runRequest, body).run));
+      default:
+        throw invalid(`unknown step '${step}': upgrade this node`);
+    }
+  }
+
+  capture(text: string): Reply {
+    const request = parse(captureRequest, parseJson(text));
+    const { log } = this.#context;
+    const capture = new Capture(this.#swarm, request);
+    if (this.#captures >= CAPTURES_MAX)
+      throw invalid(`${CAPTURES_MAX} captures are running: end one first`);
+    this.#captures++;
+    log.info(
+      { network: request.network, durationMs: request.durationMs },
+      'packet capture started',
+    );
+    return {
+      kind: 'stream',
+      open: (response, closing) =>
+        void capture.serve(response, closing).finally(() => this.#captures--),
+    };
+  }
+
+  async #examine(run: number): Promise<Examination> {
+    const { config, node, engine } = this.#context;
+    const examination = await examineNode(config, node, engine);
+    try {
+      if (examination.network)
+        this.#watches.start(run, (keep) => watchProbes(this.#swarm, run, keep));
+      return examination;
+    } catch (error) {
+      if (!(error instanceof AgentError)) throw error;
+      const skipped = warning(
+        'not_checked',
+        `cannot watch for probes (${error.message})`,
+        'try again in a minute; the agent needs CAP_NET_RAW',
+      );
+      return { findings: [...examination.findings, skipped] };
+    }
+  }
+
+  get #swarm(): ActiveSwarm {
+    const { active } = this.#context.node;
+    if (active !== undefined) return active;
+    throw new SwarmError({ code: 'SWARM_INACTIVE' }, 'this node is in no swarm');
+  }
+}

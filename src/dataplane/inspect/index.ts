@@ -1,0 +1,17 @@
+/** Packet formats of `shoal doctor`, `shoal trace` and `shoal capture`. */
+export { PROTOCOL_TCP, PROTOCOL_UDP } from '../wire/ipv4.js';
+export { ARP_FILTER, decodeAddressOwner, encodeAddressProbe } from './wire/address-probe.js';
+export {
+  decodeOverlayProbe,
+  encodeOverlayProbe,
+  OVERLAY_PROBE_FILTER,
+  OVERLAY_PROBES,
+} from './wire/overlay-probe.js';
+export { decodeIp, decodeSegment, flowFilter } from './wire/packets.js';
+export * as pcapng from './wire/pcapng.js';
+export {
+  decodePortProbe,
+  encodePortProbe,
+  PORT_PROBE_FILTER,
+  probeMss,
+} from './wire/port-probe.js';

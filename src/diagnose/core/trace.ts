@@ -1,0 +1,128 @@
+import type { Sightings, Traced, Watched } from '../wire/trace.js';
+
+/** A node with the answers that it gave. */
+export interface Witness {
+  readonly id: string;
+  readonly hostname: string;
+  tasks?: Watched | undefined;
+  sightings?: Sightings | undefined;
+}
+
+export interface TraceStep {
+  readonly step: 'client' | 'name' | 'vip' | 'port' | 'node' | 'task' | 'reply' | 'http';
+  readonly text: string;
+  /** Present on the step that failed, which is the last. */
+  readonly remedy?: string;
+}
+
+type Task = Traced['tasks'][number];
+
+const DOCTOR = "run 'shoal doctor'";
+const millis = (ms: number) => `${ms.toFixed(1)} ms`;
+
+/** The way of one request, up to its first failure. */
+export function explainTrace(
+  traced: Traced,
+  from: Witness,
+  nodes: readonly Witness[],
+): TraceStep[] {
+  const steps: TraceStep[] = [];
+  for (const step of stepsOf(traced, from, nodes)) {
+    steps.push(step);
+    if (step.remedy !== undefined) break;
+  }
+  return steps;
+}
+
+function* stepsOf(traced: Traced, from: Witness, nodes: readonly Witness[]): Generator<TraceStep> {
+  const { service, entry, address, port, tasks, connect, http } = traced;
+  const seeTasks = `see 'docker service ps --no-trunc ${service}'`;
+  yield { step: 'client', text: `${traced.client} on ${from.hostname}` };
+  if (address === undefined || connect === undefined)
+    return yield { step: 'name', text: `${service} does not resolve`, remedy: seeTasks };
+  if (entry !== 'published') yield { step: 'name', text: `${service} is ${address}` };
+
+  const task = chosenTask(traced, [from, ...nodes]);
+  if (entry !== 'dnsrr') {
+    const step = entry === 'vip' ? 'vip' : 'port';
+    const ready = tasks.filter(({ isReady }) => isReady).length;
+    const text = `${address} port ${port}, ${ready} of ${tasks.length} tasks ready`;
+    if (task !== undefined) yield { step, text: `${text}: chose ${task.name}` };
+    else if (ready === 0) yield { step, text, remedy: seeTasks };
+    else if (entry === 'vip') yield { step, text: `${text}: the choice was not seen` };
+    else
+      yield {
+        step,
+        text: `${text}: none keeps the connection`,
+        remedy: `check that the tasks listen on port ${traced.targetPort}, see 'shoal top services', and ${DOCTOR}`,
+      };
+  }
+  const to = nodes.find(({ id }) => id === task?.node);
+  if (task !== undefined && to !== undefined) yield* deliveryOf(traced, task, from, to);
+
+  if (connect.result === 'ok') yield { step: 'reply', text: `connected in ${millis(connect.ms)}` };
+  else yield { step: 'reply', text: `no connection (${connect.result})`, remedy: DOCTOR };
+  if (http === undefined) return;
+  const text = `${http.line || 'no response'} after ${millis(http.ms)}`;
+  if (/^HTTP\/\S+ [1-4]/.test(http.line)) yield { step: 'http', text };
+  else yield { step: 'http', text, remedy: `see 'docker service logs ${service}'` };
+}
+
+/** A repeated SYN may go to another task: the one that accepted counts, otherwise the first. */
+function chosenTask(
+  { tasks, taskId, address = '' }: Traced,
+  nodes: readonly Witness[],
+): Task | undefined {
+  const seen = nodes.flatMap(({ sightings = [] }) => sightings);
+  const server = (seen.find(({ kind }) => kind === 'accept') ?? seen[0])?.server ?? address;
+  return (
+    tasks.find((task) => task.taskId === taskId) ??
+    tasks.find((task) => task.addresses.includes(server))
+  );
+}
+
+function* deliveryOf(traced: Traced, task: Task, from: Witness, to: Witness): Generator<TraceStep> {
+  const { targetPort, connect, paths } = traced;
+  const saw = (node: Witness, at: Sightings[number]['at'], kind: Sightings[number]['kind']) =>
+    node.sightings?.some(
+      (one) => one.at === at && one.kind === kind && task.addresses.includes(one.server),
+    );
+  const isConnected = connect?.result === 'ok';
+  const path = paths.find(({ node }) => node === to.id);
+  const roundTrip = path?.rttMs === undefined ? '' : `, round trip ${millis(path.rttMs)}`;
+  const hop =
+    to === from
+      ? `stays on ${to.hostname}`
+      : `${from.hostname} to ${to.hostname}, path ${path?.state ?? 'unknown'}${roundTrip}`;
+  if (!isConnected && saw(to, 'task', 'request') === false) {
+    const where = saw(to, 'underlay', 'request')
+      ? `reached ${to.hostname}, but not the task`
+      : `did not reach ${saw(from, 'underlay', 'request') ? to.hostname : 'the task'}`;
+    yield { step: 'node', text: `${hop}: the request ${where}`, remedy: DOCTOR };
+  }
+  yield { step: 'node', text: hop };
+
+  const name = `${task.name} (${task.addresses[0]})`;
+  if (isConnected || saw(to, 'task', 'accept')) {
+    yield { step: 'task', text: `${name} accepted on port ${targetPort}` };
+  } else if (connect?.result === 'ECONNREFUSED' || saw(to, 'task', 'reset')) {
+    const listening = to.tasks?.find(({ taskId }) => taskId === task.taskId)?.listening ?? [];
+    const others = listening.length > 0 ? `; it listens on ${listening.join(', ')}` : '';
+    yield {
+      step: 'task',
+      text: `${name} refused port ${targetPort}${others}`,
+      remedy: 'use a port that it listens on, or let it listen on all addresses',
+    };
+  } else if (to.sightings !== undefined) {
+    yield {
+      step: 'task',
+      text: `${name} received the request and did not answer`,
+      remedy: 'check whether it is overloaded, or has firewall rules of its own',
+    };
+  }
+  if (isConnected || to.sightings === undefined) return;
+  const where = saw(from, 'underlay', 'accept')
+    ? `reached ${from.hostname}, but not the client`
+    : `was lost between ${to.hostname} and ${from.hostname}`;
+  yield { step: 'reply', text: `the answer ${where}`, remedy: DOCTOR };
+}
