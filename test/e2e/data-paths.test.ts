@@ -51,15 +51,22 @@ async function observe(t: Test, driver: 'kernel' | 'native') {
 
   let marks = 0;
   /** A broadcast from each endpoint passes the packet threads after the frames before it. */
-  const drain = async () => {
+  const sendMarks = async (mayBeLost = false) => {
     for (const from of ends) {
       const mark = ethernet('ff:ff:ff:ff:ff:ff', from.mac, 0x88b6, Buffer.from(`mark ${++marks}`));
-      from.socket.send(mark);
-      await until('the mark arrives', EVENT_TIMEOUT_MS, () =>
-        ends.every((to) => to === from || to.socket.received().some((frame) => frame.equals(mark))),
-      );
+      let sends = 0;
+      await until('the mark arrives', EVENT_TIMEOUT_MS, () => {
+        if (sends++ === 0 || mayBeLost) from.socket.send(mark);
+        return ends.every(
+          (to) => to === from || to.socket.received().some((frame) => frame.equals(mark)),
+        );
+      });
     }
-    await delay(200);
+  };
+  const drain = async () => {
+    await sendMarks();
+    // These follow the replies to earlier frames.
+    await sendMarks();
     const counts: Record<string, number> = {};
     for (const node of ['node1', 'node2']) {
       const { drops, replies } = (await lab.status(node)).counters;
@@ -68,7 +75,8 @@ async function observe(t: Test, driver: 'kernel' | 'native') {
     }
     return counts;
   };
-  await delay(200);
+  // Until the packet threads have the tables.
+  await sendMarks(true);
   const before = await drain();
   const starts = ends.map(({ socket }) => socket.received().length);
   const prng = new Prng(11);

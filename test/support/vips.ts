@@ -6,13 +6,10 @@ import {
   readOverlayStats,
 } from '../../src/dataplane/overlay/core/counters.js';
 import { deriveTables, type OverlayInputs } from '../../src/dataplane/overlay/core/derive.js';
-import {
-  diffTables,
-  NOTHING_PUBLISHED,
-  type PublishedTables,
-} from '../../src/dataplane/overlay/core/diff.js';
+import { NOTHING_PUBLISHED, type PublishedTables } from '../../src/dataplane/overlay/core/diff.js';
 import { DEFAULT_SEGMENT_LIMITS, Vtep } from '../../src/dataplane/overlay/core/vtep.js';
 import { parseAddress } from '../../src/dataplane/wire/address.js';
+import { diffTables } from './diff-tables.js';
 import { checksum, checksum6, ethernet, ip4, ipv4, ipv6 } from './frames.js';
 import { endpointOf, inputsOf, macOfEndpoint, NETWORK_ID, portOf } from './overlay.js';
 

@@ -11,10 +11,11 @@ import { Programs } from '../../../src/dataplane/kernel/io/programs.js';
 import { CONSTANTS, encode, indexKey } from '../../../src/dataplane/kernel/wire/layout.js';
 import { newOverlayCounters } from '../../../src/dataplane/overlay/core/counters.js';
 import { deriveTables } from '../../../src/dataplane/overlay/core/derive.js';
-import { diffTables, NOTHING_PUBLISHED } from '../../../src/dataplane/overlay/core/diff.js';
+import { NOTHING_PUBLISHED } from '../../../src/dataplane/overlay/core/diff.js';
 import { DEFAULT_SEGMENT_LIMITS, Vtep } from '../../../src/dataplane/overlay/core/vtep.js';
 import { parseAddress } from '../../../src/dataplane/wire/address.js';
 import { skipWithoutBpf } from '../../support/bpf.js';
+import { diffTables } from '../../support/diff-tables.js';
 import { bytes, checksum, ethernet, ipv4, ipv6, udp } from '../../support/frames.js';
 import { fuzzRuns } from '../../support/fuzz.js';
 import {

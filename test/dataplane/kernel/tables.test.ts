@@ -7,7 +7,8 @@ import {
 } from '../../../src/dataplane/kernel/core/kernel-tables.js';
 import { CONSTANTS } from '../../../src/dataplane/kernel/wire/layout.js';
 import { deriveTables, type OverlayInputs } from '../../../src/dataplane/overlay/core/derive.js';
-import { diffTables, NOTHING_PUBLISHED } from '../../../src/dataplane/overlay/core/diff.js';
+import { NOTHING_PUBLISHED } from '../../../src/dataplane/overlay/core/diff.js';
+import { diffTables } from '../../support/diff-tables.js';
 import { fuzzRuns } from '../../support/fuzz.js';
 import { endpointOf, inputsOf, portOf } from '../../support/overlay.js';
 import { pick } from '../../support/random-frames.js';

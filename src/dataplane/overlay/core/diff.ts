@@ -127,13 +127,6 @@ export interface TablesChange {
   readonly published: PublishedTables;
 }
 
-/** Computes the update from `previous` to `next`. */
-export function diffTables(previous: PublishedTables, next: Tables): TablesChange {
-  const writer = new TableWriter(previous);
-  writer.replace(next);
-  return writer.take();
-}
-
 /** Updates the driver's VTEP addresses; called together with `Vtep.apply`, between two batches. */
 export function programVteps(update: TablesUpdate, io: PacketIo): void {
   for (const index of update.vtepsRemoved) io.removeVtep(index);

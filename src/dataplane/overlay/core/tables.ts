@@ -89,7 +89,7 @@ export interface PortEntry {
   readonly isTrusted: boolean;
 }
 
-/** Forwarding state of the packet thread, keyed by text; `diffTables` assigns the indexes. */
+/** Forwarding state of the packet thread, keyed by text; `TableWriter` assigns the indexes. */
 export interface Tables {
   readonly segments: ReadonlyMap<number, Segment>;
   readonly vteps: ReadonlyMap<VtepKey, VtepAddress>;

@@ -13,12 +13,12 @@ import {
   type OwnerState,
 } from '../../../../src/dataplane/overlay/core/derive.js';
 import {
-  diffTables,
   NOTHING_PUBLISHED,
   type TablesUpdate,
 } from '../../../../src/dataplane/overlay/core/diff.js';
 import { IncrementalTables } from '../../../../src/dataplane/overlay/core/incremental-tables.js';
 import { NO_TABLES, PORTS_MAX } from '../../../../src/dataplane/overlay/core/tables.js';
+import { diffTables } from '../../../support/diff-tables.js';
 import { endpointOf, inputsOf, macOfEndpoint, portOf } from '../../../support/overlay.js';
 
 const { balance } = balanceOfLabels({});

@@ -8,7 +8,6 @@ import {
 } from '../../../../src/dataplane/overlay/core/counters.js';
 import { deriveTables, type OverlayInputs } from '../../../../src/dataplane/overlay/core/derive.js';
 import {
-  diffTables,
   NOTHING_PUBLISHED,
   type PublishedTables,
 } from '../../../../src/dataplane/overlay/core/diff.js';
@@ -16,6 +15,7 @@ import type { Tables } from '../../../../src/dataplane/overlay/core/tables.js';
 import { DEFAULT_SEGMENT_LIMITS, Vtep } from '../../../../src/dataplane/overlay/core/vtep.js';
 import { parseAddress } from '../../../../src/dataplane/wire/address.js';
 import { parseMac } from '../../../../src/dataplane/wire/ethernet.js';
+import { diffTables } from '../../../support/diff-tables.js';
 import { ethernet } from '../../../support/frames.js';
 import { fuzzRuns } from '../../../support/fuzz.js';
 import {

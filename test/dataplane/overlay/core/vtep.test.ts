@@ -17,9 +17,10 @@ import {
   readOverlayStats,
 } from '../../../../src/dataplane/overlay/core/counters.js';
 import { deriveTables, type OverlayInputs } from '../../../../src/dataplane/overlay/core/derive.js';
-import { diffTables, NOTHING_PUBLISHED } from '../../../../src/dataplane/overlay/core/diff.js';
+import { NOTHING_PUBLISHED } from '../../../../src/dataplane/overlay/core/diff.js';
 import { DEFAULT_SEGMENT_LIMITS, Vtep } from '../../../../src/dataplane/overlay/core/vtep.js';
 import { parseAddress } from '../../../../src/dataplane/wire/address.js';
+import { diffTables } from '../../../support/diff-tables.js';
 import {
   arp,
   bytes,
