@@ -148,8 +148,11 @@ function printTable(
 }
 
 /** Runs statements that need dockerd, and names the skipped ones. @param isRequired Exit if none can run. */
-async function runWithEngines<Tested extends Target, State extends object>(
-  open: () => Promise<Tested>,
+async function runWithEngines<
+  Tested extends Target & { start(): Promise<void> },
+  State extends object,
+>(
+  Kind: new () => Tested,
   selected: readonly Statement<Tested, State>[],
   isRequired: boolean,
 ): Promise<Column[]> {
@@ -161,6 +164,14 @@ async function runWithEngines<Tested extends Target, State extends object>(
     process.stdout.write(`${id} skipped: ${skip}\n`);
   }
   if (statements.length === 0) return [];
+  const open = async () => {
+    const target = new Kind();
+    await target.start().catch(async (error) => {
+      await target.end();
+      throw error;
+    });
+    return target;
+  };
   const column = await runOn(open, statements);
   printTable(statements, [column]);
   return [column];
@@ -196,8 +207,8 @@ async function main(): Promise<number> {
   }
   const isRequired = statements.length === 0;
   columns.push(
-    ...(await runWithEngines(() => ClassicTarget.open(), classic, isRequired)),
-    ...(await runWithEngines(() => EngineTarget.open(), ofEngine, isRequired)),
+    ...(await runWithEngines(ClassicTarget, classic, isRequired)),
+    ...(await runWithEngines(EngineTarget, ofEngine, isRequired)),
   );
   let differences = 0;
   for (const { name, results } of columns) {

@@ -88,8 +88,10 @@ const RATIOS = [
 
 const LOAD_NAMES = [...(Object.keys(LOADS) as LoadName[]), 'idle' as const];
 const ATTACHMENTS_MAX = 1000;
-const SETTLE_MS = 10_000;
-const REST_SECONDS = 10;
+/** V8 shrinks the heaps of the agent's threads until then. */
+const SETTLE_MS = 40_000;
+/** Includes the slowest periodic work. */
+const REST_SECONDS = 30;
 
 function readFlags() {
   const values = readOptions(HELP, {
@@ -166,8 +168,11 @@ async function idleOf(paths: readonly DataPath[]): Promise<Readonly<Record<strin
   // Work that follows a start or a load (compilation, gossip) must not count.
   await delay(SETTLE_MS);
   const idle: Record<string, number> = {};
-  for (const { name, pids } of paths)
-    if (pids.length > 0) idle[name] = await idlePercent(pids, REST_SECONDS);
+  await Promise.all(
+    paths.map(async ({ name, pids }) => {
+      if (pids.length > 0) idle[name] = await idlePercent(pids, REST_SECONDS);
+    }),
+  );
   return idle;
 }
 

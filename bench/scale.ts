@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import { entryOf } from '../src/base/collections.js';
 import { SimulatedNode } from './scale/changes.js';
 import { measureNetworks, measureRest, measureTasks, type Note } from './scale/lab.js';
+import { measureLinks } from './scale/links.js';
 import { openShoal } from './services/shoal.js';
 import { countOf, namesOf, progress, readOptions } from './support/command-line.js';
 import {
@@ -19,16 +20,17 @@ import { requireRoot, requireTools } from './support/tools.js';
 
 const HELP = `shoal bench scale: the cost of changes in large swarms, and of an agent at rest
 
-The part 'changes' simulates one node among up to 1,000. The others run three agents in network namespaces and need root.
+The part 'changes' simulates one node among up to 1,000. The others need root: 'links' only creates interfaces, the rest
+run three agents in network namespaces.
 
   --json FILE    write all results as JSON
   --html FILE    write a page with plots
   --rounds N     rounds, in turn (default 3); results are medians
-  --parts LIST   changes,rest,tasks,networks (default: changes)
-  --tasks N      tasks of the part 'tasks' (default 300)
+  --parts LIST   changes,rest,tasks,networks,links (default: changes)
+  --tasks N      tasks of the parts 'tasks' and 'links' (default 300)
 `;
 
-const PARTS = ['changes', 'rest', 'tasks', 'networks'] as const;
+const PARTS = ['changes', 'rest', 'tasks', 'networks', 'links'] as const;
 const NODE_COUNTS = [10, 100, 1000];
 
 function readFlags() {
@@ -98,7 +100,13 @@ async function main(): Promise<void> {
   const samples = new Map<string, number[]>();
   const note: Note = (metric, value) => entryOf(samples, metric, (): number[] => []).push(value);
   if (options.parts.includes('changes')) await measureChanges(options.rounds, note);
-  if (options.parts.some((part) => part !== 'changes')) await measureLab(options, note);
+  if (options.parts.includes('links')) {
+    requireRoot();
+    requireTools(['unshare']);
+    await measureLinks(options.tasks, note);
+  }
+  if (options.parts.some((part) => part !== 'changes' && part !== 'links'))
+    await measureLab(options, note);
   const figures = [...samples].map(([metric, values]) => [metric, figureOf(values)] as const);
   const machine = describe(machineInfo(), ownVersions());
   process.stdout.write(`${machine}\n`);

@@ -28,18 +28,7 @@ export class ClassicTarget {
   readonly #engines: DockerEngine[] = [];
   readonly #running: ChildProcess[] = [];
 
-  static async open(): Promise<ClassicTarget> {
-    const target = new ClassicTarget();
-    try {
-      await target.#start();
-      return target;
-    } catch (error) {
-      await target.end();
-      throw error;
-    }
-  }
-
-  async #start(): Promise<void> {
+  async start(): Promise<void> {
     await this.lab.raise({ nodes: NODES.length });
     const rootfs = makeRootfs(this.#dir);
     await Promise.all(

@@ -27,18 +27,7 @@ export class EngineTarget {
     `${this.#prefix}-node1`,
   );
 
-  static async open(): Promise<EngineTarget> {
-    const target = new EngineTarget();
-    try {
-      await target.#start();
-      return target;
-    } catch (error) {
-      await target.end();
-      throw error;
-    }
-  }
-
-  async #start(): Promise<void> {
+  async start(): Promise<void> {
     await this.#lab.raise({ nodes: 1 });
     await this.engine.start();
     this.engine.docker('import', '-c', 'CMD ["sleep","1000000"]', makeRootfs(this.#dir), IMAGE);

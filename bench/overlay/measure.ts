@@ -1,6 +1,6 @@
 import { availableParallelism } from 'node:os';
 import { setTimeout as delay } from 'node:timers/promises';
-import { busySeconds, cpuMsOf } from '../support/proc.js';
+import { busySeconds, schedulerNanosOf } from '../support/proc.js';
 import { run, startIn } from '../support/run.js';
 import type { DataPath } from './paths.js';
 
@@ -204,7 +204,7 @@ export async function measureRound(
 
 /** Average CPU use of the processes over a period, in percent of a core. */
 export async function idlePercent(pids: readonly number[], seconds: number): Promise<number> {
-  const cpuMs = () => pids.reduce((sum, pid) => sum + cpuMsOf(pid), 0);
+  const cpuMs = () => schedulerNanosOf(pids) / 1e6;
   const beforeMs = cpuMs();
   await delay(seconds * 1000);
   return (cpuMs() - beforeMs) / 10 / seconds / Math.max(1, pids.length);

@@ -12,7 +12,7 @@ const POLL_MS = 200;
 /** For the kernel to delete the namespaces of stopped tasks. */
 const CLEANUP_MS = 2000;
 /** Compilation and garbage collection after the start have ended by then. */
-const SETTLE_MS = 20_000;
+const SETTLE_MS = 40_000;
 const REST_MS = 10_000;
 const CROWD = { networks: 200, services: 1100 };
 const NETWORK_SAMPLES = 20;
