@@ -83,7 +83,10 @@ export function createBackend(
     },
     facts: (): HostFacts => ({
       ...options.facts,
-      dataPathDriver: driverOf(options),
+      // Outside a swarm this loads the eBPF programs, which only `docker info` needs.
+      get dataPathDriver() {
+        return driverOf(options);
+      },
       ingressDriver: options.ingressDriver,
       warnings: options.warnings,
     }),

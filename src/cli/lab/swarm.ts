@@ -37,7 +37,11 @@ export interface NodeAtManager {
 }
 
 async function swarmOf(node: LabNode, timeoutMs: number): Promise<NonNullable<Info['Swarm']>> {
-  const info = (await new AgentClient(node.socket, timeoutMs).call('GET', '/info')) as Info;
+  const client = new AgentClient(node.socket, timeoutMs);
+  // Outside a swarm, /info would probe the kernel path, which takes 0.2 s.
+  const { state } = (await client.call('GET', '/shoal/v1/status')) as { state?: string };
+  if (state === 'inactive') return {};
+  const info = (await client.call('GET', '/info')) as Info;
   return info.Swarm ?? {};
 }
 
