@@ -103,7 +103,11 @@ export class Attachments {
   constructor(hostname: string, dependencies: AttachmentDependencies) {
     this.#hostname = hostname;
     this.#deps = dependencies;
-    this.#sweeper = setInterval(() => void this.#queue(() => this.#sweep()), SWEEP_INTERVAL_MS);
+    this.#sweeper = setInterval(() => {
+      // A sweep runs alone, so it would hold up concurrent attachments.
+      if (this.#unreleased.size > 0 || this.list().some(hasLostNamespace))
+        void this.#queue(() => this.#sweep());
+    }, SWEEP_INTERVAL_MS);
   }
 
   list(): readonly Attachment[] {
@@ -388,8 +392,8 @@ export class Attachments {
   async #sweep(): Promise<void> {
     if (this.#closed) return;
     for (const attachment of this.list()) {
-      const { id, name, netnsId } = attachment.saved;
-      if (currentIdentityOf(attachment.netns) === netnsId) continue;
+      if (!hasLostNamespace(attachment)) continue;
+      const { id, name } = attachment.saved;
       this.#deps.log.info({ attachment: id, name }, 'namespace deleted, detaching');
       await this.#remove(attachment);
     }
@@ -400,6 +404,10 @@ export class Attachments {
     const requested = this.list().filter((a) => a.assigned === undefined);
     this.#deps.state.setAttachments(requested.map((a) => a.saved));
   }
+}
+
+function hasLostNamespace({ netns, saved }: Attachment): boolean {
+  return netns !== undefined && currentIdentityOf(netns) !== saved.netnsId;
 }
 
 function savedOf(

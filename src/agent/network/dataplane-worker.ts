@@ -78,6 +78,8 @@ export type DataplaneReport =
 
 /** Interval of ticks and of copying counters, for drivers that run in the event loop. */
 const TICK_INTERVAL_MS = 100;
+/** Bounds the delay of reports about outliers. */
+const SLEEP_MS_MAX = 2000;
 
 /**
  * The packet thread: one packet core and one packet driver.
@@ -149,7 +151,12 @@ function run(port: MessagePort, data: DataplaneWorkerData): void {
     }
   };
 
-  const opened = openPacketIo(data.driver, data.io, { poll, stats: ioCounters });
+  const sleepMs = (): number =>
+    vtep.awaitsResponse
+      ? 0
+      : Math.min(SLEEP_MS_MAX, (paths.nextDeadlineMs() ?? Infinity) - performance.now());
+
+  const opened = openPacketIo(data.driver, data.io, { poll, sleepMs, stats: ioCounters });
   io = opened.io;
   const paths = new PathPlane(data.paths, io, vtep, (event) => report({ kind: 'paths', event }));
   const { reason, wakeFd } = opened;

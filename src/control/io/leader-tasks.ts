@@ -72,7 +72,7 @@ export class LeaderTasks {
   }
 
   #check(): void {
-    const { role, leaderReady } = this.#group.replica.status;
+    const { role, leaderReady } = this.#group.replica.current;
     if (this.#closed || role !== 'leader' || !leaderReady) return;
     if (this.#running) {
       this.#again = true;
@@ -112,7 +112,7 @@ export class LeaderTasks {
   /** Removes members whose nodes were removed or demoted, and updates the addresses of the others. */
   async #settleMembers(): Promise<void> {
     const { replica, nodeId: self } = this.#group;
-    const { members } = replica.status;
+    const { members } = replica.current;
     for (const member of members) {
       const context = parseMemberContext(member.context);
       const node = context && replica.state.row('node', context.nodeId);
@@ -151,7 +151,7 @@ export class LeaderTasks {
   /** Marks demoted nodes as workers once they have left the raft group. */
   async #settleRoles(): Promise<void> {
     const { replica } = this.#group;
-    const members = new Map(replica.status.members.map((member) => [member.id as number, member]));
+    const members = new Map(replica.current.members.map((member) => [member.id as number, member]));
     for (const node of replica.state.rows('node')) {
       const member = node.manager && members.get(node.manager.raftId);
       if (node.spec.role === 'worker' && node.manager !== undefined && member === undefined)

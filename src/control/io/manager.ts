@@ -572,6 +572,9 @@ export class Manager {
 
   /** Reachable managers: active followers on the leader, connected peers elsewhere. */
   #findReachable(): Set<NodeId> {
+    const { current } = this.#group.replica;
+    if (current.members.length === 1 && current.members[0]?.id === current.id)
+      return new Set([this.#group.nodeId]);
     const { id, role, members, followers, peers, leader } = this.#group.replica.status;
     const reachable = new Set<number>([id]);
     if (leader !== 0) reachable.add(leader);
@@ -588,7 +591,7 @@ export class Manager {
 
   #check(): void {
     if (this.#closed) return;
-    const { role, leaderReady, members, id, term } = this.#group.replica.status;
+    const { role, leaderReady, members, id, term } = this.#group.replica.current;
     const isLeader = role === 'leader' && leaderReady;
     this.#reachable = this.#findReachable();
     if (this.#leaderId() !== undefined) this.#freshAtMs = performance.now();

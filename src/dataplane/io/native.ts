@@ -19,7 +19,7 @@ import { readStats, STATS_FIELDS } from './stats.js';
 const EGRESS_ROW_BYTES = 1024 * 1024 + 128 * 1024;
 /** 256 receive slots of 65,728 bytes: a super-datagram of 64 KiB, its sender, and headroom. */
 const INGRESS_ROW_BYTES = 256 * 65_728;
-/** Interval between calls of `poll` when nothing wakes the loop. */
+/** Interval between calls of `poll` while packets arrive. */
 const POLL_INTERVAL_MS = 100;
 /** A super-frame in small segments, each with its headers. */
 const FINISHED_BYTES_MAX = 256 * 1024;
@@ -34,6 +34,8 @@ export interface NativeDependencies {
    * @returns False to end the loop.
    */
   readonly poll: () => boolean;
+  /** Time from a call of `poll` until the next is needed, if no packet arrives. */
+  readonly sleepMs?: () => number;
   /** One number per `STATS_FIELDS`, possibly in shared memory. */
   readonly stats?: Float64Array;
 }
@@ -59,6 +61,7 @@ export class NativePacketIo implements PacketIo {
   readonly #native: NativeBinding;
   readonly #handle: NativeHandle;
   readonly #poll: () => boolean;
+  readonly #sleepMs: () => number;
   readonly #stats: Float64Array;
   readonly #egress = new PacketBatch(EGRESS_ROW_BYTES);
   readonly #ingress = new PacketBatch(INGRESS_ROW_BYTES);
@@ -77,6 +80,7 @@ export class NativePacketIo implements PacketIo {
     assert(config.sourcePorts >= 1, 'at least one source port');
     this.#native = dependencies.binding;
     this.#poll = dependencies.poll;
+    this.#sleepMs = dependencies.sleepMs ?? (() => 0);
     this.#stats = dependencies.stats ?? new Float64Array(STATS_FIELDS.length);
     assert(this.#stats.length >= STATS_FIELDS.length, 'the array has room for every counter');
     this.#handle = this.#open(config);
@@ -165,12 +169,16 @@ export class NativePacketIo implements PacketIo {
   #run(handler: PacketHandler): void {
     const native = this.#native;
     const handle = this.#handle;
+    let intervalMs = POLL_INTERVAL_MS;
     for (;;) {
-      const found = native.wait(handle, POLL_INTERVAL_MS);
+      const found = native.wait(handle, intervalMs);
       // The underlay first: local TCP senders wait for the acknowledgements that it delivers.
       if ((found & UNDERLAY_READY) !== 0) this.#handleUnderlay(handler);
       if ((found & PORTS_READY) !== 0) this.#handlePorts(handler);
-      if ((found & WOKEN) !== 0 && (!this.#poll() || this.#stopping)) return;
+      intervalMs = POLL_INTERVAL_MS;
+      if ((found & WOKEN) === 0) continue;
+      if (!this.#poll() || this.#stopping) return;
+      intervalMs = Math.max(POLL_INTERVAL_MS, Math.ceil(this.#sleepMs()));
     }
   }
 

@@ -11,6 +11,7 @@ const CONFIGURED = 'selected by the configuration';
 export interface PacketIoDependencies {
   /** See `NativeDependencies.poll`; only called by drivers with a `wakeFd`. */
   readonly poll: () => boolean;
+  readonly sleepMs?: () => number;
   /** One number per `STATS_FIELDS`, possibly in shared memory. */
   readonly stats?: Float64Array;
   /** For the memory driver; default: an empty network. */
@@ -61,12 +62,12 @@ export function openPacketIo(
 
 function openNative(
   config: PacketIoConfig,
-  { poll, stats }: PacketIoDependencies,
+  dependencies: PacketIoDependencies,
   reason: string,
 ): OpenedPacketIo | undefined {
   const binding = loadNative();
   if (binding === undefined) return undefined;
-  const io = new NativePacketIo(config, { binding, poll, ...(stats !== undefined && { stats }) });
+  const io = new NativePacketIo(config, { binding, ...dependencies });
   return { io, reason, wakeFd: io.wakeFd };
 }
 

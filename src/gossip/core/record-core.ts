@@ -21,6 +21,11 @@ const GOSSIP_BYTES = 64 * 1024;
 /** Larger deltas are left to anti-entropy. The limit of gossipsub messages is 1 MiB. */
 const GOSSIP_BYTES_MAX = 256 * 1024;
 const ROUND_MS = 10_000;
+/**
+ * After this many rounds without a write or a change of connections, only one in as many starts an exchange. The members
+ * that know a new record keep the full rate, and reach those that missed it.
+ */
+const QUIET_ROUNDS = 3;
 /** A member behind a metered link starts the rounds across it, at this interval. */
 const METERED_ROUND_MS = 3_600_000;
 const ROUND_JITTER = 0.3;
@@ -130,7 +135,7 @@ export type RecordCounter =
  * Decides what to gossip, when to start anti-entropy exchanges, and which members to connect to.
  *
  * Gossip is fast, but may lose, duplicate and reorder messages. Consistency depends on anti-entropy
- * alone: an exchange with a random connected member every ten seconds, and immediately when records
+ * alone: an exchange with a random connected member every ten seconds (thirty at rest), and immediately when records
  * may be missing: after a gap in gossip, a subscription, a new connection, the recovery of a
  * member, a write that gossip did not deliver, or new records from an exchange.
  */
@@ -154,6 +159,7 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
   #flushMs = Number.POSITIVE_INFINITY;
   #roundMs: number | undefined;
   #compareOftenUntilMs = 0;
+  #quietRounds = 0;
   #gapMs = Number.POSITIVE_INFINITY;
   #exchangeCount = 0;
   #isPlanStale = false;
@@ -370,6 +376,7 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
 
   #onMerge(merged: Merged, { topic, owner, epoch }: Delta): void {
     this.#count(merged);
+    if (merged === 'merged') this.#quietRounds = 0;
     if (merged === 'merged' && topic === DIRECTORY) this.#isPlanStale = true;
     if (merged === 'own_ahead') {
       const raiseEpoch = this.table.raiseEpoch(epoch, this.#nowMs);
@@ -403,6 +410,8 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
     this.#roundMs = nowMs + roundMs * (1 + (this.#prng.nextFloat() * 2 - 1) * ROUND_JITTER);
     if (first) return;
     this.table.sweep(nowMs);
+    this.#quietRounds = roundMs === ROUND_MS ? this.#quietRounds + 1 : 0;
+    if (this.#quietRounds > QUIET_ROUNDS && this.#quietRounds % QUIET_ROUNDS !== 0) return;
     const topics = this.table.topics();
     const topic = topics[this.#prng.nextBelow(topics.length)] ?? DIRECTORY;
     const sharing = this.#connectedTo(topic);
@@ -490,6 +499,7 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
   }
 
   #flushSoon(nowMs: number): void {
+    this.#quietRounds = 0;
     this.#flushMs = Math.min(this.#flushMs, nowMs + COALESCE_MS);
   }
 

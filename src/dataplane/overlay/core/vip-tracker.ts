@@ -44,6 +44,10 @@ export class VipTracker {
     this.#counters = counters;
   }
 
+  get awaitsResponse(): boolean {
+    return this.#flows.waitingSince(Infinity) !== -1;
+  }
+
   /** Advances the time and reports backends whose first byte is overdue. */
   tick(nowMs: number): void {
     this.nowMs = nowMs;

@@ -83,6 +83,10 @@ export class VipPlane {
     this.#flows.expire(batch);
   }
 
+  get awaitsResponse(): boolean {
+    return this.#tracker.awaitsResponse;
+  }
+
   /** Called a few times per second when no packets arrive, for response timeouts. */
   tick(nowMs: number): void {
     this.#tracker.tick(nowMs);

@@ -96,7 +96,12 @@ export class Vtep implements PacketHandler {
     this.#ingress.forgetLookups();
   }
 
-  /** Called a few times per second, also when no packets arrive, to detect response timeouts. */
+  /** Whether a flow to a VIP waits for its backend's first byte. */
+  get awaitsResponse(): boolean {
+    return this.#vips.awaitsResponse;
+  }
+
+  /** Called a few times per second while `awaitsResponse`, to detect response timeouts. */
   tick(): void {
     if (!this.#vips.isUsed) return;
     this.#clock.reset();

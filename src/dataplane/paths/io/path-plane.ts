@@ -109,6 +109,10 @@ export class PathPlane {
     this.tick();
   }
 
+  nextDeadlineMs(): number | undefined {
+    return this.#carrier.nextDeadlineMs();
+  }
+
   tick(): void {
     const deadlineMs = this.#carrier.nextDeadlineMs();
     if (deadlineMs !== undefined && deadlineMs <= nowMs())
