@@ -230,6 +230,7 @@ export class ProxyClient {
     const command = this.#command(stem);
     const pid = await (predecessor?.call('spawn', command) ?? spawnProxy(command));
     const [connection, { format }] = await this.#connectStarted(proxyProcess(stem, pid));
+    if (this.#isClosed) return endProxy(connection);
     if (format !== ROWS_FORMAT) {
       connection.channel.close();
       throw new Error('another version of Shoal was installed: restart the agent');
