@@ -31,7 +31,7 @@ function unknownWord(command: Command, words: readonly string[]): string | undef
 }
 
 t.test('examples use commands and flags that exist', async (t) => {
-  const program = await makeProgram(['agent'], () => {});
+  const program = await makeProgram(['help', 'agent'], () => {});
   for (const { path, text } of pages)
     for (const [, line = ''] of text.matchAll(/^[$#] (?:bin\/)?shoal (.+?)(?: -- | [#|&>]|$)/gm))
       t.equal(unknownWord(program, line.split(/ +/)), undefined, `${path}: shoal ${line}`);

@@ -4,30 +4,8 @@ import { AgentError } from '../base/error.js';
 import { SUPPORTED_LEVEL } from '../base/feature-level.js';
 import { BUILD_INFO } from '../base/io/build-info.js';
 import { printable } from '../base/printable.js';
-import { addBenchCommands } from './bench/command.js';
-import { addCertificateCommand } from './certificate.js';
-import { addDiagnoseCommands } from './diagnose/command.js';
 import { EXIT_BUG, EXIT_FAILURE, EXIT_OK, EXIT_USAGE, exitCodeOf } from './error.js';
-import { addFaultCommands } from './fault.js';
-import { clientOf, SOCKET_FLAG } from './flags.js';
-import { addFlowCommands } from './flows.js';
-import { addGamedayCommand } from './gameday/command.js';
-import { addHistoryCommand } from './history.js';
-import { addImportCommand } from './import/command.js';
-import { addInstallCommands } from './install.js';
-import { addLabCommands } from './lab/command.js';
-import { addNetworkCommands } from './network.js';
-import { addNodeCommands } from './node.js';
-import { formatValue, printJson } from './output.js';
-import { addPluginCommands, pluginArguments } from './plugin.js';
-import { addRecoverCommand } from './recover.js';
-import { addReloadCommand } from './reload.js';
-import { addRunCommand } from './run/command.js';
-import { addServiceCommands } from './service/command.js';
-import { addSnapshotCommands } from './snapshot.js';
-import { addStackCommands } from './stack/command.js';
-import { addSwarmCommands } from './swarm.js';
-import { addUiCommand } from './ui.js';
+import { pluginArguments } from './plugin.js';
 
 /**
  * Runs the `shoal` command.
@@ -86,7 +64,7 @@ function reportUsage(error: CommanderError, argv: readonly string[]): number {
   return EXIT_USAGE;
 }
 
-/** Builds the command tree; the flags of `agent` only if `argv` names it, so that other commands start faster. */
+/** Builds the part of the command tree that `argv` needs, for a faster start; all of it for `help agent`. */
 export async function makeProgram(
   argv: readonly string[],
   setExitCode: (code: number) => void,
@@ -106,28 +84,8 @@ export async function makeProgram(
     })
     .addHelpText('after', MAIN_EXAMPLES);
   await addAgentCommand(program, argv, setExitCode);
-  addNetworkCommands(program);
-  addSwarmCommands(program);
-  addNodeCommands(program);
-  addRunCommand(program, setExitCode);
-  addServiceCommands(program);
-  addStackCommands(program);
-  addImportCommand(program);
-  addStatusCommand(program);
-  addUiCommand(program);
-  addReloadCommand(program, setExitCode);
-  addFlowCommands(program);
-  addDiagnoseCommands(program, setExitCode);
-  addHistoryCommand(program);
-  addSnapshotCommands(program);
-  addRecoverCommand(program);
-  addCertificateCommand(program);
-  addInstallCommands(program);
-  addPluginCommands(program);
-  addFaultCommands(program);
-  addGamedayCommand(program, setExitCode);
-  addLabCommands(program, setExitCode);
-  addBenchCommands(program, setExitCode);
+  const isAgent = argv[0] === 'agent';
+  if (!isAgent) (await import('./client-commands.js')).addClientCommands(program, setExitCode);
   program
     .command('version')
     .description('Print the version')
@@ -168,20 +126,5 @@ Examples:
     )
     .action(async (options: Readonly<Record<string, unknown>>) => {
       setExitCode(await runAgentCommand(options));
-    });
-}
-
-function addStatusCommand(program: Command): void {
-  program
-    .command('status')
-    .description("Show the status of this host's agent")
-    .option('--json', 'print JSON')
-    .option(...SOCKET_FLAG)
-    .addHelpText('after', '\nExamples:\n  shoal status\n  shoal status --json')
-    .action(async (flags: { readonly json?: boolean; readonly socket?: string }) => {
-      const client = clientOf(flags);
-      const status = await client.call('GET', '/shoal/v1/status');
-      if (flags.json) printJson(status);
-      else console.log(formatValue(status));
     });
 }

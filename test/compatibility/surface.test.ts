@@ -46,7 +46,7 @@ function signatures(command: Command, path = ''): Map<string, readonly string[]>
 }
 
 t.test('commands, arguments and flags exist', async (t) => {
-  const found = signatures(await makeProgram(['agent'], () => {}));
+  const found = signatures(await makeProgram(['help', 'agent'], () => {}));
   for (const [path, wanted] of Object.entries(released.commands)) {
     const now = found.get(path);
     if (now === undefined) t.fail(`shoal ${path} is missing`);
