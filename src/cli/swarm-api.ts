@@ -77,6 +77,7 @@ export interface NetworkJson {
   readonly Id: string;
   readonly Name: string;
   readonly Scope: string;
+  readonly Attachable?: boolean;
 }
 
 export function containerOf(spec: Json): Json {

@@ -4,7 +4,7 @@ import t, { type Test } from 'tap';
 import { BENCHES, type BenchName } from '../../src/cli/bench/metrics.js';
 import { labelOf, readResult } from '../../src/cli/bench/result.js';
 import { EGRESS_BRIDGE } from '../../src/dataplane/io/index.js';
-import { driver, scratch, shoalArgv, skipUnless, TestLab } from './support/lab.js';
+import { scratch, shoalArgv, skipUnless, TestLab } from './support/lab.js';
 import { must, run, start, until } from './support/process.js';
 
 const skip = skipUnless('nft', 'pgrep', 'g++');
@@ -13,7 +13,10 @@ const WAIT_MS = 90_000;
 const LIMIT = ['--bandwidth', '20Mbit'];
 
 t.test('shoal bench on a swarm', { skip }, async (t) => {
-  const lab = await TestLab.up(t, { nodes: 3, managers: 3 });
+  // node2 is killed below; on the kernel path its next agent would remove orphaned TAPs only after 30 s.
+  const lab = await TestLab.up(t, { nodes: 3, managers: 3 }, (index) =>
+    index === 1 ? ['--data-path-driver', 'native'] : [],
+  );
   const folder = scratch(t);
   const launch = (t: Test, node: string, ...args: string[]) =>
     start(t, [...shoalArgv, 'bench', ...args], { env: lab.lab.envOf(node) });
@@ -202,7 +205,7 @@ t.test('shoal bench on a swarm', { skip }, async (t) => {
       WAIT_MS,
       async () => !/^[^Z\n]/m.test((await run(['ps', '-o', 'stat=', '-p', pids.join()])).stdout),
     );
-    await lab.lab.startAgent('node2', { driver });
+    await lab.lab.startAgent('node2', { driver: 'native' });
     await checkClean(t);
   });
 });

@@ -66,7 +66,7 @@ t.test('pages in a browser', { skip }, async (t) => {
   await t.test('all views work by keyboard', async (t) => {
     for (const key of ['Tab', 'Tab', 'Enter']) await page.keyboard.press(key);
     await row('node2', 'worker', 'ready', 'alive');
-    await row('node2', 'vxlan');
+    await row('node2', 'direct', /\d ms/);
     await screenshot('nodes');
     await open('networks');
     t.match(await row('mesh', 'attachable'), ['mesh', '10.0.1.0/24', '4097']);

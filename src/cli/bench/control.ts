@@ -9,7 +9,7 @@ import { benchFailure, type Session } from './session.js';
 const TRIALS_PER_MANAGER = 3;
 /** Time for the writers to start before the leader is cut off, and their time in all, unless a write is pending. */
 const CUT_AFTER_MS = 3000;
-const WRITE_MS = 4000;
+const WRITE_MS = 5000;
 /** Ends the fault if this process cannot. */
 const CUT_MS_MAX = 15_000;
 

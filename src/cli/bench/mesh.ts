@@ -107,6 +107,10 @@ async function networkOf(session: Session): Promise<string> {
   const network = await new SwarmApi(session.client).network(name);
   if (network?.Scope !== 'swarm')
     throw usage(`--network: no overlay network '${name}': see 'shoal network ls'`);
+  if (!network.Attachable)
+    throw usage(
+      `--network: ${name} is not attachable: create one with the same options and --attachable`,
+    );
   return network.Id;
 }
 

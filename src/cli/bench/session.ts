@@ -165,7 +165,7 @@ export class Session {
         throw benchFailure(
           message.startsWith('bind: Address')
             ? `port ${port} is in use on ${node.name}: choose another with --port`
-            : `cannot measure ${node.name}: ${message}`,
+            : `cannot measure ${node.name} (--nodes can leave it out): ${message}`,
         );
       });
     const { address, program, driver } = read(endpointAnswer, answer, node);
