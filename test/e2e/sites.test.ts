@@ -93,7 +93,7 @@ t.test('sites behind NAT, small MTUs and firewalls', { skip }, async (t) => {
 
   await t.test('a worker and the only manager change their addresses', async (t) => {
     const endpoints: Endpoint[] = [];
-    for (const name of ['hub', 'open'])
+    for (const name of ['hub', 'open', 'nat1'])
       endpoints.push(await net.addEndpoint(t, name, 'mesh', { name }));
     for (const [node, address] of [
       ['open', '203.0.113.22'],
@@ -141,12 +141,10 @@ t.test('a dual-stack site whose IPv4 is broken', { skip }, async (t) => {
 
   await net.join('six', { RemoteAddrs: ['[2001:db8::1]:2377'] });
   await net.createNetwork('mesh');
-  for (const name of ['hub', 'six']) await net.addEndpoint(t, name, 'mesh', { name });
-  await until(
-    'records arrive over IPv6',
-    TIMEOUT_MS,
-    async () => (await net.network('six', 'mesh')).endpoints === 2,
+  const endpoints = await Promise.all(
+    ['hub', 'six'].map((name) => net.addEndpoint(t, name, 'mesh', { name })),
   );
+  await until('the overlay works over IPv6', TIMEOUT_MS, () => allReach(endpoints));
   const { members } = await net.status('hub');
   t.strictSame(
     members.map(({ address }) => address),

@@ -58,18 +58,26 @@ t.test(
   },
 );
 
-t.test('members behind NAT outlive the hub while they reach another member', async (t) => {
-  for (const seed of seeds) {
-    const world = worldOf(seed, [{ nat: 'symmetric' }, { nat: 'symmetric' }, {}]);
-    world.powerOff(HUB);
-    world.run(120_000);
-    t.strictSame(
-      accusations(world).filter(({ member }) => member !== HUB),
-      [],
-      `seed ${seed}`,
-    );
-  }
-});
+t.test(
+  'members behind NAT outlive the hub, through another member or by hole punching',
+  async (t) => {
+    const cases: readonly Link[][] = [
+      [{ nat: 'symmetric' }, { nat: 'symmetric' }, {}],
+      [{ nat: 'port-restricted' }, { nat: 'port-restricted' }],
+    ];
+    for (const seed of seeds)
+      for (const links of cases) {
+        const world = worldOf(seed, links);
+        world.powerOff(HUB);
+        world.run(120_000);
+        t.strictSame(
+          accusations(world).filter(({ member }) => member !== HUB),
+          [],
+          `seed ${seed}`,
+        );
+      }
+  },
+);
 
 t.test('routes follow a firewall that starts and stops dropping UDP', async (t) => {
   for (const seed of seeds) {

@@ -1,3 +1,4 @@
+import { entryOf } from '../../src/base/collections.js';
 import { Prng } from '../../src/base/prng.js';
 import { lanConfig, type SwimConfig } from '../../src/gossip/core/config.js';
 import { type Change, Membership, type SwimInput } from '../../src/gossip/core/membership.js';
@@ -85,6 +86,7 @@ export class SwimWorld {
   readonly packetsOf = new Map<string, number>();
   /** By outer and remote endpoint. */
   readonly #mappings = new Map<string, { readonly node: Node; readonly usedMs: number }>();
+  readonly #outerPorts = new Map<string, number>();
   packets = 0;
   bytes = 0;
 
@@ -308,10 +310,9 @@ export class SwimWorld {
   #translate(node: Node, to: Endpoint): Endpoint {
     const nat = this.links.get(node.id)?.nat;
     if (nat === undefined) return node.endpoint;
-    const outer = {
-      address: `${node.id} ${nat === 'symmetric' ? keyOf(to) : ''}`.slice(0, 40),
-      port: 1,
-    };
+    const key = `${node.id} ${nat === 'symmetric' ? keyOf(to) : ''}`;
+    const port = entryOf(this.#outerPorts, key, () => 1 + (this.#outerPorts.size % 65_535));
+    const outer = { address: '203.0.113.1', port };
     this.#mappings.set(`${keyOf(outer)} ${keyOf(to)}`, { node, usedMs: this.nowMs });
     return outer;
   }

@@ -22,6 +22,8 @@ export const NEIGHBOR_ADVERTISEMENT_BYTES = 32;
 
 export const NEIGHBOR_SOLICITATION = 135;
 export const NEIGHBOR_ADVERTISEMENT = 136;
+/** RFC 4861 §4.1. */
+export const ROUTER_SOLICITATION = 133;
 /** Required hop limit, which proves that no router forwarded the packet, RFC 4861 §7.1. */
 export const NDP_HOP_LIMIT = 255;
 

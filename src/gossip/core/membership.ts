@@ -360,6 +360,9 @@ export class Membership implements Core<SwimInput, SwimReady> {
       case 'update':
         this.#onUpdate(message.update, source, packet.from, nowMs);
         return;
+      case 'mapping':
+        this.#prober.onMapping(message.member, message.endpoint, packet.from);
+        return;
       case 'digest':
         this.#stateSync.onDigest(source, message, nowMs);
         return;

@@ -108,6 +108,8 @@ export class Prober {
   #nextProbeMs: number | undefined;
   #nextWatchMs: number | undefined;
   #seq: number;
+  /** Of this member, if it is behind NAT. */
+  #mapping: Endpoint | undefined;
   readonly stats: ProbeStats = {
     probes: 0,
     probesFailed: 0,
@@ -236,6 +238,13 @@ export class Prober {
     if (from !== member || (acked & REPEATED) !== 0 || rttMs > ROUND_TRIP_MS_MAX) return undefined;
     reachability?.onRoundTrip(rttMs);
     return { member, rttMs };
+  }
+
+  /** Only members that are reached directly see this one's mapping as all others would. */
+  onMapping(member: MemberId, endpoint: Endpoint, from: MemberId): void {
+    const reachability = this.#table.get(from)?.reachability;
+    if (member === from) reachability?.onReport(endpoint);
+    else if (member === this.#self.id && reachability?.isDirect) this.#mapping = endpoint;
   }
 
   onNack(seq: number): void {
@@ -471,8 +480,19 @@ export class Prober {
   #pingDetours(member: KnownMember, seq: number, nowMs: number): void {
     const routes = member.reachability.tryDetours();
     const ping = this.#ping(member, seq + DETOUR, nowMs);
-    if (member.reachability.isIndirect) this.#out.sendCopies(routes, ping);
+    if (member.reachability.isIndirect)
+      this.#out.sendCopies(routes, [...ping, ...this.#mappings(member)]);
     else for (const route of routes) this.#out.sendBare(route, ping);
+  }
+
+  #mappings({ update, reachability }: KnownMember): Message[] {
+    const known = [
+      [this.#self.id, this.#mapping],
+      [update.member, reachability.observed],
+    ] as const;
+    return known.flatMap(([member, endpoint]) =>
+      endpoint === undefined ? [] : { kind: 'mapping', member, endpoint },
+    );
   }
 
   #ping(member: KnownMember, seq: number, nowMs: number): Message[] {

@@ -16,12 +16,14 @@ const MISSES_MAX = 3;
 
 /**
  * How packets reach one member. The direct route is UDP to its advertised endpoint. The detours are a stream, and UDP to
- * the source of its last datagram, which is its mapping in a NAT.
+ * the source of its last datagram, which is its mapping in a NAT, or to the mapping that it reports. If two members behind
+ * NAT ping each other's mapping, both NATs open (hole punching, RFC 5128 §3.3).
  */
 export class Reachability {
   readonly #member: MemberId;
   readonly #advertised: Endpoint;
   #observed: Endpoint | undefined;
+  #reported: Endpoint | undefined;
   /** One miss is enough for a route that has never worked. */
   #misses = MISSES_MAX - 1;
   #awaitsDetour = false;
@@ -46,10 +48,15 @@ export class Reachability {
     return this.#misses === 0;
   }
 
+  /** Its endpoint outside its NAT, if known. */
+  get mapping(): Endpoint | undefined {
+    return this.#observed ?? this.#reported;
+  }
+
   /** For packets that are sent once. */
   get routes(): readonly Route[] {
     if (!this.isIndirect) return [this.#advertised];
-    return [this.#observed ?? this.#advertised, streamRoute(this.#member)];
+    return [this.mapping ?? this.#advertised, streamRoute(this.#member)];
   }
 
   /** For packets that are repeated until they are answered. */
@@ -60,12 +67,23 @@ export class Reachability {
   /** @returns The detours, for a ping that follows one on the direct route. */
   tryDetours(): readonly Route[] {
     this.#awaitsDetour = true;
-    return [...(this.#observed ? [this.#observed] : []), streamRoute(this.#member)];
+    return [...(this.mapping ? [this.mapping] : []), streamRoute(this.#member)];
+  }
+
+  /** The source of its last datagram, unless that is the advertised endpoint. */
+  get observed(): Endpoint | undefined {
+    return this.#observed;
   }
 
   onPacket(source: Route): void {
     if (source.stream === undefined)
       this.#observed = sameEndpoint(source, this.#advertised) ? undefined : source;
+  }
+
+  onReport(mapping: Endpoint): void {
+    if (this.#reported !== undefined && !sameEndpoint(mapping, this.#reported))
+      this.#observed = undefined;
+    this.#reported = mapping;
   }
 
   onRoundTrip(rttMs: number): void {

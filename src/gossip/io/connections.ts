@@ -18,8 +18,7 @@ const CONNECT_MS_MAX = 4_000;
 const UNREACHABLE_MS = 1_000;
 /** Relays tried per dial. */
 const RELAYS_MAX = 3;
-/** Interval of checks whether a relayed connection can be replaced by a direct one. */
-const DIRECT_RETRY_MS = 30_000;
+const REVIEW_INTERVAL_MS = 30_000;
 const KEEPALIVE_MS = 30_000;
 /** The dialing side keeps the mapping in a NAT, some of which expire after four minutes. */
 const METERED_KEEPALIVE_MS = { outbound: 220_000, inbound: 1_800_000 };
@@ -65,11 +64,16 @@ export class Connections {
   readonly #pins = new Map<string, number>();
   /** Emits `settled MEMBER` when the member connects or its dial ends. */
   readonly #events = new EventEmitter().setMaxListeners(0);
+  readonly #reviews = setInterval(() => {
+    for (const member of [...this.#connected.keys()]) this.#review(member);
+  }, REVIEW_INTERVAL_MS).unref();
 
   constructor(node: Libp2pNode, config: ConnectionsConfig) {
     this.#node = node;
     this.#config = config;
-    node.addEventListener('connection:open', ({ detail }) => this.#onOpen(detail));
+    node.addEventListener('connection:open', ({ detail }) =>
+      this.#keepAlive(this.memberOf(detail.remotePeer) ?? '', detail),
+    );
     node.addEventListener('peer:connect', ({ detail }) => this.#onConnected(detail));
     node.addEventListener('peer:disconnect', ({ detail }) => this.#onDisconnected(detail));
   }
@@ -210,6 +214,7 @@ export class Connections {
   }
 
   close(): void {
+    clearInterval(this.#reviews);
     this.#targets = new Map();
     this.abortAll();
   }
@@ -239,7 +244,12 @@ export class Connections {
     return !this.isHub(member) && !this.isHub(this.#config.self);
   }
 
-  /** On a metered link, a circuit needs no keepalive of its own. */
+  /** Each direct connection across a metered link costs keepalives; a circuit does not. */
+  #mustRelay(member: string): boolean {
+    const hasHub = [...this.#hubs.keys()].some((id) => this.#targets.has(id));
+    return hasHub && this.#targets.get(member)?.isMetered === true && this.#mayRelay(member);
+  }
+
   #prefersRelay(member: string): boolean {
     const target = this.#targets.get(member);
     return target?.isIndirect === true || target?.isMetered === true;
@@ -249,6 +259,7 @@ export class Connections {
     const { id } = target;
     const isRelayFirst = this.#prefersRelay(id);
     if (isRelayFirst) await this.#dialRelayed(id, dial);
+    if (this.#mustRelay(id)) return;
     const address = this.#hubs.get(id)?.alternateAddress;
     if (address !== undefined) await this.#dialDirect({ ...target, address }, dial);
     const hasHostAnswered = await this.#dialDirect(target, dial);
@@ -304,23 +315,21 @@ export class Connections {
     }
   }
 
-  #onOpen(connection: Connection): void {
-    const member = this.memberOf(connection.remotePeer) ?? '';
-    this.#keepAlive(member, connection);
-    if (socketOf(connection) !== undefined) return;
-    const timer = setInterval(() => this.#retryDirect(member), DIRECT_RETRY_MS).unref();
-    connection.addEventListener('close', () => clearInterval(timer));
-  }
-
-  /** Closes a relayed connection that is no longer necessary; the next one is direct. */
-  #retryDirect(member: string): void {
+  /** Closes a connection of the wrong kind, direct or relayed; the next dial opens the other. */
+  #review(member: string): void {
     const target = this.#targets.get(member);
-    if (target === undefined || this.isDirect(member)) return;
-    if (!this.#mayRelay(member)) this.disconnect(member);
+    if (target === undefined) return;
+    const replace = () => this.#pins.has(member) || this.disconnect(member);
+    if (this.isDirect(member)) {
+      if (this.#mustRelay(member)) replace();
+    } else if (!this.#mayRelay(member)) this.disconnect(member);
     else if (!this.#prefersRelay(member))
-      probeTcp(target, CONNECT_MS_MAX, this.#config.bindAddress, (result) => {
-        if (result === 'answered' && !this.#pins.has(member)) this.disconnect(member);
-      });
+      probeTcp(
+        target,
+        CONNECT_MS_MAX,
+        this.#config.bindAddress,
+        (result) => result === 'answered' && replace(),
+      );
   }
 
   #keepAlive(member: string, connection: Connection): void {

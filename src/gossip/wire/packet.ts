@@ -34,6 +34,8 @@ export type Message =
       readonly endpoint: Endpoint;
     }
   | { readonly kind: 'update'; readonly update: MemberUpdate }
+  /** The source of a member's datagrams outside its NAT, as another member has seen it. */
+  | { readonly kind: 'mapping'; readonly member: MemberId; readonly endpoint: Endpoint }
   /** Hashes of the sender's member table, one per bucket of members. */
   | {
       readonly kind: 'digest';
@@ -49,7 +51,15 @@ export const PACKET_VERSION = 1;
 export const DIGEST_BUCKETS = 64;
 
 /** Numbers on the wire: append only, never reuse. */
-const TYPE = { ping: 1, ack: 2, nack: 3, pingRequest: 4, update: 5, digest: 6 } as const;
+const TYPE = {
+  ping: 1,
+  ack: 2,
+  nack: 3,
+  pingRequest: 4,
+  update: 5,
+  digest: 6,
+  mapping: 7,
+} as const;
 
 const FLAG_WANTS_REPLY = 0x01;
 const FLAG_BUSY = 0x02;
@@ -141,6 +151,8 @@ function bodyBytes(message: Message): number {
       return 4;
     case 'pingRequest':
       return 5 + message.target.length + endpointBytes(message.endpoint);
+    case 'mapping':
+      return 1 + message.member.length + endpointBytes(message.endpoint);
     case 'update':
       return updateBytes(message.update);
     case 'digest':
@@ -163,6 +175,10 @@ function encodeBody(writer: ByteWriter, message: Message): void {
     case 'pingRequest':
       writer.u32(message.seq);
       writer.text8(message.target);
+      encodeEndpoint(writer, message.endpoint);
+      return;
+    case 'mapping':
+      writer.text8(message.member);
       encodeEndpoint(writer, message.endpoint);
       return;
     case 'update':
@@ -198,6 +214,8 @@ function decodeBody(type: number, body: ByteReader): Message | 'unknown' | 'malf
       const update = decodeUpdate(body);
       return update === undefined ? 'malformed' : { kind: 'update', update };
     }
+    case TYPE.mapping:
+      return decodeMapping(body);
     case TYPE.digest:
       return decodeDigest(body);
     default:
@@ -212,6 +230,14 @@ function decodePing(body: ByteReader): Message | 'malformed' {
   if (length === 0) return { kind: 'ping', seq, target: undefined };
   const target = body.bytes(length).toString('latin1');
   return !body.failed && isMemberId(target) ? { kind: 'ping', seq, target } : 'malformed';
+}
+
+function decodeMapping(body: ByteReader): Message | 'malformed' {
+  const member = decodeMemberId(body);
+  const endpoint = decodeEndpoint(body);
+  return member === undefined || endpoint === undefined
+    ? 'malformed'
+    : { kind: 'mapping', member, endpoint };
 }
 
 function decodeDigest(body: ByteReader): Message | 'malformed' {

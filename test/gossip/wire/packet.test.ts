@@ -53,6 +53,7 @@ const message: fc.Arbitrary<Message> = fc.oneof(
     target: memberId,
     endpoint,
   }),
+  fc.record({ kind: fc.constant('mapping' as const), member: memberId, endpoint }),
   fc.record({ kind: fc.constant('update' as const), update }),
   fc.record({
     kind: fc.constant('digest' as const),

@@ -20,6 +20,7 @@ import {
   NDP_TARGET_OFFSET,
   NEIGHBOR_ADVERTISEMENT,
   NEIGHBOR_SOLICITATION,
+  ROUTER_SOLICITATION,
 } from '../../wire/ndp.js';
 import { type CounterWriter, type OverlayDrop, REPLY_INDEX } from './counters.js';
 import {
@@ -91,7 +92,8 @@ export class ArpNdProxy {
     if (decodeIpv6Header(view, ip, end) !== PROTOCOL_ICMPV6) return false;
     const type = decodeNdp(view, ip, end);
     if (typeof type !== 'number') return this.#drop(type);
-    if (type !== NEIGHBOR_SOLICITATION && type !== NEIGHBOR_ADVERTISEMENT) return false;
+    if (type !== NEIGHBOR_SOLICITATION && type !== NEIGHBOR_ADVERTISEMENT)
+      return isPointless(type, segment) && this.#drop('announcement_suppressed');
 
     const target = ip + IPV6_HEADER_BYTES + NDP_TARGET_OFFSET;
     const mac = tables.neighbor6(segment.slot, view, target);
@@ -124,4 +126,9 @@ export class ArpNdProxy {
     this.#counters.drop(reason);
     return true;
   }
+}
+
+/** The ingress network has no router, and Linux repeats its solicitations for ever, to all nodes. */
+function isPointless(icmpType: number, { isIngress }: SegmentState): boolean {
+  return isIngress && icmpType === ROUTER_SOLICITATION;
 }

@@ -18,7 +18,7 @@ export const OVERLAY_DROPS = [
   'address_spoofed',
   'arp_malformed',
   'ndp_malformed',
-  /** Gratuitous ARP or unsolicited neighbour advertisement: other nodes do not learn from packets. */
+  /** Gratuitous ARP or unsolicited neighbour advertisement: other nodes do not learn from packets. Also a router solicitation on the ingress network. */
   'announcement_suppressed',
   /** ARP or ND for the sender's own address (duplicate address detection): no reply is correct. */
   'own_address_asked',

@@ -456,6 +456,13 @@ t.test('other neighbour discovery', async (t) => {
     t.strictSame(result.outputs, outputs, name);
     t.equal(result.counted, counted, name);
   }
+  const networks = inputs.networks.map((network) => ({ ...network, spec: { ingress: true } }));
+  const { outputs, counted } = new Bench({ ...inputs, networks }).egress('port-1', routers);
+  t.strictSame(
+    [outputs, counted],
+    [[], 'announcement_suppressed'],
+    'the ingress network has no router',
+  );
 });
 
 t.test('answers IPv4 packets above the MTU with "fragmentation needed"', async (t) => {
