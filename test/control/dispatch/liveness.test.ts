@@ -12,6 +12,8 @@ const ME = nodeId('me');
 const OTHER = nodeId('other');
 const a = nodeId('a');
 const GONE = 'no session, and gossip reports the node as failed';
+const BLOCKED =
+  'heartbeat failure; the node answers gossip: check that it reaches the managers on 2377/tcp';
 const ORPHAN = 'heartbeat failure: no session after the failure of its manager';
 
 type Step = readonly [number, ...LivenessInput[]];
@@ -317,7 +319,7 @@ t.test('a node whose agent restarts is disconnected, not down', async (t) => {
   t.strictSame(after([400_000, gossip('dead')]), [first, `400000 down #1 ${GONE}`]);
   t.strictSame(
     after([400_000, gossip('alive')], [414_999, timeout], [415_000, timeout]),
-    [first, '415000 down #1 heartbeat failure'],
+    [first, `415000 down #1 ${BLOCKED}`],
     'the new agent has three heartbeats to open a session',
   );
   t.strictSame(after([400_000, open(2), row('ready', ME, 2)], [410_000, timeout]), [first]);
@@ -361,4 +363,9 @@ t.test('a node on a metered link is down after ten minutes', async (t) => {
     [600_000, timeout],
   );
   t.strictSame(seen, ['600000 down #1 heartbeat failure', '600000 close #1 timeout']);
+});
+
+t.test('a node that is down although it answers gossip points to the control port', async (t) => {
+  const { seen } = play([0, open(), mine, gossip('alive')], [15_000, timeout]);
+  t.equal(seen[0], `15000 down #1 ${BLOCKED}`);
 });

@@ -1,5 +1,5 @@
 import type { Core } from '../../../base/core.js';
-import { heartbeatMsOf } from '../../../base/link-profile.js';
+import { heartbeatMsOf, isMetered } from '../../../base/link-profile.js';
 import type { NodeId, NodeObject } from '../../../base/swarm-model.js';
 
 /** State of a node according to gossip. `restarting`: its host is up, but its agent is not running. */
@@ -313,7 +313,7 @@ export class Liveness implements Core<LivenessInput, LivenessReady> {
       this.#report({ nodeId, state: 'down', message: GONE, ifSession }, node, nowMs);
     else if (nowMs >= downAtMs)
       this.#report(
-        { nodeId, state: 'down', message: TIMED_OUT[responsibility], ifSession },
+        { nodeId, state: 'down', message: TIMED_OUT[responsibility] + this.#hint(row), ifSession },
         node,
         nowMs,
       );
@@ -352,6 +352,15 @@ export class Liveness implements Core<LivenessInput, LivenessReady> {
     }
     const state = this.#membership.get(nodeId);
     return state === 'dead' || state === 'left';
+  }
+
+  /** Gossip does not poll a metered node, so `alive` says nothing about it. */
+  #hint({ id, description }: NodeRow): string {
+    const answers =
+      this.#membership.get(id) === 'alive' && !isMetered(description?.engineLabels ?? {});
+    return answers
+      ? '; the node answers gossip: check that it reaches the managers on 2377/tcp'
+      : '';
   }
 
   #timeoutMs(row: NodeRow | undefined): number {
