@@ -105,7 +105,7 @@ t.test('wrong arguments are refused before the agent is asked', async (t) => {
     [{ expect: ['p99<2'] }, 'such as 2ms'],
     [{ html: folder }, 'cannot write'],
     [{ json: join(folder, 'no/x.json') }, 'cannot write'],
-    [{ compare: join(folder, 'other.json') }, 'no result'],
+    [{ compare: join(folder, 'other.json') }, 'invalid format'],
     [{ compare: join(folder, 'newer.json') }, 'newer version'],
   ] as const;
   for (const [wrong, message] of cases)

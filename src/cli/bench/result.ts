@@ -1,6 +1,7 @@
 import * as z from 'zod';
 import { distribution, type TrialResult } from '../../agent/bench/protocol.js';
 import { parseJson } from '../../base/json.js';
+import { printable } from '../../base/printable.js';
 import { quantileOf } from '../../base/quantile.js';
 import { readText } from '../compose/read-text.js';
 import { usage } from '../error.js';
@@ -82,9 +83,15 @@ export function readResult(path: string, bench: BenchName): Result {
   const json = parseJson(readText(path, FILE_BYTES_MAX, false));
   if (z.object({ format: z.int().gt(RESULT_FORMAT) }).safeParse(json).success)
     throw usage(`${path} was written by a newer version of shoal: upgrade this one`);
-  const { data } = result.safeParse(json);
+  const { data, error } = result.safeParse(json);
   if (data?.bench === bench) return data;
+  const field = error?.issues[0]?.path.join('.');
+  const cause = data
+    ? `of '${data.bench}'`
+    : field
+      ? `invalid ${printable(field)}`
+      : 'not a JSON object';
   throw usage(
-    `${path} is no result of this benchmark: give --compare a file from 'shoal bench ${bench} --json'`,
+    `${path} is no result of this benchmark (${cause}): give --compare a file from 'shoal bench ${bench} --json'`,
   );
 }
