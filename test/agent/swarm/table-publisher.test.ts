@@ -160,7 +160,11 @@ t.test(
       inputs.inherited.set(id, { netnsId: 'task', record });
     }
     const { publisher, outputs } = open(t, inputs);
-    const served = () => [outputs().names['task']?.sort(), outputs().backends, outputs().tables?.ports.size];
+    const served = () => [
+      outputs().names['task']?.sort(),
+      outputs().backends,
+      outputs().tables?.ports.size,
+    ];
     const all = [['a-local', 'b-local'], ['ingress-local ready'], 3];
     t.strictSame(served(), all);
     for (const networkId of ['ingress', 'a'])
