@@ -1,3 +1,4 @@
+import { readFileSync } from 'node:fs';
 import t from 'tap';
 import { type Endpoint, skipUnless } from './support/lab.js';
 import { allReach } from './support/mesh.js';
@@ -152,6 +153,10 @@ t.test('a dual-stack site whose IPv4 is broken', { skip }, async (t) => {
   );
 
   await net.drop('r1', 'forward', 'tcp dport 2377', 'tcp sport 2377');
+  await endpoints[1]?.netns.remove();
   const { stderr } = await net.shoal('six', 'run', '--network', 'mesh', '--', 'true');
   t.match(stderr, /no manager can be reached from this node: manager \S+:2377: no answer/);
+  await net.lab.stopAgent('six');
+  const log = readFileSync(net.lab.node('six').logFile, 'utf8');
+  t.match(log, /detaching.*agent stopped/s, 'an address that cannot be released blocks nothing');
 });

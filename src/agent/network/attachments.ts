@@ -1,5 +1,6 @@
 import { randomUUID } from 'node:crypto';
 import { basename } from 'node:path';
+import { setTimeout as delay } from 'node:timers/promises';
 import type {
   AttachRequest,
   AttachTarget,
@@ -36,6 +37,7 @@ const NAME_BYTES_MAX = 1024;
 
 /** Interval of the checks for deleted namespaces. */
 const SWEEP_INTERVAL_MS = 2000;
+const RELEASE_WAIT_MS = 3000;
 
 /** Frames queued in a TAP while the packet thread is busy. */
 const TRANSMIT_QUEUE_FRAMES = 1000;
@@ -377,15 +379,19 @@ export class Attachments {
     if (attachment.assigned === undefined) await this.#release(attachment.saved.id as AttachmentId);
   }
 
-  /** Failed releases are retried by `#sweep`. */
+  /** Without a manager, the operations queued behind this one must not wait for the request to time out. */
   async #release(id: AttachmentId): Promise<void> {
-    this.#unreleased.add(id);
+    await Promise.race([this.#sendRelease(id), delay(RELEASE_WAIT_MS, undefined, { ref: false })]);
+  }
+
+  /** Failed releases are retried by `#sweep`. */
+  async #sendRelease(id: AttachmentId): Promise<void> {
+    this.#unreleased.delete(id);
     try {
       await this.#deps.release(id);
-      this.#unreleased.delete(id);
     } catch (error) {
-      if (error instanceof SwarmError && error.code === 'SWARM_NOT_FOUND')
-        this.#unreleased.delete(id);
+      const isReleased = error instanceof SwarmError && error.code === 'SWARM_NOT_FOUND';
+      if (!isReleased) this.#unreleased.add(id);
     }
   }
 
@@ -397,7 +403,7 @@ export class Attachments {
       this.#deps.log.info({ attachment: id, name }, 'namespace deleted, detaching');
       await this.#remove(attachment);
     }
-    for (const id of this.#unreleased) await this.#release(id);
+    for (const id of [...this.#unreleased]) void this.#sendRelease(id);
   }
 
   #save(): void {
