@@ -1,4 +1,5 @@
 import { fileURLToPath } from 'node:url';
+import { MEMORY_FLAGS } from '../src/base/io/memory-settings.js';
 import { Cluster } from './gossip/cluster.js';
 import {
   countOf,
@@ -33,6 +34,7 @@ const HELP = `Failure detection and propagation of Shoal's gossip, beside serf a
 `;
 
 const SYSTEMS = ['shoal', 'serf', 'memberlist'] as const;
+const WARM_UP = { inRow: 5, max: 30 };
 const UNITS = {
   killedToAll: 's',
   lostToAll: 's',
@@ -72,12 +74,15 @@ requireTools(['ip', 'nsenter', 'nft'], {
 const hashicorp = peers.length > 0 ? compileGo('gossip/hashicorp') : '';
 const shoal = [
   process.execPath,
+  ...MEMORY_FLAGS,
   fileURLToPath(new URL('gossip/shoal-members.js', import.meta.url)),
 ];
 const signal = interruption();
 
-/** Waits until the traffic of joining has stopped falling. */
+/** Waits until messages reach all members, and the traffic of joining has stopped falling. */
 async function settle(cluster: Cluster): Promise<void> {
+  for (let sent = 0, inRow = 0; inRow < WARM_UP.inRow && sent < WARM_UP.max; sent++)
+    inRow = Number.isNaN(await cluster.propagate()) ? 0 : inRow + 1;
   for (let before = Number.POSITIVE_INFINITY; ; ) {
     const { bytesPerSecond } = await cluster.rest(seconds);
     if (bytesPerSecond >= 0.8 * before) return;
