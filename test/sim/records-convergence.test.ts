@@ -155,18 +155,21 @@ t.test('overrides its earlier writes after a restart with an earlier clock', asy
   t.ok((node.core.counters.get('own_epoch_raised') ?? 0) > 0, 'counted');
 });
 
-t.test('idle nodes send one digest exchange in three rounds, and one per round after a write', async (t) => {
-  const world = new RecordsWorld({ ...lossy(3), lossRate: 0 });
-  const truth = new Truth();
-  for (const node of world.nodes.values()) publish(world, truth, node, 'net-a');
-  world.run(20_000);
-  const { gossipCount, exchangeCount } = world;
-  world.run(100_000);
-  t.equal(world.gossipCount, gossipCount);
-  const perNode = (world.exchangeCount - exchangeCount) / 8;
-  t.ok(perNode > 3 && perNode < 5, `${perNode} exchanges per node in 100 s`);
-  const before = world.exchangeCount;
-  for (const node of world.nodes.values()) publish(world, truth, node, 'net-a');
-  world.run(27_000);
-  t.ok(world.exchangeCount - before >= 2 * 8);
-});
+t.test(
+  'idle nodes send one digest exchange in three rounds, and one per round after a write',
+  async (t) => {
+    const world = new RecordsWorld({ ...lossy(3), lossRate: 0 });
+    const truth = new Truth();
+    for (const node of world.nodes.values()) publish(world, truth, node, 'net-a');
+    world.run(20_000);
+    const { gossipCount, exchangeCount } = world;
+    world.run(100_000);
+    t.equal(world.gossipCount, gossipCount);
+    const perNode = (world.exchangeCount - exchangeCount) / 8;
+    t.ok(perNode > 3 && perNode < 5, `${perNode} exchanges per node in 100 s`);
+    const before = world.exchangeCount;
+    for (const node of world.nodes.values()) publish(world, truth, node, 'net-a');
+    world.run(27_000);
+    t.ok(world.exchangeCount - before >= 2 * 8);
+  },
+);
