@@ -204,7 +204,10 @@ export class NodeIngress {
   /** Leaves this agent's counters for the next one. Also done whenever they are read, so that no reader sees one fall. */
   #saveCounters(): ReturnType<Ingress['stats']> {
     const own = this.#ingress.stats();
-    const attempts = own.ports.reduce((sum, port) => sum + port.accepted + port.connectFailures + port.ejections, 0);
+    const attempts = own.ports.reduce(
+      (sum, port) => sum + port.accepted + port.connectFailures + port.ejections,
+      0,
+    );
     const activity = `${attempts} ${own.flows}`;
     if (activity === this.#savedActivity) return own;
     this.#savedActivity = activity;
