@@ -191,6 +191,8 @@ async function startClient(
   flags: Flags,
 ): Promise<() => Promise<CaseResult>> {
   const share = (total: number) => Math.ceil(total / flags.cases.length);
+  // Otherwise closed connections use up the client's ports within a minute, and each connect(2) searches them all.
+  await outputOf(['nsenter', `--net=${netnsPath(netns)}`, 'sysctl', 'net.ipv4.tcp_tw_reuse=1']);
   const open = await startProgram(netns, 'open-flows', {
     hosts: echo,
     port: PORTS.echo,
@@ -262,7 +264,7 @@ const threadFlags = (count = 2) => ['--ingress-threads', String(count)];
 export async function restart(args: string[]): Promise<void> {
   const flags = readFlags(args);
   requireRoot();
-  requireTools(['ip', 'nsenter', 'docker', 'cc']);
+  requireTools(['ip', 'nsenter', 'docker', 'cc', 'sysctl']);
   const { driver, keep, nodes, restarts } = flags;
   const results = new Results(flags.json);
   await withLab({ driver, keep, nodes, extraFlags: threadFlags() }, async (test) => {
