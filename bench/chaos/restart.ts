@@ -117,6 +117,7 @@ interface Status {
   readonly ingress: {
     readonly ports: readonly {
       readonly accepted: number;
+      readonly openAt: readonly string[];
       readonly backends: { readonly ready: number };
     }[];
   };
@@ -132,7 +133,8 @@ async function untilComplete(test: TestLab, node: string): Promise<number> {
     ({ managerReachable, members, ingress }) =>
       managerReachable === true &&
       members.filter(({ state }) => state === 'alive').length === count &&
-      ingress.ports.every(({ backends }) => backends.ready === count),
+      ingress.ports.length > 0 &&
+      ingress.ports.every(({ backends, openAt }) => backends.ready === count && openAt.length > 0),
   );
   return ingress.ports.reduce((sum, { accepted }) => sum + accepted, 0);
 }

@@ -209,6 +209,8 @@ export class ProxyClient {
       await connection.channel.call('retire');
       return;
     }
+    // The previous agent ended in the middle of an upgrade.
+    await this.#adopted?.connection.channel.call('retire').catch(() => {});
     const { ingressDriver, ingressThreads, log } = this.#options;
     const isOutdated =
       version !== FULL_VERSION ||
@@ -236,6 +238,7 @@ export class ProxyClient {
       throw new Error('another version of Shoal was installed: restart the agent');
     }
     this.#options.log.info({ pid }, 'proxy process started');
+    if (predecessor) await connection.channel.call('stage', this.rows.changesFrom());
     // Until the new process has its rows, connections and datagrams wait in the sockets.
     const flows = await predecessor?.call('retire').catch(() => []);
     await this.#promote(connection, new Rows(), flows ?? []);
@@ -313,6 +316,7 @@ export class ProxyClient {
     if (this.#isClosed) return;
     const counters = [this.rows.of('counters').get('ended'), connection.stats?.ingress.ports];
     this.set('counters', 'ended', endedCounters(counters.flatMap((ports) => ports ?? [])));
+    if (this.#current !== undefined && this.#current !== connection) this.flush();
     // One that hangs still has the ports.
     await endProxy(connection);
     if (this.#adopted?.connection === connection) this.#adopted = undefined;

@@ -123,12 +123,14 @@ export interface ProxyStats {
   readonly names: NameTotals;
 }
 
-/** All but `update` and `listen` are also sent to processes of other versions, and may only be extended. */
+/** All but `update`, `stage` and `listen` are also sent to processes of other versions, and may only be extended. */
 export interface ProxyCalls {
   /** Makes the caller the process's agent. */
   hello(): Hello;
   /** @param flows The result of the predecessor's `retire`. */
   update(changes: readonly RowChange[], flows: readonly FlowItem[]): Promise<void>;
+  /** Rows to serve if the agent ends before its first `update`: the predecessor may be retired by then. */
+  stage(changes: readonly RowChange[]): void;
   /** Tries again to open a port, such as `tcp/80`, where it is not open. */
   listen(port: string): Promise<readonly ListenFailure[]>;
   stats(): ProxyStats;

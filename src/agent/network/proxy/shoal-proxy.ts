@@ -7,7 +7,13 @@ import { InheritedSockets, listeningSockets } from '../../../dataplane/io/index.
 import { Channel } from './channel.js';
 import { Listeners } from './listeners.js';
 import { INHERITED_VARIABLE, proxyProcess, spawnProxy } from './processes.js';
-import { type AgentCalls, type ProxyCalls, type ProxySettings, ROWS_FORMAT } from './protocol.js';
+import {
+  type AgentCalls,
+  type ProxyCalls,
+  type ProxySettings,
+  ROWS_FORMAT,
+  type RowChange,
+} from './protocol.js';
 
 const CHECK_INTERVAL_MS = 1000;
 /** Time for the agent that started this process to connect. */
@@ -40,6 +46,7 @@ const listeners = new Listeners(settings, inherited, log);
 
 function serve(socket: Socket): void {
   const { ingress } = listeners;
+  let staged: readonly RowChange[] | undefined;
   const channel: Channel<AgentCalls> = new Channel(socket, {
     hello: () => {
       agent = channel;
@@ -47,7 +54,13 @@ function serve(socket: Socket): void {
       const rows = listeners.rows.changesFrom();
       return { settings, version: FULL_VERSION, format: ROWS_FORMAT, rows };
     },
-    update: (changes, flows) => listeners.update(changes, flows),
+    update: (changes, flows) => {
+      staged = undefined;
+      return listeners.update(changes, flows);
+    },
+    stage: (changes) => {
+      staged = changes;
+    },
     listen: (port) => ingress.retry(port),
     stats: () => listeners.stats(),
     flows: ({ service, countMax }) => ingress.flows(service, countMax),
@@ -66,6 +79,7 @@ function serve(socket: Socket): void {
   void channel.closed.then(() => {
     if (agent !== channel) return;
     agent = undefined;
+    if (staged !== undefined) void listeners.update(staged);
     if (listeners.rows.of('overlay').get('') === 'agent') listeners.setOverlayDown(true);
     return check();
   });
@@ -82,6 +96,8 @@ async function check(): Promise<void> {
   if (!existsSync(settings.dataDir) || !existsSync(socketPath)) return exit();
   await listeners.sweep();
   if (listeners.rows.needSockets || listeners.stats().ingress.flows > 0) return checkLater();
+  // The next agent collects the counters.
+  if (isRetired && agent === undefined) return checkLater();
   await agent?.call('finished', listeners.stats()).catch(() => {});
   return exit();
 }

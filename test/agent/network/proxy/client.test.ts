@@ -5,6 +5,7 @@ import { connect, type Socket } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
+import { Channel } from '../../../../src/agent/network/proxy/channel.js';
 import {
   ProxyClient,
   type ProxyClientOptions,
@@ -177,6 +178,40 @@ for (const ingressDriver of ['auto', 'portable'] as const)
       second.set('overlay', '', 'agent');
       second.flush();
       t.equal(await echoed, 'x');
+    },
+  );
+
+for (const step of ['stage', 'retire', 'update'])
+  t.test(
+    `the ports stay open if the agent ends before the ${step} of an upgrade`,
+    { skip },
+    async (t) => {
+      const { port, open, publish, running } = await makeHost(t);
+      await (await publish(await open())).close(false);
+      const dying = await open({ ingressThreads: 2 });
+      const { call } = Channel.prototype;
+      const channels = new Set<{ close(): void }>();
+      Channel.prototype.call = function (
+        this: typeof Channel.prototype,
+        method: string,
+        ...args: unknown[]
+      ) {
+        channels.add(this);
+        if (method === step) {
+          Channel.prototype.call = call;
+          void dying.close(false);
+          for (const channel of channels) channel.close();
+        }
+        return Reflect.apply(call, this, [method, ...args]);
+      } as typeof call;
+      await publish(dying);
+      const socket = connect(port, '127.0.0.1');
+      t.equal(await echo(socket), 'x');
+      socket.end();
+      const next = await open({ ingressThreads: 2 });
+      t.ok(next.inherited.hasPorts);
+      await publish(next);
+      await until(() => running().length === 1);
     },
   );
 
