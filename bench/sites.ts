@@ -54,6 +54,8 @@ async function withSwarm(
       // With the lab's prefix, so that it is removed with the lab.
       const netns = `${node.netns}-app`;
       run('ip', 'netns', 'add', netns);
+      // As for tasks on an IPv4 network, which send none.
+      run('ip', 'netns', 'exec', netns, 'sysctl', 'net.ipv6.conf.default.router_solicitations=0');
       const target = { kind: 'netns', path: netnsPath(netns) };
       const request = { network: 'mesh', target, name: node.name, aliases: [] };
       const made = await new AgentClient(node.socket).call(
@@ -170,7 +172,7 @@ async function main(): Promise<void> {
   const rounds = countOf('rounds', values.rounds, { min: 1, max: 250 });
   const seconds = countOf('seconds', values.seconds);
   requireRoot();
-  requireTools(['ip', 'nsenter', 'nft', 'ping']);
+  requireTools(['ip', 'nsenter', 'nft', 'ping', 'sysctl']);
   if (parts.includes('move'))
     for (const driver of ['kernel', 'native', 'portable'] as const)
       await withSwarm(driver, 'lan', async (lab, endpoints) => {

@@ -12,9 +12,9 @@ const ENTRY_POINTS = [
   'control/store/core/machine.ts',
 ];
 const INSTALL_FLAGS = ['--prefer-offline', '--ignore-scripts', '--no-audit', '--no-fund'];
-/** For dependencies that are CommonJS modules. */
+/** For dependencies that are CommonJS modules. The test loader would rewrite the usual spelling of the URL. */
 const BANNER =
-  "import { createRequire as requireAt } from 'node:module'; const require = requireAt(import.meta.url);";
+  "import { createRequire as requireAt } from 'node:module'; const require = requireAt(import.meta['url']);";
 /** Without optimization, which would take several times longer. */
 const COMPILE = `cd "$0"
 c++ -std=c++17 src/runtime/host/native/*.cc -o build/shoal-shim
