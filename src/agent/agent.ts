@@ -130,7 +130,10 @@ async function runLocked(config: AgentConfig, load: () => AgentConfig): Promise<
     reload: () => reloader.reload(),
     status: async () => {
       await node.active?.proxy.refresh();
-      return node.status();
+      const status = node.status();
+      // The answer shows that the proxy has stored these counters.
+      await node.active?.proxy.refresh();
+      return status;
     },
     metrics: () => metrics.text(),
   });

@@ -96,7 +96,9 @@ export class ProxyClient {
     client.set(
       'counters',
       'ended',
-      endedCounters([...client.inherited.of('counters').values()].flat()),
+      endedCounters(
+        [client.inherited, client.rows].flatMap((rows) => [...rows.of('counters').values()].flat()),
+      ),
     );
     const overlay = client.inherited.of('overlay').get('');
     client.set('overlay', '', overlay === 'agent' ? 'down' : overlay);
