@@ -19,7 +19,7 @@ export interface FlowBackend {
 
 export type KernelFlowEnd = 'closed' | 'client_reset' | 'backend_reset' | 'backend_gone';
 
-/** For statistics; the balancer has been told already. */
+/** For statistics; called after the balancer is updated. */
 export interface FlowCounters {
   opened?(): void;
   /** A flow that is `connected` or `adopted` from an earlier agent is `ended` once. */

@@ -7,7 +7,7 @@ import { shouldRestart } from './restart.js';
 import { isDown, isFinished, isInvalid, isWanted, keyOf, slotRows } from './task-state.js';
 
 // A node that is down may only be cut off, and still serve its site. A desired state cannot be taken back, so its
-// tasks are told to stop only when their replacements start.
+// tasks are stopped only when their replacements start.
 
 /** Time for a returning node to report tasks that have ended. */
 const REPORT_MS = 5_000;
