@@ -24,7 +24,7 @@ t.test('a demotion ends a promotion in progress; a renewed certificate does not'
     },
   };
   const queue = (work: () => Promise<void>) => work();
-  const options = { log: silentLogger, local, queue, isActive: () => true };
+  const options = { log: silentLogger, state: {}, local, queue, isActive: () => true };
   const follower = new ManagerRole(options as unknown as ManagerRoleOptions);
   follower.follow(swarm as unknown as ActiveSwarm, {} as SavedSwarm);
   for (const role of ['manager', 'worker', 'manager', 'worker']) {

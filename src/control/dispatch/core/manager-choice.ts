@@ -73,6 +73,11 @@ export class ManagerChoice {
     this.#tried.add(keyOf(remote));
   }
 
+  /** Takes back an attempt that did not fail. */
+  repeat(remote: ControlAddress): void {
+    this.#tried.delete(keyOf(remote));
+  }
+
   #remember(remote: ControlAddress): void {
     const key = keyOf(remote);
     this.#former.delete(key);

@@ -376,6 +376,7 @@ export class Session {
       if ((await this.#config.renewedFor?.(socket, remote)) === true) {
         // This connection was authenticated with the old certificate, which the manager rejects.
         socket.destroy();
+        this.#choice.repeat(remote);
         return this.#retry(0);
       }
       if (this.#end !== undefined) {
