@@ -217,7 +217,8 @@ async function main(): Promise<number> {
       );
     const driver = options.paths.includes('native') ? 'native' : 'portable';
     const ratios = ratiosOf(figures, driver);
-    process.stdout.write(`${driver} / haproxy: ${JSON.stringify(ratios)}\n`);
+    if (Object.keys(ratios).length > 0)
+      process.stdout.write(`${driver} / haproxy: ${JSON.stringify(ratios)}\n`);
     const kernelRatios = kernelRatiosOf(figures);
     for (const [pair, values] of Object.entries(kernelRatios))
       process.stdout.write(`${pair}: ${JSON.stringify(values)}\n`);

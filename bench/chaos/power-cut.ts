@@ -1,5 +1,5 @@
 import { fork } from 'node:child_process';
-import { copyFile, mkdir, readdir, rm, stat } from 'node:fs/promises';
+import { mkdir, readdir, readFile, rm, stat, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
@@ -24,7 +24,8 @@ async function copyFolder(from: string, to: string): Promise<void> {
     const path = join(from, name);
     try {
       if ((await stat(path)).isDirectory()) await copyFolder(path, join(to, name));
-      else await copyFile(path, join(to, name));
+      // `copyFile` never returns if the file shrinks meanwhile, as the log of a starting manager does.
+      else await writeFile(join(to, name), await readFile(path), { mode: 0o600 });
     } catch (error) {
       if ((error as NodeJS.ErrnoException).code !== 'ENOENT') throw error;
     }
@@ -86,7 +87,7 @@ function openCopy(copy: string): Promise<OpenResult> {
     child.on('message', (message) => {
       result = message as OpenResult;
     });
-    child.on('exit', () => {
+    child.on('close', () => {
       clearTimeout(timer);
       resolve(result);
     });
