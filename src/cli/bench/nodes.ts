@@ -1,5 +1,6 @@
 import type { Assignments } from '../../control/index.js';
 import { usage } from '../error.js';
+import { findNode } from '../node-reference.js';
 import { compareNames } from '../output.js';
 import type { BenchName } from './metrics.js';
 
@@ -37,14 +38,7 @@ export function chooseNodes(
     })
     .sort((a, b) => compareNames(a.name, b.name));
   const named = wanted?.map((reference) => {
-    const exact = all.filter(({ name }) => name === reference);
-    const [node, other] =
-      exact.length > 0
-        ? exact
-        : all.filter(({ id, hostname }) => hostname === reference || id.startsWith(reference));
-    if (node === undefined) throw usage(`--nodes: no ${kind} '${reference}': see 'shoal node ls'`);
-    if (other !== undefined)
-      throw usage(`--nodes: '${reference}' matches several nodes: give an id`);
+    const node = all.find(({ name }) => name === reference) ?? findNode(all, reference, kind);
     if (node.state !== 'ready') throw usage(`--nodes: ${node.name} is ${node.state}: leave it out`);
     return node;
   });

@@ -1,7 +1,8 @@
 import { randomInt } from 'node:crypto';
 import type * as z from 'zod';
 import type { AgentClient } from '../agent-client.js';
-import { CliError, usage } from '../error.js';
+import { CliError } from '../error.js';
+import { findNode } from '../node-reference.js';
 import { compareNames } from '../output.js';
 
 export const STEP_MS_MAX = 30_000;
@@ -25,18 +26,6 @@ export async function listNodes(client: AgentClient): Promise<SwarmMember[]> {
 /** Only managers may call other nodes. */
 export const isManager = (nodes: readonly SwarmMember[]) =>
   nodes.some(({ isSelf, role }) => isSelf && role === 'manager');
-
-export function findNode<Node extends SwarmMember>(
-  nodes: readonly Node[],
-  reference: string,
-): Node {
-  const [node, other] = nodes.filter(
-    ({ id, hostname }) => id === reference || hostname === reference,
-  );
-  if (node === undefined) throw usage(`node '${reference}' not found: see 'shoal node ls'`);
-  if (other !== undefined) throw usage(`several nodes are named '${reference}': give an id`);
-  return node;
-}
 
 /** @param list The value of `--nodes`. */
 export function selectNodes(nodes: SwarmMember[], list: string | undefined): SwarmMember[] {

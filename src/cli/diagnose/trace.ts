@@ -12,9 +12,9 @@ import {
 } from '../../diagnose/index.js';
 import { EXIT_FAILURE, EXIT_OK, usage } from '../error.js';
 import { clientOf } from '../flags.js';
+import { findNode } from '../node-reference.js';
 import { printJson } from '../output.js';
 import {
-  findNode,
   isManager,
   listNodes,
   newRun,
