@@ -1,7 +1,7 @@
 import { spawnSync } from 'node:child_process';
-import { existsSync, mkdtempSync, rmSync } from 'node:fs';
+import { cpSync, existsSync, mkdtempSync, readdirSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { basename, join } from 'node:path';
 import { builtProgram } from '../../../src/base/io/package-root.js';
 import type { PathStatus } from '../../../src/base/path-status.js';
 import { AgentClient } from '../../../src/cli/agent-client.js';
@@ -134,12 +134,25 @@ export function scratch(t: Teardown): string {
   return folder;
 }
 
+/** Copies the agents' logs to `.shoal/failed`. */
+function keepLogs(dir: string): void {
+  const kept = join(
+    '.shoal',
+    'failed',
+    `${basename(process.argv[1] ?? '', '.test.ts')}-${Date.now()}`,
+  );
+  for (const node of existsSync(dir) ? readdirSync(dir) : [])
+    for (const file of ['agent.log', 'agent.out'])
+      if (existsSync(join(dir, node, file))) cpSync(join(dir, node, file), join(kept, node, file));
+}
+
 /** The folder of a lab that is removed after the test, even if it started only partially. */
 export function labFolder(t: Teardown): string {
   const parent = makeFolder();
   const dir = join(parent, 'lab');
   labs.add(dir);
   t.teardown(async () => {
+    if (t.passing?.() === false) keepLogs(dir);
     await new Lab({ dir }).down();
     labs.delete(dir);
     removeFolder(parent);

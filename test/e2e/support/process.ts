@@ -1,7 +1,7 @@
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
 
 /** A test, or the file's root test. */
-export type Teardown = { teardown(work: () => unknown): unknown };
+export type Teardown = { teardown(work: () => unknown): unknown; passing?(): boolean };
 
 export interface Finished {
   /** `null` after a signal. */
