@@ -15,6 +15,7 @@ export {
   type JoinOptions,
   loadIdentity,
   type NodeIdentity,
+  publicKeyOfPeer,
   saveIdentity,
 } from './identity/index.js';
 export { forgetSwarm } from './io/forget.js';

@@ -1,5 +1,6 @@
 /** Carriers with real encryption on a simulated underlay with NATs, firewalls, loss and small MTUs. */
 import { entryOf } from '../../src/base/collections.js';
+import { rawPublicKeyOf } from '../../src/base/io/ed25519.js';
 import { Prng } from '../../src/base/prng.js';
 import { loadNative } from '../../src/dataplane/io/native-binding.js';
 import {
@@ -141,10 +142,11 @@ export class PathsWorld {
 
   introduce(to: string, id: string, isLive = true): void {
     if (id === to) return;
-    this.node(to).cipher.addPeer(id);
+    const { publicKey } = keysOf(id);
+    this.node(to).cipher.addPeer(id, publicKey);
     this.step(to, {
       kind: 'peers',
-      set: [{ id, address: this.node(id).address, isLive }],
+      set: [{ id, address: this.node(id).address, isLive, publicKey }],
       removed: [],
     });
   }
@@ -184,7 +186,7 @@ export class PathsWorld {
 
   #add(id: string, plan: NodePlan): void {
     const location = this.#location(plan.nat);
-    const cipher = new RingCipher(id, loadNative());
+    const cipher = new RingCipher(id, keysOf(id).seed, loadNative());
     const counters = new PathCounters();
     cipher.setRing([{ secret: Buffer.alloc(32, 1) }]);
     cipher.allowNonces(0n, 2 ** 40);
@@ -276,4 +278,11 @@ function localOf(address: string, { isMetered = false }: NodePlan) {
 
 function summary({ state, route, mtuBytes }: PathReport): string {
   return `${state} ${route.kind === 'relay' ? `via ${route.via}` : route.kind} ${mtuBytes}`;
+}
+
+const keys = new Map<string, { seed: Buffer; publicKey: Buffer }>();
+
+export function keysOf(id: string) {
+  const seed = Buffer.from(id.padEnd(32));
+  return entryOf(keys, id, () => ({ seed, publicKey: rawPublicKeyOf(seed) }));
 }

@@ -48,7 +48,7 @@ export interface DataplaneConfig {
   readonly self: string;
   /** The swarm's keys, from which those of encrypted networks are derived. The first key encrypts. */
   readonly ring: readonly RingKey[];
-  readonly paths: Pick<PathPlaneConfig, 'dataPort' | 'relayBytesPerSecond'>;
+  readonly paths: Pick<PathPlaneConfig, 'seed' | 'dataPort' | 'relayBytesPerSecond'>;
   readonly dataDir: string;
   readonly log: Log;
   /** Gets the same tables, and is closed with the packet thread. */

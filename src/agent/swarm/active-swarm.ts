@@ -267,6 +267,7 @@ export class ActiveSwarm {
           self: identity.nodeId,
           ring: assignments.gossipKeys,
           paths: {
+            seed: identity.seed,
             dataPort: assignments.cluster.dataPathPort,
             relayBytesPerSecond: config.relayBytesPerSecond,
           },

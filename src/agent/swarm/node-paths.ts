@@ -2,7 +2,7 @@ import { isDeepStrictEqual } from 'node:util';
 import { entryOf, MultiMap } from '../../base/collections.js';
 import { canonicalAddress } from '../../base/ip-address.js';
 import type { PathStatus } from '../../base/path-status.js';
-import type { Assignments } from '../../control/index.js';
+import { type Assignments, publicKeyOfPeer } from '../../control/index.js';
 import {
   type EndpointRecord,
   type OwnerState,
@@ -50,13 +50,14 @@ export interface NodePathsOptions {
 
 interface Peer {
   hostname: string;
+  peerId: string;
   /** According to the managers. */
   assignedAddress: string;
   /** From the managers or from its records, whichever changed last. */
   address: string;
   memberState?: OwnerState | undefined;
   /** As the packet thread knows it. */
-  entry?: PeerEntry;
+  entry?: PeerEntry | undefined;
   report?: PathReport;
   detour?: Detour | undefined;
   isAvoided: boolean;
@@ -75,7 +76,7 @@ export class NodePaths {
   #labels: Readonly<Record<string, string>> = {};
   #labelTimer: NodeJS.Timeout | undefined;
   #scheduled: NodeJS.Immediate | undefined;
-  #framesSent = 0;
+  #sent = { txFrames: 0, floodFrames: 0 };
   #isClosed = false;
 
   constructor(options: NodePathsOptions) {
@@ -189,7 +190,7 @@ export class NodePaths {
       this.#noteChange(id, peer);
       if (entry?.address === address && entry.isLive === isLive) continue;
       if (entry !== undefined) this.#streams.close(id);
-      peer.entry = { id, address, isLive };
+      peer.entry = { id, address, isLive, publicKey: publicKeyOfPeer(peer.peerId) };
       set.push(peer.entry);
     }
     if (set.length + removed.length > 0) dataplane.commandPaths({ kind: 'peers', set, removed });
@@ -203,7 +204,7 @@ export class NodePaths {
     const { self, assignments, gossip } = this.#options;
     const states = new Map(gossip.members().map(({ id, state }) => [id, state]));
     const removed = new Set(this.#peers.keys());
-    for (const { id, hostname, dataPathAddress } of assignments().nodes) {
+    for (const { id, hostname, peerId, dataPathAddress } of assignments().nodes) {
       const known = this.#peers.get(id);
       const address =
         known?.assignedAddress === dataPathAddress
@@ -211,7 +212,10 @@ export class NodePaths {
           : canonicalAddress(dataPathAddress);
       if (id === self || address === undefined) continue;
       removed.delete(id);
+      // A manager that was restored from a snapshot has a new key.
+      if (known !== undefined && known.peerId !== peerId) known.entry = undefined;
       const read = {
+        peerId,
         hostname,
         address,
         assignedAddress: dataPathAddress,
@@ -302,11 +306,14 @@ export class NodePaths {
     ).unref();
   }
 
+  /** Broadcasts do not count: idle interfaces send router solicitations. */
   #checkTraffic(): void {
     const { dataplane } = this.#options;
-    const { txFrames } = dataplane.overlayStats().totals;
-    if (txFrames !== this.#framesSent) dataplane.commandPaths({ kind: 'traffic', peer: undefined });
-    this.#framesSent = txFrames;
+    const { txFrames, floodFrames } = dataplane.overlayStats().totals;
+    const copiesMax = (floodFrames - this.#sent.floodFrames) * this.#peers.size;
+    if (txFrames - this.#sent.txFrames > copiesMax)
+      dataplane.commandPaths({ kind: 'traffic', peer: undefined });
+    this.#sent = { txFrames, floodFrames };
   }
 }
 

@@ -1,8 +1,18 @@
-import { createPrivateKey, createPublicKey, type KeyObject } from 'node:crypto';
+import {
+  createHash,
+  createPrivateKey,
+  createPublicKey,
+  diffieHellman,
+  type KeyObject,
+} from 'node:crypto';
 
 /** Prefixes of PKCS #8 and SubjectPublicKeyInfo for Ed25519 (RFC 8410); 32 bytes of key follow. */
 const PRIVATE_PREFIX = Buffer.from('302e020100300506032b657004220420', 'hex');
 const PUBLIC_PREFIX = Buffer.from('302a300506032b6570032100', 'hex');
+/** Prefix of PKCS #8 for X25519. */
+const X25519_PRIVATE_PREFIX = Buffer.from('302e020100300506032b656e04220420', 'hex');
+const KEY_BYTES = 32;
+const FIELD_PRIME = 2n ** 255n - 19n;
 
 /** @param seed Ed25519 private key, 32 bytes. */
 export function privateKeyOf(seed: Uint8Array): KeyObject {
@@ -21,4 +31,37 @@ export function rawPublicKeyOf(seed: Uint8Array): Buffer {
 
 export function spkiOf(rawPublicKey: Uint8Array): Buffer {
   return Buffer.concat([PUBLIC_PREFIX, rawPublicKey]);
+}
+
+/**
+ * X25519 between two Ed25519 keys, as libsodium converts them.
+ *
+ * @returns The secret that only this key's owner and the other know; `undefined` if the other key is invalid.
+ */
+export function keyAgreement(seed: Uint8Array): (publicKey: Uint8Array) => Buffer | undefined {
+  const scalar = createHash('sha512').update(seed).digest().subarray(0, KEY_BYTES);
+  const key = Buffer.concat([X25519_PRIVATE_PREFIX, scalar]);
+  const privateKey = createPrivateKey({ key, format: 'der', type: 'pkcs8' });
+  return (other) => {
+    if (other.length !== KEY_BYTES) return undefined;
+    const jwk = { kty: 'OKP', crv: 'X25519', x: montgomeryOf(other).toString('base64url') };
+    try {
+      return diffieHellman({ privateKey, publicKey: createPublicKey({ key: jwk, format: 'jwk' }) });
+    } catch {
+      // OpenSSL refuses points of small order.
+      return undefined;
+    }
+  };
+}
+
+/** u = (1 + y) / (1 - y), RFC 7748 §4.1. The input is public, so the time may depend on it. */
+function montgomeryOf(publicKey: Uint8Array): Buffer {
+  const y = BigInt.asUintN(255, BigInt(`0x${Buffer.from(publicKey).reverse().toString('hex')}`));
+  let u = 1n + y;
+  let power = 2n * FIELD_PRIME + 1n - y;
+  for (let exponent = FIELD_PRIME - 2n; exponent > 0n; exponent >>= 1n) {
+    if (exponent & 1n) u = (u * power) % FIELD_PRIME;
+    power = (power * power) % FIELD_PRIME;
+  }
+  return Buffer.from(u.toString(16).padStart(2 * KEY_BYTES, '0'), 'hex').reverse();
 }

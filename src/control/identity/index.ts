@@ -18,7 +18,7 @@ export {
   rotationDelayMs,
   trustBundle,
 } from './core/ca-state.js';
-export { peerIdOf } from './core/peer-id.js';
+export { peerIdOf, publicKeyOfPeer } from './core/peer-id.js';
 export {
   type ApiCertificate,
   type ApiCertificateRequest,

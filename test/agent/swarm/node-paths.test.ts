@@ -20,7 +20,13 @@ const task = endpointOf('b', 2, {
 
 async function open(t: Test) {
   const nodes = Object.entries({ a: '192.0.2.1', b: '192.0.2.2', c: HOME, d: HOME }).map(
-    ([id, dataPathAddress]) => ({ id, hostname: `host-${id}`, dataPathAddress, state: 'alive' }),
+    ([id, dataPathAddress]) => ({
+      id,
+      peerId: id,
+      hostname: `host-${id}`,
+      dataPathAddress,
+      state: 'alive',
+    }),
   );
   const seen = {
     detours: [] as readonly Detour[],
@@ -56,6 +62,7 @@ async function open(t: Test) {
       id,
       address: nodes.find((node) => node.id === id)!.dataPathAddress,
       isLive: true,
+      publicKey: new Uint8Array(0),
     };
     const measured = { rttMs: 1, loss: 0, mtuBytes: 1500, innerMtuBytes: 1450, hasNat: false };
     emit({

@@ -15,6 +15,7 @@ import {
   makeIdentity,
   newJoinToken,
   peerIdOf,
+  publicKeyOfPeer,
   rawPublicKeyOf,
   readNodeCertificate,
   removeIdentity,
@@ -208,6 +209,8 @@ t.test('the peer id equals that of libp2p', async (t) => {
   const publicKey = rawPublicKeyOf(seed);
   const theirs = peerIdFromPrivateKey(privateKeyFromRaw(Buffer.concat([seed, publicKey])));
   t.equal(peerIdOf(publicKey), theirs.toString());
+  t.same([...publicKeyOfPeer(theirs.toString())], [...publicKey]);
+  for (const text of ['', '0', `${theirs}1`]) t.equal(publicKeyOfPeer(text).length, 0);
 });
 
 t.test('a certificate request proves its key for one swarm only', async (t) => {

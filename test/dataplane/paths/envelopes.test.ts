@@ -13,7 +13,7 @@ import {
   encodeMessage,
   type Message,
 } from '../../../src/dataplane/paths/wire/messages.js';
-import { PathsWorld } from '../../sim/paths-world.js';
+import { keysOf, PathsWorld } from '../../sim/paths-world.js';
 import { bytes, checksum, ethernet, ipv4, viewOf } from '../../support/frames.js';
 import { fuzzRuns } from '../../support/fuzz.js';
 
@@ -48,12 +48,16 @@ function damaged(prng: Prng, original: Buffer, from = 0): Buffer {
 
 const ringOf = (...fills: number[]) => fills.map((fill) => ({ secret: Buffer.alloc(32, fill) }));
 
-function cipherOf(self: string, ring = ringOf(1), nonces = 100): RingCipher {
+function cipherOf(self: string, ring = ringOf(1), nonces = 100, keyOwner = self): RingCipher {
   // Both implementations must agree.
-  const cipher = new RingCipher(self, self === 'b' ? loadNative() : undefined);
+  const cipher = new RingCipher(
+    self,
+    keysOf(keyOwner).seed,
+    self === 'b' ? loadNative() : undefined,
+  );
   cipher.setRing(ring);
   cipher.allowNonces(5n, nonces);
-  for (const peer of 'abc') cipher.addPeer(peer);
+  for (const peer of 'abc') cipher.addPeer(peer, keysOf(peer).publicKey);
   return cipher;
 }
 
@@ -99,11 +103,24 @@ t.test('an envelope is accepted by its receiver only, unmodified and once', asyn
   b.setRing(ringOf(2, 1));
   t.notOk(b.decrypt(envelope), 'replayed after a rotation');
   a.removePeer('b');
-  a.addPeer('b');
+  a.addPeer('b', keysOf('b').publicKey);
   t.ok(b.decrypt(a.encrypt('b', body)!), 'a peer that is added again gets new counters');
   a.setRing(ringOf(2));
   t.ok(b.decrypt(a.encrypt('b', body)!));
   t.notOk(cipherOf('a', ringOf(1), 0).encrypt('b', body), 'no nonces');
+});
+
+t.test('a member with the ring can neither read nor forge the envelopes of others', async (t) => {
+  const relayAs = (id: string) => cipherOf(id, ringOf(1), 100, 'c');
+  const a = cipherOf('a');
+  t.notOk(relayAs('b').decrypt(a.encrypt('b', body)!));
+  t.notOk(cipherOf('b').decrypt(relayAs('a').encrypt('b', body)!));
+  a.addPeer('b', keysOf('c').publicKey);
+  t.ok(relayAs('b').decrypt(a.encrypt('b', body)!), 'the managers have named a new key');
+  for (const invalid of [Buffer.alloc(0), Buffer.alloc(32), Buffer.alloc(32).fill(1, 0, 1)]) {
+    a.addPeer('b', invalid);
+    t.equal(a.encrypt('b', body), undefined);
+  }
 });
 
 t.test('fragments fit, and are reassembled in any order', async (t) => {

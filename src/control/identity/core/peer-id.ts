@@ -12,3 +12,13 @@ export function peerIdOf(publicKey: Uint8Array): string {
   // Base 58 encodes each leading zero byte as `1`.
   return '1'.repeat(bytes.findIndex((byte) => byte !== 0)) + text;
 }
+
+/** The inverse of `peerIdOf`; empty for any other text. */
+export function publicKeyOfPeer(peerId: string): Uint8Array {
+  let value = 0n;
+  for (const letter of peerId) value = value * 58n + BigInt(ALPHABET.indexOf(letter));
+  const key = Uint8Array.from({ length: 32 }, (_, i) =>
+    Number((value >> BigInt(248 - 8 * i)) & 0xffn),
+  );
+  return peerIdOf(key) === peerId ? key : new Uint8Array(0);
+}

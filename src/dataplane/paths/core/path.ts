@@ -13,6 +13,8 @@ const NEVER = Number.NEGATIVE_INFINITY;
 
 export interface PeerEntry {
   readonly id: string;
+  /** Ed25519, from the managers. */
+  readonly publicKey: Uint8Array;
   /** Advertised data path address, canonical. */
   readonly address: string;
   /** Whether gossip considers its agent running. Other peers keep their route and are not probed. */

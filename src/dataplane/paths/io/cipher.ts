@@ -1,4 +1,5 @@
 import { createHash } from 'node:crypto';
+import { keyAgreement } from '../../../base/io/ed25519.js';
 import { type EncryptionKey, ReplayWindow } from '../../core/encryption.js';
 import {
   type AeadKey,
@@ -29,6 +30,9 @@ interface Key {
 
 interface Peer {
   readonly tag: number;
+  readonly publicKey: Uint8Array;
+  /** Computed on first use. */
+  pairSecret?: Buffer | undefined;
   counter?: bigint;
   /** Derived on first use, and again after the ring has changed. */
   sending?: Key | undefined;
@@ -39,10 +43,14 @@ export function nodeTag(id: string): number {
   return createHash('sha256').update(id).digest().readUIntBE(0, NODE_TAG_BYTES);
 }
 
-/** One key per pair of nodes, direction and key of the swarm's ring. Nonces follow the rules of `DatagramCipher`. */
+/**
+ * One key per pair of nodes, direction and key of the swarm's ring. It also depends on the private key of either node,
+ * so that no relay can derive it. Nonces follow the rules of `DatagramCipher`.
+ */
 export class RingCipher implements EnvelopeCipher {
   readonly #self: string;
   readonly #native: ReturnType<typeof loadNative>;
+  readonly #agree: ReturnType<typeof keyAgreement>;
   readonly #ownTag: number;
   readonly #peers = new Map<string, Peer>();
   readonly #idsByTag = new Map<number, string>();
@@ -51,7 +59,9 @@ export class RingCipher implements EnvelopeCipher {
   #allowed = 0;
   #used = 0;
 
-  constructor(self: string, native?: ReturnType<typeof loadNative>) {
+  /** @param seed This node's private key. */
+  constructor(self: string, seed: Uint8Array, native?: ReturnType<typeof loadNative>) {
+    this.#agree = keyAgreement(seed);
     this.#native = native;
     this.#self = self;
     this.#ownTag = nodeTag(self);
@@ -68,10 +78,12 @@ export class RingCipher implements EnvelopeCipher {
     for (const peer of this.#peers.values()) closeKeys(peer);
   }
 
-  addPeer(id: string): void {
-    if (this.#peers.has(id)) return;
+  addPeer(id: string, publicKey: Uint8Array): void {
+    const known = this.#peers.get(id);
+    if (known !== undefined && Buffer.compare(known.publicKey, publicKey) === 0) return;
+    this.removePeer(id);
     const tag = nodeTag(id);
-    this.#peers.set(id, { tag, receiving: [] });
+    this.#peers.set(id, { tag, publicKey, receiving: [] });
     this.#idsByTag.set(tag, id);
   }
 
@@ -124,7 +136,11 @@ export class RingCipher implements EnvelopeCipher {
   #withKeys(id: string): Peer | undefined {
     const peer = this.#peers.get(id);
     if (peer === undefined || peer.sending !== undefined) return peer;
-    const keys = deriveEncryptionKeys(this.#ring, this.#self, id, LABEL);
+    peer.pairSecret ??= this.#agree(peer.publicKey);
+    const { pairSecret } = peer;
+    if (pairSecret === undefined) return undefined;
+    const ring = this.#ring.map(({ secret }) => ({ secret: Buffer.concat([secret, pairSecret]) }));
+    const keys = deriveEncryptionKeys(ring, this.#self, id, LABEL);
     if (keys === undefined) return undefined;
     peer.sending = this.#open(keys.encrypt);
     // Keys that stay keep their replay window.

@@ -17,6 +17,8 @@ const TCP_QUEUE_BYTES_MAX = 2 << 20;
 
 export interface PathPlaneConfig {
   readonly self: string;
+  /** This node's private key. */
+  readonly seed: Uint8Array;
   readonly dataPort: number;
   readonly relayBytesPerSecond: number;
   /** `PathCounters.memory`. */
@@ -61,7 +63,11 @@ export class PathPlane {
     const counters = new PathCounters(config.counters);
     this.#counters = counters;
     this.#emit = emit;
-    this.cipher = new RingCipher(self, io.kind === 'native' ? loadNative() : undefined);
+    this.cipher = new RingCipher(
+      self,
+      config.seed,
+      io.kind === 'native' ? loadNative() : undefined,
+    );
     this.#sockets = new EnvelopeSockets(dataPort);
     const carrier = new Carrier({
       self,
@@ -94,7 +100,7 @@ export class PathPlane {
   command(command: PathCommand): void {
     if (command.kind === 'peers') {
       for (const id of command.removed) this.cipher.removePeer(id);
-      for (const { id } of command.set) this.cipher.addPeer(id);
+      for (const { id, publicKey } of command.set) this.cipher.addPeer(id, publicKey);
     }
     if (command.kind === 'ring') this.cipher.setRing(command.ring);
     else if (command.kind === 'detours') this.#handler.setDetours(command.detours);
