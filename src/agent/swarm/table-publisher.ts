@@ -350,7 +350,11 @@ export class TablePublisher {
       this.#resolvingByNamespace.set(before.netnsId, id, false);
     setOrDelete(this.#serving, id, serving);
     // An inherited port has no TAP yet: its frames are dropped, where a VIP without it would refuse them.
-    this.#tables.setPort(id, port ?? (endpoint && { ...endpoint, id }));
+    // While it is attached again, only its record has the derived IPv6 address.
+    this.#tables.setPort(
+      id,
+      endpoint && { ...(port ?? endpoint), id, addresses: endpoint.addresses },
+    );
     this.#setName(networkId, id, namedEndpointOf(endpoint));
     this.#setBackend(id, isIngress ? ingressEndpointOf(serving?.record, true) : undefined);
     if (before && before.netnsId !== serving?.netnsId) this.#setResolver(before.netnsId, id, false);

@@ -157,7 +157,10 @@ t.test(
     for (const networkId of NETWORKS) {
       const id = `${networkId}-local`;
       const { record } = endpointOf('me', 9, { networkId, name: id, service: taskOf(id) });
-      inputs.inherited.set(id, { netnsId: 'task', record });
+      inputs.inherited.set(id, {
+        netnsId: 'task',
+        record: { ...record, addresses: [...record.addresses, '10.0.1.99'] },
+      });
     }
     const { publisher, outputs } = open(t, inputs);
     const served = () => [
@@ -173,6 +176,12 @@ t.test(
         if (state === 'up') inputs.inherited.delete(`${networkId}-local`);
         publisher.publish();
         t.strictSame(served(), all, `${networkId} ${state}`);
+        if (state === 'waiting')
+          t.equal(
+            outputs().tables?.segments.get(vniOf(networkId))?.neighbors.size,
+            2,
+            'with the derived address',
+          );
       }
     inputs.inherited.clear();
     inputs.attachments.clear();
