@@ -49,6 +49,8 @@ const KINDS = ['SIGTERM', 'replace', 'SIGKILL'] as const;
 /** Published, and of the tasks. */
 const PORTS = { web: 80, echo: 81 } as const;
 const OUTSIDE_CIDR = '10.213.255.1/16';
+/** For both ends of the UDP flows, which would otherwise wait for the processors behind starting agents. */
+const REAL_TIME = ['chrt', '--rr', '1'];
 const REQUEST_MS_MAX = 30_000;
 const WAIT_MS_MAX = 90_000;
 
@@ -80,6 +82,7 @@ function readFlags(args: string[]) {
     datagrams: countOf('datagrams', values.datagrams),
     awayMs: numberOf('away-seconds', values['away-seconds'], { max: 50 }) * 1000,
     hasTargets: !values['no-targets'],
+    priority: values['no-targets'] ? [] : REAL_TIME,
   };
 }
 type Flags = ReturnType<typeof readFlags>;
@@ -109,6 +112,12 @@ async function runningTasks(test: TestLab): Promise<string[]> {
   const count = 2 * test.lab.nodes.length;
   const tasks = await ask<Task[]>(test, 'node1', '/tasks', (all) => running(all).length === count);
   return running(tasks).map(({ ID, Status }) => `${ID} ${Status.ContainerStatus?.PID}`);
+}
+
+async function echoPids(test: TestLab): Promise<string[]> {
+  const filters = encodeURIComponent(JSON.stringify({ service: ['echo'] }));
+  const tasks = await ask<Task[]>(test, 'node1', `/tasks?filters=${filters}`);
+  return tasks.map(({ Status }) => String(Status.ContainerStatus?.PID));
 }
 
 interface Status {
@@ -195,13 +204,18 @@ async function startClient(
   const share = (total: number) => Math.ceil(total / flags.cases.length);
   // Otherwise closed connections use up the client's ports within a minute, and each connect(2) searches them all.
   await outputOf(['nsenter', `--net=${netnsPath(netns)}`, 'sysctl', 'net.ipv4.tcp_tw_reuse=1']);
-  const open = await startProgram(netns, 'open-flows', {
-    hosts: echo,
-    port: PORTS.echo,
-    connections: share(flags.connections),
-    datagramsPerSecond: flags.datagrams,
-    names,
-  } satisfies OpenFlowsOptions);
+  const open = await startProgram(
+    netns,
+    'open-flows',
+    {
+      hosts: echo,
+      port: PORTS.echo,
+      connections: share(flags.connections),
+      datagramsPerSecond: flags.datagrams,
+      names,
+    } satisfies OpenFlowsOptions,
+    flags.priority,
+  );
   const load = await startProgram(netns, 'http-load', {
     targets: web.map((address) => `${address}:${PORTS.web}`),
     rate: share(flags.rate),
@@ -216,7 +230,7 @@ async function startClient(
     const parts = [
       `${flows.lostConnections} of ${flows.connections} connections lost`,
       `${requests?.failed} of ${requests?.count} requests failed (slowest ${requests?.maxMs} ms)`,
-      `${flows.lostDatagrams} of ${flows.datagrams} datagrams lost (longest gap ${flows.gapMs} ms, ${flows.moves} changes of task)`,
+      `${flows.lostDatagrams} of ${flows.datagrams} datagrams lost (longest gap ${flows.gapMs} ms at ${flows.gapAtMs} ms, ${flows.moves} changes of task)`,
       ...(flows.lookups > 0 ? [`${flows.failedLookups} of ${flows.lookups} look-ups failed`] : []),
     ];
     const failures = [...flows.failures, ...(requests?.failures.slice(0, 8) ?? [])];
@@ -266,12 +280,15 @@ const threadFlags = (count = 2) => ['--ingress-threads', String(count)];
 export async function restart(args: string[]): Promise<void> {
   const flags = readFlags(args);
   requireRoot();
-  requireTools(['ip', 'nsenter', 'docker', 'cc', 'sysctl']);
+  requireTools(['ip', 'nsenter', 'docker', 'cc', 'sysctl', 'chrt']);
   const { driver, keep, nodes, restarts } = flags;
   const results = new Results(flags.json);
   await withLab({ driver, keep, nodes, extraFlags: threadFlags() }, async (test) => {
     await createServices(test);
     const before = await runningTasks(test);
+    if (flags.hasTargets)
+      for (const pid of await echoPids(test))
+        await outputOf(['chrt', '--rr', '--all-tasks', '--pid', '1', pid]);
     const stops = await Promise.all(
       flags.cases.map(async (name) => startClient(name, await placeClient(test, name), flags)),
     );

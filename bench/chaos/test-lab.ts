@@ -95,8 +95,9 @@ export async function startProgram(
   netns: string,
   name: string,
   options: object,
+  prefix: readonly string[] = [],
 ): Promise<RunningLoad> {
-  const argv = [process.execPath, programPath(name), JSON.stringify(options)];
+  const argv = [...prefix, process.execPath, programPath(name), JSON.stringify(options)];
   const child = spawn('nsenter', [`--net=${netnsPath(netns)}`, ...argv], {
     stdio: ['ignore', 'pipe', 'pipe'],
   });

@@ -26,6 +26,7 @@ const report = {
   lossMs: 0,
   /** Longest time from a datagram to the next echo of its flow; includes delays of this program. */
   gapMs: 0,
+  gapAtMs: 0,
   /** Times that another task answered a UDP flow. */
   moves: 0,
   lookups: 0,
@@ -144,6 +145,7 @@ class DatagramFlow {
     const gapMs = Math.round(performance.now() - (this.#sentMs[this.#next] ?? 0));
     if (next - this.#next > 3 && report.failures.length < 2)
       note(`${next - this.#next - 1} datagrams to ${this.#host} lost`);
+    if (gapMs > report.gapMs) report.gapAtMs = Math.round(performance.now() - startedMs);
     report.gapMs = Math.max(report.gapMs, gapMs);
     this.#next = next;
   }
