@@ -8,6 +8,8 @@ const JOBS = 3;
 const SPARE_JOBS = 2;
 const IDLE_SAMPLE_MS = 200;
 const IDLE_PROCESSORS_MIN = 0.3;
+/** These have a floor for throughput, which other labs would undercut. */
+const ALONE = ['test/e2e/interop.test.ts'];
 
 /** @param {string} file */
 function kindOf(file) {
@@ -39,6 +41,7 @@ export async function schedule(files, jobs, run) {
       if (waiting.delete(file)) await run(file);
     }
   };
+  for (const file of ALONE) if (waiting.delete(file)) await run(file);
   await Promise.all([
     ...Array.from({ length: jobs ?? JOBS }, () => work(['lab', 'io', 'simulation', 'pure'], false)),
     ...Array.from({ length: jobs === undefined ? SPARE_JOBS : 0 }, () =>
