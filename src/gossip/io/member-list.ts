@@ -92,7 +92,8 @@ export class MemberList {
   onRoundTrips(roundTrips: readonly RoundTrip[]): void {
     for (const { member: id, rttMs } of roundTrips) {
       const member = this.#members.get(id);
-      if (member !== undefined) this.#members.set(id, { ...member, rttMs });
+      if (member !== undefined)
+        this.#members.set(id, { ...member, rttMs: Number(rttMs.toFixed(2)) });
     }
   }
 
