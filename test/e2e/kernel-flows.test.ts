@@ -159,7 +159,7 @@ t.test('datagrams of any size stay with their flow', { skip }, async (t) => {
         );
         seen.add(`${answer.node} ${answer.port}`);
       }
-      t.equal(seen.size, 1, `${host}: ${sizes}`);
+      t.equal(seen.size, 1, `${host}: ${sizes} from ${client.socket.address().port}: ${[...seen]}`);
     }
 });
 
@@ -323,6 +323,36 @@ t.test(
         return ports.every((port) => flows.some((flow) => flow.clientPort === port && flow.taskId));
       });
     }
+  },
+);
+
+t.test(
+  'a client port in TIME-WAIT at the task enters through another node',
+  { skip },
+  async (t) => {
+    const {
+      lab,
+      on,
+      published: [way],
+    } = await world();
+    const hosts = lab.lab.nodes.map(({ address }) => address);
+    const reusePorts = async (firstPort: number) => {
+      for (let localPort = firstPort; localPort < firstPort + 10; localPort++)
+        for (const host of hosts.flatMap((one) => [one, one])) {
+          const { socket, address } = await connect(t, { ...way, host }, { localPort });
+          t.equal(address, way.own);
+          socket.resume().write('bye');
+          await once(socket, 'end');
+          await once(socket.end(), 'close');
+        }
+    };
+    await reusePorts(20_000);
+    await lab.lab.stopAgent('node2', 'SIGKILL');
+    await reusePorts(21_000);
+    // Through the proxy.
+    await on('node2', 'nft flush ruleset');
+    await reusePorts(22_000);
+    await lab.lab.startAgent('node2', { driver: 'kernel' });
   },
 );
 

@@ -196,7 +196,12 @@ t.test(
         const isV6 = text.includes(':');
         // For IPv4-only sockets, the node proxies IPv6 connections with its own address.
         if (isV6 && / 808[45] /.test(text)) t.match(address, /^10\./, `${text}: ${response}`);
-        else t.equal(`${address} ${seenPort}`, `${CLIENT[isV6 ? 1 : 0]} ${port}`, text);
+        else
+          t.equal(
+            `${address} ${seenPort}`,
+            `${CLIENT[isV6 ? 1 : 0]} ${port}`,
+            `${text}: ${response}`,
+          );
       }
       for (const [text, names] of tasks)
         t.strictSame([...names].sort(), ['node1', 'node2', 'node3'], `tasks through ${text}`);
@@ -241,11 +246,9 @@ t.test(
         const seen = responses.map((text) => text.split(' '));
         t.equal(new Set(seen.map(([node]) => node)).size, 3, responses.join());
         t.equal(new Set(seen.map(([, address]) => address)).size, 1, 'no address of a node');
-        t.equal(
-          seen.filter(([, , its]) => its === port).length,
-          3,
-          'the client port once per task',
-        );
+        // A task's kernel may accept the port again while the last connection is in TIME-WAIT.
+        const kept = seen.filter(([, , its]) => its === port);
+        t.equal(new Set(kept.map(([node]) => node)).size, 3, 'each task sees the client port');
       }
       const own = await askFrom('node1', 'tcp 8081 127.0.0.1', 'tcp 8081 ::1');
       for (const [text, , response] of own)

@@ -4,7 +4,7 @@ import type { Teardown } from './process.js';
 
 /**
  * On ports 80 and 81 it greets with its node and the client's address and port, then echoes. A datagram `close` closes
- * port 81.
+ * port 81; after `bye` it closes the connection first.
  */
 export const GREETER = `
 const greeting = (address, port) => [process.env.HOST, address.replace('::ffff:', ''), port].join(' ') + '\\n';
@@ -17,6 +17,7 @@ const sockets = [80, 81].map((number) => {
   return [udp, require('net').createServer((s) => {
     s.on('error', () => {}).write(greeting(s.remoteAddress ?? '', s.remotePort));
     s.pipe(s);
+    s.once('data', (data) => String(data) === 'bye' && s.end());
   }).listen(number)];
 });`;
 

@@ -111,7 +111,9 @@ INLINE int open_flow(Skb skb, const struct port* port, __u16 what, __u32 backend
       is_agent_running())
     return to_balancer(skb, port->veth, ASK_BACKEND);
   if (old) retire(key, old);
-  if (!service) return decline(skb, port, key, &flow);
+  // Without an agent, only the proxy can try further backends and ports at once.
+  bool needs_retries = what == DO_BALANCE && flow.link && flow.attempts && !is_udp(&segment);
+  if (!service || needs_retries) return decline(skb, port, key, &flow);
 
   if (!flow.backend) flow.backend = next_in_turn(&flow, service);
   flow.server_port = service->target_port ?: key->server_port;

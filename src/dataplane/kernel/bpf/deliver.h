@@ -38,7 +38,8 @@ INLINE int to_client(Skb skb, __u32 veth) {
   if (segment.is_error) return to_balancer(skb, veth, ASK_ERROR_DOWN);
   if (flow->state == FLOW_OPENING && !is_udp(&segment) && !(segment.header.flags & TCP_SYN)) {
     if (is_agent_running()) return to_balancer(skb, veth, ASK_REFUSED);
-    if (flow->attempts < SILENT_REFUSALS) return TC_ACT_SHOT;
+    // The client answers an ACK from TIME-WAIT with a reset, and repeats its SYN (RFC 9293 §3.5.1).
+    if ((segment.header.flags & TCP_RST) && flow->attempts < SILENT_REFUSALS) return TC_ACT_SHOT;
   }
   __u32 link = flow->link;
   rewrite(skb, &segment, &front, false);

@@ -132,11 +132,8 @@ struct return_path {
   struct mac mac;
   __u16 state;
   __u16 fin_up;
-  /** FIN_FIRST if the task's kernel keeps the connection in TIME-WAIT. */
   __u16 fin_down;
 };
-
-#define FIN_FIRST 2
 
 #define EVENT_OPENED 1
 #define EVENT_ACCEPTED 2

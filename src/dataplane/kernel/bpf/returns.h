@@ -5,12 +5,12 @@
 #include "flows.h"
 
 #define RETURN_IDLE (150 * SECOND)
-#define TIME_WAIT (60 * SECOND)
 
 /** Whether another node may not take the same addresses and ports. */
 INLINE bool is_taken(__u32 vni, const struct segment* segment, const struct return_path* path) {
   if (!find_endpoint(vni, &path->mac)) return false;
-  if (path->state == FLOW_CLOSED) return path->fin_down == FIN_FIRST && age(path->seen) < TIME_WAIT;
+  // In TIME-WAIT the task's kernel decides: it accepts the SYN, or answers with an ACK.
+  if (path->state == FLOW_CLOSED) return false;
   return (path->state == FLOW_ESTABLISHED && !is_udp(segment)) || age(path->seen) < RETURN_IDLE;
 }
 
@@ -23,8 +23,7 @@ INLINE void track_return(const struct segment* segment, struct return_path* path
     if (!is_up) path->next_down = be32(segment->header.sequence) + 1;
     return;
   }
-  if ((flags & TCP_FIN) && is_up) path->fin_up = 1;
-  else if ((flags & TCP_FIN) && !path->fin_down) path->fin_down = path->fin_up ? 1 : FIN_FIRST;
+  if (flags & TCP_FIN) *(is_up ? &path->fin_up : &path->fin_down) = 1;
   if ((flags & TCP_RST) || (path->fin_up && path->fin_down)) {
     path->state = FLOW_CLOSED;
     if (before != FLOW_ESTABLISHED) return;
