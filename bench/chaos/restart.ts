@@ -49,8 +49,6 @@ const KINDS = ['SIGTERM', 'replace', 'SIGKILL'] as const;
 /** Published, and of the tasks. */
 const PORTS = { web: 80, echo: 81 } as const;
 const OUTSIDE_CIDR = '10.213.255.1/16';
-/** For both ends of the UDP flows, which would otherwise wait for the processors behind starting agents. */
-const REAL_TIME = ['chrt', '--rr', '1'];
 const REQUEST_MS_MAX = 30_000;
 const WAIT_MS_MAX = 90_000;
 
@@ -82,7 +80,6 @@ function readFlags(args: string[]) {
     datagrams: countOf('datagrams', values.datagrams),
     awayMs: numberOf('away-seconds', values['away-seconds'], { max: 50 }) * 1000,
     hasTargets: !values['no-targets'],
-    priority: values['no-targets'] ? [] : REAL_TIME,
   };
 }
 type Flags = ReturnType<typeof readFlags>;
@@ -112,12 +109,6 @@ async function runningTasks(test: TestLab): Promise<string[]> {
   const count = 2 * test.lab.nodes.length;
   const tasks = await ask<Task[]>(test, 'node1', '/tasks', (all) => running(all).length === count);
   return running(tasks).map(({ ID, Status }) => `${ID} ${Status.ContainerStatus?.PID}`);
-}
-
-async function echoPids(test: TestLab): Promise<string[]> {
-  const filters = encodeURIComponent(JSON.stringify({ service: ['echo'] }));
-  const tasks = await ask<Task[]>(test, 'node1', `/tasks?filters=${filters}`);
-  return tasks.map(({ Status }) => String(Status.ContainerStatus?.PID));
 }
 
 interface Status {
@@ -204,18 +195,13 @@ async function startClient(
   const share = (total: number) => Math.ceil(total / flags.cases.length);
   // Otherwise closed connections use up the client's ports within a minute, and each connect(2) searches them all.
   await outputOf(['nsenter', `--net=${netnsPath(netns)}`, 'sysctl', 'net.ipv4.tcp_tw_reuse=1']);
-  const open = await startProgram(
-    netns,
-    'open-flows',
-    {
-      hosts: echo,
-      port: PORTS.echo,
-      connections: share(flags.connections),
-      datagramsPerSecond: flags.datagrams,
-      names,
-    } satisfies OpenFlowsOptions,
-    flags.priority,
-  );
+  const open = await startProgram(netns, 'open-flows', {
+    hosts: echo,
+    port: PORTS.echo,
+    connections: share(flags.connections),
+    datagramsPerSecond: flags.datagrams,
+    names,
+  } satisfies OpenFlowsOptions);
   const load = await startProgram(netns, 'http-load', {
     targets: web.map((address) => `${address}:${PORTS.web}`),
     rate: share(flags.rate),
@@ -280,15 +266,12 @@ const threadFlags = (count = 2) => ['--ingress-threads', String(count)];
 export async function restart(args: string[]): Promise<void> {
   const flags = readFlags(args);
   requireRoot();
-  requireTools(['ip', 'nsenter', 'docker', 'cc', 'sysctl', 'chrt']);
+  requireTools(['ip', 'nsenter', 'docker', 'cc', 'sysctl']);
   const { driver, keep, nodes, restarts } = flags;
   const results = new Results(flags.json);
   await withLab({ driver, keep, nodes, extraFlags: threadFlags() }, async (test) => {
     await createServices(test);
     const before = await runningTasks(test);
-    if (flags.hasTargets)
-      for (const pid of await echoPids(test))
-        await outputOf(['chrt', '--rr', '--all-tasks', '--pid', '1', pid]);
     const stops = await Promise.all(
       flags.cases.map(async (name) => startClient(name, await placeClient(test, name), flags)),
     );

@@ -95,9 +95,8 @@ export async function startProgram(
   netns: string,
   name: string,
   options: object,
-  prefix: readonly string[] = [],
 ): Promise<RunningLoad> {
-  const argv = [...prefix, process.execPath, programPath(name), JSON.stringify(options)];
+  const argv = [process.execPath, programPath(name), JSON.stringify(options)];
   const child = spawn('nsenter', [`--net=${netnsPath(netns)}`, ...argv], {
     stdio: ['ignore', 'pipe', 'pipe'],
   });

@@ -29,7 +29,6 @@ const PACKAGES = {
   ping: 'iputils-ping',
   sysctl: 'procps',
   unshare: 'util-linux',
-  chrt: 'util-linux',
   '/usr/lib/nginx/modules/ngx_stream_module.so': 'libnginx-mod-stream',
   '/usr/lib/python3/dist-packages/docker': 'python3-docker',
   '/usr/share/gocode/src/github.com/hashicorp/serf': 'golang-github-hashicorp-serf-dev',
