@@ -154,12 +154,13 @@ t.test(
   'endpoints of the previous agent keep names and flows while they are attached again',
   async (t) => {
     const inputs = new Inputs();
+    for (const { subnets } of inputs.networks) subnets.push({ subnet: 'fd00::/64' });
     for (const networkId of NETWORKS) {
       const id = `${networkId}-local`;
       const { record } = endpointOf('me', 9, { networkId, name: id, service: taskOf(id) });
       inputs.inherited.set(id, {
         netnsId: 'task',
-        record: { ...record, addresses: [...record.addresses, '10.0.1.99'] },
+        record: { ...record, addresses: [...record.addresses, 'fd00::9/64'] },
       });
     }
     const { publisher, outputs } = open(t, inputs);
