@@ -111,6 +111,14 @@ t.test(
     await lab.startAgents();
     await t.rejects(lab.init(), /4789\/udp is taken by .*vxlan device.*--data-path-port/);
     await lab.init({ DataPathPort: 4790 });
+    await lab.ip('b', 'link add other up type vxlan id 7 dstport 4790 dev eth0');
+    await t.rejects(lab.join('b'), /4790\/udp is taken/);
+    const [refused] = (await lab.call('a', 'GET', '/nodes?filters={"role":["worker"]}')) as {
+      ID: string;
+    }[];
+    t.has(refused, { Status: { State: 'down', Message: 'the node left the swarm' } });
+    await lab.call('a', 'DELETE', `/nodes/${refused?.ID}`);
+    await lab.ip('b', 'link delete other');
     await lab.join('b');
     await untilPath(lab, 'a', 'b', { state: 'direct', cause: 'none', mtuBytes: 1500 });
   },

@@ -486,6 +486,9 @@ export class SwarmNode {
         'connected to the swarm',
       );
     } catch (error) {
+      // After a failed join the managers would wait for this node's agent to return.
+      if (this.#phase.kind === 'pending' && state.swarm === undefined && session.connected)
+        await session.leave(LEAVE_SESSION_MS).catch(() => {});
       await session.close();
       await this.#local.close();
       throw error;
