@@ -28,7 +28,7 @@ upgrade, and SIGKILL. No connection may be lost, no request or look-up fail, no 
 published port fall, and no UDP flow change its task or pause for ${GAP_MS_MAX} ms. With --driver native or portable the overlay pauses with
 the agent: datagrams may be lost, and the client vip, whose connections would be reset, is left out.
 
-  --only LIST       clients, which share connections and requests equally:
+  --only LIST       clients, which share the load equally:
                     outside: another host, to the published ports of all nodes
                     vip: a namespace on node1, to the virtual IPs; it also looks up names
                     proxy: node1 itself, to its published ports on loopback
@@ -36,7 +36,7 @@ the agent: datagrams may be lost, and the client vip, whose connections would be
   --nodes N         default 3; each runs one task of each service
   --connections N   open connections (default 10000)
   --rate N          requests per second, each on a new connection (default 1000)
-  --datagrams N     per second and client (default 1000)
+  --datagrams N     per second (default 1000)
   --away-seconds N  time without an agent after a signal (default 1)
   --no-targets      for a busy machine: late datagrams are no pause, and an upgrade may cost
                     the proxy the replies of ${BUSY_REPLY_MS} ms
@@ -199,7 +199,7 @@ async function startClient(
     hosts: echo,
     port: PORTS.echo,
     connections: share(flags.connections),
-    datagramsPerSecond: flags.datagrams,
+    datagramsPerSecond: share(flags.datagrams),
     names,
   } satisfies OpenFlowsOptions);
   const load = await startProgram(netns, 'http-load', {
