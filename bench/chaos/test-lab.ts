@@ -98,6 +98,8 @@ export async function startProgram(
 ): Promise<RunningLoad> {
   const argv = [process.execPath, programPath(name), JSON.stringify(options)];
   const child = spawn('nsenter', [`--net=${netnsPath(netns)}`, ...argv], {
+    // The scheduler shares processors by session: in this one, all clients together would weigh as much as one agent.
+    detached: true,
     stdio: ['ignore', 'pipe', 'pipe'],
   });
   const load = new RunningLoad(child);
