@@ -8,6 +8,8 @@ import { MANAGER_NAME, WORKER_NAME } from '../wire/protocol.js';
 const INTERMEDIATES_MAX = 8;
 /** Cached parsed bundles: the current one and those during a rotation. */
 const PARSED_BUNDLES_MAX = 4;
+/** Certificates are valid from the past, for nodes with slow clocks. */
+export const BACKDATE_MS = 3_600_000;
 
 /** DER of a CA's subject and public key in base64, as in `docker node inspect`. */
 export interface IssuerFacts {

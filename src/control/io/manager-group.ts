@@ -176,9 +176,12 @@ export class ManagerGroup {
     this.managerAuthorizer = new PeerAuthorizer({
       ...rules,
       isRemoved: (nodeId) => replica.state.row('removed', nodeId) !== undefined,
-      roleOf: (nodeId) => {
+      roleOf: (nodeId, issuedByMs) => {
         const node = replica.state.row('node', nodeId);
-        return node && certifiedRoleOf(node);
+        if (node === undefined) return undefined;
+        // This manager may have missed the promotion of the present leader, and only that one can send it the log.
+        const mayBeStale = replica.current.leader === 0 && node.updatedAtMs < issuedByMs;
+        return mayBeStale ? undefined : certifiedRoleOf(node);
       },
     });
     this.agentAuthorizer = new PeerAuthorizer({ ...rules, isRemoved: () => false });
@@ -455,11 +458,14 @@ export class ManagerGroup {
       if (signal.aborted) throw cancelled();
       await delay(JOIN_RETRY_MS, undefined, { signal }).catch(() => {});
     }
-    while (this.replica.state.row('cluster', ONLY_ROW) === undefined) {
-      await this.replica.raft.read().catch(() => {});
-      if (signal.aborted) throw cancelled();
-      await delay(10);
-    }
+    // An earlier state may show this node's last demotion, which would end the new manager.
+    const isCurrent = () =>
+      this.replica.raft.read().then(
+        () => true,
+        () => false,
+      );
+    while (!(await isCurrent()) && !signal.aborted) await delay(10);
+    if (this.replica.state.row('cluster', ONLY_ROW) === undefined) throw cancelled();
   }
 
   /** @returns True if the leader has added this manager. */

@@ -95,6 +95,30 @@ t.test('a demoted leader transfers its leadership first', async (t) => {
   });
 });
 
+t.test('a manager that missed a promotion follows the promoted leader', async (t) => {
+  await World.run({ managers: 3 }, async (world) => {
+    const { identity, session, dataDir } = await world.worker();
+    await world.settled();
+    const absent = world.followers[0]!;
+    await until('it knows the worker', () => absent.manager.node(identity.nodeId) !== undefined);
+    // Its state survives the restart without a leader.
+    await absent.manager.group.replica.raft.snapshot();
+    await absent.close();
+    await setRole(world, identity.nodeId, 'manager');
+    await until('the certificate is renewed', () => session.identity.role === 'manager');
+    const promoted = await world.becomeManager(dataDir, session.identity);
+    try {
+      await world.leader.manager.group.replica.raft.transferLeadership(promoted.stats().raft.id);
+      await promoted.createNetwork(networkSpec('mesh'));
+      await absent.reopen();
+      await until('it has caught up', () => overlaysOf(absent.manager).length === 1);
+      t.equal(absent.manager.stats().raft.leader, promoted.stats().raft.id);
+    } finally {
+      await promoted.close();
+    }
+  });
+});
+
 t.test('the last manager cannot be demoted', async (t) => {
   await World.run({}, async (world) => {
     await t.rejects(setRole(world, world.first.id, 'worker'), { code: 'SWARM_PRECONDITION' });

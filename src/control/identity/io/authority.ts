@@ -3,7 +3,7 @@ import type { Name } from '@peculiar/x509';
 import { assert } from '../../../base/assert.js';
 import { spkiOf } from '../../../base/io/ed25519.js';
 import type { ClusterId, NodeId, NodeRole } from '../../../base/swarm-model.js';
-import { digestOf, type IssuerFacts } from '../../io/certificates.js';
+import { BACKDATE_MS, digestOf, type IssuerFacts } from '../../io/certificates.js';
 import { API_NAME, CLIENT_NAME, MANAGER_NAME, WORKER_NAME } from '../../wire/protocol.js';
 import { issuerChain, issuingRoot, trustBundle } from '../core/ca-state.js';
 import type { CaState } from '../wire/ca-state.js';
@@ -11,8 +11,6 @@ import { formatJoinToken, joinSecret } from '../wire/token.js';
 import { loadX509, pemOf, signerOf, wholeSeconds, type X509 } from './x509.js';
 
 const CA_LIFE_MS = 20 * 365 * 86_400_000;
-/** Certificates are valid from the past, for nodes with slow clocks. */
-const BACKDATE_MS = 3_600_000;
 const CA_KEY = { name: 'ECDSA', namedCurve: 'P-256' } as const;
 const SIGNING = { name: 'ECDSA', hash: 'SHA-256' } as const;
 

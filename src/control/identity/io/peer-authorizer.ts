@@ -1,6 +1,7 @@
 import type { Logger } from '../../../base/logger.js';
 import type { ClusterId, NodeId, NodeRole } from '../../../base/swarm-model.js';
 import {
+  BACKDATE_MS,
   type CertifiedNode,
   certificatesOf,
   readNodeCertificate,
@@ -30,7 +31,7 @@ export interface PeerRule {
   readonly clusterId: ClusterId;
   readonly isRemoved: (nodeId: NodeId) => boolean;
   /** The node's role in the store; detects demoted managers with an old certificate. */
-  readonly roleOf?: ((nodeId: NodeId) => NodeRole | undefined) | undefined;
+  readonly roleOf?: ((nodeId: NodeId, issuedByMs: number) => NodeRole | undefined) | undefined;
   readonly needRole?: 'manager' | undefined;
   readonly nowMs: number;
 }
@@ -60,8 +61,10 @@ function reasonToRefuse(node: CertifiedNode, rule: PeerRule): PeerRefusal | unde
   if (rule.isRemoved(node.nodeId)) return 'removed';
   if (rule.nowMs > node.expiresAtMs) return 'expired';
   if (rule.needRole === undefined) return undefined;
+  // Certificates have whole seconds.
+  const issuedByMs = node.notBeforeMs + BACKDATE_MS + 1000;
   // The state of a follower may not include a new manager yet: an unknown role is accepted.
-  const isManager = node.role === 'manager' && rule.roleOf?.(node.nodeId) !== 'worker';
+  const isManager = node.role === 'manager' && rule.roleOf?.(node.nodeId, issuedByMs) !== 'worker';
   return isManager ? undefined : 'wrong_role';
 }
 
@@ -72,7 +75,7 @@ export interface PeerAuthorizerConfig {
   /** PEM of all trusted root CAs; see `trustBundle`. */
   readonly trust: () => string;
   readonly isRemoved: (nodeId: NodeId) => boolean;
-  readonly roleOf?: (nodeId: NodeId) => NodeRole | undefined;
+  readonly roleOf?: PeerRule['roleOf'];
 }
 
 export type PeerStats = { readonly accepted: number } & Readonly<Record<PeerRefusal, number>>;
