@@ -10,7 +10,7 @@ import { fuzzRuns } from '../support/fuzz.js';
 import { randomFrame, type Station } from '../support/random-frames.js';
 import { hostOf, skipUnless, TestLab } from './support/lab.js';
 import { Netns } from './support/netns.js';
-import { EVENT_TIMEOUT_MS, until } from './support/process.js';
+import { EVENT_TIMEOUT_MS, must, until } from './support/process.js';
 
 const skip = skipUnless() || skipWithoutBpf();
 const UNKNOWN = { mac: '02:00:00:00:00:99', ip: '10.61.0.99', ip6: 'fd00:61::99' };
@@ -48,6 +48,12 @@ async function observe(t: Test, driver: 'kernel' | 'native') {
       EVENT_TIMEOUT_MS,
       async () => (await lab.network(node, 'mesh')).endpoints === ends.length,
     );
+  // The counters include the ingress network, on which each host probes its link-local address.
+  for (const node of ['node1', 'node2'])
+    await until('the host has its address', EVENT_TIMEOUT_MS, async () => {
+      const argv = 'ip -o -6 address show scope link -tentative'.split(' ');
+      return (await must(lab.lab.commandIn(node, argv))).includes('shoal-ingress');
+    });
 
   let marks = 0;
   /** A broadcast from each endpoint passes the packet threads after the frames before it. */
