@@ -7,6 +7,8 @@ import type { Assignments } from '../../src/control/index.js';
 import { IngressCore } from '../../src/dataplane/ingress/core/ingress-core.js';
 import { derivePublishedPorts } from '../../src/dataplane/ingress/core/published-ports.js';
 import { IngressTasks } from '../../src/dataplane/ingress/index.js';
+import { ServiceTables } from '../../src/dataplane/kernel/core/service-tables.js';
+import { VipBalancers } from '../../src/dataplane/kernel/core/vip-balancers.js';
 import {
   DEFAULT_SEGMENT_LIMITS,
   type EndpointRecord,
@@ -17,6 +19,7 @@ import {
 } from '../../src/dataplane/overlay/index.js';
 import { RecordCore, type RecordInput } from '../../src/gossip/core/record-core.js';
 import { decodeGossip, encodeGossip } from '../../src/gossip/wire/record-delta.js';
+import { memoryMaps } from './memory-maps.js';
 
 const NETWORK = 'network';
 const VNI = 4097;
@@ -144,6 +147,11 @@ export class SimulatedNode {
     );
     const [proxy, tasks] = [new IngressCore(1), new IngressTasks()];
     proxy.apply(derivePublishedPorts({ ...assignments, endpoints: [], hostPorts: [] }).ports, 0);
+    const services = new ServiceTables(memoryMaps());
+    const vips = new VipBalancers(1, {
+      set: (service, changed) => services.set(service, 0, changed),
+      remove: (id) => services.remove(id),
+    });
     const ignore = () => {};
     return new TablePublisher({
       self: 'self',
@@ -165,6 +173,7 @@ export class SimulatedNode {
         publish: ({ update, published }) => {
           this.#published = published;
           vtep.apply(structuredClone(update));
+          vips.apply(update, 0);
         },
       },
       inherited: () => new Map(),

@@ -62,8 +62,12 @@ export interface KernelFlow {
 export interface FlowOffload {
   /** Flows of an earlier agent may not be counted yet. */
   readonly isAdopting?: boolean;
-  /** Adds or updates a service, after its balancer. In effect on return. */
-  set(service: FlowService): void;
+  /**
+   * Adds or updates a service, after its balancer. In effect on return.
+   *
+   * @param changed If given, nothing but the backends with these keys differs from the last call.
+   */
+  set(service: FlowService, changed?: readonly string[]): void;
   /** Open TCP flows continue while their tasks exist. */
   remove(id: ServiceId): void;
   /** Passes pending events to the balancers. */

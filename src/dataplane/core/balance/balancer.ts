@@ -201,6 +201,15 @@ export class Balancer {
     return Array.from(slots, (slot) => this.keyOf(this.#set.ticketOf(slot)) as string);
   }
 
+  /** Whether the `candidates` are simply the ready backends. */
+  get usesAllReady(): boolean {
+    return !this.#config.preferLocal && this.counts.ejected === 0;
+  }
+
+  isReady(key: string): boolean {
+    return this.stateOf(this.#set.ticketOfKey(key)) === 'ready';
+  }
+
   /** Whether the next flows take the `candidates` in turn. */
   isRoundRobin(nowMs: number): boolean {
     return this.#config.method === 'rr' && this.isPredictable(nowMs);

@@ -1,3 +1,4 @@
+import { setOrDelete } from '../../../base/collections.js';
 import {
   type FlowBackend,
   type FlowOffload,
@@ -19,7 +20,7 @@ export class OffloadedPorts {
   readonly #core: IngressCore;
   readonly #offload: FlowOffload;
   /** By listener. */
-  readonly #services = new Map<number, FlowService>();
+  readonly #services = new Map<number, FlowService & { backends: Map<string, FlowBackend> }>();
   readonly #listeners = new WeakMap<FlowService['balancer'], number>();
   /** By protocol. */
   readonly #backends = {
@@ -57,6 +58,21 @@ export class OffloadedPorts {
     this.#services.set(listener, service);
     this.#listeners.set(balancer, listener);
     this.#offload.set(service);
+  }
+
+  /** After the core has changed these backends of a port that is already set. */
+  change(listener: number, keys: readonly string[]): void {
+    const [view, service] = [this.#core.offloadView(listener), this.#services.get(listener)];
+    if (view === undefined || service === undefined) return;
+    for (const key of keys) {
+      const backend = view.backends.get(key);
+      setOrDelete(
+        service.backends,
+        key,
+        backend && flowBackendOf(backend, view.targetsOf(backend)),
+      );
+    }
+    this.#offload.set(service, keys);
   }
 
   remove(listener: number): void {

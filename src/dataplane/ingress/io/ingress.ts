@@ -152,7 +152,7 @@ export class Ingress {
         isStale: false,
       });
     this.#openPorts(false);
-    this.#offloadPorts(() => true);
+    this.#offloadPorts();
     this.#resetGoneLater();
   }
 
@@ -162,16 +162,18 @@ export class Ingress {
     this.#driver.returnPreselected();
     for (const change of changes) this.#core.changeTasks(change, performance.now());
     this.#driver.moveGone?.();
-    const changed = new Set(changes.map(({ serviceId }) => serviceId));
-    this.#offloadPorts(({ serviceId }) => changed.has(serviceId));
+    for (const { serviceId, removed, set } of changes) {
+      const keys = [...removed, ...set.map(({ taskId }) => taskId)];
+      for (const [listener, { port }] of this.#ports)
+        if (port.serviceId === serviceId) this.#offloaded?.change(listener, keys);
+    }
     this.#resetGoneLater();
   }
 
   /** A port that opens for the first time follows when it is open. */
-  #offloadPorts(isChanged: (port: PublishedPort) => boolean): void {
-    for (const [listener, { port, openAt, isOpening }] of this.#ports)
-      if (isChanged(port) && (openAt.length > 0 || !isOpening))
-        this.#offloaded?.set(listener, openAt);
+  #offloadPorts(): void {
+    for (const [listener, { openAt, isOpening }] of this.#ports)
+      if (openAt.length > 0 || !isOpening) this.#offloaded?.set(listener, openAt);
   }
 
   #deliverEvents(): void {

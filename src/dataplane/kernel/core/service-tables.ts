@@ -1,3 +1,4 @@
+import { setOrDelete } from '../../../base/collections.js';
 import type { FlowBackend, FlowService, ServiceId } from '../../core/flow-service.js';
 import { decode, encode, indexKey, MAPS } from '../wire/layout.js';
 import type { FlowMaps } from './flow-store.js';
@@ -11,10 +12,13 @@ export interface ServiceRow {
   service: FlowService;
   /** By number. */
   readonly backends: Map<number, { readonly key: string; readonly backend: FlowBackend }>;
+  /** By key. */
+  readonly numbers: Map<string, number>;
   frontends: Buffer[];
   turns: number[];
   /** The balancer's state when `turns` was written. */
   asksAgent: boolean;
+  hasAllReady: boolean;
   ejected: number;
   ejections: number;
   /** Counted against `PUBLISHED_ENTRIES_MAX`. */
@@ -60,25 +64,31 @@ export class ServiceTables {
     return this.#maps.backends.has(itemKey(id, number));
   }
 
-  /** A backend is added before its turn, and removed after it. @returns The numbers of the removed ones. */
-  set(wanted: FlowService, nowMs: number): number[] {
+  /** As `FlowOffload.set`. A backend is added before its turn, and removed after it. @returns The numbers of the removed ones. */
+  set(wanted: FlowService, nowMs: number, changed?: readonly string[]): number[] {
     const known = this.get(wanted);
     const row = known ?? this.#add(wanted);
     const service = this.#fitting(row, wanted);
+    const only =
+      known?.service === service && changed && areApart(row, changed) ? changed : undefined;
     row.service = service;
-    for (const [key, backend] of service.backends) {
-      if (row.backends.get(backend.number)?.backend === backend) continue;
+    const numbers = new Set<number>();
+    for (const key of only ?? new Set([...service.backends.keys(), ...row.numbers.keys()])) {
+      const backend = service.backends.get(key);
+      for (const number of [row.numbers.get(key), backend?.number]) if (number) numbers.add(number);
+      setOrDelete(row.numbers, key, backend?.number);
+      if (backend === undefined || row.backends.get(backend.number)?.backend === backend) continue;
       row.backends.set(backend.number, { key, backend });
       this.#writeBackend(service, backend);
     }
-    this.#writeTurns(row, nowMs);
-    const removed: number[] = [];
-    for (const [number, { key, backend }] of row.backends) {
-      if (service.backends.get(key) === backend) continue;
-      row.backends.delete(number);
-      this.#maps.backends.write(itemKey(service, number), undefined);
-      removed.push(number);
-    }
+    const removed = [...numbers].filter((number) => {
+      const entry = row.backends.get(number);
+      return entry && service.backends.get(entry.key) !== entry.backend;
+    });
+    for (const number of removed) row.backends.delete(number);
+    this.#writeTurns(row, nowMs, only && numbers);
+    for (const number of removed) this.#maps.backends.write(itemKey(service, number), undefined);
+    if (only) return removed;
     this.#writeFrontends(row, service.addresses);
     // A label that closes the port may have been set while no agent ran.
     if (!known && service.published) this.#maps.frontends.settle(encode('service_id', service));
@@ -136,9 +146,11 @@ export class ServiceTables {
     const row: ServiceRow = {
       service,
       backends: new Map(),
+      numbers: new Map(),
       frontends: [],
       turns: [],
       asksAgent: false,
+      hasAllReady: false,
       ejected: 0,
       ejections: 0,
       entries: 0,
@@ -173,21 +185,21 @@ export class ServiceTables {
     row.frontends = keys;
   }
 
-  #writeTurns(row: ServiceRow, nowMs: number): void {
+  #writeTurns(row: ServiceRow, nowMs: number, changed?: ReadonlySet<number>): void {
     const { service, turns: before } = row;
-    const { balancer, backends } = service;
+    const { balancer } = service;
     const key = encode('service_id', service);
-    const turns = arranged(
-      before,
-      new Set(balancer.candidates().flatMap((one) => backends.get(one)?.number ?? [])),
-    );
+    const turns =
+      changed && row.hasAllReady && balancer.usesAllReady ? adjusted(row, changed) : arranged(row);
+    row.hasAllReady = balancer.usesAllReady;
     row.turns = turns;
     row.asksAgent = !balancer.isRoundRobin(nowMs);
     row.ejected = balancer.counts.ejected;
     for (; row.ejections < balancer.ejectionsTotal; row.ejections++) service.counters.ejected?.();
     row.ejections = balancer.ejectionsTotal;
-    for (const [at, number] of turns.entries())
-      if (before[at] !== number) this.#maps.turns.write(itemKey(service, at), indexKey(number));
+    for (let at = 0; at < turns.length; at++)
+      if (before[at] !== turns[at])
+        this.#maps.turns.write(itemKey(service, at), indexKey(turns[at] as number));
     // An earlier agent's entry stays until this one knows a backend.
     if (turns.length === 0) this.#maps.services.write(key, undefined);
     else this.#writeService(row, key, before.length === 0);
@@ -210,10 +222,41 @@ export class ServiceTables {
 }
 
 /** Backends keep their positions as far as possible, so that a change costs few writes. */
-function arranged(before: readonly number[], wanted: Set<number>): number[] {
+function arranged({ service: { balancer, backends }, turns: before }: ServiceRow): number[] {
+  const wanted = new Set(balancer.candidates().flatMap((key) => backends.get(key)?.number ?? []));
   const kept = Array.from({ length: wanted.size }, (_, at) =>
     wanted.delete(before[at] ?? 0) ? before[at] : undefined,
   );
   const rest = wanted.values();
   return kept.map((number) => number ?? (rest.next().value as number));
+}
+
+/** As `arranged`, when all ready backends have a turn and only these may have changed. */
+function adjusted(
+  { service, backends, turns: before }: ServiceRow,
+  changed: ReadonlySet<number>,
+): number[] {
+  const turns = before.slice();
+  for (const number of changed) {
+    const at = turns.indexOf(number);
+    const isReady = service.balancer.isReady(backends.get(number)?.key ?? '');
+    if (isReady && at === -1) turns.push(number);
+    if (!isReady && at !== -1) turns.copyWithin(at, -1).pop();
+  }
+  return turns;
+}
+
+/** False if two backends have one number, before or after a change: a task of a lost node and the next with its address. */
+function areApart({ service, backends, numbers }: ServiceRow, changed: readonly string[]): boolean {
+  const claims = new Map<number, string>();
+  return (
+    numbers.size === backends.size &&
+    changed.every((key) => {
+      const number = service.backends.get(key)?.number;
+      if (number === undefined) return true;
+      const holder = claims.get(number) ?? backends.get(number)?.key ?? key;
+      claims.set(number, key);
+      return holder === key;
+    })
+  );
 }

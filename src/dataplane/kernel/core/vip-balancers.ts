@@ -64,7 +64,7 @@ export class VipBalancers {
       for (const key of change.removed) vip.backends.delete(key);
       for (const backend of change.set) vip.backends.set(backend.key, backendOf(backend));
       vip.balancer.change(change.removed, change.set, nowMs);
-      this.#offload.set(vip);
+      this.#offload.set(vip, [...change.removed, ...change.set.map(({ key }) => key)]);
     }
   }
 

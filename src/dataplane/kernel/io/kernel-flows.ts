@@ -83,8 +83,8 @@ export class KernelFlows implements FlowOffload {
     this.#hooks.onEntry();
   }
 
-  set(service: FlowService): void {
-    this.#change(service, () => this.#parts.tables.set(service, performance.now()));
+  set(service: FlowService, changed?: readonly string[]): void {
+    this.#change(service, () => this.#parts.tables.set(service, performance.now(), changed));
   }
 
   remove(id: ServiceId): void {
