@@ -33,6 +33,7 @@ import {
   writeReport,
 } from './support/report.js';
 import { type Running, startIn } from './support/run.js';
+import { pairedRatioOf } from './support/statistics.js';
 import { compileLoad, requireRoot, requireTools } from './support/tools.js';
 
 const PATH_NAMES = Object.keys(PATHS) as PathName[];
@@ -135,7 +136,7 @@ function readFlags() {
 
 const HAPROXY = ['haproxy', 'haproxy-splice'];
 
-/** Medians of one of our paths over those of the best of the peers. */
+/** One of our paths over the best of the peers. */
 function ratiosOf(
   figures: ReadonlyMap<string, Figures<Round>>,
   driver: string,
@@ -143,11 +144,11 @@ function ratiosOf(
 ): Record<string, number> {
   const ratios: Record<string, number> = {};
   for (const [name, metric] of Object.entries(RATIOS)) {
-    const mine = figures.get(driver)?.[metric]?.median;
-    const theirs = peers.flatMap((path) => figures.get(path)?.[metric]?.median ?? []);
-    if (mine === undefined || theirs.length === 0) continue;
-    const best = HIGHER_IS_BETTER.has(metric) ? Math.max(...theirs) : Math.min(...theirs);
-    if (best > 0) ratios[name] = Number((mine / best).toFixed(3));
+    const each = peers.flatMap(
+      (peer) => pairedRatioOf(figures.get(driver)?.[metric], figures.get(peer)?.[metric]) ?? [],
+    );
+    if (each.length > 0)
+      ratios[name] = HIGHER_IS_BETTER.has(metric) ? Math.min(...each) : Math.max(...each);
   }
   return ratios;
 }
@@ -155,7 +156,7 @@ function ratiosOf(
 /** By `kernel-port / dnat` and the like, for the pairs that were measured. */
 function kernelRatiosOf(figures: ReadonlyMap<string, Figures<Round>>) {
   const pairs = ['port', 'vip'].flatMap((entry) =>
-    [[`dnat-${entry}`], ['dnat'], HAPROXY].map(
+    [[`dnat-${entry}`], [`haproxy-${entry}`], ['dnat'], HAPROXY].map(
       (peers) =>
         [`kernel-${entry} / ${peers[0]}`, ratiosOf(figures, `kernel-${entry}`, peers)] as const,
     ),

@@ -6,6 +6,7 @@ import { shoalPath } from '../overlay/shoal-path.js';
 import { run, startIn, tryRun, until } from '../support/run.js';
 import { compileLoad } from '../support/tools.js';
 import { addNetns, deleteNetns, joinByVeth, setOffloads } from '../support/wire.js';
+import { startHaproxy } from './haproxy.js';
 import type { PathContext, ProxyPath } from './paths.js';
 
 /** `port`: an outside client connects to the first node. `vip`: a client on the first node's overlay. */
@@ -41,7 +42,7 @@ export async function openDnatMesh(
   context: PathContext,
   port: number,
   entry: Entry,
-): Promise<ProxyPath> {
+): Promise<ProxyPath & { readonly node: string; readonly backends: readonly string[] }> {
   const prefix = `${context.hosts.node}${port}`;
   const overlay = kernelVxlan(prefix);
   const [node, outside] = [overlay.clientHost, `${prefix}-o`];
@@ -80,6 +81,37 @@ export async function openDnatMesh(
     port,
     udp: false,
     pids: [],
+    node,
+    backends: [overlay.serverAddress],
+    close,
+  };
+}
+
+/** The same hosts, with HAProxy in place of the rules. */
+export async function openHaproxyMesh(context: PathContext, port: number): Promise<ProxyPath> {
+  const mesh = await openDnatMesh(context, port, 'port');
+  run('nsenter', ...inNetns(mesh.node, 'nft', 'delete', 'table', 'ip', 'bench'));
+  run(
+    'nsenter',
+    ...inNetns(
+      mesh.node,
+      'sysctl',
+      '-qw',
+      'net.ipv4.ip_local_port_range=1024 65000',
+      'net.ipv4.tcp_tw_reuse=1',
+    ),
+  );
+  const { child, done } = startHaproxy(context, mesh, port, false);
+  done.catch(() => undefined);
+  const close = () => {
+    child.kill('SIGKILL');
+    return mesh.close();
+  };
+  return {
+    ...mesh,
+    name: 'haproxy-port',
+    title: 'HAProxy and vxlan',
+    pids: [child.pid ?? 0],
     close,
   };
 }

@@ -7,8 +7,9 @@ import { childrenOf } from '../support/proc.js';
 import { type Running, run, startIn, tryRun, until } from '../support/run.js';
 import type { Tool } from '../support/tools.js';
 import type { WireMode } from '../support/wire.js';
+import { startHaproxy } from './haproxy.js';
 import type { Hosts } from './hosts.js';
-import { openDnatMesh, openShoalMesh } from './mesh.js';
+import { openDnatMesh, openHaproxyMesh, openShoalMesh } from './mesh.js';
 
 /** A path of connections from the client to the backends. */
 export interface ProxyPath {
@@ -86,6 +87,7 @@ export const PATHS = {
   portable: shoal('portable'),
   'dnat-port': { tools: ['nft'], open: (context, port) => openDnatMesh(context, port, 'port') },
   'kernel-port': { tools: ['nft'], open: (context, port) => openShoalMesh(context, port, 'port') },
+  'haproxy-port': { tools: ['nft', 'haproxy'], open: openHaproxyMesh },
   'dnat-vip': { tools: ['nft'], open: (context, port) => openDnatMesh(context, port, 'vip') },
   'kernel-vip': { tools: ['nft'], open: (context, port) => openShoalMesh(context, port, 'vip') },
 } as const satisfies Readonly<Record<string, PathKind>>;
@@ -136,26 +138,8 @@ async function openHaproxy(
   splice: boolean,
 ): Promise<ProxyPath> {
   const name = splice ? 'haproxy-splice' : 'haproxy';
-  const config = join(context.dir, `${name}.cfg`);
-  const servers = context.hosts.backends.map((a, i) => `  server b${i} ${a}:${context.tcpPort}`);
-  writeFileSync(
-    config,
-    `global
-  maxconn 9600
-  maxpipes 200
-defaults
-  mode tcp
-  timeout connect 5s
-  timeout client 1h
-  timeout server 1h
-${splice ? '  option splice-auto\n' : '  no option splice-auto\n'}listen bench
-  bind :::${port} v4v6
-  balance roundrobin
-${servers.join('\n')}
-`,
-  );
   const title = splice ? 'HAProxy with splice' : 'HAProxy';
-  const running = startIn(context.hosts.node, context.lifetimeMs, 'haproxy', '-db', '-f', config);
+  const running = startHaproxy(context, context.hosts, port, splice);
   return started(context, { name, title, port, udp: false }, running);
 }
 

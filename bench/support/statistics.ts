@@ -44,3 +44,9 @@ export function ratioOf(
   if (a === undefined || b === undefined || !(b.median > 0)) return undefined;
   return Number((a.median / b.median).toFixed(3));
 }
+
+/** Median of the ratios in each round: a change of the machine's speed between rounds does not affect it. */
+export function pairedRatioOf(a: Figure | undefined, b: Figure | undefined): number | undefined {
+  const ratios = a?.samples.map((value, round) => value / (b?.samples[round] ?? Number.NaN));
+  return ratioOf(figureOf(ratios ?? []), { median: 1 });
+}
