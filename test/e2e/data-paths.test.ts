@@ -48,12 +48,14 @@ async function observe(t: Test, driver: 'kernel' | 'native') {
       EVENT_TIMEOUT_MS,
       async () => (await lab.network(node, 'mesh')).endpoints === ends.length,
     );
-  // The counters include the ingress network, on which each host probes its link-local address.
+  // The counters would include the hosts' router solicitations on the ingress network.
+  await lab.call('node1', 'DELETE', '/networks/ingress');
   for (const node of ['node1', 'node2'])
-    await until('the host has its address', EVENT_TIMEOUT_MS, async () => {
-      const argv = 'ip -o -6 address show scope link -tentative'.split(' ');
-      return (await must(lab.lab.commandIn(node, argv))).includes('shoal-ingress');
-    });
+    await until(
+      'the host is detached',
+      EVENT_TIMEOUT_MS,
+      async () => !(await must(lab.lab.commandIn(node, ['ip', 'link']))).includes('shoal-ingress'),
+    );
 
   let marks = 0;
   /** A broadcast from each endpoint passes the packet threads after the frames before it. */
