@@ -30,6 +30,13 @@ function unknownWord(command: Command, words: readonly string[]): string | undef
   return words.find((word) => word.startsWith('--') && !flags.includes(word.split('=')[0]));
 }
 
+t.test('benchmarks that the pages name exist', async (t) => {
+  const program = await makeProgram(['help', 'agent'], () => {});
+  for (const { path, text } of pages)
+    for (const [, name = ''] of text.matchAll(/npm run bench -- ([a-z]+)/g))
+      t.equal(unknownWord(program, ['bench', name]), undefined, `${path}: ${name}`);
+});
+
 t.test('examples use commands and flags that exist', async (t) => {
   const program = await makeProgram(['help', 'agent'], () => {});
   for (const { path, text } of pages)

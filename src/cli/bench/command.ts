@@ -12,6 +12,7 @@ const BENCHES: Readonly<Record<string, string>> = {
   scale: 'Measure the cost of changes in large swarms, and of an agent at rest',
   gossip: 'Compare failure detection and propagation with serf and memberlist',
   raft: 'Compare writes, failover and snapshot installation of the raft log with etcd',
+  sites: 'Measure address changes, relays and the traffic of idle workers',
   faults: "Measure how exact the faults of 'shoal fault' are",
 };
 
