@@ -376,6 +376,29 @@ t.test('a task answers through the node that its client entered by', { skip }, a
   );
 });
 
+t.test('a port in TIME-WAIT needs no agent on either node', { skip }, async (t) => {
+  const task = new FlowRig(t, CONSTANTS.IS_INGRESS);
+  task.stopAgent();
+  const enter = (node: number, flags: number) =>
+    task.pass(
+      frameOf({ from: 50, to: CLIENT, ports: [1, 80], flags }).fill(mac(macOf(node)), 6, 12),
+    );
+  const answer = (flags: number) =>
+    task.pass(
+      frameOf({ from: CLIENT, to: 50, ports: [80, 1], flags }).fill(mac(macOf(VIP)), 0, 6),
+    )[5];
+  enter(2, SYN);
+  answer(SYN | ACK);
+  answer(FIN | ACK);
+  enter(2, FIN | ACK);
+  enter(3, SYN);
+  t.equal(answer(ACK), 3, 'the task answers through the second node');
+
+  const entry = rigOf(t, [2]);
+  entry.stopAgent();
+  t.equal(sourceOf(entry.open(5000).down({ flags: ACK })), VIP, 'its ACK reaches the client');
+});
+
 t.test(
   'beyond a rate, first packets of outside clients are left to the proxy',
   { skip },
