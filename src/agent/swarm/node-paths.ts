@@ -57,7 +57,7 @@ interface Peer {
   address: string;
   memberState?: OwnerState | undefined;
   /** As the packet thread knows it. */
-  entry?: PeerEntry | undefined;
+  entry?: PeerEntry;
   report?: PathReport;
   detour?: Detour | undefined;
   isAvoided: boolean;
@@ -212,8 +212,6 @@ export class NodePaths {
           : canonicalAddress(dataPathAddress);
       if (id === self || address === undefined) continue;
       removed.delete(id);
-      // A manager that was restored from a snapshot has a new key.
-      if (known !== undefined && known.peerId !== peerId) known.entry = undefined;
       const read = {
         peerId,
         hostname,

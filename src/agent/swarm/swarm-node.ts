@@ -487,7 +487,7 @@ export class SwarmNode {
       );
     } catch (error) {
       // After a failed join the managers would wait for this node's agent to return.
-      if (this.#phase.kind === 'pending' && state.swarm === undefined && session.connected)
+      if (this.#phase.kind === 'pending' && session.connected)
         await session.leave(LEAVE_SESSION_MS).catch(() => {});
       await session.close();
       await this.#local.close();
