@@ -96,12 +96,16 @@ export function shareConformance(t: Test, driver: SmallDriver): void {
     const ingress = openIngress(t, driver({ udpFlowsMax: 4, udpIdleTimeoutMs: 8_000 }));
     ingress.update(inputs('udp', published, target, [endpoint('127.0.0.2')]));
     const sinceMs = performance.now();
-    for (const from of ['127.0.0.9', '127.0.0.10', '127.0.0.10'])
+    for (const from of ['127.0.0.9', '127.0.0.10'])
       await askUdp(await udpClient(t, from), 'a', published);
+    const busy = await udpClient(t, '127.0.0.10');
+    await askUdp(busy, 'a', published);
+    const keeps = setInterval(() => busy.send('c', published, '127.0.0.1'), 50);
+    t.teardown(() => clearInterval(keeps));
     const next = await udpClient(t, '127.0.0.10');
     next.setMaxListeners(0);
     t.equal(await askUdp(next, 'b', published), '127.0.0.2 b');
     t.ok(performance.now() - sinceMs < 8_000, 'before the idle timeout');
-    t.equal(ingress.stats().ports[0]?.active, 2, 'the other client’s flow stays');
+    t.equal(ingress.stats().ports[0]?.active, 3, 'its busy flow and the other client’s stay');
   });
 }
