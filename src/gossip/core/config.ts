@@ -10,9 +10,13 @@ export interface SwimConfig {
   readonly indirectProbesCount: number;
   /** A relay sends `nack` after this share of `probeTimeoutMs` (Lifeguard: 80 %). */
   readonly nackAtShare: number;
+  /** A member rests after this many probe intervals without a change of members or a missing ack. */
+  readonly restAfterIntervals: number;
+  /** Probe intervals between probes at rest, when the watch on the ring notices failures. */
+  readonly restProbeIntervals: number;
 
   /**
-   * Each member also pings its successor on a ring of hashed ids at this interval. An exited process
+   * Each member also checks its successor on a ring of hashed ids at this interval. An exited process
    * is therefore detected within one interval, independent of the random probe order.
    */
   readonly watchIntervalMs: number;
@@ -90,6 +94,8 @@ export function lanConfig(): SwimConfig {
     probeTimeoutMs: 500,
     indirectProbesCount: 3,
     nackAtShare: 0.8,
+    restAfterIntervals: 20,
+    restProbeIntervals: 15,
     watchIntervalMs: 1_000,
     exitCheckMs: 200,
     exitGraceMs: 300,

@@ -141,17 +141,17 @@ export class MemberTable {
     return [...found, ...prng.shuffle(rest).slice(0, count - found.length)];
   }
 
-  /** The next active, unmetered member on the ring after `position`; `undefined` without others. */
-  successorOf(position: number): KnownMember | undefined {
-    let first: KnownMember | undefined;
-    let next: KnownMember | undefined;
+  /** The nearest active, unmetered member on the ring after (1) or before (-1) `position`. */
+  neighborOf(position: number, direction: 1 | -1): KnownMember | undefined {
+    let nearest: KnownMember | undefined;
+    let gapMin = Number.POSITIVE_INFINITY;
     for (const member of this.#list) {
-      if (member.inactiveSinceMs !== undefined || this.isMetered(member)) continue;
-      if (first === undefined || member.ringPosition < first.ringPosition) first = member;
-      if (member.ringPosition <= position) continue;
-      if (next === undefined || member.ringPosition < next.ringPosition) next = member;
+      const gap = (direction * (member.ringPosition - position) - 1) >>> 0;
+      if (gap >= gapMin || !isActive(member) || this.isMetered(member)) continue;
+      nearest = member;
+      gapMin = gap;
     }
-    return next ?? first;
+    return nearest;
   }
 
   #toggleHash(update: MemberUpdate): void {

@@ -243,6 +243,7 @@ export class Membership implements Core<SwimInput, SwimReady> {
         break;
       case 'metered':
         this.#table.metered = input.members;
+        this.#prober.wake(nowMs);
         break;
       case 'move':
         this.#move(input.endpoint);
@@ -267,6 +268,7 @@ export class Membership implements Core<SwimInput, SwimReady> {
     this.#stats.lateWakes += 1;
     this.#awareness.change(1);
     this.#prober.postpone(lateMs);
+    this.#prober.wake(nowMs);
     for (const { suspicion } of this.#table.suspects) suspicion?.postpone(lateMs);
     this.#deadlineMs = undefined;
   }
@@ -294,6 +296,7 @@ export class Membership implements Core<SwimInput, SwimReady> {
     const member = this.#table.get(id);
     if (member === undefined || !isActive(member) || this.#isLeaving) return;
     member.reachability.isVerified = false;
+    this.#prober.wake(nowMs);
     if (!this.#table.isMetered(member)) this.#prober.pingOnce(member, nowMs);
   }
 
@@ -336,6 +339,7 @@ export class Membership implements Core<SwimInput, SwimReady> {
     for (const message of packet.messages) this.#onMessage(source, packet, message, nowMs);
     this.#correctSender(source, packet, nowMs);
     this.#table.get(packet.from)?.reachability.onPacket(source);
+    this.#prober.onPacket(packet.from, nowMs);
     this.#updateIndirect(packet.from);
     if (isFirstContact) this.#queue.put(this.#ownUpdate());
   }
@@ -466,6 +470,7 @@ export class Membership implements Core<SwimInput, SwimReady> {
       // A suspicion means that this member answered too slowly. After a restart it may refer to the
       // previous process; the higher score then does no harm.
       this.#awareness.change(1);
+      this.#prober.wake(nowMs);
     }
     // With an equal incarnation the suspicion would override this update.
     this.#announce((update.incarnation + 1) as Incarnation);
@@ -603,6 +608,7 @@ export class Membership implements Core<SwimInput, SwimReady> {
     this.#stats.claimsNew += 1;
     if (isBroadcast) this.#queue.put(kept);
 
+    this.#prober.wake(nowMs);
     if (inactiveSinceMs === undefined) this.#prober.add(update.member, nowMs);
     else this.#prober.remove(update.member);
     const config = this.#config;

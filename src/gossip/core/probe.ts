@@ -14,7 +14,7 @@ import {
 import { type Outbox, type Self, updateMessage } from './outbox.js';
 import { ProbeOrder } from './probe-order.js';
 import type { Route } from './reachability.js';
-import { ringPositionOf } from './update.js';
+import { RingWatch } from './ring-watch.js';
 
 // The low bits of a sequence number, by which an ack shows which ping it answers.
 /** Not sent by the direct route. */
@@ -98,7 +98,7 @@ export class Prober {
   readonly #awareness: Awareness;
   readonly #prng: Prng;
   readonly #order: ProbeOrder;
-  readonly #ringPosition: number;
+  readonly #watch: RingWatch;
   #probe: Probe | undefined;
   /** The last failed probe. A late ack shows that its member is distant. */
   #failed: Probe | undefined;
@@ -106,7 +106,7 @@ export class Prober {
   readonly #checks = new Map<number, Check>();
   readonly #checkedMembers = new Set<MemberId>();
   #nextProbeMs: number | undefined;
-  #nextWatchMs: number | undefined;
+  #restFromMs = 0;
   #seq: number;
   /** Of this member, if it is behind NAT. */
   #mapping: Endpoint | undefined;
@@ -135,7 +135,7 @@ export class Prober {
     this.#awareness = awareness;
     this.#prng = prng;
     this.#order = new ProbeOrder(prng);
-    this.#ringPosition = ringPositionOf(self.id);
+    this.#watch = new RingWatch(config, self.id, table, out, awareness);
     this.#seq = withoutFlags(prng.nextUint32());
   }
 
@@ -143,7 +143,21 @@ export class Prober {
     this.#order.add(member);
     // Random phases, so that members started together don't probe at the same time.
     this.#nextProbeMs ??= nowMs + this.#prng.nextFloat() * this.#config.probeIntervalMs;
-    this.#nextWatchMs ??= nowMs + this.#prng.nextFloat() * this.#config.watchIntervalMs;
+    this.#watch.start(nowMs, this.#prng);
+  }
+
+  /** Ends or postpones the rest. */
+  wake(nowMs: number): void {
+    const { probeIntervalMs, restAfterIntervals } = this.#config;
+    this.#restFromMs = nowMs + restAfterIntervals * probeIntervalMs;
+    if (!this.#watch.isResting) return;
+    this.#watch.wake();
+    if (this.#probe === undefined) this.#nextProbeMs = nowMs;
+    else this.#probe.nextMs = this.#probe.endMs;
+  }
+
+  onPacket(from: MemberId, nowMs: number): void {
+    this.#watch.onPacket(from, nowMs);
   }
 
   remove(member: MemberId): void {
@@ -151,7 +165,7 @@ export class Prober {
     if (this.#probe?.member === member) this.#probe = undefined;
     if (this.#table.activeCount > 0) return;
     this.#nextProbeMs = undefined;
-    this.#nextWatchMs = undefined;
+    this.#watch.stop();
   }
 
   /** Sends a ping without a timeout: any reply proves that the member is alive. */
@@ -196,6 +210,7 @@ export class Prober {
       this.stats.relaysRefused += 1;
       return;
     }
+    this.wake(nowMs);
     const own = this.#nextSeq();
     const { probeTimeoutMs, probeIntervalMs, nackAtShare } = this.#config;
     this.#relays.set(own, {
@@ -279,11 +294,8 @@ export class Prober {
     this.#onProbeTimeout(nowMs, failures);
     this.#onRelayTimeout(nowMs);
     this.#onCheckTimeout(nowMs, failures);
-    if (this.#nextWatchMs !== undefined && nowMs >= this.#nextWatchMs) {
-      this.#nextWatchMs = nowMs + this.#awareness.scale(this.#config.watchIntervalMs);
-      const successor = this.#table.successorOf(this.#ringPosition);
-      if (successor !== undefined) this.check(successor, false, nowMs);
-    }
+    const successor = this.#watch.onTimeout(nowMs);
+    if (successor !== undefined) this.check(successor, false, nowMs);
     return failures;
   }
 
@@ -306,7 +318,7 @@ export class Prober {
   nextDeadlineMs(): number {
     let deadlineMs = Math.min(
       this.#nextProbeMs ?? Number.POSITIVE_INFINITY,
-      this.#nextWatchMs ?? Number.POSITIVE_INFINITY,
+      this.#watch.nextDeadlineMs(),
       this.#probe?.indirectAtMs ?? Number.POSITIVE_INFINITY,
       this.#probe?.repeatAtMs ?? Number.POSITIVE_INFINITY,
     );
@@ -338,15 +350,27 @@ export class Prober {
       this.#awareness.change(probe.nacksMissing);
       failures.push({ member: probe.member, exited: false });
     }
-    this.#startProbe(nowMs);
+    if (nowMs >= this.#restFromMs && this.#mayRest()) this.#watch.rest(nowMs);
+    else this.#watch.wake();
+    this.#startProbe(this.#nextMember(), nowMs);
   }
 
-  #startProbe(nowMs: number): void {
-    const { probeIntervalMs, probeTimeoutMs } = this.#config;
-    const nextMs = nowMs + this.#awareness.scale(probeIntervalMs);
+  /** Suspicions need confirmations, and the ring cannot watch members that only detours reach. */
+  #mayRest(): boolean {
+    const table = this.#table;
+    const isWatchable = (member: KnownMember) =>
+      !isActive(member) || table.isMetered(member) || this.#mayConnect(member);
+    return (
+      this.#awareness.score === 0 && table.suspects.size === 0 && table.members.every(isWatchable)
+    );
+  }
+
+  #startProbe(member: KnownMember | undefined, nowMs: number): void {
+    const { probeIntervalMs, probeTimeoutMs, restProbeIntervals } = this.#config;
+    const intervals = this.#watch.isResting ? restProbeIntervals : 1;
+    const nextMs = nowMs + intervals * this.#awareness.scale(probeIntervalMs);
     this.#nextProbeMs = nextMs;
     this.#probe = undefined;
-    const member = this.#nextMember();
     if (member === undefined) return;
     const endMs = nowMs + this.#timeoutMs(member, probeIntervalMs, PROBE_ROUND_TRIPS);
     this.#nextProbeMs = endMs;
@@ -394,6 +418,7 @@ export class Prober {
 
   #startIndirectProbe(probe: Probe, nowMs: number): void {
     probe.indirectAtMs = undefined;
+    this.wake(nowMs);
     const target = this.#table.get(probe.member);
     if (target === undefined) return;
     this.stats.probesIndirect += 1;
@@ -438,12 +463,23 @@ export class Prober {
           this.#endCheck(seq, check);
           continue;
         }
+        this.#onSilence(member, nowMs);
         if (!check.connecting) this.#continueCheck(seq, check, member, nowMs);
         const failure = this.#confirmExit(seq, check);
         if (failure !== undefined) failures.push(failure);
       }
       if (nowMs >= check.endMs) this.#endCheck(seq, check);
     }
+  }
+
+  /** At rest, no other member would probe it soon. */
+  #onSilence(member: KnownMember, nowMs: number): void {
+    const { isResting } = this.#watch;
+    this.wake(nowMs);
+    if (!isResting) return;
+    this.#startProbe(member, nowMs);
+    // A direct ping has failed already. The requests also wake their receivers.
+    if (this.#probe !== undefined) this.#startIndirectProbe(this.#probe, nowMs);
   }
 
   #continueCheck(seq: number, check: Check, member: KnownMember, nowMs: number): void {

@@ -26,6 +26,7 @@ import type { ExchangeDrop } from '../wire/record-exchange.js';
 import { Connections, type Hub } from './connections.js';
 import { DatagramStreams } from './datagram-streams.js';
 import { ExchangeStream } from './exchange-stream.js';
+import { paceHeartbeat } from './heartbeat-pace.js';
 import {
   createNode,
   type Libp2pNode,
@@ -131,6 +132,7 @@ export class RecordPlane {
   readonly #log: Logger;
   readonly #core: RecordCore;
   readonly #driver: CoreDriver<RecordInput, RecordReady>;
+  readonly #wakeGossip: () => void;
   readonly #node: Libp2pNode;
   readonly #streams = new Map<number, ExchangeStream>();
   readonly #listeners = new Set<(topic: string, owners: readonly string[]) => void>();
@@ -165,6 +167,8 @@ export class RecordPlane {
     this.#self = config.self;
     this.#log = config.log;
     this.#node = node;
+    this.#wakeGossip = paceHeartbeat(node.services.gossip);
+    node.addEventListener('connection:close', this.#wakeGossip);
     this.#connections = new Connections(node, {
       ...config,
       input: (input) => this.#driver.input(input),
@@ -332,6 +336,7 @@ export class RecordPlane {
     const name = TOPIC_PREFIX + topic;
     gossip.topicValidators.set(name, (_peer, message) => this.#onGossip(topic, message));
     gossip.subscribe(name);
+    this.#wakeGossip();
   }
 
   #unsubscribeGossip(topic: string): void {
@@ -362,6 +367,7 @@ export class RecordPlane {
     // `floodPublish` is supported per message, but missing in the type.
     const gossip: FloodPublisher = this.#node.services.gossip;
     const name = TOPIC_PREFIX + delta.topic;
+    this.#wakeGossip();
     const floodPublish = gossip.getSubscribers(name).length < FLOOD_PEERS_MAX;
     try {
       const { recipients } = await gossip.publish(name, encodeGossip(delta), { floodPublish });

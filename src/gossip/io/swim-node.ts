@@ -45,6 +45,8 @@ export interface SwimEvents {
   onRoundTrips(roundTrips: readonly RoundTrip[]): void;
   onIndirect(members: ReadonlySet<string>): void;
   sendByStream(member: MemberId, datagram: Uint8Array): void;
+  /** After each input and timeout. */
+  onStep?(): void;
 }
 
 /** The inputs that do not come from the socket or a timer. */
@@ -249,6 +251,7 @@ export class SwimNode {
     for (const send of ready.sends) this.#send(send);
     for (const connect of ready.connects) this.#connect(connect);
     if (ready.roundTrips.length > 0) this.#events.onRoundTrips(ready.roundTrips);
+    this.#events.onStep?.();
     if (!ready.hasLeft) return;
     this.#hasLeft?.();
     this.#hasLeft = undefined;

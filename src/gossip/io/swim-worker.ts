@@ -1,5 +1,6 @@
 import { parentPort, workerData } from 'node:worker_threads';
 import { assert } from '../../base/assert.js';
+import { nowMs } from '../../base/io/driver.js';
 import { SharedJson } from '../../base/io/shared-json.js';
 import type { Change } from '../core/membership.js';
 import type { RoundTrip } from '../core/probe.js';
@@ -33,7 +34,8 @@ export type FromSwimWorker =
   | { readonly kind: 'datagram'; readonly member: MemberId; readonly datagram: Uint8Array }
   | { readonly kind: 'left' };
 
-const STATS_INTERVAL_MS = 1_000;
+/** Statistics are written when the thread is awake anyway; the timer is for a member without traffic. */
+const STATS_INTERVAL_MS = { min: 900, max: 5_000 };
 const STATS_BYTES_MAX = 16_384;
 /** Round trips wake the main thread: after this many intervals without a change of members, only once in as many. */
 const QUIET_INTERVALS = 10;
@@ -47,11 +49,13 @@ const post = (message: FromSwimWorker): void => port.postMessage(message);
 
 async function run(): Promise<void> {
   let intervals = 0;
+  let reportFromMs = Number.POSITIVE_INFINITY;
   const shell = await SwimNode.open(workerData as SwimNodeConfig, {
     onChanges: (changes) => {
       intervals = 0;
       post({ kind: 'changes', changes });
     },
+    onStep: () => nowMs() >= reportFromMs && report(),
     onIndirect: (members) => post({ kind: 'indirect', members }),
     // A copy, or the whole buffer pool would be cloned.
     sendByStream: (member, bytes) =>
@@ -64,13 +68,17 @@ async function run(): Promise<void> {
   const stats = new SharedJson<SwimNodeStats>(statsMemory);
   post({ kind: 'opened', stats: shell.stats(), statsMemory });
 
-  setInterval(() => {
+  report();
+  setInterval(report, STATS_INTERVAL_MS.max);
+
+  function report(): void {
+    reportFromMs = nowMs() + STATS_INTERVAL_MS.min;
     stats.write(shell.stats());
     intervals += 1;
     if (intervals > QUIET_INTERVALS && intervals % QUIET_INTERVALS !== 0) return;
     if (roundTrips.size > 0) post({ kind: 'roundTrips', roundTrips: [...roundTrips.values()] });
     roundTrips.clear();
-  }, STATS_INTERVAL_MS);
+  }
 
   port?.on('message', (message: ToSwimWorker) => {
     switch (message.kind) {

@@ -65,7 +65,7 @@ export class Swim {
     this.#post({ kind: 'keys', keys });
   }
 
-  /** At most one second old. */
+  /** About one second old; without traffic up to five. */
   stats(): SwimNodeStats {
     this.#stats = this.#sharedStats.read() ?? this.#stats;
     return this.#stats;

@@ -1,4 +1,6 @@
+import { once } from 'node:events';
 import t from 'tap';
+import { paceHeartbeat } from '../../../src/gossip/io/heartbeat-pace.js';
 import {
   createNode,
   dialAddress,
@@ -33,4 +35,24 @@ t.test('a connection that closes while a stream opens does not end the process',
   const opening = connection.newStream('/none/1');
   connection.abort(new Error('gone'));
   await t.rejects(opening, 'opening the stream fails');
+});
+
+t.test('the heartbeat slows down in silence, and returns with a subscriber', async (t) => {
+  const [a, b] = [await openNode('a'), await openNode('b')];
+  t.teardown(() => Promise.all([a.stop(), b.stop()]));
+  const gossip = a.services.gossip as typeof a.services.gossip & {
+    opts: { heartbeatInterval: number };
+  };
+  gossip.opts.heartbeatInterval = 10;
+  paceHeartbeat(gossip);
+  gossip.subscribe('topic');
+  await a.dial(await dialAddress('127.0.0.1', listenPort(b), b.peerId.toString()));
+  t.not(await until(() => gossip.opts.heartbeatInterval === 300), -1);
+
+  // Longer than the test: only a heartbeat out of turn can follow.
+  gossip.opts.heartbeatInterval = 3_600_000;
+  await once(gossip, 'gossipsub:heartbeat');
+  b.services.gossip.subscribe('topic');
+  await once(gossip, 'gossipsub:heartbeat');
+  t.equal(gossip.opts.heartbeatInterval, 10);
 });
