@@ -50,7 +50,10 @@ export function openIngress(
     },
     driver,
     portHolder: () => 'another process',
-    retryMs: 20,
+    repeat: (run) => {
+      const timer = setInterval(run, 20).unref();
+      return () => clearInterval(timer);
+    },
     goneGraceMs: 10,
     ...extra,
   });

@@ -1,3 +1,4 @@
+import { addHousekeeping } from '../../base/io/housekeeping.js';
 import type { Manager } from '../../control/index.js';
 import type { Log } from '../host/log.js';
 import type { SavedSwarm, StateFile } from '../host/state-file.js';
@@ -7,7 +8,6 @@ import type { LocalManager } from './local-manager.js';
 /** Timeout of one attempt to join the raft group. */
 const PROMOTE_MS_MAX = 60_000;
 const PROMOTE_RETRY_MS = 2_000;
-const CHECK_INTERVAL_MS = 2_000;
 
 export interface ManagerRoleOptions {
   readonly log: Log;
@@ -44,12 +44,11 @@ export class ManagerRole {
     this.#promoteSoon(swarm, saved);
     this.#followManager(swarm, saved);
     const unsubscribe = swarm.session.onAssignments(() => this.#check(swarm, saved));
-    const timer = setInterval(() => {
+    const stop = addHousekeeping(() => {
       if (isActive(swarm)) return this.#check(swarm, saved);
-      clearInterval(timer);
+      stop();
       unsubscribe();
-    }, CHECK_INTERVAL_MS);
-    timer.unref();
+    });
   }
 
   /**

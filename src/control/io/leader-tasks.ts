@@ -1,5 +1,6 @@
 import { randomBytes } from 'node:crypto';
 import { SUPPORTED_LEVEL } from '../../base/feature-level.js';
+import { addHousekeeping } from '../../base/io/housekeeping.js';
 import { compareTaskStates, isTerminal, type TaskObject } from '../../base/service-model.js';
 import type { NetworkId, NodeId } from '../../base/swarm-model.js';
 import { finishRotation, newJoinToken, publicTrust, rotationProgress } from '../identity/index.js';
@@ -18,8 +19,6 @@ import type { ManagerGroup } from './manager-group.js';
 
 const GOSSIP_KEY_BYTES = 32;
 const GOSSIP_KEY_LIFE_MS = 12 * 3_600_000;
-/** Interval of the checks; changes of the state trigger one at once. */
-const INTERVAL_MS = 1_000;
 /** Pause after the ingress network ran out of addresses. */
 const INGRESS_RETRY_MS = 60_000;
 /** As in swarmkit. */
@@ -35,7 +34,7 @@ const SETTLE_MS = 20;
  */
 export class LeaderTasks {
   readonly #group: ManagerGroup;
-  readonly #timer: NodeJS.Timeout;
+  readonly #stopChecks: () => void;
   readonly #unwatch: () => void;
   #soon: NodeJS.Timeout | undefined;
   #running = false;
@@ -50,8 +49,7 @@ export class LeaderTasks {
 
   constructor(group: ManagerGroup) {
     this.#group = group;
-    this.#timer = setInterval(() => this.#check(), INTERVAL_MS);
-    this.#timer.unref();
+    this.#stopChecks = addHousekeeping(() => this.#check());
     this.#unwatch = group.replica.watch((changes) => {
       if (changes.some(({ table }) => WAKING_TABLES.has(table))) this.wake();
     });
@@ -66,7 +64,7 @@ export class LeaderTasks {
 
   close(): void {
     this.#closed = true;
-    clearInterval(this.#timer);
+    this.#stopChecks();
     clearTimeout(this.#soon);
     this.#unwatch();
   }

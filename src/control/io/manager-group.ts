@@ -136,6 +136,8 @@ export class ManagerGroup {
   /** Failed raft connections per manager; selects the next of its addresses. */
   readonly #failedDials = new Map<NodeId, number>();
   #movedTo: string | undefined;
+  /** Parsed last. */
+  #ca: { readonly stored: unknown; readonly state: CaState } | undefined;
   #identity: NodeIdentity;
   #services: Services | undefined;
 
@@ -317,8 +319,10 @@ export class ManagerGroup {
   }
 
   get ca(): CaState {
-    const state = parseCaState(this.secrets.ca);
+    const stored = this.secrets.ca;
+    const state = stored === this.#ca?.stored ? this.#ca?.state : parseCaState(stored);
     assert(state !== undefined, 'the CA state is valid');
+    this.#ca = { stored, state };
     return state;
   }
 

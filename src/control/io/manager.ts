@@ -1,6 +1,7 @@
 import type { TLSSocket } from 'node:tls';
 import * as z from 'zod';
 import { SUPPORTED_LEVEL } from '../../base/feature-level.js';
+import { addHousekeeping } from '../../base/io/housekeeping.js';
 import { readRestartGrace } from '../../base/restart-grace.js';
 import type { ServiceObject, ServiceSpec, TaskObject } from '../../base/service-model.js';
 import { readSiteLabels } from '../../base/site-labels.js';
@@ -84,6 +85,7 @@ import type { StateCheckResult } from './state-checks.js';
 
 /** Time to wait for a quorum before a read is served from the local state. */
 const FRESH_MS_MAX = 1_500;
+/** Of the other managers' reachability. */
 const CHECK_INTERVAL_MS = 500;
 /** Time without a leader after which the local state counts as stale. */
 const CUT_OFF_MS = 3_000;
@@ -160,8 +162,9 @@ export class Manager {
       // A snapshot has no list of changes, so agents get all assignments again.
       replica.onRestored(() => this.#dispatcher.changed()),
       replica.onStatus(() => this.#check()),
+      addHousekeeping(() => this.#check()),
     );
-    this.#timer = setInterval(() => this.#check(), CHECK_INTERVAL_MS);
+    this.#timer = setTimeout(() => this.#check(), CHECK_INTERVAL_MS);
     this.#timer.unref();
     this.#check();
     this.#lock.update();
@@ -513,7 +516,7 @@ export class Manager {
   async close(): Promise<void> {
     if (this.#closed) return;
     this.#closed = true;
-    clearInterval(this.#timer);
+    clearTimeout(this.#timer);
     for (const end of this.#unsubscribe) end();
     this.#leaderTasks.close();
     this.#orchestrator.close();
@@ -593,6 +596,7 @@ export class Manager {
     if (this.#closed) return;
     const { role, leaderReady, members, id, term } = this.#group.replica.current;
     const isLeader = role === 'leader' && leaderReady;
+    if (!isLeader || members.length > 1) this.#timer.refresh();
     this.#reachable = this.#findReachable();
     if (this.#leaderId() !== undefined) this.#freshAtMs = performance.now();
     this.#dispatcher.setManagers(isLeader, this.#reachable);

@@ -1,5 +1,6 @@
 import { randomInt } from 'node:crypto';
 import { CoreDriver, nowMs } from '../../base/io/driver.js';
+import { addHousekeeping } from '../../base/io/housekeeping.js';
 import { Prng } from '../../base/prng.js';
 import { SwarmError } from '../../base/swarm-error.js';
 import type { TaskId } from '../../base/swarm-model.js';
@@ -16,8 +17,6 @@ import { commandOf, StoreView, viewChanges } from './orchestrate-store.js';
 
 /** Target size of a transaction; a group is never split. */
 const TRANSACTION_COMMANDS = 256;
-/** Interval of leadership checks, in addition to raft's notifications. */
-const CHECK_INTERVAL_MS = 1_000;
 const SEEDS = 2 ** 47;
 
 type Driver = CoreDriver<Parameters<Orchestrator['step']>[0], { groups: readonly CommandGroup[] }>;
@@ -36,7 +35,6 @@ interface Leadership {
 export class LeaderOrchestrator {
   readonly #group: ManagerGroup;
   readonly #view: StoreView;
-  readonly #timer: NodeJS.Timeout;
   readonly #unsubscribe: readonly (() => void)[];
   #leadership: Leadership | undefined;
   #isStarting = false;
@@ -46,9 +44,8 @@ export class LeaderOrchestrator {
     this.#group = group;
     const { replica } = group;
     this.#view = new StoreView(replica.state);
-    this.#timer = setInterval(() => this.#check(), CHECK_INTERVAL_MS);
-    this.#timer.unref();
     this.#unsubscribe = [
+      addHousekeeping(() => this.#check()),
       replica.watch((changes) => {
         const relevant = viewChanges(changes);
         if (relevant.length > 0)
@@ -69,7 +66,6 @@ export class LeaderOrchestrator {
 
   close(): void {
     this.#closed = true;
-    clearInterval(this.#timer);
     for (const unsubscribe of this.#unsubscribe) unsubscribe();
     this.#stop();
   }

@@ -21,5 +21,8 @@ export function parseAddress(text: string): Uint8Array | undefined {
 /** Formats the 16 bytes at `offset`; IPv4-mapped addresses as IPv4. */
 export function formatAddress(address: Uint8Array, offset = 0): string {
   const bytes = Array.from(address.subarray(offset, offset + ADDRESS_BYTES));
-  return ipaddr.process(new ipaddr.IPv6(bytes).toString()).toString();
+  const isMapped = bytes.every((byte, i) => i >= 12 || byte === (i < 10 ? 0 : 0xff));
+  return isMapped
+    ? bytes.slice(12).join('.')
+    : ipaddr.process(new ipaddr.IPv6(bytes).toString()).toString();
 }

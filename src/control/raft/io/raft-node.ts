@@ -31,7 +31,7 @@ export const PROPOSAL_BYTES_MAX = 1_536 * 1_024;
 const STALL_LOG_MS = 300;
 const STALL_TRANSFER_MS = 1_000;
 /** The only member has no connections to keep alive. */
-const ALONE_TICK_FACTOR = 10;
+const ALONE_TICK_FACTOR = 30;
 /** Time for leadership transfer and pending proposals when closing. */
 const CLOSE_TRANSFER_MS_MAX = 1_000;
 

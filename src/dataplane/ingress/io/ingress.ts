@@ -1,6 +1,7 @@
 import { networkInterfaces } from 'node:os';
 import { performance } from 'node:perf_hooks';
 import { setImmediate } from 'node:timers/promises';
+import { addHousekeeping } from '../../../base/io/housekeeping.js';
 import type { Logger } from '../../../base/logger.js';
 import type { FindDetour, FlowOffload } from '../../core/flow-service.js';
 import { BIND_ADDRESSES_MAX, bindAddresses, type OwnAddress } from '../core/bind.js';
@@ -26,12 +27,11 @@ export interface IngressOptions {
   readonly portHolder: (protocol: 'tcp' | 'udp', port: number) => string;
   /** Default: the addresses of the host's interfaces. */
   readonly ownAddresses?: () => readonly OwnAddress[];
-  readonly retryMs?: number;
+  /** Schedules the retries of ports that failed to open, and the checks for changed addresses. */
+  readonly repeat?: typeof addHousekeeping;
   readonly goneGraceMs?: number;
 }
 
-/** Interval of retries for ports that failed to open, and of checks for changed addresses. */
-const RETRY_MS = 2000;
 /** Time for the last bytes of a removed task to arrive before its flows are reset. */
 const GONE_GRACE_MS = 3000;
 
@@ -89,7 +89,7 @@ export class Ingress {
   readonly #ports = new Map<number, OpenPort>();
   #own: readonly OwnAddress[] = [];
   readonly #logged = new Set<string>();
-  readonly #retry: NodeJS.Timeout;
+  readonly #stopRetries: () => void;
   /** Flows that wait for the overlay; the driver limits their number. */
   #held: (() => void)[] | undefined;
   #goneTimer: NodeJS.Timeout | undefined;
@@ -119,8 +119,7 @@ export class Ingress {
       released: (listener, ticket) => core.released(listener, ticket),
       ended: (listener, end, up, down) => core.ended(listener, end, up, down),
     });
-    this.#retry = setInterval(() => this.#openPorts(true), options.retryMs ?? RETRY_MS);
-    this.#retry.unref();
+    this.#stopRetries = (options.repeat ?? addHousekeeping)(() => this.#openPorts(true));
   }
 
   /** Applies services and endpoints to all new flows. */
@@ -304,7 +303,7 @@ export class Ingress {
 
   async close(): Promise<void> {
     this.#isClosed = true;
-    clearInterval(this.#retry);
+    this.#stopRetries();
     clearTimeout(this.#goneTimer);
     this.#ports.clear();
     await this.#driver.stop();

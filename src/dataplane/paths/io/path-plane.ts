@@ -9,6 +9,7 @@ import { Carrier, type PathReport } from '../core/carrier.js';
 import { PathCounters } from '../core/counters.js';
 import type { PathInput } from '../core/path-finder.js';
 import { type Detour, PathHandler } from '../core/path-handler.js';
+import { ReportFilter } from '../core/report-filter.js';
 import { RingCipher } from './cipher.js';
 import { EnvelopeSockets } from './sockets.js';
 
@@ -51,6 +52,7 @@ export class PathPlane {
   readonly #emit: (event: PathEvent) => void;
   /** By peer. */
   readonly #tcpQueues = new Map<string, Buffer[]>();
+  readonly #reports = new ReportFilter();
   #tcpBytes = 0;
 
   constructor(
@@ -78,7 +80,7 @@ export class PathPlane {
       counters,
       sendUdp: (envelope, to, isFromDataPort) => this.#sockets.send(envelope, to, isFromDataPort),
       sendTcp: (envelope, peer) => this.#queueTcp(envelope, peer),
-      report: (path) => emit({ kind: 'path', path }),
+      report: (path) => this.#reports.passes(path, nowMs()) && emit({ kind: 'path', path }),
     });
     const handler = new PathHandler({ overlay, carrier, io, counters, dataPort, now: nowMs });
     this.#carrier = carrier;
