@@ -8,6 +8,7 @@ import type {
   LocalAttachment,
 } from '../../api/index.js';
 import { AgentError } from '../../base/error.js';
+import { addHousekeeping } from '../../base/io/housekeeping.js';
 import { SwarmError } from '../../base/swarm-error.js';
 import type { AttachmentId, AttachmentObject, NetworkId } from '../../base/swarm-model.js';
 import { configureLink, freeLinkName } from '../../dataplane/io/index.js';
@@ -23,6 +24,7 @@ import {
   netnsOf,
   viewOf,
 } from './attachment.js';
+import { Convoy } from './convoy.js';
 import { OperationQueue } from './operation-queue.js';
 import type { PortLinks } from './port-links.js';
 import { enableTransparentProxy } from './transparent-proxy.js';
@@ -35,8 +37,6 @@ const ALIASES_MAX = 32;
 /** UTF-8 bytes of the name and all aliases together. */
 const NAME_BYTES_MAX = 1024;
 
-/** Interval of the checks for deleted namespaces. */
-const SWEEP_INTERVAL_MS = 2000;
 const RELEASE_WAIT_MS = 3000;
 
 /** Frames queued in a TAP while the packet thread is busy. */
@@ -69,7 +69,7 @@ export interface AttachmentDependencies {
   }): Promise<AttachmentObject>;
   release(id: AttachmentId): Promise<void>;
   /** Called before the interface is configured; `list()` already contains the attachment. */
-  addPort(attachment: Attachment, fd: number): void;
+  addPort(attachment: Attachment, fd: number): Promise<void>;
   /** Called when the interface is up, and when fields of the endpoint record change. */
   changed(attachment: Attachment): void;
   /** Called after the attachment was removed from `list()`. */
@@ -98,18 +98,20 @@ export class Attachments {
   readonly #attachments = new Map<string, Attachment>();
   /** Addresses whose release is not confirmed by a manager yet. */
   readonly #unreleased = new Set<AttachmentId>();
-  readonly #sweeper: NodeJS.Timeout;
+  readonly #stopSweeps: () => void;
   readonly #operations = new OperationQueue();
+  /** Concurrent attachments share table updates and gossip messages. */
+  readonly #convoys = { opening: new Convoy(), configuring: new Convoy() };
   #closed = false;
 
   constructor(hostname: string, dependencies: AttachmentDependencies) {
     this.#hostname = hostname;
     this.#deps = dependencies;
-    this.#sweeper = setInterval(() => {
+    this.#stopSweeps = addHousekeeping(() => {
       // A sweep runs alone, so it would hold up concurrent attachments.
       if (this.#unreleased.size > 0 || this.list().some(hasLostNamespace))
         void this.#queue(() => this.#sweep());
-    }, SWEEP_INTERVAL_MS);
+    });
   }
 
   list(): readonly Attachment[] {
@@ -205,7 +207,7 @@ export class Attachments {
    * @param hasPorts The node goes on serving published ports.
    */
   async close(forget: boolean, hasPorts = false): Promise<void> {
-    clearInterval(this.#sweeper);
+    this.#stopSweeps();
     await this.#queue(async () => {
       this.#closed = true;
       const deletions: Promise<void>[] = [];
@@ -337,11 +339,13 @@ export class Attachments {
       state: 'waiting',
       ...(assigned !== undefined && { assigned }),
     };
-    const fd = await this.#deps.links.open(waiting, network.isEncrypted);
+    const fd = await this.#convoys.opening.join(
+      this.#deps.links.open(waiting, network.isEncrypted),
+    );
     this.#attachments.set(saved.id, waiting);
-    this.#deps.addPort(waiting, fd);
+    await this.#deps.addPort(waiting, fd);
     try {
-      await configureLink(netns, {
+      const configured = configureLink(netns, {
         name: saved.ifname,
         mac: saved.mac,
         mtuBytes,
@@ -353,6 +357,7 @@ export class Attachments {
           !isIngress &&
           !saved.addresses.some((cidr) => cidr.includes(':')),
       });
+      await this.#convoys.configuring.join(configured);
     } catch (error) {
       this.#attachments.delete(saved.id);
       this.#deps.removePort(waiting);

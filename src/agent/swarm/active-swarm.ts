@@ -91,6 +91,8 @@ export class ActiveSwarm {
   readonly #tables: TablePublisher;
   readonly #unsubscribe: (() => void)[] = [];
   #tasks: NodeTasks | undefined;
+  /** Shared by the ports that are added together. */
+  #portsPublished: Promise<void> | undefined;
   #assignments: Assignments;
   #isClosed = false;
 
@@ -452,10 +454,14 @@ export class ActiveSwarm {
     await this.proxy.applied();
   }
 
-  #addPort({ saved }: Attachment, fd: number): void {
-    this.#subscriptions.update();
+  async #addPort({ saved }: Attachment, fd: number): Promise<void> {
     // The packet thread needs the port in its tables before it gets the TAP.
-    this.#tables.publish();
+    this.#portsPublished ??= Promise.resolve().then(() => {
+      this.#portsPublished = undefined;
+      this.#subscriptions.update();
+      this.#tables.publish();
+    });
+    await this.#portsPublished;
     this.dataplane.addPort(saved.id, fd);
   }
 

@@ -568,7 +568,13 @@ export function bySeniority(a: Seniority, b: Seniority): number {
 
 /** Returned in an array, for `flatMap`. */
 function parseCidr(text: string): [[ipaddr.IPv4 | ipaddr.IPv6, number]] | undefined {
-  return ipaddr.isValidCIDR(text) ? [ipaddr.parseCIDR(text)] : undefined;
+  // ipaddr.js tries IPv6 first, and throws inside for every IPv4 address.
+  const family = text.includes(':') ? ipaddr.IPv6 : ipaddr.IPv4;
+  try {
+    return [family.parseCIDR(text)];
+  } catch {
+    return undefined;
+  }
 }
 
 function isWithin(
