@@ -26,7 +26,7 @@ import {
   writeReport,
 } from './support/report.js';
 import { run } from './support/run.js';
-import { ratioOf } from './support/statistics.js';
+import { pairedRatioOf } from './support/statistics.js';
 import { compileLoad, requireRoot, requireTools } from './support/tools.js';
 import { addNetns, deleteNetns, type Gro, type WireMode } from './support/wire.js';
 
@@ -149,7 +149,7 @@ async function addBystander(paths: readonly DataPath[], netns: string): Promise<
   for (const path of paths) await path.attach?.(netns);
 }
 
-/** Ratios of the medians of two paths. */
+/** Medians of the ratios of two paths in each round. */
 function ratiosOf(
   figures: ReadonlyMap<string, Figures<Round>>,
   path: PathName,
@@ -157,10 +157,29 @@ function ratiosOf(
 ): Record<string, number> {
   const ratios: Record<string, number> = {};
   for (const metric of RATIOS) {
-    const ratio = ratioOf(figures.get(path)?.[metric], figures.get(baseline)?.[metric]);
+    const ratio = pairedRatioOf(figures.get(path)?.[metric], figures.get(baseline)?.[metric]);
     if (ratio !== undefined) ratios[metric] = ratio;
   }
   return ratios;
+}
+
+/** One load after the other, so that the measurements that are compared are seconds apart. */
+async function measureLoads(
+  paths: readonly DataPath[],
+  tool: string,
+  { rounds, seconds, loads }: { rounds: number; seconds: number; loads: readonly LoadName[] },
+  signal: AbortSignal,
+  wire: string,
+): Promise<ReadonlyMap<string, Figures<Round>>> {
+  const all = new Map<string, Figures<Round>>();
+  for (const load of loads) {
+    const measured = await measureRounds(paths, rounds, signal, `${wire}, ${load}, `, (path) =>
+      measureRound(path, tool, seconds, load),
+    );
+    for (const [name, figures] of measured)
+      all.set(name, { ...all.get(name), ...figures } as Figures<Round>);
+  }
+  return all;
 }
 
 /** CPU use of idle agents, by path. */
@@ -207,9 +226,7 @@ async function main(): Promise<number> {
     for (const wire of options.wires) {
       if (signal.aborted) break;
       for (const path of paths) path.setWire(WIRES[wire].mode, WIRES[wire].gro);
-      const figures = await measureRounds(paths, options.rounds, signal, `${wire}, `, (path) =>
-        measureRound(path, tool, options.seconds, loads),
-      );
+      const figures = await measureLoads(paths, tool, { ...options, loads }, signal, wire);
       process.stdout.write(`\n${wire}:\n`);
       printFigures(paths, UNITS, figures);
       wires[wire] = summaryOf(figures);

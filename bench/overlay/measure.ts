@@ -4,7 +4,7 @@ import { busySeconds, schedulerNanosOf } from '../support/proc.js';
 import { run, startIn } from '../support/run.js';
 import type { DataPath } from './paths.js';
 
-/** Results of one round on one path; NaN if a measurement failed or was not selected. */
+/** Results of one round on one path; NaN if a measurement failed. */
 export interface Round {
   /** Round trip of a cache line between two cores, just before the round; most other results depend on it. */
   coreRoundTrip: number;
@@ -186,19 +186,15 @@ export const LOADS = {
 
 export type LoadName = keyof typeof LOADS;
 
-/** Runs each load once. @param tool The compiled UDP load program. */
+/** Runs a load once. @param tool The compiled UDP load program. */
 export async function measureRound(
   path: DataPath,
   tool: string,
   seconds: number,
-  loads: readonly LoadName[],
-): Promise<Round> {
+  load: LoadName,
+): Promise<Partial<Round>> {
   const cores = JSON.parse(run(tool, 'cores', String(CORES_SECONDS))) as Record<string, number>;
-  const round = Object.fromEntries(Object.keys(UNITS).map((name) => [name, Number.NaN])) as Record<
-    keyof Round,
-    number
-  >;
-  for (const name of loads) Object.assign(round, await LOADS[name](path, tool, seconds));
+  const round = await LOADS[load](path, tool, seconds);
   return { ...round, coreRoundTrip: cores['roundTripNs'] ?? Number.NaN };
 }
 
