@@ -105,7 +105,7 @@ INLINE int route(Skb skb, const struct port* port, struct endpoint** local) {
   struct counters* count = lookup(&counters, 0);
   struct ethernet ethernet;
   struct packet packet;
-  if (!config || !count || !LOAD(skb, 0, &ethernet)) return TC_ACT_SHOT;
+  if (!config || !count || !LOAD_HOT(skb, 0, &ethernet)) return TC_ACT_SHOT;
   struct endpoint* to = find_endpoint(port->vni, &ethernet.destination);
   if (!to || (config->flags & SETTING_BYPASS) ||
       !read_packet(skb, ETH_HLEN, ethernet.type, &packet) || !fits(skb, &packet, port->mtu))

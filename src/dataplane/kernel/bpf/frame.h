@@ -79,7 +79,28 @@ struct packet {
   bool is_later_fragment;
 };
 
+/** The verifier needs a bound. */
+#define LINEAR_OFFSET_MAX 255
+
+/** Null unless these bytes are in the linear part of the packet. */
+INLINE void* linear(Skb skb, __u64 offset, __u32 bytes) {
+  // Keeps the compiler from checking one register and adding another.
+  asm volatile("" : "+r"(offset));
+  if (offset > LINEAR_OFFSET_MAX) return 0;
+  void* start = (void*)(long)*(volatile __u32*)&skb->data + offset;
+  return start + bytes <= (void*)(long)*(volatile __u32*)&skb->data_end ? start : 0;
+}
+
+/** Copies bytes of the packet; false past its end. */
 #define LOAD(skb, offset, to) (bpf_skb_load_bytes(skb, offset, to, sizeof *(to)) == 0)
+
+/** As `LOAD`, and faster. Used everywhere, it would take the verifier of Linux 6.12 ten times as long. */
+#define LOAD_HOT(skb, offset, to)                             \
+  ({                                                          \
+    typeof(*(to))* from_ = linear(skb, offset, sizeof *(to)); \
+    if (from_) __builtin_memcpy(to, from_, sizeof *(to));     \
+    from_ || LOAD(skb, offset, to);                           \
+  })
 
 INLINE struct address mapped(__be32 address) {
   return (struct address){{0, 0, be32(0xffff), address}};
@@ -113,7 +134,7 @@ INLINE __be16 checksum(const void* data, int bytes, __u64 sum) {
 
 INLINE bool read_ipv4(Skb skb, struct packet* packet) {
   struct ipv4 ip;
-  if (!LOAD(skb, packet->network, &ip)) return false;
+  if (!LOAD_HOT(skb, packet->network, &ip)) return false;
   if (ip.version_length < IPV4_WITHOUT_OPTIONS || ip.version_length > 0x4f) return false;
   packet->source = mapped(ip.source);
   packet->destination = mapped(ip.destination);

@@ -65,7 +65,7 @@ INLINE bool may_keep_tunnel_state(Skb skb, __u32 vni, const struct ethernet* eth
 INLINE bool decapsulate(Skb skb, __u16 features, __u32 vni, const struct ethernet* ethernet,
                         const struct packet* inner) {
   struct ipv4 ip;
-  if (!LOAD(skb, ETH_HLEN, &ip) || ip.version_length != IPV4_WITHOUT_OPTIONS ||
+  if (!LOAD_HOT(skb, ETH_HLEN, &ip) || ip.version_length != IPV4_WITHOUT_OPTIONS ||
       checksum(&ip, sizeof ip, 0))
     return false;
   __u64 flags = BPF_F_ADJ_ROOM_FIXED_GSO | BPF_F_ADJ_ROOM_NO_CSUM_RESET;
@@ -107,7 +107,7 @@ INLINE int receive(Skb skb, __u32 link_header_bytes, struct port* port) {
   if (!config || !count || (config->flags & SETTING_BYPASS)) return TC_ACT_UNSPEC;
   struct tunnel tunnel = {};
   // A datagram too short for VXLAN is punted as well.
-  if (!LOAD(skb, outer.transport, &tunnel))
+  if (!LOAD_HOT(skb, outer.transport, &tunnel))
     bpf_skb_load_bytes(skb, outer.transport, &tunnel, UDP_BYTES);
   struct address destination = outer.destination;
   if (tunnel.destination_port != config->udp_port || !bpf_map_lookup_elem(&addresses, &destination))
@@ -119,7 +119,7 @@ INLINE int receive(Skb skb, __u32 link_header_bytes, struct port* port) {
   struct ethernet ethernet;
   bool is_train = may_be_train(skb, &tunnel);
   if (is_train && !(config->flags & SETTING_HANDOVER)) goto punt;
-  if (!is_whole_vxlan(skb, &outer, &tunnel) || !LOAD(skb, frame, &ethernet)) goto punt;
+  if (!is_whole_vxlan(skb, &outer, &tunnel) || !LOAD_HOT(skb, frame, &ethernet)) goto punt;
   struct endpoint* found = admit(vni, &ethernet, &outer.source);
   if (!found) goto punt;
   struct endpoint to = *found;
@@ -172,7 +172,7 @@ PROGRAM(from_device)(Skb skb) {
   __u32 vni;
   struct address sender;
   struct ethernet ethernet;
-  if ((config->flags & SETTING_BYPASS) || skb->vlan_present || !LOAD(skb, 0, &ethernet) ||
+  if ((config->flags & SETTING_BYPASS) || skb->vlan_present || !LOAD_HOT(skb, 0, &ethernet) ||
       !read_tunnel_key(skb, &vni, &sender))
     return drop(count);
   struct endpoint* to = admit(vni, &ethernet, &sender);

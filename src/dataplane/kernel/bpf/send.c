@@ -63,7 +63,7 @@ INLINE int translate(Skb skb, const struct port* port, bool is_to_vip) {
 INLINE int screen(Skb skb, const struct port* port, bool is_bypassed, struct counters* count) {
   struct ethernet ethernet;
   // The kernel has moved a VLAN tag out of the frame.
-  if (skb->vlan_present || !LOAD(skb, 0, &ethernet)) return punt(port, count);
+  if (skb->vlan_present || !LOAD_HOT(skb, 0, &ethernet)) return punt(port, count);
   bool is_own = is_same_mac(&ethernet.source, &port->mac);
   if (!is_own && (!(port->flags & IS_TRUSTED) || is_group(&ethernet.source)))
     return punt(port, count);
@@ -89,7 +89,7 @@ PROGRAM(from_endpoint)(Skb skb) {
   if (!config || !count) return TC_ACT_SHOT;
   struct port* port = lookup(&ports, skb->ifindex);
   struct mac destination;
-  if (!port || !LOAD(skb, 0, &destination)) return drop(count);
+  if (!port || !LOAD_HOT(skb, 0, &destination)) return drop(count);
   int verdict = screen(skb, port, config->flags & SETTING_BYPASS, count);
   if (verdict == CONTINUE) verdict = translate(skb, port, is_vip_mac(&destination));
   return verdict == CONTINUE ? forward(skb, port) : verdict;
@@ -99,7 +99,7 @@ PROGRAM(from_endpoint)(Skb skb) {
 PROGRAM(from_agent)(Skb skb) {
   struct port* port = lookup(&ports, skb->ifindex);
   struct mac destination;
-  if (!port || !LOAD(skb, 0, &destination)) return TC_ACT_SHOT;
+  if (!port || !LOAD_HOT(skb, 0, &destination)) return TC_ACT_SHOT;
   if (is_group(&destination)) return bpf_redirect(port->veth, 0);
   // A frame for another MAC goes through the veth, which sets the packet type.
   return arrive(skb, port->vni, port->veth,
