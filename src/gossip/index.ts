@@ -195,7 +195,7 @@ export class Gossip {
     return this.#members.onChange(listener);
   }
 
-  /** SWIM's statistics are up to one second old. */
+  /** SWIM's statistics are a few seconds old at most. */
   stats(): GossipStats {
     return {
       ...this.#swim.stats(),

@@ -128,12 +128,37 @@ t.test(
   },
 );
 
-t.test('a metered member is silent until its failure is suspected', async (t) => {
-  const world = worldOf(1, [{ nat: 'symmetric' }, {}, {}]);
-  const members = names(4).map((id) => ({ id }));
+/** n2 is behind NAT and a metered link. */
+function meteredWorld(seed: number, others: readonly Link[]): SwimWorld {
+  const world = worldOf(seed, [{ nat: 'symmetric' }, ...others]);
+  const members = names(world.nodes.size).map((id) => ({ id }));
   const links = { metered: new Set(['n2']), nearby: new Set<string>() };
   for (const { id } of members)
     world.input(id, { kind: 'metered', members: meteredMembers(id, members, links) });
+  return world;
+}
+
+t.test('a metered member learns the new address of the hub that carried its streams', async (t) => {
+  for (const isMappingOpen of [true, false]) {
+    const lost = Array.from({ length: 10 * seeds.length }, (_, i) => i + 1).filter((seed) => {
+      const world = meteredWorld(seed, [{}, { nat: 'port-restricted' }, { dropsUdp: true }]);
+      world.run(isMappingOpen ? 35_000 : 120_000);
+      world.hub = undefined;
+      world.move(HUB, '10.9.0.1');
+      if (!isMappingOpen) {
+        world.run(world.nowMs + 60_000);
+        world.input('n2', { kind: 'verify', member: HUB });
+      }
+      const { core } = world.node('n2');
+      const isKnown = () => core.updates().some(({ endpoint }) => endpoint.address === '10.9.0.1');
+      return !world.run(world.nowMs + (isMappingOpen ? 200 : 5_000), isKnown);
+    });
+    t.strictSame(lost, [], isMappingOpen ? 'at once through its NAT' : 'after a failed probe');
+  }
+});
+
+t.test('a metered member is silent until its failure is suspected', async (t) => {
+  const world = meteredWorld(1, [{}, {}]);
   world.run(120_000);
   world.packetsOf.clear();
   world.run(world.nowMs + 3_700_000);

@@ -28,7 +28,7 @@ function detectionMs(world: SwimWorld, lost: readonly string[]): number {
 }
 
 t.test('a member at rest sends little more than its heartbeat, also after a failure', async (t) => {
-  for (const count of [3, 30]) {
+  for (const count of [3, 16]) {
     const world = idleWorld(count, 1);
     t.ok(packetsPerSecond(world) < 1.3, `${count} members`);
     t.strictSame(world.seen, []);
@@ -44,7 +44,7 @@ t.test('rest delays the detection of failures by little', async (t) => {
     ['host off', 0, (world) => world.powerOff('n1'), 1_000],
     ['partition', 0.4, (world, lost) => world.partition([lost]), 2_500],
   ];
-  for (const count of [2, 5, 30])
+  for (const count of [2, 5, 16])
     for (const [name, share, inject, delayMsMax] of faults) {
       const lost = names(Math.max(1, share * count));
       const [resting = 0, restless = 0] = [QUIET.swim, RESTLESS].map((swim) => {

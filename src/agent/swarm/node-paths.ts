@@ -34,7 +34,7 @@ export interface NodePathsOptions {
   readonly self: string;
   readonly isMetered: boolean;
   readonly log: Log;
-  readonly gossip: Pick<Gossip, 'members'>;
+  readonly gossip: Pick<Gossip, 'members' | 'verify'>;
   readonly peers: Pick<PeerClient, 'open'>;
   readonly dataplane: Pick<
     Dataplane,
@@ -283,7 +283,9 @@ export class NodePaths {
     peer.facts = facts;
     peer.changedAtMs = Date.now();
     if (isSame || !(isNotable(facts) || isNotable(before))) return true;
-    const { log } = this.#options;
+    const { log, isMetered, gossip } = this.#options;
+    // Gossip does not poll across a metered link, and the peer may have moved.
+    if (isMetered && before?.state === 'direct' && state !== 'direct') gossip.verify(node);
     const fields = { peer: node, hostname: peer.hostname, state, transport, reason };
     if (facts.cause === 'port_blocked') log.warn(fields, 'data path blocked');
     else log.info(fields, 'data path changed');

@@ -14,6 +14,7 @@ import { BroadcastQueue, retransmitLimit } from './broadcast-queue.js';
 import type { SwimConfig } from './config.js';
 import { Awareness, Suspicion } from './lifeguard.js';
 import { currentUpdate, isActive, isAlive, type KnownMember, MemberTable } from './member-table.js';
+import { forwardMove, requestMoves } from './metered-moves.js';
 import { type Connect, Outbox, type Self, type Send, updateMessage } from './outbox.js';
 import {
   type ConnectResult,
@@ -513,6 +514,8 @@ export class Membership implements Core<SwimInput, SwimReady> {
     };
     this.#suspect(update, nowMs);
     if (failure.exited) this.#spreadExitReport(update);
+    if (this.#table.metered.has(this.#self.id))
+      requestMoves(this.#table, this.#stateSync, this.#prng);
   }
 
   /** Starts a suspicion, or confirms the existing one. */
@@ -623,8 +626,10 @@ export class Membership implements Core<SwimInput, SwimReady> {
       this.#syncIntervalMs = SYNC_INTERVAL_MS_MIN;
       this.#nextSyncMs = undefined;
     }
-    const isSame = before?.state === update.state && sameEndpoint(before.endpoint, update.endpoint);
-    if (isSame) return;
+    const hasMoved = before !== undefined && !sameEndpoint(before.endpoint, update.endpoint);
+    if (hasMoved && !this.#table.metered.has(this.#self.id))
+      forwardMove(kept, this.#table, this.#out, this.#prng);
+    if (before?.state === update.state && !hasMoved) return;
     this.#changes.push({ update, from: before?.state, forgotten: false });
   }
 

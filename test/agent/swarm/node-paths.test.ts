@@ -18,7 +18,7 @@ const task = endpointOf('b', 2, {
   outlivesAgent: true,
 }).record;
 
-async function open(t: Test) {
+async function open(t: Test, isMetered = false) {
   const nodes = Object.entries({ a: '192.0.2.1', b: '192.0.2.2', c: HOME, d: HOME }).map(
     ([id, dataPathAddress]) => ({
       id,
@@ -32,15 +32,16 @@ async function open(t: Test) {
     detours: [] as readonly Detour[],
     commands: [] as PathCommand[],
     affected: [] as string[],
+    verified: [] as string[],
     logs: [] as string[],
   };
   const log = (_: unknown, message: string) => seen.logs.push(message);
   let emit: (event: PathEvent) => void;
   const paths = new NodePaths({
     self: 'a',
-    isMetered: false,
+    isMetered,
     log: { info: log, warn: log } as never,
-    gossip: { members: () => nodes as never },
+    gossip: { members: () => nodes as never, verify: (id) => seen.verified.push(id) },
     peers: undefined as never,
     dataplane: {
       commandPaths: (command) => seen.commands.push(command),
@@ -132,4 +133,14 @@ t.test('a record changes the probed address without a manager', async (t) => {
   paths.noteRecord('b', { ...task, vtepAddress: '192.0.2.9' });
   await turn();
   t.has(seen.commands.at(-1), { set: [{ id: 'b', address: '192.0.2.9' }] });
+});
+
+t.test('a metered node has gossip verify a peer whose direct path has failed', async (t) => {
+  for (const isMetered of [true, false]) {
+    const { seen, report } = await open(t, isMetered);
+    await report('b');
+    await report('b', { state: 'unreachable' });
+    await report('d', RELAYED);
+    t.strictSame(seen.verified, isMetered ? ['b'] : []);
+  }
 });
