@@ -70,7 +70,7 @@ export async function makeProgram(
   setExitCode: (code: number) => void,
 ): Promise<Command> {
   const program = new Command('shoal')
-    .description('Cluster agent with userspace overlay networks, compatible with Docker Swarm.')
+    .description('Cluster agent with its own overlay networks, compatible with Docker Swarm.')
     .version(versionText(), '-v, --version', 'print the version')
     .helpOption('-h, --help', 'show help')
     .helpCommand('help [command]', 'Show help for a command')
