@@ -116,7 +116,14 @@ export class AgentClient {
           );
         },
       );
-      outgoing.on('timeout', () => outgoing.destroy(this.#timeoutError()));
+      // The request's own event is emitted only once.
+      outgoing.on('socket', (socket) =>
+        socket.on('timeout', () => {
+          // While the sink is busy, as when a pager waits for its user, the silence is not the agent's.
+          if (sink.writableLength > 0) socket.setTimeout(this.#timeoutMs);
+          else outgoing.destroy(this.#timeoutError());
+        }),
+      );
       outgoing.on('error', (error) => reject(this.#unreachable(error)));
       outgoing.end();
     });

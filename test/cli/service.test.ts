@@ -1,3 +1,4 @@
+import { pipeline } from 'node:stream/promises';
 import fc from 'fast-check';
 import t from 'tap';
 import type { Json } from '../../src/cli/compose/convert.js';
@@ -214,25 +215,27 @@ t.test('demultiplexes logs split at any position', async (t) => {
     [1, 'drei ☃\n'],
   ] as const;
   const whole = Buffer.concat(lines.map(([stream, text]) => frame(stream, text)));
-  fc.assert(
-    fc.property(fc.array(fc.nat(whole.length), { maxLength: 5 }), (cuts) => {
+  await fc.assert(
+    fc.asyncProperty(fc.array(fc.nat(whole.length), { maxLength: 5 }), async (cuts) => {
       const got: (readonly [number, string])[] = [];
       const sink = new LogDemultiplexer((stream, line) =>
         got.push([stream === 'stderr' ? 2 : 1, line.toString()]),
       );
-      const positions = [0, ...cuts.toSorted((a, b) => a - b), whole.length];
-      for (let at = 1; at < positions.length; at += 1)
-        sink._write(whole.subarray(positions[at - 1], positions[at]), '', () => {});
+      const ends = [...cuts.toSorted((a, b) => a - b), whole.length];
+      await pipeline(
+        ends.map((end, at) => whole.subarray(ends[at - 1] ?? 0, end)),
+        sink,
+      );
       return JSON.stringify(got) === JSON.stringify(lines);
     }),
   );
   t.pass();
 });
 
-t.test('rejects an oversized frame before buffering it', async (t) => {
-  const sink = new LogDemultiplexer(() => {});
-  const header = Buffer.from([1, 0, 0, 0, 0xff, 0xff, 0xff, 0xff]);
-  sink._write(header, '', (error) => t.match(error, /too long/));
+t.test("fails at an oversized frame before buffering it, and at the agent's error", async (t) => {
+  const read = (bytes: Buffer) => pipeline([bytes], new LogDemultiplexer(() => {}));
+  await t.rejects(read(Buffer.from([1, 0, 0, 0, 0xff, 0xff, 0xff, 0xff])), /too long/);
+  await t.rejects(read(frame(3, 'Error grabbing logs: gone')), /Error grabbing logs: gone/);
 });
 
 t.test('splits log details from the line', async (t) => {

@@ -37,10 +37,7 @@ export async function runSwarmBench(bench: BenchName, flags: BenchFlags): Promis
   const report = new Report(result, verdicts, earlier);
   const units = Object.fromEntries(BENCHES[bench].metrics.map(({ name, unit }) => [name, unit]));
   const json = JSON.stringify({ ...result, units, verdicts }, null, 2);
-  // The process exits next, which would cut off a long text in a pipe.
-  await new Promise((resolve) =>
-    process.stdout.write(`${flags.json === true ? json : report.text()}\n`, resolve),
-  );
+  console.log(flags.json === true ? json : report.text());
   if (flags.json === true) for (const { text } of report.notices()) console.error(printable(text));
   if (typeof flags.json === 'string') writeFileSync(flags.json, `${json}\n`);
   if (flags.html !== undefined) writeFileSync(flags.html, pageHtml(report.page()));

@@ -7,6 +7,7 @@ import { BATCH_BYTES_MAX, type CaptureBatch, captureBatch } from '../../diagnose
 import { AgentClient } from '../agent-client.js';
 import { CliError, EXIT_FAILURE, EXIT_OK } from '../error.js';
 import { clientOf } from '../flags.js';
+import { isReaderGone } from '../standard-streams.js';
 import { CaptureFile } from './capture-file.js';
 import { type CaptureFlags, readCaptureFlags } from './capture-flags.js';
 import {
@@ -117,6 +118,7 @@ export async function capture(flags: CaptureFlags): Promise<number> {
     return EXIT_FAILURE;
   }
   await output.write(file.finish());
+  if (isReaderGone(output.error)) return EXIT_OK;
   if (output.error !== undefined)
     throw new CliError(
       { code: 'CLI_SPEC', where: '--out' },

@@ -169,7 +169,7 @@ async function report(
     ]),
   );
   if (flags.json)
-    await print(
+    console.log(
       JSON.stringify(
         { startedAt, version: FULL_VERSION, scenarios: outcomes.map(reportJson) },
         null,
@@ -177,7 +177,7 @@ async function report(
       ),
     );
   else if (rows.length > 0)
-    await print(formatTable(['SCENARIO', 'ASSERTION', 'MEASURED', 'RESULT'], rows));
+    console.log(formatTable(['SCENARIO', 'ASSERTION', 'MEASURED', 'RESULT'], rows));
   for (const { scenario, stoppedBy } of outcomes)
     if (stoppedBy !== undefined) console.error(printable(`shoal: ${scenario.name}: ${stoppedBy}`));
   const page = reportPage(
@@ -189,6 +189,7 @@ async function report(
   if (flags.html !== undefined) writeFileSync(flags.html, pageHtml(page));
 }
 
-/** Waits, because the process exits next, which would cut off a long text in a pipe. */
-const print = (text: string) =>
-  new Promise<number>((resolve) => process.stdout.write(`${text}\n`, () => resolve(EXIT_OK)));
+function print(text: string): number {
+  console.log(text);
+  return EXIT_OK;
+}

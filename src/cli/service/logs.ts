@@ -1,6 +1,7 @@
 import { Writable } from 'node:stream';
 import { AgentClient, notFound, socketPathOf } from '../agent-client.js';
 import { usage } from '../error.js';
+import { isReaderGone, write } from '../standard-streams.js';
 import { SwarmApi } from '../swarm-api.js';
 
 const HEADER_BYTES = 8;
@@ -18,30 +19,34 @@ interface LogFlags {
   readonly socket?: string;
 }
 
-/** Docker's multiplexed stream: frames of one byte (1: stdout, 2: stderr), 3 unused bytes, a 32-bit length, and the data. */
+type LineHandler = (stream: 'stdout' | 'stderr', line: Buffer) => unknown;
+
+/** Docker's multiplexed stream: frames of one byte (1: stdout, 2: stderr, 3: the agent's error), 3 unused bytes, a 32-bit length, and the data. */
 export class LogDemultiplexer extends Writable {
   #rest: Buffer = Buffer.alloc(0);
-  readonly #onLine: (stream: 'stdout' | 'stderr', line: Buffer) => void;
+  readonly #onLine: LineHandler;
 
-  constructor(onLine: (stream: 'stdout' | 'stderr', line: Buffer) => void) {
+  /** @param onLine If it returns a promise, the next line waits for it. */
+  constructor(onLine: LineHandler) {
     super();
     this.#onLine = onLine;
   }
 
   override _write(chunk: Buffer, _encoding: unknown, done: (error?: Error) => void): void {
+    this.#read(chunk).then(() => done(), done);
+  }
+
+  async #read(chunk: Buffer): Promise<void> {
     this.#rest = Buffer.concat([this.#rest, chunk]);
     while (this.#rest.length >= HEADER_BYTES) {
       const bytes = this.#rest.readUInt32BE(4);
-      if (bytes > FRAME_BYTES_MAX) {
-        done(new Error(`log line too long: ${bytes} bytes`));
-        return;
-      }
+      if (bytes > FRAME_BYTES_MAX) throw new Error(`log line too long: ${bytes} bytes`);
       if (this.#rest.length < HEADER_BYTES + bytes) break;
-      const stream = this.#rest[0] === 2 ? 'stderr' : 'stdout';
-      this.#onLine(stream, this.#rest.subarray(HEADER_BYTES, HEADER_BYTES + bytes));
+      const data = this.#rest.subarray(HEADER_BYTES, HEADER_BYTES + bytes);
+      if (this.#rest[0] === 3) throw new Error(data.toString());
+      await this.#onLine(this.#rest[0] === 2 ? 'stderr' : 'stdout', data);
       this.#rest = this.#rest.subarray(HEADER_BYTES + bytes);
     }
-    done();
   }
 }
 
@@ -102,25 +107,20 @@ export async function followLogs(ref: string, flags: LogFlags): Promise<void> {
     ...(flags.timestamps && { timestamps: '1' }),
     ...(flags.since !== undefined && { since: sinceOf(flags.since) }),
   });
-  let order = Promise.resolve();
-  const sink = new LogDemultiplexer((stream, bytes) => {
-    const text = bytes.toString('utf8');
-    const target = stream === 'stderr' ? process.stderr : process.stdout;
-    order = order.then(async () => {
-      if (flags.raw) {
-        target.write(text);
-        return;
-      }
-      const { details, line } = splitDetails(text, flags.timestamps === true);
-      const id = (key: string) => details.get(`com.docker.swarm.${key}`) ?? '';
-      const name = await nameTask(id('task.id'), id('service.id'), id('node.id'));
-      target.write(`${name} | ${line.endsWith('\n') ? line : `${line}\n`}`);
-    });
+  const sink = new LogDemultiplexer(async (stream, bytes) => {
+    if (flags.raw) return write(process[stream], bytes);
+    const { details, line } = splitDetails(bytes.toString('utf8'), flags.timestamps === true);
+    const id = (key: string) => details.get(`com.docker.swarm.${key}`) ?? '';
+    const name = await nameTask(id('task.id'), id('service.id'), id('node.id'));
+    return write(process[stream], `${name} | ${line.endsWith('\n') ? line : `${line}\n`}`);
   });
   const reader = new AgentClient(socket, flags.follow ? FOLLOW_MS : READ_MS);
   const path = `/${isService ? 'services' : 'tasks'}/${encodeURIComponent(ref)}/logs?${query}`;
-  await reader.download(path, sink, () => {});
-  await order;
+  await reader
+    .download(path, sink, () => {})
+    .catch((error) => {
+      if (!isReaderGone(error)) throw error;
+    });
 }
 
 const UNITS: Readonly<Record<string, number>> = { s: 1, m: 60, h: 3600, d: 86_400 };
