@@ -1,9 +1,12 @@
 // VIPs and published ports on the kernel path, on real links. test/dataplane/kernel/flows.test.ts has single packets.
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
+import { closeSync } from 'node:fs';
 import t, { type Test } from 'tap';
 import type { FlowItem } from '../../src/dataplane/ingress/io/ingress.js';
-import { skipWithoutBpf } from '../support/bpf.js';
+import { removeFilter, setFilter, withNetlink } from '../../src/dataplane/io/index.js';
+import { loadProgram } from '../../src/dataplane/kernel/io/bpf.js';
+import { clearDecapsulationFlags, instruction, OPCODES, skipWithoutBpf } from '../support/bpf.js';
 import { connectIn, datagramsIn, GREETER } from './support/flow-clients.js';
 import { hostOf, shared, skipUnless, TestLab } from './support/lab.js';
 import { Netns } from './support/netns.js';
@@ -141,6 +144,51 @@ t.test('flows take turns, keep their client address, and pass no proxy', { skip 
   }
   t.equal(await proxied(), '');
 });
+
+/** Until the test ends, `eth0` drops what a program at the vxlan device has redirected to it. */
+async function dropFromTunnel(t: Test, netns: string): Promise<void> {
+  const [INGRESS_IFINDEX, TC_ACT_SHOT] = [36, 2];
+  await withNetlink(netns, async (netlink) => {
+    const code = Buffer.concat([
+      instruction(OPCODES.set, { value: -1 }),
+      instruction(OPCODES.load32, { to: 2, from: 1, offset: INGRESS_IFINDEX }),
+      instruction(OPCODES.skipUnlessEqual, {
+        to: 2,
+        offset: 1,
+        value: netlink.indexOf('shoal-vxlan'),
+      }),
+      instruction(OPCODES.set, { value: TC_ACT_SHOT }),
+      instruction(OPCODES.exit),
+    ]);
+    const [program, link] = [loadProgram('guard', 'tc', code), netlink.indexOf('eth0')];
+    await setFilter(netlink, link, program, 0, 'egress').finally(() => closeSync(program));
+    t.teardown(() => withNetlink(netns, (later) => removeFilter(later, link, 0, 'egress')));
+  });
+}
+
+t.test(
+  'on an older kernel, answers leave the tunnel before they are routed',
+  { skip },
+  async (t) => {
+    const { lab, on, published } = await world();
+    const netns = `/run/netns/${lab.lab.node('node2').netns}`;
+    const clearAgain = await clearDecapsulationFlags(t, netns);
+    await dropFromTunnel(t, netns);
+    const decapsulated = async (): Promise<number> =>
+      JSON.parse(await on('node2', 'ip -j -s link show shoal-vxlan'))[0].stats64.rx.packets;
+    for (const way of published) {
+      const before = await decapsulated();
+      await until('the device has carried answers', EVENT_TIMEOUT_MS, async () => {
+        clearAgain();
+        const tcp = [await connect(t, way), await connect(t, way)];
+        for (const { echoes } of tcp) t.ok(await echoes(randomBytes(1e6)), way.host);
+        t.same(await nodesOf(2, () => ask(t, way)), BOTH);
+        return (await decapsulated()) > before + 10;
+      });
+    }
+    t.equal(await proxied(), '');
+  },
+);
 
 t.test('datagrams of any size stay with their flow', { skip }, async (t) => {
   for (const { netns, host, port, own } of (await world()).ways)

@@ -1,10 +1,7 @@
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import t, { type Test } from 'tap';
-import { filterProgramId, getLink, withNetlink } from '../../src/dataplane/io/index.js';
-import { Programs } from '../../src/dataplane/kernel/io/programs.js';
-import { indexKey } from '../../src/dataplane/kernel/wire/layout.js';
-import { skipWithoutBpf } from '../support/bpf.js';
+import { clearDecapsulationFlags, skipWithoutBpf } from '../support/bpf.js';
 import {
   type Endpoint,
   hostOf,
@@ -141,18 +138,7 @@ t.test('the programs carry the traffic, with and without offloads', { skip }, as
 
 t.test('the vxlan device decapsulates what an older kernel cannot', { skip }, async (t) => {
   const { lab } = await world();
-  const id = await withNetlink(`/run/netns/${lab.lab.node('node2').netns}`, async (netlink) =>
-    filterProgramId(netlink, (await getLink(netlink, 'shoal-vxlan')).index),
-  );
-  const programs = new Programs(id);
-  const { settings } = programs.maps;
-  const original = settings.get(indexKey(0)) as Buffer;
-  t.teardown(() => {
-    settings.set(indexKey(0), original);
-    programs.close();
-  });
-  // The flags are the last field.
-  settings.set(indexKey(0), Buffer.from(original).fill(0, original.length - 2));
+  await clearDecapsulationFlags(t, `/run/netns/${lab.lab.node('node2').netns}`);
   await onEveryWire((name) => carriesInKernel(t, name));
 });
 

@@ -1,7 +1,10 @@
 import { closeSync } from 'node:fs';
 import { release } from 'node:os';
+import type { Test } from 'tap';
+import { filterProgramId, getLink, withNetlink } from '../../src/dataplane/io/index.js';
 import { createMap } from '../../src/dataplane/kernel/io/bpf.js';
-import { MAPS } from '../../src/dataplane/kernel/wire/layout.js';
+import { Programs } from '../../src/dataplane/kernel/io/programs.js';
+import { indexKey, MAPS } from '../../src/dataplane/kernel/wire/layout.js';
 
 /** Why this machine cannot run the kernel path, for tap's `skip`. A rejected program is a failure, not a reason. */
 export function skipWithoutBpf(): string | false {
@@ -13,4 +16,45 @@ export function skipWithoutBpf(): string | false {
   } catch (error) {
     return `the kernel path needs eBPF (${(error as Error).message})`;
   }
+}
+
+/** An eBPF instruction (RFC 9669 §3.1). */
+export function instruction(opcode: number, { to = 0, from = 0, offset = 0, value = 0 } = {}) {
+  const bytes = Buffer.of(opcode, (from << 4) | to, 0, 0, 0, 0, 0, 0);
+  bytes.writeInt16LE(offset, 2);
+  bytes.writeInt32LE(value, 4);
+  return bytes;
+}
+
+export const OPCODES = {
+  add: 0x07,
+  set: 0xb7,
+  copy: 0xbf,
+  load32: 0x61,
+  store64: 0x7a,
+  skipUnlessEqual: 0x55,
+  call: 0x85,
+  exit: 0x95,
+} as const;
+
+/**
+ * Makes the programs in a namespace work as on a kernel without the flags for decapsulation, until the test ends.
+ *
+ * @returns A function that does it again: the agent rewrites its settings now and then.
+ */
+export async function clearDecapsulationFlags(t: Test, netns: string): Promise<() => void> {
+  const id = await withNetlink(netns, async (netlink) =>
+    filterProgramId(netlink, (await getLink(netlink, 'shoal-vxlan')).index),
+  );
+  const programs = new Programs(id);
+  const { settings } = programs.maps;
+  const original = settings.get(indexKey(0)) as Buffer;
+  t.teardown(() => {
+    settings.set(indexKey(0), original);
+    programs.close();
+  });
+  // The flags are the last field.
+  const clear = () => settings.set(indexKey(0), Buffer.from(original).fill(0, original.length - 2));
+  clear();
+  return clear;
 }

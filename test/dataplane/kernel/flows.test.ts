@@ -1,19 +1,21 @@
 // Single packets through the programs for services. test/e2e/kernel-flows.test.ts has real links and published ports.
 import { deepStrictEqual as same } from 'node:assert';
-import { readFileSync } from 'node:fs';
+import { closeSync, readFileSync } from 'node:fs';
 import t, { type Test } from 'tap';
 import { Prng } from '../../../src/base/prng.js';
 import { FlowQuestions } from '../../../src/dataplane/kernel/core/flow-questions.js';
 import { FlowSender } from '../../../src/dataplane/kernel/core/flow-sender.js';
-import { runProgram } from '../../../src/dataplane/kernel/io/bpf.js';
+import { linkProgram, loadProgram, runProgram } from '../../../src/dataplane/kernel/io/bpf.js';
+import { BYTECODE } from '../../../src/dataplane/kernel/wire/bytecode.js';
 import {
   CONSTANTS,
+  decode,
   encode,
   indexKey,
   NEW_FLOWS_MAX,
   PRESENT,
 } from '../../../src/dataplane/kernel/wire/layout.js';
-import { skipWithoutBpf } from '../../support/bpf.js';
+import { instruction, OPCODES, skipWithoutBpf } from '../../support/bpf.js';
 import { bytes, checksum, ethernet, ipv4, mac } from '../../support/frames.js';
 import { fuzzRuns } from '../../support/fuzz.js';
 import {
@@ -421,3 +423,63 @@ t.test(
     t.ok(shares >= 1 && shares <= seconds);
   },
 );
+
+const HELPERS = { skb_set_tunnel_key: 21, redirect_neigh: 152 };
+const ROUTED = 99;
+
+/**
+ * Loads a program in which `bpf_redirect_neigh` returns `ROUTED`.
+ *
+ * @param tunnelFlags Of `bpf_skb_set_tunnel_key`, with which each packet first gets tunnel metadata.
+ */
+function loadTraced(t: Test, rig: FlowRig, name: keyof typeof BYTECODE, tunnelFlags?: number) {
+  const code = linkProgram(BYTECODE[name], rig.programs.maps);
+  const call = instruction(OPCODES.call, { value: HELPERS.redirect_neigh });
+  for (let at = 0; at < code.length; at += call.length)
+    if (call.equals(code.subarray(at, at + call.length)))
+      instruction(OPCODES.set, { value: ROUTED }).copy(code, at);
+  const attach = [
+    ...[-8, -16, -24, -32].map((offset) => instruction(OPCODES.store64, { to: 10, offset })),
+    instruction(OPCODES.copy, { to: 6, from: 1 }),
+    instruction(OPCODES.copy, { to: 2, from: 10 }),
+    instruction(OPCODES.add, { to: 2, value: -32 }),
+    instruction(OPCODES.set, { to: 3, value: 28 }),
+    instruction(OPCODES.set, { to: 4, value: tunnelFlags ?? 0 }),
+    instruction(OPCODES.call, { value: HELPERS.skb_set_tunnel_key }),
+    instruction(OPCODES.copy, { to: 1, from: 6 }),
+  ];
+  const fd = loadProgram(
+    name,
+    'tc',
+    Buffer.concat([...(tunnelFlags === undefined ? [] : attach), code]),
+  );
+  t.teardown(() => closeSync(fd));
+  return fd;
+}
+
+t.test('no packet with tunnel metadata is routed by bpf_redirect_neigh', { skip }, async (t) => {
+  const rig = rigOf(t, [2]);
+  const gate = 0x12_3456;
+  const balancer = loadTraced(t, rig, 'from_balancer');
+  // Metadata of an IPv4 tunnel, of an IPv6 tunnel, and none.
+  const [over4, over6, plain] = [0, 1, undefined].map((flags) =>
+    loadTraced(t, rig, 'from_agent', flags),
+  ) as [number, number, number];
+  for (const is6 of [false, true]) {
+    rig.pass(frameOf({ from: CLIENT, to: VIP, ports: [++lastPort, 53], data, is6 }));
+    const { flows, new_flows } = rig.programs.maps;
+    for (const map of [flows, new_flows])
+      for (const [key, value] of map.entries())
+        map.set(key, encode('flow', { ...decode('flow', value), link: gate }));
+    const answer = { to: CLIENT, ports: [53, lastPort], data, is6 } as const;
+    const sent = frameOf({ ...answer, from: 2 });
+    const expected = frameOf({ ...answer, from: VIP });
+    t.equal(runProgram(plain, sent).verdict, ROUTED, 'without metadata there is no detour');
+    for (const program of [over4, over6]) {
+      const { verdict, frame } = runProgram(program, sent);
+      t.not(verdict, ROUTED);
+      t.same([frame.readUInt16LE(4), frame.readUInt32BE(8)], [CONSTANTS.DO_ANSWER, gate]);
+      t.same(runProgram(balancer, frame), { verdict: ROUTED, frame: expected });
+    }
+  }
+});

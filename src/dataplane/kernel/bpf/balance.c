@@ -142,5 +142,5 @@ PROGRAM(from_balancer)(Skb skb) {
   if (note.what != DO_ANSWER)
     return open_flow(skb, port, note.what, note.what == DO_BALANCE ? 0 : number);
   set_macs(skb, port->mac, VIP_MAC);
-  return number ? to_gate(number) : deliver(skb, port->veth, port->flags);
+  return number ? to_gate(skb, port->veth, number) : deliver(skb, port->veth, port->flags);
 }

@@ -17,8 +17,25 @@ INLINE int drop(struct counters* count) {
   return TC_ACT_SHOT;
 }
 
-/** The host's routes through the gate give the next hop. */
-INLINE int to_gate(__u32 link) { return bpf_redirect_neigh(link, 0, 0, 0); }
+/** The helper fails with EINVAL without metadata, and with EPROTO for that of the other address family. */
+INLINE bool has_tunnel_metadata(Skb skb) {
+  struct bpf_tunnel_key key;
+  return bpf_skb_get_tunnel_key(skb, &key, TUNNEL_KEY_BYTES, 0) != -EINVAL;
+}
+
+/**
+ * Sends an answer to an outside client. The host's routes through the gate give the next hop.
+ *
+ * Before Linux 6.17.4 that look-up overwrites a packet's tunnel metadata without freeing it (CVE-2025-40183). The vxlan
+ * device attaches such metadata, and so may an underlay that is a tunnel. A redirect to an ingress frees it, so these
+ * packets pass `from_balancer` first. With a next hop, as in `send_direct`, the helper leaves the metadata alone.
+ */
+INLINE int to_gate(Skb skb, __u32 veth, __u32 link) {
+  if (!has_tunnel_metadata(skb)) return bpf_redirect_neigh(link, 0, 0, 0);
+  struct mac argument = {{0, be16(link >> 16), be16(link)}};
+  if (bpf_skb_store_bytes(skb, sizeof argument, &argument, sizeof argument, 0)) return TC_ACT_SHOT;
+  return to_balancer(skb, veth, DO_ANSWER);
+}
 
 /** Outside clients reach it, while the host's own attachment sends for them. */
 INLINE bool is_published_task(__u16 flags) {
@@ -45,7 +62,7 @@ INLINE int to_client(Skb skb, __u32 veth) {
   rewrite(skb, &segment, &front, false);
   exchange(&segment.key, &front);
   track(&segment, flow, false);
-  return link ? to_gate(link) : CONTINUE;
+  return link ? to_gate(skb, veth, link) : CONTINUE;
 }
 
 /** The last step of every unicast frame to an attachment, whichever way it came. */

@@ -60,12 +60,12 @@ INLINE void set_macs(Skb skb, struct mac destination, struct mac source) {
   bpf_skb_store_bytes(skb, 0, macs, sizeof macs, 0);
 }
 
-/** Passes the frame to `from_balancer` (DO_BALANCE) or to the agent. The source MAC becomes the argument. */
+/** Passes the frame to `from_balancer` (DO_…) or to the agent (ASK_…). The source MAC becomes the argument. */
 INLINE int to_balancer(Skb skb, __u32 veth, __u16 what) {
   struct flow_setup* setup = lookup(&flow_setup, 0);
   struct note note = {.veth = veth, .what = what};
   if (!setup || bpf_skb_store_bytes(skb, 0, &note, sizeof(struct mac), 0)) return TC_ACT_SHOT;
-  return bpf_redirect(setup->balancer, what == DO_BALANCE ? BPF_F_INGRESS : 0);
+  return bpf_redirect(setup->balancer, what >= DO_BALANCE ? BPF_F_INGRESS : 0);
 }
 
 INLINE struct reply backend_of(const struct flow* flow) {

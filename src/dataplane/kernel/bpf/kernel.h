@@ -52,6 +52,7 @@ HELPER(long, skb_store_bytes, Skb, __u32 offset, const void* from, __u32 size, _
 #define CONTINUE -2
 
 #define AF_INET 2
+#define EINVAL 22
 #define PACKET_HOST 0
 // BPF_F_ADJ_ROOM_DECAP_…, which older headers lack.
 #define DECAP_L3_IPV6 (1ull << 8)
