@@ -8,3 +8,11 @@ export function printable(text: string): string {
     return hex.length <= 2 ? `\\x${hex.padStart(2, '0')}` : `\\u${hex.padStart(4, '0')}`;
   });
 }
+
+/** Indented JSON that is safe for a terminal. `JSON.stringify` escapes only the control characters below U+0020. */
+export function printableJson(value: unknown): string {
+  // The line feeds that remain are those of the indentation.
+  return (JSON.stringify(value, null, 2) ?? 'null').replace(UNPRINTABLE, (character) =>
+    character === '\n' ? character : `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`,
+  );
+}

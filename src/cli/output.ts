@@ -1,4 +1,4 @@
-import { printable } from '../base/printable.js';
+import { printable, printableJson } from '../base/printable.js';
 
 /** Orders names like people do: `web2` before `web10`. */
 export function compareNames(a: string, b: string): number {
@@ -47,5 +47,5 @@ function formatScalar(value: unknown): string {
 }
 
 export function printJson(value: unknown): void {
-  console.log(JSON.stringify(value, null, 2));
+  console.log(printableJson(value));
 }
