@@ -1,3 +1,4 @@
+import { printable } from '../base/printable.js';
 import { NAMESPACE_LABEL } from '../base/service-model.js';
 import { type AgentClient, notFound } from './agent-client.js';
 import type { Json } from './compose/convert.js';
@@ -109,9 +110,12 @@ function ofStack(stack: string): Filters {
 /** Typed calls of Docker's API. */
 export class SwarmApi {
   readonly #client: AgentClient;
+  readonly #isQuiet: boolean;
 
-  constructor(client: AgentClient) {
+  /** @param isQuiet Prints no warnings about services: for those of Shoal itself, which the user cannot change. */
+  constructor(client: AgentClient, { isQuiet = false } = {}) {
     this.#client = client;
+    this.#isQuiet = isQuiet;
   }
 
   /** @param stack `undefined`: services of all stacks. */
@@ -187,24 +191,25 @@ export class SwarmApi {
   }
 
   async createService(spec: unknown, auth?: string): Promise<string> {
-    const made = (await this.#client.call('POST', '/services/create', spec, authHeader(auth))) as {
-      ID: string;
-    };
+    const made = (await this.#postService('/services/create', spec, auth)) as { ID: string };
     return made.ID;
   }
 
   async updateService({ ID, Version }: ServiceJson, spec: unknown, auth?: string): Promise<void> {
-    await this.#client.call(
-      'POST',
-      `/services/${ID}/update?version=${Version.Index}`,
-      spec,
-      authHeader(auth),
-    );
+    await this.#postService(`/services/${ID}/update?version=${Version.Index}`, spec, auth);
   }
 
   async rollbackService({ ID, Version, Spec }: ServiceJson): Promise<void> {
     const path = `/services/${ID}/update?version=${Version.Index}&rollback=previous`;
-    await this.#client.call('POST', path, Spec);
+    await this.#postService(path, Spec);
+  }
+
+  async #postService(path: string, spec: unknown, auth?: string): Promise<unknown> {
+    const answer = await this.#client.call('POST', path, spec, authHeader(auth));
+    const { Warnings } = (answer ?? {}) as { Warnings?: readonly string[] | null };
+    if (!this.#isQuiet)
+      for (const warning of Warnings ?? []) console.error(`WARNING: ${printable(warning)}`);
+    return answer;
   }
 
   async remove(kind: BlobKind | 'services' | 'networks', id: string): Promise<void> {

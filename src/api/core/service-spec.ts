@@ -1,6 +1,7 @@
 import { readAccess } from '../../base/access-labels.js';
 import { readCheck } from '../../base/check-labels.js';
 import { parseConstraints } from '../../base/constraint.js';
+import { isHostImage } from '../../base/host-image.js';
 import type {
   ContainerSpec,
   ServiceObject,
@@ -81,6 +82,16 @@ export function checkServiceSpec(spec: ServiceSpec): void {
   } catch (error) {
     throw controlRefusal('InvalidArgument', (error as Error).message);
   }
+}
+
+/** Risks of a valid spec, each with its remedy. */
+export function serviceWarnings({ name, task: { container }, endpoint }: ServiceSpec): string[] {
+  const [user = ''] = (container.user ?? '').split(':', 1);
+  const isRoot = user === 'root' || /^0*$/.test(user);
+  if (!isHostImage(container.image) || !isRoot || !endpoint?.ports?.length) return [];
+  return [
+    `service ${name} publishes a port and runs as root with the files of its nodes, so a flaw in its program gives clients the host: set another user, such as with '--user nobody' or 'user: nobody' in a compose file`,
+  ];
 }
 
 function checkCredentialSpec({ configs = [], privileges }: ContainerSpec): void {

@@ -53,7 +53,7 @@ async function measure(
 /** @returns The published port, once all nodes balance it over all tasks. */
 async function startService(session: Session, hosts: readonly Endpoint[]): Promise<number> {
   const { client, key, settings } = session;
-  const api = new SwarmApi(client);
+  const api = new SwarmApi(client, { isQuiet: true });
   // Nodes may have shoal in different folders.
   const script = `for path; do [ -x "$path" ] && exec "$path" serve same ${key} 0.0.0.0 ${settings.port}; done`;
   const programs = new Set(hosts.map(({ program }) => program));

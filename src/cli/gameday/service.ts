@@ -29,7 +29,7 @@ export class GamedayService {
   #acknowledged = 0;
 
   private constructor(socketPath: string, id: string, port: number | undefined) {
-    this.#api = new SwarmApi(new AgentClient(socketPath, WRITE_TIMEOUT_MS));
+    this.#api = new SwarmApi(new AgentClient(socketPath, WRITE_TIMEOUT_MS), { isQuiet: true });
     this.id = id;
     this.port = port;
   }
@@ -40,7 +40,7 @@ export class GamedayService {
     hasTasks: boolean,
     leaseMs: number,
   ): Promise<GamedayService> {
-    const api = new SwarmApi(client);
+    const api = new SwarmApi(client, { isQuiet: true });
     const spec = {
       Name: GAMEDAY_SERVICE,
       Labels: { [GAMEDAY_LEASE_LABEL]: `${Math.ceil(leaseMs / 1000)}s` },

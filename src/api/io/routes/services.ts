@@ -16,6 +16,7 @@ import {
   adjustForVersion,
   checkServiceSpec,
   randomName,
+  serviceWarnings,
   withDefaults,
 } from '../../core/service-spec.js';
 import { badRequest } from '../../wire/errors.js';
@@ -78,7 +79,7 @@ export function serviceRoutes(backend: Backend, logs: LogStreams): Route[] {
       checkServiceSpec(named);
       try {
         const { id, warnings } = await requireManager(backend).createService(named, auth);
-        return json({ ID: id, Warnings: warnings.length === 0 ? null : warnings }, 201);
+        return json({ ID: id, Warnings: warningsJson(warnings, named) }, 201);
       } catch (error) {
         const isTaken = error instanceof SwarmError && error.code === 'SWARM_NAME_TAKEN';
         if (!isTaken || spec.name !== '' || attempt >= NAME_ATTEMPTS_MAX) throw error;
@@ -100,7 +101,8 @@ export function serviceRoutes(backend: Backend, logs: LogStreams): Route[] {
       () => manager.service(service.id),
       (current) => manager.updateService(service.id, current, change),
     );
-    return json({ Warnings: warnings.length === 0 ? null : warnings });
+    const applied = change.rollback ? (service.previousSpec ?? spec) : spec;
+    return json({ Warnings: warningsJson(warnings, applied) });
   }
 
   const refusalContext = () => ({ byControlPlane: true, isServiceSpec: true });
@@ -130,6 +132,11 @@ export function serviceRoutes(backend: Backend, logs: LogStreams): Route[] {
       },
     ]),
   ];
+}
+
+function warningsJson(ofManager: readonly string[], spec: ServiceSpec): string[] | null {
+  const warnings = [...ofManager, ...serviceWarnings(spec)];
+  return warnings.length === 0 ? null : warnings;
 }
 
 const listed = (texts: readonly string[]): Reply => ({ kind: 'json-text', text: jsonList(texts) });
