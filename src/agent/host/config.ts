@@ -131,6 +131,8 @@ export interface TransferLimit {
 export interface AgentConfig {
   /** The settings from which the other fields are derived. */
   readonly keys: Parsed;
+  /** The default one need not exist. */
+  readonly configFile: string;
   readonly dataDir: string;
   readonly socket: string;
   readonly socketGroup: string | undefined;
@@ -242,15 +244,16 @@ export function loadConfig(flags: Readonly<Record<string, unknown>>): AgentConfi
       throw invalid(key, `${where}: unknown key: use the flag names of 'shoal agent --help'`);
     throw invalid(key, `${where}: ${issue?.message.toLowerCase() ?? 'invalid'}`);
   }
-  const loaded = fromKeys(parsed.data);
+  const loaded = fromKeys(parsed.data, path);
   const { problem } = readRestartGrace(loaded.labels);
   if (problem !== undefined) throw invalid('label', problem);
   return loaded;
 }
 
-function fromKeys(keys: Parsed): AgentConfig {
+function fromKeys(keys: Parsed, configFile: string): AgentConfig {
   return {
     keys,
+    configFile,
     dataDir: keys['data-dir'],
     socket: keys.socket,
     socketGroup: keys['socket-group'],

@@ -7,7 +7,11 @@ import type { Logger } from '../../base/logger.js';
 import type { AgentConfig } from './config.js';
 
 /** Default sockets of Docker and Podman, in order of preference. */
-const SOCKETS = ['/run/docker.sock', '/var/run/docker.sock', '/run/podman/podman.sock'];
+export const ENGINE_SOCKETS = [
+  '/run/docker.sock',
+  '/var/run/docker.sock',
+  '/run/podman/podman.sock',
+];
 /** The agent's start waits for the first ping; later ones allow for a busy engine. */
 const FIRST_PING_MS_MAX = 2_000;
 const PING_MS_MAX = 5_000;
@@ -49,7 +53,7 @@ export class Engine implements Upstream {
   static async watch(
     config: EngineConfig,
     log: Logger,
-    options: EngineOptions = { sockets: SOCKETS, pingIntervalMs: 1_000 },
+    options: EngineOptions = { sockets: ENGINE_SOCKETS, pingIntervalMs: 1_000 },
   ): Promise<Engine | undefined> {
     if (config.engineSocket === 'none') return undefined;
     const engine = new Engine(config, log, options);
