@@ -467,7 +467,7 @@ t.test('no packet with tunnel metadata is routed by bpf_redirect_neigh', { skip 
   ) as [number, number, number];
   for (const is6 of [false, true]) {
     rig.pass(frameOf({ from: CLIENT, to: VIP, ports: [++lastPort, 53], data, is6 }));
-    const { flows, new_flows } = rig.programs.maps;
+    const { flows, new_flows, settings } = rig.programs.maps;
     for (const map of [flows, new_flows])
       for (const [key, value] of map.entries())
         map.set(key, encode('flow', { ...decode('flow', value), link: gate }));
@@ -481,5 +481,11 @@ t.test('no packet with tunnel metadata is routed by bpf_redirect_neigh', { skip 
       t.same([frame.readUInt16LE(4), frame.readUInt32BE(8)], [CONSTANTS.DO_ANSWER, gate]);
       t.same(runProgram(balancer, frame), { verdict: ROUTED, frame: expected });
     }
+    // On a newer kernel only packets from the vxlan device take the detour. Test runs arrive on link 1.
+    for (const device of [1, 9]) {
+      settings.set(indexKey(0), encode('settings', { device, flags: CONSTANTS.SETTING_DECAP_GSO }));
+      t.equal(runProgram(plain, sent).verdict === ROUTED, device !== 1);
+    }
+    settings.set(indexKey(0), encode('settings', {}));
   }
 });

@@ -17,8 +17,13 @@ INLINE int drop(struct counters* count) {
   return TC_ACT_SHOT;
 }
 
-/** The helper fails with EINVAL without metadata, and with EPROTO for that of the other address family. */
-INLINE bool has_tunnel_metadata(Skb skb) {
+/** The vxlan device attaches tunnel metadata to each packet, and so may an underlay that is a tunnel itself. */
+INLINE bool must_free_metadata(Skb skb) {
+  struct settings* config = lookup(&settings, 0);
+  if (!config || skb->ifindex == config->device) return true;
+  // The helper below is slow, and the flag is newer than the kernel's fix.
+  if (config->flags & SETTING_DECAP_GSO) return false;
+  // It fails with EINVAL without metadata, and with EPROTO for that of an IPv6 tunnel.
   struct bpf_tunnel_key key;
   return bpf_skb_get_tunnel_key(skb, &key, TUNNEL_KEY_BYTES, 0) != -EINVAL;
 }
@@ -26,12 +31,12 @@ INLINE bool has_tunnel_metadata(Skb skb) {
 /**
  * Sends an answer to an outside client. The host's routes through the gate give the next hop.
  *
- * Before Linux 6.17.4 that look-up overwrites a packet's tunnel metadata without freeing it (CVE-2025-40183). The vxlan
- * device attaches such metadata, and so may an underlay that is a tunnel. A redirect to an ingress frees it, so these
- * packets pass `from_balancer` first. With a next hop, as in `send_direct`, the helper leaves the metadata alone.
+ * Before Linux 6.17.4 that look-up overwrites a packet's tunnel metadata without freeing it (CVE-2025-40183). A redirect
+ * to an ingress frees it, so such packets pass `from_balancer` first. With a next hop, as in `send_direct`, the helper
+ * leaves the metadata alone.
  */
 INLINE int to_gate(Skb skb, __u32 veth, __u32 link) {
-  if (!has_tunnel_metadata(skb)) return bpf_redirect_neigh(link, 0, 0, 0);
+  if (!must_free_metadata(skb)) return bpf_redirect_neigh(link, 0, 0, 0);
   struct mac argument = {{0, be16(link >> 16), be16(link)}};
   if (bpf_skb_store_bytes(skb, sizeof argument, &argument, sizeof argument, 0)) return TC_ACT_SHOT;
   return to_balancer(skb, veth, DO_ANSWER);
