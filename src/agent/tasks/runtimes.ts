@@ -10,9 +10,10 @@ import type { AgentConfig } from '../host/config.js';
 import type { Engine } from '../host/engine.js';
 import type { StaticFacts } from '../host/facts.js';
 import type { Log } from '../host/log.js';
+import { privatePaths, RUN_FOLDER } from './private-paths.js';
 
 /** Folder of container secrets, on tmpfs. The engine must see it at the same path. */
-export const ENGINE_FILES = '/run/shoal/files';
+export const ENGINE_FILES = `${RUN_FOLDER}/files`;
 const DESCRIBE_RETRY_MS = 5_000;
 
 /** The runtimes of this node's tasks: the host runtime, and containers whenever an engine runs. */
@@ -53,7 +54,7 @@ export class Runtimes {
    * @param descriptors File descriptor limits of host commands, if they differ from the agent's.
    */
   static async open(
-    config: Pick<AgentConfig, 'dataDir'>,
+    config: AgentConfig,
     facts: Pick<StaticFacts, 'id'>,
     engine: Engine | undefined,
     descriptors: DescriptorLimits | undefined,
@@ -63,7 +64,8 @@ export class Runtimes {
     const all: Runtime[] = [];
     try {
       const dataDir = join(config.dataDir, 'host');
-      all.push(await openHostRuntime({ dataDir, descriptors, log: part }));
+      const hidden = () => privatePaths(config, engine?.socketPath);
+      all.push(await openHostRuntime({ dataDir, descriptors, hidden, log: part }));
     } catch (error) {
       log.error({ error: (error as Error).message }, 'opening the host runtime failed');
     }

@@ -1,5 +1,6 @@
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
+import { loadConfig } from '../../../src/agent/host/config.js';
 import { Engine } from '../../../src/agent/host/engine.js';
 import { openLog } from '../../../src/agent/host/log.js';
 import { Runtimes } from '../../../src/agent/tasks/runtimes.js';
@@ -33,7 +34,8 @@ async function watch(t: Test, sockets: readonly string[], socket: string): Promi
 t.test('follows an engine that starts later, stops, and returns upgraded', async (t) => {
   const [other, fake] = [fakeEngine(t), fakeEngine(t)];
   const engine = await watch(t, [other.socketPath, fake.socketPath], join(fake.dir, 'own'));
-  const runtimes = await Runtimes.open({ dataDir: fake.dir }, { id: 'a' }, engine, undefined, log);
+  const config = loadConfig({ 'data-dir': fake.dir });
+  const runtimes = await Runtimes.open(config, { id: 'a' }, engine, undefined, log);
   t.teardown(() => runtimes.close());
   const after = (change: Promise<void>) =>
     Promise.all([change, new Promise<void>((resolve) => runtimes.onChange(resolve))]);

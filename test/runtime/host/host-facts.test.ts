@@ -11,7 +11,10 @@ t.test('gives a new volume the owner and mode of the directory it covers', { ski
   mkdirSync(covered);
   chownSync(covered, 65_534, 7);
   chmodSync(covered, 0o2750);
-  const { volumeFolder } = hostFactsOf(join(dir, 'task'), join(dir, 'volumes'), undefined);
+  const { volumeFolder } = hostFactsOf(join(dir, 'task'), join(dir, 'volumes'), undefined, {
+    folders: [],
+    files: [],
+  });
   const ownership = (path: string) => {
     const { uid, gid, mode } = statSync(path);
     return { uid, gid, mode: mode & 0o7777 };

@@ -11,6 +11,11 @@ export function cleanPath(path: string): string {
   return `/${parts.join('/')}`;
 }
 
+/** @param path Must be clean. */
+export function parentOf(path: string): string {
+  return path.slice(0, path.lastIndexOf('/')) || '/';
+}
+
 /** Whether `path` is `folder` or inside it; both must be clean. */
 export function isBelow(path: string, folder: string): boolean {
   return path === folder || path.startsWith(folder === '/' ? '/' : `${folder}/`);

@@ -7,6 +7,7 @@ import {
   MS_PRIVATE,
   MS_RDONLY,
   MS_REC,
+  MS_REMOUNT,
   MS_SLAVE,
   RLIMITS,
 } from './linux.js';
@@ -40,28 +41,48 @@ const FORWARDED =
 
 export const quote = (text: string) => `'${text.replaceAll("'", `'\\''`)}'`;
 
+/**
+ * A tmpfs in which mounts wait for their place. It lies in the task's folder, which later steps hide, so it is reached
+ * through a descriptor, and `mount -c` keeps such a path as it is.
+ */
+const STAGE = '/proc/self/fd/6';
+
 /** Shell functions used by the steps. */
 const FUNCTIONS = `
 fail() { echo "E $1" >&3; exit 125; }
-covers=''
+umask 022
+covers='' covered='' hidden='' staged=''
+newline='
+'
+open_stage() {
+  [ -z "$staged" ] || return 0
+  mount -t tmpfs -o mode=700 shoal "$folder/hold" && mount --make-unbindable "$folder/hold" || return 1
+  exec 6< "$folder/hold"
+  mkdir ${STAGE}/covered && staged=1
+}
+open_source() {
+  [ -e "$2" ] && open_stage || return 1
+  if [ -d "$2" ]; then mkdir "$1"; else : > "$1"; fi
+  mount -n -c "$3" "$(readlink -f "$2")" "$1"
+}
 is_ours() { case " $covers " in *" $(stat -c %d "$1") "*) return 0;; esac; return 1; }
 bind_entries() {
   for entry in "$1"/* "$1"/.*; do
     name=\${entry##*/}
     case $name in .|..|'*'|'.*') continue;; esac
+    case $hidden$newline in *"$newline$3/$name$newline"*) continue;; esac
     if [ -L "$entry" ]; then ln -s "$(readlink "$entry")" "$2/$name"; continue; fi
     if [ -d "$entry" ]; then mkdir "$2/$name"; else : > "$2/$name"; fi
-    mount --rbind "$entry" "$2/$name" 2>/dev/null || rm -rf "$2/$name"
+    mount -n -c --rbind "$entry" "$2/$name" 2>/dev/null || rm -rf "$2/$name"
   done
 }
 cover() {
-  mount --rbind "$1" "$folder/hold" || return 1
+  open_stage && mount -n -c --rbind "$1" ${STAGE}/covered || return 1
   mount -t tmpfs -o "mode=$(stat -c %a "$1"),uid=$(stat -c %u "$1"),gid=$(stat -c %g "$1"),size=64m" shoal "$1" || return 1
   covers="$covers $(stat -c %d "$1")"
-  covered="$covered
-$1"
-  bind_entries "$folder/hold" "$1"
-  umount -l "$folder/hold"
+  covered=$covered$newline$1
+  bind_entries ${STAGE}/covered "$1" "$1"
+  umount -n -c -l ${STAGE}/covered
 }
 make_entry() {
   if [ "$2" = d ]; then mkdir -p "$1"; else mkdir -p "\${1%/*}/" && : >> "$1"; fi
@@ -85,7 +106,8 @@ read_only() {
 cover_root() {
   mount -t tmpfs -o mode=755,size=64m shoal "$1" || return 1
   covers="$covers $(stat -c %d "$1")"
-  bind_entries '' "$1"
+  covered=$covered$newline/
+  bind_entries '' "$1" ''
   cd "$1" && pivot_root . . && umount -l . && cd /
 }
 detach_all() {
@@ -102,7 +124,10 @@ function mountCommand(
   const flags = Number(flagText);
   const recursive = (flags & MS_REC) !== 0 ? 'r' : '';
   const at = quote(target);
-  const from = quote(sources.get(source) ?? source);
+  const opened = sources.get(source);
+  if (opened !== undefined) return `mount -n -c --move ${opened} "$(readlink -f ${at})"`;
+  const from = quote(source);
+  if ((flags & MS_REMOUNT) !== 0) return `mount -o remount,bind,rw ${at}`;
   if ((flags & MS_BIND) !== 0) return `mount --${recursive}bind ${from} ${at}`;
   if ((flags & MS_PRIVATE) !== 0) return `mount --make-${recursive}private ${at}`;
   if ((flags & MS_SLAVE) !== 0) return `mount --make-${recursive}slave ${at}`;
@@ -147,8 +172,8 @@ function stepCommand(
   };
   switch (op) {
     case 'o':
-      sources.set(`@${first}`, second);
-      return `[ -e ${quote(second)} ]`;
+      sources.set(`@${first}`, `${STAGE}/${first}`);
+      return `open_source ${STAGE}/${first} ${quote(second)} ${third === '1' ? '--rbind' : '--bind'}`;
     case 'm':
       return mountCommand([...texts, decoder.decode(values[4])], sources);
     case 'a':
@@ -166,6 +191,10 @@ function stepCommand(
       return `{ printf %s ${quote(second)} > ${quote(first)}; }`;
     case 'l':
       return `ln -s ${quote(second)} ${quote(first)}`;
+    case 'h':
+      return `hidden=$hidden$newline${quote(first)}`;
+    case 'c':
+      return `cover ${quote(first)}`;
     case 'q':
       return `cover_root ${quote(first)}`;
     case 'x':
@@ -180,7 +209,18 @@ function stepCommand(
 }
 
 /** Number of arguments of mandatory steps, 2 if not listed. One more makes a step optional. */
-const COUNTS: Readonly<Record<string, number>> = { m: 5, f: 5, a: 3, o: 3, x: 1, q: 1, u: 1, z: 1 };
+const COUNTS: Readonly<Record<string, number>> = {
+  m: 5,
+  f: 5,
+  a: 3,
+  o: 3,
+  h: 1,
+  c: 1,
+  x: 1,
+  q: 1,
+  u: 1,
+  z: 1,
+};
 
 /** @returns `undefined` if the plan has an unknown step. */
 export function portableScriptsOf(records: readonly PlanRecord[]): PortableScripts | undefined {
@@ -216,7 +256,7 @@ export function portableScriptsOf(records: readonly PlanRecord[]): PortableScrip
   const target = settings.get('X')?.[0];
   const command = commandScript(settings, all, one);
   return {
-    setup: `${before}${steps[0]?.join('\n')}\necho R >&3\nexec sleep infinity </dev/null >/dev/null 2>&1 3>&-\n`,
+    setup: `${before}${steps[0]?.join('\n')}\necho R >&3\nexec sleep infinity </dev/null >/dev/null 2>&1 3>&- 6<&-\n`,
     run: `${before}${steps[1]?.join('\n')}\n${runScript(command, one('I') !== '0')}`,
     command: `fail() { echo "$1" >&2; exit "$2"; }\n${command}`,
     folder,
@@ -283,7 +323,7 @@ find_program ${quote(name)} ${quote(path)} || {
 set -- ${args.map(quote).join(' ')}
 umask 022
 become() {
-  exec setpriv ${privileges.join(' ')} env -i --default-signal ${env.map(quote).join(' ')} "$program" "$@"
+  exec setpriv ${privileges.join(' ')} env -i --default-signal ${env.map(quote).join(' ')} "$program" "$@" 5<&-
 }
 `;
 }

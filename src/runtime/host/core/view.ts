@@ -10,9 +10,10 @@ import {
   MS_PRIVATE,
   MS_RDONLY,
   MS_REC,
+  MS_REMOUNT,
   MS_SLAVE,
 } from './linux.js';
-import { cleanPath, isBelow } from './paths.js';
+import { cleanPath, isBelow, parentOf } from './paths.js';
 
 /** The mount namespace of a task, as steps of its plan. */
 
@@ -44,16 +45,26 @@ const READ_ONLY_FOLDERS = ['/proc/sys', '/proc/irq', '/proc/bus', '/proc/fs'];
 /** Sockets through which libc would use the host's resolver instead of `resolv.conf`. */
 const RESOLVER_SOCKETS = ['/run/nscd/socket', '/run/systemd/resolve/io.systemd.Resolve'];
 
+/** What tasks see only through a mount. */
+export interface HiddenPaths {
+  /** Appear empty. */
+  readonly folders: readonly string[];
+  /** Files and sockets: appear absent, also after they are created or replaced. */
+  readonly files: readonly string[];
+}
+
 export interface ViewFacts {
   /** The task's folder, with the files `hosts`, `resolv.conf`, `hostname` and the empty folders `root` and `private`. */
   readonly folder: string;
   /** Names in the host's root directory. */
   readonly rootEntries: ReadonlySet<string>;
+  /** Their folders exist and are named without links; none lies in another. */
+  readonly hidden: HiddenPaths;
   /** Creates the folder of a volume if necessary. */
   readonly volumeFolder: (mount: Mount) => string;
 }
 
-/** Collects steps. Sources are opened before any mount, so their paths are the host's. */
+/** Collects steps. Sources are opened before any mount, so their paths are the host's, and what is hidden can be a source. */
 class ViewPlan {
   readonly #sources: PlanRecord[] = [];
   readonly #steps: PlanRecord[] = [];
@@ -114,12 +125,26 @@ export function viewPlanOf(task: RuntimeTask, facts: ViewFacts): readonly PlanRe
   const before: PlanRecord[] = [
     ['m', '/', 'none', '', `${MS_REC | MS_SLAVE}`, ''],
     ['x', 'nsfs'],
+    ...facts.hidden.files.map((path): PlanRecord => ['h', path]),
   ];
   const targets = [...mounts.map((m) => m.target), ...files.map((f) => f.target)];
-  if (targets.some((target) => !facts.rootEntries.has(target.split('/')[1] ?? ''))) {
-    before.push(['q', `${facts.folder}/root`]);
+  // The kernel detaches a mount over a file when the host replaces that file, as each restart does with a socket. So the
+  // task gets a copy of the file's folder without it.
+  const covered = new Set(facts.hidden.files.map(parentOf));
+  const isRootCovered =
+    covered.delete('/') ||
+    targets.some((target) => !facts.rootEntries.has(target.split('/')[1] ?? ''));
+  if (isRootCovered) before.push(['q', `${facts.folder}/root`]);
+  // Before the task's folder is hidden.
+  const mountFiles = writeFiles(plan, files, `${facts.folder}/private`);
+  for (const folder of facts.hidden.folders)
+    plan.step('m', folder, 'shoal', 'tmpfs', `${QUIET | MS_RDONLY}`, 'mode=755');
+  if (container.readOnly === true) {
+    plan.step('a', '/', '1', `${MS_RDONLY}`);
+    // Writable until the mount points in it are made.
+    if (isRootCovered) plan.step('m', '/', 'none', '', `${MS_REMOUNT | MS_BIND}`, '');
   }
-  if (container.readOnly === true) plan.step('a', '/', '1', `${MS_RDONLY}`);
+  for (const folder of covered) plan.step('c', folder);
   kernelFiles(plan, task);
   plan.bindFile(`${facts.folder}/hosts`, '/etc/hosts');
   plan.bindFile(`${facts.folder}/hostname`, '/etc/hostname');
@@ -128,7 +153,6 @@ export function viewPlanOf(task: RuntimeTask, facts: ViewFacts): readonly PlanRe
     for (const socket of RESOLVER_SOCKETS)
       plan.step('m', socket, '/dev/null', '', `${MS_BIND}`, '', 'optional');
   }
-  const mountFiles = writeFiles(plan, files, `${facts.folder}/private`);
   for (const mount of mounts) userMount(plan, mount, facts);
   mountFiles();
   sysctls(plan, task);

@@ -1,6 +1,7 @@
 import {
   chmodSync,
   chownSync,
+  existsSync,
   mkdirSync,
   readdirSync,
   readFileSync,
@@ -8,13 +9,14 @@ import {
   statSync,
 } from 'node:fs';
 import { hostname } from 'node:os';
-import { join } from 'node:path';
+import { basename, dirname, join, resolve } from 'node:path';
 import type { DescriptorLimits } from '../../../base/descriptor-limits.js';
 import type { Mount } from '../../../base/service-model.js';
 import type { RuntimeTask } from '../../core/runtime.js';
 import { rejected } from '../../core/runtime-error.js';
 import { cleanPath, isBelow } from '../core/paths.js';
 import type { HostFacts } from '../core/task-plan.js';
+import type { HiddenPaths } from '../core/view.js';
 
 const VOLUME_NAME = /^[a-zA-Z0-9][a-zA-Z0-9_.-]{0,254}$/;
 
@@ -32,9 +34,11 @@ export function hostFactsOf(
   folder: string,
   volumes: string,
   descriptors: DescriptorLimits | undefined,
+  hidden: HiddenPaths,
 ): HostFacts {
   return {
     folder,
+    hidden: resolveHidden(hidden),
     rootEntries: new Set(readdirSync('/')),
     passwd: readText('/etc/passwd'),
     group: readText('/etc/group'),
@@ -42,6 +46,26 @@ export function hostFactsOf(
     ...(descriptors === undefined ? {} : { descriptors }),
     volumeFolder: (mount) => makeVolume(volumes, folder, mount),
   };
+}
+
+/** Follows links, and omits what does not exist or lies in a hidden folder. A file need not exist, only its folder. */
+function resolveHidden(hidden: HiddenPaths): HiddenPaths {
+  const all = [...new Set(hidden.folders.flatMap(realPath))].filter((path) => path !== '/');
+  const isInside = (path: string) => all.some((other) => other !== path && isBelow(path, other));
+  // A link is hidden with its target, since a file may take its place.
+  const files = hidden.files.flatMap((path) => [
+    ...realPath(dirname(resolve(path))).map((folder) => join(folder, basename(path))),
+    ...realPath(path),
+  ]);
+  return {
+    folders: all.filter((path) => !isInside(path)),
+    files: [...new Set(files)].filter((path) => !isInside(path)),
+  };
+}
+
+/** Empty if the path does not exist. */
+function realPath(path: string): string[] {
+  return existsSync(path) ? [realpathSync(path)] : [];
 }
 
 function makeVolume(volumes: string, task: string, mount: Mount): string {

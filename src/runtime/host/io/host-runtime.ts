@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto';
 import { EventEmitter } from 'node:events';
-import { mkdirSync, readdirSync, renameSync, writeFileSync } from 'node:fs';
+import { chmodSync, mkdirSync, readdirSync, renameSync, writeFileSync } from 'node:fs';
 import { rm } from 'node:fs/promises';
 import { release } from 'node:os';
 import { join } from 'node:path';
@@ -29,6 +29,7 @@ import { type CgroupLayout, cgroupPlanOf } from '../core/cgroups.js';
 import { signalOf } from '../core/linux.js';
 import { hostsTextOf, resolvConfOf, taskPlanOf } from '../core/task-plan.js';
 import { usageOf } from '../core/usage.js';
+import type { HiddenPaths } from '../core/view.js';
 import { encodePlan } from '../wire/plan.js';
 import { createCgroups, readCgroupLayout, removeCgroups } from './cgroup-tree.js';
 import { checkBindSources, hostFactsOf, readText } from './host-facts.js';
@@ -48,6 +49,8 @@ export interface HostRuntimeOptions {
   readonly cgroupParent?: string;
   /** Default descriptor limits of tasks; absent: those of this process. */
   readonly descriptors?: DescriptorLimits | undefined;
+  /** What tasks must not see besides `dataDir`; asked for each task. */
+  readonly hidden?: () => HiddenPaths;
 }
 
 /** Includes exited tasks. */
@@ -60,6 +63,12 @@ export async function openHostRuntime(options: HostRuntimeOptions): Promise<Runt
   return await HostRuntime.open(options);
 }
 
+/** Writes a file that a task of any user can read, whatever the agent's umask is. */
+function writePublic(path: string, text: string): void {
+  writeFileSync(path, text);
+  chmodSync(path, 0o644);
+}
+
 class HostRuntime implements Runtime {
   readonly kind = 'host';
   readonly #log: Logger;
@@ -69,6 +78,7 @@ class HostRuntime implements Runtime {
   readonly #shim: Shim;
   readonly #cgroupParent: string;
   readonly #descriptors: DescriptorLimits | undefined;
+  readonly #hidden: () => HiddenPaths;
   readonly #cgroups: CgroupLayout | undefined;
   readonly #tasks = new Map<TaskId, HostTask>();
   readonly #preparing = new Map<TaskId, Promise<PreparedTask>>();
@@ -83,6 +93,10 @@ class HostRuntime implements Runtime {
     this.#shim = shim;
     this.#cgroupParent = options.cgroupParent ?? 'shoal';
     this.#descriptors = options.descriptors;
+    this.#hidden = () => {
+      const { folders = [], files = [] } = options.hidden?.() ?? {};
+      return { folders: [options.dataDir, ...folders], files };
+    };
     this.#cgroups = readCgroupLayout();
     this.#events.setMaxListeners(0);
   }
@@ -147,7 +161,7 @@ class HostRuntime implements Runtime {
           'a terminal needs the native supervisor: build shoal on a host with a C++ compiler',
         );
       }
-      const facts = hostFactsOf(folder.path, this.#volumes, this.#descriptors);
+      const facts = hostFactsOf(folder.path, this.#volumes, this.#descriptors, this.#hidden());
       const containerId = createHash('sha256').update(task.id).digest('hex');
       let plan = taskPlanOf(task, containerId, groups, facts);
       const { areCreated, missing } = createCgroups(groups);
@@ -159,9 +173,9 @@ class HostRuntime implements Runtime {
       for (const limit of missing)
         this.#log.warn({ task: task.id, limit }, 'limit not applied: no control group');
       for (const name of ['root', 'private', 'hold']) mkdirSync(folder.file(name));
-      writeFileSync(folder.file('hosts'), hostsTextOf(task, plan.hostname));
-      writeFileSync(folder.file('resolv.conf'), resolvConfOf(task, readText('/etc/resolv.conf')));
-      writeFileSync(folder.file('hostname'), `${plan.hostname}\n`);
+      writePublic(folder.file('hosts'), hostsTextOf(task, plan.hostname));
+      writePublic(folder.file('resolv.conf'), resolvConfOf(task, readText('/etc/resolv.conf')));
+      writePublic(folder.file('hostname'), `${plan.hostname}\n`);
       folder.writeRecord(plan.record);
       signal.throwIfAborted();
       const supervisor = await startSupervisor(this.#shim, encodePlan(plan.records), signal);

@@ -13,7 +13,8 @@
 namespace shoal {
 
 constexpr int SOURCES_MAX = 256;
-constexpr int COVERS_MAX = 32;
+constexpr int COVERS_MAX = 48;
+constexpr int HIDDEN_MAX = 32;
 /// Entries of a covered folder.
 constexpr int ENTRIES_MAX = 4096;
 constexpr int LINKS_MAX = 8;
@@ -26,6 +27,9 @@ struct State {
   dev_t covers[COVERS_MAX];
   int cover_fds[COVERS_MAX];
   int cover_count = 0;
+  /// Paths that `cover` leaves out. They point into the plan.
+  const char *hidden[HIDDEN_MAX];
+  int hidden_count = 0;
 };
 
 /// Static to keep the stack small; the process has one thread.
@@ -96,6 +100,21 @@ static void bind_entry(int from, int to, const char *name) {
   if (mount(source, target, nullptr, MS_BIND | MS_REC, nullptr) != 0) unlinkat(to, name, 0);
 }
 
+static bool hide(const char *path) {
+  if (state.hidden_count == HIDDEN_MAX) return errno = E2BIG, false;
+  state.hidden[state.hidden_count++] = path;
+  return true;
+}
+
+static bool is_hidden(const char *folder, const char *name) {
+  char path[PATH_MAX + NAME_MAX + 2];
+  snprintf(path, sizeof(path), "%s/%s", folder[1] == 0 ? "" : folder, name);
+  for (int i = 0; i < state.hidden_count; i++) {
+    if (strcmp(state.hidden[i], path) == 0) return true;
+  }
+  return false;
+}
+
 /// Mounts a tmpfs at `at` and bind-mounts all entries of `folder` into it. Further entries can then be created that only
 /// the task sees.
 static bool cover(const char *folder, const char *at, Failure &failure) {
@@ -124,10 +143,10 @@ static bool cover(const char *folder, const char *at, Failure &failure) {
     while (dirent *entry = readdir(entries)) {
       if (strcmp(entry->d_name, ".") == 0 || strcmp(entry->d_name, "..") == 0) continue;
       if (++count > ENTRIES_MAX) break;
-      bind_entry(from, to, entry->d_name);
+      if (!is_hidden(folder, entry->d_name)) bind_entry(from, to, entry->d_name);
     }
     done = count <= ENTRIES_MAX;
-    if (!done) failure.set("%s has too many entries to make a mount point in it", folder);
+    if (!done) failure.set("%s has too many entries to make a mount point or hide a file in it", folder);
   }
   if (entries != nullptr) closedir(entries);
   close(from);
@@ -347,6 +366,8 @@ static bool perform(const Step &step, Failure &failure) {
     case 'f': return make_file(step);
     case 'w': return write_value(a[0], a[1]);
     case 'l': return symlink(a[1], a[0]) == 0;
+    case 'h': return hide(a[0]);
+    case 'c': return cover(a[0], a[0], failure);
     case 'q': return cover_root(a[0], failure);
     case 'x': return detach_all(a[0]), true;
     case 'u': return raise_loopback();
@@ -359,7 +380,7 @@ static int arguments_of(char op) {
   switch (op) {
     case 'm': case 'f': return 5;
     case 'a': case 'o': return 3;
-    case 'x': case 'q': case 'u': case 'z': return 1;
+    case 'h': case 'c': case 'x': case 'q': case 'u': case 'z': return 1;
     default: return 2;
   }
 }

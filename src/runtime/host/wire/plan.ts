@@ -64,9 +64,13 @@ export type PlanOp =
   | 'w'
   /** Creates a symbolic link: path, target. */
   | 'l'
+  /** Leaves a path out of the copies that later steps `c`, `p` and `q` make of its folder. */
+  | 'h'
+  /** Replaces a folder with a tmpfs that has the same entries. */
+  | 'c'
   /** Replaces the root with a tmpfs that has the same entries: folder where it is set up. */
   | 'q'
-  /** Makes the tmpfs mounts of `p` and `q` read-only. */
+  /** Makes the tmpfs mounts of `c`, `p` and `q` read-only. */
   | 'z'
   /** Start of the steps for each run. */
   | 'y'
