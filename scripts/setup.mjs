@@ -128,6 +128,7 @@ const PROGRAMS = [
   'agent/network/proxy/shoal-proxy.js',
   'gossip/io/swim-worker.js',
   'fault/io/fault-injector.js',
+  'cli/hello/shoal-hello.js',
 ];
 
 /**

@@ -52,7 +52,7 @@ The certificate is valid for all managers whose agent runs with --tls-address, f
 
 Examples:
   shoal certificate --out ~/.docker/swarm
-  shoal certificate --out /tmp/ci --name ci --days 30`,
+  shoal certificate --out ./ci --name ci --days 30`,
     )
     .action(issue);
 }

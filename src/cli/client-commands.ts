@@ -6,6 +6,7 @@ import { addFaultCommands } from './fault.js';
 import { clientOf, SOCKET_FLAG } from './flags.js';
 import { addFlowCommands } from './flows.js';
 import { addGamedayCommand } from './gameday/command.js';
+import { addHelloCommand } from './hello/command.js';
 import { addHistoryCommand } from './history.js';
 import { addImportCommand } from './import/command.js';
 import { addInstallCommands } from './install.js';
@@ -30,6 +31,7 @@ export function addClientCommands(program: Command, setExitCode: (code: number) 
   addNodeCommands(program);
   addRunCommand(program, setExitCode);
   addServiceCommands(program);
+  addHelloCommand(program);
   addStackCommands(program);
   addImportCommand(program);
   addStatusCommand(program);

@@ -14,6 +14,7 @@ import {
   WORKER_CONFIG,
 } from '../../runtime/index.js';
 import type { Log } from '../host/log.js';
+import { withHello } from './hello-task.js';
 import { missingBlobOf, runtimeTaskOf } from './runtime-task.js';
 
 export interface NodeTasksOptions {
@@ -46,7 +47,7 @@ export class NodeTasks {
         networks,
         publish,
         log: log.child({ part: 'tasks' }),
-        runtimeTask: (task) => runtimeTaskOf(task, node, this.#assignments),
+        runtimeTask: (task) => withHello(runtimeTaskOf(task, node, this.#assignments), node),
         report: (reports) => session.reportTasks(reports),
       },
     );

@@ -1,4 +1,6 @@
+import { join } from 'node:path';
 import type { Command } from 'commander';
+import { packageRoot } from '../../base/io/package-root.js';
 import { CliError, usage } from '../error.js';
 import { exitCodeOfSignal, runForeground } from '../foreground.js';
 import { formatTable, printJson } from '../output.js';
@@ -106,7 +108,9 @@ function formatGroups(groups: readonly (readonly string[])[]): string {
 async function exec(name: string, command: readonly string[], flags: LabFlags): Promise<number> {
   const lab = labOf(flags);
   const [program = '', ...args] = recordedCommand(lab.dir, lab.commandIn(name, command));
-  return runForeground(program, args, { env: { ...process.env, ...lab.envOf(name) } });
+  // The command `shoal` of a checkout is not installed.
+  const PATH = `${process.env['PATH'] ?? '/usr/bin:/bin'}:${join(packageRoot(), 'bin')}`;
+  return runForeground(program, args, { env: { ...process.env, PATH, ...lab.envOf(name) } });
 }
 
 /** Quotes for a POSIX shell. */
@@ -127,7 +131,7 @@ export function addLabCommands(program: Command, setExitCode: (code: number) => 
 Examples:
   shoal lab up --nodes 3
   shoal lab exec node1 -- docker network create -d overlay --attachable mesh
-  shoal lab exec node2 -- shoal run --network mesh --name web -- python3 -m http.server 80
+  shoal lab exec node2 -- shoal run --network mesh --name web -- shoal hello 80
   shoal lab partition node1,node2 node3 && shoal lab heal
   shoal lab kill node1 && shoal lab start node1
   shoal lab down`,

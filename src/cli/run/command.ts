@@ -90,7 +90,7 @@ Exit code: that of the command; 128+n if signal n ended it; 127 if the command w
 it is not executable; 125 if shoal failed.
 
 Examples:
-  shoal run --network mesh --name web -- python3 -m http.server 80
+  shoal run --network mesh --name web -- shoal hello 80
   shoal run --network mesh -- curl http://web/
   shoal run --network mesh --network back --hostname box -- bash`,
     )

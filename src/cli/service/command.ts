@@ -247,7 +247,7 @@ export function addServiceCommands(program: Command): void {
       `
 Examples:
   shoal service create --name web --replicas 3 -p 8080:80 --network mesh nginx:1.27
-  shoal service create --name files -p 8080:80 host python3 -m http.server 80`,
+  shoal service create --name hi --user nobody -p 8081:8080 host shoal hello`,
     )
     .action(create);
 

@@ -1,0 +1,52 @@
+import { existsSync, readdirSync, readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { isHostImage } from '../../base/host-image.js';
+import { builtProgram } from '../../base/io/package-root.js';
+import type { Mount } from '../../base/service-model.js';
+import type { ConfigId } from '../../base/swarm-model.js';
+import type { NodeFacts } from '../../base/templates.js';
+import type { RuntimeTask } from '../../runtime/index.js';
+import { RUN_FOLDER } from './private-paths.js';
+
+/** Exists only inside the task. */
+const FOLDER = `${RUN_FOLDER}/hello`;
+const NODE = `${FOLDER}/bin/node`;
+const PROGRAM = `${FOLDER}/hello.mjs`;
+/** Is no id of a stored config. */
+const CONFIG_ID = 'shoal-hello' as ConfigId;
+
+/**
+ * Makes the command `shoal hello` of a host task run the agent's own responder; returns other tasks unchanged.
+ *
+ * The task's user may be unable to reach Shoal and Node, as under /root, and their paths differ between nodes. So the task
+ * gets Node as a mount and the program as a config.
+ */
+export function withHello(task: RuntimeTask, node: NodeFacts): RuntimeTask {
+  const { container } = task;
+  const [program, command, ...args] = [...(container.command ?? []), ...(container.args ?? [])];
+  if (!isHostImage(container.image) || program !== 'shoal' || command !== 'hello') return task;
+  const file = { name: PROGRAM, uid: '0', gid: '0', mode: 0o444 };
+  const name = task.name.slice(0, -`.${task.id}`.length);
+  return {
+    ...task,
+    container: {
+      ...container,
+      command: [NODE, '--max-semi-space-size=1', PROGRAM],
+      args,
+      env: [`SHOAL_TASK=${name}`, `SHOAL_NODE=${node.hostname}`, ...(container.env ?? [])],
+      mounts: [...(container.mounts ?? []), ...nodeMounts()],
+      configs: [...(container.configs ?? []), { configId: CONFIG_ID, configName: CONFIG_ID, file }],
+    },
+    configs: new Map([...task.configs, [CONFIG_ID, readFileSync(builtProgram('shoal-hello.js'))]]),
+  };
+}
+
+function nodeMounts(): Mount[] {
+  const bind = (source: string, target: string) =>
+    ({ type: 'bind', source, target, readOnly: true }) as const;
+  // A Node that is built as a shared library, as conda's is, finds it relative to its own path.
+  const libraries = join(process.execPath, '../../lib');
+  const isShared =
+    existsSync(libraries) && readdirSync(libraries).some((name) => name.startsWith('libnode.so'));
+  return [bind(process.execPath, NODE), ...(isShared ? [bind(libraries, `${FOLDER}/lib`)] : [])];
+}

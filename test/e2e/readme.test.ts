@@ -1,0 +1,129 @@
+import { copyFileSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import t from 'tap';
+import { packageRoot } from '../../src/base/io/package-root.js';
+import type { TaskJson } from '../../src/cli/swarm-api.js';
+import { labFolder, scratch, skipUnless, TestLab } from './support/lab.js';
+import { must, run, until } from './support/process.js';
+
+/** The first commands of the README, and what a host task of that lab can see. */
+
+const skip = skipUnless('curl', 'docker', 'openssl');
+const ANSWER = /^Hello from task (hi\.\d) on (node\d)\. Your address is ([\d.]+)\.\n$/;
+const WARNING = /service \w+ publishes a port and runs as root.*--user nobody/;
+
+t.test("the README's first commands", { skip }, async (t) => {
+  const readme = readFileSync(join(packageRoot(), 'README.md'), 'utf8');
+  const [up = '', create = '', curl = '', shown = '', down = ''] = (readme.split('```')[1] ?? '')
+    .split('\n')
+    .slice(1)
+    // The script `lab` builds, then runs this command.
+    .map((line) => line.replace(/^# npm run (?:-s )?lab --/, 'bin/shoal lab'));
+
+  // A built clone and a Node that only root can reach, as in /root.
+  const lab = new TestLab(labFolder(t));
+  const clone = dirname(lab.dir);
+  const parts = ['bin', 'build', 'dist', 'package.json'].map((name) => join(packageRoot(), name));
+  await must(['cp', '-r', ...parts, clone]);
+  await must(['chmod', '-R', 'go-rwx', clone]);
+  symlinkSync(join(packageRoot(), 'node_modules'), join(clone, 'node_modules'));
+  mkdirSync(join(clone, '.shoal'));
+  mkdirSync(lab.dir);
+  symlinkSync(lab.dir, join(clone, '.shoal/lab'));
+  mkdirSync(join(clone, 'node/bin'), { recursive: true });
+  copyFileSync(process.execPath, join(clone, 'node/bin/node'));
+  symlinkSync(join(process.execPath, '../../lib'), join(clone, 'node/lib'));
+  const shell = (line: string) =>
+    run(['sh', '-c', `cd ${clone}; umask 077; ${line}`], {
+      env: { PATH: `${clone}/node/bin:${process.env['PATH']}` },
+      timeoutMs: 120_000,
+    });
+
+  t.match(await shell(up), { code: 0 });
+  const created = await shell(create);
+  t.match(created, { code: 0 });
+  t.notMatch(created.stderr, /warning/i);
+
+  await t.test("every node answers with task, node and the client's address", async (t) => {
+    t.match(`${shown}\n`, ANSWER);
+    t.equal(ANSWER.exec((await shell(curl)).stdout)?.[3], ANSWER.exec(`${shown}\n`)?.[3]);
+    const nodes = (await lab.call('node1', 'GET', '/nodes')) as {
+      ID: string;
+      Description: { Hostname: string };
+    }[];
+    const tasks = (await lab.call('node1', 'GET', '/tasks')) as TaskJson[];
+    const placed = tasks.map(
+      ({ Slot, NodeID }) =>
+        `hi.${Slot} ${nodes.find(({ ID }) => ID === NodeID)?.Description.Hostname}`,
+    );
+    const client = await lab.addHost(t, '10.213.0.200/16');
+    for (const { name, address } of lab.lab.nodes) {
+      const seen = new Set<string>();
+      await until(`three tasks answer on ${name}`, 30_000, async () => {
+        const text = await client.must(['curl', '-sm5', `${address}:8080/etc/shadow`]);
+        seen.add(ANSWER.exec(text)?.slice(1).join(' ') ?? text);
+        return seen.size >= 3;
+      });
+      t.strictSame([...seen].sort(), placed.map((task) => `${task} 10.213.0.200`).sort(), name);
+    }
+  });
+
+  await t.test('the responder ends on its stop signal', async (t) => {
+    await lab.shoal('node1', 'service', 'update', '--force', '--update-parallelism', '0', 'hi');
+    const tasks = (await lab.call('node1', 'GET', '/tasks')) as TaskJson[];
+    const ended = { Status: { State: 'shutdown', ContainerStatus: { ExitCode: 0 } } };
+    t.match(
+      tasks.filter(({ DesiredState }) => DesiredState === 'shutdown'),
+      [ended, ended, ended],
+    );
+  });
+
+  await t.test('both CLIs warn of a published task that runs as root', async (t) => {
+    const flags = ['--detach', '--replicas', '0', '-p'];
+    const file = join(scratch(t), 'compose.yml');
+    writeFileSync(file, 'services: {a: {image: host, ports: [9003], deploy: {replicas: 0}}}');
+    for (const [cli, ...args] of [
+      ['shoal', 'service', 'create', '--name', 'a', ...flags, '9001:80', 'host', 'true'],
+      ['docker', 'service', 'create', '--name', 'b', ...flags, '9002:80', 'host', 'true'],
+      ['shoal', 'service', 'update', '--detach', '--force', 'a'],
+      ['docker', 'service', 'update', '--detach', '--force', 'b'],
+      ['shoal', 'stack', 'deploy', '-c', file, 'c'],
+    ] as const) {
+      const { stderr } = await lab[cli]('node1', ...args);
+      t.match(stderr, WARNING, `${cli} ${args[0]} ${args[1]}`);
+    }
+    const update = (...args: string[]) => lab.shoal('node1', 'service', ...args, '--detach', 'a');
+    t.notMatch((await update('update', '--user', 'nobody')).stderr, WARNING);
+    t.match((await update('rollback')).stderr, WARNING);
+  });
+
+  t.match(await shell(down), { code: 0 });
+});
+
+t.test("a root task sees none of its agent's files, also after a restart", { skip }, async (t) => {
+  const [etc, sockets] = [scratch(t), scratch(t)];
+  const file = (name: string) => join(etc, name);
+  await must([
+    ...['openssl', 'req', '-x509', '-newkey', 'ed25519', '-nodes', '-subj', '/CN=test'],
+    ...['-keyout', file('key.pem'), '-out', file('cert.pem')],
+  ]);
+  const tls = { 'tls-key': file('key.pem'), 'tls-cert': file('cert.pem') };
+  const config = { ...tls, 'tls-ca': file('cert.pem'), 'tls-address': '127.0.0.1:2376' };
+  writeFileSync(file('agent.json'), JSON.stringify(config));
+  const engineSocket = join(sockets, 'engine.sock');
+  const extraFlags = ['--config', file('agent.json'), '--engine-socket', engineSocket];
+  const lab = await TestLab.up(t, { nodes: 1, extraFlags });
+  const { dataDir } = lab.lab.node('node1');
+  const user = ['--name', 'spy', '-p', '8080:80'];
+  await lab.shoal('node1', 'service', 'create', ...user, 'host', 'sleep', '600');
+  const id = await lab.dockerMust('node1', 'service', 'ps', '-q', '--no-trunc', 'spy');
+  const find = ['find', dataDir, etc, sockets, '/run/shoal', '-mindepth', '1'];
+  const seen = () => lab.dockerMust('node1', 'exec', `spy.1.${id}`, ...find);
+  t.equal(await seen(), file('cert.pem'));
+
+  await lab.lab.signalAgent('node1', 'SIGTERM');
+  await lab.lab.startAgent('node1', { driver: 'auto', logLevel: 'info', extraFlags });
+  writeFileSync(engineSocket, '');
+  t.equal(await until('exec', 30_000, () => seen().catch(() => undefined)), file('cert.pem'));
+  t.match(await must(find), /identity\.json[\s\S]*key\.pem[\s\S]*\/run\/shoal\/proxy\/.*sock/);
+});
