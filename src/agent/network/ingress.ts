@@ -12,6 +12,7 @@ import {
   IngressTasks,
   type PortProblem,
 } from '../../dataplane/ingress/index.js';
+import { StaleDnat } from '../../dataplane/io/index.js';
 import { ingressSubnets } from '../../dataplane/overlay/index.js';
 import type { PublishedTask } from '../../runtime/index.js';
 import type { AgentConfig } from '../host/config.js';
@@ -79,12 +80,16 @@ export class NodeIngress {
     this.#log = log;
     this.#bind = config.ingressBind;
     this.#attachments = attachments;
+    const staleDnat = new StaleDnat(({ message }) =>
+      log.warn({ error: message }, 'deleting stale conntrack entries failed'),
+    );
     this.#ingress = new Ingress({
       seed: randomInt(2 ** 32),
       log,
       driver: () => remoteDriver(kind, proxy),
       offload,
       portHolder,
+      onUdpOpened: (port, addresses) => void staleDnat.clear(port, addresses),
     });
     const inherited = proxy.inherited.of('ports').get('');
     this.#subnets = inherited?.ingressSubnets;

@@ -31,7 +31,7 @@ export {
 export { attribute, text } from './netlink/message.js';
 export { findRoute } from './netlink/route-lookup.js';
 export { MAIN_TABLE, setNeighbor, setRoute } from './netlink/routes.js';
-export { ignoring, Netlink, withNetlink } from './netlink/socket.js';
+export { ignoring, NETLINK_NETFILTER, Netlink, withNetlink } from './netlink/socket.js';
 export {
   freeLinkName,
   inNetnsOrHere,
@@ -50,6 +50,7 @@ export { addOutboundRoutes } from './outbound-routes.js';
 export { portTaken } from './portable-sys.js';
 export { InheritedSockets, listeningSockets, probeTransparentSockets } from './process-sockets.js';
 export { openTcpSocketWithMss, openTcpSocketWithSequence, RawSocket } from './raw-socket.js';
+export { StaleDnat } from './stale-dnat.js';
 export { readStats, STATS_FIELDS } from './stats.js';
 export {
   boundPort,

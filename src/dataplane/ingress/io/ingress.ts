@@ -25,6 +25,8 @@ export interface IngressOptions {
   readonly findDetour?: FindDetour;
   /** The process that listens on a port, for error messages: `process 812 (nginx)`. */
   readonly portHolder: (protocol: 'tcp' | 'udp', port: number) => string;
+  /** Called when a UDP port has begun to listen on further addresses, with all that it listens on. */
+  readonly onUdpOpened?: (port: number, addresses: readonly string[]) => void;
   /** Default: the addresses of the host's interfaces. */
   readonly ownAddresses?: () => readonly OwnAddress[];
   /** Schedules the retries of ports that failed to open, and the checks for changed addresses. */
@@ -341,10 +343,13 @@ export class Ingress {
         this.#driver.close(listener);
         break;
       }
+      const before = open.openAt;
       open.openAt = addresses.filter(
         (address) => !failures.some((failure) => failure.address === address),
       );
       open.failures = failures;
+      if (protocol === 'udp' && open.openAt.some((address) => !before.includes(address)))
+        this.#options.onUdpOpened?.(port, open.openAt);
       this.#offloaded?.set(listener, open.openAt);
       this.#updateProblem(open, failures);
     } while (open.isStale);

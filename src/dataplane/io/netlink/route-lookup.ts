@@ -7,6 +7,7 @@ const RTM_GETROUTE = 26;
 const RTMSG_BYTES = 12;
 const RTMSG_TYPE_OFFSET = 7;
 const RTN_UNICAST = 1;
+const RTN_LOCAL = 2;
 const RTM_F_FIB_MATCH = 0x2000;
 const RTA = {
   DST: 1,
@@ -31,35 +32,41 @@ export interface FoundRoute {
   readonly mtuBytes: number | undefined;
 }
 
-/** As `ip route get`. `undefined` if the address is unreachable or belongs to this host. */
-export function findRoute(netlink: Netlink, address: string): FoundRoute | undefined {
+/** As `ip route get`. `undefined` if the address is unreachable. */
+function queryRoute(netlink: Netlink, address: string, flags = 0): Buffer | undefined {
   const { family, bytes } = encodeAddress(address);
-  const query = (flags: number) => {
-    const parts = [u8(family, bytes.length * 8, 0, 0), u32(0, flags), attribute(RTA.DST, bytes)];
-    try {
-      return netlink.query({ what: `find a route to ${address}`, type: RTM_GETROUTE, parts });
-    } catch (error) {
-      // EINVAL and EACCES: blackhole and prohibit routes. ENOTSUP: no IPv6.
-      return ignoring(
-        'ENETUNREACH',
-        'EHOSTUNREACH',
-        'EINVAL',
-        'EACCES',
-        'ENOTSUP',
-        'EOPNOTSUPP',
-      )(error);
-    }
-  };
-  const [body] = query(0);
+  const parts = [u8(family, bytes.length * 8, 0, 0), u32(0, flags), attribute(RTA.DST, bytes)];
+  try {
+    return netlink.query({ what: `find a route to ${address}`, type: RTM_GETROUTE, parts })[0];
+  } catch (error) {
+    // EINVAL and EACCES: blackhole and prohibit routes. ENOTSUP: no IPv6.
+    return ignoring(
+      'ENETUNREACH',
+      'EHOSTUNREACH',
+      'EINVAL',
+      'EACCES',
+      'ENOTSUP',
+      'EOPNOTSUPP',
+    )(error)[0];
+  }
+}
+
+export function isLocalAddress(netlink: Netlink, address: string): boolean {
+  return queryRoute(netlink, address)?.[RTMSG_TYPE_OFFSET] === RTN_LOCAL;
+}
+
+/** `undefined` if the address is unreachable or belongs to this host. */
+export function findRoute(netlink: Netlink, address: string): FoundRoute | undefined {
+  const body = queryRoute(netlink, address);
   const chosen = decodeAttributes(body, RTMSG_BYTES);
   const link = chosen.get(RTA.OIF)?.readUInt32LE();
   if (body?.[RTMSG_TYPE_OFFSET] !== RTN_UNICAST || link === undefined) return undefined;
-  const entry = decodeAttributes(query(RTM_F_FIB_MATCH)[0], RTMSG_BYTES);
+  const entry = decodeAttributes(queryRoute(netlink, address, RTM_F_FIB_MATCH), RTMSG_BYTES);
   const isPlain = ![RTA.MULTIPATH, RTA.VIA, RTA.ENCAP].some((type) => entry.has(type));
   return {
     links: [...new Set([link, ...linksOfHops(entry.get(RTA.MULTIPATH))])],
     source: chosen.get(RTA.PREFSRC),
-    nextHop: isPlain ? (chosen.get(RTA.GATEWAY) ?? bytes) : undefined,
+    nextHop: isPlain ? (chosen.get(RTA.GATEWAY) ?? encodeAddress(address).bytes) : undefined,
     mtuBytes: decodeAttributes(chosen.get(RTA.METRICS)).get(RTAX_MTU)?.readUInt32LE(),
   };
 }

@@ -26,6 +26,7 @@ import {
 const AF_NETLINK = 16;
 const SOCK_RAW = 3;
 const NETLINK_ROUTE = 0;
+export const NETLINK_NETFILTER = 12;
 const SOL_NETLINK = 270;
 /** Errors do not repeat the request, and carry the kernel's explanation. */
 const ACK_OPTIONS = { NETLINK_CAP_ACK: 10, NETLINK_EXT_ACK: 11 };

@@ -7,6 +7,7 @@ import {
   GATEWAY4,
   GATEWAY6,
   MAIN_TABLE,
+  NETLINK_NETFILTER,
   Netlink,
   runNft,
   setNeighbor,
@@ -65,7 +66,6 @@ export async function divertFirstPackets(netlink: Netlink, link: number): Promis
     }
 }
 
-const NETLINK_NETFILTER = 12;
 const NFT_MSG_GETTABLE = 0x0a01;
 const NFPROTO_IPV4 = 2;
 const NFTA_TABLE_NAME = 1;
