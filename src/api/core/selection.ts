@@ -162,9 +162,20 @@ export function prunable(
     ({ id, spec, createdAtMs }) =>
       !spec.ingress &&
       !busy.has(id) &&
-      createdAtMs <= untilMs &&
-      matchesLabels(filters, 'label', spec.labels) &&
-      !(filters.has('label!') && matchesLabels(filters, 'label!', spec.labels)),
+      isSelectedForPrune(spec.labels, createdAtMs, filters, untilMs),
+  );
+}
+
+export function isSelectedForPrune(
+  labels: Readonly<Record<string, string>>,
+  createdAtMs: number,
+  filters: Filters,
+  untilMs: number,
+): boolean {
+  return (
+    createdAtMs <= untilMs &&
+    matchesLabels(filters, 'label', labels) &&
+    !(filters.has('label!') && matchesLabels(filters, 'label!', labels))
   );
 }
 

@@ -13,10 +13,11 @@ import {
   SANDBOX_LABEL,
 } from '../wire/engine-json.js';
 import { ApiError } from '../wire/errors.js';
-import { asObject } from '../wire/json-values.js';
+import { asList, asObject } from '../wire/json-values.js';
 import { engineRequest } from '../wire/member-names.js';
 import { API_VERSION_MIN } from '../wire/system-json.js';
 import { type Call, json, type Reply, type Route } from './call.js';
+import { isDockerSwarmNetwork, localNetworks, pruneLocalNetworks } from './engine-networks.js';
 import { parseTimeMs } from './time-parameter.js';
 import { linesOf, optionalJson, requestStream, type Upstream } from './upstream.js';
 
@@ -64,10 +65,14 @@ const mergesOf = ({
       (own, theirs) => mergedVersion(own, theirs, apiVersion(), oldestVersion(theirs)),
     ),
   'GET /networks': async (route, call, engine) =>
-    merged(await route.handle(call), await optionalJson(engine, { path: call.url }), concatenated),
+    merged(
+      await route.handle(call),
+      await optionalJson(engine, { path: call.url }),
+      (own, theirs) => [...asList(own), ...localNetworks(theirs)],
+    ),
   'GET /networks/:id': (route, call, engine) =>
-    engine.isAway === true ? route.handle(call) : swarmNetworkFirst(route, call, forward),
-  'DELETE /networks/:id': (route, call) => swarmNetworkFirst(route, call, forward),
+    engine.isAway === true ? route.handle(call) : swarmNetworkFirst(route, call, engine, forward),
+  'DELETE /networks/:id': (route, call, engine) => swarmNetworkFirst(route, call, engine, forward),
   'POST /networks/create': async (route, call) => {
     const body = engineRequest(await call.body());
     if (isOverlayRequest(body)) return route.handle({ ...call, body: async () => body });
@@ -77,11 +82,7 @@ const mergesOf = ({
     return forward(body);
   },
   'POST /networks/prune': async (route, call, engine) =>
-    merged(
-      await route.handle(call),
-      await optionalJson(engine, { method: 'POST', path: call.url }),
-      mergedPrune,
-    ),
+    merged(await route.handle(call), await pruneLocalNetworks(engine, call), mergedPrune),
 });
 
 /** Oldest API version that both this agent and the engine support. */
@@ -106,18 +107,19 @@ async function info(route: Route, call: Call, options: MergeOptions): Promise<Re
   return json(infoWithContainerCounts(mergedInfo(own.value, theirs), tasks, sandboxes));
 }
 
-/** Tries the swarm's networks, then the engine's. */
+/** Tries the swarm's networks, then the engine's local ones. */
 async function swarmNetworkFirst(
   route: Route,
   call: Call,
+  engine: Upstream,
   forward: MergeOptions['forward'],
 ): Promise<Reply> {
-  if (call.query.get('scope') === 'local') return forward();
+  if (route.method === 'GET' && call.query.get('scope') === 'local') return forward();
   try {
     return await route.handle(call);
   } catch (error) {
-    if (error instanceof Error && 'code' in error && error.code === 'SWARM_NOT_FOUND')
-      return forward();
+    const isUnknown = error instanceof Error && 'code' in error && error.code === 'SWARM_NOT_FOUND';
+    if (isUnknown && !(await isDockerSwarmNetwork(engine, call.param('id')))) return forward();
     throw error;
   }
 }
@@ -192,8 +194,3 @@ function merged(
   if (own.kind !== 'json' || theirs === undefined) return own;
   return json(merge(own.value, theirs), own.status);
 }
-
-const concatenated = (own: unknown, theirs: unknown) => [
-  ...(Array.isArray(own) ? own : []),
-  ...(Array.isArray(theirs) ? theirs : []),
-];

@@ -47,14 +47,7 @@ export function networkRoutes(backend: Backend): Route[] {
   }
 
   async function prune(call: Call): Promise<Reply> {
-    const filters = parseFilters(call.query.get('filters'), PRUNE_FILTERS);
-    const untilTexts = filters.get('until') ?? [];
-    if (untilTexts.length > 1) throw badRequest('more than one until filter specified');
-    const untilMs =
-      untilTexts[0] === undefined ? call.nowMs : parseTimeMs(untilTexts[0], call.nowMs);
-    if (untilMs === undefined) {
-      throw badRequest(`invalid until: ${untilTexts[0]} is neither a time nor a duration`);
-    }
+    const { filters, untilMs } = readPruneFilters(call);
     const { manager } = backend;
     // Workers cannot remove the swarm's networks, and have no others.
     if (manager === undefined) return json({ NetworksDeleted: null });
@@ -117,6 +110,18 @@ export function networkRoutes(backend: Backend): Route[] {
       { method: 'POST', path: '/networks/prune', handle: prune },
     ]),
   ];
+}
+
+/** @throws ApiError if they are invalid. */
+export function readPruneFilters(call: Call) {
+  const filters = parseFilters(call.query.get('filters'), PRUNE_FILTERS);
+  const untilTexts = filters.get('until') ?? [];
+  if (untilTexts.length > 1) throw badRequest('more than one until filter specified');
+  const untilMs = untilTexts[0] === undefined ? call.nowMs : parseTimeMs(untilTexts[0], call.nowMs);
+  if (untilMs === undefined) {
+    throw badRequest(`invalid until: ${untilTexts[0]} is neither a time nor a duration`);
+  }
+  return { filters, untilMs };
 }
 
 function servicesOn(manager: SwarmManager | undefined, { id, spec }: NetworkObject) {
