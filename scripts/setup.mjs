@@ -126,6 +126,7 @@ const PROGRAMS = [
   'main.js',
   'agent/network/dataplane-worker.js',
   'agent/network/proxy/shoal-proxy.js',
+  'agent/tasks/remount.js',
   'gossip/io/swim-worker.js',
   'fault/io/fault-injector.js',
   'cli/hello/shoal-hello.js',
@@ -188,6 +189,7 @@ function bundle() {
   } catch (error) {
     report(`cannot bundle dist/main.js, so commands start slower: ${messageOf(error)}`);
     writeFileSync(main, "import './src/main.js';\n");
+    writeFileSync(join(root, 'dist/remount.js'), "import './src/agent/tasks/remount.js';\n");
     writeFileSync(
       join(root, 'dist/shoal-proxy.js'),
       "import './src/agent/network/proxy/shoal-proxy.js';\n",

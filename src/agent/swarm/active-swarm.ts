@@ -529,6 +529,11 @@ export class ActiveSwarm {
           : new EgressRuntime(runtime, this.egress, (id) => this.#taskHasEgress(id), log),
       ),
       session,
+      sockets: {
+        agent: config.socket,
+        configuredEngine: config.engineSocket,
+        engine: () => runtimes.descriptions.find((one) => one.engineSocket)?.engineSocket,
+      },
       networks: new TaskInterfaces({
         attachments: this.attachments,
         checks: this.checks,

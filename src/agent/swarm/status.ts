@@ -46,7 +46,7 @@ export function warningsOf({ session, manager, routes, tasks }: ActiveSwarm): st
   return [
     session.clock.problem ?? [],
     manager?.subnetConflicts() ?? routes.conflicts(),
-    tasks?.waiting() ?? [],
+    tasks?.problems() ?? [],
   ].flat();
 }
 

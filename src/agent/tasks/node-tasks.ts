@@ -16,11 +16,13 @@ import {
 import type { Log } from '../host/log.js';
 import { withHello } from './hello-task.js';
 import { missingBlobOf, runtimeTaskOf } from './runtime-task.js';
+import { SocketMounts, type SocketPaths } from './socket-mounts.js';
 
 export interface NodeTasksOptions {
   readonly dataDir: string;
   readonly runtimes: readonly Runtime[];
   readonly session: ManagerSession;
+  readonly sockets: SocketPaths;
   readonly networks: TaskNetworks;
   publish(id: TaskId, published: PublishedTask | undefined): void;
   readonly node: NodeFacts;
@@ -31,6 +33,7 @@ export interface NodeTasksOptions {
 export class NodeTasks {
   readonly #options: NodeTasksOptions;
   readonly #worker: TaskWorker;
+  readonly #socketMounts: SocketMounts;
   readonly #kinds: ReadonlySet<Runtime['kind']>;
   readonly #unsubscribe: readonly (() => void)[];
   #assignments: Assignments;
@@ -40,6 +43,7 @@ export class NodeTasks {
     this.#assignments = assignments;
     const { runtimes, session, networks, publish, node, log, dataDir } = options;
     this.#kinds = new Set(runtimes.map(({ kind }) => kind));
+    this.#socketMounts = new SocketMounts(options.sockets, node, log);
     this.#worker = TaskWorker.open(
       { ...WORKER_CONFIG, journalPath: join(dataDir, 'tasks.json') },
       {
@@ -47,7 +51,12 @@ export class NodeTasks {
         networks,
         publish,
         log: log.child({ part: 'tasks' }),
-        runtimeTask: (task) => withHello(runtimeTaskOf(task, node, this.#assignments), node),
+        runtimeTask: (task) =>
+          this.#socketMounts.mapSources(
+            withHello(runtimeTaskOf(task, node, this.#assignments), node),
+            task.serviceLabels,
+          ),
+        onRunning: (pids) => void this.#socketMounts.repair(this.#assignments.tasks, pids),
         report: (reports) => session.reportTasks(reports),
       },
     );
@@ -72,13 +81,16 @@ export class NodeTasks {
     return this.#worker.stats();
   }
 
-  /** One sentence for each task that cannot start until a manager sends its secrets. */
-  waiting(): string[] {
-    return this.#assignments.tasks.flatMap((task) => {
+  /** One sentence for each task that waits for its secrets from a manager, or has lost the agent's socket. */
+  problems(): string[] {
+    const { tasks } = this.#assignments;
+    const running = tasks.filter(({ id }) => this.#worker.status(id)?.state === 'running');
+    const waiting = tasks.flatMap((task) => {
       const { message } = this.#worker.status(task.id) ?? {};
       const lacks = missingBlobOf(task, this.#assignments);
       return lacks !== undefined && message === lacks ? `task ${taskName(task)} is ${lacks}` : [];
     });
+    return [...waiting, ...this.#socketMounts.problems(running)];
   }
 
   /** Tasks keep running. */

@@ -1,6 +1,7 @@
 import { readAccess } from '../../base/access-labels.js';
 import { readCheck } from '../../base/check-labels.js';
 import { parseConstraints } from '../../base/constraint.js';
+import { readDockerSocketLabel } from '../../base/docker-socket-label.js';
 import { isHostImage } from '../../base/host-image.js';
 import type {
   ContainerSpec,
@@ -69,6 +70,7 @@ export function checkServiceSpec(spec: ServiceSpec): void {
   const [problem] = [
     ...readAccess(labels).problems,
     ...readSiteLabels(labels).problems,
+    ...readDockerSocketLabel(labels).problems,
     ...problems,
   ];
   if (problem !== undefined) throw controlRefusal('InvalidArgument', problem);

@@ -62,6 +62,8 @@ export interface WorkerDependencies {
   /** Expands templates and resolves references. @throws Error if that fails; its message becomes the task's error. */
   runtimeTask(task: TaskObject): RuntimeTask;
   report(reports: readonly TaskReport[]): void;
+  /** Receives the process of a task that has started, and of all running tasks whenever a runtime is listed. */
+  onRunning?(pids: ReadonlyMap<TaskId, number>): void;
   /** Opens the task's ports on the node; `undefined` closes them. */
   publish?(id: TaskId, published: PublishedTask | undefined): void;
 }
@@ -220,6 +222,8 @@ export class TaskWorker {
         // A task changed during the call: the list may be outdated.
         if (this.#activity.get(kind) !== before) continue;
         this.#driver.input({ kind: 'found', runtime: kind, tasks: tasks.map(withOomError) });
+        const running = tasks.filter(({ state }) => state === 'running');
+        this.#deps.onRunning?.(new Map(running.map(({ id, pid }) => [id, pid])));
         return true;
       }
       return false;
@@ -350,6 +354,7 @@ export class TaskWorker {
         return { kind: 'done' };
       case 'start': {
         const { containerId, pid, health } = await runtime.start(action.id);
+        this.#deps.onRunning?.(new Map([[action.id, pid]]));
         return { kind: 'started', containerId, pid, health };
       }
       case 'choose': {

@@ -1,0 +1,152 @@
+/** Gives the agent's API to tasks that mount Docker's socket, and keeps these mounts working (ADR 39). */
+import { execFile } from 'node:child_process';
+import { readlink, stat } from 'node:fs/promises';
+import { dirname, join, normalize, resolve } from 'node:path';
+import { readDockerSocketLabel } from '../../base/docker-socket-label.js';
+import { builtProgram } from '../../base/io/package-root.js';
+import type { Logger } from '../../base/logger.js';
+import { type Mount, type TaskObject, taskName } from '../../base/service-model.js';
+import type { Labels, TaskId } from '../../base/swarm-model.js';
+import { expandContainer, type NodeFacts } from '../../base/templates.js';
+import type { RuntimeTask } from '../../runtime/index.js';
+
+const DOCKER_SOCKET = '/run/docker.sock';
+const REMOUNT_MS_MAX = 20_000;
+/** The kernel's limit for one path. */
+const LINKS_MAX = 40;
+
+export interface SocketPaths {
+  readonly agent: string;
+  /** The value of `--engine-socket`. */
+  readonly configuredEngine: string | undefined;
+  /** Returns the socket of the engine that the agent uses, if it has found one. */
+  engine(): string | undefined;
+}
+
+export class SocketMounts {
+  readonly #paths: SocketPaths;
+  readonly #agent: string;
+  readonly #node: NodeFacts;
+  readonly #log: Logger;
+  readonly #problems = new Map<TaskId, string>();
+  /** Tasks whose repair waits or runs. Repairs run one by one, because each may start a process. */
+  readonly #queued = new Set<string>();
+  #last = Promise.resolve();
+
+  constructor(paths: SocketPaths, node: NodeFacts, log: Logger) {
+    this.#paths = paths;
+    this.#agent = resolve(paths.agent);
+    this.#node = node;
+    this.#log = log;
+  }
+
+  /** Returns the task with the real sources of its mounts of Docker's socket. */
+  mapSources(task: RuntimeTask, serviceLabels: Labels): RuntimeTask {
+    const mounts = task.container.mounts?.map((mount) => this.#map(mount, serviceLabels));
+    return mounts === undefined ? task : { ...task, container: { ...task.container, mounts } };
+  }
+
+  /**
+   * Mounts this agent's socket in running tasks that should have it and have another file, such as the deleted socket of
+   * the previous agent. Never rejects.
+   *
+   * @param pids Process of each running task that is to be checked.
+   */
+  repair(tasks: readonly TaskObject[], pids: ReadonlyMap<TaskId, number>): Promise<void> {
+    for (const task of tasks) {
+      const pid = pids.get(task.id);
+      const key = `${task.id} ${pid}`;
+      if (pid === undefined || task.spec.container.mounts === undefined || this.#queued.has(key))
+        continue;
+      this.#queued.add(key);
+      this.#last = this.#last
+        .then(() => this.#repairTask(task, pid))
+        .finally(() => this.#queued.delete(key));
+    }
+    return this.#last;
+  }
+
+  /** Returns a sentence for each of the given tasks whose mount could not be repaired, and forgets other tasks. */
+  problems(running: readonly TaskObject[]): string[] {
+    const ids = new Set(running.map(({ id }) => id));
+    for (const id of this.#problems.keys()) if (!ids.has(id)) this.#problems.delete(id);
+    return [...this.#problems.values()];
+  }
+
+  #map(mount: Mount, serviceLabels: Labels): Mount {
+    if (mount.type !== 'bind' || mount.source?.startsWith('/') !== true) return mount;
+    const { configuredEngine, engine } = this.#paths;
+    const path = canonical(mount.source);
+    const isDockers =
+      path === DOCKER_SOCKET ||
+      (configuredEngine !== undefined && path === canonical(configuredEngine));
+    if (!isDockers && path !== canonical(this.#agent)) return mount;
+    const wantsEngine = isDockers && readDockerSocketLabel(serviceLabels).api === 'engine';
+    // A folder in the place of a missing socket would keep its server from starting.
+    const { createMountpoint: _, ...bind } = mount.bind ?? {};
+    return { ...mount, bind, source: wantsEngine ? (engine() ?? mount.source) : this.#agent };
+  }
+
+  async #repairTask(task: TaskObject, pid: number): Promise<void> {
+    try {
+      for (const requested of expandContainer(task, this.#node).mounts ?? []) {
+        const mount = this.#map(requested, task.serviceLabels);
+        if (mount.type !== 'bind' || mount.source !== this.#agent) continue;
+        if (await isSameFile(this.#agent, await resolveIn(`/proc/${pid}/root`, mount.target)))
+          continue;
+        await remount(pid, this.#agent, mount);
+        this.#log.info({ task: task.id, target: mount.target }, 'API socket mounted again');
+      }
+      this.#problems.delete(task.id);
+    } catch (error) {
+      const hasExited = (await stat(`/proc/${pid}/root`).catch(() => undefined)) === undefined;
+      if (hasExited || this.#problems.has(task.id)) return;
+      const { message } = error as Error;
+      this.#log.warn({ task: task.id, error: message }, 'mounting the API socket failed');
+      this.#problems.set(
+        task.id,
+        `task ${taskName(task)} has lost the agent's socket (${message}): replace it with "docker service update --force ${task.serviceName}"`,
+      );
+    }
+  }
+}
+
+/** On all current distributions `/var/run` is a link to `/run`. */
+const canonical = (path: string) => resolve(path).replace(/^\/var\/run\//, '/run/');
+
+async function isSameFile(one: string, other: string): Promise<boolean> {
+  const [a, b] = await Promise.all([stat(one, { bigint: true }), stat(other, { bigint: true })]);
+  return a.dev === b.dev && a.ino === b.ino;
+}
+
+/** Follows links as a process with this root folder does. The kernel would take absolute ones from the agent's root. */
+async function resolveIn(root: string, path: string): Promise<string> {
+  const rest = normalize(path).split('/').reverse();
+  let resolved = '/';
+  let links = 0;
+  for (let name = rest.pop(); name !== undefined; name = rest.pop()) {
+    if (name === '' || name === '.') continue;
+    const next = name === '..' ? dirname(resolved) : join(resolved, name);
+    const link = await readlink(root + next).catch((error: NodeJS.ErrnoException) => {
+      if (error.code !== 'EINVAL') throw new Error(`${next} cannot be read: ${error.code}`);
+    });
+    if (link === undefined) resolved = next;
+    else {
+      if (++links > LINKS_MAX) throw new Error(`${path} has too many links`);
+      if (link.startsWith('/')) resolved = '/';
+      rest.push(...link.split('/').reverse());
+    }
+  }
+  return root + resolved;
+}
+
+function remount(pid: number, source: string, { target, readOnly }: Mount): Promise<void> {
+  const args = [builtProgram('remount.js'), `${pid}`, source, target, readOnly ? 'ro' : 'rw'];
+  const limit = { timeout: REMOUNT_MS_MAX, killSignal: 'SIGKILL' } as const;
+  return new Promise((done, fail) => {
+    execFile(process.execPath, args, limit, (error, _output, reason) => {
+      if (error === null) done();
+      else fail(new Error(reason.trim() || `no result within ${REMOUNT_MS_MAX / 1000} s`));
+    });
+  });
+}

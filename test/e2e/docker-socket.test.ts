@@ -1,0 +1,199 @@
+import { cpSync, mkdirSync, realpathSync, statSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import t from 'tap';
+import { Dockerd, TEST_IMAGE, whyNoDockerd } from '../support/dockerd.js';
+import { scratch, skipUnless, TestLab } from './support/lab.js';
+import { hasTool, must, run, until } from './support/process.js';
+
+const skip = whyNoDockerd() ?? skipUnless('docker', 'curl');
+const WAIT_MS = 60_000;
+const TRAEFIK_IMAGE = 'shoal-test/traefik:3';
+
+/** As in Traefik's manual. */
+const STACK = `
+services:
+  traefik:
+    image: ${TRAEFIK_IMAGE}
+    command:
+      - --providers.swarm.endpoint=unix:///var/run/docker.sock
+      - --providers.swarm.exposedbydefault=false
+      - --providers.swarm.refreshseconds=1
+      - --entrypoints.web.address=:80
+    ports: ["80:80"]
+    volumes: ["/var/run/docker.sock:/var/run/docker.sock:ro"]
+    deploy: {placement: {constraints: [node.role == manager]}}
+  app:
+    image: ${TEST_IMAGE}
+    command: [sh, -c, "echo $$WORD > /tmp/index.html; exec httpd -f -h /tmp"]
+    environment: {WORD: first}
+    stop_signal: SIGKILL
+    deploy:
+      labels:
+        - shoal.drain=0
+        - traefik.enable=true
+        - traefik.http.routers.app.rule=Host(\`app.example\`)
+        - traefik.http.services.app.loadbalancer.server.port=80
+`;
+
+t.test("tasks that mount Docker's socket", { skip, timeout: 300_000 }, async (t) => {
+  const engine = await Dockerd.raise();
+  t.teardown(() => engine.remove());
+  const extraFlags = ['--engine-socket', engine.socket, '--socket-group', 'daemon'];
+  const lab = await TestLab.up(t, { nodes: 1, managers: 1 }, () => extraFlags);
+  const docker = (...args: string[]) => lab.dockerMust('node1', ...args);
+  const { socket, address } = lab.lab.node('node1');
+  const dir = scratch(t);
+  const restartAgent = async (signal: 'SIGTERM' | 'SIGKILL') => {
+    await lab.lab.stopAgent('node1', signal);
+    await lab.lab.startAgent('node1', { extraFlags });
+  };
+  const pidOf = (service: string) =>
+    until(`${service} runs`, WAIT_MS, async () => {
+      const tasks = (await lab.call(
+        'node1',
+        'GET',
+        `/tasks?filters={"service":["${service}"]}`,
+      )) as {
+        readonly Status: { State: string; Err?: string; ContainerStatus?: { PID: number } };
+      }[];
+      const [{ Status: status } = { Status: undefined }, ...others] = tasks;
+      if (others.length > 0) throw new Error(`${service} was replaced: ${JSON.stringify(tasks)}`);
+      return status?.State === 'running' && status.ContainerStatus?.PID;
+    });
+
+  await t.test('keep the API of each new agent', async (t) => {
+    // In images `/var/run` is an absolute link, which must be followed inside the container.
+    const root = join(dir, 'linked');
+    for (const folder of ['run', 'var']) mkdirSync(join(root, folder), { recursive: true });
+    await must(['sh', '-c', `cd ${root}; tar -xf ${engine.dir}/rootfs.tar; ln -s /run var/run`]);
+    const image = 'shoal-test/linked:1';
+    await must([
+      'sh',
+      '-c',
+      `tar -C ${root} -c . | docker -H unix://${engine.socket} import - ${image}`,
+    ]);
+    const member = ['--read-only', '--user', '65534', '--group', `${statSync(socket).gid}`];
+    const cases = [
+      { name: 'usual', image, source: '/var/run/docker.sock', flags: [] },
+      { name: 'member', image, source: '/run/docker.sock', flags: member, option: ',readonly' },
+      { name: 'configured', image, source: engine.socket, flags: [] },
+      { name: 'own', image, source: socket, flags: [] },
+      { name: 'host-usual', image: 'host', source: '/var/run/docker.sock', flags: [] },
+      { name: 'host-member', image: 'host', source: socket, flags: member, option: ',readonly' },
+      {
+        name: 'bare',
+        image,
+        source: '/run/docker.sock',
+        flags: ['-l', 'shoal.docker-socket=engine'],
+      },
+    ];
+    const target = '/var/run/api/docker.sock';
+    for (const { name, image, source, flags, option = '' } of cases)
+      await docker(
+        ...['service', 'create', '-d', '--no-resolve-image', '--name', name, ...flags],
+        ...['--stop-signal', 'KILL', '--mount', `type=bind,src=${source},dst=${target}${option}`],
+        ...[image, 'sleep', '1000'],
+      );
+    const allPids = () => Promise.all(cases.map(({ name }) => pidOf(name)));
+    const pids = await allPids();
+    /** Connects as the user of `member`, through the task's view of the socket. */
+    const statusIn = async (pid: number) => {
+      const user = [
+        'setpriv',
+        '--reuid=65534',
+        '--regid=65534',
+        `--groups=${statSync(socket).gid}`,
+      ];
+      const curl = ['curl', '-s', '-m5', '-o/dev/null', '-w%{http_code}', '--unix-socket'];
+      const argv = [
+        ...(pid === pids.at(-1) ? [] : user),
+        ...curl,
+        'docker.sock',
+        'http://a/services',
+      ];
+      return (await run(['env', '-C', `/proc/${pid}/root/run/api`, ...argv])).stdout;
+    };
+    const wanted = cases.map(({ name }) => (name === 'bare' ? '503' : '200'));
+    t.strictSame(await Promise.all(pids.map(statusIn)), wanted);
+
+    for (const signal of ['SIGTERM', 'SIGKILL'] as const) {
+      // What an agent leaves that dies in the middle of a repair.
+      if (signal === 'SIGKILL')
+        await must(['nsenter', '-t', `${pids[0]}`, '-m', '/bin/umount', target]);
+      await restartAgent(signal);
+      for (const [at, pid] of pids.entries())
+        await until(
+          `${cases[at]?.name} has its socket after ${signal}`,
+          WAIT_MS,
+          async () => (await statusIn(pid)) === wanted[at],
+        );
+      t.strictSame(await allPids(), pids, 'no task was replaced');
+    }
+    for (const [at, { name, option }] of cases.entries()) {
+      const mounts = await must(['grep', ' /run/api/docker.sock ', `/proc/${pids[at]}/mountinfo`]);
+      t.match(
+        mounts,
+        new RegExp(`^[^\\n]* /run/api/docker.sock ${option ? 'ro' : 'rw'},[^\\n]*\\n$`),
+        name,
+      );
+      t.notMatch(mounts, / shared:/, name);
+    }
+    t.notMatch((await lab.docker('node1', 'info')).stderr, /has lost the agent's socket/);
+
+    await must([
+      'nsenter',
+      '-t',
+      `${pids[0]}`,
+      '-m',
+      '/bin/sh',
+      '-c',
+      `umount ${target}; rm ${target}`,
+    ]);
+    await restartAgent('SIGTERM');
+    const warning = /task usual\.1\.\w+ has lost the agent's socket .*update --force usual/;
+    await until('a mount that cannot be repaired is reported', WAIT_MS, async () =>
+      warning.test((await lab.docker('node1', 'info')).stderr),
+    );
+    await docker('service', 'rm', ...cases.map(({ name }) => name));
+  });
+
+  await t.test('an invalid label is refused', async (t) => {
+    const create = ['service', 'create', '-d', '-l', 'shoal.docker-socket=bare', 'host', 'true'];
+    t.match(await lab.docker('node1', ...create), { code: 1, stderr: /must be agent or engine/ });
+  });
+
+  const noTraefik = !hasTool('traefik') && 'needs traefik';
+  await t.test('Traefik follows the swarm across a restart', { skip: noTraefik }, async (t) => {
+    const root = join(dir, 'traefik');
+    const program = realpathSync((await must(['which', 'traefik'])).trim());
+    cpSync(program, join(root, 'traefik'));
+    // Some builds name the dynamic loader as their interpreter.
+    for (const [library] of (await must(['ldd', '/bin/sh'])).matchAll(/\/\S+/g))
+      cpSync(realpathSync(library), join(root, library));
+    const load = `docker -H unix://${engine.socket} import -c 'ENTRYPOINT ["/traefik"]'`;
+    await must(['sh', '-c', `tar -C ${root} -c . | ${load} - ${TRAEFIK_IMAGE}`], {
+      timeoutMs: 120_000,
+    });
+    writeFileSync(join(dir, 'stack.yml'), STACK);
+    await docker('stack', 'deploy', '--resolve-image', 'never', '-c', join(dir, 'stack.yml'), 's');
+    const curl = ['curl', '-s', '-m2', '-H', 'Host: app.example', `http://${address}/`];
+    const untilAnswers = (word: string) =>
+      until(
+        `the answer is ${word}`,
+        WAIT_MS,
+        async () => (await run(lab.lab.commandIn('node1', curl))).stdout === `${word}\n`,
+      );
+    await untilAnswers('first');
+    const pid = await pidOf('s_traefik');
+    await restartAgent('SIGKILL');
+    await until('the manager takes changes', WAIT_MS, async () => {
+      const update = ['service', 'update', '-d', '--no-resolve-image', '--env-add', 'WORD=second'];
+      // Without a new route, a task that got the old address would answer too.
+      const route = 'traefik.http.routers.app.rule=Host(`new.example`)';
+      return (await lab.docker('node1', ...update, '--label-add', route, 's_app')).code === 0;
+    });
+    curl[4] = 'Host: new.example';
+    await untilAnswers('second');
+    t.equal(await pidOf('s_traefik'), pid, 'Traefik was not replaced');
+  });
+});
