@@ -19,7 +19,7 @@ export function addAgentFlags(command: Command): Command {
     .option('--data-dir <dir>', 'directory for certificates and state (default: /var/lib/shoal)')
     .option(
       '--socket <path>',
-      'unix socket of the Docker Engine API (default: /run/shoal/docker.sock)',
+      'unix socket of the Docker Engine API, as a path or unix:// URL (default: /run/shoal/docker.sock)',
     )
     .option(
       '--socket-group <group>',
@@ -27,7 +27,7 @@ export function addAgentFlags(command: Command): Command {
     )
     .option(
       '--engine-socket <path>',
-      'API socket of the container engine, or none (default: detect Docker or Podman)',
+      'API socket of the container engine, as a path or unix:// URL, or none (default: detect Docker or Podman)',
     )
     .option(
       '--allow-faults',

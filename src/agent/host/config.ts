@@ -11,6 +11,7 @@ import { AgentError } from '../../base/error.js';
 import { groupIdOf } from '../../base/io/groups.js';
 import type { ListenAddress } from '../../base/ip-address.js';
 import { LINK_PROFILES, type LinkProfile } from '../../base/link-profile.js';
+import { nearestWord } from '../../base/nearest-word.js';
 import { readRestartGrace } from '../../base/restart-grace.js';
 import type { GenericResource } from '../../base/swarm-model.js';
 import { decodeText } from '../../base/text-encoding.js';
@@ -28,21 +29,40 @@ export const CONFIG_FILE_DEFAULT = '/etc/shoal/agent.json';
 
 const staticVtep = z.strictObject({
   vni: z.number().int().min(1).max(0xff_ffff),
-  address: z.union([z.ipv4(), z.ipv6()]),
+  address: z.union([z.ipv4(), z.ipv6()], 'must be an IP address'),
   port: z.number().int().min(1).max(65_535).default(4789),
   macs: z
-    .array(z.string().regex(/^([0-9a-f]{2}:){5}[0-9a-f]{2}$/i))
+    .array(z.string().regex(/^([0-9a-f]{2}:){5}[0-9a-f]{2}$/i, 'must be a MAC address'))
     .max(4096)
     .default([]),
   flood: z.boolean().default(true),
 });
 
+/** Flags give numbers as text, and files may quote them. Nothing else is converted: `null` is not 0. */
+function numeric(number: z.ZodNumber) {
+  const isNumeral = (value: unknown) =>
+    typeof value === 'string' && value.trim() !== '' && Number.isFinite(Number(value));
+  return z.preprocess((value) => (isNumeral(value) ? Number(value) : value), number);
+}
+
+/** A path, or a URL as in `DOCKER_HOST`. */
+const socketPath = z
+  .string()
+  .transform((text) => text.replace(/^unix:\/\//, ''))
+  .pipe(
+    z
+      .string()
+      .min(1)
+      .max(100)
+      .refine((path) => !/^[a-z]+:\/\//.test(path), 'must be a path or a unix:// URL'),
+  );
+
 /** Flags and the config file use the same keys: `--data-dir D` equals `"data-dir": "D"`. */
 const schema = z.strictObject({
   'data-dir': z.string().min(1).default('/var/lib/shoal'),
-  socket: z.string().min(1).max(100).default('/run/shoal/docker.sock'),
+  socket: socketPath.default('/run/shoal/docker.sock'),
   'socket-group': z
-    .union([z.string(), z.number()])
+    .union([z.string(), z.number()], 'must be the name or id of a group')
     .transform(String)
     .refine((name) => groupIdOf(name) !== undefined, 'no such group: create it, or choose another')
     .optional(),
@@ -54,17 +74,14 @@ const schema = z.strictObject({
   'log-level': z.enum(['trace', 'debug', 'info', 'warn', 'error', 'silent']).default('info'),
   'log-file': z.string().min(1).optional(),
   /** Socket path or `none`; absent: detected. */
-  'engine-socket': z.string().min(1).max(100).optional(),
+  'engine-socket': socketPath.optional(),
   /** External connectivity of tasks. */
   outside: z.enum(['auto', 'none']).default('auto'),
   'data-path-driver': z.enum(['auto', 'kernel', 'native', 'portable']).default('auto'),
   'ingress-driver': z.enum(['auto', 'native', 'portable']).default('auto'),
-  'ingress-threads': z.coerce
-    .number()
-    .int()
-    .min(1)
-    .max(16)
-    .default(() => proxyThreads(availableParallelism())),
+  'ingress-threads': numeric(z.number().int().min(1).max(16)).default(() =>
+    proxyThreads(availableParallelism()),
+  ),
   /** Listen addresses of published ports, unless the service has a label `shoal.bind`; absent: all. */
   'ingress-bind': z.string().min(1).optional(),
   'metrics-address': z.string().default('127.0.0.1:9477'),
@@ -82,21 +99,22 @@ const schema = z.strictObject({
   'classic-strategy': z.enum(CLASSIC_STRATEGIES).default('spread'),
   /** `token://…`: shows only nodes of this group. */
   'classic-discovery': z.string().min(1).optional(),
-  'gossip-port': z.coerce.number().int().min(1).max(65_535).default(7946),
+  'gossip-port': numeric(z.number().int().min(1).max(65_535)).default(7946),
   'gossip-profile': z.enum(['lan', 'wan', 'local']).default('lan'),
   'link-profile': z.enum(LINK_PROFILES).default('lan'),
-  'transfer-bytes-per-second': z.coerce.number().int().min(4096).optional(),
-  'pull-proxy-port': z.coerce.number().int().min(1).max(65_535).optional(),
+  'transfer-bytes-per-second': numeric(z.number().int().min(4096)).optional(),
+  'pull-proxy-port': numeric(z.number().int().min(1).max(65_535)).optional(),
   /** Traffic relayed between other nodes; absent: 100, or 0 with the link profile `wan`. */
-  'relay-limit-mbit': z.coerce.number().min(0).max(100_000).optional(),
-  'busy-poll-micros': z.coerce.number().int().min(0).max(10_000).default(50),
-  'source-ports': z.coerce.number().int().min(1).max(64).default(4),
-  'receive-buffer-bytes': z.coerce
-    .number()
-    .int()
-    .min(65_536)
-    .max(1 << 30)
-    .default(16 << 20),
+  'relay-limit-mbit': numeric(z.number().min(0).max(100_000)).optional(),
+  'busy-poll-micros': numeric(z.number().int().min(0).max(10_000)).default(50),
+  'source-ports': numeric(z.number().int().min(1).max(64)).default(4),
+  'receive-buffer-bytes': numeric(
+    z
+      .number()
+      .int()
+      .min(65_536)
+      .max(1 << 30),
+  ).default(16 << 20),
   label: z
     .array(z.string().regex(/^[^=\s]+=.*$/, 'must be KEY=VALUE'))
     .max(256)
@@ -232,23 +250,86 @@ function parseHostPort(key: string, text: string): ListenAddress | undefined {
 export function loadConfig(flags: Readonly<Record<string, unknown>>): AgentConfig {
   const { config, ...rest } = flags;
   const path = typeof config === 'string' ? config : CONFIG_FILE_DEFAULT;
-  const file = readConfigFile(path, config !== undefined);
-  const given = Object.fromEntries(Object.entries(rest).filter(([, v]) => v !== undefined));
-  const parsed = schema.safeParse({ ...file, ...given });
+  return parseConfig(readConfigFile(path, config !== undefined), rest, path);
+}
+
+/**
+ * Validates the keys of a file, and the flags that override them.
+ *
+ * @throws ConfigError
+ */
+export function parseConfig(
+  file: Readonly<Record<string, unknown>>,
+  flags: Readonly<Record<string, unknown>>,
+  path = CONFIG_FILE_DEFAULT,
+): AgentConfig {
+  const given = Object.fromEntries(Object.entries(flags).filter(([, v]) => v !== undefined));
+  const settings = { ...file, ...given };
+  const parsed = schema.safeParse(settings, { error: describeRequirement });
   if (!parsed.success) {
-    const issue = parsed.error.issues[0];
-    const key =
-      issue?.code === 'unrecognized_keys' ? (issue.keys[0] ?? '') : String(issue?.path[0] ?? '');
-    const where = Object.hasOwn(given, key) ? `--${key}` : `'${key}' in ${path}`;
-    if (issue?.code === 'unrecognized_keys' && issue.path.length === 0)
-      throw invalid(key, `${where}: unknown key: use the flag names of 'shoal agent --help'`);
-    throw invalid(key, `${where}: ${issue?.message.toLowerCase() ?? 'invalid'}`);
+    const [issue] = parsed.error.issues as [z.core.$ZodIssue];
+    const steps = [
+      ...issue.path,
+      ...(issue.code === 'unrecognized_keys' ? issue.keys.slice(0, 1) : []),
+    ];
+    const key = String(steps[0]);
+    const where = Object.hasOwn(given, key)
+      ? `--${key}`
+      : `'${shorten(steps.join('.'))}' in ${path}`;
+    throw invalid(key, `${where}: ${describeProblem(issue, settings)}`);
   }
   const loaded = fromKeys(parsed.data, path);
   const { problem } = readRestartGrace(loaded.labels);
   if (problem !== undefined) throw invalid('label', problem);
   return loaded;
 }
+
+const TYPE_NAMES: Readonly<Record<string, string>> = {
+  string: 'a string',
+  number: 'a number',
+  int: 'a whole number',
+  boolean: 'true or false',
+  array: 'a list',
+  object: 'an object',
+};
+const SIZE_UNITS: Readonly<Record<string, string>> = { string: ' characters', array: ' entries' };
+
+/** Replaces zod's messages, which a check's own message overrides. */
+function describeRequirement(issue: z.core.$ZodRawIssue): string | undefined {
+  switch (issue.code) {
+    case 'invalid_type':
+      return `must be ${TYPE_NAMES[issue.expected] ?? issue.expected}`;
+    case 'invalid_value':
+      return `must be one of ${issue.values.join(', ')}`;
+    case 'too_small':
+      return issue.origin === 'string'
+        ? 'must be at least one character'
+        : `must be at least ${issue.minimum}`;
+    case 'too_big':
+      return `must be at most ${issue.maximum}${SIZE_UNITS[issue.origin] ?? ''}`;
+    default:
+      return undefined;
+  }
+}
+
+function describeProblem(issue: z.core.$ZodIssue, settings: object): string {
+  if (issue.code === 'unrecognized_keys') {
+    const isNested = issue.path.length > 0;
+    const known = Object.keys((isNested ? staticVtep : schema).shape);
+    const nearest = nearestWord(issue.keys[0] ?? '', known);
+    if (nearest !== undefined) return `unknown key: did you mean '${nearest}'?`;
+    return `unknown key: use ${isNested ? known.join(', ') : "the flag names of 'shoal agent --help'"}`;
+  }
+  if (!issue.message.startsWith('must ')) return issue.message;
+  const value = issue.path.reduce<unknown>(
+    (parent, step) => (parent as Record<PropertyKey, unknown>)[step],
+    settings,
+  );
+  if (value === undefined) return `is missing: it ${issue.message}`;
+  return `${issue.message}, not ${shorten(JSON.stringify(value))}`;
+}
+
+const shorten = (text: string) => (text.length > 120 ? `${text.slice(0, 120)}…` : text);
 
 function fromKeys(keys: Parsed, configFile: string): AgentConfig {
   return {

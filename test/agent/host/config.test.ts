@@ -1,7 +1,7 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { loadConfig } from '../../../src/agent/host/config.js';
+import { loadConfig, parseConfig } from '../../../src/agent/host/config.js';
 
 t.test('flags override the config file, which overrides the defaults', async (t) => {
   const file = join(t.testdir(), 'agent.json');
@@ -104,10 +104,61 @@ t.test('reads the file as editors save it, or says what to correct', async (t) =
     ['{\n"label": [],\n}', /in line 3 .*no trailing commas/],
     ['{\n// rack\n}', /in line 2 .*no comments/],
     ['\n', /empty: write \{\}/],
-    ['{"logLevel": "info"}', /'logLevel' in .*unknown key: use the flag names/],
+    ['{"storage-driver": "vfs"}', /'storage-driver' in .*unknown key: use the flag names/],
     ['{"socket-group": "no-such-group"}', /no such group: create it/],
   ] as const;
   for (const [content, message] of cases)
     t.throws(() => load(content), { code: 'CONFIG_INVALID', message });
   t.throws(() => loadConfig({ config: t.testdirName }), { message: /cannot be read: EISDIR/ });
+});
+
+t.test('names the key, the expected type and the value', async (t) => {
+  const cases = [
+    [{ 'relay-limit-mbit': null }, "'relay-limit-mbit' in F: must be a number, not null"],
+    [{ 'gossip-port': 1.5 }, "'gossip-port' in F: must be a whole number, not 1.5"],
+    [{ 'gossip-port': '70000' }, `'gossip-port' in F: must be at most 65535, not "70000"`],
+    [{ 'allow-faults': 'true' }, `'allow-faults' in F: must be true or false, not "true"`],
+    [{ hostname: 7 }, "'hostname' in F: must be a string, not 7"],
+    [{ label: { a: 'b' } }, `'label' in F: must be a list, not {"a":"b"}`],
+    [{ label: ['a=b', 'c'] }, `'label.1' in F: must be KEY=VALUE, not "c"`],
+    [{ outside: false }, "'outside' in F: must be one of auto, none, not false"],
+    [{ socket: 'tcp://a:1' }, `'socket' in F: must be a path or a unix:// URL, not "tcp://a:1"`],
+    [{ 'static-vteps': [{}] }, "'static-vteps.0.vni' in F: is missing: it must be a number"],
+    [{ loglevel: 'debug' }, "'loglevel' in F: unknown key: did you mean 'log-level'?"],
+    [{ DATA_DIR: '/a' }, "'DATA_DIR' in F: unknown key: did you mean 'data-dir'?"],
+    [{ labels: [] }, "'labels' in F: unknown key: did you mean 'label'?"],
+    [{ 'gosip-prot': 1 }, "'gosip-prot' in F: unknown key: did you mean 'gossip-port'?"],
+    [
+      { 'static-vteps': [{ vni: 1, address: '192.0.2.1', mac: [] }] },
+      "'static-vteps.0.mac' in F: unknown key: did you mean 'macs'?",
+    ],
+  ] as const;
+  for (const [file, message] of cases) t.throws(() => parseConfig(file, {}, 'F'), { message });
+});
+
+t.test('no key converts a value of another type, except a number in quotes', async (t) => {
+  const optional = {
+    'transfer-bytes-per-second': 4096,
+    'pull-proxy-port': 1,
+    'relay-limit-mbit': 0.5,
+  };
+  const { keys } = parseConfig(optional, {});
+  for (const [key, value] of Object.entries(keys)) {
+    const load = (given: unknown) => parseConfig({ ...optional, [key]: given }, {}).keys;
+    const isNumber = typeof value === 'number';
+    for (const wrong of [
+      null,
+      {},
+      ...(isNumber ? ['', ' ', 'Infinity', true, false, [], [value]] : []),
+    ])
+      t.throws(() => load(wrong), { message: new RegExp(`^'${key}' in .*: must be .*, not `) });
+    if (isNumber) t.strictSame(load(String(value)), keys, key);
+  }
+});
+
+t.test('sockets may be unix:// URLs', async (t) => {
+  const urls = { socket: 'unix:///run/a.sock', 'engine-socket': 'unix:///run/b.sock' };
+  for (const config of [parseConfig(urls, {}), parseConfig({}, urls)])
+    t.strictSame([config.socket, config.engineSocket], ['/run/a.sock', '/run/b.sock']);
+  t.throws(() => parseConfig({ socket: 'unix://' }, {}), { code: 'CONFIG_INVALID' });
 });

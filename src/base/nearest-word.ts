@@ -1,0 +1,28 @@
+/** A longer text is no misspelt word. The limit bounds the time of a comparison. */
+const WORD_CHARS_MAX = 64;
+
+const normalize = (word: string) => word.toLowerCase().replaceAll(/[^a-z0-9]/g, '');
+
+/** The known word that `word` probably means, apart from case, separators and a few wrong letters. */
+export function nearestWord(word: string, known: readonly string[]): string | undefined {
+  if (word.length > WORD_CHARS_MAX) return undefined;
+  const wanted = normalize(word);
+  const [nearest] = known
+    .map((candidate) => ({ candidate, edits: editDistance(wanted, normalize(candidate)) }))
+    .sort((a, b) => a.edits - b.edits);
+  return nearest && nearest.edits <= Math.ceil(wanted.length / 3) ? nearest.candidate : undefined;
+}
+
+/** Levenshtein distance. */
+function editDistance(a: string, b: string): number {
+  let above = Array.from({ length: b.length + 1 }, (_, j) => j);
+  for (let i = 0; i < a.length; i++) {
+    const row = [i + 1];
+    for (let j = 0; j < b.length; j++) {
+      const replaced = (above[j] ?? 0) + (a[i] === b[j] ? 0 : 1);
+      row.push(Math.min(replaced, (above[j + 1] ?? 0) + 1, (row[j] ?? 0) + 1));
+    }
+    above = row;
+  }
+  return above[b.length] ?? 0;
+}
