@@ -16,6 +16,7 @@ const COPIED = [
   'bin/check-node.mjs',
   'dist/build-info.json',
   'packaging/shoal.service',
+  'packaging/shoal-shutdown.service',
   'packaging/agent.json',
   ...readdirSync(join(root, 'packaging/gameday')).map((name) => join('packaging/gameday', name)),
   'packaging/monitoring/alerts.yml',
@@ -136,12 +137,7 @@ function lockedPackage(name, scratch) {
  * @param {string} node
  */
 export function addNode(tree, node) {
-  const program = readFileSync(node);
-  if (program.includes('libnode.so.'))
-    throw new Error(
-      `${node} needs the shared library libnode: use a release build of the Node.js project`,
-    );
-  put(join(tree, 'bin/node'), program, 0o755);
+  put(join(tree, 'bin/node'), readFileSync(node), 0o755);
   const prefix = dirname(dirname(realpathSync(node)));
   const license = ['LICENSE', 'share/doc/nodejs/copyright']
     .map((name) => join(prefix, name))

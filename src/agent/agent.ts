@@ -19,10 +19,12 @@ import type { AgentConfig } from './host/config.js';
 import { explainDataDirError, lockDataDir } from './host/data-dir.js';
 import { Engine } from './host/engine.js';
 import { readFacts } from './host/facts.js';
+import { recordLocations, SERVICE_FOLDER } from './host/locations.js';
 import { type Log, LogOutput, openLog } from './host/log.js';
 import { preflight } from './host/preflight.js';
 import { openPullProxy } from './host/pull-proxy.js';
 import { Reloader } from './host/reloader.js';
+import { detachFromService } from './host/service-cgroup.js';
 import { ServiceManager } from './host/service-manager.js';
 import { StateFile } from './host/state-file.js';
 import { createMetrics } from './metrics/agent-metrics.js';
@@ -80,6 +82,8 @@ async function runLocked(config: AgentConfig, load: () => AgentConfig): Promise<
   const output = new LogOutput(config.logFile);
   const log = openLog(config, output);
   const serviceManager = new ServiceManager(process.env, log);
+  const isService = process.env['RUNTIME_DIRECTORY'] === SERVICE_FOLDER;
+  if (isService) recordLocations(config, log);
   const reloader = new Reloader(config, load, log);
   reloader.handle(['log-file'], ({ logFile }) => output.open(logFile));
   reloader.handle(['log-level'], ({ logLevel }) => {
@@ -226,6 +230,9 @@ async function runLocked(config: AgentConfig, load: () => AgentConfig): Promise<
   const code = await exitCode.requested;
   if (exitCode.restart === undefined) serviceManager.stopping();
   log.info({ code }, 'agent stopping');
+  // First, while the agent still carries the tasks' packets.
+  if (serviceManager.isHostStopping())
+    await serviceManager.extendStop(node.active?.tasks?.shutDown());
   const timer = setTimeout(() => {
     log.error({ timeoutMs: SHUTDOWN_TIMEOUT_MS }, 'shutdown timed out');
     if (exitCode.restart === undefined) process.exit(1);
@@ -233,6 +240,7 @@ async function runLocked(config: AgentConfig, load: () => AgentConfig): Promise<
   }, SHUTDOWN_TIMEOUT_MS);
   await stop();
   clearTimeout(timer);
+  if (isService) detachFromService();
   log.info('agent stopped');
   await exitCode.restart?.();
   return code;

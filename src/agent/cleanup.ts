@@ -1,69 +1,150 @@
 import { spawnSync } from 'node:child_process';
 import { existsSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
+import { FAULT_SOCKET } from '../base/fault-names.js';
+import { isHostImage } from '../base/host-image.js';
+import { silentLogger } from '../base/logger.js';
+import type { TaskId } from '../base/swarm-model.js';
+import { savedTasks } from '../control/index.js';
 import { deleteLink, EgressBridge, stopAcceptingReplies } from '../dataplane/io/index.js';
 import { removeKernelPath } from '../dataplane/kernel/index.js';
-import { type Runtime, UserContainers } from '../runtime/index.js';
+import {
+  gracePeriodMs,
+  OWNER_LABEL,
+  type Runtime,
+  stopForShutdown,
+  UserContainers,
+} from '../runtime/index.js';
 import type { AgentConfig } from './host/config.js';
 import { lockDataDir } from './host/data-dir.js';
 import { Engine } from './host/engine.js';
 import { AGENT_ID_FILE, readFacts } from './host/facts.js';
 import { INGRESS_IFNAME } from './host/interfaces.js';
-import { openLog } from './host/log.js';
+import { type Log, openLog } from './host/log.js';
 import { stopAgent } from './host/replace.js';
+import { removeDetachedGroup } from './host/service-cgroup.js';
 import { type SavedAttachment, StateFile } from './host/state-file.js';
 import { identityOf, netnsOf } from './network/attachment.js';
 import { endProxies } from './network/proxy/processes.js';
+import { taskJournalPath } from './tasks/node-tasks.js';
 import { ENGINE_FILES, Runtimes } from './tasks/runtimes.js';
 
-/** Docker's default. */
-const TASK_GRACE_MS = 10_000;
+/** A package manager waits meanwhile, so longer grace periods are cut. */
+const TASK_GRACE_MS_MAX = 10_000;
 
 /**
  * Stops the agent and removes everything that outlives it on purpose. The node stays a member of its swarm: a later start
  * is like one after a reboot.
  *
- * @returns False if no agent has used the data directory. Interfaces may belong to another agent then, and stay.
+ * @returns One sentence for each thing that is left. `undefined` if no agent has used the data directory: interfaces may
+ *   belong to another agent then, and stay.
  */
-export async function cleanUpHost(config: AgentConfig, graceMs = TASK_GRACE_MS): Promise<boolean> {
+export function cleanUpHost(
+  config: AgentConfig,
+  graceMsMax = TASK_GRACE_MS_MAX,
+): Promise<readonly string[] | undefined> {
   const { dataDir } = config;
-  if (!existsSync(join(dataDir, AGENT_ID_FILE))) return false;
+  return takeOver(dataDir, async () => {
+    const left = await removeWorkloads(config, graceMsMax).finally(() => endProxies(dataDir));
+    await removeNetworking(StateFile.load(join(dataDir, 'agent.json')).attachments);
+    removeDetachedGroup();
+    return left;
+  });
+}
+
+/** Ends every process for which a shutdown would wait. Files and logs of tasks stay, for their restart after the boot. */
+export async function shutDownHost(config: AgentConfig): Promise<void> {
+  const { dataDir } = config;
+  const stopTasks = async (runtimes: readonly Runtime[], log: Log) => {
+    const tasks = await assignedTasks(dataDir);
+    await stopForShutdown({ runtimes, tasks, log, journalPath: taskJournalPath(dataDir) });
+    await Promise.all(runtimes.map((runtime) => runtime.release?.()));
+  };
+  await takeOver(dataDir, async () => {
+    endFaults(dataDir);
+    // The proxy comes last: it resolves names for the tasks.
+    await withRuntimes(config, stopTasks).finally(() => endProxies(dataDir));
+  });
+}
+
+/** An unreadable file must not keep tasks from being stopped. */
+const assignedTasks = (dataDir: string) => savedTasks(dataDir).catch(() => []);
+
+/** The injector exits when its socket is gone. */
+export function endFaults(dataDir: string): void {
+  rmSync(join(dataDir, FAULT_SOCKET), { force: true });
+}
+
+/** Stops the agent, and keeps others from starting during `work`. Does nothing if no agent has used the directory. */
+async function takeOver<Result>(
+  dataDir: string,
+  work: () => Promise<Result>,
+): Promise<Result | undefined> {
+  if (!existsSync(join(dataDir, AGENT_ID_FILE))) return undefined;
   await stopAgent(dataDir);
   const unlock = lockDataDir(dataDir);
   try {
-    await removeWorkloads(config, graceMs).finally(() => endProxies(dataDir));
-    await removeNetworking(StateFile.load(join(dataDir, 'agent.json')).attachments);
+    return await work();
   } finally {
     unlock();
   }
-  return true;
 }
 
-async function removeWorkloads(config: AgentConfig, graceMs: number): Promise<void> {
+/**
+ * Calls `work` with the runtimes that respond, and then stops the sandboxes of `docker run`.
+ *
+ * @returns Whether the container engine responded.
+ */
+async function withRuntimes(
+  config: AgentConfig,
+  work: (runtimes: readonly Runtime[], log: Log) => Promise<unknown>,
+): Promise<boolean> {
   const log = openLog({ ...config, logLevel: 'warn', logFile: undefined });
   const facts = readFacts(config);
-  const engine = await Engine.watch(config, log);
-  const runtimes = await Runtimes.open(config, facts, engine, undefined, log);
+  // The callers say what a missing engine means; they do not retry.
+  const engine = await Engine.watch(config, silentLogger);
+  const hasEngine = engine?.isAway === false;
+  const runtimes = await Runtimes.open(
+    config,
+    facts,
+    hasEngine ? engine : undefined,
+    undefined,
+    log,
+  );
   try {
-    await Promise.all(
-      runtimes.all
-        .filter(({ kind }) => runtimes.kinds.includes(kind))
-        .map((runtime) => removeTasks(runtime, graceMs)),
-    );
-    if (engine?.isAway === false) await stopSandboxes(engine, facts.id);
+    await work(runtimes.all, log);
+    if (hasEngine) await stopSandboxes(engine, facts.id);
+    return hasEngine;
   } finally {
     await runtimes.close();
     engine?.close();
   }
-  const secrets = join(ENGINE_FILES, facts.id);
+}
+
+/** @returns What is left. */
+async function removeWorkloads(
+  config: AgentConfig,
+  graceMsMax: number,
+): Promise<readonly string[]> {
+  const tasks = await assignedTasks(config.dataDir);
+  const graceMsOf = (id: TaskId) => Math.min(gracePeriodMs(tasks, id), graceMsMax);
+  const hasEngine = await withRuntimes(config, (runtimes) =>
+    Promise.all(runtimes.map((runtime) => removeTasks(runtime, graceMsOf))),
+  );
+  const { id } = readFacts(config);
+  const secrets = join(ENGINE_FILES, id);
   // A mount point only where /run is not a tmpfs.
   spawnSync('umount', [secrets]);
   rmSync(secrets, { recursive: true, force: true });
+  if (hasEngine || tasks.every(({ spec }) => isHostImage(spec.container.image))) return [];
+  return [
+    `the container engine does not respond, so containers of tasks are left: start it, then run: docker rm -f $(docker ps -aq --filter label=${OWNER_LABEL}=${id})`,
+  ];
 }
 
-async function removeTasks(runtime: Runtime, graceMs: number): Promise<void> {
+async function removeTasks(runtime: Runtime, graceMsOf: (id: TaskId) => number): Promise<void> {
   const removals = (await runtime.list()).map(async ({ id }) => {
-    await runtime.stop(id, { graceMs });
+    await runtime.stop(id, { graceMs: graceMsOf(id) });
     await runtime.remove(id);
   });
   await Promise.all(removals);

@@ -6,48 +6,56 @@ import { packageRoot } from '../base/io/package-root.js';
 import { CliError } from './error.js';
 
 const UNIT = 'shoal.service';
-const UNIT_FILE = `/etc/systemd/system/${UNIT}`;
+const UNITS = [UNIT, 'shoal-shutdown.service'];
 const HEADER = "# Written by 'shoal install'. Make changes with 'systemctl edit shoal'.\n";
 const SYSTEM_PATH = ['/usr/local/sbin', '/usr/local/bin', '/usr/sbin', '/usr/bin', '/sbin', '/bin'];
 
-interface UninstallFlags {
+interface AgentFlags {
   readonly config?: string;
   readonly dataDir?: string;
   readonly engineSocket?: string;
 }
 
-/** Declares `shoal install` and `shoal uninstall`. */
+/** Declares `shoal install`, `shoal uninstall` and `shoal shutdown`. */
 export function addInstallCommands(program: Command): void {
   program
     .command('install')
     .description("Run this host's agent as a systemd service, now and at every boot")
     .addHelpText('after', '\nExamples:\n  npm install -g ./shoal-*.tgz && shoal install')
     .action(install);
-  program
-    .command('uninstall')
+  withAgentFlags(program.command('uninstall'))
     .description(
       "Stop this host's agent and its tasks; remove its service, interfaces and rules; keep its data",
     )
-    .option('--config <file>', 'as given to the agent')
-    .option('--data-dir <dir>', 'as given to the agent')
-    .option('--engine-socket <path>', 'as given to the agent')
     .addHelpText('after', '\nExamples:\n  shoal uninstall && npm uninstall -g shoal')
     .action(uninstall);
+  withAgentFlags(program.command('shutdown'))
+    .description("Stop this host's agent, tasks and proxy before the host goes down")
+    .addHelpText('after', '\nUnder systemd this is automatic.\n\nExamples:\n  shoal shutdown')
+    .action(shutdown);
+}
+
+function withAgentFlags(command: Command): Command {
+  return command
+    .option('--config <file>', 'as given to the agent')
+    .option('--data-dir <dir>', 'as given to the agent')
+    .option('--engine-socket <path>', 'as given to the agent');
 }
 
 async function install(): Promise<void> {
   requireRoot();
   if (!hasSystemd())
     throw failed("systemd is not running: let this host's service manager start 'shoal agent'");
-  if (existsSync(UNIT_FILE) && !isUnitOurs())
-    throw failed(`${UNIT_FILE} was not written by this command: move it away first`);
+  const foreign = UNITS.find((unit) => existsSync(unitFile(unit)) && !isUnitOurs(unit));
+  if (foreign !== undefined)
+    throw failed(`${unitFile(foreign)} was not written by this command: move it away first`);
   const { CONFIG_FILE_DEFAULT, loadConfig } = await import('../agent/host/config.js');
   // Before a running agent is restarted.
   const { socket } = loadConfig({});
   const root = packageRoot();
   if (!existsSync(CONFIG_FILE_DEFAULT))
     cpSync(join(root, 'packaging/agent.json'), CONFIG_FILE_DEFAULT);
-  writeFileSync(UNIT_FILE, unitText(root, process.execPath));
+  for (const unit of UNITS) writeFileSync(unitFile(unit), unitText(root, process.execPath, unit));
   systemctl('enable', UNIT);
   systemctl('restart', UNIT);
   console.log(
@@ -55,50 +63,66 @@ async function install(): Promise<void> {
   );
 }
 
-/** The unit of the .deb, for a tree at `root` and a Node that systemd's PATH may not contain. */
-export function unitText(root: string, node: string): string {
+/** A unit of the .deb, for a tree at `root` and a Node that systemd's PATH may not contain. */
+export function unitText(root: string, node: string, name = UNIT): string {
   const quote = (text: string) => JSON.stringify(text).replaceAll('%', '%%');
   const path = [...new Set([dirname(node), ...SYSTEM_PATH])].join(':');
-  const unit = readFileSync(join(root, 'packaging', UNIT), 'utf8')
+  const unit = readFileSync(join(root, 'packaging', name), 'utf8')
     .replaceAll('/usr/bin/shoal', () => quote(join(root, 'bin/shoal')))
     .replace('[Service]\n', (section) => `${section}Environment=${quote(`PATH=${path}`)}\n`);
   return HEADER + unit;
 }
 
-async function uninstall(flags: UninstallFlags): Promise<void> {
-  requireRoot();
-  const { loadConfig } = await import('../agent/host/config.js');
+async function uninstall(flags: AgentFlags): Promise<void> {
+  const config = await locate(flags);
   const { lockHolder } = await import('../agent/host/data-dir.js');
-  const { cleanUpHost } = await import('../agent/cleanup.js');
-  const config = loadConfig({
-    config: flags.config,
-    'data-dir': flags.dataDir,
-    'engine-socket': flags.engineSocket,
-  });
+  const { cleanUpHost, endFaults } = await import('../agent/cleanup.js');
   // The flags may name another agent than that of the service.
   const isService = () =>
     (flags.config ?? flags.dataDir) === undefined ||
-    Number(property('MainPID')) === lockHolder(config.dataDir);
-  if (hasSystemd() && isService()) {
-    if (property('LoadState') !== 'not-found') systemctl('stop', UNIT);
-    if (isUnitOurs()) {
-      systemctl('disable', '--no-reload', UNIT);
-      rmSync(UNIT_FILE);
-      systemctl('daemon-reload');
-    }
+    Number(property(UNIT, 'MainPID')) === lockHolder(config.dataDir);
+  if (hasSystemd() && isService()) removeUnits();
+  endFaults(config.dataDir);
+  const left = await cleanUpHost(config);
+  if (left === undefined) {
+    console.log(`No agent has used ${config.dataDir}: no tasks, interfaces or rules were removed.`);
+    return;
   }
+  const tasks = left.length === 0 ? 'tasks' : 'host tasks';
   console.log(
-    (await cleanUpHost(config))
-      ? `Removed tasks, interfaces and rules. Keys, state and volumes remain in ${config.dataDir}.`
-      : `No agent has used ${config.dataDir}: no tasks, interfaces or rules were removed.`,
+    `Removed ${tasks}, interfaces and rules. Keys, state and volumes remain in ${config.dataDir}.`,
   );
+  for (const sentence of left) console.error(`shoal: ${sentence}`);
+}
+
+/** Stops the units, and deletes those that `shoal install` wrote. */
+function removeUnits(): void {
+  for (const unit of UNITS)
+    if (property(unit, 'LoadState') !== 'not-found') systemctl('stop', unit);
+  if (isUnitOurs(UNIT)) systemctl('disable', '--no-reload', UNIT);
+  const ours = UNITS.filter(isUnitOurs);
+  for (const unit of ours) rmSync(unitFile(unit));
+  if (ours.length > 0) systemctl('daemon-reload');
+}
+
+async function shutdown(flags: AgentFlags): Promise<void> {
+  const config = await locate(flags);
+  await (await import('../agent/cleanup.js')).shutDownHost(config);
+}
+
+async function locate({ config, dataDir, engineSocket }: AgentFlags) {
+  requireRoot();
+  const { locateAgent } = await import('../agent/host/locations.js');
+  return locateAgent({ config, 'data-dir': dataDir, 'engine-socket': engineSocket });
 }
 
 /** As sd_booted(3). */
 const hasSystemd = () => existsSync('/run/systemd/system');
-const property = (name: string) => systemctl('show', `--property=${name}`, '--value', UNIT);
-const isUnitOurs = () =>
-  existsSync(UNIT_FILE) && readFileSync(UNIT_FILE, 'utf8').startsWith(HEADER);
+const property = (unit: string, name: string) =>
+  systemctl('show', `--property=${name}`, '--value', unit);
+const unitFile = (unit: string) => `/etc/systemd/system/${unit}`;
+const isUnitOurs = (unit: string) =>
+  existsSync(unitFile(unit)) && readFileSync(unitFile(unit), 'utf8').startsWith(HEADER);
 const failed = (message: string) =>
   new CliError({ code: 'CLI_TOOL_FAILED', tool: 'systemctl' }, message);
 

@@ -6,7 +6,7 @@
 export type { Logger } from '../base/logger.js';
 export { ControlError, type ControlErrorDetail } from './core/control-error.js';
 export type { ClusterFacts, MembershipState, NodeEntry, SessionEnd } from './dispatch/index.js';
-export { findOtherAgent, savedDataPathPort } from './dispatch/index.js';
+export { findOtherAgent, savedDataPathPort, savedTasks } from './dispatch/index.js';
 export {
   type ApiCertificate,
   type ApiCertificateRequest,

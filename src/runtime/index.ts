@@ -18,6 +18,7 @@ export type { EngineSocket } from './engine/index.js';
 export {
   EngineRuntime,
   type EngineRuntimeConfig,
+  OWNER_LABEL,
   requestedOfSandbox,
   SHORT_ID_CHARS,
   type ShownAttachment,
@@ -32,4 +33,5 @@ export {
   userPorts,
 } from './engine/index.js';
 export { type HostRuntimeOptions, openHostRuntime } from './host/index.js';
+export { gracePeriodMs, stopForShutdown } from './io/shutdown.js';
 export { type TaskNetworks, TaskWorker, WORKER_CONFIG } from './io/worker.js';

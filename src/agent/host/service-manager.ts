@@ -1,5 +1,10 @@
+import { spawnSync } from 'node:child_process';
 import { sendUnixDatagram } from '../../dataplane/io/index.js';
 import type { Log } from './log.js';
+
+const SYSTEMCTL_MS_MAX = 5_000;
+/** `TimeoutStopSec` of the unit. */
+const STOP_EXTENSION_MS = 15_000;
 
 /** Reports the agent's state to systemd, as in sd_notify(3). Does nothing if the agent was started otherwise. */
 export class ServiceManager {
@@ -28,6 +33,25 @@ export class ServiceManager {
   stopping(): void {
     clearInterval(this.#timer);
     this.#send('STOPPING=1\nSTATUS=');
+  }
+
+  /** Whether systemd runs the agent, and is powering off or rebooting the host. */
+  isHostStopping(): boolean {
+    if (this.#socket === '') return false;
+    const options = { encoding: 'utf8', timeout: SYSTEMCTL_MS_MAX } as const;
+    return spawnSync('systemctl', ['is-system-running'], options).stdout?.trim() === 'stopping';
+  }
+
+  /** Keeps systemd from killing the stopping agent until `work` is done. */
+  async extendStop(work: Promise<void> | undefined): Promise<void> {
+    const extend = () => this.#send(`EXTEND_TIMEOUT_USEC=${STOP_EXTENSION_MS * 1000}`);
+    const timer = setInterval(extend, STOP_EXTENSION_MS / 5);
+    try {
+      await work;
+    } finally {
+      clearInterval(timer);
+      extend();
+    }
   }
 
   #send(message: string): void {

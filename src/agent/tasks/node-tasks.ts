@@ -9,6 +9,7 @@ import {
   type LogRecord,
   type PublishedTask,
   type Runtime,
+  stopForShutdown,
   type TaskNetworks,
   TaskWorker,
   WORKER_CONFIG,
@@ -29,6 +30,8 @@ export interface NodeTasksOptions {
   readonly log: Log;
 }
 
+export const taskJournalPath = (dataDir: string) => join(dataDir, 'tasks.json');
+
 /** Runs the tasks assigned to this node and reports their states to the managers. */
 export class NodeTasks {
   readonly #options: NodeTasksOptions;
@@ -45,7 +48,7 @@ export class NodeTasks {
     this.#kinds = new Set(runtimes.map(({ kind }) => kind));
     this.#socketMounts = new SocketMounts(options.sockets, node, log);
     this.#worker = TaskWorker.open(
-      { ...WORKER_CONFIG, journalPath: join(dataDir, 'tasks.json') },
+      { ...WORKER_CONFIG, journalPath: taskJournalPath(dataDir) },
       {
         runtimes,
         networks,
@@ -97,6 +100,20 @@ export class NodeTasks {
   async close(): Promise<void> {
     for (const unsubscribe of this.#unsubscribe) unsubscribe();
     await this.#worker.close();
+  }
+
+  /** Stops the tasks because the host shuts down, and starts no others. */
+  async shutDown(): Promise<void> {
+    await this.close();
+    const { runtimes, session, networks, log, dataDir } = this.#options;
+    await stopForShutdown({
+      runtimes,
+      networks,
+      log,
+      tasks: this.#assignments.tasks,
+      journalPath: taskJournalPath(dataDir),
+      report: (reports) => session.reportTasks(reports),
+    });
   }
 
   /** Stops all tasks; kills those that still run after `timeoutMs`. */

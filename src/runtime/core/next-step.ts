@@ -36,10 +36,10 @@ const ANNOUNCE_MS_MAX = 15_000;
 /** Longer than the longest drain time that a service can set. */
 const DRAIN_MS_MAX = 70_000;
 /** Added to the grace period of a stop. */
-const STOP_EXTRA_MS_MAX = 10_000;
+export const STOP_EXTRA_MS_MAX = 10_000;
 const REMOVE_MS_MAX = 60_000;
 /** Docker's default grace period. */
-const GRACE_MS = 10_000;
+export const GRACE_MS = 10_000;
 
 /**
  * The next step of a task without an action in progress, derived from its present state alone, so that any order of

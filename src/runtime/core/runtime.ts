@@ -57,6 +57,8 @@ export interface Runtime {
   stats?(id: TaskId): Promise<TaskStats>;
   /** Processes of the task, oldest first. Throws like `stats`. */
   top?(id: TaskId): Promise<readonly TaskProcess[]>;
+  /** Ends the processes that keep the namespaces of stopped tasks, before a shutdown. Files and logs stay. */
+  release?(): Promise<void>;
   /** Releases all resources except the tasks, which continue. */
   close(): Promise<void>;
 }

@@ -4,7 +4,7 @@ export {
   type UserContainer,
   UserContainers,
 } from './io/user-containers.js';
-export { requestedOfSandbox } from './wire/container-json.js';
+export { OWNER_LABEL, requestedOfSandbox } from './wire/container-json.js';
 export {
   SHORT_ID_CHARS,
   type ShownAttachment,

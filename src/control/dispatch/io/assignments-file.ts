@@ -8,7 +8,7 @@ import {
   writeFileAtomic,
 } from '../../io/files.js';
 import { type ControlAddress, controlAddressSchema } from '../../wire/model.js';
-import type { AssignedSecret } from '../../wire/task-model.js';
+import type { AssignedSecret, AssignedTask } from '../../wire/task-model.js';
 import { type AssignmentTables, applyChange, fullChange } from '../core/assignments.js';
 import { parseAssignmentsChange } from '../wire/messages.js';
 import { SecretCipher } from './secret-cipher.js';
@@ -22,9 +22,17 @@ export interface SavedAssignments {
 }
 
 /** Changes nothing, so it may run beside an agent. */
-export async function savedDataPathPort(dataDir: string): Promise<number | undefined> {
+async function readSaved(dataDir: string) {
   const bytes = await readFileIfAny(join(dataDir, ASSIGNMENTS_NAME));
-  return bytes && parseAssignmentsChange(parseJson(bytes.toString()))?.cluster?.dataPathPort;
+  return bytes && parseAssignmentsChange(parseJson(bytes.toString()));
+}
+
+export async function savedDataPathPort(dataDir: string): Promise<number | undefined> {
+  return (await readSaved(dataDir))?.cluster?.dataPathPort;
+}
+
+export async function savedTasks(dataDir: string): Promise<readonly AssignedTask[]> {
+  return (await readSaved(dataDir))?.tasks?.put ?? [];
 }
 
 /** Secrets and registry credentials are never written in plain text. */

@@ -248,6 +248,13 @@ export class EngineRuntime implements Runtime {
     }
   }
 
+  /** A sandbox ignores SIGTERM, so the engine would wait 10 s for it. */
+  async release(): Promise<void> {
+    const query = { filters: this.#filters(SANDBOX_LABEL) };
+    const sandboxes = await this.#client.call(listJson, { path: '/containers/json', query });
+    await mapConcurrently(sandboxes, INSPECTS_MAX, ({ Id }) => this.#kill(Id, 'SIGKILL'));
+  }
+
   async close(): Promise<void> {
     this.#events.close();
     this.#client.close();

@@ -290,6 +290,10 @@ class HostRuntime implements Runtime {
     return processesOf(this.#find(id).firstProcess.pid);
   }
 
+  async release(): Promise<void> {
+    for (const task of this.#tasks.values()) task.folder.send('end');
+  }
+
   async close(): Promise<void> {
     this.#isClosed = true;
     await Promise.allSettled(this.#preparing.values());

@@ -31,6 +31,9 @@ import { killProcess, type ProcessId } from './process.js';
 const AGENT = 3;
 const EXIT_SHIM = 125;
 const EXIT_KILLED = 137;
+const EXIT_TERMINATED = 143;
+/** How long a SIGTERM applies; see `native/supervisor.cc`. */
+const TERMINATION_MS = 120_000;
 const FOLDER_CHECK_MS = 10_000;
 const PLAN_BYTES_MAX = 64 * 1024 * 1024;
 const { O_RDONLY, O_RDWR, O_WRONLY, O_NONBLOCK } = constants;
@@ -87,6 +90,7 @@ class Supervisor {
   #waitingSignal = 0;
   #isEnding = false;
   #isKilled = false;
+  #terminatingUntilMs = 0;
   #oomKills = 0;
 
   constructor(scripts: PortableScripts) {
@@ -111,6 +115,10 @@ class Supervisor {
     this.#writeFile('prepared', `${holder}\n`);
     answer(`R ${holder}`);
     closeSync(AGENT);
+    process.on('SIGTERM', () => {
+      this.#terminatingUntilMs = performance.now() + TERMINATION_MS;
+      if (this.#child === undefined) this.#end();
+    });
     const commands = new Socket({ fd: ctl, writable: false });
     // No agent can find a task without its folder.
     setInterval(() => {
@@ -151,7 +159,8 @@ class Supervisor {
       hostname === ''
         ? ''
         : `hostname ${quote(hostname)} || echo ${quote(hostname)} > /proc/sys/kernel/hostname\n`;
-    child.stdin?.end(name + setup);
+    // The holder ignores the SIGTERM of a shutdown: its exit would kill the task.
+    child.stdin?.end(`trap '' TERM\n${name}${setup}`);
     let answer = '';
     for await (const chunk of (child.stdio[3] as Socket) ?? []) {
       answer += String(chunk);
@@ -313,7 +322,9 @@ class Supervisor {
     const kills = this.#readOomKills();
     const failed = /^[XE](\d*) ?(.*)/.exec(message);
     // `unshare` exits with 1 when its child was killed by SIGKILL.
-    const own = this.#isKilled && code === 1 ? EXIT_KILLED : code;
+    const ended = this.#isKilled && code === 1 ? EXIT_KILLED : code;
+    const isTerminating = performance.now() < this.#terminatingUntilMs;
+    const own = isTerminating && ended === 0 ? EXIT_TERMINATED : ended;
     const exitCode = failed === null ? own : Number(failed[1] || EXIT_SHIM);
     const line = `${this.#run} ${exitCode} ${kills - this.#oomKills} ${BigInt(Date.now()) * 1_000_000n}`;
     this.#oomKills = kills;
@@ -321,7 +332,7 @@ class Supervisor {
     this.#first = undefined;
     this.#writeFile('exited', `${line}\n${failed?.[2] ?? ''}\n`, true);
     this.#wake();
-    if (this.#isEnding) this.#end();
+    if (this.#isEnding || isTerminating) this.#end();
   }
 }
 

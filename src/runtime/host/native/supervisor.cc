@@ -11,6 +11,9 @@
 //   log.N     see log-writer.h
 //
 // Runs count from 1. `go` names its run, so a repeated command has no effect.
+//
+// At the end of a shutdown, init sends SIGTERM to all processes and waits for them. So after SIGTERM the supervisor exits
+// as soon as its task has, and records an exit code of 0 as 143: the task has not completed its work.
 #include <fcntl.h>
 #include <poll.h>
 #include <pty.h>
@@ -36,6 +39,8 @@ constexpr int EXIT_SUPERVISOR = 125;
 constexpr int LAST_READS_MAX = 4096;
 /// Interval of checks that the task's folder still exists. inotify instances are limited per user, so it polls.
 constexpr int FOLDER_CHECK_MS = 10000;
+/// Init sends SIGKILL at most 90 s after SIGTERM. A supervisor that still runs later has not been in a shutdown.
+constexpr time_t TERMINATION_SECONDS = 120;
 
 enum class Phase { IDLE, STARTING, RUNNING };
 
@@ -46,6 +51,8 @@ struct Supervisor {
   int folder = -1, oom_events = -1;
   int ctl = -1, life = -1, signals = -1;
   bool is_ending = false;
+  /// Until this second of the monotonic clock, the last SIGTERM applies.
+  time_t terminating_until = 0;
 
   // The current or last run.
   unsigned long run = 0;
@@ -72,6 +79,14 @@ static unsigned long long now_ns() {
   clock_gettime(CLOCK_REALTIME, &now);
   return static_cast<unsigned long long>(now.tv_sec) * 1000000000ull + static_cast<unsigned long long>(now.tv_nsec);
 }
+
+static time_t monotonic_seconds() {
+  timespec now;
+  clock_gettime(CLOCK_MONOTONIC, &now);
+  return now.tv_sec;
+}
+
+static bool is_terminating() { return monotonic_seconds() < self.terminating_until; }
 
 unsigned long long start_time_of(pid_t pid) {
   char path[64], text[1024];
@@ -330,14 +345,15 @@ static void read_commands() {
   if (self.command_size == sizeof(self.commands)) self.command_size = 0;
 }
 
-static void on_child() {
-  signalfd_siginfo info;
-  if (read(self.signals, &info, sizeof(info)) < 0 && errno != EAGAIN) return;
+static void on_signals() {
+  for (signalfd_siginfo info; read(self.signals, &info, sizeof(info)) > 0;)
+    if (info.ssi_signo == SIGTERM) self.terminating_until = monotonic_seconds() + TERMINATION_SECONDS;
   int status;
   for (pid_t pid; (pid = waitpid(-1, &status, WNOHANG)) > 0;) {
     if (pid != self.first) continue;
     if (self.report >= 0) on_report();
     int code = WIFEXITED(status) ? WEXITSTATUS(status) : 128 + WTERMSIG(status);
+    if (code == 0 && is_terminating()) code = 128 + SIGTERM;
     // `127 message`.
     char *error = self.message_size > 0 ? strchr(self.message, ' ') : nullptr;
     finish_run(error == nullptr ? code : atoi(self.message), error == nullptr ? "" : error + 1);
@@ -352,12 +368,13 @@ static void end_without_folder() {
 }
 
 [[noreturn]] static void supervise() {
-  sigset_t child;
-  sigemptyset(&child);
-  sigaddset(&child, SIGCHLD);
-  self.signals = signalfd(-1, &child, SFD_CLOEXEC | SFD_NONBLOCK);
+  sigset_t handled;
+  sigemptyset(&handled);
+  sigaddset(&handled, SIGCHLD);
+  sigaddset(&handled, SIGTERM);
+  self.signals = signalfd(-1, &handled, SFD_CLOEXEC | SFD_NONBLOCK);
   for (;;) {
-    if (self.is_ending && self.first == 0) _exit(0);
+    if ((self.is_ending || is_terminating()) && self.first == 0) _exit(0);
     // poll ignores negative descriptors.
     pollfd watched[] = {{self.report, POLLIN, 0},
                         {self.ctl, POLLIN, 0},
@@ -369,7 +386,7 @@ static void end_without_folder() {
     if (watched[0].revents != 0) on_report();
     if (watched[2].revents != 0) pump(self.outputs[0]);
     if (watched[3].revents != 0) pump(self.outputs[1]);
-    if (watched[4].revents != 0) on_child();
+    if (watched[4].revents != 0) on_signals();
     if (watched[1].revents != 0) read_commands();
   }
 }

@@ -1,0 +1,78 @@
+/** Finds an agent's data folder and sockets for the commands that clean up after it, whatever its configuration holds. */
+import { readFileSync } from 'node:fs';
+import { join, resolve } from 'node:path';
+import { writeFileAtomically } from '../../base/io/atomic-file.js';
+import { parseJson } from '../../base/json.js';
+import type { Logger } from '../../base/logger.js';
+import { decodeText } from '../../base/text-encoding.js';
+import { type AgentConfig, CONFIG_FILE_DEFAULT, ConfigError, parseConfig } from './config.js';
+
+/** `RuntimeDirectory` of `shoal.service`. */
+export const SERVICE_FOLDER = '/run/shoal';
+/** Lasts until a reboot, as do the processes and interfaces that it helps to find. */
+const RECORD = join(SERVICE_FOLDER, 'service.json');
+const KEYS = ['data-dir', 'socket', 'engine-socket'] as const;
+
+type Locations = { readonly [Key in (typeof KEYS)[number]]?: string | undefined };
+
+/** Saves the locations of the service's agent: they may come from flags in a drop-in, and the file may change. */
+export function recordLocations({ dataDir, socket, engineSocket }: AgentConfig, log: Logger): void {
+  const locations = { 'data-dir': resolve(dataDir), socket, 'engine-socket': engineSocket };
+  try {
+    writeFileAtomically(RECORD, JSON.stringify(locations));
+  } catch (error) {
+    log.warn(
+      { path: RECORD, error: (error as Error).message },
+      'locations of the service not saved',
+    );
+  }
+}
+
+/**
+ * The defaults, with the locations from the flags, else those of the service's last agent, else those of the
+ * configuration file. With `config` or `data-dir` the caller means another agent, so the service's do not count.
+ *
+ * @throws ConfigError for a wrong flag.
+ */
+export function locateAgent({
+  config,
+  ...flags
+}: Locations & { readonly config?: string | undefined }): AgentConfig {
+  const file = readLocations(config ?? CONFIG_FILE_DEFAULT);
+  if (file === undefined && config !== undefined)
+    throw new ConfigError(
+      { code: 'CONFIG_INVALID', key: 'config' },
+      `config file ${config} cannot be read: give --data-dir instead`,
+    );
+  const isService = (config ?? flags['data-dir']) === undefined;
+  return parseConfig({ ...file, ...(isService && readLocations(RECORD)) }, flags);
+}
+
+/** The valid locations in a file, which need not be valid JSON. `undefined` if it cannot be read. */
+function readLocations(path: string): Locations | undefined {
+  let bytes: Buffer;
+  try {
+    bytes = readFileSync(path);
+  } catch {
+    return undefined;
+  }
+  const decoded = decodeText(bytes);
+  const text = 'text' in decoded ? decoded.text : bytes.toString();
+  const lines = text.split('\n').filter((line) => !/^\s*(\/\/|#)/.test(line));
+  const found = KEYS.flatMap((key) => {
+    // Paths have at most 4,096 bytes. Of a repeated key the last one counts, as in JSON.parse.
+    const pattern = new RegExp(`"${key}"\\s*:\\s*("(?:[^"\\\\]|\\\\.){1,4096}")`, 'g');
+    const value = parseJson([...lines.join('\n').matchAll(pattern)].at(-1)?.[1] ?? '');
+    return value !== undefined && isValid(key, value) ? [[key, value]] : [];
+  });
+  return Object.fromEntries(found);
+}
+
+function isValid(key: string, value: unknown): boolean {
+  try {
+    parseConfig({ [key]: value }, {});
+    return true;
+  } catch {
+    return false;
+  }
+}

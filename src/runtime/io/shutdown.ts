@@ -1,0 +1,98 @@
+/** Stops the tasks of a host that shuts down. */
+import { setTimeout as delay } from 'node:timers/promises';
+import type { Logger } from '../../base/logger.js';
+import { isTerminal, type TaskObject, type TaskStatus } from '../../base/service-model.js';
+import type { TaskId } from '../../base/swarm-model.js';
+import { GRACE_MS, STOP_EXTRA_MS_MAX } from '../core/next-step.js';
+import type { Runtime } from '../core/runtime.js';
+import { TaskJournal } from './task-journal.js';
+import type { TaskNetworks, TaskReport } from './worker.js';
+
+/** Enough for other nodes to stop sending new flows. Open connections do not delay a shutdown. */
+const DRAIN_MS_MAX = 2000;
+
+export interface Shutdown {
+  readonly runtimes: readonly Pick<Runtime, 'kind' | 'list' | 'stop'>[];
+  /** The assignments, which have the grace periods. Other tasks get the default. */
+  readonly tasks: readonly Pick<TaskObject, 'id' | 'spec'>[];
+  readonly journalPath: string;
+  readonly log: Logger;
+  /** Absent if no agent runs. */
+  readonly networks?: Pick<TaskNetworks, 'drain' | 'unwire'>;
+  report?(reports: readonly TaskReport[]): void;
+}
+
+/**
+ * Stops all running tasks at once, each with its stop signal and grace period. They count as failed whatever their exit
+ * code, as after a power loss, so that a job or a task with the restart condition `on-failure` runs again. No worker may
+ * use the runtimes or the journal meanwhile.
+ */
+export async function stopForShutdown(shutdown: Shutdown): Promise<void> {
+  const { runtimes, journalPath, log } = shutdown;
+  const statuses = new Map<TaskId, TaskStatus>();
+  const journal = new TaskJournal(journalPath, statuses, log);
+  for (const [id, status] of journal.read()) statuses.set(id, status);
+  const stops = runtimes.map(async (runtime) => {
+    // An engine that does not answer has stopped its containers, or will do so itself.
+    const known = await runtime.list().catch(() => []);
+    const reports = known
+      .filter(({ state }) => state === 'running')
+      .map(({ id, containerId }) => ({
+        taskId: id,
+        status: finalStatus(statuses.get(id), containerId),
+      }));
+    if (reports.length === 0) return;
+    // Saved before the first signal: the power may go at any time.
+    for (const { taskId, status } of reports) statuses.set(taskId, status);
+    journal.touch();
+    journal.flush();
+    log.info({ runtime: runtime.kind, tasks: reports.length }, 'stopping tasks for the shutdown');
+    await Promise.all(reports.map((report) => stopTask(shutdown, runtime, report)));
+  });
+  await Promise.all(stops);
+}
+
+export function gracePeriodMs(tasks: Shutdown['tasks'], taskId: TaskId): number {
+  return tasks.find(({ id }) => id === taskId)?.spec.container.stopGracePeriodMs ?? GRACE_MS;
+}
+
+function finalStatus(saved: TaskStatus | undefined, containerId: string): TaskStatus {
+  if (saved !== undefined && isTerminal(saved.state)) return saved;
+  return {
+    state: 'failed',
+    atMs: Date.now(),
+    message: saved?.message ?? 'started',
+    error: 'the task was stopped: its host was shut down',
+    container: { id: containerId, pid: 0 },
+  };
+}
+
+async function stopTask(
+  { tasks, networks, report, log }: Shutdown,
+  runtime: Pick<Runtime, 'stop'>,
+  { taskId, status }: TaskReport,
+): Promise<void> {
+  const graceMs = gracePeriodMs(tasks, taskId);
+  await succeedsWithin(networks?.drain(taskId), DRAIN_MS_MAX);
+  if (!(await succeedsWithin(runtime.stop(taskId, { graceMs }), graceMs + STOP_EXTRA_MS_MAX))) {
+    log.warn({ task: taskId }, 'task did not stop');
+    return;
+  }
+  // Before the report: the managers reuse the task's addresses.
+  networks?.unwire(taskId);
+  report?.([{ taskId, status }]);
+}
+
+/** @returns False if the work fails or takes longer. */
+async function succeedsWithin(work: Promise<void> | undefined, limitMs: number): Promise<boolean> {
+  const timer = new AbortController();
+  const succeeded = Promise.resolve(work).then(
+    () => true,
+    () => false,
+  );
+  try {
+    return await Promise.race([succeeded, delay(limitMs, false, { signal: timer.signal })]);
+  } finally {
+    timer.abort();
+  }
+}
