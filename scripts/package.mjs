@@ -1,19 +1,24 @@
 // `npm run package`: builds the .deb, the tarball and the npm package.
 import { createHash } from 'node:crypto';
-import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { parseArgs } from 'node:util';
 import { ARCHITECTURES, architectureOf } from './package/architectures.mjs';
 import { packDeb, packNpm, packTarball } from './package/formats.mjs';
+import { readNeeds } from './package/libraries.mjs';
 import { addNode, stageArchitecture, stageProgram } from './package/tree.mjs';
 import { root, setup } from './setup.mjs';
 
 const USAGE = `Usage: npm run package -- [options]
-  --arch x64|arm64      only this architecture, repeatable (default: both)
+  --arch x64|arm64      only this architecture, repeatable (default: this machine's, and those of --node)
   --format deb|tar|npm  only this format, repeatable (default: all)
   --node FILE           put this Node program into the .deb and tarball of its architecture, repeatable
-  --out FOLDER          default: build/packages`;
+                        (default: the .deb gets the Node that runs this command, the tarball none)
+  --no-node             build the plain .deb, which depends on the distribution's nodejs
+  --out FOLDER          default: build/packages, from which earlier packages are deleted`;
+const NODE_REMEDY =
+  'unpack a Linux build from https://nodejs.org/dist/ and add --node FOLDER/bin/node, or add --no-node for a package that depends on nodejs';
 
 /**
  * @param {string} flag
@@ -27,6 +32,21 @@ function choose(flag, known, given = known) {
   return known.filter((name) => given.includes(name));
 }
 
+/**
+ * The Node for a package: the given one, else the one that runs this script.
+ *
+ * @param {import('./package/architectures.mjs').Architecture} architecture
+ * @param {string | undefined} given
+ */
+function chooseNode({ name }, given) {
+  if (given === undefined && name !== process.arch)
+    throw new Error(`the .deb for ${name} needs a Node for ${name}: ${NODE_REMEDY}`);
+  const node = given ?? process.execPath;
+  const [missing] = readNeeds(node).foreign;
+  if (missing === undefined) return node;
+  throw new Error(`${node} cannot be shipped, because it needs ${missing}: ${NODE_REMEDY}`);
+}
+
 /** @param {string} work An empty folder. */
 async function main(work) {
   const list = /** @type {const} */ ({ type: 'string', multiple: true });
@@ -35,6 +55,7 @@ async function main(work) {
       arch: list,
       format: list,
       node: list,
+      'no-node': { type: 'boolean' },
       out: { type: 'string' },
       help: { type: 'boolean' },
     },
@@ -43,15 +64,29 @@ async function main(work) {
   const names = choose(
     '--arch',
     ARCHITECTURES.map(({ name }) => name),
-    values.arch,
+    values.arch ?? [
+      process.arch,
+      ...(values.node ?? []).map((path) => architectureOf(path, ARCHITECTURES).name),
+    ],
   );
   const formats = choose('--format', ['deb', 'tar', 'npm'], values.format);
   const architectures = ARCHITECTURES.filter(({ name }) => names.includes(name));
-  const nodes = new Map(values.node?.map((path) => [architectureOf(path, architectures), path]));
+  if (values['no-node'] && values.node) throw new Error('give --node or --no-node, not both');
+  const given = new Map(values.node?.map((path) => [architectureOf(path, architectures), path]));
+  const debHasNode = formats.includes('deb') && !values['no-node'];
+  const nodes = new Map(
+    architectures
+      .filter((one) => debHasNode || given.has(one))
+      .map((one) => [one, chooseNode(one, given.get(one))]),
+  );
   const out = resolve(values.out ?? join(root, 'build/packages'));
   setup();
   process.umask(0o022);
   mkdirSync(out, { recursive: true });
+  // So that `shoal_*.deb` matches only the new package.
+  if (values.out === undefined)
+    for (const name of readdirSync(out))
+      if (/^shoal[-_].*\.(deb|tgz|tar\.gz)$/.test(name)) rmSync(join(out, name));
 
   const program = join(work, 'program');
   const release = { ...(await stageProgram(program)), work, out };
@@ -59,10 +94,14 @@ async function main(work) {
   for (const architecture of architectures) {
     const layers = [program, stageArchitecture(join(work, architecture.name), architecture)];
     const node = nodes.get(architecture);
-    if (node !== undefined) layers.push(addNode(join(work, `node-${architecture.name}`), node));
-    const content = { layers, architecture, hasNode: node !== undefined };
-    if (formats.includes('deb')) files.push(packDeb(release, content));
-    if (formats.includes('tar')) files.push(packTarball(release, content));
+    const plain = { layers, architecture, hasNode: false };
+    const nodeLayer = node && addNode(join(work, `node-${architecture.name}`), node);
+    const full = nodeLayer
+      ? { architecture, layers: [...layers, nodeLayer], hasNode: true }
+      : plain;
+    if (formats.includes('deb')) files.push(packDeb(release, full));
+    if (formats.includes('tar'))
+      files.push(packTarball(release, given.has(architecture) ? full : plain));
   }
   if (formats.includes('npm'))
     files.push(packNpm(release, [program, ...names.map((name) => join(work, name))], names));

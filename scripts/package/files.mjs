@@ -26,6 +26,8 @@ export const readJson = (path) => JSON.parse(readFileSync(path, 'utf8'));
 export function runTool(command, args, env = {}) {
   const { error, status, stdout, stderr } = spawnSync(command, args, {
     encoding: 'utf8',
+    // Node's table of symbol versions alone takes about a megabyte.
+    maxBuffer: 64 * 1024 * 1024,
     env: { ...process.env, ...env },
   });
   if (error !== undefined) throw new Error(`cannot run ${command}: install it`);

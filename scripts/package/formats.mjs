@@ -15,6 +15,7 @@ import { gzipSync } from 'node:zlib';
 import { NODE_MIN } from '../../bin/check-node.mjs';
 import { root } from '../setup.mjs';
 import { put, readJson, runTool } from './files.mjs';
+import { formatNeeds, mergeNeeds, OLDEST, readNeeds, unmetNeeds } from './libraries.mjs';
 
 /**
  * @typedef {{ version: string, description: string, commit: string, builtAtMs: number, work: string, out: string }} Release
@@ -92,6 +93,7 @@ export function packDeb(release, content) {
   const installed = {
     'etc/shoal/agent.json': read('packaging/agent.json'),
     'usr/lib/systemd/system/shoal.service': read('packaging/shoal.service'),
+    'usr/lib/systemd/system/shoal-shutdown.service': read('packaging/shoal-shutdown.service'),
     'usr/share/bash-completion/completions/shoal': read('packaging/shoal.bash'),
     'usr/share/man/man1/shoal.1.gz': gzipSync(read('packaging/shoal.1'), { level: 9 }),
     'usr/share/doc/shoal/copyright': `${read('LICENSE')}\n${read('THIRD-PARTY-LICENSES')}`,
@@ -110,7 +112,10 @@ export function packDeb(release, content) {
     ({ path, bytes }) => `${createHash('md5').update(bytes).digest('hex')}  ${path}\n`,
   );
   put(join(folder, 'DEBIAN/md5sums'), sums.join(''));
-  put(join(folder, 'DEBIAN/control'), controlFile(release, content, files));
+  put(
+    join(folder, 'DEBIAN/control'),
+    controlFile(release, content, files, checkBinaries(folder, files)),
+  );
   for (const name of readdirSync(join(root, 'packaging/debian')))
     put(
       join(folder, 'DEBIAN', name),
@@ -118,40 +123,62 @@ export function packDeb(release, content) {
       name === 'conffiles' ? 0o644 : 0o755,
     );
 
-  const file = `shoal_${release.version}${content.hasNode ? '+node' : ''}_${content.architecture.debian}.deb`;
+  const file = `shoal_${release.version}${content.hasNode ? '' : '+plain'}_${content.architecture.debian}.deb`;
+  // dpkg-deb's own variable. Its default differs between distributions.
+  const compressor = process.env['DPKG_DEB_COMPRESSOR_TYPE'] ?? 'xz';
   runTool(
     'dpkg-deb',
-    ['--root-owner-group', '-Zxz', '-z2', '--build', folder, join(release.out, file)],
+    ['--root-owner-group', `-Z${compressor}`, '-z2', '--build', folder, join(release.out, file)],
     { SOURCE_DATE_EPOCH: String(release.builtAtMs / 1000) },
   );
   return file;
 }
 
 /**
+ * Warns of each binary that the oldest supported distribution cannot run. The package still serves hosts like the one that
+ * built it, and its dependencies keep it off the others.
+ *
+ * @param {string} folder
+ * @param {{ path: string, bytes: Buffer }[]} files
+ * @returns What all binaries need.
+ */
+function checkBinaries(folder, files) {
+  const binaries = files.filter(({ bytes }) => bytes.toString('latin1', 0, 4) === '\x7fELF');
+  const all = binaries.flatMap(({ path }) => {
+    const { needs, foreign } = readNeeds(join(folder, path));
+    if (foreign.length > 0)
+      throw new Error(`/${path} needs ${foreign[0]}, which other hosts lack: build on Debian 12`);
+    const unmet = formatNeeds(unmetNeeds(needs));
+    if (unmet.length > 0)
+      console.error(
+        `shoal: warning: /${path} needs ${unmet.join(' and ')}, so the package does not install on ${OLDEST.name}: for such hosts, build on Debian 12 with a Node from nodejs.org`,
+      );
+    return [...needs];
+  });
+  return mergeNeeds(all);
+}
+
+/**
  * @param {Release} release
  * @param {Content} content
  * @param {{ path: string, bytes: Buffer }[]} files
+ * @param {import('./libraries.mjs').Needs} needs
  */
 function controlFile(
   { version, description, commit, builtAtMs },
   { architecture, hasNode },
   files,
+  needs,
 ) {
-  // The newest symbol version that a binary needs.
-  const glibc = files
-    .filter(({ path }) => /[./]node$/.test(path))
-    .flatMap(({ bytes }) => [...bytes.toString('latin1').matchAll(/\0GLIBC_2\.(\d+)/g)])
-    .map(([, minor]) => Number(minor));
   // The time of the commit orders builds of one version.
   const revision = new Date(builtAtMs).toISOString().replace(/\D/g, '').slice(0, 14);
-  // Node's release builds link libatomic from version 25 on.
-  const node = hasNode ? 'libatomic1' : `nodejs (>= ${NODE_MIN.join('.')})`;
+  const node = hasNode ? [] : [`nodejs (>= ${NODE_MIN.join('.')})`];
   return `Package: shoal
 Version: ${version.replace('-', '~')}-${revision}${commit && `+${commit}`}
 Architecture: ${architecture.debian}
 Maintainer: ${process.env['DEBFULLNAME'] ?? 'Shoal authors'} <${process.env['DEBEMAIL'] ?? 'root@localhost'}>
 Installed-Size: ${files.reduce((sum, { bytes }) => sum + Math.ceil(bytes.length / 1024), 0)}
-Depends: ${node}, libc6 (>= 2.${Math.max(...glibc)}), libstdc++6, iproute2
+Depends: ${[...node, ...formatNeeds(needs), 'iproute2'].join(', ')}
 Recommends: nftables
 Suggests: docker.io | docker-ce | podman
 Section: admin

@@ -11,7 +11,7 @@ const skip = skipUnless('dpkg', 'deb-systemd-helper', 'g++', 'curl', 'nft', 'set
 const out = scratch(t);
 if (!skip) {
   const script = join(packageRoot(), 'scripts/package.mjs');
-  await must([process.execPath, script, '--arch', process.arch, '--out', out], {
+  await must([process.execPath, script, '--no-node', '--out', out], {
     timeoutMs: 300_000,
     env: { NODE_OPTIONS: '' },
   });
@@ -71,7 +71,7 @@ async function installAndRun(t: Test, install: string) {
 }
 
 t.test(
-  'the .deb runs a swarm, is upgraded under its tasks, and is removed without a trace',
+  'the plain .deb runs a swarm, is upgraded under its tasks, and is removed without a trace',
   { skip },
   async (t) => {
     // This host's Node need not come from a Debian package.
@@ -127,5 +127,9 @@ t.test('the tarball runs from any folder', { skip }, async (t) => {
   );
   const unit = unitText(join(out, 'a b/shoal'), '/opt/100%/node');
   t.match(unit, `\nExecStart="${out}/a b/shoal/bin/shoal" agent\n`);
+  t.match(
+    unitText(join(out, 'a b/shoal'), '/node', 'shoal-shutdown.service'),
+    `shutdown' "${out}/a b/shoal/bin/shoal"\n`,
+  );
   t.match(unit, '\nEnvironment="PATH=/opt/100%%:/usr/local/sbin:');
 });

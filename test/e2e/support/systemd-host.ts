@@ -1,0 +1,129 @@
+import { existsSync, mkdirSync, readdirSync, readFileSync, rmdirSync } from 'node:fs';
+import { join } from 'node:path';
+import { scratch } from './lab.js';
+import { launch, must, type Running, type Teardown, until } from './process.js';
+
+const BOOT_MS_MAX = 90_000;
+
+/** Where the unified hierarchy of control groups is mounted. */
+const CGROUPS = ['/sys/fs/cgroup', '/sys/fs/cgroup/unified'].find((folder) =>
+  existsSync(join(folder, 'cgroup.procs')),
+);
+
+export const cannotBootSystemd =
+  (CGROUPS === undefined && 'needs cgroup v2') ||
+  (!existsSync('/lib/systemd/systemd') && 'needs systemd');
+
+/**
+ * Makes the disk, an overlay in memory, and boots it again and again. Only the journal stays enabled: other units, such as
+ * systemd-sysctl, would change the kernel that the real host shares.
+ */
+const FIRMWARE = `
+  mount -t tmpfs disk "$DIR"
+  cd "$DIR"; mkdir changes work root
+  mount -t overlay -o "lowerdir=$IMAGE,upperdir=changes,workdir=work" overlay root
+  cd root
+  rm -rf etc/systemd/system etc/fstab etc/shoal etc/docker etc/init.d var/lib/shoal var/lib/docker var/lib/containerd
+  rm -rf var/log/journal usr/sbin/policy-rc.d {lib,usr/lib}/systemd/{system/*.target.wants,system-generators}
+  mkdir -p etc/systemd/system/sysinit.target.wants var/log/journal packages
+  ln -s /lib/systemd/system/systemd-journal-flush.service etc/systemd/system/sysinit.target.wants/
+  tr -d - </proc/sys/kernel/random/uuid >etc/machine-id
+  mount --bind -o ro "$PACKAGES" packages
+  while :; do
+    # The kernel ends the first process of a PID namespace with SIGHUP for a reboot, and with SIGINT for a power off.
+    unshare --pid --mount --net --uts --ipc --fork bash -ec "$BOOT" || echo "halted: $(kill -l $?)"
+    find "$CGROUP" -mindepth 1 -depth -type d -delete
+  done`;
+
+/** Prepares what a container manager gives systemd. /sys and /proc/sys are read-only, except for the network's settings. */
+const BOOT = `
+  echo 0 >"$CGROUP/cgroup.procs"
+  mount -t proc proc proc
+  mount -t sysfs -o ro sys sys
+  mount -t tmpfs -o mode=755 run run
+  mount -t tmpfs -o mode=755 dev dev
+  mkdir dev/net dev/pts dev/shm
+  for name in null zero full random urandom tty net/tun; do cp -a "/dev/$name" "dev/$name"; done
+  mount -t devpts -o newinstance,ptmxmode=666 devpts dev/pts; ln -s pts/ptmx dev/ptmx
+  mount --bind proc/sys/net proc/sys/net; mount --rbind proc/sys proc/sys; mount -o remount,bind,ro proc/sys
+  cat /proc/sys/kernel/random/uuid >run/boot-id; mount --bind run/boot-id proc/sys/kernel/random/boot_id
+  ip link add eth0 up type veth peer name wire
+  ip link set wire up
+  ip address add 192.0.2.1/24 dev eth0
+  pivot_root . mnt; cd /; umount -l mnt
+  exec unshare --cgroup sh -ec 'mount -t cgroup2 cgroup /sys/fs/cgroup
+    exec env -i container=test /lib/systemd/systemd --unit=multi-user.target'`;
+
+/** A host with systemd as process 1, in namespaces of its own: a power off ends only these. */
+export class SystemdHost {
+  readonly #cgroup: string;
+  readonly #firmware: Running;
+
+  private constructor(cgroup: string, firmware: Running) {
+    this.#cgroup = cgroup;
+    this.#firmware = firmware;
+  }
+
+  /**
+   * @param image A root file system with systemd, which stays unchanged.
+   * @param packages Appears as `/packages`.
+   */
+  static async boot(t: Teardown, image: string, packages: string): Promise<SystemdHost> {
+    const own = /^0::(.*)$/m.exec(readFileSync('/proc/self/cgroup', 'utf8'))?.[1] ?? '/';
+    const cgroup = join(CGROUPS ?? '', own, `shoal-test-${process.pid}`);
+    mkdirSync(cgroup);
+    const env = { DIR: scratch(t), IMAGE: image, PACKAGES: packages, CGROUP: cgroup, BOOT };
+    const unshare = ['unshare', '--pid', '--mount-proc', '--net', '--uts', '--kill-child'];
+    const firmware = launch(['setpriv', '--pdeathsig=KILL', ...unshare, 'bash', '-ec', FIRMWARE], {
+      env,
+    });
+    t.teardown(async () => {
+      await firmware.stop('SIGKILL');
+      await until('the control groups are removed', BOOT_MS_MAX, () => removeCgroup(cgroup));
+    });
+    const host = new SystemdHost(cgroup, firmware);
+    await host.#booted();
+    return host;
+  }
+
+  /** Runs a shell script. Throws if it fails. @returns Its output. */
+  async sh(script: string): Promise<string> {
+    const [init] = readFileSync(join(this.#cgroup, 'init.scope/cgroup.procs'), 'utf8').split('\n');
+    const enter = ['nsenter', `--target=${init}`, '--mount', '--net', '--uts', '--ipc', '--pid'];
+    const env = ['env', '-i', 'PATH=/usr/sbin:/usr/bin:/sbin:/bin', 'HOME=/run'];
+    const argv = [...enter, '--cgroup', ...env, 'bash', '-ec', script];
+    return (await must(argv, { timeoutMs: 180_000 })).trim();
+  }
+
+  /** Shuts the host down and waits until it has booted again. @returns How it ended, and the time until then. */
+  async cycle(verb: 'reboot' | 'poweroff'): Promise<{ signal: string; tookMs: number }> {
+    const halts = () => [...this.#firmware.output().matchAll(/^halted: (\w+)$/gm)];
+    const count = halts().length;
+    const startMs = performance.now();
+    // The shutdown may end the command before it returns.
+    await this.sh(`systemctl --no-block start ${verb}.target`).catch(() => {});
+    const signal = await until('the host halts', 2 * BOOT_MS_MAX, () => halts()[count]?.[1]);
+    const tookMs = performance.now() - startMs;
+    await this.#booted();
+    return { signal, tookMs };
+  }
+
+  async #booted(): Promise<void> {
+    await until('the host has booted', BOOT_MS_MAX, async () => {
+      if (this.#firmware.child.exitCode !== null) throw new Error(this.#firmware.output());
+      return await this.sh('systemctl is-active multi-user.target').catch(() => undefined);
+    });
+  }
+}
+
+/** @returns False while it has processes. */
+function removeCgroup(folder: string): boolean {
+  try {
+    for (const entry of readdirSync(folder, { withFileTypes: true }))
+      if (entry.isDirectory()) removeCgroup(join(folder, entry.name));
+    rmdirSync(folder);
+    return true;
+  } catch {
+    return !existsSync(folder);
+  }
+}

@@ -1,0 +1,185 @@
+/**
+ * The .deb under a real systemd. Variables select other circumstances than CI's:
+ *
+ *   SHOAL_TEST_IMAGE     a root file system of debootstrap, instead of this machine's
+ *   SHOAL_TEST_OLD_DEB   a package of an earlier release, which is installed first
+ */
+import { copyFileSync, existsSync, readdirSync } from 'node:fs';
+import { join } from 'node:path';
+import t from 'tap';
+import { packageRoot } from '../../src/base/io/package-root.js';
+import { scratch, skipUnless } from './support/lab.js';
+import { must, until } from './support/process.js';
+import { cannotBootSystemd, SystemdHost } from './support/systemd-host.js';
+
+const skip = skipUnless('dpkg', 'g++', 'setpriv', 'pivot_root') || cannotBootSystemd;
+const image = process.env['SHOAL_TEST_IMAGE'] ?? '/';
+const oldDeb = process.env['SHOAL_TEST_OLD_DEB'];
+const hasEngine = ['usr/sbin/dockerd', 'bin/busybox'].every((path) =>
+  existsSync(join(image, path)),
+);
+
+/** Stands for the network: notes when it goes down, and which of Shoal's processes are left then. */
+const NETWORK_UNIT = `[Unit]
+Before=network-online.target
+[Service]
+Type=oneshot
+RemainAfterExit=yes
+ExecStop=/bin/sh -c 'echo network down: $$(cat /proc/[0-9]*/comm | grep -E "shoal|pause") >>/srv/events'
+[Install]
+WantedBy=network-online.target`;
+
+/** Arguments: its name, and what it does on SIGUSR1. It notes any other signal as wrong. */
+const TASK = `trap "$2" USR1
+trap 'echo "$1 got the wrong signal" >>/srv/events' TERM
+echo "$1 started" >>/srv/events
+while :; do sleep 1000 & wait; done`;
+const FINISH = 'sleep 1; echo "$1 finished" >>/srv/events; exit 0';
+const IGNORE = 'echo "$1 ignores its signal" >>/srv/events';
+const SERVER = 'http.createServer((_, response) => response.end(process.env.TASK)).listen(80)';
+
+const INVENTORY = `
+  cat /proc/[0-9]*/comm | grep -E 'shoal|node|pause|sleep' || true
+  ip -br link | cut -d' ' -f1
+  grep -h shoal /proc/mounts || true
+  ip rule; ip -6 rule; ip -4 route show table all
+  for link in lo eth0; do for hook in ingress egress; do tc filter show dev $link $hook; done; done
+  (nft list ruleset; iptables-save) 2>/dev/null | grep shoal || true
+  ls /sys/fs/cgroup /usr/bin /usr/lib /usr/lib/systemd/system | grep shoal || true
+  systemctl list-units --plain --state=active,failed | grep shoal || true`;
+
+t.test('the .deb under systemd', { skip }, async (t) => {
+  const packages = scratch(t);
+  const script = join(packageRoot(), 'scripts/package.mjs');
+  await must([process.execPath, script, '--format', 'deb', '--out', packages], {
+    timeoutMs: 300_000,
+    env: { NODE_OPTIONS: '', DPKG_DEB_COMPRESSOR_TYPE: 'none' },
+  });
+  const [deb = '', ...others] = readdirSync(packages).filter((name) => name.endsWith('.deb'));
+  t.strictSame(others, []);
+  t.match(
+    await must(['dpkg-deb', '--field', join(packages, deb), 'Depends']),
+    /^(libatomic1, )?libc6 \(>= [\d.]+\), libgcc-s1[^,]*, libstdc\+\+6 \(>= [\d.]+\), iproute2\n$/,
+  );
+  if (oldDeb !== undefined) copyFileSync(oldDeb, join(packages, 'old.deb'));
+  const host = await SystemdHost.boot(t, image, packages);
+  const eventually = (command: string) =>
+    until(command, 90_000, () => host.sh(command).catch(() => undefined));
+  const answer = () =>
+    eventually(`exec 3<>/dev/tcp/192.0.2.1/8080; printf 'GET / HTTP/1.0\\r\\n\\r\\n' >&3
+      timeout 2 tail -n1 <&3 | grep .`);
+  const takeEvents = async () => (await host.sh('cat /srv/events; : >/srv/events')).split('\n');
+  const names = ['job', 'patient', 'stubborn', ...(hasEngine ? ['container'] : [])];
+  const allStarted = async () => {
+    await eventually(`test $(grep -c started /srv/events) -ge ${names.length}`);
+    await answer();
+    return (await takeEvents()).sort();
+  };
+  const started = names.map((name) => `${name} started`).sort();
+  // Triggers would rebuild this machine's index of man pages.
+  const dpkg = 'dpkg --no-triggers --force-confold';
+  const install = `${dpkg} -i /packages/shoal_*.deb`;
+
+  await host.sh(`mkdir -p /srv /etc/shoal; cd /srv
+    cat >task.sh <<'END'\n${TASK}\nEND
+    cat >/etc/systemd/system/test-network.service <<'END'\n${NETWORK_UNIT}\nEND
+    systemctl enable --now test-network
+    echo '{"data-dir": "/var/lib/elsewhere"}' >/etc/shoal/agent.json`);
+  if (hasEngine)
+    await host.sh(`mkdir /etc/docker
+      echo '{"storage-driver": "vfs", "bridge": "none", "iptables": false}' >/etc/docker/daemon.json
+      systemctl enable --now docker
+      mkdir -p /run/image/bin; cd /run/image; cp /bin/busybox bin; ln -s busybox bin/sh; ln -s busybox bin/sleep
+      tar -c . | docker import - localhost/shell`);
+  const before = await host.sh(INVENTORY);
+
+  await t.test('the installation starts a swarm that runs tasks', async (t) => {
+    await host.sh(`export SHOAL_SWARM=init; ${oldDeb ? `${dpkg} -i /packages/old.deb` : install}`);
+    const create = (name: string, flags: string, onSignal: string) =>
+      `shoal service create --detach --name ${name} --stop-signal USR1 --restart-delay 0s \
+        --mount type=bind,src=/srv,dst=/srv ${flags} sh /srv/task.sh ${name} '${onSignal}'`;
+    const onFailure = '--restart-condition on-failure';
+    await host.sh(`
+      node=$(ls /usr/lib/shoal/bin/node || command -v node)
+      shoal service create --detach --name web -p 8080:80 --restart-delay 0s -e 'TASK={{.Task.ID}}' host $node -e '${SERVER}'
+      ${create('job', '--mode replicated-job host', FINISH)}
+      ${create('patient', `${onFailure} --stop-grace-period 1m host`, FINISH.replace('sleep 1', 'sleep $(cat /srv/seconds)'))}
+      ${create('stubborn', '--stop-grace-period 2s host', IGNORE)}
+      ${hasEngine ? create('container', `${onFailure} localhost/shell`, FINISH) : ''}`);
+    t.strictSame(await allStarted(), started);
+  });
+
+  await t.test('tasks and ports outlast a stop, a restart and an upgrade', async (t) => {
+    const task = await answer();
+    for (const command of [
+      install,
+      'journalctl --rotate --vacuum-time=1us; systemctl restart shoal shoal-shutdown',
+      'systemctl stop shoal',
+      'systemctl start shoal',
+    ]) {
+      await host.sh(command);
+      t.equal(await answer(), task, command);
+    }
+    t.strictSame(await takeEvents(), [''], 'no task got a signal');
+    t.notMatch(
+      await host.sh('journalctl --sync; journalctl -u shoal -p warning'),
+      /left-over|unclean/,
+    );
+  });
+
+  /** @param patientSeconds How long one task needs after its signal. */
+  const checkShutdown = (verb: 'reboot' | 'poweroff', patientSeconds: number, prepare: string) =>
+    t.test(`${verb} after: ${prepare}`, async (t) => {
+      await host.sh(`echo ${patientSeconds} >/srv/seconds; ${prepare}`);
+      const { signal, tookMs } = await host.cycle(verb);
+      t.comment(`${verb} took ${Math.round(tookMs)} ms`);
+      t.equal(signal, verb === 'reboot' ? 'HUP' : 'INT');
+      const events = await host.sh("sed -n '1,/network down/p' /srv/events");
+      const ends = names.map(
+        (name) => `${name} ${name === 'stubborn' ? 'ignores its signal' : 'finished'}`,
+      );
+      t.strictSame(events.split('\n').sort(), [...ends, 'network down:'].sort());
+      t.notMatch(
+        await host.sh('journalctl -b -1'),
+        /timed out\. (Killing|Terminating)|Failed with result|failed to exit within/,
+      );
+      t.ok(tookMs < 80_000, "nothing runs into systemd's limit of 90 s");
+      const after = (await allStarted()).filter((event) => event.endsWith('started'));
+      t.strictSame(after, started, 'all tasks return, also those that exited with 0');
+    });
+  // Longer than the default grace period and than the unit's TimeoutStopSec.
+  await checkShutdown('reboot', 17, 'systemctl is-active shoal');
+  await checkShutdown('poweroff', 1, 'systemctl stop shoal');
+
+  await t.test('removal with a broken configuration leaves nothing', async (t) => {
+    await host.sh(`echo '{"loglevel": ' >/etc/shoal/agent.json; ${dpkg} -r shoal`);
+    await until('clean', 20_000, async () => (await host.sh(INVENTORY)) === before).catch(() => {});
+    t.equal(await host.sh(INVENTORY), before);
+    if (hasEngine) t.equal(await host.sh('docker ps -aq'), '');
+    await host.sh('test -s /var/lib/elsewhere/agent.json');
+  });
+
+  const reinstall = `echo '{"data-dir": "/var/lib/elsewhere"}' >/etc/shoal/agent.json; : >/srv/events; ${install}`;
+  await t.test(
+    'removal with a stopped engine names its containers',
+    { skip: !hasEngine },
+    async (t) => {
+      await host.sh(reinstall);
+      await allStarted();
+      await host.sh('systemctl kill --kill-who=main -s STOP docker');
+      const said = await host.sh(
+        `${dpkg} -r shoal 2>&1; systemctl kill --kill-who=main -s CONT docker`,
+      );
+      const [, remedy = 'false'] = /engine does not respond.* then run: (.*)/.exec(said) ?? [];
+      t.not(await host.sh('docker ps -aq'), '');
+      t.equal(await host.sh(`${remedy} >/dev/null; docker ps -aq`), '');
+    },
+  );
+
+  await t.test('removal with a broken Node stops the agent and says what is left', async (t) => {
+    await host.sh(reinstall);
+    const said = await host.sh(`rm /usr/lib/shoal/bin/node; ${dpkg} -r shoal 2>&1`);
+    t.match(said, /tasks, the proxy, interfaces and firewall rules may be left: reboot/);
+    t.not(await host.sh('systemctl is-active shoal || true'), 'active');
+  });
+});
