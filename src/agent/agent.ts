@@ -200,7 +200,7 @@ async function runLocked(config: AgentConfig, load: () => AgentConfig): Promise<
       metricsServer = await MetricsServer.listen(config.metricsAddress, {
         contentType: metrics.contentType,
         metrics: () => metrics.text(),
-        health: () => node.health(),
+        health: () => page.health(),
         view: (query) => page.view(query, false),
       });
     }

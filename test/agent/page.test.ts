@@ -1,5 +1,7 @@
+import fc from 'fast-check';
 import t from 'tap';
 import { limitRows, ROWS_MAX, table } from '../../src/agent/page/blocks.js';
+import { publicNodeError, publicReason } from '../../src/agent/page/disclosure.js';
 import { FlowRates } from '../../src/agent/page/flow-rates.js';
 import { waitReason } from '../../src/agent/page/service-views.js';
 import type { TaskState } from '../../src/base/service-model.js';
@@ -51,4 +53,41 @@ t.test('why a task waits', async (t) => {
     reason(task('ready', 'ready'), task('running', 'running', {}, 2), failed),
     'restarts in 4 s; the previous task failed: exit 3',
   );
+});
+
+const REASONS = {
+  'task: non-zero exit (3)': 'task: non-zero exit (3)',
+  'task: non-zero exit (137): out of memory': 'task: non-zero exit (137): out of memory',
+  'task: non-zero exit (1): §': "task: non-zero exit (1): the reason is shown by 'shoal ui'",
+  'OCI runtime create failed: exec: "§": executable file not found in $PATH':
+    'the command was not found',
+  'invalid mount config for type "bind": bind source path does not exist: /§':
+    'the source of a bind mount does not exist',
+  'pull access denied for §, repository does not exist': 'the registry refused access to the image',
+  'no suitable node (missing plugin on 2 nodes; §; 1 node not available for new tasks)':
+    'no suitable node (missing plugin on 2 nodes; 1 node not available for new tasks)',
+  'no suitable node': 'no suitable node',
+  'update paused due to failure or early termination of task §':
+    'update paused after a task failed',
+  'the spec before cannot be used any more: §': 'the previous spec cannot be used any more',
+  started: 'started',
+  '§': "the reason is shown by 'shoal ui'",
+};
+
+t.test('without a login, a reason names the cause', async (t) => {
+  for (const [text, shown] of Object.entries(REASONS)) t.equal(publicReason(text), shown);
+  t.equal(
+    publicNodeError('identity.json is damaged: unexpected "§"'),
+    "a stored file is damaged: 'shoal status' has the details",
+  );
+});
+
+t.test('without a login, no part of a reason is copied', async (t) => {
+  const texts = fc.array(fc.constantFrom(...Object.keys(REASONS), '; ', ': ', ')', '\n'));
+  const cuts = fc.tuple(texts, fc.nat(120)).map(([parts, at]) => {
+    const text = parts.join('');
+    return `${text.slice(0, at)}§${text.slice(at)}`;
+  });
+  const isClean = (text: string) => !(publicReason(text) + publicNodeError(text)).includes('§');
+  t.doesNotThrow(() => fc.assert(fc.property(cuts, isClean), { numRuns: 2000 }));
 });

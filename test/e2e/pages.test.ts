@@ -95,7 +95,7 @@ t.test('pages in a browser', { skip }, async (t) => {
       '--label-add',
       'disk=ssd',
       '--label-add',
-      `note=${HOSTILE}`,
+      `${HOSTILE.replaceAll('=', '')}=password`,
       'node2',
     );
     t.equal(code, 0);
@@ -110,7 +110,8 @@ t.test('pages in a browser', { skip }, async (t) => {
     t.not(await background(), light);
     for (const view of ['nodes', 'services/web']) {
       await page.goto(`${HOME}#${view}`);
-      await row(SHOWN, view === 'nodes' ? 'node2' : 'shoal ui');
+      if (view === 'nodes') await row(SHOWN.replaceAll('=', ''), 'node2');
+      else await row(SHOWN, 'shoal ui');
       t.equal(await page.locator('img').count(), 0);
       t.notMatch(await page.locator('main').textContent(), 'password');
       t.equal(await isTooWide(), false);

@@ -8,6 +8,7 @@ import {
   textOf,
 } from '../../observe/index.js';
 import type { ActiveSwarm } from '../swarm/active-swarm.js';
+import { HIDDEN_VALUE, publicReason } from './disclosure.js';
 import type { FlowRates } from './flow-rates.js';
 
 /** What the views are made from. */
@@ -18,6 +19,7 @@ export interface Sources {
   readonly events: readonly SwarmEvent[];
   /** From `excludedTasks`. */
   readonly excluded: ReadonlyMap<string, string>;
+  /** The client has the whole API. Others get names, states and numbers, and of other text only `reasonFor` and `valueFor`. */
   readonly isAdministrator: boolean;
   readonly nowMs: number;
   /** The host name of a node. */
@@ -25,6 +27,14 @@ export interface Sources {
 }
 
 export const ROWS_MAX = 200;
+
+/** An error or message, as this client may see it. */
+export const reasonFor = ({ isAdministrator }: Sources, text: string): string =>
+  isAdministrator ? text : publicReason(text);
+
+/** The value of a label, or text that contains one, as this client may see it. */
+export const valueFor = ({ isAdministrator }: Sources, text: string): Cell =>
+  isAdministrator || text === '' ? text : HIDDEN_VALUE;
 
 const STATES: readonly (readonly [Tone, readonly string[]])[] = [
   ['good', ['ready', 'alive', 'direct', 'reachable', 'running', 'healthy', 'connected']],

@@ -5,6 +5,7 @@ import {
   heading,
   note,
   numberCell,
+  reasonFor,
   type Sources,
   serviceLink,
   shareCell,
@@ -14,7 +15,7 @@ import {
 
 const PLOTTED_PORTS_MAX = 6;
 
-export function nodesView({ swarm, nameOf, nowMs }: Sources): Block[] {
+export function nodesView({ swarm, nameOf, nowMs, isAdministrator }: Sources): Block[] {
   const gossip = new Map(swarm.gossip.members().map(({ id, state }) => [id, state]));
   const nodes = swarm.assignments.nodes.map(
     ({ id, hostname, role, state, availability, address }) => {
@@ -28,7 +29,7 @@ export function nodesView({ swarm, nameOf, nowMs }: Sources): Block[] {
         address,
         stored?.description.engineVersion ?? '',
         Object.entries(stored?.spec.labels ?? {})
-          .map((label) => label.join('='))
+          .map(([key, value]) => (isAdministrator ? `${key}=${value}` : key))
           .join(', '),
       ];
     },
@@ -105,7 +106,8 @@ export function portsView(sources: Sources): Block[] {
 }
 
 /** @param serviceId Absent: of all services. */
-export function portBlocks({ swarm, ports, rates }: Sources, serviceId?: string): Block[] {
+export function portBlocks(sources: Sources, serviceId?: string): Block[] {
+  const { swarm, ports, rates } = sources;
   const isWanted = (port: { serviceId: string }) =>
     (serviceId ?? port.serviceId) === port.serviceId;
   const shown = ports.filter(isWanted).map((port) => ({ ...port, values: rates.of(port.key) }));
@@ -143,7 +145,11 @@ export function portBlocks({ swarm, ports, rates }: Sources, serviceId?: string)
       .filter(isWanted)
       .slice(0, 10)
       .map(
-        ({ key, message }): Block => ({ kind: 'text', tone: 'bad', text: `${key}: ${message}` }),
+        ({ key, message }): Block => ({
+          kind: 'text',
+          tone: 'bad',
+          text: `${key}: ${reasonFor(sources, message)}`,
+        }),
       ),
     table(
       [

@@ -7,11 +7,13 @@ import {
   formatAge,
   heading,
   note,
+  reasonFor,
   type Sources,
   serviceLink,
   shareCell,
   stateCell,
   table,
+  valueFor,
 } from './blocks.js';
 import { portBlocks } from './network-views.js';
 
@@ -53,7 +55,19 @@ export function waitReason(task: Task, siblings: readonly Task[], nowMs: number)
 const isRetired = ({ desiredState }: Task) =>
   isTerminal(desiredState) && desiredState !== 'complete';
 
-function tasksOf({ swarm }: Sources, id: string): readonly TaskObject[] {
+/** With errors and messages as the client may see them. */
+function tasksOf(sources: Sources, id: string): readonly TaskObject[] {
+  return knownTasks(sources, id).map((task) => {
+    const { message, error } = task.status;
+    const texts = {
+      message: reasonFor(sources, message),
+      ...(error !== undefined && { error: reasonFor(sources, error) }),
+    };
+    return { ...task, status: { ...task.status, ...texts } };
+  });
+}
+
+function knownTasks({ swarm }: Sources, id: string): readonly TaskObject[] {
   if (swarm.manager !== undefined) return swarm.manager.tasksOfService(id);
   const own = swarm.assignments.tasks.filter(({ serviceId }) => serviceId === id);
   return own.map((task) => ({ ...task, status: swarm.tasks?.status(task.id) ?? task.status }));
@@ -70,7 +84,7 @@ export function summarize(sources: Sources, { id }: ServiceEntry) {
   const reasonOf = (task: Task) => waitReason(task, tasks, sources.nowMs);
   const problemOf = () => {
     const { state, message = '' } = stored?.updateStatus ?? {};
-    if (state?.endsWith('paused')) return message;
+    if (state?.endsWith('paused')) return reasonFor(sources, message);
     const waiting = wanted.find(reasonOf);
     if (waiting !== undefined) return reasonOf(waiting);
     const unhealthy = wanted.filter(
@@ -124,9 +138,9 @@ export function servicesView(sources: Sources): Block[] {
   return [table(header, byName(rows), 'No services.'), ...(manager ? [] : [WORKER_NOTE])];
 }
 
-/** Commands and environment are never shown: they often contain passwords. So may labels. */
+/** Commands, environment and mounts are not listed: they often contain passwords. */
 export function serviceView(sources: Sources, service: ServiceEntry): Block[] {
-  const { swarm, nameOf, nowMs, isAdministrator, excluded } = sources;
+  const { swarm, nameOf, nowMs, excluded } = sources;
   const { stored, tasks, count, image, problem } = summarize(sources, service);
   const rowOf = (task: TaskObject): Cell[] => {
     const { state, health = 'none', atMs, error = '' } = task.status;
@@ -151,14 +165,12 @@ export function serviceView(sources: Sources, service: ServiceEntry): Block[] {
     ['Mode', stored?.spec.mode.kind ?? ''],
     ['Image', image],
     ['Virtual IPs', service.virtualIps.flatMap(({ address }) => address ?? []).join(', ')],
-    ['Constraints', stored?.spec.task.placement?.constraints?.join(', ') ?? ''],
-    ['Update', stored?.updateStatus?.message ?? ''],
+    ['Constraints', valueFor(sources, stored?.spec.task.placement?.constraints?.join(', ') ?? '')],
+    ['Update', reasonFor(sources, stored?.updateStatus?.message ?? '')],
   ];
   const labels = Object.entries(service.labels).map(([key, value]): Cell[] => [
     key,
-    isAdministrator || key.startsWith('shoal.')
-      ? value
-      : { text: "shown by 'shoal ui'", tone: 'muted' },
+    valueFor(sources, value),
   ]);
   return [
     { kind: 'facts', facts: facts.filter(([, value]) => value !== '') },

@@ -1,6 +1,7 @@
 import { type Backend, json, type Route, type SwarmEvent } from '../../api/index.js';
 import { PAGE_PATH, type Page, pageHtml, VIEW_PATH } from '../../observe/index.js';
 import type { SwarmNode } from '../swarm/swarm-node.js';
+import { publicNodeError } from './disclosure.js';
 import { FlowRates } from './flow-rates.js';
 
 const EVENTS_MAX = 200;
@@ -38,12 +39,23 @@ export class StatusPage {
     ];
   }
 
+  /** The answer of `/healthz`, which needs no login. */
+  health(): { readonly ok: boolean; readonly detail: object } {
+    const { state, error } = this.#node.describe();
+    const detail = { state, ...(error !== '' && { error: publicNodeError(error) }) };
+    return { ok: this.#node.health().ok, detail };
+  }
+
   /** @param isAdministrator The client has access to the whole API. */
   async view(query: URLSearchParams, isAdministrator: boolean): Promise<Page> {
     const { inactivePage, viewPage } = await import('./views.js');
     await this.#node.active?.proxy.refresh();
     const swarm = this.#node.active;
-    if (swarm === undefined) return inactivePage(this.#hostname, this.#node.describe());
+    if (swarm === undefined) {
+      const local = this.#node.describe();
+      const error = isAdministrator ? local.error : publicNodeError(local.error);
+      return inactivePage(this.#hostname, { ...local, error });
+    }
     const { ports } = swarm.ingress.stats();
     this.#rates.add(performance.now(), new Map(ports.map(({ key, accepted }) => [key, accepted])));
     const names = new Map<string, string>(

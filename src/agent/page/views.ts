@@ -9,6 +9,7 @@ import {
   limitRows,
   note,
   numberCell,
+  reasonFor,
   type Sources,
   serviceLink,
   shareCell,
@@ -21,6 +22,9 @@ import { excludedTasks, servicesView, serviceView, summarize } from './service-v
 const OVERVIEW_EVENTS = 8;
 /** Events that the filter searches; `shoal history` has more. */
 const EVENTS_MAX = 2000;
+
+/** Attributes of events that hold only names, ids and numbers. */
+const PUBLIC_ATTRIBUTES = ['container', 'type', 'by', 'for', 'planes'];
 
 const BLOCKS: Readonly<Record<keyof typeof VIEWS, (sources: Sources) => Block[]>> = {
   overview,
@@ -122,7 +126,16 @@ function overview(sources: Sources): Block[] {
   ];
 }
 
-function eventBlocks({ swarm, events, nowMs }: Sources, limit: number): Block[] {
+/** The note of a task in the history is `STATE (ERROR)`; that of a node has only the managers' own words. */
+function historyNote(sources: Sources, objectKind: string, note: string): string {
+  if (objectKind === 'node') return note;
+  const [start, state] = /^(failed|rejected|orphaned) \(/.exec(note) ?? [];
+  if (start === undefined) return reasonFor(sources, note);
+  return `${state} (${reasonFor(sources, note.slice(start.length, -1))})`;
+}
+
+function eventBlocks(sources: Sources, limit: number): Block[] {
+  const { swarm, events, nowMs, isAdministrator } = sources;
   // Each task has attachments, which would crowd out the rest.
   const history =
     swarm.manager
@@ -132,7 +145,7 @@ function eventBlocks({ swarm, events, nowMs }: Sources, limit: number): Block[] 
   const all = [
     ...history.map(({ atMs, objectKind, name, action, note = '' }) => ({
       atMs,
-      cells: [`${objectKind} ${name}`, action, note],
+      cells: [`${objectKind} ${name}`, action, historyNote(sources, objectKind, note)],
     })),
     ...events.map(({ atMs, kind, action, attributes: { name = '', ...more } }) => ({
       atMs,
@@ -140,6 +153,7 @@ function eventBlocks({ swarm, events, nowMs }: Sources, limit: number): Block[] 
         `${kind} ${name}`,
         action,
         Object.entries(more)
+          .filter(([key]) => isAdministrator || PUBLIC_ATTRIBUTES.includes(key))
           .map((pair) => pair.join('='))
           .join(', '),
       ],

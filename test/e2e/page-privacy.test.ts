@@ -1,0 +1,138 @@
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import t from 'tap';
+import type { ServiceJson, TaskJson } from '../../src/cli/swarm-api.js';
+import { VIEW_PATH, VIEWS } from '../../src/observe/index.js';
+import { Dockerd, TEST_IMAGE, whyNoDockerd } from '../support/dockerd.js';
+import { skipUnless, TestLab } from './support/lab.js';
+import { must, until } from './support/process.js';
+
+/** Services with a marker in all that is private fail in many ways; no client without a login finds the marker. */
+
+const skip = skipUnless('curl') || whyNoDockerd() || false;
+const MARK = 'hunter2';
+const bind = (Source: string) => ({ Mounts: [{ Type: 'bind', Source, Target: '/mnt' }] });
+
+/** Fields of the container spec, the cause that the page gives, and fields of the task template. */
+type Failure = readonly [container: object, cause: string, template?: object];
+
+const IN_BOTH_RUNTIMES: Readonly<Record<string, Failure>> = {
+  command: [{ Command: [`backup --password ${MARK}`] }, 'the command was not found'],
+  path: [{ Command: [`/${MARK}/backup`] }, 'the command is missing or not executable'],
+  exit: [{ Command: ['sh', '-c', `echo ${MARK} >&2; exit 3`] }, 'non-zero exit (3)'],
+  user: [{ User: MARK }, 'the user or group does not exist'],
+  bind: [bind(`/${MARK}`), 'the source of a bind mount does not exist'],
+  health: [
+    { Healthcheck: { Test: ['CMD-SHELL', `echo ${MARK}; exit 1`], Interval: 1e8, Retries: 1 } },
+    'unhealthy container',
+  ],
+};
+
+const FAILURES: Readonly<Record<string, Failure>> = {
+  ...IN_BOTH_RUNTIMES,
+  ...Object.fromEntries(
+    Object.entries(IN_BOTH_RUNTIMES).map(([name, [container, cause]]) => [
+      `engine-${name}`,
+      [{ ...container, Image: TEST_IMAGE }, cause],
+    ]),
+  ),
+  group: [{ Groups: [MARK] }, 'the user or group does not exist'],
+  dir: [{ Dir: `/${MARK}` }, 'the working directory is missing or invalid'],
+  volume: [
+    { Mounts: [{ Type: 'volume', Source: `${MARK}!`, Target: `/${MARK}` }] },
+    'a mount or volume cannot be set up',
+  ],
+  hostname: [{ Hostname: `${MARK}!` }, 'a host name or DNS setting is invalid'],
+  hosts: [{ Hosts: [MARK] }, 'a host name or DNS setting is invalid'],
+  dns: [{ DNSConfig: { Search: [`${MARK};`] } }, 'a host name or DNS setting is invalid'],
+  signal: [{ StopSignal: MARK }, 'the stop signal is invalid'],
+  capability: [{ CapabilityAdd: [MARK] }, 'a capability is invalid'],
+  sysctl: [{ Sysctls: { [`net.${MARK}`]: MARK } }, 'a sysctl is invalid'],
+  ulimit: [{ Ulimits: [{ Name: MARK, Soft: 1, Hard: 1 }] }, 'a ulimit is invalid'],
+  log: [{}, 'a log option is invalid', { LogDriver: { Options: { 'max-size': MARK } } }],
+  constraint: [
+    {},
+    'scheduling constraints not satisfied on 2 nodes',
+    { Placement: { Constraints: [`node.labels.key!=${MARK}`] } },
+  ],
+};
+
+function specOf(Name: string, container: object, template: object = {}) {
+  const labels = { key: MARK, 'shoal.balance': MARK };
+  return {
+    Name,
+    Labels: labels,
+    TaskTemplate: {
+      ContainerSpec: {
+        ...{ Image: 'host', Command: ['sh', '-c', 'exec sleep 600'], Args: [MARK] },
+        ...{ Env: [`KEY=${MARK}`], Labels: labels, StopGracePeriod: 1e8, ...container },
+      },
+      // The failed task stays, and its successor waits.
+      RestartPolicy: { Delay: 3600e9 },
+      ...template,
+    },
+  };
+}
+
+t.test(
+  'nothing private reaches a client without a login',
+  { skip, timeout: 300_000 },
+  async (t) => {
+    const engine = await Dockerd.raise();
+    t.teardown(() => engine.remove());
+    const lab = await TestLab.up(t, { nodes: 2 }, (index) => [
+      ...['--label', `key=${MARK}`],
+      ...(index === 1 ? ['--engine-socket', engine.socket] : []),
+    ]);
+    const get = (node: string, path: string) =>
+      must(lab.lab.commandIn(node, ['curl', '-sm20', `http://127.0.0.1:9477${path}`]));
+    for (const node of ['node1', 'node2'])
+      await lab.shoal('node1', 'node', 'update', '--label-add', `key=${MARK}`, node);
+    for (const [name, [container, , template]] of Object.entries(FAILURES))
+      await lab.call('node1', 'POST', '/services/create', specOf(name, container, template));
+
+    // A published service whose update fails.
+    const web = { Mode: { Global: {} }, EndpointSpec: { Ports: [{ TargetPort: 80 }] } };
+    await lab.call('node1', 'POST', '/services/create', { ...specOf('web', {}), ...web });
+    await lab.shoal('node1', 'service', 'update', '--entrypoint', MARK, 'web');
+    const { UpdateStatus } = (await lab.call('node1', 'GET', '/services/web')) as ServiceJson;
+    t.equal(UpdateStatus?.State, 'paused');
+
+    const names = [...Object.keys(FAILURES), 'web'];
+    await until('all services have failed', 120_000, async () => {
+      const tasks = (await lab.call('node1', 'GET', '/tasks')) as TaskJson[];
+      const failed = tasks.filter(({ Status }) => Status.Err).map(({ ServiceID }) => ServiceID);
+      return new Set(failed).size === names.length;
+    });
+    const views = [...Object.keys(VIEWS), ...names.map((name) => `services/${name}`)];
+    const pathOf = (view: string) => `${VIEW_PATH}?view=${view}`;
+    const leaks = async (node: string) => {
+      const found: string[] = [];
+      for (const path of ['/', '/metrics', '/healthz', ...views.map(pathOf)])
+        if ((await get(node, path)).toLowerCase().includes(MARK)) found.push(path);
+      return found;
+    };
+    t.strictSame(await leaks('node1'), [], 'on a manager');
+    t.strictSame(await leaks('node2'), [], 'on a worker');
+    const events = await get('node1', pathOf('events'));
+    t.notMatch(
+      await get('node1', `${pathOf('events')}&filter=${MARK}`),
+      'task ',
+      'nor by a search',
+    );
+    for (const [name, [, cause]] of Object.entries(FAILURES)) {
+      t.match(await get('node1', pathOf(`services/${name}`)), cause, name);
+      if (name !== 'constraint') t.match(events, cause, `${name} in the events`);
+    }
+    for (const view of ['overview', 'nodes', 'services', 'events', 'services/command'])
+      t.match(JSON.stringify(await lab.call('node1', 'GET', pathOf(view))), MARK, 'with a login');
+
+    await t.test('the error of a node may quote a file', async (t) => {
+      const { dataDir } = lab.lab.node('node2');
+      await lab.lab.signalAgent('node2', 'SIGTERM');
+      writeFileSync(join(dataDir, 'identity/identity.json'), MARK);
+      await lab.lab.startAgent('node2', { driver: 'auto', logLevel: 'info' });
+      t.strictSame(await leaks('node2'), []);
+    });
+  },
+);
