@@ -194,6 +194,7 @@ interface NetworkFlags {
   readonly json?: boolean;
   readonly driver: string;
   readonly attachable?: boolean;
+  readonly ingress?: boolean;
   readonly internal?: boolean;
   readonly ipv6?: boolean;
   readonly subnet?: readonly string[];
@@ -223,6 +224,7 @@ async function createNetwork(name: string, flags: NetworkFlags): Promise<void> {
     Name: name,
     Driver: flags.driver,
     Attachable: flags.attachable === true,
+    Ingress: flags.ingress === true,
     Internal: flags.internal === true,
     EnableIPv6: flags.ipv6 === true,
     Labels: mappingOf(flags.label),
@@ -267,6 +269,7 @@ function addNetworkObjectCommands(network: Command): void {
     .description('Create a network')
     .option('-d, --driver <name>', 'network driver', 'overlay')
     .option('--attachable', 'allow containers and processes outside services to attach')
+    .option('--ingress', 'the network of published ports; remove the present one first')
     .option('--internal', 'no external connectivity')
     .option('--ipv6', 'enable IPv6')
     .option('--subnet <cidr>', 'subnet; repeatable', collect)
