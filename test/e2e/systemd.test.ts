@@ -4,7 +4,7 @@
  *   SHOAL_TEST_IMAGE     a root file system of debootstrap, instead of this machine's
  *   SHOAL_TEST_OLD_DEB   a package of an earlier release, which is installed first
  */
-import { copyFileSync, existsSync, readdirSync } from 'node:fs';
+import { copyFileSync, existsSync, readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { packageRoot } from '../../src/base/io/package-root.js';
@@ -107,6 +107,18 @@ t.test('the .deb under systemd', { skip }, async (t) => {
       ${create('stubborn', '--stop-grace-period 2s host', IGNORE)}
       ${hasEngine ? create('container', `${onFailure} localhost/shell`, FINISH) : ''}`);
     t.strictSame(await allStarted(), started);
+  });
+
+  await t.test("the manual's first example answers, without a warning", async (t) => {
+    const manual = readFileSync(join(packageRoot(), 'docs/install.md'), 'utf8');
+    const [create = ''] = /shoal service create .*hello/.exec(manual) ?? [];
+    // The service `web` has the example's port.
+    t.notMatch(await host.sh(`${create.replace('8080:', '8081:')} 2>&1`), /warning/i);
+    const text = await eventually(
+      `exec 3<>/dev/tcp/192.0.2.1/8081; printf 'GET / HTTP/1.0\\r\\n\\r\\n' >&3; timeout 2 grep Hello <&3`,
+    );
+    t.match(text, /^Hello from task hi\.1 on \S+\. Your address is [\d.]+\.$/);
+    await host.sh('shoal service rm hi');
   });
 
   await t.test('tasks and ports outlast a stop, a restart and an upgrade', async (t) => {

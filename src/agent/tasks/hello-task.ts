@@ -6,10 +6,10 @@ import type { Mount } from '../../base/service-model.js';
 import type { ConfigId } from '../../base/swarm-model.js';
 import type { NodeFacts } from '../../base/templates.js';
 import type { RuntimeTask } from '../../runtime/index.js';
-import { RUN_FOLDER } from './private-paths.js';
+import { SERVICE_FOLDER } from '../host/locations.js';
 
 /** Exists only inside the task. */
-const FOLDER = `${RUN_FOLDER}/hello`;
+const FOLDER = `${SERVICE_FOLDER}/hello`;
 const NODE = `${FOLDER}/bin/node`;
 const PROGRAM = `${FOLDER}/hello.mjs`;
 /** Is no id of a stored config. */

@@ -2,9 +2,7 @@ import { existsSync, mkdirSync } from 'node:fs';
 import { dirname } from 'node:path';
 import { type AgentConfig, CONFIG_FILE_DEFAULT } from '../host/config.js';
 import { ENGINE_SOCKETS } from '../host/engine.js';
-
-/** Has the proxies' sockets and the secrets of containers, wherever the agent's own socket is. */
-export const RUN_FOLDER = '/run/shoal';
+import { SERVICE_FOLDER } from '../host/locations.js';
 
 /**
  * The paths that hold keys or give control of this node. Tasks of the image `host` see them only through a mount.
@@ -13,14 +11,15 @@ export const RUN_FOLDER = '/run/shoal';
  */
 export function privatePaths(config: AgentConfig, engineSocket: string | undefined) {
   try {
-    // Only a folder that exists can be hidden, and the agent may fill this one later.
-    mkdirSync(RUN_FOLDER, { recursive: true, mode: 0o755 });
+    // Only a folder that exists can be hidden, and the agent may fill this one later: with the proxies' sockets
+    // and the secrets of containers, wherever its own socket is.
+    mkdirSync(SERVICE_FOLDER, { recursive: true, mode: 0o755 });
   } catch {
     // Then the agent cannot put anything there either.
   }
   const files = [config.socket, config.configFile, config.keys['tls-key'], engineSocket];
   return {
-    folders: [config.dataDir, RUN_FOLDER, dirname(CONFIG_FILE_DEFAULT)],
+    folders: [config.dataDir, SERVICE_FOLDER, dirname(CONFIG_FILE_DEFAULT)],
     files: [...files.filter((path) => path !== undefined), ...ENGINE_SOCKETS.filter(existsSync)],
   };
 }

@@ -9,11 +9,12 @@ import {
 import type { AgentConfig } from '../host/config.js';
 import type { Engine } from '../host/engine.js';
 import type { StaticFacts } from '../host/facts.js';
+import { SERVICE_FOLDER } from '../host/locations.js';
 import type { Log } from '../host/log.js';
-import { privatePaths, RUN_FOLDER } from './private-paths.js';
+import { privatePaths } from './private-paths.js';
 
 /** Folder of container secrets, on tmpfs. The engine must see it at the same path. */
-export const ENGINE_FILES = `${RUN_FOLDER}/files`;
+export const ENGINE_FILES = `${SERVICE_FOLDER}/files`;
 const DESCRIBE_RETRY_MS = 5_000;
 
 /** The runtimes of this node's tasks: the host runtime, and containers whenever an engine runs. */
