@@ -189,6 +189,11 @@ export interface NetworkTarget {
   readonly driverOptions?: Labels;
 }
 
+/** Such a task listens on the node's ports itself. */
+export function usesHostNetwork({ networks = [] }: Pick<TaskSpec, 'networks'>): boolean {
+  return networks.some(({ target }) => target === 'host');
+}
+
 export interface TaskSpec {
   readonly container: ContainerSpec;
   readonly resources?: Resources;
@@ -200,6 +205,9 @@ export interface TaskSpec {
   readonly forceUpdate?: number;
   readonly runtime?: string;
 }
+
+/** Ports that a node opens for services, in both publish modes together. */
+export const PUBLISHED_PORTS_MAX = 4_096;
 
 export interface PortConfig {
   readonly name?: string;

@@ -36,6 +36,24 @@ function withoutDangling(state: ReadonlyState, command: Command): Command {
   return { ...command, spec: { ...command.spec, name, mode, task } };
 }
 
+/** From level 4 on, some services ask for much of what all share. */
+function demanding(command: Command): Command {
+  if (level < 4 || (command.kind !== 'service_create' && command.kind !== 'service_update'))
+    return command;
+  const { spec, atMs } = command;
+  const port = {
+    protocol: atMs % 2 ? 'sctp' : 'tcp',
+    targetPort: 80,
+    publishMode: 'ingress',
+  } as const;
+  const ports = Array.from({ length: atMs % 2 ? 1 : 2_100 }, () => port);
+  const more =
+    atMs % 3
+      ? ({ mode: { kind: 'replicated', replicas: 30_000 } } as const)
+      : ({ endpoint: { mode: 'vip', ports } } as const);
+  return spec === undefined || atMs % 5 > 1 ? command : { ...command, spec: { ...spec, ...more } };
+}
+
 /** Makes a random command more likely to be accepted: current versions, and nodes of this level. */
 function fitted(state: ReadonlyState, command: Command): Command {
   const specVersion = (id: string) => state.row('service', id)?.specVersion ?? 0;
@@ -69,7 +87,7 @@ function* commandsOf(state: ReadonlyState, seed: number): Generator<Command> {
     if (levelRefusal(state, command) || JSON.stringify(command).includes('cluster_level')) continue;
     if (atMs % 4 === 0) yield command;
     else if (!command.kind.endsWith('_remove'))
-      yield fitted(state, withoutDangling(state, command));
+      yield fitted(state, demanding(withoutDangling(state, command)));
   }
 }
 

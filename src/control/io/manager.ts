@@ -61,6 +61,7 @@ import {
 import { Outdated } from '../orchestrate/index.js';
 import { generateUnlockKey, type RaftNodeStatus } from '../raft/index.js';
 import {
+  addressShortage,
   type ChangeListener,
   type CommandBody,
   findNetwork,
@@ -534,11 +535,13 @@ export class Manager {
   }
 
   #answerFor(id: string): ServiceAnswer {
-    const ids = new Set(this.service(id)?.endpoint.virtualIps.map(({ networkId }) => networkId));
-    return {
-      id,
-      warnings: this.subnetConflicts([...ids].flatMap((one) => this.network(one) ?? [])),
-    };
+    const service = this.service(id);
+    const ids = new Set(service?.endpoint.virtualIps.map(({ networkId }) => networkId));
+    const networks = [...ids].flatMap((one) => this.network(one) ?? []);
+    const shortages = networks.flatMap(
+      (network) => (service && addressShortage(this.#state, service, network)) ?? [],
+    );
+    return { id, warnings: [...this.subnetConflicts(networks), ...shortages] };
   }
 
   #refuse(socket: TLSSocket): void {

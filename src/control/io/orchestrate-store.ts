@@ -7,7 +7,13 @@ import {
   type View,
   type ViewChange,
 } from '../orchestrate/index.js';
-import { type Change, type CommandBody, ONLY_ROW, type ReadonlyState } from '../store/index.js';
+import {
+  type Change,
+  type CommandBody,
+  isTaskTableFull,
+  ONLY_ROW,
+  type ReadonlyState,
+} from '../store/index.js';
 
 export class StoreView implements View {
   readonly #state: ReadonlyState;
@@ -18,6 +24,10 @@ export class StoreView implements View {
 
   get taskHistoryRetentionLimit(): number {
     return this.#state.row('cluster', ONLY_ROW)?.spec.taskHistoryRetentionLimit ?? 0;
+  }
+
+  get isTaskTableFull(): boolean {
+    return isTaskTableFull(this.#state);
   }
 
   get strategy(): string | undefined {

@@ -4,6 +4,7 @@ import {
   type ContainerSpec,
   type NetworkTarget,
   type PortConfig,
+  PUBLISHED_PORTS_MAX,
   type Resources,
   type SecretReference,
   type ServiceEntry,
@@ -99,9 +100,6 @@ const statusSchema: z.ZodType<TaskStatus> = z.object({
   ports: z.array(openPortSchema).exactOptional(),
 });
 
-/** Ports per task. */
-const REPORTED_PORTS_MAX = 1_024;
-
 /** Sent by nodes, so sizes are limited. Excludes the states that only managers set. */
 export const reportSchema: z.ZodType<TaskReport> = z.object({
   taskId: taskIdSchema,
@@ -122,7 +120,7 @@ export const reportSchema: z.ZodType<TaskReport> = z.object({
     message: textSchema,
     error: textSchema.exactOptional(),
     container: z.object({ id: textSchema, ...containerStatusFields }).exactOptional(),
-    ports: z.array(openPortSchema).max(REPORTED_PORTS_MAX).exactOptional(),
+    ports: z.array(openPortSchema).max(PUBLISHED_PORTS_MAX).exactOptional(),
   }),
 });
 

@@ -1,6 +1,6 @@
 import t from 'tap';
 import { Prng } from '../../../src/base/prng.js';
-import type { Placement, TaskObject } from '../../../src/base/service-model.js';
+import type { Placement, ServiceObject, TaskObject } from '../../../src/base/service-model.js';
 import type { GenericResource, NetworkId, NodeObject } from '../../../src/base/swarm-model.js';
 import { FAILURES_TOLERATED, NodeLoads } from '../../../src/control/orchestrate/core/node-load.js';
 import { GroupScheduler } from '../../../src/control/orchestrate/core/scheduler.js';
@@ -10,6 +10,12 @@ import { nodeOf, type TaskOptions, taskOf } from './objects.js';
 class TestView {
   readonly strategy = undefined;
   readonly #foreign = 'weave';
+
+  /** One service with 4,000 ports on every node. */
+  services(): ServiceObject[] {
+    const ports = Array.from({ length: 4_000 }, () => ({ publishMode: 'ingress' }));
+    return [{ endpoint: { ports } } as unknown as ServiceObject];
+  }
 
   networkDriver(id: NetworkId): string {
     return id.startsWith(this.#foreign) ? this.#foreign : 'overlay';
@@ -225,4 +231,23 @@ t.test('chooses nodes with repeated failures of the service last, for five minut
   t.equal(cluster.schedule(1, { specVersion: 2 }), 'a', 'failures count per spec version');
   cluster.nowMs = 5 * 60_000 + 1;
   t.equal(cluster.schedule(1), 'a', 'failures expire after five minutes');
+});
+
+t.test('host-mode ports go to a node that can still open them', async (t) => {
+  const publishing = (first: number) => ({
+    ports: Array.from({ length: 96 }, (_, i) => ({
+      protocol: 'tcp' as const,
+      publishMode: 'host' as const,
+      targetPort: 80,
+      publishedPort: first + i,
+    })),
+  });
+  const cluster = new TestCluster([nodeOf('a'), nodeOf('b')]);
+  cluster.put('a', publishing(1_000));
+  t.equal(cluster.schedule(1, publishing(2_000)), 'b');
+  t.equal(cluster.schedule(1, publishing(3_000)), '-');
+  t.equal(
+    cluster.group(publishing(3_000)).explain(undefined),
+    'more than 4096 published ports on 2 nodes',
+  );
 });

@@ -1,6 +1,11 @@
 import { architectures, type Constraint, satisfies } from '../../../base/constraint.js';
 import { isHostImage, RUNTIME_PLUGIN } from '../../../base/host-image.js';
-import type { Mount, TaskObject } from '../../../base/service-model.js';
+import {
+  type Mount,
+  PUBLISHED_PORTS_MAX,
+  type TaskObject,
+  usesHostNetwork,
+} from '../../../base/service-model.js';
 import type { NetworkId, NodeObject } from '../../../base/swarm-model.js';
 import { hostPortsOf, type NodeLoad } from './node-load.js';
 
@@ -41,10 +46,13 @@ export class Filters {
 export interface FilterScope {
   readonly constraints: readonly Constraint[];
   readonly networkDriver: (id: NetworkId) => string | undefined;
+  /** Number of ports that every node opens. */
+  readonly ingressPorts: () => number;
 }
 
 /** Returns only the filters that can reject a node for this task. */
-export function filtersOf(task: TaskObject, { constraints, networkDriver }: FilterScope): Filters {
+export function filtersOf(task: TaskObject, scope: FilterScope): Filters {
+  const { constraints, networkDriver } = scope;
   const filters: Filter[] = [READY];
   const { resources, placement } = task.spec;
   const { nanoCpus = 0, memoryBytes = 0, generic = [] } = resources?.reservations ?? {};
@@ -84,11 +92,19 @@ export function filtersOf(task: TaskObject, { constraints, networkDriver }: Filt
       explain: onNodes('unsupported platform'),
     });
   const ports = hostPortsOf(task);
-  if (ports.length > 0)
-    filters.push({
-      fits: ({ hostPorts }) => !ports.some((port) => hostPorts.has(port)),
-      explain: onNodes('host-mode port already in use'),
-    });
+  if (ports.length > 0) {
+    const othersMax = PUBLISHED_PORTS_MAX - scope.ingressPorts() - ports.length;
+    filters.push(
+      {
+        fits: ({ hostPorts }) => !ports.some((port) => hostPorts.has(port)),
+        explain: onNodes('host-mode port already in use'),
+      },
+      {
+        fits: ({ hostPorts }) => usesHostNetwork(task.spec) || hostPorts.size <= othersMax,
+        explain: onNodes(`more than ${PUBLISHED_PORTS_MAX} published ports`),
+      },
+    );
+  }
   if (maxReplicas > 0)
     filters.push({
       fits: (load) => load.activeOf(task.serviceId) < maxReplicas,

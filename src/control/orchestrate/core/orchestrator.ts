@@ -277,8 +277,9 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
       this.#loads,
     );
     this.#reconcileDirty(pass, nowMs);
-    this.#scheduleTasks(pass, nowMs);
-    this.#groups.push(...pass.groups());
+    this.#groups = this.#groups.concat(
+      this.#scheduleTasks(pass, nowMs).flatMap(({ groups }) => groups),
+    );
     for (const { service, wakeAtMs } of pass.drafts())
       if (wakeAtMs !== undefined)
         this.#wakes.set(service.id, Math.min(wakeAtMs, this.#wakes.get(service.id) ?? wakeAtMs));
@@ -319,8 +320,11 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
     return found;
   }
 
-  /** Schedules pending tasks, unless nothing has changed since the last attempt. */
-  #scheduleTasks(pass: Pass, nowMs: number): void {
+  /**
+   * Schedules pending tasks, unless nothing has changed since the last attempt.
+   * @returns All drafts, in the order in which their tasks get resources and addresses.
+   */
+  #scheduleTasks(pass: Pass, nowMs: number): readonly Draft[] {
     if (this.#shouldSchedule)
       for (const id of this.#pending) {
         const task = this.#view.task(id);
@@ -328,15 +332,14 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
       }
     this.#shouldSchedule = false;
     pass.resetBudget();
-    // Global services first: their tasks can run on one node only.
-    const drafts = [...pass.drafts()];
-    drafts.sort((a, b) => Number(hasChoice(a.service)) - Number(hasChoice(b.service)));
+    const drafts = inSchedulingOrder(pass.drafts());
     const scope = { loads: this.#loads, view: this.#view, prng: this.#config.prng, nowMs };
     for (const draft of drafts) {
       const refusal = this.#refused.get(draft.service.id);
       scheduleTasks(draft, scope, refusal?.reason);
     }
     pass.undoAssumptions();
+    return drafts;
   }
 }
 
@@ -363,10 +366,6 @@ class Pass {
 
   drafts(): Iterable<Draft> {
     return this.#drafts.values();
-  }
-
-  groups(): CommandGroup[] {
-    return [...this.#drafts.values()].flatMap(({ groups }) => groups);
   }
 
   resetBudget(): void {
@@ -475,8 +474,17 @@ function isPending(task: TaskObject): boolean {
   return isActive(task) && compareTaskStates(task.status.state, 'assigned') < 0;
 }
 
-function hasChoice({ spec: { mode } }: ServiceObject): boolean {
-  return mode.kind !== 'global' && mode.kind !== 'global-job';
+/**
+ * Global services come first, because their tasks can run on one node only. Then come those that lack the fewest
+ * tasks, so that what a crashed task has freed goes to its replacement, and not to a service that is too large.
+ */
+function inSchedulingOrder(drafts: Iterable<Draft>): Draft[] {
+  const rank = ({ service, tasks }: Draft) =>
+    service.spec.mode.kind.startsWith('global') ? 0 : [...tasks.values()].filter(isPending).length;
+  return [...drafts]
+    .map((draft) => ({ draft, rank: rank(draft) }))
+    .sort((a, b) => a.rank - b.rank)
+    .map(({ draft }) => draft);
 }
 
 /** Compares the fields that matter for reconciliation. */

@@ -27,7 +27,8 @@ export function reap(draft: Draft, kept: ReadonlySet<TaskId>): void {
 /** The restart policy counts attempts by existing tasks, so these must be kept. */
 function limitOf({ service, scope }: Draft): number {
   const { maxAttempts = 0 } = service.spec.task.restart ?? {};
-  return maxAttempts > 0 ? maxAttempts + 1 : scope.view.taskHistoryRetentionLimit;
+  if (maxAttempts > 0) return maxAttempts + 1;
+  return scope.view.isTaskTableFull ? 1 : scope.view.taskHistoryRetentionLimit;
 }
 
 function isRemovable({ service }: Draft, task: TaskObject): boolean {

@@ -13,7 +13,7 @@ export const STRATEGY_LABEL = 'shoal.strategy';
 
 export interface SchedulerScope {
   readonly loads: NodeLoads;
-  readonly view: Pick<View, 'networkDriver' | 'strategy'>;
+  readonly view: Pick<View, 'services' | 'networkDriver' | 'strategy'>;
   readonly prng: Prng;
   readonly nowMs: number;
 }
@@ -46,10 +46,14 @@ export class GroupScheduler {
     const hard = constraints.filter(({ isSoft }) => !isSoft);
     // Called as a method: the view may use private fields.
     const networkDriver = (id: NetworkId) => scope.view.networkDriver(id);
-    this.#filters = filtersOf(task, { constraints: hard, networkDriver });
+    const ingressPorts = () =>
+      [...scope.view.services()]
+        .flatMap(({ endpoint, pendingDelete }) => (pendingDelete === true ? [] : endpoint.ports))
+        .filter(({ publishMode }) => publishMode === 'ingress').length;
+    this.#filters = filtersOf(task, { constraints: hard, networkDriver, ingressPorts });
     this.#stages = [() => this.#branch(this.#filters)];
     if (hard.length < constraints.length) {
-      const all = filtersOf(task, { constraints, networkDriver });
+      const all = filtersOf(task, { constraints, networkDriver, ingressPorts });
       this.#stages.unshift(() => this.#branch(all));
     }
   }

@@ -20,6 +20,8 @@ import type {
 export interface View {
   /** Tasks kept per slot, including the current one; negative: no limit. */
   readonly taskHistoryRetentionLimit: number;
+  /** While it is, the history gives way to new tasks. */
+  readonly isTaskTableFull: boolean;
   /** Default strategy (`spread`, `binpack` or `random`); `undefined`: `spread`. */
   readonly strategy: string | undefined;
   readonly clusterLabels: Labels;

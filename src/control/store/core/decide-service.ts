@@ -11,6 +11,7 @@ import {
 import { SwarmError } from '../../../base/swarm-error.js';
 import type { NetworkObject } from '../../../base/swarm-model.js';
 import { AddressPlan } from './address-plan.js';
+import { checkCapacity } from './capacity.js';
 import {
   type CommandOf,
   change,
@@ -38,6 +39,7 @@ export function createService(
   checkServiceSpec(spec);
   checkNetworks(state, spec);
   checkAuth(registryAuth);
+  checkCapacity(state, spec, undefined);
   const ports = allocatePorts(state, spec, undefined);
   checkSecretsAndConfigs(state, spec);
   if (state.serviceByName(spec.name) !== undefined)
@@ -125,6 +127,7 @@ export function updateService(
   checkAuth(registryAuth);
   const row = serviceOf(state, id);
   const spec = command.spec ?? previousOf(row);
+  checkCapacity(state, spec, row);
   const ports = allocatePorts(state, spec, row);
   if (command.spec !== undefined) checkChange(row, command.spec);
   checkSecretsAndConfigs(state, spec);
@@ -299,6 +302,7 @@ function restorePreviousSpec(
   { updateStatus, atMs }: CommandOf<'service_rollback'>,
 ): Decision {
   checkNetworks(state, spec);
+  checkCapacity(state, spec, row);
   const ports = allocatePorts(state, spec, row);
   checkSecretsAndConfigs(state, spec);
   const { endpoint, changes } = endpointOf(state, spec, ports, row);

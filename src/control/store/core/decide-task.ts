@@ -6,9 +6,8 @@ import {
   type TaskStatus,
 } from '../../../base/service-model.js';
 import { SwarmError } from '../../../base/swarm-error.js';
+import { checkRoomForTask } from './capacity.js';
 import { type CommandOf, change, type Decision, newMeta, touched } from './decision.js';
-import { TASKS_MAX } from './limits.js';
-import { exhausted } from './refuse.js';
 import type { Change, ReadonlyState } from './state.js';
 import { attachTask, detachTask } from './task-attachments.js';
 
@@ -35,8 +34,7 @@ export function createTask(
     (nodeId !== undefined && state.row('node', nodeId) === undefined) ||
     state.row('task', id) !== undefined;
   if (isStale) return { id, changes: [] };
-  if (state.size('task') >= TASKS_MAX)
-    throw exhausted('task', `the swarm has ${TASKS_MAX} tasks, and no room for more`);
+  checkRoomForTask(state, service);
   const row: TaskObject = {
     id,
     ...newMeta(state, atMs),

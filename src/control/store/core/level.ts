@@ -13,8 +13,18 @@ export function clusterLevel(state: ReadonlyState): number {
 
 /** Lowest level at which all managers understand a command. Every new kind, field and value belongs here. */
 function requiredLevel(command: CommandBody): number {
+  if (command.kind === 'service_create' || command.kind === 'service_update')
+    return command.spec?.task.placement?.constraints?.some(needsLinearMatcher) ? 4 : 1;
   if (command.kind === 'ingress_move') return 3;
   return command.kind === 'state_check' ? 2 : 1;
+}
+
+/** Below level 4 a leader backtracks: it ignores all constraints beside one with many repetitions, and hangs at many alternatives. */
+function needsLinearMatcher(constraint: string): boolean {
+  const plain = constraint.replace('(?i)', '').replace(/\\./g, '');
+  const count = (tokens: RegExp) => plain.match(tokens)?.length ?? 0;
+  if (!plain.includes('*') && !plain.trimEnd().endsWith('/')) return false;
+  return count(/[*+?]/g) > 3 || count(/\)[*+?]/g) > 0 || count(/\(/g) > 8;
 }
 
 /** Why a command must stay out of the log: some manager could not apply it, and would stop. */

@@ -1,6 +1,6 @@
 import { invalid } from './refuse.js';
 
-/** Tasks of the whole swarm, including the ended ones kept as history. */
+/** Replicas of the whole swarm. A task table of this size, with the ended tasks kept as history, counts as full. */
 export const TASKS_MAX = 65_536;
 export const ATTACHMENTS_PER_NODE_MAX = 4_096;
 /** Every manager keeps all specs in memory, and lists return them in full. */

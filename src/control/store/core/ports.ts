@@ -23,23 +23,29 @@ export function allocatePorts(
   for (const port of wanted) checkConflict(state, port, before?.id);
   // Ports that must not be assigned: those the user chose, and those kept from before.
   const reserved = new Set(wanted.map(keyOf));
-  const previous = [...(before?.endpoint.ports ?? [])];
+  const previous = new Map<string, Port[]>();
+  // Reversed, so that `pop` returns them in their order.
+  for (const port of (before?.endpoint.ports ?? []).filter(isDynamic).reverse()) {
+    const same = previous.get(targetOf(port)) ?? [];
+    previous.set(targetOf(port), same);
+    same.push(port);
+  }
   const kept = wanted.map((port) => {
     if (isNumbered(port) || port.publishMode === 'host')
       return { ...port, publishedPort: port.publishedPort ?? 0 };
-    const at = previous.findIndex(
-      (other) => isSamePort(other, port) && !reserved.has(keyOf(other)),
-    );
-    const [again] = at === -1 ? [] : previous.splice(at, 1);
+    const same = previous.get(targetOf(port));
+    let again = same?.pop();
+    while (again !== undefined && reserved.has(keyOf(again))) again = same?.pop();
     if (again !== undefined) reserved.add(keyOf(again));
     return again && { ...port, publishedPort: again.publishedPort };
   });
+  const next = { tcp: DYNAMIC_PORT_FIRST, udp: DYNAMIC_PORT_FIRST, sctp: DYNAMIC_PORT_FIRST };
   return wanted.map((port, at) => {
     const same = kept[at];
     if (same !== undefined) return same;
-    const chosen = { ...port, publishedPort: freePort(state, port, reserved, before) };
-    reserved.add(keyOf(chosen));
-    return chosen;
+    const publishedPort = freePort(state, port, next[port.protocol], reserved, before);
+    next[port.protocol] = publishedPort + 1;
+    return { ...port, publishedPort };
   });
 }
 
@@ -51,16 +57,18 @@ function keyOf({ protocol, publishedPort = 0 }: PortConfig): string {
   return `${protocol}/${publishedPort}`;
 }
 
-/** Whether `b` is the same port as `a`, whose number was assigned automatically. */
-function isSamePort(a: Port, b: PortConfig): boolean {
+/** Whether the port's number may have been assigned automatically. */
+function isDynamic({ publishMode, publishedPort }: Port): boolean {
   return (
-    a.publishMode === 'ingress' &&
-    a.protocol === b.protocol &&
-    a.targetPort === b.targetPort &&
-    (a.name ?? '') === (b.name ?? '') &&
-    a.publishedPort >= DYNAMIC_PORT_FIRST &&
-    a.publishedPort <= DYNAMIC_PORT_LAST
+    publishMode === 'ingress' &&
+    publishedPort >= DYNAMIC_PORT_FIRST &&
+    publishedPort <= DYNAMIC_PORT_LAST
   );
+}
+
+/** Identifies a port without a number across updates. */
+function targetOf({ protocol, targetPort, name = '' }: PortConfig): string {
+  return `${protocol}/${targetPort}/${name}`;
 }
 
 /**
@@ -87,10 +95,11 @@ function inUse(state: ReadonlyState, port: Port, id: string, as: string): Error 
 function freePort(
   state: ReadonlyState,
   { protocol }: PortConfig,
+  first: number,
   reserved: ReadonlySet<string>,
   before: ServiceObject | undefined,
 ): number {
-  for (let port = DYNAMIC_PORT_FIRST; port <= DYNAMIC_PORT_LAST; port++) {
+  for (let port = first; port <= DYNAMIC_PORT_LAST; port++) {
     if (reserved.has(keyOf({ protocol, publishedPort: port } as PortConfig))) continue;
     const { ingress, host } = state.publishersOf(protocol, port);
     const taken =

@@ -1,14 +1,12 @@
 import { type Access, type BindTo, OPEN_ACCESS, readAccess } from '../../../base/access-labels.js';
 import { compareText } from '../../../base/collections.js';
+import { PUBLISHED_PORTS_MAX } from '../../../base/service-model.js';
 import type { BackendEntry, BackendState } from '../../core/balance/backend-set.js';
 import { BACKENDS_MAX } from '../../core/balance/backend-set.js';
 import type { BalanceConfig } from '../../core/balance/config.js';
 import { balanceOfLabels, type ClientAddressWay } from '../../core/balance/labels.js';
 
 export type PortProtocol = 'tcp' | 'udp';
-
-/** Published ports of one node; beyond that, ports of the services with the last ids are not opened. */
-export const PUBLISHED_PORTS_MAX = 4096;
 
 /** The fields of a service that the ingress uses. */
 export interface IngressService {

@@ -1,0 +1,151 @@
+import {
+  isTerminal,
+  type PortConfig,
+  PUBLISHED_PORTS_MAX,
+  type ServiceObject,
+  type ServiceSpec,
+  usesHostNetwork,
+} from '../../../base/service-model.js';
+import type { NetworkObject, NodeId } from '../../../base/swarm-model.js';
+import { parsedSubnet } from './addresses.js';
+import { clusterLevel } from './level.js';
+import { TASKS_MAX } from './limits.js';
+import { exhausted, invalid } from './refuse.js';
+import { networksOf } from './service-spec.js';
+import type { ReadonlyState } from './state.js';
+
+// What services share: the task table, the nodes' ports and the networks' addresses.
+
+/** Snapshots and lists of tasks repeat the spec for each replica. */
+const REPLICATED_CHARS_MAX = 128 << 20;
+/** Tasks that a service may have in a full table, besides two for each replica: those that count its restart attempts. */
+const SPARE_TASKS = 16;
+/** Bounds the table also if global services claim their share on many nodes. */
+const TASK_ROWS_MAX = 4 * TASKS_MAX;
+
+/**
+ * Refuses a spec that the swarm cannot run. Only growth is refused, so that a service from before level 4 can still
+ * be updated and scaled down.
+ *
+ * @throws SwarmError `SWARM_INVALID`, `SWARM_EXHAUSTED`.
+ */
+export function checkCapacity(
+  state: ReadonlyState,
+  spec: ServiceSpec,
+  before: ServiceObject | undefined,
+): void {
+  if (clusterLevel(state) < 4) return;
+  const grows = (measure: (spec: ServiceSpec) => number) =>
+    measure(spec) > (before === undefined ? 0 : measure(before.spec));
+  const others = () =>
+    [...state.rows('service')].filter((row) => row !== before && row.pendingDelete !== true);
+  if (grows(countSctpPorts))
+    throw invalid(
+      'SCTP ports cannot be published: use tcp or udp, or attach the service to the network "host"',
+    );
+  if (grows(countReplicas)) checkReplicas(spec, others());
+  if (replicatedChars(spec) > REPLICATED_CHARS_MAX && grows(replicatedChars))
+    throw invalid(
+      `${countReplicas(spec)} replicas of this spec take more than ${REPLICATED_CHARS_MAX >> 20} MiB: use fewer replicas, or move its environment and labels to a config`,
+    );
+  if (grows(countIngressPorts) || grows(countHostPorts)) checkPorts(state, spec, others());
+}
+
+function checkReplicas(spec: ServiceSpec, others: readonly ServiceObject[]): void {
+  const taken = sum(others, countReplicas);
+  if (taken + countReplicas(spec) > TASKS_MAX)
+    throw exhausted(
+      'task',
+      `a swarm has at most ${TASKS_MAX} replicas, and other services have ${taken}: ask for at most ${Math.max(0, TASKS_MAX - taken)}, or scale them down`,
+    );
+}
+
+/** The scheduler keeps new tasks off nodes without room for their host-mode ports. */
+function checkPorts(
+  state: ReadonlyState,
+  spec: ServiceSpec,
+  others: readonly ServiceObject[],
+): void {
+  const hostPorts = new Map<NodeId, number>();
+  let hostPortsMax = countHostPorts(spec);
+  for (const other of others) {
+    const count = countHostPorts(other.spec);
+    for (const id of count > 0 ? state.tasksOfService(other.id) : []) {
+      const task = state.row('task', id);
+      if (task?.nodeId === undefined || isTerminal(task.status.state)) continue;
+      const onNode = (hostPorts.get(task.nodeId) ?? 0) + count;
+      hostPorts.set(task.nodeId, onNode);
+      hostPortsMax = Math.max(hostPortsMax, onNode);
+    }
+  }
+  const total = sum(others, countIngressPorts) + countIngressPorts(spec) + hostPortsMax;
+  if (total > PUBLISHED_PORTS_MAX)
+    throw exhausted(
+      'port',
+      `a node opens at most ${PUBLISHED_PORTS_MAX} published ports, and this service would make it ${total}: publish fewer, or attach the service to the network "host"`,
+    );
+}
+
+export function isTaskTableFull(state: ReadonlyState): boolean {
+  return state.size('task') >= TASKS_MAX;
+}
+
+/**
+ * From level 4 on, a full table still has room for each service's tasks and their replacements.
+ *
+ * @throws SwarmError `SWARM_EXHAUSTED`.
+ */
+export function checkRoomForTask(state: ReadonlyState, { id, spec }: ServiceObject): void {
+  if (!isTaskTableFull(state)) return;
+  const slots = spec.mode.kind.startsWith('global') ? state.size('node') : countReplicas(spec);
+  const isWithinShare = state.tasksOfService(id).size < 2 * slots + SPARE_TASKS;
+  if (clusterLevel(state) < 4 || !isWithinShare || state.size('task') >= TASK_ROWS_MAX)
+    throw exhausted('task', `the swarm has ${TASKS_MAX} tasks, and no room for more`);
+}
+
+/** A warning if the network has too few addresses for the service's replicas. As in Docker, the others wait. */
+export function addressShortage(
+  state: ReadonlyState,
+  { id, spec: { mode } }: ServiceObject,
+  network: NetworkObject,
+): string | undefined {
+  const subnets = network.subnets.map(parsedSubnet).filter(({ cidr }) => cidr.family === 4);
+  if (mode.kind !== 'replicated' || subnets.length === 0) return undefined;
+  let room = -[...state.addressesOn(network.id).keys()].filter((one) => !one.includes(':')).length;
+  // Without the addresses of the network and for broadcasts.
+  for (const { lowest, highest, reserved } of subnets)
+    room += Number(highest - lowest) - 1 - reserved.size;
+  for (const taskId of state.tasksOfService(id))
+    for (const { networkId, attachmentId } of state.row('task', taskId)?.networks ?? [])
+      if (networkId === network.id && state.row('attachment', attachmentId)) room++;
+  return mode.replicas > room
+    ? `network ${network.spec.name} has addresses for about ${Math.max(0, room)} of the ${mode.replicas} replicas, and the others will wait: use a network with a larger subnet`
+    : undefined;
+}
+
+function sum(services: readonly ServiceObject[], measure: (spec: ServiceSpec) => number): number {
+  return services.reduce((total, { spec }) => total + measure(spec), 0);
+}
+
+/** A job keeps its completed tasks. Global services are not counted: their tasks follow the nodes. */
+function countReplicas({ mode }: ServiceSpec): number {
+  if (mode.kind === 'replicated') return mode.replicas;
+  return mode.kind === 'replicated-job' ? mode.totalCompletions : 0;
+}
+
+function replicatedChars(spec: ServiceSpec): number {
+  return countReplicas(spec) * JSON.stringify([spec.task, spec.labels, spec.endpoint]).length;
+}
+
+/** Ports that a node opens for the service. */
+function portsOf(spec: ServiceSpec): readonly PortConfig[] {
+  const { ports = [] } = spec.endpoint ?? {};
+  if (ports.length === 0 || !usesHostNetwork({ networks: networksOf(spec) })) return ports;
+  return ports.filter(({ publishMode }) => publishMode === 'ingress');
+}
+
+const countPorts = (isCounted: (port: PortConfig) => boolean) => (spec: ServiceSpec) =>
+  portsOf(spec).filter(isCounted).length;
+const countIngressPorts = countPorts(({ publishMode }) => publishMode === 'ingress');
+const countHostPorts = countPorts(({ publishMode }) => publishMode === 'host');
+const countSctpPorts = countPorts(({ protocol }) => protocol === 'sctp');

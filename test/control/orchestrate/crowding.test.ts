@@ -1,0 +1,125 @@
+import t from 'tap';
+import { Prng } from '../../../src/base/prng.js';
+import type { ServiceSpec, TaskSpec } from '../../../src/base/service-model.js';
+import type { NetworkId, TaskId } from '../../../src/base/swarm-model.js';
+import { commandOf } from '../../../src/control/io/orchestrate-store.js';
+import { Orchestrator } from '../../../src/control/orchestrate/core/orchestrator.js';
+import type { CommandBody } from '../../../src/control/store/core/command.js';
+import { TASKS_MAX } from '../../../src/control/store/core/limits.js';
+import { ClusterStore } from '../../sim/cluster/store.js';
+import { serviceId, serviceSpec } from '../store/core/commands.js';
+import { networkId, networkSpec } from '../support.js';
+import { nodeOf } from './objects.js';
+
+/** One service that is too large must not keep another from replacing its crashed task. */
+
+const [WEB, MANY] = [serviceId(1), serviceId(2)];
+
+/** A store and its orchestrator, on virtual time. */
+class Swarm {
+  readonly store = new ClusterStore();
+  #nowMs = 1_000_000;
+  #ids = 0;
+  #core: Orchestrator | undefined;
+
+  constructor(level: number) {
+    this.apply({ kind: 'cluster_level', level });
+    this.apply({ kind: 'node_create', node: nodeOf('a') });
+  }
+
+  newTaskId = () => `t${this.#ids++}` as TaskId;
+
+  apply(...commands: CommandBody[]): string | undefined {
+    const changes = this.store.apply(commands, this.#nowMs);
+    if (typeof changes === 'string') return changes;
+    this.#core?.step({ kind: 'changes', changes }, this.#nowMs);
+    return undefined;
+  }
+
+  create(id: typeof WEB, replicas: number, task: Partial<TaskSpec>): void {
+    const mode: ServiceSpec['mode'] = { kind: 'replicated', replicas };
+    const spec = serviceSpec(`s${id}`, { mode, task: { container: { image: 'host' }, ...task } });
+    t.equal(this.apply({ kind: 'service_create', id, spec }), undefined);
+  }
+
+  run(ms: number): void {
+    const config = { newTaskId: this.newTaskId, prng: new Prng(1) };
+    this.#core ??= new Orchestrator(config, this.store, this.#nowMs);
+    const endMs = this.#nowMs + ms;
+    for (let atMs = this.#core.nextDeadlineMs(); (atMs ?? endMs) < endMs; ) {
+      this.#nowMs = Math.max(this.#nowMs + 1, atMs ?? 0);
+      this.#core.step({ kind: 'timeout' }, this.#nowMs);
+      const refused = this.#core.takeReady().groups.flatMap((group) => {
+        const reason = this.apply(...group.map(commandOf));
+        return reason === undefined ? [] : [{ group, reason }];
+      });
+      this.#core.step({ kind: 'settled', refused }, this.#nowMs);
+      atMs = this.#core.nextDeadlineMs();
+    }
+    this.#nowMs = endMs;
+  }
+
+  /** The tasks of `web` that have a node and have not ended. */
+  placed(): TaskId[] {
+    return [...this.store.tasksOfService(WEB)]
+      .filter(({ status }) => status.state === 'assigned')
+      .map(({ id }) => id);
+  }
+
+  /** Ends the task of `web`. @returns Whether its replacement has a node 100 ms later. */
+  heals(): boolean {
+    const status = { state: 'failed', atMs: this.#nowMs, message: 'crashed' } as const;
+    const reports = this.placed().map((taskId) => ({ taskId, status }));
+    t.equal(reports.length, 1, 'web has its task');
+    this.apply({ kind: 'task_status', reports });
+    this.run(100);
+    return this.placed().length === 1;
+  }
+
+  /** Fills the task table with ended tasks of `many`. */
+  fill(): void {
+    const specVersion = this.store.service(MANY)?.specVersion ?? 0;
+    const status = { state: 'failed', atMs: 1, message: '' } as const;
+    const task = {
+      serviceId: MANY,
+      slot: 1,
+      specVersion,
+      desiredState: 'shutdown',
+      status,
+    } as const;
+    for (let count = [...this.store.tasks()].length; count < TASKS_MAX; count++)
+      this.apply({ kind: 'task_create', task: { ...task, id: this.newTaskId() } });
+  }
+}
+
+t.test('a full task table has room for replacements', async (t) => {
+  const swarm = new Swarm(4);
+  swarm.create(WEB, 1, { restart: { delayMs: 0 } });
+  // Its restart policy counts a million attempts, so its history stays.
+  swarm.create(MANY, 1, { restart: { maxAttempts: 1_000_000 } });
+  swarm.run(100);
+  swarm.fill();
+  for (let crash = 1; crash <= 20; crash++) t.ok(swarm.heals(), `crash ${crash}`);
+  t.ok([...swarm.store.tasks()].length <= TASKS_MAX + 2, 'the history of web gives way');
+});
+
+const network = networkId(1) as NetworkId;
+const SHARED: Readonly<Record<string, Partial<TaskSpec>>> = {
+  addresses: { networks: [{ target: network }] },
+  processors: { resources: { reservations: { nanoCpus: 1e9 } } },
+};
+
+for (const [name, task] of Object.entries(SHARED))
+  t.test(`${name} that a crashed task frees go to its replacement`, async (t) => {
+    const swarm = new Swarm(4);
+    const spec = networkSpec('small', { ipam: [{ subnet: '10.9.0.0/28' }] });
+    swarm.apply({ kind: 'network_create', id: network, spec });
+    swarm.create(WEB, 1, task);
+    swarm.run(100);
+    swarm.create(MANY, 30, task);
+    swarm.run(100);
+    // Any change of the large service puts it into the same pass, before the other.
+    const { id, version, spec: same } = swarm.store.service(MANY) ?? (t.fail() as never);
+    swarm.apply({ kind: 'service_update', id, version, spec: same, authFrom: 'spec' });
+    t.ok(swarm.heals());
+  });
