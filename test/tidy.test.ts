@@ -94,7 +94,7 @@ function importsOf(text: string): string[] {
 }
 
 /** Packages without I/O, allowed in `wire` and `core`. */
-const PURE_PACKAGES = new Set(['ipaddr.js', 'zod', 'dns-packet']);
+const PURE_PACKAGES = new Set(['ipaddr.js', 'zod', 'dns-packet', 're2js']);
 
 const FORBIDDEN_IN_CORES: readonly (readonly [RegExp, string])[] = [
   [/\bMath\.random\b/, 'pass a Prng'],

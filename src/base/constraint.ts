@@ -1,10 +1,11 @@
 import ipaddr from 'ipaddr.js';
+import { compilePattern, type Pattern } from './pattern.js';
 import type { NodeObject } from './swarm-model.js';
 
 /** Longest value of one constraint, in characters. */
 const CONSTRAINT_CHARS_MAX = 1_024;
-/** Repetitions (`*`, `+`, `?`) in a regular expression or glob: matching takes up to length^repetitions steps. */
-const REPETITIONS_MAX = 3;
+/** All constraints of a service that have a glob or a regular expression. */
+const PATTERN_CHARS_MAX = 8_192;
 /** Length to which labels and names are truncated before matching. */
 const SUBJECT_CHARS_MAX = 128;
 
@@ -22,7 +23,7 @@ export interface Constraint {
   readonly isSoft: boolean;
   readonly value: string;
   /** Present if the value is a glob (`ssd*`) or a regular expression (`/^ssd[12]$/`). */
-  readonly pattern?: RegExp;
+  readonly pattern?: Pattern;
 }
 
 /**
@@ -43,13 +44,22 @@ export function parseConstraint(text: string): Constraint | string {
   if (!KEY.test(key)) return `key '${key}' is invalid`;
   if (!VALUE.test(value) || value.length > CONSTRAINT_CHARS_MAX)
     return `value '${value}' is invalid`;
-  const pattern = compilePattern(value);
+  const pattern = compileValue(value);
   if (typeof pattern === 'string') return pattern;
   return { key, isEqual: operator === '==', isSoft, value, ...(pattern && { pattern }) };
 }
 
+/** By the list of a spec: compiling a pattern costs far more than matching it. */
+const parsedLists = new WeakMap<readonly string[], readonly Constraint[] | string>();
+
 /** @returns The message of the first error, if any. */
 export function parseConstraints(texts: readonly string[]): readonly Constraint[] | string {
+  const parsed = parsedLists.get(texts) ?? parseEach(texts);
+  if (texts.length > 0) parsedLists.set(texts, parsed);
+  return parsed;
+}
+
+function parseEach(texts: readonly string[]): readonly Constraint[] | string {
   const parsed: Constraint[] = [];
   for (const text of texts) {
     const constraint = parseConstraint(text);
@@ -143,18 +153,15 @@ function satisfiesAddress(address: string, constraint: Constraint): boolean {
   return pattern !== undefined && isMatch(constraint, address) === isEqual;
 }
 
-function compilePattern(value: string): RegExp | undefined | string {
-  const isRegex = value.length > 2 && value.startsWith('/') && value.endsWith('/');
-  if (!isRegex && !value.includes('*')) return undefined;
-  const body = isRegex ? value.slice(1, -1) : `^${globOf(value)}$`;
+const isRegex = (value: string) => value.length > 2 && value.startsWith('/') && value.endsWith('/');
+
+function compileValue(value: string): Pattern | undefined | string {
+  if (!isRegex(value) && !value.includes('*')) return undefined;
+  const body = isRegex(value) ? value.slice(1, -1) : `^${globOf(value)}$`;
   const source = body.replace(/^\(\?i\)/, '');
-  if (isSlow(source)) return `value '${value}' is invalid: it has too many repetitions`;
-  try {
-    // Globs and plain values are case-insensitive; regular expressions only with `(?i)`.
-    return new RegExp(source, !isRegex || source !== body ? 'iu' : 'u');
-  } catch {
-    return `value '${value}' is invalid`;
-  }
+  // Globs and plain values are case-insensitive; regular expressions only with `(?i)`.
+  const ignoreCase = !isRegex(value) || source !== body;
+  return compilePattern(source, ignoreCase) ?? `value '${value}' is invalid`;
 }
 
 function globOf(value: string): string {
@@ -162,9 +169,11 @@ function globOf(value: string): string {
   return parts.map((part) => part.replace(/[\\^$.*+?()[\]{}|/]/g, '\\$&')).join('.*');
 }
 
-/** Users' patterns are matched on the leader's main thread, so slow ones are rejected. */
-function isSlow(source: string): boolean {
-  const plain = source.replace(/\\./g, 'c').replace(/\[[^\]]*\]/g, 'c');
-  const repetitions = plain.match(/[*+?]/g)?.length ?? 0;
-  return repetitions > REPETITIONS_MAX || /\)[*+?]/.test(plain) || /\\[1-9]/.test(source);
+/** @returns An error message if the patterns of a new spec are so long that compiling them would hold up the leader. */
+export function checkPatternSize(texts: readonly string[]): string | undefined {
+  const patterns = texts.filter((text) => text.includes('*') || text.trimEnd().endsWith('/'));
+  const chars = patterns.reduce((sum, text) => sum + text.length, 0);
+  return chars > PATTERN_CHARS_MAX
+    ? `constraints with patterns have ${chars} characters, and the limit is ${PATTERN_CHARS_MAX}: label the nodes instead`
+    : undefined;
 }

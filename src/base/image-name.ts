@@ -1,5 +1,5 @@
 /** Short form of an image reference as docker stores it: `docker.io/library/nginx` is `nginx:latest`. */
 export function familiarImageName(image: string): string {
   const name = image.replace(/^(index\.)?docker\.io\//, '').replace(/^library\//, '');
-  return /[:@][^/]*$/.test(name) ? name : `${name}:latest`;
+  return /[:@]/.test(name.slice(name.lastIndexOf('/') + 1)) ? name : `${name}:latest`;
 }

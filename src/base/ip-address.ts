@@ -24,7 +24,12 @@ export function canonicalAddress(text: string): string | undefined {
 
 /** The address without its zone, which has a meaning on one host only. */
 export function withoutZone(address: string): string {
-  return address.replace(/%.*$/, '');
+  return address.replace(/%.*/, '');
+}
+
+/** `10.0.1.5` for `10.0.1.5/24`. */
+export function withoutPrefix(cidr: string): string {
+  return cidr.replace(/\/.*/, '');
 }
 
 /** Where a TCP server listens, as `net.Server.listen` takes it. */

@@ -28,8 +28,9 @@ export type TemplateValue =
 /** Functions with one string argument, by name. */
 export type TemplateFunctions = ReadonlyMap<string, (name: string) => string>;
 
-/** `{{ … }}`; `{{- … -}}` trims adjacent whitespace, as in Go. */
-const ACTION = /(?:\s*\{\{-\s|\{\{)(?<body>[\s\S]*?)(?:\s-\}\}\s*|\}\})/g;
+/** A few actions that print all labels would otherwise make gigabytes of a small spec. */
+const INSERTED_CHARS_MAX = 2 << 20;
+
 const COMMENT = /^\/\*[\s\S]*\*\/$/;
 const FIELDS = /^(?:\.[A-Za-z_]\w*)+$/;
 const INDEX = /^index\s+(?<fields>(?:\.[A-Za-z_]\w*)+)\s+(?<key>"(?:[^"\\]|\\.)*"|`[^`]*`)$/;
@@ -54,24 +55,35 @@ export function templateContext(task: TemplatedTask, node: NodeFacts): TemplateV
 }
 
 /**
- * Expands a subset of Go templates: fields, `index`, string literals and the given functions.
+ * Expands a subset of Go templates: fields, `index`, string literals and the given functions. As in Go, `{{- … -}}`
+ * trims adjacent whitespace.
  *
+ * @param budget Characters that actions may still insert; several texts can share it.
  * @throws Error for unsupported or malformed actions.
  */
 export function expandTemplate(
   text: string,
   context: TemplateValue,
   functions: TemplateFunctions,
+  budget = { chars: INSERTED_CHARS_MAX },
 ): string {
-  if (!text.includes('{{')) return text;
-  let rest = 0;
-  const filled = text.replace(ACTION, (all: string, ...found: unknown[]) => {
-    const { body } = found.at(-1) as { readonly body: string };
-    rest = (found.at(-3) as number) + all.length;
-    return evaluate(body.trim(), context, functions);
-  });
-  if (text.indexOf('{{', rest) >= 0) throw new Error('missing }} after {{');
-  return filled;
+  let filled = '';
+  let rest = text;
+  for (let open = rest.indexOf('{{'); open >= 0; open = rest.indexOf('{{')) {
+    const close = rest.indexOf('}}', open + 2);
+    if (close < 0) throw new Error('missing }} after {{');
+    const action = rest.slice(open + 2, close);
+    const trimsBefore = /^-\s/.test(action);
+    const tail = action.slice(trimsBefore ? 2 : 0);
+    const trimsAfter = /\s-$/.test(tail);
+    const value = evaluate((trimsAfter ? tail.slice(0, -2) : tail).trim(), context, functions);
+    budget.chars -= value.length;
+    if (budget.chars < 0)
+      throw new Error(`templates insert more than ${INSERTED_CHARS_MAX} characters`);
+    filled += (trimsBefore ? rest.slice(0, open).trimEnd() : rest.slice(0, open)) + value;
+    rest = trimsAfter ? rest.slice(close + 2).trimStart() : rest.slice(close + 2);
+  }
+  return filled + rest;
 }
 
 function evaluate(body: string, context: TemplateValue, functions: TemplateFunctions): string {
@@ -138,7 +150,8 @@ export function withErrorContext<Result>(what: string, work: () => Result): Resu
 export function expandContainer(task: TemplatedTask, node: NodeFacts): ContainerSpec {
   const { container } = task.spec;
   const context = templateContext(task, node);
-  const expand = (text: string) => expandTemplate(text, context, new Map());
+  const budget = { chars: INSERTED_CHARS_MAX };
+  const expand = (text: string) => expandTemplate(text, context, new Map(), budget);
   const { env, mounts, hostname } = container;
   return {
     ...container,

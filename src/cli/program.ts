@@ -51,7 +51,7 @@ export function reportBug(error: unknown): number {
 }
 
 function oneLine(text: string): string {
-  return printable(text.trim().replaceAll(/\s*\n\s*/g, ' '));
+  return printable(text.trim().replaceAll(/\s+/g, (space) => (space.includes('\n') ? ' ' : space)));
 }
 
 /** commander also throws after it printed help or the version: exit code 0. */

@@ -1,6 +1,10 @@
-import fc from 'fast-check';
 import t from 'tap';
-import { parseConstraint, satisfies } from '../../src/base/constraint.js';
+import {
+  checkPatternSize,
+  parseConstraint,
+  parseConstraints,
+  satisfies,
+} from '../../src/base/constraint.js';
 import { nodeOf } from '../control/orchestrate/objects.js';
 
 const node = nodeOf('alpha-1', {
@@ -86,22 +90,34 @@ t.test("rejects invalid constraints with Docker's messages", async (t) => {
     ['node.id==', "value '' is invalid"],
     ['node.id==a,b', "value 'a,b' is invalid"],
     ['node.id==/[/', "value '/[/' is invalid"],
-    ['node.id==/(a+)+b/', "value '/(a+)+b/' is invalid: it has too many repetitions"],
-    ['node.id==/a*b*c*d*/', "value '/a*b*c*d*/' is invalid: it has too many repetitions"],
+    ['node.id==/(a)\\1/', "value '/(a)\\1/' is invalid"],
   ];
   for (const [text, want] of cases) t.equal(parseConstraint(text), want, text);
 });
 
-t.test('matches any accepted pattern in bounded time', async (t) => {
-  const value = fc.string({ unit: fc.constantFrom(...'ab1*+?()[]\\^$|/.~-'), maxLength: 24 });
-  fc.assert(
-    fc.property(value, fc.boolean(), (text, isEqual) => {
-      const constraint = parseConstraint(`node.labels.long${isEqual ? '==' : '!='}${text}`);
-      if (typeof constraint === 'string') return;
-      const startMs = performance.now();
-      satisfies(nodeOf('n', { labels: { long: 'ab1'.repeat(200) } }), constraint);
-      t.ok(performance.now() - startMs < 2_000);
-    }),
-    { numRuns: 2_000 },
-  );
+// A backtracking engine would need years for each of these, so the test would not end.
+t.test('matches patterns without backtracking', async (t) => {
+  const long = nodeOf('n', { labels: { long: 'a'.repeat(600) } });
+  const cases: readonly (readonly [string, boolean])[] = [
+    [`/${'(|)'.repeat(300)}x/`, false],
+    [`/^${'(a|a)'.repeat(120)}x/`, false],
+    ['/(a+)+b/', false],
+    ['/^(a|aa)+$/', true],
+    [`/${'a?'.repeat(100)}${'a'.repeat(100)}/`, true],
+    [`${'*a'.repeat(60)}b`, false],
+    [`${'*A'.repeat(60)}`, true],
+  ];
+  for (const [value, want] of cases) {
+    const constraint = parseConstraint(`node.labels.long==${value}`);
+    t.equal(typeof constraint !== 'string' && satisfies(long, constraint), want, value);
+  }
+});
+
+t.test('compiles the constraints of a spec once, and limits their patterns', async (t) => {
+  const texts = ['node.hostname==web*'];
+  t.equal(parseConstraints(texts), parseConstraints(texts));
+  const many = (value: string) => Array.from({ length: 500 }, () => `node.hostname!=${value}`);
+  t.equal(checkPatternSize(many('abc')), undefined);
+  for (const value of ['ab*', '/a/'])
+    t.match(checkPatternSize(many(value)), /have 9000 characters, and the limit is 8192/);
 });

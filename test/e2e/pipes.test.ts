@@ -139,7 +139,9 @@ t.test('every command writes all its output to a slow reader', { skip }, async (
   // The others would change this host or end the swarm. They print their help.
   const others = leavesOf(await makeProgram([], () => {}))
     .filter((leaf) => !lines.some((line) => `${line} `.startsWith(`${leaf} `)))
-    .map((leaf) => [leaf.replace(/\S+$/, 'help $&'), /^Usage: shoal [\s\S]*\n$/] as const);
+    .map(
+      (leaf) => [leaf.replace(/\S+$/, 'help $&'), /^Usage: shoal [\s\S]*\n$/] as [string, RegExp],
+    );
   for (const group of [...GROUPS.map(Object.entries), others])
     await mapConcurrently(group, 3, async ([line, end]) => {
       const { code, stdout } = await throughFullPipe(lab, line);

@@ -2,6 +2,7 @@ import { createSocket } from 'node:dgram';
 import { readFile, writeFile } from 'node:fs/promises';
 import { createServer } from 'node:net';
 import { ApiError, attachRefusal, type Backend, type LocalAttachment } from '../../api/index.js';
+import { withoutPrefix } from '../../base/ip-address.js';
 import { SwarmError } from '../../base/swarm-error.js';
 import {
   SHORT_ID_CHARS,
@@ -11,7 +12,6 @@ import {
   userNameServers,
 } from '../../runtime/index.js';
 import type { Log } from '../host/log.js';
-import { withoutPrefix } from '../network/ingress.js';
 import type { SwarmNode } from '../swarm/swarm-node.js';
 import type { ContainerRecord, ContainerRecords, RequestedNetwork } from './container-records.js';
 

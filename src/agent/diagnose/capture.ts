@@ -1,11 +1,11 @@
 import type { ServerResponse } from 'node:http';
 import { pipeline } from 'node:stream/promises';
 import { setTimeout as delay } from 'node:timers/promises';
+import { withoutPrefix } from '../../base/ip-address.js';
 import type { NetworkObject } from '../../base/swarm-model.js';
 import { inNetnsOrHere, RawSocket } from '../../dataplane/io/index.js';
 import type { CaptureBatch, CaptureRequest } from '../../diagnose/index.js';
 import type { Attachment } from '../network/attachment.js';
-import { withoutPrefix } from '../network/ingress.js';
 import type { ActiveSwarm } from '../swarm/active-swarm.js';
 import { endpointsOn, localEndpoints, nameOf, requireNetwork } from './endpoints.js';
 

@@ -1,9 +1,9 @@
+import { withoutPrefix } from '../../base/ip-address.js';
 import type { ServiceEntry } from '../../base/service-model.js';
 import { SwarmError } from '../../base/swarm-error.js';
 import type { NetworkObject } from '../../base/swarm-model.js';
 import { decodeEndpointRecord, type EndpointRecord } from '../../dataplane/overlay/index.js';
 import type { Attachment } from '../network/attachment.js';
-import { withoutPrefix } from '../network/ingress.js';
 import type { ActiveSwarm } from '../swarm/active-swarm.js';
 import { findNetwork } from '../swarm/networks.js';
 

@@ -2,6 +2,7 @@ import { randomInt } from 'node:crypto';
 import type { PortItem } from '../../api/index.js';
 import { addCounts, syncRows } from '../../base/collections.js';
 import { portHolder } from '../../base/io/port-holder.js';
+import { withoutPrefix } from '../../base/ip-address.js';
 import type { ServiceEntry } from '../../base/service-model.js';
 import type { Assignments } from '../../control/index.js';
 import {
@@ -317,11 +318,6 @@ function transparentSubnets(
 
 function concernsIngress({ ports, labels }: ServiceEntry): boolean {
   return ports.length > 0 || Object.keys(labels).some((key) => key.startsWith('shoal.'));
-}
-
-/** `10.0.1.5/24` to `10.0.1.5`. */
-export function withoutPrefix(cidr: string): string {
-  return cidr.replace(/\/.*$/, '');
 }
 
 /** Host-mode ports of a local task. */

@@ -184,7 +184,7 @@ export class PeerServer {
 function dockerPathOf({ url = '' }: IncomingMessage): string | undefined {
   const route = DOCKER_ROUTES.find(
     ({ prefix, paths }) =>
-      url.startsWith(`${prefix}/`) && paths.test(url.slice(prefix.length).replace(/\?.*$/s, '')),
+      url.startsWith(`${prefix}/`) && paths.test(url.slice(prefix.length).replace(/\?.*/s, '')),
   );
   return route && url.slice(route.prefix.length);
 }

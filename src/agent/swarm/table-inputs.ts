@@ -1,3 +1,4 @@
+import { withoutPrefix } from '../../base/ip-address.js';
 /** Translates services, attachments and endpoint records into the inputs of tables, names and published ports. */
 import { NAMESPACE_LABEL, type ServiceEntry } from '../../base/service-model.js';
 import { balanceOfLabels, type IngressEndpoint } from '../../dataplane/ingress/index.js';
@@ -10,7 +11,6 @@ import {
   type OwnerState,
 } from '../../dataplane/overlay/index.js';
 import type { Attachment } from '../network/attachment.js';
-import { withoutPrefix } from '../network/ingress.js';
 
 /** An endpoint of any node. */
 export interface Endpoint extends Omit<LocalPort, 'id'>, Pick<EndpointRecord, 'name' | 'aliases'> {

@@ -1,3 +1,4 @@
+import { withoutPrefix } from '../../base/ip-address.js';
 import { type ContainerSpec, type TaskObject, taskName } from '../../base/service-model.js';
 import { expandContainer, type NodeFacts } from '../../base/templates.js';
 import type { RuntimeTask } from '../../runtime/index.js';
@@ -66,7 +67,7 @@ function ownHostsOf(task: TaskObject): RuntimeTask['hosts'] {
     task.spec.networks?.some(({ target }) => target === networkId),
   );
   return (requested.length > 0 ? requested : task.networks).flatMap(({ addresses }) =>
-    addresses.map((cidr) => ({ address: cidr.replace(/\/.*$/, ''), name: '' })),
+    addresses.map((cidr) => ({ address: withoutPrefix(cidr), name: '' })),
   );
 }
 

@@ -1,5 +1,6 @@
 import { performance } from 'node:perf_hooks';
 import { setTimeout as delay, setImmediate } from 'node:timers/promises';
+import { withoutPrefix } from '../../base/ip-address.js';
 import { type TaskObject, taskName } from '../../base/service-model.js';
 import type { AttachmentId } from '../../base/swarm-model.js';
 import type { EndpointState, TaskNetworks } from '../../runtime/index.js';
@@ -69,7 +70,7 @@ export class TaskInterfaces implements TaskNetworks {
       isDraining: false,
       serviceId: task.serviceId,
       netns,
-      address: task.networks[0]?.addresses[0]?.replace(/\/.*$/, ''),
+      address: task.networks[0]?.addresses.map(withoutPrefix)[0],
       attachments: task.networks.map(({ attachmentId }) => attachmentId),
       networks: task.networks.map(({ networkId }) => networkId),
     };

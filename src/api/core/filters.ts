@@ -1,4 +1,8 @@
-import { matchesAny as matchesConstraint, parseConstraint } from '../../base/constraint.js';
+import {
+  type Constraint,
+  matchesAny as matchesConstraint,
+  parseConstraint,
+} from '../../base/constraint.js';
 import type { Labels } from '../../base/swarm-model.js';
 import { badRequest } from '../wire/errors.js';
 
@@ -13,6 +17,8 @@ export const CONTAINER_FILTERS = [
   ...['ancestor', 'before', 'exited', 'expose', 'health', 'id', 'isolation', 'is-task', 'label'],
   ...['name', 'network', 'publish', 'since', 'status', 'volume'],
 ];
+
+const METACHARACTER = /[.*+?()[\]\\^$|]/;
 
 const invalid = (what: string) =>
   badRequest(what === '' ? 'invalid filter' : `invalid filter ${what}`);
@@ -56,16 +62,20 @@ export function matchesAny(
   return filters.get(key)?.some(test) ?? true;
 }
 
-/**
- * Like Docker for names and ids of containers and networks, takes values as regular expressions, which match any
- * part. Those that could be slow are compared as plain text.
- */
+/** By the values of a request, so that each is compiled once. */
+const compiledValues = new WeakMap<readonly string[], readonly (Constraint | string)[]>();
+
+/** Like Docker for names and ids of containers and networks, takes values as regular expressions, which match any part. */
 export function matchesPattern(filters: Filters, key: string, subject: string): boolean {
-  return matchesAny(filters, key, (value) => {
-    if (subject.includes(value)) return true;
-    const parsed = parseConstraint(`name==/${value}/`);
-    return typeof parsed !== 'string' && matchesConstraint(parsed, [subject]);
-  });
+  const values = filters.get(key);
+  if (values === undefined || values.some((value) => subject.includes(value))) return true;
+  const compiled =
+    compiledValues.get(values) ??
+    values
+      .filter((value) => METACHARACTER.test(value))
+      .map((value) => parseConstraint(`name==/${value}/`));
+  compiledValues.set(values, compiled);
+  return compiled.some((one) => typeof one !== 'string' && matchesConstraint(one, [subject]));
 }
 
 /** Values are `k` or `k=v`; all of them must match. */

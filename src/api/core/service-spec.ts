@@ -1,6 +1,6 @@
 import { readAccess } from '../../base/access-labels.js';
 import { readCheck } from '../../base/check-labels.js';
-import { parseConstraints } from '../../base/constraint.js';
+import { checkPatternSize, parseConstraints } from '../../base/constraint.js';
 import { readDockerSocketLabel } from '../../base/docker-socket-label.js';
 import { isHostImage } from '../../base/host-image.js';
 import type {
@@ -74,7 +74,8 @@ export function checkServiceSpec(spec: ServiceSpec): void {
     ...problems,
   ];
   if (problem !== undefined) throw controlRefusal('InvalidArgument', problem);
-  const constraints = parseConstraints(task.placement?.constraints ?? []);
+  const texts = task.placement?.constraints ?? [];
+  const constraints = checkPatternSize(texts) ?? parseConstraints(texts);
   if (typeof constraints === 'string') throw controlRefusal('Unknown', constraints);
   checkCredentialSpec(task.container);
   if ((update?.parallelism ?? 0) < 0 || (rollback?.parallelism ?? 0) < 0)

@@ -18,7 +18,7 @@ export function parseTimeMs(text: string, nowMs: number): number | undefined {
   if (dateMs !== undefined) return dateMs;
   if (!/^(\d{1,12}(\.\d{1,9})?(ns|us|µs|ms|s|m|h)){1,8}$/.test(text)) return undefined;
   let agoMs = 0;
-  for (const [, amount, unit] of text.matchAll(/([\d.]+)(ns|us|µs|ms|s|m|h)/g)) {
+  for (const [, amount, unit] of text.matchAll(/([\d.]+)(ns|us|µs|ms|s|m|h)/gy)) {
     agoMs += Number(amount) * (UNIT_MS[unit ?? ''] ?? 0);
   }
   return nowMs - agoMs;

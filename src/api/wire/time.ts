@@ -39,7 +39,7 @@ export function formatTimeMs(ms: number): string {
   const seconds = Math.floor(inDay / 1000);
   const clock = [seconds / 3600, (seconds / 60) % 60, seconds % 60];
   const millis = inDay % 1000;
-  const fraction = millis === 0 ? '' : `.${pad(millis, 3).replace(/0+$/, '')}`;
+  const fraction = millis === 0 ? '' : `.${pad(millis, 3).replace(/0{1,2}$/, '')}`;
   const time = clock.map((part) => pad(Math.floor(part), 2)).join(':');
   return `${pad(year, 4)}-${pad(month, 2)}-${pad(day, 2)}T${time}${fraction}Z`;
 }

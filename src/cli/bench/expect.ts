@@ -36,12 +36,13 @@ export interface Verdict {
 /** Parses `tcp1>=5Gbit,p99<=2ms,tcp4>=90%`. @throws CliError CLI_USAGE */
 export function parseExpectations(list: string, bench: Bench): Expectation[] {
   return list
-    .replace(/,\s*$/, '')
+    .trimEnd()
+    .replace(/,$/, '')
     .split(',')
     .map((part) => {
       const text = part.trim();
       const [, name = '', operator = '', quantity = ''] =
-        /^([\w-]+)\s*([<>=]+)\s*(.*)$/.exec(text) ?? [];
+        /^([\w-]+)\s*([<>=]+)\s*([^\s<>=].*)?$/.exec(text) ?? [];
       const compare = COMPARISONS[operator];
       if (compare === undefined)
         throw usage(

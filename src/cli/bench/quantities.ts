@@ -22,7 +22,8 @@ const EXPONENTS: Readonly<Record<string, number>> = {
 
 /** `5Gbit`, `2 ms`, `20k`, `0.1%` as a number of `unit`; `undefined` if invalid. */
 export function parseQuantity(text: string, unit: Unit): number | undefined {
-  const [, number, suffix = ''] = /^(\d{1,15}(?:\.\d+)?|\.\d+)\s*(\D*)$/.exec(text.trim()) ?? [];
+  const [, number, suffix = ''] =
+    /^(\d{1,15}(?:\.\d+)?|\.\d+)\s*([^\s\d]*)$/.exec(text.trim()) ?? [];
   const match = SUFFIXES[unit].exec(suffix);
   if (number === undefined || match === null) return undefined;
   return Number(`${number}e${EXPONENTS[(match[1] ?? match[2] ?? '').toLowerCase()] ?? 0}`);

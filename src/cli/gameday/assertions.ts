@@ -99,7 +99,7 @@ const unitOf = (metric: string) => METRICS.find(([name]) => name === metric)?.[1
 /** @throws CliError */
 export function parseAssertion(text: string): Assertion {
   const [, metric, operator, value = ''] =
-    /^([\w.]+) *(>=|<=|==|>|<| within) *(.+)$/.exec(text.trim()) ?? [];
+    /^([\w.]+) *(>=|<=|==|>|<| within) *(\S.*)$/.exec(text.trim()) ?? [];
   if (metric === undefined)
     throw usage(
       `'${text}' is not an assertion: write for example 'requests.success >= 99.9%' or 'healed within 3s'`,

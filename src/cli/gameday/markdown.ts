@@ -8,7 +8,7 @@ const LEVELS = '▁▂▃▄▅▆▇█';
 const escaped = (cell: Cell) =>
   printable(textOf(cell))
     .trim()
-    .replace(/[\\`*_[\]<>|&~#$@]|:(?=\/\/)|(?<=www)\.|^[-+=]|(?<=^\d+)[.)](?= |$)/gi, '\\$&');
+    .replace(/[\\`*_[\]<>|&~#$@]|:(?=\/\/)|(?<=www)\.|^[-+=]|(?<=^\d{1,9})[.)](?= |$)/gi, '\\$&');
 
 function tableOf(header: readonly string[], rows: readonly (readonly Cell[])[]): string {
   const line = (cells: readonly Cell[]) => `| ${cells.map(escaped).join(' | ')} |`;

@@ -1,3 +1,4 @@
+import { withoutPrefix } from '../../base/ip-address.js';
 import { setAddress } from './netlink/addresses.js';
 import { getLink } from './netlink/links.js';
 import {
@@ -45,7 +46,7 @@ export async function addClientRoutes(
   mac: string,
 ): Promise<void> {
   const table = CLIENT_TABLE;
-  const address = cidr.replace(/\/.*$/, '');
+  const address = withoutPrefix(cidr);
   const isV6 = address.includes(':');
   const gateway = isV6 ? GATEWAY6 : GATEWAY4;
   await withNetlink(netns, async (netlink) => {

@@ -3,6 +3,7 @@ import { closeSync } from 'node:fs';
 import { isIPv6 } from 'node:net';
 import { performance } from 'node:perf_hooks';
 import koffi from 'koffi';
+import { withoutZone } from '../../base/ip-address.js';
 import {
   GSO_NONE,
   NOT_ENCRYPTED,
@@ -366,7 +367,7 @@ export class PortablePacketIo implements PacketIo {
   #senderBytes(address: string): Uint8Array | undefined {
     const cached = this.#senders.get(address);
     if (cached !== undefined) return cached;
-    const bytes = parseAddress(address.replace(/%.*$/, ''));
+    const bytes = parseAddress(withoutZone(address));
     if (this.#senders.size >= SENDERS_MAX) this.#senders.clear();
     if (bytes !== undefined) this.#senders.set(address, bytes);
     return bytes;

@@ -2,6 +2,7 @@
 import { closeSync, fstatSync, readdirSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
 import ipaddr from 'ipaddr.js';
+import { withoutZone } from '../../base/ip-address.js';
 import { calls, int32 } from './sys.js';
 
 const SOL_SOCKET = 1;
@@ -59,7 +60,7 @@ export async function probeTransparentSockets(): Promise<void> {
 
 /** IPv4 and mapped addresses are the same, and so are the wildcards of both families. */
 function keyOf(netnsId: string, protocol: Protocol, address: string, port: number): string {
-  const ip = ipaddr.process(address.replace(/%.*$/, ''));
+  const ip = ipaddr.process(withoutZone(address));
   return `${netnsId} ${protocol} ${ip.range() === 'unspecified' ? '*' : ip} ${port}`;
 }
 

@@ -35,6 +35,17 @@ t.test('expands fields of the service, node and task', async (t) => {
   t.equal(hostnameOf('{{.Task.Slot}}', { slot: 0 }), 'n1', 'global services use the node id');
 });
 
+// At this size a quadratic scan would not end within the test's time.
+t.test('expands in linear time, and to a bounded size', async (t) => {
+  const spaces = ' '.repeat(2_000_000);
+  t.equal(hostnameOf(`${spaces}x{{.Task.Slot}}`), `${spaces}x1`);
+  t.equal(hostnameOf(`{{${spaces}.Task.Slot -}}${spaces}x`), '1x');
+  t.throws(() => hostnameOf('{{'.repeat(1_000_000)), /missing }} after {{/);
+  const env = Array.from({ length: 100 }, () => 'ALL={{.Service.Labels}}');
+  const task = taskObject({ serviceLabels: { long: 'x'.repeat(100_000) }, container: { env } });
+  t.throws(() => expandContainer(task, NODE), /templates insert more than 2097152 characters/);
+});
+
 t.test('expands values of variables and mounts, but not names of variables', async (t) => {
   const { env, mounts } = expandContainer(
     taskObject({

@@ -77,5 +77,6 @@ t.test('takes names as regular expressions, as Docker does', async (t) => {
   t.ok(matches('^(mesh|front)$', 'front'));
   t.notOk(matches('Mesh', 'mesh'));
   t.notOk(matches('(', 'mesh'), 'not a regular expression');
-  t.notOk(matches('(m+)+$', 'm'.repeat(60)), 'too slow');
+  t.ok(matches('(m+)+$', 'm'.repeat(60)));
+  t.notOk(matches('(m+)+x', 'm'.repeat(60)), 'no backtracking');
 });

@@ -182,7 +182,7 @@ export class ClassicServer {
     socket.on('error', () => socket.destroy());
     try {
       const { version, path } = partsOf(request.url ?? '/');
-      const search = /\?.*$/s.exec(request.url ?? '')?.[0] ?? '';
+      const search = /\?.*/s.exec(request.url ?? '')?.[0] ?? '';
       const attach = ATTACH.exec(path)?.groups;
       const exec = EXEC_START.exec(path)?.groups?.['ref'];
       const execNode = exec === undefined ? undefined : this.#locations.ofExec(exec);

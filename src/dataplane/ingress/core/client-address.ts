@@ -1,8 +1,9 @@
+import { withoutZone } from '../../../base/ip-address.js';
 import { parseAddress } from '../../wire/address.js';
 
 /** The four words of an address, IPv4 as `::ffff:a.b.c.d`; zeros if it is invalid. */
 export function addressWords(address: string): Int32Array {
-  const bytes = parseAddress(address.replace(/%.*$/, ''));
+  const bytes = parseAddress(withoutZone(address));
   if (bytes === undefined) return new Int32Array(4);
   const view = new DataView(bytes.buffer, bytes.byteOffset);
   return Int32Array.from([0, 4, 8, 12], (at) => view.getInt32(at));

@@ -397,7 +397,7 @@ function ownAddresses(): readonly OwnAddress[] {
   return Object.entries(networkInterfaces()).flatMap(([name, addresses = []]) =>
     addresses.map(({ address, family, scopeid }) => {
       // Address labels, as in `eth0:1`.
-      const ifname = name.replace(/:.*$/, '');
+      const ifname = name.replace(/:.*/, '');
       const isZoned = family === 'IPv6' && scopeid !== 0;
       return { address: isZoned ? `${address}%${ifname}` : address, ifname };
     }),

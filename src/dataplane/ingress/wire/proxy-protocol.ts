@@ -1,3 +1,4 @@
+import { withoutZone } from '../../../base/ip-address.js';
 import { parseAddress } from '../../wire/address.js';
 
 export interface FlowAddress {
@@ -49,7 +50,7 @@ export function proxyHeader(
 
 /** @returns 4 or 16 bytes. */
 function bytesOf(address: string): Uint8Array | undefined {
-  const bytes = parseAddress(address.replace(/%.*$/, ''));
+  const bytes = parseAddress(withoutZone(address));
   if (bytes === undefined) return undefined;
   const isMapped = bytes.subarray(0, 10).every((byte) => byte === 0) && bytes[10] === 0xff;
   return isMapped && bytes[11] === 0xff ? bytes.subarray(12) : bytes;

@@ -82,7 +82,7 @@ function ownAddresses(): { name: string; mac: number; bytes: Buffer }[] {
       )
         return [];
       return {
-        name: label.replace(/:.*$/, ''),
+        name: label.replace(/:.*/, ''),
         mac: Number.parseInt(mac.replaceAll(':', ''), 16),
         bytes: Buffer.from(bytes),
       };

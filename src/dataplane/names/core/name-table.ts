@@ -42,7 +42,7 @@ export const ADDRESSES_MAX = 1024;
 const SERVICE_PREFIX = /^_([^.]+)\._(tcp|udp|sctp)\.(.+)$/;
 
 /** `web.9`, `web.9.mesh`: a slot of a service. */
-const SLOT_NAME = /^(.+?)\.\d+(?:\.(.+))?$/;
+const SLOT_NAME = /^(.+?)\.\d+(?:\.(.+))?$/s;
 
 /** `tasks.NAME`: the addresses of the tasks, never the VIP. */
 const TASKS_PREFIX = 'tasks.';

@@ -1,4 +1,5 @@
 import ipaddr from 'ipaddr.js';
+import { withoutPrefix } from '../../../base/ip-address.js';
 import { hashText } from '../../core/balance/hash.js';
 import { formatAddress } from '../../wire/address.js';
 
@@ -43,7 +44,7 @@ export function ingressAddress6(
   addresses: readonly string[],
 ): string | undefined {
   if (ingressSubnet6(networkId, subnets) === undefined) return undefined;
-  const [own = ''] = addresses.map((cidr) => cidr.replace(/\/.*$/, '')).filter(isIpv4);
+  const [own = ''] = addresses.map(withoutPrefix).filter(isIpv4);
   if (own === '') return undefined;
   const bytes = prefixOf(networkId);
   bytes.set(ipaddr.IPv4.parse(own).toByteArray(), bytes.length - 4);

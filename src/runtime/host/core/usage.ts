@@ -55,7 +55,7 @@ export function processOf(
   files: { readonly stat: string; readonly status: string; readonly cmdline: string },
   clock: { readonly bootMs: number; readonly ticksPerSecond: number },
 ): TaskProcess | undefined {
-  const name = /\((.*)\)/s.exec(files.stat)?.[1];
+  const name = /^[^(]*\((.*)\)/s.exec(files.stat)?.[1];
   const fields = files.stat.slice(files.stat.lastIndexOf(')') + 2).split(' ');
   const uid = /^Uid:\s+(\d+)/m.exec(files.status)?.[1];
   const [, parent, , , terminal] = fields;
