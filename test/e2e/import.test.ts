@@ -1,11 +1,14 @@
-import { writeFileSync } from 'node:fs';
+import { mkdirSync, rmdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
+import type { PortItem } from '../../src/api/index.js';
+import { AgentClient } from '../../src/cli/agent-client.js';
 import { Dockerd, TEST_IMAGE, whyNoDockerd } from '../support/dockerd.js';
+import { datagramsIn } from './support/flow-clients.js';
 import { scratch, shoalArgv, skipUnless } from './support/lab.js';
 import { must, run, start, until } from './support/process.js';
 
-const skip = whyNoDockerd() ?? skipUnless('curl');
+const skip = whyNoDockerd() ?? skipUnless('curl', 'nft');
 
 t.test('takes over a Docker Swarm on the same host and engine', { skip }, async (t) => {
   const engine = await Dockerd.raise();
@@ -30,10 +33,8 @@ t.test('takes over a Docker Swarm on the same host and engine', { skip }, async 
         })
       ).trim();
   const [old, here] = [cli(engine.socket), cli(socket)];
-  const importing = (...args: string[]) =>
-    run([...shoalArgv, 'import', '--from', engine.socket, '--socket', socket, ...args], {
-      timeoutMs: 300_000,
-    });
+  const importArgv = [...shoalArgv, 'import', '--from', engine.socket, '--socket', socket];
+  const importing = (...args: string[]) => run([...importArgv, ...args], { timeoutMs: 300_000 });
   const get = (url: string) =>
     until(
       url,
@@ -47,7 +48,7 @@ t.test('takes over a Docker Swarm on the same host and engine', { skip }, async 
   // The engine's namespace has no route to a registry.
   const running = start(
     t,
-    onHost(...shoalArgv, 'agent', ...agent, '--socket', socket, '--gossip-port', '7947'),
+    onHost(...shoalArgv, 'agent', ...agent, '--socket', socket, '--gossip-port', '7948'),
     { env: { DOCKER_SERVICE_PREFER_OFFLINE_IMAGE: '1' } },
   );
   await old('swarm init --advertise-addr 127.0.0.1');
@@ -59,6 +60,12 @@ t.test('takes over a Docker Swarm on the same host and engine', { skip }, async 
 
   const node = await old('node ls -q');
   await old('node update --label-add disk=ssd', node);
+  await must(['docker', '-H', `unix://${engine.socket}`, 'network', 'rm', 'ingress'], {
+    input: 'y\n',
+  });
+  await until("Docker's ingress network is encrypted", 60_000, () =>
+    old('network create -d overlay --ingress -o encrypted ingress').catch(() => false),
+  );
   await old('network create -d overlay --subnet 10.77.0.0/24 back');
   writeFileSync(join(dir, 'key'), 'opensesame');
   writeFileSync(join(dir, 'page'), 'hello');
@@ -80,17 +87,25 @@ t.test('takes over a Docker Swarm on the same host and engine', { skip }, async 
     '--name web --network back -p 80 --secret key --config page --constraint node.labels.disk==ssd',
     'exec httpd -f -h /',
   );
-  // Cannot be placed in the new swarm, whose node has another value of this label.
-  await old('node update --label-add swarm=old', node);
-  await here('node update --label-add swarm=new', await here('node ls -q'));
-  await create(
-    '--name stuck --mode global --network host --constraint node.labels.swarm==old',
-    'exec httpd -f -p 6000 -h /etc',
-  );
   t.equal(await get('5000/starts'), 'started\n');
-  const specs = () => old('service inspect db web stuck --format', '{{json .Spec}}');
+  const specs = () => old('service inspect db web --format', '{{json .Spec}}');
   const before = await specs();
+  const state = (name: string) => old(`service inspect ${name} --format {{.UpdateStatus.State}}`);
+  const container = (name: string) =>
+    until(`${name} runs in Docker`, 90_000, async () => {
+      const id = await old(`service ps -q -f desired-state=running ${name}`);
+      const [task] = id === '' ? [] : JSON.parse(await old('inspect --type task', id));
+      return (
+        task?.Status.State === 'running' && (task.Status.ContainerStatus.ContainerID as string)
+      );
+    });
 
+  t.match(await importing(), {
+    code: 1,
+    stderr: /network ingress: encrypted in Docker but not here/,
+  });
+  for (const [, command = ''] of (await importing()).stderr.matchAll(/'shoal ([^']+)'/g))
+    await must([...shoalArgv, ...command.split(' '), '--socket', socket]);
   t.match(await importing(), { code: 1, stderr: /nothing was imported: secret key: .*--secrets/ });
   t.match(await importing('--secrets', dir, '--dry-run'), {
     code: 0,
@@ -101,18 +116,136 @@ t.test('takes over a Docker Swarm on the same host and engine', { skip }, async 
   t.equal(await here('service ps -q db'), '', 'no second writer of the volume');
   t.match(await here('network inspect back'), '10.77.0.0/24');
 
-  const stuck = await importing('--cutover', 'stuck', '--wait-timeout', '2');
-  t.match(stuck, { code: 1, stderr: /cutover of stuck failed: timeout.*it stays in Docker/ });
-  t.equal(await specs(), before, 'Docker is as before');
-  t.match(await get('6000/group'), 'root:');
-  await old('service rm stuck');
+  t.match(await here('service inspect db'), /"shoal.import.constraint": "node.hostname==/);
+
+  await t.test("Docker's swarm networks are not this swarm's", async (t) => {
+    const labelled = '--label com.docker.stack.namespace=shop';
+    await old(`network create -d overlay ${labelled} theirs`);
+    await old(`network create ${labelled} --label old local`);
+    await old(`network create ${labelled} spared`);
+    t.same((await here('network ls --format {{.Name}} -f scope=swarm')).split('\n'), [
+      'back',
+      'ingress',
+    ]);
+    for (const verb of ['inspect', 'rm'])
+      await t.rejects(here(`network ${verb} theirs`), /not found/);
+    t.match(await here('network prune -f --filter label=old'), /:\nlocal$/);
+    await here('network prune -f');
+    await here('stack rm shop');
+    t.equal(
+      await old('network ls --format {{.Name}} -f label=com.docker.stack.namespace'),
+      'theirs',
+    );
+    await old('network rm theirs');
+  });
+
+  await t.test('nothing is stopped unless all services can move', async (t) => {
+    const sleeper = (flags: string) => create(flags, 'exec sleep 1000');
+    // The node has another value of this label in the new swarm.
+    await old('node update --label-add swarm=old', node);
+    await here('node update --label-add swarm=new', await here('node ls -q'));
+    await here(
+      'service create -d --no-resolve-image --name mine --replicas 0 -p 7001:80',
+      TEST_IMAGE,
+    );
+    const holder = start(t, onHost('busybox', 'httpd', '-f', '-p', '127.0.0.1:7002', '-h', dir));
+    await get('7002/page');
+    const folder = join(dir, 'folder');
+    mkdirSync(folder);
+    await old('tag', TEST_IMAGE, '127.0.0.1:1/gone:1');
+    await old(
+      'service create -d --no-resolve-image --stop-signal KILL --name imageless --network host 127.0.0.1:1/gone:1',
+    );
+    await sleeper('--name unplaced --network host --constraint node.labels.swarm==old');
+    await sleeper(`--name unmounted --mount type=bind,src=${folder},dst=/data`);
+    await sleeper('--name published -p 7001:80');
+    await sleeper('--name held -p 7002:80');
+    await sleeper('--name paused --network host --update-order start-first');
+    for (const name of ['imageless', 'unmounted', 'paused']) await container(name);
+    await old('rmi 127.0.0.1:1/gone:1');
+    rmdirSync(folder);
+    await old('service update -d --no-resolve-image --image 127.0.0.1:1/typo paused');
+    await until(
+      'the update pauses',
+      60_000,
+      async () => (await state('paused').catch(() => '')) === 'paused',
+    );
+    const cases = {
+      paused: /nothing was imported: service paused: its update in Docker is paused/,
+      imageless: /nothing was moved: imageless cannot run here: .*127.0.0.1:1/,
+      unplaced: /nothing was moved: unplaced cannot run here: no suitable node/,
+      unmounted: /nothing was moved: unmounted cannot run here: .*folder/,
+      published: /nothing was moved: published cannot run here: .*7001.* 'mine'/,
+      held: /nothing was moved: held cannot run here: .*port 7002.tcp is in use .*busybox/,
+    };
+    for (const [name, stderr] of Object.entries(cases))
+      t.match(await importing('--cutover', 'db', name), { code: 1, stderr });
+    t.equal(await specs(), before, 'Docker is as before');
+    t.equal(
+      await get('5000/starts'),
+      'started\n',
+      'the database was never stopped, nor started here',
+    );
+    await holder.stop();
+    await old('service rm', ...Object.keys(cases));
+    await here('service rm mine', ...Object.keys(cases).slice(1));
+    t.equal(await here('service ls --format {{.Name}}:{{.Ports}}'), 'db:\nweb:');
+  });
+
+  await t.test('a lost terminal returns all that belongs together to Docker', async (t) => {
+    await create(
+      '--name cron --mode global --network back -p 90 --update-monitor 1h',
+      'exec sleep 1000',
+    );
+    await container('cron');
+    const ports = () => old('service ls --format {{.Ports}} -f name=cron');
+    const assigned = await ports();
+    const cutover = start(t, [...importArgv, '--exclusive', 'cron', '--cutover', 'db', 'cron']);
+    await until(
+      'cron runs here',
+      120_000,
+      () => cutover.child.exitCode !== null || cutover.output().includes('cron: 1/1 running'),
+    );
+    t.match(await cutover.stop('SIGHUP'), {
+      code: 1,
+      stdout: /db: moved/,
+      stderr:
+        /cutover of cron failed: interrupted; cron stays in Docker, which runs 1 of its 1 tasks; db stays in Docker, which runs 1 of/,
+    });
+    t.equal(await specs(), before, 'Docker is as before');
+    t.equal(await ports(), assigned);
+    t.equal(await get('5000/starts'), 'started\n'.repeat(3));
+    t.equal(await here('service ps -q -f desired-state=running db cron'), '');
+    for (const swarm of [old, here]) await swarm('service rm cron');
+  });
+
+  await t.test('a steady UDP sender reaches the port when it opens here', async (t) => {
+    const nft = (rules: string) => must(onHost('nft', rules));
+    await nft(
+      'table ip old { chain out { type nat hook output priority -100; udp dport 7003 dnat to 127.0.0.1:9; }; }',
+    );
+    const sender = await datagramsIn(t, `/proc/${engine.pid}/ns/net`, '127.0.0.1');
+    const send = () => new Promise((done) => sender.socket.send('x', 7003, '127.0.0.1', done));
+    await send();
+    await nft('flush chain ip old out');
+    await here(
+      'service create -d --no-resolve-image --name syslog --replicas 0 -p 7003:514/udp',
+      TEST_IMAGE,
+    );
+    await until('its datagrams arrive', 20_000, async () => {
+      await send();
+      const items = (await new AgentClient(socket).call('GET', '/shoal/v1/ports')) as PortItem[];
+      return items.some(({ port, newFlows }) => port === 'udp/7003' && newFlows > 0);
+    });
+    await here('service rm syslog');
+  });
 
   t.match(await importing('--cutover'), {
     code: 0,
     stderr: /^$/,
     stdout: /db: stopped in Docker.*db: moved.*web: moved/s,
   });
-  t.equal(await get('5000/starts'), 'started\nstarted\n', 'the same volume');
+  t.equal(await get('5000/starts'), 'started\n'.repeat(4), 'the same volume');
   t.equal(await get('30000/run/secrets/key'), 'opensesame', 'the port that Docker had assigned');
   t.equal(await get('30000/page'), 'hello');
   t.equal(await old('service ls --format {{.Ports}}'), '');

@@ -1,75 +1,178 @@
 import { setTimeout as delay } from 'node:timers/promises';
-import type { PortItem } from '../../api/index.js';
 import type { AgentClient } from '../agent-client.js';
-import { specError } from '../error.js';
+import { CliError, specError } from '../error.js';
 import { poll, type WaitOptions, waitConverged } from '../stack/wait.js';
-import { SwarmApi } from '../swarm-api.js';
-import type { Spec } from './inventory.js';
-import { activated, completed, isMoved, moved, type Pending, staged } from './staging.js';
+import { SwarmApi, type TaskJson } from '../swarm-api.js';
+import { changeService } from './change-service.js';
+import { isActive, isUpdating, type Service, type Spec, type SwarmNode } from './inventory.js';
+import type { Move } from './moves.js';
+import { waitPorts } from './ports.js';
+import { replicasOf, whyUnstoppable } from './readiness.js';
+import {
+  activated,
+  completed,
+  digestOf,
+  isMoved,
+  moved,
+  released,
+  returned,
+  staged,
+} from './staging.js';
 
 /** Docker's default of `--update-monitor`. */
 const MONITOR_NS = 5e9;
-const WRITE_ATTEMPTS_MAX = 10;
-/** A task in one of these states has a process, or may get one at any moment. */
-const ACTIVE_STATES = ['assigned', 'accepted', 'preparing', 'ready', 'starting', 'running'];
+/** A short `--wait-timeout` must not cut the way back short. */
+const RETURN_TIMEOUT_MS_MIN = 60_000;
+const SERVICE_UNAVAILABLE = 503;
 
-/** Moves one imported service from Docker's swarm to this one. Every step can be repeated. */
+export interface Sockets {
+  readonly docker: AgentClient;
+  readonly here: AgentClient;
+}
+
+/** Moves one imported service from Docker's swarm to this one, or back. Every step can be repeated. */
 export class Cutover {
+  readonly move: Move;
+  readonly #sockets: Sockets;
   readonly #docker: SwarmApi;
   readonly #here: SwarmApi;
-  readonly #client: AgentClient;
   readonly #name: string;
-  readonly #pending: Pending;
   readonly #wait: WaitOptions;
+  /** The way back cannot be interrupted. */
+  readonly #returning: WaitOptions;
+  #isReleased: boolean;
+  #isActivated: boolean;
+  /** Docker's running tasks before the cutover. */
+  #tasksBefore: number;
 
-  constructor(
-    docker: AgentClient,
-    here: AgentClient,
-    name: string,
-    pending: Pending,
-    wait: WaitOptions,
-  ) {
-    this.#docker = new SwarmApi(docker);
-    this.#here = new SwarmApi(here);
-    this.#client = here;
-    this.#name = name;
-    this.#pending = pending;
+  constructor(sockets: Sockets, move: Move, wait: WaitOptions) {
+    this.move = move;
+    this.#sockets = sockets;
+    this.#docker = new SwarmApi(sockets.docker);
+    this.#here = new SwarmApi(sockets.here);
+    this.#name = move.name;
     this.#wait = wait;
+    this.#returning = {
+      print: wait.print,
+      timeoutMs: Math.max(wait.timeoutMs, RETURN_TIMEOUT_MS_MIN),
+      signal: new AbortController().signal,
+    };
+    this.#isReleased = this.#isActivated = move.isResumed;
+    this.#tasksBefore = replicasOf(move.pending.mode) ?? 1;
   }
 
-  /** @throws CliError, after returning the service to Docker if possible. */
+  /** After an error, call `undo`. */
   async run(): Promise<void> {
-    const { isExclusive, ports } = this.#pending;
-    try {
-      if (isExclusive) {
-        await this.#release();
-        await this.#waitStopped(this.#docker, 'in Docker', this.#wait);
-      }
-      await this.#start();
-      // Docker's copy keeps running for the services that are still there.
-      if (ports.length > 0) await this.#release();
-      await this.#waitListening();
-    } catch (error) {
-      const cause = this.#wait.signal.aborted ? 'interrupted' : (error as Error).message;
-      const outcome = await this.#undo().then(
-        () => 'it stays in Docker',
-        ({ message }) => `returning it to Docker failed too (${message}): repeat the command`,
-      );
-      throw specError(`cutover of ${this.#name} failed`, `${cause}; ${outcome}`);
+    const { isExclusive, ports } = this.move.pending;
+    if (!this.move.isResumed) this.#tasksBefore = (await this.#inDocker()).running;
+    if (isExclusive) {
+      await this.#release();
+      await this.#waitStopped(this.#docker, 'in Docker', this.#wait);
     }
-    await this.#change(this.#here, completed);
+    await this.#start();
+    // Docker's copy keeps running for the services that are still there.
+    if (ports.length > 0) {
+      await this.#release();
+      // On a shared host the agent can bind a port only after dockerd has closed it.
+      await waitPorts(this.#sockets.here, this.#name, ports, this.#wait, () => 'wait');
+    }
+    await this.#persist(() => changeService(this.#here, this.#name, completed));
     this.#wait.print(`${this.#name}: moved`);
   }
 
-  #release(): Promise<void> {
-    return this.#change(this.#docker, (spec) =>
-      isMoved(spec) ? spec : moved(spec, this.#pending),
+  /** Gives the service back to Docker. @returns What is wrong, if that was not possible. */
+  async undo(): Promise<string | undefined> {
+    const { pending } = this.move;
+    const withdraw = () => changeService(this.#here, this.#name, (spec) => staged(spec, pending));
+    let state = 'was left as it is, and may run in neither swarm';
+    try {
+      // What runs here must not stop unless Docker can take over.
+      if (this.#isReleased) await this.#persist(() => this.#docker.service(this.#name));
+      state = 'is stopped in Docker, because it may still run here';
+      if (this.#isActivated && pending.isExclusive)
+        await this.#persist(async () => {
+          await withdraw();
+          await this.#waitStopped(this.#here, 'here', this.#returning);
+        });
+      // Ports that remain here do not keep Docker from serving its own.
+      else if (this.#isActivated) await withdraw().catch(() => {});
+      state = 'is served by neither swarm';
+      if (this.#isReleased)
+        await this.#persist(() =>
+          changeService(this.#docker, this.#name, (_, service) => returned(service, pending)),
+        );
+      return undefined;
+    } catch (error) {
+      return `${this.#name} ${state} (${this.explain(error)}): run 'shoal import --cutover ${this.#name}' again`;
+    }
+  }
+
+  /** After `undo`: waits until Docker serves as it did before. @returns What Docker really does. */
+  async confirmReturn(): Promise<string> {
+    let seen = `${this.#name} was left to Docker, which does not answer`;
+    const look = async () => {
+      const { service, running, error } = await this.#inDocker();
+      const hasPorts = this.move.pending.ports.every(({ Protocol, PublishedPort }) =>
+        service.Endpoint?.Ports?.some(
+          (one) => one.Protocol === Protocol && one.PublishedPort === PublishedPort,
+        ),
+      );
+      const isServing = hasPorts && !isMoved(service.Spec) && running >= this.#tasksBefore;
+      const tasks = `${running} of its ${this.#tasksBefore} tasks`;
+      seen = isServing
+        ? `${this.#name} stays in Docker, which runs ${tasks}`
+        : `${this.#name} is not back in service: Docker runs ${tasks}${hasPorts ? '' : ' without its ports'}${error}: see 'docker service ps ${this.#name}'`;
+      const isFinal = !this.#isReleased || (isServing && !isUpdating(service));
+      return { text: '', ...(isFinal && { result: isServing }) };
+    };
+    try {
+      if (!this.#isReleased) await look();
+      else if (await this.#persist(() => poll(this.#returning, look)))
+        await changeService(this.#docker, this.#name, (spec) => released(spec, this.move.pending));
+    } catch {
+      // The last look is the answer.
+    }
+    return seen;
+  }
+
+  explain(error: unknown): string {
+    const { socketPath } = this.#sockets.docker;
+    const detail = error instanceof CliError ? error.detail : undefined;
+    return detail?.code === 'CLI_UNREACHABLE' && detail.socket === socketPath
+      ? `Docker does not answer on ${socketPath}`
+      : (error as Error).message;
+  }
+
+  async #inDocker() {
+    const service = (await this.#docker.service(this.#name)) as Service;
+    const tasks = await this.#docker.tasks({ service: [service.ID] });
+    const running = tasks.filter(
+      (one) => one.DesiredState === 'running' && one.Status.State === 'running',
     );
+    const failed = tasks
+      .toSorted((a, b) => Date.parse(b.CreatedAt) - Date.parse(a.CreatedAt))
+      .find(({ Status }) => Status.Err);
+    return { service, running: running.length, error: failed ? ` (${failed.Status.Err})` : '' };
+  }
+
+  #release(): Promise<void> {
+    const { pending } = this.move;
+    return changeService(this.#docker, this.#name, (spec, service) => {
+      if (isMoved(spec)) return spec;
+      this.#wait.signal.throwIfAborted();
+      if (digestOf(service) !== pending.digest)
+        throw specError('', 'it was changed in Docker meanwhile, so repeat the command');
+      this.#isReleased = true;
+      return moved(spec, pending);
+    });
   }
 
   /** Resolves when the tasks have run for the time that an update of the service is monitored. */
   async #start(): Promise<void> {
-    await this.#change(this.#here, (spec) => activated(spec, this.#pending));
+    await changeService(this.#here, this.#name, (spec) => {
+      this.#isActivated = true;
+      return activated(spec, this.move.pending);
+    });
     await waitConverged(this.#here, this.#name, this.#wait, 'update');
     const ended = async () => {
       const tasks = await this.#here.tasks({ service: [this.#name] });
@@ -93,56 +196,42 @@ export class Cutover {
 
   async #waitStopped(api: SwarmApi, where: string, wait: WaitOptions): Promise<void> {
     await poll(wait, async () => {
-      const tasks = await api.tasks({ service: [this.#name] });
-      const { length } = tasks.filter(({ Status }) => ACTIVE_STATES.includes(Status.State));
+      const { ID } = await api.service(this.#name);
+      const tasks = await api.tasks({ service: [ID] });
+      if (api === this.#docker) await this.#checkStoppable(tasks);
+      const { length } = tasks.filter(isActive);
       return length === 0
         ? { text: `${this.#name}: stopped ${where}`, result: true }
         : { text: `${this.#name}: ${length} still running ${where}` };
     });
   }
 
-  /** On a shared host the agent can bind a port only after dockerd has closed it. */
-  async #waitListening(): Promise<void> {
-    const wanted = this.#pending.ports
-      .filter(({ PublishMode }) => PublishMode !== 'host')
-      .map(({ Protocol, PublishedPort }) => `${Protocol}/${PublishedPort}`);
-    await poll(this.#wait, async () => {
-      const items = (await this.#client.call('GET', '/shoal/v1/ports')) as PortItem[];
-      const closed = wanted.filter(
-        (key) => !items.some(({ port, openAt }) => port === key && openAt.length > 0),
-      );
-      return closed.length === 0
-        ? { text: '', result: true }
-        : { text: `${this.#name}: ${closed.join(', ')} not open on this node` };
-    });
+  /** A node of Docker may fail after the plan was made. */
+  async #checkStoppable(tasks: readonly TaskJson[]): Promise<void> {
+    const nodes = (await this.#sockets.docker.call('GET', '/nodes')) as SwarmNode[];
+    const obstacle = whyUnstoppable(tasks, nodes);
+    if (obstacle !== undefined) throw specError('', obstacle);
   }
 
-  async #undo(): Promise<void> {
-    await this.#change(this.#here, (spec) => staged(spec, this.#pending));
-    const wait = { ...this.#wait, signal: new AbortController().signal };
-    if (this.#pending.isExclusive) await this.#waitStopped(this.#here, 'here', wait);
-    await retryingConflicts(async () => {
-      const service = await this.#docker.service(this.#name);
-      if (isMoved(service.Spec)) await this.#docker.rollbackService(service);
+  /** Repeats a step while a daemon restarts or has no leader. */
+  async #persist<Result>(step: () => Promise<Result>): Promise<Result> {
+    const { value } = await poll(this.#returning, async () => {
+      try {
+        return { text: '', result: { value: await step() } };
+      } catch (error) {
+        if (!isPassing(error)) throw error;
+        return { text: `${this.#name}: ${this.explain(error)}` };
+      }
     });
-  }
-
-  #change(api: SwarmApi, change: (spec: Spec) => Spec): Promise<void> {
-    return retryingConflicts(async () => {
-      const service = await api.service(this.#name);
-      const spec = change(service.Spec);
-      if (spec !== service.Spec) await api.updateService(service, spec);
-    });
+    return value;
   }
 }
 
-/** The orchestrator changes the version of a service too. */
-async function retryingConflicts(write: () => Promise<void>): Promise<void> {
-  for (let attempt = 1; ; attempt++) {
-    try {
-      return await write();
-    } catch (error) {
-      if (attempt === WRITE_ATTEMPTS_MAX || !/out of sequence/.test(String(error))) throw error;
-    }
-  }
+function isPassing(error: unknown): boolean {
+  if (!(error instanceof CliError)) return false;
+  const { detail } = error;
+  return (
+    detail.code === 'CLI_UNREACHABLE' ||
+    (detail.code === 'CLI_REFUSED' && detail.status === SERVICE_UNAVAILABLE)
+  );
 }

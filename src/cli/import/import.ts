@@ -6,13 +6,17 @@ import { clientOf } from '../flags.js';
 import { formatTable } from '../output.js';
 import { registryAuthOf } from '../registry-auth.js';
 import { timeoutOf } from '../stack/command.js';
+import type { WaitOptions } from '../stack/wait.js';
 import { withContainer } from '../swarm-api.js';
-import { Cutover } from './cutover.js';
+import { Cutover, type Sockets } from './cutover.js';
 import { type Blob, type Inventory, readInventory, type Spec } from './inventory.js';
+import { areTied, type Move, selectMoves, tiedTo, waitingOf } from './moves.js';
 import { planImport, type Step } from './plan.js';
-import { type Pending, pendingOf } from './staging.js';
+import { Preflight } from './preflight.js';
 
 const SECRET_BYTES_MAX = 500 * 1024;
+
+type LoginOf = (image: string) => string | undefined;
 
 interface ImportFlags {
   readonly from: string;
@@ -42,11 +46,13 @@ export async function runImport(flags: ImportFlags): Promise<void> {
   if (unknown !== undefined)
     throw usage(`Docker has no service '${unknown}': see 'docker service ls'`);
 
+  const loginOf = logins(flags.withRegistryAuth === true);
   const steps = planImport({
     source,
     target,
     exclusive,
     secrets: readSecrets(flags.secrets, source),
+    hasLogin: (image) => loginOf(image) !== undefined,
   });
   console.log(
     formatTable(
@@ -54,37 +60,92 @@ export async function runImport(flags: ImportFlags): Promise<void> {
       steps.map(({ kind, name, action, notes }) => [kind, name, action, notes.join('; ')]),
     ),
   );
-  const blocked = steps.find(({ action }) => action === 'blocked');
+  // A blocked service does not hold up the cutover of others.
+  const blocked = steps.find(
+    ({ kind, name, action }) =>
+      action === 'blocked' && (kind !== 'service' || (named?.includes(name) ?? true)),
+  );
   if (blocked !== undefined)
     throw specError(
       `nothing was imported: ${blocked.kind} ${blocked.name}`,
       blocked.notes.join('; '),
     );
-  const lacking = steps.find(({ mayLackData }) => mayLackData);
-  if (cutover === true && lacking !== undefined)
-    throw specError(
-      lacking.name,
-      `may start without its data: copy the data or add a constraint, then run 'shoal import --cutover ${lacking.name}'`,
-    );
+  const waiting = waitingOf(steps);
+  const moves = cutover === undefined ? [] : selectMoves(steps, named);
   if (flags.dryRun) return;
 
-  await apply(here, steps, flags.withRegistryAuth === true);
-  const waiting = awaitingCutover(await readInventory(here), steps);
+  await apply(here, steps, loginOf);
   if (cutover === undefined) {
     console.log(
-      `Imported; Docker is unchanged.${waiting.size > 0 ? " Next: 'shoal import --cutover'" : ''}`,
+      `Imported; Docker is unchanged.${waiting.length > 0 ? " Next: 'shoal import --cutover'" : ''}`,
     );
     return;
   }
-  const interrupted = new AbortController();
-  for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, () => interrupted.abort());
-  const wait = { timeoutMs, signal: interrupted.signal, print: console.log };
-  for (const name of new Set(named ?? waiting.keys())) {
-    if (wait.signal.aborted) throw specError('', `interrupted before the cutover of ${name}`);
-    const pending = waiting.get(name);
-    if (pending === undefined) console.log(`${name}: not waiting for a cutover`);
-    else await new Cutover(docker, here, name, pending, wait).run();
+  for (const name of named ?? [])
+    if (!moves.some((move) => move.name === name))
+      console.log(`${name}: not waiting for a cutover`);
+  for (const left of waiting.filter((one) => !moves.includes(one))) {
+    const tied = moves.find((move) => areTied(move, left));
+    if (tied !== undefined)
+      console.error(
+        `WARNING: ${tied.name} and ${left.name} share a network, and cannot reach each other until both have moved`,
+      );
   }
+  const wait = { timeoutMs, signal: watchInterrupts(), print: console.log };
+  await new Preflight(here, source, wait).check(moves);
+  await moveAll({ docker, here }, moves, wait);
+}
+
+/** No signal ends the command while a service runs in neither swarm. SIGHUP comes when the terminal is lost. */
+function watchInterrupts(): AbortSignal {
+  const interrupted = new AbortController();
+  for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'])
+    process.on(signal, () => {
+      if (interrupted.signal.aborted)
+        console.error('Services are returning to Docker: please wait');
+      interrupted.abort();
+    });
+  return interrupted.signal;
+}
+
+/** @throws CliError, after returning to Docker the service that failed and those that are tied to it. */
+async function moveAll(sockets: Sockets, moves: readonly Move[], wait: WaitOptions): Promise<void> {
+  const cutovers = moves.map((move) => new Cutover(sockets, move, wait));
+  for (const [at, cutover] of cutovers.entries())
+    try {
+      wait.signal.throwIfAborted();
+      await cutover.run();
+    } catch (error) {
+      const cause = wait.signal.aborted ? 'interrupted' : cutover.explain(error);
+      const moved = moves.slice(0, at);
+      const tied = tiedTo(moves.slice(at), moved);
+      // Docker would continue with an old copy of data that has changed here.
+      const returning = tied.some(({ mayLackData }) => mayLackData) ? [] : tied;
+      // An earlier command has left these stopped in Docker.
+      const resumed = moves.slice(at + 1).filter(({ isResumed }) => isResumed);
+      const outcomes = await returnAll([
+        cutover,
+        ...cutovers.filter(({ move }) => returning.includes(move) || resumed.includes(move)),
+      ]);
+      const kept = moved.filter((one) => !returning.includes(one)).map(({ name }) => name);
+      if (kept.length > 0) outcomes.push(`moved and running here: ${kept.join(', ')}`);
+      throw specError(`cutover of ${cutover.move.name} failed`, [cause, ...outcomes].join('; '));
+    }
+}
+
+/** All are given back before any is awaited, since one may not run without another. @returns The state of each. */
+async function returnAll(cutovers: readonly Cutover[]): Promise<string[]> {
+  const failures = await Promise.all(cutovers.map((one) => one.undo()));
+  return Promise.all(cutovers.map((one, i) => failures[i] ?? one.confirmReturn()));
+}
+
+/** `X-Registry-Auth` by image. A credential helper is asked once for each. */
+function logins(isWanted: boolean): LoginOf {
+  const known = new Map<string, string | undefined>();
+  return (image) => {
+    if (isWanted && !known.has(image)) known.set(image, registryAuthOf(image, process.env));
+    return known.get(image);
+  };
 }
 
 function dockerClientOf(from: string): AgentClient {
@@ -128,7 +189,7 @@ function readSecrets(folder: string | undefined, source: Inventory): Map<string,
   );
 }
 
-async function apply(here: AgentClient, steps: readonly Step[], sendsAuth: boolean): Promise<void> {
+async function apply(here: AgentClient, steps: readonly Step[], loginOf: LoginOf): Promise<void> {
   let created: Inventory | undefined;
   for (const { kind, name, request } of steps) {
     if (request === undefined) continue;
@@ -137,8 +198,7 @@ async function apply(here: AgentClient, steps: readonly Step[], sendsAuth: boole
       else {
         created ??= await readInventory(here);
         const spec = request.body as Spec;
-        const auth =
-          sendsAuth && registryAuthOf(spec.TaskTemplate.ContainerSpec.Image, process.env);
+        const auth = loginOf(spec.TaskTemplate.ContainerSpec.Image);
         await here.call(
           'POST',
           request.path,
@@ -164,19 +224,4 @@ function withBlobIds(spec: Spec, { secrets, configs }: Inventory): object {
     Secrets: Secrets?.map((one) => ({ ...one, SecretID: idOf(secrets, one.SecretName) })),
     Configs: Configs?.map((one) => ({ ...one, ConfigID: idOf(configs, one.ConfigName) })),
   });
-}
-
-/** In the default order: exclusive services, on which others may depend, first; within each group those without ports. */
-function awaitingCutover({ services }: Inventory, steps: readonly Step[]): Map<string, Pending> {
-  const planned = new Set(
-    steps
-      .filter(({ kind, action }) => kind === 'service' && action !== 'skip')
-      .map(({ name }) => name),
-  );
-  const rank = ({ ports, isExclusive }: Pending) => (isExclusive ? 0 : 2) + Math.sign(ports.length);
-  const entries = services.flatMap(({ Spec }) => {
-    const pending = pendingOf(Spec);
-    return pending && planned.has(Spec.Name) ? [[Spec.Name, pending] as const] : [];
-  });
-  return new Map(entries.sort(([, a], [, b]) => rank(a) - rank(b)));
 }

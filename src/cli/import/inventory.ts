@@ -5,14 +5,26 @@ type Labels = Readonly<Record<string, string>>;
 export type Ports = NonNullable<NonNullable<ServiceJson['Endpoint']>['Ports']>;
 type Attachments = readonly { readonly Target: string }[];
 
+export interface Mount {
+  readonly Type?: string;
+  readonly Source?: string;
+  readonly ReadOnly?: boolean;
+  readonly VolumeOptions?: {
+    readonly DriverConfig?: { readonly Name?: string; readonly Options?: Labels };
+  };
+}
+
 /** With the further fields that an import reads; all others are copied unchanged. */
 export type Spec = ServiceJson['Spec'] & {
   readonly TaskTemplate: {
     readonly Runtime?: string;
     readonly Networks?: Attachments;
-    readonly Placement?: { readonly Constraints?: readonly string[] };
+    readonly Placement?: {
+      readonly Constraints?: readonly string[];
+      readonly MaxReplicas?: number;
+    };
     readonly ContainerSpec: {
-      readonly Mounts?: readonly { readonly Source?: string; readonly ReadOnly?: boolean }[];
+      readonly Mounts?: readonly Mount[];
       readonly Secrets?: readonly { readonly SecretName: string }[];
       readonly Configs?: readonly { readonly ConfigName: string }[];
     };
@@ -23,7 +35,10 @@ export type Spec = ServiceJson['Spec'] & {
   readonly UpdateConfig?: { readonly Monitor?: number };
 };
 
-export type Service = Omit<ServiceJson, 'Spec'> & { readonly Spec: Spec };
+export type Service = Omit<ServiceJson, 'Spec'> & {
+  readonly Spec: Spec;
+  readonly PreviousSpec?: Spec;
+};
 export type Blob = BlobJson & {
   readonly Spec: { readonly Data?: string; readonly Driver?: unknown };
 };
@@ -52,6 +67,37 @@ export interface Inventory {
   readonly secrets: readonly Blob[];
   readonly services: readonly Service[];
   readonly tasks: readonly TaskJson[];
+}
+
+export interface Swarms {
+  /** Docker's. */
+  readonly source: Inventory;
+  readonly target: Inventory;
+}
+
+/** A task in one of these states has a process, or may get one at any moment. */
+const ACTIVE_STATES = ['assigned', 'accepted', 'preparing', 'ready', 'starting', 'running'];
+
+export const isActive = ({ Status }: TaskJson) => ACTIVE_STATES.includes(Status.State);
+
+export const isUpdating = ({ UpdateStatus }: Service) =>
+  ['updating', 'rollback_started'].includes(UpdateStatus?.State ?? '');
+
+/** The only node with this host name. A host that joined again has left an entry that is down. */
+function nodeNamed({ nodes }: Inventory, hostname: string | undefined): SwarmNode | undefined {
+  const named = nodes.filter(({ Description }) => Description.Hostname === hostname);
+  const candidates =
+    named.length > 1 ? named.filter(({ Status }) => Status.State === 'ready') : named;
+  return candidates.length === 1 ? candidates[0] : undefined;
+}
+
+/** The node here that corresponds to one of Docker's. */
+export function counterpart(
+  id: string | undefined,
+  { source, target }: Swarms,
+): SwarmNode | undefined {
+  const hostname = source.nodes.find(({ ID }) => ID === id)?.Description.Hostname;
+  return nodeNamed(source, hostname)?.ID === id ? nodeNamed(target, hostname) : undefined;
 }
 
 export function networksOf({ TaskTemplate, Networks }: Spec): Attachments {

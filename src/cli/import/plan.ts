@@ -1,19 +1,36 @@
-import { createHash } from 'node:crypto';
 import ipaddr from 'ipaddr.js';
 import { PREDEFINED_NETWORKS } from '../../base/service-model.js';
+import { placeNearData } from './data-placement.js';
 import {
   type Blob,
+  counterpart,
   type Inventory,
+  isUpdating,
   type Network,
   networksOf,
   type Service,
   type Spec,
   type SwarmNode,
+  type Swarms,
 } from './inventory.js';
-import { constraintsOf, isMoved, pendingOf, staged, withConstraints } from './staging.js';
+import type { Move } from './moves.js';
+import { whyUnstoppable } from './readiness.js';
+import {
+  constraintsOf,
+  digestOf,
+  isMoved,
+  pendingOf,
+  staged,
+  withConstraints,
+  withDataConstraint,
+  withoutRehearsal,
+} from './staging.js';
 
 /** Assigned by Docker; this swarm assigns its own. */
 const VNI_OPTION = 'com.docker.network.driver.overlay.vxlanid_list';
+const MTU_OPTION = 'com.docker.network.driver.mtu';
+/** Values of the option `encrypted` that turn it off here. In Docker any value turns it on. */
+const OFF = ['0', 'f', 'false'];
 
 export interface Step {
   readonly kind: 'node' | 'network' | 'config' | 'secret' | 'service';
@@ -23,17 +40,17 @@ export interface Step {
   readonly notes: readonly string[];
   /** Request of `create` and `update`. Services still refer to secrets and configs by Docker's ids. */
   readonly request?: { readonly path: string; readonly body: object };
-  /** The service may start here without the data of its mounts. */
-  readonly mayLackData?: boolean;
+  /** Of a service that waits for its cutover after the import. */
+  readonly move?: Move;
 }
 
-export interface PlanInput {
-  readonly source: Inventory;
-  readonly target: Inventory;
+export interface PlanInput extends Swarms {
   /** Base64 values by name. */
   readonly secrets: ReadonlyMap<string, string>;
   /** Further services that must not run in both swarms at once. */
   readonly exclusive: readonly string[];
+  /** Whether the import sends a registry's login with this image. */
+  readonly hasLogin: (image: string) => boolean;
 }
 
 type Decision = Omit<Step, 'kind' | 'name'>;
@@ -41,7 +58,7 @@ type Decision = Omit<Step, 'kind' | 'name'>;
 /** Decides what to create, in an order that satisfies references. Objects that exist here are kept. */
 export function planImport(input: PlanInput): Step[] {
   const { source } = input;
-  // An agent also lists the networks of its engine, which may be a node of Docker's swarm.
+  // Agents before 0.3 also list the networks of Docker's swarm, if their engine is a node of it.
   const own = input.target.networks.filter(
     ({ Id }) => !source.networks.some((one) => one.Id === Id),
   );
@@ -55,14 +72,20 @@ export function planImport(input: PlanInput): Step[] {
     .filter(({ Ingress, Name }) => !Ingress && !PREDEFINED_NETWORKS.has(Name))
     // An automatically chosen subnet must not take one that a later network keeps.
     .toSorted((a, b) => Number(overlaps(a, target)) - Number(overlaps(b, target)));
+  const services = source.services.map((one) =>
+    step('service', one.Spec.Name, planService(one, input)),
+  );
   return [
     ...source.nodes.map((one) =>
       step('node', one.Description.Hostname ?? one.ID, planNode(one, input)),
     ),
+    ...source.networks
+      .filter(({ Ingress }) => Ingress)
+      .map((one) => step('network', one.Name, planIngress(one, target, services))),
     ...networks.map((one) => step('network', one.Name, planNetwork(one, target))),
     ...source.configs.map((one) => step('config', one.Spec.Name, planConfig(one, target))),
     ...source.secrets.map((one) => step('secret', one.Spec.Name, planSecret(one, input))),
-    ...source.services.map((one) => step('service', one.Spec.Name, planService(one, input))),
+    ...services,
   ];
 }
 
@@ -84,20 +107,6 @@ function update(
     notes,
     request: { path: `/${collection}/${ID}/update?version=${Version.Index}`, body },
   };
-}
-
-/** The only node with this host name. A host that joined again has left an entry that is down. */
-function nodeNamed({ nodes }: Inventory, hostname: string | undefined): SwarmNode | undefined {
-  const named = nodes.filter(({ Description }) => Description.Hostname === hostname);
-  const candidates =
-    named.length > 1 ? named.filter(({ Status }) => Status.State === 'ready') : named;
-  return candidates.length === 1 ? candidates[0] : undefined;
-}
-
-/** The node here that corresponds to one of Docker's. */
-function counterpart(id: string | undefined, { source, target }: PlanInput): SwarmNode | undefined {
-  const hostname = source.nodes.find(({ ID }) => ID === id)?.Description.Hostname;
-  return nodeNamed(source, hostname)?.ID === id ? nodeNamed(target, hostname) : undefined;
 }
 
 function planNode({ ID, Spec }: SwarmNode, input: PlanInput): Decision {
@@ -132,11 +141,52 @@ function overlaps(network: Network, target: Inventory): boolean {
     );
 }
 
+const isEncryptedInDocker = ({ Options }: Network) => Options?.['encrypted'] !== undefined;
+const isEncryptedHere = ({ Options }: Network) =>
+  !OFF.includes(Options?.['encrypted']?.toLowerCase() ?? 'false');
+
+/** Each swarm has its own ingress network, and the import replaces none. */
+function planIngress(network: Network, target: Inventory, services: readonly Step[]): Decision {
+  const here = target.networks.find(({ Ingress }) => Ingress);
+  const isNeeded = services.some(
+    ({ move }) =>
+      move?.isResumed === false &&
+      move.pending.ports.some(({ PublishMode }) => PublishMode !== 'host'),
+  );
+  const mtu = network.Options?.[MTU_OPTION];
+  const options = [
+    isEncryptedInDocker(network) ? ' -o encrypted' : '',
+    mtu ? ` -o ${MTU_OPTION}=${mtu}` : '',
+  ];
+  const creation = `'shoal network create --ingress${options.join('')} ingress'`;
+  const refuse = (note: string) => decide(isNeeded ? 'blocked' : 'keep', note);
+  if (here === undefined) return refuse(`this swarm has no ingress network: run ${creation}`);
+  if (isEncryptedInDocker(network) && !isEncryptedHere(here))
+    return refuse(
+      `encrypted in Docker but not here: while no service here publishes a port, run 'shoal network rm ${here.Name}', then ${creation}`,
+    );
+  const compared = (one: Network) => ({
+    MTU: one.Options?.[MTU_OPTION] ?? 'automatic',
+    subnet: subnetsOf(one).join(', '),
+  });
+  const [theirs, ours] = [compared(network), compared(here)];
+  const notes = (['MTU', 'subnet'] as const)
+    .filter((key) => theirs[key] !== ours[key])
+    .map((key) => `${key} ${theirs[key]} in Docker, ${ours[key]} here`);
+  if (isEncryptedHere(here) && !isEncryptedInDocker(network)) notes.push('encrypted only here');
+  return decide('keep', ...notes);
+}
+
 function planNetwork(network: Network, target: Inventory): Decision {
   if (network.Driver !== 'overlay')
     return decide('skip', `driver ${network.Driver} is not supported`);
-  if (target.networks.some(({ Name }) => Name === network.Name)) return EXISTS;
-  const { [VNI_OPTION]: _, ...Options } = network.Options ?? {};
+  const here = target.networks.find(({ Name }) => Name === network.Name);
+  if (here !== undefined)
+    return isEncryptedInDocker(network) && !isEncryptedHere(here)
+      ? decide('blocked', 'encrypted in Docker but not here: remove it here')
+      : EXISTS;
+  const { [VNI_OPTION]: _, ...given } = network.Options ?? {};
+  const Options = isEncryptedInDocker(network) ? { ...given, encrypted: '' } : given;
   const subnets = subnetsOf(network).join(', ');
   if (!overlaps(network, target)) return create('networks', { ...network, Options }, [subnets]);
   return create('networks', { ...network, Options, IPAM: {} }, [
@@ -153,8 +203,9 @@ function planConfig({ Spec }: Blob, target: Inventory): Decision {
 }
 
 function planSecret({ Spec }: Blob, { source, target, secrets }: PlanInput): Decision {
-  if (target.secrets.some((one) => one.Spec.Name === Spec.Name)) return EXISTS;
   const Data = secrets.get(Spec.Name);
+  if (target.secrets.some((one) => one.Spec.Name === Spec.Name))
+    return Data === undefined ? EXISTS : decide('keep', 'exists here, and keeps the value it has');
   if (Data !== undefined) return create('secrets', { ...Spec, Driver: undefined, Data });
   const isUsed = source.services
     .filter((one) => whyNotImported(one.Spec, source) === undefined)
@@ -180,47 +231,86 @@ function whyNotImported(spec: Spec, source: Inventory): string | undefined {
 }
 
 function planService(service: Service, input: PlanInput): Decision {
-  const { Name, Mode: mode, TaskTemplate } = service.Spec;
+  const { Name } = service.Spec;
   const reason = whyNotImported(service.Spec, input.source);
   if (reason !== undefined) return decide('skip', reason);
   const here = input.target.services.find(({ Spec }) => Spec.Name === Name);
-  const before = here && pendingOf(here.Spec);
+  const before = here && pendingOf(withoutRehearsal(here));
   if (here !== undefined && before === undefined) return EXISTS;
-  if (isMoved(service.Spec))
-    return here
-      ? decide('keep', 'cutover was interrupted')
-      : decide('skip', "already moved: undo that with 'docker service rollback'");
+  const translated = translate(service.Spec, input);
+  const move = { name: Name, networks: networksOf(translated).map(({ Target }) => Target) };
+  if (isMoved(service.Spec)) {
+    if (here === undefined || before === undefined)
+      return decide('skip', "already moved: undo that with 'docker service rollback'");
+    const note = `its cutover was interrupted: finish it with 'shoal import --cutover ${Name}'`;
+    return {
+      ...refresh(here, here.Spec, [note], input),
+      move: { ...move, pending: before, isResumed: true, mayLackData: false },
+    };
+  }
   if (hasFinished(service, input.source))
     return decide('skip', 'has run to completion: creating it would run it again');
+  const unsettled = whyUnsettled(service);
+  if (unsettled !== undefined) return decide('blocked', unsettled);
 
-  const { spec, notes, hasData, mayLackData } = placeNearData(
-    service,
-    translate(service.Spec, input),
-    input,
-  );
+  const data = placeNearData(service, input);
   // These include the numbers that Docker has assigned.
-  const ports = service.Endpoint?.Ports ?? spec.EndpointSpec?.Ports ?? [];
+  const ports = service.Endpoint?.Ports ?? translated.EndpointSpec?.Ports ?? [];
   const isExclusive =
-    hasData ||
+    data.writes ||
     ports.some(({ PublishMode }) => PublishMode === 'host') ||
-    networksOf(spec).some(({ Target }) => Target === 'host') ||
+    move.networks.includes('host') ||
     input.exclusive.includes(Name) ||
     before?.isExclusive === true;
-  notes.unshift(isExclusive ? 'starts at cutover' : 'runs in both swarms');
+  const tasks = input.source.tasks.filter(({ ServiceID }) => ServiceID === service.ID);
+  const obstacle = isExclusive ? whyUnstoppable(tasks, input.source.nodes) : undefined;
+  const notes = [isExclusive ? 'starts at cutover' : 'runs in both swarms', ...data.notes];
   if (ports.length > 0)
     notes.push(
       `cutover moves ${ports.map((one) => `${one.PublishedPort ?? '*'}/${one.Protocol}`).join(', ')}`,
     );
-  if (TaskTemplate.ContainerSpec.Mounts?.some(({ Source }) => Source?.endsWith('/docker.sock')))
+  if (
+    translated.TaskTemplate.ContainerSpec.Mounts?.some(({ Source }) =>
+      Source?.endsWith('/docker.sock'),
+    )
+  )
     notes.push("mounts Docker's socket, which does not show this swarm");
-  const digest = createHash('sha256').update(JSON.stringify(service.Spec)).digest('base64url');
-  const body = staged(spec, { ports, isExclusive, mode, digest });
-  if (here === undefined) return { ...create('services', body, notes), mayLackData };
-  const isCurrent = before?.digest === digest && before.isExclusive === isExclusive;
+  if (obstacle !== undefined) notes.push(`no cutover now: ${obstacle}`);
+
+  const { dockerConstraints, mayLackData } = data;
+  const digest = digestOf(service);
+  const pending = { ports, isExclusive, mode: service.Spec.Mode, digest, dockerConstraints };
+  // What the operator has changed here stays until the service is deployed again in Docker.
+  const base =
+    here !== undefined && before?.digest === digest ? withoutRehearsal(here) : translated;
+  const isOwn = constraintsOf(translated).includes(data.constraint ?? '');
+  const body = staged(withDataConstraint(base, isOwn ? undefined : data.constraint), pending);
   return {
-    ...(isCurrent ? decide('keep', ...notes) : update('services', here, body, notes)),
-    mayLackData,
+    ...(here === undefined ? create('services', body, notes) : refresh(here, body, notes, input)),
+    move: { ...move, pending, isResumed: false, mayLackData, obstacle },
   };
+}
+
+/** Updates a waiting service if its labels, which record the import, differ, or if there is a login to give it. */
+function refresh(here: Service, body: Spec, notes: string[], { hasLogin }: PlanInput): Decision {
+  if (hasLogin(body.TaskTemplate.ContainerSpec.Image))
+    return update('services', here, body, [...notes, "gets the registry's login"]);
+  const isCurrent = Object.entries(body.Labels ?? {}).every(
+    ([key, value]) => here.Spec.Labels?.[key] === value,
+  );
+  return isCurrent ? decide('keep', ...notes) : update('services', here, body, notes);
+}
+
+/** The spec of such a service is not that of its running tasks, and Docker may be unable to start it again. */
+function whyUnsettled(service: Service): string | undefined {
+  const { Name } = service.Spec;
+  const state = service.UpdateStatus?.State;
+  if (isUpdating(service)) return 'its update in Docker is still running: wait until it has ended';
+  if (state === 'paused')
+    return `its update in Docker is paused: run 'docker service rollback ${Name}' there, or deploy a version that works`;
+  if (state === 'rollback_paused')
+    return 'its rollback in Docker is paused: deploy a version that works there';
+  return undefined;
 }
 
 /** A one-time task, such as a database migration, that was deployed as an ordinary service. */
@@ -250,30 +340,4 @@ function translate(original: Spec, input: PlanInput): Spec {
     { ...spec, TaskTemplate: { ...spec.TaskTemplate, Networks } },
     constraints,
   );
-}
-
-/** Volumes and bind mounts are not copied: a task finds its data only on the host where Docker ran it. */
-function placeNearData({ ID }: Service, spec: Spec, input: PlanInput) {
-  const { Mounts = [] } = spec.TaskTemplate.ContainerSpec;
-  const hasData = Mounts.some(
-    ({ Source, ReadOnly }) => Source && !ReadOnly && !Source.endsWith('.sock'),
-  );
-  const result = { spec, notes: [] as string[], hasData, mayLackData: false };
-  if (!hasData) return result;
-  const tasks = input.source.tasks.filter(
-    (one) => one.ServiceID === ID && one.DesiredState === 'running',
-  );
-  const hosts = new Set(
-    tasks.map(({ NodeID }) => counterpart(NodeID, input)?.Description.Hostname),
-  );
-  const [host] = hosts;
-  if ('Global' in spec.Mode && !hosts.has(undefined)) return result;
-  if (hosts.size > 1 || host === undefined)
-    return { ...result, notes: ['the data of its mounts is not copied'], mayLackData: true };
-  const constraints = new Set([...constraintsOf(spec), `node.hostname==${host}`]);
-  return {
-    ...result,
-    spec: withConstraints(spec, [...constraints]),
-    notes: [`constrained to ${host}, which has its data`],
-  };
 }

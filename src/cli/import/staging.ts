@@ -1,12 +1,17 @@
 // The forms of a service between import and cutover. Progress is recorded in labels, so that a command that was
 // interrupted can be repeated.
+import { createHash } from 'node:crypto';
 import { parseJson } from '../../base/json.js';
-import type { Ports, Spec } from './inventory.js';
+import type { Ports, Service, Spec } from './inventory.js';
 
 /** On the imported service until its cutover: a `Pending` as JSON. */
 const PENDING_LABEL = 'com.docker.shoal.import';
 /** On Docker's service once it has given up its ports. Its previous spec is the original. */
 const MOVED_LABEL = 'com.docker.shoal.moved';
+/** The constraint that keeps the service at its data. `shoal stack deploy` keeps both. */
+const CONSTRAINT_LABEL = 'shoal.import.constraint';
+/** No image has this file. */
+const NO_PROGRAM = '/shoal-import-check/this-failure-is-intended';
 /** Stops a global service, which has no number of replicas. */
 const NO_NODE = 'node.id==stopped-by-shoal-import';
 
@@ -18,6 +23,16 @@ export interface Pending {
   readonly mode: Spec['Mode'];
   /** Hash of Docker's spec; detects a deployment after the import. */
   readonly digest: string;
+  /** Keep the tasks that Docker starts during the cutover at their data. */
+  readonly dockerConstraints?: readonly string[];
+}
+
+/** Assigned port numbers count as part of the spec, because a return to Docker writes them into it. */
+export function digestOf({ Spec, Endpoint }: Service): string {
+  const Ports = Endpoint?.Ports ?? [];
+  const spec =
+    Ports.length === 0 ? Spec : { ...Spec, EndpointSpec: { ...Spec.EndpointSpec, Ports } };
+  return createHash('sha256').update(JSON.stringify(spec)).digest('base64url');
 }
 
 export function pendingOf({ Labels }: Spec): Pending | undefined {
@@ -33,6 +48,20 @@ export const constraintsOf = ({ TaskTemplate }: Spec) =>
 export function withConstraints(spec: Spec, Constraints: readonly string[]): Spec {
   const Placement = { ...spec.TaskTemplate.Placement, Constraints };
   return { ...spec, TaskTemplate: { ...spec.TaskTemplate, Placement } };
+}
+
+const constrained = (spec: Spec, more: readonly string[] = []) =>
+  more.length === 0 ? spec : withConstraints(spec, [...constraintsOf(spec), ...more]);
+
+/** Replaces the constraint of an earlier import. If it is the same, the operator's changes stay. */
+export function withDataConstraint(spec: Spec, constraint: string | undefined): Spec {
+  const before = spec.Labels?.[CONSTRAINT_LABEL];
+  if (constraint === undefined || constraint === before) return spec;
+  const others = (spec.TaskTemplate.Placement?.Constraints ?? []).filter(
+    (one) => one !== before && one !== constraint,
+  );
+  const Labels = { ...spec.Labels, [CONSTRAINT_LABEL]: constraint };
+  return withConstraints({ ...spec, Labels }, [...others, constraint]);
 }
 
 /** Without ports; an exclusive service also without tasks. */
@@ -53,7 +82,38 @@ export const staged = (spec: Spec, pending: Pending) =>
 
 /** Docker's service after the cutover. */
 export const moved = (spec: Spec, pending: Pending) =>
-  standby(spec, pending, { [MOVED_LABEL]: 'true' });
+  standby(constrained(spec, pending.dockerConstraints), pending, { [MOVED_LABEL]: 'true' });
+
+/** What gives a moved service back to Docker. A rollback would assign new port numbers, and any node. */
+export function returned(
+  { Spec: spec, PreviousSpec }: Service,
+  pending: Pending,
+): Spec | 'rollback' {
+  if (!isMoved(spec)) return spec;
+  const { ports: Ports, dockerConstraints = [] } = pending;
+  // It was updated in Docker after the cutover had begun.
+  if (PreviousSpec === undefined || isMoved(PreviousSpec))
+    return withoutLabel(activated(spec, pending), MOVED_LABEL);
+  const { EndpointSpec } = PreviousSpec;
+  const hasAssigned = EndpointSpec?.Ports?.some(
+    (one) => !one.PublishedPort && one.PublishMode !== 'host',
+  );
+  if (!hasAssigned && dockerConstraints.length === 0) return 'rollback';
+  const numbered = hasAssigned
+    ? { ...PreviousSpec, EndpointSpec: { ...EndpointSpec, Ports } }
+    : PreviousSpec;
+  return constrained(numbered, dockerConstraints);
+}
+
+/** A returned service without the constraints that led it to its data. Docker replaces no task for that. */
+export function released(spec: Spec, { dockerConstraints = [] }: Pending): Spec {
+  const constraints = constraintsOf(spec);
+  const own = constraints.slice(0, constraints.length - dockerConstraints.length);
+  const isHeld =
+    dockerConstraints.length > 0 &&
+    constraints.slice(own.length).join() === dockerConstraints.join();
+  return isHeld ? withConstraints(spec, own) : spec;
+}
 
 /** The imported service with its ports and tasks. */
 export function activated(spec: Spec, { ports, isExclusive, mode }: Pending): Spec {
@@ -61,7 +121,38 @@ export function activated(spec: Spec, { ports, isExclusive, mode }: Pending): Sp
   return isExclusive ? { ...withConstraints(open, constraintsOf(spec)), Mode: mode } : open;
 }
 
-export function completed(spec: Spec): Spec {
-  const { [PENDING_LABEL]: _, ...Labels } = spec.Labels ?? {};
+/**
+ * An exclusive service whose tasks are scheduled, get their image and bind mounts, and then fail to start. They have no
+ * volumes: a volume driver might take one away from Docker's task.
+ *
+ * @param id Tells the tasks from those of other rehearsals.
+ */
+export function rehearsal(spec: Spec, pending: Pending, id: string): Spec {
+  const ports = pending.ports.filter(({ PublishMode }) => PublishMode === 'host');
+  const { TaskTemplate, ...rest } = activated(spec, { ...pending, ports });
+  const Mounts = (TaskTemplate.ContainerSpec.Mounts ?? []).filter(({ Type }) => Type === 'bind');
+  const ContainerSpec = {
+    ...TaskTemplate.ContainerSpec,
+    Command: [NO_PROGRAM],
+    Args: [id],
+    Mounts,
+  };
+  const UpdateConfig = { ...rest.UpdateConfig, Parallelism: 0, FailureAction: 'continue' };
+  return {
+    ...rest,
+    // No spec of Docker has this digest, so no import takes the rehearsal for the service.
+    Labels: { ...rest.Labels, [PENDING_LABEL]: JSON.stringify({ ...pending, digest: '' }) },
+    TaskTemplate: { ...TaskTemplate, ContainerSpec, RestartPolicy: { Condition: 'none' } },
+    UpdateConfig,
+  };
+}
+
+export const withoutRehearsal = ({ Spec, PreviousSpec }: Service): Spec =>
+  pendingOf(Spec)?.digest === '' ? (PreviousSpec ?? Spec) : Spec;
+
+export const completed = (spec: Spec) => withoutLabel(spec, PENDING_LABEL);
+
+function withoutLabel(spec: Spec, key: string): Spec {
+  const { [key]: _, ...Labels } = spec.Labels ?? {};
   return { ...spec, Labels };
 }

@@ -1,0 +1,24 @@
+import type { SwarmApi } from '../swarm-api.js';
+import type { Service, Spec } from './inventory.js';
+
+const WRITE_ATTEMPTS_MAX = 10;
+
+/** Reads a service and writes the spec that `change` returns, unless that is the one it was given. */
+export async function changeService(
+  api: SwarmApi,
+  name: string,
+  change: (spec: Spec, service: Service) => Spec | 'rollback',
+): Promise<void> {
+  for (let attempt = 1; ; attempt++) {
+    const service = (await api.service(name)) as Service;
+    const spec = change(service.Spec, service);
+    try {
+      if (spec === 'rollback') await api.rollbackService(service);
+      else if (spec !== service.Spec) await api.updateService(service, spec);
+      return;
+    } catch (error) {
+      // The orchestrator changes the version of a service too.
+      if (attempt === WRITE_ATTEMPTS_MAX || !String(error).includes('out of sequence')) throw error;
+    }
+  }
+}

@@ -1,0 +1,84 @@
+// Volumes and bind mounts are not copied: a task finds its data only on a host where Docker ran it.
+import { counterpart, type Mount, type Service, type Swarms } from './inventory.js';
+
+/** Every host has these. With a final slash: also what is in the folder. */
+const SYSTEM_PATHS = [
+  ...['/etc/localtime', '/etc/timezone', '/etc/hostname', '/etc/machine-id', '/etc/os-release'],
+  ...['/dev/', '/proc/', '/sys/', '/run/udev/', '/run/dbus/', '/lib/modules/'],
+  ...['/etc/ssl/certs/ca-certificates.crt', '/usr/share/zoneinfo/'],
+];
+const NETWORK_FILE_SYSTEMS = ['nfs', 'nfs4', 'cifs', 'smb3', 'ceph', 'glusterfs'];
+
+export interface DataPlacement {
+  /** Two copies of the service would write to the same data. */
+  readonly writes: boolean;
+  /** Keeps the service on the nodes that have its data. */
+  readonly constraint?: string;
+  /** The same for Docker, whose scheduler forgets where a stopped task ran. */
+  readonly dockerConstraints: readonly string[];
+  readonly mayLackData: boolean;
+  readonly notes: readonly string[];
+}
+
+const holdsData = ({ Source }: Mount) => Boolean(Source) && !Source?.endsWith('.sock');
+
+/** Whether the mount shows the same, or what belongs to the host, on any host. */
+function isEverywhere({ Source = '', VolumeOptions }: Mount): boolean {
+  const { Name, Options } = VolumeOptions?.DriverConfig ?? {};
+  return (
+    (Name || 'local') !== 'local' ||
+    NETWORK_FILE_SYSTEMS.includes(Options?.['type'] ?? '') ||
+    Source === '/' ||
+    SYSTEM_PATHS.some(
+      (path) => path === Source || (path.endsWith('/') && `${Source}/`.startsWith(path)),
+    )
+  );
+}
+
+export function placeNearData({ ID, Spec }: Service, swarms: Swarms): DataPlacement {
+  const mounts = (Spec.TaskTemplate.ContainerSpec.Mounts ?? []).filter(holdsData);
+  const writes = mounts.some(({ ReadOnly }) => !ReadOnly);
+  const free = { writes, dockerConstraints: [], mayLackData: false, notes: [] };
+  if (!writes && mounts.every(isEverywhere)) return free;
+
+  const nodeIds = new Set(
+    swarms.source.tasks
+      .filter((one) => one.ServiceID === ID && one.DesiredState === 'running')
+      .flatMap(({ NodeID }) => NodeID || []),
+  );
+  const isGlobal = 'Global' in Spec.Mode;
+  const held = { ...free, dockerConstraints: isGlobal ? [] : holdInDocker(nodeIds, swarms) };
+  const hosts = [...nodeIds]
+    .flatMap((id) => counterpart(id, swarms)?.Description.Hostname ?? [])
+    .sort();
+  // Each task may have written other data, while tasks that only read can share a copy.
+  const isScattered = hosts.length < nodeIds.size || (!isGlobal && hosts.length > 1);
+  if (hosts.length === 0 || (writes && isScattered))
+    return { ...held, mayLackData: true, notes: ['the data of its mounts is not copied'] };
+  // A global service already has the constraints that kept it from Docker's other nodes.
+  const known = isGlobal ? swarms.source.nodes.map((one) => one.Description.Hostname) : hosts;
+  const hasOtherNodes = swarms.target.nodes.some(
+    (one) => !known.includes(one.Description.Hostname),
+  );
+  if (isGlobal ? writes || !hasOtherNodes : hosts.length > 1 && !hasOtherNodes) return held;
+  return {
+    ...held,
+    constraint: `node.hostname==${anyOf(hosts)}`,
+    notes: [
+      `constrained to ${hosts.join(', ')}, which ${hosts.length > 1 ? 'have' : 'has'} its data`,
+    ],
+  };
+}
+
+function anyOf(hosts: readonly string[]): string {
+  return hosts.length === 1 ? hosts.join() : `/^(${hosts.join('|').replaceAll('.', '\\.')})$/`;
+}
+
+/** Docker's constraints have no patterns. */
+function holdInDocker(nodeIds: ReadonlySet<string>, { source }: Swarms): string[] {
+  const others = source.nodes.filter(({ ID }) => !nodeIds.has(ID));
+  if (others.length === 0 || nodeIds.size === 0) return [];
+  return nodeIds.size === 1
+    ? [`node.id==${[...nodeIds]}`]
+    : others.map(({ ID }) => `node.id!=${ID}`);
+}
