@@ -79,7 +79,11 @@ export function openLog(
     level: config.logLevel,
     base: { node: config.hostname },
     timestamp: () => `,"time":"${new Date().toISOString()}"`,
-    formatters: { level: (label: string) => ({ level: label }) },
+    formatters: {
+      level: (label: string) => ({ level: label }),
+      // `node` names the writer of every line, so the node that an event concerns needs another key.
+      log: ({ node, ...fields }: Record<string, unknown>) => ({ aboutNode: node, ...fields }),
+    },
   };
   return pino(options, to);
 }

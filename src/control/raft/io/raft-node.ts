@@ -393,7 +393,7 @@ export class RaftNode {
   #onLeader(before: RaftStatus): void {
     const { role, term, leader, id } = this.#status;
     if (leader !== 0) {
-      this.#config.log.info({ term, leader, self: leader === id }, 'leader elected');
+      this.#config.log.info({ term, leaderRaftId: leader, self: leader === id }, 'leader elected');
       this.#reads.onLeader();
     } else if (before.leader !== 0)
       this.#config.log.info({ term, lastLeader: before.leader }, 'leader lost');
