@@ -2,6 +2,7 @@ import { spawnSync } from 'node:child_process';
 import { homedir } from 'node:os';
 import { join } from 'node:path';
 import * as z from 'zod';
+import { isHostImage } from '../base/host-image.js';
 import { familiarImageName } from '../base/image-name.js';
 import { parseJson } from '../base/json.js';
 import { readText } from './compose/read-text.js';
@@ -31,31 +32,78 @@ const configSchema = z.object({
   credsStore: text,
   credHelpers: z.record(z.string(), z.string()).nullish(),
 });
+/** The docker CLI accepts no other fields in this variable. */
+const variableSchema = z.strictObject({
+  auths: z.record(z.string(), z.strictObject({ auth: z.base64().refine(hasUser) })).nullish(),
+});
 const helperSchema = z.object({ Username: z.string(), Secret: z.string() });
 
 type Login = z.output<typeof loginSchema>;
 
 /**
- * Value of `X-Registry-Auth` for an image, from what `docker login` has stored; `undefined` without a login.
+ * Value of `X-Registry-Auth` for an image, from `DOCKER_AUTH_CONFIG` or else from what `docker login` has stored;
+ * `undefined`, with a warning, without a login.
  *
  * @throws CliError if the configuration is malformed or a credential helper fails.
  */
-export function registryAuthOf(image: string, env: NodeJS.ProcessEnv): string | undefined {
+export function registryAuthOf(
+  image: string,
+  env: NodeJS.ProcessEnv,
+  warn = (message: string) => console.error(`warning: ${message}`),
+): string | undefined {
+  if (isHostImage(image)) return undefined;
+  const [first = '', path] = familiarImageName(image).split('/', 2);
+  const isRegistry = path !== undefined && (/[.:]/.test(first) || first === 'localhost');
+  const server = isRegistry ? first : HUB;
+  const login = fromVariable(server, env, warn) ?? fromConfig(server, env);
+  if (login === undefined) {
+    const [name, command] = isRegistry
+      ? [server, `docker login ${server}`]
+      : ['Docker Hub', 'docker login'];
+    warn(`--with-registry-auth found no login for ${name}: for private images, run '${command}'`);
+    return undefined;
+  }
+  // Engines expect base64url with padding.
+  return Buffer.from(JSON.stringify({ ...login, serveraddress: server }))
+    .toString('base64')
+    .replaceAll('+', '-')
+    .replaceAll('/', '_');
+}
+
+/** As in the docker CLI, the key must be exactly the server's, and a malformed value is skipped with a warning. */
+function fromVariable(
+  server: string,
+  env: NodeJS.ProcessEnv,
+  warn: (message: string) => void,
+): Login | undefined {
+  const { data } = variableSchema.safeParse(parseJson(env['DOCKER_AUTH_CONFIG']?.trim() || '{}'));
+  if (data === undefined)
+    warn(
+      'DOCKER_AUTH_CONFIG is ignored: it must be {"auths": {"REGISTRY": {"auth": "USER:PASSWORD in base64"}}}',
+    );
+  const auth = data?.auths?.[server]?.auth;
+  return auth === undefined ? undefined : decodeAuth(auth);
+}
+
+function fromConfig(server: string, env: NodeJS.ProcessEnv): Login | undefined {
   const path = join(env['DOCKER_CONFIG'] || join(homedir(), '.docker'), 'config.json');
   const { data: config } = configSchema.safeParse(
     parseJson(readText(path, CONFIG_BYTES_MAX, true).trim() || '{}'),
   );
   if (config === undefined)
     throw specError(path, "malformed: correct it, or remove it and run 'docker login'");
-  const server = /^([^/]*[.:][^/]*|localhost)\//.exec(familiarImageName(image))?.[1] ?? HUB;
   const helper = config.credHelpers?.[server] ?? config.credsStore;
-  const login = helper ? fromHelper(helper, server, env) : fromFile(config.auths ?? {}, server);
-  if (login === undefined) return undefined;
-  // Engines expect base64url with padding.
-  return Buffer.from(JSON.stringify({ ...login, serveraddress: server }))
-    .toString('base64')
-    .replaceAll('+', '-')
-    .replaceAll('/', '_');
+  return helper ? fromHelper(helper, server, env) : fromFile(config.auths ?? {}, server);
+}
+
+function decodeAuth(auth: string): Login {
+  const [username, password] = Buffer.from(auth, 'base64').toString().split(/:(.*)/s);
+  return { username, password };
+}
+
+function hasUser(auth: string): boolean {
+  const { username, password } = decodeAuth(auth);
+  return username !== '' && password !== undefined;
 }
 
 function fromFile(auths: Readonly<Record<string, Login>>, server: string): Login | undefined {
@@ -64,8 +112,7 @@ function fromFile(auths: Readonly<Record<string, Login>>, server: string): Login
     auths[server] ?? Object.entries(auths).find(([url]) => hostOf(url) === hostOf(server))?.[1];
   const { auth, ...login } = stored ?? {};
   if (!auth) return Object.keys(login).length > 0 ? login : undefined;
-  const [username, password] = Buffer.from(auth, 'base64').toString().split(/:(.*)/s);
-  return { ...login, username, password };
+  return { ...login, ...decodeAuth(auth) };
 }
 
 /** The protocol of docker-credential-helpers. */

@@ -6,9 +6,16 @@ import { registryAuthOf } from '../../src/cli/registry-auth.js';
 const folder = t.testdir({});
 const HUB = 'https://index.docker.io/v1/';
 
-function loginOf(image: string, config: unknown): unknown {
+let warnings: string[] = [];
+
+function loginOf(image: string, config: unknown, variable?: string): unknown {
+  warnings = [];
   writeFileSync(join(folder, 'config.json'), JSON.stringify(config));
-  const header = registryAuthOf(image, { DOCKER_CONFIG: folder, PATH: folder });
+  const header = registryAuthOf(
+    image,
+    { DOCKER_CONFIG: folder, PATH: folder, DOCKER_AUTH_CONFIG: variable },
+    (text) => warnings.push(text),
+  );
   if (header === undefined) return undefined;
   if (header.length % 4 !== 0 || /[+/]/.test(header)) throw new Error('not padded base64url');
   return JSON.parse(Buffer.from(header, 'base64url').toString());
@@ -54,4 +61,44 @@ esac`;
   t.throws(() => loginOf('d.test/x', config), {
     message: /docker-credential-absent gave no credentials/,
   });
+});
+
+t.test('prefers DOCKER_AUTH_CONFIG, and falls back to the file', async (t) => {
+  const stored = { auth: btoa('file:f') };
+  const config = { auths: { 'a.test': stored, 'b.test': stored } };
+  const variable = (login: object, server = 'a.test') =>
+    JSON.stringify({ auths: { [server]: login } });
+  const auth = btoa('env:e:1');
+  t.strictSame(loginOf('a.test/x', config, variable({ auth })), {
+    username: 'env',
+    password: 'e:1',
+    serveraddress: 'a.test',
+  });
+  t.match(loginOf('me/x', config, variable({ auth }, HUB)), { username: 'env' });
+  t.match(loginOf('a.test/x', { credsStore: 'absent' }, variable({ auth })), { username: 'env' });
+  for (const other of [variable({ auth }), '', '{}']) {
+    t.match(loginOf('b.test/x', config, other), { username: 'file' });
+    t.strictSame(warnings, []);
+  }
+  const logins = [
+    {},
+    { auth: '?' },
+    { auth: btoa('env') },
+    { auth: btoa(':e') },
+    { auth, email: 'e' },
+  ];
+  for (const malformed of ['{', ...logins.map((one) => variable(one))]) {
+    t.match(loginOf('a.test/x', config, malformed), { username: 'file' }, malformed);
+    t.match(warnings, [/^DOCKER_AUTH_CONFIG is ignored/]);
+    t.notMatch(warnings.join(), auth, 'the warning shows no password');
+  }
+});
+
+t.test('warns if there is no login for an image that is pulled', async (t) => {
+  loginOf('a.test/x', {});
+  t.match(warnings, [/found no login for a\.test: .*'docker login a\.test'/]);
+  loginOf('nginx', {});
+  t.match(warnings, [/found no login for Docker Hub/]);
+  loginOf('host', {});
+  t.strictSame(warnings, []);
 });
