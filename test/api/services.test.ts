@@ -474,3 +474,32 @@ t.test('warns of a host service that publishes a port and runs as root', async (
     t.match(await call('POST', path, body), { status: 200, body: expected }, about);
   }
 });
+
+t.test("warns of an update that loses the import's constraint by accident", async (t) => {
+  const pin = 'node.hostname==one';
+  const label = 'shoal.import.constraint';
+  const spec = (Labels: object, Constraints: readonly string[]) => ({
+    ...BODY,
+    Labels,
+    TaskTemplate: { ...BODY.TaskTemplate, Placement: { Constraints } },
+  });
+  const cases = [
+    [spec({}, []), true],
+    [spec({}, ['node.role==worker']), true],
+    [spec({}, [pin]), false],
+    [spec({}, ['node.hostname==two']), false],
+    [spec({ [label]: '' }, []), false],
+    [spec({ [label]: pin }, []), false],
+  ] as const;
+  for (const [update, isWarned] of cases) {
+    const { call, backend } = await serve(t);
+    await call('POST', '/services/create', spec({ [label]: pin }, [pin]));
+    const path = `/services/web/update?version=${backend.serviceObjects[0]?.version}`;
+    const Warnings = isWarned ? [/^service web has lost the constraint node.hostname==one/] : null;
+    t.match(
+      await call('POST', path, update),
+      { status: 200, body: { Warnings } },
+      JSON.stringify(update),
+    );
+  }
+});

@@ -1,4 +1,5 @@
 import { randomInt } from 'node:crypto';
+import { IMPORT_CONSTRAINT_LABEL, lostImportConstraint } from '../../../base/import-pin.js';
 import {
   PREDEFINED_NETWORKS,
   type ServiceObject,
@@ -102,7 +103,8 @@ export function serviceRoutes(backend: Backend, logs: LogStreams): Route[] {
       (current) => manager.updateService(service.id, current, change),
     );
     const applied = change.rollback ? (service.previousSpec ?? spec) : spec;
-    return json({ Warnings: warningsJson(warnings, applied) });
+    const all = [...warnings, ...importWarnings(service.spec, applied)];
+    return json({ Warnings: warningsJson(all, applied) });
   }
 
   const refusalContext = () => ({ byControlPlane: true, isServiceSpec: true });
@@ -137,6 +139,19 @@ export function serviceRoutes(backend: Backend, logs: LogStreams): Route[] {
 function warningsJson(ofManager: readonly string[], spec: ServiceSpec): string[] | null {
   const warnings = [...ofManager, ...serviceWarnings(spec)];
   return warnings.length === 0 ? null : warnings;
+}
+
+/** `docker stack deploy` sends the file's spec, without the import's label; `--constraint-rm` keeps the label. */
+function importWarnings(before: ServiceSpec, after: ServiceSpec): readonly string[] {
+  const placed = ({ labels, task }: ServiceSpec) => ({
+    labels,
+    constraints: task.placement?.constraints ?? [],
+  });
+  const lost = lostImportConstraint(placed(before), placed(after));
+  if (lost === undefined || IMPORT_CONSTRAINT_LABEL in after.labels) return [];
+  return [
+    `service ${after.name} has lost the constraint ${lost}, which kept it on the node with its data: add it to deploy.placement.constraints`,
+  ];
 }
 
 const listed = (texts: readonly string[]): Reply => ({ kind: 'json-text', text: jsonList(texts) });

@@ -1,0 +1,29 @@
+import { parseConstraint } from './constraint.js';
+
+/** Service label whose value is the constraint by which `shoal import` keeps a service on the node that has its data. */
+export const IMPORT_CONSTRAINT_LABEL = 'shoal.import.constraint';
+
+/** What decides about the import's constraint in a service spec. */
+export interface Placed {
+  readonly labels: Readonly<Record<string, string>>;
+  readonly constraints: readonly string[];
+}
+
+/**
+ * The import's constraint, if an update would lose it by accident. An update drops it on purpose if it names a node
+ * itself or sets the label to an empty value.
+ */
+export function lostImportConstraint(before: Placed, after: Placed): string | undefined {
+  const constraint = before.labels[IMPORT_CONSTRAINT_LABEL];
+  if (constraint === undefined || !before.constraints.includes(constraint)) return undefined;
+  const isIntended =
+    after.labels[IMPORT_CONSTRAINT_LABEL] === '' || after.constraints.some(namesNode);
+  return isIntended || after.constraints.includes(constraint) ? undefined : constraint;
+}
+
+function namesNode(text: string): boolean {
+  const constraint = parseConstraint(text);
+  if (typeof constraint === 'string') return false;
+  const { key, isEqual, isSoft, pattern } = constraint;
+  return /^node(\.id|\.hostname)?$/i.test(key) && isEqual && !isSoft && pattern === undefined;
+}
