@@ -26,9 +26,11 @@ class FakeSwarm {
   digest: string | undefined;
   /** Requests that had registry credentials. */
   readonly authorized = new Set<string | undefined>();
+  requests = 0;
   #next = 1;
 
   answer(method: string, path: string, body: Json): { status: number; value: unknown } {
+    this.requests += 1;
     const { pathname } = new URL(path, 'http://x');
     const [, kind = '', ref = '', verb = ''] = pathname.split('/');
     if (kind === 'tasks') return { status: 200, value: this.tasks };
@@ -225,6 +227,7 @@ t.test('changes nothing if any part of the stack is refused', async (t) => {
     ],
     ['', 'secrets: {s: {external: true}}', /^secrets\.s: external secret s does not exist/],
     ['', 'configs: {c: {file: /no/such/file}}', /^configs\.c\.file: cannot read/],
+    ['', 'configs: {c: {file: /dev/zero}}', /^configs\.c\.file: .* is larger than/],
     ['', 'configs: {c: {content: ""}}', /^configs\.c: a config cannot be empty/],
     ['b: {image: X}', '', /^services\.b: .*not a valid repository/],
     ['b: {image: x, deploy: {placement: {constraints: [nonsense]}}}', '', /^services\.b: /],
@@ -258,6 +261,87 @@ t.test('only dependants wait, until the timeout', async (t) => {
   await deploy(api, stack, []);
   t.strictSame(await names(), ['st_db', 'st_other', 'st_web']);
 });
+
+t.test("keeps the import's constraint unless the file decides", async (t) => {
+  const pin = 'node.hostname==one';
+  const label = 'shoal.import.constraint';
+  const imported = `{labels: {${label}: ${pin}}, placement: {constraints: [${pin}]}}`;
+  const on = (constraint: string) => `{placement: {constraints: ["${constraint}"]}}`;
+  const rows = [
+    [imported, '{}', [pin], pin],
+    ...['node.role==worker', 'node.hostname!=two', 'node.hostname==t*', 'node.hostname==~two'].map(
+      (own) => [imported, on(own), [own, pin], pin] as const,
+    ),
+    ...['node.hostname == two', 'node.id==abc', pin].map(
+      (own) => [imported, on(own), [own], undefined] as const,
+    ),
+    [imported, `{labels: {${label}: ""}}`, undefined, ''],
+    // The constraint was removed by hand.
+    [`{labels: {${label}: ${pin}}}`, '{}', undefined, undefined],
+    [on(pin), '{}', undefined, undefined],
+  ] as const;
+  for (const [before, file, constraints, value] of rows) {
+    const { api } = await fakeApi(t);
+    await deploy(api, stackOf(`db: {image: x, deploy: ${before}}`), []);
+    for (const round of ['first', 'second']) {
+      const printed: string[] = [];
+      await deploy(api, stackOf(`db: {image: x, deploy: ${file}}`), printed);
+      const { Labels, TaskTemplate } = (await api.service('st_db')).Spec;
+      const told = printed.filter((line) => line.includes(pin) && line.includes(label));
+      t.strictSame(
+        [(TaskTemplate.Placement as Json)['Constraints'], Labels?.[label], told.length],
+        [constraints, value, value === pin ? 1 : 0],
+        `${file} over ${before}, ${round} time`,
+      );
+    }
+  }
+});
+
+t.test('an awaited service runs again only if it has failed or changed', async (t) => {
+  for (const mode of ['replicated', 'replicated-job']) {
+    const { swarm, api } = await fakeApi(t);
+    const stack = (image: string) =>
+      stackOf(`m: {image: ${image}, deploy: {mode: ${mode}}},
+  web: {image: x, depends_on: {m: {condition: service_completed_successfully}}}`);
+    const ended = (ID: string, State: string, Err = '') => ({
+      ID,
+      Slot: 1,
+      CreatedAt: `2026-01-01T00:00:0${ID}Z`,
+      DesiredState: 'shutdown',
+      Status: { State, Err },
+    });
+    const forced = async () => (await api.service('st_m')).Spec.TaskTemplate.ForceUpdate;
+    const message = /st_m did not complete: exit 3: see 'shoal service logs st_m'/;
+    swarm.tasks = [ended('1', 'failed', 'exit 3')];
+    await t.rejects(deploy(api, stack('x'), []), { message });
+    await t.rejects(deploy(api, stack('x'), []), { message });
+    t.equal(await forced(), 1, `${mode}: a failure is repeated`);
+    swarm.tasks = [ended('2', 'complete'), ...swarm.tasks];
+    const printed: string[] = [];
+    await deploy(api, stack('x'), printed);
+    await deploy(api, stack('y'), printed);
+    t.equal(await forced(), 1, `${mode}: a success is not repeated`);
+    t.match(
+      printed.filter((line) => line.includes('st_m')),
+      [mode === 'replicated' ? /^Updating/ : /^Keeping job/, /^Updating/],
+    );
+  }
+});
+
+t.test(
+  'the requests of a deployment grow with the number of services, not its square',
+  async (t) => {
+    const { swarm, api } = await fakeApi(t);
+    const names = Array.from({ length: 30 }, (_, at) => at);
+    const services = names.map((at) => `w${at}: {image: x, depends_on: [db]}, o${at}: {image: x}`);
+    swarm.tasks = [{ Status: { State: 'pending' } }];
+    await t.rejects(deploy(api, stackOf(`db: {image: x}, ${services}`), []), {
+      message: /timeout/,
+    });
+    t.equal(swarm.objects['services']?.size, 31);
+    t.ok(swarm.requests < 60, `${swarm.requests} requests`);
+  },
+);
 
 t.test('resolves images as requested, and sends credentials', async (t) => {
   const { swarm, api } = await fakeApi(t);

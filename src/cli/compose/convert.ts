@@ -1,5 +1,7 @@
 import { specError } from '../error.js';
-import type { ComposeBlob, ComposeFile } from './model.js';
+import { Budget } from './budget.js';
+import { warnIgnored } from './ignored.js';
+import type { ComposeBlob, ComposeFile, ComposeNetwork } from './model.js';
 import { labelsOf, nameInSwarm, stackLabels } from './names.js';
 import { networksOf, ServiceConverter } from './service.js';
 
@@ -44,6 +46,8 @@ export type BlobSource =
 
 export interface StackService extends StackObject {
   readonly dependsOn: readonly Dependency[];
+  /** Another service waits for its completion. */
+  readonly runsOnce: boolean;
   /** References secrets and configs by name only (`SecretName`, `ConfigName`). */
   readonly spec: Json;
 }
@@ -66,6 +70,14 @@ export interface ConvertContext {
 export function convertStack(file: ComposeFile, context: ConvertContext): Stack {
   const services = Object.entries(file.services);
   const used = new Set(services.flatMap(([, service]) => Object.keys(networksOf(service))));
+  const awaited = new Set(
+    services
+      .flatMap(([, service]) => Object.entries(service.depends_on ?? {}))
+      .filter(([, { condition }]) => condition === 'service_completed_successfully')
+      .map(([name]) => name),
+  );
+  const budget = new Budget();
+  warnIgnored(file, context.warn);
   return {
     name: context.stack,
     networks: [...used].toSorted().map((name) => convertNetwork(name, file, context)),
@@ -80,36 +92,74 @@ export function convertStack(file: ComposeFile, context: ConvertContext): Stack 
           service: `${context.stack}_${dependency}`,
           condition,
         })),
-      spec: new ServiceConverter(name, file, context).convert(),
+      runsOnce: awaited.has(name),
+      spec: budget.spendOn(
+        `services.${name}`,
+        new ServiceConverter(name, file, {
+          ...context,
+          budget,
+          runsOnce: awaited.has(name),
+        }).convert(),
+      ),
     })),
   };
 }
 
 /** Topological order; otherwise the order of the file. */
 function inOrder(services: ComposeFile['services']): readonly string[] {
-  const order: string[] = [];
-  const visit = (name: string, path: readonly string[]) => {
-    if (path.includes(name))
-      throw specError(
-        `services.${name}.depends_on`,
-        `circular dependency: ${[...path.slice(path.indexOf(name)), name].join(' -> ')}`,
-      );
-    if (order.includes(name)) return;
-    for (const [dependency, { required }] of Object.entries(services[name]?.depends_on ?? {})) {
-      if (Object.hasOwn(services, dependency)) visit(dependency, [...path, name]);
-      else if (required !== false)
-        throw specError(`services.${name}.depends_on`, `no service '${dependency}' is defined`);
+  const order = new Set<string>();
+  // A depth-first search with its own stack, since a chain may be longer than the call stack.
+  const trail = new Set<string>();
+  const stack = Object.keys(services)
+    .map((name) => ({ name, isEntered: false }))
+    .reverse();
+  for (let next = stack.pop(); next !== undefined; next = stack.pop()) {
+    const { name, isEntered } = next;
+    if (isEntered) {
+      trail.delete(name);
+      order.add(name);
     }
-    order.push(name);
-  };
-  for (const name of Object.keys(services)) visit(name, []);
-  return order;
+    if (order.has(name)) continue;
+    const where = `services.${name}.depends_on`;
+    if (trail.has(name)) {
+      const path = [...trail, name];
+      throw specError(where, `circular dependency: ${path.slice(path.indexOf(name)).join(' -> ')}`);
+    }
+    trail.add(name);
+    stack.push({ name, isEntered: true });
+    for (const [dependency, { required }] of Object.entries(
+      services[name]?.depends_on ?? {},
+    ).reverse()) {
+      if (Object.hasOwn(services, dependency)) stack.push({ name: dependency, isEntered: false });
+      else if (required !== false) throw specError(where, `no service '${dependency}' is defined`);
+    }
+  }
+  return [...order];
+}
+
+/** Services run only on overlays, so a network with another driver becomes one. */
+function asOverlay(
+  network: ComposeNetwork,
+  where: string,
+  { warn }: ConvertContext,
+): ComposeNetwork {
+  if (!network?.driver || network.driver === 'overlay' || network.external) return network;
+  const { driver, driver_opts: options, ipam, ...rest } = network;
+  // The subnet of a macvlan is that of a real network, which an overlay with the same addresses would hide from its tasks.
+  const keepsAddresses = driver === 'bridge';
+  const dropped = [options && 'driver_opts', !keepsAddresses && ipam && 'ipam'].filter(Boolean);
+  const without = dropped.length === 0 ? '' : `, without its ${dropped.join(' and ')}`;
+  warn(
+    `${where}.driver: services cannot use the driver ${driver}: the network is an overlay${without}`,
+  );
+  return keepsAddresses ? { ...rest, ipam } : rest;
 }
 
 function convertNetwork(key: string, file: ComposeFile, context: ConvertContext): StackNetwork {
-  const network = file.networks[key];
+  const where = `networks.${key}`;
+  const network = asOverlay(file.networks[key] ?? null, where, context);
   const name = nameInSwarm(context.stack, key, network);
-  const { driver = 'overlay', ipam } = network ?? {};
+  const ipam = network?.ipam;
   const config = (ipam?.config ?? []).map((one) => ({
     ...(one.subnet !== undefined && { Subnet: one.subnet }),
     ...(one.gateway !== undefined && { Gateway: one.gateway }),
@@ -118,11 +168,11 @@ function convertNetwork(key: string, file: ComposeFile, context: ConvertContext)
   }));
   return {
     name,
-    where: `networks.${key}`,
+    where,
     external: Boolean(network?.external),
     body: {
       Name: name,
-      Driver: driver,
+      Driver: 'overlay',
       Labels: stackLabels(context.stack, network?.labels),
       Attachable: network?.attachable === true,
       Internal: network?.internal === true,

@@ -1,23 +1,35 @@
 import { resolve } from 'node:path';
-import { CliError, specError } from '../error.js';
-import { escapeDollars, hasLiteralDollars, interpolate, type Variables } from './interpolate.js';
+import { specError } from '../error.js';
+import type { Budget } from './budget.js';
+import {
+  escapeDollars,
+  hasLiteralDollars,
+  interpolate,
+  metered,
+  type Variables,
+} from './interpolate.js';
+import { aboutKey } from './locations.js';
 import type { ComposeService } from './model.js';
 import { readText } from './read-text.js';
 
 const ENV_BYTES_MAX = 1 << 20;
 
-type Warn = (message: string) => void;
+/** What all files of one input share. */
+export interface Reading {
+  readonly budget: Budget;
+  readonly warn: (message: string) => void;
+}
 
 /** Variables for interpolation: those of `outer`, else those of `paths`, by default `.env` in `folder`. */
 export function readVariables(
   folder: string,
   paths: readonly string[] | undefined,
   outer: Variables,
-  warn: Warn,
+  reading: Reading,
 ): Variables {
   const values = new Map<string, string>();
   for (const path of paths ?? [resolve(folder, '.env')])
-    addEnvFile(values, { path, required: paths !== undefined }, outer, warn);
+    addEnvFile(values, { path, required: paths !== undefined }, outer, reading);
   return (name) => outer(name) ?? values.get(name);
 }
 
@@ -26,28 +38,52 @@ export function readEnvironment(
   { env_file: files = [], environment = {} }: ComposeService,
   where: string,
   outer: Variables,
-  warn: Warn,
+  reading: Reading,
 ): ComposeService['environment'] {
+  const { budget, warn } = reading;
+  const shell = metered(outer, budget, where);
   const values = new Map<string, string>();
-  try {
+  aboutKey(`${where}.env_file`, () => {
     for (const file of files) {
       if (file.format === 'raw') {
-        for (const [name, value] of readRawEnvFile(file, outer)) values.set(name, value);
+        for (const [name, value] of parseRaw(readSpending(file, budget), file.path, shell))
+          values.set(name, value);
         continue;
       }
-      const [differs] = addEnvFile(values, file, outer, warn);
+      const [differs] = addEnvFile(values, file, outer, reading);
       if (differs !== undefined)
         warn(
           `${file.path}: 'docker stack deploy' reads ${differs} literally, with quotes, comments and $`,
         );
     }
-  } catch (error) {
-    throw error instanceof CliError ? specError(`${where}.env_file`, error.message) : error;
-  }
+  });
   const own = Object.entries(environment).map(
-    ([name, value]) => [name, value ?? outer(name) ?? null] as const,
+    ([name, value]) => [name, value ?? shell(name) ?? null] as const,
   );
   return values.size + own.length === 0 ? undefined : Object.fromEntries([...values, ...own]);
+}
+
+/** Labels of a service's `label_file`, which has the format of an env file, overridden by its `labels`. */
+export function readLabels(
+  { label_file: paths, labels }: ComposeService,
+  where: string,
+  reading: Reading,
+): ComposeService['labels'] {
+  if (paths === undefined) return labels;
+  const values = new Map<string, string>();
+  aboutKey(`${where}.label_file`, () => {
+    for (const path of paths)
+      addEnvFile(values, { path, required: true }, () => undefined, reading);
+  });
+  return { ...Object.fromEntries(values), ...labels };
+}
+
+function readSpending({ path, required }: EnvFile, budget: Budget): string {
+  const text = readText(path, ENV_BYTES_MAX, !required);
+  budget.spendFile(path, text.length);
+  // Comments are cheap, but each other line may become a value.
+  budget.spend(path, text.match(/^[ \t]*[^#\s]/gm)?.length ?? 0, 0);
+  return text;
 }
 
 interface EnvFile {
@@ -62,16 +98,17 @@ interface EnvFile {
  */
 function addEnvFile(
   values: Map<string, string>,
-  { path, required }: EnvFile,
+  file: EnvFile,
   outer: Variables,
-  warn: Warn,
+  { budget, warn }: Reading,
 ): readonly string[] {
-  const variables: Variables = (name) => outer(name) ?? values.get(name);
+  const shell = metered(outer, budget, file.path);
+  const variables = metered((name) => outer(name) ?? values.get(name), budget, file.path);
   const differing: string[] = [];
-  for (const entry of parseEnvFile(readText(path, ENV_BYTES_MAX, !required), path, warn)) {
+  for (const entry of parseEnvFile(readSpending(file, budget), file.path, warn)) {
     const { name, template, literal, where } = entry;
     const value =
-      template === undefined ? outer(name) : interpolate(template, variables, where, warn);
+      template === undefined ? shell(name) : interpolate(template, variables, where, warn);
     if (value === undefined) continue;
     if (value.length > ENV_BYTES_MAX)
       throw specError(where, `the value of ${name} is longer than ${ENV_BYTES_MAX} characters`);
@@ -86,10 +123,12 @@ export function readRawEnvFile(
   { path, required }: EnvFile,
   outer: Variables,
 ): ReadonlyMap<string, string> {
+  return parseRaw(readText(path, ENV_BYTES_MAX, !required), path, outer);
+}
+
+function parseRaw(source: string, path: string, outer: Variables): ReadonlyMap<string, string> {
   const values = new Map<string, string>();
-  for (const [at, line] of readText(path, ENV_BYTES_MAX, !required)
-    .split(/\r\n?|\n/)
-    .entries()) {
+  for (const [at, line] of source.split(/\r\n?|\n/).entries()) {
     const text = line.trimStart();
     if (text === '' || text.startsWith('#')) continue;
     const separator = text.indexOf('=');
@@ -174,7 +213,7 @@ export function parseEnvFile(
       offset = restEnd + 1;
       continue;
     }
-    const value = literal.replace(/[ \t]#.*$/, '').trim();
+    const value = literal.replace(/[ \t]#.*/s, '').trim();
     entries.push({ name, where, template: keepHashes(value), literal });
     offset = lineEnd + 1;
   }
@@ -193,7 +232,7 @@ function unescaped(content: string): string {
   return keepHashes(text);
 }
 
-/** Escapes the dollar signs that start no variable: all of them in a password hash. */
+/** No dollar sign of a password hash starts a variable. */
 function keepHashes(value: string): string {
-  return value.replaceAll(hasLiteralDollars(value) ? /\$/g : /\$\$|\$(?![A-Za-z_{])/g, '$$$$');
+  return hasLiteralDollars(value) ? escapeDollars(value) : value;
 }

@@ -1,4 +1,5 @@
 import { specError } from '../error.js';
+import type { Budget } from './budget.js';
 
 /** Looks up a variable; `undefined` if it is not set. */
 export type Variables = (name: string) => string | undefined;
@@ -7,6 +8,15 @@ const NAME = /^[_a-zA-Z][_a-zA-Z0-9]*/;
 const NESTING_MAX = 16;
 /** A `$` that starts no variable, as in bcrypt's `$2y$05$…`, or the name of another scheme of password hashes. */
 const LITERAL_DOLLAR = /\$(?![A-Za-z_{])|\$(apr1|argon2(i|d|id)|scrypt|y|pbkdf2[\w-]*)\$/;
+
+/** Spends the length of a value each time it is looked up. */
+export function metered(variables: Variables, budget: Budget, where: string): Variables {
+  return (name) => {
+    const value = variables(name);
+    budget.spend(where, 1, value?.length ?? 0);
+    return value;
+  };
+}
 
 export const escapeDollars = (text: string): string => text.replaceAll('$', '$$$$');
 
@@ -18,8 +28,8 @@ export function hasLiteralDollars(text: string): boolean {
 
 /**
  * Interpolates variables as in the compose specification: `$NAME`, `${NAME}`, `${NAME:-default}`, `${NAME-default}`,
- * `${NAME:?error}`, `${NAME?error}`, `${NAME:+other}`, `${NAME+other}`; `$$` is a dollar sign. Defaults may contain
- * variables.
+ * `${NAME:?error}`, `${NAME?error}`, `${NAME:+other}`, `${NAME+other}`; `$$` is a dollar sign, and so is a `$` that starts
+ * no variable. Defaults may contain variables.
  *
  * @param where Path in the file, for messages.
  * @param warn Called for variables that are not set; they become empty.
@@ -31,9 +41,7 @@ export function interpolate(
   where: string,
   warn: (message: string) => void,
 ): string {
-  const { value, rest } = interpolateUntil(text, { variables, where, warn }, 0, false);
-  if (rest !== '') throw specError(where, `unexpected '}' in '${text}'`);
-  return value;
+  return interpolateUntil(text, { variables, where, warn }, 0, false).value;
 }
 
 interface Context {
@@ -77,11 +85,7 @@ interface Interpolated {
 
 function plain(text: string, context: Context): Interpolated {
   const name = NAME.exec(text.slice(1))?.[0];
-  if (name === undefined)
-    throw specError(
-      context.where,
-      `invalid variable '${text.slice(0, 2)}': write '$$' for a literal dollar sign`,
-    );
+  if (name === undefined) return { value: '$', rest: text.slice(1) };
   return { value: valueOfVariable(name, context), rest: text.slice(1 + name.length) };
 }
 

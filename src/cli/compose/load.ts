@@ -1,12 +1,17 @@
 import { homedir } from 'node:os';
-import { dirname, resolve } from 'node:path';
+import { basename, dirname, resolve } from 'node:path';
 import { stringify } from 'yaml';
+import { Budget } from './budget.js';
 import { convertStack, type Stack } from './convert.js';
-import { readEnvironment, readVariables } from './env-file.js';
+import { readEnvironment, readLabels, readVariables } from './env-file.js';
 import { escapeDollars, type Variables } from './interpolate.js';
-import { type Location, located } from './locations.js';
-import { type ComposeFile, checkCompose, ignoredKeys } from './model.js';
+import { type Locator, located } from './locations.js';
+import { type ComposeFile, checkCompose } from './model.js';
 import { Project } from './project.js';
+import { nameOfFile } from './yaml-file.js';
+
+const PROJECT_VARIABLE = 'COMPOSE_PROJECT_NAME';
+const WARNINGS_MAX = 1_000;
 
 export interface LoadOptions {
   /** `-` is standard input. Later files override earlier ones. */
@@ -15,6 +20,8 @@ export interface LoadOptions {
   readonly envFiles?: readonly string[];
   readonly profiles?: readonly string[];
   readonly skipInterpolation?: boolean;
+  /** Name of the stack, if it is known: the default of `COMPOSE_PROJECT_NAME`. */
+  readonly stack?: string;
   readonly env: NodeJS.ProcessEnv;
   readonly warn: (message: string) => void;
 }
@@ -25,7 +32,7 @@ export interface LoadedCompose {
   /** Base of relative paths. */
   readonly folder: string;
   readonly variables: Variables;
-  readonly locations: readonly Location[];
+  readonly locations: readonly Locator[];
 }
 
 /** @throws CliError CLI_SPEC with file, line and path of the invalid key. */
@@ -33,38 +40,60 @@ export function loadCompose(options: LoadOptions): LoadedCompose {
   const { paths, env, envFiles, skipInterpolation = false } = options;
   const [first = '-'] = paths;
   const folder = first === '-' ? process.cwd() : dirname(resolve(first));
-  const warned = new Set<string>();
-  const warn = (message: string) => {
-    if (!warned.has(message)) options.warn(message);
-    warned.add(message);
-  };
+  const warn = withoutRepeats(options.warn);
+  const reading = { budget: new Budget(), warn };
   const fromShell: Variables = (name) => (Object.hasOwn(env, name) ? env[name] : undefined);
-  const variables = readVariables(folder, envFiles, fromShell, warn);
-  const project = new Project({ folder, variables, skipInterpolation, warn });
+  const given = readVariables(folder, envFiles, fromShell, reading);
+  let projectName = options.stack;
+  const variables: Variables = (name) => {
+    if (name !== PROJECT_VARIABLE || given(name)) return given(name);
+    if (projectName === undefined) {
+      projectName = normalProjectName(project.declaredName(paths, given) || basename(folder));
+      warn(
+        `${name} is '${projectName}' here, but the stack's name in a deployment: set it to that`,
+      );
+    }
+    return projectName;
+  };
+  const project: Project = new Project({ ...reading, folder, variables, skipInterpolation });
   const { tree, locations } = project.load(paths);
   return located(locations, () => {
-    const file = withProfiles(checkCompose(tree), options.profiles ?? profilesOf(variables));
-    const services = Object.entries(file.services).map(([name, { extends: _, ...service }]) => {
-      const where = `services.${name}`;
-      for (const [key, instead] of ignoredKeys(service))
-        warn(`${where}.${key} is ignored: ${instead}`);
+    const checked = withProfiles(checkCompose(tree), options.profiles ?? profilesOf(variables));
+    const services = Object.entries(checked.services).map(([name, service]) => {
       if (skipInterpolation) return [name, service] as const;
-      const environment = readEnvironment(service, where, project.variablesOf(name), warn);
-      return [name, { ...service, environment, env_file: undefined }] as const;
+      const where = `services.${name}`;
+      const environment = readEnvironment(service, where, project.variablesOf(name), reading);
+      const labels = readLabels(service, where, reading);
+      const { env_file: _, label_file: __, ...rest } = service;
+      return [name, { ...rest, environment, labels }] as const;
     });
-    return {
-      file: { ...file, services: Object.fromEntries(services) },
-      folder,
-      variables,
-      locations,
-    };
+    const file = { ...checked, services: Object.fromEntries(services) };
+    return { file: new Budget().spendOn(nameOfFile(first), file), folder, variables, locations };
   });
+}
+
+/** As docker compose spells the name of a project. */
+const normalProjectName = (name: string) =>
+  name
+    .toLowerCase()
+    .replaceAll(/[^a-z0-9_-]/g, '')
+    .replace(/^[_-]+/, '');
+
+/** Passes each warning on once, up to a limit. */
+export function withoutRepeats(warn: (message: string) => void): (message: string) => void {
+  const shown = new Set<string>();
+  return (message) => {
+    if (shown.size > WARNINGS_MAX || shown.has(message)) return;
+    shown.add(message);
+    warn(shown.size > WARNINGS_MAX ? 'further warnings are not shown' : message);
+  };
 }
 
 /** Converts the file to requests for Docker's API. @param stack Name of the stack. */
 export function toStack(loaded: LoadedCompose, stack: string, warn: (m: string) => void): Stack {
   const { file, folder, locations } = loaded;
-  return located(locations, () => convertStack(file, { stack, folder, home: homedir(), warn }));
+  const context = { stack, folder, home: homedir(), warn: withoutRepeats(warn) };
+  return located(locations, () => convertStack(file, context));
 }
 
 /** YAML that gives the same stack when it is loaded. */
@@ -76,17 +105,19 @@ export function formatCompose(file: ComposeFile, isInterpolated: boolean): strin
 }
 
 function profilesOf(variables: Variables): readonly string[] {
-  return (variables('COMPOSE_PROFILES') ?? '').split(',').filter((one) => one !== '');
+  return (variables('COMPOSE_PROFILES') ?? '')
+    .split(',')
+    .map((one) => one.trim())
+    .filter((one) => one !== '');
 }
 
 /** Drops services whose profiles are not active. */
-function withProfiles(file: ComposeFile, active: readonly string[]): ComposeFile {
+function withProfiles(file: ComposeFile, names: readonly string[]): ComposeFile {
+  const active = new Set(names);
   const services = Object.entries(file.services)
     .filter(
       ([, { profiles = [] }]) =>
-        profiles.length === 0 ||
-        active.includes('*') ||
-        profiles.some((one) => active.includes(one)),
+        profiles.length === 0 || active.has('*') || profiles.some((one) => active.has(one)),
     )
     .map(([name, { profiles: _, ...service }]) => [name, service] as const);
   return { ...file, services: Object.fromEntries(services) };

@@ -1,12 +1,15 @@
 import { CliError, specError } from '../error.js';
 
-/** Where a key is written. */
+/** Where a key, or else its nearest parent, is written. */
 export interface Location {
-  /** Such as `services.web.ports[0]`. */
-  readonly path: string;
   /** Such as `compose.yml:7`. */
   readonly line: string;
+  /** Length of the end of the path that was not found; 0 for the key itself. */
+  readonly missingChars: number;
 }
+
+/** Searches one file for a path such as `services.web.ports[0]`. It runs only after an error. */
+export type Locator = (path: string) => Location | undefined;
 
 export function formatPath(path: readonly PropertyKey[]): string {
   return path
@@ -17,14 +20,14 @@ export function formatPath(path: readonly PropertyKey[]): string {
 }
 
 /** Adds file and line to an error about a key; other errors are returned as they are. */
-export function withLocation(error: unknown, locations: readonly Location[]): unknown {
+export function withLocation(error: unknown, locations: readonly Locator[]): unknown {
   if (!(error instanceof CliError) || error.detail.code !== 'CLI_SPEC') return error;
   const line = lineOf(error.detail.where ?? '', locations);
   return line === undefined ? error : specError(line, error.message);
 }
 
 /** Runs `work`, adding file and line to its error. */
-export function located<Result>(locations: readonly Location[], work: () => Result): Result {
+export function located<Result>(locations: readonly Locator[], work: () => Result): Result {
   try {
     return work();
   } catch (error) {
@@ -32,16 +35,23 @@ export function located<Result>(locations: readonly Location[], work: () => Resu
   }
 }
 
-/** The last definition of the key, or else of its nearest parent. */
-function lineOf(path: string, locations: readonly Location[]): string | undefined {
-  const linesOf = (key: string) =>
-    locations.filter((one) => one.path === key).map(({ line }) => line);
-  // An index into a list merged from several definitions identifies none of them.
-  const lists = path.includes('[') ? linesOf(path.slice(0, path.indexOf('['))) : [];
-  if (lists.length > 1) return lists.join(' or ');
-  for (let key = path; key !== ''; key = key.replace(/[.[]?[^.[]*$/, '')) {
-    const line = linesOf(key).at(-1);
-    if (line !== undefined) return line;
+/** Attributes an error in a file that `work` reads to the key that names the file. */
+export function aboutKey<Result>(where: string, work: () => Result): Result {
+  try {
+    return work();
+  } catch (error) {
+    throw error instanceof CliError ? specError(where, error.message) : error;
   }
-  return undefined;
+}
+
+/** The last definition of the key, or else of its nearest parent. */
+function lineOf(path: string, locations: readonly Locator[]): string | undefined {
+  const find = (key: string) => locations.flatMap((locate) => locate(key) ?? []);
+  // An index into a list merged from several definitions identifies none of them.
+  const lists = path.includes('[') ? find(path.slice(0, path.indexOf('['))) : [];
+  const lines = new Set(lists.filter((one) => one.missingChars === 0).map(({ line }) => line));
+  if (lines.size > 1) return [...lines].join(' or ');
+  return find(path)
+    .toSorted((a, b) => b.missingChars - a.missingChars)
+    .at(-1)?.line;
 }

@@ -1,19 +1,20 @@
-import type { Location } from './locations.js';
+import type { Budget } from './budget.js';
+import type { Locator } from './locations.js';
 
 /** A YAML mapping. */
 export type Tree = { readonly [key: string]: unknown };
 
-export type KeyPath = readonly (string | number)[];
+/** `true` for each key that is tagged `!override` or `!reset`: its values in earlier layers are discarded. */
+export type Replaced = ReadonlyMap<string, Replaced | true>;
 
-/** A compose file, or the result of merging several. */
+/** A compose file or a service, or the result of merging several. */
 export interface Layer {
   readonly tree: Tree;
-  /** Keys tagged `!override` or `!reset`: their values in earlier layers are discarded. */
-  readonly replaced: readonly KeyPath[];
-  readonly locations: readonly Location[];
+  readonly replaced: Replaced;
+  readonly locations: readonly Locator[];
 }
 
-export const EMPTY_LAYER: Layer = { tree: {}, replaced: [], locations: [] };
+export const NONE_REPLACED: Replaced = new Map();
 
 /** Lists that are concatenated; all others are replaced. */
 const CONCATENATED = new Set([
@@ -39,6 +40,7 @@ const CONCATENATED = new Set([
   'generic_resources',
   'aliases',
   'env_file',
+  'label_file',
 ]);
 /** Mappings that may be written as lists; merged by key. */
 const MAPPINGS = new Set([
@@ -55,11 +57,15 @@ const MAPPINGS = new Set([
 export const isTree = (value: unknown): value is Tree =>
   typeof value === 'object' && value !== null && !Array.isArray(value);
 
+/** `String` would throw for a mapping with the key `toString`. */
+const textOf = (value: unknown) =>
+  typeof value === 'string' ? value : JSON.stringify(value ?? null);
+
 function asMapping(value: unknown): unknown {
   if (!Array.isArray(value)) return value;
   return Object.fromEntries(
     value.map((one) => {
-      const text = String(one);
+      const text = textOf(one);
       const at = text.indexOf('=');
       return at < 0 ? [text, null] : [text.slice(0, at), text.slice(at + 1)];
     }),
@@ -70,60 +76,54 @@ function asMapping(value: unknown): unknown {
 function asNamed(key: string, value: unknown): unknown {
   if (!Array.isArray(value)) return value;
   if (key === 'depends_on')
-    return Object.fromEntries(value.map((one) => [String(one), { condition: 'service_started' }]));
+    return Object.fromEntries(value.map((one) => [textOf(one), { condition: 'service_started' }]));
   return asMapping(value);
 }
 
 /** Key of a list element: a later element replaces an earlier one with the same key. */
 function identityOf(key: string, value: unknown): string {
   if (key === 'volumes') {
-    if (isTree(value)) return String(value['target']);
-    const parts = String(value).split(':');
+    if (isTree(value)) return textOf(value['target']);
+    const parts = textOf(value).split(':');
     return parts.length === 1 ? (parts[0] ?? '') : (parts[1] ?? '');
   }
   if (key === 'secrets' || key === 'configs')
-    return String(isTree(value) ? (value['target'] ?? value['source']) : value);
+    return textOf(isTree(value) ? (value['target'] ?? value['source']) : value);
   return JSON.stringify(value);
 }
 
-/** Merges `after` into `before`: a later file into an earlier one, or a service into the one it extends. */
-export function mergeLayers(before: Layer, after: Layer): Layer {
-  return {
-    tree: mergeTrees(withoutKeys(before.tree, after.replaced), after.tree) as Tree,
-    replaced: after.replaced,
-    locations: [...before.locations, ...after.locations],
-  };
+/** The replaced keys of the mapping at `key`. */
+export function replacedBelow(replaced: Replaced, key: string): Replaced {
+  const below = replaced.get(key);
+  return typeof below === 'object' ? below : NONE_REPLACED;
 }
 
-export function withoutKeys(tree: Tree, paths: readonly KeyPath[]): Tree {
-  return paths.reduce(withoutKey, tree);
-}
-
-function withoutKey(tree: Tree, [first = '', ...rest]: KeyPath): Tree {
-  const key = String(first);
-  const { [key]: value, ...others } = tree;
-  if (rest.length === 0) return others;
-  const inner = MAPPINGS.has(key) ? asNamed(key, value) : value;
-  return isTree(inner) ? { ...tree, [key]: withoutKey(inner, rest) } : tree;
-}
-
-function mergeTrees(before: unknown, after: unknown, key = ''): unknown {
-  // A bare `data:` names a volume or network again; it does not discard the definition.
-  if (after === undefined || (after === null && isTree(before))) return before;
-  if (before === undefined || before === null || after === null) return after;
-  if (MAPPINGS.has(key)) return mergeMaps(asNamed(key, before), asNamed(key, after));
-  if (CONCATENATED.has(key) && (Array.isArray(before) || Array.isArray(after))) {
-    const all = new Map<string, unknown>();
-    for (const one of [before, after].flat()) all.set(identityOf(key, one), one);
-    return [...all.values()];
+/** Merges each layer into those before it: a later file into an earlier one, or a service into the one it extends. */
+export function mergeLayers(layers: readonly Layer[], budget: Budget, where: string): Layer {
+  function merge(before: unknown, after: unknown, key: string, replaced: Replaced): unknown {
+    // A bare `data:` names a volume or network again; it does not discard the definition.
+    if (after === undefined || (after === null && isTree(before))) return before;
+    if (before === undefined || before === null || after === null) return after;
+    if (MAPPINGS.has(key)) return mergeMaps(asNamed(key, before), asNamed(key, after), replaced);
+    if (CONCATENATED.has(key) && (Array.isArray(before) || Array.isArray(after))) {
+      const all = [budget.spendOn(where, before), after].flat();
+      return [...new Map(all.map((one) => [identityOf(key, one), one])).values()];
+    }
+    return mergeMaps(before, after, replaced);
   }
-  return mergeMaps(before, after);
-}
 
-function mergeMaps(before: unknown, after: unknown): unknown {
-  if (!isTree(before) || !isTree(after)) return after;
-  const merged: Record<string, unknown> = { ...before };
-  for (const [key, value] of Object.entries(after))
-    merged[key] = mergeTrees(before[key], value, key);
-  return merged;
+  function mergeMaps(before: unknown, after: unknown, replaced: Replaced): unknown {
+    if (!isTree(before) || !isTree(after)) return after;
+    const merged = new Map(Object.entries(before).filter(([key]) => replaced.get(key) !== true));
+    budget.spend(where, merged.size, 0);
+    for (const [key, value] of Object.entries(after))
+      merged.set(key, merge(merged.get(key), value, key, replacedBelow(replaced, key)));
+    return Object.fromEntries(merged);
+  }
+
+  return {
+    tree: layers.reduce((all, { tree, replaced }) => mergeMaps(all, tree, replaced) as Tree, {}),
+    replaced: NONE_REPLACED,
+    locations: layers.flatMap(({ locations }) => locations),
+  };
 }

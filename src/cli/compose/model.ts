@@ -1,6 +1,43 @@
 import * as z from 'zod';
 import { specError } from '../error.js';
+import { IGNORED_KEYS } from './ignored.js';
 import { formatPath } from './locations.js';
+import { isTree, type Tree } from './merge.js';
+import { DECIMAL } from './units.js';
+
+/**
+ * Checks entries up to the first wrong one. zod's own lists and records collect the errors of all entries, which fills
+ * the memory for a long wrong list.
+ */
+function checkEach<Key extends string | number, Value>(
+  entries: Iterable<readonly [Key, unknown]>,
+  schema: z.ZodType<Value>,
+  context: z.RefinementCtx,
+): (readonly [Key, Value])[] {
+  const checked: (readonly [Key, Value])[] = [];
+  for (const [key, entry] of entries) {
+    const parsed = schema.safeParse(entry);
+    if (!parsed.success) {
+      const { path, message } = deepest(parsed.error.issues, [key]);
+      context.issues.push({ code: 'custom', input: entry, path: [...path], message });
+      break;
+    }
+    checked.push([key, parsed.data]);
+  }
+  return checked;
+}
+
+const listOf = <Value>(schema: z.ZodType<Value>) =>
+  z
+    .custom<readonly unknown[]>(Array.isArray, 'must be a list')
+    .transform((all, context) => checkEach(all.entries(), schema, context).map(([, one]) => one));
+
+const mapOf = <Value>(schema: z.ZodType<Value>) =>
+  z
+    .custom<Tree>(isTree, 'must be a mapping')
+    .transform((all, context) =>
+      Object.fromEntries(checkEach(Object.entries(all), schema, context)),
+    );
 
 /**
  * Schema of the compose specification after interpolation. Keys that start with `x-` are ignored; other unknown keys
@@ -9,11 +46,11 @@ import { formatPath } from './locations.js';
 const text = z.string();
 /** Text that YAML may parse as a number or boolean. */
 const scalar = z.union([z.string(), z.number(), z.boolean()]).transform(String);
-const list = z.array(scalar);
+const list = listOf(scalar);
 const textOrList = z.union([scalar.transform((one) => [one]), list]);
 /** `KEY: value` or `KEY=value`; `null` without a value. */
 const mapping = z.union([
-  z.record(z.string(), scalar.nullable()),
+  mapOf(scalar.nullable()),
   list.transform((lines) =>
     Object.fromEntries(
       lines.map((line) => {
@@ -25,7 +62,7 @@ const mapping = z.union([
 ]);
 const number = z
   .custom<string | number>(
-    (one) => typeof one !== 'object' && /^(\d+\.?\d*|\.\d+)$/.test(String(one)),
+    (one) => typeof one !== 'object' && DECIMAL.test(String(one)),
     'must be a number',
   )
   .transform(Number);
@@ -56,7 +93,7 @@ const fileMode = z.union([
 function object<Shape extends z.ZodRawShape>(shape: Shape) {
   const own = z.strictObject(shape);
   const withoutExtensions = (value: unknown) =>
-    typeof value === 'object' && value !== null && !Array.isArray(value)
+    isTree(value)
       ? Object.fromEntries(Object.entries(value).filter(([key]) => !key.startsWith('x-')))
       : value;
   return z.preprocess(withoutExtensions, own);
@@ -86,7 +123,7 @@ const deploySchema = object({
   }).optional(),
   placement: object({
     constraints: list.optional(),
-    preferences: z.array(object({ spread: text })).optional(),
+    preferences: listOf(object({ spread: text })).optional(),
     max_replicas_per_node: whole.optional(),
   }).optional(),
   resources: object({
@@ -98,9 +135,9 @@ const deploySchema = object({
     reservations: object({
       cpus: number.optional(),
       memory: scalar.optional(),
-      generic_resources: z
-        .array(object({ discrete_resource_spec: object({ kind: text, value: number }) }))
-        .optional(),
+      generic_resources: listOf(
+        object({ discrete_resource_spec: object({ kind: text, value: number }) }),
+      ).optional(),
       devices: z.unknown().optional(),
     }).optional(),
   }).optional(),
@@ -130,9 +167,15 @@ const volumeSchema = z.union([
     bind: object({
       propagation: text.optional(),
       create_host_path: flag.optional(),
+      recursive: z.enum(['enabled', 'disabled', 'writable', 'readonly']).optional(),
       selinux: text.optional(),
     }).optional(),
-    volume: object({ nocopy: flag.optional(), subpath: text.optional() }).optional(),
+    volume: object({
+      nocopy: flag.optional(),
+      subpath: text.optional(),
+      labels: mapping.optional(),
+    }).optional(),
+    image: object({ subpath: text.optional() }).optional(),
     tmpfs: object({ size: scalar.optional(), mode: fileMode.optional() }).optional(),
   }),
 ]);
@@ -162,8 +205,7 @@ const dependsSchema = z.union([
   list.transform((names) =>
     Object.fromEntries(names.map((name) => [name, { condition: 'service_started' as const }])),
   ),
-  z.record(
-    z.string(),
+  mapOf(
     object({
       condition: z.enum(['service_started', 'service_healthy', 'service_completed_successfully']),
       restart: flag.optional(),
@@ -174,8 +216,7 @@ const dependsSchema = z.union([
 
 const serviceNetworksSchema = z.union([
   list.transform((names) => Object.fromEntries(names.map((name) => [name, null]))),
-  z.record(
-    z.string(),
+  mapOf(
     object({
       aliases: list.optional(),
       driver_opts: mapping.optional(),
@@ -183,58 +224,12 @@ const serviceNetworksSchema = z.union([
       ipv6_address: text.optional(),
       link_local_ips: list.optional(),
       mac_address: text.optional(),
-      priority: number.optional(),
+      interface_name: text.optional(),
+      priority: scalar.optional(),
+      gw_priority: scalar.optional(),
     }).nullable(),
   ),
 ]);
-
-/** Service keys that are ignored with a warning, and what to use instead. */
-const IGNORED: Readonly<Record<string, string>> = {
-  annotations: 'not supported for services',
-  attach: 'not supported for services',
-  blkio_config: 'not supported for services',
-  build: 'images are not built: push the image and set image',
-  cgroup: 'not supported for services',
-  cgroup_parent: 'the swarm manages cgroups',
-  container_name: 'the swarm names tasks',
-  cpu_count: 'use deploy.resources',
-  cpu_percent: 'use deploy.resources',
-  cpu_period: 'use deploy.resources',
-  cpu_quota: 'use deploy.resources.limits.cpus',
-  cpu_rt_period: 'use deploy.resources',
-  cpu_rt_runtime: 'use deploy.resources',
-  cpu_shares: 'use deploy.resources',
-  cpus: 'use deploy.resources.limits.cpus',
-  cpuset: 'use deploy.resources',
-  credential_spec: 'not supported for services',
-  develop: 'not supported for services',
-  device_cgroup_rules: 'not supported for services',
-  devices: 'devices are not supported for services',
-  domainname: 'use hostname',
-  expose: 'all ports are open between services on the same network',
-  external_links: 'use a common network',
-  gpus: 'not supported for services',
-  ipc: 'each task has its own namespaces',
-  label_file: 'not supported for services',
-  links: 'services on the same network resolve each other by name',
-  mac_address: 'the swarm assigns addresses',
-  mem_limit: 'use deploy.resources.limits.memory',
-  mem_reservation: 'use deploy.resources.reservations.memory',
-  oom_kill_disable: 'not supported for services',
-  pid: 'each task has its own namespaces',
-  platform: 'not supported for services',
-  post_start: 'not supported for services',
-  pre_stop: 'not supported for services',
-  privileged: 'use cap_add',
-  pull_policy: 'not supported for services',
-  runtime: 'not supported for services',
-  security_opt: 'not supported for services',
-  shm_size: 'use a tmpfs volume at /dev/shm',
-  storage_opt: 'not supported for services',
-  userns_mode: 'not supported for services',
-  uts: 'not supported for services',
-  volumes_from: 'not supported for services',
-};
 
 export const serviceSchema = object({
   image: text.optional(),
@@ -246,7 +241,7 @@ export const serviceSchema = object({
       textOrList.transform((paths) =>
         paths.map((path) => ({ path, required: true, format: undefined })),
       ),
-      z.array(
+      listOf(
         z.union([
           text.transform((path) => ({ path, required: true, format: undefined })),
           object({ path: text, required: flag.default(true), format: z.literal('raw').optional() }),
@@ -256,13 +251,13 @@ export const serviceSchema = object({
     .optional(),
   labels: mapping.optional(),
   deploy: deploySchema.nullable().optional(),
-  ports: z.array(portSchema).optional(),
+  ports: listOf(portSchema).optional(),
   networks: serviceNetworksSchema.optional(),
   network_mode: text.optional(),
-  volumes: z.array(volumeSchema).optional(),
+  volumes: listOf(volumeSchema).optional(),
   tmpfs: textOrList.optional(),
-  secrets: z.array(fileReferenceSchema).optional(),
-  configs: z.array(fileReferenceSchema).optional(),
+  secrets: listOf(fileReferenceSchema).optional(),
+  configs: listOf(fileReferenceSchema).optional(),
   depends_on: dependsSchema.optional(),
   healthcheck: healthSchema.optional(),
   hostname: text.optional(),
@@ -278,17 +273,13 @@ export const serviceSchema = object({
   cap_add: list.optional(),
   cap_drop: list.optional(),
   sysctls: mapping.optional(),
-  ulimits: z.record(z.string(), z.union([whole, object({ soft: whole, hard: whole })])).optional(),
+  ulimits: mapOf(z.union([whole, object({ soft: whole, hard: whole })])).optional(),
   extra_hosts: z
     .union([
       list,
-      z
-        .record(z.string(), textOrList)
-        .transform((hosts) =>
-          Object.entries(hosts).flatMap(([name, all]) =>
-            all.map((address) => `${name}:${address}`),
-          ),
-        ),
+      mapOf(textOrList).transform((hosts) =>
+        Object.entries(hosts).flatMap(([name, all]) => all.map((address) => `${name}:${address}`)),
+      ),
     ])
     .optional(),
   dns: textOrList.optional(),
@@ -303,29 +294,14 @@ export const serviceSchema = object({
   memswap_limit: scalar.optional(),
   pids_limit: whole.optional(),
   restart: scalar.optional(),
-  extends: z.unknown().optional(),
-  ...(Object.fromEntries(
-    Object.keys(IGNORED).map((key) => [key, z.unknown().optional()]),
-  ) as object),
+  label_file: textOrList.optional(),
+  security_opt: list.nullish(),
+  cpus: scalar.nullish(),
+  mem_limit: scalar.nullish(),
+  mem_reservation: scalar.nullish(),
+  shm_size: scalar.nullish(),
+  ...(Object.fromEntries(IGNORED_KEYS.map((key) => [key, z.unknown().optional()])) as object),
 });
-
-/** Keys of the service that have no effect, each with what to use instead. */
-export function ignoredKeys(service: ComposeService): readonly (readonly [string, string])[] {
-  const found = Object.entries(IGNORED).filter(([key]) => Object.hasOwn(service, key));
-  const { network_mode: mode = 'none', networks = {}, deploy } = service;
-  if (mode !== 'none')
-    found.push([
-      'network_mode',
-      mode === 'host' ? "use an external network with the name 'host'" : 'use networks',
-    ]);
-  if (deploy?.resources?.reservations?.devices !== undefined)
-    found.push(['deploy.resources.reservations.devices', 'use generic_resources']);
-  for (const [name, network] of Object.entries(networks))
-    for (const key of Object.keys(network ?? {}))
-      if (key !== 'aliases' && key !== 'driver_opts')
-        found.push([`networks.${name}.${key}`, 'the swarm assigns addresses and interfaces']);
-  return found;
-}
 
 const externalSchema = z.union([flag, object({ name: text })]).optional();
 
@@ -341,16 +317,14 @@ export const networkSchema = object({
   labels: mapping.optional(),
   ipam: object({
     driver: text.optional(),
-    config: z
-      .array(
-        object({
-          subnet: text.optional(),
-          gateway: text.optional(),
-          ip_range: text.optional(),
-          aux_addresses: mapping.optional(),
-        }),
-      )
-      .optional(),
+    config: listOf(
+      object({
+        subnet: text.optional(),
+        gateway: text.optional(),
+        ip_range: text.optional(),
+        aux_addresses: mapping.optional(),
+      }),
+    ).optional(),
     options: mapping.optional(),
   }).optional(),
 }).nullable();
@@ -376,9 +350,8 @@ export const blobSchema = object({
 }).nullable();
 
 /** A top-level mapping, which may be absent or have no entries. */
-const section = <Entry extends z.ZodType>(entry: Entry) =>
-  z
-    .record(z.string(), entry)
+const section = <Entry>(entry: z.ZodType<Entry>) =>
+  mapOf(entry)
     .nullish()
     .transform((entries) => entries ?? {});
 
@@ -390,6 +363,7 @@ const composeSchema = object({
   volumes: section(volumeDefinitionSchema),
   secrets: section(blobSchema),
   configs: section(blobSchema),
+  models: z.unknown().optional(),
 });
 
 export type ComposeFile = z.output<typeof composeSchema>;
@@ -400,7 +374,7 @@ export type ComposeVolume = z.output<typeof volumeSchema>;
 export type ComposePort = z.output<typeof portSchema>;
 export type ComposeUpdate = z.output<typeof updateSchema>;
 
-const includesSchema = z.array(
+const includesSchema = listOf(
   z.preprocess(
     (entry) => (typeof entry === 'string' ? { path: entry } : entry),
     object({
@@ -460,9 +434,7 @@ const TYPE_NAMES: Readonly<Record<string, string>> = {
   string: 'text',
   number: 'a number',
   boolean: 'a boolean',
-  array: 'a list',
   object: 'a mapping',
-  record: 'a mapping',
 };
 
 function messageOf(issue: z.core.$ZodIssue): string {

@@ -1,4 +1,6 @@
+import { isIP } from 'node:net';
 import { specError } from '../error.js';
+import type { Budget } from './budget.js';
 import type { ComposePort } from './model.js';
 
 /** A port in Docker's API. */
@@ -32,6 +34,7 @@ export function convertPorts(
   ports: readonly ComposePort[],
   label: string | undefined,
   where: string,
+  budget: Budget,
 ): PublishedPorts {
   const found = new Map<string, { readonly json: PortJson; readonly addresses: Set<string> }>();
   for (const [at, port] of ports.entries()) {
@@ -39,6 +42,7 @@ export function convertPorts(
     // The same port may be listed once for each address.
     for (const json of convertPort(port, `${where}[${at}]`, (address) => own.push(address))) {
       const key = JSON.stringify(json);
+      budget.spend(where, 1, key.length + (own[0]?.length ?? 0));
       const { addresses } = found.get(key) ?? { addresses: new Set<string>() };
       found.set(key, { json, addresses });
       addresses.add(own[0] ?? '');
@@ -82,23 +86,17 @@ export function convertPort(
   onAddress: (address: string) => void,
 ): readonly PortJson[] {
   if (typeof port !== 'string') return convertLong(port, where, onAddress);
-  const [numbers = '', protocol = 'tcp', ...more] = port.split('/');
+  const [numbers = '', protocol = '', ...more] = port.split('/');
   if (more.length > 0) throw specError(where, `invalid port '${port}'`);
-  const { address, rest } = splitAddress(numbers);
-  if (address !== undefined) onAddress(address);
-  const [first = '', second, ...others] = rest.split(':');
-  if (others.length > 0) throw specError(where, `invalid port '${port}'`);
-  const target = parseRange(second ?? first, where);
-  const published = second === undefined ? undefined : parsePublished(first, where);
+  // An IPv6 address may lack its brackets, so the parts are taken from the end.
+  const parts = numbers.split(':');
+  const target = parseRange(parts.pop() ?? '', where);
+  const published = parsePublished(parts.pop() ?? '', where);
+  const address = parts.join(':').replace(/^\[(.*)\]$/, '$1');
+  if (address !== '' && isIP(address) === 0)
+    throw specError(where, `invalid port '${port}': '${address}' is not an IP address`);
+  if (address !== '') onAddress(address);
   return pair(target, published, { protocol, mode: 'ingress' }, where);
-}
-
-function splitAddress(text: string): { readonly address?: string; readonly rest: string } {
-  const v6 = /^\[(?<address>[^\]]+)\]:(?<rest>.*)$/.exec(text)?.groups;
-  if (v6 !== undefined) return { address: v6['address'] ?? '', rest: v6['rest'] ?? '' };
-  const v4 = /^(?<address>\d+\.\d+\.\d+\.\d+):(?<rest>.*)$/.exec(text)?.groups;
-  if (v4 !== undefined) return { address: v4['address'] ?? '', rest: v4['rest'] ?? '' };
-  return { rest: text };
 }
 
 interface PortRange {
@@ -132,9 +130,10 @@ function pair(
   const isFannedOut = target.count === 1 && published !== undefined;
   if (published !== undefined && published.count !== target.count && !isFannedOut)
     throw specError(where, 'both port ranges must have the same length');
+  const protocol = rest.protocol.toLowerCase() || 'tcp';
   return Array.from({ length: published?.count ?? target.count }, (_, at) => ({
     ...(rest.name !== undefined && { Name: rest.name }),
-    Protocol: rest.protocol,
+    Protocol: protocol,
     TargetPort: target.first + (isFannedOut ? 0 : at),
     ...(published !== undefined && { PublishedPort: published.first + at }),
     PublishMode: rest.mode,
@@ -146,7 +145,7 @@ function convertLong(
   where: string,
   onAddress: (address: string) => void,
 ): readonly PortJson[] {
-  const { target, published, protocol = 'tcp', mode = 'ingress', name, host_ip: address } = port;
+  const { target, published, protocol = '', mode = 'ingress', name, host_ip: address } = port;
   if (address !== undefined) onAddress(address);
   const rest = { protocol, mode, ...(name !== undefined && { name }) };
   const range = parsePublished(published ?? '', where);

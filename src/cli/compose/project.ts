@@ -1,27 +1,30 @@
 import { dirname, resolve } from 'node:path';
 import { specError } from '../error.js';
-import { readVariables } from './env-file.js';
-import { interpolateTree, type Variables } from './interpolate.js';
-import { located } from './locations.js';
-import { EMPTY_LAYER, isTree, type Layer, mergeLayers, type Tree } from './merge.js';
+import { type Reading, readVariables } from './env-file.js';
+import { interpolate, interpolateTree, metered, type Variables } from './interpolate.js';
+import { type Locator, located } from './locations.js';
+import { isTree, type Layer, mergeLayers, replacedBelow, type Tree } from './merge.js';
 import { checkIncludes } from './model.js';
+import { seccompFileOf } from './security.js';
 import { nameOfFile, readYamlFile } from './yaml-file.js';
 
 /** Nesting of `include` and `extends`. */
 const DEPTH_MAX = 32;
 
-interface ProjectOptions {
+interface ProjectOptions extends Reading {
   /** Base of relative paths. */
   readonly folder: string;
   readonly variables: Variables;
   readonly skipInterpolation: boolean;
-  readonly warn: (message: string) => void;
 }
 
 /** Compose files that share a folder and variables. Each entry of `include` is a project of its own. */
 export class Project {
   readonly #options: ProjectOptions;
   readonly #depth: number;
+  /** By path, as written: standard input can be read only once. */
+  readonly #parsed = new Map<string, Layer>();
+  /** By path and base folder, interpolated and with absolute paths. */
   readonly #files = new Map<string, Layer>();
   /** By the name of an included service. */
   readonly #included = new Map<string, Project>();
@@ -33,7 +36,16 @@ export class Project {
 
   /** Merges the files, with `include` and `extends` resolved and absolute paths. @throws CliError CLI_SPEC */
   load(paths: readonly string[]): Layer {
-    return paths.flatMap((path) => this.#layers(path)).reduce(mergeLayers, EMPTY_LAYER);
+    const layers = paths.flatMap((path) => this.#layers(path));
+    return mergeLayers(layers, this.#options.budget, nameOfFile(paths[0] ?? '-'));
+  }
+
+  /** The top-level `name` of the last file that has one. */
+  declaredName(paths: readonly string[], variables: Variables): string | undefined {
+    const { budget, warn } = this.#options;
+    const name = paths.map((path) => this.#parse(path).tree['name']).findLast(Boolean);
+    if (typeof name !== 'string') return undefined;
+    return interpolate(name, metered(variables, budget, 'name'), 'name', warn);
   }
 
   /** Variables of the project that defines the service. */
@@ -42,70 +54,105 @@ export class Project {
   }
 
   #layers(path: string): readonly Layer[] {
-    const { folder } = this.#options;
-    const file = this.#read(path);
-    const { include, ...own } = absolute(file.tree, folder);
+    const { folder, budget } = this.#options;
+    // A file that is named again is not parsed again, but it is merged again.
+    budget.spendOn(nameOfFile(path), this.#parsed.get(path)?.tree);
+    const file = this.#read(path, folder);
+    const { include, ...own } = file.tree;
     return located(file.locations, () => {
-      const extending = Object.entries(servicesOf(file))
-        .filter(([, service]) => isTree(service) && service['extends'] !== undefined)
-        .map(([name]) => this.#inherited(path, folder, name, []));
-      const extended = [...extending, { ...file, tree: own }].reduce(mergeLayers);
-      return [...this.#includes(include), extended];
+      const services = Object.entries(servicesOf(file)).map(([name, service]) =>
+        isTree(service) && service['extends'] !== undefined
+          ? ([name, this.#extended(path, folder, name, [])] as const)
+          : ([name, { tree: service, locations: [] }] as const),
+      );
+      const extended = Object.fromEntries(services.map(([name, { tree }]) => [name, tree]));
+      const tree = isTree(own['services']) ? { ...own, services: extended } : own;
+      const inherited = services.flatMap(([name, { locations }]) =>
+        locations.map((locate) => within(`services.${name}`, locate)),
+      );
+      const locations = [...inherited, ...file.locations];
+      return [...this.#includes(include), { ...file, tree, locations }];
     });
   }
 
-  #read(path: string): Layer {
-    const known = this.#files.get(path);
+  #parse(path: string): Layer {
+    const known = this.#parsed.get(path);
     if (known !== undefined) return known;
-    const { variables, warn, skipInterpolation } = this.#options;
-    const raw = readYamlFile(path, warn);
+    const file = readYamlFile(path, this.#options);
+    this.#parsed.set(path, file);
+    return file;
+  }
+
+  #read(path: string, folder: string): Layer {
+    const key = `${path}\0${folder}`;
+    const known = this.#files.get(key);
+    if (known !== undefined) return known;
+    const { budget, warn, skipInterpolation } = this.#options;
+    const name = nameOfFile(path);
+    const variables = metered(this.#options.variables, budget, name);
+    const raw = this.#parse(path);
     const tree = skipInterpolation
       ? raw.tree
       : located(raw.locations, () => interpolateTree(raw.tree, variables, warn) as Tree);
-    const file = { ...raw, tree };
-    this.#files.set(path, file);
+    const resolvePath = (relative: string) => budget.spendOn(name, resolve(folder, relative));
+    const file = { ...raw, tree: absolute(tree, resolvePath) };
+    this.#files.set(key, file);
     return file;
   }
 
   #includes(include: unknown): readonly Layer[] {
-    const { folder: base, variables: outer, warn } = this.#options;
-    const toAbsolute = (path: string) => resolve(base, path);
+    const { folder: base, variables: outer, budget } = this.#options;
+    const toAbsolute = (path: string) => budget.spendOn('include', resolve(base, path));
     return checkIncludes(include).map((entry) => {
       if (this.#depth >= DEPTH_MAX)
         throw specError('include', `include is nested more than ${DEPTH_MAX} levels deep`);
+      const paths = entry.path.map(toAbsolute);
       const folder = toAbsolute(entry.project_directory ?? dirname(entry.path[0] ?? ''));
-      const variables = readVariables(folder, entry.env_file?.map(toAbsolute), outer, warn);
+      const variables = readVariables(
+        folder,
+        entry.env_file?.map(toAbsolute),
+        outer,
+        this.#options,
+      );
       const project = new Project({ ...this.#options, folder, variables }, this.#depth + 1);
-      const layer = project.load(entry.path.map(toAbsolute));
-      for (const name of Object.keys(servicesOf(layer))) this.#included.set(name, project);
-      return { ...layer, replaced: [] };
+      const layer = project.load(paths);
+      const names = Object.keys(servicesOf(layer));
+      budget.spend('include', names.length + layer.locations.length, 0);
+      for (const name of names) this.#included.set(name, project);
+      return layer;
     });
   }
 
-  /** What a service gets from those that it extends, as a layer that defines only this service. */
-  #inherited(path: string, folder: string, name: string, trail: readonly string[]): Layer {
-    const file = this.#read(path);
+  /** A service merged into those that it extends. Its locators take paths below the service, such as `.ports[0]`. */
+  #extended(path: string, folder: string, name: string, trail: readonly string[]): Layer {
+    const { budget } = this.#options;
+    const file = this.#read(path, folder);
     const service = servicesOf(file)[name];
-    const base = isTree(service) ? service['extends'] : undefined;
-    if (base === undefined) return EMPTY_LAYER;
+    const { extends: base, ...tree } = isTree(service) ? service : {};
+    const own: Layer = {
+      tree,
+      replaced: replacedBelow(replacedBelow(file.replaced, 'services'), name),
+      locations: file.locations.map((locate) => (below) => locate(`services.${name}${below}`)),
+    };
+    if (base === undefined) return own;
     return located(file.locations, () => {
       const where = `services.${name}.extends`;
       const here = `${name} in ${nameOfFile(path)}`;
-      if (trail.includes(here) || trail.length > DEPTH_MAX)
+      if (trail.includes(here))
         throw specError(where, `circular reference: ${[...trail, here].join(' -> ')}`);
+      if (trail.length > DEPTH_MAX)
+        throw specError(where, `extends is nested more than ${DEPTH_MAX} levels deep`);
+      budget.spendOn(where, base);
       const [given, other] = isTree(base) ? [base['file'], base['service']] : [undefined, base];
       if (typeof other !== 'string')
         throw specError(where, 'the service is missing: add service: NAME');
       const otherPath = typeof given === 'string' ? resolve(folder, given) : path;
       const otherFolder = typeof given === 'string' ? dirname(otherPath) : folder;
-      const otherFile = this.#read(otherPath);
-      if (!Object.hasOwn(servicesOf(otherFile), other))
+      if (!Object.hasOwn(servicesOf(this.#read(otherPath, otherFolder)), other))
         throw specError(where, `no service '${other}' is defined in ${nameOfFile(otherPath)}`);
-      const merged = mergeLayers(this.#inherited(otherPath, otherFolder, other, [...trail, here]), {
-        ...otherFile,
-        tree: absolute(otherFile.tree, otherFolder),
-      });
-      return renamedService(merged, other, name);
+      const inherited = this.#extended(otherPath, otherFolder, other, [...trail, here]);
+      budget.spendOn(where, inherited.tree);
+      return mergeLayers([inherited, own], budget, where);
     });
   }
 }
@@ -114,25 +161,16 @@ function servicesOf({ tree }: Layer): Tree {
   return isTree(tree['services']) ? tree['services'] : {};
 }
 
-function renamedService(layer: Layer, from: string, to: string): Layer {
-  const service = servicesOf(layer)[from];
-  // References to other services are not inherited.
-  const { depends_on: _, links: __, ...rest } = isTree(service) ? service : {};
-  const prefix = `services.${from}.`;
-  return {
-    tree: { services: { [to]: rest } },
-    replaced: [],
-    locations: layer.locations
-      .filter(({ path }) => path.startsWith(prefix))
-      .map(({ path, line }) => ({ path: `services.${to}.${path.slice(prefix.length)}`, line })),
-  };
+/** Makes a locator of paths below `prefix` take whole paths. */
+function within(prefix: string, locate: Locator): Locator {
+  return (path) => (path.startsWith(`${prefix}.`) ? locate(path.slice(prefix.length)) : undefined);
 }
 
-/** Makes paths absolute, relative to `folder`. */
-function absolute(tree: Tree, folder: string): Tree {
+/** Makes the relative paths of a file absolute. */
+function absolute(tree: Tree, resolvePath: (relative: string) => string): Tree {
   const toAbsolute = (path: unknown) =>
     typeof path === 'string' && !path.startsWith('/') && !path.startsWith('~')
-      ? resolve(folder, path)
+      ? resolvePath(path)
       : path;
   const absoluteBlobs = (blobs: unknown) =>
     isTree(blobs)
@@ -162,7 +200,7 @@ function absolute(tree: Tree, folder: string): Tree {
 }
 
 function absoluteService(service: Tree, toAbsolute: (path: unknown) => unknown): Tree {
-  const { volumes, env_file: env } = service;
+  const { volumes, env_file: env, label_file: labels, security_opt: security } = service;
   const absoluteVolume = (volume: unknown) => {
     if (typeof volume === 'string' && volume.startsWith('.')) {
       const [source, ...rest] = volume.split(':');
@@ -174,8 +212,14 @@ function absoluteService(service: Tree, toAbsolute: (path: unknown) => unknown):
   };
   const absoluteEnvFile = (one: unknown) =>
     isTree(one) ? { ...one, path: toAbsolute(one['path']) } : toAbsolute(one);
+  const absoluteProfile = (option: unknown) => {
+    const path = typeof option === 'string' ? seccompFileOf(option) : undefined;
+    return path === undefined ? option : `seccomp=${toAbsolute(path)}`;
+  };
   return {
     ...service,
+    ...(labels !== undefined && { label_file: [labels].flat().map(toAbsolute) }),
+    ...(Array.isArray(security) && { security_opt: security.map(absoluteProfile) }),
     ...(Array.isArray(volumes) && { volumes: volumes.map(absoluteVolume) }),
     ...(env !== undefined && { env_file: [env].flat().map(absoluteEnvFile) }),
   };

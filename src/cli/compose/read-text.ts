@@ -1,9 +1,12 @@
-import { readFileSync, statSync } from 'node:fs';
+import { closeSync, openSync, readSync } from 'node:fs';
 import { decodeText } from '../../base/text-encoding.js';
 import { specError } from '../error.js';
 
+const FIRST_READ_BYTES = 16_384;
+const PIPE_RETRY_MS = 10;
+
 /**
- * Reads a text file, or standard input for `-`. @param optional Returns an empty text if the file does not exist.
+ * Reads a text file, or standard input for `-`. @param optional Returns an empty text if there is no such file.
  *
  * @throws CliError CLI_SPEC
  */
@@ -13,16 +16,48 @@ export function readText(path: string, bytesMax: number, optional: boolean): str
   throw specError(decoded.line ? `${path}:${decoded.line}` : path, decoded.error);
 }
 
-function readBytes(path: string, bytesMax: number, optional: boolean): Uint8Array {
+/** Like `readText`, without decoding. */
+export function readBytes(path: string, bytesMax: number, optional: boolean): Buffer {
+  const name = path === '-' ? 'standard input' : path;
+  let bytes: Buffer;
+  let fd = 0;
   try {
-    if (path !== '-' && statSync(path).size > bytesMax)
-      throw specError(path, `the file is larger than ${bytesMax} bytes`);
-    return readFileSync(path === '-' ? 0 : path);
+    if (path !== '-') fd = openSync(path, 'r');
+    bytes = readUpTo(fd, bytesMax + 1);
   } catch (error) {
     const { code, message } = error as NodeJS.ErrnoException;
-    if (code === 'ENOENT' && optional) return new Uint8Array();
-    if (code === 'ENOENT') throw specError(path, 'no such file');
-    if (code === 'EISDIR') throw specError(path, 'is a directory, not a file');
-    throw code === 'CLI_SPEC' ? error : specError(path, message);
+    // Python's virtual environments are often folders with the name `.env`.
+    if (optional && (code === 'ENOENT' || code === 'EISDIR')) return Buffer.alloc(0);
+    if (code === 'ENOENT') throw specError(name, 'no such file');
+    throw specError(name, code === 'EISDIR' ? 'is a directory, not a file' : message);
+  } finally {
+    if (fd !== 0) closeSync(fd);
+  }
+  if (bytes.length > bytesMax) throw specError(name, `the file is larger than ${bytesMax} bytes`);
+  return bytes;
+}
+
+/** Pipes and devices have no size and may have no end, so only reading tells whether they are too large. */
+function readUpTo(fd: number, bytesMax: number): Buffer {
+  let buffer = Buffer.allocUnsafe(Math.min(FIRST_READ_BYTES, bytesMax));
+  let length = 0;
+  while (length < bytesMax) {
+    if (length === buffer.length) buffer = Buffer.concat([buffer], Math.min(2 * length, bytesMax));
+    const count = readSome(fd, buffer.subarray(length));
+    if (count === 0) break;
+    length += count;
+  }
+  return buffer.subarray(0, length);
+}
+
+/** Waits for data even if the parent process has made standard input non-blocking. */
+function readSome(fd: number, target: Buffer): number {
+  for (;;) {
+    try {
+      return readSync(fd, target);
+    } catch (error) {
+      if ((error as NodeJS.ErrnoException).code !== 'EAGAIN') throw error;
+      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, PIPE_RETRY_MS);
+    }
   }
 }

@@ -1,21 +1,38 @@
+import { isHostImage } from '../../base/host-image.js';
 import { PREDEFINED_NETWORKS } from '../../base/service-model.js';
 import { specError } from '../error.js';
+import type { Budget } from './budget.js';
 import type { ConvertContext, Json } from './convert.js';
 import type { ComposeFile, ComposeService, ComposeUpdate } from './model.js';
 import { IMAGE_LABEL, labelsOf, nameInSwarm, stackLabels } from './names.js';
 import { BIND_LABEL, convertPorts, type PublishedPorts } from './ports.js';
+import { convertResources } from './resources.js';
+import { convertSecurity } from './security.js';
 import { parseBytes, parseDuration } from './units.js';
 import { convertTmpfs, convertVolume } from './volumes.js';
 import { splitWords } from './words.js';
 
 const FILE_MODE = 0o444;
+const HEALTH_KINDS = ['CMD', 'CMD-SHELL', 'NONE'];
+const SHARED_MEMORY = '/dev/shm';
+
+interface ServiceContext extends ConvertContext {
+  readonly budget: Budget;
+  /** Another service waits for its completion. */
+  readonly runsOnce: boolean;
+}
+
+/** The `network_mode` that applies: `networks` take precedence, and a swarm has no other modes. */
+function networkModeOf({ networks = {}, network_mode: mode }: ComposeService) {
+  return Object.keys(networks).length === 0 && (mode === 'host' || mode === 'none')
+    ? mode
+    : undefined;
+}
 
 /** Services without networks use the stack's `default` network. */
-export function networksOf({
-  networks = {},
-  network_mode: mode,
-}: ComposeService): NonNullable<ComposeService['networks']> {
-  return Object.keys(networks).length > 0 || mode === 'none' ? networks : { default: null };
+export function networksOf(service: ComposeService): NonNullable<ComposeService['networks']> {
+  const { networks = {} } = service;
+  return Object.keys(networks).length > 0 || networkModeOf(service) ? networks : { default: null };
 }
 
 /** Converts a service of the file to a spec of Docker's API. */
@@ -23,9 +40,9 @@ export class ServiceConverter {
   readonly #name: string;
   readonly #service: ComposeService;
   readonly #file: ComposeFile;
-  readonly #context: ConvertContext;
+  readonly #context: ServiceContext;
 
-  constructor(name: string, file: ComposeFile, context: ConvertContext) {
+  constructor(name: string, file: ComposeFile, context: ServiceContext) {
     const service = file.services[name];
     if (service === undefined) throw specError('services', `no service '${name}' is defined`);
     this.#name = name;
@@ -40,7 +57,10 @@ export class ServiceConverter {
     const placement = deploy?.placement;
     const published = this.#published();
     const spread = placement?.preferences ?? [];
-    const update = this.#update(deploy?.update_config, 'update_config');
+    const mode = deploy?.mode ?? 'replicated';
+    const update = this.#update(this.#updateConfig(mode), 'update_config');
+    if (scale !== undefined && scale !== (deploy?.replicas ?? scale))
+      this.#ignore('scale', 'deploy.replicas applies');
     const rollback = this.#update(deploy?.rollback_config, 'rollback_config');
     return {
       Name: `${this.#context.stack}_${this.#name}`,
@@ -51,7 +71,7 @@ export class ServiceConverter {
       },
       TaskTemplate: {
         ContainerSpec: this.#container(image),
-        Resources: this.#resources(),
+        Resources: convertResources(this.#service, this.#at(''), this.#context.warn),
         ...this.#restart(),
         Placement: {
           ...(placement?.constraints !== undefined && { Constraints: placement.constraints }),
@@ -66,7 +86,7 @@ export class ServiceConverter {
         ...this.#logDriver(),
         ForceUpdate: 0,
       },
-      Mode: this.#mode(deploy?.mode ?? 'replicated', deploy?.replicas ?? scale),
+      Mode: this.#mode(mode, deploy?.replicas ?? scale),
       ...(update && { UpdateConfig: update }),
       ...(rollback && { RollbackConfig: rollback }),
       EndpointSpec: {
@@ -80,6 +100,10 @@ export class ServiceConverter {
     return key === '' ? `services.${this.#name}` : `services.${this.#name}.${key}`;
   }
 
+  #ignore(key: string, reason: string): void {
+    this.#context.warn(`${this.#at(key)} is ignored: ${reason}`);
+  }
+
   #duration(key: string, value: string | undefined): number | undefined {
     return value === undefined ? undefined : parseDuration(value, this.#at(key));
   }
@@ -89,12 +113,31 @@ export class ServiceConverter {
     return typeof value === 'string' ? splitWords(value, this.#at(key)) : value;
   }
 
+  /** In a service spec an empty list means the image's value, but `Command` replaces both entrypoint and command. */
+  #commandLine(): Json {
+    const entrypoint = this.#splitArguments('entrypoint', this.#service.entrypoint);
+    const args = this.#splitArguments('command', this.#service.command);
+    if (entrypoint?.length === 0) {
+      if (args?.length) return { Command: args };
+      this.#ignore('entrypoint', "a service can drop the image's entrypoint only with a command");
+    }
+    if (args?.length === 0 && !entrypoint?.length)
+      this.#ignore('command', "a service can drop the image's command only with an entrypoint");
+    return {
+      ...(!!entrypoint?.length && { Command: entrypoint }),
+      ...(!!args?.length && { Args: args }),
+    };
+  }
+
   #container(image: string): Json {
     const service = this.#service;
-    const command = this.#splitArguments('entrypoint', service.entrypoint);
-    const args = this.#splitArguments('command', service.command);
+    const privileges = convertSecurity(
+      service.security_opt ?? [],
+      this.#at('security_opt'),
+      this.#context,
+    );
     const env = this.#environment();
-    const mounts = this.#mounts();
+    const mounts = this.#mounts(image);
     const grace = this.#duration('stop_grace_period', service.stop_grace_period);
     const health = this.#health();
     const hosts = (service.extra_hosts ?? []).map((one, at) => this.#host(one, at));
@@ -111,13 +154,13 @@ export class ServiceConverter {
     return {
       Image: image,
       Labels: stackLabels(this.#context.stack, service.labels),
-      ...(command && { Command: command }),
-      ...(args && { Args: args }),
+      ...this.#commandLine(),
       ...(service.hostname !== undefined && { Hostname: service.hostname }),
       ...(env.length > 0 && { Env: env }),
       ...(service.working_dir !== undefined && { Dir: service.working_dir }),
       ...(service.user !== undefined && { User: service.user }),
       ...(service.group_add !== undefined && { Groups: service.group_add }),
+      ...(privileges && { Privileges: privileges }),
       ...(service.init !== undefined && { Init: service.init }),
       ...(service.stop_signal !== undefined && { StopSignal: service.stop_signal }),
       ...(service.tty === true && { TTY: true }),
@@ -154,13 +197,27 @@ export class ServiceConverter {
       .toSorted();
   }
 
-  #mounts(): readonly Json[] {
+  #mounts(image: string): readonly Json[] {
     const { volumes = [], tmpfs = [] } = this.#service;
-    const context = { ...this.#context, definitions: this.#file.volumes };
-    return [
-      ...volumes.map((volume, at) => convertVolume(volume, context, this.#at(`volumes[${at}]`))),
+    const context = {
+      ...this.#context,
+      definitions: this.#file.volumes,
+      isContainer: !isHostImage(image),
+    };
+    // Each mount of a volume has a copy of its definition.
+    const mounts = [
+      ...volumes.map((volume, at) => {
+        const where = this.#at(`volumes[${at}]`);
+        return context.budget.spendOn(where, convertVolume(volume, context, where));
+      }),
       ...tmpfs.map((entry, at) => convertTmpfs(entry, this.#at(`tmpfs[${at}]`))),
     ];
+    const SizeBytes = parseBytes(this.#service.shm_size || '0', this.#at('shm_size'));
+    if (SizeBytes === 0) return mounts;
+    if (!mounts.some(({ Target }) => Target === SHARED_MEMORY || Target === `${SHARED_MEMORY}/`))
+      return [...mounts, { Type: 'tmpfs', Target: SHARED_MEMORY, TmpfsOptions: { SizeBytes } }];
+    this.#ignore('shm_size', `the service has its own mount at ${SHARED_MEMORY}`);
+    return mounts;
   }
 
   #health(): Json | undefined {
@@ -168,6 +225,11 @@ export class ServiceConverter {
     if (healthcheck === undefined) return undefined;
     if (healthcheck.disable === true) return { Test: ['NONE'] };
     const { test } = healthcheck;
+    if (Array.isArray(test) && !HEALTH_KINDS.includes(test[0] ?? 'NONE'))
+      throw specError(
+        this.#at('healthcheck.test'),
+        'a list must start with CMD, CMD-SHELL or NONE: put CMD before the program',
+      );
     const times = {
       Interval: this.#duration('healthcheck.interval', healthcheck.interval),
       Timeout: this.#duration('healthcheck.timeout', healthcheck.timeout),
@@ -206,94 +268,62 @@ export class ServiceConverter {
     return { [label]: all.toSorted((a, b) => (byName(a) < byName(b) ? -1 : 1)) };
   }
 
-  #resources(): Json {
-    const { limits, reservations } = this.#service.deploy?.resources ?? {};
-    const pids = limits?.pids ?? this.#service.pids_limit;
-    const generic = (reservations?.generic_resources ?? []).map(
-      ({ discrete_resource_spec: { kind, value } }) => ({
-        DiscreteResourceSpec: { Kind: kind, Value: value },
-      }),
-    );
-    const amounts = (
-      some:
-        | { readonly cpus?: number | undefined; readonly memory?: string | undefined }
-        | undefined,
-      key: string,
-    ) => ({
-      ...(some?.cpus !== undefined && { NanoCPUs: Math.round(some.cpus * 1e9) }),
-      ...(some?.memory !== undefined && {
-        MemoryBytes: parseBytes(some.memory, this.#at(`deploy.resources.${key}.memory`)),
-      }),
-    });
-    const most = { ...amounts(limits, 'limits'), ...(pids !== undefined && { Pids: pids }) };
-    const least = {
-      ...amounts(reservations, 'reservations'),
-      ...(generic.length > 0 && { GenericResources: generic }),
-    };
-    const swap = this.#swapBytes(most.MemoryBytes);
-    return {
-      ...(Object.keys(most).length > 0 && { Limits: most }),
-      ...(Object.keys(least).length > 0 && { Reservations: least }),
-      ...(swap !== undefined && { SwapBytes: swap }),
-      ...(this.#service.mem_swappiness !== undefined && {
-        MemorySwappiness: this.#service.mem_swappiness,
-      }),
-    };
-  }
-
-  /** `memswap_limit` counts memory and swap, the API only swap; -1 is unlimited in both. */
-  #swapBytes(memoryBytes: number | undefined): number | undefined {
-    const { memswap_limit: limit = '0' } = this.#service;
-    const where = this.#at('memswap_limit');
-    const totalBytes = limit === '-1' ? -1 : parseBytes(limit, where);
-    if (totalBytes === 0) return undefined;
-    if (!memoryBytes) {
-      this.#context.warn(`${where} is ignored: set deploy.resources.limits.memory`);
-      return undefined;
-    }
-    if (totalBytes === -1) return -1;
-    if (totalBytes < memoryBytes)
-      throw specError(where, 'counts memory and swap together: use at least the memory limit');
-    return totalBytes - memoryBytes;
-  }
-
   #restart(): Json {
-    const policy = this.#service.deploy?.restart_policy;
-    if (policy === undefined) return this.#shortRestart();
+    const given = this.#restartPolicy();
+    if (!this.#context.runsOnce) return given === undefined ? {} : { RestartPolicy: given };
+    // As in Compose, where `restart` is `no` by default.
+    if (given === undefined) return { RestartPolicy: { Condition: 'none' } };
+    const { Condition = 'on-failure' } = given;
+    if (Condition === 'any')
+      this.#context.warn(
+        `${this.#at('')} is restarted only after a failure: another service waits for its completion`,
+      );
+    return {
+      RestartPolicy: { ...given, Condition: Condition === 'any' ? 'on-failure' : Condition },
+    };
+  }
+
+  #restartPolicy(): Json | undefined {
+    const { restart, deploy } = this.#service;
+    const policy = deploy?.restart_policy;
+    if (policy === undefined) return restart ? this.#shortRestart(restart) : undefined;
+    if (restart) this.#ignore('restart', 'deploy.restart_policy applies');
     const delay = this.#duration('deploy.restart_policy.delay', policy.delay);
     const window = this.#duration('deploy.restart_policy.window', policy.window);
     return {
-      RestartPolicy: {
-        ...(policy.condition !== undefined && { Condition: policy.condition }),
-        ...(delay !== undefined && { Delay: delay }),
-        ...(policy.max_attempts !== undefined && { MaxAttempts: policy.max_attempts }),
-        ...(window !== undefined && { Window: window }),
-      },
+      ...(policy.condition !== undefined && { Condition: policy.condition }),
+      ...(delay !== undefined && { Delay: delay }),
+      ...(policy.max_attempts !== undefined && { MaxAttempts: policy.max_attempts }),
+      ...(window !== undefined && { Window: window }),
     };
   }
 
-  /** Translates `restart`, which applies without `deploy.restart_policy`. */
-  #shortRestart(): Json {
-    const { restart = '' } = this.#service;
-    if (restart === '') return {};
-    if (restart === 'no' || restart === 'false') return { RestartPolicy: { Condition: 'none' } };
-    if (restart === 'always' || restart === 'unless-stopped')
-      return { RestartPolicy: { Condition: 'any' } };
+  #shortRestart(restart: string): Json {
+    if (restart === 'no' || restart === 'false') return { Condition: 'none' };
+    if (restart === 'always' || restart === 'unless-stopped') return { Condition: 'any' };
     const [match, attempts] = /^on-failure(?::(\d{1,9}))?$/.exec(restart) ?? [];
     if (match === undefined)
       throw specError(
         this.#at('restart'),
         `invalid policy '${restart}': use no, always, unless-stopped or on-failure[:N]`,
       );
-    return {
-      RestartPolicy: {
-        Condition: 'on-failure',
-        ...(attempts && { MaxAttempts: Number(attempts) }),
-      },
-    };
+    return { Condition: 'on-failure', ...(attempts && { MaxAttempts: Number(attempts) }) };
+  }
+
+  /** The orchestrator takes a task that completes at once for a failed update; a rollback would run the old one again. */
+  #updateConfig(mode: string): ComposeUpdate | undefined {
+    const config = this.#service.deploy?.update_config;
+    if (!this.#context.runsOnce || mode.endsWith('-job')) return config;
+    if ((config?.failure_action ?? 'continue') !== 'continue')
+      this.#ignore('deploy.update_config.failure_action', 'the service runs once');
+    return { ...config, failure_action: 'continue' };
   }
 
   #networks(): readonly Json[] {
+    const mode = networkModeOf(this.#service);
+    if (mode === 'host') return [{ Target: 'host', Aliases: [] }];
+    if (mode === undefined && this.#service.network_mode)
+      this.#ignore('network_mode', "a service has either networks, or the mode 'host' or 'none'");
     return Object.entries(networksOf(this.#service))
       .map(([key, network]) => {
         if (key !== 'default' && !Object.hasOwn(this.#file.networks, key))
@@ -354,9 +384,13 @@ export class ServiceConverter {
   #published(): PublishedPorts | undefined {
     const { ports, deploy } = this.#service;
     if (ports === undefined) return undefined;
+    if (ports.length > 0 && networkModeOf(this.#service) === 'host') {
+      this.#ignore('ports', "with network_mode 'host', tasks listen on the ports of their node");
+      return undefined;
+    }
     const where = this.#at('ports');
     const label = deploy?.labels?.[BIND_LABEL] ?? undefined;
-    const published = convertPorts(ports, label, where);
+    const published = convertPorts(ports, label, where, this.#context.budget);
     if (label === undefined && published.bind !== undefined)
       this.#context.warn(
         `${where}: published only on ${published.bind} of each node, by the label ${BIND_LABEL}`,

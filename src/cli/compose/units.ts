@@ -1,5 +1,8 @@
 import { specError } from '../error.js';
 
+/** A number without sign or exponent. */
+export const DECIMAL = /^(\d+(\.\d*)?|\.\d+)$/;
+
 const NANOSECONDS: Readonly<Record<string, number>> = {
   ns: 1,
   us: 1e3,

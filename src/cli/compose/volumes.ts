@@ -1,7 +1,7 @@
 import { resolve } from 'node:path/posix';
 import { specError } from '../error.js';
 import type { ComposeFile, ComposeVolume } from './model.js';
-import { nameInSwarm, stackLabels } from './names.js';
+import { labelsOf, nameInSwarm, stackLabels } from './names.js';
 import { parseBytes } from './units.js';
 
 export interface VolumeContext {
@@ -9,7 +9,24 @@ export interface VolumeContext {
   readonly definitions: ComposeFile['volumes'];
   readonly folder: string;
   readonly home: string;
+  readonly warn: (message: string) => void;
+  /** Host tasks may open any device. */
+  readonly isContainer: boolean;
 }
+
+const OPTIONS_MAX = 16;
+/** Paths under /dev that are no devices, or that every engine lets a container open. */
+const OPEN_DEVICES =
+  /^\/dev\/(null|zero|full|u?random|tty|console|ptmx|pts|shm|mqueue|hugepages|log|fd|std(in|out|err))(\/|$)/;
+/** Options of Docker Desktop's file sharing, which mean nothing on Linux. */
+const CONSISTENCIES: ReadonlySet<string> = new Set(['cached', 'delegated', 'consistent']);
+const RECURSION = {
+  enabled: {},
+  disabled: { NonRecursive: true },
+  writable: { ReadOnlyNonRecursive: true },
+  readonly: { ReadOnlyForceRecursive: true },
+} as const;
+const NO_RELABELLING = 'services cannot relabel files for SELinux: use chcon on each node';
 
 type MountJson = Readonly<Record<string, unknown>>;
 type LongVolume = Exclude<ComposeVolume, string>;
@@ -19,7 +36,10 @@ export function convertVolume(
   context: VolumeContext,
   where: string,
 ): MountJson {
-  const long = typeof volume === 'string' ? parseShort(volume, where) : volume;
+  const long = typeof volume === 'string' ? parseShort(volume, context, where) : volume;
+  for (const key of ['bind', 'volume', 'tmpfs', 'image'] as const)
+    if (key !== long.type && long[key] !== undefined)
+      context.warn(`${where}.${key} is ignored: the mount has the type ${long.type}`);
   switch (long.type) {
     case 'bind':
       return bindMount(long, context, where);
@@ -33,22 +53,31 @@ export function convertVolume(
 }
 
 /** Parses `[SOURCE:]TARGET[:ro,…]`; a source that starts with `.`, `/` or `~` is a path on the host. */
-function parseShort(text: string, where: string): LongVolume {
+function parseShort(text: string, { warn }: VolumeContext, where: string): LongVolume {
   const parts = text.split(':');
   if (parts.length > 3 || parts.includes('')) throw specError(where, `invalid volume '${text}'`);
   const [first = '', second, modes = ''] = parts;
   if (second === undefined) return { type: 'volume', target: first };
-  const options = modes.split(',').filter((one) => one !== '');
-  const isPath = /^[./~]/.test(first);
-  const propagation = options.find((one) => /^r?(private|shared|slave)$/.test(one));
-  return {
-    type: isPath ? 'bind' : 'volume',
-    source: first,
-    target: second,
-    ...(options.includes('ro') && { read_only: true }),
-    ...(isPath && propagation !== undefined && { bind: { propagation } }),
-    ...(!isPath && options.includes('nocopy') && { volume: { nocopy: true } }),
-  };
+  const type = /^[./~]/.test(first) ? 'bind' : 'volume';
+  const volume: LongVolume = { type, source: first, target: second };
+  const options = modes.split(',');
+  if (options.length > OPTIONS_MAX)
+    throw specError(where, `a volume has at most ${OPTIONS_MAX} options`);
+  for (const option of options) {
+    const ignore = (why: string) => warn(`${where}: the option '${option}' is ignored: ${why}`);
+    if (option === 'ro' || option === 'rw') volume.read_only = option === 'ro';
+    else if (option === 'z' || option === 'Z') ignore(NO_RELABELLING);
+    else if (option === 'nocopy') {
+      if (type === 'volume') volume.volume = { nocopy: true };
+      else ignore('it applies only to volumes');
+    } else if (/^r?(private|shared|slave)$/.test(option)) {
+      if (type === 'bind') volume.bind = { propagation: option };
+      else ignore('it applies only to paths of the host');
+    } else if (CONSISTENCIES.has(option))
+      warn(`the volume option '${option}' is ignored: it has no effect on Linux`);
+    else if (option !== '') ignore("it is unknown; a mount is writable unless it has 'ro'");
+  }
+  return volume;
 }
 
 function common({ target, read_only: readOnly, consistency }: LongVolume): MountJson {
@@ -59,11 +88,21 @@ function common({ target, read_only: readOnly, consistency }: LongVolume): Mount
   };
 }
 
-function bindMount(volume: LongVolume, { folder, home }: VolumeContext, where: string): MountJson {
+function bindMount(
+  volume: LongVolume,
+  { folder, home, warn, isContainer }: VolumeContext,
+  where: string,
+): MountJson {
   const { source, bind } = volume;
   if (source === undefined) throw specError(where, 'a bind mount requires a source');
   const path = source.startsWith('~') ? `${home}${source.slice(1)}` : resolve(folder, source);
+  if (bind?.selinux !== undefined) warn(`${where}.bind.selinux is ignored: ${NO_RELABELLING}`);
+  if (isContainer && /^\/dev(\/|$)/.test(path) && !OPEN_DEVICES.test(path))
+    warn(
+      `${where}: ${path} is mounted, but a container of a service is not permitted to open devices`,
+    );
   const options = {
+    ...RECURSION[bind?.recursive ?? 'enabled'],
     ...(bind?.propagation !== undefined && { Propagation: bind.propagation }),
     ...(bind?.create_host_path === true && { CreateMountpoint: true }),
   };
@@ -80,6 +119,7 @@ function volumeMount(volume: LongVolume, context: VolumeContext, where: string):
   const given = {
     ...(options?.nocopy === true && { NoCopy: true }),
     ...(options?.subpath !== undefined && { Subpath: options.subpath }),
+    ...(options?.labels !== undefined && { Labels: labelsOf(options.labels) }),
   };
   const mount = { Type: 'volume', ...common(volume) };
   if (source === undefined)
@@ -102,7 +142,7 @@ function volumeMount(volume: LongVolume, context: VolumeContext, where: string):
     Source: name,
     VolumeOptions: {
       ...given,
-      Labels: stackLabels(context.stack, labels),
+      Labels: stackLabels(context.stack, { ...labels, ...options?.labels }),
       ...(hasDriver && { DriverConfig: { Name: driver ?? '', Options: driverOptions ?? null } }),
     },
   };
@@ -126,14 +166,14 @@ function tmpfsMount(volume: LongVolume, where: string): MountJson {
 export function convertTmpfs(entry: string, where: string): MountJson {
   const [target = '', list = ''] = entry.split(/:(.*)/s);
   const options: { SizeBytes?: number; Mode?: number; Options?: string[][] } = {};
+  const flags: string[][] = [];
   let isReadOnly = false;
   for (const option of list.split(',').filter((one) => one !== '')) {
     const [name, value = ''] = option.split('=');
     if (name === 'size') options.SizeBytes = parseBytes(value, where);
     else if (/^mode=[0-7]{1,5}$/.test(option)) options.Mode = Number.parseInt(value, 8);
     else if (option === 'ro' || option === 'rw') isReadOnly = option === 'ro';
-    else if (/^(exec|suid|dev|[ug]id=\d+)$/.test(option))
-      options.Options = [...(options.Options ?? []), option.split('=')];
+    else if (/^(exec|suid|dev|[ug]id=\d+)$/.test(option)) flags.push(option.split('='));
     // These are the defaults, or make no difference in memory.
     else if (!/^(noexec|nosuid|nodev|defaults|noatime|nodiratime|relatime)$/.test(option))
       throw specError(
@@ -141,6 +181,7 @@ export function convertTmpfs(entry: string, where: string): MountJson {
         `invalid option '${option}': use size, mode, uid, gid, ro, exec, suid or dev`,
       );
   }
+  if (flags.length > 0) options.Options = flags;
   return {
     Type: 'tmpfs',
     Target: target,

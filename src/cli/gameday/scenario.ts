@@ -11,6 +11,7 @@ import {
   faultRequestSchema,
   parseFault,
 } from '../../fault/index.js';
+import { Budget } from '../compose/budget.js';
 import { formatPath, located } from '../compose/locations.js';
 import { nameOfFile, readYamlFile } from '../compose/yaml-file.js';
 import { specError, usage } from '../error.js';
@@ -110,11 +111,8 @@ export function scenarioPath(reference: string): string {
 
 /** @throws CliError CLI_SPEC with file and line. */
 export function readScenario(path: string, overrides: Overrides = {}): Scenario {
-  const { tree, locations } = readYamlFile(
-    path,
-    (message) => console.error(`warning: ${message}`),
-    'steps',
-  );
+  const warn = (message: string) => console.error(`warning: ${message}`);
+  const { tree, locations } = readYamlFile(path, { budget: new Budget(), warn }, 'steps');
   return located(locations, () => parseScenario(tree, nameOfFile(path), overrides));
 }
 
@@ -127,9 +125,12 @@ export function parseScenario(tree: unknown, fileName: string, overrides: Overri
       overrides.variables?.get(name) ?? value,
     ]),
   );
+  const budget = new Budget();
   const substitute = (_key: string, value: unknown) =>
     typeof value === 'string'
-      ? value.replace(/\{(\w+)\}/g, (all, name) => values.get(name) ?? all)
+      ? value.replace(/\{(\w+)\}/g, (all, name) =>
+          budget.spendOn(fileName, values.get(name) ?? all),
+        )
       : value;
   const file = validate(JSON.parse(JSON.stringify(declared, substitute)), fileName);
   const { url = file.load.url, service = file.load.service, short = false } = overrides;

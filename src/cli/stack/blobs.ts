@@ -1,6 +1,6 @@
-import { readFileSync } from 'node:fs';
 import type { Json, Stack, StackBlob } from '../compose/convert.js';
 import type { Variables } from '../compose/interpolate.js';
+import { readBytes } from '../compose/read-text.js';
 import { CliError, specError } from '../error.js';
 import {
   type BlobJson,
@@ -12,6 +12,11 @@ import {
 
 /** Label of later versions of a secret or config; its value is the name in the compose file. */
 const VERSION_OF_LABEL = 'com.docker.shoal.version-of';
+
+/** The managers accept less. */
+const FILE_BYTES_MAX = 1 << 20;
+/** What the managers store of all secrets and configs together, in base64. */
+const DATA_CHARS_MAX = 128 << 20;
 
 /** Names of each kind in messages and in a container spec. */
 const NAMES = {
@@ -43,25 +48,31 @@ export async function planBlobs(
   stack: Stack,
   variables: Variables,
 ): Promise<readonly PlannedBlob[]> {
-  const planned: PlannedBlob[] = [];
+  const planned = new Map<string, PlannedBlob>();
+  let dataChars = 0;
   for (const kind of KINDS) {
     const { singular } = NAMES[kind];
-    const present = await api.blobs(kind, stack.name);
+    const present = newestVersions(await api.blobs(kind, stack.name));
     for (const blob of stack[kind]) {
       const { name, where, external } = blob;
-      const latest =
-        versionsOf(name, external ? [] : present).at(-1) ?? (await api.blob(kind, name));
+      const latest = (external ? undefined : present.get(name)) ?? (await api.blob(kind, name));
       if (external && latest === undefined)
         throw specError(where, `external ${singular} ${name} does not exist: create it first`);
       const data = contentOf(blob, variables).toString('base64');
       if (!external && data === '') throw specError(where, `a ${singular} cannot be empty`);
-      const twin = planned.find((one) => one.kind === kind && one.name === name);
-      if (twin === undefined) planned.push({ ...blob, kind, data, latest });
+      dataChars += data.length;
+      if (dataChars > DATA_CHARS_MAX)
+        throw specError(
+          where,
+          'the secrets and configs are larger than a swarm can store: use volumes',
+        );
+      const twin = planned.get(`${kind} ${name}`);
+      if (twin === undefined) planned.set(`${kind} ${name}`, { ...blob, kind, data, latest });
       else if (twin.data !== data)
         throw specError(where, `${twin.where} has the same name and other content: rename one`);
     }
   }
-  return planned;
+  return [...planned.values()];
 }
 
 /** Content is immutable in Docker's API, so changed content becomes a new object under a new name. */
@@ -107,20 +118,25 @@ function numberOf(name: string, { Spec }: BlobJson): number {
   return Spec.Name === name ? 1 : Number(Spec.Name.slice(name.length + 1));
 }
 
-function versionsOf(name: string, present: readonly BlobJson[]): readonly BlobJson[] {
-  return present
-    .filter(({ Spec }) => Spec.Name === name || Spec.Labels?.[VERSION_OF_LABEL] === name)
-    .filter((blob) => Number.isInteger(numberOf(name, blob)))
-    .toSorted((a, b) => numberOf(name, a) - numberOf(name, b));
+/** By the name in the compose file, and by their own. */
+function newestVersions(present: readonly BlobJson[]): ReadonlyMap<string, BlobJson> {
+  const newest = new Map<string, BlobJson>();
+  for (const blob of present)
+    for (const name of [blob.Spec.Name, blob.Spec.Labels?.[VERSION_OF_LABEL] ?? blob.Spec.Name]) {
+      const number = numberOf(name, blob);
+      if (Number.isInteger(number) && number >= numberOf(name, newest.get(name) ?? blob))
+        newest.set(name, blob);
+    }
+  return newest;
 }
 
 function contentOf({ content, where }: StackBlob, variables: Variables): Buffer {
   switch (content?.kind) {
     case 'file':
       try {
-        return readFileSync(content.path);
+        return readBytes(content.path, FILE_BYTES_MAX, false);
       } catch (error) {
-        throw specError(`${where}.file`, `cannot read the file: ${(error as Error).message}`);
+        throw specError(`${where}.file`, `cannot read ${(error as Error).message}`);
       }
     case 'environment': {
       const value = variables(content.name);
@@ -138,13 +154,14 @@ export async function withBlobIds(
   spec: Json,
   find: (kind: BlobKind, name: string) => Promise<BlobId | undefined>,
 ): Promise<Json> {
-  const lists: Record<string, readonly Json[]> = {};
+  const lists: Record<string, Json[]> = {};
   for (const kind of KINDS) {
     const { singular, list, id, name } = NAMES[kind];
     for (const reference of referencesOf(spec, kind)) {
       const found = await find(kind, String(reference[name]));
       if (found === undefined) throw specError(kind, `${singular} not found: ${reference[name]}`);
-      lists[list] = [...(lists[list] ?? []), { ...reference, [id]: found.id, [name]: found.name }];
+      lists[list] ??= [];
+      lists[list].push({ ...reference, [id]: found.id, [name]: found.name });
     }
   }
   return withContainer(spec, lists);

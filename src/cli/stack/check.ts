@@ -7,6 +7,7 @@ import type { Stack, StackNetwork, StackService } from '../compose/convert.js';
 import { about, specError } from '../error.js';
 import type { ServiceJson, SwarmApi } from '../swarm-api.js';
 import { withBlobIds } from './blobs.js';
+import { DeployOrder } from './order.js';
 
 export interface PlannedService extends StackService {
   readonly present: ServiceJson | undefined;
@@ -32,16 +33,20 @@ export async function planStack(api: SwarmApi, stack: Stack, prune: boolean): Pr
       `none is defined or enabled: to remove all, use 'shoal stack rm ${stack.name}'`,
     );
   const all = await api.allServices();
-  const isWanted = ({ Spec }: ServiceJson) => stack.services.some(({ name }) => name === Spec.Name);
+  const byName = new Map(all.map((one) => [one.Spec.Name, one]));
+  const wanted = new Set(stack.services.map(({ name }) => name));
+  const isWanted = ({ Spec }: ServiceJson) => wanted.has(Spec.Name);
   const isOwn = ({ Spec }: ServiceJson) => Spec.Labels?.[NAMESPACE_LABEL] === stack.name;
-  const pruned = all.filter((one) => prune && isOwn(one) && !isWanted(one));
-  const updatedPorts = all.filter(isWanted).flatMap(portsInUse);
-  let finalPorts = all.filter((one) => !isWanted(one) && !pruned.includes(one)).flatMap(portsInUse);
+  const isPruned = (one: ServiceJson) => prune && isOwn(one) && !isWanted(one);
+  const updatedPorts = new PortTable(all.filter(isWanted).flatMap(portsInUse));
+  const finalPorts = new PortTable(
+    all.filter((one) => !isWanted(one) && !isPruned(one)).flatMap(portsInUse),
+  );
   const services: PlannedService[] = [];
   for (const service of stack.services) {
     const { name, where, spec, dependsOn } = service;
     const { endpoint } = await about(where, checkSpec(service));
-    const present = all.find(({ Spec }) => Spec.Name === name);
+    const present = byName.get(name);
     if (present !== undefined && !isOwn(present))
       throw specError(
         where,
@@ -55,18 +60,18 @@ export async function planStack(api: SwarmApi, stack: Stack, prune: boolean): Pr
     const ports = (endpoint?.ports ?? []).flatMap((port) =>
       portUse(name, port.publishedPort, port.protocol, port.publishMode),
     );
-    const [taken] = conflicts(ports, finalPorts);
+    const [taken] = finalPorts.conflicts(ports);
     if (taken !== undefined)
       throw specError(
         `${where}.ports`,
         `port ${taken.port} is published by service ${taken.service}: use another port`,
       );
-    finalPorts = finalPorts.concat(ports);
-    const after = [...dependsOn, ...conflicts(ports, updatedPorts)].map((one) => one.service);
+    finalPorts.add(ports);
+    const after = [...dependsOn, ...updatedPorts.conflicts(ports)].map((one) => one.service);
     services.push({ ...service, present, after });
   }
   checkOrder(services);
-  return { newNetworks: await planNetworks(api, stack), pruned, services };
+  return { newNetworks: await planNetworks(api, stack), pruned: all.filter(isPruned), services };
 }
 
 const modeOf = (mode: unknown) => Object.keys(mode ?? {})[0];
@@ -106,35 +111,41 @@ function portsInUse({ Spec, Endpoint }: ServiceJson): readonly PortUse[] {
   );
 }
 
-/** Services can share a port only in host mode. */
-function conflicts(wanted: readonly PortUse[], used: readonly PortUse[]): readonly PortUse[] {
-  const byPort = new Map(wanted.map((one) => [one.port, one]));
-  return used.filter(({ service, port, isIngress }) => {
-    const own = byPort.get(port);
-    return own !== undefined && own.service !== service && (own.isIngress || isIngress);
-  });
-}
+/** The services that publish each port. */
+class PortTable {
+  readonly #uses = new Map<string, PortUse[]>();
 
-/** The services that need not wait for another one of `pending` to be deployed. */
-export function unblocked<Service extends PlannedService>(
-  pending: readonly Service[],
-): readonly Service[] {
-  const names = new Set(pending.map(({ name }) => name));
-  return pending.filter(({ after }) => !after.some((name) => names.has(name)));
+  constructor(uses: readonly PortUse[]) {
+    this.add(uses);
+  }
+
+  add(uses: readonly PortUse[]): void {
+    for (const use of uses) {
+      const known = this.#uses.get(use.port) ?? [];
+      known.push(use);
+      this.#uses.set(use.port, known);
+    }
+  }
+
+  /** Services can share a port only in host mode, so the first use of a port tells the mode of all. */
+  conflicts(wanted: readonly PortUse[]): readonly PortUse[] {
+    return wanted.flatMap(({ service, port, isIngress }) => {
+      const uses = this.#uses.get(port) ?? [];
+      return isIngress || uses[0]?.isIngress ? uses.filter((use) => use.service !== service) : [];
+    });
+  }
 }
 
 /** `depends_on` alone has no cycles, so a cycle involves a port. */
 function checkOrder(services: readonly PlannedService[]): void {
-  let pending = services;
-  while (pending[0] !== undefined) {
-    const next = unblocked(pending);
-    if (next.length === 0)
-      throw specError(
-        `${pending[0].where}.ports`,
-        'services exchange published ports: deploy once without these ports',
-      );
-    pending = pending.filter((one) => !next.includes(one));
-  }
+  const order = new DeployOrder(services);
+  for (const service of order.unblocked) order.finish(service);
+  const [blocked] = order.blocked;
+  if (blocked !== undefined)
+    throw specError(
+      `${blocked.where}.ports`,
+      'services exchange published ports: deploy once without these ports',
+    );
 }
 
 async function planNetworks(api: SwarmApi, stack: Stack): Promise<readonly StackNetwork[]> {

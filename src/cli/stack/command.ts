@@ -1,6 +1,13 @@
 import { type Command, Option } from 'commander';
+import { printable } from '../../base/printable.js';
 import { NAMESPACE_LABEL } from '../../base/service-model.js';
-import { formatCompose, type LoadedCompose, loadCompose, toStack } from '../compose/load.js';
+import {
+  formatCompose,
+  type LoadedCompose,
+  loadCompose,
+  toStack,
+  withoutRepeats,
+} from '../compose/load.js';
 import { withLocation } from '../compose/locations.js';
 import { printServices, printTasks } from '../docker-tables.js';
 import { CliError, usage } from '../error.js';
@@ -35,19 +42,20 @@ interface StackFlags extends FileFlags {
   readonly trunc: boolean;
 }
 
-const warn = (message: string) => console.error(`warning: ${message}`);
+const warn = (message: string) => console.error(`warning: ${printable(message)}`);
 
 function apiOf(flags: { readonly socket?: string }): SwarmApi {
   return new SwarmApi(clientOf(flags));
 }
 
-function load(flags: FileFlags): LoadedCompose {
+function load(flags: FileFlags, stack?: string): LoadedCompose {
   if (flags.composeFile === undefined)
     throw usage('--compose-file is required: -c FILE, or -c - for standard input');
   return loadCompose({
     paths: flags.composeFile,
     env: process.env,
     warn,
+    ...(stack !== undefined && { stack }),
     ...(flags.envFile && { envFiles: flags.envFile }),
     ...(flags.profile && { profiles: flags.profile }),
     ...(flags.skipInterpolation && { skipInterpolation: true }),
@@ -67,8 +75,9 @@ export function timeoutOf(text: string): number {
 async function deploy(name: string, flags: StackFlags): Promise<void> {
   checkStackName(name);
   const timeoutMs = timeoutOf(flags.waitTimeout);
-  const loaded = load(flags);
+  const loaded = load(flags, name);
   const stack = toStack(loaded, name, warn);
+  const warnOnce = withoutRepeats(warn);
   const interrupted = new AbortController();
   const onSignal = () => interrupted.abort();
   process.once('SIGINT', onSignal);
@@ -78,7 +87,8 @@ async function deploy(name: string, flags: StackFlags): Promise<void> {
       prune: flags.prune === true,
       wait: flags.wait === true || flags['detach=false'] === true,
       resolveImage: flags.resolveImage,
-      authOf: (image) => (flags.withRegistryAuth ? registryAuthOf(image, process.env) : undefined),
+      authOf: (image) =>
+        flags.withRegistryAuth ? registryAuthOf(image, process.env, warnOnce) : undefined,
       warn,
       waiting: {
         timeoutMs,
@@ -155,8 +165,19 @@ async function remove(names: readonly string[], flags: StackFlags): Promise<void
 }
 
 function showConfig(flags: FileFlags): void {
-  const { file } = load(flags);
-  process.stdout.write(formatCompose(file, !flags.skipInterpolation));
+  const loaded = load(flags);
+  if (!flags.skipInterpolation) warnAsDeployment(loaded);
+  process.stdout.write(formatCompose(loaded.file, !flags.skipInterpolation));
+}
+
+/** A part of a stack, such as an override without images, can be printed although it cannot be deployed. */
+function warnAsDeployment(loaded: LoadedCompose): void {
+  try {
+    toStack(loaded, 'STACK', warn);
+  } catch (error) {
+    if (!(error instanceof CliError)) throw error;
+    warn(`the file cannot be deployed: ${error.message}`);
+  }
 }
 
 function addFileFlags(command: Command): Command {

@@ -1,10 +1,12 @@
 import type { Stack } from '../compose/convert.js';
 import type { Variables } from '../compose/interpolate.js';
 import { about } from '../error.js';
-import { type SwarmApi, withContainer } from '../swarm-api.js';
+import type { SwarmApi } from '../swarm-api.js';
 import { type BlobId, deployBlob, planBlobs, removeOldBlobs, withBlobIds } from './blobs.js';
-import { type PlannedService, planStack, unblocked } from './check.js';
+import { type PlannedService, planStack } from './check.js';
 import { type ImageOptions, resolveImage } from './images.js';
+import { DeployOrder } from './order.js';
+import { deployService } from './update.js';
 import { poll, readDependency, type WaitOptions, waitConverged } from './wait.js';
 
 export interface DeployOptions extends ImageOptions {
@@ -61,7 +63,7 @@ export async function deployStack(
     }
     for await (const service of whenReady(api, services, waiting)) {
       const spec = await withBlobIds(service.spec, async (kind, name) => ids[kind].get(name));
-      await about(service.where, deployService(api, { ...service, spec }, print));
+      await about(service.where, deployService(api, { ...service, spec }, service.auth, print));
     }
   } catch (error) {
     for (const [kind, id] of created) await api.removeIfUnused(kind, id);
@@ -76,15 +78,8 @@ async function waitForStack(
   { services }: Stack,
   options: WaitOptions,
 ): Promise<void> {
-  const completing = services
-    .flatMap(({ dependsOn }) => dependsOn)
-    .filter(({ condition }) => condition === 'service_completed_successfully')
-    .map(({ service }) => service);
-  for (const { name, where } of services)
-    await about(
-      where,
-      waitConverged(api, name, options, completing.includes(name) ? 'completion' : 'update'),
-    );
+  for (const { name, where, runsOnce } of services)
+    await about(where, waitConverged(api, name, options, runsOnce ? 'completion' : 'update'));
 }
 
 /** Yields each service once its dependencies are ready; a service that waits delays no other. */
@@ -93,42 +88,38 @@ async function* whenReady(
   services: readonly ResolvedService[],
   options: WaitOptions,
 ): AsyncGenerator<ResolvedService> {
-  let pending = services;
-  while (pending.length > 0) {
-    options.signal.throwIfAborted();
-    const candidates = unblocked(pending);
-    const next = await about(
+  const order = new DeployOrder(services);
+  while (order.unblocked.size > 0) {
+    const candidates = [...order.unblocked];
+    const ready = await about(
       `${candidates[0]?.where}.depends_on`,
-      poll(options, async () => {
-        const reasons: string[] = [];
-        for (const service of candidates) {
-          const states = await Promise.all(
-            service.dependsOn.map((one) => readDependency(api, one)),
-          );
-          const unmet = states.filter((state) => state !== undefined);
-          if (unmet.length === 0) return { result: service, text: '' };
-          reasons.push(`${service.name}: waiting for ${unmet.join(', ')}`);
-        }
-        return { text: reasons.join('; ') };
-      }),
+      poll(options, () => findReady(api, candidates)),
     );
-    yield next;
-    pending = pending.filter((one) => one !== next);
+    for (const service of ready) {
+      options.signal.throwIfAborted();
+      yield service;
+      order.finish(service);
+    }
   }
 }
 
-async function deployService(
-  api: SwarmApi,
-  { name, spec, present, auth }: ResolvedService,
-  print: (line: string) => void,
-): Promise<void> {
-  if (present === undefined) {
-    print(`Creating service ${name}`);
-    await api.createService(spec, auth);
-    return;
+/** The candidates whose dependencies are ready, or else what they wait for. Each dependency is read once. */
+async function findReady(api: SwarmApi, candidates: readonly ResolvedService[]) {
+  const independent = candidates.filter(({ dependsOn }) => dependsOn.length === 0);
+  if (independent.length > 0) return { result: independent, text: '' };
+  const states = new Map<string, string | undefined>();
+  const ready: ResolvedService[] = [];
+  const reasons: string[] = [];
+  for (const service of candidates) {
+    const unmet: string[] = [];
+    for (const dependency of service.dependsOn) {
+      const key = `${dependency.condition} ${dependency.service}`;
+      if (!states.has(key)) states.set(key, await readDependency(api, dependency));
+      const state = states.get(key);
+      if (state !== undefined) unmet.push(state);
+    }
+    if (unmet.length === 0) ready.push(service);
+    else reasons.push(`${service.name}: waiting for ${unmet.join(', ')}`);
   }
-  print(`Updating service ${name} (id: ${present.ID})`);
-  // A change of this counter would replace all tasks.
-  const { ForceUpdate = 0 } = present.Spec.TaskTemplate;
-  await api.updateService(present, withContainer(spec, {}, { ForceUpdate }), auth);
+  return ready.length > 0 ? { result: ready, text: '' } : { text: reasons.join('; ') };
 }

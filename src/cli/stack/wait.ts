@@ -96,6 +96,12 @@ async function readProgress(api: SwarmApi, name: string, expected: Expected) {
   // The orchestrator pauses an update when a task ends early, even one that is meant to complete.
   const hasCompleted =
     (expected === 'completion' || mayComplete(service)) && allComplete(service, tasks);
+  const failure = expected === 'completion' ? await findFinalFailure(api, service) : undefined;
+  if (failure !== undefined && tasks.some(({ ID }) => ID === failure.ID))
+    throw specError(
+      '',
+      `${name} did not complete${lastError([failure])}: see 'shoal service logs ${name}'; the next deployment runs it again`,
+    );
   const isPaused = state.endsWith('paused') && !hasCompleted;
   if (isRolledBack || isPaused) {
     const reason = lastError(await api.tasks({ service: [service.ID] }));
@@ -106,6 +112,25 @@ async function readProgress(api: SwarmApi, name: string, expected: Expected) {
   }
   return { service, state, tasks };
 }
+
+/** A task that has ended without completing and has no successor, since the restart policy allows none. */
+export async function findFinalFailure(
+  api: SwarmApi,
+  service: ServiceJson,
+): Promise<TaskJson | undefined> {
+  const isGlobal = scaleOf(service) === undefined;
+  const oldestFirst = (await api.tasks({ service: [service.ID] }))
+    .filter(({ JobIteration }) => JobIteration?.Index === service.JobStatus?.JobIteration?.Index)
+    .toSorted((a, b) => Date.parse(a.CreatedAt) - Date.parse(b.CreatedAt));
+  const newest = new Map(oldestFirst.map((task) => [isGlobal ? task.NodeID : task.Slot, task]));
+  // A global service owes no run to a node that has left.
+  return [...newest.values()].find((task) => hasFailed(task) || (!isGlobal && isStopped(task)));
+}
+
+const hasEnded = (states: readonly string[]) => (task: TaskJson) =>
+  task.DesiredState === 'shutdown' && states.includes(task.Status.State);
+const hasFailed = hasEnded(['failed', 'rejected']);
+const isStopped = hasEnded(['shutdown', 'orphaned']);
 
 /** Whether a task that exits with 0 is done, and not restarted. */
 function mayComplete({ JobStatus, Spec }: ServiceJson): boolean {

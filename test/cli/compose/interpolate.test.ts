@@ -21,6 +21,7 @@ t.test('interpolates by the Compose specification', async (t) => {
     ['${A}', 'a'],
     ['x$A-y', 'xa-y'],
     ['$$A', '$A'],
+    ['^/(a|b)($|/) $(date) $1 $ $A$', '^/(a|b)($|/) $(date) $1 $ a$'],
     ['$${A}', '${A}'],
     ['${NOPE}', ''],
     ['${NOPE-d}', 'd'],
@@ -48,7 +49,6 @@ t.test('reports malformed and missing variables with their path', async (t) => {
   const rows = [
     ['${A', /services\.web\.image: missing '}' after '\$\{A'/],
     ['${}', /missing variable name/],
-    ['$ x', /invalid variable '\$ ': write '\$\$' for a literal dollar sign/],
     ['${NOPE:?set it}', /required variable NOPE is missing a value: set it/],
     ['${EMPTY:?}', /required variable EMPTY is missing a value/],
   ] as const;

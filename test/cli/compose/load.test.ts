@@ -163,9 +163,10 @@ t.test('prefers environment variables to .env', async (t) => {
 t.test('extends services of other files, with paths relative to their file', async (t) => {
   const { stack, folder } = stackOf(t, {
     'base/common.yml': `services:
-  root: {image: one, environment: {A: 1, B: 2}, volumes: ["./here:/here"], depends_on: [x]}
+  root: {image: one, environment: {A: 1, B: 2}, volumes: ["./here:/here"], depends_on: [db]}
   mid: {extends: root, cap_add: [NET_ADMIN]}`,
     'compose.yml': `services:
+  db: {image: db}
   web:
     extends: {file: base/common.yml, service: mid}
     environment: ["B=3"]
@@ -180,7 +181,7 @@ t.test('extends services of other files, with paths relative to their file', asy
       { Source: join(folder, 'mine'), Target: '/mine' },
     ],
   });
-  t.strictSame(stack.services[0]?.dependsOn, []);
+  t.strictSame(stack.services[1]?.dependsOn, [{ service: 'st_db', condition: 'service_started' }]);
 });
 
 t.test('merges several and included files', async (t) => {
@@ -232,7 +233,7 @@ t.test('warns about unsupported keys', async (t) => {
       'services: {a: {image: x, privileged: true, container_name: me, ports: ["127.0.0.1:80:80"]}}',
   });
   t.match(warnings.toSorted(), [
-    /a\.container_name is ignored: the swarm names tasks/,
+    /^ignored, and not needed in a swarm: container_name/,
     /a\.ports: published only on 127\.0\.0\.1 of each node, by the label shoal\.bind/,
     /a\.privileged is ignored: use cap_add/,
   ]);
@@ -254,6 +255,8 @@ t.test('binds published ports to the addresses in the file', async (t) => {
     ['"0.0.0.0:80:80"', ['0.0.0.0', '80:80']],
     ['"0.0.0.0:80:80", "81:81"', [undefined, '80:80', '81:81']],
     ['"80:80"', [undefined, '80:80']],
+    ['":81:80"', [undefined, '81:80']],
+    ['"::1:81:80"', ['::1', '81:80']],
     ['"8000-8002:80"', [undefined, '8000:80', '8001:80', '8002:80']],
   ] as const;
   for (const [ports, want] of rows) t.strictSame(published(ports), want, ports);
@@ -274,6 +277,12 @@ t.test('reports errors with their path', async (t) => {
     ['unknown key', service('imagge: y'), /services\.web\.imagge: unknown key/],
     ['wrong form', service('deploy: {replicas: many}'), /services\.web\.deploy\.replicas: /],
     ['port', service('ports: ["99999:80"]'), /ports\[0\]: invalid port '99999'/],
+    ['address', service('ports: ["host:80:80"]'), /'host' is not an IP address/],
+    [
+      'check',
+      service('healthcheck: {test: ["false"]}'),
+      /healthcheck\.test: a list must start with CMD/,
+    ],
     ['ranges', service('ports: ["1-2:1-3"]'), /both port ranges must have the same length/],
     ['duration', service('stop_grace_period: soon'), /stop_grace_period: invalid duration 'soon'/],
     ['size', service('deploy: {resources: {limits: {memory: lots}}}'), /invalid size 'lots'/],
@@ -410,9 +419,10 @@ t.test('translates restart unless there is a restart policy', async (t) => {
 });
 
 t.test('uses the default network unless the service names another or none', async (t) => {
-  for (const keys of ['network_mode: host', 'network_mode: bridge', 'networks: []'])
+  for (const keys of ['network_mode: service:b', 'network_mode: bridge', 'networks: []'])
     t.strictSame(templateOf(t, keys)['Networks'], [{ Target: 'st_default', Aliases: ['a'] }], keys);
   t.strictSame(templateOf(t, 'network_mode: none')['Networks'], []);
+  t.strictSame(templateOf(t, 'network_mode: host')['Networks'], [{ Target: 'host', Aliases: [] }]);
   t.strictSame(
     templateOf(t, 'networks: [h]', 'networks: {h: {external: {name: host}}}')['Networks'],
     [{ Target: 'host', Aliases: [] }],

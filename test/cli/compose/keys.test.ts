@@ -1,0 +1,325 @@
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { isDeepStrictEqual } from 'node:util';
+import t from 'tap';
+import { parse } from 'yaml';
+import type { Json } from '../../../src/cli/compose/convert.js';
+import { formatCompose, loadCompose, toStack } from '../../../src/cli/compose/load.js';
+import { isTree } from '../../../src/cli/compose/merge.js';
+import { CliError } from '../../../src/cli/error.js';
+
+const folder = t.testdir({
+  'a.env': 'A="1"',
+  'a.labels': 'from=file\nown=file',
+  'profile.json': '{"defaultAction": "SCMP_ACT_ALLOW"}',
+  'part.yml': 'services: {part: {image: x, user: "$A", volumes: ["./p:/p"]}}',
+  named: { '.env': 'COMPOSE_PROJECT_NAME=given' },
+});
+
+function load(text: string, more: { stack?: string; path?: string } = { stack: 'st' }) {
+  const path = join(folder, more.path ?? 'compose.yml');
+  writeFileSync(path, text);
+  const warnings: string[] = [];
+  const warn = (message: string) => warnings.push(message);
+  const loaded = loadCompose({ paths: [path], env: {}, profiles: [], warn, ...more });
+  return { file: loaded.file, stack: toStack(loaded, 'st', warn), warnings };
+}
+
+/** The spec of a service with the given keys. */
+function convert(keys: string, rest = '') {
+  const { stack, warnings } = load(`services: {a: {image: x, ${keys}}}\n${rest}`);
+  const spec = stack.services[0]?.spec as Json;
+  const task = spec['TaskTemplate'] as Json;
+  return { stack, spec, task, container: task['ContainerSpec'] as Json, warnings };
+}
+
+const UPDATE =
+  '{parallelism: 2, delay: 1s, failure_action: continue, monitor: 1s, max_failure_ratio: 0.5, order: start-first}';
+const REFERENCE = '{source: file, target: t, uid: "1", gid: "1", mode: "0400"}';
+
+/** Every key of the Compose specification but `version` and `name`, none with its default value. */
+const EVERY_KEY = `
+include: [{path: part.yml, env_file: a.env, project_directory: named}]
+models: {m: {model: x}}
+services:
+  base: {image: x}
+  heir: {extends: {file: part.yml, service: part}}
+  off: {image: x, profiles: [p]}
+  short: {image: x, scale: 2, restart: "no", network_mode: host, cpus: 1, mem_limit: 1g, mem_reservation: 9m, pids_limit: 9, healthcheck: {disable: true}}
+  global: {image: x, deploy: {mode: global, endpoint_mode: dnsrr}}
+  honoured:
+    image: x
+    cap_add: [A]
+    cap_drop: [B]
+    command: c
+    configs: [${REFERENCE}]
+    depends_on: {base: {condition: service_healthy, restart: true}, absent: {condition: service_started, required: false}}
+    deploy:
+      replicas: 2
+      labels: [a]
+      update_config: ${UPDATE}
+      rollback_config: ${UPDATE}
+      restart_policy: {condition: none, delay: 1s, max_attempts: 1, window: 1s}
+      placement: {constraints: [a==b], preferences: [{spread: s}], max_replicas_per_node: 1}
+      resources:
+        limits: {cpus: 1, memory: 1g, pids: 1}
+        reservations: {cpus: 1, memory: 1g, devices: [], generic_resources: [{discrete_resource_spec: {kind: k, value: 1}}]}
+    dns: 192.0.2.1
+    dns_opt: [o]
+    dns_search: s
+    entrypoint: e
+    env_file: [{path: a.env, format: raw}, {path: absent.env, required: false}]
+    environment: [B=1]
+    extra_hosts: ["h:192.0.2.1"]
+    group_add: [g]
+    healthcheck: {test: t, interval: 1s, timeout: 1s, retries: 1, start_period: 1s, start_interval: 1s}
+    hostname: h
+    init: true
+    isolation: process
+    label_file: a.labels
+    labels: [l]
+    logging: {driver: d, options: [o]}
+    mem_swappiness: 1
+    memswap_limit: 2g
+    networks:
+      outer:
+      local:
+      own: {aliases: [a], driver_opts: [o], interface_name: i, ipv4_address: a, ipv6_address: a, link_local_ips: [a], mac_address: a, priority: 1, gw_priority: -1}
+    oom_score_adj: 1
+    ports: [{name: n, mode: host, host_ip: 127.0.0.1, target: 1, published: 2, protocol: udp, app_protocol: dns}]
+    read_only: true
+    secrets: [${REFERENCE}]
+    security_opt: [no-new-privileges, "seccomp:profile.json"]
+    shm_size: 1g
+    stdin_open: true
+    stop_grace_period: 1s
+    stop_signal: HUP
+    sysctls: [a=1]
+    tmpfs: /tmp
+    tty: true
+    ulimits: {nofile: {soft: 1, hard: 2}}
+    user: u
+    volumes:
+      - {type: bind, source: /s, target: /b, read_only: true, consistency: cached, bind: {propagation: shared, create_host_path: true, recursive: disabled, selinux: z}}
+      - {type: volume, source: own, target: /v, volume: {labels: [m], nocopy: true, subpath: s}, image: {}}
+      - {type: tmpfs, target: /t, tmpfs: {size: 1m, mode: "0700"}}
+      - outer:/o
+    working_dir: /w
+  ignored:
+    image: x
+${`annotations attach blkio_config build cgroup cgroup_parent container_name cpu_count cpu_percent cpu_period cpu_quota
+  cpu_rt_period cpu_rt_runtime cpu_shares cpuset credential_spec develop device_cgroup_rules devices domainname expose
+  external_links gpus ipc links mac_address models oom_kill_disable pid platform post_start pre_start pre_stop privileged
+  provider pull_policy pull_refresh_after runtime storage_opt use_api_socket userns_mode uts volumes_from`
+  .split(/\s+/)
+  .map((key) => `    ${key}: value`)
+  .join('\n')}
+  overruled:
+    image: x
+    scale: 3
+    restart: always
+    network_mode: host
+    networks: [own]
+    cpus: 2
+    mem_limit: 2g
+    mem_reservation: 2g
+    pids_limit: 2
+    shm_size: 1m
+    tmpfs: /dev/shm
+    deploy: {replicas: 2, restart_policy: {delay: 1s}, resources: {limits: {cpus: 1, memory: 1g, pids: 1}, reservations: {memory: 1g}}}
+networks:
+  outer: {external: true, driver: overlay, labels: [l]}
+  local: {driver: macvlan, driver_opts: [parent=eth0], ipam: {}}
+  own:
+    name: n
+    driver_opts: [o]
+    internal: true
+    attachable: true
+    enable_ipv4: false
+    enable_ipv6: true
+    labels: [l]
+    ipam: {driver: d, options: [o], config: [{subnet: s, ip_range: r, gateway: g, aux_addresses: [a]}]}
+volumes:
+  outer: {external: {name: o}, driver: d}
+  own: {name: n, driver: d, driver_opts: [o], labels: [l]}
+secrets:
+  file: {name: n, file: a.env, labels: [l], template_driver: golang, driver_opts: [o]}
+  variable: {environment: A}
+  outer: {external: true, file: a.env}
+configs:
+  file: {name: n, file: a.env, labels: [l], template_driver: golang}
+  variable: {environment: A}
+  text: {content: c}
+  outer: {external: true}
+`;
+
+/** For each key at any depth, its path and the value without it. */
+function* withoutEachKey(value: unknown, path = ''): Generator<readonly [string, unknown]> {
+  if (Array.isArray(value))
+    for (const [at, item] of value.entries())
+      for (const [key, less] of withoutEachKey(item, `${path}[${at}]`))
+        yield [key, value.with(at, less)];
+  if (!isTree(value)) return;
+  for (const [name, inner] of Object.entries(value)) {
+    const { [name]: _, ...others } = value;
+    yield [`${path}.${name}`, others];
+    if (`${path}.${name}` !== '.models')
+      for (const [key, less] of withoutEachKey(inner, `${path}.${name}`))
+        yield [key, { ...value, [name]: less }];
+  }
+}
+
+t.test('each key changes the stack or is named in a warning', async (t) => {
+  const whole = load(JSON.stringify(parse(EVERY_KEY)));
+  const silent: string[] = [];
+  let count = 0;
+  for (const [path, less] of withoutEachKey(parse(EVERY_KEY))) {
+    count += 1;
+    try {
+      const { stack, warnings } = load(JSON.stringify(less));
+      const name = path.slice(path.lastIndexOf('.') + 1);
+      const isNamed = whole.warnings.some((one) => one.includes(name) && !warnings.includes(one));
+      if (!isNamed && isDeepStrictEqual(stack, whole.stack)) silent.push(path);
+    } catch (error) {
+      // A key that is required has an effect.
+      if (!(error instanceof CliError)) throw error;
+    }
+  }
+  // The file itself asks to leave these out: an inactive profile, and an optional dependency.
+  t.strictSame(silent, [
+    '.services.off',
+    '.services.off.image',
+    '.services.honoured.depends_on.absent',
+  ]);
+  t.ok(count > 250, `${count} keys`);
+  t.strictSame(load(formatCompose(whole.file, true)).stack, whole.stack, 'also once printed');
+});
+
+t.test('harmless keys get one line for the file', async (t) => {
+  const service = '{image: x, container_name: c, expose: [80]}';
+  t.match(load(`services: {a: ${service}, b: ${service}}`).warnings, {
+    length: 1,
+    0: /not needed in a swarm: container_name, expose/,
+  });
+});
+
+t.test('warns of each value that has no effect', async (t) => {
+  const rows = [
+    ['volumes: ["/a:/a:z"]', /volumes\[0\]: the option 'z' is ignored: .*SELinux/],
+    ['volumes: ["/a:/a:ro,Z"]', /option 'Z' is ignored/],
+    ['volumes: ["/a:/a:readonly"]', /option 'readonly' is ignored: .*writable/],
+    ['volumes: ["/a:/a:RO"]', /option 'RO' is ignored/],
+    ['volumes: ["/a:/a:nocopy"]', /option 'nocopy' is ignored/],
+    ['volumes: ["v:/a:rshared"]', /option 'rshared' is ignored/],
+    ['volumes: ["/a:/a:cached", "/b:/b:cached"]', /option 'cached' is ignored/],
+    ['volumes: ["/dev/ttyUSB0:/dev/ttyUSB0"]', /\/dev\/ttyUSB0 is mounted, but .* devices/],
+    ['volumes: ["/dev/:/dev"]', /\/dev is mounted/],
+    ['entrypoint: []', /entrypoint is ignored/],
+    ['command: []', /command is ignored/],
+    ['security_opt: ["apparmor=mine"]', /security_opt\[0\] is ignored: .*'apparmor=mine'/],
+    ['security_opt: ["systempaths=unconfined"]', /security_opt\[0\] is ignored/],
+    ['network_mode: "service:b"', /network_mode is ignored/],
+    ['network_mode: host, ports: ["80:80"]', /ports is ignored/],
+  ] as const;
+  for (const [keys, warning] of rows)
+    t.match(convert(keys, 'volumes: {v: }').warnings, { length: 1, 0: warning }, keys);
+  const usual = '"/dev/shm:/dev/shm:rw", "/dev/urandom:/dev/random:ro", "/devel:/d:rslave"';
+  t.strictSame(convert(`volumes: [${usual}]`).warnings, []);
+});
+
+t.test('converts security_opt', async (t) => {
+  const profile = btoa('{"defaultAction": "SCMP_ACT_ALLOW"}');
+  const rows = [
+    ['no-new-privileges', { NoNewPrivileges: true }],
+    ['no-new-privileges:true', { NoNewPrivileges: true }],
+    ['no-new-privileges=true, no-new-privileges=false', { NoNewPrivileges: false }],
+    ['seccomp:unconfined', { Seccomp: { Mode: 'unconfined' } }],
+    ['seccomp=./profile.json', { Seccomp: { Mode: 'custom', Profile: profile } }],
+    ['apparmor=unconfined', { AppArmor: { Mode: 'disabled' } }],
+    ['label:disable', { SELinuxContext: { Disable: true } }],
+    ['label=type:t, label:level:s0:c1', { SELinuxContext: { Type: 't', Level: 's0:c1' } }],
+  ] as const;
+  for (const [options, want] of rows)
+    t.strictSame(convert(`security_opt: [${options}]`).container['Privileges'], want, options);
+  for (const [option, message] of [
+    ['no-new-privileges:ture', /security_opt\[0\]: invalid value 'ture'/],
+    ['seccomp=absent.json', /security_opt\[0\]: .*absent\.json: no such file/],
+    ['seccomp=a.env', /must be JSON/],
+  ] as const)
+    t.throws(() => convert(`security_opt: [${option}]`), { message });
+});
+
+t.test("converts Compose's own spellings", async (t) => {
+  for (const entrypoint of ['[]', '""']) {
+    const { Command, Args } = convert(`entrypoint: ${entrypoint}, command: a b`).container;
+    t.strictSame([Command, Args], [['a', 'b'], undefined]);
+  }
+  t.strictSame(
+    convert('cpus: 0.5, mem_limit: 1g, mem_reservation: 8m, memswap_limit: 3g').task['Resources'],
+    {
+      Limits: { NanoCPUs: 5e8, MemoryBytes: 2 ** 30 },
+      Reservations: { MemoryBytes: 8 << 20 },
+      SwapBytes: 2 ** 31,
+    },
+  );
+  t.strictSame(convert('cpus: "", mem_limit: "", shm_size: ""').task['Resources'], {});
+  t.match(convert('label_file: a.labels, labels: [own=key]').container['Labels'], {
+    from: 'file',
+    own: 'key',
+  });
+  t.match(convert('ports: ["53:53/UDP", {target: 1, protocol: Tcp}]').spec['EndpointSpec'], {
+    Ports: [{ Protocol: /^udp$/ }, { Protocol: /^tcp$/ }],
+  });
+});
+
+t.test('a network with a local driver becomes an overlay', async (t) => {
+  const keys = 'driver_opts: {parent: eth0}, ipam: {config: [{subnet: 192.0.2.0/24}]}';
+  const rows = [
+    ['bridge', [{ Subnet: '192.0.2.0/24' }], /driver bridge: .* overlay, without its driver_opts$/],
+    ['macvlan', undefined, /driver macvlan: .* overlay, without its driver_opts and ipam$/],
+  ] as const;
+  for (const [driver, addresses, warning] of rows) {
+    const { stack, warnings } = convert('', `networks: {default: {driver: ${driver}, ${keys}}}`);
+    const { Driver, Options, IPAM } = stack.networks[0]?.body ?? {};
+    t.strictSame(
+      [Driver, Options, (IPAM as Json | undefined)?.['Config']],
+      ['overlay', undefined, addresses],
+    );
+    t.match(warnings, [warning]);
+  }
+});
+
+t.test('COMPOSE_PROJECT_NAME is the name of the stack unless it is set', async (t) => {
+  const text = 'services: {a: {image: x, user: $COMPOSE_PROJECT_NAME}}';
+  const nameOf = (...args: Parameters<typeof load>) => {
+    const { file, warnings } = load(...args);
+    return [file.services['a']?.user, warnings.length];
+  };
+  t.strictSame(nameOf(`name: file\n${text}`, { stack: 'st' }), ['st', 0]);
+  t.strictSame(nameOf(text, { stack: 'st', path: 'named/c.yml' }), ['given', 0]);
+  t.strictSame(nameOf(`name: \${N:-My.App}\n${text}`, {}), ['myapp', 1], 'without a stack');
+  t.match(nameOf(text, {}), [/keys/, 1], "else the folder's name");
+});
+
+t.test('a service whose completion is awaited is not restarted after it', async (t) => {
+  const rows = [
+    ['', { Condition: 'none' }, 0],
+    ['restart: on-failure:2', { Condition: 'on-failure', MaxAttempts: 2 }, 0],
+    ['deploy: {restart_policy: {delay: 1s}}', { Delay: 1e9, Condition: 'on-failure' }, 0],
+    ['restart: always', { Condition: 'on-failure' }, 1],
+    ['deploy: {update_config: {failure_action: rollback}}', { Condition: 'none' }, 1],
+  ] as const;
+  for (const [keys, RestartPolicy, warningCount] of rows) {
+    const { stack, warnings } = load(`services:
+  a: {image: x, ${keys}}
+  b: {image: x, depends_on: {a: {condition: service_completed_successfully}}}`);
+    const [a, b] = stack.services.map(({ spec }) => spec);
+    t.match(
+      a,
+      { TaskTemplate: { RestartPolicy }, UpdateConfig: { FailureAction: 'continue' } },
+      keys,
+    );
+    t.notMatch(JSON.stringify(b), 'RestartPolicy');
+    t.equal(warnings.length, warningCount);
+  }
+});
