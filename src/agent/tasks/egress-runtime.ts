@@ -31,8 +31,12 @@ export class EgressRuntime implements Runtime {
     if (inner.top !== undefined) this.top = inner.top.bind(inner);
   }
 
-  async prepare(task: RuntimeTask, signal: AbortSignal): Promise<PreparedTask> {
-    const prepared = await this.#inner.prepare(task, signal);
+  async prepare(
+    task: RuntimeTask,
+    signal: AbortSignal,
+    onPull?: () => void,
+  ): Promise<PreparedTask> {
+    const prepared = await this.#inner.prepare(task, signal, onPull);
     if (prepared.netns === undefined || !this.#hasEgress(task.id)) return prepared;
     try {
       await this.#egress.join(prepared.netns);

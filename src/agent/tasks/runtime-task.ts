@@ -41,6 +41,7 @@ export function runtimeTaskOf(
     configs,
     network: networkOf(task),
     hosts: ownHostsOf(task),
+    revision: `${task.serviceId}/${task.specVersion}`,
     ...(task.registryAuth !== undefined && { registryAuth: task.registryAuth }),
   };
 }

@@ -19,9 +19,10 @@ export interface Runtime {
    * Creates everything that the task needs without starting it. Idempotent. Rejects soon after `signal` aborts;
    * `remove` deletes what was created by then. For an exited task it creates again what a reboot has destroyed.
    *
+   * @param onPull Called when it begins to wait for a registry, which should not delay other tasks.
    * @throws RuntimeError `RUNTIME_REJECTED`, `RUNTIME_FAILED`
    */
-  prepare(task: RuntimeTask, signal: AbortSignal): Promise<PreparedTask>;
+  prepare(task: RuntimeTask, signal: AbortSignal, onPull?: () => void): Promise<PreparedTask>;
   /**
    * Starts a prepared task, or restarts an exited one with the same namespaces, files and log.
    *
@@ -97,6 +98,15 @@ export interface RuntimeTask {
   readonly hosts: readonly { readonly address: string; readonly name: string }[];
   /** Base64 JSON of `X-Registry-Auth`. */
   readonly registryAuth?: string;
+  /** Identifies the version of the service that the task belongs to. */
+  readonly revision?: string;
+  /** Present if the task replaces one that crashed. */
+  readonly restart?: {
+    /** The rest of the restart delay. */
+    readonly dueInMs: number;
+    /** Another task with this spec has had a container on this node, so the node has its image. */
+    readonly hasRunHere: boolean;
+  };
 }
 
 export interface PreparedTask {

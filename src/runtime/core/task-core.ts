@@ -42,7 +42,7 @@ export const ENDED_KEPT_MAX = 500;
 export interface TaskCoreConfig {
   /** Concurrent preparations. */
   readonly preparesMax: number;
-  /** A longer preparation, such as the pull of a large image, no longer counts towards `preparesMax`. */
+  /** A longer preparation no longer counts towards `preparesMax`; neither does one that pulls an image. */
   readonly prepareSlotMs: number;
   /** Time without a reachable manager after which the node restarts tasks itself. */
   readonly isolatedMs: number;
@@ -104,6 +104,9 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
         break;
       case 'exited':
         this.#onExited(input.id, input.exitCode, input.error, nowMs);
+        break;
+      case 'pulling':
+        this.#slots.release(input.id);
         break;
       case 'health':
         this.#onHealth(input.id, input.health, nowMs);

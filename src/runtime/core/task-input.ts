@@ -54,6 +54,8 @@ export type TaskInput =
       readonly exitCode: number;
       readonly error?: string;
     }
+  /** The preparation of the task waits for a registry. */
+  | { readonly kind: 'pulling'; readonly id: TaskId }
   | { readonly kind: 'health'; readonly id: TaskId; readonly health: Health }
   | { readonly kind: 'timeout' };
 

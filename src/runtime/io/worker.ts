@@ -5,6 +5,7 @@ import { CoreDriver } from '../../base/io/driver.js';
 import type { Logger } from '../../base/logger.js';
 import type { TaskObject, TaskState, TaskStatus } from '../../base/service-model.js';
 import type { TaskId } from '../../base/swarm-model.js';
+import { restartOf } from '../core/restart.js';
 import type {
   LogQuery,
   LogRecord,
@@ -99,6 +100,7 @@ export class TaskWorker {
   readonly #freePorts = new FreePorts();
   /** Tasks whose status is from the journal: the managers may never have received it. */
   readonly #unreported: Set<TaskId>;
+  #assigned: readonly TaskObject[] = [];
   #reports = 0;
 
   private constructor(config: WorkerConfig, dependencies: WorkerDependencies) {
@@ -126,6 +128,7 @@ export class TaskWorker {
 
   /** Sets all tasks of this node; see `TaskInput` for `isConfirmed`. */
   assign(tasks: readonly AssignedTask[], isConfirmed: boolean): void {
+    this.#assigned = tasks.map(({ task }) => task);
     this.#driver.input({ kind: 'assignments', tasks, isConfirmed });
   }
 
@@ -345,8 +348,10 @@ export class TaskWorker {
       case 'prepare': {
         const controller = new AbortController();
         this.#preparing.set(action.action, controller);
-        const task = this.#deps.runtimeTask(action.task);
-        const { containerId, netns } = await runtime.prepare(task, controller.signal);
+        const restart = restartOf(action.task, this.#assigned, Date.now());
+        const task = { ...this.#deps.runtimeTask(action.task), ...(restart && { restart }) };
+        const onPull = () => this.#driver.input({ kind: 'pulling', id: action.id });
+        const { containerId, netns } = await runtime.prepare(task, controller.signal, onPull);
         return { kind: 'prepared', containerId, ...(netns !== undefined && { netns }) };
       }
       case 'wire':

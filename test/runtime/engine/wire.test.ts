@@ -1,6 +1,6 @@
 import fc from 'fast-check';
 import t from 'tap';
-import { imageParts } from '../../../src/runtime/engine/io/images.js';
+import { imageParts } from '../../../src/runtime/engine/io/pull.js';
 import { containerJson, sandboxJson } from '../../../src/runtime/engine/wire/container-json.js';
 import { pauseProgram, tarOf } from '../../../src/runtime/engine/wire/pause-image.js';
 import {

@@ -3,6 +3,7 @@ import { Agent, type IncomingMessage, request } from 'node:http';
 import type { z } from 'zod';
 import { timeoutSignal } from '../../../base/io/timeout-signal.js';
 import { parseJson } from '../../../base/json.js';
+import { minorVersion } from '../wire/api-versions.js';
 
 const CALL_MS_MAX = 30_000;
 /** For creating, starting and removing containers, which wait for disks. */
@@ -91,7 +92,7 @@ export class EngineClient {
     const timer = setTimeout(() => head.abort(), msMax);
     try {
       // Fails first while the engine is away: each `AbortSignal.any` leaves a reference in a long-lived signal.
-      await this.#prefix(head.signal);
+      await this.apiVersion(head.signal);
       return await this.#send(call, AbortSignal.any([head.signal, call.signal]));
     } finally {
       clearTimeout(timer);
@@ -105,8 +106,8 @@ export class EngineClient {
     return await textOf(await this.#send(call, signal), signal, msMax);
   }
 
-  /** `/v1.41`, the newest version that both sides support. */
-  async #prefix(signal: AbortSignal): Promise<string> {
+  /** Returns the newest version that both sides support, such as `1.41`. @throws EngineError */
+  async apiVersion(signal = timeoutSignal(CALL_MS_MAX)): Promise<string> {
     this.#version ??= this.#askVersion(signal);
     try {
       return await this.#version;
@@ -120,12 +121,12 @@ export class EngineClient {
     const answer = await this.#request('/_ping', { path: '/_ping' }, signal);
     await textOf(answer, signal, CALL_MS_MAX);
     const offered = String(answer.headers['api-version'] ?? '1.41');
-    return `/v${minorOf(offered) < minorOf(NEWEST_VERSION) ? offered : NEWEST_VERSION}`;
+    return minorVersion(offered) < minorVersion(NEWEST_VERSION) ? offered : NEWEST_VERSION;
   }
 
   async #send(call: EngineCall, signal: AbortSignal, isRetry = false): Promise<IncomingMessage> {
     const query = new URLSearchParams(call.query ?? {}).toString();
-    const path = `${await this.#prefix(signal)}${call.path}${query === '' ? '' : `?${query}`}`;
+    const path = `/v${await this.apiVersion(signal)}${call.path}${query === '' ? '' : `?${query}`}`;
     const answer = await this.#request(path, call, signal);
     const status = answer.statusCode ?? 0;
     if (status < 400) return answer;
@@ -167,8 +168,6 @@ export class EngineClient {
     }
   }
 }
-
-const minorOf = (version: string) => Number(version.split('.')[1] ?? 0);
 
 function unanswered(error: Error, callSignal: AbortSignal | undefined): Error {
   if (callSignal?.aborted === true) return error;

@@ -42,11 +42,16 @@ import { EngineClient, EngineError, type EngineSocket, WORK_MS_MAX } from './eng
 import { EngineEvents } from './engine-events.js';
 import { readLog } from './engine-log.js';
 import { Images, SANDBOX_IMAGE } from './images.js';
+import { handleMissingFields } from './old-engine.js';
 import { findSandbox, type Sandbox, startSandbox } from './sandbox.js';
 import { TaskFiles } from './task-files.js';
+import { WorkSlots } from './work-slots.js';
 
 /** Concurrent inspect requests of `list`. */
 const INSPECTS_MAX = 16;
+/** Containers created at a time: all tasks that waited for a pull continue at once. */
+const CREATIONS_MAX = 8;
+const CREATION_SLOT_MS = 10_000;
 /** Time to exit after SIGKILL; a process that takes longer hangs in the kernel. */
 const KILL_MS_MAX = 30_000;
 
@@ -71,7 +76,7 @@ interface Reported {
   health: Health;
 }
 
-const created = z.object({ Id: z.string() });
+const created = z.object({ Id: z.string(), Warnings: z.array(z.string()).nullish() });
 const waited = z.object({ StatusCode: z.number() });
 
 /**
@@ -86,6 +91,7 @@ export class EngineRuntime implements Runtime {
   readonly #images: Images;
   readonly #files: TaskFiles;
   readonly #events: EngineEvents;
+  readonly #creations = new WorkSlots(CREATIONS_MAX, CREATION_SLOT_MS);
   readonly #listeners = new Set<(event: RuntimeEvent) => void>();
   readonly #reported = new Map<TaskId, Reported>();
   /** Last queued operation of each task: they run one by one, so events stay in order. */
@@ -95,7 +101,7 @@ export class EngineRuntime implements Runtime {
     this.#config = config;
     this.#log = log;
     this.#client = new EngineClient(config.socketPath);
-    this.#images = new Images(this.#client, config.prefersLocalImages ?? false);
+    this.#images = new Images(this.#client, config.prefersLocalImages ?? false, log);
     this.#files = new TaskFiles(config.filesDir);
     this.#events = new EngineEvents(this.#client, {
       onConnected: () => this.#refreshAll(),
@@ -131,21 +137,19 @@ export class EngineRuntime implements Runtime {
     };
   }
 
-  async prepare(task: RuntimeTask, signal: AbortSignal): Promise<PreparedTask> {
+  async prepare(
+    task: RuntimeTask,
+    signal: AbortSignal,
+    onPull?: () => void,
+  ): Promise<PreparedTask> {
     return withRuntimeErrors(async () => {
       signal.throwIfAborted();
       const existing = await this.#container(TASK_LABEL, task.id);
-      if (existing === undefined) await this.#images.ensure(task, signal);
-      // Also for an existing container: the files are in memory, and lost at a reboot.
-      const files = await this.#files.write(task);
-      signal.throwIfAborted();
-      if (task.network === 'host') {
-        const json = containerJson(task, this.#config.owner, undefined, files);
-        return { containerId: existing ?? (await this.#createTask(task, json, signal)) };
+      if (existing === undefined) {
+        await handleMissingFields(this.#client, task, this.#log);
+        await this.#images.ensure(task, signal, onPull);
       }
-      const containerId = existing ?? (await this.#createInSandbox(task, files, signal));
-      const { netns } = await this.#sandbox(task, containerId, signal);
-      return { containerId, netns };
+      return this.#creations.run(() => this.#prepare(task, existing, signal));
     });
   }
 
@@ -257,8 +261,27 @@ export class EngineRuntime implements Runtime {
 
   async close(): Promise<void> {
     this.#events.close();
+    this.#images.close();
     this.#client.close();
     await Promise.all(this.#operations.values());
+  }
+
+  async #prepare(
+    task: RuntimeTask,
+    existing: string | undefined,
+    signal: AbortSignal,
+  ): Promise<PreparedTask> {
+    signal.throwIfAborted();
+    // Also for an existing container: the files are in memory, and lost at a reboot.
+    const files = await this.#files.write(task);
+    signal.throwIfAborted();
+    if (task.network === 'host') {
+      const json = containerJson(task, this.#config.owner, undefined, files);
+      return { containerId: existing ?? (await this.#createTask(task, json, signal)) };
+    }
+    const containerId = existing ?? (await this.#createInSandbox(task, files, signal));
+    const { netns } = await this.#sandbox(task, containerId, signal);
+    return { containerId, netns };
   }
 
   async #start(id: TaskId): Promise<RunningTask> {
@@ -334,7 +357,7 @@ export class EngineRuntime implements Runtime {
   }
 
   async #create(name: string, json: unknown, signal: AbortSignal): Promise<string> {
-    const { Id } = await this.#client.call(created, {
+    const { Id, Warnings: warnings } = await this.#client.call(created, {
       method: 'POST',
       path: '/containers/create',
       query: { name },
@@ -342,6 +365,9 @@ export class EngineRuntime implements Runtime {
       msMax: WORK_MS_MAX,
       signal,
     });
+    // Such as a limit that the kernel lacks, which the engine discards.
+    for (const warning of warnings ?? [])
+      this.#log.warn({ container: name, warning }, 'engine warns about a container');
     return Id;
   }
 

@@ -1,46 +1,82 @@
+import { setTimeout as delay } from 'node:timers/promises';
 import * as z from 'zod';
-import { parseJson } from '../../../base/json.js';
+import { type Logger, silentLogger } from '../../../base/logger.js';
 import type { RuntimeTask } from '../../core/runtime.js';
-import { pullJson } from '../wire/inspect-json.js';
 import { type PauseArchitecture, pauseProgram, tarOf } from '../wire/pause-image.js';
-import { LineReader } from '../wire/raw-stream.js';
-import { type EngineClient, EngineError, unreachable } from './engine-client.js';
+import { type EngineClient, EngineError } from './engine-client.js';
+import { imageParts, PULL_MS_MAX, Pull } from './pull.js';
 
 /** The tag is the version of the program in the image. */
 export const SANDBOX_IMAGE = 'shoal/sandbox:1';
-/** Time for a registry to answer if the image exists locally: a slow registry must not delay the task for long. */
-const REFRESH_MS_MAX = 20_000;
-const PULL_MS_MAX = 3_600_000;
+
+export interface PullLimits {
+  /** Time for a registry to answer, and time without progress, if the image is on the node. */
+  readonly answerMs: number;
+  readonly stallMs: number;
+  /** Time without progress if it is not. */
+  readonly missingMs: number;
+}
+
+/** The engine reports progress every 512 KiB, which takes a minute on a slow link. */
+const PULL_LIMITS: PullLimits = { answerMs: 20_000, stallMs: 120_000, missingMs: 300_000 };
+/** The replacement of a crashed task waits for a registry at least this long, and this long for its next progress. */
+const RESTART_WAIT_MS = 700;
+const POLL_MS = 100;
 
 const anything = z.unknown();
 
 export class Images {
   readonly #client: EngineClient;
   readonly #prefersLocal: boolean;
+  readonly #log: Logger;
+  readonly #limits: PullLimits;
+  readonly #pulls = new Map<string, Pull>();
+  /** The last progress of pulls that have ended. */
+  #endedProgressMs = Number.NEGATIVE_INFINITY;
 
-  constructor(client: EngineClient, prefersLocal: boolean) {
+  constructor(
+    client: EngineClient,
+    prefersLocal: boolean,
+    log = silentLogger,
+    limits = PULL_LIMITS,
+  ) {
     this.#client = client;
     this.#prefersLocal = prefersLocal;
+    this.#log = log;
+    this.#limits = limits;
   }
 
   /**
-   * Pulls the image, unless it is present and referenced by digest or local images are preferred. If the pull fails, a
-   * present image is used.
+   * Pulls the image, unless it is present and referenced by digest or local images are preferred. A present image is used
+   * if the pull fails, or would delay a restart; that pull goes on for later tasks.
    *
+   * @param onPull Called before the wait for a registry.
    * @throws EngineError
    */
-  async ensure(
-    { container: { image }, registryAuth }: RuntimeTask,
-    signal: AbortSignal,
-  ): Promise<void> {
+  async ensure(task: RuntimeTask, signal: AbortSignal, onPull?: () => void): Promise<void> {
+    const { image } = task.container;
     const isPresent = await this.#has(image, signal);
     if (isPresent && (this.#prefersLocal || image.includes('@'))) return;
+    signal.throwIfAborted();
+    onPull?.();
+    const pull = this.#pull(task, isPresent);
+    pull.hold(signal);
+    const waited = new AbortController();
+    const ending = AbortSignal.any([signal, waited.signal]);
     try {
-      await this.#pull(image, registryAuth, isPresent, signal);
+      await Promise.race([pull.done, giveUp(pull, isPresent ? task.restart : undefined, ending)]);
     } catch (error) {
       signal.throwIfAborted();
       if (!isPresent) throw error;
+      const detail = { task: task.id, image, reason: (error as Error).message };
+      this.#log.info(detail, 'using the local image');
+    } finally {
+      waited.abort();
     }
+  }
+
+  close(): void {
+    for (const pull of this.#pulls.values()) pull.cancel();
   }
 
   /** Creates the image of the sandboxes if it is missing. @throws EngineError */
@@ -68,47 +104,42 @@ export class Images {
     }
   }
 
-  async #pull(
-    image: string,
-    auth: string | undefined,
+  /** Tasks of another revision do not share a pull: the tag may have moved since it began. */
+  #pull(
+    { container: { image }, registryAuth: auth, revision }: RuntimeTask,
     isPresent: boolean,
-    signal: AbortSignal,
-  ): Promise<void> {
-    const { name, tagOrDigest: tag } = imageParts(image);
-    const ending = AbortSignal.any([signal, AbortSignal.timeout(PULL_MS_MAX)]);
-    const answer = await this.#client.stream({
-      method: 'POST',
-      path: '/images/create',
-      query: { fromImage: name, tag },
-      ...(auth === undefined ? {} : { headers: { 'x-registry-auth': auth } }),
-      msMax: isPresent ? REFRESH_MS_MAX : PULL_MS_MAX,
-      signal: ending,
-    });
-    const lines = new LineReader();
-    try {
-      for await (const chunk of answer as AsyncIterable<Buffer>)
-        for (const line of lines.push(chunk)) throwPullError(line);
-    } catch (error) {
-      if (error instanceof EngineError || ending.aborted) throw error;
-      throw unreachable(error as Error);
-    }
-    for (const line of lines.end()) throwPullError(line);
+  ): Pull {
+    const key = JSON.stringify([image, auth, revision, isPresent]);
+    const running = this.#pulls.get(key);
+    if (running?.isCancelled === false) return running;
+    const { answerMs, stallMs, missingMs } = this.#limits;
+    const limits = isPresent
+      ? { answerMsMax: answerMs, stallMsMax: stallMs }
+      : { answerMsMax: PULL_MS_MAX, stallMsMax: missingMs };
+    const pull = new Pull(this.#client, { image, auth, ...limits }, () =>
+      Math.max(this.#endedProgressMs, ...[...this.#pulls.values()].map((one) => one.progressAtMs)),
+    );
+    this.#pulls.set(key, pull);
+    const forget = () => {
+      this.#endedProgressMs = Math.max(this.#endedProgressMs, pull.progressAtMs);
+      if (this.#pulls.get(key) === pull) this.#pulls.delete(key);
+    };
+    pull.done.then(forget, forget);
+    return pull;
   }
 }
 
-/** Splits a reference such as `registry:5000/app/web:1@sha256:…` as `POST /images/create` expects it. */
-export function imageParts(image: string): { readonly name: string; readonly tagOrDigest: string } {
-  const at = image.indexOf('@');
-  const named = at < 0 ? image : image.slice(0, at);
-  const colon = named.indexOf(':', named.lastIndexOf('/') + 1);
-  const name = colon < 0 ? named : named.slice(0, colon);
-  if (at >= 0) return { name, tagOrDigest: image.slice(at + 1) };
-  return { name, tagOrDigest: colon < 0 ? 'latest' : named.slice(colon + 1) };
-}
-
-/** A pull can fail after the engine has answered with status 200. */
-function throwPullError(line: Buffer): void {
-  const parsed = pullJson.safeParse(parseJson(line.toString()));
-  if (parsed.success && parsed.data.error !== undefined)
-    throw new EngineError(0, parsed.data.error);
+/** Rejects when a task is to wait no longer for a pull: when `signal` aborts, or its restart is due. */
+async function giveUp(
+  pull: Pull,
+  restart: RuntimeTask['restart'],
+  signal: AbortSignal,
+): Promise<never> {
+  await delay(Math.max(RESTART_WAIT_MS, restart?.dueInMs ?? 2 * PULL_MS_MAX), undefined, {
+    signal,
+  });
+  // Where the task has not run before, the local image may be older than that of the crashed task.
+  while (restart?.hasRunHere === false && performance.now() - pull.progressAtMs < RESTART_WAIT_MS)
+    await delay(POLL_MS, undefined, { signal });
+  throw new Error('the restart of a task is due');
 }

@@ -20,7 +20,7 @@ export interface TaskFile {
 const NS_PER_MS = 1e6;
 
 /**
- * Body of `POST /containers/create` for the container of a task.
+ * Body of `POST /containers/create` for the container of a task. A new field needs a row in `api-versions.ts`.
  *
  * @param sandbox Name or id; `undefined` on the host's own network.
  */
@@ -164,8 +164,7 @@ function sysctls(spec: ContainerSpec, isIncluded: (name: string) => boolean): Js
 
 /** Reservations only guide the scheduler: as under Docker, the container does not get them. */
 function limitsJson({ limits, swapBytes, memorySwappiness }: Resources = {}): Json {
-  if (limits === undefined) return {};
-  const { memoryBytes = 0, nanoCpus, pids } = limits;
+  const { memoryBytes = 0, nanoCpus, pids } = limits ?? {};
   return {
     ...(memoryBytes > 0 && { Memory: memoryBytes, MemorySwap: memorySwap(memoryBytes, swapBytes) }),
     NanoCpus: nanoCpus,

@@ -72,7 +72,11 @@ export const infoJson = z.object({
     .transform((labels) => labels ?? []),
 });
 
-export const pullJson = z.object({ error: z.string().optional() });
+export const pullJson = z.object({
+  error: z.string().optional(),
+  id: z.string().optional(),
+  status: z.string().optional(),
+});
 
 export const taskOf = (labels: Readonly<Record<string, string>>): TaskId | undefined =>
   (labels[TASK_LABEL] ?? labels[SANDBOX_LABEL]) as TaskId | undefined;

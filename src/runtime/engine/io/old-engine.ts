@@ -1,0 +1,46 @@
+import { mkdir, stat } from 'node:fs/promises';
+import type { Logger } from '../../../base/logger.js';
+import type { RuntimeTask } from '../../core/runtime.js';
+import { failed, rejected } from '../../core/runtime-error.js';
+import { missingFields } from '../wire/api-versions.js';
+import { versionJson } from '../wire/inspect-json.js';
+import type { EngineClient } from './engine-client.js';
+
+/**
+ * Handles the fields of a task that its engine is too old for.
+ *
+ * @throws RuntimeError RUNTIME_REJECTED if the task must not run without one of them.
+ */
+export async function handleMissingFields(
+  client: EngineClient,
+  task: RuntimeTask,
+  log: Logger,
+): Promise<void> {
+  const apiVersion = await client.apiVersion();
+  const missing = missingFields(task, apiVersion);
+  // The newest one comes last, so one upgrade is enough.
+  const needed = missing.findLast(({ otherwise }) => otherwise === 'reject');
+  if (needed !== undefined) {
+    const { Version: version } = await client.call(versionJson, { path: '/version' });
+    throw rejected(
+      `${needed.name} needs Docker ${needed.docker} (API ${needed.api}), and this node's engine is ${version} (API ${apiVersion}): upgrade the engine or remove the option`,
+    );
+  }
+  for (const { name: field, api, otherwise } of missing) {
+    if (otherwise === 'emulate') await createBindSources(task);
+    else
+      log.warn({ task: task.id, field, needs: api, apiVersion }, 'engine is too old for a field');
+  }
+}
+
+async function createBindSources({ container }: RuntimeTask): Promise<void> {
+  for (const { type, source = '', bind } of container.mounts ?? []) {
+    if (type !== 'bind' || bind?.createMountpoint !== true || !source.startsWith('/')) continue;
+    // An existing source may be a file.
+    await stat(source)
+      .catch(() => mkdir(source, { recursive: true, mode: 0o755 }))
+      .catch((error: Error) => {
+        throw failed(`the source of a bind mount cannot be created: ${error.message}`);
+      });
+  }
+}

@@ -1,0 +1,56 @@
+import type { ContainerSpec, Mount } from '../../../base/service-model.js';
+import type { RuntimeTask } from '../../core/runtime.js';
+
+/** A field of `POST /containers/create` that an older engine would ignore without an error. */
+export interface VersionedField {
+  /** Its name in a service's spec. */
+  readonly name: string;
+  /** The first version of the API that has it, and of Docker that has this API. */
+  readonly api: string;
+  readonly docker: string;
+  /**
+   * What happens with an older engine. `reject`: the task would get other files or limits than requested. `warn`: it runs
+   * correctly without the field. `emulate`: the agent does it in the engine's place.
+   */
+  readonly otherwise: 'reject' | 'warn' | 'emulate';
+}
+
+type Row = readonly [
+  name: string,
+  api: string,
+  docker: string,
+  otherwise: VersionedField['otherwise'],
+  isUsed: (spec: ContainerSpec, task: RuntimeTask) => unknown,
+];
+
+const anyMount = (has: (mount: Mount) => unknown) => (spec: ContainerSpec) =>
+  spec.mounts?.some(has);
+
+/**
+ * The fields of `containerJson` and `sandboxJson` that are newer than API 1.24, from the Engine API's version history.
+ * `BindOptions.ReadOnlyNonRecursive` (1.44) needs no row: it asks for what older engines always do. Unknown values, such as
+ * mount types and security options, need none either, because an engine refuses them.
+ */
+// biome-ignore format: One row a line reads as a table.
+const FIELDS: readonly Row[] = [
+  ['Mounts', '1.25', '1.13', 'reject', ({ mounts = [], secrets = [], configs = [] }) => mounts.length + secrets.length + configs.length],
+  ['Init', '1.25', '1.13', 'reject', ({ init }) => init],
+  ['Resources.Limits.NanoCPUs', '1.25', '1.13', 'reject', (_, { resources }) => resources?.limits?.nanoCpus],
+  ['Mounts.Consistency', '1.28', '17.04', 'warn', anyMount(({ consistency }) => consistency)],
+  ['Healthcheck.StartPeriod', '1.29', '17.05', 'warn', ({ health }) => health?.startPeriodMs],
+  ['BindOptions.NonRecursive', '1.40', '19.03', 'reject', anyMount(({ bind }) => bind?.nonRecursive)],
+  ['BindOptions.CreateMountpoint', '1.42', '23', 'emulate', anyMount(({ bind }) => bind?.createMountpoint)],
+  ['BindOptions.ReadOnlyForceRecursive', '1.44', '25', 'reject', anyMount(({ bind }) => bind?.readOnlyForceRecursive)],
+  ['Healthcheck.StartInterval', '1.44', '25', 'warn', ({ health }) => health?.startIntervalMs],
+  ['VolumeOptions.Subpath', '1.45', '26', 'reject', anyMount(({ volume }) => volume?.subpath)],
+];
+
+export const minorVersion = (version: string) => Number(version.split('.')[1] ?? 0);
+
+/** Returns the fields that the task uses and an engine with this API version lacks. */
+export function missingFields(task: RuntimeTask, apiVersion: string): VersionedField[] {
+  return FIELDS.filter(
+    ([, api, , , isUsed]) =>
+      minorVersion(api) > minorVersion(apiVersion) && Boolean(isUsed(task.container, task)),
+  ).map(([name, api, docker, otherwise]) => ({ name, api, docker, otherwise }));
+}
