@@ -151,6 +151,7 @@ async function open(t: Test, networks?: ContainerNetworks, state = { isAway: fal
     node: (nodeId) =>
       node.upstream({
         name: 'node n2',
+        tooOldText: 'upgrade n2',
         nodeId,
         prefix: '/docker',
         apiVersion: '1.45',
@@ -550,5 +551,31 @@ t.test('offers the API versions that both the agent and the engine serve', async
         status: 400,
         body: { message: /too new. Maximum supported API version is 1.45/ },
       });
+  }
+});
+
+t.test('names the node whose agent does not take a command from other nodes', async (t) => {
+  const { ask, node } = await open(t);
+  for (const [method, rest] of [
+    ['POST', '/restart?t=1'],
+    ['POST', '/pause'],
+    ['DELETE', '?force=1'],
+  ] as const) {
+    const answer = await ask(method, `/v1.41/containers/web.1.abc${rest}`);
+    t.match(answer, { status: 501, body: { message: 'upgrade n2' } });
+    t.match(node.asked.at(-1), { method, url: `/docker/v1.41/containers/full-id${rest}` });
+  }
+});
+
+t.test("keeps a service's fields if only the engine limits the client's version", async (t) => {
+  const { ask } = await open(t);
+  for (const [version, isKept] of [
+    ['1.41', true],
+    ['1.40', false],
+  ] as const) {
+    const ContainerSpec = { Image: 'i', Privileges: { NoNewPrivileges: true } };
+    const Name = `s${version.slice(2)}`;
+    await ask('POST', `/v${version}/services/create`, { Name, TaskTemplate: { ContainerSpec } });
+    t.match((await ask('GET', `/services/${Name}`)).text, `"NoNewPrivileges":${isKept}`);
   }
 });

@@ -5,10 +5,10 @@ import { until } from './support/process.js';
 
 const skip = whyNoDockerd() ?? skipUnless('docker');
 
-t.test('nodes with container engines', { skip, timeout: 120_000 }, async (t) => {
+t.test('nodes with container engines', { skip, timeout: 240_000 }, async (t) => {
   const engines = await Promise.all([Dockerd.raise(), Dockerd.raise()]);
   for (const engine of engines) t.teardown(() => engine.remove());
-  const lab = await TestLab.up(t, { nodes: 2, managers: 2 }, (index) => [
+  const lab = await TestLab.up(t, { nodes: 3, managers: 2 }, (index) => [
     '--engine-socket',
     engines[index]?.socket ?? 'none',
   ]);
@@ -46,6 +46,83 @@ t.test('nodes with container engines', { skip, timeout: 120_000 }, async (t) => 
     const names = ['ps', '--format', '{{.Names}}'];
     t.equal(await on('node2', ...names), name);
     t.equal(await on('node1', ...names), '', 'docker ps lists only local containers');
+  });
+
+  await t.test('restart, pause, stop and kill work through a manager', async (t) => {
+    const stateOf = (name: string) =>
+      on('node1', 'inspect', '-f', '{{.State.Status}} {{.State.Pid}}', name);
+    const tasksOf = (service: string) =>
+      on('node1', 'service', 'ps', service, '--no-trunc', '--format', '{{.ID}} {{.CurrentState}}');
+    const untilRuns = (service: string, other = '') =>
+      until(`a new task of ${service} runs`, 30_000, async () => {
+        const name = `${service}.1.${/^(\w+) Running/m.exec(await tasksOf(service))?.[1] ?? ''}`;
+        return !name.endsWith('.') && name !== other && name;
+      });
+    for (const [service, image, node] of [
+      ['far', TEST_IMAGE, 'node2'],
+      ['own', 'host', 'node3'],
+    ] as const) {
+      await on(
+        'node1',
+        ...[
+          'service',
+          'create',
+          '-d',
+          '--no-resolve-image',
+          '--name',
+          service,
+          '--network',
+          'mesh',
+        ],
+        ...[
+          '--constraint',
+          `node.hostname==${node}`,
+          '--restart-delay',
+          '0s',
+          '--stop-signal',
+          'KILL',
+        ],
+        ...[image, 'sleep', '1000'],
+      );
+      const name = await untilRuns(service);
+      const before = await stateOf(name);
+      await on('node1', 'restart', name);
+      t.match(await stateOf(name), /^running/);
+      t.not(await stateOf(name), before, 'it has a new process');
+      t.match(
+        await on('node1', 'exec', name, 'ping', '-c1', '-W5', 'tasks.web'),
+        /1 (packets )?received/,
+      );
+      t.match(await tasksOf(service), /^\w+ Running[^\n]*$/, 'the task is not replaced');
+      t.match(await lab.docker('node1', 'kill', '-s', 'NOPE', name), {
+        code: 1,
+        stderr: /signal/i,
+      });
+      if (image === 'host') {
+        t.match(await lab.docker('node1', 'pause', name), {
+          code: 1,
+          stderr: /do not support pause/,
+        });
+      } else {
+        t.match(
+          await lab.docker('node3', 'kill', name),
+          { code: 1, stderr: /No such container/ },
+          'a worker',
+        );
+        await on('node1', 'pause', name);
+        t.match(await stateOf(name), /^paused/);
+        await on('node1', 'unpause', name);
+        t.match(await stateOf(name), /^running/);
+      }
+      await on('node1', 'stop', '-t', '0', name);
+      t.equal(await on('node1', 'wait', name), '137');
+      const second = await untilRuns(service, name);
+      await on('node1', 'kill', second);
+      await untilRuns(service, second);
+      await on('node1', 'rm', second);
+      t.match(await lab.docker('node1', 'logs', second), { code: 1, stderr: /No such container/ });
+      await on('node1', 'service', 'rm', service);
+    }
   });
 
   await t.test('containers of users reach each other on an overlay', async (t) => {

@@ -1,5 +1,6 @@
 import {
   API_VERSION,
+  ApiError,
   type ContainerBackend,
   type ContainerNetworks,
   HOP_HEADER,
@@ -39,7 +40,17 @@ export function createContainerBackend(
       }
       return { nodeId: task.nodeId, containerId: task.status.container?.id ?? taskName(task) };
     },
-    node: (nodeId) => nodeUpstream(node, nodeId, DOCKER_PREFIX),
+    restartTask: async (taskId, how) =>
+      (await node.active?.tasks?.restart(taskId as TaskId, how).catch(throwForApi)) ?? false,
+    node(nodeId) {
+      const name =
+        node.active?.assignments.nodes.find(({ id }) => id === nodeId)?.hostname ?? nodeId;
+      return {
+        ...nodeUpstream(node, nodeId, DOCKER_PREFIX),
+        name: `node ${name}`,
+        tooOldText: `the task runs on node ${name}, whose agent does not take this command from other nodes: run it on ${name}, or upgrade that agent`,
+      };
+    },
   };
 }
 
@@ -86,7 +97,7 @@ function hostContainers(
       return known.map((task) => hostContainer(task, taskOf(task.id)));
     },
     logs: (taskId, query, signal) => runtime.logs(id(taskId), query, signal),
-    stop: (taskId, how) => runtime.stop(id(taskId), how),
+    stop: (taskId, how) => runtime.stop(id(taskId), how).catch(throwForApi),
     remove: (taskId) => runtime.remove(id(taskId)),
     exec(taskId, spec, streams, signal) {
       if (runtime.exec === undefined) throw unsupported('exec');
@@ -101,6 +112,12 @@ function hostContainers(
       return runtime.top(id(taskId));
     },
   };
+}
+
+function throwForApi(error: unknown): never {
+  if (!(error instanceof RuntimeError)) throw error;
+  const code = error.code === 'RUNTIME_REJECTED' ? 'API_BAD_REQUEST' : 'API_CONFLICT';
+  throw new ApiError({ code }, error.message, { cause: error });
 }
 
 const unsupported = (operation: string) =>

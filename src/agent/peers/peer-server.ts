@@ -52,7 +52,7 @@ const DOCKER_ROUTES = [
     prefix: DOCKER_PREFIX,
     // Requests about one container, or commands in it.
     paths:
-      /^(?:\/v\d+\.\d+)?\/(?:containers\/[^/]+\/(?:json|logs|top|stats|exec|attach|resize|changes|archive)|exec\/[^/]+\/(?:start|resize|json))$/,
+      /^(?:\/v\d+\.\d+)?\/(?:containers\/(?!(?:json|create|prune)$)[^/]+(?:\/(?:json|logs|top|stats|exec|attach|resize|changes|archive|export|start|stop|restart|kill|pause|unpause|wait|update|rename))?|exec\/[^/]+\/(?:start|resize|json))$/,
   },
   {
     prefix: ENGINE_PREFIX,

@@ -76,6 +76,10 @@ export class NodeTasks {
     return this.#worker.logs(id, query, signal);
   }
 
+  restart(...request: Parameters<TaskWorker['restart']>): Promise<boolean> {
+    return this.#worker.restart(...request);
+  }
+
   status(id: TaskId): ReturnType<TaskWorker['status']> {
     return this.#worker.status(id);
   }

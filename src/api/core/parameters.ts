@@ -12,3 +12,21 @@ export function versionOf(query: URLSearchParams, what: string): number {
   if (!/^\d{1,15}$/.test(text)) throw badRequest(`invalid ${what} version '${text}'`);
   return Number(text);
 }
+
+/** Stands for "no limit", and still fits a timer. */
+export const GRACE_MS_MAX = 20 * 24 * 3_600_000;
+
+export interface StopRequest {
+  readonly signal?: string;
+  readonly graceMs?: number;
+}
+
+/** Reads the parameters of `stop` and `restart`. A negative `t` means no limit. */
+export function parseStop(query: URLSearchParams): StopRequest {
+  const signal = query.get('signal') ?? '';
+  const seconds = query.get('t') ?? '';
+  if (!/^(?:-?\d{1,15})?$/.test(seconds)) throw badRequest(`invalid value for t: '${seconds}'`);
+  const graceMs =
+    Number(seconds) < 0 ? GRACE_MS_MAX : Math.min(GRACE_MS_MAX, Number(seconds) * 1000);
+  return { ...(signal !== '' && { signal }), ...(seconds !== '' && { graceMs }) };
+}

@@ -1,3 +1,4 @@
+import type { StopRequest } from '../core/parameters.js';
 import type { HostContainer, HostStats, HostTop } from '../wire/host-container-json.js';
 import type { LogQuery, OverlayEndpoint, TaskLogRecord } from '../wire/records.js';
 import type { Upstream } from './upstream.js';
@@ -15,6 +16,8 @@ export interface ContainerBackend {
    * id. `undefined` if the task is local, unknown or ambiguous. Managers only.
    */
   findRemote(ref: string): { readonly nodeId: string; readonly containerId: string } | undefined;
+  /** Restarts a task of this node in its container. Resolves to false if no such task runs here. */
+  restartTask?(taskId: string, how: StopRequest): Promise<boolean>;
   /** The containers API of another node. */
   node(nodeId: string): Upstream;
 }

@@ -1,9 +1,10 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { Duplex } from 'node:stream';
+import { parseStop } from '../core/parameters.js';
 import { compareVersions } from '../core/version.js';
 import { ApiError } from '../wire/errors.js';
 import { API_VERSION } from '../wire/system-json.js';
-import type { Call, Reply, Route } from './call.js';
+import { type Call, empty, type Reply, type Route } from './call.js';
 import type { ContainerBackend } from './container-backend.js';
 import { listContainers } from './container-list.js';
 import { mergeWithEngine } from './engine-merge.js';
@@ -16,7 +17,7 @@ import { forward, optionalJson, requestJson, splice, type Upstream } from './ups
 /** Exec ids on other nodes remembered, to route requests about them. */
 const EXECS_MAX = 4_096;
 
-const CONTAINER = /^(?:\/v[\d.]+)?\/containers\/([^/?]+)\//;
+const CONTAINER = /^(?:\/v[\d.]+)?\/containers\/([^/?]+)/;
 const CONTAINER_VERB = /^(?:\/v[\d.]+)?\/containers\/([^/?]+)(?:\/([a-z]+))?(?:\?|$)/;
 const EXEC_VERB = /^(?:\/v[\d.]+)?\/exec\/([^/?]+)\/([a-z]+)(?:\?|$)/;
 const EXEC = /^(?:\/v[\d.]+)?\/exec\/([^/?]+)\//;
@@ -25,8 +26,14 @@ const SWARM_PATHS = /^\/(?:swarm|nodes|services|tasks|secrets|configs|shoal)(?:\
 /** `/containers/{verb}` without a container. */
 const COLLECTION_VERBS = new Set(['create', 'json', 'prune']);
 
+const TASK_LABEL = 'com.docker.swarm.task.id';
+
 /** Marks requests forwarded by another node, which are not forwarded again. */
 export const HOP_HEADER = 'shoal-hop';
+
+interface Inspected {
+  readonly Config?: { readonly Labels?: Readonly<Record<string, string>> | null };
+}
 
 /**
  * Routes requests about containers to this host's engine, the host runtime, or the node that runs the
@@ -59,7 +66,7 @@ export class Gateway {
 
   /** A route of the swarm, to which the engine may add its part. */
   swarmRoute(route: Route): Route {
-    return mergeWithEngine(route, {
+    return mergeWithEngine(this.#withAllFields(route), {
       engine: () => this.#engine,
       apiVersion: () => this.apiVersion,
       taskStates: async () => (await this.#host?.states()) ?? [],
@@ -68,12 +75,26 @@ export class Gateway {
     });
   }
 
+  /**
+   * Routes of services drop the fields that the client's API version lacks. A client that has the announced version may
+   * be newer, and limited only by this host's engine: its services must keep fields such as `NoNewPrivileges`.
+   */
+  #withAllFields(route: Route): Route {
+    if (route.method !== 'POST' || !route.path.startsWith('/services/')) return route;
+    return {
+      ...route,
+      handle: (call) =>
+        route.handle(call.version === this.apiVersion ? { ...call, version: API_VERSION } : call),
+    };
+  }
+
   /** A route for containers; `route` itself handles requests if there is no engine. */
   containerRoute(route: Route): Route {
     if (SWARM_PATHS.test(route.path)) return route;
     return {
       ...route,
       handle: async (call) =>
+        (await this.#restartTask(route, call)) ??
         (await this.#serveHostTask(route, call)) ??
         (this.#isRemote(call) ? this.#forward() : this.#serveLocal(route, call)),
     };
@@ -116,6 +137,22 @@ export class Gateway {
   #closeAttached({ url }: Call): void {
     const [, ref = '', verb] = CONTAINER_VERB.exec(url) ?? [];
     if (verb === 'start') for (const close of this.#attached.get(ref) ?? []) close();
+  }
+
+  /**
+   * Restarts a running task of this node. If its runtime did that alone, the agent would see the task exit, and the
+   * container would run beside its replacement.
+   */
+  async #restartTask({ method }: Route, call: Call): Promise<Reply | undefined> {
+    const [, ref = '', verb] = CONTAINER_VERB.exec(call.url) ?? [];
+    if (method !== 'POST' || verb !== 'restart') return undefined;
+    const taskId =
+      (await this.#host?.find(decodeURIComponent(ref)))?.taskId ??
+      (await this.#inspect(ref))?.Config?.Labels?.[TASK_LABEL];
+    if (taskId === undefined) return undefined;
+    return (await this.#containers?.restartTask?.(taskId, parseStop(call.query)))
+      ? empty(204)
+      : undefined;
   }
 
   async #serveHostTask(route: Route, call: Call): Promise<Reply | undefined> {
@@ -182,15 +219,20 @@ export class Gateway {
     const remote = this.#findRemote(ref);
     // Local containers take precedence.
     if (remote === undefined || (await this.#isLocal(ref))) return undefined;
-    request.url = url.replace(`/containers/${ref}/`, `/containers/${remote.containerId}/`);
+    request.url = url.replace(`/containers/${ref}`, `/containers/${remote.containerId}`);
     return containers?.node(remote.nodeId);
   }
 
   async #isLocal(ref: string): Promise<boolean> {
+    return ((await this.#host?.find(ref)) ?? (await this.#inspect(ref))) !== undefined;
+  }
+
+  /** Returns a container of this host's engine. */
+  async #inspect(ref: string): Promise<Inspected | undefined> {
     const engine = this.#engine;
-    if ((await this.#host?.find(ref)) !== undefined) return true;
-    if (engine === undefined) return false;
-    return (await optionalJson(engine, { path: `/containers/${ref}/json` })) !== undefined;
+    return (
+      engine && ((await optionalJson(engine, { path: `/containers/${ref}/json` })) as Inspected)
+    );
   }
 
   /** Remembers the node of the new exec: later requests have only its id. */

@@ -1,7 +1,7 @@
 import { once } from 'node:events';
 import { availableParallelism } from 'node:os';
-import { setTimeout as delay } from 'node:timers/promises';
-import { flagOf } from '../core/parameters.js';
+import { setTimeout as delay, setImmediate } from 'node:timers/promises';
+import { flagOf, GRACE_MS_MAX, parseStop } from '../core/parameters.js';
 import { ApiError } from '../wire/errors.js';
 import {
   type HostContainer,
@@ -17,10 +17,9 @@ import { HostExecs } from './host-exec.js';
 import { readLogQuery } from './logs.js';
 
 /** Docker's default. */
-const STOP_GRACE_S = 10;
+const STOP_GRACE_MS = 10_000;
 const STATS_INTERVAL_MS = 1_000;
 const WAIT_INTERVAL_MS = 250;
-const FOREVER_MS = 2 ** 31 - 1;
 
 /** Docker's containers API for tasks of the host runtime. */
 export class HostRoutes {
@@ -65,13 +64,16 @@ export class HostRoutes {
       case 'GET stats':
         return this.#stats(container, call);
       case 'POST stop':
-      case 'POST restart': {
-        const seconds = Number(call.query.get('t') || STOP_GRACE_S);
-        const signal = call.query.get('signal') ?? '';
-        const graceMs = seconds < 0 ? FOREVER_MS : seconds * 1000;
-        await this.#host.stop(taskId, { ...(signal === '' ? {} : { signal }), graceMs });
+        await this.#host.stop(taskId, { graceMs: STOP_GRACE_MS, ...parseStop(call.query) });
         return empty(204);
-      }
+      // The gateway restarts tasks that run.
+      case 'POST restart':
+      case 'POST start':
+        if (verb === 'start' && container.state === 'running') return empty(304);
+        throw new ApiError(
+          { code: 'API_CONFLICT' },
+          `${container.name} is not a running task, and only managers start tasks: use "docker service update --force"`,
+        );
       case 'POST kill':
         return this.#kill(container, call);
       case 'POST wait':
@@ -89,7 +91,7 @@ export class HostRoutes {
       default:
         throw new ApiError(
           { code: 'API_UNSUPPORTED' },
-          `tasks of the host runtime do not support ${verb === '' ? method : verb}`,
+          `tasks of the host runtime do not support ${verb === '' ? method : verb}: ${container.name} is a command of its node, not a container`,
         );
     }
   }
@@ -98,11 +100,16 @@ export class HostRoutes {
   async #kill(container: HostContainer, call: Call): Promise<Reply> {
     const signal = call.query.get('signal') || 'SIGKILL';
     const isKill = /^(?:SIG)?KILL$|^9$/i.test(signal);
+    if (container.state !== 'running')
+      throw new ApiError({ code: 'API_CONFLICT' }, `Container ${container.id} is not running`);
     if (isKill) await this.#host.stop(container.taskId, { signal: 'SIGKILL', graceMs: 0 });
-    else
-      void this.#host
-        .stop(container.taskId, { signal, graceMs: FOREVER_MS })
-        .catch(() => undefined);
+    else {
+      // An unknown signal is refused at once.
+      await Promise.race([
+        this.#host.stop(container.taskId, { signal, graceMs: GRACE_MS_MAX }),
+        setImmediate(),
+      ]);
+    }
     return empty(204);
   }
 

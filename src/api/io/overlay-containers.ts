@@ -104,7 +104,7 @@ export class OverlayContainers {
         path: path.replace(/\/networks\/[^/]+\//, `/networks/${encodeURIComponent(name)}/`),
         json: { ...(body as object), Container: sandbox },
       });
-    if (isConnect) await send(call.url.replace(/connect/, 'disconnect'), 'none');
+    if (isConnect) await send(call.url.replace(/\/connect(?=\?|$)/, '/disconnect'), 'none');
     let answer = await send(call.url, network);
     // The engine numbers interfaces (eth0, …) without regard to ours, and tries the next on each attempt.
     for (let tries = 1; tries < NAMES_TRIED_MAX && isNameTaken(answer); tries++)

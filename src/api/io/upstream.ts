@@ -24,6 +24,8 @@ export interface Upstream {
   readonly apiVersion: string;
   /** It did not respond to the last ping: a request may hang. */
   readonly isAway?: boolean;
+  /** The error for a route that the node's agent does not offer to other nodes. */
+  readonly tooOldText?: string;
   connect(signal: AbortSignal): Promise<Duplex>;
 }
 
@@ -84,6 +86,15 @@ export async function forward(
   } catch (error) {
     if (disconnected.signal.aborted) return;
     throw unreachableUpstream(upstream, error);
+  }
+  // An answer without this header is not from the node's API, but from the filter in front of it.
+  if (
+    upstream.tooOldText !== undefined &&
+    answer.statusCode === 404 &&
+    !answer.headers['api-version']
+  ) {
+    outgoing.destroy();
+    throw new ApiError({ code: 'API_UNSUPPORTED' }, upstream.tooOldText);
   }
   writeHead(response, answer);
   answer.on('error', () => response.destroy());
@@ -230,10 +241,11 @@ export async function* linesOf(answer: IncomingMessage): AsyncGenerator<string> 
   let rest = '';
   answer.setEncoding('utf8');
   for await (const chunk of answer as AsyncIterable<string>) {
-    const lines = (rest + chunk).split(/\r?\n/);
+    const lines = chunk.split('\n');
+    lines[0] = rest + lines[0];
     rest = lines.pop() ?? '';
     if (rest.length > LINE_CHARS_MAX) throw new Error('a line of the response is too long');
-    for (const line of lines) if (line.trim() !== '') yield line;
+    for (const line of lines) if (line.trim() !== '') yield line.replace(/\r$/, '');
   }
   if (rest.trim() !== '') yield rest;
 }

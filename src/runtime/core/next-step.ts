@@ -3,13 +3,14 @@ import {
   isBefore,
   isConnected,
   isEnded,
+  mustStop,
   type PendingKind,
   shouldRun,
   shouldStop,
   type TaskEntry,
   unnumberedPorts,
 } from './task-entry.js';
-import type { TaskAction } from './task-input.js';
+import type { StopOptions, TaskAction } from './task-input.js';
 
 /** An action without the fields that are common to all. */
 export type ActionDraft = TaskAction extends infer A
@@ -54,8 +55,9 @@ export function nextStep(
 ): TaskStep | undefined {
   if (entry.presence === 'unknown') return undefined;
   if (entry.presence === 'running') {
-    const mustStop = shouldStop(entry) || entry.isUnhealthy || isEnded(entry);
-    return mustStop ? stepToStop(entry) : stepToReady(entry, takenPorts);
+    if (mustStop(entry)) return stepToStop(entry);
+    const { userRestart } = entry;
+    return userRestart === undefined ? stepToReady(entry, takenPorts) : stop(entry, userRestart);
   }
   if (isEnded(entry)) return stepAfterEnd(entry);
   if (shouldStop(entry)) return { kind: 'finish', state: 'shutdown' };
@@ -104,10 +106,16 @@ function stepToStop(entry: TaskEntry): TaskStep | undefined {
   const adoption = isAdopted && !entry.hasStopTimedOut ? wire(entry, 'draining') : undefined;
   if (adoption !== undefined) return adoption;
   if (entry.isWired && !entry.isDrained) return act({ kind: 'drain' }, DRAIN_MS_MAX);
-  if (entry.retryAtMs !== undefined) return undefined;
+  return entry.retryAtMs === undefined ? stop(entry, {}) : undefined;
+}
+
+function stop(entry: TaskEntry, options: StopOptions): TaskStep {
   const { stopSignal, stopGracePeriodMs = GRACE_MS } = entry.assigned?.task.spec.container ?? {};
-  const graceMs = entry.hasStopTimedOut ? 0 : stopGracePeriodMs;
-  return act({ kind: 'stop', signal: stopSignal, graceMs }, graceMs + STOP_EXTRA_MS_MAX);
+  const graceMs = entry.hasStopTimedOut ? 0 : (options.graceMs ?? stopGracePeriodMs);
+  return act(
+    { kind: 'stop', signal: options.signal ?? stopSignal, graceMs },
+    graceMs + STOP_EXTRA_MS_MAX,
+  );
 }
 
 function stepAfterEnd(entry: TaskEntry): TaskStep | undefined {

@@ -17,6 +17,7 @@ import {
   hostPorts,
   isBefore,
   isEnded,
+  mustStop,
   type PendingAction,
   portKey,
   shouldRun,
@@ -28,6 +29,7 @@ import type {
   Outcome,
   PublishedTask,
   RememberedTask,
+  StopOptions,
   TaskInput,
   TaskReady,
 } from './task-input.js';
@@ -105,6 +107,9 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
       case 'exited':
         this.#onExited(input.id, input.exitCode, input.error, nowMs);
         break;
+      case 'restart':
+        this.#onRestart(input.id, input, nowMs);
+        break;
       case 'pulling':
         this.#slots.release(input.id);
         break;
@@ -150,6 +155,12 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
       if (ports.length > 0) published.push({ task: assigned.task, netns, ports });
     }
     return published;
+  }
+
+  /** Whether a restart that a user has requested is in progress. */
+  isRestarting(id: TaskId): boolean {
+    const entry = this.#entries.get(id);
+    return entry?.userRestart !== undefined && !isEnded(entry);
   }
 
   countByState(): ReadonlyMap<TaskState, number> {
@@ -309,6 +320,7 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
         return;
       case 'running':
         if (entry.pending?.kind === 'start') return;
+        entry.userRestart = undefined;
         this.#transitions.onEnded(entry, undefined, 'the task disappeared from its runtime', nowMs);
         entry.presence = 'absent';
         return;
@@ -320,6 +332,13 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
   #onAcknowledged(id: TaskId): void {
     const entry = this.#entries.get(id);
     if (entry !== undefined && isEnded(entry)) entry.isAcknowledged = true;
+  }
+
+  #onRestart(id: TaskId, options: StopOptions, nowMs: number): void {
+    const entry = this.#entries.get(id);
+    if (entry?.assigned === undefined || entry.presence !== 'running' || mustStop(entry)) return;
+    entry.userRestart ??= options;
+    this.#advance(entry, nowMs);
   }
 
   #onHealth(id: TaskId, health: Health, nowMs: number): void {

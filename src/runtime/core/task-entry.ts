@@ -7,7 +7,7 @@ import {
 } from '../../base/service-model.js';
 import type { TaskId } from '../../base/swarm-model.js';
 import type { RuntimeKind } from './runtime.js';
-import type { AssignedTask, TaskAction, TaskStatusDraft } from './task-input.js';
+import type { AssignedTask, StopOptions, TaskAction, TaskStatusDraft } from './task-input.js';
 
 /**
  * What the runtime has of a task. `unknown`: the runtime has not been listed yet. `partial`: possible leftovers of a
@@ -49,6 +49,8 @@ export interface TaskEntry {
   isUnhealthy: boolean;
   /** The task outlived the grace period of a stop; the next one kills it. */
   hasStopTimedOut: boolean;
+  /** Set from a user's request for a restart until the task runs again or has ended. */
+  userRestart: StopOptions | undefined;
   /** Includes the ports that the node chose for ports without a published number. */
   knownPorts: HostPorts;
   /** Beyond `ENDED_KEPT_MAX`: removed although it is still assigned. */
@@ -58,8 +60,10 @@ export interface TaskEntry {
   message: string;
   error: string | undefined;
   exitCode: number | undefined;
-  /** An exit event that arrived before the answer to `start`. */
-  earlyExit: { readonly exitCode: number; readonly error: string | undefined } | undefined;
+  /** An exit event that arrived before the answer to `start`, or to the `stop` of a restart. */
+  earlyExit:
+    | { readonly exitCode: number | undefined; readonly error: string | undefined }
+    | undefined;
 
   pending: PendingAction | undefined;
   /** A `prepare` or `start` that timed out and may still be answered. */
@@ -92,6 +96,7 @@ export function createEntry(id: TaskId, runtime: RuntimeKind): TaskEntry {
     isDrained: false,
     isUnhealthy: false,
     hasStopTimedOut: false,
+    userRestart: undefined,
     knownPorts: [],
     isSurplus: false,
     state: 'new',
@@ -111,6 +116,11 @@ export function createEntry(id: TaskId, runtime: RuntimeKind): TaskEntry {
 
 export function shouldStop(entry: TaskEntry): boolean {
   return entry.isRevoked || compareTaskStates(entry.desired, 'shutdown') >= 0;
+}
+
+/** Whether a running task is to end for good. */
+export function mustStop(entry: TaskEntry): boolean {
+  return shouldStop(entry) || entry.isUnhealthy || isEnded(entry);
 }
 
 /** `false` also for a task that is only to be prepared. */

@@ -23,6 +23,12 @@ export type RememberedTask = Pick<
   'state' | 'message' | 'error' | 'container' | 'ports'
 >;
 
+/** Absent values are those of the task's spec. */
+export interface StopOptions {
+  readonly signal?: string;
+  readonly graceMs?: number;
+}
+
 export type TaskInput =
   | {
       readonly kind: 'assignments';
@@ -54,6 +60,8 @@ export type TaskInput =
       readonly exitCode: number;
       readonly error?: string;
     }
+  /** A user restarts a running task, which keeps its id, container and addresses. */
+  | ({ readonly kind: 'restart'; readonly id: TaskId } & StopOptions)
   /** The preparation of the task waits for a registry. */
   | { readonly kind: 'pulling'; readonly id: TaskId }
   | { readonly kind: 'health'; readonly id: TaskId; readonly health: Health }

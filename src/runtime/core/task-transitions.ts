@@ -6,6 +6,7 @@ import { restartAtMs } from './restart.js';
 import {
   isBefore,
   isEnded,
+  mustStop,
   type PendingAction,
   type PendingKind,
   shouldStop,
@@ -58,8 +59,27 @@ export class TaskTransitions {
     } else if (kind === 'announce') entry.isAnnounced = true;
     else if (kind === 'drain') entry.isDrained = true;
     else if (kind === 'remove') this.#onRemoved(entry);
+    else if (kind === 'stop' && entry.userRestart !== undefined)
+      this.#onStoppedForRestart(entry, nowMs);
     else if (kind === 'stop' && entry.presence === 'running')
       this.#out.setPending(entry, 'exit', nowMs + EXIT_MS_MAX);
+  }
+
+  /** A stopped task is like a prepared one: it has its container and its interfaces. */
+  #onStoppedForRestart(entry: TaskEntry, nowMs: number): void {
+    const { earlyExit } = entry;
+    entry.earlyExit = undefined;
+    entry.hasStopTimedOut = false;
+    if (mustStop(entry)) this.onEnded(entry, earlyExit?.exitCode, earlyExit?.error, nowMs);
+    else entry.presence = 'prepared';
+  }
+
+  /** The stop failed, perhaps for an unknown signal: the task goes on unless it has exited. */
+  #abandonRestart(entry: TaskEntry, nowMs: number): void {
+    const { earlyExit } = entry;
+    entry.earlyExit = undefined;
+    entry.userRestart = undefined;
+    if (earlyExit !== undefined) this.onEnded(entry, earlyExit.exitCode, earlyExit.error, nowMs);
   }
 
   #onStarted(
@@ -70,6 +90,7 @@ export class TaskTransitions {
     entry.presence = 'running';
     entry.containerId = outcome.containerId;
     entry.pid = outcome.pid;
+    entry.userRestart = undefined;
     // A health event that arrived during the start is newer than the outcome.
     if (entry.health === 'none') entry.health = outcome.health;
     const { earlyExit } = entry;
@@ -119,6 +140,7 @@ export class TaskTransitions {
         return;
       case 'stop':
         if (isGone) this.onEnded(entry, undefined, undefined, nowMs);
+        else if (entry.userRestart !== undefined) this.#abandonRestart(entry, nowMs);
         else this.#retryLater(entry, `stop failed: ${error}`, nowMs);
         return;
       case 'remove':
@@ -174,6 +196,12 @@ export class TaskTransitions {
     error: string | undefined,
     nowMs: number,
   ): void {
+    if (entry.userRestart !== undefined && entry.pending?.kind === 'stop') {
+      entry.earlyExit = { exitCode, error };
+      return;
+    }
+    entry.userRestart = undefined;
+    entry.earlyExit = undefined;
     const hasRun = entry.presence === 'running' || !isBefore(entry, 'starting');
     entry.presence = 'exited';
     entry.pid = 0;
@@ -195,6 +223,7 @@ export class TaskTransitions {
   }
 
   finish(entry: TaskEntry, state: TaskState, nowMs: number, error?: string): void {
+    entry.userRestart = undefined;
     if (isEnded(entry)) return;
     this.#out.unwire(entry);
     entry.state = state;

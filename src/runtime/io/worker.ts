@@ -14,13 +14,14 @@ import type {
   RuntimeKind,
   RuntimeTask,
 } from '../core/runtime.js';
-import { notFound, RuntimeError } from '../core/runtime-error.js';
+import { failed, notFound, RuntimeError } from '../core/runtime-error.js';
 import { TaskCore, type TaskCoreConfig } from '../core/task-core.js';
 import type {
   AssignedTask,
   EndpointState,
   Outcome,
   PublishedTask,
+  StopOptions,
   TaskAction,
   TaskInput,
   TaskReady,
@@ -100,6 +101,8 @@ export class TaskWorker {
   readonly #freePorts = new FreePorts();
   /** Tasks whose status is from the journal: the managers may never have received it. */
   readonly #unreported: Set<TaskId>;
+  /** Callers that wait for the end of a task's restart, which they get with its error. */
+  readonly #restarts = new Map<TaskId, ((error?: unknown) => void)[]>();
   #assigned: readonly TaskObject[] = [];
   #reports = 0;
 
@@ -164,6 +167,24 @@ export class TaskWorker {
     throw unavailable ?? notFound(`this node has no log of task ${id}`);
   }
 
+  /**
+   * Stops a running task and starts it again in the same container, so that managers do not replace it.
+   *
+   * @returns False if no such task runs here.
+   * @throws RuntimeError
+   */
+  async restart(id: TaskId, options: StopOptions): Promise<boolean> {
+    this.#driver.input({ kind: 'restart', id, ...options });
+    if (!this.#core.isRestarting(id)) return false;
+    const error = await new Promise((resolve) =>
+      this.#restarts.set(id, [...(this.#restarts.get(id) ?? []), resolve]),
+    );
+    if (error !== undefined) throw error;
+    const { state, error: reason = state } = this.#statuses.get(id) ?? { state: 'removed' };
+    if (state === 'running' || state === 'starting') return true;
+    throw failed(`task ${id} has ended during its restart: ${reason}`);
+  }
+
   status(id: TaskId): TaskStatus | undefined {
     return this.#statuses.get(id);
   }
@@ -194,9 +215,16 @@ export class TaskWorker {
   #stop(): void {
     this.#driver.stop();
     this.#closing.abort();
+    for (const id of this.#restarts.keys())
+      this.#endRestart(id, failed(`the agent has stopped during the restart of task ${id}`));
     for (const wake of this.#listNow.values()) wake();
     for (const end of this.#unsubscribe) end();
     for (const controller of this.#preparing.values()) controller.abort();
+  }
+
+  #endRestart(id: TaskId, error?: unknown): void {
+    for (const resolve of this.#restarts.get(id) ?? []) resolve(error);
+    this.#restarts.delete(id);
   }
 
   async #keepListing(runtime: Runtime): Promise<void> {
@@ -281,6 +309,7 @@ export class TaskWorker {
       changed.set(id, stamped);
     }
     for (const id of forgotten) this.#statuses.delete(id);
+    for (const id of this.#restarts.keys()) if (!this.#core.isRestarting(id)) this.#endRestart(id);
     if (changed.size > 0 || forgotten.length > 0) this.#journal.touch();
     if (changed.size === 0) return;
     this.#reports += changed.size;
@@ -327,6 +356,7 @@ export class TaskWorker {
       outcome = await this.#outcomeOf(action);
     } catch (error) {
       outcome = failure(error);
+      if (kind === 'stop' || kind === 'start') this.#endRestart(id, error);
       if (isUnavailable(error)) this.#listSoon(runtime);
       const detail = { task: id, action: kind, error: (error as Error).message };
       if (!this.#closing.signal.aborted && !isUnavailable(error))

@@ -1,4 +1,7 @@
+import { once } from 'node:events';
+import { type IncomingMessage, request } from 'node:http';
 import { join } from 'node:path';
+import { text } from 'node:stream/consumers';
 import t from 'tap';
 import { openLog } from '../../../src/agent/host/log.js';
 import { PeerServer } from '../../../src/agent/peers/peer-server.js';
@@ -80,4 +83,32 @@ t.test('admits only the nodes that a route names', async (t) => {
   t.match(await manager('b/reload'), { status: 403, text: 'on that node' });
   t.match(await worker('a/nodes/b/managers'), { status: 404 }, 'no second hop');
   t.match(await worker('a/../../swarm/leave'), { status: 404 });
+});
+
+t.test('only managers reach the containers of another node', async (t) => {
+  const ask = async (from: string, to: string, method: string, path: string) => {
+    const tunnel = await planes.get(from).tunnels.open(to, new AbortController().signal);
+    const sent = request({ method, path: `/docker/v1.41${path}`, createConnection: () => tunnel });
+    const [answer] = (await once(sent.end(), 'response')) as [IncomingMessage];
+    return `${answer.statusCode} ${await text(answer)}`;
+  };
+  for (const verb of [
+    'start',
+    'stop',
+    'restart',
+    'kill',
+    'pause',
+    'unpause',
+    'wait',
+    'update',
+    'rename',
+    '',
+  ]) {
+    const [method, path] =
+      verb === '' ? ['DELETE', '/containers/c'] : ['POST', `/containers/c/${verb}`];
+    t.match(await ask('a', 'b', method, path), /^404 .*No such container: c/, verb);
+    t.match(await ask('b', 'a', method, path), /^403 .*only managers/, verb);
+  }
+  for (const verb of ['create', 'prune'])
+    t.match(await ask('a', 'b', 'POST', `/containers/${verb}`), /^404 .*no such route/);
 });

@@ -37,6 +37,7 @@ type Command =
   | { readonly kind: 'unassign'; readonly at: number }
   | { readonly kind: 'exit'; readonly at: number; readonly exitCode: number }
   | { readonly kind: 'fail-health'; readonly at: number }
+  | { readonly kind: 'restart-task'; readonly at: number }
   | { readonly kind: 'managers'; readonly isReachable: boolean }
   | { readonly kind: 'restart' }
   | { readonly kind: 'pass'; readonly ms: number };
@@ -104,6 +105,9 @@ class World {
           this.#step({ kind: 'health', id, health: 'unhealthy' });
         break;
       }
+      case 'restart-task':
+        this.#step({ kind: 'restart', id: taskId(NAMES[command.at] ?? '') });
+        break;
       case 'managers':
         this.#isReachable = command.isReachable;
         this.#step({ kind: 'managers', isReachable: command.isReachable });
@@ -330,6 +334,7 @@ const command: fc.Arbitrary<Command> = fc.oneof(
     weight: 1,
     arbitrary: fc.record({ kind: fc.constant('managers' as const), isReachable: fc.boolean() }),
   },
+  { weight: 2, arbitrary: fc.record({ kind: fc.constant('restart-task' as const), at }) },
   { weight: 1, arbitrary: fc.constant({ kind: 'restart' as const }) },
   {
     weight: 8,

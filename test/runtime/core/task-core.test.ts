@@ -666,3 +666,48 @@ t.test('reports why tasks wait for a runtime that was never listed', async (t) =
   t.equal(node.reports.at(-1), 'preparing: preparing');
   t.match(node.actions, [{ kind: 'prepare', runtime: 'engine' }]);
 });
+
+t.test('a task that waits for a registry frees its preparation slot', async (t) => {
+  const driven = new Driven().assign(...['a', 'b', 'c'].map((id) => taskObject({ id })));
+  t.strictSame(driven.takeActionKinds(), ['prepare', 'prepare']);
+  driven.step({ kind: 'pulling', id: taskId('a') });
+  t.match(driven.actions, [{ kind: 'prepare', id: taskId('c') }]);
+});
+
+t.test('a user restarts a task in its container', async (t) => {
+  const restarting = () =>
+    runningTask({ container: { stopSignal: 'SIGQUIT' } }).step({
+      kind: 'restart',
+      id: ID,
+      graceMs: 3000,
+    });
+  const exited = { kind: 'exited', id: ID, exitCode: 131 } as const;
+
+  const driven = restarting();
+  t.match(driven.actions, [{ kind: 'stop', signal: 'SIGQUIT', graceMs: 3000 }]);
+  driven.step(exited).answer('stop', DONE);
+  t.ok(driven.core.isRestarting(ID));
+  driven.answer('start', { ...STARTED, pid: 43 });
+  t.notOk(driven.core.isRestarting(ID));
+  t.strictSame(driven.takeActionKinds(), ['stop', 'start'], 'it keeps its interfaces');
+  t.strictSame(driven.takeReports(), ['running: started'], 'managers see no end');
+  t.match(driven.step(exited).takeReports(), [/^failed: .*non-zero exit \(131\)/]);
+
+  const refused = restarting().answer('stop', failed('invalid signal')).pass(60_000);
+  t.strictSame([refused.takeActionKinds(), refused.takeReports()], [['stop'], []], 'it goes on');
+
+  const crashed = restarting().step(exited).answer('stop', failed('busy'));
+  t.match(crashed.takeReports(), [/^failed: .*non-zero exit \(131\)/]);
+
+  const unwanted = restarting().assign(taskObject({ networks: MESH, desiredState: 'shutdown' }));
+  unwanted.step(exited).answer('stop', DONE);
+  t.strictSame(unwanted.takeActionKinds(), ['stop', 'unwire'], 'no start of a task that is to end');
+  t.strictSame(unwanted.takeReports(), ['shutdown: shutdown']);
+
+  const broken = restarting()
+    .step(exited)
+    .answer('stop', DONE)
+    .answer('start', failed('no program'));
+  t.match(broken.takeReports(), [/^failed: .*no program/]);
+  t.notOk(broken.core.isRestarting(ID));
+});

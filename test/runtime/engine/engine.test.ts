@@ -1,4 +1,4 @@
-import { mkdtempSync, readlinkSync, rmSync } from 'node:fs';
+import { existsSync, mkdtempSync, readlinkSync, rmSync } from 'node:fs';
 import t from 'tap';
 import { silentLogger } from '../../../src/base/logger.js';
 import type { ContainerSpec } from '../../../src/base/service-model.js';
@@ -328,6 +328,39 @@ t.test('runs tasks in a real engine', { skip, timeout: 180_000 }, async (t) => {
       if (lines.length === 2) break;
     }
     t.strictSame(lines, ['terminal\r\n', 'more\r\n']);
+    await runtime.remove(id);
+  });
+
+  await t.test('applies privileges, and creates the source of a bind mount', async (t) => {
+    const id = 'limited' as TaskId;
+    const denied = { names: ['mkdir', 'mkdirat'], action: 'SCMP_ACT_ERRNO' };
+    const profile = JSON.stringify({ defaultAction: 'SCMP_ACT_ALLOW', syscalls: [denied] });
+    const bind = { createMountpoint: true };
+    const container = {
+      ...shell('grep NoNewPrivs /proc/self/status; mkdir /tmp/a 2>&1; touch /made/file'),
+      mounts: [
+        { type: 'bind', source: `${filesDir}/new/folder`, target: '/made', bind },
+        { type: 'bind', source: `${engine.dir}/pid`, target: '/file', bind },
+      ],
+      privileges: {
+        NoNewPrivileges: true,
+        Seccomp: { Mode: 'custom', Profile: Buffer.from(profile).toString('base64') },
+        AppArmor: { Mode: 'disabled' },
+        SELinuxContext: { Disable: false, User: '', Role: '', Type: 'svirt_t', Level: 's0:c1' },
+      },
+    } as const;
+    const { containerId } = await runtime.prepare(taskOf(id, container), never);
+    await runtime.start(id);
+    t.match(await eventOf(id, 'exited'), { exitCode: 0 });
+    t.match(await linesOf(id), [/NoNewPrivs:\s1/, /Operation not permitted/]);
+    t.ok(existsSync(`${filesDir}/new/folder/file`));
+    t.strictSame(
+      JSON.parse(engine.docker('inspect', '-f', '{{json .HostConfig.SecurityOpt}}', containerId)),
+      [
+        ...['label=type:svirt_t', 'label=level:s0:c1', `seccomp=${profile}`],
+        ...['apparmor=unconfined', 'no-new-privileges=true'],
+      ],
+    );
     await runtime.remove(id);
   });
 

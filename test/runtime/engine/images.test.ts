@@ -1,0 +1,127 @@
+import { once } from 'node:events';
+import { createServer, type ServerResponse } from 'node:http';
+import { join } from 'node:path';
+import { setTimeout as delay } from 'node:timers/promises';
+import t, { type Test } from 'tap';
+import { silentLogger } from '../../../src/base/logger.js';
+import { EngineClient } from '../../../src/runtime/engine/io/engine-client.js';
+import { Images } from '../../../src/runtime/engine/io/images.js';
+import { WorkSlots } from '../../../src/runtime/engine/io/work-slots.js';
+import type { RuntimeTask } from '../../../src/runtime/index.js';
+import { temporaryFolder } from '../../api/harness.js';
+
+const never = new AbortController().signal;
+/** Longer than any test: a task that waited this long would fail it. */
+const PATIENT = { answerMs: 3_600_000, stallMs: 3_600_000, missingMs: 3_600_000 };
+const CRASHED = { dueInMs: 0, hasRunHere: true };
+
+const progress = (current: number) =>
+  `${JSON.stringify({ id: 'layer', status: 'Downloading', progressDetail: { current } })}\n`;
+
+function repeat(response: ServerResponse, line: (count: number) => string): void {
+  let count = 0;
+  const timer = setInterval(() => response.write(line(count++)), 10);
+  response.on('close', () => clearInterval(timer));
+}
+
+/** What an engine answers to a pull, by the state of the registry. */
+const REGISTRIES = {
+  down: (response) => response.writeHead(500).end('{"message":"connection refused"}'),
+  hanging: () => {},
+  stalling: (response) => response.write(progress(1)),
+  'stalling, with repeated messages': (response) => repeat(response, () => progress(1)),
+  slow: (response) => repeat(response, progress),
+} satisfies Record<string, (response: ServerResponse) => unknown>;
+
+async function open(t: Test, registry: keyof typeof REGISTRIES, limits = PATIENT) {
+  const pulls: ServerResponse[] = [];
+  const server = createServer(({ url = '' }, response) => {
+    if (url.includes('/images/create')) {
+      pulls.push(response);
+      REGISTRIES[registry](response);
+      server.emit('pull');
+    } else response.writeHead(url.includes('missing') ? 404 : 200).end('{}');
+  });
+  const socket = join(temporaryFolder(t), 'engine.sock');
+  await once(server.listen(socket), 'listening');
+  const client = new EngineClient(socket);
+  const images = new Images(client, false, silentLogger, limits);
+  t.teardown(() => {
+    images.close();
+    client.close();
+    server.close().closeAllConnections();
+  });
+  const ensure = (image: string, more: Partial<RuntimeTask> = {}, signal = never) =>
+    images.ensure({ container: { image }, ...more } as RuntimeTask, signal);
+  const untilPulls = async (count: number) => {
+    while (pulls.length < count) await once(server, 'pull');
+  };
+  return { ensure, pulls, untilPulls };
+}
+
+const outcomeAfter = (ms: number, work: Promise<unknown>) =>
+  Promise.race([work.then(() => 'done'), delay(ms, 'waiting')]);
+
+t.test('a crashed task uses the local image whatever the registry does', async (t) => {
+  const names = Object.keys(REGISTRIES) as (keyof typeof REGISTRIES)[];
+  const runs = names.map(async (name) => {
+    const { ensure, pulls, untilPulls } = await open(t, name);
+    await ensure('app:1', { restart: CRASHED });
+    await untilPulls(1);
+    if (name !== 'slow') await ensure('app:1', { restart: { ...CRASHED, hasRunHere: false } });
+    return name === 'down' || (pulls.length === 1 && pulls[0]?.closed === false);
+  });
+  t.strictSame(
+    await Promise.all(runs),
+    names.map(() => true),
+    'one pull goes on for later tasks',
+  );
+});
+
+t.test('other tasks wait for a moved tag', async (t) => {
+  const { ensure, pulls, untilPulls } = await open(t, 'slow');
+  const waiting = [
+    ensure('app:1', { revision: 'updated' }),
+    ensure('app:1', { revision: 'delayed', restart: { ...CRASHED, dueInMs: 600_000 } }),
+    ensure('missing:1', { restart: CRASHED }),
+    ensure('app:1', { revision: 'elsewhere', restart: { ...CRASHED, hasRunHere: false } }),
+  ];
+  await untilPulls(waiting.length);
+  t.equal(await outcomeAfter(1200, Promise.race(waiting)), 'waiting');
+  for (const pull of pulls) pull.end();
+  await Promise.all(waiting);
+});
+
+t.test('a pull without progress ends', async (t) => {
+  for (const name of ['hanging', 'stalling', 'stalling, with repeated messages'] as const) {
+    const { ensure } = await open(t, name, { answerMs: 100, stallMs: 100, missingMs: 100 });
+    await t.resolves(ensure('app:1'), name);
+    await t.rejects(ensure('missing:1'), { message: /missing:1 made no progress for 0.1 s/ }, name);
+  }
+});
+
+t.test('a shared pull is cancelled with its last task', async (t) => {
+  const { ensure, pulls, untilPulls } = await open(t, 'stalling');
+  const tasks = [new AbortController(), new AbortController()];
+  const [first, second] = tasks.map(({ signal }) => t.rejects(ensure('missing:1', {}, signal)));
+  await untilPulls(1);
+  const closed = once(pulls[0] as ServerResponse, 'close');
+  await delay(200);
+  tasks[0]?.abort();
+  await first;
+  t.equal(await outcomeAfter(50, closed), 'waiting');
+  tasks[1]?.abort();
+  await Promise.all([second, closed]);
+  t.equal(pulls.length, 1);
+});
+
+t.test('slots limit concurrent work, and work that hangs loses its slot', async (t) => {
+  const slots = new WorkSlots(2, 50);
+  const started: number[] = [];
+  for (const id of [1, 2]) void slots.run(() => new Promise(() => started.push(id)));
+  const third = slots.run(async () => started.push(3));
+  await Promise.resolve();
+  t.strictSame(started, [1, 2]);
+  await third;
+  t.strictSame(started, [1, 2, 3]);
+});
