@@ -1,6 +1,7 @@
 // The forms of a service between import and cutover. Progress is recorded in labels, so that a command that was
 // interrupted can be repeated.
 import { createHash } from 'node:crypto';
+import { IMPORT_CONSTRAINT_LABEL } from '../../base/import-pin.js';
 import { parseJson } from '../../base/json.js';
 import type { Ports, Service, Spec } from './inventory.js';
 
@@ -8,8 +9,6 @@ import type { Ports, Service, Spec } from './inventory.js';
 const PENDING_LABEL = 'com.docker.shoal.import';
 /** On Docker's service once it has given up its ports. Its previous spec is the original. */
 const MOVED_LABEL = 'com.docker.shoal.moved';
-/** The constraint that keeps the service at its data. `shoal stack deploy` keeps both. */
-const CONSTRAINT_LABEL = 'shoal.import.constraint';
 /** No image has this file. */
 const NO_PROGRAM = '/shoal-import-check/this-failure-is-intended';
 /** Stops a global service, which has no number of replicas. */
@@ -55,12 +54,12 @@ const constrained = (spec: Spec, more: readonly string[] = []) =>
 
 /** Replaces the constraint of an earlier import. If it is the same, the operator's changes stay. */
 export function withDataConstraint(spec: Spec, constraint: string | undefined): Spec {
-  const before = spec.Labels?.[CONSTRAINT_LABEL];
+  const before = spec.Labels?.[IMPORT_CONSTRAINT_LABEL];
   if (constraint === undefined || constraint === before) return spec;
   const others = (spec.TaskTemplate.Placement?.Constraints ?? []).filter(
     (one) => one !== before && one !== constraint,
   );
-  const Labels = { ...spec.Labels, [CONSTRAINT_LABEL]: constraint };
+  const Labels = { ...spec.Labels, [IMPORT_CONSTRAINT_LABEL]: constraint };
   return withConstraints({ ...spec, Labels }, [...others, constraint]);
 }
 
