@@ -26,7 +26,7 @@ import { openPullProxy } from './host/pull-proxy.js';
 import { Reloader } from './host/reloader.js';
 import { detachFromService } from './host/service-cgroup.js';
 import { ServiceManager } from './host/service-manager.js';
-import { StateFile } from './host/state-file.js';
+import { STATE_FILE, StateFile } from './host/state-file.js';
 import { createMetrics } from './metrics/agent-metrics.js';
 import { plannedDataPathDriver, plannedIngressDriver } from './network/driver-info.js';
 import { StatusPage } from './page/status-page.js';
@@ -94,7 +94,7 @@ async function runLocked(config: AgentConfig, load: () => AgentConfig): Promise<
   // Before the proxy starts: its threads derive their maximum number of flows from the limit.
   const descriptors = await raiseDescriptorLimits();
   if (descriptors !== undefined) log.info(descriptors, 'file descriptor limit raised');
-  const state = StateFile.load(join(config.dataDir, 'agent.json'));
+  const state = StateFile.load(join(config.dataDir, STATE_FILE));
   const facts = readFacts(config);
   const onFatal = (error: Error) => {
     log.fatal({ error: error.message, stack: error.stack }, 'unrecoverable error');

@@ -6,8 +6,6 @@ import { isHostImage } from '../base/host-image.js';
 import { silentLogger } from '../base/logger.js';
 import type { TaskId } from '../base/swarm-model.js';
 import { savedTasks } from '../control/index.js';
-import { deleteLink, EgressBridge, stopAcceptingReplies } from '../dataplane/io/index.js';
-import { removeKernelPath } from '../dataplane/kernel/index.js';
 import {
   gracePeriodMs,
   OWNER_LABEL,
@@ -19,18 +17,14 @@ import type { AgentConfig } from './host/config.js';
 import { lockDataDir } from './host/data-dir.js';
 import { Engine } from './host/engine.js';
 import { AGENT_ID_FILE, readFacts } from './host/facts.js';
-import { INGRESS_IFNAME } from './host/interfaces.js';
 import { type Log, openLog } from './host/log.js';
 import { stopAgent } from './host/replace.js';
 import { removeDetachedGroup } from './host/service-cgroup.js';
-import { type SavedAttachment, StateFile } from './host/state-file.js';
-import { identityOf, netnsOf } from './network/attachment.js';
+import { STATE_FILE, StateFile } from './host/state-file.js';
 import { endProxies } from './network/proxy/processes.js';
+import { removeNetworking, removeTasks, TASK_GRACE_MS_MAX } from './swarm/leftovers.js';
 import { taskJournalPath } from './tasks/node-tasks.js';
 import { ENGINE_FILES, Runtimes } from './tasks/runtimes.js';
-
-/** A package manager waits meanwhile, so longer grace periods are cut. */
-const TASK_GRACE_MS_MAX = 10_000;
 
 /**
  * Stops the agent and removes everything that outlives it on purpose. The node stays a member of its swarm: a later start
@@ -46,7 +40,7 @@ export function cleanUpHost(
   const { dataDir } = config;
   return takeOver(dataDir, async () => {
     const left = await removeWorkloads(config, graceMsMax).finally(() => endProxies(dataDir));
-    await removeNetworking(StateFile.load(join(dataDir, 'agent.json')).attachments);
+    await removeNetworking(StateFile.load(join(dataDir, STATE_FILE)).attachments);
     removeDetachedGroup();
     return left;
   });
@@ -142,14 +136,6 @@ async function removeWorkloads(
   ];
 }
 
-async function removeTasks(runtime: Runtime, graceMsOf: (id: TaskId) => number): Promise<void> {
-  const removals = (await runtime.list()).map(async ({ id }) => {
-    await runtime.stop(id, { graceMs: graceMsOf(id) });
-    await runtime.remove(id);
-  });
-  await Promise.all(removals);
-}
-
 /** Containers of `docker run` are the user's and stay; the processes that hold their overlay networks end. */
 async function stopSandboxes(engine: Engine, owner: string): Promise<void> {
   const containers = new UserContainers(
@@ -160,23 +146,5 @@ async function stopSandboxes(engine: Engine, owner: string): Promise<void> {
     for (const name of await containers.sandboxes()) await containers.stopSandbox(name);
   } finally {
     containers.close();
-  }
-}
-
-async function removeNetworking(attachments: readonly SavedAttachment[]): Promise<void> {
-  for (const { target, ifname } of attachments.filter(hasNamespace))
-    await deleteLink(netnsOf(target), ifname);
-  await stopAcceptingReplies(INGRESS_IFNAME);
-  await deleteLink(undefined, INGRESS_IFNAME);
-  await new EgressBridge().remove();
-  await removeKernelPath();
-}
-
-/** False also if its path or pid belongs to another namespace by now. */
-function hasNamespace({ target, netnsId }: SavedAttachment): boolean {
-  try {
-    return identityOf(netnsOf(target)) === netnsId;
-  } catch {
-    return false;
   }
 }

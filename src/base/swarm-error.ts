@@ -6,7 +6,7 @@ import { AgentError } from './error.js';
  */
 export type SwarmErrorDetail =
   /** The node is not part of a swarm. */
-  | { readonly code: 'SWARM_INACTIVE' }
+  | { readonly code: 'SWARM_INACTIVE'; readonly reason?: string }
   /** The request requires a manager, and this node is a worker. */
   | { readonly code: 'SWARM_NOT_MANAGER' }
   /** This manager has not loaded its state yet; retry shortly. */

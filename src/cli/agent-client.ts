@@ -2,6 +2,7 @@ import { type IncomingMessage, type OutgoingHttpHeaders, request } from 'node:ht
 import { createInterface } from 'node:readline';
 import type { Writable } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
+import { printable } from '../base/printable.js';
 import { CliError, usage } from './error.js';
 
 export const SOCKET_DEFAULT = '/run/shoal/docker.sock';
@@ -204,6 +205,8 @@ export class AgentClient {
           ...(this.#signal === undefined ? {} : { signal: this.#signal }),
         },
         (response) => {
+          for (const warning of response.headersDistinct['shoal-warning'] ?? [])
+            console.error(`warning: ${printable(decodeURI(warning))}`);
           textOf(response).then(
             (text) => resolve({ status: response.statusCode ?? 500, text }),
             (error) => reject(this.#unreachable(error)),

@@ -10,6 +10,7 @@ export { findOtherAgent, savedDataPathPort, savedTasks } from './dispatch/index.
 export {
   type ApiCertificate,
   type ApiCertificateRequest,
+  identityPath,
   JoinAttempt,
   type Joined,
   type JoinOptions,
@@ -18,14 +19,14 @@ export {
   publicKeyOfPeer,
   saveIdentity,
 } from './identity/index.js';
-export { forgetSwarm } from './io/forget.js';
+export { foldersSetAside, forgetSwarm, hasStore, setSwarmAside } from './io/forget.js';
 export { Manager, type ManagerStats } from './io/manager.js';
 export {
   loadedBy,
   openVault,
-  readMember,
   removeState,
   removeVault,
+  reopenVault,
   savedBy,
 } from './io/manager-disk.js';
 export type { ManagerOptions, RaftReport } from './io/manager-group.js';
@@ -47,8 +48,10 @@ export {
   identityOf,
   parseSnapshotFile,
   restoreGroup,
+  salvageSnapshotFile,
   saveSnapshotFile,
   settleRecovered,
+  storedEra,
 } from './io/recovery.js';
 export { KeyStore, RaftStorageError } from './raft/index.js';
 export type { Change as StoreChange } from './store/index.js';

@@ -17,7 +17,6 @@ import { type DriverInfo, dataPathDriverName } from '../network/driver-info.js';
 import { portItems } from '../network/ingress.js';
 import type { ActiveSwarm } from '../swarm/active-swarm.js';
 import { explainRecovery } from '../swarm/recovery-report.js';
-import { warningsOf } from '../swarm/status.js';
 import type { SwarmNode } from '../swarm/swarm-node.js';
 import { taskLogs } from '../tasks/task-logs.js';
 import { assignedAttachments } from './local-tasks.js';
@@ -46,15 +45,7 @@ export function createBackend(
   const emit = (event: Omit<SwarmEvent, 'atMs'>) => {
     for (const listener of listeners) listener({ ...event, atMs: Date.now() });
   };
-  const active = () => {
-    const swarm = node.active;
-    if (swarm === undefined)
-      throw new SwarmError(
-        { code: 'SWARM_INACTIVE' },
-        'this node is in no swarm: init or join one first',
-      );
-    return swarm;
-  };
+  const active = () => node.requireActive();
   const emitAttachment = (action: 'connect' | 'disconnect', attachment: LocalAttachment) =>
     emit({
       kind: 'network',
@@ -90,7 +81,8 @@ export function createBackend(
       ingressDriver: options.ingressDriver,
       warnings: options.warnings,
     }),
-    problems: () => (node.active === undefined ? [] : warningsOf(node.active)),
+    problems: () => node.problems(),
+    unusedState: () => node.unusedState(),
     swarm: (): LocalSwarm => node.describe(),
     init: (request) => node.init(request),
     join: (request) => node.join(request),

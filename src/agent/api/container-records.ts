@@ -1,4 +1,4 @@
-import { readFileSync } from 'node:fs';
+import { readFileSync, renameSync } from 'node:fs';
 import * as z from 'zod';
 import { writeFileAtomically } from '../../base/io/atomic-file.js';
 import { parseJson } from '../../base/json.js';
@@ -54,16 +54,20 @@ export class ContainerRecords {
     this.#records = records;
   }
 
-  /** @param onDamage Called if the file is corrupt. It is ignored then: containers lose their overlays. */
+  /** @param onDamage Called if the file is corrupt. It gets the suffix `.damaged` then: containers lose their overlays. */
   static load(path: string, onDamage: () => void): ContainerRecords {
-    let text: string;
+    let text = '';
     try {
       text = readFileSync(path, 'utf8');
-    } catch {
-      return new ContainerRecords(path, new Map());
+    } catch (error) {
+      if ((error as NodeJS.ErrnoException).code === 'ENOENT')
+        return new ContainerRecords(path, new Map());
     }
     const parsed = schema.safeParse(parseJson(text));
-    if (!parsed.success) onDamage();
+    if (!parsed.success) {
+      renameSync(path, `${path}.damaged`);
+      onDamage();
+    }
     const records = parsed.data?.containers ?? [];
     return new ContainerRecords(path, new Map(records.map((one) => [one.id, one])));
   }

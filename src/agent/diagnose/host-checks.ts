@@ -2,6 +2,7 @@
 import { X509Certificate } from 'node:crypto';
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
+import { DamagedFileError } from '../../base/damaged-file.js';
 import { silentLogger } from '../../base/logger.js';
 import { loadIdentity, type NodeIdentity, savedDataPathPort } from '../../control/index.js';
 import {
@@ -19,7 +20,7 @@ import { lockHolder } from '../host/data-dir.js';
 import { Engine } from '../host/engine.js';
 import { ownAddresses } from '../host/interfaces.js';
 import { PreflightError, preflight } from '../host/preflight.js';
-import { StateFile } from '../host/state-file.js';
+import { STATE_FILE, StateFile } from '../host/state-file.js';
 import { measureDisk } from './disk.js';
 import { duplicateAddresses, takenPorts } from './host-network.js';
 
@@ -37,6 +38,12 @@ export async function runChecks(checks: Checks): Promise<Finding[]> {
     } catch (error) {
       const { message } = error as Error;
       if (error instanceof PreflightError) return failure('requirement', ...textAndRemedy(message));
+      if (error instanceof DamagedFileError)
+        return failure(
+          'damaged_file',
+          message,
+          "start the agent: 'shoal status' names the remedies",
+        );
       if (error instanceof ConfigError)
         return failure('configuration', message, 'correct the configuration');
       return warning(
@@ -80,7 +87,7 @@ export function idleChecks({ dataDir, gossipPort }: AgentConfig, mayHoldPorts: b
   return {
     addresses: () => duplicateAddresses(ownAddresses().slice(0, ADDRESSES_MAX)),
     async ports() {
-      const { swarm } = StateFile.load(join(dataDir, 'agent.json'));
+      const { swarm } = StateFile.load(join(dataDir, STATE_FILE));
       if (mayHoldPorts) return [];
       const control =
         swarm?.manager === false ? undefined : (swarm?.listen.port ?? CONTROL_PORT_DEFAULT);

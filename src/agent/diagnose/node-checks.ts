@@ -24,10 +24,15 @@ export async function examineNode(
 ): Promise<Examination> {
   const { active: swarm } = node;
   const { state, error, nodeAddress } = node.describe();
-  const common = commonChecks(config, engine);
+  const common = {
+    ...commonChecks(config, engine),
+    state: () => node.unusedState().map((text) => warning('unused_state', ...textAndRemedy(text))),
+  };
   if (swarm === undefined) {
     const findings = await runChecks({ ...common, ...idleChecks(config, state === 'pending') });
-    return { findings: [stateFinding(state, error), ...findings] };
+    // The state's finding names a damaged file too, and with its remedy.
+    const others = findings.filter(({ cause }) => state !== 'error' || cause !== 'damaged_file');
+    return { findings: [stateFinding(state, error), ...others] };
   }
   await swarm.proxy.refresh();
   swarm.routes.refresh();
@@ -61,6 +66,7 @@ function stateFinding(state: string, error: string): Finding {
   if (state === 'inactive')
     return note('swarm_state', 'is in no swarm', "run 'docker swarm init' or 'docker swarm join'");
   if (state === 'locked') return failure('swarm_state', 'is locked', "run 'docker swarm unlock'");
+  if (state === 'error') return failure('swarm_state', ...textAndRemedy(error));
   return failure(
     'swarm_state',
     `is not active in its swarm: ${error || state}`,

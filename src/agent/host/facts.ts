@@ -5,7 +5,9 @@ import { join } from 'node:path';
 import type { HostFacts } from '../../api/index.js';
 import { writeFileAtomically } from '../../base/io/atomic-file.js';
 import { BUILD_INFO } from '../../base/io/build-info.js';
+import { OWNER_LABEL } from '../../runtime/index.js';
 import type { AgentConfig } from './config.js';
+import { PreflightError } from './preflight.js';
 
 function operatingSystem(): string {
   try {
@@ -28,7 +30,14 @@ export const AGENT_ID_FILE = 'agent-id';
 /** The agent's id, generated at the first start and saved in the data directory. */
 function agentId(dataDir: string): string {
   const path = join(dataDir, AGENT_ID_FILE);
-  if (existsSync(path)) return readFileSync(path, 'utf8').trim();
+  if (existsSync(path)) {
+    const id = readFileSync(path, 'utf8').trim();
+    if (/^[0-9a-f-]{36}$/.test(id)) return id;
+    throw new PreflightError(
+      { code: 'PREFLIGHT_DATA_DIR', path },
+      `${path} is damaged: write the id into it that this node's containers have as the label ${OWNER_LABEL}, or delete it if there are none`,
+    );
+  }
   const hex = randomBytes(16).toString('hex');
   const id = [8, 12, 16, 20].reduce(
     (text, at, i) => `${text.slice(0, at + i)}-${text.slice(at + i)}`,

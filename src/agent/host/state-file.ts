@@ -4,6 +4,9 @@ import { writeFileAtomically } from '../../base/io/atomic-file.js';
 import { parseJson } from '../../base/json.js';
 import { PreflightError } from './preflight.js';
 
+/** Name in the data folder. */
+export const STATE_FILE = 'agent.json';
+
 const hostPort = z.object({ address: z.string(), port: z.number().int() });
 
 const attachment = z.object({

@@ -1,6 +1,7 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { writeFileAtomically } from '../../base/io/atomic-file.js';
+import { PreflightError } from '../host/preflight.js';
 
 const FILE = 'seal-counter';
 /** Nonces reserved at a time: enough for days, even at full packet rate. */
@@ -57,13 +58,15 @@ export class NonceCounter {
 function readReservedEnd(path: string): bigint {
   let text: string;
   try {
-    text = readFileSync(path, 'utf8').trim();
+    text = readFileSync(path, 'utf8');
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code === 'ENOENT') return 0n;
     throw error;
   }
-  if (!/^\d{1,20}$/.test(text)) {
-    throw new Error(
+  // A truncated number has lost its line feed, and is too small.
+  if (!/^\s*(\d{1,20}[ \r]*\n\s*|\d{19,20} *)$/.test(text)) {
+    throw new PreflightError(
+      { code: 'PREFLIGHT_DATA_DIR', path },
       `${path} is corrupt: replace its content with a number larger than any before, such as ${2n ** 62n}`,
     );
   }

@@ -1,10 +1,13 @@
+import { DamagedFileError } from '../../base/damaged-file.js';
 import { SwarmError } from '../../base/swarm-error.js';
 import {
   type ControlAddress,
   createManager,
   forceNewGroup,
   forgetSwarm,
+  hasStore,
   identityOf,
+  identityPath,
   joinManagers,
   type KeyStore,
   loadedBy,
@@ -18,16 +21,20 @@ import {
   openVault,
   parseSnapshotFile,
   RaftStorageError,
-  readMember,
   removeState,
   removeVault,
+  reopenVault,
   restoreGroup,
+  salvageSnapshotFile,
   savedBy,
   saveIdentity,
+  setSwarmAside,
   settleRecovered,
+  storedEra,
 } from '../../control/index.js';
 import { formatHostPort, type HostPort } from '../host/addresses.js';
 import type { Log } from '../host/log.js';
+import { STATE_FILE } from '../host/state-file.js';
 
 export interface LocalManagerOptions {
   readonly dataDir: string;
@@ -49,6 +56,8 @@ export class LocalManager {
   #vault: KeyStore | undefined;
   #unlockKey: string | undefined;
   #manager: Manager | undefined;
+  /** Whether this agent has run a manager on the store that is in the data folder. */
+  #hasOpenedStore = false;
 
   constructor(options: LocalManagerOptions) {
     this.#options = options;
@@ -66,6 +75,7 @@ export class LocalManager {
 
   #setManager(manager: Manager): void {
     this.#manager = manager;
+    this.#hasOpenedStore = true;
     for (const listener of this.#listeners) listener(manager);
   }
 
@@ -82,7 +92,7 @@ export class LocalManager {
 
   /** Whether the log's keys are encrypted with an unlock key. */
   async isLocked(): Promise<boolean> {
-    this.#vault = await openVault(this.#options.dataDir);
+    this.#vault = await reopenVault(this.#options.dataDir);
     return this.#vault.locked;
   }
 
@@ -102,11 +112,35 @@ export class LocalManager {
     }
   }
 
-  /** Loads the identity of a node that was a manager when it stopped. */
-  async loadIdentity(): Promise<NodeIdentity | undefined> {
+  /** Loads the identity of a member of a swarm; that of a manager after `isLocked`. @throws DamagedFileError */
+  async loadIdentity(): Promise<NodeIdentity> {
     const { dataDir } = this.#options;
     const loaded = await loadIdentity(dataDir, loadedBy(this.#vault));
-    return loaded === undefined || 'locked' in loaded ? undefined : loaded;
+    if (loaded === undefined || 'locked' in loaded)
+      throw new DamagedFileError(identityPath(dataDir), loaded ? 'damaged' : 'missing');
+    return loaded;
+  }
+
+  /** Clears the data folder for another swarm. Only a store that this agent has opened is deleted. */
+  async forget(): Promise<void> {
+    const { dataDir, log } = this.#options;
+    if (!this.#hasOpenedStore && hasStore(dataDir))
+      log.warn({ folder: await setSwarmAside(dataDir, [STATE_FILE]) }, 'manager state moved aside');
+    else await forgetSwarm(dataDir);
+    this.#reset();
+  }
+
+  #reset(): void {
+    this.#vault = undefined;
+    this.#unlockKey = undefined;
+    this.#hasOpenedStore = false;
+  }
+
+  /** The state in the store as a snapshot file. The manager must be closed. */
+  async salvage(): Promise<Uint8Array> {
+    const { dataDir, log } = this.#options;
+    this.#vault ??= await reopenVault(dataDir);
+    return salvageSnapshotFile(dataDir, this.#vault, log);
   }
 
   async create(
@@ -147,8 +181,7 @@ export class LocalManager {
   /** Stops the manager and deletes its state. */
   async end(identity: NodeIdentity): Promise<void> {
     await this.close();
-    this.#vault = undefined;
-    this.#unlockKey = undefined;
+    this.#reset();
     await saveIdentity(this.#options.dataDir, identity);
     await removeState(this.#options.dataDir);
     await removeVault(this.#options.dataDir);
@@ -162,7 +195,6 @@ export class LocalManager {
 
   /**
    * Creates a raft group with this node as its only member from the local log. The manager must be closed.
-   * @throws SwarmError SWARM_INVALID if there is no log.
    */
   async forceNew(
     addresses: ManagerAddresses,
@@ -194,12 +226,10 @@ export class LocalManager {
     const { dataDir, log } = this.#options;
     const file = parseSnapshotFile(bytes);
     const own = identity?.clusterId === file.head.clusterId ? identity : undefined;
-    const era = (await readMember(dataDir))?.era ?? 0;
+    const era = await storedEra(dataDir);
     const used = own ?? (await identityOf(file, Date.now()));
-    if (own === undefined) {
-      await forgetSwarm(dataDir);
-      this.#vault = undefined;
-    } else await removeState(dataDir);
+    if (own === undefined) await this.forget();
+    else await removeState(dataDir);
     this.#vault ??= await openVault(dataDir);
     await saveIdentity(dataDir, used, savedBy(this.#vault));
     const { advertise } = addresses;

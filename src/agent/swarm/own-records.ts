@@ -169,10 +169,12 @@ export class OwnRecords {
     try {
       const file = fileSchema.parse(JSON.parse(readFileSync(join(this.#folder, id), 'utf8')));
       const record = decodeEndpointRecord(Buffer.from(JSON.stringify(file.record)));
-      return record && { ...file, record };
+      if (record !== undefined) return { ...file, record };
     } catch {
-      return undefined;
+      // Logged below.
     }
+    this.#options.log.warn({ path: join(this.#folder, id) }, 'saved endpoint is corrupt: ignored');
+    return undefined;
   }
 
   #delete(id: string): void {

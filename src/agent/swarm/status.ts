@@ -51,7 +51,10 @@ export function warningsOf({ session, manager, routes, tasks }: ActiveSwarm): st
 }
 
 /** `shoal status`: everything needed to inspect a node's data path, and to compare it between nodes. */
-export function describeDataPath(swarm: ActiveSwarm): Record<string, unknown> {
+export function describeDataPath(
+  swarm: ActiveSwarm,
+  warnings: readonly string[],
+): Record<string, unknown> {
   const { identity, session, manager, assignments, dataplane, underlay, gossip, ingress } = swarm;
   const { tables } = dataplane;
   const { drops, replies, totals } = dataplane.overlayStats();
@@ -62,7 +65,7 @@ export function describeDataPath(swarm: ActiveSwarm): Record<string, unknown> {
     manager: manager !== undefined,
     managerReachable: session.connected,
     ...(session.problem && { managerProblem: session.problem }),
-    warnings: warningsOf(swarm),
+    warnings,
     ...(manager && { serviceProblems: manager.serviceProblems() }),
     version: FULL_VERSION,
     featureLevel: {

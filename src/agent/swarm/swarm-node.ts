@@ -5,9 +5,9 @@ import type { Throttle } from '../../base/io/throttle.js';
 import { managerStarting, SwarmError } from '../../base/swarm-error.js';
 import type { NodeAvailability } from '../../base/swarm-model.js';
 import {
-  forgetSwarm,
+  foldersSetAside,
+  hasStore,
   JoinAttempt,
-  loadIdentity,
   type Manager,
   ManagerSession,
   type NodeIdentity,
@@ -37,11 +37,13 @@ import type { NodeDocker } from '../peers/peer-server.js';
 import type { Runtimes } from '../tasks/runtimes.js';
 import { ActiveSwarm } from './active-swarm.js';
 import { CloneGuard } from './clone-guard.js';
+import { describeDamage, describeSetAside, describeUnusedStore } from './damage.js';
+import { removeLeftovers } from './leftovers.js';
 import { LocalManager } from './local-manager.js';
 import { ingressHint, underlayRoutes } from './local-routes.js';
 import { ManagerRole } from './manager-role.js';
 import { registrationOf } from './registration.js';
-import { describeDataPath, describeSwarm, NO_SWARM } from './status.js';
+import { describeDataPath, describeSwarm, NO_SWARM, warningsOf } from './status.js';
 
 /** Timeout for the first assignments, without which the data path cannot start. */
 const FIRST_ASSIGNMENTS_MS = 15_000;
@@ -74,6 +76,7 @@ type Phase =
   | { readonly kind: 'active'; readonly swarm: ActiveSwarm }
   /** A manager whose log is encrypted with an unlock key that was not entered yet. */
   | { readonly kind: 'locked' }
+  /** Removed from its swarm, or a stored file is damaged. */
   | { readonly kind: 'error'; readonly message: string };
 
 /** This node's membership in a swarm: init, join, leave, and restore after a restart, one at a time. */
@@ -123,13 +126,28 @@ export class SwarmNode {
     return this.#phase.kind === 'active' ? this.#phase.swarm : undefined;
   }
 
-  /** @throws SwarmError SWARM_INACTIVE, SWARM_STARTING, SWARM_NOT_MANAGER */
+  /** @throws SwarmError SWARM_INACTIVE, SWARM_STARTING, SWARM_LOCKED */
+  requireActive(): ActiveSwarm {
+    const phase = this.#phase;
+    if (phase.kind === 'active') return phase.swarm;
+    if (phase.kind === 'locked') throw lockedError();
+    if (phase.kind === 'error')
+      throw new SwarmError({ code: 'SWARM_INACTIVE', reason: phase.message }, phase.message);
+    if (phase.kind === 'returning')
+      throw new SwarmError(
+        { code: 'SWARM_STARTING' },
+        'this node is reconnecting to its swarm: try again in a few seconds',
+      );
+    throw new SwarmError(
+      { code: 'SWARM_INACTIVE' },
+      'this node is in no swarm: init or join one first',
+    );
+  }
+
+  /** @throws SwarmError as `requireActive`, and SWARM_NOT_MANAGER */
   get manager(): Manager {
-    const active = this.active;
-    if (this.#phase.kind === 'locked') throw lockedError();
     if (this.#isManagerStarting) throw managerStarting();
-    if (active === undefined)
-      throw new SwarmError({ code: 'SWARM_INACTIVE' }, 'this node is not part of a swarm');
+    const active = this.requireActive();
     if (active.manager === undefined) {
       throw new SwarmError({ code: 'SWARM_NOT_MANAGER' }, 'this node is a worker: ask a manager');
     }
@@ -155,9 +173,13 @@ export class SwarmNode {
 
   /** Reconnects to the swarm that this node was in when the agent stopped. */
   async restore(): Promise<void> {
-    const { state, log } = this.#options;
+    const { state, log, config } = this.#options;
     const saved = state.swarm;
-    if (saved === undefined) return endProxies(this.#options.config.dataDir);
+    if (saved === undefined) {
+      if (hasStore(config.dataDir))
+        log.warn({ dataDir: config.dataDir }, "a manager's state is unused: see docker info");
+      return endProxies(config.dataDir);
+    }
     await this.#queue(async () => {
       if (saved.manager && (await this.#local.isLocked())) {
         log.warn('swarm is locked: run docker swarm unlock');
@@ -165,7 +187,16 @@ export class SwarmNode {
         return;
       }
       await this.#reconnect(saved);
-    });
+    }).catch((error) => this.#onDamage(error));
+  }
+
+  /** The agent keeps running, because the remedies are requests to it. @throws The error, if it has another cause. */
+  #onDamage(error: unknown): void {
+    const { state, log } = this.#options;
+    const message = describeDamage(error, state.swarm?.manager === true);
+    if (message === undefined) throw error;
+    log.error({ error: message }, 'stored state is damaged');
+    this.#phase = { kind: 'error', message };
   }
 
   /** @throws SwarmError SWARM_NOT_LOCKED, SWARM_UNLOCK_KEY_REFUSED */
@@ -176,19 +207,14 @@ export class SwarmNode {
         throw new SwarmError({ code: 'SWARM_NOT_LOCKED' }, 'swarm is not locked');
       this.#local.unlock(key);
       this.#phase = { kind: 'returning', remotes: saved.managers };
-      await this.#reconnect(saved);
+      await this.#reconnect(saved).catch((error) => this.#onDamage(error));
+      this.requireActive();
     });
   }
 
   async #reconnect(saved: SavedSwarm): Promise<void> {
-    const { config, log } = this.#options;
-    const identity = saved.manager
-      ? await this.#local.loadIdentity()
-      : await loadIdentity(config.dataDir);
-    if (identity === undefined) {
-      this.#phase = { kind: 'inactive' };
-      return;
-    }
+    const { log } = this.#options;
+    const identity = await this.#local.loadIdentity();
     await this.#clones.check(saved.managers, identity);
     log.info(
       { node: identity.nodeId, manager: saved.manager },
@@ -234,7 +260,9 @@ export class SwarmNode {
         return this.#forceNew();
       this.#refuseIfMember();
       const addresses = this.#resolve(request);
-      await forgetSwarm(this.#options.config.dataDir);
+      if (request.forceNewCluster && hasStore(this.#options.config.dataDir))
+        return this.#restore(await this.#local.salvage(), addresses);
+      await this.#local.forget();
       this.#clones.trust();
       const identity = await this.#local.create(addresses, {
         clusterSpec: { ...request.spec, autolock: request.autolock },
@@ -318,6 +346,9 @@ export class SwarmNode {
         await this.#leaveActive(this.#phase.swarm, force);
       } else if (this.#options.state.swarm?.manager === true && !force) {
         throw managerLeave(false);
+      } else {
+        const { runtimes, state } = this.#options;
+        await removeLeftovers(runtimes.all, state.attachments);
       }
       await this.#local.close();
       await this.#forget();
@@ -361,8 +392,23 @@ export class SwarmNode {
 
   /** `shoal status`. */
   status(): unknown {
-    if (this.active !== undefined) return describeDataPath(this.active);
-    return { ...this.health().detail, version: FULL_VERSION };
+    const warnings = this.problems();
+    if (this.active !== undefined) return describeDataPath(this.active, warnings);
+    return { ...this.health().detail, warnings, version: FULL_VERSION };
+  }
+
+  /** Problems that need an operator, each with its remedy. */
+  problems(): string[] {
+    const { active } = this;
+    return [...(active === undefined ? [] : warningsOf(active)), ...this.unusedState()];
+  }
+
+  /** One sentence for each manager's state in the data folder that is not in use. */
+  unusedState(): string[] {
+    const { dataDir } = this.#options.config;
+    const isUnused = this.#phase.kind === 'inactive' && hasStore(dataDir);
+    const setAside = foldersSetAside(dataDir).map(describeSetAside);
+    return isUnused ? [describeUnusedStore(dataDir), ...setAside] : setAside;
   }
 
   health(): { readonly ok: boolean; readonly detail: object } {
@@ -410,7 +456,7 @@ export class SwarmNode {
   ): Promise<void> {
     const { config, log, state } = this.#options;
     try {
-      await forgetSwarm(config.dataDir);
+      await this.#local.forget();
       this.#clones.trust();
       const attempt = JoinAttempt.start({
         token: request.joinToken,
@@ -553,9 +599,8 @@ export class SwarmNode {
         'this node is not a manager: --force-new-cluster needs the state of a manager',
       );
     if (this.#phase.kind === 'locked') throw lockedError();
+    if (this.#phase.kind === 'error') return this.#restore(await this.#local.salvage(), saved);
     const identity = this.active?.identity ?? (await this.#local.loadIdentity());
-    if (identity === undefined)
-      throw new SwarmError({ code: 'SWARM_INVALID' }, 'this node has no certificate');
     await this.#suspend();
     const registration = this.#registration(saved, 'active');
     const renewed = await this.#local.forceNew(saved, identity, registration);
@@ -579,15 +624,19 @@ export class SwarmNode {
       const addresses: NodeAddresses =
         state.swarm ??
         this.#resolve({ listenAddress: '', advertiseAddress: '', dataPathAddress: '' });
-      const identity = this.active?.identity;
-      await this.#suspend();
-      const registration = this.#registration(addresses, 'active');
-      const used = await this.#local.restore(bytes, addresses, identity, registration);
-      const saved = { ...addresses, managers: [addresses.advertise], manager: true };
-      state.setSwarm(saved);
-      await this.#activate(saved, used);
-      return used.nodeId;
+      return this.#restore(bytes, addresses);
     });
+  }
+
+  async #restore(bytes: Uint8Array, addresses: NodeAddresses): Promise<string> {
+    const identity = this.active?.identity;
+    await this.#suspend();
+    const registration = this.#registration(addresses, 'active');
+    const used = await this.#local.restore(bytes, addresses, identity, registration);
+    const saved = { ...addresses, managers: [addresses.advertise], manager: true };
+    this.#options.state.setSwarm(saved);
+    await this.#activate(saved, used);
+    return used.nodeId;
   }
 
   /** Stops everything without leaving the swarm. */
@@ -645,10 +694,12 @@ export class SwarmNode {
 
   /** Deletes the state of the former swarm. */
   async #forget(): Promise<void> {
-    this.#options.state.setSwarm(undefined);
-    this.#options.state.setAttachments([]);
-    await endProxies(this.#options.config.dataDir);
-    await forgetSwarm(this.#options.config.dataDir);
+    const { state, config } = this.#options;
+    // First, so that a store that is moved aside gets a copy of the membership.
+    await this.#local.forget();
+    state.setSwarm(undefined);
+    state.setAttachments([]);
+    await endProxies(config.dataDir);
   }
 }
 

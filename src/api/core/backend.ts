@@ -33,6 +33,8 @@ export interface Backend {
   facts(): HostFacts;
   /** Current problems of this node and its swarm. */
   problems?(): readonly string[];
+  /** Those of them that name a manager's state which is not in use. */
+  unusedState?(): readonly string[];
   swarm(): LocalSwarm;
   /**
    * Called before the swarm's objects are read. On a manager, waits a bounded time until the local
@@ -115,11 +117,12 @@ export interface ClassicCommands {
 export function requireManager(backend: Pick<Backend, 'manager' | 'swarm'>): SwarmManager {
   const { manager } = backend;
   if (manager !== undefined) return manager;
-  const { state, isManagerStarting } = backend.swarm();
+  const { state, error, isManagerStarting } = backend.swarm();
   if (isManagerStarting === true) throw managerStarting();
   if (state === 'locked')
     throw new SwarmError({ code: 'SWARM_LOCKED' }, 'unlock this manager first');
-  if (state === 'inactive' || state === 'error')
+  if (state === 'error') throw new SwarmError({ code: 'SWARM_INACTIVE', reason: error }, error);
+  if (state === 'inactive')
     throw new SwarmError({ code: 'SWARM_INACTIVE' }, 'this node is in no swarm');
   throw new SwarmError({ code: 'SWARM_NOT_MANAGER' }, 'this node is not a manager');
 }

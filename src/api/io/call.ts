@@ -56,6 +56,8 @@ export interface Route {
   readonly readsSwarm?: boolean;
   /** Nodes that may call this Shoal route through a tunnel. Absent: none. */
   readonly peers?: 'managers' | 'members';
+  /** May move a manager's state aside: the server then says where, in the header `Shoal-Warning`. */
+  readonly replacesSwarm?: boolean;
   refusalContext?(): RefusalContext;
 }
 

@@ -262,6 +262,7 @@ export class ApiServer {
       authorizePeer(route, request);
       refuseCrossSite(request);
       if (route.readsSwarm) markStale(response, await this.#backend.freshen());
+      const unused = route.replacesSwarm ? this.#backend.unusedState?.() : undefined;
       const reply = await found.route.handle({
         param: (name) => found.params[name] ?? '',
         query: new URLSearchParams(split < 0 ? '' : url.slice(split + 1)),
@@ -271,6 +272,8 @@ export class ApiServer {
         nowMs: Date.now(),
         body: () => readJson(request),
       });
+      for (const text of (unused && this.#backend.unusedState?.()) ?? [])
+        if (!unused?.includes(text)) response.appendHeader('Shoal-Warning', encodeURI(text));
       if (reply.kind === 'raw') await reply.serve(request, response);
       else send(response, request.method === 'HEAD', reply, this.#closing.signal);
     } catch (error) {

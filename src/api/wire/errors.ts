@@ -135,7 +135,13 @@ export function swarmRefusal(
 ): Refusal {
   switch (detail.code) {
     case 'SWARM_INACTIVE':
-      return { status: context.creatingNetwork ? 403 : 503, message: INACTIVE_TEXT };
+      return {
+        status: context.creatingNetwork ? 403 : 503,
+        // Docker's advice to create a swarm would be harmful for a node with damaged state.
+        message: detail.reason
+          ? `This node is not a swarm manager. ${detail.reason}`
+          : INACTIVE_TEXT,
+      };
     case 'SWARM_NOT_MANAGER':
       return context.creatingNetwork
         ? { status: 403, message: INACTIVE_TEXT }

@@ -10,7 +10,12 @@ export {
 export type { MembershipState } from './core/liveness.js';
 export type { PeerFacts } from './io/agent-session.js';
 export { refuseExpired } from './io/agent-session.js';
-export { ASSIGNMENTS_NAME, savedDataPathPort, savedTasks } from './io/assignments-file.js';
+export {
+  ASSIGNMENTS_NAME,
+  savedDataPathPort,
+  savedEra,
+  savedTasks,
+} from './io/assignments-file.js';
 export {
   type DispatchBackend,
   Dispatcher,

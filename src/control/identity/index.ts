@@ -50,6 +50,8 @@ export {
 } from './io/ca-service.js';
 export {
   adoptTrust,
+  IDENTITY_FOLDER,
+  identityPath,
   type LoadOptions,
   type LockedIdentity,
   loadIdentity,

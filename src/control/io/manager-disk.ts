@@ -1,9 +1,12 @@
 import { randomBytes } from 'node:crypto';
+import { existsSync } from 'node:fs';
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import * as z from 'zod';
+import { DamagedFileError } from '../../base/damaged-file.js';
+import { parseJson } from '../../base/json.js';
 import type { Logger } from '../../base/logger.js';
-import type { LoadOptions, SaveOptions } from '../identity/index.js';
+import { IDENTITY_FOLDER, type LoadOptions, type SaveOptions } from '../identity/index.js';
 import { type DiskStorage, KeyStore, openRaftStorage } from '../raft/index.js';
 import { makePrivateFolder, readFileIfAny, writeFileAtomic } from './files.js';
 
@@ -24,10 +27,17 @@ export type MemberFile = z.infer<typeof memberSchema>;
 
 const folderOf = (dataDir: string) => join(dataDir, STORE_FOLDER);
 
-const vaultPath = (dataDir: string) => join(dataDir, 'identity', 'raft-keys.json');
+const vaultPath = (dataDir: string) => join(dataDir, IDENTITY_FOLDER, 'raft-keys.json');
 
+/** Creates the key file if it does not exist. */
 export function openVault(dataDir: string, unlockKey?: string): Promise<KeyStore> {
   return KeyStore.open(vaultPath(dataDir), unlockKey);
+}
+
+/** Opens the keys of an existing store. @throws DamagedFileError, RaftStorageError */
+export async function reopenVault(dataDir: string): Promise<KeyStore> {
+  if (!existsSync(vaultPath(dataDir))) throw new DamagedFileError(vaultPath(dataDir), 'missing');
+  return openVault(dataDir);
 }
 
 export function openStorage(
@@ -44,15 +54,14 @@ export function newRaftId(): number {
   return 1 + (randomBytes(6).readUIntBE(0, 6) % (2 ** 47 - 1));
 }
 
-/** `undefined` if this node is no manager, or was one of an unsupported version. */
-export async function readMember(dataDir: string): Promise<MemberFile | undefined> {
-  const bytes = await readFileIfAny(join(folderOf(dataDir), MEMBER_FILE));
-  if (bytes === undefined) return undefined;
-  try {
-    return memberSchema.safeParse(JSON.parse(bytes.toString())).data;
-  } catch {
-    return undefined;
-  }
+/** @throws DamagedFileError, also if the file does not exist. */
+export async function readMember(dataDir: string): Promise<MemberFile> {
+  const path = join(folderOf(dataDir), MEMBER_FILE);
+  const bytes = await readFileIfAny(path);
+  if (bytes === undefined) throw new DamagedFileError(path, 'missing');
+  const member = memberSchema.safeParse(parseJson(bytes.toString())).data;
+  if (member === undefined) throw new DamagedFileError(path);
+  return member;
 }
 
 export async function writeMember(dataDir: string, member: MemberFile): Promise<void> {

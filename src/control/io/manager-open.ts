@@ -183,11 +183,6 @@ export async function openManager(
   },
 ): Promise<OpenedManager> {
   const member = await readMember(o.dataDir);
-  if (member === undefined)
-    throw new SwarmError(
-      { code: 'SWARM_INVALID' },
-      `${o.dataDir} has no manager state that this version can read: leave the swarm with --force, then join again`,
-    );
   const group = await ManagerGroup.open(o, { vault: o.vault, member, identity: o.identity });
   try {
     // The log is applied in the background; do not serve older state meanwhile.

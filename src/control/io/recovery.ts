@@ -4,7 +4,7 @@ import { assert } from '../../base/assert.js';
 import type { Logger } from '../../base/logger.js';
 import { SwarmError } from '../../base/swarm-error.js';
 import type { NodeId } from '../../base/swarm-model.js';
-import { formatControlAddress } from '../dispatch/index.js';
+import { formatControlAddress, savedEra } from '../dispatch/index.js';
 import {
   issueCertificate,
   makeIdentity,
@@ -13,8 +13,8 @@ import {
   publicTrust,
   rawPublicKeyOf,
 } from '../identity/index.js';
-import { forceMembership, type KeyStore, type Membership } from '../raft/index.js';
-import { inspectSnapshot, ONLY_ROW } from '../store/index.js';
+import { forceMembership, type KeyStore, type Membership, readSnapshot } from '../raft/index.js';
+import { inspectSnapshot, ONLY_ROW, StoreMachine } from '../store/index.js';
 import { formatMemberContext } from '../wire/member-context.js';
 import type { ControlAddress, NodeRegistration } from '../wire/model.js';
 import { newId } from './ids.js';
@@ -53,16 +53,57 @@ export type SnapshotHead = z.infer<typeof headSchema>;
 /** The complete state as one file. Contains all secrets of the swarm, unencrypted. */
 export function saveSnapshotFile(manager: Manager): Uint8Array {
   const { replica, member } = manager.group;
-  const { appliedIndex, term } = replica.status;
-  const data = Buffer.concat([...manager.capture()]);
+  const { appliedIndex: index, term } = replica.status;
+  return encodeSnapshotFile(replica, { era: member.era, index, term });
+}
+
+/**
+ * The same from the files of a manager that cannot start, for lack of its identity or `member.json`. As in
+ * `forceNewGroup`, all entries of the log count as committed.
+ *
+ * @throws RaftStorageError, RaftError, ControlError, SwarmError if the store itself cannot be read.
+ */
+export async function salvageSnapshotFile(
+  dataDir: string,
+  vault: KeyStore,
+  log: Logger,
+): Promise<Uint8Array> {
+  const storage = await openStorage(dataDir, vault, log);
+  try {
+    const { snapshot, entries, hardState } = storage.restart;
+    const machine = new StoreMachine({ onFatal: () => {} });
+    const { meta, data } = await readSnapshot(storage, snapshot);
+    machine.restore(data);
+    for (const entry of entries)
+      if (entry.kind === 'command' && entry.index > meta.index) machine.apply(entry);
+    const index = Math.max(meta.index, entries.at(-1)?.index ?? 0);
+    return encodeSnapshotFile(machine, {
+      era: await storedEra(dataDir),
+      index,
+      term: hardState.term,
+    });
+  } finally {
+    await storage.close();
+  }
+}
+
+/** The latest era that this node's files know; damaged ones know none. */
+export async function storedEra(dataDir: string): Promise<number> {
+  const member = await readMember(dataDir).catch(() => undefined);
+  return Math.max(member?.era ?? 0, await savedEra(dataDir));
+}
+
+function encodeSnapshotFile(
+  store: Pick<StoreMachine, 'state' | 'capture'>,
+  position: Pick<SnapshotHead, 'era' | 'index' | 'term'>,
+): Uint8Array {
+  const data = Buffer.concat([...store.capture()]);
   const head: SnapshotHead = {
     format: 'shoal-snapshot',
     schema: 1,
-    clusterId: manager.cluster().id,
-    version: replica.state.version,
-    era: member.era,
-    index: appliedIndex,
-    term,
+    clusterId: store.state.row('cluster', ONLY_ROW)?.id ?? '',
+    version: store.state.version,
+    ...position,
     createdAtMs: Date.now(),
     sizeBytes: data.length,
     sha256: createHash('sha256').update(data).digest('hex'),
@@ -130,7 +171,6 @@ const membersOf = (raftId: number, { nodeId, advertise }: RecoveryOptions): Memb
  */
 export async function forceNewGroup(place: RecoveryOptions): Promise<MemberFile> {
   const before = await readMember(place.dataDir);
-  if (before === undefined) throw invalid('this node has no manager state to recover');
   const member: MemberFile = { schema: 1, raftId: newRaftId(), era: before.era + 1 };
   const storage = await openStorage(place.dataDir, place.vault, place.log);
   try {

@@ -50,11 +50,11 @@ export class TaskJournal {
   }
 
   read(): ReadonlyMap<TaskId, TaskStatus> {
-    let text: string;
+    let text = '';
     try {
       text = readFileSync(this.#path, 'utf8');
-    } catch {
-      return new Map();
+    } catch (error) {
+      if ((error as NodeJS.ErrnoException).code === 'ENOENT') return new Map();
     }
     const parsed = schema.safeParse(parseJson(text));
     if (parsed.success) return new Map(Object.entries(parsed.data.tasks) as [TaskId, TaskStatus][]);

@@ -33,6 +33,8 @@ t.test('reserves another range before the last one is exhausted', async (t) => {
 t.test('throws if the reserved range cannot be read or saved', async (t) => {
   const dir = t.testdir({ 'seal-counter': 'oops' });
   t.throws(() => new NonceCounter(dir, 1), /seal-counter is corrupt/);
+  writeFileSync(join(dir, 'seal-counter'), '188743');
+  t.throws(() => new NonceCounter(dir, 1), /seal-counter is corrupt/, 'truncated');
   writeFileSync(join(dir, 'seal-counter'), `${2n ** 62n}\n`);
   t.equal(new NonceCounter(dir, 1).first, 2n ** 62n);
   rmSync(dir, { recursive: true });

@@ -89,11 +89,11 @@ t.test('a wrong or truncated private key is rejected', async (t) => {
     const identity = await someIdentity();
     await saveIdentity(dir, identity, { wrap: () => Buffer.of(1) });
     for (const opened of [randomBytes(32), randomBytes(31), Buffer.alloc(0)])
-      t.equal(await loadIdentity(dir, { unwrap: () => opened }), undefined);
+      await t.rejects(loadIdentity(dir, { unwrap: () => opened }), { code: 'FILE_DAMAGED' });
   });
 });
 
-t.test('a damaged file is ignored without an error', async (t) => {
+t.test('a damaged file is never taken for a missing one', async (t) => {
   await withFolder(async (dir) => {
     const identity = await someIdentity();
     const { wrap, unwrap } = newCipher();
@@ -104,8 +104,9 @@ t.test('a damaged file is ignored without an error', async (t) => {
         const damaged = cut ? whole.subarray(0, at) : Buffer.from(whole);
         if (!cut) damaged[at] = to;
         await writeFile(fileIn(dir), damaged);
-        const loaded = await loadIdentity(dir, { unwrap });
-        if (loaded !== undefined && !('locked' in loaded))
+        const loaded = await loadIdentity(dir, { unwrap }).catch(({ code }) => code as string);
+        if (typeof loaded !== 'object') return loaded === 'FILE_DAMAGED';
+        if (!('locked' in loaded))
           // The damage may affect only white space.
           return loaded.nodeId === identity.nodeId && loaded.peerId === identity.peerId;
         return true;
@@ -114,7 +115,7 @@ t.test('a damaged file is ignored without an error', async (t) => {
     );
     for (const content of ['null', '[]', '{"seed":5}', '{"certPem":"","caPem":""}', '']) {
       await writeFile(fileIn(dir), content);
-      t.equal(await loadIdentity(dir), undefined, content);
+      await t.rejects(loadIdentity(dir), { code: 'FILE_DAMAGED' }, content);
     }
   });
 });

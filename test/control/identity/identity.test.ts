@@ -237,7 +237,7 @@ t.test('an identity is saved with mode 0600; a truncated file is ignored', async
     t.equal(makeIdentity(randomBytes(32), certPem, authority.caPem), undefined, 'wrong key');
     t.equal(makeIdentity(seed, 'nonsense', authority.caPem), undefined);
     await writeFile(file, (await readFile(file)).subarray(0, 100));
-    t.equal(await loadIdentity(dir), undefined);
+    await t.rejects(loadIdentity(dir), { code: 'FILE_DAMAGED', message: `${file} is damaged` });
     await removeIdentity(dir);
     t.equal(await loadIdentity(dir), undefined);
     const lifeMs = identity.expiresAtMs - identity.notBeforeMs;

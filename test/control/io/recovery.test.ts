@@ -7,12 +7,12 @@ import {
   openManager,
   openVault,
   parseSnapshotFile,
-  readMember,
   removeState,
   restoreGroup,
   saveIdentity,
   saveSnapshotFile,
   settleRecovered,
+  storedEra,
 } from '../../../src/control/index.js';
 import { networkSpec, REGISTRATION } from '../support.js';
 import { HOST, type ManagerHost, overlaysOf, refusalOf, until, World } from './managers.js';
@@ -137,7 +137,7 @@ t.test('a restored snapshot replaces the state, also on agents', async (t) => {
     await until('the network arrives', () => hasNetwork('undone'));
     await Promise.all(world.hosts.map((one) => one.close()));
 
-    const era = (await readMember(host.dataDir))?.era ?? 0;
+    const era = await storedEra(host.dataDir);
     await removeState(host.dataDir);
     const member = await restoreGroup(await optionsOf(world, host), file, era);
     t.equal(member.era, 1);
@@ -208,7 +208,7 @@ t.test('a manager refuses to open the state of another swarm', async (t) => {
         identity: world.first.identity,
         vault: await openVault(world.folder('empty')),
       }),
-      { code: 'SWARM_INVALID', message: /no manager state/ },
+      { code: 'FILE_DAMAGED', message: /member.json is missing/ },
     );
   });
 });

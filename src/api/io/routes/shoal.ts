@@ -99,10 +99,11 @@ export function shoalRoutes(backend: Backend): Route[] {
     {
       method: 'POST',
       path: '/shoal/v1/snapshot/restore',
+      replacesSwarm: true,
       handle: async (call) => {
         const path = readPath(await call.body());
-        // A node outside a swarm may start one from a snapshot.
-        if (backend.swarm().state !== 'inactive') requireManager(backend);
+        // A node outside a swarm, or with damaged state, may start one from a snapshot.
+        if (!['inactive', 'error'].includes(backend.swarm().state)) requireManager(backend);
         return json(await backend.restoreSnapshot(path));
       },
     },

@@ -56,11 +56,13 @@ export function swarmRoutes(backend: Backend): Route[] {
     {
       method: 'POST',
       path: '/swarm/init',
+      replacesSwarm: true,
       handle: async (call) => json(await backend.init(readInit(await call.body()))),
     },
     {
       method: 'POST',
       path: '/swarm/join',
+      replacesSwarm: true,
       handle: async (call) => {
         await backend.join(readJoin(await call.body()));
         return empty();
@@ -69,6 +71,7 @@ export function swarmRoutes(backend: Backend): Route[] {
     {
       method: 'POST',
       path: '/swarm/leave',
+      replacesSwarm: true,
       handle: async (call) => {
         await backend.leave(flagOf(call.query, 'force'));
         return empty();

@@ -31,6 +31,10 @@ export async function savedDataPathPort(dataDir: string): Promise<number | undef
   return (await readSaved(dataDir))?.cluster?.dataPathPort;
 }
 
+export async function savedEra(dataDir: string): Promise<number> {
+  return (await readSaved(dataDir))?.era ?? 0;
+}
+
 export async function savedTasks(dataDir: string): Promise<readonly AssignedTask[]> {
   return (await readSaved(dataDir))?.tasks?.put ?? [];
 }

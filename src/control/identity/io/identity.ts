@@ -1,5 +1,6 @@
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
+import { DamagedFileError } from '../../../base/damaged-file.js';
 import { privateKeyOf, rawPublicKeyOf } from '../../../base/io/ed25519.js';
 import type { ClusterId, NodeId, NodeRole } from '../../../base/swarm-model.js';
 import {
@@ -14,6 +15,8 @@ import { makePrivateFolder, readFileIfAny, writeFileAtomic } from '../../io/file
 import { peerIdOf } from '../core/peer-id.js';
 
 const SEED_BYTES = 32;
+/** In the data folder. */
+export const IDENTITY_FOLDER = 'identity';
 
 /** A node's private key, which never changes, and its current certificate. */
 export interface NodeIdentity {
@@ -71,8 +74,8 @@ export function adoptTrust(identity: NodeIdentity, caPem: string): NodeIdentity 
   return makeIdentity(identity.seed, identity.certPem, caPem);
 }
 
-function pathOf(dataDir: string): string {
-  return join(dataDir, 'identity', 'identity.json');
+export function identityPath(dataDir: string): string {
+  return join(dataDir, IDENTITY_FOLDER, 'identity.json');
 }
 
 /** Encrypts a key for storage. */
@@ -91,12 +94,12 @@ export async function saveIdentity(
   identity: NodeIdentity,
   { wrap }: SaveOptions = {},
 ): Promise<void> {
-  await makePrivateFolder(join(dataDir, 'identity'));
+  await makePrivateFolder(join(dataDir, IDENTITY_FOLDER));
   const { seed, certPem, caPem } = identity;
   const base64 = (bytes: Uint8Array) => Buffer.from(bytes).toString('base64');
   const key = wrap === undefined ? { seed: base64(seed) } : { wrappedSeed: base64(wrap(seed)) };
   const content = { ...key, certPem, caPem };
-  await writeFileAtomic(pathOf(dataDir), `${JSON.stringify(content, undefined, 2)}\n`);
+  await writeFileAtomic(identityPath(dataDir), `${JSON.stringify(content, undefined, 2)}\n`);
 }
 
 /** An identity whose private key is still encrypted. */
@@ -113,8 +116,8 @@ export interface LoadOptions {
 }
 
 /**
- * `undefined` if the node is in no swarm or the file is corrupt.
- * @throws Error if the key is encrypted and `options` is absent.
+ * `undefined` if the file does not exist.
+ * @throws DamagedFileError; Error if the key is encrypted and `options` is absent.
  */
 export async function loadIdentity(dataDir: string): Promise<NodeIdentity | undefined>;
 export async function loadIdentity(
@@ -125,15 +128,17 @@ export async function loadIdentity(
   dataDir: string,
   options?: LoadOptions,
 ): Promise<NodeIdentity | LockedIdentity | undefined> {
-  const bytes = await readFileIfAny(pathOf(dataDir));
-  const stored = bytes && storedIdentity(bytes);
-  if (stored === undefined) return undefined;
+  const bytes = await readFileIfAny(identityPath(dataDir));
+  if (bytes === undefined) return undefined;
+  const damaged = (): never => {
+    throw new DamagedFileError(identityPath(dataDir));
+  };
+  const stored = storedIdentity(bytes) ?? damaged();
   const { wrappedSeed, certPem, caPem } = stored;
   const seed = wrappedSeed === undefined ? stored.seed : options?.unwrap?.(wrappedSeed);
   if (seed !== undefined)
-    return seed.length === SEED_BYTES ? makeIdentity(seed, certPem, caPem) : undefined;
-  const certified = certifiedBy(certPem, caPem);
-  if (certified === undefined) return undefined;
+    return (seed.length === SEED_BYTES && makeIdentity(seed, certPem, caPem)) || damaged();
+  const certified = certifiedBy(certPem, caPem) ?? damaged();
   if (options === undefined) throw new Error('the private key of this node is locked');
   const { nodeId, clusterId, role, expiresAtMs } = certified;
   return { locked: true, nodeId, clusterId, role, expiresAtMs };
@@ -161,7 +166,7 @@ function storedIdentity(bytes: Uint8Array): StoredIdentity | undefined {
 }
 
 export async function removeIdentity(dataDir: string): Promise<void> {
-  await rm(join(dataDir, 'identity'), { recursive: true, force: true });
+  await rm(join(dataDir, IDENTITY_FOLDER), { recursive: true, force: true });
 }
 
 /**

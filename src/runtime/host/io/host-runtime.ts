@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto';
 import { EventEmitter } from 'node:events';
-import { chmodSync, mkdirSync, readdirSync, renameSync, writeFileSync } from 'node:fs';
+import { chmodSync, existsSync, mkdirSync, readdirSync, renameSync, writeFileSync } from 'node:fs';
 import { rm } from 'node:fs/promises';
 import { release } from 'node:os';
 import { join } from 'node:path';
@@ -317,7 +317,9 @@ class HostRuntime implements Runtime {
       );
       return;
     }
-    // The previous agent crashed during the preparation and did not report the task: discard it.
+    // The file is damaged, or the previous agent crashed during the preparation and did not report the task.
+    if (existsSync(folder.file('started')))
+      this.#log.warn({ path: folder.path }, 'saved task is corrupt: replaced');
     folder.send('end');
     await new Promise<void>((resolve) => folder.watch(() => {}, resolve));
     const id = name as TaskId;

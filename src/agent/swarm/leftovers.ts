@@ -1,0 +1,53 @@
+import type { TaskId } from '../../base/swarm-model.js';
+import { deleteLink, EgressBridge, stopAcceptingReplies } from '../../dataplane/io/index.js';
+import { removeKernelPath } from '../../dataplane/kernel/index.js';
+import type { Runtime } from '../../runtime/index.js';
+import { INGRESS_IFNAME } from '../host/interfaces.js';
+import type { SavedAttachment } from '../host/state-file.js';
+import { identityOf, netnsOf } from '../network/attachment.js';
+
+// Removal of what an earlier agent has left running.
+
+/** A package manager or a client waits meanwhile, so longer grace periods are cut. */
+export const TASK_GRACE_MS_MAX = 10_000;
+
+/** Removes the tasks and interfaces of a node that leaves its swarm without having reconnected to it. */
+export async function removeLeftovers(
+  runtimes: readonly Runtime[],
+  attachments: readonly SavedAttachment[],
+): Promise<void> {
+  // An engine that is away must not keep the node from leaving.
+  await Promise.allSettled(
+    runtimes.map((runtime) => removeTasks(runtime, () => TASK_GRACE_MS_MAX)),
+  );
+  await removeNetworking(attachments);
+}
+
+export async function removeTasks(
+  runtime: Runtime,
+  graceMsOf: (id: TaskId) => number,
+): Promise<void> {
+  const removals = (await runtime.list()).map(async ({ id }) => {
+    await runtime.stop(id, { graceMs: graceMsOf(id) });
+    await runtime.remove(id);
+  });
+  await Promise.all(removals);
+}
+
+export async function removeNetworking(attachments: readonly SavedAttachment[]): Promise<void> {
+  for (const { target, ifname } of attachments.filter(hasNamespace))
+    await deleteLink(netnsOf(target), ifname);
+  await stopAcceptingReplies(INGRESS_IFNAME);
+  await deleteLink(undefined, INGRESS_IFNAME);
+  await new EgressBridge().remove();
+  await removeKernelPath();
+}
+
+/** False also if its path or pid belongs to another namespace by now. */
+function hasNamespace({ target, netnsId }: SavedAttachment): boolean {
+  try {
+    return identityOf(netnsOf(target)) === netnsId;
+  } catch {
+    return false;
+  }
+}

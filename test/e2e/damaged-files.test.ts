@@ -1,0 +1,152 @@
+import { cpSync, existsSync, readdirSync, readFileSync, rmSync, statSync } from 'node:fs';
+import { truncate, writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import t from 'tap';
+import { agentRuns } from '../../src/cli/lab/agent.js';
+import { scratch, shared, skipUnless, TestLab } from './support/lab.js';
+import { until } from './support/process.js';
+
+/** A single manager whose stored files are damaged or lost: it says so, and no remedy destroys its state. */
+
+const skip = skipUnless();
+const root = t;
+const SECRET = { Name: 'key', Data: 'eA==' };
+
+/** A manager with a secret and a running task, a copy of its data folder, and a snapshot file. */
+const theNode = shared(async () => {
+  const lab = await TestLab.up(root, { nodes: 1 });
+  const { dataDir, logFile } = lab.lab.node('node1');
+  const shoal = (line: string) => lab.shoal('node1', ...line.split(' '));
+  const kept = scratch(root);
+  await lab.createNetwork('mesh');
+  await shoal('service create --name idle --network mesh host sleep 600');
+  await lab.call('node1', 'POST', '/secrets/create', SECRET);
+  await shoal(`snapshot save ${kept}/snapshot`);
+  await lab.lab.stopAgent('node1');
+  const names = readdirSync(dataDir).filter((name) => /^(control|identity|a.*\.json)$/.test(name));
+  for (const name of names) cpSync(join(dataDir, name), join(kept, name), { recursive: true });
+  return {
+    lab,
+    dataDir,
+    shoal,
+    snapshot: `${kept}/snapshot`,
+    /** Stops the agent, puts the stored state back, lets `change` alter it, and starts the agent. */
+    async startWith(change: () => unknown): Promise<string> {
+      await lab.lab.stopAgent('node1');
+      for (const name of [...names, 'set-aside', logFile, 'agent.out'])
+        rmSync(name === logFile ? name : join(dataDir, name), { recursive: true, force: true });
+      for (const name of names) cpSync(join(kept, name), join(dataDir, name), { recursive: true });
+      await change();
+      // An agent that refuses to start says why in its output.
+      await lab.lab.startAgent('node1').catch(() => {});
+      const said = () =>
+        [logFile, join(dataDir, 'agent.out')].map((path) => readFileSync(path, 'utf8')).join('');
+      await until(
+        'the agent has started or exited',
+        30_000,
+        () => said().includes('agent started') || !agentRuns(lab.lab.node('node1')),
+      );
+      return said();
+    },
+    secrets: async () => ((await lab.call('node1', 'GET', '/secrets')) as unknown[]).length,
+    swarm: async () =>
+      ((await lab.call('node1', 'GET', '/info')) as { Swarm: Record<string, string> }).Swarm,
+  };
+});
+
+const filesIn = (folder: string) =>
+  readdirSync(folder, { encoding: 'utf8', recursive: true }).filter((name) =>
+    statSync(join(folder, name)).isFile(),
+  );
+
+/** Not state, or checked by their own tests: logs, the lock, and what a supervisor writes. */
+const IGNORED = /^agent\.(log|out|lock|pid)$|^checked-boot$|^host\/tasks\/\w+\/(?!task\.json)/;
+
+t.test('every damaged file is named, and none reads as "in no swarm"', { skip }, async (t) => {
+  const node = await theNode();
+  const files = filesIn(node.dataDir).filter((name) => !IGNORED.test(name));
+  t.ok(files.length >= 11, files.join(' '));
+  // The task's own files come first: a start without a swarm leaves them alone, but one with it replaces them.
+  const rank = (name: string) => ['endpoints', 'host'].indexOf(name.split('/')[0] ?? '');
+  for (const name of files.sort((a, b) => Number(rank(a) < 0) - Number(rank(b) < 0))) {
+    const path = join(node.dataDir, name);
+    const whole = readFileSync(path);
+    const said = await node.startWith(() => truncate(path, 9));
+    const isRunning = said.includes('agent started');
+    const state = isRunning ? (await node.swarm())['LocalNodeState'] : 'refused';
+    const isNamed = said.includes(path.replace(/\/task\.json$/, ''));
+    // A segment that a snapshot covers is not read.
+    const isUnused = name.startsWith('control/log/') && state === 'active';
+    t.ok(isNamed || isUnused, `${name} is named`, { said });
+    t.notMatch(said, /^ +at /m, 'without a stack trace');
+    t.not(state, 'inactive', name);
+    if (state === 'active') t.equal(await node.secrets(), 1, name);
+    else await writeFile(path, whole);
+  }
+});
+
+const lose = (dataDir: string, name: string) => () => rmSync(join(dataDir, name));
+
+for (const name of ['identity/identity.json', 'control/member.json', 'agent.json'])
+  t.test(`the swarm continues from its store after ${name} was lost`, { skip }, async (t) => {
+    const node = await theNode();
+    await node.startWith(lose(node.dataDir, name));
+    const doctor = await node.shoal('doctor --strict');
+    t.match(doctor, { code: 1, stdout: /init --force-new-cluster/ });
+    if (name !== 'agent.json') {
+      t.match(await node.swarm(), { LocalNodeState: 'error', Error: `${name} is missing` });
+      t.match(await node.shoal('node ls'), { code: 1, stderr: `${name} is missing` });
+      t.match(await node.shoal('swarm init'), { code: 1, stderr: 'already part of a swarm' });
+    }
+    t.match(await node.shoal('swarm init --force-new-cluster'), {
+      code: 0,
+      stderr: /moved to \S+set-aside/,
+    });
+    t.equal(await node.secrets(), 1);
+  });
+
+t.test('init, join, restore and leave move an unopened store aside', { skip }, async (t) => {
+  const node = await theNode();
+  const { dataDir } = node;
+  const token = `SWMTKN-1-${'0'.repeat(50)}-${'0'.repeat(25)}`;
+  const cases = [
+    ['swarm init', 'agent.json'],
+    [`swarm join --token ${token} 127.0.0.1:1`, 'agent.json'],
+    [`snapshot restore --force ${node.snapshot}`, 'identity/raft-keys.json'],
+    ['swarm leave --force', 'identity/identity.json'],
+  ] as const;
+  for (const [line, lost] of cases) {
+    let before: string[] = [];
+    await node.startWith(() => {
+      lose(dataDir, lost)();
+      before = filesIn(dataDir).filter((name) => /^(control|identity)\//.test(name));
+    });
+    const isJoin = line.includes('join');
+    // Nothing listens there, so the join goes on in the background.
+    const done = node.shoal(line);
+    await until('moved aside', 20_000, () => existsSync(join(dataDir, 'set-aside')));
+    if (isJoin) await node.shoal('swarm leave');
+    const { code, stderr } = await done;
+    const [folder = ''] = readdirSync(join(dataDir, 'set-aside'));
+    const path = join(dataDir, 'set-aside', folder);
+    if (!isJoin) t.match({ code, stderr }, { code: 0, stderr: `moved to ${path}` }, line);
+    t.match((await node.shoal('status')).stdout, `moved to ${path}`, line);
+    t.same(
+      before.filter((name) => !existsSync(join(path, name))),
+      [],
+      line,
+    );
+    if (line.includes('restore')) t.equal(await node.secrets(), 1);
+  }
+  t.same(readdirSync(join(dataDir, 'host/tasks')), [], 'a node that has left runs no task');
+});
+
+t.test('leave deletes the store of a running manager', { skip }, async (t) => {
+  const node = await theNode();
+  await node.startWith(() => {});
+  t.match(await node.shoal('swarm leave --force'), { code: 0, stderr: /^$/ });
+  t.same(
+    ['control', 'identity', 'set-aside'].filter((name) => existsSync(join(node.dataDir, name))),
+    [],
+  );
+});
