@@ -68,15 +68,20 @@ t.test("the README's first commands", { skip }, async (t) => {
     }
   });
 
-  await t.test('the responder ends on its stop signal', async (t) => {
-    await lab.shoal('node1', 'service', 'update', '--force', '--update-parallelism', '0', 'hi');
-    const tasks = (await lab.call('node1', 'GET', '/tasks')) as TaskJson[];
-    const ended = { Status: { State: 'shutdown', ContainerStatus: { ExitCode: 0 } } };
-    t.match(
-      tasks.filter(({ DesiredState }) => DesiredState === 'shutdown'),
-      [ended, ended, ended],
-    );
-  });
+  await t.test(
+    'the responder ends on its stop signal, and needs no file of the host',
+    async (t) => {
+      // The default of a Node that was built for a folder in /root.
+      const flags = ['--env-add', `OPENSSL_CONF=${clone}/openssl.cnf`, '--update-parallelism', '0'];
+      t.match(await lab.shoal('node1', 'service', 'update', ...flags, 'hi'), { code: 0 });
+      const tasks = (await lab.call('node1', 'GET', '/tasks')) as TaskJson[];
+      const ended = { Status: { State: 'shutdown', ContainerStatus: { ExitCode: 0 } } };
+      t.match(
+        tasks.filter(({ DesiredState }) => DesiredState === 'shutdown'),
+        [ended, ended, ended],
+      );
+    },
+  );
 
   await t.test('both CLIs warn of a published task that runs as root', async (t) => {
     const flags = ['--detach', '--replicas', '0', '-p'];

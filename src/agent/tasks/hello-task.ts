@@ -12,6 +12,8 @@ import { SERVICE_FOLDER } from '../host/locations.js';
 const FOLDER = `${SERVICE_FOLDER}/hello`;
 const NODE = `${FOLDER}/bin/node`;
 const PROGRAM = `${FOLDER}/hello.mjs`;
+/** Node exits if it may not read OpenSSL's configuration, which can lie beside its installation. */
+const NODE_FLAGS = ['--openssl-config=/dev/null', '--max-semi-space-size=1'];
 /** Is no id of a stored config. */
 const CONFIG_ID = 'shoal-hello' as ConfigId;
 
@@ -31,7 +33,7 @@ export function withHello(task: RuntimeTask, node: NodeFacts): RuntimeTask {
     ...task,
     container: {
       ...container,
-      command: [NODE, '--max-semi-space-size=1', PROGRAM],
+      command: [NODE, ...NODE_FLAGS, PROGRAM],
       args,
       env: [`SHOAL_TASK=${name}`, `SHOAL_NODE=${node.hostname}`, ...(container.env ?? [])],
       mounts: [...(container.mounts ?? []), ...nodeMounts()],
