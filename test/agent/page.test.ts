@@ -66,6 +66,8 @@ const REASONS = {
   'pull access denied for §, repository does not exist': 'the registry refused access to the image',
   'no suitable node (missing plugin on 2 nodes; §; 1 node not available for new tasks)':
     'no suitable node (missing plugin on 2 nodes; 1 node not available for new tasks)',
+  'no suitable node (more than 4096 published ports on 1 node)':
+    'no suitable node (more than 4096 published ports on 1 node)',
   'no suitable node': 'no suitable node',
   'update paused due to failure or early termination of task §':
     'update paused after a task failed',

@@ -22,7 +22,7 @@ const FIXED: ReadonlySet<string> = new Set([
   'manually requested rollback',
 ]);
 
-/** The scheduler's reasons, each of which is followed by a number of nodes. */
+/** Patterns of the scheduler's reasons, each of which is followed by a number of nodes. */
 const OBSTACLES = [
   'insufficient resources',
   'no host task support',
@@ -31,6 +31,7 @@ const OBSTACLES = [
   'scheduling constraints not satisfied',
   'unsupported platform',
   'host-mode port already in use',
+  'more than \\d{1,6} published ports',
 ];
 const OBSTACLE = new RegExp(
   `^(?:(?:${OBSTACLES.join('|')}) on \\d{1,6} nodes?|\\d{1,6} nodes? not available for new tasks|max replicas per node limit exceed)$`,
@@ -50,6 +51,7 @@ const CAUSES: readonly Cause[] = [
   ['the command is missing or not executable', 'exec: "'],
   ['waits for a secret or config from a manager', 'waiting for secret', 'waiting for config'],
   ['the node has no container engine', 'needs a container engine'],
+  ['the container engine is too old for an option', 'upgrade the engine'],
   ['the registry refused access to the image', 'pull access denied', 'unauthorized'],
   ['the image was not found', 'no such image', 'manifest unknown', 'manifest for'],
   ['the image cannot be pulled', 'pull', 'registry', '/v2/', 'resolve reference'],
