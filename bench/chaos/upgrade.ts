@@ -111,7 +111,7 @@ class Upgrades {
     await this.#untilServing();
   }
 
-  /** Managers of the released version replace the tasks of any agent that stops, so each is drained first. */
+  /** Managers of 0.1 replace the tasks of any agent that stops, so each is drained first. */
   async upgradeManagers(): Promise<CaseResult> {
     const reports: LoadReport[] = [];
     for (const [position, node] of MANAGERS.entries()) {

@@ -3,6 +3,7 @@ import { join } from 'node:path';
 import { packageRoot } from '../../src/base/io/package-root.js';
 import { run, tryRun } from './run.js';
 
+/** Release 0.1, the oldest from which a swarm can be upgraded. */
 export const RELEASED_COMMIT = 'd3df048';
 
 const ENTRY_POINTS = [

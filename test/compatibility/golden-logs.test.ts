@@ -19,7 +19,7 @@ for (let level = 1; level <= SUPPORTED_LEVEL; level++)
     }
   });
 
-t.test('level 1 allows exactly the commands that the released version applied', async (t) => {
+t.test('level 1 allows exactly the commands that 0.1 applied', async (t) => {
   const applied = readLogs(1).flatMap(({ steps }) =>
     steps.filter(({ result }) => result.startsWith('changed')),
   );

@@ -1,5 +1,5 @@
 /**
- * Records the golden logs of a feature level; level 1 with the store of the released version:
+ * Records the golden logs of a feature level; level 1 with the store of release 0.1:
  * `node --import ./scripts/test-loader/typescript.mjs test/compatibility/record-logs.ts LEVEL`
  */
 import { join } from 'node:path';

@@ -7,21 +7,18 @@ import { labFolder, skipUnless, TestLab } from '../e2e/support/lab.js';
 import { until } from '../e2e/support/process.js';
 
 /**
- * The data folder of a single manager, written by the released version: two networks, a secret, a config, a node label, a
+ * The data folder of a single manager, written by each release: two networks, a secret, a config, a node label, a
  * service after one update, a completed job. Its certificates are valid until 2036.
  */
 const folder = dirname(fileURLToPath(import.meta.url));
-const fixture = join(folder, 'd3df048.tar.gz');
 
-t.test(
-  'a data folder of the released version opens whole',
-  { skip: skipUnless('tar') },
-  async (t) => {
+for (const release of ['0.1', '0.2'])
+  t.test(`a data folder of ${release} opens whole`, { skip: skipUnless('tar') }, async (t) => {
     const lab = new TestLab(labFolder(t));
     await lab.lab.raise({ nodes: 1 });
     const dataDir = join(lab.dir, 'node1');
     mkdirSync(dataDir, { recursive: true });
-    execFileSync('tar', ['-xzf', fixture, '-C', dataDir]);
+    execFileSync('tar', ['-xzf', join(folder, `data-${release}.tar.gz`), '-C', dataDir]);
     await lab.lab.startAgent('node1');
     const get = (path: string) => lab.call('node1', 'GET', path);
     await until('the manager leads', 20_000, async () => {
@@ -69,5 +66,4 @@ t.test(
       Data: 'YQ==',
     });
     t.match(created, { ID: /^[a-z0-9]{25}$/ }, 'and accepts changes');
-  },
-);
+  });

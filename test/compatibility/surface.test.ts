@@ -9,12 +9,12 @@ import { makeProgram } from '../../src/cli/program.js';
 import { skipUnless, TestLab } from '../e2e/support/lab.js';
 
 /**
- * What a program written against the released version uses: commands, configuration, API, labels, metrics. A missing item
- * breaks a promise of docs/compatibility.md. `released.json` only grows, when a release is made.
+ * What a program written against a released version uses: commands, configuration, API, labels, metrics. A missing item
+ * breaks a promise of docs/compatibility.md. Each release adds a file with what is new in it.
  */
 const folder = dirname(fileURLToPath(import.meta.url));
 const root = join(folder, '../..');
-const released = JSON.parse(readFileSync(join(folder, 'released.json'), 'utf8')) as {
+interface Surface {
   readonly commands: Readonly<Record<string, readonly string[]>>;
   readonly configuration: Readonly<Record<string, unknown>>;
   readonly configurationValues: Readonly<Record<string, readonly unknown[]>>;
@@ -23,9 +23,13 @@ const released = JSON.parse(readFileSync(join(folder, 'released.json'), 'utf8'))
   readonly metrics: Readonly<Record<string, string>>;
   readonly errorCodes: readonly string[];
   readonly npmScripts: readonly string[];
-};
+}
+const releases = ['0.1', '0.2'].map(
+  (name) => JSON.parse(readFileSync(join(folder, `surface-${name}.json`), 'utf8')) as Surface,
+);
+const ofAll = <Item>(read: (release: Surface) => readonly Item[]) => releases.flatMap(read);
 
-/** Arguments and flags by command path, in the notation of `released.json`. */
+/** Arguments and flags by command path, in the notation of those files. */
 function signatures(command: Command, path = ''): Map<string, readonly string[]> {
   const args = command.registeredArguments.map((argument) => {
     const text = `${argument.required ? 'required' : 'optional'}${argument.variadic ? '...' : ''}`;
@@ -47,7 +51,7 @@ function signatures(command: Command, path = ''): Map<string, readonly string[]>
 
 t.test('commands, arguments and flags exist', async (t) => {
   const found = signatures(await makeProgram(['help', 'agent'], () => {}));
-  for (const [path, wanted] of Object.entries(released.commands)) {
+  for (const [path, wanted] of ofAll(({ commands }) => Object.entries(commands))) {
     const now = found.get(path);
     if (now === undefined) t.fail(`shoal ${path} is missing`);
     const isFlag = (part: string) => part.startsWith('-');
@@ -59,26 +63,29 @@ t.test('commands, arguments and flags exist', async (t) => {
 });
 
 t.test('configuration keys and their values are accepted', async (t) => {
-  const all = { ...released.configuration };
-  t.equal(loadConfig(all).hostname, all['hostname']);
-  // Certificate files need a TLS address, so they don't fit every value.
-  for (const key of ['tls-cert', 'tls-key', 'tls-ca']) delete all[key];
-  const load = (keys: object) => loadConfig({ ...all, ...keys });
-  for (const [key, values] of Object.entries(released.configurationValues))
-    for (const value of values) t.doesNotThrow(() => load({ [key]: value }), `${key}=${value}`);
-  t.throws(() => load({ 'no-such-key': 1 }), { code: 'CONFIG_INVALID' });
+  for (const released of releases) {
+    const all = { ...released.configuration };
+    t.equal(loadConfig(all).hostname, all['hostname']);
+    // Certificate files need a TLS address, so they don't fit every value.
+    for (const key of ['tls-cert', 'tls-key', 'tls-ca']) delete all[key];
+    const load = (keys: object) => loadConfig({ ...all, ...keys });
+    for (const [key, values] of Object.entries(released.configurationValues))
+      for (const value of values) t.doesNotThrow(() => load({ [key]: value }), `${key}=${value}`);
+    t.throws(() => load({ 'no-such-key': 1 }), { code: 'CONFIG_INVALID' });
+  }
 });
 
 t.test('error codes and npm scripts exist', async (t) => {
   const codes = readFileSync(join(root, 'src/base/swarm-error.ts'), 'utf8');
-  for (const code of released.errorCodes) t.ok(codes.includes(`'${code}'`), code);
+  for (const code of ofAll(({ errorCodes }) => errorCodes)) t.ok(codes.includes(`'${code}'`), code);
   const { scripts } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
-  for (const name of released.npmScripts) t.type(scripts[name], 'string', `npm run ${name}`);
+  for (const name of ofAll(({ npmScripts }) => npmScripts))
+    t.type(scripts[name], 'string', `npm run ${name}`);
 });
 
 t.test('an agent serves the routes, labels and metrics', { skip: skipUnless() }, async (t) => {
   const lab = await TestLab.up(t, { nodes: 1 });
-  for (const [at, Labels] of released.serviceLabels.entries())
+  for (const [at, Labels] of ofAll(({ serviceLabels }) => serviceLabels).entries())
     await lab.call('node1', 'POST', '/services/create', {
       Name: `labels-${at}`,
       Labels,
@@ -87,7 +94,7 @@ t.test('an agent serves the routes, labels and metrics', { skip: skipUnless() },
       EndpointSpec: { Ports: [{ Protocol: 'tcp', TargetPort: 80, PublishedPort: 8000 + at }] },
     });
   const metrics = String(await lab.call('node1', 'GET', '/shoal/v1/metrics'));
-  for (const [name, type] of Object.entries(released.metrics))
+  for (const [name, type] of ofAll((release) => Object.entries(release.metrics)))
     t.ok(metrics.includes(`# TYPE ${name} ${type}\n`), `metric ${name} (${type})`);
 
   const { socket } = lab.lab.node('node1');
@@ -95,7 +102,9 @@ t.test('an agent serves the routes, labels and metrics', { skip: skipUnless() },
   t.equal(unknown, await answerOf(socket, 'GET', '/no/such/path'), 'a missing route is recognised');
   // Routes that end the swarm come last.
   const isLast = (route: string) => /leave|recover|restore|manage/.test(route);
-  for (const route of [...released.routes].sort((a, b) => Number(isLast(a)) - Number(isLast(b)))) {
+  for (const route of ofAll(({ routes }) => routes).sort(
+    (a, b) => Number(isLast(a)) - Number(isLast(b)),
+  )) {
     const [method = '', pattern = ''] = route.split(' ');
     const path = pattern
       .replace(/:image\(.*\)/, 'host')

@@ -7,7 +7,7 @@ import { run } from './support/process.js';
 const skip =
   skipUnless('docker', 'curl', 'c++') || (!hasReleasedSource() && 'needs the git history');
 
-t.test('a rolling upgrade from the released version under load', { skip }, async (t) => {
+t.test('a rolling upgrade from 0.1 under load', { skip }, async (t) => {
   const flags = ['upgrade', '--only', 'release', '--rate', '50', '--json'];
   const argv = [process.execPath, builtProgram('bench/chaos.js'), ...flags];
   const { code, stdout, stderr } = await run(argv, { timeoutMs: 360_000 });

@@ -8,7 +8,7 @@ import { type ManagerHost, until, World } from './managers.js';
 
 const WAIT_MS = 30_000;
 
-/** Registers the node as an upgraded agent does. Nodes of a `World` state no level, like the released version. */
+/** Registers the node as an upgraded agent does. Nodes of a `World` state no level, like release 0.1. */
 async function upgrade({ manager, id }: ManagerHost, state: NodeState = 'ready'): Promise<void> {
   const node = manager.node(id);
   if (node === undefined) throw new Error('no node');
@@ -40,7 +40,7 @@ t.test('feature level', async (t) => {
         [{ kind: 'cluster_level', level: SUPPORTED_LEVEL + 1 }, /does not support/],
       ] as const)
         await t.rejects(leader.propose({ ...command, atMs: 1 }), message);
-      t.equal(schema(), 3, 'the released version can read the snapshots');
+      t.equal(schema(), 3, '0.1 can read the snapshots');
     });
 
     await t.test('rises when all managers support it and run', async (t) => {
