@@ -579,3 +579,22 @@ t.test("keeps a service's fields if only the engine limits the client's version"
     t.match((await ask('GET', `/services/${Name}`)).text, `"NoNewPrivileges":${isKept}`);
   }
 });
+
+t.test('routes paths of half a megabyte in linear time', async (t) => {
+  const { ask } = await open(t);
+  const starts = [
+    '/v',
+    '/v1.41/containers/',
+    '/exec/',
+    '/networks/',
+    '/images/',
+    '/shoal/v1/nodes/',
+  ];
+  const before = process.cpuUsage();
+  for (const start of starts)
+    for (const unit of ['1.', 'a', 'a/', '?', '/shoal/v1/nodes/a'])
+      t.ok((await ask('POST', `${start}${unit.repeat(500_000 / unit.length)}!`, {})).status >= 400);
+  // One quadratic pattern would take minutes.
+  t.ok(process.cpuUsage(before).user < 20e6);
+  t.match(await ask('GET', '/_ping'), { status: 200 });
+});

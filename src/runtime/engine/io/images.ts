@@ -19,7 +19,9 @@ export interface PullLimits {
 
 /** The engine reports progress every 512 KiB, which takes a minute on a slow link. */
 const PULL_LIMITS: PullLimits = { answerMs: 20_000, stallMs: 120_000, missingMs: 300_000 };
-/** The replacement of a crashed task waits for a registry at least this long, and this long for its next progress. */
+/** The end of a restart delay is kept for creating the containers. */
+const CREATION_MS = 2000;
+/** On a new node, the replacement of a crashed task waits this long for a pull's first and next progress. */
 const RESTART_WAIT_MS = 700;
 const POLL_MS = 100;
 
@@ -135,10 +137,9 @@ async function giveUp(
   restart: RuntimeTask['restart'],
   signal: AbortSignal,
 ): Promise<never> {
-  await delay(Math.max(RESTART_WAIT_MS, restart?.dueInMs ?? 2 * PULL_MS_MAX), undefined, {
-    signal,
-  });
+  const spareMs = restart === undefined ? 2 * PULL_MS_MAX : restart.dueInMs - CREATION_MS;
   // Where the task has not run before, the local image may be older than that of the crashed task.
+  await delay(Math.max(spareMs, restart?.hasRunHere ? 0 : RESTART_WAIT_MS), undefined, { signal });
   while (restart?.hasRunHere === false && performance.now() - pull.progressAtMs < RESTART_WAIT_MS)
     await delay(POLL_MS, undefined, { signal });
   throw new Error('the restart of a task is due');
