@@ -108,18 +108,8 @@ t.test('the .deb under systemd', { skip }, async (t) => {
       ${hasEngine ? create('container', `${onFailure} localhost/shell`, FINISH) : ''}`);
     t.strictSame(await allStarted(), started);
   });
-
-  await t.test("the manual's first example answers, without a warning", async (t) => {
-    const manual = readFileSync(join(packageRoot(), 'docs/install.md'), 'utf8');
-    const [create = ''] = /shoal service create .*hello/.exec(manual) ?? [];
-    // The service `web` has the example's port.
-    t.notMatch(await host.sh(`${create.replace('8080:', '8081:')} 2>&1`), /warning/i);
-    const text = await eventually(
-      `exec 3<>/dev/tcp/192.0.2.1/8081; printf 'GET / HTTP/1.0\\r\\n\\r\\n' >&3; timeout 2 grep Hello <&3`,
-    );
-    t.match(text, /^Hello from task hi\.1 on \S+\. Your address is [\d.]+\.$/);
-    await host.sh('shoal service rm hi');
-  });
+  // Each of the other steps would wait for its time limit.
+  if (!t.passing()) return;
 
   await t.test('tasks and ports outlast a stop, a restart and an upgrade', async (t) => {
     const task = await answer();
@@ -137,6 +127,18 @@ t.test('the .deb under systemd', { skip }, async (t) => {
       await host.sh('journalctl --sync; journalctl -u shoal -p warning'),
       /left-over|unclean/,
     );
+  });
+
+  await t.test("the manual's first example answers, without a warning", async (t) => {
+    const manual = readFileSync(join(packageRoot(), 'docs/install.md'), 'utf8');
+    const [create = ''] = /shoal service create .*hello/.exec(manual) ?? [];
+    // The service `web` has the example's port.
+    t.notMatch(await host.sh(`${create.replace('8080:', '8081:')} 2>&1`), /warning/i);
+    const text = await eventually(
+      `exec 3<>/dev/tcp/192.0.2.1/8081; printf 'GET / HTTP/1.0\\r\\n\\r\\n' >&3; timeout 2 grep Hello <&3`,
+    );
+    t.match(text, /^Hello from task hi\.1 on \S+\. Your address is [\d.]+\.$/);
+    await host.sh('shoal service rm hi');
   });
 
   /** @param patientSeconds How long one task needs after its signal. */
