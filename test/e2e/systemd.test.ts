@@ -84,7 +84,7 @@ t.test('the .deb under systemd', { skip }, async (t) => {
     cat >task.sh <<'END'\n${TASK}\nEND
     cat >/etc/systemd/system/test-network.service <<'END'\n${NETWORK_UNIT}\nEND
     systemctl enable --now test-network
-    echo '{"data-dir": "/var/lib/elsewhere"}' >/etc/shoal/agent.json`);
+    echo '{"data-dir": "/var/lib/elsewhere", "allow-faults": true}' >/etc/shoal/agent.json`);
   if (hasEngine)
     await host.sh(`mkdir /etc/docker
       echo '{"storage-driver": "vfs", "bridge": "none", "iptables": false}' >/etc/docker/daemon.json
@@ -163,7 +163,11 @@ t.test('the .deb under systemd', { skip }, async (t) => {
     });
   // Longer than the default grace period and than the unit's TimeoutStopSec.
   await checkShutdown('reboot', 17, 'systemctl is-active shoal');
-  await checkShutdown('poweroff', 1, 'systemctl stop shoal');
+  await checkShutdown(
+    'poweroff',
+    1,
+    'shoal fault add disk-slow 1ms @all --for 10m; systemctl stop shoal',
+  );
 
   await t.test('removal with a broken configuration leaves nothing', async (t) => {
     await host.sh(`echo '{"loglevel": ' >/etc/shoal/agent.json; ${dpkg} -r shoal`);

@@ -12,6 +12,8 @@
 #include <stdlib.h>
 #include <sys/prctl.h>
 
+#include <charconv>
+
 #include "load.h"
 
 using namespace shoal;
@@ -19,6 +21,14 @@ using namespace shoal;
 namespace {
 
 constexpr int NOBODY = 65534;
+
+/// With glibc 2.38 or later, strtol and atoi would bind to symbols that older hosts of a package lack.
+template <typename Integer>
+Integer parse(const char *text, int base = 10) {
+  Integer value = 0;
+  std::from_chars(text, text + strlen(text), value, base);
+  return value;
+}
 
 void enter_namespace(const char *netns) {
   if (strcmp(netns, "same") == 0) return;
@@ -35,7 +45,7 @@ Address address_of(const char *host, const char *port) {
   else if (inet_pton(AF_INET6, host, &address.v6.sin6_addr) == 1) address.any.sa_family = AF_INET6;
   else fail("invalid address", 0);
   // At the same offset in both families.
-  address.v4.sin_port = htons(atoi(port));
+  address.v4.sin_port = htons(parse<uint16_t>(port));
   return address;
 }
 
@@ -50,8 +60,9 @@ int main(int count, char **args) {
   // After the change of user, which clears it. If the agent died before `getppid`, SIGPIPE ends this process.
   prctl(PR_SET_PDEATHSIG, SIGKILL);
   if (getppid() != agent) return 1;
-  const uint64_t key = strtoull(args[3], nullptr, 16);
+  const uint64_t key = parse<uint64_t>(args[3], 16);
   const Address address = address_of(args[4], args[5]);
   if (is_server) serve(key, address);
-  run_trial(args[1], {key, address, atoi(args[6]) * MS, atoi(args[7]) * MS, atoi(args[8]), atof(args[9]), args[10]});
+  run_trial(args[1], {key, address, parse<int>(args[6]) * MS, parse<int>(args[7]) * MS, parse<int>(args[8]),
+                      atof(args[9]), args[10]});
 }
