@@ -219,6 +219,25 @@ t.test('takes over a Docker Swarm on the same host and engine', { skip }, async 
     for (const swarm of [old, here]) await swarm('service rm cron');
   });
 
+  await t.test(
+    'a crash loop ends a cutover, and a task that crashes in Docker is not counted',
+    async (t) => {
+      // Starts 2 to 6 fail, at most four of them here. The last one runs for a moment.
+      await create(
+        '--name fragile --restart-delay 100ms --update-monitor 3s --mount src=data,dst=/data',
+        'echo >>/data/n; case $(wc -l </data/n) in 2|3|4|5) exit 1;; 6) sleep 1; exit 1;; esac; exec sleep 1000',
+      );
+      await container('fragile');
+      t.match(await importing('--cutover', 'fragile'), {
+        code: 1,
+        stderr:
+          /a task failed.*non-zero exit.*fragile stays in Docker, which runs 1 of its 1 tasks/,
+      });
+      t.ok((await get('5000/n')).length >= 7, 'the message has waited for a task that stays');
+      for (const swarm of [old, here]) await swarm('service rm fragile');
+    },
+  );
+
   await t.test('a steady UDP sender reaches the port when it opens here', async (t) => {
     const nft = (rules: string) => must(onHost('nft', rules));
     await nft(

@@ -4,10 +4,17 @@ import { CliError, specError } from '../error.js';
 import { poll, type WaitOptions, waitConverged } from '../stack/wait.js';
 import { SwarmApi, type TaskJson } from '../swarm-api.js';
 import { changeService } from './change-service.js';
-import { isActive, isUpdating, type Service, type Spec, type SwarmNode } from './inventory.js';
+import {
+  hasFailed,
+  isActive,
+  isUpdating,
+  type Service,
+  type Spec,
+  type SwarmNode,
+} from './inventory.js';
 import type { Move } from './moves.js';
 import { waitPorts } from './ports.js';
-import { replicasOf, whyUnstoppable } from './readiness.js';
+import { replicasOf, slotOf, whyUnstoppable } from './readiness.js';
 import {
   activated,
   completed,
@@ -23,6 +30,8 @@ import {
 const MONITOR_NS = 5e9;
 /** A short `--wait-timeout` must not cut the way back short. */
 const RETURN_TIMEOUT_MS_MIN = 60_000;
+/** A task may fail once or twice while its neighbours start. */
+const FAILURES_PER_TASK_MAX = 3;
 const SERVICE_UNAVAILABLE = 503;
 
 export interface Sockets {
@@ -64,7 +73,7 @@ export class Cutover {
   /** After an error, call `undo`. */
   async run(): Promise<void> {
     const { isExclusive, ports } = this.move.pending;
-    if (!this.move.isResumed) this.#tasksBefore = (await this.#inDocker()).running;
+    if (!this.move.isResumed) this.#tasksBefore = (await this.#inDocker()).running.length;
     if (isExclusive) {
       await this.#release();
       await this.#waitStopped(this.#docker, 'in Docker', this.#wait);
@@ -109,29 +118,39 @@ export class Cutover {
 
   /** After `undo`: waits until Docker serves as it did before. @returns What Docker really does. */
   async confirmReturn(): Promise<string> {
-    let seen = `${this.#name} was left to Docker, which does not answer`;
+    const name = this.#name;
+    const { pending } = this.move;
+    let seen = `${name} was left to Docker, which does not answer`;
+    const firstSeenMs = new Map<string, number>();
     const look = async () => {
       const { service, running, error } = await this.#inDocker();
-      const hasPorts = this.move.pending.ports.every(({ Protocol, PublishedPort }) =>
+      // A task that crashes at its start is running for a moment.
+      const monitorNs = Math.min(service.Spec.UpdateConfig?.Monitor || MONITOR_NS, MONITOR_NS);
+      const nowMs = performance.now();
+      for (const id of running) if (!firstSeenMs.has(id)) firstSeenMs.set(id, nowMs);
+      const { length } = running.filter(
+        (id) => !this.#isReleased || nowMs - (firstSeenMs.get(id) ?? nowMs) >= monitorNs / 1e6,
+      );
+      const hasPorts = pending.ports.every(({ Protocol, PublishedPort }) =>
         service.Endpoint?.Ports?.some(
           (one) => one.Protocol === Protocol && one.PublishedPort === PublishedPort,
         ),
       );
-      const isServing = hasPorts && !isMoved(service.Spec) && running >= this.#tasksBefore;
-      const tasks = `${running} of its ${this.#tasksBefore} tasks`;
+      const isServing = hasPorts && !isMoved(service.Spec) && length >= this.#tasksBefore;
+      const tasks = `${length} of its ${this.#tasksBefore} tasks`;
       seen = isServing
-        ? `${this.#name} stays in Docker, which runs ${tasks}`
-        : `${this.#name} is not back in service: Docker runs ${tasks}${hasPorts ? '' : ' without its ports'}${error}: see 'docker service ps ${this.#name}'`;
-      const isFinal = !this.#isReleased || (isServing && !isUpdating(service));
-      return { text: '', ...(isFinal && { result: isServing }) };
+        ? `${name} stays in Docker, which runs ${tasks}`
+        : `${name} is not back in service: Docker runs ${tasks}${hasPorts ? '' : ' without its ports'}${error}: see 'docker service ps ${name}'`;
+      return { text: '', ...(isServing && !isUpdating(service) && { result: true }) };
     };
-    try {
-      if (!this.#isReleased) await look();
-      else if (await this.#persist(() => poll(this.#returning, look)))
-        await changeService(this.#docker, this.#name, (spec) => released(spec, this.move.pending));
-    } catch {
-      // The last look is the answer.
-    }
+    const settle = async () => {
+      await this.#persist(() => poll(this.#returning, look));
+      await changeService(this.#docker, name, (spec) => released(spec, pending));
+    };
+    // After a timeout the last look is the answer.
+    await (this.#isReleased ? settle() : look()).catch((error) => {
+      if (!(error instanceof CliError)) throw error;
+    });
     return seen;
   }
 
@@ -152,7 +171,11 @@ export class Cutover {
     const failed = tasks
       .toSorted((a, b) => Date.parse(b.CreatedAt) - Date.parse(a.CreatedAt))
       .find(({ Status }) => Status.Err);
-    return { service, running: running.length, error: failed ? ` (${failed.Status.Err})` : '' };
+    return {
+      service,
+      running: running.map(({ ID }) => ID),
+      error: failed ? ` (${failed.Status.Err})` : '',
+    };
   }
 
   #release(): Promise<void> {
@@ -169,21 +192,23 @@ export class Cutover {
 
   /** Resolves when the tasks have run for the time that an update of the service is monitored. */
   async #start(): Promise<void> {
+    const before = new Set((await this.#failedHere()).map(({ ID }) => ID));
     await changeService(this.#here, this.#name, (spec) => {
       this.#isActivated = true;
       return activated(spec, this.move.pending);
     });
-    await waitConverged(this.#here, this.#name, this.#wait, 'update');
-    const ended = async () => {
-      const tasks = await this.#here.tasks({ service: [this.#name] });
-      return tasks.filter(({ Status }) => ['failed', 'rejected'].includes(Status.State));
-    };
-    const earlier = new Set((await ended()).map(({ ID }) => ID));
+    const settled = new AbortController();
+    const wait = { ...this.#wait, signal: AbortSignal.any([this.#wait.signal, settled.signal]) };
+    await Promise.race([
+      waitConverged(this.#here, this.#name, wait, 'update'),
+      this.#refuseCrashLoop(before, wait),
+    ]).finally(() => settled.abort());
+    const earlier = new Set((await this.#failedHere()).map(({ ID }) => ID));
     const { UpdateConfig }: Spec = (await this.#here.service(this.#name)).Spec;
     await delay((UpdateConfig?.Monitor || MONITOR_NS) / 1e6, undefined, {
       signal: this.#wait.signal,
     });
-    const failed = (await ended()).find(({ ID }) => !earlier.has(ID));
+    const failed = (await this.#failedHere()).find(({ ID }) => !earlier.has(ID));
     if (failed !== undefined) throw specError('a task failed', failed.Status.Err ?? failed.ID);
     // A task may also have failed just before `earlier` was read.
     await waitConverged(
@@ -192,6 +217,25 @@ export class Cutover {
       { ...this.#wait, timeoutMs: 0, print: () => {} },
       'update',
     );
+  }
+
+  async #failedHere(): Promise<TaskJson[]> {
+    return (await this.#here.tasks({ service: [this.#name] })).filter(hasFailed);
+  }
+
+  /** Never resolves. The service may be stopped in Docker, so it must not crash here until the timeout. */
+  #refuseCrashLoop(before: ReadonlySet<string>, wait: WaitOptions): Promise<never> {
+    const failed = new Map<string, TaskJson>();
+    return poll({ ...wait, timeoutMs: Number.POSITIVE_INFINITY }, async () => {
+      for (const task of await this.#failedHere()) {
+        if (before.has(task.ID)) continue;
+        failed.set(task.ID, task);
+        const same = [...failed.values()].filter((one) => slotOf(one) === slotOf(task));
+        if (same.length >= FAILURES_PER_TASK_MAX)
+          throw specError(`a task failed ${same.length} times`, task.Status.Err ?? task.ID);
+      }
+      return { text: '' };
+    });
   }
 
   async #waitStopped(api: SwarmApi, where: string, wait: WaitOptions): Promise<void> {

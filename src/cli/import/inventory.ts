@@ -80,6 +80,8 @@ const ACTIVE_STATES = ['assigned', 'accepted', 'preparing', 'ready', 'starting',
 
 export const isActive = ({ Status }: TaskJson) => ACTIVE_STATES.includes(Status.State);
 
+export const hasFailed = ({ Status }: TaskJson) => ['failed', 'rejected'].includes(Status.State);
+
 export const isUpdating = ({ UpdateStatus }: Service) =>
   ['updating', 'rollback_started'].includes(UpdateStatus?.State ?? '');
 

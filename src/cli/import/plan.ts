@@ -269,12 +269,11 @@ function planService(service: Service, input: PlanInput): Decision {
     notes.push(
       `cutover moves ${ports.map((one) => `${one.PublishedPort ?? '*'}/${one.Protocol}`).join(', ')}`,
     );
+  const { Mounts = [] } = translated.TaskTemplate.ContainerSpec;
   if (
-    translated.TaskTemplate.ContainerSpec.Mounts?.some(({ Source }) =>
-      Source?.endsWith('/docker.sock'),
-    )
+    Mounts.some(({ Source = '' }) => ['/var/run/docker.sock', '/run/docker.sock'].includes(Source))
   )
-    notes.push("mounts Docker's socket, which does not show this swarm");
+    notes.push("mounts Docker's socket: its tasks here see this swarm there");
   if (obstacle !== undefined) notes.push(`no cutover now: ${obstacle}`);
 
   const { dockerConstraints, mayLackData } = data;

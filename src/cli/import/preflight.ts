@@ -5,7 +5,7 @@ import { specError } from '../error.js';
 import { poll, type WaitOptions } from '../stack/wait.js';
 import { SwarmApi } from '../swarm-api.js';
 import { changeService } from './change-service.js';
-import type { Inventory, Spec } from './inventory.js';
+import { hasFailed, type Inventory, type Spec } from './inventory.js';
 import { areTied, type Move } from './moves.js';
 import { ingressPorts, waitPorts } from './ports.js';
 import { isHeldByDocker, judgeTasks, replicasOf, whyCrowded } from './readiness.js';
@@ -97,13 +97,7 @@ export class Preflight {
   async #waitTasks(name: string, mustRun: boolean, ended?: ReadonlySet<string>) {
     const spec: Spec = (await this.#api.service(name)).Spec;
     const read = () => this.#api.tasks({ service: [name], '_up-to-date': ['true'] });
-    const earlier =
-      ended ??
-      new Set(
-        (await read())
-          .filter(({ Status }) => ['failed', 'rejected'].includes(Status.State))
-          .map(({ ID }) => ID),
-      );
+    const earlier = ended ?? new Set((await read()).filter(hasFailed).map(({ ID }) => ID));
     const startedMs = performance.now();
     const tasks = await poll({ ...this.#wait, print: () => {} }, async () => {
       const tasks = await read();

@@ -12,7 +12,7 @@ export interface Readiness {
 const PREPARED_STATES = ['starting', 'running', 'complete', 'failed'];
 const RUNNING_STATES = ['running', 'complete'];
 
-const slotOf = ({ Slot, NodeID }: TaskJson) => Slot ?? NodeID;
+export const slotOf = ({ Slot, NodeID }: TaskJson) => Slot ?? NodeID;
 
 /** `undefined` for a global service. */
 export const replicasOf = (mode: Spec['Mode']) =>
