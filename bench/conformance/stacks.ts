@@ -65,7 +65,7 @@ const COMMON = `services:
     healthcheck: {test: "true", start_period: 0s}
     restart: on-failure:3
     deploy: {replicas: 0, resources: {limits: {cpus: "0.5", memory: 50M}}}
-  moded: {${IDLE}, network_mode: host, restart: always}
+  moded: {${IDLE}, network_mode: bridge, restart: always}
 networks: {b: }
 volumes: {data: {labels: [bare]}, outer: {external: true}}
 configs: {c: {file: content}}

@@ -17,7 +17,11 @@ const NO_MKDIR = {
 const KEYS = `
 x-base: &base {image: ${TEST_IMAGE}, stop_signal: SIGKILL}
 services:
-  plain: {<<: *base, volumes: ["/dev/kmsg:/dev/kmsg"]}
+  plain:
+    <<: *base
+    volumes:
+      - /dev/kmsg:/dev/kmsg
+      - {type: bind, source: new/folder, target: /new, bind: {create_host_path: true}}
   strict:
     <<: *base
     security_opt: ["no-new-privileges:true", "seccomp=no-mkdir.json"]
@@ -113,8 +117,23 @@ t.test('compose files on a real engine', { skip, timeout: 300_000 }, async (t) =
     t.equal(inside('open', 'readlink /proc/1/ns/net'), readlinkSync(netns));
     t.equal(inside('open', 'xargs -0 </proc/1/cmdline'), 'sleep 1000');
     t.match(inside('plain', 'nslookup -type=a strict 127.0.0.11'), /Address: 10\./);
+    inside('plain', 'echo written >/new/file');
+    t.equal(readFileSync(join(dir, 'new/folder/file'), 'utf8'), 'written\n');
     t.match(deployed.stderr, /\/dev\/kmsg is mounted, but/);
     t.match(inside('plain', 'true </dev/kmsg'), /not permitted/, 'the warning is true');
+  });
+
+  await t.test("shoal keeps the import's constraint, and docker warns of its loss", async (t) => {
+    const pin = 'node.hostname==data';
+    const text = `version: "3.9"\nservices: {db: {image: "${TEST_IMAGE}"}}`;
+    succeeded(t, await deploy('pin', text));
+    const flags = ['--constraint-add', pin, '--label-add', `shoal.import.constraint=${pin}`];
+    await must([...docker, 'service', 'update', '-d', ...flags, 'pin_db']);
+    t.match(succeeded(t, await deploy('pin', text)), `Keeping the import's constraint ${pin}`);
+    t.match(await run([...docker, 'stack', 'deploy', '--resolve-image=never', '-c', path, 'pin']), {
+      code: 0,
+      stderr: /pin_db has lost the constraint node\.hostname==data/,
+    });
   });
 
   for (const mode of ['replicated', 'replicated-job'])

@@ -80,7 +80,8 @@ export function readLabels(
 
 function readSpending({ path, required }: EnvFile, budget: Budget): string {
   const text = readText(path, ENV_BYTES_MAX, !required);
-  budget.spendFile(path, text.length);
+  // An optional file may not exist, and an error must not name it then.
+  budget.spendFile(text === '' ? '' : path, text.length);
   // Comments are cheap, but each other line may become a value.
   budget.spend(path, text.match(/^[ \t]*[^#\s]/gm)?.length ?? 0, 0);
   return text;
