@@ -113,7 +113,8 @@ export const STACK_STATEMENTS: readonly Statement<StackTarget, object>[] = [
       await target.deploy('no', `services: {old: {${IDLE}}}`, '--detach=true');
       const next = (rest: string) =>
         `networks: {n: }\nservices:\n  a: {${IDLE}, networks: [n]}\n${rest}`;
-      target.write('large', 'x'.repeat(1_100_000));
+      // Small enough to be read, so that the managers refuse it after they have created another config.
+      target.write('large', 'x'.repeat(1_030_000));
       const refusals = [
         ['# nothing\n', /no\.yml: the file is empty/],
         [Buffer.from(next('# grün'), 'latin1'), /no\.yml:4: not UTF-8/],
