@@ -4,6 +4,8 @@ import type { NodeObject } from './swarm-model.js';
 
 /** Longest value of one constraint, in characters. */
 const CONSTRAINT_CHARS_MAX = 1_024;
+/** Placement preferences of a service; each is a level of the scheduler's recursion. */
+export const PREFERENCES_MAX = 64;
 /** All constraints of a service that have a glob or a regular expression. */
 const PATTERN_CHARS_MAX = 8_192;
 /** Length to which labels and names are truncated before matching. */

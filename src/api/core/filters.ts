@@ -1,5 +1,6 @@
 import {
   type Constraint,
+  checkPatternSize,
   matchesAny as matchesConstraint,
   parseConstraint,
 } from '../../base/constraint.js';
@@ -69,13 +70,15 @@ const compiledValues = new WeakMap<readonly string[], readonly (Constraint | str
 export function matchesPattern(filters: Filters, key: string, subject: string): boolean {
   const values = filters.get(key);
   if (values === undefined || values.some((value) => subject.includes(value))) return true;
-  const compiled =
-    compiledValues.get(values) ??
-    values
-      .filter((value) => METACHARACTER.test(value))
-      .map((value) => parseConstraint(`name==/${value}/`));
+  const compiled = compiledValues.get(values) ?? compileValues(key, values);
   compiledValues.set(values, compiled);
   return compiled.some((one) => typeof one !== 'string' && matchesConstraint(one, [subject]));
+}
+
+function compileValues(key: string, values: readonly string[]): (Constraint | string)[] {
+  const texts = values.filter((value) => METACHARACTER.test(value)).map((one) => `name==/${one}/`);
+  if (checkPatternSize(texts) !== undefined) throw invalid(`'${key}': its patterns are too long`);
+  return texts.map(parseConstraint);
 }
 
 /** Values are `k` or `k=v`; all of them must match. */

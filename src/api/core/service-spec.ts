@@ -1,6 +1,6 @@
 import { readAccess } from '../../base/access-labels.js';
 import { readCheck } from '../../base/check-labels.js';
-import { checkPatternSize, parseConstraints } from '../../base/constraint.js';
+import { checkPatternSize, PREFERENCES_MAX, parseConstraints } from '../../base/constraint.js';
 import { readDockerSocketLabel } from '../../base/docker-socket-label.js';
 import { isHostImage } from '../../base/host-image.js';
 import type {
@@ -77,6 +77,11 @@ export function checkServiceSpec(spec: ServiceSpec): void {
   const texts = task.placement?.constraints ?? [];
   const constraints = checkPatternSize(texts) ?? parseConstraints(texts);
   if (typeof constraints === 'string') throw controlRefusal('Unknown', constraints);
+  if ((task.placement?.spreadOver?.length ?? 0) > PREFERENCES_MAX)
+    throw controlRefusal(
+      'InvalidArgument',
+      `a service has at most ${PREFERENCES_MAX} placement preferences`,
+    );
   checkCredentialSpec(task.container);
   if ((update?.parallelism ?? 0) < 0 || (rollback?.parallelism ?? 0) < 0)
     throw controlRefusal('InvalidArgument', 'TaskSpec: update-parallelism cannot be negative');

@@ -79,4 +79,5 @@ t.test('takes names as regular expressions, as Docker does', async (t) => {
   t.notOk(matches('(', 'mesh'), 'not a regular expression');
   t.ok(matches('(m+)+$', 'm'.repeat(60)));
   t.notOk(matches('(m+)+x', 'm'.repeat(60)), 'no backtracking');
+  t.throws(() => matches('(a|b)'.repeat(2_000), 'mesh'), /its patterns are too long/);
 });

@@ -251,3 +251,9 @@ t.test('host-mode ports go to a node that can still open them', async (t) => {
     'more than 4096 published ports on 2 nodes',
   );
 });
+
+t.test('spreads over as many preferences as a stored spec can have', async (t) => {
+  const cluster = new TestCluster([nodeOf('a'), nodeOf('b')]);
+  const spreadOver = Array.from({ length: 4_096 }, (_, i) => `node.labels.l${i}`);
+  t.equal(cluster.schedule(4, placement({ spreadOver })), 'a b a b');
+});

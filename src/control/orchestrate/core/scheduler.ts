@@ -1,4 +1,4 @@
-import { labelOf, parseConstraints } from '../../../base/constraint.js';
+import { labelOf, PREFERENCES_MAX, parseConstraints } from '../../../base/constraint.js';
 import type { Prng } from '../../../base/prng.js';
 import type { TaskObject } from '../../../base/service-model.js';
 import type { GenericResource, NetworkId, NodeId } from '../../../base/swarm-model.js';
@@ -102,10 +102,9 @@ export class GroupScheduler {
     const strategy = strategyOf(serviceLabels[STRATEGY_LABEL] ?? this.#scope.view.strategy);
     const ranking = rankingOf(strategy, this.#task, this.#scope);
     const root = new DecisionTree(ranking, filters, serviceId);
+    const keys = spec.placement?.spreadOver?.slice(0, PREFERENCES_MAX) ?? [];
     for (const load of this.#scope.loads.all()) {
-      const path = (spec.placement?.spreadOver ?? []).flatMap(
-        (key) => labelOf(load.node, key)?.value ?? [],
-      );
+      const path = keys.flatMap((key) => labelOf(load.node, key)?.value ?? []);
       root.add(load, path);
     }
     return root;
