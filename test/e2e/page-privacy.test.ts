@@ -132,6 +132,9 @@ t.test(
       await lab.lab.signalAgent('node2', 'SIGTERM');
       writeFileSync(join(dataDir, 'identity/identity.json'), MARK);
       await lab.lab.startAgent('node2', { driver: 'auto', logLevel: 'info' });
+      await until('the damage is reported', 20_000, async () =>
+        (await get('node2', '/healthz').catch(() => '')).includes('a stored file is damaged'),
+      );
       t.strictSame(await leaks('node2'), []);
     });
   },
