@@ -106,7 +106,7 @@ t.test("the README's first commands", { skip }, async (t) => {
 });
 
 t.test("a root task sees none of its agent's files, also after a restart", { skip }, async (t) => {
-  const [etc, sockets] = [scratch(t), scratch(t)];
+  const etc = scratch(t);
   const file = (name: string) => join(etc, name);
   await must([
     ...['openssl', 'req', '-x509', '-newkey', 'ed25519', '-nodes', '-subj', '/CN=test'],
@@ -115,20 +115,18 @@ t.test("a root task sees none of its agent's files, also after a restart", { ski
   const tls = { 'tls-key': file('key.pem'), 'tls-cert': file('cert.pem') };
   const config = { ...tls, 'tls-ca': file('cert.pem'), 'tls-address': '127.0.0.1:2376' };
   writeFileSync(file('agent.json'), JSON.stringify(config));
-  const engineSocket = join(sockets, 'engine.sock');
-  const extraFlags = ['--config', file('agent.json'), '--engine-socket', engineSocket];
+  const extraFlags = ['--config', file('agent.json')];
   const lab = await TestLab.up(t, { nodes: 1, extraFlags });
   const { dataDir } = lab.lab.node('node1');
   const user = ['--name', 'spy', '-p', '8080:80'];
   await lab.shoal('node1', 'service', 'create', ...user, 'host', 'sleep', '600');
   const id = await lab.dockerMust('node1', 'service', 'ps', '-q', '--no-trunc', 'spy');
-  const find = ['find', dataDir, etc, sockets, '/run/shoal', '-mindepth', '1'];
+  const find = ['find', dataDir, etc, '/run/shoal', '-mindepth', '1'];
   const seen = () => lab.dockerMust('node1', 'exec', `spy.1.${id}`, ...find);
   t.equal(await seen(), file('cert.pem'));
 
   await lab.lab.signalAgent('node1', 'SIGTERM');
   await lab.lab.startAgent('node1', { driver: 'auto', logLevel: 'info', extraFlags });
-  writeFileSync(engineSocket, '');
   t.equal(await until('exec', 30_000, () => seen().catch(() => undefined)), file('cert.pem'));
   t.match(await must(find), /identity\.json[\s\S]*key\.pem[\s\S]*\/run\/shoal\/proxy\/.*sock/);
 });

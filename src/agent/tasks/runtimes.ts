@@ -65,7 +65,7 @@ export class Runtimes {
     const all: Runtime[] = [];
     try {
       const dataDir = join(config.dataDir, 'host');
-      const hidden = () => privatePaths(config, engine?.socketPath);
+      const hidden = () => privatePaths(config);
       all.push(await openHostRuntime({ dataDir, descriptors, hidden, log: part }));
     } catch (error) {
       log.error({ error: (error as Error).message }, 'opening the host runtime failed');
