@@ -7,7 +7,7 @@ import type { Logger } from '../../base/logger.js';
 import type { AgentConfig } from './config.js';
 
 /** Default sockets of Docker and Podman, in order of preference. */
-export const ENGINE_SOCKETS = [
+const ENGINE_SOCKETS = [
   '/run/docker.sock',
   '/var/run/docker.sock',
   '/run/podman/podman.sock',

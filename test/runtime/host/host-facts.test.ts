@@ -1,7 +1,7 @@
 import { chmodSync, chownSync, mkdirSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { hostFactsOf } from '../../../src/runtime/host/io/host-facts.js';
+import { checkBindSources, hostFactsOf } from '../../../src/runtime/host/io/host-facts.js';
 
 const skip = process.getuid?.() === 0 ? false : 'needs root';
 
@@ -34,4 +34,13 @@ t.test('gives a new volume the owner and mode of the directory it covers', { ski
   t.match(ownership(uncopied), root, 'nocopy');
   const elsewhere = volumeFolder({ ...mount, source: 'v3', target: join(dir, 'none') });
   t.match(ownership(elsewhere), root, 'the directory does not exist');
+});
+
+t.test('creates the source of a bind mount only if it is missing', async (t) => {
+  const dir = t.testdir({ file: 'text' });
+  const bind = { createMountpoint: true };
+  const mounts = ['file', 'a/b'].map((name) => ({ type: 'bind', source: join(dir, name), bind }));
+  checkBindSources({ container: { mounts } } as never);
+  t.ok(statSync(join(dir, 'file')).isFile());
+  t.ok(statSync(join(dir, 'a/b')).isDirectory());
 });
