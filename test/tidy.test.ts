@@ -24,6 +24,8 @@ const SUBSYSTEMS = [
   'control/dispatch',
   'control/forward',
   'control/orchestrate',
+  'control/transport',
+  'control/manager',
   'control',
   'runtime/host',
   'runtime/engine',
@@ -41,7 +43,7 @@ type Layer = (typeof LAYERS)[number];
 type Location = { readonly subsystem: string; readonly layer: Layer | 'root' };
 
 /** Subsystems that contain only the `io` layer and `index.ts`. */
-const ONLY_IO = new Set<string>(['dataplane/io']);
+const ONLY_IO = new Set<string>(['dataplane/io', 'control/transport', 'control/manager']);
 
 function locationOf(path: string): Location {
   const inside = path.replace(/^src\//, '');
@@ -70,6 +72,16 @@ function mayImport(from: Location, to: Location): boolean {
   // The fault injector uses the data plane's system calls and eBPF loader.
   if (from.subsystem === 'fault' && from.layer === 'io' && to.layer === 'index')
     return to.subsystem === 'dataplane/io' || to.subsystem === 'dataplane/kernel';
+  // In `control`, the transport is below all subsystems and the manager is above them.
+  const isInControl = isParent('control', from.subsystem);
+  if (to.subsystem === 'control/transport' && isInControl)
+    return from.layer === 'io' || from.layer === 'index';
+  if (from.subsystem === 'control/manager' && to.layer === 'index')
+    return isParent('control', to.subsystem);
+  if (to.subsystem === 'control/manager' && from.subsystem === 'control')
+    return from.layer === 'index';
+  // A shared `io` layer would be both below and above them.
+  if (to.subsystem === 'control' && to.layer === 'io') return false;
   // A parent imports its nested subsystems only through their index.ts.
   if (isParent(from.subsystem, to.subsystem) && to.layer === 'index') {
     return from.layer === 'io' || from.layer === 'index';
@@ -209,15 +221,25 @@ t.test('mayImport allows and rejects known pairs', async (t) => {
     ['src/gossip/index.ts', 'src/gossip/io/b.ts', true],
     ['src/gossip/io/a.ts', 'src/control/index.ts', false],
     ['src/agent/a.ts', 'src/control/index.ts', true],
-    ['src/agent/a.ts', 'src/control/io/b.ts', false],
+    ['src/agent/a.ts', 'src/control/manager/b.ts', false],
     ['src/dataplane/overlay/core/a.ts', 'src/dataplane/core/batch.ts', true],
     ['src/dataplane/overlay/core/a.ts', 'src/dataplane/io/b.ts', false],
     ['src/dataplane/io/native.ts', 'src/dataplane/core/batch.ts', true],
     ['src/dataplane/io/native.ts', 'src/dataplane/overlay/index.ts', false],
     ['src/control/dispatch/io/a.ts', 'src/control/identity/core/b.ts', false],
     ['src/control/dispatch/io/a.ts', 'src/control/wire/b.ts', true],
-    ['src/control/io/a.ts', 'src/control/store/index.ts', true],
-    ['src/control/io/a.ts', 'src/control/store/core/b.ts', false],
+    ['src/control/manager/a.ts', 'src/control/store/index.ts', true],
+    ['src/control/manager/a.ts', 'src/control/store/core/b.ts', false],
+    ['src/control/manager/a.ts', 'src/control/transport/b.ts', true],
+    ['src/control/manager/a.ts', 'src/control/index.ts', false],
+    ['src/control/index.ts', 'src/control/manager/b.ts', true],
+    ['src/control/raft/io/a.ts', 'src/control/transport/b.ts', true],
+    ['src/control/raft/core/a.ts', 'src/control/transport/b.ts', false],
+    ['src/control/raft/io/a.ts', 'src/control/manager/b.ts', false],
+    ['src/control/raft/io/a.ts', 'src/control/io/b.ts', false],
+    ['src/control/transport/a.ts', 'src/control/wire/b.ts', true],
+    ['src/control/transport/a.ts', 'src/control/identity/index.ts', false],
+    ['src/control/transport/a.ts', 'src/control/manager/b.ts', false],
     ['src/main.ts', 'src/agent/a.ts', true],
   ];
   for (const [from, to, want] of cases)

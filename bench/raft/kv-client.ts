@@ -1,7 +1,7 @@
 import { randomBytes } from 'node:crypto';
 import { ForwardClient } from '../../src/control/forward/io/client.js';
 import { ALPN_FORWARD } from '../../src/control/forward/wire/messages.js';
-import { connectTls } from '../../src/control/io/connect.js';
+import { connectTls } from '../../src/control/transport/connect.js';
 import { rateOf } from '../support/statistics.js';
 import {
   ATTEMPT_MS_MAX,

@@ -5,8 +5,6 @@ import { proposeOutcome } from '../../src/control/forward/io/local-calls.js';
 import { ForwardServer } from '../../src/control/forward/io/server.js';
 import { ALPN_FORWARD, type LeaderHint } from '../../src/control/forward/wire/messages.js';
 import { readPeerCertificate } from '../../src/control/identity/index.js';
-import { connectTls } from '../../src/control/io/connect.js';
-import { Listener } from '../../src/control/io/listener.js';
 import {
   forceMembership,
   KeyStore,
@@ -15,6 +13,8 @@ import {
   RaftNode,
   type RaftPurpose,
 } from '../../src/control/raft/index.js';
+import { connectTls } from '../../src/control/transport/connect.js';
+import { Listener } from '../../src/control/transport/listener.js';
 import { formatMemberContext, parseMemberContext } from '../../src/control/wire/member-context.js';
 import { ALPN_RAFT, ALPN_RAFT_SNAPSHOT } from '../../src/control/wire/protocol.js';
 import { encodePuts, isPut, KvMachine, type Put } from './kv-machine.js';

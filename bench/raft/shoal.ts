@@ -2,6 +2,7 @@ import { randomBytes } from 'node:crypto';
 import { mkdirSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
+import { newId } from '../../src/base/io/ids.js';
 import type { ClusterId, NodeId } from '../../src/base/swarm-model.js';
 import {
   createAuthority,
@@ -10,7 +11,6 @@ import {
   makeIdentity,
   rawPublicKeyOf,
 } from '../../src/control/identity/index.js';
-import { newId } from '../../src/control/io/ids.js';
 import { cpuMsOf, rssBytesOf } from '../support/proc.js';
 import {
   type Cluster,

@@ -1,4 +1,5 @@
 import { randomBytes } from 'node:crypto';
+import { newId } from '../../src/base/io/ids.js';
 import type { NodeId } from '../../src/base/swarm-model.js';
 import {
   type ControlAddress,
@@ -8,7 +9,6 @@ import {
   type Manager,
   type NodeRegistration,
 } from '../../src/control/index.js';
-import { newId } from '../../src/control/io/ids.js';
 import { rateOf } from '../support/statistics.js';
 import { type Load, VALUE_BYTES } from './cluster.js';
 import { serve } from './processes.js';

@@ -19,8 +19,8 @@ export {
   publicKeyOfPeer,
   saveIdentity,
 } from './identity/index.js';
-export { foldersSetAside, forgetSwarm, hasStore, setSwarmAside } from './io/forget.js';
-export { Manager, type ManagerStats } from './io/manager.js';
+export { foldersSetAside, forgetSwarm, hasStore, setSwarmAside } from './manager/forget.js';
+export { Manager, type ManagerStats } from './manager/manager.js';
 export {
   loadedBy,
   openVault,
@@ -28,20 +28,20 @@ export {
   removeVault,
   reopenVault,
   savedBy,
-} from './io/manager-disk.js';
-export type { ManagerOptions, RaftReport } from './io/manager-group.js';
+} from './manager/manager-disk.js';
+export type { ManagerOptions, RaftReport } from './manager/manager-group.js';
 export {
   createManager,
   joinManagers,
   type ManagerCreation,
   openManager,
-} from './io/manager-open.js';
+} from './manager/manager-open.js';
 export {
   type Assignments,
   ManagerSession,
   type ManagerSessionConfig,
   type TaskBlob,
-} from './io/manager-session.js';
+} from './manager/manager-session.js';
 export {
   describeSnapshot,
   forceNewGroup,
@@ -52,7 +52,7 @@ export {
   saveSnapshotFile,
   settleRecovered,
   storedEra,
-} from './io/recovery.js';
+} from './manager/recovery.js';
 export { KeyStore, RaftStorageError } from './raft/index.js';
 export type { Change as StoreChange } from './store/index.js';
 export { blocksOfNode, subnetConflict } from './store/index.js';

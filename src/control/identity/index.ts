@@ -8,7 +8,7 @@ export {
   readNodeCertificate,
   readPeerCertificate,
   type ShowsCertificate,
-} from '../io/certificates.js';
+} from '../transport/certificates.js';
 export {
   cancelRotation,
   finishRotation,

@@ -1,7 +1,7 @@
 import { cpSync } from 'node:fs';
 import t from 'tap';
 import { CloneGuard } from '../../../src/agent/swarm/clone-guard.js';
-import { World } from '../../control/io/managers.js';
+import { World } from '../../control/manager/managers.js';
 
 t.test(
   'a copy of a data folder is refused while the original has a session with any manager',

@@ -3,6 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { createServer, type Server, type TLSSocket } from 'node:tls';
+import { newId } from '../../../src/base/io/ids.js';
 import { SwarmError } from '../../../src/base/swarm-error.js';
 import type { AttachmentId, NodeId } from '../../../src/base/swarm-model.js';
 import { Dispatcher, Session, type SessionConfig } from '../../../src/control/dispatch/index.js';
@@ -12,7 +13,6 @@ import {
   type NodeIdentity,
   readPeerCertificate,
 } from '../../../src/control/identity/index.js';
-import { newId } from '../../../src/control/io/ids.js';
 import type { CommandBody } from '../../../src/control/store/core/command.js';
 import { decide } from '../../../src/control/store/core/decide.js';
 import { type Change, ONLY_ROW, State } from '../../../src/control/store/core/state.js';

@@ -15,8 +15,8 @@ import {
   renewalReason,
 } from '../../../src/control/identity/index.js';
 import { makeRequest } from '../../../src/control/identity/io/keys.js';
-import { Channel } from '../../../src/control/io/channel.js';
-import { ask, connectTls } from '../../../src/control/io/connect.js';
+import { Channel } from '../../../src/control/transport/channel.js';
+import { ask, connectTls } from '../../../src/control/transport/connect.js';
 import { encodeFrame } from '../../../src/control/wire/frame.js';
 import { ALPN_CA } from '../../../src/control/wire/protocol.js';
 import { REGISTRATION } from '../support.js';

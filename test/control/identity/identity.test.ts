@@ -29,7 +29,7 @@ import {
   joinSecret,
   parseJoinToken,
 } from '../../../src/control/identity/wire/token.js';
-import { digestOf } from '../../../src/control/io/certificates.js';
+import { digestOf } from '../../../src/control/transport/certificates.js';
 import { nodeId, withFolder } from '../support.js';
 
 const FUZZ_FACTOR = Number(process.env['FUZZ_FACTOR'] ?? 1);

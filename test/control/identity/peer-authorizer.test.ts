@@ -18,7 +18,7 @@ import {
   startRotation,
   trustBundle,
 } from '../../../src/control/identity/index.js';
-import { connectTls } from '../../../src/control/io/connect.js';
+import { connectTls } from '../../../src/control/transport/connect.js';
 import { issuerNameOf } from '../../../src/control/wire/der.js';
 import { joinPem, pemBlocks } from '../../../src/control/wire/pem.js';
 import { ALPN_DISPATCH } from '../../../src/control/wire/protocol.js';

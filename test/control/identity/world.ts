@@ -28,7 +28,7 @@ import {
   startRotation,
   trustBundle,
 } from '../../../src/control/identity/index.js';
-import { connectTls } from '../../../src/control/io/connect.js';
+import { connectTls } from '../../../src/control/transport/connect.js';
 import { ALPN_CA, ALPN_DISPATCH } from '../../../src/control/wire/protocol.js';
 import { nodeId, REGISTRATION } from '../support.js';
 

@@ -2,7 +2,7 @@ import t from 'tap';
 import { Prng } from '../../../src/base/prng.js';
 import type { ServiceSpec, TaskSpec } from '../../../src/base/service-model.js';
 import type { NetworkId, TaskId } from '../../../src/base/swarm-model.js';
-import { commandOf } from '../../../src/control/io/orchestrate-store.js';
+import { commandOf } from '../../../src/control/manager/orchestrate-store.js';
 import { Orchestrator } from '../../../src/control/orchestrate/core/orchestrator.js';
 import type { CommandBody } from '../../../src/control/store/core/command.js';
 import { TASKS_MAX } from '../../../src/control/store/core/limits.js';

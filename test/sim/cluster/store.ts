@@ -1,5 +1,5 @@
 import { SwarmError } from '../../../src/base/swarm-error.js';
-import { StoreView, viewChanges } from '../../../src/control/io/orchestrate-store.js';
+import { StoreView, viewChanges } from '../../../src/control/manager/orchestrate-store.js';
 import type { ViewChange } from '../../../src/control/orchestrate/core/view.js';
 import type { CommandBody } from '../../../src/control/store/core/command.js';
 import { apply } from '../../../src/control/store/core/decide.js';

@@ -1,7 +1,7 @@
 import { Prng } from '../../../src/base/prng.js';
 import type { TaskObject } from '../../../src/base/service-model.js';
 import type { NodeId, NodeObject, TaskId } from '../../../src/base/swarm-model.js';
-import { commandOf } from '../../../src/control/io/orchestrate-store.js';
+import { commandOf } from '../../../src/control/manager/orchestrate-store.js';
 import type { Orchestrator, Refusal } from '../../../src/control/orchestrate/core/orchestrator.js';
 import type { CommandGroup, ViewChange } from '../../../src/control/orchestrate/core/view.js';
 import type { CommandBody } from '../../../src/control/store/core/command.js';

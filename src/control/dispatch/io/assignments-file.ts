@@ -1,12 +1,12 @@
 import { join } from 'node:path';
-import { parseJson } from '../../../base/json.js';
-import type { Logger } from '../../../base/logger.js';
 import {
   makePrivateFolder,
   readFileIfAny,
   removeTemporaries,
   writeFileAtomic,
-} from '../../io/files.js';
+} from '../../../base/io/durable-files.js';
+import { parseJson } from '../../../base/json.js';
+import type { Logger } from '../../../base/logger.js';
 import { type ControlAddress, controlAddressSchema } from '../../wire/model.js';
 import type { AssignedSecret, AssignedTask } from '../../wire/task-model.js';
 import { type AssignmentTables, applyChange, fullChange } from '../core/assignments.js';

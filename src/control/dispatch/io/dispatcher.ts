@@ -11,7 +11,7 @@ import type {
   NodeSession,
   ServiceId,
 } from '../../../base/swarm-model.js';
-import { Channel } from '../../io/channel.js';
+import { Channel } from '../../transport/channel.js';
 import type { AttachRequest, KeyedAttachment, NodeRegistration } from '../../wire/model.js';
 import { UNSUPPORTED_REQUEST, type Unsupported } from '../../wire/newer.js';
 import { refusalOf } from '../../wire/refusal.js';

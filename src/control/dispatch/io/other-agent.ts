@@ -1,4 +1,4 @@
-import { ask, connectTls } from '../../io/connect.js';
+import { ask, connectTls } from '../../transport/connect.js';
 import type { ControlAddress } from '../../wire/model.js';
 import { ALPN_DISPATCH } from '../../wire/protocol.js';
 import { type AgentMessage, parseManagerMessage } from '../wire/messages.js';

@@ -5,8 +5,8 @@ import { Prng } from '../../../base/prng.js';
 import { SwarmError } from '../../../base/swarm-error.js';
 import type { AttachmentId } from '../../../base/swarm-model.js';
 import { Backoff } from '../../core/backoff.js';
-import { Channel } from '../../io/channel.js';
-import { connectTls, describeFailure, NO_ANSWER } from '../../io/connect.js';
+import { Channel } from '../../transport/channel.js';
+import { connectTls, describeFailure, NO_ANSWER } from '../../transport/connect.js';
 import { ASSIGNMENTS_BYTES_MAX } from '../../wire/frame.js';
 import type {
   AttachRequest,

@@ -3,8 +3,8 @@ import type { Duplex } from 'node:stream';
 import type { Logger } from '../../../base/logger.js';
 import { Prng } from '../../../base/prng.js';
 import { Backoff } from '../../core/backoff.js';
-import { Channel } from '../../io/channel.js';
-import { corkForThisTurn } from '../../io/cork.js';
+import { Channel } from '../../transport/channel.js';
+import { corkForThisTurn } from '../../transport/cork.js';
 import { encodeFrame } from '../../wire/frame.js';
 import type { Refusal } from '../../wire/refusal.js';
 import {

@@ -1,6 +1,6 @@
+import { newId } from '../../../base/io/ids.js';
 import { SwarmError } from '../../../base/swarm-error.js';
 import type { NodeId } from '../../../base/swarm-model.js';
-import { newId } from '../../io/ids.js';
 import { errorOf } from '../../wire/refusal.js';
 import type { CallOutcome, LeaderHint, ProposeOutcome } from '../wire/messages.js';
 import type { ForwardClient, RequestOptions, Unanswered } from './client.js';

@@ -1,7 +1,7 @@
 import type { Duplex } from 'node:stream';
 import type { NodeId } from '../../../base/swarm-model.js';
-import { Channel } from '../../io/channel.js';
-import { corkForThisTurn } from '../../io/cork.js';
+import { Channel } from '../../transport/channel.js';
+import { corkForThisTurn } from '../../transport/cork.js';
 import { encodeFrame } from '../../wire/frame.js';
 import { UNSUPPORTED_REQUEST } from '../../wire/newer.js';
 import {

@@ -1,6 +1,11 @@
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { DamagedFileError } from '../../../base/damaged-file.js';
+import {
+  makePrivateFolder,
+  readFileIfAny,
+  writeFileAtomic,
+} from '../../../base/io/durable-files.js';
 import { privateKeyOf, rawPublicKeyOf } from '../../../base/io/ed25519.js';
 import type { ClusterId, NodeId, NodeRole } from '../../../base/swarm-model.js';
 import {
@@ -10,8 +15,7 @@ import {
   publicKeyOf,
   readNodeCertificate,
   rootsOf,
-} from '../../io/certificates.js';
-import { makePrivateFolder, readFileIfAny, writeFileAtomic } from '../../io/files.js';
+} from '../../transport/certificates.js';
 import { peerIdOf } from '../core/peer-id.js';
 
 const SEED_BYTES = 32;

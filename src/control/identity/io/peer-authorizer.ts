@@ -7,7 +7,7 @@ import {
   readNodeCertificate,
   type ShowsCertificate,
   shownBy,
-} from '../../io/certificates.js';
+} from '../../transport/certificates.js';
 import { RecentKeys } from '../core/recent-keys.js';
 import type { NodeIdentity } from './identity.js';
 

@@ -3,7 +3,7 @@ import { assert } from '../../../base/assert.js';
 import { SwarmError } from '../../../base/swarm-error.js';
 import type { ExternalCa } from '../../../base/swarm-model.js';
 import type { GivenRoot } from '../../../base/swarm-requests.js';
-import { certificatesOf, publicKeyOf } from '../../io/certificates.js';
+import { certificatesOf, publicKeyOf } from '../../transport/certificates.js';
 import { pemBlocks } from '../../wire/pem.js';
 import { cancelRotation, progressOf, type RotationProgress } from '../core/ca-state.js';
 import type { CaState } from '../wire/ca-state.js';

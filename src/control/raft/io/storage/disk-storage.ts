@@ -1,6 +1,6 @@
 import { join } from 'node:path';
+import { errnoOf } from '../../../../base/io/durable-files.js';
 import type { Logger } from '../../../../base/logger.js';
-import { errnoOf } from '../../../io/files.js';
 import { corrupt, diskFull } from '../../core/errors.js';
 import type { LogIndex, RaftRestart, SnapshotMeta } from '../../core/types.js';
 import { NO_HARD_STATE, NO_SNAPSHOT, recover, type WalRecovery } from '../../core/wal-recovery.js';

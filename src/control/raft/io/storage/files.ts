@@ -1,8 +1,13 @@
 import { constants, write as writeCallback } from 'node:fs';
 import { open, readdir, rename, rm, stat } from 'node:fs/promises';
 import { join } from 'node:path';
+import {
+  errnoOf,
+  makePrivateFolder,
+  PRIVATE_FILE_MODE,
+  syncFolder,
+} from '../../../../base/io/durable-files.js';
 import { flushed } from '../../../../base/io/slow-disk.js';
-import { errnoOf, makePrivateFolder, PRIVATE_FILE_MODE, syncFolder } from '../../../io/files.js';
 
 /** File operations of the storage; tests substitute files that fail or lose writes. */
 export interface StorageFile {

@@ -1,7 +1,11 @@
 import { hkdfSync, randomBytes } from 'node:crypto';
 import { readdir, rm } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
-import { makePrivateFolder, readFileIfAny, writeFileAtomic } from '../../../io/files.js';
+import {
+  makePrivateFolder,
+  readFileIfAny,
+  writeFileAtomic,
+} from '../../../../base/io/durable-files.js';
 import { corrupt, diskFull, locked, newerSchema, wrongKey } from '../../core/errors.js';
 import {
   decodeKeyFile,

@@ -1,8 +1,8 @@
 import { connect, type TLSSocket } from 'node:tls';
+import { errnoOf } from '../../base/io/durable-files.js';
 import { type ControlAddress, formatControlAddress } from '../wire/model.js';
 import { ALPN_DISPATCH, MANAGER_NAME } from '../wire/protocol.js';
 import { Channel } from './channel.js';
-import { errnoOf } from './files.js';
 import { verifyManager } from './verify-manager.js';
 
 const KEEPALIVE_MS = 10_000;

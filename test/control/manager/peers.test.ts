@@ -12,7 +12,7 @@ import {
   rawPublicKeyOf,
 } from '../../../src/control/identity/index.js';
 import type { NodeIdentity } from '../../../src/control/index.js';
-import { ask, connectTls } from '../../../src/control/io/connect.js';
+import { ask, connectTls } from '../../../src/control/transport/connect.js';
 import { encodeFrame } from '../../../src/control/wire/frame.js';
 import {
   ALPN_CA,

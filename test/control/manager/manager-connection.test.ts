@@ -3,7 +3,7 @@ import t from 'tap';
 import { ALPN_FORWARD, ForwardClients } from '../../../src/control/forward/index.js';
 import { ForwardServer } from '../../../src/control/forward/io/server.js';
 import { createAuthority, type NodeIdentity } from '../../../src/control/identity/index.js';
-import { connectManager } from '../../../src/control/io/manager-connection.js';
+import { connectManager } from '../../../src/control/manager/manager-connection.js';
 import type { ControlAddress } from '../../../src/control/wire/model.js';
 import { echo, ME, OTHER, until } from '../forward/support.js';
 import { issueIdentity } from '../identity/world.js';

@@ -1,8 +1,8 @@
 import { mkdir, open, readdir, readFile, rename, rm } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
-import { flushed } from '../../base/io/slow-disk.js';
+import { flushed } from './slow-disk.js';
 
-/** The control plane's files contain keys and tokens. */
+/** The files written here contain keys and tokens. */
 export const PRIVATE_FILE_MODE = 0o600;
 const PRIVATE_FOLDER_MODE = 0o700;
 

@@ -1,10 +1,10 @@
 import { assert } from '../../base/assert.js';
+import { newId } from '../../base/io/ids.js';
 import type { AttachmentId, NodeId } from '../../base/swarm-model.js';
 import type { DispatchBackend } from '../dispatch/index.js';
 import { trustBundle } from '../identity/index.js';
 import { isNewStatus } from '../store/index.js';
 import type { KeyedAttachment } from '../wire/model.js';
-import { newId } from './ids.js';
 import { addressesOf, trustOf } from './manager-ca.js';
 import type { ManagerGroup } from './manager-group.js';
 

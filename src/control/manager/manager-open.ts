@@ -1,6 +1,7 @@
 import { randomBytes } from 'node:crypto';
 import { assert } from '../../base/assert.js';
 import { levelOf } from '../../base/feature-level.js';
+import { newId } from '../../base/io/ids.js';
 import { SwarmError } from '../../base/swarm-error.js';
 import type { ClusterId, ClusterSpec, NetworkId, NodeId } from '../../base/swarm-model.js';
 import { DEFAULT_CLUSTER_SPEC, DEFAULT_SUBNET_SIZE } from '../../base/swarm-model.js';
@@ -22,7 +23,6 @@ import { forceMembership, generateUnlockKey, type KeyStore } from '../raft/index
 import { type CommandBody, checkClusterSpec, checkDefaultPools, ONLY_ROW } from '../store/index.js';
 import { formatMemberContext } from '../wire/member-context.js';
 import type { ControlAddress, NodeRegistration } from '../wire/model.js';
-import { newId } from './ids.js';
 import { Manager } from './manager.js';
 import { addressesOf, certifiedRoleOf, trustOf } from './manager-ca.js';
 import {

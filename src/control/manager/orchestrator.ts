@@ -1,6 +1,7 @@
 import { randomInt } from 'node:crypto';
 import { CoreDriver, nowMs } from '../../base/io/driver.js';
 import { addHousekeeping } from '../../base/io/housekeeping.js';
+import { newId } from '../../base/io/ids.js';
 import { Prng } from '../../base/prng.js';
 import { SwarmError } from '../../base/swarm-error.js';
 import type { TaskId } from '../../base/swarm-model.js';
@@ -11,7 +12,6 @@ import {
   type Refusal,
 } from '../orchestrate/index.js';
 import { RaftError } from '../raft/index.js';
-import { newId } from './ids.js';
 import type { ManagerGroup } from './manager-group.js';
 import { commandOf, StoreView, viewChanges } from './orchestrate-store.js';
 

@@ -2,6 +2,7 @@ import type { TLSSocket } from 'node:tls';
 import * as z from 'zod';
 import { SUPPORTED_LEVEL } from '../../base/feature-level.js';
 import { addHousekeeping } from '../../base/io/housekeeping.js';
+import { newId } from '../../base/io/ids.js';
 import { readRestartGrace } from '../../base/restart-grace.js';
 import type { ServiceObject, ServiceSpec, TaskObject } from '../../base/service-model.js';
 import { readSiteLabels } from '../../base/site-labels.js';
@@ -73,10 +74,9 @@ import {
   underlayBlocks,
   withNodeProblem,
 } from '../store/index.js';
+import type { ListenerStats } from '../transport/listener.js';
 import { parseMemberContext } from '../wire/member-context.js';
-import { newId } from './ids.js';
 import { LeaderTasks } from './leader-tasks.js';
-import type { ListenerStats } from './listener.js';
 import { caBackend } from './manager-ca.js';
 import { dispatchBackend } from './manager-dispatch.js';
 import type { ManagerGroup } from './manager-group.js';

@@ -1,6 +1,7 @@
 import { createHash, randomBytes } from 'node:crypto';
 import * as z from 'zod';
 import { assert } from '../../base/assert.js';
+import { newId } from '../../base/io/ids.js';
 import type { Logger } from '../../base/logger.js';
 import { SwarmError } from '../../base/swarm-error.js';
 import type { NodeId } from '../../base/swarm-model.js';
@@ -17,7 +18,6 @@ import { forceMembership, type KeyStore, type Membership, readSnapshot } from '.
 import { inspectSnapshot, ONLY_ROW, StoreMachine } from '../store/index.js';
 import { formatMemberContext } from '../wire/member-context.js';
 import type { ControlAddress, NodeRegistration } from '../wire/model.js';
-import { newId } from './ids.js';
 import type { Manager } from './manager.js';
 import { addressesOf, trustOf } from './manager-ca.js';
 import {

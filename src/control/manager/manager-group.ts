@@ -36,11 +36,11 @@ import {
   levelRefusal,
   ONLY_ROW,
 } from '../store/index.js';
+import { Listener } from '../transport/listener.js';
 import { formatMemberContext, parseMemberContext } from '../wire/member-context.js';
 import type { ControlAddress } from '../wire/model.js';
 import { ALPN_CA, ALPN_DISPATCH, ALPN_RAFT, ALPN_RAFT_SNAPSHOT } from '../wire/protocol.js';
 import { errorOf } from '../wire/refusal.js';
-import { Listener } from './listener.js';
 import { certifiedRoleOf } from './manager-ca.js';
 import { type Credentials, connectManager } from './manager-connection.js';
 import { type MemberFile, openStorage, writeMember } from './manager-disk.js';

@@ -1,6 +1,7 @@
 import { randomBytes } from 'node:crypto';
 import { SUPPORTED_LEVEL } from '../../base/feature-level.js';
 import { addHousekeeping } from '../../base/io/housekeeping.js';
+import { newId } from '../../base/io/ids.js';
 import { compareTaskStates, isTerminal, type TaskObject } from '../../base/service-model.js';
 import type { NetworkId, NodeId } from '../../base/swarm-model.js';
 import { finishRotation, newJoinToken, publicTrust, rotationProgress } from '../identity/index.js';
@@ -14,7 +15,6 @@ import {
   shouldMoveIngress,
 } from '../store/index.js';
 import { formatMemberContext, parseMemberContext } from '../wire/member-context.js';
-import { newId } from './ids.js';
 import type { ManagerGroup } from './manager-group.js';
 
 const GOSSIP_KEY_BYTES = 32;

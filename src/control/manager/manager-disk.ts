@@ -4,11 +4,11 @@ import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import * as z from 'zod';
 import { DamagedFileError } from '../../base/damaged-file.js';
+import { makePrivateFolder, readFileIfAny, writeFileAtomic } from '../../base/io/durable-files.js';
 import { parseJson } from '../../base/json.js';
 import type { Logger } from '../../base/logger.js';
 import { IDENTITY_FOLDER, type LoadOptions, type SaveOptions } from '../identity/index.js';
 import { type DiskStorage, KeyStore, openRaftStorage } from '../raft/index.js';
-import { makePrivateFolder, readFileIfAny, writeFileAtomic } from './files.js';
 
 /** Folder of the replicated state in the data folder. */
 export const STORE_FOLDER = 'control';

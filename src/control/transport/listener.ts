@@ -1,12 +1,12 @@
 import type { Socket } from 'node:net';
 import { createServer, type Server, type TLSSocket } from 'node:tls';
+import { errnoOf } from '../../base/io/durable-files.js';
 import { portHolder } from '../../base/io/port-holder.js';
 import { loadSegmentLimiter } from '../../base/io/tcp-segments.js';
 import type { Logger } from '../../base/logger.js';
 import { SwarmError } from '../../base/swarm-error.js';
 import type { ControlAddress } from '../wire/model.js';
 import { keepAlive } from './connect.js';
-import { errnoOf } from './files.js';
 
 /** Open connections; further ones are closed. */
 const CONNECTIONS_MAX = 16_384;

@@ -1,8 +1,8 @@
+import { newId } from '../../base/io/ids.js';
 import type { NodeId, NodeObject } from '../../base/swarm-model.js';
 import type { CaServerBackend } from '../identity/index.js';
 import { type IssuedCertificate, issueCertificate, publicTrust } from '../identity/index.js';
 import type { NodeRegistration } from '../wire/model.js';
-import { newId } from './ids.js';
 import type { ManagerGroup } from './manager-group.js';
 
 /** Serves the CA protocol from the replicated state, on any manager. */

@@ -1,9 +1,9 @@
 import { existsSync, readdirSync } from 'node:fs';
 import { copyFile, rename, rm } from 'node:fs/promises';
 import { join } from 'node:path';
+import { errnoOf, makePrivateFolder, syncFolder } from '../../base/io/durable-files.js';
 import { ASSIGNMENTS_NAME } from '../dispatch/index.js';
 import { IDENTITY_FOLDER, removeIdentity } from '../identity/index.js';
-import { errnoOf, makePrivateFolder, syncFolder } from './files.js';
 import { STORE_FOLDER } from './manager-disk.js';
 
 const ASIDE_FOLDER = 'set-aside';

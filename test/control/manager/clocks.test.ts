@@ -5,8 +5,8 @@ import {
   issueNodeCertificate,
 } from '../../../src/control/identity/io/authority.js';
 import { createManager, type JoinAttempt } from '../../../src/control/index.js';
-import { connectTls } from '../../../src/control/io/connect.js';
-import { Listener } from '../../../src/control/io/listener.js';
+import { connectTls } from '../../../src/control/transport/connect.js';
+import { Listener } from '../../../src/control/transport/listener.js';
 import { REGISTRATION, silent } from '../support.js';
 import { HOST, until, World } from './managers.js';
 

@@ -1,8 +1,8 @@
 import type { TLSSocket } from 'node:tls';
 import type { NodeId } from '../../base/swarm-model.js';
 import { readPeerCertificate } from '../identity/index.js';
+import { connectTls } from '../transport/connect.js';
 import type { ControlAddress } from '../wire/model.js';
-import { connectTls } from './connect.js';
 
 const CONNECT_MS_MAX = 3_000;
 
