@@ -9,7 +9,10 @@ const root = dirname(dirname(fileURLToPath(import.meta.url)));
 const SUBSYSTEMS = [
   'base',
   'dataplane/overlay',
-  'dataplane/ingress',
+  'dataplane/services/kernel',
+  'dataplane/services/vtep',
+  'dataplane/services/proxy',
+  'dataplane/services',
   'dataplane/names',
   'dataplane/kernel',
   'dataplane/paths',
@@ -45,6 +48,12 @@ type Location = { readonly subsystem: string; readonly layer: Layer | 'root' };
 /** Subsystems that contain only the `io` layer and `index.ts`. */
 const ONLY_IO = new Set<string>(['dataplane/io', 'control/transport', 'control/manager']);
 
+/** These executors of services run inside another subsystem, and may import what it may. It never imports them. */
+const HOSTS: Partial<Record<string, string>> = {
+  'dataplane/services/kernel': 'dataplane/kernel',
+  'dataplane/services/vtep': 'dataplane/overlay',
+};
+
 function locationOf(path: string): Location {
   const inside = path.replace(/^src\//, '');
   const subsystem = SUBSYSTEMS.find((name) => inside.startsWith(`${name}/`));
@@ -54,7 +63,8 @@ function locationOf(path: string): Location {
   if (ONLY_IO.has(subsystem)) return { subsystem, layer: 'io' };
   const layer = LAYERS.find((name) => rest.startsWith(`${name}/`));
   if (layer !== undefined) return { subsystem, layer };
-  return subsystem === 'base' ? { subsystem, layer: 'core' } : { subsystem: '', layer: 'root' };
+  const isPure = subsystem === 'base' || subsystem === 'dataplane/services';
+  return isPure ? { subsystem, layer: 'core' } : { subsystem: '', layer: 'root' };
 }
 
 const isParent = (parent: string, child: string) => child.startsWith(`${parent}/`);
@@ -64,6 +74,11 @@ function mayImport(from: Location, to: Location): boolean {
     return to.layer === 'root' || to.layer === 'index' || to.subsystem === 'base';
   }
   if (to.layer === 'root') return false;
+  const host = HOSTS[from.subsystem];
+  if (host !== undefined && mayImport({ ...from, subsystem: host }, to)) return true;
+  // The overlay's tables carry the backends of VIPs.
+  if (from.subsystem === 'dataplane/overlay' && to.subsystem === 'dataplane/services')
+    return from.layer !== 'wire';
   // Both follow the overlay's tables, and use the system calls of `dataplane/io`.
   if (['dataplane/kernel', 'dataplane/paths'].includes(from.subsystem) && to.layer === 'index') {
     if (to.subsystem === 'dataplane/overlay') return from.layer !== 'wire';
@@ -224,6 +239,10 @@ t.test('mayImport allows and rejects known pairs', async (t) => {
     ['src/agent/a.ts', 'src/control/manager/b.ts', false],
     ['src/dataplane/overlay/core/a.ts', 'src/dataplane/core/batch.ts', true],
     ['src/dataplane/overlay/core/a.ts', 'src/dataplane/io/b.ts', false],
+    ['src/dataplane/services/vtep/core/a.ts', 'src/dataplane/overlay/core/b.ts', true],
+    ['src/dataplane/overlay/core/a.ts', 'src/dataplane/services/vtep/core/b.ts', false],
+    ['src/dataplane/kernel/io/a.ts', 'src/dataplane/services/kernel/index.ts', false],
+    ['src/dataplane/services/policy.ts', 'src/dataplane/services/proxy/core/b.ts', false],
     ['src/dataplane/io/native.ts', 'src/dataplane/core/batch.ts', true],
     ['src/dataplane/io/native.ts', 'src/dataplane/overlay/index.ts', false],
     ['src/control/dispatch/io/a.ts', 'src/control/identity/core/b.ts', false],

@@ -2,7 +2,7 @@ import { writeFileSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import { proxyThreads } from '../../src/dataplane/ingress/index.js';
+import { proxyThreads } from '../../src/dataplane/services/proxy/index.js';
 import { childrenOf } from '../support/proc.js';
 import { type Running, run, startIn, tryRun, until } from '../support/run.js';
 import type { Tool } from '../support/tools.js';

@@ -1,4 +1,5 @@
 import { silentLogger } from '../../src/base/logger.js';
+import { loadNative, nativeUnavailableReason } from '../../src/dataplane/io/index.js';
 /**
  * The ingress of one node without an agent: one published port, TCP and UDP.
  *
@@ -9,8 +10,7 @@ import {
   type IngressEndpoint,
   NativeProxyDriver,
   PortableProxyDriver,
-} from '../../src/dataplane/ingress/index.js';
-import { loadNative, nativeUnavailableReason } from '../../src/dataplane/io/index.js';
+} from '../../src/dataplane/services/proxy/index.js';
 
 const [driver, port, tcpTarget, udpTarget, addresses = '', ...flags] = process.argv.slice(2);
 

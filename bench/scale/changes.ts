@@ -4,19 +4,19 @@ import { TablePublisher } from '../../src/agent/swarm/table-publisher.js';
 import { assert } from '../../src/base/assert.js';
 import { Prng } from '../../src/base/prng.js';
 import type { Assignments } from '../../src/control/index.js';
-import { IngressCore } from '../../src/dataplane/ingress/core/ingress-core.js';
-import { derivePublishedPorts } from '../../src/dataplane/ingress/core/published-ports.js';
-import { IngressTasks } from '../../src/dataplane/ingress/index.js';
-import { ServiceTables } from '../../src/dataplane/kernel/core/service-tables.js';
-import { VipBalancers } from '../../src/dataplane/kernel/core/vip-balancers.js';
 import {
   DEFAULT_SEGMENT_LIMITS,
   type EndpointRecord,
   encodeEndpointRecord,
   NOTHING_PUBLISHED,
   newOverlayCounters,
-  Vtep,
 } from '../../src/dataplane/overlay/index.js';
+import { ServiceTables } from '../../src/dataplane/services/kernel/core/service-tables.js';
+import { VipBalancers } from '../../src/dataplane/services/kernel/core/vip-balancers.js';
+import { IngressCore } from '../../src/dataplane/services/proxy/core/ingress-core.js';
+import { derivePublishedPorts } from '../../src/dataplane/services/proxy/core/published-ports.js';
+import { IngressTasks } from '../../src/dataplane/services/proxy/index.js';
+import { ServiceVtep } from '../../src/dataplane/services/vtep/index.js';
 import { RecordCore, type RecordInput } from '../../src/gossip/core/record-core.js';
 import { decodeGossip, encodeGossip } from '../../src/gossip/wire/record-delta.js';
 import { memoryMaps } from './memory-maps.js';
@@ -141,7 +141,7 @@ export class SimulatedNode {
 
   #openPublisher(assignments: Assignments): TablePublisher {
     const { table } = this.#core;
-    const vtep = new Vtep(
+    const vtep = new ServiceVtep(
       { limits: DEFAULT_SEGMENT_LIMITS, hashSeed: 1, counters: newOverlayCounters(false) },
       { now: () => 0 },
     );

@@ -1,5 +1,5 @@
-import type { FlowMaps } from '../../src/dataplane/kernel/core/flow-store.js';
 import { MAPS } from '../../src/dataplane/kernel/wire/layout.js';
+import type { FlowMaps } from '../../src/dataplane/services/kernel/core/flow-store.js';
 
 /** Stands in for the BPF maps. */
 export function memoryMaps(): FlowMaps {

@@ -1,5 +1,5 @@
 import t from 'tap';
-import { MemoryNetwork, MemoryPacketIo } from '../../src/dataplane/io/memory.js';
+import { MemoryNetwork, MemoryPacketIo } from '../support/memory-packet-io.js';
 import { packetIoConformance } from './packet-io.js';
 import type { PacketIoBed } from './packet-io-bed.js';
 import { PatchPanel } from './patch-panel.js';

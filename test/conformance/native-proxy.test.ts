@@ -1,6 +1,9 @@
 import t, { type Test } from 'tap';
-import { type NativeDriverOptions, NativeProxyDriver } from '../../src/dataplane/ingress/index.js';
 import { loadNative, nativeUnavailableReason } from '../../src/dataplane/io/index.js';
+import {
+  type NativeDriverOptions,
+  NativeProxyDriver,
+} from '../../src/dataplane/services/proxy/index.js';
 import {
   askUdp,
   endpoint,

@@ -1,5 +1,5 @@
 import t from 'tap';
-import { PortableProxyDriver } from '../../src/dataplane/ingress/index.js';
+import { PortableProxyDriver } from '../../src/dataplane/services/proxy/index.js';
 import { noNamespaces, portable } from '../support/ingress-lab.js';
 import { proxyConformance } from './proxy.js';
 import { datagramConformance } from './proxy-datagrams.js';

@@ -1,7 +1,7 @@
 import { createSocket, type Socket } from 'node:dgram';
 import { once } from 'node:events';
 import type { Test } from 'tap';
-import { proxyHeader } from '../../src/dataplane/ingress/wire/proxy-protocol.js';
+import { proxyHeader } from '../../src/dataplane/services/proxy/wire/proxy-protocol.js';
 import {
   askUdp,
   endpoint,

@@ -1,7 +1,7 @@
 import { once } from 'node:events';
 import { connect, createServer, type Socket } from 'node:net';
 import type { Test } from 'tap';
-import { proxyHeader } from '../../src/dataplane/ingress/wire/proxy-protocol.js';
+import { proxyHeader } from '../../src/dataplane/services/proxy/wire/proxy-protocol.js';
 import {
   backend,
   client,

@@ -1,11 +1,11 @@
-// VIPs and published ports on the kernel path, on real links. test/dataplane/kernel/flows.test.ts has single packets.
+// VIPs and published ports on the kernel path, on real links. test/dataplane/services/kernel/flows.test.ts has single packets.
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import { closeSync } from 'node:fs';
 import t, { type Test } from 'tap';
-import type { FlowItem } from '../../src/dataplane/ingress/io/ingress.js';
 import { removeFilter, setFilter, withNetlink } from '../../src/dataplane/io/index.js';
 import { loadProgram } from '../../src/dataplane/kernel/io/bpf.js';
+import type { FlowItem } from '../../src/dataplane/services/proxy/io/ingress.js';
 import { clearDecapsulationFlags, instruction, OPCODES, skipWithoutBpf } from '../support/bpf.js';
 import { connectIn, datagramsIn, GREETER } from './support/flow-clients.js';
 import { hostOf, shared, skipUnless, TestLab } from './support/lab.js';

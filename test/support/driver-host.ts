@@ -6,7 +6,8 @@ import { inNetns } from '../../src/dataplane/io/netns.js';
 import { type OpenedPacketIo, openPacketIo } from '../../src/dataplane/io/open.js';
 import { newOverlayCounters, readOverlayStats } from '../../src/dataplane/overlay/core/counters.js';
 import { programVteps, type TablesUpdate } from '../../src/dataplane/overlay/core/diff.js';
-import { DEFAULT_SEGMENT_LIMITS, Vtep } from '../../src/dataplane/overlay/core/vtep.js';
+import { DEFAULT_SEGMENT_LIMITS } from '../../src/dataplane/overlay/core/vtep.js';
+import { ServiceVtep } from '../../src/dataplane/services/vtep/index.js';
 import { PatchPanel, type PatchRoutes } from '../conformance/patch-panel.js';
 
 /** Worker that runs one driver in a namespace, controlled by messages. */
@@ -51,7 +52,7 @@ export interface DriverRequest {
 class Host {
   readonly #panel = new PatchPanel();
   readonly #counters = newOverlayCounters(false);
-  readonly #vtep = new Vtep(
+  readonly #vtep = new ServiceVtep(
     { limits: DEFAULT_SEGMENT_LIMITS, hashSeed: 1, counters: this.#counters },
     { now: () => performance.now() },
   );

@@ -10,7 +10,7 @@ import {
   type IngressOptions,
   type NamespaceSockets,
   PortableProxyDriver,
-} from '../../src/dataplane/ingress/index.js';
+} from '../../src/dataplane/services/proxy/index.js';
 
 /** A port that is currently free. */
 export async function freePort(): Promise<number> {

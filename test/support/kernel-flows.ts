@@ -1,22 +1,22 @@
 import { closeSync } from 'node:fs';
 import type { Test } from 'tap';
-import { DEFAULT_BALANCE } from '../../src/dataplane/core/balance/config.js';
-import { numberOfAddress } from '../../src/dataplane/core/flow-service.js';
-import { addressWords } from '../../src/dataplane/ingress/core/client-address.js';
 import { openUdpSocket } from '../../src/dataplane/io/sys.js';
-import { FlowLedger } from '../../src/dataplane/kernel/core/flow-ledger.js';
-import { FlowQuestions } from '../../src/dataplane/kernel/core/flow-questions.js';
-import { FlowSender } from '../../src/dataplane/kernel/core/flow-sender.js';
-import { FlowStore } from '../../src/dataplane/kernel/core/flow-store.js';
-import { FlowSweep } from '../../src/dataplane/kernel/core/flow-sweep.js';
-import { ServiceTables } from '../../src/dataplane/kernel/core/service-tables.js';
-import { VipBalancers } from '../../src/dataplane/kernel/core/vip-balancers.js';
 import { runProgram } from '../../src/dataplane/kernel/io/bpf.js';
-import { EventRing } from '../../src/dataplane/kernel/io/event-ring.js';
 import { Programs } from '../../src/dataplane/kernel/io/programs.js';
 import { CONSTANTS, encode, indexKey, MAPS } from '../../src/dataplane/kernel/wire/layout.js';
 import type { AddressWords } from '../../src/dataplane/overlay/core/diff.js';
 import { VIP_MAC_TEXT } from '../../src/dataplane/overlay/index.js';
+import { DEFAULT_BALANCE } from '../../src/dataplane/services/balance/config.js';
+import { FlowAccounting } from '../../src/dataplane/services/kernel/core/flow-accounting.js';
+import { FlowSender } from '../../src/dataplane/services/kernel/core/flow-sender.js';
+import { FlowStore } from '../../src/dataplane/services/kernel/core/flow-store.js';
+import { FlowSweep } from '../../src/dataplane/services/kernel/core/flow-sweep.js';
+import { ServiceTables } from '../../src/dataplane/services/kernel/core/service-tables.js';
+import { Upcalls } from '../../src/dataplane/services/kernel/core/upcalls.js';
+import { VipBalancers } from '../../src/dataplane/services/kernel/core/vip-balancers.js';
+import { EventRing } from '../../src/dataplane/services/kernel/io/event-ring.js';
+import { numberOfAddress } from '../../src/dataplane/services/model.js';
+import { addressWords } from '../../src/dataplane/services/proxy/core/client-address.js';
 import { checksum, checksum6, ethernet, ip4, ipv4, ipv6, mac, udp } from './frames.js';
 
 export const [FIN, SYN, RST, ACK] = [1, 2, 4, 16];
@@ -167,8 +167,11 @@ export class FlowRig {
   }
 
   deliverEvents(): void {
-    const { ledger } = this.agent;
-    ledger.tick(this.nowMs, this.#ring.read((bytes, at) => ledger.handle(bytes, at)) === 'full');
+    const { accounting } = this.agent;
+    accounting.tick(
+      this.nowMs,
+      this.#ring.read((bytes, at) => accounting.handle(bytes, at)) === 'full',
+    );
   }
 
   loseEvents(): void {
@@ -220,23 +223,23 @@ export class FlowRig {
     else if (what === CONSTANTS.DO_BALANCE) this.#run('from_balancer', frame, hops + 1);
     else {
       this.deliverEvents();
-      this.agent.questions.answer(frame, this.nowMs);
+      this.agent.upcalls.answer(frame, this.nowMs);
     }
   }
 
   #newAgent() {
     const tables = new ServiceTables(this.programs.maps);
-    const ledger = new FlowLedger(tables, 0);
+    const accounting = new FlowAccounting(tables, 0);
     const sender = new FlowSender((frame) => this.#run('from_balancer', frame));
-    const parts = { tables, ledger, sender, store: new FlowStore(this.programs.maps) };
+    const parts = { tables, accounting, sender, store: new FlowStore(this.programs.maps) };
     const sweep = new FlowSweep(parts, this.programs.flowsMax);
     const vips: VipBalancers = new VipBalancers(1, {
       set: (service): void => {
         sweep.removed(service, tables.set(service, this.nowMs), this.nowMs);
-        ledger.place(service);
+        accounting.place(service);
       },
       remove: (id) => tables.remove(id),
     });
-    return { ...parts, sweep, vips, questions: new FlowQuestions(parts) };
+    return { ...parts, sweep, vips, upcalls: new Upcalls(parts) };
   }
 }

@@ -1,8 +1,8 @@
 import { Prng } from '../../src/base/prng.js';
-import type { Ticket } from '../../src/dataplane/core/balance/backend-set.js';
-import type { BalanceConfig } from '../../src/dataplane/core/balance/config.js';
-import { RESPONSE_TIMEOUT_MS } from '../../src/dataplane/core/balance/config.js';
-import { balancerOf, client, entries } from '../dataplane/core/balance/support.js';
+import type { Ticket } from '../../src/dataplane/services/balance/backend-set.js';
+import type { BalanceConfig } from '../../src/dataplane/services/balance/config.js';
+import { RESPONSE_TIMEOUT_MS } from '../../src/dataplane/services/balance/config.js';
+import { balancerOf, client, entries } from '../dataplane/services/balance/support.js';
 
 /** Response time of a backend for a flow that starts at `nowMs`. */
 export type Wait = (nowMs: number, prng: Prng) => number;

@@ -1,5 +1,5 @@
-import type { BalanceConfig } from '../../src/dataplane/core/balance/config.js';
-import { DEFAULT_BALANCE } from '../../src/dataplane/core/balance/config.js';
+import type { BalanceConfig } from '../../src/dataplane/services/balance/config.js';
+import { DEFAULT_BALANCE } from '../../src/dataplane/services/balance/config.js';
 import { endpointOf, macOfEndpoint, NETWORK_ID, portOf } from './overlay.js';
 import {
   ACK,
@@ -82,7 +82,7 @@ export class VipLoad {
       const nowMs = this.bench.nowMs;
       for (const act of this.#due.get(nowMs) ?? []) act();
       this.#due.delete(nowMs);
-      if (nowMs % TICK_MS === 0) this.bench.vtep.tick();
+      if (nowMs % TICK_MS === 0) this.bench.vtep.vips.tick();
       for (; this.#nextMs <= nowMs; this.#nextMs += this.#everyMs) this.#connect();
     }
     return this;

@@ -1,4 +1,3 @@
-import { DEFAULT_BALANCE } from '../../src/dataplane/core/balance/config.js';
 import { PacketBatch, TO_PORT } from '../../src/dataplane/core/batch.js';
 import {
   newOverlayCounters,
@@ -7,7 +6,9 @@ import {
 } from '../../src/dataplane/overlay/core/counters.js';
 import { deriveTables, type OverlayInputs } from '../../src/dataplane/overlay/core/derive.js';
 import { NOTHING_PUBLISHED, type PublishedTables } from '../../src/dataplane/overlay/core/diff.js';
-import { DEFAULT_SEGMENT_LIMITS, Vtep } from '../../src/dataplane/overlay/core/vtep.js';
+import { DEFAULT_SEGMENT_LIMITS } from '../../src/dataplane/overlay/core/vtep.js';
+import { DEFAULT_BALANCE } from '../../src/dataplane/services/balance/config.js';
+import { ServiceVtep } from '../../src/dataplane/services/vtep/index.js';
 import { parseAddress } from '../../src/dataplane/wire/address.js';
 import { diffTables } from './diff-tables.js';
 import { checksum, checksum6, ethernet, ip4, ipv4, ipv6 } from './frames.js';
@@ -58,12 +59,12 @@ export interface Sent {
 export class VipBench {
   nowMs = 0;
   readonly counters = newOverlayCounters(false);
-  readonly vtep: Vtep;
+  readonly vtep: ServiceVtep;
   readonly #batch = new PacketBatch(1 << 18);
   #published: PublishedTables = NOTHING_PUBLISHED;
 
   constructor(inputs: OverlayInputs = vipInputs(), vipFlowsMax?: number) {
-    this.vtep = new Vtep(
+    this.vtep = new ServiceVtep(
       { limits: DEFAULT_SEGMENT_LIMITS, hashSeed: 7, counters: this.counters, vipFlowsMax },
       { now: () => this.nowMs },
     );

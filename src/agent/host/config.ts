@@ -15,7 +15,7 @@ import { nearestWord } from '../../base/nearest-word.js';
 import { readRestartGrace } from '../../base/restart-grace.js';
 import type { GenericResource } from '../../base/swarm-model.js';
 import { decodeText } from '../../base/text-encoding.js';
-import { proxyThreads } from '../../dataplane/ingress/index.js';
+import { proxyThreads } from '../../dataplane/services/proxy/index.js';
 import { parseGenericResources } from './generic-resources.js';
 
 export type ConfigErrorDetail =

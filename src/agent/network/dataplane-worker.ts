@@ -19,8 +19,6 @@ import {
   DEFAULT_SEGMENT_LIMITS,
   programVteps,
   type TablesUpdate,
-  type VipOutliers,
-  Vtep,
 } from '../../dataplane/overlay/index.js';
 import {
   type PathCommand,
@@ -28,6 +26,7 @@ import {
   PathPlane,
   type PathPlaneConfig,
 } from '../../dataplane/paths/index.js';
+import { ServiceVtep, type VipOutliers } from '../../dataplane/services/vtep/index.js';
 import type { PeerKeysUpdate } from './peer-keys.js';
 
 /** The packet thread's `workerData`. */
@@ -90,7 +89,7 @@ const SLEEP_MS_MAX = 2000;
 function run(port: MessagePort, data: DataplaneWorkerData): void {
   const ioCounters = new Float64Array(data.ioCounters);
   const report = (message: DataplaneReport) => port.postMessage(message);
-  const vtep = new Vtep(
+  const vtep = new ServiceVtep(
     {
       limits: DEFAULT_SEGMENT_LIMITS,
       hashSeed: randomInt(2 ** 32),
@@ -137,9 +136,9 @@ function run(port: MessagePort, data: DataplaneWorkerData): void {
     }
   };
   const tick = () => {
-    vtep.tick();
+    vtep.vips.tick();
     paths.tick();
-    const outliers = vtep.changedOutliers();
+    const outliers = vtep.vips.changedOutliers();
     if (outliers !== undefined) report({ kind: 'outliers', outliers });
   };
   const poll = (): boolean => {
@@ -152,7 +151,7 @@ function run(port: MessagePort, data: DataplaneWorkerData): void {
   };
 
   const sleepMs = (): number =>
-    vtep.awaitsResponse
+    vtep.vips.awaitsResponse
       ? 0
       : Math.min(SLEEP_MS_MAX, (paths.nextDeadlineMs() ?? Infinity) - performance.now());
 

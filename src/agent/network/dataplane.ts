@@ -20,7 +20,6 @@ import {
   readOverlayStats,
   type Tables,
   type TablesChange,
-  type VipOutliers,
 } from '../../dataplane/overlay/index.js';
 import {
   type Detour,
@@ -29,6 +28,8 @@ import {
   type PathEvent,
   type PathPlaneConfig,
 } from '../../dataplane/paths/index.js';
+import type { KernelFlows } from '../../dataplane/services/kernel/index.js';
+import type { VipOutliers } from '../../dataplane/services/vtep/index.js';
 import type { Log } from '../host/log.js';
 import type { DataplaneCommand, DataplaneReport, DataplaneWorkerData } from './dataplane-worker.js';
 import { kernelOffReason } from './driver-info.js';
@@ -52,14 +53,14 @@ export interface DataplaneConfig {
   readonly dataDir: string;
   readonly log: Log;
   /** Gets the same tables, and is closed with the packet thread. */
-  readonly kernel?: KernelPath;
+  readonly kernel?: KernelPath<KernelFlows>;
   /** Turns the reason for the packet driver into that for the whole data path. */
   readonly explain?: (reason: string) => string;
 }
 
 /** The main thread's handle to the packet thread and the kernel path: publishes tables, transfers TAPs, reads counters. */
 export class Dataplane {
-  readonly kernel: KernelPath | undefined;
+  readonly kernel: KernelPath<KernelFlows> | undefined;
   readonly links: PortLinks;
   readonly pathCounters: PathCounters;
   /** Whether the driver supports encrypted networks. */

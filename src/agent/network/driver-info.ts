@@ -13,7 +13,6 @@ const DATA_PATH_DRIVERS = {
   kernel: 'kernel (eBPF programs at the tc hook)',
   native: 'native (TAP and UDP with segmentation and receive offload)',
   portable: 'portable (node:dgram)',
-  memory: 'memory',
 } as const;
 
 const INGRESS_DRIVERS = {

@@ -3,20 +3,20 @@ import { once } from 'node:events';
 import { Socket } from 'node:net';
 import { SwarmError } from '../../base/swarm-error.js';
 import {
-  type IngressOptions,
-  type NamespaceSockets,
-  NativeProxyDriver,
-  PortableProxyDriver,
-  type ProxyDriver,
-  type TakeSocket,
-} from '../../dataplane/ingress/index.js';
-import {
   loadNative,
   nativeUnavailableReason,
   openTcpClientInNetns,
   openTcpSocketAs,
   openUdpInNetns,
 } from '../../dataplane/io/index.js';
+import {
+  type IngressOptions,
+  type NamespaceSockets,
+  NativeProxyDriver,
+  PortableProxyDriver,
+  type ProxyDriver,
+  type TakeSocket,
+} from '../../dataplane/services/proxy/index.js';
 import type { AgentConfig } from '../host/config.js';
 
 export type IngressDriverConfig = Pick<AgentConfig, 'ingressDriver' | 'ingressThreads'>;

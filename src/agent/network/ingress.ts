@@ -5,6 +5,8 @@ import { portHolder } from '../../base/io/port-holder.js';
 import { withoutPrefix } from '../../base/ip-address.js';
 import type { ServiceEntry } from '../../base/service-model.js';
 import type { Assignments } from '../../control/index.js';
+import { StaleDnat } from '../../dataplane/io/index.js';
+import { ingressSubnets } from '../../dataplane/overlay/index.js';
 import {
   addPortStats,
   type HostModePort,
@@ -12,9 +14,7 @@ import {
   type IngressOptions,
   IngressTasks,
   type PortProblem,
-} from '../../dataplane/ingress/index.js';
-import { StaleDnat } from '../../dataplane/io/index.js';
-import { ingressSubnets } from '../../dataplane/overlay/index.js';
+} from '../../dataplane/services/proxy/index.js';
 import type { PublishedTask } from '../../runtime/index.js';
 import type { AgentConfig } from '../host/config.js';
 import { INGRESS_IFNAME } from '../host/interfaces.js';

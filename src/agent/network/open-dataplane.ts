@@ -1,5 +1,6 @@
 import { SwarmError } from '../../base/swarm-error.js';
 import { KernelPath, removeKernelPath } from '../../dataplane/kernel/index.js';
+import { KernelFlows } from '../../dataplane/services/kernel/index.js';
 import type { AgentConfig } from '../host/config.js';
 import { Dataplane, type DataplaneConfig } from './dataplane.js';
 import { kernelChosenReason, kernelOffReason } from './driver-info.js';
@@ -46,16 +47,20 @@ async function openWithKernel(
   onFailure: (error: Error) => void,
 ): Promise<Dataplane> {
   const { self, io, log } = config;
-  const kernel = await KernelPath.open({
-    nodeId: self,
-    udpPort: io.udpPort,
-    onProxyOnly: (reason) =>
-      log.warn({ reason }, 'published ports use the proxy: the kernel path needs nftables'),
-    onBypass: (reason) =>
-      reason === undefined
-        ? log.info({}, 'kernel path resumed')
-        : log.warn({ reason }, 'kernel path bypassed'),
-  });
+  const kernel = await KernelPath.open(
+    {
+      nodeId: self,
+      udpPort: io.udpPort,
+      onBypass: (reason) =>
+        reason === undefined
+          ? log.info({}, 'kernel path resumed')
+          : log.warn({ reason }, 'kernel path bypassed'),
+    },
+    (started, host) =>
+      new KernelFlows(started, host, (reason) =>
+        log.warn({ reason }, 'published ports use the proxy: the kernel path needs nftables'),
+      ),
+  );
   const explain = () => kernelChosenReason(config.driver);
   try {
     // The vxlan device holds the port; the programs divert datagrams to the packet thread's own.

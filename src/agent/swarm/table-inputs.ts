@@ -1,7 +1,6 @@
 import { withoutPrefix } from '../../base/ip-address.js';
 /** Translates services, attachments and endpoint records into the inputs of tables, names and published ports. */
 import { NAMESPACE_LABEL, type ServiceEntry } from '../../base/service-model.js';
-import { balanceOfLabels, type IngressEndpoint } from '../../dataplane/ingress/index.js';
 import type { NamedEndpoint, NamedService } from '../../dataplane/names/index.js';
 import {
   type EndpointRecord,
@@ -10,6 +9,7 @@ import {
   type OverlayService,
   type OwnerState,
 } from '../../dataplane/overlay/index.js';
+import { balanceOfLabels, type IngressEndpoint } from '../../dataplane/services/proxy/index.js';
 import type { Attachment } from '../network/attachment.js';
 
 /** An endpoint of any node. */

@@ -2,7 +2,6 @@ import { entryOf, MultiMap, setOrDelete, syncRows } from '../../base/collections
 import type { ServiceEntry } from '../../base/service-model.js';
 import type { NetworkObject } from '../../base/swarm-model.js';
 import type { Assignments } from '../../control/index.js';
-import type { IngressEndpoint } from '../../dataplane/ingress/index.js';
 import type { NamedEndpoint } from '../../dataplane/names/index.js';
 import {
   type DeriveStats,
@@ -10,6 +9,7 @@ import {
   IncrementalTables,
   type OwnerState,
 } from '../../dataplane/overlay/index.js';
+import type { IngressEndpoint } from '../../dataplane/services/proxy/index.js';
 import type { AgentConfig } from '../host/config.js';
 import type { Attachment } from '../network/attachment.js';
 import type { Attachments } from '../network/attachments.js';

@@ -9,7 +9,7 @@ export interface PacketHandler {
   ingress(batch: PacketBatch): void;
 }
 
-export type PacketIoKind = 'native' | 'portable' | 'memory';
+export type PacketIoKind = 'native' | 'portable';
 
 /** Counters of a driver; the names are also those of the metrics. */
 export interface PacketIoStats {

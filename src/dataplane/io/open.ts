@@ -1,7 +1,6 @@
 import { unreachable } from '../../base/assert.js';
 import { SwarmError } from '../../base/swarm-error.js';
 import type { PacketIo, PacketIoConfig, PacketIoKind } from '../core/packet-io.js';
-import { MemoryNetwork, MemoryPacketIo } from './memory.js';
 import { NativePacketIo } from './native.js';
 import { loadNative, nativeUnavailableReason } from './native-binding.js';
 import { PortablePacketIo } from './portable.js';
@@ -14,8 +13,6 @@ export interface PacketIoDependencies {
   readonly sleepMs?: () => number;
   /** One number per `STATS_FIELDS`, possibly in shared memory. */
   readonly stats?: Float64Array;
-  /** For the memory driver; default: an empty network. */
-  readonly memory?: { readonly network: MemoryNetwork; readonly addresses: readonly string[] };
 }
 
 export interface OpenedPacketIo {
@@ -53,8 +50,6 @@ export function openPacketIo(
     }
     case 'portable':
       return openPortable(config, dependencies, CONFIGURED);
-    case 'memory':
-      return openMemory(config, dependencies);
     default:
       return unreachable(kind);
   }
@@ -77,10 +72,4 @@ function openPortable(
   reason: string,
 ): OpenedPacketIo {
   return { io: new PortablePacketIo(config, stats), reason, wakeFd: undefined };
-}
-
-function openMemory(config: PacketIoConfig, { memory }: PacketIoDependencies): OpenedPacketIo {
-  const { network, addresses } = memory ?? { network: new MemoryNetwork(), addresses: [] };
-  const io = new MemoryPacketIo(network, addresses, config);
-  return { io, reason: CONFIGURED, wakeFd: undefined };
 }

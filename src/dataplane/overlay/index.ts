@@ -27,8 +27,7 @@ export {
 } from './core/replies.js';
 export { type Tables, tablesDigest, VIP_MAC_TEXT } from './core/tables.js';
 export { resetFrameBytes, writeReset } from './core/tcp-reset.js';
-export type { VipOutliers } from './core/vip-services.js';
-export { DEFAULT_SEGMENT_LIMITS, Vtep } from './core/vtep.js';
+export { DEFAULT_SEGMENT_LIMITS } from './core/vtep.js';
 export {
   decodeEndpointRecord,
   type EndpointRecord,

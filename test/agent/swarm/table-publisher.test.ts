@@ -9,8 +9,8 @@ import type { OwnEndpoint } from '../../../src/agent/swarm/own-records.js';
 import { TablePublisher } from '../../../src/agent/swarm/table-publisher.js';
 import { setOrDelete } from '../../../src/base/collections.js';
 import { Prng } from '../../../src/base/prng.js';
-import { IngressTasks } from '../../../src/dataplane/ingress/index.js';
 import { encodeEndpointRecord, type TablesChange } from '../../../src/dataplane/overlay/index.js';
+import { IngressTasks } from '../../../src/dataplane/services/proxy/index.js';
 import { endpointOf, portOf } from '../../support/overlay.js';
 
 const NETWORKS = ['a', 'b', 'ingress'];

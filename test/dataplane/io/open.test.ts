@@ -2,7 +2,6 @@ import { createSocket } from 'node:dgram';
 import { once } from 'node:events';
 import t from 'tap';
 import { SwarmError } from '../../../src/base/swarm-error.js';
-import { MemoryNetwork } from '../../../src/dataplane/io/memory.js';
 import { loadNative } from '../../../src/dataplane/io/native-binding.js';
 import { openPacketIo } from '../../../src/dataplane/io/open.js';
 import { STATS_FIELDS } from '../../../src/dataplane/io/stats.js';
@@ -20,14 +19,10 @@ t.test('auto selects the native driver if available, and gives a reason', async 
 });
 
 t.test('opens the configured driver', async (t) => {
-  for (const kind of ['portable', 'memory'] as const) {
-    const { io, wakeFd } = openPacketIo(kind, config, { poll });
-    t.equal(io.kind, kind);
-    t.equal(wakeFd, undefined);
-    await io.stop();
-  }
-  const memory = { network: new MemoryNetwork(), addresses: ['192.0.2.1'] };
-  t.equal(openPacketIo('memory', config, { poll, memory }).io.kind, 'memory');
+  const { io, wakeFd } = openPacketIo('portable', config, { poll });
+  t.equal(io.kind, 'portable');
+  t.equal(wakeFd, undefined);
+  await io.stop();
 });
 
 t.test('reports a port in use as SWARM_PORT_TAKEN', async (t) => {

@@ -1,5 +1,6 @@
 // Runs the same frames through the eBPF programs (BPF_PROG_TEST_RUN) and the packet core. The programs either do exactly
 // what the core does, or punt the packet unchanged. test/e2e/data-paths.test.ts compares them on real links.
+
 import { deepStrictEqual as same } from 'node:assert';
 import t, { type Test } from 'tap';
 import { Prng } from '../../../src/base/prng.js';
@@ -12,7 +13,8 @@ import { CONSTANTS, encode, indexKey } from '../../../src/dataplane/kernel/wire/
 import { newOverlayCounters } from '../../../src/dataplane/overlay/core/counters.js';
 import { deriveTables } from '../../../src/dataplane/overlay/core/derive.js';
 import { NOTHING_PUBLISHED } from '../../../src/dataplane/overlay/core/diff.js';
-import { DEFAULT_SEGMENT_LIMITS, Vtep } from '../../../src/dataplane/overlay/core/vtep.js';
+import { DEFAULT_SEGMENT_LIMITS } from '../../../src/dataplane/overlay/core/vtep.js';
+import { ServiceVtep } from '../../../src/dataplane/services/vtep/index.js';
 import { parseAddress } from '../../../src/dataplane/wire/address.js';
 import { skipWithoutBpf } from '../../support/bpf.js';
 import { diffTables } from '../../support/diff-tables.js';
@@ -59,7 +61,7 @@ function openPaths(
   tables.apply(update);
   for (const { index, mac } of update.portsSet)
     tables.setLinks(index, { veth: mac % 256, tap: 100 + index, isOnHost: false });
-  const vtep = new Vtep(
+  const vtep = new ServiceVtep(
     { limits: DEFAULT_SEGMENT_LIMITS, hashSeed: 1, counters: newOverlayCounters(false) },
     { now: () => 0 },
   );

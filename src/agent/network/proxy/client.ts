@@ -10,7 +10,7 @@ import {
   endedCounters,
   type FlowItem,
   type ListenFailure,
-} from '../../../dataplane/ingress/index.js';
+} from '../../../dataplane/services/proxy/index.js';
 import { identityOf } from '../attachment.js';
 import type { IngressDriverConfig } from '../ingress-driver.js';
 import { Channel } from './channel.js';

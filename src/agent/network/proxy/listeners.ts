@@ -1,9 +1,9 @@
 import { randomInt } from 'node:crypto';
 import { setTimeout as delay } from 'node:timers/promises';
 import { type Logger, silentLogger } from '../../../base/logger.js';
-import { type FlowItem, Ingress, IngressTasks } from '../../../dataplane/ingress/index.js';
 import { type InheritedSockets, probeTransparentSockets } from '../../../dataplane/io/index.js';
-import { findDetour } from '../../../dataplane/kernel/proxy-index.js';
+import { findDetour } from '../../../dataplane/services/kernel/proxy-index.js';
+import { type FlowItem, Ingress, IngressTasks } from '../../../dataplane/services/proxy/index.js';
 import { currentIdentityOf, identityOf } from '../attachment.js';
 import { type IngressDriverConfig, openIngressDriver } from '../ingress-driver.js';
 import { NameServers } from '../name-servers.js';

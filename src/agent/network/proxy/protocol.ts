@@ -1,6 +1,8 @@
 /** What the agent and its proxy process exchange. See docs/adr/0031. */
 import type { BindTo } from '../../../base/access-labels.js';
 import { entryOf, setOrDelete } from '../../../base/collections.js';
+import type { NamedEndpoint, NamedService } from '../../../dataplane/names/index.js';
+import type { OwnerState } from '../../../dataplane/overlay/index.js';
 import type {
   FlowItem,
   IngressEndpoint,
@@ -8,9 +10,7 @@ import type {
   IngressStats,
   ListenFailure,
   PortStats,
-} from '../../../dataplane/ingress/index.js';
-import type { NamedEndpoint, NamedService } from '../../../dataplane/names/index.js';
-import type { OwnerState } from '../../../dataplane/overlay/index.js';
+} from '../../../dataplane/services/proxy/index.js';
 import type { IngressDriverConfig } from '../ingress-driver.js';
 import type { NameTotals } from '../name-servers.js';
 

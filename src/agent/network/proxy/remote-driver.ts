@@ -1,4 +1,4 @@
-import type { ProxyDriver } from '../../../dataplane/ingress/index.js';
+import type { ProxyDriver } from '../../../dataplane/services/proxy/index.js';
 import type { ProxyClient } from './client.js';
 
 /**

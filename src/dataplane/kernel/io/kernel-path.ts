@@ -16,8 +16,6 @@ import { KernelTables } from '../core/kernel-tables.js';
 import { CONSTANTS, encode, indexKey, type KernelCounters } from '../wire/layout.js';
 import { attachSocketLookup } from './bpf.js';
 import { BALANCER_NAME, removeDevices, tagOf } from './devices.js';
-import { Gates } from './gates.js';
-import { KernelFlows } from './kernel-flows.js';
 import { type Started, start } from './start.js';
 import { Underlays } from './underlays.js';
 import { type VethRequest, Veths } from './veths.js';
@@ -34,17 +32,41 @@ export interface KernelPathOptions {
   readonly udpPort: number;
   /** Called when `bypassReason` changes. */
   readonly onBypass: (reason: string | undefined) => void;
-  /** Called once, if published ports cannot use the kernel path. */
-  readonly onProxyOnly: (reason: string) => void;
 }
+
+/** How load balancing changes the maps and the host. Nothing runs after the kernel path has stopped. */
+export interface KernelHost {
+  /** Runs a change of the maps, unless the kernel path has failed. An error makes it fail. */
+  guard(change: () => void): void;
+  /** Runs a change of links or filters after the earlier ones. */
+  queue(step: (netlink: Netlink) => Promise<unknown>): void;
+}
+
+/** What the kernel path reports to load balancing. `services/kernel` implements it. */
+export interface KernelServices {
+  apply(update: TablesUpdate): void;
+  /** Sets the veth of the host's attachment to the ingress network. */
+  setEntry(veth: number): void;
+  /** Whether it has a filter on this link. */
+  hasLink(index: number): boolean;
+  restoreFilter(index: number): void;
+  /** Called when the host's links or addresses may have changed. */
+  refreshLinks(): void;
+  /** Deletes the entries of an earlier agent that were not confirmed. */
+  settle(): void;
+  /** Called when the maps are no longer updated. */
+  abandon(): void;
+  close(): void;
+}
+
+type CreateServices<Services> = (started: Started, host: KernelHost) => Services;
 
 /**
  * The overlay's path through eBPF programs: keeps their maps equal to the packet thread's tables and the host's
  * routes. After a failure the programs pass every packet to the packet thread, so attachments keep working.
  */
-export class KernelPath {
-  readonly flows: KernelFlows;
-  readonly #gates: Gates;
+export class KernelPath<Services extends KernelServices = KernelServices> {
+  readonly flows: Services;
   readonly #veths: Veths;
   readonly #started: Started;
   readonly #onBypass: KernelPathOptions['onBypass'];
@@ -61,7 +83,11 @@ export class KernelPath {
   #isFrozen = false;
   #lastCounters: KernelCounters | undefined;
 
-  private constructor(started: Started, options: KernelPathOptions) {
+  private constructor(
+    started: Started,
+    options: KernelPathOptions,
+    createServices: CreateServices<Services>,
+  ) {
     const { programs } = started;
     this.#started = started;
     this.#onBypass = options.onBypass;
@@ -70,16 +96,18 @@ export class KernelPath {
     this.#tables = new KernelTables(programs.maps, options.udpPort, (address) =>
       this.#underlays.routeTo(address),
     );
-    this.#gates = new Gates(programs, options.onProxyOnly);
-    this.flows = new KernelFlows(started, {
+    this.flows = createServices(started, {
       guard: (change) => this.#guard(change),
-      onEntry: () => this.#updateGates(),
+      queue: (step) => this.#queue(step),
     });
   }
 
   /** @throws With a reason for users, if this host cannot run it; SwarmError SWARM_PORT_TAKEN. */
-  static async open(options: KernelPathOptions): Promise<KernelPath> {
-    return new KernelPath(await start(options.nodeId, options.udpPort), options);
+  static async open<Services extends KernelServices>(
+    options: KernelPathOptions,
+    createServices: CreateServices<Services>,
+  ): Promise<KernelPath<Services>> {
+    return new KernelPath(await start(options.nodeId, options.udpPort), options, createServices);
   }
 
   /** Why all packets go through the packet thread at present. */
@@ -114,7 +142,7 @@ export class KernelPath {
   /** In effect on return. */
   apply(update: TablesUpdate): void {
     this.#guard(() => this.#tables.apply(update));
-    this.#guard(() => this.flows.vips.apply(update, performance.now()));
+    this.#guard(() => this.flows.apply(update));
   }
 
   /** As `KernelTables.setPathLimits`. */
@@ -210,13 +238,13 @@ export class KernelPath {
     else if ([this.#started.settings.device, this.#started.balancer.index].includes(change.index))
       this.#queue((netlink) => this.#checkDevice(netlink));
     else if (change.kind === 'filter-removed') this.#attach(change.index);
-    else if (this.#underlays.has(change.index) || this.#gates.has(change.index))
+    else if (this.#underlays.has(change.index) || this.flows.hasLink(change.index))
       this.#refreshSoon(false, true);
   }
 
   /** Also restores a filter that another tool has removed. */
   #attach(index: number): void {
-    if (this.#gates.forget(index)) this.#updateGates();
+    this.flows.restoreFilter(index);
     const program = this.#veths.programOf(index);
     if (program !== undefined)
       this.#queue((netlink) => setFilter(netlink, index, program).catch(ignoring('ENODEV')));
@@ -234,11 +262,6 @@ export class KernelPath {
     await setFilter(netlink, balancer.index, programs.fds.from_balancer);
   }
 
-  #updateGates(): void {
-    const { entry } = this.flows;
-    if (entry !== 0) this.#queue((netlink) => this.#gates.update(netlink, entry));
-  }
-
   #refreshSoon(...families: boolean[]): void {
     if (this.#staleFamilies.size === 0)
       setTimeout(() => this.#guard(() => this.#refresh()), REFRESH_DELAY_MS);
@@ -252,7 +275,7 @@ export class KernelPath {
     this.#staleFamilies.clear();
     this.#writeSettings();
     if (changed.size > 0) this.#tables.reroute(changed);
-    this.#updateGates();
+    this.flows.refreshLinks();
   }
 
   async #settle(netlink: Netlink): Promise<void> {

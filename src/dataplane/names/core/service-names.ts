@@ -1,4 +1,4 @@
-import { hashText } from '../../core/balance/hash.js';
+import { hashText } from '../../core/hash.js';
 import { canonicalName, type NamedPort, type NameEntry, type NetworkNames } from './name-table.js';
 
 /** A service on one network. */

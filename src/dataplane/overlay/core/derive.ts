@@ -1,8 +1,8 @@
 import ipaddr from 'ipaddr.js';
 import { compareText } from '../../../base/collections.js';
-import type { BackendState } from '../../core/balance/backend-set.js';
-import { BACKENDS_MAX } from '../../core/balance/backend-set.js';
-import type { BalanceConfig } from '../../core/balance/config.js';
+import type { BackendState } from '../../services/balance/backend-set.js';
+import { BACKENDS_MAX } from '../../services/balance/backend-set.js';
+import type { BalanceConfig } from '../../services/balance/config.js';
 import { parseAddress } from '../../wire/address.js';
 import { type Mac, parseMac } from '../../wire/ethernet.js';
 import { IPV6_MTU_MIN_BYTES } from '../../wire/ipv6.js';

@@ -1,8 +1,8 @@
 import { assert } from '../../../base/assert.js';
 import { setOrDelete, setSorted } from '../../../base/collections.js';
-import type { BackendEntry } from '../../core/balance/backend-set.js';
-import { type BalanceConfig, sameBalance } from '../../core/balance/config.js';
 import type { PacketIo } from '../../core/packet-io.js';
+import type { BackendEntry } from '../../services/balance/backend-set.js';
+import { type BalanceConfig, sameBalance } from '../../services/balance/config.js';
 import { parseAddress } from '../../wire/address.js';
 import type { Mac } from '../../wire/ethernet.js';
 import {

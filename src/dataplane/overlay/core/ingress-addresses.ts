@@ -1,6 +1,6 @@
 import ipaddr from 'ipaddr.js';
 import { withoutPrefix } from '../../../base/ip-address.js';
-import { hashText } from '../../core/balance/hash.js';
+import { hashText } from '../../core/hash.js';
 import { formatAddress } from '../../wire/address.js';
 
 const PREFIX_BITS = 64;

@@ -5,8 +5,8 @@ import {
   setOrDelete,
   setSorted,
 } from '../../../base/collections.js';
-import type { BalanceConfig } from '../../core/balance/config.js';
-import { TaskSelection } from '../../core/balance/task-selection.js';
+import type { BalanceConfig } from '../../services/balance/config.js';
+import { TaskSelection } from '../../services/balance/task-selection.js';
 import type { Mac } from '../../wire/ethernet.js';
 import {
   backendOf,

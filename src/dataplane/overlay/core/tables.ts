@@ -1,5 +1,5 @@
-import type { BackendEntry } from '../../core/balance/backend-set.js';
-import type { BalanceConfig } from '../../core/balance/config.js';
+import type { BackendEntry } from '../../services/balance/backend-set.js';
+import type { BalanceConfig } from '../../services/balance/config.js';
 import { formatMac, type Mac, macOf } from '../../wire/ethernet.js';
 
 // Limits over all segments; `deriveTables` leaves out further entries, the same ones every time, and

@@ -3,13 +3,10 @@ import type { PacketHandler } from '../../core/packet-io.js';
 import { BatchClock } from './batch-clock.js';
 import { CounterWriter, TOTAL_INDEX } from './counters.js';
 import type { TablesUpdate } from './diff.js';
-import { Egress } from './egress.js';
-import { GeneratedFrames } from './generated-frames.js';
-import { Ingress } from './ingress.js';
-import { IngressClients } from './ingress-clients.js';
 import { type SegmentLimits, SegmentTable } from './segments.js';
-import type { VipOutliers } from './vip-services.js';
-import { VipPlane } from './vips.js';
+import type { ClientStage, VipStage, VtepParts } from './service-stages.js';
+import { VtepRx } from './vtep-rx.js';
+import { VtepTx } from './vtep-tx.js';
 
 export interface VtepConfig {
   /** Per segment. */
@@ -18,13 +15,12 @@ export interface VtepConfig {
   readonly hashSeed: number;
   /** Allocated by `newOverlayCounters`. */
   readonly counters: Float64Array;
-  /** A power of 2; default `VIP_FLOWS_MAX`. */
-  readonly vipFlowsMax?: number | undefined;
 }
 
-export interface VtepDependencies {
+export interface VtepDependencies<Vips> {
   /** Monotonic milliseconds; called at most once per batch. */
   readonly now: () => number;
+  readonly createStages: (parts: VtepParts) => { vips: Vips; clients: ClientStage };
 }
 
 /** Enough for neighbour discovery and service announcements of a /16, not for a broadcast storm. */
@@ -43,88 +39,55 @@ export const DEFAULT_SEGMENT_LIMITS: SegmentLimits = {
  * Words of packets are read as signed numbers: V8 keeps them in registers, while unsigned ones above
  * 2^30 may be allocated on the heap.
  */
-export class Vtep implements PacketHandler {
+export class Vtep<Vips extends VipStage> implements PacketHandler {
+  readonly vips: Vips;
   readonly #tables: SegmentTable;
   readonly #countersBlock: Float64Array;
   readonly #counters: CounterWriter;
   readonly #clock: BatchClock;
-  readonly #vips: VipPlane;
-  readonly #egress: Egress;
-  readonly #ingress: Ingress;
+  readonly #tx: VtepTx;
+  readonly #rx: VtepRx;
 
-  constructor(config: VtepConfig, dependencies: VtepDependencies) {
-    const { hashSeed, limits, vipFlowsMax } = config;
+  constructor(config: VtepConfig, dependencies: VtepDependencies<Vips>) {
+    const { hashSeed, limits } = config;
     const tables = new SegmentTable(limits, hashSeed);
     const counters = new CounterWriter(config.counters);
     const clock = new BatchClock(dependencies.now);
-    const frames = new GeneratedFrames(tables, counters);
-    const vips = new VipPlane(tables, frames, counters, hashSeed, vipFlowsMax);
-    const clients = new IngressClients(tables, frames, counters, clock, hashSeed);
+    const { vips, clients } = dependencies.createStages({ tables, counters, clock });
     this.#tables = tables;
     this.#countersBlock = config.counters;
     this.#counters = counters;
     this.#clock = clock;
-    this.#vips = vips;
-    this.#egress = new Egress(tables, vips, clients, counters, clock);
-    this.#ingress = new Ingress(tables, vips, clients, counters);
+    this.vips = vips;
+    this.#tx = new VtepTx(tables, vips, clients, counters, clock);
+    this.#rx = new VtepRx(tables, vips, clients, counters);
   }
 
   /** Changes the tables; called between two batches. */
   apply(update: TablesUpdate): void {
     this.#clock.reset();
     const { nowMs } = this.#clock;
-    for (const { vni, serviceId } of update.vipsRemoved) {
-      const segment = this.#tables.segmentOf(vni);
-      if (segment === undefined) continue;
-      segment.vipCount -= 1;
-      this.#vips.remove(vni, serviceId, segment.slot);
-    }
-    for (const vni of update.segmentsRemoved) {
-      const segment = this.#tables.segmentOf(vni);
-      if (segment !== undefined && this.#vips.isUsed) this.#vips.removeSegment(segment.slot);
-    }
-    let refused = this.#tables.apply(update, this.#countersBlock, nowMs);
-    for (const set of update.vipsSet) {
-      const segment = this.#tables.segmentOf(set.vni);
-      if (segment === undefined) continue;
-      if (!this.#vips.has(set.vni, set.serviceId)) segment.vipCount += 1;
-      if (!this.#vips.set(set, segment.slot, nowMs)) refused += 1;
-    }
-    for (const change of update.backendsChanged) this.#vips.changeBackends(change, nowMs);
+    this.vips.applyRemovals(update);
+    const refused =
+      this.#tables.apply(update, this.#countersBlock, nowMs) +
+      this.vips.applyAdditions(update, nowMs);
     this.#counters.add(TOTAL_INDEX.tableRefusals, refused);
-    this.#egress.forgetLookups();
-    this.#ingress.forgetLookups();
-  }
-
-  /** Whether a flow to a VIP waits for its backend's first byte. */
-  get awaitsResponse(): boolean {
-    return this.#vips.awaitsResponse;
-  }
-
-  /** Called a few times per second while `awaitsResponse`, to detect response timeouts. */
-  tick(): void {
-    if (!this.#vips.isUsed) return;
-    this.#clock.reset();
-    this.#vips.tick(this.#clock.nowMs);
-  }
-
-  /** Services with ejected backends; `undefined` if nothing has changed since the last call. */
-  changedOutliers(): readonly VipOutliers[] | undefined {
-    return this.#vips.changedOutliers();
+    this.#tx.forgetLookups();
+    this.#rx.forgetLookups();
   }
 
   egress(batch: PacketBatch): void {
     this.#begin(batch);
-    for (let row = 0; row < batch.rowCount; row++) this.#egress.handle(batch, row);
+    for (let row = 0; row < batch.rowCount; row++) this.#tx.handle(batch, row);
   }
 
   ingress(batch: PacketBatch): void {
     this.#begin(batch);
-    for (let row = 0; row < batch.rowCount; row++) this.#ingress.handle(batch, row);
+    for (let row = 0; row < batch.rowCount; row++) this.#rx.handle(batch, row);
   }
 
   #begin(batch: PacketBatch): void {
     this.#clock.reset();
-    if (this.#vips.isUsed) this.#vips.begin(batch, this.#clock.nowMs);
+    this.vips.begin(batch);
   }
 }

@@ -1,5 +1,5 @@
 import { assert } from '../../../base/assert.js';
-import { mixHash } from '../../core/balance/hash.js';
+import { mixHash } from '../../core/hash.js';
 
 /** Result of a look-up without a match. */
 export const ABSENT = -1;

@@ -2,8 +2,6 @@ import assert from 'node:assert/strict';
 import t from 'tap';
 import { compareText, setOrDelete } from '../../../../src/base/collections.js';
 import { Prng } from '../../../../src/base/prng.js';
-import { BACKENDS_MAX } from '../../../../src/dataplane/core/balance/backend-set.js';
-import { balanceOfLabels } from '../../../../src/dataplane/core/balance/labels.js';
 import {
   deriveTables,
   type LocalPort,
@@ -18,6 +16,8 @@ import {
 } from '../../../../src/dataplane/overlay/core/diff.js';
 import { IncrementalTables } from '../../../../src/dataplane/overlay/core/incremental-tables.js';
 import { NO_TABLES, PORTS_MAX } from '../../../../src/dataplane/overlay/core/tables.js';
+import { BACKENDS_MAX } from '../../../../src/dataplane/services/balance/backend-set.js';
+import { balanceOfLabels } from '../../../../src/dataplane/services/balance/labels.js';
 import { diffTables } from '../../../support/diff-tables.js';
 import { endpointOf, inputsOf, macOfEndpoint, portOf } from '../../../support/overlay.js';
 

@@ -12,7 +12,8 @@ import {
   type PublishedTables,
 } from '../../../../src/dataplane/overlay/core/diff.js';
 import type { Tables } from '../../../../src/dataplane/overlay/core/tables.js';
-import { DEFAULT_SEGMENT_LIMITS, Vtep } from '../../../../src/dataplane/overlay/core/vtep.js';
+import { DEFAULT_SEGMENT_LIMITS } from '../../../../src/dataplane/overlay/core/vtep.js';
+import { ServiceVtep } from '../../../../src/dataplane/services/vtep/index.js';
 import { parseAddress } from '../../../../src/dataplane/wire/address.js';
 import { parseMac } from '../../../../src/dataplane/wire/ethernet.js';
 import { diffTables } from '../../../support/diff-tables.js';
@@ -125,7 +126,10 @@ function modelIngress(
 
 class Subject {
   readonly counters = newOverlayCounters(false);
-  readonly vtep = new Vtep({ limits, hashSeed: 3, counters: this.counters }, { now: () => 0 });
+  readonly vtep = new ServiceVtep(
+    { limits, hashSeed: 3, counters: this.counters },
+    { now: () => 0 },
+  );
   readonly batch = new PacketBatch(1 << 16);
   published: PublishedTables = NOTHING_PUBLISHED;
 

@@ -18,7 +18,8 @@ import {
 } from '../../../../src/dataplane/overlay/core/counters.js';
 import { deriveTables, type OverlayInputs } from '../../../../src/dataplane/overlay/core/derive.js';
 import { NOTHING_PUBLISHED } from '../../../../src/dataplane/overlay/core/diff.js';
-import { DEFAULT_SEGMENT_LIMITS, Vtep } from '../../../../src/dataplane/overlay/core/vtep.js';
+import { DEFAULT_SEGMENT_LIMITS } from '../../../../src/dataplane/overlay/core/vtep.js';
+import { ServiceVtep } from '../../../../src/dataplane/services/vtep/index.js';
 import { parseAddress } from '../../../../src/dataplane/wire/address.js';
 import { diffTables } from '../../../support/diff-tables.js';
 import {
@@ -64,12 +65,12 @@ class Bench {
   nowMs = 0;
   readonly counters = newOverlayCounters(false);
   readonly batch = new PacketBatch(1 << 18);
-  readonly vtep: Vtep;
+  readonly vtep: ServiceVtep;
   readonly ports: ReadonlyMap<string, number>;
   readonly vteps: ReadonlyMap<string, number>;
 
   constructor(from: OverlayInputs = inputs, limits = DEFAULT_SEGMENT_LIMITS) {
-    this.vtep = new Vtep(
+    this.vtep = new ServiceVtep(
       { limits, hashSeed: 7, counters: this.counters },
       { now: () => this.nowMs },
     );

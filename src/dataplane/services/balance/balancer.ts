@@ -1,0 +1,590 @@
+import { Prng } from '../../../base/prng.js';
+import { finishHash, hashAddress, mixHash } from '../../core/hash.js';
+import { AffinityTable } from './affinity.js';
+import {
+  type BackendEntry,
+  BackendSet,
+  type BackendState,
+  grown,
+  NO_BACKEND,
+  type Ticket,
+} from './backend-set.js';
+import { type BalanceConfig, RESPONSE_TIMEOUT_MS, sameBalance } from './config.js';
+import { maglevTable } from './maglev.js';
+import { Outliers } from './outliers.js';
+import { type BackendView, ResponseTimes } from './response-times.js';
+
+/** Smallest share of its weight that a backend gets during slow start. */
+const SLOW_START_SHARE_MIN = 0.1;
+/** A slow backend's ejection is shortened if the others' response time exceeds its own by this factor. */
+const RELIEF_FACTOR = 2;
+/** Slow start of a backend after an ejection. */
+const READMISSION_MS = 3000;
+/** Weight of the latest value in the moving average of connect times. */
+const LATENCY_WEIGHT = 0.3;
+/** Connect time assumed for a new backend; low, so that it is tried soon. */
+const LATENCY_UNKNOWN_MS = 0.1;
+/** Random draws that may hit an ejected backend before `p2c` searches all backends. */
+const DRAWS = 4;
+
+const NONE_TRIED: readonly Ticket[] = [];
+
+/**
+ * Chooses a backend for each new flow of one service, on one published port or VIP of this node.
+ * Allocates nothing per choice.
+ *
+ * For each ticket returned by `choose`, the caller calls `ended` exactly once, and before that reports
+ * the outcome of the flow.
+ */
+export class Balancer {
+  readonly #set: BackendSet;
+  readonly #outliers: Outliers;
+  readonly #responseTimes = new ResponseTimes();
+  readonly #view: BackendView;
+  readonly #prng: Prng;
+  readonly #sharedSeed: number;
+  /** Moving average of connect times; 0: unknown. */
+  #latencyMs = new Float64Array(0);
+  /** Current weights of smooth weighted round robin; with `rr`, fractions of a turn in slow start. */
+  #credit = new Float64Array(0);
+  /** End of the last probation. */
+  #readmittedMs = new Float64Array(0);
+  #config: BalanceConfig;
+  readonly #failing = new Set<string>();
+  #affinity: AffinityTable | undefined;
+  #maglev: Int16Array = new Int16Array(0);
+  /** Position in `ready` of the next turn. */
+  #cursor = 0;
+  #lastKey: string | undefined;
+  /** End of all current slow starts. */
+  #slowUntilMs = Number.NEGATIVE_INFINITY;
+
+  // Parameters of the current choice.
+  #nowMs = 0;
+  #tried: readonly Ticket[] = NONE_TRIED;
+  #localOnly = false;
+  #ignoreEjection = false;
+
+  /**
+   * @param nodeSeed Different on each node, and unpredictable.
+   * @param sharedSeed The same on all nodes, different for each service.
+   */
+  constructor(config: BalanceConfig, nodeSeed: number, sharedSeed: number) {
+    this.#config = config;
+    this.#sharedSeed = sharedSeed;
+    this.#set = new BackendSet(nodeSeed, sharedSeed);
+    this.#outliers = new Outliers(config.outlier);
+    this.#view = viewOf(this.#set, this.#outliers);
+    this.#prng = new Prng(nodeSeed);
+    this.#affinity = config.affinityMs > 0 ? new AffinityTable(nodeSeed) : undefined;
+  }
+
+  get counts(): {
+    readonly known: number;
+    readonly ready: number;
+    /** Of the ready ones; including those whose health checks fail. */
+    readonly ejected: number;
+    /** Beyond `BACKENDS_MAX`. */
+    readonly refused: number;
+  } {
+    const { size, ready, refusedCount } = this.#set;
+    const ejected = this.#outliers.ejectedCount + this.#outliers.failingCount;
+    return { known: size, ready: ready.length, ejected, refused: refusedCount };
+  }
+
+  get ejectionsTotal(): number {
+    return this.#outliers.ejectionsTotal;
+  }
+
+  configure(config: BalanceConfig): void {
+    if (sameBalance(config, this.#config)) return;
+    const hadAffinity = this.#config.affinityMs > 0;
+    this.#config = config;
+    this.#outliers.config = config.outlier;
+    this.#setFailing();
+    this.#credit.fill(0);
+    if (config.affinityMs === 0) this.#affinity = undefined;
+    else if (!hadAffinity) this.#affinity = new AffinityTable(this.#sharedSeed);
+    this.#rebuild();
+  }
+
+  /** Replaces the backends. Round robin continues after the last chosen one. */
+  replace(entries: readonly BackendEntry[], nowMs: number): void {
+    const wanted = new Set(entries.map(({ key }) => key));
+    this.#failing.clear();
+    this.change(
+      [...this.#set.keys()].filter((key) => !wanted.has(key)),
+      entries,
+      nowMs,
+    );
+  }
+
+  /** As `replace`, for some backends; the others stay. */
+  change(removed: readonly string[], entries: readonly BackendEntry[], nowMs: number): void {
+    const capacity = this.#set.reserve(entries.length);
+    this.#outliers.reserve(capacity);
+    this.#responseTimes.reserve(capacity);
+    this.#latencyMs = grown(this.#latencyMs, capacity);
+    this.#credit = grown(this.#credit, capacity);
+    this.#readmittedMs = grown(this.#readmittedMs, capacity);
+    this.#set.change(removed, entries, nowMs, (slot) => {
+      this.#outliers.forget(slot);
+      this.#responseTimes.forget(slot);
+      this.#latencyMs[slot] = 0;
+      this.#credit[slot] = 0;
+      this.#readmittedMs[slot] = Number.NEGATIVE_INFINITY;
+    });
+    for (const key of removed) this.#failing.delete(key);
+    for (const { key, isFailing } of entries)
+      if (isFailing === true) this.#failing.add(key);
+      else this.#failing.delete(key);
+    this.#setFailing();
+    this.#rebuild();
+  }
+
+  keyOf(ticket: Ticket): string | undefined {
+    return this.#set.keyOf(ticket);
+  }
+
+  /** `undefined` if the backend was removed. */
+  stateOf(ticket: Ticket): BackendState | undefined {
+    return this.#set.stateOf(ticket);
+  }
+
+  isEjected(key: string): boolean {
+    const slot = this.#set.slotOf(this.#set.ticketOfKey(key));
+    return slot !== -1 && this.#outliers.isEjected(slot);
+  }
+
+  activeOf(key: string): number {
+    const slot = this.#set.slotOf(this.#set.ticketOfKey(key));
+    return slot === -1 ? 0 : (this.#set.active[slot] as number);
+  }
+
+  /**
+   * Chooses the backend of a new flow.
+   *
+   * @param client The client's address as four words.
+   * @param ports Client and service port; with `maglev`, flows of one client are spread by them.
+   * @param tried Backends that have failed for this flow.
+   * @returns `NO_BACKEND` if none is left.
+   */
+  choose(
+    client: Int32Array,
+    ports: number,
+    nowMs: number,
+    tried: readonly Ticket[] = NONE_TRIED,
+  ): Ticket {
+    this.#nowMs = nowMs;
+    this.#tried = tried;
+    let slot = this.#byAffinity(client);
+    if (slot === -1) slot = this.#byPreference(client, ports);
+    this.#tried = NONE_TRIED;
+    if (slot === -1) return NO_BACKEND;
+    const ticket = this.#count(slot);
+    this.#affinity?.set(client, ticket, nowMs, this.#config.affinityMs);
+    return ticket;
+  }
+
+  /** As `choose`, for a flow that this backend serves already, ready or draining. */
+  resume(key: string): Ticket {
+    const slot = this.#set.slotOf(this.#set.ticketOfKey(key));
+    return slot === -1 ? NO_BACKEND : this.#count(slot);
+  }
+
+  /** Keys of the backends that new flows go to, as far as that depends on neither client nor load. */
+  candidates(): string[] {
+    const { ready, isLocal } = this.#set;
+    const healthy = ready.filter((slot) => !this.#outliers.isEjected(slot));
+    const local = healthy.filter((slot) => this.#config.preferLocal && isLocal[slot] === 1);
+    const slots = [local, healthy].find(({ length }) => length > 0) ?? ready;
+    return Array.from(slots, (slot) => this.keyOf(this.#set.ticketOf(slot)) as string);
+  }
+
+  /** Whether the `candidates` are simply the ready backends. */
+  get usesAllReady(): boolean {
+    return !this.#config.preferLocal && this.counts.ejected === 0;
+  }
+
+  isReady(key: string): boolean {
+    return this.stateOf(this.#set.ticketOfKey(key)) === 'ready';
+  }
+
+  /** Whether the next flows take the `candidates` in turn. */
+  isRoundRobin(nowMs: number): boolean {
+    return this.#config.method === 'rr' && this.isPredictable(nowMs);
+  }
+
+  /**
+   * Whether the next choices depend on neither clients, time nor the outcome of flows, so that they can
+   * be made in advance. Unused ones are returned through `withdraw`.
+   */
+  isPredictable(nowMs: number): boolean {
+    const { method, overflowAt } = this.#config;
+    return (
+      (method === 'rr' || method === 'wrr') &&
+      this.#affinity === undefined &&
+      overflowAt === 0 &&
+      this.#outliers.ejectedCount === 0 &&
+      this.#outliers.failingCount < Math.max(1, this.#set.ready.length) &&
+      nowMs >= this.#slowUntilMs
+    );
+  }
+
+  /** Undoes an unused choice, including its turn; several are undone in reverse order. */
+  withdraw(ticket: Ticket): void {
+    this.ended(ticket);
+    const slot = this.#set.slotOf(ticket);
+    const { ready, weight } = this.#set;
+    const at = ready.indexOf(slot);
+    if (at === -1) return;
+    if (this.#config.method === 'rr') {
+      this.#advanceAfter((at + ready.length - 1) % ready.length);
+      return;
+    }
+    let total = 0;
+    for (const other of ready) {
+      // Excluded backends take no part in round robin.
+      if (this.#outliers.isFailing(other)) continue;
+      const own = weight[other] as number;
+      total += own;
+      this.#credit[other] = (this.#credit[other] as number) - own;
+    }
+    this.#credit[slot] = (this.#credit[slot] as number) + total;
+  }
+
+  /**
+   * Reports that the backend responded, or closed the flow normally.
+   *
+   * @param waitedMs Time since the client's request; absent if there was none.
+   * @param port Port of the service, if it has several.
+   */
+  succeeded(ticket: Ticket, nowMs: number, waitedMs?: number, port = 0): void {
+    const slot = this.#set.slotOf(ticket);
+    if (slot === -1) return;
+    if (waitedMs !== undefined && this.#handleResponseTime(slot, waitedMs, nowMs)) return;
+    if (this.#outliers.succeeded(slot, nowMs - (waitedMs ?? 0), port)) this.#readmit(slot, nowMs);
+  }
+
+  /** Reports a response timeout (`RESPONSE_TIMEOUT_MS`). Only counts against the backend if others respond. */
+  timedOut(ticket: Ticket, nowMs: number, port = 0): void {
+    const slot = this.#set.slotOf(ticket);
+    if (slot === -1 || this.#handleResponseTime(slot, RESPONSE_TIMEOUT_MS, nowMs)) return;
+    if (this.#outliers.timedOutLikeOthers(slot, port)) this.#readmit(slot, nowMs);
+    else if (!this.#areTimeoutsUsual(nowMs))
+      this.#outliers.timedOut(slot, this.#set.ready.length, nowMs, port);
+  }
+
+  /** Reports that the backend accepted the flow. */
+  connected(ticket: Ticket, latencyMs: number): void {
+    const slot = this.#set.slotOf(ticket);
+    if (slot === -1) return;
+    const average = this.#latencyMs[slot] as number;
+    this.#latencyMs[slot] =
+      average === 0 ? latencyMs : average + (latencyMs - average) * LATENCY_WEIGHT;
+  }
+
+  /** Reports that the backend refused the flow, did not accept it in time, or reset it. */
+  failed(ticket: Ticket, nowMs: number): void {
+    const slot = this.#set.slotOf(ticket);
+    if (slot !== -1) this.#outliers.failed(slot, this.#set.ready.length, nowMs);
+  }
+
+  /** Reports the end of the flow. */
+  ended(ticket: Ticket): void {
+    const slot = this.#set.slotOf(ticket);
+    if (slot === -1) return;
+    this.#outliers.ended(slot);
+    this.#set.active[slot] = Math.max(0, (this.#set.active[slot] as number) - 1);
+  }
+
+  #count(slot: number): Ticket {
+    this.#set.active[slot] = (this.#set.active[slot] as number) + 1;
+    this.#outliers.chosen(slot);
+    return this.#set.ticketOf(slot);
+  }
+
+  #areTimeoutsUsual(nowMs: number): boolean {
+    const { slowFactor } = this.#config.outlier;
+    if (slowFactor === 0) return false;
+    const times = this.#responseTimes;
+    // The statistics may lack timeouts of the last milliseconds.
+    if (!times.areTimeoutsUsual) times.update(this.#view, slowFactor, nowMs, 0);
+    return times.areTimeoutsUsual;
+  }
+
+  /** @returns Whether the backend is slow; it is then ejected, if the ceiling allows. */
+  #handleResponseTime(slot: number, waitedMs: number, nowMs: number): boolean {
+    const { slowFactor } = this.#config.outlier;
+    if (slowFactor === 0) return false;
+    const { ready } = this.#set;
+    const times = this.#responseTimes;
+    const isEjected = this.#outliers.isEjected(slot);
+    if (!isEjected) times.add(slot, waitedMs, ready.length, nowMs);
+    if (!times.mayBeSlow(waitedMs)) return false;
+    if (times.update(this.#view, slowFactor, nowMs))
+      this.#outliers.relieve(ready, RELIEF_FACTOR * times.usualMs, nowMs);
+    const isSlow = isEjected
+      ? waitedMs >= times.slowFromMs
+      : this.#isSlow(slot, waitedMs, slowFactor, nowMs);
+    if (!isSlow) return false;
+    const slowMs = waitedMs < RESPONSE_TIMEOUT_MS ? waitedMs : Number.POSITIVE_INFINITY;
+    if (this.#outliers.slow(slot, slowMs, ready.length, nowMs)) times.forget(slot);
+    return true;
+  }
+
+  /** Confirms the result with current statistics, which are expensive. */
+  #isSlow(slot: number, waitedMs: number, slowFactor: number, nowMs: number): boolean {
+    const times = this.#responseTimes;
+    if (!times.isSlow(slot, waitedMs, this.#view, nowMs)) return false;
+    times.update(this.#view, slowFactor, nowMs, 0);
+    return times.isSlow(slot, waitedMs, this.#view, nowMs);
+  }
+
+  /** Starts a slow start after probation: the full load may have caused the failure. */
+  #readmit(slot: number, nowMs: number): void {
+    this.#readmittedMs[slot] = nowMs;
+    this.#credit[slot] = 0;
+    this.#slowUntilMs = Math.max(this.#slowUntilMs, nowMs + READMISSION_MS);
+  }
+
+  /** If the ceiling does not allow to exclude all failing backends, the same ones stay excluded. */
+  #setFailing(): void {
+    const { ready } = this.#set;
+    const failing = (this.#failing.size === 0 ? [] : [...ready]).filter((slot) =>
+      this.#failing.has(this.#set.keyOf(this.#set.ticketOf(slot)) ?? ''),
+    );
+    this.#outliers.setFailing(failing, ready.length);
+  }
+
+  #rebuild(): void {
+    const { ready, readyAtMs, keyHash, weight } = this.#set;
+    const after = this.#lastKey === undefined ? 0 : this.#set.positionAfter(this.#lastKey);
+    this.#cursor = after < ready.length ? after : 0;
+    this.#slowUntilMs = Number.NEGATIVE_INFINITY;
+    for (const slot of ready)
+      this.#slowUntilMs = Math.max(
+        this.#slowUntilMs,
+        (readyAtMs[slot] as number) + this.#config.slowStartMs,
+        (this.#readmittedMs[slot] as number) + READMISSION_MS,
+      );
+    if (this.#config.method === 'maglev') this.#maglev = maglevTable(ready, keyHash, weight);
+  }
+
+  /** The client's previous backend, if it is available; else -1. */
+  #byAffinity(client: Int32Array): number {
+    if (this.#affinity === undefined) return -1;
+    const slot = this.#set.slotOf(this.#affinity.get(client, this.#nowMs));
+    if (slot === -1 || this.#set.stateOf(this.#set.ticketOf(slot)) !== 'ready') return -1;
+    this.#localOnly = false;
+    this.#ignoreEjection = false;
+    return this.#isOpen(slot) ? slot : -1;
+  }
+
+  /** Local backends first if configured, then all, then ejected ones. */
+  #byPreference(client: Int32Array, ports: number): number {
+    this.#ignoreEjection = false;
+    if (this.#config.preferLocal) {
+      this.#localOnly = true;
+      const slot = this.#byMethod(client, ports);
+      if (slot !== -1) return slot;
+    }
+    this.#localOnly = false;
+    const slot = this.#byMethod(client, ports);
+    if (slot !== -1) return slot;
+    this.#ignoreEjection = true;
+    return this.#byMethod(client, ports);
+  }
+
+  #byMethod(client: Int32Array, ports: number): number {
+    if (this.#set.ready.length === 0) return -1;
+    // All nodes choose the same backend for a client, without sharing their affinity tables.
+    if (this.#affinity !== undefined) return this.#byRendezvous(client);
+    switch (this.#config.method) {
+      case 'rr':
+        return this.#roundRobin();
+      case 'wrr':
+        return this.#weightedRoundRobin();
+      case 'lc':
+        return this.#leastLoaded(false);
+      case 'p2c':
+        return this.#powerOfTwo(false);
+      case 'latency':
+        return this.#powerOfTwo(true);
+      case 'sh':
+        return this.#byRendezvous(client);
+      case 'maglev':
+        return this.#byMaglev(client, ports);
+    }
+  }
+
+  /** Whether the backend is available for the current choice. */
+  #isOpen(slot: number): boolean {
+    if (!this.#ignoreEjection && !this.#outliers.isOpen(slot, this.#nowMs)) return false;
+    if (this.#localOnly) {
+      const { overflowAt } = this.#config;
+      if (this.#set.isLocal[slot] !== 1) return false;
+      if (overflowAt > 0 && (this.#set.active[slot] as number) >= overflowAt) return false;
+    }
+    return this.#tried.length === 0 || !this.#tried.includes(this.#set.ticketOf(slot));
+  }
+
+  /** Backends in slow start are skipped in proportion to their share. */
+  #roundRobin(): number {
+    const { ready } = this.#set;
+    const isSlow = this.#nowMs < this.#slowUntilMs;
+    const full = isSlow ? this.#shareMax() : 1;
+    const steps = isSlow ? ready.length * Math.ceil(1 / SLOW_START_SHARE_MIN + 1) : ready.length;
+    for (let step = 0; step < steps; step++) {
+      const at = (this.#cursor + step) % ready.length;
+      const slot = ready[at] as number;
+      if (!this.#isOpen(slot)) continue;
+      if (isSlow && !this.#earnTurn(slot, this.#share(slot) / full)) continue;
+      this.#advanceAfter(at);
+      return slot;
+    }
+    return -1;
+  }
+
+  /** Adds a fraction of a turn. @returns Whether that completes one. */
+  #earnTurn(slot: number, share: number): boolean {
+    const credit = (this.#credit[slot] as number) + share;
+    const isEnough = credit >= 1 - 1e-9;
+    this.#credit[slot] = isEnough ? credit - 1 : credit;
+    return isEnough;
+  }
+
+  /** Smooth weighted round robin as in nginx: the turns of a backend are evenly spread. */
+  #weightedRoundRobin(): number {
+    const { ready, weight } = this.#set;
+    let total = 0;
+    let best = -1;
+    for (let at = 0; at < ready.length; at++) {
+      const slot = ready[at] as number;
+      if (!this.#isOpen(slot)) continue;
+      const own = (weight[slot] as number) * this.#share(slot);
+      total += own;
+      this.#credit[slot] = (this.#credit[slot] as number) + own;
+      if (best === -1 || (this.#credit[slot] as number) > (this.#credit[best] as number))
+        best = slot;
+    }
+    if (best !== -1) this.#credit[best] = (this.#credit[best] as number) - total;
+    return best;
+  }
+
+  /** Round robin among equally loaded backends. */
+  #leastLoaded(byLatency: boolean): number {
+    const { ready } = this.#set;
+    let best = -1;
+    let bestAt = -1;
+    let bestLoad = Number.POSITIVE_INFINITY;
+    for (let step = 0; step < ready.length; step++) {
+      const at = (this.#cursor + step) % ready.length;
+      const slot = ready[at] as number;
+      if (!this.#isOpen(slot)) continue;
+      const load = this.#load(slot, byLatency);
+      if (load >= bestLoad) continue;
+      best = slot;
+      bestAt = at;
+      bestLoad = load;
+    }
+    if (best !== -1) this.#advanceAfter(bestAt);
+    return best;
+  }
+
+  /**
+   * The less loaded of two random backends (power of two choices): nodes with the same view do not all
+   * choose the least loaded one.
+   */
+  #powerOfTwo(byLatency: boolean): number {
+    const first = this.#draw(-1);
+    const second = first === -1 ? -1 : this.#draw(first);
+    if (first === -1 || second === -1) return this.#leastLoaded(byLatency);
+    return this.#load(second, byLatency) < this.#load(first, byLatency) ? second : first;
+  }
+
+  #draw(other: number): number {
+    const { ready } = this.#set;
+    for (let draw = 0; draw < DRAWS; draw++) {
+      const slot = ready[this.#prng.nextBelow(ready.length)] as number;
+      if (slot !== other && this.#isOpen(slot)) return slot;
+    }
+    return -1;
+  }
+
+  /** Rendezvous hashing (highest random weight): a client's backend changes only if it is removed. */
+  #byRendezvous(client: Int32Array): number {
+    const { ready, weight, keyHash } = this.#set;
+    const hash = hashAddress(client, this.#sharedSeed);
+    let best = -1;
+    let bestScore = Number.POSITIVE_INFINITY;
+    for (let at = 0; at < ready.length; at++) {
+      const slot = ready[at] as number;
+      if (!this.#isOpen(slot)) continue;
+      const drawn = (finishHash(mixHash(hash, keyHash[slot] as number)) >>> 0) + 1;
+      const score = -Math.log(drawn / 0x1_0000_0001) / (weight[slot] as number);
+      if (score >= bestScore) continue;
+      best = slot;
+      bestScore = score;
+    }
+    return best;
+  }
+
+  #byMaglev(client: Int32Array, ports: number): number {
+    const table = this.#maglev;
+    const hash = mixHash(hashAddress(client, this.#sharedSeed), ports);
+    const home = (finishHash(hash) >>> 0) % table.length;
+    for (let step = 0; step < table.length; step++) {
+      const slot = table[(home + step) % table.length] as number;
+      if (this.#isOpen(slot)) return slot;
+    }
+    return -1;
+  }
+
+  #load(slot: number, byLatency: boolean): number {
+    const flows = (this.#set.active[slot] as number) + 1;
+    const load = flows / ((this.#set.weight[slot] as number) * this.#share(slot));
+    return byLatency ? load * ((this.#latencyMs[slot] as number) || LATENCY_UNKNOWN_MS) : load;
+  }
+
+  /** Fraction of its weight that a backend gets: below 1 during slow start. */
+  #share(slot: number): number {
+    if (this.#nowMs >= this.#slowUntilMs) return 1;
+    const { slowStartMs } = this.#config;
+    const readyForMs = this.#nowMs - (this.#set.readyAtMs[slot] as number);
+    const readmittedForMs = this.#nowMs - (this.#readmittedMs[slot] as number);
+    const share = readyForMs < slowStartMs ? readyForMs / slowStartMs : 1;
+    return Math.max(SLOW_START_SHARE_MIN, Math.min(share, readmittedForMs / READMISSION_MS));
+  }
+
+  #shareMax(): number {
+    const { ready } = this.#set;
+    let largest = SLOW_START_SHARE_MIN;
+    for (let at = 0; at < ready.length; at++)
+      if (this.#isOpen(ready[at] as number))
+        largest = Math.max(largest, this.#share(ready[at] as number));
+    return largest;
+  }
+
+  #advanceAfter(at: number): void {
+    const { ready } = this.#set;
+    this.#cursor = (at + 1) % ready.length;
+    this.#lastKey = this.#set.keyOf(this.#set.ticketOf(ready[at] as number));
+  }
+}
+
+/** Getters, because `BackendSet` replaces its arrays. */
+function viewOf(set: BackendSet, outliers: Outliers): BackendView {
+  return {
+    get ready() {
+      return set.ready;
+    },
+    get active() {
+      return set.active;
+    },
+    get readyAtMs() {
+      return set.readyAtMs;
+    },
+    isEjected: (slot) => outliers.isEjected(slot),
+  };
+}

@@ -1,0 +1,83 @@
+import { PacketBatch } from '../../../core/batch.js';
+import { CONSTANTS, encode } from '../../../kernel/wire/layout.js';
+import {
+  errorBytes4,
+  errorBytes6,
+  resetFrameBytes,
+  writeProhibited4,
+  writeProhibited6,
+  writeReset,
+} from '../../../overlay/index.js';
+import type { FlowKey, FlowPacket } from '../wire/flow-packet.js';
+import type { FoundFlow } from './flow-store.js';
+
+/** More than any ICMP error quotes. */
+const QUOTE_BYTES = 2048;
+
+/** Makes the frames that the agent writes to the balancer's TAP. */
+export class FlowSender {
+  readonly #write: (frame: Buffer) => void;
+  #batch: PacketBatch | undefined;
+
+  constructor(write: (frame: Buffer) => void) {
+    this.#write = write;
+  }
+
+  /** @param what One of `DO_…`. */
+  send(frame: Buffer, veth: number, what: number, argument = 0): void {
+    encode('note', { veth, what, argument }).copy(frame);
+    this.#write(frame);
+  }
+
+  resetClient({ key, flow }: FoundFlow): void {
+    const frame = this.#reset(key, false, flow.next_down + flow.fin_down, flow.next_up);
+    this.send(frame, key.veth, CONSTANTS.DO_ANSWER, flow.link);
+  }
+
+  resetBackend({ key, flow }: FoundFlow): void {
+    const frame = this.#reset(
+      { ...key, ...flow },
+      true,
+      flow.next_up + flow.fin_up,
+      flow.next_down,
+    );
+    this.send(frame, key.veth, CONSTANTS.DO_SEND, flow.mac);
+  }
+
+  /** Answers a SYN or a datagram in the name of the task that it was for. */
+  reject(packet: FlowPacket, veth: number, sender: number): void {
+    const tcp = packet.tcp();
+    const frame = tcp
+      ? this.#reset(packet.key(veth, true), false, 0, tcp.sequence + 1)
+      : this.#prohibit(packet);
+    this.send(frame, veth, CONSTANTS.DO_SEND, sender);
+  }
+
+  #emptyBatch(): PacketBatch {
+    this.#batch ??= new PacketBatch(QUOTE_BYTES);
+    this.#batch.clear();
+    return this.#batch;
+  }
+
+  #reset(key: FlowKey, isUp: boolean, sequence: number, acknowledgment: number): Buffer {
+    const batch = this.#emptyBatch();
+    const { client, server, client_port, server_port } = key;
+    const reset = {
+      words: Int32Array.from(isUp ? [...client, ...server] : [...server, ...client]),
+      from: 0,
+      to: 4,
+      ports: isUp ? (client_port << 16) | server_port : (server_port << 16) | client_port,
+      sequence,
+      acknowledgment,
+      isAck: true,
+    };
+    return batch.arena.subarray(writeReset(batch, 0, 0, reset)).subarray(0, resetFrameBytes(reset));
+  }
+
+  #prohibit({ frame, is4 }: FlowPacket): Buffer {
+    const batch = this.#emptyBatch();
+    const end = frame.copy(batch.arena, 0, 0, QUOTE_BYTES);
+    const at = (is4 ? writeProhibited4 : writeProhibited6)(batch, 0, end);
+    return batch.arena.subarray(at, at + (is4 ? errorBytes4 : errorBytes6)(0, end));
+  }
+}

@@ -1,0 +1,132 @@
+import { CONSTANTS, decode, type Fields } from '../../../kernel/wire/layout.js';
+import { PROTOCOL_TCP } from '../../../wire/ipv4.js';
+import type { ServiceId } from '../../model.js';
+import type { FlowKey } from '../wire/flow-packet.js';
+import type { FoundFlow } from './flow-store.js';
+import { textOfId } from './service-tables.js';
+import type { FlowParts } from './upcalls.js';
+
+/** Time for the last bytes of a removed task to arrive before its flows are reset. */
+export const GONE_GRACE_MS = 3000;
+
+const MINUTE_MS = 60_000;
+/** Idle timeouts. That of open connections is conntrack's. */
+const IDLE_MS = {
+  opening: MINUTE_MS,
+  udp: 3 * MINUTE_MS,
+  crowded: 15 * MINUTE_MS,
+  halfClosed: 60 * MINUTE_MS,
+  open: 5 * 24 * 60 * MINUTE_MS,
+};
+/** Share of a map's entries from which it counts as crowded. */
+const CROWDED = 0.75;
+
+type Timed = Pick<Fields<'flow'>, 'seen' | 'state' | 'fin_up' | 'fin_down'>;
+
+/** Deletes flows and return paths that are idle or whose task is gone, and has the accounting check the rest. */
+export class FlowSweep {
+  readonly #parts: FlowParts;
+  readonly #flowsMax: number;
+  /** By service and backend. */
+  readonly #removedAtMs = new Map<string, number>();
+  /** Found by the last sweep. */
+  readonly #counts = { flows: 0, returns: 0 };
+  /** Answers that hold for one batch. */
+  readonly #vnis = new Map<number, number | undefined>();
+
+  constructor(parts: FlowParts, flowsMax: number) {
+    this.#parts = parts;
+    this.#flowsMax = flowsMax;
+  }
+
+  /** Whether a later sweep has flows to reset. */
+  get hasRemovals(): boolean {
+    return this.#removedAtMs.size > 0;
+  }
+
+  removed(service: ServiceId, backends: readonly number[], nowMs: number): void {
+    for (const number of backends) this.#removedAtMs.set(`${textOfId(service)} ${number}`, nowMs);
+  }
+
+  /** Yields after each batch; the caller delivers pending events before it continues. */
+  *flows(nowMs: number): Generator<void> {
+    const { store, accounting } = this.#parts;
+    for (const [text, atMs] of this.#removedAtMs)
+      if (nowMs - atMs >= GONE_GRACE_MS) this.#removedAtMs.delete(text);
+    let count = 0;
+    accounting.beginSweep();
+    for (const batch of store.open()) {
+      this.#vnis.clear();
+      for (const found of batch) this.#check(found, nowMs);
+      count += batch.length;
+      yield;
+    }
+    accounting.endSweep();
+    this.#counts.flows = count;
+  }
+
+  *returnPaths(nowMs: number): Generator<void> {
+    const { store } = this.#parts;
+    let count = 0;
+    for (const batch of store.returnPaths()) {
+      this.#vnis.clear();
+      for (const [bytes, value] of batch) {
+        const key = decode('flow_key', bytes);
+        if (
+          this.#vniOf(key) === undefined ||
+          this.#isIdle('returns', key, decode('return_path', value), nowMs)
+        )
+          store.deleteKey('returns', bytes);
+      }
+      count += batch.length;
+      yield;
+    }
+    this.#counts.returns = count;
+  }
+
+  #check(found: FoundFlow, nowMs: number): void {
+    const { store, accounting, sender } = this.#parts;
+    const { key, flow } = found;
+    const vni = this.#vniOf(key);
+    const isGone = vni !== undefined && this.#isGone(found, vni);
+    const isIdle = this.#isIdle('flows', key, flow, nowMs);
+    if (vni !== undefined && !isGone && !isIdle) {
+      accounting.confirm(flow);
+      return;
+    }
+    if (!store.delete(found)) return;
+    if (isIdle) accounting.get(flow.id)?.service.counters.expired?.();
+    accounting.end(flow.id, isGone ? 'backend_gone' : 'closed', flow.bytes_up, flow.bytes_down);
+    // The retransmission of an unanswered SYN gets another backend.
+    if (
+      vni === undefined ||
+      key.protocol !== PROTOCOL_TCP ||
+      flow.state !== CONSTANTS.FLOW_ESTABLISHED
+    )
+      return;
+    sender.resetClient(found);
+    if (!isGone) sender.resetBackend(found);
+  }
+
+  #vniOf({ veth }: FlowKey): number | undefined {
+    if (!this.#vnis.has(veth)) this.#vnis.set(veth, this.#parts.store.vniOf(veth));
+    return this.#vnis.get(veth);
+  }
+
+  #isGone({ flow }: FoundFlow, vni: number): boolean {
+    const { tables, store } = this.#parts;
+    if (tables.get(flow)?.backends.has(flow.backend) || tables.hasBackend(flow, flow.backend))
+      return false;
+    if (this.#removedAtMs.has(`${textOfId(flow)} ${flow.backend}`)) return false;
+    // Connections outlast a published port for as long as their task exists.
+    return flow.link === 0 || !store.hasNeighbor(vni, flow.server);
+  }
+
+  #isIdle(table: 'flows' | 'returns', key: FlowKey, entry: Timed, nowMs: number): boolean {
+    const idleMs = nowMs - this.#parts.accounting.msOf(entry.seen);
+    if (key.protocol !== PROTOCOL_TCP) return idleMs > IDLE_MS.udp;
+    if (entry.state !== CONSTANTS.FLOW_ESTABLISHED) return idleMs > IDLE_MS.opening;
+    if (this.#counts[table] > this.#flowsMax * CROWDED) return idleMs > IDLE_MS.crowded;
+    return idleMs > (entry.fin_up || entry.fin_down ? IDLE_MS.halfClosed : IDLE_MS.open);
+  }
+}

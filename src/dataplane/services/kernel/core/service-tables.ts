@@ -1,0 +1,262 @@
+import { setOrDelete } from '../../../../base/collections.js';
+import { Mirror } from '../../../kernel/core/mirror.js';
+import { decode, encode, indexKey, MAPS } from '../../../kernel/wire/layout.js';
+import type { FlowBackend, FlowService, ServiceId } from '../../model.js';
+import type { FlowMaps } from './flow-store.js';
+
+/** Published ports beyond this many map entries stay with the proxy, so that all VIPs fit. */
+const PUBLISHED_ENTRIES_MAX = MAPS.frontends.entriesMax * 0.75;
+
+/** A service, and what the maps have of it. */
+export interface ServiceRow {
+  service: FlowService;
+  /** By number. */
+  readonly backends: Map<number, { readonly key: string; readonly backend: FlowBackend }>;
+  /** By key. */
+  readonly numbers: Map<string, number>;
+  frontends: Buffer[];
+  turns: number[];
+  /** The balancer's state when `turns` was written. */
+  asksAgent: boolean;
+  hasAllReady: boolean;
+  ejected: number;
+  ejections: number;
+  /** Counted against `PUBLISHED_ENTRIES_MAX`. */
+  entries: number;
+}
+
+export const textOfId = ({ vni, number }: ServiceId) => `${vni} ${number}`;
+
+const itemKey = ({ vni, number }: ServiceId, item: number) =>
+  encode('service_item', { vni, number, item });
+
+/**
+ * Writes services and their backends to the maps. The list of turns has the backends that the balancer would choose from.
+ * The programs go through it for plain round robin, and for all services while no agent runs.
+ */
+export class ServiceTables {
+  readonly #live: FlowMaps['services'];
+  readonly #maps: Readonly<Record<'frontends' | 'services' | 'turns' | 'backends', Mirror>>;
+  readonly #rows = new Map<string, ServiceRow>();
+  readonly #withoutIpv6 = new Set<ServiceRow>();
+  #publishedEntries = 0;
+
+  constructor(maps: FlowMaps) {
+    this.#live = maps.services;
+    this.#maps = {
+      frontends: new Mirror(maps.frontends),
+      services: new Mirror(maps.services),
+      turns: new Mirror(maps.turns),
+      backends: new Mirror(maps.backends),
+    };
+  }
+
+  get hasPublishedPorts(): boolean {
+    return this.#publishedEntries > 0;
+  }
+
+  get(id: ServiceId): ServiceRow | undefined {
+    return this.#rows.get(textOfId(id));
+  }
+
+  /** Also true for one of an earlier agent. */
+  hasBackend(id: ServiceId, number: number): boolean {
+    return this.#maps.backends.has(itemKey(id, number));
+  }
+
+  /** As `FlowOffload.set`. A backend is added before its turn, and removed after it. @returns The numbers of the removed ones. */
+  set(wanted: FlowService, nowMs: number, changed?: readonly string[]): number[] {
+    const known = this.get(wanted);
+    const row = known ?? this.#add(wanted);
+    const service = this.#fitting(row, wanted);
+    const only =
+      known?.service === service && changed && areApart(row, changed) ? changed : undefined;
+    row.service = service;
+    const numbers = new Set<number>();
+    for (const key of only ?? new Set([...service.backends.keys(), ...row.numbers.keys()])) {
+      const backend = service.backends.get(key);
+      for (const number of [row.numbers.get(key), backend?.number]) if (number) numbers.add(number);
+      setOrDelete(row.numbers, key, backend?.number);
+      if (backend === undefined || row.backends.get(backend.number)?.backend === backend) continue;
+      row.backends.set(backend.number, { key, backend });
+      this.#writeBackend(service, backend);
+    }
+    const removed = [...numbers].filter((number) => {
+      const entry = row.backends.get(number);
+      return entry && service.backends.get(entry.key) !== entry.backend;
+    });
+    for (const number of removed) row.backends.delete(number);
+    this.#writeTurns(row, nowMs, only && numbers);
+    for (const number of removed) this.#maps.backends.write(itemKey(service, number), undefined);
+    if (only) return removed;
+    this.#writeFrontends(row, service.addresses);
+    // A label that closes the port may have been set while no agent ran.
+    if (!known && service.published) this.#maps.frontends.settle(encode('service_id', service));
+    return removed;
+  }
+
+  /** @returns As `set`. */
+  remove(id: ServiceId): number[] {
+    const row = this.get(id);
+    if (row === undefined) return [];
+    this.#rows.delete(textOfId(id));
+    this.#withoutIpv6.delete(row);
+    this.#publishedEntries -= row.entries;
+    this.#writeFrontends(row, []);
+    this.#maps.services.write(encode('service_id', id), undefined);
+    for (const at of row.turns.keys()) this.#maps.turns.write(itemKey(id, at), undefined);
+    for (const number of row.backends.keys())
+      this.#maps.backends.write(itemKey(id, number), undefined);
+    return [...row.backends.keys()];
+  }
+
+  /** Follows ejections and the end of slow starts. */
+  refresh(id: ServiceId, nowMs: number): void {
+    const row = this.get(id);
+    if (row === undefined) return;
+    const { balancer } = row.service;
+    if (
+      row.asksAgent === balancer.isRoundRobin(nowMs) ||
+      row.ejected !== balancer.counts.ejected ||
+      row.ejections !== balancer.ejectionsTotal
+    )
+      this.#writeTurns(row, nowMs);
+  }
+
+  /** Leaves a backend's IPv6 clients to the proxy, until `retryIpv6`. */
+  suspendIpv6(row: ServiceRow, number: number): void {
+    const backend = row.backends.get(number)?.backend;
+    if (backend === undefined) return;
+    this.#withoutIpv6.add(row);
+    this.#writeBackend(row.service, { ...backend, words6: undefined });
+  }
+
+  retryIpv6(): void {
+    for (const { service, backends } of this.#withoutIpv6)
+      for (const { backend } of backends.values()) this.#writeBackend(service, backend);
+    this.#withoutIpv6.clear();
+  }
+
+  /** Deletes the entries of an earlier agent that were not confirmed. */
+  settle(): void {
+    for (const map of Object.values(this.#maps)) map.settle();
+  }
+
+  #add(service: FlowService): ServiceRow {
+    const row: ServiceRow = {
+      service,
+      backends: new Map(),
+      numbers: new Map(),
+      frontends: [],
+      turns: [],
+      asksAgent: false,
+      hasAllReady: false,
+      ejected: 0,
+      ejections: 0,
+      entries: 0,
+    };
+    this.#rows.set(textOfId(service), row);
+    return row;
+  }
+
+  #fitting(row: ServiceRow, service: FlowService): FlowService {
+    if (service.published === undefined) return service;
+    const others = this.#publishedEntries - row.entries;
+    const entries = service.backends.size + service.addresses.length;
+    const fits = others + entries <= PUBLISHED_ENTRIES_MAX;
+    row.entries = fits ? entries : 0;
+    this.#publishedEntries = others + row.entries;
+    return fits ? service : { ...service, addresses: [], backends: new Map() };
+  }
+
+  #writeBackend(id: ServiceId, { number, words4 = [], words6 = [] }: FlowBackend): void {
+    this.#maps.backends.write(
+      itemKey(id, number),
+      encode('backend', { address4: words4, address6: words6 }),
+    );
+  }
+
+  #writeFrontends(row: ServiceRow, addresses: FlowService['addresses']): void {
+    const { vni, published } = row.service;
+    const keys = addresses.map((address) => encode('frontend', { vni, address, ...published }));
+    for (const key of keys) this.#maps.frontends.write(key, encode('service_id', row.service));
+    for (const old of row.frontends)
+      if (!keys.some((key) => key.equals(old))) this.#maps.frontends.write(old, undefined);
+    row.frontends = keys;
+  }
+
+  #writeTurns(row: ServiceRow, nowMs: number, changed?: ReadonlySet<number>): void {
+    const { service, turns: before } = row;
+    const { balancer } = service;
+    const key = encode('service_id', service);
+    const turns =
+      changed && row.hasAllReady && balancer.usesAllReady ? adjusted(row, changed) : arranged(row);
+    row.hasAllReady = balancer.usesAllReady;
+    row.turns = turns;
+    row.asksAgent = !balancer.isRoundRobin(nowMs);
+    row.ejected = balancer.counts.ejected;
+    for (; row.ejections < balancer.ejectionsTotal; row.ejections++) service.counters.ejected?.();
+    row.ejections = balancer.ejectionsTotal;
+    for (let at = 0; at < turns.length; at++)
+      if (before[at] !== turns[at])
+        this.#maps.turns.write(itemKey(service, at), indexKey(turns[at] as number));
+    // An earlier agent's entry stays until this one knows a backend.
+    if (turns.length === 0) this.#maps.services.write(key, undefined);
+    else this.#writeService(row, key, before.length === 0);
+    for (let at = turns.length; at < before.length; at++)
+      this.#maps.turns.write(itemKey(service, at), undefined);
+  }
+
+  /** The next flow continues at the same position. */
+  #writeService({ service, turns, asksAgent }: ServiceRow, key: Buffer, isNew: boolean): void {
+    const fields = {
+      turn_count: turns.length,
+      target_port: service.published?.targetPort ?? 0,
+      asks_agent: Number(asksAgent),
+    };
+    const bytes = this.#live.get(key);
+    const { turn = 0, turn_count = 1 } = bytes ? decode('service', bytes) : {};
+    if (isNew || !bytes?.equals(encode('service', { ...fields, turn })))
+      this.#maps.services.write(key, encode('service', { ...fields, turn: turn % turn_count }));
+  }
+}
+
+/** Backends keep their positions as far as possible, so that a change costs few writes. */
+function arranged({ service: { balancer, backends }, turns: before }: ServiceRow): number[] {
+  const wanted = new Set(balancer.candidates().flatMap((key) => backends.get(key)?.number ?? []));
+  const kept = Array.from({ length: wanted.size }, (_, at) =>
+    wanted.delete(before[at] ?? 0) ? before[at] : undefined,
+  );
+  const rest = wanted.values();
+  return kept.map((number) => number ?? (rest.next().value as number));
+}
+
+/** As `arranged`, when all ready backends have a turn and only these may have changed. */
+function adjusted(
+  { service, backends, turns: before }: ServiceRow,
+  changed: ReadonlySet<number>,
+): number[] {
+  const turns = before.slice();
+  for (const number of changed) {
+    const at = turns.indexOf(number);
+    const isReady = service.balancer.isReady(backends.get(number)?.key ?? '');
+    if (isReady && at === -1) turns.push(number);
+    if (!isReady && at !== -1) turns.copyWithin(at, -1).pop();
+  }
+  return turns;
+}
+
+/** False if two backends have one number, before or after a change: a task of a lost node and the next with its address. */
+function areApart({ service, backends, numbers }: ServiceRow, changed: readonly string[]): boolean {
+  const claims = new Map<number, string>();
+  return (
+    numbers.size === backends.size &&
+    changed.every((key) => {
+      const number = service.backends.get(key)?.number;
+      if (number === undefined) return true;
+      const holder = claims.get(number) ?? backends.get(number)?.key ?? key;
+      claims.set(number, key);
+      return holder === key;
+    })
+  );
+}

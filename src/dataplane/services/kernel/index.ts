@@ -1,0 +1,1 @@
+export { KernelFlows } from './io/kernel-flows.js';

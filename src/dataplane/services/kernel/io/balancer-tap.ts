@@ -1,0 +1,39 @@
+import { closeSync, writevSync } from 'node:fs';
+import koffi from 'koffi';
+import { calls, VNET_HEADER_BYTES } from '../../../io/index.js';
+
+const FRAMES_PER_TURN = 128;
+const NO_OFFLOADS = Buffer.alloc(VNET_HEADER_BYTES);
+
+/** The agent's end of the TAP on which the programs ask about flows. */
+export class BalancerTap {
+  readonly #fd: number;
+  readonly #poll: ReturnType<typeof koffi.node.poll>;
+
+  /** Takes the descriptor. @param onFrame The frame is valid during the call. */
+  constructor(fd: number, onFrame: (frame: Buffer) => void) {
+    const bytes = Buffer.alloc(1 << 17);
+    this.#fd = fd;
+    this.#poll = koffi.node.poll(fd, { readable: true }, () => {
+      for (let i = 0; i < FRAMES_PER_TURN; i++) {
+        const length = calls().read(fd, bytes, bytes.length);
+        if (length <= 0) return;
+        onFrame(bytes.subarray(VNET_HEADER_BYTES, length));
+      }
+    });
+  }
+
+  /** `from_balancer` has run on return. */
+  write(frame: Buffer): void {
+    try {
+      writevSync(this.#fd, [NO_OFFLOADS, frame]);
+    } catch {
+      // As any lost packet. A link that is down or deleted is noticed through netlink.
+    }
+  }
+
+  close(): void {
+    this.#poll.close();
+    closeSync(this.#fd);
+  }
+}

@@ -1,0 +1,24 @@
+import { closeSync } from 'node:fs';
+import { isErrno } from '../../../io/index.js';
+import { BpfMap, openMap } from '../../../kernel/io/bpf.js';
+import { encode, MAPS } from '../../../kernel/wire/layout.js';
+import type { FindDetour } from '../../model.js';
+
+/** For the proxy's process. The map is opened for each look-up, so that it goes when the kernel path is removed. */
+export const findDetour: FindDetour = (mapId, client, client_port, server_port) => {
+  let fd: number;
+  try {
+    fd = openMap(mapId);
+  } catch (error) {
+    if (isErrno(error, 'ENOENT') || isErrno(error, 'EPERM') || isErrno(error, 'EMFILE'))
+      return undefined;
+    throw error;
+  }
+  try {
+    return new BpfMap(fd, MAPS.detours)
+      .get(encode('detour', { client, client_port, server_port }))
+      ?.readUInt32LE();
+  } finally {
+    closeSync(fd);
+  }
+};

@@ -1,0 +1,66 @@
+import koffi from 'koffi';
+import { calls, check } from '../../../io/index.js';
+
+const PROT_READ = 1;
+const PROT_WRITE = 2;
+const MAP_SHARED = 1;
+const HEADER_BYTES = 8;
+/** A ring with less room than this may have refused a record. */
+const SPARE_BYTES = 4096;
+
+/**
+ * Reads a BPF ring buffer (Documentation/bpf/ringbuf.rst): a page with the consumer's position, a page with the
+ * producers', and the records, mapped twice so that none wraps.
+ */
+export class EventRing {
+  readonly #size: number;
+  readonly #mappings: [bigint, number][] = [];
+  readonly #consumer: BigUint64Array;
+  readonly #producer: BigUint64Array;
+  readonly #headers: Int32Array;
+  readonly #records: Buffer;
+
+  /** Earlier records are skipped. */
+  constructor(fd: number, size: number) {
+    const page = calls().getpagesize();
+    const shared = this.#map(fd, page, page + 2 * size, PROT_READ);
+    this.#size = size;
+    this.#consumer = new BigUint64Array(this.#map(fd, 0, page, PROT_READ | PROT_WRITE), 0, 1);
+    this.#producer = new BigUint64Array(shared, 0, 1);
+    this.#headers = new Int32Array(shared, page);
+    this.#records = Buffer.from(shared, page);
+    this.read(() => {});
+  }
+
+  /** @returns `full` if records may have been lost. */
+  read(onRecord: (bytes: Buffer, at: number) => void): 'empty' | 'read' | 'full' {
+    if (this.#mappings.length === 0) return 'empty';
+    const position = Atomics.load(this.#consumer, 0);
+    const available = Number(Atomics.load(this.#producer, 0) - position);
+    if (available === 0) return 'empty';
+    const start = Number(position % BigInt(this.#size));
+    let at = start;
+    while (at < start + available) {
+      const length = Atomics.load(this.#headers, at / 4);
+      // Still being written. The programs discard no record.
+      if (length < 0) break;
+      onRecord(this.#records, at + HEADER_BYTES);
+      at += (HEADER_BYTES + length + 7) & ~7;
+    }
+    const used = Number(Atomics.load(this.#producer, 0) - position);
+    Atomics.store(this.#consumer, 0, position + BigInt(at - start));
+    return used > this.#size - SPARE_BYTES ? 'full' : 'read';
+  }
+
+  close(): void {
+    for (const [address, bytes] of this.#mappings.splice(0)) calls().munmap(address, bytes);
+  }
+
+  #map(fd: number, offset: number, bytes: number, protection: number): ArrayBuffer {
+    const address = BigInt(
+      check(calls().mmap(null, bytes, protection, MAP_SHARED, fd, offset), 'mmap'),
+    );
+    this.#mappings.push([address, bytes]);
+    return koffi.view(address, bytes);
+  }
+}

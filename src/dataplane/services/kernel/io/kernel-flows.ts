@@ -1,0 +1,229 @@
+import { randomInt } from 'node:crypto';
+import { performance } from 'node:perf_hooks';
+import koffi from 'koffi';
+import { mapInfo } from '../../../kernel/io/bpf.js';
+import type { KernelHost, KernelServices } from '../../../kernel/io/kernel-path.js';
+import type { Started } from '../../../kernel/io/start.js';
+import { decode, encode, type Fields, indexKey, MAPS } from '../../../kernel/wire/layout.js';
+import type { TablesUpdate } from '../../../overlay/index.js';
+import { formatAddress } from '../../../wire/address.js';
+import type { FlowOffload, FlowService, KernelFlow, ServiceId } from '../../model.js';
+import { FlowAccounting } from '../core/flow-accounting.js';
+import { FlowSender } from '../core/flow-sender.js';
+import { FlowStore } from '../core/flow-store.js';
+import { FlowSweep, GONE_GRACE_MS } from '../core/flow-sweep.js';
+import { ServiceTables } from '../core/service-tables.js';
+import { type FlowParts, Upcalls } from '../core/upcalls.js';
+import { VipBalancers } from '../core/vip-balancers.js';
+import { BalancerTap } from './balancer-tap.js';
+import { EventRing } from './event-ring.js';
+import { Gates } from './gates.js';
+
+/** Events are collected for this long, so that a busy port does not wake the agent for each. */
+const EVENT_INTERVAL_MS = 10;
+const SWEEP_INTERVAL_MS = 60_000;
+
+/** VIPs and published ports on the kernel path: runs the cores with the programs' events, their upcalls and timers. */
+export class KernelFlows implements FlowOffload, KernelServices {
+  readonly vips = new VipBalancers(randomInt(2 ** 32), this);
+  isAdopting = false;
+  readonly #programs: Started['programs'];
+  readonly #host: KernelHost;
+  readonly #gates: Gates;
+  readonly #parts: FlowParts;
+  readonly #sweep: FlowSweep;
+  readonly #tap: BalancerTap;
+  readonly #ring: EventRing;
+  readonly #poll: ReturnType<typeof koffi.node.poll>;
+  readonly #sweeps: NodeJS.Timeout;
+  #setup: Fields<'flow_setup'>;
+  #eventTimer: NodeJS.Timeout | undefined;
+  #sweepTimer: NodeJS.Timeout | undefined;
+  #isSweeping = false;
+  #isClosed = false;
+
+  /** @param onProxyOnly Called once, if published ports cannot use the kernel path. */
+  constructor(
+    { programs, balancer }: Started,
+    host: KernelHost,
+    onProxyOnly: (reason: string) => void,
+  ) {
+    const { maps } = programs;
+    const tables = new ServiceTables(maps);
+    // Both clocks are CLOCK_MONOTONIC.
+    const originMs = Number(process.hrtime.bigint()) / 1e6 - performance.now();
+    this.#programs = programs;
+    this.#host = host;
+    this.#gates = new Gates(programs, onProxyOnly);
+    this.#parts = {
+      tables,
+      store: new FlowStore(maps),
+      accounting: new FlowAccounting(tables, originMs),
+      sender: new FlowSender((frame) => this.#tap.write(frame)),
+    };
+    this.#sweep = new FlowSweep(this.#parts, programs.flowsMax);
+    this.#ring = new EventRing(maps.events.fd, MAPS.events.entriesMax);
+    this.#poll = koffi.node.poll(maps.events.fd, { readable: true }, this.#onEvents);
+    const upcalls = new Upcalls(this.#parts);
+    this.#tap = new BalancerTap(balancer.fd, (frame) => {
+      this.deliverEvents();
+      upcalls.answer(frame, performance.now());
+    });
+    this.#setup = decode('flow_setup', maps.flow_setup.get(indexKey(0)) as Buffer);
+    this.isAdopting = this.#setup.balancer !== 0;
+    if (this.isAdopting) this.#run(this.#sweep.flows(performance.now()));
+    this.#writeSetup({ balancer: balancer.index, is_current: 1 });
+    this.#sweeps = setInterval(() => this.#run(this.#sweepAll()), SWEEP_INTERVAL_MS);
+  }
+
+  /** The veth that outside clients enter through; 0 without published ports. */
+  get entry(): number {
+    return this.#parts.tables.hasPublishedPorts ? this.#setup.entry : 0;
+  }
+
+  setEntry(veth: number): void {
+    this.#writeSetup({ entry: veth });
+    this.refreshLinks();
+  }
+
+  hasLink(index: number): boolean {
+    return this.#gates.has(index);
+  }
+
+  restoreFilter(index: number): void {
+    if (this.#gates.forget(index)) this.refreshLinks();
+  }
+
+  refreshLinks(): void {
+    const { entry } = this;
+    if (entry !== 0) this.#host.queue((netlink) => this.#gates.update(netlink, entry));
+  }
+
+  apply(update: TablesUpdate): void {
+    this.vips.apply(update, performance.now());
+  }
+
+  set(service: FlowService, changed?: readonly string[]): void {
+    this.#change(service, () => this.#parts.tables.set(service, performance.now(), changed));
+  }
+
+  remove(id: ServiceId): void {
+    this.#change(id, () => this.#parts.tables.remove(id));
+  }
+
+  /** @returns Whether there were any. */
+  deliverEvents(): boolean {
+    const { accounting } = this.#parts;
+    const nowMs = performance.now();
+    const result = this.#ring.read((bytes, at) => accounting.handle(bytes, at));
+    this.#host.guard(() => accounting.tick(nowMs, result === 'full'));
+    if (result === 'full') this.#sweepSoon();
+    if (result !== 'empty') this.#onEvents();
+    return result !== 'empty';
+  }
+
+  flows(isWanted: (service: FlowService) => boolean, countMax: number): KernelFlow[] {
+    const { store, accounting } = this.#parts;
+    const found = new Map<number, KernelFlow>();
+    for (const batch of accounting.isEmpty || this.#isClosed ? [] : store.open())
+      for (const { key, flow } of batch) {
+        if (found.size >= countMax) return [...found.values()];
+        const entry = accounting.get(flow.id);
+        if (entry === undefined || !isWanted(entry.service)) continue;
+        found.set(flow.id, {
+          service: entry.service,
+          ticket: entry.ticket,
+          clientAddress: formatAddress(encode('address', { words: key.client })),
+          clientPort: key.client_port,
+          startedMs: accounting.msOf(flow.opened),
+          bytesUp: flow.bytes_up,
+          bytesDown: flow.bytes_down,
+        });
+      }
+    return [...found.values()];
+  }
+
+  get detours(): number {
+    return mapInfo(this.#programs.maps.detours.fd).id;
+  }
+
+  /** Deletes the services of an earlier agent that were not confirmed. */
+  settle(): void {
+    this.#parts.tables.settle();
+    if (!this.#parts.accounting.isEmpty) this.#sweepSoon();
+  }
+
+  /** The maps are no longer updated: open flows continue, and new ones go to the packet thread and the proxy. */
+  abandon(): void {
+    this.isAdopting = false;
+    this.#writeSetup({ is_current: 0 });
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    for (const timer of [this.#sweeps, this.#sweepTimer, this.#eventTimer]) clearTimeout(timer);
+    this.#poll.close();
+    this.#ring.close();
+    this.#tap.close();
+  }
+
+  #writeSetup(change: Partial<Fields<'flow_setup'>>): void {
+    this.#setup = { ...this.#setup, ...change };
+    this.#programs.maps.flow_setup.set(indexKey(0), encode('flow_setup', this.#setup));
+  }
+
+  /** @param write Returns the removed backends. */
+  #change(id: ServiceId, write: () => number[]): void {
+    this.#host.guard(() => {
+      const { entry } = this;
+      const removed = write();
+      this.#parts.accounting.place(id);
+      if (this.entry !== entry) this.refreshLinks();
+      this.deliverEvents();
+      if (removed.length === 0 || this.#parts.accounting.isEmpty) return;
+      this.#sweep.removed(id, removed, performance.now());
+      this.#sweepSoon();
+    });
+  }
+
+  /** Reads the ring by a timer until it stays empty. */
+  readonly #onEvents = (): void => {
+    if (this.#eventTimer !== undefined) return;
+    this.#poll.stop();
+    this.#eventTimer = setInterval(() => {
+      if (this.deliverEvents() || (this.#setup.is_current && this.#parts.accounting.isWaiting))
+        return;
+      clearInterval(this.#eventTimer);
+      this.#eventTimer = undefined;
+      this.#poll.start({ readable: true }, this.#onEvents);
+    }, EVENT_INTERVAL_MS);
+  };
+
+  #sweepSoon(): void {
+    this.#sweepTimer ??= setTimeout(() => {
+      this.#sweepTimer = undefined;
+      this.#run(this.#sweep.flows(performance.now()));
+    }, GONE_GRACE_MS + EVENT_INTERVAL_MS);
+  }
+
+  *#sweepAll(): Generator<void> {
+    this.#parts.tables.retryIpv6();
+    if (!this.#parts.accounting.isEmpty) yield* this.#sweep.flows(performance.now());
+    if (this.#setup.entry !== 0) yield* this.#sweep.returnPaths(performance.now());
+  }
+
+  /** One batch in each turn of the event loop. */
+  #run(sweep: Generator<void>): void {
+    if (this.#isSweeping) return;
+    const step = () =>
+      this.#host.guard(() => {
+        this.deliverEvents();
+        this.#isSweeping = !sweep.next().done;
+        this.isAdopting &&= this.#isSweeping;
+        if (this.#isSweeping) setImmediate(step);
+        else if (this.#sweep.hasRemovals) this.#sweepSoon();
+      });
+    this.#isSweeping = true;
+    setImmediate(step);
+  }
+}

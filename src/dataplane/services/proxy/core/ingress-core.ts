@@ -1,0 +1,572 @@
+import ipaddr from 'ipaddr.js';
+import { type Access, rangesInclude } from '../../../../base/access-labels.js';
+import { hashText } from '../../../core/hash.js';
+import { NO_BACKEND, type Ticket } from '../../balance/backend-set.js';
+import { Balancer } from '../../balance/balancer.js';
+import { type FlowCounters, numberOfAddress } from '../../model.js';
+import type { ProxyProtocol } from '../wire/proxy-protocol.js';
+import { addressWords } from './client-address.js';
+import { ClientRates } from './client-rates.js';
+import type { TasksChange } from './ingress-tasks.js';
+import { FLOW_ENDS, type FlowEnd, type Upstream } from './proxy-driver.js';
+import { backendsOf, type PortBackend, type PublishedPort } from './published-ports.js';
+
+/** Backends tried for one flow. */
+const ATTEMPTS_MAX = 16;
+/** Connect timeout, long enough for two SYN retransmissions (after one and three seconds). */
+const CONNECT_MS = 3500;
+/** Connect timeout of the first backend while others remain; doubled for each further one. */
+const CONNECT_ELSE_MS = 500;
+
+/** UDP flows of another process can be resumed until they would have timed out there. */
+const RESUME_MS = 120_000;
+
+/** Ranges of client addresses that are valid in a task's namespace too: all but loopback and link-local. */
+const CLIENT_RANGES: ReadonlySet<string> = new Set([
+  'unicast',
+  'private',
+  'uniqueLocal',
+  'carrierGradeNat',
+  'reserved',
+  'benchmarking',
+  'as112',
+  'amt',
+]);
+
+/** Why the labels of a service deny a flow. */
+const REFUSALS = ['allow_from', 'connections_max', 'rate'] as const;
+type Refusal = (typeof REFUSALS)[number];
+
+/** Counters of a published port since it was opened. */
+export interface PortStats {
+  readonly key: string;
+  readonly serviceId: string;
+  readonly serviceName: string;
+  readonly mode: 'ingress' | 'host';
+  readonly accepted: number;
+  readonly active: number;
+  readonly ends: Readonly<Record<FlowEnd, number>>;
+  readonly bytesUp: number;
+  readonly bytesDown: number;
+  readonly connectFailures: number;
+  readonly connects: number;
+  readonly connectMsTotal: number;
+  readonly ejections: number;
+  readonly refusedBackends: number;
+  readonly refusals: Readonly<Record<Refusal, number>>;
+  readonly backends: { readonly known: number; readonly ready: number; readonly ejected: number };
+  readonly tasks: readonly TaskStats[];
+}
+
+/** Counters of a task since it became a backend of the port. */
+export interface TaskStats {
+  readonly taskId: string;
+  readonly active: number;
+  readonly connects: number;
+  readonly connectFailures: number;
+}
+
+/** Listeners for the driver to close and, after that, to open. Kept listeners need no action. */
+export interface ListenerChanges {
+  readonly closed: readonly number[];
+  readonly opened: readonly { readonly listener: number; readonly port: PublishedPort }[];
+  readonly kept: readonly { readonly listener: number; readonly port: PublishedPort }[];
+}
+
+interface Listener {
+  readonly number: number;
+  port: PublishedPort;
+  readonly balancer: Balancer;
+  /** The current ones; `port.backends` are those of the last `apply`. */
+  backends: Map<string, PortBackend>;
+  accepted: number;
+  active: number;
+  bytesUp: number;
+  bytesDown: number;
+  connectFailures: number;
+  connects: number;
+  connectMsTotal: number;
+  readonly ends: Record<FlowEnd, number>;
+  readonly refusals: Record<Refusal, number>;
+  tasks: Map<string, { connects: number; failures: number }>;
+  /** Tickets held by flows and preselected backends. */
+  ticketCount: number;
+  rates: ClientRates | undefined;
+  /** Tasks by `clientKey`; see `resume`. */
+  resumable?: { readonly tasks: Map<string, string>; readonly untilMs: number } | undefined;
+}
+
+/**
+ * The ingress of one node without its sockets: published ports, backends and counters.
+ *
+ * A port keeps its listener number while it belongs to the same service. Numbers are never reused, because flows can
+ * outlive their listener.
+ */
+export class IngressCore {
+  /** As `FindDetour`; set beside the kernel path. */
+  findDetour:
+    | ((client: number[], clientPort: number, port: number) => number | undefined)
+    | undefined;
+  readonly #seed: number;
+  readonly #byKey = new Map<string, Listener>();
+  readonly #byNumber = new Map<number, Listener>();
+  readonly #client = new Int32Array(4);
+  #subnets: readonly [ipaddr.IPv4 | ipaddr.IPv6, number][] | undefined;
+  #clientText = '';
+  #nextNumber = 1;
+  #offloadedCount = 0;
+
+  /** @param seed Specific to this node. */
+  constructor(seed: number) {
+    this.#seed = seed;
+  }
+
+  /**
+   * Sets the subnets of the ingress network. Clients can keep their own addresses if it has a subnet of their family:
+   * then responses are routed back through this node.
+   */
+  setIngressSubnets(subnets: readonly string[] | undefined): void {
+    this.#subnets = subnets?.flatMap((text) =>
+      ipaddr.isValidCIDR(text) ? [ipaddr.parseCIDR(text)] : [],
+    );
+  }
+
+  /** Replaces the published ports. */
+  apply(ports: readonly PublishedPort[], nowMs: number): ListenerChanges {
+    const wanted = new Map(ports.map((port) => [port.key, port]));
+    const closed: number[] = [];
+    const opened: { listener: number; port: PublishedPort }[] = [];
+    const kept: { listener: number; port: PublishedPort }[] = [];
+    for (const listener of [...this.#byKey.values()]) {
+      const port = wanted.get(listener.port.key);
+      if (port !== undefined && isSameListener(listener.port, port)) continue;
+      this.#byKey.delete(listener.port.key);
+      closed.push(listener.number);
+      if (listener.active === 0) this.#byNumber.delete(listener.number);
+    }
+    for (const port of wanted.values()) {
+      let listener = this.#byKey.get(port.key);
+      if (listener === undefined) {
+        listener = this.#newListener(port);
+        opened.push({ listener: listener.number, port });
+      } else kept.push({ listener: listener.number, port });
+      listener.port = port;
+      listener.backends = new Map(port.backends.map((backend) => [backend.key, backend]));
+      const { flowsPerSecondMax } = port.access;
+      if (listener.rates?.perSecond !== flowsPerSecondMax)
+        listener.rates =
+          flowsPerSecondMax === 0
+            ? undefined
+            : new ClientRates(flowsPerSecondMax, hashText(port.key, this.#seed));
+      listener.tasks = new Map(
+        port.backends.map(({ key }) => [
+          key,
+          listener?.tasks.get(key) ?? { connects: 0, failures: 0 },
+        ]),
+      );
+      listener.balancer.configure(port.balance);
+      listener.balancer.replace(port.backends, nowMs);
+    }
+    return { closed, opened, kept };
+  }
+
+  changeTasks({ serviceId, removed, set, refusedCount }: TasksChange, nowMs: number): void {
+    for (const listener of this.#byKey.values()) {
+      const { port, backends, tasks, balancer } = listener;
+      if (port.serviceId !== serviceId || port.mode !== 'ingress') continue;
+      listener.port = { ...port, refusedCount };
+      const changed = backendsOf(set, port.balance);
+      for (const key of removed) {
+        backends.delete(key);
+        tasks.delete(key);
+      }
+      for (const backend of changed) {
+        backends.set(backend.key, backend);
+        tasks.set(backend.key, tasks.get(backend.key) ?? { connects: 0, failures: 0 });
+      }
+      balancer.change(removed, changed, nowMs);
+    }
+  }
+
+  /** The next flow of this client to the port continues one of another process, and gets the same task. */
+  resume(key: string, address: string, port: number, taskId: string, nowMs: number): void {
+    const listener = this.#byKey.get(key);
+    if (listener === undefined) return;
+    listener.resumable ??= { tasks: new Map(), untilMs: nowMs + RESUME_MS };
+    listener.resumable.tasks.set(clientKey(addressWords(address), port), taskId);
+  }
+
+  accepted(number: number): void {
+    const listener = this.#byNumber.get(number);
+    if (listener === undefined) return;
+    listener.accepted += 1;
+    listener.active += 1;
+  }
+
+  choose(
+    number: number,
+    clientAddress: string,
+    clientPort: number,
+    tried: readonly Ticket[],
+    nowMs: number,
+  ): Upstream | 'refused' | undefined {
+    const listener = this.#byNumber.get(number);
+    if (listener === undefined || tried.length >= ATTEMPTS_MAX) return undefined;
+    this.#readClient(clientAddress);
+    const { balancer, port } = listener;
+    // Access is checked once, not again for each backend tried.
+    const refusal = tried.length === 0 ? this.#refusalOf(listener, nowMs) : undefined;
+    if (refusal !== undefined) {
+      listener.refusals[refusal] += 1;
+      return 'refused';
+    }
+    const ports = (clientPort << 16) | port.port;
+    const ticket =
+      this.#resumed(listener, clientPort, nowMs) ??
+      (tried.length === 0 ? this.#detoured(listener, clientPort) : undefined) ??
+      balancer.choose(this.#client, ports, nowMs, tried);
+    if (ticket === NO_BACKEND) return undefined;
+    const backend = listener.backends.get(balancer.keyOf(ticket) ?? '');
+    if (backend === undefined) return undefined;
+    const { address, netns } = backend;
+    listener.ticketCount += 1;
+    const isLast = balancer.counts.ready <= tried.length + 1;
+    const connectMs = isLast ? CONNECT_MS : Math.min(CONNECT_ELSE_MS << tried.length, CONNECT_MS);
+    const proxyProtocol = proxyProtocolOf(port);
+    const targets = isPreserved(port)
+      ? this.#clientTargets(clientAddress, port.protocol, backend)
+      : {};
+    return {
+      ticket,
+      address,
+      port: port.targetPort,
+      connectMs,
+      ...(netns !== undefined && { netns }),
+      ...targets,
+      ...(proxyProtocol !== undefined && { proxyProtocol }),
+    };
+  }
+
+  canPreselect(number: number, nowMs: number): boolean {
+    const listener = this.#byNumber.get(number);
+    if (listener === undefined || isLimited(listener.port.access)) return false;
+    if (this.#mayDetour(listener)) return false;
+    return listener.resumable === undefined && listener.balancer.isPredictable(nowMs);
+  }
+
+  returned(number: number, ticket: Ticket): void {
+    const listener = this.#byNumber.get(number);
+    if (listener === undefined) return;
+    listener.ticketCount -= 1;
+    listener.balancer.withdraw(ticket);
+  }
+
+  /** The backends of a closed listener are no longer updated; they count as live until its flows end. */
+  isLive(number: number, ticket: Ticket): boolean {
+    const listener = this.#byNumber.get(number);
+    if (listener === undefined) return false;
+    return (
+      this.#byKey.get(listener.port.key) !== listener ||
+      listener.balancer.stateOf(ticket) !== undefined
+    );
+  }
+
+  connected(number: number, ticket: Ticket, latencyMs: number): void {
+    const listener = this.#byNumber.get(number);
+    if (listener === undefined) return;
+    countConnect(listener, ticket, latencyMs);
+    listener.balancer.connected(ticket, latencyMs);
+  }
+
+  responded(number: number, ticket: Ticket, nowMs: number, waitedMs?: number): void {
+    this.#byNumber.get(number)?.balancer.succeeded(ticket, nowMs, waitedMs);
+  }
+
+  timedOut(number: number, ticket: Ticket, nowMs: number): void {
+    this.#byNumber.get(number)?.balancer.timedOut(ticket, nowMs);
+  }
+
+  failed(number: number, ticket: Ticket, nowMs: number): void {
+    const listener = this.#byNumber.get(number);
+    if (listener === undefined) return;
+    countFailure(listener, ticket);
+    listener.balancer.failed(ticket, nowMs);
+  }
+
+  released(number: number, ticket: Ticket): void {
+    const listener = this.#byNumber.get(number);
+    if (listener === undefined) return;
+    listener.ticketCount -= 1;
+    listener.balancer.ended(ticket);
+  }
+
+  ended(number: number, end: FlowEnd, bytesUp: number, bytesDown: number): void {
+    const listener = this.#byNumber.get(number);
+    if (listener === undefined) return;
+    listener.ends[end] += 1;
+    listener.active -= 1;
+    listener.bytesUp += bytesUp;
+    listener.bytesDown += bytesDown;
+    const isClosed = this.#byKey.get(listener.port.key) !== listener;
+    if (isClosed && listener.active === 0) this.#byNumber.delete(number);
+  }
+
+  /** What the kernel path needs of a port; `undefined` in host mode, and until the host is on the ingress network. */
+  offloadView(number: number) {
+    const listener = this.#byNumber.get(number);
+    if (listener?.port.mode !== 'ingress' || this.#subnets === undefined) return undefined;
+    const { port, balancer, backends } = listener;
+    const adopted = () => {
+      listener.active += 1;
+      listener.ticketCount += 1;
+      this.#offloadedCount += 1;
+    };
+    const counters: FlowCounters = {
+      adopted,
+      connected: (ticket, latencyMs) => {
+        adopted();
+        listener.accepted += 1;
+        countConnect(listener, ticket, latencyMs);
+      },
+      failed: (ticket) => countFailure(listener, ticket),
+      ended: (end, bytesUp, bytesDown) => {
+        listener.ticketCount -= 1;
+        this.#offloadedCount -= 1;
+        this.ended(number, end, bytesUp, bytesDown);
+      },
+    };
+    return {
+      port,
+      balancer,
+      backends,
+      counters,
+      needsProxy: needsProxy(port),
+      targetsOf: (backend: PortBackend) => this.#clientTargets('', port.protocol, backend),
+    };
+  }
+
+  /** Open flows on the kernel path. */
+  get offloadedCount(): number {
+    return this.#offloadedCount;
+  }
+
+  /** Open and connecting TCP flows to a task, including those of closed ports. */
+  flowsTo(taskId: string): number {
+    let count = 0;
+    // UDP flows have no end to wait for.
+    for (const { port, balancer } of this.#byNumber.values())
+      if (port.protocol === 'tcp') count += balancer.activeOf(taskId);
+    return count;
+  }
+
+  /** Listeners of one service (id or name) or of all, including closed ones with open flows. */
+  listeners(service: string | undefined): ReadonlySet<number> {
+    const found = new Set<number>();
+    for (const { number, port } of this.#byNumber.values())
+      if (service === undefined || service === port.serviceId || service === port.serviceName)
+        found.add(number);
+    return found;
+  }
+
+  activeOf(listeners: ReadonlySet<number>): number {
+    let count = 0;
+    for (const number of listeners) count += this.#byNumber.get(number)?.active ?? 0;
+    return count;
+  }
+
+  /** Resolves a listener number and ticket. */
+  resolve(
+    number: number,
+    ticket: Ticket | undefined,
+  ):
+    | {
+        readonly port: PublishedPort;
+        readonly taskId: string | undefined;
+        readonly address: string | undefined;
+      }
+    | undefined {
+    const listener = this.#byNumber.get(number);
+    if (listener === undefined) return undefined;
+    const taskId = ticket === undefined ? undefined : listener.balancer.keyOf(ticket);
+    const address = listener.backends.get(taskId ?? '')?.address;
+    return { port: listener.port, taskId, address };
+  }
+
+  stats(): readonly PortStats[] {
+    return [...this.#byKey.values()].map(({ port, balancer, ends, refusals, ...listener }) => ({
+      key: port.key,
+      serviceId: port.serviceId,
+      serviceName: port.serviceName,
+      mode: port.mode,
+      accepted: listener.accepted,
+      active: listener.active,
+      ends: { ...ends },
+      refusals: { ...refusals },
+      tasks: [...listener.tasks].map(([taskId, { connects, failures }]) => ({
+        taskId,
+        active: balancer.activeOf(taskId),
+        connects,
+        connectFailures: failures,
+      })),
+      bytesUp: listener.bytesUp,
+      bytesDown: listener.bytesDown,
+      connectFailures: listener.connectFailures,
+      connects: listener.connects,
+      connectMsTotal: listener.connectMsTotal,
+      ejections: balancer.ejectionsTotal,
+      refusedBackends: port.refusedCount,
+      backends: balancer.counts,
+    }));
+  }
+
+  #newListener(port: PublishedPort): Listener {
+    const number = this.#nextNumber;
+    this.#nextNumber += 1;
+    const nodeSeed = hashText(port.key, this.#seed) >>> 0;
+    const sharedSeed = hashText(port.serviceId, 0);
+    const listener: Listener = {
+      number,
+      port,
+      balancer: new Balancer(port.balance, nodeSeed, sharedSeed),
+      backends: new Map(),
+      accepted: 0,
+      active: 0,
+      bytesUp: 0,
+      bytesDown: 0,
+      connectFailures: 0,
+      connects: 0,
+      connectMsTotal: 0,
+      ends: zeros(FLOW_ENDS),
+      refusals: zeros(REFUSALS),
+      tasks: new Map(),
+      ticketCount: 0,
+      rates: undefined,
+    };
+    this.#byKey.set(port.key, listener);
+    this.#byNumber.set(number, listener);
+    return listener;
+  }
+
+  #resumed(listener: Listener, clientPort: number, nowMs: number): Ticket | undefined {
+    if (listener.resumable === undefined) return undefined;
+    const { tasks, untilMs } = listener.resumable;
+    if (nowMs >= untilMs) tasks.clear();
+    const key = clientKey(this.#client, clientPort);
+    const ticket = listener.balancer.resume(tasks.get(key) ?? '');
+    tasks.delete(key);
+    if (tasks.size === 0) listener.resumable = undefined;
+    return ticket === NO_BACKEND ? undefined : ticket;
+  }
+
+  #mayDetour({ port }: Listener): boolean {
+    return this.findDetour !== undefined && port.protocol === 'udp' && !needsProxy(port);
+  }
+
+  #detoured(listener: Listener, clientPort: number): Ticket | undefined {
+    if (!this.#mayDetour(listener)) return undefined;
+    const number = this.findDetour?.([...this.#client], clientPort, listener.port.port);
+    for (const { key, address } of number === undefined ? [] : listener.backends.values())
+      if (numberOfAddress([...addressWords(address)]) === number)
+        return listener.balancer.resume(key);
+    return undefined;
+  }
+
+  #refusalOf({ port, rates, ticketCount }: Listener, nowMs: number): Refusal | undefined {
+    const { allowFrom, openFlowsMax } = port.access;
+    if (allowFrom !== undefined && !rangesInclude(allowFrom, this.#client)) return 'allow_from';
+    if (openFlowsMax > 0 && ticketCount >= openFlowsMax) return 'connections_max';
+    return rates?.take(this.#client, nowMs) === false ? 'rate' : undefined;
+  }
+
+  /** Whether the backend can be connected from the client's own address, and the address for IPv6 clients. */
+  #clientTargets(
+    clientAddress: string,
+    protocol: PublishedPort['protocol'],
+    { address, address6, answersDatagrams = false, answersDatagrams6 = false }: PortBackend,
+  ): Pick<Upstream, 'asClient' | 'address6'> {
+    const isTcp = protocol === 'tcp';
+    const accepts4 =
+      !address.includes(':') && (isTcp || answersDatagrams) && this.#routesBack('ipv4');
+    const target6 = address6 ?? (address.includes(':') ? address : undefined);
+    const accepts6 =
+      target6 !== undefined && (isTcp || answersDatagrams6) && this.#routesBack('ipv6');
+    // Drivers use `address` for clients of its family, so an IPv4 address that does not accept them excludes IPv6 too.
+    if (!accepts4 && !(accepts6 && target6 === address)) return {};
+    const targets = {
+      asClient: true,
+      ...(accepts6 && target6 !== address && { address6: target6 }),
+    };
+    // Preselected for an unknown client: the driver checks its address.
+    if (clientAddress === '') return targets;
+    if (!ipaddr.isValid(clientAddress)) return {};
+    const client = ipaddr.process(clientAddress);
+    const isAccepted = client.kind() === 'ipv6' ? accepts6 : accepts4;
+    return isAccepted && this.#isRoutable(client) ? targets : {};
+  }
+
+  /** Whether responses to clients of this family are routed back through this node. */
+  #routesBack(kind: 'ipv4' | 'ipv6'): boolean {
+    return this.#subnets?.some(([subnet]) => subnet.kind() === kind) === true;
+  }
+
+  /** Whether a client's address is valid in a task's namespace. */
+  #isRoutable(client: ipaddr.IPv4 | ipaddr.IPv6): boolean {
+    if (!CLIENT_RANGES.has(client.range())) return false;
+    // Addresses of the ingress network belong to its endpoints.
+    return (
+      this.#subnets?.some(
+        ([subnet, bits]) => subnet.kind() === client.kind() && client.match(subnet, bits),
+      ) !== true
+    );
+  }
+
+  #readClient(address: string): void {
+    // Many calls in a row have the same client: none, for preselected backends.
+    if (address === this.#clientText) return;
+    this.#clientText = address;
+    this.#client.set(addressWords(address));
+  }
+}
+
+const clientKey = (words: Int32Array, port: number) => `${words.join()} ${port}`;
+
+function countConnect(listener: Listener, ticket: Ticket, latencyMs: number): void {
+  listener.connects += 1;
+  listener.connectMsTotal += latencyMs;
+  const task = listener.tasks.get(listener.balancer.keyOf(ticket) ?? '');
+  if (task !== undefined) task.connects += 1;
+}
+
+function countFailure(listener: Listener, ticket: Ticket): void {
+  listener.connectFailures += 1;
+  const task = listener.tasks.get(listener.balancer.keyOf(ticket) ?? '');
+  if (task !== undefined) task.failures += 1;
+}
+
+/** Whether backends must be selected per client, and cannot be preselected. */
+function isLimited({ allowFrom, openFlowsMax, flowsPerSecondMax }: Access): boolean {
+  return allowFrom !== undefined || openFlowsMax > 0 || flowsPerSecondMax > 0;
+}
+
+function zeros<Word extends string>(words: readonly Word[]): Record<Word, number> {
+  return Object.fromEntries(words.map((word) => [word, 0])) as Record<Word, number>;
+}
+
+function needsProxy(port: PublishedPort): boolean {
+  return !isPreserved(port) || isLimited(port.access);
+}
+
+function isPreserved({ clientAddress, mode }: PublishedPort): boolean {
+  return clientAddress === 'preserve' && mode === 'ingress';
+}
+
+function proxyProtocolOf({ clientAddress, protocol }: PublishedPort): ProxyProtocol | undefined {
+  if (clientAddress === 'proxy-v2') return 'v2';
+  return clientAddress === 'proxy-v1' && protocol === 'tcp' ? 'v1' : undefined;
+}
+
+function isSameListener(a: PublishedPort, b: PublishedPort): boolean {
+  if (a.serviceId !== b.serviceId || a.mode !== b.mode) return false;
+  // In host mode a port belongs to one task.
+  return a.mode === 'ingress' || a.backends[0]?.key === b.backends[0]?.key;
+}

@@ -1,0 +1,246 @@
+import {
+  type Access,
+  type BindTo,
+  OPEN_ACCESS,
+  readAccess,
+} from '../../../../base/access-labels.js';
+import { compareText } from '../../../../base/collections.js';
+import { PUBLISHED_PORTS_MAX } from '../../../../base/service-model.js';
+import type { BackendEntry, BackendState } from '../../balance/backend-set.js';
+import { BACKENDS_MAX } from '../../balance/backend-set.js';
+import type { BalanceConfig } from '../../balance/config.js';
+import { balanceOfLabels, type ClientAddressWay } from '../../balance/labels.js';
+
+export type PortProtocol = 'tcp' | 'udp';
+
+/** The fields of a service that the ingress uses. */
+export interface IngressService {
+  readonly id: string;
+  readonly name: string;
+  readonly labels: Readonly<Record<string, string>>;
+  readonly ports: readonly {
+    readonly protocol: string;
+    readonly publishedPort: number;
+    readonly targetPort: number;
+  }[];
+}
+
+/** A task on the ingress network, as published by its node. */
+export interface IngressEndpoint {
+  readonly serviceId: string;
+  readonly taskId: string;
+  readonly slot: number;
+  /** Without prefix length. */
+  readonly addresses: readonly string[];
+  readonly state: BackendState;
+  readonly isLocal: boolean;
+  readonly isFailing?: boolean | undefined;
+  /** The task's node returns responses to datagrams from clients' own addresses: IPv4, or IPv6. */
+  readonly answersDatagrams?: boolean;
+  readonly answersDatagrams6?: boolean;
+}
+
+/** A port in host mode, which belongs to one task of this node. */
+export interface HostModePort {
+  readonly protocol: string;
+  readonly publishedPort: number;
+  readonly targetPort: number;
+  readonly taskId: string;
+  readonly serviceId: string;
+  readonly serviceName: string;
+  readonly state: BackendState;
+  /** Valid in `netns`, or on the host. */
+  readonly address: string;
+  /** Namespace file that the connection is made in. */
+  readonly netns?: string;
+}
+
+export interface IngressInputs {
+  readonly services: readonly IngressService[];
+  readonly endpoints: readonly IngressEndpoint[];
+  readonly hostPorts: readonly HostModePort[];
+  /**
+   * Subnets of the ingress network. Clients can keep their own addresses if it has a subnet of their family; absent:
+   * never.
+   */
+  readonly ingressSubnets?: readonly string[] | undefined;
+  /** `FlowOffload.detours`. */
+  readonly detours?: number | undefined;
+  /** Addresses for ports of services without `shoal.bind`; absent: all. */
+  readonly bind?: BindTo | undefined;
+}
+
+/** A reachable task of a published port. */
+export interface PortBackend extends BackendEntry {
+  readonly address: string;
+  readonly netns?: string;
+  /** The IPv6 address, if `address` is IPv4. */
+  readonly address6?: string;
+  readonly answersDatagrams?: boolean;
+  readonly answersDatagrams6?: boolean;
+}
+
+export interface PublishedPort {
+  /** `tcp/80`; unique on a node. */
+  readonly key: string;
+  readonly protocol: PortProtocol;
+  readonly port: number;
+  readonly targetPort: number;
+  readonly mode: 'ingress' | 'host';
+  readonly serviceId: string;
+  readonly serviceName: string;
+  readonly balance: BalanceConfig;
+  readonly clientAddress: ClientAddressWay;
+  readonly access: Access;
+  /** Addresses to listen on; absent: all. */
+  readonly bind: BindTo | undefined;
+  readonly backends: readonly PortBackend[];
+  /** Tasks beyond `BACKENDS_MAX`. */
+  readonly refusedCount: number;
+}
+
+export interface DerivedPorts {
+  readonly ports: readonly PublishedPort[];
+  /** Log messages about ignored ports and labels. */
+  readonly problems: readonly string[];
+}
+
+/**
+ * Derives the published ports of this node from scratch, so no state can be stale. If several services publish the same
+ * port, the lowest id gets it; ports in ingress mode take precedence over host mode.
+ */
+export function derivePublishedPorts(inputs: IngressInputs): DerivedPorts {
+  const ports = new Map<string, PublishedPort>();
+  const problems: string[] = [];
+  const add = (port: PublishedPort) => {
+    const existing = ports.get(port.key);
+    if (existing !== undefined)
+      problems.push(
+        `port ${port.key} of service ${port.serviceName} not opened: already published by service ${existing.serviceName}`,
+      );
+    else if (ports.size >= PUBLISHED_PORTS_MAX)
+      problems.push(
+        `port ${port.key} of service ${port.serviceName} not opened: too many published ports`,
+      );
+    else ports.set(port.key, port);
+  };
+  const read = new Map<string, Pick<PublishedPort, 'access' | 'bind'>>();
+  const byService = groupByService(inputs.endpoints);
+  for (const service of [...inputs.services].sort((a, b) => compareText(a.id, b.id))) {
+    const { access, bind = inputs.bind, problems: refused } = readAccess(service.labels);
+    read.set(service.id, { access, bind });
+    problems.push(...refused.map((label) => `service ${service.name}: ${label}`));
+    if (service.ports.length === 0) continue;
+    const { balance, clientAddress, problems: labels } = balanceOfLabels(service.labels);
+    problems.push(...labels.map((label) => `service ${service.name}: ${label}`));
+    const all = backendsOf(byService.get(service.id) ?? [], balance);
+    const backends = all.slice(0, BACKENDS_MAX);
+    const refusedCount = all.length - backends.length;
+    for (const { protocol, publishedPort, targetPort } of service.ports) {
+      if (!isProtocol(protocol)) {
+        problems.push(
+          `port ${publishedPort} of service ${service.name}: ${protocol} is not supported`,
+        );
+        continue;
+      }
+      if (protocol === 'udp' && clientAddress === 'proxy-v1')
+        problems.push(
+          `port ${publishedPort}/udp of service ${service.name}: sent without client addresses, since proxy-v1 does not support UDP: use proxy-v2`,
+        );
+      add({
+        key: `${protocol}/${publishedPort}`,
+        protocol,
+        port: publishedPort,
+        targetPort,
+        mode: 'ingress',
+        serviceId: service.id,
+        serviceName: service.name,
+        balance,
+        clientAddress,
+        access,
+        bind,
+        backends,
+        refusedCount,
+      });
+    }
+  }
+  for (const host of [...inputs.hostPorts].sort((a, b) => compareText(a.taskId, b.taskId))) {
+    const { access, bind } = read.get(host.serviceId) ?? {
+      access: OPEN_ACCESS,
+      bind: inputs.bind,
+    };
+    const port = hostPortOf(host, access, bind);
+    if (port !== undefined) add(port);
+  }
+  return { ports: [...ports.values()], problems };
+}
+
+function groupByService(
+  endpoints: readonly IngressEndpoint[],
+): ReadonlyMap<string, readonly IngressEndpoint[]> {
+  const groups = new Map<string, IngressEndpoint[]>();
+  for (const endpoint of endpoints) {
+    const group = groups.get(endpoint.serviceId);
+    if (group === undefined) groups.set(endpoint.serviceId, [endpoint]);
+    else group.push(endpoint);
+  }
+  return groups;
+}
+
+export function backendsOf(
+  endpoints: readonly IngressEndpoint[],
+  balance: BalanceConfig,
+): readonly PortBackend[] {
+  return endpoints
+    .flatMap((endpoint) => {
+      const { taskId, slot, addresses, state, isLocal, isFailing } = endpoint;
+      const { answersDatagrams, answersDatagrams6 } = endpoint;
+      // Tasks always have an IPv4 address on the ingress network.
+      const address = addresses.find((a) => !a.includes(':')) ?? addresses[0];
+      if (address === undefined) return [];
+      const address6 = addresses.find((a) => a.includes(':'));
+      const backend: PortBackend = {
+        key: taskId,
+        state,
+        weight: balance.weights.get(slot) ?? 1,
+        isLocal,
+        address,
+        ...(address6 !== undefined && address6 !== address && { address6 }),
+        ...(isFailing === true && { isFailing }),
+        ...(answersDatagrams === true && { answersDatagrams }),
+        ...(answersDatagrams6 === true && { answersDatagrams6 }),
+      };
+      return [backend];
+    })
+    .sort((a, b) => compareText(a.key, b.key));
+}
+
+function hostPortOf(
+  host: HostModePort,
+  access: Access,
+  bind: BindTo | undefined,
+): PublishedPort | undefined {
+  const { protocol, publishedPort, targetPort, taskId, serviceId, serviceName, state } = host;
+  if (!isProtocol(protocol)) return undefined;
+  const netns = host.netns === undefined ? {} : { netns: host.netns };
+  const backend = { key: taskId, state, weight: 1, isLocal: true, address: host.address, ...netns };
+  return {
+    key: `${protocol}/${publishedPort}`,
+    protocol,
+    port: publishedPort,
+    targetPort,
+    mode: 'host',
+    serviceId,
+    serviceName,
+    balance: balanceOfLabels({}).balance,
+    clientAddress: 'snat',
+    access,
+    bind,
+    backends: [backend],
+    refusedCount: 0,
+  };
+}
+
+function isProtocol(protocol: string): protocol is PortProtocol {
+  return protocol === 'tcp' || protocol === 'udp';
+}

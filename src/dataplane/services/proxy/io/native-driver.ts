@@ -1,0 +1,546 @@
+import { performance } from 'node:perf_hooks';
+import { getSystemErrorName } from 'node:util';
+import {
+  DATAGRAM_DROPS,
+  EVENT,
+  EVENT_DOUBLES,
+  EVENT_KINDS,
+  EVENT_NUMBERS,
+  EVENT_WORDS,
+  type ProxyBinding,
+  type ProxyHandle,
+} from '../../../core/proxy-binding.js';
+import { formatAddress, parseAddress } from '../../../wire/address.js';
+import type { Ticket } from '../../balance/backend-set.js';
+import { RESPONSE_TIMEOUT_MS } from '../../balance/config.js';
+import {
+  FLOW_ENDS,
+  type FlowEnd,
+  type ListenFailure,
+  type OpenFlow,
+  type ProxyDriver,
+  type ProxyPolicy,
+  type TakeSocket,
+  type Upstream,
+} from '../core/proxy-driver.js';
+import type { PortProtocol } from '../core/published-ports.js';
+
+/** Open TCP flows, two descriptors each; fewer if the process may not open enough. */
+const NATIVE_FLOWS_MAX = 65_536;
+/** Open UDP flows, one descriptor each; fewer if the process may not open enough. */
+const NATIVE_UDP_FLOWS_MAX = 16_384;
+/** As in the portable driver. */
+const UDP_IDLE_TIMEOUT_MS = 120_000;
+/** Backends of all ports in use by the native threads. */
+const NATIVE_BACKENDS_MAX = 16_384;
+/** Backends preselected for one port, so that its flows need not wait for this thread. */
+const PRESELECTED_MAX = 1024;
+const PRESELECTED_MIN = 16;
+/** Backends are preselected for a port if it requests them at shorter intervals than this. */
+const BUSY_INTERVAL_MS = 1000;
+/** A port that uses up half of its preselected backends within this time gets twice as many. */
+const FAST_USE_MS = 50;
+const EVENTS_MAX = 1024;
+const ASSIGNMENT_WORDS = 4;
+const CLOSING_TIMEOUT_MS = 120_000;
+const BACKLOG = 4096;
+const PROXY_VERSIONS = { none: 0, v1: 1, v2: 2 } as const;
+const SPLICE_AFTER_BYTES = 256 * 1024;
+
+/**
+ * Number of proxy threads: half of the processors, at least two (if there are as many) and at most four. With two
+ * processors, a single thread gets too little CPU time besides other programs (`bench/README.md`).
+ */
+export function proxyThreads(processors: number): number {
+  return Math.min(processors, 4, Math.max(2, processors >> 1));
+}
+
+export interface NativeDriverOptions {
+  readonly binding: ProxyBinding;
+  readonly takeSocket?: TakeSocket | undefined;
+  readonly tcpFlowsMax?: number;
+  readonly udpFlowsMax?: number;
+  readonly udpIdleTimeoutMs?: number;
+  /** Default: 1; the agent uses `proxyThreads`. */
+  readonly threads?: number;
+  /** See `ProxyOptions`. */
+  readonly spliceAfterBytes?: number;
+  readonly closingTimeoutMs?: number;
+  readonly busyPollMicros?: number;
+  /** Backends preselected for one port; 0: each flow requests one. */
+  readonly preselectedMax?: number;
+}
+
+/** A ticket of one listener as the native threads know it: by number. */
+interface NativeBackend {
+  readonly id: number;
+  readonly listener: number;
+  readonly ticket: Ticket;
+  readonly upstream: Upstream;
+  /** Flows and preselections that use the ticket. */
+  useCount: number;
+}
+
+/** An open flow. The client's address is formatted only when flows are listed. */
+interface NativeFlow {
+  readonly listener: number;
+  readonly client: readonly [number, number, number, number];
+  readonly clientPort: number;
+  readonly startedMs: number;
+  ticket: Ticket | undefined;
+}
+
+/** State of the preselection for one port. */
+interface Preselection {
+  size: number;
+  /** Preselected backends may be left in the native queue. */
+  isQueued: boolean;
+  /** Time of the last request or refill. */
+  atMs: number;
+}
+
+/**
+ * Selects backends for the flows that the addon's threads accept and relay.
+ *
+ * While the next choices are predictable (round-robin without failures), backends are preselected and queued for the
+ * threads. Unused ones are returned before anything changes, which undoes their turns. Other flows request a backend
+ * each.
+ */
+export class NativeProxyDriver implements ProxyDriver {
+  readonly kind = 'native';
+  readonly #policy: ProxyPolicy;
+  readonly #binding: ProxyBinding;
+  readonly #handle: ProxyHandle;
+  readonly #takeSocket: TakeSocket | undefined;
+  readonly #preselectedMax: number;
+  /** By open listener. */
+  readonly #preselections = new Map<number, Preselection>();
+  readonly #udpListeners = new Set<number>();
+  readonly #backends = new Map<number, Map<Ticket, NativeBackend>>();
+  /** By id; 0 means no backend. */
+  readonly #byId: (NativeBackend | undefined)[] = [undefined];
+  readonly #freeIds: number[] = [];
+  readonly #events = new Int32Array(EVENTS_MAX * EVENT_WORDS);
+  readonly #numbers = new Float64Array(this.#events.buffer);
+  readonly #bytes = new Uint8Array(this.#events.buffer);
+  readonly #assignments = new Int32Array(EVENTS_MAX * ASSIGNMENT_WORDS);
+  #assignmentCount = 0;
+  /** Failed backends of flows that are not connected yet. */
+  readonly #tried = new Map<number, Ticket[]>();
+  /** Flows denied by the policy, until they have ended. */
+  readonly #refused = new Set<number>();
+  readonly #flows = new Map<number, NativeFlow>();
+  #eventsMs = 0;
+  #connectMs = 0;
+  readonly #refilling = new Set<number>();
+  readonly #queued = new Int32Array(PRESELECTED_MAX);
+  #isStopped = false;
+
+  /** @throws Error when the threads cannot be started. */
+  constructor(policy: ProxyPolicy, options: NativeDriverOptions) {
+    const { binding } = options;
+    this.#policy = policy;
+    this.#binding = binding;
+    this.#takeSocket = options.takeSocket;
+    this.#preselectedMax = Math.min(options.preselectedMax ?? PRESELECTED_MAX, PRESELECTED_MAX);
+    this.#handle = binding.proxyOpen({
+      threads: options.threads ?? 1,
+      flowsMax: Math.min(options.tcpFlowsMax ?? NATIVE_FLOWS_MAX, NATIVE_FLOWS_MAX),
+      datagramFlowsMax: Math.min(options.udpFlowsMax ?? NATIVE_UDP_FLOWS_MAX, NATIVE_UDP_FLOWS_MAX),
+      datagramIdleMs: options.udpIdleTimeoutMs ?? UDP_IDLE_TIMEOUT_MS,
+      backendsMax: NATIVE_BACKENDS_MAX,
+      backlog: BACKLOG,
+      spliceAfterBytes: options.spliceAfterBytes ?? SPLICE_AFTER_BYTES,
+      busyPollMicros: options.busyPollMicros ?? 0,
+      responseTimeoutMs: RESPONSE_TIMEOUT_MS,
+      closingTimeoutMs: options.closingTimeoutMs ?? CLOSING_TIMEOUT_MS,
+      onWake: () => this.deliverEvents(),
+    });
+  }
+
+  get flowCount(): number {
+    return this.#binding.proxyFlowCount(this.#handle);
+  }
+
+  async open(
+    listener: number,
+    protocol: PortProtocol,
+    port: number,
+    addresses: readonly string[],
+  ): Promise<readonly ListenFailure[]> {
+    const fds = Int32Array.from(
+      addresses,
+      (at) => this.#takeSocket?.(protocol, at, port)?.fd ?? -1,
+    );
+    const results =
+      protocol === 'tcp'
+        ? this.#binding.proxyListen(this.#handle, listener, port, addresses, fds)
+        : this.#binding.proxyListenDatagrams(this.#handle, listener, port, addresses, fds);
+    if (protocol === 'udp') this.#udpListeners.add(listener);
+    if (!this.#preselections.has(listener))
+      this.#preselections.set(listener, {
+        size: PRESELECTED_MIN,
+        isQueued: false,
+        atMs: Number.NEGATIVE_INFINITY,
+      });
+    return addresses.flatMap((address, i) => {
+      const result = results[i] ?? 0;
+      return result === 0 ? [] : [{ address, errno: getSystemErrorName(result) }];
+    });
+  }
+
+  close(listener: number): void {
+    this.#udpListeners.delete(listener);
+    if (!this.#preselections.delete(listener)) return;
+    this.#returnUnused(listener, this.#binding.proxyUnlisten(this.#handle, listener));
+  }
+
+  moveGone(): void {
+    for (const listener of this.#udpListeners)
+      for (const { id, ticket, useCount } of this.#backends.get(listener)?.values() ?? [])
+        if (useCount > 0 && !this.#policy.isLive(listener, ticket))
+          this.#binding.proxyMoveFlows(this.#handle, id);
+  }
+
+  datagramDrops(): Readonly<Record<string, number>> {
+    const counts = new Float64Array(DATAGRAM_DROPS.length);
+    this.#binding.proxyDatagramDrops(this.#handle, counts);
+    return Object.fromEntries(DATAGRAM_DROPS.map((reason, i) => [reason, counts[i] as number]));
+  }
+
+  flows(listeners: ReadonlySet<number>, countMax: number): readonly OpenFlow[] {
+    const found: OpenFlow[] = [];
+    for (const { client, ticket, ...flow } of this.#flows.values()) {
+      if (found.length >= countMax) break;
+      if (!listeners.has(flow.listener)) continue;
+      const bytes = new Uint8Array(Int32Array.from(client).buffer);
+      const clientAddress = formatAddress(bytes);
+      found.push({ ...flow, clientAddress, ...(ticket !== undefined && { ticket }) });
+    }
+    return found;
+  }
+
+  resetGone(): void {
+    for (const [listener, backends] of this.#backends) {
+      for (const backend of [...backends.values()]) {
+        // TCP flows of a closed port continue.
+        const isOpen = this.#preselections.has(listener);
+        if (backend.useCount === 0) this.#removeBackend(backend);
+        else if (isOpen && !this.#policy.isLive(listener, backend.ticket))
+          this.#binding.proxyResetFlows(this.#handle, backend.id);
+      }
+      if (backends.size === 0) this.#backends.delete(listener);
+    }
+  }
+
+  deliverEvents(): void {
+    this.#readEvents();
+    for (const listener of this.#refilling) this.#refill(listener);
+    this.#refilling.clear();
+  }
+
+  returnPreselected(): void {
+    for (const listener of this.#preselections.keys()) this.#unqueue(listener);
+    this.#readEvents();
+    this.#refilling.clear();
+  }
+
+  async stop(): Promise<void> {
+    if (this.#isStopped) return;
+    this.#isStopped = true;
+    for (const listener of [...this.#preselections.keys()]) this.close(listener);
+    this.#binding.proxyStop(this.#handle);
+    this.deliverEvents();
+  }
+
+  #readEvents(): void {
+    this.#eventsMs = performance.now();
+    for (;;) {
+      const count = this.#binding.proxyReadEvents(this.#handle, this.#events, EVENTS_MAX);
+      for (let i = 0; i < count; i++) this.#onEvent(i);
+      this.#sendAssignments();
+      if (count < EVENTS_MAX) return;
+    }
+  }
+
+  #onEvent(index: number): void {
+    const events = this.#events;
+    const at = index * EVENT_WORDS;
+    const listener = events[at + EVENT.listener] as number;
+    const backend = this.#byId[events[at + EVENT.backend] as number];
+    switch (events[at + EVENT.kind]) {
+      case EVENT_KINDS.accepted:
+        this.#policy.accepted(listener);
+        this.#onAccepted(at, listener);
+        return;
+      case EVENT_KINDS.needsBackend:
+        this.#onNeedsBackend(at, listener);
+        return;
+      case EVENT_KINDS.connected:
+        this.#tried.delete(events[at + EVENT.flow] as number);
+        if (backend !== undefined) this.#onConnected(backend, at, this.#numberAt(index, 0));
+        return;
+      case EVENT_KINDS.responded:
+        this.#tried.delete(events[at + EVENT.flow] as number);
+        if (backend !== undefined) this.#onResponded(backend, at, this.#numberAt(index, 0));
+        return;
+      case EVENT_KINDS.noResponse:
+        if (backend !== undefined) this.#onNoResponse(backend);
+        return;
+      case EVENT_KINDS.failed:
+        if (backend !== undefined) this.#onFailed(backend, at);
+        return;
+      case EVENT_KINDS.ended:
+        this.#tried.delete(events[at + EVENT.flow] as number);
+        if (events[at + EVENT.generation] !== 0)
+          this.#flows.delete(events[at + EVENT.flow] as number);
+        if (backend !== undefined) this.#release(backend);
+        this.#policy.ended(
+          listener,
+          this.#endAt(at),
+          this.#numberAt(index, 0),
+          this.#numberAt(index, 1),
+        );
+        return;
+      case EVENT_KINDS.released:
+        if (backend !== undefined) this.#release(backend);
+        return;
+      case EVENT_KINDS.queueLow:
+        this.#onQueueLow(listener);
+        return;
+      default:
+        return;
+    }
+  }
+
+  #endAt(at: number): FlowEnd {
+    const hasFlow = this.#events[at + EVENT.generation] !== 0;
+    if (hasFlow && this.#refused.delete(this.#events[at + EVENT.flow] as number)) return 'refused';
+    return FLOW_ENDS[this.#events[at + EVENT.detail] as number] ?? 'closed';
+  }
+
+  #numberAt(index: number, which: number): number {
+    return this.#numbers[index * EVENT_DOUBLES + EVENT_NUMBERS + which] as number;
+  }
+
+  #onAccepted(at: number, listener: number): void {
+    const events = this.#events;
+    // Rejected for lack of room; its end follows.
+    if (events[at + EVENT.generation] === 0) return;
+    const word = at + EVENT.client;
+    this.#flows.set(events[at + EVENT.flow] as number, {
+      listener,
+      client: [
+        events[word] as number,
+        events[word + 1] as number,
+        events[word + 2] as number,
+        events[word + 3] as number,
+      ],
+      clientPort: events[at + EVENT.clientPort] as number,
+      startedMs: this.#eventsMs,
+      ticket: undefined,
+    });
+  }
+
+  #onConnected({ listener, ticket }: NativeBackend, at: number, latencyMs: number): void {
+    const flow = this.#flows.get(this.#events[at + EVENT.flow] as number);
+    if (flow !== undefined) flow.ticket = ticket;
+    this.#policy.connected(listener, ticket, latencyMs);
+  }
+
+  /** @param waitedMs 0: the backend sent first. */
+  #onResponded(backend: NativeBackend, at: number, waitedMs: number): void {
+    const { listener, ticket } = backend;
+    if (this.#udpListeners.has(listener)) {
+      const flow = this.#flows.get(this.#events[at + EVENT.flow] as number);
+      if (flow !== undefined) flow.ticket = ticket;
+    }
+    this.#policy.responded(listener, ticket, waitedMs === 0 ? undefined : waitedMs);
+    // A slow response counts against the backend.
+    this.#unqueueUnlessPredictable(backend);
+  }
+
+  #onNeedsBackend(at: number, listener: number): void {
+    const hold = this.#policy.hold?.(listener);
+    if (hold === undefined) {
+      this.#assign(at, listener);
+      return;
+    }
+    const event = this.#events.slice(at, at + EVENT_WORDS);
+    event[EVENT.detail] = 0;
+    hold(() => {
+      this.#events.set(event);
+      this.#assign(0, listener);
+      this.#sendAssignments();
+    });
+  }
+
+  #assign(at: number, listener: number): void {
+    const events = this.#events;
+    const flow = events[at + EVENT.flow] as number;
+    const hasFailed = events[at + EVENT.detail] === 1;
+    const tried = hasFailed ? (this.#tried.get(flow) ?? []) : [];
+    // The next choice must be made now and not after those in the queue.
+    if (hasFailed) this.#unqueue(listener);
+    else this.#tried.delete(flow);
+    const byte = (at + EVENT.client) * 4;
+    const client = formatAddress(this.#bytes.subarray(byte, byte + 16));
+    const port = events[at + EVENT.clientPort] as number;
+    const row = this.#assignmentCount * ASSIGNMENT_WORDS;
+    this.#assignments[row] = flow;
+    this.#assignments[row + 1] = events[at + EVENT.generation] as number;
+    const backend = this.#choose(listener, client, port, tried);
+    if (backend === 'refused') this.#refused.add(flow);
+    this.#assignments[row + 2] = typeof backend === 'object' ? backend.id : 0;
+    this.#assignments[row + 3] = this.#connectMs;
+    this.#assignmentCount += 1;
+    const preselection = this.#preselections.get(listener);
+    if (preselection === undefined || this.#preselectedMax === 0) return;
+    const nowMs = performance.now();
+    if (nowMs - preselection.atMs < BUSY_INTERVAL_MS) this.#refilling.add(listener);
+    preselection.atMs = nowMs;
+  }
+
+  #onFailed(backend: NativeBackend, at: number): void {
+    this.#policy.failed(backend.listener, backend.ticket);
+    if (this.#events[at + EVENT.detail] === 1) {
+      const flow = this.#events[at + EVENT.flow] as number;
+      const tried = this.#tried.get(flow);
+      if (tried === undefined) this.#tried.set(flow, [backend.ticket]);
+      else tried.push(backend.ticket);
+      this.#release(backend);
+    }
+    this.#unqueueUnlessPredictable(backend);
+  }
+
+  #onNoResponse(backend: NativeBackend): void {
+    this.#policy.timedOut(backend.listener, backend.ticket);
+    this.#unqueueUnlessPredictable(backend);
+  }
+
+  /** After a failure the backend may be ejected, which invalidates the preselection. */
+  #unqueueUnlessPredictable(backend: NativeBackend): void {
+    if (!this.#policy.canPreselect(backend.listener)) this.#unqueue(backend.listener);
+  }
+
+  #onQueueLow(listener: number): void {
+    const preselection = this.#preselections.get(listener);
+    if (preselection === undefined) return;
+    const nowMs = performance.now();
+    if (nowMs - preselection.atMs < FAST_USE_MS)
+      preselection.size = Math.min(preselection.size * 2, this.#preselectedMax);
+    else preselection.size = Math.max(preselection.size / 2, PRESELECTED_MIN);
+    preselection.atMs = nowMs;
+    this.#refilling.add(listener);
+  }
+
+  #sendAssignments(): void {
+    if (this.#assignmentCount > 0)
+      this.#binding.proxyAssignBackends(this.#handle, this.#assignments, this.#assignmentCount);
+    this.#assignmentCount = 0;
+  }
+
+  #refill(listener: number): void {
+    const preselection = this.#preselections.get(listener);
+    if (preselection === undefined || !this.#policy.canPreselect(listener)) return;
+    let count = 0;
+    while (count < Math.min(preselection.size, this.#preselectedMax)) {
+      const backend = this.#choose(listener, '', 0, []);
+      if (typeof backend !== 'object') break;
+      this.#queued[count] = backend.id;
+      count += 1;
+    }
+    if (count === 0) return;
+    preselection.isQueued = true;
+    this.#binding.proxyQueueBackends(this.#handle, listener, this.#queued, count, this.#connectMs);
+  }
+
+  #unqueue(listener: number): void {
+    const preselection = this.#preselections.get(listener);
+    if (preselection === undefined || !preselection.isQueued) return;
+    preselection.isQueued = false;
+    preselection.size = PRESELECTED_MIN;
+    this.#returnUnused(listener, this.#binding.proxyUnqueueBackends(this.#handle, listener));
+  }
+
+  #returnUnused(listener: number, ids: Int32Array): void {
+    for (let i = ids.length - 1; i >= 0; i--) {
+      const backend = this.#byId[ids[i] as number];
+      if (backend === undefined) continue;
+      this.#policy.returned(listener, backend.ticket);
+      this.#unuse(backend);
+    }
+  }
+
+  #release(backend: NativeBackend): void {
+    this.#policy.released(backend.listener, backend.ticket);
+    this.#unuse(backend);
+  }
+
+  #unuse(backend: NativeBackend): void {
+    backend.useCount -= 1;
+    const isReplaced = this.#backends.get(backend.listener)?.get(backend.ticket) !== backend;
+    if (backend.useCount === 0 && isReplaced) this.#removeBackend(backend);
+  }
+
+  /** Selects a backend and counts its use. Its connect timeout is stored in `#connectMs`. */
+  #choose(
+    listener: number,
+    client: string,
+    port: number,
+    tried: readonly Ticket[],
+  ): NativeBackend | 'refused' | undefined {
+    const upstream = this.#policy.choose(listener, client, port, tried);
+    if (upstream === undefined || upstream === 'refused') return upstream;
+    this.#connectMs = upstream.connectMs;
+    const backend = this.#backendOf(listener, upstream);
+    if (backend === undefined) this.#policy.released(listener, upstream.ticket);
+    else backend.useCount += 1;
+    return backend;
+  }
+
+  #backendOf(listener: number, upstream: Upstream): NativeBackend | undefined {
+    let backends = this.#backends.get(listener);
+    const existing = backends?.get(upstream.ticket);
+    if (existing !== undefined && isSame(existing.upstream, upstream)) return existing;
+    const address = parseAddress(upstream.address);
+    const id = this.#freeIds.pop() ?? this.#byId.length;
+    if (address === undefined || id > NATIVE_BACKENDS_MAX) return undefined;
+    if (backends === undefined) {
+      backends = new Map();
+      this.#backends.set(listener, backends);
+    }
+    this.#binding.proxySetBackend(this.#handle, id, {
+      address,
+      port: upstream.port,
+      netns: upstream.netns ?? '',
+      asClient: upstream.asClient ?? false,
+      address6: upstream.address6 === undefined ? undefined : parseAddress(upstream.address6),
+      proxyProtocol: PROXY_VERSIONS[upstream.proxyProtocol ?? 'none'],
+    });
+    const backend = { id, listener, ticket: upstream.ticket, upstream, useCount: 0 };
+    this.#byId[id] = backend;
+    backends.set(upstream.ticket, backend);
+    return backend;
+  }
+
+  #removeBackend(backend: NativeBackend): void {
+    const backends = this.#backends.get(backend.listener);
+    if (backends?.get(backend.ticket) === backend) backends.delete(backend.ticket);
+    this.#byId[backend.id] = undefined;
+    this.#freeIds.push(backend.id);
+    this.#binding.proxyRemoveBackend(this.#handle, backend.id);
+  }
+}
+
+function isSame(a: Upstream, b: Upstream): boolean {
+  return (
+    a === b ||
+    (a.address === b.address &&
+      a.port === b.port &&
+      a.netns === b.netns &&
+      a.asClient === b.asClient &&
+      a.address6 === b.address6 &&
+      a.proxyProtocol === b.proxyProtocol)
+  );
+}

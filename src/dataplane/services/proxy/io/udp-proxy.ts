@@ -1,0 +1,355 @@
+import { createSocket, type RemoteInfo, type Socket } from 'node:dgram';
+import { once } from 'node:events';
+import { performance } from 'node:perf_hooks';
+import { literalLookup } from '../../../../base/io/literal-lookup.js';
+import type { Ticket } from '../../balance/backend-set.js';
+import { ANY_ADDRESS } from '../core/bind.js';
+import { ClientShares } from '../core/client-shares.js';
+import type {
+  FlowEnd,
+  ListenFailure,
+  OpenFlow,
+  ProxyPolicy,
+  Upstream,
+} from '../core/proxy-driver.js';
+import { listFlows, type TakeSocket } from '../core/proxy-driver.js';
+import { proxyHeader } from '../wire/proxy-protocol.js';
+import { isWithoutIpv6, ListenSockets } from './listen-sockets.js';
+
+/** Open UDP flows, one socket each. */
+export const UDP_FLOWS_MAX = 4096;
+/** Datagrams queued per flow while its socket is opened. */
+const WAITING_MAX = 16;
+/** Long enough for the pauses of common resolvers, games and QUIC. */
+const IDLE_TIMEOUT_MS = 120_000;
+const SWEEP_INTERVAL_MS = 2000;
+/**
+ * When there is no room, flows may be evicted after this fraction of the idle timeout: a request and its response are
+ * over by then.
+ */
+const FULL_IDLE_DIVISOR = 4;
+/** Minimum interval of evictions. */
+const EVICTION_INTERVAL_MS = 100;
+
+export interface UdpProxyDependencies {
+  readonly policy: ProxyPolicy;
+  /** A bound socket in a network namespace. */
+  readonly openIn: (netns: string, address: string) => Promise<Socket>;
+  readonly idleTimeoutMs?: number;
+  readonly takeSocket?: TakeSocket | undefined;
+  readonly flowsMax?: number;
+}
+
+/**
+ * Relays UDP flows on `node:dgram`. A flow is identified by the client's address and port, the published port and the
+ * address it listens on. It keeps its backend while that exists, and selects another one with the next datagram
+ * afterwards.
+ */
+export class UdpProxy {
+  readonly #deps: UdpProxyDependencies;
+  readonly #idleMs: number;
+  readonly #sockets = new ListenSockets<Socket>((socket) => this.#closeSocket(socket));
+  readonly #flows = new Map<string, UdpFlow>();
+  readonly #flowsMax: number;
+  readonly #shares: ClientShares;
+  readonly #sweeper: NodeJS.Timeout;
+  #evictedMs = Number.NEGATIVE_INFINITY;
+
+  constructor(dependencies: UdpProxyDependencies) {
+    this.#deps = dependencies;
+    this.#idleMs = dependencies.idleTimeoutMs ?? IDLE_TIMEOUT_MS;
+    this.#flowsMax = dependencies.flowsMax ?? UDP_FLOWS_MAX;
+    this.#shares = new ClientShares(this.#flowsMax);
+    const sweepMs = Math.min(SWEEP_INTERVAL_MS, this.#idleMs);
+    this.#sweeper = setInterval(() => this.#sweep(this.#idleMs), sweepMs);
+    this.#sweeper.unref();
+  }
+
+  get flowCount(): number {
+    return this.#flows.size;
+  }
+
+  flows(listeners: ReadonlySet<number>, countMax: number): readonly OpenFlow[] {
+    return listFlows(this.#flows.values(), listeners, countMax);
+  }
+
+  open(
+    listener: number,
+    port: number,
+    addresses: readonly string[],
+  ): Promise<readonly ListenFailure[]> {
+    return this.#sockets.open(listener, addresses, async (listenAddress) => {
+      const inherited = this.#deps.takeSocket?.('udp', listenAddress, port);
+      const socket = inherited
+        ? socketFor(inherited.isIpv6 ? '::' : '0.0.0.0').bind({ fd: inherited.fd })
+        : await bindAt(listenAddress, port);
+      socket.on('error', () => undefined);
+      socket.on('message', (datagram, client) =>
+        this.#onDatagram(listener, listenAddress, socket, datagram, client),
+      );
+      return socket;
+    });
+  }
+
+  close(listener: number): void {
+    this.#sockets.close(listener);
+  }
+
+  /** Closes sockets to backends that are gone; the next datagram selects a new backend. */
+  resetGone(): void {
+    for (const flow of this.#flows.values()) flow.isLive();
+  }
+
+  stop(): void {
+    clearInterval(this.#sweeper);
+    this.#sockets.closeAll();
+  }
+
+  /** Also ends the socket's flows. */
+  #closeSocket(socket: Socket): void {
+    socket.close();
+    for (const [key, flow] of this.#flows)
+      if (flow.downstream === socket) this.#drop(key, flow, 'closed');
+  }
+
+  #onDatagram(
+    listener: number,
+    listenAddress: string,
+    socket: Socket,
+    datagram: Buffer,
+    client: RemoteInfo,
+  ): void {
+    const key = `${listener} ${listenAddress} ${client.address} ${client.port}`;
+    let flow = this.#flows.get(key);
+    if (flow === undefined) {
+      this.#deps.policy.accepted(listener);
+      if (!this.#admit(client.address)) {
+        this.#deps.policy.ended(listener, 'limit', 0, 0);
+        return;
+      }
+      flow = new UdpFlow(this.#deps, listener, client, socket);
+      this.#flows.set(key, flow);
+    }
+    flow.lastMs = performance.now();
+    const failed = flow.send(datagram);
+    if (failed !== undefined) this.#drop(key, flow, failed);
+  }
+
+  #admit(client: string): boolean {
+    let isAdmitted = this.#shares.acquire(client);
+    if (!isAdmitted) {
+      this.#evictIdle((flow) => this.#shares.isSameClient(flow.client.address, client));
+      isAdmitted = this.#shares.acquire(client);
+    }
+    if (!isAdmitted) return false;
+    if (this.#flows.size >= this.#flowsMax) this.#evictIdle(() => true);
+    if (this.#flows.size < this.#flowsMax) return true;
+    this.#shares.release(client);
+    return false;
+  }
+
+  /** Ends idle flows to make room. At its limit, a client evicts only its own. */
+  #evictIdle(matches: (flow: UdpFlow) => boolean): void {
+    const nowMs = performance.now();
+    if (nowMs - this.#evictedMs < EVICTION_INTERVAL_MS) return;
+    this.#evictedMs = nowMs;
+    this.#sweep(this.#idleMs / FULL_IDLE_DIVISOR, matches);
+  }
+
+  #sweep(idleMs: number, matches: (flow: UdpFlow) => boolean = () => true): void {
+    const idleSinceMs = performance.now() - idleMs;
+    for (const [key, flow] of this.#flows)
+      if (flow.lastMs < idleSinceMs && matches(flow)) this.#drop(key, flow, 'closed');
+  }
+
+  #drop(key: string, flow: UdpFlow, end: FlowEnd): void {
+    this.#flows.delete(key);
+    this.#shares.release(flow.client.address);
+    flow.close();
+    this.#deps.policy.ended(flow.listener, end, flow.bytesUp, flow.bytesDown);
+  }
+}
+
+class UdpFlow {
+  readonly listener: number;
+  readonly #deps: UdpProxyDependencies;
+  readonly client: RemoteInfo;
+  readonly downstream: Socket;
+  readonly #startedMs = performance.now();
+  #upstream: Socket | undefined;
+  #backend: Upstream | undefined;
+  #isReady = false;
+  #queued: Buffer[] = [];
+  lastMs = 0;
+  bytesUp = 0;
+  bytesDown = 0;
+
+  constructor(
+    dependencies: UdpProxyDependencies,
+    listener: number,
+    client: RemoteInfo,
+    downstream: Socket,
+  ) {
+    this.#deps = dependencies;
+    this.listener = listener;
+    this.client = client;
+    this.downstream = downstream;
+  }
+
+  view(): OpenFlow {
+    const ticket = this.#backend?.ticket;
+    return {
+      listener: this.listener,
+      clientAddress: this.client.address,
+      clientPort: this.client.port,
+      startedMs: this.#startedMs,
+      ...(ticket !== undefined && { ticket }),
+      bytesUp: this.bytesUp,
+      bytesDown: this.bytesDown,
+    };
+  }
+
+  /** @returns Why the flow ends if it has no backend. */
+  send(datagram: Buffer): FlowEnd | undefined {
+    const failed = this.isLive() ? undefined : this.#open([]);
+    if (failed !== undefined) return failed;
+    this.bytesUp += datagram.length;
+    if (this.#isReady) this.#sendUp(datagram);
+    else if (this.#queued.length < WAITING_MAX) this.#queued.push(datagram);
+    return undefined;
+  }
+
+  /** Whether its backend still exists; if not, releases it. */
+  isLive(): boolean {
+    if (this.#backend === undefined) return false;
+    if (this.#deps.policy.isLive(this.listener, this.#backend.ticket)) return true;
+    this.#releaseBackend();
+    return false;
+  }
+
+  close(): void {
+    this.#releaseBackend();
+  }
+
+  #releaseBackend(): void {
+    const { policy } = this.#deps;
+    if (this.#backend !== undefined) policy.released(this.listener, this.#backend.ticket);
+    this.#backend = undefined;
+    this.#isReady = false;
+    this.#queued = [];
+    this.#upstream?.close();
+    this.#upstream = undefined;
+  }
+
+  #open(tried: readonly Ticket[]): FlowEnd | undefined {
+    const { policy } = this.#deps;
+    const { address, port } = this.client;
+    const backend = policy.choose(this.listener, address, port, tried);
+    if (backend === undefined || backend === 'refused') return backend ?? 'no_backend';
+    this.#backend = backend;
+    void this.#connect(backend);
+    return undefined;
+  }
+
+  async #connect(backend: Upstream): Promise<void> {
+    let socket: Socket;
+    try {
+      socket = await this.#socketFor(backend);
+    } catch {
+      if (this.#backend === backend) this.#onRefused(backend);
+      return;
+    }
+    if (this.#backend !== backend) {
+      socket.close();
+      return;
+    }
+    this.#upstream = socket;
+    this.#isReady = true;
+    socket.on('error', () => {
+      if (this.#backend === backend) this.#onRefused(backend);
+    });
+    socket.once('message', () => this.#deps.policy.responded(this.listener, backend.ticket));
+    socket.on('message', (datagram) => {
+      this.lastMs = performance.now();
+      this.bytesDown += datagram.length;
+      this.downstream.send(datagram, this.client.port, this.client.address, sent);
+    });
+    for (const datagram of this.#queued.splice(0)) this.#sendUp(datagram);
+  }
+
+  #sendUp(datagram: Buffer): void {
+    const backend = this.#backend;
+    this.#upstream?.send(this.#withHeader(datagram), (error) => {
+      // The kernel reports a refusal only once, to whichever call comes next.
+      if (error !== null && backend !== undefined && this.#backend === backend)
+        this.#onRefused(backend);
+    });
+  }
+
+  /** The destination address of the client's datagram is unknown here: the header contains the unspecified address. */
+  #withHeader(datagram: Buffer): Buffer {
+    const protocol = this.#backend?.proxyProtocol;
+    if (protocol === undefined) return datagram;
+    const { address, port } = this.client;
+    const isV4 = !address.includes(':') || address.startsWith('::ffff:');
+    const target = { address: isV4 ? '0.0.0.0' : '::', port: this.downstream.address().port };
+    return Buffer.concat([proxyHeader(protocol, 'udp', { address, port }, target), datagram]);
+  }
+
+  async #socketFor({ address, port, netns }: Upstream): Promise<Socket> {
+    const socket =
+      netns === undefined ? socketFor(address) : await this.#deps.openIn(netns, address);
+    try {
+      const connected = once(socket, 'connect');
+      socket.connect(port, address);
+      await connected;
+    } catch (error) {
+      socket.close();
+      throw error;
+    }
+    return socket;
+  }
+
+  /** Nothing listens there (ICMP error). Queued and future datagrams go to another backend. */
+  #onRefused(backend: Upstream): void {
+    const { policy } = this.#deps;
+    policy.failed(this.listener, backend.ticket);
+    const queued = this.#queued;
+    this.#releaseBackend();
+    if (this.#open([backend.ticket]) !== undefined) return;
+    this.#queued = queued;
+  }
+}
+
+function socketFor(address: string): Socket {
+  return address.includes(':')
+    ? createSocket({ type: 'udp6', lookup: literalLookup(6) })
+    : createSocket({ type: 'udp4', lookup: literalLookup(4) });
+}
+
+/** Ignores send errors: datagrams may be lost. */
+function sent(): void {}
+
+async function bindAt(listenAddress: string, port: number): Promise<Socket> {
+  if (!ANY_ADDRESS.includes(listenAddress))
+    return bind(socketFor(listenAddress), listenAddress, port);
+  try {
+    const socket = createSocket({ type: 'udp6', ipv6Only: false, lookup: literalLookup(6) });
+    return await bind(socket, listenAddress, port);
+  } catch (error) {
+    if (!isWithoutIpv6(listenAddress, error)) throw error;
+    return bind(socketFor('0.0.0.0'), '0.0.0.0', port);
+  }
+}
+
+async function bind(socket: Socket, address: string, port: number): Promise<Socket> {
+  const listening = once(socket, 'listening');
+  socket.bind({ address, port, exclusive: true });
+  try {
+    await listening;
+  } catch (error) {
+    socket.close();
+    throw error;
+  }
+  return socket;
+}

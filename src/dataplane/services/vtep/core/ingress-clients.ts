@@ -1,0 +1,118 @@
+import type { PacketBatch } from '../../../core/batch.js';
+import type { BatchClock } from '../../../overlay/core/batch-clock.js';
+import { type CounterWriter, REPLY_INDEX } from '../../../overlay/core/counters.js';
+import type { GeneratedFrames } from '../../../overlay/core/generated-frames.js';
+import {
+  errorBytes4,
+  errorBytes6,
+  writeProhibited4,
+  writeProhibited6,
+} from '../../../overlay/core/replies.js';
+import type { SegmentState, SegmentTable } from '../../../overlay/core/segments.js';
+import type { ClientStage, VtepParts } from '../../../overlay/core/service-stages.js';
+import { ABSENT } from '../../../overlay/core/word-table.js';
+import {
+  ETHERNET_HEADER_BYTES,
+  ETHERNET_SOURCE_OFFSET,
+  ETHERNET_TYPE_OFFSET,
+  ETHERTYPE_IPV4,
+  ETHERTYPE_IPV6,
+  readMac,
+} from '../../../wire/ethernet.js';
+import { IPV4_HEADER_BYTES, IPV4_SOURCE_OFFSET } from '../../../wire/ipv4.js';
+import { IPV6_HEADER_BYTES, IPV6_SOURCE_OFFSET } from '../../../wire/ipv6.js';
+import { swapPorts } from '../../../wire/udp.js';
+import { ReturnPaths } from './return-paths.js';
+
+/**
+ * Packets between local tasks and clients outside the overlay, on the ingress network. A node that
+ * accepts a client's connection forwards it with the client's source address, so replies must be
+ * sent back to that node.
+ */
+export class IngressClients implements ClientStage {
+  readonly #tables: SegmentTable;
+  readonly #frames: GeneratedFrames;
+  readonly #counters: CounterWriter;
+  readonly #clock: BatchClock;
+  readonly #paths: ReturnPaths;
+
+  constructor({ tables, counters, clock }: VtepParts, frames: GeneratedFrames, seed: number) {
+    this.#tables = tables;
+    this.#frames = frames;
+    this.#counters = counters;
+    this.#clock = clock;
+    this.#paths = new ReturnPaths(
+      seed,
+      (slot, macHigh, macLow) => tables.locate(slot, macHigh, macLow) !== ABSENT,
+    );
+  }
+
+  /**
+   * Sets the destination MAC of a task's frame to a client: the node that the client connected to.
+   *
+   * @returns False if no such node is known.
+   */
+  steer(batch: PacketBatch, segment: SegmentState, offset: number, end: number): boolean {
+    return this.#paths.steer(batch, segment.slot, offset, end, this.#clock.nowMs);
+  }
+
+  /**
+   * Learns the return path from a frame to a local task. If another node already forwards a flow
+   * with the same client address and port, the new one is rejected.
+   *
+   * @returns Whether the frame may be delivered.
+   */
+  admit(batch: PacketBatch, segment: SegmentState, offset: number, end: number): boolean {
+    const { view } = batch;
+    const etherType = view.getUint16(offset + ETHERNET_TYPE_OFFSET);
+    const ip = offset + ETHERNET_HEADER_BYTES;
+    let mac: number;
+    if (etherType === ETHERTYPE_IPV4 && ip + IPV4_HEADER_BYTES <= end)
+      mac = this.#tables.neighbor4(segment.slot, view.getInt32(ip + IPV4_SOURCE_OFFSET));
+    else if (etherType === ETHERTYPE_IPV6 && ip + IPV6_HEADER_BYTES <= end)
+      mac = this.#tables.neighbor6(segment.slot, view, ip + IPV6_SOURCE_OFFSET);
+    else return true;
+    // The source is an endpoint: replies use its own MAC.
+    if (mac !== ABSENT) return true;
+    const paths = this.#paths;
+    if (paths.learn(batch, segment.slot, offset, end, this.#clock.nowMs) !== 'conflict')
+      return true;
+    if (paths.isSyn) this.#reset(batch, segment, offset);
+    else if (paths.isDatagram) this.#prohibit(batch, segment, offset, end, etherType);
+    else this.#counters.drop('return_conflict');
+    return false;
+  }
+
+  /** The rejected node then connects from another port of the client, or from its own address. */
+  #reset(batch: PacketBatch, segment: SegmentState, offset: number): undefined {
+    const { view } = batch;
+    const { key, ports, sequence } = this.#paths;
+    const sender = readMac(view, offset + ETHERNET_SOURCE_OFFSET);
+    const isSent = this.#frames.sendReset(batch, segment, sender, readMac(view, offset), {
+      words: key,
+      from: 4,
+      to: 0,
+      ports: swapPorts(ports),
+      sequence: 0,
+      acknowledgment: (sequence + 1) | 0,
+      isAck: true,
+    });
+    if (!isSent) return this.#counters.drop('batch_full');
+    this.#counters.add(REPLY_INDEX.return_reset, 1);
+  }
+
+  #prohibit(
+    batch: PacketBatch,
+    segment: SegmentState,
+    offset: number,
+    end: number,
+    etherType: number,
+  ): undefined {
+    if (!segment.icmpBucket.take(this.#clock.nowMs)) return this.#counters.drop('return_conflict');
+    const is4 = etherType === ETHERTYPE_IPV4;
+    const frame = (is4 ? writeProhibited4 : writeProhibited6)(batch, offset, end);
+    if (frame === -1) return this.#counters.drop('batch_full');
+    this.#frames.send(batch, segment, frame, (is4 ? errorBytes4 : errorBytes6)(offset, end));
+    this.#counters.add(REPLY_INDEX.return_prohibited, 1);
+  }
+}

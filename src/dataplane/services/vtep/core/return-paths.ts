@@ -1,0 +1,305 @@
+import type { PacketBatch } from '../../../core/batch.js';
+import {
+  ETHERNET_HEADER_BYTES,
+  ETHERNET_SOURCE_OFFSET,
+  ETHERTYPE_IPV4,
+  ETHERTYPE_IPV6,
+} from '../../../wire/ethernet.js';
+import { ICMP_HEADER_BYTES, isIcmpError } from '../../../wire/icmp.js';
+import { ICMPV6_HEADER_BYTES, isIcmpv6Error } from '../../../wire/icmpv6.js';
+import {
+  decodeIpv4Header,
+  IPV4_DESTINATION_OFFSET,
+  IPV4_FRAGMENT_MASK,
+  IPV4_FRAGMENT_OFFSET,
+  IPV4_IDENTIFICATION_OFFSET,
+  IPV4_MORE_FRAGMENTS,
+  IPV4_PROTOCOL_OFFSET,
+  IPV4_SOURCE_OFFSET,
+  PROTOCOL_ICMP,
+  PROTOCOL_TCP,
+  PROTOCOL_UDP,
+} from '../../../wire/ipv4.js';
+import {
+  decodeIpv6Header,
+  IPV6_DESTINATION_OFFSET,
+  IPV6_FRAGMENT_BYTES,
+  IPV6_FRAGMENT_MASK,
+  IPV6_HEADER_BYTES,
+  IPV6_MORE_FRAGMENTS,
+  IPV6_SOURCE_OFFSET,
+  PROTOCOL_FRAGMENT,
+  PROTOCOL_ICMPV6,
+} from '../../../wire/ipv6.js';
+import {
+  decodeTcpHeader,
+  TCP_ACK,
+  TCP_FIN,
+  TCP_FLAGS_OFFSET,
+  TCP_HEADER_BYTES,
+  TCP_RST,
+  TCP_SYN,
+} from '../../../wire/tcp.js';
+import { swapPorts, UDP_HEADER_BYTES } from '../../../wire/udp.js';
+import { RETURN_NUMBER, RETURN_SLOT, RETURN_WORDS, ReturnPathTable } from './return-path-table.js';
+
+/** TCP connections, and as many UDP flows, for which one node remembers the return path. */
+export const RETURNS_MAX = 65_536;
+/** Fragmented replies tracked at a time; a task sends the fragments of one right after each other. */
+const RETURN_FRAGMENTS_MAX = 1024;
+
+/** Above the proxy's keep-alive of one minute and its UDP flow timeout of two. */
+const IDLE_MS_MAX = 150_000;
+
+// State of an entry, as flags.
+const OPEN = 1;
+const CLIENT_FIN = 2;
+const TASK_FIN = 4;
+/** Closed by both sides: another node may reuse the addresses and ports. */
+const CLOSED = OPEN | CLIENT_FIN | TASK_FIN;
+/** The task closed first, so that its kernel keeps the connection in TIME-WAIT. */
+const TASK_FIN_FIRST = 8;
+
+/**
+ * Linux keeps TIME-WAIT for 60 s (RFC 9293 §3.6.1). Until then it accepts a new connection with the
+ * same addresses and ports only if sequence number or timestamp are higher, which is not given when
+ * another node sends the SYN.
+ */
+const TIME_WAIT_MS = 60_000;
+
+/** `other`: the packet needs no return path. */
+export type LearnResult = 'learned' | 'conflict' | 'other';
+
+/**
+ * Return paths of flows that nodes forward with the client's source address: that address belongs to
+ * no endpoint, so a task's reply is sent to the MAC that the request came from. Every packet to the
+ * task refreshes the entry; a lost entry costs one retransmission.
+ *
+ * Two nodes may forward flows with the same client address, client port and task, because clients use
+ * one port for several destinations. The second is a conflict: the caller rejects it, and the node
+ * retries from another port of the client or from its own address.
+ */
+export class ReturnPaths {
+  readonly #connections: ReturnPathTable;
+  /** Separate, so that a flood of forged datagrams replaces no connection. */
+  readonly #datagrams: ReturnPathTable;
+  readonly #fragments: ReturnPathTable;
+  readonly #isKnownMac: (slot: number, macHigh: number, macLow: number) => boolean;
+  readonly #key = new Int32Array(RETURN_WORDS);
+  #isUsed = false;
+  #protocol = 0;
+  #flags = 0;
+  #sequence = 0;
+  /** The key is that of a packet quoted by an ICMP error. */
+  #isQuoted = false;
+  #isLaterFragment = false;
+  #hasMoreFragments = false;
+  #identification = 0;
+
+  /**
+   * @param isKnownMac Whether the MAC is in the FDB; entries of removed nodes cause no conflict.
+   * @param capacity A power of 2.
+   */
+  constructor(
+    seed: number,
+    isKnownMac: (slot: number, macHigh: number, macLow: number) => boolean,
+    capacity = RETURNS_MAX,
+  ) {
+    this.#connections = new ReturnPathTable(seed, capacity);
+    this.#datagrams = new ReturnPathTable(seed, capacity);
+    this.#fragments = new ReturnPathTable(seed, RETURN_FRAGMENTS_MAX);
+    this.#isKnownMac = isKnownMac;
+  }
+
+  /** Called for a frame to a task whose source address belongs to no endpoint. */
+  learn(batch: PacketBatch, slot: number, frame: number, end: number, nowMs: number): LearnResult {
+    const { view } = batch;
+    if (!this.#read(view, slot, frame, end, false) || this.#isLaterFragment || this.#isQuoted)
+      return 'other';
+    this.#isUsed = true;
+    const table = this.#table();
+    const macHigh = view.getUint16(frame + ETHERNET_SOURCE_OFFSET);
+    const macLow = view.getInt32(frame + ETHERNET_SOURCE_OFFSET + 2);
+    let at = table.find(this.#key);
+    if (at === -1) at = table.insert(this.#key, OPEN);
+    else if (
+      !(table.macLow[at] === macLow && table.macHigh[at] === macHigh) &&
+      this.#isActive(table, at, slot, nowMs)
+    )
+      return 'conflict';
+    table.macHigh[at] = macHigh;
+    table.macLow[at] = macLow;
+    table.lastMs[at] = nowMs;
+    this.#updateState(table, at, CLIENT_FIN);
+    return 'learned';
+  }
+
+  /** Sets the destination MAC of a task's frame to a client. @returns False if no path is known. */
+  steer(batch: PacketBatch, slot: number, frame: number, end: number, nowMs: number): boolean {
+    const { view } = batch;
+    if (!this.#isUsed || !this.#read(view, slot, frame, end, true)) return false;
+    const table = this.#isLaterFragment ? this.#fragments : this.#table();
+    const at = table.find(this.#key);
+    if (at === -1) return false;
+    const macHigh = table.macHigh[at] as number;
+    const macLow = table.macLow[at] as number;
+    view.setUint16(frame, macHigh);
+    view.setInt32(frame + 2, macLow);
+    if (this.#isLaterFragment || this.#isQuoted) return true;
+    this.#updateState(table, at, TASK_FIN);
+    // TCP entries are refreshed by the client's node, which sends keep-alives; a UDP client may only
+    // be receiving.
+    if (this.#protocol === PROTOCOL_UDP) table.lastMs[at] = nowMs;
+    if (this.#hasMoreFragments) this.#rememberFragments(macHigh, macLow, nowMs);
+    return true;
+  }
+
+  /** Addresses of the last packet: client in words 0 to 3, task in 4 to 7. */
+  get key(): Int32Array {
+    return this.#key;
+  }
+
+  get ports(): number {
+    return this.#key[RETURN_NUMBER] as number;
+  }
+
+  get sequence(): number {
+    return this.#sequence;
+  }
+
+  /** Whether the last packet opens a TCP connection. */
+  get isSyn(): boolean {
+    return (this.#flags & (TCP_SYN | TCP_ACK | TCP_RST)) === TCP_SYN;
+  }
+
+  get isDatagram(): boolean {
+    return this.#protocol === PROTOCOL_UDP;
+  }
+
+  #table(): ReturnPathTable {
+    return this.#protocol === PROTOCOL_TCP ? this.#connections : this.#datagrams;
+  }
+
+  #isActive(table: ReturnPathTable, at: number, slot: number, nowMs: number): boolean {
+    const state = table.state[at] as number;
+    if (state === CLOSED) return false;
+    const timeoutMs = state === (CLOSED | TASK_FIN_FIRST) ? TIME_WAIT_MS : IDLE_MS_MAX;
+    return (
+      nowMs - (table.lastMs[at] as number) < timeoutMs &&
+      this.#isKnownMac(slot, table.macHigh[at] as number, table.macLow[at] as number)
+    );
+  }
+
+  /** @param fin The flag to set if the packet is a FIN: `CLIENT_FIN` or `TASK_FIN`. */
+  #updateState(table: ReturnPathTable, at: number, fin: number): void {
+    const state = table.state[at] as number;
+    if ((this.#flags & TCP_RST) !== 0) table.state[at] = CLOSED;
+    else if ((this.#flags & TCP_FIN) !== 0) {
+      const isFirst = fin === TASK_FIN && (state & CLIENT_FIN) === 0;
+      table.state[at] = state | fin | (isFirst ? TASK_FIN_FIRST : 0);
+    } else if (this.isSyn) table.state[at] = OPEN;
+  }
+
+  #rememberFragments(macHigh: number, macLow: number, nowMs: number): void {
+    const table = this.#fragments;
+    this.#key[RETURN_NUMBER] = this.#identification;
+    let at = table.find(this.#key);
+    if (at === -1) at = table.insert(this.#key, OPEN);
+    table.macHigh[at] = macHigh;
+    table.macLow[at] = macLow;
+    table.lastMs[at] = nowMs;
+  }
+
+  /**
+   * Reads the packet's key, which is the same for both directions.
+   *
+   * @param isReply Whether the packet comes from the task.
+   * @returns False if the packet belongs to no TCP or UDP flow.
+   */
+  #read(view: DataView, slot: number, frame: number, end: number, isReply: boolean): boolean {
+    const etherType = view.getUint16(frame + ETHERNET_HEADER_BYTES - 2);
+    const ip = frame + ETHERNET_HEADER_BYTES;
+    this.#key[RETURN_SLOT] = slot;
+    this.#isQuoted = false;
+    this.#flags = 0;
+    if (etherType === ETHERTYPE_IPV4) return this.#read4(view, ip, end, isReply);
+    return etherType === ETHERTYPE_IPV6 && this.#read6(view, ip, end, isReply);
+  }
+
+  #read4(view: DataView, ip: number, end: number, isReply: boolean): boolean {
+    const headerBytes = decodeIpv4Header(view, ip, end);
+    if (typeof headerBytes !== 'number') return false;
+    const protocol = view.getUint8(ip + IPV4_PROTOCOL_OFFSET);
+    const fragment = view.getUint16(ip + IPV4_FRAGMENT_OFFSET);
+    const key = this.#key;
+    const source = isReply ? 4 : 0;
+    for (let part = 0; part < 8; part += 4) {
+      key[part] = 0;
+      key[part + 1] = 0;
+      key[part + 2] = 0xffff;
+    }
+    // For a reply, source and destination are exchanged.
+    key[source + 3] = view.getInt32(ip + IPV4_SOURCE_OFFSET);
+    key[7 - source] = view.getInt32(ip + IPV4_DESTINATION_OFFSET);
+    this.#identification = view.getUint16(ip + IPV4_IDENTIFICATION_OFFSET);
+    this.#hasMoreFragments = (fragment & IPV4_MORE_FRAGMENTS) !== 0;
+    this.#isLaterFragment = (fragment & IPV4_FRAGMENT_MASK) !== 0;
+    const at = ip + headerBytes;
+    if (protocol !== PROTOCOL_ICMP) return this.#readPorts(view, protocol, at, end, isReply);
+    const quoted = at + ICMP_HEADER_BYTES;
+    if (!isReply || this.#isLaterFragment || quoted > end || !isIcmpError(view.getUint8(at)))
+      return false;
+    if (!this.#read4(view, quoted, end, false) || this.#isLaterFragment) return false;
+    this.#isQuoted = true;
+    return true;
+  }
+
+  #read6(view: DataView, ip: number, end: number, isReply: boolean): boolean {
+    let protocol = decodeIpv6Header(view, ip, end);
+    if (typeof protocol !== 'number') return false;
+    const key = this.#key;
+    const source = isReply ? 4 : 0;
+    for (let i = 0; i < 4; i++) {
+      key[source + i] = view.getInt32(ip + IPV6_SOURCE_OFFSET + i * 4);
+      key[4 - source + i] = view.getInt32(ip + IPV6_DESTINATION_OFFSET + i * 4);
+    }
+    let at = ip + IPV6_HEADER_BYTES;
+    this.#hasMoreFragments = false;
+    this.#isLaterFragment = false;
+    if (protocol === PROTOCOL_FRAGMENT) {
+      if (at + IPV6_FRAGMENT_BYTES > end) return false;
+      const fragment = view.getUint16(at + 2);
+      protocol = view.getUint8(at);
+      this.#hasMoreFragments = (fragment & IPV6_MORE_FRAGMENTS) !== 0;
+      this.#isLaterFragment = (fragment & IPV6_FRAGMENT_MASK) !== 0;
+      this.#identification = view.getInt32(at + 4);
+      at += IPV6_FRAGMENT_BYTES;
+    }
+    if (protocol !== PROTOCOL_ICMPV6) return this.#readPorts(view, protocol, at, end, isReply);
+    const quoted = at + ICMPV6_HEADER_BYTES;
+    if (!isReply || this.#isLaterFragment || quoted > end || !isIcmpv6Error(view.getUint8(at)))
+      return false;
+    if (!this.#read6(view, quoted, end, false) || this.#isLaterFragment) return false;
+    this.#isQuoted = true;
+    return true;
+  }
+
+  /** Completes the key: with the ports, or a later fragment's identification. */
+  #readPorts(view: DataView, protocol: number, at: number, end: number, isReply: boolean): boolean {
+    if (protocol !== PROTOCOL_TCP && protocol !== PROTOCOL_UDP) return false;
+    this.#protocol = protocol;
+    if (this.#isLaterFragment) {
+      this.#key[RETURN_NUMBER] = this.#identification;
+      return true;
+    }
+    if (at + UDP_HEADER_BYTES > end) return false;
+    const ports = view.getInt32(at);
+    this.#key[RETURN_NUMBER] = isReply ? swapPorts(ports) : ports;
+    if (protocol === PROTOCOL_UDP) return true;
+    if (at + TCP_HEADER_BYTES > end || typeof decodeTcpHeader(view, at, end) !== 'number')
+      return false;
+    this.#flags = view.getUint8(at + TCP_FLAGS_OFFSET);
+    this.#sequence = view.getInt32(at + 4);
+    return true;
+  }
+}

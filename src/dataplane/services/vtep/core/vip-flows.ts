@@ -1,0 +1,242 @@
+import type { PacketBatch } from '../../../core/batch.js';
+import { type CounterWriter, TOTAL_INDEX } from '../../../overlay/core/counters.js';
+import type { SegmentState, SegmentTable } from '../../../overlay/core/segments.js';
+import { PROTOCOL_TCP } from '../../../wire/ipv4.js';
+import { TCP_ACK, TCP_FLAGS_OFFSET, TCP_RST, TCP_SYN } from '../../../wire/tcp.js';
+import { swapPorts } from '../../../wire/udp.js';
+import { NO_BACKEND, type Ticket } from '../../balance/backend-set.js';
+import {
+  BACKEND,
+  CLIENT,
+  type FlowTable,
+  FragmentTable,
+  PORTS,
+  SEGMENT_PROTOCOL,
+  TCP_OPEN,
+  TCP_OPENING,
+  UDP_FLOW,
+  VIP,
+} from './flow-table.js';
+import type { VipPacket } from './vip-packet.js';
+import type { VipResets } from './vip-resets.js';
+import type { VipBackendTarget, VipServices } from './vip-services.js';
+import type { VipTracker } from './vip-tracker.js';
+
+/** Backends tried for a new flow until one is found whose replies match no other flow. */
+const ATTEMPTS_MAX = 8;
+/** A SYN repeated after this time gets another backend; the first retransmission is after 1 s (RFC 6298 §2). */
+const RETRY_AFTER_MS = 900;
+/** A SYN later than this in an open connection starts a new one: the client has lost its state. */
+const LATE_SYN_MS = 5000;
+/** Calls of `FlowTable.nextIdle` per batch. */
+const EXPIRY_CHECKS = 4;
+
+/** Finds, creates and removes the flows of packets through VIPs. */
+export class VipFlows {
+  readonly #packet: VipPacket;
+  readonly #flows: FlowTable;
+  readonly #fragments = new FragmentTable();
+  readonly #services: VipServices;
+  readonly #tracker: VipTracker;
+  readonly #resets: VipResets;
+  readonly #tables: SegmentTable;
+  readonly #counters: CounterWriter;
+  /** Backends that the current packet's flow must not use. */
+  readonly #tried: Ticket[] = [];
+  /** Flows whose client is their backend. */
+  #hairpins = 0;
+
+  constructor(
+    packet: VipPacket,
+    flows: FlowTable,
+    services: VipServices,
+    tracker: VipTracker,
+    resets: VipResets,
+    tables: SegmentTable,
+    counters: CounterWriter,
+  ) {
+    this.#packet = packet;
+    this.#flows = flows;
+    this.#services = services;
+    this.#tracker = tracker;
+    this.#resets = resets;
+    this.#tables = tables;
+    this.#counters = counters;
+  }
+
+  /**
+   * The flow of the current packet, whose destination is a VIP of service `index`; created if the
+   * packet starts one. -1: the packet was answered or dropped.
+   */
+  ofPacketToVip(batch: PacketBatch, segment: SegmentState, index: number, offset: number): number {
+    const { view } = batch;
+    const { key, protocol, transport } = this.#packet;
+    const ports = view.getInt32(transport);
+    key.set(this.#packet.source, CLIENT);
+    key.set(this.#packet.destination, VIP);
+    key[SEGMENT_PROTOCOL] = (segment.slot << 8) | protocol;
+    if (this.#hairpins > 0) {
+      // The client may be answering its own flow as the backend.
+      key[PORTS] = swapPorts(ports);
+      const back = this.#flows.findByVip(key);
+      if (back !== -1 && this.#flows.hairpin[back] === 1) {
+        this.#tracker.track(view, back, false);
+        return back;
+      }
+    }
+    key[PORTS] = ports;
+    const isTcp = protocol === PROTOCOL_TCP;
+    const flags = isTcp ? view.getUint8(transport + TCP_FLAGS_OFFSET) : 0;
+    const isSyn = (flags & (TCP_SYN | TCP_ACK | TCP_RST)) === TCP_SYN;
+    let flow = this.#flows.findByVip(key);
+    this.#tried.length = 0;
+    if (flow !== -1 && !this.#isUsable(flow, isTcp, isSyn)) {
+      this.remove(flow);
+      flow = -1;
+    }
+    if (flow === -1) {
+      if (isTcp && !isSyn) {
+        // A connection from before a restart: without a reset the client would hang.
+        if ((flags & TCP_RST) === 0) this.#resets.reply(batch, segment, offset);
+        else this.#counters.drop('vip_no_flow');
+        return -1;
+      }
+      flow = this.#open(batch, index);
+      if (flow === -1) {
+        if (isTcp) this.#resets.reply(batch, segment, offset);
+        else this.#counters.drop('vip_no_backend');
+        return -1;
+      }
+    }
+    this.#tracker.track(view, flow, true);
+    return flow;
+  }
+
+  /** Whether an existing flow applies to the current packet, rather than a new one. */
+  #isUsable(flow: number, isTcp: boolean, isSyn: boolean): boolean {
+    const flows = this.#flows;
+    const { nowMs } = this.#tracker;
+    const ticket = flows.ticket[flow] as number;
+    const service = this.#services.at(flows.service[flow] as number);
+    if (service?.balancer.stateOf(ticket) === undefined) return false;
+    if (!isTcp) return !flows.isIdle(flow, nowMs);
+    if (!isSyn) return true;
+    const state = flows.state[flow] as number;
+    const ageMs = nowMs - (flows.openedMs[flow] as number);
+    // A SYN retransmitted before the answer arrived.
+    if (state === TCP_OPEN) return ageMs < LATE_SYN_MS;
+    if (state !== TCP_OPENING) return false;
+    if (ageMs < RETRY_AFTER_MS) return true;
+    this.#tracker.fail(flow);
+    this.#tried.push(ticket);
+    return false;
+  }
+
+  #open(batch: PacketBatch, index: number): number {
+    const service = this.#services.at(index);
+    if (service === undefined) return -1;
+    const { balancer } = service;
+    const { key, source, is4 } = this.#packet;
+    for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
+      const ports = key[PORTS] as number;
+      const ticket = balancer.choose(source, ports, this.#tracker.nowMs, this.#tried);
+      if (ticket === NO_BACKEND) break;
+      const backend = service.backends.get(balancer.keyOf(ticket) ?? '');
+      const words = is4 ? backend?.words4 : backend?.words6;
+      if (backend !== undefined && words !== undefined) {
+        key.set(words, BACKEND);
+        // A second flow between the same addresses and ports, through another VIP, would be ambiguous.
+        if (this.#flows.findByBackend(key) === -1)
+          return this.#insert(batch, index, ticket, backend);
+      }
+      balancer.ended(ticket);
+      this.#tried.push(ticket);
+    }
+    return -1;
+  }
+
+  #insert(batch: PacketBatch, index: number, ticket: Ticket, backend: VipBackendTarget): number {
+    const flows = this.#flows;
+    const { key, protocol } = this.#packet;
+    const { nowMs } = this.#tracker;
+    const state = protocol === PROTOCOL_TCP ? TCP_OPENING : UDP_FLOW;
+    let flow = flows.insert(key, state, nowMs);
+    if (flow === -1) {
+      const victim = flows.victim();
+      if (victim !== -1) this.#evict(batch, victim);
+      flow = flows.insert(key, state, nowMs);
+      if (flow === -1) return -1;
+    }
+    flows.ticket[flow] = ticket;
+    flows.service[flow] = index;
+    flows.macHigh[flow] = backend.macHigh;
+    flows.macLow[flow] = backend.macLow;
+    const isHairpin = hasSameClientAndBackend(key);
+    flows.hairpin[flow] = isHairpin ? 1 : 0;
+    if (isHairpin) this.#hairpins += 1;
+    this.#counters.add(TOTAL_INDEX.vipFlows, 1);
+    return flow;
+  }
+
+  remove(flow: number): void {
+    this.#tracker.release(flow);
+    if (this.#flows.hairpin[flow] === 1) this.#hairpins -= 1;
+    this.#flows.remove(flow);
+  }
+
+  removeAll(isRemoved: (flow: number) => boolean): void {
+    for (let flow = 0; flow < this.#flows.state.length && this.#flows.size > 0; flow++)
+      if (this.#flows.state[flow] !== 0 && isRemoved(flow)) this.remove(flow);
+  }
+
+  /** Removes some of the expired flows; called once per batch. */
+  expire(batch: PacketBatch): void {
+    for (let check = 0; check < EXPIRY_CHECKS; check++) {
+      const flow = this.#flows.nextIdle(this.#tracker.nowMs);
+      if (flow !== -1) this.#evict(batch, flow);
+    }
+  }
+
+  /** Removes a flow; an open connection is reset. */
+  #evict(batch: PacketBatch, flow: number): void {
+    const flows = this.#flows;
+    const state = flows.state[flow] as number;
+    const segment = this.#tables.segmentAt(flows.word(flow, SEGMENT_PROTOCOL) >>> 8);
+    const isOpen = state === TCP_OPEN || state === TCP_OPENING;
+    if (isOpen && segment !== undefined) this.#resets.resetFlow(batch, segment, flow);
+    if (isOpen || state === UDP_FLOW) this.#counters.add(TOTAL_INDEX.vipEvictions, 1);
+    this.remove(flow);
+  }
+
+  /** The flow of the current packet, a later fragment; -1 if its first fragment was not seen. */
+  ofFragment(view: DataView, slot: number, isUp: boolean): number {
+    const { source, destination, protocol } = this.#packet;
+    const scope = fragmentScope(slot, protocol, isUp);
+    const from = source[3] as number;
+    const id = this.#packet.identification(view);
+    const { nowMs } = this.#tracker;
+    const flow = this.#fragments.get(scope, from, destination[3] as number, id, nowMs);
+    // The entry may have been reused for another flow.
+    if (flow === -1 || this.#flows.state[flow] === 0) return -1;
+    return this.#flows.word(flow, (isUp ? CLIENT : BACKEND) + 3) === from ? flow : -1;
+  }
+
+  /** Remembers the flow of the current packet, a first fragment. */
+  rememberFragment(view: DataView, slot: number, isUp: boolean, flow: number): void {
+    const { source, destination, protocol } = this.#packet;
+    const scope = fragmentScope(slot, protocol, isUp);
+    const id = this.#packet.identification(view);
+    const { nowMs } = this.#tracker;
+    const [from, to] = [source[3] as number, destination[3] as number];
+    this.#fragments.set(scope, from, to, id, flow, nowMs);
+  }
+}
+
+function fragmentScope(slot: number, protocol: number, isUp: boolean): number {
+  return (slot << 9) | (protocol << 1) | (isUp ? 1 : 0);
+}
+
+function hasSameClientAndBackend(key: Int32Array): boolean {
+  for (let i = 0; i < 4; i++) if (key[CLIENT + i] !== key[BACKEND + i]) return false;
+  return true;
+}

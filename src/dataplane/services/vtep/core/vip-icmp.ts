@@ -1,0 +1,169 @@
+import { type PacketBatch, ROW_NEEDS_CHECKSUM } from '../../../core/batch.js';
+import { adjustChecksum } from '../../../wire/checksum.js';
+import { ICMP_ECHO_REPLY, ICMP_ECHO_REQUEST, isIcmpError } from '../../../wire/icmp.js';
+import { ICMPV6_ECHO_REPLY, ICMPV6_ECHO_REQUEST, isIcmpv6Error } from '../../../wire/icmpv6.js';
+import {
+  decodeIpv4Header,
+  IPV4_CHECKSUM_OFFSET,
+  IPV4_DESTINATION_OFFSET,
+  IPV4_FRAGMENT_MASK,
+  IPV4_FRAGMENT_OFFSET,
+  IPV4_PROTOCOL_OFFSET,
+  IPV4_SOURCE_OFFSET,
+  PROTOCOL_TCP,
+  PROTOCOL_UDP,
+} from '../../../wire/ipv4.js';
+import {
+  decodeIpv6Header,
+  IPV6_DESTINATION_OFFSET,
+  IPV6_HEADER_BYTES,
+  IPV6_SOURCE_OFFSET,
+} from '../../../wire/ipv6.js';
+import { swapPorts } from '../../../wire/udp.js';
+import { BACKEND, CLIENT, type FlowTable, PORTS, SEGMENT_PROTOCOL, VIP } from './flow-table.js';
+import { readMapped, readWords, type VipPacket } from './vip-packet.js';
+
+/** ICMP and ICMPv6 through VIPs: answers echo requests, and translates errors about flows (RFC 5508 §4.2). */
+export class VipIcmp {
+  readonly #packet: VipPacket;
+  readonly #flows: FlowTable;
+
+  // The packet quoted by the current error message.
+  #quoted = 0;
+  #quotedProtocol = 0;
+  #quotedPorts = 0;
+  readonly #quotedSource = new Int32Array(4);
+  readonly #quotedDestination = new Int32Array(4);
+
+  constructor(packet: VipPacket, flows: FlowTable) {
+    this.#packet = packet;
+    this.#flows = flows;
+  }
+
+  /** Whether the current packet is a whole ICMP message. */
+  isComplete(): boolean {
+    const { isFragment, transport, end } = this.#packet;
+    return !isFragment && transport + 8 <= end;
+  }
+
+  isEchoRequest(view: DataView): boolean {
+    const { is4, transport } = this.#packet;
+    return view.getUint8(transport) === (is4 ? ICMP_ECHO_REQUEST : ICMPV6_ECHO_REQUEST);
+  }
+
+  /** Turns the current echo request into its reply, except for the Ethernet header. */
+  writeEchoReply(view: DataView): void {
+    const packet = this.#packet;
+    const { key, transport } = packet;
+    key.set(packet.source, CLIENT);
+    key.set(packet.destination, VIP);
+    packet.writeSource(view, VIP);
+    packet.writeDestination(view, CLIENT);
+    const before = view.getUint16(transport);
+    view.setUint8(transport, packet.is4 ? ICMP_ECHO_REPLY : ICMPV6_ECHO_REPLY);
+    adjustChecksum(view, transport + 2, (~before & 0xffff) + view.getUint16(transport));
+  }
+
+  /** Reads the packet quoted by an error. @returns False for any other message. */
+  readError(view: DataView): boolean {
+    const { is4, transport } = this.#packet;
+    const type = view.getUint8(transport);
+    return (is4 ? isIcmpError(type) : isIcmpv6Error(type)) && this.#readQuoted(view);
+  }
+
+  /**
+   * Translates a client's error about a packet that came from the VIP: towards the backend, about
+   * the packet that the backend sent.
+   *
+   * @returns The flow; -1 if there is none.
+   */
+  translateToBackend(view: DataView, slot: number): number {
+    const packet = this.#packet;
+    const { key } = packet;
+    key.set(this.#quotedDestination, CLIENT);
+    key.set(this.#quotedSource, VIP);
+    key[PORTS] = swapPorts(this.#quotedPorts);
+    key[SEGMENT_PROTOCOL] = (slot << 8) | this.#quotedProtocol;
+    const flow = this.#flows.findByVip(key);
+    if (flow === -1 || this.#flows.hairpin[flow] === 1) return -1;
+    packet.loadFlow(this.#flows, flow);
+    const delta = packet.delta(VIP, BACKEND);
+    this.#rewriteQuoted(view, true, BACKEND, delta);
+    packet.writeDestination(view, BACKEND);
+    this.#adjustOuter(view, delta);
+    return flow;
+  }
+
+  /** Translates an error about a packet that was sent to a backend: now about the packet to the VIP. */
+  translateToClient(batch: PacketBatch, row: number, slot: number): void {
+    const { view } = batch;
+    if (((batch.rowFlags[row] as number) & ROW_NEEDS_CHECKSUM) !== 0) return;
+    const packet = this.#packet;
+    const { key } = packet;
+    key.set(this.#quotedSource, CLIENT);
+    key.set(this.#quotedDestination, BACKEND);
+    key[PORTS] = this.#quotedPorts;
+    key[SEGMENT_PROTOCOL] = (slot << 8) | this.#quotedProtocol;
+    const flow = this.#flows.findByBackend(key);
+    if (flow === -1 || this.#flows.hairpin[flow] === 1) return;
+    packet.loadFlow(this.#flows, flow);
+    const delta = packet.delta(BACKEND, VIP);
+    this.#rewriteQuoted(view, false, VIP, delta);
+    // An error from a router on the way keeps its source.
+    if (!isEqual(packet.source, key, BACKEND)) return;
+    packet.writeSource(view, VIP);
+    this.#adjustOuter(view, delta);
+  }
+
+  #readQuoted(view: DataView): boolean {
+    const { is4, transport: icmp, end } = this.#packet;
+    const quoted = icmp + 8;
+    this.#quoted = quoted;
+    let transport: number;
+    if (is4) {
+      const headerBytes = decodeIpv4Header(view, quoted, end);
+      if (typeof headerBytes !== 'number') return false;
+      if ((view.getUint16(quoted + IPV4_FRAGMENT_OFFSET) & IPV4_FRAGMENT_MASK) !== 0) return false;
+      this.#quotedProtocol = view.getUint8(quoted + IPV4_PROTOCOL_OFFSET);
+      transport = quoted + headerBytes;
+      readMapped(view, quoted + IPV4_SOURCE_OFFSET, this.#quotedSource);
+      readMapped(view, quoted + IPV4_DESTINATION_OFFSET, this.#quotedDestination);
+    } else {
+      const nextHeader = decodeIpv6Header(view, quoted, end);
+      if (typeof nextHeader !== 'number') return false;
+      this.#quotedProtocol = nextHeader;
+      transport = quoted + IPV6_HEADER_BYTES;
+      readWords(view, quoted + IPV6_SOURCE_OFFSET, this.#quotedSource);
+      readWords(view, quoted + IPV6_DESTINATION_OFFSET, this.#quotedDestination);
+    }
+    if (transport + 4 > end) return false;
+    this.#quotedPorts = view.getInt32(transport);
+    return this.#quotedProtocol === PROTOCOL_TCP || this.#quotedProtocol === PROTOCOL_UDP;
+  }
+
+  /** Replaces the quoted packet's source or destination by the address at `word` of the key. */
+  #rewriteQuoted(view: DataView, isSource: boolean, word: number, delta: number): void {
+    const { key, is4, transport } = this.#packet;
+    if (is4) {
+      const at = this.#quoted + (isSource ? IPV4_SOURCE_OFFSET : IPV4_DESTINATION_OFFSET);
+      view.setInt32(at, key[word + 3] as number);
+      // With its checksum updated, the quoted header's sum is unchanged, and so is the message's.
+      adjustChecksum(view, this.#quoted + IPV4_CHECKSUM_OFFSET, delta);
+      return;
+    }
+    const at = this.#quoted + (isSource ? IPV6_SOURCE_OFFSET : IPV6_DESTINATION_OFFSET);
+    for (let i = 0; i < 4; i++) view.setInt32(at + i * 4, key[word + i] as number);
+    adjustChecksum(view, transport + 2, delta);
+  }
+
+  /** Updates the checksum that covers the outer addresses: the IPv4 header's, or ICMPv6's. */
+  #adjustOuter(view: DataView, delta: number): void {
+    const { is4, ip, transport } = this.#packet;
+    adjustChecksum(view, is4 ? ip + IPV4_CHECKSUM_OFFSET : transport + 2, delta);
+  }
+}
+
+function isEqual(words: Int32Array, key: Int32Array, at: number): boolean {
+  for (let i = 0; i < 4; i++) if (words[i] !== key[at + i]) return false;
+  return true;
+}

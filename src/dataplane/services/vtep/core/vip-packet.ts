@@ -1,0 +1,152 @@
+import { type PacketBatch, ROW_NEEDS_CHECKSUM } from '../../../core/batch.js';
+import { addressDelta, adjustChecksum, adjustPartialChecksum } from '../../../wire/checksum.js';
+import { ETHERNET_HEADER_BYTES, ETHERTYPE_IPV4, ETHERTYPE_IPV6 } from '../../../wire/ethernet.js';
+import {
+  decodeIpv4Header,
+  IPV4_CHECKSUM_OFFSET,
+  IPV4_DESTINATION_OFFSET,
+  IPV4_FRAGMENT_MASK,
+  IPV4_FRAGMENT_OFFSET,
+  IPV4_IDENTIFICATION_OFFSET,
+  IPV4_MORE_FRAGMENTS,
+  IPV4_PROTOCOL_OFFSET,
+  IPV4_SOURCE_OFFSET,
+  IPV4_TOTAL_LENGTH_OFFSET,
+  PROTOCOL_TCP,
+} from '../../../wire/ipv4.js';
+import {
+  decodeIpv6Header,
+  IPV6_DESTINATION_OFFSET,
+  IPV6_HEADER_BYTES,
+  IPV6_PAYLOAD_LENGTH_OFFSET,
+  IPV6_SOURCE_OFFSET,
+  PROTOCOL_FRAGMENT,
+} from '../../../wire/ipv6.js';
+import { TCP_CHECKSUM_OFFSET } from '../../../wire/tcp.js';
+import { UDP_CHECKSUM_OFFSET } from '../../../wire/udp.js';
+import { FLOW_WORDS, type FlowTable } from './flow-table.js';
+
+/**
+ * The IP packet that the VIP code is processing. One instance serves all packets, so that none is
+ * allocated. Addresses are four signed 32-bit words, IPv4 mapped into IPv6 (RFC 4291 §2.5.5.2).
+ */
+export class VipPacket {
+  /** Arena offset of the IP header. */
+  ip = 0;
+  is4 = true;
+  protocol = 0;
+  /** Arena offset of the transport header. */
+  transport = 0;
+  /** Arena offset of the end of the packet, without Ethernet padding. */
+  end = 0;
+  /** False for later fragments, which carry no transport header. */
+  isFirst = true;
+  isFragment = false;
+  readonly source = new Int32Array(4);
+  readonly destination = new Int32Array(4);
+  /** Words of a flow, laid out as in `FlowTable`: to look one up, or as loaded by `loadFlow`. */
+  readonly key = new Int32Array(FLOW_WORDS);
+
+  /** @returns False if the frame contains no packet that can be translated. */
+  read(view: DataView, frame: number, end: number, etherType: number): boolean {
+    const ip = frame + ETHERNET_HEADER_BYTES;
+    this.ip = ip;
+    this.is4 = etherType === ETHERTYPE_IPV4;
+    if (this.is4) return this.#read4(view, ip, end);
+    return etherType === ETHERTYPE_IPV6 && this.#read6(view, ip, end);
+  }
+
+  #read4(view: DataView, ip: number, end: number): boolean {
+    const headerBytes = decodeIpv4Header(view, ip, end);
+    if (typeof headerBytes !== 'number') return false;
+    const fragment = view.getUint16(ip + IPV4_FRAGMENT_OFFSET);
+    this.isFirst = (fragment & IPV4_FRAGMENT_MASK) === 0;
+    this.isFragment = (fragment & (IPV4_FRAGMENT_MASK | IPV4_MORE_FRAGMENTS)) !== 0;
+    this.protocol = view.getUint8(ip + IPV4_PROTOCOL_OFFSET);
+    this.transport = ip + headerBytes;
+    // The frame may be padded; the length of a super-frame may not fit the field.
+    const total = view.getUint16(ip + IPV4_TOTAL_LENGTH_OFFSET);
+    this.end = total >= headerBytes && ip + total <= end ? ip + total : end;
+    readMapped(view, ip + IPV4_SOURCE_OFFSET, this.source);
+    readMapped(view, ip + IPV4_DESTINATION_OFFSET, this.destination);
+    return true;
+  }
+
+  #read6(view: DataView, ip: number, end: number): boolean {
+    const nextHeader = decodeIpv6Header(view, ip, end);
+    if (typeof nextHeader !== 'number' || nextHeader === PROTOCOL_FRAGMENT) return false;
+    this.isFirst = true;
+    this.isFragment = false;
+    this.protocol = nextHeader;
+    this.transport = ip + IPV6_HEADER_BYTES;
+    const payload = view.getUint16(ip + IPV6_PAYLOAD_LENGTH_OFFSET);
+    const packetEnd = this.transport + payload;
+    this.end = payload > 0 && packetEnd <= end ? packetEnd : end;
+    readWords(view, ip + IPV6_SOURCE_OFFSET, this.source);
+    readWords(view, ip + IPV6_DESTINATION_OFFSET, this.destination);
+    return true;
+  }
+
+  /** IPv4 identification: the same in all fragments of a packet. */
+  identification(view: DataView): number {
+    return view.getUint16(this.ip + IPV4_IDENTIFICATION_OFFSET);
+  }
+
+  /** Copies the flow's words into `key`. */
+  loadFlow(flows: FlowTable, flow: number): void {
+    for (let at = 0; at < FLOW_WORDS; at++) this.key[at] = flows.word(flow, at);
+  }
+
+  /** Sets the source to the address at `word` of `key`; checksums are left to the caller. */
+  writeSource(view: DataView, word: number): void {
+    this.#writeAddress(view, this.is4 ? IPV4_SOURCE_OFFSET : IPV6_SOURCE_OFFSET, word);
+  }
+
+  /** Sets the destination to the address at `word` of `key`; checksums are left to the caller. */
+  writeDestination(view: DataView, word: number): void {
+    this.#writeAddress(view, this.is4 ? IPV4_DESTINATION_OFFSET : IPV6_DESTINATION_OFFSET, word);
+  }
+
+  #writeAddress(view: DataView, offset: number, word: number): void {
+    const { key, ip } = this;
+    if (this.is4) {
+      view.setInt32(ip + offset, key[word + 3] as number);
+      return;
+    }
+    for (let i = 0; i < 4; i++) view.setInt32(ip + offset + i * 4, key[word + i] as number);
+  }
+
+  /** Checksum difference when the address at `from` of `key` is replaced by the one at `to`. */
+  delta(from: number, to: number): number {
+    return addressDelta(this.key, from, this.key, to);
+  }
+
+  /** Updates the IPv4 header and the TCP or UDP checksum after an address changed by `delta`. */
+  adjustChecksums(batch: PacketBatch, row: number, delta: number): void {
+    const { view } = batch;
+    if (this.is4) adjustChecksum(view, this.ip + IPV4_CHECKSUM_OFFSET, delta);
+    if (!this.isFirst) return;
+    const isTcp = this.protocol === PROTOCOL_TCP;
+    const at = this.transport + (isTcp ? TCP_CHECKSUM_OFFSET : UDP_CHECKSUM_OFFSET);
+    if (at + 2 > this.end) return;
+    if (((batch.rowFlags[row] as number) & ROW_NEEDS_CHECKSUM) !== 0) {
+      adjustPartialChecksum(view, at, delta);
+    } else if (isTcp || view.getUint16(at) !== 0) {
+      adjustChecksum(view, at, delta);
+      // In UDP zero means "no checksum" (RFC 768).
+      if (!isTcp && view.getUint16(at) === 0) view.setUint16(at, 0xffff);
+    }
+  }
+}
+
+/** Reads an IPv4 address as `::ffff:a.b.c.d`. */
+export function readMapped(view: DataView, at: number, words: Int32Array): void {
+  words[0] = 0;
+  words[1] = 0;
+  words[2] = 0xffff;
+  words[3] = view.getInt32(at);
+}
+
+export function readWords(view: DataView, at: number, words: Int32Array): void {
+  for (let i = 0; i < 4; i++) words[i] = view.getInt32(at + i * 4);
+}

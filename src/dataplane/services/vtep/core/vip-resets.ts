@@ -1,0 +1,102 @@
+import type { PacketBatch } from '../../../core/batch.js';
+import { type CounterWriter, REPLY_INDEX } from '../../../overlay/core/counters.js';
+import type { GeneratedFrames } from '../../../overlay/core/generated-frames.js';
+import type { SegmentState, SegmentTable } from '../../../overlay/core/segments.js';
+import { VIP_MAC } from '../../../overlay/core/tables.js';
+import type { Reset } from '../../../overlay/core/tcp-reset.js';
+import { ABSENT } from '../../../overlay/core/word-table.js';
+import { ETHERNET_SOURCE_OFFSET, macOf, readMac } from '../../../wire/ethernet.js';
+import { decodeTcpHeader, TCP_ACK, TCP_FIN, TCP_FLAGS_OFFSET, TCP_SYN } from '../../../wire/tcp.js';
+import { swapPorts } from '../../../wire/udp.js';
+import { BACKEND, CLIENT, FLOW_WORDS, type FlowTable, PORTS, VIP } from './flow-table.js';
+import type { VipPacket } from './vip-packet.js';
+
+/** Sends TCP resets for connections through VIPs. */
+export class VipResets {
+  readonly #packet: VipPacket;
+  readonly #flows: FlowTable;
+  readonly #tables: SegmentTable;
+  readonly #frames: GeneratedFrames;
+  readonly #counters: CounterWriter;
+
+  constructor(
+    packet: VipPacket,
+    flows: FlowTable,
+    tables: SegmentTable,
+    frames: GeneratedFrames,
+    counters: CounterWriter,
+  ) {
+    this.#packet = packet;
+    this.#flows = flows;
+    this.#tables = tables;
+    this.#frames = frames;
+    this.#counters = counters;
+  }
+
+  /** Answers the current packet, whose Ethernet header is at `offset`; RFC 9293 §3.10.7.1. */
+  reply(batch: PacketBatch, segment: SegmentState, offset: number): void {
+    const { view } = batch;
+    const { transport, end, key } = this.#packet;
+    const header = decodeTcpHeader(view, transport, end);
+    if (typeof header !== 'number') {
+      this.#counters.drop('vip_malformed');
+      return;
+    }
+    const client = readMac(view, offset + ETHERNET_SOURCE_OFFSET);
+    const flags = view.getUint8(transport + TCP_FLAGS_OFFSET);
+    const isAcked = (flags & TCP_ACK) !== 0;
+    const payload = end - transport - header;
+    const controls = ((flags & TCP_SYN) === 0 ? 0 : 1) + ((flags & TCP_FIN) === 0 ? 0 : 1);
+    key.set(this.#packet.source, CLIENT);
+    key.set(this.#packet.destination, VIP);
+    const isSent = this.#send(batch, segment, client, VIP_MAC, {
+      words: key,
+      from: VIP,
+      to: CLIENT,
+      ports: swapPorts(view.getInt32(transport)),
+      sequence: isAcked ? view.getInt32(transport + 8) : 0,
+      acknowledgment: isAcked ? 0 : (view.getInt32(transport + 4) + payload + controls) | 0,
+      isAck: !isAcked,
+    });
+    if (!isSent) this.#counters.drop('batch_full');
+  }
+
+  /** Resets an open connection towards both its ends. */
+  resetFlow(batch: PacketBatch, segment: SegmentState, flow: number): void {
+    const flows = this.#flows;
+    const words = new Int32Array(FLOW_WORDS);
+    for (let at = 0; at < FLOW_WORDS; at++) words[at] = flows.word(flow, at);
+    const client = this.#tables.neighborAt(segment.slot, words, CLIENT);
+    if (client === ABSENT) return;
+    const ports = words[PORTS] as number;
+    const sequence = flows.sequenceDown[flow] as number;
+    const acknowledgment = flows.sequenceUp[flow] as number;
+    const toClient = { words, from: VIP, to: CLIENT, isAck: true };
+    this.#send(batch, segment, client, VIP_MAC, {
+      ...toClient,
+      ports: swapPorts(ports),
+      sequence,
+      acknowledgment,
+    });
+    const back = { ports, sequence: acknowledgment, acknowledgment: sequence };
+    if (flows.hairpin[flow] === 1) {
+      this.#send(batch, segment, client, VIP_MAC, { ...toClient, ...back });
+      return;
+    }
+    const backend = macOf(flows.macHigh[flow] as number, (flows.macLow[flow] as number) >>> 0);
+    const toBackend = { words, from: CLIENT, to: BACKEND, isAck: true, ...back };
+    this.#send(batch, segment, backend, client, toBackend);
+  }
+
+  #send(
+    batch: PacketBatch,
+    segment: SegmentState,
+    destinationMac: number,
+    sourceMac: number,
+    reset: Reset,
+  ): boolean {
+    const isSent = this.#frames.sendReset(batch, segment, destinationMac, sourceMac, reset);
+    if (isSent) this.#counters.add(REPLY_INDEX.vip_reset, 1);
+    return isSent;
+  }
+}

@@ -1,0 +1,271 @@
+import type { PacketBatch } from '../../../core/batch.js';
+import type { BatchClock } from '../../../overlay/core/batch-clock.js';
+import {
+  type CounterWriter,
+  type OverlayDrop,
+  REPLY_INDEX,
+} from '../../../overlay/core/counters.js';
+import type { TablesUpdate } from '../../../overlay/core/diff.js';
+import type { GeneratedFrames } from '../../../overlay/core/generated-frames.js';
+import type { SegmentState, SegmentTable } from '../../../overlay/core/segments.js';
+import {
+  VIP_DONE,
+  VIP_FORWARD,
+  VIP_MAC_HIGH,
+  VIP_MAC_LOW,
+  VIP_RETURN,
+  type VipStage,
+  type VtepParts,
+} from '../../../overlay/core/service-stages.js';
+import { ABSENT } from '../../../overlay/core/word-table.js';
+import { ETHERNET_SOURCE_OFFSET } from '../../../wire/ethernet.js';
+import { PROTOCOL_ICMP, PROTOCOL_TCP, PROTOCOL_UDP } from '../../../wire/ipv4.js';
+import { PROTOCOL_ICMPV6 } from '../../../wire/ipv6.js';
+import { decodeTcpHeader, TCP_FLAGS_OFFSET, TCP_RST } from '../../../wire/tcp.js';
+import { swapPorts, UDP_HEADER_BYTES } from '../../../wire/udp.js';
+import type { VipOutliers } from '../../model.js';
+import { BACKEND, CLIENT, FlowTable, PORTS, SEGMENT_PROTOCOL, VIP } from './flow-table.js';
+import { VipFlows } from './vip-flows.js';
+import { VipIcmp } from './vip-icmp.js';
+import { VipPacket } from './vip-packet.js';
+import { VipResets } from './vip-resets.js';
+import { VipServices } from './vip-services.js';
+import { VipTracker } from './vip-tracker.js';
+
+/**
+ * Load balancing of services with virtual addresses, by destination NAT on the client's node: a
+ * frame to a VIP is rewritten to a backend, chosen once per flow, and the replies are rewritten to
+ * come from the VIP. Backends see the client's address; other nodes see ordinary frames.
+ *
+ * Services and backends are configured, never learned. Flows are local to the node and lost on a
+ * restart, after which packets of an open connection are answered with a reset.
+ */
+export class VipPlane implements VipStage {
+  readonly #segments: SegmentTable;
+  readonly #clock: BatchClock;
+  readonly #counters: CounterWriter;
+  readonly #packet = new VipPacket();
+  readonly #table: FlowTable;
+  readonly #services: VipServices;
+  readonly #tracker: VipTracker;
+  readonly #resets: VipResets;
+  readonly #flows: VipFlows;
+  readonly #icmp: VipIcmp;
+
+  constructor(
+    { tables, counters, clock }: VtepParts,
+    frames: GeneratedFrames,
+    seed: number,
+    flowsMax?: number,
+  ) {
+    const packet = this.#packet;
+    const table = new FlowTable(seed, flowsMax);
+    const services = new VipServices(seed);
+    const tracker = new VipTracker(packet, table, services, counters);
+    const resets = new VipResets(packet, table, tables, frames, counters);
+    this.#segments = tables;
+    this.#clock = clock;
+    this.#counters = counters;
+    this.#table = table;
+    this.#services = services;
+    this.#tracker = tracker;
+    this.#resets = resets;
+    this.#flows = new VipFlows(packet, table, services, tracker, resets, tables, counters);
+    this.#icmp = new VipIcmp(packet, table);
+  }
+
+  /** Whether there are any VIPs, or flows of removed ones. */
+  get #isUsed(): boolean {
+    return this.#services.vipCount > 0 || this.#table.size > 0;
+  }
+
+  begin(batch: PacketBatch): void {
+    if (!this.#isUsed) return;
+    this.#tracker.tick(this.#clock.nowMs);
+    this.#flows.expire(batch);
+  }
+
+  /** Whether a flow waits for its backend's first byte. */
+  get awaitsResponse(): boolean {
+    return this.#tracker.awaitsResponse;
+  }
+
+  /** Called a few times per second while `awaitsResponse`, to detect response timeouts. */
+  tick(): void {
+    if (!this.#isUsed) return;
+    this.#clock.reset();
+    this.#tracker.tick(this.#clock.nowMs);
+  }
+
+  /** All services with ejected backends; `undefined` if nothing has changed since the last call. */
+  changedOutliers(): readonly VipOutliers[] | undefined {
+    return this.#services.changedOutliers();
+  }
+
+  applyRemovals({ vipsRemoved, segmentsRemoved }: TablesUpdate): void {
+    for (const { vni, serviceId } of vipsRemoved) {
+      const segment = this.#segments.segmentOf(vni);
+      const index = this.#services.indexOf(vni, serviceId);
+      if (segment === undefined || index === -1) continue;
+      segment.vipCount -= 1;
+      this.#services.remove(index, segment.slot);
+      this.#flows.removeAll((flow) => this.#table.service[flow] === index);
+    }
+    // The slot of a removed segment may be reused.
+    for (const vni of segmentsRemoved) {
+      const slot = this.#segments.segmentOf(vni)?.slot;
+      this.#flows.removeAll((flow) => this.#table.word(flow, SEGMENT_PROTOCOL) >>> 8 === slot);
+    }
+  }
+
+  applyAdditions({ vipsSet, backendsChanged }: TablesUpdate, nowMs: number): number {
+    let refused = 0;
+    for (const set of vipsSet) {
+      const segment = this.#segments.segmentOf(set.vni);
+      if (segment === undefined) continue;
+      if (this.#services.indexOf(set.vni, set.serviceId) === -1) segment.vipCount += 1;
+      if (!this.#services.set(set, segment.slot, nowMs)) refused += 1;
+    }
+    for (const change of backendsChanged) this.#services.changeBackends(change, nowMs);
+    return refused;
+  }
+
+  egress(
+    batch: PacketBatch,
+    row: number,
+    segment: SegmentState,
+    offset: number,
+    end: number,
+    etherType: number,
+  ): number {
+    const { view } = batch;
+    const packet = this.#packet;
+    if (!packet.read(view, offset, end, etherType)) return this.#drop('vip_unsupported');
+    const { protocol, transport } = packet;
+    const index = this.#services.find(segment.slot, packet.destination);
+    if (index === ABSENT) return this.#rejectUnknown(batch, segment, offset);
+    if (protocol === PROTOCOL_ICMP || protocol === PROTOCOL_ICMPV6)
+      return this.#egressIcmp(view, segment, offset);
+    if (!packet.isFirst) {
+      const flow = this.#flows.ofFragment(view, segment.slot, true);
+      if (flow === -1) return this.#drop('vip_fragment');
+      return this.#toBackend(batch, row, offset, flow);
+    }
+    if (protocol === PROTOCOL_TCP) {
+      if (typeof decodeTcpHeader(view, transport, packet.end) !== 'number')
+        return this.#drop('vip_malformed');
+    } else if (protocol !== PROTOCOL_UDP) {
+      return this.#drop('vip_unsupported');
+    } else if (transport + UDP_HEADER_BYTES > packet.end) {
+      return this.#drop('vip_malformed');
+    }
+    const flow = this.#flows.ofPacketToVip(batch, segment, index, offset);
+    if (flow === -1) return VIP_DONE;
+    if (packet.isFragment) this.#flows.rememberFragment(view, segment.slot, true, flow);
+    return this.#toBackend(batch, row, offset, flow);
+  }
+
+  restore(
+    batch: PacketBatch,
+    row: number,
+    segment: SegmentState,
+    offset: number,
+    end: number,
+    etherType: number,
+  ): void {
+    if (this.#table.size === 0) return;
+    const { view } = batch;
+    const packet = this.#packet;
+    if (!packet.read(view, offset, end, etherType)) return;
+    const { protocol } = packet;
+    if (protocol === PROTOCOL_ICMP || protocol === PROTOCOL_ICMPV6) {
+      if (this.#icmp.isComplete() && this.#icmp.readError(view))
+        this.#icmp.translateToClient(batch, row, segment.slot);
+      return;
+    }
+    const flow = packet.isFirst
+      ? this.#flowFromBackend(view, segment.slot)
+      : this.#flows.ofFragment(view, segment.slot, false);
+    if (flow === -1) return;
+    packet.loadFlow(this.#table, flow);
+    packet.writeSource(view, VIP);
+    packet.adjustChecksums(batch, row, packet.delta(BACKEND, VIP));
+  }
+
+  #flowFromBackend(view: DataView, slot: number): number {
+    const { protocol, transport, end, key, source, destination, isFragment } = this.#packet;
+    if (protocol !== PROTOCOL_TCP && protocol !== PROTOCOL_UDP) return -1;
+    if (transport + UDP_HEADER_BYTES > end) return -1;
+    key.set(destination, CLIENT);
+    key.set(source, BACKEND);
+    key[PORTS] = swapPorts(view.getInt32(transport));
+    key[SEGMENT_PROTOCOL] = (slot << 8) | protocol;
+    const flow = this.#table.findByBackend(key);
+    if (flow === -1 || this.#table.hairpin[flow] === 1) return -1;
+    this.#tracker.track(view, flow, false);
+    if (isFragment) this.#flows.rememberFragment(view, slot, false, flow);
+    return flow;
+  }
+
+  /** The service was removed: its connections are reset, so that clients do not hang. */
+  #rejectUnknown(batch: PacketBatch, segment: SegmentState, offset: number): number {
+    const { protocol, isFirst, transport, end } = this.#packet;
+    const isAnswered =
+      protocol === PROTOCOL_TCP &&
+      isFirst &&
+      typeof decodeTcpHeader(batch.view, transport, end) === 'number' &&
+      (batch.view.getUint8(transport + TCP_FLAGS_OFFSET) & TCP_RST) === 0;
+    if (!isAnswered) return this.#drop('vip_unknown');
+    this.#resets.reply(batch, segment, offset);
+    return VIP_DONE;
+  }
+
+  #egressIcmp(view: DataView, segment: SegmentState, offset: number): number {
+    if (!this.#icmp.isComplete()) return this.#drop('vip_fragment');
+    if (this.#icmp.isEchoRequest(view)) {
+      view.setUint16(offset, view.getUint16(offset + ETHERNET_SOURCE_OFFSET));
+      view.setInt32(offset + 2, view.getInt32(offset + ETHERNET_SOURCE_OFFSET + 2));
+      writeVipSource(view, offset);
+      this.#icmp.writeEchoReply(view);
+      this.#counters.add(REPLY_INDEX.vip_echo, 1);
+      return VIP_RETURN;
+    }
+    if (!this.#icmp.readError(view)) return this.#drop('vip_unsupported');
+    const flow = this.#icmp.translateToBackend(view, segment.slot);
+    if (flow === -1) return this.#drop('vip_no_flow');
+    this.#writeBackendMac(view, offset, flow);
+    return VIP_FORWARD;
+  }
+
+  #toBackend(batch: PacketBatch, row: number, offset: number, flow: number): number {
+    const { view } = batch;
+    const packet = this.#packet;
+    packet.loadFlow(this.#table, flow);
+    this.#writeBackendMac(view, offset, flow);
+    packet.writeDestination(view, BACKEND);
+    if (this.#table.hairpin[flow] === 1) {
+      // The source becomes the VIP, since no kernel accepts a packet from its own address. The two
+      // addresses change places in the sum, so the checksums stay valid.
+      packet.writeSource(view, VIP);
+      writeVipSource(view, offset);
+      return VIP_RETURN;
+    }
+    packet.adjustChecksums(batch, row, packet.delta(VIP, BACKEND));
+    return VIP_FORWARD;
+  }
+
+  #writeBackendMac(view: DataView, offset: number, flow: number): void {
+    view.setUint16(offset, this.#table.macHigh[flow] as number);
+    view.setInt32(offset + 2, this.#table.macLow[flow] as number);
+  }
+
+  #drop(reason: OverlayDrop): number {
+    this.#counters.drop(reason);
+    return VIP_DONE;
+  }
+}
+
+function writeVipSource(view: DataView, offset: number): void {
+  view.setUint16(offset + ETHERNET_SOURCE_OFFSET, VIP_MAC_HIGH);
+  view.setInt32(offset + ETHERNET_SOURCE_OFFSET + 2, VIP_MAC_LOW);
+}

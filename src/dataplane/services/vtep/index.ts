@@ -1,0 +1,2 @@
+export type { VipOutliers } from '../model.js';
+export { ServiceVtep } from './core/service-vtep.js';

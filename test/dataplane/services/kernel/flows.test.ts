@@ -1,0 +1,491 @@
+// Single packets through the programs for services. test/e2e/kernel-flows.test.ts has real links and published ports.
+import { deepStrictEqual as same } from 'node:assert';
+import { closeSync, readFileSync } from 'node:fs';
+import t, { type Test } from 'tap';
+import { Prng } from '../../../../src/base/prng.js';
+import { linkProgram, loadProgram, runProgram } from '../../../../src/dataplane/kernel/io/bpf.js';
+import { BYTECODE } from '../../../../src/dataplane/kernel/wire/bytecode.js';
+import {
+  CONSTANTS,
+  decode,
+  encode,
+  indexKey,
+  NEW_FLOWS_MAX,
+  PRESENT,
+} from '../../../../src/dataplane/kernel/wire/layout.js';
+import { FlowSender } from '../../../../src/dataplane/services/kernel/core/flow-sender.js';
+import { Upcalls } from '../../../../src/dataplane/services/kernel/core/upcalls.js';
+import { instruction, OPCODES, skipWithoutBpf } from '../../../support/bpf.js';
+import { bytes, checksum, ethernet, ipv4, mac } from '../../../support/frames.js';
+import { fuzzRuns } from '../../../support/fuzz.js';
+import {
+  ACK,
+  CLIENT,
+  FIN,
+  FlowRig,
+  frameOf,
+  macOf,
+  RST,
+  type Segment,
+  SYN,
+  VIP,
+} from '../../../support/kernel-flows.js';
+import { damage } from '../../../support/random-frames.js';
+
+const skip = skipWithoutBpf();
+const MINUTE_MS = 60_000;
+const data = Buffer.from('hello');
+
+function rigOf(t: Test, ready = [2, 3, 4], balance = {}) {
+  const rig = new FlowRig(t);
+  rig.setBackends(ready, balance);
+  return rig;
+}
+
+let lastPort = 2000;
+const next = (rig: FlowRig, count: number) =>
+  Array.from({ length: count }, () => rig.connect(++lastPort).backend).sort();
+/** The last byte of an IPv4 source address. */
+const sourceOf = (frame: Buffer) => frame[29];
+/** Addresses and TCP header. */
+const tail = (frame: Buffer) => frame.subarray(26);
+
+function errorOf(from: number, to: number, about: Buffer): Buffer {
+  const message = Buffer.concat([bytes('0304 0000 0000 0500'), about.subarray(14, 42)]);
+  message.writeUInt16BE(checksum(message), 2);
+  return ethernet(
+    macOf(to),
+    macOf(from),
+    0x0800,
+    ipv4({ source: `10.0.1.${from}`, destination: `10.0.1.${to}`, protocol: 1 }, message),
+  );
+}
+
+t.test(
+  'random packets, also with IP options, come out as if built for the other side',
+  { skip },
+  async (t) => {
+    const rig = rigOf(t, [2]);
+    const prng = new Prng(1);
+    const random = (length: number) =>
+      Buffer.from(Array.from({ length }, () => prng.nextBelow(256)));
+    for (let run = 0; run < fuzzRuns(500); run++) {
+      const is6 = prng.chance(0.4);
+      const isTcp = prng.chance(0.5);
+      const common = {
+        is6,
+        options: random(prng.nextBelow(11) * 4),
+        data: random(prng.nextBelow(200)),
+      };
+      const [port, service] = [1 + prng.nextBelow(65_535), 1 + prng.nextBelow(65_535)];
+      const up: Segment = {
+        ...common,
+        from: CLIENT,
+        to: VIP,
+        ports: [port, service],
+        ...(isTcp && { flags: SYN }),
+      };
+      const sent = rig.pass(frameOf(up));
+      const moved = sent.readUInt16BE(is6 ? 54 : 34 + common.options.length);
+      same(moved === port, !isTcp || port < 32_768);
+      same(sent, frameOf({ ...up, to: 2, ports: [moved, service] }));
+      const down: Segment = {
+        ...common,
+        from: 2,
+        to: CLIENT,
+        ports: [service, moved],
+        ...(isTcp && { flags: SYN | ACK }),
+      };
+      same(
+        rig.pass(frameOf(down)).subarray(12),
+        frameOf({ ...down, from: VIP, ports: [service, port] }).subarray(12),
+      );
+    }
+    const unchecked = frameOf({ from: CLIENT, to: VIP, ports: [1, 2] }).fill(0, 40, 42);
+    t.equal(rig.pass(unchecked).readUInt16BE(40), 0, 'a datagram without checksum gets none');
+  },
+);
+
+t.test('ICMP errors are translated in both directions', { skip }, async (t) => {
+  const rig = rigOf(t, [2]);
+  const { moved } = rig.connect(40_000);
+  const down = (server: number, port: number) =>
+    errorOf(server, CLIENT, frameOf({ from: CLIENT, to: server, ports: [port, 80], flags: ACK }));
+  const up = (server: number, port: number) =>
+    errorOf(CLIENT, server, frameOf({ from: server, to: CLIENT, ports: [80, port], flags: ACK }));
+  t.same(rig.pass(down(2, moved)), down(VIP, 40_000));
+  t.same(rig.pass(up(VIP, 40_000)), up(2, moved));
+  t.same(rig.pass(down(2, 7)), down(2, 7), 'others stay');
+  t.equal(rig.pass(down(2, moved).fill(7, 36, 37)).length, 0, 'a damaged one is not repaired');
+});
+
+t.test('damaged frames never make the agent throw', { skip }, async (t) => {
+  const rig = rigOf(t, [2]);
+  const prng = new Prng(2);
+  let answers = 0;
+  const upcalls = new Upcalls({ ...rig.agent, sender: new FlowSender(() => answers++) });
+  rig.connect(5000);
+  for (let run = 0; run < fuzzRuns(5000); run++) {
+    const plain = frameOf({
+      from: CLIENT,
+      to: 2,
+      ports: [5000, 80],
+      is6: prng.chance(0.3),
+      ...(prng.chance(0.5) && { flags: SYN }),
+    });
+    const whole = prng.chance(0.5) ? plain : errorOf(2, CLIENT, plain);
+    const frame = damage(prng, whole, whole.length, 0);
+    encode('note', { veth: 1, what: prng.nextBelow(7) }).copy(frame);
+    upcalls.answer(frame, 0);
+  }
+  t.ok(answers > 100);
+});
+
+t.test('turns stay strict over random changes of the backends', { skip }, async (t) => {
+  const rig = rigOf(t);
+  const prng = new Prng(3);
+  for (let run = 0; run < 100; run++) {
+    const ready = [2, 3, 4, 5, 6, 7, 8].filter(() => prng.chance(0.5));
+    rig.setBackends(ready, {}, [9]);
+    same(next(rig, ready.length), ready);
+    same(
+      [rig.programs.maps.turns.entries().length, rig.programs.maps.backends.entries().length],
+      [ready.length, ready.length + 1],
+    );
+  }
+  rig.setBackends([]);
+  const syn = frameOf({ from: CLIENT, to: VIP, ports: [1, 80], flags: SYN });
+  t.same(rig.pass(syn), syn, 'without a backend the packet thread gets it');
+});
+
+t.test(
+  'the agent chooses for other methods; without it the backends take turns',
+  { skip },
+  async (t) => {
+    const rig = rigOf(t, [2, 3], { method: 'wrr' });
+    t.same(next(rig, 5), [2, 2, 3, 3, 3]);
+    rig.setBackends([2, 3, 4], { method: 'lc' });
+    t.same(next(rig, 3), [4, 4, 4]);
+    rig.setBackends([2, 3, 4], { preferLocal: true });
+    t.same(next(rig, 2), [2, 2]);
+    rig.setBackends([2, 3, 4], { affinityMs: MINUTE_MS });
+    t.equal(new Set(next(rig, 6)).size, 1);
+    rig.stopAgent();
+    t.same(next(rig, 3), [2, 3, 4]);
+  },
+);
+
+t.test(
+  'a backend that aborts or stays silent is ejected, also from the turns',
+  { skip },
+  async (t) => {
+    for (const isSilent of [false, true]) {
+      const rig = rigOf(t);
+      for (let port = 1; port <= 18; port++) {
+        const { backend, up, down } = rig.connect(port);
+        up({ flags: ACK, sequence: 100, data });
+        if (backend !== 3) down({ flags: ACK, sequence: 500, data });
+        else if (!isSilent) down({ flags: RST, sequence: 500 });
+      }
+      const lastSilentMs = rig.nowMs;
+      rig.deliverEvents();
+      // Silence counts if another backend has answered a later request.
+      for (const { backend, up, down } of [rig.connect(19), rig.connect(20)]) {
+        if (backend === 3) continue;
+        up({ flags: ACK, sequence: 100, data });
+        down({ flags: ACK, sequence: 500, data });
+      }
+      rig.deliverEvents();
+      rig.agent.accounting.tick(lastSilentMs + 1000, false);
+      t.match(rig.agent.vips.addOutliers([]), [{ ejections: 1, passedOver: ['3'] }]);
+      t.same(next(rig, 4), [2, 2, 4, 4]);
+      rig.stopAgent();
+      t.same(next(rig, 4), [2, 2, 4, 4]);
+    }
+  },
+);
+
+t.test(
+  'a connection ends by two FINs or a reset in its window, and its port can be used again',
+  { skip },
+  async (t) => {
+    const rig = rigOf(t, [2]);
+    const { flows, replies } = rig.programs.maps;
+    const state = () => [rig.activeOf(2), flows.entries().length, replies.entries().length];
+    const { up, down } = rig.connect(5000);
+    up({ flags: RST, sequence: 2 ** 31 });
+    up({ flags: FIN | ACK, sequence: 100 });
+    t.same(state(), [1, 1, 1]);
+    down({ flags: FIN | ACK, sequence: 500 });
+    t.same(state(), [0, 0, 0]);
+    t.equal(sourceOf(down({ flags: FIN | ACK, sequence: 500 })), VIP, 'a retransmission');
+    rig.connect(5000);
+    t.same(state(), [1, 1, 1]);
+    up({ flags: RST, sequence: 100 });
+    t.same(state(), [0, 0, 0]);
+    rig.pass(frameOf({ from: CLIENT, to: 2, ports: [5000, 80], flags: SYN }));
+    t.equal(sourceOf(down({ flags: SYN | ACK })), 2, 'a direct connection');
+  },
+);
+
+t.test(
+  'idle flows time out: UDP after three minutes, TCP after five days with resets',
+  { skip },
+  async (t) => {
+    const rig = rigOf(t, [2]);
+    const datagrams = [rig.open(1, { isUdp: true }), rig.open(2, { isUdp: true })];
+    datagrams[0]?.up({ data });
+    rig.open(3);
+    rig.connect(4).up({ flags: ACK, sequence: 100, data });
+    for (const [minutes, left] of [
+      [0, 4],
+      [2, 3],
+      [4, 1],
+      [7100, 1],
+    ] as const)
+      t.same([rig.sweep(minutes * MINUTE_MS), rig.activeOf(2)], [[], left]);
+    t.same(
+      datagrams.map(({ down }) => sourceOf(down())),
+      [2, 2],
+    );
+    t.same(
+      rig.sweep(7300 * MINUTE_MS).map(tail),
+      [
+        frameOf({
+          from: VIP,
+          to: CLIENT,
+          ports: [80, 4],
+          flags: RST | ACK,
+          sequence: 500,
+          acknowledgment: 105,
+        }),
+        frameOf({
+          from: CLIENT,
+          to: 2,
+          ports: [4, 80],
+          flags: RST | ACK,
+          sequence: 105,
+          acknowledgment: 500,
+        }),
+      ].map(tail),
+    );
+    t.same([rig.activeOf(2), rig.programs.maps.replies.entries()], [0, []]);
+  },
+);
+
+t.test(
+  'flows stay with a draining task; when it is gone, UDP moves and TCP is reset',
+  { skip },
+  async (t) => {
+    const rig = rigOf(t, [2]);
+    const [tcp, udp] = [rig.connect(1), rig.open(1, { isUdp: true })];
+    rig.setBackends([3], {}, [2]);
+    t.same([udp.up()[5], tcp.up({ flags: ACK })[5], rig.sweep(10_000)], [2, 2, []]);
+    rig.setBackends([3]);
+    t.same([udp.up()[5], rig.sweep(-10_000)], [3, []]);
+    t.same(rig.sweep(4000).map(tail), [
+      tail(
+        frameOf({
+          from: VIP,
+          to: CLIENT,
+          ports: [80, 1],
+          flags: RST | ACK,
+          sequence: 500,
+          acknowledgment: 100,
+        }),
+      ),
+    ]);
+  },
+);
+
+t.test('a sweep adopts flows, and makes up for lost events', { skip }, async (t) => {
+  const rig = rigOf(t, [2]);
+  const [first] = [rig.connect(1), rig.connect(2)];
+  rig.startAgent();
+  rig.setBackends([]);
+  t.same([rig.sweep(10_000), next(rig, 1)], [[], [2]], 'the earlier table serves meanwhile');
+  rig.setBackends([], {}, [2]);
+  t.equal(rig.activeOf(2), 3);
+  first.up({ flags: RST, sequence: 100 });
+  rig.loseEvents();
+  rig.sweep();
+  t.equal(rig.activeOf(2), 2);
+});
+
+t.test('a flood of forged handshakes replaces no established flow', { skip }, async (t) => {
+  const rig = rigOf(t, [2]);
+  // SHOAL_E2E_FULL=1 fills the maps.
+  const count = process.env['SHOAL_E2E_FULL'] ? rig.programs.flowsMax : 200;
+  const portsOf = (i: number) => [80 + (i >> 14), 1 + (i % 16_384)] as const;
+  for (let i = 0; i < count; i++) {
+    rig.connect(portsOf(i)[1], portsOf(i)[0]);
+    if (i % 1000 === 0) rig.deliverEvents();
+  }
+  for (let port = 1; port < 1.5 * NEW_FLOWS_MAX; port++) {
+    const { up, down } = rig.open(port, { service: 7 });
+    if (port % 100 !== 0) continue;
+    down({ flags: SYN | ACK, sequence: 499, acknowledgment: 100 });
+    up({ flags: ACK, sequence: 100, acknowledgment: 501 });
+  }
+  t.equal(rig.activeOf(2), count + NEW_FLOWS_MAX);
+  const { flows, replies } = rig.programs.maps;
+  t.equal(
+    Array.from(flows.batches(), ({ length }) => length).reduce((a, b) => a + b),
+    count,
+  );
+  for (let i = 0; i < count; i++)
+    same(
+      sourceOf(
+        rig.pass(frameOf({ from: 2, to: CLIENT, ports: portsOf(i), flags: ACK, sequence: 500 })),
+      ),
+      VIP,
+    );
+  const [a = 0, b = 0] = [flows, replies].map(({ fd }) =>
+    Number(/memlock:\s*(\d+)/.exec(readFileSync(`/proc/self/fdinfo/${fd}`, 'latin1'))?.[1]),
+  );
+  t.ok(a + b < 450 * 2 ** 20, `${count} flows take ${(a + b) >> 20} MiB`);
+});
+
+t.test('a task answers through the node that its client entered by', { skip }, async (t) => {
+  const rig = new FlowRig(t, CONSTANTS.IS_INGRESS);
+  const enter = (node: number, port: number, more = {}) =>
+    rig.pass(
+      frameOf({ from: 50, to: CLIENT, ports: [port, 80], ...more }).fill(mac(macOf(node)), 6, 12),
+    );
+  const answer = (port: number, more = {}) =>
+    rig.pass(
+      frameOf({ from: CLIENT, to: 50, ports: [80, port], ...more }).fill(mac(macOf(VIP)), 0, 6),
+    )[5];
+  enter(2, 1, { flags: SYN });
+  t.equal(answer(1, { flags: SYN | ACK }), 2);
+  enter(2, 1, { flags: ACK, acknowledgment: 1 });
+  enter(3, 1);
+  enter(3, 1);
+  for (let port = 2; port < 1.5 * NEW_FLOWS_MAX; port++) enter(4, port, { flags: SYN });
+  t.same([answer(1, { flags: ACK }), answer(1)], [2, 3], 'also after a SYN flood');
+  const [reset, prohibited] = [enter(4, 1, { flags: SYN }), enter(4, 1)];
+  t.same(
+    [reset[5], reset[47], prohibited[5], prohibited.readUInt16BE(34)],
+    [4, RST | ACK, 4, 0x030d],
+    'a second node is refused',
+  );
+  enter(2, 1, { flags: RST });
+  rig.sweep(4 * MINUTE_MS);
+  t.same(
+    [enter(4, 1, { flags: SYN })[5], enter(4, 1)[5]],
+    [CLIENT, CLIENT],
+    'until the flows have ended',
+  );
+});
+
+t.test('a port in TIME-WAIT needs no agent on either node', { skip }, async (t) => {
+  const task = new FlowRig(t, CONSTANTS.IS_INGRESS);
+  task.stopAgent();
+  const enter = (node: number, flags: number) =>
+    task.pass(
+      frameOf({ from: 50, to: CLIENT, ports: [1, 80], flags }).fill(mac(macOf(node)), 6, 12),
+    );
+  const answer = (flags: number) =>
+    task.pass(
+      frameOf({ from: CLIENT, to: 50, ports: [80, 1], flags }).fill(mac(macOf(VIP)), 0, 6),
+    )[5];
+  enter(2, SYN);
+  answer(SYN | ACK);
+  answer(FIN | ACK);
+  enter(2, FIN | ACK);
+  enter(3, SYN);
+  t.equal(answer(ACK), 3, 'the task answers through the second node');
+
+  const entry = rigOf(t, [2]);
+  entry.stopAgent();
+  t.equal(sourceOf(entry.open(5000).down({ flags: ACK })), VIP, 'its ACK reaches the client');
+});
+
+t.test(
+  'beyond a rate, first packets of outside clients are left to the proxy',
+  { skip },
+  async (t) => {
+    const rig = new FlowRig(t);
+    const { maps, fds } = rig.programs;
+    maps.flow_setup.set(indexKey(0), encode('flow_setup', { entry: 1, is_current: 1 }));
+    maps.frontends.set(encode('frontend', { port: 80, protocol: 6 }), encode('service_id', {}));
+    maps.locals.set(encode('address', { words: [0, 0, 0xffff, 0x0a00_013c] }), PRESENT);
+    const synOf = (port: number, to = 60) =>
+      frameOf({ from: 50, to, ports: [port, 80], flags: SYN }).fill(0, 0, 6);
+    runProgram(fds.from_outside, synOf(1, 61));
+    t.same(maps.new_flows.entries(), [], 'nothing for a packet that the host only routes');
+    const frames = Array.from({ length: 3 * CONSTANTS.UNPROVEN_MAX }, (_, port) => synOf(port));
+    const startMs = rig.nowMs;
+    for (const frame of frames) same(runProgram(fds.from_outside, frame), { verdict: -1, frame });
+    // The programs' clock lags by a tick.
+    const seconds = 1 + Math.ceil((rig.nowMs - startMs + 10) / 1000);
+    const shares = maps.new_flows.entries().length / CONSTANTS.UNPROVEN_MAX;
+    t.ok(shares >= 1 && shares <= seconds);
+  },
+);
+
+const HELPERS = { skb_set_tunnel_key: 21, redirect_neigh: 152 };
+const ROUTED = 99;
+
+/**
+ * Loads a program in which `bpf_redirect_neigh` returns `ROUTED`.
+ *
+ * @param tunnelFlags Of `bpf_skb_set_tunnel_key`, with which each packet first gets tunnel metadata.
+ */
+function loadTraced(t: Test, rig: FlowRig, name: keyof typeof BYTECODE, tunnelFlags?: number) {
+  const code = linkProgram(BYTECODE[name], rig.programs.maps);
+  const call = instruction(OPCODES.call, { value: HELPERS.redirect_neigh });
+  for (let at = 0; at < code.length; at += call.length)
+    if (call.equals(code.subarray(at, at + call.length)))
+      instruction(OPCODES.set, { value: ROUTED }).copy(code, at);
+  const attach = [
+    ...[-8, -16, -24, -32].map((offset) => instruction(OPCODES.store64, { to: 10, offset })),
+    instruction(OPCODES.copy, { to: 6, from: 1 }),
+    instruction(OPCODES.copy, { to: 2, from: 10 }),
+    instruction(OPCODES.add, { to: 2, value: -32 }),
+    instruction(OPCODES.set, { to: 3, value: 28 }),
+    instruction(OPCODES.set, { to: 4, value: tunnelFlags ?? 0 }),
+    instruction(OPCODES.call, { value: HELPERS.skb_set_tunnel_key }),
+    instruction(OPCODES.copy, { to: 1, from: 6 }),
+  ];
+  const fd = loadProgram(
+    name,
+    'tc',
+    Buffer.concat([...(tunnelFlags === undefined ? [] : attach), code]),
+  );
+  t.teardown(() => closeSync(fd));
+  return fd;
+}
+
+t.test('no packet with tunnel metadata is routed by bpf_redirect_neigh', { skip }, async (t) => {
+  const rig = rigOf(t, [2]);
+  const gate = 0x12_3456;
+  const balancer = loadTraced(t, rig, 'from_balancer');
+  // Metadata of an IPv4 tunnel, of an IPv6 tunnel, and none.
+  const [over4, over6, plain] = [0, 1, undefined].map((flags) =>
+    loadTraced(t, rig, 'from_agent', flags),
+  ) as [number, number, number];
+  for (const is6 of [false, true]) {
+    rig.pass(frameOf({ from: CLIENT, to: VIP, ports: [++lastPort, 53], data, is6 }));
+    const { flows, new_flows, settings } = rig.programs.maps;
+    for (const map of [flows, new_flows])
+      for (const [key, value] of map.entries())
+        map.set(key, encode('flow', { ...decode('flow', value), link: gate }));
+    const answer = { to: CLIENT, ports: [53, lastPort], data, is6 } as const;
+    const sent = frameOf({ ...answer, from: 2 });
+    const expected = frameOf({ ...answer, from: VIP });
+    t.equal(runProgram(plain, sent).verdict, ROUTED, 'without metadata there is no detour');
+    for (const program of [over4, over6]) {
+      const { verdict, frame } = runProgram(program, sent);
+      t.not(verdict, ROUTED);
+      t.same([frame.readUInt16LE(4), frame.readUInt32BE(8)], [CONSTANTS.DO_ANSWER, gate]);
+      t.same(runProgram(balancer, frame), { verdict: ROUTED, frame: expected });
+    }
+    // On a newer kernel only packets from the vxlan device take the detour. Test runs arrive on link 1.
+    for (const device of [1, 9]) {
+      settings.set(indexKey(0), encode('settings', { device, flags: CONSTANTS.SETTING_DECAP_GSO }));
+      t.equal(runProgram(plain, sent).verdict === ROUTED, device !== 1);
+    }
+    settings.set(indexKey(0), encode('settings', {}));
+  }
+});
