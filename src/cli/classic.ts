@@ -3,6 +3,7 @@ import { once } from 'node:events';
 import { request } from 'node:http';
 import { resolve } from 'node:path';
 import type { Command } from 'commander';
+import { parseHostPort } from '../base/host-port.js';
 import type { ListenAddress } from '../base/ip-address.js';
 import { socketPathOf } from './agent-client.js';
 import { CliError, usage } from './error.js';
@@ -107,10 +108,9 @@ async function manage(discovery: string, flags: ClassicFlags): Promise<void> {
 
 /** `tcp://0.0.0.0:3376`, `:3376`. */
 function parseHost(text: string): ListenAddress {
-  const match = /^(?:tcp:\/\/)?(?:\[(?<v6>[^\]]+)\]|(?<v4>[^:/]*)):(?<port>\d{1,5})$/.exec(text);
-  if (match === null) throw usage(`--host must be tcp://ADDRESS:PORT, not '${text}'`);
-  const { v6, v4, port } = match.groups ?? {};
-  return { host: v6 ?? (v4 || '0.0.0.0'), port: Number(port) };
+  const parsed = parseHostPort(text.replace(/^tcp:\/\//, ''), '0.0.0.0');
+  if (parsed === undefined) throw usage(`--host must be tcp://ADDRESS:PORT, not '${text}'`);
+  return { host: parsed.address, port: parsed.port };
 }
 
 /** Declares the commands of the classic (standalone) Swarm. */

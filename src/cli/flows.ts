@@ -1,5 +1,6 @@
 import type { Command } from 'commander';
 import type { FlowsAnswer, PortItem } from '../api/index.js';
+import { formatHostPort } from '../base/host-port.js';
 import { checkLimit, clientOf, SOCKET_FLAG } from './flags.js';
 import { formatTable, printJson } from './output.js';
 
@@ -17,7 +18,7 @@ export function formatFlows({ total, flows }: FlowsAnswer): string {
   const table = formatTable(
     ['CLIENT', 'PORT', 'SERVICE', 'TASK', 'BACKEND', 'AGE', 'UP', 'DOWN'],
     flows.map((flow) => [
-      `${flow.client.includes(':') ? `[${flow.client}]` : flow.client}:${flow.clientPort}`,
+      formatHostPort({ address: flow.client, port: flow.clientPort }),
       flow.port,
       flow.serviceName,
       flow.taskId?.slice(0, 12) ?? '-',

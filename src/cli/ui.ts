@@ -3,6 +3,7 @@ import { once } from 'node:events';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import type { Command } from 'commander';
+import { formatHostPort, parseHostPort } from '../base/host-port.js';
 import { CliError, usage } from './error.js';
 import { clientOf, SOCKET_FLAG } from './flags.js';
 
@@ -17,9 +18,8 @@ interface UiFlags {
 
 /** Passes on only the requests for views, so a browser can change nothing. The HTML is this program's own. */
 async function serve(flags: UiFlags): Promise<void> {
-  const [, host = '127.0.0.1', port] =
-    /^(?:(\[[^\]]+\]|[^:]+)?:)?(\d{1,5})$/.exec(flags.listen) ?? [];
-  if (port === undefined || Number(port) > 65_535)
+  const listen = parseHostPort(flags.listen.replace(/^\d+$/, ':$&'), '127.0.0.1');
+  if (listen === undefined)
     throw usage(`--listen must be a port or ADDRESS:PORT, not '${flags.listen}'`);
   const { servePage, VIEW_PATH } = await import('../observe/index.js');
   const client = clientOf(flags, TIMEOUT_MS);
@@ -38,16 +38,15 @@ async function serve(flags: UiFlags): Promise<void> {
     else response.writeHead(403).end("Open the whole address that 'shoal ui' printed.\n");
   });
   server.maxConnections = CONNECTIONS_MAX;
-  await once(server.listen(Number(port), host.replace(/^\[|\]$/g, '')), 'listening').catch(
-    ({ code }) => {
-      throw new CliError(
-        { code: 'CLI_TOOL_FAILED', tool: 'ui' },
-        `cannot listen on ${host}:${port} (${code}): choose another address with --listen`,
-      );
-    },
-  );
+  await once(server.listen(listen.port, listen.address), 'listening').catch(({ code }) => {
+    throw new CliError(
+      { code: 'CLI_TOOL_FAILED', tool: 'ui' },
+      `cannot listen on ${formatHostPort(listen)} (${code}): choose another address with --listen`,
+    );
+  });
   const stopped = Promise.race([once(process, 'SIGINT'), once(process, 'SIGTERM')]);
-  console.log(`http://${host}:${(server.address() as AddressInfo).port}${secret}/`);
+  const { port } = server.address() as AddressInfo;
+  console.log(`http://${formatHostPort({ ...listen, port })}${secret}/`);
   console.error('Open this address in a browser. Press Ctrl-C to stop.');
   await stopped;
 }

@@ -7,6 +7,7 @@ import {
   isDiscoveryLabel,
 } from '../../api/classic/index.js';
 import { HOP_HEADER, type Upstream } from '../../api/index.js';
+import { formatHostPort } from '../../base/host-port.js';
 import { Prng } from '../../base/prng.js';
 import type { NodeView } from '../../base/swarm-model.js';
 import type { AgentConfig, ClassicConfig } from '../host/config.js';
@@ -160,7 +161,7 @@ function memberOf(node: NodeView, discovery: string | undefined): ClassicMember[
       id,
       name: description.hostname,
       ip,
-      address: registered ?? `${ip.includes(':') ? `[${ip}]` : ip}:${ENGINE_PORT}`,
+      address: registered ?? formatHostPort({ address: ip, port: ENGINE_PORT }),
       cpus: description.nanoCpus / NANO,
       memoryBytes: description.memoryBytes,
       labels: Object.fromEntries(visibleLabels),

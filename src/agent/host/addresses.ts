@@ -1,3 +1,4 @@
+import { type HostPort, splitHostPort } from '../../base/host-port.js';
 import { canonicalAddress, withoutZone } from '../../base/ip-address.js';
 import { SwarmError } from '../../base/swarm-error.js';
 import type { SavedSwarm } from './state-file.js';
@@ -8,11 +9,6 @@ export interface HostAddress {
   readonly address: string;
   readonly family: 'IPv4' | 'IPv6';
   readonly loopback: boolean;
-}
-
-export interface HostPort {
-  readonly address: string;
-  readonly port: number;
 }
 
 const CONTROL_PORT = 2377;
@@ -27,30 +23,6 @@ const OPTION_OF: Readonly<Record<Kind, string>> = {
 
 function badAddress(kind: Kind | 'remote', text: string, why: string): SwarmError {
   return new SwarmError({ code: 'SWARM_BAD_ADDRESS', kind }, `'${text}': ${why}`);
-}
-
-/** Splits `host`, `host:port`, `[v6]:port`, bare IPv6. `port` is `undefined` when not given, NaN when malformed. */
-function splitHostPort(text: string): { host: string; port: number | undefined } {
-  const bracketed = /^\[([^\]]*)\](?::(.*))?$/.exec(text);
-  if (bracketed)
-    return {
-      host: bracketed[1] ?? '',
-      port: bracketed[2] === undefined ? undefined : parsePort(bracketed[2]),
-    };
-  const colons = text.split(':').length - 1;
-  if (colons !== 1) return { host: text, port: undefined };
-  const [host = '', port = ''] = text.split(':');
-  return { host, port: parsePort(port) };
-}
-
-function parsePort(text: string): number {
-  const port = /^\d{1,5}$/.test(text) ? Number(text) : Number.NaN;
-  return port >= 1 && port <= 65_535 ? port : Number.NaN;
-}
-
-/** `10.0.0.1:2377`, `[fd00::1]:2377`. */
-export function formatHostPort({ address, port }: HostPort): string {
-  return address.includes(':') ? `[${address}]:${port}` : `${address}:${port}`;
 }
 
 /** Addresses to choose from: IPv4 if there are any, else IPv6 without link-local ones. */
@@ -87,8 +59,9 @@ export function resolveAddress(
   defaultPort: number,
   host: readonly HostAddress[],
 ): HostPort {
-  const { host: name, port } = splitHostPort(text);
-  if (Number.isNaN(port)) throw badAddress(kind, text, 'the port must be a number from 1 to 65535');
+  const { address: name, port } = splitHostPort(text) ?? {};
+  if (name === undefined || port === 0)
+    throw badAddress(kind, text, 'the port must be a number from 1 to 65535');
   const address = canonicalAddress(withoutZone(name)) ?? addressOfInterface(name, kind, host);
   if (address === undefined)
     throw badAddress(kind, text, 'is neither an IP address nor an interface of this host');
@@ -123,9 +96,8 @@ export function defaultAdvertiseAddress(listen: HostPort, host: readonly HostAdd
 
 /** Parses the manager address of `swarm join`: an IP address or host name, with an optional port. */
 export function parseRemote(text: string): HostPort {
-  const { host, port } = splitHostPort(text);
-  if (host === '' || Number.isNaN(port))
-    throw badAddress('remote', text, 'must be the HOST:PORT of a manager');
+  const { address: host, port } = splitHostPort(text) ?? {};
+  if (!host || port === 0) throw badAddress('remote', text, 'must be the HOST:PORT of a manager');
   return { address: canonicalAddress(withoutZone(host)) ?? host, port: port ?? CONTROL_PORT };
 }
 

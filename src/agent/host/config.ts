@@ -8,6 +8,7 @@ import {
 } from '../../api/classic/index.js';
 import { BIND_WANTED, type BindTo, parseBindTo } from '../../base/access-labels.js';
 import { AgentError } from '../../base/error.js';
+import { parseHostPort } from '../../base/host-port.js';
 import { groupIdOf } from '../../base/io/groups.js';
 import type { ListenAddress } from '../../base/ip-address.js';
 import { LINK_PROFILES, type LinkProfile } from '../../base/link-profile.js';
@@ -231,14 +232,11 @@ function syntaxProblem(text: string, { message }: Error): string {
   return `${located} (use double quotes, no comments and no trailing commas)`;
 }
 
-function parseHostPort(key: string, text: string): ListenAddress | undefined {
+function parseListenAddress(key: string, text: string): ListenAddress | undefined {
   if (text === 'none') return undefined;
-  const match = /^(?:\[(?<v6>[^\]]+)\]|(?<host>[^:]*)):(?<port>\d{1,5})$/.exec(text);
-  const port = Number(match?.groups?.['port']);
-  if (match === null || port > 65_535) {
-    throw invalid(key, `${key} must be host:port or none, not '${text}'`);
-  }
-  return { host: match.groups?.['v6'] ?? (match.groups?.['host'] || '127.0.0.1'), port };
+  const parsed = parseHostPort(text, '127.0.0.1');
+  if (parsed === undefined) throw invalid(key, `${key} must be host:port or none, not '${text}'`);
+  return { host: parsed.address, port: parsed.port };
 }
 
 /**
@@ -347,7 +345,7 @@ function fromKeys(keys: Parsed, configFile: string): AgentConfig {
     ingressDriver: keys['ingress-driver'],
     ingressThreads: keys['ingress-threads'],
     ingressBind: bindOf(keys['ingress-bind']),
-    metricsAddress: parseHostPort('metrics-address', keys['metrics-address']),
+    metricsAddress: parseListenAddress('metrics-address', keys['metrics-address']),
     tls: tlsOf(keys),
     tcpAddress: tcpOf(keys),
     tcpInsecure: keys['tcp-insecure'],
@@ -395,7 +393,7 @@ function genericResourcesOf(keys: Parsed): readonly GenericResource[] {
 }
 
 function tlsOf(keys: Parsed): ApiTls | undefined {
-  const address = parseHostPort('tls-address', keys['tls-address']);
+  const address = parseListenAddress('tls-address', keys['tls-address']);
   const isClassic = keys['classic-address'] !== 'none' && !keys['classic-plain'];
   const given = [keys['tls-cert'], keys['tls-key'], keys['tls-ca']];
   if (address === undefined && !isClassic && given.some((file) => file !== undefined))
@@ -415,7 +413,7 @@ function tlsFilesOf(keys: Parsed): Pick<ApiTls, 'files'> {
 
 function classicOf(keys: Parsed): ClassicConfig | undefined {
   const key = 'classic-address';
-  const address = parseHostPort(key, keys[key]);
+  const address = parseListenAddress(key, keys[key]);
   const url = keys['classic-discovery'];
   const discovery = url === undefined ? undefined : parseDiscovery(url);
   if (typeof discovery === 'string') throw invalid('classic-discovery', discovery);
@@ -431,7 +429,7 @@ function classicOf(keys: Parsed): ClassicConfig | undefined {
 }
 
 function tcpOf(keys: Parsed): ListenAddress | undefined {
-  const address = parseHostPort('tcp-address', keys['tcp-address']);
+  const address = parseListenAddress('tcp-address', keys['tcp-address']);
   if (address !== undefined)
     refuseInsecure('tcp-address', address, keys['tcp-insecure'], 'use --tls-address');
   return address;

@@ -1,10 +1,6 @@
 import { connect, isIP } from 'node:net';
-import {
-  type AddressOptions,
-  type HostPort,
-  type NodeAddresses,
-  resolveAddresses,
-} from './addresses.js';
+import type { HostPort } from '../../base/host-port.js';
+import { type AddressOptions, type NodeAddresses, resolveAddresses } from './addresses.js';
 import { hostAddresses } from './interfaces.js';
 
 const CONNECT_MS_MAX = 2_500;

@@ -1,4 +1,5 @@
 import { DamagedFileError } from '../../base/damaged-file.js';
+import { formatHostPort, type HostPort } from '../../base/host-port.js';
 import { SwarmError } from '../../base/swarm-error.js';
 import {
   type ControlAddress,
@@ -32,7 +33,6 @@ import {
   settleRecovered,
   storedEra,
 } from '../../control/index.js';
-import { formatHostPort, type HostPort } from '../host/addresses.js';
 import type { Log } from '../host/log.js';
 import { STATE_FILE } from '../host/state-file.js';
 

@@ -1,7 +1,8 @@
 /** Puts the measurements of paths into words. */
+
+import { formatHostPort } from '../../base/host-port.js';
 import { PATH_LABELS, type PathStatus } from '../../base/path-status.js';
 import type { LocalNode, PathReport } from '../../dataplane/paths/index.js';
-import { formatHostPort } from '../host/addresses.js';
 
 /** Nodes named in one label. */
 const NAMES_MAX = 8;

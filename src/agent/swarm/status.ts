@@ -1,9 +1,9 @@
 import type { LocalSwarm } from '../../api/index.js';
 import { levelOf, SUPPORTED_LEVEL } from '../../base/feature-level.js';
+import { formatHostPort } from '../../base/host-port.js';
 import { FULL_VERSION } from '../../base/io/build-info.js';
 import type { Manager } from '../../control/index.js';
 import { tablesDigest } from '../../dataplane/overlay/index.js';
-import { formatHostPort } from '../host/addresses.js';
 import type { ActiveSwarm } from './active-swarm.js';
 
 /** The part of `docker info` about the swarm, on a node that is in none. */

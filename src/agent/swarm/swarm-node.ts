@@ -1,5 +1,6 @@
 import { discoveryLabel } from '../../api/classic/index.js';
 import type { InitRequest, JoinRequest, LocalSwarm } from '../../api/index.js';
+import { formatHostPort, type HostPort } from '../../base/host-port.js';
 import { FULL_VERSION } from '../../base/io/build-info.js';
 import type { Throttle } from '../../base/io/throttle.js';
 import { managerStarting, SwarmError } from '../../base/swarm-error.js';
@@ -17,8 +18,6 @@ import {
 import { watchNodeAddresses } from '../host/address-watch.js';
 import {
   type AddressOptions,
-  formatHostPort,
-  type HostPort,
   lacksAddress,
   localAddressOf,
   type NodeAddresses,

@@ -1,6 +1,7 @@
 import { request } from 'node:http';
 import { Socket } from 'node:net';
 import type { CheckConfig } from '../../base/check-labels.js';
+import { formatHostPort } from '../../base/host-port.js';
 import { CoreDriver } from '../../base/io/driver.js';
 import { type ChecksReady, TaskChecks } from '../../runtime/index.js';
 
@@ -110,8 +111,8 @@ function requestHttp(
   address: string,
   end: (isGood: boolean) => void,
 ): void {
-  const host = address.includes(':') ? `[${address}]` : address;
-  const headers = { host: `${host}:${port}`, 'user-agent': 'shoal-check', connection: 'close' };
+  const host = formatHostPort({ address, port });
+  const headers = { host, 'user-agent': 'shoal-check', connection: 'close' };
   const sent = request({ path, headers, createConnection: () => socket });
   sent.on('error', () => end(false));
   sent.once('response', ({ statusCode = 0 }) =>

@@ -1,5 +1,6 @@
 import { get as httpGet } from 'node:http';
 import { get as httpsGet } from 'node:https';
+import { formatHost } from '../../base/host-port.js';
 import type { FaultNode } from '../../fault/index.js';
 import { NODE_VARIABLE } from './scenario.js';
 
@@ -13,7 +14,7 @@ export function requestTargets(url: string, nodes: readonly FaultNode[]): readon
   if (!url.includes(NODE_VARIABLE)) return [{ node: '', url }];
   return nodes.map(({ id, address }) => ({
     node: id,
-    url: url.replaceAll(NODE_VARIABLE, address.includes(':') ? `[${address}]` : address),
+    url: url.replaceAll(NODE_VARIABLE, formatHost(address)),
   }));
 }
 

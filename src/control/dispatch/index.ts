@@ -1,11 +1,9 @@
 /** Sessions between agents and managers (`shoal-dispatch/1`): assignments, requests, node health. */
 
-export { formatControlAddress } from '../wire/model.js';
-export {
-  type AssignmentsSource,
-  type AssignmentTables,
-  parseControlAddress,
-  type SharedAssignments,
+export type {
+  AssignmentsSource,
+  AssignmentTables,
+  SharedAssignments,
 } from './core/assignments.js';
 export type { MembershipState } from './core/liveness.js';
 export type { PeerFacts } from './io/agent-session.js';

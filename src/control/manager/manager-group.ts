@@ -3,10 +3,10 @@ import type { TLSSocket } from 'node:tls';
 import * as z from 'zod';
 import { assert } from '../../base/assert.js';
 import { SUPPORTED_LEVEL } from '../../base/feature-level.js';
+import { formatHostPort, parseHostPort } from '../../base/host-port.js';
 import type { Logger } from '../../base/logger.js';
 import { SwarmError } from '../../base/swarm-error.js';
 import type { ClusterId, ClusterObject, NodeId } from '../../base/swarm-model.js';
-import { formatControlAddress, parseControlAddress } from '../dispatch/index.js';
 import {
   ALPN_FORWARD,
   ForwardClient,
@@ -377,16 +377,16 @@ export class ManagerGroup {
   /** Possible addresses of a manager, the most likely first. */
   addressesOf(nodeId: NodeId, known?: string): ControlAddress[] {
     const row = this.replica.state.row('node', nodeId);
-    const port = parseControlAddress(row?.manager?.address ?? known ?? '')?.port;
+    const port = parseHostPort(row?.manager?.address ?? known ?? '')?.port;
     const hint = this.options.addressHint?.(nodeId);
     const texts = [
       row?.manager?.address,
       known,
       hint === undefined || port === undefined
         ? undefined
-        : formatControlAddress({ address: hint, port }),
+        : formatHostPort({ address: hint, port }),
     ];
-    return [...new Set(texts)].flatMap((text) => parseControlAddress(text ?? '') ?? []);
+    return [...new Set(texts)].flatMap((text) => parseHostPort(text ?? '') ?? []);
   }
 
   /** Addresses of all managers, this one first. */
@@ -410,7 +410,7 @@ export class ManagerGroup {
       this.replica.status;
     return {
       nodeId: this.nodeId,
-      address: formatControlAddress(this.advertised),
+      address: formatHostPort(this.advertised),
       raftId: id,
       role,
       term,
@@ -454,7 +454,7 @@ export class ManagerGroup {
     const params = {
       raftId: this.member.raftId,
       featureLevel: SUPPORTED_LEVEL,
-      address: formatControlAddress(this.advertised),
+      address: formatHostPort(this.advertised),
     };
     for (let attempt = 0; ; attempt++) {
       const remote = remotes[attempt % Math.max(1, remotes.length)];

@@ -1,11 +1,11 @@
 import { randomBytes } from 'node:crypto';
 import { assert } from '../../base/assert.js';
 import { levelOf } from '../../base/feature-level.js';
+import { formatHostPort } from '../../base/host-port.js';
 import { newId } from '../../base/io/ids.js';
 import { SwarmError } from '../../base/swarm-error.js';
 import type { ClusterId, ClusterSpec, NetworkId, NodeId } from '../../base/swarm-model.js';
 import { DEFAULT_CLUSTER_SPEC, DEFAULT_SUBNET_SIZE } from '../../base/swarm-model.js';
-import { formatControlAddress } from '../dispatch/index.js';
 import {
   createAuthority,
   initialCaState,
@@ -119,7 +119,7 @@ async function seedGroup(
   nodeId: NodeId,
 ): Promise<void> {
   const storage = await openStorage(o.dataDir, vault, o.log);
-  const context = formatMemberContext({ nodeId, address: formatControlAddress(o.advertise) });
+  const context = formatMemberContext({ nodeId, address: formatHostPort(o.advertise) });
   try {
     const id = raftId as Parameters<typeof forceMembership>[1][number]['id'];
     await forceMembership(storage, [{ id, voter: true, context }]);
@@ -270,7 +270,7 @@ function firstCommands(
         state: 'ready',
         stateMessage: '',
         peerId: peerIdOf(rawPublicKeyOf(identity.seed)),
-        manager: { raftId: own.raftId, address: formatControlAddress(own.advertised) },
+        manager: { raftId: own.raftId, address: formatHostPort(own.advertised) },
         ...addressesOf(o.node, own.advertised.address),
       },
     },

@@ -1,6 +1,7 @@
 import type { TLSSocket } from 'node:tls';
 import * as z from 'zod';
 import { SUPPORTED_LEVEL } from '../../base/feature-level.js';
+import { formatHostPort } from '../../base/host-port.js';
 import { addHousekeeping } from '../../base/io/housekeeping.js';
 import { newId } from '../../base/io/ids.js';
 import { readRestartGrace } from '../../base/restart-grace.js';
@@ -39,7 +40,6 @@ import type {
 import {
   Dispatcher,
   type DispatcherStats,
-  formatControlAddress,
   type MembershipState,
   refuseExpired,
 } from '../dispatch/index.js';
@@ -670,7 +670,7 @@ export class Manager {
     const { nodeId } = this.#group;
     const { raftId } = this.#group.member;
     while (!this.#closed) {
-      const address = formatControlAddress(this.#group.advertised);
+      const address = formatHostPort(this.#group.advertised);
       const own = this.#state.row('node', nodeId)?.manager;
       if (own === undefined || (own.raftId === raftId && own.address === address)) return;
       try {

@@ -1,11 +1,12 @@
 import { createHash, randomBytes } from 'node:crypto';
 import * as z from 'zod';
 import { assert } from '../../base/assert.js';
+import { formatHostPort } from '../../base/host-port.js';
 import { newId } from '../../base/io/ids.js';
 import type { Logger } from '../../base/logger.js';
 import { SwarmError } from '../../base/swarm-error.js';
 import type { NodeId } from '../../base/swarm-model.js';
-import { formatControlAddress, savedEra } from '../dispatch/index.js';
+import { savedEra } from '../dispatch/index.js';
 import {
   issueCertificate,
   makeIdentity,
@@ -161,7 +162,7 @@ const membersOf = (raftId: number, { nodeId, advertise }: RecoveryOptions): Memb
   {
     id: raftId as Membership[number]['id'],
     voter: true,
-    context: formatMemberContext({ nodeId, address: formatControlAddress(advertise) }),
+    context: formatMemberContext({ nodeId, address: formatHostPort(advertise) }),
   },
 ];
 

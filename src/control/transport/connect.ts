@@ -1,6 +1,7 @@
 import { connect, type TLSSocket } from 'node:tls';
+import { formatHostPort } from '../../base/host-port.js';
 import { errnoOf } from '../../base/io/durable-files.js';
-import { type ControlAddress, formatControlAddress } from '../wire/model.js';
+import type { ControlAddress } from '../wire/model.js';
 import { ALPN_DISPATCH, MANAGER_NAME } from '../wire/protocol.js';
 import { Channel } from './channel.js';
 import { verifyManager } from './verify-manager.js';
@@ -23,7 +24,7 @@ const CAUSES: Readonly<Record<string, string>> = {
 /** Why a manager cannot be used, for operators. */
 export function describeFailure(remote: ControlAddress, error: unknown): string {
   const cause = CAUSES[errnoOf(error) ?? ''] ?? (error instanceof Error ? error.message : error);
-  return `manager ${formatControlAddress(remote)}: ${cause}`;
+  return `manager ${formatHostPort(remote)}: ${cause}`;
 }
 
 /** Sessions have heartbeats instead, whose interval suits the link. */

@@ -1,4 +1,5 @@
 import * as z from 'zod';
+import type { HostPort } from '../../base/host-port.js';
 import type {
   AttachmentId,
   AttachmentObject,
@@ -45,11 +46,8 @@ export const nodeStateSchema: z.ZodType<NodeState> = z.enum([
 ]);
 export const availabilitySchema: z.ZodType<NodeAvailability> = z.enum(['active', 'pause', 'drain']);
 
-/** Control port of a manager. `address` is an IP address or host name. */
-export interface ControlAddress {
-  readonly address: string;
-  readonly port: number;
-}
+/** The control port of a manager. */
+export type ControlAddress = HostPort;
 
 export const controlAddressSchema: z.ZodType<ControlAddress> = z.object({
   address: z.string().min(1).max(255),
@@ -165,8 +163,4 @@ export interface GossipKeyText {
   /** 0 to 255; in each datagram, selects the key for decryption. */
   readonly id: number;
   readonly secret: string;
-}
-
-export function formatControlAddress({ address, port }: ControlAddress): string {
-  return address.includes(':') ? `[${address}]:${port}` : `${address}:${port}`;
 }

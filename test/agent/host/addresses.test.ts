@@ -2,7 +2,6 @@ import t from 'tap';
 import {
   defaultAdvertiseAddress,
   followAddresses,
-  formatHostPort,
   type HostAddress,
   localAddressOf,
   parseRemote,
@@ -10,6 +9,7 @@ import {
   resolveAddresses,
   updateAddresses,
 } from '../../../src/agent/host/addresses.js';
+import { formatHostPort } from '../../../src/base/host-port.js';
 
 const HOST: readonly HostAddress[] = [
   { interfaceName: 'lo', address: '127.0.0.1', family: 'IPv4', loopback: true },

@@ -1,5 +1,6 @@
 import fc from 'fast-check';
 import t from 'tap';
+import { formatHostPort, parseHostPort } from '../../../src/base/host-port.js';
 import type { TaskState, TaskStatus } from '../../../src/base/service-model.js';
 import type { NetworkObject, NodeId, NodeObject } from '../../../src/base/swarm-model.js';
 import {
@@ -9,7 +10,6 @@ import {
   diffOwn,
   diffShared,
   fullChange,
-  parseControlAddress,
   projectShared,
   splitChange,
 } from '../../../src/control/dispatch/core/assignments.js';
@@ -27,7 +27,6 @@ import {
 import type { CommandBody } from '../../../src/control/store/core/command.js';
 import { ONLY_ROW } from '../../../src/control/store/core/state.js';
 import { ASSIGNMENTS_BYTES_MAX, encodeFrame } from '../../../src/control/wire/frame.js';
-import { formatControlAddress } from '../../../src/control/wire/model.js';
 import type { AssignedTask } from '../../../src/control/wire/task-model.js';
 import { configId, secretId, serviceId, serviceSpec, taskId } from '../store/core/commands.js';
 import {
@@ -488,11 +487,11 @@ t.test('a first change without cluster and keys is rejected', async (t) => {
 
 t.test('manager addresses are parsed and formatted', async (t) => {
   for (const text of ['10.0.0.1:2377', '[fd00::1]:2377', 'host.example:1']) {
-    const parsed = parseControlAddress(text);
-    t.equal(parsed && formatControlAddress(parsed), text);
+    const parsed = parseHostPort(text);
+    t.equal(parsed && formatHostPort(parsed), text);
   }
   for (const text of ['', 'host', 'fd00::1:2377', 'a:99999', '[]:1'])
-    t.equal(parseControlAddress(text), undefined, text);
+    t.equal(parseHostPort(text), undefined, text);
 });
 
 t.test('messages are validated without exceptions', async (t) => {

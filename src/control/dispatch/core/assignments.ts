@@ -1,4 +1,5 @@
 import { levelOf } from '../../../base/feature-level.js';
+import { parseHostPort } from '../../../base/host-port.js';
 import { isMetered } from '../../../base/link-profile.js';
 import { readRestartGrace } from '../../../base/restart-grace.js';
 import type { ServiceEntry, ServiceObject } from '../../../base/service-model.js';
@@ -13,7 +14,7 @@ import type {
   ServiceId,
   TaskId,
 } from '../../../base/swarm-model.js';
-import type { ControlAddress, GossipKeyText } from '../../wire/model.js';
+import type { GossipKeyText } from '../../wire/model.js';
 import type { AssignmentsChange, ClusterFacts, NodeEntry, TableChange } from '../wire/messages.js';
 import { type OwnAssignments, referencesOf } from './own-assignments.js';
 import type { Removal } from './removals.js';
@@ -110,14 +111,6 @@ function networksOf({ task, networks = [] }: ServiceObject['spec']): ServiceEntr
   return (task.networks?.length ?? 0) > 0 ? (task.networks ?? []) : networks;
 }
 
-/** `host:port`, with brackets around IPv6. */
-export function parseControlAddress(text: string): ControlAddress | undefined {
-  const match = /^(?:\[([^[\]]+)\]|([^:[\]]+)):(\d{1,5})$/.exec(text);
-  const address = match?.[1] ?? match?.[2];
-  const port = Number(match?.[3]);
-  return address === undefined || port > 65_535 ? undefined : { address, port };
-}
-
 /** @param before The previous result; unchanged entries are reused. */
 export function projectShared(
   source: AssignmentsSource,
@@ -125,7 +118,7 @@ export function projectShared(
 ): SharedAssignments {
   const nodes = [...source.nodes];
   const { id, dataPathPort, rootCaPem, spec } = source.cluster;
-  const managerAt = ({ manager }: NodeObject) => manager && parseControlAddress(manager.address);
+  const managerAt = ({ manager }: NodeObject) => manager && parseHostPort(manager.address);
   const leader = nodes.find((node) => node.id === source.leader);
   const leaderAddress = leader && managerAt(leader);
   // Autolock is turned on so that a stolen disk reveals no secret.
