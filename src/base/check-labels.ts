@@ -1,4 +1,5 @@
-import { LabelReader, parseDurationMs } from './label-reader.js';
+import { parseDurationMs } from './duration.js';
+import { LabelReader } from './label-reader.js';
 
 const STATUS_RANGES_MAX = 16;
 const PATH_CHARS_MAX = 1024;

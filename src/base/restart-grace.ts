@@ -1,4 +1,5 @@
-import { LabelReader, parseDurationMs } from './label-reader.js';
+import { parseDurationMs } from './duration.js';
+import { LabelReader } from './label-reader.js';
 import type { Labels } from './swarm-model.js';
 
 /** Time that a node keeps its tasks and endpoints while its host is up and its agent is not running. */

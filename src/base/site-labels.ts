@@ -1,4 +1,5 @@
-import { LabelReader, parseDurationMs } from './label-reader.js';
+import { parseDurationMs } from './duration.js';
+import { LabelReader } from './label-reader.js';
 import type { Labels } from './swarm-model.js';
 
 /** Labels that control what happens while a node is cut off. Those of the cluster are the defaults of the others. */

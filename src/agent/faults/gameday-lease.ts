@@ -1,5 +1,5 @@
+import { parseDurationMs } from '../../base/duration.js';
 import { GAMEDAY_LEASE_LABEL, GAMEDAY_SERVICE } from '../../base/fault-names.js';
-import { parseDurationMs } from '../../base/label-reader.js';
 import type { Log } from '../host/log.js';
 import type { SwarmNode } from '../swarm/swarm-node.js';
 

@@ -1,12 +1,4 @@
-const UNIT_MS: Readonly<Record<string, number>> = {
-  ns: 1e-6,
-  us: 1e-3,
-  µs: 1e-3,
-  ms: 1,
-  s: 1000,
-  m: 60_000,
-  h: 3_600_000,
-};
+import { parseDurationMs } from '../../base/duration.js';
 
 /**
  * Parses a time of the CLI: seconds since the epoch with a fraction, a Go duration before now (`1h30m`), or a date
@@ -16,12 +8,8 @@ export function parseTimeMs(text: string, nowMs: number): number | undefined {
   if (/^\d{1,12}(\.\d{1,9})?$/.test(text)) return Number(text) * 1000;
   const dateMs = parseDateMs(text);
   if (dateMs !== undefined) return dateMs;
-  if (!/^(\d{1,12}(\.\d{1,9})?(ns|us|µs|ms|s|m|h)){1,8}$/.test(text)) return undefined;
-  let agoMs = 0;
-  for (const [, amount, unit] of text.matchAll(/([\d.]+)(ns|us|µs|ms|s|m|h)/gy)) {
-    agoMs += Number(amount) * (UNIT_MS[unit ?? ''] ?? 0);
-  }
-  return nowMs - agoMs;
+  const timeMs = nowMs - (parseDurationMs(text) ?? Number.NaN);
+  return Number.isFinite(timeMs) ? timeMs : undefined;
 }
 
 const DATE =

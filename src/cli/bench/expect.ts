@@ -1,16 +1,9 @@
+import { parseComparison } from '../comparison.js';
 import { usage } from '../error.js';
 import type { Bench, Metric, Unit } from './metrics.js';
 import { formatQuantity, parseQuantity } from './quantities.js';
 import { labelOf, percentOf, type Row } from './result.js';
 
-const COMPARISONS: Readonly<Record<string, (value: number, limit: number) => boolean>> = {
-  '>=': (value, limit) => value >= limit,
-  '<=': (value, limit) => value <= limit,
-  '>': (value, limit) => value > limit,
-  '<': (value, limit) => value < limit,
-  '=': (value, limit) => value === limit,
-  '==': (value, limit) => value === limit,
-};
 const EXAMPLES: Readonly<Record<Unit, string>> = {
   'bit/s': '5Gbit',
   '/s': '20k',
@@ -41,13 +34,12 @@ export function parseExpectations(list: string, bench: Bench): Expectation[] {
     .split(',')
     .map((part) => {
       const text = part.trim();
-      const [, name = '', operator = '', quantity = ''] =
-        /^([\w-]+)\s*([<>=]+)\s*([^\s<>=].*)?$/.exec(text) ?? [];
-      const compare = COMPARISONS[operator];
-      if (compare === undefined)
+      const comparison = parseComparison(text);
+      if (comparison === undefined)
         throw usage(
           `--expect takes conditions in quotes, such as "${bench.expect}", not '${text}'`,
         );
+      const { name, compare, quantity } = comparison;
       const metric = bench.metrics.find((one) => one.name === name.toLowerCase());
       if (metric === undefined)
         throw usage(

@@ -1,3 +1,4 @@
+import { parseDurationMs } from '../../base/duration.js';
 import { formatNumber } from '../../observe/index.js';
 import type { Unit } from './metrics.js';
 
@@ -6,19 +7,10 @@ const SUFFIXES: Readonly<Record<Unit, RegExp>> = {
   'bit/s': /^([kKmMgGtT]?)(?:[bB]its?(?:\/s)?|bps|b\/s)$|^([kKMGT])$/,
   '/s': /^([kKM]?)(?:\/s|pps)?$/,
   bytes: /^(?:B|bytes)?$/,
-  ms: /^([uµμm]?s)$/,
+  ms: /^[uµμm]?s$/,
   '%': /^%?$/,
 };
-const EXPONENTS: Readonly<Record<string, number>> = {
-  k: 3,
-  m: 6,
-  g: 9,
-  t: 12,
-  us: -3,
-  µs: -3,
-  μs: -3,
-  s: 3,
-};
+const EXPONENTS: Readonly<Record<string, number>> = { k: 3, m: 6, g: 9, t: 12 };
 
 /** `5Gbit`, `2 ms`, `20k`, `0.1%` as a number of `unit`; `undefined` if invalid. */
 export function parseQuantity(text: string, unit: Unit): number | undefined {
@@ -26,6 +18,7 @@ export function parseQuantity(text: string, unit: Unit): number | undefined {
     /^(\d{1,15}(?:\.\d+)?|\.\d+)\s*([^\s\d]*)$/.exec(text.trim()) ?? [];
   const match = SUFFIXES[unit].exec(suffix);
   if (number === undefined || match === null) return undefined;
+  if (unit === 'ms') return parseDurationMs(number + suffix);
   return Number(`${number}e${EXPONENTS[(match[1] ?? match[2] ?? '').toLowerCase()] ?? 0}`);
 }
 

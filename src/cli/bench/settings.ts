@@ -1,5 +1,5 @@
 import { LIFE_MS_MAX, PORT_MIN, TRIAL_MS_MAX } from '../../agent/bench/protocol.js';
-import { parseDurationMs } from '../../base/label-reader.js';
+import { parseDurationMs } from '../../base/duration.js';
 import { usage } from '../error.js';
 import type { BenchFlags } from './flags.js';
 import { PORT_DEFAULT } from './metrics.js';

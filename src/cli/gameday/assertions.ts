@@ -1,4 +1,5 @@
-import { parseDurationMs } from '../../base/label-reader.js';
+import { parseDurationMs } from '../../base/duration.js';
+import { parseComparison } from '../comparison.js';
 import { usage } from '../error.js';
 import {
   type Change,
@@ -69,20 +70,10 @@ const METRICS: readonly Metric[] = [
   ...(['writes.lost', 'tasks.replaced', 'nodes.down', 'leader.changes'] as const).map(ofChanges),
 ];
 
-const OPERATORS = {
-  '>=': (a: number, b: number) => a >= b,
-  '<=': (a: number, b: number) => a <= b,
-  '==': (a: number, b: number) => a === b,
-  '>': (a: number, b: number) => a > b,
-  '<': (a: number, b: number) => a < b,
-  within: (a: number, b: number) => a <= b,
-};
-
 export interface Assertion {
   readonly text: string;
   readonly metric: string;
-  readonly operator: keyof typeof OPERATORS;
-  readonly limit: number;
+  holds(value: number): boolean;
 }
 
 /** By name; percent, milliseconds or a count. Absent if there was nothing to measure. */
@@ -98,19 +89,19 @@ const unitOf = (metric: string) => METRICS.find(([name]) => name === metric)?.[1
 
 /** @throws CliError */
 export function parseAssertion(text: string): Assertion {
-  const [, metric, operator, value = ''] =
-    /^([\w.]+) *(>=|<=|==|>|<| within) *(\S.*)$/.exec(text.trim()) ?? [];
-  if (metric === undefined)
+  const comparison = parseComparison(text);
+  if (comparison === undefined)
     throw usage(
       `'${text}' is not an assertion: write for example 'requests.success >= 99.9%' or 'healed within 3s'`,
     );
+  const { name: metric, compare, quantity } = comparison;
   const unit = unitOf(metric);
   if (unit === undefined)
     throw usage(`unknown metric '${metric}': use ${METRICS.map(([name]) => name).join(', ')}`);
-  const limit = UNITS[unit].parse(value.replace(/ (?=\D)/, ''));
+  const limit = UNITS[unit].parse(quantity.replace(/ (?=\D)/, ''));
   if (limit === undefined)
-    throw usage(`${metric} needs a value such as ${UNITS[unit].example}, not '${value}'`);
-  return { text, metric, operator: operator?.trim() as Assertion['operator'], limit };
+    throw usage(`${metric} needs a value such as ${UNITS[unit].example}, not '${quantity}'`);
+  return { text, metric, holds: (value) => compare(value, limit) };
 }
 
 export function measure(
@@ -133,14 +124,11 @@ export function formatMeasurement(metric: string, value: number | undefined): st
 }
 
 /** An assertion about something that was not measured fails. */
-export function judge(
-  { text, metric, operator, limit }: Assertion,
-  measurements: Measurements,
-): Verdict {
+export function judge({ text, metric, holds }: Assertion, measurements: Measurements): Verdict {
   const value = measurements[metric];
   return {
     assertion: text,
     measured: formatMeasurement(metric, value),
-    passed: value !== undefined && OPERATORS[operator](value, limit),
+    passed: value !== undefined && holds(value),
   };
 }

@@ -1,4 +1,5 @@
 import { Writable } from 'node:stream';
+import { parseDurationMs } from '../../base/duration.js';
 import { AgentClient, notFound, socketPathOf } from '../agent-client.js';
 import { usage } from '../error.js';
 import { isReaderGone, write } from '../standard-streams.js';
@@ -123,17 +124,11 @@ export async function followLogs(ref: string, flags: LogFlags): Promise<void> {
     });
 }
 
-const UNITS: Readonly<Record<string, number>> = { s: 1, m: 60, h: 3600, d: 86_400 };
-
 /** Unix time in seconds. @param text Relative (`10m` ago), in seconds, or a date. */
 function sinceOf(text: string): string {
-  const relative = /^(?<count>\d+)(?<unit>[smhd])$/.exec(text)?.groups;
-  if (relative !== undefined) {
-    const seconds = Number(relative['count']) * (UNITS[relative['unit'] ?? 's'] ?? 1);
-    return String(Date.now() / 1000 - seconds);
-  }
   if (/^\d+(\.\d+)?$/.test(text)) return text;
-  const ms = Date.parse(text);
+  const agoMs = parseDurationMs(text.replace(/^(\d+)d$/, (_, days) => `${24 * days}h`));
+  const ms = agoMs === undefined ? Date.parse(text) : Date.now() - agoMs;
   if (Number.isNaN(ms))
     throw usage(`--since must be a timestamp or a relative time such as 10m, not '${text}'`);
   return String(ms / 1000);

@@ -1,4 +1,4 @@
-import { parseDurationMs } from '../../base/label-reader.js';
+import { parseDurationMs } from '../../base/duration.js';
 import { printable } from '../../base/printable.js';
 import { SwarmError } from '../../base/swarm-error.js';
 import {

@@ -1,4 +1,5 @@
-import { LabelReader, parseDurationMs } from '../../../base/label-reader.js';
+import { parseDurationMs } from '../../../base/duration.js';
+import { LabelReader } from '../../../base/label-reader.js';
 import {
   BALANCE_METHODS,
   type BalanceConfig,

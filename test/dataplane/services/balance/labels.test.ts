@@ -1,23 +1,7 @@
 import fc from 'fast-check';
 import t from 'tap';
-import { parseDurationMs } from '../../../../src/base/label-reader.js';
 import { DEFAULT_BALANCE, sameBalance } from '../../../../src/dataplane/services/balance/config.js';
 import { balanceOfLabels } from '../../../../src/dataplane/services/balance/labels.js';
-
-t.test('parses durations in Docker’s format', async (t) => {
-  for (const [text, want] of [
-    ['3h', 10_800_000],
-    ['1m30s', 90_000],
-    ['250ms', 250],
-    ['1.5s', 1500],
-    ['0', 0],
-    ['', undefined],
-    ['5', undefined],
-    ['-1s', undefined],
-    ['1s ', undefined],
-  ] as const)
-    t.equal(parseDurationMs(text), want, text);
-});
 
 t.test('reads every label', async (t) => {
   const { balance, problems } = balanceOfLabels({

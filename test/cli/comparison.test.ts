@@ -1,0 +1,27 @@
+import t from 'tap';
+import { parseExpectations } from '../../src/cli/bench/expect.js';
+import { BENCHES } from '../../src/cli/bench/metrics.js';
+import { CliError } from '../../src/cli/error.js';
+import { parseAssertion } from '../../src/cli/gameday/assertions.js';
+
+const PARSERS = {
+  benchmark: (rest: string) => parseExpectations(`p99${rest}`, BENCHES.mesh)[0]!,
+  'game day': (rest: string) => parseAssertion(`healed${rest}`),
+};
+
+for (const [name, parse] of Object.entries(PARSERS))
+  t.test(`the assertions of a ${name} have all operators`, async (t) => {
+    const passing = {
+      '<2ms': [1],
+      ' <= 2ms': [1, 2],
+      ' within 2 ms': [1, 2],
+      '=2ms': [2],
+      ' == 2000us': [2],
+      '>=0.002s': [2, 3],
+      ' > 2ms ': [3],
+    };
+    for (const [rest, want] of Object.entries(passing))
+      t.strictSame([1, 2, 3].filter(parse(rest).holds), want, rest);
+    for (const rest of ['', '<', ' 2ms', '=>2ms', '<>2ms', '===2ms', '< <2ms', 'within 2ms', '<2'])
+      t.throws(() => parse(rest), CliError, `'${rest}'`);
+  });
