@@ -106,7 +106,9 @@ function buildTypeScript() {
   const stampFile = join(root, 'dist', '.stamp');
   const stamp = stampOf([
     ...filesUnder(join(root, 'src'), /\.(tsx?|css)$/),
-    ...filesUnder(join(root, 'bench'), /\.ts$/),
+    ...['bench', 'test/chaos', 'test/conformance/docker'].flatMap((folder) =>
+      filesUnder(join(root, folder), /\.ts$/),
+    ),
     join(root, 'tsconfig.json'),
     join(root, 'tsconfig.build.json'),
     join(root, 'package-lock.json'),

@@ -209,7 +209,7 @@ t.test('wire and core have no I/O, clock or randomness', async (t) => {
 });
 
 t.test('the source contains no TODO comments', async (t) => {
-  for (const path of [...sourcesUnder('src'), ...sourcesUnder('bench')]) {
+  for (const path of ['src', 'bench', 'test/chaos', 'test/conformance'].flatMap(sourcesUnder)) {
     const text = readFileSync(join(root, path), 'utf8');
     if (/\b(TODO|FIXME|XXX)\b/.test(text)) t.fail(`${path} contains a TODO comment`);
   }

@@ -1,7 +1,7 @@
 /*
  * http-task PORT
  *
- * A task behind a published port, like bench/chaos/programs/http-server.ts, but as fast at its first request as later.
+ * A task behind a published port, like test/chaos/programs/http-server.ts, but as fast at its first request as later.
  *
  * Responds with `SLOT VERSION` from its environment; `/slow?ms=N` takes N milliseconds. On SIGTERM it stops listening and
  * closes each connection after its current response. SIGUSR2 toggles a delay of every response, SIGHUP toggles resetting

@@ -4,11 +4,11 @@
  */
 import { join } from 'node:path';
 import fc from 'fast-check';
-import { buildReleased } from '../../bench/support/released.js';
 import type { Command } from '../../src/control/store/core/command.js';
 import { levelRefusal } from '../../src/control/store/core/level.js';
 import { StoreMachine } from '../../src/control/store/core/machine.js';
 import { ONLY_ROW, type ReadonlyState } from '../../src/control/store/core/state.js';
+import { buildReleased } from '../chaos/released.js';
 import { anyCommand } from '../control/store/core/commands.js';
 import { clusterCreate } from '../control/support.js';
 import { play, writeLogs } from './golden-log.js';

@@ -19,7 +19,7 @@ t.test(
   { skip: skipUnless() },
   async (t) => {
     const flags = ['--minutes', String(SECONDS / 60), '--power-cut', '--no-targets', '--json'];
-    const argv = [process.execPath, builtProgram('bench/chaos.js'), ...flags];
+    const argv = [process.execPath, builtProgram('test/chaos/chaos.js'), ...flags];
     // Long enough for the program to remove its lab itself.
     const { code, stdout, stderr } = await run(argv, { timeoutMs: 110_000 });
     t.equal(code, 0, stderr);

@@ -21,10 +21,16 @@ t.test(
   (t) => assertStatements(t, '--only-classic', 15),
 );
 
-/** Runs `bench/conformance` and makes each statement an assertion. */
+/** Runs `test/conformance/docker` and makes each statement an assertion. */
 async function assertStatements(t: Test, flag: string, least: number): Promise<void> {
   const json = join(t.testdir({}), 'results.json');
-  const argv = [builtProgram('bench/conformance.js'), flag, '--no-engine', '--json', json];
+  const argv = [
+    builtProgram('test/conformance/docker/conformance.js'),
+    flag,
+    '--no-engine',
+    '--json',
+    json,
+  ];
   const child = spawn(process.execPath, argv, { stdio: 'ignore' });
   await new Promise((resolve) => child.once('close', resolve));
   const labs = JSON.parse(readFileSync(json, 'utf8')) as {

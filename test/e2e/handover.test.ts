@@ -10,7 +10,12 @@ t.test(
   'clients notice neither a restart, nor an upgrade, nor a crash of the agent',
   { skip: skipUnless('docker', 'cc', 'nft') },
   async (t) => {
-    const argv = [process.execPath, builtProgram('bench/chaos.js'), 'restart', ...FLAGS.split(' ')];
+    const argv = [
+      process.execPath,
+      builtProgram('test/chaos/chaos.js'),
+      'restart',
+      ...FLAGS.split(' '),
+    ];
     // Long enough for the program to remove its lab itself.
     const { code, stdout, stderr } = await run(argv, { timeoutMs: 360_000 });
     t.equal(code, 0, stderr + stdout);

@@ -8,7 +8,7 @@ import { must, start, until } from './support/process.js';
 /** For longer runs with faults: `npm run chaos -- ingress`. */
 
 const skip = skipUnless('docker', 'node', 'nft');
-const programs = builtProgram('bench/chaos/programs');
+const programs = builtProgram('test/chaos/programs');
 const PORT = 8080;
 
 /** Output of `http-load.js`, by kind of request. */

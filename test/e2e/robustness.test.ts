@@ -233,7 +233,7 @@ t.test('closes TCP connections with invalid data or incomplete handshakes', { sk
   t.equal(await endpoints.node2.netns.ping(endpoints.node1.address), 1);
 });
 
-const HOSTILE_CLIENT = builtProgram('bench/chaos/programs/hostile-client.js');
+const HOSTILE_CLIENT = builtProgram('test/chaos/programs/hostile-client.js');
 const HOSTILE_SECONDS = 5;
 /** For DNS over TCP: an incomplete query, and one for `on-node1` whose responses are never read. */
 const HALF_QUERY = '\0\x40half';

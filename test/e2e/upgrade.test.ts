@@ -1,6 +1,6 @@
 import t from 'tap';
-import { hasReleasedSource } from '../../bench/support/released.js';
 import { builtProgram } from '../../src/base/io/package-root.js';
+import { hasReleasedSource } from '../chaos/released.js';
 import { skipUnless } from './support/lab.js';
 import { run } from './support/process.js';
 
@@ -9,7 +9,7 @@ const skip =
 
 t.test('a rolling upgrade from 0.1 under load', { skip }, async (t) => {
   const flags = ['upgrade', '--only', 'release', '--rate', '50', '--json'];
-  const argv = [process.execPath, builtProgram('bench/chaos.js'), ...flags];
+  const argv = [process.execPath, builtProgram('test/chaos/chaos.js'), ...flags];
   const { code, stdout, stderr } = await run(argv, { timeoutMs: 360_000 });
   t.equal(code, 0, 'all cases pass', { stdout, stderr });
   t.has(JSON.parse(stdout), [

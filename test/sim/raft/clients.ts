@@ -1,6 +1,6 @@
-import type { Operation, Witnessed } from '../../../bench/chaos/linearizability.js';
 import type { Prng } from '../../../src/base/prng.js';
 import type { RaftId } from '../../../src/control/raft/core/types.js';
+import type { Operation, Witnessed } from '../../chaos/linearizability.js';
 import type { Request } from './machine.js';
 import type { Reply, SimNode } from './node.js';
 import type { Scheduler } from './scheduler.js';

@@ -1,4 +1,4 @@
-import { checkIndexOrder, checkLinearizable } from '../../../bench/chaos/linearizability.js';
+import { checkIndexOrder, checkLinearizable } from '../../chaos/linearizability.js';
 import { configOf, type RunConfig } from './config.js';
 import type { CoveredEvent } from './coverage.js';
 import { MODEL } from './machine.js';

@@ -1,8 +1,8 @@
 import { setTimeout as delay } from 'node:timers/promises';
+import { countOf, numberOf, progress, readOptions } from '../../bench/support/command-line.js';
+import { outputOf } from '../../bench/support/run.js';
+import { compileLoad, requireRoot, requireTools } from '../../bench/support/tools.js';
 import { netnsPath } from '../../src/cli/lab/tools.js';
-import { countOf, numberOf, progress, readOptions } from '../support/command-line.js';
-import { outputOf } from '../support/run.js';
-import { compileLoad, requireRoot, requireTools } from '../support/tools.js';
 import { bodyOf, call, closeConnections, outcomeOf } from './api.js';
 import type { OpenFlowsOptions, OpenFlowsReport } from './programs/open-flows.js';
 import {

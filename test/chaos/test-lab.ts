@@ -5,12 +5,12 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
+import { namesOf, progress, type readOptions } from '../../bench/support/command-line.js';
+import { outputOf } from '../../bench/support/run.js';
+import { compileLoad } from '../../bench/support/tools.js';
 import { packageRoot } from '../../src/base/io/package-root.js';
 import { Lab, type LabUpOptions } from '../../src/cli/lab/lab.js';
 import { netnsPath } from '../../src/cli/lab/tools.js';
-import { namesOf, progress, type readOptions } from '../support/command-line.js';
-import { outputOf } from '../support/run.js';
-import { compileLoad } from '../support/tools.js';
 import type { LoadOptions, LoadReport } from './programs/http-load.js';
 
 const CONVERGED_MS_MAX = 60_000;

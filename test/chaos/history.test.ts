@@ -1,5 +1,5 @@
 import t from 'tap';
-import { History } from '../../../bench/chaos/history.js';
+import { History } from './history.js';
 
 t.test('accepts a linearizable history', async (t) => {
   const history = new History();

@@ -1,13 +1,13 @@
 import t from 'tap';
+import { Prng } from '../../src/base/prng.js';
+import { fuzzRuns } from '../support/fuzz.js';
 import {
   checkIndexOrder,
   checkLinearizable,
   type Model,
   type Operation,
   type Witnessed,
-} from '../../../bench/chaos/linearizability.js';
-import { Prng } from '../../../src/base/prng.js';
-import { fuzzRuns } from '../../support/fuzz.js';
+} from './linearizability.js';
 
 type Input =
   | { readonly kind: 'read' }

@@ -1,9 +1,9 @@
-import { flows } from './chaos/flows.js';
-import { hostile } from './chaos/hostile.js';
-import { ingress } from './chaos/ingress.js';
-import { managers } from './chaos/managers.js';
-import { restart } from './chaos/restart.js';
-import { upgrade } from './chaos/upgrade.js';
+import { flows } from './flows.js';
+import { hostile } from './hostile.js';
+import { ingress } from './ingress.js';
+import { managers } from './managers.js';
+import { restart } from './restart.js';
+import { upgrade } from './upgrade.js';
 
 const [part, ...args] = process.argv.slice(2);
 if (part === 'ingress') await ingress(args);

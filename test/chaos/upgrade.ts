@@ -1,11 +1,11 @@
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
+import { countOf, numberOf, readOptions, refuse } from '../../bench/support/command-line.js';
+import { compileLoad, requireRoot, requireTools } from '../../bench/support/tools.js';
 import { SUPPORTED_LEVEL } from '../../src/base/feature-level.js';
-import { countOf, numberOf, readOptions, refuse } from '../support/command-line.js';
-import { buildReleased, hasReleasedSource, RELEASED_COMMIT } from '../support/released.js';
-import { compileLoad, requireRoot, requireTools } from '../support/tools.js';
 import { bodyOf, call, closeConnections } from './api.js';
 import type { LoadReport } from './programs/http-load.js';
+import { buildReleased, hasReleasedSource, RELEASED_COMMIT } from './released.js';
 import {
   type CaseResult,
   COMMON_HELP,

@@ -1,15 +1,15 @@
 import { writeFileSync } from 'node:fs';
-import { CLASSIC_STATEMENTS, ClassicTarget } from './conformance/classic.js';
-import { engineStatements } from './conformance/engine.js';
-import { EngineTarget } from './conformance/engine-target.js';
-import { Difference, type Statement } from './conformance/expect.js';
-import { StackTarget } from './conformance/stack-target.js';
-import { STACK_STATEMENTS } from './conformance/stacks.js';
-import { STATEMENTS } from './conformance/statements.js';
-import { type EngineOptions, engineTarget, labTarget } from './conformance/target.js';
-import { progress, readOptions, refuse } from './support/command-line.js';
-import { ENGINE_TOOLS } from './support/docker-engine.js';
-import { requireRoot, requireTools, whyMissing } from './support/tools.js';
+import { progress, readOptions, refuse } from '../../../bench/support/command-line.js';
+import { ENGINE_TOOLS } from '../../../bench/support/docker-engine.js';
+import { requireRoot, requireTools, whyMissing } from '../../../bench/support/tools.js';
+import { CLASSIC_STATEMENTS, ClassicTarget } from './classic.js';
+import { engineStatements } from './engine.js';
+import { EngineTarget } from './engine-target.js';
+import { Difference, type Statement } from './expect.js';
+import { StackTarget } from './stack-target.js';
+import { STACK_STATEMENTS } from './stacks.js';
+import { STATEMENTS } from './statements.js';
+import { type EngineOptions, engineTarget, labTarget } from './target.js';
 
 const HELP = `npm run conformance: documented behaviour of Docker Swarm, checked with the docker CLI
 

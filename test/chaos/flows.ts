@@ -1,6 +1,6 @@
 import { setTimeout as delay } from 'node:timers/promises';
-import { countOf, numberOf, readOptions } from '../support/command-line.js';
-import { requireRoot, requireTools } from '../support/tools.js';
+import { countOf, numberOf, readOptions } from '../../bench/support/command-line.js';
+import { requireRoot, requireTools } from '../../bench/support/tools.js';
 import type {
   EvenOptions,
   EvenResult,

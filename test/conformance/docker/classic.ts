@@ -2,10 +2,10 @@ import { type ChildProcess, spawn } from 'node:child_process';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { packageRoot } from '../../src/base/io/package-root.js';
-import { Lab } from '../../src/cli/lab/lab.js';
-import { DockerEngine, makeRootfs } from '../support/docker-engine.js';
-import { execute, type Finished } from '../support/run.js';
+import { DockerEngine, makeRootfs } from '../../../bench/support/docker-engine.js';
+import { execute, type Finished } from '../../../bench/support/run.js';
+import { packageRoot } from '../../../src/base/io/package-root.js';
+import { Lab } from '../../../src/cli/lab/lab.js';
 import {
   must,
   mustMatch,

@@ -1,10 +1,10 @@
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { builtProgram } from '../../src/base/io/package-root.js';
-import { AgentClient } from '../../src/cli/agent-client.js';
-import { SwarmApi } from '../../src/cli/swarm-api.js';
-import { execute, type Finished } from '../support/run.js';
+import { execute, type Finished } from '../../../bench/support/run.js';
+import { builtProgram } from '../../../src/base/io/package-root.js';
+import { AgentClient } from '../../../src/cli/agent-client.js';
+import { SwarmApi } from '../../../src/cli/swarm-api.js';
 import { must, mustSucceed, oneLine } from './expect.js';
 import { labTarget, type SwarmTarget } from './target.js';
 

@@ -1,7 +1,7 @@
 import { existsSync, mkdirSync, renameSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
+import { run, tryRun } from '../../bench/support/run.js';
 import { packageRoot } from '../../src/base/io/package-root.js';
-import { run, tryRun } from './run.js';
 
 /** Release 0.1, the oldest from which a swarm can be upgraded. */
 export const RELEASED_COMMIT = 'd3df048';

@@ -1,8 +1,8 @@
 import { readFileSync } from 'node:fs';
+import { numberOf, progress, readOptions, refuse } from '../../bench/support/command-line.js';
+import { requireRoot, requireTools } from '../../bench/support/tools.js';
 import { Prng } from '../../src/base/prng.js';
 import type { Lab } from '../../src/cli/lab/lab.js';
-import { numberOf, progress, readOptions, refuse } from '../support/command-line.js';
-import { requireRoot, requireTools } from '../support/tools.js';
 import { bodyOf, call, closeConnections } from './api.js';
 import { type ClientContext, Probe, runObjectClient, runRegisterClient } from './clients.js';
 import { type FaultEvent, Faults } from './faults.js';

@@ -1,7 +1,7 @@
 import { join } from 'node:path';
-import { API_VERSION } from '../../src/api/index.js';
-import { packageRoot } from '../../src/base/io/package-root.js';
-import { type Tool, whyMissing } from '../support/tools.js';
+import { type Tool, whyMissing } from '../../../bench/support/tools.js';
+import { API_VERSION } from '../../../src/api/index.js';
+import { packageRoot } from '../../../src/base/io/package-root.js';
 import { type EngineTarget, IMAGE } from './engine-target.js';
 import {
   must,
@@ -17,7 +17,7 @@ interface State {
   events?: () => string;
 }
 
-const CLIENTS = join(packageRoot(), 'bench/conformance/clients');
+const CLIENTS = join(packageRoot(), 'test/conformance/docker/clients');
 const DOCKER_PY: Tool = '/usr/lib/python3/dist-packages/docker';
 const STACK = `
 version: "3.8"

@@ -1,7 +1,7 @@
 import { setTimeout as delay } from 'node:timers/promises';
-import { numberOf, readOptions } from '../support/command-line.js';
-import { rssBytesOf } from '../support/proc.js';
-import { compileLoad, requireRoot, requireTools } from '../support/tools.js';
+import { numberOf, readOptions } from '../../bench/support/command-line.js';
+import { rssBytesOf } from '../../bench/support/proc.js';
+import { compileLoad, requireRoot, requireTools } from '../../bench/support/tools.js';
 import type { HostileOptions, HostileResult, InnerAddress } from './programs/hostile-client.js';
 import {
   type CaseResult,

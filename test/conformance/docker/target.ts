@@ -1,8 +1,8 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { Lab } from '../../src/cli/lab/lab.js';
-import { execute, type Finished } from '../support/run.js';
+import { execute, type Finished } from '../../../bench/support/run.js';
+import { Lab } from '../../../src/cli/lab/lab.js';
 
 interface TargetNode {
   /** `DOCKER_HOST` of the node. */
