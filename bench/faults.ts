@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { statOf } from '../src/base/io/process-stat.js';
 import { quantileOf } from '../src/base/quantile.js';
-import { AgentClient } from '../src/cli/agent-client.js';
+import { AgentClient } from '../src/cli/client/agent-client.js';
 import { addFaults, removeFaults } from '../src/cli/fault.js';
 import { Lab } from '../src/cli/lab/lab.js';
 import { formatTable } from '../src/cli/output.js';

@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { PathStatus } from '../src/base/path-status.js';
-import { AgentClient } from '../src/cli/agent-client.js';
+import { AgentClient } from '../src/cli/client/agent-client.js';
 import type { LabDriver } from '../src/cli/lab/agent.js';
 import { Lab } from '../src/cli/lab/lab.js';
 import { netnsPath, runIp } from '../src/cli/lab/tools.js';

@@ -1,6 +1,6 @@
 import { createSocket } from 'node:dgram';
 import { setTimeout as delay } from 'node:timers/promises';
-import { AgentClient } from '../../src/cli/agent-client.js';
+import { AgentClient } from '../../src/cli/client/agent-client.js';
 import type { Lab } from '../../src/cli/lab/lab.js';
 import { netnsPath } from '../../src/cli/lab/tools.js';
 import { boundPort, calls, openUdpInNetns } from '../../src/dataplane/io/index.js';

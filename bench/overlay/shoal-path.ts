@@ -1,6 +1,6 @@
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import { AgentClient } from '../../src/cli/agent-client.js';
+import { AgentClient } from '../../src/cli/client/agent-client.js';
 import { Lab } from '../../src/cli/lab/lab.js';
 import { addNetns, deleteNetns, setOffloads } from '../support/wire.js';
 import type { DataPath } from './paths.js';

@@ -1,5 +1,5 @@
 import { join } from 'node:path';
-import { AgentClient } from '../../src/cli/agent-client.js';
+import { AgentClient } from '../../src/cli/client/agent-client.js';
 import { DockerEngine, makeRootfs } from '../support/docker-engine.js';
 import { childrenOf, rssBytesOf } from '../support/proc.js';
 import { run, tryRun } from '../support/run.js';

@@ -1,5 +1,5 @@
 import { setTimeout as delay } from 'node:timers/promises';
-import type { AgentClient } from '../../src/cli/agent-client.js';
+import type { AgentClient } from '../../src/cli/client/agent-client.js';
 
 /** A swarm of three nodes with one manager, whose tasks only sleep. */
 export interface BenchSwarm {

@@ -5,7 +5,7 @@ import { resolve } from 'node:path';
 import type { Command } from 'commander';
 import { parseHostPort } from '../base/host-port.js';
 import type { ListenAddress } from '../base/ip-address.js';
-import { socketPathOf } from './agent-client.js';
+import { socketPathOf } from './client/agent-client.js';
 import { CliError, usage } from './error.js';
 import { clientOf, SOCKET_FLAG } from './flags.js';
 

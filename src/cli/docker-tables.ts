@@ -1,5 +1,5 @@
+import type { ServiceJson, SwarmApi, TaskJson } from './client/swarm-api.js';
 import { compareNames, formatTable, printJson } from './output.js';
-import type { ServiceJson, SwarmApi, TaskJson } from './swarm-api.js';
 
 const ID_CHARS = 12;
 

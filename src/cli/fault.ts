@@ -1,7 +1,7 @@
 import type { Command } from 'commander';
 import { printable } from '../base/printable.js';
 import type { FaultList, FaultRequest, ListedFault } from '../fault/index.js';
-import type { AgentClient } from './agent-client.js';
+import type { AgentClient } from './client/agent-client.js';
 import { CliError, usage } from './error.js';
 import { clientOf, SOCKET_FLAG } from './flags.js';
 import { formatTable, printJson } from './output.js';

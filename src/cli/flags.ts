@@ -1,7 +1,7 @@
 import { accessSync, constants, statSync } from 'node:fs';
 import { isIP } from 'node:net';
 import { dirname } from 'node:path';
-import { AgentClient, socketPathOf } from './agent-client.js';
+import { AgentClient, socketPathOf } from './client/agent-client.js';
 import { usage } from './error.js';
 
 export const SOCKET_FLAG = [

@@ -1,12 +1,12 @@
 import type { Command } from 'commander';
 import { PATH_LABELS } from '../base/path-status.js';
-import type { AgentClient } from './agent-client.js';
+import type { AgentClient } from './client/agent-client.js';
+import { SwarmApi } from './client/swarm-api.js';
 import { printTasks, titleCase } from './docker-tables.js';
 import { usage } from './error.js';
 import { clientOf, LABEL_ADD_FLAG, LABEL_RM_FLAG, SOCKET_FLAG } from './flags.js';
 import { compareNames, formatTable, printJson } from './output.js';
 import { mappingOf } from './service/values.js';
-import { SwarmApi } from './swarm-api.js';
 
 interface NodeFlags {
   readonly socket?: string;

@@ -10,7 +10,7 @@ import {
 } from 'node:fs';
 import { resolve } from 'node:path';
 import type { Command } from 'commander';
-import type { AgentClient } from './agent-client.js';
+import type { AgentClient } from './client/agent-client.js';
 import { CliError, usage } from './error.js';
 import { clientOf, SOCKET_FLAG } from './flags.js';
 import { formatTable, printJson } from './output.js';

@@ -1,6 +1,6 @@
 import type { Command } from 'commander';
-import type { AgentClient } from './agent-client.js';
 import { addClassicCommands, isDiscovery, joinGroup, leaveGroup } from './classic.js';
+import type { AgentClient } from './client/agent-client.js';
 import { usage } from './error.js';
 import { clientOf, collect, LABEL_ADD_FLAG, LABEL_RM_FLAG, SOCKET_FLAG } from './flags.js';
 import { mappingOf } from './service/values.js';

@@ -1,5 +1,5 @@
 import t from 'tap';
-import { AgentClient, socketPathOf } from '../../src/cli/agent-client.js';
+import { AgentClient, socketPathOf } from '../../src/cli/client/agent-client.js';
 import { CliError } from '../../src/cli/error.js';
 import { upOptionsOf } from '../../src/cli/lab/command.js';
 import { detachRequestOf, targetOf } from '../../src/cli/network.js';

@@ -4,12 +4,12 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
 import { parse } from 'yaml';
-import { AgentClient } from '../../src/cli/agent-client.js';
+import { AgentClient } from '../../src/cli/client/agent-client.js';
+import { SwarmApi, type TaskJson } from '../../src/cli/client/swarm-api.js';
 import { convertStack, type Stack } from '../../src/cli/compose/convert.js';
 import { checkCompose } from '../../src/cli/compose/model.js';
 import { ago, taskRows } from '../../src/cli/docker-tables.js';
 import { type DeployOptions, deployStack } from '../../src/cli/stack/deploy.js';
-import { SwarmApi, type TaskJson } from '../../src/cli/swarm-api.js';
 
 type Json = Record<string, unknown>;
 

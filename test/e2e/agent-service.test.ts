@@ -1,7 +1,7 @@
 import { mkdirSync, readFileSync, renameSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { AgentClient } from '../../src/cli/agent-client.js';
+import { AgentClient } from '../../src/cli/client/agent-client.js';
 import { scratch, shoalArgv, skipUnless } from './support/lab.js';
 import { Netns } from './support/netns.js';
 import { EVENT_TIMEOUT_MS, type Teardown, until } from './support/process.js';

@@ -5,7 +5,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import type { Command } from 'commander';
 import t from 'tap';
 import { mapConcurrently } from '../../src/base/io/map-concurrently.js';
-import { AgentClient } from '../../src/cli/agent-client.js';
+import { AgentClient } from '../../src/cli/client/agent-client.js';
 import { makeProgram } from '../../src/cli/program.js';
 import { scratch, shared, shoalArgv, skipUnless, TestLab } from './support/lab.js';
 import { launch, run, until } from './support/process.js';

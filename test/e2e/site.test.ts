@@ -1,8 +1,8 @@
 import { cpSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
+import type { TaskJson } from '../../src/cli/client/swarm-api.js';
 import { endTasks } from '../../src/cli/lab/agent.js';
-import type { TaskJson } from '../../src/cli/swarm-api.js';
 import { scratch, shoalArgv, skipUnless } from './support/lab.js';
 import { run, until } from './support/process.js';
 import { Topology } from './support/topology.js';

@@ -1,4 +1,4 @@
-import { AgentClient } from '../agent-client.js';
+import { AgentClient } from '../client/agent-client.js';
 import { usage } from '../error.js';
 import { addFaults, removeFaults } from '../fault.js';
 import { CLIENTS } from './metrics.js';

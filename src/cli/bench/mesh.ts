@@ -1,5 +1,5 @@
+import { SwarmApi } from '../client/swarm-api.js';
 import { usage } from '../error.js';
-import { SwarmApi } from '../swarm-api.js';
 import type { BenchNode } from './nodes.js';
 import { type Figures, failedPercent, setLatency } from './result.js';
 import { type Endpoint, phasesOf, type Session } from './session.js';

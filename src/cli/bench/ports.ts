@@ -1,6 +1,6 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import type { PortItem } from '../../api/index.js';
-import { SwarmApi } from '../swarm-api.js';
+import { SwarmApi } from '../client/swarm-api.js';
 import { CLIENTS } from './metrics.js';
 import type { BenchNode } from './nodes.js';
 import { type Figures, failedPercent, setLatency } from './result.js';

@@ -12,9 +12,9 @@ import {
   type trialRequest,
   trialResult,
 } from '../../agent/bench/protocol.js';
-import { AgentClient } from '../agent-client.js';
+import { AgentClient } from '../client/agent-client.js';
+import { SwarmApi } from '../client/swarm-api.js';
 import { CliError, usage } from '../error.js';
-import { SwarmApi } from '../swarm-api.js';
 import type { BenchNode } from './nodes.js';
 import { type Figures, noFigures, type Row } from './result.js';
 import type { Settings } from './settings.js';

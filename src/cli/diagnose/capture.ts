@@ -4,7 +4,7 @@ import { Writable } from 'node:stream';
 import { parseJson } from '../../base/json.js';
 import { printable } from '../../base/printable.js';
 import { BATCH_BYTES_MAX, type CaptureBatch, captureBatch } from '../../diagnose/index.js';
-import { AgentClient } from '../agent-client.js';
+import { AgentClient } from '../client/agent-client.js';
 import { CliError, EXIT_FAILURE, EXIT_OK } from '../error.js';
 import { clientOf } from '../flags.js';
 import { isReaderGone } from '../standard-streams.js';

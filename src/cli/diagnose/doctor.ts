@@ -13,7 +13,7 @@ import {
   textAndRemedy,
   warning,
 } from '../../diagnose/index.js';
-import { type AgentClient, notFound } from '../agent-client.js';
+import { type AgentClient, notFound } from '../client/agent-client.js';
 import { CliError, EXIT_FAILURE, EXIT_OK, usage } from '../error.js';
 import { clientOf } from '../flags.js';
 import { compareNames, printJson } from '../output.js';

@@ -1,6 +1,6 @@
 import { randomInt } from 'node:crypto';
 import type * as z from 'zod';
-import type { AgentClient } from '../agent-client.js';
+import type { AgentClient } from '../client/agent-client.js';
 import { CliError } from '../error.js';
 import { findNode } from '../node-reference.js';
 import { compareNames } from '../output.js';

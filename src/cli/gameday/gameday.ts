@@ -5,13 +5,13 @@ import { FULL_VERSION } from '../../base/io/build-info.js';
 import { printable } from '../../base/printable.js';
 import type { FaultNode } from '../../fault/index.js';
 import { pageHtml } from '../../observe/index.js';
-import { AgentClient, notFound } from '../agent-client.js';
+import { AgentClient, notFound } from '../client/agent-client.js';
+import { SwarmApi } from '../client/swarm-api.js';
 import { CliError, EXIT_FAILURE, EXIT_OK, exitCodeOf, usage } from '../error.js';
 import { removeFaults } from '../fault.js';
 import { checkWritable, clientOf } from '../flags.js';
 import { exitCodeOfSignal } from '../foreground.js';
 import { formatTable } from '../output.js';
-import { SwarmApi } from '../swarm-api.js';
 import { pageMarkdown } from './markdown.js';
 import { hasPassed, reportJson, reportPage } from './report.js';
 import {

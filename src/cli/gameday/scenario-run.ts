@@ -8,7 +8,7 @@ import {
   planFault,
   selectNodes,
 } from '../../fault/index.js';
-import type { AgentClient } from '../agent-client.js';
+import type { AgentClient } from '../client/agent-client.js';
 import { CliError } from '../error.js';
 import { addFaults } from '../fault.js';
 import { exitOf } from '../foreground.js';

@@ -1,7 +1,7 @@
 import { GAMEDAY_LEASE_LABEL, GAMEDAY_SERVICE } from '../../base/fault-names.js';
-import { AgentClient } from '../agent-client.js';
+import { AgentClient } from '../client/agent-client.js';
+import { SwarmApi } from '../client/swarm-api.js';
 import { CliError } from '../error.js';
-import { SwarmApi } from '../swarm-api.js';
 
 const COUNTER_LABEL = 'shoal.gameday.writes';
 const WRITE_TIMEOUT_MS = 5_000;

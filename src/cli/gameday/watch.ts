@@ -1,8 +1,8 @@
 import { mapConcurrently } from '../../base/io/map-concurrently.js';
 import type { PathStatus } from '../../base/path-status.js';
 import type { FaultNode, PartState } from '../../fault/index.js';
-import { AgentClient } from '../agent-client.js';
-import { SwarmApi } from '../swarm-api.js';
+import { AgentClient } from '../client/agent-client.js';
+import { SwarmApi } from '../client/swarm-api.js';
 import type { Change } from './recording.js';
 
 const TIMEOUT_MS = 5_000;

@@ -1,4 +1,4 @@
-import type { SwarmApi } from '../swarm-api.js';
+import type { SwarmApi } from '../client/swarm-api.js';
 import type { Service, Spec } from './inventory.js';
 
 const WRITE_ATTEMPTS_MAX = 10;

@@ -1,8 +1,8 @@
 import { setTimeout as delay } from 'node:timers/promises';
-import type { AgentClient } from '../agent-client.js';
+import type { AgentClient } from '../client/agent-client.js';
+import { SwarmApi, type TaskJson } from '../client/swarm-api.js';
 import { CliError, specError } from '../error.js';
 import { poll, type WaitOptions, waitConverged } from '../stack/wait.js';
-import { SwarmApi, type TaskJson } from '../swarm-api.js';
 import { changeService } from './change-service.js';
 import {
   hasFailed,

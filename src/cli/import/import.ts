@@ -1,13 +1,13 @@
 import { readdirSync, readFileSync, statSync } from 'node:fs';
 import { join } from 'node:path';
-import { AgentClient } from '../agent-client.js';
+import { AgentClient } from '../client/agent-client.js';
+import { withContainer } from '../client/swarm-api.js';
 import { CliError, specError, usage } from '../error.js';
 import { clientOf } from '../flags.js';
 import { formatTable } from '../output.js';
 import { registryAuthOf } from '../registry-auth.js';
 import { timeoutOf } from '../stack/command.js';
 import type { WaitOptions } from '../stack/wait.js';
-import { withContainer } from '../swarm-api.js';
 import { Cutover, type Sockets } from './cutover.js';
 import { type Blob, type Inventory, readInventory, type Spec } from './inventory.js';
 import { areTied, type Move, selectMoves, tiedTo, waitingOf } from './moves.js';

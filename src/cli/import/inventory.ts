@@ -1,5 +1,5 @@
-import type { AgentClient } from '../agent-client.js';
-import type { BlobJson, NetworkJson, ServiceJson, TaskJson } from '../swarm-api.js';
+import type { AgentClient } from '../client/agent-client.js';
+import type { BlobJson, NetworkJson, ServiceJson, TaskJson } from '../client/swarm-api.js';
 
 type Labels = Readonly<Record<string, string>>;
 export type Ports = NonNullable<NonNullable<ServiceJson['Endpoint']>['Ports']>;

@@ -1,4 +1,4 @@
-import { type AgentClient, notFound } from '../agent-client.js';
+import { type AgentClient, notFound } from '../client/agent-client.js';
 import { specError } from '../error.js';
 import { poll, type WaitOptions } from '../stack/wait.js';
 import type { Ports, SwarmNode } from './inventory.js';

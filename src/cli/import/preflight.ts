@@ -1,9 +1,9 @@
 // Before a cutover stops anything, this swarm's own store, scheduler and nodes try what they will have to do.
 import { randomUUID } from 'node:crypto';
-import { type AgentClient, notFound } from '../agent-client.js';
+import { type AgentClient, notFound } from '../client/agent-client.js';
+import { SwarmApi } from '../client/swarm-api.js';
 import { specError } from '../error.js';
 import { poll, type WaitOptions } from '../stack/wait.js';
-import { SwarmApi } from '../swarm-api.js';
 import { changeService } from './change-service.js';
 import { hasFailed, type Inventory, type Spec } from './inventory.js';
 import { areTied, type Move } from './moves.js';

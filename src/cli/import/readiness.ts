@@ -1,5 +1,5 @@
 // What the tasks and ports of a service say about whether it can move.
-import type { TaskJson } from '../swarm-api.js';
+import type { TaskJson } from '../client/swarm-api.js';
 import { isActive, type Spec, type SwarmNode } from './inventory.js';
 
 export interface Readiness {

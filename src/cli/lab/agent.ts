@@ -6,7 +6,7 @@ import { endProxies } from '../../agent/network/proxy/processes.js';
 import { MEMORY_ENVIRONMENT, MEMORY_FLAGS } from '../../base/io/memory-settings.js';
 import { builtProgram } from '../../base/io/package-root.js';
 import { silentLogger } from '../../base/logger.js';
-import { AgentClient } from '../agent-client.js';
+import { AgentClient } from '../client/agent-client.js';
 import { CliError } from '../error.js';
 import { isRunning, type ProcessRecord, recordProcess } from './process.js';
 import type { LabNode } from './state.js';

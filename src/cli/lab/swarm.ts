@@ -1,5 +1,5 @@
 import { setTimeout as delay } from 'node:timers/promises';
-import { AgentClient } from '../agent-client.js';
+import { AgentClient } from '../client/agent-client.js';
 import { CliError } from '../error.js';
 import { batchesOf, type LabNode } from './state.js';
 

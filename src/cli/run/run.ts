@@ -5,7 +5,7 @@ import type { Duplex } from 'node:stream';
 import type { LocalAttachment } from '../../api/index.js';
 import { AgentError } from '../../base/error.js';
 import { takeOriginalSoftLimit } from '../../base/io/descriptor-limits.js';
-import type { AgentClient } from '../agent-client.js';
+import type { AgentClient } from '../client/agent-client.js';
 import { CliError } from '../error.js';
 import { exitCodeOfSignal, exitOf, forwardSignals, spawnForeground } from '../foreground.js';
 import { makeSandboxFiles, type SandboxFiles, sandboxCommandLine } from './sandbox.js';

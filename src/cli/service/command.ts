@@ -1,4 +1,5 @@
 import type { Command } from 'commander';
+import { containerOf, SwarmApi } from '../client/swarm-api.js';
 import type { Json } from '../compose/convert.js';
 import { splitWords } from '../compose/words.js';
 import { printServices, printTasks } from '../docker-tables.js';
@@ -8,7 +9,6 @@ import { formatValue, printJson } from '../output.js';
 import { REGISTRY_AUTH_FLAG, registryAuthOf } from '../registry-auth.js';
 import { withBlobIds } from '../stack/blobs.js';
 import { type WaitOptions, waitConverged } from '../stack/wait.js';
-import { containerOf, SwarmApi } from '../swarm-api.js';
 import { followLogs } from './logs.js';
 import { type ServiceFlags, serviceSpec } from './spec.js';
 import { isSame, scaledMode, type UpdateFlags, updatedSpec } from './update.js';

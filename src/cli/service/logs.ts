@@ -1,9 +1,9 @@
 import { Writable } from 'node:stream';
 import { parseDurationMs } from '../../base/duration.js';
-import { AgentClient, notFound, socketPathOf } from '../agent-client.js';
+import { AgentClient, notFound, socketPathOf } from '../client/agent-client.js';
+import { SwarmApi } from '../client/swarm-api.js';
 import { usage } from '../error.js';
 import { isReaderGone, write } from '../standard-streams.js';
-import { SwarmApi } from '../swarm-api.js';
 
 const HEADER_BYTES = 8;
 /** Largest line of a task, with its details. */

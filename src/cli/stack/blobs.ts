@@ -1,14 +1,14 @@
-import type { Json, Stack, StackBlob } from '../compose/convert.js';
-import type { Variables } from '../compose/interpolate.js';
-import { readBytes } from '../compose/read-text.js';
-import { CliError, specError } from '../error.js';
 import {
   type BlobJson,
   type BlobKind,
   containerOf,
   type SwarmApi,
   withContainer,
-} from '../swarm-api.js';
+} from '../client/swarm-api.js';
+import type { Json, Stack, StackBlob } from '../compose/convert.js';
+import type { Variables } from '../compose/interpolate.js';
+import { readBytes } from '../compose/read-text.js';
+import { CliError, specError } from '../error.js';
 
 /** Label of later versions of a secret or config; its value is the name in the compose file. */
 const VERSION_OF_LABEL = 'com.docker.shoal.version-of';

@@ -3,9 +3,9 @@ import {
   PREDEFINED_NETWORKS,
   type ServiceSpec,
 } from '../../base/service-model.js';
+import type { ServiceJson, SwarmApi } from '../client/swarm-api.js';
 import type { Stack, StackNetwork, StackService } from '../compose/convert.js';
 import { about, specError } from '../error.js';
-import type { ServiceJson, SwarmApi } from '../swarm-api.js';
 import { withBlobIds } from './blobs.js';
 import { DeployOrder } from './order.js';
 

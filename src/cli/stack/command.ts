@@ -1,6 +1,7 @@
 import { type Command, Option } from 'commander';
 import { printable } from '../../base/printable.js';
 import { NAMESPACE_LABEL } from '../../base/service-model.js';
+import { SwarmApi } from '../client/swarm-api.js';
 import {
   formatCompose,
   type LoadedCompose,
@@ -15,7 +16,6 @@ import { clientOf, collect, SOCKET_FLAG } from '../flags.js';
 import { exitCodeOfSignal } from '../foreground.js';
 import { compareNames, formatTable, printJson } from '../output.js';
 import { REGISTRY_AUTH_FLAG, registryAuthOf } from '../registry-auth.js';
-import { SwarmApi } from '../swarm-api.js';
 import { deployStack } from './deploy.js';
 import { type ImageOptions, RESOLVE_MODES } from './images.js';
 

@@ -1,7 +1,7 @@
+import type { SwarmApi } from '../client/swarm-api.js';
 import type { Stack } from '../compose/convert.js';
 import type { Variables } from '../compose/interpolate.js';
 import { about } from '../error.js';
-import type { SwarmApi } from '../swarm-api.js';
 import { type BlobId, deployBlob, planBlobs, removeOldBlobs, withBlobIds } from './blobs.js';
 import { type PlannedService, planStack } from './check.js';
 import { type ImageOptions, resolveImage } from './images.js';

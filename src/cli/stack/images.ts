@@ -1,7 +1,12 @@
 import { familiarImageName } from '../../base/image-name.js';
+import {
+  containerOf,
+  type PlatformJson,
+  type SwarmApi,
+  withContainer,
+} from '../client/swarm-api.js';
 import type { Json } from '../compose/convert.js';
 import { CliError } from '../error.js';
-import { containerOf, type PlatformJson, type SwarmApi, withContainer } from '../swarm-api.js';
 import type { PlannedService } from './check.js';
 
 /** When the registry is asked for the digest of an image. */

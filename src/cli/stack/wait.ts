@@ -1,7 +1,7 @@
 import { setTimeout as delay } from 'node:timers/promises';
+import type { ServiceJson, SwarmApi, TaskJson } from '../client/swarm-api.js';
 import type { Dependency } from '../compose/convert.js';
 import { specError } from '../error.js';
-import type { ServiceJson, SwarmApi, TaskJson } from '../swarm-api.js';
 
 const POLL_MS = 200;
 

@@ -3,8 +3,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { execute, type Finished } from '../../../bench/support/run.js';
 import { builtProgram } from '../../../src/base/io/package-root.js';
-import { AgentClient } from '../../../src/cli/agent-client.js';
-import { SwarmApi } from '../../../src/cli/swarm-api.js';
+import { AgentClient } from '../../../src/cli/client/agent-client.js';
+import { SwarmApi } from '../../../src/cli/client/swarm-api.js';
 import { must, mustSucceed, oneLine } from './expect.js';
 import { labTarget, type SwarmTarget } from './target.js';
 

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { basename, join } from 'node:path';
 import { builtProgram } from '../../../src/base/io/package-root.js';
 import type { PathStatus } from '../../../src/base/path-status.js';
-import { AgentClient } from '../../../src/cli/agent-client.js';
+import { AgentClient } from '../../../src/cli/client/agent-client.js';
 import { Lab, type LabUpOptions } from '../../../src/cli/lab/lab.js';
 import { statesAtManager } from '../../../src/cli/lab/swarm.js';
 import { Netns } from './netns.js';

@@ -1,8 +1,8 @@
-import { printable } from '../base/printable.js';
-import { NAMESPACE_LABEL } from '../base/service-model.js';
+import { printable } from '../../base/printable.js';
+import { NAMESPACE_LABEL } from '../../base/service-model.js';
+import type { Json } from '../compose/convert.js';
+import { CliError } from '../error.js';
 import { type AgentClient, notFound } from './agent-client.js';
-import type { Json } from './compose/convert.js';
-import { CliError } from './error.js';
 
 /** The fields of Docker's objects that the commands read; all others are passed through unchanged. */
 export interface ServiceJson {

@@ -2,8 +2,8 @@ import { type IncomingMessage, type OutgoingHttpHeaders, request } from 'node:ht
 import { createInterface } from 'node:readline';
 import type { Writable } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
-import { printable } from '../base/printable.js';
-import { CliError, usage } from './error.js';
+import { printable } from '../../base/printable.js';
+import { CliError, usage } from '../error.js';
 
 export const SOCKET_DEFAULT = '/run/shoal/docker.sock';
 const RESPONSE_BYTES_MAX = 64 << 20;
