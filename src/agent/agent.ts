@@ -4,6 +4,7 @@ import { ApiServer } from '../api/index.js';
 import { AssertionFailed } from '../base/assert.js';
 import { raiseDescriptorLimits } from '../base/io/descriptor-limits.js';
 import { Throttle } from '../base/io/throttle.js';
+import { labelWarnings } from '../base/label-problems.js';
 import { MetricsServer } from '../observe/index.js';
 import { createBackend } from './api/backend.js';
 import { classicCommands } from './api/classic-commands.js';
@@ -128,7 +129,10 @@ async function runLocked(config: AgentConfig, load: () => AgentConfig): Promise<
     facts,
     plannedDriver: () => plannedDataPathDriver(config),
     ingressDriver: plannedIngressDriver(config),
-    warnings: tcpWarnings(config),
+    warnings: [
+      ...tcpWarnings(config),
+      ...labelWarnings('agent', config.labels).map((text) => `WARNING: ${text}`),
+    ],
     node,
     classic: classicCommands(classic),
     reload: () => reloader.reload(),

@@ -1,17 +1,17 @@
+import { type LabelValue, readLabel } from './labels.js';
 import type { Labels } from './swarm-model.js';
 
 /**
  * `wan`: the node's link is metered. All periodic traffic to and from it, with all nodes together, must stay below 20 MB
  * a month, or 7.7 bytes a second: 2 for the session, 3 for gossip, 2 for the data port.
  */
-export const LINK_PROFILES = ['lan', 'wan'] as const;
-export type LinkProfile = (typeof LINK_PROFILES)[number];
+export type LinkProfile = LabelValue<typeof LINK_PROFILE_LABEL>;
 
 /** Engine label by which an agent announces a profile other than `lan`. */
 export const LINK_PROFILE_LABEL = 'shoal.link-profile';
 
 export function isMetered(engineLabels: Labels): boolean {
-  return engineLabels[LINK_PROFILE_LABEL] === 'wan';
+  return readLabel(LINK_PROFILE_LABEL, engineLabels) === 'wan';
 }
 
 /** Short enough to keep the mapping in a NAT. */

@@ -1,7 +1,9 @@
 import fc from 'fast-check';
 import ipaddr from 'ipaddr.js';
 import t from 'tap';
-import { OPEN_ACCESS, rangesInclude, readAccess } from '../../src/base/access-labels.js';
+import { OPEN_ACCESS, readAccess } from '../../src/base/access-labels.js';
+import { rangesInclude } from '../../src/base/address-ranges.js';
+import { labelRefusal } from '../../src/base/label-problems.js';
 
 function wordsOf(text: string): Int32Array {
   const address = ipaddr.parse(text);
@@ -16,7 +18,7 @@ function admits(list: string, client: string): boolean {
 }
 
 t.test('allows all clients without labels', async (t) => {
-  const open = { access: OPEN_ACCESS, bind: undefined, problems: [] };
+  const open = { access: OPEN_ACCESS, bind: undefined };
   t.strictSame(readAccess({ other: 'x' }), open);
 });
 
@@ -46,8 +48,11 @@ t.test('parses labels and reports invalid ones', async (t) => {
     ['shoal.rate', '5/m', false],
     ['shoal.rate', '0.5/s', false],
   ] as const) {
-    const { problems } = readAccess({ [name]: text });
-    t.equal(problems.length, isValid ? 0 : 1, `${name}=${text.slice(0, 40)}`);
+    t.equal(
+      labelRefusal('service', { [name]: text }) === undefined,
+      isValid,
+      `${name}=${text.slice(0, 40)}`,
+    );
   }
   t.match(readAccess({ 'shoal.connections-max': '7', 'shoal.rate': '9/s' }).access, {
     openFlowsMax: 7,
@@ -95,8 +100,7 @@ t.test('never throws', async () => {
 });
 
 t.test('parses listen addresses, CIDRs and interface names', async (t) => {
-  const { bind, problems } = readAccess({ 'shoal.bind': 'eth0, 127.0.0.1, br-a.1, ::1' });
-  t.strictSame(problems, []);
+  const { bind } = readAccess({ 'shoal.bind': 'eth0, 127.0.0.1, br-a.1, ::1' });
   t.strictSame([...(bind?.interfaces ?? [])], ['eth0', 'br-a.1']);
   t.equal(bind?.ranges.length, 2);
   t.equal(readAccess({}).bind, undefined);
@@ -111,8 +115,9 @@ t.test('parses listen addresses, CIDRs and interface names', async (t) => {
   ]) {
     const read = readAccess({ 'shoal.bind': text });
     t.strictSame(read.bind, { ranges: [], interfaces: new Set() }, 'no address');
-    t.match(read.problems, [
+    t.match(
+      labelRefusal('service', { 'shoal.bind': text }),
       /^label shoal\.bind=.* is not valid: it must be 1 to 256 addresses, CIDRs/,
-    ]);
+    );
   }
 });

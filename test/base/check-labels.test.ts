@@ -1,6 +1,7 @@
 import fc from 'fast-check';
 import t from 'tap';
 import { readCheck } from '../../src/base/check-labels.js';
+import { labelRefusal } from '../../src/base/label-problems.js';
 
 const PORTS = [
   { protocol: 'udp', targetPort: 53 },
@@ -8,8 +9,8 @@ const PORTS = [
 ];
 
 t.test('parses a check; the default port is the first published TCP port', async (t) => {
-  t.strictSame(readCheck({}, PORTS), { check: undefined, problems: [] });
-  t.strictSame(readCheck({ 'shoal.check': 'tcp' }, PORTS).check, {
+  t.equal(readCheck({}, PORTS), undefined);
+  t.strictSame(readCheck({ 'shoal.check': 'tcp' }, PORTS), {
     kind: 'tcp',
     port: 8080,
     path: '/',
@@ -30,16 +31,13 @@ t.test('parses a check; the default port is the first published TCP port', async
     'shoal.check.fall': '10',
   };
   t.match(readCheck(labels, []), {
-    problems: [],
-    check: {
-      port: 81,
-      path: '/health?full',
-      status: [
-        [200, 200],
-        [301, 303],
-      ],
-      fall: 10,
-    },
+    port: 81,
+    path: '/health?full',
+    status: [
+      [200, 200],
+      [301, 303],
+    ],
+    fall: 10,
   });
 });
 
@@ -56,12 +54,11 @@ t.test('reports each invalid label in one sentence', async (t) => {
     ['.rise', '0', 'a number from 1 to 100'],
     ['.fall', '101', 'a number from 1 to 100'],
   ] as const) {
-    const read = readCheck({ 'shoal.check': 'http', [`shoal.check${name}`]: text }, PORTS);
-    t.equal(read.problems.length, 1);
-    t.ok(read.problems[0]?.includes(sentence), `${read.problems[0]}`);
-    t.equal(read.check, undefined);
+    const labels = { 'shoal.check': 'http', [`shoal.check${name}`]: text };
+    t.match(labelRefusal('service', labels), sentence);
+    t.equal(readCheck(labels, PORTS), undefined);
   }
-  t.match(readCheck({ 'shoal.check': 'tcp' }, []).problems, [/needs shoal\.check\.port/]);
+  t.equal(readCheck({ 'shoal.check': 'tcp' }, []), undefined, 'without a port');
 });
 
 t.test('never throws', async () => {

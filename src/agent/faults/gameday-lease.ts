@@ -1,5 +1,5 @@
-import { parseDurationMs } from '../../base/duration.js';
 import { GAMEDAY_LEASE_LABEL, GAMEDAY_SERVICE } from '../../base/fault-names.js';
+import { readLabel } from '../../base/labels.js';
 import type { Log } from '../host/log.js';
 import type { SwarmNode } from '../swarm/swarm-node.js';
 
@@ -13,7 +13,7 @@ export function watchGamedayLease(node: SwarmNode, log: Log): void {
     const renew = () => {
       clearTimeout(timer);
       const service = find();
-      const leaseMs = parseDurationMs(service?.spec.labels[GAMEDAY_LEASE_LABEL] ?? '');
+      const leaseMs = readLabel(GAMEDAY_LEASE_LABEL, service?.spec.labels ?? {});
       if (service === undefined || leaseMs === undefined) return;
       const expire = async () => {
         if (node.active?.manager !== manager) return;

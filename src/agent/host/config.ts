@@ -6,14 +6,15 @@ import {
   type ClassicStrategy,
   parseDiscovery,
 } from '../../api/classic/index.js';
-import { BIND_WANTED, type BindTo, parseBindTo } from '../../base/access-labels.js';
+import { BIND_WANTED, type BindTo, parseBindTo } from '../../base/address-ranges.js';
 import { AgentError } from '../../base/error.js';
 import { parseHostPort } from '../../base/host-port.js';
 import { groupIdOf } from '../../base/io/groups.js';
 import type { ListenAddress } from '../../base/ip-address.js';
-import { LINK_PROFILES, type LinkProfile } from '../../base/link-profile.js';
+import { labelRefusal } from '../../base/label-problems.js';
+import { LINK_PROFILES } from '../../base/labels.js';
+import type { LinkProfile } from '../../base/link-profile.js';
 import { nearestWord } from '../../base/nearest-word.js';
-import { readRestartGrace } from '../../base/restart-grace.js';
 import type { GenericResource } from '../../base/swarm-model.js';
 import { decodeText } from '../../base/text-encoding.js';
 import { proxyThreads } from '../../dataplane/services/proxy/index.js';
@@ -277,7 +278,7 @@ export function parseConfig(
     throw invalid(key, `${where}: ${describeProblem(issue, settings)}`);
   }
   const loaded = fromKeys(parsed.data, path);
-  const { problem } = readRestartGrace(loaded.labels);
+  const problem = labelRefusal('agent', loaded.labels);
   if (problem !== undefined) throw invalid('label', problem);
   return loaded;
 }

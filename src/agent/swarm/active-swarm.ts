@@ -197,7 +197,7 @@ export class ActiveSwarm {
       seed: randomInt(2 ** 32),
       checkOf: (serviceId) => {
         const service = this.#service(serviceId);
-        return service && readCheck(service.labels, service.ports).check;
+        return service && readCheck(service.labels, service.ports);
       },
       openIn: openTcpClientInNetns,
       changed: (taskId, isFailing) => this.#onTaskChecked(taskId, isFailing),

@@ -1,5 +1,5 @@
 import { compareText } from '../../base/collections.js';
-import { RESTART_GRACE_MS } from '../../base/restart-grace.js';
+import { readLabel } from '../../base/labels.js';
 import type { Assignments, ManagerSession } from '../../control/index.js';
 import type { Gossip, MemberChange } from '../../gossip/index.js';
 import { onLinkTest } from '../host/interfaces.js';
@@ -39,7 +39,10 @@ export class GossipSync {
           .filter(({ state, gossipAddress }) => state !== 'down' && gossipAddress !== '')
           .map(({ id, gossipAddress: address, gossipPort: port, restartGraceMs }) => [
             id,
-            { endpoint: { address, port }, graceMs: restartGraceMs ?? RESTART_GRACE_MS },
+            {
+              endpoint: { address, port },
+              graceMs: restartGraceMs ?? readLabel('shoal.restart-grace'),
+            },
           ]),
       ),
     );

@@ -2,8 +2,8 @@
 import { execFile } from 'node:child_process';
 import { readlink, stat } from 'node:fs/promises';
 import { dirname, join, normalize, resolve } from 'node:path';
-import { readDockerSocketLabel } from '../../base/docker-socket-label.js';
 import { builtProgram } from '../../base/io/package-root.js';
+import { readLabel } from '../../base/labels.js';
 import type { Logger } from '../../base/logger.js';
 import { type Mount, type TaskObject, taskName } from '../../base/service-model.js';
 import type { Labels, TaskId } from '../../base/swarm-model.js';
@@ -81,7 +81,7 @@ export class SocketMounts {
       path === DOCKER_SOCKET ||
       (configuredEngine !== undefined && path === canonical(configuredEngine));
     if (!isDockers && path !== canonical(this.#agent)) return mount;
-    const wantsEngine = isDockers && readDockerSocketLabel(serviceLabels).api === 'engine';
+    const wantsEngine = isDockers && readLabel('shoal.docker-socket', serviceLabels) === 'engine';
     // A folder in the place of a missing socket would keep its server from starting.
     const { createMountpoint: _, ...bind } = mount.bind ?? {};
     return { ...mount, bind, source: wantsEngine ? (engine() ?? mount.source) : this.#agent };

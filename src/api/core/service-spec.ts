@@ -1,8 +1,8 @@
-import { readAccess } from '../../base/access-labels.js';
 import { readCheck } from '../../base/check-labels.js';
 import { checkPatternSize, PREFERENCES_MAX, parseConstraints } from '../../base/constraint.js';
-import { readDockerSocketLabel } from '../../base/docker-socket-label.js';
 import { isHostImage } from '../../base/host-image.js';
+import { labelRefusal, labelWarnings } from '../../base/label-problems.js';
+import { readLabel } from '../../base/labels.js';
 import type {
   ContainerSpec,
   ServiceObject,
@@ -10,7 +10,6 @@ import type {
   TaskSpec,
   UpdateConfig,
 } from '../../base/service-model.js';
-import { readSiteLabels } from '../../base/site-labels.js';
 import { checkTemplates } from '../../base/templates.js';
 import { badRequest, controlRefusal } from '../wire/errors.js';
 import { compareVersions } from './version.js';
@@ -62,17 +61,8 @@ const updateDefaults = (update: UpdateConfig | undefined): UpdateConfig =>
  * @throws ApiError with the message of Docker's control plane.
  */
 export function checkServiceSpec(spec: ServiceSpec): void {
-  const { labels, task, update, rollback, endpoint } = spec;
-  const { problems } = readCheck(
-    labels,
-    (endpoint?.ports ?? []).filter(({ publishMode: mode }) => mode !== 'host'),
-  );
-  const [problem] = [
-    ...readAccess(labels).problems,
-    ...readSiteLabels(labels).problems,
-    ...readDockerSocketLabel(labels).problems,
-    ...problems,
-  ];
+  const { labels, task, update, rollback } = spec;
+  const problem = labelRefusal('service', labels) ?? portlessCheckRefusal(spec);
   if (problem !== undefined) throw controlRefusal('InvalidArgument', problem);
   const texts = task.placement?.constraints ?? [];
   const constraints = checkPatternSize(texts) ?? parseConstraints(texts);
@@ -92,8 +82,27 @@ export function checkServiceSpec(spec: ServiceSpec): void {
   }
 }
 
-/** Risks of a valid spec, each with its remedy. */
-export function serviceWarnings({ name, task: { container }, endpoint }: ServiceSpec): string[] {
+function portlessCheckRefusal({ labels, endpoint }: ServiceSpec): string | undefined {
+  const kind = readLabel('shoal.check', labels);
+  const ports = (endpoint?.ports ?? []).filter(({ publishMode }) => publishMode !== 'host');
+  if (kind === undefined || readCheck(labels, ports) !== undefined) return undefined;
+  return `label shoal.check=${kind} needs shoal.check.port: the service publishes no TCP port`;
+}
+
+/** Labels without effect and risks of a valid spec, each with its remedy. */
+export function serviceWarnings(spec: ServiceSpec): string[] {
+  // A container label that repeats the service's loses nothing.
+  const ofContainer = Object.entries(spec.task.container.labels ?? {}).filter(
+    ([key, value]) => spec.labels[key] !== value,
+  );
+  const ofLabels = [
+    ...labelWarnings('service', spec.labels),
+    ...labelWarnings('container', Object.fromEntries(ofContainer)),
+  ];
+  return [...ofLabels.map((text) => `service ${spec.name}: ${text}`), ...rootWarnings(spec)];
+}
+
+function rootWarnings({ name, task: { container }, endpoint }: ServiceSpec): string[] {
   const [user = ''] = (container.user ?? '').split(':', 1);
   const isRoot = user === 'root' || /^0*$/.test(user);
   if (!isHostImage(container.image) || !isRoot || !endpoint?.ports?.length) return [];

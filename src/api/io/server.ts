@@ -263,6 +263,9 @@ export class ApiServer {
       refuseCrossSite(request);
       if (route.readsSwarm) markStale(response, await this.#backend.freshen());
       const unused = route.replacesSwarm ? this.#backend.unusedState?.() : undefined;
+      const warn = (texts: readonly string[]) => {
+        for (const text of texts) response.appendHeader('Shoal-Warning', encodeURI(text));
+      };
       const reply = await found.route.handle({
         param: (name) => found.params[name] ?? '',
         query: new URLSearchParams(split < 0 ? '' : url.slice(split + 1)),
@@ -271,9 +274,10 @@ export class ApiServer {
         url,
         nowMs: Date.now(),
         body: () => readJson(request),
+        warn,
       });
-      for (const text of (unused && this.#backend.unusedState?.()) ?? [])
-        if (!unused?.includes(text)) response.appendHeader('Shoal-Warning', encodeURI(text));
+      if (unused)
+        warn(this.#backend.unusedState?.().filter((text) => !unused.includes(text)) ?? []);
       if (reply.kind === 'raw') await reply.serve(request, response);
       else send(response, request.method === 'HEAD', reply, this.#closing.signal);
     } catch (error) {

@@ -4,9 +4,9 @@ import { SUPPORTED_LEVEL } from '../../base/feature-level.js';
 import { formatHostPort } from '../../base/host-port.js';
 import { addHousekeeping } from '../../base/io/housekeeping.js';
 import { newId } from '../../base/io/ids.js';
-import { readRestartGrace } from '../../base/restart-grace.js';
+import { labelRefusal } from '../../base/label-problems.js';
+import type { LabelScope } from '../../base/labels.js';
 import type { ServiceObject, ServiceSpec, TaskObject } from '../../base/service-model.js';
-import { readSiteLabels } from '../../base/site-labels.js';
 import { SwarmError } from '../../base/swarm-error.js';
 import type {
   AttachmentObject,
@@ -349,7 +349,7 @@ export class Manager {
 
   /** @throws SwarmError `SWARM_OUT_OF_SEQUENCE`, `SWARM_INVALID`, `SWARM_UNSUPPORTED`. */
   async updateCluster(version: number, spec: ClusterSpec, rotation: Rotation = {}): Promise<void> {
-    checkLabels(spec.labels);
+    checkLabels('swarm', spec.labels);
     refuseExternalCas(spec.ca?.externalCas ?? []);
     const { rootCaPem } = this.cluster();
     const needsKey = rotation.managerUnlockKey === true || this.unlockKey() === undefined;
@@ -383,8 +383,7 @@ export class Manager {
 
   /** @throws SwarmError `SWARM_NOT_FOUND`, `SWARM_OUT_OF_SEQUENCE`, `SWARM_INVALID` for the role. */
   async updateNode(id: string, version: number, spec: NodeSpec): Promise<void> {
-    const { problem } = readRestartGrace(spec.labels);
-    if (problem !== undefined) throw new SwarmError({ code: 'SWARM_INVALID' }, problem);
+    checkLabels('node', spec.labels);
     const node = this.#state.row('node', id);
     if (node?.manager !== undefined && spec.role === 'worker') this.#checkDemotion(node);
     await this.#propose({ kind: 'node_update', nodeId: id as NodeId, version, spec });
@@ -418,12 +417,12 @@ export class Manager {
 
   /** @param data Base64. */
   async createSecret(spec: SecretSpec, data: string): Promise<string> {
-    checkLabels(spec.labels);
+    checkLabels('secret', spec.labels);
     return this.#propose({ kind: 'secret_create', id: newId<SecretId>(), spec, data });
   }
 
   async updateSecret(id: string, version: number, update: BlobUpdate): Promise<void> {
-    checkLabels(update.labels);
+    checkLabels('secret', update.labels);
     await this.#propose({ kind: 'secret_update', id: id as SecretId, version, ...update });
   }
 
@@ -687,7 +686,7 @@ export class Manager {
 }
 
 /** Not in the store, whose rules for existing commands must not change. */
-function checkLabels(labels: Labels): void {
-  const [problem] = readSiteLabels(labels).problems;
+function checkLabels(scope: LabelScope, labels: Labels): void {
+  const problem = labelRefusal(scope, labels);
   if (problem !== undefined) throw new SwarmError({ code: 'SWARM_INVALID' }, problem);
 }

@@ -1,12 +1,7 @@
 import { unreachable } from '../../base/assert.js';
 import type { ServiceObject, TaskObject } from '../../base/service-model.js';
 import type { Labels, NodeId, NodeObject, ServiceId, TaskId } from '../../base/swarm-model.js';
-import {
-  type OrchestrateCommand,
-  STRATEGY_LABEL,
-  type View,
-  type ViewChange,
-} from '../orchestrate/index.js';
+import type { OrchestrateCommand, View, ViewChange } from '../orchestrate/index.js';
 import {
   type Change,
   type CommandBody,
@@ -28,10 +23,6 @@ export class StoreView implements View {
 
   get isTaskTableFull(): boolean {
     return isTaskTableFull(this.#state);
-  }
-
-  get strategy(): string | undefined {
-    return this.clusterLabels[STRATEGY_LABEL];
   }
 
   get clusterLabels(): Labels {

@@ -1,5 +1,4 @@
 /** Reconciles services with their tasks, and schedules tasks on nodes. */
 export { Orchestrator, type OrchestratorStats, type Refusal } from './core/orchestrator.js';
 export { Outdated } from './core/outdated.js';
-export { STRATEGY_LABEL } from './core/scheduler.js';
 export type { CommandGroup, OrchestrateCommand, View, ViewChange } from './core/view.js';

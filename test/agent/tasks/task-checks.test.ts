@@ -19,8 +19,7 @@ function checked(t: Test, labels: Readonly<Record<string, string>>) {
   const checks = new NodeChecks({
     seed: 1,
     checkOf: () =>
-      readCheck({ 'shoal.check.interval': '100ms', 'shoal.check.timeout': '200ms', ...labels }, [])
-        .check,
+      readCheck({ 'shoal.check.interval': '100ms', 'shoal.check.timeout': '200ms', ...labels }, []),
     openIn: (netns, address) => {
       if (netns === 'gone') throw new Error('gone');
       return openTcpClientInNetns(undefined, address);

@@ -8,7 +8,7 @@ import { nodeOf, type TaskOptions, taskOf } from './objects.js';
 
 /** Uses a private field, as the store's view does. */
 class TestView {
-  readonly strategy = undefined;
+  readonly clusterLabels = {};
   readonly #foreign = 'weave';
 
   /** One service with 4,000 ports on every node. */

@@ -6,7 +6,7 @@ import { CHECKS_AT_ONCE_MAX, TaskChecks } from '../../../src/runtime/core/task-c
 const PORTS = [{ protocol: 'tcp', targetPort: 80 }];
 
 function checkOf(labels: Readonly<Record<string, string>> = {}) {
-  const { check } = readCheck({ 'shoal.check': 'tcp', ...labels }, PORTS);
+  const check = readCheck({ 'shoal.check': 'tcp', ...labels }, PORTS);
   if (check === undefined) throw new Error('labels are wrong');
   return check;
 }

@@ -1,5 +1,5 @@
 /** What the agent and its proxy process exchange. See docs/adr/0031. */
-import type { BindTo } from '../../../base/access-labels.js';
+import type { BindTo } from '../../../base/address-ranges.js';
 import { entryOf, setOrDelete } from '../../../base/collections.js';
 import type { NamedEndpoint, NamedService } from '../../../dataplane/names/index.js';
 import type { OwnerState } from '../../../dataplane/overlay/index.js';

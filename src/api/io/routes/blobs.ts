@@ -1,4 +1,5 @@
-import type { ConfigObject, SecretObject } from '../../../base/swarm-model.js';
+import { labelWarnings } from '../../../base/label-problems.js';
+import type { ConfigObject, Labels, SecretObject } from '../../../base/swarm-model.js';
 import { type Backend, requireManager } from '../../core/backend.js';
 import { parseFilters } from '../../core/filters.js';
 import { versionOf } from '../../core/parameters.js';
@@ -48,6 +49,8 @@ function routesOf<Blob extends SecretObject | ConfigObject>(kind: Kind<Blob>): R
   const root = `/${kind.name}s`;
   const find = (ref: string): Blob =>
     resolve(kind.name, ref, kind.list(), ({ spec }) => [spec.name]);
+  const describeLabels = (name: string, labels: Labels) =>
+    labelWarnings(kind.name, labels).map((text) => `${kind.name} ${name}: ${text}`);
   const refusalContext = () => ({ byControlPlane: true });
   return [
     {
@@ -55,7 +58,9 @@ function routesOf<Blob extends SecretObject | ConfigObject>(kind: Kind<Blob>): R
       path: `${root}/create`,
       handle: async (call) => {
         const { spec, data } = readBlob(await call.body());
-        return json({ ID: await kind.create(spec, data) }, 201);
+        const id = await kind.create(spec, data);
+        call.warn(describeLabels(spec.name, spec.labels));
+        return json({ ID: id }, 201);
       },
       refusalContext,
     },
@@ -79,7 +84,9 @@ function routesOf<Blob extends SecretObject | ConfigObject>(kind: Kind<Blob>): R
         handle: async (call) => {
           const update = readBlobUpdate(await call.body());
           const version = versionOf(call.query, kind.name);
-          await kind.update(find(call.param('id')).id, version, update);
+          const { id, spec } = find(call.param('id'));
+          await kind.update(id, version, update);
+          call.warn(describeLabels(spec.name, update.labels));
           return empty();
         },
         refusalContext,

@@ -1,3 +1,4 @@
+import { labelWarnings } from '../../../base/label-problems.js';
 import { PREDEFINED_NETWORKS } from '../../../base/service-model.js';
 import { SwarmError } from '../../../base/swarm-error.js';
 import type { NetworkObject } from '../../../base/swarm-model.js';
@@ -74,7 +75,11 @@ export function networkRoutes(backend: Backend): Route[] {
         const spec = readNetworkSpec(await call.body());
         const manager = requireManager(backend);
         const network = await manager.createNetwork(spec);
-        return json({ Id: network.id, Warning: manager.subnetConflicts([network]).join() }, 201);
+        const warnings = [
+          ...manager.subnetConflicts([network]),
+          ...labelWarnings('network', spec.labels).map((text) => `network ${spec.name}: ${text}`),
+        ];
+        return json({ Id: network.id, Warning: warnings.join('; ') }, 201);
       },
       refusalContext: () => ({ creatingNetwork: true }),
     },

@@ -1,3 +1,4 @@
+import { labelWarnings } from '../../../base/label-problems.js';
 import type { NodeView } from '../../../base/swarm-model.js';
 import { type Backend, requireManager } from '../../core/backend.js';
 import { parseFilters } from '../../core/filters.js';
@@ -50,6 +51,7 @@ export function nodeRoutes(backend: Backend): Route[] {
           () => manager.nodes().find((node) => node.id === id),
           (current) => manager.updateNode(id, current, spec),
         );
+        call.warn(labelWarnings('node', spec.labels));
         return empty();
       },
       refusalContext: () => ({ byControlPlane: true }),

@@ -1,3 +1,4 @@
+import { labelWarnings } from '../../../base/label-problems.js';
 import { SwarmError } from '../../../base/swarm-error.js';
 import type { ClusterObject, NodeView } from '../../../base/swarm-model.js';
 import { type Backend, requireManager } from '../../core/backend.js';
@@ -39,6 +40,7 @@ export function swarmRoutes(backend: Backend): Route[] {
           await updateSpec(backend, version, requireCluster, (current) =>
             manager.updateCluster(current, spec, rotation),
           );
+          call.warn(labelWarnings('swarm', spec.labels));
           return empty();
         },
         refusalContext: () => ({ byControlPlane: true }),
@@ -57,7 +59,12 @@ export function swarmRoutes(backend: Backend): Route[] {
       method: 'POST',
       path: '/swarm/init',
       replacesSwarm: true,
-      handle: async (call) => json(await backend.init(readInit(await call.body()))),
+      handle: async (call) => {
+        const request = readInit(await call.body());
+        const nodeId = await backend.init(request);
+        call.warn(labelWarnings('swarm', request.spec.labels));
+        return json(nodeId);
+      },
     },
     {
       method: 'POST',

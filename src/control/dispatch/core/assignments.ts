@@ -1,9 +1,8 @@
 import { levelOf } from '../../../base/feature-level.js';
 import { parseHostPort } from '../../../base/host-port.js';
+import { readLabel } from '../../../base/labels.js';
 import { isMetered } from '../../../base/link-profile.js';
-import { readRestartGrace } from '../../../base/restart-grace.js';
 import type { ServiceEntry, ServiceObject } from '../../../base/service-model.js';
-import { readSiteLabels } from '../../../base/site-labels.js';
 import type {
   AttachmentId,
   ClusterObject,
@@ -69,8 +68,11 @@ function entryOf(node: NodeObject, before: NodeEntry | undefined): NodeEntry {
     dataPathAddress: node.dataPathAddress,
     gossipAddress: node.gossipAddress,
     gossipPort: node.gossipPort,
-    restartGraceMs: readRestartGrace({ ...node.description.engineLabels, ...node.spec.labels })
-      .graceMs,
+    restartGraceMs: readLabel(
+      'shoal.restart-grace',
+      node.spec.labels,
+      node.description.engineLabels,
+    ),
     ...(isMetered(node.description.engineLabels) && { isMetered: true }),
   };
   const kept = before !== undefined && isSameEntry(before, entry) ? before : entry;
@@ -122,7 +124,8 @@ export function projectShared(
   const leader = nodes.find((node) => node.id === source.leader);
   const leaderAddress = leader && managerAt(leader);
   // Autolock is turned on so that a stolen disk reveals no secret.
-  const { secretStorage = spec.autolock ? 'memory' : 'disk' } = readSiteLabels(spec.labels);
+  const secretStorage =
+    readLabel('shoal.secret-storage', spec.labels) ?? (spec.autolock ? 'memory' : 'disk');
   return {
     era: source.era ?? 0,
     version: source.version,

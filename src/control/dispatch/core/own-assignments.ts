@@ -1,9 +1,9 @@
+import { readLabel } from '../../../base/labels.js';
 import {
   compareTaskStates,
   type ServiceObject,
   type TaskObject,
 } from '../../../base/service-model.js';
-import { readSiteLabels } from '../../../base/site-labels.js';
 import type {
   AttachmentId,
   ConfigId,
@@ -145,7 +145,7 @@ function secretOf(
   before: AssignedSecret | undefined,
 ): AssignedSecret | undefined {
   if (row === undefined) return before;
-  const storage = readSiteLabels(row.spec.labels).secretStorage ?? 'default';
+  const storage = readLabel('shoal.secret-storage', row.spec.labels) ?? 'default';
   return before?.storage === storage
     ? before
     : { ...blobOf(id, row), version: row.version, storage };

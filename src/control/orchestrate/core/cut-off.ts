@@ -1,5 +1,5 @@
+import { readLabel } from '../../../base/labels.js';
 import { compareTaskStates, isTerminal, type TaskObject } from '../../../base/service-model.js';
-import { readSiteLabels } from '../../../base/site-labels.js';
 import { NODE_LEFT_MESSAGE, type NodeObject } from '../../../base/swarm-model.js';
 import type { Draft } from './draft.js';
 import { isAllowed, Outdated } from './outdated.js';
@@ -17,8 +17,8 @@ const SITE_RETURN_MS = 30_000;
 /** Fills `draft.kept` and `draft.standby`, and decides between the two tasks of a slot. Call before reconciling. */
 export function settleCutOff(draft: Draft): void {
   const { labels, mode } = draft.service.spec;
-  const [own, cluster] = [readSiteLabels(labels), readSiteLabels(draft.scope.view.clusterLabels)];
-  const delayMs = own.replaceAfterMs ?? cluster.replaceAfterMs ?? 0;
+  const { clusterLabels } = draft.scope.view;
+  const delayMs = readLabel('shoal.replace-after', labels, clusterLabels);
   for (const task of draft.tasks.values()) {
     if (!isCutOff(draft, task)) continue;
     // No other node can take over the task of a global service.
@@ -27,7 +27,7 @@ export function settleCutOff(draft: Draft): void {
     if (isBound || waitsUntil(draft, sinceMs + delayMs)) draft.kept.add(task.id);
   }
   if (mode.kind !== 'replicated') return;
-  const keepsOriginal = (own.onReturn ?? cluster.onReturn) === 'keep-original';
+  const keepsOriginal = readLabel('shoal.on-return', labels, clusterLabels) === 'keep-original';
   const outdated = new Outdated(draft);
   for (const rows of slotRows(draft).values()) settleSlot(draft, rows, outdated, keepsOriginal);
 }

@@ -1,4 +1,5 @@
 import { labelOf, PREFERENCES_MAX, parseConstraints } from '../../../base/constraint.js';
+import { type LabelValue, readLabel } from '../../../base/labels.js';
 import type { Prng } from '../../../base/prng.js';
 import type { TaskObject } from '../../../base/service-model.js';
 import type { GenericResource, NetworkId, NodeId } from '../../../base/swarm-model.js';
@@ -6,14 +7,11 @@ import { type Filters, filtersOf, type KnownNodeLoad } from './filters.js';
 import { FAILURES_TOLERATED, type NodeLoads } from './node-load.js';
 import type { View } from './view.js';
 
-export type Strategy = 'spread' | 'binpack' | 'random';
-
-/** Label of a service or of the cluster that selects the strategy. */
-export const STRATEGY_LABEL = 'shoal.strategy';
+type Strategy = LabelValue<'shoal.strategy'>;
 
 export interface SchedulerScope {
   readonly loads: NodeLoads;
-  readonly view: Pick<View, 'services' | 'networkDriver' | 'strategy'>;
+  readonly view: Pick<View, 'services' | 'networkDriver' | 'clusterLabels'>;
   readonly prng: Prng;
   readonly nowMs: number;
 }
@@ -99,7 +97,7 @@ export class GroupScheduler {
 
   #branch(filters: Filters): DecisionTree {
     const { spec, serviceLabels, serviceId } = this.#task;
-    const strategy = strategyOf(serviceLabels[STRATEGY_LABEL] ?? this.#scope.view.strategy);
+    const strategy = readLabel('shoal.strategy', serviceLabels, this.#scope.view.clusterLabels);
     const ranking = rankingOf(strategy, this.#task, this.#scope);
     const root = new DecisionTree(ranking, filters, serviceId);
     const keys = spec.placement?.spreadOver?.slice(0, PREFERENCES_MAX) ?? [];
@@ -114,10 +112,6 @@ export class GroupScheduler {
 function assignmentTo(task: TaskObject, load: KnownNodeLoad): TaskAssignment {
   const wanted = task.spec.resources?.reservations?.generic ?? [];
   return { nodeId: load.node.id, assignedResources: load.choose(wanted) ?? [] };
-}
-
-export function strategyOf(name: string | undefined): Strategy {
-  return name === 'binpack' || name === 'random' ? name : 'spread';
 }
 
 /** Comparison of suitable nodes, best first, or a random choice. */

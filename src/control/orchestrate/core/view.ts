@@ -22,8 +22,6 @@ export interface View {
   readonly taskHistoryRetentionLimit: number;
   /** While it is, the history gives way to new tasks. */
   readonly isTaskTableFull: boolean;
-  /** Default strategy (`spread`, `binpack` or `random`); `undefined`: `spread`. */
-  readonly strategy: string | undefined;
   readonly clusterLabels: Labels;
   node(id: NodeId): NodeObject | undefined;
   nodes(): Iterable<NodeObject>;

@@ -1,4 +1,4 @@
-import { readSiteLabels } from '../../../base/site-labels.js';
+import { readLabel } from '../../../base/labels.js';
 import type { NetworkObject } from '../../../base/swarm-model.js';
 import { clusterOf } from './decision.js';
 import { type Cidr, overlaps, parseCidr } from './ip.js';
@@ -34,7 +34,7 @@ const parsed = new WeakMap<object, readonly UnderlayBlock[]>();
 
 /** Includes nodes that are down: they may return. */
 export function underlayBlocks(state: ReadonlyState): UnderlayBlock[] {
-  const { reservedSubnets } = readSiteLabels(clusterOf(state).spec.labels);
+  const reservedSubnets = readLabel('shoal.reserved-subnets', clusterOf(state).spec.labels) ?? [];
   const blocks = reservedSubnets.flatMap((one) => blockOf(one, `the reserved subnet ${one}`));
   for (const node of state.rows('node')) {
     const own = parsed.get(node) ?? blocksOfNode({ ...node.description, address: node.address });

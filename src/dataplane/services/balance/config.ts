@@ -1,6 +1,7 @@
-/** Scheduling methods; the first four are named as in IPVS, ipvsadm(8). */
-export const BALANCE_METHODS = ['rr', 'wrr', 'lc', 'sh', 'maglev', 'p2c', 'latency'] as const;
-export type BalanceMethod = (typeof BALANCE_METHODS)[number];
+import { type LabelValue, readLabel } from '../../../base/labels.js';
+
+export { BALANCE_METHODS } from '../../../base/labels.js';
+export type BalanceMethod = LabelValue<'shoal.balance'>;
 
 /** Outlier detection (passive health checks). */
 export interface OutlierConfig {
@@ -38,13 +39,18 @@ export const EJECTION_MS_MAX = 300_000;
 
 /** Round robin, as in Docker Swarm. */
 export const DEFAULT_BALANCE: BalanceConfig = {
-  method: 'rr',
+  method: readLabel('shoal.balance'),
   weights: new Map(),
   affinityMs: 0,
   preferLocal: false,
   overflowAt: 0,
   slowStartMs: 0,
-  outlier: { failures: 5, ejectionMs: 10_000, ceiling: 0.5, slowFactor: 5 },
+  outlier: {
+    failures: readLabel('shoal.outlier.failures'),
+    ejectionMs: readLabel('shoal.outlier.ejection'),
+    ceiling: readLabel('shoal.outlier.ceiling'),
+    slowFactor: 5,
+  },
 };
 
 export function sameBalance(a: BalanceConfig, b: BalanceConfig): boolean {

@@ -1,10 +1,11 @@
 import fc from 'fast-check';
 import t from 'tap';
+import { labelWarnings } from '../../../../src/base/label-problems.js';
 import { DEFAULT_BALANCE, sameBalance } from '../../../../src/dataplane/services/balance/config.js';
 import { balanceOfLabels } from '../../../../src/dataplane/services/balance/labels.js';
 
 t.test('reads every label', async (t) => {
-  const { balance, problems } = balanceOfLabels({
+  const { balance } = balanceOfLabels({
     'shoal.balance': 'p2c',
     'shoal.balance.weights': '1=5, 2=3',
     'shoal.affinity': 'client-ip',
@@ -18,7 +19,6 @@ t.test('reads every label', async (t) => {
     'shoal.outlier.slow': '10',
     'com.example.other': 'x',
   });
-  t.strictSame(problems, []);
   t.strictSame(balance, {
     method: 'p2c',
     weights: new Map([
@@ -39,13 +39,14 @@ t.test('defaults to Docker’s behaviour; `off` disables ejection', async (t) =>
 });
 
 t.test('reports invalid labels and uses their defaults', async (t) => {
-  const { balance, problems } = balanceOfLabels({
+  const labels = {
     'shoal.balance': 'best',
     'shoal.balance.weights': '1=0',
     'shoal.outlier.ceiling': '120',
     'shoal.outlier.slow': '1',
-  });
-  t.ok(sameBalance(balance, DEFAULT_BALANCE));
+  };
+  t.ok(sameBalance(balanceOfLabels(labels).balance, DEFAULT_BALANCE));
+  const problems = labelWarnings('service', labels);
   t.equal(problems.length, 4);
   t.match(problems[0], 'label shoal.balance=best is ignored: it must be rr, wrr');
 });

@@ -1,4 +1,4 @@
-import { type BindTo, rangesInclude } from '../../../../base/access-labels.js';
+import { type BindTo, rangesInclude } from '../../../../base/address-ranges.js';
 import { addressWords } from './client-address.js';
 
 /** Addresses of this node that one port listens on. */

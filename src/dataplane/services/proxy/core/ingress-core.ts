@@ -1,5 +1,6 @@
 import ipaddr from 'ipaddr.js';
-import { type Access, rangesInclude } from '../../../../base/access-labels.js';
+import type { Access } from '../../../../base/access-labels.js';
+import { rangesInclude } from '../../../../base/address-ranges.js';
 import { hashText } from '../../../core/hash.js';
 import { NO_BACKEND, type Ticket } from '../../balance/backend-set.js';
 import { Balancer } from '../../balance/balancer.js';

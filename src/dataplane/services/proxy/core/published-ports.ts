@@ -1,10 +1,7 @@
-import {
-  type Access,
-  type BindTo,
-  OPEN_ACCESS,
-  readAccess,
-} from '../../../../base/access-labels.js';
+import { type Access, OPEN_ACCESS, readAccess } from '../../../../base/access-labels.js';
+import type { BindTo } from '../../../../base/address-ranges.js';
 import { compareText } from '../../../../base/collections.js';
+import { invalidLabelWarnings } from '../../../../base/label-problems.js';
 import { PUBLISHED_PORTS_MAX } from '../../../../base/service-model.js';
 import type { BackendEntry, BackendState } from '../../balance/backend-set.js';
 import { BACKENDS_MAX } from '../../balance/backend-set.js';
@@ -127,12 +124,12 @@ export function derivePublishedPorts(inputs: IngressInputs): DerivedPorts {
   const read = new Map<string, Pick<PublishedPort, 'access' | 'bind'>>();
   const byService = groupByService(inputs.endpoints);
   for (const service of [...inputs.services].sort((a, b) => compareText(a.id, b.id))) {
-    const { access, bind = inputs.bind, problems: refused } = readAccess(service.labels);
+    const { access, bind = inputs.bind } = readAccess(service.labels);
     read.set(service.id, { access, bind });
-    problems.push(...refused.map((label) => `service ${service.name}: ${label}`));
+    for (const text of invalidLabelWarnings('service', service.labels))
+      problems.push(`service ${service.name}: ${text}`);
     if (service.ports.length === 0) continue;
-    const { balance, clientAddress, problems: labels } = balanceOfLabels(service.labels);
-    problems.push(...labels.map((label) => `service ${service.name}: ${label}`));
+    const { balance, clientAddress } = balanceOfLabels(service.labels);
     const all = backendsOf(byService.get(service.id) ?? [], balance);
     const backends = all.slice(0, BACKENDS_MAX);
     const refusedCount = all.length - backends.length;

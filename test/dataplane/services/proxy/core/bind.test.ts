@@ -1,6 +1,6 @@
 import fc from 'fast-check';
 import t from 'tap';
-import { parseBindTo } from '../../../../../src/base/access-labels.js';
+import { parseBindTo } from '../../../../../src/base/address-ranges.js';
 import {
   BIND_ADDRESSES_MAX,
   bindAddresses,

@@ -1,0 +1,94 @@
+import {
+  invalidLabels,
+  isLabelName,
+  LABEL_NAMES,
+  LABELS,
+  type Label,
+  type LabelName,
+  type LabelScope,
+} from './labels.js';
+import { nearestWord } from './nearest-word.js';
+import type { Labels } from './swarm-model.js';
+
+const PREFIX = 'shoal.';
+const SUFFIXES = LABEL_NAMES.map((name) => name.slice(PREFIX.length));
+
+/** With `QUOTED_CHARS_MAX` this keeps the warnings within the 16 KiB of headers that Node.js accepts. */
+const WARNINGS_MAX = 10;
+const QUOTED_CHARS_MAX = 80;
+
+const PLACES: Readonly<Record<LabelScope, string>> = {
+  service: 'a service',
+  container: 'a container',
+  node: 'a node',
+  agent: 'an agent',
+  swarm: 'the swarm',
+  network: 'a network',
+  secret: 'a secret',
+  config: 'a config',
+};
+
+/** Returns why an object with these labels is refused; `undefined` if it is not. */
+export function labelRefusal(scope: LabelScope, labels: Labels): string | undefined {
+  const name = invalidLabels(labels).find((one) => find(one).refusedOn.includes(scope));
+  return name && describeInvalid(name, labels[name] ?? '');
+}
+
+/** Returns a sentence for each invalid value among the labels that have an effect in `scope`. */
+export function invalidLabelWarnings(scope: LabelScope, labels: Labels): string[] {
+  return invalidLabels(labels)
+    .filter((name) => find(name).scopes.includes(scope))
+    .map((name) => describeInvalid(name, quote(labels[name] ?? '')));
+}
+
+/** Returns a sentence for each `shoal.*` label that is unknown, misplaced or invalid, up to a limit. */
+export function labelWarnings(scope: LabelScope, labels: Labels): string[] {
+  const ineffective = Object.keys(labels).filter(
+    (key) =>
+      key.slice(0, PREFIX.length).toLowerCase() === PREFIX &&
+      !(isLabelName(key) && find(key).scopes.includes(scope)),
+  );
+  const invalid = invalidLabelWarnings(scope, labels);
+  const warnings = [
+    ...ineffective.slice(0, WARNINGS_MAX).map((key) => describeIneffective(scope, key)),
+    ...invalid,
+  ].slice(0, WARNINGS_MAX);
+  const omitted = ineffective.length + invalid.length - warnings.length;
+  return omitted === 0
+    ? warnings
+    : [...warnings, `further shoal.* labels without effect: ${omitted}`];
+}
+
+const find = (name: LabelName): Label => LABELS[name];
+
+function describeInvalid(name: LabelName, text: string): string {
+  const { refusedOn, ifInvalid, syntax } = find(name);
+  const verdict = refusedOn.length === 0 && ifInvalid === undefined ? 'is ignored' : 'is not valid';
+  return `label ${name}=${text} ${verdict}: it must be ${syntax.wanted}`;
+}
+
+function describeIneffective(scope: LabelScope, key: string): string {
+  if (isLabelName(key))
+    return `label ${key} has no effect on ${PLACES[scope]}: ${describePlace(scope, key)}`;
+  const unknown = `label ${quote(key)} is unknown and has no effect`;
+  const suffix = nearestWord(key.slice(PREFIX.length), SUFFIXES);
+  if (suffix === undefined)
+    return `${unknown}: remove it, or give it another prefix than ${PREFIX}`;
+  const nearest = `${PREFIX}${suffix}` as LabelName;
+  const { help, scopes } = find(nearest);
+  const question = `${unknown}: did you mean ${nearest} (${help})?`;
+  return scopes.includes(scope) ? question : `${question} If so, ${describePlace(scope, nearest)}`;
+}
+
+function describePlace(scope: LabelScope, name: LabelName): string {
+  const { scopes } = find(name);
+  if (scope === 'container' && scopes.includes('service'))
+    return "set it on the service, with '--label' or under 'deploy.labels' in a compose file";
+  return `set it on ${scopes.map((one) => PLACES[one]).join(' or ')}`;
+}
+
+/** The docker CLI prints warnings as they are, and a header cannot hold half a surrogate pair. */
+function quote(text: string): string {
+  const start = text.slice(0, QUOTED_CHARS_MAX).replace(/[^\x20-\x7e]/g, '?');
+  return text.length > QUOTED_CHARS_MAX ? `${start}…` : start;
+}

@@ -1,0 +1,36 @@
+import t from 'tap';
+import { LABEL_NAMES, LABELS, type Label } from '../../../src/base/labels.js';
+import { IngressCore } from '../../../src/dataplane/services/proxy/core/ingress-core.js';
+import { derivePublishedPorts } from '../../../src/dataplane/services/proxy/core/published-ports.js';
+
+/** Each label without a list of words accepts at least one of these. */
+const SAMPLES = ['7', '7s', '7/s', '10.0.0.0/8', '1=7', '/', '200'];
+
+function needsProxy(labels: Record<string, string>): boolean | undefined {
+  const ports = [{ protocol: 'tcp', publishedPort: 80, targetPort: 80 }];
+  const derived = derivePublishedPorts({
+    services: [{ id: 's', name: 'web', labels, ports }],
+    endpoints: [],
+    hostPorts: [],
+  });
+  const core = new IngressCore(1);
+  core.setIngressSubnets(['10.0.0.0/24']);
+  return core.offloadView(core.apply(derived.ports, 0).opened[0]?.listener ?? 0)?.needsProxy;
+}
+
+t.test(
+  'a label takes a port off the kernel path exactly if the table of labels says so',
+  async (t) => {
+    for (const name of LABEL_NAMES) {
+      const { syntax, isKernelCapable, default: fallback }: Label = LABELS[name];
+      const values = syntax.words ?? SAMPLES.filter((text) => syntax.parse(text) !== undefined);
+      t.not(values.length, 0, `${name} has a sample`);
+      for (const value of values)
+        t.equal(
+          needsProxy({ [name]: value }),
+          !isKernelCapable && value !== fallback,
+          `${name}=${value}`,
+        );
+    }
+  },
+);
