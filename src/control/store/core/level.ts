@@ -1,4 +1,5 @@
 import { levelOf } from '../../../base/feature-level.js';
+import type { ServiceSpec } from '../../../base/service-model.js';
 import type { SwarmError } from '../../../base/swarm-error.js';
 import type { NodeDescription, NodeObject } from '../../../base/swarm-model.js';
 import type { CommandBody, Transaction } from './command.js';
@@ -11,12 +12,61 @@ export function clusterLevel(state: ReadonlyState): number {
   return levelOf(state.row('cluster', ONLY_ROW));
 }
 
-/** Lowest level at which all managers understand a command. Every new kind, field and value belongs here. */
+type LevelRule<Body> = number | ((command: Body) => number);
+
+/**
+ * The lowest level at which all managers understand each command. A new kind does not compile without its row, and a
+ * new field or value needs a function in its command's row.
+ */
+const LEVELS: { readonly [Body in CommandBody as Body['kind']]: LevelRule<Body> } = {
+  cluster_create: 1,
+  cluster_update: 1,
+  // `levelRefusal` asks the managers' levels instead.
+  cluster_level: 1,
+  state_check: 2,
+  ca_rotation_start: 1,
+  ca_rotation_finish: 1,
+  gossip_keys_rotate: 1,
+  node_create: 1,
+  node_update: 1,
+  node_observe: 1,
+  nodes_forget_state: 1,
+  node_leave: 1,
+  node_role: 1,
+  node_remove: 1,
+  network_create: 1,
+  network_remove: 1,
+  ingress_create: 1,
+  ingress_move: 3,
+  ingress_attach: 1,
+  attachment_create: 1,
+  attachment_remove: 1,
+  secret_create: 1,
+  secret_update: 1,
+  secret_remove: 1,
+  config_create: 1,
+  config_update: 1,
+  config_remove: 1,
+  service_create: serviceLevel,
+  service_update: serviceLevel,
+  service_remove: 1,
+  service_purge: 1,
+  service_status: 1,
+  service_rollback: 1,
+  task_create: 1,
+  task_assign: 1,
+  task_desired: 1,
+  task_status: 1,
+  task_remove: 1,
+};
+
 function requiredLevel(command: CommandBody): number {
-  if (command.kind === 'service_create' || command.kind === 'service_update')
-    return command.spec?.task.placement?.constraints?.some(needsLinearMatcher) ? 4 : 1;
-  if (command.kind === 'ingress_move') return 3;
-  return command.kind === 'state_check' ? 2 : 1;
+  const rule = LEVELS[command.kind] as LevelRule<CommandBody>;
+  return typeof rule === 'number' ? rule : rule(command);
+}
+
+function serviceLevel({ spec }: { readonly spec?: ServiceSpec | undefined }): number {
+  return spec?.task.placement?.constraints?.some(needsLinearMatcher) ? 4 : 1;
 }
 
 /** Below level 4 a leader backtracks: it ignores all constraints beside one with many repetitions, and hangs at many alternatives. */
