@@ -6,7 +6,9 @@ import { BYTECODE } from '../../../src/dataplane/kernel/wire/bytecode.js';
 import {
   CONSTANTS,
   FIELD_BYTES,
+  loadedMapName,
   MAPS,
+  type MapName,
   STRUCTS,
 } from '../../../src/dataplane/kernel/wire/layout.js';
 import {
@@ -59,6 +61,22 @@ t.test(
     t.same([status, stderr], [0, '']);
   },
 );
+
+t.test('the maps have the names and sizes by which 0.2 adopts them, and is adopted', async (t) => {
+  const released = `sh1_settings:4:24 sh1_ports:4:24 sh1_endpoints:12:36 sh1_neighbors:20:6 sh1_addresses:16:1
+    sh1_underlays:4:1 sh1_sockets:4:4 sh1_counters:4:96 sh1_fragments:4:8 sh1_flow_setup:4:12
+    sh1_flow_state:4:65548 sh1_frontends:24:8 sh1_services:8:12 sh1_turns:12:4 sh1_backends:12:32
+    sh1_gates:4:8 sh1_locals:16:1 sh1_flows:44:96 sh1_new_flows:44:96 sh1_replies:44:24
+    sh1_new_replies:44:24 sh1_returns:44:24 sh1_new_returns:44:24 sh1_fragmented:44:4
+    sh1_detours:20:4 sh1_firsts:4:1520 sh1_events:0:0`;
+  const loaded = (Object.keys(MAPS) as MapName[]).map(
+    (name) => `${loadedMapName(name)}:${MAPS[name].keyBytes}:${MAPS[name].valueBytes}`,
+  );
+  t.strictSame(
+    released.split(/\s+/).filter((map) => !loaded.includes(map)),
+    [],
+  );
+});
 
 t.test('the maps hold full tables', async (t) => {
   t.same(

@@ -1,4 +1,4 @@
-// Opens flows, for first packets from the other programs and from the agent. Each frame starts with a `struct note`.
+// Opens flows, for first packets from the other programs and from the agent. Each frame starts with a `struct upcall_header`.
 #include "deliver.h"
 
 /** Linux chooses client ports from here upwards. */
@@ -19,25 +19,25 @@ INLINE int resend(Skb skb, const struct port* port, struct mac destination) {
 
 /** Leaves a flow to the proxy, or one to a VIP to the packet thread, which refuses and counts it. */
 INLINE int decline(Skb skb, const struct port* port, const struct flow_key* key, struct flow* flow) {
-  if (!flow->link) {
+  if (!flow->ingress_ifindex) {
     set_macs(skb, VIP_MAC, port->mac);
     return bpf_redirect(port->tap, 0);
   }
-  struct gate* gate = lookup(&gates, flow->link);
+  struct external_dev* dev = lookup(&external_devs, flow->ingress_ifindex);
   flow->state = FLOW_PROXIED;
-  if (!gate || bpf_map_update_elem(&new_flows, key, flow, BPF_ANY)) return TC_ACT_SHOT;
-  set_macs(skb, gate->mac, port->mac);
-  return bpf_redirect(flow->link, BPF_F_INGRESS);
+  if (!dev || bpf_map_update_elem(&new_flows, key, flow, BPF_ANY)) return TC_ACT_SHOT;
+  set_macs(skb, dev->mac, port->mac);
+  return bpf_redirect(flow->ingress_ifindex, BPF_F_INGRESS);
 }
 
-INLINE __u32 next_in_turn(const struct flow* flow, struct service* service) {
-  struct service_item key = {flow->vni, flow->number, __sync_fetch_and_add(&service->turn, 1)};
-  key.item %= service->turn_count;
-  __u32* backend = bpf_map_lookup_elem(&turns, &key);
+INLINE __u32 next_round_robin(const struct flow* flow, struct service* service) {
+  struct service_item key = {flow->vni, flow->number, __sync_fetch_and_add(&service->rr_cursor, 1)};
+  key.item %= service->slot_count;
+  __u32* backend = bpf_map_lookup_elem(&backend_slots, &key);
   if (backend) return *backend;
   // The agent has just shortened the list.
   key.item = 0;
-  backend = bpf_map_lookup_elem(&turns, &key);
+  backend = bpf_map_lookup_elem(&backend_slots, &key);
   return backend ? *backend : 0;
 }
 
@@ -60,7 +60,7 @@ INLINE bool locate_backend(__u32 vni, const struct flow_key* key, struct flow* f
 INLINE bool find_port(const struct flow_key* key, struct flow* flow) {
   struct flow_key back = *key;
   struct reply side = backend_of(flow);
-  exchange(&back, &side);
+  flow_key_swap(&back, &side);
   set_mark(&back);
   set_mark(ATTACHMENT(key->veth));
 #pragma nounroll
@@ -80,13 +80,13 @@ INLINE void keep_first_frame(Skb skb, __u32 id) {
   if (slot && last < FIRST_FRAME_BYTES && !bpf_skb_load_bytes(skb, 0, slot, last + 1)) *slot = id;
 }
 
-INLINE int open_flow(Skb skb, const struct port* port, __u16 what, __u32 backend) {
+INLINE int open_flow(Skb skb, const struct port* port, __u16 action, __u32 backend) {
   struct segment segment;
   struct flow_key* key = &segment.key;
   struct flow_state* state = lookup(&flow_state, 0);
   if (!state || !read_segment(skb, port->veth, true, &segment)) return TC_ACT_SHOT;
   struct flow* old = FIND(flows, key);
-  if (old && what <= DO_OPEN && is_usable(&segment, old)) return resend(skb, port, VIP_MAC);
+  if (old && action <= DO_OPEN && is_usable(&segment, old)) return resend(skb, port, VIP_MAC);
   // Only `from_outside` begins the flows of published ports.
   if (!old && (port->flags & IS_INGRESS)) return TC_ACT_SHOT;
 
@@ -94,53 +94,53 @@ INLINE int open_flow(Skb skb, const struct port* port, __u16 what, __u32 backend
   flow.seen = flow.opened;
   flow.next_up = be32(segment.header.sequence) + 1;
   if (old) {
-    flow.link = old->link;
+    flow.ingress_ifindex = old->ingress_ifindex;
     if (old->state == FLOW_DISPLACED && find_backend(old)) flow.backend = old->backend;
-    if (what == DO_REOPEN || old->state == FLOW_DISPLACED ||
+    if (action == DO_REOPEN || old->state == FLOW_DISPLACED ||
         (old->state == FLOW_OPENING && !is_udp(&segment)))
       flow.attempts = old->attempts + 1;
   }
-  struct service_id* id = find_frontend(flow.link ? 0 : port->vni, key);
+  struct service_id* id = find_frontend(flow.ingress_ifindex ? 0 : port->vni, key);
   struct service* service = 0;
-  if (id && what != DO_PROXY) {
+  if (id && action != DO_PROXY) {
     flow.vni = id->vni;
     flow.number = id->number;
     service = bpf_map_lookup_elem(&services, id);
   }
-  if (service && what == DO_BALANCE && !flow.backend && (service->asks_agent || flow.attempts) &&
+  if (service && action == DO_BALANCE && !flow.backend && (service->asks_agent || flow.attempts) &&
       is_agent_running())
     return to_balancer(skb, port->veth, ASK_BACKEND);
-  if (old) retire(key, old);
+  if (old) flow_retire(key, old);
   // Without an agent, only the proxy can try further backends and ports at once.
-  bool needs_retries = what == DO_BALANCE && flow.link && flow.attempts && !is_udp(&segment);
+  bool needs_retries = action == DO_BALANCE && flow.ingress_ifindex && flow.attempts && !is_udp(&segment);
   if (!service || needs_retries) return decline(skb, port, key, &flow);
 
-  if (!flow.backend) flow.backend = next_in_turn(&flow, service);
+  if (!flow.backend) flow.backend = next_round_robin(&flow, service);
   flow.server_port = service->target_port ?: key->server_port;
   if (flow.attempts) flow.client_port = moved_port(bpf_get_prandom_u32());
-  else if (!flow.link && !is_udp(&segment) && be16(key->client_port) >= EPHEMERAL_MIN)
+  else if (!flow.ingress_ifindex && !is_udp(&segment) && be16(key->client_port) >= EPHEMERAL_MIN)
     flow.client_port = moved_port(be16(key->client_port));
   if (!locate_backend(port->vni, key, &flow) || !find_port(key, &flow))
     return decline(skb, port, key, &flow);
   flow.id = (__sync_fetch_and_add(&state->last_id, 1) & 0x3fffffff) + 1;
   flow.state = FLOW_OPENING;
-  store(&new_flows, &new_replies, key, &flow);
+  flow_store(&new_flows, &new_replies, key, &flow);
   // Without its entry the frame would come back for ever.
   if (!bpf_map_lookup_elem(&new_flows, key)) return TC_ACT_SHOT;
   keep_first_frame(skb, flow.id);
-  report(key, &flow, EVENT_OPENED);
+  flow_report(key, &flow, EVENT_OPENED);
   return resend(skb, port, VIP_MAC);
 }
 
 /** At the balancer's TAP. */
 PROGRAM(from_balancer)(Skb skb) {
-  struct note note;
-  struct port* port = LOAD(skb, 0, &note) ? lookup(&ports, note.veth) : 0;
+  struct upcall_header header;
+  struct port* port = LOAD(skb, 0, &header) ? lookup(&ports, header.veth) : 0;
   if (!port) return TC_ACT_SHOT;
-  if (note.what == DO_SEND) return resend(skb, port, note.argument);
-  __u32 number = be16(note.argument.words[1]) << 16 | be16(note.argument.words[2]);
-  if (note.what != DO_ANSWER)
-    return open_flow(skb, port, note.what, note.what == DO_BALANCE ? 0 : number);
+  if (header.action == DO_SEND) return resend(skb, port, header.argument);
+  __u32 number = be16(header.argument.words[1]) << 16 | be16(header.argument.words[2]);
+  if (header.action != DO_ANSWER)
+    return open_flow(skb, port, header.action, header.action == DO_BALANCE ? 0 : number);
   set_macs(skb, port->mac, VIP_MAC);
-  return number ? to_gate(skb, port->veth, number) : deliver(skb, port->veth, port->flags);
+  return number ? to_external_dev(skb, port->veth, number) : deliver(skb, port->veth, port->flags);
 }

@@ -29,15 +29,15 @@ INLINE bool must_free_metadata(Skb skb) {
 }
 
 /**
- * Sends an answer to an outside client. The host's routes through the gate give the next hop.
+ * Sends an answer to an outside client. The host's routes through the external device give the next hop.
  *
  * Before Linux 6.17.4 that look-up overwrites a packet's tunnel metadata without freeing it (CVE-2025-40183). A redirect
  * to an ingress frees it, so such packets pass `from_balancer` first. With a next hop, as in `send_direct`, the helper
  * leaves the metadata alone.
  */
-INLINE int to_gate(Skb skb, __u32 veth, __u32 link) {
-  if (!must_free_metadata(skb)) return bpf_redirect_neigh(link, 0, 0, 0);
-  struct mac argument = {{0, be16(link >> 16), be16(link)}};
+INLINE int to_external_dev(Skb skb, __u32 veth, __u32 ingress_ifindex) {
+  if (!must_free_metadata(skb)) return bpf_redirect_neigh(ingress_ifindex, 0, 0, 0);
+  struct mac argument = {{0, be16(ingress_ifindex >> 16), be16(ingress_ifindex)}};
   if (bpf_skb_store_bytes(skb, sizeof argument, &argument, sizeof argument, 0)) return TC_ACT_SHOT;
   return to_balancer(skb, veth, DO_ANSWER);
 }
@@ -63,11 +63,11 @@ INLINE int to_client(Skb skb, __u32 veth) {
     // The client answers an ACK from TIME-WAIT with a reset, and repeats its SYN (RFC 9293 §3.5.1).
     if ((segment.header.flags & TCP_RST) && flow->attempts < SILENT_REFUSALS) return TC_ACT_SHOT;
   }
-  __u32 link = flow->link;
+  __u32 ingress_ifindex = flow->ingress_ifindex;
   rewrite(skb, &segment, &front, false);
-  exchange(&segment.key, &front);
-  track(&segment, flow, false);
-  return link ? to_gate(skb, veth, link) : CONTINUE;
+  flow_key_swap(&segment.key, &front);
+  flow_track(&segment, flow, false);
+  return ingress_ifindex ? to_external_dev(skb, veth, ingress_ifindex) : CONTINUE;
 }
 
 /** The last step of every unicast frame to an attachment, whichever way it came. */

@@ -27,16 +27,16 @@ struct service_id {
 };
 
 struct service {
-  /** Counted up by the programs. */
-  __u32 turn;
-  __u32 turn_count;
+  /** The programs increment it; modulo `slot_count` it is the slot of the next backend. */
+  __u32 rr_cursor;
+  __u32 slot_count;
   /** 0: the frontend's. */
   __be16 target_port;
   /** While an agent runs, it chooses each backend itself. */
   __u16 asks_agent;
 };
 
-/** In `turns` the item is a position; in `backends`, and as the value of `turns`, the number of a backend. */
+/** In `backend_slots` the item is a slot; in `backends`, and as the value of `backend_slots`, the number of a backend. */
 struct service_item {
   __u32 vni;
   __u32 number;
@@ -49,8 +49,8 @@ struct backend {
   struct address address6;
 };
 
-/** A link on which outside clients arrive. */
-struct gate {
+/** An external device: a link on which outside clients arrive. */
+struct external_dev {
   __u16 mtu;
   struct mac mac;
 };
@@ -66,6 +66,14 @@ struct flow_key {
   __u32 protocol;
 };
 
+// The states of a flow. A flow to a VIP begins in OPENING. UDP skips ACCEPTED, and a reset closes any open flow.
+//
+//   PENDING ──► OPENING ──► ACCEPTED ──► ESTABLISHED ──► CLOSED
+//      │           ▲ │ UDP                    │ UDP
+//      ▼           │ ▼                        │
+//   PROXIED     DISPLACED ◄───────────────────┘
+//
+// The order of the numbers matters: from OPENING on, packets follow the flow to its backend.
 /** The first packet is on its way through the host's firewall. */
 #define FLOW_PENDING 1
 /** Its packets are left to the proxy. */
@@ -94,8 +102,8 @@ struct flow {
   __u32 vni;
   __u32 number;
   __u32 backend;
-  /** The gate of an outside client, else 0. */
-  __u32 link;
+  /** The external device of an outside client, else 0. */
+  __u32 ingress_ifindex;
   /** The backend's address and port, the client's port towards it, and its MAC. */
   struct address server;
   __be16 client_port;
@@ -118,7 +126,7 @@ struct reply {
 };
 
 /** A UDP flow of which the proxy gets large datagrams. The value is the number of its backend. */
-struct detour {
+struct oversize_udp_flow {
   struct address client;
   __be16 client_port;
   __be16 server_port;
@@ -172,20 +180,20 @@ struct event {
 // To `from_balancer`.
 /** From another program: open the flow, or ask the agent. */
 #define DO_BALANCE 6
-/** Open the flow; the argument is the backend, or 0 for the next in turn. */
+/** Open the flow; the argument is the backend, or 0 for the next by round robin. */
 #define DO_OPEN 7
 /** The same for a flow that exists, from another port of the client. */
 #define DO_REOPEN 8
 #define DO_PROXY 9
-/** Send the packet to the attachment, or out of the gate in the argument. */
+/** Send the packet to the attachment, or out of the external device in the argument. */
 #define DO_ANSWER 10
 /** Send the packet from the attachment to the MAC in the argument. */
 #define DO_SEND 11
 
 /** Replaces the two MACs of frames on the balancer's TAP. */
-struct note {
+struct upcall_header {
   __u32 veth;
-  __u16 what;
+  __u16 action;
   struct mac argument;
 };
 
@@ -194,6 +202,6 @@ struct note {
 #define FIRST_FRAME_BYTES 1520
 #define MARK_COUNT 65536
 /** In one second; further new flows of outside clients go to the proxy. */
-#define UNPROVEN_MAX 4096
+#define HALF_OPEN_MAX 4096
 /** `skb->priority` of a first packet in the host's firewall: "SHOA". */
 #define FIREWALL_TAG 0x53484f41

@@ -6,8 +6,8 @@
 
 #include "segment.h"
 
-extern char flow_setup, flow_state, frontends, services, turns, backends, gates, locals, flows,
-    new_flows, replies, new_replies, returns, new_returns, detours, firsts, events;
+extern char flow_setup, flow_state, frontends, services, backend_slots, backends, external_devs, locals, flows,
+    new_flows, replies, new_replies, returns, new_returns, oversize_udp_flows, firsts, events;
 
 #define MILLISECOND 1000000ll
 #define SECOND (1000 * MILLISECOND)
@@ -25,7 +25,7 @@ struct flow_state {
   __u32 last_id;
   /** Flows of outside clients that have begun in this second, less those that were established. */
   __u32 second;
-  __s32 unproven;
+  __s32 half_open;
   __u8 marks[MARK_COUNT];
 };
 
@@ -61,11 +61,11 @@ INLINE void set_macs(Skb skb, struct mac destination, struct mac source) {
 }
 
 /** Passes the frame to `from_balancer` (DO_…) or to the agent (ASK_…). The source MAC becomes the argument. */
-INLINE int to_balancer(Skb skb, __u32 veth, __u16 what) {
+INLINE int to_balancer(Skb skb, __u32 veth, __u16 action) {
   struct flow_setup* setup = lookup(&flow_setup, 0);
-  struct note note = {.veth = veth, .what = what};
-  if (!setup || bpf_skb_store_bytes(skb, 0, &note, sizeof(struct mac), 0)) return TC_ACT_SHOT;
-  return bpf_redirect(setup->balancer, what >= DO_BALANCE ? BPF_F_INGRESS : 0);
+  struct upcall_header header = {.veth = veth, .action = action};
+  if (!setup || bpf_skb_store_bytes(skb, 0, &header, sizeof(struct mac), 0)) return TC_ACT_SHOT;
+  return bpf_redirect(setup->balancer, action >= DO_BALANCE ? BPF_F_INGRESS : 0);
 }
 
 INLINE struct reply backend_of(const struct flow* flow) {
@@ -73,7 +73,7 @@ INLINE struct reply backend_of(const struct flow* flow) {
 }
 
 /** Turns the key of a flow into that of its replies, or back. `side` gets what the key had. */
-INLINE void exchange(struct flow_key* key, struct reply* side) {
+INLINE void flow_key_swap(struct flow_key* key, struct reply* side) {
   struct reply old = {key->server, key->client_port, key->server_port, side->id};
   key->server = side->server;
   key->client_port = side->client_port;
@@ -86,14 +86,14 @@ INLINE struct flow* find_by_reply(struct flow_key* key, struct reply* front) {
   struct reply* reply = is_marked(key) ? FIND(replies, key) : 0;
   if (!reply) return 0;
   *front = *reply;
-  exchange(key, front);
+  flow_key_swap(key, front);
   struct flow* flow = FIND(flows, key);
-  exchange(key, front);
+  flow_key_swap(key, front);
   return flow && flow->id == front->id && flow->state >= FLOW_OPENING ? flow : 0;
 }
 
 /** A full ring loses the event; the agent's sweep corrects its counts. */
-INLINE void report(const struct flow_key* key, const struct flow* flow, __u32 kind) {
+INLINE void flow_report(const struct flow_key* key, const struct flow* flow, __u32 kind) {
   struct event* event = bpf_ringbuf_reserve(&events, sizeof *event, 0);
   if (!event) return;
   *event = (struct event){bpf_ktime_get_ns(), flow->bytes_up, flow->bytes_down, flow->id,
@@ -103,52 +103,52 @@ INLINE void report(const struct flow_key* key, const struct flow* flow, __u32 ki
 }
 
 /** Writes a flow and its reply. If a map is full, the flow stays where it was. */
-INLINE void store(void* flow_map, void* reply_map, struct flow_key* key, const struct flow* flow) {
+INLINE void flow_store(void* flow_map, void* reply_map, struct flow_key* key, const struct flow* flow) {
   struct reply side = backend_of(flow);
-  exchange(key, &side);
+  flow_key_swap(key, &side);
   long error = bpf_map_update_elem(reply_map, key, &side, BPF_ANY);
-  exchange(key, &side);
+  flow_key_swap(key, &side);
   if (!error) bpf_map_update_elem(flow_map, key, flow, BPF_ANY);
 }
 
 /** Deletes a flow from the large maps; the pointer is then stale. */
-INLINE void release(struct flow_key* key, const struct flow* flow) {
+INLINE void flow_release(struct flow_key* key, const struct flow* flow) {
   struct reply side = backend_of(flow);
   bpf_map_delete_elem(&flows, key);
-  exchange(key, &side);
+  flow_key_swap(key, &side);
   struct reply* reply = bpf_map_lookup_elem(&replies, key);
   if (reply && reply->id == side.id) bpf_map_delete_elem(&replies, key);
-  exchange(key, &side);
+  flow_key_swap(key, &side);
 }
 
 /** Deletes a flow whose key a new one takes. */
-INLINE void retire(struct flow_key* key, const struct flow* flow) {
+INLINE void flow_retire(struct flow_key* key, const struct flow* flow) {
   if (flow->id && flow->state != FLOW_CLOSED) {
-    report(key, flow, EVENT_CLOSED);
-    release(key, flow);
+    flow_report(key, flow, EVENT_CLOSED);
+    flow_release(key, flow);
   }
   bpf_map_delete_elem(&new_flows, key);
 }
 
-INLINE void establish(struct flow_key* key, struct flow* flow) {
+INLINE void flow_establish(struct flow_key* key, struct flow* flow) {
   struct flow_state* state = lookup(&flow_state, 0);
-  if (state && flow->link) state->unproven--;
+  if (state && flow->ingress_ifindex) state->half_open--;
   flow->state = FLOW_ESTABLISHED;
-  report(key, flow, EVENT_ESTABLISHED);
-  store(&flows, &replies, key, flow);
+  flow_report(key, flow, EVENT_ESTABLISHED);
+  flow_store(&flows, &replies, key, flow);
 }
 
 /** The flow stays in the LRU maps, for retransmissions. */
-INLINE void finish(struct flow_key* key, struct flow* flow, __u32 kind) {
+INLINE void flow_close(struct flow_key* key, struct flow* flow, __u32 kind) {
   bool is_established = flow->state == FLOW_ESTABLISHED;
   flow->state = FLOW_CLOSED;
-  report(key, flow, kind);
+  flow_report(key, flow, kind);
   if (!is_established) return;
   struct flow* copy = bpf_map_lookup_elem(&new_flows, key);
   // A short flow is still there.
   if (copy && age(flow->opened) < 100 * MILLISECOND) copy->state = FLOW_CLOSED;
-  else store(&new_flows, &new_replies, key, flow);
-  release(key, flow);
+  else flow_store(&new_flows, &new_replies, key, flow);
+  flow_release(key, flow);
 }
 
 /** Reports the first data of each direction. */
@@ -156,7 +156,7 @@ INLINE void track_data(const struct flow_key* key, struct flow* flow, bool is_up
   __u16 reached = is_up ? EXCHANGE_REQUESTED : EXCHANGE_ANSWERED;
   if (flow->exchange >= reached) return;
   flow->exchange = reached;
-  report(key, flow, is_up ? EVENT_REQUEST : EVENT_RESPONSE);
+  flow_report(key, flow, is_up ? EVENT_REQUEST : EVENT_RESPONSE);
 }
 
 /** @returns An event that changes the state, or 0. */
@@ -171,7 +171,7 @@ INLINE __u32 track_tcp(const struct segment* segment, struct flow* flow, bool is
     flow->fin_up = flow->fin_down = 0;
     if (flow->state != FLOW_OPENING) return 0;
     flow->state = FLOW_ACCEPTED;
-    report(&segment->key, flow, EVENT_ACCEPTED);
+    flow_report(&segment->key, flow, EVENT_ACCEPTED);
     return 0;
   }
   __u32* next = is_up ? &flow->next_up : &flow->next_down;
@@ -205,14 +205,14 @@ INLINE __u32 track_udp(const struct segment* segment, struct flow* flow, bool is
 }
 
 /** `segment` has the key of the flow. The pointer to the flow is stale afterwards. */
-INLINE void track(struct segment* segment, struct flow* flow, bool is_up) {
+INLINE void flow_track(struct segment* segment, struct flow* flow, bool is_up) {
   if (flow->state == FLOW_CLOSED) return;
   flow->seen = now();
   __u32 kind = 0;
   if (is_udp(segment)) kind = track_udp(segment, flow, is_up);
   else if (segment->offset) kind = track_tcp(segment, flow, is_up);
-  if (kind == EVENT_ESTABLISHED) establish(&segment->key, flow);
-  else if (kind) finish(&segment->key, flow, kind);
+  if (kind == EVENT_ESTABLISHED) flow_establish(&segment->key, flow);
+  else if (kind) flow_close(&segment->key, flow, kind);
 }
 
 INLINE struct backend* find_backend(const struct flow* flow) {
@@ -237,7 +237,7 @@ INLINE struct mac to_backend(Skb skb, struct segment* segment, struct flow* flow
   struct mac mac = flow->mac;
   struct reply to = backend_of(flow);
   rewrite(skb, segment, &to, true);
-  track(segment, flow, true);
+  flow_track(segment, flow, true);
   return mac;
 }
 

@@ -13,15 +13,15 @@ INLINE bool is_routable(__u32 vni, const struct address* client) {
   return address >> 24 != 0 && address >> 24 != 127 && address >> 16 != 0xa9fe;
 }
 
-/** Nothing would fragment a reply that is too large for the gate. */
+/** Nothing would fragment a reply that is too large for the external device. */
 INLINE bool replies_fit(Skb skb, const struct segment* segment, __u32 overlay_mtu) {
-  struct gate* gate = lookup(&gates, skb->ifindex);
-  if (!gate) return false;
-  if (gate->mtu >= overlay_mtu) return true;
+  struct external_dev* dev = lookup(&external_devs, skb->ifindex);
+  if (!dev) return false;
+  if (dev->mtu >= overlay_mtu) return true;
   __be16 option[2];
   return !is_udp(segment) && LOAD(skb, segment->offset + TCP_BYTES, &option) &&
          option[0] == TCP_OPTION_MSS &&
-         be16(option[1]) + segment->offset - ETH_HLEN + TCP_BYTES <= gate->mtu;
+         be16(option[1]) + segment->offset - ETH_HLEN + TCP_BYTES <= dev->mtu;
 }
 
 /** A flood would replace handshakes before they complete. The proxy's socket withstands it with SYN cookies. */
@@ -31,10 +31,10 @@ INLINE bool is_flooded(void) {
   __u32 second = now() / SECOND;
   if (state->second != second) {
     state->second = second;
-    state->unproven = 0;
+    state->half_open = 0;
   }
-  if (state->unproven >= UNPROVEN_MAX) return true;
-  state->unproven++;
+  if (state->half_open >= HALF_OPEN_MAX) return true;
+  state->half_open++;
   return false;
 }
 
@@ -46,7 +46,7 @@ INLINE void offer(Skb skb, const struct segment* segment, const struct port* por
   if (is_flooded()) return;
   bool is_taken = is_whole && !(config->flags & SETTING_BYPASS) &&
                   is_routable(port->vni, &key->client) && replies_fit(skb, segment, port->mtu);
-  struct flow flow = {.opened = now(), .link = skb->ifindex};
+  struct flow flow = {.opened = now(), .ingress_ifindex = skb->ifindex};
   flow.seen = flow.opened;
   flow.next_up = be32(segment->header.sequence) + 1;
   flow.state = is_taken ? FLOW_PENDING : FLOW_PROXIED;
@@ -72,7 +72,7 @@ INLINE bool is_forwardable(Skb skb, __u32 mtu) {
 INLINE int begin(Skb skb, struct segment* segment, struct flow* flow, const struct port* port) {
   bool is_whole = is_forwardable(skb, port->mtu);
   if (!flow || is_over(segment, flow)) {
-    if (flow) retire(&segment->key, flow);
+    if (flow) flow_retire(&segment->key, flow);
     offer(skb, segment, port, is_whole);
     return TC_ACT_UNSPEC;
   }
@@ -93,16 +93,16 @@ INLINE int enter(Skb skb, const struct port* port) {
     return may_open(&segment) ? begin(skb, &segment, flow, port) : TC_ACT_UNSPEC;
   if (segment.is_error) return to_balancer(skb, port->veth, ASK_ERROR_UP);
   if (is_udp(&segment) && !is_forwardable(skb, port->mtu)) {
-    struct detour detour = {segment.key.client, segment.key.client_port, segment.key.server_port};
+    struct oversize_udp_flow oversize = {segment.key.client, segment.key.client_port, segment.key.server_port};
     flow->seen = now();
-    bpf_map_update_elem(&detours, &detour, &flow->backend, BPF_ANY);
+    bpf_map_update_elem(&oversize_udp_flows, &oversize, &flow->backend, BPF_ANY);
     return TC_ACT_UNSPEC;
   }
   set_macs(skb, to_backend(skb, &segment, flow), port->mac);
   return CONTINUE;
 }
 
-/** At each gate. */
+/** At each external device. */
 PROGRAM(from_outside)(Skb skb) {
   struct flow_setup* setup = lookup(&flow_setup, 0);
   if (!setup || skb->pkt_type != PACKET_HOST || skb->vlan_present) return TC_ACT_UNSPEC;

@@ -40,7 +40,7 @@ INLINE void claim_ports(struct segment* segment) {
   if (!flow) return;
   if (flow->state == FLOW_CLOSED) bpf_map_delete_elem(&new_replies, &segment->key);
   // On a published port it is the proxy, with a large datagram of the same flow.
-  else if (is_udp(segment) && !flow->link) flow->state = FLOW_DISPLACED;
+  else if (is_udp(segment) && !flow->ingress_ifindex) flow->state = FLOW_DISPLACED;
 }
 
 /** Gives a frame to `VIP_MAC` its destination. One that keeps that MAC is punted by `forward`. */

@@ -8,7 +8,7 @@ import {
   FLOWS_MAX,
   indexKey,
   type KernelCounters,
-  LAYOUT_VERSION,
+  loadedMapName,
   MAPS,
   type MapName,
   type MapShape,
@@ -94,7 +94,7 @@ export class Programs {
       predecessor === undefined ? undefined : mapsOfProgram(this.#own(openProgram(predecessor)));
     this.#open.push(...(found?.values() ?? []));
     for (const name of Object.keys(MAPS) as MapName[]) {
-      const label = `sh${LAYOUT_VERSION}_${name}`;
+      const label = loadedMapName(name);
       const shape = { ...MAPS[name], entriesMax: this.#entriesOf(MAPS[name]) };
       this.maps[name] = new BpfMap(found?.get(label) ?? this.#own(createMap(label, shape)), shape);
     }

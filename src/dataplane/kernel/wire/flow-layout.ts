@@ -33,7 +33,7 @@ export const FLOW_CONSTANTS = {
   FIRST_FRAMES: 1024,
   FIRST_FRAME_BYTES: 1520,
   MARK_COUNT: 65536,
-  UNPROVEN_MAX: 4096,
+  HALF_OPEN_MAX: 4096,
   FIREWALL_TAG: 0x53484f41,
 } as const;
 
@@ -41,10 +41,10 @@ export const FLOW_STRUCTS = {
   flow_setup: { balancer: 'u32', entry: 'u32', is_current: 'u32' },
   frontend: { vni: 'u32', address: 'address', port: 'be16', protocol: 'u16' },
   service_id: { vni: 'u32', number: 'u32' },
-  service: { turn: 'u32', turn_count: 'u32', target_port: 'be16', asks_agent: 'u16' },
+  service: { rr_cursor: 'u32', slot_count: 'u32', target_port: 'be16', asks_agent: 'u16' },
   service_item: { vni: 'u32', number: 'u32', item: 'u32' },
   backend: { address4: 'address', address6: 'address' },
-  gate: { mtu: 'u16', mac: 'mac' },
+  external_dev: { mtu: 'u16', mac: 'mac' },
   flow_key: {
     client: 'address',
     server: 'address',
@@ -64,7 +64,7 @@ export const FLOW_STRUCTS = {
     vni: 'u32',
     number: 'u32',
     backend: 'u32',
-    link: 'u32',
+    ingress_ifindex: 'u32',
     server: 'address',
     client_port: 'be16',
     server_port: 'be16',
@@ -76,7 +76,7 @@ export const FLOW_STRUCTS = {
     fin_down: 'u16',
   },
   reply: { server: 'address', client_port: 'be16', server_port: 'be16', id: 'u32' },
-  detour: { client: 'address', client_port: 'be16', server_port: 'be16' },
+  oversize_udp_flow: { client: 'address', client_port: 'be16', server_port: 'be16' },
   return_path: {
     seen: 'u64',
     next_down: 'u32',
@@ -97,5 +97,5 @@ export const FLOW_STRUCTS = {
     server_port: 'be16',
     protocol: 'u16',
   },
-  note: { veth: 'u32', what: 'u16', argument: 'mac' },
+  upcall_header: { veth: 'u32', action: 'u16', argument: 'mac' },
 } as const;

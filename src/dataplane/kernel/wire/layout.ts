@@ -2,7 +2,7 @@
 import { FLOW_CONSTANTS, FLOW_STRUCTS } from './flow-layout.js';
 
 /** Part of each map's name. Increase it when a layout or a meaning changes: other versions are not adopted. */
-export const LAYOUT_VERSION = 1;
+const LAYOUT_VERSION = 1;
 
 export const CONSTANTS = {
   SETTING_BYPASS: 1,
@@ -207,9 +207,9 @@ export const MAPS = {
   flow_state: shape('array', 4, 12 + CONSTANTS.MARK_COUNT, 1),
   frontends: shape('hash', sizeOf('frontend'), sizeOf('service_id'), 65_536),
   services: shape('hash', sizeOf('service_id'), sizeOf('service'), 32_768),
-  turns: shape('hash', sizeOf('service_item'), 4, 131_072),
+  backend_slots: shape('hash', sizeOf('service_item'), 4, 131_072),
   backends: shape('hash', sizeOf('service_item'), sizeOf('backend'), 131_072),
-  gates: shape('hash', 4, sizeOf('gate'), 1024),
+  external_devs: shape('hash', 4, sizeOf('external_dev'), 1024),
   /** The host's addresses on which published ports use the kernel path. */
   locals: shape('hash', sizeOf('address'), 1, 4096),
   flows: established('flow'),
@@ -220,10 +220,22 @@ export const MAPS = {
   new_returns: recent('return_path'),
   /** The ports of fragmented packets. */
   fragmented: shape('lru', sizeOf('flow_key'), 4, 4096),
-  detours: shape('lru', sizeOf('detour'), 4, 4096),
+  oversize_udp_flows: shape('lru', sizeOf('oversize_udp_flow'), 4, 4096),
   firsts: shape('array', 4, CONSTANTS.FIRST_FRAME_BYTES, CONSTANTS.FIRST_FRAMES),
   /** In bytes. */
   events: shape('ring', 0, 0, 1 << 21),
 } as const;
 
 export type MapName = keyof typeof MAPS;
+
+/** These maps were released under other names, by which the next agent adopts them. */
+const RELEASED_NAMES: Partial<Record<MapName, string>> = {
+  backend_slots: 'turns',
+  external_devs: 'gates',
+  oversize_udp_flows: 'detours',
+};
+
+/** The name that the kernel and `bpftool map` show: at most 15 characters. */
+export function loadedMapName(name: MapName): string {
+  return `sh${LAYOUT_VERSION}_${RELEASED_NAMES[name] ?? name}`;
+}

@@ -135,7 +135,7 @@ t.test('damaged frames never make the agent throw', { skip }, async (t) => {
     });
     const whole = prng.chance(0.5) ? plain : errorOf(2, CLIENT, plain);
     const frame = damage(prng, whole, whole.length, 0);
-    encode('note', { veth: 1, what: prng.nextBelow(7) }).copy(frame);
+    encode('upcall_header', { veth: 1, action: prng.nextBelow(7) }).copy(frame);
     upcalls.answer(frame, 0);
   }
   t.ok(answers > 100);
@@ -149,7 +149,10 @@ t.test('turns stay strict over random changes of the backends', { skip }, async 
     rig.setBackends(ready, {}, [9]);
     same(next(rig, ready.length), ready);
     same(
-      [rig.programs.maps.turns.entries().length, rig.programs.maps.backends.entries().length],
+      [
+        rig.programs.maps.backend_slots.entries().length,
+        rig.programs.maps.backends.entries().length,
+      ],
       [ready.length, ready.length + 1],
     );
   }
@@ -414,12 +417,12 @@ t.test(
       frameOf({ from: 50, to, ports: [port, 80], flags: SYN }).fill(0, 0, 6);
     runProgram(fds.from_outside, synOf(1, 61));
     t.same(maps.new_flows.entries(), [], 'nothing for a packet that the host only routes');
-    const frames = Array.from({ length: 3 * CONSTANTS.UNPROVEN_MAX }, (_, port) => synOf(port));
+    const frames = Array.from({ length: 3 * CONSTANTS.HALF_OPEN_MAX }, (_, port) => synOf(port));
     const startMs = rig.nowMs;
     for (const frame of frames) same(runProgram(fds.from_outside, frame), { verdict: -1, frame });
     // The programs' clock lags by a tick.
     const seconds = 1 + Math.ceil((rig.nowMs - startMs + 10) / 1000);
-    const shares = maps.new_flows.entries().length / CONSTANTS.UNPROVEN_MAX;
+    const shares = maps.new_flows.entries().length / CONSTANTS.HALF_OPEN_MAX;
     t.ok(shares >= 1 && shares <= seconds);
   },
 );
@@ -470,7 +473,7 @@ t.test('no packet with tunnel metadata is routed by bpf_redirect_neigh', { skip 
     const { flows, new_flows, settings } = rig.programs.maps;
     for (const map of [flows, new_flows])
       for (const [key, value] of map.entries())
-        map.set(key, encode('flow', { ...decode('flow', value), link: gate }));
+        map.set(key, encode('flow', { ...decode('flow', value), ingress_ifindex: gate }));
     const answer = { to: CLIENT, ports: [53, lastPort], data, is6 } as const;
     const sent = frameOf({ ...answer, from: 2 });
     const expected = frameOf({ ...answer, from: VIP });

@@ -23,7 +23,7 @@ function open(isIncremental: boolean) {
     );
   return (update: object) => {
     vips.apply({ vipsSet: [], vipsRemoved: [], backendsChanged: [], ...update }, 0);
-    return [removed.sort(), columns('services'), columns('backends'), columns('turns')];
+    return [removed.sort(), columns('services'), columns('backends'), columns('backend_slots')];
   };
 }
 

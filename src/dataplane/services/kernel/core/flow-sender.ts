@@ -23,15 +23,15 @@ export class FlowSender {
     this.#write = write;
   }
 
-  /** @param what One of `DO_…`. */
-  send(frame: Buffer, veth: number, what: number, argument = 0): void {
-    encode('note', { veth, what, argument }).copy(frame);
+  /** @param action One of `DO_…`. */
+  send(frame: Buffer, veth: number, action: number, argument = 0): void {
+    encode('upcall_header', { veth, action, argument }).copy(frame);
     this.#write(frame);
   }
 
   resetClient({ key, flow }: FoundFlow): void {
     const frame = this.#reset(key, false, flow.next_down + flow.fin_down, flow.next_up);
-    this.send(frame, key.veth, CONSTANTS.DO_ANSWER, flow.link);
+    this.send(frame, key.veth, CONSTANTS.DO_ANSWER, flow.ingress_ifindex);
   }
 
   resetBackend({ key, flow }: FoundFlow): void {

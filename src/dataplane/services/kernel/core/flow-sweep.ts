@@ -119,7 +119,7 @@ export class FlowSweep {
       return false;
     if (this.#removedAtMs.has(`${textOfId(flow)} ${flow.backend}`)) return false;
     // Connections outlast a published port for as long as their task exists.
-    return flow.link === 0 || !store.hasNeighbor(vni, flow.server);
+    return flow.ingress_ifindex === 0 || !store.hasNeighbor(vni, flow.server);
   }
 
   #isIdle(table: 'flows' | 'returns', key: FlowKey, entry: Timed, nowMs: number): boolean {

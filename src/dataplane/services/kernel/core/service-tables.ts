@@ -36,7 +36,7 @@ const itemKey = ({ vni, number }: ServiceId, item: number) =>
  */
 export class ServiceTables {
   readonly #live: FlowMaps['services'];
-  readonly #maps: Readonly<Record<'frontends' | 'services' | 'turns' | 'backends', Mirror>>;
+  readonly #maps: Readonly<Record<'frontends' | 'services' | 'backend_slots' | 'backends', Mirror>>;
   readonly #rows = new Map<string, ServiceRow>();
   readonly #withoutIpv6 = new Set<ServiceRow>();
   #publishedEntries = 0;
@@ -46,7 +46,7 @@ export class ServiceTables {
     this.#maps = {
       frontends: new Mirror(maps.frontends),
       services: new Mirror(maps.services),
-      turns: new Mirror(maps.turns),
+      backend_slots: new Mirror(maps.backend_slots),
       backends: new Mirror(maps.backends),
     };
   }
@@ -104,7 +104,7 @@ export class ServiceTables {
     this.#publishedEntries -= row.entries;
     this.#writeFrontends(row, []);
     this.#maps.services.write(encode('service_id', id), undefined);
-    for (const at of row.turns.keys()) this.#maps.turns.write(itemKey(id, at), undefined);
+    for (const at of row.turns.keys()) this.#maps.backend_slots.write(itemKey(id, at), undefined);
     for (const number of row.backends.keys())
       this.#maps.backends.write(itemKey(id, number), undefined);
     return [...row.backends.keys()];
@@ -199,25 +199,28 @@ export class ServiceTables {
     row.ejections = balancer.ejectionsTotal;
     for (let at = 0; at < turns.length; at++)
       if (before[at] !== turns[at])
-        this.#maps.turns.write(itemKey(service, at), indexKey(turns[at] as number));
+        this.#maps.backend_slots.write(itemKey(service, at), indexKey(turns[at] as number));
     // An earlier agent's entry stays until this one knows a backend.
     if (turns.length === 0) this.#maps.services.write(key, undefined);
     else this.#writeService(row, key, before.length === 0);
     for (let at = turns.length; at < before.length; at++)
-      this.#maps.turns.write(itemKey(service, at), undefined);
+      this.#maps.backend_slots.write(itemKey(service, at), undefined);
   }
 
   /** The next flow continues at the same position. */
   #writeService({ service, turns, asksAgent }: ServiceRow, key: Buffer, isNew: boolean): void {
     const fields = {
-      turn_count: turns.length,
+      slot_count: turns.length,
       target_port: service.published?.targetPort ?? 0,
       asks_agent: Number(asksAgent),
     };
     const bytes = this.#live.get(key);
-    const { turn = 0, turn_count = 1 } = bytes ? decode('service', bytes) : {};
-    if (isNew || !bytes?.equals(encode('service', { ...fields, turn })))
-      this.#maps.services.write(key, encode('service', { ...fields, turn: turn % turn_count }));
+    const { rr_cursor = 0, slot_count = 1 } = bytes ? decode('service', bytes) : {};
+    if (isNew || !bytes?.equals(encode('service', { ...fields, rr_cursor })))
+      this.#maps.services.write(
+        key,
+        encode('service', { ...fields, rr_cursor: rr_cursor % slot_count }),
+      );
   }
 }
 

@@ -45,18 +45,18 @@ export class Upcalls {
 
   /** The accounting must have had all earlier events. The frame is changed. */
   answer(frame: Buffer, nowMs: number): void {
-    if (frame.length < sizeOf('note')) return;
+    if (frame.length < sizeOf('upcall_header')) return;
     this.#nowMs = nowMs;
-    const { veth, what, argument } = decode('note', frame);
+    const { veth, action, argument } = decode('upcall_header', frame);
     const packet = FlowPacket.read(frame);
     if (packet === undefined) {
       // A later fragment, whose first has opened the flow.
-      if (what === CONSTANTS.ASK_BACKEND) this.#parts.sender.send(frame, veth, DO_OPEN);
-    } else if (what === CONSTANTS.ASK_BACKEND) this.#open(packet, veth);
-    else if (what === CONSTANTS.ASK_REFUSED) this.#refused(packet, veth);
-    else if (what === CONSTANTS.ASK_ERROR_UP) this.#errorToBackend(packet, veth);
-    else if (what === CONSTANTS.ASK_ERROR_DOWN) this.#errorToClient(packet, veth);
-    else if (what === CONSTANTS.ASK_CONFLICT && isFirst(packet))
+      if (action === CONSTANTS.ASK_BACKEND) this.#parts.sender.send(frame, veth, DO_OPEN);
+    } else if (action === CONSTANTS.ASK_BACKEND) this.#open(packet, veth);
+    else if (action === CONSTANTS.ASK_REFUSED) this.#refused(packet, veth);
+    else if (action === CONSTANTS.ASK_ERROR_UP) this.#errorToBackend(packet, veth);
+    else if (action === CONSTANTS.ASK_ERROR_DOWN) this.#errorToClient(packet, veth);
+    else if (action === CONSTANTS.ASK_CONFLICT && isFirst(packet))
       this.#parts.sender.reject(packet, veth, argument);
   }
 
@@ -64,8 +64,9 @@ export class Upcalls {
     const { store, tables, accounting, sender } = this.#parts;
     const key = packet.key(veth, true);
     const found = store.find(key);
-    const isPublished = Boolean(found?.flow.link);
-    const send = (what: number, backend?: number) => sender.send(packet.frame, veth, what, backend);
+    const isPublished = Boolean(found?.flow.ingress_ifindex);
+    const send = (action: number, backend?: number) =>
+      sender.send(packet.frame, veth, action, backend);
     if (found === undefined || !this.#isOpen(found)) {
       const id = store.serviceOf(key, isPublished);
       // A starting agent knows less than the list of turns.
@@ -125,7 +126,7 @@ export class Upcalls {
     if (isReset && (tcp.acknowledgment - found.flow.next_up) >>> 0 > CONSTANTS.FIRST_FRAME_BYTES)
       return;
     // A task's node also resets a client that has entered through another node.
-    const mayCollide = !isReset || (found.flow.link !== 0 && found.flow.attempts === 0);
+    const mayCollide = !isReset || (found.flow.ingress_ifindex !== 0 && found.flow.attempts === 0);
     this.#retry(found, mayCollide ? 'collision' : 'closed', packet.is4);
   }
 
@@ -135,7 +136,7 @@ export class Upcalls {
     const { key, flow } = found;
     const backend =
       flow.attempts >= ATTEMPTS_MAX ? undefined : this.#nextBackend(found, refusal, is4);
-    if (backend === undefined && flow.link === 0) {
+    if (backend === undefined && flow.ingress_ifindex === 0) {
       store.delete(found);
       accounting.end(flow.id, 'backend_reset');
       sender.resetClient(found);
@@ -157,7 +158,7 @@ export class Upcalls {
     if (is4 || row.backends.get(flow.backend)?.backend.words4 === undefined)
       return this.#failOver(found);
     // The program may listen on IPv4 only. A client of a VIP tries that itself; for others the proxy does.
-    if (flow.link === 0) row.service.counters.failed(NO_BACKEND);
+    if (flow.ingress_ifindex === 0) row.service.counters.failed(NO_BACKEND);
     else tables.suspendIpv6(row, flow.backend);
     return undefined;
   }
@@ -176,9 +177,9 @@ export class Upcalls {
     if (quoted === undefined || found === undefined) return;
     const { key, flow } = found;
     const refusal = (error.is4 ? REFUSALS4 : REFUSALS6)[error.frame.readUInt16BE(error.transport)];
-    if (refusal === undefined || flow.link === 0 || key.protocol !== PROTOCOL_UDP) {
+    if (refusal === undefined || flow.ingress_ifindex === 0 || key.protocol !== PROTOCOL_UDP) {
       const frame = translated(error, quoted, key, false);
-      if (frame !== undefined) sender.send(frame, veth, DO_ANSWER, flow.link);
+      if (frame !== undefined) sender.send(frame, veth, DO_ANSWER, flow.ingress_ifindex);
     } else if (flow.exchange === 0 && this.#ageMs(found) < RESEND_MS_MAX) {
       this.#retry(found, refusal, error.is4);
     } else {

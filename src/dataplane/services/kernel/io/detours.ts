@@ -15,8 +15,8 @@ export const findDetour: FindDetour = (mapId, client, client_port, server_port) 
     throw error;
   }
   try {
-    return new BpfMap(fd, MAPS.detours)
-      .get(encode('detour', { client, client_port, server_port }))
+    return new BpfMap(fd, MAPS.oversize_udp_flows)
+      .get(encode('oversize_udp_flow', { client, client_port, server_port }))
       ?.readUInt32LE();
   } finally {
     closeSync(fd);

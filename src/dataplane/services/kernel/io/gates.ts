@@ -23,7 +23,7 @@ export class Gates {
   constructor(programs: Programs, onFailure: (reason: string) => void) {
     this.#onFailure = onFailure;
     this.#programs = programs;
-    this.#gates = new Mirror(programs.maps.gates);
+    this.#gates = new Mirror(programs.maps.external_devs);
     this.#locals = new Mirror(programs.maps.locals);
   }
 
@@ -56,8 +56,11 @@ export class Gates {
     const gates = new Map<number, Buffer>();
     for (const [name, mac] of new Map(own.map(({ name, mac }) => [name, mac]))) {
       const link = await findLink(netlink, name);
-      if (link?.framing === 'ethernet' && gates.size < MAPS.gates.entriesMax)
-        gates.set(link.index, encode('gate', { mtu: Math.min(link.mtuBytes, MTU_BYTES_MAX), mac }));
+      if (link?.framing === 'ethernet' && gates.size < MAPS.external_devs.entriesMax)
+        gates.set(
+          link.index,
+          encode('external_dev', { mtu: Math.min(link.mtuBytes, MTU_BYTES_MAX), mac }),
+        );
     }
     this.#gates.replace(Array.from(gates, ([index, gate]) => [indexKey(index), gate]));
     const added = [...gates.keys()].filter((index) => !this.has(index));

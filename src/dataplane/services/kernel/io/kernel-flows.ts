@@ -144,7 +144,7 @@ export class KernelFlows implements FlowOffload, KernelServices {
   }
 
   get detours(): number {
-    return mapInfo(this.#programs.maps.detours.fd).id;
+    return mapInfo(this.#programs.maps.oversize_udp_flows.fd).id;
   }
 
   /** Deletes the services of an earlier agent that were not confirmed. */
