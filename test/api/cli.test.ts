@@ -236,7 +236,9 @@ t.test('explains that containers need an engine', { skip }, async (t) => {
 
 t.test('creates, lists, updates and removes a service of host commands', { skip }, async (t) => {
   const { docker, backend } = await cli(t);
-  const made = await docker('service create -d --name web --replicas 2 -u nobody -p 8080:80 host httpd');
+  const made = await docker(
+    'service create -d --name web --replicas 2 -u nobody -p 8080:80 host httpd',
+  );
   t.match(made, { exit: 0, stdout: /^\w{25}\n$/, stderr: '' }, 'without a registry warning');
   t.equal(backend.serviceObjects[0]?.spec.task.container.image, 'host:latest');
   t.strictSame(tableOf((await docker('service ls')).stdout)[1]?.slice(1), [

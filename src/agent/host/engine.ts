@@ -7,11 +7,7 @@ import type { Logger } from '../../base/logger.js';
 import type { AgentConfig } from './config.js';
 
 /** Default sockets of Docker and Podman, in order of preference. */
-const ENGINE_SOCKETS = [
-  '/run/docker.sock',
-  '/var/run/docker.sock',
-  '/run/podman/podman.sock',
-];
+const ENGINE_SOCKETS = ['/run/docker.sock', '/var/run/docker.sock', '/run/podman/podman.sock'];
 /** The agent's start waits for the first ping; later ones allow for a busy engine. */
 const FIRST_PING_MS_MAX = 2_000;
 const PING_MS_MAX = 5_000;

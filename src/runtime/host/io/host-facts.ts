@@ -111,7 +111,8 @@ function copyOwnership(covered: string, volume: string): void {
 export function checkBindSources(task: RuntimeTask): void {
   for (const { type, source = '', bind } of task.container.mounts ?? []) {
     if (type !== 'bind' || !source.startsWith('/')) continue;
-    if (bind?.createMountpoint === true && !existsSync(source)) mkdirSync(source, { recursive: true });
+    if (bind?.createMountpoint === true && !existsSync(source))
+      mkdirSync(source, { recursive: true });
     try {
       statSync(source);
     } catch {
