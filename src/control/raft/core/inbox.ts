@@ -1,6 +1,7 @@
 import { unreachable } from '../../../base/assert.js';
 import type { LogPosition } from './log.js';
 import { hasVoter, membershipsIn } from './membership.js';
+import { LOG_LOST_INDEX } from './progress.js';
 import type { Roles } from './roles.js';
 import type { LogEntry, LogIndex, RaftDrop, RaftMessage, SnapshotMeta } from './types.js';
 
@@ -165,10 +166,11 @@ export class Inbox {
   #onHeartbeat(message: Message<'heartbeat'>): RaftDrop | undefined {
     if (!this.#follow(message)) return 'second_leader';
     const { log } = this.#roles.state;
-    // The leader knows from an earlier reply that this member had these entries on disk, but they are gone. Still
-    // reply: silence would only start an election that this member cannot win.
+    // The leader knows from an earlier reply that this member had these entries on disk, but they are gone, as after
+    // a backup was restored. Still reply: silence would only start an election that this member cannot win.
     const isKnown = message.commitIndex <= log.lastIndex;
     if (isKnown) this.#roles.commitTo(message.commitIndex);
+    else this.#reject(message.from, LOG_LOST_INDEX, { index: log.lastIndex, term: 0 });
     this.#roles.send(message.from, { kind: 'heartbeat_reply', readRound: message.readRound });
     return isKnown ? undefined : 'beyond_log';
   }

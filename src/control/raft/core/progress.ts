@@ -3,6 +3,12 @@ import type { RaftConfig } from './config.js';
 import type { LogIndex } from './types.js';
 
 /**
+ * A rejection of this index says that the follower has lost entries that it had acknowledged. No append causes one,
+ * since every log matches at 0, and leaders of earlier versions ignore it.
+ */
+export const LOG_LOST_INDEX = 0;
+
+/**
  * The leader's view of one follower's log.
  *
  * Invariant: `matchIndex < nextIndex`. Entries up to `matchIndex` are durable on the follower, entries from `nextIndex`
@@ -100,7 +106,11 @@ export class Progress {
    * superseded appends are ignored.
    */
   rejected(index: LogIndex, matchIndexMax: LogIndex): void {
-    if (this.mode === 'replicate' && index > this.matchIndex) {
+    if (index === LOG_LOST_INDEX && matchIndexMax < this.matchIndex) {
+      this.#enter('probe');
+      this.matchIndex = 0;
+      this.nextIndex = matchIndexMax + 1;
+    } else if (this.mode === 'replicate' && index > this.matchIndex) {
       this.#windowMessages = Math.max(1, Math.floor(this.#windowMessages / 2));
       this.probe();
     } else if (this.mode === 'probe' && this.nextIndex - 1 === index) {

@@ -253,3 +253,28 @@ t.test('misuse by the caller is an assertion failure', async (t) => {
   for (const [name, misuse] of cases)
     t.throws(() => misuse(restarted({})), { name: 'AssertionFailed' }, name);
 });
+
+t.test('a follower that returns with an older disk catches up without an election', async (t) => {
+  for (const isCompacted of [false, true]) {
+    const group = new Group([1, 2, 3]);
+    group.elect(1);
+    group.propose(1, 'a');
+    group.run(300);
+    const { disk } = group.member(2);
+    const backup = { entries: [...disk.entries], hardState: disk.hardState };
+    group.propose(1, 'b', 'c');
+    group.run(300);
+    if (isCompacted) group.compact(1);
+    group.crash(2);
+    Object.assign(disk, backup);
+    group.restart(2);
+    group.run(300);
+    t.strictSame(group.member(1).snapshotsWanted, isCompacted ? [2] : []);
+    if (isCompacted) group.sendSnapshot(1, 2);
+    group.crash(3);
+    group.propose(1, 'd');
+    group.run(300);
+    t.match(group.raft(2).status(), { term: 1, commitIndex: group.raft(1).lastIndex });
+    t.strictSame(group.commandsOf(1), ['a', 'b', 'c', 'd']);
+  }
+});

@@ -71,7 +71,7 @@ async function openStorage(config: RaftStorageConfig, files: FileLayer): Promise
     log,
     keep: () => Math.max(KEEP_SNAPSHOTS, 1 + (config.oldSnapshots?.() ?? 0)),
   });
-  const scanned = await scanLog(tools, snapshots.newest);
+  const scanned = await scanLog(tools, snapshots.newest, segmentBytes);
   const recovered = recoverLog(scanned, snapshots, folder);
   const last = scanned.run[scanned.run.length - 1];
   if (last !== undefined) await rewriteLast(tools, log, last);

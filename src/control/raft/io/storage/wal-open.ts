@@ -41,7 +41,11 @@ interface Tools {
  * Reads segments from the newest back to the first that recovery from `snapshot` needs.
  * @throws RaftStorageError RAFT_STORAGE_CORRUPT, RAFT_STORAGE_KEY, RAFT_STORAGE_SCHEMA
  */
-export async function scanLog(tools: Tools, snapshot: SnapshotMeta): Promise<ScannedLog> {
+export async function scanLog(
+  tools: Tools,
+  snapshot: SnapshotMeta,
+  segmentBytes: number,
+): Promise<ScannedLog> {
   // If the process ended right after a rename, the new name is not durable yet.
   await tools.files.syncFolder(tools.folder);
   const found: FoundSegment[] = [];
@@ -65,6 +69,9 @@ export async function scanLog(tools: Tools, snapshot: SnapshotMeta): Promise<Sca
       continue;
     }
     const { head, end } = read;
+    // A power failure tears a frame within the preallocated file, but never shortens that.
+    if (end.kind === 'torn' && segment.sizeBytes < segmentBytes)
+      throw corrupt(segment.path, end.offsetBytes, 'the log is truncated');
     if (head === undefined) {
       if (end.kind !== 'torn' || spare !== undefined || headless !== undefined || run.length > 0)
         throw corrupt(segment.path, SEGMENT_HEADER_BYTES, 'the log is damaged');
