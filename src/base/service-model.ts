@@ -206,6 +206,9 @@ export interface TaskSpec {
   readonly runtime?: string;
 }
 
+/** Tasks that the scheduler gives to one node. */
+export const NODE_TASKS_MAX = 2_000;
+
 /** Ports that a node opens for services, in both publish modes together. */
 export const PUBLISHED_PORTS_MAX = 4_096;
 

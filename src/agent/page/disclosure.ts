@@ -32,6 +32,7 @@ const OBSTACLES = [
   'unsupported platform',
   'host-mode port already in use',
   'more than \\d{1,6} published ports',
+  'limit of \\d{1,6} tasks reached',
 ];
 const OBSTACLE = new RegExp(
   `^(?:(?:${OBSTACLES.join('|')}) on \\d{1,6} nodes?|\\d{1,6} nodes? not available for new tasks|max replicas per node limit exceed)$`,

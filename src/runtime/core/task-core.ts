@@ -4,6 +4,7 @@ import {
   compareTaskStates,
   type Health,
   isTerminal,
+  NODE_TASKS_MAX,
   type TaskObject,
   type TaskState,
 } from '../../base/service-model.js';
@@ -36,10 +37,10 @@ import type {
 import { TaskOutputs } from './task-outputs.js';
 import { planRestart, restoreStatus, TaskTransitions } from './task-transitions.js';
 
-/** Tasks of one node; further ones are rejected. */
-export const TASKS_MAX = 2000;
 /** Ended tasks that keep their files and logs. */
 export const ENDED_KEPT_MAX = 500;
+/** Further tasks are rejected. Above the scheduler's limit there is room for ended tasks, and as many stopping ones. */
+export const TASKS_MAX = NODE_TASKS_MAX + 2 * ENDED_KEPT_MAX;
 
 export interface TaskCoreConfig {
   /** Concurrent preparations. */

@@ -103,6 +103,20 @@ t.test('a full task table has room for replacements', async (t) => {
   t.ok([...swarm.store.tasks()].length <= TASKS_MAX + 2, 'the history of web gives way');
 });
 
+t.test('a mistyped number of replicas costs few tasks, and leaves room on the nodes', async (t) => {
+  const swarm = new Swarm(4);
+  const count = () => [...swarm.store.tasksOfService(MANY)].length;
+  swarm.create(WEB, 1, {});
+  swarm.create(MANY, 60_000, {});
+  swarm.run(1_000);
+  t.ok(count() > 2_000 && count() <= 4_000, `${count()} tasks`);
+  t.ok(swarm.heals());
+  swarm.apply({ kind: 'node_create', node: nodeOf('b') });
+  swarm.run(1_000);
+  const placed = [...swarm.store.tasks()].filter(({ status }) => status.state === 'assigned');
+  t.equal(placed.length, 4_000, 'further tasks follow when there is room');
+});
+
 const network = networkId(1) as NetworkId;
 const SHARED: Readonly<Record<string, Partial<TaskSpec>>> = {
   addresses: { networks: [{ target: network }] },

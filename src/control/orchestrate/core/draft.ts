@@ -7,7 +7,7 @@ import {
   type TaskStatus,
 } from '../../../base/service-model.js';
 import type { NodeId, NodeObject, TaskId } from '../../../base/swarm-model.js';
-import type { NodeLoads } from './node-load.js';
+import { isActive, type NodeLoads } from './node-load.js';
 import type { TaskAssignment } from './scheduler.js';
 import type { CommandGroup, OrchestrateCommand, View } from './view.js';
 
@@ -75,6 +75,8 @@ export class Draft {
   readonly kept = new Set<TaskId>();
   /** By slot; see `setStandby`. */
   readonly standby = new Map<number | NodeId, TaskObject>();
+  /** Tasks for which an earlier pass has found no node or address. */
+  readonly unplacedCount: number = 0;
   readonly #loads: AssumedLoads;
   readonly #groups: OrchestrateCommand[][] = [];
   readonly #creations = new Map<TaskId, Creation>();
@@ -85,7 +87,11 @@ export class Draft {
     this.service = service;
     this.scope = scope;
     this.tasks = new Map();
-    for (const task of scope.view.tasksOfService(service.id)) this.tasks.set(task.id, task);
+    for (const task of scope.view.tasksOfService(service.id)) {
+      this.tasks.set(task.id, task);
+      const { state, error } = task.status;
+      if (state === 'pending' && error !== undefined && isActive(task)) this.unplacedCount++;
+    }
     this.#loads = loads;
   }
 

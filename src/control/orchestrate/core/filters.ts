@@ -2,6 +2,7 @@ import { architectures, type Constraint, satisfies } from '../../../base/constra
 import { isHostImage, RUNTIME_PLUGIN } from '../../../base/host-image.js';
 import {
   type Mount,
+  NODE_TASKS_MAX,
   PUBLISHED_PORTS_MAX,
   type TaskObject,
   usesHostNetwork,
@@ -53,7 +54,7 @@ export interface FilterScope {
 /** Returns only the filters that can reject a node for this task. */
 export function filtersOf(task: TaskObject, scope: FilterScope): Filters {
   const { constraints, networkDriver } = scope;
-  const filters: Filter[] = [READY];
+  const filters: Filter[] = [READY, HAS_ROOM];
   const { resources, placement } = task.spec;
   const { nanoCpus = 0, memoryBytes = 0, generic = [] } = resources?.reservations ?? {};
   if (nanoCpus > 0 || memoryBytes > 0 || generic.length > 0)
@@ -116,6 +117,11 @@ export function filtersOf(task: TaskObject, scope: FilterScope): Filters {
 const READY: Filter = {
   fits: ({ node }) => node.state === 'ready' && node.spec.availability === 'active',
   explain: (nodes) => `${nodes} node${nodes === 1 ? '' : 's'} not available for new tasks`,
+};
+
+const HAS_ROOM: Filter = {
+  fits: ({ activeTasks }) => activeTasks < NODE_TASKS_MAX,
+  explain: onNodes(`limit of ${NODE_TASKS_MAX} tasks reached`),
 };
 
 function onNodes(what: string): (nodes: number) => string {

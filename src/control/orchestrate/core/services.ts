@@ -14,6 +14,12 @@ import {
 } from './task-state.js';
 import { update } from './updater.js';
 
+/**
+ * While this many tasks of a service wait for a node, it gets no more. Each pass and each election costs time for
+ * every task, so a mistyped number of replicas would slow the leader until it loses its followers.
+ */
+const UNPLACED_MAX = 1_000;
+
 /** @returns Tasks that the reaper must keep. */
 export function reconcileReplicated(draft: Draft, replicas: number): ReadonlySet<TaskId> {
   for (const rows of slotRows(draft).values())
@@ -144,7 +150,8 @@ function fillSlot(
   target: { readonly slot: number; readonly nodeId?: NodeId },
   rows: readonly TaskObject[],
 ): void {
-  if (!draft.takeBudget()) return;
+  const isBlocked = target.nodeId === undefined && draft.unplacedCount >= UNPLACED_MAX;
+  if (isBlocked || !draft.takeBudget()) return;
   const running = draft.isJob ? 'complete' : 'running';
   draft.create({ ...target, desiredState: isStopping(draft, rows) ? 'ready' : running });
 }
