@@ -19,7 +19,7 @@ export {
   publicKeyOfPeer,
   saveIdentity,
 } from './identity/index.js';
-export { foldersSetAside, forgetSwarm, hasStore, setSwarmAside } from './manager/forget.js';
+export { foldersSetAside, forgetSwarm, hasStore, setStoreAside } from './manager/forget.js';
 export { Manager, type ManagerStats } from './manager/manager.js';
 export {
   loadedBy,

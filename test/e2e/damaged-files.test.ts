@@ -8,7 +8,7 @@ import { until } from './support/process.js';
 
 /** A single manager whose stored files are damaged or lost: it says so, and no remedy destroys its state. */
 
-const skip = skipUnless();
+const skip = skipUnless('docker');
 const root = t;
 const SECRET = { Name: 'key', Data: 'eA==' };
 
@@ -139,6 +139,49 @@ t.test('init, join, restore and leave move an unopened store aside', { skip }, a
     if (line.includes('restore')) t.equal(await node.secrets(), 1);
   }
   t.same(readdirSync(join(dataDir, 'host/tasks')), [], 'a node that has left runs no task');
+});
+
+t.test('a log that is cut within a frame is not taken for a torn one', { skip }, async (t) => {
+  const node = await theNode();
+  await node.startWith(async () => {
+    const folder = join(node.dataDir, 'control/log');
+    const segments = filesIn(folder).map((name) => join(folder, name));
+    const path = segments.findLast((one) => readFileSync(one)[0] !== 0) ?? '';
+    await truncate(path, readFileSync(path).findLastIndex((byte) => byte !== 0) - 20);
+  });
+  t.match(await node.swarm(), { LocalNodeState: 'error', Error: 'the log is truncated' });
+});
+
+t.test('a store that newer assignments call obsolete is moved aside', { skip }, async (t) => {
+  const node = await theNode();
+  const path = join(node.dataDir, 'assignments.json');
+  const saved = () => JSON.parse(readFileSync(path, 'utf8'));
+  await node.startWith(() => writeFile(path, JSON.stringify({ ...saved(), era: 1 })));
+  await until('demoted', 20_000, () => !existsSync(join(node.dataDir, 'control')));
+  const [folder = ''] = readdirSync(join(node.dataDir, 'set-aside'));
+  t.same(readdirSync(join(node.dataDir, 'set-aside', folder)), [
+    ...['agent.json', 'assignments.json', 'control', 'identity'],
+  ]);
+});
+
+t.test('a locked store can be recovered without agent.json, or replaced', { skip }, async (t) => {
+  const node = await theNode();
+  const { lab, dataDir } = node;
+  for (const isKeyLost of [false, true]) {
+    await node.startWith(() => {});
+    await lab.dockerMust('node1', 'swarm', 'update', '--autolock=true');
+    const key = await lab.dockerMust('node1', 'swarm', 'unlock-key', '-q');
+    await lab.lab.stopAgent('node1');
+    if (!isKeyLost) rmSync(join(dataDir, 'agent.json'));
+    await lab.lab.startAgent('node1');
+    await until('locked', 20_000, async () => (await node.swarm())['LocalNodeState'] === 'locked');
+    const lines = isKeyLost
+      ? [`snapshot restore --force ${node.snapshot}`]
+      : [`swarm unlock ${key}`, 'swarm init --force-new-cluster'];
+    for (const line of lines) t.match(await node.shoal(line), { code: 0 }, line);
+    t.equal(await node.secrets(), 1);
+    t.equal(readdirSync(join(dataDir, 'set-aside')).length, 1);
+  }
 });
 
 t.test('leave deletes the store of a running manager', { skip }, async (t) => {

@@ -29,7 +29,7 @@ import {
   salvageSnapshotFile,
   savedBy,
   saveIdentity,
-  setSwarmAside,
+  setStoreAside,
   settleRecovered,
   storedEra,
 } from '../../control/index.js';
@@ -123,11 +123,15 @@ export class LocalManager {
 
   /** Clears the data folder for another swarm. Only a store that this agent has opened is deleted. */
   async forget(): Promise<void> {
-    const { dataDir, log } = this.#options;
-    if (!this.#hasOpenedStore && hasStore(dataDir))
-      log.warn({ folder: await setSwarmAside(dataDir, [STATE_FILE]) }, 'manager state moved aside');
-    else await forgetSwarm(dataDir);
+    const { dataDir } = this.#options;
+    if (!this.#hasOpenedStore && hasStore(dataDir)) await this.#setAside();
+    await forgetSwarm(dataDir);
     this.#reset();
+  }
+
+  async #setAside(): Promise<void> {
+    const { dataDir, log } = this.#options;
+    log.warn({ folder: await setStoreAside(dataDir, [STATE_FILE]) }, 'manager state moved aside');
   }
 
   #reset(): void {
@@ -178,9 +182,13 @@ export class LocalManager {
     this.#setManager(await joinManagers({ ...options, identity, remotes, signal }));
   }
 
-  /** Stops the manager and deletes its state. */
-  async end(identity: NodeIdentity): Promise<void> {
+  /**
+   * Stops the manager and deletes its state.
+   * @param isUnique The state may hold changes that no other manager has: it is moved aside instead.
+   */
+  async end(identity: NodeIdentity, isUnique: boolean): Promise<void> {
     await this.close();
+    if (isUnique) await this.#setAside();
     this.#reset();
     await saveIdentity(this.#options.dataDir, identity);
     await removeState(this.#options.dataDir);

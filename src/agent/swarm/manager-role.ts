@@ -64,8 +64,8 @@ export class ManagerRole {
       return;
     }
     const isDemoted = roleOf(swarm) === 'worker' && manager.isCutOff;
-    const isObsolete = (swarm.session.assignments()?.era ?? 0) > manager.group.member.era;
-    if (isDemoted || isObsolete) void queue(() => this.#demote(swarm, saved, manager));
+    if (isDemoted || isObsolete(swarm, manager))
+      void queue(() => this.#demote(swarm, saved, manager));
   }
 
   #followManager(swarm: ActiveSwarm, saved: SavedSwarm): void {
@@ -123,13 +123,19 @@ export class ManagerRole {
     if (!isActive(swarm) || local.manager !== manager) return;
     log.info('demoted to worker');
     const managers = [...swarm.session.managers()];
-    await local.end(swarm.identity);
+    // A manager that others have demoted is one of several, and they have its log.
+    await local.end(swarm.identity, isObsolete(swarm, manager));
     state.setSwarm({ ...(state.swarm ?? saved), managers, manager: false });
     // The session was with the local manager. Another manager issues the worker certificate.
     swarm.session.reopen();
     // Promoted again in the meantime: no new certificate is issued, so nothing else triggers the promotion.
     if (roleOf(swarm) === 'manager') this.#promoteLater(swarm, saved);
   }
+}
+
+/** Whether the swarm was recovered from other state than this manager's. */
+function isObsolete(swarm: ActiveSwarm, manager: Manager): boolean {
+  return (swarm.session.assignments()?.era ?? 0) > manager.group.member.era;
 }
 
 /** The node's role according to the latest assignments. */

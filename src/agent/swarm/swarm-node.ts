@@ -175,8 +175,11 @@ export class SwarmNode {
     const { state, log, config } = this.#options;
     const saved = state.swarm;
     if (saved === undefined) {
-      if (hasStore(config.dataDir))
+      if (hasStore(config.dataDir)) {
         log.warn({ dataDir: config.dataDir }, "a manager's state is unused: see docker info");
+        // It can be recovered only after it was unlocked.
+        if (await this.#local.isLocked().catch(() => false)) this.#phase = { kind: 'locked' };
+      }
       return endProxies(config.dataDir);
     }
     await this.#queue(async () => {
@@ -202,9 +205,11 @@ export class SwarmNode {
   unlock(key: string): Promise<void> {
     return this.#queue(async () => {
       const saved = this.#options.state.swarm;
-      if (this.#phase.kind !== 'locked' || saved === undefined)
+      if (this.#phase.kind !== 'locked')
         throw new SwarmError({ code: 'SWARM_NOT_LOCKED' }, 'swarm is not locked');
       this.#local.unlock(key);
+      this.#phase = { kind: 'inactive' };
+      if (saved === undefined) return;
       this.#phase = { kind: 'returning', remotes: saved.managers };
       await this.#reconnect(saved).catch((error) => this.#onDamage(error));
       this.requireActive();
@@ -257,6 +262,7 @@ export class SwarmNode {
     return this.#queue(async () => {
       if (request.forceNewCluster && this.#options.state.swarm !== undefined)
         return this.#forceNew();
+      if (request.forceNewCluster && this.#phase.kind === 'locked') throw lockedError();
       this.#refuseIfMember();
       const addresses = this.#resolve(request);
       if (request.forceNewCluster && hasStore(this.#options.config.dataDir))
@@ -618,7 +624,6 @@ export class SwarmNode {
   restoreSnapshot(bytes: Uint8Array): Promise<string> {
     return this.#queue(async () => {
       const { state } = this.#options;
-      if (this.#phase.kind === 'locked') throw lockedError();
       parseSnapshotFile(bytes);
       const addresses: NodeAddresses =
         state.swarm ??

@@ -1,7 +1,7 @@
 import { existsSync, readdirSync } from 'node:fs';
-import { copyFile, rename, rm } from 'node:fs/promises';
+import { link, rename, rm } from 'node:fs/promises';
 import { join } from 'node:path';
-import { errnoOf, makePrivateFolder, syncFolder } from '../../base/io/durable-files.js';
+import { makePrivateFolder, syncFolder } from '../../base/io/durable-files.js';
 import { ASSIGNMENTS_NAME } from '../dispatch/index.js';
 import { IDENTITY_FOLDER, removeIdentity } from '../identity/index.js';
 import { STORE_FOLDER } from './manager-disk.js';
@@ -21,28 +21,28 @@ export function hasStore(dataDir: string): boolean {
 }
 
 /**
- * Moves the control plane's files into a new folder, with the names that they had in the data folder.
+ * Moves the store into a new folder, together with copies of its keys and the assignments, all with the names that
+ * they have in the data folder. The copies are hard links, which is safe because these files are only ever replaced.
  *
- * @param copied Further files of the data folder that belong to them.
+ * @param more Further files of the data folder that belong to the store.
  * @returns The folder.
  */
-export async function setSwarmAside(dataDir: string, copied: readonly string[]): Promise<string> {
+export async function setStoreAside(dataDir: string, more: readonly string[]): Promise<string> {
   const folder = join(dataDir, ASIDE_FOLDER, new Date().toISOString().replaceAll(':', ''));
-  const unlessMissing = (error: unknown) => {
-    if (errnoOf(error) !== 'ENOENT') throw error;
-  };
-  await makePrivateFolder(folder);
-  for (const name of copied)
-    await copyFile(join(dataDir, name), join(folder, name)).catch(unlessMissing);
-  // The store last: after a crash in between, the next attempt would delete keys that have no store beside them.
-  for (const name of [IDENTITY_FOLDER, ASSIGNMENTS_NAME, STORE_FOLDER])
-    await rename(join(dataDir, name), join(folder, name)).catch(unlessMissing);
+  const keys = namesIn(join(dataDir, IDENTITY_FOLDER)).map((name) => join(IDENTITY_FOLDER, name));
+  await makePrivateFolder(join(folder, IDENTITY_FOLDER));
+  for (const name of [...keys, ASSIGNMENTS_NAME, ...more])
+    if (existsSync(join(dataDir, name))) await link(join(dataDir, name), join(folder, name));
+  await syncFolder(join(folder, IDENTITY_FOLDER));
+  await rename(join(dataDir, STORE_FOLDER), join(folder, STORE_FOLDER));
   for (const path of [folder, join(dataDir, ASIDE_FOLDER), dataDir]) await syncFolder(path);
   return folder;
 }
 
-/** Folders that `setSwarmAside` has made, and that the operator has not deleted yet. */
+const namesIn = (folder: string) => (existsSync(folder) ? readdirSync(folder) : []);
+
+/** Folders that `setStoreAside` has made, and that the operator has not deleted yet. */
 export function foldersSetAside(dataDir: string): string[] {
   const parent = join(dataDir, ASIDE_FOLDER);
-  return existsSync(parent) ? readdirSync(parent).map((name) => join(parent, name)) : [];
+  return namesIn(parent).map((name) => join(parent, name));
 }

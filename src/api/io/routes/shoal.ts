@@ -102,8 +102,9 @@ export function shoalRoutes(backend: Backend): Route[] {
       replacesSwarm: true,
       handle: async (call) => {
         const path = readPath(await call.body());
-        // A node outside a swarm, or with damaged state, may start one from a snapshot.
-        if (!['inactive', 'error'].includes(backend.swarm().state)) requireManager(backend);
+        // A node outside a swarm, or with state that it cannot open, may start one from a snapshot.
+        if (!['inactive', 'error', 'locked'].includes(backend.swarm().state))
+          requireManager(backend);
         return json(await backend.restoreSnapshot(path));
       },
     },
