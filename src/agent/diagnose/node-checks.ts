@@ -93,6 +93,8 @@ function* swarmFindings(swarm: ActiveSwarm): Generator<Finding> {
   if (problem !== undefined) yield warning('clock_skew', ...textAndRemedy(problem));
   for (const conflict of swarm.routes.conflicts())
     yield failure('subnet_overlap', ...textAndRemedy(conflict));
+  for (const open of swarm.guard.problems())
+    yield warning('data_port_open', ...textAndRemedy(open));
   for (const { key, serviceName, message } of swarm.ingress.problems())
     yield failure(
       'port_taken',

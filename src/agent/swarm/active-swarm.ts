@@ -21,6 +21,7 @@ import type { Dataplane } from '../network/dataplane.js';
 import { hostPortsOf, NodeIngress } from '../network/ingress.js';
 import { addNameTotals, type NameTotals } from '../network/name-servers.js';
 import { openDataplane } from '../network/open-dataplane.js';
+import { PortGuard } from '../network/port-guard.js';
 import { ProxyClient } from '../network/proxy/client.js';
 import { NodeAcknowledgements } from '../peers/acknowledgements.js';
 import type { ReadTaskLog } from '../peers/local-logs.js';
@@ -77,7 +78,8 @@ export class ActiveSwarm {
   readonly ingress: NodeIngress;
   readonly proxy: ProxyClient;
   /** External connectivity of tasks and containers. */
-  readonly egress = new EgressBridge();
+  readonly egress: EgressBridge;
+  readonly guard: PortGuard;
   readonly acknowledgements: NodeAcknowledgements;
   readonly routes: LocalRoutes;
   readonly checks: NodeChecks;
@@ -94,6 +96,8 @@ export class ActiveSwarm {
   /** Shared by the ports that are added together. */
   #portsPublished: Promise<void> | undefined;
   #assignments: Assignments;
+  /** Interfaces may outlive the ports that are removed from now on. */
+  #isStopping = false;
   #isClosed = false;
 
   private constructor(
@@ -111,6 +115,9 @@ export class ActiveSwarm {
     this.dataplane = dataplane;
     this.proxy = proxy;
     this.#assignments = options.assignments;
+    const { dataPathPort } = options.assignments.cluster;
+    this.egress = new EgressBridge([dataPathPort, config.gossipPort]);
+    this.guard = new PortGuard(dataPathPort, state.attachments, log);
     this.underlay = {
       address,
       family: address.includes(':') ? 'ipv6' : 'ipv4',
@@ -286,6 +293,9 @@ export class ActiveSwarm {
     const proxy = await ProxyClient.open({ ...config, nodeId: identity.nodeId, log });
     const swarm = new ActiveSwarm(options, gossip, dataplane, proxy);
     swarm.#subscribe();
+    swarm.egress
+      .adopt()
+      .catch(({ message }: Error) => log.warn({ error: message }, 'egress rules not updated'));
     await swarm.attachments.restore();
     swarm.#openTasks();
     return swarm;
@@ -378,6 +388,7 @@ export class ActiveSwarm {
 
   async #stop(forget: boolean): Promise<void> {
     if (this.#isClosed) return;
+    this.#isStopping = true;
     for (const unsubscribe of this.#unsubscribe) unsubscribe();
     if (!forget) this.dataplane.kernel?.freeze();
     // Before the attachments: tasks may use the network while they stop.
@@ -395,6 +406,7 @@ export class ActiveSwarm {
     await this.attachments.close(forget, this.proxy.rows.hasPorts);
     if (forget) this.#ownRecords.close(true);
     if (forget) await this.egress.remove();
+    await this.guard.close(forget);
     this.#isClosed = true;
     this.#tables.close();
     this.#view.close();
@@ -463,6 +475,7 @@ export class ActiveSwarm {
     });
     await this.#portsPublished;
     this.dataplane.addPort(saved.id, fd);
+    await this.guard.add(saved);
   }
 
   #onAttachmentChanged(attachment: Attachment): void {
@@ -482,6 +495,7 @@ export class ActiveSwarm {
 
   #removePort({ saved }: Attachment): void {
     this.dataplane.removePort(saved.id);
+    if (!this.#isStopping) this.guard.delete(saved);
     this.#tables.publish();
     this.#ownRecords.withdraw(saved.networkId, saved.id);
   }

@@ -1,5 +1,10 @@
 import type { TaskId } from '../../base/swarm-model.js';
-import { deleteLink, EgressBridge, stopAcceptingReplies } from '../../dataplane/io/index.js';
+import {
+  deleteLink,
+  EgressBridge,
+  removeDataPortGuard,
+  stopAcceptingReplies,
+} from '../../dataplane/io/index.js';
 import { removeKernelPath } from '../../dataplane/kernel/index.js';
 import type { Runtime } from '../../runtime/index.js';
 import { INGRESS_IFNAME } from '../host/interfaces.js';
@@ -39,7 +44,8 @@ export async function removeNetworking(attachments: readonly SavedAttachment[]):
     await deleteLink(netnsOf(target), ifname);
   await stopAcceptingReplies(INGRESS_IFNAME);
   await deleteLink(undefined, INGRESS_IFNAME);
-  await new EgressBridge().remove();
+  await new EgressBridge([]).remove();
+  await removeDataPortGuard();
   await removeKernelPath();
 }
 

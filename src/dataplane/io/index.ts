@@ -9,6 +9,7 @@ export {
   stopAcceptingReplies,
 } from './client-routes.js';
 export { runCommand } from './command.js';
+export { guardDataPort, removeDataPortGuard } from './data-port-guard.js';
 export { addDatagramRoutes } from './datagram-routes.js';
 export { deriveEncryptionKeys, type RingKey } from './derive-keys.js';
 export { EGRESS_BRIDGE, EgressBridge } from './egress-bridge.js';

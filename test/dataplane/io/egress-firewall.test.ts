@@ -1,0 +1,151 @@
+import { spawn, spawnSync } from 'node:child_process';
+import { once } from 'node:events';
+import { mkdtempSync, rmSync, symlinkSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import t from 'tap';
+import {
+  cannotMakeNamespaces,
+  inside,
+  linkByVeth,
+  makeNetns,
+} from '../../support/netns-fixture.js';
+
+const AGENT = fileURLToPath(new URL('./egress-host.js', import.meta.url));
+const pathOf = (program: string) =>
+  spawnSync('sh', ['-c', `command -v ${program}`], { encoding: 'utf8' }).stdout.trim();
+
+/** The programs that a host has, and the files that provide them. */
+const iptablesOf = (variant: string) =>
+  ['iptables', 'ip6tables'].flatMap((name) =>
+    ['', '-restore'].map((suffix) => [name + suffix, `${name}-${variant}${suffix}`] as const),
+  );
+const HOSTS = {
+  nftables: [['nft', 'nft']],
+  'iptables-nft': iptablesOf('nft'),
+  'iptables-legacy': iptablesOf('legacy'),
+  both: [['nft', 'nft'], ...iptablesOf('nft')],
+} as const;
+
+/**
+ * Sends each datagram of a JSON list from the task, and prints the source of those that arrive. The sockets are opened
+ * inside the namespaces. A datagram to an open port follows each, on the same path, so nothing waits for a timeout.
+ */
+const EXCHANGE = `
+import ctypes, json, os, socket, sys
+def udp(netns, address, port):
+    assert ctypes.CDLL(None).setns(os.open(netns, os.O_RDONLY), 0) == 0
+    s = socket.socket(socket.AF_INET6 if ':' in address else socket.AF_INET, socket.SOCK_DGRAM)
+    s.settimeout(10)
+    s.bind((address, port))
+    return s
+os.sched_setaffinity(0, [min(os.sched_getaffinity(0))])
+for own, source, sport, netns, target, dport in json.loads(sys.argv[2]):
+    with udp(netns, target, dport) as got, udp(netns, target, 9) as marker:
+        with udp(sys.argv[1], source, sport) as s, udp(sys.argv[1], own, 0) as after:
+            s.sendto(b'x', (target, dport))
+            after.sendto(b'x', (target, 9))
+            marker.recv(9)
+        got.setblocking(False)
+        try: print(*got.recvfrom(9)[1][:2])
+        except BlockingIOError: print('dropped')
+`;
+
+for (const [name, programs] of Object.entries(HOSTS)) {
+  const missing = ['python3', 'nft', ...programs.map(([, file]) => file)].find(
+    (one) => pathOf(one) === '',
+  );
+  const skip = cannotMakeNamespaces || (missing !== undefined && `needs ${missing}`);
+
+  t.test(`a task cannot speak as a node: ${name}`, { skip }, async (t) => {
+    const bin = mkdtempSync(join(tmpdir(), 'shoal-bin-'));
+    t.teardown(() => rmSync(bin, { recursive: true }));
+    for (const [program, file] of [...programs, ['ip', 'ip']])
+      symlinkSync(pathOf(file), join(bin, program));
+    const [host, peer, task] = [makeNetns(t), makeNetns(t), makeNetns(t)];
+    const agent = (...args: string[]) =>
+      inside(host.name, 'env', `PATH=${bin}`, process.execPath, AGENT, ...args);
+    const shell = ({ name }: typeof host, script: string) => inside(name, 'sh', '-ec', script);
+    const rules = () =>
+      shell(
+        host,
+        name === 'iptables-legacy'
+          ? 'iptables-legacy-save; ip6tables-legacy-save'
+          : 'nft -s list ruleset',
+      ).replaceAll(/^#.*|\[\d+:\d+\]/gm, '');
+
+    linkByVeth(host.name, 'eth0', peer.name, 'eth0');
+    linkByVeth(host.name, 'overlay0', task.name, 'eth0');
+    const permissive = 'for file in /proc/sys/net/ipv4/conf/*/rp_filter; do echo 0 >$file; done';
+    shell(
+      host,
+      `${permissive}; echo 0 >/proc/sys/net/ipv4/ip_forward
+      ip address add 192.0.2.1/24 dev eth0; ip link set eth0 up
+      ip address add 10.9.0.1/24 dev overlay0; ip address add fd09::1/64 dev overlay0 nodad; ip link set overlay0 up`,
+    );
+    shell(peer, `${permissive}; ip address add 192.0.2.2/24 dev eth0; ip link set eth0 up`);
+    // 192.0.2.3 and 2001:db8::3 stand for the addresses of a third node.
+    shell(
+      task,
+      `ip address add 10.9.0.2/24 dev eth0; ip address add fd09::2/64 dev eth0 nodad; ip link set eth0 up
+      ip link set lo up; ip address add 192.0.2.3/32 dev lo; ip address add 2001:db8::3/128 dev lo nodad`,
+    );
+    const holder = spawn('ip', ['netns', 'exec', task.name, 'sh', '-c', 'echo; exec cat']);
+    t.teardown(() => holder.kill('SIGKILL'));
+    await once(holder.stdout, 'data');
+    agent('start', String(holder.pid));
+
+    const OUT = '172.31.0.2';
+    const toPeer = (sport: number, dport: number, source = OUT) =>
+      [OUT, source, sport, peer.path, '192.0.2.2', dport] as const;
+    const toHost = (own: string, source: string, target: string, dport: number) =>
+      [own, source, 5000, host.path, target, dport] as const;
+    const cases = [
+      ["another node's data port", toPeer(5000, 4789), /^dropped$/],
+      ["its own node's data port", toHost(OUT, OUT, '192.0.2.1', 4789), /^dropped$/],
+      ['a forged source, to another node', toPeer(5000, 53, '192.0.2.3'), /^dropped$/],
+      ['a forged source, to its node', toHost(OUT, '192.0.2.3', '192.0.2.1', 53), /^dropped$/],
+      ['through an overlay', toHost('10.9.0.2', '192.0.2.3', '10.9.0.1', 4789), /^dropped$/],
+      ['the same by IPv6', toHost('fd09::2', '2001:db8::3', 'fd09::1', 4789), /^dropped$/],
+      ['other ports there', toHost('10.9.0.2', '10.9.0.2', '10.9.0.1', 53), /^10\.9\.0\.2 5000$/],
+      ['from the data port', toPeer(4789, 53), /^192\.0\.2\.1 (?!4789$|7946$)\d+$/],
+      ['from the gossip port', toPeer(7946, 7946), /^192\.0\.2\.1 (?!4789$|7946$)\d+$/],
+      ...[123, 1024, 4788, 4790, 7945, 7947, 65_535].map(
+        (port) =>
+          [`source port ${port} stays`, toPeer(port, 53), RegExp(`^192.0.2.1 ${port}$`)] as const,
+      ),
+    ] as const;
+    const check = (when: string) => {
+      const sent = JSON.stringify(cases.map(([, datagram]) => datagram));
+      const lines = inside(task.name, 'python3', '-c', EXCHANGE, task.path, sent).split('\n');
+      for (const [i, [what, , expected]] of cases.entries())
+        t.match(lines[i], expected, `${when}: ${what}`);
+    };
+    check('new');
+
+    const before = rules();
+    t.match(before, /policy drop|:FORWARD DROP/, 'the host does not become a router');
+    agent('start');
+    const tablesOf = (text: string) =>
+      text
+        .split(/^(?=table )/m)
+        .map((one) => one.trim())
+        .sort();
+    t.strictSame(
+      tablesOf(rules()),
+      tablesOf(before),
+      'the next agent keeps the rules and the policy',
+    );
+
+    // An older release leaves a bridge with tasks, and none of these rules.
+    shell(host, 'nft flush ruleset');
+    if (name === 'iptables-legacy')
+      shell(host, 'iptables-legacy -t mangle -F; ip6tables-legacy -t mangle -F');
+    agent('start');
+    check('adopted');
+
+    agent('leave');
+    t.notMatch(rules(), /shoal/i, 'no rule stays');
+  });
+}
