@@ -43,7 +43,7 @@ t.test('runs the command with its own hostname, DNS and network', { skip }, asyn
   t.match({ code, stderr }, { code: 0, stderr: '' });
   t.match(
     stdout,
-    /^box hello \/usr\nnameserver 127\.0\.0\.11\noptions ndots:0\n127\.0\.0\.1\tlocalhost\n/,
+    /^box hello \/usr\nnameserver 127\.0\.0\.11\n(?:search .*\n)?options ndots:0\n127\.0\.0\.1\tlocalhost\n/,
   );
   t.match(stdout, /^10\.0\.1\.5\tbox$/m);
   t.match(stdout, /^lo +(UNKNOWN|UP)/m, 'loopback is up');

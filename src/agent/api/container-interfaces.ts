@@ -3,6 +3,7 @@ import { readFile, writeFile } from 'node:fs/promises';
 import { createServer } from 'node:net';
 import { ApiError, attachRefusal, type Backend, type LocalAttachment } from '../../api/index.js';
 import { withoutPrefix } from '../../base/ip-address.js';
+import { overlayResolvConf } from '../../base/resolv-conf.js';
 import { SwarmError } from '../../base/swarm-error.js';
 import {
   SHORT_ID_CHARS,
@@ -17,7 +18,6 @@ import type { ContainerRecord, ContainerRecords, RequestedNetwork } from './cont
 
 /** Network modes in which the container uses the host's resolvers instead of the engine's. */
 const DEFAULT_BRIDGE = /^(?:default|bridge|none)$/;
-const RESOLV_CONF = 'nameserver 127.0.0.11\noptions ndots:0\n';
 
 export interface ContainerInterfacesOptions {
   readonly node: SwarmNode;
@@ -63,8 +63,9 @@ export class ContainerInterfaces {
     }
     await this.createSandbox(record);
     const { netns, pid } = await engine.startSandbox(sandbox.name, id);
-    await this.#addEgress(record, netns);
     const addresses = await this.#attachAll(record, netns);
+    // After the overlays, which take the lower interface numbers.
+    await this.#addEgress(record, netns);
     const names = userHostNames(sandbox.said, id).join(' ');
     await engine.addHosts(
       pid,
@@ -158,7 +159,7 @@ export class ContainerInterfaces {
     try {
       const before = await readFile(path, 'utf8');
       // Written in place: the file is bind-mounted into the container.
-      await writeFile(path, RESOLV_CONF);
+      await writeFile(path, overlayResolvConf(before));
       records.set({ ...record, resolver: { path, before } });
     } catch (error) {
       const detail = { container: id, error: (error as Error).message };

@@ -540,7 +540,7 @@ export class ActiveSwarm {
       runtimes: runtimes.all.map((runtime) =>
         config.outside === 'none'
           ? runtime
-          : new EgressRuntime(runtime, this.egress, (id) => this.#taskHasEgress(id), log),
+          : new EgressRuntime(runtime, this.egress, (id) => this.#overlayCountIfEgress(id), log),
       ),
       session,
       sockets: {
@@ -567,9 +567,12 @@ export class ActiveSwarm {
   }
 
   /** The overlay works without it. */
-  async #addEgress({ id, target, networkId }: LocalAttachment): Promise<void> {
+  async #addEgress({ id, target }: LocalAttachment): Promise<void> {
     const netns = netnsOf(target);
-    if (netns === undefined || !this.hasEgress([networkId])) return;
+    const networkIds = this.attachments
+      .list()
+      .flatMap((one) => (one.netns === netns ? one.saved.networkId : []));
+    if (netns === undefined || !this.hasEgress(networkIds)) return;
     await this.egress
       .join(netns)
       .catch(({ message }: Error) =>
@@ -580,12 +583,13 @@ export class ActiveSwarm {
       );
   }
 
-  #taskHasEgress(id: string): boolean {
+  #overlayCountIfEgress(id: string): number | undefined {
     const task = this.#assignments.tasks.find((one) => one.id === id);
-    if (task === undefined) return false;
+    if (task === undefined) return undefined;
     const requested = (task.spec.networks ?? []).map(({ target }) => target as string);
-    if (requested.includes('none')) return false;
-    return this.hasEgress(task.networks.map(({ networkId }) => networkId));
+    if (requested.includes('none')) return undefined;
+    const networkIds = task.networks.map(({ networkId }) => networkId);
+    return this.hasEgress(networkIds) ? networkIds.length : undefined;
   }
 
   #nameServersOf(attachmentId: string, taskId: string | undefined): readonly string[] {

@@ -8,23 +8,23 @@ export class EgressRuntime implements Runtime {
   readonly kind: Runtime['kind'];
   readonly #inner: Runtime;
   readonly #egress: Pick<EgressBridge, 'join'>;
-  readonly #hasEgress: (id: TaskId) => boolean;
+  readonly #overlayCount: (id: TaskId) => number | undefined;
   readonly #log: Log;
   readonly exec?: NonNullable<Runtime['exec']>;
   readonly stats?: NonNullable<Runtime['stats']>;
   readonly top?: NonNullable<Runtime['top']>;
 
-  /** @param hasEgress Whether the task's networks allow external connectivity. */
+  /** @param overlayCount Returns the number of a task's overlays, or `undefined` if they allow no external connectivity. */
   constructor(
     inner: Runtime,
     egress: Pick<EgressBridge, 'join'>,
-    hasEgress: (id: TaskId) => boolean,
+    overlayCount: (id: TaskId) => number | undefined,
     log: Log,
   ) {
     this.kind = inner.kind;
     this.#inner = inner;
     this.#egress = egress;
-    this.#hasEgress = hasEgress;
+    this.#overlayCount = overlayCount;
     this.#log = log;
     if (inner.exec !== undefined) this.exec = inner.exec.bind(inner);
     if (inner.stats !== undefined) this.stats = inner.stats.bind(inner);
@@ -37,9 +37,10 @@ export class EgressRuntime implements Runtime {
     onPull?: () => void,
   ): Promise<PreparedTask> {
     const prepared = await this.#inner.prepare(task, signal, onPull);
-    if (prepared.netns === undefined || !this.#hasEgress(task.id)) return prepared;
+    const overlayCount = this.#overlayCount(task.id);
+    if (prepared.netns === undefined || overlayCount === undefined) return prepared;
     try {
-      await this.#egress.join(prepared.netns);
+      await this.#egress.join(prepared.netns, overlayCount);
     } catch (error) {
       // The task's overlay networks work without it.
       this.#log.warn(

@@ -191,7 +191,7 @@ export interface AttachRequest {
   readonly aliases: readonly string[];
   /** Interface name in the target namespace; absent: chosen by the agent. */
   readonly ifname?: string;
-  /** Also connects a process to the egress bridge, unless the network is internal. */
+  /** Also connects a process to the egress bridge, unless all its networks are internal. */
   readonly egress?: boolean;
   /** Id of the engine's container whose namespace it is. */
   readonly container?: string;

@@ -135,12 +135,13 @@ async function attachAll(
   child: ChildProcess,
   attachments: LocalAttachment[],
 ): Promise<void> {
-  for (const network of request.networks) {
+  for (const [index, network] of request.networks.entries()) {
     const made = await client.call('POST', '/shoal/v1/attachments', {
       network,
       target: { kind: 'pid', pid: child.pid },
       aliases: request.aliases,
-      egress: true,
+      // With the last network, so that the overlays take the lower interface numbers.
+      egress: index === request.networks.length - 1,
       name,
       ...(request.ip === undefined ? {} : { ip: request.ip }),
     });

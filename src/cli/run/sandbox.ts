@@ -1,15 +1,18 @@
 import { spawnSync } from 'node:child_process';
 import {
   closeSync,
+  existsSync,
   ftruncateSync,
   mkdtempSync,
   openSync,
+  readFileSync,
   rmSync,
   writeFileSync,
   writeSync,
 } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { overlayResolvConf } from '../../base/resolv-conf.js';
 
 /**
  * Prepares the new namespaces, reports `ready` on file descriptor 3, waits there until the networks are attached, and
@@ -50,14 +53,14 @@ export interface SandboxFiles {
   close(): void;
 }
 
-/** `ndots:0`: resolve names without a dot as they are, without search domains. */
-const RESOLV_CONF = 'nameserver 127.0.0.11\noptions ndots:0\n';
+const HOST_RESOLV_CONF = '/etc/resolv.conf';
 
 export function makeSandboxFiles(): SandboxFiles {
   const folder = mkdtempSync(join(tmpdir(), 'shoal-run-'));
   const resolvConf = join(folder, 'resolv.conf');
   const hosts = join(folder, 'hosts');
-  writeFileSync(resolvConf, RESOLV_CONF, { mode: 0o644 });
+  const hostConf = existsSync(HOST_RESOLV_CONF) ? readFileSync(HOST_RESOLV_CONF, 'utf8') : '';
+  writeFileSync(resolvConf, overlayResolvConf(hostConf), { mode: 0o644 });
   const fd = openSync(hosts, 'w', 0o644);
   const writeHosts = (hostname: string, addresses: readonly string[]) => {
     ftruncateSync(fd);

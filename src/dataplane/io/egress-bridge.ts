@@ -6,11 +6,20 @@ import {
   removeEgressRules,
 } from './egress-firewall.js';
 import { configureLink, deleteLink, linkAddress4 } from './link.js';
-import { setAddress } from './netlink/addresses.js';
-import { addBridge, addVeth, isolatePort, omitLinkLocal, setLink } from './netlink/links.js';
+import { findAddress4, setAddress } from './netlink/addresses.js';
+import {
+  addAlternativeName,
+  addBridge,
+  addVeth,
+  isolatePort,
+  type Link,
+  listLinks,
+  omitLinkLocal,
+  setLink,
+} from './netlink/links.js';
 import { LOCAL_TABLE, MAIN_TABLE, setRoute } from './netlink/routes.js';
-import { ignoring, withNetlink } from './netlink/socket.js';
-import { linkNames } from './netns.js';
+import { ignoring, type Netlink, withNetlink } from './netlink/socket.js';
+import { freeLinkName, linkNames } from './netns.js';
 
 /** In the agent's namespace. Its ports are isolated from each other. */
 export const EGRESS_BRIDGE = 'shoal-out';
@@ -19,8 +28,10 @@ const BRIDGE = EGRESS_BRIDGE;
 const PORT_PREFIX = 'shoal-o';
 /** Matches the bridge and its ports. The host receives frames to link-local MACs (01:80:c2:…) on the port itself. */
 export const EGRESS_LINKS_PREFIX = PORT_PREFIX;
-/** Link inside the task's namespace. */
-export const EGRESS_LINK = 'out0';
+/** The alternative name of the `ethN` inside a namespace. Releases up to 0.2 gave the link only this name. */
+const ALTERNATIVE_NAME = 'out0';
+/** Of the MACs of `macOf`; 0xac is 172. */
+const MAC_PREFIX = '02:53:ac:';
 /** Higher than usual, so that any other default route of the namespace takes precedence. */
 const METRIC = 500;
 /** Candidates for the bridge's subnet; the first one without a route on the host is used. */
@@ -57,10 +68,11 @@ export class EgressBridge {
    * Connects a namespace to the bridge; idempotent.
    *
    * @param netns `/proc/PID/ns/net`.
+   * @param overlayCount The names from `eth0` that are left to overlays. As in Docker, the link gets the next free one.
    * @throws SysError LINK_CHANGE_FAILED, SYS_CALL_FAILED
    */
-  join(netns: string): Promise<void> {
-    return this.#enqueue(() => this.#join(netns));
+  join(netns: string, overlayCount = 0): Promise<void> {
+    return this.#enqueue(() => this.#join(netns, overlayCount));
   }
 
   /** Deletes the bridge and its firewall rules. */
@@ -85,29 +97,31 @@ export class EgressBridge {
     return this.#subnet;
   }
 
-  async #join(netns: string): Promise<void> {
+  async #join(netns: string, overlayCount: number): Promise<void> {
     const [, pid] = /^\/proc\/(\d+)\/ns\/net$/.exec(netns) ?? [];
-    if (pid === undefined || linkNames(netns).includes(EGRESS_LINK)) return;
+    if (pid === undefined || (await withNetlink(netns, findEgressLink))) return;
     const subnet = await this.#open();
     if (this.#freePorts.length === 0) this.#freePorts = freePorts();
     const number = this.#freePorts.shift();
     if (number === undefined)
       throw noEgress(`the limit of ${EGRESS_NAMESPACES_MAX} namespaces is reached`);
     const port = `${PORT_PREFIX}${number}`;
+    const name = freeLinkName(netns, 'eth', overlayCount);
     const host = number + 1;
     const address = `${subnet}.${host >> 8}.${host & 255}`;
     await withNetlink(undefined, async (netlink) => {
       const end = { name: port, master: netlink.indexOf(BRIDGE) };
-      await addVeth(netlink, end, { name: EGRESS_LINK, mac: macOf(address) }, netns);
+      await addVeth(netlink, end, { name, mac: macOf(address) }, netns);
       await Promise.all([isolatePort(netlink, port), omitLinkLocal(netlink, port)]);
       await setLink(netlink, { name: port, isUp: true });
     });
     await withNetlink(netns, async (netlink) => {
-      const link = netlink.indexOf(EGRESS_LINK);
+      const link = netlink.indexOf(name);
       const gateway = `${subnet}.0.1`;
       await Promise.all([
         setAddress(netlink, link, `${address}/${PREFIX_BITS}`),
-        setLink(netlink, { name: EGRESS_LINK, isUp: true }),
+        addAlternativeName(netlink, link, ALTERNATIVE_NAME),
+        setLink(netlink, { name, isUp: true }),
         setRoute(netlink, {
           destination: `${secondAddressOf(address)}/32`,
           table: LOCAL_TABLE,
@@ -123,6 +137,20 @@ export class EgressBridge {
       ]);
     });
   }
+}
+
+/** Returns a namespace's address on the bridge, or `undefined` if it has not joined. */
+export function findEgressAddress(netns: string): Promise<string | undefined> {
+  return withNetlink(netns, async (netlink) => {
+    const link = await findEgressLink(netlink);
+    return link && findAddress4(netlink, link.index);
+  });
+}
+
+/** The link is recognized by its MAC, because its name varies, and older kernels have no alternative names. */
+async function findEgressLink(netlink: Netlink): Promise<Link | undefined> {
+  const links = await listLinks(netlink);
+  return links.find(({ name, mac }) => name === ALTERNATIVE_NAME || mac?.startsWith(MAC_PREFIX));
 }
 
 /** The lowest unused port numbers. Several, because listing many links is slow. */

@@ -179,9 +179,9 @@ function isLoopback(address: string): boolean {
 const LINKS_MAX = 4096;
 
 /** The first free name of the form `eth0`, `eth1`, … in a namespace. */
-export function freeLinkName(path: string | undefined, stem = 'eth'): string {
+export function freeLinkName(path: string | undefined, stem = 'eth', first = 0): string {
   const taken = new Set(linkNames(path));
-  for (let i = 0; i < LINKS_MAX; i++) {
+  for (let i = first; i < LINKS_MAX; i++) {
     if (!taken.has(`${stem}${i}`)) return `${stem}${i}`;
   }
   throw new SysError(

@@ -1,7 +1,6 @@
 import { GATEWAY4 } from './client-routes.js';
 import type { DatagramRoutes } from './datagram-routes.js';
-import { EGRESS_LINK, secondAddressOf } from './egress-bridge.js';
-import { linkAddress4 } from './link.js';
+import { findEgressAddress, secondAddressOf } from './egress-bridge.js';
 import { addNftTable } from './nft.js';
 
 const TABLE = 'ip shoal_outbound';
@@ -21,7 +20,7 @@ export async function addOutboundRoutes(
   netns: string,
   { name, address, ports }: DatagramRoutes,
 ): Promise<void> {
-  const egressAddress = await linkAddress4(netns, EGRESS_LINK);
+  const egressAddress = await findEgressAddress(netns);
   if (egressAddress === undefined) return;
   const second = secondAddressOf(egressAddress);
   const [own = ''] = address.split('/');

@@ -5,6 +5,7 @@ import {
   attribute,
   be16,
   decodeAttributes,
+  NLA_F_NESTED,
   NLM_F_CREATE,
   NLM_F_DUMP,
   NLM_F_EXCL,
@@ -20,6 +21,7 @@ const RTM_NEWLINK = 16;
 const RTM_DELLINK = 17;
 const RTM_GETLINK = 18;
 const RTM_SETLINK = 19;
+const RTM_NEWLINKPROP = 108;
 const IFINFOMSG_BYTES = 16;
 const IFLA = {
   ADDRESS: 1,
@@ -34,6 +36,8 @@ const IFLA = {
   NET_NS_FD: 28,
   NUM_TX_QUEUES: 31,
   NUM_RX_QUEUES: 32,
+  PROP_LIST: 52,
+  ALT_IFNAME: 53,
 };
 const IFLA_INFO_KIND = 1;
 const IFLA_INFO_DATA = 2;
@@ -165,6 +169,22 @@ export async function omitLinkLocal(netlink: Netlink, name: string): Promise<voi
   await netlink
     .request({ what: `configure link ${name}`, type: RTM_SETLINK, parts })
     .catch(ignoring('EAFNOSUPPORT'));
+}
+
+/** Gives a link a second name. Does nothing before Linux 5.5, which has none, or if the name is taken. */
+export async function addAlternativeName(
+  netlink: Netlink,
+  index: number,
+  name: string,
+): Promise<void> {
+  const names = attribute(IFLA.PROP_LIST | NLA_F_NESTED, attribute(IFLA.ALT_IFNAME, text(name)));
+  await netlink
+    .request({
+      what: `add link name ${name}`,
+      type: RTM_NEWLINKPROP,
+      parts: [header(index), names],
+    })
+    .catch(ignoring('EOPNOTSUPP', 'ENOTSUP', 'EEXIST'));
 }
 
 /** Deletes a link, if it exists. */

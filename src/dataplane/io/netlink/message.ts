@@ -7,6 +7,9 @@ const ATTRIBUTE_HEADER_BYTES = 4;
 /** Without NLA_F_NESTED and NLA_F_NET_BYTEORDER. */
 const ATTRIBUTE_TYPE_MASK = 0x3fff;
 
+/** Newer requests are refused if a nested attribute's type lacks it. */
+export const NLA_F_NESTED = 0x8000;
+
 export const NLM_F_REPLACE = 0x100;
 export const NLM_F_EXCL = 0x200;
 export const NLM_F_DUMP = 0x300;

@@ -1,4 +1,5 @@
 import type { DescriptorLimits } from '../../../base/descriptor-limits.js';
+import { searchLines } from '../../../base/resolv-conf.js';
 import type { ContainerSpec } from '../../../base/service-model.js';
 import type { RuntimeTask } from '../../core/runtime.js';
 import { rejected } from '../../core/runtime-error.js';
@@ -265,11 +266,7 @@ export function resolvConfOf(task: RuntimeTask, hostConf: string): string {
       : dns.nameservers?.length
         ? dns.nameservers.map((server) => `nameserver ${server}`)
         : hostLines('nameserver');
-  const search = dns.search?.length
-    ? [`search ${dns.search.join(' ')}`]
-    : task.network === 'host'
-      ? hostLines('search')
-      : [];
+  const search = dns.search?.length ? [`search ${dns.search.join(' ')}`] : searchLines(hostConf);
   const options = [
     ...(dns.options ?? []),
     ...(task.network === 'resolver' && !dns.options?.some((o) => o.startsWith('ndots:'))

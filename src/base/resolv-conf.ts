@@ -1,0 +1,26 @@
+/** The `resolv.conf` of namespaces on overlays, resolv.conf(5). */
+
+/**
+ * Returns the line that gives another file the search domains of this one, or no line if it has none. As in the C
+ * library, the last `search` or `domain` line counts. systemd-resolved writes `search .` for an empty list.
+ */
+export function searchLines(resolvConf: string): string[] {
+  const [keyword, ...words] =
+    resolvConf
+      .split('\n')
+      .filter((line) => /^(?:search|domain)[ \t]+\S/.test(line))
+      .at(-1)
+      ?.split(/[#;]/, 1)[0]
+      ?.trim()
+      .split(/\s+/) ?? [];
+  const domains = (keyword === 'domain' ? words.slice(0, 1) : words).filter((one) => one !== '.');
+  return domains.length === 0 ? [] : [`search ${domains.join(' ')}`];
+}
+
+/**
+ * Returns a file that names the overlays' resolver, and keeps the search domains of the file that it replaces. With
+ * `ndots:0` a name is first tried as it is, so a service wins over a host of the same name in a search domain.
+ */
+export function overlayResolvConf(replaced: string): string {
+  return ['nameserver 127.0.0.11', ...searchLines(replaced), 'options ndots:0', ''].join('\n');
+}
