@@ -95,6 +95,8 @@ function* swarmFindings(swarm: ActiveSwarm): Generator<Finding> {
     yield failure('subnet_overlap', ...textAndRemedy(conflict));
   for (const open of swarm.guard.problems())
     yield warning('data_port_open', ...textAndRemedy(open));
+  for (const exceeded of swarm.floods.problems())
+    yield warning('multicast_limit', ...textAndRemedy(exceeded));
   for (const { key, serviceName, message } of swarm.ingress.problems())
     yield failure(
       'port_taken',

@@ -17,6 +17,7 @@ import {
 } from '../../dataplane/io/index.js';
 import {
   DEFAULT_SEGMENT_LIMITS,
+  type FloodKind,
   programVteps,
   type TablesUpdate,
 } from '../../dataplane/overlay/index.js';
@@ -72,6 +73,7 @@ export type DataplaneReport =
   /** The complete list, sent when it changes. */
   | { readonly kind: 'outliers'; readonly outliers: readonly VipOutliers[] }
   | { readonly kind: 'paths'; readonly event: PathEvent }
+  | { readonly kind: 'flood-limited'; readonly vni: number; readonly limit: FloodKind }
   | { readonly kind: 'port-taken'; readonly port: number }
   | { readonly kind: 'failed'; readonly message: string };
 
@@ -91,7 +93,10 @@ function run(port: MessagePort, data: DataplaneWorkerData): void {
   const report = (message: DataplaneReport) => port.postMessage(message);
   const vtep = new ServiceVtep(
     {
-      limits: DEFAULT_SEGMENT_LIMITS,
+      limits: {
+        ...DEFAULT_SEGMENT_LIMITS,
+        onFloodLimited: (vni, limit) => report({ kind: 'flood-limited', vni, limit }),
+      },
       hashSeed: randomInt(2 ** 32),
       counters: new Float64Array(data.counters),
     },

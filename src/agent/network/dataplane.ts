@@ -13,6 +13,7 @@ import {
 } from '../../dataplane/io/index.js';
 import { type KernelPath, withKernelIo, withKernelTotals } from '../../dataplane/kernel/index.js';
 import {
+  type FloodKind,
   NOTHING_PUBLISHED,
   newOverlayCounters,
   type OverlayStats,
@@ -184,6 +185,12 @@ export class Dataplane {
 
   commandPaths(command: PathCommand): void {
     if (!this.#closing) this.#command({ kind: 'paths', command });
+  }
+
+  onFloodLimited(listener: (vni: number, limit: FloodKind) => void): void {
+    this.#worker.on('message', (report: DataplaneReport) => {
+      if (report.kind === 'flood-limited') listener(report.vni, report.limit);
+    });
   }
 
   onPathEvent(listener: (event: PathEvent) => void): void {

@@ -32,6 +32,7 @@ import { NodeTasks } from '../tasks/node-tasks.js';
 import type { Runtimes } from '../tasks/runtimes.js';
 import { NodeChecks } from '../tasks/task-checks.js';
 import { RECORD_HEAD_START_MS, TaskInterfaces } from '../tasks/task-interfaces.js';
+import { FloodWarnings } from './flood-warnings.js';
 import { GossipSync } from './gossip-sync.js';
 import { InheritedView } from './inherited-view.js';
 import { LocalRoutes } from './local-routes.js';
@@ -80,6 +81,7 @@ export class ActiveSwarm {
   /** External connectivity of tasks and containers. */
   readonly egress: EgressBridge;
   readonly guard: PortGuard;
+  readonly floods: FloodWarnings;
   readonly acknowledgements: NodeAcknowledgements;
   readonly routes: LocalRoutes;
   readonly checks: NodeChecks;
@@ -118,6 +120,11 @@ export class ActiveSwarm {
     const { dataPathPort } = options.assignments.cluster;
     this.egress = new EgressBridge([dataPathPort, config.gossipPort]);
     this.guard = new PortGuard(dataPathPort, state.attachments, log);
+    this.floods = new FloodWarnings(log);
+    dataplane.onFloodLimited((vni, limit) => {
+      const network = this.#assignments.networks.find((one) => one.vni === vni);
+      if (network !== undefined) this.floods.add(network, limit);
+    });
     this.underlay = {
       address,
       family: address.includes(':') ? 'ipv6' : 'ipv4',

@@ -42,12 +42,20 @@ export function describeSwarm(swarm: ActiveSwarm, nodeAddress: string): LocalSwa
 }
 
 /** Problems that need an operator, each with its remedy; also printed by `docker info`. */
-export function warningsOf({ session, manager, routes, tasks, guard }: ActiveSwarm): string[] {
+export function warningsOf({
+  session,
+  manager,
+  routes,
+  tasks,
+  guard,
+  floods,
+}: ActiveSwarm): string[] {
   return [
     session.clock.problem ?? [],
     manager?.subnetConflicts() ?? routes.conflicts(),
     tasks?.problems() ?? [],
     guard.problems(),
+    floods.problems(),
   ].flat();
 }
 

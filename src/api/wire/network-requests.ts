@@ -1,4 +1,9 @@
 import * as z from 'zod';
+import {
+  MULTICAST_MBIT_MAX,
+  MULTICAST_OPTION,
+  parseMulticastMbit,
+} from '../../base/multicast-limit.js';
 import type { NetworkSpec, SubnetSpec } from '../../base/swarm-model.js';
 import { badRequest } from './errors.js';
 import {
@@ -81,6 +86,11 @@ export function readNetworkSpec(body: unknown): NetworkSpec {
     network.ConfigOnly || (network.ConfigFrom?.Network ?? '') !== '',
     'configuration-only networks are not supported',
   );
+  const multicast = network.Options[MULTICAST_OPTION];
+  if (multicast !== undefined && parseMulticastMbit(multicast) === undefined)
+    throw badRequest(
+      `invalid value of option ${MULTICAST_OPTION}: give a whole number of Mbit/s from 1 to ${MULTICAST_MBIT_MAX}`,
+    );
   return {
     name: network.Name,
     labels: network.Labels,

@@ -13,14 +13,17 @@ export class TokenBucket {
     this.#filledMs = nowMs;
   }
 
-  /** @returns False if the rate is exceeded. */
-  take(nowMs: number, tokens = 1): boolean {
+  /**
+   * @param overdraft Tokens that may be borrowed from the future.
+   * @returns False if the rate is exceeded.
+   */
+  take(nowMs: number, tokens = 1, overdraft = 0): boolean {
     const elapsedMs = nowMs - this.#filledMs;
     if (elapsedMs > 0) {
       this.#tokens = Math.min(this.#burst, this.#tokens + elapsedMs * this.#perMs);
       this.#filledMs = nowMs;
     }
-    if (this.#tokens < tokens) return false;
+    if (this.#tokens + overdraft < tokens) return false;
     this.#tokens -= tokens;
     return true;
   }

@@ -13,6 +13,7 @@ export {
   type TablesChange,
   type TablesUpdate,
 } from './core/diff.js';
+export type { FloodKind } from './core/flood-limiter.js';
 export { IncrementalTables } from './core/incremental-tables.js';
 export { ingressAddress6, ingressSubnets } from './core/ingress-addresses.js';
 export { packetBytes } from './core/inner.js';

@@ -68,11 +68,11 @@ export class ArpNdProxy {
       if (!isOwn || (senderMac !== ABSENT && senderMac !== ownMac))
         return this.#drop('address_spoofed');
     }
-    if (sender === target) return this.#drop('announcement_suppressed');
-    if (operation !== ARP_REQUEST) return false;
-
     const mac = tables.neighbor4(segment.slot, target);
-    if (mac === ABSENT) return false;
+    // An announcement of an address that the swarm has not assigned moves a floating address, and must reach all caches.
+    if (sender === target)
+      return (mac !== ABSENT || segment.isIngress) && this.#drop('announcement_suppressed');
+    if (operation !== ARP_REQUEST || mac === ABSENT) return false;
     if (mac === ownMac) return this.#drop('own_address_asked');
     const reply = writeArpReply(batch, offset, mac);
     return this.#reply(batch, REPLY_INDEX.arp_reply, port, reply, ARP_REPLY_BYTES);

@@ -18,7 +18,7 @@ export const OVERLAY_DROPS = [
   'address_spoofed',
   'arp_malformed',
   'ndp_malformed',
-  /** Gratuitous ARP or unsolicited neighbour advertisement: other nodes do not learn from packets. Also a router solicitation on the ingress network. */
+  /** Gratuitous ARP or unsolicited neighbour advertisement of an assigned address, which the tables have. On the ingress network also any gratuitous ARP or router solicitation. */
   'announcement_suppressed',
   /** ARP or ND for the sender's own address (duplicate address detection): no reply is correct. */
   'own_address_asked',

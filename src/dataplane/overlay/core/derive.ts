@@ -1,5 +1,6 @@
 import ipaddr from 'ipaddr.js';
 import { compareText } from '../../../base/collections.js';
+import { MULTICAST_OPTION, parseMulticastMbit } from '../../../base/multicast-limit.js';
 import type { BackendState } from '../../services/balance/backend-set.js';
 import { BACKENDS_MAX } from '../../services/balance/backend-set.js';
 import type { BalanceConfig } from '../../services/balance/config.js';
@@ -38,7 +39,10 @@ export interface OverlayNetwork {
   readonly mtuBytes?: number | undefined;
   /** Encrypted on the underlay. */
   readonly isSealed?: boolean | undefined;
-  readonly spec?: { readonly ingress?: boolean | undefined };
+  readonly spec?: {
+    readonly ingress?: boolean | undefined;
+    readonly driverOptions?: Readonly<Record<string, string>>;
+  };
 }
 
 /** An endpoint of this node: a TAP device served by the packet thread. */
@@ -184,11 +188,13 @@ export function planSegments({
     const mtuBytes = segmentMtuBytes(network, underlayMtuBytes, family);
     if (mtuBytes === undefined || vnis.has(network.vni) || vnis.size >= SEGMENTS_MAX) continue;
     vnis.add(network.vni);
+    const multicastMbit = parseMulticastMbit(network.spec?.driverOptions?.[MULTICAST_OPTION]);
     plans.set(network.id, {
       vni: network.vni,
       mtuBytes,
       isIngress: network.spec?.ingress === true,
       isEncrypted: network.isSealed === true,
+      ...(multicastMbit && { multicastMbit }),
       subnets: subnetsOf(network).flatMap((subnet) => parseCidr(subnet) ?? []),
     });
   }
@@ -243,6 +249,7 @@ export interface SegmentPlan {
   readonly mtuBytes: number;
   readonly isIngress: boolean;
   readonly isEncrypted: boolean;
+  readonly multicastMbit?: number;
   readonly subnets: readonly [ipaddr.IPv4 | ipaddr.IPv6, number][];
 }
 
@@ -512,7 +519,15 @@ class Derivation {
     const floodList = [...flood].sort().slice(0, FLOOD_MAX);
     this.#stats.refused += flood.size - floodList.length;
     const rest = { fdb, neighbors, floodList, senders: [...senders].sort(), vips };
-    return { vni, mtuBytes, isIngress, isEncrypted, ...rest };
+    const { multicastMbit } = draft;
+    return {
+      vni,
+      mtuBytes,
+      isIngress,
+      isEncrypted,
+      ...(multicastMbit && { multicastMbit }),
+      ...rest,
+    };
   }
 }
 

@@ -87,6 +87,7 @@ export interface SegmentSet {
   readonly mtuBytes: number;
   readonly isIngress: boolean;
   readonly isEncrypted: boolean;
+  readonly multicastMbit?: number;
   /** VTEP indexes. */
   readonly floodList: readonly number[];
 }
@@ -143,7 +144,10 @@ type UpdateDraft = {
     : TablesUpdate[Field];
 };
 
-type SegmentHead = Pick<Segment, 'mtuBytes' | 'isIngress' | 'isEncrypted' | 'floodList'>;
+type SegmentHead = Pick<
+  Segment,
+  'mtuBytes' | 'isIngress' | 'isEncrypted' | 'multicastMbit' | 'floodList'
+>;
 
 interface WrittenSegment extends Segment {
   readonly fdb: Map<Mac, FdbEntry>;
@@ -248,9 +252,17 @@ export class TableWriter {
       return;
     }
     if (before !== undefined && sameHead(before, head)) return;
-    const { mtuBytes, isIngress, isEncrypted, floodList } = head;
-    const settings = { vni, mtuBytes, isIngress, isEncrypted };
-    this.#segments.set(vni, { ...(before ?? noEntries()), ...settings, floodList });
+    const { mtuBytes, isIngress, isEncrypted, multicastMbit, floodList } = head;
+    // The previous limit must not stay if the new head has none.
+    const { multicastMbit: _, ...entries } = { multicastMbit, ...(before ?? noEntries()) };
+    const settings = {
+      vni,
+      mtuBytes,
+      isIngress,
+      isEncrypted,
+      ...(multicastMbit && { multicastMbit }),
+    };
+    this.#segments.set(vni, { ...entries, ...settings, floodList });
     const indexes = floodList.map((key) => this.#vtepIndexes.of(key));
     this.#update.segmentsSet.push({ ...settings, floodList: indexes });
   }
@@ -429,6 +441,7 @@ function sameHead(a: SegmentHead, b: SegmentHead): boolean {
     a.mtuBytes === b.mtuBytes &&
     a.isIngress === b.isIngress &&
     a.isEncrypted === b.isEncrypted &&
+    a.multicastMbit === b.multicastMbit &&
     sameList(a.floodList, b.floodList)
   );
 }

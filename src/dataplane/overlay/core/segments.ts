@@ -12,14 +12,12 @@ import {
   VTEP_INDEXES_MAX,
   type VtepSet,
 } from './diff.js';
+import { FloodLimiter, type FloodLimits } from './flood-limiter.js';
 import { FDB_ENTRIES_MAX, NEIGHBORS_MAX, OWN_ADDRESSES_MAX, VTEPS_MAX } from './tables.js';
 import { ABSENT, WordTable } from './word-table.js';
 
 /** Rate limits of one segment. */
-export interface SegmentLimits {
-  /** Broadcast, unknown unicast and multicast frames. */
-  readonly floodPerSecond: number;
-  readonly floodBurst: number;
+export interface SegmentLimits extends FloodLimits {
   /** Generated ICMP errors. */
   readonly icmpPerSecond: number;
   readonly icmpBurst: number;
@@ -31,11 +29,12 @@ export interface SegmentState {
   readonly vni: number;
   /** See `segmentCountersAt`. */
   readonly countersAt: number;
-  readonly floodBucket: TokenBucket;
+  floodLimiter: FloodLimiter;
   readonly icmpBucket: TokenBucket;
   mtuBytes: number;
   isIngress: boolean;
   isEncrypted: boolean;
+  multicastMbit: number | undefined;
   /** Services with virtual addresses; if 0, the VIP code is skipped. */
   vipCount: number;
   /** VTEP indexes. */
@@ -206,7 +205,7 @@ export class SegmentTable {
   }
 
   #setSegment(
-    { vni, mtuBytes, isIngress, isEncrypted, floodList }: SegmentSet,
+    { vni, mtuBytes, isIngress, isEncrypted, multicastMbit, floodList }: SegmentSet,
     counters: Float64Array,
     nowMs: number,
   ): boolean {
@@ -215,13 +214,17 @@ export class SegmentTable {
       existing.mtuBytes = mtuBytes;
       existing.isIngress = isIngress;
       existing.isEncrypted = isEncrypted;
+      // A new network can take the VNI of a removed one within one update.
+      if (existing.multicastMbit !== multicastMbit)
+        existing.floodLimiter = new FloodLimiter(vni, this.#limits, nowMs, multicastMbit);
+      existing.multicastMbit = multicastMbit;
       existing.floodList = Int32Array.from(floodList);
       return true;
     }
     let slot = 0;
     while (this.#slots[slot] !== undefined) slot += 1;
     if (slot >= SEGMENTS_MAX || !this.#slotOfVni.set(vni, 0, 0, 0, 0, slot)) return false;
-    const { floodPerSecond, floodBurst, icmpPerSecond, icmpBurst } = this.#limits;
+    const { icmpPerSecond, icmpBurst } = this.#limits;
     const countersAt = segmentCountersAt(slot);
     counters.fill(0, countersAt, countersAt + 5);
     counters[countersAt] = vni + 1;
@@ -229,11 +232,12 @@ export class SegmentTable {
       slot,
       vni,
       countersAt,
-      floodBucket: new TokenBucket(floodPerSecond, floodBurst, nowMs),
+      floodLimiter: new FloodLimiter(vni, this.#limits, nowMs, multicastMbit),
       icmpBucket: new TokenBucket(icmpPerSecond, icmpBurst, nowMs),
       mtuBytes,
       isIngress,
       isEncrypted,
+      multicastMbit,
       vipCount: 0,
       floodList: Int32Array.from(floodList),
       ports: new Int32Array(0),

@@ -62,6 +62,8 @@ export interface Segment {
   readonly isIngress: boolean;
   /** Datagrams are encrypted on the underlay; others are dropped. */
   readonly isEncrypted: boolean;
+  /** The limit of broadcast and multicast UDP, if the network sets one. */
+  readonly multicastMbit?: number;
   /** By service id. */
   readonly vips: ReadonlyMap<string, Vip>;
 }

@@ -1,4 +1,4 @@
-import { OUTPUTS_MAX, type PacketBatch } from '../../core/batch.js';
+import { GSO_NONE, OUTPUTS_MAX, type PacketBatch } from '../../core/batch.js';
 import {
   ETHERNET_HEADER_BYTES,
   ETHERNET_SOURCE_OFFSET,
@@ -178,7 +178,9 @@ export class VtepTx {
     if (isVipMac(batch.view, offset)) return counters.drop('vip_unknown');
     const copies = floodList.length + ports.length - 1;
     if (copies === 0) return counters.drop('flood_empty');
-    if (!segment.floodBucket.take(this.#clock.nowMs)) return counters.drop('flood_limited');
+    const gsoSize = batch.rowGsoType[row] === GSO_NONE ? 0 : (batch.rowGsoSize[row] as number);
+    if (!segment.floodLimiter.admit(batch.view, offset, end, gsoSize, port, this.#clock.nowMs))
+      return counters.drop('flood_limited');
     if (batch.outCount + copies > OUTPUTS_MAX) return counters.drop('batch_full');
     counters.add(TOTAL_INDEX.floodFrames, 1);
     const hash = this.#flows.hash(batch.view, offset, end, etherType);

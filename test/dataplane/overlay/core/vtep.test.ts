@@ -323,13 +323,8 @@ t.test('answers ARP for a known address', async (t) => {
 
 t.test('other ARP', async (t) => {
   const all = ['192.0.2.98', '192.0.2.99', '203.0.113.1', 'port-2', 'port-7'];
-  const announce = (op: number) =>
-    ethernet(
-      BROADCAST,
-      M(1),
-      0x0806,
-      arp(op, { mac: M(1), ip: '10.0.1.1' }, { mac: M(1), ip: '10.0.1.1' }),
-    );
+  const announce = (op: number, ip = '10.0.1.1') =>
+    ethernet(BROADCAST, M(1), 0x0806, arp(op, { mac: M(1), ip }, { mac: M(1), ip }));
   const malformed = ask(1, '10.0.1.3');
   malformed[18] = 8;
   const forged = ethernet(
@@ -350,6 +345,10 @@ t.test('other ARP', async (t) => {
     ['a probe for the own address is not', ask(1, '10.0.1.1', '0.0.0.0'), [], 'own_address_asked'],
     ['gratuitous request', announce(1), [], 'announcement_suppressed'],
     ['gratuitous reply', announce(2), [], 'announcement_suppressed'],
+    ['gratuitous request for a floating address', announce(1, '10.0.1.200'), all],
+    ['gratuitous reply for a floating address', announce(2, '10.0.1.200'), all],
+    ['gratuitous request for a remote endpoint', announce(1, '10.0.1.3'), [], 'address_spoofed'],
+    ['gratuitous reply for a local endpoint', announce(2, '10.0.1.2'), [], 'address_spoofed'],
     ['with the MAC of another endpoint', forged, [], 'address_spoofed'],
     [
       'with the address of another endpoint',
@@ -448,6 +447,7 @@ t.test('other neighbour discovery', async (t) => {
       [],
       'announcement_suppressed',
     ],
+    ['advertises a floating address', advertise(1, 'fd00:1::200', 'ff02::1'), all],
     ['advertises a link-local address', advertise(1, 'fe80::1', 'ff02::1'), all],
     ['other multicast', ethernet('33:33:00:00:00:fb', M(1), 0x86dd, packet6(100)), all],
   ];
@@ -643,7 +643,7 @@ t.test('accepts super-frames from other VTEPs if their segments fit the MTU', as
 t.test('limits the rate of ICMP errors and floods per segment', async (t) => {
   const limits = { floodPerSecond: 10, floodBurst: 2, icmpPerSecond: 10, icmpBurst: 1 };
   const bench = new Bench(inputs, limits);
-  const flood = () => bench.egress('port-1', frame(BROADCAST, M(1))).counted;
+  const flood = () => bench.egress('port-1', ask(1, '10.0.1.200')).counted;
   t.equal(flood(), undefined);
   t.equal(flood(), undefined);
   t.equal(flood(), 'flood_limited');

@@ -1,0 +1,44 @@
+import {
+  MULTICAST_MBIT_DEFAULT,
+  MULTICAST_OPTION,
+  parseMulticastMbit,
+} from '../../base/multicast-limit.js';
+import type { NetworkObject } from '../../base/swarm-model.js';
+import { DEFAULT_SEGMENT_LIMITS, type FloodKind } from '../../dataplane/overlay/index.js';
+import type { Log } from '../host/log.js';
+
+/** A warning stays this long after the last report. The packet thread reports once a minute while it drops. */
+const SHOWN_MS = 10 * 60_000;
+
+/** Warnings about networks whose broadcasts and multicasts this node has recently dropped. */
+export class FloodWarnings {
+  readonly #log: Log;
+  /** By network id. */
+  readonly #recent = new Map<string, { readonly problem: string; readonly atMs: number }>();
+
+  constructor(log: Log) {
+    this.#log = log;
+  }
+
+  add({ id, spec }: NetworkObject, kind: FloodKind): void {
+    const mbit = parseMulticastMbit(spec.driverOptions[MULTICAST_OPTION]) ?? MULTICAST_MBIT_DEFAULT;
+    const problem =
+      kind === 'datagrams'
+        ? `multicast and broadcast UDP on network ${spec.name} exceeded ${mbit} Mbit/s on this node, and the excess was dropped: send less, or create the network with a higher --opt ${MULTICAST_OPTION}`
+        : `broadcasts other than UDP on network ${spec.name} exceeded ${DEFAULT_SEGMENT_LIMITS.floodPerSecond} frames a second on this node, and the excess was dropped: find the sender with 'shoal capture'`;
+    this.#expire();
+    if (!this.#recent.has(id))
+      this.#log.warn({ network: spec.name, problem }, 'multicast limit exceeded');
+    this.#recent.set(id, { problem, atMs: performance.now() });
+  }
+
+  problems(): string[] {
+    this.#expire();
+    return Array.from(this.#recent.values(), ({ problem }) => problem);
+  }
+
+  #expire(): void {
+    for (const [id, { atMs }] of this.#recent)
+      if (performance.now() - atMs > SHOWN_MS) this.#recent.delete(id);
+  }
+}
