@@ -120,6 +120,13 @@ function importsOf(text: string): string[] {
   return [...text.matchAll(pattern)].map((m) => m[1] ?? m[2] ?? m[3] ?? '');
 }
 
+/** The modules of this project that a file imports. */
+function targetsOf({ path, text }: { path: string; text: string }): string[] {
+  return importsOf(text)
+    .filter((specifier) => specifier.startsWith('.'))
+    .map((specifier) => posix.join(posix.dirname(path), specifier).replace(/\.js$/, '.ts'));
+}
+
 /** Packages without I/O, allowed in `wire` and `core`. */
 const PURE_PACKAGES = new Set(['ipaddr.js', 'zod', 'dns-packet', 're2js']);
 
@@ -192,6 +199,13 @@ t.test('folders of the agent import only lower levels', async (t) => {
   t.notOk(agentMayImport('network', 'peers'), 'no imports within a level');
   t.notOk(agentMayImport('host', 'api'), 'no imports of higher levels');
   t.ok(agentMayImport('', 'metrics'));
+});
+
+t.test('the client of the API imports no command', async (t) => {
+  const inside = files.filter(({ path }) => path.startsWith('src/cli/client/'));
+  const isCommand = (path: string) => /^src\/cli\/(?!client\/|error\.ts$)/.test(path);
+  t.ok(inside.length > 2, 'files are found');
+  t.strictSame(inside.flatMap(targetsOf).filter(isCommand), []);
 });
 
 t.test('wire and core have no I/O, clock or randomness', async (t) => {

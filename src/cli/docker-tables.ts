@@ -1,4 +1,5 @@
-import type { ServiceJson, SwarmApi, TaskJson } from './client/swarm-api.js';
+import type { ServiceJson, TaskJson } from './client/docker-json.js';
+import type { SwarmApi } from './client/swarm-api.js';
 import { compareNames, formatTable, printJson } from './output.js';
 
 const ID_CHARS = 12;
@@ -43,9 +44,7 @@ export function modeOf({ Spec }: ServiceJson): string {
 export function replicasOf(service: ServiceJson): string {
   const { RunningTasks = 0, DesiredTasks = 0, CompletedTasks = 0 } = service.ServiceStatus ?? {};
   const counts = `${RunningTasks}/${DesiredTasks}`;
-  const job = service.Spec.Mode['ReplicatedJob'] as
-    | { readonly TotalCompletions?: number }
-    | undefined;
+  const job = service.Spec.Mode.ReplicatedJob;
   if (job === undefined) return counts;
   return `${counts} (${CompletedTasks}/${job.TotalCompletions ?? 1} completed)`;
 }

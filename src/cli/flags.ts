@@ -22,6 +22,16 @@ export function collect(value: string, all: readonly string[] = []): readonly st
   return [...all, value];
 }
 
+/** Turns the values of a repeatable `key=value` option into an object. */
+export function mappingOf(values: readonly string[] | undefined): Record<string, string> {
+  return Object.fromEntries(
+    (values ?? []).map((one) => {
+      const at = one.indexOf('=');
+      return at < 0 ? [one, ''] : [one.slice(0, at), one.slice(at + 1)];
+    }),
+  );
+}
+
 export const LABEL_ADD_FLAG = [
   '--label-add <key=value>',
   'add or update a label; repeatable',

@@ -1,11 +1,11 @@
 import { resolve } from 'node:path';
 import type { Command } from 'commander';
 import type { AttachTarget, DetachRequest, LocalAttachment } from '../api/index.js';
+import { SwarmApi } from './client/swarm-api.js';
 import { shortId } from './docker-tables.js';
 import { usage } from './error.js';
-import { checkIp, checkName, clientOf, collect, SOCKET_FLAG } from './flags.js';
+import { checkIp, checkName, clientOf, collect, mappingOf, SOCKET_FLAG } from './flags.js';
 import { compareNames, formatTable, printJson } from './output.js';
-import { mappingOf } from './service/values.js';
 
 const IFNAME_PATTERN = /^[^\s/:]{1,15}$/;
 
@@ -204,13 +204,6 @@ interface NetworkFlags {
   readonly opt?: readonly string[];
 }
 
-interface NetworkJson {
-  readonly Id: string;
-  readonly Name: string;
-  readonly Driver: string;
-  readonly Scope: string;
-}
-
 async function createNetwork(name: string, flags: NetworkFlags): Promise<void> {
   const { subnet = [], gateway = [], ipRange = [] } = flags;
   if (gateway.length > subnet.length || ipRange.length > subnet.length)
@@ -220,7 +213,7 @@ async function createNetwork(name: string, flags: NetworkFlags): Promise<void> {
     ...(gateway[at] !== undefined && { Gateway: gateway[at] }),
     ...(ipRange[at] !== undefined && { IPRange: ipRange[at] }),
   }));
-  const made = (await clientOf(flags).call('POST', '/networks/create', {
+  const id = await new SwarmApi(clientOf(flags)).createNetwork({
     Name: name,
     Driver: flags.driver,
     Attachable: flags.attachable === true,
@@ -230,9 +223,8 @@ async function createNetwork(name: string, flags: NetworkFlags): Promise<void> {
     Labels: mappingOf(flags.label),
     Options: mappingOf(flags.opt),
     IPAM: { Driver: 'default', Config: config },
-  })) as { readonly Id: string; readonly Warning?: string };
-  if (made.Warning) console.error(`WARNING: ${made.Warning}`);
-  console.log(made.Id);
+  });
+  console.log(id);
 }
 
 async function moveIngress(flags: NetworkFlags): Promise<void> {
@@ -241,7 +233,7 @@ async function moveIngress(flags: NetworkFlags): Promise<void> {
 }
 
 async function listNetworks(flags: NetworkFlags): Promise<void> {
-  const all = (await clientOf(flags).call('GET', '/networks')) as NetworkJson[];
+  const all = await clientOf(flags).get('/networks');
   const sorted = all.toSorted((a, b) => compareNames(a.Name, b.Name));
   if (flags.json) return printJson(sorted);
   const rows = sorted.map(({ Id, Name, Driver, Scope }) => [shortId(Id), Name, Driver, Scope]);
@@ -250,7 +242,7 @@ async function listNetworks(flags: NetworkFlags): Promise<void> {
 
 async function inspectNetworks(refs: readonly string[], flags: NetworkFlags): Promise<void> {
   const client = clientOf(flags);
-  const all = refs.map((ref) => client.call('GET', `/networks/${encodeURIComponent(ref)}`));
+  const all = refs.map((ref) => client.get(`/networks/${encodeURIComponent(ref)}`));
   printJson(await Promise.all(all));
 }
 

@@ -1,12 +1,12 @@
 import type { Command } from 'commander';
 import { PATH_LABELS } from '../base/path-status.js';
 import type { AgentClient } from './client/agent-client.js';
+import type { NodeJson } from './client/docker-json.js';
 import { SwarmApi } from './client/swarm-api.js';
 import { printTasks, titleCase } from './docker-tables.js';
 import { usage } from './error.js';
-import { clientOf, LABEL_ADD_FLAG, LABEL_RM_FLAG, SOCKET_FLAG } from './flags.js';
+import { clientOf, LABEL_ADD_FLAG, LABEL_RM_FLAG, mappingOf, SOCKET_FLAG } from './flags.js';
 import { compareNames, formatTable, printJson } from './output.js';
-import { mappingOf } from './service/values.js';
 
 interface NodeFlags {
   readonly socket?: string;
@@ -20,43 +20,22 @@ interface NodeFlags {
   readonly labelRm?: readonly string[];
 }
 
-interface NodeSpecJson {
-  readonly Labels?: Readonly<Record<string, string>>;
-  readonly Role: string;
-  readonly Availability: string;
-}
-
-interface NodeJson {
-  readonly ID: string;
-  readonly Version: { readonly Index: number };
-  readonly Spec: NodeSpecJson;
-  readonly Description: {
-    readonly Hostname: string;
-    readonly Engine: {
-      readonly EngineVersion: string;
-      readonly Labels?: Readonly<Record<string, string>>;
-    };
-  };
-  readonly Status: { readonly State: string };
-  readonly ManagerStatus?: { readonly Leader?: boolean; readonly Reachability: string };
-}
-
 /** @param ref Id, unique id prefix, hostname, or `self`. */
 async function nodeOf(client: AgentClient, ref: string): Promise<NodeJson> {
   const id = ref === 'self' ? await selfId(client) : ref;
-  return (await client.call('GET', `/nodes/${encodeURIComponent(id)}`)) as NodeJson;
+  return await client.get(`/nodes/${encodeURIComponent(id)}`);
 }
 
 async function selfId(client: AgentClient): Promise<string> {
-  const info = (await client.call('GET', '/info')) as { Swarm: { NodeID: string } };
+  const info = await client.get('/info');
   return info.Swarm.NodeID;
 }
 
 async function list(flags: NodeFlags): Promise<void> {
   const client = clientOf(flags);
-  const nodes = (await client.call('GET', '/nodes')) as NodeJson[];
+  const nodes = await client.get('/nodes');
   const sorted = nodes.toSorted((a, b) =>
-    compareNames(a.Description.Hostname, b.Description.Hostname),
+    compareNames(a.Description.Hostname ?? '', b.Description.Hostname ?? ''),
   );
   if (flags.json) return printJson(sorted);
   if (flags.quiet) {
@@ -79,11 +58,11 @@ async function list(flags: NodeFlags): Promise<void> {
       ],
       sorted.map((node) => [
         `${node.ID}${node.ID === self ? ' *' : ''}`,
-        node.Description.Hostname,
+        node.Description.Hostname ?? '',
         titleCase(node.Status.State),
         titleCase(node.Spec.Availability),
         managerStatus(node),
-        node.Description.Engine.EngineVersion,
+        node.Description.Engine?.EngineVersion ?? '',
         ...(showsPaths ? [pathsOf(node)] : []),
       ]),
     ),
@@ -91,7 +70,7 @@ async function list(flags: NodeFlags): Promise<void> {
 }
 
 function pathsOf({ Description, Status }: NodeJson): string {
-  const labels = Status.State === 'ready' ? Description.Engine.Labels : undefined;
+  const labels = Status.State === 'ready' ? Description.Engine?.Labels : undefined;
   return Object.entries(PATH_LABELS)
     .flatMap(([kind, key]) => (labels?.[key] ? `${kind}: ${labels[key]}` : []))
     .join('; ');
@@ -119,7 +98,7 @@ async function inspect(refs: readonly string[], flags: NodeFlags): Promise<void>
 async function change(
   refs: readonly string[],
   flags: NodeFlags,
-  after: (spec: NodeSpecJson) => NodeSpecJson,
+  after: (spec: NodeJson['Spec']) => NodeJson['Spec'],
 ): Promise<void> {
   const client = clientOf(flags);
   for (const ref of refs) {

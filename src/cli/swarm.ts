@@ -2,8 +2,14 @@ import type { Command } from 'commander';
 import { addClassicCommands, isDiscovery, joinGroup, leaveGroup } from './classic.js';
 import type { AgentClient } from './client/agent-client.js';
 import { usage } from './error.js';
-import { clientOf, collect, LABEL_ADD_FLAG, LABEL_RM_FLAG, SOCKET_FLAG } from './flags.js';
-import { mappingOf } from './service/values.js';
+import {
+  clientOf,
+  collect,
+  LABEL_ADD_FLAG,
+  LABEL_RM_FLAG,
+  mappingOf,
+  SOCKET_FLAG,
+} from './flags.js';
 
 const CONTROL_PORT = 2377;
 
@@ -25,12 +31,6 @@ interface SwarmFlags {
   readonly addr?: string;
   readonly labelAdd?: readonly string[];
   readonly labelRm?: readonly string[];
-}
-
-interface SwarmJson {
-  readonly Version: { readonly Index: number };
-  readonly Spec: { readonly Labels?: Readonly<Record<string, string>> };
-  readonly JoinTokens: { readonly Worker: string; readonly Manager: string };
 }
 
 function numberOf(flag: string, text: string): number {
@@ -61,7 +61,7 @@ async function init(flags: SwarmFlags): Promise<void> {
 }
 
 async function printJoin(client: AgentClient, role: 'worker' | 'manager'): Promise<void> {
-  const { JoinTokens } = (await client.call('GET', '/swarm')) as SwarmJson;
+  const { JoinTokens } = await client.get('/swarm');
   const token = role === 'worker' ? JoinTokens.Worker : JoinTokens.Manager;
   const address = await ownAddress(client);
   console.log(`To add a ${role} to this swarm, run the following command:\n`);
@@ -69,13 +69,7 @@ async function printJoin(client: AgentClient, role: 'worker' | 'manager'): Promi
 }
 
 async function ownAddress(client: AgentClient): Promise<string> {
-  const info = (await client.call('GET', '/info')) as {
-    readonly Swarm: {
-      readonly NodeID: string;
-      readonly NodeAddr: string;
-      readonly RemoteManagers?: readonly { readonly NodeID: string; readonly Addr: string }[];
-    };
-  };
+  const info = await client.get('/info');
   const { NodeID, NodeAddr, RemoteManagers } = info.Swarm;
   const own = RemoteManagers?.find((manager) => manager.NodeID === NodeID);
   return own?.Addr ?? `${NodeAddr}:${CONTROL_PORT}`;
@@ -94,10 +88,7 @@ async function join(address: string, flags: SwarmFlags): Promise<void> {
     JoinToken: flags.token,
     Availability: flags.availability,
   });
-  const info = (await client.call('GET', '/info')) as {
-    readonly Swarm: { readonly ControlAvailable: boolean };
-    readonly Warnings?: readonly string[] | null;
-  };
+  const info = await client.get('/info');
   for (const warning of info.Warnings ?? []) console.error(warning);
   console.log(
     `This node joined a swarm as a ${info.Swarm.ControlAvailable ? 'manager' : 'worker'}.`,
@@ -115,13 +106,13 @@ async function joinToken(role: string, flags: SwarmFlags): Promise<void> {
     throw usage(`the role must be worker or manager, not '${role}'`);
   const client = clientOf(flags);
   if (flags.rotate) {
-    const { Version, Spec } = (await client.call('GET', '/swarm')) as SwarmJson;
+    const { Version, Spec } = await client.get('/swarm');
     const which = role === 'worker' ? 'rotateWorkerToken' : 'rotateManagerToken';
     await client.call('POST', `/swarm/update?version=${Version.Index}&${which}=true`, Spec);
     if (!flags.quiet) console.log(`Successfully rotated ${role} join token.\n`);
   }
   if (!flags.quiet) return printJoin(client, role);
-  const { JoinTokens } = (await client.call('GET', '/swarm')) as SwarmJson;
+  const { JoinTokens } = await client.get('/swarm');
   console.log(role === 'worker' ? JoinTokens.Worker : JoinTokens.Manager);
 }
 
@@ -130,7 +121,7 @@ async function update(flags: SwarmFlags): Promise<void> {
   if (labelAdd === undefined && labelRm === undefined)
     throw usage('nothing to update: give --label-add or --label-rm');
   const client = clientOf(flags);
-  const { Version, Spec } = (await client.call('GET', '/swarm')) as SwarmJson;
+  const { Version, Spec } = await client.get('/swarm');
   const kept = Object.entries(Spec.Labels ?? {}).filter(([key]) => !labelRm?.includes(key));
   const Labels = { ...Object.fromEntries(kept), ...mappingOf(labelAdd) };
   await client.call('POST', `/swarm/update?version=${Version.Index}`, { ...Spec, Labels });
@@ -138,7 +129,7 @@ async function update(flags: SwarmFlags): Promise<void> {
 }
 
 async function printUnlockKey(client: AgentClient): Promise<void> {
-  const { UnlockKey } = (await client.call('GET', '/swarm/unlockkey')) as { UnlockKey: string };
+  const { UnlockKey } = await client.get('/swarm/unlockkey');
   console.log(
     UnlockKey === ''
       ? 'Autolock is disabled: managers start without an unlock key.'

@@ -1,6 +1,7 @@
 import t from 'tap';
 import { type Constraint, matchesAny, parseConstraint } from '../../src/base/constraint.js';
-import type { Inventory, Service, Spec } from '../../src/cli/import/inventory.js';
+import type { ServiceJson, ServiceSpecJson } from '../../src/cli/client/docker-json.js';
+import type { Inventory } from '../../src/cli/import/inventory.js';
 import { type Move, selectMoves, tiedTo } from '../../src/cli/import/moves.js';
 import { planImport, type Step } from '../../src/cli/import/plan.js';
 import { isHeldByDocker, judgeTasks, whyCrowded } from '../../src/cli/import/readiness.js';
@@ -41,8 +42,8 @@ const plan = (
     exclusive,
     hasLogin: () => hasLogin,
   });
-const specOf = (steps: readonly Step[]) => steps.at(-1)?.request?.body as Spec;
-const service = (template: object = {}, spec: object = {}): Service => ({
+const specOf = (steps: readonly Step[]) => steps.at(-1)?.request?.body as ServiceSpecJson;
+const service = (template: object = {}, spec: object = {}): ServiceJson => ({
   ID: 's',
   Version,
   Spec: {
@@ -52,12 +53,12 @@ const service = (template: object = {}, spec: object = {}): Service => ({
     ...spec,
   },
 });
-const holding = (Spec: Spec) => ({ services: [{ ...service(), Spec }] });
+const holding = (Spec: ServiceSpecJson) => ({ services: [{ ...service(), Spec }] });
 const mounting = (mount: object) => service({ ContainerSpec: { Image: 'app', Mounts: [mount] } });
 const node = (ID: string, Hostname: string, Labels = {}, State = 'ready') => ({
   ID,
   Version,
-  Spec: { Labels, Availability: 'active' },
+  Spec: { Labels, Role: 'worker', Availability: 'active' },
   Description: { Hostname },
   Status: { State },
 });
@@ -174,7 +175,7 @@ t.test('a service follows its data, or is marked', async (t) => {
 });
 
 t.test('a repeated import follows the data, and keeps what the operator has changed', async (t) => {
-  const again = (id: string, here?: Spec) =>
+  const again = (id: string, here?: ServiceSpecJson) =>
     plan(
       { services: [mounting({ Source: 'data' })], nodes: DOCKER_NODES, tasks: [task(id)] },
       { nodes: NODES_HERE, ...(here && holding(here)) },
@@ -202,7 +203,11 @@ t.test('matches nodes by host name, ignoring their former entries', async (t) =>
     { nodes: [node('x', 'one', { b: '2' })] },
   );
   t.equal(steps[0]?.action, 'skip');
-  t.strictSame(steps[1]?.request?.body, { Labels: { a: '1', b: '2' }, Availability: 'active' });
+  t.strictSame(steps[1]?.request?.body, {
+    Labels: { a: '1', b: '2' },
+    Role: 'worker',
+    Availability: 'active',
+  });
   t.strictSame(constraintsOf(specOf(steps)), ['node.id != x']);
 });
 
@@ -429,7 +434,10 @@ t.test('a service returns to Docker with its port numbers, and to its data', asy
       plan({ services: [{ ...original, Spec }], nodes, tasks }, holding(imported)).at(-1)?.action,
       'keep',
     );
-    const redeployed = returned({ ...stopped, PreviousSpec: stopped.Spec }, pending) as Spec;
+    const redeployed = returned(
+      { ...stopped, PreviousSpec: stopped.Spec },
+      pending,
+    ) as ServiceSpecJson;
     t.strictSame(released(redeployed, pending), { ...Spec, Labels: {} });
   }
 });

@@ -41,7 +41,7 @@ createServer((request, response) => {
     }
     if (request.method === 'POST') { state = 'active'; console.log(request.url, body); return response.end('""'); }
     if (request.url === '/swarm') return response.end(JSON.stringify({ JoinTokens: { Worker: 'token' } }));
-    const nodes = ['node1', 'node2'].map((name) => ({ ID: name, Description: { Hostname: name }, Status: { State: 'ready' } }));
+    const nodes = ['node1', 'node2'].map((name) => ({ ID: name, Spec: { Role: 'worker' }, Description: { Hostname: name }, Status: { State: 'ready' } }));
     response.end(JSON.stringify(nodes));
   });
 }).listen(socket);

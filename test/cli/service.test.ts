@@ -1,7 +1,7 @@
 import { pipeline } from 'node:stream/promises';
 import fc from 'fast-check';
 import t from 'tap';
-import type { Json } from '../../src/cli/compose/convert.js';
+import type { Json } from '../../src/cli/client/docker-json.js';
 import { CliError } from '../../src/cli/error.js';
 import { LogDemultiplexer, splitDetails } from '../../src/cli/service/logs.js';
 import { type ServiceFlags, serviceSpec } from '../../src/cli/service/spec.js';

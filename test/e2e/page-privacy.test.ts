@@ -1,7 +1,7 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import type { ServiceJson, TaskJson } from '../../src/cli/client/swarm-api.js';
+import type { ServiceJson, TaskJson } from '../../src/cli/client/docker-json.js';
 import { VIEW_PATH, VIEWS } from '../../src/observe/index.js';
 import { Dockerd, TEST_IMAGE, whyNoDockerd } from '../support/dockerd.js';
 import { skipUnless, TestLab } from './support/lab.js';

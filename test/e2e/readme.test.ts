@@ -2,7 +2,7 @@ import { copyFileSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } fro
 import { dirname, join } from 'node:path';
 import t from 'tap';
 import { packageRoot } from '../../src/base/io/package-root.js';
-import type { TaskJson } from '../../src/cli/client/swarm-api.js';
+import type { TaskJson } from '../../src/cli/client/docker-json.js';
 import { labFolder, scratch, skipUnless, TestLab } from './support/lab.js';
 import { must, run, until } from './support/process.js';
 

@@ -13,11 +13,6 @@ const WRITE_MS = 5000;
 /** Ends the fault if this process cannot. */
 const CUT_MS_MAX = 15_000;
 
-interface NodeJson {
-  readonly ID: string;
-  readonly ManagerStatus?: { readonly Leader?: boolean; readonly Reachability: string };
-}
-
 export async function benchControl(
   session: Session,
   managers: readonly BenchNode[],
@@ -45,9 +40,7 @@ export async function benchControl(
 
 /** @throws CliError unless the swarm keeps its quorum without the leader. */
 async function leaderAndFollowers({ client }: Session) {
-  const managers = ((await client.call('GET', '/nodes')) as NodeJson[]).filter(
-    ({ ManagerStatus }) => ManagerStatus,
-  );
+  const managers = (await client.get('/nodes')).filter(({ ManagerStatus }) => ManagerStatus);
   const leader = managers.find(({ ManagerStatus }) => ManagerStatus?.Leader)?.ID;
   const followers = managers.flatMap(({ ID, ManagerStatus }) =>
     ID !== leader && ManagerStatus?.Reachability === 'reachable' ? ID : [],

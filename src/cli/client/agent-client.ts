@@ -4,6 +4,7 @@ import type { Writable } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
 import { printable } from '../../base/printable.js';
 import { CliError, usage } from '../error.js';
+import type { Resources } from './docker-json.js';
 
 export const SOCKET_DEFAULT = '/run/shoal/docker.sock';
 const RESPONSE_BYTES_MAX = 64 << 20;
@@ -60,6 +61,11 @@ export class AgentClient {
     const value = parseBody(text);
     if (status < 400) return value;
     throw this.#refused(status, value, path);
+  }
+
+  /** Like `call`, for the objects of Docker's API. */
+  get<Path extends keyof Resources>(path: Path): Promise<Resources[Path]> {
+    return this.call('GET', path) as Promise<Resources[Path]>;
   }
 
   #refused(status: number, value: unknown, path: string): CliError {

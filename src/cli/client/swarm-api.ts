@@ -1,98 +1,15 @@
 import { printable } from '../../base/printable.js';
 import { NAMESPACE_LABEL } from '../../base/service-model.js';
-import type { Json } from '../compose/convert.js';
 import { CliError } from '../error.js';
 import { type AgentClient, notFound } from './agent-client.js';
-
-/** The fields of Docker's objects that the commands read; all others are passed through unchanged. */
-export interface ServiceJson {
-  readonly ID: string;
-  readonly Version: { readonly Index: number };
-  readonly Spec: {
-    readonly Name: string;
-    readonly Labels?: Readonly<Record<string, string>>;
-    readonly TaskTemplate: {
-      readonly ForceUpdate?: number;
-      readonly RestartPolicy?: { readonly Condition?: string };
-      readonly Placement?: { readonly Platforms?: readonly PlatformJson[] };
-      readonly ContainerSpec: { readonly Image: string; readonly Healthcheck?: unknown };
-    };
-    readonly Mode: Readonly<Record<string, unknown>>;
-  };
-  readonly PreviousSpec?: Json;
-  readonly JobStatus?: { readonly JobIteration?: { readonly Index?: number } };
-  readonly ServiceStatus?: {
-    readonly RunningTasks: number;
-    readonly DesiredTasks: number;
-    readonly CompletedTasks?: number;
-  };
-  readonly Endpoint?: {
-    readonly Ports?: readonly {
-      readonly Protocol: string;
-      readonly TargetPort: number;
-      readonly PublishedPort?: number;
-      readonly PublishMode?: string;
-    }[];
-  };
-  readonly UpdateStatus?: { readonly State?: string; readonly Message?: string };
-}
-
-export interface PlatformJson {
-  readonly Architecture: string;
-  readonly OS: string;
-}
-
-interface DistributionJson {
-  readonly Descriptor: { readonly digest: string };
-  readonly Platforms?: readonly { readonly architecture: string; readonly os: string }[] | null;
-}
-
-export interface TaskJson {
-  readonly ID: string;
-  readonly ServiceID: string;
-  readonly NodeID?: string;
-  readonly Slot?: number;
-  readonly JobIteration?: { readonly Index?: number };
-  readonly CreatedAt: string;
-  readonly DesiredState: string;
-  readonly Spec: { readonly ContainerSpec?: { readonly Image: string } };
-  readonly Status: {
-    readonly State: string;
-    readonly Timestamp: string;
-    readonly Err?: string;
-    readonly Message?: string;
-  };
-}
-
-export interface BlobJson {
-  readonly ID: string;
-  readonly Version: { readonly Index: number };
-  readonly Spec: {
-    readonly Name: string;
-    readonly Labels?: Readonly<Record<string, string>>;
-    readonly Templating?: { readonly Name: string };
-  };
-}
-
-export interface NetworkJson {
-  readonly Id: string;
-  readonly Name: string;
-  readonly Scope: string;
-  readonly Attachable?: boolean;
-}
-
-export function containerOf(spec: Json): Json {
-  return (spec['TaskTemplate'] as Json)['ContainerSpec'] as Json;
-}
-
-/** A service spec with fields of its container spec and its task template replaced. */
-export function withContainer(spec: Json, container: Json, template: Json = {}): Json {
-  const ContainerSpec = { ...containerOf(spec), ...container };
-  return {
-    ...spec,
-    TaskTemplate: { ...(spec['TaskTemplate'] as Json), ...template, ContainerSpec },
-  };
-}
+import type {
+  BlobJson,
+  BlobKind,
+  DistributionJson,
+  NetworkJson,
+  ServiceJson,
+  TaskJson,
+} from './docker-json.js';
 
 const authHeader = (auth: string | undefined) =>
   auth === undefined ? {} : { 'x-registry-auth': auth };
@@ -107,6 +24,10 @@ function ofStack(stack: string): Filters {
   return { label: [`${NAMESPACE_LABEL}=${stack}`] };
 }
 
+function ifFound<Value>(answer: Promise<Value>): Promise<Value | undefined> {
+  return answer.catch((error) => (notFound(error) ? undefined : Promise.reject(error)));
+}
+
 /** Typed calls of Docker's API. */
 export class SwarmApi {
   readonly #client: AgentClient;
@@ -119,41 +40,36 @@ export class SwarmApi {
   }
 
   /** @param stack `undefined`: services of all stacks. */
-  async services(stack: string | undefined): Promise<readonly ServiceJson[]> {
+  services(stack: string | undefined): Promise<readonly ServiceJson[]> {
     const filters = stack === undefined ? { label: [NAMESPACE_LABEL] } : ofStack(stack);
-    return (await this.#get(`/services?${query(filters, { status: 'true' })}`)) as ServiceJson[];
+    return this.#client.get(`/services?${query(filters, { status: 'true' })}`);
   }
 
-  async allServices(): Promise<readonly ServiceJson[]> {
-    return (await this.#get('/services?status=true')) as ServiceJson[];
+  allServices(): Promise<readonly ServiceJson[]> {
+    return this.#client.get('/services?status=true');
   }
 
   /** @param id Id, name or unique id prefix. */
   service(id: string): Promise<ServiceJson> {
-    return this.#get(`/services/${encodeURIComponent(id)}`) as Promise<ServiceJson>;
+    return this.#client.get(`/services/${encodeURIComponent(id)}`);
   }
 
-  async tasks(filters: Filters): Promise<readonly TaskJson[]> {
-    return (await this.#get(`/tasks?${query(filters)}`)) as TaskJson[];
+  tasks(filters: Filters): Promise<readonly TaskJson[]> {
+    return this.#client.get(`/tasks?${query(filters)}`);
   }
 
   async nodeNames(): Promise<ReadonlyMap<string, string>> {
-    const nodes = (await this.#get('/nodes')) as {
-      readonly ID: string;
-      readonly Description: { readonly Hostname: string };
-    }[];
-    return new Map(nodes.map((node) => [node.ID, node.Description.Hostname]));
+    const nodes = await this.#client.get('/nodes');
+    return new Map(nodes.map((node) => [node.ID, node.Description.Hostname ?? '']));
   }
 
-  async networks(stack: string): Promise<readonly NetworkJson[]> {
-    return (await this.#get(`/networks?${query(ofStack(stack))}`)) as NetworkJson[];
+  networks(stack: string): Promise<readonly NetworkJson[]> {
+    return this.#client.get(`/networks?${query(ofStack(stack))}`);
   }
 
   /** `undefined` if it does not exist. */
-  async network(name: string): Promise<NetworkJson | undefined> {
-    return (await this.#getOptional(`/networks/${encodeURIComponent(name)}`)) as
-      | NetworkJson
-      | undefined;
+  network(name: string): Promise<NetworkJson | undefined> {
+    return ifFound(this.#client.get(`/networks/${encodeURIComponent(name)}`));
   }
 
   async createNetwork(body: unknown): Promise<string> {
@@ -165,14 +81,12 @@ export class SwarmApi {
     return made.Id;
   }
 
-  async blobs(kind: BlobKind, stack: string): Promise<readonly BlobJson[]> {
-    return (await this.#get(`/${kind}?${query(ofStack(stack))}`)) as BlobJson[];
+  blobs(kind: BlobKind, stack: string): Promise<readonly BlobJson[]> {
+    return this.#client.get(`/${kind}?${query(ofStack(stack))}`);
   }
 
-  async blob(kind: BlobKind, name: string): Promise<BlobJson | undefined> {
-    return (await this.#getOptional(`/${kind}/${encodeURIComponent(name)}`)) as
-      | BlobJson
-      | undefined;
+  blob(kind: BlobKind, name: string): Promise<BlobJson | undefined> {
+    return ifFound(this.#client.get(`/${kind}/${encodeURIComponent(name)}`));
   }
 
   async createBlob(kind: BlobKind, spec: unknown): Promise<string> {
@@ -222,19 +136,4 @@ export class SwarmApi {
       if (!(error instanceof CliError)) throw error;
     });
   }
-
-  #get(path: string): Promise<unknown> {
-    return this.#client.call('GET', path);
-  }
-
-  async #getOptional(path: string): Promise<unknown> {
-    try {
-      return await this.#get(path);
-    } catch (error) {
-      if (notFound(error)) return undefined;
-      throw error;
-    }
-  }
 }
-
-export type BlobKind = 'secrets' | 'configs';

@@ -1,12 +1,10 @@
+import type { Json } from '../client/docker-json.js';
 import { specError } from '../error.js';
 import { Budget } from './budget.js';
 import { warnIgnored } from './ignored.js';
 import type { ComposeBlob, ComposeFile, ComposeNetwork } from './model.js';
 import { labelsOf, nameInSwarm, stackLabels } from './names.js';
 import { networksOf, ServiceConverter } from './service.js';
-
-/** A JSON object of Docker's API. */
-export type Json = { readonly [key: string]: unknown };
 
 /** A compose file as requests to Docker's API. */
 export interface Stack {

@@ -1,5 +1,5 @@
+import type { Json } from '../client/docker-json.js';
 import { specError } from '../error.js';
-import type { Json } from './convert.js';
 import type { ComposeService } from './model.js';
 import { DECIMAL, parseBytes } from './units.js';
 

@@ -1,7 +1,7 @@
 import { resolve } from 'node:path';
 import { parseJson } from '../../base/json.js';
+import type { Json } from '../client/docker-json.js';
 import { specError } from '../error.js';
-import type { Json } from './convert.js';
 import type { Reading } from './env-file.js';
 import { aboutKey } from './locations.js';
 import { readText } from './read-text.js';

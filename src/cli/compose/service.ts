@@ -1,8 +1,9 @@
 import { isHostImage } from '../../base/host-image.js';
 import { PREDEFINED_NETWORKS } from '../../base/service-model.js';
+import type { Json } from '../client/docker-json.js';
 import { specError } from '../error.js';
 import type { Budget } from './budget.js';
-import type { ConvertContext, Json } from './convert.js';
+import type { ConvertContext } from './convert.js';
 import type { ComposeFile, ComposeService, ComposeUpdate } from './model.js';
 import { IMAGE_LABEL, labelsOf, nameInSwarm, stackLabels } from './names.js';
 import { BIND_LABEL, convertPorts, type PublishedPorts } from './ports.js';

@@ -1,5 +1,5 @@
+import type { ServiceJson, ServiceSpecJson } from '../client/docker-json.js';
 import type { SwarmApi } from '../client/swarm-api.js';
-import type { Service, Spec } from './inventory.js';
 
 const WRITE_ATTEMPTS_MAX = 10;
 
@@ -7,10 +7,10 @@ const WRITE_ATTEMPTS_MAX = 10;
 export async function changeService(
   api: SwarmApi,
   name: string,
-  change: (spec: Spec, service: Service) => Spec | 'rollback',
+  change: (spec: ServiceSpecJson, service: ServiceJson) => ServiceSpecJson | 'rollback',
 ): Promise<void> {
   for (let attempt = 1; ; attempt++) {
-    const service = (await api.service(name)) as Service;
+    const service = await api.service(name);
     const spec = change(service.Spec, service);
     try {
       if (spec === 'rollback') await api.rollbackService(service);

@@ -1,17 +1,11 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import type { AgentClient } from '../client/agent-client.js';
-import { SwarmApi, type TaskJson } from '../client/swarm-api.js';
+import type { TaskJson } from '../client/docker-json.js';
+import { SwarmApi } from '../client/swarm-api.js';
 import { CliError, specError } from '../error.js';
 import { poll, type WaitOptions, waitConverged } from '../stack/wait.js';
 import { changeService } from './change-service.js';
-import {
-  hasFailed,
-  isActive,
-  isUpdating,
-  type Service,
-  type Spec,
-  type SwarmNode,
-} from './inventory.js';
+import { hasFailed, isActive, isUpdating } from './inventory.js';
 import type { Move } from './moves.js';
 import { waitPorts } from './ports.js';
 import { replicasOf, slotOf, whyUnstoppable } from './readiness.js';
@@ -163,7 +157,7 @@ export class Cutover {
   }
 
   async #inDocker() {
-    const service = (await this.#docker.service(this.#name)) as Service;
+    const service = await this.#docker.service(this.#name);
     const tasks = await this.#docker.tasks({ service: [service.ID] });
     const running = tasks.filter(
       (one) => one.DesiredState === 'running' && one.Status.State === 'running',
@@ -204,7 +198,7 @@ export class Cutover {
       this.#refuseCrashLoop(before, wait),
     ]).finally(() => settled.abort());
     const earlier = new Set((await this.#failedHere()).map(({ ID }) => ID));
-    const { UpdateConfig }: Spec = (await this.#here.service(this.#name)).Spec;
+    const { UpdateConfig } = (await this.#here.service(this.#name)).Spec;
     await delay((UpdateConfig?.Monitor || MONITOR_NS) / 1e6, undefined, {
       signal: this.#wait.signal,
     });
@@ -252,7 +246,7 @@ export class Cutover {
 
   /** A node of Docker may fail after the plan was made. */
   async #checkStoppable(tasks: readonly TaskJson[]): Promise<void> {
-    const nodes = (await this.#sockets.docker.call('GET', '/nodes')) as SwarmNode[];
+    const nodes = await this.#sockets.docker.get('/nodes');
     const obstacle = whyUnstoppable(tasks, nodes);
     if (obstacle !== undefined) throw specError('', obstacle);
   }

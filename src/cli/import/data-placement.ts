@@ -1,5 +1,7 @@
 // Volumes and bind mounts are not copied: a task finds its data only on a host where Docker ran it.
-import { counterpart, type Mount, type Service, type Swarms } from './inventory.js';
+
+import type { MountJson, ServiceJson } from '../client/docker-json.js';
+import { counterpart, type Swarms } from './inventory.js';
 
 /** Every host has these. With a final slash: also what is in the folder. */
 const SYSTEM_PATHS = [
@@ -20,10 +22,10 @@ export interface DataPlacement {
   readonly notes: readonly string[];
 }
 
-const holdsData = ({ Source }: Mount) => Boolean(Source) && !Source?.endsWith('.sock');
+const holdsData = ({ Source }: MountJson) => Boolean(Source) && !Source?.endsWith('.sock');
 
 /** Whether the mount shows the same, or what belongs to the host, on any host. */
-function isEverywhere({ Source = '', VolumeOptions }: Mount): boolean {
+function isEverywhere({ Source = '', VolumeOptions }: MountJson): boolean {
   const { Name, Options } = VolumeOptions?.DriverConfig ?? {};
   return (
     (Name || 'local') !== 'local' ||
@@ -35,7 +37,7 @@ function isEverywhere({ Source = '', VolumeOptions }: Mount): boolean {
   );
 }
 
-export function placeNearData({ ID, Spec }: Service, swarms: Swarms): DataPlacement {
+export function placeNearData({ ID, Spec }: ServiceJson, swarms: Swarms): DataPlacement {
   const mounts = (Spec.TaskTemplate.ContainerSpec.Mounts ?? []).filter(holdsData);
   const writes = mounts.some(({ ReadOnly }) => !ReadOnly);
   const free = { writes, dockerConstraints: [], mayLackData: false, notes: [] };

@@ -1,7 +1,7 @@
 import { readdirSync, readFileSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { AgentClient } from '../client/agent-client.js';
-import { withContainer } from '../client/swarm-api.js';
+import { type BlobJson, type ServiceSpecJson, withContainer } from '../client/docker-json.js';
 import { CliError, specError, usage } from '../error.js';
 import { clientOf } from '../flags.js';
 import { formatTable } from '../output.js';
@@ -9,7 +9,7 @@ import { registryAuthOf } from '../registry-auth.js';
 import { timeoutOf } from '../stack/command.js';
 import type { WaitOptions } from '../stack/wait.js';
 import { Cutover, type Sockets } from './cutover.js';
-import { type Blob, type Inventory, readInventory, type Spec } from './inventory.js';
+import { type Inventory, readInventory } from './inventory.js';
 import { areTied, type Move, selectMoves, tiedTo, waitingOf } from './moves.js';
 import { planImport, type Step } from './plan.js';
 import { Preflight } from './preflight.js';
@@ -197,7 +197,7 @@ async function apply(here: AgentClient, steps: readonly Step[], loginOf: LoginOf
       if (kind !== 'service') await here.call('POST', request.path, request.body);
       else {
         created ??= await readInventory(here);
-        const spec = request.body as Spec;
+        const spec = request.body as ServiceSpecJson;
         const auth = loginOf(spec.TaskTemplate.ContainerSpec.Image);
         await here.call(
           'POST',
@@ -216,8 +216,8 @@ async function apply(here: AgentClient, steps: readonly Step[], loginOf: LoginOf
   }
 }
 
-function withBlobIds(spec: Spec, { secrets, configs }: Inventory): object {
-  const idOf = (blobs: readonly Blob[], name: string) =>
+function withBlobIds(spec: ServiceSpecJson, { secrets, configs }: Inventory): object {
+  const idOf = (blobs: readonly BlobJson[], name: string) =>
     blobs.find(({ Spec }) => Spec.Name === name)?.ID;
   const { Secrets, Configs } = spec.TaskTemplate.ContainerSpec;
   return withContainer(spec, {

@@ -1,71 +1,21 @@
 import type { AgentClient } from '../client/agent-client.js';
-import type { BlobJson, NetworkJson, ServiceJson, TaskJson } from '../client/swarm-api.js';
-
-type Labels = Readonly<Record<string, string>>;
-export type Ports = NonNullable<NonNullable<ServiceJson['Endpoint']>['Ports']>;
-type Attachments = readonly { readonly Target: string }[];
-
-export interface Mount {
-  readonly Type?: string;
-  readonly Source?: string;
-  readonly ReadOnly?: boolean;
-  readonly VolumeOptions?: {
-    readonly DriverConfig?: { readonly Name?: string; readonly Options?: Labels };
-  };
-}
-
-/** With the further fields that an import reads; all others are copied unchanged. */
-export type Spec = ServiceJson['Spec'] & {
-  readonly TaskTemplate: {
-    readonly Runtime?: string;
-    readonly Networks?: Attachments;
-    readonly Placement?: {
-      readonly Constraints?: readonly string[];
-      readonly MaxReplicas?: number;
-    };
-    readonly ContainerSpec: {
-      readonly Mounts?: readonly Mount[];
-      readonly Secrets?: readonly { readonly SecretName: string }[];
-      readonly Configs?: readonly { readonly ConfigName: string }[];
-    };
-  };
-  /** Written by clients before API 1.25. */
-  readonly Networks?: Attachments;
-  readonly EndpointSpec?: { readonly Ports?: Ports };
-  readonly UpdateConfig?: { readonly Monitor?: number };
-};
-
-export type Service = Omit<ServiceJson, 'Spec'> & {
-  readonly Spec: Spec;
-  readonly PreviousSpec?: Spec;
-};
-export type Blob = BlobJson & {
-  readonly Spec: { readonly Data?: string; readonly Driver?: unknown };
-};
-
-export interface Network extends NetworkJson {
-  readonly Driver: string;
-  readonly Ingress?: boolean;
-  readonly Options?: Labels | null;
-  readonly IPAM?: { readonly Config?: readonly { readonly Subnet: string }[] | null };
-}
-
-export interface SwarmNode {
-  readonly ID: string;
-  readonly Version: { readonly Index: number };
-  readonly Spec: { readonly Labels?: Labels; readonly Availability: string };
-  readonly Description: { readonly Hostname?: string };
-  readonly Status: { readonly State: string };
-}
+import type {
+  BlobJson,
+  NetworkJson,
+  NodeJson,
+  ServiceJson,
+  ServiceSpecJson,
+  TaskJson,
+} from '../client/docker-json.js';
 
 /** The objects of a swarm, Docker's or Shoal's. */
 export interface Inventory {
   readonly id: string;
-  readonly nodes: readonly SwarmNode[];
-  readonly networks: readonly Network[];
-  readonly configs: readonly Blob[];
-  readonly secrets: readonly Blob[];
-  readonly services: readonly Service[];
+  readonly nodes: readonly NodeJson[];
+  readonly networks: readonly NetworkJson[];
+  readonly configs: readonly BlobJson[];
+  readonly secrets: readonly BlobJson[];
+  readonly services: readonly ServiceJson[];
   readonly tasks: readonly TaskJson[];
 }
 
@@ -82,11 +32,11 @@ export const isActive = ({ Status }: TaskJson) => ACTIVE_STATES.includes(Status.
 
 export const hasFailed = ({ Status }: TaskJson) => ['failed', 'rejected'].includes(Status.State);
 
-export const isUpdating = ({ UpdateStatus }: Service) =>
+export const isUpdating = ({ UpdateStatus }: ServiceJson) =>
   ['updating', 'rollback_started'].includes(UpdateStatus?.State ?? '');
 
 /** The only node with this host name. A host that joined again has left an entry that is down. */
-function nodeNamed({ nodes }: Inventory, hostname: string | undefined): SwarmNode | undefined {
+function nodeNamed({ nodes }: Inventory, hostname: string | undefined): NodeJson | undefined {
   const named = nodes.filter(({ Description }) => Description.Hostname === hostname);
   const candidates =
     named.length > 1 ? named.filter(({ Status }) => Status.State === 'ready') : named;
@@ -97,32 +47,31 @@ function nodeNamed({ nodes }: Inventory, hostname: string | undefined): SwarmNod
 export function counterpart(
   id: string | undefined,
   { source, target }: Swarms,
-): SwarmNode | undefined {
+): NodeJson | undefined {
   const hostname = source.nodes.find(({ ID }) => ID === id)?.Description.Hostname;
   return nodeNamed(source, hostname)?.ID === id ? nodeNamed(target, hostname) : undefined;
 }
 
-export function networksOf({ TaskTemplate, Networks }: Spec): Attachments {
+export function networksOf({ TaskTemplate, Networks }: ServiceSpecJson) {
   return TaskTemplate.Networks ?? Networks ?? [];
 }
 
 /** @throws CliError CLI_UNREACHABLE, CLI_REFUSED */
 export async function readInventory(client: AgentClient): Promise<Inventory> {
-  const get = <Value>(path: string) => client.call('GET', path) as Promise<Value>;
-  const { ID: id } = await get<{ ID: string }>('/swarm');
-  const services = await get<Service[]>('/services');
-  const networks = (await get<Network[]>('/networks')).filter(({ Scope }) => Scope === 'swarm');
+  const { ID: id } = await client.get('/swarm');
+  const services = await client.get('/services');
+  const networks = (await client.get('/networks')).filter(({ Scope }) => Scope === 'swarm');
   // The list omits the swarm's entries for `host` and `bridge`.
   for (const { Target } of services.flatMap(({ Spec }) => networksOf(Spec)))
     if (!networks.some(({ Id }) => Id === Target))
-      networks.push(await get(`/networks/${encodeURIComponent(Target)}?scope=swarm`));
+      networks.push(await client.get(`/networks/${encodeURIComponent(Target)}?scope=swarm`));
   return {
     id,
     services,
     networks,
-    nodes: await get('/nodes'),
-    configs: await get('/configs'),
-    secrets: await get('/secrets'),
-    tasks: await get('/tasks'),
+    nodes: await client.get('/nodes'),
+    configs: await client.get('/configs'),
+    secrets: await client.get('/secrets'),
+    tasks: await client.get('/tasks'),
   };
 }

@@ -1,18 +1,14 @@
 import ipaddr from 'ipaddr.js';
 import { PREDEFINED_NETWORKS } from '../../base/service-model.js';
+import type {
+  BlobJson,
+  NetworkJson,
+  NodeJson,
+  ServiceJson,
+  ServiceSpecJson,
+} from '../client/docker-json.js';
 import { placeNearData } from './data-placement.js';
-import {
-  type Blob,
-  counterpart,
-  type Inventory,
-  isUpdating,
-  type Network,
-  networksOf,
-  type Service,
-  type Spec,
-  type SwarmNode,
-  type Swarms,
-} from './inventory.js';
+import { counterpart, type Inventory, isUpdating, networksOf, type Swarms } from './inventory.js';
 import type { Move } from './moves.js';
 import { whyUnstoppable } from './readiness.js';
 import {
@@ -98,7 +94,7 @@ function create(collection: string, body: object, notes: string[] = []): Decisio
 
 function update(
   collection: string,
-  { ID, Version }: SwarmNode | Service,
+  { ID, Version }: NodeJson | ServiceJson,
   body: object,
   notes: string[],
 ): Decision {
@@ -109,7 +105,7 @@ function update(
   };
 }
 
-function planNode({ ID, Spec }: SwarmNode, input: PlanInput): Decision {
+function planNode({ ID, Spec }: NodeJson, input: PlanInput): Decision {
   const here = counterpart(ID, input);
   if (here === undefined) return decide('skip', 'no single node of this name in both swarms');
   const Labels = { ...Spec.Labels, ...here.Spec.Labels };
@@ -128,10 +124,10 @@ function planNode({ ID, Spec }: SwarmNode, input: PlanInput): Decision {
     : decide('keep', ...notes);
 }
 
-const subnetsOf = ({ IPAM }: Network) => (IPAM?.Config ?? []).map(({ Subnet }) => Subnet);
+const subnetsOf = ({ IPAM }: NetworkJson) => (IPAM?.Config ?? []).map(({ Subnet }) => Subnet);
 
-function overlaps(network: Network, target: Inventory): boolean {
-  const blocks = (one: Network) => subnetsOf(one).map((text) => ipaddr.parseCIDR(text));
+function overlaps(network: NetworkJson, target: Inventory): boolean {
+  const blocks = (one: NetworkJson) => subnetsOf(one).map((text) => ipaddr.parseCIDR(text));
   return target.networks
     .flatMap(blocks)
     .some(([a, aBits]) =>
@@ -141,12 +137,12 @@ function overlaps(network: Network, target: Inventory): boolean {
     );
 }
 
-const isEncryptedInDocker = ({ Options }: Network) => Options?.['encrypted'] !== undefined;
-const isEncryptedHere = ({ Options }: Network) =>
+const isEncryptedInDocker = ({ Options }: NetworkJson) => Options?.['encrypted'] !== undefined;
+const isEncryptedHere = ({ Options }: NetworkJson) =>
   !OFF.includes(Options?.['encrypted']?.toLowerCase() ?? 'false');
 
 /** Each swarm has its own ingress network, and the import replaces none. */
-function planIngress(network: Network, target: Inventory, services: readonly Step[]): Decision {
+function planIngress(network: NetworkJson, target: Inventory, services: readonly Step[]): Decision {
   const here = target.networks.find(({ Ingress }) => Ingress);
   const isNeeded = services.some(
     ({ move }) =>
@@ -165,7 +161,7 @@ function planIngress(network: Network, target: Inventory, services: readonly Ste
     return refuse(
       `encrypted in Docker but not here: while no service here publishes a port, run 'shoal network rm ${here.Name}', then ${creation}`,
     );
-  const compared = (one: Network) => ({
+  const compared = (one: NetworkJson) => ({
     MTU: one.Options?.[MTU_OPTION] ?? 'automatic',
     subnet: subnetsOf(one).join(', '),
   });
@@ -177,7 +173,7 @@ function planIngress(network: Network, target: Inventory, services: readonly Ste
   return decide('keep', ...notes);
 }
 
-function planNetwork(network: Network, target: Inventory): Decision {
+function planNetwork(network: NetworkJson, target: Inventory): Decision {
   if (network.Driver !== 'overlay')
     return decide('skip', `driver ${network.Driver} is not supported`);
   const here = target.networks.find(({ Name }) => Name === network.Name);
@@ -194,7 +190,7 @@ function planNetwork(network: Network, target: Inventory): Decision {
   ]);
 }
 
-function planConfig({ Spec }: Blob, target: Inventory): Decision {
+function planConfig({ Spec }: BlobJson, target: Inventory): Decision {
   const here = target.configs.find((one) => one.Spec.Name === Spec.Name);
   if (here === undefined) return create('configs', Spec);
   return here.Spec.Data === Spec.Data
@@ -202,7 +198,7 @@ function planConfig({ Spec }: Blob, target: Inventory): Decision {
     : decide('blocked', 'exists here with other content: remove it');
 }
 
-function planSecret({ Spec }: Blob, { source, target, secrets }: PlanInput): Decision {
+function planSecret({ Spec }: BlobJson, { source, target, secrets }: PlanInput): Decision {
   const Data = secrets.get(Spec.Name);
   if (target.secrets.some((one) => one.Spec.Name === Spec.Name))
     return Data === undefined ? EXISTS : decide('keep', 'exists here, and keeps the value it has');
@@ -218,7 +214,7 @@ function planSecret({ Spec }: Blob, { source, target, secrets }: PlanInput): Dec
   );
 }
 
-function whyNotImported(spec: Spec, source: Inventory): string | undefined {
+function whyNotImported(spec: ServiceSpecJson, source: Inventory): string | undefined {
   const { Mode, TaskTemplate } = spec;
   if ((TaskTemplate.Runtime || 'container') !== 'container')
     return `runtime ${TaskTemplate.Runtime} is not supported`;
@@ -230,7 +226,7 @@ function whyNotImported(spec: Spec, source: Inventory): string | undefined {
   return foreign && `needs the ${foreign.Driver} network ${foreign.Name}`;
 }
 
-function planService(service: Service, input: PlanInput): Decision {
+function planService(service: ServiceJson, input: PlanInput): Decision {
   const { Name } = service.Spec;
   const reason = whyNotImported(service.Spec, input.source);
   if (reason !== undefined) return decide('skip', reason);
@@ -291,7 +287,12 @@ function planService(service: Service, input: PlanInput): Decision {
 }
 
 /** Updates a waiting service if its labels, which record the import, differ, or if there is a login to give it. */
-function refresh(here: Service, body: Spec, notes: string[], { hasLogin }: PlanInput): Decision {
+function refresh(
+  here: ServiceJson,
+  body: ServiceSpecJson,
+  notes: string[],
+  { hasLogin }: PlanInput,
+): Decision {
   if (hasLogin(body.TaskTemplate.ContainerSpec.Image))
     return update('services', here, body, [...notes, "gets the registry's login"]);
   const isCurrent = Object.entries(body.Labels ?? {}).every(
@@ -301,7 +302,7 @@ function refresh(here: Service, body: Spec, notes: string[], { hasLogin }: PlanI
 }
 
 /** The spec of such a service is not that of its running tasks, and Docker may be unable to start it again. */
-function whyUnsettled(service: Service): string | undefined {
+function whyUnsettled(service: ServiceJson): string | undefined {
   const { Name } = service.Spec;
   const state = service.UpdateStatus?.State;
   if (isUpdating(service)) return 'its update in Docker is still running: wait until it has ended';
@@ -313,7 +314,7 @@ function whyUnsettled(service: Service): string | undefined {
 }
 
 /** A one-time task, such as a database migration, that was deployed as an ordinary service. */
-function hasFinished({ ID, Spec }: Service, { tasks }: Inventory): boolean {
+function hasFinished({ ID, Spec }: ServiceJson, { tasks }: Inventory): boolean {
   const own = tasks.filter(({ ServiceID }) => ServiceID === ID);
   return (
     (Spec.TaskTemplate.RestartPolicy?.Condition ?? 'any') !== 'any' &&
@@ -323,7 +324,7 @@ function hasFinished({ ID, Spec }: Service, { tasks }: Inventory): boolean {
 }
 
 /** Replaces Docker's ids of networks and nodes. */
-function translate(original: Spec, input: PlanInput): Spec {
+function translate(original: ServiceSpecJson, input: PlanInput): ServiceSpecJson {
   const Networks = networksOf(original).map((one) => ({
     ...one,
     Target: input.source.networks.find(({ Id }) => Id === one.Target)?.Name ?? one.Target,

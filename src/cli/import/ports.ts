@@ -1,7 +1,7 @@
 import { type AgentClient, notFound } from '../client/agent-client.js';
+import type { NodeJson, PortsJson } from '../client/docker-json.js';
 import { specError } from '../error.js';
 import { poll, type WaitOptions } from '../stack/wait.js';
-import type { Ports, SwarmNode } from './inventory.js';
 
 interface ServicePort {
   /** `tcp/80`. */
@@ -18,20 +18,20 @@ interface IngressStatus {
 /** `wait`: the problem may pass. */
 type Judge = (problem: string, hostname: string) => 'accept' | 'wait' | 'refuse';
 
-export const ingressPorts = (ports: Ports) =>
+export const ingressPorts = (ports: PortsJson) =>
   ports.filter(({ PublishMode }) => PublishMode !== 'host');
 
 /** Waits until each node that is ready has opened the ports of a service. @throws CliError */
 export async function waitPorts(
   here: AgentClient,
   name: string,
-  ports: Ports,
+  ports: PortsJson,
   wait: WaitOptions,
   judge: Judge,
 ): Promise<void> {
   const keys = ingressPorts(ports).map((one) => `${one.Protocol}/${one.PublishedPort}`);
   const isOwn = ({ serviceName }: ServicePort) => serviceName === name;
-  const lacking = async ({ ID, Description: { Hostname = ID } }: SwarmNode) => {
+  const lacking = async ({ ID, Description: { Hostname = ID } }: NodeJson) => {
     const status = await readIngress(here, ID);
     if (status === undefined) return undefined;
     if (typeof status === 'string') return `${Hostname}: ${status}`;
@@ -47,7 +47,7 @@ export async function waitPorts(
   const done = new Set<string>();
   // Not printed: on a shared host it is normal that dockerd holds a port for a moment.
   await poll({ ...wait, print: () => {} }, async () => {
-    for (const node of (await here.call('GET', '/nodes')) as SwarmNode[]) {
+    for (const node of await here.get('/nodes')) {
       if (node.Status.State !== 'ready' || done.has(node.ID)) continue;
       const text = await lacking(node);
       if (text !== undefined) return { text };

@@ -5,7 +5,7 @@ import { SwarmApi } from '../client/swarm-api.js';
 import { specError } from '../error.js';
 import { poll, type WaitOptions } from '../stack/wait.js';
 import { changeService } from './change-service.js';
-import { hasFailed, type Inventory, type Spec } from './inventory.js';
+import { hasFailed, type Inventory } from './inventory.js';
 import { areTied, type Move } from './moves.js';
 import { ingressPorts, waitPorts } from './ports.js';
 import { isHeldByDocker, judgeTasks, replicasOf, whyCrowded } from './readiness.js';
@@ -95,7 +95,7 @@ export class Preflight {
 
   /** @param ended Tasks whose failure does not count; by default those that have ended by now. */
   async #waitTasks(name: string, mustRun: boolean, ended?: ReadonlySet<string>) {
-    const spec: Spec = (await this.#api.service(name)).Spec;
+    const spec = (await this.#api.service(name)).Spec;
     const read = () => this.#api.tasks({ service: [name], '_up-to-date': ['true'] });
     const earlier = ended ?? new Set((await read()).filter(hasFailed).map(({ ID }) => ID));
     const startedMs = performance.now();

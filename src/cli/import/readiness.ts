@@ -1,6 +1,7 @@
 // What the tasks and ports of a service say about whether it can move.
-import type { TaskJson } from '../client/swarm-api.js';
-import { isActive, type Spec, type SwarmNode } from './inventory.js';
+
+import type { NodeJson, ServiceSpecJson, TaskJson } from '../client/docker-json.js';
+import { isActive } from './inventory.js';
 
 export interface Readiness {
   readonly isReady: boolean;
@@ -15,8 +16,8 @@ const RUNNING_STATES = ['running', 'complete'];
 export const slotOf = ({ Slot, NodeID }: TaskJson) => Slot ?? NodeID;
 
 /** `undefined` for a global service. */
-export const replicasOf = (mode: Spec['Mode']) =>
-  'Global' in mode ? undefined : ((mode['Replicated'] as { Replicas?: number })?.Replicas ?? 1);
+export const replicasOf = (mode: ServiceSpecJson['Mode']) =>
+  'Global' in mode ? undefined : (mode.Replicated?.Replicas ?? 1);
 
 /**
  * @param tasks Those of the present spec.
@@ -24,7 +25,7 @@ export const replicasOf = (mode: Spec['Mode']) =>
  * @param mustRun False if it is enough that the tasks could be started.
  */
 export function judgeTasks(
-  spec: Spec,
+  spec: ServiceSpecJson,
   tasks: readonly TaskJson[],
   earlier: ReadonlySet<string>,
   mustRun: boolean,
@@ -47,7 +48,7 @@ export function judgeTasks(
 
 /** The tasks of a rehearsal end at once, so the scheduler may have given one place to several in turn. */
 export function whyCrowded(
-  { TaskTemplate, EndpointSpec }: Spec,
+  { TaskTemplate, EndpointSpec }: ServiceSpecJson,
   tasks: readonly TaskJson[],
 ): string | undefined {
   const hasHostPort = EndpointSpec?.Ports?.some(({ PublishedPort }) => PublishedPort);
@@ -69,7 +70,7 @@ export function isHeldByDocker(problem: string, isDockerNode: boolean): boolean 
 /** Docker takes the tasks of a node that is down for running for a day, and so they may be. */
 export function whyUnstoppable(
   tasks: readonly TaskJson[],
-  nodes: readonly SwarmNode[],
+  nodes: readonly NodeJson[],
 ): string | undefined {
   const used = new Set(tasks.filter(isActive).map(({ NodeID }) => NodeID));
   const dead = nodes.find((node) => node.Status.State !== 'ready' && used.has(node.ID));

@@ -3,7 +3,7 @@
 import { createHash } from 'node:crypto';
 import { IMPORT_CONSTRAINT_LABEL } from '../../base/import-pin.js';
 import { parseJson } from '../../base/json.js';
-import type { Ports, Service, Spec } from './inventory.js';
+import type { PortsJson, ServiceJson, ServiceSpecJson } from '../client/docker-json.js';
 
 /** On the imported service until its cutover: a `Pending` as JSON. */
 const PENDING_LABEL = 'com.docker.shoal.import';
@@ -16,10 +16,10 @@ const NO_NODE = 'node.id==stopped-by-shoal-import';
 
 /** What the cutover restores. */
 export interface Pending {
-  readonly ports: Ports;
+  readonly ports: PortsJson;
   /** The service must not run in both swarms at once. */
   readonly isExclusive: boolean;
-  readonly mode: Spec['Mode'];
+  readonly mode: ServiceSpecJson['Mode'];
   /** Hash of Docker's spec; detects a deployment after the import. */
   readonly digest: string;
   /** Keep the tasks that Docker starts during the cutover at their data. */
@@ -27,33 +27,39 @@ export interface Pending {
 }
 
 /** Assigned port numbers count as part of the spec, because a return to Docker writes them into it. */
-export function digestOf({ Spec, Endpoint }: Service): string {
+export function digestOf({ Spec, Endpoint }: ServiceJson): string {
   const Ports = Endpoint?.Ports ?? [];
   const spec =
     Ports.length === 0 ? Spec : { ...Spec, EndpointSpec: { ...Spec.EndpointSpec, Ports } };
   return createHash('sha256').update(JSON.stringify(spec)).digest('base64url');
 }
 
-export function pendingOf({ Labels }: Spec): Pending | undefined {
+export function pendingOf({ Labels }: ServiceSpecJson): Pending | undefined {
   const pending = parseJson(Labels?.[PENDING_LABEL] ?? '') as Pending | undefined;
   return Array.isArray(pending?.ports) ? pending : undefined;
 }
 
-export const isMoved = ({ Labels }: Spec) => Labels?.[MOVED_LABEL] !== undefined;
+export const isMoved = ({ Labels }: ServiceSpecJson) => Labels?.[MOVED_LABEL] !== undefined;
 
-export const constraintsOf = ({ TaskTemplate }: Spec) =>
+export const constraintsOf = ({ TaskTemplate }: ServiceSpecJson) =>
   (TaskTemplate.Placement?.Constraints ?? []).filter((one) => one !== NO_NODE);
 
-export function withConstraints(spec: Spec, Constraints: readonly string[]): Spec {
+export function withConstraints(
+  spec: ServiceSpecJson,
+  Constraints: readonly string[],
+): ServiceSpecJson {
   const Placement = { ...spec.TaskTemplate.Placement, Constraints };
   return { ...spec, TaskTemplate: { ...spec.TaskTemplate, Placement } };
 }
 
-const constrained = (spec: Spec, more: readonly string[] = []) =>
+const constrained = (spec: ServiceSpecJson, more: readonly string[] = []) =>
   more.length === 0 ? spec : withConstraints(spec, [...constraintsOf(spec), ...more]);
 
 /** Replaces the constraint of an earlier import. If it is the same, the operator's changes stay. */
-export function withDataConstraint(spec: Spec, constraint: string | undefined): Spec {
+export function withDataConstraint(
+  spec: ServiceSpecJson,
+  constraint: string | undefined,
+): ServiceSpecJson {
   const before = spec.Labels?.[IMPORT_CONSTRAINT_LABEL];
   if (constraint === undefined || constraint === before) return spec;
   const others = (spec.TaskTemplate.Placement?.Constraints ?? []).filter(
@@ -64,7 +70,11 @@ export function withDataConstraint(spec: Spec, constraint: string | undefined): 
 }
 
 /** Without ports; an exclusive service also without tasks. */
-function standby(spec: Spec, { isExclusive }: Pending, labels: Spec['Labels']): Spec {
+function standby(
+  spec: ServiceSpecJson,
+  { isExclusive }: Pending,
+  labels: ServiceSpecJson['Labels'],
+): ServiceSpecJson {
   const closed = {
     ...spec,
     Labels: { ...spec.Labels, ...labels },
@@ -76,18 +86,18 @@ function standby(spec: Spec, { isExclusive }: Pending, labels: Spec['Labels']): 
 }
 
 /** The imported service before its cutover. */
-export const staged = (spec: Spec, pending: Pending) =>
+export const staged = (spec: ServiceSpecJson, pending: Pending) =>
   standby(spec, pending, { [PENDING_LABEL]: JSON.stringify(pending) });
 
 /** Docker's service after the cutover. */
-export const moved = (spec: Spec, pending: Pending) =>
+export const moved = (spec: ServiceSpecJson, pending: Pending) =>
   standby(constrained(spec, pending.dockerConstraints), pending, { [MOVED_LABEL]: 'true' });
 
 /** What gives a moved service back to Docker. A rollback would assign new port numbers, and any node. */
 export function returned(
-  { Spec: spec, PreviousSpec }: Service,
+  { Spec: spec, PreviousSpec }: ServiceJson,
   pending: Pending,
-): Spec | 'rollback' {
+): ServiceSpecJson | 'rollback' {
   if (!isMoved(spec)) return spec;
   const { ports: Ports, dockerConstraints = [] } = pending;
   // It was updated in Docker after the cutover had begun.
@@ -105,7 +115,10 @@ export function returned(
 }
 
 /** A returned service without the constraints that led it to its data. Docker replaces no task for that. */
-export function released(spec: Spec, { dockerConstraints = [] }: Pending): Spec {
+export function released(
+  spec: ServiceSpecJson,
+  { dockerConstraints = [] }: Pending,
+): ServiceSpecJson {
   const constraints = constraintsOf(spec);
   const own = constraints.slice(0, constraints.length - dockerConstraints.length);
   const isHeld =
@@ -115,7 +128,10 @@ export function released(spec: Spec, { dockerConstraints = [] }: Pending): Spec 
 }
 
 /** The imported service with its ports and tasks. */
-export function activated(spec: Spec, { ports, isExclusive, mode }: Pending): Spec {
+export function activated(
+  spec: ServiceSpecJson,
+  { ports, isExclusive, mode }: Pending,
+): ServiceSpecJson {
   const open = { ...spec, EndpointSpec: { ...spec.EndpointSpec, Ports: ports } };
   return isExclusive ? { ...withConstraints(open, constraintsOf(spec)), Mode: mode } : open;
 }
@@ -126,7 +142,7 @@ export function activated(spec: Spec, { ports, isExclusive, mode }: Pending): Sp
  *
  * @param id Tells the tasks from those of other rehearsals.
  */
-export function rehearsal(spec: Spec, pending: Pending, id: string): Spec {
+export function rehearsal(spec: ServiceSpecJson, pending: Pending, id: string): ServiceSpecJson {
   const ports = pending.ports.filter(({ PublishMode }) => PublishMode === 'host');
   const { TaskTemplate, ...rest } = activated(spec, { ...pending, ports });
   const Mounts = (TaskTemplate.ContainerSpec.Mounts ?? []).filter(({ Type }) => Type === 'bind');
@@ -146,12 +162,12 @@ export function rehearsal(spec: Spec, pending: Pending, id: string): Spec {
   };
 }
 
-export const withoutRehearsal = ({ Spec, PreviousSpec }: Service): Spec =>
+export const withoutRehearsal = ({ Spec, PreviousSpec }: ServiceJson): ServiceSpecJson =>
   pendingOf(Spec)?.digest === '' ? (PreviousSpec ?? Spec) : Spec;
 
-export const completed = (spec: Spec) => withoutLabel(spec, PENDING_LABEL);
+export const completed = (spec: ServiceSpecJson) => withoutLabel(spec, PENDING_LABEL);
 
-function withoutLabel(spec: Spec, key: string): Spec {
+function withoutLabel(spec: ServiceSpecJson, key: string): ServiceSpecJson {
   const { [key]: _, ...Labels } = spec.Labels ?? {};
   return { ...spec, Labels };
 }

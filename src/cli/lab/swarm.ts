@@ -1,5 +1,6 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { AgentClient } from '../client/agent-client.js';
+import type { InfoJson, NodeJson } from '../client/docker-json.js';
 import { CliError } from '../error.js';
 import { batchesOf, type LabNode } from './state.js';
 
@@ -10,23 +11,6 @@ const REQUEST_TIMEOUT_MS = 60_000;
 /** Time until all nodes are ready. */
 const READY_TIMEOUT_MS = 60_000;
 
-interface Info {
-  readonly Swarm?: {
-    readonly LocalNodeState?: string;
-    readonly NodeID?: string;
-    readonly ControlAvailable?: boolean;
-  };
-}
-
-interface SwarmNode {
-  readonly ID: string;
-  readonly Version?: { readonly Index?: number };
-  readonly Spec?: { readonly Role?: string };
-  readonly Description?: { readonly Hostname?: string };
-  readonly Status?: { readonly State?: string };
-  readonly ManagerStatus?: { readonly Leader?: boolean; readonly Reachability?: string };
-}
-
 /** Status of a node as reported by a manager. */
 export interface NodeAtManager {
   /** `ready`, `down`, … */
@@ -36,13 +20,12 @@ export interface NodeAtManager {
   readonly manager: string | undefined;
 }
 
-async function swarmOf(node: LabNode, timeoutMs: number): Promise<NonNullable<Info['Swarm']>> {
+async function swarmOf(node: LabNode, timeoutMs: number): Promise<Partial<InfoJson['Swarm']>> {
   const client = new AgentClient(node.socket, timeoutMs);
   // Outside a swarm, /info would probe the kernel path, which takes 0.2 s.
   const { state } = (await client.call('GET', '/shoal/v1/status')) as { state?: string };
   if (state === 'inactive') return {};
-  const info = (await client.call('GET', '/info')) as Info;
-  return info.Swarm ?? {};
+  return (await client.get('/info')).Swarm;
 }
 
 /** `inactive`, `pending`, `active`, …, as in `docker info`. */
@@ -74,10 +57,7 @@ export async function formSwarm(
   }
   const manager = await anyManager(nodes);
   const client = clientOf(manager, signal);
-  const swarm = (await client.call('GET', '/swarm')) as {
-    JoinTokens?: { Worker?: string; Manager?: string };
-  };
-  const { Worker = '', Manager = '' } = swarm.JoinTokens ?? {};
+  const { Worker, Manager } = (await client.get('/swarm')).JoinTokens;
   const managerNodes = nodes.slice(0, managers ?? 1);
   const newcomers = nodes.filter((node) => node !== manager && isInactive(node));
   for (const batch of batchesOf(newcomers))
@@ -144,13 +124,13 @@ async function promote(
   signal: AbortSignal | undefined,
 ): Promise<void> {
   await waitFor('managers', nodes, signal, async () => {
-    const all = (await client.call('GET', '/nodes')) as SwarmNode[];
+    const all = await client.get('/nodes');
     const known = byName(all);
     for (const node of nodes) {
       const found = known.get(node.name);
-      if (found?.Spec?.Role !== 'worker') continue;
+      if (found?.Spec.Role !== 'worker') continue;
       const body = { ...found.Spec, Role: 'manager' };
-      await client.call('POST', `/nodes/${found.ID}/update?version=${found.Version?.Index}`, body);
+      await client.call('POST', `/nodes/${found.ID}/update?version=${found.Version.Index}`, body);
     }
     return (node) => known.get(node.name)?.ManagerStatus?.Reachability ?? 'not a manager yet';
   });
@@ -164,13 +144,13 @@ export async function statesAtManager(manager: LabNode): Promise<ReadonlyMap<str
 
 /** Status of the nodes as reported by a manager, by hostname. */
 async function nodesAt(manager: LabNode): Promise<ReadonlyMap<string, NodeAtManager>> {
-  const nodes = (await new AgentClient(manager.socket, 5_000).call('GET', '/nodes')) as SwarmNode[];
+  const nodes = await new AgentClient(manager.socket, 5_000).get('/nodes');
   return new Map(
     [...byName(nodes)].map(([name, { Spec, Status, ManagerStatus }]) => [
       name,
       {
-        state: Status?.State ?? 'unknown',
-        role: Spec?.Role ?? 'unknown',
+        state: Status.State,
+        role: Spec.Role,
         manager: ManagerStatus?.Leader === true ? 'leader' : ManagerStatus?.Reachability,
       },
     ]),
@@ -197,11 +177,11 @@ export async function nodesAtManagers(
 }
 
 /** Nodes by hostname. After a reset a node joins with a new id; the ready object wins. */
-function byName(nodes: readonly SwarmNode[]): ReadonlyMap<string, SwarmNode> {
-  const found = new Map<string, SwarmNode>();
+function byName(nodes: readonly NodeJson[]): ReadonlyMap<string, NodeJson> {
+  const found = new Map<string, NodeJson>();
   for (const node of nodes) {
-    const name = node.Description?.Hostname ?? node.ID;
-    if (found.get(name)?.Status?.State !== 'ready') found.set(name, node);
+    const name = node.Description.Hostname ?? node.ID;
+    if (found.get(name)?.Status.State !== 'ready') found.set(name, node);
   }
   return found;
 }
@@ -212,12 +192,12 @@ async function untilReady(
   signal: AbortSignal | undefined,
 ): Promise<void> {
   await waitFor('ready', nodes, signal, async () => {
-    const known = byName((await client.call('GET', '/nodes')) as SwarmNode[]);
+    const known = byName(await client.get('/nodes'));
     return (node) => {
       const found = known.get(node.name);
       if (found === undefined) return 'not joined';
-      const isManager = found.Spec?.Role === 'manager';
-      const { State = 'unknown' } = found.Status ?? {};
+      const isManager = found.Spec.Role === 'manager';
+      const { State } = found.Status;
       // A new manager is ready before it is a member of the raft group.
       return State === 'ready' && isManager ? (found.ManagerStatus?.Reachability ?? State) : State;
     };

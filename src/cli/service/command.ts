@@ -1,6 +1,6 @@
 import type { Command } from 'commander';
-import { containerOf, SwarmApi } from '../client/swarm-api.js';
-import type { Json } from '../compose/convert.js';
+import { containerOf, type Json } from '../client/docker-json.js';
+import { SwarmApi } from '../client/swarm-api.js';
 import { splitWords } from '../compose/words.js';
 import { printServices, printTasks } from '../docker-tables.js';
 import { CliError, usage } from '../error.js';
@@ -70,7 +70,7 @@ async function update(name: string, flags: UpdateFlags & CommonFlags): Promise<v
     await api.rollbackService(service);
   } else {
     const args = flags.args === undefined ? undefined : splitWords(flags.args, '--args');
-    const before = service.Spec as unknown as Json;
+    const before = service.Spec;
     const after = updatedSpec(before, flags, args);
     if (isSame(before, after) && !flags.withRegistryAuth)
       throw usage("nothing to update: see 'shoal service update --help'");

@@ -1,11 +1,11 @@
-import type { Json } from '../compose/convert.js';
+import type { Json } from '../client/docker-json.js';
 import { parseBytes, parseDuration } from '../compose/units.js';
 import { specError } from '../error.js';
+import { mappingOf } from '../flags.js';
 import {
   environmentOf,
   fileOf,
   hostOf,
-  mappingOf,
   mountOf,
   networkOf,
   numberOf,

@@ -1,8 +1,9 @@
 import { isDeepStrictEqual } from 'node:util';
-import type { Json } from '../compose/convert.js';
+import type { Json } from '../client/docker-json.js';
 import { usage } from '../error.js';
+import { mappingOf } from '../flags.js';
 import { containerSpec, resourcesOf, restartOf, type ServiceFlags, updateOf } from './spec.js';
-import { fileOf, mappingOf, mountOf, networkOf, numberOf, publishOf } from './values.js';
+import { fileOf, mountOf, networkOf, numberOf, publishOf } from './values.js';
 
 /** The flags of `service update`. */
 export interface UpdateFlags extends Omit<ServiceFlags, 'mode'> {

@@ -1,8 +1,9 @@
-import type { Json } from '../compose/convert.js';
+import type { Json } from '../client/docker-json.js';
 import { readRawEnvFile } from '../compose/env-file.js';
 import { convertPort, type PortJson } from '../compose/ports.js';
 import { parseBytes } from '../compose/units.js';
 import { specError } from '../error.js';
+import { mappingOf } from '../flags.js';
 
 // Converters of flag values to Docker's API. All throw CLI_SPEC with the name of the flag.
 
@@ -136,15 +137,6 @@ export function environmentOf(
     const inherited = process.env[one];
     return inherited === undefined ? [] : [`${one}=${inherited}`];
   });
-}
-
-export function mappingOf(values: readonly string[] | undefined): Record<string, string> {
-  return Object.fromEntries(
-    (values ?? []).map((one) => {
-      const at = one.indexOf('=');
-      return at < 0 ? [one, ''] : [one.slice(0, at), one.slice(at + 1)];
-    }),
-  );
 }
 
 /** `nofile=1024:2048`. */

@@ -2,10 +2,11 @@ import {
   type BlobJson,
   type BlobKind,
   containerOf,
-  type SwarmApi,
+  type Json,
   withContainer,
-} from '../client/swarm-api.js';
-import type { Json, Stack, StackBlob } from '../compose/convert.js';
+} from '../client/docker-json.js';
+import type { SwarmApi } from '../client/swarm-api.js';
+import type { Stack, StackBlob } from '../compose/convert.js';
 import type { Variables } from '../compose/interpolate.js';
 import { readBytes } from '../compose/read-text.js';
 import { CliError, specError } from '../error.js';

@@ -3,7 +3,8 @@ import {
   PREDEFINED_NETWORKS,
   type ServiceSpec,
 } from '../../base/service-model.js';
-import type { ServiceJson, SwarmApi } from '../client/swarm-api.js';
+import type { ServiceJson } from '../client/docker-json.js';
+import type { SwarmApi } from '../client/swarm-api.js';
 import type { Stack, StackNetwork, StackService } from '../compose/convert.js';
 import { about, specError } from '../error.js';
 import { withBlobIds } from './blobs.js';

@@ -1,11 +1,6 @@
 import { familiarImageName } from '../../base/image-name.js';
-import {
-  containerOf,
-  type PlatformJson,
-  type SwarmApi,
-  withContainer,
-} from '../client/swarm-api.js';
-import type { Json } from '../compose/convert.js';
+import { containerOf, type Json, type PlatformJson, withContainer } from '../client/docker-json.js';
+import type { SwarmApi } from '../client/swarm-api.js';
 import { CliError } from '../error.js';
 import type { PlannedService } from './check.js';
 

@@ -4,8 +4,8 @@ import {
   lostImportConstraint,
   type Placed,
 } from '../../base/import-pin.js';
-import { type ServiceJson, type SwarmApi, withContainer } from '../client/swarm-api.js';
-import type { Json } from '../compose/convert.js';
+import { type Json, type ServiceJson, withContainer } from '../client/docker-json.js';
+import type { SwarmApi } from '../client/swarm-api.js';
 import type { PlannedService } from './check.js';
 import { findFinalFailure } from './wait.js';
 

@@ -1,5 +1,6 @@
 import { setTimeout as delay } from 'node:timers/promises';
-import type { ServiceJson, SwarmApi, TaskJson } from '../client/swarm-api.js';
+import type { ServiceJson, TaskJson } from '../client/docker-json.js';
+import type { SwarmApi } from '../client/swarm-api.js';
 import type { Dependency } from '../compose/convert.js';
 import { specError } from '../error.js';
 
@@ -151,10 +152,7 @@ const countSlots = (tasks: readonly TaskJson[]) =>
 
 /** `undefined` for global services. */
 function scaleOf({ Spec }: ServiceJson): number | undefined {
-  const { Replicated, ReplicatedJob } = Spec.Mode as {
-    readonly Replicated?: { readonly Replicas?: number };
-    readonly ReplicatedJob?: { readonly TotalCompletions?: number };
-  };
+  const { Replicated, ReplicatedJob } = Spec.Mode;
   return Replicated?.Replicas ?? ReplicatedJob?.TotalCompletions;
 }
 

@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import t from 'tap';
 import { parse } from 'yaml';
-import type { Json } from '../../../src/cli/compose/convert.js';
+import type { Json } from '../../../src/cli/client/docker-json.js';
 import { formatCompose, loadCompose, toStack } from '../../../src/cli/compose/load.js';
 import { isTree } from '../../../src/cli/compose/merge.js';
 import { CliError } from '../../../src/cli/error.js';

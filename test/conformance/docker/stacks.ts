@@ -1,7 +1,7 @@
 import { statSync } from 'node:fs';
 import { isDeepStrictEqual } from 'node:util';
 import type { Finished } from '../../../bench/support/run.js';
-import { containerOf } from '../../../src/cli/client/swarm-api.js';
+import { containerOf } from '../../../src/cli/client/docker-json.js';
 import { must, mustMatch, type Statement, until } from './expect.js';
 import type { StackTarget } from './stack-target.js';
 
