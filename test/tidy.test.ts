@@ -201,6 +201,26 @@ t.test('folders of the agent import only lower levels', async (t) => {
   t.ok(agentMayImport('', 'metrics'));
 });
 
+/** Each cycle is a list of modules in which each imports the next, and the last imports the first. */
+function findCycles(imports: ReadonlyMap<string, readonly string[]>): string[][] {
+  const cycles: string[][] = [];
+  const visited = new Set<string>();
+  const visit = (path: string, trail: readonly string[]) => {
+    if (trail.includes(path)) cycles.push(trail.slice(trail.indexOf(path)));
+    if (visited.has(path)) return;
+    visited.add(path);
+    for (const target of imports.get(path) ?? []) visit(target, [...trail, path]);
+  };
+  for (const path of imports.keys()) visit(path, []);
+  return cycles;
+}
+
+t.test('imports have no cycle, not even those of types and dynamic ones', async (t) => {
+  t.strictSame(findCycles(new Map(files.map((file) => [file.path, targetsOf(file)]))), []);
+  const example = { a: ['b', 'c'], b: ['c'], c: ['d'], d: ['b'] };
+  t.strictSame(findCycles(new Map(Object.entries(example))), [['b', 'c', 'd']]);
+});
+
 t.test('the client of the API imports no command', async (t) => {
   const inside = files.filter(({ path }) => path.startsWith('src/cli/client/'));
   const isCommand = (path: string) => /^src\/cli\/(?!client\/|error\.ts$)/.test(path);

@@ -2,8 +2,8 @@ import t from 'tap';
 import { type Constraint, matchesAny, parseConstraint } from '../../src/base/constraint.js';
 import type { ServiceJson, ServiceSpecJson } from '../../src/cli/client/docker-json.js';
 import type { Inventory } from '../../src/cli/import/inventory.js';
-import { type Move, selectMoves, tiedTo } from '../../src/cli/import/moves.js';
-import { planImport, type Step } from '../../src/cli/import/plan.js';
+import { selectMoves, tiedTo } from '../../src/cli/import/moves.js';
+import { type Move, planImport, type Step } from '../../src/cli/import/plan.js';
 import { isHeldByDocker, judgeTasks, whyCrowded } from '../../src/cli/import/readiness.js';
 import {
   activated,

@@ -1,24 +1,7 @@
 import type { Command } from 'commander';
 import { collect, SOCKET_FLAG } from '../flags.js';
 import { BENCH_NAMES, BENCHES, PORT_DEFAULT } from './metrics.js';
-
-export interface BenchFlags {
-  readonly nodes?: string;
-  readonly network?: string;
-  readonly seconds: string;
-  readonly timeLimit: string;
-  readonly bandwidth?: string;
-  readonly parallel?: string;
-  readonly port?: string;
-  readonly publish?: string;
-  readonly failover?: boolean;
-  readonly yes?: boolean;
-  readonly json?: string | true;
-  readonly html?: string;
-  readonly compare?: string;
-  readonly expect?: readonly string[];
-  readonly socket?: string;
-}
+import type { BenchFlags } from './settings.js';
 
 /** Declares the benchmarks that run on the swarm. */
 export function addSwarmBenches(parent: Command, setExitCode: (code: number) => void): void {

@@ -8,7 +8,6 @@ import { checkWritable, clientOf } from '../flags.js';
 import { exitCodeOfSignal } from '../foreground.js';
 import { benchControl } from './control.js';
 import { judge, parseExpectations } from './expect.js';
-import type { BenchFlags } from './flags.js';
 import { benchMesh } from './mesh.js';
 import { BENCHES, type BenchName } from './metrics.js';
 import { benchNames } from './names.js';
@@ -17,7 +16,7 @@ import { benchPorts } from './ports.js';
 import { Report } from './report.js';
 import { RESULT_FORMAT, type Result, readResult } from './result.js';
 import { benchFailure, Session } from './session.js';
-import { readSettings } from './settings.js';
+import { type BenchFlags, readSettings } from './settings.js';
 import { Volume } from './volume.js';
 
 const MEASURE = { mesh: benchMesh, ports: benchPorts, control: benchControl, names: benchNames };

@@ -1,11 +1,28 @@
 import { LIFE_MS_MAX, PORT_MIN, TRIAL_MS_MAX } from '../../agent/bench/protocol.js';
 import { parseDurationMs } from '../../base/duration.js';
 import { usage } from '../error.js';
-import type { BenchFlags } from './flags.js';
 import { PORT_DEFAULT } from './metrics.js';
 import { parseQuantity } from './quantities.js';
 
 const BITS_PER_SECOND_MIN = 100_000;
+
+export interface BenchFlags {
+  readonly nodes?: string;
+  readonly network?: string;
+  readonly seconds: string;
+  readonly timeLimit: string;
+  readonly bandwidth?: string;
+  readonly parallel?: string;
+  readonly port?: string;
+  readonly publish?: string;
+  readonly failover?: boolean;
+  readonly yes?: boolean;
+  readonly json?: string | true;
+  readonly html?: string;
+  readonly compare?: string;
+  readonly expect?: readonly string[];
+  readonly socket?: string;
+}
 
 export type Settings = ReturnType<typeof readSettings>;
 

@@ -4,7 +4,7 @@ import { Budget } from './budget.js';
 import { warnIgnored } from './ignored.js';
 import type { ComposeBlob, ComposeFile, ComposeNetwork } from './model.js';
 import { labelsOf, nameInSwarm, stackLabels } from './names.js';
-import { networksOf, ServiceConverter } from './service.js';
+import { type ConvertContext, networksOf, ServiceConverter } from './service.js';
 
 /** A compose file as requests to Docker's API. */
 export interface Stack {
@@ -54,14 +54,6 @@ export interface Dependency {
   /** Name of the service in the swarm. */
   readonly service: string;
   readonly condition: 'service_started' | 'service_healthy' | 'service_completed_successfully';
-}
-
-export interface ConvertContext {
-  readonly stack: string;
-  /** Base of relative paths. */
-  readonly folder: string;
-  readonly home: string;
-  readonly warn: (message: string) => void;
 }
 
 /** @throws CliError CLI_SPEC with the path of the invalid key. */

@@ -1,6 +1,6 @@
 import * as z from 'zod';
 import { specError } from '../error.js';
-import { IGNORED_KEYS } from './ignored.js';
+import { IGNORED_KEYS } from './ignored-keys.js';
 import { formatPath } from './locations.js';
 import { isTree, type Tree } from './merge.js';
 import { DECIMAL } from './units.js';

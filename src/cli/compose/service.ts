@@ -3,7 +3,6 @@ import { PREDEFINED_NETWORKS } from '../../base/service-model.js';
 import type { Json } from '../client/docker-json.js';
 import { specError } from '../error.js';
 import type { Budget } from './budget.js';
-import type { ConvertContext } from './convert.js';
 import type { ComposeFile, ComposeService, ComposeUpdate } from './model.js';
 import { IMAGE_LABEL, labelsOf, nameInSwarm, stackLabels } from './names.js';
 import { BIND_LABEL, convertPorts, type PublishedPorts } from './ports.js';
@@ -16,6 +15,14 @@ import { splitWords } from './words.js';
 const FILE_MODE = 0o444;
 const HEALTH_KINDS = ['CMD', 'CMD-SHELL', 'NONE'];
 const SHARED_MEMORY = '/dev/shm';
+
+export interface ConvertContext {
+  readonly stack: string;
+  /** Base of relative paths. */
+  readonly folder: string;
+  readonly home: string;
+  readonly warn: (message: string) => void;
+}
 
 interface ServiceContext extends ConvertContext {
   readonly budget: Budget;

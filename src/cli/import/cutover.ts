@@ -6,7 +6,7 @@ import { CliError, specError } from '../error.js';
 import { poll, type WaitOptions, waitConverged } from '../stack/wait.js';
 import { changeService } from './change-service.js';
 import { hasFailed, isActive, isUpdating } from './inventory.js';
-import type { Move } from './moves.js';
+import type { Move } from './plan.js';
 import { waitPorts } from './ports.js';
 import { replicasOf, slotOf, whyUnstoppable } from './readiness.js';
 import {

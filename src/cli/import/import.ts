@@ -10,8 +10,8 @@ import { timeoutOf } from '../stack/command.js';
 import type { WaitOptions } from '../stack/wait.js';
 import { Cutover, type Sockets } from './cutover.js';
 import { type Inventory, readInventory } from './inventory.js';
-import { areTied, type Move, selectMoves, tiedTo, waitingOf } from './moves.js';
-import { planImport, type Step } from './plan.js';
+import { areTied, selectMoves, tiedTo, waitingOf } from './moves.js';
+import { type Move, planImport, type Step } from './plan.js';
 import { Preflight } from './preflight.js';
 
 const SECRET_BYTES_MAX = 500 * 1024;

@@ -1,22 +1,7 @@
 // Which services a cutover moves, in which order, and which of them belong together.
 import { PREDEFINED_NETWORKS } from '../../base/service-model.js';
 import { specError } from '../error.js';
-import type { Step } from './plan.js';
-import type { Pending } from './staging.js';
-
-/** A service that waits for its cutover. */
-export interface Move {
-  readonly name: string;
-  readonly pending: Pending;
-  /** By name. */
-  readonly networks: readonly string[];
-  /** An earlier command has already taken it from Docker. */
-  readonly isResumed: boolean;
-  /** It may start here without the data of its mounts. */
-  readonly mayLackData: boolean;
-  /** Why it cannot move now, with the remedy. */
-  readonly obstacle?: string | undefined;
-}
+import type { Move, Step } from './plan.js';
 
 /** Interrupted cutovers; then exclusive services, on which others may depend; in each group first those without ports. */
 function rank({ isResumed, pending: { ports, isExclusive } }: Move): number {

@@ -9,12 +9,12 @@ import type {
 } from '../client/docker-json.js';
 import { placeNearData } from './data-placement.js';
 import { counterpart, type Inventory, isUpdating, networksOf, type Swarms } from './inventory.js';
-import type { Move } from './moves.js';
 import { whyUnstoppable } from './readiness.js';
 import {
   constraintsOf,
   digestOf,
   isMoved,
+  type Pending,
   pendingOf,
   staged,
   withConstraints,
@@ -38,6 +38,20 @@ export interface Step {
   readonly request?: { readonly path: string; readonly body: object };
   /** Of a service that waits for its cutover after the import. */
   readonly move?: Move;
+}
+
+/** A service that waits for its cutover. */
+export interface Move {
+  readonly name: string;
+  readonly pending: Pending;
+  /** By name. */
+  readonly networks: readonly string[];
+  /** An earlier command has already taken it from Docker. */
+  readonly isResumed: boolean;
+  /** It may start here without the data of its mounts. */
+  readonly mayLackData: boolean;
+  /** Why it cannot move now, with the remedy. */
+  readonly obstacle?: string | undefined;
 }
 
 export interface PlanInput extends Swarms {

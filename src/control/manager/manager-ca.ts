@@ -3,7 +3,7 @@ import type { NodeId, NodeObject } from '../../base/swarm-model.js';
 import type { CaServerBackend } from '../identity/index.js';
 import { type IssuedCertificate, issueCertificate, publicTrust } from '../identity/index.js';
 import type { NodeRegistration } from '../wire/model.js';
-import type { ManagerGroup } from './manager-group.js';
+import { certifiedRoleOf, type ManagerGroup } from './manager-group.js';
 
 /** Serves the CA protocol from the replicated state, on any manager. */
 export function caBackend(group: ManagerGroup): CaServerBackend {
@@ -41,11 +41,6 @@ export function caBackend(group: ManagerGroup): CaServerBackend {
       return { nodeId: id as NodeId, role: node === undefined ? role : certifiedRoleOf(node) };
     },
   };
-}
-
-/** A demoted manager keeps a manager's certificate until it has left the raft group. */
-export function certifiedRoleOf(node: NodeObject): 'manager' | 'worker' {
-  return node.spec.role === 'manager' || node.manager !== undefined ? 'manager' : 'worker';
 }
 
 function issue(

@@ -6,7 +6,7 @@ import { SUPPORTED_LEVEL } from '../../base/feature-level.js';
 import { formatHostPort, parseHostPort } from '../../base/host-port.js';
 import type { Logger } from '../../base/logger.js';
 import { SwarmError } from '../../base/swarm-error.js';
-import type { ClusterId, ClusterObject, NodeId } from '../../base/swarm-model.js';
+import type { ClusterId, ClusterObject, NodeId, NodeObject } from '../../base/swarm-model.js';
 import {
   ALPN_FORWARD,
   ForwardClient,
@@ -41,7 +41,6 @@ import { formatMemberContext, parseMemberContext } from '../wire/member-context.
 import type { ControlAddress } from '../wire/model.js';
 import { ALPN_CA, ALPN_DISPATCH, ALPN_RAFT, ALPN_RAFT_SNAPSHOT } from '../wire/protocol.js';
 import { errorOf } from '../wire/refusal.js';
-import { certifiedRoleOf } from './manager-ca.js';
 import { type Credentials, connectManager } from './manager-connection.js';
 import { type MemberFile, openStorage, writeMember } from './manager-disk.js';
 import { Replica } from './replica.js';
@@ -104,6 +103,11 @@ export interface RaftReport {
     readonly nodeId?: NodeId;
     readonly address?: string;
   }[];
+}
+
+/** A demoted manager keeps a manager's certificate until it has left the raft group. */
+export function certifiedRoleOf(node: NodeObject): 'manager' | 'worker' {
+  return node.spec.role === 'manager' || node.manager !== undefined ? 'manager' : 'worker';
 }
 
 export type SocketHandler = (socket: TLSSocket, remoteAddress: string) => void;

@@ -24,7 +24,7 @@ import { type CommandBody, checkClusterSpec, checkDefaultPools, ONLY_ROW } from 
 import { formatMemberContext } from '../wire/member-context.js';
 import type { ControlAddress, NodeRegistration } from '../wire/model.js';
 import { Manager } from './manager.js';
-import { addressesOf, certifiedRoleOf, trustOf } from './manager-ca.js';
+import { addressesOf, trustOf } from './manager-ca.js';
 import {
   newRaftId,
   openStorage,
@@ -34,7 +34,7 @@ import {
   savedBy,
   writeMember,
 } from './manager-disk.js';
-import { ManagerGroup, type ManagerOptions } from './manager-group.js';
+import { certifiedRoleOf, ManagerGroup, type ManagerOptions } from './manager-group.js';
 
 /** Docker's default. */
 const DEFAULT_ADDRESS_POOL: readonly string[] = ['10.0.0.0/8'];

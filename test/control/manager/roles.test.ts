@@ -1,6 +1,6 @@
 import t from 'tap';
 import { loadIdentity } from '../../../src/control/index.js';
-import { certifiedRoleOf } from '../../../src/control/manager/manager-ca.js';
+import { certifiedRoleOf } from '../../../src/control/manager/manager-group.js';
 import { networkSpec } from '../support.js';
 import { type ManagerHost, overlaysOf, until, World } from './managers.js';
 
