@@ -31,11 +31,37 @@ export const OPCODES = {
   set: 0xb7,
   copy: 0xbf,
   load32: 0x61,
+  store32: 0x62,
   store64: 0x7a,
   skipUnlessEqual: 0x55,
   call: 0x85,
   exit: 0x95,
 } as const;
+
+const SKB_SET_TUNNEL_KEY = 21;
+
+/**
+ * Prepends instructions that give each packet tunnel metadata, as the vxlan device does.
+ *
+ * @param sender An IPv4 address. It is written as `local_ipv4` (Linux 5.19), and a receiver reads it as `remote_ipv4`.
+ */
+export function withTunnelKey(code: Buffer, { vni = 0, sender = 0, flags = 0 }): Buffer {
+  return Buffer.concat([
+    ...[-8, -16, -24, -32, -40, -48].map((offset) =>
+      instruction(OPCODES.store64, { to: 10, offset }),
+    ),
+    instruction(OPCODES.store32, { to: 10, offset: -48, value: vni }),
+    instruction(OPCODES.store32, { to: 10, offset: -20, value: sender }),
+    instruction(OPCODES.copy, { to: 6, from: 1 }),
+    instruction(OPCODES.copy, { to: 2, from: 10 }),
+    instruction(OPCODES.add, { to: 2, value: -48 }),
+    instruction(OPCODES.set, { to: 3, value: sender === 0 ? 28 : 44 }),
+    instruction(OPCODES.set, { to: 4, value: flags }),
+    instruction(OPCODES.call, { value: SKB_SET_TUNNEL_KEY }),
+    instruction(OPCODES.copy, { to: 1, from: 6 }),
+    code,
+  ]);
+}
 
 /**
  * Makes the programs in a namespace work as on a kernel without the flags for decapsulation, until the test ends.

@@ -265,7 +265,12 @@ export class Dataplane {
     const stats = readOverlayStats(this.#counters);
     this.kernel?.flows.deliverEvents();
     return this.kernel
-      ? withKernelTotals(stats, this.kernel.counters(), this.kernel.flows.vips.totals)
+      ? withKernelTotals(
+          stats,
+          this.kernel.counters(),
+          this.kernel.drops(),
+          this.kernel.flows.vips.totals,
+        )
       : stats;
   }
 

@@ -2,21 +2,27 @@
 // what the core does, or punt the packet unchanged. test/e2e/data-paths.test.ts compares them on real links.
 
 import { deepStrictEqual as same } from 'node:assert';
+import { closeSync } from 'node:fs';
 import t, { type Test } from 'tap';
 import { Prng } from '../../../src/base/prng.js';
 import { PacketBatch, TO_PORT } from '../../../src/dataplane/core/batch.js';
 import { isErrno } from '../../../src/dataplane/io/sys.js';
 import { KernelTables } from '../../../src/dataplane/kernel/core/kernel-tables.js';
-import { runProgram } from '../../../src/dataplane/kernel/io/bpf.js';
+import { withKernelTotals } from '../../../src/dataplane/kernel/core/stats.js';
+import { linkProgram, loadProgram, runProgram } from '../../../src/dataplane/kernel/io/bpf.js';
 import { Programs } from '../../../src/dataplane/kernel/io/programs.js';
+import { BYTECODE } from '../../../src/dataplane/kernel/wire/bytecode.js';
 import { CONSTANTS, encode, indexKey } from '../../../src/dataplane/kernel/wire/layout.js';
-import { newOverlayCounters } from '../../../src/dataplane/overlay/core/counters.js';
+import {
+  newOverlayCounters,
+  readOverlayStats,
+} from '../../../src/dataplane/overlay/core/counters.js';
 import { deriveTables } from '../../../src/dataplane/overlay/core/derive.js';
 import { NOTHING_PUBLISHED } from '../../../src/dataplane/overlay/core/diff.js';
 import { DEFAULT_SEGMENT_LIMITS } from '../../../src/dataplane/overlay/core/vtep.js';
 import { ServiceVtep } from '../../../src/dataplane/services/vtep/index.js';
 import { parseAddress } from '../../../src/dataplane/wire/address.js';
-import { skipWithoutBpf } from '../../support/bpf.js';
+import { skipWithoutBpf, withTunnelKey } from '../../support/bpf.js';
 import { diffTables } from '../../support/diff-tables.js';
 import { bytes, checksum, ethernet, ipv4, ipv6, udp } from '../../support/frames.js';
 import { fuzzRuns } from '../../support/fuzz.js';
@@ -34,7 +40,7 @@ const station = (n: number) => ({ mac: macOfEndpoint(n), ip: `10.0.1.${n}`, ip6:
 /** 1 and 2 are local, 3 is at b, 4 at c, 5 is unknown. */
 const STATIONS = [1, 2, 3, 4, 5].map(station);
 const LOOPBACK_MAC = '00:00:00:00:00:00';
-const TC_ACT = { UNSPEC: -1, REDIRECT: 7 };
+const TC_ACT = { UNSPEC: -1, SHOT: 2, REDIRECT: 7 };
 
 /** Both paths with the same tables. Port 1 has the interface index of loopback, on which test runs arrive. */
 function openPaths(
@@ -61,14 +67,16 @@ function openPaths(
   tables.apply(update);
   for (const { index, mac } of update.portsSet)
     tables.setLinks(index, { veth: mac % 256, tap: 100 + index, isOnHost: false });
+  const counters = newOverlayCounters(false);
   const vtep = new ServiceVtep(
-    { limits: DEFAULT_SEGMENT_LIMITS, hashSeed: 1, counters: newOverlayCounters(false) },
+    { limits: DEFAULT_SEGMENT_LIMITS, hashSeed: 1, counters },
     { now: () => 0 },
   );
   vtep.apply(update);
   const batch = new PacketBatch(1 << 16);
   return {
     programs,
+    userspaceStats: () => readOverlayStats(counters),
     /** From port 1, or from a sender on the underlay. @returns Pairs of port number or VTEP address, and frame. */
     userspace(data: Buffer, sender?: string) {
       batch.clear();
@@ -270,3 +278,44 @@ t.test(
     t.equal(portOfFlow(7, { fragmentWord: 0x2000 }), portOfFlow(7));
   },
 );
+
+t.test('the vxlan device drops for the same reasons as the packet thread', { skip }, async (t) => {
+  for (const [from, to, sender, reason] of [
+    [3, 1, 'c', 'mac_spoofed'],
+    [2, 1, 'b', 'looped'],
+    [3, 5, 'b', 'mac_unknown'],
+    [3, 4, 'b', 'mac_remote'],
+    [3, 1, 'b', undefined],
+  ] as const) {
+    const { programs, userspace, userspaceStats } = openPaths(t);
+    const [frame, address] = [frameOf(from, to), vtepAddressOf(sender)];
+    const word = Buffer.from(address.split('.').map(Number)).readInt32BE();
+    const code = withTunnelKey(linkProgram(BYTECODE.from_device, programs.maps), {
+      vni: 0x1001,
+      sender: word,
+    });
+    const fd = loadProgram('from_device', 'tc', code);
+    t.teardown(() => closeSync(fd));
+    t.equal(runProgram(fd, frame).verdict, reason ? TC_ACT.SHOT : TC_ACT.REDIRECT);
+    userspace(datagramOf(frame).subarray(42), address);
+    const { drops } = withKernelTotals(userspaceStats(), programs.counters(), programs.drops(), {});
+    t.strictSame(
+      Object.entries(drops).filter(([, count]) => count > 0),
+      reason ? [[reason, 2]] : [],
+    );
+    t.equal(programs.counters().drops, reason ? 1 : 0, 'the total of the kernel path');
+  }
+});
+
+t.test('a program without its tables drops with a reason', { skip }, async (t) => {
+  const programs = new Programs();
+  t.teardown(() => programs.close());
+  const run = (name: keyof typeof BYTECODE) =>
+    t.equal(runProgram(programs.fds[name], frameOf(1, 2)).verdict, TC_ACT.SHOT, name);
+  for (const name of ['from_endpoint', 'from_agent', 'from_balancer', 'from_device'] as const)
+    run(name);
+  programs.maps.settings.set(indexKey(0), encode('settings', { flags: CONSTANTS.SETTING_BYPASS }));
+  run('from_device');
+  t.has(programs.drops(), { port_unknown: 3, vtep_unknown: 1, kernel_bypassed: 1 });
+  t.equal(programs.counters().drops, 5);
+});

@@ -1,16 +1,19 @@
 import { spawnSync } from 'node:child_process';
 import { readdirSync, readFileSync } from 'node:fs';
+import { join } from 'node:path';
 import t from 'tap';
 import { Programs } from '../../../src/dataplane/kernel/io/programs.js';
 import { BYTECODE } from '../../../src/dataplane/kernel/wire/bytecode.js';
 import {
   CONSTANTS,
   FIELD_BYTES,
+  KERNEL_DROPS,
   loadedMapName,
   MAPS,
   type MapName,
   STRUCTS,
 } from '../../../src/dataplane/kernel/wire/layout.js';
+import { OVERLAY_DROPS } from '../../../src/dataplane/overlay/core/counters.js';
 import {
   FDB_ENTRIES_MAX,
   NEIGHBORS_MAX,
@@ -41,6 +44,7 @@ t.test(
   { skip: clangVersion() === undefined && 'needs clang' },
   async (t) => {
     const claims = Object.entries(CONSTANTS).map(([name, value]) => `${name} == ${value}`);
+    claims.push(...KERNEL_DROPS.map((name, i) => `DROP_${name.toUpperCase()} == ${i}`));
     for (const [name, fields] of Object.entries(STRUCTS)) {
       let at = 0;
       for (const [field, type] of Object.entries<keyof typeof FIELD_BYTES>(fields)) {
@@ -76,6 +80,23 @@ t.test('the maps have the names and sizes by which 0.2 adopts them, and is adopt
     released.split(/\s+/).filter((map) => !loaded.includes(map)),
     [],
   );
+});
+
+t.test('every drop has one of the reasons of userspace, and every reason is used', async (t) => {
+  const names = readdirSync(BPF_FOLDER).filter(
+    (name) => name !== 'kernel.h' && name !== 'layout.h',
+  );
+  const source = names.map((name) => readFileSync(join(BPF_FOLDER, name), 'utf8')).join('\n');
+  t.notMatch(source, /TC_ACT_SHOT/);
+  const used = new Set(
+    [...source.matchAll(/\bDROP_(\w+)/g)].map(([, name = '']) => name.toLowerCase()),
+  );
+  t.strictSame(used, new Set(KERNEL_DROPS));
+  t.strictSame(
+    KERNEL_DROPS.filter((name) => !OVERLAY_DROPS.includes(name)),
+    [],
+  );
+  t.ok(KERNEL_DROPS.length <= CONSTANTS.DROP_REASONS_MAX);
 });
 
 t.test('the maps hold full tables', async (t) => {

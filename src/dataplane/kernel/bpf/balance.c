@@ -25,7 +25,8 @@ INLINE int decline(Skb skb, const struct port* port, const struct flow_key* key,
   }
   struct external_dev* dev = lookup(&external_devs, flow->ingress_ifindex);
   flow->state = FLOW_PROXIED;
-  if (!dev || bpf_map_update_elem(&new_flows, key, flow, BPF_ANY)) return TC_ACT_SHOT;
+  if (!dev) return drop(DROP_PORT_UNKNOWN);
+  if (bpf_map_update_elem(&new_flows, key, flow, BPF_ANY)) return drop(DROP_FLOW_TABLE_FULL);
   set_macs(skb, dev->mac, port->mac);
   return bpf_redirect(flow->ingress_ifindex, BPF_F_INGRESS);
 }
@@ -84,11 +85,12 @@ INLINE int open_flow(Skb skb, const struct port* port, __u16 action, __u32 backe
   struct segment segment;
   struct flow_key* key = &segment.key;
   struct flow_state* state = lookup(&flow_state, 0);
-  if (!state || !read_segment(skb, port->veth, true, &segment)) return TC_ACT_SHOT;
+  if (!state) return UNREACHABLE;
+  if (!read_segment(skb, port->veth, true, &segment)) return drop(DROP_VIP_MALFORMED);
   struct flow* old = FIND(flows, key);
   if (old && action <= DO_OPEN && is_usable(&segment, old)) return resend(skb, port, VIP_MAC);
   // Only `from_outside` begins the flows of published ports.
-  if (!old && (port->flags & IS_INGRESS)) return TC_ACT_SHOT;
+  if (!old && (port->flags & IS_INGRESS)) return drop(DROP_VIP_NO_FLOW);
 
   struct flow flow = {.opened = now(), .backend = backend, .client_port = key->client_port};
   flow.seen = flow.opened;
@@ -126,7 +128,7 @@ INLINE int open_flow(Skb skb, const struct port* port, __u16 action, __u32 backe
   flow.state = FLOW_OPENING;
   flow_store(&new_flows, &new_replies, key, &flow);
   // Without its entry the frame would come back for ever.
-  if (!bpf_map_lookup_elem(&new_flows, key)) return TC_ACT_SHOT;
+  if (!bpf_map_lookup_elem(&new_flows, key)) return drop(DROP_FLOW_TABLE_FULL);
   keep_first_frame(skb, flow.id);
   flow_report(key, &flow, EVENT_OPENED);
   return resend(skb, port, VIP_MAC);
@@ -135,8 +137,9 @@ INLINE int open_flow(Skb skb, const struct port* port, __u16 action, __u32 backe
 /** At the balancer's TAP. */
 PROGRAM(from_balancer)(Skb skb) {
   struct upcall_header header;
-  struct port* port = LOAD(skb, 0, &header) ? lookup(&ports, header.veth) : 0;
-  if (!port) return TC_ACT_SHOT;
+  if (!LOAD(skb, 0, &header)) return drop(DROP_FRAME_TRUNCATED);
+  struct port* port = lookup(&ports, header.veth);
+  if (!port) return drop(DROP_PORT_UNKNOWN);
   if (header.action == DO_SEND) return resend(skb, port, header.argument);
   __u32 number = be16(header.argument.words[1]) << 16 | be16(header.argument.words[2]);
   if (header.action != DO_ANSWER)

@@ -64,7 +64,8 @@ INLINE void set_macs(Skb skb, struct mac destination, struct mac source) {
 INLINE int to_balancer(Skb skb, __u32 veth, __u16 action) {
   struct flow_setup* setup = lookup(&flow_setup, 0);
   struct upcall_header header = {.veth = veth, .action = action};
-  if (!setup || bpf_skb_store_bytes(skb, 0, &header, sizeof(struct mac), 0)) return TC_ACT_SHOT;
+  if (!setup) return UNREACHABLE;
+  if (bpf_skb_store_bytes(skb, 0, &header, sizeof(struct mac), 0)) return drop(DROP_REWRITE_FAILED);
   return bpf_redirect(setup->balancer, action >= DO_BALANCE ? BPF_F_INGRESS : 0);
 }
 

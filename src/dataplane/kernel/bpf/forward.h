@@ -51,7 +51,7 @@ INLINE int send_direct(Skb skb, const struct ethernet* ethernet, const struct en
   };
   head.ip.checksum = checksum(&head.ip, sizeof head.ip, 0);
   if (bpf_skb_store_bytes(skb, ETH_HLEN, &head, OVERHEAD_BYTES, BPF_F_RECOMPUTE_CSUM))
-    return TC_ACT_SHOT;
+    return FAILED;
   // The kernel writes the outer Ethernet header.
   struct bpf_redir_neigh hop = {.nh_family = AF_INET, .ipv4_nh = to->next_hop};
   return bpf_redirect_neigh(to->ifindex, &hop, sizeof hop, 0);
@@ -85,7 +85,7 @@ INLINE int send_remote(Skb skb, const struct port* port, const struct ethernet* 
   } else {
     return punt(port, count);
   }
-  if (verdict == TC_ACT_SHOT) return drop(count);
+  if (verdict == FAILED) return drop(DROP_REWRITE_FAILED);
   bpf_set_hash(skb, hash);
   count->tx_frames++;
   count->tx_bytes += bytes;
@@ -105,7 +105,8 @@ INLINE int route(Skb skb, const struct port* port, struct endpoint** local) {
   struct counters* count = lookup(&counters, 0);
   struct ethernet ethernet;
   struct packet packet;
-  if (!config || !count || !LOAD_HOT(skb, 0, &ethernet)) return TC_ACT_SHOT;
+  if (!config || !count) return UNREACHABLE;
+  if (!LOAD_HOT(skb, 0, &ethernet)) return drop(DROP_FRAME_TRUNCATED);
   struct endpoint* to = find_endpoint(port->vni, &ethernet.destination);
   if (!to || (config->flags & SETTING_BYPASS) ||
       !read_packet(skb, ETH_HLEN, ethernet.type, &packet) || !fits(skb, &packet, port->mtu))

@@ -17,7 +17,7 @@
 #define be32(value) __builtin_bswap32(value)
 
 extern char settings, ports, endpoints, neighbors, addresses, underlays, sockets, counters,
-    fragments, fragmented;
+    drops, fragments, fragmented;
 
 typedef struct __sk_buff* Skb;
 
@@ -61,6 +61,18 @@ HELPER(long, skb_store_bytes, Skb, __u32 offset, const void* from, __u32 size, _
 #define TUNNEL_KEY_BYTES 28
 
 INLINE void* lookup(void* map, __u32 key) { return bpf_map_lookup_elem(map, &key); }
+
+/** Every dropped packet ends here. The counters have their own map, which forwarded packets never look up. */
+INLINE int drop(enum drop_reason reason) {
+  __u64* counts = lookup(&drops, 0);
+  if (counts) counts[reason]++;
+  return TC_ACT_SHOT;
+}
+
+/** The verdict after a look-up in an array has failed: it cannot, but the verifier demands the check. */
+#define UNREACHABLE TC_ACT_SHOT
+/** From a function whose caller counts the drop. The helpers that redirect fail with the same value. */
+#define FAILED TC_ACT_SHOT
 
 INLINE struct endpoint* find_endpoint(__u32 vni, const struct mac* mac) {
   struct endpoint_key key = {vni, *mac, 0};

@@ -98,8 +98,31 @@ struct counters {
   __u64 advertisements;
   /** Frames and datagrams passed to the agent. */
   __u64 punts;
+  /** Only the programs of 0.2 count here, until they are replaced. */
   __u64 drops;
 };
+
+// Reasons for `drop`, as overlay/core/counters.ts describes them. The numbers are positions in an adopted map: append.
+enum drop_reason {
+  DROP_PORT_UNKNOWN,
+  DROP_FRAME_TRUNCATED,
+  DROP_VLAN_TAGGED,
+  DROP_INNER_TRUNCATED,
+  DROP_VTEP_UNKNOWN,
+  DROP_LOOPED,
+  DROP_MAC_SPOOFED,
+  DROP_MAC_UNKNOWN,
+  DROP_MAC_REMOTE,
+  DROP_VIP_MALFORMED,
+  DROP_VIP_NO_FLOW,
+  DROP_KERNEL_BYPASSED,
+  DROP_REWRITE_FAILED,
+  DROP_FLOW_TABLE_FULL,
+  DROP_BACKEND_REFUSED,
+};
+
+/** Counters of each CPU in `drops`: room for further reasons without a new layout. */
+#define DROP_REASONS_MAX 64
 
 /** Per CPU: the flow hash of the packet whose fragments are being sent. */
 struct fragment {

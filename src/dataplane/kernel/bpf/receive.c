@@ -1,4 +1,4 @@
-// Datagrams from the underlay. The programs deliver what overlay/core/ingress.ts would deliver unchanged.
+// Datagrams from the underlay. The programs deliver what overlay/core/vtep-rx.ts would deliver unchanged.
 //
 // A datagram takes one of three ways: `from_ethernet` decapsulates it, the vxlan device does, or it goes to the packet
 // thread. The device holds the VXLAN port, and `select_socket` diverts to the packet thread by the source port. The tc
@@ -12,6 +12,16 @@ INLINE struct endpoint* admit(__u32 vni, const struct ethernet* ethernet,
   if (!from || (from->flags & IS_LOCAL) || !is_same_address(&from->vtep, sender)) return 0;
   struct endpoint* to = find_endpoint(vni, &ethernet->destination);
   return to && (to->flags & IS_LOCAL) ? to : 0;
+}
+
+/** Why `admit` has refused a frame. It repeats the look-ups, so that admitted frames pay nothing for the reason. */
+INLINE enum drop_reason explain_refusal(__u32 vni, const struct ethernet* ethernet,
+                                        const struct address* sender) {
+  struct endpoint* from = find_endpoint(vni, &ethernet->source);
+  if (!from) return DROP_MAC_UNKNOWN;
+  if (from->flags & IS_LOCAL) return DROP_LOOPED;
+  if (!is_same_address(&from->vtep, sender)) return DROP_MAC_SPOOFED;
+  return find_endpoint(vni, &ethernet->destination) ? DROP_MAC_REMOTE : DROP_MAC_UNKNOWN;
 }
 
 INLINE void count_received(struct counters* count, __u32 bytes, __u32 datagrams) {
@@ -132,7 +142,7 @@ INLINE int receive(Skb skb, __u32 link_header_bytes, struct port* port) {
   if (!link_header_bytes || skb->protocol != be16(ETH_P_IP) ||
       !decapsulate(skb, config->flags, vni, &ethernet, &inner))
     return pass(skb, outer.transport, &tunnel, true);
-  if (bpf_skb_store_bytes(skb, 0, &ethernet, ETH_HLEN, 0)) return drop(count);
+  if (bpf_skb_store_bytes(skb, 0, &ethernet, ETH_HLEN, 0)) return drop(DROP_REWRITE_FAILED);
   count_received(count, skb->len, datagrams);
   *port = (struct port){.vni = vni, .veth = to.ifindex, .flags = to.flags};
   return CONTINUE;
@@ -168,15 +178,16 @@ INLINE bool read_tunnel_key(Skb skb, __u32* vni, struct address* sender) {
 PROGRAM(from_device)(Skb skb) {
   struct settings* config = lookup(&settings, 0);
   struct counters* count = lookup(&counters, 0);
-  if (!config || !count) return TC_ACT_SHOT;
+  if (!config || !count) return UNREACHABLE;
   __u32 vni;
   struct address sender;
   struct ethernet ethernet;
-  if ((config->flags & SETTING_BYPASS) || skb->vlan_present || !LOAD_HOT(skb, 0, &ethernet) ||
-      !read_tunnel_key(skb, &vni, &sender))
-    return drop(count);
+  if (config->flags & SETTING_BYPASS) return drop(DROP_KERNEL_BYPASSED);
+  if (skb->vlan_present) return drop(DROP_VLAN_TAGGED);
+  if (!LOAD_HOT(skb, 0, &ethernet)) return drop(DROP_INNER_TRUNCATED);
+  if (!read_tunnel_key(skb, &vni, &sender)) return drop(DROP_VTEP_UNKNOWN);
   struct endpoint* to = admit(vni, &ethernet, &sender);
-  if (!to) return drop(count);
+  if (!to) return drop(explain_refusal(vni, &ethernet, &sender));
   count_received(count, skb->len, datagram_count(skb));
   return arrive(skb, vni, to->ifindex, to->flags);
 }

@@ -1,4 +1,4 @@
-// Return paths on a task's node, as overlay/core/return-paths.ts keeps them: a reply to an outside client goes to the
+// Return paths on a task's node, as services/vtep/core/return-paths.ts keeps them: a reply to an outside client goes to the
 // node that the client's packets came from.
 #pragma once
 

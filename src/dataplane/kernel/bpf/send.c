@@ -1,4 +1,4 @@
-// Frames from local endpoints. The program forwards what overlay/core/egress.ts would forward unchanged to one known
+// Frames from local endpoints. The program forwards what overlay/core/vtep-tx.ts would forward unchanged to one known
 // endpoint, and punts the rest to the packet thread, which answers, floods, or drops and counts.
 #include "arp-nd.h"
 #include "forward.h"
@@ -86,10 +86,11 @@ INLINE int screen(Skb skb, const struct port* port, bool is_bypassed, struct cou
 PROGRAM(from_endpoint)(Skb skb) {
   struct settings* config = lookup(&settings, 0);
   struct counters* count = lookup(&counters, 0);
-  if (!config || !count) return TC_ACT_SHOT;
+  if (!config || !count) return UNREACHABLE;
   struct port* port = lookup(&ports, skb->ifindex);
   struct mac destination;
-  if (!port || !LOAD_HOT(skb, 0, &destination)) return drop(count);
+  if (!port) return drop(DROP_PORT_UNKNOWN);
+  if (!LOAD_HOT(skb, 0, &destination)) return drop(DROP_FRAME_TRUNCATED);
   int verdict = screen(skb, port, config->flags & SETTING_BYPASS, count);
   if (verdict == CONTINUE) verdict = translate(skb, port, is_vip_mac(&destination));
   return verdict == CONTINUE ? forward(skb, port) : verdict;
@@ -99,7 +100,8 @@ PROGRAM(from_endpoint)(Skb skb) {
 PROGRAM(from_agent)(Skb skb) {
   struct port* port = lookup(&ports, skb->ifindex);
   struct mac destination;
-  if (!port || !LOAD_HOT(skb, 0, &destination)) return TC_ACT_SHOT;
+  if (!port) return drop(DROP_PORT_UNKNOWN);
+  if (!LOAD_HOT(skb, 0, &destination)) return drop(DROP_FRAME_TRUNCATED);
   if (is_group(&destination)) return bpf_redirect(port->veth, 0);
   // A frame for another MAC goes through the veth, which sets the packet type.
   return arrive(skb, port->vni, port->veth,

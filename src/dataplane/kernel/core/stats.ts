@@ -2,7 +2,7 @@
 import type { PacketIoStats } from '../../core/packet-io.js';
 import type { OverlayStats } from '../../overlay/index.js';
 import { VXLAN_HEADER_BYTES } from '../../wire/vxlan.js';
-import type { KernelCounters } from '../wire/layout.js';
+import type { KernelCounters, KernelDrops } from '../wire/layout.js';
 
 function add<Name extends string>(
   base: Readonly<Record<Name, number>>,
@@ -16,10 +16,12 @@ function add<Name extends string>(
 export function withKernelTotals(
   stats: OverlayStats,
   kernel: KernelCounters,
+  drops: KernelDrops,
   vips: Partial<OverlayStats['totals']>,
 ): OverlayStats {
   return {
     ...stats,
+    drops: add(stats.drops, drops),
     replies: add(stats.replies, {
       arp_reply: kernel.arp_replies,
       neighbor_advertisement: kernel.advertisements,

@@ -13,7 +13,13 @@ import {
 } from '../../io/index.js';
 import type { TablesUpdate } from '../../overlay/index.js';
 import { KernelTables } from '../core/kernel-tables.js';
-import { CONSTANTS, encode, indexKey, type KernelCounters } from '../wire/layout.js';
+import {
+  CONSTANTS,
+  encode,
+  indexKey,
+  type KernelCounters,
+  type KernelDrops,
+} from '../wire/layout.js';
 import { attachSocketLookup } from './bpf.js';
 import { BALANCER_NAME, removeDevices, tagOf } from './devices.js';
 import { type Started, start } from './start.js';
@@ -82,6 +88,7 @@ export class KernelPath<Services extends KernelServices = KernelServices> {
   #hasIpsec = false;
   #isFrozen = false;
   #lastCounters: KernelCounters | undefined;
+  #lastDrops: KernelDrops | undefined;
 
   private constructor(
     started: Started,
@@ -183,6 +190,10 @@ export class KernelPath<Services extends KernelServices = KernelServices> {
     return this.#lastCounters ?? this.#started.programs.counters();
   }
 
+  drops(): KernelDrops {
+    return this.#lastDrops ?? this.#started.programs.drops();
+  }
+
   fail(reason: string): void {
     if (this.#failure !== undefined) return;
     this.#failure = `${reason}; restart the agent to try again`;
@@ -204,6 +215,7 @@ export class KernelPath<Services extends KernelServices = KernelServices> {
     for (const stop of this.#stops.splice(0)) stop();
     await Promise.all([this.#work, this.#veths.removed()]);
     this.#lastCounters = this.counters();
+    this.#lastDrops = this.drops();
     this.flows.close();
     this.#underlays.close();
     this.#started.programs.close();

@@ -5,9 +5,11 @@ import { ETHERNET_TYPE_OFFSET, ETHERTYPE_IPV4 } from '../../wire/ethernet.js';
 import { BYTECODE } from '../wire/bytecode.js';
 import {
   decodeCounters,
+  decodeDrops,
   FLOWS_MAX,
   indexKey,
   type KernelCounters,
+  type KernelDrops,
   loadedMapName,
   MAPS,
   type MapName,
@@ -44,7 +46,7 @@ export class Programs {
     Math.max(FLOWS_MIN, 2 ** Math.round(Math.log2(totalmem() / MEMORY_BYTES_PER_FLOW))),
   );
   readonly #open: number[] = [];
-  readonly #baseline: KernelCounters | undefined;
+  readonly #baseline: { readonly counters: KernelCounters; readonly drops: KernelDrops };
 
   /**
    * @param predecessor Id of an earlier agent's `from_device`, whose maps are adopted.
@@ -60,7 +62,10 @@ export class Programs {
         this.fds[name] = this.#load(name, bytecode[name]);
       for (const map of Object.values(this.maps)) bindMap(this.fds.from_device, map.fd);
       this.features = this.#probe();
-      this.#baseline = this.counters();
+      this.#baseline = {
+        counters: decodeCounters(this.#read('counters')),
+        drops: decodeDrops(this.#read('drops')),
+      };
     } catch (cause) {
       this.close();
       if (isErrno(cause, 'EPERM'))
@@ -76,12 +81,25 @@ export class Programs {
 
   /** Since this object was created. */
   counters(): KernelCounters {
-    return decodeCounters(this.maps.counters.get(indexKey(0)) as Buffer, this.#baseline);
+    const counters = decodeCounters(this.#read('counters'), this.#baseline.counters);
+    return {
+      ...counters,
+      drops: Object.values(this.drops()).reduce((sum, count) => sum + count, counters.drops),
+    };
+  }
+
+  /** By reason, since this object was created. */
+  drops(): KernelDrops {
+    return decodeDrops(this.#read('drops'), this.#baseline.drops);
   }
 
   /** Attached programs and their maps stay. */
   close(): void {
     for (const fd of this.#open.splice(0)) closeSync(fd);
+  }
+
+  #read(name: 'counters' | 'drops'): Buffer {
+    return this.maps[name].get(indexKey(0)) as Buffer;
   }
 
   #own(fd: number): number {

@@ -16,8 +16,28 @@ export const CONSTANTS = {
   SEND_DIRECT: 16,
   SEND_BY_DEVICE: 32,
   SOURCE_PORT_MIN: 0xf000,
+  DROP_REASONS_MAX: 64,
   ...FLOW_CONSTANTS,
 } as const;
+
+/** In the order of `enum drop_reason`. Each is also one of `OVERLAY_DROPS`. */
+export const KERNEL_DROPS = [
+  'port_unknown',
+  'frame_truncated',
+  'vlan_tagged',
+  'inner_truncated',
+  'vtep_unknown',
+  'looped',
+  'mac_spoofed',
+  'mac_unknown',
+  'mac_remote',
+  'vip_malformed',
+  'vip_no_flow',
+  'kernel_bypassed',
+  'rewrite_failed',
+  'flow_table_full',
+  'backend_refused',
+] as const;
 
 export const FIELD_BYTES = {
   u16: 2,
@@ -153,13 +173,28 @@ export const PRESENT = Buffer.of(1);
 
 export type KernelCounters = Fields<'counters'>;
 
-/** Sums over all CPUs. @param baseline Subtracted. */
+export type KernelDrops = Readonly<Record<(typeof KERNEL_DROPS)[number], number>>;
+
+/** @param baseline Subtracted. */
 export function decodeCounters(perCpu: Buffer, baseline?: KernelCounters): KernelCounters {
   const names = Object.keys(STRUCTS.counters) as (keyof KernelCounters)[];
+  return sumOverCpus(perCpu, MAPS.counters.valueBytes, names, baseline);
+}
+
+/** @param baseline Subtracted. */
+export function decodeDrops(perCpu: Buffer, baseline?: KernelDrops): KernelDrops {
+  return sumOverCpus(perCpu, MAPS.drops.valueBytes, KERNEL_DROPS, baseline);
+}
+
+function sumOverCpus<Name extends string>(
+  perCpu: Buffer,
+  valueBytes: number,
+  names: readonly Name[],
+  baseline: Readonly<Record<Name, number>> | undefined,
+): Record<Name, number> {
   const sums = names.map((name, i) => {
     let sum = 0;
-    for (let at = i * 8; at < perCpu.length; at += names.length * 8)
-      sum += Number(perCpu.readBigUInt64LE(at));
+    for (let at = i * 8; at < perCpu.length; at += valueBytes) sum += readU64(perCpu, at);
     return [name, sum - (baseline?.[name] ?? 0)];
   });
   return Object.fromEntries(sums);
@@ -202,6 +237,7 @@ export const MAPS = {
   /** The packet thread's sockets: IPv4, IPv6. */
   sockets: shape('sockets', 4, 4, 2),
   counters: shape('per-cpu', 4, sizeOf('counters'), 1),
+  drops: shape('per-cpu', 4, 8 * CONSTANTS.DROP_REASONS_MAX, 1),
   fragments: shape('per-cpu', 4, sizeOf('fragment'), 1),
   flow_setup: shape('array', 4, sizeOf('flow_setup'), 1),
   flow_state: shape('array', 4, 12 + CONSTANTS.MARK_COUNT, 1),

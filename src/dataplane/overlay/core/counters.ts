@@ -69,12 +69,22 @@ export const OVERLAY_DROPS = [
   'oversized',
   /** The source MAC belongs to a VTEP other than the sender. */
   'mac_spoofed',
+  /** No endpoint has the destination MAC; on the kernel path also the source MAC. */
   'mac_unknown',
   /** The destination is behind another VTEP: frames are not forwarded between tunnels (split horizon). */
   'mac_remote',
   // Both directions.
   /** The batch had no room for more outputs or generated frames. */
   'batch_full',
+  // Only on the kernel path.
+  /** The vxlan device received a datagram while all traffic must pass the packet thread. */
+  'kernel_bypassed',
+  /** The kernel could not write a packet's headers, for lack of memory. */
+  'rewrite_failed',
+  /** The kernel could not store a new flow. */
+  'flow_table_full',
+  /** A backend reset a SYN while no agent ran; the client's retransmission goes to the next backend. */
+  'backend_refused',
 ] as const;
 
 export type OverlayDrop = (typeof OVERLAY_DROPS)[number];

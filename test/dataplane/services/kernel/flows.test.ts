@@ -15,7 +15,7 @@ import {
 } from '../../../../src/dataplane/kernel/wire/layout.js';
 import { FlowSender } from '../../../../src/dataplane/services/kernel/core/flow-sender.js';
 import { Upcalls } from '../../../../src/dataplane/services/kernel/core/upcalls.js';
-import { instruction, OPCODES, skipWithoutBpf } from '../../../support/bpf.js';
+import { instruction, OPCODES, skipWithoutBpf, withTunnelKey } from '../../../support/bpf.js';
 import { bytes, checksum, ethernet, ipv4, mac } from '../../../support/frames.js';
 import { fuzzRuns } from '../../../support/fuzz.js';
 import {
@@ -427,7 +427,7 @@ t.test(
   },
 );
 
-const HELPERS = { skb_set_tunnel_key: 21, redirect_neigh: 152 };
+const REDIRECT_NEIGH = 152;
 const ROUTED = 99;
 
 /**
@@ -437,24 +437,14 @@ const ROUTED = 99;
  */
 function loadTraced(t: Test, rig: FlowRig, name: keyof typeof BYTECODE, tunnelFlags?: number) {
   const code = linkProgram(BYTECODE[name], rig.programs.maps);
-  const call = instruction(OPCODES.call, { value: HELPERS.redirect_neigh });
+  const call = instruction(OPCODES.call, { value: REDIRECT_NEIGH });
   for (let at = 0; at < code.length; at += call.length)
     if (call.equals(code.subarray(at, at + call.length)))
       instruction(OPCODES.set, { value: ROUTED }).copy(code, at);
-  const attach = [
-    ...[-8, -16, -24, -32].map((offset) => instruction(OPCODES.store64, { to: 10, offset })),
-    instruction(OPCODES.copy, { to: 6, from: 1 }),
-    instruction(OPCODES.copy, { to: 2, from: 10 }),
-    instruction(OPCODES.add, { to: 2, value: -32 }),
-    instruction(OPCODES.set, { to: 3, value: 28 }),
-    instruction(OPCODES.set, { to: 4, value: tunnelFlags ?? 0 }),
-    instruction(OPCODES.call, { value: HELPERS.skb_set_tunnel_key }),
-    instruction(OPCODES.copy, { to: 1, from: 6 }),
-  ];
   const fd = loadProgram(
     name,
     'tc',
-    Buffer.concat([...(tunnelFlags === undefined ? [] : attach), code]),
+    tunnelFlags === undefined ? code : withTunnelKey(code, { flags: tunnelFlags }),
   );
   t.teardown(() => closeSync(fd));
   return fd;
