@@ -20,7 +20,7 @@ import { decodeTcpHeader } from '../wire/tcp.js';
 import { UDP_HEADER_BYTES } from '../wire/udp.js';
 import { GSO_NONE, GSO_TCPV4, GSO_TCPV6 } from './batch.js';
 
-/** A socket does not report the segment size of a tunnelled TCP super-frame. `kAssumedInnerMtu` in the native driver. */
+/** A socket does not report the segment size of a tunnelled TCP super-frame. `ASSUMED_INNER_MTU` in the native driver. */
 export const ASSUMED_INNER_MTU_BYTES = 1280;
 
 /** As in a virtio-net header. */

@@ -12,7 +12,7 @@
 namespace shoal {
 namespace {
 
-constexpr size_t kTestFramesMax = 4096;
+constexpr size_t TEST_FRAMES_MAX = 4096;
 
 struct Handle {
   std::unique_ptr<Driver> driver;
@@ -20,13 +20,13 @@ struct Handle {
   std::vector<napi_ref> references;
 };
 
-Driver* driverOf(napi_env env, napi_value value) {
+Driver* driver_of(napi_env env, napi_value value) {
   void* handle = nullptr;
   if (napi_get_value_external(env, value, &handle) != napi_ok || handle == nullptr) return nullptr;
   return static_cast<Handle*>(handle)->driver.get();
 }
 
-void* memoryOf(napi_env env, Handle* handle, napi_value array, size_t* length) {
+void* memory_of(napi_env env, Handle* handle, napi_value array, size_t* length) {
   napi_typedarray_type type;
   void* data = nullptr;
   *length = 0;
@@ -38,38 +38,38 @@ void* memoryOf(napi_env env, Handle* handle, napi_value array, size_t* length) {
   return data;
 }
 
-/** @param lengthMin Reduced to the length of this array; 0: not set yet. */
+/** @param length_min Reduced to the length of this array; 0: not set yet. */
 template <typename T>
-bool readArray(napi_env env, Handle* handle, napi_value batch, const char* name, T** to,
-               uint32_t* lengthMin) {
+bool read_array(napi_env env, Handle* handle, napi_value batch, const char* name, T** to,
+               uint32_t* length_min) {
   size_t length = 0;
-  *to = static_cast<T*>(memoryOf(env, handle, property(env, batch, name), &length));
+  *to = static_cast<T*>(memory_of(env, handle, property(env, batch, name), &length));
   if (*to == nullptr) return false;
-  *lengthMin = *lengthMin == 0 ? static_cast<uint32_t>(length)
-                               : std::min(*lengthMin, static_cast<uint32_t>(length));
+  *length_min = *length_min == 0 ? static_cast<uint32_t>(length)
+                               : std::min(*length_min, static_cast<uint32_t>(length));
   return true;
 }
 
-bool readBatch(napi_env env, Handle* handle, napi_value batch, uint32_t rowBytes, BatchMemory* to) {
-  to->rowBytes = rowBytes;
-  uint32_t& rows = to->rowsMax;
-  uint32_t& outputs = to->outputsMax;
-  return readArray(env, handle, batch, "arena", &to->arena, &to->arenaBytes) &&
-         readArray(env, handle, batch, "rowOffset", &to->rowOffset, &rows) &&
-         readArray(env, handle, batch, "rowLength", &to->rowLength, &rows) &&
-         readArray(env, handle, batch, "rowPort", &to->rowPort, &rows) &&
-         readArray(env, handle, batch, "rowGsoType", &to->rowGsoType, &rows) &&
-         readArray(env, handle, batch, "rowGsoSize", &to->rowGsoSize, &rows) &&
-         readArray(env, handle, batch, "rowFlags", &to->rowFlags, &rows) &&
-         readArray(env, handle, batch, "rowSender", &to->rowSender, &rows) &&
-         readArray(env, handle, batch, "rowVtep", &to->rowVtep, &rows) &&
-         readArray(env, handle, batch, "outKind", &to->outKind, &outputs) &&
-         readArray(env, handle, batch, "outRow", &to->outRow, &outputs) &&
-         readArray(env, handle, batch, "outOffset", &to->outOffset, &outputs) &&
-         readArray(env, handle, batch, "outLength", &to->outLength, &outputs) &&
-         readArray(env, handle, batch, "outTarget", &to->outTarget, &outputs) &&
-         readArray(env, handle, batch, "outVni", &to->outVni, &outputs) &&
-         readArray(env, handle, batch, "outHash", &to->outHash, &outputs);
+bool read_batch(napi_env env, Handle* handle, napi_value batch, uint32_t row_bytes, BatchMemory* to) {
+  to->row_bytes = row_bytes;
+  uint32_t& rows = to->rows_max;
+  uint32_t& outputs = to->outputs_max;
+  return read_array(env, handle, batch, "arena", &to->arena, &to->arena_bytes) &&
+         read_array(env, handle, batch, "rowOffset", &to->row_offset, &rows) &&
+         read_array(env, handle, batch, "rowLength", &to->row_length, &rows) &&
+         read_array(env, handle, batch, "rowPort", &to->row_port, &rows) &&
+         read_array(env, handle, batch, "rowGsoType", &to->row_gso_type, &rows) &&
+         read_array(env, handle, batch, "rowGsoSize", &to->row_gso_size, &rows) &&
+         read_array(env, handle, batch, "rowFlags", &to->row_flags, &rows) &&
+         read_array(env, handle, batch, "rowSender", &to->row_sender, &rows) &&
+         read_array(env, handle, batch, "rowVtep", &to->row_vtep, &rows) &&
+         read_array(env, handle, batch, "outKind", &to->out_kind, &outputs) &&
+         read_array(env, handle, batch, "outRow", &to->out_row, &outputs) &&
+         read_array(env, handle, batch, "outOffset", &to->out_offset, &outputs) &&
+         read_array(env, handle, batch, "outLength", &to->out_length, &outputs) &&
+         read_array(env, handle, batch, "outTarget", &to->out_target, &outputs) &&
+         read_array(env, handle, batch, "outVni", &to->out_vni, &outputs) &&
+         read_array(env, handle, batch, "outHash", &to->out_hash, &outputs);
 }
 
 void destroy(napi_env env, void* data, void*) {
@@ -85,34 +85,34 @@ napi_value open(napi_env env, napi_callback_info info) {
   napi_value options = args.values[0];
   auto get = [&](const char* name) { return integer(env, property(env, options, name)); };
   DriverConfig config;
-  config.underlay.udpPort = static_cast<uint16_t>(get("udpPort"));
-  config.underlay.receiveBufferBytes = static_cast<int>(get("receiveBufferBytes"));
-  config.underlay.sourcePorts = static_cast<uint32_t>(get("sourcePorts"));
-  config.busyPollMicros = get("busyPollMicros");
+  config.underlay.udp_port = static_cast<uint16_t>(get("udpPort"));
+  config.underlay.receive_buffer_bytes = static_cast<int>(get("receiveBufferBytes"));
+  config.underlay.source_ports = static_cast<uint32_t>(get("sourcePorts"));
+  config.busy_poll_micros = get("busyPollMicros");
 
   auto handle = std::make_unique<Handle>();
   BatchMemory egress, ingress;
-  size_t statsCount = 0;
+  size_t stats_count = 0;
   auto* stats = static_cast<double*>(
-      memoryOf(env, handle.get(), property(env, options, "stats"), &statsCount));
-  const bool areRead = readBatch(env, handle.get(), property(env, options, "egress"),
+      memory_of(env, handle.get(), property(env, options, "stats"), &stats_count));
+  const bool are_read = read_batch(env, handle.get(), property(env, options, "egress"),
                                  static_cast<uint32_t>(get("egressRowBytes")), &egress) &&
-                       readBatch(env, handle.get(), property(env, options, "ingress"),
+                       read_batch(env, handle.get(), property(env, options, "ingress"),
                                  static_cast<uint32_t>(get("ingressRowBytes")), &ingress);
-  const bool isValid =
-      areRead && stats != nullptr && statsCount >= static_cast<size_t>(Stat::kCount) &&
-      egress.rowBytes <= egress.arenaBytes && ingress.rowBytes <= ingress.arenaBytes;
-  if (!isValid) {
+  const bool is_valid =
+      are_read && stats != nullptr && stats_count >= static_cast<size_t>(Stat::COUNT) &&
+      egress.row_bytes <= egress.arena_bytes && ingress.row_bytes <= ingress.arena_bytes;
+  if (!is_valid) {
     for (napi_ref reference : handle->references) napi_delete_reference(env, reference);
     return fail(env, "EINVAL", "invalid batch or stats array");
   }
   handle->driver = std::make_unique<Driver>(config, egress, ingress, stats);
-  const char* failedCall = handle->driver->open();
-  if (failedCall != nullptr) {
+  const char* failed_call = handle->driver->open();
+  if (failed_call != nullptr) {
     const int error = errno;
     for (napi_ref reference : handle->references) napi_delete_reference(env, reference);
     const char* code = error == EADDRINUSE ? "EADDRINUSE" : error == EACCES ? "EACCES" : "ESYSTEM";
-    return fail(env, code, std::string(failedCall) + ": " + strerror(error));
+    return fail(env, code, std::string(failed_call) + ": " + strerror(error));
   }
   napi_value external;
   napi_create_external(env, handle.release(), destroy, nullptr, &external);
@@ -120,7 +120,7 @@ napi_value open(napi_env env, napi_callback_info info) {
 }
 
 /** close(handle): closes all descriptors without waiting for garbage collection. */
-napi_value closeDriver(napi_env env, napi_callback_info info) {
+napi_value close_driver(napi_env env, napi_callback_info info) {
   Arguments args(env, info);
   void* data = nullptr;
   if (napi_get_value_external(env, args.values[0], &data) == napi_ok && data != nullptr)
@@ -130,113 +130,113 @@ napi_value closeDriver(napi_env env, napi_callback_info info) {
 
 /** Defines a function with the parameters `env`, `driver` and `args`. Throws if the driver is closed. */
 #define DRIVER_FUNCTION(name)                                                          \
-  napi_value name##Body(napi_env env, Driver* driver, const Arguments& args);          \
+  napi_value name##_body(napi_env env, Driver* driver, const Arguments& args);          \
   napi_value name(napi_env env, napi_callback_info info) {                             \
     Arguments args(env, info);                                                         \
-    Driver* driver = args.count == 0 ? nullptr : driverOf(env, args.values[0]);        \
+    Driver* driver = args.count == 0 ? nullptr : driver_of(env, args.values[0]);        \
     if (driver == nullptr) return fail(env, "ECLOSED", "the packet driver is closed"); \
-    return name##Body(env, driver, args);                                              \
+    return name##_body(env, driver, args);                                              \
   }                                                                                    \
-  napi_value name##Body([[maybe_unused]] napi_env env, Driver* driver,                 \
+  napi_value name##_body([[maybe_unused]] napi_env env, Driver* driver,                 \
                         [[maybe_unused]] const Arguments& args)
 
-DRIVER_FUNCTION(wakeFd) { return integerValue(env, driver->wakeFd()); }
+DRIVER_FUNCTION(wake_fd) { return integer_value(env, driver->wake_fd()); }
 
-DRIVER_FUNCTION(receiverFd) {
+DRIVER_FUNCTION(receiver_fd) {
   const Receiver* receiver = driver->receiver(integer32(env, args.values[1]) != 0);
-  return receiver == nullptr ? nullptr : integerValue(env, receiver->fd());
+  return receiver == nullptr ? nullptr : integer_value(env, receiver->fd());
 }
 
-DRIVER_FUNCTION(addPort) {
-  driver->addPort(integer32(env, args.values[1]), integer32(env, args.values[2]));
+DRIVER_FUNCTION(add_port) {
+  driver->add_port(integer32(env, args.values[1]), integer32(env, args.values[2]));
   return nullptr;
 }
 
-DRIVER_FUNCTION(removePort) {
-  driver->removePort(integer32(env, args.values[1]));
+DRIVER_FUNCTION(remove_port) {
+  driver->remove_port(integer32(env, args.values[1]));
   return nullptr;
 }
 
-DRIVER_FUNCTION(setVtep) {
+DRIVER_FUNCTION(set_vtep) {
   void* address = nullptr;
   size_t length = 0;
   napi_get_typedarray_info(env, args.values[2], nullptr, &length, &address, nullptr, nullptr);
   if (address == nullptr || length != 16)
     return fail(env, "EINVAL", "an address must have 16 bytes");
-  driver->setVtep(integer32(env, args.values[1]), static_cast<uint8_t*>(address),
+  driver->set_vtep(integer32(env, args.values[1]), static_cast<uint8_t*>(address),
                   static_cast<uint16_t>(integer32(env, args.values[3])));
   return nullptr;
 }
 
-DRIVER_FUNCTION(removeVtep) {
-  driver->removeVtep(integer32(env, args.values[1]));
+DRIVER_FUNCTION(remove_vtep) {
+  driver->remove_vtep(integer32(env, args.values[1]));
   return nullptr;
 }
 
 /** allowNonces(handle, first, count), both BigInts. */
-DRIVER_FUNCTION(allowNonces) {
+DRIVER_FUNCTION(allow_nonces) {
   uint64_t first = 0, count = 0;
   bool lossless = false;
   if (napi_get_value_bigint_uint64(env, args.values[1], &first, &lossless) != napi_ok ||
       napi_get_value_bigint_uint64(env, args.values[2], &count, &lossless) != napi_ok)
     return fail(env, "EINVAL", "first and count must be BigInts");
-  driver->allowNonces(first, count);
+  driver->allow_nonces(first, count);
   return nullptr;
 }
 
 /** setKeys(handle, index, keys): packed as EncryptionKey, the sending key first. */
-DRIVER_FUNCTION(setKeys) {
+DRIVER_FUNCTION(set_keys) {
   void* keys = nullptr;
   size_t length = 0;
   napi_get_typedarray_info(env, args.values[2], nullptr, &length, &keys, nullptr, nullptr);
   if (length % sizeof(EncryptionKey) != 0) return fail(env, "EINVAL", "a key must have 39 bytes");
-  driver->setKeys(integer32(env, args.values[1]), static_cast<const EncryptionKey*>(keys),
+  driver->set_keys(integer32(env, args.values[1]), static_cast<const EncryptionKey*>(keys),
                   static_cast<uint32_t>(length / sizeof(EncryptionKey)));
   return nullptr;
 }
 
-DRIVER_FUNCTION(raisePriority) {
-  driver->raisePriority();
+DRIVER_FUNCTION(raise_priority) {
+  driver->raise_priority();
   return nullptr;
 }
 
-DRIVER_FUNCTION(wait) { return integerValue(env, driver->wait(integer32(env, args.values[1]))); }
+DRIVER_FUNCTION(wait) { return integer_value(env, driver->wait(integer32(env, args.values[1]))); }
 
-DRIVER_FUNCTION(readPorts) { return integerValue(env, driver->readPorts()); }
+DRIVER_FUNCTION(read_ports) { return integer_value(env, driver->read_ports()); }
 
-DRIVER_FUNCTION(readUnderlay) { return integerValue(env, driver->readUnderlay()); }
+DRIVER_FUNCTION(read_underlay) { return integer_value(env, driver->read_underlay()); }
 
-DRIVER_FUNCTION(performEgress) {
-  driver->performEgress(integer32(env, args.values[1]));
+DRIVER_FUNCTION(perform_egress) {
+  driver->perform_egress(integer32(env, args.values[1]));
   return nullptr;
 }
 
-DRIVER_FUNCTION(performIngress) {
-  driver->performIngress(integer32(env, args.values[1]));
+DRIVER_FUNCTION(perform_ingress) {
+  driver->perform_ingress(integer32(env, args.values[1]));
   return nullptr;
 }
 
-DRIVER_FUNCTION(finishOutput) {
+DRIVER_FUNCTION(finish_output) {
   void* to = nullptr;
   size_t capacity = 0;
   napi_get_typedarray_info(env, args.values[2], nullptr, &capacity, &to, nullptr, nullptr);
   const int output = integer32(env, args.values[1]);
-  return integerValue(env, driver->finishOutput(output, static_cast<uint8_t*>(to), capacity));
+  return integer_value(env, driver->finish_output(output, static_cast<uint8_t*>(to), capacity));
 }
 
 #undef DRIVER_FUNCTION
 
-napi_value copyOut(napi_env env, const std::vector<uint8_t>& bytes) {
+napi_value copy_out(napi_env env, const std::vector<uint8_t>& bytes) {
   napi_value buffer;
   napi_create_buffer_copy(env, bytes.size(), bytes.data(), nullptr, &buffer);
   return buffer;
 }
 
-napi_value arrayFrom(napi_env env, const std::vector<std::vector<uint8_t>>& items) {
+napi_value array_from(napi_env env, const std::vector<std::vector<uint8_t>>& items) {
   napi_value array;
   napi_create_array_with_length(env, items.size(), &array);
   for (size_t i = 0; i < items.size(); ++i)
-    napi_set_element(env, array, static_cast<uint32_t>(i), copyOut(env, items[i]));
+    napi_set_element(env, array, static_cast<uint32_t>(i), copy_out(env, items[i]));
   return array;
 }
 
@@ -247,43 +247,43 @@ napi_value segment(napi_env env, napi_callback_info info) {
   size_t length = 0;
   napi_get_buffer_info(env, args.values[0], &data, &length);
   std::vector<std::vector<uint8_t>> datagrams;
-  if (length < kVnetBytes) return arrayFrom(env, datagrams);
+  if (length < VNET_BYTES) return array_from(env, datagrams);
   VnetHeader vnet;
   memcpy(&vnet, data, sizeof vnet);
-  std::vector<uint8_t> frame(static_cast<uint8_t*>(data) + kVnetBytes,
+  std::vector<uint8_t> frame(static_cast<uint8_t*>(data) + VNET_BYTES,
                              static_cast<uint8_t*>(data) + length);
-  const Offload offload{vnet.flags, vnet.gsoType, vnet.gsoSize, vnet.checksumStart,
-                        vnet.checksumOffset};
+  const Offload offload{vnet.flags, vnet.gso_type, vnet.gso_size, vnet.checksum_start,
+                        vnet.checksum_offset};
   const uint32_t vni = static_cast<uint32_t>(integer(env, args.values[1]));
-  if (vnet.gsoType == kGsoNone) {
-    if (vnet.flags & kNeedsChecksum)
-      completeChecksum(frame.data(), static_cast<uint32_t>(frame.size()), offload);
-    std::vector<uint8_t> datagram(kVxlanBytes);
-    writeVxlan(datagram.data(), vni);
+  if (vnet.gso_type == GSO_NONE) {
+    if (vnet.flags & NEEDS_CHECKSUM)
+      complete_checksum(frame.data(), static_cast<uint32_t>(frame.size()), offload);
+    std::vector<uint8_t> datagram(VXLAN_BYTES);
+    write_vxlan(datagram.data(), vni);
     datagram.insert(datagram.end(), frame.begin(), frame.end());
     datagrams.push_back(std::move(datagram));
-    return arrayFrom(env, datagrams);
+    return array_from(env, datagrams);
   }
   Segmenter segmenter;
   if (!segmenter.begin(frame.data(), static_cast<uint32_t>(frame.size()), offload, vni))
-    return arrayFrom(env, datagrams);
-  uint8_t block[kHeaderBlockBytes];
+    return array_from(env, datagrams);
+  uint8_t block[HEADER_BLOCK_BYTES];
   const uint8_t* payload;
-  uint32_t payloadLength;
-  while (const uint32_t headers = segmenter.next(block, &payload, &payloadLength)) {
+  uint32_t payload_length;
+  while (const uint32_t headers = segmenter.next(block, &payload, &payload_length)) {
     std::vector<uint8_t> datagram(block, block + headers);
-    datagram.insert(datagram.end(), payload, payload + payloadLength);
+    datagram.insert(datagram.end(), payload, payload + payload_length);
     datagrams.push_back(std::move(datagram));
   }
-  return arrayFrom(env, datagrams);
+  return array_from(env, datagrams);
 }
 
 struct Collector final : FrameSink {
   std::vector<std::vector<uint8_t>> frames;
-  bool takesUdpGso = true;
+  bool takes_udp_gso = true;
 
   bool write(int, const VnetHeader& header, iovec* pieces, int count) override {
-    if (header.gsoType == kGsoUdp && !takesUdpGso) return false;
+    if (header.gso_type == GSO_UDP && !takes_udp_gso) return false;
     const uint8_t* start = reinterpret_cast<const uint8_t*>(&header);
     std::vector<uint8_t> frame(start, start + sizeof header);
     for (int i = 0; i < count; ++i) {
@@ -293,7 +293,7 @@ struct Collector final : FrameSink {
     frames.push_back(std::move(frame));
     return true;
   }
-  bool acceptsUdpGso(int) const override { return takesUdpGso; }
+  bool accepts_udp_gso(int) const override { return takes_udp_gso; }
 };
 
 /** For tests. coalesce(datagrams, acceptsUdpGso): frames written to a port, with virtio-net headers. */
@@ -301,9 +301,9 @@ napi_value coalesce(napi_env env, napi_callback_info info) {
   Arguments args(env, info);
   uint32_t count = 0;
   napi_get_array_length(env, args.values[0], &count);
-  if (count > kTestFramesMax) return fail(env, "EINVAL", "too many datagrams");
+  if (count > TEST_FRAMES_MAX) return fail(env, "EINVAL", "too many datagrams");
   Collector collector;
-  if (args.count > 1) napi_get_value_bool(env, args.values[1], &collector.takesUdpGso);
+  if (args.count > 1) napi_get_value_bool(env, args.values[1], &collector.takes_udp_gso);
   auto coalescer = std::make_unique<Coalescer>(&collector);
   std::vector<std::vector<uint8_t>> datagrams(count);
   for (uint32_t i = 0; i < count; ++i) {
@@ -312,23 +312,23 @@ napi_value coalesce(napi_env env, napi_callback_info info) {
     size_t length = 0;
     napi_get_element(env, args.values[0], i, &item);
     napi_get_buffer_info(env, item, &data, &length);
-    if (length <= kVxlanBytes) continue;
+    if (length <= VXLAN_BYTES) continue;
     const uint8_t* bytes = static_cast<uint8_t*>(data);
-    datagrams[i].assign(bytes + kVxlanBytes, bytes + length);
+    datagrams[i].assign(bytes + VXLAN_BYTES, bytes + length);
     const std::vector<uint8_t>& frame = datagrams[i];
-    const uint32_t frameLength = static_cast<uint32_t>(frame.size());
+    const uint32_t frame_length = static_cast<uint32_t>(frame.size());
     FrameView view;
     const bool partial =
-        viewFrame(frame.data(), frameLength, &view) && hasPartialChecksum(frame.data(), view);
-    coalescer->deliver(0, frame.data(), frameLength, partial, kGsoNone, 0);
+        view_frame(frame.data(), frame_length, &view) && has_partial_checksum(frame.data(), view);
+    coalescer->deliver(0, frame.data(), frame_length, partial, GSO_NONE, 0);
   }
   coalescer->flush();
-  return arrayFrom(env, collector.frames);
+  return array_from(env, collector.frames);
 }
 
-napi_value canEncrypt(napi_env env, napi_callback_info) {
+napi_value can_encrypt(napi_env env, napi_callback_info) {
   napi_value result;
-  napi_get_boolean(env, Encryption::isAvailable(), &result);
+  napi_get_boolean(env, Encryption::is_available(), &result);
   return result;
 }
 
@@ -343,14 +343,14 @@ struct Bytes {
   }
 };
 
-Cipher* cipherOf(napi_env env, napi_value value) {
+Cipher* cipher_of(napi_env env, napi_value value) {
   void* cipher = nullptr;
   napi_get_value_external(env, value, &cipher);
   return static_cast<Cipher*>(cipher);
 }
 
 /** openCipher(packedKey, encrypts) */
-napi_value openCipher(napi_env env, napi_callback_info info) {
+napi_value open_cipher(napi_env env, napi_callback_info info) {
   Arguments args(env, info);
   const Bytes key(env, args.values[0]);
   if (key.length != sizeof(EncryptionKey)) return fail(env, "EINVAL", "a key must have 39 bytes");
@@ -362,28 +362,28 @@ napi_value openCipher(napi_env env, napi_callback_info info) {
 }
 
 /** closeCipher(cipher). Finalizers would not do: they need the event loop, which the driver blocks. */
-napi_value closeCipher(napi_env env, napi_callback_info info) {
-  delete cipherOf(env, Arguments(env, info).values[0]);
+napi_value close_cipher(napi_env env, napi_callback_info info) {
+  delete cipher_of(env, Arguments(env, info).values[0]);
   return nullptr;
 }
 
 /** encrypt(cipher, datagram, plain) */
-napi_value encryptDatagram(napi_env env, napi_callback_info info) {
+napi_value encrypt_datagram(napi_env env, napi_callback_info info) {
   Arguments args(env, info);
-  Cipher* cipher = cipherOf(env, args.values[0]);
+  Cipher* cipher = cipher_of(env, args.values[0]);
   const Bytes to(env, args.values[1]), plain(env, args.values[2]);
-  if (cipher == nullptr || to.length != plain.length + kEncryptionBytes ||
+  if (cipher == nullptr || to.length != plain.length + ENCRYPTION_BYTES ||
       !cipher->encrypt(to.data, plain.data, static_cast<uint32_t>(plain.length), nullptr, 0))
     return fail(env, "EINVAL", "encryption failed");
   return nullptr;
 }
 
 /** decrypt(cipher, datagram) */
-napi_value decryptDatagram(napi_env env, napi_callback_info info) {
+napi_value decrypt_datagram(napi_env env, napi_callback_info info) {
   Arguments args(env, info);
-  Cipher* cipher = cipherOf(env, args.values[0]);
+  Cipher* cipher = cipher_of(env, args.values[0]);
   const Bytes datagram(env, args.values[1]);
-  return integerValue(env, cipher != nullptr && datagram.length >= kEncryptionBytes &&
+  return integer_value(env, cipher != nullptr && datagram.length >= ENCRYPTION_BYTES &&
                                cipher->decrypt(datagram.data, static_cast<uint32_t>(datagram.length)));
 }
 
@@ -393,7 +393,7 @@ napi_value checksum(napi_env env, napi_callback_info info) {
   void* data = nullptr;
   size_t length = 0;
   napi_get_buffer_info(env, args.values[0], &data, &length);
-  return integerValue(env, fold(sumBytes(static_cast<uint8_t*>(data), length)));
+  return integer_value(env, fold(sum_bytes(static_cast<uint8_t*>(data), length)));
 }
 
 }  // namespace
@@ -406,27 +406,27 @@ NAPI_MODULE_INIT() {
     napi_callback call;
   } functions[] = {
       {"open", open},
-      {"close", closeDriver},
-      {"wakeFd", wakeFd},
-      {"receiverFd", receiverFd},
-      {"addPort", addPort},
-      {"removePort", removePort},
-      {"setVtep", setVtep},
-      {"removeVtep", removeVtep},
-      {"allowNonces", allowNonces},
-      {"setKeys", setKeys},
-      {"canEncrypt", canEncrypt},
-      {"openCipher", openCipher},
-      {"closeCipher", closeCipher},
-      {"encrypt", encryptDatagram},
-      {"decrypt", decryptDatagram},
-      {"raisePriority", raisePriority},
+      {"close", close_driver},
+      {"wakeFd", wake_fd},
+      {"receiverFd", receiver_fd},
+      {"addPort", add_port},
+      {"removePort", remove_port},
+      {"setVtep", set_vtep},
+      {"removeVtep", remove_vtep},
+      {"allowNonces", allow_nonces},
+      {"setKeys", set_keys},
+      {"canEncrypt", can_encrypt},
+      {"openCipher", open_cipher},
+      {"closeCipher", close_cipher},
+      {"encrypt", encrypt_datagram},
+      {"decrypt", decrypt_datagram},
+      {"raisePriority", raise_priority},
       {"wait", wait},
-      {"readPorts", readPorts},
-      {"readUnderlay", readUnderlay},
-      {"performEgress", performEgress},
-      {"performIngress", performIngress},
-      {"finishOutput", finishOutput},
+      {"readPorts", read_ports},
+      {"readUnderlay", read_underlay},
+      {"performEgress", perform_egress},
+      {"performIngress", perform_ingress},
+      {"finishOutput", finish_output},
       {"segment", segment},
       {"coalesce", coalesce},
       {"checksum", checksum},
@@ -436,6 +436,6 @@ NAPI_MODULE_INIT() {
     napi_create_function(env, entry.name, NAPI_AUTO_LENGTH, entry.call, nullptr, &function);
     napi_set_named_property(env, exports, entry.name, function);
   }
-  exportProxy(env, exports);
+  export_proxy(env, exports);
   return exports;
 }

@@ -6,12 +6,12 @@
 
 namespace shoal {
 
-inline int64_t monotonicNanos() {
+inline int64_t monotonic_nanos() {
   timespec now;
   clock_gettime(CLOCK_MONOTONIC, &now);
   return static_cast<int64_t>(now.tv_sec) * 1'000'000'000 + now.tv_nsec;
 }
 
-inline int64_t monotonicMicros() { return monotonicNanos() / 1000; }
+inline int64_t monotonic_micros() { return monotonic_nanos() / 1000; }
 
 }  // namespace shoal

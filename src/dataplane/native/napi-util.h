@@ -7,11 +7,11 @@
 
 namespace shoal {
 
-constexpr size_t kArgumentsMax = 8;
+constexpr size_t ARGUMENTS_MAX = 8;
 
 struct Arguments {
-  size_t count = kArgumentsMax;
-  napi_value values[kArgumentsMax];
+  size_t count = ARGUMENTS_MAX;
+  napi_value values[ARGUMENTS_MAX];
 
   Arguments(napi_env env, napi_callback_info info) {
     napi_get_cb_info(env, info, &count, values, nullptr, nullptr);
@@ -35,7 +35,7 @@ inline int32_t integer32(napi_env env, napi_value value) {
   return result;
 }
 
-inline napi_value integerValue(napi_env env, int32_t value) {
+inline napi_value integer_value(napi_env env, int32_t value) {
   napi_value result;
   napi_create_int32(env, value, &result);
   return result;
@@ -48,6 +48,6 @@ inline napi_value property(napi_env env, napi_value object, const char* name) {
 }
 
 /** Adds the functions of proxy-binding.cc to the module, which binding.cc defines. */
-void exportProxy(napi_env env, napi_value exports);
+void export_proxy(napi_env env, napi_value exports);
 
 }  // namespace shoal

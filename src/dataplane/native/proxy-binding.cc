@@ -14,32 +14,32 @@ struct ProxyHandle {
   napi_threadsafe_function wake = nullptr;
 };
 
-void onWake(napi_env env, napi_value callback, void* context, void*) {
+void on_wake(napi_env env, napi_value callback, void* context, void*) {
   if (env == nullptr || callback == nullptr) return;
   ProxyHandle* handle = static_cast<ProxyHandle*>(context);
-  handle->proxy->onAwake();
+  handle->proxy->on_awake();
   napi_value receiver;
   napi_get_undefined(env, &receiver);
   napi_call_function(env, receiver, callback, 0, nullptr, nullptr);
 }
 
 /** Joins all threads, so none calls `wake` afterwards. */
-void stopProxy(void* data) {
+void stop_proxy(void* data) {
   ProxyHandle* handle = static_cast<ProxyHandle*>(data);
   handle->proxy->stop();
   if (handle->wake != nullptr) napi_release_threadsafe_function(handle->wake, napi_tsfn_abort);
   handle->wake = nullptr;
 }
 
-void destroyProxy(napi_env env, void* data, void*) {
+void destroy_proxy(napi_env env, void* data, void*) {
   ProxyHandle* handle = static_cast<ProxyHandle*>(data);
-  napi_remove_env_cleanup_hook(env, stopProxy, handle);
-  stopProxy(handle);
+  napi_remove_env_cleanup_hook(env, stop_proxy, handle);
+  stop_proxy(handle);
   delete handle;
 }
 
 /** @returns The memory of a typed array; null if it is no typed array or shorter than `bytes`. */
-void* bytesOf(napi_env env, napi_value array, size_t bytes) {
+void* bytes_of(napi_env env, napi_value array, size_t bytes) {
   napi_typedarray_type type;
   size_t length = 0;
   void* data = nullptr;
@@ -49,7 +49,7 @@ void* bytesOf(napi_env env, napi_value array, size_t bytes) {
   return length * width >= bytes ? data : nullptr;
 }
 
-std::string textOf(napi_env env, napi_value value) {
+std::string text_of(napi_env env, napi_value value) {
   char text[4096];
   size_t length = 0;
   if (napi_get_value_string_utf8(env, value, text, sizeof text, &length) != napi_ok) return "";
@@ -58,7 +58,7 @@ std::string textOf(napi_env env, napi_value value) {
 
 /** proxyOpen({threads, flowsMax, datagramFlowsMax, datagramIdleMs, backendsMax, backlog,
  * spliceAfterBytes, busyPollMicros, responseTimeoutMs, closingTimeoutMs, onWake}) */
-napi_value proxyOpen(napi_env env, napi_callback_info info) {
+napi_value proxy_open(napi_env env, napi_callback_info info) {
   Arguments args(env, info);
   napi_value options = args.values[0];
   auto get = [&](const char* name) { return integer(env, property(env, options, name)); };
@@ -67,20 +67,20 @@ napi_value proxyOpen(napi_env env, napi_callback_info info) {
   napi_value name;
   napi_create_string_utf8(env, "shoal proxy", NAPI_AUTO_LENGTH, &name);
   if (napi_create_threadsafe_function(env, property(env, options, "onWake"), nullptr, name, 0, 1,
-                                      nullptr, nullptr, context, onWake, &handle->wake) != napi_ok)
+                                      nullptr, nullptr, context, on_wake, &handle->wake) != napi_ok)
     return fail(env, "EINVAL", "onWake must be a function");
   napi_unref_threadsafe_function(env, handle->wake);
   ProxyConfig config;
   config.threads = static_cast<int>(get("threads"));
-  config.flowsMax = static_cast<int>(get("flowsMax"));
-  config.datagramFlowsMax = static_cast<int>(get("datagramFlowsMax"));
-  config.datagramIdleNanos = get("datagramIdleMs") * 1'000'000;
-  config.backendsMax = static_cast<int>(get("backendsMax"));
+  config.flows_max = static_cast<int>(get("flowsMax"));
+  config.datagram_flows_max = static_cast<int>(get("datagramFlowsMax"));
+  config.datagram_idle_nanos = get("datagramIdleMs") * 1'000'000;
+  config.backends_max = static_cast<int>(get("backendsMax"));
   config.backlog = static_cast<int>(get("backlog"));
-  config.spliceAfterBytes = static_cast<uint32_t>(get("spliceAfterBytes"));
-  config.busyPollNanos = get("busyPollMicros") * 1000;
-  config.closingTimeoutMillis = static_cast<int>(get("closingTimeoutMs"));
-  config.responseTimeoutNanos = get("responseTimeoutMs") * 1'000'000;
+  config.splice_after_bytes = static_cast<uint32_t>(get("spliceAfterBytes"));
+  config.busy_poll_nanos = get("busyPollMicros") * 1000;
+  config.closing_timeout_millis = static_cast<int>(get("closingTimeoutMs"));
+  config.response_timeout_nanos = get("responseTimeoutMs") * 1'000'000;
   config.wake = [context] {
     napi_call_threadsafe_function(context->wake, nullptr, napi_tsfn_nonblocking);
   };
@@ -91,36 +91,36 @@ napi_value proxyOpen(napi_env env, napi_callback_info info) {
     napi_release_threadsafe_function(handle->wake, napi_tsfn_abort);
     return fail(env, "ESYSTEM", strerror(error));
   }
-  napi_add_env_cleanup_hook(env, stopProxy, context);
+  napi_add_env_cleanup_hook(env, stop_proxy, context);
   napi_value external;
-  napi_create_external(env, handle.release(), destroyProxy, nullptr, &external);
+  napi_create_external(env, handle.release(), destroy_proxy, nullptr, &external);
   return external;
 }
 
 /** Defines a function with the parameters `env`, `proxy` and `args`. */
 #define PROXY_FUNCTION(name)                                                                 \
-  napi_value name##Body(napi_env env, Proxy* proxy, const Arguments& args);                  \
+  napi_value name##_body(napi_env env, Proxy* proxy, const Arguments& args);                  \
   napi_value name(napi_env env, napi_callback_info info) {                                   \
     Arguments args(env, info);                                                               \
     void* data = nullptr;                                                                    \
     if (args.count == 0 || napi_get_value_external(env, args.values[0], &data) != napi_ok || \
         data == nullptr)                                                                     \
       return fail(env, "EINVAL", "not a proxy");                                             \
-    return name##Body(env, static_cast<ProxyHandle*>(data)->proxy.get(), args);              \
+    return name##_body(env, static_cast<ProxyHandle*>(data)->proxy.get(), args);              \
   }                                                                                          \
-  napi_value name##Body([[maybe_unused]] napi_env env, Proxy* proxy,                         \
+  napi_value name##_body([[maybe_unused]] napi_env env, Proxy* proxy,                         \
                         [[maybe_unused]] const Arguments& args)
 
 /** Stops the threads; remaining events can still be read. */
-napi_value proxyStop(napi_env env, napi_callback_info info) {
+napi_value proxy_stop(napi_env env, napi_callback_info info) {
   Arguments args(env, info);
   void* data = nullptr;
   if (napi_get_value_external(env, args.values[0], &data) == napi_ok && data != nullptr)
-    stopProxy(data);
+    stop_proxy(data);
   return nullptr;
 }
 
-napi_value arrayOf(napi_env env, const std::vector<int32_t>& numbers) {
+napi_value array_of(napi_env env, const std::vector<int32_t>& numbers) {
   void* data = nullptr;
   napi_value buffer, array;
   napi_create_arraybuffer(env, numbers.size() * sizeof(int32_t), &data, &buffer);
@@ -131,12 +131,12 @@ napi_value arrayOf(napi_env env, const std::vector<int32_t>& numbers) {
 
 /** Calls `listen` with the valid addresses; the others get EADDRNOTAVAIL. */
 template <typename Listen>
-napi_value listenAtAll(napi_env env, const Arguments& args, Listen listen) {
+napi_value listen_at_all(napi_env env, const Arguments& args, Listen listen) {
   napi_value addresses = args.values[3];
   uint32_t count = 0;
   napi_get_array_length(env, addresses, &count);
   const auto* inherited =
-      static_cast<const int32_t*>(bytesOf(env, args.values[4], count * sizeof(int32_t)));
+      static_cast<const int32_t*>(bytes_of(env, args.values[4], count * sizeof(int32_t)));
   std::vector<ListenAddress> known;
   std::vector<int32_t> results(count, -EADDRNOTAVAIL);
   std::vector<uint32_t> indices;
@@ -144,7 +144,7 @@ napi_value listenAtAll(napi_env env, const Arguments& args, Listen listen) {
     napi_value text;
     ListenAddress address;
     if (napi_get_element(env, addresses, i, &text) != napi_ok ||
-        !ListenAddress::parse(textOf(env, text), &address))
+        !ListenAddress::parse(text_of(env, text), &address))
       continue;
     if (inherited != nullptr) address.inherited = inherited[i];
     known.push_back(address);
@@ -152,130 +152,130 @@ napi_value listenAtAll(napi_env env, const Arguments& args, Listen listen) {
   }
   const std::vector<int32_t> found = listen(known);
   for (size_t i = 0; i < found.size(); ++i) results[indices[i]] = found[i];
-  return arrayOf(env, results);
+  return array_of(env, results);
 }
 
 /** proxyListen(handle, listener, port, addresses, inherited): for each address 0 or a negative errno. */
-PROXY_FUNCTION(proxyListen) {
-  return listenAtAll(env, args, [&](const std::vector<ListenAddress>& addresses) {
+PROXY_FUNCTION(proxy_listen) {
+  return listen_at_all(env, args, [&](const std::vector<ListenAddress>& addresses) {
     return proxy->listen(integer32(env, args.values[1]),
                          static_cast<uint16_t>(integer32(env, args.values[2])), addresses);
   });
 }
 
-PROXY_FUNCTION(proxyListenDatagrams) {
-  return listenAtAll(env, args, [&](const std::vector<ListenAddress>& addresses) {
-    return proxy->listenDatagrams(integer32(env, args.values[1]),
+PROXY_FUNCTION(proxy_listen_datagrams) {
+  return listen_at_all(env, args, [&](const std::vector<ListenAddress>& addresses) {
+    return proxy->listen_datagrams(integer32(env, args.values[1]),
                                   static_cast<uint16_t>(integer32(env, args.values[2])), addresses);
   });
 }
 
-PROXY_FUNCTION(proxyUnlisten) {
-  return arrayOf(env, proxy->unlisten(integer32(env, args.values[1])));
+PROXY_FUNCTION(proxy_unlisten) {
+  return array_of(env, proxy->unlisten(integer32(env, args.values[1])));
 }
 
-PROXY_FUNCTION(proxyUnqueueBackends) {
-  return arrayOf(env, proxy->unqueueBackends(integer32(env, args.values[1])));
+PROXY_FUNCTION(proxy_unqueue_backends) {
+  return array_of(env, proxy->unqueue_backends(integer32(env, args.values[1])));
 }
 
-PROXY_FUNCTION(proxyQueueBackends) {
+PROXY_FUNCTION(proxy_queue_backends) {
   const uint32_t count = static_cast<uint32_t>(integer32(env, args.values[3]));
-  const void* backends = bytesOf(env, args.values[2], count * sizeof(int32_t));
+  const void* backends = bytes_of(env, args.values[2], count * sizeof(int32_t));
   if (backends == nullptr) return fail(env, "EINVAL", "backends is shorter than count");
-  proxy->queueBackends(integer32(env, args.values[1]), static_cast<const int32_t*>(backends), count,
+  proxy->queue_backends(integer32(env, args.values[1]), static_cast<const int32_t*>(backends), count,
                        integer32(env, args.values[4]));
   return nullptr;
 }
 
 /** proxySetBackend(handle, id, {address, port, netns, asClient, address6, proxyProtocol}) */
-PROXY_FUNCTION(proxySetBackend) {
+PROXY_FUNCTION(proxy_set_backend) {
   napi_value about = args.values[2];
   auto number = [&](const char* name) { return integer(env, property(env, about, name)); };
   const auto* address =
-      static_cast<const uint8_t*>(bytesOf(env, property(env, about, "address"), 16));
+      static_cast<const uint8_t*>(bytes_of(env, property(env, about, "address"), 16));
   if (address == nullptr) return fail(env, "EINVAL", "an address must have 16 bytes");
   Backend backend;
   backend.address = Endpoint(address, static_cast<uint16_t>(number("port")));
-  backend.netns = textOf(env, property(env, about, "netns"));
-  napi_get_value_bool(env, property(env, about, "asClient"), &backend.asClient);
+  backend.netns = text_of(env, property(env, about, "netns"));
+  napi_get_value_bool(env, property(env, about, "asClient"), &backend.as_client);
   const auto* address6 =
-      static_cast<const uint8_t*>(bytesOf(env, property(env, about, "address6"), 16));
+      static_cast<const uint8_t*>(bytes_of(env, property(env, about, "address6"), 16));
   if (address6 != nullptr)
     backend.address6 = Endpoint(address6, static_cast<uint16_t>(number("port")));
-  backend.proxyProtocol = static_cast<int>(number("proxyProtocol"));
-  if (!proxy->setBackend(integer32(env, args.values[1]), std::move(backend)))
+  backend.proxy_protocol = static_cast<int>(number("proxyProtocol"));
+  if (!proxy->set_backend(integer32(env, args.values[1]), std::move(backend)))
     return fail(env, "EINVAL", "backend id out of range");
   return nullptr;
 }
 
-PROXY_FUNCTION(proxyRemoveBackend) {
-  proxy->removeBackend(integer32(env, args.values[1]));
+PROXY_FUNCTION(proxy_remove_backend) {
+  proxy->remove_backend(integer32(env, args.values[1]));
   return nullptr;
 }
 
-PROXY_FUNCTION(proxyAssignBackends) {
+PROXY_FUNCTION(proxy_assign_backends) {
   const uint32_t count = static_cast<uint32_t>(integer32(env, args.values[2]));
-  const void* rows = bytesOf(env, args.values[1], count * 4 * sizeof(int32_t));
+  const void* rows = bytes_of(env, args.values[1], count * 4 * sizeof(int32_t));
   if (rows == nullptr) return fail(env, "EINVAL", "rows is shorter than count");
-  proxy->assignBackends(static_cast<const int32_t*>(rows), count);
+  proxy->assign_backends(static_cast<const int32_t*>(rows), count);
   return nullptr;
 }
 
-PROXY_FUNCTION(proxyResetFlows) {
-  proxy->resetFlows(integer32(env, args.values[1]));
+PROXY_FUNCTION(proxy_reset_flows) {
+  proxy->reset_flows(integer32(env, args.values[1]));
   return nullptr;
 }
 
-PROXY_FUNCTION(proxyMoveFlows) {
-  proxy->moveFlows(integer32(env, args.values[1]));
+PROXY_FUNCTION(proxy_move_flows) {
+  proxy->move_flows(integer32(env, args.values[1]));
   return nullptr;
 }
 
 /** proxyDatagramDrops(handle, counts): fills one count per DatagramDrop. */
-PROXY_FUNCTION(proxyDatagramDrops) {
+PROXY_FUNCTION(proxy_datagram_drops) {
   auto* counts =
-      static_cast<double*>(bytesOf(env, args.values[1], kDatagramDrops * sizeof(double)));
+      static_cast<double*>(bytes_of(env, args.values[1], DATAGRAM_DROPS * sizeof(double)));
   if (counts == nullptr) return fail(env, "EINVAL", "counts is too short");
-  for (size_t i = 0; i < kDatagramDrops; ++i)
-    counts[i] = static_cast<double>(proxy->datagramDrops(i));
+  for (size_t i = 0; i < DATAGRAM_DROPS; ++i)
+    counts[i] = static_cast<double>(proxy->datagram_drops(i));
   return nullptr;
 }
 
 /** proxyReadEvents(handle, events, countMax): the number of events written. */
-PROXY_FUNCTION(proxyReadEvents) {
-  const uint32_t countMax = static_cast<uint32_t>(integer32(env, args.values[2]));
-  void* events = bytesOf(env, args.values[1], countMax * sizeof(Event));
+PROXY_FUNCTION(proxy_read_events) {
+  const uint32_t count_max = static_cast<uint32_t>(integer32(env, args.values[2]));
+  void* events = bytes_of(env, args.values[1], count_max * sizeof(Event));
   if (events == nullptr) return fail(env, "EINVAL", "events is shorter than countMax");
-  const uint32_t count = proxy->readEvents(static_cast<Event*>(events), countMax);
-  return integerValue(env, static_cast<int32_t>(count));
+  const uint32_t count = proxy->read_events(static_cast<Event*>(events), count_max);
+  return integer_value(env, static_cast<int32_t>(count));
 }
 
-PROXY_FUNCTION(proxyFlowCount) { return integerValue(env, proxy->flowCount()); }
+PROXY_FUNCTION(proxy_flow_count) { return integer_value(env, proxy->flow_count()); }
 
 #undef PROXY_FUNCTION
 
 }  // namespace
 
-void exportProxy(napi_env env, napi_value exports) {
+void export_proxy(napi_env env, napi_value exports) {
   const struct {
     const char* name;
     napi_callback call;
   } functions[] = {
-      {"proxyOpen", proxyOpen},
-      {"proxyStop", proxyStop},
-      {"proxyListen", proxyListen},
-      {"proxyListenDatagrams", proxyListenDatagrams},
-      {"proxyUnlisten", proxyUnlisten},
-      {"proxyQueueBackends", proxyQueueBackends},
-      {"proxyUnqueueBackends", proxyUnqueueBackends},
-      {"proxySetBackend", proxySetBackend},
-      {"proxyRemoveBackend", proxyRemoveBackend},
-      {"proxyAssignBackends", proxyAssignBackends},
-      {"proxyResetFlows", proxyResetFlows},
-      {"proxyMoveFlows", proxyMoveFlows},
-      {"proxyDatagramDrops", proxyDatagramDrops},
-      {"proxyReadEvents", proxyReadEvents},
-      {"proxyFlowCount", proxyFlowCount},
+      {"proxyOpen", proxy_open},
+      {"proxyStop", proxy_stop},
+      {"proxyListen", proxy_listen},
+      {"proxyListenDatagrams", proxy_listen_datagrams},
+      {"proxyUnlisten", proxy_unlisten},
+      {"proxyQueueBackends", proxy_queue_backends},
+      {"proxyUnqueueBackends", proxy_unqueue_backends},
+      {"proxySetBackend", proxy_set_backend},
+      {"proxyRemoveBackend", proxy_remove_backend},
+      {"proxyAssignBackends", proxy_assign_backends},
+      {"proxyResetFlows", proxy_reset_flows},
+      {"proxyMoveFlows", proxy_move_flows},
+      {"proxyDatagramDrops", proxy_datagram_drops},
+      {"proxyReadEvents", proxy_read_events},
+      {"proxyFlowCount", proxy_flow_count},
   };
   for (const auto& entry : functions) {
     napi_value function;

@@ -21,7 +21,7 @@
 
 static char buffer[20000];
 
-static int withoutBpf(char** command) {
+static int without_bpf(char** command) {
   sock_filter code[] = {
       BPF_STMT(BPF_LD | BPF_W | BPF_ABS, 0),
       BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, SYS_bpf, 0, 1),
@@ -61,6 +61,6 @@ static int tunnel(char** paths) {
 }
 
 int main(int, char** argv) {
-  if (strcmp(argv[1], "without-bpf") == 0) return withoutBpf(argv + 2);
+  if (strcmp(argv[1], "without-bpf") == 0) return without_bpf(argv + 2);
   return strcmp(argv[1], "segments") == 0 ? segments(argv[2]) : tunnel(argv + 2);
 }

@@ -9,13 +9,13 @@ static_assert(__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__, "byte swaps assume a li
 namespace shoal {
 namespace {
 
-uint64_t foldTo33(unsigned __int128 sum) {
+uint64_t fold_to33(unsigned __int128 sum) {
   uint64_t low = static_cast<uint64_t>(sum);
   uint64_t folded = (low & 0xffffffff) + (low >> 32) + static_cast<uint64_t>(sum >> 64);
   return (folded & 0xffffffff) + (folded >> 32);
 }
 
-uint64_t sumTail(const uint8_t* bytes, size_t length) {
+uint64_t sum_tail(const uint8_t* bytes, size_t length) {
   uint64_t sum = 0;
   for (; length >= 4; bytes += 4, length -= 4) sum += load32(bytes);
   if (length >= 2) {
@@ -27,7 +27,7 @@ uint64_t sumTail(const uint8_t* bytes, size_t length) {
   return sum;
 }
 
-uint64_t sumPortable(const uint8_t* bytes, size_t length) {
+uint64_t sum_portable(const uint8_t* bytes, size_t length) {
   unsigned __int128 sum = 0;
   for (; length >= 32; bytes += 32, length -= 32) {
     uint64_t words[4];
@@ -42,12 +42,12 @@ uint64_t sumPortable(const uint8_t* bytes, size_t length) {
     memcpy(&word, bytes, 8);
     sum += word;
   }
-  return foldTo33(sum + sumTail(bytes, length));
+  return fold_to33(sum + sum_tail(bytes, length));
 }
 
 #if defined(__x86_64__)
 // 32-bit words are added in 64-bit lanes, so no carry is lost.
-__attribute__((target("avx2"))) uint64_t sumAvx2(const uint8_t* bytes, size_t length) {
+__attribute__((target("avx2"))) uint64_t sum_avx2(const uint8_t* bytes, size_t length) {
   const __m256i zero = _mm256_setzero_si256();
   __m256i a = zero, b = zero, c = zero, d = zero;
   for (; length >= 64; bytes += 64, length -= 64) {
@@ -65,26 +65,26 @@ __attribute__((target("avx2"))) uint64_t sumAvx2(const uint8_t* bytes, size_t le
   sum += lanes[1];
   sum += lanes[2];
   sum += lanes[3];
-  return foldTo33(sum + sumTail(bytes, length));
+  return fold_to33(sum + sum_tail(bytes, length));
 }
 #endif
 
 using Summer = uint64_t (*)(const uint8_t*, size_t);
 
-Summer chooseSummer() {
+Summer choose_summer() {
 #if defined(__x86_64__)
   __builtin_cpu_init();
-  if (__builtin_cpu_supports("avx2")) return sumAvx2;
+  if (__builtin_cpu_supports("avx2")) return sum_avx2;
 #endif
-  return sumPortable;
+  return sum_portable;
 }
 
-const Summer summer = chooseSummer();
+const Summer summer = choose_summer();
 
 }  // namespace
 
-uint64_t sumBytes(const uint8_t* bytes, size_t length) {
-  return length < 64 ? sumPortable(bytes, length) : summer(bytes, length);
+uint64_t sum_bytes(const uint8_t* bytes, size_t length) {
+  return length < 64 ? sum_portable(bytes, length) : summer(bytes, length);
 }
 
 }  // namespace shoal

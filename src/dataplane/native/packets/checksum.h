@@ -9,7 +9,7 @@
 namespace shoal {
 
 /** Sum of 16-bit words; an odd last byte is padded with zero. Below 2^33. */
-uint64_t sumBytes(const uint8_t* bytes, size_t length);
+uint64_t sum_bytes(const uint8_t* bytes, size_t length);
 
 inline uint16_t load16(const uint8_t* at) {
   uint16_t value;
@@ -43,8 +43,8 @@ inline uint16_t fold(uint64_t sum) {
   return static_cast<uint16_t>(sum);
 }
 
-/** Like `sumBytes`, inline for headers. `length` must be even. */
-inline uint64_t sumWords(const uint8_t* bytes, size_t length) {
+/** Like `sum_bytes`, inline for headers. `length` must be even. */
+inline uint64_t sum_words(const uint8_t* bytes, size_t length) {
   uint64_t sum = 0;
   size_t i = 0;
   for (; i + 4 <= length; i += 4) sum += load32(bytes + i);

@@ -3,7 +3,7 @@
 namespace shoal {
 namespace {
 
-uint32_t hashFlow(const uint8_t* frame, const FrameView& view) {
+uint32_t hash_flow(const uint8_t* frame, const FrameView& view) {
   uint64_t key = load32(frame + view.l4);
   if (view.ipv6) {
     for (int i = 0; i < 32; i += 4)
@@ -15,7 +15,7 @@ uint32_t hashFlow(const uint8_t* frame, const FrameView& view) {
   return static_cast<uint32_t>(key >> 32) ^ view.protocol;
 }
 
-bool sameFlow(const uint8_t* a, const FrameView& x, const uint8_t* b, const FrameView& y) {
+bool same_flow(const uint8_t* a, const FrameView& x, const uint8_t* b, const FrameView& y) {
   if (x.l3 != y.l3 || x.ipv6 != y.ipv6 || x.protocol != y.protocol) return false;
   if (load32(a + x.l4) != load32(b + y.l4)) return false;
   return x.ipv6 ? memcmp(a + x.l3 + 8, b + y.l3 + 8, 32) == 0
@@ -23,22 +23,22 @@ bool sameFlow(const uint8_t* a, const FrameView& x, const uint8_t* b, const Fram
 }
 
 /** Whether other frames may be joined to this one. */
-bool canOpen(const uint8_t* frame, const FrameView& view) {
+bool can_open(const uint8_t* frame, const FrameView& view) {
   if (view.payload == view.end) return false;
   if (!view.ipv6) {
     if (view.l4 - view.l3 != 20) return false;
-    if (fold(sumWords(frame + view.l3, 20)) != 0xffff) return false;
+    if (fold(sum_words(frame + view.l3, 20)) != 0xffff) return false;
   }
-  if (view.protocol == kTcp) {
-    return (frame[view.l4 + 13] & ~kPsh) == kAck || (frame[view.l4 + 13] & ~kPsh) == (kAck | 0x40);
+  if (view.protocol == TCP) {
+    return (frame[view.l4 + 13] & ~PSH) == ACK || (frame[view.l4 + 13] & ~PSH) == (ACK | 0x40);
   }
   // A joined frame counts as verified, which a datagram without checksum cannot be.
-  return load16(frame + view.l4 + kUdpChecksumAt) != 0 &&
+  return load16(frame + view.l4 + UDP_CHECKSUM_AT) != 0 &&
          load16be(frame + view.l4 + 4) == view.end - view.l4;
 }
 
 /** Whether all header fields are equal that segmentation leaves unchanged. */
-bool sameHeaders(const uint8_t* a, const FrameView& x, const uint8_t* b) {
+bool same_headers(const uint8_t* a, const FrameView& x, const uint8_t* b) {
   if (memcmp(a, b, x.l3) != 0) return false;
   const uint8_t* p = a + x.l3;
   const uint8_t* q = b + x.l3;
@@ -47,29 +47,29 @@ bool sameHeaders(const uint8_t* a, const FrameView& x, const uint8_t* b) {
   } else {
     if (load16(p) != load16(q) || load16(p + 6) != load16(q + 6) || p[8] != q[8]) return false;
   }
-  if (x.protocol == kUdp) return true;
+  if (x.protocol == UDP) return true;
   p = a + x.l4;
   q = b + x.l4;
   if (load32(p + 8) != load32(q + 8)) return false;
-  if (p[12] != q[12] || ((p[13] ^ q[13]) & ~kPsh) != 0) return false;
+  if (p[12] != q[12] || ((p[13] ^ q[13]) & ~PSH) != 0) return false;
   if (load16(p + 14) != load16(q + 14) || load16(p + 18) != load16(q + 18)) return false;
   return memcmp(p + 20, q + 20, x.payload - x.l4 - 20u) == 0;
 }
 
-bool hasDontFragment(const uint8_t* ip) { return (ip[6] & 0x40) != 0; }
+bool has_dont_fragment(const uint8_t* ip) { return (ip[6] & 0x40) != 0; }
 
-VnetHeader plainHeader() { return VnetHeader{0, kGsoNone, 0, 0, 0, 0}; }
+VnetHeader plain_header() { return VnetHeader{0, GSO_NONE, 0, 0, 0, 0}; }
 
-VnetHeader partialHeader(const FrameView& view) {
-  VnetHeader header = plainHeader();
-  header.flags = kNeedsChecksum;
-  header.checksumStart = view.l4;
-  header.checksumOffset = view.protocol == kTcp ? kTcpChecksumAt : kUdpChecksumAt;
+VnetHeader partial_header(const FrameView& view) {
+  VnetHeader header = plain_header();
+  header.flags = NEEDS_CHECKSUM;
+  header.checksum_start = view.l4;
+  header.checksum_offset = view.protocol == TCP ? TCP_CHECKSUM_AT : UDP_CHECKSUM_AT;
   return header;
 }
 
-uint8_t gsoTypeOf(const FrameView& view) {
-  return view.protocol == kUdp ? kGsoUdp : view.ipv6 ? kGsoTcp6 : kGsoTcp4;
+uint8_t gso_type_of(const FrameView& view) {
+  return view.protocol == UDP ? GSO_UDP : view.ipv6 ? GSO_TCP6 : GSO_TCP4;
 }
 
 }  // namespace
@@ -78,10 +78,10 @@ Coalescer::Flow* Coalescer::find(int port, uint32_t hash, const uint8_t* frame,
                                  const FrameView& view) {
   int seen = 0;
   for (Flow& flow : flows_) {
-    if (seen == openCount_) break;
+    if (seen == open_count_) break;
     if (!flow.open) continue;
     seen += 1;
-    if (flow.hash == hash && flow.port == port && sameFlow(flow.first, flow.view, frame, view))
+    if (flow.hash == hash && flow.port == port && same_flow(flow.first, flow.view, frame, view))
       return &flow;
   }
   return nullptr;
@@ -90,7 +90,7 @@ Coalescer::Flow* Coalescer::find(int port, uint32_t hash, const uint8_t* frame,
 void Coalescer::open(int port, uint32_t hash, const uint8_t* frame, const FrameView& view,
                      bool partial) {
   Flow* free = nullptr;
-  if (openCount_ < kFlowsMax) {
+  if (open_count_ < FLOWS_MAX) {
     for (Flow& flow : flows_) {
       if (flow.open) continue;
       free = &flow;
@@ -98,98 +98,98 @@ void Coalescer::open(int port, uint32_t hash, const uint8_t* frame, const FrameV
     }
   } else {
     free = &flows_[victim_];
-    victim_ = (victim_ + 1) % kFlowsMax;
+    victim_ = (victim_ + 1) % FLOWS_MAX;
     close(free);
   }
   free->open = true;
-  openCount_ += 1;
+  open_count_ += 1;
   free->partial = partial;
   free->verified = partial;
   free->port = port;
   free->hash = hash;
   free->view = view;
   free->first = frame;
-  free->gsoSize = view.end - view.payload;
-  free->payloadBytes = free->gsoSize;
+  free->gso_size = view.end - view.payload;
+  free->payload_bytes = free->gso_size;
   free->segments = 1;
   free->push = false;
-  if (view.protocol == kTcp) {
-    free->sequence = load32be(frame + view.l4 + 4) + free->gsoSize;
-    free->push = (frame[view.l4 + 13] & kPsh) != 0;
+  if (view.protocol == TCP) {
+    free->sequence = load32be(frame + view.l4 + 4) + free->gso_size;
+    free->push = (frame[view.l4 + 13] & PSH) != 0;
   }
   if (!view.ipv6) free->id = load16be(frame + view.l3 + 4);
   free->pieces[1].iov_base = const_cast<uint8_t*>(frame + view.payload);
-  free->pieces[1].iov_len = free->gsoSize;
+  free->pieces[1].iov_len = free->gso_size;
 }
 
 bool Coalescer::join(Flow* flow, const uint8_t* frame, const FrameView& view, bool partial) {
   const uint32_t length = view.end - view.payload;
-  const uint32_t segmentsMax = view.protocol == kTcp ? kTcpSegmentsMax : kUdpSegmentsMax;
-  if (view.payload != flow->view.payload || length > flow->gsoSize) return false;
-  if (flow->segments >= segmentsMax || flow->partial != partial) return false;
-  if (view.payload - view.l3 + flow->payloadBytes + length > kIpBytesMax) return false;
-  if (!sameHeaders(flow->first, flow->view, frame)) return false;
-  if (view.protocol == kTcp) {
+  const uint32_t segments_max = view.protocol == TCP ? TCP_SEGMENTS_MAX : UDP_SEGMENTS_MAX;
+  if (view.payload != flow->view.payload || length > flow->gso_size) return false;
+  if (flow->segments >= segments_max || flow->partial != partial) return false;
+  if (view.payload - view.l3 + flow->payload_bytes + length > IP_BYTES_MAX) return false;
+  if (!same_headers(flow->first, flow->view, frame)) return false;
+  if (view.protocol == TCP) {
     if (load32be(frame + view.l4 + 4) != flow->sequence) return false;
-  } else if (!sink_->acceptsUdpGso(flow->port)) {
+  } else if (!sink_->accepts_udp_gso(flow->port)) {
     return false;
   }
-  if (!view.ipv6 && !hasDontFragment(frame + view.l3)) {
+  if (!view.ipv6 && !has_dont_fragment(frame + view.l3)) {
     if (load16be(frame + view.l3 + 4) != static_cast<uint16_t>(flow->id + flow->segments))
       return false;
   }
   // The receiver does not check the checksum of a joined frame, so each part is checked here.
   if (!flow->verified) {
-    if (!hasValidChecksum(flow->first, flow->view)) return false;
+    if (!has_valid_checksum(flow->first, flow->view)) return false;
     flow->verified = true;
   }
-  if (!partial && !hasValidChecksum(frame, view)) return false;
+  if (!partial && !has_valid_checksum(frame, view)) return false;
 
   flow->segments += 1;
-  flow->payloadBytes += length;
+  flow->payload_bytes += length;
   flow->sequence += length;
   flow->pieces[flow->segments].iov_base = const_cast<uint8_t*>(frame + view.payload);
   flow->pieces[flow->segments].iov_len = length;
-  if (view.protocol == kTcp && (frame[view.l4 + 13] & kPsh) != 0) flow->push = true;
+  if (view.protocol == TCP && (frame[view.l4 + 13] & PSH) != 0) flow->push = true;
   return true;
 }
 
 void Coalescer::deliver(int port, const uint8_t* frame, uint32_t length, bool partial,
-                        uint8_t gsoType, uint16_t gsoSize) {
+                        uint8_t gso_type, uint16_t gso_size) {
   FrameView view;
-  if (!viewFrame(frame, length, &view)) {
+  if (!view_frame(frame, length, &view)) {
     // It may be a fragment of an open flow, whose earlier frames it must not overtake.
     for (Flow& flow : flows_)
       if (flow.open && flow.port == port) close(&flow);
-    writeFrame(port, frame, length, plainHeader());
+    write_frame(port, frame, length, plain_header());
     return;
   }
-  const uint32_t hash = hashFlow(frame, view);
-  Flow* flow = openCount_ == 0 ? nullptr : find(port, hash, frame, view);
+  const uint32_t hash = hash_flow(frame, view);
+  Flow* flow = open_count_ == 0 ? nullptr : find(port, hash, frame, view);
 
-  if (gsoType == kGsoNone && canOpen(frame, view)) {
+  if (gso_type == GSO_NONE && can_open(frame, view)) {
     if (flow == nullptr || !join(flow, frame, view, partial)) {
       if (flow != nullptr) close(flow);
       open(port, hash, frame, view, partial);
       return;
     }
     // A shorter segment ends a super-frame. PSH need not: the batch is flushed soon anyway.
-    if (view.end - view.payload < flow->gsoSize) close(flow);
+    if (view.end - view.payload < flow->gso_size) close(flow);
     return;
   }
 
   if (flow != nullptr) close(flow);
-  VnetHeader header = partial ? partialHeader(view) : plainHeader();
-  if (gsoType != kGsoNone) {
-    header.gsoType = gsoType;
-    header.gsoSize = gsoSize;
-    header.headerLength = view.payload;
+  VnetHeader header = partial ? partial_header(view) : plain_header();
+  if (gso_type != GSO_NONE) {
+    header.gso_type = gso_type;
+    header.gso_size = gso_size;
+    header.header_length = view.payload;
   }
-  writeFrame(port, frame, gsoType == kGsoNone ? length : view.end, header);
+  write_frame(port, frame, gso_type == GSO_NONE ? length : view.end, header);
 }
 
 void Coalescer::flush() {
-  if (openCount_ == 0) return;
+  if (open_count_ == 0) return;
   for (Flow& flow : flows_) {
     if (flow.open) close(&flow);
   }
@@ -197,58 +197,58 @@ void Coalescer::flush() {
 
 void Coalescer::close(Flow* flow) {
   flow->open = false;
-  openCount_ -= 1;
+  open_count_ -= 1;
   const FrameView& view = flow->view;
   if (flow->segments == 1) {
-    VnetHeader header = flow->partial ? partialHeader(view) : plainHeader();
+    VnetHeader header = flow->partial ? partial_header(view) : plain_header();
     // Spares the receiving kernel a second check; an unchecked frame is left for it to check.
-    if (flow->verified && !flow->partial) header.flags = kDataValid;
-    writeFrame(flow->port, flow->first, view.end, header);
+    if (flow->verified && !flow->partial) header.flags = DATA_VALID;
+    write_frame(flow->port, flow->first, view.end, header);
     return;
   }
 
-  uint8_t headers[kHeaderBlockBytes];
+  uint8_t headers[HEADER_BLOCK_BYTES];
   memcpy(headers, flow->first, view.payload);
-  const uint32_t ipBytes = view.payload - view.l3 + flow->payloadBytes;
-  const uint32_t l4Bytes = view.payload - view.l4 + flow->payloadBytes;
+  const uint32_t ip_bytes = view.payload - view.l3 + flow->payload_bytes;
+  const uint32_t l4_bytes = view.payload - view.l4 + flow->payload_bytes;
   if (view.ipv6) {
-    store16be(headers + view.l3 + 4, static_cast<uint16_t>(l4Bytes));
+    store16be(headers + view.l3 + 4, static_cast<uint16_t>(l4_bytes));
   } else {
-    store16be(headers + view.l3 + 2, static_cast<uint16_t>(ipBytes));
+    store16be(headers + view.l3 + 2, static_cast<uint16_t>(ip_bytes));
     store16(headers + view.l3 + 10, 0);
-    const uint16_t sum = static_cast<uint16_t>(~fold(sumWords(headers + view.l3, 20)));
+    const uint16_t sum = static_cast<uint16_t>(~fold(sum_words(headers + view.l3, 20)));
     store16(headers + view.l3 + 10, sum);
   }
-  if (view.protocol == kTcp) {
-    if (flow->push) headers[view.l4 + 13] |= kPsh;
+  if (view.protocol == TCP) {
+    if (flow->push) headers[view.l4 + 13] |= PSH;
   } else {
-    store16be(headers + view.l4 + 4, static_cast<uint16_t>(l4Bytes));
+    store16be(headers + view.l4 + 4, static_cast<uint16_t>(l4_bytes));
   }
-  const uint64_t pseudo = sumAddresses(headers, view.l3, view.ipv6, view.protocol) +
-                          summand16(static_cast<uint16_t>(l4Bytes));
-  store16(headers + checksumAt(view), fold(pseudo));
+  const uint64_t pseudo = sum_addresses(headers, view.l3, view.ipv6, view.protocol) +
+                          summand16(static_cast<uint16_t>(l4_bytes));
+  store16(headers + checksum_at(view), fold(pseudo));
 
-  VnetHeader header = partialHeader(view);
-  header.gsoType = gsoTypeOf(view);
-  header.gsoSize = static_cast<uint16_t>(flow->gsoSize);
-  header.headerLength = view.payload;
+  VnetHeader header = partial_header(view);
+  header.gso_type = gso_type_of(view);
+  header.gso_size = static_cast<uint16_t>(flow->gso_size);
+  header.header_length = view.payload;
   flow->pieces[0].iov_base = headers;
   flow->pieces[0].iov_len = view.payload;
   if (!sink_->write(flow->port, header, flow->pieces, static_cast<int>(flow->segments) + 1))
-    writeSingly(*flow);
+    write_singly(*flow);
 }
 
 /** Writes the frames of a super-frame that the port did not accept. */
-void Coalescer::writeSingly(const Flow& flow) {
-  const VnetHeader header = flow.partial ? partialHeader(flow.view) : plainHeader();
+void Coalescer::write_singly(const Flow& flow) {
+  const VnetHeader header = flow.partial ? partial_header(flow.view) : plain_header();
   for (uint32_t i = 1; i <= flow.segments; ++i) {
     const uint8_t* payload = static_cast<const uint8_t*>(flow.pieces[i].iov_base);
     const uint32_t length = static_cast<uint32_t>(flow.pieces[i].iov_len);
-    writeFrame(flow.port, payload - flow.view.payload, flow.view.payload + length, header);
+    write_frame(flow.port, payload - flow.view.payload, flow.view.payload + length, header);
   }
 }
 
-void Coalescer::writeFrame(int port, const uint8_t* frame, uint32_t length,
+void Coalescer::write_frame(int port, const uint8_t* frame, uint32_t length,
                            const VnetHeader& header) {
   iovec piece{const_cast<uint8_t*>(frame), length};
   sink_->write(port, header, &piece, 1);

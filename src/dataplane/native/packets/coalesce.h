@@ -17,7 +17,7 @@ class FrameSink {
    * @returns False if the port does not accept this kind of super-frame.
    */
   virtual bool write(int port, const VnetHeader& header, iovec* pieces, int count) = 0;
-  virtual bool acceptsUdpGso(int port) const = 0;
+  virtual bool accepts_udp_gso(int port) const = 0;
 
  protected:
   ~FrameSink() = default;
@@ -33,19 +33,19 @@ class Coalescer {
 
   /**
    * @param partial The transport checksum covers only the pseudo-header.
-   * @param gsoType Not `kGsoNone` if the frame is a super-frame already.
+   * @param gso_type Not `GSO_NONE` if the frame is a super-frame already.
    */
-  void deliver(int port, const uint8_t* frame, uint32_t length, bool partial, uint8_t gsoType,
-               uint16_t gsoSize);
+  void deliver(int port, const uint8_t* frame, uint32_t length, bool partial, uint8_t gso_type,
+               uint16_t gso_size);
   /** Writes all collected frames. */
   void flush();
 
  private:
-  static constexpr int kFlowsMax = 16;
-  static constexpr uint32_t kTcpSegmentsMax = 128;
+  static constexpr int FLOWS_MAX = 16;
+  static constexpr uint32_t TCP_SEGMENTS_MAX = 128;
   /** UDP_MAX_SEGMENTS of older kernels. */
-  static constexpr uint32_t kUdpSegmentsMax = 64;
-  static constexpr uint32_t kIpBytesMax = 65535;
+  static constexpr uint32_t UDP_SEGMENTS_MAX = 64;
+  static constexpr uint32_t IP_BYTES_MAX = 65535;
 
   struct Flow {
     bool open = false;
@@ -57,27 +57,27 @@ class Coalescer {
     uint32_t hash;
     FrameView view;
     const uint8_t* first;
-    uint32_t gsoSize;
-    uint32_t payloadBytes;
+    uint32_t gso_size;
+    uint32_t payload_bytes;
     uint32_t segments;
     uint32_t sequence;
     uint16_t id;
     bool push;
     /** Piece 0 is reserved for the headers. */
-    iovec pieces[kTcpSegmentsMax + 2];
+    iovec pieces[TCP_SEGMENTS_MAX + 2];
   };
 
   Flow* find(int port, uint32_t hash, const uint8_t* frame, const FrameView& view);
   void open(int port, uint32_t hash, const uint8_t* frame, const FrameView& view, bool partial);
   bool join(Flow* flow, const uint8_t* frame, const FrameView& view, bool partial);
   void close(Flow* flow);
-  void writeSingly(const Flow& flow);
-  void writeFrame(int port, const uint8_t* frame, uint32_t length, const VnetHeader& header);
+  void write_singly(const Flow& flow);
+  void write_frame(int port, const uint8_t* frame, uint32_t length, const VnetHeader& header);
 
   FrameSink* sink_;
-  int openCount_ = 0;
+  int open_count_ = 0;
   int victim_ = 0;
-  Flow flows_[kFlowsMax];
+  Flow flows_[FLOWS_MAX];
 };
 
 }  // namespace shoal

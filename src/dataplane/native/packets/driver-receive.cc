@@ -10,20 +10,20 @@ namespace shoal {
 namespace {
 
 /** Frames per batch, and per port before the next port is read. */
-constexpr int kFramesMax = 64;
-constexpr int kFramesPerPort = 16;
-constexpr uint32_t kFrameBytesMax = 65535 + 14 + 8;
+constexpr int FRAMES_MAX = 64;
+constexpr int FRAMES_PER_PORT = 16;
+constexpr uint32_t FRAME_BYTES_MAX = 65535 + 14 + 8;
 /** Room in front of each frame for the VXLAN header. */
-constexpr uint32_t kHeadroomBytes = 64;
+constexpr uint32_t HEADROOM_BYTES = 64;
 /** Upper limit of one read of the underlay: half of a typical L2 cache. */
-constexpr uint32_t kReadBytesMax = 512 * 1024;
-constexpr int kTrainsPerReadMin = 8;
+constexpr uint32_t READ_BYTES_MAX = 512 * 1024;
+constexpr int TRAINS_PER_READ_MIN = 8;
 /** MTU of an inner network, to segment super-frames whose segment size is unknown. */
-constexpr uint32_t kAssumedInnerMtu = 1280;
+constexpr uint32_t ASSUMED_INNER_MTU = 1280;
 /** Clear in encrypted datagrams and in envelopes. */
-constexpr uint8_t kVxlanFlagI = 0x08;
+constexpr uint8_t VXLAN_FLAG_I = 0x08;
 
-void writeSender(uint8_t* at, const sockaddr_storage* sender) {
+void write_sender(uint8_t* at, const sockaddr_storage* sender) {
   // Both families have the port at the same offset.
   memcpy(at + 16, &reinterpret_cast<const sockaddr_in*>(sender)->sin_port, 2);
   if (sender->ss_family == AF_INET6) {
@@ -37,21 +37,21 @@ void writeSender(uint8_t* at, const sockaddr_storage* sender) {
 
 }  // namespace
 
-int Driver::readPorts() {
-  std::vector<int>& ready = poller_.readyPorts();
+int Driver::read_ports() {
+  std::vector<int>& ready = poller_.ready_ports();
   int rows = 0;
   uint32_t cursor = 0;
   // Round-robin: a port that floods gets no more than its share of a batch.
-  while (rows < kFramesMax && !ready.empty()) {
+  while (rows < FRAMES_MAX && !ready.empty()) {
     size_t kept = 0;
     for (size_t i = 0; i < ready.size(); ++i) {
       const int index = ready[i];
-      if (rows >= kFramesMax) break;
-      if (readPort(index, std::min(kFramesPerPort, kFramesMax - rows), &rows, &cursor))
+      if (rows >= FRAMES_MAX) break;
+      if (read_port(index, std::min(FRAMES_PER_PORT, FRAMES_MAX - rows), &rows, &cursor))
         ready[kept++] = index;
       if (cursor == UINT32_MAX) break;
     }
-    if (rows >= kFramesMax || cursor == UINT32_MAX) break;
+    if (rows >= FRAMES_MAX || cursor == UINT32_MAX) break;
     ready.resize(kept);
   }
   ready.clear();
@@ -62,100 +62,100 @@ int Driver::readPorts() {
  * @param cursor End of the used part of the arena; UINT32_MAX: full.
  * @returns Whether the port may have more frames.
  */
-bool Driver::readPort(int index, int framesMax, int* rows, uint32_t* cursor) {
-  const Port* port = portAt(index);
+bool Driver::read_port(int index, int frames_max, int* rows, uint32_t* cursor) {
+  const Port* port = port_at(index);
   if (port == nullptr) return false;
-  for (int n = 0; n < framesMax; ++n) {
+  for (int n = 0; n < frames_max; ++n) {
     // Packed densely instead of in fixed slots, so small frames share few cache lines.
-    const uint32_t offset = alignUp(*cursor + kHeadroomBytes + kVnetBytes, 64);
-    if (offset + kFrameBytesMax > egress_.rowBytes) {
+    const uint32_t offset = align_up(*cursor + HEADROOM_BYTES + VNET_BYTES, 64);
+    if (offset + FRAME_BYTES_MAX > egress_.row_bytes) {
       *cursor = UINT32_MAX;
       return true;
     }
-    uint8_t* at = egress_.arena + offset - kVnetBytes;
-    const ssize_t length = ::read(port->fd, at, kVnetBytes + kFrameBytesMax);
+    uint8_t* at = egress_.arena + offset - VNET_BYTES;
+    const ssize_t length = ::read(port->fd, at, VNET_BYTES + FRAME_BYTES_MAX);
     if (length < 0 && errno == EINTR) continue;
-    if (length < static_cast<ssize_t>(kVnetBytes)) {
+    if (length < static_cast<ssize_t>(VNET_BYTES)) {
       // The TAP was deleted; epoll would report it forever.
-      if (length < 0 && errno == EBADFD) removePort(index);
+      if (length < 0 && errno == EBADFD) remove_port(index);
       return false;
     }
     VnetHeader vnet;
     memcpy(&vnet, at, sizeof vnet);
     const int row = (*rows)++;
-    const uint32_t frameLength = static_cast<uint32_t>(length) - kVnetBytes;
-    egress_.rowOffset[row] = static_cast<int32_t>(offset);
-    egress_.rowLength[row] = static_cast<int32_t>(frameLength);
-    egress_.rowPort[row] = index;
-    egress_.rowGsoType[row] = vnet.gsoType & ~kGsoEcn;
-    egress_.rowGsoSize[row] = vnet.gsoSize;
-    egress_.rowFlags[row] = vnet.flags & kNeedsChecksum;
-    rows_[row].offload = Offload{static_cast<uint8_t>(vnet.flags & kNeedsChecksum), vnet.gsoType,
-                                 vnet.gsoSize, vnet.checksumStart, vnet.checksumOffset};
-    rows_[row].headerVni = -1;
-    stats_.at(Stat::kPortFramesRead) += 1;
-    stats_.at(Stat::kPortBytesRead) += frameLength;
-    *cursor = offset + frameLength;
-    poller_.onPortRead(index);
+    const uint32_t frame_length = static_cast<uint32_t>(length) - VNET_BYTES;
+    egress_.row_offset[row] = static_cast<int32_t>(offset);
+    egress_.row_length[row] = static_cast<int32_t>(frame_length);
+    egress_.row_port[row] = index;
+    egress_.row_gso_type[row] = vnet.gso_type & ~GSO_ECN;
+    egress_.row_gso_size[row] = vnet.gso_size;
+    egress_.row_flags[row] = vnet.flags & NEEDS_CHECKSUM;
+    rows_[row].offload = Offload{static_cast<uint8_t>(vnet.flags & NEEDS_CHECKSUM), vnet.gso_type,
+                                 vnet.gso_size, vnet.checksum_start, vnet.checksum_offset};
+    rows_[row].header_vni = -1;
+    stats_.at(Stat::PORT_FRAMES_READ) += 1;
+    stats_.at(Stat::PORT_BYTES_READ) += frame_length;
+    *cursor = offset + frame_length;
+    poller_.on_port_read(index);
   }
   return true;
 }
 
-int Driver::readUnderlay() {
-  for (int family = 0; family < 2 && !hasTrains(); ++family) {
-    const int which = nextReceiver_;
-    nextReceiver_ ^= 1;
-    bool& isReady = poller_.receiverReady()[which];
-    if (!isReady) continue;
-    const int count = receivers_[which]->read(trainsPerRead_, trains_);
-    if (count < trainsPerRead_) isReady = false;
-    trainCount_ = std::max(count, 0);
-    nextTrain_ = 0;
-    trainOffset_ = 0;
-    if (trainCount_ == 0) continue;
+int Driver::read_underlay() {
+  for (int family = 0; family < 2 && !has_trains(); ++family) {
+    const int which = next_receiver_;
+    next_receiver_ ^= 1;
+    bool& is_ready = poller_.receiver_ready()[which];
+    if (!is_ready) continue;
+    const int count = receivers_[which]->read(trains_per_read_, trains_);
+    if (count < trains_per_read_) is_ready = false;
+    train_count_ = std::max(count, 0);
+    next_train_ = 0;
+    train_offset_ = 0;
+    if (train_count_ == 0) continue;
 
     uint32_t bytes = 0;
-    for (int i = 0; i < trainCount_; ++i) bytes += trains_[i].length;
-    stats_.at(Stat::kDatagramBytesReceived) += bytes;
+    for (int i = 0; i < train_count_; ++i) bytes += trains_[i].length;
+    stats_.at(Stat::DATAGRAM_BYTES_RECEIVED) += bytes;
     // Fewer trains per read when they are large, so they are still cached when written to the ports.
-    const uint32_t average = std::max(1u, bytes / static_cast<uint32_t>(trainCount_));
-    const int fitting = static_cast<int>(kReadBytesMax / average);
-    trainsPerRead_ = std::min(std::max(fitting, kTrainsPerReadMin), slots_);
-    poller_.onReceiverRead(which);
+    const uint32_t average = std::max(1u, bytes / static_cast<uint32_t>(train_count_));
+    const int fitting = static_cast<int>(READ_BYTES_MAX / average);
+    trains_per_read_ = std::min(std::max(fitting, TRAINS_PER_READ_MIN), slots_);
+    poller_.on_receiver_read(which);
   }
   int rows = 0;
-  while (hasTrains() && addRows(trains_[nextTrain_], &rows)) {
-    nextTrain_ += 1;
-    trainOffset_ = 0;
+  while (has_trains() && add_rows(trains_[next_train_], &rows)) {
+    next_train_ += 1;
+    train_offset_ = 0;
   }
   return rows;
 }
 
 /** @returns False if the batch is full; the rest of the train goes into the next batch. */
-bool Driver::addRows(const Train& train, int* rows) {
-  uint8_t* sender = train.bytes - kSlotHeadBytes;
-  writeSender(sender, train.sender);
-  uint32_t segment = train.segmentSize;
-  if (train.isJoined && (train.bytes[0] & kVxlanFlagI) != 0) {
+bool Driver::add_rows(const Train& train, int* rows) {
+  uint8_t* sender = train.bytes - SLOT_HEAD_BYTES;
+  write_sender(sender, train.sender);
+  uint32_t segment = train.segment_size;
+  if (train.is_joined && (train.bytes[0] & VXLAN_FLAG_I) != 0) {
     // A UDP super-frame that was encapsulated by a kernel and never segmented (veth) reports the segment size of
     // the inner packet, but is one datagram.
     FrameView view;
-    if (train.length > kVxlanBytes &&
-        viewFrame(train.bytes + kVxlanBytes, train.length - kVxlanBytes, &view) &&
-        kVxlanBytes + view.end > segment) {
+    if (train.length > VXLAN_BYTES &&
+        view_frame(train.bytes + VXLAN_BYTES, train.length - VXLAN_BYTES, &view) &&
+        VXLAN_BYTES + view.end > segment) {
       segment = train.length;
     }
   }
-  for (uint32_t at = trainOffset_; at < train.length; at += segment) {
-    if (*rows >= static_cast<int>(ingress_.rowsMax)) {
-      trainOffset_ = at;
+  for (uint32_t at = train_offset_; at < train.length; at += segment) {
+    if (*rows >= static_cast<int>(ingress_.rows_max)) {
+      train_offset_ = at;
       return false;
     }
-    stats_.at(Stat::kDatagramsReceived) += 1;
-    if (!decryptRow(*rows, train.bytes + at, std::min(segment, train.length - at))) continue;
+    stats_.at(Stat::DATAGRAMS_RECEIVED) += 1;
+    if (!decrypt_row(*rows, train.bytes + at, std::min(segment, train.length - at))) continue;
     const int row = (*rows)++;
-    ingress_.rowSender[row] = static_cast<int32_t>(sender - ingress_.arena);
-    describeIngressRow(row, train);
+    ingress_.row_sender[row] = static_cast<int32_t>(sender - ingress_.arena);
+    describe_ingress_row(row, train);
   }
   return true;
 }
@@ -165,12 +165,12 @@ bool Driver::addRows(const Train& train, int* rows) {
  *
  * @returns False if decryption failed; the drop is counted.
  */
-bool Driver::decryptRow(int row, uint8_t* datagram, uint32_t length) {
+bool Driver::decrypt_row(int row, uint8_t* datagram, uint32_t length) {
   const uint32_t offset = static_cast<uint32_t>(datagram - ingress_.arena);
-  if (length == 0 || datagram[0] != kEncryptedMarker) {
-    ingress_.rowOffset[row] = static_cast<int32_t>(offset);
-    ingress_.rowLength[row] = static_cast<int32_t>(length);
-    ingress_.rowVtep[row] = 0;
+  if (length == 0 || datagram[0] != ENCRYPTED_MARKER) {
+    ingress_.row_offset[row] = static_cast<int32_t>(offset);
+    ingress_.row_length[row] = static_cast<int32_t>(length);
+    ingress_.row_vtep[row] = 0;
     return true;
   }
   const int vtep = encryption_.decrypt(datagram, length);
@@ -178,39 +178,39 @@ bool Driver::decryptRow(int row, uint8_t* datagram, uint32_t length) {
     stats_.at(static_cast<DecryptDrop>(~vtep)) += 1;
     return false;
   }
-  stats_.at(Stat::kDatagramsDecrypted) += 1;
-  ingress_.rowOffset[row] = static_cast<int32_t>(offset + kEncryptionHeaderBytes);
-  ingress_.rowLength[row] = static_cast<int32_t>(length - kEncryptionBytes);
-  ingress_.rowVtep[row] = vtep + 1;
+  stats_.at(Stat::DATAGRAMS_DECRYPTED) += 1;
+  ingress_.row_offset[row] = static_cast<int32_t>(offset + ENCRYPTION_HEADER_BYTES);
+  ingress_.row_length[row] = static_cast<int32_t>(length - ENCRYPTION_BYTES);
+  ingress_.row_vtep[row] = vtep + 1;
   return true;
 }
 
 /** Detects a frame whose checksum or segmentation was left to a NIC that it never passed (veth), or that GRO joined. */
-void Driver::describeIngressRow(int row, const Train& train) {
-  const uint8_t* frame = ingress_.arena + ingress_.rowOffset[row] + kVxlanBytes;
-  const uint32_t length = static_cast<uint32_t>(ingress_.rowLength[row]) - kVxlanBytes;
+void Driver::describe_ingress_row(int row, const Train& train) {
+  const uint8_t* frame = ingress_.arena + ingress_.row_offset[row] + VXLAN_BYTES;
+  const uint32_t length = static_cast<uint32_t>(ingress_.row_length[row]) - VXLAN_BYTES;
   Offload offload;
   FrameView view;
-  if (static_cast<uint32_t>(ingress_.rowLength[row]) > kVxlanBytes &&
-      viewFrame(frame, length, &view) && hasPartialChecksum(frame, view)) {
-    offload.flags = kNeedsChecksum;
-    offload.checksumStart = view.l4;
-    offload.checksumOffset = view.protocol == kTcp ? kTcpChecksumAt : kUdpChecksumAt;
+  if (static_cast<uint32_t>(ingress_.row_length[row]) > VXLAN_BYTES &&
+      view_frame(frame, length, &view) && has_partial_checksum(frame, view)) {
+    offload.flags = NEEDS_CHECKSUM;
+    offload.checksum_start = view.l4;
+    offload.checksum_offset = view.protocol == TCP ? TCP_CHECKSUM_AT : UDP_CHECKSUM_AT;
     const uint32_t headers = view.payload - view.l3;
-    if (view.protocol == kTcp && view.end - view.l3 > kAssumedInnerMtu) {
-      offload.gsoType = view.ipv6 ? kGsoTcp6 : kGsoTcp4;
-      offload.gsoSize = static_cast<uint16_t>(kAssumedInnerMtu - headers);
-    } else if (view.protocol == kUdp && train.isJoined &&
-               train.segmentSize < view.end - view.payload) {
-      offload.gsoType = kGsoUdp;
-      offload.gsoSize = static_cast<uint16_t>(train.segmentSize);
+    if (view.protocol == TCP && view.end - view.l3 > ASSUMED_INNER_MTU) {
+      offload.gso_type = view.ipv6 ? GSO_TCP6 : GSO_TCP4;
+      offload.gso_size = static_cast<uint16_t>(ASSUMED_INNER_MTU - headers);
+    } else if (view.protocol == UDP && train.is_joined &&
+               train.segment_size < view.end - view.payload) {
+      offload.gso_type = GSO_UDP;
+      offload.gso_size = static_cast<uint16_t>(train.segment_size);
     }
   }
   rows_[row].offload = offload;
-  rows_[row].headerVni = -1;
-  ingress_.rowFlags[row] = offload.flags;
-  ingress_.rowGsoType[row] = offload.gsoType;
-  ingress_.rowGsoSize[row] = offload.gsoSize;
+  rows_[row].header_vni = -1;
+  ingress_.row_flags[row] = offload.flags;
+  ingress_.row_gso_type[row] = offload.gso_type;
+  ingress_.row_gso_size[row] = offload.gso_size;
 }
 
 }  // namespace shoal

@@ -13,14 +13,14 @@ namespace shoal {
 namespace {
 
 /** Above applications, but not so high that ksoftirqd (nice 0) starves and the NIC's ring overflows. */
-constexpr int kNice = -10;
+constexpr int NICE = -10;
 
 /** Receive slots are far apart: with small pages nearly every datagram would miss the TLB. Best effort. */
-void useHugePages(const BatchMemory& memory) {
+void use_huge_pages(const BatchMemory& memory) {
   const uintptr_t page = static_cast<uintptr_t>(sysconf(_SC_PAGESIZE));
   const uintptr_t start = reinterpret_cast<uintptr_t>(memory.arena);
   const uintptr_t first = (start + page - 1) & ~(page - 1);
-  const uintptr_t last = (start + memory.rowBytes) & ~(page - 1);
+  const uintptr_t last = (start + memory.row_bytes) & ~(page - 1);
   if (last > first) madvise(reinterpret_cast<void*>(first), last - first, MADV_HUGEPAGE);
 }
 
@@ -32,10 +32,10 @@ Driver::Driver(const DriverConfig& config, const BatchMemory& egress, const Batc
       egress_(egress),
       ingress_(ingress),
       stats_(stats),
-      poller_(&ports_, config.busyPollMicros),
+      poller_(&ports_, config.busy_poll_micros),
       coalescer_(this) {
-  rows_.resize(std::max(egress.rowsMax, ingress.rowsMax));
-  headerBlocks_.resize(kHeaderBlocksMax * kHeaderBlockBytes);
+  rows_.resize(std::max(egress.rows_max, ingress.rows_max));
+  header_blocks_.resize(HEADER_BLOCKS_MAX * HEADER_BLOCK_BYTES);
 }
 
 Driver::~Driver() {
@@ -45,29 +45,29 @@ Driver::~Driver() {
 }
 
 const char* Driver::open() {
-  useHugePages(egress_);
-  useHugePages(ingress_);
-  const char* failedCall = poller_.open();
-  if (failedCall != nullptr) return failedCall;
+  use_huge_pages(egress_);
+  use_huge_pages(ingress_);
+  const char* failed_call = poller_.open();
+  if (failed_call != nullptr) return failed_call;
 
   const int families[2] = {AF_INET, AF_INET6};
   for (int i = 0; i < 2; ++i) {
-    receivers_[i] = openReceiver(families[i], config_.underlay, &stats_);
+    receivers_[i] = open_receiver(families[i], config_.underlay, &stats_);
     if (!receivers_[i]) {
       // The host lacks one of the two IP versions.
       if (errno == EAFNOSUPPORT || errno == EADDRNOTAVAIL) continue;
       return "bind";
     }
     const int slots =
-        static_cast<int>(std::min<uint32_t>(Receiver::kTrainsMax, ingress_.rowBytes / kSlotStride));
+        static_cast<int>(std::min<uint32_t>(Receiver::TRAINS_MAX, ingress_.row_bytes / SLOT_STRIDE));
     for (int slot = 0; slot < slots; ++slot)
-      receivers_[i]->setSlot(slot, ingress_.arena + slot * kSlotStride + kSlotHeadBytes,
-                             kSlotBytes);
+      receivers_[i]->set_slot(slot, ingress_.arena + slot * SLOT_STRIDE + SLOT_HEAD_BYTES,
+                             SLOT_BYTES);
     slots_ = slots;
-    trainsPerRead_ = slots;
-    if (!poller_.watchReceiver(i, receivers_[i]->fd())) return "epoll_ctl";
-    for (uint32_t n = 0; n < config_.underlay.sourcePorts; ++n) {
-      auto queue = openSender(families[i], &stats_, &vteps_);
+    trains_per_read_ = slots;
+    if (!poller_.watch_receiver(i, receivers_[i]->fd())) return "epoll_ctl";
+    for (uint32_t n = 0; n < config_.underlay.source_ports; ++n) {
+      auto queue = open_sender(families[i], &stats_, &vteps_);
       if (!queue) return "socket";
       queues_[i].push_back(std::move(queue));
     }
@@ -76,28 +76,28 @@ const char* Driver::open() {
   return nullptr;
 }
 
-void Driver::addPort(int index, int fd) {
-  if (index < 0 || index >= kPortsMax) {
+void Driver::add_port(int index, int fd) {
+  if (index < 0 || index >= PORTS_MAX) {
     close(fd);
     return;
   }
-  removePort(index);
+  remove_port(index);
   if (static_cast<size_t>(index) >= ports_.size()) ports_.resize(index + 1);
   fcntl(fd, F_SETFL, fcntl(fd, F_GETFL) | O_NONBLOCK);
   ports_[index] = Port{};
   ports_[index].fd = fd;
-  poller_.watchPort(index);
+  poller_.watch_port(index);
 }
 
-void Driver::removePort(int index) {
-  if (portAt(index) == nullptr) return;
-  poller_.removePort(index);
+void Driver::remove_port(int index) {
+  if (port_at(index) == nullptr) return;
+  poller_.remove_port(index);
   close(ports_[index].fd);
   ports_[index].fd = -1;
 }
 
-void Driver::setVtep(int index, const uint8_t address[16], uint16_t udpPort) {
-  if (index < 0 || index >= kVtepsMax) return;
+void Driver::set_vtep(int index, const uint8_t address[16], uint16_t udp_port) {
+  if (index < 0 || index >= VTEPS_MAX) return;
   if (static_cast<size_t>(index) >= vteps_.size()) vteps_.resize(index + 1);
   VtepAddress& vtep = vteps_[index];
   vtep = VtepAddress{};
@@ -106,34 +106,34 @@ void Driver::setVtep(int index, const uint8_t address[16], uint16_t udpPort) {
   if (memcmp(address, mapped, sizeof mapped) == 0) {
     auto* to = reinterpret_cast<sockaddr_in*>(&vtep.address);
     to->sin_family = AF_INET;
-    to->sin_port = htons(udpPort);
+    to->sin_port = htons(udp_port);
     memcpy(&to->sin_addr, address + 12, 4);
-    vtep.addressLength = sizeof *to;
+    vtep.address_length = sizeof *to;
   } else {
     auto* to = reinterpret_cast<sockaddr_in6*>(&vtep.address);
     to->sin6_family = AF_INET6;
-    to->sin6_port = htons(udpPort);
+    to->sin6_port = htons(udp_port);
     memcpy(&to->sin6_addr, address, 16);
-    vtep.addressLength = sizeof *to;
+    vtep.address_length = sizeof *to;
   }
-  vtep.isKnown = true;
+  vtep.is_known = true;
 }
 
-void Driver::removeVtep(int index) {
-  if (index >= 0 && static_cast<size_t>(index) < vteps_.size()) vteps_[index].isKnown = false;
-  encryption_.setKeys(index, nullptr, 0);
+void Driver::remove_vtep(int index) {
+  if (index >= 0 && static_cast<size_t>(index) < vteps_.size()) vteps_[index].is_known = false;
+  encryption_.set_keys(index, nullptr, 0);
 }
 
-void Driver::raisePriority() {
+void Driver::raise_priority() {
   // Fails without CAP_SYS_NICE; the driver works at normal priority too.
-  setpriority(PRIO_PROCESS, static_cast<id_t>(syscall(SYS_gettid)), kNice);
+  setpriority(PRIO_PROCESS, static_cast<id_t>(syscall(SYS_gettid)), NICE);
 }
 
-int Driver::wait(int timeoutMillis) {
-  const int found = poller_.wait(timeoutMillis, hasTrains());
-  if ((found & kWoken) == 0) return found;
+int Driver::wait(int timeout_millis) {
+  const int found = poller_.wait(timeout_millis, has_trains());
+  if ((found & WOKEN) == 0) return found;
   for (const auto& receiver : receivers_) {
-    if (receiver) receiver->countOverflows();
+    if (receiver) receiver->count_overflows();
   }
   return found;
 }

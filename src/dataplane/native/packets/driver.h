@@ -16,31 +16,31 @@ namespace shoal {
 /** Pointers into the typed arrays of a `PacketBatch` (batch.ts). */
 struct BatchMemory {
   uint8_t* arena = nullptr;
-  uint32_t arenaBytes = 0;
+  uint32_t arena_bytes = 0;
   /** Size of the arena without its scratch. */
-  uint32_t rowBytes = 0;
-  uint32_t rowsMax = 0;
-  uint32_t outputsMax = 0;
-  int32_t* rowOffset = nullptr;
-  int32_t* rowLength = nullptr;
-  int32_t* rowPort = nullptr;
-  uint8_t* rowGsoType = nullptr;
-  uint16_t* rowGsoSize = nullptr;
-  uint8_t* rowFlags = nullptr;
-  int32_t* rowSender = nullptr;
-  int32_t* rowVtep = nullptr;
-  uint8_t* outKind = nullptr;
-  int32_t* outRow = nullptr;
-  int32_t* outOffset = nullptr;
-  int32_t* outLength = nullptr;
-  int32_t* outTarget = nullptr;
-  int32_t* outVni = nullptr;
-  uint32_t* outHash = nullptr;
+  uint32_t row_bytes = 0;
+  uint32_t rows_max = 0;
+  uint32_t outputs_max = 0;
+  int32_t* row_offset = nullptr;
+  int32_t* row_length = nullptr;
+  int32_t* row_port = nullptr;
+  uint8_t* row_gso_type = nullptr;
+  uint16_t* row_gso_size = nullptr;
+  uint8_t* row_flags = nullptr;
+  int32_t* row_sender = nullptr;
+  int32_t* row_vtep = nullptr;
+  uint8_t* out_kind = nullptr;
+  int32_t* out_row = nullptr;
+  int32_t* out_offset = nullptr;
+  int32_t* out_length = nullptr;
+  int32_t* out_target = nullptr;
+  int32_t* out_vni = nullptr;
+  uint32_t* out_hash = nullptr;
 };
 
 struct DriverConfig {
   UnderlayConfig underlay;
-  int64_t busyPollMicros;
+  int64_t busy_poll_micros;
 };
 
 /** Lifecycle in driver.cc, receive path in driver-receive.cc, transmit path in driver-transmit.cc. */
@@ -53,80 +53,80 @@ class Driver final : FrameSink {
   /** Opens sockets, epoll and eventfd. @returns The failed call, with `errno` set; null on success. */
   const char* open();
 
-  int wakeFd() const { return poller_.wakeFd(); }
-  const Receiver* receiver(bool isIpv6) const { return receivers_[isIpv6].get(); }
+  int wake_fd() const { return poller_.wake_fd(); }
+  const Receiver* receiver(bool is_ipv6) const { return receivers_[is_ipv6].get(); }
   /** Takes ownership of `fd`. */
-  void addPort(int index, int fd);
-  void removePort(int index);
+  void add_port(int index, int fd);
+  void remove_port(int index);
   /** @param address IPv4 as `::ffff:a.b.c.d`. */
-  void setVtep(int index, const uint8_t address[16], uint16_t udpPort);
-  void removeVtep(int index);
-  void allowNonces(uint64_t first, uint64_t count) { encryption_.allowNonces(first, count); }
-  void setKeys(int index, const EncryptionKey* keys, uint32_t count) {
-    encryption_.setKeys(index, keys, count);
+  void set_vtep(int index, const uint8_t address[16], uint16_t udp_port);
+  void remove_vtep(int index);
+  void allow_nonces(uint64_t first, uint64_t count) { encryption_.allow_nonces(first, count); }
+  void set_keys(int index, const EncryptionKey* keys, uint32_t count) {
+    encryption_.set_keys(index, keys, count);
   }
 
   /** Schedules the calling thread, which runs the driver from now on, ahead of applications. */
-  void raisePriority();
-  int wait(int timeoutMillis);
+  void raise_priority();
+  int wait(int timeout_millis);
   /** Fills the egress batch with frames from ready ports. @returns The number of rows. */
-  int readPorts();
+  int read_ports();
   /** Fills the ingress batch with datagrams. @returns The number of rows; 0: nothing left to read. */
-  int readUnderlay();
-  void performEgress(int outputs);
-  void performIngress(int outputs);
+  int read_underlay();
+  void perform_egress(int outputs);
+  void perform_ingress(int outputs);
   /** Writes the finished frames of an egress output, each after its length. @returns Bytes written. */
-  int finishOutput(int output, uint8_t* to, size_t capacity);
+  int finish_output(int output, uint8_t* to, size_t capacity);
 
   bool write(int port, const VnetHeader& header, iovec* pieces, int count) override;
-  bool acceptsUdpGso(int port) const override;
+  bool accepts_udp_gso(int port) const override;
 
  private:
-  static constexpr int kPortsMax = 65536;
-  static constexpr int kVtepsMax = 65536;
-  static constexpr uint32_t kHeaderBlocksMax = 2048;
+  static constexpr int PORTS_MAX = 65536;
+  static constexpr int VTEPS_MAX = 65536;
+  static constexpr uint32_t HEADER_BLOCKS_MAX = 2048;
   /** Encrypted datagrams queued for sending; small enough to stay in the cache. */
-  static constexpr uint32_t kEncryptedBytesMax = 512 * 1024;
+  static constexpr uint32_t ENCRYPTED_BYTES_MAX = 512 * 1024;
   /**
    * A receive slot: 128 bytes for the sender's address, then the largest train. The stride is not a power of two,
    * so slots do not compete for the same cache sets.
    */
-  static constexpr uint32_t kSlotHeadBytes = 128;
-  static constexpr uint32_t kSlotBytes = 65536;
-  static constexpr uint32_t kSlotStride = kSlotHeadBytes + kSlotBytes + 64;
+  static constexpr uint32_t SLOT_HEAD_BYTES = 128;
+  static constexpr uint32_t SLOT_BYTES = 65536;
+  static constexpr uint32_t SLOT_STRIDE = SLOT_HEAD_BYTES + SLOT_BYTES + 64;
 
   struct Row {
     Offload offload;
-    /** VNI of the VXLAN header already written in front of the frame at `headerOffset`; -1: none. */
-    int64_t headerVni;
-    int32_t headerOffset;
+    /** VNI of the VXLAN header already written in front of the frame at `header_offset`; -1: none. */
+    int64_t header_vni;
+    int32_t header_offset;
   };
 
-  static uint32_t alignUp(uint32_t value, uint32_t to) { return (value + to - 1) & ~(to - 1); }
-  const Port* portAt(int index) const {
+  static uint32_t align_up(uint32_t value, uint32_t to) { return (value + to - 1) & ~(to - 1); }
+  const Port* port_at(int index) const {
     if (index < 0 || static_cast<size_t>(index) >= ports_.size()) return nullptr;
     return ports_[index].fd < 0 ? nullptr : &ports_[index];
   }
 
-  bool readPort(int index, int framesMax, int* rows, uint32_t* cursor);
-  bool hasTrains() const { return nextTrain_ < trainCount_; }
-  bool addRows(const Train& train, int* rows);
-  bool decryptRow(int row, uint8_t* datagram, uint32_t length);
-  void describeIngressRow(int row, const Train& train);
+  bool read_port(int index, int frames_max, int* rows, uint32_t* cursor);
+  bool has_trains() const { return next_train_ < train_count_; }
+  bool add_rows(const Train& train, int* rows);
+  bool decrypt_row(int row, uint8_t* datagram, uint32_t length);
+  void describe_ingress_row(int row, const Train& train);
 
-  bool isInBounds(const BatchMemory& batch, int output) const;
-  Offload offloadAt(const BatchMemory& batch, int row, int32_t offset) const;
-  bool finishChecksum(BatchMemory& batch, int row, int32_t offset, uint32_t length);
-  SendQueue* queueFor(int vtep, uint32_t hash);
-  void sendToVtep(BatchMemory& batch, bool egress, int output);
-  void sendSuperFrame(SendQueue* queue, int vtep, const uint8_t* frame, uint32_t length,
+  bool is_in_bounds(const BatchMemory& batch, int output) const;
+  Offload offload_at(const BatchMemory& batch, int row, int32_t offset) const;
+  bool finish_checksum(BatchMemory& batch, int row, int32_t offset, uint32_t length);
+  SendQueue* queue_for(int vtep, uint32_t hash);
+  void send_to_vtep(BatchMemory& batch, bool egress, int output);
+  void send_super_frame(SendQueue* queue, int vtep, const uint8_t* frame, uint32_t length,
                       const Offload& offload, uint32_t vni, bool encrypts);
-  void sendEncrypted(SendQueue* queue, int vtep, const uint8_t* head, uint32_t headLength,
-                     const uint8_t* body, uint32_t bodyLength);
-  uint8_t* headerBlock();
-  void flushQueues();
-  void drainQueues();
-  void writeToPort(const BatchMemory& batch, int output);
+  void send_encrypted(SendQueue* queue, int vtep, const uint8_t* head, uint32_t head_length,
+                     const uint8_t* body, uint32_t body_length);
+  uint8_t* header_block();
+  void flush_queues();
+  void drain_queues();
+  void write_to_port(const BatchMemory& batch, int output);
 
   DriverConfig config_;
   BatchMemory egress_, ingress_;
@@ -140,22 +140,22 @@ class Driver final : FrameSink {
 
   /** By address family: IPv4, IPv6. */
   std::unique_ptr<Receiver> receivers_[2];
-  int nextReceiver_ = 0;
+  int next_receiver_ = 0;
   int slots_ = 0;
-  int trainsPerRead_ = Receiver::kTrainsMax;
-  /** Trains of the last read. `nextTrain_` is not, or only up to byte `trainOffset_`, converted to rows. */
-  Train trains_[Receiver::kTrainsMax];
-  int trainCount_ = 0;
-  int nextTrain_ = 0;
-  uint32_t trainOffset_ = 0;
+  int trains_per_read_ = Receiver::TRAINS_MAX;
+  /** Trains of the last read. `next_train_` is not, or only up to byte `train_offset_`, converted to rows. */
+  Train trains_[Receiver::TRAINS_MAX];
+  int train_count_ = 0;
+  int next_train_ = 0;
+  uint32_t train_offset_ = 0;
 
   std::vector<std::unique_ptr<SendQueue>> queues_[2];
-  std::vector<SendQueue*> busyQueues_;
-  /** Memory of queued datagrams, free again after `drainQueues`. */
-  std::vector<uint8_t> headerBlocks_;
-  uint32_t headerBlocksUsed_ = 0;
+  std::vector<SendQueue*> busy_queues_;
+  /** Memory of queued datagrams, free again after `drain_queues`. */
+  std::vector<uint8_t> header_blocks_;
+  uint32_t header_blocks_used_ = 0;
   std::vector<uint8_t> encrypted_;
-  uint32_t encryptedUsed_ = 0;
+  uint32_t encrypted_used_ = 0;
   Coalescer coalescer_;
 };
 

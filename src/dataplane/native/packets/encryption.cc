@@ -21,44 +21,44 @@ struct OpenSsl {
   using Final = int (*)(void*, uint8_t*, int*);
   using Control = int (*)(void*, int, int, void*);
 
-  New contextNew;
-  Free contextFree;
+  New context_new;
+  Free context_free;
   Control control;
-  Cipher aes256Gcm;
-  Init encryptInit, decryptInit;
-  Update encryptUpdate, decryptUpdate;
-  Final encryptFinal, decryptFinal;
-  bool isComplete = true;
+  Cipher aes256_gcm;
+  Init encrypt_init, decrypt_init;
+  Update encrypt_update, decrypt_update;
+  Final encrypt_final, decrypt_final;
+  bool is_complete = true;
 
   OpenSsl() {
-    find(&contextNew, "EVP_CIPHER_CTX_new");
-    find(&contextFree, "EVP_CIPHER_CTX_free");
+    find(&context_new, "EVP_CIPHER_CTX_new");
+    find(&context_free, "EVP_CIPHER_CTX_free");
     find(&control, "EVP_CIPHER_CTX_ctrl");
-    find(&aes256Gcm, "EVP_aes_256_gcm");
-    find(&encryptInit, "EVP_EncryptInit_ex");
-    find(&decryptInit, "EVP_DecryptInit_ex");
-    find(&encryptUpdate, "EVP_EncryptUpdate");
-    find(&decryptUpdate, "EVP_DecryptUpdate");
-    find(&encryptFinal, "EVP_EncryptFinal_ex");
-    find(&decryptFinal, "EVP_DecryptFinal_ex");
+    find(&aes256_gcm, "EVP_aes_256_gcm");
+    find(&encrypt_init, "EVP_EncryptInit_ex");
+    find(&decrypt_init, "EVP_DecryptInit_ex");
+    find(&encrypt_update, "EVP_EncryptUpdate");
+    find(&decrypt_update, "EVP_DecryptUpdate");
+    find(&encrypt_final, "EVP_EncryptFinal_ex");
+    find(&decrypt_final, "EVP_DecryptFinal_ex");
   }
 
  private:
   template <typename Function>
   void find(Function* to, const char* name) {
     *to = reinterpret_cast<Function>(dlsym(RTLD_DEFAULT, name));
-    if (*to == nullptr) isComplete = false;
+    if (*to == nullptr) is_complete = false;
   }
 };
 
 /** EVP_CTRL_AEAD_GET_TAG and EVP_CTRL_AEAD_SET_TAG: part of OpenSSL's stable interface. */
-constexpr int kGetTag = 0x10;
-constexpr int kSetTag = 0x11;
+constexpr int GET_TAG = 0x10;
+constexpr int SET_TAG = 0x11;
 /** Offset in the header. */
-constexpr uint32_t kCounterAt = 4;
-constexpr uint32_t kVxlanHeaderBytes = 8;
+constexpr uint32_t COUNTER_AT = 4;
+constexpr uint32_t VXLAN_HEADER_BYTES = 8;
 
-const OpenSsl& openSsl() {
+const OpenSsl& open_ssl() {
   static const OpenSsl found;
   return found;
 }
@@ -75,161 +75,161 @@ uint64_t load64be(const uint8_t* at) {
 
 }  // namespace
 
-bool ReplayWindow::isNew(uint64_t counter) const {
+bool ReplayWindow::is_new(uint64_t counter) const {
   if (!used_ || counter > newest_) return true;
-  if (newest_ - counter >= kWindow) return false;
-  return (bits_[(counter / 64) % kWords] >> (counter % 64) & 1) == 0;
+  if (newest_ - counter >= WINDOW) return false;
+  return (bits_[(counter / 64) % WORDS] >> (counter % 64) & 1) == 0;
 }
 
 void ReplayWindow::accept(uint64_t counter) {
   if (!used_ || counter > newest_) {
     const uint64_t steps = used_ ? counter / 64 - newest_ / 64 : 0;
-    for (uint64_t i = 0; i < std::min(steps, kWords); ++i) bits_[(counter / 64 - i) % kWords] = 0;
+    for (uint64_t i = 0; i < std::min(steps, WORDS); ++i) bits_[(counter / 64 - i) % WORDS] = 0;
     newest_ = counter;
     used_ = true;
   }
-  bits_[(counter / 64) % kWords] |= uint64_t{1} << (counter % 64);
+  bits_[(counter / 64) % WORDS] |= uint64_t{1} << (counter % 64);
 }
 
 Cipher::Cipher(const EncryptionKey& key, bool encrypts) : key_(key) {
-  const OpenSsl& ssl = openSsl();
-  context_ = ssl.contextNew();
-  const auto init = encrypts ? ssl.encryptInit : ssl.decryptInit;
-  if (context_ != nullptr && init(context_, ssl.aes256Gcm(), nullptr, key.secret, nullptr) != 1) {
-    ssl.contextFree(context_);
+  const OpenSsl& ssl = open_ssl();
+  context_ = ssl.context_new();
+  const auto init = encrypts ? ssl.encrypt_init : ssl.decrypt_init;
+  if (context_ != nullptr && init(context_, ssl.aes256_gcm(), nullptr, key.secret, nullptr) != 1) {
+    ssl.context_free(context_);
     context_ = nullptr;
   }
 }
 
 Cipher::~Cipher() {
-  if (context_ != nullptr) openSsl().contextFree(context_);
+  if (context_ != nullptr) open_ssl().context_free(context_);
   // Erases the secret; volatile, or the compiler would remove these writes.
   volatile uint8_t* secret = key_.secret;
   for (size_t i = 0; i < sizeof key_.secret; ++i) secret[i] = 0;
 }
 
-bool Cipher::hasKey(const EncryptionKey& other) const {
+bool Cipher::has_key(const EncryptionKey& other) const {
   return memcmp(&key_, &other, sizeof key_) == 0;
 }
 
-void Cipher::writeNonce(uint8_t nonce[kNonceBytes], const uint8_t* header) const {
+void Cipher::write_nonce(uint8_t nonce[NONCE_BYTES], const uint8_t* header) const {
   memcpy(nonce, key_.salt, sizeof key_.salt);
-  memcpy(nonce + sizeof key_.salt, header + kCounterAt, kNonceBytes - sizeof key_.salt);
+  memcpy(nonce + sizeof key_.salt, header + COUNTER_AT, NONCE_BYTES - sizeof key_.salt);
 }
 
-bool Cipher::encrypt(uint8_t* to, const uint8_t* head, uint32_t headLength, const uint8_t* body,
-                     uint32_t bodyLength) {
+bool Cipher::encrypt(uint8_t* to, const uint8_t* head, uint32_t head_length, const uint8_t* body,
+                     uint32_t body_length) {
   if (context_ == nullptr) return false;
-  const OpenSsl& ssl = openSsl();
-  uint8_t nonce[kNonceBytes];
-  writeNonce(nonce, to);
+  const OpenSsl& ssl = open_ssl();
+  uint8_t nonce[NONCE_BYTES];
+  write_nonce(nonce, to);
   int written = 0;
-  uint8_t* at = to + kEncryptionHeaderBytes;
-  if (ssl.encryptInit(context_, nullptr, nullptr, nullptr, nonce) != 1 ||
-      ssl.encryptUpdate(context_, nullptr, &written, to, kEncryptionHeaderBytes) != 1 ||
-      ssl.encryptUpdate(context_, at, &written, head, static_cast<int>(headLength)) != 1)
+  uint8_t* at = to + ENCRYPTION_HEADER_BYTES;
+  if (ssl.encrypt_init(context_, nullptr, nullptr, nullptr, nonce) != 1 ||
+      ssl.encrypt_update(context_, nullptr, &written, to, ENCRYPTION_HEADER_BYTES) != 1 ||
+      ssl.encrypt_update(context_, at, &written, head, static_cast<int>(head_length)) != 1)
     return false;
-  at += headLength;
-  if (bodyLength > 0 &&
-      ssl.encryptUpdate(context_, at, &written, body, static_cast<int>(bodyLength)) != 1)
+  at += head_length;
+  if (body_length > 0 &&
+      ssl.encrypt_update(context_, at, &written, body, static_cast<int>(body_length)) != 1)
     return false;
-  at += bodyLength;
-  return ssl.encryptFinal(context_, at, &written) == 1 &&
-         ssl.control(context_, kGetTag, kTagBytes, at) == 1;
+  at += body_length;
+  return ssl.encrypt_final(context_, at, &written) == 1 &&
+         ssl.control(context_, GET_TAG, TAG_BYTES, at) == 1;
 }
 
 bool Cipher::decrypt(uint8_t* datagram, uint32_t length) {
   if (context_ == nullptr) return false;
-  const OpenSsl& ssl = openSsl();
-  uint8_t nonce[kNonceBytes];
-  writeNonce(nonce, datagram);
+  const OpenSsl& ssl = open_ssl();
+  uint8_t nonce[NONCE_BYTES];
+  write_nonce(nonce, datagram);
   int written = 0;
-  uint8_t* text = datagram + kEncryptionHeaderBytes;
-  const uint32_t textLength = length - kEncryptionBytes;
-  return ssl.decryptInit(context_, nullptr, nullptr, nullptr, nonce) == 1 &&
-         ssl.decryptUpdate(context_, nullptr, &written, datagram, kEncryptionHeaderBytes) == 1 &&
-         ssl.decryptUpdate(context_, text, &written, text, static_cast<int>(textLength)) == 1 &&
-         ssl.control(context_, kSetTag, kTagBytes, text + textLength) == 1 &&
-         ssl.decryptFinal(context_, text + textLength, &written) == 1;
+  uint8_t* text = datagram + ENCRYPTION_HEADER_BYTES;
+  const uint32_t text_length = length - ENCRYPTION_BYTES;
+  return ssl.decrypt_init(context_, nullptr, nullptr, nullptr, nonce) == 1 &&
+         ssl.decrypt_update(context_, nullptr, &written, datagram, ENCRYPTION_HEADER_BYTES) == 1 &&
+         ssl.decrypt_update(context_, text, &written, text, static_cast<int>(text_length)) == 1 &&
+         ssl.control(context_, SET_TAG, TAG_BYTES, text + text_length) == 1 &&
+         ssl.decrypt_final(context_, text + text_length, &written) == 1;
 }
 
-bool Encryption::isAvailable() { return openSsl().isComplete; }
+bool Encryption::is_available() { return open_ssl().is_complete; }
 
-void Encryption::allowNonces(uint64_t first, uint64_t count) {
-  firstCounter_ = first;
+void Encryption::allow_nonces(uint64_t first, uint64_t count) {
+  first_counter_ = first;
   allowed_ = count;
 }
 
-void Encryption::removeReceiveKeys(int vtep, const std::vector<std::shared_ptr<ReceiveKey>>& keys) {
+void Encryption::remove_receive_keys(int vtep, const std::vector<std::shared_ptr<ReceiveKey>>& keys) {
   for (const auto& key : keys) {
-    auto [it, last] = receiveKeys_.equal_range(key->cipher.key().number());
-    while (it != last) it = it->second->vtep == vtep ? receiveKeys_.erase(it) : std::next(it);
+    auto [it, last] = receive_keys_.equal_range(key->cipher.key().number());
+    while (it != last) it = it->second->vtep == vtep ? receive_keys_.erase(it) : std::next(it);
   }
 }
 
-void Encryption::setKeys(int vtep, const EncryptionKey* keys, uint32_t count) {
+void Encryption::set_keys(int vtep, const EncryptionKey* keys, uint32_t count) {
   Peer previous;
   const auto known = peers_.find(vtep);
   if (known != peers_.end()) {
     previous = std::move(known->second);
     peers_.erase(known);
-    removeReceiveKeys(vtep, previous.receiveKeys);
+    remove_receive_keys(vtep, previous.receive_keys);
   }
-  if (count == 0 || !isAvailable()) return;
+  if (count == 0 || !is_available()) return;
   Peer peer;
-  if (previous.sendKey && previous.sendKey->cipher.hasKey(keys[0])) {
-    peer.sendKey = std::move(previous.sendKey);
+  if (previous.send_key && previous.send_key->cipher.has_key(keys[0])) {
+    peer.send_key = std::move(previous.send_key);
   } else {
-    peer.sendKey = std::make_unique<SendKey>(keys[0]);
+    peer.send_key = std::make_unique<SendKey>(keys[0]);
     // The key may have been removed and added again. No counter of a key can be beyond this one, so none repeats.
-    peer.sendKey->counter = firstCounter_ + used_;
+    peer.send_key->counter = first_counter_ + used_;
   }
   for (uint32_t i = 1; i < count; ++i) {
     // A key that stays keeps its replay window.
-    const auto same = std::find_if(previous.receiveKeys.begin(), previous.receiveKeys.end(),
-                                   [&](const auto& key) { return key->cipher.hasKey(keys[i]); });
+    const auto same = std::find_if(previous.receive_keys.begin(), previous.receive_keys.end(),
+                                   [&](const auto& key) { return key->cipher.has_key(keys[i]); });
     auto key =
-        same == previous.receiveKeys.end() ? std::make_shared<ReceiveKey>(keys[i], vtep) : *same;
-    receiveKeys_.emplace(keys[i].number(), key);
-    peer.receiveKeys.push_back(std::move(key));
+        same == previous.receive_keys.end() ? std::make_shared<ReceiveKey>(keys[i], vtep) : *same;
+    receive_keys_.emplace(keys[i].number(), key);
+    peer.receive_keys.push_back(std::move(key));
   }
   peers_.emplace(vtep, std::move(peer));
 }
 
-bool Encryption::encrypt(int vtep, const uint8_t* head, uint32_t headLength, const uint8_t* body,
-                         uint32_t bodyLength, uint8_t* to) {
+bool Encryption::encrypt(int vtep, const uint8_t* head, uint32_t head_length, const uint8_t* body,
+                         uint32_t body_length, uint8_t* to) {
   const auto peer = peers_.find(vtep);
   if (peer == peers_.end() || used_ >= allowed_) return false;
-  SendKey& key = *peer->second.sendKey;
+  SendKey& key = *peer->second.send_key;
   // A counter is used up even if encryption fails: nonces must never repeat.
   used_ += 1;
-  to[0] = kEncryptedMarker;
+  to[0] = ENCRYPTED_MARKER;
   memcpy(to + 1, key.cipher.key().id, sizeof(EncryptionKey::id));
-  store64be(to + kCounterAt, key.counter++);
-  return key.cipher.encrypt(to, head, headLength, body, bodyLength);
+  store64be(to + COUNTER_AT, key.counter++);
+  return key.cipher.encrypt(to, head, head_length, body, body_length);
 }
 
 int Encryption::decrypt(uint8_t* datagram, uint32_t length) {
-  if (length < kEncryptionBytes + kVxlanHeaderBytes)
-    return ~static_cast<int>(DecryptDrop::kTruncated);
-  const uint64_t counter = load64be(datagram + kCounterAt);
+  if (length < ENCRYPTION_BYTES + VXLAN_HEADER_BYTES)
+    return ~static_cast<int>(DecryptDrop::TRUNCATED);
+  const uint64_t counter = load64be(datagram + COUNTER_AT);
   const uint32_t id = (datagram[1] << 16) | (datagram[2] << 8) | datagram[3];
-  const auto [first, last] = receiveKeys_.equal_range(id);
-  if (first == last) return ~static_cast<int>(DecryptDrop::kUnknownKey);
-  DecryptDrop drop = DecryptDrop::kReplayed;
+  const auto [first, last] = receive_keys_.equal_range(id);
+  if (first == last) return ~static_cast<int>(DecryptDrop::UNKNOWN_KEY);
+  DecryptDrop drop = DecryptDrop::REPLAYED;
   // Decryption in place destroys the ciphertext; a second key with the same id needs a copy.
   std::vector<uint8_t> copy;
-  const bool isAmbiguous = std::next(first) != last;
-  if (isAmbiguous) copy.assign(datagram, datagram + length);
+  const bool is_ambiguous = std::next(first) != last;
+  if (is_ambiguous) copy.assign(datagram, datagram + length);
   for (auto it = first; it != last; ++it) {
     ReceiveKey& key = *it->second;
-    if (!key.window.isNew(counter)) continue;
-    drop = DecryptDrop::kBadTag;
+    if (!key.window.is_new(counter)) continue;
+    drop = DecryptDrop::BAD_TAG;
     if (key.cipher.decrypt(datagram, length)) {
       key.window.accept(counter);
       return key.vtep;
     }
-    if (isAmbiguous) memcpy(datagram, copy.data(), length);
+    if (is_ambiguous) memcpy(datagram, copy.data(), length);
   }
   return ~static_cast<int>(drop);
 }

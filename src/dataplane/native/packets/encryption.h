@@ -9,10 +9,10 @@
 namespace shoal {
 
 /** First byte of an encrypted datagram; its header is described in wire/encrypted.ts. */
-constexpr uint8_t kEncryptedMarker = 0x53;
-constexpr uint32_t kEncryptionHeaderBytes = 12;
-constexpr uint32_t kTagBytes = 16;
-constexpr uint32_t kEncryptionBytes = kEncryptionHeaderBytes + kTagBytes;
+constexpr uint8_t ENCRYPTED_MARKER = 0x53;
+constexpr uint32_t ENCRYPTION_HEADER_BYTES = 12;
+constexpr uint32_t TAG_BYTES = 16;
+constexpr uint32_t ENCRYPTION_BYTES = ENCRYPTION_HEADER_BYTES + TAG_BYTES;
 
 /** As packed by io/native.ts. */
 struct EncryptionKey {
@@ -28,22 +28,22 @@ static_assert(sizeof(EncryptionKey) == 39, "JavaScript packs keys without paddin
 /** Anti-replay window of RFC 6479, as in core/encryption.ts. */
 class ReplayWindow {
  public:
-  static constexpr uint64_t kWindow = 8128;
+  static constexpr uint64_t WINDOW = 8128;
 
-  bool isNew(uint64_t counter) const;
+  bool is_new(uint64_t counter) const;
   /** Call only after authentication: a forged counter would move the window. */
   void accept(uint64_t counter);
 
  private:
-  static constexpr uint64_t kWords = 128;
+  static constexpr uint64_t WORDS = 128;
 
   uint64_t newest_ = 0;
   bool used_ = false;
-  uint64_t bits_[kWords] = {};
+  uint64_t bits_[WORDS] = {};
 };
 
 /** Why a datagram was not decrypted, in the order of the counters in stats.h. */
-enum class DecryptDrop : int { kTruncated, kUnknownKey, kBadTag, kReplayed };
+enum class DecryptDrop : int { TRUNCATED, UNKNOWN_KEY, BAD_TAG, REPLAYED };
 
 /** A key with its OpenSSL context, which is reused with a new nonce for each datagram. */
 class Cipher {
@@ -53,18 +53,18 @@ class Cipher {
   Cipher(const Cipher&) = delete;
 
   const EncryptionKey& key() const { return key_; }
-  bool hasKey(const EncryptionKey& other) const;
+  bool has_key(const EncryptionKey& other) const;
   /** Writes ciphertext and tag after the header at `to`, which must be complete: it contains the nonce. */
-  bool encrypt(uint8_t* to, const uint8_t* head, uint32_t headLength, const uint8_t* body,
-               uint32_t bodyLength);
+  bool encrypt(uint8_t* to, const uint8_t* head, uint32_t head_length, const uint8_t* body,
+               uint32_t body_length);
   /** Decrypts the payload of `datagram` in place. */
   bool decrypt(uint8_t* datagram, uint32_t length);
 
  private:
-  static constexpr uint32_t kNonceBytes = 12;
+  static constexpr uint32_t NONCE_BYTES = 12;
 
   /** Nonce: the key's salt, then the counter from the header. */
-  void writeNonce(uint8_t nonce[kNonceBytes], const uint8_t* header) const;
+  void write_nonce(uint8_t nonce[NONCE_BYTES], const uint8_t* header) const;
 
   EncryptionKey key_;
   void* context_ = nullptr;
@@ -74,15 +74,15 @@ class Cipher {
 class Encryption {
  public:
   /** Whether the process exports the OpenSSL functions needed. */
-  static bool isAvailable();
+  static bool is_available();
 
   /** Reserves `count` nonce counters from `first` for this process. */
-  void allowNonces(uint64_t first, uint64_t count);
+  void allow_nonces(uint64_t first, uint64_t count);
   /** The first key encrypts, the others decrypt; none: removes the VTEP's keys. */
-  void setKeys(int vtep, const EncryptionKey* keys, uint32_t count);
-  /** Writes `kEncryptionBytes` more than it reads. @returns False without a key or counter. */
-  bool encrypt(int vtep, const uint8_t* head, uint32_t headLength, const uint8_t* body,
-               uint32_t bodyLength, uint8_t* to);
+  void set_keys(int vtep, const EncryptionKey* keys, uint32_t count);
+  /** Writes `ENCRYPTION_BYTES` more than it reads. @returns False without a key or counter. */
+  bool encrypt(int vtep, const uint8_t* head, uint32_t head_length, const uint8_t* body,
+               uint32_t body_length, uint8_t* to);
   /** Decrypts in place; the plain text follows the header. @returns The VTEP, or ~DecryptDrop. */
   int decrypt(uint8_t* datagram, uint32_t length);
 
@@ -99,16 +99,16 @@ class Encryption {
     ReplayWindow window;
   };
   struct Peer {
-    std::unique_ptr<SendKey> sendKey;
-    std::vector<std::shared_ptr<ReceiveKey>> receiveKeys;
+    std::unique_ptr<SendKey> send_key;
+    std::vector<std::shared_ptr<ReceiveKey>> receive_keys;
   };
 
-  void removeReceiveKeys(int vtep, const std::vector<std::shared_ptr<ReceiveKey>>& keys);
+  void remove_receive_keys(int vtep, const std::vector<std::shared_ptr<ReceiveKey>>& keys);
 
   std::unordered_map<int, Peer> peers_;
   /** By key id; different VTEPs may have the same. */
-  std::unordered_multimap<uint32_t, std::shared_ptr<ReceiveKey>> receiveKeys_;
-  uint64_t firstCounter_ = 0;
+  std::unordered_multimap<uint32_t, std::shared_ptr<ReceiveKey>> receive_keys_;
+  uint64_t first_counter_ = 0;
   uint64_t allowed_ = 0;
   uint64_t used_ = 0;
 };

@@ -7,36 +7,36 @@
 
 namespace shoal {
 
-constexpr uint32_t kVxlanBytes = 8;
+constexpr uint32_t VXLAN_BYTES = 8;
 /** virtio 1.2 §5.1.6 without `num_buffers`; little-endian. */
-constexpr uint32_t kVnetBytes = 10;
+constexpr uint32_t VNET_BYTES = 10;
 /** Room for VXLAN, Ethernet, two VLAN tags, IP with options and TCP with options. */
-constexpr uint32_t kHeaderBlockBytes = 256;
+constexpr uint32_t HEADER_BLOCK_BYTES = 256;
 
-constexpr uint8_t kNeedsChecksum = 1;
-constexpr uint8_t kDataValid = 2;
-constexpr uint8_t kGsoNone = 0;
-constexpr uint8_t kGsoTcp4 = 1;
-constexpr uint8_t kGsoTcp6 = 4;
-constexpr uint8_t kGsoUdp = 5;
-constexpr uint8_t kGsoEcn = 0x80;
+constexpr uint8_t NEEDS_CHECKSUM = 1;
+constexpr uint8_t DATA_VALID = 2;
+constexpr uint8_t GSO_NONE = 0;
+constexpr uint8_t GSO_TCP4 = 1;
+constexpr uint8_t GSO_TCP6 = 4;
+constexpr uint8_t GSO_UDP = 5;
+constexpr uint8_t GSO_ECN = 0x80;
 
-constexpr uint8_t kTcp = 6;
-constexpr uint8_t kUdp = 17;
-constexpr uint32_t kTcpChecksumAt = 16;
-constexpr uint32_t kUdpChecksumAt = 6;
-constexpr uint8_t kFin = 0x01, kSyn = 0x02, kRst = 0x04, kPsh = 0x08, kAck = 0x10, kUrg = 0x20,
-                  kCwr = 0x80;
+constexpr uint8_t TCP = 6;
+constexpr uint8_t UDP = 17;
+constexpr uint32_t TCP_CHECKSUM_AT = 16;
+constexpr uint32_t UDP_CHECKSUM_AT = 6;
+constexpr uint8_t FIN = 0x01, SYN = 0x02, RST = 0x04, PSH = 0x08, ACK = 0x10, URG = 0x20,
+                  CWR = 0x80;
 
 struct VnetHeader {
   uint8_t flags;
-  uint8_t gsoType;
-  uint16_t headerLength;
-  uint16_t gsoSize;
-  uint16_t checksumStart;
-  uint16_t checksumOffset;
+  uint8_t gso_type;
+  uint16_t header_length;
+  uint16_t gso_size;
+  uint16_t checksum_start;
+  uint16_t checksum_offset;
 };
-static_assert(sizeof(VnetHeader) == kVnetBytes, "copied from and to memory as it is");
+static_assert(sizeof(VnetHeader) == VNET_BYTES, "copied from and to memory as it is");
 
 /** Offsets from the start of the frame. */
 struct FrameView {
@@ -50,7 +50,7 @@ struct FrameView {
 };
 
 /** @returns Offset of the IP header after up to two VLAN tags; 0 if truncated. */
-inline uint32_t skipEthernet(const uint8_t* frame, uint32_t length, uint16_t* etherType) {
+inline uint32_t skip_ethernet(const uint8_t* frame, uint32_t length, uint16_t* ether_type) {
   uint32_t at = 14;
   if (length < at) return 0;
   uint16_t type = load16be(frame + 12);
@@ -59,7 +59,7 @@ inline uint32_t skipEthernet(const uint8_t* frame, uint32_t length, uint16_t* et
     type = load16be(frame + at + 2);
     at += 4;
   }
-  *etherType = type;
+  *ether_type = type;
   return at;
 }
 
@@ -68,20 +68,20 @@ inline uint32_t skipEthernet(const uint8_t* frame, uint32_t length, uint16_t* et
  *
  * @returns False for other protocols, fragments, IPv6 extension headers and inconsistent lengths.
  */
-inline bool viewFrame(const uint8_t* frame, uint32_t length, FrameView* view) {
+inline bool view_frame(const uint8_t* frame, uint32_t length, FrameView* view) {
   uint16_t type = 0;
-  const uint32_t l3 = skipEthernet(frame, length, &type);
+  const uint32_t l3 = skip_ethernet(frame, length, &type);
   if (l3 == 0) return false;
   uint32_t l4, end;
   if (type == 0x0800) {
     if (length < l3 + 20 || (frame[l3] >> 4) != 4) return false;
-    const uint32_t headerBytes = (frame[l3] & 15u) * 4;
-    if (headerBytes < 20) return false;
+    const uint32_t header_bytes = (frame[l3] & 15u) * 4;
+    if (header_bytes < 20) return false;
     // The transport checksum covers the whole datagram, not a fragment.
     if ((load16be(frame + l3 + 6) & 0x3fff) != 0) return false;
     view->protocol = frame[l3 + 9];
     view->ipv6 = false;
-    l4 = l3 + headerBytes;
+    l4 = l3 + header_bytes;
     end = l3 + load16be(frame + l3 + 2);
   } else if (type == 0x86dd) {
     if (length < l3 + 40 || (frame[l3] >> 4) != 6) return false;
@@ -94,12 +94,12 @@ inline bool viewFrame(const uint8_t* frame, uint32_t length, FrameView* view) {
   }
   if (end > length || end < l4) return false;
   uint32_t payload;
-  if (view->protocol == kTcp) {
+  if (view->protocol == TCP) {
     if (end < l4 + 20) return false;
-    const uint32_t headerBytes = (frame[l4 + 12] >> 4) * 4u;
-    if (headerBytes < 20) return false;
-    payload = l4 + headerBytes;
-  } else if (view->protocol == kUdp) {
+    const uint32_t header_bytes = (frame[l4 + 12] >> 4) * 4u;
+    if (header_bytes < 20) return false;
+    payload = l4 + header_bytes;
+  } else if (view->protocol == UDP) {
     if (end < l4 + 8) return false;
     payload = l4 + 8;
   } else {
@@ -114,33 +114,33 @@ inline bool viewFrame(const uint8_t* frame, uint32_t length, FrameView* view) {
 }
 
 /** Sum of the pseudo-header without its length field. */
-inline uint64_t sumAddresses(const uint8_t* frame, uint32_t l3, bool ipv6, uint8_t protocol) {
-  const uint64_t addresses = ipv6 ? sumWords(frame + l3 + 8, 32) : sumWords(frame + l3 + 12, 8);
+inline uint64_t sum_addresses(const uint8_t* frame, uint32_t l3, bool ipv6, uint8_t protocol) {
+  const uint64_t addresses = ipv6 ? sum_words(frame + l3 + 8, 32) : sum_words(frame + l3 + 12, 8);
   return addresses + summand16(protocol);
 }
 
-inline uint32_t checksumAt(const FrameView& view) {
-  return view.l4 + (view.protocol == kTcp ? kTcpChecksumAt : kUdpChecksumAt);
+inline uint32_t checksum_at(const FrameView& view) {
+  return view.l4 + (view.protocol == TCP ? TCP_CHECKSUM_AT : UDP_CHECKSUM_AT);
 }
 
 /**
  * Whether the transport checksum covers only the pseudo-header. A kernel leaves the rest to the NIC; a frame between
  * two namespaces of one host (veth) never passes one.
  */
-inline bool hasPartialChecksum(const uint8_t* frame, const FrameView& view) {
+inline bool has_partial_checksum(const uint8_t* frame, const FrameView& view) {
   const uint16_t length = static_cast<uint16_t>(view.end - view.l4);
-  const uint64_t sum = sumAddresses(frame, view.l3, view.ipv6, view.protocol) + summand16(length);
-  return fold(sum) == load16(frame + checksumAt(view));
+  const uint64_t sum = sum_addresses(frame, view.l3, view.ipv6, view.protocol) + summand16(length);
+  return fold(sum) == load16(frame + checksum_at(view));
 }
 
-inline bool hasValidChecksum(const uint8_t* frame, const FrameView& view) {
+inline bool has_valid_checksum(const uint8_t* frame, const FrameView& view) {
   const uint32_t length = view.end - view.l4;
-  const uint64_t sum = sumAddresses(frame, view.l3, view.ipv6, view.protocol) +
-                       summand16(static_cast<uint16_t>(length)) + sumBytes(frame + view.l4, length);
+  const uint64_t sum = sum_addresses(frame, view.l3, view.ipv6, view.protocol) +
+                       summand16(static_cast<uint16_t>(length)) + sum_bytes(frame + view.l4, length);
   return fold(sum) == 0xffff;
 }
 
-inline void writeVxlan(uint8_t* at, uint32_t vni) {
+inline void write_vxlan(uint8_t* at, uint32_t vni) {
   store32be(at, 0x08000000);
   store32be(at + 4, vni << 8);
 }

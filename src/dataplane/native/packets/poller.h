@@ -7,17 +7,17 @@
 namespace shoal {
 
 /** Bits of the result of `Poller::wait`; native-binding.ts has the same. */
-constexpr int kPortsReady = 1;
-constexpr int kUnderlayReady = 2;
-constexpr int kWoken = 4;
+constexpr int PORTS_READY = 1;
+constexpr int UNDERLAY_READY = 2;
+constexpr int WOKEN = 4;
 
 /** A TAP. */
 struct Port {
   int fd = -1;
-  bool acceptsUdpGso = true;
+  bool accepts_udp_gso = true;
   /** Read without being reported by epoll. */
-  bool isPolled = false;
-  int64_t lastReadMicros = 0;
+  bool is_polled = false;
+  int64_t last_read_micros = 0;
 };
 
 /**
@@ -26,84 +26,84 @@ struct Port {
  */
 class Poller {
  public:
-  /** @param busyPollMicros 0: epoll only. */
-  Poller(std::vector<Port>* ports, int64_t busyPollMicros)
-      : ports_(ports), busyPollMicros_(busyPollMicros), pollMicros_(busyPollMicros) {}
+  /** @param busy_poll_micros 0: epoll only. */
+  Poller(std::vector<Port>* ports, int64_t busy_poll_micros)
+      : ports_(ports), busy_poll_micros_(busy_poll_micros), poll_micros_(busy_poll_micros) {}
   ~Poller();
   Poller(const Poller&) = delete;
 
   /** @returns The failed call, with `errno` set; null on success. */
   const char* open();
-  bool watchPort(int index) { return watch((*ports_)[index].fd, static_cast<uint32_t>(index)); }
+  bool watch_port(int index) { return watch((*ports_)[index].fd, static_cast<uint32_t>(index)); }
   /** Must be called before the port's descriptor is closed. */
-  void removePort(int index);
+  void remove_port(int index);
   /** @param which 0: IPv4, 1: IPv6. */
-  bool watchReceiver(int which, int fd);
+  bool watch_receiver(int which, int fd);
 
-  /** Sleeps until a descriptor is ready or `timeoutMillis` have passed; does not sleep while polling. */
-  int wait(int timeoutMillis, bool hasBacklog);
+  /** Sleeps until a descriptor is ready or `timeout_millis` have passed; does not sleep while polling. */
+  int wait(int timeout_millis, bool has_backlog);
 
-  /** An eventfd that ends `wait` with `kWoken`. */
-  int wakeFd() const { return wakeFd_; }
-  std::vector<int>& readyPorts() { return readyPorts_; }
-  bool* receiverReady() { return receiverReady_; }
+  /** An eventfd that ends `wait` with `WOKEN`. */
+  int wake_fd() const { return wake_fd_; }
+  std::vector<int>& ready_ports() { return ready_ports_; }
+  bool* receiver_ready() { return receiver_ready_; }
 
   /** Records that a port delivered a frame. */
-  void onPortRead(int index) {
+  void on_port_read(int index) {
     Port& port = (*ports_)[index];
-    onPacket();
-    port.lastReadMicros = nowMicros_;
-    if (!port.isPolled && busyPollMicros_ != 0) pollPort(index);
+    on_packet();
+    port.last_read_micros = now_micros_;
+    if (!port.is_polled && busy_poll_micros_ != 0) poll_port(index);
   }
 
   /** Records that a receiver delivered datagrams. */
-  void onReceiverRead(int which) {
-    onPacket();
-    receivers_[which].lastReadMicros = nowMicros_;
-    if (!receivers_[which].isPolled && busyPollMicros_ != 0) pollReceiver(which);
+  void on_receiver_read(int which) {
+    on_packet();
+    receivers_[which].last_read_micros = now_micros_;
+    if (!receivers_[which].is_polled && busy_poll_micros_ != 0) poll_receiver(which);
   }
 
  private:
   struct Receiver {
     int fd = -1;
-    bool isPolled = false;
-    int64_t lastReadMicros = 0;
+    bool is_polled = false;
+    int64_t last_read_micros = 0;
   };
 
-  void onPacket() {
-    ++readsSinceSleep_;
-    if (busyPollMicros_ != 0 && !isPolling()) adaptPollTime();
-    lastPacketMicros_ = nowMicros_;
-    foundPackets_ = true;
+  void on_packet() {
+    ++reads_since_sleep_;
+    if (busy_poll_micros_ != 0 && !is_polling()) adapt_poll_time();
+    last_packet_micros_ = now_micros_;
+    found_packets_ = true;
   }
 
-  bool isPolling() const {
-    return !polledPorts_.empty() || receivers_[0].isPolled || receivers_[1].isPolled;
+  bool is_polling() const {
+    return !polled_ports_.empty() || receivers_[0].is_polled || receivers_[1].is_polled;
   }
   bool watch(int fd, uint32_t tag);
-  void pollPort(int index);
-  void pollReceiver(int which);
-  void adaptPollTime();
-  void watchIdle();
-  int waitForEvents(int timeoutMillis);
+  void poll_port(int index);
+  void poll_receiver(int which);
+  void adapt_poll_time();
+  void watch_idle();
+  int wait_for_events(int timeout_millis);
 
   std::vector<Port>* ports_;
-  const int64_t busyPollMicros_;
-  /** Time to keep polling after the last packet: `busyPollMicros_`, extended by `adaptPollTime`. */
-  int64_t pollMicros_;
+  const int64_t busy_poll_micros_;
+  /** Time to keep polling after the last packet: `busy_poll_micros_`, extended by `adapt_poll_time`. */
+  int64_t poll_micros_;
   int epoll_ = -1;
-  int wakeFd_ = -1;
+  int wake_fd_ = -1;
   Receiver receivers_[2];
-  std::vector<int> polledPorts_;
-  std::vector<int> readyPorts_;
-  bool receiverReady_[2] = {false, false};
+  std::vector<int> polled_ports_;
+  std::vector<int> ready_ports_;
+  bool receiver_ready_[2] = {false, false};
   /** Read once per `wait`. */
-  int64_t nowMicros_ = 0;
-  int64_t lastPacketMicros_ = 0;
-  int64_t lastWokenMicros_ = 0;
-  int readsSinceSleep_ = 0;
+  int64_t now_micros_ = 0;
+  int64_t last_packet_micros_ = 0;
+  int64_t last_woken_micros_ = 0;
+  int reads_since_sleep_ = 0;
   /** Packets were read since the last `wait`. */
-  bool foundPackets_ = false;
+  bool found_packets_ = false;
   uint32_t waits_ = 0;
 };
 

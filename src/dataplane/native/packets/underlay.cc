@@ -17,37 +17,37 @@ namespace shoal {
 namespace {
 
 /** Waits for a full socket buffer or device queue, per flush; after that, datagrams are dropped. */
-constexpr int kWaitsMax = 8;
-constexpr int kWaitMillis = 1;
-constexpr int kSendBufferBytes = 4 * 1024 * 1024;
+constexpr int WAITS_MAX = 8;
+constexpr int WAIT_MILLIS = 1;
+constexpr int SEND_BUFFER_BYTES = 4 * 1024 * 1024;
 /** Time without UDP_SEGMENT after a route rejected it. */
-constexpr int64_t kGsoRetryMicros = 30 * 1000 * 1000;
+constexpr int64_t GSO_RETRY_MICROS = 30 * 1000 * 1000;
 
-int setOption(int fd, int level, int name, int value) {
+int set_option(int fd, int level, int name, int value) {
   return setsockopt(fd, level, name, &value, sizeof value);
 }
 
-void setBuffer(int fd, int forced, int plain, int bytes) {
+void set_buffer(int fd, int forced, int plain, int bytes) {
   // The forced option ignores net.core.{r,w}mem_max and needs CAP_NET_ADMIN.
-  if (setOption(fd, SOL_SOCKET, forced, bytes) != 0) setOption(fd, SOL_SOCKET, plain, bytes);
+  if (set_option(fd, SOL_SOCKET, forced, bytes) != 0) set_option(fd, SOL_SOCKET, plain, bytes);
 }
 
-int openSocket(int family) {
+int open_socket(int family) {
   const int fd = socket(family, SOCK_DGRAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
   if (fd < 0) return -1;
   if (family == AF_INET6) {
-    setOption(fd, IPPROTO_IPV6, IPV6_V6ONLY, 1);
-    setOption(fd, IPPROTO_IPV6, IPV6_MTU_DISCOVER, IPV6_PMTUDISC_DONT);
+    set_option(fd, IPPROTO_IPV6, IPV6_V6ONLY, 1);
+    set_option(fd, IPPROTO_IPV6, IPV6_MTU_DISCOVER, IPV6_PMTUDISC_DONT);
     // Tunnels may send a zero outer checksum over IPv6 too (RFC 6935); hardware often does.
-    setOption(fd, IPPROTO_UDP, UDP_NO_CHECK6_RX, 1);
+    set_option(fd, IPPROTO_UDP, UDP_NO_CHECK6_RX, 1);
   } else {
     // Allows fragmentation of the outer packet, the default of the kernel's vxlan device.
-    setOption(fd, IPPROTO_IP, IP_MTU_DISCOVER, IP_PMTUDISC_DONT);
+    set_option(fd, IPPROTO_IP, IP_MTU_DISCOVER, IP_PMTUDISC_DONT);
   }
   return fd;
 }
 
-int bindToAny(int fd, int family, uint16_t port) {
+int bind_to_any(int fd, int family, uint16_t port) {
   if (family == AF_INET6) {
     sockaddr_in6 address{};
     address.sin6_family = AF_INET6;
@@ -70,26 +70,26 @@ std::unique_ptr<T> failed(int fd) {
 
 }  // namespace
 
-std::unique_ptr<Receiver> openReceiver(int family, const UnderlayConfig& config, Stats* stats) {
-  const int fd = openSocket(family);
+std::unique_ptr<Receiver> open_receiver(int family, const UnderlayConfig& config, Stats* stats) {
+  const int fd = open_socket(family);
   if (fd < 0) return nullptr;
-  setBuffer(fd, SO_RCVBUFFORCE, SO_RCVBUF, config.receiveBufferBytes);
-  setOption(fd, IPPROTO_UDP, UDP_GRO, 1);
-  if (bindToAny(fd, family, config.udpPort) != 0) return failed<Receiver>(fd);
+  set_buffer(fd, SO_RCVBUFFORCE, SO_RCVBUF, config.receive_buffer_bytes);
+  set_option(fd, IPPROTO_UDP, UDP_GRO, 1);
+  if (bind_to_any(fd, family, config.udp_port) != 0) return failed<Receiver>(fd);
   return std::make_unique<Receiver>(fd, stats);
 }
 
-std::unique_ptr<SendQueue> openSender(int family, Stats* stats, std::vector<VtepAddress>* vteps) {
-  const int fd = openSocket(family);
+std::unique_ptr<SendQueue> open_sender(int family, Stats* stats, std::vector<VtepAddress>* vteps) {
+  const int fd = open_socket(family);
   if (fd < 0) return nullptr;
-  setBuffer(fd, SO_SNDBUFFORCE, SO_SNDBUF, kSendBufferBytes);
+  set_buffer(fd, SO_SNDBUFFORCE, SO_SNDBUF, SEND_BUFFER_BYTES);
   // RFC 7348 recommends a zero outer checksum over IPv4 (SO_NO_CHECK). It is computed nevertheless: without it,
   // UDP_SEGMENT fails (EINVAL) and the receiver's GRO does not join the datagrams.
   // The socket is never read: the filter keeps datagrams sent to its port from filling its buffer.
-  sock_filter dropAll = BPF_STMT(BPF_RET | BPF_K, 0);
-  const sock_fprog filter{1, &dropAll};
+  sock_filter drop_all = BPF_STMT(BPF_RET | BPF_K, 0);
+  const sock_fprog filter{1, &drop_all};
   setsockopt(fd, SOL_SOCKET, SO_ATTACH_FILTER, &filter, sizeof filter);
-  if (bindToAny(fd, family, 0) != 0) return failed<SendQueue>(fd);
+  if (bind_to_any(fd, family, 0) != 0) return failed<SendQueue>(fd);
   return std::make_unique<SendQueue>(fd, stats, vteps);
 }
 
@@ -97,7 +97,7 @@ SendQueue::SendQueue(int fd, Stats* stats, std::vector<VtepAddress>* vteps)
     : fd_(fd), stats_(stats), vteps_(vteps) {
   memset(headers_, 0, sizeof headers_);
   memset(controls_, 0, sizeof controls_);
-  for (int i = 0; i < kMessagesMax; ++i) {
+  for (int i = 0; i < MESSAGES_MAX; ++i) {
     cmsghdr* control = reinterpret_cast<cmsghdr*>(controls_[i]);
     control->cmsg_level = IPPROTO_UDP;
     control->cmsg_type = UDP_SEGMENT;
@@ -107,52 +107,52 @@ SendQueue::SendQueue(int fd, Stats* stats, std::vector<VtepAddress>* vteps)
 
 SendQueue::~SendQueue() { close(fd_); }
 
-void SendQueue::add(int vtep, const uint8_t* head, uint32_t headLength, const uint8_t* body,
-                    uint32_t bodyLength) {
-  const uint32_t size = headLength + bodyLength;
-  if (size > kTrainBytesMax) {
+void SendQueue::add(int vtep, const uint8_t* head, uint32_t head_length, const uint8_t* body,
+                    uint32_t body_length) {
+  const uint32_t size = head_length + body_length;
+  if (size > TRAIN_BYTES_MAX) {
     drop(1);
     return;
   }
-  if (pieceCount_ + 2 > kPiecesMax) flush();
-  Message* message = messageCount_ == 0 ? nullptr : &messages_[messageCount_ - 1];
-  const bool joins = message != nullptr && !message->isClosed && message->vtep == vtep &&
-                     size <= message->segmentSize && message->bytes + size <= kTrainBytesMax;
+  if (piece_count_ + 2 > PIECES_MAX) flush();
+  Message* message = message_count_ == 0 ? nullptr : &messages_[message_count_ - 1];
+  const bool joins = message != nullptr && !message->is_closed && message->vtep == vtep &&
+                     size <= message->segment_size && message->bytes + size <= TRAIN_BYTES_MAX;
   if (joins) {
     message->segments += 1;
     message->bytes += size;
-    message->isClosed = size < message->segmentSize || message->segments == kSegmentsMax;
+    message->is_closed = size < message->segment_size || message->segments == SEGMENTS_MAX;
   } else {
     // Sends large trains early, while their bytes are still cached.
     if (message != nullptr &&
-        (message->bytes > kTrainBytesMax / 2 || messageCount_ == kMessagesMax))
+        (message->bytes > TRAIN_BYTES_MAX / 2 || message_count_ == MESSAGES_MAX))
       flush();
     VtepAddress& address = (*vteps_)[vtep];
-    bool isSingle = size >= address.gsoFailedBytes;
-    if (isSingle && monotonicMicros() > address.gsoRetryMicros) {
-      address.gsoFailedBytes = UINT32_MAX;
-      isSingle = false;
+    bool is_single = size >= address.gso_failed_bytes;
+    if (is_single && monotonic_micros() > address.gso_retry_micros) {
+      address.gso_failed_bytes = UINT32_MAX;
+      is_single = false;
     }
-    message = &messages_[messageCount_++];
-    *message = Message{vtep, pieceCount_, 0, size, 1, size, isSingle};
+    message = &messages_[message_count_++];
+    *message = Message{vtep, piece_count_, 0, size, 1, size, is_single};
   }
-  if (headLength > 0) pieces_[pieceCount_++] = {const_cast<uint8_t*>(head), headLength};
-  if (bodyLength > 0) pieces_[pieceCount_++] = {const_cast<uint8_t*>(body), bodyLength};
-  message->pieceCount = pieceCount_ - message->firstPiece;
+  if (head_length > 0) pieces_[piece_count_++] = {const_cast<uint8_t*>(head), head_length};
+  if (body_length > 0) pieces_[piece_count_++] = {const_cast<uint8_t*>(body), body_length};
+  message->piece_count = piece_count_ - message->first_piece;
 }
 
 void SendQueue::flush() {
-  const int total = messageCount_;
+  const int total = message_count_;
   for (int i = 0; i < total; ++i) {
     const Message& message = messages_[i];
     VtepAddress& vtep = (*vteps_)[message.vtep];
     msghdr& header = headers_[i].msg_hdr;
     header.msg_name = &vtep.address;
-    header.msg_namelen = vtep.addressLength;
-    header.msg_iov = &pieces_[message.firstPiece];
-    header.msg_iovlen = message.pieceCount;
+    header.msg_namelen = vtep.address_length;
+    header.msg_iov = &pieces_[message.first_piece];
+    header.msg_iovlen = message.piece_count;
     if (message.segments > 1) {
-      const uint16_t size = static_cast<uint16_t>(message.segmentSize);
+      const uint16_t size = static_cast<uint16_t>(message.segment_size);
       memcpy(CMSG_DATA(reinterpret_cast<cmsghdr*>(controls_[i])), &size, sizeof size);
       header.msg_control = controls_[i];
       header.msg_controllen = sizeof controls_[i];
@@ -161,7 +161,7 @@ void SendQueue::flush() {
       header.msg_controllen = 0;
     }
   }
-  waitsLeft_ = kWaitsMax;
+  waits_left_ = WAITS_MAX;
   for (int next = 0; next < total;) {
     const int sent = total - next == 1
                          ? (sendmsg(fd_, &headers_[next].msg_hdr, 0) < 0 ? -1 : 1)
@@ -172,25 +172,25 @@ void SendQueue::flush() {
       continue;
     }
     const int error = errno;
-    if (error == EINTR || waitForBuffer(error)) continue;
+    if (error == EINTR || wait_for_buffer(error)) continue;
     const Message& message = messages_[next++];
     if (message.segments > 1 && (error == EIO || error == EINVAL || error == EMSGSIZE)) {
       // EIO: the route cannot segment. Otherwise the segments exceed its MTU, and only smaller ones can be joined.
       VtepAddress& vtep = (*vteps_)[message.vtep];
-      vtep.gsoFailedBytes = error == EIO ? 0 : std::min(vtep.gsoFailedBytes, message.segmentSize);
-      vtep.gsoRetryMicros = monotonicMicros() + kGsoRetryMicros;
-      sendSingly(message);
+      vtep.gso_failed_bytes = error == EIO ? 0 : std::min(vtep.gso_failed_bytes, message.segment_size);
+      vtep.gso_retry_micros = monotonic_micros() + GSO_RETRY_MICROS;
+      send_singly(message);
     } else {
       drop(message.segments);
     }
   }
-  messageCount_ = 0;
-  pieceCount_ = 0;
+  message_count_ = 0;
+  piece_count_ = 0;
 }
 
 void SendQueue::count(const Message& message) {
-  stats_->at(Stat::kDatagramsSent) += message.segments;
-  stats_->at(Stat::kDatagramBytesSent) += message.bytes;
+  stats_->at(Stat::DATAGRAMS_SENT) += message.segments;
+  stats_->at(Stat::DATAGRAM_BYTES_SENT) += message.bytes;
 }
 
 /**
@@ -199,32 +199,32 @@ void SendQueue::count(const Message& message) {
  *
  * @returns Whether to retry.
  */
-bool SendQueue::waitForBuffer(int error) {
+bool SendQueue::wait_for_buffer(int error) {
   if (error != EAGAIN && error != ENOBUFS) return false;
-  if (waitsLeft_ == 0) return false;
-  waitsLeft_ -= 1;
+  if (waits_left_ == 0) return false;
+  waits_left_ -= 1;
   if (error == ENOBUFS) {
     // The device queue is full, which poll() cannot wait for.
     sched_yield();
     return true;
   }
   pollfd wanted{fd_, POLLOUT, 0};
-  poll(&wanted, 1, kWaitMillis);
+  poll(&wanted, 1, WAIT_MILLIS);
   return true;
 }
 
-void SendQueue::sendSingly(const Message& message) {
+void SendQueue::send_singly(const Message& message) {
   VtepAddress& vtep = (*vteps_)[message.vtep];
-  const iovec* piece = &pieces_[message.firstPiece];
-  const iovec* end = piece + message.pieceCount;
+  const iovec* piece = &pieces_[message.first_piece];
+  const iovec* end = piece + message.piece_count;
   while (piece < end) {
     msghdr header{};
     header.msg_name = &vtep.address;
-    header.msg_namelen = vtep.addressLength;
+    header.msg_namelen = vtep.address_length;
     header.msg_iov = const_cast<iovec*>(piece);
     uint32_t size = 0;
     // A piece never spans two datagrams, and only the last datagram is shorter.
-    while (piece < end && size < message.segmentSize) {
+    while (piece < end && size < message.segment_size) {
       size += static_cast<uint32_t>(piece->iov_len);
       header.msg_iovlen += 1;
       piece += 1;
@@ -232,13 +232,13 @@ void SendQueue::sendSingly(const Message& message) {
     ssize_t sent;
     do {
       sent = sendmsg(fd_, &header, 0);
-    } while (sent < 0 && (errno == EINTR || waitForBuffer(errno)));
+    } while (sent < 0 && (errno == EINTR || wait_for_buffer(errno)));
     if (sent < 0) {
       drop(1);
       continue;
     }
-    stats_->at(Stat::kDatagramsSent) += 1;
-    stats_->at(Stat::kDatagramBytesSent) += size;
+    stats_->at(Stat::DATAGRAMS_SENT) += 1;
+    stats_->at(Stat::DATAGRAM_BYTES_SENT) += size;
   }
 }
 
@@ -246,7 +246,7 @@ Receiver::~Receiver() { close(fd_); }
 
 Receiver::Receiver(int fd, Stats* stats) : fd_(fd), stats_(stats) {
   memset(headers_, 0, sizeof headers_);
-  for (int i = 0; i < kTrainsMax; ++i) {
+  for (int i = 0; i < TRAINS_MAX; ++i) {
     msghdr& header = headers_[i].msg_hdr;
     header.msg_name = &senders_[i];
     header.msg_namelen = sizeof senders_[i];
@@ -258,17 +258,17 @@ Receiver::Receiver(int fd, Stats* stats) : fd_(fd), stats_(stats) {
 }
 
 /** Polled, because SO_RXQ_OVFL would add a control message to every datagram. */
-void Receiver::countOverflows() {
+void Receiver::count_overflows() {
   uint32_t info[SK_MEMINFO_VARS] = {};
   socklen_t size = sizeof info;
   if (getsockopt(fd_, SOL_SOCKET, SO_MEMINFO, info, &size) != 0) return;
   const uint32_t overflows = info[SK_MEMINFO_DROPS];
-  stats_->at(Stat::kDatagramReceiveDrops) += static_cast<uint32_t>(overflows - overflows_);
+  stats_->at(Stat::DATAGRAM_RECEIVE_DROPS) += static_cast<uint32_t>(overflows - overflows_);
   overflows_ = overflows;
 }
 
-int Receiver::read(int trainsMax, Train* trains) {
-  const uint32_t count = static_cast<uint32_t>(std::min(trainsMax, kTrainsMax));
+int Receiver::read(int trains_max, Train* trains) {
+  const uint32_t count = static_cast<uint32_t>(std::min(trains_max, TRAINS_MAX));
   const int received = recvmmsg(fd_, headers_, count, MSG_DONTWAIT, nullptr);
   if (received <= 0) return 0;
   for (int i = 0; i < received; ++i) {
@@ -277,15 +277,15 @@ int Receiver::read(int trainsMax, Train* trains) {
     train.sender = &senders_[i];
     train.bytes = static_cast<uint8_t*>(pieces_[i].iov_base);
     train.length = headers_[i].msg_len;
-    train.segmentSize = train.length;
-    train.isJoined = false;
+    train.segment_size = train.length;
+    train.is_joined = false;
     for (cmsghdr* c = CMSG_FIRSTHDR(&header); c != nullptr; c = CMSG_NXTHDR(&header, c)) {
       if (c->cmsg_level == IPPROTO_UDP && c->cmsg_type == UDP_GRO) {
         int size = 0;
         memcpy(&size, CMSG_DATA(c), sizeof size);
         if (size > 0 && static_cast<uint32_t>(size) < train.length) {
-          train.segmentSize = static_cast<uint32_t>(size);
-          train.isJoined = true;
+          train.segment_size = static_cast<uint32_t>(size);
+          train.is_joined = true;
         }
       }
     }

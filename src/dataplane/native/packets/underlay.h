@@ -15,18 +15,18 @@
 namespace shoal {
 
 struct UnderlayConfig {
-  uint16_t udpPort;
-  int receiveBufferBytes;
-  uint32_t sourcePorts;
+  uint16_t udp_port;
+  int receive_buffer_bytes;
+  uint32_t source_ports;
 };
 
 struct VtepAddress {
-  bool isKnown = false;
+  bool is_known = false;
   sockaddr_storage address;
-  socklen_t addressLength = 0;
-  /** UDP_SEGMENT failed on this route for datagrams of this size or more; retried after `gsoRetryMicros`. */
-  uint32_t gsoFailedBytes = UINT32_MAX;
-  int64_t gsoRetryMicros = 0;
+  socklen_t address_length = 0;
+  /** UDP_SEGMENT failed on this route for datagrams of this size or more; retried after `gso_retry_micros`. */
+  uint32_t gso_failed_bytes = UINT32_MAX;
+  int64_t gso_retry_micros = 0;
 };
 
 /**
@@ -37,22 +37,22 @@ struct VtepAddress {
  */
 class SendQueue {
  public:
-  static constexpr int kMessagesMax = 64;
-  static constexpr int kPiecesMax = 1024;
+  static constexpr int MESSAGES_MAX = 64;
+  static constexpr int PIECES_MAX = 1024;
   /** UDP_MAX_SEGMENTS of older kernels. */
-  static constexpr uint32_t kSegmentsMax = 64;
+  static constexpr uint32_t SEGMENTS_MAX = 64;
   /** Below the maximum UDP payload, which is 65,507 bytes over IPv4 and less with IPv6 options. */
-  static constexpr uint32_t kTrainBytesMax = 65000;
+  static constexpr uint32_t TRAIN_BYTES_MAX = 65000;
 
   struct Message {
     int vtep;
-    uint32_t firstPiece;
-    uint32_t pieceCount;
-    uint32_t segmentSize;
+    uint32_t first_piece;
+    uint32_t piece_count;
+    uint32_t segment_size;
     uint32_t segments;
     uint32_t bytes;
     /** Accepts no further datagram. */
-    bool isClosed;
+    bool is_closed;
   };
 
   SendQueue(int fd, Stats* stats, std::vector<VtepAddress>* vteps);
@@ -60,27 +60,27 @@ class SendQueue {
   SendQueue(const SendQueue&) = delete;
 
   /** Queues a datagram in one or two pieces, which must stay valid until `flush`. */
-  void add(int vtep, const uint8_t* head, uint32_t headLength, const uint8_t* body,
-           uint32_t bodyLength);
+  void add(int vtep, const uint8_t* head, uint32_t head_length, const uint8_t* body,
+           uint32_t body_length);
   void flush();
-  bool isEmpty() const { return messageCount_ == 0; }
+  bool is_empty() const { return message_count_ == 0; }
 
  private:
-  void sendSingly(const Message& message);
-  bool waitForBuffer(int error);
+  void send_singly(const Message& message);
+  bool wait_for_buffer(int error);
   void count(const Message& message);
-  void drop(uint32_t datagrams) { stats_->at(Stat::kDatagramSendDrops) += datagrams; }
+  void drop(uint32_t datagrams) { stats_->at(Stat::DATAGRAM_SEND_DROPS) += datagrams; }
 
   int fd_;
   Stats* stats_;
   std::vector<VtepAddress>* vteps_;
-  int messageCount_ = 0;
-  uint32_t pieceCount_ = 0;
-  int waitsLeft_ = 0;
-  Message messages_[kMessagesMax];
-  iovec pieces_[kPiecesMax];
-  mmsghdr headers_[kMessagesMax];
-  alignas(cmsghdr) uint8_t controls_[kMessagesMax][CMSG_SPACE(sizeof(uint16_t))];
+  int message_count_ = 0;
+  uint32_t piece_count_ = 0;
+  int waits_left_ = 0;
+  Message messages_[MESSAGES_MAX];
+  iovec pieces_[PIECES_MAX];
+  mmsghdr headers_[MESSAGES_MAX];
+  alignas(cmsghdr) uint8_t controls_[MESSAGES_MAX][CMSG_SPACE(sizeof(uint16_t))];
 };
 
 /** Datagrams of one sender that the kernel joined (UDP_GRO), or a single one. */
@@ -89,15 +89,15 @@ struct Train {
   uint8_t* bytes;
   uint32_t length;
   /** Size of each datagram; the last one may be shorter. */
-  uint32_t segmentSize;
-  bool isJoined;
+  uint32_t segment_size;
+  bool is_joined;
 };
 
 /** The socket that receives VXLAN, for one address family. */
 class Receiver {
  public:
   /** Enough for the coalescer to build large frames of several flows even from single datagrams. */
-  static constexpr int kTrainsMax = 256;
+  static constexpr int TRAINS_MAX = 256;
 
   Receiver(int fd, Stats* stats);
   ~Receiver();
@@ -105,25 +105,25 @@ class Receiver {
 
   int fd() const { return fd_; }
   /** Sets the buffer for train `i` of each read. */
-  void setSlot(int i, uint8_t* bytes, uint32_t length) { pieces_[i] = {bytes, length}; }
-  /** Reads up to `trainsMax` trains into the first slots. @returns The number read. */
-  int read(int trainsMax, Train* trains);
+  void set_slot(int i, uint8_t* bytes, uint32_t length) { pieces_[i] = {bytes, length}; }
+  /** Reads up to `trains_max` trains into the first slots. @returns The number read. */
+  int read(int trains_max, Train* trains);
   /** Adds datagrams dropped by the full socket since the last call to the drop counter. */
-  void countOverflows();
+  void count_overflows();
 
  private:
   int fd_;
   Stats* stats_;
   uint32_t overflows_ = 0;
-  sockaddr_storage senders_[kTrainsMax];
-  iovec pieces_[kTrainsMax];
-  mmsghdr headers_[kTrainsMax];
-  alignas(cmsghdr) uint8_t controls_[kTrainsMax][64];
+  sockaddr_storage senders_[TRAINS_MAX];
+  iovec pieces_[TRAINS_MAX];
+  mmsghdr headers_[TRAINS_MAX];
+  alignas(cmsghdr) uint8_t controls_[TRAINS_MAX][64];
 };
 
 /** @returns nullptr with `errno` set on failure. */
-std::unique_ptr<Receiver> openReceiver(int family, const UnderlayConfig& config, Stats* stats);
+std::unique_ptr<Receiver> open_receiver(int family, const UnderlayConfig& config, Stats* stats);
 /** Binds to an ephemeral port. @returns nullptr with `errno` set on failure. */
-std::unique_ptr<SendQueue> openSender(int family, Stats* stats, std::vector<VtepAddress>* vteps);
+std::unique_ptr<SendQueue> open_sender(int family, Stats* stats, std::vector<VtepAddress>* vteps);
 
 }  // namespace shoal

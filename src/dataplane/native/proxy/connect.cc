@@ -10,162 +10,162 @@
 namespace shoal {
 namespace {
 
-constexpr uint32_t kAllEvents = EPOLLIN | EPOLLOUT | EPOLLRDHUP | EPOLLET;
+constexpr uint32_t ALL_EVENTS = EPOLLIN | EPOLLOUT | EPOLLRDHUP | EPOLLET;
 /** Minimum interval of timeout checks. */
-constexpr int64_t kExpireIntervalNanos = 50'000'000;
+constexpr int64_t EXPIRE_INTERVAL_NANOS = 50'000'000;
 
 }  // namespace
 
-void ProxyThread::connectTo(Flow* flow, int32_t id, int32_t connectMillis, Source source) {
+void ProxyThread::connect_to(Flow* flow, int32_t id, int32_t connect_millis, Source source) {
   flow->backend = id;
-  const Backend* backend = proxy_->backendAt(id);
+  const Backend* backend = proxy_->backend_at(id);
   flow->source = source;
   const int fd = backend == nullptr
                      ? -ENETUNREACH
-                     : startConnect(*backend, flow->client, nowNanos_, &flow->source);
+                     : start_connect(*backend, flow->client, now_nanos_, &flow->source);
   if (fd < 0) {
-    if (isLocalError(-fd))
-      reset(flow, FlowEnd::kLimit);
+    if (is_local_error(-fd))
+      reset(flow, FlowEnd::LIMIT);
     else
-      onRefused(flow);
+      on_refused(flow);
     return;
   }
-  flow->sides[kBackend].fd = fd;
-  flow->state = FlowState::kConnecting;
-  flow->startedNanos = nowNanos_;
-  flow->connectByNanos = nowNanos_ + connectMillis * 1'000'000LL;
-  queueConnecting(flow);
-  if (!watch(fd, tagOf(*flow, kBackend), kAllEvents, EPOLL_CTL_ADD)) reset(flow, FlowEnd::kLimit);
+  flow->sides[BACKEND].fd = fd;
+  flow->state = FlowState::CONNECTING;
+  flow->started_nanos = now_nanos_;
+  flow->connect_by_nanos = now_nanos_ + connect_millis * 1'000'000LL;
+  queue_connecting(flow);
+  if (!watch(fd, tag_of(*flow, BACKEND), ALL_EVENTS, EPOLL_CTL_ADD)) reset(flow, FlowEnd::LIMIT);
 }
 
-void ProxyThread::onConnecting(Flow* flow, uint32_t events) {
+void ProxyThread::on_connecting(Flow* flow, uint32_t events) {
   if (events & (EPOLLERR | EPOLLHUP)) {
     int error = 0;
     socklen_t length = sizeof error;
-    getsockopt(flow->sides[kBackend].fd, SOL_SOCKET, SO_ERROR, &error, &length);
-    if (flow->source != Source::kNode)
-      retryFromNextSource(flow, error);
-    else if (isLocalError(error))
-      reset(flow, FlowEnd::kLimit);
+    getsockopt(flow->sides[BACKEND].fd, SOL_SOCKET, SO_ERROR, &error, &length);
+    if (flow->source != Source::NODE)
+      retry_from_next_source(flow, error);
+    else if (is_local_error(error))
+      reset(flow, FlowEnd::LIMIT);
     else
-      onRefused(flow);
+      on_refused(flow);
     return;
   }
   if (!(events & EPOLLOUT)) return;
   const uint32_t generation = flow->generation;
-  onConnected(flow);
+  on_connected(flow);
   // The backend may have sent data already.
-  if (flowAt(flow->slot, generation) != nullptr && (events & EPOLLIN))
-    onRelaying(flow, kBackend, events);
+  if (flow_at(flow->slot, generation) != nullptr && (events & EPOLLIN))
+    on_relaying(flow, BACKEND, events);
 }
 
 /**
  * Retries after the connection failed from the client's address: another node may use the same address and port, or
  * nothing listens at the backend's IPv6 address. The latter is verified from this node's own address.
  */
-void ProxyThread::retryFromNextSource(Flow* flow, int error) {
-  const Backend* backend = proxy_->backendAt(flow->backend);
-  const bool hasIpv6 = backend != nullptr && hasSeparateIpv6(*backend, flow->client);
-  Source next = Source::kNode;
-  if (error == ECONNREFUSED && flow->source == Source::kClient) next = Source::kClientAnyPort;
-  if (error == ECONNREFUSED && flow->source == Source::kClientAnyPort && hasIpv6)
-    next = Source::kNodeIpv6;
-  flow->wasIpv6Refused = flow->source == Source::kNodeIpv6 && error == ECONNREFUSED;
-  const int32_t leftMillis = static_cast<int32_t>((flow->connectByNanos - nowNanos_) / 1'000'000LL);
-  unqueueConnecting(flow);
-  close(flow->sides[kBackend].fd);
-  flow->sides[kBackend] = Side();
-  flow->state = FlowState::kNeedsBackend;
-  connectTo(flow, flow->backend, leftMillis > 1 ? leftMillis : 1, next);
+void ProxyThread::retry_from_next_source(Flow* flow, int error) {
+  const Backend* backend = proxy_->backend_at(flow->backend);
+  const bool has_ipv6 = backend != nullptr && has_separate_ipv6(*backend, flow->client);
+  Source next = Source::NODE;
+  if (error == ECONNREFUSED && flow->source == Source::CLIENT) next = Source::CLIENT_ANY_PORT;
+  if (error == ECONNREFUSED && flow->source == Source::CLIENT_ANY_PORT && has_ipv6)
+    next = Source::NODE_IPV6;
+  flow->was_ipv6_refused = flow->source == Source::NODE_IPV6 && error == ECONNREFUSED;
+  const int32_t left_millis = static_cast<int32_t>((flow->connect_by_nanos - now_nanos_) / 1'000'000LL);
+  unqueue_connecting(flow);
+  close(flow->sides[BACKEND].fd);
+  flow->sides[BACKEND] = Side();
+  flow->state = FlowState::NEEDS_BACKEND;
+  connect_to(flow, flow->backend, left_millis > 1 ? left_millis : 1, next);
 }
 
 /** Selects another backend; no data of the client is lost, since none was sent yet. */
-void ProxyThread::onRefused(Flow* flow) {
+void ProxyThread::on_refused(Flow* flow) {
   // After a timeout, responses to the client's address may be misrouted; the next backend is not tried that way.
-  flow->isSnatOnly |= flow->source == Source::kClient || flow->source == Source::kClientAnyPort;
-  flow->wasIpv6Refused = false;
-  if (flow->state == FlowState::kConnecting) unqueueConnecting(flow);
-  if (flow->sides[kBackend].fd >= 0) close(flow->sides[kBackend].fd);
-  flow->sides[kBackend] = Side();
-  report(EventKind::kFailed, *flow)->detail = 1;
-  flow->hasFailed = true;
-  requestBackend(flow);
+  flow->is_snat_only |= flow->source == Source::CLIENT || flow->source == Source::CLIENT_ANY_PORT;
+  flow->was_ipv6_refused = false;
+  if (flow->state == FlowState::CONNECTING) unqueue_connecting(flow);
+  if (flow->sides[BACKEND].fd >= 0) close(flow->sides[BACKEND].fd);
+  flow->sides[BACKEND] = Side();
+  report(EventKind::FAILED, *flow)->detail = 1;
+  flow->has_failed = true;
+  request_backend(flow);
 }
 
-void ProxyThread::onConnected(Flow* flow) {
-  unqueueConnecting(flow);
-  report(EventKind::kConnected, *flow)->numbers[0] =
-      static_cast<double>(nowNanos_ - flow->startedNanos) / 1e6;
-  flow->state = FlowState::kRelaying;
-  noteIpv6Support(*flow);
+void ProxyThread::on_connected(Flow* flow) {
+  unqueue_connecting(flow);
+  report(EventKind::CONNECTED, *flow)->numbers[0] =
+      static_cast<double>(now_nanos_ - flow->started_nanos) / 1e6;
+  flow->state = FlowState::RELAYING;
+  note_ipv6_support(*flow);
   // Reads before watching: most clients have sent their request by now. Data that arrives in between is reported
   // when the watch starts.
-  flow->sides[kClient].isReadable = true;
-  flow->sides[kBackend].isWatchingWritable = true;
-  queueProxyHeader(flow);
-  if (!relay(flow, kUp)) return;
-  if (flow->directions[kUp].bytes == 0 && !flow->directions[kUp].isTargetClosed)
-    sendAck(flow->sides[kBackend].fd);
-  if (!watch(flow->sides[kClient].fd, tagOf(*flow, kClient),
-             flow->sides[kClient].isWatchingWritable ? kAllEvents : kAllEvents & ~EPOLLOUT,
+  flow->sides[CLIENT].is_readable = true;
+  flow->sides[BACKEND].is_watching_writable = true;
+  queue_proxy_header(flow);
+  if (!relay(flow, UP)) return;
+  if (flow->directions[UP].bytes == 0 && !flow->directions[UP].is_target_closed)
+    send_ack(flow->sides[BACKEND].fd);
+  if (!watch(flow->sides[CLIENT].fd, tag_of(*flow, CLIENT),
+             flow->sides[CLIENT].is_watching_writable ? ALL_EVENTS : ALL_EVENTS & ~EPOLLOUT,
              EPOLL_CTL_ADD))
-    reset(flow, FlowEnd::kLimit);
+    reset(flow, FlowEnd::LIMIT);
 }
 
-void ProxyThread::noteIpv6Support(const Flow& flow) {
-  const Backend* backend = proxy_->backendAt(flow.backend);
-  if (backend == nullptr || !hasSeparateIpv6(*backend, flow.client)) return;
-  if (flow.source != Source::kNode)
-    backend->ipv4Only.onIpv6Accepted();
-  else if (flow.wasIpv6Refused)
-    backend->ipv4Only.onIpv6Refused(nowNanos_);
+void ProxyThread::note_ipv6_support(const Flow& flow) {
+  const Backend* backend = proxy_->backend_at(flow.backend);
+  if (backend == nullptr || !has_separate_ipv6(*backend, flow.client)) return;
+  if (flow.source != Source::NODE)
+    backend->ipv4_only.on_ipv6_accepted();
+  else if (flow.was_ipv6_refused)
+    backend->ipv4_only.on_ipv6_refused(now_nanos_);
 }
 
 /** After a timeout over IPv6, further clients use IPv4 at once. */
-void ProxyThread::noteIpv6Timeout(const Flow& flow) {
-  const Backend* backend = proxy_->backendAt(flow.backend);
-  if (backend != nullptr && flow.source != Source::kNode && hasSeparateIpv6(*backend, flow.client))
-    backend->ipv4Only.onIpv6Refused(nowNanos_);
+void ProxyThread::note_ipv6_timeout(const Flow& flow) {
+  const Backend* backend = proxy_->backend_at(flow.backend);
+  if (backend != nullptr && flow.source != Source::NODE && has_separate_ipv6(*backend, flow.client))
+    backend->ipv4_only.on_ipv6_refused(now_nanos_);
 }
 
 /** Sends the PROXY protocol header first, if the backend expects one. */
-void ProxyThread::queueProxyHeader(Flow* flow) {
-  const Backend* backend = proxy_->backendAt(flow->backend);
-  if (backend == nullptr || backend->proxyProtocol == 0) return;
+void ProxyThread::queue_proxy_header(Flow* flow) {
+  const Backend* backend = proxy_->backend_at(flow->backend);
+  if (backend == nullptr || backend->proxy_protocol == 0) return;
   sockaddr_storage own = {};
   socklen_t length = sizeof own;
-  getsockname(flow->sides[kClient].fd, reinterpret_cast<sockaddr*>(&own), &length);
-  uint8_t header[kProxyHeaderMax];
-  const uint32_t bytes = writeProxyHeader(header, backend->proxyProtocol, SOCK_STREAM, flow->client,
+  getsockname(flow->sides[CLIENT].fd, reinterpret_cast<sockaddr*>(&own), &length);
+  uint8_t header[PROXY_HEADER_MAX];
+  const uint32_t bytes = write_proxy_header(header, backend->proxy_protocol, SOCK_STREAM, flow->client,
                                           Endpoint::of(own));
-  keepPending(&flow->directions[kUp], header, bytes);
+  keep_pending(&flow->directions[UP], header, bytes);
 }
 
-void ProxyThread::queueConnecting(Flow* flow) {
+void ProxyThread::queue_connecting(Flow* flow) {
   connecting_.append(flow, slots());
-  expireNanos_ = std::min(expireNanos_, flow->connectByNanos);
+  expire_nanos_ = std::min(expire_nanos_, flow->connect_by_nanos);
 }
 
-void ProxyThread::unqueueConnecting(Flow* flow) {
+void ProxyThread::unqueue_connecting(Flow* flow) {
   connecting_.remove(flow, slots());
-  if (connecting_.first() < 0) expireNanos_ = INT64_MAX;
+  if (connecting_.first() < 0) expire_nanos_ = INT64_MAX;
 }
 
-void ProxyThread::expireConnecting(int64_t nowNanos) {
-  if (nowNanos < expireNanos_) return;
-  int64_t nextNanos = INT64_MAX;
+void ProxyThread::expire_connecting(int64_t now_nanos) {
+  if (now_nanos < expire_nanos_) return;
+  int64_t next_nanos = INT64_MAX;
   for (int32_t slot = connecting_.first(); slot >= 0;) {
     Flow* flow = at(slot);
     slot = flow->after;
-    if (flow->connectByNanos <= nowNanos) {
-      noteIpv6Timeout(*flow);
-      onRefused(flow);
+    if (flow->connect_by_nanos <= now_nanos) {
+      note_ipv6_timeout(*flow);
+      on_refused(flow);
     } else {
-      nextNanos = std::min(nextNanos, flow->connectByNanos);
+      next_nanos = std::min(next_nanos, flow->connect_by_nanos);
     }
   }
-  expireNanos_ =
-      nextNanos == INT64_MAX ? nextNanos : std::max(nextNanos, nowNanos + kExpireIntervalNanos);
+  expire_nanos_ =
+      next_nanos == INT64_MAX ? next_nanos : std::max(next_nanos, now_nanos + EXPIRE_INTERVAL_NANOS);
 }
 
 }  // namespace shoal

@@ -13,21 +13,21 @@
 namespace shoal {
 namespace {
 
-constexpr int kEventsMax = 128;
+constexpr int EVENTS_MAX = 128;
 /** epoll's data. Upper half: generation or a port's descriptor; lower half: a flow's slot or a port's number. */
-constexpr uint64_t kNumberMask = (1u << 29) - 1;
-constexpr uint64_t kSecondPortBit = 1u << 29;
-constexpr uint64_t kPortBit = 1u << 30;
-constexpr uint64_t kWakeBit = 1u << 31;
+constexpr uint64_t NUMBER_MASK = (1u << 29) - 1;
+constexpr uint64_t SECOND_PORT_BIT = 1u << 29;
+constexpr uint64_t PORT_BIT = 1u << 30;
+constexpr uint64_t WAKE_BIT = 1u << 31;
 /** Minimum interval of idle checks. */
-constexpr int64_t kExpireNanos = 20'000'000;
+constexpr int64_t EXPIRE_NANOS = 20'000'000;
 /**
  * When the table is full, flows may be evicted after this fraction of the idle timeout: a request and its response are
  * over by then.
  */
-constexpr int64_t kFullIdleDivisor = 4;
+constexpr int64_t FULL_IDLE_DIVISOR = 4;
 /** Minimum interval of searches for idle flows of one client. */
-constexpr int64_t kEvictionIntervalNanos = 100'000'000;
+constexpr int64_t EVICTION_INTERVAL_NANOS = 100'000'000;
 
 bool watch(int epoll, int fd, uint64_t tag) {
   epoll_event event;
@@ -37,14 +37,14 @@ bool watch(int epoll, int fd, uint64_t tag) {
 }
 
 /** epoll would go on reporting a socket that another process has inherited. */
-void closeWatched(int epoll, int fd) {
+void close_watched(int epoll, int fd) {
   epoll_ctl(epoll, EPOLL_CTL_DEL, fd, nullptr);
   close(fd);
 }
 
 /** Hashes the object's bytes. */
 template <typename Key>
-size_t hashOf(const Key& key, uint64_t seed) {
+size_t hash_of(const Key& key, uint64_t seed) {
   uint64_t words[sizeof(Key) / sizeof(uint64_t)];
   memcpy(words, static_cast<const void*>(&key), sizeof words);
   uint64_t hash = seed;
@@ -57,23 +57,23 @@ size_t hashOf(const Key& key, uint64_t seed) {
 
 }  // namespace
 
-size_t DatagramKeyHash::operator()(const DatagramKey& key) const { return hashOf(key, seed); }
+size_t DatagramKeyHash::operator()(const DatagramKey& key) const { return hash_of(key, seed); }
 
 size_t UpstreamTupleHash::operator()(const UpstreamTuple& tuple) const {
-  return hashOf(tuple, seed);
+  return hash_of(tuple, seed);
 }
 
-DatagramRelay::DatagramRelay(Proxy* proxy, int index, int flowsMax, int64_t idleNanos)
+DatagramRelay::DatagramRelay(Proxy* proxy, int index, int flows_max, int64_t idle_nanos)
     : proxy_(proxy),
-      flowsMax_(flowsMax),
-      shares_(randomSeed(), flowsMax),
-      idleNanos_(idleNanos),
-      flows_(16, DatagramKeyHash{randomSeed()}),
-      tuples_(16, UpstreamTupleHash{randomSeed()}),
+      flows_max_(flows_max),
+      shares_(random_seed(), flows_max),
+      idle_nanos_(idle_nanos),
+      flows_(16, DatagramKeyHash{random_seed()}),
+      tuples_(16, UpstreamTupleHash{random_seed()}),
       events_(index) {}
 
 DatagramRelay::~DatagramRelay() {
-  for (int fd : {epoll_, wakeFd_})
+  for (int fd : {epoll_, wake_fd_})
     if (fd >= 0) close(fd);
 }
 
@@ -81,8 +81,8 @@ DatagramRelay::~DatagramRelay() {
 
 bool DatagramRelay::open() {
   epoll_ = epoll_create1(EPOLL_CLOEXEC);
-  wakeFd_ = eventfd(0, EFD_NONBLOCK | EFD_CLOEXEC);
-  if (epoll_ < 0 || wakeFd_ < 0 || !watch(epoll_, wakeFd_, kWakeBit)) return false;
+  wake_fd_ = eventfd(0, EFD_NONBLOCK | EFD_CLOEXEC);
+  if (epoll_ < 0 || wake_fd_ < 0 || !watch(epoll_, wake_fd_, WAKE_BIT)) return false;
   up_ = std::make_unique<Batch>();
   down_ = std::make_unique<Batch>();
   down_->arm(0, false);
@@ -92,26 +92,26 @@ bool DatagramRelay::open() {
 
 std::vector<int32_t> DatagramRelay::listen(int number, uint16_t port,
                                            const std::vector<ListenAddress>& addresses) {
-  if (!thread_.joinable() && (isStopping_ || !open()))
+  if (!thread_.joinable() && (is_stopping_ || !open()))
     return std::vector<int32_t>(addresses.size(), -errno);
-  OpenPort& opened = openPorts_[number];
+  OpenPort& opened = open_ports_[number];
   if (opened.port == nullptr) {
     opened.port = std::make_shared<DatagramPort>();
     opened.port->number = number;
     opened.port->port = port;
   }
   // Old sockets are closed first: a wildcard address conflicts with specific ones.
-  std::vector<ListenSocket> others = removeOthers(&opened.sockets, addresses);
+  std::vector<ListenSocket> others = remove_others(&opened.sockets, addresses);
   if (!others.empty()) {
-    Command command{Command::kClose, number};
+    Command command{Command::CLOSE, number};
     command.sockets = std::move(others);
-    postAndWait(std::move(command));
+    post_and_wait(std::move(command));
   }
-  Command command{Command::kListen, number};
+  Command command{Command::LISTEN, number};
   command.port = opened.port;
   std::vector<int32_t> results;
   for (const ListenAddress& address : addresses) {
-    const int fd = contains(opened.sockets, address) ? 0 : bindAt(address, port);
+    const int fd = contains(opened.sockets, address) ? 0 : bind_at(address, port);
     if (fd > 0) {
       opened.sockets.push_back({address, fd});
       command.sockets.push_back({address, fd});
@@ -124,15 +124,15 @@ std::vector<int32_t> DatagramRelay::listen(int number, uint16_t port,
 }
 
 std::vector<int32_t> DatagramRelay::unlisten(int number) {
-  const auto found = openPorts_.find(number);
-  if (found == openPorts_.end()) return {};
-  postAndWait({Command::kUnlisten, number});
+  const auto found = open_ports_.find(number);
+  if (found == open_ports_.end()) return {};
+  post_and_wait({Command::UNLISTEN, number});
   std::vector<int32_t> unused = found->second.port->backends.clear();
-  openPorts_.erase(found);
+  open_ports_.erase(found);
   return unused;
 }
 
-void DatagramRelay::postAndWait(Command command) {
+void DatagramRelay::post_and_wait(Command command) {
   std::promise<void> done;
   command.done = &done;
   post(std::move(command));
@@ -140,32 +140,32 @@ void DatagramRelay::postAndWait(Command command) {
   done.get_future().wait();
 }
 
-BackendQueue* DatagramRelay::backendQueueOf(int number) {
-  const auto found = openPorts_.find(number);
-  return found == openPorts_.end() ? nullptr : &found->second.port->backends;
+BackendQueue* DatagramRelay::backend_queue_of(int number) {
+  const auto found = open_ports_.find(number);
+  return found == open_ports_.end() ? nullptr : &found->second.port->backends;
 }
 
-void DatagramRelay::assignBackend(int32_t slot, uint32_t generation, int32_t backend) {
-  post({Command::kAssign, slot, generation, backend});
+void DatagramRelay::assign_backend(int32_t slot, uint32_t generation, int32_t backend) {
+  post({Command::ASSIGN, slot, generation, backend});
 }
 
-void DatagramRelay::moveFlows(int32_t backend) { post({Command::kMove, 0, 0, backend}); }
+void DatagramRelay::move_flows(int32_t backend) { post({Command::MOVE, 0, 0, backend}); }
 
 void DatagramRelay::post(Command command) {
-  std::lock_guard<std::mutex> lock(commandsMutex_);
+  std::lock_guard<std::mutex> lock(commands_mutex_);
   commands_.push_back(std::move(command));
 }
 
 void DatagramRelay::notify() {
-  if (wakeFd_ < 0 || isNotified_.exchange(true)) return;
+  if (wake_fd_ < 0 || is_notified_.exchange(true)) return;
   const uint64_t one = 1;
-  if (write(wakeFd_, &one, sizeof one) < 0) isNotified_.store(false);
+  if (write(wake_fd_, &one, sizeof one) < 0) is_notified_.store(false);
 }
 
 void DatagramRelay::stop() {
   if (!thread_.joinable()) return;
-  while (!openPorts_.empty()) unlisten(openPorts_.begin()->first);
-  post({Command::kStop});
+  while (!open_ports_.empty()) unlisten(open_ports_.begin()->first);
+  post({Command::STOP});
   notify();
   thread_.join();
 }
@@ -173,54 +173,54 @@ void DatagramRelay::stop() {
 // --- Event loop ---
 
 void DatagramRelay::run() {
-  epoll_event events[kEventsMax];
-  while (!isStopping_) {
-    nowNanos_ = monotonicNanos();
-    const int count = epoll_wait(epoll_, events, kEventsMax, timeoutMillis());
-    nowNanos_ = monotonicNanos();
+  epoll_event events[EVENTS_MAX];
+  while (!is_stopping_) {
+    now_nanos_ = monotonic_nanos();
+    const int count = epoll_wait(epoll_, events, EVENTS_MAX, timeout_millis());
+    now_nanos_ = monotonic_nanos();
     for (int i = 0; i < count; ++i) {
       const uint64_t tag = events[i].data.u64;
-      const int32_t number = static_cast<int32_t>(tag & kNumberMask);
-      if (tag & kWakeBit) {
+      const int32_t number = static_cast<int32_t>(tag & NUMBER_MASK);
+      if (tag & WAKE_BIT) {
         uint64_t ignored;
-        while (read(wakeFd_, &ignored, sizeof ignored) > 0) {
+        while (read(wake_fd_, &ignored, sizeof ignored) > 0) {
         }
-      } else if (tag & kPortBit) {
+      } else if (tag & PORT_BIT) {
         const auto port = ports_.find(number);
         if (port != ports_.end()) receive(port->second.get(), static_cast<int>(tag >> 32));
       } else {
-        DatagramFlow* flow = flowAt(number, static_cast<uint32_t>(tag >> 32));
-        if (flow == nullptr || flow->state != DatagramState::kOpen) continue;
-        if (!(tag & kSecondPortBit))
-          receiveReplies(flow);
-        else if (flow->secondPort.relay(clientOf(*flow), up_->bytes.get(), kDatagramBytesMax))
+        DatagramFlow* flow = flow_at(number, static_cast<uint32_t>(tag >> 32));
+        if (flow == nullptr || flow->state != DatagramState::OPEN) continue;
+        if (!(tag & SECOND_PORT_BIT))
+          receive_replies(flow);
+        else if (flow->second_port.relay(client_of(*flow), up_->bytes.get(), DATAGRAM_BYTES_MAX))
           touch(flow);
       }
     }
-    sendReplies();
-    if (isNotified_.load(std::memory_order_acquire)) runCommands();
+    send_replies();
+    if (is_notified_.load(std::memory_order_acquire)) run_commands();
     expire();
-    confirmDue();
-    if (events_.publish(nowNanos_)) proxy_->wake();
+    confirm_due();
+    if (events_.publish(now_nanos_)) proxy_->wake();
   }
 }
 
-int DatagramRelay::timeoutMillis() const {
-  int64_t due = proxy_->isWaking() ? INT64_MAX : events_.dueNanos();
+int DatagramRelay::timeout_millis() const {
+  int64_t due = proxy_->is_waking() ? INT64_MAX : events_.due_nanos();
   if (lru_.first() >= 0) {
     due = std::min(
-        due, std::max(at(lru_.first())->lastActiveNanos + idleNanos_, nowNanos_ + kExpireNanos));
+        due, std::max(at(lru_.first())->last_active_nanos + idle_nanos_, now_nanos_ + EXPIRE_NANOS));
   }
-  if (!unconfirmed_.empty()) due = std::min(due, unconfirmed_.front().byNanos);
+  if (!unconfirmed_.empty()) due = std::min(due, unconfirmed_.front().by_nanos);
   if (due == INT64_MAX) return -1;
-  return static_cast<int>(std::clamp<int64_t>((due - nowNanos_ + 999'999) / 1'000'000, 0, 60'000));
+  return static_cast<int>(std::clamp<int64_t>((due - now_nanos_ + 999'999) / 1'000'000, 0, 60'000));
 }
 
-void DatagramRelay::runCommands() {
-  isNotified_.store(false);
+void DatagramRelay::run_commands() {
+  is_notified_.store(false);
   std::vector<Command> commands;
   {
-    std::lock_guard<std::mutex> lock(commandsMutex_);
+    std::lock_guard<std::mutex> lock(commands_mutex_);
     commands.swap(commands_);
   }
   for (Command& command : commands) execute(command);
@@ -228,63 +228,63 @@ void DatagramRelay::runCommands() {
 
 void DatagramRelay::execute(Command& command) {
   switch (command.kind) {
-    case Command::kListen:
+    case Command::LISTEN:
       ports_[command.number] = command.port;
-      addSockets(command.port.get(), command.sockets);
+      add_sockets(command.port.get(), command.sockets);
       return;
-    case Command::kClose:
-      closeSockets(command.number, command.sockets);
+    case Command::CLOSE:
+      close_sockets(command.number, command.sockets);
       command.done->set_value();
       return;
-    case Command::kUnlisten:
-      removePort(command.number);
+    case Command::UNLISTEN:
+      remove_port(command.number);
       // Delivers the final events of the port's flows without delay.
-      if (events_.publish(nowNanos_)) proxy_->wake();
+      if (events_.publish(now_nanos_)) proxy_->wake();
       command.done->set_value();
       return;
-    case Command::kAssign: {
-      DatagramFlow* flow = flowAt(command.number, command.generation);
-      if (flow == nullptr || flow->state != DatagramState::kNeedsBackend) {
-        if (command.backend != 0) events_.add(EventKind::kReleased, 0, command.backend, 0, 0);
+    case Command::ASSIGN: {
+      DatagramFlow* flow = flow_at(command.number, command.generation);
+      if (flow == nullptr || flow->state != DatagramState::NEEDS_BACKEND) {
+        if (command.backend != 0) events_.add(EventKind::RELEASED, 0, command.backend, 0, 0);
         return;
       }
       if (command.backend != 0)
-        connectTo(flow, command.backend);
+        connect_to(flow, command.backend);
       else
-        finish(flow, flow->hasFailed ? FlowEnd::kUnreachable : FlowEnd::kNoBackend);
+        finish(flow, flow->has_failed ? FlowEnd::UNREACHABLE : FlowEnd::NO_BACKEND);
       return;
     }
-    case Command::kMove:
+    case Command::MOVE:
       for (int32_t slot = lru_.first(); slot >= 0; slot = at(slot)->after)
-        if (at(slot)->backend == command.backend) leaveBackend(at(slot));
+        if (at(slot)->backend == command.backend) leave_backend(at(slot));
       return;
-    case Command::kStop:
-      isStopping_ = true;
+    case Command::STOP:
+      is_stopping_ = true;
       return;
   }
 }
 
-void DatagramRelay::addSockets(DatagramPort* port, const std::vector<ListenSocket>& sockets) {
+void DatagramRelay::add_sockets(DatagramPort* port, const std::vector<ListenSocket>& sockets) {
   for (const ListenSocket& socket : sockets) {
     port->sockets.push_back(socket);
     watch(epoll_, socket.fd,
-          static_cast<uint64_t>(socket.fd) << 32 | kPortBit | static_cast<uint32_t>(port->number));
+          static_cast<uint64_t>(socket.fd) << 32 | PORT_BIT | static_cast<uint32_t>(port->number));
   }
   // Flows whose socket was closed continue on another one with their address, or end.
   for (int32_t slot = lru_.first(); slot >= 0;) {
     DatagramFlow* flow = at(slot);
     slot = flow->after;
-    if (flow->key.port != port->number || flow->portFd >= 0) continue;
+    if (flow->key.port != port->number || flow->port_fd >= 0) continue;
     for (const ListenSocket& socket : port->sockets) {
       const ListenAddress& address = socket.address;
-      const bool isHere = memcmp(&address.ip, flow->key.local, sizeof flow->key.local) == 0;
-      if (isHere || address.isAny()) flow->portFd = socket.fd;
+      const bool is_here = memcmp(&address.ip, flow->key.local, sizeof flow->key.local) == 0;
+      if (is_here || address.is_any()) flow->port_fd = socket.fd;
     }
-    if (flow->portFd < 0) finish(flow, FlowEnd::kClosed);
+    if (flow->port_fd < 0) finish(flow, FlowEnd::CLOSED);
   }
 }
 
-void DatagramRelay::closeSockets(int number, const std::vector<ListenSocket>& sockets) {
+void DatagramRelay::close_sockets(int number, const std::vector<ListenSocket>& sockets) {
   const auto found = ports_.find(number);
   if (found == ports_.end()) return;
   std::vector<ListenSocket>& all = found->second->sockets;
@@ -293,20 +293,20 @@ void DatagramRelay::closeSockets(int number, const std::vector<ListenSocket>& so
                              [&](const ListenSocket& other) { return other.fd == socket.fd; }),
               all.end());
     for (int32_t slot = lru_.first(); slot >= 0; slot = at(slot)->after)
-      if (at(slot)->portFd == socket.fd) at(slot)->portFd = -1;
-    closeWatched(epoll_, socket.fd);
+      if (at(slot)->port_fd == socket.fd) at(slot)->port_fd = -1;
+    close_watched(epoll_, socket.fd);
   }
 }
 
-void DatagramRelay::removePort(int number) {
+void DatagramRelay::remove_port(int number) {
   const auto found = ports_.find(number);
   if (found == ports_.end()) return;
   for (int32_t slot = lru_.first(); slot >= 0;) {
     DatagramFlow* flow = at(slot);
     slot = flow->after;
-    if (flow->key.port == number) finish(flow, FlowEnd::kClosed);
+    if (flow->key.port == number) finish(flow, FlowEnd::CLOSED);
   }
-  for (const ListenSocket& socket : found->second->sockets) closeWatched(epoll_, socket.fd);
+  for (const ListenSocket& socket : found->second->sockets) close_watched(epoll_, socket.fd);
   ports_.erase(found);
 }
 
@@ -315,227 +315,227 @@ void DatagramRelay::removePort(int number) {
 DatagramFlow* DatagramRelay::find(DatagramPort* port, const DatagramKey& key) {
   const auto found = flows_.find(key);
   if (found != flows_.end()) return at(found->second);
-  DatagramFlow* flow = newFlow(key);
+  DatagramFlow* flow = new_flow(key);
   if (flow != nullptr) {
-    Event* event = report(EventKind::kAccepted, *flow);
-    const Endpoint client = clientOf(*flow);
-    event->clientPort = client.port();
-    client.writeAddress(event->client);
+    Event* event = report(EventKind::ACCEPTED, *flow);
+    const Endpoint client = client_of(*flow);
+    event->client_port = client.port();
+    client.write_address(event->client);
     return flow;
   }
-  if (events_.isFull()) return nullptr;
-  events_.add(EventKind::kAccepted, port->number, 0, 0, 0);
-  events_.add(EventKind::kEnded, port->number, 0, 0, 0)->detail =
-      static_cast<int32_t>(FlowEnd::kLimit);
+  if (events_.is_full()) return nullptr;
+  events_.add(EventKind::ACCEPTED, port->number, 0, 0, 0);
+  events_.add(EventKind::ENDED, port->number, 0, 0, 0)->detail =
+      static_cast<int32_t>(FlowEnd::LIMIT);
   return nullptr;
 }
 
-DatagramFlow* DatagramRelay::newFlow(const DatagramKey& key) {
+DatagramFlow* DatagramRelay::new_flow(const DatagramKey& key) {
   if (!shares_.acquire(key.peer)) {
-    evictIdleOf(key.peer);
+    evict_idle_of(key.peer);
     if (!shares_.acquire(key.peer)) return nullptr;
   }
-  if (flowCount_.load(std::memory_order_relaxed) >= flowsMax_ && !evictIdle()) {
+  if (flow_count_.load(std::memory_order_relaxed) >= flows_max_ && !evict_idle()) {
     shares_.release(key.peer);
     return nullptr;
   }
-  if (freeSlots_.empty()) {
-    const int32_t first = static_cast<int32_t>(chunks_.size()) * kChunk;
-    chunks_.push_back(std::make_unique<std::array<DatagramFlow, kChunk>>());
-    for (int i = kChunk - 1; i >= 0; --i) freeSlots_.push_back(first + i);
+  if (free_slots_.empty()) {
+    const int32_t first = static_cast<int32_t>(chunks_.size()) * CHUNK;
+    chunks_.push_back(std::make_unique<std::array<DatagramFlow, CHUNK>>());
+    for (int i = CHUNK - 1; i >= 0; --i) free_slots_.push_back(first + i);
   }
-  const int32_t slot = freeSlots_.back();
-  freeSlots_.pop_back();
+  const int32_t slot = free_slots_.back();
+  free_slots_.pop_back();
   DatagramFlow* flow = at(slot);
   const uint32_t generation = flow->generation + 1;
   *flow = DatagramFlow();
   flow->slot = slot;
   flow->generation = generation;
-  flow->state = DatagramState::kIdle;
+  flow->state = DatagramState::IDLE;
   flow->key = key;
   flows_[key] = slot;
-  flowCount_.fetch_add(1, std::memory_order_relaxed);
+  flow_count_.fetch_add(1, std::memory_order_relaxed);
   touch(flow);
   return flow;
 }
 
 /** Whether the flow may be evicted when the table is full. */
-bool DatagramRelay::isLongIdle(const DatagramFlow& flow) const {
-  return nowNanos_ - flow.lastActiveNanos >= idleNanos_ / kFullIdleDivisor;
+bool DatagramRelay::is_long_idle(const DatagramFlow& flow) const {
+  return now_nanos_ - flow.last_active_nanos >= idle_nanos_ / FULL_IDLE_DIVISOR;
 }
 
 /** Ends the least recently active flow if it is idle. @returns Whether it did. */
-bool DatagramRelay::evictIdle() {
+bool DatagramRelay::evict_idle() {
   if (lru_.first() < 0) return false;
   DatagramFlow* flow = at(lru_.first());
-  if (flow->state == DatagramState::kNeedsBackend || !isLongIdle(*flow)) return false;
-  finish(flow, FlowEnd::kClosed);
+  if (flow->state == DatagramState::NEEDS_BACKEND || !is_long_idle(*flow)) return false;
+  finish(flow, FlowEnd::CLOSED);
   return true;
 }
 
 /** Ends idle flows of a client that is at its limit, so it does not evict those of others. */
-void DatagramRelay::evictIdleOf(const Endpoint& client) {
-  if (nowNanos_ < nextEvictionNanos_) return;
-  nextEvictionNanos_ = nowNanos_ + kEvictionIntervalNanos;
-  for (int32_t slot = lru_.first(); slot >= 0 && isLongIdle(*at(slot));) {
+void DatagramRelay::evict_idle_of(const Endpoint& client) {
+  if (now_nanos_ < next_eviction_nanos_) return;
+  next_eviction_nanos_ = now_nanos_ + EVICTION_INTERVAL_NANOS;
+  for (int32_t slot = lru_.first(); slot >= 0 && is_long_idle(*at(slot));) {
     DatagramFlow* flow = at(slot);
     slot = flow->after;
-    if (flow->state != DatagramState::kNeedsBackend && shares_.isSameClient(flow->key.peer, client))
-      finish(flow, FlowEnd::kClosed);
+    if (flow->state != DatagramState::NEEDS_BACKEND && shares_.is_same_client(flow->key.peer, client))
+      finish(flow, FlowEnd::CLOSED);
   }
 }
 
-DatagramFlow* DatagramRelay::flowAt(int32_t slot, uint32_t generation) {
-  if (slot < 0 || static_cast<size_t>(slot) >= chunks_.size() * kChunk) return nullptr;
+DatagramFlow* DatagramRelay::flow_at(int32_t slot, uint32_t generation) {
+  if (slot < 0 || static_cast<size_t>(slot) >= chunks_.size() * CHUNK) return nullptr;
   DatagramFlow* flow = at(slot);
-  return flow->state != DatagramState::kFree && flow->generation == generation ? flow : nullptr;
+  return flow->state != DatagramState::FREE && flow->generation == generation ? flow : nullptr;
 }
 
-void DatagramRelay::selectBackend(DatagramFlow* flow, DatagramPort* port) {
-  bool isLow = false;
+void DatagramRelay::select_backend(DatagramFlow* flow, DatagramPort* port) {
+  bool is_low = false;
   int32_t ignored = 0;
-  const int32_t backend = port->backends.pop(&isLow, &ignored);
-  if (isLow) {
-    report(EventKind::kQueueLow, *flow);
-    events_.requestDelivery();
+  const int32_t backend = port->backends.pop(&is_low, &ignored);
+  if (is_low) {
+    report(EventKind::QUEUE_LOW, *flow);
+    events_.request_delivery();
   }
   if (backend == 0)
-    requestBackend(flow);
+    request_backend(flow);
   else
-    connectTo(flow, backend);
+    connect_to(flow, backend);
 }
 
-void DatagramRelay::requestBackend(DatagramFlow* flow) {
-  flow->state = DatagramState::kNeedsBackend;
-  Event* event = report(EventKind::kNeedsBackend, *flow);
-  const Endpoint client = clientOf(*flow);
-  event->clientPort = client.port();
-  event->detail = flow->hasFailed ? 1 : 0;
-  client.writeAddress(event->client);
-  events_.requestDelivery();
+void DatagramRelay::request_backend(DatagramFlow* flow) {
+  flow->state = DatagramState::NEEDS_BACKEND;
+  Event* event = report(EventKind::NEEDS_BACKEND, *flow);
+  const Endpoint client = client_of(*flow);
+  event->client_port = client.port();
+  event->detail = flow->has_failed ? 1 : 0;
+  client.write_address(event->client);
+  events_.request_delivery();
 }
 
-void DatagramRelay::connectTo(DatagramFlow* flow, int32_t id) {
+void DatagramRelay::connect_to(DatagramFlow* flow, int32_t id) {
   flow->backend = id;
-  const Backend* backend = proxy_->backendAt(id);
-  const int fd = backend == nullptr ? -ENETUNREACH : connectUpstream(flow, *backend);
+  const Backend* backend = proxy_->backend_at(id);
+  const int fd = backend == nullptr ? -ENETUNREACH : connect_upstream(flow, *backend);
   if (fd < 0) {
-    if (isLocalError(-fd))
-      finish(flow, FlowEnd::kLimit);
+    if (is_local_error(-fd))
+      finish(flow, FlowEnd::LIMIT);
     else
-      onRefused(flow, -fd);
+      on_refused(flow, -fd);
     return;
   }
   flow->fd = fd;
-  flow->state = DatagramState::kOpen;
-  flow->hasResponse = false;
-  if (flow->asClient) {
-    flow->confirmAtNanos = nowNanos_ + kConfirmNanos;
-    unconfirmed_.push_back({flow->slot, flow->generation, flow->confirmAtNanos});
+  flow->state = DatagramState::OPEN;
+  flow->has_response = false;
+  if (flow->as_client) {
+    flow->confirm_at_nanos = now_nanos_ + CONFIRM_NANOS;
+    unconfirmed_.push_back({flow->slot, flow->generation, flow->confirm_at_nanos});
   }
-  makeProxyHeader(flow, *backend);
+  make_proxy_header(flow, *backend);
   const uint64_t generation = flow->generation;
   const uint64_t tag = generation << 32 | static_cast<uint32_t>(flow->slot);
-  if (flow->asClient) openSecondPort(flow, tag);
+  if (flow->as_client) open_second_port(flow, tag);
   if (!watch(epoll_, fd, tag))
-    finish(flow, FlowEnd::kLimit);
+    finish(flow, FlowEnd::LIMIT);
   else
-    sendQueued(flow);
+    send_queued(flow);
 }
 
 /** Connects from the client's address and port; from another port if a flow to this backend already uses them. */
-int DatagramRelay::connectUpstream(DatagramFlow* flow, const Backend& backend) {
-  Endpoint client = clientOf(*flow);
+int DatagramRelay::connect_upstream(DatagramFlow* flow, const Backend& backend) {
+  Endpoint client = client_of(*flow);
   const Endpoint* target =
-      flow->isSnatOnly ? nullptr : transparentTarget(backend, client, nowNanos_);
+      flow->is_snat_only ? nullptr : transparent_target(backend, client, now_nanos_);
   if (target != nullptr) {
     flow->tuple.client = client;
     flow->tuple.backend = *target;
-    flow->hasTuple = tuples_.insert(flow->tuple).second;
-    if (!flow->hasTuple) client.setPort(0);
+    flow->has_tuple = tuples_.insert(flow->tuple).second;
+    if (!flow->has_tuple) client.set_port(0);
   }
-  const int fd = connectDatagrams(backend, client, &target);
-  flow->asClient = target != nullptr;
-  if (fd < 0 || !flow->asClient) closeUpstream(flow);
+  const int fd = connect_datagrams(backend, client, &target);
+  flow->as_client = target != nullptr;
+  if (fd < 0 || !flow->as_client) close_upstream(flow);
   return fd;
 }
 
-void DatagramRelay::openSecondPort(DatagramFlow* flow, uint64_t tag) {
-  const Endpoint client = clientOf(*flow);
-  const bool isOnThisHost = client == Endpoint(flow->key.local, client.port());
-  const int fd = isOnThisHost ? flow->secondPort.open(flow->fd, client) : -1;
-  if (fd >= 0 && !watch(epoll_, fd, tag | kSecondPortBit)) flow->secondPort.close();
+void DatagramRelay::open_second_port(DatagramFlow* flow, uint64_t tag) {
+  const Endpoint client = client_of(*flow);
+  const bool is_on_this_host = client == Endpoint(flow->key.local, client.port());
+  const int fd = is_on_this_host ? flow->second_port.open(flow->fd, client) : -1;
+  if (fd >= 0 && !watch(epoll_, fd, tag | SECOND_PORT_BIT)) flow->second_port.close();
 }
 
-void DatagramRelay::closeUpstream(DatagramFlow* flow) {
-  flow->secondPort.close();
-  if (flow->hasTuple) tuples_.erase(flow->tuple);
-  flow->hasTuple = false;
+void DatagramRelay::close_upstream(DatagramFlow* flow) {
+  flow->second_port.close();
+  if (flow->has_tuple) tuples_.erase(flow->tuple);
+  flow->has_tuple = false;
   if (flow->fd >= 0) close(flow->fd);
   flow->fd = -1;
 }
 
-void DatagramRelay::makeProxyHeader(DatagramFlow* flow, const Backend& backend) {
-  flow->headerBytes = 0;
-  if (backend.proxyProtocol == 0) return;
+void DatagramRelay::make_proxy_header(DatagramFlow* flow, const Backend& backend) {
+  flow->header_bytes = 0;
+  if (backend.proxy_protocol == 0) return;
   const Endpoint target(flow->key.local, ports_.at(flow->key.port)->port);
-  flow->headerBytes =
-      writeProxyHeader(flow->header, backend.proxyProtocol, SOCK_DGRAM, clientOf(*flow), target);
+  flow->header_bytes =
+      write_proxy_header(flow->header, backend.proxy_protocol, SOCK_DGRAM, client_of(*flow), target);
 }
 
 // --- Change of backend ---
 
 /** The backend is unreachable (ICMP error or no route). Queued and future datagrams go to another one. */
-bool DatagramRelay::onRefused(DatagramFlow* flow, int error) {
+bool DatagramRelay::on_refused(DatagramFlow* flow, int error) {
   // ICMP errors from the task's VTEP: another node now uses this client's address and port.
-  const bool isForeign = error == EACCES || error == EHOSTUNREACH;
-  const bool mustReconnect = flow->fd >= 0 && flow->asClient && (!flow->hasResponse || isForeign);
-  const Backend* backend = proxy_->backendAt(flow->backend);
-  flow->wasIpv6Refused = mustReconnect && error == ECONNREFUSED && backend != nullptr &&
-                         hasSeparateIpv6(*backend, clientOf(*flow));
-  fallBackToSnat(flow);
-  flow->isSnatOnly = mustReconnect;
-  if (mustReconnect) return true;
-  report(EventKind::kFailed, *flow)->detail = 1;
+  const bool is_foreign = error == EACCES || error == EHOSTUNREACH;
+  const bool must_reconnect = flow->fd >= 0 && flow->as_client && (!flow->has_response || is_foreign);
+  const Backend* backend = proxy_->backend_at(flow->backend);
+  flow->was_ipv6_refused = must_reconnect && error == ECONNREFUSED && backend != nullptr &&
+                         has_separate_ipv6(*backend, client_of(*flow));
+  fall_back_to_snat(flow);
+  flow->is_snat_only = must_reconnect;
+  if (must_reconnect) return true;
+  report(EventKind::FAILED, *flow)->detail = 1;
   flow->backend = 0;
-  flow->hasFailed = true;
-  requestBackend(flow);
+  flow->has_failed = true;
+  request_backend(flow);
   return false;
 }
 
-void DatagramRelay::fallBackToSnat(DatagramFlow* flow) {
-  closeUpstream(flow);
+void DatagramRelay::fall_back_to_snat(DatagramFlow* flow) {
+  close_upstream(flow);
   // Queued copies were not delivered.
-  flow->confirmAtNanos = 0;
-  flow->isSnatOnly = true;
-  flow->state = DatagramState::kNeedsBackend;
+  flow->confirm_at_nanos = 0;
+  flow->is_snat_only = true;
+  flow->state = DatagramState::NEEDS_BACKEND;
 }
 
-bool DatagramRelay::shouldUseIpv4(const DatagramFlow& flow) const {
-  if (!flow.asClient || flow.hasResponse || flow.state != DatagramState::kOpen) return false;
-  const Backend* backend = proxy_->backendAt(flow.backend);
-  return backend != nullptr && backend->ipv4Only.isKnown() &&
-         hasSeparateIpv6(*backend, clientOf(flow));
+bool DatagramRelay::should_use_ipv4(const DatagramFlow& flow) const {
+  if (!flow.as_client || flow.has_response || flow.state != DatagramState::OPEN) return false;
+  const Backend* backend = proxy_->backend_at(flow.backend);
+  return backend != nullptr && backend->ipv4_only.is_known() &&
+         has_separate_ipv6(*backend, client_of(flow));
 }
 
-void DatagramRelay::reconnect(DatagramFlow* flow) { connectTo(flow, flow->backend); }
+void DatagramRelay::reconnect(DatagramFlow* flow) { connect_to(flow, flow->backend); }
 
 void DatagramRelay::confirm(DatagramFlow* flow) {
-  if (flow->confirmAtNanos == 0) return;
-  flow->confirmAtNanos = 0;
-  for (const std::vector<uint8_t>& bytes : flow->queued) queuedBytes_ -= bytes.size();
+  if (flow->confirm_at_nanos == 0) return;
+  flow->confirm_at_nanos = 0;
+  for (const std::vector<uint8_t>& bytes : flow->queued) queued_bytes_ -= bytes.size();
   flow->queued.clear();
 }
 
-void DatagramRelay::confirmDue() {
-  while (!unconfirmed_.empty() && unconfirmed_.front().byNanos <= nowNanos_) {
+void DatagramRelay::confirm_due() {
+  while (!unconfirmed_.empty() && unconfirmed_.front().by_nanos <= now_nanos_) {
     const Unconfirmed due = unconfirmed_.front();
     unconfirmed_.pop_front();
-    DatagramFlow* flow = flowAt(due.slot, due.generation);
-    if (flow == nullptr || flow->confirmAtNanos != due.byNanos) continue;
+    DatagramFlow* flow = flow_at(due.slot, due.generation);
+    if (flow == nullptr || flow->confirm_at_nanos != due.by_nanos) continue;
     // Some kernels do not report a port as unreachable.
-    if (shouldUseIpv4(*flow)) {
-      fallBackToSnat(flow);
+    if (should_use_ipv4(*flow)) {
+      fall_back_to_snat(flow);
       reconnect(flow);
     } else {
       confirm(flow);
@@ -543,48 +543,48 @@ void DatagramRelay::confirmDue() {
   }
 }
 
-void DatagramRelay::leaveBackend(DatagramFlow* flow) {
-  report(EventKind::kReleased, *flow);
-  closeUpstream(flow);
+void DatagramRelay::leave_backend(DatagramFlow* flow) {
+  report(EventKind::RELEASED, *flow);
+  close_upstream(flow);
   confirm(flow);
-  flow->isSnatOnly = false;
-  flow->wasIpv6Refused = false;
+  flow->is_snat_only = false;
+  flow->was_ipv6_refused = false;
   flow->backend = 0;
-  flow->hasFailed = false;
-  flow->state = DatagramState::kIdle;
+  flow->has_failed = false;
+  flow->state = DatagramState::IDLE;
 }
 
 void DatagramRelay::finish(DatagramFlow* flow, FlowEnd end) {
-  Event* event = report(EventKind::kEnded, *flow);
+  Event* event = report(EventKind::ENDED, *flow);
   event->detail = static_cast<int32_t>(end);
-  event->numbers[0] = static_cast<double>(flow->bytesUp);
-  event->numbers[1] = static_cast<double>(flow->bytesDown);
+  event->numbers[0] = static_cast<double>(flow->bytes_up);
+  event->numbers[1] = static_cast<double>(flow->bytes_down);
   confirm(flow);
-  dropQueued(flow, end == FlowEnd::kLimit ? DatagramDrop::kFlows : DatagramDrop::kNoBackend);
-  closeUpstream(flow);
+  drop_queued(flow, end == FlowEnd::LIMIT ? DatagramDrop::FLOWS : DatagramDrop::NO_BACKEND);
+  close_upstream(flow);
   flow->backend = 0;
-  flow->state = DatagramState::kFree;
+  flow->state = DatagramState::FREE;
   lru_.remove(flow, slots());
   flows_.erase(flow->key);
   shares_.release(flow->key.peer);
-  freeSlots_.push_back(flow->slot);
-  flowCount_.fetch_sub(1, std::memory_order_relaxed);
+  free_slots_.push_back(flow->slot);
+  flow_count_.fetch_sub(1, std::memory_order_relaxed);
 }
 
 void DatagramRelay::expire() {
   while (lru_.first() >= 0) {
     DatagramFlow* flow = at(lru_.first());
-    if (flow->lastActiveNanos + idleNanos_ > nowNanos_) return;
+    if (flow->last_active_nanos + idle_nanos_ > now_nanos_) return;
     // The flow waits for JavaScript to assign a backend.
-    if (flow->state == DatagramState::kNeedsBackend)
+    if (flow->state == DatagramState::NEEDS_BACKEND)
       touch(flow);
     else
-      finish(flow, FlowEnd::kClosed);
+      finish(flow, FlowEnd::CLOSED);
   }
 }
 
 void DatagramRelay::touch(DatagramFlow* flow) {
-  flow->lastActiveNanos = nowNanos_;
+  flow->last_active_nanos = now_nanos_;
   if (lru_.last() == flow->slot) return;
   lru_.remove(flow, slots());
   lru_.append(flow, slots());

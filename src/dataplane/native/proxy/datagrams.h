@@ -24,11 +24,11 @@ namespace shoal {
 class Proxy;
 
 /** Datagrams received or sent by one system call. */
-constexpr int kDatagramBatch = 64;
-constexpr uint32_t kDatagramBytesMax = 64 * 1024;
+constexpr int DATAGRAM_BATCH = 64;
+constexpr uint32_t DATAGRAM_BYTES_MAX = 64 * 1024;
 /** Queued datagrams per flow, and bytes of all queues. */
-constexpr size_t kQueuedMax = 16;
-constexpr size_t kQueuedBytesMax = 8 << 20;
+constexpr size_t QUEUED_MAX = 16;
+constexpr size_t QUEUED_BYTES_MAX = 8 << 20;
 
 /** A published UDP port. The main thread uses only `backends`, the relay thread everything. */
 struct DatagramPort {
@@ -78,41 +78,41 @@ struct UpstreamTupleHash {
  * Datagrams sent from a client's own address are kept for this time. If the backend rejects them (ICMP, within one
  * round trip), they are sent again from this node's address.
  */
-constexpr int64_t kConfirmNanos = 300'000'000;
+constexpr int64_t CONFIRM_NANOS = 300'000'000;
 
-/** `kIdle`: the flow has no backend and selects one with its next datagram. */
-enum class DatagramState : uint8_t { kFree, kIdle, kNeedsBackend, kOpen };
+/** `IDLE`: the flow has no backend and selects one with its next datagram. */
+enum class DatagramState : uint8_t { FREE, IDLE, NEEDS_BACKEND, OPEN };
 
 struct DatagramFlow {
-  DatagramState state = DatagramState::kFree;
-  bool hasResponse = false;
+  DatagramState state = DatagramState::FREE;
+  bool has_response = false;
   /** A backend failed before. */
-  bool hasFailed = false;
+  bool has_failed = false;
   /** The socket is bound to the client's address. */
-  bool asClient = false;
+  bool as_client = false;
   /** This backend is sent to from this node's address only. */
-  bool isSnatOnly = false;
+  bool is_snat_only = false;
   /** Nothing listens at the backend's IPv6 address. */
-  bool wasIpv6Refused = false;
+  bool was_ipv6_refused = false;
   /** `tuple` is registered in `tuples_`. */
-  bool hasTuple = false;
+  bool has_tuple = false;
   uint32_t generation = 0;
   int32_t slot = 0;
   int32_t backend = 0;
   int fd = -1;
   /** Until then `queued` contains copies of sent datagrams; 0: unsent datagrams. */
-  int64_t confirmAtNanos = 0;
+  int64_t confirm_at_nanos = 0;
   UpstreamTuple tuple;
-  SecondPort secondPort;
+  SecondPort second_port;
   /** The port's socket that the flow arrives on; -1: closed, while the port moves to other addresses. */
-  int portFd = -1;
+  int port_fd = -1;
   DatagramKey key;
   /** PROXY protocol header, sent in front of each datagram. */
-  uint32_t headerBytes = 0;
-  uint8_t header[kProxyHeaderMax];
-  uint64_t bytesUp = 0;
-  uint64_t bytesDown = 0;
-  int64_t lastActiveNanos = 0;
+  uint32_t header_bytes = 0;
+  uint8_t header[PROXY_HEADER_MAX];
+  uint64_t bytes_up = 0;
+  uint64_t bytes_down = 0;
+  int64_t last_active_nanos = 0;
   std::vector<std::vector<uint8_t>> queued;
   /** Links in `lru_`. */
   int32_t before = -1;
@@ -125,21 +125,21 @@ struct DatagramFlow {
 /** Drop reasons, in the order of DATAGRAM_DROPS in core/proxy-binding.ts. */
 enum class DatagramDrop : size_t {
   /** The flow table is full. */
-  kFlows = 0,
+  FLOWS = 0,
   /** The flow's queue is full. */
-  kWaiting = 1,
+  WAITING = 1,
   /** The socket buffer is full. */
-  kFull = 2,
+  FULL = 2,
   /** The kernel rejected the datagram: too long, not permitted, no route. */
-  kRefused = 3,
-  kNoBackend = 4,
+  REFUSED = 3,
+  NO_BACKEND = 4,
 };
-constexpr size_t kDatagramDrops = 5;
+constexpr size_t DATAGRAM_DROPS = 5;
 
 /** The loop and the life cycle of flows are in datagrams.cc, the transfer of datagrams in datagram-transfer.cc. */
 class DatagramRelay {
  public:
-  DatagramRelay(Proxy* proxy, int index, int flowsMax, int64_t idleNanos);
+  DatagramRelay(Proxy* proxy, int index, int flows_max, int64_t idle_nanos);
   ~DatagramRelay();
 
   // Called by the main thread.
@@ -153,20 +153,20 @@ class DatagramRelay {
                               const std::vector<ListenAddress>& addresses);
   /** Closes a port and ends its flows. @returns Unused preselected backends. */
   std::vector<int32_t> unlisten(int number);
-  BackendQueue* backendQueueOf(int number);
+  BackendQueue* backend_queue_of(int number);
   /** @param backend 0: none is left, the flow ends. */
-  void assignBackend(int32_t slot, uint32_t generation, int32_t backend);
+  void assign_backend(int32_t slot, uint32_t generation, int32_t backend);
   /** Has the flows of a backend select another one with their next datagram. */
-  void moveFlows(int32_t backend);
+  void move_flows(int32_t backend);
   void notify();
   void stop();
-  uint32_t readEvents(Event* to, uint32_t countMax) { return events_.read(to, countMax); }
-  int flowCount() const { return flowCount_.load(std::memory_order_relaxed); }
+  uint32_t read_events(Event* to, uint32_t count_max) { return events_.read(to, count_max); }
+  int flow_count() const { return flow_count_.load(std::memory_order_relaxed); }
   uint64_t drops(size_t reason) const { return drops_[reason].load(std::memory_order_relaxed); }
 
  private:
   struct Command {
-    enum Kind { kListen, kClose, kUnlisten, kAssign, kMove, kStop } kind;
+    enum Kind { LISTEN, CLOSE, UNLISTEN, ASSIGN, MOVE, STOP } kind;
     /** A port, or the slot of a flow. */
     int32_t number = 0;
     uint32_t generation = 0;
@@ -182,127 +182,127 @@ class DatagramRelay {
   };
   /** Arguments and buffers of recvmmsg and sendmmsg. */
   struct Batch {
-    mmsghdr messages[kDatagramBatch];
-    iovec vectors[kDatagramBatch];
-    Endpoint peers[kDatagramBatch];
-    alignas(cmsghdr) uint8_t control[kDatagramBatch][64];
+    mmsghdr messages[DATAGRAM_BATCH];
+    iovec vectors[DATAGRAM_BATCH];
+    Endpoint peers[DATAGRAM_BATCH];
+    alignas(cmsghdr) uint8_t control[DATAGRAM_BATCH][64];
     /** Virtual memory: pages are allocated only where a datagram was long enough to touch them. */
-    std::unique_ptr<uint8_t[]> bytes{new uint8_t[kDatagramBatch * kDatagramBytesMax]};
+    std::unique_ptr<uint8_t[]> bytes{new uint8_t[DATAGRAM_BATCH * DATAGRAM_BYTES_MAX]};
 
     /** Prepares the entries from `first` on for receiving. */
-    void arm(int first, bool withPeers);
+    void arm(int first, bool with_peers);
   };
 
   bool open();
   void post(Command command);
   /** Returns after the thread has executed the command; one iteration of its loop is short. */
-  void postAndWait(Command command);
+  void post_and_wait(Command command);
   void run();
-  int timeoutMillis() const;
-  void runCommands();
+  int timeout_millis() const;
+  void run_commands();
   void execute(Command& command);
-  void addSockets(DatagramPort* port, const std::vector<ListenSocket>& sockets);
-  void closeSockets(int number, const std::vector<ListenSocket>& sockets);
-  void removePort(int number);
+  void add_sockets(DatagramPort* port, const std::vector<ListenSocket>& sockets);
+  void close_sockets(int number, const std::vector<ListenSocket>& sockets);
+  void remove_port(int number);
 
   DatagramFlow* find(DatagramPort* port, const DatagramKey& key);
-  DatagramFlow* newFlow(const DatagramKey& key);
-  bool isLongIdle(const DatagramFlow& flow) const;
-  bool evictIdle();
-  void evictIdleOf(const Endpoint& client);
-  DatagramFlow* flowAt(int32_t slot, uint32_t generation);
-  DatagramFlow* at(int32_t slot) const { return &(*chunks_[slot / kChunk])[slot % kChunk]; }
+  DatagramFlow* new_flow(const DatagramKey& key);
+  bool is_long_idle(const DatagramFlow& flow) const;
+  bool evict_idle();
+  void evict_idle_of(const Endpoint& client);
+  DatagramFlow* flow_at(int32_t slot, uint32_t generation);
+  DatagramFlow* at(int32_t slot) const { return &(*chunks_[slot / CHUNK])[slot % CHUNK]; }
   auto slots() const {
     return [this](int32_t slot) { return at(slot); };
   }
-  void selectBackend(DatagramFlow* flow, DatagramPort* port);
-  void requestBackend(DatagramFlow* flow);
-  void connectTo(DatagramFlow* flow, int32_t backend);
-  void makeProxyHeader(DatagramFlow* flow, const Backend& backend);
-  int connectUpstream(DatagramFlow* flow, const Backend& backend);
-  void openSecondPort(DatagramFlow* flow, uint64_t tag);
-  void closeUpstream(DatagramFlow* flow);
+  void select_backend(DatagramFlow* flow, DatagramPort* port);
+  void request_backend(DatagramFlow* flow);
+  void connect_to(DatagramFlow* flow, int32_t backend);
+  void make_proxy_header(DatagramFlow* flow, const Backend& backend);
+  int connect_upstream(DatagramFlow* flow, const Backend& backend);
+  void open_second_port(DatagramFlow* flow, uint64_t tag);
+  void close_upstream(DatagramFlow* flow);
   /** @returns Whether the caller must call `reconnect`; otherwise another backend was requested. */
-  bool onRefused(DatagramFlow* flow, int error);
+  bool on_refused(DatagramFlow* flow, int error);
   /** Closes the socket bound to the client's address; unconfirmed datagrams stay queued. */
-  void fallBackToSnat(DatagramFlow* flow);
+  void fall_back_to_snat(DatagramFlow* flow);
   /** Connects to the same backend again and sends the queued datagrams. */
   void reconnect(DatagramFlow* flow);
   /** Whether the flow uses IPv6 without a response, and another flow found that the backend is IPv4-only. */
-  bool shouldUseIpv4(const DatagramFlow& flow) const;
+  bool should_use_ipv4(const DatagramFlow& flow) const;
   /** Drops the copies of sent datagrams. */
   void confirm(DatagramFlow* flow);
-  void confirmDue();
-  void leaveBackend(DatagramFlow* flow);
+  void confirm_due();
+  void leave_backend(DatagramFlow* flow);
   void finish(DatagramFlow* flow, FlowEnd end);
   void expire();
   void touch(DatagramFlow* flow);
 
   void receive(DatagramPort* port, int fd);
-  DatagramKey keyOf(int index, const DatagramPort& port) const;
+  DatagramKey key_of(int index, const DatagramPort& port) const;
   /** @returns The client's address, converted to IPv4 if mapped. */
-  static Endpoint clientOf(const DatagramFlow& flow);
-  void forwardBatch(DatagramFlow* flow, DatagramPort* port);
-  void sendQueued(DatagramFlow* flow);
+  static Endpoint client_of(const DatagramFlow& flow);
+  void forward_batch(DatagramFlow* flow, DatagramPort* port);
+  void send_queued(DatagramFlow* flow);
   /** @returns The number of datagrams sent or dropped; less than `count` if the backend refused. */
-  int sendUp(DatagramFlow* flow, const iovec* datagrams, mmsghdr* out, int count,
-             bool* mustReconnect);
+  int send_up(DatagramFlow* flow, const iovec* datagrams, mmsghdr* out, int count,
+             bool* must_reconnect);
   bool enqueue(DatagramFlow* flow, const iovec& datagram);
-  void dropQueued(DatagramFlow* flow, DatagramDrop reason);
-  void receiveReplies(DatagramFlow* flow);
-  void noteIpv6Support(const DatagramFlow& flow);
-  void addressReply(int index, const DatagramFlow& flow);
-  void sendReplies();
+  void drop_queued(DatagramFlow* flow, DatagramDrop reason);
+  void receive_replies(DatagramFlow* flow);
+  void note_ipv6_support(const DatagramFlow& flow);
+  void address_reply(int index, const DatagramFlow& flow);
+  void send_replies();
 
   Event* report(EventKind kind, const DatagramFlow& flow);
   void drop(DatagramDrop reason, uint64_t count = 1) {
     drops_[static_cast<size_t>(reason)].fetch_add(count, std::memory_order_relaxed);
   }
 
-  static constexpr int kChunk = 256;
+  static constexpr int CHUNK = 256;
 
   Proxy* proxy_;
-  const int flowsMax_;
+  const int flows_max_;
   ClientShares shares_;
-  const int64_t idleNanos_;
+  const int64_t idle_nanos_;
   int epoll_ = -1;
-  int wakeFd_ = -1;
+  int wake_fd_ = -1;
   std::thread thread_;
-  bool isStopping_ = false;
-  int64_t nowNanos_ = 0;
-  int64_t nextEvictionNanos_ = 0;
+  bool is_stopping_ = false;
+  int64_t now_nanos_ = 0;
+  int64_t next_eviction_nanos_ = 0;
 
   /** Used by the main thread only. */
-  std::unordered_map<int, OpenPort> openPorts_;
+  std::unordered_map<int, OpenPort> open_ports_;
   std::unordered_map<int, std::shared_ptr<DatagramPort>> ports_;
-  std::vector<std::unique_ptr<std::array<DatagramFlow, kChunk>>> chunks_;
-  std::vector<int32_t> freeSlots_;
+  std::vector<std::unique_ptr<std::array<DatagramFlow, CHUNK>>> chunks_;
+  std::vector<int32_t> free_slots_;
   std::unordered_map<DatagramKey, int32_t, DatagramKeyHash> flows_;
   /** All flows, the least recently active first. */
   SlotList lru_;
-  size_t queuedBytes_ = 0;
+  size_t queued_bytes_ = 0;
   std::unordered_set<UpstreamTuple, UpstreamTupleHash> tuples_;
   struct Unconfirmed {
     int32_t slot;
     uint32_t generation;
-    int64_t byNanos;
+    int64_t by_nanos;
   };
   /** Flows with copies of sent datagrams, the oldest first. */
   std::deque<Unconfirmed> unconfirmed_;
-  std::atomic<int> flowCount_{0};
-  std::array<std::atomic<uint64_t>, kDatagramDrops> drops_{};
+  std::atomic<int> flow_count_{0};
+  std::array<std::atomic<uint64_t>, DATAGRAM_DROPS> drops_{};
 
   std::unique_ptr<Batch> up_;
-  int next_[kDatagramBatch];
+  int next_[DATAGRAM_BATCH];
   std::unique_ptr<Batch> down_;
-  /** Replies collected in `down_`, all to be sent on `replyFd_`. */
+  /** Replies collected in `down_`, all to be sent on `reply_fd_`. */
   int replies_ = 0;
-  int replyFd_ = -1;
+  int reply_fd_ = -1;
 
   EventQueue events_;
-  std::mutex commandsMutex_;
+  std::mutex commands_mutex_;
   std::vector<Command> commands_;
-  std::atomic<bool> isNotified_{false};
+  std::atomic<bool> is_notified_{false};
 };
 
 }  // namespace shoal

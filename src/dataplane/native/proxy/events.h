@@ -11,32 +11,32 @@ namespace shoal {
 
 /** core/proxy-binding.ts has the same numbers and describes the events. */
 enum class EventKind : int32_t {
-  kAccepted = 1,
-  /** The flow waits for `assignBackend`. */
-  kNeedsBackend = 2,
-  kConnected = 3,
+  ACCEPTED = 1,
+  /** The flow waits for `assign_backend`. */
+  NEEDS_BACKEND = 2,
+  CONNECTED = 3,
   /** The backend sent its first byte. */
-  kResponded = 4,
+  RESPONDED = 4,
   /** Refused, timed out, or reset before its first byte. `detail` 1: the flow no longer uses this backend. */
-  kFailed = 5,
-  kEnded = 6,
+  FAILED = 5,
+  ENDED = 6,
   /** Half of the preselected backends are used up. */
-  kQueueLow = 7,
-  /** The backend did not respond to a request within `responseTimeoutNanos`. */
-  kNoResponse = 8,
+  QUEUE_LOW = 7,
+  /** The backend did not respond to a request within `response_timeout_nanos`. */
+  NO_RESPONSE = 8,
   /** The flow no longer uses this backend, and continues (UDP). */
-  kReleased = 9,
+  RELEASED = 9,
 };
 
 /** How a flow ended: index in FLOW_ENDS of proxy-driver.ts. */
 enum class FlowEnd : int32_t {
-  kClosed = 0,
-  kClientReset = 1,
-  kBackendReset = 2,
-  kBackendGone = 3,
-  kNoBackend = 4,
-  kUnreachable = 5,
-  kLimit = 6,
+  CLOSED = 0,
+  CLIENT_RESET = 1,
+  BACKEND_RESET = 2,
+  BACKEND_GONE = 3,
+  NO_BACKEND = 4,
+  UNREACHABLE = 5,
+  LIMIT = 6,
 };
 
 struct Event {
@@ -46,12 +46,12 @@ struct Event {
   /** Thread (upper 6 bits) and slot; unique together with the generation. */
   int32_t flow;
   int32_t generation;
-  int32_t clientPort;
-  /** `kEnded`: a FlowEnd. `kNeedsBackend`: 1 if another backend failed before. */
+  int32_t client_port;
+  /** `ENDED`: a FlowEnd. `NEEDS_BACKEND`: 1 if another backend failed before. */
   int32_t detail;
   int32_t unused;
   union {
-    /** `kConnected`, `kResponded`: latency in ms. `kEnded`: bytes from and to the client. */
+    /** `CONNECTED`, `RESPONDED`: latency in ms. `ENDED`: bytes from and to the client. */
     double numbers[4];
     uint8_t client[16];
   };
@@ -67,30 +67,30 @@ class EventQueue {
   // Called by the thread itself.
   Event* add(EventKind kind, int32_t listener, int32_t backend, int32_t slot, uint32_t generation);
   /** Has the next `publish` wake JavaScript without delay. */
-  void requestDelivery() { isUrgent_ = true; }
+  void request_delivery() { is_urgent_ = true; }
   /** Above this limit only events that JavaScript must answer should be added. */
-  bool isFull() const {
-    return events_.size() + count_.load(std::memory_order_relaxed) >= kUnreadEventsMax;
+  bool is_full() const {
+    return events_.size() + count_.load(std::memory_order_relaxed) >= UNREAD_EVENTS_MAX;
   }
   /** Makes added events readable. @returns Whether JavaScript should be woken. */
-  bool publish(int64_t nowNanos);
+  bool publish(int64_t now_nanos);
   /** Time of the next `publish`; INT64_MAX: none needed. */
-  int64_t dueNanos() const;
+  int64_t due_nanos() const;
 
   /** Called by the main thread. @returns The number of events copied. */
-  uint32_t read(Event* to, uint32_t countMax);
+  uint32_t read(Event* to, uint32_t count_max);
 
  private:
   /** 4 MiB. Datagrams of rejected flows may flood the queue while JavaScript is busy. */
-  static constexpr size_t kUnreadEventsMax = 65'536;
+  static constexpr size_t UNREAD_EVENTS_MAX = 65'536;
 
   const int thread_;
   std::vector<Event> events_;
-  bool isUrgent_ = false;
-  int64_t publishedSinceNanos_ = 0;
+  bool is_urgent_ = false;
+  int64_t published_since_nanos_ = 0;
   std::mutex mutex_;
   std::vector<Event> published_;
-  size_t readCount_ = 0;
+  size_t read_count_ = 0;
   std::atomic<uint32_t> count_{0};
 };
 
@@ -98,11 +98,11 @@ class EventQueue {
 class BackendQueue {
  public:
   /**
-   * @param isLow Set once, when half of the last refill is used up.
+   * @param is_low Set once, when half of the last refill is used up.
    * @returns 0 if empty.
    */
-  int32_t pop(bool* isLow, int32_t* connectMillis);
-  void add(const int32_t* backends, uint32_t count, int32_t connectMillis);
+  int32_t pop(bool* is_low, int32_t* connect_millis);
+  void add(const int32_t* backends, uint32_t count, int32_t connect_millis);
   /** @returns The unused backends. */
   std::vector<int32_t> clear();
 
@@ -110,9 +110,9 @@ class BackendQueue {
   std::mutex mutex_;
   std::vector<int32_t> backends_;
   size_t next_ = 0;
-  size_t lowAt_ = 0;
-  int32_t connectMillis_ = 0;
-  bool isLow_ = true;
+  size_t low_at_ = 0;
+  int32_t connect_millis_ = 0;
+  bool is_low_ = true;
 };
 
 }  // namespace shoal

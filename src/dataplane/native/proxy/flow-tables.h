@@ -50,10 +50,10 @@ class SlotList {
   int32_t last_ = -1;
 };
 
-inline uint64_t randomSeed() {
+inline uint64_t random_seed() {
   uint64_t seed = 0;
   if (getrandom(&seed, sizeof seed, 0) != sizeof seed)
-    seed = static_cast<uint64_t>(monotonicNanos());
+    seed = static_cast<uint64_t>(monotonic_nanos());
   return seed;
 }
 
@@ -64,38 +64,38 @@ inline uint64_t randomSeed() {
 class ClientShares {
  public:
   /** @param seed Random, so that clients cannot provoke collisions. */
-  ClientShares(uint64_t seed, int flowsMax) : seed_(seed), flowsPerClientMax_((flowsMax + 1) / 2) {}
+  ClientShares(uint64_t seed, int flows_max) : seed_(seed), flows_per_client_max_((flows_max + 1) / 2) {}
 
   /** Counts one more flow. @returns False if the client is at its limit. */
   bool acquire(const Endpoint& client) {
-    std::atomic<int32_t>& count = countOf(client);
-    if (count.fetch_add(1, std::memory_order_relaxed) < flowsPerClientMax_) return true;
+    std::atomic<int32_t>& count = count_of(client);
+    if (count.fetch_add(1, std::memory_order_relaxed) < flows_per_client_max_) return true;
     count.fetch_sub(1, std::memory_order_relaxed);
     return false;
   }
 
-  void release(const Endpoint& client) { countOf(client).fetch_sub(1, std::memory_order_relaxed); }
+  void release(const Endpoint& client) { count_of(client).fetch_sub(1, std::memory_order_relaxed); }
 
-  bool isSameClient(const Endpoint& a, const Endpoint& b) { return &countOf(a) == &countOf(b); }
+  bool is_same_client(const Endpoint& a, const Endpoint& b) { return &count_of(a) == &count_of(b); }
 
  private:
-  static constexpr size_t kBuckets = 4096;
+  static constexpr size_t BUCKETS = 4096;
 
-  std::atomic<int32_t>& countOf(const Endpoint& client) {
+  std::atomic<int32_t>& count_of(const Endpoint& client) {
     uint8_t address[16];
-    client.writeAddress(address);
+    client.write_address(address);
     uint64_t hash = 0;
-    memcpy(&hash, address + (memcmp(address, kMappedPrefix, sizeof kMappedPrefix) == 0 ? 8 : 0),
+    memcpy(&hash, address + (memcmp(address, MAPPED_PREFIX, sizeof MAPPED_PREFIX) == 0 ? 8 : 0),
            sizeof hash);
     hash ^= seed_;
     hash = (hash ^ (hash >> 32)) * 0xd6e8feb86659fd93ull;
     hash = (hash ^ (hash >> 32)) * 0xd6e8feb86659fd93ull;
-    return counts_[(hash ^ (hash >> 32)) % kBuckets];
+    return counts_[(hash ^ (hash >> 32)) % BUCKETS];
   }
 
   const uint64_t seed_;
-  const int32_t flowsPerClientMax_;
-  std::array<std::atomic<int32_t>, kBuckets> counts_{};
+  const int32_t flows_per_client_max_;
+  std::array<std::atomic<int32_t>, BUCKETS> counts_{};
 };
 
 }  // namespace shoal

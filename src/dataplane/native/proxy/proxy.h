@@ -19,21 +19,21 @@
 
 namespace shoal {
 
-constexpr int kFlowsPerChunk = 1024;
+constexpr int FLOWS_PER_CHUNK = 1024;
 
 struct ProxyConfig {
   int threads = 1;
-  int flowsMax = 1024;
-  int datagramFlowsMax = 1024;
-  int64_t datagramIdleNanos = 0;
-  int backendsMax = 1024;
+  int flows_max = 1024;
+  int datagram_flows_max = 1024;
+  int64_t datagram_idle_nanos = 0;
+  int backends_max = 1024;
   int backlog = 4096;
   /** Bytes read without a pause after which a direction is spliced; 0: never. */
-  uint32_t spliceAfterBytes = 0;
-  int64_t busyPollNanos = 0;
-  int64_t responseTimeoutNanos = 0;
-  int closingTimeoutMillis = 0;
-  /** Has JavaScript call `readEvents`. Called from any thread. */
+  uint32_t splice_after_bytes = 0;
+  int64_t busy_poll_nanos = 0;
+  int64_t response_timeout_nanos = 0;
+  int closing_timeout_millis = 0;
+  /** Has JavaScript call `read_events`. Called from any thread. */
   std::function<void()> wake;
 };
 
@@ -58,106 +58,106 @@ class ProxyThread {
   void stop();
 
   // Called by other threads. Commands are executed after `notify`.
-  bool watchListener(int number, int fd);
-  void unwatchListener(int fd);
+  bool watch_listener(int number, int fd);
+  void unwatch_listener(int fd);
   /** @param backend 0: none is left, the flow ends. */
-  void assignBackend(int32_t slot, uint32_t generation, int32_t backend, int32_t connectMillis);
-  void resetFlows(int32_t backend);
+  void assign_backend(int32_t slot, uint32_t generation, int32_t backend, int32_t connect_millis);
+  void reset_flows(int32_t backend);
   /** Takes over an accepted connection. */
   void adopt(int fd, int32_t listener, const Endpoint& client);
   void notify();
-  uint32_t readEvents(Event* to, uint32_t countMax) { return events_.read(to, countMax); }
-  int flowCount() const { return flowCount_.load(std::memory_order_relaxed); }
+  uint32_t read_events(Event* to, uint32_t count_max) { return events_.read(to, count_max); }
+  int flow_count() const { return flow_count_.load(std::memory_order_relaxed); }
 
  private:
   struct Command {
-    enum Kind { kAssign, kReset, kAdopt, kStop } kind;
-    /** `kAdopt`: the listener. */
+    enum Kind { ASSIGN, RESET, ADOPT, STOP } kind;
+    /** `ADOPT`: the listener. */
     int32_t slot;
     uint32_t generation;
     int32_t backend;
-    int32_t connectMillis;
+    int32_t connect_millis;
     int fd;
     Endpoint client;
   };
 
   void run();
-  void resumeFlows();
-  int timeoutMillis(int64_t nowNanos) const;
-  void onEvent(uint64_t tag, uint32_t events);
-  void runCommands();
+  void resume_flows();
+  int timeout_millis(int64_t now_nanos) const;
+  void on_event(uint64_t tag, uint32_t events);
+  void run_commands();
   void execute(const Command& command);
   void publish();
 
-  void acceptFrom(int number, int listenerFd);
-  void rejectOne(int listenerFd, int number);
-  void reportRejected(int number);
-  void startFlow(int fd, int32_t listener, const Endpoint& client, Listener* from);
-  Flow* newFlow();
-  Flow* at(int32_t slot) const { return &chunks_[slot / kFlowsPerChunk][slot % kFlowsPerChunk]; }
+  void accept_from(int number, int listener_fd);
+  void reject_one(int listener_fd, int number);
+  void report_rejected(int number);
+  void start_flow(int fd, int32_t listener, const Endpoint& client, Listener* from);
+  Flow* new_flow();
+  Flow* at(int32_t slot) const { return &chunks_[slot / FLOWS_PER_CHUNK][slot % FLOWS_PER_CHUNK]; }
   auto slots() const {
     return [this](int32_t slot) { return at(slot); };
   }
-  Flow* flowAt(int32_t slot, uint32_t generation);
-  void requestBackend(Flow* flow);
-  void connectTo(Flow* flow, int32_t backend, int32_t connectMillis, Source source);
-  static Source firstSource(const Flow& flow) {
-    return flow.isSnatOnly ? Source::kNode : Source::kClient;
+  Flow* flow_at(int32_t slot, uint32_t generation);
+  void request_backend(Flow* flow);
+  void connect_to(Flow* flow, int32_t backend, int32_t connect_millis, Source source);
+  static Source first_source(const Flow& flow) {
+    return flow.is_snat_only ? Source::NODE : Source::CLIENT;
   }
-  void onConnecting(Flow* flow, uint32_t events);
-  void onRefused(Flow* flow);
-  void retryFromNextSource(Flow* flow, int error);
-  void onConnected(Flow* flow);
-  void onRelaying(Flow* flow, int side, uint32_t events);
-  void expireConnecting(int64_t nowNanos);
+  void on_connecting(Flow* flow, uint32_t events);
+  void on_refused(Flow* flow);
+  void retry_from_next_source(Flow* flow, int error);
+  void on_connected(Flow* flow);
+  void on_relaying(Flow* flow, int side, uint32_t events);
+  void expire_connecting(int64_t now_nanos);
 
   /** @returns False if the flow ended. */
   bool relay(Flow* flow, int direction);
-  enum class Step { kMoved, kBlocked, kNothing, kOver };
+  enum class Step { MOVED, BLOCKED, NOTHING, OVER };
   Step flush(Flow* flow, int direction);
   Step copy(Flow* flow, int direction);
   Step splice(Flow* flow, int direction);
-  void onRead(Flow* flow, int direction, uint64_t count);
-  Step onReadFailed(Flow* flow, int direction, int error);
-  Step onWriteFailed(Flow* flow, int direction);
-  void keepPending(Direction* direction, const uint8_t* bytes, uint32_t count);
-  bool acquirePipe(Direction* direction);
-  void releasePipe(Direction* direction);
-  void watchWritable(Flow* flow, int side);
-  void onRequest(Flow* flow);
-  void onResponse(Flow* flow);
-  void expireResponses();
-  void queueProxyHeader(Flow* flow);
-  void noteIpv6Support(const Flow& flow);
-  void noteIpv6Timeout(const Flow& flow);
-  bool finishIfDone(Flow* flow);
+  void on_read(Flow* flow, int direction, uint64_t count);
+  Step on_read_failed(Flow* flow, int direction, int error);
+  Step on_write_failed(Flow* flow, int direction);
+  void keep_pending(Direction* direction, const uint8_t* bytes, uint32_t count);
+  bool acquire_pipe(Direction* direction);
+  void release_pipe(Direction* direction);
+  void watch_writable(Flow* flow, int side);
+  void on_request(Flow* flow);
+  void on_response(Flow* flow);
+  void expire_responses();
+  void queue_proxy_header(Flow* flow);
+  void note_ipv6_support(const Flow& flow);
+  void note_ipv6_timeout(const Flow& flow);
+  bool finish_if_done(Flow* flow);
   void reset(Flow* flow, FlowEnd end);
   void finish(Flow* flow, FlowEnd end);
 
-  void queueConnecting(Flow* flow);
-  void unqueueConnecting(Flow* flow);
+  void queue_connecting(Flow* flow);
+  void unqueue_connecting(Flow* flow);
   bool watch(int fd, uint64_t tag, uint32_t events, int operation);
-  uint64_t tagOf(const Flow& flow, int side) const;
+  uint64_t tag_of(const Flow& flow, int side) const;
   Event* report(EventKind kind, const Flow& flow);
 
   Proxy* proxy_;
   int epoll_ = -1;
-  int wakeFd_ = -1;
+  int wake_fd_ = -1;
   /** Closed for a moment when no descriptor is left, to accept a connection and reset it. */
-  int spareFd_ = -1;
+  int spare_fd_ = -1;
   std::thread thread_;
-  bool isStopping_ = false;
+  bool is_stopping_ = false;
   /** Read once per loop iteration. */
-  int64_t nowNanos_ = 0;
+  int64_t now_nanos_ = 0;
 
   std::vector<std::unique_ptr<Flow[]>> chunks_;
-  std::vector<int32_t> freeSlots_;
-  std::atomic<int> flowCount_{0};
+  std::vector<int32_t> free_slots_;
+  std::atomic<int> flow_count_{0};
   SlotList connecting_;
   /** Flows whose client has sent a request, the oldest first. */
-  SlotList awaitingResponse_;
+  SlotList awaiting_response_;
   /** When to check `connecting_` for timeouts. */
-  int64_t expireNanos_ = INT64_MAX;
+  int64_t expire_nanos_ = INT64_MAX;
   /** Flows that used up their share of a loop iteration: slot and generation. */
   std::vector<std::pair<int32_t, uint32_t>> unfinished_;
   std::vector<std::pair<int, int>> pipes_;
@@ -165,9 +165,9 @@ class ProxyThread {
 
   EventQueue events_;
 
-  std::mutex commandsMutex_;
+  std::mutex commands_mutex_;
   std::vector<Command> commands_;
-  std::atomic<bool> isNotified_{false};
+  std::atomic<bool> is_notified_{false};
 };
 
 class Proxy {
@@ -187,63 +187,63 @@ class Proxy {
    */
   std::vector<int32_t> listen(int number, uint16_t port,
                               const std::vector<ListenAddress>& addresses);
-  std::vector<int32_t> listenDatagrams(int number, uint16_t port,
+  std::vector<int32_t> listen_datagrams(int number, uint16_t port,
                                        const std::vector<ListenAddress>& addresses) {
     return datagrams_->listen(number, port, addresses);
   }
   /** Closes a listener; its TCP flows continue. @returns Unused preselected backends. */
   std::vector<int32_t> unlisten(int number);
   /** Adds preselected backends for the next flows of a listener. */
-  void queueBackends(int number, const int32_t* backends, uint32_t count, int32_t connectMillis);
+  void queue_backends(int number, const int32_t* backends, uint32_t count, int32_t connect_millis);
   /** @returns Unused preselected backends. */
-  std::vector<int32_t> unqueueBackends(int number);
+  std::vector<int32_t> unqueue_backends(int number);
   /** @param id From 1; must not be in use. */
-  bool setBackend(int32_t id, Backend backend);
-  void removeBackend(int32_t id);
+  bool set_backend(int32_t id, Backend backend);
+  void remove_backend(int32_t id);
   /** @param rows Flow (thread and slot), generation, backend (0: none), milliseconds to connect. */
-  void assignBackends(const int32_t* rows, uint32_t count);
+  void assign_backends(const int32_t* rows, uint32_t count);
   /** Resets the TCP flows of a backend. */
-  void resetFlows(int32_t id);
+  void reset_flows(int32_t id);
   /** Has the UDP flows of a backend select another one with their next datagram. */
-  void moveFlows(int32_t id);
-  uint32_t readEvents(Event* to, uint32_t countMax);
-  int flowCount() const {
-    return flowCount_.load(std::memory_order_relaxed) + datagrams_->flowCount();
+  void move_flows(int32_t id);
+  uint32_t read_events(Event* to, uint32_t count_max);
+  int flow_count() const {
+    return flow_count_.load(std::memory_order_relaxed) + datagrams_->flow_count();
   }
-  uint64_t datagramDrops(size_t reason) const { return datagrams_->drops(reason); }
+  uint64_t datagram_drops(size_t reason) const { return datagrams_->drops(reason); }
 
   // Called by the threads.
   const ProxyConfig& config() const { return config_; }
-  const Backend* backendAt(int32_t id) const;
-  std::shared_mutex& listenersMutex() { return listenersMutex_; }
-  Listener* listenerAt(int number);
+  const Backend* backend_at(int32_t id) const;
+  std::shared_mutex& listeners_mutex() { return listeners_mutex_; }
+  Listener* listener_at(int number);
   /** Counts one more flow of this client. @returns False if there are too many. */
   bool admit(const Endpoint& client);
   void release(const Endpoint& client);
   /** @returns The thread for a flow accepted by `own`: another one if that has far fewer flows. */
-  ProxyThread* threadFor(ProxyThread* own);
+  ProxyThread* thread_for(ProxyThread* own);
   void wake();
   /** JavaScript was woken and will read everything published until it runs. */
-  bool isWaking() const { return isWaking_.load(); }
+  bool is_waking() const { return is_waking_.load(); }
   /** Called when JavaScript runs. */
-  void onAwake() { isWaking_.store(false); }
+  void on_awake() { is_waking_.store(false); }
 
  private:
-  int addSocket(Listener* listener, const ListenAddress& address, uint16_t port);
-  void closeSocket(const ListenSocket& socket);
+  int add_socket(Listener* listener, const ListenAddress& address, uint16_t port);
+  void close_socket(const ListenSocket& socket);
   /** @param number Of a TCP or UDP listener. */
-  BackendQueue* backendQueueOf(int number);
+  BackendQueue* backend_queue_of(int number);
 
   ProxyConfig config_;
   std::vector<std::unique_ptr<ProxyThread>> threads_;
   std::unique_ptr<DatagramRelay> datagrams_;
-  std::shared_mutex listenersMutex_;
+  std::shared_mutex listeners_mutex_;
   std::unordered_map<int, std::unique_ptr<Listener>> listeners_;
   std::vector<std::unique_ptr<Backend>> backends_;
-  std::atomic<int> flowCount_{0};
+  std::atomic<int> flow_count_{0};
   std::unique_ptr<ClientShares> shares_;
-  std::atomic<bool> isWaking_{false};
-  bool isStopped_ = false;
+  std::atomic<bool> is_waking_{false};
+  bool is_stopped_ = false;
 };
 
 }  // namespace shoal

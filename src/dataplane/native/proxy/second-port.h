@@ -14,21 +14,21 @@ namespace shoal {
 class SecondPort {
  public:
   /**
-   * Opens an unconnected socket at the address of `flowFd`, which receives what that socket does not.
+   * Opens an unconnected socket at the address of `flow_fd`, which receives what that socket does not.
    *
    * @returns The descriptor; -1 on failure, or if the flow has the client's port.
    */
-  int open(int flowFd, const Endpoint& client);
+  int open(int flow_fd, const Endpoint& client);
   void close();
   /** The client has sent a request: the next sender is taken for the server. */
-  void expectServer() { isExpecting_ = true; }
-  bool hasServer() const { return server_.isSet(); }
+  void expect_server() { is_expecting_ = true; }
+  bool has_server() const { return server_.is_set(); }
   /** Relays one datagram in either direction. @returns Whether it did. */
-  bool relay(const Endpoint& client, uint8_t* buffer, size_t bufferBytes);
+  bool relay(const Endpoint& client, uint8_t* buffer, size_t buffer_bytes);
 
  private:
   int fd_ = -1;
-  bool isExpecting_ = false;
+  bool is_expecting_ = false;
   Endpoint server_;
 };
 

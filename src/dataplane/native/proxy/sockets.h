@@ -12,7 +12,7 @@
 namespace shoal {
 
 /** First bytes of an IPv4-mapped IPv6 address (`::ffff:a.b.c.d`). */
-constexpr uint8_t kMappedPrefix[12] = {0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0xff, 0xff};
+constexpr uint8_t MAPPED_PREFIX[12] = {0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0xff, 0xff};
 
 /** An IP address and port. */
 struct Endpoint {
@@ -28,13 +28,13 @@ struct Endpoint {
   /** Converts IPv4-mapped addresses to IPv4. */
   static Endpoint of(const sockaddr_storage& peer);
 
-  bool isSet() const { return any.sa_family != AF_UNSPEC; }
+  bool is_set() const { return any.sa_family != AF_UNSPEC; }
   socklen_t length() const { return any.sa_family == AF_INET ? sizeof v4 : sizeof v6; }
   uint16_t port() const { return ntohs(any.sa_family == AF_INET ? v4.sin_port : v6.sin6_port); }
-  void setPort(uint16_t port);
+  void set_port(uint16_t port);
   bool operator==(const Endpoint& other) const;
   /** @param to 16 bytes, IPv4 as `::ffff:a.b.c.d`. */
-  void writeAddress(uint8_t to[16]) const;
+  void write_address(uint8_t to[16]) const;
 };
 
 /** An address of this host; `::` includes all IPv4 addresses. */
@@ -46,7 +46,7 @@ struct ListenAddress {
 
   /** @returns False for an invalid literal or an unknown interface in its zone. */
   static bool parse(const std::string& text, ListenAddress* address);
-  bool isAny() const { return IN6_IS_ADDR_UNSPECIFIED(&ip); }
+  bool is_any() const { return IN6_IS_ADDR_UNSPECIFIED(&ip); }
   bool operator==(const ListenAddress& other) const {
     return IN6_ARE_ADDR_EQUAL(&ip, &other.ip) && scope == other.scope;
   }
@@ -58,7 +58,7 @@ struct ListenSocket {
 };
 
 /** Removes sockets at other than the given addresses. @returns The removed sockets, still open. */
-std::vector<ListenSocket> removeOthers(std::vector<ListenSocket>* sockets,
+std::vector<ListenSocket> remove_others(std::vector<ListenSocket>* sockets,
                                        const std::vector<ListenAddress>& addresses);
 bool contains(const std::vector<ListenSocket>& sockets, const ListenAddress& address);
 
@@ -73,34 +73,34 @@ class Ipv4Only {
   Ipv4Only(Ipv4Only&&) noexcept {}
 
   /** Whether this flow should try IPv6. */
-  bool shouldTry(int64_t nowNanos) const;
-  bool isKnown() const { return untilNanos_.load(std::memory_order_relaxed) != 0; }
-  void onIpv6Refused(int64_t nowNanos) const {
-    untilNanos_.store(nowNanos + kRetryNanos, std::memory_order_relaxed);
+  bool should_try(int64_t now_nanos) const;
+  bool is_known() const { return until_nanos_.load(std::memory_order_relaxed) != 0; }
+  void on_ipv6_refused(int64_t now_nanos) const {
+    until_nanos_.store(now_nanos + RETRY_NANOS, std::memory_order_relaxed);
   }
-  void onIpv6Accepted() const {
-    if (isKnown()) untilNanos_.store(0, std::memory_order_relaxed);
+  void on_ipv6_accepted() const {
+    if (is_known()) until_nanos_.store(0, std::memory_order_relaxed);
   }
 
  private:
-  static constexpr int64_t kRetryNanos = 10'000'000'000;
+  static constexpr int64_t RETRY_NANOS = 10'000'000'000;
   /** Time for the flow that tries again, before another one does. */
-  static constexpr int64_t kAttemptNanos = 1'000'000'000;
+  static constexpr int64_t ATTEMPT_NANOS = 1'000'000'000;
 
   /** 0: the backend is not known to be IPv4-only. */
-  mutable std::atomic<int64_t> untilNanos_{0};
+  mutable std::atomic<int64_t> until_nanos_{0};
 };
 
 /** Source address of a connection to a backend, in the order in which they are tried. */
 enum class Source : uint8_t {
   /** The client's address and port. */
-  kClient,
+  CLIENT,
   /** The client's address with another port: its own is in use towards that backend, here or on another node. */
-  kClientAnyPort,
+  CLIENT_ANY_PORT,
   /** This node's address, to the backend's IPv6 address: shows whether anything listens there. */
-  kNodeIpv6,
+  NODE_IPV6,
   /** This node's address. */
-  kNode,
+  NODE,
 };
 
 struct Backend {
@@ -108,29 +108,29 @@ struct Backend {
   /** Path of the network namespace to connect from; empty: the proxy's own. */
   std::string netns;
   /** Connects from the client's address and port (IP_TRANSPARENT) where possible. */
-  bool asClient = false;
+  bool as_client = false;
   /** Address for connections from IPv6 clients' own addresses; may be unset. */
   Endpoint address6;
-  Ipv4Only ipv4Only;
+  Ipv4Only ipv4_only;
   /** Version of the PROXY protocol header to send; 0: none. */
-  int proxyProtocol = 0;
+  int proxy_protocol = 0;
 };
 
 /** Maximum length of a PROXY protocol header. */
-constexpr uint32_t kProxyHeaderMax = 128;
+constexpr uint32_t PROXY_HEADER_MAX = 128;
 
 /**
  * Writes the same PROXY protocol header as wire/proxy-protocol.ts.
  *
- * @param at Room for `kProxyHeaderMax` bytes.
+ * @param at Room for `PROXY_HEADER_MAX` bytes.
  * @param type SOCK_STREAM or SOCK_DGRAM.
  * @returns Bytes written.
  */
-uint32_t writeProxyHeader(uint8_t* at, int version, int type, const Endpoint& client,
+uint32_t write_proxy_header(uint8_t* at, int version, int type, const Endpoint& client,
                           const Endpoint& target);
 
 /** Idle time before the first keepalive probe. */
-constexpr int kKeepaliveSeconds = 60;
+constexpr int KEEPALIVE_SECONDS = 60;
 
 /**
  * Opens a TCP listener. `::` also accepts IPv4, or only IPv4 on a host without IPv6. Accepted sockets inherit
@@ -138,10 +138,10 @@ constexpr int kKeepaliveSeconds = 60;
  *
  * @returns The descriptor, or a negative errno.
  */
-int listenAt(const ListenAddress& address, uint16_t port, int backlog);
+int listen_at(const ListenAddress& address, uint16_t port, int backlog);
 
-/** Like `listenAt` for UDP. The destination address of each datagram is reported (PKTINFO). */
-int bindAt(const ListenAddress& address, uint16_t port);
+/** Like `listen_at` for UDP. The destination address of each datagram is reported (PKTINFO). */
+int bind_at(const ListenAddress& address, uint16_t port);
 
 /**
  * Starts a non-blocking connect.
@@ -149,36 +149,36 @@ int bindAt(const ListenAddress& address, uint16_t port);
  * @param source First source address to try; set to the one used.
  * @returns The descriptor, or a negative errno.
  */
-int startConnect(const Backend& backend, const Endpoint& client, int64_t nowNanos, Source* source);
+int start_connect(const Backend& backend, const Endpoint& client, int64_t now_nanos, Source* source);
 
 /**
  * Opens a connected UDP socket, which reports ICMP errors.
  *
  * @param client Its port may be 0: any.
- * @param target Result of `transparentTarget`; set to null if this node's address is used.
+ * @param target Result of `transparent_target`; set to null if this node's address is used.
  * @returns The descriptor, or a negative errno.
  */
-int connectDatagrams(const Backend& backend, const Endpoint& client, const Endpoint** target);
+int connect_datagrams(const Backend& backend, const Endpoint& client, const Endpoint** target);
 
 /** @returns The backend's address for connections from this client's own address; null: use this node's. */
-const Endpoint* transparentTarget(const Backend& backend, const Endpoint& client, int64_t nowNanos);
+const Endpoint* transparent_target(const Backend& backend, const Endpoint& client, int64_t now_nanos);
 
 /** Whether this client is connected to `address6` and IPv4 clients to `address`. */
-bool hasSeparateIpv6(const Backend& backend, const Endpoint& client);
+bool has_separate_ipv6(const Backend& backend, const Endpoint& client);
 
-/** Sends the ACK that `startConnect` delayed to combine it with the first data. */
-void sendAck(int fd);
+/** Sends the ACK that `start_connect` delayed to combine it with the first data. */
+void send_ack(int fd);
 
 /** Whether a connect error is caused by this host (no descriptors, memory or ports) and not by the backend. */
-bool isLocalError(int error);
+bool is_local_error(int error);
 
 /**
- * Sends FIN. The socket then fails if its peer acknowledges nothing, not even keepalive probes, for `timeoutMillis`; by
+ * Sends FIN. The socket then fails if its peer acknowledges nothing, not even keepalive probes, for `timeout_millis`; by
  * default that takes a quarter of an hour.
  */
-void sendFin(int fd, int timeoutMillis);
+void send_fin(int fd, int timeout_millis);
 
 /** Closes with RST instead of FIN, so the peer does not take this for a regular end. */
-void closeWithReset(int fd);
+void close_with_reset(int fd);
 
 }  // namespace shoal

@@ -13,19 +13,19 @@
 namespace shoal {
 namespace {
 
-constexpr int kEventsMax = 256;
+constexpr int EVENTS_MAX = 256;
 /** Connections accepted from one listener before other events are handled. */
-constexpr int kAcceptsPerEvent = 32;
+constexpr int ACCEPTS_PER_EVENT = 32;
 /**
  * epoll's data. Upper half: generation or a listener's descriptor; lower half: two bits for the kind, one for the side,
  * 29 for the flow's slot or the listener's number.
  */
-constexpr uint64_t kSlotMask = (1u << 29) - 1;
-constexpr uint64_t kSideBit = 1u << 29;
-constexpr uint64_t kListenerBit = 1u << 30;
-constexpr uint64_t kWakeBit = 1u << 31;
+constexpr uint64_t SLOT_MASK = (1u << 29) - 1;
+constexpr uint64_t SIDE_BIT = 1u << 29;
+constexpr uint64_t LISTENER_BIT = 1u << 30;
+constexpr uint64_t WAKE_BIT = 1u << 31;
 
-int openSpare() { return open("/dev/null", O_RDONLY | O_CLOEXEC); }
+int open_spare() { return open("/dev/null", O_RDONLY | O_CLOEXEC); }
 
 }  // namespace
 
@@ -36,16 +36,16 @@ ProxyThread::~ProxyThread() {
     close(pipe.first);
     close(pipe.second);
   }
-  for (int fd : {epoll_, wakeFd_, spareFd_})
+  for (int fd : {epoll_, wake_fd_, spare_fd_})
     if (fd >= 0) close(fd);
 }
 
 bool ProxyThread::open() {
   epoll_ = epoll_create1(EPOLL_CLOEXEC);
-  wakeFd_ = eventfd(0, EFD_NONBLOCK | EFD_CLOEXEC);
-  spareFd_ = openSpare();
-  buffer_ = std::make_unique<uint8_t[]>(kCopyBytes);
-  return epoll_ >= 0 && wakeFd_ >= 0 && watch(wakeFd_, kWakeBit, EPOLLIN | EPOLLET, EPOLL_CTL_ADD);
+  wake_fd_ = eventfd(0, EFD_NONBLOCK | EFD_CLOEXEC);
+  spare_fd_ = open_spare();
+  buffer_ = std::make_unique<uint8_t[]>(COPY_BYTES);
+  return epoll_ >= 0 && wake_fd_ >= 0 && watch(wake_fd_, WAKE_BIT, EPOLLIN | EPOLLET, EPOLL_CTL_ADD);
 }
 
 void ProxyThread::start() {
@@ -55,8 +55,8 @@ void ProxyThread::start() {
 void ProxyThread::stop() {
   if (!thread_.joinable()) return;
   {
-    std::lock_guard<std::mutex> lock(commandsMutex_);
-    commands_.push_back({Command::kStop, 0, 0, 0, 0, -1, Endpoint()});
+    std::lock_guard<std::mutex> lock(commands_mutex_);
+    commands_.push_back({Command::STOP, 0, 0, 0, 0, -1, Endpoint()});
   }
   notify();
   thread_.join();
@@ -69,117 +69,117 @@ bool ProxyThread::watch(int fd, uint64_t tag, uint32_t events, int operation) {
   return epoll_ctl(epoll_, operation, fd, &event) == 0;
 }
 
-uint64_t ProxyThread::tagOf(const Flow& flow, int side) const {
-  return static_cast<uint64_t>(flow.generation) << 32 | (side == kBackend ? kSideBit : 0) |
+uint64_t ProxyThread::tag_of(const Flow& flow, int side) const {
+  return static_cast<uint64_t>(flow.generation) << 32 | (side == BACKEND ? SIDE_BIT : 0) |
          static_cast<uint32_t>(flow.slot);
 }
 
 // --- Called by other threads ---
 
-bool ProxyThread::watchListener(int number, int fd) {
+bool ProxyThread::watch_listener(int number, int fd) {
   const uint64_t tag =
-      static_cast<uint64_t>(fd) << 32 | kListenerBit | static_cast<uint32_t>(number);
+      static_cast<uint64_t>(fd) << 32 | LISTENER_BIT | static_cast<uint32_t>(number);
   return watch(fd, tag, EPOLLIN | EPOLLEXCLUSIVE, EPOLL_CTL_ADD);
 }
 
-void ProxyThread::unwatchListener(int fd) { epoll_ctl(epoll_, EPOLL_CTL_DEL, fd, nullptr); }
+void ProxyThread::unwatch_listener(int fd) { epoll_ctl(epoll_, EPOLL_CTL_DEL, fd, nullptr); }
 
-void ProxyThread::assignBackend(int32_t slot, uint32_t generation, int32_t backend,
-                                int32_t connectMillis) {
-  std::lock_guard<std::mutex> lock(commandsMutex_);
-  commands_.push_back({Command::kAssign, slot, generation, backend, connectMillis, -1, Endpoint()});
+void ProxyThread::assign_backend(int32_t slot, uint32_t generation, int32_t backend,
+                                int32_t connect_millis) {
+  std::lock_guard<std::mutex> lock(commands_mutex_);
+  commands_.push_back({Command::ASSIGN, slot, generation, backend, connect_millis, -1, Endpoint()});
 }
 
-void ProxyThread::resetFlows(int32_t backend) {
-  std::lock_guard<std::mutex> lock(commandsMutex_);
-  commands_.push_back({Command::kReset, 0, 0, backend, 0, -1, Endpoint()});
+void ProxyThread::reset_flows(int32_t backend) {
+  std::lock_guard<std::mutex> lock(commands_mutex_);
+  commands_.push_back({Command::RESET, 0, 0, backend, 0, -1, Endpoint()});
 }
 
 void ProxyThread::adopt(int fd, int32_t listener, const Endpoint& client) {
-  std::lock_guard<std::mutex> lock(commandsMutex_);
-  commands_.push_back({Command::kAdopt, listener, 0, 0, 0, fd, client});
+  std::lock_guard<std::mutex> lock(commands_mutex_);
+  commands_.push_back({Command::ADOPT, listener, 0, 0, 0, fd, client});
 }
 
 void ProxyThread::notify() {
-  if (isNotified_.exchange(true)) return;
+  if (is_notified_.exchange(true)) return;
   const uint64_t one = 1;
-  if (write(wakeFd_, &one, sizeof one) < 0) isNotified_.store(false);
+  if (write(wake_fd_, &one, sizeof one) < 0) is_notified_.store(false);
 }
 
 // --- Event loop ---
 
 void ProxyThread::run() {
-  epoll_event events[kEventsMax];
-  int64_t busyUntilNanos = 0;
-  while (!isStopping_) {
-    nowNanos_ = monotonicNanos();
-    const bool isBusy = !unfinished_.empty() || nowNanos_ < busyUntilNanos;
-    const int count = epoll_wait(epoll_, events, kEventsMax, isBusy ? 0 : timeoutMillis(nowNanos_));
-    nowNanos_ = monotonicNanos();
-    if (count > 0 && proxy_->config().busyPollNanos > 0)
-      busyUntilNanos = nowNanos_ + proxy_->config().busyPollNanos;
-    for (int i = 0; i < count; ++i) onEvent(events[i].data.u64, events[i].events);
-    resumeFlows();
-    if (isNotified_.load(std::memory_order_acquire)) runCommands();
-    expireConnecting(nowNanos_);
-    expireResponses();
+  epoll_event events[EVENTS_MAX];
+  int64_t busy_until_nanos = 0;
+  while (!is_stopping_) {
+    now_nanos_ = monotonic_nanos();
+    const bool is_busy = !unfinished_.empty() || now_nanos_ < busy_until_nanos;
+    const int count = epoll_wait(epoll_, events, EVENTS_MAX, is_busy ? 0 : timeout_millis(now_nanos_));
+    now_nanos_ = monotonic_nanos();
+    if (count > 0 && proxy_->config().busy_poll_nanos > 0)
+      busy_until_nanos = now_nanos_ + proxy_->config().busy_poll_nanos;
+    for (int i = 0; i < count; ++i) on_event(events[i].data.u64, events[i].events);
+    resume_flows();
+    if (is_notified_.load(std::memory_order_acquire)) run_commands();
+    expire_connecting(now_nanos_);
+    expire_responses();
     publish();
   }
   // Connections accepted by another thread may still be waiting in the commands.
-  runCommands();
+  run_commands();
   for (auto& chunk : chunks_)
-    for (int i = 0; i < kFlowsPerChunk; ++i)
-      if (chunk[i].state != FlowState::kFree) reset(&chunk[i], FlowEnd::kBackendGone);
+    for (int i = 0; i < FLOWS_PER_CHUNK; ++i)
+      if (chunk[i].state != FlowState::FREE) reset(&chunk[i], FlowEnd::BACKEND_GONE);
   publish();
 }
 
 /** Continues flows that used up their share of the last iteration. */
-void ProxyThread::resumeFlows() {
+void ProxyThread::resume_flows() {
   if (unfinished_.empty()) return;
   std::vector<std::pair<int32_t, uint32_t>> unfinished;
   unfinished.swap(unfinished_);
   for (const auto& [slot, generation] : unfinished) {
-    Flow* flow = flowAt(slot, generation);
-    if (flow != nullptr) onRelaying(flow, kClient, 0);
+    Flow* flow = flow_at(slot, generation);
+    if (flow != nullptr) on_relaying(flow, CLIENT, 0);
   }
 }
 
-int ProxyThread::timeoutMillis(int64_t nowNanos) const {
-  int64_t due = proxy_->isWaking() ? INT64_MAX : events_.dueNanos();
-  due = std::min(due, expireNanos_);
-  if (awaitingResponse_.first() >= 0)
+int ProxyThread::timeout_millis(int64_t now_nanos) const {
+  int64_t due = proxy_->is_waking() ? INT64_MAX : events_.due_nanos();
+  due = std::min(due, expire_nanos_);
+  if (awaiting_response_.first() >= 0)
     due = std::min(
-        due, at(awaitingResponse_.first())->requestNanos + proxy_->config().responseTimeoutNanos);
+        due, at(awaiting_response_.first())->request_nanos + proxy_->config().response_timeout_nanos);
   if (due == INT64_MAX) return -1;
-  return static_cast<int>(std::clamp<int64_t>((due - nowNanos + 999'999) / 1'000'000, 0, 60'000));
+  return static_cast<int>(std::clamp<int64_t>((due - now_nanos + 999'999) / 1'000'000, 0, 60'000));
 }
 
-void ProxyThread::onEvent(uint64_t tag, uint32_t events) {
-  if (tag & kWakeBit) {
+void ProxyThread::on_event(uint64_t tag, uint32_t events) {
+  if (tag & WAKE_BIT) {
     uint64_t ignored;
-    while (read(wakeFd_, &ignored, sizeof ignored) > 0) {
+    while (read(wake_fd_, &ignored, sizeof ignored) > 0) {
     }
     return;
   }
-  const int32_t number = static_cast<int32_t>(tag & kSlotMask);
-  if (tag & kListenerBit) {
-    acceptFrom(number, static_cast<int>(tag >> 32));
+  const int32_t number = static_cast<int32_t>(tag & SLOT_MASK);
+  if (tag & LISTENER_BIT) {
+    accept_from(number, static_cast<int>(tag >> 32));
     return;
   }
-  Flow* flow = flowAt(number, static_cast<uint32_t>(tag >> 32));
+  Flow* flow = flow_at(number, static_cast<uint32_t>(tag >> 32));
   if (flow == nullptr) return;
-  const int side = tag & kSideBit ? kBackend : kClient;
-  if (flow->state == FlowState::kRelaying)
-    onRelaying(flow, side, events);
-  else if (flow->state == FlowState::kConnecting && side == kBackend)
-    onConnecting(flow, events);
+  const int side = tag & SIDE_BIT ? BACKEND : CLIENT;
+  if (flow->state == FlowState::RELAYING)
+    on_relaying(flow, side, events);
+  else if (flow->state == FlowState::CONNECTING && side == BACKEND)
+    on_connecting(flow, events);
 }
 
-void ProxyThread::runCommands() {
-  isNotified_.store(false);
+void ProxyThread::run_commands() {
+  is_notified_.store(false);
   std::vector<Command> commands;
   {
-    std::lock_guard<std::mutex> lock(commandsMutex_);
+    std::lock_guard<std::mutex> lock(commands_mutex_);
     commands.swap(commands_);
   }
   for (const Command& command : commands) execute(command);
@@ -187,37 +187,37 @@ void ProxyThread::runCommands() {
 
 void ProxyThread::execute(const Command& command) {
   switch (command.kind) {
-    case Command::kAssign: {
-      Flow* flow = flowAt(command.slot, command.generation);
-      if (flow == nullptr || flow->state != FlowState::kNeedsBackend) return;
+    case Command::ASSIGN: {
+      Flow* flow = flow_at(command.slot, command.generation);
+      if (flow == nullptr || flow->state != FlowState::NEEDS_BACKEND) return;
       if (command.backend != 0)
-        connectTo(flow, command.backend, command.connectMillis, firstSource(*flow));
+        connect_to(flow, command.backend, command.connect_millis, first_source(*flow));
       else
-        reset(flow, flow->hasFailed ? FlowEnd::kUnreachable : FlowEnd::kNoBackend);
+        reset(flow, flow->has_failed ? FlowEnd::UNREACHABLE : FlowEnd::NO_BACKEND);
       return;
     }
-    case Command::kReset:
+    case Command::RESET:
       for (auto& chunk : chunks_)
-        for (int i = 0; i < kFlowsPerChunk; ++i) {
+        for (int i = 0; i < FLOWS_PER_CHUNK; ++i) {
           Flow& flow = chunk[i];
           if (flow.backend != command.backend) continue;
-          if (flow.state == FlowState::kRelaying) reset(&flow, FlowEnd::kBackendGone);
-          if (flow.state == FlowState::kConnecting) onRefused(&flow);
+          if (flow.state == FlowState::RELAYING) reset(&flow, FlowEnd::BACKEND_GONE);
+          if (flow.state == FlowState::CONNECTING) on_refused(&flow);
         }
       return;
-    case Command::kAdopt: {
-      std::shared_lock<std::shared_mutex> lock(proxy_->listenersMutex());
-      startFlow(command.fd, command.slot, command.client, proxy_->listenerAt(command.slot));
+    case Command::ADOPT: {
+      std::shared_lock<std::shared_mutex> lock(proxy_->listeners_mutex());
+      start_flow(command.fd, command.slot, command.client, proxy_->listener_at(command.slot));
       return;
     }
-    case Command::kStop:
-      isStopping_ = true;
+    case Command::STOP:
+      is_stopping_ = true;
       return;
   }
 }
 
 void ProxyThread::publish() {
-  if (events_.publish(nowNanos_)) proxy_->wake();
+  if (events_.publish(now_nanos_)) proxy_->wake();
 }
 
 Event* ProxyThread::report(EventKind kind, const Flow& flow) {
@@ -226,30 +226,30 @@ Event* ProxyThread::report(EventKind kind, const Flow& flow) {
 
 // --- Start of a flow ---
 
-void ProxyThread::acceptFrom(int number, int listenerFd) {
+void ProxyThread::accept_from(int number, int listener_fd) {
   // Keeps the listener from being closed meanwhile.
-  std::shared_lock<std::shared_mutex> lock(proxy_->listenersMutex());
-  Listener* listener = proxy_->listenerAt(number);
+  std::shared_lock<std::shared_mutex> lock(proxy_->listeners_mutex());
+  Listener* listener = proxy_->listener_at(number);
   if (listener == nullptr) return;
   // The descriptor may have been closed and reused by another listener since epoll reported it.
-  const bool isListening =
+  const bool is_listening =
       std::any_of(listener->sockets.begin(), listener->sockets.end(),
-                  [=](const ListenSocket& socket) { return socket.fd == listenerFd; });
-  if (!isListening) return;
-  for (int i = 0; i < kAcceptsPerEvent; ++i) {
+                  [=](const ListenSocket& socket) { return socket.fd == listener_fd; });
+  if (!is_listening) return;
+  for (int i = 0; i < ACCEPTS_PER_EVENT; ++i) {
     sockaddr_storage peer;
     socklen_t length = sizeof peer;
-    const int fd = accept4(listenerFd, reinterpret_cast<sockaddr*>(&peer), &length,
+    const int fd = accept4(listener_fd, reinterpret_cast<sockaddr*>(&peer), &length,
                            SOCK_NONBLOCK | SOCK_CLOEXEC);
     if (fd < 0) {
       if (errno == ECONNABORTED || errno == EINTR) continue;
-      if (errno == EMFILE || errno == ENFILE) rejectOne(listenerFd, number);
+      if (errno == EMFILE || errno == ENFILE) reject_one(listener_fd, number);
       return;
     }
     const Endpoint client = Endpoint::of(peer);
-    ProxyThread* thread = proxy_->threadFor(this);
+    ProxyThread* thread = proxy_->thread_for(this);
     if (thread == this) {
-      startFlow(fd, number, client, listener);
+      start_flow(fd, number, client, listener);
     } else {
       thread->adopt(fd, number, client);
       thread->notify();
@@ -258,132 +258,132 @@ void ProxyThread::acceptFrom(int number, int listenerFd) {
 }
 
 /** Accepts a connection when no descriptor is left: otherwise epoll would report the listener forever. */
-void ProxyThread::rejectOne(int listenerFd, int number) {
-  if (spareFd_ >= 0) close(spareFd_);
-  const int fd = accept4(listenerFd, nullptr, nullptr, SOCK_NONBLOCK | SOCK_CLOEXEC);
-  if (fd >= 0) closeWithReset(fd);
-  spareFd_ = openSpare();
-  reportRejected(number);
+void ProxyThread::reject_one(int listener_fd, int number) {
+  if (spare_fd_ >= 0) close(spare_fd_);
+  const int fd = accept4(listener_fd, nullptr, nullptr, SOCK_NONBLOCK | SOCK_CLOEXEC);
+  if (fd >= 0) close_with_reset(fd);
+  spare_fd_ = open_spare();
+  report_rejected(number);
 }
 
-void ProxyThread::reportRejected(int number) {
+void ProxyThread::report_rejected(int number) {
   Flow rejected;
   rejected.listener = number;
-  report(EventKind::kAccepted, rejected);
-  report(EventKind::kEnded, rejected)->detail = static_cast<int32_t>(FlowEnd::kLimit);
+  report(EventKind::ACCEPTED, rejected);
+  report(EventKind::ENDED, rejected)->detail = static_cast<int32_t>(FlowEnd::LIMIT);
 }
 
-void ProxyThread::startFlow(int fd, int32_t number, const Endpoint& client, Listener* listener) {
-  Flow* flow = proxy_->admit(client) ? newFlow() : nullptr;
+void ProxyThread::start_flow(int fd, int32_t number, const Endpoint& client, Listener* listener) {
+  Flow* flow = proxy_->admit(client) ? new_flow() : nullptr;
   if (flow == nullptr) {
-    closeWithReset(fd);
-    reportRejected(number);
+    close_with_reset(fd);
+    report_rejected(number);
     return;
   }
   flow->listener = number;
   flow->client = client;
-  flow->sides[kClient].fd = fd;
-  Event* event = report(EventKind::kAccepted, *flow);
-  event->clientPort = client.port();
-  client.writeAddress(event->client);
-  bool isLow = false;
-  int32_t connectMillis = 0;
-  const int32_t backend = listener == nullptr ? 0 : listener->backends.pop(&isLow, &connectMillis);
-  if (isLow) {
-    report(EventKind::kQueueLow, *flow);
-    events_.requestDelivery();
+  flow->sides[CLIENT].fd = fd;
+  Event* event = report(EventKind::ACCEPTED, *flow);
+  event->client_port = client.port();
+  client.write_address(event->client);
+  bool is_low = false;
+  int32_t connect_millis = 0;
+  const int32_t backend = listener == nullptr ? 0 : listener->backends.pop(&is_low, &connect_millis);
+  if (is_low) {
+    report(EventKind::QUEUE_LOW, *flow);
+    events_.request_delivery();
   }
   if (backend == 0)
-    requestBackend(flow);
+    request_backend(flow);
   else
-    connectTo(flow, backend, connectMillis, firstSource(*flow));
+    connect_to(flow, backend, connect_millis, first_source(*flow));
 }
 
-Flow* ProxyThread::newFlow() {
-  if (freeSlots_.empty()) {
-    const int32_t first = static_cast<int32_t>(chunks_.size()) * kFlowsPerChunk;
-    chunks_.push_back(std::make_unique<Flow[]>(kFlowsPerChunk));
-    for (int i = kFlowsPerChunk - 1; i >= 0; --i) {
+Flow* ProxyThread::new_flow() {
+  if (free_slots_.empty()) {
+    const int32_t first = static_cast<int32_t>(chunks_.size()) * FLOWS_PER_CHUNK;
+    chunks_.push_back(std::make_unique<Flow[]>(FLOWS_PER_CHUNK));
+    for (int i = FLOWS_PER_CHUNK - 1; i >= 0; --i) {
       chunks_.back()[i].slot = first + i;
-      freeSlots_.push_back(first + i);
+      free_slots_.push_back(first + i);
     }
   }
-  const int32_t slot = freeSlots_.back();
-  freeSlots_.pop_back();
+  const int32_t slot = free_slots_.back();
+  free_slots_.pop_back();
   Flow* flow = at(slot);
   const uint32_t generation = flow->generation + 1;
   *flow = Flow();
   flow->slot = slot;
   flow->generation = generation;
-  flow->state = FlowState::kNeedsBackend;
-  flowCount_.fetch_add(1, std::memory_order_relaxed);
+  flow->state = FlowState::NEEDS_BACKEND;
+  flow_count_.fetch_add(1, std::memory_order_relaxed);
   return flow;
 }
 
-Flow* ProxyThread::flowAt(int32_t slot, uint32_t generation) {
-  if (slot < 0 || static_cast<size_t>(slot) >= chunks_.size() * kFlowsPerChunk) return nullptr;
+Flow* ProxyThread::flow_at(int32_t slot, uint32_t generation) {
+  if (slot < 0 || static_cast<size_t>(slot) >= chunks_.size() * FLOWS_PER_CHUNK) return nullptr;
   Flow* flow = at(slot);
-  return flow->state != FlowState::kFree && flow->generation == generation ? flow : nullptr;
+  return flow->state != FlowState::FREE && flow->generation == generation ? flow : nullptr;
 }
 
-void ProxyThread::requestBackend(Flow* flow) {
-  flow->state = FlowState::kNeedsBackend;
+void ProxyThread::request_backend(Flow* flow) {
+  flow->state = FlowState::NEEDS_BACKEND;
   flow->backend = 0;
-  Event* event = report(EventKind::kNeedsBackend, *flow);
-  event->clientPort = flow->client.port();
-  event->detail = flow->hasFailed ? 1 : 0;
-  flow->client.writeAddress(event->client);
-  events_.requestDelivery();
+  Event* event = report(EventKind::NEEDS_BACKEND, *flow);
+  event->client_port = flow->client.port();
+  event->detail = flow->has_failed ? 1 : 0;
+  flow->client.write_address(event->client);
+  events_.request_delivery();
 }
 
 // --- End of a flow ---
 
 /** Ends the flow and resets both connections. */
 void ProxyThread::reset(Flow* flow, FlowEnd end) {
-  if (end == FlowEnd::kBackendReset && !flow->hasResponse && !flow->hasTimedOut)
-    report(EventKind::kFailed, *flow);
-  if (flow->state == FlowState::kConnecting) {
-    unqueueConnecting(flow);
-    if (flow->sides[kBackend].fd >= 0) close(flow->sides[kBackend].fd);
-    flow->sides[kBackend].fd = -1;
+  if (end == FlowEnd::BACKEND_RESET && !flow->has_response && !flow->has_timed_out)
+    report(EventKind::FAILED, *flow);
+  if (flow->state == FlowState::CONNECTING) {
+    unqueue_connecting(flow);
+    if (flow->sides[BACKEND].fd >= 0) close(flow->sides[BACKEND].fd);
+    flow->sides[BACKEND].fd = -1;
   }
   for (Side& side : flow->sides) {
-    if (side.fd >= 0) closeWithReset(side.fd);
+    if (side.fd >= 0) close_with_reset(side.fd);
     side.fd = -1;
   }
   finish(flow, end);
 }
 
-bool ProxyThread::finishIfDone(Flow* flow) {
+bool ProxyThread::finish_if_done(Flow* flow) {
   const Direction* directions = flow->directions;
-  if (!directions[kUp].isSourceClosed || !directions[kDown].isSourceClosed) return false;
-  if (directions[kUp].isBlocked() || directions[kDown].isBlocked()) return false;
-  onResponse(flow);
+  if (!directions[UP].is_source_closed || !directions[DOWN].is_source_closed) return false;
+  if (directions[UP].is_blocked() || directions[DOWN].is_blocked()) return false;
+  on_response(flow);
   for (Side& side : flow->sides) {
     close(side.fd);
     side.fd = -1;
   }
-  finish(flow, FlowEnd::kClosed);
+  finish(flow, FlowEnd::CLOSED);
   return true;
 }
 
 void ProxyThread::finish(Flow* flow, FlowEnd end) {
-  awaitingResponse_.remove(flow, slots());
+  awaiting_response_.remove(flow, slots());
   // Released before the event is sent, so its reader can start another flow at once.
   proxy_->release(flow->client);
-  Event* event = report(EventKind::kEnded, *flow);
+  Event* event = report(EventKind::ENDED, *flow);
   event->detail = static_cast<int32_t>(end);
-  event->numbers[0] = static_cast<double>(flow->directions[kUp].bytes);
-  event->numbers[1] = static_cast<double>(flow->directions[kDown].bytes);
+  event->numbers[0] = static_cast<double>(flow->directions[UP].bytes);
+  event->numbers[1] = static_cast<double>(flow->directions[DOWN].bytes);
   for (Direction& direction : flow->directions) {
     free(direction.pending);
     direction.pending = nullptr;
-    releasePipe(&direction);
+    release_pipe(&direction);
   }
-  flow->state = FlowState::kFree;
+  flow->state = FlowState::FREE;
   flow->backend = 0;
-  freeSlots_.push_back(flow->slot);
-  flowCount_.fetch_sub(1, std::memory_order_relaxed);
+  free_slots_.push_back(flow->slot);
+  flow_count_.fetch_sub(1, std::memory_order_relaxed);
 }
 
 }  // namespace shoal
