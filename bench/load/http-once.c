@@ -52,7 +52,10 @@ struct target {
 
 /* Pending requests by file descriptor, and a queue of their deadlines. */
 static struct request requests[DESCRIPTORS];
-static struct { int fd; uint32_t serial; } deadlines[DESCRIPTORS];
+static struct {
+  int fd;
+  uint32_t serial;
+} deadlines[DESCRIPTORS];
 static uint32_t first_deadline, last_deadline;
 static int pending;
 static struct target targets[TARGETS];
@@ -70,32 +73,32 @@ static void on_term(int signal) {
   is_ending = 1;
 }
 
-static void refuse(const char *why) {
+static void refuse(const char* why) {
   fprintf(stderr, "http-once: %s\n", why);
   exit(2);
 }
 
-static void print_result(uint64_t due, int target, const char *slot, const char *error) {
+static void print_result(uint64_t due, int target, const char* slot, const char* error) {
   printf("%llu %llu %d %s %s\n", (unsigned long long)(due / 1000),
          (unsigned long long)((now_ns() - due) / 1000), target, slot, error);
 }
 
-static void end(int fd, const char *slot, const char *error) {
-  struct request *request = &requests[fd];
+static void end(int fd, const char* slot, const char* error) {
+  struct request* request = &requests[fd];
   print_result(request->due, request->target, slot, error);
   request->is_open = 0;
   pending -= 1;
   close(fd);
 }
 
-static void fail(int fd, const char *at, int error) {
+static void fail(int fd, const char* at, int error) {
   char why[64];
   snprintf(why, sizeof why, "%s %s", at, strerrorname_np(error));
   end(fd, "-", why);
 }
 
 static void begin(uint64_t due, int target) {
-  struct target *to = &targets[target];
+  struct target* to = &targets[target];
   const int fd = socket(to->address.ss_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
   if (fd < 0 || fd >= DESCRIPTORS || last_deadline - first_deadline == DESCRIPTORS) {
     if (fd >= 0) close(fd);
@@ -104,7 +107,7 @@ static void begin(uint64_t due, int target) {
   }
   const int on = 1;
   setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on);
-  struct request *request = &requests[fd];
+  struct request* request = &requests[fd];
   request->due = due;
   request->serial += 1;
   request->target = target;
@@ -116,16 +119,15 @@ static void begin(uint64_t due, int target) {
   deadlines[last_deadline % DESCRIPTORS].serial = request->serial;
   last_deadline += 1;
   struct epoll_event event = {.events = EPOLLOUT, .data.fd = fd};
-  if (connect(fd, (struct sockaddr *)&to->address, to->length) < 0 && errno != EINPROGRESS)
+  if (connect(fd, (struct sockaddr*)&to->address, to->length) < 0 && errno != EINPROGRESS)
     fail(fd, "connect", errno);
-  else if (epoll_ctl(loop, EPOLL_CTL_ADD, fd, &event) < 0)
-    fail(fd, "epoll", errno);
+  else if (epoll_ctl(loop, EPOLL_CTL_ADD, fd, &event) < 0) fail(fd, "epoll", errno);
 }
 
 /* Whether the response is complete. */
-static int is_complete(struct request *request, const char **error) {
+static int is_complete(struct request* request, const char** error) {
   request->head[request->bytes] = 0;
-  const char *body = strstr(request->head, "\r\n\r\n");
+  const char* body = strstr(request->head, "\r\n\r\n");
   if (body == NULL) {
     if (request->bytes == HEAD) *error = "response header too long";
     return 0;
@@ -134,7 +136,7 @@ static int is_complete(struct request *request, const char **error) {
     *error = "response status is not 200";
     return 0;
   }
-  const char *length = strcasestr(request->head, "\r\ncontent-length:");
+  const char* length = strcasestr(request->head, "\r\ncontent-length:");
   if (length == NULL || length > body) {
     *error = "response without Content-Length";
     return 0;
@@ -145,7 +147,7 @@ static int is_complete(struct request *request, const char **error) {
 }
 
 static void on_readable(int fd) {
-  struct request *request = &requests[fd];
+  struct request* request = &requests[fd];
   const ssize_t got = read(fd, request->head + request->bytes, HEAD - request->bytes);
   if (got < 0) {
     if (errno != EAGAIN) fail(fd, "read", errno);
@@ -156,13 +158,12 @@ static void on_readable(int fd) {
     return;
   }
   request->bytes += got;
-  const char *error = NULL;
+  const char* error = NULL;
   if (is_complete(request, &error)) {
-    char *slot = strstr(request->head, "\r\n\r\n") + 4;
+    char* slot = strstr(request->head, "\r\n\r\n") + 4;
     slot[strcspn(slot, " \r\n")] = 0;
     end(fd, *slot == 0 ? "-" : slot, "-");
-  } else if (error != NULL)
-    end(fd, "-", error);
+  } else if (error != NULL) end(fd, "-", error);
 }
 
 static void on_connected(int fd) {
@@ -186,7 +187,7 @@ static void expire(uint64_t timeout) {
   const uint64_t now = now_ns();
   for (; first_deadline != last_deadline; first_deadline += 1) {
     const int fd = deadlines[first_deadline % DESCRIPTORS].fd;
-    struct request *request = &requests[fd];
+    struct request* request = &requests[fd];
     if (!request->is_open || request->serial != deadlines[first_deadline % DESCRIPTORS].serial)
       continue;
     if (now - request->due < timeout) return;
@@ -194,24 +195,25 @@ static void expire(uint64_t timeout) {
   }
 }
 
-static void resolve(struct target *target, char *text) {
-  char *colon = strrchr(text, ':');
+static void resolve(struct target* target, char* text) {
+  char* colon = strrchr(text, ':');
   if (colon == NULL) refuse("a target is ADDR:PORT");
   *colon = 0;
-  char *host = text;
+  char* host = text;
   if (*host == '[') {
     host += 1;
     host[strcspn(host, "]")] = 0;
   }
   struct addrinfo hints = {.ai_flags = AI_NUMERICHOST | AI_NUMERICSERV, .ai_socktype = SOCK_STREAM};
-  struct addrinfo *found;
-  if (getaddrinfo(host, colon + 1, &hints, &found) != 0) refuse("a target is ADDR:PORT, both numeric");
+  struct addrinfo* found;
+  if (getaddrinfo(host, colon + 1, &hints, &found) != 0)
+    refuse("a target is ADDR:PORT, both numeric");
   memcpy(&target->address, found->ai_addr, found->ai_addrlen);
   target->length = found->ai_addrlen;
   freeaddrinfo(found);
 }
 
-int main(int argc, char **argv) {
+int main(int argc, char** argv) {
   if (argc < 4 || argc - 3 > TARGETS) refuse("RATE TIMEOUT_MS ADDR:PORT...");
   const double rate = atof(argv[1]);
   const uint64_t timeout = strtoull(argv[2], NULL, 10) * 1000000ull;

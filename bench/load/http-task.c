@@ -46,7 +46,7 @@ struct connection {
   size_t unsent;
 };
 
-static struct connection *connections[DESCRIPTORS];
+static struct connection* connections[DESCRIPTORS];
 static int highest, open_count;
 static int loop;
 static int is_ending, is_slow, is_resetting;
@@ -60,7 +60,7 @@ static uint64_t now_ms(void) {
   return t.tv_sec * 1000ull + t.tv_nsec / 1000000;
 }
 
-static void refuse(const char *why) {
+static void refuse(const char* why) {
   fprintf(stderr, "http-task: %s: %s\n", why, strerror(errno));
   exit(1);
 }
@@ -83,7 +83,7 @@ static void watch(int fd, uint32_t what) {
 }
 
 /* Sends a header or a short response, which fits into the empty socket buffer. */
-static int send_all(int fd, const char *text, size_t bytes) {
+static int send_all(int fd, const char* text, size_t bytes) {
   if (send(fd, text, bytes, MSG_NOSIGNAL) == (ssize_t)bytes) return 1;
   close_connection(fd);
   return 0;
@@ -92,10 +92,11 @@ static int send_all(int fd, const char *text, size_t bytes) {
 static void next_request(int fd);
 
 static void respond(int fd) {
-  struct connection *c = connections[fd];
+  struct connection* c = connections[fd];
   char text[512];
-  const int bytes = snprintf(text, sizeof text, "HTTP/1.1 200 OK\r\n%sContent-Length: %zu\r\n\r\n%s",
-                             c->is_last ? "Connection: close\r\n" : "", strlen(body), body);
+  const int bytes =
+      snprintf(text, sizeof text, "HTTP/1.1 200 OK\r\n%sContent-Length: %zu\r\n\r\n%s",
+               c->is_last ? "Connection: close\r\n" : "", strlen(body), body);
   c->due_ms = 0;
   if (!send_all(fd, text, bytes)) return;
   if (c->is_last) close_connection(fd);
@@ -103,19 +104,20 @@ static void respond(int fd) {
 }
 
 static void start_slow_response(int fd, uint64_t ms) {
-  struct connection *c = connections[fd];
+  struct connection* c = connections[fd];
   char text[256];
   c->chunks_left = (ms + CHUNK_MS - 1) / CHUNK_MS;
   c->unsent = 0;
   c->due_ms = now_ms() + CHUNK_MS;
-  const int bytes = snprintf(text, sizeof text, "HTTP/1.1 200 OK\r\n%sContent-Length: %zu\r\n\r\n",
-                             c->is_last ? "Connection: close\r\n" : "", (size_t)c->chunks_left * CHUNK);
+  const int bytes =
+      snprintf(text, sizeof text, "HTTP/1.1 200 OK\r\n%sContent-Length: %zu\r\n\r\n",
+               c->is_last ? "Connection: close\r\n" : "", (size_t)c->chunks_left * CHUNK);
   send_all(fd, text, bytes);
 }
 
 /* Sends the due part of a slow response; waits for buffer space if necessary. */
 static void continue_response(int fd) {
-  struct connection *c = connections[fd];
+  struct connection* c = connections[fd];
   while (c->unsent > 0) {
     const ssize_t sent = send(fd, chunk, c->unsent < CHUNK ? c->unsent : CHUNK, MSG_NOSIGNAL);
     if (sent < 0 && errno == EAGAIN) {
@@ -135,8 +137,8 @@ static void continue_response(int fd) {
   else next_request(fd);
 }
 
-static void handle_request(int fd, char *end) {
-  struct connection *c = connections[fd];
+static void handle_request(int fd, char* end) {
+  struct connection* c = connections[fd];
   const char saved = end[4];
   end[4] = 0;
   unsigned long long ms = 0;
@@ -154,18 +156,19 @@ static void handle_request(int fd, char *end) {
 }
 
 static void next_request(int fd) {
-  struct connection *c = connections[fd];
+  struct connection* c = connections[fd];
   c->head[c->bytes] = 0;
-  char *end = strstr(c->head, "\r\n\r\n");
+  char* end = strstr(c->head, "\r\n\r\n");
   if (end != NULL) handle_request(fd, end);
   else if (c->bytes == HEAD) reset(fd);
 }
 
 static void on_readable(int fd) {
-  struct connection *c = connections[fd];
+  struct connection* c = connections[fd];
   char rest[256];
   const int is_full = c->bytes == HEAD;
-  const ssize_t got = is_full ? read(fd, rest, sizeof rest) : read(fd, c->head + c->bytes, HEAD - c->bytes);
+  const ssize_t got =
+      is_full ? read(fd, rest, sizeof rest) : read(fd, c->head + c->bytes, HEAD - c->bytes);
   if (got < 0 && errno == EAGAIN) return;
   if (got <= 0) {
     close_connection(fd);
@@ -182,7 +185,7 @@ static void on_readable(int fd) {
 static void on_tick(void) {
   const uint64_t now = now_ms();
   for (int fd = 0; fd <= highest; fd += 1) {
-    struct connection *c = connections[fd];
+    struct connection* c = connections[fd];
     if (c == NULL || !c->is_open) continue;
     if (c->due_ms == 0) {
       if (is_ending && now - ending_since > GRACE_MS) close_connection(fd);
@@ -231,12 +234,12 @@ static int listen_at(int port) {
   setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof on);
   setsockopt(fd, IPPROTO_IPV6, IPV6_V6ONLY, &off, sizeof off);
   struct sockaddr_in6 all = {.sin6_family = AF_INET6, .sin6_port = htons(port)};
-  if (fd < 0 || bind(fd, (struct sockaddr *)&all, sizeof all) < 0 || listen(fd, BACKLOG) < 0)
+  if (fd < 0 || bind(fd, (struct sockaddr*)&all, sizeof all) < 0 || listen(fd, BACKLOG) < 0)
     refuse("listen");
   return fd;
 }
 
-static void on_signal(int signals, int *listener) {
+static void on_signal(int signals, int* listener) {
   struct signalfd_siginfo info;
   while (read(signals, &info, sizeof info) == sizeof info) {
     if (info.ssi_signo == SIGUSR2) is_slow = !is_slow;
@@ -252,7 +255,7 @@ static void on_signal(int signals, int *listener) {
   }
 }
 
-int main(int argc, char **argv) {
+int main(int argc, char** argv) {
   const char *slot = getenv("SLOT"), *version = getenv("VERSION");
   snprintf(body, sizeof body, "%s %s\n", slot ? slot : "?", version ? version : "1");
   memset(chunk, 'x', sizeof chunk);

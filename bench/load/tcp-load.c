@@ -50,7 +50,7 @@ struct connection {
 static struct connection connections[DESCRIPTORS];
 static uint8_t block[CHUNK];
 static struct epoll_event events[EVENTS];
-static uint32_t *samples;
+static uint32_t* samples;
 static size_t count;
 static uint64_t failed;
 static int loop;
@@ -63,7 +63,7 @@ static uint64_t now_ns(void) {
   return (uint64_t)t.tv_sec * 1000000000ull + (uint64_t)t.tv_nsec;
 }
 
-static void die(const char *what) {
+static void die(const char* what) {
   fprintf(stderr, "tcp-load: %s: %s\n", what, strerror(errno));
   exit(1);
 }
@@ -72,7 +72,8 @@ static void die(const char *what) {
 static int wait_events(uint64_t start, uint64_t requested, double rate) {
   if (rate <= 0) return epoll_wait(loop, events, EVENTS, 20);
   uint64_t due = start + (uint64_t)((double)requested * 1e9 / rate), now = now_ns();
-  struct timespec left = {.tv_nsec = due > now ? (long)(due - now < 20000000 ? due - now : 20000000) : 50000};
+  struct timespec left = {.tv_nsec = due > now ? (long)(due - now < 20000000 ? due - now : 20000000)
+                                               : 50000};
   return epoll_pwait2(loop, events, EVENTS, &left, NULL);
 }
 
@@ -81,9 +82,9 @@ static void watch(int fd, uint32_t what) {
   if (epoll_ctl(loop, EPOLL_CTL_ADD, fd, &event)) die("epoll_ctl");
 }
 
-static void at(const char *address, int port) {
-  struct sockaddr_in *v4 = (struct sockaddr_in *)&target;
-  struct sockaddr_in6 *v6 = (struct sockaddr_in6 *)&target;
+static void at(const char* address, int port) {
+  struct sockaddr_in* v4 = (struct sockaddr_in*)&target;
+  struct sockaddr_in6* v6 = (struct sockaddr_in6*)&target;
   if (strchr(address, ':')) {
     v6->sin6_family = AF_INET6;
     v6->sin6_port = htons((uint16_t)port);
@@ -97,7 +98,7 @@ static void at(const char *address, int port) {
   }
 }
 
-static void serve_one(int fd, struct connection *c) {
+static void serve_one(int fd, struct connection* c) {
   for (;;) {
     ssize_t n = recv(fd, block, CHUNK, 0);
     if (n < 0 && errno == EAGAIN) return;
@@ -126,7 +127,7 @@ static int serve(int port, double seconds) {
   setsockopt(listener, IPPROTO_IPV6, IPV6_V6ONLY, &zero, sizeof zero);
   setsockopt(listener, SOL_SOCKET, SO_REUSEADDR, &one, sizeof one);
   setsockopt(listener, IPPROTO_TCP, TCP_NODELAY, &one, sizeof one);
-  if (bind(listener, (struct sockaddr *)&any, sizeof any)) die("bind");
+  if (bind(listener, (struct sockaddr*)&any, sizeof any)) die("bind");
   if (listen(listener, 4096)) die("listen");
   watch(listener, EPOLLIN);
   uint64_t end = now_ns() + (uint64_t)(seconds * 1e9);
@@ -144,7 +145,7 @@ static int serve(int port, double seconds) {
         }
         continue;
       }
-      struct connection *c = &connections[fd];
+      struct connection* c = &connections[fd];
       if (c->mode == 'b') {
         /* The client closed the connection. */
         if (events[i].events & (EPOLLERR | EPOLLHUP)) {
@@ -169,7 +170,7 @@ static void begin(uint64_t since) {
   if (fd < 0 || fd >= DESCRIPTORS) die("socket");
   setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &one, sizeof one);
   connections[fd] = (struct connection){.state = CONNECTING, .since = since};
-  if (connect(fd, (struct sockaddr *)&target, target_length) && errno != EINPROGRESS) {
+  if (connect(fd, (struct sockaddr*)&target, target_length) && errno != EINPROGRESS) {
     failed++;
     close(fd);
     return;
@@ -192,16 +193,19 @@ static void sample(uint64_t since) {
   if (count < SAMPLES_MAX) samples[count++] = (uint32_t)((now_ns() - since) / 100);
 }
 
-static int by_value(const void *a, const void *b) {
-  uint32_t x = *(const uint32_t *)a, y = *(const uint32_t *)b;
+static int by_value(const void* a, const void* b) {
+  uint32_t x = *(const uint32_t*)a, y = *(const uint32_t*)b;
   return x < y ? -1 : x > y;
 }
 
 static void report(double seconds) {
   if (count > 0) qsort(samples, count, sizeof *samples, by_value);
-  double p50 = count ? samples[count / 2] / 10.0 : 0, p99 = count ? samples[count * 99 / 100] / 10.0 : 0;
+  double p50 = count ? samples[count / 2] / 10.0 : 0,
+         p99 = count ? samples[count * 99 / 100] / 10.0 : 0;
   double most = count ? samples[count - 1] / 10.0 : 0;
-  printf("{\"count\":%zu,\"failed\":%llu,\"seconds\":%.3f,\"p50Us\":%.1f,\"p99Us\":%.1f,\"maxUs\":%.1f}\n", count, (unsigned long long)failed, seconds, p50, p99, most);
+  printf(
+      "{\"count\":%zu,\"failed\":%llu,\"seconds\":%.3f,\"p50Us\":%.1f,\"p99Us\":%.1f,\"maxUs\":%.1f}\n",
+      count, (unsigned long long)failed, seconds, p50, p99, most);
 }
 
 /* One connection after another per client, or at a fixed rate. */
@@ -211,13 +215,14 @@ static int run_connect(double seconds, int clients, double rate) {
   while (now_ns() < end) {
     if (paced) {
       uint64_t due = (uint64_t)((double)(now_ns() - start) / 1e9 * rate);
-      for (; begun < due && open < 10000; begun++, open++) begin(start + (uint64_t)((double)begun * 1e9 / rate));
+      for (; begun < due && open < 10000; begun++, open++)
+        begin(start + (uint64_t)((double)begun * 1e9 / rate));
     } else
       for (; open < (uint64_t)clients; open++) begin(now_ns());
     int n = wait_events(start, begun, rate);
     for (int i = 0; i < n; i++) {
       int fd = events[i].data.fd;
-      struct connection *c = &connections[fd];
+      struct connection* c = &connections[fd];
       if (c->state == CONNECTING && (events[i].events & (EPOLLERR | EPOLLHUP))) {
         failed++;
         open--;
@@ -251,7 +256,7 @@ static int run_connect(double seconds, int clients, double rate) {
 }
 
 /* @return Number of connections that opened within 20 s. */
-static int open_all(int *fds, int clients) {
+static int open_all(int* fds, int clients) {
   int held = 0, begun = 0;
   uint64_t give_up = now_ns() + 20000000000ull;
   while (held < clients && now_ns() < give_up) {
@@ -276,7 +281,7 @@ static int open_all(int *fds, int clients) {
 
 /* Reads from a connection. @return 1 if the response is complete. */
 static int is_complete(int fd) {
-  struct connection *c = &connections[fd];
+  struct connection* c = &connections[fd];
   for (;;) {
     ssize_t got = recv(fd, block, CHUNK, 0);
     if (got < 0 && errno == EAGAIN) return 0;
@@ -292,7 +297,7 @@ static int is_complete(int fd) {
 }
 
 static int run_keep(double seconds, int clients, double rate) {
-  int *fds = calloc((size_t)clients, sizeof *fds);
+  int* fds = calloc((size_t)clients, sizeof *fds);
   int held = open_all(fds, clients);
   if (held == 0) die("no connection");
   uint64_t start = now_ns(), end = start + (uint64_t)(seconds * 1e9), requested = 0;
@@ -306,7 +311,7 @@ static int run_keep(double seconds, int clients, double rate) {
     if (paced) {
       uint64_t due = (uint64_t)((double)(now_ns() - start) / 1e9 * rate);
       for (int looked = 0; requested < due && looked < held; looked++, next = (next + 1) % held) {
-        struct connection *c = &connections[fds[next]];
+        struct connection* c = &connections[fds[next]];
         if (c->state != READY) continue;
         c->since = start + (uint64_t)((double)requested++ * 1e9 / rate);
         send_request(fds[next], 'k');
@@ -315,7 +320,7 @@ static int run_keep(double seconds, int clients, double rate) {
     int n = wait_events(start, requested, rate);
     for (int i = 0; i < n; i++) {
       int fd = events[i].data.fd;
-      struct connection *c = &connections[fd];
+      struct connection* c = &connections[fd];
       if (c->state != WAITING || !is_complete(fd)) continue;
       sample(c->since);
       c->state = READY;
@@ -329,7 +334,7 @@ static int run_keep(double seconds, int clients, double rate) {
 }
 
 static int run_bulk(double seconds, int streams) {
-  int *fds = calloc((size_t)streams, sizeof *fds);
+  int* fds = calloc((size_t)streams, sizeof *fds);
   if (open_all(fds, streams) != streams) die("connections");
   for (int i = 0; i < streams; i++) send_request(fds[i], 'b');
   uint64_t start = now_ns(), end = start + (uint64_t)(seconds * 1e9), total = 0;
@@ -343,12 +348,13 @@ static int run_bulk(double seconds, int streams) {
         total += (uint64_t)got;
       }
   }
-  printf("{\"bytes\":%llu,\"failed\":%llu,\"seconds\":%.3f}\n", (unsigned long long)total, (unsigned long long)failed, (double)(now_ns() - start) / 1e9);
+  printf("{\"bytes\":%llu,\"failed\":%llu,\"seconds\":%.3f}\n", (unsigned long long)total,
+         (unsigned long long)failed, (double)(now_ns() - start) / 1e9);
   return 0;
 }
 
 static int run_idle(double seconds, int clients) {
-  int *fds = calloc((size_t)clients, sizeof *fds);
+  int* fds = calloc((size_t)clients, sizeof *fds);
   int held = open_all(fds, clients), heard = 0;
   uint64_t give_up = now_ns() + LATE_NS * 5;
   for (int i = 0; i < held; i++) {
@@ -369,8 +375,8 @@ static int run_idle(double seconds, int clients) {
   return 0;
 }
 
-int main(int argc, char **argv) {
-  const char *mode = argc > 1 ? argv[1] : "";
+int main(int argc, char** argv) {
+  const char* mode = argc > 1 ? argv[1] : "";
   struct rlimit most;
   getrlimit(RLIMIT_NOFILE, &most);
   most.rlim_cur = most.rlim_max < DESCRIPTORS ? most.rlim_max : DESCRIPTORS;

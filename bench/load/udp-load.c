@@ -46,7 +46,7 @@ static uint64_t now_ns(void) {
   return (uint64_t)t.tv_sec * 1000000000ull + (uint64_t)t.tv_nsec;
 }
 
-static void die(const char *what) {
+static void die(const char* what) {
   fprintf(stderr, "udp-load: %s: %s\n", what, strerror(errno));
   exit(1);
 }
@@ -57,19 +57,23 @@ static int any_socket(int port) {
   struct sockaddr_in6 at = {.sin6_family = AF_INET6, .sin6_port = htons((uint16_t)port)};
   if (fd < 0) die("socket");
   setsockopt(fd, IPPROTO_IPV6, IPV6_V6ONLY, &zero, sizeof zero);
-  if (setsockopt(fd, SOL_SOCKET, SO_RCVBUFFORCE, &size, sizeof size)) setsockopt(fd, SOL_SOCKET, SO_RCVBUF, &size, sizeof size);
-  if (bind(fd, (struct sockaddr *)&at, sizeof at)) die("bind");
+  if (setsockopt(fd, SOL_SOCKET, SO_RCVBUFFORCE, &size, sizeof size))
+    setsockopt(fd, SOL_SOCKET, SO_RCVBUF, &size, sizeof size);
+  if (bind(fd, (struct sockaddr*)&at, sizeof at)) die("bind");
   return fd;
 }
 
-static int connected_socket(const char *address, int port) {
+static int connected_socket(const char* address, int port) {
   struct sockaddr_in v4 = {.sin_family = AF_INET, .sin_port = htons((uint16_t)port)};
   struct sockaddr_in6 v6 = {.sin6_family = AF_INET6, .sin6_port = htons((uint16_t)port)};
   int is6 = strchr(address, ':') != NULL;
   int fd = socket(is6 ? AF_INET6 : AF_INET, SOCK_DGRAM, 0);
   if (fd < 0) die("socket");
-  if (inet_pton(is6 ? AF_INET6 : AF_INET, address, is6 ? (void *)&v6.sin6_addr : (void *)&v4.sin_addr) != 1) die("address");
-  if (connect(fd, is6 ? (struct sockaddr *)&v6 : (struct sockaddr *)&v4, is6 ? sizeof v6 : sizeof v4)) die("connect");
+  if (inet_pton(is6 ? AF_INET6 : AF_INET, address,
+                is6 ? (void*)&v6.sin6_addr : (void*)&v4.sin_addr) != 1)
+    die("address");
+  if (connect(fd, is6 ? (struct sockaddr*)&v6 : (struct sockaddr*)&v4, is6 ? sizeof v6 : sizeof v4))
+    die("connect");
   return fd;
 }
 
@@ -107,11 +111,12 @@ static int sink(int port, double seconds) {
     for (int i = 0; i < n; i++) total += messages[i].msg_len;
     packets += (uint64_t)n;
   }
-  printf("{\"packets\":%llu,\"bytes\":%llu,\"spanNs\":%llu}\n", (unsigned long long)packets, (unsigned long long)total, (unsigned long long)(last - first));
+  printf("{\"packets\":%llu,\"bytes\":%llu,\"spanNs\":%llu}\n", (unsigned long long)packets,
+         (unsigned long long)total, (unsigned long long)(last - first));
   return 0;
 }
 
-static int flood(const char *address, int port, size_t size, double seconds) {
+static int flood(const char* address, int port, size_t size, double seconds) {
   int fd = connected_socket(address, port);
   uint64_t end = now_ns() + (uint64_t)(seconds * 1e9), packets = 0;
   arm(0, size);
@@ -145,9 +150,10 @@ static int echo(int port, double seconds) {
   return 0;
 }
 
-static int window(const char *address, int port, size_t size, double seconds, int outstanding) {
+static int window(const char* address, int port, size_t size, double seconds, int outstanding) {
   int fd = connected_socket(address, port);
-  uint64_t start = now_ns(), end = start + (uint64_t)(seconds * 1e9), replies = 0, lost = 0, heard = start;
+  uint64_t start = now_ns(), end = start + (uint64_t)(seconds * 1e9), replies = 0, lost = 0,
+           heard = start;
   int credit = outstanding;
   while (now_ns() < end) {
     while (credit > 0) {
@@ -169,18 +175,19 @@ static int window(const char *address, int port, size_t size, double seconds, in
       heard = now_ns();
     }
   }
-  printf("{\"replies\":%llu,\"lost\":%llu,\"seconds\":%.3f}\n", (unsigned long long)replies, (unsigned long long)lost, (double)(now_ns() - start) / 1e9);
+  printf("{\"replies\":%llu,\"lost\":%llu,\"seconds\":%.3f}\n", (unsigned long long)replies,
+         (unsigned long long)lost, (double)(now_ns() - start) / 1e9);
   return 0;
 }
 
-static int by_value(const void *a, const void *b) {
-  uint32_t x = *(const uint32_t *)a, y = *(const uint32_t *)b;
+static int by_value(const void* a, const void* b) {
+  uint32_t x = *(const uint32_t*)a, y = *(const uint32_t*)b;
   return x < y ? -1 : x > y;
 }
 
-static int pingpong(const char *address, int port, size_t size, double seconds, int gap_us) {
+static int pingpong(const char* address, int port, size_t size, double seconds, int gap_us) {
   int fd = connected_socket(address, port);
-  uint32_t *samples = malloc(sizeof *samples * SAMPLES_MAX);
+  uint32_t* samples = malloc(sizeof *samples * SAMPLES_MAX);
   uint64_t end = now_ns() + (uint64_t)(seconds * 1e9), lost = 0;
   size_t count = 0;
   uint32_t sequence = 0, heard = 0;
@@ -208,8 +215,9 @@ static int pingpong(const char *address, int port, size_t size, double seconds, 
     return 0;
   }
   qsort(samples, count, sizeof *samples, by_value);
-  printf("{\"count\":%zu,\"lost\":%llu,\"p50Ns\":%u,\"p90Ns\":%u,\"p99Ns\":%u,\"maxNs\":%u}\n", count, (unsigned long long)lost, samples[count / 2],
-         samples[count * 90 / 100], samples[count * 99 / 100], samples[count - 1]);
+  printf("{\"count\":%zu,\"lost\":%llu,\"p50Ns\":%u,\"p90Ns\":%u,\"p99Ns\":%u,\"maxNs\":%u}\n",
+         count, (unsigned long long)lost, samples[count / 2], samples[count * 90 / 100],
+         samples[count * 99 / 100], samples[count - 1]);
   return 0;
 }
 
@@ -232,7 +240,7 @@ static int cores(double seconds) {
     printf("{}\n");
     return 0;
   }
-  uint32_t *ball = mmap(NULL, 4096, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
+  uint32_t* ball = mmap(NULL, 4096, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
   if (ball == MAP_FAILED) die("mmap");
   pid_t other = fork();
   if (other < 0) die("fork");
@@ -263,16 +271,19 @@ static int cores(double seconds) {
   return 0;
 }
 
-int main(int argc, char **argv) {
-  const char *mode = argc > 1 ? argv[1] : "";
+int main(int argc, char** argv) {
+  const char* mode = argc > 1 ? argv[1] : "";
   if (!strcmp(mode, "sink") && argc == 4) return sink(atoi(argv[2]), atof(argv[3]));
   if (!strcmp(mode, "cores") && argc == 3) return cores(atof(argv[2]));
   if (!strcmp(mode, "echo") && argc == 4) return echo(atoi(argv[2]), atof(argv[3]));
   size_t size = argc > 4 ? (size_t)atoi(argv[4]) : 0;
   if (size < 4 || size > SLOT) size = 64;
-  if (!strcmp(mode, "flood") && argc == 6) return flood(argv[2], atoi(argv[3]), size, atof(argv[5]));
-  if (!strcmp(mode, "window") && argc == 7) return window(argv[2], atoi(argv[3]), size, atof(argv[5]), atoi(argv[6]));
-  if (!strcmp(mode, "pingpong") && argc == 7) return pingpong(argv[2], atoi(argv[3]), size, atof(argv[5]), atoi(argv[6]));
+  if (!strcmp(mode, "flood") && argc == 6)
+    return flood(argv[2], atoi(argv[3]), size, atof(argv[5]));
+  if (!strcmp(mode, "window") && argc == 7)
+    return window(argv[2], atoi(argv[3]), size, atof(argv[5]), atoi(argv[6]));
+  if (!strcmp(mode, "pingpong") && argc == 7)
+    return pingpong(argv[2], atoi(argv[3]), size, atof(argv[5]), atoi(argv[6]));
   fprintf(stderr, "udp-load: see the head of its source for the six modes\n");
   return 2;
 }

@@ -41,16 +41,17 @@ void* memory_of(napi_env env, Handle* handle, napi_value array, size_t* length) 
 /** @param length_min Reduced to the length of this array; 0: not set yet. */
 template <typename T>
 bool read_array(napi_env env, Handle* handle, napi_value batch, const char* name, T** to,
-               uint32_t* length_min) {
+                uint32_t* length_min) {
   size_t length = 0;
   *to = static_cast<T*>(memory_of(env, handle, property(env, batch, name), &length));
   if (*to == nullptr) return false;
   *length_min = *length_min == 0 ? static_cast<uint32_t>(length)
-                               : std::min(*length_min, static_cast<uint32_t>(length));
+                                 : std::min(*length_min, static_cast<uint32_t>(length));
   return true;
 }
 
-bool read_batch(napi_env env, Handle* handle, napi_value batch, uint32_t row_bytes, BatchMemory* to) {
+bool read_batch(napi_env env, Handle* handle, napi_value batch, uint32_t row_bytes,
+                BatchMemory* to) {
   to->row_bytes = row_bytes;
   uint32_t& rows = to->rows_max;
   uint32_t& outputs = to->outputs_max;
@@ -96,9 +97,9 @@ napi_value open(napi_env env, napi_callback_info info) {
   auto* stats = static_cast<double*>(
       memory_of(env, handle.get(), property(env, options, "stats"), &stats_count));
   const bool are_read = read_batch(env, handle.get(), property(env, options, "egress"),
-                                 static_cast<uint32_t>(get("egressRowBytes")), &egress) &&
-                       read_batch(env, handle.get(), property(env, options, "ingress"),
-                                 static_cast<uint32_t>(get("ingressRowBytes")), &ingress);
+                                   static_cast<uint32_t>(get("egressRowBytes")), &egress) &&
+                        read_batch(env, handle.get(), property(env, options, "ingress"),
+                                   static_cast<uint32_t>(get("ingressRowBytes")), &ingress);
   const bool is_valid =
       are_read && stats != nullptr && stats_count >= static_cast<size_t>(Stat::COUNT) &&
       egress.row_bytes <= egress.arena_bytes && ingress.row_bytes <= ingress.arena_bytes;
@@ -130,15 +131,15 @@ napi_value close_driver(napi_env env, napi_callback_info info) {
 
 /** Defines a function with the parameters `env`, `driver` and `args`. Throws if the driver is closed. */
 #define DRIVER_FUNCTION(name)                                                          \
-  napi_value name##_body(napi_env env, Driver* driver, const Arguments& args);          \
+  napi_value name##_body(napi_env env, Driver* driver, const Arguments& args);         \
   napi_value name(napi_env env, napi_callback_info info) {                             \
     Arguments args(env, info);                                                         \
-    Driver* driver = args.count == 0 ? nullptr : driver_of(env, args.values[0]);        \
+    Driver* driver = args.count == 0 ? nullptr : driver_of(env, args.values[0]);       \
     if (driver == nullptr) return fail(env, "ECLOSED", "the packet driver is closed"); \
-    return name##_body(env, driver, args);                                              \
+    return name##_body(env, driver, args);                                             \
   }                                                                                    \
-  napi_value name##_body([[maybe_unused]] napi_env env, Driver* driver,                 \
-                        [[maybe_unused]] const Arguments& args)
+  napi_value name##_body([[maybe_unused]] napi_env env, Driver* driver,                \
+                         [[maybe_unused]] const Arguments& args)
 
 DRIVER_FUNCTION(wake_fd) { return integer_value(env, driver->wake_fd()); }
 
@@ -164,7 +165,7 @@ DRIVER_FUNCTION(set_vtep) {
   if (address == nullptr || length != 16)
     return fail(env, "EINVAL", "an address must have 16 bytes");
   driver->set_vtep(integer32(env, args.values[1]), static_cast<uint8_t*>(address),
-                  static_cast<uint16_t>(integer32(env, args.values[3])));
+                   static_cast<uint16_t>(integer32(env, args.values[3])));
   return nullptr;
 }
 
@@ -191,7 +192,7 @@ DRIVER_FUNCTION(set_keys) {
   napi_get_typedarray_info(env, args.values[2], nullptr, &length, &keys, nullptr, nullptr);
   if (length % sizeof(EncryptionKey) != 0) return fail(env, "EINVAL", "a key must have 39 bytes");
   driver->set_keys(integer32(env, args.values[1]), static_cast<const EncryptionKey*>(keys),
-                  static_cast<uint32_t>(length / sizeof(EncryptionKey)));
+                   static_cast<uint32_t>(length / sizeof(EncryptionKey)));
   return nullptr;
 }
 
@@ -383,8 +384,9 @@ napi_value decrypt_datagram(napi_env env, napi_callback_info info) {
   Arguments args(env, info);
   Cipher* cipher = cipher_of(env, args.values[0]);
   const Bytes datagram(env, args.values[1]);
-  return integer_value(env, cipher != nullptr && datagram.length >= ENCRYPTION_BYTES &&
-                               cipher->decrypt(datagram.data, static_cast<uint32_t>(datagram.length)));
+  return integer_value(env,
+                       cipher != nullptr && datagram.length >= ENCRYPTION_BYTES &&
+                           cipher->decrypt(datagram.data, static_cast<uint32_t>(datagram.length)));
 }
 
 /** For tests. checksum(bytes): the sum folded to 16 bits, in memory order. */

@@ -99,17 +99,17 @@ napi_value proxy_open(napi_env env, napi_callback_info info) {
 
 /** Defines a function with the parameters `env`, `proxy` and `args`. */
 #define PROXY_FUNCTION(name)                                                                 \
-  napi_value name##_body(napi_env env, Proxy* proxy, const Arguments& args);                  \
+  napi_value name##_body(napi_env env, Proxy* proxy, const Arguments& args);                 \
   napi_value name(napi_env env, napi_callback_info info) {                                   \
     Arguments args(env, info);                                                               \
     void* data = nullptr;                                                                    \
     if (args.count == 0 || napi_get_value_external(env, args.values[0], &data) != napi_ok || \
         data == nullptr)                                                                     \
       return fail(env, "EINVAL", "not a proxy");                                             \
-    return name##_body(env, static_cast<ProxyHandle*>(data)->proxy.get(), args);              \
+    return name##_body(env, static_cast<ProxyHandle*>(data)->proxy.get(), args);             \
   }                                                                                          \
-  napi_value name##_body([[maybe_unused]] napi_env env, Proxy* proxy,                         \
-                        [[maybe_unused]] const Arguments& args)
+  napi_value name##_body([[maybe_unused]] napi_env env, Proxy* proxy,                        \
+                         [[maybe_unused]] const Arguments& args)
 
 /** Stops the threads; remaining events can still be read. */
 napi_value proxy_stop(napi_env env, napi_callback_info info) {
@@ -166,7 +166,8 @@ PROXY_FUNCTION(proxy_listen) {
 PROXY_FUNCTION(proxy_listen_datagrams) {
   return listen_at_all(env, args, [&](const std::vector<ListenAddress>& addresses) {
     return proxy->listen_datagrams(integer32(env, args.values[1]),
-                                  static_cast<uint16_t>(integer32(env, args.values[2])), addresses);
+                                   static_cast<uint16_t>(integer32(env, args.values[2])),
+                                   addresses);
   });
 }
 
@@ -182,8 +183,8 @@ PROXY_FUNCTION(proxy_queue_backends) {
   const uint32_t count = static_cast<uint32_t>(integer32(env, args.values[3]));
   const void* backends = bytes_of(env, args.values[2], count * sizeof(int32_t));
   if (backends == nullptr) return fail(env, "EINVAL", "backends is shorter than count");
-  proxy->queue_backends(integer32(env, args.values[1]), static_cast<const int32_t*>(backends), count,
-                       integer32(env, args.values[4]));
+  proxy->queue_backends(integer32(env, args.values[1]), static_cast<const int32_t*>(backends),
+                        count, integer32(env, args.values[4]));
   return nullptr;
 }
 

@@ -27,7 +27,8 @@ extern char links, targets;
 
 static void* (*const lookup)(void* map, const void* key) = (void*)BPF_FUNC_map_lookup_elem;
 static __u64 (*const now_ns)(void) = (void*)BPF_FUNC_ktime_get_ns;
-static long (*const load)(void* skb, __u32 at, void* to, __u64 size) = (void*)BPF_FUNC_skb_load_bytes;
+static long (*const load)(void* skb, __u32 at, void* to,
+                          __u64 size) = (void*)BPF_FUNC_skb_load_bytes;
 static long (*const redirect)(__u32 ifindex, __u64 flags) = (void*)BPF_FUNC_redirect;
 
 __attribute__((section("program/divert"))) int divert(struct __sk_buff* skb) {

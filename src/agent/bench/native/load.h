@@ -39,8 +39,13 @@ enum Operation : uint8_t {
 struct Message {
   Message() = default;
   Message(uint64_t key, Operation operation, uint64_t first = 0, uint64_t second = 0)
-      : key_(htobe64(key)), first_(htobe64(first)), second_(htobe64(second)), operation_(operation) {}
-  bool is(uint64_t key, Operation operation) const { return be64toh(key_) == key && operation_ == operation; }
+      : key_(htobe64(key)),
+        first_(htobe64(first)),
+        second_(htobe64(second)),
+        operation_(operation) {}
+  bool is(uint64_t key, Operation operation) const {
+    return be64toh(key_) == key && operation_ == operation;
+  }
   uint64_t first() const { return be64toh(first_); }
   uint64_t second() const { return be64toh(second_); }
 
@@ -64,14 +69,14 @@ struct Trial {
   /// Of all streams together; 0: no limit.
   double bits_per_second;
   /// A DNS name of one label.
-  const char *name;
+  const char* name;
 };
 
 [[noreturn]] void serve(uint64_t key, Address address);
 /// Prints the result as one line of JSON.
-void run_trial(const char *kind, const Trial &trial);
+void run_trial(const char* kind, const Trial& trial);
 
-[[noreturn]] inline void fail(const char *what, int error = errno) {
+[[noreturn]] inline void fail(const char* what, int error = errno) {
   // Never unlocked: only the first of several failing threads prints.
   flockfile(stderr);
   // Blocking calls report their timeout as one of these, socket(7).
@@ -93,19 +98,20 @@ int set_option(int fd, int level, int name, Value value) {
 }
 
 /// A blocking socket with timeouts. Accepted connections inherit its options.
-inline int open_socket(const Address &address, int type) {
+inline int open_socket(const Address& address, int type) {
   int fd = socket(address.any.sa_family, type, 0);
   if (fd < 0) fail("socket");
-  for (int name : {SO_RCVTIMEO, SO_SNDTIMEO}) set_option(fd, SOL_SOCKET, name, timeval{TIMEOUT / SECOND, 0});
+  for (int name : {SO_RCVTIMEO, SO_SNDTIMEO})
+    set_option(fd, SOL_SOCKET, name, timeval{TIMEOUT / SECOND, 0});
   if (type == SOCK_DGRAM) set_option(fd, SOL_SOCKET, SO_RCVBUF, 4 << 20);
   return fd;
 }
 
-inline bool send_message(int fd, const Message &message) {
+inline bool send_message(int fd, const Message& message) {
   return send(fd, &message, sizeof(message), MSG_NOSIGNAL) == sizeof(message);
 }
 
-inline bool receive_message(int fd, Message &message) {
+inline bool receive_message(int fd, Message& message) {
   // For an end of stream, which sets no error.
   errno = ECONNRESET;
   return recv(fd, &message, sizeof(message), MSG_WAITALL) == sizeof(message);

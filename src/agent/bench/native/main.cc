@@ -24,22 +24,25 @@ constexpr int NOBODY = 65534;
 
 /// With glibc 2.38 or later, strtol and atoi would bind to symbols that older hosts of a package lack.
 template <typename Integer>
-Integer parse(const char *text, int base = 10) {
+Integer parse(const char* text, int base = 10) {
   Integer value = 0;
   std::from_chars(text, text + strlen(text), value, base);
   return value;
 }
 
-void enter_namespace(const char *netns) {
+void enter_namespace(const char* netns) {
   if (strcmp(netns, "same") == 0) return;
-  const int result = strcmp(netns, "new") == 0 ? unshare(CLONE_NEWNET) : setns(open(netns, O_RDONLY), CLONE_NEWNET);
+  const int result = strcmp(netns, "new") == 0 ? unshare(CLONE_NEWNET)
+                                               : setns(open(netns, O_RDONLY), CLONE_NEWNET);
   if (result != 0) fail("cannot enter the network namespace");
 }
 
 /// Fails in a user namespace without that user.
-bool drop_privileges() { return setgroups(0, nullptr) == 0 && setgid(NOBODY) == 0 && setuid(NOBODY) == 0; }
+bool drop_privileges() {
+  return setgroups(0, nullptr) == 0 && setgid(NOBODY) == 0 && setuid(NOBODY) == 0;
+}
 
-Address address_of(const char *host, const char *port) {
+Address address_of(const char* host, const char* port) {
   Address address = {};
   if (inet_pton(AF_INET, host, &address.v4.sin_addr) == 1) address.any.sa_family = AF_INET;
   else if (inet_pton(AF_INET6, host, &address.v6.sin6_addr) == 1) address.any.sa_family = AF_INET6;
@@ -51,7 +54,7 @@ Address address_of(const char *host, const char *port) {
 
 }  // namespace
 
-int main(int count, char **args) {
+int main(int count, char** args) {
   const pid_t agent = getppid();
   const bool is_server = count == 6 && strcmp(args[1], "serve") == 0;
   if (!is_server && count != 11) fail("this program is a part of 'shoal bench'", 0);
@@ -63,6 +66,6 @@ int main(int count, char **args) {
   const uint64_t key = parse<uint64_t>(args[3], 16);
   const Address address = address_of(args[4], args[5]);
   if (is_server) serve(key, address);
-  run_trial(args[1], {key, address, parse<int>(args[6]) * MS, parse<int>(args[7]) * MS, parse<int>(args[8]),
-                      atof(args[9]), args[10]});
+  run_trial(args[1], {key, address, parse<int>(args[6]) * MS, parse<int>(args[7]) * MS,
+                      parse<int>(args[8]), atof(args[9]), args[10]});
 }

@@ -48,7 +48,7 @@ void serve_connections(int listener, uint64_t key) {
     const int count = recvmmsg(fd, headers, BATCH, MSG_WAITFORONE, nullptr);
     const int64_t at = now();
     for (int i = 0; i < count; i++) {
-      Message &message = messages[i];
+      Message& message = messages[i];
       if (headers[i].msg_len != sizeof(Message)) continue;
       if (message.is(key, FLOOD)) {
         if (flood.id != message.first()) flood = {message.first(), 0, at, at};

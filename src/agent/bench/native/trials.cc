@@ -50,8 +50,9 @@ void sleep_until(int64_t end) {
 /// Keeps one stream at its share of the bandwidth.
 class Pacer {
  public:
-  explicit Pacer(const Trial &trial)
-      : ns_per_byte_(trial.bits_per_second > 0 ? 8.0 * SECOND * trial.streams / trial.bits_per_second : 0) {}
+  explicit Pacer(const Trial& trial)
+      : ns_per_byte_(
+            trial.bits_per_second > 0 ? 8.0 * SECOND * trial.streams / trial.bits_per_second : 0) {}
   int64_t time_of(size_t bytes) const { return bytes * ns_per_byte_; }
   /// The bytes of one millisecond, within the bounds.
   size_t burst(size_t min, size_t max) const {
@@ -71,7 +72,7 @@ class Pacer {
 };
 
 /// @return -1 with `errno` set if it fails.
-int connect_to(const Trial &trial, int type) {
+int connect_to(const Trial& trial, int type) {
   int fd = open_socket(trial.target, type);
   // Ends with a reset: no unsent data disturbs the next trial, and TIME-WAIT takes none of the host's ports.
   set_option(fd, SOL_SOCKET, SO_LINGER, linger{1, 0});
@@ -82,17 +83,17 @@ int connect_to(const Trial &trial, int type) {
   return -1;
 }
 
-int must_connect(const Trial &trial, int type) {
+int must_connect(const Trial& trial, int type) {
   const int fd = connect_to(trial, type);
   if (fd < 0) fail("connect");
   return fd;
 }
 
-void stream(const Trial &trial, Result &result) {
+void stream(const Trial& trial, Result& result) {
   const int fd = must_connect(trial, SOCK_STREAM);
   // Random, because links may compress.
   char chunk[CHUNK_BYTES];
-  for (char &byte : chunk) byte = rand_r(&result.seed);
+  for (char& byte : chunk) byte = rand_r(&result.seed);
   Pacer pacer(trial);
   const size_t size = pacer.burst(256, sizeof(chunk));
   if (size < sizeof(chunk)) set_option(fd, IPPROTO_TCP, TCP_NODELAY, 1);
@@ -111,9 +112,12 @@ void stream(const Trial &trial, Result &result) {
     int unacknowledged;
     tcp_info info;
     socklen_t length = sizeof(info);
-    if (ioctl(fd, SIOCOUTQ, &unacknowledged) != 0 || getsockopt(fd, IPPROTO_TCP, TCP_INFO, &info, &length) != 0)
+    if (ioctl(fd, SIOCOUTQ, &unacknowledged) != 0 ||
+        getsockopt(fd, IPPROTO_TCP, TCP_INFO, &info, &length) != 0)
       fail("TCP_INFO");
-    return std::max<int64_t>(written - unacknowledged + info.tcpi_sacked * std::min<int64_t>(info.tcpi_snd_mss, size), 0);
+    return std::max<int64_t>(
+        written - unacknowledged + info.tcpi_sacked * std::min<int64_t>(info.tcpi_snd_mss, size),
+        0);
   };
   const int64_t before = send_for(trial.warm_up), started = now();
   int64_t after = send_for(trial.duration);
@@ -123,13 +127,13 @@ void stream(const Trial &trial, Result &result) {
   close(fd);
 }
 
-void flood(const Trial &trial, Result &result) {
+void flood(const Trial& trial, Result& result) {
   const int fd = must_connect(trial, SOCK_DGRAM);
   const int64_t started = now();
   Message message(trial.key, FLOOD, started);
   iovec part = {&message, sizeof(message)};
   mmsghdr headers[BATCH] = {};
-  for (mmsghdr &header : headers) {
+  for (mmsghdr& header : headers) {
     header.msg_hdr.msg_iov = &part;
     header.msg_hdr.msg_iovlen = 1;
   }
@@ -143,7 +147,8 @@ void flood(const Trial &trial, Result &result) {
   for (const int64_t end = now() + TIMEOUT; now() < end;) {
     const int64_t retry = now() + 50 * MS;
     send_message(fd, Message(trial.key, FLOOD_COUNT, started));
-    if (wait_for(fd, POLLIN, retry) && receive_message(fd, message) && message.is(trial.key, FLOOD_COUNT)) {
+    if (wait_for(fd, POLLIN, retry) && receive_message(fd, message) &&
+        message.is(trial.key, FLOOD_COUNT)) {
       // Queues on the path may deliver for longer than was sent.
       result.value = 1.0 * message.first() * SECOND / std::max(took, message.second());
       return;
@@ -154,7 +159,7 @@ void flood(const Trial &trial, Result &result) {
 }
 
 /// Waits for the first echo, which may need ARP or an endpoint record. @return Its round-trip time.
-int64_t first_echo(int fd, const Trial &trial) {
+int64_t first_echo(int fd, const Trial& trial) {
   for (const int64_t end = now() + TIMEOUT; now() < end;) {
     const int64_t retry = now() + 50 * MS;
     Message message(trial.key, ECHO, UINT64_MAX, now());
@@ -167,7 +172,7 @@ int64_t first_echo(int fd, const Trial &trial) {
 }
 
 /// An open loop: a slow or lost reply delays no request.
-void ping(const Trial &trial, Result &result) {
+void ping(const Trial& trial, Result& result) {
   const int fd = must_connect(trial, SOCK_DGRAM);
   int64_t due = now() + trial.warm_up;
   const int64_t patience = LOSS_TIMEOUT + first_echo(fd, trial);
@@ -193,7 +198,7 @@ void ping(const Trial &trial, Result &result) {
 }
 
 /// Searches with probes that must not be fragmented (RFC 8899), so it needs no ICMP.
-void mtu(const Trial &trial, Result &result) {
+void mtu(const Trial& trial, Result& result) {
   constexpr int SIZES = 12, COPIES = 4;
   const int64_t patience = LOSS_TIMEOUT + first_echo(must_connect(trial, SOCK_DGRAM), trial);
   // Not connected: EMSGSIZE then means the MTU of the interface, not an earlier ICMP error.
@@ -210,7 +215,9 @@ void mtu(const Trial &trial, Result &result) {
     for (int i = 0; i < SIZES * COPIES; i++) {
       const int size = std::min(base + (i % SIZES + 1) * step, MTU_MAX);
       probe[0] = Message(trial.key, ECHO, size);
-      if (sendto(fd, probe, size - (is_v4 ? 28 : 48), 0, &trial.target.any, sizeof(trial.target)) < 0) continue;
+      if (sendto(fd, probe, size - (is_v4 ? 28 : 48), 0, &trial.target.any, sizeof(trial.target)) <
+          0)
+        continue;
       largest = std::max(largest, size);
       pacer.sent(size);
       sleep_until(now() + MS / 4);
@@ -228,7 +235,7 @@ void mtu(const Trial &trial, Result &result) {
 
 /// A closed loop of `operation`, which sends `packets` and returns whether it succeeded.
 template <typename Function>
-void repeat(const Trial &trial, Result &result, int packets, Function operation) {
+void repeat(const Trial& trial, Result& result, int packets, Function operation) {
   Pacer pacer(trial);
   const int64_t started = now();
   do {
@@ -245,10 +252,11 @@ void repeat(const Trial &trial, Result &result, int packets, Function operation)
 
 bool echo(int fd, uint64_t key) {
   Message message(key, ECHO);
-  return fd >= 0 && send_message(fd, message) && receive_message(fd, message) && message.is(key, ECHO);
+  return fd >= 0 && send_message(fd, message) && receive_message(fd, message) &&
+         message.is(key, ECHO);
 }
 
-void connections(const Trial &trial, Result &result) {
+void connections(const Trial& trial, Result& result) {
   repeat(trial, result, 5, [&] {
     const int fd = connect_to(trial, SOCK_STREAM);
     const bool is_answered = echo(fd, trial.key);
@@ -257,7 +265,7 @@ void connections(const Trial &trial, Result &result) {
   });
 }
 
-void requests(const Trial &trial, Result &result) {
+void requests(const Trial& trial, Result& result) {
   int fd = must_connect(trial, SOCK_STREAM);
   // A proxy connects to its backend only now.
   if (!echo(fd, trial.key)) fail("no reply over TCP");
@@ -270,7 +278,7 @@ void requests(const Trial &trial, Result &result) {
 }
 
 /// Whether the name has an A record (RFC 1035 §4.1).
-bool resolves(int fd, const char *name, uint16_t id) {
+bool resolves(int fd, const char* name, uint16_t id) {
   uint8_t packet[512] = {uint8_t(id >> 8), uint8_t(id), 1, 0, 0, 1};
   const size_t length = packet[12] = strnlen(name, 63);
   memcpy(packet + 13, name, length);
@@ -281,13 +289,13 @@ bool resolves(int fd, const char *name, uint16_t id) {
   return false;
 }
 
-void queries(const Trial &trial, Result &result) {
+void queries(const Trial& trial, Result& result) {
   const int fd = must_connect(trial, SOCK_DGRAM);
   uint16_t id = 0;
   repeat(trial, result, 1, [&] { return resolves(fd, trial.name, id++); });
 }
 
-void await_name(const Trial &trial, Result &) {
+void await_name(const Trial& trial, Result&) {
   const int fd = must_connect(trial, SOCK_DGRAM);
   const int64_t end = now() + trial.duration;
   for (uint16_t id = 0; !resolves(fd, trial.name, id); id++) {
@@ -297,20 +305,26 @@ void await_name(const Trial &trial, Result &) {
 }
 
 constexpr struct {
-  const char *name;
-  void (*run)(const Trial &, Result &);
+  const char* name;
+  void (*run)(const Trial&, Result&);
 } KINDS[] = {
-    {"stream", stream},           {"flood", flood},       {"ping", ping},       {"mtu", mtu},
-    {"connections", connections}, {"requests", requests}, {"queries", queries}, {"await-name", await_name},
+    {"stream", stream},
+    {"flood", flood},
+    {"ping", ping},
+    {"mtu", mtu},
+    {"connections", connections},
+    {"requests", requests},
+    {"queries", queries},
+    {"await-name", await_name},
 };
 
-void print(const std::vector<Result> &results) {
+void print(const std::vector<Result>& results) {
   double value = 0, done = 0, failed = 0;
   uint64_t most = SAMPLES_MAX;
-  for (const Result &result : results) most = std::max(most, result.done);
-  const char *separator = "";
+  for (const Result& result : results) most = std::max(most, result.done);
+  const char* separator = "";
   printf("{\"latenciesMs\":[");
-  for (const Result &result : results) {
+  for (const Result& result : results) {
     value += result.value;
     done += result.done;
     failed += result.failed;
@@ -324,13 +338,13 @@ void print(const std::vector<Result> &results) {
 
 }  // namespace
 
-void run_trial(const char *kind, const Trial &trial) {
-  for (const auto &[name, run] : KINDS) {
+void run_trial(const char* kind, const Trial& trial) {
+  for (const auto& [name, run] : KINDS) {
     if (strcmp(name, kind) != 0) continue;
     std::vector<Result> results(trial.streams);
     std::vector<std::thread> threads;
-    for (Result &result : results) threads.emplace_back(run, std::cref(trial), std::ref(result));
-    for (std::thread &thread : threads) thread.join();
+    for (Result& result : results) threads.emplace_back(run, std::cref(trial), std::ref(result));
+    for (std::thread& thread : threads) thread.join();
     return print(results);
   }
   fail("unknown kind of trial", 0);

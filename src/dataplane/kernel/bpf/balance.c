@@ -18,7 +18,8 @@ INLINE int resend(Skb skb, const struct port* port, struct mac destination) {
 }
 
 /** Leaves a flow to the proxy, or one to a VIP to the packet thread, which refuses and counts it. */
-INLINE int decline(Skb skb, const struct port* port, const struct flow_key* key, struct flow* flow) {
+INLINE int decline(Skb skb, const struct port* port, const struct flow_key* key,
+                   struct flow* flow) {
   if (!flow->ingress_ifindex) {
     set_macs(skb, VIP_MAC, port->mac);
     return bpf_redirect(port->tap, 0);
@@ -114,7 +115,8 @@ INLINE int open_flow(Skb skb, const struct port* port, __u16 action, __u32 backe
     return to_balancer(skb, port->veth, ASK_BACKEND);
   if (old) flow_retire(key, old);
   // Without an agent, only the proxy can try further backends and ports at once.
-  bool needs_retries = action == DO_BALANCE && flow.ingress_ifindex && flow.attempts && !is_udp(&segment);
+  bool needs_retries =
+      action == DO_BALANCE && flow.ingress_ifindex && flow.attempts && !is_udp(&segment);
   if (!service || needs_retries) return decline(skb, port, key, &flow);
 
   if (!flow.backend) flow.backend = next_round_robin(&flow, service);

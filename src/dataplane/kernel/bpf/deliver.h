@@ -33,7 +33,8 @@ INLINE bool must_free_metadata(Skb skb) {
 INLINE int to_external_dev(Skb skb, __u32 veth, __u32 ingress_ifindex) {
   if (!must_free_metadata(skb)) return bpf_redirect_neigh(ingress_ifindex, 0, 0, 0);
   struct mac argument = {{0, be16(ingress_ifindex >> 16), be16(ingress_ifindex)}};
-  if (bpf_skb_store_bytes(skb, sizeof argument, &argument, sizeof argument, 0)) return drop(DROP_REWRITE_FAILED);
+  if (bpf_skb_store_bytes(skb, sizeof argument, &argument, sizeof argument, 0))
+    return drop(DROP_REWRITE_FAILED);
   return to_balancer(skb, veth, DO_ANSWER);
 }
 
@@ -56,7 +57,8 @@ INLINE int to_client(Skb skb, __u32 veth) {
   if (flow->state == FLOW_OPENING && !is_udp(&segment) && !(segment.header.flags & TCP_SYN)) {
     if (is_agent_running()) return to_balancer(skb, veth, ASK_REFUSED);
     // The client answers an ACK from TIME-WAIT with a reset, and repeats its SYN (RFC 9293 §3.5.1).
-    if ((segment.header.flags & TCP_RST) && flow->attempts < SILENT_REFUSALS) return drop(DROP_BACKEND_REFUSED);
+    if ((segment.header.flags & TCP_RST) && flow->attempts < SILENT_REFUSALS)
+      return drop(DROP_BACKEND_REFUSED);
   }
   __u32 ingress_ifindex = flow->ingress_ifindex;
   rewrite(skb, &segment, &front, false);

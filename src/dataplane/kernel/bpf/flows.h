@@ -6,8 +6,9 @@
 
 #include "segment.h"
 
-extern char flow_setup, flow_state, frontends, services, backend_slots, backends, external_devs, locals, flows,
-    new_flows, replies, new_replies, returns, new_returns, oversize_udp_flows, firsts, events;
+extern char flow_setup, flow_state, frontends, services, backend_slots, backends, external_devs,
+    locals, flows, new_flows, replies, new_replies, returns, new_returns, oversize_udp_flows,
+    firsts, events;
 
 #define MILLISECOND 1000000ll
 #define SECOND (1000 * MILLISECOND)
@@ -98,13 +99,14 @@ INLINE void flow_report(const struct flow_key* key, const struct flow* flow, __u
   struct event* event = bpf_ringbuf_reserve(&events, sizeof *event, 0);
   if (!event) return;
   *event = (struct event){bpf_ktime_get_ns(), flow->bytes_up, flow->bytes_down, flow->id,
-                          flow->vni, flow->number, flow->backend, kind, flow->server_port,
-                          key->protocol};
+                          flow->vni,          flow->number,   flow->backend,    kind,
+                          flow->server_port,  key->protocol};
   bpf_ringbuf_submit(event, 0);
 }
 
 /** Writes a flow and its reply. If a map is full, the flow stays where it was. */
-INLINE void flow_store(void* flow_map, void* reply_map, struct flow_key* key, const struct flow* flow) {
+INLINE void flow_store(void* flow_map, void* reply_map, struct flow_key* key,
+                       const struct flow* flow) {
   struct reply side = backend_of(flow);
   flow_key_swap(key, &side);
   long error = bpf_map_update_elem(reply_map, key, &side, BPF_ANY);
@@ -180,7 +182,8 @@ INLINE __u32 track_tcp(const struct segment* segment, struct flow* flow, bool is
   if (flow->state != FLOW_OPENING && (advance > WINDOW_BYTES || advance < -WINDOW_BYTES)) return 0;
   if (flags & TCP_RST) {
     if (is_up) return EVENT_CLIENT_RESET;
-    return flow->exchange == EXCHANGE_ANSWERED || flow->fin_up ? EVENT_BACKEND_RESET : EVENT_ABORTED;
+    return flow->exchange == EXCHANGE_ANSWERED || flow->fin_up ? EVENT_BACKEND_RESET
+                                                               : EVENT_ABORTED;
   }
   bool has_data = advance > 0 && segment->payload;
   if (has_data) {

@@ -185,7 +185,8 @@ INLINE bool fits(Skb skb, const struct packet* packet, __u32 mtu) {
   if (!skb->gso_size) return false;
   __u32 bytes = packet->transport - packet->network + skb->gso_size;
   if (packet->protocol == IPPROTO_UDP) return bytes + UDP_BYTES <= mtu;
-  return packet->protocol == IPPROTO_TCP && bytes + (transport_byte(skb, packet, 12) >> 4) * 4 <= mtu;
+  return packet->protocol == IPPROTO_TCP &&
+         bytes + (transport_byte(skb, packet, 12) >> 4) * 4 <= mtu;
 }
 
 INLINE __u32 datagram_count(Skb skb) { return skb->gso_segs ?: 1; }

@@ -16,8 +16,8 @@
 #define be16(value) __builtin_bswap16(value)
 #define be32(value) __builtin_bswap32(value)
 
-extern char settings, ports, endpoints, neighbors, addresses, underlays, sockets, counters,
-    drops, fragments, fragmented;
+extern char settings, ports, endpoints, neighbors, addresses, underlays, sockets, counters, drops,
+    fragments, fragmented;
 
 typedef struct __sk_buff* Skb;
 

@@ -93,7 +93,8 @@ INLINE int enter(Skb skb, const struct port* port) {
     return may_open(&segment) ? begin(skb, &segment, flow, port) : TC_ACT_UNSPEC;
   if (segment.is_error) return to_balancer(skb, port->veth, ASK_ERROR_UP);
   if (is_udp(&segment) && !is_forwardable(skb, port->mtu)) {
-    struct oversize_udp_flow oversize = {segment.key.client, segment.key.client_port, segment.key.server_port};
+    struct oversize_udp_flow oversize = {segment.key.client, segment.key.client_port,
+                                         segment.key.server_port};
     flow->seen = now();
     bpf_map_update_elem(&oversize_udp_flows, &oversize, &flow->backend, BPF_ANY);
     return TC_ACT_UNSPEC;

@@ -102,7 +102,8 @@ INLINE bool is_whole_vxlan(Skb skb, const struct packet* outer, const struct tun
  * the single datagrams between them too, to keep the order.
  */
 INLINE bool may_be_train(Skb skb, const struct tunnel* tunnel) {
-  return tunnel->checksum && (skb->protocol == be16(ETH_P_IP) || !selects_device(tunnel->source_port));
+  return tunnel->checksum &&
+         (skb->protocol == be16(ETH_P_IP) || !selects_device(tunnel->source_port));
 }
 
 /** TC_ACT_UNSPEC leaves a packet to the next filter and the host. @param port Set if it is decapsulated. */
@@ -168,8 +169,7 @@ INLINE bool read_tunnel_key(Skb skb, __u32* vni, struct address* sender) {
     *sender = mapped(be32(key.remote_ipv4));
   else if (!bpf_skb_get_tunnel_key(skb, &key, TUNNEL_KEY_BYTES, BPF_F_TUNINFO_IPV6))
     *sender = *(struct address*)key.remote_ipv6;
-  else
-    return false;
+  else return false;
   *vni = key.tunnel_id;
   return true;
 }

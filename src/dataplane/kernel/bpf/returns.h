@@ -36,8 +36,8 @@ INLINE void track_return(const struct segment* segment, struct return_path* path
   if (before == FLOW_ESTABLISHED) return;
   if (is_udp(segment) && !is_up && before == FLOW_OPENING) {
     path->state = FLOW_ACCEPTED;
-  } else if (is_udp(segment) || (is_up ? be32(segment->header.acknowledgment) == path->next_down
-                                       : segment->payload)) {
+  } else if (is_udp(segment) ||
+             (is_up ? be32(segment->header.acknowledgment) == path->next_down : segment->payload)) {
     path->state = FLOW_ESTABLISHED;
     bpf_map_update_elem(&returns, &segment->key, path, BPF_ANY);
   }

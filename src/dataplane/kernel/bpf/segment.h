@@ -144,8 +144,8 @@ INLINE void rewrite(Skb skb, const struct segment* segment, const struct reply* 
                         &to->server, sizeof to->server, BPF_F_RECOMPUTE_CSUM);
   }
   if (!segment->offset) return;
-  __u32 numbers = is_up ? to->client_port | to->server_port << 16
-                        : to->server_port | to->client_port << 16;
+  __u32 numbers =
+      is_up ? to->client_port | to->server_port << 16 : to->server_port | to->client_port << 16;
   __u32 field = segment->offset + TCP_CHECKSUM;
   __u64 flags = 0;
   if (is_udp(segment)) {

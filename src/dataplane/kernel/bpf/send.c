@@ -21,7 +21,8 @@ INLINE bool is_own_reply(struct segment* segment) {
 INLINE int to_service(Skb skb, const struct port* port, struct segment* segment) {
   struct flow* flow = FIND(flows, &segment->key);
   if (!flow || !is_usable(segment, flow)) {
-    if (!flow && !is_syn(segment) && is_own_reply(segment)) return hairpin(skb, port, &segment->key);
+    if (!flow && !is_syn(segment) && is_own_reply(segment))
+      return hairpin(skb, port, &segment->key);
     struct flow_setup* setup = lookup(&flow_setup, 0);
     bool is_taken = may_open(segment) && setup && setup->is_current;
     return is_taken ? to_balancer(skb, port->veth, DO_BALANCE) : CONTINUE;

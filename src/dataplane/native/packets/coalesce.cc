@@ -249,7 +249,7 @@ void Coalescer::write_singly(const Flow& flow) {
 }
 
 void Coalescer::write_frame(int port, const uint8_t* frame, uint32_t length,
-                           const VnetHeader& header) {
+                            const VnetHeader& header) {
   iovec piece{const_cast<uint8_t*>(frame), length};
   sink_->write(port, header, &piece, 1);
 }

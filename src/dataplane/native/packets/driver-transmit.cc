@@ -45,13 +45,15 @@ void Driver::perform_ingress(int outputs) {
 }
 
 int Driver::finish_output(int output, uint8_t* to, size_t capacity) {
-  if (static_cast<uint32_t>(output) >= egress_.outputs_max || !is_in_bounds(egress_, output)) return 0;
+  if (static_cast<uint32_t>(output) >= egress_.outputs_max || !is_in_bounds(egress_, output))
+    return 0;
   const int32_t offset = egress_.out_offset[output];
   const uint32_t length = static_cast<uint32_t>(egress_.out_length[output]);
   const uint8_t* frame = egress_.arena + offset;
   const Offload offload = offload_at(egress_, egress_.out_row[output], offset);
   size_t used = 0;
-  auto append = [&](const uint8_t* head, uint32_t head_bytes, const uint8_t* body, uint32_t body_bytes) {
+  auto append = [&](const uint8_t* head, uint32_t head_bytes, const uint8_t* body,
+                    uint32_t body_bytes) {
     if (used + 4 + head_bytes + body_bytes > capacity) return false;
     store32(to + used, htonl(head_bytes + body_bytes));
     memcpy(to + used + 4, head, head_bytes);
@@ -159,7 +161,7 @@ void Driver::send_to_vtep(BatchMemory& batch, bool egress, int output) {
 }
 
 void Driver::send_super_frame(SendQueue* queue, int vtep, const uint8_t* frame, uint32_t length,
-                            const Offload& offload, uint32_t vni, bool encrypts) {
+                              const Offload& offload, uint32_t vni, bool encrypts) {
   Segmenter segmenter;
   if (!segmenter.begin(frame, length, offload, vni)) {
     stats_.at(Stat::DATAGRAM_SEND_DROPS) += 1;
@@ -181,7 +183,7 @@ void Driver::send_super_frame(SendQueue* queue, int vtep, const uint8_t* frame, 
 }
 
 void Driver::send_encrypted(SendQueue* queue, int vtep, const uint8_t* head, uint32_t head_length,
-                           const uint8_t* body, uint32_t body_length) {
+                            const uint8_t* body, uint32_t body_length) {
   const uint32_t length = head_length + body_length + ENCRYPTION_BYTES;
   if (encrypted_used_ + length > ENCRYPTED_BYTES_MAX) drain_queues();
   if (encrypted_.empty()) encrypted_.resize(ENCRYPTED_BYTES_MAX);
@@ -217,7 +219,7 @@ void Driver::drain_queues() {
 void Driver::write_to_port(const BatchMemory& batch, int output) {
   const int32_t offset = batch.out_offset[output];
   const Offload offload = offload_at(batch, batch.out_row[output], offset);
-  VnetHeader header{offload.flags,   offload.gso_type,       0,
+  VnetHeader header{offload.flags,    offload.gso_type,       0,
                     offload.gso_size, offload.checksum_start, offload.checksum_offset};
   if (offload.flags == 0) header = VnetHeader{0, GSO_NONE, 0, 0, 0, 0};
   const uint32_t length = static_cast<uint32_t>(batch.out_length[output]);

@@ -58,11 +58,11 @@ const char* Driver::open() {
       if (errno == EAFNOSUPPORT || errno == EADDRNOTAVAIL) continue;
       return "bind";
     }
-    const int slots =
-        static_cast<int>(std::min<uint32_t>(Receiver::TRAINS_MAX, ingress_.row_bytes / SLOT_STRIDE));
+    const int slots = static_cast<int>(
+        std::min<uint32_t>(Receiver::TRAINS_MAX, ingress_.row_bytes / SLOT_STRIDE));
     for (int slot = 0; slot < slots; ++slot)
       receivers_[i]->set_slot(slot, ingress_.arena + slot * SLOT_STRIDE + SLOT_HEAD_BYTES,
-                             SLOT_BYTES);
+                              SLOT_BYTES);
     slots_ = slots;
     trains_per_read_ = slots;
     if (!poller_.watch_receiver(i, receivers_[i]->fd())) return "epoll_ctl";

@@ -120,9 +120,9 @@ class Driver final : FrameSink {
   SendQueue* queue_for(int vtep, uint32_t hash);
   void send_to_vtep(BatchMemory& batch, bool egress, int output);
   void send_super_frame(SendQueue* queue, int vtep, const uint8_t* frame, uint32_t length,
-                      const Offload& offload, uint32_t vni, bool encrypts);
+                        const Offload& offload, uint32_t vni, bool encrypts);
   void send_encrypted(SendQueue* queue, int vtep, const uint8_t* head, uint32_t head_length,
-                     const uint8_t* body, uint32_t body_length);
+                      const uint8_t* body, uint32_t body_length);
   uint8_t* header_block();
   void flush_queues();
   void drain_queues();

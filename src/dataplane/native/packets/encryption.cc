@@ -160,7 +160,8 @@ void Encryption::allow_nonces(uint64_t first, uint64_t count) {
   allowed_ = count;
 }
 
-void Encryption::remove_receive_keys(int vtep, const std::vector<std::shared_ptr<ReceiveKey>>& keys) {
+void Encryption::remove_receive_keys(int vtep,
+                                     const std::vector<std::shared_ptr<ReceiveKey>>& keys) {
   for (const auto& key : keys) {
     auto [it, last] = receive_keys_.equal_range(key->cipher.key().number());
     while (it != last) it = it->second->vtep == vtep ? receive_keys_.erase(it) : std::next(it);

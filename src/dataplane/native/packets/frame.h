@@ -136,7 +136,8 @@ inline bool has_partial_checksum(const uint8_t* frame, const FrameView& view) {
 inline bool has_valid_checksum(const uint8_t* frame, const FrameView& view) {
   const uint32_t length = view.end - view.l4;
   const uint64_t sum = sum_addresses(frame, view.l3, view.ipv6, view.protocol) +
-                       summand16(static_cast<uint16_t>(length)) + sum_bytes(frame + view.l4, length);
+                       summand16(static_cast<uint16_t>(length)) +
+                       sum_bytes(frame + view.l4, length);
   return fold(sum) == 0xffff;
 }
 

@@ -52,7 +52,7 @@ void Poller::remove_port(int index) {
   if (!port.is_polled) epoll_ctl(epoll_, EPOLL_CTL_DEL, port.fd, nullptr);
   port.is_polled = false;
   polled_ports_.erase(std::remove(polled_ports_.begin(), polled_ports_.end(), index),
-                     polled_ports_.end());
+                      polled_ports_.end());
 }
 
 bool Poller::watch_receiver(int which, int fd) {
@@ -83,7 +83,7 @@ void Poller::adapt_poll_time() {
   const bool slept_too_early = was_request && now_micros_ - last_packet_micros_ <= longest;
   reads_since_sleep_ = 0;
   poll_micros_ = slept_too_early ? std::min(longest, 2 * poll_micros_)
-                              : std::max(busy_poll_micros_, poll_micros_ / 2);
+                                 : std::max(busy_poll_micros_, poll_micros_ / 2);
 }
 
 /** Returns idle descriptors to epoll, which reports at once what has arrived in the meantime. */

@@ -177,7 +177,8 @@ void SendQueue::flush() {
     if (message.segments > 1 && (error == EIO || error == EINVAL || error == EMSGSIZE)) {
       // EIO: the route cannot segment. Otherwise the segments exceed its MTU, and only smaller ones can be joined.
       VtepAddress& vtep = (*vteps_)[message.vtep];
-      vtep.gso_failed_bytes = error == EIO ? 0 : std::min(vtep.gso_failed_bytes, message.segment_size);
+      vtep.gso_failed_bytes =
+          error == EIO ? 0 : std::min(vtep.gso_failed_bytes, message.segment_size);
       vtep.gso_retry_micros = monotonic_micros() + GSO_RETRY_MICROS;
       send_singly(message);
     } else {

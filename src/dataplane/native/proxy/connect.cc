@@ -24,10 +24,8 @@ void ProxyThread::connect_to(Flow* flow, int32_t id, int32_t connect_millis, Sou
                      ? -ENETUNREACH
                      : start_connect(*backend, flow->client, now_nanos_, &flow->source);
   if (fd < 0) {
-    if (is_local_error(-fd))
-      reset(flow, FlowEnd::LIMIT);
-    else
-      on_refused(flow);
+    if (is_local_error(-fd)) reset(flow, FlowEnd::LIMIT);
+    else on_refused(flow);
     return;
   }
   flow->sides[BACKEND].fd = fd;
@@ -43,12 +41,9 @@ void ProxyThread::on_connecting(Flow* flow, uint32_t events) {
     int error = 0;
     socklen_t length = sizeof error;
     getsockopt(flow->sides[BACKEND].fd, SOL_SOCKET, SO_ERROR, &error, &length);
-    if (flow->source != Source::NODE)
-      retry_from_next_source(flow, error);
-    else if (is_local_error(error))
-      reset(flow, FlowEnd::LIMIT);
-    else
-      on_refused(flow);
+    if (flow->source != Source::NODE) retry_from_next_source(flow, error);
+    else if (is_local_error(error)) reset(flow, FlowEnd::LIMIT);
+    else on_refused(flow);
     return;
   }
   if (!(events & EPOLLOUT)) return;
@@ -71,7 +66,8 @@ void ProxyThread::retry_from_next_source(Flow* flow, int error) {
   if (error == ECONNREFUSED && flow->source == Source::CLIENT_ANY_PORT && has_ipv6)
     next = Source::NODE_IPV6;
   flow->was_ipv6_refused = flow->source == Source::NODE_IPV6 && error == ECONNREFUSED;
-  const int32_t left_millis = static_cast<int32_t>((flow->connect_by_nanos - now_nanos_) / 1'000'000LL);
+  const int32_t left_millis =
+      static_cast<int32_t>((flow->connect_by_nanos - now_nanos_) / 1'000'000LL);
   unqueue_connecting(flow);
   close(flow->sides[BACKEND].fd);
   flow->sides[BACKEND] = Side();
@@ -115,10 +111,8 @@ void ProxyThread::on_connected(Flow* flow) {
 void ProxyThread::note_ipv6_support(const Flow& flow) {
   const Backend* backend = proxy_->backend_at(flow.backend);
   if (backend == nullptr || !has_separate_ipv6(*backend, flow.client)) return;
-  if (flow.source != Source::NODE)
-    backend->ipv4_only.on_ipv6_accepted();
-  else if (flow.was_ipv6_refused)
-    backend->ipv4_only.on_ipv6_refused(now_nanos_);
+  if (flow.source != Source::NODE) backend->ipv4_only.on_ipv6_accepted();
+  else if (flow.was_ipv6_refused) backend->ipv4_only.on_ipv6_refused(now_nanos_);
 }
 
 /** After a timeout over IPv6, further clients use IPv4 at once. */
@@ -136,8 +130,8 @@ void ProxyThread::queue_proxy_header(Flow* flow) {
   socklen_t length = sizeof own;
   getsockname(flow->sides[CLIENT].fd, reinterpret_cast<sockaddr*>(&own), &length);
   uint8_t header[PROXY_HEADER_MAX];
-  const uint32_t bytes = write_proxy_header(header, backend->proxy_protocol, SOCK_STREAM, flow->client,
-                                          Endpoint::of(own));
+  const uint32_t bytes = write_proxy_header(header, backend->proxy_protocol, SOCK_STREAM,
+                                            flow->client, Endpoint::of(own));
   keep_pending(&flow->directions[UP], header, bytes);
 }
 
@@ -164,8 +158,8 @@ void ProxyThread::expire_connecting(int64_t now_nanos) {
       next_nanos = std::min(next_nanos, flow->connect_by_nanos);
     }
   }
-  expire_nanos_ =
-      next_nanos == INT64_MAX ? next_nanos : std::max(next_nanos, now_nanos + EXPIRE_INTERVAL_NANOS);
+  expire_nanos_ = next_nanos == INT64_MAX ? next_nanos
+                                          : std::max(next_nanos, now_nanos + EXPIRE_INTERVAL_NANOS);
 }
 
 }  // namespace shoal

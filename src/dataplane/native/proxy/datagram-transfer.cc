@@ -50,7 +50,7 @@ void DatagramRelay::Batch::arm(int first, bool with_peers) {
 void DatagramRelay::receive(DatagramPort* port, int fd) {
   // The descriptor may have been closed and reused by another port since epoll reported it.
   const bool is_bound = std::any_of(port->sockets.begin(), port->sockets.end(),
-                                   [=](const ListenSocket& socket) { return socket.fd == fd; });
+                                    [=](const ListenSocket& socket) { return socket.fd == fd; });
   if (!is_bound) return;
   up_->arm(0, true);
   const int count = recvmmsg(fd, up_->messages, DATAGRAM_BATCH, MSG_DONTWAIT, nullptr);
@@ -147,7 +147,7 @@ void DatagramRelay::forward_batch(DatagramFlow* flow, DatagramPort* port) {
 }
 
 int DatagramRelay::send_up(DatagramFlow* flow, const iovec* datagrams, mmsghdr* out, int count,
-                          bool* must_reconnect) {
+                           bool* must_reconnect) {
   iovec parts[DATAGRAM_BATCH][2];
   const bool has_header = flow->header_bytes > 0;
   for (int i = 0; i < count; ++i) {
@@ -239,10 +239,8 @@ void DatagramRelay::receive_replies(DatagramFlow* flow) {
 void DatagramRelay::note_ipv6_support(const DatagramFlow& flow) {
   const Backend* backend = proxy_->backend_at(flow.backend);
   if (backend == nullptr || !has_separate_ipv6(*backend, client_of(flow))) return;
-  if (flow.as_client)
-    backend->ipv4_only.on_ipv6_accepted();
-  else if (flow.was_ipv6_refused)
-    backend->ipv4_only.on_ipv6_refused(now_nanos_);
+  if (flow.as_client) backend->ipv4_only.on_ipv6_accepted();
+  else if (flow.was_ipv6_refused) backend->ipv4_only.on_ipv6_refused(now_nanos_);
 }
 
 /** Addresses a reply to the client, from the address that the client sent to. */

@@ -191,8 +191,7 @@ void DatagramRelay::run() {
       } else {
         DatagramFlow* flow = flow_at(number, static_cast<uint32_t>(tag >> 32));
         if (flow == nullptr || flow->state != DatagramState::OPEN) continue;
-        if (!(tag & SECOND_PORT_BIT))
-          receive_replies(flow);
+        if (!(tag & SECOND_PORT_BIT)) receive_replies(flow);
         else if (flow->second_port.relay(client_of(*flow), up_->bytes.get(), DATAGRAM_BYTES_MAX))
           touch(flow);
       }
@@ -208,8 +207,8 @@ void DatagramRelay::run() {
 int DatagramRelay::timeout_millis() const {
   int64_t due = proxy_->is_waking() ? INT64_MAX : events_.due_nanos();
   if (lru_.first() >= 0) {
-    due = std::min(
-        due, std::max(at(lru_.first())->last_active_nanos + idle_nanos_, now_nanos_ + EXPIRE_NANOS));
+    due = std::min(due, std::max(at(lru_.first())->last_active_nanos + idle_nanos_,
+                                 now_nanos_ + EXPIRE_NANOS));
   }
   if (!unconfirmed_.empty()) due = std::min(due, unconfirmed_.front().by_nanos);
   if (due == INT64_MAX) return -1;
@@ -248,10 +247,8 @@ void DatagramRelay::execute(Command& command) {
         if (command.backend != 0) events_.add(EventKind::RELEASED, 0, command.backend, 0, 0);
         return;
       }
-      if (command.backend != 0)
-        connect_to(flow, command.backend);
-      else
-        finish(flow, flow->has_failed ? FlowEnd::UNREACHABLE : FlowEnd::NO_BACKEND);
+      if (command.backend != 0) connect_to(flow, command.backend);
+      else finish(flow, flow->has_failed ? FlowEnd::UNREACHABLE : FlowEnd::NO_BACKEND);
       return;
     }
     case Command::MOVE:
@@ -380,7 +377,8 @@ void DatagramRelay::evict_idle_of(const Endpoint& client) {
   for (int32_t slot = lru_.first(); slot >= 0 && is_long_idle(*at(slot));) {
     DatagramFlow* flow = at(slot);
     slot = flow->after;
-    if (flow->state != DatagramState::NEEDS_BACKEND && shares_.is_same_client(flow->key.peer, client))
+    if (flow->state != DatagramState::NEEDS_BACKEND &&
+        shares_.is_same_client(flow->key.peer, client))
       finish(flow, FlowEnd::CLOSED);
   }
 }
@@ -399,10 +397,8 @@ void DatagramRelay::select_backend(DatagramFlow* flow, DatagramPort* port) {
     report(EventKind::QUEUE_LOW, *flow);
     events_.request_delivery();
   }
-  if (backend == 0)
-    request_backend(flow);
-  else
-    connect_to(flow, backend);
+  if (backend == 0) request_backend(flow);
+  else connect_to(flow, backend);
 }
 
 void DatagramRelay::request_backend(DatagramFlow* flow) {
@@ -420,10 +416,8 @@ void DatagramRelay::connect_to(DatagramFlow* flow, int32_t id) {
   const Backend* backend = proxy_->backend_at(id);
   const int fd = backend == nullptr ? -ENETUNREACH : connect_upstream(flow, *backend);
   if (fd < 0) {
-    if (is_local_error(-fd))
-      finish(flow, FlowEnd::LIMIT);
-    else
-      on_refused(flow, -fd);
+    if (is_local_error(-fd)) finish(flow, FlowEnd::LIMIT);
+    else on_refused(flow, -fd);
     return;
   }
   flow->fd = fd;
@@ -437,10 +431,8 @@ void DatagramRelay::connect_to(DatagramFlow* flow, int32_t id) {
   const uint64_t generation = flow->generation;
   const uint64_t tag = generation << 32 | static_cast<uint32_t>(flow->slot);
   if (flow->as_client) open_second_port(flow, tag);
-  if (!watch(epoll_, fd, tag))
-    finish(flow, FlowEnd::LIMIT);
-  else
-    send_queued(flow);
+  if (!watch(epoll_, fd, tag)) finish(flow, FlowEnd::LIMIT);
+  else send_queued(flow);
 }
 
 /** Connects from the client's address and port; from another port if a flow to this backend already uses them. */
@@ -479,8 +471,8 @@ void DatagramRelay::make_proxy_header(DatagramFlow* flow, const Backend& backend
   flow->header_bytes = 0;
   if (backend.proxy_protocol == 0) return;
   const Endpoint target(flow->key.local, ports_.at(flow->key.port)->port);
-  flow->header_bytes =
-      write_proxy_header(flow->header, backend.proxy_protocol, SOCK_DGRAM, client_of(*flow), target);
+  flow->header_bytes = write_proxy_header(flow->header, backend.proxy_protocol, SOCK_DGRAM,
+                                          client_of(*flow), target);
 }
 
 // --- Change of backend ---
@@ -489,10 +481,11 @@ void DatagramRelay::make_proxy_header(DatagramFlow* flow, const Backend& backend
 bool DatagramRelay::on_refused(DatagramFlow* flow, int error) {
   // ICMP errors from the task's VTEP: another node now uses this client's address and port.
   const bool is_foreign = error == EACCES || error == EHOSTUNREACH;
-  const bool must_reconnect = flow->fd >= 0 && flow->as_client && (!flow->has_response || is_foreign);
+  const bool must_reconnect =
+      flow->fd >= 0 && flow->as_client && (!flow->has_response || is_foreign);
   const Backend* backend = proxy_->backend_at(flow->backend);
   flow->was_ipv6_refused = must_reconnect && error == ECONNREFUSED && backend != nullptr &&
-                         has_separate_ipv6(*backend, client_of(*flow));
+                           has_separate_ipv6(*backend, client_of(*flow));
   fall_back_to_snat(flow);
   flow->is_snat_only = must_reconnect;
   if (must_reconnect) return true;
@@ -576,10 +569,8 @@ void DatagramRelay::expire() {
     DatagramFlow* flow = at(lru_.first());
     if (flow->last_active_nanos + idle_nanos_ > now_nanos_) return;
     // The flow waits for JavaScript to assign a backend.
-    if (flow->state == DatagramState::NEEDS_BACKEND)
-      touch(flow);
-    else
-      finish(flow, FlowEnd::CLOSED);
+    if (flow->state == DatagramState::NEEDS_BACKEND) touch(flow);
+    else finish(flow, FlowEnd::CLOSED);
   }
 }
 

@@ -246,7 +246,7 @@ class DatagramRelay {
   void send_queued(DatagramFlow* flow);
   /** @returns The number of datagrams sent or dropped; less than `count` if the backend refused. */
   int send_up(DatagramFlow* flow, const iovec* datagrams, mmsghdr* out, int count,
-             bool* must_reconnect);
+              bool* must_reconnect);
   bool enqueue(DatagramFlow* flow, const iovec& datagram);
   void drop_queued(DatagramFlow* flow, DatagramDrop reason);
   void receive_replies(DatagramFlow* flow);

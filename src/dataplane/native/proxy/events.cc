@@ -38,8 +38,8 @@ bool EventQueue::publish(int64_t now_nanos) {
   }
   const uint32_t count = count_.load(std::memory_order_relaxed);
   if (count == 0) return false;
-  const bool is_due =
-      is_urgent_ || count >= DELIVERY_EVENTS || now_nanos - published_since_nanos_ >= DELIVERY_NANOS;
+  const bool is_due = is_urgent_ || count >= DELIVERY_EVENTS ||
+                      now_nanos - published_since_nanos_ >= DELIVERY_NANOS;
   is_urgent_ = false;
   return is_due;
 }

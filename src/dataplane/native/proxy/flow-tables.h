@@ -64,7 +64,8 @@ inline uint64_t random_seed() {
 class ClientShares {
  public:
   /** @param seed Random, so that clients cannot provoke collisions. */
-  ClientShares(uint64_t seed, int flows_max) : seed_(seed), flows_per_client_max_((flows_max + 1) / 2) {}
+  ClientShares(uint64_t seed, int flows_max)
+      : seed_(seed), flows_per_client_max_((flows_max + 1) / 2) {}
 
   /** Counts one more flow. @returns False if the client is at its limit. */
   bool acquire(const Endpoint& client) {

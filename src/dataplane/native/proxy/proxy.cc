@@ -112,7 +112,7 @@ Listener* Proxy::listener_at(int number) {
 }
 
 void Proxy::queue_backends(int number, const int32_t* backends, uint32_t count,
-                          int32_t connect_millis) {
+                           int32_t connect_millis) {
   std::shared_lock<std::shared_mutex> lock(listeners_mutex_);
   BackendQueue* queue = backend_queue_of(number);
   if (queue != nullptr) queue->add(backends, count, connect_millis);
@@ -155,10 +155,8 @@ void Proxy::assign_backends(const int32_t* rows, uint32_t count) {
     const uint32_t generation = static_cast<uint32_t>(rows[1]);
     // The UDP relay has the index after the last TCP thread.
     if (thread > threads_.size()) continue;
-    if (thread == threads_.size())
-      datagrams_->assign_backend(slot, generation, rows[2]);
-    else
-      threads_[thread]->assign_backend(slot, generation, rows[2], rows[3]);
+    if (thread == threads_.size()) datagrams_->assign_backend(slot, generation, rows[2]);
+    else threads_[thread]->assign_backend(slot, generation, rows[2], rows[3]);
     to_notify |= 1ull << thread;
   }
   for (size_t i = 0; i < threads_.size(); ++i)

@@ -188,7 +188,7 @@ class Proxy {
   std::vector<int32_t> listen(int number, uint16_t port,
                               const std::vector<ListenAddress>& addresses);
   std::vector<int32_t> listen_datagrams(int number, uint16_t port,
-                                       const std::vector<ListenAddress>& addresses) {
+                                        const std::vector<ListenAddress>& addresses) {
     return datagrams_->listen(number, port, addresses);
   }
   /** Closes a listener; its TCP flows continue. @returns Unused preselected backends. */

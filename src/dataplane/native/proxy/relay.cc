@@ -72,8 +72,8 @@ ProxyThread::Step ProxyThread::flush(Flow* flow, int which) {
   const int to = flow->sides[1 - which].fd;
   ssize_t sent;
   if (direction.pending_bytes > 0)
-    sent =
-        send(to, direction.pending + direction.pending_offset, direction.pending_bytes, MSG_NOSIGNAL);
+    sent = send(to, direction.pending + direction.pending_offset, direction.pending_bytes,
+                MSG_NOSIGNAL);
   else
     sent = ::splice(direction.pipe[0], nullptr, to, nullptr, direction.pipe_bytes,
                     SPLICE_F_MOVE | SPLICE_F_NONBLOCK);
@@ -152,12 +152,9 @@ ProxyThread::Step ProxyThread::splice(Flow* flow, int which) {
 void ProxyThread::on_read(Flow* flow, int which, uint64_t count) {
   Direction& direction = flow->directions[which];
   direction.bytes += count;
-  if (count == 0)
-    direction.is_source_closed = true;
-  else if (which == DOWN)
-    on_response(flow);
-  else
-    on_request(flow);
+  if (count == 0) direction.is_source_closed = true;
+  else if (which == DOWN) on_response(flow);
+  else on_request(flow);
 }
 
 ProxyThread::Step ProxyThread::on_read_failed(Flow* flow, int which, int error) {

@@ -139,8 +139,8 @@ bool is_routable(const Endpoint& client) {
 
 bool set_transparent(int fd, const Endpoint& client) {
   const bool is_v4 = client.any.sa_family == AF_INET;
-  return set_option(fd, is_v4 ? IPPROTO_IP : IPPROTO_IPV6, is_v4 ? IP_TRANSPARENT : IPV6_TRANSPARENT,
-                   1);
+  return set_option(fd, is_v4 ? IPPROTO_IP : IPPROTO_IPV6,
+                    is_v4 ? IP_TRANSPARENT : IPV6_TRANSPARENT, 1);
 }
 
 /** Binds to the client's address; the kernel selects the port in connect(). */
@@ -227,7 +227,7 @@ bool ListenAddress::parse(const std::string& text, ListenAddress* address) {
 }
 
 std::vector<ListenSocket> remove_others(std::vector<ListenSocket>* sockets,
-                                       const std::vector<ListenAddress>& addresses) {
+                                        const std::vector<ListenAddress>& addresses) {
   const auto first = std::partition(sockets->begin(), sockets->end(), [&](const auto& socket) {
     return std::find(addresses.begin(), addresses.end(), socket.address) != addresses.end();
   });
@@ -247,14 +247,16 @@ int listen_at(const ListenAddress& address, uint16_t port, int backlog) {
     return address.inherited;
   }
   const int fd = listen_on(endpoint_of(address, AF_INET6, port), backlog);
-  return should_try_ipv4(address, fd) ? listen_on(endpoint_of(address, AF_INET, port), backlog) : fd;
+  return should_try_ipv4(address, fd) ? listen_on(endpoint_of(address, AF_INET, port), backlog)
+                                      : fd;
 }
 
 const Endpoint* transparent_target(const Backend& backend, const Endpoint& client,
-                                  int64_t now_nanos) {
+                                   int64_t now_nanos) {
   if (!backend.as_client || !is_routable(client)) return nullptr;
   if (client.any.sa_family == backend.address.any.sa_family) return &backend.address;
-  const bool uses_ipv6 = has_separate_ipv6(backend, client) && backend.ipv4_only.should_try(now_nanos);
+  const bool uses_ipv6 =
+      has_separate_ipv6(backend, client) && backend.ipv4_only.should_try(now_nanos);
   return uses_ipv6 ? &backend.address6 : nullptr;
 }
 
@@ -263,7 +265,8 @@ bool has_separate_ipv6(const Backend& backend, const Endpoint& client) {
          backend.address.any.sa_family != AF_INET6;
 }
 
-int start_connect(const Backend& backend, const Endpoint& client, int64_t now_nanos, Source* source) {
+int start_connect(const Backend& backend, const Endpoint& client, int64_t now_nanos,
+                  Source* source) {
   const Endpoint* target = *source == Source::NODE_IPV6 ? &backend.address6 : nullptr;
   if (*source == Source::CLIENT) target = transparent_target(backend, client, now_nanos);
   if (*source == Source::CLIENT_ANY_PORT)
@@ -289,7 +292,7 @@ int bind_at(const ListenAddress& address, uint16_t port) {
     socklen_t length = sizeof family;
     getsockopt(address.inherited, SOL_SOCKET, SO_DOMAIN, &family, &length);
     return set_port_options(address.inherited, family) ? address.inherited
-                                                     : failed(address.inherited);
+                                                       : failed(address.inherited);
   }
   const int fd = bind_datagrams(endpoint_of(address, AF_INET6, port));
   return should_try_ipv4(address, fd) ? bind_datagrams(endpoint_of(address, AF_INET, port)) : fd;
@@ -311,7 +314,7 @@ int connect_datagrams(const Backend& backend, const Endpoint& client, const Endp
 }
 
 uint32_t write_proxy_header(uint8_t* at, int version, int type, const Endpoint& client,
-                          const Endpoint& target) {
+                            const Endpoint& target) {
   const int family = client.any.sa_family;
   const bool is_known = family == target.any.sa_family && family != AF_UNSPEC;
   const bool is_v4 = family == AF_INET;
@@ -342,7 +345,8 @@ uint32_t write_proxy_header(uint8_t* at, int version, int type, const Endpoint& 
   const uint32_t length = is_known ? 2 * address_bytes + 4 : 0;
   memcpy(at, signature, sizeof signature);
   at[12] = 0x21;
-  at[13] = static_cast<uint8_t>(!is_known ? 0 : (is_v4 ? 0x10 : 0x20) | (type == SOCK_DGRAM ? 2 : 1));
+  at[13] =
+      static_cast<uint8_t>(!is_known ? 0 : (is_v4 ? 0x10 : 0x20) | (type == SOCK_DGRAM ? 2 : 1));
   at[14] = 0;
   at[15] = static_cast<uint8_t>(length);
   if (!is_known) return 16;

@@ -59,7 +59,7 @@ struct ListenSocket {
 
 /** Removes sockets at other than the given addresses. @returns The removed sockets, still open. */
 std::vector<ListenSocket> remove_others(std::vector<ListenSocket>* sockets,
-                                       const std::vector<ListenAddress>& addresses);
+                                        const std::vector<ListenAddress>& addresses);
 bool contains(const std::vector<ListenSocket>& sockets, const ListenAddress& address);
 
 /**
@@ -127,7 +127,7 @@ constexpr uint32_t PROXY_HEADER_MAX = 128;
  * @returns Bytes written.
  */
 uint32_t write_proxy_header(uint8_t* at, int version, int type, const Endpoint& client,
-                          const Endpoint& target);
+                            const Endpoint& target);
 
 /** Idle time before the first keepalive probe. */
 constexpr int KEEPALIVE_SECONDS = 60;
@@ -149,7 +149,8 @@ int bind_at(const ListenAddress& address, uint16_t port);
  * @param source First source address to try; set to the one used.
  * @returns The descriptor, or a negative errno.
  */
-int start_connect(const Backend& backend, const Endpoint& client, int64_t now_nanos, Source* source);
+int start_connect(const Backend& backend, const Endpoint& client, int64_t now_nanos,
+                  Source* source);
 
 /**
  * Opens a connected UDP socket, which reports ICMP errors.
@@ -161,7 +162,8 @@ int start_connect(const Backend& backend, const Endpoint& client, int64_t now_na
 int connect_datagrams(const Backend& backend, const Endpoint& client, const Endpoint** target);
 
 /** @returns The backend's address for connections from this client's own address; null: use this node's. */
-const Endpoint* transparent_target(const Backend& backend, const Endpoint& client, int64_t now_nanos);
+const Endpoint* transparent_target(const Backend& backend, const Endpoint& client,
+                                   int64_t now_nanos);
 
 /** Whether this client is connected to `address6` and IPv4 clients to `address`. */
 bool has_separate_ipv6(const Backend& backend, const Endpoint& client);

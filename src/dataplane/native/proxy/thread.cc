@@ -45,7 +45,8 @@ bool ProxyThread::open() {
   wake_fd_ = eventfd(0, EFD_NONBLOCK | EFD_CLOEXEC);
   spare_fd_ = open_spare();
   buffer_ = std::make_unique<uint8_t[]>(COPY_BYTES);
-  return epoll_ >= 0 && wake_fd_ >= 0 && watch(wake_fd_, WAKE_BIT, EPOLLIN | EPOLLET, EPOLL_CTL_ADD);
+  return epoll_ >= 0 && wake_fd_ >= 0 &&
+         watch(wake_fd_, WAKE_BIT, EPOLLIN | EPOLLET, EPOLL_CTL_ADD);
 }
 
 void ProxyThread::start() {
@@ -85,7 +86,7 @@ bool ProxyThread::watch_listener(int number, int fd) {
 void ProxyThread::unwatch_listener(int fd) { epoll_ctl(epoll_, EPOLL_CTL_DEL, fd, nullptr); }
 
 void ProxyThread::assign_backend(int32_t slot, uint32_t generation, int32_t backend,
-                                int32_t connect_millis) {
+                                 int32_t connect_millis) {
   std::lock_guard<std::mutex> lock(commands_mutex_);
   commands_.push_back({Command::ASSIGN, slot, generation, backend, connect_millis, -1, Endpoint()});
 }
@@ -114,7 +115,8 @@ void ProxyThread::run() {
   while (!is_stopping_) {
     now_nanos_ = monotonic_nanos();
     const bool is_busy = !unfinished_.empty() || now_nanos_ < busy_until_nanos;
-    const int count = epoll_wait(epoll_, events, EVENTS_MAX, is_busy ? 0 : timeout_millis(now_nanos_));
+    const int count =
+        epoll_wait(epoll_, events, EVENTS_MAX, is_busy ? 0 : timeout_millis(now_nanos_));
     now_nanos_ = monotonic_nanos();
     if (count > 0 && proxy_->config().busy_poll_nanos > 0)
       busy_until_nanos = now_nanos_ + proxy_->config().busy_poll_nanos;
@@ -148,8 +150,8 @@ int ProxyThread::timeout_millis(int64_t now_nanos) const {
   int64_t due = proxy_->is_waking() ? INT64_MAX : events_.due_nanos();
   due = std::min(due, expire_nanos_);
   if (awaiting_response_.first() >= 0)
-    due = std::min(
-        due, at(awaiting_response_.first())->request_nanos + proxy_->config().response_timeout_nanos);
+    due = std::min(due, at(awaiting_response_.first())->request_nanos +
+                            proxy_->config().response_timeout_nanos);
   if (due == INT64_MAX) return -1;
   return static_cast<int>(std::clamp<int64_t>((due - now_nanos + 999'999) / 1'000'000, 0, 60'000));
 }
@@ -169,10 +171,8 @@ void ProxyThread::on_event(uint64_t tag, uint32_t events) {
   Flow* flow = flow_at(number, static_cast<uint32_t>(tag >> 32));
   if (flow == nullptr) return;
   const int side = tag & SIDE_BIT ? BACKEND : CLIENT;
-  if (flow->state == FlowState::RELAYING)
-    on_relaying(flow, side, events);
-  else if (flow->state == FlowState::CONNECTING && side == BACKEND)
-    on_connecting(flow, events);
+  if (flow->state == FlowState::RELAYING) on_relaying(flow, side, events);
+  else if (flow->state == FlowState::CONNECTING && side == BACKEND) on_connecting(flow, events);
 }
 
 void ProxyThread::run_commands() {
@@ -192,8 +192,7 @@ void ProxyThread::execute(const Command& command) {
       if (flow == nullptr || flow->state != FlowState::NEEDS_BACKEND) return;
       if (command.backend != 0)
         connect_to(flow, command.backend, command.connect_millis, first_source(*flow));
-      else
-        reset(flow, flow->has_failed ? FlowEnd::UNREACHABLE : FlowEnd::NO_BACKEND);
+      else reset(flow, flow->has_failed ? FlowEnd::UNREACHABLE : FlowEnd::NO_BACKEND);
       return;
     }
     case Command::RESET:
@@ -288,15 +287,14 @@ void ProxyThread::start_flow(int fd, int32_t number, const Endpoint& client, Lis
   client.write_address(event->client);
   bool is_low = false;
   int32_t connect_millis = 0;
-  const int32_t backend = listener == nullptr ? 0 : listener->backends.pop(&is_low, &connect_millis);
+  const int32_t backend =
+      listener == nullptr ? 0 : listener->backends.pop(&is_low, &connect_millis);
   if (is_low) {
     report(EventKind::QUEUE_LOW, *flow);
     events_.request_delivery();
   }
-  if (backend == 0)
-    request_backend(flow);
-  else
-    connect_to(flow, backend, connect_millis, first_source(*flow));
+  if (backend == 0) request_backend(flow);
+  else connect_to(flow, backend, connect_millis, first_source(*flow));
 }
 
 Flow* ProxyThread::new_flow() {

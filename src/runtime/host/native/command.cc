@@ -33,7 +33,7 @@ static void each_descriptor(int first, bool close_now) {
 void close_on_exec_from(int first) { each_descriptor(first, false); }
 void close_from(int first) { each_descriptor(first, true); }
 
-bool Cgroups::open(const Plan &plan, Failure &failure) {
+bool Cgroups::open(const Plan& plan, Failure& failure) {
   for (int i = 0; i < plan.cgroup_count; i++) {
     fds[count] = ::open(plan.cgroups[i], O_WRONLY | O_CLOEXEC);
     if (fds[count] < 0) {
@@ -45,9 +45,11 @@ bool Cgroups::open(const Plan &plan, Failure &failure) {
   return true;
 }
 
-static bool set_capabilities(const Plan &plan) {
+static bool set_capabilities(const Plan& plan) {
   for (int i = 0; i <= CAPABILITY_MAX; i++) {
-    if ((plan.capabilities >> i & 1) == 0 && prctl(PR_CAPBSET_DROP, i, 0, 0, 0) != 0 && errno != EINVAL) return false;
+    if ((plan.capabilities >> i & 1) == 0 && prctl(PR_CAPBSET_DROP, i, 0, 0, 0) != 0 &&
+        errno != EINVAL)
+      return false;
   }
   prctl(PR_CAP_AMBIENT, PR_CAP_AMBIENT_CLEAR_ALL, 0, 0, 0);
   return true;
@@ -76,7 +78,7 @@ static void reset_signals() {
   sigprocmask(SIG_SETMASK, &none, nullptr);
 }
 
-static bool set_streams(const CommandStreams &streams) {
+static bool set_streams(const CommandStreams& streams) {
   int in = streams.in, out = streams.out, err = streams.err;
   if (streams.terminal >= 0) {
     if (ioctl(streams.terminal, TIOCSCTTY, 0) != 0) return false;
@@ -85,7 +87,7 @@ static bool set_streams(const CommandStreams &streams) {
   return dup2(in, 0) == 0 && dup2(out, 1) == 1 && dup2(err, 2) == 2;
 }
 
-static const char *path_of(const Plan &plan) {
+static const char* path_of(const Plan& plan) {
   for (int i = 0; i < plan.envc; i++) {
     if (strncmp(plan.env[i], "PATH=", 5) == 0) return plan.env[i] + 5;
   }
@@ -93,10 +95,10 @@ static const char *path_of(const Plan &plan) {
 }
 
 /// @returns The exit code for a program that cannot be executed.
-static int execute(const Plan &plan, Failure &failure) {
-  char *name = plan.argv[0];
-  char *const *argv = plan.argv;
-  char *const *env = plan.env;
+static int execute(const Plan& plan, Failure& failure) {
+  char* name = plan.argv[0];
+  char* const* argv = plan.argv;
+  char* const* env = plan.env;
   int code = ENOENT;
   if (strchr(name, '/') != nullptr) {
     execve(name, argv, env);
@@ -104,11 +106,11 @@ static int execute(const Plan &plan, Failure &failure) {
     failure.set("exec: \"%.200s\": %s", name, strerror(code));
   } else {
     // Like execvpe, but with the PATH of the new environment.
-    for (const char *at = path_of(plan); *name != 0;) {
+    for (const char* at = path_of(plan); *name != 0;) {
       size_t length = strcspn(at, ":");
       char file[PATH_MAX];
-      if (snprintf(file, sizeof(file), "%.*s%s%s", static_cast<int>(length), at, length > 0 ? "/" : "./", name) <
-          PATH_MAX) {
+      if (snprintf(file, sizeof(file), "%.*s%s%s", static_cast<int>(length), at,
+                   length > 0 ? "/" : "./", name) < PATH_MAX) {
         struct stat facts;
         bool is_folder = stat(file, &facts) == 0 && S_ISDIR(facts.st_mode);
         if (!is_folder) execve(file, argv, env);
@@ -123,8 +125,9 @@ static int execute(const Plan &plan, Failure &failure) {
   return code == ENOENT || code == ENOTDIR ? EXIT_NOT_FOUND : EXIT_NOT_EXECUTABLE;
 }
 
-static bool set_up(const Plan &plan, const Cgroups &cgroups, const CommandStreams &streams, Failure &failure) {
-  const char *doing = "session";
+static bool set_up(const Plan& plan, const Cgroups& cgroups, const CommandStreams& streams,
+                   Failure& failure) {
+  const char* doing = "session";
   setsid();
   do {
     doing = "cgroup";
@@ -144,7 +147,8 @@ static bool set_up(const Plan &plan, const Cgroups &cgroups, const CommandStream
     doing = "ulimit";
     bool limited = true;
     for (int i = 0; i < plan.limit_count; i++)
-      limited = limited && setrlimit(static_cast<__rlimit_resource_t>(plan.limits[i].resource), &plan.limits[i].value) == 0;
+      limited = limited && setrlimit(static_cast<__rlimit_resource_t>(plan.limits[i].resource),
+                                     &plan.limits[i].value) == 0;
     if (!limited) break;
     doing = "working directory";
     if (chdir(plan.cwd) != 0) break;
@@ -152,7 +156,8 @@ static bool set_up(const Plan &plan, const Cgroups &cgroups, const CommandStream
     if (!set_capabilities(plan)) break;
     doing = "user";
     if (setgroups(static_cast<size_t>(plan.group_count), plan.groups) != 0 ||
-        setresgid(plan.gid, plan.gid, plan.gid) != 0 || setresuid(plan.uid, plan.uid, plan.uid) != 0)
+        setresgid(plan.gid, plan.gid, plan.gid) != 0 ||
+        setresuid(plan.uid, plan.uid, plan.uid) != 0)
       break;
     if (plan.uid == 0 && !keep_capabilities(plan.capabilities)) break;
     doing = "privileges";
@@ -165,7 +170,8 @@ static bool set_up(const Plan &plan, const Cgroups &cgroups, const CommandStream
   return false;
 }
 
-int run_command(const Plan &plan, const Cgroups &cgroups, const CommandStreams &streams, Failure &failure) {
+int run_command(const Plan& plan, const Cgroups& cgroups, const CommandStreams& streams,
+                Failure& failure) {
   reset_signals();
   close_on_exec_from(3);
   if (!set_up(plan, cgroups, streams, failure)) return EXIT_NOT_EXECUTABLE;

@@ -9,7 +9,7 @@ namespace shoal {
 struct Cgroups {
   int fds[CGROUPS_MAX];
   int count = 0;
-  bool open(const Plan &plan, Failure &failure);
+  bool open(const Plan& plan, Failure& failure);
 };
 
 struct CommandStreams {
@@ -19,7 +19,8 @@ struct CommandStreams {
 };
 
 /// Executes the command of the plan. Returns only on errors, with the exit code to use.
-int run_command(const Plan &plan, const Cgroups &cgroups, const CommandStreams &streams, Failure &failure);
+int run_command(const Plan& plan, const Cgroups& cgroups, const CommandStreams& streams,
+                Failure& failure);
 
 /// Sets the close-on-exec flag of all descriptors from `first` on.
 void close_on_exec_from(int first);

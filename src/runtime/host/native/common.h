@@ -14,7 +14,7 @@ namespace shoal {
 /// An error message of one line.
 struct Failure {
   char text[512] = "";
-  void set(const char *format, ...) __attribute__((format(printf, 2, 3))) {
+  void set(const char* format, ...) __attribute__((format(printf, 2, 3))) {
     va_list args;
     va_start(args, format);
     vsnprintf(text, sizeof(text), format, args);
@@ -22,8 +22,8 @@ struct Failure {
   }
 };
 
-inline bool write_all(int fd, const void *data, size_t size) {
-  const char *at = static_cast<const char *>(data);
+inline bool write_all(int fd, const void* data, size_t size) {
+  const char* at = static_cast<const char*>(data);
   while (size > 0) {
     ssize_t done = write(fd, at, size);
     if (done < 0 && errno == EINTR) continue;
@@ -34,6 +34,6 @@ inline bool write_all(int fd, const void *data, size_t size) {
   return true;
 }
 
-inline bool write_text(int fd, const char *text) { return write_all(fd, text, strlen(text)); }
+inline bool write_text(int fd, const char* text) { return write_all(fd, text, strlen(text)); }
 
 }  // namespace shoal

@@ -51,23 +51,23 @@ struct Relay {
   }
 };
 
-static void answer(int agent, const char *kind, const char *text) {
+static void answer(int agent, const char* kind, const char* text) {
   char line[600];
   snprintf(line, sizeof(line), "%s %s\n", kind, text);
   if (!write_text(agent, line)) errno = 0;
 }
 
-[[noreturn]] static void fail_exec(int agent, const char *message) {
+[[noreturn]] static void fail_exec(int agent, const char* message) {
   answer(agent, "E", message);
   _exit(EXIT_EXEC);
 }
 
-static const char *const NAMESPACES[] = {"net", "uts", "ipc", "pid", "mnt"};
+static const char* const NAMESPACES[] = {"net", "uts", "ipc", "pid", "mnt"};
 constexpr int NAMESPACE_COUNT = 5;
 
 /// Enters the namespaces of the task's first process. The start time is compared after opening them, so a process that
 /// reuses the PID is detected.
-static bool enter(const Plan &plan) {
+static bool enter(const Plan& plan) {
   int fds[NAMESPACE_COUNT];
   for (int i = 0; i < NAMESPACE_COUNT; i++) {
     char path[64];
@@ -105,7 +105,8 @@ static void kill_command() {
 }
 
 static void read_commands() {
-  ssize_t got = read(self.agent, self.commands + self.command_size, sizeof(self.commands) - 1 - self.command_size);
+  ssize_t got = read(self.agent, self.commands + self.command_size,
+                     sizeof(self.commands) - 1 - self.command_size);
   if (got < 0 && (errno == EINTR || errno == EAGAIN)) return;
   if (got <= 0) {
     close(self.agent);
@@ -114,8 +115,8 @@ static void read_commands() {
   }
   self.command_size += static_cast<size_t>(got);
   self.commands[self.command_size] = 0;
-  char *line = self.commands;
-  while (char *end = strchr(line, '\n')) {
+  char* line = self.commands;
+  while (char* end = strchr(line, '\n')) {
     winsize size = {0, 0, 0, 0};
     if (sscanf(line, "size %hu %hu", &size.ws_row, &size.ws_col) == 2 && self.terminal >= 0)
       ioctl(self.terminal, TIOCSWINSZ, &size);
@@ -138,7 +139,7 @@ static void on_child() {
 /// Forwards remaining output and exits. A background process may keep the pipe open, so this does not wait for its end.
 [[noreturn]] static void finish() {
   for (int i = 1; i < 3; i++) {
-    Relay &relay = self.relays[i];
+    Relay& relay = self.relays[i];
     if (relay.is_open()) fcntl(relay.to, F_SETFL, 0);
     for (int reads = 0; reads < LAST_READS_MAX && relay.is_open(); reads++) {
       relay.give();
@@ -151,14 +152,14 @@ static void on_child() {
 }
 
 [[noreturn]] static void relay_all() {
-  for (Relay &relay : self.relays) {
+  for (Relay& relay : self.relays) {
     if (relay.from >= 0) fcntl(relay.from, F_SETFL, O_NONBLOCK);
     if (relay.to >= 0) fcntl(relay.to, F_SETFL, O_NONBLOCK);
   }
   while (!self.is_over) {
     pollfd watched[8] = {{self.agent, POLLIN, 0}, {self.signals, POLLIN, 0}};
     for (int i = 0; i < 3; i++) {
-      Relay &relay = self.relays[i];
+      Relay& relay = self.relays[i];
       // poll reports a hangup on every listed descriptor, so list only those that are ready to be used.
       watched[2 + 2 * i] = {relay.wants_from() != 0 ? relay.from : -1, POLLIN, 0};
       watched[3 + 2 * i] = {relay.wants_to() != 0 ? relay.to : -1, POLLOUT, 0};
@@ -175,8 +176,8 @@ static void on_child() {
 }
 
 /// Creates pipes or a terminal. @param streams Receives the command's ends; ours go to the relays.
-static bool make_streams(CommandStreams &streams) {
-  Relay *relays = self.relays;
+static bool make_streams(CommandStreams& streams) {
+  Relay* relays = self.relays;
   if (self.plan.with_tty) {
     winsize size = {self.plan.rows, self.plan.columns, 0, 0};
     if (openpty(&self.terminal, &streams.terminal, nullptr, nullptr, &size) != 0) return false;
@@ -187,7 +188,8 @@ static bool make_streams(CommandStreams &streams) {
     return true;
   }
   int in[2], out[2], err[2];
-  if (pipe2(in, O_CLOEXEC) != 0 || pipe2(out, O_CLOEXEC) != 0 || pipe2(err, O_CLOEXEC) != 0) return false;
+  if (pipe2(in, O_CLOEXEC) != 0 || pipe2(out, O_CLOEXEC) != 0 || pipe2(err, O_CLOEXEC) != 0)
+    return false;
   streams.in = in[0];
   streams.out = out[1];
   streams.err = err[1];
@@ -203,7 +205,7 @@ static bool make_streams(CommandStreams &streams) {
 void run_exec(int agent) {
   self.agent = agent;
   fcntl(agent, F_SETFD, FD_CLOEXEC);
-  Plan &plan = self.plan;
+  Plan& plan = self.plan;
   if (!read_plan(agent, plan) || plan.target <= 0) fail_exec(agent, "incomplete or malformed plan");
   prctl(PR_SET_NAME, "shoal-exec", 0, 0, 0);
   prctl(PR_SET_DUMPABLE, 0, 0, 0, 0);

@@ -38,7 +38,7 @@ void LogWriter::flush() {
   used_ = 0;
 }
 
-void LogWriter::line(const char *stream, const char *data, size_t size, bool is_whole) {
+void LogWriter::line(const char* stream, const char* data, size_t size, bool is_whole) {
   timespec now;
   clock_gettime(CLOCK_REALTIME, &now);
   if (now.tv_sec != second_) {
@@ -53,21 +53,21 @@ void LogWriter::line(const char *stream, const char *data, size_t size, bool is_
     flush();
     next_file();
   }
-  used_ += static_cast<size_t>(snprintf(pending_ + used_, FRAME_BYTES_MAX, "%s.%09ldZ %s %c ", stamp_, now.tv_nsec,
-                                        stream, is_whole ? 'F' : 'P'));
+  used_ += static_cast<size_t>(snprintf(pending_ + used_, FRAME_BYTES_MAX, "%s.%09ldZ %s %c ",
+                                        stamp_, now.tv_nsec, stream, is_whole ? 'F' : 'P'));
   memcpy(pending_ + used_, data, size);
   used_ += size;
   pending_[used_++] = '\n';
 }
 
-bool OutputStream::pump(LogWriter &log) {
+bool OutputStream::pump(LogWriter& log) {
   ssize_t got = read(fd, buffer + size, sizeof(buffer) - size);
   if (got < 0 && (errno == EINTR || errno == EAGAIN)) return true;
   if (got <= 0) return false;
   size += static_cast<size_t>(got);
   size_t start = 0;
-  while (const void *end = memchr(buffer + start, '\n', size - start)) {
-    size_t length = static_cast<size_t>(static_cast<const char *>(end) - buffer) - start;
+  while (const void* end = memchr(buffer + start, '\n', size - start)) {
+    size_t length = static_cast<size_t>(static_cast<const char*>(end) - buffer) - start;
     log.line(name, buffer + start, length, true);
     start += length + 1;
   }
@@ -81,7 +81,7 @@ bool OutputStream::pump(LogWriter &log) {
   return true;
 }
 
-void OutputStream::finish(LogWriter &log) {
+void OutputStream::finish(LogWriter& log) {
   if (size > 0) log.line(name, buffer, size, false);
   size = 0;
   log.flush();

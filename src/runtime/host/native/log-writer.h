@@ -19,7 +19,7 @@ class LogWriter {
  public:
   /// @param folder Descriptor of the task's folder, which must stay open.
   bool open(int folder, uint64_t bytes_max, unsigned files_max);
-  void line(const char *stream, const char *data, size_t size, bool is_whole);
+  void line(const char* stream, const char* data, size_t size, bool is_whole);
   void flush();
 
  private:
@@ -40,14 +40,14 @@ class LogWriter {
 /// An output stream of the task.
 struct OutputStream {
   int fd = -1;
-  const char *name = "";
+  const char* name = "";
   char buffer[LINE_BYTES_MAX];
   size_t size = 0;
 
   /// Reads once and logs all complete lines. @returns `false` at the end of the stream.
-  bool pump(LogWriter &log);
+  bool pump(LogWriter& log);
   /// Logs a last line without a newline.
-  void finish(LogWriter &log);
+  void finish(LogWriter& log);
 };
 
 }  // namespace shoal

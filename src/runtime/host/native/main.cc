@@ -3,7 +3,7 @@
 #include "exec.h"
 #include "supervisor.h"
 
-int main(int argc, char **argv) {
+int main(int argc, char** argv) {
   constexpr int AGENT = 3;
   if (argc == 2 && strcmp(argv[1], "task") == 0) shoal::run_supervisor(AGENT);
   if (argc == 2 && strcmp(argv[1], "exec") == 0) shoal::run_exec(AGENT);

@@ -4,8 +4,8 @@
 
 namespace shoal {
 
-static bool read_all(int fd, void *target, size_t size) {
-  char *at = static_cast<char *>(target);
+static bool read_all(int fd, void* target, size_t size) {
+  char* at = static_cast<char*>(target);
   while (size > 0) {
     ssize_t got = read(fd, at, size);
     if (got < 0 && errno == EINTR) continue;
@@ -16,12 +16,12 @@ static bool read_all(int fd, void *target, size_t size) {
   return true;
 }
 
-static uint32_t u32_at(const char *at) {
-  const unsigned char *b = reinterpret_cast<const unsigned char *>(at);
+static uint32_t u32_at(const char* at) {
+  const unsigned char* b = reinterpret_cast<const unsigned char*>(at);
   return b[0] | b[1] << 8 | b[2] << 16 | static_cast<uint32_t>(b[3]) << 24;
 }
 
-bool next_step(const Plan &plan, size_t &offset, Step &step) {
+bool next_step(const Plan& plan, size_t& offset, Step& step) {
   if (offset + 2 > plan.size) return false;
   step.op = plan.bytes[offset];
   step.count = static_cast<unsigned char>(plan.bytes[offset + 1]);
@@ -40,13 +40,13 @@ bool next_step(const Plan &plan, size_t &offset, Step &step) {
   return true;
 }
 
-static uint64_t number(const Step &step, int index) {
+static uint64_t number(const Step& step, int index) {
   return index < step.count ? strtoull(step.argument[index], nullptr, 10) : 0;
 }
 
-static bool apply_limit(Plan &plan, const Step &step) {
+static bool apply_limit(Plan& plan, const Step& step) {
   if (plan.limit_count == 16 || step.count != 3) return false;
-  Limit &limit = plan.limits[plan.limit_count++];
+  Limit& limit = plan.limits[plan.limit_count++];
   limit.resource = static_cast<int>(number(step, 0));
   // strtoull converts -1 to RLIM_INFINITY.
   limit.value.rlim_cur = strtoull(step.argument[1], nullptr, 10);
@@ -55,15 +55,23 @@ static bool apply_limit(Plan &plan, const Step &step) {
 }
 
 /// Applies a setting; ignores steps, which have lower-case ops.
-static bool apply_setting(Plan &plan, const Step &step) {
+static bool apply_setting(Plan& plan, const Step& step) {
   if (step.op >= 'a' && step.op <= 'z') return true;
   if (step.count < 1) return false;
-  char *first = step.argument[0];
+  char* first = step.argument[0];
   switch (step.op) {
-    case 'D': plan.folder = first; return true;
-    case 'N': plan.namespaces = number(step, 0); return true;
-    case 'H': plan.hostname = first; return true;
-    case 'I': plan.with_init = *first == '1'; return true;
+    case 'D':
+      plan.folder = first;
+      return true;
+    case 'N':
+      plan.namespaces = number(step, 0);
+      return true;
+    case 'H':
+      plan.hostname = first;
+      return true;
+    case 'I':
+      plan.with_init = *first == '1';
+      return true;
     case 'T':
       plan.with_tty = true;
       plan.rows = static_cast<unsigned short>(number(step, 0));
@@ -78,8 +86,12 @@ static bool apply_setting(Plan &plan, const Step &step) {
       if (plan.cgroup_count == CGROUPS_MAX) return false;
       plan.cgroups[plan.cgroup_count++] = first;
       return true;
-    case 'O': plan.oom_events = first; return true;
-    case 'S': plan.oom_score = first; return true;
+    case 'O':
+      plan.oom_events = first;
+      return true;
+    case 'S':
+      plan.oom_score = first;
+      return true;
     case 'A':
       if (plan.argc == STRINGS_MAX) return false;
       plan.argv[plan.argc++] = first;
@@ -88,7 +100,9 @@ static bool apply_setting(Plan &plan, const Step &step) {
       if (plan.envc == STRINGS_MAX) return false;
       plan.env[plan.envc++] = first;
       return true;
-    case 'W': plan.cwd = first; return true;
+    case 'W':
+      plan.cwd = first;
+      return true;
     case 'U':
       plan.uid = static_cast<uid_t>(number(step, 0));
       plan.gid = static_cast<gid_t>(number(step, 1));
@@ -97,25 +111,32 @@ static bool apply_setting(Plan &plan, const Step &step) {
       if (plan.group_count == GROUPS_MAX) return false;
       plan.groups[plan.group_count++] = static_cast<gid_t>(number(step, 0));
       return true;
-    case 'C': plan.capabilities = strtoull(first, nullptr, 16); return true;
-    case 'P': plan.no_new_privileges = *first == '1'; return true;
-    case 'R': return apply_limit(plan, step);
+    case 'C':
+      plan.capabilities = strtoull(first, nullptr, 16);
+      return true;
+    case 'P':
+      plan.no_new_privileges = *first == '1';
+      return true;
+    case 'R':
+      return apply_limit(plan, step);
     case 'X':
       plan.target = static_cast<pid_t>(number(step, 0));
       plan.target_start = number(step, 1);
       return true;
-    default: return false;
+    default:
+      return false;
   }
 }
 
-bool read_plan(int fd, Plan &plan) {
+bool read_plan(int fd, Plan& plan) {
   char header[4];
   if (!read_all(fd, header, sizeof(header))) return false;
   plan.size = u32_at(header);
   if (plan.size == 0 || plan.size > PLAN_BYTES_MAX) return false;
-  void *memory = mmap(nullptr, plan.size, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+  void* memory =
+      mmap(nullptr, plan.size, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
   if (memory == MAP_FAILED) return false;
-  plan.bytes = static_cast<char *>(memory);
+  plan.bytes = static_cast<char*>(memory);
   if (!read_all(fd, plan.bytes, plan.size)) return false;
   size_t offset = 0;
   Step step;
@@ -127,7 +148,7 @@ bool read_plan(int fd, Plan &plan) {
   return offset == plan.size && plan.argc > 0;
 }
 
-void erase_contents(const Plan &plan) {
+void erase_contents(const Plan& plan) {
   size_t offset = 0;
   Step step;
   while (next_step(plan, offset, step)) {

@@ -21,7 +21,7 @@ constexpr int GROUPS_MAX = 64;
 struct Step {
   char op;
   int count;
-  char *argument[ARGUMENTS_MAX];
+  char* argument[ARGUMENTS_MAX];
   uint32_t length[ARGUMENTS_MAX];
 };
 
@@ -32,28 +32,28 @@ struct Limit {
 
 /// The settings of a plan. Steps stay in `bytes` and are parsed when they are executed.
 struct Plan {
-  char *bytes = nullptr;
+  char* bytes = nullptr;
   size_t size = 0;
 
-  const char *folder = nullptr;
+  const char* folder = nullptr;
   unsigned long namespaces = 0;
-  const char *hostname = nullptr;
+  const char* hostname = nullptr;
   bool with_init = true;
   bool with_tty = false;
   unsigned short rows = 0, columns = 0;
   bool with_log = false;
   uint64_t log_bytes_max = 0;
   unsigned log_files_max = 0;
-  const char *cgroups[CGROUPS_MAX];
+  const char* cgroups[CGROUPS_MAX];
   int cgroup_count = 0;
-  const char *oom_events = nullptr;
-  const char *oom_score = nullptr;
+  const char* oom_events = nullptr;
+  const char* oom_score = nullptr;
 
-  char *argv[STRINGS_MAX + 1];
+  char* argv[STRINGS_MAX + 1];
   int argc = 0;
-  char *env[STRINGS_MAX + 1];
+  char* env[STRINGS_MAX + 1];
   int envc = 0;
-  const char *cwd = "/";
+  const char* cwd = "/";
   uid_t uid = 0;
   gid_t gid = 0;
   gid_t groups[GROUPS_MAX];
@@ -69,12 +69,12 @@ struct Plan {
 };
 
 /// @returns `false` if the plan is incomplete or malformed.
-bool read_plan(int fd, Plan &plan);
+bool read_plan(int fd, Plan& plan);
 
 /// Parses the record at `offset` and advances it. @returns `false` at the end and at a malformed record.
-bool next_step(const Plan &plan, size_t &offset, Step &step);
+bool next_step(const Plan& plan, size_t& offset, Step& step);
 
 /// Overwrites the contents of files, which may be secrets.
-void erase_contents(const Plan &plan);
+void erase_contents(const Plan& plan);
 
 }  // namespace shoal

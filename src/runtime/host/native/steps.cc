@@ -28,7 +28,7 @@ struct State {
   int cover_fds[COVERS_MAX];
   int cover_count = 0;
   /// Paths that `cover` leaves out. They point into the plan.
-  const char *hidden[HIDDEN_MAX];
+  const char* hidden[HIDDEN_MAX];
   int hidden_count = 0;
 };
 
@@ -48,8 +48,8 @@ static bool raise_loopback() {
 }
 
 /// Like `mkdir -p`.
-static bool make_path(char *path, mode_t mode) {
-  for (char *at = path + 1; *at != 0; at++) {
+static bool make_path(char* path, mode_t mode) {
+  for (char* at = path + 1; *at != 0; at++) {
     if (*at != '/') continue;
     *at = 0;
     bool done = mkdir(path, 0755) == 0 || errno == EEXIST;
@@ -59,9 +59,9 @@ static bool make_path(char *path, mode_t mode) {
   return mkdir(path, mode) == 0 || errno == EEXIST;
 }
 
-static bool make_entry(char *path, bool is_folder) {
+static bool make_entry(char* path, bool is_folder) {
   if (is_folder) return make_path(path, 0755);
-  char *slash = strrchr(path, '/');
+  char* slash = strrchr(path, '/');
   if (slash != path) {
     *slash = 0;
     bool done = make_path(path, 0755);
@@ -75,7 +75,7 @@ static bool make_entry(char *path, bool is_folder) {
 }
 
 /// Bind-mounts an entry of folder `from` into folder `to`, which is on a tmpfs of ours.
-static void bind_entry(int from, int to, const char *name) {
+static void bind_entry(int from, int to, const char* name) {
   struct stat facts;
   if (fstatat(from, name, &facts, AT_SYMLINK_NOFOLLOW) != 0) return;
   if (S_ISLNK(facts.st_mode)) {
@@ -100,13 +100,13 @@ static void bind_entry(int from, int to, const char *name) {
   if (mount(source, target, nullptr, MS_BIND | MS_REC, nullptr) != 0) unlinkat(to, name, 0);
 }
 
-static bool hide(const char *path) {
+static bool hide(const char* path) {
   if (state.hidden_count == HIDDEN_MAX) return errno = E2BIG, false;
   state.hidden[state.hidden_count++] = path;
   return true;
 }
 
-static bool is_hidden(const char *folder, const char *name) {
+static bool is_hidden(const char* folder, const char* name) {
   char path[PATH_MAX + NAME_MAX + 2];
   snprintf(path, sizeof(path), "%s/%s", folder[1] == 0 ? "" : folder, name);
   for (int i = 0; i < state.hidden_count; i++) {
@@ -117,7 +117,7 @@ static bool is_hidden(const char *folder, const char *name) {
 
 /// Mounts a tmpfs at `at` and bind-mounts all entries of `folder` into it. Further entries can then be created that only
 /// the task sees.
-static bool cover(const char *folder, const char *at, Failure &failure) {
+static bool cover(const char* folder, const char* at, Failure& failure) {
   struct stat facts;
   int from = open(folder, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
   if (from < 0 || fstat(from, &facts) != 0 || state.cover_count == COVERS_MAX) {
@@ -126,10 +126,10 @@ static bool cover(const char *folder, const char *at, Failure &failure) {
     return false;
   }
   char options[64];
-  snprintf(options, sizeof(options), "mode=%o,uid=%u,gid=%u,size=64m", facts.st_mode & 07777, facts.st_uid,
-           facts.st_gid);
+  snprintf(options, sizeof(options), "mode=%o,uid=%u,gid=%u,size=64m", facts.st_mode & 07777,
+           facts.st_uid, facts.st_gid);
   int to = -1;
-  DIR *entries = nullptr;
+  DIR* entries = nullptr;
   bool done = false;
   if (mount("shoal", at, "tmpfs", 0, options) != 0) {
     failure.set("mount tmpfs at %s: %s", at, strerror(errno));
@@ -140,13 +140,14 @@ static bool cover(const char *folder, const char *at, Failure &failure) {
     state.cover_fds[state.cover_count] = to;
     state.covers[state.cover_count++] = facts.st_dev;
     int count = 0;
-    while (dirent *entry = readdir(entries)) {
+    while (dirent* entry = readdir(entries)) {
       if (strcmp(entry->d_name, ".") == 0 || strcmp(entry->d_name, "..") == 0) continue;
       if (++count > ENTRIES_MAX) break;
       if (!is_hidden(folder, entry->d_name)) bind_entry(from, to, entry->d_name);
     }
     done = count <= ENTRIES_MAX;
-    if (!done) failure.set("%s has too many entries to make a mount point or hide a file in it", folder);
+    if (!done)
+      failure.set("%s has too many entries to make a mount point or hide a file in it", folder);
   }
   if (entries != nullptr) closedir(entries);
   close(from);
@@ -161,7 +162,7 @@ static bool is_ours(dev_t device) {
 }
 
 /// Creates `path` for this task only; an existing path is left as it is.
-static bool mount_point(const char *path, bool is_folder, Failure &failure) {
+static bool mount_point(const char* path, bool is_folder, Failure& failure) {
   char wanted[PATH_MAX], folder[PATH_MAX], real[PATH_MAX];
   snprintf(wanted, sizeof(wanted), "%s", path);
   struct stat facts;
@@ -177,14 +178,14 @@ static bool mount_point(const char *path, bool is_folder, Failure &failure) {
     if (length <= 0) break;
     real[length] = 0;
     snprintf(folder, sizeof(folder), "%s", wanted);
-    char *slash = strrchr(folder, '/');
+    char* slash = strrchr(folder, '/');
     slash[slash == folder ? 1 : 0] = 0;
     if (real[0] == '/') snprintf(wanted, sizeof(wanted), "%s", real);
     else if (snprintf(wanted, sizeof(wanted), "%s/%s", folder, real) >= PATH_MAX) break;
   }
   snprintf(folder, sizeof(folder), "%s", wanted);
   do {
-    char *slash = strrchr(folder, '/');
+    char* slash = strrchr(folder, '/');
     if (slash == nullptr) break;
     slash[slash == folder ? 1 : 0] = 0;
   } while (stat(folder, &facts) != 0 && folder[1] != 0);
@@ -203,9 +204,10 @@ static bool mount_point(const char *path, bool is_folder, Failure &failure) {
 }
 
 /// Replaces the root directory with a covered copy, in which new entries can be created.
-static bool cover_root(const char *at, Failure &failure) {
+static bool cover_root(const char* at, Failure& failure) {
   if (!cover("/", at, failure)) return false;
-  if (chdir(at) != 0 || syscall(SYS_pivot_root, ".", ".") != 0 || umount2(".", MNT_DETACH) != 0 || chdir("/") != 0) {
+  if (chdir(at) != 0 || syscall(SYS_pivot_root, ".", ".") != 0 || umount2(".", MNT_DETACH) != 0 ||
+      chdir("/") != 0) {
     failure.set("new root: %s", strerror(errno));
     return false;
   }
@@ -213,9 +215,9 @@ static bool cover_root(const char *at, Failure &failure) {
 }
 
 /// Decodes the octal escapes of mountinfo.
-static void unescape(char *text) {
-  char *to = text;
-  for (char *from = text; *from != 0; from++) {
+static void unescape(char* text) {
+  char* to = text;
+  for (char* from = text; *from != 0; from++) {
     if (from[0] == '\\' && from[1] >= '0' && from[1] <= '3' && from[2] != 0 && from[3] != 0) {
       *to++ = static_cast<char>((from[1] - '0') << 6 | (from[2] - '0') << 3 | (from[3] - '0'));
       from += 3;
@@ -228,24 +230,25 @@ static void unescape(char *text) {
 
 /// Unmounts all mounts of a file system type in this mount namespace. Inherited nsfs mounts, for example, would keep
 /// other network namespaces alive as long as the task exists.
-static void detach_all(const char *type) {
-  FILE *file = fopen("/proc/self/mountinfo", "re");
+static void detach_all(const char* type) {
+  FILE* file = fopen("/proc/self/mountinfo", "re");
   if (file == nullptr) return;
-  char *line = nullptr;
+  char* line = nullptr;
   size_t capacity = 0, total = 0;
   char pattern[64];
   snprintf(pattern, sizeof(pattern), " - %s ", type);
   // Unmounting changes the list, so read all of it first.
-  char **found = nullptr;
+  char** found = nullptr;
   size_t count = 0;
   while (getline(&line, &capacity, file) > 0 && (total += strlen(line)) < MOUNTINFO_BYTES_MAX) {
     if (strstr(line, pattern) == nullptr) continue;
-    char *at = line;
-    for (int field = 0; field < 4 && at != nullptr; field++) at = strchr(at, ' ') ? strchr(at, ' ') + 1 : nullptr;
+    char* at = line;
+    for (int field = 0; field < 4 && at != nullptr; field++)
+      at = strchr(at, ' ') ? strchr(at, ' ') + 1 : nullptr;
     if (at == nullptr) continue;
     at[strcspn(at, " ")] = 0;
     unescape(at);
-    char **more = static_cast<char **>(realloc(found, (count + 1) * sizeof(char *)));
+    char** more = static_cast<char**>(realloc(found, (count + 1) * sizeof(char*)));
     if (more == nullptr) break;
     found = more;
     if ((found[count] = strdup(at)) != nullptr) count++;
@@ -259,19 +262,20 @@ static void detach_all(const char *type) {
   fclose(file);
 }
 
-static bool make_file(const Step &step) {
-  const char *path = step.argument[0];
+static bool make_file(const Step& step) {
+  const char* path = step.argument[0];
   int fd = open(path, O_CREAT | O_EXCL | O_WRONLY | O_CLOEXEC | O_NOFOLLOW, 0600);
   if (fd < 0) return false;
   bool done = write_all(fd, step.argument[4], step.length[4]) &&
-              fchown(fd, static_cast<uid_t>(atol(step.argument[2])), static_cast<gid_t>(atol(step.argument[3]))) == 0 &&
+              fchown(fd, static_cast<uid_t>(atol(step.argument[2])),
+                     static_cast<gid_t>(atol(step.argument[3]))) == 0 &&
               fchmod(fd, static_cast<mode_t>(strtoul(step.argument[1], nullptr, 8))) == 0;
   close(fd);
   explicit_bzero(step.argument[4], step.length[4]);
   return done;
 }
 
-static bool write_value(const char *path, const char *value) {
+static bool write_value(const char* path, const char* value) {
   int fd = open(path, O_WRONLY | O_CLOEXEC);
   if (fd < 0) return false;
   bool done = write_text(fd, value);
@@ -288,11 +292,12 @@ static bool write_value(const char *path, const char *value) {
 constexpr unsigned int RECURSIVE = 0x8000;
 
 /// Sets attributes such as read-only on the mount at `path`, and on those below it if `recursive`.
-static bool set_attributes(const char *path, bool recursive, unsigned long flags) {
+static bool set_attributes(const char* path, bool recursive, unsigned long flags) {
   struct {
     uint64_t set, clear, propagation, userns;
   } attributes = {flags, 0, 0, 0};
-  if (syscall(SYS_mount_setattr, AT_FDCWD, path, recursive ? RECURSIVE : 0, &attributes, sizeof(attributes)) == 0)
+  if (syscall(SYS_mount_setattr, AT_FDCWD, path, recursive ? RECURSIVE : 0, &attributes,
+              sizeof(attributes)) == 0)
     return true;
   if (errno != ENOSYS) return false;
   // Kernels before 5.12: only the mount itself. The values of MOUNT_ATTR_* and MS_* are the same here.
@@ -314,7 +319,7 @@ static bool set_covers_read_only() {
 #endif
 
 /// Clones the mount at `path`, with its present attributes; kernels before 5.2 only open the path.
-static bool open_source(int index, const char *path, bool recursive) {
+static bool open_source(int index, const char* path, bool recursive) {
   if (index < 0 || index >= SOURCES_MAX) return errno = EINVAL, false;
   constexpr unsigned int CLONE = 1;
   int fd = static_cast<int>(
@@ -325,29 +330,30 @@ static bool open_source(int index, const char *path, bool recursive) {
 }
 
 /// Parses `@3`, an opened source, which stays valid if its path is mounted over. @returns -1 for a path.
-static int source_index(const char *text) {
+static int source_index(const char* text) {
   int index = text[0] == '@' ? atoi(text + 1) : -1;
   return index < SOURCES_MAX ? index : -1;
 }
 
-static const char *or_null(const char *text) { return text[0] == 0 ? nullptr : text; }
+static const char* or_null(const char* text) { return text[0] == 0 ? nullptr : text; }
 
-static bool mount_one(char *const *a) {
-  const char *source = a[1];
+static bool mount_one(char* const* a) {
+  const char* source = a[1];
   unsigned long flags = strtoul(a[3], nullptr, 10);
   int index = source_index(source);
   char name[64];
   if (index >= 0) {
     constexpr unsigned int FROM_EMPTY_PATH = 4, TO_SYMLINKS = 0x10;
     if (state.cloned[index])
-      return syscall(SYS_move_mount, state.sources[index], "", AT_FDCWD, a[0], FROM_EMPTY_PATH | TO_SYMLINKS) == 0;
+      return syscall(SYS_move_mount, state.sources[index], "", AT_FDCWD, a[0],
+                     FROM_EMPTY_PATH | TO_SYMLINKS) == 0;
     snprintf(name, sizeof(name), "/proc/self/fd/%d", state.sources[index]);
     source = name;
   }
   return mount(source, a[0], or_null(a[2]), flags, or_null(a[4])) == 0;
 }
 
-static bool is_folder(const char *kind) {
+static bool is_folder(const char* kind) {
   int index = source_index(kind);
   struct stat facts;
   if (index < 0) return kind[0] == 'd';
@@ -355,37 +361,63 @@ static bool is_folder(const char *kind) {
 }
 
 /// On errors sets `failure`, or leaves the explanation to `errno`.
-static bool perform(const Step &step, Failure &failure) {
-  char *const *a = step.argument;
+static bool perform(const Step& step, Failure& failure) {
+  char* const* a = step.argument;
   switch (step.op) {
-    case 'o': return open_source(atoi(a[0]), a[1], a[2][0] == '1');
-    case 'm': return mount_one(a);
-    case 'a': return set_attributes(a[0], a[1][0] == '1', strtoul(a[2], nullptr, 10));
-    case 'p': return mount_point(a[0], is_folder(a[1]), failure);
-    case 'k': return access(a[0], F_OK) == 0 || make_entry(a[0], is_folder(a[1]));
-    case 'f': return make_file(step);
-    case 'w': return write_value(a[0], a[1]);
-    case 'l': return symlink(a[1], a[0]) == 0;
-    case 'h': return hide(a[0]);
-    case 'c': return cover(a[0], a[0], failure);
-    case 'q': return cover_root(a[0], failure);
-    case 'x': return detach_all(a[0]), true;
-    case 'u': return raise_loopback();
-    case 'z': return set_covers_read_only();
-    default: return errno = EINVAL, false;
+    case 'o':
+      return open_source(atoi(a[0]), a[1], a[2][0] == '1');
+    case 'm':
+      return mount_one(a);
+    case 'a':
+      return set_attributes(a[0], a[1][0] == '1', strtoul(a[2], nullptr, 10));
+    case 'p':
+      return mount_point(a[0], is_folder(a[1]), failure);
+    case 'k':
+      return access(a[0], F_OK) == 0 || make_entry(a[0], is_folder(a[1]));
+    case 'f':
+      return make_file(step);
+    case 'w':
+      return write_value(a[0], a[1]);
+    case 'l':
+      return symlink(a[1], a[0]) == 0;
+    case 'h':
+      return hide(a[0]);
+    case 'c':
+      return cover(a[0], a[0], failure);
+    case 'q':
+      return cover_root(a[0], failure);
+    case 'x':
+      return detach_all(a[0]), true;
+    case 'u':
+      return raise_loopback();
+    case 'z':
+      return set_covers_read_only();
+    default:
+      return errno = EINVAL, false;
   }
 }
 
 static int arguments_of(char op) {
   switch (op) {
-    case 'm': case 'f': return 5;
-    case 'a': case 'o': return 3;
-    case 'h': case 'c': case 'x': case 'q': case 'u': case 'z': return 1;
-    default: return 2;
+    case 'm':
+    case 'f':
+      return 5;
+    case 'a':
+    case 'o':
+      return 3;
+    case 'h':
+    case 'c':
+    case 'x':
+    case 'q':
+    case 'u':
+    case 'z':
+      return 1;
+    default:
+      return 2;
   }
 }
 
-bool perform_steps(const Plan &plan, bool of_run, Failure &failure) {
+bool perform_steps(const Plan& plan, bool of_run, Failure& failure) {
   size_t offset = 0;
   Step step;
   bool is_due = !of_run;
@@ -407,7 +439,7 @@ bool perform_steps(const Plan &plan, bool of_run, Failure &failure) {
       failure.text[0] = 0;
       continue;
     }
-    const char *about = step.op == 'o' ? step.argument[1] : step.argument[0];
+    const char* about = step.op == 'o' ? step.argument[1] : step.argument[0];
     if (failure.text[0] == 0) failure.set("%s: %s", about, strerror(errno));
     return false;
   }

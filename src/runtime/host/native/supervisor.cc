@@ -77,7 +77,8 @@ static Supervisor self;
 static unsigned long long now_ns() {
   timespec now;
   clock_gettime(CLOCK_REALTIME, &now);
-  return static_cast<unsigned long long>(now.tv_sec) * 1000000000ull + static_cast<unsigned long long>(now.tv_nsec);
+  return static_cast<unsigned long long>(now.tv_sec) * 1000000000ull +
+         static_cast<unsigned long long>(now.tv_nsec);
 }
 
 static time_t monotonic_seconds() {
@@ -97,13 +98,13 @@ unsigned long long start_time_of(pid_t pid) {
   close(fd);
   if (size <= 0) return 0;
   text[size] = 0;
-  char *at = strrchr(text, ')');
+  char* at = strrchr(text, ')');
   for (int field = 2; at != nullptr && field < 22; field++) at = strchr(at + 1, ' ');
   return at == nullptr ? 0 : strtoull(at + 1, nullptr, 10);
 }
 
 /// Replaces a file of the task's folder atomically.
-static void write_record(const char *name, const char *text) {
+static void write_record(const char* name, const char* text) {
   char partial[32];
   snprintf(partial, sizeof(partial), "%s.partial", name);
   int fd = openat(self.folder, partial, O_CREAT | O_TRUNC | O_WRONLY | O_CLOEXEC, 0600);
@@ -113,7 +114,7 @@ static void write_record(const char *name, const char *text) {
   if (done) renameat(self.folder, partial, self.folder, name);
 }
 
-static void sync_record(const char *name) {
+static void sync_record(const char* name) {
   int fd = openat(self.folder, name, O_RDONLY | O_CLOEXEC);
   if (fd < 0) return;
   fsync(fd);
@@ -126,14 +127,14 @@ static void wake_agent() {
   if (write(self.life, "!", 1) < 0) return;
 }
 
-static void answer_agent(const char *text) {
+static void answer_agent(const char* text) {
   if (self.agent < 0) return;
   if (!write_text(self.agent, text)) errno = 0;
   close(self.agent);
   self.agent = -1;
 }
 
-[[noreturn]] static void fail_prepare(const char *message) {
+[[noreturn]] static void fail_prepare(const char* message) {
   char text[600];
   snprintf(text, sizeof(text), "E %s\n", message);
   answer_agent(text);
@@ -142,7 +143,7 @@ static void answer_agent(const char *text) {
 
 // ---- the first process of the task
 
-[[noreturn]] static void fail_first(int report, int code, const Failure &failure) {
+[[noreturn]] static void fail_first(int report, int code, const Failure& failure) {
   char text[560];
   snprintf(text, sizeof(text), "%d %s", code, failure.text);
   write_text(report, text);
@@ -168,8 +169,8 @@ static void answer_agent(const char *text) {
   }
 }
 
-[[noreturn]] static void run_first(int report, const CommandStreams &streams) {
-  const Plan &plan = self.plan;
+[[noreturn]] static void run_first(int report, const CommandStreams& streams) {
+  const Plan& plan = self.plan;
   Failure failure;
   prctl(PR_SET_PDEATHSIG, SIGKILL, 0, 0, 0);
   close(self.ctl);
@@ -197,7 +198,8 @@ static void kill_first(int signal) {
 /// Reads an error message of the first process. End of file without one means that the command is executed.
 static void on_report() {
   for (;;) {
-    ssize_t got = read(self.report, self.message + self.message_size, sizeof(self.message) - 1 - self.message_size);
+    ssize_t got = read(self.report, self.message + self.message_size,
+                       sizeof(self.message) - 1 - self.message_size);
     if (got < 0 && errno == EINTR) continue;
     if (got <= 0) {
       if (got < 0) return;
@@ -211,21 +213,22 @@ static void on_report() {
   self.report = -1;
   if (self.message_size > 0) return;
   char text[128];
-  snprintf(text, sizeof(text), "%lu %d %llu %llu\n", self.run, self.first, start_time_of(self.first), now_ns());
+  snprintf(text, sizeof(text), "%lu %d %llu %llu\n", self.run, self.first,
+           start_time_of(self.first), now_ns());
   write_record("started", text);
   self.phase = Phase::RUNNING;
   wake_agent();
   if (self.pending_signal != 0) kill_first(self.pending_signal);
 }
 
-static void pump(OutputStream &stream) {
+static void pump(OutputStream& stream) {
   if (stream.fd < 0 || stream.pump(self.log)) return;
   close(stream.fd);
   stream.fd = -1;
 }
 
 /// Reads remaining output after the exit. Other processes may keep the pipe open, so this does not wait for its end.
-static void drain(OutputStream &stream) {
+static void drain(OutputStream& stream) {
   for (int i = 0; i < LAST_READS_MAX && stream.fd >= 0; i++) {
     pollfd one = {stream.fd, POLLIN, 0};
     if (poll(&one, 1, 0) <= 0) break;
@@ -242,15 +245,16 @@ static unsigned long oom_kills() {
   ssize_t size = self.oom_events < 0 ? -1 : pread(self.oom_events, text, sizeof(text) - 1, 0);
   if (size <= 0) return 0;
   text[size] = 0;
-  char *at = strstr(text, "oom_kill ");
+  char* at = strstr(text, "oom_kill ");
   return at == nullptr ? 0 : strtoul(at + strlen("oom_kill "), nullptr, 10);
 }
 
-static void finish_run(int code, const char *error) {
-  for (OutputStream &stream : self.outputs) drain(stream);
+static void finish_run(int code, const char* error) {
+  for (OutputStream& stream : self.outputs) drain(stream);
   unsigned long kills = oom_kills();
   char text[760];
-  snprintf(text, sizeof(text), "%lu %d %lu %llu\n%s\n", self.run, code, kills - self.oom_kills, now_ns(), error);
+  snprintf(text, sizeof(text), "%lu %d %lu %llu\n%s\n", self.run, code, kills - self.oom_kills,
+           now_ns(), error);
   self.oom_kills = kills;
   self.first = 0;
   self.phase = Phase::IDLE;
@@ -261,7 +265,7 @@ static void finish_run(int code, const char *error) {
 }
 
 /// @param streams Receives the command's ends.
-static bool make_outputs(CommandStreams &streams) {
+static bool make_outputs(CommandStreams& streams) {
   int null = open("/dev/null", O_RDWR | O_CLOEXEC);
   streams.in = streams.out = streams.err = null;
   if (null < 0) return false;
@@ -281,7 +285,7 @@ static bool make_outputs(CommandStreams &streams) {
   return true;
 }
 
-static void close_streams(const CommandStreams &streams) {
+static void close_streams(const CommandStreams& streams) {
   if (streams.out >= 0 && streams.out != streams.in) close(streams.out);
   if (streams.err >= 0 && streams.err != streams.in) close(streams.err);
   if (streams.in >= 0) close(streams.in);
@@ -315,7 +319,7 @@ static void start_run(unsigned long run) {
   self.first = static_cast<pid_t>(pid);
 }
 
-static void on_command(const char *command) {
+static void on_command(const char* command) {
   int signal = 0;
   unsigned long run = 0;
   if (sscanf(command, "go %lu", &run) == 1) {
@@ -331,14 +335,15 @@ static void on_command(const char *command) {
 }
 
 static void read_commands() {
-  ssize_t got = read(self.ctl, self.commands + self.command_size, sizeof(self.commands) - self.command_size);
+  ssize_t got =
+      read(self.ctl, self.commands + self.command_size, sizeof(self.commands) - self.command_size);
   if (got <= 0) return;
   self.command_size += static_cast<size_t>(got);
   size_t start = 0;
-  while (void *end = memchr(self.commands + start, '\n', self.command_size - start)) {
-    *static_cast<char *>(end) = 0;
+  while (void* end = memchr(self.commands + start, '\n', self.command_size - start)) {
+    *static_cast<char*>(end) = 0;
     on_command(self.commands + start);
-    start = static_cast<size_t>(static_cast<char *>(end) - self.commands) + 1;
+    start = static_cast<size_t>(static_cast<char*>(end) - self.commands) + 1;
   }
   self.command_size -= start;
   memmove(self.commands, self.commands + start, self.command_size);
@@ -347,7 +352,8 @@ static void read_commands() {
 
 static void on_signals() {
   for (signalfd_siginfo info; read(self.signals, &info, sizeof(info)) > 0;)
-    if (info.ssi_signo == SIGTERM) self.terminating_until = monotonic_seconds() + TERMINATION_SECONDS;
+    if (info.ssi_signo == SIGTERM)
+      self.terminating_until = monotonic_seconds() + TERMINATION_SECONDS;
   int status;
   for (pid_t pid; (pid = waitpid(-1, &status, WNOHANG)) > 0;) {
     if (pid != self.first) continue;
@@ -355,7 +361,7 @@ static void on_signals() {
     int code = WIFEXITED(status) ? WEXITSTATUS(status) : 128 + WTERMSIG(status);
     if (code == 0 && is_terminating()) code = 128 + SIGTERM;
     // `127 message`.
-    char *error = self.message_size > 0 ? strchr(self.message, ' ') : nullptr;
+    char* error = self.message_size > 0 ? strchr(self.message, ' ') : nullptr;
     finish_run(error == nullptr ? code : atoi(self.message), error == nullptr ? "" : error + 1);
   }
 }
@@ -391,7 +397,7 @@ static void end_without_folder() {
   }
 }
 
-static bool make_pipes(Failure &failure) {
+static bool make_pipes(Failure& failure) {
   if (mkfifoat(self.folder, "ctl", 0600) == 0 && mkfifoat(self.folder, "life", 0600) == 0) {
     self.ctl = openat(self.folder, "ctl", O_RDWR | O_NONBLOCK | O_CLOEXEC);
     self.life = openat(self.folder, "life", O_RDWR | O_NONBLOCK | O_CLOEXEC);
@@ -402,8 +408,8 @@ static bool make_pipes(Failure &failure) {
 }
 
 /// Opens files of the host's mount namespace, then enters the task's namespaces.
-static bool enter_namespaces(Failure &failure) {
-  const Plan &plan = self.plan;
+static bool enter_namespaces(Failure& failure) {
+  const Plan& plan = self.plan;
   self.folder = open(plan.folder, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
   if (self.folder < 0) {
     failure.set("%s: %s", plan.folder, strerror(errno));
@@ -432,7 +438,8 @@ void run_supervisor(int agent) {
   self.outputs[0].name = "stdout";
   self.outputs[1].name = "stderr";
   fcntl(agent, F_SETFD, FD_CLOEXEC);
-  if (!read_plan(agent, self.plan) || self.plan.folder == nullptr) fail_prepare("incomplete or malformed plan");
+  if (!read_plan(agent, self.plan) || self.plan.folder == nullptr)
+    fail_prepare("incomplete or malformed plan");
   prctl(PR_SET_NAME, "shoal-task", 0, 0, 0);
   prctl(PR_SET_DUMPABLE, 0, 0, 0, 0);
   umask(022);
