@@ -8,8 +8,10 @@ for (const [tool, ...args] of [
   ['tsc', '--noEmit'],
   ['tsc', '-p', 'src/observe/browser'],
   ['knip'],
+  ['node', 'scripts/c-style.mjs'],
 ]) {
   process.stdout.write(`== ${tool} ${args.join(' ')}\n`);
-  const { status } = spawnSync(`node_modules/.bin/${tool}`, args, { cwd: root, stdio: 'inherit' });
+  const program = tool === 'node' ? process.execPath : `node_modules/.bin/${tool}`;
+  const { status } = spawnSync(program, args, { cwd: root, stdio: 'inherit' });
   if (status !== 0) process.exit(1);
 }
