@@ -134,5 +134,22 @@ t.test(
       'core/somaxconn:777',
     ])
       t.ok(seen.includes(line), line);
+
+    await docker('network create -d overlay --attachable second');
+    const twice = await docker(`create --network mesh ${TEST_IMAGE}`);
+    await docker(`network connect second ${twice}`);
+    await docker(`start ${twice}`);
+    t.match(
+      await docker(`exec ${twice} ip route`),
+      /^default via \S+ dev eth2 /m,
+      'the link to the outside follows the overlays',
+    );
+    const late = await docker(`run -d --dns-search example.test ${TEST_IMAGE}`);
+    await docker(`network connect mesh ${late}`);
+    t.equal(
+      await docker(`exec ${late} cat /etc/resolv.conf`),
+      'nameserver 127.0.0.11\nsearch example.test\noptions ndots:0',
+      'a container that is connected later keeps its search domains',
+    );
   },
 );

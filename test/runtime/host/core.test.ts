@@ -1,10 +1,11 @@
 import fc from 'fast-check';
 import t from 'tap';
+import type { RuntimeTask } from '../../../src/runtime/core/runtime.js';
 import { capabilitiesOf } from '../../../src/runtime/host/core/capabilities.js';
 import { cgroupLayoutOf, cgroupPlanOf } from '../../../src/runtime/host/core/cgroups.js';
 import { signalOf } from '../../../src/runtime/host/core/linux.js';
 import { logOptionsOf } from '../../../src/runtime/host/core/log-options.js';
-import { environmentOf } from '../../../src/runtime/host/core/task-plan.js';
+import { environmentOf, resolvConfOf } from '../../../src/runtime/host/core/task-plan.js';
 import { usageOf } from '../../../src/runtime/host/core/usage.js';
 import { identityOf } from '../../../src/runtime/host/core/users.js';
 import { decodePlan, encodePlan, type PlanRecord } from '../../../src/runtime/host/wire/plan.js';
@@ -177,4 +178,15 @@ t.test('property: a plan survives encoding and decoding', async (t) => {
       return true;
     }),
   );
+});
+
+t.test("a task has the host's search domains unless it has its own", async (t) => {
+  const hostConf = 'nameserver 192.0.2.1\nsearch corp.test\n';
+  for (const network of ['resolver', 'isolated', 'host'] as const) {
+    const searchOf = (dns: object) =>
+      resolvConfOf({ network, container: { dns } } as RuntimeTask, hostConf).match(/^search.*/gm);
+    t.strictSame(searchOf({}), ['search corp.test'], network);
+    t.strictSame(searchOf({ nameservers: ['192.0.2.2'] }), ['search corp.test'], network);
+    t.strictSame(searchOf({ search: ['own.test'] }), ['search own.test'], network);
+  }
 });
