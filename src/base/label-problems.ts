@@ -7,6 +7,7 @@ import {
   type LabelName,
   type LabelScope,
 } from './labels.js';
+import { MULTICAST_OPTION } from './multicast-limit.js';
 import { nearestWord } from './nearest-word.js';
 import type { Labels } from './swarm-model.js';
 
@@ -70,6 +71,8 @@ function describeInvalid(name: LabelName, text: string): string {
 function describeIneffective(scope: LabelScope, key: string): string {
   if (isLabelName(key))
     return `label ${key} has no effect on ${PLACES[scope]}: ${describePlace(scope, key)}`;
+  if (key === MULTICAST_OPTION)
+    return `label ${key} has no effect: it is an option of a network, so set it with '--opt' or under 'driver_opts' in a compose file`;
   const unknown = `label ${quote(key)} is unknown and has no effect`;
   const suffix = nearestWord(key.slice(PREFIX.length), SUFFIXES);
   if (suffix === undefined)

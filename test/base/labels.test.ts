@@ -11,6 +11,7 @@ import {
   type LabelScope,
   readLabel,
 } from '../../src/base/labels.js';
+import { MULTICAST_OPTION } from '../../src/base/multicast-limit.js';
 
 const SCOPES: readonly LabelScope[] = [
   'service',
@@ -64,7 +65,8 @@ t.test('every label that the source or the manual names is in the table', async 
     ...manual.matchAll(/[` ](shoal\.[a-z.-]*[a-z])[`=]/g),
   ];
   const others = new Set(names.map(([, name = '']) => name).filter((name) => !isLabelName(name)));
-  for (const known of ['shoal.service', 'shoal.sock', 'shoal.alow-from']) others.delete(known);
+  for (const known of ['shoal.service', 'shoal.sock', 'shoal.alow-from', MULTICAST_OPTION])
+    others.delete(known);
   t.strictSame([...others], []);
   t.ok(names.length > 2 * LABEL_NAMES.length);
 });
@@ -135,6 +137,12 @@ t.test('each warning names its remedy', async (t) => {
       'shoal.constructor',
       '',
       'label shoal.constructor is unknown and has no effect: remove it, or give it another prefix than shoal.',
+    ],
+    [
+      'network',
+      MULTICAST_OPTION,
+      '500',
+      "label shoal.multicast-mbit has no effect: it is an option of a network, so set it with '--opt' or under 'driver_opts' in a compose file",
     ],
   ] as const)
     t.strictSame(labelWarnings(scope, { [key]: value }), [warning]);
