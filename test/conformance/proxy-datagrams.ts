@@ -1,6 +1,8 @@
 import { createSocket, type Socket } from 'node:dgram';
 import { once } from 'node:events';
+import { setTimeout as sleep } from 'node:timers/promises';
 import type { Test } from 'tap';
+import { MOVE_GRACE_MS } from '../../src/dataplane/services/policy.js';
 import { proxyHeader } from '../../src/dataplane/services/proxy/wire/proxy-protocol.js';
 import {
   askUdp,
@@ -12,6 +14,7 @@ import {
   udpBackend,
   until,
 } from '../support/ingress-lab.js';
+import { UNREADY_CASES } from '../support/unready-tasks.js';
 
 const NAMES = ['127.0.0.2', '127.0.0.3', '127.0.0.4'] as const;
 
@@ -167,14 +170,29 @@ export function datagramConformance(t: Test, { driver, knowsTarget }: DatagramCo
     ingress.update(inputs('udp', published, target, [endpoint(NAMES[0])]));
     const socket = await udpClient(t);
     t.equal(await askUdp(socket, '1', published), `${NAMES[0]} 1`);
-    ingress.update(
-      inputs('udp', published, target, [endpoint(NAMES[0], 'draining'), endpoint(NAMES[1])]),
-    );
-    t.equal(await askUdp(socket, '2', published), `${NAMES[0]} 2`, 'kept while the task drains');
     ingress.update(inputs('udp', published, target, [endpoint(NAMES[1])]));
     t.equal(await askUdp(socket, '3', published), `${NAMES[1]} 3`);
     t.equal(ingress.stats().ports[0]?.accepted, 1, 'still the same flow');
   });
+
+  for (const { name, tasks, moves } of UNREADY_CASES)
+    t.test(`a flow ${name}`, async (t) => {
+      const [published, target] = [await freePort(), await freePort()];
+      await udpBackend(t, NAMES[0], target);
+      await udpBackend(t, NAMES[1], target);
+      const ingress = openIngress(t, open);
+      ingress.update(inputs('udp', published, target, [endpoint(NAMES[0])]));
+      const socket = await udpClient(t);
+      t.equal(await askUdp(socket, '1', published), `${NAMES[0]} 1`);
+      const endpoints = tasks.map((task, i) => ({ ...endpoint(NAMES[i] as string), ...task }));
+      ingress.update(inputs('udp', published, target, endpoints));
+      // This timer expires after the driver's, but the addon's thread may take a moment longer.
+      await sleep(MOVE_GRACE_MS + 1);
+      const askTask = async () => (await askUdp(socket, '2', published)).split(' ')[0];
+      let task = await askTask();
+      for (let count = 0; count < 10 && task === NAMES[0]; count++) task = await askTask();
+      t.equal(task, NAMES[moves ? 1 : 0]);
+    });
 
   t.test('moves flows away from a task that does not listen', async (t) => {
     const [published, target] = [await freePort(), await freePort()];

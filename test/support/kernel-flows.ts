@@ -18,6 +18,7 @@ import { EventRing } from '../../src/dataplane/services/kernel/io/event-ring.js'
 import { numberOfAddress } from '../../src/dataplane/services/model.js';
 import { addressWords } from '../../src/dataplane/services/proxy/core/client-address.js';
 import { checksum, checksum6, ethernet, ip4, ipv4, ipv6, mac, udp } from './frames.js';
+import type { TaskHealth } from './unready-tasks.js';
 
 export const [FIN, SYN, RST, ACK] = [1, 2, 4, 16];
 /** Stations are numbers; the others are backends. */
@@ -136,9 +137,14 @@ export class FlowRig {
   }
 
   setBackends(ready: readonly number[], balance = {}, draining: readonly number[] = []): void {
-    const backends = [...ready, ...draining].map((n) => ({
+    const stateOf = (n: number) => (ready.includes(n) ? 'ready' : 'draining');
+    this.setTasks(new Map([...ready, ...draining].map((n) => [n, { state: stateOf(n) }])), balance);
+  }
+
+  setTasks(tasks: ReadonlyMap<number, TaskHealth>, balance = {}): void {
+    const backends = Array.from(tasks, ([n, health]) => ({
+      ...health,
       key: String(n),
-      state: ready.includes(n) ? ('ready' as const) : ('draining' as const),
       weight: n,
       isLocal: n === 2,
       mac: macNumber(n),

@@ -44,6 +44,12 @@ export class Mirror {
     this.#adopted.delete(id);
   }
 
+  /** Deletes the entry, also if it is adopted. */
+  delete(key: Buffer): void {
+    const id = textOf(key);
+    if (this.#own.delete(id) || this.#adopted.delete(id)) this.#map.delete(key);
+  }
+
   /** Makes these the only entries. */
   replace(entries: readonly (readonly [Buffer, Buffer])[]): void {
     for (const [id, text] of this.#own) this.#adopted.set(id, text);

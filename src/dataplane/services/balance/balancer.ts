@@ -142,6 +142,25 @@ export class Balancer {
     this.#rebuild();
   }
 
+  get hasReady(): boolean {
+    return this.#set.ready.length > 0;
+  }
+
+  /** Whether a ready backend is neither ejected nor excluded by its check. */
+  get hasHealthy(): boolean {
+    return this.#set.ready.length > this.#outliers.ejectedCount + this.#outliers.failingCount;
+  }
+
+  /** Whether the backend is excluded because its active check fails. */
+  isFailing(ticket: Ticket): boolean {
+    return this.#failing.size > 0 && this.#outliers.isFailing(this.#set.slotOf(ticket));
+  }
+
+  /** `NO_BACKEND` for an unknown key. The backend is not counted as used. */
+  findTicket(key: string): Ticket {
+    return this.#set.ticketOfKey(key);
+  }
+
   keyOf(ticket: Ticket): string | undefined {
     return this.#set.keyOf(ticket);
   }

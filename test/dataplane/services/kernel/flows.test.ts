@@ -1,4 +1,5 @@
 // Single packets through the programs for services. test/e2e/kernel-flows.test.ts has real links and published ports.
+
 import { deepStrictEqual as same } from 'node:assert';
 import { closeSync, readFileSync } from 'node:fs';
 import t, { type Test } from 'tap';
@@ -31,6 +32,7 @@ import {
   VIP,
 } from '../../../support/kernel-flows.js';
 import { damage } from '../../../support/random-frames.js';
+import { UNREADY_CASES } from '../../../support/unready-tasks.js';
 
 const skip = skipWithoutBpf();
 const MINUTE_MS = 60_000;
@@ -277,13 +279,13 @@ t.test(
 );
 
 t.test(
-  'flows stay with a draining task; when it is gone, UDP moves and TCP is reset',
+  'a connection stays with a draining task, and is reset when that is gone',
   { skip },
   async (t) => {
     const rig = rigOf(t, [2]);
     const [tcp, udp] = [rig.connect(1), rig.open(1, { isUdp: true })];
     rig.setBackends([3], {}, [2]);
-    t.same([udp.up()[5], tcp.up({ flags: ACK })[5], rig.sweep(10_000)], [2, 2, []]);
+    t.same([udp.up()[5], tcp.up({ flags: ACK })[5], rig.sweep(10_000)], [3, 2, []]);
     rig.setBackends([3]);
     t.same([udp.up()[5], rig.sweep(-10_000)], [3, []]);
     t.same(rig.sweep(4000).map(tail), [
@@ -300,6 +302,30 @@ t.test(
     ]);
   },
 );
+
+for (const { name, tasks, moves } of UNREADY_CASES)
+  t.test(
+    `a UDP flow ${name}; a connection stays, also with the next agent`,
+    { skip },
+    async (t) => {
+      const rig = rigOf(t, [2]);
+      const [tcp, udp] = [rig.connect(1), rig.open(1, { isUdp: true })];
+      udp.up({ data });
+      rig.setTasks(new Map(tasks.map((task, i) => [2 + i, task])));
+      t.ok(
+        udp
+          .down({ data })
+          .subarray(26, 30)
+          .equals(Buffer.of(10, 0, 1, VIP)),
+        'a late answer',
+      );
+      t.equal(udp.up({ data })[5], moves ? 3 : 2);
+      rig.startAgent();
+      t.same([rig.sweep(10_000), tcp.up({ flags: ACK })[5]], [[], 2]);
+      rig.setBackends([2]);
+      t.equal(rig.open(2).backend, 2, 'the task is used again once it is ready');
+    },
+  );
 
 t.test('a sweep adopts flows, and makes up for lost events', { skip }, async (t) => {
   const rig = rigOf(t, [2]);

@@ -154,6 +154,9 @@ class World {
     const key = `${client} ${port} ${isTcp} ${isV6}`;
     let held = this.flows.get(key);
     if (held !== undefined && this.states[held.task] === 'gone') held = undefined;
+    const hasReady = TASKS.some((n) => this.states[n] === 'ready');
+    if (held !== undefined && !isTcp && hasReady && this.states[held.task] !== 'ready')
+      held = undefined;
     // Until the connection is accepted, the client only repeats its SYN.
     const what = held === undefined || held.isAccepted || sends === 'reset' ? sends : 'syn';
     const isSyn = isTcp && what === 'syn';

@@ -2,6 +2,7 @@ import t from 'tap';
 import { DEFAULT_BALANCE } from '../../../../src/dataplane/services/balance/config.js';
 import { arp, checksum, ethernet, ipv4, ipv6, solicitation } from '../../../support/frames.js';
 import { endpointOf, macOfEndpoint, NETWORK_ID, portOf } from '../../../support/overlay.js';
+import { UNREADY_CASES } from '../../../support/unready-tasks.js';
 import {
   ACK,
   FIN,
@@ -294,6 +295,20 @@ t.test('moves a UDP flow when its task is removed', async (t) => {
   t.match(ask(), { toMac: M(4), isSound: true });
 });
 
+for (const { name, tasks, moves } of UNREADY_CASES)
+  t.test(`a UDP flow ${name}; a connection stays`, async (t) => {
+    const bench = new VipBench(only(3));
+    const datagram = udpPacket({ from: '10.0.1.1', to: VIP, fromPort: 9, toPort: 53 });
+    one(bench.egress('port-1', toVip(1, datagram)));
+    one(bench.egress('port-1', syn(4000)));
+    const endpoints = tasks.map((task, i) =>
+      endpointOf(i === 0 ? 'b' : 'c', 3 + i, { ...ofService(3 + i), ...task }),
+    );
+    bench.publish(vipInputs({ ports: [portOf(1), portOf(2), portOf(5)], endpoints }));
+    t.match(one(bench.egress('port-1', toVip(1, datagram))), { toMac: M(moves ? 4 : 3) });
+    t.match(one(bench.egress('port-1', up(4000, ACK))), { toMac: M(3) });
+  });
+
 t.test('tasks of a dead node keep their flows but get no new ones', async (t) => {
   const bench = new VipBench();
   const ports = [4000, 4001, 4002];
@@ -395,7 +410,7 @@ t.test('a port can be reused after its connection has closed', async (t) => {
   t.match(one(bench.egress('port-1', syn(4000))), { toMac: M(4) });
 });
 
-t.test('keeps idle connections for hours; resets evicted ones towards both ends', async (t) => {
+t.test('keeps idle connections for days; resets evicted ones towards both ends', async (t) => {
   const bench = new VipBench(only(3), 4);
   const down = (toPort: number, flags: number, sequence: number) =>
     bench.ingress(
@@ -410,7 +425,7 @@ t.test('keeps idle connections for hours; resets evicted ones towards both ends'
   bench.egress('port-1', syn(4000));
   down(4000, SYN | ACK, 500);
   bench.egress('port-1', up(4000, ACK, { sequence: 100, payload: 'abc' }));
-  bench.nowMs = 2.5 * 3_600_000;
+  bench.nowMs = 4.9 * 24 * 3_600_000;
   t.match(one(bench.egress('port-1', up(4000, ACK, { sequence: 103 }))), { toMac: M(3) });
   for (let port = 4001; port < 4004; port++) {
     bench.egress('port-1', syn(port));
@@ -427,6 +442,32 @@ t.test('keeps idle connections for hours; resets evicted ones towards both ends'
   );
   t.equal(bench.stats.totals.vipEvictions, 1);
   t.equal(sent.filter(({ flags }) => flags === SYN).length, 1, 'the new connection is forwarded');
+});
+
+t.test('connections expire after five days, or an hour after the first FIN', async (t) => {
+  const HOUR_MS = 3_600_000;
+  for (const [flags, idleMs] of [
+    [ACK, 120 * HOUR_MS],
+    [FIN | ACK, HOUR_MS],
+  ] as const) {
+    const bench = new VipBench(only(3), 2);
+    const accept = tcpPacket({
+      from: '10.0.1.3',
+      to: '10.0.1.1',
+      fromPort: 80,
+      toPort: 4000,
+      flags: SYN | ACK,
+    });
+    bench.egress('port-1', syn(4000));
+    bench.ingress('192.0.2.98', frameOf(M(3), M(1), accept, VIP));
+    bench.egress('port-1', up(4000, flags, { sequence: 100 }));
+    const evictionsAt = (nowMs: number) => {
+      bench.nowMs = nowMs;
+      bench.egress('port-1', up(4001, RST));
+      return bench.stats.totals.vipEvictions;
+    };
+    t.same([evictionsAt(idleMs), evictionsAt(idleMs + 1)], [0, 1]);
+  }
 });
 
 t.test('separates flows of two services from the same client port', async (t) => {

@@ -1,23 +1,12 @@
 import { CONSTANTS, decode, type Fields } from '../../../kernel/wire/layout.js';
 import { PROTOCOL_TCP } from '../../../wire/ipv4.js';
 import type { ServiceId } from '../../model.js';
+import { GONE_GRACE_MS, IDLE_MS } from '../../policy.js';
 import type { FlowKey } from '../wire/flow-packet.js';
 import type { FoundFlow } from './flow-store.js';
 import { textOfId } from './service-tables.js';
 import type { FlowParts } from './upcalls.js';
 
-/** Time for the last bytes of a removed task to arrive before its flows are reset. */
-export const GONE_GRACE_MS = 3000;
-
-const MINUTE_MS = 60_000;
-/** Idle timeouts. That of open connections is conntrack's. */
-const IDLE_MS = {
-  opening: MINUTE_MS,
-  udp: 3 * MINUTE_MS,
-  crowded: 15 * MINUTE_MS,
-  halfClosed: 60 * MINUTE_MS,
-  open: 5 * 24 * 60 * MINUTE_MS,
-};
 /** Share of a map's entries from which it counts as crowded. */
 const CROWDED = 0.75;
 

@@ -2,6 +2,7 @@ import { setOrDelete } from '../../../../base/collections.js';
 import { Mirror } from '../../../kernel/core/mirror.js';
 import { decode, encode, indexKey, MAPS } from '../../../kernel/wire/layout.js';
 import type { FlowBackend, FlowService, ServiceId } from '../../model.js';
+import { keepsBackend } from '../../policy.js';
 import type { FlowMaps } from './flow-store.js';
 
 /** Published ports beyond this many map entries stay with the proxy, so that all VIPs fit. */
@@ -14,6 +15,8 @@ export interface ServiceRow {
   readonly backends: Map<number, { readonly key: string; readonly backend: FlowBackend }>;
   /** By key. */
   readonly numbers: Map<string, number>;
+  /** Numbers of the backends that UDP flows must leave; see `parkedKey`. */
+  readonly parked: Set<number>;
   frontends: Buffer[];
   turns: number[];
   /** The balancer's state when `turns` was written. */
@@ -29,6 +32,16 @@ export const textOfId = ({ vni, number }: ServiceId) => `${vni} ${number}`;
 
 const itemKey = ({ vni, number }: ServiceId, item: number) =>
   encode('service_item', { vni, number, item });
+
+/** VNIs have 24 bits. */
+const PARKED = 1 << 24;
+
+/**
+ * The programs look up the backend of each datagram, and choose again if it is missing. So a backend that UDP flows must
+ * leave is parked under a key that they never use. It tells the next agent that the connections to it may stay.
+ */
+const parkedKey = ({ vni, number }: ServiceId, item: number) =>
+  itemKey({ vni: vni | PARKED, number }, item);
 
 /**
  * Writes services and their backends to the maps. The list of turns has the backends that the balancer would choose from.
@@ -59,12 +72,17 @@ export class ServiceTables {
     return this.#rows.get(textOfId(id));
   }
 
-  /** Also true for one of an earlier agent. */
+  /** Whether the backend exists, in this agent's tables or in those of an earlier one. */
   hasBackend(id: ServiceId, number: number): boolean {
+    return this.isInUse(id, number) || this.#maps.backends.has(parkedKey(id, number));
+  }
+
+  /** Whether the programs find the backend, for new flows and for datagrams. */
+  isInUse(id: ServiceId, number: number): boolean {
     return this.#maps.backends.has(itemKey(id, number));
   }
 
-  /** As `FlowOffload.set`. A backend is added before its turn, and removed after it. @returns The numbers of the removed ones. */
+  /** As `FlowOffload.set`. @returns The numbers of the removed backends. */
   set(wanted: FlowService, nowMs: number, changed?: readonly string[]): number[] {
     const known = this.get(wanted);
     const row = known ?? this.#add(wanted);
@@ -73,21 +91,22 @@ export class ServiceTables {
       known?.service === service && changed && areApart(row, changed) ? changed : undefined;
     row.service = service;
     const numbers = new Set<number>();
+    const updated = new Set<number>();
     for (const key of only ?? new Set([...service.backends.keys(), ...row.numbers.keys()])) {
       const backend = service.backends.get(key);
       for (const number of [row.numbers.get(key), backend?.number]) if (number) numbers.add(number);
       setOrDelete(row.numbers, key, backend?.number);
       if (backend === undefined || row.backends.get(backend.number)?.backend === backend) continue;
       row.backends.set(backend.number, { key, backend });
-      this.#writeBackend(service, backend);
+      updated.add(backend.number);
     }
     const removed = [...numbers].filter((number) => {
       const entry = row.backends.get(number);
       return entry && service.backends.get(entry.key) !== entry.backend;
     });
     for (const number of removed) row.backends.delete(number);
-    this.#writeTurns(row, nowMs, only && numbers);
-    for (const number of removed) this.#maps.backends.write(itemKey(service, number), undefined);
+    this.#writeRow(row, nowMs, updated, only && numbers);
+    for (const number of removed) this.#deleteBackend(row, number);
     if (only) return removed;
     this.#writeFrontends(row, service.addresses);
     // A label that closes the port may have been set while no agent ran.
@@ -105,8 +124,7 @@ export class ServiceTables {
     this.#writeFrontends(row, []);
     this.#maps.services.write(encode('service_id', id), undefined);
     for (const at of row.turns.keys()) this.#maps.backend_slots.write(itemKey(id, at), undefined);
-    for (const number of row.backends.keys())
-      this.#maps.backends.write(itemKey(id, number), undefined);
+    for (const number of row.backends.keys()) this.#deleteBackend(row, number);
     return [...row.backends.keys()];
   }
 
@@ -120,7 +138,7 @@ export class ServiceTables {
       row.ejected !== balancer.counts.ejected ||
       row.ejections !== balancer.ejectionsTotal
     )
-      this.#writeTurns(row, nowMs);
+      this.#writeRow(row, nowMs, new Set());
   }
 
   /** Leaves a backend's IPv6 clients to the proxy, until `retryIpv6`. */
@@ -128,12 +146,12 @@ export class ServiceTables {
     const backend = row.backends.get(number)?.backend;
     if (backend === undefined) return;
     this.#withoutIpv6.add(row);
-    this.#writeBackend(row.service, { ...backend, words6: undefined });
+    this.#writeBackend(row, { ...backend, words6: undefined });
   }
 
   retryIpv6(): void {
-    for (const { service, backends } of this.#withoutIpv6)
-      for (const { backend } of backends.values()) this.#writeBackend(service, backend);
+    for (const row of this.#withoutIpv6)
+      for (const { backend } of row.backends.values()) this.#writeBackend(row, backend);
     this.#withoutIpv6.clear();
   }
 
@@ -147,6 +165,7 @@ export class ServiceTables {
       service,
       backends: new Map(),
       numbers: new Map(),
+      parked: new Set(),
       frontends: [],
       turns: [],
       asksAgent: false,
@@ -169,11 +188,51 @@ export class ServiceTables {
     return fits ? service : { ...service, addresses: [], backends: new Map() };
   }
 
-  #writeBackend(id: ServiceId, { number, words4 = [], words6 = [] }: FlowBackend): void {
-    this.#maps.backends.write(
-      itemKey(id, number),
-      encode('backend', { address4: words4, address6: words6 }),
-    );
+  /**
+   * Writes a backend before its slot and parks it after, so the programs never read a dangling slot.
+   *
+   * @param updated Backends that must be written even if they stay where they are.
+   * @param changed If given, no other backends have changed.
+   */
+  #writeRow(
+    row: ServiceRow,
+    nowMs: number,
+    updated: ReadonlySet<number>,
+    changed?: ReadonlySet<number>,
+  ): void {
+    const { balancer } = row.service;
+    // Whether flows must leave one backend depends on the others only if some are excluded, or none is ready.
+    const areIndependent =
+      row.hasAllReady && balancer.usesAllReady && row.turns.length > 0 && balancer.hasReady;
+    const leaving: FlowBackend[] = [];
+    for (const number of changed && areIndependent ? changed : row.backends.keys()) {
+      const entry = row.backends.get(number);
+      if (entry === undefined) continue;
+      const isKept = keepsBackend(balancer, balancer.findTicket(entry.key), false);
+      if (!updated.has(number) && isKept !== row.parked.has(number)) continue;
+      if (isKept) this.#writeBackend(row, entry.backend, false);
+      else leaving.push(entry.backend);
+    }
+    this.#writeTurns(row, nowMs, changed);
+    for (const backend of leaving) this.#writeBackend(row, backend, true);
+  }
+
+  #writeBackend(
+    { service, parked }: ServiceRow,
+    { number, words4 = [], words6 = [] }: FlowBackend,
+    isParked = parked.has(number),
+  ): void {
+    const [key, otherKey] = isParked ? [parkedKey, itemKey] : [itemKey, parkedKey];
+    const value = encode('backend', { address4: words4, address6: words6 });
+    this.#maps.backends.write(key(service, number), value);
+    this.#maps.backends.delete(otherKey(service, number));
+    if (isParked) parked.add(number);
+    else parked.delete(number);
+  }
+
+  #deleteBackend({ service, parked }: ServiceRow, number: number): void {
+    const key = parked.delete(number) ? parkedKey : itemKey;
+    this.#maps.backends.delete(key(service, number));
   }
 
   #writeFrontends(row: ServiceRow, addresses: FlowService['addresses']): void {

@@ -2,6 +2,7 @@ import { CONSTANTS, decode, encode, sizeOf } from '../../../kernel/wire/layout.j
 import { PROTOCOL_TCP, PROTOCOL_UDP } from '../../../wire/ipv4.js';
 import { TCP_ACK, TCP_RST, TCP_SYN } from '../../../wire/tcp.js';
 import { NO_BACKEND, type Ticket } from '../../balance/backend-set.js';
+import { ATTEMPTS_MAX, RETRY_AFTER_MS } from '../../policy.js';
 import { type FlowKey, FlowPacket } from '../wire/flow-packet.js';
 import type { FlowAccounting } from './flow-accounting.js';
 import type { FlowSender } from './flow-sender.js';
@@ -10,14 +11,10 @@ import type { ServiceRow, ServiceTables } from './service-tables.js';
 
 const { DO_ANSWER, DO_OPEN, DO_PROXY, DO_REOPEN, DO_SEND, FLOW_OPENING } = CONSTANTS;
 
-/** Of one flow, over ports and backends. */
-const ATTEMPTS_MAX = 8;
 /** Flows whose failed backends are remembered. */
 const RETRYING_MAX = 4096;
 /** An older first datagram is not sent again. */
 const RESEND_MS_MAX = 3000;
-/** As RETRY_AFTER in ../bpf/flows.h. */
-const RETRY_AFTER_MS = 900;
 /** By ICMP type and code. */
 const REFUSALS4: Refusals = { 771: 'closed', 781: 'collision' };
 const REFUSALS6: Refusals = { 260: 'closed', 257: 'collision' };
@@ -80,7 +77,7 @@ export class Upcalls {
 
   #isOpen({ key, flow }: FoundFlow): boolean {
     if (flow.state < FLOW_OPENING || flow.state === CONSTANTS.FLOW_CLOSED) return false;
-    return key.protocol === PROTOCOL_TCP || this.#parts.tables.hasBackend(flow, flow.backend);
+    return key.protocol === PROTOCOL_TCP || this.#parts.tables.isInUse(flow, flow.backend);
   }
 
   #isUnanswered(found: FoundFlow): boolean {
@@ -102,7 +99,9 @@ export class Upcalls {
     const ticket = balancer.choose(Int32Array.from(key.client), ports, this.#nowMs, tried);
     // The flow counts from its first event.
     balancer.ended(ticket);
-    return backends.get(balancer.keyOf(ticket) ?? '')?.number;
+    const number = backends.get(balancer.keyOf(ticket) ?? '')?.number;
+    // The balancer's last resort may be a task that fails its check.
+    return number !== undefined && row.parked.has(number) ? undefined : number;
   }
 
   /** Counts a failure. @returns A backend that the flow has not tried. */
@@ -152,7 +151,7 @@ export class Upcalls {
   #nextBackend(found: FoundFlow, refusal: Refusal, is4: boolean): number | undefined {
     const { tables } = this.#parts;
     const { flow } = found;
-    if (refusal === 'collision') return tables.hasBackend(flow, flow.backend) ? flow.backend : 0;
+    if (refusal === 'collision') return tables.isInUse(flow, flow.backend) ? flow.backend : 0;
     const row = tables.get(flow);
     if (row === undefined) return 0;
     if (is4 || row.backends.get(flow.backend)?.backend.words4 === undefined)

@@ -8,10 +8,11 @@ import { decode, encode, type Fields, indexKey, MAPS } from '../../../kernel/wir
 import type { TablesUpdate } from '../../../overlay/index.js';
 import { formatAddress } from '../../../wire/address.js';
 import type { FlowOffload, FlowService, KernelFlow, ServiceId } from '../../model.js';
+import { GONE_GRACE_MS } from '../../policy.js';
 import { FlowAccounting } from '../core/flow-accounting.js';
 import { FlowSender } from '../core/flow-sender.js';
 import { FlowStore } from '../core/flow-store.js';
-import { FlowSweep, GONE_GRACE_MS } from '../core/flow-sweep.js';
+import { FlowSweep } from '../core/flow-sweep.js';
 import { ServiceTables } from '../core/service-tables.js';
 import { type FlowParts, Upcalls } from '../core/upcalls.js';
 import { VipBalancers } from '../core/vip-balancers.js';

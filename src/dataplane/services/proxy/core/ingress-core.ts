@@ -5,22 +5,13 @@ import { hashText } from '../../../core/hash.js';
 import { NO_BACKEND, type Ticket } from '../../balance/backend-set.js';
 import { Balancer } from '../../balance/balancer.js';
 import { type FlowCounters, numberOfAddress } from '../../model.js';
+import { ATTEMPTS_MAX, connectTimeoutMs, IDLE_MS, keepsBackend } from '../../policy.js';
 import type { ProxyProtocol } from '../wire/proxy-protocol.js';
 import { addressWords } from './client-address.js';
 import { ClientRates } from './client-rates.js';
 import type { TasksChange } from './ingress-tasks.js';
 import { FLOW_ENDS, type FlowEnd, type Upstream } from './proxy-driver.js';
 import { backendsOf, type PortBackend, type PublishedPort } from './published-ports.js';
-
-/** Backends tried for one flow. */
-const ATTEMPTS_MAX = 16;
-/** Connect timeout, long enough for two SYN retransmissions (after one and three seconds). */
-const CONNECT_MS = 3500;
-/** Connect timeout of the first backend while others remain; doubled for each further one. */
-const CONNECT_ELSE_MS = 500;
-
-/** UDP flows of another process can be resumed until they would have timed out there. */
-const RESUME_MS = 120_000;
 
 /** Ranges of client addresses that are valid in a task's namespace too: all but loopback and link-local. */
 const CLIENT_RANGES: ReadonlySet<string> = new Set([
@@ -193,7 +184,8 @@ export class IngressCore {
   resume(key: string, address: string, port: number, taskId: string, nowMs: number): void {
     const listener = this.#byKey.get(key);
     if (listener === undefined) return;
-    listener.resumable ??= { tasks: new Map(), untilMs: nowMs + RESUME_MS };
+    // Until then the flows would have timed out in the other process.
+    listener.resumable ??= { tasks: new Map(), untilMs: nowMs + IDLE_MS.proxiedUdp };
     listener.resumable.tasks.set(clientKey(addressWords(address), port), taskId);
   }
 
@@ -231,8 +223,7 @@ export class IngressCore {
     if (backend === undefined) return undefined;
     const { address, netns } = backend;
     listener.ticketCount += 1;
-    const isLast = balancer.counts.ready <= tried.length + 1;
-    const connectMs = isLast ? CONNECT_MS : Math.min(CONNECT_ELSE_MS << tried.length, CONNECT_MS);
+    const connectMs = connectTimeoutMs(tried.length, balancer.counts.ready);
     const proxyProtocol = proxyProtocolOf(port);
     const targets = isPreserved(port)
       ? this.#clientTargets(clientAddress, port.protocol, backend)
@@ -262,13 +253,13 @@ export class IngressCore {
     listener.balancer.withdraw(ticket);
   }
 
-  /** The backends of a closed listener are no longer updated; they count as live until its flows end. */
-  isLive(number: number, ticket: Ticket): boolean {
+  /** The backends of a closed listener are no longer updated; its flows keep them. */
+  keepsBackend(number: number, ticket: Ticket, isTcp: boolean): boolean {
     const listener = this.#byNumber.get(number);
     if (listener === undefined) return false;
     return (
       this.#byKey.get(listener.port.key) !== listener ||
-      listener.balancer.stateOf(ticket) !== undefined
+      keepsBackend(listener.balancer, ticket, isTcp)
     );
   }
 
@@ -453,10 +444,10 @@ export class IngressCore {
     const { tasks, untilMs } = listener.resumable;
     if (nowMs >= untilMs) tasks.clear();
     const key = clientKey(this.#client, clientPort);
-    const ticket = listener.balancer.resume(tasks.get(key) ?? '');
+    const ticket = resumeDatagrams(listener.balancer, tasks.get(key) ?? '');
     tasks.delete(key);
     if (tasks.size === 0) listener.resumable = undefined;
-    return ticket === NO_BACKEND ? undefined : ticket;
+    return ticket;
   }
 
   #mayDetour({ port }: Listener): boolean {
@@ -468,7 +459,7 @@ export class IngressCore {
     const number = this.findDetour?.([...this.#client], clientPort, listener.port.port);
     for (const { key, address } of number === undefined ? [] : listener.backends.values())
       if (numberOfAddress([...addressWords(address)]) === number)
-        return listener.balancer.resume(key);
+        return resumeDatagrams(listener.balancer, key);
     return undefined;
   }
 
@@ -530,6 +521,13 @@ export class IngressCore {
 }
 
 const clientKey = (words: Int32Array, port: number) => `${words.join()} ${port}`;
+
+/** Continues a UDP flow of another executor, unless it has to leave that task. */
+function resumeDatagrams(balancer: Balancer, taskId: string): Ticket | undefined {
+  return keepsBackend(balancer, balancer.findTicket(taskId), false)
+    ? balancer.resume(taskId)
+    : undefined;
+}
 
 function countConnect(listener: Listener, ticket: Ticket, latencyMs: number): void {
   listener.connects += 1;

@@ -24,7 +24,7 @@ export interface ProxyDriver {
   ): Promise<readonly ListenFailure[]>;
   /** Closes a listener. Its TCP flows continue; its UDP flows, which have no end of their own, end. */
   close(listener: number): void;
-  /** Has UDP flows whose backends are gone select another one with their next datagram. */
+  /** Has UDP flows that must leave their backends select another one with their next datagram. */
   moveGone?(): void;
   /** Dropped datagrams by reason. */
   datagramDrops?(): Readonly<Record<string, number>>;
@@ -149,6 +149,8 @@ export interface ProxyPolicy {
   returned(listener: number, ticket: Ticket): void;
   /** Whether the flow's backend still exists, ready or draining. */
   isLive(listener: number, ticket: Ticket): boolean;
+  /** Whether a UDP flow stays with its backend; otherwise its next datagram selects another. */
+  keepsDatagrams(listener: number, ticket: Ticket): boolean;
   connected(listener: number, ticket: Ticket, latencyMs: number): void;
   /**
    * The backend sent its first byte, or closed the flow regularly.

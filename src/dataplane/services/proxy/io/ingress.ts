@@ -4,6 +4,7 @@ import { setImmediate } from 'node:timers/promises';
 import { addHousekeeping } from '../../../../base/io/housekeeping.js';
 import type { Logger } from '../../../../base/logger.js';
 import type { FindDetour, FlowOffload } from '../../model.js';
+import { GONE_GRACE_MS } from '../../policy.js';
 import { BIND_ADDRESSES_MAX, bindAddresses, type OwnAddress } from '../core/bind.js';
 import { IngressCore, type PortStats } from '../core/ingress-core.js';
 import type { TasksChange } from '../core/ingress-tasks.js';
@@ -33,9 +34,6 @@ export interface IngressOptions {
   readonly repeat?: typeof addHousekeeping;
   readonly goneGraceMs?: number;
 }
-
-/** Time for the last bytes of a removed task to arrive before its flows are reset. */
-const GONE_GRACE_MS = 3000;
 
 /** A published port that is not open on this node. */
 export interface PortProblem {
@@ -112,7 +110,8 @@ export class Ingress {
         this.#isHeld(listener) ? (resume) => this.#held?.push(resume) : undefined,
       canPreselect: (listener) => !this.#isHeld(listener) && core.canPreselect(listener, now()),
       returned: (listener, ticket) => core.returned(listener, ticket),
-      isLive: (listener, ticket) => core.isLive(listener, ticket),
+      isLive: (listener, ticket) => core.keepsBackend(listener, ticket, true),
+      keepsDatagrams: (listener, ticket) => core.keepsBackend(listener, ticket, false),
       connected: (listener, ticket, latencyMs) => core.connected(listener, ticket, latencyMs),
       responded: (listener, ticket, waitedMs) => core.responded(listener, ticket, now(), waitedMs),
       timedOut: (listener, ticket) =>

@@ -13,6 +13,7 @@ import {
 import { formatAddress, parseAddress } from '../../../wire/address.js';
 import type { Ticket } from '../../balance/backend-set.js';
 import { RESPONSE_TIMEOUT_MS } from '../../balance/config.js';
+import { IDLE_MS, MOVE_GRACE_MS } from '../../policy.js';
 import {
   FLOW_ENDS,
   type FlowEnd,
@@ -29,8 +30,6 @@ import type { PortProtocol } from '../core/published-ports.js';
 const NATIVE_FLOWS_MAX = 65_536;
 /** Open UDP flows, one descriptor each; fewer if the process may not open enough. */
 const NATIVE_UDP_FLOWS_MAX = 16_384;
-/** As in the portable driver. */
-const UDP_IDLE_TIMEOUT_MS = 120_000;
 /** Backends of all ports in use by the native threads. */
 const NATIVE_BACKENDS_MAX = 16_384;
 /** Backends preselected for one port, so that its flows need not wait for this thread. */
@@ -42,7 +41,6 @@ const BUSY_INTERVAL_MS = 1000;
 const FAST_USE_MS = 50;
 const EVENTS_MAX = 1024;
 const ASSIGNMENT_WORDS = 4;
-const CLOSING_TIMEOUT_MS = 120_000;
 const BACKLOG = 4096;
 const PROXY_VERSIONS = { none: 0, v1: 1, v2: 2 } as const;
 const SPLICE_AFTER_BYTES = 256 * 1024;
@@ -147,13 +145,13 @@ export class NativeProxyDriver implements ProxyDriver {
       threads: options.threads ?? 1,
       flowsMax: Math.min(options.tcpFlowsMax ?? NATIVE_FLOWS_MAX, NATIVE_FLOWS_MAX),
       datagramFlowsMax: Math.min(options.udpFlowsMax ?? NATIVE_UDP_FLOWS_MAX, NATIVE_UDP_FLOWS_MAX),
-      datagramIdleMs: options.udpIdleTimeoutMs ?? UDP_IDLE_TIMEOUT_MS,
+      datagramIdleMs: options.udpIdleTimeoutMs ?? IDLE_MS.proxiedUdp,
       backendsMax: NATIVE_BACKENDS_MAX,
       backlog: BACKLOG,
       spliceAfterBytes: options.spliceAfterBytes ?? SPLICE_AFTER_BYTES,
       busyPollMicros: options.busyPollMicros ?? 0,
       responseTimeoutMs: RESPONSE_TIMEOUT_MS,
-      closingTimeoutMs: options.closingTimeoutMs ?? CLOSING_TIMEOUT_MS,
+      closingTimeoutMs: options.closingTimeoutMs ?? IDLE_MS.closing,
       onWake: () => this.deliverEvents(),
     });
   }
@@ -196,10 +194,23 @@ export class NativeProxyDriver implements ProxyDriver {
   }
 
   moveGone(): void {
+    const leaving: NativeBackend[] = [];
     for (const listener of this.#udpListeners)
-      for (const { id, ticket, useCount } of this.#backends.get(listener)?.values() ?? [])
-        if (useCount > 0 && !this.#policy.isLive(listener, ticket))
-          this.#binding.proxyMoveFlows(this.#handle, id);
+      for (const backend of this.#backends.get(listener)?.values() ?? []) {
+        if (!this.#mustMove(backend)) continue;
+        if (this.#policy.isLive(listener, backend.ticket)) leaving.push(backend);
+        else this.#binding.proxyMoveFlows(this.#handle, backend.id);
+      }
+    if (leaving.length === 0) return;
+    setTimeout(() => {
+      for (const backend of leaving)
+        if (this.#mustMove(backend)) this.#binding.proxyMoveFlows(this.#handle, backend.id);
+    }, MOVE_GRACE_MS).unref();
+  }
+
+  #mustMove({ listener, ticket, useCount }: NativeBackend): boolean {
+    const isUsed = useCount > 0 && this.#udpListeners.has(listener);
+    return isUsed && !this.#policy.keepsDatagrams(listener, ticket);
   }
 
   datagramDrops(): Readonly<Record<string, number>> {

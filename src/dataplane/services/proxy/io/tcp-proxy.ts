@@ -3,6 +3,7 @@ import { createServer, type Server, Socket } from 'node:net';
 import { performance } from 'node:perf_hooks';
 import type { Ticket } from '../../balance/backend-set.js';
 import { RESPONSE_TIMEOUT_MS } from '../../balance/config.js';
+import { KEEPALIVE_MS } from '../../policy.js';
 import { ClientShares } from '../core/client-shares.js';
 import { Ipv4Only } from '../core/ipv4-only.js';
 import type {
@@ -20,8 +21,6 @@ import { errnoOf, isWithoutIpv6, ListenSockets } from './listen-sockets.js';
 export const TCP_FLOWS_MAX = 16_384;
 /** Limited by net.core.somaxconn. */
 const BACKLOG = 4096;
-/** Idle time before the first keepalive probe. */
-const KEEPALIVE_MS = 60_000;
 
 /** Connect errors caused by this host and not by the backend. */
 const LOCAL_ERRORS = new Set(['EMFILE', 'ENFILE', 'ENOBUFS', 'EADDRNOTAVAIL']);

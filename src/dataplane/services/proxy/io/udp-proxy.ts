@@ -3,6 +3,7 @@ import { once } from 'node:events';
 import { performance } from 'node:perf_hooks';
 import { literalLookup } from '../../../../base/io/literal-lookup.js';
 import type { Ticket } from '../../balance/backend-set.js';
+import { IDLE_MS } from '../../policy.js';
 import { ANY_ADDRESS } from '../core/bind.js';
 import { ClientShares } from '../core/client-shares.js';
 import type {
@@ -20,8 +21,6 @@ import { isWithoutIpv6, ListenSockets } from './listen-sockets.js';
 export const UDP_FLOWS_MAX = 4096;
 /** Datagrams queued per flow while its socket is opened. */
 const WAITING_MAX = 16;
-/** Long enough for the pauses of common resolvers, games and QUIC. */
-const IDLE_TIMEOUT_MS = 120_000;
 const SWEEP_INTERVAL_MS = 2000;
 /**
  * When there is no room, flows may be evicted after this fraction of the idle timeout: a request and its response are
@@ -42,8 +41,7 @@ export interface UdpProxyDependencies {
 
 /**
  * Relays UDP flows on `node:dgram`. A flow is identified by the client's address and port, the published port and the
- * address it listens on. It keeps its backend while that exists, and selects another one with the next datagram
- * afterwards.
+ * address it listens on. When it has to leave its backend, its next datagram selects another one.
  */
 export class UdpProxy {
   readonly #deps: UdpProxyDependencies;
@@ -57,7 +55,7 @@ export class UdpProxy {
 
   constructor(dependencies: UdpProxyDependencies) {
     this.#deps = dependencies;
-    this.#idleMs = dependencies.idleTimeoutMs ?? IDLE_TIMEOUT_MS;
+    this.#idleMs = dependencies.idleTimeoutMs ?? IDLE_MS.proxiedUdp;
     this.#flowsMax = dependencies.flowsMax ?? UDP_FLOWS_MAX;
     this.#shares = new ClientShares(this.#flowsMax);
     const sweepMs = Math.min(SWEEP_INTERVAL_MS, this.#idleMs);
@@ -97,7 +95,7 @@ export class UdpProxy {
 
   /** Closes sockets to backends that are gone; the next datagram selects a new backend. */
   resetGone(): void {
-    for (const flow of this.#flows.values()) flow.isLive();
+    for (const flow of this.#flows.values()) flow.checkBackend('isLive');
   }
 
   stop(): void {
@@ -211,7 +209,7 @@ class UdpFlow {
 
   /** @returns Why the flow ends if it has no backend. */
   send(datagram: Buffer): FlowEnd | undefined {
-    const failed = this.isLive() ? undefined : this.#open([]);
+    const failed = this.checkBackend('keepsDatagrams') ? undefined : this.#open([]);
     if (failed !== undefined) return failed;
     this.bytesUp += datagram.length;
     if (this.#isReady) this.#sendUp(datagram);
@@ -219,10 +217,10 @@ class UdpFlow {
     return undefined;
   }
 
-  /** Whether its backend still exists; if not, releases it. */
-  isLive(): boolean {
+  /** Whether the flow has a backend that meets this rule; otherwise releases it. */
+  checkBackend(rule: 'isLive' | 'keepsDatagrams'): boolean {
     if (this.#backend === undefined) return false;
-    if (this.#deps.policy.isLive(this.listener, this.#backend.ticket)) return true;
+    if (this.#deps.policy[rule](this.listener, this.#backend.ticket)) return true;
     this.#releaseBackend();
     return false;
   }

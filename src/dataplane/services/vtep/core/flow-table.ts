@@ -1,4 +1,5 @@
 import { mixHash } from '../../../core/hash.js';
+import { IDLE_MS } from '../../policy.js';
 
 /** Flows through VIPs that one node tracks; a new one beyond evicts another, see `victim`. */
 export const VIP_FLOWS_MAX = 65_536;
@@ -26,11 +27,14 @@ const NO_REQUEST = 0;
 const WAITING = 1;
 const FINISHED = 2;
 
-/**
- * Idle timeout by state. An open TCP connection must outlast the kernel's keep-alive, whose first
- * probe is sent after two hours (tcp(7), tcp_keepalive_time).
- */
-const IDLE_MS: readonly number[] = [0, 60_000, 3 * 3_600_000, 120_000, 10_000, 180_000];
+const IDLE_MS_BY_STATE: readonly number[] = [
+  0,
+  IDLE_MS.opening,
+  IDLE_MS.open,
+  IDLE_MS.closing,
+  IDLE_MS.reset,
+  IDLE_MS.udp,
+];
 /** As long as Linux keeps an incomplete packet, ip(7) ipfrag_time. */
 const FRAGMENT_MS = 30_000;
 
@@ -182,7 +186,10 @@ export class FlowTable {
   }
 
   isIdle(flow: number, nowMs: number): boolean {
-    return nowMs - (this.lastMs[flow] as number) > (IDLE_MS[this.state[flow] as number] as number);
+    const state = this.state[flow] as number;
+    const isHalfClosed = state === TCP_OPEN && this.fins[flow] !== 0;
+    const idleMsMax = isHalfClosed ? IDLE_MS.halfClosed : (IDLE_MS_BY_STATE[state] as number);
+    return nowMs - (this.lastMs[flow] as number) > idleMsMax;
   }
 
   /** Checks the next entries for expiry. @returns An expired flow, or -1. */

@@ -5,6 +5,7 @@ import { PROTOCOL_TCP } from '../../../wire/ipv4.js';
 import { TCP_ACK, TCP_FLAGS_OFFSET, TCP_RST, TCP_SYN } from '../../../wire/tcp.js';
 import { swapPorts } from '../../../wire/udp.js';
 import { NO_BACKEND, type Ticket } from '../../balance/backend-set.js';
+import { ATTEMPTS_MAX, keepsBackend, RETRY_AFTER_MS } from '../../policy.js';
 import {
   BACKEND,
   CLIENT,
@@ -22,10 +23,6 @@ import type { VipResets } from './vip-resets.js';
 import type { VipBackendTarget, VipServices } from './vip-services.js';
 import type { VipTracker } from './vip-tracker.js';
 
-/** Backends tried for a new flow until one is found whose replies match no other flow. */
-const ATTEMPTS_MAX = 8;
-/** A SYN repeated after this time gets another backend; the first retransmission is after 1 s (RFC 6298 §2). */
-const RETRY_AFTER_MS = 900;
 /** A SYN later than this in an open connection starts a new one: the client has lost its state. */
 const LATE_SYN_MS = 5000;
 /** Calls of `FlowTable.nextIdle` per batch. */
@@ -118,7 +115,7 @@ export class VipFlows {
     const { nowMs } = this.#tracker;
     const ticket = flows.ticket[flow] as number;
     const service = this.#services.at(flows.service[flow] as number);
-    if (service?.balancer.stateOf(ticket) === undefined) return false;
+    if (service === undefined || !keepsBackend(service.balancer, ticket, isTcp)) return false;
     if (!isTcp) return !flows.isIdle(flow, nowMs);
     if (!isSyn) return true;
     const state = flows.state[flow] as number;

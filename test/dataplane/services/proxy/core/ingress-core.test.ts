@@ -55,9 +55,9 @@ t.test('opens a new listener when a port changes its service', async (t) => {
   const swapped = core.apply([port({ serviceId: 's2' }, ['c'])], 1);
   t.strictSame(swapped.closed, [listener]);
   t.not(swapped.opened[0]?.listener, listener);
-  t.ok(core.isLive(listener, flow?.ticket ?? -1), 'its flows continue');
+  t.ok(core.keepsBackend(listener, flow?.ticket ?? -1, true), 'its flows continue');
   core.ended(listener, 'closed', 1, 1);
-  t.notOk(core.isLive(listener, flow?.ticket ?? -1), 'removed with its last flow');
+  t.notOk(core.keepsBackend(listener, flow?.ticket ?? -1, true), 'removed with its last flow');
 });
 
 t.test('keeps flows while their task drains, until it is removed', async (t) => {
@@ -67,10 +67,10 @@ t.test('keeps flows while their task drains, until it is removed', async (t) => 
   const flow = chosen(core, listener, '192.0.2.1', 1, [], 0)?.ticket ?? -1;
   const [backend] = port({}, ['a']).backends;
   core.apply([port({ backends: backend ? [{ ...backend, state: 'draining' }] : [] })], 1);
-  t.ok(core.isLive(listener, flow));
+  t.ok(core.keepsBackend(listener, flow, true));
   t.equal(chosen(core, listener, '192.0.2.1', 2, [], 1), undefined, 'no new flows');
   core.apply([port({ backends: [] })], 2);
-  t.notOk(core.isLive(listener, flow));
+  t.notOk(core.keepsBackend(listener, flow, true));
 });
 
 t.test('counts by port and task', async (t) => {

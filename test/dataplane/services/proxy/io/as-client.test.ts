@@ -15,6 +15,7 @@ function keptPolicy(address: string, port: number): ProxyPolicy {
     canPreselect: () => false,
     returned: () => undefined,
     isLive: () => true,
+    keepsDatagrams: () => true,
     connected: () => undefined,
     responded: () => undefined,
     timedOut: () => undefined,

@@ -1,0 +1,70 @@
+/**
+ * The rules of flows to services. The executors `kernel`, `vtep` and `proxy` apply them and have none of their own.
+ * Where they differ, the reason is here, and the difference is in the table of docs/services.md.
+ */
+import type { Ticket } from './balance/backend-set.js';
+import type { Balancer } from './balance/balancer.js';
+
+const MINUTE_MS = 60_000;
+
+/** How long a flow may be without packets. The proxy leaves idle connections to TCP's keep-alive. */
+export const IDLE_MS = {
+  /** The handshake is not complete. */
+  opening: MINUTE_MS,
+  /** An established connection, as with conntrack's `nf_conntrack_tcp_timeout_established`. */
+  open: 5 * 24 * 60 * MINUTE_MS,
+  /** The same in a crowded BPF map, which cannot evict its idlest flow as the packet thread does. */
+  crowded: 15 * MINUTE_MS,
+  /** One side has sent its FIN. */
+  halfClosed: 60 * MINUTE_MS,
+  /** The last bytes and retransmissions of a connection that is being closed. */
+  closing: 2 * MINUTE_MS,
+  /** Packets that were in flight when the connection was reset. */
+  reset: 10_000,
+  udp: 3 * MINUTE_MS,
+  /** Shorter, because each of these flows holds a socket. */
+  proxiedUdp: 2 * MINUTE_MS,
+} as const;
+
+/** Idle time before the proxy's first keep-alive probe. native/proxy/sockets.h has the same value. */
+export const KEEPALIVE_MS = MINUTE_MS;
+
+/** Attempts to open one flow, over all backends and client ports. */
+export const ATTEMPTS_MAX = 16;
+
+/**
+ * A SYN that is repeated after this time gets another backend; the first retransmission comes after 1 s (RFC 6298 §2).
+ * kernel/bpf/flows.h has the same value.
+ */
+export const RETRY_AFTER_MS = 900;
+
+/** Long enough for two SYN retransmissions, after one and three seconds. */
+const CONNECT_MS_MAX = 3500;
+const CONNECT_MS_MIN = 500;
+
+/** The proxy's connect timeout. It doubles with each attempt, and the last backend gets the longest. */
+export function connectTimeoutMs(triedCount: number, readyCount: number): number {
+  if (readyCount <= triedCount + 1) return CONNECT_MS_MAX;
+  return Math.min(CONNECT_MS_MIN << triedCount, CONNECT_MS_MAX);
+}
+
+/** Time for the last bytes of a removed task to arrive before its connections are reset. */
+export const GONE_GRACE_MS = 3000;
+
+/**
+ * Time for answers in flight before UDP flows leave a task that still exists. It applies where all flows of a task move
+ * at once; elsewhere a flow moves with its client's next datagram.
+ */
+export const MOVE_GRACE_MS = 500;
+
+/**
+ * Whether a flow stays with its backend. A connection cannot move, so it stays while the task exists. A UDP flow never
+ * ends by itself, so it leaves a task that is not ready or fails its check, unless no better task is left.
+ */
+export function keepsBackend(balancer: Balancer, ticket: Ticket, isTcp: boolean): boolean {
+  const state = balancer.stateOf(ticket);
+  if (state === undefined) return false;
+  if (isTcp) return true;
+  if (state !== 'ready') return !balancer.hasReady;
+  return !balancer.isFailing(ticket) || !balancer.hasHealthy;
+}
