@@ -1,13 +1,13 @@
-import { silentLogger } from '../../src/base/logger.js';
 import { loadNative, nativeUnavailableReason } from '../../src/dataplane/io/index.js';
+import type { IngressEndpoint } from '../../src/dataplane/services/index.js';
 /**
  * The ingress of one node without an agent: one published port, TCP and UDP.
  *
  *   shoal-proxy.js DRIVER PORT TCP_TARGET UDP_TARGET ADDRESS,… [FLAG…]
  */
+import { derivePublishedPorts } from '../../src/dataplane/services/ports/published-ports.js';
 import {
   Ingress,
-  type IngressEndpoint,
   NativeProxyDriver,
   PortableProxyDriver,
 } from '../../src/dataplane/services/proxy/index.js';
@@ -33,17 +33,16 @@ const options = Object.fromEntries(
   }),
 );
 
-const ingress = new Ingress({
+const ingress: Ingress = new Ingress({
   seed: 1,
-  log: {
-    ...silentLogger,
-    warn: (_fields, message) => process.stderr.write(`${message}\n`),
-  },
   driver: (policy) =>
     driver === 'native'
       ? new NativeProxyDriver(policy, { binding: nativeBinding(), ...options })
       : new PortableProxyDriver(policy, { sockets }),
-  portHolder: () => 'bench',
+  onPortStates: () => {
+    for (const { key, failure } of ingress.portStates())
+      if (failure) process.stderr.write(`port ${key} cannot be opened: ${failure.errno}\n`);
+  },
 });
 
 const endpointsOf = (serviceId: string): IngressEndpoint[] =>
@@ -63,12 +62,13 @@ const serviceOf = (id: string, protocol: string, targetPort: string | undefined)
   ports: [{ protocol, publishedPort: Number(port), targetPort: Number(targetPort) }],
 });
 
-ingress.update({
+const { ports } = derivePublishedPorts({
   services: [serviceOf('tcp', 'tcp', tcpTarget), serviceOf('udp', 'udp', udpTarget)],
   // The UDP echo replies from its host's first address only.
   endpoints: [...endpointsOf('tcp'), ...endpointsOf('udp').slice(0, 1)],
   hostPorts: [],
 });
+ingress.update(ports);
 // The addon's threads do not keep the process running.
 setInterval(() => undefined, 60_000);
 process.once('SIGTERM', () => void ingress.close().then(() => process.exit(0)));

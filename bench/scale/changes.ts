@@ -11,11 +11,11 @@ import {
   NOTHING_PUBLISHED,
   newOverlayCounters,
 } from '../../src/dataplane/overlay/index.js';
+import { IngressTasks } from '../../src/dataplane/services/index.js';
+import { KernelVips } from '../../src/dataplane/services/kernel/core/kernel-vips.js';
 import { ServiceTables } from '../../src/dataplane/services/kernel/core/service-tables.js';
-import { VipBalancers } from '../../src/dataplane/services/kernel/core/vip-balancers.js';
-import { IngressCore } from '../../src/dataplane/services/proxy/core/ingress-core.js';
-import { derivePublishedPorts } from '../../src/dataplane/services/proxy/core/published-ports.js';
-import { IngressTasks } from '../../src/dataplane/services/proxy/index.js';
+import { PortTable } from '../../src/dataplane/services/ports/port-table.js';
+import { derivePublishedPorts } from '../../src/dataplane/services/ports/published-ports.js';
 import { ServiceVtep } from '../../src/dataplane/services/vtep/index.js';
 import { RecordCore, type RecordInput } from '../../src/gossip/core/record-core.js';
 import { decodeGossip, encodeGossip } from '../../src/gossip/wire/record-delta.js';
@@ -145,10 +145,10 @@ export class SimulatedNode {
       { limits: DEFAULT_SEGMENT_LIMITS, hashSeed: 1, counters: newOverlayCounters(false) },
       { now: () => 0 },
     );
-    const [proxy, tasks] = [new IngressCore(1), new IngressTasks()];
+    const [proxy, tasks] = [new PortTable(1), new IngressTasks()];
     proxy.apply(derivePublishedPorts({ ...assignments, endpoints: [], hostPorts: [] }).ports, 0);
     const services = new ServiceTables(memoryMaps());
-    const vips = new VipBalancers(1, {
+    const vips = new KernelVips(1, {
       set: (service, changed) => services.set(service, 0, changed),
       remove: (id) => services.remove(id),
     });

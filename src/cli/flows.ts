@@ -35,7 +35,18 @@ export function formatFlows({ total, flows }: FlowsAnswer): string {
 /** Published ports as a table. */
 export function formatPorts(ports: readonly PortItem[]): string {
   return formatTable(
-    ['SERVICE', 'PORT', 'NEW', 'OPEN', 'REFUSED', 'CONNECTS', 'FAILED', 'READY TASKS', 'OPEN AT'],
+    [
+      'SERVICE',
+      'PORT',
+      'NEW',
+      'OPEN',
+      'REFUSED',
+      'CONNECTS',
+      'FAILED',
+      'READY TASKS',
+      'OPEN AT',
+      'PATH',
+    ],
     ports.map((port) => [
       port.serviceName,
       port.port,
@@ -46,6 +57,7 @@ export function formatPorts(ports: readonly PortItem[]): string {
       String(port.failedConnects),
       String(port.readyTasks),
       port.openAt.map((address) => (address === '::' ? '*' : address)).join(',') || '-',
+      [port.path ?? '-', port.pathReason].filter(Boolean).join(': '),
     ]),
   );
 }

@@ -242,6 +242,8 @@ t.test('prints flows and published ports', async (t) => {
     failedConnects: 4,
     readyTasks: 3,
     openAt: ['10.0.0.1', '::1'],
+    path: 'proxy',
+    pathReason: 'shoal.rate is set',
   };
   const agent = await fakeAgent(t, ({ path }) => ({
     status: 200,
@@ -258,7 +260,7 @@ t.test('prints flows and published ports', async (t) => {
   ]);
   t.equal(agent.calls[0]?.path, '/shoal/v1/flows?limit=2&service=web');
   t.strictSame((await columns('top', 'services'))[1], [
-    ...['web', 'tcp/80', '9', '2', '3', '8', '4', '3', '10.0.0.1,::1'],
+    ...['web', 'tcp/80', '9', '2', '3', '8', '4', '3', '10.0.0.1,::1', 'proxy: shoal.rate is set'],
   ]);
   t.strictSame(JSON.parse((await shoal(['top', 'services', '--json'], env)).stdout), [port]);
   t.match(JSON.parse((await shoal(['flows', '--json'], env)).stdout), { total: 5 });

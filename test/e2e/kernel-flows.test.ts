@@ -5,7 +5,7 @@ import { closeSync } from 'node:fs';
 import t, { type Test } from 'tap';
 import { removeFilter, setFilter, withNetlink } from '../../src/dataplane/io/index.js';
 import { loadProgram } from '../../src/dataplane/kernel/io/bpf.js';
-import type { FlowItem } from '../../src/dataplane/services/proxy/io/ingress.js';
+import type { FlowItem } from '../../src/dataplane/services/index.js';
 import { clearDecapsulationFlags, instruction, OPCODES, skipWithoutBpf } from '../support/bpf.js';
 import { connectIn, datagramsIn, GREETER } from './support/flow-clients.js';
 import { hostOf, shared, skipUnless, TestLab } from './support/lab.js';

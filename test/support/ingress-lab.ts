@@ -2,11 +2,16 @@ import { createSocket, type Socket as UdpSocket } from 'node:dgram';
 import { once } from 'node:events';
 import { connect, createServer, type Server, type Socket } from 'node:net';
 import type { Test } from 'tap';
+import { decodePorts, encodePorts } from '../../src/agent/network/proxy/port-rows.js';
 import { silentLogger } from '../../src/base/logger.js';
 import {
-  Ingress,
   type IngressEndpoint,
   type IngressInputs,
+  NodePorts,
+  withTasks,
+} from '../../src/dataplane/services/index.js';
+import {
+  Ingress,
   type IngressOptions,
   type NamespaceSockets,
   PortableProxyDriver,
@@ -37,19 +42,24 @@ export type OpenDriver = IngressOptions['driver'];
 export const portable: OpenDriver = (policy) =>
   new PortableProxyDriver(policy, { sockets: noNamespaces });
 
+/** The agent's side of published ports and the proxy, in one process. The ports pass between them as JSON. */
 export function openIngress(
   t: Test,
   driver: OpenDriver = portable,
   extra: Pick<IngressOptions, 'ownAddresses'> = {},
-): Ingress {
-  const ingress = new Ingress({
+) {
+  const ports = new NodePorts({
     seed: 5,
     log: {
       ...silentLogger,
       warn: (fields) => warnings.push((fields as { reason?: unknown }).reason),
     },
-    driver,
     portHolder: () => 'another process',
+  });
+  const ingress: Ingress = new Ingress({
+    seed: 5,
+    driver,
+    onPortStates: () => ports.setStates(ingress.portStates()),
     repeat: (run) => {
       const timer = setInterval(run, 20).unref();
       return () => clearInterval(timer);
@@ -58,7 +68,29 @@ export function openIngress(
     ...extra,
   });
   t.teardown(() => ingress.close());
-  return ingress;
+  return {
+    update(inputs: IngressInputs & { readonly ingressSubnets?: readonly string[] }): void {
+      const json = JSON.stringify(encodePorts(ports.update(inputs, inputs.ingressSubnets, 0)));
+      ingress.update(withTasks(decodePorts(JSON.parse(json)), inputs.endpoints), inputs);
+    },
+    problems: () => ports.problems(),
+    flows: (service: string | undefined, countMax: number) => ingress.flows(service, countMax),
+    stats() {
+      const stats = ingress.stats();
+      const states = new Map(
+        ports.stats().ports.map(({ key, open, openAt }) => [key, { open, openAt }]),
+      );
+      return {
+        ...stats,
+        ports: stats.ports.map((port) => ({
+          ...port,
+          open: false,
+          openAt: [],
+          ...states.get(port.key),
+        })),
+      };
+    },
+  };
 }
 
 export function endpoint(address: string, state: IngressEndpoint['state'] = 'ready') {

@@ -11,12 +11,12 @@ import { FlowAccounting } from '../../src/dataplane/services/kernel/core/flow-ac
 import { FlowSender } from '../../src/dataplane/services/kernel/core/flow-sender.js';
 import { FlowStore } from '../../src/dataplane/services/kernel/core/flow-store.js';
 import { FlowSweep } from '../../src/dataplane/services/kernel/core/flow-sweep.js';
+import { KernelVips } from '../../src/dataplane/services/kernel/core/kernel-vips.js';
 import { ServiceTables } from '../../src/dataplane/services/kernel/core/service-tables.js';
 import { Upcalls } from '../../src/dataplane/services/kernel/core/upcalls.js';
-import { VipBalancers } from '../../src/dataplane/services/kernel/core/vip-balancers.js';
 import { EventRing } from '../../src/dataplane/services/kernel/io/event-ring.js';
-import { numberOfAddress } from '../../src/dataplane/services/model.js';
-import { addressWords } from '../../src/dataplane/services/proxy/core/client-address.js';
+import { numberOfAddress } from '../../src/dataplane/services/offload.js';
+import { addressWords } from '../../src/dataplane/services/ports/client-address.js';
 import { checksum, checksum6, ethernet, ip4, ipv4, ipv6, mac, udp } from './frames.js';
 import type { TaskHealth } from './unready-tasks.js';
 
@@ -239,7 +239,7 @@ export class FlowRig {
     const sender = new FlowSender((frame) => this.#run('from_balancer', frame));
     const parts = { tables, accounting, sender, store: new FlowStore(this.programs.maps) };
     const sweep = new FlowSweep(parts, this.programs.flowsMax);
-    const vips: VipBalancers = new VipBalancers(1, {
+    const vips: KernelVips = new KernelVips(1, {
       set: (service): void => {
         sweep.removed(service, tables.set(service, this.nowMs), this.nowMs);
         accounting.place(service);

@@ -27,7 +27,8 @@ import {
   PathPlane,
   type PathPlaneConfig,
 } from '../../dataplane/paths/index.js';
-import { ServiceVtep, type VipOutliers } from '../../dataplane/services/vtep/index.js';
+import type { VipOutliers } from '../../dataplane/services/index.js';
+import { ServiceVtep } from '../../dataplane/services/vtep/index.js';
 import type { PeerKeysUpdate } from './peer-keys.js';
 
 /** The packet thread's `workerData`. */

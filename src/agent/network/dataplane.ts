@@ -29,8 +29,8 @@ import {
   type PathEvent,
   type PathPlaneConfig,
 } from '../../dataplane/paths/index.js';
+import type { VipOutliers } from '../../dataplane/services/index.js';
 import type { KernelFlows } from '../../dataplane/services/kernel/index.js';
-import type { VipOutliers } from '../../dataplane/services/vtep/index.js';
 import type { Log } from '../host/log.js';
 import type { DataplaneCommand, DataplaneReport, DataplaneWorkerData } from './dataplane-worker.js';
 import { kernelOffReason } from './driver-info.js';

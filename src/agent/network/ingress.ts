@@ -10,20 +10,22 @@ import { ingressSubnets } from '../../dataplane/overlay/index.js';
 import {
   addPortStats,
   type HostModePort,
-  Ingress,
-  type IngressOptions,
   IngressTasks,
+  type NodeObstacle,
+  NodePorts,
   type PortProblem,
-} from '../../dataplane/services/proxy/index.js';
+} from '../../dataplane/services/index.js';
+import type { KernelFlows } from '../../dataplane/services/kernel/index.js';
 import type { PublishedTask } from '../../runtime/index.js';
 import type { AgentConfig } from '../host/config.js';
 import { INGRESS_IFNAME } from '../host/interfaces.js';
 import type { Log } from '../host/log.js';
 import { type Attachment, currentIdentityOf } from './attachment.js';
 import type { Attachments } from './attachments.js';
+import type { Dataplane } from './dataplane.js';
 import { ingressDriverKind } from './ingress-driver.js';
 import type { ProxyClient } from './proxy/client.js';
-import { remoteDriver } from './proxy/remote-driver.js';
+import { encodePorts } from './proxy/port-rows.js';
 
 /** Allocation key of the host's own attachment to the ingress network. */
 const INGRESS_KEY = 'ingress';
@@ -49,9 +51,12 @@ export class NodeIngress {
   mayAttach: (network: Assignments['networks'][number]) => boolean = () => true;
   readonly #log: Log;
   readonly #attachments: Attachments;
-  readonly #ingress: Ingress;
+  readonly #ports: NodePorts;
+  readonly #dataplane: Dataplane;
+  readonly #driver: ReturnType<typeof ingressDriverKind>;
+  readonly #wantsKernel: boolean;
   readonly #proxy: ProxyClient;
-  readonly #offload: IngressOptions['offload'];
+  readonly #offload: KernelFlows | undefined;
   readonly #bind: AgentConfig['ingressBind'];
   readonly #hostPorts = new Map<string, readonly HostModePort[]>();
   /** Tasks whose host ports are still those of the previous agent. */
@@ -72,10 +77,12 @@ export class NodeIngress {
     attachments: Attachments,
     config: NodeIngressConfig,
     proxy: ProxyClient,
-    kernel?: IngressOptions['offload'],
+    dataplane: Dataplane,
   ) {
-    const kind = ingressDriverKind(config);
-    const offload = config.ingressDriver === 'auto' ? kernel : undefined;
+    this.#driver = ingressDriverKind(config);
+    this.#wantsKernel = config.ingressDriver === 'auto';
+    const offload = this.#wantsKernel ? dataplane.kernel?.flows : undefined;
+    this.#dataplane = dataplane;
     this.#offload = offload;
     this.#proxy = proxy;
     this.#log = log;
@@ -84,14 +91,16 @@ export class NodeIngress {
     const staleDnat = new StaleDnat(({ message }) =>
       log.warn({ error: message }, 'deleting stale conntrack entries failed'),
     );
-    this.#ingress = new Ingress({
+    this.#ports = new NodePorts({
       seed: randomInt(2 ** 32),
       log,
-      driver: () => remoteDriver(kind, proxy),
       offload,
       portHolder,
       onUdpOpened: (port, addresses) => void staleDnat.clear(port, addresses),
     });
+    proxy.onPorts = (states) => {
+      if (!this.#isClosed) this.#ports.setStates(states);
+    };
     const inherited = proxy.inherited.of('ports').get('');
     this.#subnets = inherited?.ingressSubnets;
     for (const port of inherited?.hostPorts ?? []) {
@@ -125,25 +134,23 @@ export class NodeIngress {
   /** Derives all ports again only if more than their tasks have changed. */
   applyTasks(): void {
     const changes = this.tasks.takeChanges();
+    if (this.#isClosed) return;
     if (!this.#arePortsStale) {
       this.#proxy.flush();
-      this.#ingress.changeTasks(changes);
+      this.#ports.changeTasks(changes, performance.now());
       return;
     }
     this.#arePortsStale = false;
-    const bind = this.#bind;
-    const ports = {
-      services: [...this.#services.values()],
-      hostPorts: [...this.#hostPorts.values()].flat(),
-      ingressSubnets: this.#subnets,
-    };
+    const hostPorts = [...this.#hostPorts.values()].flat();
+    const services = [...this.#services.values()];
+    const inputs = { services, hostPorts, bind: this.#bind, endpoints: this.tasks.all() };
     this.#proxy.set('ports', '', {
-      ...ports,
+      published: encodePorts(this.#ports.update(inputs, this.#subnets, performance.now())),
+      hostPorts,
+      ingressSubnets: this.#subnets,
       detours: this.#offload?.detours,
-      bind: bind && { ...bind, interfaces: [...bind.interfaces] },
     });
     this.#proxy.flush();
-    this.#ingress.update({ ...ports, bind, endpoints: this.tasks.all() });
   }
 
   /** Sets the host-mode ports of a local task; an empty list closes them. */
@@ -158,23 +165,23 @@ export class NodeIngress {
 
   /** Published ports that are not open on this node, with the reason. */
   problems(): readonly PortProblem[] {
-    return this.#ingress.problems();
+    return this.#ports.problems();
   }
 
   /** Open and connecting TCP flows to each of the tasks; at least 1 while those of the previous agent are unknown. */
   async flowsTo(taskIds: readonly string[]): Promise<number[]> {
     if (this.#view === undefined || this.#offload?.isAdopting) return taskIds.map(() => 1);
-    await this.#ingress.opened();
+    await this.#proxy.applied();
     const proxied = await this.#proxy.flowsTo(taskIds);
-    return taskIds.map((id, i) => this.#ingress.flowsTo(id) + (proxied[i] ?? 0));
+    return taskIds.map((id, i) => this.#ports.flowsTo(id) + (proxied[i] ?? 0));
   }
 
   async flows(
     service: string | undefined,
     countMax: number,
-  ): Promise<ReturnType<Ingress['flows']>> {
+  ): Promise<ReturnType<NodePorts['flows']>> {
     const parts = [
-      this.#ingress.flows(service, countMax),
+      this.#ports.flows(service, countMax, performance.now()),
       ...(await this.#proxy.flows(service, countMax)),
     ];
     return {
@@ -184,42 +191,48 @@ export class NodeIngress {
   }
 
   /** Includes the proxy's counters as of `ProxyClient.refresh`. */
-  stats(): ReturnType<Ingress['stats']> {
+  stats() {
     const own = this.#saveCounters();
     const ended = this.#proxy.rows.of('counters').get('ended') ?? [];
     const others = this.#proxy.stats().map(({ ingress }) => ingress);
     return {
-      ...own,
-      flows: others.reduce((sum, { flows }) => sum + flows, own.flows),
-      datagramDrops: others
-        .map((other) => other.datagramDrops)
-        .reduce(addCounts, own.datagramDrops),
+      driver: this.#driver,
+      kernelFlows: own.kernelFlows,
+      flows: others.reduce((sum, { flows }) => sum + flows, own.kernelFlows),
+      datagramDrops: others.map((other) => other.datagramDrops).reduce(addCounts, {}),
       ports: addPortStats(own.ports, [...ended, ...others.flatMap(({ ports }) => ports)]),
     };
   }
 
   /** The host's own attachment is removed by `Attachments.close`. */
-  async close(): Promise<void> {
+  close(): void {
     this.#isClosed = true;
     clearTimeout(this.#retryTimer);
     clearInterval(this.#saveTimer);
     this.#saveCounters();
-    await this.#ingress.close();
   }
 
   /** Leaves this agent's counters for the next one. Also done whenever they are read, so that no reader sees one fall. */
-  #saveCounters(): ReturnType<Ingress['stats']> {
-    const own = this.#ingress.stats();
+  #saveCounters(): ReturnType<NodePorts['stats']> {
+    const own = this.#ports.stats(this.#findObstacle());
     const attempts = own.ports.reduce(
       (sum, port) => sum + port.accepted + port.connectFailures + port.ejections,
       0,
     );
-    const activity = `${attempts} ${own.flows}`;
+    const activity = `${attempts} ${own.kernelFlows}`;
     if (activity === this.#savedActivity) return own;
     this.#savedActivity = activity;
     this.#proxy.set('counters', 'agent', own.ports);
     this.#proxy.flush();
     return own;
+  }
+
+  #findObstacle(): NodeObstacle | undefined {
+    if (!this.#wantsKernel) return 'ingress_driver';
+    if (this.#dataplane.driver !== 'kernel') return 'kernel_path_off';
+    const own = this.#view && findHostAttachment(this.#view);
+    if (own === undefined || this.#subnets === undefined) return 'not_attached';
+    return this.#dataplane.servesWithoutAgent(own.saved.id) ? undefined : 'userspace_link';
   }
 
   /** Closes the inherited host ports of tasks that ended before this agent adopted them. */
@@ -279,7 +292,7 @@ export class NodeIngress {
 }
 
 /** Published ports as `shoal top services` lists them, busiest first. */
-export function portItems(ports: ReturnType<Ingress['stats']>['ports']): readonly PortItem[] {
+export function portItems(ports: ReturnType<NodeIngress['stats']>['ports']): readonly PortItem[] {
   return ports
     .map((port) => ({
       serviceId: port.serviceId,
@@ -292,6 +305,8 @@ export function portItems(ports: ReturnType<Ingress['stats']>['ports']): readonl
       failedConnects: port.connectFailures,
       readyTasks: port.backends.ready,
       openAt: port.openAt,
+      path: port.path,
+      ...(port.pathReason && { pathReason: port.pathReason }),
     }))
     .sort((a, b) => b.openFlows - a.openFlows || b.newFlows - a.newFlows);
 }
@@ -301,19 +316,23 @@ export function portItems(ports: ReturnType<Ingress['stats']>['ports']): readonl
  * if this host does not support it.
  */
 function transparentSubnets(
-  { assignments, attachments }: IngressView,
+  view: IngressView,
   before: readonly string[] | undefined,
 ): readonly string[] | undefined {
-  const own = attachments.find(
-    ({ assigned, state }) => assigned?.purpose === 'ingress' && state === 'up',
-  );
+  const own = findHostAttachment(view);
   // The interface of the previous agent works until it is adopted.
   if (own === undefined) return before;
-  const network = assignments.networks.find(({ id }) => id === own.saved.networkId);
+  const network = view.assignments.networks.find(({ id }) => id === own.saved.networkId);
   if (own.transparentFamilies === undefined || network === undefined) return undefined;
   const hasIpv6 = own.transparentFamilies.includes('ipv6');
   const subnets = ingressSubnets(network.id, network.subnets);
   return subnets.filter((subnet) => hasIpv6 || !subnet.includes(':'));
+}
+
+function findHostAttachment({ attachments }: IngressView): Attachment | undefined {
+  return attachments.find(
+    ({ assigned, state }) => assigned?.purpose === 'ingress' && state === 'up',
+  );
 }
 
 function concernsIngress({ ports, labels }: ServiceEntry): boolean {

@@ -7,7 +7,7 @@ import { SwarmError } from '../../base/swarm-error.js';
 import type { Assignments, Manager, ManagerSession, NodeIdentity } from '../../control/index.js';
 import { EgressBridge, listeningPorts, openTcpClientInNetns } from '../../dataplane/io/index.js';
 import type { EndpointRecord } from '../../dataplane/overlay/index.js';
-import { balanceOfLabels } from '../../dataplane/services/proxy/index.js';
+import { balanceOfLabels } from '../../dataplane/services/index.js';
 import { Gossip } from '../../gossip/index.js';
 import { isRoutableIpv6 } from '../host/addresses.js';
 import type { AgentConfig } from '../host/config.js';
@@ -189,13 +189,7 @@ export class ActiveSwarm {
       acknowledgements: this.acknowledgements,
       onExpired: () => this.#tables.schedule(),
     });
-    this.ingress = new NodeIngress(
-      log,
-      this.attachments,
-      config,
-      proxy,
-      this.dataplane.kernel?.flows,
-    );
+    this.ingress = new NodeIngress(log, this.attachments, config, proxy, dataplane);
     this.routes = new LocalRoutes({
       hostname: config.hostname,
       state,
@@ -408,7 +402,7 @@ export class ActiveSwarm {
     this.paths.close();
     this.peers.close();
     this.#peerServer.close();
-    await this.ingress.close();
+    this.ingress.close();
     await this.proxy.close(forget);
     await this.attachments.close(forget, this.proxy.rows.hasPorts);
     if (forget) this.#ownRecords.close(true);

@@ -9,7 +9,7 @@ import {
   type OverlayService,
   type OwnerState,
 } from '../../dataplane/overlay/index.js';
-import { balanceOfLabels, type IngressEndpoint } from '../../dataplane/services/proxy/index.js';
+import { balanceOfLabels, type IngressEndpoint } from '../../dataplane/services/index.js';
 import type { Attachment } from '../network/attachment.js';
 
 /** An endpoint of any node. */

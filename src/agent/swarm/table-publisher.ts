@@ -9,7 +9,7 @@ import {
   IncrementalTables,
   type OwnerState,
 } from '../../dataplane/overlay/index.js';
-import type { IngressEndpoint } from '../../dataplane/services/proxy/index.js';
+import type { IngressEndpoint } from '../../dataplane/services/index.js';
 import type { AgentConfig } from '../host/config.js';
 import type { Attachment } from '../network/attachment.js';
 import type { Attachments } from '../network/attachments.js';

@@ -143,6 +143,9 @@ export interface PortItem {
   readonly readyTasks: number;
   /** Local addresses of the listeners; `::` covers all, IPv4 included. */
   readonly openAt: readonly string[];
+  /** What takes the new flows of outside clients, and why that is the proxy. Agents before 0.3 send neither. */
+  readonly path?: 'kernel' | 'proxy';
+  readonly pathReason?: string;
 }
 
 /** A change of an object. */

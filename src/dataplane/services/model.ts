@@ -1,98 +1,59 @@
-/** What the kernel path needs to know of a VIP or a published port. Addresses are four words, IPv4 mapped into IPv6. */
-import type { Ticket } from './balance/backend-set.js';
-import type { Balancer } from './balance/balancer.js';
+/** The model of a service that all executors share: frontends, the policy of their flows, and backends. */
+import type { Access } from '../../base/access-labels.js';
+import type { BindTo } from '../../base/address-ranges.js';
+import type { BackendEntry, Ticket } from './balance/backend-set.js';
+import type { BalanceConfig } from './balance/config.js';
+import type { ClientAddressWay } from './balance/labels.js';
 
-export interface ServiceId {
-  /** 0 for a published port. */
-  readonly vni: number;
-  /** The same after a restart of the agent. */
-  readonly number: number;
+export type PortProtocol = 'tcp' | 'udp';
+
+/** What outside clients connect to. */
+export interface Frontend {
+  /** `tcp/80`; unique on a node. */
+  readonly key: string;
+  readonly protocol: PortProtocol;
+  readonly port: number;
+  readonly targetPort: number;
+  readonly mode: 'ingress' | 'host';
+  readonly serviceId: string;
+  readonly serviceName: string;
 }
 
-export interface FlowBackend {
-  /** Not 0, and the same after a restart of the agent. */
-  readonly number: number;
-  /** `undefined` if it takes no flows of that family. */
-  readonly words4: readonly number[] | undefined;
-  readonly words6: readonly number[] | undefined;
+/** What a service's labels say about its flows. Only `balance` applies to VIPs. */
+export interface ServicePolicy {
+  readonly balance: BalanceConfig;
+  readonly clientAddress: ClientAddressWay;
+  readonly access: Access;
+  /** Addresses to listen on; absent: all. */
+  readonly bind: BindTo | undefined;
 }
 
-export type KernelFlowEnd = 'closed' | 'client_reset' | 'backend_reset' | 'backend_gone';
-
-/** For statistics; called after the balancer is updated. */
-export interface FlowCounters {
-  opened?(): void;
-  /** A flow that is `connected` or `adopted` from an earlier agent is `ended` once. */
-  connected?(ticket: Ticket, latencyMs: number): void;
-  adopted?(): void;
-  ended?(end: KernelFlowEnd, bytesUp: number, bytesDown: number): void;
-  failed(ticket: Ticket): void;
-  timedOut?(): void;
-  expired?(): void;
-  ejected?(): void;
+/** A reachable task of a published port. */
+export interface Backend extends BackendEntry {
+  readonly address: string;
+  readonly netns?: string;
+  /** The IPv6 address, if `address` is IPv4. */
+  readonly address6?: string;
+  readonly answersDatagrams?: boolean;
+  readonly answersDatagrams6?: boolean;
 }
 
-export interface FlowService extends ServiceId {
-  /** Where new flows are taken; `::` stands for all addresses of the host. */
-  readonly addresses: readonly (readonly number[])[];
-  /** Absent for a VIP, which forwards all ports unchanged. */
-  readonly published?: {
-    readonly protocol: number;
-    readonly port: number;
-    readonly targetPort: number;
-  };
-  readonly balancer: Balancer;
-  /** By the balancer's keys. A backend that has not changed must be the same object. */
-  readonly backends: ReadonlyMap<string, FlowBackend>;
-  readonly counters: FlowCounters;
+export interface PublishedPort extends Frontend, ServicePolicy {
+  readonly backends: readonly Backend[];
+  /** Tasks beyond `BACKENDS_MAX`. */
+  readonly refusedCount: number;
 }
 
-export interface KernelFlow {
-  readonly service: FlowService;
-  readonly ticket: Ticket;
-  readonly clientAddress: string;
-  readonly clientPort: number;
-  /** From `performance.now()`. */
-  readonly startedMs: number;
-  readonly bytesUp: number;
-  readonly bytesDown: number;
-}
+/** Addresses of this node that one port listens on. */
+export const BIND_ADDRESSES_MAX = 64;
 
-/** The kernel path, as the ingress uses it. */
-export interface FlowOffload {
-  /** Flows of an earlier agent may not be counted yet. */
-  readonly isAdopting?: boolean;
-  /**
-   * Adds or updates a service, after its balancer. In effect on return.
-   *
-   * @param changed If given, nothing but the backends with these keys differs from the last call.
-   */
-  set(service: FlowService, changed?: readonly string[]): void;
-  /** Open TCP flows continue while their tasks exist. */
-  remove(id: ServiceId): void;
-  /** Passes pending events to the balancers. */
-  deliverEvents(): void;
-  flows(isWanted: (service: FlowService) => boolean, countMax: number): KernelFlow[];
-  /** The id of the map for `FindDetour`. */
-  readonly detours: number;
-}
-
-/**
- * Datagrams that are too large for the overlay take a detour through the proxy, which must use their flow's backend.
- *
- * @returns The number of that backend.
- */
-export type FindDetour = (
-  mapId: number,
-  client: readonly number[],
-  clientPort: number,
-  port: number,
-) => number | undefined;
-
-/** The number of a service or backend. It is unique among IPv4 addresses, and within an IPv6 /96. */
-export function numberOfAddress([a = 0, b = 0, c = 0, d = 0]: readonly number[]): number {
-  const prefix = [a, b, c].reduce((hash, word) => Math.imul(hash ^ word, 0x9e37_79b1), 0);
-  return (prefix ^ d) >>> 0 || 1;
+/** Where the proxy listens for a published port. */
+export interface PortState extends Pick<Frontend, 'key' | 'serviceId'> {
+  /** `::` stands for all addresses. */
+  readonly openAt: readonly string[];
+  readonly failure?: ListenFailure | undefined;
+  /** Addresses that were left out because the port is bound to too many. */
+  readonly omittedCount: number;
 }
 
 /** A service behind a VIP that has had backends ejected by outlier detection. */
@@ -104,3 +65,68 @@ export interface VipOutliers {
   /** Task ids of the backends that are ejected or on probation now. */
   readonly passedOver: readonly string[];
 }
+
+export interface OpenFlow {
+  readonly listener: number;
+  readonly clientAddress: string;
+  readonly clientPort: number;
+  /** From `performance.now()`. */
+  readonly startedMs: number;
+  /** Absent while the flow has no backend. */
+  readonly ticket?: Ticket;
+  /** Absent if the driver counts bytes only at the end. */
+  readonly bytesUp?: number;
+  readonly bytesDown?: number;
+}
+
+export interface ListenFailure {
+  readonly address: string;
+  /** `EADDRINUSE`, `EACCES`, … */
+  readonly errno: string;
+}
+
+/** The backend selected for a flow. */
+export interface Upstream {
+  readonly ticket: Ticket;
+  readonly address: string;
+  readonly port: number;
+  /** Path of the network namespace to connect from; absent: the agent's own. */
+  readonly netns?: string;
+  /** Connect timeout (TCP). */
+  readonly connectMs: number;
+  /**
+   * Connects from the client's own address and port (IP_TRANSPARENT), except for loopback and link-local clients. If
+   * that fails, the driver retries from this node's address; UDP datagrams sent until then are sent again. After a
+   * timeout (TCP), the flow's next backends are connected from this node's address only.
+   */
+  readonly asClient?: boolean;
+  /**
+   * Address for connections from IPv6 clients' own addresses, if `address` is IPv4. If nothing listens there, the
+   * client is connected to `address` from this node's address.
+   */
+  readonly address6?: string;
+  /** Header sent before the client's data; for UDP, in each datagram. */
+  readonly proxyProtocol?: 'v1' | 'v2';
+}
+
+/**
+ * How a flow ended; also the names of its counters.
+ *
+ * - `closed`: both sides closed it, or it was idle (UDP).
+ * - `client_reset`, `backend_reset`: this side reset it.
+ * - `backend_gone`: the task was removed before the flow ended.
+ * - `no_backend`: no task was ready. `unreachable`: all tasks that were tried failed.
+ * - `limit`: the node or the client has too many flows.
+ * - `refused`: denied by the service's labels.
+ */
+export const FLOW_ENDS = [
+  'closed',
+  'client_reset',
+  'backend_reset',
+  'backend_gone',
+  'no_backend',
+  'unreachable',
+  'limit',
+  'refused',
+] as const;
+export type FlowEnd = (typeof FLOW_ENDS)[number];

@@ -2,8 +2,10 @@
  * The rules of flows to services. The executors `kernel`, `vtep` and `proxy` apply them and have none of their own.
  * Where they differ, the reason is here, and the difference is in the table of docs/services.md.
  */
+import type { Access } from '../../base/access-labels.js';
 import type { Ticket } from './balance/backend-set.js';
 import type { Balancer } from './balance/balancer.js';
+import type { PublishedPort } from './model.js';
 
 const MINUTE_MS = 60_000;
 
@@ -67,4 +69,51 @@ export function keepsBackend(balancer: Balancer, ticket: Ticket, isTcp: boolean)
   if (isTcp) return true;
   if (state !== 'ready') return !balancer.hasReady;
   return !balancer.isFailing(ticket) || !balancer.hasHealthy;
+}
+
+/** Each limit of access, with its label. The programs check none, so a new field of `Access` must be listed to compile. */
+const LIMITS: Readonly<
+  Record<keyof Access, { readonly label: string; isSet(access: Access): boolean }>
+> = {
+  allowFrom: { label: 'shoal.allow-from', isSet: ({ allowFrom }) => allowFrom !== undefined },
+  openFlowsMax: { label: 'shoal.connections-max', isSet: ({ openFlowsMax }) => openFlowsMax > 0 },
+  flowsPerSecondMax: {
+    label: 'shoal.rate',
+    isSet: ({ flowsPerSecondMax }) => flowsPerSecondMax > 0,
+  },
+};
+
+/** The label of the first limit that is set. Each flow of such a port must be admitted before it gets a backend. */
+export function findLimit(access: Access): string | undefined {
+  return Object.values(LIMITS).find(({ isSet }) => isSet(access))?.label;
+}
+
+const NODE_OBSTACLES = {
+  ingress_driver: 'the agent has an --ingress-driver other than auto',
+  kernel_path_off: 'the kernel path of this node is off, see docker info',
+  not_attached: 'this node is not on the ingress network',
+  userspace_link: 'the ingress network is encrypted or on the userspace path',
+  not_open: 'the port is not open',
+  no_nftables: 'this node has no nftables',
+  maps_full: 'the BPF maps have no room for the port',
+} as const;
+
+/** What keeps a port off the kernel path on one node, whatever its labels. */
+export type NodeObstacle = keyof typeof NODE_OBSTACLES;
+
+export type PathChoice =
+  | { readonly path: 'kernel' }
+  | { readonly path: 'proxy'; readonly reason: string };
+
+/** Which executor takes the new flows of a published port. The programs still leave single clients to the proxy. */
+export function choosePath(
+  { mode, clientAddress, access }: Pick<PublishedPort, 'mode' | 'clientAddress' | 'access'>,
+  obstacle?: NodeObstacle,
+): PathChoice {
+  const proxy = (reason: string) => ({ path: 'proxy', reason }) as const;
+  if (mode === 'host') return proxy('the port is published in host mode');
+  if (clientAddress !== 'preserve') return proxy(`shoal.client-address is ${clientAddress}`);
+  const limit = findLimit(access);
+  if (limit !== undefined) return proxy(`${limit} is set`);
+  return obstacle === undefined ? { path: 'kernel' } : proxy(NODE_OBSTACLES[obstacle]);
 }

@@ -10,7 +10,7 @@ import { TablePublisher } from '../../../src/agent/swarm/table-publisher.js';
 import { setOrDelete } from '../../../src/base/collections.js';
 import { Prng } from '../../../src/base/prng.js';
 import { encodeEndpointRecord, type TablesChange } from '../../../src/dataplane/overlay/index.js';
-import { IngressTasks } from '../../../src/dataplane/services/proxy/index.js';
+import { IngressTasks } from '../../../src/dataplane/services/index.js';
 import { endpointOf, portOf } from '../../support/overlay.js';
 
 const NETWORKS = ['a', 'b', 'ingress'];

@@ -1,7 +1,7 @@
 import t from 'tap';
 import { LABEL_NAMES, LABELS, type Label } from '../../../src/base/labels.js';
-import { IngressCore } from '../../../src/dataplane/services/proxy/core/ingress-core.js';
-import { derivePublishedPorts } from '../../../src/dataplane/services/proxy/core/published-ports.js';
+import { PortTable } from '../../../src/dataplane/services/ports/port-table.js';
+import { derivePublishedPorts } from '../../../src/dataplane/services/ports/published-ports.js';
 
 /** Each label without a list of words accepts at least one of these. */
 const SAMPLES = ['7', '7s', '7/s', '10.0.0.0/8', '1=7', '/', '200'];
@@ -13,7 +13,7 @@ function needsProxy(labels: Record<string, string>): boolean | undefined {
     endpoints: [],
     hostPorts: [],
   });
-  const core = new IngressCore(1);
+  const core = new PortTable(1);
   core.setIngressSubnets(['10.0.0.0/24']);
   return core.offloadView(core.apply(derived.ports, 0).opened[0]?.listener ?? 0)?.needsProxy;
 }

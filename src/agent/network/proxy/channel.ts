@@ -24,6 +24,7 @@ export class Channel<Remote extends Calls<Remote>> {
   readonly #stream: Duplex;
   readonly #handlers: ReadonlyMap<string, (...args: unknown[]) => unknown>;
   readonly #pending = new Map<number, (answer: Omit<Message, 'id'>) => void>();
+  readonly #latest = new Map<string, unknown[]>();
   #executed: Promise<void> = Promise.resolve();
   #lastId = 0;
   #watchdog: NodeJS.Timeout | undefined;
@@ -40,6 +41,10 @@ export class Channel<Remote extends Calls<Remote>> {
       } catch {
         this.close();
       }
+    });
+    stream.on('drain', () => {
+      for (const [method, args] of this.#latest) this.#send({ id: 0, method, args });
+      this.#latest.clear();
     });
     stream.on('error', () => this.close());
     this.closed = new Promise((resolve) =>
@@ -76,6 +81,16 @@ export class Channel<Remote extends Calls<Remote>> {
     ...args: Parameters<Remote[Name]>
   ): void {
     if (!this.#stream.writableNeedDrain) this.#send({ id: 0, method, args });
+  }
+
+  /** As `notify`, for a state: while the other side does not read, the last call waits and replaces earlier ones. */
+  notifyLatest<Name extends keyof Remote & string>(
+    method: Name,
+    ...args: Parameters<Remote[Name]>
+  ): void {
+    this.#latest.delete(method);
+    if (this.#stream.writableNeedDrain) this.#latest.set(method, args);
+    else this.#send({ id: 0, method, args });
   }
 
   close(): void {

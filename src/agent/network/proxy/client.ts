@@ -6,11 +6,7 @@ import { FULL_VERSION } from '../../../base/io/build-info.js';
 import { COMPILER_FLAGS, MEMORY_ENVIRONMENT } from '../../../base/io/memory-settings.js';
 import { builtProgram } from '../../../base/io/package-root.js';
 import type { Logger } from '../../../base/logger.js';
-import {
-  endedCounters,
-  type FlowItem,
-  type ListenFailure,
-} from '../../../dataplane/services/proxy/index.js';
+import { endedCounters, type FlowItem, type PortState } from '../../../dataplane/services/index.js';
 import { identityOf } from '../attachment.js';
 import type { IngressDriverConfig } from '../ingress-driver.js';
 import { Channel } from './channel.js';
@@ -27,6 +23,7 @@ import {
   type AgentCalls,
   type Command,
   type Hello,
+  INHERITED_FORMATS,
   type ProxyCalls,
   type ProxySettings,
   type ProxyStats,
@@ -66,6 +63,8 @@ interface Connection extends ProxyProcess {
  */
 export class ProxyClient {
   readonly rows = new Rows();
+  /** Called with the addresses that the process listens on; with `undefined` if it could not be started. */
+  onPorts: (states: readonly PortState[] | undefined) => void = () => {};
   readonly #options: ProxyClientOptions;
   readonly #owner: string;
   /** Oldest first. All but `#current` are retired, or about to be. */
@@ -132,9 +131,10 @@ export class ProxyClient {
     } else if (!this.#isStarting && (this.#adopted !== undefined || this.rows.needSockets)) {
       this.#isStarting = true;
       this.#applied = this.#start()
-        .catch(({ message }: Error) =>
-          this.#options.log.error({ error: message }, 'starting the proxy process failed'),
-        )
+        .catch(({ message }: Error) => {
+          this.#options.log.error({ error: message }, 'starting the proxy process failed');
+          if (!this.#isClosed) this.onPorts(undefined);
+        })
         .then(() => {
           this.#isStarting = false;
           this.flush();
@@ -147,12 +147,6 @@ export class ProxyClient {
     await this.#applied;
   }
 
-  /** As in `ProxyCalls`; `undefined` if no process runs. */
-  async listen(port: string): Promise<readonly ListenFailure[] | undefined> {
-    await this.#applied;
-    return this.#current?.channel.call('listen', port).catch(() => undefined);
-  }
-
   /** Open and connecting TCP flows to each of the tasks. */
   async flowsTo(taskIds: readonly string[]): Promise<number[]> {
     const answers = await this.#askAll(({ channel }) => channel.call('flowsTo', taskIds));
@@ -163,7 +157,7 @@ export class ProxyClient {
     return this.#askAll(({ channel }) => channel.call('flows', { service, countMax }));
   }
 
-  /** Of each process, as of the last `refresh`. Starts the next one. */
+  /** Returns each proxy process's cached counters, and starts a refresh. */
   stats(): ProxyStats[] {
     if (this.#refreshing === undefined) void this.refresh();
     return [...this.#connections].flatMap(({ stats }) => stats ?? []);
@@ -219,7 +213,11 @@ export class ProxyClient {
       format !== ROWS_FORMAT ||
       settings.ingressDriver !== ingressDriver ||
       settings.ingressThreads !== ingressThreads;
-    this.#adopted = { connection, rows: new Rows(format === ROWS_FORMAT ? rows : []), isOutdated };
+    this.#adopted = {
+      connection,
+      rows: new Rows(INHERITED_FORMATS.includes(format) ? rows : []),
+      isOutdated,
+    };
     log.info({ pid: found.pid, version }, 'proxy process adopted');
   }
 
@@ -301,6 +299,9 @@ export class ProxyClient {
     await once(socket, 'connect');
     const channel = new Channel<ProxyCalls>(socket, {
       log: (level, fields, message) => this.#options.log[level](fields, message),
+      ports: (states) => {
+        if (connection === this.#current && !this.#isClosed) this.onPorts(states);
+      },
       finished: (stats) => {
         connection.stats = stats;
       },
@@ -319,7 +320,7 @@ export class ProxyClient {
     const counters = [this.rows.of('counters').get('ended'), connection.stats?.ingress.ports];
     this.set('counters', 'ended', endedCounters(counters.flatMap((ports) => ports ?? [])));
     if (this.#current !== undefined && this.#current !== connection) this.flush();
-    // One that hangs still has the ports.
+    // Kill it: a hung proxy would keep its listening sockets.
     await endProxy(connection);
     if (this.#adopted?.connection === connection) this.#adopted = undefined;
     if (this.#current !== connection) return;

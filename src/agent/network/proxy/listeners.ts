@@ -1,13 +1,20 @@
 import { randomInt } from 'node:crypto';
 import { setTimeout as delay } from 'node:timers/promises';
-import { type Logger, silentLogger } from '../../../base/logger.js';
+import type { Logger } from '../../../base/logger.js';
 import { type InheritedSockets, probeTransparentSockets } from '../../../dataplane/io/index.js';
+import {
+  type FlowItem,
+  IngressTasks,
+  type PortState,
+  withTasks,
+} from '../../../dataplane/services/index.js';
 import { findDetour } from '../../../dataplane/services/kernel/proxy-index.js';
-import { type FlowItem, Ingress, IngressTasks } from '../../../dataplane/services/proxy/index.js';
+import { Ingress } from '../../../dataplane/services/proxy/index.js';
 import { currentIdentityOf, identityOf } from '../attachment.js';
 import { type IngressDriverConfig, openIngressDriver } from '../ingress-driver.js';
 import { NameServers } from '../name-servers.js';
 import { NameRows } from './name-rows.js';
+import { decodePorts } from './port-rows.js';
 import { type ProxyStats, type RowChange, Rows } from './protocol.js';
 
 /** The host's resolvers are read again this long after a change. */
@@ -23,22 +30,30 @@ export class Listeners {
   readonly #servers: NameServers;
   readonly #names: NameRows;
   readonly #inherited: InheritedSockets;
+  readonly #onPorts: (states: readonly PortState[]) => void;
+  #report: NodeJS.Immediate | undefined;
   #rows = new Rows();
   #hold: NodeJS.Timeout | undefined;
   #probed: Promise<void> = Promise.resolve();
   #isProbeDue = false;
   #refresh: NodeJS.Timeout | undefined;
 
-  constructor(config: IngressDriverConfig, inherited: InheritedSockets, log: Logger) {
+  constructor(
+    config: IngressDriverConfig,
+    inherited: InheritedSockets,
+    log: Logger,
+    onPorts: (states: readonly PortState[]) => void,
+  ) {
     const host = identityOf(undefined);
     this.#inherited = inherited;
+    this.#onPorts = onPorts;
     this.ingress = new Ingress({
       findDetour,
       seed: randomInt(2 ** 32),
       driver: openIngressDriver(config, (...socket) => inherited.take(host, ...socket)),
-      // The agent derives the same ports, and reports their problems.
-      log: silentLogger,
-      portHolder: () => '',
+      onPortStates: () => {
+        this.#report ??= setImmediate(() => this.#reportPorts());
+      },
     });
     this.#servers = new NameServers(log, inherited);
     this.#names = new NameRows(this.#servers, randomInt(2 ** 32));
@@ -61,10 +76,10 @@ export class Listeners {
     const ports = changes.findLast((change) => change.table === 'ports')?.row;
     if (ports === undefined) this.ingress.changeTasks(tasks);
     else {
-      const bind = ports.bind && { ...ports.bind, interfaces: new Set(ports.bind.interfaces) };
-      this.ingress.update({ ...ports, bind, endpoints: this.#tasks.all() });
+      this.ingress.update(withTasks(decodePorts(ports.published ?? []), this.#tasks.all()), ports);
       this.ingress.resume(flows);
       await this.ingress.opened();
+      this.#reportPorts();
     }
     if (changes.some(({ table }) => table === 'resolvers')) await this.#servers.opened();
     this.#inherited.close();
@@ -115,5 +130,11 @@ export class Listeners {
     this.#inherited.close();
     await this.#servers.close();
     return flows;
+  }
+
+  #reportPorts(): void {
+    clearImmediate(this.#report);
+    this.#report = undefined;
+    this.#onPorts(this.ingress.portStates());
   }
 }

@@ -1,21 +1,24 @@
 /** What the agent and its proxy process exchange. See docs/adr/0031. */
-import type { BindTo } from '../../../base/address-ranges.js';
+
 import { entryOf, setOrDelete } from '../../../base/collections.js';
 import type { NamedEndpoint, NamedService } from '../../../dataplane/names/index.js';
 import type { OwnerState } from '../../../dataplane/overlay/index.js';
 import type {
   FlowItem,
+  HostModePort,
   IngressEndpoint,
-  IngressInputs,
-  IngressStats,
-  ListenFailure,
+  PortState,
   PortStats,
-} from '../../../dataplane/services/proxy/index.js';
+} from '../../../dataplane/services/index.js';
+import type { IngressStats } from '../../../dataplane/services/proxy/index.js';
 import type { IngressDriverConfig } from '../ingress-driver.js';
 import type { NameTotals } from '../name-servers.js';
+import type { ServiceRow } from './port-rows.js';
 
-/** Version of `RowTypes`. An agent ignores the rows of another version. */
-export const ROWS_FORMAT = 1;
+/** Version of `RowTypes`. An agent replaces a process of another version. */
+export const ROWS_FORMAT = 2;
+/** An agent inherits the rows of these versions. Format 1 has services where 2 has `published`, which no agent reads back. */
+export const INHERITED_FORMATS: readonly number[] = [1, 2];
 
 /** The id and the name of a network, separated by a space. */
 type NetworkLabel = string;
@@ -23,8 +26,13 @@ type NetworkLabel = string;
 /** The whole input of the proxy process, by table. */
 export interface RowTypes {
   /** One row. */
-  ports: Omit<IngressInputs, 'endpoints' | 'bind'> & {
-    readonly bind: { ranges: BindTo['ranges']; interfaces: readonly string[] } | undefined;
+  ports: {
+    readonly published?: readonly ServiceRow[];
+    /** As in `Ingress.update`. */
+    readonly ingressSubnets?: readonly string[] | undefined;
+    readonly detours?: number | undefined;
+    /** Only stored for the next agent. */
+    readonly hostPorts: readonly HostModePort[];
   };
   /** One row: what carries the ingress network. `down`: the agent will, once it has attached the host again. */
   overlay: 'kernel' | 'agent' | 'down';
@@ -69,8 +77,7 @@ export class Rows {
   }
 
   get hasPorts(): boolean {
-    const { services = [], hostPorts = [] } = this.of('ports').get('') ?? {};
-    return hostPorts.length > 0 || services.some(({ ports }) => ports.length > 0);
+    return (this.of('ports').get('')?.published?.length ?? 0) > 0;
   }
 
   of<T extends Table>(table: T): ReadonlyMap<string, RowTypes[T]> {
@@ -123,7 +130,7 @@ export interface ProxyStats {
   readonly names: NameTotals;
 }
 
-/** All but `update`, `stage` and `listen` are also sent to processes of other versions, and may only be extended. */
+/** All but `update` and `stage` are also sent to processes of other versions, and may only be extended. */
 export interface ProxyCalls {
   /** Makes the caller the process's agent. */
   hello(): Hello;
@@ -131,8 +138,6 @@ export interface ProxyCalls {
   update(changes: readonly RowChange[], flows: readonly FlowItem[]): Promise<void>;
   /** Rows to serve if the agent ends before its first `update`: the predecessor may be retired by then. */
   stage(changes: readonly RowChange[]): void;
-  /** Tries again to open a port, such as `tcp/80`, where it is not open. */
-  listen(port: string): Promise<readonly ListenFailure[]>;
   stats(): ProxyStats;
   flows(query: { service: string | undefined; countMax: number }): {
     total: number;
@@ -149,6 +154,8 @@ export interface ProxyCalls {
 
 export interface AgentCalls {
   log(level: 'info' | 'warn' | 'error', fields: object, message: string): void;
+  /** Where the process listens. Sent when that changes, and before the answer to an `update` of the ports. */
+  ports(states: readonly PortState[]): void;
   /** The last counters of a retired process. */
   finished(stats: ProxyStats): void;
 }

@@ -42,7 +42,9 @@ const log: Logger = {
 const inherited = new InheritedSockets(
   Array.from({ length: Number(process.env[INHERITED_VARIABLE] ?? 0) }, (_, i) => 3 + i),
 );
-const listeners = new Listeners(settings, inherited, log);
+const listeners = new Listeners(settings, inherited, log, (states) =>
+  agent?.notifyLatest('ports', states),
+);
 
 function serve(socket: Socket): void {
   const { ingress } = listeners;
@@ -61,7 +63,6 @@ function serve(socket: Socket): void {
     stage: (changes) => {
       staged = changes;
     },
-    listen: (port) => ingress.retry(port),
     stats: () => listeners.stats(),
     flows: ({ service, countMax }) => ingress.flows(service, countMax),
     flowsTo: (taskIds) => taskIds.map((id) => ingress.flowsTo(id)),

@@ -1,2 +1,1 @@
-export type { VipOutliers } from '../model.js';
 export { ServiceVtep } from './core/service-vtep.js';

@@ -10,12 +10,14 @@ import {
   ProxyClient,
   type ProxyClientOptions,
 } from '../../../../src/agent/network/proxy/client.js';
+import { encodePorts } from '../../../../src/agent/network/proxy/port-rows.js';
 import {
   endProxies,
   findProxies,
   isRunning,
 } from '../../../../src/agent/network/proxy/processes.js';
 import { silentLogger } from '../../../../src/base/logger.js';
+import { derivePublishedPorts } from '../../../../src/dataplane/services/ports/published-ports.js';
 import {
   backend,
   client,
@@ -61,7 +63,8 @@ async function makeHost(t: Test, labels = {}) {
   };
   const publish = async (proxy: ProxyClient, tasks = TASKS) => {
     const services = [{ id: 's1', name: 'web', labels, ports }];
-    proxy.set('ports', '', { services, hostPorts: [], bind: undefined });
+    const derived = derivePublishedPorts({ services, endpoints: [], hostPorts: [] });
+    proxy.set('ports', '', { published: encodePorts(derived.ports), hostPorts: [] });
     for (const address of tasks) proxy.set('backends', address, endpoint(address));
     proxy.flush();
     await proxy.applied();
@@ -219,9 +222,15 @@ t.test('replaces a process that crashes, and ends that of another node', { skip 
   const { port, open, publish, running } = await makeHost(t);
   const proxy = await publish(await open());
   const pids = running().map(({ pid }) => pid);
+  const reported = new Promise((resolve) => {
+    proxy.onPorts = resolve;
+  });
   for (const pid of pids) process.kill(pid, 'SIGKILL');
-  await until(() => proxy.processes().some(({ pid }) => !pids.includes(pid)));
-  t.strictSame(await proxy.listen(`tcp/${port}`), []);
+  const state = { serviceId: 's1', openAt: ['::'], omittedCount: 0 };
+  await reported;
+  await proxy.applied();
+  t.ok(proxy.processes().some(({ pid }) => !pids.includes(pid)));
+  t.has(await reported, [state]);
   t.equal(await echo((await client(t, port)).on('error', () => {})), 'x');
   await proxy.close(false);
   const other = await open({ nodeId: 'n2' });
@@ -236,8 +245,7 @@ for (const without of ['ports', 'data directory'])
     const proxy = await publish(await open());
     const started = running();
     t.equal(started.length, 1);
-    if (without === 'ports')
-      proxy.set('ports', '', { services: [], hostPorts: [], bind: undefined });
+    if (without === 'ports') proxy.set('ports', '', { published: [], hostPorts: [] });
     else rmSync(dataDir, { recursive: true });
     proxy.flush();
     await proxy.close(false);

@@ -3,15 +3,15 @@ import t from 'tap';
 import { memoryMaps } from '../../../../bench/scale/memory-maps.js';
 import { Prng } from '../../../../src/base/prng.js';
 import { DEFAULT_BALANCE } from '../../../../src/dataplane/services/balance/config.js';
+import { KernelVips } from '../../../../src/dataplane/services/kernel/core/kernel-vips.js';
 import { ServiceTables } from '../../../../src/dataplane/services/kernel/core/service-tables.js';
-import { VipBalancers } from '../../../../src/dataplane/services/kernel/core/vip-balancers.js';
 import { fuzzRuns } from '../../../support/fuzz.js';
 
 function open(isIncremental: boolean) {
   const maps = memoryMaps();
   const tables = new ServiceTables(maps);
   let removed: number[] = [];
-  const vips = new VipBalancers(1, {
+  const vips = new KernelVips(1, {
     set: (service, changed) => {
       removed = tables.set(service, 0, isIncremental ? changed : undefined);
     },

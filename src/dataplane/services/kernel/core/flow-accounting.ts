@@ -2,7 +2,7 @@ import { CONSTANTS, NEW_FLOWS_MAX, offsetsOf, readU64 } from '../../../kernel/wi
 import { PROTOCOL_UDP } from '../../../wire/ipv4.js';
 import { NO_BACKEND, type Ticket } from '../../balance/backend-set.js';
 import { RESPONSE_TIMEOUT_MS } from '../../balance/config.js';
-import type { FlowService, KernelFlowEnd, ServiceId } from '../../model.js';
+import type { FlowService, KernelFlowEnd, ServiceId } from '../../offload.js';
 import type { Flow } from './flow-store.js';
 import { type ServiceTables, textOfId } from './service-tables.js';
 

@@ -1,6 +1,6 @@
 import { CONSTANTS, decode, type Fields } from '../../../kernel/wire/layout.js';
 import { PROTOCOL_TCP } from '../../../wire/ipv4.js';
-import type { ServiceId } from '../../model.js';
+import type { ServiceId } from '../../offload.js';
 import { GONE_GRACE_MS, IDLE_MS } from '../../policy.js';
 import type { FlowKey } from '../wire/flow-packet.js';
 import type { FoundFlow } from './flow-store.js';

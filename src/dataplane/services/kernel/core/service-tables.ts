@@ -1,7 +1,7 @@
 import { setOrDelete } from '../../../../base/collections.js';
 import { Mirror } from '../../../kernel/core/mirror.js';
 import { decode, encode, indexKey, MAPS } from '../../../kernel/wire/layout.js';
-import type { FlowBackend, FlowService, ServiceId } from '../../model.js';
+import type { FlowBackend, FlowService, ServiceId } from '../../offload.js';
 import { keepsBackend } from '../../policy.js';
 import type { FlowMaps } from './flow-store.js';
 

@@ -2,7 +2,7 @@ import { closeSync } from 'node:fs';
 import { isErrno } from '../../../io/index.js';
 import { BpfMap, openMap } from '../../../kernel/io/bpf.js';
 import { encode, MAPS } from '../../../kernel/wire/layout.js';
-import type { FindDetour } from '../../model.js';
+import type { FindDetour } from '../../offload.js';
 
 /** For the proxy's process. The map is opened for each look-up, so that it goes when the kernel path is removed. */
 export const findDetour: FindDetour = (mapId, client, client_port, server_port) => {

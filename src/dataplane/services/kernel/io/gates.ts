@@ -27,6 +27,11 @@ export class Gates {
     this.#locals = new Mirror(programs.maps.locals);
   }
 
+  /** Whether nftables has refused the table, and has not accepted it since. */
+  get hasFailed(): boolean {
+    return this.#onFailure === undefined && this.#divertedTo === 0;
+  }
+
   has(index: number): boolean {
     return this.#links.has(index);
   }

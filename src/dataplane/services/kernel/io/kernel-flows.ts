@@ -7,15 +7,15 @@ import type { Started } from '../../../kernel/io/start.js';
 import { decode, encode, type Fields, indexKey, MAPS } from '../../../kernel/wire/layout.js';
 import type { TablesUpdate } from '../../../overlay/index.js';
 import { formatAddress } from '../../../wire/address.js';
-import type { FlowOffload, FlowService, KernelFlow, ServiceId } from '../../model.js';
-import { GONE_GRACE_MS } from '../../policy.js';
+import type { FlowOffload, FlowService, KernelFlow, ServiceId } from '../../offload.js';
+import { GONE_GRACE_MS, type NodeObstacle } from '../../policy.js';
 import { FlowAccounting } from '../core/flow-accounting.js';
 import { FlowSender } from '../core/flow-sender.js';
 import { FlowStore } from '../core/flow-store.js';
 import { FlowSweep } from '../core/flow-sweep.js';
+import { KernelVips } from '../core/kernel-vips.js';
 import { ServiceTables } from '../core/service-tables.js';
 import { type FlowParts, Upcalls } from '../core/upcalls.js';
-import { VipBalancers } from '../core/vip-balancers.js';
 import { BalancerTap } from './balancer-tap.js';
 import { EventRing } from './event-ring.js';
 import { Gates } from './gates.js';
@@ -26,7 +26,7 @@ const SWEEP_INTERVAL_MS = 60_000;
 
 /** VIPs and published ports on the kernel path: runs the cores with the programs' events, their upcalls and timers. */
 export class KernelFlows implements FlowOffload, KernelServices {
-  readonly vips = new VipBalancers(randomInt(2 ** 32), this);
+  readonly vips = new KernelVips(randomInt(2 ** 32), this);
   isAdopting = false;
   readonly #programs: Started['programs'];
   readonly #host: KernelHost;
@@ -110,6 +110,11 @@ export class KernelFlows implements FlowOffload, KernelServices {
 
   remove(id: ServiceId): void {
     this.#change(id, () => this.#parts.tables.remove(id));
+  }
+
+  findObstacle(id: ServiceId): NodeObstacle | undefined {
+    if (this.#gates.hasFailed) return 'no_nftables';
+    return this.#parts.tables.get(id)?.service.addresses.length === 0 ? 'maps_full' : undefined;
   }
 
   /** @returns Whether there were any. */

@@ -1,8 +1,6 @@
 import { type BindTo, rangesInclude } from '../../../../base/address-ranges.js';
-import { addressWords } from './client-address.js';
-
-/** Addresses of this node that one port listens on. */
-export const BIND_ADDRESSES_MAX = 64;
+import { BIND_ADDRESSES_MAX } from '../../model.js';
+import { addressWords } from '../../ports/client-address.js';
 
 /** Listens on all addresses, IPv4 and IPv6. */
 export const ANY_ADDRESS: readonly string[] = ['::'];

@@ -1,4 +1,4 @@
-import { addressWords, reduceToClient } from './client-address.js';
+import { addressWords, reduceToClient } from '../../ports/client-address.js';
 
 /** Limits each client (IPv4 address or IPv6 /64) to half of all flows. */
 export class ClientShares {

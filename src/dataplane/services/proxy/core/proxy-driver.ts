@@ -1,6 +1,5 @@
 import type { Ticket } from '../../balance/backend-set.js';
-import type { ProxyProtocol } from '../wire/proxy-protocol.js';
-import type { PortProtocol } from './published-ports.js';
+import type { FlowEnd, ListenFailure, OpenFlow, PortProtocol, Upstream } from '../../model.js';
 
 /**
  * Accepts flows, connects them to the backends that `ProxyPolicy` selects, and relays their bytes. `portable` uses
@@ -40,19 +39,6 @@ export interface ProxyDriver {
   stop(): Promise<void>;
 }
 
-export interface OpenFlow {
-  readonly listener: number;
-  readonly clientAddress: string;
-  readonly clientPort: number;
-  /** From `performance.now()`. */
-  readonly startedMs: number;
-  /** Absent while the flow has no backend. */
-  readonly ticket?: Ticket;
-  /** Absent if the driver counts bytes only at the end. */
-  readonly bytesUp?: number;
-  readonly bytesDown?: number;
-}
-
 /** The open flows of these listeners, at most `countMax`. */
 export function listFlows(
   flows: Iterable<{ readonly listener: number; view(): OpenFlow }>,
@@ -73,58 +59,6 @@ export type TakeSocket = (
   address: string,
   port: number,
 ) => { readonly fd: number; readonly isIpv6: boolean } | undefined;
-
-export interface ListenFailure {
-  readonly address: string;
-  /** `EADDRINUSE`, `EACCES`, … */
-  readonly errno: string;
-}
-
-/** The backend selected for a flow. */
-export interface Upstream {
-  readonly ticket: Ticket;
-  readonly address: string;
-  readonly port: number;
-  /** Path of the network namespace to connect from; absent: the agent's own. */
-  readonly netns?: string;
-  /** Connect timeout (TCP). */
-  readonly connectMs: number;
-  /**
-   * Connects from the client's own address and port (IP_TRANSPARENT), except for loopback and link-local clients. If
-   * that fails, the driver retries from this node's address; UDP datagrams sent until then are sent again. After a
-   * timeout (TCP), the flow's next backends are connected from this node's address only.
-   */
-  readonly asClient?: boolean;
-  /**
-   * Address for connections from IPv6 clients' own addresses, if `address` is IPv4. If nothing listens there, the
-   * client is connected to `address` from this node's address.
-   */
-  readonly address6?: string;
-  /** Header sent before the client's data; for UDP, in each datagram. */
-  readonly proxyProtocol?: ProxyProtocol;
-}
-
-/**
- * How a flow ended; also the names of its counters.
- *
- * - `closed`: both sides closed it, or it was idle (UDP).
- * - `client_reset`, `backend_reset`: this side reset it.
- * - `backend_gone`: the task was removed before the flow ended.
- * - `no_backend`: no task was ready. `unreachable`: all tasks that were tried failed.
- * - `limit`: the node or the client has too many flows.
- * - `refused`: denied by the service's labels.
- */
-export const FLOW_ENDS = [
-  'closed',
-  'client_reset',
-  'backend_reset',
-  'backend_gone',
-  'no_backend',
-  'unreachable',
-  'limit',
-  'refused',
-] as const;
-export type FlowEnd = (typeof FLOW_ENDS)[number];
 
 /** Called by drivers. Each flow is `accepted` once and `ended` once. */
 export interface ProxyPolicy {

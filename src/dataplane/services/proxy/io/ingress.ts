@@ -1,33 +1,23 @@
 import { networkInterfaces } from 'node:os';
 import { performance } from 'node:perf_hooks';
 import { setImmediate } from 'node:timers/promises';
+import { isDeepStrictEqual } from 'node:util';
 import { addHousekeeping } from '../../../../base/io/housekeeping.js';
-import type { Logger } from '../../../../base/logger.js';
-import type { FindDetour, FlowOffload } from '../../model.js';
+import type { PortState, PublishedPort } from '../../model.js';
+import type { FindDetour } from '../../offload.js';
 import { GONE_GRACE_MS } from '../../policy.js';
-import { BIND_ADDRESSES_MAX, bindAddresses, type OwnAddress } from '../core/bind.js';
-import { IngressCore, type PortStats } from '../core/ingress-core.js';
-import type { TasksChange } from '../core/ingress-tasks.js';
-import { OffloadedPorts } from '../core/offloaded-ports.js';
-import type { ListenFailure, ProxyDriver, ProxyPolicy } from '../core/proxy-driver.js';
-import {
-  derivePublishedPorts,
-  type IngressInputs,
-  type PublishedPort,
-} from '../core/published-ports.js';
+import type { TasksChange } from '../../ports/ingress-tasks.js';
+import { type FlowItem, PortTable } from '../../ports/port-table.js';
+import { bindAddresses, type OwnAddress } from '../core/bind.js';
+import type { ProxyDriver, ProxyPolicy } from '../core/proxy-driver.js';
 
 export interface IngressOptions {
   /** Random and specific to this node. */
   readonly seed: number;
-  readonly log: Logger;
   readonly driver: (policy: ProxyPolicy) => ProxyDriver;
-  /** The kernel path, which then carries the flows of outside clients. */
-  readonly offload?: FlowOffload | undefined;
   readonly findDetour?: FindDetour;
-  /** The process that listens on a port, for error messages: `process 812 (nginx)`. */
-  readonly portHolder: (protocol: 'tcp' | 'udp', port: number) => string;
-  /** Called when a UDP port has begun to listen on further addresses, with all that it listens on. */
-  readonly onUdpOpened?: (port: number, addresses: readonly string[]) => void;
+  /** Called when `portStates` has changed. */
+  readonly onPortStates?: () => void;
   /** Default: the addresses of the host's interfaces. */
   readonly ownAddresses?: () => readonly OwnAddress[];
   /** Schedules the retries of ports that failed to open, and the checks for changed addresses. */
@@ -35,60 +25,28 @@ export interface IngressOptions {
   readonly goneGraceMs?: number;
 }
 
-/** A published port that is not open on this node. */
-export interface PortProblem {
-  readonly key: string;
-  readonly serviceId: string;
-  readonly serviceName: string;
-  readonly mode: 'ingress' | 'host';
-  /** Host mode only. */
-  readonly taskId: string | undefined;
-  readonly message: string;
-}
-
 interface OpenPort {
   port: PublishedPort;
-  /** Addresses it should listen on, and those it does listen on. */
+  /** Addresses it should listen on. */
   addresses: readonly string[];
-  openAt: readonly string[];
-  omitted: number;
-  problem: string | undefined;
-  failures?: readonly ListenFailure[];
+  omittedCount: number;
+  /** Absent until the first attempt to open it has ended. */
+  state?: PortState;
   isOpening: boolean;
   /** The addresses have changed while it was being opened. */
   isStale: boolean;
 }
 
-export interface FlowItem {
-  readonly client: string;
-  readonly clientPort: number;
-  /** `tcp/80`. */
-  readonly port: string;
-  readonly serviceId: string;
-  readonly serviceName: string;
-  /** Absent while the flow has no backend, and after the task was removed. */
-  readonly taskId?: string;
-  /** The task's address and port. */
-  readonly backend?: string;
-  readonly ageMs: number;
-  /** Absent if the driver counts bytes only at the end. */
-  readonly bytesUp?: number;
-  readonly bytesDown?: number;
-}
-
 export type IngressStats = ReturnType<Ingress['stats']>;
 
-/** The ingress of one node: listens on published ports and balances their flows. Works without managers. */
+/** The proxy of one node: listens on published ports and balances their flows. It works without the agent. */
 export class Ingress {
-  readonly #core: IngressCore;
+  readonly #core: PortTable;
   readonly #driver: ProxyDriver;
-  readonly #offloaded: OffloadedPorts | undefined;
-  readonly #log: Logger;
   readonly #options: IngressOptions;
   /** By listener. */
   readonly #ports = new Map<number, OpenPort>();
   #own: readonly OwnAddress[] = [];
-  readonly #logged = new Set<string>();
   readonly #stopRetries: () => void;
   /** Flows that wait for the overlay; the driver limits their number. */
   #held: (() => void)[] | undefined;
@@ -97,11 +55,9 @@ export class Ingress {
 
   constructor(options: IngressOptions) {
     this.#options = options;
-    this.#log = options.log;
-    const core = new IngressCore(options.seed);
+    const core = new PortTable(options.seed);
     this.#core = core;
     const now = () => performance.now();
-    this.#offloaded = options.offload && new OffloadedPorts(core, options.offload);
     this.#driver = options.driver({
       accepted: (listener) => core.accepted(listener),
       choose: (listener, address, port, tried) =>
@@ -123,17 +79,25 @@ export class Ingress {
     this.#stopRetries = (options.repeat ?? addHousekeeping)(() => this.#openPorts(true));
   }
 
-  /** Applies services and endpoints to all new flows. */
-  update(inputs: IngressInputs): void {
+  /**
+   * Applies the ports to all new flows.
+   *
+   * @param node `ingressSubnets` is as in `PortTable.setIngressSubnets`, `detours` as in `FlowOffload`.
+   */
+  update(
+    ports: readonly PublishedPort[],
+    node: {
+      readonly ingressSubnets?: readonly string[] | undefined;
+      readonly detours?: number | undefined;
+    } = {},
+  ): void {
     if (this.#isClosed) return;
-    const { ports, problems } = derivePublishedPorts(inputs);
-    this.#logProblems(problems);
     this.#driver.returnPreselected();
     this.#core.findDetour =
-      inputs.detours === undefined
+      node.detours === undefined
         ? undefined
-        : this.#options.findDetour?.bind(undefined, inputs.detours);
-    this.#core.setIngressSubnets(inputs.ingressSubnets);
+        : this.#options.findDetour?.bind(undefined, node.detours);
+    this.#core.setIngressSubnets(node.ingressSubnets);
     const { closed, opened, kept } = this.#core.apply(ports, performance.now());
     this.#driver.moveGone?.();
     for (const listener of closed) this.#close(listener);
@@ -145,14 +109,11 @@ export class Ingress {
       this.#ports.set(listener, {
         port,
         addresses: [],
-        openAt: [],
-        omitted: 0,
-        problem: undefined,
+        omittedCount: 0,
         isOpening: false,
         isStale: false,
       });
     this.#openPorts(false);
-    this.#offloadPorts();
     this.#resetGoneLater();
   }
 
@@ -162,23 +123,7 @@ export class Ingress {
     this.#driver.returnPreselected();
     for (const change of changes) this.#core.changeTasks(change, performance.now());
     this.#driver.moveGone?.();
-    for (const { serviceId, removed, set } of changes) {
-      const keys = [...removed, ...set.map(({ taskId }) => taskId)];
-      for (const [listener, { port }] of this.#ports)
-        if (port.serviceId === serviceId) this.#offloaded?.change(listener, keys);
-    }
     this.#resetGoneLater();
-  }
-
-  /** A port that opens for the first time follows when it is open. */
-  #offloadPorts(): void {
-    for (const [listener, { openAt, isOpening }] of this.#ports)
-      if (openAt.length > 0 || !isOpening) this.#offloaded?.set(listener, openAt);
-  }
-
-  #deliverEvents(): void {
-    this.#driver.deliverEvents();
-    this.#options.offload?.deliverEvents();
   }
 
   #resetGoneLater(): void {
@@ -190,71 +135,30 @@ export class Ingress {
 
   /** Open and connecting TCP flows from this node to a task. */
   flowsTo(taskId: string): number {
-    this.#deliverEvents();
+    this.#driver.deliverEvents();
     return this.#core.flowsTo(taskId);
   }
 
   /** Open flows of one service (id or name) or of all, at most `countMax`; `total` counts all. */
   flows(service: string | undefined, countMax: number): { total: number; flows: FlowItem[] } {
-    this.#deliverEvents();
-    const listeners = this.#core.listeners(service);
-    const proxied = this.#driver.flows(listeners, countMax);
-    const offloaded = this.#offloaded?.flows(listeners, countMax - proxied.length) ?? [];
-    const flows = [...proxied, ...offloaded].flatMap((flow) => {
-      const { listener, ticket, clientAddress, clientPort, startedMs, ...bytes } = flow;
-      const found = this.#core.resolve(listener, ticket);
-      if (found === undefined) return [];
-      const { port, taskId, address } = found;
-      const host = address?.includes(':') ? `[${address}]` : address;
-      const item: FlowItem = {
-        client: clientAddress.replace(/^::ffff:/, ''),
-        clientPort,
-        port: port.key,
-        serviceId: port.serviceId,
-        serviceName: port.serviceName,
-        ...(taskId !== undefined && { taskId }),
-        ...(host !== undefined && { backend: `${host}:${port.targetPort}` }),
-        ageMs: Math.round(performance.now() - startedMs),
-        ...bytes,
-      };
-      return [item];
-    });
-    return { total: this.#core.activeOf(listeners), flows };
+    this.#driver.deliverEvents();
+    return this.#core.listFlows(
+      service,
+      (listeners) => this.#driver.flows(listeners, countMax),
+      performance.now(),
+    );
   }
 
-  /** Ports that are not open, with the reason. */
-  problems(): readonly PortProblem[] {
-    return [...this.#ports.values()].flatMap(({ port, problem: message }) => {
-      if (message === undefined) return [];
-      const { key, serviceId, serviceName, mode } = port;
-      const taskId = mode === 'host' ? port.backends[0]?.key : undefined;
-      return [{ key, serviceId, serviceName, mode, taskId, message }];
-    });
+  portStates(): PortState[] {
+    return [...this.#ports.values()].flatMap(({ state }) => state ?? []);
   }
 
-  stats(): {
-    readonly driver: string;
-    readonly flows: number;
-    /** Of `flows`. */
-    readonly kernelFlows: number;
-    readonly datagramDrops: Readonly<Record<string, number>>;
-    readonly ports: readonly (PortStats & {
-      readonly open: boolean;
-      /** `::` for all. */
-      readonly openAt: readonly string[];
-    })[];
-  } {
-    this.#deliverEvents();
-    const byKey = new Map([...this.#ports.values()].map((open) => [open.port.key, open]));
+  stats() {
+    this.#driver.deliverEvents();
     return {
-      driver: this.#driver.kind,
-      flows: this.#driver.flowCount + this.#core.offloadedCount,
-      kernelFlows: this.#core.offloadedCount,
+      flows: this.#driver.flowCount,
       datagramDrops: this.#driver.datagramDrops?.() ?? {},
-      ports: this.#core.stats().map((port) => {
-        const { openAt = [], problem } = byKey.get(port.key) ?? {};
-        return { ...port, open: problem === undefined, openAt };
-      }),
+      ports: this.#core.stats(),
     };
   }
 
@@ -268,24 +172,13 @@ export class Ingress {
   }
 
   #isHeld(listener: number): boolean {
-    const port = this.#held && this.#core.resolve(listener, undefined)?.port;
+    const port = this.#held && this.#core.findPort(listener);
     return port?.mode === 'ingress' && port.protocol === 'tcp';
   }
 
   /** Resolves when each port is open or has failed to open. */
   async opened(): Promise<void> {
     for (const open of this.#ports.values()) while (open.isOpening) await setImmediate();
-  }
-
-  /** Opens a port, such as `tcp/80`, where it is not open yet. @returns The addresses that failed. */
-  async retry(key: string): Promise<readonly ListenFailure[]> {
-    for (const [listener, open] of this.#ports) {
-      if (open.port.key !== key) continue;
-      if (open.port.bind !== undefined) this.#own = (this.#options.ownAddresses ?? ownAddresses)();
-      await this.#open(listener, open);
-      return open.failures ?? [];
-    }
-    return [];
   }
 
   /** Closes all listeners for good; TCP flows continue. @returns The UDP flows, for a successor's `resume`. */
@@ -316,14 +209,9 @@ export class Ingress {
     if (isBound) this.#own = (this.#options.ownAddresses ?? ownAddresses)();
     for (const [listener, open] of this.#ports) {
       const { addresses, omitted } = bindAddresses(open.port.bind, this.#own);
-      if (omitted !== open.omitted && omitted > 0)
-        this.#log.warn(
-          { port: open.port.key, service: open.port.serviceName, max: BIND_ADDRESSES_MAX, omitted },
-          'published port bound to too many addresses',
-        );
-      open.omitted = omitted;
-      const before = isRetry ? open.openAt : open.addresses;
-      if (addresses.join() !== before.join()) void this.#open(listener, open);
+      const before = isRetry ? (open.state?.openAt ?? []) : open.addresses;
+      const isSame = addresses.join() === before.join() && omitted === open.omittedCount;
+      if (!isSame || (open.state === undefined && !open.isOpening)) void this.#open(listener, open);
     }
   }
 
@@ -333,62 +221,32 @@ export class Ingress {
     open.isOpening = true;
     do {
       open.isStale = false;
-      const { protocol, port, bind } = open.port;
-      const { addresses } = bindAddresses(bind, this.#own);
+      const { key, serviceId, protocol, port, bind } = open.port;
+      const { addresses, omitted } = bindAddresses(bind, this.#own);
       open.addresses = addresses;
+      open.omittedCount = omitted;
       const failures = await this.#driver.open(listener, protocol, port, addresses);
       // The port may have been removed meanwhile.
       if (this.#ports.get(listener) !== open) {
         this.#driver.close(listener);
         break;
       }
-      const before = open.openAt;
-      open.openAt = addresses.filter(
+      const openAt = addresses.filter(
         (address) => !failures.some((failure) => failure.address === address),
       );
-      open.failures = failures;
-      if (protocol === 'udp' && open.openAt.some((address) => !before.includes(address)))
-        this.#options.onUdpOpened?.(port, open.openAt);
-      this.#offloaded?.set(listener, open.openAt);
-      this.#updateProblem(open, failures);
+      // A missing address is no problem if the port is bound to some: the next check will omit or retry it.
+      const failure = failures.find(({ errno }) => errno !== 'EADDRNOTAVAIL' || bind === undefined);
+      const state = { key, serviceId, openAt, failure, omittedCount: omitted };
+      if (isDeepStrictEqual(state, open.state)) continue;
+      open.state = state;
+      this.#options.onPortStates?.();
     } while (open.isStale);
     open.isOpening = false;
   }
 
-  #updateProblem(open: OpenPort, failures: readonly ListenFailure[]): void {
-    const { port } = open;
-    // A missing address is no problem if the port is bound to some: the next check will omit or retry it.
-    const failed = failures.find(
-      ({ errno }) => errno !== 'EADDRNOTAVAIL' || port.bind === undefined,
-    );
-    const problem = failed && this.#reasonOf(port, failed);
-    if (problem === open.problem) return;
-    open.problem = problem;
-    const fields = { port: port.key, service: port.serviceName };
-    if (problem === undefined) this.#log.info(fields, 'published port opened');
-    else this.#log.warn({ ...fields, reason: problem }, 'published port not opened');
-  }
-
-  #reasonOf({ protocol, port, bind }: PublishedPort, { address, errno }: ListenFailure): string {
-    const at = bind === undefined ? '' : ` at ${address}`;
-    if (errno !== 'EADDRINUSE') return `port ${port}/${protocol} cannot be opened${at}: ${errno}`;
-    const holder = this.#options.portHolder(protocol, port);
-    return `port ${port}/${protocol} is in use on this node${at} by ${holder}: stop it, or publish another port`;
-  }
-
   #close(listener: number): void {
     this.#ports.delete(listener);
-    this.#offloaded?.remove(listener);
     this.#driver.close(listener);
-  }
-
-  /** Logs each problem once while it persists. */
-  #logProblems(problems: readonly string[]): void {
-    const now = new Set(problems);
-    for (const reason of now)
-      if (!this.#logged.has(reason)) this.#log.warn({ reason }, 'published port or label ignored');
-    this.#logged.clear();
-    for (const problem of now) this.#logged.add(problem);
   }
 }
 

@@ -1,5 +1,5 @@
+import type { ListenFailure } from '../../model.js';
 import { ANY_ADDRESS } from '../core/bind.js';
-import type { ListenFailure } from '../core/proxy-driver.js';
 
 /** Sockets of published ports, by listener and address. */
 export class ListenSockets<Socket> {

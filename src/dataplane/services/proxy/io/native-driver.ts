@@ -13,18 +13,16 @@ import {
 import { formatAddress, parseAddress } from '../../../wire/address.js';
 import type { Ticket } from '../../balance/backend-set.js';
 import { RESPONSE_TIMEOUT_MS } from '../../balance/config.js';
-import { IDLE_MS, MOVE_GRACE_MS } from '../../policy.js';
+import type { PortProtocol } from '../../model.js';
 import {
   FLOW_ENDS,
   type FlowEnd,
   type ListenFailure,
   type OpenFlow,
-  type ProxyDriver,
-  type ProxyPolicy,
-  type TakeSocket,
   type Upstream,
-} from '../core/proxy-driver.js';
-import type { PortProtocol } from '../core/published-ports.js';
+} from '../../model.js';
+import { IDLE_MS, MOVE_GRACE_MS } from '../../policy.js';
+import type { ProxyDriver, ProxyPolicy, TakeSocket } from '../core/proxy-driver.js';
 
 /** Open TCP flows, two descriptors each; fewer if the process may not open enough. */
 const NATIVE_FLOWS_MAX = 65_536;

@@ -1,13 +1,7 @@
 import type { Socket as UdpSocket } from 'node:dgram';
 import type { Socket } from 'node:net';
-import type {
-  ListenFailure,
-  OpenFlow,
-  ProxyDriver,
-  ProxyPolicy,
-  TakeSocket,
-} from '../core/proxy-driver.js';
-import type { PortProtocol } from '../core/published-ports.js';
+import type { ListenFailure, OpenFlow, PortProtocol } from '../../model.js';
+import type { ProxyDriver, ProxyPolicy, TakeSocket } from '../core/proxy-driver.js';
 import { TcpProxy } from './tcp-proxy.js';
 import { UdpProxy } from './udp-proxy.js';
 

@@ -3,16 +3,11 @@ import { createServer, type Server, Socket } from 'node:net';
 import { performance } from 'node:perf_hooks';
 import type { Ticket } from '../../balance/backend-set.js';
 import { RESPONSE_TIMEOUT_MS } from '../../balance/config.js';
+import type { FlowEnd, ListenFailure, OpenFlow, Upstream } from '../../model.js';
 import { KEEPALIVE_MS } from '../../policy.js';
 import { ClientShares } from '../core/client-shares.js';
 import { Ipv4Only } from '../core/ipv4-only.js';
-import type {
-  FlowEnd,
-  ListenFailure,
-  OpenFlow,
-  ProxyPolicy,
-  Upstream,
-} from '../core/proxy-driver.js';
+import type { ProxyPolicy } from '../core/proxy-driver.js';
 import { listFlows, type TakeSocket } from '../core/proxy-driver.js';
 import { type FlowAddress, proxyHeader } from '../wire/proxy-protocol.js';
 import { errnoOf, isWithoutIpv6, ListenSockets } from './listen-sockets.js';

@@ -3,16 +3,11 @@ import { once } from 'node:events';
 import { performance } from 'node:perf_hooks';
 import { literalLookup } from '../../../../base/io/literal-lookup.js';
 import type { Ticket } from '../../balance/backend-set.js';
+import type { FlowEnd, ListenFailure, OpenFlow, Upstream } from '../../model.js';
 import { IDLE_MS } from '../../policy.js';
 import { ANY_ADDRESS } from '../core/bind.js';
 import { ClientShares } from '../core/client-shares.js';
-import type {
-  FlowEnd,
-  ListenFailure,
-  OpenFlow,
-  ProxyPolicy,
-  Upstream,
-} from '../core/proxy-driver.js';
+import type { ProxyPolicy } from '../core/proxy-driver.js';
 import { listFlows, type TakeSocket } from '../core/proxy-driver.js';
 import { proxyHeader } from '../wire/proxy-protocol.js';
 import { isWithoutIpv6, ListenSockets } from './listen-sockets.js';

@@ -1,4 +1,3 @@
-import { hashText } from '../../../core/hash.js';
 import type {
   AddressWords,
   BackendsChange,
@@ -8,7 +7,7 @@ import type {
 import { VIPS_MAX } from '../../../overlay/core/tables.js';
 import { WordTable } from '../../../overlay/core/word-table.js';
 import { macHigh, macLow } from '../../../wire/ethernet.js';
-import { Balancer } from '../../balance/balancer.js';
+import { listOutliers, type Vip, VipBalancers } from '../../balance/vip-balancers.js';
 import type { VipOutliers } from '../../model.js';
 
 export interface VipBackendTarget {
@@ -18,31 +17,24 @@ export interface VipBackendTarget {
   readonly macLow: number;
 }
 
-export interface VipService {
-  readonly vni: number;
-  readonly id: string;
-  readonly balancer: Balancer;
+export interface VipService extends Vip<VipBackendTarget> {
   /** Ejections of `balancer` that have been counted. */
   ejections: number;
-  /** By task id. */
-  backends: Map<string, VipBackendTarget>;
   addresses: readonly AddressWords[];
 }
 
 /** Services with virtual addresses; flows refer to them by index. */
 export class VipServices {
-  readonly #seed: number;
+  readonly #balancers: VipBalancers<VipBackendSet, VipBackendTarget>;
   readonly #services: (VipService | undefined)[] = [];
-  /** By VNI and service id. */
-  readonly #indexes = new Map<string, number>();
+  readonly #indexes = new Map<Vip<VipBackendTarget> | undefined, number>();
   /** From segment slot and virtual address to the index of the service. */
   readonly #vips: WordTable;
-  /** Indexes of services with ejections. */
-  readonly #withOutliers = new Set<number>();
+  readonly #withOutliers = new Set<VipService>();
   #reportedOutliers = '[]';
 
   constructor(seed: number) {
-    this.#seed = seed;
+    this.#balancers = new VipBalancers(seed, targetOf);
     this.#vips = new WordTable(VIPS_MAX, seed);
   }
 
@@ -67,53 +59,39 @@ export class VipServices {
 
   /** @returns -1 for an unknown service. */
   indexOf(vni: number, serviceId: string): number {
-    return this.#indexes.get(`${vni} ${serviceId}`) ?? -1;
+    return this.#indexes.get(this.#balancers.get({ vni, serviceId })) ?? -1;
   }
 
   /** Adds a service, or replaces its addresses and backends. @returns False if the table is full. */
   set(set: VipSet, slot: number, nowMs: number): boolean {
-    let index = this.indexOf(set.vni, set.serviceId);
-    if (index === -1) index = this.#add(set);
+    const vip = this.#balancers.set(set, nowMs);
+    const index = this.#indexes.get(vip) ?? this.#add(vip);
     const service = this.#services[index] as VipService;
     for (const words of service.addresses) this.#vips.delete(slot, ...words);
     service.addresses = set.addresses;
-    service.backends = new Map(set.backends.map((backend) => [backend.key, targetOf(backend)]));
-    service.balancer.configure(set.balance);
-    service.balancer.replace(set.backends, nowMs);
     const added = set.addresses.map((words) => this.#vips.set(slot, ...words, index));
     return added.every((fits) => fits);
   }
 
-  changeBackends({ vni, serviceId, removed, set }: BackendsChange, nowMs: number): void {
-    const service = this.#services[this.indexOf(vni, serviceId)];
-    if (service === undefined) return;
-    for (const key of removed) service.backends.delete(key);
-    for (const backend of set) service.backends.set(backend.key, targetOf(backend));
-    service.balancer.change(removed, set, nowMs);
+  changeBackends(change: BackendsChange, nowMs: number): void {
+    this.#balancers.change(change, nowMs);
   }
 
-  #add({ vni, serviceId, balance }: VipSet): number {
+  #add(vip: Vip<VipBackendTarget>): number {
     let index = 0;
     while (this.#services[index] !== undefined) index += 1;
-    this.#indexes.set(`${vni} ${serviceId}`, index);
-    const nodeSeed = hashText(`${vni} ${serviceId}`, this.#seed) >>> 0;
-    this.#services[index] = {
-      vni,
-      id: serviceId,
-      balancer: new Balancer(balance, nodeSeed, hashText(serviceId, 0)),
-      ejections: 0,
-      backends: new Map(),
-      addresses: [],
-    };
+    this.#indexes.set(vip, index);
+    this.#services[index] = { ...vip, ejections: 0, addresses: [] };
     return index;
   }
 
   remove(index: number, slot: number): void {
-    const { vni, id, addresses } = this.#services[index] as VipService;
-    this.#indexes.delete(`${vni} ${id}`);
-    for (const words of addresses) this.#vips.delete(slot, ...words);
+    const service = this.#services[index] as VipService;
+    this.#indexes.delete(this.#balancers.get(service));
+    this.#balancers.delete(service);
+    for (const words of service.addresses) this.#vips.delete(slot, ...words);
     this.#services[index] = undefined;
-    this.#withOutliers.delete(index);
+    this.#withOutliers.delete(service);
   }
 
   /** Whether the service has had a backend ejected since the last call. */
@@ -122,20 +100,14 @@ export class VipServices {
     if (service === undefined || service.balancer.ejectionsTotal === service.ejections)
       return false;
     service.ejections = service.balancer.ejectionsTotal;
-    this.#withOutliers.add(index);
+    this.#withOutliers.add(service);
     return true;
   }
 
   /** All services with ejections; `undefined` if nothing has changed since the last call. */
   changedOutliers(): readonly VipOutliers[] | undefined {
     if (this.#withOutliers.size === 0 && this.#reportedOutliers === '[]') return undefined;
-    const outliers = [...this.#withOutliers].flatMap((index): VipOutliers[] => {
-      const service = this.#services[index];
-      if (service === undefined) return [];
-      const { vni, id, balancer, backends, ejections } = service;
-      const passedOver = [...backends.keys()].filter((key) => balancer.isEjected(key));
-      return [{ vni, serviceId: id, ejections, passedOver }];
-    });
+    const outliers = listOutliers(this.#withOutliers);
     const text = JSON.stringify(outliers);
     if (text === this.#reportedOutliers) return undefined;
     this.#reportedOutliers = text;

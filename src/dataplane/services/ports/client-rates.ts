@@ -1,4 +1,4 @@
-import { hashAddress } from '../../../core/hash.js';
+import { hashAddress } from '../../core/hash.js';
 import { reduceToClient } from './client-address.js';
 
 /** Clients tracked per published port; beyond that, the least recently active one of a hash bucket is replaced. */

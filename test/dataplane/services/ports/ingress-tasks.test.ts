@@ -1,26 +1,26 @@
 import assert from 'node:assert/strict';
 import t from 'tap';
-import { setOrDelete } from '../../../../../src/base/collections.js';
-import { Prng } from '../../../../../src/base/prng.js';
-import { BACKENDS_MAX } from '../../../../../src/dataplane/services/balance/backend-set.js';
-import { IngressCore } from '../../../../../src/dataplane/services/proxy/core/ingress-core.js';
-import { IngressTasks } from '../../../../../src/dataplane/services/proxy/core/ingress-tasks.js';
+import { setOrDelete } from '../../../../src/base/collections.js';
+import { Prng } from '../../../../src/base/prng.js';
+import { BACKENDS_MAX } from '../../../../src/dataplane/services/balance/backend-set.js';
+import { IngressTasks } from '../../../../src/dataplane/services/ports/ingress-tasks.js';
+import { PortTable } from '../../../../src/dataplane/services/ports/port-table.js';
 import {
   derivePublishedPorts,
   type IngressEndpoint,
-} from '../../../../../src/dataplane/services/proxy/core/published-ports.js';
+} from '../../../../src/dataplane/services/ports/published-ports.js';
 
 const ports = [80, 81].map((publishedPort) => ({ protocol: 'tcp', publishedPort, targetPort: 80 }));
 const services = [{ id: 'web', name: 'web', labels: {}, ports }];
 
-function coreWith(endpoints: readonly IngressEndpoint[]): IngressCore {
-  const core = new IngressCore(1);
+function coreWith(endpoints: readonly IngressEndpoint[]): PortTable {
+  const core = new PortTable(1);
   core.apply(derivePublishedPorts({ services, endpoints, hostPorts: [] }).ports, 0);
   return core;
 }
 
 /** With the addresses of one turn of round robin. */
-function backendsOf(core: IngressCore) {
+function backendsOf(core: PortTable) {
   return core.stats().map(({ backends, refusedBackends, tasks }, i) => {
     const chosen = Array.from({ length: backends.ready }, () => core.choose(i + 1, '', 0, [], 1e9));
     const addresses = chosen.map((upstream) =>

@@ -1,14 +1,13 @@
-import { type Access, OPEN_ACCESS, readAccess } from '../../../../base/access-labels.js';
-import type { BindTo } from '../../../../base/address-ranges.js';
-import { compareText } from '../../../../base/collections.js';
-import { invalidLabelWarnings } from '../../../../base/label-problems.js';
-import { PUBLISHED_PORTS_MAX } from '../../../../base/service-model.js';
-import type { BackendEntry, BackendState } from '../../balance/backend-set.js';
-import { BACKENDS_MAX } from '../../balance/backend-set.js';
-import type { BalanceConfig } from '../../balance/config.js';
-import { balanceOfLabels, type ClientAddressWay } from '../../balance/labels.js';
-
-export type PortProtocol = 'tcp' | 'udp';
+import { type Access, OPEN_ACCESS, readAccess } from '../../../base/access-labels.js';
+import type { BindTo } from '../../../base/address-ranges.js';
+import { compareText, entryOf, MultiMap } from '../../../base/collections.js';
+import { invalidLabelWarnings } from '../../../base/label-problems.js';
+import { PUBLISHED_PORTS_MAX } from '../../../base/service-model.js';
+import type { BackendState } from '../balance/backend-set.js';
+import { BACKENDS_MAX } from '../balance/backend-set.js';
+import type { BalanceConfig } from '../balance/config.js';
+import { balanceOfLabels } from '../balance/labels.js';
+import type { Backend, PortProtocol, PublishedPort } from '../model.js';
 
 /** The fields of a service that the ingress uses. */
 export interface IngressService {
@@ -56,44 +55,8 @@ export interface IngressInputs {
   readonly services: readonly IngressService[];
   readonly endpoints: readonly IngressEndpoint[];
   readonly hostPorts: readonly HostModePort[];
-  /**
-   * Subnets of the ingress network. Clients can keep their own addresses if it has a subnet of their family; absent:
-   * never.
-   */
-  readonly ingressSubnets?: readonly string[] | undefined;
-  /** `FlowOffload.detours`. */
-  readonly detours?: number | undefined;
   /** Addresses for ports of services without `shoal.bind`; absent: all. */
   readonly bind?: BindTo | undefined;
-}
-
-/** A reachable task of a published port. */
-export interface PortBackend extends BackendEntry {
-  readonly address: string;
-  readonly netns?: string;
-  /** The IPv6 address, if `address` is IPv4. */
-  readonly address6?: string;
-  readonly answersDatagrams?: boolean;
-  readonly answersDatagrams6?: boolean;
-}
-
-export interface PublishedPort {
-  /** `tcp/80`; unique on a node. */
-  readonly key: string;
-  readonly protocol: PortProtocol;
-  readonly port: number;
-  readonly targetPort: number;
-  readonly mode: 'ingress' | 'host';
-  readonly serviceId: string;
-  readonly serviceName: string;
-  readonly balance: BalanceConfig;
-  readonly clientAddress: ClientAddressWay;
-  readonly access: Access;
-  /** Addresses to listen on; absent: all. */
-  readonly bind: BindTo | undefined;
-  readonly backends: readonly PortBackend[];
-  /** Tasks beyond `BACKENDS_MAX`. */
-  readonly refusedCount: number;
 }
 
 export interface DerivedPorts {
@@ -122,7 +85,6 @@ export function derivePublishedPorts(inputs: IngressInputs): DerivedPorts {
     else ports.set(port.key, port);
   };
   const read = new Map<string, Pick<PublishedPort, 'access' | 'bind'>>();
-  const byService = groupByService(inputs.endpoints);
   for (const service of [...inputs.services].sort((a, b) => compareText(a.id, b.id))) {
     const { access, bind = inputs.bind } = readAccess(service.labels);
     read.set(service.id, { access, bind });
@@ -130,9 +92,6 @@ export function derivePublishedPorts(inputs: IngressInputs): DerivedPorts {
       problems.push(`service ${service.name}: ${text}`);
     if (service.ports.length === 0) continue;
     const { balance, clientAddress } = balanceOfLabels(service.labels);
-    const all = backendsOf(byService.get(service.id) ?? [], balance);
-    const backends = all.slice(0, BACKENDS_MAX);
-    const refusedCount = all.length - backends.length;
     for (const { protocol, publishedPort, targetPort } of service.ports) {
       if (!isProtocol(protocol)) {
         problems.push(
@@ -156,8 +115,8 @@ export function derivePublishedPorts(inputs: IngressInputs): DerivedPorts {
         clientAddress,
         access,
         bind,
-        backends,
-        refusedCount,
+        backends: [],
+        refusedCount: 0,
       });
     }
   }
@@ -169,25 +128,35 @@ export function derivePublishedPorts(inputs: IngressInputs): DerivedPorts {
     const port = hostPortOf(host, access, bind);
     if (port !== undefined) add(port);
   }
-  return { ports: [...ports.values()], problems };
+  return { ports: withTasks([...ports.values()], inputs.endpoints), problems };
 }
 
-function groupByService(
+/** Gives the ports in ingress mode their backends. */
+export function withTasks(
+  ports: readonly PublishedPort[],
   endpoints: readonly IngressEndpoint[],
-): ReadonlyMap<string, readonly IngressEndpoint[]> {
-  const groups = new Map<string, IngressEndpoint[]>();
-  for (const endpoint of endpoints) {
-    const group = groups.get(endpoint.serviceId);
-    if (group === undefined) groups.set(endpoint.serviceId, [endpoint]);
-    else group.push(endpoint);
-  }
-  return groups;
+): PublishedPort[] {
+  const byService = new MultiMap<string, IngressEndpoint>();
+  for (const endpoint of endpoints) byService.set(endpoint.serviceId, endpoint);
+  const selected = new Map<string, Pick<PublishedPort, 'backends' | 'refusedCount'>>();
+  const select = ({ serviceId, balance }: PublishedPort) => {
+    const all = backendsOf([...byService.get(serviceId)], balance);
+    return {
+      backends: all.slice(0, BACKENDS_MAX),
+      refusedCount: Math.max(0, all.length - BACKENDS_MAX),
+    };
+  };
+  return ports.map((port) =>
+    port.mode === 'host'
+      ? port
+      : { ...port, ...entryOf(selected, port.serviceId, () => select(port)) },
+  );
 }
 
 export function backendsOf(
   endpoints: readonly IngressEndpoint[],
   balance: BalanceConfig,
-): readonly PortBackend[] {
+): readonly Backend[] {
   return endpoints
     .flatMap((endpoint) => {
       const { taskId, slot, addresses, state, isLocal, isFailing } = endpoint;
@@ -196,7 +165,7 @@ export function backendsOf(
       const address = addresses.find((a) => !a.includes(':')) ?? addresses[0];
       if (address === undefined) return [];
       const address6 = addresses.find((a) => a.includes(':'));
-      const backend: PortBackend = {
+      const backend: Backend = {
         key: taskId,
         state,
         weight: balance.weights.get(slot) ?? 1,

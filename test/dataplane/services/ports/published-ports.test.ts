@@ -5,7 +5,7 @@ import {
   type HostModePort,
   type IngressEndpoint,
   type IngressService,
-} from '../../../../../src/dataplane/services/proxy/core/published-ports.js';
+} from '../../../../src/dataplane/services/ports/published-ports.js';
 
 const web: IngressService = {
   id: 's1',

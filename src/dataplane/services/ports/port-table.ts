@@ -1,17 +1,30 @@
 import ipaddr from 'ipaddr.js';
-import type { Access } from '../../../../base/access-labels.js';
-import { rangesInclude } from '../../../../base/address-ranges.js';
-import { hashText } from '../../../core/hash.js';
-import { NO_BACKEND, type Ticket } from '../../balance/backend-set.js';
-import { Balancer } from '../../balance/balancer.js';
-import { type FlowCounters, numberOfAddress } from '../../model.js';
-import { ATTEMPTS_MAX, connectTimeoutMs, IDLE_MS, keepsBackend } from '../../policy.js';
-import type { ProxyProtocol } from '../wire/proxy-protocol.js';
+import { rangesInclude } from '../../../base/address-ranges.js';
+import { formatHostPort } from '../../../base/host-port.js';
+import { hashText } from '../../core/hash.js';
+import { NO_BACKEND, type Ticket } from '../balance/backend-set.js';
+import { Balancer } from '../balance/balancer.js';
+import type { OpenFlow } from '../model.js';
+import {
+  type Backend,
+  FLOW_ENDS,
+  type FlowEnd,
+  type PublishedPort,
+  type Upstream,
+} from '../model.js';
+import { type FlowCounters, numberOfAddress } from '../offload.js';
+import {
+  ATTEMPTS_MAX,
+  choosePath,
+  connectTimeoutMs,
+  findLimit,
+  IDLE_MS,
+  keepsBackend,
+} from '../policy.js';
 import { addressWords } from './client-address.js';
 import { ClientRates } from './client-rates.js';
 import type { TasksChange } from './ingress-tasks.js';
-import { FLOW_ENDS, type FlowEnd, type Upstream } from './proxy-driver.js';
-import { backendsOf, type PortBackend, type PublishedPort } from './published-ports.js';
+import { backendsOf } from './published-ports.js';
 
 /** Ranges of client addresses that are valid in a task's namespace too: all but loopback and link-local. */
 const CLIENT_RANGES: ReadonlySet<string> = new Set([
@@ -58,6 +71,23 @@ export interface TaskStats {
   readonly connectFailures: number;
 }
 
+export interface FlowItem {
+  readonly client: string;
+  readonly clientPort: number;
+  /** `tcp/80`. */
+  readonly port: string;
+  readonly serviceId: string;
+  readonly serviceName: string;
+  /** Absent while the flow has no backend, and after the task was removed. */
+  readonly taskId?: string;
+  /** The task's address and port. */
+  readonly backend?: string;
+  readonly ageMs: number;
+  /** Absent if the driver counts bytes only at the end. */
+  readonly bytesUp?: number;
+  readonly bytesDown?: number;
+}
+
 /** Listeners for the driver to close and, after that, to open. Kept listeners need no action. */
 export interface ListenerChanges {
   readonly closed: readonly number[];
@@ -70,7 +100,7 @@ interface Listener {
   port: PublishedPort;
   readonly balancer: Balancer;
   /** The current ones; `port.backends` are those of the last `apply`. */
-  backends: Map<string, PortBackend>;
+  backends: Map<string, Backend>;
   accepted: number;
   active: number;
   bytesUp: number;
@@ -84,17 +114,21 @@ interface Listener {
   /** Tickets held by flows and preselected backends. */
   ticketCount: number;
   rates: ClientRates | undefined;
+  /** Results of the policy for `port`, which flows need often. */
+  isLimited: boolean;
+  allowsKernel: boolean;
   /** Tasks by `clientKey`; see `resume`. */
   resumable?: { readonly tasks: Map<string, string>; readonly untilMs: number } | undefined;
 }
 
 /**
- * The ingress of one node without its sockets: published ports, backends and counters.
+ * The published ports of a node with their balancers and counters. The proxy has one table for its flows, and the agent
+ * one for those of the kernel path.
  *
  * A port keeps its listener number while it belongs to the same service. Numbers are never reused, because flows can
  * outlive their listener.
  */
-export class IngressCore {
+export class PortTable {
   /** As `FindDetour`; set beside the kernel path. */
   findDetour:
     | ((client: number[], clientPort: number, port: number) => number | undefined)
@@ -143,6 +177,8 @@ export class IngressCore {
         opened.push({ listener: listener.number, port });
       } else kept.push({ listener: listener.number, port });
       listener.port = port;
+      listener.isLimited = findLimit(port.access) !== undefined;
+      listener.allowsKernel = choosePath(port).path === 'kernel';
       listener.backends = new Map(port.backends.map((backend) => [backend.key, backend]));
       const { flowsPerSecondMax } = port.access;
       if (listener.rates?.perSecond !== flowsPerSecondMax)
@@ -241,7 +277,7 @@ export class IngressCore {
 
   canPreselect(number: number, nowMs: number): boolean {
     const listener = this.#byNumber.get(number);
-    if (listener === undefined || isLimited(listener.port.access)) return false;
+    if (listener === undefined || listener.isLimited) return false;
     if (this.#mayDetour(listener)) return false;
     return listener.resumable === undefined && listener.balancer.isPredictable(nowMs);
   }
@@ -332,8 +368,8 @@ export class IngressCore {
       balancer,
       backends,
       counters,
-      needsProxy: needsProxy(port),
-      targetsOf: (backend: PortBackend) => this.#clientTargets('', port.protocol, backend),
+      needsProxy: !listener.allowsKernel,
+      targetsOf: (backend: Backend) => this.#clientTargets('', port.protocol, backend),
     };
   }
 
@@ -351,37 +387,46 @@ export class IngressCore {
     return count;
   }
 
-  /** Listeners of one service (id or name) or of all, including closed ones with open flows. */
-  listeners(service: string | undefined): ReadonlySet<number> {
-    const found = new Set<number>();
-    for (const { number, port } of this.#byNumber.values())
-      if (service === undefined || service === port.serviceId || service === port.serviceName)
-        found.add(number);
-    return found;
+  /**
+   * Describes the open flows of one service (id or name) or of all, including those of closed ports.
+   *
+   * @param find Returns flows of these listeners; `total` also counts those that it leaves out.
+   */
+  listFlows(
+    service: string | undefined,
+    find: (listeners: ReadonlySet<number>) => readonly OpenFlow[],
+    nowMs: number,
+  ): { total: number; flows: FlowItem[] } {
+    const wanted = [...this.#byNumber.values()].filter(
+      ({ port }) =>
+        service === undefined || service === port.serviceId || service === port.serviceName,
+    );
+    const flows = find(new Set(wanted.map(({ number }) => number))).flatMap((flow) => {
+      const { listener, ticket, clientAddress, clientPort, startedMs, ...bytes } = flow;
+      const found = this.#byNumber.get(listener);
+      if (found === undefined) return [];
+      const { port, balancer, backends } = found;
+      const taskId = ticket === undefined ? undefined : balancer.keyOf(ticket);
+      const address = backends.get(taskId ?? '')?.address;
+      return {
+        client: clientAddress.replace(/^::ffff:/, ''),
+        clientPort,
+        port: port.key,
+        serviceId: port.serviceId,
+        serviceName: port.serviceName,
+        ...(taskId !== undefined && { taskId }),
+        ...(address !== undefined && {
+          backend: formatHostPort({ address, port: port.targetPort }),
+        }),
+        ageMs: Math.round(nowMs - startedMs),
+        ...bytes,
+      };
+    });
+    return { total: wanted.reduce((sum, { active }) => sum + active, 0), flows };
   }
 
-  activeOf(listeners: ReadonlySet<number>): number {
-    let count = 0;
-    for (const number of listeners) count += this.#byNumber.get(number)?.active ?? 0;
-    return count;
-  }
-
-  /** Resolves a listener number and ticket. */
-  resolve(
-    number: number,
-    ticket: Ticket | undefined,
-  ):
-    | {
-        readonly port: PublishedPort;
-        readonly taskId: string | undefined;
-        readonly address: string | undefined;
-      }
-    | undefined {
-    const listener = this.#byNumber.get(number);
-    if (listener === undefined) return undefined;
-    const taskId = ticket === undefined ? undefined : listener.balancer.keyOf(ticket);
-    const address = listener.backends.get(taskId ?? '')?.address;
-    return { port: listener.port, taskId, address };
+  findPort(number: number): PublishedPort | undefined {
+    return this.#byNumber.get(number)?.port;
   }
 
   stats(): readonly PortStats[] {
@@ -433,6 +478,8 @@ export class IngressCore {
       tasks: new Map(),
       ticketCount: 0,
       rates: undefined,
+      isLimited: false,
+      allowsKernel: false,
     };
     this.#byKey.set(port.key, listener);
     this.#byNumber.set(number, listener);
@@ -450,8 +497,8 @@ export class IngressCore {
     return ticket;
   }
 
-  #mayDetour({ port }: Listener): boolean {
-    return this.findDetour !== undefined && port.protocol === 'udp' && !needsProxy(port);
+  #mayDetour({ port, allowsKernel }: Listener): boolean {
+    return this.findDetour !== undefined && port.protocol === 'udp' && allowsKernel;
   }
 
   #detoured(listener: Listener, clientPort: number): Ticket | undefined {
@@ -474,7 +521,7 @@ export class IngressCore {
   #clientTargets(
     clientAddress: string,
     protocol: PublishedPort['protocol'],
-    { address, address6, answersDatagrams = false, answersDatagrams6 = false }: PortBackend,
+    { address, address6, answersDatagrams = false, answersDatagrams6 = false }: Backend,
   ): Pick<Upstream, 'asClient' | 'address6'> {
     const isTcp = protocol === 'tcp';
     const accepts4 =
@@ -542,24 +589,15 @@ function countFailure(listener: Listener, ticket: Ticket): void {
   if (task !== undefined) task.failures += 1;
 }
 
-/** Whether backends must be selected per client, and cannot be preselected. */
-function isLimited({ allowFrom, openFlowsMax, flowsPerSecondMax }: Access): boolean {
-  return allowFrom !== undefined || openFlowsMax > 0 || flowsPerSecondMax > 0;
-}
-
 function zeros<Word extends string>(words: readonly Word[]): Record<Word, number> {
   return Object.fromEntries(words.map((word) => [word, 0])) as Record<Word, number>;
-}
-
-function needsProxy(port: PublishedPort): boolean {
-  return !isPreserved(port) || isLimited(port.access);
 }
 
 function isPreserved({ clientAddress, mode }: PublishedPort): boolean {
   return clientAddress === 'preserve' && mode === 'ingress';
 }
 
-function proxyProtocolOf({ clientAddress, protocol }: PublishedPort): ProxyProtocol | undefined {
+function proxyProtocolOf({ clientAddress, protocol }: PublishedPort): Upstream['proxyProtocol'] {
   if (clientAddress === 'proxy-v2') return 'v2';
   return clientAddress === 'proxy-v1' && protocol === 'tcp' ? 'v1' : undefined;
 }

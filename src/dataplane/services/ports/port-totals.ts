@@ -1,7 +1,7 @@
 /** Adds up the counters that several processes have of the same published ports. */
-import { addCounts, MultiMap } from '../../../../base/collections.js';
-import { PUBLISHED_PORTS_MAX } from '../../../../base/service-model.js';
-import type { PortStats } from './ingress-core.js';
+import { addCounts, MultiMap } from '../../../base/collections.js';
+import { PUBLISHED_PORTS_MAX } from '../../../base/service-model.js';
+import type { PortStats } from './port-table.js';
 
 const COUNTS = [
   'accepted',

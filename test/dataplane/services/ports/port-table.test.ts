@@ -1,8 +1,8 @@
 import t from 'tap';
-import { OPEN_ACCESS, readAccess } from '../../../../../src/base/access-labels.js';
-import { DEFAULT_BALANCE } from '../../../../../src/dataplane/services/balance/config.js';
-import { IngressCore } from '../../../../../src/dataplane/services/proxy/core/ingress-core.js';
-import type { PublishedPort } from '../../../../../src/dataplane/services/proxy/core/published-ports.js';
+import { OPEN_ACCESS, readAccess } from '../../../../src/base/access-labels.js';
+import { DEFAULT_BALANCE } from '../../../../src/dataplane/services/balance/config.js';
+import type { PublishedPort } from '../../../../src/dataplane/services/model.js';
+import { PortTable } from '../../../../src/dataplane/services/ports/port-table.js';
 
 function port(extra: Partial<PublishedPort> = {}, tasks: readonly string[] = ['a', 'b']) {
   return {
@@ -30,13 +30,13 @@ function port(extra: Partial<PublishedPort> = {}, tasks: readonly string[] = ['a
 }
 
 /** Calls `choose` for a flow that is not denied. */
-function chosen(core: IngressCore, ...flow: Parameters<IngressCore['choose']>) {
+function chosen(core: PortTable, ...flow: Parameters<PortTable['choose']>) {
   const upstream = core.choose(...flow);
   return upstream === 'refused' ? undefined : upstream;
 }
 
 t.test('keeps listener and round-robin position across updates', async (t) => {
-  const core = new IngressCore(1);
+  const core = new PortTable(1);
   const first = core.apply([port()], 0);
   t.strictSame(first.closed, []);
   const listener = first.opened[0]?.listener ?? 0;
@@ -48,7 +48,7 @@ t.test('keeps listener and round-robin position across updates', async (t) => {
 });
 
 t.test('opens a new listener when a port changes its service', async (t) => {
-  const core = new IngressCore(1);
+  const core = new PortTable(1);
   const listener = core.apply([port()], 0).opened[0]?.listener ?? 0;
   core.accepted(listener);
   const flow = chosen(core, listener, '192.0.2.1', 1, [], 0);
@@ -61,7 +61,7 @@ t.test('opens a new listener when a port changes its service', async (t) => {
 });
 
 t.test('keeps flows while their task drains, until it is removed', async (t) => {
-  const core = new IngressCore(1);
+  const core = new PortTable(1);
   const listener = core.apply([port({}, ['a'])], 0).opened[0]?.listener ?? 0;
   core.accepted(listener);
   const flow = chosen(core, listener, '192.0.2.1', 1, [], 0)?.ticket ?? -1;
@@ -74,7 +74,7 @@ t.test('keeps flows while their task drains, until it is removed', async (t) => 
 });
 
 t.test('counts by port and task', async (t) => {
-  const core = new IngressCore(1);
+  const core = new PortTable(1);
   const listener = core.apply([port()], 0).opened[0]?.listener ?? 0;
   core.accepted(listener);
   const flow = chosen(core, listener, '2001:db8::1', 1, [], 0)?.ticket ?? -1;
@@ -115,7 +115,7 @@ t.test('counts by port and task', async (t) => {
 });
 
 t.test('shortens connect timeouts while other tasks remain', async (t) => {
-  const core = new IngressCore(1);
+  const core = new PortTable(1);
   const tasks = Array.from({ length: 20 }, (_, i) => `t${i}`);
   const listener = core.apply([port({}, tasks)], 0).opened[0]?.listener ?? 0;
   const tried: number[] = [];
@@ -129,13 +129,13 @@ t.test('shortens connect timeouts while other tasks remain', async (t) => {
   t.equal(new Set(tried).size, 16, '16 different tasks');
   t.strictSame(waits.slice(0, 5), [500, 1000, 2000, 3500, 3500]);
 
-  const only = new IngressCore(1);
+  const only = new PortTable(1);
   const one = only.apply([port({}, ['a'])], 0).opened[0]?.listener ?? 0;
   t.equal(chosen(only, one, '192.0.2.1', 1, [], 0)?.connectMs, 3500, 'the only task');
 });
 
 t.test('counts connecting flows to a task, including those of closed ports', async (t) => {
-  const core = new IngressCore(1);
+  const core = new PortTable(1);
   const ports = [port({}, ['a']), port({ key: 'udp/80', protocol: 'udp' }, ['a'])];
   const [tcp, udp] = core.apply(ports, 0).opened.map(({ listener }) => listener);
   for (const listener of [tcp ?? 0, udp ?? 0]) {
@@ -150,7 +150,7 @@ t.test('counts connecting flows to a task, including those of closed ports', asy
 });
 
 t.test('preserves a client’s address if responses are routed back', async (t) => {
-  const core = new IngressCore(1);
+  const core = new PortTable(1);
   const [backend] = port({}, ['a']).backends;
   const v6 = backend === undefined ? [] : [{ ...backend, address: 'fd00::5' }];
   const answering = backend === undefined ? [] : [{ ...backend, answersDatagrams: true }];
@@ -195,7 +195,7 @@ t.test('preserves a client’s address if responses are routed back', async (t) 
 });
 
 t.test('connects IPv6 clients to the IPv6 address of a dual-stack task', async (t) => {
-  const core = new IngressCore(1);
+  const core = new PortTable(1);
   const [backend] = port({}, ['a']).backends;
   const both = (answers: object) =>
     backend === undefined ? [] : [{ ...backend, address6: 'fd00::5', ...answers }];
@@ -240,7 +240,7 @@ t.test('connects IPv6 clients to the IPv6 address of a dual-stack task', async (
 });
 
 t.test('applies access labels, and counts denied flows', async (t) => {
-  const core = new IngressCore(1);
+  const core = new PortTable(1);
   const limited = (labels: Readonly<Record<string, string>>) =>
     core.apply([port({ access: readAccess(labels).access })], 0).opened[0]?.listener;
   const listener = limited({}) ?? 0;

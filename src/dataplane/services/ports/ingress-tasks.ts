@@ -1,5 +1,5 @@
-import { entryOf, setOrDelete } from '../../../../base/collections.js';
-import { TaskSelection } from '../../balance/task-selection.js';
+import { entryOf, setOrDelete } from '../../../base/collections.js';
+import { TaskSelection } from '../balance/task-selection.js';
 import type { IngressEndpoint } from './published-ports.js';
 
 /** Changes some backends of all ports that a service publishes in ingress mode. */

@@ -1,0 +1,101 @@
+import { hashText } from '../../core/hash.js';
+import type { VipOutliers } from '../model.js';
+import type { BackendEntry } from './backend-set.js';
+import { Balancer } from './balancer.js';
+import type { BalanceConfig } from './config.js';
+
+interface VipId {
+  readonly vni: number;
+  readonly serviceId: string;
+}
+
+/** A service on one network. The object and its map stay the same for as long as the service exists. */
+export interface Vip<Target> extends VipId {
+  readonly balancer: Balancer;
+  /** What the executor needs to reach each backend, by task id. */
+  readonly backends: Map<string, Target>;
+}
+
+const keyOf = ({ vni, serviceId }: VipId) => `${vni} ${serviceId}`;
+
+/** The balancers of VIPs. The packet thread has one instance, and the agent one for the kernel path. */
+export class VipBalancers<Entry extends BackendEntry, Target> {
+  readonly #seed: number;
+  readonly #toTarget: (entry: Entry) => Target;
+  readonly #vips = new Map<string, Vip<Target>>();
+
+  constructor(seed: number, toTarget: (entry: Entry) => Target) {
+    this.#seed = seed;
+    this.#toTarget = toTarget;
+  }
+
+  get(id: VipId): Vip<Target> | undefined {
+    return this.#vips.get(keyOf(id));
+  }
+
+  values(): Iterable<Vip<Target>> {
+    return this.#vips.values();
+  }
+
+  /** Adds a service, or replaces its configuration and backends. */
+  set(
+    set: VipId & { readonly balance: BalanceConfig; readonly backends: readonly Entry[] },
+    nowMs: number,
+  ): Vip<Target> {
+    const { vni, serviceId, balance, backends } = set;
+    const vip = this.get(set) ?? {
+      vni,
+      serviceId,
+      balancer: new Balancer(
+        balance,
+        hashText(keyOf(set), this.#seed) >>> 0,
+        hashText(serviceId, 0),
+      ),
+      backends: new Map(),
+    };
+    this.#vips.set(keyOf(set), vip);
+    vip.backends.clear();
+    for (const entry of backends) vip.backends.set(entry.key, this.#toTarget(entry));
+    vip.balancer.configure(balance);
+    vip.balancer.replace(backends, nowMs);
+    return vip;
+  }
+
+  /** Changes some backends. @returns `undefined` for an unknown service. */
+  change(
+    change: VipId & { readonly removed: readonly string[]; readonly set: readonly Entry[] },
+    nowMs: number,
+  ): Vip<Target> | undefined {
+    const vip = this.get(change);
+    for (const key of change.removed) vip?.backends.delete(key);
+    for (const entry of change.set) vip?.backends.set(entry.key, this.#toTarget(entry));
+    vip?.balancer.change(change.removed, change.set, nowMs);
+    return vip;
+  }
+
+  delete(id: VipId): void {
+    this.#vips.delete(keyOf(id));
+  }
+}
+
+/** The services that have had ejections. @param others The list of the other executor, which is added. */
+export function listOutliers(
+  vips: Iterable<Vip<unknown>>,
+  others: readonly VipOutliers[] = [],
+): VipOutliers[] {
+  const all = new Map(others.map((one) => [keyOf(one), one]));
+  for (const vip of vips) {
+    const { vni, serviceId, balancer, backends } = vip;
+    if (balancer.ejectionsTotal === 0) continue;
+    const { ejections = 0, passedOver = [] } = all.get(keyOf(vip)) ?? {};
+    all.set(keyOf(vip), {
+      vni,
+      serviceId,
+      ejections: ejections + balancer.ejectionsTotal,
+      passedOver: [...backends.keys()].filter(
+        (task) => balancer.isEjected(task) || passedOver.includes(task),
+      ),
+    });
+  }
+  return [...all.values()];
+}

@@ -1,0 +1,19 @@
+export { balanceOfLabels } from './balance/labels.js';
+export {
+  FLOW_ENDS,
+  type PortState,
+  type PublishedPort,
+  type ServicePolicy,
+  type VipOutliers,
+} from './model.js';
+export type { NodeObstacle } from './policy.js';
+export { IngressTasks } from './ports/ingress-tasks.js';
+export { NodePorts, type PortProblem } from './ports/node-ports.js';
+export type { FlowItem, PortStats } from './ports/port-table.js';
+export { addPortStats, endedCounters } from './ports/port-totals.js';
+export {
+  type HostModePort,
+  type IngressEndpoint,
+  type IngressInputs,
+  withTasks,
+} from './ports/published-ports.js';

@@ -1,0 +1,87 @@
+import type { TablesUpdate } from '../../../overlay/index.js';
+import { listOutliers, type Vip, VipBalancers } from '../../balance/vip-balancers.js';
+import type { VipOutliers } from '../../model.js';
+import {
+  type FlowBackend,
+  type FlowCounters,
+  type FlowOffload,
+  type FlowService,
+  numberOfAddress,
+} from '../../offload.js';
+
+type VipSet = TablesUpdate['vipsSet'][number];
+
+/** Gives VIPs to the kernel path. Attachments with a plain TAP use those of the packet thread. */
+export class KernelVips {
+  /** Named as the packet thread's totals. */
+  readonly totals = {
+    vipFlows: 0,
+    vipEvictions: 0,
+    vipFailures: 0,
+    vipSilences: 0,
+    vipEjections: 0,
+  };
+  readonly #vips: VipBalancers<VipSet['backends'][number], FlowBackend>;
+  readonly #offload: Pick<FlowOffload, 'set' | 'remove'>;
+  readonly #services = new Map<Vip<FlowBackend> | undefined, FlowService>();
+  readonly #counters: FlowCounters = {
+    opened: () => this.totals.vipFlows++,
+    expired: () => this.totals.vipEvictions++,
+    failed: () => this.totals.vipFailures++,
+    timedOut: () => this.totals.vipSilences++,
+    ejected: () => this.totals.vipEjections++,
+  };
+
+  constructor(seed: number, offload: Pick<FlowOffload, 'set' | 'remove'>) {
+    this.#vips = new VipBalancers(seed, backendOf);
+    this.#offload = offload;
+  }
+
+  apply(
+    update: Pick<TablesUpdate, 'vipsRemoved' | 'vipsSet' | 'backendsChanged'>,
+    nowMs: number,
+  ): void {
+    for (const id of update.vipsRemoved) {
+      this.#remove(this.#vips.get(id));
+      this.#vips.delete(id);
+    }
+    // First, because another service may take the address.
+    for (const set of update.vipsSet) {
+      const vip = this.#vips.get(set);
+      if (this.#services.get(vip)?.number !== numberOf(set)) this.#remove(vip);
+    }
+    for (const set of update.vipsSet) {
+      const vip = this.#vips.set(set, nowMs);
+      const service = {
+        ...vip,
+        number: numberOf(set),
+        addresses: set.addresses,
+        counters: this.#counters,
+      };
+      this.#services.set(vip, service);
+      this.#offload.set(service);
+    }
+    for (const change of update.backendsChanged) {
+      const service = this.#services.get(this.#vips.change(change, nowMs));
+      if (service !== undefined)
+        this.#offload.set(service, [...change.removed, ...change.set.map(({ key }) => key)]);
+    }
+  }
+
+  /** The packet thread's list, with the ejections made here. */
+  addOutliers(others: readonly VipOutliers[]): VipOutliers[] {
+    return listOutliers(this.#vips.values(), others);
+  }
+
+  #remove(vip: Vip<FlowBackend> | undefined): void {
+    const service = this.#services.get(vip);
+    this.#services.delete(vip);
+    if (service !== undefined) this.#offload.remove(service);
+  }
+}
+
+const numberOf = ({ addresses }: VipSet) => numberOfAddress(addresses[0] ?? []);
+
+function backendOf({ words4, words6 }: VipSet['backends'][number]): FlowBackend {
+  return { number: numberOfAddress(words4 ?? words6 ?? []), words4, words6 };
+}

@@ -1,0 +1,274 @@
+import { setOrDelete } from '../../../base/collections.js';
+import type { Logger } from '../../../base/logger.js';
+import { PROTOCOL_TCP, PROTOCOL_UDP } from '../../wire/ipv4.js';
+import {
+  type Backend,
+  BIND_ADDRESSES_MAX,
+  type ListenFailure,
+  type PortProtocol,
+  type PortState,
+  type PublishedPort,
+} from '../model.js';
+import {
+  type FlowBackend,
+  type FlowOffload,
+  type FlowService,
+  numberOfAddress,
+  type ServiceId,
+} from '../offload.js';
+import { choosePath, type NodeObstacle } from '../policy.js';
+import { addressWords } from './client-address.js';
+import type { TasksChange } from './ingress-tasks.js';
+import { PortTable } from './port-table.js';
+import { derivePublishedPorts, type IngressInputs } from './published-ports.js';
+
+export interface NodePortsOptions {
+  /** Random and specific to this node. */
+  readonly seed: number;
+  readonly log: Logger;
+  /** The kernel path, which then carries the flows of outside clients. */
+  readonly offload?: FlowOffload | undefined;
+  /** The process that listens on a port, for error messages: `process 812 (nginx)`. */
+  readonly portHolder: (protocol: PortProtocol, port: number) => string;
+  /** Called when a UDP port has begun to listen on further addresses, with all that it listens on. */
+  readonly onUdpOpened?: (port: number, addresses: readonly string[]) => void;
+}
+
+/** A published port that is not open on this node. */
+export interface PortProblem {
+  readonly key: string;
+  readonly serviceId: string;
+  readonly serviceName: string;
+  readonly mode: 'ingress' | 'host';
+  /** Host mode only. */
+  readonly taskId: string | undefined;
+  readonly message: string;
+}
+
+interface Entry {
+  readonly listener: number;
+  port: PublishedPort;
+  /** Absent until the proxy has reported on the port. */
+  state?: PortState;
+  problem?: string | undefined;
+  /** What the kernel path has of it. */
+  service?: FlowService & { readonly backends: Map<string, FlowBackend> };
+}
+
+const NO_PROXY: ListenFailure = { address: '::', errno: 'the proxy process is not running' };
+
+/**
+ * The agent's side of published ports: derives them, learns where the proxy listens, and gives them to the kernel path at
+ * those addresses. Elsewhere a port may be another program's.
+ */
+export class NodePorts {
+  readonly #options: NodePortsOptions;
+  readonly #table: PortTable;
+  /** By the port's key. */
+  readonly #entries = new Map<string, Entry>();
+  readonly #listeners = new WeakMap<FlowService['balancer'], number>();
+  /** By protocol. */
+  readonly #backends = {
+    tcp: new WeakMap<Backend, FlowBackend>(),
+    udp: new WeakMap<Backend, FlowBackend>(),
+  };
+  #logged: ReadonlySet<string> = new Set();
+
+  constructor(options: NodePortsOptions) {
+    this.#options = options;
+    this.#table = new PortTable(options.seed);
+  }
+
+  /** Applies services and endpoints to all new flows of the kernel path. @returns The ports, for the proxy. */
+  update(
+    inputs: IngressInputs,
+    ingressSubnets: readonly string[] | undefined,
+    nowMs: number,
+  ): readonly PublishedPort[] {
+    const { log, offload } = this.#options;
+    const { ports, problems } = derivePublishedPorts(inputs);
+    for (const reason of new Set(problems))
+      if (!this.#logged.has(reason)) log.warn({ reason }, 'published port or label ignored');
+    this.#logged = new Set(problems);
+    this.#table.setIngressSubnets(ingressSubnets);
+    const { opened, kept } = this.#table.apply(ports, nowMs);
+    const keptPorts = new Map(kept.map(({ port }) => [port.key, port]));
+    for (const [key, entry] of this.#entries) {
+      const port = keptPorts.get(key);
+      if (port !== undefined) entry.port = port;
+      else {
+        this.#entries.delete(key);
+        if (entry.service !== undefined) offload?.remove(entry.service);
+      }
+    }
+    for (const entry of this.#entries.values()) this.#offload(entry);
+    for (const { listener, port } of opened) this.#entries.set(port.key, { listener, port });
+    return ports;
+  }
+
+  /** As `update`, if only endpoints have changed. */
+  changeTasks(changes: readonly TasksChange[], nowMs: number): void {
+    for (const change of changes) this.#table.changeTasks(change, nowMs);
+    for (const { serviceId, removed, set } of changes) {
+      const keys = [...removed, ...set.map(({ taskId }) => taskId)];
+      for (const entry of this.#entries.values())
+        if (entry.port.serviceId === serviceId) this.#offloadTasks(entry, keys);
+    }
+  }
+
+  /** @param states The proxy's report; `undefined` if it could not be started. */
+  setStates(states: readonly PortState[] | undefined): void {
+    for (const state of states ?? []) {
+      const entry = this.#entries.get(state.key);
+      if (entry?.port.serviceId === state.serviceId) this.#setState(entry, state);
+    }
+    for (const [key, entry] of states === undefined ? this.#entries : []) {
+      const { serviceId } = entry.port;
+      if (entry.state === undefined)
+        this.#setState(entry, { key, serviceId, openAt: [], failure: NO_PROXY, omittedCount: 0 });
+    }
+  }
+
+  /** Ports that are not open, with the reason. */
+  problems(): readonly PortProblem[] {
+    return [...this.#entries.values()].flatMap(({ port, problem: message }) => {
+      if (message === undefined) return [];
+      const { key, serviceId, serviceName, mode } = port;
+      const taskId = mode === 'host' ? port.backends[0]?.key : undefined;
+      return [{ key, serviceId, serviceName, mode, taskId, message }];
+    });
+  }
+
+  /** Open and connecting TCP flows of the kernel path to a task. */
+  flowsTo(taskId: string): number {
+    this.#options.offload?.deliverEvents();
+    return this.#table.flowsTo(taskId);
+  }
+
+  /** As `PortTable.listFlows`, for the kernel path. */
+  flows(service: string | undefined, countMax: number, nowMs: number) {
+    const { offload } = this.#options;
+    const listenerOf = ({ balancer }: FlowService) => this.#listeners.get(balancer) ?? 0;
+    const find = (listeners: ReadonlySet<number>) =>
+      (offload?.flows((one) => listeners.has(listenerOf(one)), countMax) ?? []).map(
+        ({ service: one, ...flow }) => ({ ...flow, listener: listenerOf(one) }),
+      );
+    offload?.deliverEvents();
+    return this.#table.listFlows(service, find, nowMs);
+  }
+
+  /** The counters are those of the kernel path. @param obstacle Applies to all ports of this node. */
+  stats(obstacle?: NodeObstacle) {
+    const { offload } = this.#options;
+    offload?.deliverEvents();
+    const ports = this.#table.stats().map((counters) => {
+      const { port, state, problem } = this.#entries.get(counters.key) as Entry;
+      const openAt = state?.openAt ?? [];
+      const own = openAt.length === 0 ? 'not_open' : offload?.findObstacle(serviceIdOf(port));
+      const choice = choosePath(port, obstacle ?? own);
+      const pathReason = choice.path === 'proxy' ? choice.reason : undefined;
+      return {
+        ...counters,
+        open: problem === undefined,
+        openAt,
+        path: choice.path,
+        ...(pathReason && { pathReason }),
+      };
+    });
+    return { kernelFlows: this.#table.offloadedCount, ports };
+  }
+
+  #setState(entry: Entry, state: PortState): void {
+    const { log, onUdpOpened } = this.#options;
+    const { port, state: before } = entry;
+    const { openAt, failure, omittedCount: omitted } = state;
+    if (JSON.stringify(state) === JSON.stringify(before)) return;
+    entry.state = state;
+    if (port.protocol === 'udp' && openAt.some((address) => !before?.openAt.includes(address)))
+      onUdpOpened?.(port.port, openAt);
+    this.#offload(entry);
+    const fields = { port: port.key, service: port.serviceName };
+    if (omitted > 0 && omitted !== before?.omittedCount)
+      log.warn(
+        { ...fields, max: BIND_ADDRESSES_MAX, omitted },
+        'published port bound to too many addresses',
+      );
+    const problem = failure && this.#explain(port, failure);
+    if (problem === entry.problem) return;
+    entry.problem = problem;
+    if (problem === undefined) log.info(fields, 'published port opened');
+    else log.warn({ ...fields, reason: problem }, 'published port not opened');
+  }
+
+  #explain({ protocol, port, bind }: PublishedPort, failure: ListenFailure): string {
+    const { address, errno } = failure;
+    const at = bind === undefined || failure === NO_PROXY ? '' : ` at ${address}`;
+    if (errno !== 'EADDRINUSE') return `port ${port}/${protocol} cannot be opened${at}: ${errno}`;
+    const holder = this.#options.portHolder(protocol, port);
+    return `port ${port}/${protocol} is in use on this node${at} by ${holder}: stop it, or publish another port`;
+  }
+
+  #offload(entry: Entry): void {
+    const { offload } = this.#options;
+    const view = offload && this.#table.offloadView(entry.listener);
+    if (offload === undefined || view === undefined || entry.state === undefined) return;
+    const { port, balancer, counters } = view;
+    const cache = this.#backends[port.protocol];
+    const backends = new Map<string, FlowBackend>();
+    for (const [key, backend] of view.backends) {
+      const known = cache.get(backend) ?? flowBackendOf(backend, view.targetsOf(backend));
+      cache.set(backend, known);
+      backends.set(key, known);
+    }
+    entry.service = {
+      ...serviceIdOf(port),
+      addresses: view.needsProxy ? [] : entry.state.openAt.map(wordsOf),
+      published: {
+        protocol: PROTOCOLS[port.protocol],
+        port: port.port,
+        targetPort: port.targetPort,
+      },
+      balancer,
+      backends,
+      counters,
+    };
+    this.#listeners.set(balancer, entry.listener);
+    offload.set(entry.service);
+  }
+
+  #offloadTasks({ listener, service }: Entry, keys: readonly string[]): void {
+    const view = service && this.#table.offloadView(listener);
+    if (view === undefined || service === undefined) return;
+    for (const key of keys) {
+      const backend = view.backends.get(key);
+      setOrDelete(
+        service.backends,
+        key,
+        backend && flowBackendOf(backend, view.targetsOf(backend)),
+      );
+    }
+    this.#options.offload?.set(service, keys);
+  }
+}
+
+const PROTOCOLS = { tcp: PROTOCOL_TCP, udp: PROTOCOL_UDP } as const;
+
+const wordsOf = (address: string) => [...addressWords(address)];
+
+function serviceIdOf({ protocol, port }: PublishedPort): ServiceId {
+  return { vni: 0, number: (PROTOCOLS[protocol] << 16) | port };
+}
+
+function flowBackendOf(
+  { address }: Backend,
+  { asClient, address6 }: { asClient?: boolean; address6?: string },
+): FlowBackend {
+  const words = wordsOf(address);
+  const is6 = address.includes(':');
+  const target6 = is6 ? address : address6;
+  return {
+    number: numberOfAddress(words),
+    words4: asClient && !is6 ? words : undefined,
+    words6: asClient && target6 !== undefined ? wordsOf(target6) : undefined,
+  };
+}

@@ -1,0 +1,77 @@
+import t from 'tap';
+import { silentLogger } from '../../../src/base/logger.js';
+import { NodePorts } from '../../../src/dataplane/services/index.js';
+import type { FlowOffload, FlowService } from '../../../src/dataplane/services/offload.js';
+import { connectTimeoutMs, type NodeObstacle } from '../../../src/dataplane/services/policy.js';
+
+const OPEN = { key: 'tcp/80', serviceId: 's1', openAt: ['::'], omittedCount: 0 };
+const PORT = { protocol: 'tcp', publishedPort: 80, targetPort: 8080 };
+
+function publish(labels: Record<string, string>, obstacle?: NodeObstacle) {
+  const given: FlowService[] = [];
+  const offload: Partial<FlowOffload> = {
+    set: (service) => given.push(service),
+    findObstacle: () => obstacle,
+    deliverEvents() {},
+  };
+  const ports = new NodePorts({
+    seed: 1,
+    log: silentLogger,
+    portHolder: () => 'nginx',
+    offload: offload as FlowOffload,
+  });
+  const services = [{ id: 's1', name: 'web', labels, ports: [PORT] }];
+  ports.update({ services, endpoints: [], hostPorts: [] }, ['10.0.0.0/24'], 0);
+  return { ports, given };
+}
+
+t.test('the path that is shown is the one that the kernel is given', async (t) => {
+  const cases = [
+    [{}, undefined],
+    [{ 'shoal.balance': 'lc' }, undefined],
+    [{ 'shoal.allow-from': '10.0.0.0/8' }, 'shoal.allow-from is set'],
+    [{ 'shoal.connections-max': '5' }, 'shoal.connections-max is set'],
+    [{ 'shoal.rate': '5/s' }, 'shoal.rate is set'],
+    [{ 'shoal.client-address': 'snat' }, 'shoal.client-address is snat'],
+  ] as const;
+  for (const [labels, reason] of cases) {
+    const { ports, given } = publish(labels);
+    t.equal(given.length, 0, 'nothing is given before the proxy has the port');
+    ports.setStates([OPEN]);
+    const [port] = ports.stats().ports;
+    t.strictSame(
+      [port?.path, port?.pathReason, given.map(({ addresses }) => addresses.length)],
+      reason === undefined ? ['kernel', undefined, [1]] : ['proxy', reason, [0]],
+    );
+  }
+});
+
+t.test('names what keeps a port off the kernel path on this node', async (t) => {
+  const { ports } = publish({}, 'no_nftables');
+  const reason = (obstacle?: NodeObstacle) => ports.stats(obstacle).ports[0]?.pathReason;
+  t.equal(reason(), 'the port is not open');
+  ports.setStates([OPEN]);
+  t.equal(reason(), 'this node has no nftables');
+  t.match(reason('ingress_driver'), /--ingress-driver/);
+});
+
+t.test('a port has a problem until the proxy reports it open for its own service', async (t) => {
+  const { ports } = publish({});
+  const messages = () => ports.problems().map(({ message }) => message);
+  ports.setStates(undefined);
+  ports.setStates([{ ...OPEN, serviceId: 'earlier' }]);
+  t.strictSame(messages(), ['port 80/tcp cannot be opened: the proxy process is not running']);
+  ports.setStates([{ ...OPEN, openAt: [], failure: { address: '::', errno: 'EADDRINUSE' } }]);
+  t.match(messages(), [/in use on this node by nginx/]);
+  ports.setStates([OPEN]);
+  ports.setStates(undefined);
+  t.strictSame(messages(), []);
+});
+
+t.test('connect timeouts double, and the last backend gets the longest', async (t) => {
+  t.strictSame(
+    [0, 1, 2, 3, 15].map((tried) => connectTimeoutMs(tried, 20)),
+    [500, 1000, 2000, 3500, 3500],
+  );
+  t.equal(connectTimeoutMs(1, 2), 3500);
+});
