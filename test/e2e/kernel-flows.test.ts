@@ -1,10 +1,25 @@
 // VIPs and published ports on the kernel path, on real links. test/dataplane/services/kernel/flows.test.ts has single packets.
+
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import { closeSync } from 'node:fs';
 import t, { type Test } from 'tap';
-import { removeFilter, setFilter, withNetlink } from '../../src/dataplane/io/index.js';
-import { loadProgram } from '../../src/dataplane/kernel/io/bpf.js';
+import type { PortItem } from '../../src/api/index.js';
+import {
+  filterProgramId,
+  getLink,
+  removeFilter,
+  setFilter,
+  withNetlink,
+} from '../../src/dataplane/io/index.js';
+import { DEVICE_NAME } from '../../src/dataplane/kernel/index.js';
+import {
+  BpfMap,
+  loadProgram,
+  mapsOfProgram,
+  openProgram,
+} from '../../src/dataplane/kernel/io/bpf.js';
+import { decode, loadedMapName, MAPS } from '../../src/dataplane/kernel/wire/layout.js';
 import type { FlowItem } from '../../src/dataplane/services/index.js';
 import { clearDecapsulationFlags, instruction, OPCODES, skipWithoutBpf } from '../support/bpf.js';
 import { connectIn, datagramsIn, GREETER } from './support/flow-clients.js';
@@ -371,6 +386,58 @@ t.test(
         return ports.every((port) => flows.some((flow) => flow.clientPort === port && flow.taskId));
       });
     }
+  },
+);
+
+t.test(
+  'what was removed while no agent ran goes as soon as the next one knows',
+  { skip },
+  async (t) => {
+    const { lab, on } = await world();
+    const listPorts = () =>
+      lab.call('node2', 'GET', '/shoal/v1/ports').catch(() => []) as Promise<PortItem[]>;
+    const countLinks = async () => (await on('node2', 'ip -o link')).split('\n').length;
+    const programId = await withNetlink(
+      `/run/netns/${lab.lab.node('node2').netns}`,
+      async (netlink) => filterProgramId(netlink, (await getLink(netlink, DEVICE_NAME)).index),
+    );
+    const program = openProgram(programId ?? 0);
+    const maps = mapsOfProgram(program);
+    t.teardown(() => [program, ...maps.values()].forEach((fd) => void closeSync(fd)));
+    const map = new BpfMap(maps.get(loadedMapName('frontends')) ?? -1, MAPS.frontends);
+    const frontends = () =>
+      Array.from(map.entries(), ([key]) => decode('frontend', key).port).sort();
+    await until('the ports are in the map', EVENT_TIMEOUT_MS, async () =>
+      frontends().includes(8081),
+    );
+    const [before, linkCount] = [frontends(), await countLinks()];
+    await lab.call('node1', 'POST', '/services/create', {
+      ...specOf(),
+      Name: 'shop',
+      Mode: { Replicated: { Replicas: 0 } },
+      EndpointSpec: { Ports: [{ TargetPort: 80, PublishedPort: 8090 }] },
+    });
+    const doomed = await lab.addEndpoint(t, 'node2', 'mesh', { name: 'doomed' });
+    await until('the port takes the kernel path', EVENT_TIMEOUT_MS, async () =>
+      (await listPorts()).some(({ port, path }) => port === 'tcp/8090' && path === 'kernel'),
+    );
+    t.ok(frontends().includes(8090));
+    await lab.lab.stopAgent('node2', 'SIGKILL');
+    await lab.call('node1', 'DELETE', '/services/shop');
+    await doomed.netns.remove();
+    await lab.lab.startAgent('node2', { driver: 'kernel' });
+    await until(
+      'the agent lists the other ports only',
+      EVENT_TIMEOUT_MS,
+      async () => (await listPorts()).length === 4,
+    );
+    t.same(frontends(), before, 'its port and its VIPs');
+    // The timer for incomplete tables takes 30 s.
+    await until(
+      'the TAP of the endpoint is removed',
+      25_000,
+      async () => (await countLinks()) === linkCount,
+    );
   },
 );
 

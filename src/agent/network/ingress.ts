@@ -163,6 +163,11 @@ export class NodeIngress {
     if (this.#view !== undefined) this.applyTasks();
   }
 
+  /** As `NodePorts.isApplied`. */
+  get isApplied(): boolean {
+    return !this.#arePortsStale && this.#ports.isApplied;
+  }
+
   /** Published ports that are not open on this node, with the reason. */
   problems(): readonly PortProblem[] {
     return this.#ports.problems();

@@ -299,6 +299,7 @@ export class ActiveSwarm {
       .catch(({ message }: Error) => log.warn({ error: message }, 'egress rules not updated'));
     await swarm.attachments.restore();
     swarm.#openTasks();
+    dataplane.kernel?.settleWhen(() => swarm.#areTablesComplete());
     return swarm;
   }
 
@@ -458,6 +459,19 @@ export class ActiveSwarm {
     this.paths.schedule();
     this.manager?.reportMembership(new Map(members.map(({ id, state }) => [id, state])));
     this.#tables.schedule();
+  }
+
+  /** Whether the tables have the managers' assignments, this node's endpoints, and those of all nodes that are up. */
+  #areTablesComplete(): boolean {
+    if (!this.session.isConfirmed || this.#ownRecords.inherited.size > 0) return false;
+    const others = this.#assignments.nodes.filter(
+      ({ id, state }) => id !== this.identity.nodeId && state !== 'down',
+    );
+    return (
+      this.#tables.isCurrent &&
+      this.ingress.isApplied &&
+      this.#view.isComplete(others.map(({ id }) => id))
+    );
   }
 
   /** Resolves when new endpoints on these networks can resolve names and reach their peers. */

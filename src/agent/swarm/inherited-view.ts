@@ -91,6 +91,16 @@ export class InheritedView implements GossipView {
     if (this.#members.size + this.#entries.size === 0) this.close();
   }
 
+  /** Whether gossip has the state of each of these nodes, and their records of all subscribed topics. */
+  isComplete(nodeIds: readonly string[]): boolean {
+    const { gossip } = this.#options;
+    const members = new Set(gossip.members().map(({ id }) => id));
+    const topics = gossip.records.topics();
+    return nodeIds.every(
+      (id) => members.has(id) && topics.every((topic) => this.#isKnown(topic, id)),
+    );
+  }
+
   close(): void {
     clearInterval(this.#timer);
   }

@@ -71,6 +71,8 @@ export interface FlowOffload {
   set(service: FlowService, changed?: readonly string[]): void;
   /** Open TCP flows continue while their tasks exist. */
   remove(id: ServiceId): void;
+  /** Closes the published ports of an earlier agent that are not among these. */
+  retainPorts(ids: readonly ServiceId[]): void;
   /** Why the kernel path does not take the flows of this published port, if the reason is its own. */
   findObstacle(id: ServiceId): NodeObstacle | undefined;
   /** Passes pending events to the balancers. */

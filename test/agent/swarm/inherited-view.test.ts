@@ -56,4 +56,9 @@ t.test('keeps the records of each node until gossip knows better', async (t) => 
   t.equal(values(), 'new - - - old');
   t.strictSame(changed, ['members', 'unreachable']);
   t.strictSame(view.members(), members);
+
+  t.notOk(view.isComplete(['heard']), 'its state is unknown');
+  members = OWNERS.map((id) => ({ id, state: 'alive' }));
+  t.ok(view.isComplete(['heard', 'unsubscribed']));
+  t.notOk(view.isComplete(['heard', 'unreachable']), 'records are missing');
 });

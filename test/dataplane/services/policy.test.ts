@@ -13,6 +13,7 @@ function publish(labels: Record<string, string>, obstacle?: NodeObstacle) {
     set: (service) => given.push(service),
     findObstacle: () => obstacle,
     deliverEvents() {},
+    retainPorts() {},
   };
   const ports = new NodePorts({
     seed: 1,

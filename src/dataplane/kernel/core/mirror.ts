@@ -58,12 +58,12 @@ export class Mirror {
     this.settle();
   }
 
-  /** Deletes the adopted entries that were not set again. @param value Only those that have it. */
-  settle(value?: Buffer): void {
-    const wanted = value && textOf(value);
+  /** Deletes the adopted entries that were not set again. @param isStale Only those that it selects. */
+  settle(isStale?: (key: Buffer, value: Buffer) => boolean): void {
     for (const [id, text] of this.#adopted) {
-      if (text !== (wanted ?? text)) continue;
-      this.#map.delete(Buffer.from(id, 'latin1'));
+      const key = Buffer.from(id, 'latin1');
+      if (isStale?.(key, Buffer.from(text, 'latin1')) === false) continue;
+      this.#map.delete(key);
       this.#adopted.delete(id);
     }
   }

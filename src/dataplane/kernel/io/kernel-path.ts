@@ -26,8 +26,9 @@ import { type Started, start } from './start.js';
 import { Underlays } from './underlays.js';
 import { type VethRequest, Veths } from './veths.js';
 
-/** The entries of an earlier agent are deleted this long after the start or the last adoption of a veth. */
+/** If the tables stay incomplete, an earlier agent's entries go this long after the start or the last adoption of a veth. */
 const SETTLE_MS = 30_000;
+const SETTLE_CHECK_INTERVAL_MS = 100;
 /** Netlink does not announce every change of a route, such as a learned path MTU. */
 const REFRESH_INTERVAL_MS = 30_000;
 /** Route changes come in bursts. */
@@ -84,6 +85,7 @@ export class KernelPath<Services extends KernelServices = KernelServices> {
   #agentPorts = { agent_port4: 0, agent_port6: 0 };
   #work: Promise<void> = Promise.resolve();
   #settling: NodeJS.Timeout | undefined;
+  #settleCheck: NodeJS.Timeout | undefined;
   #failure: string | undefined;
   #hasIpsec = false;
   #isFrozen = false;
@@ -140,10 +142,28 @@ export class KernelPath<Services extends KernelServices = KernelServices> {
     const refreshing = setInterval(() => this.#refreshSoon(false, true), REFRESH_INTERVAL_MS);
     this.#stops.push(
       () => closeSync(link),
-      () => clearTimeout(this.#settling),
+      () => this.#stopSettling(),
       () => clearInterval(refreshing),
     );
     this.#stops.push(watchNetwork((change) => this.#onChange(change)));
+  }
+
+  /**
+   * Deletes what is left of an earlier agent as soon as this one knows better.
+   *
+   * @param isComplete Whether the tables that were applied last have all endpoints and services.
+   */
+  settleWhen(isComplete: () => boolean): void {
+    if (this.#settling === undefined) return;
+    const check = async (netlink: Netlink) => {
+      const links = await listLinks(netlink);
+      if (this.#veths.hasAll(links) && isComplete()) await this.#settle(netlink);
+      else this.#settleCheck?.refresh();
+    };
+    this.#settleCheck = setTimeout(() => {
+      if (isComplete()) this.#queue(check);
+      else this.#settleCheck?.refresh();
+    }, SETTLE_CHECK_INTERVAL_MS);
   }
 
   /** In effect on return. */
@@ -290,7 +310,16 @@ export class KernelPath<Services extends KernelServices = KernelServices> {
     this.flows.refreshLinks();
   }
 
+  #stopSettling(): void {
+    for (const timer of [this.#settling, this.#settleCheck]) clearTimeout(timer);
+    this.#settling = undefined;
+    this.#settleCheck = undefined;
+  }
+
   async #settle(netlink: Netlink): Promise<void> {
+    // A stopping agent empties its tables.
+    if (this.#isFrozen) return;
+    this.#stopSettling();
     this.#tables.settle();
     this.flows.settle();
     const links = await listLinks(netlink);

@@ -97,6 +97,12 @@ export class Veths {
     return this.#remove(tags.filter((tag) => !this.#tags.has(tag) && !names.has(vethName(tag))));
   }
 
+  /** Whether each veth among these links belongs to a port of this agent. */
+  hasAll(links: readonly Link[]): boolean {
+    const own = new Set(Array.from(this.#ports.values(), ({ veth }) => veth));
+    return links.every((link) => link.kind !== 'veth' || !tagOf(link) || own.has(link.index));
+  }
+
   /** Resolves when the removals so far are done. */
   async removed(): Promise<void> {
     await this.#removal;

@@ -103,6 +103,7 @@ export class NodePorts {
     }
     for (const entry of this.#entries.values()) this.#offload(entry);
     for (const { listener, port } of opened) this.#entries.set(port.key, { listener, port });
+    offload?.retainPorts(ports.filter(({ mode }) => mode === 'ingress').map(serviceIdOf));
     return ports;
   }
 
@@ -127,6 +128,11 @@ export class NodePorts {
       if (entry.state === undefined)
         this.#setState(entry, { key, serviceId, openAt: [], failure: NO_PROXY, omittedCount: 0 });
     }
+  }
+
+  /** Whether the proxy has reported on each port, so that the kernel path has them all. */
+  get isApplied(): boolean {
+    return [...this.#entries.values()].every(({ state }) => state !== undefined);
   }
 
   /** Ports that are not open, with the reason. */

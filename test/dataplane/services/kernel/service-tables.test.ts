@@ -2,9 +2,11 @@ import { deepStrictEqual as same } from 'node:assert';
 import t from 'tap';
 import { memoryMaps } from '../../../../bench/scale/memory-maps.js';
 import { Prng } from '../../../../src/base/prng.js';
+import { Balancer } from '../../../../src/dataplane/services/balance/balancer.js';
 import { DEFAULT_BALANCE } from '../../../../src/dataplane/services/balance/config.js';
 import { KernelVips } from '../../../../src/dataplane/services/kernel/core/kernel-vips.js';
 import { ServiceTables } from '../../../../src/dataplane/services/kernel/core/service-tables.js';
+import type { FlowService } from '../../../../src/dataplane/services/offload.js';
 import { fuzzRuns } from '../../../support/fuzz.js';
 
 function open(isIncremental: boolean) {
@@ -55,3 +57,67 @@ t.test('changes of single backends give the same maps as setting all', async (t)
   }
   t.ok(removals > 100);
 });
+
+t.test(
+  'deletes the services of an earlier agent as soon as they are known to be gone',
+  async (t) => {
+    /** With one ready and one draining backend. */
+    const serviceOf = (vni: number, number: number): FlowService => {
+      const balancer = new Balancer(DEFAULT_BALANCE, 1, 1);
+      const states = ['ready', 'draining'] as const;
+      balancer.replace(
+        states.map((state) => ({ key: state, state, weight: 1, isLocal: false })),
+        0,
+      );
+      const backends = new Map(
+        states.map((key, i) => [
+          key,
+          { number: 1 + i, words4: [0, 0, 0, 1 + i], words6: undefined },
+        ]),
+      );
+      return {
+        vni,
+        number,
+        addresses: [[0, 0, 0, number]],
+        balancer,
+        backends,
+        counters: { failed() {} },
+      };
+    };
+    const services = [
+      serviceOf(0, 1),
+      serviceOf(0, 2),
+      serviceOf(7, 3),
+      serviceOf(7, 4),
+      serviceOf(8, 5),
+    ];
+    const maps = memoryMaps();
+    const earlier = new ServiceTables(maps);
+    for (const service of services) earlier.set(service, 0);
+    const tables = new ServiceTables(maps);
+    const expectLeft = (numbers: readonly number[], why: string) => {
+      const wanted = memoryMaps();
+      for (const service of services)
+        if (numbers.includes(service.number)) new ServiceTables(wanted).set(service, 0);
+      const dump = (all: typeof maps) =>
+        Object.values(all).map((map) =>
+          Array.from(map.entries(), (entry) => Buffer.concat(entry).toString('hex')).sort(),
+        );
+      t.strictSame(dump(maps), dump(wanted), why);
+    };
+    tables.settleNetworks(new Set([0]), [{ vni: 0, number: 2 }]);
+    expectLeft([2, 3, 4, 5], 'a port that is no longer published');
+    const withoutTasks = {
+      ...serviceOf(7, 4),
+      balancer: new Balancer(DEFAULT_BALANCE, 1, 1),
+      backends: new Map(),
+    };
+    tables.set(withoutTasks, 0);
+    tables.settleNetworks(new Set([7]));
+    expectLeft([2, 4, 5], 'a VIP that its network no longer has; tasks may still be unknown');
+    tables.remove(withoutTasks);
+    expectLeft([2, 5], 'a service that is removed before its tasks were known');
+    tables.settle();
+    expectLeft([], 'all others once the tables are complete');
+  },
+);

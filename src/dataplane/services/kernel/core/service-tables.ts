@@ -110,7 +110,8 @@ export class ServiceTables {
     if (only) return removed;
     this.#writeFrontends(row, service.addresses);
     // A label that closes the port may have been set while no agent ran.
-    if (!known && service.published) this.#maps.frontends.settle(encode('service_id', service));
+    const id = encode('service_id', service);
+    if (!known && service.published) this.#maps.frontends.settle((_, value) => value.equals(id));
     return removed;
   }
 
@@ -125,6 +126,7 @@ export class ServiceTables {
     this.#maps.services.write(encode('service_id', id), undefined);
     for (const at of row.turns.keys()) this.#maps.backend_slots.write(itemKey(id, at), undefined);
     for (const number of row.backends.keys()) this.#deleteBackend(row, number);
+    this.#settleServices(({ vni, number }) => vni === id.vni && number === id.number);
     return [...row.backends.keys()];
   }
 
@@ -158,6 +160,27 @@ export class ServiceTables {
   /** Deletes the entries of an earlier agent that were not confirmed. */
   settle(): void {
     for (const map of Object.values(this.#maps)) map.settle();
+  }
+
+  /**
+   * Deletes the services that an earlier agent had on these networks, except for those that this one has or expects.
+   *
+   * @param vnis 0 stands for the published ports.
+   */
+  settleNetworks(vnis: ReadonlySet<number>, expected: readonly ServiceId[] = []): void {
+    const kept = new Set(expected.map(textOfId));
+    this.#settleServices((id) => vnis.has(id.vni) && !this.get(id) && !kept.has(textOfId(id)));
+  }
+
+  #settleServices(isStale: (id: ServiceId) => boolean): void {
+    // The other keys begin with a `service_id`.
+    const isOfStale = (bytes: Buffer) => {
+      const { vni, number } = decode('service_id', bytes);
+      return isStale({ vni: vni & ~PARKED, number });
+    };
+    const { frontends, ...others } = this.#maps;
+    frontends.settle((_, value) => isOfStale(value));
+    for (const map of Object.values(others)) map.settle(isOfStale);
   }
 
   #add(service: FlowService): ServiceRow {

@@ -102,6 +102,13 @@ export class KernelFlows implements FlowOffload, KernelServices {
 
   apply(update: TablesUpdate): void {
     this.vips.apply(update, performance.now());
+    // A network enters the tables together with all its VIPs.
+    if (update.segmentsSet.length > 0)
+      this.#parts.tables.settleNetworks(new Set(update.segmentsSet.map(({ vni }) => vni)));
+  }
+
+  retainPorts(ids: readonly ServiceId[]): void {
+    this.#host.guard(() => this.#parts.tables.settleNetworks(new Set([0]), ids));
   }
 
   set(service: FlowService, changed?: readonly string[]): void {
