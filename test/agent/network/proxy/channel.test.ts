@@ -29,6 +29,18 @@ t.test('executes calls in order, and rejects failed, unknown and interrupted one
   await t.rejects(channel.call('get'), /closed/);
 });
 
+t.test('the last state arrives after the other side has stopped reading for a while', async (t) => {
+  const stream = new PassThrough({ highWaterMark: 1 });
+  const states: number[] = [];
+  const channel = new Channel<Calls>(stream, { state: (value: number) => states.push(value) });
+  stream.pause();
+  for (let value = 1; value <= 100; value++) channel.notifyLatest('state', value);
+  stream.resume();
+  while (states.at(-1) !== 100) await setImmediate();
+  t.ok(states.length < 5, 'those in between are dropped');
+  channel.close();
+});
+
 t.test('after any frame the channel works or is closed', async (t) => {
   const message = fc.record({
     id: fc.jsonValue(),
