@@ -503,3 +503,44 @@ t.test("warns of an update that loses the import's constraint by accident", asyn
     );
   }
 });
+
+t.test(
+  'warns of an update that starts a service before its cutover, or ends its wait',
+  async (t) => {
+    const waiting = { 'com.docker.shoal.import': '{}' };
+    const replicated = (Labels: object, Replicas: number) => ({
+      ...BODY,
+      Labels,
+      Mode: { Replicated: { Replicas } },
+    });
+    const global = (Constraints: readonly string[]) => ({
+      ...BODY,
+      Labels: waiting,
+      Mode: { Global: {} },
+      TaskTemplate: { ...BODY.TaskTemplate, Placement: { Constraints } },
+    });
+    const stopped = global(['node.id==stopped-by-shoal-import']);
+    const starts = /update starts it here, [^,]*: run 'docker service rollback web' here/;
+    const cases = [
+      [replicated(waiting, 0), replicated(waiting, 1), starts],
+      [stopped, global([]), starts],
+      [
+        replicated(waiting, 0),
+        replicated({}, 1),
+        /starts it here, .* and makes the cutover skip it/,
+      ],
+      [replicated(waiting, 1), replicated({}, 1), /update makes the cutover skip it/],
+      [replicated(waiting, 1), replicated(waiting, 2), undefined],
+      [replicated(waiting, 0), replicated(waiting, 0), undefined],
+      [stopped, stopped, undefined],
+      [replicated({}, 0), replicated({}, 1), undefined],
+    ] as const;
+    for (const [at, [before, after, warning]] of cases.entries()) {
+      const { call, backend } = await serve(t);
+      await call('POST', '/services/create', before);
+      const path = `/services/web/update?version=${backend.serviceObjects[0]?.version}`;
+      const body = { Warnings: warning ? [warning] : null };
+      t.match(await call('POST', path, after), { status: 200, body }, `case ${at}`);
+    }
+  },
+);

@@ -525,3 +525,14 @@ t.test('the tasks here tell whether a service can take over', async (t) => {
       isFreed,
     );
 });
+
+t.test('says that the host of the data of a service without tasks is unknown', async (t) => {
+  const source = { services: [mounting({ Source: 'data' })], nodes: DOCKER_NODES };
+  t.match(plan(source).at(-1)?.notes.join(), /host of its data is unknown: add a constraint/);
+  t.notMatch(
+    plan({ ...source, tasks: [task('d')] })
+      .at(-1)
+      ?.notes.join(),
+    /unknown/,
+  );
+});

@@ -434,3 +434,18 @@ t.test('formats relative times like docker', async (t) => {
   for (const [seconds, want] of rows)
     t.equal(ago(new Date(now - seconds * 1000).toISOString(), now), want);
 });
+
+t.test('changes nothing while a service of the file waits for its cutover', async (t) => {
+  const { swarm, api } = await fakeApi(t);
+  const waiting = (replicas: number) =>
+    `{image: x, deploy: {replicas: ${replicas}, labels: {com.docker.shoal.import: "{}"}}}`;
+  await deploy(api, stackOf(`db: ${waiting(0)}, web: ${waiting(1)}, moved: {image: x}`), []);
+  swarm.calls.length = 0;
+  const file = 'new: {image: x, networks: [n]}, db: {image: x}, web: {image: x}';
+  await t.rejects(deploy(api, stackOf(file, 'networks: {n: }'), []), {
+    message: /^nothing was deployed: .* pending for st_db, st_web: run 'shoal import --cutover' /,
+  });
+  t.strictSame(swarm.calls, []);
+  await deploy(api, stackOf('moved: {image: y}'), [], { prune: false });
+  t.strictSame(swarm.calls, ['POST /services/id#/update'], 'other services can be deployed');
+});

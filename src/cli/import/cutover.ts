@@ -52,7 +52,8 @@ export class Cutover {
     this.move = move;
     this.#sockets = sockets;
     this.#docker = new SwarmApi(sockets.docker);
-    this.#here = new SwarmApi(sockets.here);
+    // The agent warns of each update that starts a service which waits for its cutover.
+    this.#here = new SwarmApi(sockets.here, { isQuiet: true });
     this.#name = move.name;
     this.#wait = wait;
     this.#returning = {

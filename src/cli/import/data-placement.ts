@@ -10,6 +10,9 @@ const SYSTEM_PATHS = [
   ...['/etc/ssl/certs/ca-certificates.crt', '/usr/share/zoneinfo/'],
 ];
 const NETWORK_FILE_SYSTEMS = ['nfs', 'nfs4', 'cifs', 'smb3', 'ceph', 'glusterfs'];
+/** Docker deletes the tasks of a service that is scaled to 0. */
+const UNKNOWN_HOST =
+  'it has no task in Docker, so the host of its data is unknown: add a constraint before it starts here, also to its stack file';
 
 export interface DataPlacement {
   /** Two copies of the service would write to the same data. */
@@ -56,7 +59,14 @@ export function placeNearData({ ID, Spec }: ServiceJson, swarms: Swarms): DataPl
   // Each task may have written other data, while tasks that only read can share a copy.
   const isScattered = hosts.length < nodeIds.size || (!isGlobal && hosts.length > 1);
   if (hosts.length === 0 || (writes && isScattered))
-    return { ...held, mayLackData: true, notes: ['the data of its mounts is not copied'] };
+    return {
+      ...held,
+      mayLackData: true,
+      notes: [
+        'the data of its mounts is not copied',
+        ...(nodeIds.size === 0 ? [UNKNOWN_HOST] : []),
+      ],
+    };
   // A global service already has the constraints that kept it from Docker's other nodes.
   const known = isGlobal ? swarms.source.nodes.map((one) => one.Description.Hostname) : hosts;
   const hasOtherNodes = swarms.target.nodes.some(

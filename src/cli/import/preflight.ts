@@ -25,7 +25,7 @@ export class Preflight {
 
   constructor(here: AgentClient, source: Inventory, wait: WaitOptions) {
     this.#client = here;
-    this.#api = new SwarmApi(here);
+    this.#api = new SwarmApi(here, { isQuiet: true });
     this.#source = source;
     this.#wait = wait;
   }

@@ -1,18 +1,14 @@
 // The forms of a service between import and cutover. Progress is recorded in labels, so that a command that was
 // interrupted can be repeated.
 import { createHash } from 'node:crypto';
-import { IMPORT_CONSTRAINT_LABEL } from '../../base/import-pin.js';
+import { IMPORT_CONSTRAINT_LABEL, IMPORT_PENDING_LABEL, NO_NODE } from '../../base/import-pin.js';
 import { parseJson } from '../../base/json.js';
 import type { PortsJson, ServiceJson, ServiceSpecJson } from '../client/docker-json.js';
 
-/** On the imported service until its cutover: a `Pending` as JSON. */
-const PENDING_LABEL = 'com.docker.shoal.import';
 /** On Docker's service once it has given up its ports. Its previous spec is the original. */
 const MOVED_LABEL = 'com.docker.shoal.moved';
 /** No image has this file. */
 const NO_PROGRAM = '/shoal-import-check/this-failure-is-intended';
-/** Stops a global service, which has no number of replicas. */
-const NO_NODE = 'node.id==stopped-by-shoal-import';
 
 /** What the cutover restores. */
 export interface Pending {
@@ -35,7 +31,7 @@ export function digestOf({ Spec, Endpoint }: ServiceJson): string {
 }
 
 export function pendingOf({ Labels }: ServiceSpecJson): Pending | undefined {
-  const pending = parseJson(Labels?.[PENDING_LABEL] ?? '') as Pending | undefined;
+  const pending = parseJson(Labels?.[IMPORT_PENDING_LABEL] ?? '') as Pending | undefined;
   return Array.isArray(pending?.ports) ? pending : undefined;
 }
 
@@ -87,7 +83,7 @@ function standby(
 
 /** The imported service before its cutover. */
 export const staged = (spec: ServiceSpecJson, pending: Pending) =>
-  standby(spec, pending, { [PENDING_LABEL]: JSON.stringify(pending) });
+  standby(spec, pending, { [IMPORT_PENDING_LABEL]: JSON.stringify(pending) });
 
 /** Docker's service after the cutover. */
 export const moved = (spec: ServiceSpecJson, pending: Pending) =>
@@ -156,7 +152,7 @@ export function rehearsal(spec: ServiceSpecJson, pending: Pending, id: string): 
   return {
     ...rest,
     // No spec of Docker has this digest, so no import takes the rehearsal for the service.
-    Labels: { ...rest.Labels, [PENDING_LABEL]: JSON.stringify({ ...pending, digest: '' }) },
+    Labels: { ...rest.Labels, [IMPORT_PENDING_LABEL]: JSON.stringify({ ...pending, digest: '' }) },
     TaskTemplate: { ...TaskTemplate, ContainerSpec, RestartPolicy: { Condition: 'none' } },
     UpdateConfig,
   };
@@ -165,7 +161,7 @@ export function rehearsal(spec: ServiceSpecJson, pending: Pending, id: string): 
 export const withoutRehearsal = ({ Spec, PreviousSpec }: ServiceJson): ServiceSpecJson =>
   pendingOf(Spec)?.digest === '' ? (PreviousSpec ?? Spec) : Spec;
 
-export const completed = (spec: ServiceSpecJson) => withoutLabel(spec, PENDING_LABEL);
+export const completed = (spec: ServiceSpecJson) => withoutLabel(spec, IMPORT_PENDING_LABEL);
 
 function withoutLabel(spec: ServiceSpecJson, key: string): ServiceSpecJson {
   const { [key]: _, ...Labels } = spec.Labels ?? {};

@@ -1,3 +1,4 @@
+import { IMPORT_PENDING_LABEL } from '../../base/import-pin.js';
 import {
   NAMESPACE_LABEL,
   PREDEFINED_NETWORKS,
@@ -39,6 +40,7 @@ export async function planStack(api: SwarmApi, stack: Stack, prune: boolean): Pr
   const isWanted = ({ Spec }: ServiceJson) => wanted.has(Spec.Name);
   const isOwn = ({ Spec }: ServiceJson) => Spec.Labels?.[NAMESPACE_LABEL] === stack.name;
   const isPruned = (one: ServiceJson) => prune && isOwn(one) && !isWanted(one);
+  checkCutOver(all.filter(isWanted));
   const updatedPorts = new PortTable(all.filter(isWanted).flatMap(portsInUse));
   const finalPorts = new PortTable(
     all.filter((one) => !isWanted(one) && !isPruned(one)).flatMap(portsInUse),
@@ -73,6 +75,19 @@ export async function planStack(api: SwarmApi, stack: Stack, prune: boolean): Pr
   }
   checkOrder(services);
   return { newNetworks: await planNetworks(api, stack), pruned: all.filter(isPruned), services };
+}
+
+/** An update would start such a service beside Docker's, and erase what its cutover needs. */
+function checkCutOver(updated: readonly ServiceJson[]): void {
+  const waiting = updated
+    .filter(({ Spec }) => Spec.Labels?.[IMPORT_PENDING_LABEL] !== undefined)
+    .map(({ Spec }) => Spec.Name);
+  if (waiting.length === 0) return;
+  // A cutover by name would skip the check for missing data, so the remedy has no names.
+  throw specError(
+    'nothing was deployed',
+    `the cutover from Docker is pending for ${waiting.join(', ')}: run 'shoal import --cutover' first, or deploy in Docker and repeat 'shoal import'`,
+  );
 }
 
 const modeOf = (mode: unknown) => Object.keys(mode ?? {})[0];

@@ -1,5 +1,10 @@
 import { randomInt } from 'node:crypto';
-import { IMPORT_CONSTRAINT_LABEL, lostImportConstraint } from '../../../base/import-pin.js';
+import {
+  IMPORT_CONSTRAINT_LABEL,
+  IMPORT_PENDING_LABEL,
+  lostImportConstraint,
+  NO_NODE,
+} from '../../../base/import-pin.js';
 import {
   PREDEFINED_NETWORKS,
   type ServiceObject,
@@ -103,7 +108,11 @@ export function serviceRoutes(backend: Backend, logs: LogStreams): Route[] {
       (current) => manager.updateService(service.id, current, change),
     );
     const applied = change.rollback ? (service.previousSpec ?? spec) : spec;
-    const all = [...warnings, ...importWarnings(service.spec, applied)];
+    const all = [
+      ...warnings,
+      ...cutoverWarnings(service.spec, applied),
+      ...importWarnings(service.spec, applied),
+    ];
     return json({ Warnings: warningsJson(all, applied) });
   }
 
@@ -139,6 +148,24 @@ export function serviceRoutes(backend: Backend, logs: LogStreams): Route[] {
 function warningsJson(ofManager: readonly string[], spec: ServiceSpec): string[] | null {
   const warnings = [...ofManager, ...serviceWarnings(spec)];
   return warnings.length === 0 ? null : warnings;
+}
+
+/** Not a refusal: the cutover itself makes both kinds of update. */
+function cutoverWarnings(before: ServiceSpec, after: ServiceSpec): readonly string[] {
+  if (!(IMPORT_PENDING_LABEL in before.labels)) return [];
+  const isStopped = ({ mode, task }: ServiceSpec) =>
+    (mode.kind === 'replicated' && mode.replicas === 0) ||
+    task.placement?.constraints?.includes(NO_NODE) === true;
+  const effects = [
+    isStopped(before) &&
+      !isStopped(after) &&
+      'starts it here, although Docker may run it on the same data',
+    !(IMPORT_PENDING_LABEL in after.labels) && 'makes the cutover skip it',
+  ].filter(Boolean);
+  if (effects.length === 0) return [];
+  return [
+    `service ${after.name} waits for its cutover from Docker, and this update ${effects.join(', and ')}: run 'docker service rollback ${after.name}' here, then 'shoal import --cutover'`,
+  ];
 }
 
 /** `docker stack deploy` sends the file's spec, without the import's label; `--constraint-rm` keeps the label. */
