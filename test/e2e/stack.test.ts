@@ -22,6 +22,10 @@ services:
     volumes:
       - /dev/kmsg:/dev/kmsg
       - {type: bind, source: new/folder, target: /new, bind: {create_host_path: true}}
+  offline:
+    <<: *base
+    network_mode: none
+    ports: ["8087:80"]
   strict:
     <<: *base
     security_opt: ["no-new-privileges:true", "seccomp=no-mkdir.json"]
@@ -115,6 +119,8 @@ t.test('compose files on a real engine', { skip, timeout: 300_000 }, async (t) =
       `${64 << 20} 500000000`,
     );
     t.equal(inside('open', 'readlink /proc/1/ns/net'), readlinkSync(netns));
+    t.strictSame(inside('offline', 'cat /proc/net/dev').match(/\w+(?=:)/g), ['lo']);
+    t.equal(inside('offline', 'tail -n +2 /proc/net/route'), '');
     t.equal(inside('open', 'xargs -0 </proc/1/cmdline'), 'sleep 1000');
     t.match(inside('plain', 'nslookup -type=a strict 127.0.0.11'), /Address: 10\./);
     inside('plain', 'echo written >/new/file');

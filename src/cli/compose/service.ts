@@ -329,8 +329,8 @@ export class ServiceConverter {
 
   #networks(): readonly Json[] {
     const mode = networkModeOf(this.#service);
-    if (mode === 'host') return [{ Target: 'host', Aliases: [] }];
-    if (mode === undefined && this.#service.network_mode)
+    if (mode !== undefined) return [{ Target: mode, Aliases: [] }];
+    if (this.#service.network_mode)
       this.#ignore('network_mode', "a service has either networks, or the mode 'host' or 'none'");
     return Object.entries(networksOf(this.#service))
       .map(([key, network]) => {
@@ -392,8 +392,10 @@ export class ServiceConverter {
   #published(): PublishedPorts | undefined {
     const { ports, deploy } = this.#service;
     if (ports === undefined) return undefined;
-    if (ports.length > 0 && networkModeOf(this.#service) === 'host') {
-      this.#ignore('ports', "with network_mode 'host', tasks listen on the ports of their node");
+    const mode = networkModeOf(this.#service);
+    if (ports.length > 0 && mode !== undefined) {
+      const effect = mode === 'host' ? 'listen on the ports of their node' : 'have no network';
+      this.#ignore('ports', `with network_mode '${mode}', tasks ${effect}`);
       return undefined;
     }
     const where = this.#at('ports');

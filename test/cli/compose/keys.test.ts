@@ -220,6 +220,7 @@ t.test('warns of each value that has no effect', async (t) => {
     ['security_opt: ["systempaths=unconfined"]', /security_opt\[0\] is ignored/],
     ['network_mode: "service:b"', /network_mode is ignored/],
     ['network_mode: host, ports: ["80:80"]', /ports is ignored/],
+    ['network_mode: none, ports: ["80:80"]', /ports is ignored: .* have no network/],
   ] as const;
   for (const [keys, warning] of rows)
     t.match(convert(keys, 'volumes: {v: }').warnings, { length: 1, 0: warning }, keys);

@@ -422,7 +422,7 @@ t.test('translates restart unless there is a restart policy', async (t) => {
 t.test('uses the default network unless the service names another or none', async (t) => {
   for (const keys of ['network_mode: service:b', 'network_mode: bridge', 'networks: []'])
     t.strictSame(templateOf(t, keys)['Networks'], [{ Target: 'st_default', Aliases: ['a'] }], keys);
-  t.strictSame(templateOf(t, 'network_mode: none')['Networks'], []);
+  t.strictSame(templateOf(t, 'network_mode: none')['Networks'], [{ Target: 'none', Aliases: [] }]);
   t.strictSame(templateOf(t, 'network_mode: host')['Networks'], [{ Target: 'host', Aliases: [] }]);
   t.strictSame(
     templateOf(t, 'networks: [h]', 'networks: {h: {external: {name: host}}}')['Networks'],
