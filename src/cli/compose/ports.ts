@@ -34,7 +34,7 @@ export function convertPorts(
   ports: readonly ComposePort[],
   label: string | undefined,
   where: string,
-  budget: Budget,
+  { budget, warn }: { readonly budget: Budget; readonly warn: (message: string) => void },
 ): PublishedPorts {
   const found = new Map<string, { readonly json: PortJson; readonly addresses: Set<string> }>();
   for (const [at, port] of ports.entries()) {
@@ -45,10 +45,20 @@ export function convertPorts(
       budget.spend(where, 1, key.length + (own[0]?.length ?? 0));
       const { addresses } = found.get(key) ?? { addresses: new Set<string>() };
       found.set(key, { json, addresses });
-      addresses.add(own[0] ?? '');
+      const [address = ''] = own;
+      // An override that names an address narrows the entry of an earlier file.
+      for (const wider of wildcardsOver(address)) addresses.delete(wider);
+      addresses.add(address);
     }
   }
   const all = [...found.values()];
+  const widened = all.find(({ addresses }) =>
+    [...addresses].some((one) => wildcardsOver(one).some((wider) => addresses.has(wider))),
+  );
+  if (widened !== undefined && label === undefined)
+    warn(
+      `${where}: port ${widened.json.PublishedPort ?? widened.json.TargetPort} is published on all addresses, although one entry names a single address: remove the other entry, or use 'ports: !override'`,
+    );
   return {
     ports: all.map(({ json }) => json),
     bind:
@@ -60,10 +70,16 @@ export function convertPorts(
   };
 }
 
+/** The spellings of "all addresses" that include a single address; the empty one is that of an entry without any. */
+function wildcardsOver(address: string): readonly string[] {
+  if (address === '' || WILDCARDS.has(address)) return [];
+  return ['', isIP(address) === 6 ? '::' : '0.0.0.0'];
+}
+
 function commonAddresses(sets: readonly ReadonlySet<string>[], where: string): string | undefined {
   const textOf = (set: ReadonlySet<string>) => (set.has('') ? '' : [...set].toSorted().join(','));
   const isEverywhere = (text: string) =>
-    text.split(',').some((one) => one === '' || WILDCARDS.has(one));
+    text.split(',').every((one) => one === '' || WILDCARDS.has(one));
   const [first, ...others] = [...new Set(sets.map(textOf))];
   if (others.length === 0) return first || undefined;
   const different = [first ?? '', ...others];

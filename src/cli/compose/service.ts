@@ -400,7 +400,7 @@ export class ServiceConverter {
     }
     const where = this.#at('ports');
     const label = deploy?.labels?.[BIND_LABEL] ?? undefined;
-    const published = convertPorts(ports, label, where, this.#context.budget);
+    const published = convertPorts(ports, label, where, this.#context);
     if (label === undefined && published.bind !== undefined)
       this.#context.warn(
         `${where}: published only on ${published.bind} of each node, by the label ${BIND_LABEL}`,

@@ -624,3 +624,35 @@ t.test('loads or refuses any damaged compose or env file with a message', async 
   });
   t.doesNotThrow(() => fc.assert(property, { seed: 1 }));
 });
+
+t.test('an override that names an address never leaves a port public in silence', async (t) => {
+  const long = '{target: 80, published: 8087, host_ip: 127.0.0.1}';
+  const rows = [
+    ['"8087:80"', '"127.0.0.1:8087:80"', '127.0.0.1'],
+    ['"8087:80/tcp"', long, '127.0.0.1'],
+    ['"0.0.0.0:8087:80"', '"127.0.0.1:8087:80"', '127.0.0.1'],
+    ['"[::]:8087:80"', '"[::1]:8087:80"', '::1'],
+    ['"8087:80"', '"127.0.0.1:8087:80", "[::1]:8087:80"', '127.0.0.1,::1'],
+    ['"127.0.0.1:8087:80"', '"8087:80"', undefined],
+    ['"8087-8088:80-81"', '"127.0.0.1:8087:80"', 'refused'],
+    ['"[::]:8087:80", "81:81"', '"127.0.0.1:8087:80"', 'refused'],
+  ] as const;
+  for (const [base, override, bind] of rows)
+    for (const isExtended of [false, true]) {
+      const extension = isExtended ? 'extends: {file: base.yml, service: a}, ' : '';
+      const files = {
+        'base.yml': `services: {a: {image: x, ports: [${base}]}}`,
+        'compose.yml': `services: {a: {${extension}ports: [${override}]}}`,
+      };
+      const load = () => stackOf(t, files, isExtended ? {} : { paths: Object.keys(files) });
+      const about = `${base} and ${override}`;
+      if (bind === 'refused') {
+        t.throws(load, { message: /a service has one set of addresses/ }, about);
+        continue;
+      }
+      const { stack, warnings } = load();
+      t.equal((specOf(stack, 'a')['Labels'] as Json)['shoal.bind'], bind, about);
+      const warning = bind ? `published only on ${bind} ` : '8087 is published on all addresses';
+      t.match(warnings, { length: 1, 0: warning }, about);
+    }
+});
