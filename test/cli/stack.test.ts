@@ -62,7 +62,7 @@ class FakeSwarm {
     const id = `id${this.#next++}`;
     const object =
       kind === 'networks'
-        ? { Id: id, Name: body['Name'], Scope: 'swarm' }
+        ? { ...body, Id: id, Scope: 'swarm' }
         : { ID: id, Version: { Index: 1 }, Spec: body, Endpoint: body['EndpointSpec'] };
     table.set(id, object);
     return { status: 201, value: { ID: id, Id: id } };
@@ -448,4 +448,45 @@ t.test('changes nothing while a service of the file waits for its cutover', asyn
   t.strictSame(swarm.calls, []);
   await deploy(api, stackOf('moved: {image: y}'), [], { prune: false });
   t.strictSame(swarm.calls, ['POST /services/id#/update'], 'other services can be deployed');
+});
+
+t.test('warns of changes to networks and volumes that exist', async (t) => {
+  const subnet = (cidr: string) => `{ipam: {config: [{subnet: "${cidr}"}]}}`;
+  const vni = 'com.docker.network.driver.overlay.vxlanid_list';
+  const rows = [
+    ['n', '{}', '{internal: true}', /st_n exists .*\(internal is false, not true\).*stack rm st'/],
+    ['n', '{attachable: true}', '{}', /\(attachable is true, not false\)/],
+    ['n', '{}', '{enable_ipv6: true}', /\(enable_ipv6 is false, not true\)/],
+    ['n', '{}', '{driver_opts: {encrypted: ""}}', /\(encrypted is false, not true\)/],
+    ['n', '{driver_opts: {a: 1}}', '{driver_opts: {a: 2}}', /\(driver_opts.a is '1', not '2'\)/],
+    ['n', '{}', '{labels: {a: b}}', /\(labels.a is not set, not 'b'\)/],
+    ['n', subnet('10.1.0.0/24'), subnet('10.2.0.0/24'), /\(it has no subnet 10.2.0.0\/24\)/],
+    ['n', subnet('fd00::/64'), subnet('FD00:0::/64'), undefined],
+    ['n', subnet('10.1.0.0/24'), '{}', undefined],
+    [
+      'n',
+      `{driver_opts: {encrypted: "", ${vni}: 1}}`,
+      '{driver_opts: {encrypted: "true"}}',
+      undefined,
+    ],
+    ['v', '{}', '{driver: other}', /^volume st_v: the change of driver has .*volume rm st_v'/],
+    ['v', '{driver_opts: {o: a}}', '{driver_opts: {o: b}}', /change of driver_opts.o has/],
+    ['v', '{driver_opts: {o: a}}', '{}', /change of driver_opts.o has/],
+    ['v', '{}', '{driver: local}', undefined],
+    ['v', '{}', '{driver: other, name: new}', undefined],
+    ['v', '{driver: other}', '{external: true, name: st_v}', undefined],
+  ] as const;
+  for (const [key, before, after, warning] of rows) {
+    const { api } = await fakeApi(t);
+    const warnings: string[] = [];
+    for (const text of [before, before, after]) {
+      const [n, v] = key === 'n' ? [text, '{}'] : ['{}', text];
+      const stack = stackOf(
+        'a: {image: x, networks: [n], volumes: ["v:/v"]}',
+        `networks: {n: ${n}}\nvolumes: {v: ${v}}`,
+      );
+      await deploy(api, stack, [], { warn: (message) => warnings.push(message) });
+    }
+    t.match(warnings, warning ? { length: 1, 0: warning } : { length: 0 }, `${before} to ${after}`);
+  }
 });

@@ -127,6 +127,11 @@ t.test('compose files on a real engine', { skip, timeout: 300_000 }, async (t) =
     t.equal(readFileSync(join(dir, 'new/folder/file'), 'utf8'), 'written\n');
     t.match(deployed.stderr, /\/dev\/kmsg is mounted, but/);
     t.match(inside('plain', 'true </dev/kmsg'), /not permitted/, 'the warning is true');
+    t.notMatch((await deploy('keys', KEYS)).stderr, /is not changed/);
+    t.match(
+      (await deploy('keys', KEYS.replace('driver: bridge', 'internal: true'))).stderr,
+      /keys_default exists and is not changed \(internal is false, not true\)/,
+    );
   });
 
   await t.test("shoal keeps the import's constraint, and docker warns of its loss", async (t) => {

@@ -95,6 +95,7 @@ export interface MountJson {
   readonly Source?: string;
   readonly ReadOnly?: boolean;
   readonly VolumeOptions?: {
+    readonly Labels?: Labels;
     readonly DriverConfig?: { readonly Name?: string; readonly Options?: Labels };
   };
 }
@@ -149,6 +150,12 @@ export interface NetworkJson {
   readonly Options?: Labels | null;
   readonly IPAM?: { readonly Config?: readonly { readonly Subnet: string }[] | null };
 }
+
+/** Values of the option `encrypted` that turn it off here. In Docker any value turns it on. */
+const OFF = ['0', 'f', 'false'];
+
+export const isEncryptedHere = ({ Options }: Pick<NetworkJson, 'Options'>) =>
+  !OFF.includes(Options?.['encrypted']?.toLowerCase() ?? 'false');
 
 export function containerOf(spec: Json): Json {
   return (spec['TaskTemplate'] as Json)['ContainerSpec'] as Json;

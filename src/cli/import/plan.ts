@@ -7,6 +7,7 @@ import type {
   ServiceJson,
   ServiceSpecJson,
 } from '../client/docker-json.js';
+import { isEncryptedHere } from '../client/docker-json.js';
 import { placeNearData } from './data-placement.js';
 import { counterpart, type Inventory, isUpdating, networksOf, type Swarms } from './inventory.js';
 import { whyUnstoppable } from './readiness.js';
@@ -25,8 +26,6 @@ import {
 /** Assigned by Docker; this swarm assigns its own. */
 const VNI_OPTION = 'com.docker.network.driver.overlay.vxlanid_list';
 const MTU_OPTION = 'com.docker.network.driver.mtu';
-/** Values of the option `encrypted` that turn it off here. In Docker any value turns it on. */
-const OFF = ['0', 'f', 'false'];
 
 export interface Step {
   readonly kind: 'node' | 'network' | 'config' | 'secret' | 'service';
@@ -152,8 +151,6 @@ function overlaps(network: NetworkJson, target: Inventory): boolean {
 }
 
 const isEncryptedInDocker = ({ Options }: NetworkJson) => Options?.['encrypted'] !== undefined;
-const isEncryptedHere = ({ Options }: NetworkJson) =>
-  !OFF.includes(Options?.['encrypted']?.toLowerCase() ?? 'false');
 
 /** Each swarm has its own ingress network, and the import replaces none. */
 function planIngress(network: NetworkJson, target: Inventory, services: readonly Step[]): Decision {

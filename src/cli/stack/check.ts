@@ -4,12 +4,13 @@ import {
   PREDEFINED_NETWORKS,
   type ServiceSpec,
 } from '../../base/service-model.js';
-import type { ServiceJson } from '../client/docker-json.js';
+import type { NetworkJson, ServiceJson } from '../client/docker-json.js';
 import type { SwarmApi } from '../client/swarm-api.js';
 import type { Stack, StackNetwork, StackService } from '../compose/convert.js';
 import { about, specError } from '../error.js';
 import { withBlobIds } from './blobs.js';
 import { DeployOrder } from './order.js';
+import { networkWarnings, volumeWarnings } from './unapplied.js';
 
 export interface PlannedService extends StackService {
   readonly present: ServiceJson | undefined;
@@ -21,6 +22,8 @@ interface Plan {
   readonly newNetworks: readonly StackNetwork[];
   readonly pruned: readonly ServiceJson[];
   readonly services: readonly PlannedService[];
+  /** About changes that the deployment cannot apply. */
+  readonly warnings: readonly string[];
 }
 
 /**
@@ -74,7 +77,13 @@ export async function planStack(api: SwarmApi, stack: Stack, prune: boolean): Pr
     services.push({ ...service, present, after });
   }
   checkOrder(services);
-  return { newNetworks: await planNetworks(api, stack), pruned: all.filter(isPruned), services };
+  const networks = await api.networks(stack.name);
+  return {
+    newNetworks: await planNetworks(api, stack, networks),
+    pruned: all.filter(isPruned),
+    services,
+    warnings: [...networkWarnings(stack, networks), ...volumeWarnings(stack, all.filter(isOwn))],
+  };
 }
 
 /** An update would start such a service beside Docker's, and erase what its cutover needs. */
@@ -164,8 +173,12 @@ function checkOrder(services: readonly PlannedService[]): void {
     );
 }
 
-async function planNetworks(api: SwarmApi, stack: Stack): Promise<readonly StackNetwork[]> {
-  const own = new Set((await api.networks(stack.name)).map(({ Name }) => Name));
+async function planNetworks(
+  api: SwarmApi,
+  stack: Stack,
+  ofStack: readonly NetworkJson[],
+): Promise<readonly StackNetwork[]> {
+  const own = new Set(ofStack.map(({ Name }) => Name));
   const missing = new Map<string, StackNetwork>();
   for (const network of stack.networks) {
     const { name, where, external } = network;

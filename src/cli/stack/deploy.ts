@@ -44,6 +44,7 @@ export async function deployStack(
       ...(await about(`${service.where}.image`, resolveImage(api, service, options))),
     });
   waiting.signal.throwIfAborted();
+  for (const warning of plan.warnings) options.warn(warning);
 
   const ids = { secrets: new Map<string, BlobId>(), configs: new Map<string, BlobId>() };
   const created: Parameters<SwarmApi['removeIfUnused']>[] = [];

@@ -1,0 +1,108 @@
+// Changes of the file that a deployment cannot apply, because networks and volumes stay as they were created.
+import ipaddr from 'ipaddr.js';
+import { NAMESPACE_LABEL } from '../../base/service-model.js';
+import {
+  containerOf,
+  isEncryptedHere,
+  type Json,
+  type MountJson,
+  type NetworkJson,
+  type ServiceJson,
+} from '../client/docker-json.js';
+import type { Stack } from '../compose/convert.js';
+
+type Texts = Readonly<Record<string, string>>;
+
+/** Assigned by the managers, unless the file sets it. */
+const VNI_OPTION = 'com.docker.network.driver.overlay.vxlanid_list';
+
+function differingKeys(a: Texts, b: Texts): string[] {
+  return Object.keys({ ...a, ...b }).filter((key) => a[key] !== b[key]);
+}
+
+/** By their names in the file. */
+function settingsOf(network: Json): Texts {
+  const { encrypted: _, ...options } = (network['Options'] ?? {}) as Texts;
+  const named = (prefix: string, values: unknown) =>
+    Object.entries(values ?? {}).map(([key, value]) => [`${prefix}.${key}`, `'${value}'`]);
+  return {
+    internal: String(network['Internal'] === true),
+    attachable: String(network['Attachable'] === true),
+    enable_ipv6: String(network['EnableIPv6'] === true),
+    encrypted: String(isEncryptedHere(network as Pick<NetworkJson, 'Options'>)),
+    ...Object.fromEntries([
+      ...named('driver_opts', options),
+      ...named('labels', network['Labels']),
+    ]),
+  };
+}
+
+/** The subnets, gateways and ranges, with one spelling for each address. */
+function addressesOf(network: Json): string[] {
+  const configs = ((network['IPAM'] as Json | undefined)?.['Config'] ?? []) as readonly Texts[];
+  const names = { Subnet: 'subnet', Gateway: 'gateway', IPRange: 'ip_range' };
+  return configs.flatMap((config) =>
+    Object.entries(names).flatMap(([key, name]) => {
+      const [address = '', ...bits] = config[key]?.split('/') ?? [];
+      const normal = ipaddr.isValid(address) ? ipaddr.parse(address).toString() : address;
+      return address === '' ? [] : [`${name} ${[normal, ...bits].join('/')}`];
+    }),
+  );
+}
+
+/** @param present The networks of the stack in the swarm. @returns A warning for each that differs from the file. */
+export function networkWarnings(stack: Stack, present: readonly object[]): string[] {
+  const byName = new Map((present as readonly Json[]).map((one) => [one['Name'], one]));
+  return stack.networks.flatMap(({ name, where, external, body }) => {
+    const network = byName.get(name);
+    if (external || network === undefined) return [];
+    const [wanted, actual] = [settingsOf(body), settingsOf(network)];
+    const isAutomatic = (key: string) =>
+      (key === 'enable_ipv6' && body['EnableIPv6'] === undefined) ||
+      (key === `driver_opts.${VNI_OPTION}` && wanted[key] === undefined);
+    const addresses = new Set(addressesOf(network));
+    const differences = [
+      ...differingKeys(wanted, actual)
+        .filter((key) => !isAutomatic(key))
+        .map((key) => `${key} is ${actual[key] ?? 'not set'}, not ${wanted[key] ?? 'unset'}`),
+      ...addressesOf(body)
+        .filter((one) => !addresses.has(one))
+        .map((one) => `it has no ${one}`),
+    ];
+    if (differences.length === 0) return [];
+    return [
+      `${where}: network ${name} exists and is not changed (${differences.join('; ')}): give it another name in the file, or run 'shoal stack rm ${stack.name}' and deploy again`,
+    ];
+  });
+}
+
+/** The settings of the volumes that a stack defines for a service, by the volume's name. */
+function volumesOf(spec: Json): (readonly [string, Texts])[] {
+  return ((containerOf(spec)['Mounts'] ?? []) as readonly MountJson[]).flatMap(
+    ({ Source, VolumeOptions }) => {
+      if (!Source || VolumeOptions?.Labels?.[NAMESPACE_LABEL] === undefined) return [];
+      const { Name, Options } = VolumeOptions.DriverConfig ?? {};
+      const options = Object.entries(Options ?? {}).map(([key, value]) => [
+        `driver_opts.${key}`,
+        value,
+      ]);
+      return [[Source, { driver: Name || 'local', ...Object.fromEntries(options) }] as const];
+    },
+  );
+}
+
+/**
+ * Volumes are local to the nodes, so the file is compared with the stored specs. The warnings have no values, since an
+ * option may hold a password.
+ */
+export function volumeWarnings(stack: Stack, present: readonly ServiceJson[]): string[] {
+  const before = new Map(present.flatMap(({ Spec }) => volumesOf(Spec)));
+  const wanted = new Map(stack.services.flatMap(({ spec }) => volumesOf(spec)));
+  return [...wanted].flatMap(([name, settings]) => {
+    const keys = differingKeys(settings, before.get(name) ?? settings);
+    if (keys.length === 0) return [];
+    return [
+      `volume ${name}: the change of ${keys.join(', ')} has no effect on nodes that have the volume: give it another name in the file, or save its data and run 'docker volume rm ${name}' there while no container uses it`,
+    ];
+  });
+}
