@@ -8,6 +8,7 @@ import { AgentClient } from '../../src/cli/client/agent-client.js';
 import type { TaskJson } from '../../src/cli/client/docker-json.js';
 import { SwarmApi } from '../../src/cli/client/swarm-api.js';
 import { convertStack, type Stack } from '../../src/cli/compose/convert.js';
+import { loadCompose, toStack } from '../../src/cli/compose/load.js';
 import { checkCompose } from '../../src/cli/compose/model.js';
 import { ago, taskRows } from '../../src/cli/docker-tables.js';
 import { type DeployOptions, deployStack } from '../../src/cli/stack/deploy.js';
@@ -111,7 +112,7 @@ function deploy(
   options: Partial<DeployOptions> = {},
 ): Promise<void> {
   return deployStack(api, stack, {
-    variables: () => undefined,
+    variablesOf: () => () => undefined,
     prune: true,
     wait: false,
     waiting: { timeoutMs: 0, signal: new AbortController().signal, print: () => {} },
@@ -489,4 +490,36 @@ t.test('warns of changes to networks and volumes that exist', async (t) => {
     }
     t.match(warnings, warning ? { length: 1, 0: warning } : { length: 0 }, `${before} to ${after}`);
   }
+});
+
+t.test('secrets and configs of an included file see its own .env', async (t) => {
+  const blobs = (name: string) =>
+    `secrets: {${name}: {environment: A}}\nconfigs: {${name}: {environment: B}}`;
+  const folder = t.testdir({
+    '.env': 'B=outer',
+    'compose.yml': 'include: [sub/compose.yml]\nservices: {web: {image: x}}',
+    sub: {
+      '.env': 'A=sub\nB=sub',
+      'compose.yml': `include: [../deep/compose.yml, ../other/compose.yml]\n${blobs('sub')}`,
+    },
+    deep: { '.env': 'C=deep', 'compose.yml': 'secrets: {deep: {environment: C}}' },
+    other: { '.env': 'C=other', 'compose.yml': 'configs: {deep: {environment: C}}' },
+  });
+  const loaded = loadCompose({ paths: [join(folder, 'compose.yml')], env: {}, warn: () => {} });
+  const { swarm, api } = await fakeApi(t);
+  await deploy(
+    api,
+    toStack(loaded, 'st', () => {}),
+    [],
+    { variablesOf: loaded.variablesOf },
+  );
+  const contents = (kind: string) =>
+    Object.fromEntries(
+      [...(swarm.objects[kind]?.values() ?? [])].map((one) => [
+        nameOf(one),
+        atob(String((one['Spec'] as Json)['Data'])),
+      ]),
+    );
+  t.strictSame(contents('secrets'), { st_deep: 'deep', st_sub: 'sub' });
+  t.strictSame(contents('configs'), { st_deep: 'other', st_sub: 'outer' });
 });

@@ -31,7 +31,8 @@ export interface LoadedCompose {
   readonly file: ComposeFile;
   /** Base of relative paths. */
   readonly folder: string;
-  readonly variables: Variables;
+  /** The variables of a secret or config, by its path in the file: an included file has its own. */
+  readonly variablesOf: (where: string) => Variables;
   readonly locations: readonly Locator[];
 }
 
@@ -62,13 +63,14 @@ export function loadCompose(options: LoadOptions): LoadedCompose {
     const services = Object.entries(checked.services).map(([name, service]) => {
       if (skipInterpolation) return [name, service] as const;
       const where = `services.${name}`;
-      const environment = readEnvironment(service, where, project.variablesOf(name), reading);
+      const environment = readEnvironment(service, where, project.variablesOf(where), reading);
       const labels = readLabels(service, where, reading);
       const { env_file: _, label_file: __, ...rest } = service;
       return [name, { ...rest, environment, labels }] as const;
     });
     const file = { ...checked, services: Object.fromEntries(services) };
-    return { file: new Budget().spendOn(nameOfFile(first), file), folder, variables, locations };
+    const variablesOf = (where: string) => project.variablesOf(where);
+    return { file: new Budget().spendOn(nameOfFile(first), file), folder, variablesOf, locations };
   });
 }
 

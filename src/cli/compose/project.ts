@@ -26,7 +26,7 @@ export class Project {
   readonly #parsed = new Map<string, Layer>();
   /** By path and base folder, interpolated and with absolute paths. */
   readonly #files = new Map<string, Layer>();
-  /** By the name of an included service. */
+  /** By the path of an included service, secret or config, such as `secrets.token`. */
   readonly #included = new Map<string, Project>();
 
   constructor(options: ProjectOptions, depth = 0) {
@@ -48,9 +48,9 @@ export class Project {
     return interpolate(name, metered(variables, budget, 'name'), 'name', warn);
   }
 
-  /** Variables of the project that defines the service. */
-  variablesOf(service: string): Variables {
-    return this.#included.get(service)?.variablesOf(service) ?? this.#options.variables;
+  /** Variables of the project that defines a service, secret or config. @param where Such as `secrets.token`. */
+  variablesOf(where: string): Variables {
+    return this.#included.get(where)?.variablesOf(where) ?? this.#options.variables;
   }
 
   #layers(path: string): readonly Layer[] {
@@ -116,7 +116,10 @@ export class Project {
       );
       const project = new Project({ ...this.#options, folder, variables }, this.#depth + 1);
       const layer = project.load(paths);
-      const names = Object.keys(servicesOf(layer));
+      const names = ['services', 'secrets', 'configs'].flatMap((kind) => {
+        const section = layer.tree[kind];
+        return Object.keys(isTree(section) ? section : {}).map((name) => `${kind}.${name}`);
+      });
       budget.spend('include', names.length + layer.locations.length, 0);
       for (const name of names) this.#included.set(name, project);
       return layer;

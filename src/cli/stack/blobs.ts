@@ -47,7 +47,7 @@ interface PlannedBlob extends StackBlob {
 export async function planBlobs(
   api: SwarmApi,
   stack: Stack,
-  variables: Variables,
+  variablesOf: (where: string) => Variables,
 ): Promise<readonly PlannedBlob[]> {
   const planned = new Map<string, PlannedBlob>();
   let dataChars = 0;
@@ -59,7 +59,7 @@ export async function planBlobs(
       const latest = (external ? undefined : present.get(name)) ?? (await api.blob(kind, name));
       if (external && latest === undefined)
         throw specError(where, `external ${singular} ${name} does not exist: create it first`);
-      const data = contentOf(blob, variables).toString('base64');
+      const data = contentOf(blob, variablesOf(where)).toString('base64');
       if (!external && data === '') throw specError(where, `a ${singular} cannot be empty`);
       dataChars += data.length;
       if (dataChars > DATA_CHARS_MAX)

@@ -83,7 +83,7 @@ async function deploy(name: string, flags: StackFlags): Promise<void> {
   process.once('SIGINT', onSignal);
   try {
     await deployStack(apiOf(flags), stack, {
-      variables: loaded.variables,
+      variablesOf: loaded.variablesOf,
       prune: flags.prune === true,
       wait: flags.wait === true || flags['detach=false'] === true,
       resolveImage: flags.resolveImage,

@@ -10,7 +10,7 @@ import { deployService } from './update.js';
 import { poll, readDependency, type WaitOptions, waitConverged } from './wait.js';
 
 export interface DeployOptions extends ImageOptions {
-  readonly variables: Variables;
+  readonly variablesOf: (where: string) => Variables;
   /** Remove services that are no longer in the compose file. */
   readonly prune: boolean;
   /** Wait until all services have converged. */
@@ -36,7 +36,7 @@ export async function deployStack(
 ): Promise<void> {
   const { print, waiting } = options;
   const plan = await planStack(api, stack, options.prune);
-  const blobs = await planBlobs(api, stack, options.variables);
+  const blobs = await planBlobs(api, stack, options.variablesOf);
   const services: ResolvedService[] = [];
   for (const service of plan.services)
     services.push({
