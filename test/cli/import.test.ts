@@ -1,5 +1,7 @@
 import t from 'tap';
 import { type Constraint, matchesAny, parseConstraint } from '../../src/base/constraint.js';
+import type { AgentClient } from '../../src/cli/client/agent-client.js';
+import { Cutover } from '../../src/cli/import/cutover.js';
 import type { ServiceJson, ServiceSpecJson } from '../../src/cli/client/docker-json.js';
 import type { Inventory } from '../../src/cli/import/inventory.js';
 import { selectMoves, tiedTo } from '../../src/cli/import/moves.js';
@@ -536,3 +538,32 @@ t.test('says that the host of the data of a service without tasks is unknown', a
     /unknown/,
   );
 });
+
+t.test(
+  'after a failed cutover, counts the tasks that a crashing service should have',
+  async (t) => {
+    for (const Mode of [{ Replicated: { Replicas: 1 } }, { Global: {} }])
+      for (const [next, count] of [
+        [task('a'), 1],
+        [task('a', 'ready'), 0],
+      ] as const) {
+        const one = service({}, { Mode });
+        const crashed = task('a', 'failed', 'shutdown');
+        let tasks: object[] = [{ ...crashed, Status: { State: 'failed', Err: 'exit 1' } }];
+        const client = (call: (method: string, path: string) => Promise<unknown>) =>
+          ({ call }) as unknown as AgentClient;
+        const sockets = {
+          docker: client(async (_, path) => (path.startsWith('/tasks') ? tasks : one)),
+          here: client(() => Promise.reject(new Error('refused'))),
+        };
+        const wait = { timeoutMs: 0, signal: new AbortController().signal, print: () => {} };
+        const cutover = new Cutover(sockets, plan({ services: [one] }).at(-1)?.move as Move, wait);
+        await t.rejects(cutover.run(), { message: 'refused' });
+        tasks = [...tasks, next];
+        t.equal(
+          await cutover.confirmReturn(),
+          `app stays in Docker, which runs ${count} of its 1 tasks (exit 1)`,
+        );
+      }
+  },
+);

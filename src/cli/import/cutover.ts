@@ -118,7 +118,7 @@ export class Cutover {
     let seen = `${name} was left to Docker, which does not answer`;
     const firstSeenMs = new Map<string, number>();
     const look = async () => {
-      const { service, running, error } = await this.#inDocker();
+      const { service, running, slots, error } = await this.#inDocker();
       // A task that crashes at its start is running for a moment.
       const monitorNs = Math.min(service.Spec.UpdateConfig?.Monitor || MONITOR_NS, MONITOR_NS);
       const nowMs = performance.now();
@@ -132,9 +132,12 @@ export class Cutover {
         ),
       );
       const isServing = hasPorts && !isMoved(service.Spec) && length >= this.#tasksBefore;
-      const tasks = `${length} of its ${this.#tasksBefore} tasks`;
+      const wanted = replicasOf(pending.mode) ?? Math.max(slots, this.#tasksBefore);
+      const tasks = `${length} of its ${wanted} tasks`;
+      // A service that was crashing before the cutover may have a running task at this moment.
+      const earlierError = this.#tasksBefore < wanted ? error : '';
       seen = isServing
-        ? `${name} stays in Docker, which runs ${tasks}`
+        ? `${name} stays in Docker, which runs ${tasks}${earlierError}`
         : `${name} is not back in service: Docker runs ${tasks}${hasPorts ? '' : ' without its ports'}${error}: see 'docker service ps ${name}'`;
       return { text: '', ...(isServing && !isUpdating(service) && { result: true }) };
     };
@@ -169,6 +172,9 @@ export class Cutover {
     return {
       service,
       running: running.map(({ ID }) => ID),
+      slots: new Set(
+        tasks.filter((one) => ['ready', 'running'].includes(one.DesiredState)).map(slotOf),
+      ).size,
       error: failed ? ` (${failed.Status.Err})` : '',
     };
   }
