@@ -1,3 +1,4 @@
+import { normalize } from 'node:path/posix';
 import type { Budget } from './budget.js';
 import type { Locator } from './locations.js';
 
@@ -80,12 +81,15 @@ function asNamed(key: string, value: unknown): unknown {
   return asMapping(value);
 }
 
+/** The same text for all spellings of a mount's target, such as `/v` and `/v/`. */
+export const mountPointOf = (target: string) => normalize(`${target}/`);
+
 /** Key of a list element: a later element replaces an earlier one with the same key. */
 function identityOf(key: string, value: unknown): string {
   if (key === 'volumes') {
-    if (isTree(value)) return textOf(value['target']);
+    if (isTree(value)) return mountPointOf(textOf(value['target']));
     const parts = textOf(value).split(':');
-    return parts.length === 1 ? (parts[0] ?? '') : (parts[1] ?? '');
+    return mountPointOf(parts[1] ?? parts[0] ?? '');
   }
   if (key === 'secrets' || key === 'configs')
     return textOf(isTree(value) ? (value['target'] ?? value['source']) : value);

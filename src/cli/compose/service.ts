@@ -9,7 +9,7 @@ import { BIND_LABEL, convertPorts, type PublishedPorts } from './ports.js';
 import { convertResources } from './resources.js';
 import { convertSecurity } from './security.js';
 import { parseBytes, parseDuration } from './units.js';
-import { convertTmpfs, convertVolume } from './volumes.js';
+import { checkTargets, convertTmpfs, convertVolume } from './volumes.js';
 import { splitWords } from './words.js';
 
 const FILE_MODE = 0o444;
@@ -220,6 +220,9 @@ export class ServiceConverter {
       }),
       ...tmpfs.map((entry, at) => convertTmpfs(entry, this.#at(`tmpfs[${at}]`))),
     ];
+    checkTargets(mounts, context.isContainer, (at) =>
+      this.#at(at < volumes.length ? `volumes[${at}]` : `tmpfs[${at - volumes.length}]`),
+    );
     const SizeBytes = parseBytes(this.#service.shm_size || '0', this.#at('shm_size'));
     if (SizeBytes === 0) return mounts;
     if (!mounts.some(({ Target }) => Target === SHARED_MEMORY || Target === `${SHARED_MEMORY}/`))

@@ -1,5 +1,6 @@
 import { resolve } from 'node:path/posix';
 import { specError } from '../error.js';
+import { mountPointOf } from './merge.js';
 import type { ComposeFile, ComposeVolume } from './model.js';
 import { labelsOf, nameInSwarm, stackLabels } from './names.js';
 import { parseBytes } from './units.js';
@@ -49,6 +50,27 @@ export function convertVolume(
       return tmpfsMount(long, where);
     default:
       throw specError(where, `invalid type '${long.type}': use bind, volume or tmpfs`);
+  }
+}
+
+/** Refuses the targets that a node would refuse only when the task starts. */
+export function checkTargets(
+  mounts: readonly MountJson[],
+  isContainer: boolean,
+  whereOf: (at: number) => string,
+): void {
+  const used = new Set<string>();
+  for (const [at, mount] of mounts.entries()) {
+    const target = String(mount['Target']);
+    // A template is expanded on the node.
+    if (!target.startsWith('/') && !target.startsWith('{{'))
+      throw specError(
+        whereOf(at),
+        `the target '${target}' is not an absolute path: write /TARGET or SOURCE:/TARGET[:OPTIONS]`,
+      );
+    if (isContainer && used.has(mountPointOf(target)))
+      throw specError(whereOf(at), `another mount has the target ${target}: remove one of them`);
+    used.add(mountPointOf(target));
   }
 }
 

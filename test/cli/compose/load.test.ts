@@ -656,3 +656,31 @@ t.test('an override that names an address never leaves a port public in silence'
       t.match(warnings, { length: 1, 0: warning }, about);
     }
 });
+
+t.test('an override replaces the mount at its target, however that is spelt', async (t) => {
+  const long = '{type: bind, source: /v2, target: /v/}';
+  for (const override of ['/v2:/v/:ro', '/v2://v', '/v2:/v/.', '/v2:/w/../v', long]) {
+    const files = {
+      'a.yml': 'services: {a: {image: x, volumes: ["/v1:/v"]}}',
+      'b.yml': `services: {a: {volumes: [${override}]}}`,
+    };
+    const { stack } = stackOf(t, files, { paths: Object.keys(files) });
+    t.match(
+      containerOf(specOf(stack, 'a'))['Mounts'],
+      { length: 1, 0: { Source: '/v2' } },
+      override,
+    );
+  }
+});
+
+t.test('refuses mount targets with which no task can start', async (t) => {
+  const rows = [
+    ['volumes: ["/anon:ro"]', /volumes\[0\]: the target 'ro' is not an absolute path/],
+    ['volumes: [/a, data]', /volumes\[1\]: the target 'data' is not/],
+    ['volumes: [{type: tmpfs, target: t}]', /volumes\[0\]: the target 't' is not/],
+    ['tmpfs: [run]', /tmpfs\[0\]: the target 'run' is not/],
+    ['volumes: ["/a:/v", "/b:/v/"]', /volumes\[1\]: another mount has the target/],
+    ['volumes: ["/a:/v"], tmpfs: [/v]', /tmpfs\[0\]: another mount has the target/],
+  ] as const;
+  for (const [keys, message] of rows) t.throws(() => templateOf(t, keys), { message }, keys);
+});
