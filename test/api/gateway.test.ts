@@ -1,7 +1,9 @@
+import { execFile, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { createServer, type IncomingMessage, request } from 'node:http';
 import { connect, type Socket } from 'node:net';
 import { join } from 'node:path';
+import { promisify } from 'node:util';
 import t, { type Test } from 'tap';
 import {
   ApiError,
@@ -11,10 +13,14 @@ import {
   type Upstream,
 } from '../../src/api/index.js';
 import { silentLogger } from '../../src/base/logger.js';
+import { taskObject } from '../support/tasks.js';
 import { FakeBackend } from './fake-backend.js';
 import { call, temporaryFolder } from './harness.js';
 
 const SANDBOX = { 'com.docker.shoal.sandbox': 't1' };
+const TASK = taskObject({
+  status: { state: 'running', atMs: 0, message: 'started', container: { id: 'full-id', pid: 1 } },
+});
 
 /** A fake engine that records requests. */
 class FakeEngine {
@@ -110,6 +116,9 @@ const ANSWERS: Record<string, { readonly status?: number; readonly json: unknown
   'GET /containers/c1/json': { json: { Id: 'c1' } },
   'GET /containers/full-id/json': { json: { Id: 'full-id' } },
   'POST /containers/full-id/exec': { status: 201, json: { Id: 'e1' } },
+  'POST /containers/full-id/unpause': { status: 204, json: undefined },
+  'GET /containers/full-id/logs': { json: undefined },
+  'POST /exec/e1/start': { json: undefined },
   'GET /exec/e1/json': { json: { ExitCode: 3 } },
   'POST /containers/create': { status: 201, json: { Id: 'new' } },
   'GET /networks': { json: [{ Name: 'bridge', Id: 'b1', Driver: 'bridge' }] },
@@ -146,8 +155,11 @@ async function open(t: Test, networks?: ContainerNetworks, state = { isAway: fal
   const containers: ContainerBackend = {
     engine: () => engine.upstream(state),
     ...(networks && { networks }),
-    findRemote: (ref) =>
-      ref === 'web.1.abc' ? { nodeId: 'n2', containerId: 'full-id' } : undefined,
+    findRemote: (ref) => {
+      const remote = { nodeId: 'n2', containerId: 'full-id' };
+      if (ref.startsWith('task0')) return { ...remote, task: TASK };
+      return ref === 'web.1.abc' ? remote : undefined;
+    },
     node: (nodeId) =>
       node.upstream({
         name: 'node n2',
@@ -598,3 +610,29 @@ t.test('routes paths of half a megabyte in linear time', async (t) => {
   t.ok(process.cpuUsage(before).user < 20e6);
   t.match(await ask('GET', '/_ping'), { status: 200 });
 });
+
+t.test(
+  "the id of another node's task inspects as the task, and still reaches its container",
+  { skip: spawnSync('docker', ['--version']).status !== 0 && 'no docker CLI is on the PATH' },
+  async (t) => {
+    const { node, socketPath } = await open(t);
+    const env = { PATH: process.env['PATH'], HOME: temporaryFolder(t) };
+    const docker = async (...argv: string[]) =>
+      (await promisify(execFile)('docker', ['-H', `unix://${socketPath}`, ...argv], { env }))
+        .stdout;
+    const id = TASK.id.slice(0, 12);
+    t.equal(
+      await docker('inspect', '-f', '{{.Status.ContainerStatus.ContainerID}}', id),
+      'full-id\n',
+    );
+    t.match(JSON.parse(await docker('inspect', TASK.id)), [{ ID: TASK.id, Slot: 1 }]);
+    t.strictSame(node.asked, [], 'its node may be away');
+    await docker('logs', id);
+    await docker('unpause', id);
+    await docker('exec', '-d', id, 'true');
+    t.match(
+      node.asked.map(({ url }) => url),
+      ['full-id/logs', 'full-id/unpause', 'full-id/exec', 'e1/start'],
+    );
+  },
+);

@@ -38,7 +38,11 @@ export function createContainerBackend(
       if (task?.nodeId === undefined || task.nodeId === node.active?.identity.nodeId) {
         return undefined;
       }
-      return { nodeId: task.nodeId, containerId: task.status.container?.id ?? taskName(task) };
+      return {
+        nodeId: task.nodeId,
+        containerId: task.status.container?.id ?? taskName(task),
+        ...(task.id.startsWith(ref) && { task }),
+      };
     },
     restartTask: async (taskId, how) =>
       (await node.active?.tasks?.restart(taskId as TaskId, how).catch(throwForApi)) ?? false,

@@ -1,3 +1,4 @@
+import type { TaskObject } from '../../base/service-model.js';
 import type { StopRequest } from '../core/parameters.js';
 import type { HostContainer, HostStats, HostTop } from '../wire/host-container-json.js';
 import type { LogQuery, OverlayEndpoint, TaskLogRecord } from '../wire/records.js';
@@ -15,11 +16,18 @@ export interface ContainerBackend {
    * Finds a task of another node by the container's name, or by a prefix of the task's or container's
    * id. `undefined` if the task is local, unknown or ambiguous. Managers only.
    */
-  findRemote(ref: string): { readonly nodeId: string; readonly containerId: string } | undefined;
+  findRemote(ref: string): RemoteContainer | undefined;
   /** Restarts a task of this node in its container. Resolves to false if no such task runs here. */
   restartTask?(taskId: string, how: StopRequest): Promise<boolean>;
   /** The containers API of another node. */
   node(nodeId: string): Upstream;
+}
+
+export interface RemoteContainer {
+  readonly nodeId: string;
+  readonly containerId: string;
+  /** Only if the reference is the task's id, and so names no container. */
+  readonly task?: TaskObject;
 }
 
 export interface TerminalSize {

@@ -1,10 +1,12 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { Duplex } from 'node:stream';
+import type { Backend } from '../core/backend.js';
 import { parseStop } from '../core/parameters.js';
 import { compareVersions } from '../core/version.js';
 import { ApiError } from '../wire/errors.js';
 import { API_VERSION } from '../wire/system-json.js';
-import { type Call, empty, type Reply, type Route } from './call.js';
+import { taskJson } from '../wire/task-json.js';
+import { type Call, empty, json, type Reply, type Route } from './call.js';
 import type { ContainerBackend } from './container-backend.js';
 import { listContainers } from './container-list.js';
 import { mergeWithEngine } from './engine-merge.js';
@@ -41,6 +43,7 @@ interface Inspected {
  */
 export class Gateway {
   readonly #containers: ContainerBackend | undefined;
+  readonly #backend: Backend;
   readonly #host: HostRoutes | undefined;
   readonly #overlays: OverlayContainers | undefined;
   /** Node id by exec id, oldest first. */
@@ -48,8 +51,9 @@ export class Gateway {
   /** Closes attached connections, by the container reference in their path. */
   readonly #attached = new Map<string, Set<() => void>>();
 
-  constructor(containers: ContainerBackend | undefined) {
+  constructor(containers: ContainerBackend | undefined, backend: Backend) {
     this.#containers = containers;
+    this.#backend = backend;
     this.#host = containers?.host && new HostRoutes(containers.host);
     this.#overlays = containers?.networks && new OverlayContainers(containers.networks);
   }
@@ -96,6 +100,7 @@ export class Gateway {
       handle: async (call) =>
         (await this.#restartTask(route, call)) ??
         (await this.#serveHostTask(route, call)) ??
+        (await this.#inspectTask(route, call)) ??
         (this.#isRemote(call) ? this.#forward() : this.#serveLocal(route, call)),
     };
   }
@@ -153,6 +158,27 @@ export class Gateway {
     return (await this.#containers?.restartTask?.(taskId, parseStop(call.query)))
       ? empty(204)
       : undefined;
+  }
+
+  /**
+   * Answers the inspection of a container with the task, if the reference is the id of a task on another node.
+   * `docker inspect` asks for a container first. A 404 would lead it to the task, but `docker exec`, `logs` and `attach`
+   * begin with the same request and accept such an id. So the task gets the few fields that these commands read.
+   */
+  async #inspectTask({ method }: Route, call: Call): Promise<Reply | undefined> {
+    const [, ref = '', verb] = CONTAINER_VERB.exec(call.url) ?? [];
+    if (method !== 'GET' || verb !== 'json' || call.header(HOP_HEADER) !== '') return undefined;
+    const task = this.#findRemote(ref)?.task;
+    if (task === undefined || (await this.#isLocal(ref))) return undefined;
+    const networks = this.#backend.networks();
+    const { tty = false, openStdin = false } = task.spec.container;
+    return json({
+      ...taskJson(task, (id) => networks.find((one) => one.id === id)),
+      Config: { Tty: tty, OpenStdin: openStdin },
+      State: { Running: task.status.state === 'running' },
+      HostConfig: {},
+      NetworkSettings: {},
+    });
   }
 
   async #serveHostTask(route: Route, call: Call): Promise<Reply | undefined> {

@@ -107,7 +107,7 @@ export class ApiServer {
     this.#closeGraceMs = closeGraceMs;
     this.#log = log;
     this.#backend = backend;
-    this.#gateway = new Gateway(containers);
+    this.#gateway = new Gateway(containers, backend);
     this.#headers = {
       'Api-Version': API_VERSION,
       'Docker-Experimental': 'false',
