@@ -57,6 +57,8 @@ export class Connections {
   #members: ReadonlyMap<string, string> = new Map();
   /** Members that are alive or suspect. */
   #targets: ReadonlyMap<string, RecordMember> = new Map();
+  /** All members, also those that are dead. */
+  #listed: readonly RecordMember[] = [];
   #hubs: ReadonlyMap<string, Hub> = new Map();
   /** By the member id that was reported to the core: a peer may get another while it is connected. */
   readonly #connected = new Map<string, PeerId>();
@@ -99,6 +101,7 @@ export class Connections {
   }
 
   setMembers(members: readonly RecordMember[]): void {
+    this.#listed = members;
     const before = this.#targets;
     const isTarget = ({ id, state }: RecordMember) =>
       id !== this.#config.self && (state === 'alive' || state === 'suspect');
@@ -130,7 +133,13 @@ export class Connections {
   /** An existing direct connection. @throws SwarmError SWARM_UNREACHABLE */
   direct(member: string): Promise<Connection> {
     const connection = this.to(member).find(socketOf);
-    return connection ? Promise.resolve(connection) : Promise.reject(unreachableMember(member));
+    return connection
+      ? Promise.resolve(connection)
+      : Promise.reject(unreachableMember(member, this.portOf(member)));
+  }
+
+  portOf(member: string): number | undefined {
+    return (this.#targets.get(member) ?? this.#listed.find(({ id }) => id === member))?.port;
   }
 
   isHub(member: string): boolean {
@@ -157,7 +166,7 @@ export class Connections {
       await once(this.#events, `settled ${member}`, { signal });
     }
     const [connection] = this.to(member);
-    if (connection === undefined) throw unreachableMember(member);
+    if (connection === undefined) throw unreachableMember(member, this.portOf(member));
     return connection;
   }
 

@@ -35,6 +35,8 @@ export interface TunnelConnections {
   connect(member: string, signal: AbortSignal): Promise<Connection>;
   /** Keeps connections to the member open even if no ring needs them. @returns Ends that. */
   pin?(member: string): () => void;
+  /** The member's gossip port, if it is known. */
+  portOf?(member: string): number | undefined;
 }
 
 /** Called with each tunnel from another member. `from` is authenticated. */
@@ -91,7 +93,7 @@ export class Tunnels {
       release();
       signal.throwIfAborted();
       if (error instanceof SwarmError) throw error;
-      throw unreachableMember(member, error);
+      throw unreachableMember(member, this.#connections.portOf?.(member), error);
     }
   }
 
@@ -139,10 +141,15 @@ export class Tunnels {
   }
 }
 
-export function unreachableMember(member: string, cause?: unknown): SwarmError {
+export function unreachableMember(
+  member: string,
+  port: number | undefined,
+  cause?: unknown,
+): SwarmError {
+  const which = port === undefined ? 'gossip port' : `port ${port}/tcp`;
   return new SwarmError(
     { code: 'SWARM_UNREACHABLE', node: member },
-    `node ${member} is unreachable: check that it is up and that its port 7946/tcp is open`,
+    `node ${member} is unreachable: check that it is up and that its ${which} is open`,
     { cause },
   );
 }

@@ -13,7 +13,7 @@ const OTHER = nodeId('other');
 const a = nodeId('a');
 const GONE = 'no session, and gossip reports the node as failed';
 const BLOCKED =
-  'heartbeat failure; the node answers gossip: check that it reaches the managers on 2377/tcp';
+  'heartbeat failure; the node answers gossip: check that it reaches the managers on their control port (2377/tcp by default)';
 const ORPHAN = 'heartbeat failure: no session after the failure of its manager';
 
 type Step = readonly [number, ...LivenessInput[]];

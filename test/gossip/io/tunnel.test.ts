@@ -168,7 +168,10 @@ t.test('fails without a listener and for unknown, removed or dead members', asyn
   const quiet = await tunnels.open('b', never);
   await once(quiet, 'error');
 
-  await t.rejects(tunnels.open('nobody', never), { code: 'SWARM_UNREACHABLE' });
+  await t.rejects(tunnels.open('nobody', never), {
+    code: 'SWARM_UNREACHABLE',
+    message: /its gossip port is open/,
+  });
 
   planes.get('b').tunnels.onTunnel((tunnel) => tunnel.resume());
   planes.get('b').setAdmitted(new Map());
@@ -177,8 +180,9 @@ t.test('fails without a listener and for unknown, removed or dead members', asyn
   await t.rejects(tunnels.open('b', never), { code: 'SWARM_UNREACHABLE' });
 
   planes.setMembers();
+  const message = `its port ${planes.get('b').port}/tcp is open`;
   await planes.get('b').close();
-  await t.rejects(tunnels.open('b', never), { code: 'SWARM_UNREACHABLE' }, 'gone');
+  await t.rejects(tunnels.open('b', never), { code: 'SWARM_UNREACHABLE', message }, 'gone');
   await t.rejects(tunnels.open('b', AbortSignal.abort(new Error('enough'))), { message: 'enough' });
 });
 

@@ -359,7 +359,7 @@ export class Liveness implements Core<LivenessInput, LivenessReady> {
     const answers =
       this.#membership.get(id) === 'alive' && !isMetered(description?.engineLabels ?? {});
     return answers
-      ? '; the node answers gossip: check that it reaches the managers on 2377/tcp'
+      ? '; the node answers gossip: check that it reaches the managers on their control port (2377/tcp by default)'
       : '';
   }
 

@@ -28,7 +28,7 @@ function nodeProblem(
   const { hostname } = node.description;
   if (node.state === 'down') return `node ${hostname} is down: this is the task's last known state`;
   if (status.state !== 'assigned' || nowMs - status.atMs < ACCEPT_MS_MAX) return undefined;
-  return `node ${hostname} has not accepted the task: check its agent, and port 2377/tcp and the MTU on its path to the managers`;
+  return `node ${hostname} has not accepted the task: check its agent, and the control port (2377/tcp by default) and the MTU on its path to the managers`;
 }
 
 /** Why not all tasks of a service are known to run; `undefined` if they are, and for jobs. */
