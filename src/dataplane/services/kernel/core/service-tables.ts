@@ -18,8 +18,8 @@ export interface ServiceRow {
   /** Numbers of the backends that UDP flows must leave; see `parkedKey`. */
   readonly parked: Set<number>;
   frontends: Buffer[];
-  turns: number[];
-  /** The balancer's state when `turns` was written. */
+  slots: number[];
+  /** The balancer's state when `slots` was written. */
   asksAgent: boolean;
   hasAllReady: boolean;
   ejected: number;
@@ -44,7 +44,7 @@ const parkedKey = ({ vni, number }: ServiceId, item: number) =>
   itemKey({ vni: vni | PARKED, number }, item);
 
 /**
- * Writes services and their backends to the maps. The list of turns has the backends that the balancer would choose from.
+ * Writes services and their backends to the maps. The list of slots has the backends that the balancer would choose from.
  * The programs go through it for plain round robin, and for all services while no agent runs.
  */
 export class ServiceTables {
@@ -124,7 +124,7 @@ export class ServiceTables {
     this.#publishedEntries -= row.entries;
     this.#writeFrontends(row, []);
     this.#maps.services.write(encode('service_id', id), undefined);
-    for (const at of row.turns.keys()) this.#maps.backend_slots.write(itemKey(id, at), undefined);
+    for (const at of row.slots.keys()) this.#maps.backend_slots.write(itemKey(id, at), undefined);
     for (const number of row.backends.keys()) this.#deleteBackend(row, number);
     this.#settleServices(({ vni, number }) => vni === id.vni && number === id.number);
     return [...row.backends.keys()];
@@ -190,7 +190,7 @@ export class ServiceTables {
       numbers: new Map(),
       parked: new Set(),
       frontends: [],
-      turns: [],
+      slots: [],
       asksAgent: false,
       hasAllReady: false,
       ejected: 0,
@@ -226,7 +226,7 @@ export class ServiceTables {
     const { balancer } = row.service;
     // Whether flows must leave one backend depends on the others only if some are excluded, or none is ready.
     const areIndependent =
-      row.hasAllReady && balancer.usesAllReady && row.turns.length > 0 && balancer.hasReady;
+      row.hasAllReady && balancer.usesAllReady && row.slots.length > 0 && balancer.hasReady;
     const leaving: FlowBackend[] = [];
     for (const number of changed && areIndependent ? changed : row.backends.keys()) {
       const entry = row.backends.get(number);
@@ -268,31 +268,31 @@ export class ServiceTables {
   }
 
   #writeTurns(row: ServiceRow, nowMs: number, changed?: ReadonlySet<number>): void {
-    const { service, turns: before } = row;
+    const { service, slots: before } = row;
     const { balancer } = service;
     const key = encode('service_id', service);
-    const turns =
+    const slots =
       changed && row.hasAllReady && balancer.usesAllReady ? adjusted(row, changed) : arranged(row);
     row.hasAllReady = balancer.usesAllReady;
-    row.turns = turns;
+    row.slots = slots;
     row.asksAgent = !balancer.isRoundRobin(nowMs);
     row.ejected = balancer.counts.ejected;
     for (; row.ejections < balancer.ejectionsTotal; row.ejections++) service.counters.ejected?.();
     row.ejections = balancer.ejectionsTotal;
-    for (let at = 0; at < turns.length; at++)
-      if (before[at] !== turns[at])
-        this.#maps.backend_slots.write(itemKey(service, at), indexKey(turns[at] as number));
+    for (let at = 0; at < slots.length; at++)
+      if (before[at] !== slots[at])
+        this.#maps.backend_slots.write(itemKey(service, at), indexKey(slots[at] as number));
     // An earlier agent's entry stays until this one knows a backend.
-    if (turns.length === 0) this.#maps.services.write(key, undefined);
+    if (slots.length === 0) this.#maps.services.write(key, undefined);
     else this.#writeService(row, key, before.length === 0);
-    for (let at = turns.length; at < before.length; at++)
+    for (let at = slots.length; at < before.length; at++)
       this.#maps.backend_slots.write(itemKey(service, at), undefined);
   }
 
   /** The next flow continues at the same position. */
-  #writeService({ service, turns, asksAgent }: ServiceRow, key: Buffer, isNew: boolean): void {
+  #writeService({ service, slots, asksAgent }: ServiceRow, key: Buffer, isNew: boolean): void {
     const fields = {
-      slot_count: turns.length,
+      slot_count: slots.length,
       target_port: service.published?.targetPort ?? 0,
       asks_agent: Number(asksAgent),
     };
@@ -307,7 +307,7 @@ export class ServiceTables {
 }
 
 /** Backends keep their positions as far as possible, so that a change costs few writes. */
-function arranged({ service: { balancer, backends }, turns: before }: ServiceRow): number[] {
+function arranged({ service: { balancer, backends }, slots: before }: ServiceRow): number[] {
   const wanted = new Set(balancer.candidates().flatMap((key) => backends.get(key)?.number ?? []));
   const kept = Array.from({ length: wanted.size }, (_, at) =>
     wanted.delete(before[at] ?? 0) ? before[at] : undefined,
@@ -316,19 +316,19 @@ function arranged({ service: { balancer, backends }, turns: before }: ServiceRow
   return kept.map((number) => number ?? (rest.next().value as number));
 }
 
-/** As `arranged`, when all ready backends have a turn and only these may have changed. */
+/** As `arranged`, when all ready backends have a slot and only these may have changed. */
 function adjusted(
-  { service, backends, turns: before }: ServiceRow,
+  { service, backends, slots: before }: ServiceRow,
   changed: ReadonlySet<number>,
 ): number[] {
-  const turns = before.slice();
+  const slots = before.slice();
   for (const number of changed) {
-    const at = turns.indexOf(number);
+    const at = slots.indexOf(number);
     const isReady = service.balancer.isReady(backends.get(number)?.key ?? '');
-    if (isReady && at === -1) turns.push(number);
-    if (!isReady && at !== -1) turns.copyWithin(at, -1).pop();
+    if (isReady && at === -1) slots.push(number);
+    if (!isReady && at !== -1) slots.copyWithin(at, -1).pop();
   }
-  return turns;
+  return slots;
 }
 
 /** False if two backends have one number, before or after a change: a task of a lost node and the next with its address. */

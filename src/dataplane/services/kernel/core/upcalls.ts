@@ -66,7 +66,7 @@ export class Upcalls {
       sender.send(packet.frame, veth, action, backend);
     if (found === undefined || !this.#isOpen(found)) {
       const id = store.serviceOf(key, isPublished);
-      // A starting agent knows less than the list of turns.
+      // A starting agent knows less than the backend slots.
       send(DO_OPEN, this.#choose(id && tables.get(id), key, []));
     } else if (this.#isUnanswered(found)) {
       // The task may have no route to this client; the proxy then connects from the node's address.
@@ -147,7 +147,7 @@ export class Upcalls {
       sender.send(frame, key.veth, backend === undefined ? DO_PROXY : DO_REOPEN, backend);
   }
 
-  /** @returns 0 for the next in turn; `undefined` if none is left. */
+  /** @returns 0 for the next by round robin; `undefined` if none is left. */
   #nextBackend(found: FoundFlow, refusal: Refusal, is4: boolean): number | undefined {
     const { tables } = this.#parts;
     const { flow } = found;

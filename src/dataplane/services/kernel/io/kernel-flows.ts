@@ -18,7 +18,7 @@ import { ServiceTables } from '../core/service-tables.js';
 import { type FlowParts, Upcalls } from '../core/upcalls.js';
 import { BalancerTap } from './balancer-tap.js';
 import { EventRing } from './event-ring.js';
-import { Gates } from './gates.js';
+import { ExternalDevices } from './external-devices.js';
 
 /** Events are collected for this long, so that a busy port does not wake the agent for each. */
 const EVENT_INTERVAL_MS = 10;
@@ -30,7 +30,7 @@ export class KernelFlows implements FlowOffload, KernelServices {
   isAdopting = false;
   readonly #programs: Started['programs'];
   readonly #host: KernelHost;
-  readonly #gates: Gates;
+  readonly #externalDevices: ExternalDevices;
   readonly #parts: FlowParts;
   readonly #sweep: FlowSweep;
   readonly #tap: BalancerTap;
@@ -55,7 +55,7 @@ export class KernelFlows implements FlowOffload, KernelServices {
     const originMs = Number(process.hrtime.bigint()) / 1e6 - performance.now();
     this.#programs = programs;
     this.#host = host;
-    this.#gates = new Gates(programs, onProxyOnly);
+    this.#externalDevices = new ExternalDevices(programs, onProxyOnly);
     this.#parts = {
       tables,
       store: new FlowStore(maps),
@@ -88,16 +88,16 @@ export class KernelFlows implements FlowOffload, KernelServices {
   }
 
   hasLink(index: number): boolean {
-    return this.#gates.has(index);
+    return this.#externalDevices.has(index);
   }
 
   restoreFilter(index: number): void {
-    if (this.#gates.forget(index)) this.refreshLinks();
+    if (this.#externalDevices.forget(index)) this.refreshLinks();
   }
 
   refreshLinks(): void {
     const { entry } = this;
-    if (entry !== 0) this.#host.queue((netlink) => this.#gates.update(netlink, entry));
+    if (entry !== 0) this.#host.queue((netlink) => this.#externalDevices.update(netlink, entry));
   }
 
   apply(update: TablesUpdate): void {
@@ -120,7 +120,7 @@ export class KernelFlows implements FlowOffload, KernelServices {
   }
 
   findObstacle(id: ServiceId): NodeObstacle | undefined {
-    if (this.#gates.hasFailed) return 'no_nftables';
+    if (this.#externalDevices.hasFailed) return 'no_nftables';
     return this.#parts.tables.get(id)?.service.addresses.length === 0 ? 'maps_full' : undefined;
   }
 

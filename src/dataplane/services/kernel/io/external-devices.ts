@@ -10,9 +10,9 @@ import { parseAddress } from '../../../wire/address.js';
 const MTU_BYTES_MAX = 0xffff;
 
 /** Keeps `from_outside` on the host's Ethernet links that have addresses. Clients on other links use the proxy. */
-export class Gates {
+export class ExternalDevices {
   readonly #programs: Programs;
-  readonly #gates: Mirror;
+  readonly #externalDevices: Mirror;
   readonly #locals: Mirror;
   #links = new Set<number>();
   /** The veth for which the nftables table was loaded. */
@@ -23,7 +23,7 @@ export class Gates {
   constructor(programs: Programs, onFailure: (reason: string) => void) {
     this.#onFailure = onFailure;
     this.#programs = programs;
-    this.#gates = new Mirror(programs.maps.external_devs);
+    this.#externalDevices = new Mirror(programs.maps.external_devs);
     this.#locals = new Mirror(programs.maps.locals);
   }
 
@@ -36,7 +36,7 @@ export class Gates {
     return this.#links.has(index);
   }
 
-  /** The next `update` attaches the link's filter again. @returns Whether it is a gate. */
+  /** The next `update` attaches the link's filter again. @returns Whether it is an external device. */
   forget(index: number): boolean {
     return this.#links.delete(index);
   }
@@ -58,18 +58,20 @@ export class Gates {
     }
     const own = ownAddresses().slice(0, MAPS.locals.entriesMax);
     this.#locals.replace(own.map(({ bytes }) => [bytes, PRESENT]));
-    const gates = new Map<number, Buffer>();
+    const devices = new Map<number, Buffer>();
     for (const [name, mac] of new Map(own.map(({ name, mac }) => [name, mac]))) {
       const link = await findLink(netlink, name);
-      if (link?.framing === 'ethernet' && gates.size < MAPS.external_devs.entriesMax)
-        gates.set(
+      if (link?.framing === 'ethernet' && devices.size < MAPS.external_devs.entriesMax)
+        devices.set(
           link.index,
           encode('external_dev', { mtu: Math.min(link.mtuBytes, MTU_BYTES_MAX), mac }),
         );
     }
-    this.#gates.replace(Array.from(gates, ([index, gate]) => [indexKey(index), gate]));
-    const added = [...gates.keys()].filter((index) => !this.has(index));
-    this.#links = new Set(gates.keys());
+    this.#externalDevices.replace(
+      Array.from(devices, ([index, device]) => [indexKey(index), device]),
+    );
+    const added = [...devices.keys()].filter((index) => !this.has(index));
+    this.#links = new Set(devices.keys());
     for (const index of added)
       await setFilter(netlink, index, this.#programs.fds.from_outside, GATE_FILTER).catch(
         ignoring('ENODEV'),
