@@ -1,8 +1,8 @@
 import t from 'tap';
 import { type Constraint, matchesAny, parseConstraint } from '../../src/base/constraint.js';
 import type { AgentClient } from '../../src/cli/client/agent-client.js';
-import { Cutover } from '../../src/cli/import/cutover.js';
 import type { ServiceJson, ServiceSpecJson } from '../../src/cli/client/docker-json.js';
+import { Cutover } from '../../src/cli/import/cutover.js';
 import type { Inventory } from '../../src/cli/import/inventory.js';
 import { selectMoves, tiedTo } from '../../src/cli/import/moves.js';
 import { type Move, planImport, type Step } from '../../src/cli/import/plan.js';
