@@ -1,4 +1,3 @@
-import { normalize } from 'node:path/posix';
 import type { Budget } from './budget.js';
 import type { Locator } from './locations.js';
 
@@ -82,7 +81,14 @@ function asNamed(key: string, value: unknown): unknown {
 }
 
 /** The same text for all spellings of a mount's target, such as `/v` and `/v/`. */
-export const mountPointOf = (target: string) => normalize(`${target}/`);
+export function mountPointOf(target: string): string {
+  // Node's `normalize` copies the path at each `..`, which takes quadratic time.
+  const names: string[] = [];
+  for (const name of target.split('/'))
+    if (name === '..') names.pop();
+    else if (name !== '' && name !== '.') names.push(name);
+  return `${target.startsWith('/') ? '/' : ''}${names.join('/')}`;
+}
 
 /** Key of a list element: a later element replaces an earlier one with the same key. */
 function identityOf(key: string, value: unknown): string {
