@@ -55,6 +55,9 @@ export interface HealthConfig {
   readonly retries?: number;
 }
 
+/** Linux's PATH_MAX. Node takes quadratic time to normalize a path, so longer ones are refused first. */
+export const PATH_CHARS_MAX = 4_096;
+
 export interface Mount {
   readonly type: 'bind' | 'volume' | 'tmpfs' | 'npipe' | 'cluster' | 'image';
   readonly source?: string;

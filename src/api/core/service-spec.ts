@@ -3,12 +3,13 @@ import { checkPatternSize, PREFERENCES_MAX, parseConstraints } from '../../base/
 import { isHostImage } from '../../base/host-image.js';
 import { labelRefusal, labelWarnings } from '../../base/label-problems.js';
 import { readLabel } from '../../base/labels.js';
-import type {
-  ContainerSpec,
-  ServiceObject,
-  ServiceSpec,
-  TaskSpec,
-  UpdateConfig,
+import {
+  type ContainerSpec,
+  PATH_CHARS_MAX,
+  type ServiceObject,
+  type ServiceSpec,
+  type TaskSpec,
+  type UpdateConfig,
 } from '../../base/service-model.js';
 import { checkTemplates } from '../../base/templates.js';
 import { badRequest, controlRefusal } from '../wire/errors.js';
@@ -72,6 +73,7 @@ export function checkServiceSpec(spec: ServiceSpec): void {
       'InvalidArgument',
       `a service has at most ${PREFERENCES_MAX} placement preferences`,
     );
+  checkPaths(task.container);
   checkCredentialSpec(task.container);
   if ((update?.parallelism ?? 0) < 0 || (rollback?.parallelism ?? 0) < 0)
     throw controlRefusal('InvalidArgument', 'TaskSpec: update-parallelism cannot be negative');
@@ -109,6 +111,16 @@ function rootWarnings({ name, task: { container }, endpoint }: ServiceSpec): str
   return [
     `service ${name} publishes a port and runs as root with the files of its nodes, so a flaw in its program gives clients the host: set another user, such as with '--user nobody' or 'user: nobody' in a compose file`,
   ];
+}
+
+function checkPaths({ dir, mounts = [], secrets = [], configs = [] }: ContainerSpec): void {
+  const paths = [
+    dir,
+    ...mounts.flatMap(({ source, target, volume }) => [source, target, volume?.subpath]),
+    ...[...secrets, ...configs].map(({ file }) => file?.name),
+  ];
+  if (paths.some((path = '') => path.length > PATH_CHARS_MAX))
+    throw controlRefusal('InvalidArgument', `a path has at most ${PATH_CHARS_MAX} characters`);
 }
 
 function checkCredentialSpec({ configs = [], privileges }: ContainerSpec): void {

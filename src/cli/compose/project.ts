@@ -1,10 +1,11 @@
-import { dirname, resolve } from 'node:path';
+import { dirname } from 'node:path';
 import { specError } from '../error.js';
 import { type Reading, readVariables } from './env-file.js';
 import { interpolate, interpolateTree, metered, type Variables } from './interpolate.js';
 import { type Locator, located } from './locations.js';
 import { isTree, type Layer, mergeLayers, replacedBelow, type Tree } from './merge.js';
 import { checkIncludes } from './model.js';
+import { resolveIn } from './resolve-path.js';
 import { seccompFileOf } from './security.js';
 import { nameOfFile, readYamlFile } from './yaml-file.js';
 
@@ -94,7 +95,7 @@ export class Project {
     const tree = skipInterpolation
       ? raw.tree
       : located(raw.locations, () => interpolateTree(raw.tree, variables, warn) as Tree);
-    const resolvePath = (relative: string) => budget.spendOn(name, resolve(folder, relative));
+    const resolvePath = (relative: string) => budget.spendOn(name, resolveIn(folder, relative));
     const file = { ...raw, tree: absolute(tree, resolvePath) };
     this.#files.set(key, file);
     return file;
@@ -102,7 +103,7 @@ export class Project {
 
   #includes(include: unknown): readonly Layer[] {
     const { folder: base, variables: outer, budget } = this.#options;
-    const toAbsolute = (path: string) => budget.spendOn('include', resolve(base, path));
+    const toAbsolute = (path: string) => budget.spendOn('include', resolveIn(base, path));
     return checkIncludes(include).map((entry) => {
       if (this.#depth >= DEPTH_MAX)
         throw specError('include', `include is nested more than ${DEPTH_MAX} levels deep`);
@@ -149,7 +150,7 @@ export class Project {
       const [given, other] = isTree(base) ? [base['file'], base['service']] : [undefined, base];
       if (typeof other !== 'string')
         throw specError(where, 'the service is missing: add service: NAME');
-      const otherPath = typeof given === 'string' ? resolve(folder, given) : path;
+      const otherPath = typeof given === 'string' ? resolveIn(folder, given) : path;
       const otherFolder = typeof given === 'string' ? dirname(otherPath) : folder;
       if (!Object.hasOwn(servicesOf(this.#read(otherPath, otherFolder)), other))
         throw specError(where, `no service '${other}' is defined in ${nameOfFile(otherPath)}`);

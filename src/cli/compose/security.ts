@@ -1,10 +1,10 @@
-import { resolve } from 'node:path';
 import { parseJson } from '../../base/json.js';
 import type { Json } from '../client/docker-json.js';
 import { specError } from '../error.js';
 import type { Reading } from './env-file.js';
 import { aboutKey } from './locations.js';
 import { readText } from './read-text.js';
+import { resolveIn } from './resolve-path.js';
 
 const PROFILE_BYTES_MAX = 1 << 20;
 const SECCOMP_MODES = new Map([
@@ -50,7 +50,7 @@ export function convertSecurity(
       privileges['NoNewPrivileges'] = parseSwitch(value, `${where}[${at}]`);
     else if (profile !== undefined)
       privileges['Seccomp'] = aboutKey(`${where}[${at}]`, () =>
-        readProfile(resolve(context.folder, profile), context),
+        readProfile(resolveIn(context.folder, profile), context),
       );
     else if (name === 'seccomp' && SECCOMP_MODES.has(value))
       privileges['Seccomp'] = { Mode: SECCOMP_MODES.get(value) };

@@ -1,8 +1,8 @@
-import { resolve } from 'node:path/posix';
 import { specError } from '../error.js';
 import { mountPointOf } from './merge.js';
 import type { ComposeFile, ComposeVolume } from './model.js';
 import { labelsOf, nameInSwarm, stackLabels } from './names.js';
+import { resolveIn } from './resolve-path.js';
 import { parseBytes } from './units.js';
 
 export interface VolumeContext {
@@ -117,7 +117,7 @@ function bindMount(
 ): MountJson {
   const { source, bind } = volume;
   if (source === undefined) throw specError(where, 'a bind mount requires a source');
-  const path = source.startsWith('~') ? `${home}${source.slice(1)}` : resolve(folder, source);
+  const path = source.startsWith('~') ? `${home}${source.slice(1)}` : resolveIn(folder, source);
   if (bind?.selinux !== undefined) warn(`${where}.bind.selinux is ignored: ${NO_RELABELLING}`);
   if (isContainer && /^\/dev(\/|$)/.test(path) && !OPEN_DEVICES.test(path))
     warn(

@@ -47,6 +47,10 @@ const CASES: Readonly<Record<string, Case>> = {
     says: TOO_LARGE,
   },
   'a long key': { text: `? ${MIB}\n: [${'a,'.repeat(1_000)}]`, says: /a key has at most/ },
+  'a long path': {
+    text: `${HEAD}    volumes: ['.${'/a'.repeat(400_000)}${'/b/..'.repeat(400_000)}:/v']`,
+    says: /has more than 4096 characters/,
+  },
   'many reset keys': {
     text: `${HEAD}    labels:\n${lines(15_000, (at) => `      k${at}: v\n      r${at}: !reset`)}`,
     command: '"$@" stack config -c compose.yml -c compose.yml',
