@@ -105,9 +105,12 @@ async function iperf(t: Test, client: string, server: string, reverse: boolean):
     stdio: ['ignore', 'pipe', 'ignore'],
   });
   t.teardown(() => serving.kill());
+  const exited = once(serving, 'exit');
   await once(serving.stdout, 'data');
   const args = ['netns', 'exec', client, 'iperf3', '-J', '-t', '2', '-c', '10.0.1.2'];
   const { stdout } = await run('ip', reverse ? [...args, '-R'] : args, { timeout: 30_000 });
+  // The next server needs the port.
+  await exited;
   const { end } = JSON.parse(stdout) as { end: { sum_received: { bits_per_second: number } } };
   const megabits = Math.round(end.sum_received.bits_per_second / 1e6);
   // Only detects stalls and retransmission storms, which are far slower.
