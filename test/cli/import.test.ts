@@ -551,7 +551,7 @@ t.test(
         const crashed = task('a', 'failed', 'shutdown');
         let tasks: object[] = [{ ...crashed, Status: { State: 'failed', Err: 'exit 1' } }];
         const client = (call: (method: string, path: string) => Promise<unknown>) =>
-          ({ call }) as unknown as AgentClient;
+          ({ call, get: (path: string) => call('GET', path) }) as unknown as AgentClient;
         const sockets = {
           docker: client(async (_, path) => (path.startsWith('/tasks') ? tasks : one)),
           here: client(() => Promise.reject(new Error('refused'))),
