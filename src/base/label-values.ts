@@ -60,7 +60,7 @@ export const FLOW_RATE: Syntax<number> = {
   parse: (text) => (text.endsWith('/s') ? FLOW_COUNT.parse(text.slice(0, -2)) : undefined),
 };
 
-/** As a share from 0 to 1. */
+/** The parsed value is a share from 0 to 1. */
 export const PERCENTAGE: Syntax<number> = {
   wanted: 'a percentage',
   parse(text) {

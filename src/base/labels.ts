@@ -39,7 +39,7 @@ export interface Label<Value = unknown> {
   /** Shoal writes it, and users need not. */
   readonly isInternal?: true;
   readonly syntax: Syntax<Value>;
-  /** As a user would write it. */
+  /** The default value, written as a user would write it. */
   readonly default?: string;
   /** The safe value, in the place of an invalid one. Without it an invalid label counts as absent. */
   readonly ifInvalid?: Value;

@@ -163,7 +163,7 @@ export class NodeIngress {
     if (this.#view !== undefined) this.applyTasks();
   }
 
-  /** As `NodePorts.isApplied`. */
+  /** Whether the ports are current and the proxy has reported on each, so that the kernel path has them all. */
   get isApplied(): boolean {
     return !this.#arePortsStale && this.#ports.isApplied;
   }

@@ -20,7 +20,7 @@ export async function isDockerSwarmNetwork(engine: Upstream, ref: string): Promi
   return isOfSwarm((await requestJson(engine, { path })).json);
 }
 
-/** As `POST /networks/prune`, with which a manager of a Docker Swarm would also remove that swarm's networks. */
+/** Removes unused local networks. The engine's own `POST /networks/prune` would also remove those of a Docker Swarm. */
 export async function pruneLocalNetworks(engine: Upstream, call: Call): Promise<unknown> {
   const all = await optionalJson(engine, { path: '/networks' });
   if (all === undefined) return undefined;

@@ -83,7 +83,7 @@ export class Channel<Remote extends Calls<Remote>> {
     if (!this.#stream.writableNeedDrain) this.#send({ id: 0, method, args });
   }
 
-  /** As `notify`, for a state: while the other side does not read, the last call waits and replaces earlier ones. */
+  /** Sends a state. While the other side does not read, the last call waits and replaces earlier ones. */
   notifyLatest<Name extends keyof Remote & string>(
     method: Name,
     ...args: Parameters<Remote[Name]>

@@ -28,7 +28,7 @@ export interface RowTypes {
   /** One row. */
   ports: {
     readonly published?: readonly ServiceRow[];
-    /** As in `Ingress.update`. */
+    /** The proxy passes these two to `Ingress.update`, which describes them. */
     readonly ingressSubnets?: readonly string[] | undefined;
     readonly detours?: number | undefined;
     /** Only stored for the next agent. */
