@@ -226,6 +226,23 @@ t.test('datagrams of any size stay with their flow', { skip }, async (t) => {
     }
 });
 
+t.test('a client is one peer although the node has a socket on its port', { skip }, async (t) => {
+  // The published port itself, another published port, gossip and VXLAN.
+  for (const { netns, host, port, own } of (await world()).published)
+    for (const localPort of [port, port + 1, 7946, 4789])
+      await t.test(`${host} from ${localPort}`, async (t) => {
+        const client = await datagramsIn(t, netns, host, localPort);
+        const peers = new Set<string>();
+        for (const data of [10, 5000, 1440, 10].map((size) => randomBytes(size))) {
+          const answer = await client.ask(host, port, data);
+          t.same([answer.rest.equals(data), answer.address], [true, own]);
+          if (localPort === port) t.equal(answer.port, port, 'the client keeps its port');
+          peers.add(`${answer.node} ${answer.port}`);
+        }
+        t.equal(peers.size, 1, `${[...peers]}`);
+      });
+});
+
 t.test('a task reaches itself through its VIP', { skip }, async (t) => {
   for (const vip of (await world()).vips) {
     const way = { ...vip, netns: `/proc/${await hostPid()}/ns/net` };

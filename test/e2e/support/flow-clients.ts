@@ -1,5 +1,7 @@
+import { createSocket } from 'node:dgram';
 import { once } from 'node:events';
-import { tcpSocketIn, udpSocketIn } from '../../../src/agent/network/ingress-driver.js';
+import { tcpSocketIn } from '../../../src/agent/network/ingress-driver.js';
+import { openUdpInNetns } from '../../../src/dataplane/io/index.js';
 import type { Teardown } from './process.js';
 
 /**
@@ -59,8 +61,12 @@ export async function connectIn(
 }
 
 /** One UDP socket in a network namespace, of the family of `like`. */
-export async function datagramsIn(t: Teardown, netns: string, like: string) {
-  const socket = await udpSocketIn(netns, like);
+export async function datagramsIn(t: Teardown, netns: string, like: string, localPort = 0) {
+  const isV6 = like.includes(':');
+  const socket = createSocket(isV6 ? 'udp6' : 'udp4');
+  const listening = once(socket, 'listening');
+  socket.bind({ fd: openUdpInNetns(netns, isV6 ? '::' : '0.0.0.0', localPort) });
+  await listening;
   t.teardown(() => void socket.close());
   return {
     socket,

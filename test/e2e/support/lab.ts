@@ -287,8 +287,8 @@ export class TestLab {
     await must(['ip', '-n', wire, 'link', 'set', port, 'master', 'br0', 'up']);
     await host.must(['ip', 'link', 'set', 'lo', 'up']);
     await host.must(['ip', 'link', 'set', 'eth0', 'up']);
-    // A proxy cannot keep a client's port that one of its node's own sockets has.
-    await host.must(['sysctl', '-q', 'net.ipv4.ip_local_port_range=1024 19999']);
+    // A proxy cannot keep a client's port that one of its node's own sockets has, so the range avoids theirs.
+    await host.must(['sysctl', '-q', 'net.ipv4.ip_local_port_range=10000 19999']);
     for (const cidr of cidrs) {
       const flags = cidr.includes(':') ? ['nodad'] : [];
       await host.must(['ip', 'addr', 'add', cidr, 'dev', 'eth0', ...flags]);

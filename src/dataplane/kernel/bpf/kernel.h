@@ -40,6 +40,7 @@ HELPER(void*, ringbuf_reserve, void* ring, __u64 size, __u64 flags);
 HELPER(void, ringbuf_submit, void* record, __u64 flags);
 HELPER(long, set_hash, Skb, __u32 hash);
 HELPER(long, sk_assign, void* context, void* socket, __u64 flags);
+HELPER(void*, sk_lookup_udp, Skb, struct bpf_sock_tuple*, __u32 size, __u64 netns, __u64 flags);
 HELPER(long, sk_release, void* socket);
 HELPER(long, skb_adjust_room, Skb, __s32 bytes, __u32 mode, __u64 flags);
 HELPER(long, skb_change_type, Skb, __u32 type);

@@ -24,6 +24,32 @@ INLINE bool replies_fit(Skb skb, const struct segment* segment, __u32 overlay_mt
          be16(option[1]) + segment->offset - ETH_HLEN + TCP_BYTES <= dev->mtu;
 }
 
+/**
+ * Whether a socket of this host has the client's UDP port. The proxy would then send the flow's large datagrams from
+ * another port, and the task would see two peers. It does share the port that the datagram goes to.
+ */
+INLINE bool is_port_held(Skb skb, const struct flow_key* key, const struct settings* config) {
+  if (key->client_port == key->server_port) return false;
+  // `select_socket` hides these.
+  if (be16(key->client_port) == config->agent_port4 ||
+      be16(key->client_port) == config->agent_port6)
+    return true;
+  struct bpf_sock_tuple tuple = {};
+  void* socket;
+  if (is_mapped(&key->client)) {
+    tuple.ipv4.daddr = key->client.words[3];
+    tuple.ipv4.dport = key->client_port;
+    socket = bpf_sk_lookup_udp(skb, &tuple, sizeof tuple.ipv4, BPF_F_CURRENT_NETNS, 0);
+  } else {
+    *(struct address*)tuple.ipv6.daddr = key->client;
+    tuple.ipv6.dport = key->client_port;
+    socket = bpf_sk_lookup_udp(skb, &tuple, sizeof tuple.ipv6, BPF_F_CURRENT_NETNS, 0);
+  }
+  if (!socket) return false;
+  bpf_sk_release(socket);
+  return true;
+}
+
 /** A flood would replace handshakes before they complete. The proxy's socket withstands it with SYN cookies. */
 INLINE bool is_flooded(void) {
   struct flow_state* state = lookup(&flow_state, 0);
@@ -45,7 +71,8 @@ INLINE void offer(Skb skb, const struct segment* segment, const struct port* por
   if (!config || !find_frontend(0, key) || !bpf_map_lookup_elem(&locals, &key->server)) return;
   if (is_flooded()) return;
   bool is_taken = is_whole && !(config->flags & SETTING_BYPASS) &&
-                  is_routable(port->vni, &key->client) && replies_fit(skb, segment, port->mtu);
+                  is_routable(port->vni, &key->client) && replies_fit(skb, segment, port->mtu) &&
+                  !(is_udp(segment) && is_port_held(skb, key, config));
   struct flow flow = {.opened = now(), .ingress_ifindex = skb->ifindex};
   flow.seen = flow.opened;
   flow.next_up = be32(segment->header.sequence) + 1;

@@ -446,7 +446,12 @@ int DatagramRelay::connect_upstream(DatagramFlow* flow, const Backend& backend) 
     flow->has_tuple = tuples_.insert(flow->tuple).second;
     if (!flow->has_tuple) client.set_port(0);
   }
-  const int fd = connect_datagrams(backend, client, &target);
+  // NTP, SIP and WireGuard send from the port that they send to, which the published port's own socket has.
+  const auto port = ports_.find(flow->key.port);
+  const bool is_symmetric = port != ports_.end() && port->second->port == client.port();
+  if (is_symmetric) share_port(flow->port_fd, true);
+  const int fd = connect_datagrams(backend, client, is_symmetric, &target);
+  if (is_symmetric) share_port(flow->port_fd, false);
   flow->as_client = target != nullptr;
   if (fd < 0 || !flow->as_client) close_upstream(flow);
   return fd;

@@ -298,7 +298,10 @@ int bind_at(const ListenAddress& address, uint16_t port) {
   return should_try_ipv4(address, fd) ? bind_datagrams(endpoint_of(address, AF_INET, port)) : fd;
 }
 
-int connect_datagrams(const Backend& backend, const Endpoint& client, const Endpoint** target) {
+void share_port(int fd, bool is_shared) { set_option(fd, SOL_SOCKET, SO_REUSEPORT, is_shared); }
+
+int connect_datagrams(const Backend& backend, const Endpoint& client, bool is_port_shared,
+                      const Endpoint** target) {
   const bool as_client = *target != nullptr;
   const Endpoint& to = as_client ? **target : backend.address;
   const int fd = open_socket_in(backend.netns, to.any.sa_family, SOCK_DGRAM);
@@ -306,11 +309,16 @@ int connect_datagrams(const Backend& backend, const Endpoint& client, const Endp
   set_receive_bytes(fd, UPSTREAM_BUFFER_BYTES);
   // Flows of one client to different backends share its address and port.
   if (as_client && client.port() != 0) set_option(fd, SOL_SOCKET, SO_REUSEADDR, 1);
-  if (connect_from(fd, client, to, as_client ? Source::CLIENT : Source::NODE)) return fd;
+  const bool shares_port = as_client && is_port_shared;
+  if (shares_port) share_port(fd, true);
+  if (connect_from(fd, client, to, as_client ? Source::CLIENT : Source::NODE)) {
+    if (shares_port) share_port(fd, false);
+    return fd;
+  }
   const int error = failed(fd);
   if (!as_client) return error;
   *target = nullptr;
-  return connect_datagrams(backend, client, target);
+  return connect_datagrams(backend, client, false, target);
 }
 
 uint32_t write_proxy_header(uint8_t* at, int version, int type, const Endpoint& client,

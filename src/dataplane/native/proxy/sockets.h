@@ -156,10 +156,18 @@ int start_connect(const Backend& backend, const Endpoint& client, int64_t now_na
  * Opens a connected UDP socket, which reports ICMP errors.
  *
  * @param client Its port may be 0: any.
+ * @param is_port_shared The caller has called `share_port` for a socket that has the client's port.
  * @param target Result of `transparent_target`; set to null if this node's address is used.
  * @returns The descriptor, or a negative errno.
  */
-int connect_datagrams(const Backend& backend, const Endpoint& client, const Endpoint** target);
+int connect_datagrams(const Backend& backend, const Endpoint& client, bool is_port_shared,
+                      const Endpoint** target);
+
+/**
+ * While it is set, sockets of the same user that have it too can bind this socket's port (SO_REUSEPORT). Unlike
+ * SO_REUSEADDR, it opens the port to no other user.
+ */
+void share_port(int fd, bool is_shared);
 
 /** @returns The backend's address for connections from this client's own address; null: use this node's. */
 const Endpoint* transparent_target(const Backend& backend, const Endpoint& client,
