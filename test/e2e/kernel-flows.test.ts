@@ -43,7 +43,7 @@ interface Service {
 }
 interface Task {
   Status: { State: string; ContainerStatus: { PID: number } };
-  NetworksAttachments: { Addresses: string[] }[];
+  NetworksAttachments: { Addresses: string[]; IPv6Addresses?: string[] }[];
 }
 
 const specOf = (Labels = {}) => ({
@@ -280,6 +280,26 @@ t.test('one client port serves a VIP and its tasks at once', { skip }, async (t)
       t.equal((await client.ask(host, 80)).from, `${host} 80`);
   }
 });
+
+t.test(
+  'a direct connection may bind the port that a task sees of a VIP flow',
+  { skip },
+  async (t) => {
+    const { vips, running } = await world();
+    const addresses = (await running()).flatMap((task) =>
+      task.NetworksAttachments.flatMap(({ Addresses, IPv6Addresses = [] }) =>
+        [...Addresses, ...IPv6Addresses].map(hostOf),
+      ),
+    );
+    for (const [i, vip] of vips.entries()) {
+      const open = [await connect(t, vip, { localPort: 41_000 + i })];
+      for (const host of addresses.filter((own) => own.startsWith(vip.host.slice(0, 6))))
+        open.push(await connect(t, { ...vip, host }, { localPort: open[0]?.port }));
+      t.equal(open.length, 3);
+      for (const { echoes } of open) t.ok(await echoes(randomBytes(1e5)));
+    }
+  },
+);
 
 t.test('one client port enters through two nodes to one task', { skip }, async (t) => {
   const { lab, label, published } = await world();

@@ -226,7 +226,8 @@ export class FlowRig {
     if (name === 'from_balancer' && frame.subarray(0, 6).equals(mac(VIP_MAC_TEXT)) && hops < 2)
       this.#run('from_endpoint', frame, hops + 1);
     else if (what === undefined) this.out.push(frame);
-    else if (what === CONSTANTS.DO_BALANCE) this.#run('from_balancer', frame, hops + 1);
+    else if (what === CONSTANTS.DO_BALANCE || what === CONSTANTS.DO_DIRECT)
+      this.#run('from_balancer', frame, hops + 1);
     else {
       this.deliverEvents();
       this.agent.upcalls.answer(frame, this.nowMs);

@@ -6,7 +6,7 @@
 #define MOVED_MIN 1024
 #define PORT_ATTEMPTS 4
 
-/** A port that the client is unlikely to use for the backend directly. */
+/** A port that the client is unlikely to use for the backend directly; `claim_ports` covers the case that it does. */
 INLINE __be16 moved_port(__u32 number) {
   return be16(MOVED_MIN + number % (EPHEMERAL_MIN - MOVED_MIN));
 }
@@ -43,10 +43,14 @@ INLINE __u32 next_round_robin(const struct flow* flow, struct service* service) 
   return backend ? *backend : 0;
 }
 
-INLINE bool locate_backend(__u32 vni, const struct flow_key* key, struct flow* flow) {
-  struct backend* backend = find_backend(flow);
-  if (!backend) return false;
-  flow->server = is_mapped(&key->server) ? backend->address4 : backend->address6;
+INLINE bool locate_backend(__u32 vni, const struct flow_key* key, struct flow* flow,
+                           bool is_direct) {
+  flow->server = key->server;
+  if (!is_direct) {
+    struct backend* backend = find_backend(flow);
+    if (!backend) return false;
+    flow->server = is_mapped(&key->server) ? backend->address4 : backend->address6;
+  }
   struct mac* mac = find_neighbor(vni, flow->server);
   if (!mac) return false;
   flow->mac = *mac;
@@ -89,7 +93,8 @@ INLINE int open_flow(Skb skb, const struct port* port, __u16 action, __u32 backe
   if (!state) return UNREACHABLE;
   if (!read_segment(skb, port->veth, true, &segment)) return drop(DROP_VIP_MALFORMED);
   struct flow* old = FIND(flows, key);
-  if (old && action <= DO_OPEN && is_usable(&segment, old)) return resend(skb, port, VIP_MAC);
+  if (old && (action <= DO_OPEN || action == DO_DIRECT) && is_usable(&segment, old))
+    return resend(skb, port, VIP_MAC);
   // Only `from_outside` begins the flows of published ports.
   if (!old && (port->flags & IS_INGRESS)) return drop(DROP_VIP_NO_FLOW);
 
@@ -103,7 +108,8 @@ INLINE int open_flow(Skb skb, const struct port* port, __u16 action, __u32 backe
         (old->state == FLOW_OPENING && !is_udp(&segment)))
       flow.attempts = old->attempts + 1;
   }
-  struct service_id* id = find_frontend(flow.ingress_ifindex ? 0 : port->vni, key);
+  bool is_direct = action == DO_DIRECT || (action == DO_REOPEN && old && !old->backend);
+  struct service_id* id = is_direct ? 0 : find_frontend(flow.ingress_ifindex ? 0 : port->vni, key);
   struct service* service = 0;
   if (id && action != DO_PROXY) {
     flow.vni = id->vni;
@@ -117,14 +123,14 @@ INLINE int open_flow(Skb skb, const struct port* port, __u16 action, __u32 backe
   // Without an agent, only the proxy can try further backends and ports at once.
   bool needs_retries =
       action == DO_BALANCE && flow.ingress_ifindex && flow.attempts && !is_udp(&segment);
-  if (!service || needs_retries) return decline(skb, port, key, &flow);
+  if ((!service && !is_direct) || needs_retries) return decline(skb, port, key, &flow);
 
-  if (!flow.backend) flow.backend = next_round_robin(&flow, service);
-  flow.server_port = service->target_port ?: key->server_port;
-  if (flow.attempts) flow.client_port = moved_port(bpf_get_prandom_u32());
+  if (service && !flow.backend) flow.backend = next_round_robin(&flow, service);
+  flow.server_port = service && service->target_port ? service->target_port : key->server_port;
+  if (flow.attempts || is_direct) flow.client_port = moved_port(bpf_get_prandom_u32());
   else if (!flow.ingress_ifindex && !is_udp(&segment) && be16(key->client_port) >= EPHEMERAL_MIN)
     flow.client_port = moved_port(be16(key->client_port));
-  if (!locate_backend(port->vni, key, &flow) || !find_port(key, &flow))
+  if (!locate_backend(port->vni, key, &flow, is_direct) || !find_port(key, &flow))
     return decline(skb, port, key, &flow);
   flow.id = (__sync_fetch_and_add(&state->last_id, 1) & 0x3fffffff) + 1;
   flow.state = FLOW_OPENING;
@@ -132,7 +138,7 @@ INLINE int open_flow(Skb skb, const struct port* port, __u16 action, __u32 backe
   // Without its entry the frame would come back for ever.
   if (!bpf_map_lookup_elem(&new_flows, key)) return drop(DROP_FLOW_TABLE_FULL);
   keep_first_frame(skb, flow.id);
-  flow_report(key, &flow, EVENT_OPENED);
+  if (!is_direct) flow_report(key, &flow, EVENT_OPENED);
   return resend(skb, port, VIP_MAC);
 }
 
@@ -145,7 +151,9 @@ PROGRAM(from_balancer)(Skb skb) {
   if (header.action == DO_SEND) return resend(skb, port, header.argument);
   __u32 number = be16(header.argument.words[1]) << 16 | be16(header.argument.words[2]);
   if (header.action != DO_ANSWER)
-    return open_flow(skb, port, header.action, header.action == DO_BALANCE ? 0 : number);
+    // Only the agent writes an argument.
+    return open_flow(skb, port, header.action,
+                     header.action == DO_OPEN || header.action == DO_REOPEN ? number : 0);
   set_macs(skb, port->mac, VIP_MAC);
   return number ? to_external_dev(skb, port->veth, number) : deliver(skb, port->veth, port->flags);
 }

@@ -101,6 +101,7 @@ struct flow {
   __u32 id;
   __u32 vni;
   __u32 number;
+  /** 0 for a direct connection, whose client port alone is changed. */
   __u32 backend;
   /** The external device of an outside client, else 0. */
   __u32 ingress_ifindex;
@@ -189,6 +190,8 @@ struct event {
 #define DO_ANSWER 10
 /** Send the packet from the attachment to the MAC in the argument. */
 #define DO_SEND 11
+/** Open a flow for a direct connection whose ports a flow to a VIP has. */
+#define DO_DIRECT 12
 
 /** Replaces the two MACs of frames on the balancer's TAP. */
 struct upcall_header {

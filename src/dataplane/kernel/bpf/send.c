@@ -17,16 +17,8 @@ INLINE bool is_own_reply(struct segment* segment) {
   return find_by_reply(&segment->key, &front);
 }
 
-/** A frame to a VIP, or the first packet of an outside client after the firewall. */
-INLINE int to_service(Skb skb, const struct port* port, struct segment* segment) {
-  struct flow* flow = FIND(flows, &segment->key);
-  if (!flow || !is_usable(segment, flow)) {
-    if (!flow && !is_syn(segment) && is_own_reply(segment))
-      return hairpin(skb, port, &segment->key);
-    struct flow_setup* setup = lookup(&flow_setup, 0);
-    bool is_taken = may_open(segment) && setup && setup->is_current;
-    return is_taken ? to_balancer(skb, port->veth, DO_BALANCE) : CONTINUE;
-  }
+/** A client's frame that has a usable flow. */
+INLINE int follow(Skb skb, const struct port* port, struct segment* segment, struct flow* flow) {
   if (segment->is_error) return to_balancer(skb, port->veth, ASK_ERROR_UP);
   struct mac backend = to_backend(skb, segment, flow);
   if (is_vip_mac(&backend)) return hairpin(skb, port, &segment->key);
@@ -34,14 +26,29 @@ INLINE int to_service(Skb skb, const struct port* port, struct segment* segment)
   return CONTINUE;
 }
 
-/** A client that sends to a backend directly gets its replies unchanged, even if a flow had the same ports. */
-INLINE void claim_ports(struct segment* segment) {
+/** A frame to a VIP, or the first packet of an outside client after the firewall, that has no usable flow. */
+INLINE int to_service(Skb skb, const struct port* port, struct segment* segment, bool has_flow) {
+  if (!has_flow && !is_syn(segment) && is_own_reply(segment))
+    return hairpin(skb, port, &segment->key);
+  struct flow_setup* setup = lookup(&flow_setup, 0);
+  bool is_taken = may_open(segment) && setup && setup->is_current;
+  return is_taken ? to_balancer(skb, port->veth, DO_BALANCE) : CONTINUE;
+}
+
+/**
+ * A client that sends to a backend directly gets its own replies, even if a flow has the same ports. A UDP flow gives
+ * way. A connection cannot, so the direct one becomes a flow with another port.
+ */
+INLINE int claim_ports(Skb skb, const struct port* port, struct segment* segment) {
   struct reply front;
   struct flow* flow = find_by_reply(&segment->key, &front);
-  if (!flow) return;
+  if (!flow) return CONTINUE;
   if (flow->state == FLOW_CLOSED) bpf_map_delete_elem(&new_replies, &segment->key);
   // On a published port it is the proxy, with a large datagram of the same flow.
-  else if (is_udp(segment) && !flow->ingress_ifindex) flow->state = FLOW_DISPLACED;
+  else if (flow->ingress_ifindex) return CONTINUE;
+  else if (is_udp(segment)) flow->state = FLOW_DISPLACED;
+  else return to_balancer(skb, port->veth, DO_DIRECT);
+  return CONTINUE;
 }
 
 /** Gives a frame to `VIP_MAC` its destination. One that keeps that MAC is punted by `forward`. */
@@ -55,9 +62,13 @@ INLINE int translate(Skb skb, const struct port* port, bool is_to_vip) {
   if (!is_to_vip && !is_marked(ATTACHMENT(port->veth))) return CONTINUE;
   struct segment segment;
   if (!read_segment(skb, port->veth, true, &segment)) return CONTINUE;
-  if (is_to_vip) return to_service(skb, port, &segment);
-  if (may_open(&segment)) claim_ports(&segment);
-  return CONTINUE;
+  if (!is_to_vip && !is_marked(&segment.key)) return CONTINUE;
+  struct flow* flow = FIND(flows, &segment.key);
+  if (flow && is_usable(&segment, flow)) return follow(skb, port, &segment, flow);
+  if (is_to_vip) return to_service(skb, port, &segment, flow);
+  if (!may_open(&segment)) return CONTINUE;
+  if (flow) flow_retire(&segment.key, flow);
+  return claim_ports(skb, port, &segment);
 }
 
 /** Checks the sender, and answers ARP and ND. */

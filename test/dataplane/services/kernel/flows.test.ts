@@ -233,6 +233,55 @@ t.test(
   },
 );
 
+t.test('a direct connection may have the port of a flow to a VIP', { skip }, async (t) => {
+  for (const hasAgent of [true, false]) {
+    const rig = rigOf(t, [2]);
+    if (!hasAgent) rig.stopAgent();
+    const vip = rig.connect(40_000);
+    const up = (more: Partial<Segment>) =>
+      rig.pass(frameOf({ from: CLIENT, to: 2, ports: [vip.moved, 80], ...more }));
+    const moved = up({ flags: SYN, sequence: 9 }).readUInt16BE(34);
+    t.not(moved, vip.moved);
+    const down = (more: Partial<Segment>) =>
+      rig.pass(frameOf({ from: 2, to: CLIENT, ports: [80, moved], ...more }));
+    const accept = { flags: SYN | ACK, sequence: 49, acknowledgment: 10 };
+    const request = { flags: ACK, sequence: 10, acknowledgment: 50, data };
+    t.same(
+      [down(accept), up(request)].map(tail),
+      [
+        frameOf({ from: 2, to: CLIENT, ports: [80, vip.moved], ...accept }),
+        frameOf({ from: CLIENT, to: 2, ports: [moved, 80], ...request }),
+      ].map(tail),
+    );
+    t.same([rig.sweep(), rig.activeOf(2)], [[], 1], 'only the flow to the VIP is counted');
+    t.equal(sourceOf(vip.down({ flags: ACK, sequence: 500, data })), VIP);
+
+    vip.up({ flags: RST, sequence: 100 });
+    t.equal(up({ flags: FIN | ACK, sequence: 15 }).readUInt16BE(34), moved, 'it outlasts the flow');
+    down({ flags: FIN | ACK, sequence: 50 });
+    t.equal(up({ flags: SYN, sequence: 900 }).readUInt16BE(34), vip.moved, 'the next is unchanged');
+    t.equal(sourceOf(vip.down({ flags: SYN | ACK, acknowledgment: 901 })), 2);
+  }
+});
+
+t.test(
+  'a direct connection that is a flow tries another port, or is refused',
+  { skip },
+  async (t) => {
+    const rig = rigOf(t, [2]);
+    const ports = [rig.connect(40_000).moved, 80] as const;
+    const first = rig.pass(frameOf({ from: CLIENT, to: 2, ports, flags: SYN, sequence: 9 }));
+    const answer = (syn: Buffer, more: Partial<Segment>) =>
+      rig.pass(frameOf({ from: 2, to: CLIENT, ports: [80, syn.readUInt16BE(34)], ...more }));
+    const second = answer(first, { flags: ACK, acknowledgment: 7777 });
+    t.same([second[33], second[47]], [2, SYN], 'the task has another connection with those ports');
+    t.same(
+      tail(answer(second, { flags: RST | ACK, acknowledgment: 10 })).subarray(0, 12),
+      tail(frameOf({ from: 2, to: CLIENT, ports: [80, ports[0]], flags: RST })).subarray(0, 12),
+    );
+  },
+);
+
 t.test(
   'idle flows time out: UDP after three minutes, TCP after five days with resets',
   { skip },

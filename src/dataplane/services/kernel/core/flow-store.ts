@@ -24,6 +24,9 @@ export interface FoundFlow {
   readonly flow: Flow;
 }
 
+/** Whether it is a direct connection, which is a flow only because one to a VIP had its ports. */
+export const isDirect = (flow: Flow): boolean => flow.backend === 0;
+
 type Side = Pick<FlowKey, 'server' | 'client_port' | 'server_port'>;
 
 const withSide = (key: FlowKey, { server, client_port, server_port }: Side): FlowKey => ({

@@ -3,7 +3,7 @@ import { PROTOCOL_TCP } from '../../../wire/ipv4.js';
 import type { ServiceId } from '../../offload.js';
 import { GONE_GRACE_MS, IDLE_MS } from '../../policy.js';
 import type { FlowKey } from '../wire/flow-packet.js';
-import type { FoundFlow } from './flow-store.js';
+import { type FoundFlow, isDirect } from './flow-store.js';
 import { textOfId } from './service-tables.js';
 import type { FlowParts } from './upcalls.js';
 
@@ -80,7 +80,7 @@ export class FlowSweep {
     const isGone = vni !== undefined && this.#isGone(found, vni);
     const isIdle = this.#isIdle('flows', key, flow, nowMs);
     if (vni !== undefined && !isGone && !isIdle) {
-      accounting.confirm(flow);
+      if (!isDirect(flow)) accounting.confirm(flow);
       return;
     }
     if (!store.delete(found)) return;
@@ -104,6 +104,7 @@ export class FlowSweep {
 
   #isGone({ flow }: FoundFlow, vni: number): boolean {
     const { tables, store } = this.#parts;
+    if (isDirect(flow)) return !store.hasNeighbor(vni, flow.server);
     if (tables.get(flow)?.backends.has(flow.backend) || tables.hasBackend(flow, flow.backend))
       return false;
     if (this.#removedAtMs.has(`${textOfId(flow)} ${flow.backend}`)) return false;
