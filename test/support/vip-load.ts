@@ -124,6 +124,7 @@ export class VipLoad {
         toPort: fromPort,
         flags,
         sequence,
+        acknowledgment: 101,
         payload,
       });
       const frame = frameOf(macOfEndpoint(FIRST_TASK + task), macOfEndpoint(1), packet, VIP);

@@ -86,6 +86,13 @@ struct flow_key {
 #define FLOW_ESTABLISHED 6
 #define FLOW_CLOSED 7
 
+// Bits of `fin_up` and `fin_down`: what that side has sent.
+#define END_FIN 1
+/** Its reset has closed an established flow, which its further packets revive. Return paths set it for the task. */
+#define END_RESET 2
+/** The client has sent a SYN in an established flow, so the backend may begin a new connection. */
+#define END_SYN 4
+
 #define EXCHANGE_REQUESTED 1
 #define EXCHANGE_ANSWERED 2
 
@@ -136,7 +143,7 @@ struct oversize_udp_flow {
 /** On a task's node: the node that an outside client has entered through. */
 struct return_path {
   __u64 seen;
-  /** What the client acknowledges to complete the handshake. */
+  /** What the client acknowledges to complete the handshake; once established, its own next sequence number. */
   __u32 next_down;
   struct mac mac;
   __u16 state;

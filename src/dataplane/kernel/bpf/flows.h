@@ -4,7 +4,7 @@
 // as they are established. So a flood of first packets replaces no established flow.
 #pragma once
 
-#include "segment.h"
+#include "tcp-ends.h"
 
 extern char flow_setup, flow_state, frontends, services, backend_slots, backends, external_devs,
     locals, flows, new_flows, replies, new_replies, returns, new_returns, oversize_udp_flows,
@@ -12,8 +12,6 @@ extern char flow_setup, flow_state, frontends, services, backend_slots, backends
 
 #define MILLISECOND 1000000ll
 #define SECOND (1000 * MILLISECOND)
-/** Sequence numbers further than this from the expected one are ignored: they may be forged. */
-#define WINDOW_BYTES (1 << 24)
 
 /** Of all VIPs, and of the gateway to outside clients. */
 #define VIP_MAC ((struct mac){{be16(0x0253), be16(0x484f), be16(0x414c)}})
@@ -149,7 +147,7 @@ INLINE void flow_close(struct flow_key* key, struct flow* flow, __u32 kind) {
   if (!is_established) return;
   struct flow* copy = bpf_map_lookup_elem(&new_flows, key);
   // A short flow is still there.
-  if (copy && age(flow->opened) < 100 * MILLISECOND) copy->state = FLOW_CLOSED;
+  if (copy && age(flow->opened) < 100 * MILLISECOND) *copy = *flow;
   else flow_store(&new_flows, &new_replies, key, flow);
   flow_release(key, flow);
 }
@@ -162,41 +160,57 @@ INLINE void track_data(const struct flow_key* key, struct flow* flow, bool is_up
   flow_report(key, flow, is_up ? EVENT_REQUEST : EVENT_RESPONSE);
 }
 
+/** The backend's SYN sets the sequence numbers. In an established flow it must answer one of the client. */
+INLINE void track_syn(const struct segment* segment, struct flow* flow, bool is_up) {
+  if (flow->state == FLOW_ESTABLISHED && !(flow->fin_up & END_SYN)) {
+    if (is_up) flow->fin_up |= END_SYN;
+    return;
+  }
+  if (is_up) return;
+  flow->next_down = be32(segment->header.sequence) + 1;
+  flow->next_up = be32(segment->header.acknowledgment);
+  flow->fin_up = flow->fin_down = 0;
+  if (flow->state != FLOW_OPENING) return;
+  flow->state = FLOW_ACCEPTED;
+  flow_report(&segment->key, flow, EVENT_ACCEPTED);
+}
+
 /** @returns An event that changes the state, or 0. */
 INLINE __u32 track_tcp(const struct segment* segment, struct flow* flow, bool is_up) {
-  __u8 flags = segment->header.flags;
   __u32 sequence = be32(segment->header.sequence);
   __u32 acknowledgment = be32(segment->header.acknowledgment);
-  if (flags & TCP_SYN) {
-    if (is_up) return 0;
-    flow->next_down = sequence + 1;
-    flow->next_up = acknowledgment;
-    flow->fin_up = flow->fin_down = 0;
-    if (flow->state != FLOW_OPENING) return 0;
-    flow->state = FLOW_ACCEPTED;
-    flow_report(&segment->key, flow, EVENT_ACCEPTED);
+  __u32* next = is_up ? &flow->next_up : &flow->next_down;
+  __u32* peer_next = is_up ? &flow->next_down : &flow->next_up;
+  __u16* ends = is_up ? &flow->fin_up : &flow->fin_down;
+  __u16* peer_ends = is_up ? &flow->fin_down : &flow->fin_up;
+  if (segment->header.flags & TCP_RST) {
+    if (flow->state == FLOW_CLOSED) return 0;
+    if (flow->state != FLOW_OPENING && !is_next(sequence, *next, *ends)) return 0;
+    if (flow->state == FLOW_ESTABLISHED) *ends |= END_RESET;
+    if (is_up) return EVENT_CLIENT_RESET;
+    return flow->exchange == EXCHANGE_ANSWERED || (flow->fin_up & END_FIN) ? EVENT_BACKEND_RESET
+                                                                           : EVENT_ABORTED;
+  }
+  if (segment->header.flags & TCP_SYN) {
+    track_syn(segment, flow, is_up);
     return 0;
   }
-  __u32* next = is_up ? &flow->next_up : &flow->next_down;
-  __s32 advance = sequence + segment->payload - *next;
-  if (flow->state != FLOW_OPENING && (advance > WINDOW_BYTES || advance < -WINDOW_BYTES)) return 0;
-  if (flags & TCP_RST) {
-    if (is_up) return EVENT_CLIENT_RESET;
-    return flow->exchange == EXCHANGE_ANSWERED || flow->fin_up ? EVENT_BACKEND_RESET
-                                                               : EVENT_ABORTED;
-  }
-  bool has_data = advance > 0 && segment->payload;
-  if (has_data) {
-    *next += advance;
-    *(is_up ? &flow->bytes_up : &flow->bytes_down) += advance;
-  }
+  if (flow->state == FLOW_OPENING || !is_near(sequence, *next) ||
+      !is_near(acknowledgment, *peer_next))
+    return 0;
+  *ends = (*ends & ~END_SYN) | is_fin_in_order(segment, *next);
+  if (flow->state != FLOW_ACCEPTED) *peer_ends |= acknowledges_fin(segment, *peer_next);
+  __u32 bytes = advance(segment, next);
+  *(is_up ? &flow->bytes_up : &flow->bytes_down) += bytes;
   // A backend that closes has answered.
-  if (has_data || (!is_up && (flags & TCP_FIN))) track_data(&segment->key, flow, is_up);
-  if (flags & TCP_FIN) *(is_up ? &flow->fin_up : &flow->fin_down) = 1;
-  if (flow->fin_up && flow->fin_down) return EVENT_CLOSED;
-  // Only the client's true host knows the backend's sequence number.
-  bool is_proven = is_up && acknowledgment == flow->next_down;
-  return is_proven && flow->state == FLOW_ACCEPTED ? EVENT_ESTABLISHED : 0;
+  if (bytes || (!is_up && (*ends & END_FIN))) track_data(&segment->key, flow, is_up);
+  if (*ends & *peer_ends & END_FIN) return flow->state == FLOW_CLOSED ? 0 : EVENT_CLOSED;
+  // Only the client's true host knows the backend's sequence number. And if a late packet revives a connection that
+  // has ended, the peer answers with a reset at this number, which closes the flow again.
+  if (!is_next(acknowledgment, *peer_next, *peer_ends)) return 0;
+  bool is_proven = (is_up && flow->state == FLOW_ACCEPTED) || (*ends & END_RESET);
+  *ends &= ~END_RESET;
+  return is_proven ? EVENT_ESTABLISHED : 0;
 }
 
 /** A second datagram in one direction establishes the flow. */
@@ -210,7 +224,6 @@ INLINE __u32 track_udp(const struct segment* segment, struct flow* flow, bool is
 
 /** `segment` has the key of the flow. The pointer to the flow is stale afterwards. */
 INLINE void flow_track(struct segment* segment, struct flow* flow, bool is_up) {
-  if (flow->state == FLOW_CLOSED) return;
   flow->seen = now();
   __u32 kind = 0;
   if (is_udp(segment)) kind = track_udp(segment, flow, is_up);

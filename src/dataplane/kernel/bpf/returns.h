@@ -14,19 +14,47 @@ INLINE bool is_taken(__u32 vni, const struct segment* segment, const struct retu
   return (path->state == FLOW_ESTABLISHED && !is_udp(segment)) || age(path->seen) < RETURN_IDLE;
 }
 
+/** Follows the client's sequence numbers in an established connection. @returns Whether the segment resets it. */
+INLINE bool track_client(const struct segment* segment, struct return_path* path) {
+  __u32 sequence = be32(segment->header.sequence);
+  if (segment->header.flags & TCP_RST) return is_next(sequence, path->next_down, path->fin_up);
+  if (!is_near(sequence, path->next_down)) return false;
+  path->fin_up |= is_fin_in_order(segment, path->next_down);
+  advance(segment, &path->next_down);
+  return false;
+}
+
+/** The task is on this node, so its segments are believed: they show whether it has the connection, and what it expects. */
 INLINE void track_return(const struct segment* segment, struct return_path* path, bool is_up) {
   __u8 flags = segment->header.flags;
+  __u32 acknowledgment = be32(segment->header.acknowledgment);
   __u16 before = path->state;
   path->seen = now();
-  if (before == FLOW_CLOSED) return;
   if (flags & TCP_SYN) {
-    if (!is_up) path->next_down = be32(segment->header.sequence) + 1;
+    if (is_up) return;
+    path->next_down =
+        before == FLOW_ESTABLISHED ? acknowledgment : be32(segment->header.sequence) + 1;
+    path->fin_up = path->fin_down = 0;
     return;
   }
-  if (flags & TCP_FIN) *(is_up ? &path->fin_up : &path->fin_down) = 1;
-  if ((flags & TCP_RST) || (path->fin_up && path->fin_down)) {
+  bool is_reset = flags & TCP_RST;
+  bool is_revived = path->fin_down & END_RESET;
+  if (before == FLOW_CLOSED && (is_up || is_reset || !(is_revived || segment->payload))) return;
+  path->fin_down &= END_FIN;
+  if (before != FLOW_ESTABLISHED || !is_up) {
+    if (flags & TCP_FIN) *(is_up ? &path->fin_up : &path->fin_down) = END_FIN;
+  } else {
+    is_reset = track_client(segment, path);
+  }
+  if (before == FLOW_ESTABLISHED && !is_up && (flags & TCP_ACK)) {
+    // The entries of version 0.2 have another number.
+    if (!is_near(acknowledgment, path->next_down)) path->next_down = acknowledgment;
+    path->fin_up |= acknowledges_fin(segment, path->next_down);
+  }
+  if (is_reset || (path->fin_up && path->fin_down)) {
     path->state = FLOW_CLOSED;
     if (before != FLOW_ESTABLISHED) return;
+    if (is_reset) path->fin_down |= END_RESET;
     struct return_path* copy = bpf_map_lookup_elem(&new_returns, &segment->key);
     if (copy) *copy = *path;
     else bpf_map_update_elem(&new_returns, &segment->key, path, BPF_ANY);
@@ -36,9 +64,11 @@ INLINE void track_return(const struct segment* segment, struct return_path* path
   if (before == FLOW_ESTABLISHED) return;
   if (is_udp(segment) && !is_up && before == FLOW_OPENING) {
     path->state = FLOW_ACCEPTED;
-  } else if (is_udp(segment) ||
-             (is_up ? be32(segment->header.acknowledgment) == path->next_down : segment->payload)) {
+  } else if (is_udp(segment) || is_revived ||
+             (is_up ? acknowledgment == path->next_down : segment->payload)) {
     path->state = FLOW_ESTABLISHED;
+    path->next_down =
+        is_up ? be32(segment->header.sequence) + segment->payload : acknowledgment - path->fin_up;
     bpf_map_update_elem(&returns, &segment->key, path, BPF_ANY);
   }
 }

@@ -211,7 +211,7 @@ t.test(
 );
 
 t.test(
-  'a connection ends by two FINs or a reset in its window, and its port can be used again',
+  'a connection ends by two FINs or a reset, and its port can be used again',
   { skip },
   async (t) => {
     const rig = rigOf(t, [2]);
@@ -290,7 +290,9 @@ t.test(
     const datagrams = [rig.open(1, { isUdp: true }), rig.open(2, { isUdp: true })];
     datagrams[0]?.up({ data });
     rig.open(3);
-    rig.connect(4).up({ flags: ACK, sequence: 100, data });
+    const idle = rig.connect(4);
+    idle.up({ flags: ACK, sequence: 100, data });
+    idle.up({ flags: SYN, sequence: 7000 });
     for (const [minutes, left] of [
       [0, 4],
       [2, 3],

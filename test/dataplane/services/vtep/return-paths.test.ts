@@ -47,13 +47,29 @@ const bench = () => new VipBench(inputs);
 
 /** Packet from the client to the task, forwarded by ingress endpoint `node`. */
 function inward(node: number, change: Partial<Segment> = {}): Buffer {
-  const segment = { from: CLIENT, to: TASK, fromPort: 4000, toPort: 80, flags: SYN, ...change };
+  const segment = {
+    from: CLIENT,
+    to: TASK,
+    fromPort: 4000,
+    toPort: 80,
+    flags: SYN,
+    sequence: change.flags === undefined ? 0 : 1,
+    ...change,
+  };
   return frameOf(macOfEndpoint(node), macOfEndpoint(5), tcpPacket(segment), segment.from);
 }
 
 /** Reply of the task, whose next hop for clients is the VTEP. */
 function answer(change: Partial<Segment> = {}): Buffer {
-  const segment = { from: TASK, to: CLIENT, fromPort: 80, toPort: 4000, flags: ACK, ...change };
+  const segment = {
+    from: TASK,
+    to: CLIENT,
+    fromPort: 80,
+    toPort: 4000,
+    flags: ACK,
+    acknowledgment: 1,
+    ...change,
+  };
   return frameOf(macOfEndpoint(5), VIP_MAC_TEXT, tcpPacket(segment), segment.from);
 }
 

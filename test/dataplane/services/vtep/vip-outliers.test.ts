@@ -148,7 +148,10 @@ class Connection {
     }),
   );
 
+  #afterSyn = 0;
+
   up(flags: number, sequence: number, payload = ''): void {
+    if (flags === SYN) this.#afterSyn = (sequence + 1) >>> 0;
     const ends = { from: '10.0.1.1', to: VIP, fromPort: 4000, toPort: 80 };
     const packet = tcpPacket({ ...ends, flags, sequence: sequence >>> 0, payload });
     const [sent] = this.bench.egress('port-1', toVip(1, packet));
@@ -157,7 +160,8 @@ class Connection {
 
   down(flags: number, sequence: number, payload = ''): void {
     const ends = { from: '10.0.1.3', to: '10.0.1.1', fromPort: 80, toPort: 4000 };
-    const packet = tcpPacket({ ...ends, flags, sequence: sequence >>> 0, payload });
+    const acknowledgment = this.#afterSyn;
+    const packet = tcpPacket({ ...ends, flags, sequence: sequence >>> 0, acknowledgment, payload });
     const [sent] = this.bench.ingress('192.0.2.98', frameOf(M(3), M(1), packet, VIP));
     if (sent === undefined || readFrame(sent.frame).from !== VIP) throw new Error('no answer');
   }

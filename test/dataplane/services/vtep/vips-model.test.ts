@@ -128,6 +128,8 @@ interface Flow {
   hasTaskFin: boolean;
   isFinished: boolean;
   requestMs: number | undefined;
+  /** The client's last segment was a SYN, so that the task's SYN begins a new connection. */
+  hasSyn: boolean;
   up: number;
   down: number;
 }
@@ -216,7 +218,13 @@ class World {
     const sequence = what === 'syn' ? 499 : held.down - (what === 'again' ? carried.length : 0);
     const flags = what === 'syn' ? SYN | ACK : FLAGS[what];
     const packet = isTcp
-      ? tcpPacket({ ...ends, flags, sequence, payload: carried })
+      ? tcpPacket({
+          ...ends,
+          flags,
+          sequence,
+          acknowledgment: what === 'syn' ? 100 : 0,
+          payload: carried,
+        })
       : udpPacket(ends);
     const frame = isSelf ? toVip(task, packet, vip) : frameOf(M(task), M(client), packet, vip);
     const sent =
@@ -272,6 +280,7 @@ class World {
       hasTaskFin: false,
       isFinished: false,
       requestMs: undefined,
+      hasSyn: false,
       up: 100,
       down: 500,
     };
@@ -291,7 +300,7 @@ class World {
   #replacedTask(flow: Flow): number | undefined {
     const ageMs = this.bench.nowMs - flow.openedMs;
     if (flow.isClosed) return 0;
-    if (flow.isAccepted) return ageMs < 5000 ? undefined : 0;
+    if (flow.isAccepted) return undefined;
     if (ageMs < 900) return undefined;
     this.#failures += 1;
     return flow.task;
@@ -299,7 +308,7 @@ class World {
 
   #trackUp(flow: Flow, what: Sends): void {
     if (what === 'bytes') flow.up += 3;
-    if (what === 'fin') flow.up += 1;
+    if (what !== 'reset') flow.hasSyn = what === 'syn' && flow.isAccepted;
     if (what === 'bytes' && flow.isAccepted && !flow.isClosed) flow.requestMs ??= this.bench.nowMs;
     if (what === 'fin') flow.hasClientFin = true;
     this.#trackEnd(flow, what);
@@ -311,7 +320,14 @@ class World {
     if (what === 'reset' && isEarly) this.#failures += 1;
     if (what === 'syn' && !flow.isClosed) flow.isAccepted = true;
     if (what === 'bytes') flow.down += 6;
-    if (what === 'fin') flow.down += 1;
+    if (what === 'syn' && flow.hasSyn)
+      Object.assign(flow, {
+        hasSyn: false,
+        hasClientFin: false,
+        hasTaskFin: false,
+        up: 100,
+        down: 500,
+      });
     if (what === 'fin') flow.hasTaskFin = true;
     if (what === 'bytes' || what === 'fin') flow.isFinished = true;
     this.#trackEnd(flow, what);

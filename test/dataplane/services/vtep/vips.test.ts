@@ -396,13 +396,21 @@ t.test('a port can be reused after its connection has closed', async (t) => {
       frameOf(
         M(3),
         M(1),
-        tcpPacket({ from: '10.0.1.3', to: '10.0.1.1', fromPort: 80, toPort: 4000, flags }),
+        tcpPacket({
+          from: '10.0.1.3',
+          to: '10.0.1.1',
+          fromPort: 80,
+          toPort: 4000,
+          flags,
+          sequence: flags & SYN ? 0 : 1,
+          acknowledgment: 100,
+        }),
         VIP,
       ),
     );
   bench.egress('port-1', syn(4000));
   down(SYN | ACK);
-  bench.egress('port-1', up(4000, FIN | ACK));
+  bench.egress('port-1', up(4000, FIN | ACK, { sequence: 100 }));
   t.match(one(down(FIN | ACK)), { from: VIP }, 'until both sides have closed');
   t.match(one(bench.egress('port-1', up(4000, ACK))), { toMac: M(3) }, 'including the last ACK');
   bench.nowMs = 10;
@@ -457,6 +465,7 @@ t.test('connections expire after five days, or an hour after the first FIN', asy
       fromPort: 80,
       toPort: 4000,
       flags: SYN | ACK,
+      acknowledgment: 100,
     });
     bench.egress('port-1', syn(4000));
     bench.ingress('192.0.2.98', frameOf(M(3), M(1), accept, VIP));

@@ -80,6 +80,9 @@ export class FlowAccounting {
       };
       if (end !== undefined) this.#unplaced.get(textOfId(service))?.delete(id);
       else if (kind === CONSTANTS.EVENT_OPENED) this.#open(id, service, bytes, at, timeMs);
+      // Traffic has revived the flow after a reset.
+      else if (kind === CONSTANTS.EVENT_ESTABLISHED)
+        this.#adopt(id, service, bytes.readUInt32LE(at + AT.backend));
     } else if (end === undefined) {
       this.#advance(id, entry, kind, timeMs);
     } else {

@@ -30,7 +30,12 @@ export class FlowSender {
   }
 
   resetClient({ key, flow }: FoundFlow): void {
-    const frame = this.#reset(key, false, flow.next_down + flow.fin_down, flow.next_up);
+    const frame = this.#reset(
+      key,
+      false,
+      flow.next_down + (flow.fin_down & CONSTANTS.END_FIN),
+      flow.next_up,
+    );
     this.send(frame, key.veth, CONSTANTS.DO_ANSWER, flow.ingress_ifindex);
   }
 
@@ -38,7 +43,7 @@ export class FlowSender {
     const frame = this.#reset(
       { ...key, ...flow },
       true,
-      flow.next_up + flow.fin_up,
+      flow.next_up + (flow.fin_up & CONSTANTS.END_FIN),
       flow.next_down,
     );
     this.send(frame, key.veth, CONSTANTS.DO_SEND, flow.mac);

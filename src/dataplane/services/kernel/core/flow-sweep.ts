@@ -117,6 +117,7 @@ export class FlowSweep {
     if (key.protocol !== PROTOCOL_TCP) return idleMs > IDLE_MS.udp;
     if (entry.state !== CONSTANTS.FLOW_ESTABLISHED) return idleMs > IDLE_MS.opening;
     if (this.#counts[table] > this.#flowsMax * CROWDED) return idleMs > IDLE_MS.crowded;
-    return idleMs > (entry.fin_up || entry.fin_down ? IDLE_MS.halfClosed : IDLE_MS.open);
+    const isHalfClosed = ((entry.fin_up | entry.fin_down) & CONSTANTS.END_FIN) !== 0;
+    return idleMs > (isHalfClosed ? IDLE_MS.halfClosed : IDLE_MS.open);
   }
 }

@@ -22,6 +22,15 @@ export const TCP_CLOSING = 3;
 export const TCP_CLOSED = 4;
 export const UDP_FLOW = 5;
 
+// What the two sides of a connection have sent. Masked with a side, each gives the bit of that side.
+export const CLIENT_SIDE = 0b01_01_01;
+export const BACKEND_SIDE = 0b10_10_10;
+export const SENT_FIN = 0b00_00_11;
+/** The reset has closed an open connection, which further packets of the same side revive. */
+export const SENT_RESET = 0b00_11_00;
+/** The client has sent a SYN in an open connection, so the backend may begin a new one. */
+export const SENT_SYN = 0b01_00_00;
+
 // Request and response of a TCP connection, as far as they matter for the backend's health.
 const NO_REQUEST = 0;
 const WAITING = 1;
@@ -61,8 +70,8 @@ export class FlowTable {
   #hand = 0;
   state = new Uint8Array(0);
   lastMs = new Float64Array(0);
-  /** Sides that have sent FIN: 1 client, 2 backend. */
-  fins = new Uint8Array(0);
+  /** Bits of `SENT_FIN`, `SENT_RESET` and `SENT_SYN`. */
+  ends = new Uint8Array(0);
   /** 1 if the client and the backend are the same endpoint. */
   hairpin = new Uint8Array(0);
   ticket = new Int32Array(0);
@@ -72,8 +81,8 @@ export class FlowTable {
   macLow = new Int32Array(0);
   openedMs = new Float64Array(0);
   /**
-   * Highest next sequence number of client and backend: tells new data from retransmissions, and is
-   * what a reset must carry to be accepted (RFC 9293 §3.5.3).
+   * Highest next sequence number of client and backend, without a FIN: tells new data from retransmissions,
+   * and is what a reset must carry to be accepted (RFC 9293 §3.5.3).
    */
   sequenceUp = new Int32Array(0);
   sequenceDown = new Int32Array(0);
@@ -124,7 +133,7 @@ export class FlowTable {
     this.state[flow] = state;
     this.lastMs[flow] = nowMs;
     this.openedMs[flow] = nowMs;
-    this.fins[flow] = 0;
+    this.ends[flow] = 0;
     this.hairpin[flow] = 0;
     this.sequenceUp[flow] = 0;
     this.sequenceDown[flow] = 0;
@@ -142,6 +151,11 @@ export class FlowTable {
     this.#free[this.#freeCount] = flow;
     this.#freeCount += 1;
     this.size -= 1;
+  }
+
+  /** @param side `CLIENT_SIDE` or `BACKEND_SIDE`. */
+  hasFin(flow: number, side: number): boolean {
+    return ((this.ends[flow] as number) & SENT_FIN & side) !== 0;
   }
 
   /** Whether the backend's first byte is still outstanding and has not timed out. */
@@ -187,7 +201,7 @@ export class FlowTable {
 
   isIdle(flow: number, nowMs: number): boolean {
     const state = this.state[flow] as number;
-    const isHalfClosed = state === TCP_OPEN && this.fins[flow] !== 0;
+    const isHalfClosed = state === TCP_OPEN && ((this.ends[flow] as number) & SENT_FIN) !== 0;
     const idleMsMax = isHalfClosed ? IDLE_MS.halfClosed : (IDLE_MS_BY_STATE[state] as number);
     return nowMs - (this.lastMs[flow] as number) > idleMsMax;
   }
@@ -235,7 +249,7 @@ export class FlowTable {
     this.state = new Uint8Array(n);
     this.lastMs = new Float64Array(n);
     this.openedMs = new Float64Array(n);
-    this.fins = new Uint8Array(n);
+    this.ends = new Uint8Array(n);
     this.hairpin = new Uint8Array(n);
     this.ticket = new Int32Array(n);
     this.service = new Int32Array(n);

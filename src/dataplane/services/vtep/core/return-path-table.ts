@@ -19,6 +19,8 @@ export class ReturnPathTable {
   macLow = new Int32Array(0);
   lastMs = new Float64Array(0);
   state = new Uint8Array(0);
+  /** The next TCP sequence number of the client. */
+  next = new Int32Array(0);
 
   /** @param capacity A power of 2. */
   constructor(seed: number, capacity: number) {
@@ -76,5 +78,6 @@ export class ReturnPathTable {
     this.macLow = new Int32Array(n);
     this.lastMs = new Float64Array(n);
     this.state = new Uint8Array(n);
+    this.next = new Int32Array(n);
   }
 }

@@ -16,6 +16,7 @@ import {
   IPV4_MORE_FRAGMENTS,
   IPV4_PROTOCOL_OFFSET,
   IPV4_SOURCE_OFFSET,
+  IPV4_TOTAL_LENGTH_OFFSET,
   PROTOCOL_ICMP,
   PROTOCOL_TCP,
   PROTOCOL_UDP,
@@ -36,12 +37,12 @@ import {
   TCP_ACK,
   TCP_FIN,
   TCP_FLAGS_OFFSET,
-  TCP_HEADER_BYTES,
   TCP_RST,
   TCP_SYN,
 } from '../../../wire/tcp.js';
 import { swapPorts, UDP_HEADER_BYTES } from '../../../wire/udp.js';
 import { RETURN_NUMBER, RETURN_SLOT, RETURN_WORDS, ReturnPathTable } from './return-path-table.js';
+import { acknowledgesFin, advance, isInOrder, isNear, isNext } from './tcp-ends.js';
 
 /** TCP connections, and as many UDP flows, for which one node remembers the return path. */
 export const RETURNS_MAX = 65_536;
@@ -59,6 +60,8 @@ const TASK_FIN = 4;
 const CLOSED = OPEN | CLIENT_FIN | TASK_FIN;
 /** The task closed first, so that its kernel keeps the connection in TIME-WAIT. */
 const TASK_FIN_FIRST = 8;
+/** Another node may reuse the addresses and ports, unless the task goes on sending. */
+const RESET = 16;
 
 /**
  * Linux keeps TIME-WAIT for 60 s (RFC 9293 §3.6.1). Until then it accepts a new connection with the
@@ -66,6 +69,8 @@ const TASK_FIN_FIRST = 8;
  * another node sends the SYN.
  */
 const TIME_WAIT_MS = 60_000;
+
+const isOver = (state: number) => (state & CLOSED) === CLOSED || (state & RESET) !== 0;
 
 /** `other`: the packet needs no return path. */
 export type LearnResult = 'learned' | 'conflict' | 'other';
@@ -90,6 +95,8 @@ export class ReturnPaths {
   #protocol = 0;
   #flags = 0;
   #sequence = 0;
+  #acknowledgment = 0;
+  #payloadBytes = 0;
   /** The key is that of a packet quoted by an ICMP error. */
   #isQuoted = false;
   #isLaterFragment = false;
@@ -121,16 +128,17 @@ export class ReturnPaths {
     const macHigh = view.getUint16(frame + ETHERNET_SOURCE_OFFSET);
     const macLow = view.getInt32(frame + ETHERNET_SOURCE_OFFSET + 2);
     let at = table.find(this.#key);
+    const isKnown = at !== -1 && table.macLow[at] === macLow && table.macHigh[at] === macHigh;
     if (at === -1) at = table.insert(this.#key, OPEN);
-    else if (
-      !(table.macLow[at] === macLow && table.macHigh[at] === macHigh) &&
-      this.#isActive(table, at, slot, nowMs)
-    )
-      return 'conflict';
+    else if (!isKnown && this.#isActive(table, at, slot, nowMs)) return 'conflict';
+    if (!isKnown || (this.isSyn && isOver(table.state[at] as number))) {
+      table.state[at] = OPEN;
+      table.next[at] = this.#sequence + (this.isSyn ? 1 : 0);
+    }
     table.macHigh[at] = macHigh;
     table.macLow[at] = macLow;
     table.lastMs[at] = nowMs;
-    this.#updateState(table, at, CLIENT_FIN);
+    if (this.#protocol === PROTOCOL_TCP) this.#trackClient(table, at);
     return 'learned';
   }
 
@@ -146,10 +154,10 @@ export class ReturnPaths {
     view.setUint16(frame, macHigh);
     view.setInt32(frame + 2, macLow);
     if (this.#isLaterFragment || this.#isQuoted) return true;
-    this.#updateState(table, at, TASK_FIN);
     // TCP entries are refreshed by the client's node, which sends keep-alives; a UDP client may only
     // be receiving.
     if (this.#protocol === PROTOCOL_UDP) table.lastMs[at] = nowMs;
+    else this.#trackTask(table, at);
     if (this.#hasMoreFragments) this.#rememberFragments(macHigh, macLow, nowMs);
     return true;
   }
@@ -182,7 +190,7 @@ export class ReturnPaths {
 
   #isActive(table: ReturnPathTable, at: number, slot: number, nowMs: number): boolean {
     const state = table.state[at] as number;
-    if (state === CLOSED) return false;
+    if (state === CLOSED || (state & RESET) !== 0) return false;
     const timeoutMs = state === (CLOSED | TASK_FIN_FIRST) ? TIME_WAIT_MS : IDLE_MS_MAX;
     return (
       nowMs - (table.lastMs[at] as number) < timeoutMs &&
@@ -190,14 +198,33 @@ export class ReturnPaths {
     );
   }
 
-  /** @param fin The flag to set if the packet is a FIN: `CLIENT_FIN` or `TASK_FIN`. */
-  #updateState(table: ReturnPathTable, at: number, fin: number): void {
+  #trackClient(table: ReturnPathTable, at: number): void {
     const state = table.state[at] as number;
-    if ((this.#flags & TCP_RST) !== 0) table.state[at] = CLOSED;
-    else if ((this.#flags & TCP_FIN) !== 0) {
-      const isFirst = fin === TASK_FIN && (state & CLIENT_FIN) === 0;
-      table.state[at] = state | fin | (isFirst ? TASK_FIN_FIRST : 0);
-    } else if (this.isSyn) table.state[at] = OPEN;
+    const next = table.next[at] as number;
+    if ((this.#flags & TCP_RST) !== 0) {
+      if (isNext(this.#sequence, next, (state & CLIENT_FIN) !== 0)) table.state[at] = state | RESET;
+    } else if ((this.#flags & TCP_SYN) === 0 && isNear(this.#sequence, next)) {
+      if ((this.#flags & TCP_FIN) !== 0 && isInOrder(this.#sequence, this.#payloadBytes, next))
+        table.state[at] = state | CLIENT_FIN;
+      table.next[at] = advance(this.#sequence, this.#payloadBytes, next);
+    }
+  }
+
+  /** The task is on this node, so its segments are believed: they show whether it has the connection, and what it expects. */
+  #trackTask(table: ReturnPathTable, at: number): void {
+    let state = (table.state[at] as number) & ~RESET;
+    if ((this.#flags & TCP_RST) !== 0) state |= RESET;
+    else if ((this.#flags & TCP_SYN) !== 0) {
+      state = OPEN;
+      table.next[at] = this.#acknowledgment;
+    } else {
+      if (!isNear(this.#acknowledgment, table.next[at] as number))
+        table.next[at] = this.#acknowledgment;
+      if (acknowledgesFin(this.#acknowledgment, table.next[at] as number)) state |= CLIENT_FIN;
+      if ((this.#flags & TCP_FIN) !== 0)
+        state |= TASK_FIN | ((state & CLIENT_FIN) === 0 ? TASK_FIN_FIRST : 0);
+    }
+    table.state[at] = state;
   }
 
   #rememberFragments(macHigh: number, macLow: number, nowMs: number): void {
@@ -245,7 +272,9 @@ export class ReturnPaths {
     this.#hasMoreFragments = (fragment & IPV4_MORE_FRAGMENTS) !== 0;
     this.#isLaterFragment = (fragment & IPV4_FRAGMENT_MASK) !== 0;
     const at = ip + headerBytes;
-    if (protocol !== PROTOCOL_ICMP) return this.#readPorts(view, protocol, at, end, isReply);
+    // The frame may be padded; the length of a super-frame may not fit the field.
+    const packetEnd = Math.min(end, ip + (view.getUint16(ip + IPV4_TOTAL_LENGTH_OFFSET) || end));
+    if (protocol !== PROTOCOL_ICMP) return this.#readPorts(view, protocol, at, packetEnd, isReply);
     const quoted = at + ICMP_HEADER_BYTES;
     if (!isReply || this.#isLaterFragment || quoted > end || !isIcmpError(view.getUint8(at)))
       return false;
@@ -296,8 +325,10 @@ export class ReturnPaths {
     const ports = view.getInt32(at);
     this.#key[RETURN_NUMBER] = isReply ? swapPorts(ports) : ports;
     if (protocol === PROTOCOL_UDP) return true;
-    if (at + TCP_HEADER_BYTES > end || typeof decodeTcpHeader(view, at, end) !== 'number')
-      return false;
+    const headerBytes = decodeTcpHeader(view, at, end);
+    if (typeof headerBytes !== 'number') return false;
+    this.#payloadBytes = end - at - headerBytes;
+    this.#acknowledgment = view.getInt32(at + 8);
     this.#flags = view.getUint8(at + TCP_FLAGS_OFFSET);
     this.#sequence = view.getInt32(at + 4);
     return true;

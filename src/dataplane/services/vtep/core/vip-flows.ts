@@ -23,8 +23,6 @@ import type { VipResets } from './vip-resets.js';
 import type { VipBackendTarget, VipServices } from './vip-services.js';
 import type { VipTracker } from './vip-tracker.js';
 
-/** A SYN later than this in an open connection starts a new one: the client has lost its state. */
-const LATE_SYN_MS = 5000;
 /** Calls of `FlowTable.nextIdle` per batch. */
 const EXPIRY_CHECKS = 4;
 
@@ -120,8 +118,8 @@ export class VipFlows {
     if (!isSyn) return true;
     const state = flows.state[flow] as number;
     const ageMs = nowMs - (flows.openedMs[flow] as number);
-    // A SYN retransmitted before the answer arrived.
-    if (state === TCP_OPEN) return ageMs < LATE_SYN_MS;
+    // The backend decides whether the SYN is a stray one or begins a new connection (RFC 5961 §4.2).
+    if (state === TCP_OPEN) return true;
     if (state !== TCP_OPENING) return false;
     if (ageMs < RETRY_AFTER_MS) return true;
     this.#tracker.fail(flow);

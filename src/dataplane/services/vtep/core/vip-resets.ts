@@ -8,7 +8,16 @@ import { ABSENT } from '../../../overlay/core/word-table.js';
 import { ETHERNET_SOURCE_OFFSET, macOf, readMac } from '../../../wire/ethernet.js';
 import { decodeTcpHeader, TCP_ACK, TCP_FIN, TCP_FLAGS_OFFSET, TCP_SYN } from '../../../wire/tcp.js';
 import { swapPorts } from '../../../wire/udp.js';
-import { BACKEND, CLIENT, FLOW_WORDS, type FlowTable, PORTS, VIP } from './flow-table.js';
+import {
+  BACKEND,
+  BACKEND_SIDE,
+  CLIENT,
+  CLIENT_SIDE,
+  FLOW_WORDS,
+  type FlowTable,
+  PORTS,
+  VIP,
+} from './flow-table.js';
 import type { VipPacket } from './vip-packet.js';
 
 /** Sends TCP resets for connections through VIPs. */
@@ -69,8 +78,10 @@ export class VipResets {
     const client = this.#tables.neighborAt(segment.slot, words, CLIENT);
     if (client === ABSENT) return;
     const ports = words[PORTS] as number;
-    const sequence = flows.sequenceDown[flow] as number;
-    const acknowledgment = flows.sequenceUp[flow] as number;
+    const sequence =
+      ((flows.sequenceDown[flow] as number) + Number(flows.hasFin(flow, BACKEND_SIDE))) | 0;
+    const acknowledgment =
+      ((flows.sequenceUp[flow] as number) + Number(flows.hasFin(flow, CLIENT_SIDE))) | 0;
     const toClient = { words, from: VIP, to: CLIENT, isAck: true };
     this.#send(batch, segment, client, VIP_MAC, {
       ...toClient,

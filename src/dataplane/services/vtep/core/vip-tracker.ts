@@ -8,17 +8,24 @@ import {
   TCP_RST,
   TCP_SYN,
 } from '../../../wire/tcp.js';
+import { NO_BACKEND } from '../../balance/backend-set.js';
 import type { Balancer } from '../../balance/balancer.js';
 import { RESPONSE_TIMEOUT_MS } from '../../balance/config.js';
 import {
+  BACKEND_SIDE,
+  CLIENT_SIDE,
   type FlowTable,
   PORTS,
   SEGMENT_PROTOCOL,
+  SENT_FIN,
+  SENT_RESET,
+  SENT_SYN,
   TCP_CLOSED,
   TCP_CLOSING,
   TCP_OPEN,
   TCP_OPENING,
 } from './flow-table.js';
+import { acknowledgesFin, advance, isInOrder, isNear, isNext } from './tcp-ends.js';
 import type { VipPacket } from './vip-packet.js';
 import type { VipServices } from './vip-services.js';
 
@@ -77,27 +84,14 @@ export class VipTracker {
     const header = decodeTcpHeader(view, transport, end);
     if (typeof header !== 'number') return;
     const flags = view.getUint8(transport + TCP_FLAGS_OFFSET);
-    const state = flows.state[flow] as number;
-    const isSyn = (flags & TCP_SYN) !== 0;
-    const payload = end - transport - header;
-    // Data on a SYN (TCP Fast Open) is not counted: if it was not accepted, it is sent again.
-    const advance = isSyn ? 1 : payload;
-    const next = (view.getInt32(transport + 4) + advance + ((flags & TCP_FIN) === 0 ? 0 : 1)) | 0;
-    const sequences = isUp ? flows.sequenceUp : flows.sequenceDown;
-    // False for retransmissions and keep-alive probes, which repeat the last byte or carry none.
-    const isNew = ((next - (sequences[flow] as number)) | 0) > 0;
-    if (isNew || (isSyn && state === TCP_OPENING)) sequences[flow] = next;
-    if ((flags & TCP_RST) !== 0) {
-      this.#onReset(flow, isUp);
-      return;
-    }
-    if (isSyn) {
-      if (!isUp && state === TCP_OPENING && (flags & TCP_ACK) !== 0) this.#onAccepted(flow);
-    } else if (payload > 0 && isNew && state === TCP_OPEN && flows.isUnanswered(flow)) {
-      if (isUp) flows.startWaiting(flow, this.nowMs);
-      else this.#onResponse(flow);
-    }
-    if ((flags & TCP_FIN) !== 0) this.#onFin(flow, isUp);
+    const sequence = view.getInt32(transport + 4);
+    const acknowledgment = view.getInt32(transport + 8);
+    if ((flags & TCP_RST) !== 0) this.#onReset(flow, isUp, sequence);
+    else if ((flags & TCP_SYN) === 0) {
+      const payload = end - transport - header;
+      this.#onSegment(flow, isUp, sequence, acknowledgment, payload, (flags & TCP_FIN) !== 0);
+    } else if (isUp) this.#onClientSyn(flow, sequence);
+    else if ((flags & TCP_ACK) !== 0) this.#onBackendSyn(flow, sequence, acknowledgment);
   }
 
   /** The backend refused the flow, did not accept it in time, or reset it before its first byte. */
@@ -114,8 +108,21 @@ export class VipTracker {
     this.#balancerOf(flow)?.ended(this.#flows.ticket[flow] as number);
   }
 
-  #onAccepted(flow: number): void {
+  #onClientSyn(flow: number, sequence: number): void {
     const flows = this.#flows;
+    if (flows.state[flow] === TCP_OPENING) flows.sequenceUp[flow] = sequence + 1;
+    else flows.ends[flow] = (flows.ends[flow] as number) | SENT_SYN;
+  }
+
+  /** Sets the sequence numbers, if it answers a SYN of the client. */
+  #onBackendSyn(flow: number, sequence: number, acknowledgment: number): void {
+    const flows = this.#flows;
+    const isOpening = flows.state[flow] === TCP_OPENING;
+    if (!isOpening && ((flows.ends[flow] as number) & SENT_SYN) === 0) return;
+    flows.sequenceDown[flow] = sequence + 1;
+    flows.sequenceUp[flow] = acknowledgment;
+    flows.ends[flow] = 0;
+    if (!isOpening) return;
     flows.state[flow] = TCP_OPEN;
     const latencyMs = this.nowMs - (flows.openedMs[flow] as number);
     this.#balancerOf(flow)?.connected(flows.ticket[flow] as number, latencyMs);
@@ -132,13 +139,63 @@ export class VipTracker {
     this.#countEjection(flow);
   }
 
-  /** A reset by the backend is a failure if the client was still waiting for the first byte. */
-  #onReset(flow: number, isUp: boolean): void {
+  #onSegment(
+    flow: number,
+    isUp: boolean,
+    sequence: number,
+    acknowledgment: number,
+    payload: number,
+    isFin: boolean,
+  ): void {
     const flows = this.#flows;
     const state = flows.state[flow] as number;
+    const side = isUp ? CLIENT_SIDE : BACKEND_SIDE;
+    const sequences = isUp ? flows.sequenceUp : flows.sequenceDown;
+    const next = sequences[flow] as number;
+    const peerNext = (isUp ? flows.sequenceDown : flows.sequenceUp)[flow] as number;
+    if (state === TCP_OPENING || !isNear(sequence, next) || !isNear(acknowledgment, peerNext))
+      return;
+    let ends = (flows.ends[flow] as number) & ~(SENT_SYN & side);
+    if (isFin && isInOrder(sequence, payload, next)) ends |= SENT_FIN & side;
+    if (acknowledgesFin(acknowledgment, peerNext)) ends |= SENT_FIN & ~side;
+    flows.ends[flow] = ends;
+    sequences[flow] = advance(sequence, payload, next);
+    const isNew = sequences[flow] !== next;
+    if (state === TCP_OPEN && flows.isUnanswered(flow)) {
+      if (isUp && isNew) flows.startWaiting(flow, this.nowMs);
+      else if (!isUp && (isNew || flows.hasFin(flow, side))) this.#onResponse(flow);
+    }
+    if ((ends & SENT_FIN) === SENT_FIN) this.#close(flow, TCP_CLOSING);
+    else if (
+      (ends & SENT_RESET & side) !== 0 &&
+      isNext(acknowledgment, peerNext, flows.hasFin(flow, ~side))
+    )
+      this.#revive(flow);
+  }
+
+  /** If the connection has ended after all, the peer answers with a reset at the number that was just acknowledged. */
+  #revive(flow: number): void {
+    const flows = this.#flows;
+    const balancer = this.#balancerOf(flow);
+    const ticket =
+      balancer?.resume(balancer.keyOf(flows.ticket[flow] as number) ?? '') ?? NO_BACKEND;
+    if (ticket === NO_BACKEND) return;
+    flows.ticket[flow] = ticket;
+    flows.ends[flow] = (flows.ends[flow] as number) & ~SENT_RESET;
+    flows.state[flow] = TCP_OPEN;
+  }
+
+  /** A reset by the backend is a failure if the client was still waiting for the first byte. */
+  #onReset(flow: number, isUp: boolean, sequence: number): void {
+    const flows = this.#flows;
+    const state = flows.state[flow] as number;
+    const side = isUp ? CLIENT_SIDE : BACKEND_SIDE;
+    const next = (isUp ? flows.sequenceUp : flows.sequenceDown)[flow] as number;
+    if (state !== TCP_OPENING && !isNext(sequence, next, flows.hasFin(flow, side))) return;
+    if (state === TCP_OPEN) flows.ends[flow] = (flows.ends[flow] as number) | (SENT_RESET & side);
     const isEarly =
       state === TCP_OPENING ||
-      (state === TCP_OPEN && flows.isUnanswered(flow) && flows.fins[flow] === 0);
+      (state === TCP_OPEN && flows.isUnanswered(flow) && !flows.hasFin(flow, CLIENT_SIDE));
     if (!isUp && isEarly) {
       if (state === TCP_OPENING && this.#mayListenOnIpv4Only(flow))
         this.#counters.add(TOTAL_INDEX.vipFailures, 1);
@@ -154,13 +211,6 @@ export class VipTracker {
   #mayListenOnIpv4Only(flow: number): boolean {
     const service = this.#services.at(this.#flows.service[flow] as number);
     return !this.#packet.is4 && (service?.addresses.length ?? 0) > 1;
-  }
-
-  #onFin(flow: number, isUp: boolean): void {
-    const flows = this.#flows;
-    if (!isUp && flows.state[flow] === TCP_OPEN && flows.isUnanswered(flow)) this.#onResponse(flow);
-    flows.fins[flow] = (flows.fins[flow] as number) | (isUp ? 1 : 2);
-    if (flows.fins[flow] === 3) this.#close(flow, TCP_CLOSING);
   }
 
   #close(flow: number, state: number): void {
