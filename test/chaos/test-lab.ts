@@ -183,13 +183,15 @@ export async function withLab(
     })();
     return ending;
   };
-  for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const)
-    process.once(signal, () => void end().finally(() => process.exit(130)));
+  const signals = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
+  const interrupt = () => void end().finally(() => process.exit(130));
+  for (const signal of signals) process.once(signal, interrupt);
   try {
     await lab.up({ nodes: 3, ...shape });
     await work(new TestLab(lab, abort.signal));
   } finally {
     await end();
+    for (const signal of signals) process.off(signal, interrupt);
   }
 }
 
