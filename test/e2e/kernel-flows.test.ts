@@ -12,6 +12,8 @@ import {
   setFilter,
   withNetlink,
 } from '../../src/dataplane/io/index.js';
+import { listLinks } from '../../src/dataplane/io/netlink/links.js';
+import { attribute, u32 } from '../../src/dataplane/io/netlink/message.js';
 import { DEVICE_NAME } from '../../src/dataplane/kernel/index.js';
 import {
   BpfMap,
@@ -204,6 +206,40 @@ t.test(
     t.equal(await proxied(), '');
   },
 );
+
+/** Sets the largest super-frame of the links in a namespace whose names match. */
+function setSuperFrameBytes(netns: string, name: RegExp, bytes: number): Promise<void> {
+  const [RTM_SETLINK, IFLA_GSO_MAX_SIZE, IFLA_GSO_IPV4_MAX_SIZE] = [19, 41, 63];
+  const sizes = [IFLA_GSO_MAX_SIZE, IFLA_GSO_IPV4_MAX_SIZE].map((type) =>
+    attribute(type, u32(bytes)),
+  );
+  return withNetlink(netns, async (netlink) => {
+    for (const link of await listLinks(netlink))
+      if (name.test(link.name))
+        await netlink.request({
+          what: 'set the GSO size',
+          type: RTM_SETLINK,
+          parts: [u32(0, link.index, 0, 0), ...sizes],
+        });
+  });
+}
+
+t.test('uploads in super-frames above 64 KiB reach published ports', { skip }, async (t) => {
+  const { lab, on, outside, published } = await world();
+  const wire = `/run/netns/${lab.lab.node('node1').netns.replace(/node1$/, 'wire')}`;
+  const setBytes = async (bytes: number) => {
+    await setSuperFrameBytes(wire, /^(?!lo$)/, bytes);
+    await setSuperFrameBytes(outside.path, /^eth0$/, bytes);
+  };
+  await on('node2', 'ethtool -K eth0 tx on');
+  await outside.must(['ethtool', '-K', 'eth0', 'tx', 'on']);
+  await setBytes(192 * 1024);
+  t.teardown(() => setBytes(64 * 1024));
+  // One task is on the node that the client enters by, and one behind the tunnel.
+  for (const way of published.flatMap((one) => [one, one]))
+    t.ok(await (await connect(t, way)).echoes(randomBytes(2e7)), way.host);
+  t.equal(await proxied(), '');
+});
 
 t.test('datagrams of any size stay with their flow', { skip }, async (t) => {
   for (const { netns, host, port, own } of (await world()).ways)

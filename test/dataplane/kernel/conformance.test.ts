@@ -257,6 +257,7 @@ t.test('the MTU applies to each segment of a super-frame', { skip }, async (t) =
     [frameOf(1, 2, { protocol: 6 }, tcp), 1398],
     [frameOf(1, 2, {}, tcp), 1422],
     [v6, 1378],
+    [Buffer.concat([v6.subarray(0, 54), bytes('0600 c204 00000bce'), tcp]).fill(0, 18, 21), 1378],
   ] as const) {
     const way = (gsoSize: number) =>
       kernel('from_endpoint', frame, Buffer.concat([Buffer.alloc(176), indexKey(gsoSize)])).counted;

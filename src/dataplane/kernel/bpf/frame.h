@@ -48,6 +48,16 @@ struct ipv6_fragment {
 
 #define IPV6_FRAGMENT_OFFSET be16(0xfff8)
 
+/** A hop-by-hop header with only the jumbo payload option (RFC 2675 §2). */
+struct ipv6_jumbo {
+  __u8 next_header;
+  __u8 length;
+  __be16 option;
+  __be32 payload_length;
+};
+
+#define IPV6_JUMBO_OPTION be16(0xc204)
+
 /** UDP and VXLAN headers. */
 struct tunnel {
   __be16 source_port;
@@ -71,10 +81,12 @@ struct packet {
   /** Offsets in the skb. `transport` is valid unless `is_later_fragment`. */
   __u32 network;
   __u32 transport;
-  /** According to the IP header. */
+  /** According to the IP header. A super-frame above 64 KiB (BIG TCP) has the length 0 there, and ends with the skb. */
   __u32 end;
   __u32 id;
   __u8 protocol;
+  /** Of a header that only the super-frame has, not its segments. */
+  __u8 jumbo_bytes;
   bool is_fragment;
   bool is_later_fragment;
 };
@@ -139,12 +151,23 @@ INLINE bool read_ipv4(Skb skb, struct packet* packet) {
   packet->source = mapped(ip.source);
   packet->destination = mapped(ip.destination);
   packet->transport = packet->network + (ip.version_length & 15) * 4;
-  packet->end = packet->network + be16(ip.length);
+  packet->end = !ip.length && skb->gso_size ? skb->len : packet->network + be16(ip.length);
   packet->id = ip.id;
   packet->protocol = ip.protocol;
   packet->is_fragment = ip.fragment & (IPV4_MORE_FRAGMENTS | IPV4_FRAGMENT_OFFSET);
   packet->is_later_fragment = ip.fragment & IPV4_FRAGMENT_OFFSET;
   return true;
+}
+
+/** Some kernels put the length of an IPv6 super-frame above 64 KiB into this header. */
+INLINE void skip_jumbo(Skb skb, struct packet* packet) {
+  struct ipv6_jumbo jumbo;
+  if (packet->protocol != IPPROTO_HOPOPTS || !LOAD(skb, packet->transport, &jumbo) ||
+      jumbo.length || jumbo.option != IPV6_JUMBO_OPTION)
+    return;
+  packet->jumbo_bytes = sizeof jumbo;
+  packet->transport += sizeof jumbo;
+  packet->protocol = jumbo.next_header;
 }
 
 INLINE bool read_ipv6(Skb skb, struct packet* packet) {
@@ -155,6 +178,11 @@ INLINE bool read_ipv6(Skb skb, struct packet* packet) {
   packet->transport = packet->network + sizeof ip;
   packet->end = packet->transport + be16(ip.payload_length);
   packet->protocol = ip.next_header;
+  if (!ip.payload_length && skb->gso_size) {
+    packet->end = skb->len;
+    skip_jumbo(skb, packet);
+    return true;
+  }
   if (ip.next_header != IPPROTO_FRAGMENT) return true;
   struct ipv6_fragment fragment;
   if (!LOAD(skb, packet->transport, &fragment)) return false;
@@ -183,7 +211,7 @@ INLINE __u8 transport_byte(Skb skb, const struct packet* packet, __u32 offset) {
 INLINE bool fits(Skb skb, const struct packet* packet, __u32 mtu) {
   if (skb->len - packet->network <= mtu) return true;
   if (!skb->gso_size) return false;
-  __u32 bytes = packet->transport - packet->network + skb->gso_size;
+  __u32 bytes = packet->transport - packet->network - packet->jumbo_bytes + skb->gso_size;
   if (packet->protocol == IPPROTO_UDP) return bytes + UDP_BYTES <= mtu;
   return packet->protocol == IPPROTO_TCP &&
          bytes + (transport_byte(skb, packet, 12) >> 4) * 4 <= mtu;

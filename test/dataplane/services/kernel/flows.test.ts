@@ -108,6 +108,38 @@ t.test(
   },
 );
 
+t.test('super-frames with the length 0 (BIG TCP) follow their flow', { skip }, async (t) => {
+  const rig = rigOf(t, [2]);
+  for (const form of ['IPv4', 'IPv6', 'jumbo']) {
+    const is6 = form !== 'IPv4';
+    const common = { from: CLIENT, ports: [++lastPort, 80], is6 } as const;
+    const bigOf = (to: number) => {
+      const frame = frameOf({ ...common, to, flags: ACK, data: Buffer.alloc(3000, 7) });
+      if (!is6)
+        frame
+          .fill(0, 16, 18)
+          .fill(0, 24, 26)
+          .writeUInt16BE(checksum(frame.subarray(14, 34)), 24);
+      else frame.fill(0, 18, form === 'jumbo' ? 21 : 20);
+      if (form !== 'jumbo') return frame;
+      return Buffer.concat([
+        frame.subarray(0, 54),
+        bytes('0600 c204 00000bd4'),
+        frame.subarray(54),
+      ]);
+    };
+    const run = (gsoSize: number) =>
+      runProgram(
+        rig.programs.fds.from_endpoint,
+        bigOf(VIP),
+        Buffer.concat([Buffer.alloc(176), indexKey(gsoSize)]),
+      );
+    rig.pass(frameOf({ ...common, to: VIP, flags: SYN }));
+    t.same(run(1000).frame, bigOf(2), form);
+    t.same(run(0).frame, bigOf(VIP), 'without segments the length is invalid');
+  }
+});
+
 t.test('ICMP errors are translated in both directions', { skip }, async (t) => {
   const rig = rigOf(t, [2]);
   const { moved } = rig.connect(40_000);
