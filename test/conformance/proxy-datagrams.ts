@@ -175,6 +175,27 @@ export function datagramConformance(t: Test, { driver, knowsTarget }: DatagramCo
     t.equal(ingress.stats().ports[0]?.accepted, 1, 'still the same flow');
   });
 
+  t.test('moves a flow also if a later one reached its task in another way', async (t) => {
+    const [published, target] = [await freePort(), await freePort()];
+    await udpBackend(t, NAMES[0], target);
+    await udpBackend(t, NAMES[1], target);
+    const ingress = openIngress(t, open);
+    const askTask = async (socket: Socket) => (await askUdp(socket, '1', published)).split(' ')[0];
+    const [first, later] = [await udpClient(t), await udpClient(t)];
+    ingress.update(inputs('udp', published, target, [endpoint(NAMES[0])]));
+    t.equal(await askTask(first), NAMES[0]);
+    const labels = { 'shoal.client-address': 'proxy-v2' };
+    ingress.update(inputs('udp', published, target, [endpoint(NAMES[0])], labels));
+    t.equal(await askTask(later), NAMES[0]);
+    ingress.update(inputs('udp', published, target, [endpoint(NAMES[1])], labels));
+    for (const socket of [later, first]) {
+      let task = await askTask(socket);
+      for (let count = 0; count < 100 && task === NAMES[0]; count++)
+        task = await sleep(20).then(() => askTask(socket));
+      t.equal(task, NAMES[1]);
+    }
+  });
+
   for (const { name, tasks, moves } of UNREADY_CASES)
     t.test(`a flow ${name}`, async (t) => {
       const [published, target] = [await freePort(), await freePort()];

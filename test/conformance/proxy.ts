@@ -281,6 +281,22 @@ export function proxyConformance(t: Test, driver: OpenDriver): void {
     t.equal(await readAll(await client(t, published)), 'here');
   });
 
+  t.test('resets all connections to a removed task, however they reached it', async (t) => {
+    const [published, target] = [await freePort(), await freePort()];
+    await backend(t, NAMES[0], target, (socket) => socket.write('hello'));
+    const ingress = openIngress(t, driver);
+    const endings: Promise<string>[] = [];
+    for (const mode of ['snat', 'proxy-v2']) {
+      const labels = { 'shoal.client-address': mode };
+      ingress.update(inputs('tcp', published, target, [endpoint(NAMES[0])], labels));
+      const socket = await client(t, published);
+      await once(socket, 'data');
+      endings.push(ending(socket));
+    }
+    ingress.update(inputs('tcp', published, target, []));
+    t.strictSame(await Promise.all(endings), ['ECONNRESET', 'ECONNRESET']);
+  });
+
   t.test('keeps connections of a removed service', async (t) => {
     const [published, target] = [await freePort(), await freePort()];
     await backend(t, NAMES[0], target, (socket) => {

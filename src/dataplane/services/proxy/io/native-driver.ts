@@ -112,6 +112,7 @@ export class NativeProxyDriver implements ProxyDriver {
   /** By open listener. */
   readonly #preselections = new Map<number, Preselection>();
   readonly #udpListeners = new Set<number>();
+  /** The newest of each listener and ticket. Flows may still use earlier ones, which only `#byId` has. */
   readonly #backends = new Map<number, Map<Ticket, NativeBackend>>();
   /** By id; 0 means no backend. */
   readonly #byId: (NativeBackend | undefined)[] = [undefined];
@@ -193,12 +194,11 @@ export class NativeProxyDriver implements ProxyDriver {
 
   moveGone(): void {
     const leaving: NativeBackend[] = [];
-    for (const listener of this.#udpListeners)
-      for (const backend of this.#backends.get(listener)?.values() ?? []) {
-        if (!this.#mustMove(backend)) continue;
-        if (this.#policy.isLive(listener, backend.ticket)) leaving.push(backend);
-        else this.#binding.proxyMoveFlows(this.#handle, backend.id);
-      }
+    for (const backend of this.#byId) {
+      if (backend === undefined || !this.#mustMove(backend)) continue;
+      if (this.#policy.isLive(backend.listener, backend.ticket)) leaving.push(backend);
+      else this.#binding.proxyMoveFlows(this.#handle, backend.id);
+    }
     if (leaving.length === 0) return;
     setTimeout(() => {
       for (const backend of leaving)
@@ -230,16 +230,16 @@ export class NativeProxyDriver implements ProxyDriver {
   }
 
   resetGone(): void {
-    for (const [listener, backends] of this.#backends) {
-      for (const backend of [...backends.values()]) {
-        // TCP flows of a closed port continue.
-        const isOpen = this.#preselections.has(listener);
-        if (backend.useCount === 0) this.#removeBackend(backend);
-        else if (isOpen && !this.#policy.isLive(listener, backend.ticket))
-          this.#binding.proxyResetFlows(this.#handle, backend.id);
-      }
-      if (backends.size === 0) this.#backends.delete(listener);
+    for (const backend of this.#byId) {
+      if (backend === undefined) continue;
+      // TCP flows of a closed port continue.
+      const isOpen = this.#preselections.has(backend.listener);
+      if (backend.useCount === 0) this.#removeBackend(backend);
+      else if (isOpen && !this.#policy.isLive(backend.listener, backend.ticket))
+        this.#binding.proxyResetFlows(this.#handle, backend.id);
     }
+    for (const [listener, backends] of this.#backends)
+      if (backends.size === 0) this.#backends.delete(listener);
   }
 
   deliverEvents(): void {
