@@ -304,8 +304,8 @@ t.test('one client port serves a VIP and its tasks at once', { skip }, async (t)
     ),
   );
   for (const [localPort, hosts] of [
-    [40_000, [vip.host, ...tasks]],
-    [40_001, [...tasks, vip.host]],
+    [62_000, [vip.host, ...tasks]],
+    [62_001, [...tasks, vip.host]],
     [20_000, [...tasks, vip.host]],
   ] as const) {
     const open: Awaited<ReturnType<typeof connect>>[] = [];
@@ -328,7 +328,7 @@ t.test(
       ),
     );
     for (const [i, vip] of vips.entries()) {
-      const open = [await connect(t, vip, { localPort: 41_000 + i })];
+      const open = [await connect(t, vip, { localPort: 61_000 + i })];
       for (const host of addresses.filter((own) => own.startsWith(vip.host.slice(0, 6))))
         open.push(await connect(t, { ...vip, host }, { localPort: open[0]?.port }));
       t.equal(open.length, 3);
