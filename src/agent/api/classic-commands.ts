@@ -1,5 +1,6 @@
 import { CLASSIC_STRATEGIES, discoveryLabel, parseDiscovery } from '../../api/classic/index.js';
 import type { ClassicCommands } from '../../api/index.js';
+import { formatHostPort } from '../../base/host-port.js';
 import { SwarmError } from '../../base/swarm-error.js';
 import { ConfigError, refuseInsecure } from '../host/config.js';
 import { type ClassicOptions, ENGINE_PORT, openClassic } from './classic-endpoint.js';
@@ -59,7 +60,8 @@ class DiscoveryGroups {
         `this node is in the maximum of ${DISCOVERY_GROUPS_MAX} groups: leave one first`,
       );
     const registered =
-      address === '' ? `${state.swarm?.advertise.address}:${ENGINE_PORT}` : address;
+      address ||
+      formatHostPort({ address: state.swarm?.advertise.address ?? '', port: ENGINE_PORT });
     state.setDiscovery({ ...groups, [token]: registered });
     active.session.refreshRegistration();
     return registered;
