@@ -1,5 +1,6 @@
 import { createHash } from 'node:crypto';
 import { setImmediate } from 'node:timers/promises';
+import { Rows } from '../../src/agent/network/proxy/protocol.js';
 import { TablePublisher } from '../../src/agent/swarm/table-publisher.js';
 import { assert } from '../../src/base/assert.js';
 import { Prng } from '../../src/base/prng.js';
@@ -178,7 +179,11 @@ export class SimulatedNode {
       },
       inherited: () => new Map(),
       nameServersOf: () => [],
-      proxy: { set: (...change) => JSON.stringify(change) },
+      proxy: {
+        set: (...change) => JSON.stringify(change),
+        applied: async () => {},
+        inherited: new Rows(),
+      },
       ingress: {
         tasks,
         update: ignore,

@@ -1,4 +1,5 @@
 import type { LocalPort, OverlayInputs } from '../../src/dataplane/overlay/core/derive.js';
+import { deriveIdentityMac } from '../../src/dataplane/overlay/io/identity-mac.js';
 import type { EndpointRecord } from '../../src/dataplane/overlay/wire/endpoint-record.js';
 
 /**
@@ -40,6 +41,11 @@ export function endpointOf(
       ...change,
     },
   };
+}
+
+/** The identity MAC of endpoint n, if it has this name and is no task. */
+export function identityOfEndpoint(n: number, name = `task-${n}`): string {
+  return deriveIdentityMac({ networkId: NETWORK_ID, mac: macOfEndpoint(n), name });
 }
 
 export function portOf(n: number, change: Partial<LocalPort> = {}): LocalPort {

@@ -5,7 +5,11 @@ import {
   readOverlayStats,
 } from '../../src/dataplane/overlay/core/counters.js';
 import { deriveTables, type OverlayInputs } from '../../src/dataplane/overlay/core/derive.js';
-import { NOTHING_PUBLISHED, type PublishedTables } from '../../src/dataplane/overlay/core/diff.js';
+import {
+  NOTHING_PUBLISHED,
+  type PublishedTables,
+  type TablesChange,
+} from '../../src/dataplane/overlay/core/diff.js';
 import { DEFAULT_SEGMENT_LIMITS } from '../../src/dataplane/overlay/core/vtep.js';
 import { DEFAULT_BALANCE } from '../../src/dataplane/services/balance/config.js';
 import { ServiceVtep } from '../../src/dataplane/services/vtep/index.js';
@@ -63,16 +67,20 @@ export class VipBench {
   readonly #batch = new PacketBatch(1 << 18);
   #published: PublishedTables = NOTHING_PUBLISHED;
 
-  constructor(inputs: OverlayInputs = vipInputs(), vipFlowsMax?: number) {
+  /** @param inputs `null`: the tables stay empty. */
+  constructor(inputs: OverlayInputs | null = vipInputs(), vipFlowsMax?: number) {
     this.vtep = new ServiceVtep(
       { limits: DEFAULT_SEGMENT_LIMITS, hashSeed: 7, counters: this.counters, vipFlowsMax },
       { now: () => this.nowMs },
     );
-    this.publish(inputs);
+    if (inputs !== null) this.publish(inputs);
   }
 
   publish(inputs: OverlayInputs): void {
-    const { update, published } = diffTables(this.#published, deriveTables(inputs).tables);
+    this.apply(diffTables(this.#published, deriveTables(inputs).tables));
+  }
+
+  apply({ update, published }: TablesChange): void {
     this.#published = published;
     this.vtep.apply(structuredClone(update));
   }

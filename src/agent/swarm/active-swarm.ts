@@ -6,7 +6,7 @@ import type { Throttle } from '../../base/io/throttle.js';
 import { SwarmError } from '../../base/swarm-error.js';
 import type { Assignments, Manager, ManagerSession, NodeIdentity } from '../../control/index.js';
 import { EgressBridge, listeningPorts, openTcpClientInNetns } from '../../dataplane/io/index.js';
-import type { EndpointRecord } from '../../dataplane/overlay/index.js';
+import { deriveIdentityMac, type EndpointRecord } from '../../dataplane/overlay/index.js';
 import { balanceOfLabels } from '../../dataplane/services/index.js';
 import { Gossip } from '../../gossip/index.js';
 import { isRoutableIpv6 } from '../host/addresses.js';
@@ -523,6 +523,7 @@ export class ActiveSwarm {
       networkId: saved.networkId,
       vni,
       mac: saved.mac,
+      identityMac: deriveIdentityMac({ ...saved, service }),
       addresses: saved.addresses,
       name: saved.name,
       aliases: saved.aliases,

@@ -3,14 +3,17 @@ import { withoutPrefix } from '../../base/ip-address.js';
 import { NAMESPACE_LABEL, type ServiceEntry } from '../../base/service-model.js';
 import type { NamedEndpoint, NamedService } from '../../dataplane/names/index.js';
 import {
+  deriveIdentityMac,
   type EndpointRecord,
   endpointStateOf,
   type LocalPort,
   type OverlayService,
   type OwnerState,
+  parseIdentity,
 } from '../../dataplane/overlay/index.js';
-import { balanceOfLabels, type IngressEndpoint } from '../../dataplane/services/index.js';
+import { balanceOfLabels } from '../../dataplane/services/index.js';
 import type { Attachment } from '../network/attachment.js';
+import type { BackendRow } from '../network/proxy/protocol.js';
 
 /** An endpoint of any node. */
 export interface Endpoint extends Omit<LocalPort, 'id'>, Pick<EndpointRecord, 'name' | 'aliases'> {
@@ -21,7 +24,8 @@ export interface Endpoint extends Omit<LocalPort, 'id'>, Pick<EndpointRecord, 'n
 export function localEndpointOf(attachment: Attachment): Endpoint & LocalPort {
   const { saved, assigned, answersDatagrams, answersDatagrams6 } = attachment;
   const { service, endpointState: state, isFailing } = assigned ?? {};
-  return { ...saved, service, state, isFailing, answersDatagrams, answersDatagrams6 };
+  const identityMac = deriveIdentityMac({ ...saved, service });
+  return { ...saved, identityMac, service, state, isFailing, answersDatagrams, answersDatagrams6 };
 }
 
 export function remoteEndpointOf(
@@ -40,8 +44,9 @@ export function namedEndpointOf(endpoint: Endpoint | undefined): NamedEndpoint |
 /** `undefined` unless the endpoint is a task. */
 export function ingressEndpointOf(
   endpoint: Endpoint | undefined,
+  vni: number,
   isLocal: boolean,
-): IngressEndpoint | undefined {
+): BackendRow | undefined {
   if (endpoint?.service === undefined) return undefined;
   const { id: serviceId, taskId, slot } = endpoint.service;
   const {
@@ -51,6 +56,7 @@ export function ingressEndpointOf(
     answersDatagrams6 = false,
   } = endpoint;
   const addresses = endpoint.addresses.map(withoutPrefix);
+  const identity = parseIdentity(endpoint, vni);
   return {
     serviceId,
     taskId,
@@ -61,6 +67,7 @@ export function ingressEndpointOf(
     isFailing,
     answersDatagrams,
     answersDatagrams6,
+    ...(identity && { identity }),
   };
 }
 

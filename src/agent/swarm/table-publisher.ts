@@ -6,10 +6,10 @@ import type { NamedEndpoint } from '../../dataplane/names/index.js';
 import {
   type DeriveStats,
   decodeEndpointRecord,
+  IdentityHold,
   IncrementalTables,
   type OwnerState,
 } from '../../dataplane/overlay/index.js';
-import type { IngressEndpoint } from '../../dataplane/services/index.js';
 import type { AgentConfig } from '../host/config.js';
 import type { Attachment } from '../network/attachment.js';
 import type { Attachments } from '../network/attachments.js';
@@ -18,6 +18,7 @@ import type { NodeIngress } from '../network/ingress.js';
 import type { ProxyClient } from '../network/proxy/client.js';
 import type { NodeAcknowledgements } from '../peers/acknowledgements.js';
 import type { NodeChecks } from '../tasks/task-checks.js';
+import { IngressBackends } from './ingress-backends.js';
 import type { GossipView } from './inherited-view.js';
 import { areInternal, type Underlay } from './networks.js';
 import type { NodePaths } from './node-paths.js';
@@ -50,7 +51,7 @@ export interface TablePublisherOptions {
   readonly attachments: Pick<Attachments, 'list'>;
   readonly dataplane: Pick<Dataplane, 'publish'>;
   /** Flushed by `ingress.applyTasks`. */
-  readonly proxy: Pick<ProxyClient, 'set'>;
+  readonly proxy: Pick<ProxyClient, 'set' | 'applied' | 'inherited'>;
   /** The `--dns` of a container or task. */
   readonly nameServersOf: (attachmentId: string, taskId: string | undefined) => readonly string[];
   readonly paths: Pick<NodePaths, 'adapt' | 'noteRecord'>;
@@ -78,6 +79,8 @@ interface JoinedNetwork {
 export class TablePublisher {
   readonly #options: TablePublisherOptions;
   readonly #tables: IncrementalTables;
+  readonly #backends = new IngressBackends();
+  readonly #hold = new IdentityHold();
 
   readonly #members = new Map<string, OwnerState>();
   readonly #networks = new Map<string, NetworkObject>();
@@ -103,6 +106,7 @@ export class TablePublisher {
   #hasOtherChanges = true;
   #scheduled: NodeJS.Immediate | undefined;
   #hostRefresh: NodeJS.Timeout | undefined;
+  #isAwaitingProxy = false;
   #isClosed = false;
 
   constructor(options: TablePublisherOptions) {
@@ -118,15 +122,18 @@ export class TablePublisher {
       staticVteps: staticVteps.map(({ port, ...vtep }) => ({ ...vtep, udpPort: port })),
     });
     this.#tables.setOwnAddresses(options.ownAddresses());
+    // The proxy process uses these until it has applied the first pass.
+    for (const { identity } of options.proxy.inherited.of('backends').values())
+      if (identity) this.#hold.retire(identity);
   }
 
   get stats(): RecordStats {
     return { ...this.#tables.stats(), malformed: this.#malformed.size };
   }
 
-  /** False if an input has changed since the last pass. */
+  /** False if an input has changed since the last pass, or the tables still wait for the proxy. */
   get isCurrent(): boolean {
-    return this.#scheduled === undefined;
+    return this.#scheduled === undefined && !this.#hold.isHolding;
   }
 
   /** Members, assignments, attachments or subscriptions have changed. */
@@ -169,7 +176,7 @@ export class TablePublisher {
   }
 
   #pass(): void {
-    const { dataplane, ingress, acknowledgements } = this.#options;
+    const { dataplane, ingress, proxy, acknowledgements } = this.#options;
     clearImmediate(this.#scheduled);
     this.#scheduled = undefined;
     if (this.#hasOtherChanges) this.#syncOthers();
@@ -177,10 +184,30 @@ export class TablePublisher {
     for (const networkId of this.#changedOwners.keys())
       for (const owner of this.#changedOwners.get(networkId)) this.#syncRecords(networkId, owner);
     this.#changedOwners.clear();
-    dataplane.publish(this.#tables.takeChange());
+    const change = this.#tables.takeChange();
+    for (const { id, before, after } of this.#backends.takeChanges(change)) {
+      if (before?.identity) this.#hold.retire(before.identity);
+      ingress.tasks.set(id, after);
+      proxy.set('backends', id, after);
+    }
+    dataplane.publish({ ...change, update: this.#hold.filter(change.update) });
     ingress.applyTasks();
+    void this.#releaseHold();
     acknowledgements.tablesPublished();
     this.#hostRefresh ??= setTimeout(() => this.#refreshHost(), HOST_REFRESH_MS).unref();
+  }
+
+  /** Gives reused addresses their new identity when the proxy has dropped the earlier holders. */
+  async #releaseHold(): Promise<void> {
+    if (this.#isAwaitingProxy) return;
+    this.#isAwaitingProxy = true;
+    for (let update = this.#hold.unconfirmed; update; update = this.#hold.unconfirmed) {
+      await this.#options.proxy.applied();
+      this.#hold.confirm(update);
+      // At once, because a new local task starts after the same answer.
+      if (this.#hold.isHolding && !this.#isClosed) this.#pass();
+    }
+    this.#isAwaitingProxy = false;
   }
 
   #refreshHost(): void {
@@ -306,13 +333,8 @@ export class TablePublisher {
     const endpoint = state === 'left' ? undefined : record && remoteEndpointOf(record, state);
     this.#options.proxy.set('records', id, record && decoder.decode(value));
     if (this.#joined.get(networkId)?.names === undefined)
-      this.#setBackend(id, state && ingressEndpointOf(endpoint, false));
+      this.#backends.set(id, state && record && ingressEndpointOf(endpoint, record.vni, false));
     else this.#setName(networkId, id, state === 'dead' ? undefined : namedEndpointOf(endpoint));
-  }
-
-  #setBackend(id: string, backend: IngressEndpoint | undefined): void {
-    this.#options.ingress.tasks.set(id, backend);
-    this.#options.proxy.set('backends', id, backend);
   }
 
   #setName(networkId: string, id: string, endpoint: NamedEndpoint | undefined): void {
@@ -344,7 +366,8 @@ export class TablePublisher {
         : this.#inherited.get(id);
     const endpoint = serving?.record ?? port;
     const networkId = endpoint?.networkId ?? '';
-    const isIngress = this.#networks.get(networkId)?.spec.ingress === true;
+    const network = this.#networks.get(networkId);
+    const isIngress = network?.spec.ingress === true;
     // The order of attaching decides between equal names on several networks, also after a restart.
     if (before && before !== serving && before === this.#inherited.get(id))
       this.#resolvingByNamespace.set(before.netnsId, id, false);
@@ -356,7 +379,10 @@ export class TablePublisher {
       endpoint && { ...(port ?? endpoint), id, addresses: endpoint.addresses },
     );
     this.#setName(networkId, id, namedEndpointOf(endpoint));
-    this.#setBackend(id, isIngress ? ingressEndpointOf(serving?.record, true) : undefined);
+    this.#backends.set(
+      id,
+      isIngress ? ingressEndpointOf(serving?.record, network.vni, true) : undefined,
+    );
     if (before && before.netnsId !== serving?.netnsId) this.#setResolver(before.netnsId, id, false);
     // The host's own interface on the ingress network must not give the host a resolver.
     const isHostIngress =

@@ -4,6 +4,7 @@ export {
   type LocalPort,
   type OverlayService,
   type OwnerState,
+  parseIdentity,
   segmentMtuBytes,
 } from './core/derive.js';
 export {
@@ -14,6 +15,7 @@ export {
   type TablesUpdate,
 } from './core/diff.js';
 export type { FloodKind } from './core/flood-limiter.js';
+export { IdentityHold } from './core/identity-hold.js';
 export { IncrementalTables } from './core/incremental-tables.js';
 export { ingressAddress6, ingressSubnets } from './core/ingress-addresses.js';
 export { packetBytes } from './core/inner.js';
@@ -26,9 +28,16 @@ export {
   writeProhibited4,
   writeProhibited6,
 } from './core/replies.js';
-export { type Tables, tablesDigest, VIP_MAC_TEXT } from './core/tables.js';
+export {
+  type EndpointIdentity,
+  isSuperseded,
+  type Tables,
+  tablesDigest,
+  VIP_MAC_TEXT,
+} from './core/tables.js';
 export { resetFrameBytes, writeReset } from './core/tcp-reset.js';
 export { DEFAULT_SEGMENT_LIMITS } from './core/vtep.js';
+export { deriveIdentityMac } from './io/identity-mac.js';
 export {
   decodeEndpointRecord,
   type EndpointRecord,

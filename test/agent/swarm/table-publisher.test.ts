@@ -100,6 +100,8 @@ function open(t: Test, inputs: Inputs) {
     inherited: () => inputs.inherited,
     nameServersOf: () => [],
     proxy: {
+      applied: async () => {},
+      inherited: new Rows(),
       set: (table, key, row) => {
         const change = JSON.parse(JSON.stringify({ table, key, row }));
         names.apply(change, rows);

@@ -28,6 +28,7 @@ import { bytes, checksum, ethernet, ipv4, ipv6, udp } from '../../support/frames
 import { fuzzRuns } from '../../support/fuzz.js';
 import {
   endpointOf,
+  identityOfEndpoint,
   inputsOf,
   macOfEndpoint,
   portOf,
@@ -37,19 +38,26 @@ import { damage, pick, randomFrame } from '../../support/random-frames.js';
 
 const skip = skipWithoutBpf();
 const station = (n: number) => ({ mac: macOfEndpoint(n), ip: `10.0.1.${n}`, ip6: `fd00:1::${n}` });
-/** 1 and 2 are local, 3 is at b, 4 at c, 5 is unknown. */
-const STATIONS = [1, 2, 3, 4, 5].map(station);
+const identity = (n: number) => ({ identityMac: identityOfEndpoint(n) });
+/** 1 and 2 are local, 3 is at b, 4 at c, whose agent is older; 5 is unknown. */
+const STATIONS = [
+  ...[1, 2, 3, 4, 5].map(station),
+  ...[identityOfEndpoint(2), identityOfEndpoint(2, 'earlier')].map((mac) => ({
+    ...station(2),
+    mac,
+  })),
+];
 const LOOPBACK_MAC = '00:00:00:00:00:00';
 const TC_ACT = { UNSPEC: -1, SHOT: 2, REDIRECT: 7 };
 
 /** Both paths with the same tables. Port 1 has the interface index of loopback, on which test runs arrive. */
 function openPaths(
   t: Test,
-  { isTrusted = false, segment = {}, flags = (features: number) => features } = {},
+  { isTrusted = false, isDirect = true, segment = {}, flags = (features: number) => features } = {},
 ) {
   const inputs = inputsOf({
-    ports: [portOf(1, { isTrusted }), portOf(2)],
-    endpoints: [endpointOf('b', 3), endpointOf('c', 4)],
+    ports: [portOf(1, { isTrusted, ...identity(1) }), portOf(2, identity(2))],
+    endpoints: [endpointOf('b', 3, identity(3)), endpointOf('c', 4)],
   });
   const derived = diffTables(NOTHING_PUBLISHED, deriveTables(inputs).tables).update;
   const update = {
@@ -63,7 +71,10 @@ function openPaths(
     encode('settings', { udp_port: 4789, flags: flags(programs.features) }),
   );
   const direct = { ifindex: 9, source: 0xc000_0201, nextHop: 1 };
-  const tables = new KernelTables(programs.maps, 4789, () => ({ mtuBytes: 1500, direct }));
+  const tables = new KernelTables(programs.maps, 4789, () => ({
+    mtuBytes: 1500,
+    ...(isDirect && { direct }),
+  }));
   tables.apply(update);
   for (const { index, mac } of update.portsSet)
     tables.setLinks(index, { veth: mac % 256, tap: 100 + index, isOnHost: false });
@@ -127,6 +138,9 @@ function datagramOf(
   );
 }
 
+const macBytes = (mac: string) => bytes(mac.replaceAll(':', ''));
+const addressed = (frame: Buffer, mac: string) => Buffer.concat([macBytes(mac), frame.subarray(6)]);
+
 function frameOf(from: number, to: number, fields = {}, payload = udp(5000, 53, Buffer.alloc(20))) {
   const packet = ipv4(
     { source: station(from).ip, destination: station(to).ip, protocol: 17, ...fields },
@@ -153,7 +167,8 @@ for (const isTrusted of [false, true])
         else if (counted === 'tx_frames') {
           const destination = frame.subarray(30, 34).join('.');
           same([[destination, frame.subarray(50)]], paths.userspace(sent));
-          const expected = datagramOf(sent, {
+          const to = destination === vtepAddressOf('b') ? identityOfEndpoint(3) : macOfEndpoint(4);
+          const expected = datagramOf(addressed(sent, to), {
             source: '192.0.2.1',
             destination,
             port: frame.readUInt16BE(34) | 0xf000,
@@ -199,11 +214,31 @@ for (const [kernel, flags] of [
       const selectsDevice = frame.readUInt16BE(34) >= CONSTANTS.SOURCE_PORT_MIN;
       seen[counted === 'punts' ? 'punted' : 'passed'] += 1;
       if (counted === 'punts') same(selectsDevice, false);
-      else if (sent === whole)
-        same([selectsDevice, expected], [true, [[sent[55], sent.subarray(50)]]]);
+      else if (sent === whole) {
+        const n = sent.subarray(50, 56).equals(macBytes(identityOfEndpoint(2)))
+          ? 2
+          : sent.readUInt8(55);
+        same(
+          [selectsDevice, expected],
+          [true, [[n, addressed(sent.subarray(50), macOfEndpoint(n))]]],
+        );
+      }
     }
     for (const [kind, count] of Object.entries(seen)) t.ok(count > 50, `${kind}: ${count}`);
   });
+
+t.test('frames for the vxlan device have the identity MAC too', { skip }, async (t) => {
+  const { kernel } = openPaths(t, { isDirect: false });
+  for (const [n, mac] of [
+    [3, identityOfEndpoint(3)],
+    [4, macOfEndpoint(4)],
+  ] as const)
+    t.strictSame(kernel('from_endpoint', frameOf(1, n)), {
+      verdict: TC_ACT.REDIRECT,
+      frame: addressed(frameOf(1, n), mac),
+      counted: 'tx_frames',
+    });
+});
 
 t.test('VXLAN that the host only routes stays unchanged', { skip }, async (t) => {
   const sent = datagramOf(frameOf(3, 1), { destination: '192.0.2.77' });
@@ -282,14 +317,16 @@ t.test(
 
 t.test('the vxlan device drops for the same reasons as the packet thread', { skip }, async (t) => {
   for (const [from, to, sender, reason] of [
-    [3, 1, 'c', 'mac_spoofed'],
-    [2, 1, 'b', 'looped'],
-    [3, 5, 'b', 'mac_unknown'],
-    [3, 4, 'b', 'mac_remote'],
-    [3, 1, 'b', undefined],
+    [3, macOfEndpoint(1), 'c', 'mac_spoofed'],
+    [2, macOfEndpoint(1), 'b', 'looped'],
+    [3, macOfEndpoint(5), 'b', 'mac_unknown'],
+    [3, macOfEndpoint(4), 'b', 'mac_remote'],
+    [3, identityOfEndpoint(1, 'earlier'), 'b', 'mac_unknown'],
+    [3, identityOfEndpoint(1), 'b', undefined],
+    [3, macOfEndpoint(1), 'b', undefined],
   ] as const) {
     const { programs, userspace, userspaceStats } = openPaths(t);
-    const [frame, address] = [frameOf(from, to), vtepAddressOf(sender)];
+    const [frame, address] = [addressed(frameOf(from, 1), to), vtepAddressOf(sender)];
     const word = Buffer.from(address.split('.').map(Number)).readInt32BE();
     const code = withTunnelKey(linkProgram(BYTECODE.from_device, programs.maps), {
       vni: 0x1001,
@@ -297,7 +334,12 @@ t.test('the vxlan device drops for the same reasons as the packet thread', { ski
     });
     const fd = loadProgram('from_device', 'tc', code);
     t.teardown(() => closeSync(fd));
-    t.equal(runProgram(fd, frame).verdict, reason ? TC_ACT.SHOT : TC_ACT.REDIRECT);
+    t.strictSame(
+      runProgram(fd, frame),
+      reason
+        ? { verdict: TC_ACT.SHOT, frame }
+        : { verdict: TC_ACT.REDIRECT, frame: frameOf(from, 1) },
+    );
     userspace(datagramOf(frame).subarray(42), address);
     const { drops } = withKernelTotals(userspaceStats(), programs.counters(), programs.drops(), {});
     t.strictSame(

@@ -1,16 +1,19 @@
 import { spawnSync } from 'node:child_process';
-import { readdirSync, readFileSync } from 'node:fs';
+import { closeSync, readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
+import { BpfMap, bindMap, createMap } from '../../../src/dataplane/kernel/io/bpf.js';
 import { Programs } from '../../../src/dataplane/kernel/io/programs.js';
 import { BYTECODE } from '../../../src/dataplane/kernel/wire/bytecode.js';
 import {
   CONSTANTS,
+  encode,
   FIELD_BYTES,
   KERNEL_DROPS,
   loadedMapName,
   MAPS,
   type MapName,
+  OLD_ENDPOINTS,
   STRUCTS,
 } from '../../../src/dataplane/kernel/wire/layout.js';
 import { OVERLAY_DROPS } from '../../../src/dataplane/overlay/core/counters.js';
@@ -66,7 +69,7 @@ t.test(
   },
 );
 
-t.test('the maps have the names and sizes by which 0.2 adopts them, and is adopted', async (t) => {
+t.test('the maps of 0.2 are adopted or converted by their names and sizes', async (t) => {
   const released = `sh1_settings:4:24 sh1_ports:4:24 sh1_endpoints:12:36 sh1_neighbors:20:6 sh1_addresses:16:1
     sh1_underlays:4:1 sh1_sockets:4:4 sh1_counters:4:96 sh1_fragments:4:8 sh1_flow_setup:4:12
     sh1_flow_state:4:65548 sh1_frontends:24:8 sh1_services:8:12 sh1_turns:12:4 sh1_backends:12:32
@@ -76,10 +79,30 @@ t.test('the maps have the names and sizes by which 0.2 adopts them, and is adopt
   const loaded = (Object.keys(MAPS) as MapName[]).map(
     (name) => `${loadedMapName(name)}:${MAPS[name].keyBytes}:${MAPS[name].valueBytes}`,
   );
+  const { name, shape } = OLD_ENDPOINTS;
+  loaded.push(`${name}:${shape.keyBytes}:${shape.valueBytes}`);
   t.strictSame(
     released.split(/\s+/).filter((map) => !loaded.includes(map)),
     [],
   );
+});
+
+t.test('the endpoints of 0.2 are converted', { skip: skipWithoutBpf() }, async (t) => {
+  const earlier = new Programs();
+  const old = new BpfMap(createMap(OLD_ENDPOINTS.name, OLD_ENDPOINTS.shape), OLD_ENDPOINTS.shape);
+  t.teardown(() => {
+    earlier.close();
+    closeSync(old.fd);
+  });
+  bindMap(earlier.fds.from_device, old.fd);
+  const mac = 0x0242_0a00_0102;
+  const key = encode('endpoint_key', { vni: 4097, mac });
+  const value = encode('endpoint', { ifindex: 7, mtu: 1450, vtep: [1, 2, 3, 4], flags: 48, mac });
+  old.set(key, value.subarray(0, 36));
+  const info = readFileSync(`/proc/self/fdinfo/${earlier.fds.from_device}`, 'utf8');
+  const next = new Programs(Number(/prog_id:\s(\d+)/.exec(info)?.[1]));
+  t.teardown(() => next.close());
+  t.strictSame([...next.maps.endpoints.entries()], [[key, value]]);
 });
 
 t.test('every drop has one of the reasons of userspace, and every reason is used', async (t) => {
@@ -102,7 +125,7 @@ t.test('every drop has one of the reasons of userspace, and every reason is used
 t.test('the maps hold full tables', async (t) => {
   t.same(
     [MAPS.endpoints, MAPS.neighbors, MAPS.ports].map(({ entriesMax }) => entriesMax),
-    [FDB_ENTRIES_MAX, NEIGHBORS_MAX, 2 * PORTS_MAX],
+    [FDB_ENTRIES_MAX + PORTS_MAX, NEIGHBORS_MAX, 2 * PORTS_MAX],
   );
 });
 

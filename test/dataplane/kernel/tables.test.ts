@@ -1,6 +1,7 @@
 import { deepStrictEqual as same } from 'node:assert';
 import t from 'tap';
 import { Prng } from '../../../src/base/prng.js';
+import { AdoptedIdentities } from '../../../src/dataplane/kernel/core/adopted-identities.js';
 import {
   KernelTables,
   type UnderlayRoute,
@@ -10,7 +11,7 @@ import { deriveTables, type OverlayInputs } from '../../../src/dataplane/overlay
 import { NOTHING_PUBLISHED } from '../../../src/dataplane/overlay/core/diff.js';
 import { diffTables } from '../../support/diff-tables.js';
 import { fuzzRuns } from '../../support/fuzz.js';
-import { endpointOf, inputsOf, portOf } from '../../support/overlay.js';
+import { endpointOf, identityOfEndpoint, inputsOf, portOf } from '../../support/overlay.js';
 import { pick } from '../../support/random-frames.js';
 
 class FakeMap {
@@ -62,11 +63,13 @@ t.test('after any changes and restarts the maps equal those of a fresh start', a
   for (let step = 0; step < fuzzRuns(300); step++) {
     if (prng.chance(0.1)) agent = startAgent(maps, () => route);
     const owners = [1, 2, 3, 4, 5, 6].map((n) => [n, pick(prng, [...'aabc-'])] as const);
+    const identity = (n: number) =>
+      prng.chance(0.8) ? { identityMac: identityOfEndpoint(n, pick(prng, ['shop', 'admin'])) } : {};
     const inputs = {
-      ports: owners.filter(([, owner]) => owner === 'a').map(([n]) => portOf(n)),
+      ports: owners.filter(([, owner]) => owner === 'a').map(([n]) => portOf(n, identity(n))),
       endpoints: owners
         .filter(([, owner]) => owner > 'a')
-        .map(([n, owner]) => endpointOf(owner, n)),
+        .map(([n, owner]) => endpointOf(owner, n, identity(n))),
       underlayMtuBytes: pick(prng, [1500, 1500, 9000]),
       ownAddresses: prng.chance(0.5) ? ['198.51.100.1'] : [],
     };
@@ -92,6 +95,29 @@ t.test('a restart writes nothing, and a moved endpoint is one write', async (t) 
   t.equal(writes(maps), before);
   next.publish({ ports, endpoints: [endpointOf('b', 2), endpointOf('c', 3)] });
   t.equal(writes(maps), before + 1);
+});
+
+t.test('a new agent finds the addresses that have passed to another identity', async (t) => {
+  const held = (n: number, name: string) => ({ identityMac: identityOfEndpoint(n, name) });
+  const maps = startAgent(newMaps()).publish({
+    ports: [1, 2].map((n) => portOf(n, held(n, 'shop'))),
+    endpoints: [...[3, 4, 5].map((n) => endpointOf('b', n, held(n, 'shop'))), endpointOf('b', 6)],
+  });
+  const inputs = inputsOf({
+    ports: [portOf(1, held(1, 'shop')), portOf(3, held(3, 'admin'))],
+    endpoints: [
+      endpointOf('b', 2, held(2, 'admin')),
+      endpointOf('c', 4, held(4, 'shop')),
+      endpointOf('b', 5, held(5, 'admin')),
+      // Its agent was upgraded.
+      endpointOf('b', 6, held(6, 'shop')),
+    ],
+  });
+  const { update } = diffTables(NOTHING_PUBLISHED, deriveTables(inputs).tables);
+  const adopted = new AdoptedIdentities(maps);
+  const lastBytes = adopted.takeReassigned(update).map(([, , , word = 0]) => word & 0xff);
+  t.strictSame(lastBytes.sort(), [2, 2, 3, 3, 5, 5], 'IPv4 and IPv6');
+  t.strictSame(adopted.takeReassigned(update), []);
 });
 
 t.test('the route decides who encapsulates', async (t) => {

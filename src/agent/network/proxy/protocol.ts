@@ -2,7 +2,7 @@
 
 import { entryOf, setOrDelete } from '../../../base/collections.js';
 import type { NamedEndpoint, NamedService } from '../../../dataplane/names/index.js';
-import type { OwnerState } from '../../../dataplane/overlay/index.js';
+import type { EndpointIdentity, OwnerState } from '../../../dataplane/overlay/index.js';
 import type {
   FlowItem,
   HostModePort,
@@ -23,6 +23,11 @@ export const INHERITED_FORMATS: readonly number[] = [1, 2];
 /** The id and the name of a network, separated by a space. */
 type NetworkLabel = string;
 
+export interface BackendRow extends IngressEndpoint {
+  /** Only stored for the next agent. Absent if the task's agent or the row is older than this field. */
+  readonly identity?: EndpointIdentity;
+}
+
 /** The whole input of the proxy process, by table. */
 export interface RowTypes {
   /** One row. */
@@ -36,7 +41,7 @@ export interface RowTypes {
   };
   /** One row: what carries the ingress network. `down`: the agent will, once it has attached the host again. */
   overlay: 'kernel' | 'agent' | 'down';
-  backends: IngressEndpoint;
+  backends: BackendRow;
   services: { readonly network: NetworkLabel; readonly service: NamedService };
   endpoints: { readonly network: NetworkLabel; readonly endpoint: NamedEndpoint };
   /** By identity of the namespace. */

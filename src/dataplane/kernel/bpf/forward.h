@@ -5,6 +5,12 @@
 
 #define TTL 64
 
+/** Gives the frame, whose header is `ethernet`, another destination MAC. */
+INLINE bool set_destination(Skb skb, const struct ethernet* ethernet, const struct mac* mac) {
+  return is_same_mac(&ethernet->destination, mac) ||
+         !bpf_skb_store_bytes(skb, 0, mac, sizeof *mac, 0);
+}
+
 INLINE int punt(const struct port* port, struct counters* count) {
   count->punts++;
   return bpf_redirect(port->tap, 0);
@@ -47,7 +53,7 @@ INLINE int send_direct(Skb skb, const struct ethernet* ethernet, const struct en
        to->source, to->vtep.words[3]},
       {be16(SOURCE_PORT_MIN | hash >> 20), to->udp_port, be16(length - sizeof(struct ipv4)), 0,
        VXLAN_FLAGS, be32(vni << 8)},
-      *ethernet,
+      {to->mac, ethernet->source, ethernet->type},
   };
   head.ip.checksum = checksum(&head.ip, sizeof head.ip, 0);
   if (bpf_skb_store_bytes(skb, ETH_HLEN, &head, OVERHEAD_BYTES, BPF_F_RECOMPUTE_CSUM))
@@ -81,7 +87,7 @@ INLINE int send_remote(Skb skb, const struct port* port, const struct ethernet* 
   if ((to.flags & SEND_DIRECT) && make_room(skb)) {
     verdict = send_direct(skb, ethernet, &to, port->vni, hash);
   } else if ((to.flags & SEND_BY_DEVICE) && set_tunnel_key(skb, &to, port->vni)) {
-    verdict = bpf_redirect(device, 0);
+    verdict = set_destination(skb, ethernet, &to.mac) ? bpf_redirect(device, 0) : FAILED;
   } else {
     return punt(port, count);
   }
@@ -114,7 +120,9 @@ INLINE int route(Skb skb, const struct port* port, struct endpoint** local) {
   if (to->mtu < port->mtu && !suits_path(skb, &packet, to->mtu)) return punt(port, count);
   if (!(to->flags & IS_LOCAL))
     return send_remote(skb, port, &ethernet, &packet, to, config->device, count);
-  if (to->ifindex == port->veth) return punt(port, count);
+  // An identity MAC is valid only in frames from other nodes.
+  if (to->ifindex == port->veth || !is_same_mac(&to->mac, &ethernet.destination))
+    return punt(port, count);
   count->local_frames++;
   count->local_bytes += skb->len;
   *local = to;

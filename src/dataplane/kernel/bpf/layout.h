@@ -66,7 +66,10 @@ struct endpoint_key {
   __u16 zero;
 };
 
-/** All that is needed to reach a MAC, so that one map update moves an endpoint. */
+/**
+ * All that is needed to reach a MAC, so that one map update moves an endpoint. A local endpoint is also stored under its
+ * identity MAC.
+ */
 struct endpoint {
   /** Of the veth if local, else of the underlay. */
   __u32 ifindex;
@@ -77,6 +80,9 @@ struct endpoint {
   __be32 next_hop;
   __be16 udp_port;
   __u16 flags;
+  /** The destination to write into a frame that crosses the underlay: the real MAC if local, else the identity MAC. */
+  struct mac mac;
+  __u16 zero;
 };
 
 struct neighbor_key {

@@ -3,7 +3,7 @@
 // A datagram takes one of three ways: `from_ethernet` decapsulates it, the vxlan device does, or it goes to the packet
 // thread. The device holds the VXLAN port, and `select_socket` diverts to the packet thread by the source port. The tc
 // programs choose by rewriting that port, which survives reassembly and leaves the packet's mark to the host.
-#include "deliver.h"
+#include "forward.h"
 
 /** The local endpoint for a frame whose source MAC is known to be behind `sender`; otherwise null. */
 INLINE struct endpoint* admit(__u32 vni, const struct ethernet* ethernet,
@@ -134,6 +134,7 @@ INLINE int receive(Skb skb, __u32 link_header_bytes, struct port* port) {
   struct endpoint* found = admit(vni, &ethernet, &outer.source);
   if (!found) goto punt;
   struct endpoint to = *found;
+  ethernet.destination = to.mac;
   struct packet inner;
   if (!read_packet(skb, frame + ETH_HLEN, ethernet.type, &inner)) goto punt;
   if (is_train) return pass(skb, outer.transport, &tunnel, true);
@@ -186,10 +187,12 @@ PROGRAM(from_device)(Skb skb) {
   if (skb->vlan_present) return drop(DROP_VLAN_TAGGED);
   if (!LOAD_HOT(skb, 0, &ethernet)) return drop(DROP_INNER_TRUNCATED);
   if (!read_tunnel_key(skb, &vni, &sender)) return drop(DROP_VTEP_UNKNOWN);
-  struct endpoint* to = admit(vni, &ethernet, &sender);
-  if (!to) return drop(explain_refusal(vni, &ethernet, &sender));
+  struct endpoint* found = admit(vni, &ethernet, &sender);
+  if (!found) return drop(explain_refusal(vni, &ethernet, &sender));
+  struct endpoint to = *found;
+  if (!set_destination(skb, &ethernet, &to.mac)) return drop(DROP_REWRITE_FAILED);
   count_received(count, skb->len, datagram_count(skb));
-  return arrive(skb, vni, to->ifindex, to->flags);
+  return arrive(skb, vni, to.ifindex, to.flags);
 }
 
 /** Whether `receive` has seen the datagram, and so has chosen its source port. */

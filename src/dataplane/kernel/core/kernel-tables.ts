@@ -72,6 +72,9 @@ export class KernelTables {
       this.#writePort(port.index);
     }
     for (const entry of update.fdbSet) {
+      const before = this.#fdb.get(entry.vni)?.get(entry.mac);
+      if (before && (before.identityMac !== entry.identityMac || entry.port === -1))
+        this.#writeIdentity(before, undefined);
       this.#fdb.get(entry.vni)?.set(entry.mac, entry);
       this.#writeEndpoint(entry);
     }
@@ -132,6 +135,8 @@ export class KernelTables {
     for (const entry of update.neighborsRemoved)
       this.#maps.neighbors.write(encode('neighbor_key', entry), undefined);
     for (const entry of update.fdbRemoved) {
+      const before = this.#fdb.get(entry.vni)?.get(entry.mac);
+      if (before) this.#writeIdentity(before, undefined);
       this.#fdb.get(entry.vni)?.delete(entry.mac);
       this.#maps.endpoints.write(encode('endpoint_key', entry), undefined);
     }
@@ -190,20 +195,33 @@ export class KernelTables {
     if (segment?.isEncrypted === false)
       value =
         entry.port === -1
-          ? this.#remoteEndpoint(entry.vtep, segment.mtuBytes)
-          : this.#localEndpoint(entry.port, segment);
+          ? this.#remoteEndpoint(entry, segment.mtuBytes)
+          : this.#localEndpoint(entry, segment);
     this.#maps.endpoints.write(encode('endpoint_key', entry), value);
+    this.#writeIdentity(entry, value);
   }
 
-  #localEndpoint(port: number, { isIngress, mtuBytes }: Entry<'segmentsSet'>): Buffer | undefined {
+  /** Other nodes address a local endpoint by its identity MAC. */
+  #writeIdentity(
+    { vni, mac, port, identityMac }: Entry<'fdbSet'>,
+    value: Buffer | undefined,
+  ): void {
+    if (port !== -1 && identityMac !== mac)
+      this.#maps.endpoints.write(encode('endpoint_key', { vni, mac: identityMac }), value);
+  }
+
+  #localEndpoint(
+    { port, mac }: Entry<'fdbSet'>,
+    { isIngress, mtuBytes }: Entry<'segmentsSet'>,
+  ): Buffer | undefined {
     const links = this.#links.get(port);
     if (links === undefined) return undefined;
     const flags = IS_LOCAL | (links.isOnHost ? IS_ON_HOST : 0) | (isIngress ? IS_INGRESS : 0);
-    return encode('endpoint', { ifindex: links.veth, mtu: mtuBytes, flags });
+    return encode('endpoint', { ifindex: links.veth, mtu: mtuBytes, flags, mac });
   }
 
-  #remoteEndpoint(index: number, segmentBytes: number): Buffer | undefined {
-    const vtep = this.#vteps.get(index);
+  #remoteEndpoint(entry: Entry<'fdbSet'>, segmentBytes: number): Buffer | undefined {
+    const vtep = this.#vteps.get(entry.vtep);
     const route = vtep && this.#routeTo(vtep.address);
     if (vtep === undefined || route === undefined) return undefined;
     const mtuBytes = Math.min(segmentBytes, this.#pathLimits.get(vtep.address) ?? segmentBytes);
@@ -217,6 +235,7 @@ export class KernelTables {
       mtu: mtuBytes,
       vtep: vtep.words,
       udp_port: vtep.udpPort,
+      mac: entry.identityMac,
       flags: (direct ? SEND_DIRECT : 0) | (byDevice ? SEND_BY_DEVICE : 0),
       ...(direct && { ifindex: direct.ifindex, source: direct.source, next_hop: direct.nextHop }),
     });

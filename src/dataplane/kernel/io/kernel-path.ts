@@ -12,6 +12,7 @@ import {
   withNetlink,
 } from '../../io/index.js';
 import type { TablesUpdate } from '../../overlay/index.js';
+import { AdoptedIdentities } from '../core/adopted-identities.js';
 import { KernelTables } from '../core/kernel-tables.js';
 import {
   CONSTANTS,
@@ -61,6 +62,8 @@ export interface KernelServices {
   refreshLinks(): void;
   /** Deletes the entries of an earlier agent that were not confirmed. */
   settle(): void;
+  /** Deletes the unconfirmed backends of an earlier agent that have one of these addresses. */
+  settleBackends(addresses: readonly (readonly number[])[]): void;
   /** Called when the maps are no longer updated. */
   abandon(): void;
   close(): void;
@@ -78,6 +81,7 @@ export class KernelPath<Services extends KernelServices = KernelServices> {
   readonly #started: Started;
   readonly #onBypass: KernelPathOptions['onBypass'];
   readonly #tables: KernelTables;
+  readonly #adopted: AdoptedIdentities;
   readonly #underlays: Underlays;
   readonly #stops: (() => void)[] = [];
   /** Address families whose routes must be looked up again; true: IPv6. */
@@ -102,6 +106,7 @@ export class KernelPath<Services extends KernelServices = KernelServices> {
     this.#onBypass = options.onBypass;
     this.#veths = new Veths(programs, () => this.#settling?.refresh());
     this.#underlays = new Underlays(programs, (index) => this.#attach(index));
+    this.#adopted = new AdoptedIdentities(programs.maps);
     this.#tables = new KernelTables(programs.maps, options.udpPort, (address) =>
       this.#underlays.routeTo(address),
     );
@@ -168,6 +173,8 @@ export class KernelPath<Services extends KernelServices = KernelServices> {
 
   /** In effect on return. */
   apply(update: TablesUpdate): void {
+    // First, or an adopted backend would lead to the next holder of its address.
+    this.#guard(() => this.flows.settleBackends(this.#adopted.takeReassigned(update)));
     this.#guard(() => this.#tables.apply(update));
     this.#guard(() => this.flows.apply(update));
   }
@@ -322,6 +329,7 @@ export class KernelPath<Services extends KernelServices = KernelServices> {
     this.#stopSettling();
     this.#tables.settle();
     this.flows.settle();
+    this.#adopted.clear();
     const links = await listLinks(netlink);
     await this.#underlays.settle(netlink, links);
     this.#writeSettings();

@@ -14,6 +14,7 @@ import {
   MAPS,
   type MapName,
   type MapShape,
+  OLD_ENDPOINTS,
 } from '../wire/layout.js';
 import {
   BpfMap,
@@ -116,6 +117,11 @@ export class Programs {
       const shape = { ...MAPS[name], entriesMax: this.#entriesOf(MAPS[name]) };
       this.maps[name] = new BpfMap(found?.get(label) ?? this.#own(createMap(label, shape)), shape);
     }
+    // The earlier programs go on with their own map until they are replaced.
+    const old = found?.get(OLD_ENDPOINTS.name);
+    if (old === undefined) return;
+    for (const [key, value] of new BpfMap(old, OLD_ENDPOINTS.shape).entries())
+      this.maps.endpoints.set(key, OLD_ENDPOINTS.convert(key, value));
   }
 
   #entriesOf({ type, entriesMax }: MapShape): number {

@@ -73,6 +73,8 @@ export const STRUCTS = {
     next_hop: 'be32',
     udp_port: 'be16',
     flags: 'u16',
+    mac: 'mac',
+    zero: 'u16',
   },
   neighbor_key: { vni: 'u32', address: 'address' },
   counters: {
@@ -228,7 +230,8 @@ const recent = (value: keyof Structs) =>
 export const MAPS = {
   settings: shape('array', 4, sizeOf('settings'), 1),
   ports: shape('hash', 4, sizeOf('port'), 8192),
-  endpoints: shape('hash', sizeOf('endpoint_key'), sizeOf('endpoint'), 65_536),
+  /** Local endpoints have two entries. */
+  endpoints: shape('hash', sizeOf('endpoint_key'), sizeOf('endpoint'), 65_536 + 4096),
   neighbors: shape('hash', sizeOf('neighbor_key'), sizeOf('mac'), 131_072),
   /** This node's underlay addresses. */
   addresses: shape('hash', sizeOf('address'), 1, 1024),
@@ -264,12 +267,24 @@ export const MAPS = {
 
 export type MapName = keyof typeof MAPS;
 
-/** These maps were released under other names, by which the next agent adopts them. */
+/** The next agent adopts maps by these names: the released ones, or a new one where a layout has changed. */
 const RELEASED_NAMES: Partial<Record<MapName, string>> = {
   backend_slots: 'turns',
+  endpoints: 'endpoints2',
   external_devs: 'gates',
   oversize_udp_flows: 'detours',
 };
+
+/** The endpoints of 0.2 and earlier, whose values end before `mac`. */
+export const OLD_ENDPOINTS = {
+  name: 'sh1_endpoints',
+  shape: { ...MAPS.endpoints, valueBytes: offsetsOf('endpoint').mac },
+  /** Returns the value in today's layout. Frames keep their destination, as they did. */
+  convert: (key: Buffer, value: Buffer): Buffer => {
+    const { mac } = decode('endpoint_key', key);
+    return encode('endpoint', { mac }).fill(value, 0, value.length);
+  },
+} as const;
 
 /** The name that the kernel and `bpftool map` show: at most 15 characters. */
 export function loadedMapName(name: MapName): string {

@@ -3,6 +3,7 @@ import { type Mac, parseMac } from '../../wire/ethernet.js';
 import { endpointStateOf } from '../wire/endpoint-record.js';
 import {
   addressIn,
+  createFdbEntry,
   type DeriveStats,
   exclusionOf,
   type LocalPort,
@@ -27,7 +28,7 @@ export function claimsOfPort(
   if (plan === undefined) return ['networkUnknown'];
   const mac = parseMac(port.mac);
   if (mac === undefined) return ['refused'];
-  const entry = { vtep: vtepKey(self.vtep), port: port.id, isStatic: false };
+  const entry = createFdbEntry(port, vtepKey(self.vtep), port.id);
   return [{ key, fdb: { mac, entry }, ...endpointClaim(self.id, port, mac, plan, true) }];
 }
 
@@ -44,11 +45,12 @@ export function claimsOfRecord(
   if (ownerState === 'dead' && plan?.vni === record.vni) {
     const draining = { ...record, state: 'draining', isFailing: undefined } as const;
     const { task } = endpointClaim(owner, draining, mac, plan, false);
-    return ['suspended', { key, addresses: [], ...(task && { task }) }];
+    const suspended = { mac, identityMac: parseMac(record.identityMac ?? '') };
+    return ['suspended', { key, addresses: [], ...(task && { task, suspended }) }];
   }
   if (exclusion !== undefined) return [exclusion];
   const remote = remoteOf({ address: record.vtepAddress, udpPort: record.vtepPort }, true);
-  const fdb = { mac, entry: { vtep: remote.key, port: undefined, isStatic: false } };
+  const fdb = { mac, entry: createFdbEntry(record, remote.key, undefined) };
   const current = { ...record, state: endpointStateOf(record, ownerState) };
   return [{ key, remote, fdb, ...endpointClaim(owner, current, mac, plan as SegmentPlan, false) }];
 }

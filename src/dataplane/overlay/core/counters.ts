@@ -69,7 +69,7 @@ export const OVERLAY_DROPS = [
   'oversized',
   /** The source MAC belongs to a VTEP other than the sender. */
   'mac_spoofed',
-  /** No endpoint has the destination MAC; on the kernel path also the source MAC. */
+  /** No endpoint has the destination MAC, as when the sender meant an earlier holder of the address; on the kernel path also the source MAC. */
   'mac_unknown',
   /** The destination is behind another VTEP: frames are not forwarded between tunnels (split horizon). */
   'mac_remote',

@@ -12,9 +12,11 @@ import { SEGMENTS_MAX } from './counters.js';
 import { ingressSubnets } from './ingress-addresses.js';
 import { type AddressFamily, overlayMtuBytes } from './mtu.js';
 import {
+  type EndpointIdentity,
   FDB_ENTRIES_MAX,
   type FdbEntry,
   FLOOD_MAX,
+  hasOtherIdentity,
   NEIGHBORS_MAX,
   OWN_ADDRESSES_MAX,
   PORTS_MAX,
@@ -57,6 +59,7 @@ export interface LocalPort {
   /** May send from any MAC; default false. */
   readonly isTrusted?: boolean | undefined;
   // As in `EndpointRecord`.
+  readonly identityMac?: string | undefined;
   readonly service?: EndpointRecord['service'] | undefined;
   readonly state?: EndpointRecord['state'] | undefined;
   readonly isFailing?: true | undefined;
@@ -237,6 +240,25 @@ export function addressIn({ subnets }: SegmentPlan, cidr: string): string | unde
     : undefined;
 }
 
+/** The FDB entry of an endpoint. @param port Its id, if the endpoint is local. */
+export function createFdbEntry(
+  endpoint: Pick<LocalPort, 'identityMac'>,
+  vtep: VtepKey,
+  port: string | undefined,
+): FdbEntry {
+  const identityMac = parseMac(endpoint.identityMac ?? '');
+  return { vtep, port, isStatic: false, ...(identityMac !== undefined && { identityMac }) };
+}
+
+/** `undefined` if the endpoint's agent is older than identities. */
+export function parseIdentity(
+  endpoint: Pick<LocalPort, 'mac' | 'identityMac'>,
+  vni: number,
+): EndpointIdentity | undefined {
+  const [mac, identityMac] = [parseMac(endpoint.mac), parseMac(endpoint.identityMac ?? '')];
+  return mac && identityMac ? { vni, mac, identityMac } : undefined;
+}
+
 /** The canonical form of a VIP; `undefined` if it is malformed. */
 export function canonicalVip(address: string): string | undefined {
   return parseAddress(address) && ipaddr.process(address).toString();
@@ -279,6 +301,7 @@ interface Claim {
   readonly createdAtMs: number;
   readonly segment: SegmentDraft;
   readonly mac: string;
+  readonly identityMac?: string | undefined;
   readonly addresses: readonly string[];
   readonly vtep: VtepAddress;
   readonly port: LocalPort | undefined;
@@ -366,9 +389,9 @@ class Derivation {
       const segment = this.#segmentOf(record, states.get(owner));
       if (segment === undefined) continue;
       const vtep = { address: record.vtepAddress, udpPort: record.vtepPort };
-      const { createdAtMs, mac, addresses, service, isFailing } = record;
+      const { createdAtMs, mac, identityMac, addresses, service, isFailing } = record;
       const state = endpointStateOf(record, states.get(owner));
-      const endpoint = { owner, createdAtMs, mac, addresses, segment, vtep };
+      const endpoint = { owner, createdAtMs, mac, identityMac, addresses, segment, vtep };
       claims.push({ ...endpoint, service, state, isFailing, port: undefined });
     }
     return claims;
@@ -407,7 +430,7 @@ class Derivation {
       this.#stats.refused += 1;
     } else {
       this.#fdbSize += 1;
-      segment.fdb.set(mac, { vtep: vtepKey(vtep), port: port?.id, isStatic: false });
+      segment.fdb.set(mac, createFdbEntry(claim, vtepKey(vtep), port?.id));
       const addresses = claim.addresses.filter((cidr) => this.#addNeighbor(segment, cidr, mac));
       addTask(segment, claim, mac, addresses);
     }
@@ -415,7 +438,7 @@ class Derivation {
 
   /**
    * Tasks of dead nodes are drained: they get no new flows, but existing ones stay, since the node may
-   * only be unreachable for a while.
+   * only be unreachable for a while. A task whose address has passed to another identity is left out.
    */
   #drainDeadTasks(): void {
     const dead = new Set(
@@ -425,6 +448,7 @@ class Derivation {
       const segment = this.#segments.get(record.networkId);
       const mac = parseMac(record.mac);
       if (!dead.has(owner) || segment?.vni !== record.vni || mac === undefined) continue;
+      if (hasOtherIdentity(segment.fdb.get(mac), parseMac(record.identityMac ?? ''))) continue;
       const task = { service: record.service, state: 'draining', port: undefined } as const;
       addTask(segment, task, mac, record.addresses);
     }

@@ -106,6 +106,8 @@ export interface FdbSet {
   readonly port: number;
   /** Index of the VTEP if `port` is -1. */
   readonly vtep: number;
+  /** As in `FdbEntry`; equal to `mac` if the endpoint has none. */
+  readonly identityMac: number;
 }
 
 /** Tables with the indexes by which the packet thread and the driver address VTEPs and ports. */
@@ -271,14 +273,14 @@ export class TableWriter {
     const { fdb } = this.#segment(vni);
     const before = fdb.get(mac);
     setOrDelete(fdb, mac, entry);
-    if (before?.vtep === entry?.vtep && before?.port === entry?.port) return;
+    if (sameFields(before, entry)) return;
     if (entry === undefined) {
       this.#update.fdbRemoved.push({ vni, mac });
       return;
     }
     const port = entry.port === undefined ? -1 : this.#portIndexes.of(entry.port);
     const vtep = port === -1 ? this.#vtepIndexes.of(entry.vtep) : -1;
-    this.#update.fdbSet.push({ vni, mac, port, vtep });
+    this.#update.fdbSet.push({ vni, mac, port, vtep, identityMac: entry.identityMac ?? mac });
   }
 
   setNeighbor(vni: number, text: string, mac: Mac | undefined): void {

@@ -1,5 +1,5 @@
 import { OUTPUTS_MAX, type PacketBatch } from '../../core/batch.js';
-import { ETHERNET_TYPE_OFFSET } from '../../wire/ethernet.js';
+import { ETHERNET_TYPE_OFFSET, writeMac } from '../../wire/ethernet.js';
 import type { CounterWriter } from './counters.js';
 import { FlowHasher } from './inner.js';
 import type { SegmentState, SegmentTable } from './segments.js';
@@ -22,11 +22,9 @@ export class GeneratedFrames {
   /** Sends the frame at `offset` to its destination MAC, on this node or behind a VTEP. */
   send(batch: PacketBatch, segment: SegmentState, offset: number, length: number): undefined {
     const { view } = batch;
-    const location = this.#tables.locate(
-      segment.slot,
-      view.getUint16(offset),
-      view.getInt32(offset + 2),
-    );
+    const high = view.getUint16(offset);
+    const low = view.getInt32(offset + 2);
+    const location = this.#tables.locate(segment.slot, high, low);
     if (location === ABSENT) return this.#counters.drop('vip_unreachable');
     if (batch.outCount >= OUTPUTS_MAX) return this.#counters.drop('batch_full');
     if ((location & 1) === 1) {
@@ -35,6 +33,7 @@ export class GeneratedFrames {
     }
     const etherType = view.getUint16(offset + ETHERNET_TYPE_OFFSET);
     const hash = flows.hash(view, offset, offset + length, etherType);
+    writeMac(view, offset, this.#tables.identityMac(segment.slot, high, low));
     batch.emitToVtep(-1, offset, length, location >>> 1, segment.vni, hash, segment.isEncrypted);
     this.#counters.sent(segment.countersAt, length);
   }

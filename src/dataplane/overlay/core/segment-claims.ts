@@ -20,6 +20,7 @@ import type { TableWriter } from './diff.js';
 import {
   type FdbEntry,
   FLOOD_MAX,
+  hasOtherIdentity,
   VIP_MAC,
   type Vip,
   type VipBackend,
@@ -35,6 +36,8 @@ export interface Claim {
   readonly seniority?: Seniority;
   readonly remote?: { readonly key: VtepKey; readonly vtep: VtepAddress; readonly floods: boolean };
   readonly fdb?: { readonly mac: Mac; readonly entry: FdbEntry };
+  /** Set for the task of a dead node, which is a backend until another identity gets its MAC. */
+  readonly suspended?: { readonly mac: Mac; readonly identityMac: Mac | undefined };
   /** Canonical. Granted only together with the MAC. */
   readonly addresses: readonly string[];
   readonly task?: Task & { readonly serviceId: string };
@@ -70,6 +73,7 @@ export class SegmentClaims {
   readonly vni: number;
   #plan: SegmentPlan | undefined;
   readonly #byMac = new MultiMap<Mac, Claim>();
+  readonly #bySuspendedMac = new MultiMap<Mac, Claim>();
   readonly #byAddress = new MultiMap<string, Claim>();
   readonly #bySender = new MultiMap<string, Claim>();
   readonly #byFloodedVtep = new MultiMap<VtepKey, Claim>();
@@ -96,7 +100,7 @@ export class SegmentClaims {
   }
 
   setClaim(claim: Claim, isPresent: boolean): void {
-    const { remote, fdb, addresses } = claim;
+    const { remote, fdb, suspended, addresses } = claim;
     if (remote !== undefined) {
       this.#bySender.set(remote.vtep.address, claim, isPresent);
       this.#marked.senders.add(remote.vtep.address);
@@ -112,6 +116,10 @@ export class SegmentClaims {
     if (fdb !== undefined) {
       this.#byMac.set(fdb.mac, claim, isPresent);
       this.#marked.macs.add(fdb.mac);
+    }
+    if (suspended !== undefined) {
+      this.#bySuspendedMac.set(suspended.mac, claim, isPresent);
+      this.#marked.macs.add(suspended.mac);
     }
     this.#setTask(claim, isPresent);
   }
@@ -176,6 +184,8 @@ export class SegmentClaims {
         this.#setTask(claim, claim === first);
         for (const address of claim.addresses) addresses.add(address);
       }
+      for (const claim of this.#bySuspendedMac.get(mac))
+        this.#setTask(claim, !hasOtherIdentity(first?.fdb?.entry, claim.suspended?.identityMac));
     }
     for (const address of addresses) {
       for (const claim of this.#byAddress.get(address)) this.#setTask(claim, this.#hasMac(claim));

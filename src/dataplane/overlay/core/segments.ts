@@ -13,7 +13,13 @@ import {
   type VtepSet,
 } from './diff.js';
 import { FloodLimiter, type FloodLimits } from './flood-limiter.js';
-import { FDB_ENTRIES_MAX, NEIGHBORS_MAX, OWN_ADDRESSES_MAX, VTEPS_MAX } from './tables.js';
+import {
+  FDB_ENTRIES_MAX,
+  NEIGHBORS_MAX,
+  OWN_ADDRESSES_MAX,
+  PORTS_MAX,
+  VTEPS_MAX,
+} from './tables.js';
 import { ABSENT, WordTable } from './word-table.js';
 
 /** Rate limits of one segment. */
@@ -55,6 +61,10 @@ export class SegmentTable {
   readonly #slots: (SegmentState | undefined)[] = [];
   readonly #slotOfVni: WordTable;
   readonly #fdb: WordTable;
+  /** By MAC. */
+  readonly #identities: WordTable;
+  /** The locations of local ports, by identity MAC. */
+  readonly #localIdentities: WordTable;
   readonly #neighbors: WordTable;
   readonly #senders: WordTable;
   #own: WordTable;
@@ -71,6 +81,8 @@ export class SegmentTable {
     this.#seed = seed;
     this.#slotOfVni = new WordTable(SEGMENTS_MAX, seed);
     this.#fdb = new WordTable(FDB_ENTRIES_MAX, seed);
+    this.#identities = new WordTable(FDB_ENTRIES_MAX, seed);
+    this.#localIdentities = new WordTable(PORTS_MAX, seed);
     this.#neighbors = new WordTable(NEIGHBORS_MAX, seed);
     this.#senders = new WordTable(SENDERS_MAX, seed);
     this.#own = new WordTable(OWN_ADDRESSES_MAX, seed);
@@ -87,6 +99,17 @@ export class SegmentTable {
   /** Location of a MAC: VTEP index * 2, port index * 2 + 1, or `ABSENT`. */
   locate(slot: number, macHigh: number, macLow: number): number {
     return this.#fdb.get(slot, macHigh, macLow, 0, 0);
+  }
+
+  /** As `locate`, for a frame from another node: a local port is also found by its identity MAC. */
+  locateReceiver(slot: number, macHigh: number, macLow: number): number {
+    const location = this.#localIdentities.get(slot, macHigh, macLow, 0, 0);
+    return location === ABSENT ? this.locate(slot, macHigh, macLow) : location;
+  }
+
+  /** The destination to write into a frame for this MAC when it leaves the node, or `ABSENT`. */
+  identityMac(slot: number, macHigh: number, macLow: number): number {
+    return this.#identities.get(slot, macHigh, macLow, 0, 0);
   }
 
   /** The MAC of an address, or `ABSENT`. */
@@ -121,6 +144,11 @@ export class SegmentTable {
 
   portMac(port: number): Mac {
     return macOf(this.portMacHigh[port] as number, (this.portMacLow[port] as number) >>> 0);
+  }
+
+  writePortMac(port: number, view: DataView, at: number): void {
+    view.setUint16(at, this.portMacHigh[port] as number);
+    view.setInt32(at + 2, this.portMacLow[port] as number);
   }
 
   /** Whether the MAC at `at` is the port's own. */
@@ -163,6 +191,9 @@ export class SegmentTable {
     for (const segment of update.segmentsSet)
       refused += this.#setSegment(segment, counters, nowMs) ? 0 : 1;
     for (const port of update.portsSet) refused += this.#setPort(port) ? 0 : 1;
+    // All first, so that replaced entries leave room in a full table.
+    for (const { vni, mac } of update.fdbSet)
+      this.#removeFdb(this.#slotOfVni.get(vni, 0, 0, 0, 0), mac);
     for (const entry of update.fdbSet) refused += this.#setFdb(entry) ? 0 : 1;
     for (const { vni, address, mac } of update.neighborsSet) {
       const slot = this.#slotOfVni.get(vni, 0, 0, 0, 0);
@@ -177,8 +208,7 @@ export class SegmentTable {
 
   #removeAll(update: TablesUpdate, counters: Float64Array): void {
     const slotOf = (vni: number) => this.#slotOfVni.get(vni, 0, 0, 0, 0);
-    for (const { vni, mac } of update.fdbRemoved)
-      this.#fdb.delete(slotOf(vni), macHigh(mac), macLow(mac), 0, 0);
+    for (const { vni, mac } of update.fdbRemoved) this.#removeFdb(slotOf(vni), mac);
     for (const { vni, address } of update.neighborsRemoved)
       this.#neighbors.delete(slotOf(vni), ...address);
     for (const { vni, address } of update.sendersRemoved)
@@ -265,9 +295,24 @@ export class SegmentTable {
     this.portSegment[index] = undefined;
   }
 
-  #setFdb({ vni, mac, port, vtep }: FdbSet): boolean {
+  #setFdb({ vni, mac, port, vtep, identityMac }: FdbSet): boolean {
     const slot = this.#slotOfVni.get(vni, 0, 0, 0, 0);
     const value = port === -1 ? vtep * 2 : port * 2 + 1;
-    return slot !== ABSENT && this.#fdb.set(slot, macHigh(mac), macLow(mac), 0, 0, value);
+    if (slot === ABSENT || !this.#fdb.set(slot, macHigh(mac), macLow(mac), 0, 0, value))
+      return false;
+    this.#identities.set(slot, macHigh(mac), macLow(mac), 0, 0, identityMac);
+    if (port === -1) return true;
+    return this.#localIdentities.set(slot, macHigh(identityMac), macLow(identityMac), 0, 0, value);
+  }
+
+  #removeFdb(slot: number, mac: number): void {
+    const [high, low] = [macHigh(mac), macLow(mac)];
+    const location = this.locate(slot, high, low);
+    if (location === ABSENT) return;
+    const identityMac = this.identityMac(slot, high, low);
+    if ((location & 1) === 1)
+      this.#localIdentities.delete(slot, macHigh(identityMac), macLow(identityMac), 0, 0);
+    this.#identities.delete(slot, high, low, 0, 0);
+    this.#fdb.delete(slot, high, low, 0, 0);
   }
 }

@@ -44,6 +44,29 @@ export interface FdbEntry {
   readonly port: string | undefined;
   /** Configured on this node only; excluded from `tablesDigest`. */
   readonly isStatic: boolean;
+  /** Replaces the MAC as the destination of frames between nodes. Absent for older agents and configured VTEPs. */
+  readonly identityMac?: Mac;
+}
+
+/** An endpoint's MAC in a segment, and the identity that it holds the MAC with. */
+export interface EndpointIdentity {
+  readonly vni: number;
+  readonly mac: number;
+  readonly identityMac: number;
+}
+
+/** Whether frames to an endpoint would be sent to another, which has the `holder` entry for its MAC. */
+export function hasOtherIdentity(
+  holder: FdbEntry | undefined,
+  identityMac: number | undefined,
+): boolean {
+  if (holder?.identityMac === undefined || identityMac === undefined) return false;
+  return holder.identityMac !== identityMac;
+}
+
+/** Whether the tables give the endpoint's MAC to another identity. */
+export function isSuperseded(tables: Tables, { vni, mac, identityMac }: EndpointIdentity): boolean {
+  return hasOtherIdentity(tables.segments.get(vni)?.fdb.get(mac as Mac), identityMac);
 }
 
 /** A VXLAN segment: one network, identified by its VNI. */

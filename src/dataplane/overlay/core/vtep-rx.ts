@@ -221,12 +221,14 @@ export class VtepRx {
     if (this.#targetMacLow !== low || this.#targetMacHigh !== high) {
       this.#targetMacHigh = high;
       this.#targetMacLow = low;
-      this.#targetLocation = this.#tables.locate(segment.slot, high, low);
+      this.#targetLocation = this.#tables.locateReceiver(segment.slot, high, low);
     }
     const location = this.#targetLocation;
     if (location === ABSENT) return this.#counters.drop('mac_unknown');
     if ((location & 1) === 0) return this.#counters.drop('mac_remote');
     if (batch.outCount >= OUTPUTS_MAX) return this.#counters.drop('batch_full');
+    // The frame may be addressed to the port's identity MAC.
+    this.#tables.writePortMac(location >>> 1, view, offset);
     const end = offset + length;
     if (segment.vipCount > 0) {
       const etherType = view.getUint16(offset + ETHERNET_TYPE_OFFSET);

@@ -9,6 +9,8 @@ import {
   ETHERTYPE_QINQ,
   ETHERTYPE_VLAN,
   MAC_GROUP_BIT_HIGH,
+  macHigh,
+  macLow,
 } from '../../wire/ethernet.js';
 import { ArpNdProxy } from './arp-nd.js';
 import type { BatchClock } from './batch-clock.js';
@@ -45,6 +47,8 @@ export class VtepTx {
   #macHigh = -1;
   #macLow = -1;
   #location = ABSENT;
+  #identityHigh = 0;
+  #identityLow = 0;
 
   constructor(
     tables: SegmentTable,
@@ -139,16 +143,26 @@ export class VtepTx {
       this.#macHigh = high;
       this.#macLow = low;
       this.#location = isGroup ? ABSENT : this.#tables.locate(segment.slot, high, low);
+      if ((this.#location & 1) === 0) {
+        const identityMac = this.#tables.identityMac(segment.slot, high, low);
+        this.#identityHigh = macHigh(identityMac) | 0;
+        this.#identityLow = macLow(identityMac) | 0;
+      }
     }
     const location = this.#location;
     const length = end - offset;
     if (location === ABSENT) {
       if (this.#isRewritten) return this.#counters.drop('vip_unreachable');
+      // The proxy may still use a backend that has left the tables. A copy would reach the next holder of its address.
+      if (segment.isIngress && (high & MAC_GROUP_BIT_HIGH) === 0)
+        return this.#counters.drop('mac_unknown');
       return this.#flood(batch, row, segment, port, offset, end, etherType);
     }
     if (batch.outCount >= OUTPUTS_MAX) return this.#counters.drop('batch_full');
     if ((location & 1) === 0) {
       const hash = this.#flows.hash(view, offset, end, etherType);
+      view.setUint16(offset, this.#identityHigh);
+      view.setInt32(offset + 2, this.#identityLow);
       batch.emitToVtep(row, offset, length, location >>> 1, segment.vni, hash, segment.isEncrypted);
       this.#counters.sent(segment.countersAt, length);
     } else if (location >>> 1 === port) {

@@ -27,6 +27,7 @@ const schema = z.object({
   networkId: z.string().min(1).max(64),
   vni: z.int().min(0).max(VNI_MAX),
   mac,
+  identityMac: mac.exactOptional(),
   addresses: z.array(cidr).max(ENDPOINT_ADDRESSES_MAX).readonly(),
   name,
   aliases: z.array(name).max(ENDPOINT_ALIASES_MAX).readonly(),
@@ -63,6 +64,11 @@ export interface EndpointRecord {
   readonly vni: number;
   /** `02:42:0a:00:01:05`. */
   readonly mac: string;
+  /**
+   * The destination MAC that other nodes write into frames for this endpoint; see `deriveIdentityMac`. Absent if its
+   * agent is older than this field, and accepts only `mac`.
+   */
+  readonly identityMac?: string;
   /** `10.0.1.5/24`, `fd00::5/64`. */
   readonly addresses: readonly string[];
   readonly name: string;

@@ -19,7 +19,13 @@ import { NO_TABLES, PORTS_MAX } from '../../../../src/dataplane/overlay/core/tab
 import { BACKENDS_MAX } from '../../../../src/dataplane/services/balance/backend-set.js';
 import { balanceOfLabels } from '../../../../src/dataplane/services/balance/labels.js';
 import { diffTables } from '../../../support/diff-tables.js';
-import { endpointOf, inputsOf, macOfEndpoint, portOf } from '../../../support/overlay.js';
+import {
+  endpointOf,
+  identityOfEndpoint,
+  inputsOf,
+  macOfEndpoint,
+  portOf,
+} from '../../../support/overlay.js';
 
 const { balance } = balanceOfLabels({});
 const subnets = [{ subnet: '10.0.0.0/16' }, { subnet: 'fd00:1::/64' }];
@@ -115,6 +121,7 @@ function changeAtRandom(node: ReturnType<typeof twins>, prng: Prng): void {
     networkId,
     mac: macOfEndpoint(1 + prng.nextBelow(8)),
     addresses: [`${address()}/16`, `${address()}/16`],
+    ...mostly({ identityMac: identityOfEndpoint(1, serviceId) }),
     createdAtMs: prng.nextBelow(3),
     state: pick('starting', 'ready', 'draining'),
     ...(prng.chance(0.2) && { isFailing: true as const }),

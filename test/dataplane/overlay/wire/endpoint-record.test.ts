@@ -1,5 +1,6 @@
 import fc from 'fast-check';
 import t from 'tap';
+import { deriveIdentityMac } from '../../../../src/dataplane/overlay/io/identity-mac.js';
 import {
   decodeEndpointRecord,
   type EndpointRecord,
@@ -91,4 +92,22 @@ t.test('decoding never throws', async () => {
     ),
     { numRuns: fuzzRuns(500) },
   );
+});
+
+t.test('the identity MAC is fixed, and differs between the holders of an address', async (t) => {
+  const endpoint = { networkId: 'n', mac: '02:42:0a:00:01:05', name: 'shop.1' };
+  const shop = { ...endpoint, service: { id: 'shop' } };
+  t.equal(deriveIdentityMac(shop), 'aa:21:5c:5f:e1:97');
+  t.equal(deriveIdentityMac(endpoint), '86:75:45:4d:1d:0d');
+  t.equal(deriveIdentityMac({ ...shop, name: 'shop.2' }), deriveIdentityMac(shop));
+  const macs = [
+    shop,
+    endpoint,
+    { ...endpoint, name: 'shop' },
+    { ...shop, service: { id: 'admin' } },
+    { ...shop, networkId: 'm' },
+    { ...shop, mac: '02:42:0a:00:01:06' },
+  ].map(deriveIdentityMac);
+  t.equal(new Set(macs).size, macs.length);
+  for (const mac of macs) t.match(mac, /^.[26ae](:..){5}$/, 'unicast and locally administered');
 });

@@ -2,6 +2,7 @@ import { deepStrictEqual as same } from 'node:assert';
 import t from 'tap';
 import { memoryMaps } from '../../../../bench/scale/memory-maps.js';
 import { Prng } from '../../../../src/base/prng.js';
+import { encode } from '../../../../src/dataplane/kernel/wire/layout.js';
 import { Balancer } from '../../../../src/dataplane/services/balance/balancer.js';
 import { DEFAULT_BALANCE } from '../../../../src/dataplane/services/balance/config.js';
 import { KernelVips } from '../../../../src/dataplane/services/kernel/core/kernel-vips.js';
@@ -121,3 +122,20 @@ t.test(
     expectLeft([], 'all others once the tables are complete');
   },
 );
+
+t.test('deletes the adopted backends whose address has a new holder', async (t) => {
+  const maps = memoryMaps();
+  const id = { vni: 1, number: 7 };
+  const words6 = (n: number) => [0xfd00_0000 | 0, 0, 0, n];
+  for (const item of [1, 2, 3])
+    maps.backends.set(
+      encode('service_item', { ...id, item }),
+      encode('backend', { address4: [0, 0, 0xffff, item], address6: words6(item) }),
+    );
+  const tables = new ServiceTables(maps);
+  tables.settleBackends([[0, 0, 0xffff, 1], words6(3)]);
+  t.strictSame(
+    [1, 2, 3].map((number) => tables.hasBackend(id, number)),
+    [false, true, false],
+  );
+});

@@ -162,6 +162,16 @@ export class ServiceTables {
     for (const map of Object.values(this.#maps)) map.settle();
   }
 
+  /** As `settle`, for the backends with one of these addresses. */
+  settleBackends(addresses: readonly (readonly number[])[]): void {
+    if (addresses.length === 0) return;
+    const stale = new Set(addresses.map(String));
+    this.#maps.backends.settle((_, value) => {
+      const { address4, address6 } = decode('backend', value);
+      return stale.has(String(address4)) || stale.has(String(address6));
+    });
+  }
+
   /**
    * Deletes the services that an earlier agent had on these networks, except for those that this one has or expects.
    *

@@ -166,6 +166,10 @@ export class KernelFlows implements FlowOffload, KernelServices {
     if (!this.#parts.accounting.isEmpty) this.#sweepSoon();
   }
 
+  settleBackends(addresses: readonly (readonly number[])[]): void {
+    this.#parts.tables.settleBackends(addresses);
+  }
+
   /** The maps are no longer updated: open flows continue, and new ones go to the packet thread and the proxy. */
   abandon(): void {
     this.isAdopting = false;

@@ -1,0 +1,40 @@
+import { MultiMap, setOrDelete } from '../../base/collections.js';
+import { isSuperseded, type TablesChange } from '../../dataplane/overlay/index.js';
+import type { BackendRow } from '../network/proxy/protocol.js';
+
+/**
+ * Selects the backends of published ports from the tasks on the ingress network. The record of a lost node's task can
+ * outlast its address: a task is no backend while the tables give its MAC to another identity.
+ */
+export class IngressBackends {
+  readonly #tasks = new Map<string, BackendRow>();
+  readonly #selected = new Map<string, BackendRow>();
+  readonly #idsByMac = new MultiMap<number, string>();
+  readonly #changed = new Set<string>();
+
+  /** `undefined` removes the task. */
+  set(id: string, task: BackendRow | undefined): void {
+    const before = this.#tasks.get(id);
+    if (before === task) return;
+    if (before?.identity) this.#idsByMac.set(before.identity.mac, id, false);
+    if (task?.identity) this.#idsByMac.set(task.identity.mac, id, true);
+    setOrDelete(this.#tasks, id, task);
+    this.#changed.add(id);
+  }
+
+  /** Returns how the backends differ from those of the last call. */
+  takeChanges({ update, published }: TablesChange) {
+    for (const { mac } of [...update.fdbRemoved, ...update.fdbSet])
+      for (const id of this.#idsByMac.get(mac)) this.#changed.add(id);
+    const changes = [...this.#changed].flatMap((id) => {
+      const before = this.#selected.get(id);
+      const task = this.#tasks.get(id);
+      const after =
+        task?.identity && isSuperseded(published.tables, task.identity) ? undefined : task;
+      setOrDelete(this.#selected, id, after);
+      return before === after ? [] : { id, before, after };
+    });
+    this.#changed.clear();
+    return changes;
+  }
+}

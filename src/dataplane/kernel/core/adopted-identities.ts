@@ -1,0 +1,46 @@
+import { entryOf } from '../../../base/collections.js';
+import type { TablesUpdate } from '../../overlay/index.js';
+import { CONSTANTS, decode } from '../wire/layout.js';
+import type { ByteMap } from './mirror.js';
+
+type Words = readonly number[];
+
+/** Who held which addresses in the maps of an earlier agent, whose backends are adopted by address. */
+export class AdoptedIdentities {
+  /** By VNI and MAC. */
+  readonly #holders = new Map<string, { identityMac?: number; readonly addresses: Words[] }>();
+
+  constructor(maps: Readonly<Record<'endpoints' | 'neighbors', ByteMap>>) {
+    const holderOf = (vni: number, mac: number) =>
+      entryOf(this.#holders, `${vni} ${mac}`, () => ({ addresses: [] }));
+    for (const [keyBytes, valueBytes] of maps.endpoints.entries()) {
+      const key = decode('endpoint_key', keyBytes);
+      const { mac, flags } = decode('endpoint', valueBytes);
+      if (mac === key.mac) continue;
+      if (flags & CONSTANTS.IS_LOCAL) holderOf(key.vni, mac).identityMac = key.mac;
+      else holderOf(key.vni, key.mac).identityMac = mac;
+    }
+    for (const [key, value] of maps.neighbors.entries()) {
+      const { vni, address } = decode('neighbor_key', key);
+      this.#holders.get(`${vni} ${decode('mac', value).words}`)?.addresses.push(address);
+    }
+  }
+
+  /** Returns the addresses that the update gives to another identity, each once. */
+  takeReassigned({ fdbSet }: TablesUpdate): Words[] {
+    if (this.#holders.size === 0) return [];
+    return fdbSet.flatMap(({ vni, mac, identityMac }) => {
+      const holder = this.#holders.get(`${vni} ${mac}`);
+      // A saved record of an earlier release has no identity.
+      if (holder === undefined || holder.identityMac === identityMac || identityMac === mac)
+        return [];
+      this.#holders.delete(`${vni} ${mac}`);
+      return holder.addresses;
+    });
+  }
+
+  /** Called when no adopted backend is left. */
+  clear(): void {
+    this.#holders.clear();
+  }
+}
