@@ -2,6 +2,7 @@
 #pragma once
 
 #include "deliver.h"
+#include "ecn.h"
 
 #define TTL 64
 
@@ -43,13 +44,14 @@ INLINE bool make_room(Skb skb) {
 /** Fills the room. DF stays clear, as with the kernel's vxlan device: routers may fragment. */
 INLINE int send_direct(Skb skb, const struct ethernet* ethernet, const struct endpoint* to,
                        __u32 vni, __u32 hash) {
+  __u8 ecn = read_ecn(skb, ETH_HLEN + OVERHEAD_BYTES);
   __u32 length = skb->len - ETH_HLEN;
   struct {
     struct ipv4 ip;
     struct tunnel tunnel;
     struct ethernet inner;
   } head = {
-      {IPV4_WITHOUT_OPTIONS, 0, be16(length), bpf_get_prandom_u32(), 0, TTL, IPPROTO_UDP, 0,
+      {IPV4_WITHOUT_OPTIONS, ecn, be16(length), bpf_get_prandom_u32(), 0, TTL, IPPROTO_UDP, 0,
        to->source, to->vtep.words[3]},
       {be16(SOURCE_PORT_MIN | hash >> 20), to->udp_port, be16(length - sizeof(struct ipv4)), 0,
        VXLAN_FLAGS, be32(vni << 8)},
@@ -115,7 +117,8 @@ INLINE int route(Skb skb, const struct port* port, struct endpoint** local) {
   if (!LOAD_HOT(skb, 0, &ethernet)) return drop(DROP_FRAME_TRUNCATED);
   struct endpoint* to = find_endpoint(port->vni, &ethernet.destination);
   if (!to || (config->flags & SETTING_BYPASS) ||
-      !read_packet(skb, ETH_HLEN, ethernet.type, &packet) || !fits(skb, &packet, port->mtu))
+      !read_packet(skb, ETH_HLEN, ethernet.type, &packet) ||
+      !(fits(skb, &packet, port->mtu) || fits_as_jumbo(skb, port->mtu)))
     return punt(port, count);
   if (to->mtu < port->mtu && !suits_path(skb, &packet, to->mtu)) return punt(port, count);
   if (!(to->flags & IS_LOCAL))

@@ -81,12 +81,10 @@ struct packet {
   /** Offsets in the skb. `transport` is valid unless `is_later_fragment`. */
   __u32 network;
   __u32 transport;
-  /** According to the IP header. A super-frame above 64 KiB (BIG TCP) has the length 0 there, and ends with the skb. */
+  /** According to the IP header. */
   __u32 end;
   __u32 id;
   __u8 protocol;
-  /** Of a header that only the super-frame has, not its segments. */
-  __u8 jumbo_bytes;
   bool is_fragment;
   bool is_later_fragment;
 };
@@ -151,23 +149,12 @@ INLINE bool read_ipv4(Skb skb, struct packet* packet) {
   packet->source = mapped(ip.source);
   packet->destination = mapped(ip.destination);
   packet->transport = packet->network + (ip.version_length & 15) * 4;
-  packet->end = !ip.length && skb->gso_size ? skb->len : packet->network + be16(ip.length);
+  packet->end = packet->network + be16(ip.length);
   packet->id = ip.id;
   packet->protocol = ip.protocol;
   packet->is_fragment = ip.fragment & (IPV4_MORE_FRAGMENTS | IPV4_FRAGMENT_OFFSET);
   packet->is_later_fragment = ip.fragment & IPV4_FRAGMENT_OFFSET;
   return true;
-}
-
-/** Some kernels put the length of an IPv6 super-frame above 64 KiB into this header. */
-INLINE void skip_jumbo(Skb skb, struct packet* packet) {
-  struct ipv6_jumbo jumbo;
-  if (packet->protocol != IPPROTO_HOPOPTS || !LOAD(skb, packet->transport, &jumbo) ||
-      jumbo.length || jumbo.option != IPV6_JUMBO_OPTION)
-    return;
-  packet->jumbo_bytes = sizeof jumbo;
-  packet->transport += sizeof jumbo;
-  packet->protocol = jumbo.next_header;
 }
 
 INLINE bool read_ipv6(Skb skb, struct packet* packet) {
@@ -178,11 +165,6 @@ INLINE bool read_ipv6(Skb skb, struct packet* packet) {
   packet->transport = packet->network + sizeof ip;
   packet->end = packet->transport + be16(ip.payload_length);
   packet->protocol = ip.next_header;
-  if (!ip.payload_length && skb->gso_size) {
-    packet->end = skb->len;
-    skip_jumbo(skb, packet);
-    return true;
-  }
   if (ip.next_header != IPPROTO_FRAGMENT) return true;
   struct ipv6_fragment fragment;
   if (!LOAD(skb, packet->transport, &fragment)) return false;
@@ -201,6 +183,26 @@ INLINE bool read_packet(Skb skb, __u32 offset, __be16 type, struct packet* packe
   return type == be16(ETH_P_IPV6) && read_ipv6(skb, packet);
 }
 
+INLINE bool is_jumbo(const struct ipv6_jumbo* header) {
+  return header->next_header == IPPROTO_TCP && !header->length &&
+         header->option == IPV6_JUMBO_OPTION;
+}
+
+/**
+ * Completes the packet if it is a super-frame above 64 KiB (BIG TCP). Some kernels put the length of an IPv6 one into a
+ * hop-by-hop header. This is not part of `read_packet`, where it would double the verifier's work.
+ */
+INLINE void read_big_tcp(Skb skb, struct packet* packet) {
+  if (packet->end > packet->transport || !skb->gso_size) return;
+  packet->end = skb->len;
+  struct ipv6_jumbo jumbo;
+  if (packet->protocol != IPPROTO_HOPOPTS || !LOAD(skb, packet->transport, &jumbo) ||
+      !is_jumbo(&jumbo))
+    return;
+  packet->transport += sizeof jumbo;
+  packet->protocol = IPPROTO_TCP;
+}
+
 /** A byte of the transport header, or 0 past the end. */
 INLINE __u8 transport_byte(Skb skb, const struct packet* packet, __u32 offset) {
   __u8 value;
@@ -211,10 +213,24 @@ INLINE __u8 transport_byte(Skb skb, const struct packet* packet, __u32 offset) {
 INLINE bool fits(Skb skb, const struct packet* packet, __u32 mtu) {
   if (skb->len - packet->network <= mtu) return true;
   if (!skb->gso_size) return false;
-  __u32 bytes = packet->transport - packet->network - packet->jumbo_bytes + skb->gso_size;
+  __u32 bytes = packet->transport - packet->network + skb->gso_size;
   if (packet->protocol == IPPROTO_UDP) return bytes + UDP_BYTES <= mtu;
   return packet->protocol == IPPROTO_TCP &&
          bytes + (transport_byte(skb, packet, 12) >> 4) * 4 <= mtu;
+}
+
+/** As `fits`, for a frame with a jumbo option. Its segments lack that header. */
+INLINE bool fits_as_jumbo(Skb skb, __u32 mtu) {
+  struct {
+    struct ipv6_jumbo jumbo;
+    __u8 tcp[13];
+  } head;
+  __u8 next_header;
+  return skb->gso_size && skb->protocol == be16(ETH_P_IPV6) &&
+         LOAD(skb, ETH_HLEN + __builtin_offsetof(struct ipv6, next_header), &next_header) &&
+         next_header == IPPROTO_HOPOPTS && LOAD(skb, ETH_HLEN + sizeof(struct ipv6), &head) &&
+         is_jumbo(&head.jumbo) &&
+         sizeof(struct ipv6) + (head.tcp[12] >> 4) * 4 + skb->gso_size <= mtu;
 }
 
 INLINE __u32 datagram_count(Skb skb) { return skb->gso_segs ?: 1; }

@@ -141,9 +141,12 @@ INLINE int receive(Skb skb, __u32 link_header_bytes, struct port* port) {
   if ((skb->gso_size && inner.end != skb->len) || !fits(skb, &inner, to.mtu)) goto punt;
 
   __u32 datagrams = datagram_count(skb);
+  __u8 ecn = read_ecn(skb, link_header_bytes);
   if (!link_header_bytes || skb->protocol != be16(ETH_P_IP) ||
+      is_mark_unreadable(skb, ecn, &inner) ||
       !decapsulate(skb, config->flags, vni, &ethernet, &inner))
     return pass(skb, outer.transport, &tunnel, true);
+  copy_ecn_inwards(skb, ethernet.type, ecn);
   if (bpf_skb_store_bytes(skb, 0, &ethernet, ETH_HLEN, 0)) return drop(DROP_REWRITE_FAILED);
   count_received(count, skb->len, datagrams);
   *port = (struct port){.vni = vni, .veth = to.ifindex, .flags = to.flags};

@@ -77,6 +77,7 @@ INLINE bool read_segment(Skb skb, __u32 veth, bool is_up, struct segment* segmen
   struct packet packet;
   *segment = (struct segment){.key.veth = veth};
   if (!read_packet(skb, ETH_HLEN, skb->protocol, &packet) || packet.end > skb->len) return false;
+  read_big_tcp(skb, &packet);
   struct transport* header = &segment->header;
   if (is_icmp_error(skb, &packet)) {
     if (!read_packet(skb, packet.transport + ICMP_BYTES, skb->protocol, &packet) ||
