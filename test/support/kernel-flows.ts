@@ -218,6 +218,12 @@ export class FlowRig {
     return flow;
   }
 
+  /** @returns The frames that the agent's queue of fragments has sent. */
+  pollFragments(afterMs = 0): Buffer[] {
+    this.agent.upcalls.fragments.poll(this.nowMs + afterMs);
+    return this.out.splice(0);
+  }
+
   #run(name: 'from_endpoint' | 'from_agent' | 'from_balancer', sent: Buffer, hops = 0): void {
     const { verdict, frame } = runProgram(this.programs.fds[name], sent);
     if (verdict === TC_ACT_SHOT) return;

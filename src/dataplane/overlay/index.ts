@@ -33,6 +33,7 @@ export {
   isSuperseded,
   type Tables,
   tablesDigest,
+  VIP_MAC,
   VIP_MAC_TEXT,
 } from './core/tables.js';
 export { resetFrameBytes, writeReset } from './core/tcp-reset.js';

@@ -50,7 +50,9 @@ INLINE bool is_published_task(__u16 flags) {
 INLINE int to_client(Skb skb, __u32 veth) {
   struct segment segment;
   struct reply front;
-  if (!read_segment(skb, veth, false, &segment)) return CONTINUE;
+  if (!read_segment(skb, veth, false, &segment))
+    return segment.is_early && is_agent_running() ? to_balancer(skb, veth, ASK_EARLY_DOWN)
+                                                  : CONTINUE;
   struct flow* flow = find_by_reply(&segment.key, &front);
   if (!flow) return CONTINUE;
   if (segment.is_error) return to_balancer(skb, veth, ASK_ERROR_DOWN);

@@ -199,6 +199,9 @@ struct event {
 #define DO_SEND 11
 /** Open a flow for a direct connection whose ports a flow to a VIP has. */
 #define DO_DIRECT 12
+// To the agent too: a later fragment has overtaken its first, on the way to a VIP or to an attachment with flows.
+#define ASK_EARLY_UP 32
+#define ASK_EARLY_DOWN 33
 
 /** Replaces the two MACs of frames on the balancer's TAP. */
 struct upcall_header {

@@ -65,7 +65,8 @@ INLINE int to_balancer(Skb skb, __u32 veth, __u16 action) {
   struct upcall_header header = {.veth = veth, .action = action};
   if (!setup) return UNREACHABLE;
   if (bpf_skb_store_bytes(skb, 0, &header, sizeof(struct mac), 0)) return drop(DROP_REWRITE_FAILED);
-  return bpf_redirect(setup->balancer, action >= DO_BALANCE ? BPF_F_INGRESS : 0);
+  return bpf_redirect(setup->balancer,
+                      action >= DO_BALANCE && action < ASK_EARLY_UP ? BPF_F_INGRESS : 0);
 }
 
 INLINE struct reply backend_of(const struct flow* flow) {

@@ -33,6 +33,8 @@ struct segment {
   __u32 offset;
   __u32 payload;
   bool is_error;
+  /** A later fragment whose first has not been seen. */
+  bool is_early;
 };
 
 /** Destination unreachable, source quench, redirect, time exceeded, parameter problem. */
@@ -67,7 +69,10 @@ INLINE bool follow_fragments(const struct packet* packet, struct segment* segmen
   if (packet->is_later_fragment) found = bpf_map_lookup_elem(&fragmented, &segment->key);
   else bpf_map_update_elem(&fragmented, &segment->key, numbers, BPF_ANY);
   segment->key.protocol = packet->protocol;
-  if (!found) return false;
+  if (!found) {
+    segment->is_early = true;
+    return false;
+  }
   *numbers = *found;
   return true;
 }

@@ -61,7 +61,8 @@ INLINE int translate(Skb skb, const struct port* port, bool is_to_vip) {
   }
   if (!is_to_vip && !is_marked(ATTACHMENT(port->veth))) return CONTINUE;
   struct segment segment;
-  if (!read_segment(skb, port->veth, true, &segment)) return CONTINUE;
+  if (!read_segment(skb, port->veth, true, &segment))
+    return is_to_vip && segment.is_early ? to_balancer(skb, port->veth, ASK_EARLY_UP) : CONTINUE;
   if (!is_to_vip && !is_marked(&segment.key)) return CONTINUE;
   struct flow* flow = FIND(flows, &segment.key);
   if (flow && is_usable(&segment, flow)) return follow(skb, port, &segment, flow);

@@ -34,10 +34,10 @@ export const OVERLAY_DROPS = [
   // Frames to a VIP.
   /** No service has this address. */
   'vip_unknown',
-  /** Not TCP, UDP or ICMP, or with IPv6 extension headers. */
+  /** Not TCP, UDP or ICMP, or with IPv6 extension headers other than that of a fragment. */
   'vip_unsupported',
   'vip_malformed',
-  /** A later fragment whose first fragment was not seen, or fragmented ICMP. */
+  /** A later fragment whose first fragment did not come in time, or a fragmented ICMP error. */
   'vip_fragment',
   /** No task is ready. A TCP connection is reset instead (`vip_reset`). */
   'vip_no_backend',

@@ -169,7 +169,10 @@ t.test('damaged frames never make the agent throw', { skip }, async (t) => {
     });
     const whole = prng.chance(0.5) ? plain : errorOf(2, CLIENT, plain);
     const frame = damage(prng, whole, whole.length, 0);
-    encode('upcall_header', { veth: 1, action: prng.nextBelow(7) }).copy(frame);
+    encode('upcall_header', {
+      veth: 1,
+      action: prng.chance(0.2) ? CONSTANTS.ASK_EARLY_UP + prng.nextBelow(2) : prng.nextBelow(7),
+    }).copy(frame);
     upcalls.answer(frame, 0);
   }
   t.ok(answers > 100);

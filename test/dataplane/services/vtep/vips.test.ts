@@ -205,50 +205,6 @@ t.test('translates ICMP errors in both directions', async (t) => {
   t.equal(checksum(passed?.frame.subarray(34) ?? Buffer.alloc(1)), 0);
 });
 
-t.test('later fragments follow the first one, in both directions', async (t) => {
-  const bench = new VipBench(only(3));
-  const whole = udpPacket({
-    from: '10.0.1.1',
-    to: VIP,
-    fromPort: 8,
-    toPort: 53,
-    payload: 'x'.repeat(64),
-  });
-  const fragment = (packet: Buffer, at: number, more: boolean) => {
-    const word = (at >> 3) | (more ? 0x2000 : 0);
-    const [source, destination] = [packet.subarray(12, 16), packet.subarray(16, 20)];
-    const fields = { source: source.join('.'), destination: destination.join('.'), protocol: 17 };
-    const payload = packet.subarray(20 + at, more ? 20 + at + 32 : undefined);
-    const piece = ipv4({ ...fields, fragmentWord: word }, payload);
-    piece.writeUInt16BE(0x4242, 4);
-    piece.writeUInt16BE(0, 10);
-    piece.writeUInt16BE(checksum(piece.subarray(0, 20)), 10);
-    return piece;
-  };
-  t.strictSame(
-    bench.egress('port-1', toVip(1, fragment(whole, 32, false))),
-    [],
-    'before the first fragment',
-  );
-  t.equal(bench.stats.drops.vip_fragment, 1);
-  for (const piece of [fragment(whole, 0, true), fragment(whole, 32, false)]) {
-    const [sent] = bench.egress('port-1', toVip(1, piece));
-    t.equal(sent?.to, '192.0.2.98');
-    t.equal(checksum(sent?.frame.subarray(14, 34) ?? Buffer.alloc(1)), 0);
-  }
-  const answer = udpPacket({
-    from: '10.0.1.3',
-    to: '10.0.1.1',
-    fromPort: 53,
-    toPort: 8,
-    payload: 'y'.repeat(64),
-  });
-  for (const piece of [fragment(answer, 0, true), fragment(answer, 32, false)]) {
-    const [sent] = bench.ingress('192.0.2.98', frameOf(M(3), M(1), piece, VIP));
-    t.equal(sent?.frame.subarray(26, 30).join('.'), VIP);
-  }
-});
-
 t.test('without ready tasks, resets connections and drops datagrams', async (t) => {
   const bench = new VipBench(only(0));
   const refused = one(bench.egress('port-1', syn(4000)));

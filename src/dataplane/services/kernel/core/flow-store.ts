@@ -57,6 +57,12 @@ export class FlowStore {
     return found?.flow.id === reply?.id ? found : undefined;
   }
 
+  /** Source and destination port of a fragmented packet, once its first fragment has passed. */
+  findFragmentPorts(key: FlowKey): readonly [number, number] | undefined {
+    const bytes = this.#maps.fragmented.get(encode('flow_key', key));
+    return bytes && [bytes.readUInt16BE(0), bytes.readUInt16BE(2)];
+  }
+
   serviceOf(key: FlowKey, isPublished: boolean): Fields<'service_id'> | undefined {
     const find = (fields: Partial<Fields<'frontend'>>) =>
       this.#maps.frontends.get(encode('frontend', fields));

@@ -7,6 +7,7 @@ import { type FlowKey, FlowPacket } from '../wire/flow-packet.js';
 import type { FlowAccounting } from './flow-accounting.js';
 import type { FlowSender } from './flow-sender.js';
 import { type FlowStore, type FoundFlow, isDirect } from './flow-store.js';
+import { FragmentQueue } from './fragment-queue.js';
 import type { ServiceRow, ServiceTables } from './service-tables.js';
 
 const { DO_ANSWER, DO_OPEN, DO_PROXY, DO_REOPEN, DO_SEND, FLOW_OPENING } = CONSTANTS;
@@ -32,12 +33,14 @@ export interface FlowParts {
 
 /** Decides about the packets that the programs pass to the agent (`ASK_…`). */
 export class Upcalls {
+  readonly fragments: FragmentQueue;
   readonly #parts: FlowParts;
   readonly #tried = new Map<string, Ticket[]>();
   #nowMs = 0;
 
   constructor(parts: FlowParts) {
     this.#parts = parts;
+    this.fragments = new FragmentQueue(parts.store, parts.sender);
   }
 
   /** The accounting must have had all earlier events. The frame is changed. */
@@ -46,7 +49,9 @@ export class Upcalls {
     this.#nowMs = nowMs;
     const { veth, action, argument } = decode('upcall_header', frame);
     const packet = FlowPacket.read(frame);
-    if (packet === undefined) {
+    if (action === CONSTANTS.ASK_EARLY_UP || action === CONSTANTS.ASK_EARLY_DOWN)
+      this.fragments.add(frame, veth, action === CONSTANTS.ASK_EARLY_UP, nowMs);
+    else if (packet === undefined) {
       // A later fragment, whose first has opened the flow.
       if (action === CONSTANTS.ASK_BACKEND) this.#parts.sender.send(frame, veth, DO_OPEN);
     } else if (action === CONSTANTS.ASK_BACKEND) this.#open(packet, veth);

@@ -13,6 +13,7 @@ import { FlowAccounting } from '../core/flow-accounting.js';
 import { FlowSender } from '../core/flow-sender.js';
 import { FlowStore } from '../core/flow-store.js';
 import { FlowSweep } from '../core/flow-sweep.js';
+import type { FragmentQueue } from '../core/fragment-queue.js';
 import { KernelVips } from '../core/kernel-vips.js';
 import { ServiceTables } from '../core/service-tables.js';
 import { type FlowParts, Upcalls } from '../core/upcalls.js';
@@ -22,6 +23,8 @@ import { ExternalDevices } from './external-devices.js';
 
 /** Events are collected for this long, so that a busy port does not wake the agent for each. */
 const EVENT_INTERVAL_MS = 10;
+/** While fragments wait for their first one. */
+const FRAGMENT_POLL_MS = 5;
 const SWEEP_INTERVAL_MS = 60_000;
 
 /** VIPs and published ports on the kernel path: runs the cores with the programs' events, their upcalls and timers. */
@@ -40,6 +43,7 @@ export class KernelFlows implements FlowOffload, KernelServices {
   #setup: Fields<'flow_setup'>;
   #eventTimer: NodeJS.Timeout | undefined;
   #sweepTimer: NodeJS.Timeout | undefined;
+  #fragmentTimer: NodeJS.Timeout | undefined;
   #isSweeping = false;
   #isClosed = false;
 
@@ -69,6 +73,7 @@ export class KernelFlows implements FlowOffload, KernelServices {
     this.#tap = new BalancerTap(balancer.fd, (frame) => {
       this.deliverEvents();
       upcalls.answer(frame, performance.now());
+      this.#pollSoon(upcalls.fragments);
     });
     this.#setup = decode('flow_setup', maps.flow_setup.get(indexKey(0)) as Buffer);
     this.isAdopting = this.#setup.balancer !== 0;
@@ -178,7 +183,8 @@ export class KernelFlows implements FlowOffload, KernelServices {
 
   close(): void {
     this.#isClosed = true;
-    for (const timer of [this.#sweeps, this.#sweepTimer, this.#eventTimer]) clearTimeout(timer);
+    for (const timer of [this.#sweeps, this.#sweepTimer, this.#eventTimer, this.#fragmentTimer])
+      clearTimeout(timer);
     this.#poll.close();
     this.#ring.close();
     this.#tap.close();
@@ -215,6 +221,15 @@ export class KernelFlows implements FlowOffload, KernelServices {
       this.#poll.start({ readable: true }, this.#onEvents);
     }, EVENT_INTERVAL_MS);
   };
+
+  #pollSoon(fragments: FragmentQueue): void {
+    if (fragments.isEmpty) return;
+    this.#fragmentTimer ??= setTimeout(() => {
+      this.#fragmentTimer = undefined;
+      fragments.poll(performance.now());
+      this.#pollSoon(fragments);
+    }, FRAGMENT_POLL_MS);
+  }
 
   #sweepSoon(): void {
     this.#sweepTimer ??= setTimeout(() => {

@@ -8,6 +8,7 @@ import {
   IPV4_FRAGMENT_MASK,
   IPV4_FRAGMENT_OFFSET,
   IPV4_HEADER_BYTES,
+  IPV4_IDENTIFICATION_OFFSET,
   IPV4_MORE_FRAGMENTS,
   IPV4_PROTOCOL_OFFSET,
   IPV4_SOURCE_OFFSET,
@@ -81,6 +82,16 @@ export class FlowPacket {
       : packet;
   }
 
+  /** @returns `undefined` for any other frame. Only its addresses can be read and set. */
+  static readLaterFragment(frame: Buffer): FlowPacket | undefined {
+    const ip = ETHERNET_HEADER_BYTES;
+    const is4 = (frame[ip] ?? 0) >> 4 === 4;
+    if (ip + (is4 ? IPV4_HEADER_BYTES : IPV6_HEADER_BYTES + IPV6_FRAGMENT_BYTES) > frame.length)
+      return undefined;
+    const packet = new FlowPacket(frame, ip, is4);
+    return packet.#isLaterFragment && packet.transport <= frame.length ? packet : undefined;
+  }
+
   /** Of an ICMP error with a valid checksum. */
   quoted(): FlowPacket | undefined {
     if (this.end > this.frame.length || this.#checksum() !== 0) return undefined;
@@ -106,6 +117,19 @@ export class FlowPacket {
       client_port: this.frame.readUInt16BE(this.transport + (isUp ? 0 : 2)),
       server_port: this.frame.readUInt16BE(this.transport + (isUp ? 2 : 0)),
       protocol: this.protocol,
+    };
+  }
+
+  /** The key of a fragment in the map `fragmented`: it has the identification for ports, and the direction. */
+  fragmentKey(veth: number, isUp: boolean): FlowKey {
+    const at = this.is4 ? this.#ip + IPV4_IDENTIFICATION_OFFSET : this.transport - 4;
+    return {
+      client: this.#address(!isUp),
+      server: this.#address(isUp),
+      veth,
+      client_port: this.frame.readUInt16BE(at),
+      server_port: this.is4 ? 0 : this.frame.readUInt16BE(at + 2),
+      protocol: this.protocol | (isUp ? 0x100 : 0),
     };
   }
 

@@ -310,7 +310,10 @@ function unchain(heads: Int32Array, nexts: Int32Array, bucket: number, flow: num
   nexts[at] = nexts[flow] as number;
 }
 
-/** Maps fragments to flows: a direct-mapped cache, in which a newer packet replaces an older one. */
+/** From `FragmentTable.get`: the first fragment has not passed. */
+export const UNSEEN = -2;
+
+/** Maps fragments to flows, or to -1: a direct-mapped cache, in which a newer packet replaces an older one. */
 export class FragmentTable {
   readonly #keys = new Int32Array(VIP_FRAGMENTS_MAX * 4);
   readonly #flows = new Int32Array(VIP_FRAGMENTS_MAX).fill(NONE);
@@ -326,7 +329,11 @@ export class FragmentTable {
     nowMs: number,
   ): void {
     const entry = entryOf(scope, source, destination, id);
-    this.#keys.set([scope, source, destination, id], entry * 4);
+    const at = entry * 4;
+    this.#keys[at] = scope;
+    this.#keys[at + 1] = source;
+    this.#keys[at + 2] = destination;
+    this.#keys[at + 3] = id;
     this.#flows[entry] = flow;
     this.#untilMs[entry] = nowMs + FRAGMENT_MS;
   }
@@ -341,7 +348,7 @@ export class FragmentTable {
       keys[at + 2] === destination &&
       keys[at + 3] === id;
     const isValid = isSame && (this.#untilMs[entry] as number) > nowMs;
-    return isValid ? (this.#flows[entry] as number) : NONE;
+    return isValid ? (this.#flows[entry] as number) : UNSEEN;
   }
 }
 

@@ -10,7 +10,6 @@ import {
   BACKEND,
   CLIENT,
   type FlowTable,
-  FragmentTable,
   PORTS,
   SEGMENT_PROTOCOL,
   TCP_OPEN,
@@ -30,7 +29,6 @@ const EXPIRY_CHECKS = 4;
 export class VipFlows {
   readonly #packet: VipPacket;
   readonly #flows: FlowTable;
-  readonly #fragments = new FragmentTable();
   readonly #services: VipServices;
   readonly #tracker: VipTracker;
   readonly #resets: VipResets;
@@ -202,33 +200,6 @@ export class VipFlows {
     if (isOpen || state === UDP_FLOW) this.#counters.add(TOTAL_INDEX.vipEvictions, 1);
     this.remove(flow);
   }
-
-  /** The flow of the current packet, a later fragment; -1 if its first fragment was not seen. */
-  ofFragment(view: DataView, slot: number, isUp: boolean): number {
-    const { source, destination, protocol } = this.#packet;
-    const scope = fragmentScope(slot, protocol, isUp);
-    const from = source[3] as number;
-    const id = this.#packet.identification(view);
-    const { nowMs } = this.#tracker;
-    const flow = this.#fragments.get(scope, from, destination[3] as number, id, nowMs);
-    // The entry may have been reused for another flow.
-    if (flow === -1 || this.#flows.state[flow] === 0) return -1;
-    return this.#flows.word(flow, (isUp ? CLIENT : BACKEND) + 3) === from ? flow : -1;
-  }
-
-  /** Remembers the flow of the current packet, a first fragment. */
-  rememberFragment(view: DataView, slot: number, isUp: boolean, flow: number): void {
-    const { source, destination, protocol } = this.#packet;
-    const scope = fragmentScope(slot, protocol, isUp);
-    const id = this.#packet.identification(view);
-    const { nowMs } = this.#tracker;
-    const [from, to] = [source[3] as number, destination[3] as number];
-    this.#fragments.set(scope, from, to, id, flow, nowMs);
-  }
-}
-
-function fragmentScope(slot: number, protocol: number, isUp: boolean): number {
-  return (slot << 9) | (protocol << 1) | (isUp ? 1 : 0);
 }
 
 function hasSameClientAndBackend(key: Int32Array): boolean {

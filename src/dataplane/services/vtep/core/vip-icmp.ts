@@ -16,8 +16,11 @@ import {
 import {
   decodeIpv6Header,
   IPV6_DESTINATION_OFFSET,
+  IPV6_FRAGMENT_BYTES,
+  IPV6_FRAGMENT_MASK,
   IPV6_HEADER_BYTES,
   IPV6_SOURCE_OFFSET,
+  PROTOCOL_FRAGMENT,
 } from '../../../wire/ipv6.js';
 import { swapPorts } from '../../../wire/udp.js';
 import { BACKEND, CLIENT, type FlowTable, PORTS, SEGMENT_PROTOCOL, VIP } from './flow-table.js';
@@ -46,9 +49,17 @@ export class VipIcmp {
     return !isFragment && transport + 8 <= end;
   }
 
+  /**
+   * A later fragment does not show its type, and is taken for a part of an echo request. So each is answered by itself,
+   * in any order. If it was none, its sender gets no first fragment and discards it.
+   */
   isEchoRequest(view: DataView): boolean {
-    const { is4, transport } = this.#packet;
-    return view.getUint8(transport) === (is4 ? ICMP_ECHO_REQUEST : ICMPV6_ECHO_REQUEST);
+    const { is4, isFirst, transport, end } = this.#packet;
+    if (!isFirst) return true;
+    return (
+      transport + 8 <= end &&
+      view.getUint8(transport) === (is4 ? ICMP_ECHO_REQUEST : ICMPV6_ECHO_REQUEST)
+    );
   }
 
   /** Turns the current echo request into its reply, except for the Ethernet header. */
@@ -59,6 +70,7 @@ export class VipIcmp {
     key.set(packet.destination, VIP);
     packet.writeSource(view, VIP);
     packet.writeDestination(view, CLIENT);
+    if (!packet.isFirst) return;
     const before = view.getUint16(transport);
     view.setUint8(transport, packet.is4 ? ICMP_ECHO_REPLY : ICMPV6_ECHO_REPLY);
     adjustChecksum(view, transport + 2, (~before & 0xffff) + view.getUint16(transport));
@@ -135,6 +147,12 @@ export class VipIcmp {
       transport = quoted + IPV6_HEADER_BYTES;
       readWords(view, quoted + IPV6_SOURCE_OFFSET, this.#quotedSource);
       readWords(view, quoted + IPV6_DESTINATION_OFFSET, this.#quotedDestination);
+    }
+    if (!is4 && this.#quotedProtocol === PROTOCOL_FRAGMENT) {
+      if (transport + IPV6_FRAGMENT_BYTES > end) return false;
+      if ((view.getUint16(transport + 2) & IPV6_FRAGMENT_MASK) !== 0) return false;
+      this.#quotedProtocol = view.getUint8(transport);
+      transport += IPV6_FRAGMENT_BYTES;
     }
     if (transport + 4 > end) return false;
     this.#quotedPorts = view.getInt32(transport);

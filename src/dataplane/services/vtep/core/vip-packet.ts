@@ -17,6 +17,8 @@ import {
 import {
   decodeIpv6Header,
   IPV6_DESTINATION_OFFSET,
+  IPV6_FRAGMENT_BYTES,
+  IPV6_FRAGMENT_MASK,
   IPV6_HEADER_BYTES,
   IPV6_PAYLOAD_LENGTH_OFFSET,
   IPV6_SOURCE_OFFSET,
@@ -42,6 +44,8 @@ export class VipPacket {
   /** False for later fragments, which carry no transport header. */
   isFirst = true;
   isFragment = false;
+  /** The same in all fragments of a packet. */
+  identification = 0;
   readonly source = new Int32Array(4);
   readonly destination = new Int32Array(4);
   /** Words of a flow, laid out as in `FlowTable`: to look one up, or as loaded by `loadFlow`. */
@@ -62,6 +66,7 @@ export class VipPacket {
     const fragment = view.getUint16(ip + IPV4_FRAGMENT_OFFSET);
     this.isFirst = (fragment & IPV4_FRAGMENT_MASK) === 0;
     this.isFragment = (fragment & (IPV4_FRAGMENT_MASK | IPV4_MORE_FRAGMENTS)) !== 0;
+    this.identification = view.getUint16(ip + IPV4_IDENTIFICATION_OFFSET);
     this.protocol = view.getUint8(ip + IPV4_PROTOCOL_OFFSET);
     this.transport = ip + headerBytes;
     // The frame may be padded; the length of a super-frame may not fit the field.
@@ -74,7 +79,7 @@ export class VipPacket {
 
   #read6(view: DataView, ip: number, end: number): boolean {
     const nextHeader = decodeIpv6Header(view, ip, end);
-    if (typeof nextHeader !== 'number' || nextHeader === PROTOCOL_FRAGMENT) return false;
+    if (typeof nextHeader !== 'number') return false;
     this.isFirst = true;
     this.isFragment = false;
     this.protocol = nextHeader;
@@ -84,12 +89,17 @@ export class VipPacket {
     this.end = payload > 0 && packetEnd <= end ? packetEnd : end;
     readWords(view, ip + IPV6_SOURCE_OFFSET, this.source);
     readWords(view, ip + IPV6_DESTINATION_OFFSET, this.destination);
-    return true;
+    return nextHeader !== PROTOCOL_FRAGMENT || this.#readFragmentHeader(view, this.transport);
   }
 
-  /** IPv4 identification: the same in all fragments of a packet. */
-  identification(view: DataView): number {
-    return view.getUint16(this.ip + IPV4_IDENTIFICATION_OFFSET);
+  #readFragmentHeader(view: DataView, at: number): boolean {
+    if (at + IPV6_FRAGMENT_BYTES > this.end) return false;
+    this.protocol = view.getUint8(at);
+    this.isFirst = (view.getUint16(at + 2) & IPV6_FRAGMENT_MASK) === 0;
+    this.isFragment = true;
+    this.identification = view.getInt32(at + 4);
+    this.transport = at + IPV6_FRAGMENT_BYTES;
+    return true;
   }
 
   /** Copies the flow's words into `key`. */

@@ -18,14 +18,15 @@ import {
   type VtepParts,
 } from '../../../overlay/core/service-stages.js';
 import { ABSENT } from '../../../overlay/core/word-table.js';
-import { ETHERNET_SOURCE_OFFSET } from '../../../wire/ethernet.js';
+import { ETHERNET_SOURCE_OFFSET, ETHERNET_TYPE_OFFSET } from '../../../wire/ethernet.js';
 import { PROTOCOL_ICMP, PROTOCOL_TCP, PROTOCOL_UDP } from '../../../wire/ipv4.js';
 import { PROTOCOL_ICMPV6 } from '../../../wire/ipv6.js';
 import { decodeTcpHeader, TCP_FLAGS_OFFSET, TCP_RST } from '../../../wire/tcp.js';
 import { swapPorts, UDP_HEADER_BYTES } from '../../../wire/udp.js';
 import type { VipOutliers } from '../../model.js';
-import { BACKEND, CLIENT, FlowTable, PORTS, SEGMENT_PROTOCOL, VIP } from './flow-table.js';
+import { BACKEND, CLIENT, FlowTable, PORTS, SEGMENT_PROTOCOL, UNSEEN, VIP } from './flow-table.js';
 import { VipFlows } from './vip-flows.js';
+import { VipFragments } from './vip-fragments.js';
 import { VipIcmp } from './vip-icmp.js';
 import { VipPacket } from './vip-packet.js';
 import { VipResets } from './vip-resets.js';
@@ -51,6 +52,8 @@ export class VipPlane implements VipStage {
   readonly #resets: VipResets;
   readonly #flows: VipFlows;
   readonly #icmp: VipIcmp;
+  readonly #fragments: VipFragments;
+  readonly #frames: GeneratedFrames;
 
   constructor(
     { tables, counters, clock }: VtepParts,
@@ -72,6 +75,8 @@ export class VipPlane implements VipStage {
     this.#resets = resets;
     this.#flows = new VipFlows(packet, table, services, tracker, resets, tables, counters);
     this.#icmp = new VipIcmp(packet, table);
+    this.#fragments = new VipFragments(packet, table, counters);
+    this.#frames = frames;
   }
 
   /** Whether there are any VIPs, or flows of removed ones. */
@@ -83,6 +88,7 @@ export class VipPlane implements VipStage {
     if (!this.#isUsed) return;
     this.#tracker.tick(this.#clock.nowMs);
     this.#flows.expire(batch);
+    this.#fragments.expire(this.#clock.nowMs);
   }
 
   /** Whether a flow waits for its backend's first byte. */
@@ -146,23 +152,24 @@ export class VipPlane implements VipStage {
     if (index === ABSENT) return this.#rejectUnknown(batch, segment, offset);
     if (protocol === PROTOCOL_ICMP || protocol === PROTOCOL_ICMPV6)
       return this.#egressIcmp(view, segment, offset);
+    if (protocol !== PROTOCOL_TCP && protocol !== PROTOCOL_UDP)
+      return this.#drop('vip_unsupported');
     if (!packet.isFirst) {
-      const flow = this.#flows.ofFragment(view, segment.slot, true);
-      if (flow === -1) return this.#drop('vip_fragment');
-      return this.#toBackend(batch, row, offset, flow);
+      const flow = this.#findOrHold(batch, segment, offset, true);
+      if (flow === UNSEEN) return VIP_DONE;
+      return flow === -1 ? this.#drop('vip_fragment') : this.#toBackend(batch, row, offset, flow);
     }
     if (protocol === PROTOCOL_TCP) {
       if (typeof decodeTcpHeader(view, transport, packet.end) !== 'number')
         return this.#drop('vip_malformed');
-    } else if (protocol !== PROTOCOL_UDP) {
-      return this.#drop('vip_unsupported');
     } else if (transport + UDP_HEADER_BYTES > packet.end) {
       return this.#drop('vip_malformed');
     }
     const flow = this.#flows.ofPacketToVip(batch, segment, index, offset);
     if (flow === -1) return VIP_DONE;
-    if (packet.isFragment) this.#flows.rememberFragment(view, segment.slot, true, flow);
-    return this.#toBackend(batch, row, offset, flow);
+    const action = this.#toBackend(batch, row, offset, flow);
+    if (packet.isFragment) this.#releaseFragments(batch, segment, flow, true);
+    return action;
   }
 
   restore(
@@ -183,18 +190,48 @@ export class VipPlane implements VipStage {
         this.#icmp.translateToClient(batch, row, segment.slot);
       return;
     }
+    if (protocol !== PROTOCOL_TCP && protocol !== PROTOCOL_UDP) return;
+    // An early fragment may belong to no flow, so it also passes as it is.
     const flow = packet.isFirst
       ? this.#flowFromBackend(view, segment.slot)
-      : this.#flows.ofFragment(view, segment.slot, false);
+      : this.#findOrHold(batch, segment, offset, false);
+    if (flow >= 0) this.#toClient(batch, row, flow);
+    if (packet.isFirst && packet.isFragment) this.#releaseFragments(batch, segment, flow, false);
+  }
+
+  /** For a later fragment. @returns Its flow, -1, or `UNSEEN` if a copy now waits for the first fragment. */
+  #findOrHold(batch: PacketBatch, segment: SegmentState, offset: number, isUp: boolean): number {
+    const { nowMs } = this.#clock;
+    const flow = this.#fragments.find(segment.slot, isUp, nowMs);
+    if (flow === UNSEEN) this.#fragments.hold(batch, offset, isUp, nowMs);
+    return flow;
+  }
+
+  /** Called last for a first fragment: it sends those that have waited, and they replace the current packet. */
+  #releaseFragments(batch: PacketBatch, segment: SegmentState, flow: number, isUp: boolean): void {
+    const frames = this.#fragments.remember(segment.slot, isUp, flow, this.#clock.nowMs);
     if (flow === -1) return;
-    packet.loadFlow(this.#table, flow);
-    packet.writeSource(view, VIP);
-    packet.adjustChecksums(batch, row, packet.delta(BACKEND, VIP));
+    for (const frame of frames) {
+      const at = batch.reserve(frame.length);
+      if (at === -1) {
+        this.#counters.drop('batch_full');
+        continue;
+      }
+      frame.copy(batch.arena, at);
+      this.#packet.read(
+        batch.view,
+        at,
+        at + frame.length,
+        frame.readUInt16BE(ETHERNET_TYPE_OFFSET),
+      );
+      if (isUp) this.#toBackend(batch, -1, at, flow);
+      else this.#toClient(batch, -1, flow);
+      this.#frames.send(batch, segment, at, frame.length);
+    }
   }
 
   #flowFromBackend(view: DataView, slot: number): number {
-    const { protocol, transport, end, key, source, destination, isFragment } = this.#packet;
-    if (protocol !== PROTOCOL_TCP && protocol !== PROTOCOL_UDP) return -1;
+    const { protocol, transport, end, key, source, destination } = this.#packet;
     if (transport + UDP_HEADER_BYTES > end) return -1;
     key.set(destination, CLIENT);
     key.set(source, BACKEND);
@@ -203,7 +240,6 @@ export class VipPlane implements VipStage {
     const flow = this.#table.findByBackend(key);
     if (flow === -1 || this.#table.hairpin[flow] === 1) return -1;
     this.#tracker.track(view, flow, false);
-    if (isFragment) this.#flows.rememberFragment(view, slot, false, flow);
     return flow;
   }
 
@@ -221,15 +257,15 @@ export class VipPlane implements VipStage {
   }
 
   #egressIcmp(view: DataView, segment: SegmentState, offset: number): number {
-    if (!this.#icmp.isComplete()) return this.#drop('vip_fragment');
     if (this.#icmp.isEchoRequest(view)) {
       view.setUint16(offset, view.getUint16(offset + ETHERNET_SOURCE_OFFSET));
       view.setInt32(offset + 2, view.getInt32(offset + ETHERNET_SOURCE_OFFSET + 2));
       writeVipSource(view, offset);
       this.#icmp.writeEchoReply(view);
-      this.#counters.add(REPLY_INDEX.vip_echo, 1);
+      if (this.#packet.isFirst) this.#counters.add(REPLY_INDEX.vip_echo, 1);
       return VIP_RETURN;
     }
+    if (!this.#icmp.isComplete()) return this.#drop('vip_fragment');
     if (!this.#icmp.readError(view)) return this.#drop('vip_unsupported');
     const flow = this.#icmp.translateToBackend(view, segment.slot);
     if (flow === -1) return this.#drop('vip_no_flow');
@@ -252,6 +288,13 @@ export class VipPlane implements VipStage {
     }
     packet.adjustChecksums(batch, row, packet.delta(VIP, BACKEND));
     return VIP_FORWARD;
+  }
+
+  #toClient(batch: PacketBatch, row: number, flow: number): void {
+    const packet = this.#packet;
+    packet.loadFlow(this.#table, flow);
+    packet.writeSource(batch.view, VIP);
+    packet.adjustChecksums(batch, row, packet.delta(BACKEND, VIP));
   }
 
   #writeBackendMac(view: DataView, offset: number, flow: number): void {

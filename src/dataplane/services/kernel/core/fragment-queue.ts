@@ -1,0 +1,67 @@
+import { CONSTANTS, encode } from '../../../kernel/wire/layout.js';
+import { VIP_MAC } from '../../../overlay/index.js';
+import { EarlyFragments } from '../../early-fragments.js';
+import { type FlowKey, FlowPacket } from '../wire/flow-packet.js';
+import type { FlowSender } from './flow-sender.js';
+import type { FlowStore } from './flow-store.js';
+
+interface Fragmented {
+  /** In the map `fragmented`. */
+  readonly key: FlowKey;
+  readonly isUp: boolean;
+}
+
+/**
+ * Holds the fragments that the programs could not place (`ASK_EARLY_…`), until the map `fragmented` shows that the first
+ * one has passed. That one does not come to the agent, so the map is polled.
+ */
+export class FragmentQueue {
+  readonly #store: FlowStore;
+  readonly #sender: FlowSender;
+  /** A fragment to an attachment may belong to no flow, so it is never dropped. */
+  readonly #early = new EarlyFragments<Fragmented>((frame, { key, isUp }) => {
+    if (!isUp) this.#sender.send(frame, key.veth, CONSTANTS.DO_ANSWER);
+  });
+
+  constructor(store: FlowStore, sender: FlowSender) {
+    this.#store = store;
+    this.#sender = sender;
+  }
+
+  /** While it is not, `poll` must be called every few milliseconds. */
+  get isEmpty(): boolean {
+    return this.#early.isEmpty;
+  }
+
+  add(frame: Buffer, veth: number, isUp: boolean, nowMs: number): void {
+    const key = FlowPacket.readLaterFragment(frame)?.fragmentKey(veth, isUp);
+    if (key === undefined) return;
+    const name = encode('flow_key', key).toString('latin1');
+    this.#early.hold(name, { key, isUp }, frame, nowMs);
+    this.#release(name, { key, isUp });
+  }
+
+  poll(nowMs: number): void {
+    for (const [name, packet] of this.#early.waiting()) this.#release(name, packet);
+    this.#early.expire(nowMs);
+  }
+
+  #release(name: string, { key, isUp }: Fragmented): void {
+    const ports = this.#store.findFragmentPorts(key);
+    if (ports === undefined) return;
+    const frames = this.#early.take(name);
+    if (isUp) {
+      for (const frame of frames) this.#sender.send(frame, key.veth, CONSTANTS.DO_SEND, VIP_MAC);
+      return;
+    }
+    const [server_port, client_port] = ports;
+    const found = this.#store.findByReply({ ...key, server_port, client_port });
+    const flow =
+      found !== undefined && found.flow.state >= CONSTANTS.FLOW_OPENING ? found : undefined;
+    for (const frame of frames) {
+      if (flow !== undefined)
+        FlowPacket.readLaterFragment(frame)?.setServer(flow.key.server, false);
+      this.#sender.send(frame, key.veth, CONSTANTS.DO_ANSWER, flow?.flow.ingress_ifindex);
+    }
+  }
+}
