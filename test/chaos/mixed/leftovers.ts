@@ -85,13 +85,15 @@ export async function checkNoLeftovers(
 ): Promise<void> {
   const found: string[] = [];
   for (const node of NODES) {
+    const { netns, dataDir, agent } = test.lab.node(node);
     const counts = await count(test, node);
     for (const [what, expected] of baseline)
       if (counts.get(what) !== expected)
         found.push(`${node} has ${counts.get(what)} ${what} instead of ${expected}`);
+    if (counts.get('links') !== baseline.get('links'))
+      found.push(`its links are ${(await listLinks(netns)).join(' ')}`);
     for (const port of new Set(await listPorts(test, node)))
       if (published.includes(port)) found.push(`${node} listens on ${port}`);
-    const { netns, dataDir, agent } = test.lab.node(node);
     const needed = [agent?.pid, findProxies(dataDir).at(-1)?.pid];
     for (const pid of await pidsIn(netns))
       if (!needed.includes(pid)) found.push(`${node} runs ${commandLineOf(pid).join(' ')}`);

@@ -81,6 +81,7 @@ class Planner {
   readonly #prng: Prng;
   readonly #networks = new Map<string, Network>();
   readonly #services = new Map<string, Service>();
+  readonly #favorite: NodeName;
   #managers: NodeName[];
   #faults: Fault[] = [];
   #healAtStep = 0;
@@ -89,10 +90,10 @@ class Planner {
 
   constructor(prng: Prng, managers: number) {
     this.#prng = prng;
+    this.#favorite = this.#pick(NODES) ?? 'node1';
     this.#managers = NODES.slice(0, managers);
     this.#changeNetworks();
-    this.#create();
-    this.#create();
+    for (let i = 0; i < SERVICES_MAX; i++) this.#create();
   }
 
   /** Adds no step if the chosen one is impossible now. */
@@ -125,10 +126,11 @@ class Planner {
     return nodes.filter((name) => this.#faults.every(({ node }) => node !== name));
   }
 
-  /** Mostly one node: a stale entry fits a new task only on the node of the old one. */
+  /** Mostly the favorite node: a stale entry fits a new task only on the node of the old one. */
   #place(network: string): NodeName[] {
     const nodes = this.#healthy(this.#networks.get(network)?.nodes ?? []);
-    return this.#prng.chance(0.3) ? nodes : this.#prng.shuffle(nodes).slice(0, 1);
+    if (nodes.includes(this.#favorite) && this.#prng.chance(0.7)) return [this.#favorite];
+    return this.#prng.chance(0.5) ? nodes : this.#prng.shuffle(nodes).slice(0, 1);
   }
 
   #freeTasks(): number {
@@ -149,7 +151,7 @@ class Planner {
       port: FIRST_PORT + this.#servicesCreated++,
       network,
       nodes: this.#place(network),
-      replicas: Math.min(this.#freeTasks(), 1 + this.#prng.nextBelow(2)),
+      replicas: Math.min(this.#freeTasks(), this.#prng.chance(0.25) ? 1 : 2),
       revision: 0,
       order: 'stop-first',
     });
@@ -215,6 +217,7 @@ class Planner {
     const kind = this.#pick(FAULT_KINDS) ?? 'kill-agent';
     const node = this.#pick(this.#healthy(NODES));
     if (node === undefined || this.#faults.length === FAULTS_MAX) return;
+    if (node === this.#favorite && this.#prng.chance(0.6)) return;
     const fault = { kind, node };
     // Without a quorum no operation is possible, so such faults are rare and short.
     if (!hasQuorum(this.#managers, [...this.#faults, fault]) && this.#prng.chance(0.8)) return;

@@ -131,6 +131,8 @@ export class Swarm {
     const others = NODES.filter((node) => !nodes.includes(node));
     return {
       Name: name,
+      // A stopping task keeps its addresses for this long if a node is away.
+      Labels: { 'shoal.drain': '200ms' },
       Mode: { Replicated: { Replicas: replicas } },
       TaskTemplate: {
         ContainerSpec: {
