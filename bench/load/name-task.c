@@ -4,6 +4,7 @@
  * A task that sends NAME to each TCP connection and in reply to each datagram. MARK only serves to find the process.
  */
 #include <netinet/in.h>
+#include <netinet/tcp.h>
 #include <poll.h>
 #include <signal.h>
 #include <stdio.h>
@@ -13,6 +14,8 @@
 #include <unistd.h>
 
 #define BACKLOG 128
+/* A closed connection that still retransmits keeps the task's namespace and its links, by default for minutes. */
+#define RETRANSMIT_MS_MAX 1000
 
 static void stop(int number) {
   (void)number;
@@ -38,6 +41,8 @@ int main(int argc, char** argv) {
   const char* name = argv[2];
   struct pollfd fds[] = {{open_socket(SOCK_STREAM, atoi(argv[1])), POLLIN, 0},
                          {open_socket(SOCK_DGRAM, atoi(argv[1])), POLLIN, 0}};
+  const unsigned timeout_ms = RETRANSMIT_MS_MAX;
+  setsockopt(fds[0].fd, IPPROTO_TCP, TCP_USER_TIMEOUT, &timeout_ms, sizeof timeout_ms);
   /* The first process of a PID namespace gets only the signals that it handles. */
   signal(SIGTERM, stop);
   for (;;) {

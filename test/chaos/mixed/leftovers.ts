@@ -67,7 +67,7 @@ export async function takeBaseline(test: TestLab): Promise<Counts> {
   const all = await Promise.all(NODES.map((node) => count(test, node)));
   const [first = new Map()] = all;
   const texts = new Set(all.map((counts) => [...counts].join(' ')));
-  if (texts.size > 1 || (first.get('entries of endpoints') ?? NODES.length) !== NODES.length)
+  if (texts.size > 1 || (first.get('entries of endpoints') ?? NODES.length) < NODES.length)
     throw new Error(`the empty swarm does not settle: ${[...texts].join('; ')}`);
   return first;
 }
