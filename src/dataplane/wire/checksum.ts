@@ -40,6 +40,13 @@ export function addressDelta(
   return delta;
 }
 
+/** Writes 16 bits. @returns The difference for the checksums that cover them. */
+export function replaceWord(view: DataView, offset: number, value: number): number {
+  const delta = (~view.getUint16(offset) & 0xffff) + value;
+  view.setUint16(offset, value);
+  return delta;
+}
+
 /** Updates the complete checksum at `offset` by `delta`. */
 export function adjustChecksum(view: DataView, offset: number, delta: number): void {
   const sum = (~view.getUint16(offset) & 0xffff) + delta;

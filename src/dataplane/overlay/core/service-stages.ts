@@ -40,6 +40,8 @@ export interface VipStage {
   begin(batch: PacketBatch): void;
   /** Rewrites a frame to `VIP_MAC`. @returns `VIP_FORWARD`, `VIP_RETURN` or `VIP_DONE`. */
   egress: FrameStep<number>;
+  /** Rewrites any other frame from a local port, if a flow through a VIP has its addresses and ports. */
+  egressDirect: FrameStep<void>;
   /** Rewrites a frame to a local port, if it belongs to a flow through a VIP. */
   restore: FrameStep<void>;
 }

@@ -109,6 +109,8 @@ export class VtepTx {
     } else if (segment.isIngress && isVipMac(view, offset)) {
       if (!this.#clients.steer(batch, segment, offset, end)) return counters.drop('return_unknown');
       this.#isRewritten = true;
+    } else if (segment.vipCount > 0) {
+      this.#vips.egressDirect(batch, row, segment, offset, end, etherType);
     }
     this.#forward(batch, row, segment, port, offset, end, etherType);
   }

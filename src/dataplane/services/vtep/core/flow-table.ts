@@ -13,7 +13,9 @@ export const BACKEND = 8;
 export const PORTS = 12;
 /** Segment slot << 8 | IP protocol. */
 export const SEGMENT_PROTOCOL = 13;
-export const FLOW_WORDS = 14;
+/** The ports between client and backend. The client's differs from that in `PORTS` after a collision. */
+export const BACKEND_PORTS = 14;
+export const FLOW_WORDS = 15;
 
 // States of a flow; 0 is a free entry.
 export const TCP_OPENING = 1;
@@ -144,13 +146,18 @@ export class FlowTable {
 
   remove(flow: number): void {
     this.stopWaiting(flow);
-    const key = this.#words.subarray(flow * FLOW_WORDS, flow * FLOW_WORDS + FLOW_WORDS);
-    unchain(this.#vipHeads, this.#vipNext, this.#hash(key, VIP), flow);
-    unchain(this.#backendHeads, this.#backendNext, this.#hash(key, BACKEND), flow);
+    this.#unchain(flow);
     this.state[flow] = 0;
     this.#free[this.#freeCount] = flow;
     this.#freeCount += 1;
     this.size -= 1;
+  }
+
+  /** Gives a flow the `BACKEND_PORTS` of `key`, which must be its own otherwise. */
+  movePorts(flow: number, key: Int32Array): void {
+    this.#unchain(flow);
+    this.#words.set(key, flow * FLOW_WORDS);
+    this.#chain(flow, key);
   }
 
   /** @param side `CLIENT_SIDE` or `BACKEND_SIDE`. */
@@ -272,11 +279,18 @@ export class FlowTable {
     this.#backendHeads[from] = flow;
   }
 
+  #unchain(flow: number): void {
+    const key = this.#words.subarray(flow * FLOW_WORDS, flow * FLOW_WORDS + FLOW_WORDS);
+    unchain(this.#vipHeads, this.#vipNext, this.#hash(key, VIP), flow);
+    unchain(this.#backendHeads, this.#backendNext, this.#hash(key, BACKEND), flow);
+  }
+
   #matches(flow: number, key: Int32Array, other: number): boolean {
     const words = this.#words;
     const at = flow * FLOW_WORDS;
+    const ports = portsOf(other);
     return (
-      words[at + PORTS] === key[PORTS] &&
+      words[at + ports] === key[ports] &&
       words[at + SEGMENT_PROTOCOL] === key[SEGMENT_PROTOCOL] &&
       words[at + CLIENT + 3] === key[CLIENT + 3] &&
       words[at + other + 3] === key[other + 3] &&
@@ -290,7 +304,7 @@ export class FlowTable {
   }
 
   #hash(key: Int32Array, other: number): number {
-    let hash = mixHash(this.#seed, key[PORTS] as number);
+    let hash = mixHash(this.#seed, key[portsOf(other)] as number);
     hash = mixHash(hash, key[CLIENT + 3] as number);
     hash = mixHash(hash, key[other + 3] as number);
     hash = mixHash(hash, (key[CLIENT + 2] as number) ^ (key[CLIENT + 1] as number));
@@ -298,6 +312,11 @@ export class FlowTable {
     hash = mixHash(hash, (key[CLIENT] as number) ^ (key[SEGMENT_PROTOCOL] as number));
     return ((hash ^ (hash >>> 15)) >>> 0) & (this.#capacity - 1);
   }
+}
+
+/** The word with the ports that go with the address at `VIP` or `BACKEND`. */
+export function portsOf(address: number): number {
+  return address === VIP ? PORTS : BACKEND_PORTS;
 }
 
 function unchain(heads: Int32Array, nexts: Int32Array, bucket: number, flow: number): void {

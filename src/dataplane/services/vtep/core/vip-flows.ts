@@ -1,13 +1,16 @@
 import type { PacketBatch } from '../../../core/batch.js';
 import { type CounterWriter, TOTAL_INDEX } from '../../../overlay/core/counters.js';
 import type { SegmentState, SegmentTable } from '../../../overlay/core/segments.js';
+import { macHigh, macLow, readMac } from '../../../wire/ethernet.js';
 import { PROTOCOL_TCP } from '../../../wire/ipv4.js';
 import { TCP_ACK, TCP_FLAGS_OFFSET, TCP_RST, TCP_SYN } from '../../../wire/tcp.js';
 import { swapPorts } from '../../../wire/udp.js';
 import { NO_BACKEND, type Ticket } from '../../balance/backend-set.js';
 import { ATTEMPTS_MAX, keepsBackend, RETRY_AFTER_MS } from '../../policy.js';
+import { ClientPorts } from './client-ports.js';
 import {
   BACKEND,
+  BACKEND_PORTS,
   CLIENT,
   type FlowTable,
   PORTS,
@@ -24,9 +27,12 @@ import type { VipTracker } from './vip-tracker.js';
 
 /** Calls of `FlowTable.nextIdle` per batch. */
 const EXPIRY_CHECKS = 4;
+/** The service of a direct connection, which is a flow only because one through a VIP had its ports. */
+const DIRECT = -1;
 
 /** Finds, creates and removes the flows of packets through VIPs. */
 export class VipFlows {
+  readonly ports: ClientPorts;
   readonly #packet: VipPacket;
   readonly #flows: FlowTable;
   readonly #services: VipServices;
@@ -38,6 +44,7 @@ export class VipFlows {
   readonly #tried: Ticket[] = [];
   /** Flows whose client is their backend. */
   #hairpins = 0;
+  #directs = 0;
 
   constructor(
     packet: VipPacket,
@@ -48,6 +55,7 @@ export class VipFlows {
     tables: SegmentTable,
     counters: CounterWriter,
   ) {
+    this.ports = new ClientPorts(packet, flows);
     this.#packet = packet;
     this.#flows = flows;
     this.#services = services;
@@ -101,7 +109,60 @@ export class VipFlows {
         return -1;
       }
     }
-    this.#tracker.track(view, flow, true);
+    this.#trackUp(view, flow);
+    return flow;
+  }
+
+  /**
+   * The flow of the current TCP or UDP packet, whose destination is no VIP; -1 if it passes unchanged. A client gets its
+   * own replies from a backend even if a flow has the same ports: a UDP flow gives way, and beside a connection the
+   * direct one becomes a flow with another port.
+   */
+  ofDirectPacket(batch: PacketBatch, slot: number, offset: number): number {
+    const { view } = batch;
+    const flows = this.#flows;
+    const { key, protocol, transport, source, destination } = this.#packet;
+    key.set(source, CLIENT);
+    key.set(destination, VIP);
+    key.set(destination, BACKEND);
+    key[PORTS] = key[BACKEND_PORTS] = view.getInt32(transport);
+    key[SEGMENT_PROTOCOL] = (slot << 8) | protocol;
+    const isTcp = protocol === PROTOCOL_TCP;
+    const isSyn =
+      isTcp &&
+      (view.getUint8(transport + TCP_FLAGS_OFFSET) & (TCP_SYN | TCP_ACK | TCP_RST)) === TCP_SYN;
+    let flow = this.#directs > 0 ? flows.findByVip(key) : -1;
+    if (flow !== -1 && isSyn && !this.#isOpen(flow)) {
+      this.remove(flow);
+      flow = -1;
+    }
+    if (flow === -1) {
+      const other = isSyn || !isTcp ? flows.findByBackend(key) : -1;
+      if (other === -1) return -1;
+      if (!isTcp) this.ports.move(other);
+      else if (!this.#isOpen(other)) this.remove(other);
+      else flow = this.#openDirect(batch, readMac(view, offset));
+    }
+    if (flow !== -1) this.#trackUp(view, flow);
+    return flow;
+  }
+
+  #trackUp(view: DataView, flow: number): void {
+    if (!this.ports.isResetOfCollision(view, flow)) this.#tracker.track(view, flow, true);
+  }
+
+  #isOpen(flow: number): boolean {
+    const state = this.#flows.state[flow];
+    return state === TCP_OPENING || state === TCP_OPEN;
+  }
+
+  #openDirect(batch: PacketBatch, mac: number): number {
+    if (!this.ports.findFree()) return -1;
+    const backend = { macHigh: macHigh(mac), macLow: macLow(mac) };
+    const flow = this.#insert(batch, DIRECT, NO_BACKEND, backend);
+    if (flow === -1) return -1;
+    this.#directs += 1;
+    this.#flows.stopWaiting(flow);
     return flow;
   }
 
@@ -138,9 +199,12 @@ export class VipFlows {
       const words = is4 ? backend?.words4 : backend?.words6;
       if (backend !== undefined && words !== undefined) {
         key.set(words, BACKEND);
-        // A second flow between the same addresses and ports, through another VIP, would be ambiguous.
-        if (this.#flows.findByBackend(key) === -1)
-          return this.#insert(batch, index, ticket, backend);
+        key[BACKEND_PORTS] = ports;
+        // A task that calls itself gets its frames back with the ports unchanged.
+        const isFree = hasSameClientAndBackend(key)
+          ? this.#flows.findByBackend(key) === -1
+          : this.ports.findFree();
+        if (isFree) return this.#insert(batch, index, ticket, backend);
       }
       balancer.ended(ticket);
       this.#tried.push(ticket);
@@ -148,7 +212,12 @@ export class VipFlows {
     return -1;
   }
 
-  #insert(batch: PacketBatch, index: number, ticket: Ticket, backend: VipBackendTarget): number {
+  #insert(
+    batch: PacketBatch,
+    index: number,
+    ticket: Ticket,
+    backend: Pick<VipBackendTarget, 'macHigh' | 'macLow'>,
+  ): number {
     const flows = this.#flows;
     const { key, protocol } = this.#packet;
     const { nowMs } = this.#tracker;
@@ -174,6 +243,7 @@ export class VipFlows {
   remove(flow: number): void {
     this.#tracker.release(flow);
     if (this.#flows.hairpin[flow] === 1) this.#hairpins -= 1;
+    if (this.#flows.service[flow] === DIRECT) this.#directs -= 1;
     this.#flows.remove(flow);
   }
 

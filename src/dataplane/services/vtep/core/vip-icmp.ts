@@ -1,5 +1,5 @@
 import { type PacketBatch, ROW_NEEDS_CHECKSUM } from '../../../core/batch.js';
-import { adjustChecksum } from '../../../wire/checksum.js';
+import { adjustChecksum, replaceWord } from '../../../wire/checksum.js';
 import { ICMP_ECHO_REPLY, ICMP_ECHO_REQUEST, isIcmpError } from '../../../wire/icmp.js';
 import { ICMPV6_ECHO_REPLY, ICMPV6_ECHO_REQUEST, isIcmpv6Error } from '../../../wire/icmpv6.js';
 import {
@@ -23,7 +23,16 @@ import {
   PROTOCOL_FRAGMENT,
 } from '../../../wire/ipv6.js';
 import { swapPorts } from '../../../wire/udp.js';
-import { BACKEND, CLIENT, type FlowTable, PORTS, SEGMENT_PROTOCOL, VIP } from './flow-table.js';
+import {
+  BACKEND,
+  BACKEND_PORTS,
+  CLIENT,
+  type FlowTable,
+  PORTS,
+  portsOf,
+  SEGMENT_PROTOCOL,
+  VIP,
+} from './flow-table.js';
 import { readMapped, readWords, type VipPacket } from './vip-packet.js';
 
 /** ICMP and ICMPv6 through VIPs: answers echo requests, and translates errors about flows (RFC 5508 §4.2). */
@@ -33,6 +42,7 @@ export class VipIcmp {
 
   // The packet quoted by the current error message.
   #quoted = 0;
+  #quotedTransport = 0;
   #quotedProtocol = 0;
   #quotedPorts = 0;
   readonly #quotedSource = new Int32Array(4);
@@ -114,7 +124,7 @@ export class VipIcmp {
     const { key } = packet;
     key.set(this.#quotedSource, CLIENT);
     key.set(this.#quotedDestination, BACKEND);
-    key[PORTS] = this.#quotedPorts;
+    key[BACKEND_PORTS] = this.#quotedPorts;
     key[SEGMENT_PROTOCOL] = (slot << 8) | this.#quotedProtocol;
     const flow = this.#flows.findByBackend(key);
     if (flow === -1 || this.#flows.hairpin[flow] === 1) return;
@@ -155,13 +165,19 @@ export class VipIcmp {
       transport += IPV6_FRAGMENT_BYTES;
     }
     if (transport + 4 > end) return false;
+    this.#quotedTransport = transport;
     this.#quotedPorts = view.getInt32(transport);
     return this.#quotedProtocol === PROTOCOL_TCP || this.#quotedProtocol === PROTOCOL_UDP;
   }
 
-  /** Replaces the quoted packet's source or destination by the address at `word` of the key. */
+  /** Replaces the quoted packet's source or destination by the address at `word` of the key, and the client's port to match. */
   #rewriteQuoted(view: DataView, isSource: boolean, word: number, delta: number): void {
     const { key, is4, transport } = this.#packet;
+    if (key[PORTS] !== key[BACKEND_PORTS]) {
+      const port = (key[portsOf(word)] as number) >>> 16;
+      const at = this.#quotedTransport + (isSource ? 2 : 0);
+      adjustChecksum(view, transport + 2, replaceWord(view, at, port));
+    }
     if (is4) {
       const at = this.#quoted + (isSource ? IPV4_SOURCE_OFFSET : IPV4_DESTINATION_OFFSET);
       view.setInt32(at, key[word + 3] as number);

@@ -1,5 +1,10 @@
 import { type PacketBatch, ROW_NEEDS_CHECKSUM } from '../../../core/batch.js';
-import { addressDelta, adjustChecksum, adjustPartialChecksum } from '../../../wire/checksum.js';
+import {
+  addressDelta,
+  adjustChecksum,
+  adjustPartialChecksum,
+  replaceWord,
+} from '../../../wire/checksum.js';
 import { ETHERNET_HEADER_BYTES, ETHERTYPE_IPV4, ETHERTYPE_IPV6 } from '../../../wire/ethernet.js';
 import {
   decodeIpv4Header,
@@ -26,7 +31,7 @@ import {
 } from '../../../wire/ipv6.js';
 import { TCP_CHECKSUM_OFFSET } from '../../../wire/tcp.js';
 import { UDP_CHECKSUM_OFFSET } from '../../../wire/udp.js';
-import { FLOW_WORDS, type FlowTable } from './flow-table.js';
+import { BACKEND_PORTS, FLOW_WORDS, type FlowTable, PORTS } from './flow-table.js';
 
 /**
  * The IP packet that the VIP code is processing. One instance serves all packets, so that none is
@@ -126,6 +131,16 @@ export class VipPacket {
     for (let i = 0; i < 4; i++) view.setInt32(ip + offset + i * 4, key[word + i] as number);
   }
 
+  /** Gives a TCP or UDP packet the client's port of the side that it goes to, if the two differ. */
+  writeClientPort(batch: PacketBatch, row: number, isUp: boolean): void {
+    if (this.key[PORTS] === this.key[BACKEND_PORTS] || !this.isFirst) return;
+    const port = (this.key[isUp ? BACKEND_PORTS : PORTS] as number) >>> 16;
+    const delta = replaceWord(batch.view, this.transport + (isUp ? 0 : 2), port);
+    // A partial checksum covers only the pseudo-header.
+    if (((batch.rowFlags[row] as number) & ROW_NEEDS_CHECKSUM) === 0)
+      this.#adjustTransport(batch, row, delta);
+  }
+
   /** Checksum difference when the address at `from` of `key` is replaced by the one at `to`. */
   delta(from: number, to: number): number {
     return addressDelta(this.key, from, this.key, to);
@@ -133,9 +148,12 @@ export class VipPacket {
 
   /** Updates the IPv4 header and the TCP or UDP checksum after an address changed by `delta`. */
   adjustChecksums(batch: PacketBatch, row: number, delta: number): void {
+    if (this.is4) adjustChecksum(batch.view, this.ip + IPV4_CHECKSUM_OFFSET, delta);
+    if (this.isFirst) this.#adjustTransport(batch, row, delta);
+  }
+
+  #adjustTransport(batch: PacketBatch, row: number, delta: number): void {
     const { view } = batch;
-    if (this.is4) adjustChecksum(view, this.ip + IPV4_CHECKSUM_OFFSET, delta);
-    if (!this.isFirst) return;
     const isTcp = this.protocol === PROTOCOL_TCP;
     const at = this.transport + (isTcp ? TCP_CHECKSUM_OFFSET : UDP_CHECKSUM_OFFSET);
     if (at + 2 > this.end) return;

@@ -10,6 +10,7 @@ import { decodeTcpHeader, TCP_ACK, TCP_FIN, TCP_FLAGS_OFFSET, TCP_SYN } from '..
 import { swapPorts } from '../../../wire/udp.js';
 import {
   BACKEND,
+  BACKEND_PORTS,
   BACKEND_SIDE,
   CLIENT,
   CLIENT_SIDE,
@@ -89,7 +90,11 @@ export class VipResets {
       sequence,
       acknowledgment,
     });
-    const back = { ports, sequence: acknowledgment, acknowledgment: sequence };
+    const back = {
+      ports: words[BACKEND_PORTS] as number,
+      sequence: acknowledgment,
+      acknowledgment: sequence,
+    };
     if (flows.hairpin[flow] === 1) {
       this.#send(batch, segment, client, VIP_MAC, { ...toClient, ...back });
       return;

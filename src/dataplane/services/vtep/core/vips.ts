@@ -21,10 +21,18 @@ import { ABSENT } from '../../../overlay/core/word-table.js';
 import { ETHERNET_SOURCE_OFFSET, ETHERNET_TYPE_OFFSET } from '../../../wire/ethernet.js';
 import { PROTOCOL_ICMP, PROTOCOL_TCP, PROTOCOL_UDP } from '../../../wire/ipv4.js';
 import { PROTOCOL_ICMPV6 } from '../../../wire/ipv6.js';
-import { decodeTcpHeader, TCP_FLAGS_OFFSET, TCP_RST } from '../../../wire/tcp.js';
+import { decodeTcpHeader, TCP_FLAGS_OFFSET, TCP_HEADER_BYTES, TCP_RST } from '../../../wire/tcp.js';
 import { swapPorts, UDP_HEADER_BYTES } from '../../../wire/udp.js';
 import type { VipOutliers } from '../../model.js';
-import { BACKEND, CLIENT, FlowTable, PORTS, SEGMENT_PROTOCOL, UNSEEN, VIP } from './flow-table.js';
+import {
+  BACKEND,
+  BACKEND_PORTS,
+  CLIENT,
+  FlowTable,
+  SEGMENT_PROTOCOL,
+  UNSEEN,
+  VIP,
+} from './flow-table.js';
 import { VipFlows } from './vip-flows.js';
 import { VipFragments } from './vip-fragments.js';
 import { VipIcmp } from './vip-icmp.js';
@@ -172,6 +180,26 @@ export class VipPlane implements VipStage {
     return action;
   }
 
+  egressDirect(
+    batch: PacketBatch,
+    row: number,
+    segment: SegmentState,
+    offset: number,
+    end: number,
+    etherType: number,
+  ): void {
+    const packet = this.#packet;
+    if (this.#table.size === 0 || !packet.read(batch.view, offset, end, etherType)) return;
+    const { protocol, transport, isFirst } = packet;
+    if (!isFirst || (protocol !== PROTOCOL_TCP && protocol !== PROTOCOL_UDP)) return;
+    if (transport + (protocol === PROTOCOL_TCP ? TCP_HEADER_BYTES : UDP_HEADER_BYTES) > packet.end)
+      return;
+    const flow = this.#flows.ofDirectPacket(batch, segment.slot, offset);
+    if (flow === -1) return;
+    packet.loadFlow(this.#table, flow);
+    packet.writeClientPort(batch, row, true);
+  }
+
   restore(
     batch: PacketBatch,
     row: number,
@@ -196,6 +224,7 @@ export class VipPlane implements VipStage {
       ? this.#flowFromBackend(view, segment.slot)
       : this.#findOrHold(batch, segment, offset, false);
     if (flow >= 0) this.#toClient(batch, row, flow);
+    if (flow >= 0 && packet.isFirst) this.#flows.ports.avoidCollision(view, flow);
     if (packet.isFirst && packet.isFragment) this.#releaseFragments(batch, segment, flow, false);
   }
 
@@ -235,7 +264,7 @@ export class VipPlane implements VipStage {
     if (transport + UDP_HEADER_BYTES > end) return -1;
     key.set(destination, CLIENT);
     key.set(source, BACKEND);
-    key[PORTS] = swapPorts(view.getInt32(transport));
+    key[BACKEND_PORTS] = swapPorts(view.getInt32(transport));
     key[SEGMENT_PROTOCOL] = (slot << 8) | protocol;
     const flow = this.#table.findByBackend(key);
     if (flow === -1 || this.#table.hairpin[flow] === 1) return -1;
@@ -287,6 +316,7 @@ export class VipPlane implements VipStage {
       return VIP_RETURN;
     }
     packet.adjustChecksums(batch, row, packet.delta(VIP, BACKEND));
+    packet.writeClientPort(batch, row, true);
     return VIP_FORWARD;
   }
 
@@ -295,6 +325,7 @@ export class VipPlane implements VipStage {
     packet.loadFlow(this.#table, flow);
     packet.writeSource(batch.view, VIP);
     packet.adjustChecksums(batch, row, packet.delta(BACKEND, VIP));
+    packet.writeClientPort(batch, row, false);
   }
 
   #writeBackendMac(view: DataView, offset: number, flow: number): void {
