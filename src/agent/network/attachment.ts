@@ -1,6 +1,11 @@
 import type { AttachTarget, DetachRequest, LocalAttachment } from '../../api/index.js';
 import type { AttachmentId, NetworkId } from '../../base/swarm-model.js';
-import { netnsIdentity, netnsPathOf, netnsPathOfPid } from '../../dataplane/io/index.js';
+import {
+  netnsIdentity,
+  netnsPathOf,
+  netnsPathOfPid,
+  type TargetPorts,
+} from '../../dataplane/io/index.js';
 import type { EndpointRecord } from '../../dataplane/overlay/index.js';
 import type { SavedAttachment } from '../host/state-file.js';
 
@@ -27,8 +32,8 @@ export interface Assigned {
   /** `ingress`: the host's own interface in the ingress network. */
   readonly purpose: 'ingress' | 'task';
   readonly service?: NonNullable<EndpointRecord['service']>;
-  /** Published UDP ports of the task. */
-  readonly datagramPorts?: readonly number[];
+  /** Of a task; they matter on the ingress network only. */
+  readonly ports?: TargetPorts;
   readonly endpointState?: NonNullable<EndpointRecord['state']>;
   readonly isFailing?: true;
 }
@@ -89,4 +94,12 @@ export function viewOf({ saved, mtuBytes, state }: Attachment): LocalAttachment 
     state,
     ...(saved.container !== undefined && { container: saved.container }),
   };
+}
+
+export function toTargetPorts(
+  published: readonly { readonly protocol: string; readonly targetPort: number }[],
+): TargetPorts {
+  const select = (wanted: string) =>
+    published.flatMap(({ protocol, targetPort }) => (protocol === wanted ? targetPort : []));
+  return { tcp: select('tcp'), udp: select('udp') };
 }

@@ -1,6 +1,7 @@
 import { randomUUID } from 'node:crypto';
 import { basename } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
+import { isDeepStrictEqual } from 'node:util';
 import type {
   AttachRequest,
   AttachTarget,
@@ -11,7 +12,7 @@ import { AgentError } from '../../base/error.js';
 import { addHousekeeping } from '../../base/io/housekeeping.js';
 import { SwarmError } from '../../base/swarm-error.js';
 import type { AttachmentId, AttachmentObject, NetworkId } from '../../base/swarm-model.js';
-import { configureLink, freeLinkName } from '../../dataplane/io/index.js';
+import { configureLink, freeLinkName, type TargetPorts } from '../../dataplane/io/index.js';
 import type { EndpointRecord } from '../../dataplane/overlay/index.js';
 import type { Log } from '../host/log.js';
 import type { SavedAttachment, StateFile } from '../host/state-file.js';
@@ -190,6 +191,20 @@ export class Attachments {
     }));
   }
 
+  /**
+   * Follows the published ports of services. A task gets the flows of a new port before the update replaces it.
+   *
+   * @param portsOf `undefined` for a service that is gone, whose tasks keep their ports while they drain.
+   */
+  updatePorts(portsOf: (serviceId: string) => TargetPorts | undefined): void {
+    for (const { saved, assigned } of this.list()) {
+      const ports = assigned?.service && portsOf(assigned.service.id);
+      if (ports === undefined || isDeepStrictEqual(ports, assigned?.ports)) continue;
+      this.#changeAssigned(saved.id, (before) => ({ ...before, ports }));
+      void this.#queue(() => this.#applyPorts(saved.id));
+    }
+  }
+
   /** Removes the attachments to networks that no longer exist. */
   reconcile(exists: (attachment: Attachment) => boolean): Promise<void> {
     return this.#queue(async () => {
@@ -234,6 +249,16 @@ export class Attachments {
     const attachment = this.#attachments.get(id);
     if (attachment?.assigned === undefined) return;
     const changed = { ...attachment, assigned: change(attachment.assigned) };
+    this.#attachments.set(id, changed);
+    this.#deps.changed(changed);
+  }
+
+  async #applyPorts(id: string): Promise<void> {
+    const attachment = this.#attachments.get(id);
+    const network = attachment && this.#deps.network(attachment.saved.networkId);
+    if (attachment === undefined || network?.isIngress !== true) return;
+    const transparent = await enableTransparentProxy(attachment, network, this.#deps.log);
+    const changed = { ...(this.#attachments.get(id) ?? attachment), ...transparent };
     this.#attachments.set(id, changed);
     this.#deps.changed(changed);
   }

@@ -4,6 +4,7 @@ import {
   addClientRoutes,
   addDatagramRoutes,
   addOutboundRoutes,
+  filterIngressLink,
   stopAcceptingReplies,
 } from '../../dataplane/io/index.js';
 import { ingressAddress6, VIP_MAC_TEXT } from '../../dataplane/overlay/index.js';
@@ -20,7 +21,8 @@ type Support = 'none' | 'connections' | 'datagrams';
 
 /**
  * Sets up the routes by which the proxy of published ports connects to tasks from the client's own
- * address. Without them tasks see the proxy's address instead.
+ * address. Without them tasks see the proxy's address instead. Restricts a task's interface to its
+ * published ports, and can be called again when these change.
  *
  * IPv6 needs an IPv6 address on the interface. If the ingress network has no IPv6 subnet, one is derived
  * from its id.
@@ -32,16 +34,29 @@ export async function enableTransparentProxy(
   { id, subnets }: IngressNetwork,
   log: Log,
 ): Promise<Partial<Attachment>> {
-  const { saved, assigned } = attachment;
+  const { saved, netns, assigned } = attachment;
   const derived = ingressAddress6(id, subnets, saved.addresses);
   const address4 = saved.addresses.find((cidr) => !cidr.includes(':'));
   const address6 = derived ?? saved.addresses.find((cidr) => cidr.includes(':'));
+  if (assigned?.ports !== undefined && netns !== undefined) {
+    const cidrs = [address4, address6].filter((cidr) => cidr !== undefined);
+    await filterIngressLink(netns, saved.ifname, cidrs, assigned.ports).catch(
+      ({ message }: Error) =>
+        log.warn(
+          { attachment: saved.id, error: message },
+          'unpublished ports open on ingress network',
+        ),
+    );
+  }
   const support4 = await enableFamily(attachment, address4, log);
   // Other nodes assume that a task which supports IPv6 clients supports IPv4 clients too.
   const support6 = support4 === 'none' ? 'none' : await enableFamily(attachment, address6, log);
   return {
     ...(support6 !== 'none' &&
-      derived !== undefined && { saved: { ...saved, addresses: [...saved.addresses, derived] } }),
+      derived !== undefined &&
+      !saved.addresses.includes(derived) && {
+        saved: { ...saved, addresses: [...saved.addresses, derived] },
+      }),
     ...(assigned?.purpose === 'ingress'
       ? support4 !== 'none' && {
           transparentFamilies: support6 === 'none' ? ['ipv4'] : ['ipv4', 'ipv6'],
@@ -75,7 +90,7 @@ async function enableFamily(
     if (assigned?.purpose !== 'task' || netns === undefined) return 'none';
     await addClientRoutes(netns, saved.ifname, cidr, VIP_MAC_TEXT);
     support = 'connections';
-    const { datagramPorts: ports = [] } = assigned;
+    const ports = assigned.ports?.udp ?? [];
     const routes = { name: saved.ifname, address: cidr, ports };
     if (!cidr.includes(':'))
       await addOutboundRoutes(netns, routes).catch(({ message }: Error) =>

@@ -15,7 +15,13 @@ import { ARCHITECTURE } from '../host/facts.js';
 import { ownAddresses, underlayMtuBytes } from '../host/interfaces.js';
 import type { Log } from '../host/log.js';
 import type { SavedSwarm, StateFile } from '../host/state-file.js';
-import { type Attachment, currentIdentityOf, netnsOf, viewOf } from '../network/attachment.js';
+import {
+  type Attachment,
+  currentIdentityOf,
+  netnsOf,
+  toTargetPorts,
+  viewOf,
+} from '../network/attachment.js';
 import { Attachments } from '../network/attachments.js';
 import type { Dataplane } from '../network/dataplane.js';
 import { hostPortsOf, NodeIngress } from '../network/ingress.js';
@@ -441,6 +447,13 @@ export class ActiveSwarm {
       void this.attachments.reconcile(({ saved }) =>
         this.#assignments.networks.some(({ id }) => id === saved.networkId),
       );
+    const services = new Map<string, Assignments['services'][number]>(
+      assignments.services.map((one) => [one.id, one]),
+    );
+    this.attachments.updatePorts((id) => {
+      const service = services.get(id);
+      return service && toTargetPorts(service.ports);
+    });
     this.#tables.schedule();
   }
 

@@ -67,11 +67,14 @@ export function attachableNetwork(
   };
 }
 
-/** As in Docker, containers that are only on internal networks have no external connectivity. */
+/**
+ * As in Docker, containers that are only on internal networks have no external connectivity. The ingress network
+ * does not count: publishing a port opens no way out.
+ */
 export function areInternal(
   { networks }: Pick<Assignments, 'networks'>,
   networkIds: readonly string[],
 ): boolean {
-  const attached = networks.filter(({ id }) => networkIds.includes(id));
+  const attached = networks.filter(({ id, spec }) => !spec.ingress && networkIds.includes(id));
   return attached.length > 0 && attached.every(({ spec }) => spec.internal);
 }

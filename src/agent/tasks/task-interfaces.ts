@@ -4,6 +4,7 @@ import { withoutPrefix } from '../../base/ip-address.js';
 import { type TaskObject, taskName } from '../../base/service-model.js';
 import type { AttachmentId } from '../../base/swarm-model.js';
 import type { EndpointState, TaskNetworks } from '../../runtime/index.js';
+import { toTargetPorts } from '../network/attachment.js';
 import type { Attachments } from '../network/attachments.js';
 import type { NodeAcknowledgements } from '../peers/acknowledgements.js';
 import { BatchGate } from './batch-gate.js';
@@ -214,9 +215,7 @@ export class TaskInterfaces implements TaskNetworks {
       assigned: {
         purpose: 'task',
         service: { id: serviceId, name: serviceName, taskId, slot },
-        datagramPorts: this.#deps
-          .portsOf(serviceId)
-          .flatMap(({ protocol, targetPort }) => (protocol === 'udp' ? [targetPort] : [])),
+        ports: toTargetPorts(this.#deps.portsOf(serviceId)),
         endpointState,
       },
     });

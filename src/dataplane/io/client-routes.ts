@@ -11,7 +11,7 @@ import {
   setNeighbor,
   setRoute,
 } from './netlink/routes.js';
-import { withNetlink } from './netlink/socket.js';
+import { ignoring, withNetlink } from './netlink/socket.js';
 
 /**
  * Policy routing for clients outside the overlay. The proxy of published ports connects to tasks from
@@ -33,8 +33,8 @@ const SOLICITOR6 = 'fe80::9475/64';
 const LOOPBACK_INDEX = 1;
 
 /**
- * Routes a task's replies to clients through the link, to `mac`. Connections that the task opens keep
- * their routes. If `cidr` is an IPv6 address, it is also added to the link.
+ * Routes a task's replies to clients through the link, to `mac`, whatever other routes the task has to
+ * their addresses. Connections that the task opens keep their routes. If `cidr` is an IPv6 address, it is also added to the link.
  *
  * @param cidr The task's address on the link.
  * @throws SysError NETNS_NOT_FOUND, SYS_CALL_FAILED.
@@ -62,14 +62,11 @@ export async function addClientRoutes(
       source: address,
     });
     const rule = { isV6, from: address };
-    // Specific routes of the main table take precedence; only its default route is skipped.
-    await addRule(netlink, {
-      ...rule,
-      priority: table,
-      table: MAIN_TABLE,
-      suppressPrefixLength: 0,
-    });
+    const onLink = { ...rule, priority: table, table: MAIN_TABLE };
+    await addRule(netlink, { ...onLink, to: cidr });
     await addRule(netlink, { ...rule, priority: table + 1, table });
+    // Releases up to 0.2 preferred every specific route of the main table.
+    await removeRule(netlink, { ...onLink, suppressPrefixLength: 0 }).catch(ignoring('ENOENT'));
   });
 }
 

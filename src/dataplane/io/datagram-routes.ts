@@ -1,27 +1,38 @@
-import { CLIENT_TABLE } from './client-routes.js';
-import { decodeAddress } from './netlink/addresses.js';
-import { findRoute } from './netlink/route-lookup.js';
-import { addRule } from './netlink/routes.js';
-import { withNetlink } from './netlink/socket.js';
-import { addNftTable } from './nft.js';
+import { withoutPrefix } from '../../base/ip-address.js';
+import { CLIENT_TABLE, GATEWAY4 } from './client-routes.js';
+import { findEgressLink, secondAddressOf } from './egress-bridge.js';
+import { findAddress4 } from './netlink/addresses.js';
+import { loosenReversePathFilter, setLink } from './netlink/links.js';
+import { addRule, MAIN_TABLE, type Rule } from './netlink/routes.js';
+import { type Netlink, withNetlink } from './netlink/socket.js';
+import { hasNftTable, replaceNftTable } from './nft.js';
 
-/** UDP flows of clients that one task's namespace tracks. */
-const DATAGRAM_FLOWS_MAX = 65_536;
+const TABLE = 'shoal_datagrams';
+/** Of releases up to 0.2, which rewrote the addresses of replies. */
+const FORMER_TABLE = 'shoal_answers';
 /** Above the proxy's UDP flow timeout of two minutes. */
 const FLOW_TIMEOUT_SECONDS = 150;
-/** Priority after the rules for the tables `main` and `default`, which apply first. */
-const LAST_RULE = 33_000;
-const TABLE = 'shoal_answers';
+/** The last priority before the rule for the table `main`. */
+const BEFORE_MAIN = 32_765;
+/** The link group of the egress link, by which rules skip its routes. */
+const EGRESS_GROUP = CLIENT_TABLE;
+/**
+ * In a packet's mark, between the hooks prerouting and input: the task has another route to this client. In a flow's
+ * mark: the task has opened it, and it leaves the overlay link.
+ */
+const OTHER_ROUTE_BIT = 0x2000_0000;
 
 interface Family {
   /** Name in nft rules. */
-  readonly nft: string;
-  readonly addressType: string;
-  /** An address outside of all local networks (RFC 5737, RFC 3849). */
-  readonly outside: string;
+  readonly ip: string;
+  /** Substitutes for the addresses of clients: a prefix, and the range that is used. They never leave the namespace. */
+  readonly substitutes: readonly [cidr: string, range: string];
 }
-const V4: Family = { nft: 'ip', addressType: 'ipv4_addr', outside: '192.0.2.1' };
-const V6: Family = { nft: 'ip6', addressType: 'ipv6_addr', outside: '2001:db8::1' };
+const V4: Family = { ip: 'ip', substitutes: ['169.254.95.0/24', '169.254.95.1-169.254.95.254'] };
+const V6: Family = {
+  ip: 'ip6',
+  substitutes: ['fd53:686f:616c::/120', 'fd53:686f:616c::1-fd53:686f:616c::fe'],
+};
 
 export interface DatagramRoutes {
   /** The overlay link in the task's namespace. */
@@ -33,61 +44,113 @@ export interface DatagramRoutes {
 }
 
 /**
- * Routes a task's UDP replies to clients through the overlay link; `addClientRoutes` must have been called.
+ * Routes a task's UDP replies to clients through the overlay link; `addClientRoutes` must have been called (ADR 41).
  *
- * A UDP server bound to the wildcard address replies from the address of its default route. Therefore
- * nftables tracks the clients' flows and rewrites the source of replies to the address that the client
- * sent to. Other traffic from the same port is not affected. Sockets connected to the client are bound to
- * the default route's address, so requests are redirected to that.
+ * A server on the wildcard address replies from the address that its route to the client gives. For the published ports,
+ * rules put the overlay link in the place of the egress link, so replies are right without any rewriting. Conntrack
+ * handles two exceptions:
  *
- * In a namespace without a default route, routing rules for the ports suffice.
+ * - A client to which the task has another route, such as an overlay's or a VPN's, gets a substitute address.
+ * - A flow that the task itself opens from such a port goes back to the egress link, and is masqueraded.
  *
  * @throws SysError NETNS_NOT_FOUND; LINK_CHANGE_FAILED, also if nftables is not available.
  */
 export async function addDatagramRoutes(netns: string, routes: DatagramRoutes): Promise<void> {
   const isV6 = routes.address.includes(':');
   const family = isV6 ? V6 : V4;
-  const defaultSource = await withNetlink(netns, async (netlink) => {
-    for (const udpSourcePort of routes.ports)
-      await addRule(netlink, { isV6, udpSourcePort, table: CLIENT_TABLE, priority: LAST_RULE });
-    const source = findRoute(netlink, family.outside)?.source;
-    return source && decodeAddress(source);
+  // The task's connected sockets depend on that table.
+  if (await hasNftTable(netns, `${family.ip} ${FORMER_TABLE}`)) return;
+  const egressAddress = isV6 ? undefined : await withNetlink(netns, prepareEgressLink);
+  const load = (hasTimeout: boolean) =>
+    replaceNftTable(
+      netns,
+      `${family.ip} ${TABLE}`,
+      rulesetOf(routes, family, egressAddress, hasTimeout),
+    );
+  // A kernel without CONFIG_NF_CONNTRACK_TIMEOUT keeps its own timeouts.
+  await load(true).catch(() => load(false));
+  // The rules come last: without the table they would cut off the flows that the task opens.
+  await withNetlink(netns, async (netlink) => {
+    for (const rule of rulesOf(routes, family)) await addRule(netlink, { isV6, ...rule });
   });
-  if (defaultSource === undefined) return;
-  await addNftTable(netns, `${family.nft} ${TABLE}`, rulesetOf(routes, defaultSource, family));
+}
+
+/** @returns The task's address on the link, if it has one. */
+async function prepareEgressLink(netlink: Netlink): Promise<string | undefined> {
+  const link = await findEgressLink(netlink);
+  if (link === undefined) return undefined;
+  await setLink(netlink, { name: link.name, group: EGRESS_GROUP });
+  // Replies to masqueraded flows arrive on this link for the ingress address.
+  await loosenReversePathFilter(netlink, link.name);
+  return findAddress4(netlink, link.index);
+}
+
+function rulesOf({ address, ports }: DatagramRoutes, family: Family): Omit<Rule, 'isV6'>[] {
+  const ownRoutes = { table: MAIN_TABLE, suppressLinkGroup: EGRESS_GROUP };
+  const from = withoutPrefix(address);
+  // This matches only the lookup that chooses a source address. IPv6 has no such match, and no egress.
+  const unbound = { priority: BEFORE_MAIN, ...(family === V4 && { from: '0.0.0.0' }) };
+  return [
+    { ...ownRoutes, priority: CLIENT_TABLE, from, markBits: OTHER_ROUTE_BIT },
+    { table: CLIENT_TABLE, priority: CLIENT_TABLE, to: family.substitutes[0] },
+    ...toRanges(ports).flatMap((udpSourcePorts) => [
+      { ...unbound, udpSourcePorts, ...ownRoutes },
+      { ...unbound, udpSourcePorts, table: CLIENT_TABLE },
+    ]),
+  ];
+}
+
+/** Joins consecutive ports, since each route lookup goes through all rules. */
+function toRanges(ports: readonly number[]): [first: number, last: number][] {
+  const ranges: [number, number][] = [];
+  for (const port of ports.toSorted((a, b) => a - b)) {
+    const range = ranges.at(-1);
+    if (range !== undefined && port <= range[1] + 1) range[1] = port;
+    else ranges.push([port, port]);
+  }
+  return ranges;
 }
 
 function rulesetOf(
   { name, address }: DatagramRoutes,
-  defaultSource: string,
-  { nft: ip, addressType }: Family,
+  { ip, substitutes }: Family,
+  egressAddress: string | undefined,
+  hasTimeout: boolean,
 ): string {
-  const [own = ''] = address.split('/');
-  const request = `${ip} saddr . udp sport . udp dport`;
-  const reply = `${ip} daddr . udp dport . udp sport`;
+  const own = withoutPrefix(address);
+  const seconds = FLOW_TIMEOUT_SECONDS;
+  const timeout = `ct timeout clients { protocol udp; policy = { unreplied: ${seconds}, replied: ${seconds} }; }`;
+  const unmark = `meta mark set meta mark & ${~OTHER_ROUTE_BIT >>> 0}`;
   return `
     table ${ip} ${TABLE} {
-      set asked {
-        type ${addressType} . inet_service . inet_service
-        flags dynamic,timeout
-        size ${DATAGRAM_FLOWS_MAX}
-        timeout ${FLOW_TIMEOUT_SECONDS}s
-      }
+      ${hasTimeout ? timeout : ''}
       chain in {
-        type filter hook input priority -10
-        iifname "${name}" ${ip} saddr != ${address} meta l4proto udp update @asked { ${request} } goto local
+        type filter hook prerouting priority -110
+        iifname "${name}" meta l4proto udp ct status & confirmed == 0 goto first
       }
-      chain local {
-        socket wildcard 0 return
-        ${ip} daddr set ${defaultSource}
-        socket wildcard 0 return
-        socket wildcard 1 return
-        ${ip} daddr set ${own}
+      chain first {
+        ${hasTimeout ? 'ct timeout set "clients"' : ''}
+        meta mark set meta mark | ${OTHER_ROUTE_BIT}
+        fib saddr . mark oifname "${name}" ${unmark}
       }
-      chain out {
-        type route hook output priority -10
-        meta l4proto udp ${reply} @asked update @asked { ${reply} } ${ip} saddr set ${own}
+      chain substitute {
+        type nat hook input priority 90
+        iifname "${name}" meta mark & ${OTHER_ROUTE_BIT} != 0 ${unmark} snat to ${substitutes[1]}
       }
+      ${egressAddress === undefined ? '' : egressChains(own, secondAddressOf(egressAddress))}
     }
 `;
+}
+
+/** Another source address makes the kernel route the datagram again, now by the main table. */
+function egressChains(own: string, second: string): string {
+  return `
+      chain out {
+        type route hook output priority -10
+        ip protocol udp ct direction original ip saddr ${own} rt ip nexthop ${GATEWAY4} ip saddr set ${second} ct mark set ct mark | ${OTHER_ROUTE_BIT}
+      }
+      chain translate {
+        type nat hook postrouting priority 90
+        ip saddr ${second} ct mark & ${OTHER_ROUTE_BIT} != 0 masquerade
+      }`;
 }

@@ -148,7 +148,7 @@ export function findEgressAddress(netns: string): Promise<string | undefined> {
 }
 
 /** The link is recognized by its MAC, because its name varies, and older kernels have no alternative names. */
-async function findEgressLink(netlink: Netlink): Promise<Link | undefined> {
+export async function findEgressLink(netlink: Netlink): Promise<Link | undefined> {
   const links = await listLinks(netlink);
   return links.find(({ name, mac }) => name === ALTERNATIVE_NAME || mac?.startsWith(MAC_PREFIX));
 }

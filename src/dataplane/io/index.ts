@@ -13,6 +13,7 @@ export { guardDataPort, removeDataPortGuard } from './data-port-guard.js';
 export { addDatagramRoutes } from './datagram-routes.js';
 export { deriveEncryptionKeys, type RingKey } from './derive-keys.js';
 export { EGRESS_BRIDGE, EgressBridge } from './egress-bridge.js';
+export { filterIngressLink, type TargetPorts } from './ingress-filter.js';
 export { configureLink, deleteLink } from './link.js';
 export { loadNative, nativeUnavailableReason } from './native-binding.js';
 export { type NetworkChange, watchAddresses, watchIpsec, watchNetwork } from './netlink/changes.js';

@@ -8,23 +8,28 @@ import { SysError } from './sys.js';
  * @throws SysError LINK_CHANGE_FAILED, also if nftables is not available.
  */
 export async function addNftTable(netns: string, table: string, ruleset: string): Promise<void> {
-  const nft = [`--net=${netns}`, '--', 'nft'];
-  // One transaction, which `create` fails if the table exists.
-  const { code, stderr: output } = await runCommand(
-    'nsenter',
-    [...nft, '-f', '-'],
-    `create table ${table}\n${ruleset}`,
-  );
-  if (
-    code === 0 ||
-    (await runCommand('nsenter', [...nft, '--terse', `list table ${table}`])).code === 0
-  )
-    return;
-  throw new SysError({ code: 'LINK_CHANGE_FAILED', output }, `nft: ${output}`);
+  try {
+    // `create` fails the transaction if the table exists.
+    await runNft(`create table ${table}\n${ruleset}`, netns);
+  } catch (error) {
+    if (!(await hasNftTable(netns, table))) throw error;
+  }
 }
 
-/** Runs commands as one transaction in the caller's namespace. @throws As `addNftTable`. */
-export async function runNft(commands: string): Promise<void> {
-  const { code, stderr: output } = await runCommand('nft', ['-f', '-'], commands);
+/** As `addNftTable`, but replaces an existing table. No packet passes between the two. */
+export function replaceNftTable(netns: string, table: string, ruleset: string): Promise<void> {
+  return runNft(`add table ${table}\ndelete table ${table}\n${ruleset}`, netns);
+}
+
+export async function hasNftTable(netns: string, table: string): Promise<boolean> {
+  const list = [`--net=${netns}`, '--', 'nft', '--terse', `list table ${table}`];
+  return (await runCommand('nsenter', list)).code === 0;
+}
+
+/** Runs commands as one transaction, by default in the caller's namespace. @throws As `addNftTable`. */
+export async function runNft(commands: string, netns?: string): Promise<void> {
+  const { code, stderr: output } = await (netns === undefined
+    ? runCommand('nft', ['-f', '-'], commands)
+    : runCommand('nsenter', [`--net=${netns}`, '--', 'nft', '-f', '-'], commands));
   if (code !== 0) throw new SysError({ code: 'LINK_CHANGE_FAILED', output }, `nft: ${output}`);
 }

@@ -44,7 +44,14 @@ t.test('on a small underlay only networks with IPv6 keep an MTU of 1280', async 
 });
 
 t.test('is internal only if all networks are', async (t) => {
-  const networks = [network('in', { internal: true }), network('out')];
+  const networks = [
+    network('in', { internal: true }),
+    network('out'),
+    network('ingress', { ingress: true }),
+  ];
+  t.equal(areInternal({ networks }, ['ingress', 'in']), true);
+  t.equal(areInternal({ networks }, ['ingress', 'in', 'out']), false);
+  t.equal(areInternal({ networks }, ['ingress']), false);
   t.equal(areInternal({ networks }, ['in']), true);
   t.equal(areInternal({ networks }, ['in', 'out']), false);
   t.equal(areInternal({ networks }, []), false);

@@ -1,6 +1,5 @@
 import t from 'tap';
 import { addClientRoutes } from '../../../src/dataplane/io/client-routes.js';
-import { addDatagramRoutes } from '../../../src/dataplane/io/datagram-routes.js';
 import { configureLink, linkAddress4 } from '../../../src/dataplane/io/link.js';
 import { makeNetns, cannotMakeNamespaces as skip } from '../../support/netns-fixture.js';
 
@@ -20,17 +19,17 @@ for (const [family, address, gateway] of [
         ip('tuntap', 'add', 'eth0', 'mode', 'tap');
         await configureLink(path, { name: 'eth0', addresses: [cidr] });
       }
-      for (let i = 0; i < 2; i++) {
-        await addClientRoutes(ours.path, 'eth0', cidr, MAC);
-        await addDatagramRoutes(ours.path, { name: 'eth0', address: cidr, ports: [53, 65_000] });
-      }
+      // The rule of release 0.2.
+      ours.ip(
+        family,
+        ...`rule add from ${address} table main suppress_prefixlength 0 pref 9474`.split(' '),
+      );
+      for (let i = 0; i < 2; i++) await addClientRoutes(ours.path, 'eth0', cidr, MAC);
       for (const line of [
         `neigh replace ${gateway} lladdr ${MAC} dev eth0 nud permanent`,
         `route replace default via ${gateway} dev eth0 onlink src ${address} table 9474`,
-        `rule add from ${address} table main suppress_prefixlength 0 pref 9474`,
+        `rule add from ${address} to ${cidr} table main pref 9474`,
         `rule add from ${address} table 9474 pref 9475`,
-        'rule add ipproto udp sport 53 table 9474 pref 33000',
-        'rule add ipproto udp sport 65000 table 9474 pref 33000',
       ])
         theirs.ip(family, ...line.split(' '));
       for (const show of ['rule', 'neigh', 'route show table 9474']) {

@@ -1,91 +1,100 @@
-import { execFileSync, spawn, spawnSync } from 'node:child_process';
-import { once } from 'node:events';
 import t from 'tap';
-import { addClientRoutes, addDatagramRoutes } from '../../../src/dataplane/io/index.js';
-import { cannotMakeNamespaces, makeNetns } from '../../support/netns-fixture.js';
+import { inside } from '../../support/netns-fixture.js';
+import {
+  ask,
+  configure,
+  makeTask,
+  serve,
+  cannotMakeTask as skip,
+} from '../../support/task-namespace.js';
 
-const hasNft = spawnSync('nft', ['--version']).status === 0;
-const skip = cannotMakeNamespaces || (hasNft ? false : 'needs nft');
+const PORTS = { tcp: [80], udp: [80, 7000, 7001] };
+const SUBSTITUTE = /^(169\.254\.95\.\d+|fd53:686f:616c::\w+)$/;
 
-/** MAC of the other end of the link, which acts as VTEP and clients. */
-const MAC = '02:42:ff:ff:ff:01';
-const TASK_MAC = '02:42:ff:ff:ff:05';
+/** Rules of the task's own. */
+const FIREWALLS = {
+  'no firewall': '',
+  masquerading: 'chain out { type nat hook postrouting priority 100; oifname "eth*" masquerade; }',
+  'a stateful firewall': `
+    chain out { type filter hook output priority 0; udp sport 80 ct state != established drop; }
+    chain in { type filter hook input priority 0; udp dport 7000 ct state != established drop; }`,
+};
 
-/** A server on the wildcard address that replies with the client's address. */
-const SERVER = `const s = require('dgram').createSocket('udp6');
-s.on('message', (_, { address, port }) => s.send(address, port, address));
-s.bind(81, () => console.log('bound'))`;
+for (const [name, chains] of Object.entries(FIREWALLS))
+  t.test(`serves clients whatever routes a task with ${name} has`, { skip }, async (t) => {
+    const { task, ingress, overlay, egress, publish } = await makeTask(t);
+    // Twice, as after an agent restart.
+    for (let i = 0; i < 2; i++) await publish(PORTS);
+    inside(task.name, 'nft', `table inet own {\n${chains}\n}`);
+    const seenAs = (client: string) => {
+      const to = `${client} ${client.includes(':') ? 'fd00:11::5' : '10.11.0.5'} 80`;
+      const answers = ask(ingress, `tcp ${to}`, `udp ${to}`, `udp ${to} connected`);
+      return answers.map((one) =>
+        one === client ? 'client' : one.replace(SUBSTITUTE, 'substitute'),
+      );
+    };
+    for (const client of ['198.51.100.7', '2001:db8::7', '172.31.9.9', '10.11.0.2'])
+      t.strictSame(seenAs(client), ['client', 'client', 'client'], client);
+    for (const client of ['10.0.1.77', 'fd00:1::77'])
+      t.strictSame(seenAs(client), ['client', 'substitute', 'substitute'], client);
+    t.strictSame(ask(overlay, 'udp 10.0.1.77 10.0.1.5 80'), ['10.0.1.77'], 'a peer on the overlay');
 
-/** A client that prints the reply and its source address. */
-const CLIENT = `const [from, to] = process.argv.slice(1);
-const s = require('dgram').createSocket(to.includes(':') ? 'udp6' : 'udp4');
-s.on('message', (text, { address }) => { console.log(address, String(text)); process.exit(); });
-s.bind(0, from, () => s.send('x', 81, to));
-setTimeout(() => { console.log('timeout'); process.exit(); }, 2000)`;
-
-t.test(
-  'routes replies to clients through the overlay link, and leaves other traffic alone',
-  { skip },
-  async (t) => {
-    const [task, outside] = [makeNetns(t), makeNetns(t)];
-    task.ip('link', 'add', 'eth0', 'type', 'veth', 'peer', 'name', 'vtep', 'netns', outside.name);
-    task.ip('link', 'add', 'out0', 'type', 'veth', 'peer', 'name', 'world', 'netns', outside.name);
-    outside.ip('link', 'set', 'vtep', 'address', MAC);
-    task.ip('link', 'set', 'eth0', 'address', TASK_MAC);
-    for (const [netns, link] of [
-      ...(['lo', 'eth0', 'out0'] as const).map((link) => [task, link] as const),
-      ...(['lo', 'vtep', 'world'] as const).map((link) => [outside, link] as const),
-    ])
-      netns.ip('link', 'set', link, 'up');
-    const add = (netns: typeof task, address: string, link: string) =>
-      netns.ip('address', 'add', address, 'dev', link, ...(address.includes(':') ? ['nodad'] : []));
-    add(task, '10.11.0.5/16', 'eth0');
-    add(task, '172.30.0.5/24', 'out0');
-    add(task, 'fd00:30::5/64', 'out0');
-    for (const address of ['172.30.0.1/24', 'fd00:30::1/64']) add(outside, address, 'world');
-    for (const address of ['198.51.100.7/32', '2001:db8:7::7/128']) add(outside, address, 'lo');
-    task.ip('route', 'add', 'default', 'via', '172.30.0.1');
-    task.ip('-6', 'route', 'add', 'default', 'via', 'fd00:30::1');
-    for (const [link, subnet] of [
-      ['vtep', '10.11.0.0/16'],
-      ['vtep', 'fd00:11::/64'],
-    ] as const)
-      outside.ip('route', 'add', subnet, 'dev', link);
-    // Static, as in a VTEP. Neighbour discovery would work only after the link-local address is no longer tentative.
-    for (const address of ['10.11.0.5', 'fd00:11::5'])
-      outside.ip('neigh', 'add', address, 'lladdr', TASK_MAC, 'dev', 'vtep', 'nud', 'permanent');
-    // Drops replies through the other link, which would reach the client, too.
-    execFileSync('ip', [
-      'netns',
-      'exec',
-      outside.name,
-      'nft',
-      'add table inet no; add chain inet no in { type filter hook input priority 0; }; add rule inet no in iifname "world" udp sport 81 drop',
-    ]);
-
-    for (const address of ['10.11.0.5/16', 'fd00:11::5/64']) {
-      await addClientRoutes(task.path, 'eth0', address, MAC);
-      // Twice, as after an agent restart.
-      for (let i = 0; i < 2; i++)
-        await addDatagramRoutes(task.path, { name: 'eth0', address, ports: [81] });
-    }
-    const server = spawn('ip', ['netns', 'exec', task.name, process.execPath, '-e', SERVER]);
-    t.teardown(() => server.kill('SIGKILL'));
-    await once(server.stdout, 'data');
-    const request = (from: string, to: string) =>
-      execFileSync(
-        'ip',
-        ['netns', 'exec', outside.name, process.execPath, '-e', CLIENT, from, to],
-        {
-          encoding: 'utf8',
-        },
-      ).trim();
-    t.equal(request('198.51.100.7', '10.11.0.5'), '10.11.0.5 ::ffff:198.51.100.7');
-    t.equal(request('2001:db8:7::7', 'fd00:11::5'), 'fd00:11::5 2001:db8:7::7');
-    t.match(
-      task.ip('-6', 'route', 'get', '2001:db8:9::9'),
-      /dev out0/,
-      'the default route is unchanged',
+    await serve(t, egress);
+    t.strictSame(
+      ask(
+        task,
+        'udp 0.0.0.0#7000 203.0.113.9 80',
+        'udp 0.0.0.0#7001 203.0.113.9 81',
+        'udp 0.0.0.0 203.0.113.9 80',
+      ),
+      ['172.31.0.5', '172.31.0.5', '172.31.0.5'],
+      'flows that the task opens, also from published ports',
     );
-  },
-);
+
+    // The overlay stands for the tunnel of a VPN client.
+    for (const route of ['default', '128.0.0.0/1']) {
+      configure(task, `route replace ${route} via 10.0.1.77`);
+      t.strictSame(seenAs('198.51.100.7'), ['client', 'substitute', 'substitute'], route);
+      t.strictSame(
+        ask(overlay, 'udp 203.0.113.9 10.0.1.5 80'),
+        ['203.0.113.9'],
+        'through the tunnel',
+      );
+    }
+  });
+
+const MANY_CLIENTS = `
+from socket import *
+import struct
+IP_PKTINFO = 8
+s = socket(AF_INET, SOCK_DGRAM)
+s.settimeout(5)
+s.bind(('', 0))
+answered = 0
+for first in range(0, 70000, 50):
+    for i in range(first, first + 50):
+        source = struct.pack('!III', 0, (198 << 24 | 18 << 16) + 1 + i, 0)
+        s.sendmsg([b'x'], [(IPPROTO_IP, IP_PKTINFO, source)], 0, ('10.11.0.5', 80))
+    answered += sum(s.recvfrom(99)[1] == ('10.11.0.5', 80) for _ in range(50))
+print(answered)
+`;
+
+t.test('answers more than 65,536 clients', { skip }, async (t) => {
+  const { task, ingress, publish } = await makeTask(t);
+  await publish(PORTS);
+  // Eviction from a full table may fail, and then costs a datagram.
+  if (Number(inside(task.name, 'cat', '/proc/sys/net/netfilter/nf_conntrack_max')) < 70_000) {
+    t.pass('the clients fit', { skip: 'needs a larger nf_conntrack_max' });
+    return;
+  }
+  configure(ingress, 'route add local 198.18.0.0/15 dev lo');
+  t.equal(inside(ingress.name, 'python3', '-c', MANY_CLIENTS), '70000\n');
+});
+
+t.test('leaves the datagrams of a task of release 0.2 to its table', { skip }, async (t) => {
+  const { task, publish } = await makeTask(t);
+  inside(task.name, 'nft', 'add table ip shoal_answers');
+  await publish(PORTS);
+  t.notMatch(inside(task.name, 'nft', 'list tables'), 'ip shoal_datagrams');
+  t.notMatch(task.ip('rule'), 'sport');
+});

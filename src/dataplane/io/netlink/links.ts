@@ -1,6 +1,7 @@
 import { closeSync } from 'node:fs';
 import { openNetns } from '../netns.js';
 import {
+  AF_INET,
   AF_INET6,
   attribute,
   be16,
@@ -43,6 +44,9 @@ const IFLA_INFO_KIND = 1;
 const IFLA_INFO_DATA = 2;
 const IFLA_INFO_SLAVE_DATA = 5;
 const IFLA_BRPORT_ISOLATED = 33;
+const IFLA_INET_CONF = 1;
+const IPV4_DEVCONF_RP_FILTER = 8;
+const RP_FILTER_LOOSE = 2;
 const IFLA_INET6_ADDR_GEN_MODE = 8;
 const IN6_ADDR_GEN_MODE_NONE = 1;
 const VETH_INFO_PEER = 1;
@@ -169,6 +173,19 @@ export async function omitLinkLocal(netlink: Netlink, name: string): Promise<voi
   await netlink
     .request({ what: `configure link ${name}`, type: RTM_SETLINK, parts })
     .catch(ignoring('EAFNOSUPPORT'));
+}
+
+/** Sets the link's `rp_filter` to loose mode, which takes precedence over a strict `all.rp_filter`. */
+export async function loosenReversePathFilter(netlink: Netlink, name: string): Promise<void> {
+  const settings = attribute(
+    IFLA_INET_CONF,
+    attribute(IPV4_DEVCONF_RP_FILTER, u32(RP_FILTER_LOOSE)),
+  );
+  const parts = [
+    ...encodeSettings({ name }),
+    attribute(IFLA.AF_SPEC, attribute(AF_INET, settings)),
+  ];
+  await netlink.request({ what: `configure link ${name}`, type: RTM_SETLINK, parts });
 }
 
 /** Gives a link a second name. Does nothing before Linux 5.5, which has none, or if the name is taken. */

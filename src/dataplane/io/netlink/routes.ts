@@ -16,11 +16,15 @@ import { ignoring, type Netlink } from './socket.js';
 const RTM = { NEWROUTE: 24, DELROUTE: 25, NEWNEIGH: 28, NEWRULE: 32, DELRULE: 33 };
 const RTA = { DST: 1, OIF: 4, GATEWAY: 5, PRIORITY: 6, PREFSRC: 7, TABLE: 15 };
 const FRA = {
+  DST: 1,
   SRC: 2,
   IIFNAME: 3,
   PRIORITY: 6,
+  FWMARK: 10,
+  SUPPRESS_IFGROUP: 13,
   SUPPRESS_PREFIXLEN: 14,
   TABLE: 15,
+  FWMASK: 16,
   IP_PROTO: 22,
   SPORT_RANGE: 23,
 };
@@ -56,9 +60,15 @@ export interface Rule {
   readonly table: number;
   /** One address. */
   readonly from?: string;
+  /** With prefix length. */
+  readonly to?: string;
   readonly inputLink?: string;
-  readonly udpSourcePort?: number;
+  /** Bits that are set in the packet's mark. */
+  readonly markBits?: number;
+  readonly udpSourcePorts?: readonly [first: number, last: number];
   readonly suppressPrefixLength?: number;
+  /** Routes through links of this group are ignored. */
+  readonly suppressLinkGroup?: number;
 }
 
 const addressBytes = (address: string) => encodeAddress(address).bytes;
@@ -92,17 +102,23 @@ function encodeRoute(route: Route): Buffer[] {
 /** `struct fib_rule_hdr` and attributes. */
 function encodeRule(rule: Rule): Buffer[] {
   const sourceBits = rule.from === undefined ? 0 : addressBytes(rule.from).length * 8;
+  const [to, toBits = 0] = rule.to?.split('/') ?? [];
   return [
-    u8(rule.isV6 ? AF_INET6 : AF_INET, 0, sourceBits, 0, 0, 0, 0, FR_ACT_TO_TBL),
+    u8(rule.isV6 ? AF_INET6 : AF_INET, Number(toBits), sourceBits, 0, 0, 0, 0, FR_ACT_TO_TBL),
     u32(0),
     attribute(FRA.PRIORITY, u32(rule.priority)),
     attribute(FRA.TABLE, u32(rule.table)),
     ...optional(FRA.SRC, rule.from, addressBytes),
+    ...optional(FRA.DST, to, addressBytes),
+    ...optional(FRA.FWMARK, rule.markBits, u32),
+    ...optional(FRA.FWMASK, rule.markBits, u32),
+    ...optional(FRA.SUPPRESS_IFGROUP, rule.suppressLinkGroup, u32),
     ...optional(FRA.IIFNAME, rule.inputLink, text),
     ...optional(FRA.SUPPRESS_PREFIXLEN, rule.suppressPrefixLength, u32),
-    ...optional(FRA.IP_PROTO, rule.udpSourcePort, () => u8(IPPROTO_UDP)),
-    // First and last port, 16 bits each.
-    ...optional(FRA.SPORT_RANGE, rule.udpSourcePort, (port) => u32(port * 0x1_0001)),
+    ...optional(FRA.IP_PROTO, rule.udpSourcePorts, () => u8(IPPROTO_UDP)),
+    ...optional(FRA.SPORT_RANGE, rule.udpSourcePorts, ([first, last]) =>
+      u32(last * 0x1_0000 + first),
+    ),
   ];
 }
 

@@ -1,0 +1,96 @@
+import { withoutPrefix } from '../../base/ip-address.js';
+import { replaceNftTable } from './nft.js';
+
+const TABLE = 'inet shoal_ingress';
+/** Only transfers from a second port depend on these sets, so a full one costs no client its answer. */
+const FLOW_SET = 'flags dynamic,timeout; size 65536; timeout 150s;';
+const IS_SYN = 'tcp flags & (syn | ack) == syn';
+const ERRORS = 'destination-unreachable, time-exceeded, parameter-problem';
+const DISCOVERY = 'nd-neighbor-solicit, nd-neighbor-advert';
+
+/** The ports inside a task that its service publishes in ingress mode. */
+export type TargetPorts = Readonly<Record<'tcp' | 'udp', readonly number[]>>;
+
+/**
+ * Restricts a task's link on the ingress network to its published ports, in both directions. A further call replaces
+ * the ports.
+ *
+ * The filter needs no connection tracking: without a SYN no connection opens. It runs before and after the task's own
+ * address translation, and so also stops packets that the task would forward.
+ *
+ * A TFTP server answers from a second port (RFC 1350 §4). That stays on this link if the client is a node's proxy, so any
+ * port may answer such a request, and then receives from that one peer.
+ *
+ * @param cidrs The task's addresses on the link, at most one of each family.
+ * @throws SysError LINK_CHANGE_FAILED, also if nftables is not available.
+ */
+export function filterIngressLink(
+  netns: string,
+  name: string,
+  cidrs: readonly string[],
+  ports: TargetPorts,
+): Promise<void> {
+  const perFamily = (rules: (ip: string, cidr: string, type: string) => string) =>
+    cidrs
+      .map((cidr) =>
+        cidr.includes(':') ? rules('ip6', cidr, 'ipv6_addr') : rules('ip', cidr, 'ipv4_addr'),
+      )
+      .join('\n');
+  const ruleset = `
+    table ${TABLE} {
+      set tcp_ports { ${portSet(ports.tcp)} }
+      set udp_ports { ${portSet(ports.udp)} }
+      ${perFamily(
+        (ip, _, type) => `
+      set ${ip}_requests { type ${type} . inet_service; ${FLOW_SET} }
+      set ${ip}_transfers { type ${type} . inet_service . inet_service; ${FLOW_SET} }`,
+      )}
+      chain in {
+        type filter hook prerouting priority -300
+        iifname != "${name}" accept
+        ${perFamily((ip, cidr) => `${ip} daddr ${withoutPrefix(cidr)} goto to_task`)}
+        icmpv6 type { ${DISCOVERY} } accept
+        drop
+      }
+      chain to_task {
+        tcp dport @tcp_ports accept
+        ${IS_SYN} drop
+        meta l4proto tcp accept
+        ${perFamily(
+          (ip, cidr) => `
+        udp dport @udp_ports ${ip} saddr ${cidr} update @${ip}_requests { ${ip} saddr . udp sport }
+        ${ip} saddr . udp sport . udp dport @${ip}_transfers accept`,
+        )}
+        udp dport @udp_ports accept
+        ip frag-off & 0x1fff != 0 accept
+        frag frag-off != 0 accept
+        icmp type { ${ERRORS} } accept
+        icmpv6 type { ${ERRORS}, packet-too-big, ${DISCOVERY} } accept
+        drop
+      }
+      chain out {
+        type filter hook postrouting priority 300
+        oifname != "${name}" accept
+        ${IS_SYN} drop
+        meta l4proto tcp accept
+        udp sport @udp_ports accept
+        ${perFamily((ip) => {
+          const peer = `${ip} daddr . udp dport`;
+          const transfer = `${peer} . udp sport`;
+          return `
+        ${peer} @${ip}_requests update @${ip}_transfers { ${transfer} } accept
+        ${transfer} @${ip}_transfers update @${ip}_transfers { ${transfer} } accept`;
+        })}
+        icmp type { ${ERRORS} } accept
+        icmpv6 type { ${ERRORS}, packet-too-big, ${DISCOVERY} } accept
+        drop
+      }
+    }
+`;
+  return replaceNftTable(netns, TABLE, ruleset);
+}
+
+function portSet(ports: readonly number[]): string {
+  const elements = ports.length === 0 ? '' : `elements = { ${[...new Set(ports)].join(', ')} };`;
+  return `type inet_service; ${elements}`;
+}
