@@ -1,6 +1,7 @@
 // Invariant: no flow reaches a service other than the one asked for. Three nodes reuse four addresses, while their
 // views of each other, and their proxy processes, lag behind for any time.
 import assert from 'node:assert/strict';
+import { setImmediate } from 'node:timers/promises';
 import t from 'tap';
 import type { Attachment } from '../../src/agent/network/attachment.js';
 import { type RowChange, Rows } from '../../src/agent/network/proxy/protocol.js';
@@ -280,3 +281,38 @@ for (const isIngress of [false, true]) {
     t.equal(refusedAfterHealing, 0);
   });
 }
+
+t.test('a UDP flow does not follow the address of a lost task to another service', async (t) => {
+  const [a, b, c] = NODES.map((id) => new Node(id, { isIngress: false })) as [Node, Node, Node];
+  t.teardown(() => [a, b, c].forEach(({ publisher }) => void publisher.close()));
+  const targets = async () => {
+    a.publisher.publish();
+    a.proxy.applySome(Number.POSITIVE_INFINITY);
+    await setImmediate();
+    return a
+      .framesFor('shop')
+      .flatMap((frame) => a.bench.egress('client-a', frame).map(({ to }) => to));
+  };
+  b.attach(10, 'shop', 1, 'shop');
+  a.hear(b);
+  t.strictSame(await targets(), [vtepAddressOf('b'), vtepAddressOf('b')]);
+  a.states.set('b', 'dead');
+  c.attach(10, 'admin', 2, 'admin');
+  a.hear(c);
+  t.strictSame(await targets(), []);
+});
+
+t.test('only the ingress network does not flood unicast to an unknown MAC', async (t) => {
+  for (const isIngress of [false, true]) {
+    const [a, b] = NODES.slice(0, 2).map((id) => new Node(id, { isIngress })) as [Node, Node];
+    t.teardown(() => [a, b].forEach(({ publisher }) => void publisher.close()));
+    a.hear(b);
+    a.publisher.publish();
+    const packet = udpPacket({ from: '10.0.1.1', to: '10.0.1.10', fromPort: 4000, toPort: 53 });
+    const frame = frameOf(macOfEndpoint(1), macOfEndpoint(10), packet, '10.0.1.10');
+    t.strictSame(
+      [a.bench.egress('client-a', frame).length, a.bench.stats.drops.mac_unknown],
+      isIngress ? [0, 1] : [1, 0],
+    );
+  }
+});
