@@ -60,8 +60,17 @@ export async function connectIn(
   };
 }
 
+let socketCount = 0;
+/** A random port could be that of an earlier socket, whose flow the nodes still have. */
+const nextPort = () => 24_000 + (socketCount++ % 8000);
+
 /** One UDP socket in a network namespace, of the family of `like`. */
-export async function datagramsIn(t: Teardown, netns: string, like: string, localPort = 0) {
+export async function datagramsIn(
+  t: Teardown,
+  netns: string,
+  like: string,
+  localPort = nextPort(),
+) {
   const isV6 = like.includes(':');
   const socket = createSocket(isV6 ? 'udp6' : 'udp4');
   const listening = once(socket, 'listening');
