@@ -59,6 +59,7 @@ def ask():
         time.sleep(0.01)
 threads = [threading.Thread(target=ask) for _ in range(4)]
 for thread in threads: thread.start()
+print('started', file=sys.stderr, flush=True)
 while any(thread.is_alive() for thread in threads): time.sleep(0.05)
 print(json.dumps({'count': len(took), 'failures': failures, 'slowestMs': round(max(took) * 1000)}), flush=True)
 `;
@@ -194,6 +195,7 @@ class Services {
   ): Promise<Load> {
     const argv = ['python3', this.#script('load.py'), '127.0.0.1', String(port)];
     const load = start(t, this.lab.lab.commandIn(node, argv), { env: this.lab.lab.envOf(node) });
+    await until('the load has started', 30_000, () => load.output().includes('started'));
     await work();
     const { stdout, stderr } = await load.stop();
     if (stdout === '') throw new Error(`the load failed: ${stderr}`);
