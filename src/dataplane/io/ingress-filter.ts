@@ -15,8 +15,9 @@ export type TargetPorts = Readonly<Record<'tcp' | 'udp', readonly number[]>>;
  * Restricts a task's link on the ingress network to its published ports, in both directions. A further call replaces
  * the ports.
  *
- * The filter needs no connection tracking: without a SYN no connection opens. It runs before and after the task's own
- * address translation, and so also stops packets that the task would forward.
+ * TCP needs no connection tracking: without a SYN no connection opens. From a published UDP port only answers go to nodes
+ * and other tasks. The filter runs before and after the task's own address translation, and so also stops packets that
+ * the task would forward.
  *
  * A TFTP server answers from a second port (RFC 1350 §4). That stays on this link if the client is a node's proxy, so any
  * port may answer such a request, and then receives from that one peer.
@@ -73,6 +74,7 @@ export function filterIngressLink(
         oifname != "${name}" accept
         ${IS_SYN} drop
         meta l4proto tcp accept
+        ${ports.udp.length === 0 ? '' : perFamily((ip, cidr) => `${ip} daddr ${cidr} udp sport @udp_ports ct direction original drop`)}
         udp sport @udp_ports accept
         ${perFamily((ip) => {
           const peer = `${ip} daddr . udp dport`;

@@ -40,6 +40,11 @@ t.test('the ingress link carries published ports and nothing else', { skip }, as
     ['tcp', 'udp'].map((kind) => `${kind} ${own} ${node} 81`),
   );
   t.strictSame(askBriefly(task, ...outwards), ['-', '-', '-', '-'], 'flows that the task opens');
+  t.strictSame(
+    askBriefly(task, ...[PEERS[0], PEERS[2]].map(([node, own]) => `udp ${own}#80 ${node} 81`)),
+    ['-', '-'],
+    'also from its published port',
+  );
 
   await publish({ tcp: [81], udp: [81] });
   t.strictSame(ask(ingress, ...requestsTo(81)), SERVED, 'a new port');
