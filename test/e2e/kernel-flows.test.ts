@@ -462,6 +462,30 @@ t.test(
   },
 );
 
+t.test('one UDP port enters through two nodes while one has no agent', { skip }, async (t) => {
+  const { lab, published } = await world();
+  const hosts = lab.lab.nodes.map(({ address }) => address);
+  await lab.lab.stopAgent('node2', 'SIGKILL');
+  t.teardown(async () => {
+    await lab.lab.startAgent('node2', { driver: 'kernel' });
+    await until('the agent has its assignments', EVENT_TIMEOUT_MS, async () => {
+      const ports = await lab.call('node2', 'GET', '/shoal/v1/ports').catch(() => []);
+      return (ports as PortItem[]).some(({ path }) => path === 'kernel');
+    });
+  });
+  for (const order of [hosts, hosts.toReversed()])
+    for (let i = 0; i < 4; i++) {
+      const client = await datagramsIn(t, published[0].netns, published[0].host);
+      for (const host of order)
+        await until(`${host} answers`, EVENT_TIMEOUT_MS, () =>
+          client.ask(host, 8080, 'x', 300).catch(() => false),
+        );
+      // Shifts the turns of one node, so that both choose the same task for some clients.
+      if (i === 1) await ask(t, published[0]);
+    }
+  t.pass('all were answered');
+});
+
 t.test(
   'what was removed while no agent ran goes as soon as the next one knows',
   { skip },

@@ -55,7 +55,13 @@ INLINE int to_client(Skb skb, __u32 veth) {
                                                   : CONTINUE;
   struct flow* flow = find_by_reply(&segment.key, &front);
   if (!flow) return CONTINUE;
-  if (segment.is_error) return to_balancer(skb, veth, ASK_ERROR_DOWN);
+  if (segment.is_error) {
+    // The task's node may have this client port through another node. Without an agent to send the datagram again, the
+    // next one takes another port.
+    if (is_udp(&segment) && flow->ingress_ifindex && !flow->exchange && !is_agent_running())
+      flow->state = FLOW_DISPLACED;
+    return to_balancer(skb, veth, ASK_ERROR_DOWN);
+  }
   if (flow->state == FLOW_OPENING && !is_udp(&segment) && !(segment.header.flags & TCP_SYN)) {
     if (is_agent_running()) return to_balancer(skb, veth, ASK_REFUSED);
     // The client answers an ACK from TIME-WAIT with a reset, and repeats its SYN (RFC 9293 §3.5.1).

@@ -78,7 +78,7 @@ struct flow_key {
 #define FLOW_PENDING 1
 /** Its packets are left to the proxy. */
 #define FLOW_PROXIED 2
-/** UDP: the client uses its port for the backend directly, so the flow needs another. */
+/** UDP: the client's port is in use towards the backend, so the flow needs another. */
 #define FLOW_DISPLACED 3
 #define FLOW_OPENING 4
 /** TCP: the backend has sent its SYN. */
