@@ -32,7 +32,7 @@ export interface Assigned {
   /** `ingress`: the host's own interface in the ingress network. */
   readonly purpose: 'ingress' | 'task';
   readonly service?: NonNullable<EndpointRecord['service']>;
-  /** Of a task; they matter on the ingress network only. */
+  /** A task's published ports. They matter on the ingress network only. */
   readonly ports?: TargetPorts;
   readonly endpointState?: NonNullable<EndpointRecord['state']>;
   readonly isFailing?: true;

@@ -8,7 +8,7 @@ import { type Netlink, withNetlink } from './netlink/socket.js';
 import { hasNftTable, replaceNftTable } from './nft.js';
 
 const TABLE = 'shoal_datagrams';
-/** Of releases up to 0.2, which rewrote the addresses of replies. */
+/** Releases up to 0.2 used this table to rewrite the addresses of replies. */
 const FORMER_TABLE = 'shoal_answers';
 /** Above the proxy's UDP flow timeout of two minutes. */
 const FLOW_TIMEOUT_SECONDS = 150;

@@ -16,7 +16,7 @@ export async function addNftTable(netns: string, table: string, ruleset: string)
   }
 }
 
-/** As `addNftTable`, but replaces an existing table. No packet passes between the two. */
+/** Adds a table, or replaces an existing one. No packet passes between the two. */
 export function replaceNftTable(netns: string, table: string, ruleset: string): Promise<void> {
   return runNft(`add table ${table}\ndelete table ${table}\n${ruleset}`, netns);
 }

@@ -2,7 +2,7 @@
 export const EARLY_FRAGMENT_MS = 1000;
 /** Packets whose fragments wait at a time; one more displaces the oldest. */
 export const EARLY_PACKETS_MAX = 64;
-/** Of one packet: the largest has 64 KiB, and each of its fragments has headers. */
+/** The limit for one packet: the largest has 64 KiB, and each of its fragments has headers. */
 const PACKET_BYTES_MAX = 96 * 1024;
 /** A smaller fragment counts as this much, which limits their number. */
 const FRAGMENT_BYTES_MIN = 512;

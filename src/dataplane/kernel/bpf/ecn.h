@@ -8,7 +8,7 @@
 #define ECN_ECT1 1
 #define ECN_CE 3
 
-/** Of the IP header at `offset`. It is no field of `struct packet`, where it would double the verifier's work. */
+/** Reads the field from the IP header at `offset`. It is no field of `struct packet`, where it would double the verifier's work. */
 INLINE __u8 read_ecn(Skb skb, __u32 offset) {
   __u8 bytes[2];
   if (!LOAD_HOT(skb, offset, &bytes)) return ECN_NOT_ECT;

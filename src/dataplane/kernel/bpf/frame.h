@@ -219,7 +219,7 @@ INLINE bool fits(Skb skb, const struct packet* packet, __u32 mtu) {
          bytes + (transport_byte(skb, packet, 12) >> 4) * 4 <= mtu;
 }
 
-/** As `fits`, for a frame with a jumbo option. Its segments lack that header. */
+/** Whether a frame with a jumbo option fits the MTU. Its segments lack that header. */
 INLINE bool fits_as_jumbo(Skb skb, __u32 mtu) {
   struct {
     struct ipv6_jumbo jumbo;

@@ -106,7 +106,7 @@ export interface FdbSet {
   readonly port: number;
   /** Index of the VTEP if `port` is -1. */
   readonly vtep: number;
-  /** As in `FdbEntry`; equal to `mac` if the endpoint has none. */
+  /** The endpoint's identity MAC, or `mac` if it has none. */
   readonly identityMac: number;
 }
 

@@ -101,7 +101,7 @@ export class SegmentTable {
     return this.#fdb.get(slot, macHigh, macLow, 0, 0);
   }
 
-  /** As `locate`, for a frame from another node: a local port is also found by its identity MAC. */
+  /** Locates the destination of a frame from another node. A local port is also found by its identity MAC. */
   locateReceiver(slot: number, macHigh: number, macLow: number): number {
     const location = this.#localIdentities.get(slot, macHigh, macLow, 0, 0);
     return location === ABSENT ? this.locate(slot, macHigh, macLow) : location;

@@ -162,7 +162,7 @@ export class ServiceTables {
     for (const map of Object.values(this.#maps)) map.settle();
   }
 
-  /** As `settle`, for the backends with one of these addresses. */
+  /** Deletes an earlier agent's backends that have one of these addresses. */
   settleBackends(addresses: readonly (readonly number[])[]): void {
     if (addresses.length === 0) return;
     const stale = new Set(addresses.map(String));
