@@ -5,7 +5,7 @@ import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import t, { type Test } from 'tap';
 import { skipWithoutBpf } from '../support/bpf.js';
-import { connectIn, datagramsIn, GREETER } from './support/flow-clients.js';
+import { connectIn, datagramsIn, GREETER, GREETER_PORTS, nodesOf } from './support/flow-clients.js';
 import { hostOf, shared, skipUnless, TestLab } from './support/lab.js';
 import { EVENT_TIMEOUT_MS, until } from './support/process.js';
 
@@ -48,23 +48,13 @@ const specOf = (Constraints: string[] = []) => ({
     Networks: [{ Target: 'mesh' }],
     Placement: { Constraints },
   },
-  EndpointSpec: {
-    Ports: ['tcp', 'udp'].flatMap((Protocol) =>
-      [80, 81].map((TargetPort) => ({ Protocol, TargetPort, PublishedPort: 8000 + TargetPort })),
-    ),
-  },
+  EndpointSpec: { Ports: GREETER_PORTS },
 });
 
 const connect = (t: Test, { netns, host, port }: Way, options = {}) =>
   connectIn(t, netns, host, port, options);
 const ask = async (t: Test, { netns, host, port }: Way, timeoutMs?: number) =>
   (await datagramsIn(t, netns, host)).ask(host, port, 'x', timeoutMs);
-
-async function nodesOf(count: number, flow: () => Promise<{ node: string }>): Promise<string[]> {
-  const nodes: string[] = [];
-  while (nodes.length < count) nodes.push((await flow()).node);
-  return nodes.sort();
-}
 
 const world = shared(async () => {
   const lab = await TestLab.up(t, { nodes: NODES.length, ipv6: true }, (index) => [

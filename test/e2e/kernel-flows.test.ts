@@ -24,7 +24,7 @@ import {
 import { decode, loadedMapName, MAPS } from '../../src/dataplane/kernel/wire/layout.js';
 import type { FlowItem } from '../../src/dataplane/services/index.js';
 import { clearDecapsulationFlags, instruction, OPCODES, skipWithoutBpf } from '../support/bpf.js';
-import { connectIn, datagramsIn, GREETER } from './support/flow-clients.js';
+import { connectIn, datagramsIn, GREETER, GREETER_PORTS, nodesOf } from './support/flow-clients.js';
 import { hostOf, shared, skipUnless, TestLab } from './support/lab.js';
 import { Netns } from './support/netns.js';
 import { EVENT_TIMEOUT_MS, must, until } from './support/process.js';
@@ -60,11 +60,7 @@ const specOf = (Labels = {}) => ({
     },
     Networks: [{ Target: 'mesh' }],
   },
-  EndpointSpec: {
-    Ports: ['tcp', 'udp'].flatMap((Protocol) =>
-      [80, 81].map((TargetPort) => ({ Protocol, TargetPort, PublishedPort: 8000 + TargetPort })),
-    ),
-  },
+  EndpointSpec: { Ports: GREETER_PORTS },
 });
 
 const world = shared(async () => {
@@ -129,12 +125,6 @@ const ask = async (
   data?: Buffer | string,
   timeoutMs?: number,
 ) => (await datagramsIn(t, netns, host)).ask(host, port, data, timeoutMs);
-
-async function nodesOf(count: number, flow: () => Promise<{ node: string }>): Promise<string[]> {
-  const nodes: string[] = [];
-  while (nodes.length < count) nodes.push((await flow()).node);
-  return nodes.sort();
-}
 
 /** Connections that the proxy of node2 has accepted. */
 const proxied = async () =>

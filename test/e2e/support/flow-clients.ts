@@ -23,6 +23,21 @@ const sockets = [80, 81].map((number) => {
   }).listen(number)];
 });`;
 
+/** Publishes the ports of `GREETER` as 8080 and 8081. */
+export const GREETER_PORTS = ['tcp', 'udp'].flatMap((Protocol) =>
+  [80, 81].map((TargetPort) => ({ Protocol, TargetPort, PublishedPort: 8000 + TargetPort })),
+);
+
+/** Opens flows one after the other. @returns The nodes that have answered, sorted. */
+export async function nodesOf(
+  count: number,
+  flow: () => Promise<{ node: string }>,
+): Promise<string[]> {
+  const nodes: string[] = [];
+  while (nodes.length < count) nodes.push((await flow()).node);
+  return nodes.sort();
+}
+
 function greetingOf(bytes: Buffer) {
   const end = bytes.indexOf('\n');
   const [node = '', address = '', port] = bytes.toString('latin1', 0, end).split(' ');
