@@ -1,7 +1,7 @@
-import { execFileSync } from 'node:child_process';
+import { isIP } from 'node:net';
 import { networkInterfaces } from 'node:os';
 import ipaddr from 'ipaddr.js';
-import { EGRESS_BRIDGE } from '../../dataplane/io/index.js';
+import { EGRESS_BRIDGE, findRoute, Netlink, queryLink } from '../../dataplane/io/index.js';
 import type { HostAddress } from './addresses.js';
 
 /** The host's own interface in the ingress network. */
@@ -43,16 +43,32 @@ export function onLinkTest(): (address: string) => boolean {
 
 const UNDERLAY_MTU_DEFAULT = 1500;
 
-/** MTU of the interface with this address; 1500 if unknown. */
-export function underlayMtuBytes(address: string): number {
-  const name = hostAddresses().find((a) => a.address === address)?.interfaceName;
-  if (name === undefined) return UNDERLAY_MTU_DEFAULT;
+/** No host has these addresses (RFC 5737, RFC 3849), so their route is the default one. */
+const ELSEWHERE = { ipv4: '203.0.113.255', ipv6: '2001:db8:ffff::ffff' };
+
+/**
+ * MTU of the interface with this address; 1500 if unknown. In a routed fabric the address is on `lo`, which carries no
+ * packet to another host. The result is then the smallest MTU of the routes to the peers, or that of the default route.
+ */
+export function underlayMtuBytes(address: string, peers: readonly string[]): number {
+  const own = hostAddresses().find((a) => a.address === address);
+  if (own === undefined) return UNDERLAY_MTU_DEFAULT;
+  const netlink = new Netlink();
+  const ofLink = (link: string | number) => queryLink(netlink, link)?.mtuBytes ?? [];
+  const ofRoute = (peer: string) => {
+    const isSameFamily = isIP(peer) === isIP(address);
+    return (isSameFamily && findRoute(netlink, peer, address)?.links.flatMap(ofLink)) || [];
+  };
+  const smallest = (mtus: readonly number[]) => (mtus.length > 0 ? Math.min(...mtus) : undefined);
   try {
-    // /sys/class/net shows the namespace in which /sys was mounted, not necessarily the agent's.
-    const text = execFileSync('ip', ['-j', 'link', 'show', 'dev', name], { encoding: 'utf8' });
-    const [link] = JSON.parse(text) as { mtu?: number }[];
-    return link?.mtu ?? UNDERLAY_MTU_DEFAULT;
-  } catch {
-    return UNDERLAY_MTU_DEFAULT;
+    const parsed = ipaddr.parse(address);
+    const mtuBytes =
+      own.loopback && parsed.range() !== 'loopback'
+        ? (smallest(peers.flatMap(ofRoute)) ?? smallest(ofRoute(ELSEWHERE[parsed.kind()])))
+        : // An address with a label is listed under `eth0:label`.
+          smallest([own.interfaceName.replace(/:.*/, '')].flatMap(ofLink));
+    return mtuBytes ?? UNDERLAY_MTU_DEFAULT;
+  } finally {
+    netlink.close();
   }
 }

@@ -9,11 +9,13 @@ import {
 import { assert } from '../../base/assert.js';
 import { AgentError } from '../../base/error.js';
 import {
+  DriverVteps,
   openPacketIo,
   type PacketIo,
   type PacketIoConfig,
   type PacketIoKind,
   STATS_FIELDS,
+  type VtepSource,
 } from '../../dataplane/io/index.js';
 import {
   DEFAULT_SEGMENT_LIMITS,
@@ -50,6 +52,7 @@ export type DataplaneCommand =
       readonly keys: readonly PeerKeysUpdate[];
     }
   | { readonly kind: 'keys'; readonly keys: readonly PeerKeysUpdate[] }
+  | { readonly kind: 'source'; readonly source: VtepSource }
   /** Nonce counters that may be used for encryption. Precedes the first keys. */
   | { readonly kind: 'nonces'; readonly first: bigint; readonly count: number }
   /** Transfers ownership of the file descriptor. */
@@ -112,13 +115,17 @@ function run(port: MessagePort, data: DataplaneWorkerData): void {
   const apply = (command: DataplaneCommand): boolean => {
     switch (command.kind) {
       case 'tables':
-        programVteps(command.update, io);
+        programVteps(command.update, vteps);
         setKeys(command.keys);
         vtep.apply(command.update);
         paths.handler.apply(command.update);
         return true;
       case 'paths':
         paths.command(command.command);
+        return true;
+      case 'source':
+        vteps.setSource(command.source);
+        paths.setSource(command.source);
         return true;
       case 'keys':
         setKeys(command.keys);
@@ -163,6 +170,7 @@ function run(port: MessagePort, data: DataplaneWorkerData): void {
 
   const opened = openPacketIo(data.driver, data.io, { poll, sleepMs, stats: ioCounters });
   io = opened.io;
+  const vteps = new DriverVteps(io);
   const paths = new PathPlane(data.paths, io, vtep, (event) => report({ kind: 'paths', event }));
   const { reason, wakeFd } = opened;
   const { receiverFds, canEncrypt } = io;

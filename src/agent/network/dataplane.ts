@@ -1,6 +1,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import { Worker } from 'node:worker_threads';
 import { portHolder } from '../../base/io/port-holder.js';
+import { canonicalAddress } from '../../base/ip-address.js';
 import { SwarmError } from '../../base/swarm-error.js';
 import {
   type PacketIoConfig,
@@ -37,6 +38,7 @@ import { kernelOffReason } from './driver-info.js';
 import { NonceCounter } from './nonce-counter.js';
 import { PeerKeys } from './peer-keys.js';
 import { PortLinks } from './port-links.js';
+import { SourceWatch } from './source-watch.js';
 
 const START_TIMEOUT_MS = 10_000;
 const STOP_TIMEOUT_MS = 3000;
@@ -48,6 +50,9 @@ export interface DataplaneConfig {
   readonly io: PacketIoConfig;
   /** Id of this node. */
   readonly self: string;
+  /** The node's advertised data path address. */
+  readonly address: string;
+  readonly staticVteps: readonly { readonly address: string }[];
   /** The swarm's keys, from which those of encrypted networks are derived. The first key encrypts. */
   readonly ring: readonly RingKey[];
   readonly paths: Pick<PathPlaneConfig, 'seed' | 'dataPort' | 'relayBytesPerSecond'>;
@@ -71,6 +76,7 @@ export class Dataplane {
   readonly #keys: PeerKeys;
   readonly #nonces: NonceCounter;
   readonly #nonceTimer: NodeJS.Timeout;
+  readonly #source: SourceWatch;
   readonly #worker: Worker;
   readonly #wakeFd: number | undefined;
   readonly #counters: Float64Array;
@@ -113,6 +119,13 @@ export class Dataplane {
     worker.on('exit', () => {
       this.#passed(Number.POSITIVE_INFINITY);
       if (!this.#closing) onFailure(new Error('the packet thread exited'));
+    });
+    const staticVteps = config.staticVteps.flatMap(
+      ({ address }) => canonicalAddress(address) ?? [],
+    );
+    this.#source = new SourceWatch(config.address, (address) => {
+      this.#command({ kind: 'source', source: { address, staticVteps } });
+      this.kernel?.setSource({ address, staticVteps });
     });
     this.#keys = new PeerKeys(config.self, config.ring);
     this.#nonces = new NonceCounter(config.dataDir, Date.now());
@@ -181,6 +194,11 @@ export class Dataplane {
     this.#ring = ring;
     const keys = this.#keys.setRing(ring);
     if (keys.length > 0) this.#command({ kind: 'keys', keys });
+  }
+
+  /** Called when the node advertises another address. */
+  move(address: string): void {
+    if (!this.#closing) this.#source.move(address);
   }
 
   commandPaths(command: PathCommand): void {
@@ -286,6 +304,7 @@ export class Dataplane {
 
   /** @param forget Also removes the kernel path, which otherwise forwards until the next start. */
   async close(forget: boolean): Promise<void> {
+    if (!this.#closing) this.#source.close();
     this.#closing = true;
     clearInterval(this.#nonceTimer);
     const stopped = new Promise<void>((resolve) => {

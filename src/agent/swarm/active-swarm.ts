@@ -134,7 +134,10 @@ export class ActiveSwarm {
     this.underlay = {
       address,
       family: address.includes(':') ? 'ipv6' : 'ipv4',
-      mtuBytes: underlayMtuBytes(address),
+      mtuBytes: underlayMtuBytes(
+        address,
+        options.assignments.nodes.map((node) => node.dataPathAddress),
+      ),
     };
     const readLog: ReadTaskLog = (...query) => this.#readLog(...query);
     this.peers = new PeerClient({ gossip, self, readLog });
@@ -281,6 +284,8 @@ export class ActiveSwarm {
             sourcePorts: config.sourcePorts,
           },
           self: identity.nodeId,
+          address: saved.dataPathAddress,
+          staticVteps: config.staticVteps,
           ring: assignments.gossipKeys,
           paths: {
             seed: identity.seed,
@@ -352,6 +357,7 @@ export class ActiveSwarm {
   /** Announces new addresses of this host. Tasks and their interfaces are not touched. */
   move({ advertise, dataPathAddress: address }: SavedSwarm): void {
     this.underlay = { ...this.underlay, address };
+    this.dataplane.move(address);
     this.#tables.move(address);
     this.paths.schedule();
     this.gossip.move(advertise.address);

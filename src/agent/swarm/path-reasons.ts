@@ -69,7 +69,12 @@ function describeWorking(
     };
   const endpoint = formatHostPort(route.kind === 'udp' ? route.endpoint : { ...peer, port });
   const direct = { state: 'direct', endpoint, ...measured } as const;
-  if (route.kind === 'udp') return { ...direct, ...obstacle('connected by hole punching') };
+  if (route.kind === 'udp') {
+    const { address } = route.endpoint;
+    const source =
+      address === peer.address ? '' : `; it sends from ${address}, but advertises ${peer.address}`;
+    return { ...direct, ...obstacle(`connected by hole punching${source}`) };
+  }
   if (mtuBytes === undefined || mtuBytes >= local.mtuBytes)
     return { ...direct, cause: 'none', reason: 'probes are answered' };
   return {

@@ -57,7 +57,8 @@ export interface PacketIo {
   addPort(index: number, fd: number): void;
   /** Removes the port and closes its descriptor; unknown indexes are ignored. */
   removePort(index: number): void;
-  setVtep(index: number, address: string, udpPort: number): void;
+  /** @param source An address of this host, of the same family and the same for all VTEPs that have one. Default: that of the route. */
+  setVtep(index: number, address: string, udpPort: number, source?: string): void;
   /** Also removes the VTEP's keys. */
   removeVtep(index: number): void;
   /** If false, outputs to encrypt are dropped and counted, and no datagram is decrypted. */

@@ -1,5 +1,6 @@
 export type { EncryptionKeys } from '../core/encryption.js';
 export type { PacketIo, PacketIoConfig, PacketIoKind, PacketIoStats } from '../core/packet-io.js';
+export { chooseSource, DriverVteps, NO_SOURCE, type VtepSource } from '../core/vtep-source.js';
 export { type AeadKey, openAeadKey } from './aead-key.js';
 export {
   acceptReplies,
@@ -31,7 +32,7 @@ export {
   setLink,
 } from './netlink/links.js';
 export { attribute, text } from './netlink/message.js';
-export { findRoute } from './netlink/route-lookup.js';
+export { findRoute, isLocalAddress } from './netlink/route-lookup.js';
 export { MAIN_TABLE, setNeighbor, setRoute } from './netlink/routes.js';
 export { ignoring, NETLINK_NETFILTER, Netlink, withNetlink } from './netlink/socket.js';
 export {

@@ -37,8 +37,8 @@ export interface NativeBinding extends ProxyBinding {
   receiverFd(handle: NativeHandle, family: number): number | undefined;
   addPort(handle: NativeHandle, index: number, fd: number): void;
   removePort(handle: NativeHandle, index: number): void;
-  /** @param address 16 bytes, IPv4 as `::ffff:a.b.c.d`. */
-  setVtep(handle: NativeHandle, index: number, address: Uint8Array, udpPort: number): void;
+  /** @param addresses The VTEP's, then the source or `::`. Each has 16 bytes, IPv4 as `::ffff:a.b.c.d`. */
+  setVtep(handle: NativeHandle, index: number, addresses: Uint8Array, udpPort: number): void;
   removeVtep(handle: NativeHandle, index: number): void;
   /** Whether the addon can use the OpenSSL of this process. */
   canEncrypt(): boolean;

@@ -114,10 +114,10 @@ export class NativePacketIo implements PacketIo {
     this.#native.removePort(this.#handle, index);
   }
 
-  setVtep(index: number, address: string, udpPort: number): void {
-    const bytes = parseAddress(address);
-    assert(bytes !== undefined, 'the address is a literal');
-    this.#native.setVtep(this.#handle, index, bytes, udpPort);
+  setVtep(index: number, address: string, udpPort: number, source = '::'): void {
+    const [to, from] = [address, source].map((one) => parseAddress(one));
+    assert(to !== undefined && from !== undefined, 'the addresses are literals');
+    this.#native.setVtep(this.#handle, index, Buffer.concat([to, from]), udpPort);
   }
 
   removeVtep(index: number): void {

@@ -1,9 +1,9 @@
 import { closeSync } from 'node:fs';
-import { constants, endianness } from 'node:os';
+import { constants } from 'node:os';
 import koffi from 'koffi';
 import { portHolder } from '../../base/io/port-holder.js';
 import { SwarmError } from '../../base/swarm-error.js';
-import { calls, check, int32, isErrno } from './sys.js';
+import { calls, check, encodeSocketAddress, int32, isErrno } from './sys.js';
 
 const AF_INET = 2;
 const AF_INET6 = 10;
@@ -74,13 +74,15 @@ function failure(): number {
  * IPv6 (RFC 6935), no fragmentation.
  *
  * @param port 0: chosen by the kernel.
- * @returns The descriptor; `undefined` if the address family is not available.
+ * @param address Default: all of the family.
+ * @returns The descriptor; `undefined` if the address or its family is not available.
  * @throws SwarmError SWARM_PORT_TAKEN; SysError for anything else.
  */
 export function openVxlanSocket(
   family: 'ipv4' | 'ipv6',
   port: number,
   receiveBufferBytes: number,
+  address = family === 'ipv4' ? '0.0.0.0' : '::',
 ): number | undefined {
   const c = calls();
   let fd: number;
@@ -93,12 +95,13 @@ export function openVxlanSocket(
   }
   try {
     setOptions(fd, family, receiveBufferBytes);
-    bindToAll(fd, family, port);
+    const local = encodeSocketAddress(address, port);
+    check(c.bind(fd, local, local.length), `bind port ${port}`);
   } catch (error) {
     closeSync(fd);
     if (isErrno(error, 'EADDRINUSE')) throw portTaken(port, error);
     // With IPv6 disabled by sysctl, sockets can be opened but not bound to `::`.
-    if (isErrno(error, 'EADDRNOTAVAIL') && family === 'ipv6') return undefined;
+    if (isErrno(error, 'EADDRNOTAVAIL')) return undefined;
     throw error;
   }
   return fd;
@@ -118,15 +121,6 @@ function setOptions(fd: number, family: 'ipv4' | 'ipv6', receiveBufferBytes: num
   check(set(IPPROTO_IPV6, IPV6_V6ONLY, 1), 'setsockopt IPV6_V6ONLY');
   check(set(IPPROTO_IPV6, IPV6_MTU_DISCOVER, PMTUDISC_INTERFACE), 'setsockopt IPV6_MTU_DISCOVER');
   check(set(IPPROTO_UDP, UDP_NO_CHECK6_RX, 1), 'setsockopt UDP_NO_CHECK6_RX');
-}
-
-function bindToAll(fd: number, family: 'ipv4' | 'ipv6', port: number): void {
-  const address = Buffer.alloc(family === 'ipv4' ? 16 : 28);
-  const domain = family === 'ipv4' ? AF_INET : AF_INET6;
-  if (endianness() === 'LE') address.writeUInt16LE(domain, 0);
-  else address.writeUInt16BE(domain, 0);
-  address.writeUInt16BE(port, 2);
-  check(calls().bind(fd, address, address.length), `bind port ${port}`);
 }
 
 /** Error for a VXLAN port that another process uses. */

@@ -73,6 +73,12 @@ interface UnderlayFamily {
   readonly senders: readonly Socket[];
 }
 
+interface Vtep {
+  readonly address: string;
+  readonly udpPort: number;
+  readonly hasSource: boolean;
+}
+
 /** A batch that cannot be reused until its sends have finished. */
 class PendingBatch {
   readonly batch = new PacketBatch(ARENA_BYTES);
@@ -99,11 +105,14 @@ export class PortablePacketIo implements PacketIo {
   readonly #busyPollMs: number;
   readonly #underlay: Readonly<Partial<Record<Family, UnderlayFamily>>>;
   readonly #ports = new Map<number, TapPort>();
-  readonly #vteps = new Map<number, { readonly address: string; readonly udpPort: number }>();
+  readonly #vteps = new Map<number, Vtep>();
+  readonly #sourcePorts: number;
   readonly #free: PendingBatch[] = Array.from({ length: BATCHES_MAX }, () => new PendingBatch());
   readonly #senders = new Map<string, Uint8Array>();
   readonly #stats: StatsCounter;
   readonly #cipher = new DatagramCipher();
+  /** Sockets that are bound to the source address: `node:dgram` cannot choose one for each datagram. */
+  #bound: { readonly source?: string; readonly senders: readonly Socket[] } = { senders: [] };
   #received: PendingBatch | undefined;
   #flush: NodeJS.Immediate | undefined;
   #spin: NodeJS.Immediate | undefined;
@@ -123,6 +132,7 @@ export class PortablePacketIo implements PacketIo {
   constructor(config: PacketIoConfig, stats?: Float64Array) {
     this.#stats = new StatsCounter(stats);
     this.#busyPollMs = config.busyPollMicros / 1000;
+    this.#sourcePorts = config.sourcePorts;
     const ipv4 = this.#openFamily('ipv4', config);
     const ipv6 = this.#openFamily('ipv6', config);
     this.receiverFds = [ipv4?.mainFd, ipv6?.mainFd];
@@ -154,8 +164,12 @@ export class PortablePacketIo implements PacketIo {
     if (port !== undefined) this.#close(port);
   }
 
-  setVtep(index: number, address: string, udpPort: number): void {
-    this.#vteps.set(index, { address, udpPort });
+  setVtep(index: number, address: string, udpPort: number, source?: string): void {
+    this.#vteps.set(index, { address, udpPort, hasSource: source !== undefined });
+    if (source === undefined || source === this.#bound.source) return;
+    for (const socket of this.#bound.senders) socket.close();
+    const senders = openSenders(familyOf(source), this.#sourcePorts, source);
+    this.#bound = { senders, ...(senders.length > 0 && { source }) };
   }
 
   removeVtep(index: number): void {
@@ -201,7 +215,9 @@ export class PortablePacketIo implements PacketIo {
       ...new Set([main, ...senders]),
     ]);
     await Promise.all(
-      sockets.map((socket) => new Promise<void>((resolve) => socket.close(() => resolve()))),
+      [...sockets, ...this.#bound.senders].map(
+        (socket) => new Promise<void>((resolve) => socket.close(() => resolve())),
+      ),
     );
   }
 
@@ -222,12 +238,7 @@ export class PortablePacketIo implements PacketIo {
     if (fd === undefined) return undefined;
     const main = adopt(family, fd);
     main.on('message', (payload, sender) => this.#onDatagram(payload, sender));
-    const senders: Socket[] = [];
-    for (let i = 0; config.sourcePorts > 1 && i < config.sourcePorts; i++) {
-      // Only sends, so it needs no receive buffer.
-      const senderFd = openVxlanSocket(family, 0, 4096);
-      if (senderFd !== undefined) senders.push(adopt(family, senderFd));
-    }
+    const senders = config.sourcePorts > 1 ? openSenders(family, config.sourcePorts) : [];
     return { main, mainFd: fd, senders: senders.length > 0 ? senders : [main] };
   }
 
@@ -412,12 +423,13 @@ export class PortablePacketIo implements PacketIo {
   #send(pending: PendingBatch, out: number): void {
     const { batch } = pending;
     const vtep = this.#vteps.get(batch.outTarget[out] as number);
-    const family = vtep === undefined ? undefined : this.#underlay[familyOf(vtep.address)];
-    if (vtep === undefined || family === undefined || isSuperFrame(batch, out)) {
+    const sockets =
+      vtep && (vtep.hasSource ? this.#bound : this.#underlay[familyOf(vtep.address)])?.senders;
+    const socket = sockets?.[(batch.outHash[out] as number) % sockets.length];
+    if (vtep === undefined || socket === undefined || isSuperFrame(batch, out)) {
       this.#stats.add('datagramSendDrops', 1);
       return;
     }
-    const socket = family.senders[(batch.outHash[out] as number) % family.senders.length] as Socket;
     const isEncrypted = batch.outKind[out] === TO_VTEP_ENCRYPTED;
     const datagram = isEncrypted ? this.#encrypt(batch, out) : encapsulate(pending, out);
     if (datagram === undefined) return;
@@ -480,6 +492,13 @@ function adopt(family: Family, fd: number): Socket {
   socket.on('error', () => {});
   socket.bind({ fd, exclusive: true });
   return socket;
+}
+
+/** @returns No sockets if the host lacks the address. */
+function openSenders(family: Family, count: number, source?: string): Socket[] {
+  // They only send, so they need no receive buffer.
+  const fds = Array.from({ length: count }, () => openVxlanSocket(family, 0, 4096, source));
+  return fds.flatMap((fd) => (fd === undefined ? [] : adopt(family, fd)));
 }
 
 function familyOf(address: string): Family {

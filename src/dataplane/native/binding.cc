@@ -162,9 +162,10 @@ DRIVER_FUNCTION(set_vtep) {
   void* address = nullptr;
   size_t length = 0;
   napi_get_typedarray_info(env, args.values[2], nullptr, &length, &address, nullptr, nullptr);
-  if (address == nullptr || length != 16)
-    return fail(env, "EINVAL", "an address must have 16 bytes");
-  driver->set_vtep(integer32(env, args.values[1]), static_cast<uint8_t*>(address),
+  if (address == nullptr || length != 32)
+    return fail(env, "EINVAL", "two addresses must have 32 bytes");
+  const uint8_t* bytes = static_cast<uint8_t*>(address);
+  driver->set_vtep(integer32(env, args.values[1]), bytes, bytes + 16,
                    static_cast<uint16_t>(integer32(env, args.values[3])));
   return nullptr;
 }

@@ -15,7 +15,7 @@ import {
   u8,
   u32,
 } from './message.js';
-import { ignoring, type Netlink } from './socket.js';
+import { ignoring, type Netlink, type Request } from './socket.js';
 
 // linux/rtnetlink.h and linux/if_link.h
 const RTM_NEWLINK = 16;
@@ -133,10 +133,14 @@ function decodeLink(body: Buffer): Link {
   };
 }
 
+function linkRequest(link: string | number): Request {
+  const parts = typeof link === 'number' ? [header(link)] : encodeSettings({ name: link });
+  return { what: `find link ${link}`, type: RTM_GETLINK, parts };
+}
+
 /** @param link Name or index. @throws SysError `ENODEV` */
 export async function getLink(netlink: Netlink, link: string | number): Promise<Link> {
-  const parts = typeof link === 'number' ? [header(link)] : encodeSettings({ name: link });
-  const [body] = await netlink.request({ what: `find link ${link}`, type: RTM_GETLINK, parts });
+  const [body] = await netlink.request(linkRequest(link));
   return decodeLink(body as Buffer);
 }
 
@@ -145,11 +149,9 @@ export function findLink(netlink: Netlink, link: string | number): Promise<Link 
 }
 
 /** `findLink` on this thread. */
-export function queryLink(netlink: Netlink, index: number): Link | undefined {
+export function queryLink(netlink: Netlink, link: string | number): Link | undefined {
   try {
-    return netlink
-      .query({ what: `find link ${index}`, type: RTM_GETLINK, parts: [header(index)] })
-      .map(decodeLink)[0];
+    return netlink.query(linkRequest(link)).map(decodeLink)[0];
   } catch (error) {
     return void ignoring('ENODEV')(error);
   }

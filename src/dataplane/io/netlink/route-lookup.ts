@@ -11,6 +11,7 @@ const RTN_LOCAL = 2;
 const RTM_F_FIB_MATCH = 0x2000;
 const RTA = {
   DST: 1,
+  SRC: 2,
   OIF: 4,
   GATEWAY: 5,
   PREFSRC: 7,
@@ -33,9 +34,16 @@ export interface FoundRoute {
 }
 
 /** As `ip route get`. `undefined` if the address is unreachable. */
-function queryRoute(netlink: Netlink, address: string, flags = 0): Buffer | undefined {
+function queryRoute(
+  netlink: Netlink,
+  address: string,
+  flags = 0,
+  source?: string,
+): Buffer | undefined {
   const { family, bytes } = encodeAddress(address);
-  const parts = [u8(family, bytes.length * 8, 0, 0), u32(0, flags), attribute(RTA.DST, bytes)];
+  const bits = bytes.length * 8;
+  const parts = [u8(family, bits, source ? bits : 0, 0), u32(0, flags), attribute(RTA.DST, bytes)];
+  if (source) parts.push(attribute(RTA.SRC, encodeAddress(source).bytes));
   try {
     return netlink.query({ what: `find a route to ${address}`, type: RTM_GETROUTE, parts })[0];
   } catch (error) {
@@ -55,17 +63,27 @@ export function isLocalAddress(netlink: Netlink, address: string): boolean {
   return queryRoute(netlink, address)?.[RTMSG_TYPE_OFFSET] === RTN_LOCAL;
 }
 
-/** `undefined` if the address is unreachable or belongs to this host. */
-export function findRoute(netlink: Netlink, address: string): FoundRoute | undefined {
-  const body = queryRoute(netlink, address);
+/**
+ * @param source An address of this host, which routing rules may match. Default: the route chooses it.
+ * @returns `undefined` if the address is unreachable or belongs to this host.
+ */
+export function findRoute(
+  netlink: Netlink,
+  address: string,
+  source?: string,
+): FoundRoute | undefined {
+  const body = queryRoute(netlink, address, 0, source);
   const chosen = decodeAttributes(body, RTMSG_BYTES);
   const link = chosen.get(RTA.OIF)?.readUInt32LE();
   if (body?.[RTMSG_TYPE_OFFSET] !== RTN_UNICAST || link === undefined) return undefined;
-  const entry = decodeAttributes(queryRoute(netlink, address, RTM_F_FIB_MATCH), RTMSG_BYTES);
+  const entry = decodeAttributes(
+    queryRoute(netlink, address, RTM_F_FIB_MATCH, source),
+    RTMSG_BYTES,
+  );
   const isPlain = ![RTA.MULTIPATH, RTA.VIA, RTA.ENCAP].some((type) => entry.has(type));
   return {
     links: [...new Set([link, ...linksOfHops(entry.get(RTA.MULTIPATH))])],
-    source: chosen.get(RTA.PREFSRC),
+    source: source ? encodeAddress(source).bytes : chosen.get(RTA.PREFSRC),
     nextHop: isPlain ? (chosen.get(RTA.GATEWAY) ?? encodeAddress(address).bytes) : undefined,
     mtuBytes: decodeAttributes(chosen.get(RTA.METRICS)).get(RTAX_MTU)?.readUInt32LE(),
   };

@@ -65,16 +65,29 @@ INLINE int send_direct(Skb skb, const struct ethernet* ethernet, const struct en
   return bpf_redirect_neigh(to->ifindex, &hop, sizeof hop, 0);
 }
 
+/** Fails for SEND_FROM_SOURCE before Linux 5.19, whose keys have no source address. */
 INLINE bool set_tunnel_key(Skb skb, const struct endpoint* to, __u32 vni) {
-  struct bpf_tunnel_key key = {};
-  key.tunnel_id = vni;
-  key.tunnel_ttl = TTL;
-  if (is_mapped(&to->vtep)) {
-    key.remote_ipv4 = be32(to->vtep.words[3]);
-    return !bpf_skb_set_tunnel_key(skb, &key, TUNNEL_KEY_BYTES, BPF_F_ZERO_CSUM_TX);
-  }
-  *(struct address*)key.remote_ipv6 = to->vtep;
-  return !bpf_skb_set_tunnel_key(skb, &key, TUNNEL_KEY_BYTES, BPF_F_TUNINFO_IPV6);
+  // Older headers lack the source address too.
+  union {
+    struct {
+      __u8 head[TUNNEL_KEY_BYTES];
+      struct address local;
+    };
+    struct bpf_tunnel_key key;
+  } both = {};
+  both.key.tunnel_id = vni;
+  both.key.tunnel_ttl = TTL;
+  bool is_ipv4 = is_mapped(&to->vtep);
+  __u64 flags = is_ipv4 ? BPF_F_ZERO_CSUM_TX : BPF_F_TUNINFO_IPV6;
+  if (is_ipv4) both.key.remote_ipv4 = be32(to->vtep.words[3]);
+  else *(struct address*)both.key.remote_ipv6 = to->vtep;
+  if (!(to->flags & SEND_FROM_SOURCE))
+    return !bpf_skb_set_tunnel_key(skb, &both.key, TUNNEL_KEY_BYTES, flags);
+  struct address* local = lookup(&source, 0);
+  if (!local) return false;
+  if (is_ipv4) both.local.words[0] = be32(local->words[3]);
+  else both.local = *local;
+  return !bpf_skb_set_tunnel_key(skb, &both.key, TUNNEL_KEY_BYTES + sizeof both.local, flags);
 }
 
 INLINE int send_remote(Skb skb, const struct port* port, const struct ethernet* ethernet,

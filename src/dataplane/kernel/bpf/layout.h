@@ -49,6 +49,8 @@ struct settings {
 #define SEND_DIRECT 16
 /** The vxlan device may encapsulate for this remote endpoint. */
 #define SEND_BY_DEVICE 32
+/** The vxlan device must send from the address in the map `source`, not from that of its route. */
+#define SEND_FROM_SOURCE 64
 
 /** An attachment, stored under the interface indexes of its veth and of its TAP. */
 struct port {

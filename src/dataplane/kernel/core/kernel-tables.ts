@@ -2,7 +2,15 @@ import { overlayMtuBytes, type TablesUpdate } from '../../overlay/index.js';
 import { CONSTANTS, encode, indexKey, PRESENT } from '../wire/layout.js';
 import { type ByteMap, Mirror } from './mirror.js';
 
-const { IS_INGRESS, IS_LOCAL, IS_ON_HOST, IS_TRUSTED, SEND_BY_DEVICE, SEND_DIRECT } = CONSTANTS;
+const {
+  IS_INGRESS,
+  IS_LOCAL,
+  IS_ON_HOST,
+  IS_TRUSTED,
+  SEND_BY_DEVICE,
+  SEND_DIRECT,
+  SEND_FROM_SOURCE,
+} = CONSTANTS;
 
 type Entry<List extends 'fdbSet' | 'vtepsSet' | 'portsSet' | 'segmentsSet'> =
   TablesUpdate[List][number];
@@ -19,6 +27,8 @@ export interface PortLinks {
 /** How the host reaches a VTEP. */
 export interface UnderlayRoute {
   readonly mtuBytes: number;
+  /** The route might choose another source address than the advertised one. */
+  readonly needsSource?: boolean;
   /** Set for IPv4 through one next hop on Ethernet. Addresses are 32-bit numbers. */
   readonly direct?: { readonly ifindex: number; readonly source: number; readonly nextHop: number };
 }
@@ -236,7 +246,10 @@ export class KernelTables {
       vtep: vtep.words,
       udp_port: vtep.udpPort,
       mac: entry.identityMac,
-      flags: (direct ? SEND_DIRECT : 0) | (byDevice ? SEND_BY_DEVICE : 0),
+      flags:
+        (direct ? SEND_DIRECT : 0) |
+        (byDevice ? SEND_BY_DEVICE : 0) |
+        (route.needsSource ? SEND_FROM_SOURCE : 0),
       ...(direct && { ifindex: direct.ifindex, source: direct.source, next_hop: direct.nextHop }),
     });
   }

@@ -7,6 +7,7 @@ import {
   type Netlink,
   type NetworkChange,
   setFilter,
+  type VtepSource,
   watchIpsec,
   watchNetwork,
   withNetlink,
@@ -177,6 +178,11 @@ export class KernelPath<Services extends KernelServices = KernelServices> {
     this.#guard(() => this.flows.settleBackends(this.#adopted.takeReassigned(update)));
     this.#guard(() => this.#tables.apply(update));
     this.#guard(() => this.flows.apply(update));
+  }
+
+  setSource(source: VtepSource): void {
+    this.#guard(() => this.#underlays.setSource(source));
+    this.#refreshSoon(false, true);
   }
 
   /** As `KernelTables.setPathLimits`. */

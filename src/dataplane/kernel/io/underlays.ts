@@ -1,13 +1,17 @@
 import { isDeepStrictEqual } from 'node:util';
 import {
+  chooseSource,
   findRoute,
   isErrno,
   type Link,
   Netlink,
+  NO_SOURCE,
   queryLink,
   removeFilter,
   setFilter,
+  type VtepSource,
 } from '../../io/index.js';
+import { parseAddress } from '../../wire/address.js';
 import type { UnderlayRoute } from '../core/kernel-tables.js';
 import { Mirror } from '../core/mirror.js';
 import { indexKey, PRESENT } from '../wire/layout.js';
@@ -25,6 +29,7 @@ export class Underlays {
   readonly #map: Mirror;
   readonly #routes = new Map<string, UnderlayRoute | undefined>();
   readonly #links = new Map<number, Link>();
+  #source = NO_SOURCE;
 
   /** @param onNewLink Must lead to a call of `attach`. */
   constructor(programs: Programs, onNewLink: (index: number) => void) {
@@ -35,6 +40,13 @@ export class Underlays {
 
   has(index: number): boolean {
     return this.#links.has(index);
+  }
+
+  /** The routes follow at the next `refresh`. */
+  setSource(source: VtepSource): void {
+    this.#source = source;
+    const bytes = parseAddress(source.address ?? '');
+    if (bytes !== undefined) this.#programs.maps.source.set(indexKey(0), Buffer.from(bytes));
   }
 
   routeTo(address: string): UnderlayRoute | undefined {
@@ -84,17 +96,23 @@ export class Underlays {
   }
 
   #find(address: string): UnderlayRoute | undefined {
-    const route = findRoute(this.#queries, address);
+    const chosen = chooseSource(this.#source, address);
+    const route = findRoute(this.#queries, address, chosen);
     const links =
       route?.links.flatMap((index) => this.#links.get(index) ?? this.#readLink(index) ?? []) ?? [];
     const [link] = links;
     if (route === undefined || link === undefined) return undefined;
     const { source, nextHop } = route;
     const mtuBytes = Math.min(route.mtuBytes ?? link.mtuBytes, ...links.map((one) => one.mtuBytes));
-    if (link.framing !== 'ethernet' || source?.length !== 4 || nextHop === undefined)
-      return { mtuBytes };
+    if (link.framing !== 'ethernet' || source?.length !== 4 || nextHop === undefined) {
+      // The oldest kernels cannot give the vxlan device a source address, so it gets one only where that matters.
+      const isImplied = () =>
+        links.length === 1 && isDeepStrictEqual(findRoute(this.#queries, address)?.source, source);
+      return { mtuBytes, needsSource: chosen !== undefined && !isImplied() };
+    }
     return {
       mtuBytes,
+      needsSource: chosen !== undefined,
       direct: {
         ifindex: link.index,
         source: source.readUInt32BE(),

@@ -15,6 +15,7 @@ export const CONSTANTS = {
   IS_INGRESS: 8,
   SEND_DIRECT: 16,
   SEND_BY_DEVICE: 32,
+  SEND_FROM_SOURCE: 64,
   SOURCE_PORT_MIN: 0xf000,
   DROP_REASONS_MAX: 64,
   ...FLOW_CONSTANTS,
@@ -235,6 +236,8 @@ export const MAPS = {
   neighbors: shape('hash', sizeOf('neighbor_key'), sizeOf('mac'), 131_072),
   /** This node's underlay addresses. */
   addresses: shape('hash', sizeOf('address'), 1, 1024),
+  /** The address that VXLAN is sent from. */
+  source: shape('array', 4, sizeOf('address'), 1),
   /** Interfaces that have a receive program. */
   underlays: shape('hash', 4, 1, 8192),
   /** The packet thread's sockets: IPv4, IPv6. */

@@ -96,7 +96,8 @@ void Driver::remove_port(int index) {
   ports_[index].fd = -1;
 }
 
-void Driver::set_vtep(int index, const uint8_t address[16], uint16_t udp_port) {
+void Driver::set_vtep(int index, const uint8_t address[16], const uint8_t source[16],
+                      uint16_t udp_port) {
   if (index < 0 || index >= VTEPS_MAX) return;
   if (static_cast<size_t>(index) >= vteps_.size()) vteps_.resize(index + 1);
   VtepAddress& vtep = vteps_[index];
@@ -116,6 +117,7 @@ void Driver::set_vtep(int index, const uint8_t address[16], uint16_t udp_port) {
     memcpy(&to->sin6_addr, address, 16);
     vtep.address_length = sizeof *to;
   }
+  memcpy(&vtep.source, source, sizeof vtep.source);
   vtep.is_known = true;
 }
 

@@ -58,8 +58,8 @@ class Driver final : FrameSink {
   /** Takes ownership of `fd`. */
   void add_port(int index, int fd);
   void remove_port(int index);
-  /** @param address IPv4 as `::ffff:a.b.c.d`. */
-  void set_vtep(int index, const uint8_t address[16], uint16_t udp_port);
+  /** IPv4 addresses are `::ffff:a.b.c.d`. @param source `::` leaves the choice to the route. */
+  void set_vtep(int index, const uint8_t address[16], const uint8_t source[16], uint16_t udp_port);
   void remove_vtep(int index);
   void allow_nonces(uint64_t first, uint64_t count) { encryption_.allow_nonces(first, count); }
   void set_keys(int index, const EncryptionKey* keys, uint32_t count) {

@@ -60,6 +60,33 @@ int bind_to_any(int fd, int family, uint16_t port) {
   return bind(fd, reinterpret_cast<sockaddr*>(&address), sizeof address);
 }
 
+/** Appends a control message, for which `msg_control` has room. */
+template <typename T>
+void add_control(msghdr* header, int level, int type, const T& value) {
+  auto* control = reinterpret_cast<cmsghdr*>(static_cast<uint8_t*>(header->msg_control) +
+                                             header->msg_controllen);
+  control->cmsg_level = level;
+  control->cmsg_type = type;
+  control->cmsg_len = CMSG_LEN(sizeof value);
+  memcpy(CMSG_DATA(control), &value, sizeof value);
+  header->msg_controllen += CMSG_SPACE(sizeof value);
+}
+
+/** Sets the destination, and starts the control messages with the source address: ip(7), ipv6(7). */
+void set_addresses(msghdr* header, VtepAddress* vtep, uint8_t* controls) {
+  header->msg_name = &vtep->address;
+  header->msg_namelen = vtep->address_length;
+  header->msg_control = controls;
+  header->msg_controllen = 0;
+  if (IN6_IS_ADDR_V4MAPPED(&vtep->source)) {
+    in_pktinfo info{};
+    memcpy(&info.ipi_spec_dst, vtep->source.s6_addr + 12, sizeof info.ipi_spec_dst);
+    add_control(header, IPPROTO_IP, IP_PKTINFO, info);
+  } else if (!IN6_IS_ADDR_UNSPECIFIED(&vtep->source)) {
+    add_control(header, IPPROTO_IPV6, IPV6_PKTINFO, in6_pktinfo{vtep->source, 0});
+  }
+}
+
 template <typename T>
 std::unique_ptr<T> failed(int fd) {
   const int error = errno;
@@ -97,12 +124,6 @@ SendQueue::SendQueue(int fd, Stats* stats, std::vector<VtepAddress>* vteps)
     : fd_(fd), stats_(stats), vteps_(vteps) {
   memset(headers_, 0, sizeof headers_);
   memset(controls_, 0, sizeof controls_);
-  for (int i = 0; i < MESSAGES_MAX; ++i) {
-    cmsghdr* control = reinterpret_cast<cmsghdr*>(controls_[i]);
-    control->cmsg_level = IPPROTO_UDP;
-    control->cmsg_type = UDP_SEGMENT;
-    control->cmsg_len = CMSG_LEN(sizeof(uint16_t));
-  }
 }
 
 SendQueue::~SendQueue() { close(fd_); }
@@ -145,21 +166,12 @@ void SendQueue::flush() {
   const int total = message_count_;
   for (int i = 0; i < total; ++i) {
     const Message& message = messages_[i];
-    VtepAddress& vtep = (*vteps_)[message.vtep];
     msghdr& header = headers_[i].msg_hdr;
-    header.msg_name = &vtep.address;
-    header.msg_namelen = vtep.address_length;
+    set_addresses(&header, &(*vteps_)[message.vtep], controls_[i]);
     header.msg_iov = &pieces_[message.first_piece];
     header.msg_iovlen = message.piece_count;
-    if (message.segments > 1) {
-      const uint16_t size = static_cast<uint16_t>(message.segment_size);
-      memcpy(CMSG_DATA(reinterpret_cast<cmsghdr*>(controls_[i])), &size, sizeof size);
-      header.msg_control = controls_[i];
-      header.msg_controllen = sizeof controls_[i];
-    } else {
-      header.msg_control = nullptr;
-      header.msg_controllen = 0;
-    }
+    if (message.segments > 1)
+      add_control(&header, IPPROTO_UDP, UDP_SEGMENT, static_cast<uint16_t>(message.segment_size));
   }
   waits_left_ = WAITS_MAX;
   for (int next = 0; next < total;) {
@@ -218,10 +230,10 @@ void SendQueue::send_singly(const Message& message) {
   VtepAddress& vtep = (*vteps_)[message.vtep];
   const iovec* piece = &pieces_[message.first_piece];
   const iovec* end = piece + message.piece_count;
+  alignas(cmsghdr) uint8_t controls[sizeof controls_[0]] = {};
   while (piece < end) {
     msghdr header{};
-    header.msg_name = &vtep.address;
-    header.msg_namelen = vtep.address_length;
+    set_addresses(&header, &vtep, controls);
     header.msg_iov = const_cast<iovec*>(piece);
     uint32_t size = 0;
     // A piece never spans two datagrams, and only the last datagram is shorter.

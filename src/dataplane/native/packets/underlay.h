@@ -24,6 +24,8 @@ struct VtepAddress {
   bool is_known = false;
   sockaddr_storage address;
   socklen_t address_length = 0;
+  /** IPv4 as `::ffff:a.b.c.d`. Unspecified: that of the route. */
+  in6_addr source{};
   /** UDP_SEGMENT failed on this route for datagrams of this size or more; retried after `gso_retry_micros`. */
   uint32_t gso_failed_bytes = UINT32_MAX;
   int64_t gso_retry_micros = 0;
@@ -80,7 +82,9 @@ class SendQueue {
   Message messages_[MESSAGES_MAX];
   iovec pieces_[PIECES_MAX];
   mmsghdr headers_[MESSAGES_MAX];
-  alignas(cmsghdr) uint8_t controls_[MESSAGES_MAX][CMSG_SPACE(sizeof(uint16_t))];
+  /** The source address and the segment size. */
+  alignas(cmsghdr) uint8_t
+      controls_[MESSAGES_MAX][CMSG_SPACE(sizeof(in6_pktinfo)) + CMSG_SPACE(sizeof(uint16_t))];
 };
 
 /** Datagrams of one sender that the kernel joined (UDP_GRO), or a single one. */

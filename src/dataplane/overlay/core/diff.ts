@@ -131,7 +131,10 @@ export interface TablesChange {
 }
 
 /** Updates the driver's VTEP addresses; called together with `Vtep.apply`, between two batches. */
-export function programVteps(update: TablesUpdate, io: PacketIo): void {
+export function programVteps(
+  update: TablesUpdate,
+  io: Pick<PacketIo, 'setVtep' | 'removeVtep'>,
+): void {
   for (const index of update.vtepsRemoved) io.removeVtep(index);
   for (const { index, address, udpPort } of update.vtepsSet) io.setVtep(index, address, udpPort);
 }

@@ -4,7 +4,7 @@ import { encodeFrame } from '../../../base/frames.js';
 import { nowMs } from '../../../base/io/driver.js';
 import { Prng } from '../../../base/prng.js';
 import type { PacketHandler, PacketIo } from '../../core/packet-io.js';
-import { loadNative, type RingKey } from '../../io/index.js';
+import { loadNative, type RingKey, type VtepSource } from '../../io/index.js';
 import { Carrier, type PathReport } from '../core/carrier.js';
 import { PathCounters } from '../core/counters.js';
 import type { PathInput } from '../core/path-finder.js';
@@ -115,6 +115,10 @@ export class PathPlane {
       );
     else this.#carrier.step(command, nowMs());
     this.tick();
+  }
+
+  setSource(source: VtepSource): void {
+    this.#sockets.setSource(source);
   }
 
   nextDeadlineMs(): number | undefined {

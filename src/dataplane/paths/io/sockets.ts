@@ -1,7 +1,14 @@
 import { closeSync } from 'node:fs';
 import koffi from 'koffi';
 import { entryOf } from '../../../base/collections.js';
-import { calls, encodeSocketAddress, int32 } from '../../io/index.js';
+import {
+  calls,
+  chooseSource,
+  encodeSocketAddress,
+  int32,
+  NO_SOURCE,
+  type VtepSource,
+} from '../../io/index.js';
 import { PROTOCOL_UDP } from '../../wire/ipv4.js';
 import { UDP_CHECKSUM_OFFSET, UDP_HEADER_BYTES } from '../../wire/udp.js';
 import type { Endpoint } from '../wire/messages.js';
@@ -25,6 +32,9 @@ const UDP_BYTES_MAX = 0xffff;
 /**
  * Sends envelopes; the packet driver receives them. Those from the data port need a raw socket, because on the kernel
  * path the vxlan device holds that port. Each socket is opened on first use.
+ *
+ * The others are probes of VXLAN, and have its source address. Envelopes from the data port keep that of the route, and
+ * so pass networks that would drop the advertised one.
  */
 export class EnvelopeSockets {
   readonly #dataPort: number;
@@ -32,8 +42,15 @@ export class EnvelopeSockets {
   readonly #addresses = new Map<string, Buffer>();
   readonly #datagram = Buffer.alloc(UDP_BYTES_MAX);
 
+  #source = NO_SOURCE;
+
   constructor(dataPort: number) {
     this.#dataPort = dataPort;
+  }
+
+  setSource(source: VtepSource): void {
+    this.#source = source;
+    this.close();
   }
 
   /** @returns Whether the kernel took the datagram. */
@@ -41,6 +58,7 @@ export class EnvelopeSockets {
     const fd = this.#socket(
       address.includes(':') ? IPV6 : IPV4,
       isFromDataPort ? SOCK_RAW : SOCK_DGRAM,
+      isFromDataPort ? undefined : chooseSource(this.#source, address),
     );
     const udpBytes = UDP_HEADER_BYTES + envelope.length;
     if (fd === -1 || udpBytes > UDP_BYTES_MAX) return false;
@@ -63,14 +81,19 @@ export class EnvelopeSockets {
     this.#fds.clear();
   }
 
-  /** -1 without the address family or CAP_NET_RAW; routes that need neither still work. */
-  #socket(family: typeof IPV4, type: number): number {
-    const key = family.domain * 4 + type;
+  /** -1 without the address, its family or CAP_NET_RAW; routes that need neither still work. */
+  #socket(family: typeof IPV4, type: number, source: string | undefined): number {
+    const key = family.domain * 8 + type * 2 + Number(source !== undefined);
     const known = this.#fds.get(key);
     if (known !== undefined) return known;
     const c = calls();
     const fd: number = c.socket(family.domain, type | SOCK_NONBLOCK_CLOEXEC, PROTOCOL_UDP);
     if (fd === -1) return fd;
+    const local = source === undefined ? undefined : encodeSocketAddress(source, 0);
+    if (local !== undefined && c.bind(fd, local, local.length) !== 0) {
+      closeSync(fd);
+      return -1;
+    }
     this.#fds.set(key, fd);
     c.setsockopt(fd, family.level, family.mtuDiscover, int32(PMTUDISC_PROBE), 4);
     c.setsockopt(fd, SOL_SOCKET, SO_SNDBUFFORCE, int32(SEND_BUFFER_BYTES), 4);
