@@ -32,6 +32,7 @@ const INGRESS_KEY = 'ingress';
 const ATTACH_RETRY_MS = 2000;
 /** A crash loses at most this much of the kernel path's counters. */
 const SAVE_INTERVAL_MS = 15_000;
+const LISTED_PORTS_MAX = 8;
 
 type NodeIngressConfig = Pick<AgentConfig, 'ingressBind' | 'ingressDriver' | 'ingressThreads'>;
 
@@ -173,6 +174,15 @@ export class NodeIngress {
     return this.#ports.problems();
   }
 
+  /** What the operator must change on this host. */
+  warnings(): string[] {
+    const ports = this.#offload?.blockedTargets() ?? [];
+    if (ports.length === 0) return [];
+    return [
+      `the host's firewall drops the proxy's connections to tasks (port ${ports.slice(0, LISTED_PORTS_MAX).join(', ')}), so published ports fail for the clients that it serves: accept output on ${INGRESS_IFNAME}`,
+    ];
+  }
+
   /** Open and connecting TCP flows to each of the tasks; at least 1 while those of the previous agent are unknown. */
   async flowsTo(taskIds: readonly string[]): Promise<number[]> {
     if (this.#view === undefined || this.#offload?.isAdopting) return taskIds.map(() => 1);
@@ -203,6 +213,10 @@ export class NodeIngress {
     return {
       driver: this.#driver,
       kernelFlows: own.kernelFlows,
+      proxiedLinks: (this.#offload?.proxiedLinks ?? []).map((link) => ({
+        link,
+        reason: 'the link is not Ethernet',
+      })),
       flows: others.reduce((sum, { flows }) => sum + flows, own.kernelFlows),
       datagramDrops: others.map((other) => other.datagramDrops).reduce(addCounts, {}),
       ports: addPortStats(own.ports, [...ended, ...others.flatMap(({ ports }) => ports)]),

@@ -49,6 +49,7 @@ export function warningsOf({
   tasks,
   guard,
   floods,
+  ingress,
 }: ActiveSwarm): string[] {
   return [
     session.clock.problem ?? [],
@@ -56,6 +57,7 @@ export function warningsOf({
     tasks?.problems() ?? [],
     guard.problems(),
     floods.problems(),
+    ingress.warnings(),
   ].flat();
 }
 

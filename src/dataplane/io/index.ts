@@ -32,6 +32,7 @@ export {
   setLink,
 } from './netlink/links.js';
 export { attribute, text } from './netlink/message.js';
+export { queryNftSet } from './netlink/nft-sets.js';
 export { findRoute, isLocalAddress } from './netlink/route-lookup.js';
 export { MAIN_TABLE, setNeighbor, setRoute } from './netlink/routes.js';
 export { ignoring, NETLINK_NETFILTER, Netlink, withNetlink } from './netlink/socket.js';

@@ -75,6 +75,10 @@ export interface FlowOffload {
   retainPorts(ids: readonly ServiceId[]): void;
   /** Why the kernel path does not take the flows of this published port, if the reason is its own. */
   findObstacle(id: ServiceId): NodeObstacle | undefined;
+  /** The links with addresses whose clients all use the proxy, because they are not Ethernet. */
+  readonly proxiedLinks: readonly string[];
+  /** The TCP ports of tasks to which the host's firewall has lately dropped the proxy's connections. */
+  blockedTargets(): readonly number[];
   /** Passes pending events to the balancers. */
   deliverEvents(): void;
   flows(isWanted: (service: FlowService) => boolean, countMax: number): KernelFlow[];

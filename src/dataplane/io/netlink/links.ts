@@ -79,6 +79,8 @@ export interface Link {
   readonly mtuBytes: number;
   /** Of a veth: the index of its other end, in that end's namespace. */
   readonly peerIndex: number | undefined;
+  /** The index of the bridge or bond whose port it is. */
+  readonly master: number | undefined;
   /** Of a vxlan device. */
   readonly udpPort: number | undefined;
 }
@@ -129,6 +131,7 @@ function decodeLink(body: Buffer): Link {
     isUp: (body.readUInt32LE(8) & IFF_UP) !== 0,
     mtuBytes: values.get(IFLA.MTU)?.readUInt32LE() ?? 0,
     peerIndex: kind === 'veth' ? values.get(IFLA.LINK)?.readUInt32LE() : undefined,
+    master: values.get(IFLA.MASTER)?.readUInt32LE(),
     udpPort: vxlan.get(IFLA_VXLAN.PORT)?.readUInt16BE(),
   };
 }

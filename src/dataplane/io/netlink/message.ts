@@ -66,12 +66,17 @@ export function decodeMessages(bytes: Buffer): Message[] {
 
 /** Values by type. Stops at a truncated attribute. */
 export function decodeAttributes(bytes: Buffer | undefined, offset = 0): Map<number, Buffer> {
-  const values = new Map<number, Buffer>();
+  return new Map(decodeAttributeList(bytes, offset));
+}
+
+/** Types and values, for a list in which a type repeats. */
+export function decodeAttributeList(bytes: Buffer | undefined, offset = 0): [number, Buffer][] {
+  const values: [number, Buffer][] = [];
   for (let at = offset; bytes !== undefined && at + ATTRIBUTE_HEADER_BYTES <= bytes.length; ) {
     const length = bytes.readUInt16LE(at);
     if (length < ATTRIBUTE_HEADER_BYTES || at + length > bytes.length) break;
     const type = bytes.readUInt16LE(at + 2) & ATTRIBUTE_TYPE_MASK;
-    values.set(type, bytes.subarray(at + ATTRIBUTE_HEADER_BYTES, at + length));
+    values.push([type, bytes.subarray(at + ATTRIBUTE_HEADER_BYTES, at + length)]);
     at += aligned(length);
   }
   return values;

@@ -1,4 +1,4 @@
-// Opens flows, for first packets from the other programs and from the agent. Each frame starts with a `struct upcall_header`.
+// Opens flows, for first packets from the other programs, the agent and the host's firewall.
 #include "deliver.h"
 
 /** Linux chooses client ports from here upwards. */
@@ -142,7 +142,7 @@ INLINE int open_flow(Skb skb, const struct port* port, __u16 action, __u32 backe
   return resend(skb, port, VIP_MAC);
 }
 
-/** At the balancer's TAP. */
+/** At the balancer's TAP. Each frame starts with a `struct upcall_header`. */
 PROGRAM(from_balancer)(Skb skb) {
   struct upcall_header header;
   if (!LOAD(skb, 0, &header)) return drop(DROP_FRAME_TRUNCATED);
@@ -156,4 +156,12 @@ PROGRAM(from_balancer)(Skb skb) {
                      header.action == DO_OPEN || header.action == DO_REOPEN ? number : 0);
   set_macs(skb, port->mac, VIP_MAC);
   return number ? to_external_dev(skb, port->veth, number) : deliver(skb, port->veth, port->flags);
+}
+
+/** At the egress of the loopback device: takes the first packets of outside clients that the firewall has accepted. */
+PROGRAM(from_firewall)(Skb skb) {
+  if (skb->priority != FIREWALL_ACCEPTED) return TC_ACT_UNSPEC;
+  struct flow_setup* setup = lookup(&flow_setup, 0);
+  struct port* port = setup ? lookup(&ports, setup->entry) : 0;
+  return port ? open_flow(skb, port, DO_BALANCE, 0) : drop(DROP_PORT_UNKNOWN);
 }

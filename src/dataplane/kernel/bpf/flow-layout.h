@@ -49,7 +49,7 @@ struct backend {
   struct address address6;
 };
 
-/** An external device: a link on which outside clients arrive. */
+/** An external device: a link on which outside clients arrive. The port of a bridge has the bridge's values. */
 struct external_dev {
   __u16 mtu;
   struct mac mac;
@@ -216,5 +216,12 @@ struct upcall_header {
 #define MARK_COUNT 65536
 /** In one second; further new flows of outside clients go to the proxy. */
 #define HALF_OPEN_MAX 4096
-/** `skb->priority` of a first packet in the host's firewall: "SHOA". */
+
+// `skb->priority` of a first packet on its way through the host's firewall.
+/** `from_outside` offers it: "SHOA". */
 #define FIREWALL_TAG 0x53484f41
+/** It has passed the prerouting hook. nftables adds a hash of its destination, which is less than the count. */
+#define FIREWALL_HASH 0x54000000
+#define FIREWALL_HASH_COUNT 0x1000000
+/** The firewall has accepted it, and this is its copy for `from_firewall`. */
+#define FIREWALL_ACCEPTED 0x53484f43

@@ -42,6 +42,8 @@ HELPER(long, set_hash, Skb, __u32 hash);
 HELPER(long, sk_assign, void* context, void* socket, __u64 flags);
 HELPER(void*, sk_lookup_udp, Skb, struct bpf_sock_tuple*, __u32 size, __u64 netns, __u64 flags);
 HELPER(long, sk_release, void* socket);
+HELPER(struct bpf_sock*, skc_lookup_tcp, Skb, struct bpf_sock_tuple*, __u32 size, __u64 netns,
+       __u64 flags);
 HELPER(long, skb_adjust_room, Skb, __s32 bytes, __u32 mode, __u64 flags);
 HELPER(long, skb_change_type, Skb, __u32 type);
 HELPER(long, skb_get_tunnel_key, Skb, struct bpf_tunnel_key*, __u32 size, __u64 flags);
@@ -55,6 +57,7 @@ HELPER(long, skb_store_bytes, Skb, __u32 offset, const void* from, __u32 size, _
 #define AF_INET 2
 #define EINVAL 22
 #define PACKET_HOST 0
+#define PACKET_OTHERHOST 3
 // BPF_F_ADJ_ROOM_DECAP_…, which older headers lack.
 #define DECAP_L3_IPV6 (1ull << 8)
 #define DECAP_L4_UDP (1ull << 10)

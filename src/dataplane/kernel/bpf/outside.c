@@ -50,6 +50,35 @@ INLINE bool is_port_held(Skb skb, const struct flow_key* key, const struct setti
   return true;
 }
 
+/** Whether a socket of this host has the connection. Its entry in the LRU map may be gone, or was never made. */
+INLINE bool is_connected(Skb skb, const struct flow_key* key) {
+  if (key->protocol != IPPROTO_TCP) return false;
+  struct bpf_sock_tuple tuple;
+  struct bpf_sock* socket;
+  if (is_mapped(&key->client)) {
+    tuple.ipv4.saddr = key->client.words[3];
+    tuple.ipv4.daddr = key->server.words[3];
+    tuple.ipv4.sport = key->client_port;
+    tuple.ipv4.dport = key->server_port;
+    socket = bpf_skc_lookup_tcp(skb, &tuple, sizeof tuple.ipv4, BPF_F_CURRENT_NETNS, 0);
+  } else {
+    *(struct address*)tuple.ipv6.saddr = key->client;
+    *(struct address*)tuple.ipv6.daddr = key->server;
+    tuple.ipv6.sport = key->client_port;
+    tuple.ipv6.dport = key->server_port;
+    socket = bpf_skc_lookup_tcp(skb, &tuple, sizeof tuple.ipv6, BPF_F_CURRENT_NETNS, 0);
+  }
+  if (!socket) return false;
+  __u32 state = socket->state;
+  bpf_sk_release(socket);
+  return state != BPF_TCP_LISTEN && state != BPF_TCP_TIME_WAIT;
+}
+
+/** With br_netfilter, the prerouting hook and its NAT come between a bridge's port and the bridge. */
+INLINE bool has_passed_prerouting(Skb skb) {
+  return skb->priority - FIREWALL_HASH < FIREWALL_HASH_COUNT;
+}
+
 /** A flood would replace handshakes before they complete. The proxy's socket withstands it with SYN cookies. */
 INLINE bool is_flooded(void) {
   struct flow_state* state = lookup(&flow_state, 0);
@@ -64,12 +93,12 @@ INLINE bool is_flooded(void) {
   return false;
 }
 
-/** Tags a first packet. If the host's firewall accepts it, io/firewall.ts sends it out of the entry attachment. */
+/** Tags a first packet. If the host's firewall accepts it, Shoal's nftables table sends it to `from_firewall`. */
 INLINE void offer(Skb skb, const struct segment* segment, const struct port* port, bool is_whole) {
   const struct flow_key* key = &segment->key;
   struct settings* config = lookup(&settings, 0);
   if (!config || !find_frontend(0, key) || !bpf_map_lookup_elem(&locals, &key->server)) return;
-  if (is_flooded()) return;
+  if (has_passed_prerouting(skb) || is_connected(skb, key) || is_flooded()) return;
   bool is_taken = is_whole && !(config->flags & SETTING_BYPASS) &&
                   is_routable(port->vni, &key->client) && replies_fit(skb, segment, port->mtu) &&
                   !(is_udp(segment) && is_port_held(skb, key, config));
@@ -82,7 +111,19 @@ INLINE void offer(Skb skb, const struct segment* segment, const struct port* por
     skb->priority = FIREWALL_TAG;
 }
 
-/** Whether the packet starts a new flow with the key of this one. */
+/** The first packet of a pending flow comes again: its client has repeated it, or it has gone from a port to the bridge. */
+INLINE void offer_again(Skb skb, const struct segment* segment, struct flow* flow, __u32 mtu) {
+  if (age(flow->opened) > PENDING_MAX || !replies_fit(skb, segment, mtu) ||
+      is_connected(skb, &segment->key)) {
+    flow->state = FLOW_PROXIED;
+    skb->priority = 0;
+    return;
+  }
+  flow->ingress_ifindex = skb->ifindex;
+  if (!has_passed_prerouting(skb)) skb->priority = FIREWALL_TAG;
+}
+
+/** Whether the packet may start a new flow with the key of this one. */
 INLINE bool is_over(const struct segment* segment, const struct flow* flow) {
   if (is_udp(segment)) return flow->state < FLOW_DISPLACED && age(flow->seen) > RETURN_IDLE;
   return flow->state == FLOW_CLOSED || flow->next_up != be32(segment->header.sequence) + 1;
@@ -106,9 +147,7 @@ INLINE int begin(Skb skb, struct segment* segment, struct flow* flow, const stru
   if (flow->state >= FLOW_DISPLACED)
     return is_whole ? to_balancer(skb, port->veth, DO_BALANCE) : TC_ACT_UNSPEC;
   flow->seen = now();
-  if (flow->state != FLOW_PENDING) return TC_ACT_UNSPEC;
-  if (age(flow->opened) > PENDING_MAX) flow->state = FLOW_PROXIED;
-  else if (is_whole) skb->priority = FIREWALL_TAG;
+  if (flow->state == FLOW_PENDING && is_whole) offer_again(skb, segment, flow, port->mtu);
   return TC_ACT_UNSPEC;
 }
 
@@ -130,10 +169,18 @@ INLINE int enter(Skb skb, const struct port* port) {
   return CONTINUE;
 }
 
+/** The port of a bridge need not have the bridge's MAC. */
+INLINE bool is_for_host(Skb skb) {
+  if (skb->pkt_type != PACKET_OTHERHOST) return skb->pkt_type == PACKET_HOST;
+  struct external_dev* dev = lookup(&external_devs, skb->ifindex);
+  struct mac destination;
+  return dev && LOAD(skb, 0, &destination) && is_same_mac(&destination, &dev->mac);
+}
+
 /** At each external device. */
 PROGRAM(from_outside)(Skb skb) {
   struct flow_setup* setup = lookup(&flow_setup, 0);
-  if (!setup || skb->pkt_type != PACKET_HOST || skb->vlan_present) return TC_ACT_UNSPEC;
+  if (!setup || skb->vlan_present || !is_for_host(skb)) return TC_ACT_UNSPEC;
   struct port* port = lookup(&ports, setup->entry);
   if (!port) return TC_ACT_UNSPEC;
   int verdict = enter(skb, port);

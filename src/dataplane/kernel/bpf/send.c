@@ -26,7 +26,7 @@ INLINE int follow(Skb skb, const struct port* port, struct segment* segment, str
   return CONTINUE;
 }
 
-/** A frame to a VIP, or the first packet of an outside client after the firewall, that has no usable flow. */
+/** A frame to a VIP that has no usable flow. */
 INLINE int to_service(Skb skb, const struct port* port, struct segment* segment, bool has_flow) {
   if (!has_flow && !is_syn(segment) && is_own_reply(segment))
     return hairpin(skb, port, &segment->key);

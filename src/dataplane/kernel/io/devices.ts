@@ -10,17 +10,21 @@ import {
   type Netlink,
   removeFilter,
   removeLinks,
+  runNft,
   setFilter,
   setLink,
   withNetlink,
 } from '../../io/index.js';
 import { CONSTANTS } from '../wire/layout.js';
-import { stopDiverting } from './firewall.js';
 
 export const DEVICE_NAME = 'shoal-vxlan';
 export const BALANCER_NAME = 'shoal-flows';
 /** Rank of `from_outside` among the filters of a link. */
 export const GATE_FILTER = 1;
+/** Where `from_firewall` is. The loopback device has this index in every namespace. */
+export const FIREWALL_FILTER = { index: 1, rank: GATE_FILTER, hook: 'egress' } as const;
+/** The nftables table, in the families `ip` and `ip6`, that sends first packets there. */
+export const PORTS_TABLE = 'shoal_ports';
 /** The programs enforce the MTU of each network, so these links need not. The largest that all of them accept. */
 export const LINK_MTU_BYTES = 65_520;
 
@@ -87,8 +91,10 @@ export async function removeDevices(netlink: Netlink): Promise<void> {
   for (const link of links)
     if (!isOwnLink(link))
       for (const rank of [0, GATE_FILTER]) await removeFilter(netlink, link.index, rank);
+  await removeFilter(netlink, FIREWALL_FILTER.index, FIREWALL_FILTER.rank, FIREWALL_FILTER.hook);
   // Without the filters the table does nothing.
-  await stopDiverting().catch(() => {});
+  for (const family of ['ip', 'ip6'])
+    await runNft(`delete table ${family} ${PORTS_TABLE}`).catch(() => {});
   await removeLinks(
     netlink,
     links.filter(isOwnLink).map(({ name }) => name),

@@ -1,11 +1,19 @@
 import { networkInterfaces } from 'node:os';
-import { findLink, ignoring, type Netlink, setFilter } from '../../../io/index.js';
+import {
+  findLink,
+  ignoring,
+  type Link,
+  listLinks,
+  type Netlink,
+  setFilter,
+} from '../../../io/index.js';
 import { Mirror } from '../../../kernel/core/mirror.js';
-import { GATE_FILTER } from '../../../kernel/io/devices.js';
-import { divertFirstPackets, isDiverting } from '../../../kernel/io/firewall.js';
+import { FIREWALL_FILTER, GATE_FILTER } from '../../../kernel/io/devices.js';
 import type { Programs } from '../../../kernel/io/programs.js';
 import { encode, indexKey, MAPS, PRESENT } from '../../../kernel/wire/layout.js';
 import { parseAddress } from '../../../wire/address.js';
+import { chooseExternalLinks } from '../core/external-links.js';
+import { divertFirstPackets, isDiverting } from './firewall.js';
 
 const MTU_BYTES_MAX = 0xffff;
 
@@ -15,6 +23,8 @@ export class ExternalDevices {
   readonly #externalDevices: Mirror;
   readonly #locals: Mirror;
   #links = new Set<number>();
+  /** By address, the links whose clients use the proxy. */
+  #proxied = new Map<string, string>();
   /** The veth for which the nftables table was loaded. */
   #divertedTo = 0;
   #onFailure: ((reason: string) => void) | undefined;
@@ -41,14 +51,28 @@ export class ExternalDevices {
     return this.#links.delete(index);
   }
 
+  /** Whether the address is on a link whose clients use the proxy. */
+  isProxied(address: readonly number[]): boolean {
+    return this.#proxied.has(encode('address', { words: address }).toString('hex'));
+  }
+
+  /** The links with addresses that are not external devices. */
+  get proxiedLinks(): string[] {
+    return [...new Set(this.#proxied.values())];
+  }
+
   /** @param entry The veth of the host's attachment to the ingress network. */
   async update(netlink: Netlink, entry: number): Promise<void> {
+    const { fds } = this.#programs;
+    const { index: loopback, rank, hook } = FIREWALL_FILTER;
+    if (!this.has(loopback)) await setFilter(netlink, loopback, fds.from_firewall, rank, hook);
     if (entry !== this.#divertedTo || !isDiverting()) {
-      const inner = (await findLink(netlink, entry))?.peerIndex;
+      const peer = (await findLink(netlink, entry))?.peerIndex;
+      const inner = peer === undefined ? undefined : await findLink(netlink, peer);
       // Its routes appear when it has been configured, which leads here again.
-      if (inner === undefined || !(await findLink(netlink, inner))?.isUp) return;
+      if (!inner?.isUp) return;
       try {
-        await divertFirstPackets(netlink, inner);
+        await divertFirstPackets(inner.name);
       } catch (error) {
         this.#onFailure?.((error as Error).message);
         this.#onFailure = undefined;
@@ -58,31 +82,46 @@ export class ExternalDevices {
     }
     const own = ownAddresses().slice(0, MAPS.locals.entriesMax);
     this.#locals.replace(own.map(({ bytes }) => [bytes, PRESENT]));
-    const devices = new Map<number, Buffer>();
-    for (const [name, mac] of new Map(own.map(({ name, mac }) => [name, mac]))) {
+    const addressed: Link[] = [];
+    for (const name of new Set(own.map(({ name }) => name))) {
       const link = await findLink(netlink, name);
-      if (link?.framing === 'ethernet' && devices.size < MAPS.external_devs.entriesMax)
-        devices.set(
-          link.index,
-          encode('external_dev', { mtu: Math.min(link.mtuBytes, MTU_BYTES_MAX), mac }),
-        );
+      if (link !== undefined) addressed.push(link);
     }
-    this.#externalDevices.replace(
-      Array.from(devices, ([index, device]) => [indexKey(index), device]),
+    const all = addressed.some(({ kind }) => kind === 'bridge') ? await listLinks(netlink) : [];
+    const devices = [...chooseExternalLinks(addressed, all)].slice(
+      0,
+      MAPS.external_devs.entriesMax,
     );
-    const added = [...devices.keys()].filter((index) => !this.has(index));
-    this.#links = new Set(devices.keys());
-    for (const index of added)
-      await setFilter(netlink, index, this.#programs.fds.from_outside, GATE_FILTER).catch(
-        ignoring('ENODEV'),
-      );
+    this.#externalDevices.replace(
+      devices.map(([index, link]) => [indexKey(index), encodeDevice(link)]),
+    );
+    const added = devices.filter(([index]) => !this.has(index));
+    this.#links = new Set([loopback, ...devices.map(([index]) => index)]);
+    // Clients reach an address on the loopback device through other links.
+    const others = new Set(
+      addressed.filter(({ index }) => !this.has(index)).map(({ name }) => name),
+    );
+    this.#proxied = new Map(
+      own
+        .filter(({ name }) => others.has(name))
+        .map(({ name, bytes }) => [bytes.toString('hex'), name]),
+    );
+    for (const [index] of added)
+      await setFilter(netlink, index, fds.from_outside, GATE_FILTER).catch(ignoring('ENODEV'));
   }
 }
 
+function encodeDevice({ mtuBytes, mac = '0' }: Link): Buffer {
+  return encode('external_dev', {
+    mtu: Math.min(mtuBytes, MTU_BYTES_MAX),
+    mac: Number.parseInt(mac.replaceAll(':', ''), 16),
+  });
+}
+
 /** Tasks have their own routes to the clients on Shoal's links. */
-function ownAddresses(): { name: string; mac: number; bytes: Buffer }[] {
+function ownAddresses(): { name: string; bytes: Buffer }[] {
   return Object.entries(networkInterfaces()).flatMap(([label, addresses = []]) =>
-    addresses.flatMap(({ address, mac, scopeid }) => {
+    addresses.flatMap(({ address, scopeid }) => {
       const bytes = parseAddress(address);
       if (
         bytes === undefined ||
@@ -93,7 +132,6 @@ function ownAddresses(): { name: string; mac: number; bytes: Buffer }[] {
         return [];
       return {
         name: label.replace(/:.*/, ''),
-        mac: Number.parseInt(mac.replaceAll(':', ''), 16),
         bytes: Buffer.from(bytes),
       };
     }),

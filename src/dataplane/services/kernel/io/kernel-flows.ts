@@ -20,6 +20,7 @@ import { type FlowParts, Upcalls } from '../core/upcalls.js';
 import { BalancerTap } from './balancer-tap.js';
 import { EventRing } from './event-ring.js';
 import { ExternalDevices } from './external-devices.js';
+import { OutputDrops } from './firewall.js';
 
 /** Events are collected for this long, so that a busy port does not wake the agent for each. */
 const EVENT_INTERVAL_MS = 10;
@@ -34,6 +35,7 @@ export class KernelFlows implements FlowOffload, KernelServices {
   readonly #programs: Started['programs'];
   readonly #host: KernelHost;
   readonly #externalDevices: ExternalDevices;
+  readonly #outputDrops = new OutputDrops();
   readonly #parts: FlowParts;
   readonly #sweep: FlowSweep;
   readonly #tap: BalancerTap;
@@ -126,7 +128,18 @@ export class KernelFlows implements FlowOffload, KernelServices {
 
   findObstacle(id: ServiceId): NodeObstacle | undefined {
     if (this.#externalDevices.hasFailed) return 'no_nftables';
-    return this.#parts.tables.get(id)?.service.addresses.length === 0 ? 'maps_full' : undefined;
+    const addresses = this.#parts.tables.get(id)?.service.addresses;
+    if (addresses?.length === 0) return 'maps_full';
+    if (addresses?.every((one) => this.#externalDevices.isProxied(one))) return 'no_ethernet';
+    return this.#outputDrops.refuses(id.number, performance.now()) ? 'output_dropped' : undefined;
+  }
+
+  get proxiedLinks(): readonly string[] {
+    return this.#externalDevices.proxiedLinks;
+  }
+
+  blockedTargets(): readonly number[] {
+    return this.entry === 0 ? [] : this.#outputDrops.blockedTargets();
   }
 
   /** @returns Whether there were any. */

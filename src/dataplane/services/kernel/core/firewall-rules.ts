@@ -1,0 +1,74 @@
+/**
+ * The tc hook comes before the host's firewall, which must apply to published ports. So `from_outside` only tags the
+ * first packet of a flow, and this table sends it to `from_firewall` after all other rules. Without the table the proxy
+ * gets it. ADR 43 has the reasons.
+ *
+ * Operators save the table with their own rules and load it at boot, so it must not depend on any link. It does not use
+ * conntrack either, because one such rule would make the host track all its flows.
+ */
+import { CONSTANTS } from '../../../kernel/wire/layout.js';
+
+export const FAMILIES = {
+  ip: { addressType: 'ipv4_addr', loopback: '127.0.0.1' },
+  ip6: { addressType: 'ipv6_addr', loopback: '::1' },
+} as const;
+export type Family = keyof typeof FAMILIES;
+
+/** Before defragmentation; just before conntrack's confirmation, so that the packet leaves no entry. */
+const FIRST = -450;
+const LAST = 2 ** 31 - 2;
+
+const classOf = (tag: number) => `${(tag >>> 16).toString(16)}:${(tag & 0xffff).toString(16)}`;
+const OFFERED = classOf(CONSTANTS.FIREWALL_TAG);
+const ACCEPTED = classOf(CONSTANTS.FIREWALL_ACCEPTED);
+
+const PORT = 'meta l4proto . th dport';
+const portSet = (name: string, timeout: string) =>
+  `set ${name} { type inet_proto . inet_service; flags dynamic, timeout; timeout ${timeout}; size 131072; }`;
+
+/**
+ * The sets and chains of the table.
+ *
+ * - `fib` checks that replies will leave through the same link.
+ * - `offered` pairs each destination with its hash, which the packet carries. After NAT they no longer match.
+ * - `dup` runs the output and postrouting hooks before it returns. If they have dropped the copy, the port is not in
+ *   `passed`, and the original goes on to the proxy.
+ * - `refused`, `dialed` and `sent` only tell the agent what the host's output rules drop.
+ *
+ * @param ingressLink The name of the host's interface on the ingress network.
+ */
+export function firewallRules(family: Family, ingressLink: string): string {
+  const { addressType, loopback } = FAMILIES[family];
+  const destination = `${family} daddr . th dport`;
+  const hash = `jhash ${destination} mod ${CONSTANTS.FIREWALL_HASH_COUNT} seed 0x1 offset ${CONSTANTS.FIREWALL_HASH}`;
+  const proxySyn = `oifname "${ingressLink}" tcp flags & (syn | ack) == syn`;
+  return `
+    set offered { type classid . ${addressType} . inet_service; flags dynamic; size 65536; }
+    ${portSet('passed', '200ms')}
+    ${portSet('refused', '10m')}
+    ${portSet('dialed', '10m')}
+    ${portSet('sent', '10m')}
+    chain hand_back {
+      meta priority set ${ACCEPTED} dup to ${loopback}
+      ${PORT} @passed drop
+      update @refused { ${PORT} }
+    }
+    chain arrived {
+      type filter hook prerouting priority ${FIRST}
+      meta priority ${OFFERED} fib saddr . iif oif exists meta priority set ${hash} add @offered { meta priority . ${destination} }
+    }
+    chain accepted {
+      type filter hook input priority ${LAST}
+      meta priority != none meta priority . ${destination} @offered goto hand_back
+    }
+    chain leaving {
+      type filter hook output priority ${FIRST}
+      ${proxySyn} update @dialed { ${PORT} }
+    }
+    chain left {
+      type filter hook postrouting priority ${LAST}
+      meta priority ${ACCEPTED} update @passed { ${PORT} } delete @refused { ${PORT} } accept
+      ${proxySyn} update @sent { ${PORT} }
+    }
+`;
+}
