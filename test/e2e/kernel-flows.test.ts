@@ -95,7 +95,7 @@ const world = shared(async () => {
   const on = (node: string, line: string) => must(lab.lab.commandIn(node, ['sh', '-ec', line]));
   for (const node of BOTH)
     await until(`${node} has its gate`, EVENT_TIMEOUT_MS, async () =>
-      (await on(node, 'tc filter show dev eth0 ingress')).includes('21321'),
+      (await on(node, 'tc filter show dev eth0 ingress')).includes('pref 65535'),
     );
   const label = async (labels: Record<string, string>) =>
     lab.call(

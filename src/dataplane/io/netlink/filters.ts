@@ -3,7 +3,10 @@ import {
   be16,
   decodeAttributes,
   NLM_F_CREATE,
+  NLM_F_DUMP,
+  NLM_F_ECHO,
   NLM_F_EXCL,
+  readText,
   text,
   u32,
 } from './message.js';
@@ -11,12 +14,18 @@ import { ignoring, type Netlink } from './socket.js';
 
 // linux/rtnetlink.h, linux/pkt_sched.h and linux/pkt_cls.h
 const RTM_NEWQDISC = 36;
+const RTM_DELQDISC = 37;
+const RTM_GETQDISC = 38;
 const RTM_NEWTFILTER = 44;
 const RTM_DELTFILTER = 45;
 const RTM_GETTFILTER = 46;
+const RTM_NEWCHAIN = 100;
+const RTM_GETCHAIN = 102;
 const TCMSG_BYTES = 20;
+const TCMSG_PRIORITY_OFFSET = 18;
 const TCA_KIND = 1;
 const TCA_OPTIONS = 2;
+const TCA_CHAIN = 11;
 const TCA_BPF = { FD: 6, NAME: 7, FLAGS: 8, ID: 11 };
 const TCA_BPF_FLAG_ACT_DIRECT = 1;
 const CLSACT = {
@@ -27,35 +36,75 @@ const CLSACT = {
 };
 const ETH_P_ALL = be16(3).readUInt16LE();
 
-/** After the low numbers that operators choose, before those that tc assigns (49152 downwards). */
-const PRIORITY = 21_320;
+/**
+ * Priorities by rank. Ranks 0 and 1 are for Shoal's own links and for egress. At the ingress of the host's links ranks 2 and 3 come after all
+ * other filters, so that shapers and policers see each packet first: tc puts a filter without a priority before them.
+ * Releases up to 0.2 used ranks 0 and 1 there.
+ */
+const PRIORITIES = [21_320, 21_321, 65_534, 65_535];
+const FIRST_HOST_RANK = 2;
+/** An empty chain with this number marks a qdisc that Shoal has added. No packet meets it, and it ends with the qdisc. */
+const MARK_CHAIN = 21_320;
 /** The link, its qdisc or the filter does not exist. */
 const absent = ignoring('ENODEV', 'ENOENT', 'EINVAL');
 
 type Hook = 'ingress' | 'egress';
 
+/** A link has one of them. The older `ingress` has no egress hook: it puts the filters of all parents into one list. */
+export type FilterQdisc = 'clsact' | 'ingress';
+
 /** Names one of Shoal's filters of a link; they run in the order of their ranks. */
 const filterOf = (index: number, rank = 0, hook: Hook = 'ingress') => [
-  u32(0, index, 1, CLSACT[hook], (PRIORITY + rank) * 0x1_0000 + ETH_P_ALL),
+  u32(0, index, 1, CLSACT[hook], (PRIORITIES[rank] as number) * 0x1_0000 + ETH_P_ALL),
   attribute(TCA_KIND, text('bpf')),
 ];
+const qdiscOf = (index: number) => u32(0, index, CLSACT.handle, CLSACT.parent, 0);
+const markOf = (index: number) => [
+  u32(0, index, 0, CLSACT.ingress, 0),
+  attribute(TCA_CHAIN, u32(MARK_CHAIN)),
+];
 
-/** Attaches an eBPF program to a link, or replaces it atomically. Other filters stay. */
+/** Returns the kind of the qdisc in a netlink message, if it is one for filters. */
+export function decodeFilterQdisc(body: Buffer | undefined): FilterQdisc | undefined {
+  const kind = readText(decodeAttributes(body, TCMSG_BYTES).get(TCA_KIND));
+  return kind === 'clsact' || kind === 'ingress' ? kind : undefined;
+}
+
+async function findQdisc(netlink: Netlink, index: number): Promise<FilterQdisc | undefined> {
+  // Without the flag the kernel answers only to the multicast group.
+  const request = { what: 'find a qdisc', type: RTM_GETQDISC, flags: NLM_F_ECHO };
+  const [body] = await netlink.request({ ...request, parts: [qdiscOf(index)] }).catch(absent);
+  return decodeFilterQdisc(body);
+}
+
+/**
+ * Attaches an eBPF program to a link, or replaces it atomically. Other filters stay.
+ *
+ * @param kind The qdisc to add if the link has none.
+ */
 export async function setFilter(
   netlink: Netlink,
   index: number,
   program: number,
   rank = 0,
-  hook?: Hook,
+  hook: Hook = 'ingress',
+  kind: FilterQdisc = 'clsact',
 ): Promise<void> {
+  if (hook === 'egress' && (await findQdisc(netlink, index)) === 'ingress')
+    throw new Error(
+      `link ${index} has the qdisc ingress, which cannot filter outgoing packets: replace it with clsact`,
+    );
   const qdisc = netlink
     .request({
-      what: 'add a clsact qdisc (module sch_ingress)',
+      what: `add the qdisc ${kind} (module sch_ingress)`,
       type: RTM_NEWQDISC,
       flags: NLM_F_CREATE | NLM_F_EXCL,
-      parts: [u32(0, index, CLSACT.handle, CLSACT.parent, 0), attribute(TCA_KIND, text('clsact'))],
+      parts: [qdiscOf(index), attribute(TCA_KIND, text(kind))],
     })
-    .catch(ignoring('EEXIST'));
+    .then(
+      () => true,
+      (error) => void ignoring('EEXIST')(error),
+    );
   const options = attribute(
     TCA_OPTIONS,
     attribute(TCA_BPF.FD, u32(program)),
@@ -70,32 +119,83 @@ export async function setFilter(
   });
   // A failure of the qdisc is the cause of the filter's.
   await filter.finally(() => qdisc);
+  if (rank === 0 && hook === 'ingress') return;
+  const hadFormer =
+    rank >= FIRST_HOST_RANK &&
+    hook === 'ingress' &&
+    (await deleteFilter(netlink, index, rank - FIRST_HOST_RANK, hook));
+  // Earlier releases added `clsact` without the mark.
+  if ((await qdisc) || (hadFormer && (await findQdisc(netlink, index)) === 'clsact'))
+    await netlink
+      .request({
+        what: 'mark a qdisc',
+        type: RTM_NEWCHAIN,
+        flags: NLM_F_CREATE,
+        parts: markOf(index),
+      })
+      // The filter works without the mark.
+      .catch(() => {});
 }
 
 /** The id of the program that `setFilter` attached, if any. */
 export async function filterProgramId(
   netlink: Netlink,
   index: number,
+  rank = 0,
 ): Promise<number | undefined> {
-  const request = { what: 'find a tc filter', type: RTM_GETTFILTER, parts: filterOf(index) };
+  const request = { what: 'find a tc filter', type: RTM_GETTFILTER, parts: filterOf(index, rank) };
   const [body] = await netlink.request(request).catch(absent);
   return decodeAttributes(decodeAttributes(body, TCMSG_BYTES).get(TCA_OPTIONS))
     .get(TCA_BPF.ID)
     ?.readUInt32LE();
 }
 
-/** The qdisc stays, since others may use it. */
-export async function removeFilter(
-  netlink: Netlink,
-  index: number,
-  rank = 0,
-  hook?: Hook,
-): Promise<void> {
-  await netlink
+async function listPriorities(netlink: Netlink, index: number, hook: Hook): Promise<number[]> {
+  const bodies = await netlink.request({
+    what: 'list tc filters',
+    type: RTM_GETTFILTER,
+    flags: NLM_F_DUMP,
+    parts: [u32(0, index, 0, CLSACT[hook], 0)],
+  });
+  return bodies.map((body) => body.readUInt16LE(TCMSG_PRIORITY_OFFSET));
+}
+
+/** Whether another program has a filter at the link's ingress. It may keep packets from Shoal's programs. */
+export async function hasForeignFilters(netlink: Netlink, index: number): Promise<boolean> {
+  const priorities = await listPriorities(netlink, index, 'ingress');
+  return priorities.some((priority) => !PRIORITIES.includes(priority));
+}
+
+/** @returns Whether it existed. */
+function deleteFilter(netlink: Netlink, index: number, rank: number, hook: Hook): Promise<boolean> {
+  return netlink
     .request({
       what: 'delete a tc filter',
       type: RTM_DELTFILTER,
       parts: filterOf(index, rank, hook),
     })
+    .then(
+      () => true,
+      (error) => absent(error).length > 0,
+    );
+}
+
+/** Also removes the qdisc, if Shoal has added it and no filter is left. */
+export async function removeFilter(
+  netlink: Netlink,
+  index: number,
+  rank = 0,
+  hook: Hook = 'ingress',
+): Promise<void> {
+  if (hook === 'egress' && (await findQdisc(netlink, index)) !== 'clsact') return;
+  if (!(await deleteFilter(netlink, index, rank, hook))) return;
+  const marks = await netlink
+    .request({ what: 'find a tc chain', type: RTM_GETCHAIN, parts: markOf(index) })
+    .catch(absent);
+  if (marks.length === 0) return;
+  for (const other of ['ingress', 'egress'] as const)
+    if ((await listPriorities(netlink, index, other)).length > 0) return;
+  await netlink
+    .request({ what: 'delete a qdisc', type: RTM_DELQDISC, parts: [qdiscOf(index)] })
     .catch(absent);
 }

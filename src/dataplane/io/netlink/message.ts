@@ -10,6 +10,7 @@ const ATTRIBUTE_TYPE_MASK = 0x3fff;
 /** Newer requests are refused if a nested attribute's type lacks it. */
 export const NLA_F_NESTED = 0x8000;
 
+export const NLM_F_ECHO = 0x8;
 export const NLM_F_REPLACE = 0x100;
 export const NLM_F_EXCL = 0x200;
 export const NLM_F_DUMP = 0x300;

@@ -19,10 +19,12 @@ import { CONSTANTS } from '../wire/layout.js';
 
 export const DEVICE_NAME = 'shoal-vxlan';
 export const BALANCER_NAME = 'shoal-flows';
-/** Rank of `from_outside` among the filters of a link. */
-export const GATE_FILTER = 1;
+/** Rank of the receive program among the filters of a link. */
+export const RECEIVE_FILTER = 2;
+/** Rank of `from_outside`. */
+export const GATE_FILTER = 3;
 /** Where `from_firewall` is. The loopback device has this index in every namespace. */
-export const FIREWALL_FILTER = { index: 1, rank: GATE_FILTER, hook: 'egress' } as const;
+export const FIREWALL_FILTER = { index: 1, rank: 1, hook: 'egress' } as const;
 /** The nftables table, in the families `ip` and `ip6`, that sends first packets there. */
 export const PORTS_TABLE = 'shoal_ports';
 /** The programs enforce the MTU of each network, so these links need not. The largest that all of them accept. */
@@ -90,7 +92,8 @@ export async function removeDevices(netlink: Netlink): Promise<void> {
   const links = await listLinks(netlink);
   for (const link of links)
     if (!isOwnLink(link))
-      for (const rank of [0, GATE_FILTER]) await removeFilter(netlink, link.index, rank);
+      for (const rank of [0, 1, RECEIVE_FILTER, GATE_FILTER])
+        await removeFilter(netlink, link.index, rank);
   await removeFilter(netlink, FIREWALL_FILTER.index, FIREWALL_FILTER.rank, FIREWALL_FILTER.hook);
   // Without the filters the table does nothing.
   for (const family of ['ip', 'ip6'])

@@ -15,7 +15,7 @@ import { parseAddress } from '../../wire/address.js';
 import type { UnderlayRoute } from '../core/kernel-tables.js';
 import { Mirror } from '../core/mirror.js';
 import { indexKey, PRESENT } from '../wire/layout.js';
-import { isOwnLink } from './devices.js';
+import { isOwnLink, RECEIVE_FILTER } from './devices.js';
 import type { Programs } from './programs.js';
 
 /**
@@ -77,7 +77,7 @@ export class Underlays {
     const framing = this.#links.get(index)?.framing;
     if (framing === undefined || framing === 'other') return;
     try {
-      await setFilter(netlink, index, this.#programs.fds[`from_${framing}`]);
+      await setFilter(netlink, index, this.#programs.fds[`from_${framing}`], RECEIVE_FILTER);
       this.#map.write(indexKey(index), PRESENT);
     } catch (error) {
       if (!isErrno(error, 'ENODEV')) throw error;
@@ -88,7 +88,8 @@ export class Underlays {
   async settle(netlink: Netlink, links: readonly Link[]): Promise<void> {
     this.#map.settle();
     for (const link of links)
-      if (!isOwnLink(link) && !this.has(link.index)) await removeFilter(netlink, link.index);
+      if (!isOwnLink(link) && !this.has(link.index))
+        for (const rank of [0, RECEIVE_FILTER]) await removeFilter(netlink, link.index, rank);
   }
 
   close(): void {
