@@ -174,10 +174,7 @@ export class FlowRig {
 
   deliverEvents(): void {
     const { accounting } = this.agent;
-    accounting.tick(
-      this.nowMs,
-      this.#ring.read((bytes, at) => accounting.handle(bytes, at)) === 'full',
-    );
+    accounting.tick(this.nowMs, this.#ring.read(accounting.handle) === 'full');
   }
 
   loseEvents(): void {

@@ -1,12 +1,27 @@
-import { CONSTANTS, NEW_FLOWS_MAX, offsetsOf, readU64 } from '../../../kernel/wire/layout.js';
+import { CONSTANTS, NEW_FLOWS_MAX, offsetsOf } from '../../../kernel/wire/layout.js';
 import { PROTOCOL_UDP } from '../../../wire/ipv4.js';
 import { NO_BACKEND, type Ticket } from '../../balance/backend-set.js';
 import { RESPONSE_TIMEOUT_MS } from '../../balance/config.js';
 import type { FlowService, KernelFlowEnd, ServiceId } from '../../offload.js';
 import type { Flow } from './flow-store.js';
-import { type ServiceTables, textOfId } from './service-tables.js';
+import { type ServiceRow, type ServiceTables, textOfId } from './service-tables.js';
 
+const { EVENT_OPENED, EVENT_ACCEPTED, EVENT_ESTABLISHED, EVENT_REQUEST, EVENT_RESPONSE } =
+  CONSTANTS;
+/** Where the fields of `struct event` are, in words. The protocol shares its word with the port. */
 const AT = offsetsOf('event');
+const TIME = AT.time / 4;
+const BYTES_UP = AT.bytes_up / 4;
+const BYTES_DOWN = AT.bytes_down / 4;
+const ID = AT.id / 4;
+const VNI = AT.vni / 4;
+const NUMBER = AT.number / 4;
+const BACKEND = AT.backend / 4;
+const KIND = AT.kind / 4;
+const PORT = AT.server_port / 4;
+
+const readU64 = (words: Uint32Array, at: number) => words[at]! + words[at + 1]! * 2 ** 32;
+
 const ENDS: Partial<Record<number, KernelFlowEnd>> = {
   [CONSTANTS.EVENT_CLOSED]: 'closed',
   [CONSTANTS.EVENT_CLIENT_RESET]: 'client_reset',
@@ -15,6 +30,7 @@ const ENDS: Partial<Record<number, KernelFlowEnd>> = {
 };
 
 interface Entry {
+  readonly id: number;
   readonly service: FlowService;
   readonly ticket: Ticket;
   /** Protocol and port behind a VIP, whose ports are judged apart. */
@@ -24,20 +40,33 @@ interface Entry {
   isOverdue: boolean;
   /** The last sweep that has seen it. */
   round: number;
+  /** Since when it is opening, and since when it waits for a response. */
+  openedMs: number | undefined;
+  requestedMs: number | undefined;
+  /** Whether `#opening` or `#waiting` may have it. */
+  isListed: boolean;
 }
 
 /**
  * Tells the balancers what the programs report of their flows. Events are lost while no agent runs and when the ring is
  * full, so each sweep compares the accounting with the maps.
+ *
+ * A connection has six events, and V8 optimizes the agent's code late (`COMPILER_FLAGS`). So their handling avoids
+ * calls, strings and changes of maps.
  */
 export class FlowAccounting {
   readonly #tables: ServiceTables;
   readonly #originMs: number;
   /** By the flow's id. */
   readonly #entries = new Map<number, Entry>();
-  /** Since when flows are opening, and since when they wait for a response; oldest first. */
-  readonly #opening = new Map<number, number>();
-  readonly #waiting = new Map<number, number>();
+  /** The flows that were opening at a tick, and those that waited for a response; oldest first. */
+  readonly #opening = new Set<Entry>();
+  readonly #waiting = new Set<Entry>();
+  /** The flows that have begun to do so since the last tick. Most have gone on by the next. */
+  readonly #opened: Entry[] = [];
+  readonly #requested: Entry[] = [];
+  /** The service of the latest new flow since the last tick. */
+  #lastRow: ServiceRow | undefined;
   /** By service and id, the backends of flows that a starting agent cannot place yet. */
   readonly #unplaced = new Map<string, Map<number, number>>();
   readonly #touched = new Set<FlowService>();
@@ -66,49 +95,56 @@ export class FlowAccounting {
     return this.#entries.get(id);
   }
 
-  /** Takes the `struct event` at `at`. */
-  handle(bytes: Buffer, at: number): void {
-    const id = bytes.readUInt32LE(at + AT.id);
-    const kind = bytes.readUInt32LE(at + AT.kind);
-    const timeMs = this.msOf(readU64(bytes, at + AT.time));
+  /** Takes the `struct event` that begins with the word `at`. A `tick` must follow before the tables change. */
+  readonly handle = (words: Uint32Array, at: number): void => {
+    const id = words[at + ID]!;
+    const kind = words[at + KIND]!;
+    const timeMs = (words[at + TIME]! + words[at + TIME + 1]! * 2 ** 32) / 1e6 - this.#originMs;
     const entry = this.#entries.get(id);
-    const end = ENDS[kind];
     if (entry === undefined) {
-      const service = {
-        vni: bytes.readUInt32LE(at + AT.vni),
-        number: bytes.readUInt32LE(at + AT.number),
-      };
-      if (end !== undefined) this.#unplaced.get(textOfId(service))?.delete(id);
-      else if (kind === CONSTANTS.EVENT_OPENED) this.#open(id, service, bytes, at, timeMs);
-      // Traffic has revived the flow after a reset.
-      else if (kind === CONSTANTS.EVENT_ESTABLISHED)
-        this.#adopt(id, service, bytes.readUInt32LE(at + AT.backend));
-    } else if (end === undefined) {
-      this.#advance(id, entry, kind, timeMs);
-    } else {
+      if (kind === EVENT_OPENED) this.#open(id, words, at, timeMs);
+      else this.#handleUnknown(id, kind, words, at);
+    } else if (kind === EVENT_ACCEPTED) {
+      if (entry.isConnected) return;
+      const latencyMs = timeMs - (entry.openedMs ?? timeMs);
+      entry.isConnected = true;
+      entry.service.balancer.connected(entry.ticket, latencyMs);
+      entry.service.counters.connected?.(entry.ticket, latencyMs);
+    } else if (kind === EVENT_ESTABLISHED) {
+      entry.openedMs = undefined;
+      if (entry.isListed) this.#opening.delete(entry);
+    } else if (kind === EVENT_REQUEST) {
+      entry.requestedMs = timeMs;
+      this.#requested.push(entry);
+    } else if (kind === EVENT_RESPONSE) {
+      if (!entry.isOverdue) this.#respond(entry, timeMs);
+    } else if (kind !== EVENT_OPENED) {
       if (kind === CONSTANTS.EVENT_ABORTED) this.fail(id, timeMs);
-      this.end(id, end, readU64(bytes, at + AT.bytes_up), readU64(bytes, at + AT.bytes_down));
+      const end = ENDS[kind] ?? 'closed';
+      this.#end(entry, end, readU64(words, at + BYTES_UP), readU64(words, at + BYTES_DOWN));
     }
-  }
+  };
 
   /** Called after all pending events. @param mayHaveLost The ring was full: silence then says nothing. */
   tick(nowMs: number, mayHaveLost: boolean): void {
-    if (mayHaveLost) this.#waiting.clear();
-    for (const [id, sinceMs] of this.#waiting) {
-      if (nowMs - sinceMs < RESPONSE_TIMEOUT_MS) break;
-      const entry = this.#entries.get(id) as Entry;
-      this.#waiting.delete(id);
+    this.#lastRow = undefined;
+    list(this.#opened, 'openedMs', this.#opening);
+    list(this.#requested, 'requestedMs', this.#waiting);
+    for (const entry of this.#waiting) {
+      if (!mayHaveLost && nowMs - (entry.requestedMs as number) < RESPONSE_TIMEOUT_MS) break;
+      this.#waiting.delete(entry);
+      entry.requestedMs = undefined;
+      if (mayHaveLost) continue;
       entry.isOverdue = true;
       entry.service.balancer.timedOut(entry.ticket, nowMs, entry.port);
       entry.service.counters.timedOut?.();
       this.#touched.add(entry.service);
     }
     // The LRU map has replaced these.
-    if (this.#opening.size > NEW_FLOWS_MAX)
-      for (const id of this.#opening.keys()) {
-        if (this.#opening.size <= NEW_FLOWS_MAX) break;
-        this.end(id, 'closed');
-      }
+    for (const entry of this.#opening) {
+      if (this.#opening.size <= NEW_FLOWS_MAX) break;
+      this.#end(entry, 'closed', 0, 0);
+    }
     for (const service of this.#touched) this.#tables.refresh(service, nowMs);
     this.#touched.clear();
   }
@@ -123,12 +159,7 @@ export class FlowAccounting {
 
   end(id: number, end: KernelFlowEnd, bytesUp = 0, bytesDown = 0): void {
     const entry = this.#entries.get(id);
-    if (entry === undefined) return;
-    this.#entries.delete(id);
-    this.#opening.delete(id);
-    this.#waiting.delete(id);
-    entry.service.balancer.ended(entry.ticket);
-    if (entry.isConnected) entry.service.counters.ended?.(end, bytesUp, bytesDown);
+    if (entry !== undefined) this.#end(entry, end, bytesUp, bytesDown);
   }
 
   beginSweep(): void {
@@ -156,20 +187,34 @@ export class FlowAccounting {
     for (const [id, backend] of flows) this.#adopt(id, service, backend);
   }
 
+  #handleUnknown(id: number, kind: number, words: Uint32Array, at: number): void {
+    const service = { vni: words[at + VNI]!, number: words[at + NUMBER]! };
+    if (ENDS[kind] !== undefined) this.#unplaced.get(textOfId(service))?.delete(id);
+    // Traffic has revived the flow after a reset.
+    else if (kind === EVENT_ESTABLISHED) this.#adopt(id, service, words[at + BACKEND]!);
+  }
+
   #adopt(id: number, service: ServiceId, backend: number): void {
     if (this.#entries.has(id)) return;
-    const entry = this.#add(id, service, backend, 0);
+    const entry = this.#add(id, service, this.#tables.get(service), backend, 0);
     if (entry === undefined) return;
     entry.isConnected = true;
     entry.service.counters.adopted?.();
   }
 
-  #open(id: number, service: ServiceId, bytes: Buffer, at: number, timeMs: number): void {
-    const protocol = bytes.readUInt16LE(at + AT.protocol);
-    const port = service.vni === 0 ? 0 : (protocol << 16) | bytes.readUInt16BE(at + AT.server_port);
-    const entry = this.#add(id, service, bytes.readUInt32LE(at + AT.backend), port);
+  #open(id: number, words: Uint32Array, at: number, timeMs: number): void {
+    const service = { vni: words[at + VNI]!, number: words[at + NUMBER]! };
+    const last = this.#lastRow?.service;
+    if (last?.number !== service.number || last.vni !== service.vni)
+      this.#lastRow = this.#tables.get(service);
+    const word = words[at + PORT]!;
+    const protocol = word >>> 16;
+    // The port is in network byte order.
+    const port = service.vni && (protocol << 16) | ((word & 0xff) << 8) | ((word >>> 8) & 0xff);
+    const entry = this.#add(id, service, this.#lastRow, words[at + BACKEND]!, port);
     if (entry === undefined) return;
-    this.#opening.set(id, timeMs);
+    entry.openedMs = timeMs;
+    this.#opened.push(entry);
     this.#touched.add(entry.service);
     entry.service.counters.opened?.();
     if (protocol !== PROTOCOL_UDP) return;
@@ -177,47 +222,64 @@ export class FlowAccounting {
     entry.service.counters.connected?.(entry.ticket, 0);
   }
 
-  #add(id: number, service: ServiceId, backend: number, port: number): Entry | undefined {
-    const row = this.#tables.get(service);
+  #add(
+    id: number,
+    service: ServiceId,
+    row: ServiceRow | undefined,
+    backend: number,
+    port: number,
+  ): Entry | undefined {
     const ticket = row?.service.balancer.resume(row.backends.get(backend)?.key ?? '') ?? NO_BACKEND;
     if (row === undefined || ticket === NO_BACKEND) {
       const text = textOfId(service);
       this.#unplaced.set(text, (this.#unplaced.get(text) ?? new Map()).set(id, backend));
       return undefined;
     }
-    const entry = {
+    const entry: Entry = {
+      id,
       service: row.service,
       ticket,
       port,
       isConnected: false,
       isOverdue: false,
       round: this.#round,
+      openedMs: undefined,
+      requestedMs: undefined,
+      isListed: false,
     };
     this.#entries.set(id, entry);
     return entry;
   }
 
-  #advance(id: number, entry: Entry, kind: number, timeMs: number): void {
-    const { service, ticket } = entry;
-    if (kind === CONSTANTS.EVENT_ACCEPTED && !entry.isConnected) {
-      const latencyMs = timeMs - (this.#opening.get(id) ?? timeMs);
-      entry.isConnected = true;
-      service.balancer.connected(ticket, latencyMs);
-      service.counters.connected?.(ticket, latencyMs);
-    } else if (kind === CONSTANTS.EVENT_ESTABLISHED) {
-      this.#opening.delete(id);
-    } else if (kind === CONSTANTS.EVENT_REQUEST) {
-      this.#waiting.set(id, timeMs);
-    } else if (kind === CONSTANTS.EVENT_RESPONSE && !entry.isOverdue) {
-      const sinceMs = this.#waiting.get(id);
-      this.#waiting.delete(id);
-      service.balancer.succeeded(
-        ticket,
-        timeMs,
-        sinceMs === undefined ? undefined : timeMs - sinceMs,
-        entry.port,
-      );
-      this.#touched.add(service);
-    }
+  #respond(entry: Entry, timeMs: number): void {
+    const { service, requestedMs } = entry;
+    entry.requestedMs = undefined;
+    if (entry.isListed) this.#waiting.delete(entry);
+    const waitedMs = requestedMs === undefined ? undefined : timeMs - requestedMs;
+    service.balancer.succeeded(entry.ticket, timeMs, waitedMs, entry.port);
+    this.#touched.add(service);
   }
+
+  #end(entry: Entry, end: KernelFlowEnd, bytesUp: number, bytesDown: number): void {
+    this.#entries.delete(entry.id);
+    entry.openedMs = undefined;
+    entry.requestedMs = undefined;
+    if (entry.isListed) {
+      this.#opening.delete(entry);
+      this.#waiting.delete(entry);
+    }
+    entry.service.balancer.ended(entry.ticket);
+    if (entry.isConnected) entry.service.counters.ended?.(end, bytesUp, bytesDown);
+  }
+}
+
+/** Empties `recent`, and adds to `all` the entries that still have that time. */
+function list(recent: Entry[], time: 'openedMs' | 'requestedMs', all: Set<Entry>): void {
+  for (let i = 0; i < recent.length; i++) {
+    const entry = recent[i]!;
+    if (entry[time] === undefined) continue;
+    entry.isListed = true;
+    all.add(entry);
+  }
+  recent.length = 0;
 }

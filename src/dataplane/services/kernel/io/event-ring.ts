@@ -5,6 +5,8 @@ const PROT_READ = 1;
 const PROT_WRITE = 2;
 const MAP_SHARED = 1;
 const HEADER_BYTES = 8;
+/** BPF_RINGBUF_BUSY_BIT */
+const BUSY = 2 ** 31;
 /** A ring with less room than this may have refused a record. */
 const SPARE_BYTES = 4096;
 
@@ -17,8 +19,7 @@ export class EventRing {
   readonly #mappings: [bigint, number][] = [];
   readonly #consumer: BigUint64Array;
   readonly #producer: BigUint64Array;
-  readonly #headers: Int32Array;
-  readonly #records: Buffer;
+  readonly #words: Uint32Array;
 
   /** Earlier records are skipped. */
   constructor(fd: number, size: number) {
@@ -27,24 +28,24 @@ export class EventRing {
     this.#size = size;
     this.#consumer = new BigUint64Array(this.#map(fd, 0, page, PROT_READ | PROT_WRITE), 0, 1);
     this.#producer = new BigUint64Array(shared, 0, 1);
-    this.#headers = new Int32Array(shared, page);
-    this.#records = Buffer.from(shared, page);
+    this.#words = new Uint32Array(shared, page);
     this.read(() => {});
   }
 
-  /** @returns `full` if records may have been lost. */
-  read(onRecord: (bytes: Buffer, at: number) => void): 'empty' | 'read' | 'full' {
+  /** @param onRecord Gets the index of the record's first word. @returns `full` if records may have been lost. */
+  read(onRecord: (words: Uint32Array, at: number) => void): 'empty' | 'read' | 'full' {
     if (this.#mappings.length === 0) return 'empty';
     const position = Atomics.load(this.#consumer, 0);
     const available = Number(Atomics.load(this.#producer, 0) - position);
     if (available === 0) return 'empty';
     const start = Number(position % BigInt(this.#size));
+    const words = this.#words;
     let at = start;
     while (at < start + available) {
-      const length = Atomics.load(this.#headers, at / 4);
+      const length = Atomics.load(words, at >> 2);
       // Still being written. The programs discard no record.
-      if (length < 0) break;
-      onRecord(this.#records, at + HEADER_BYTES);
+      if (length >= BUSY) break;
+      onRecord(words, (at + HEADER_BYTES) >> 2);
       at += (HEADER_BYTES + length + 7) & ~7;
     }
     const used = Number(Atomics.load(this.#producer, 0) - position);

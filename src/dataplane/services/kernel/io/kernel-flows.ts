@@ -146,7 +146,7 @@ export class KernelFlows implements FlowOffload, KernelServices {
   deliverEvents(): boolean {
     const { accounting } = this.#parts;
     const nowMs = performance.now();
-    const result = this.#ring.read((bytes, at) => accounting.handle(bytes, at));
+    const result = this.#ring.read(accounting.handle);
     this.#host.guard(() => accounting.tick(nowMs, result === 'full'));
     if (result === 'full') this.#sweepSoon();
     if (result !== 'empty') this.#onEvents();
