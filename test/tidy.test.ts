@@ -16,6 +16,7 @@ const SUBSYSTEMS = [
   'dataplane/names',
   'dataplane/kernel',
   'dataplane/paths',
+  'dataplane/host',
   'dataplane/inspect',
   'dataplane/io',
   'dataplane',
@@ -83,6 +84,11 @@ function mayImport(from: Location, to: Location): boolean {
   if (['dataplane/kernel', 'dataplane/paths'].includes(from.subsystem) && to.layer === 'index') {
     if (to.subsystem === 'dataplane/overlay') return from.layer !== 'wire';
     if (to.subsystem === 'dataplane/io') return from.layer === 'io';
+  }
+  // The owner of the host's state uses those system calls too, and the kernel path declares its items there.
+  if (from.layer === 'io' && to.layer === 'index') {
+    if (from.subsystem === 'dataplane/host') return to.subsystem === 'dataplane/io';
+    if (to.subsystem === 'dataplane/host') return from.subsystem === 'dataplane/kernel';
   }
   // The fault injector uses the data plane's system calls and eBPF loader.
   if (from.subsystem === 'fault' && from.layer === 'io' && to.layer === 'index')

@@ -6,6 +6,7 @@ import { isHostImage } from '../base/host-image.js';
 import { silentLogger } from '../base/logger.js';
 import type { TaskId } from '../base/swarm-model.js';
 import { savedTasks } from '../control/index.js';
+import { HostState } from '../dataplane/host/index.js';
 import {
   gracePeriodMs,
   OWNER_LABEL,
@@ -40,7 +41,8 @@ export function cleanUpHost(
   const { dataDir } = config;
   return takeOver(dataDir, async () => {
     const left = await removeWorkloads(config, graceMsMax).finally(() => endProxies(dataDir));
-    await removeNetworking(StateFile.load(join(dataDir, STATE_FILE)).attachments);
+    const { attachments } = StateFile.load(join(dataDir, STATE_FILE));
+    await removeNetworking(attachments, new HostState(dataDir, openWarnings(config)));
     removeDetachedGroup();
     return left;
   });
@@ -60,6 +62,9 @@ export async function shutDownHost(config: AgentConfig): Promise<void> {
     await withRuntimes(config, stopTasks).finally(() => endProxies(dataDir));
   });
 }
+
+const openWarnings = (config: AgentConfig) =>
+  openLog({ ...config, logLevel: 'warn', logFile: undefined });
 
 /** An unreadable file must not keep tasks from being stopped. */
 const assignedTasks = (dataDir: string) => savedTasks(dataDir).catch(() => []);
@@ -93,7 +98,7 @@ async function withRuntimes(
   config: AgentConfig,
   work: (runtimes: readonly Runtime[], log: Log) => Promise<unknown>,
 ): Promise<boolean> {
-  const log = openLog({ ...config, logLevel: 'warn', logFile: undefined });
+  const log = openWarnings(config);
   const facts = readFacts(config);
   // The callers say what a missing engine means; they do not retry.
   const engine = await Engine.watch(config, silentLogger);

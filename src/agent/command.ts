@@ -41,6 +41,10 @@ export function addAgentFlags(command: Command): Command {
       "external connectivity of tasks by NAT to the node's address: auto or none (default: auto)",
     )
     .option(
+      '--outside-subnet <cidr>',
+      'IPv4 subnet of the bridge through which tasks reach the outside (default: an unused /21)',
+    )
+    .option(
       '--data-path-driver <driver>',
       'packet driver: auto, kernel, native or portable (default: auto)',
     )

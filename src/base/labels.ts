@@ -280,7 +280,7 @@ export const LABELS = {
     ...SITE,
     scopes: ['swarm'],
     syntax: IPV4_SUBNETS,
-    help: 'subnets that new networks avoid',
+    help: 'subnets that new networks and the egress bridge avoid',
   },
 
   'shoal.link-profile': {

@@ -1,4 +1,5 @@
 import { readFile } from 'node:fs/promises';
+import { GUARD_OWNER } from '../../dataplane/host/index.js';
 import {
   type Examination,
   type Finding,
@@ -93,8 +94,11 @@ function* swarmFindings(swarm: ActiveSwarm): Generator<Finding> {
   if (problem !== undefined) yield warning('clock_skew', ...textAndRemedy(problem));
   for (const conflict of swarm.routes.conflicts())
     yield failure('subnet_overlap', ...textAndRemedy(conflict));
-  for (const open of swarm.guard.problems())
-    yield warning('data_port_open', ...textAndRemedy(open));
+  for (const { owner, problem } of swarm.host.problems())
+    yield warning(
+      owner === GUARD_OWNER ? 'data_port_open' : 'host_state',
+      ...textAndRemedy(problem),
+    );
   for (const exceeded of swarm.floods.problems())
     yield warning('multicast_limit', ...textAndRemedy(exceeded));
   for (const { key, serviceName, message } of swarm.ingress.problems())

@@ -7,6 +7,7 @@ import {
   parseDiscovery,
 } from '../../api/classic/index.js';
 import { BIND_WANTED, type BindTo, parseBindTo } from '../../base/address-ranges.js';
+import { isEgressSubnet, SUBNET_WANTED } from '../../base/egress-subnet.js';
 import { AgentError } from '../../base/error.js';
 import { parseHostPort } from '../../base/host-port.js';
 import { groupIdOf } from '../../base/io/groups.js';
@@ -79,6 +80,8 @@ const schema = z.strictObject({
   'engine-socket': socketPath.optional(),
   /** External connectivity of tasks. */
   outside: z.enum(['auto', 'none']).default('auto'),
+  /** Subnet of the egress bridge; absent: one that is not in use. */
+  'outside-subnet': z.string().refine(isEgressSubnet, `must be ${SUBNET_WANTED}`).optional(),
   'data-path-driver': z.enum(['auto', 'kernel', 'native', 'portable']).default('auto'),
   'ingress-driver': z.enum(['auto', 'native', 'portable']).default('auto'),
   'ingress-threads': numeric(z.number().int().min(1).max(16)).default(() =>
@@ -161,6 +164,7 @@ export interface AgentConfig {
   readonly logFile: string | undefined;
   readonly engineSocket: string | undefined;
   readonly outside: Parsed['outside'];
+  readonly outsideSubnet: string | undefined;
   readonly dataPathDriver: Parsed['data-path-driver'];
   readonly ingressDriver: Parsed['ingress-driver'];
   readonly ingressThreads: number;
@@ -342,6 +346,7 @@ function fromKeys(keys: Parsed, configFile: string): AgentConfig {
     logFile: keys['log-file'],
     engineSocket: keys['engine-socket'],
     outside: keys.outside,
+    outsideSubnet: keys['outside-subnet'],
     dataPathDriver: keys['data-path-driver'],
     ingressDriver: keys['ingress-driver'],
     ingressThreads: keys['ingress-threads'],

@@ -1,7 +1,8 @@
 import { isIP } from 'node:net';
 import { networkInterfaces } from 'node:os';
 import ipaddr from 'ipaddr.js';
-import { EGRESS_BRIDGE, findRoute, Netlink, queryLink } from '../../dataplane/io/index.js';
+import { EGRESS_BRIDGE } from '../../dataplane/host/index.js';
+import { findRoute, Netlink, queryLink } from '../../dataplane/io/index.js';
 import type { HostAddress } from './addresses.js';
 
 /** The host's own interface in the ingress network. */

@@ -12,6 +12,7 @@ import { AgentError } from '../../base/error.js';
 import { addHousekeeping } from '../../base/io/housekeeping.js';
 import { SwarmError } from '../../base/swarm-error.js';
 import type { AttachmentId, AttachmentObject, NetworkId } from '../../base/swarm-model.js';
+import type { HostState } from '../../dataplane/host/index.js';
 import { configureLink, freeLinkName, type TargetPorts } from '../../dataplane/io/index.js';
 import type { EndpointRecord } from '../../dataplane/overlay/index.js';
 import type { Log } from '../host/log.js';
@@ -58,6 +59,7 @@ export interface AttachmentDependencies {
   readonly state: StateFile;
   readonly log: Log;
   readonly links: PortLinks;
+  readonly host: HostState;
   /** @param reference Id, name or unique prefix of an id. */
   network(reference: string): AttachableNetwork | undefined;
   /** Allocates an address from the managers. Idempotent for the same `key`. */
@@ -257,7 +259,7 @@ export class Attachments {
     const attachment = this.#attachments.get(id);
     const network = attachment && this.#deps.network(attachment.saved.networkId);
     if (attachment === undefined || network?.isIngress !== true) return;
-    const transparent = await enableTransparentProxy(attachment, network, this.#deps.log);
+    const transparent = await enableTransparentProxy(attachment, network, this.#deps);
     const changed = { ...(this.#attachments.get(id) ?? attachment), ...transparent };
     this.#attachments.set(id, changed);
     this.#deps.changed(changed);
@@ -389,9 +391,7 @@ export class Attachments {
       await this.#deps.links.delete(waiting);
       throw error;
     }
-    const transparent = isIngress
-      ? await enableTransparentProxy(waiting, network, this.#deps.log)
-      : {};
+    const transparent = isIngress ? await enableTransparentProxy(waiting, network, this.#deps) : {};
     // `setEndpointState` may have replaced the entry during the awaits.
     const latest = this.#attachments.get(saved.id) ?? waiting;
     const attachment: Attachment = { ...latest, ...transparent, state: 'up' };

@@ -2,7 +2,6 @@ import { deleteLink, openTap } from '../../dataplane/io/index.js';
 import type { KernelPath } from '../../dataplane/kernel/index.js';
 import type { Log } from '../host/log.js';
 import { type Attachment, identityOf } from './attachment.js';
-import { disableTransparentProxy } from './transparent-proxy.js';
 
 /** Creates and deletes the interfaces of attachments: a veth on the kernel path, otherwise a TAP. */
 export class PortLinks {
@@ -54,10 +53,8 @@ export class PortLinks {
     const kernel = this.#kernel?.hasPort(saved.id) ? this.#kernel : undefined;
     try {
       // The path may refer to another namespace by now, with an unrelated link of the same name.
-      if (identityOf(netns) === saved.netnsId) {
-        await disableTransparentProxy(attachment);
-        if (kernel === undefined) await deleteLink(netns, saved.ifname);
-      }
+      if (kernel === undefined && identityOf(netns) === saved.netnsId)
+        await deleteLink(netns, saved.ifname);
     } catch (error) {
       report(error);
     }

@@ -1,11 +1,10 @@
 import type { NetworkId } from '../../base/swarm-model.js';
+import { acceptReplies, type HostState } from '../../dataplane/host/index.js';
 import {
-  acceptReplies,
   addClientRoutes,
   addDatagramRoutes,
   addOutboundRoutes,
   filterIngressLink,
-  stopAcceptingReplies,
 } from '../../dataplane/io/index.js';
 import { ingressAddress6, VIP_MAC_TEXT } from '../../dataplane/overlay/index.js';
 import type { Log } from '../host/log.js';
@@ -32,7 +31,7 @@ type Support = 'none' | 'connections' | 'datagrams';
 export async function enableTransparentProxy(
   attachment: Attachment,
   { id, subnets }: IngressNetwork,
-  log: Log,
+  { host, log }: { readonly host: HostState; readonly log: Log },
 ): Promise<Partial<Attachment>> {
   const { saved, netns, assigned } = attachment;
   const derived = ingressAddress6(id, subnets, saved.addresses);
@@ -48,9 +47,10 @@ export async function enableTransparentProxy(
         ),
     );
   }
-  const support4 = await enableFamily(attachment, address4, log);
+  const support4 = await enableFamily(attachment, address4, host, log);
   // Other nodes assume that a task which supports IPv6 clients supports IPv4 clients too.
-  const support6 = support4 === 'none' ? 'none' : await enableFamily(attachment, address6, log);
+  const support6 =
+    support4 === 'none' ? 'none' : await enableFamily(attachment, address6, host, log);
   return {
     ...(support6 !== 'none' &&
       derived !== undefined &&
@@ -68,23 +68,18 @@ export async function enableTransparentProxy(
   };
 }
 
-/** Removes the host's routes; those of a task disappear with its namespace. */
-export async function disableTransparentProxy(attachment: Attachment): Promise<void> {
-  if (attachment.transparentFamilies !== undefined)
-    await stopAcceptingReplies(attachment.saved.ifname);
-}
-
 /** @param cidr The interface's address of this family. */
 async function enableFamily(
   { saved, netns, assigned }: Attachment,
   cidr: string | undefined,
+  host: HostState,
   log: Log,
 ): Promise<Support> {
   if (cidr === undefined) return 'none';
   let support: Support = 'none';
   try {
     if (assigned?.purpose === 'ingress') {
-      await acceptReplies(saved.ifname, cidr);
+      await acceptReplies(host, saved.ifname, cidr);
       return 'datagrams';
     }
     if (assigned?.purpose !== 'task' || netns === undefined) return 'none';

@@ -5,14 +5,20 @@ import { readCheck } from '../../base/check-labels.js';
 import type { Throttle } from '../../base/io/throttle.js';
 import { SwarmError } from '../../base/swarm-error.js';
 import type { Assignments, Manager, ManagerSession, NodeIdentity } from '../../control/index.js';
-import { EgressBridge, listeningPorts, openTcpClientInNetns } from '../../dataplane/io/index.js';
+import {
+  type EgressBridge,
+  HostState,
+  removeHostState,
+  stopAcceptingReplies,
+} from '../../dataplane/host/index.js';
+import { listeningPorts, openTcpClientInNetns } from '../../dataplane/io/index.js';
 import { deriveIdentityMac, type EndpointRecord } from '../../dataplane/overlay/index.js';
 import { balanceOfLabels } from '../../dataplane/services/index.js';
 import { Gossip } from '../../gossip/index.js';
 import { isRoutableIpv6 } from '../host/addresses.js';
 import type { AgentConfig } from '../host/config.js';
 import { ARCHITECTURE } from '../host/facts.js';
-import { ownAddresses, underlayMtuBytes } from '../host/interfaces.js';
+import { INGRESS_IFNAME, ownAddresses, underlayMtuBytes } from '../host/interfaces.js';
 import type { Log } from '../host/log.js';
 import type { SavedSwarm, StateFile } from '../host/state-file.js';
 import {
@@ -38,6 +44,7 @@ import { NodeTasks } from '../tasks/node-tasks.js';
 import type { Runtimes } from '../tasks/runtimes.js';
 import { NodeChecks } from '../tasks/task-checks.js';
 import { RECORD_HEAD_START_MS, TaskInterfaces } from '../tasks/task-interfaces.js';
+import { createEgress, reservedPorts } from './egress.js';
 import { FloodWarnings } from './flood-warnings.js';
 import { GossipSync } from './gossip-sync.js';
 import { InheritedView } from './inherited-view.js';
@@ -86,13 +93,14 @@ export class ActiveSwarm {
   readonly proxy: ProxyClient;
   /** External connectivity of tasks and containers. */
   readonly egress: EgressBridge;
-  readonly guard: PortGuard;
+  readonly host: HostState;
   readonly floods: FloodWarnings;
   readonly acknowledgements: NodeAcknowledgements;
   readonly routes: LocalRoutes;
   readonly checks: NodeChecks;
   readonly paths: NodePaths;
   readonly #options: ActiveSwarmOptions;
+  readonly #guard: PortGuard;
   readonly #peerServer: PeerServer;
   readonly #view: InheritedView;
   readonly #gossipSync: GossipSync;
@@ -113,6 +121,7 @@ export class ActiveSwarm {
     gossip: Gossip,
     dataplane: Dataplane,
     proxy: ProxyClient,
+    host: HostState,
   ) {
     const { config, log, session, state, saved, identity, docker } = options;
     const self = identity.nodeId;
@@ -124,8 +133,9 @@ export class ActiveSwarm {
     this.proxy = proxy;
     this.#assignments = options.assignments;
     const { dataPathPort } = options.assignments.cluster;
-    this.egress = new EgressBridge([dataPathPort, config.gossipPort]);
-    this.guard = new PortGuard(dataPathPort, state.attachments, log);
+    this.host = host;
+    this.egress = createEgress(host, config, () => this.#assignments);
+    this.#guard = new PortGuard(host, dataPathPort, state.attachments);
     this.floods = new FloodWarnings(log);
     dataplane.onFloodLimited((vni, limit) => {
       const network = this.#assignments.networks.find((one) => one.vni === vni);
@@ -173,6 +183,7 @@ export class ActiveSwarm {
       state,
       log,
       links: dataplane.links,
+      host,
       network: (reference) => {
         const network = findNetwork(this.#assignments.networks, reference);
         return network && attachableNetwork(network, this.underlay, dataplane.canEncrypt);
@@ -272,8 +283,10 @@ export class ActiveSwarm {
       seed: identity.seed,
       log: log.child({ part: 'gossip' }),
     });
+    const host = new HostState(config.dataDir, log);
     let dataplane: Dataplane;
     try {
+      await host.watch();
       dataplane = await openDataplane(
         {
           driver: config.dataPathDriver,
@@ -298,12 +311,12 @@ export class ActiveSwarm {
         options.onFatal,
       );
     } catch (error) {
-      await gossip.close();
+      await Promise.all([gossip.close(), host.close(false)]);
       throw error;
     }
     log.info({ driver: dataplane.driver, reason: dataplane.reason }, 'data path opened');
     const proxy = await ProxyClient.open({ ...config, nodeId: identity.nodeId, log });
-    const swarm = new ActiveSwarm(options, gossip, dataplane, proxy);
+    const swarm = new ActiveSwarm(options, gossip, dataplane, proxy, host);
     swarm.#subscribe();
     swarm.egress
       .adopt()
@@ -405,6 +418,7 @@ export class ActiveSwarm {
     this.#isStopping = true;
     for (const unsubscribe of this.#unsubscribe) unsubscribe();
     if (!forget) this.dataplane.kernel?.freeze();
+    this.host.stop();
     // Before the attachments: tasks may use the network while they stop.
     if (forget) await this.#tasks?.leave(LEAVE_TASKS_MS);
     else await this.#tasks?.close();
@@ -419,8 +433,9 @@ export class ActiveSwarm {
     await this.proxy.close(forget);
     await this.attachments.close(forget, this.proxy.rows.hasPorts);
     if (forget) this.#ownRecords.close(true);
-    if (forget) await this.egress.remove();
-    await this.guard.close(forget);
+    if (!this.proxy.rows.hasPorts) await stopAcceptingReplies(this.host);
+    await this.egress.idle();
+    await (forget ? removeHostState(this.host, INGRESS_IFNAME) : this.host.close(false));
     this.#isClosed = true;
     this.#tables.close();
     this.#view.close();
@@ -449,6 +464,7 @@ export class ActiveSwarm {
     if (nodes !== assignments.nodes) this.paths.schedule();
     this.#subscriptions.update();
     this.dataplane.setRing(assignments.gossipKeys);
+    this.egress.reservePorts(reservedPorts(assignments, this.#options.config.gossipPort));
     if (networks !== assignments.networks)
       void this.attachments.reconcile(({ saved }) =>
         this.#assignments.networks.some(({ id }) => id === saved.networkId),
@@ -509,7 +525,7 @@ export class ActiveSwarm {
     });
     await this.#portsPublished;
     this.dataplane.addPort(saved.id, fd);
-    await this.guard.add(saved);
+    await this.#guard.add(saved);
   }
 
   #onAttachmentChanged(attachment: Attachment): void {
@@ -527,9 +543,10 @@ export class ActiveSwarm {
     this.#tables.schedule();
   }
 
-  #removePort({ saved }: Attachment): void {
+  #removePort({ saved, assigned }: Attachment): void {
     this.dataplane.removePort(saved.id);
-    if (!this.#isStopping) this.guard.delete(saved);
+    if (!this.#isStopping) this.#guard.delete(saved);
+    if (!this.#isStopping && assigned?.purpose === 'ingress') void stopAcceptingReplies(this.host);
     this.#tables.publish();
     this.#ownRecords.withdraw(saved.networkId, saved.id);
   }

@@ -1,10 +1,6 @@
 import type { TaskId } from '../../base/swarm-model.js';
-import {
-  deleteLink,
-  EgressBridge,
-  removeDataPortGuard,
-  stopAcceptingReplies,
-} from '../../dataplane/io/index.js';
+import { type HostState, removeHostState } from '../../dataplane/host/index.js';
+import { deleteLink } from '../../dataplane/io/index.js';
 import { removeKernelPath } from '../../dataplane/kernel/index.js';
 import type { Runtime } from '../../runtime/index.js';
 import { INGRESS_IFNAME } from '../host/interfaces.js';
@@ -20,12 +16,13 @@ export const TASK_GRACE_MS_MAX = 10_000;
 export async function removeLeftovers(
   runtimes: readonly Runtime[],
   attachments: readonly SavedAttachment[],
+  host: HostState,
 ): Promise<void> {
   // An engine that is away must not keep the node from leaving.
   await Promise.allSettled(
     runtimes.map((runtime) => removeTasks(runtime, () => TASK_GRACE_MS_MAX)),
   );
-  await removeNetworking(attachments);
+  await removeNetworking(attachments, host);
 }
 
 export async function removeTasks(
@@ -39,13 +36,14 @@ export async function removeTasks(
   await Promise.all(removals);
 }
 
-export async function removeNetworking(attachments: readonly SavedAttachment[]): Promise<void> {
+export async function removeNetworking(
+  attachments: readonly SavedAttachment[],
+  host: HostState,
+): Promise<void> {
   for (const { target, ifname } of attachments.filter(hasNamespace))
     await deleteLink(netnsOf(target), ifname);
-  await stopAcceptingReplies(INGRESS_IFNAME);
   await deleteLink(undefined, INGRESS_IFNAME);
-  await new EgressBridge([]).remove();
-  await removeDataPortGuard();
+  await removeHostState(host, INGRESS_IFNAME);
   await removeKernelPath();
 }
 

@@ -1,6 +1,6 @@
 import type { NetworkObject } from '../../base/swarm-model.js';
 import { type Assignments, blocksOfNode, subnetConflict } from '../../control/index.js';
-import { EGRESS_BRIDGE } from '../../dataplane/io/index.js';
+import { EGRESS_BRIDGE } from '../../dataplane/host/index.js';
 import { INGRESS_IFNAME } from '../host/interfaces.js';
 import type { Log } from '../host/log.js';
 import { hostRoutes } from '../host/routes.js';

@@ -47,7 +47,7 @@ export function warningsOf({
   manager,
   routes,
   tasks,
-  guard,
+  host,
   floods,
   ingress,
 }: ActiveSwarm): string[] {
@@ -55,7 +55,7 @@ export function warningsOf({
     session.clock.problem ?? [],
     manager?.subnetConflicts() ?? routes.conflicts(),
     tasks?.problems() ?? [],
-    guard.problems(),
+    host.problems().map(({ problem }) => problem),
     floods.problems(),
     ingress.warnings(),
   ].flat();

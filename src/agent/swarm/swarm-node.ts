@@ -15,6 +15,7 @@ import {
   type NodeRegistration,
   parseSnapshotFile,
 } from '../../control/index.js';
+import { HostState } from '../../dataplane/host/index.js';
 import { watchNodeAddresses } from '../host/address-watch.js';
 import {
   type AddressOptions,
@@ -352,8 +353,8 @@ export class SwarmNode {
       } else if (this.#options.state.swarm?.manager === true && !force) {
         throw managerLeave(false);
       } else {
-        const { runtimes, state } = this.#options;
-        await removeLeftovers(runtimes.all, state.attachments);
+        const { runtimes, state, config, log } = this.#options;
+        await removeLeftovers(runtimes.all, state.attachments, new HostState(config.dataDir, log));
       }
       await this.#local.close();
       await this.#forget();

@@ -1,5 +1,5 @@
 import type { TaskId } from '../../base/swarm-model.js';
-import type { EgressBridge } from '../../dataplane/io/index.js';
+import type { EgressBridge } from '../../dataplane/host/index.js';
 import type { PreparedTask, Runtime, RuntimeTask } from '../../runtime/index.js';
 import type { Log } from '../host/log.js';
 

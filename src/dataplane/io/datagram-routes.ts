@@ -1,8 +1,6 @@
 import { withoutPrefix } from '../../base/ip-address.js';
 import { CLIENT_TABLE, GATEWAY4 } from './client-routes.js';
-import { findEgressLink, secondAddressOf } from './egress-bridge.js';
-import { findAddress4 } from './netlink/addresses.js';
-import { loosenReversePathFilter, setLink } from './netlink/links.js';
+import { EGRESS_GROUP, findEgressLink, findSecondAddress, markEgressLink } from './egress-link.js';
 import { addRule, MAIN_TABLE, type Rule } from './netlink/routes.js';
 import { type Netlink, withNetlink } from './netlink/socket.js';
 import { hasNftTable, replaceNftTable } from './nft.js';
@@ -14,8 +12,6 @@ const FORMER_TABLE = 'shoal_answers';
 const FLOW_TIMEOUT_SECONDS = 150;
 /** The last priority before the rule for the table `main`. */
 const BEFORE_MAIN = 32_765;
-/** The link group of the egress link, by which rules skip its routes. */
-const EGRESS_GROUP = CLIENT_TABLE;
 /**
  * In a packet's mark, between the hooks prerouting and input: the task has another route to this client. In a flow's
  * mark: the task has opened it, and it leaves the overlay link.
@@ -60,12 +56,12 @@ export async function addDatagramRoutes(netns: string, routes: DatagramRoutes): 
   const family = isV6 ? V6 : V4;
   // The task's connected sockets depend on that table.
   if (await hasNftTable(netns, `${family.ip} ${FORMER_TABLE}`)) return;
-  const egressAddress = isV6 ? undefined : await withNetlink(netns, prepareEgressLink);
+  const secondAddress = isV6 ? undefined : await withNetlink(netns, prepareEgressLink);
   const load = (hasTimeout: boolean) =>
     replaceNftTable(
       netns,
       `${family.ip} ${TABLE}`,
-      rulesetOf(routes, family, egressAddress, hasTimeout),
+      rulesetOf(routes, family, secondAddress, hasTimeout),
     );
   // A kernel without CONFIG_NF_CONNTRACK_TIMEOUT keeps its own timeouts.
   await load(true).catch(() => load(false));
@@ -75,20 +71,18 @@ export async function addDatagramRoutes(netns: string, routes: DatagramRoutes): 
   });
 }
 
-/** @returns The task's address on the link, if it has one. */
+/** @returns The task's second address on the link, if it has one. */
 async function prepareEgressLink(netlink: Netlink): Promise<string | undefined> {
   const link = await findEgressLink(netlink);
-  if (link === undefined) return undefined;
-  await setLink(netlink, { name: link.name, group: EGRESS_GROUP });
-  // Replies to masqueraded flows arrive on this link for the ingress address.
-  await loosenReversePathFilter(netlink, link.name);
-  return findAddress4(netlink, link.index);
+  // Releases up to 0.2 did not mark the link.
+  if (link !== undefined) await markEgressLink(netlink, link.name);
+  return findSecondAddress(netlink);
 }
 
 function rulesOf({ address, ports }: DatagramRoutes, family: Family): Omit<Rule, 'isV6'>[] {
   const ownRoutes = { table: MAIN_TABLE, suppressLinkGroup: EGRESS_GROUP };
   const from = withoutPrefix(address);
-  // This matches only the lookup that chooses a source address. IPv6 has no such match, and no egress.
+  // This matches only the lookup that chooses a source address. IPv6 has no such match.
   const unbound = { priority: BEFORE_MAIN, ...(family === V4 && { from: '0.0.0.0' }) };
   return [
     { ...ownRoutes, priority: CLIENT_TABLE, from, markBits: OTHER_ROUTE_BIT },
@@ -114,7 +108,7 @@ function toRanges(ports: readonly number[]): [first: number, last: number][] {
 function rulesetOf(
   { name, address }: DatagramRoutes,
   { ip, substitutes }: Family,
-  egressAddress: string | undefined,
+  secondAddress: string | undefined,
   hasTimeout: boolean,
 ): string {
   const own = withoutPrefix(address);
@@ -137,7 +131,7 @@ function rulesetOf(
         type nat hook input priority 90
         iifname "${name}" meta mark & ${OTHER_ROUTE_BIT} != 0 ${unmark} snat to ${substitutes[1]}
       }
-      ${egressAddress === undefined ? '' : egressChains(own, secondAddressOf(egressAddress))}
+      ${secondAddress === undefined ? '' : egressChains(own, secondAddress)}
     }
 `;
 }

@@ -3,38 +3,63 @@ export type { PacketIo, PacketIoConfig, PacketIoKind, PacketIoStats } from '../c
 export { chooseSource, DriverVteps, NO_SOURCE, type VtepSource } from '../core/vtep-source.js';
 export { type AeadKey, openAeadKey } from './aead-key.js';
 export {
-  acceptReplies,
   addClientRoutes,
+  CLIENT_TABLE,
   GATEWAY4,
   GATEWAY6,
-  stopAcceptingReplies,
 } from './client-routes.js';
-export { runCommand } from './command.js';
-export { guardDataPort, removeDataPortGuard } from './data-port-guard.js';
+export { NOT_INSTALLED, runCommand } from './command.js';
 export { addDatagramRoutes } from './datagram-routes.js';
 export { deriveEncryptionKeys, type RingKey } from './derive-keys.js';
-export { EGRESS_BRIDGE, EgressBridge } from './egress-bridge.js';
+export { configureEgressLink, egressMacOf, findEgressLink } from './egress-link.js';
 export { filterIngressLink, type TargetPorts } from './ingress-filter.js';
 export { configureLink, deleteLink } from './link.js';
+export { lockNamespace } from './namespace-lock.js';
 export { loadNative, nativeUnavailableReason } from './native-binding.js';
+export { listAddresses, removeAddress, setAddress } from './netlink/addresses.js';
 export { type NetworkChange, watchAddresses, watchIpsec, watchNetwork } from './netlink/changes.js';
+export { forgetUntranslated } from './netlink/conntrack.js';
 export { filterProgramId, removeFilter, setFilter } from './netlink/filters.js';
 export {
+  addBridge,
   addExternalVxlan,
   addVeth,
   findLink,
   getLink,
+  isolatePort,
   type Link,
   listLinks,
   omitLinkLocal,
   queryLink,
+  removeLink,
   removeLinks,
   setLink,
 } from './netlink/links.js';
-export { attribute, text } from './netlink/message.js';
+export {
+  attribute,
+  decodeAttributes,
+  type Message,
+  NLM_F_DUMP,
+  readText,
+  text,
+} from './netlink/message.js';
 export { queryNftSet } from './netlink/nft-sets.js';
 export { findRoute, isLocalAddress } from './netlink/route-lookup.js';
-export { MAIN_TABLE, setNeighbor, setRoute } from './netlink/routes.js';
+export {
+  addRule,
+  hasNeighbor,
+  hasRoute,
+  listRoutes,
+  listRules,
+  MAIN_TABLE,
+  type Route,
+  type Rule,
+  removeNeighbor,
+  removeRoute,
+  removeRule,
+  setNeighbor,
+  setRoute,
+} from './netlink/routes.js';
 export { ignoring, NETLINK_NETFILTER, Netlink, withNetlink } from './netlink/socket.js';
 export {
   freeLinkName,
@@ -64,6 +89,7 @@ export {
   int32,
   isErrno,
   openTcpSocketAs,
+  SysError,
   sendUnixDatagram,
   signalEventfd,
 } from './sys.js';

@@ -1,12 +1,5 @@
-import { findAddress4, setAddress } from './netlink/addresses.js';
-import {
-  findLink,
-  getLink,
-  type LinkSettings,
-  omitLinkLocal,
-  removeLink,
-  setLink,
-} from './netlink/links.js';
+import { setAddress } from './netlink/addresses.js';
+import { getLink, type LinkSettings, omitLinkLocal, removeLink, setLink } from './netlink/links.js';
 import { withNetlink } from './netlink/socket.js';
 import { SysError } from './sys.js';
 
@@ -48,12 +41,4 @@ export async function deleteLink(netns: string | undefined, name: string): Promi
   } catch (error) {
     if (!(error instanceof SysError && error.code === 'NETNS_NOT_FOUND')) throw error;
   }
-}
-
-/** The first IPv4 address of a link; `undefined` also if the link does not exist. */
-export function linkAddress4(netns: string | undefined, name: string): Promise<string | undefined> {
-  return withNetlink(netns, async (netlink) => {
-    const link = await findLink(netlink, name);
-    return link && findAddress4(netlink, link.index);
-  });
 }

@@ -1,6 +1,7 @@
 import { GATEWAY4 } from './client-routes.js';
 import type { DatagramRoutes } from './datagram-routes.js';
-import { findEgressAddress, secondAddressOf } from './egress-bridge.js';
+import { findSecondAddress } from './egress-link.js';
+import { withNetlink } from './netlink/socket.js';
 import { addNftTable } from './nft.js';
 
 const TABLE = 'ip shoal_outbound';
@@ -20,9 +21,8 @@ export async function addOutboundRoutes(
   netns: string,
   { name, address, ports }: DatagramRoutes,
 ): Promise<void> {
-  const egressAddress = await findEgressAddress(netns);
-  if (egressAddress === undefined) return;
-  const second = secondAddressOf(egressAddress);
+  const second = await withNetlink(netns, findSecondAddress);
+  if (second === undefined) return;
   const [own = ''] = address.split('/');
   const published = ports.length === 0 ? '' : `elements = { ${[...new Set(ports)].join(', ')} };`;
   const ruleset = `

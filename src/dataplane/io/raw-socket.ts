@@ -168,7 +168,7 @@ export class RawSocket {
   }
 }
 
-function attachFilter(fd: number, filter: Filter): void {
+export function attachFilter(fd: number, filter: Filter): void {
   // `struct sock_fprog`, followed by the instructions that it points to. x64 and arm64 are little-endian.
   const head = 16;
   const program = Buffer.from(new ArrayBuffer(head + 8 * filter.length));

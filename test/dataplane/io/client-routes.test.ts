@@ -1,6 +1,6 @@
 import t from 'tap';
 import { addClientRoutes } from '../../../src/dataplane/io/client-routes.js';
-import { configureLink, linkAddress4 } from '../../../src/dataplane/io/link.js';
+import { configureLink } from '../../../src/dataplane/io/link.js';
 import { makeNetns, cannotMakeNamespaces as skip } from '../../support/netns-fixture.js';
 
 const MAC = '02:53:48:4f:41:4c';
@@ -38,8 +38,6 @@ for (const [family, address, gateway] of [
         );
         t.equal(a, b, show);
       }
-      t.equal(await linkAddress4(ours.path, 'eth0'), family === '-4' ? address : undefined);
-      t.equal(await linkAddress4(ours.path, 'missing'), undefined);
     },
   );
 

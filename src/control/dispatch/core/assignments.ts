@@ -126,6 +126,7 @@ export function projectShared(
   // Autolock is turned on so that a stolen disk reveals no secret.
   const secretStorage =
     readLabel('shoal.secret-storage', spec.labels) ?? (spec.autolock ? 'memory' : 'disk');
+  const reservedSubnets = readLabel('shoal.reserved-subnets', spec.labels);
   return {
     era: source.era ?? 0,
     version: source.version,
@@ -134,6 +135,7 @@ export function projectShared(
       dataPathPort,
       featureLevel: levelOf(source.cluster),
       savesSecrets: secretStorage === 'disk',
+      ...(reservedSubnets && { reservedSubnets }),
       rootCaPem,
       heartbeatMs: spec.dispatcherHeartbeatMs,
       managers: nodes.flatMap((node) => managerAt(node) ?? []),

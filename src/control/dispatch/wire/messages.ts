@@ -84,6 +84,8 @@ export interface ClusterFacts {
   readonly featureLevel?: number;
   /** Nodes save secrets that have no label of their own for it. */
   readonly savesSecrets?: boolean;
+  /** Of the label `shoal.reserved-subnets`. */
+  readonly reservedSubnets?: readonly string[];
   readonly heartbeatMs: number;
   readonly rootCaPem: string;
   readonly managers: readonly ControlAddress[];
@@ -252,6 +254,7 @@ const changeSchema: z.ZodType<AssignmentsChange> = z.object({
       id: clusterIdSchema,
       dataPathPort: portSchema,
       featureLevel: z.int().min(1).exactOptional(),
+      reservedSubnets: z.array(z.string()).exactOptional(),
       savesSecrets: z.boolean().exactOptional(),
       heartbeatMs: z.number().positive(),
       rootCaPem: z.string(),

@@ -14,6 +14,7 @@ import type { Netlink } from './socket.js';
 
 // linux/if_addr.h
 const RTM_NEWADDR = 20;
+const RTM_DELADDR = 21;
 const RTM_GETADDR = 22;
 const IFADDRMSG_BYTES = 8;
 const IFA_ADDRESS = 1;
@@ -31,35 +32,47 @@ export function encodeAddress(address: string): { family: number; bytes: Buffer 
  * detection they work at once.
  */
 export async function setAddress(netlink: Netlink, index: number, cidr: string): Promise<void> {
-  const [address = '', prefix] = cidr.split('/');
-  const { family, bytes } = encodeAddress(address);
-  const flags = family === AF_INET6 ? IFA_F_NODAD : 0;
   await netlink.request({
     what: `add address ${cidr}`,
     type: RTM_NEWADDR,
     flags: NLM_F_CREATE | NLM_F_REPLACE,
-    parts: [
-      u8(family, Number(prefix ?? bytes.length * 8), flags, 0),
-      u32(index),
-      attribute(IFA_LOCAL, bytes),
-      attribute(IFA_ADDRESS, bytes),
-    ],
+    parts: encodeLinkAddress(index, cidr),
   });
+}
+
+export async function removeAddress(netlink: Netlink, index: number, cidr: string): Promise<void> {
+  const parts = encodeLinkAddress(index, cidr);
+  await netlink.request({ what: `delete address ${cidr}`, type: RTM_DELADDR, parts });
+}
+
+function encodeLinkAddress(index: number, cidr: string): Buffer[] {
+  const [address = '', prefix] = cidr.split('/');
+  const { family, bytes } = encodeAddress(address);
+  const flags = family === AF_INET6 ? IFA_F_NODAD : 0;
+  return [
+    u8(family, Number(prefix ?? bytes.length * 8), flags, 0),
+    u32(index),
+    attribute(IFA_LOCAL, bytes),
+    attribute(IFA_ADDRESS, bytes),
+  ];
 }
 
 export function decodeAddress(bytes: Buffer): string {
   return ipaddr.fromByteArray([...bytes]).toString();
 }
 
-/** The first IPv4 address of a link. */
-export async function findAddress4(netlink: Netlink, index: number): Promise<string | undefined> {
+/** The addresses of a link, with prefix lengths; IPv4 first. */
+export async function listAddresses(netlink: Netlink, index: number): Promise<string[]> {
   const bodies = await netlink.request({
     what: 'list addresses',
     type: RTM_GETADDR,
     flags: NLM_F_DUMP,
-    parts: [u32(AF_INET, 0)],
+    parts: [u32(0, index)],
   });
-  const body = bodies.find((each) => each.readUInt32LE(4) === index);
-  const bytes = decodeAttributes(body, IFADDRMSG_BYTES).get(IFA_LOCAL);
-  return bytes && decodeAddress(bytes);
+  return bodies.flatMap((body) => {
+    if (body.readUInt32LE(4) !== index) return [];
+    const values = decodeAttributes(body, IFADDRMSG_BYTES);
+    const bytes = values.get(IFA_LOCAL) ?? values.get(IFA_ADDRESS);
+    return bytes === undefined ? [] : `${decodeAddress(bytes)}/${body[1]}`;
+  });
 }

@@ -1,7 +1,8 @@
 /** The kernel's table of tracked connections; linux/netfilter/nfnetlink_conntrack.h. */
+import ipaddr from 'ipaddr.js';
 import { decodeAddress } from './addresses.js';
-import { attribute, decodeAttributes, NLM_F_DUMP, u8, u32 } from './message.js';
-import { ignoring, type Netlink } from './socket.js';
+import { AF_INET, AF_INET6, attribute, decodeAttributes, NLM_F_DUMP, u8, u32 } from './message.js';
+import { ignoring, NETLINK_NETFILTER, Netlink } from './socket.js';
 
 const IPCTNL_MSG_CT_GET = 0x0101;
 const IPCTNL_MSG_CT_DELETE = 0x0102;
@@ -9,10 +10,12 @@ const NFGENMSG_BYTES = 4;
 const NESTED = 0x8000;
 const CTA = { TUPLE_ORIG: 1, STATUS: 3, ID: 12, ZONE: 18, FILTER: 25, STATUS_MASK: 26 };
 const CTA_TUPLE = { IP: 1, PROTO: 2 };
-const CTA_IP = { V4_DST: 2, V6_DST: 4 };
+const CTA_IP = { V4_SRC: 1, V4_DST: 2, V6_SRC: 3, V6_DST: 4 };
 const CTA_PROTO = { NUM: 1, DST_PORT: 3 };
 const CTA_FILTER_ORIG_FLAGS = 1;
 const CTA_FILTER_F_PROTO_NUM = 1 << 3;
+const IPS_SEEN_REPLY = 1 << 1;
+const IPS_SRC_NAT = 1 << 4;
 const IPS_DST_NAT = 1 << 5;
 const IPPROTO_UDP = 17;
 
@@ -57,18 +60,50 @@ function decodeUdpDnat(header: Buffer, body: Buffer): DnatEntry | undefined {
   const address = addresses.get(CTA_IP.V4_DST) ?? addresses.get(CTA_IP.V6_DST);
   const port = transport.get(CTA_PROTO.DST_PORT)?.readUInt16BE();
   if (transport.get(CTA_PROTO.NUM)?.[0] !== IPPROTO_UDP || !address || !port) return undefined;
+  return { address: decodeAddress(address), port, identity: identityOf(header, original, entry) };
+}
+
+function identityOf(header: Buffer, original: Buffer, entry: Map<number, Buffer>): Buffer[] {
   const more = [CTA.ZONE, CTA.ID].flatMap((type) => {
     const value = entry.get(type);
     return value === undefined ? [] : attribute(type, value);
   });
-  return {
-    address: decodeAddress(address),
-    port,
-    identity: [header, attribute(CTA.TUPLE_ORIG | NESTED, original), ...more],
-  };
+  return [header, attribute(CTA.TUPLE_ORIG | NESTED, original), ...more];
 }
 
-export async function deleteEntry(netlink: Netlink, { identity }: DnatEntry): Promise<void> {
+/**
+ * Deletes the unanswered entries from a subnet whose source is not translated. NAT is decided for the first packet, so a
+ * flow that began while the rule was missing would stay without it.
+ */
+export async function forgetUntranslated(subnet: string): Promise<void> {
+  const range = ipaddr.parseCIDR(subnet);
+  const header = u8(subnet.includes(':') ? AF_INET6 : AF_INET, 0, 0, 0);
+  const mask = IPS_SEEN_REPLY | IPS_SRC_NAT;
+  const netlink = new Netlink(undefined, NETLINK_NETFILTER);
+  try {
+    const bodies = await netlink.request({
+      what: 'list conntrack entries (module nf_conntrack_netlink)',
+      type: IPCTNL_MSG_CT_GET,
+      flags: NLM_F_DUMP,
+      parts: [header, attribute(CTA.STATUS, u32(0)), attribute(CTA.STATUS_MASK, u8(0, 0, 0, mask))],
+    });
+    for (const entry of bodies.map((body) => decodeAttributes(body, NFGENMSG_BYTES))) {
+      const original = entry.get(CTA.TUPLE_ORIG);
+      const addresses = decodeAttributes(decodeAttributes(original).get(CTA_TUPLE.IP));
+      const source = addresses.get(CTA_IP.V4_SRC) ?? addresses.get(CTA_IP.V6_SRC);
+      if (!original || !source || (entry.get(CTA.STATUS)?.readUInt32BE() ?? mask) & mask) continue;
+      if (ipaddr.fromByteArray([...source]).match(range))
+        await deleteEntry(netlink, { identity: identityOf(header, original, entry) });
+    }
+  } finally {
+    netlink.close();
+  }
+}
+
+export async function deleteEntry(
+  netlink: Netlink,
+  { identity }: Pick<DnatEntry, 'identity'>,
+): Promise<void> {
   await netlink
     .request({ what: 'delete a conntrack entry', type: IPCTNL_MSG_CT_DELETE, parts: identity })
     .catch(ignoring('ENOENT'));

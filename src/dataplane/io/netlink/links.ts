@@ -32,6 +32,7 @@ const IFLA = {
   MASTER: 10,
   TXQLEN: 13,
   LINKINFO: 18,
+  IFALIAS: 20,
   AF_SPEC: 26,
   GROUP: 27,
   NET_NS_FD: 28,
@@ -79,8 +80,9 @@ export interface Link {
   readonly mtuBytes: number;
   /** Of a veth: the index of its other end, in that end's namespace. */
   readonly peerIndex: number | undefined;
-  /** The index of the bridge or bond whose port it is. */
+  /** Index of the bridge or bond whose port it is. */
   readonly master: number | undefined;
+  readonly alias: string;
   /** Of a vxlan device. */
   readonly udpPort: number | undefined;
 }
@@ -95,6 +97,7 @@ export interface LinkSettings {
   readonly transmitQueueLength?: number | undefined;
   /** Index of a bridge. */
   readonly master?: number | undefined;
+  readonly alias?: string | undefined;
   readonly group?: number | undefined;
   readonly isUp?: true | undefined;
 }
@@ -113,6 +116,7 @@ function encodeSettings(settings: LinkSettings): Buffer[] {
     ...number(IFLA.MTU, settings.mtuBytes),
     ...number(IFLA.TXQLEN, settings.transmitQueueLength),
     ...number(IFLA.MASTER, settings.master),
+    ...(settings.alias ? [attribute(IFLA.IFALIAS, Buffer.from(settings.alias))] : []),
     ...number(IFLA.GROUP, settings.group),
   ];
 }
@@ -132,6 +136,7 @@ function decodeLink(body: Buffer): Link {
     mtuBytes: values.get(IFLA.MTU)?.readUInt32LE() ?? 0,
     peerIndex: kind === 'veth' ? values.get(IFLA.LINK)?.readUInt32LE() : undefined,
     master: values.get(IFLA.MASTER)?.readUInt32LE(),
+    alias: readText(values.get(IFLA.IFALIAS)),
     udpPort: vxlan.get(IFLA_VXLAN.PORT)?.readUInt16BE(),
   };
 }

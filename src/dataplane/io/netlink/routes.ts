@@ -1,11 +1,14 @@
-import { encodeAddress } from './addresses.js';
+import { decodeAddress, encodeAddress } from './addresses.js';
 import {
   AF_INET,
   AF_INET6,
   attribute,
+  decodeAttributes,
   NLM_F_CREATE,
+  NLM_F_DUMP,
   NLM_F_EXCL,
   NLM_F_REPLACE,
+  readText,
   text,
   u8,
   u32,
@@ -13,7 +16,19 @@ import {
 import { ignoring, type Netlink } from './socket.js';
 
 // linux/rtnetlink.h, linux/fib_rules.h and linux/neighbour.h
-const RTM = { NEWROUTE: 24, DELROUTE: 25, NEWNEIGH: 28, NEWRULE: 32, DELRULE: 33 };
+const RTM = {
+  NEWROUTE: 24,
+  DELROUTE: 25,
+  GETROUTE: 26,
+  NEWNEIGH: 28,
+  DELNEIGH: 29,
+  GETNEIGH: 30,
+  NEWRULE: 32,
+  DELRULE: 33,
+  GETRULE: 34,
+};
+/** The size of `struct rtmsg`, `struct fib_rule_hdr` and `struct ndmsg`. */
+const HEADER_BYTES = 12;
 const RTA = { DST: 1, OIF: 4, GATEWAY: 5, PRIORITY: 6, PREFSRC: 7, TABLE: 15 };
 const FRA = {
   DST: 1,
@@ -25,15 +40,17 @@ const FRA = {
   SUPPRESS_PREFIXLEN: 14,
   TABLE: 15,
   FWMASK: 16,
+  PROTOCOL: 21,
   IP_PROTO: 22,
   SPORT_RANGE: 23,
 };
-const NDA = { DST: 1, LLADDR: 2 };
+const NDA = { DST: 1, LLADDR: 2, IFINDEX: 8 };
 const RTN = { UNICAST: 1, LOCAL: 2 };
-const RT_SCOPE = { UNIVERSE: 0, HOST: 254 };
+const RT_SCOPE = { UNIVERSE: 0, LINK: 253, HOST: 254 };
+const RTPROT_KERNEL = 2;
 const RTPROT_BOOT = 3;
 const RTNH_F_ONLINK = 4;
-const FR_ACT_TO_TBL = 1;
+const FR_ACT = { TO_TBL: 1, BLACKHOLE: 6 };
 const NUD_PERMANENT = 0x80;
 const IPPROTO_UDP = 17;
 export const MAIN_TABLE = 254;
@@ -45,8 +62,10 @@ export interface Route {
   readonly table: number;
   /** Index of the link. */
   readonly link: number;
-  /** Absent: a `local` route, which delivers to this host. */
+  /** Without it and `isDirect`: a `local` route, which delivers to this host. */
   readonly gateway?: string;
+  /** The destination is on the link. */
+  readonly isDirect?: true;
   /** The gateway is outside the link's subnets. */
   readonly isOnLink?: true;
   readonly source?: string;
@@ -57,7 +76,10 @@ export interface Route {
 export interface Rule {
   readonly isV6: boolean;
   readonly priority: number;
-  readonly table: number;
+  /** Absent: packets are dropped. */
+  readonly table?: number;
+  /** Has the protocol `kernel`, the only one whose foreign rules systemd-networkd keeps. */
+  readonly isOwn?: true;
   /** One address. */
   readonly from?: string;
   /** With prefix length. */
@@ -65,6 +87,7 @@ export interface Rule {
   readonly inputLink?: string;
   /** Bits that are set in the packet's mark. */
   readonly markBits?: number;
+  readonly isUnmarked?: boolean;
   readonly udpSourcePorts?: readonly [first: number, last: number];
   readonly suppressPrefixLength?: number;
   /** Routes through links of this group are ignored. */
@@ -85,8 +108,9 @@ function optional<Value>(
 function encodeRoute(route: Route): Buffer[] {
   const [address = '', prefix] = route.destination.split('/');
   const { family, bytes } = encodeAddress(address);
-  const kind =
-    route.gateway === undefined ? [RT_SCOPE.HOST, RTN.LOCAL] : [RT_SCOPE.UNIVERSE, RTN.UNICAST];
+  const scope = route.isDirect ? RT_SCOPE.LINK : RT_SCOPE.UNIVERSE;
+  const isLocal = route.gateway === undefined && !route.isDirect;
+  const kind = isLocal ? [RT_SCOPE.HOST, RTN.LOCAL] : [scope, RTN.UNICAST];
   return [
     u8(family, Number(prefix), 0, 0, 0, RTPROT_BOOT, ...kind),
     u32(route.isOnLink ? RTNH_F_ONLINK : 0),
@@ -103,15 +127,17 @@ function encodeRoute(route: Route): Buffer[] {
 function encodeRule(rule: Rule): Buffer[] {
   const sourceBits = rule.from === undefined ? 0 : addressBytes(rule.from).length * 8;
   const [to, toBits = 0] = rule.to?.split('/') ?? [];
+  const action = rule.table === undefined ? FR_ACT.BLACKHOLE : FR_ACT.TO_TBL;
   return [
-    u8(rule.isV6 ? AF_INET6 : AF_INET, Number(toBits), sourceBits, 0, 0, 0, 0, FR_ACT_TO_TBL),
+    u8(rule.isV6 ? AF_INET6 : AF_INET, Number(toBits), sourceBits, 0, 0, 0, 0, action),
     u32(0),
     attribute(FRA.PRIORITY, u32(rule.priority)),
-    attribute(FRA.TABLE, u32(rule.table)),
+    ...optional(FRA.TABLE, rule.table, u32),
+    ...optional(FRA.PROTOCOL, rule.isOwn, () => u8(RTPROT_KERNEL)),
     ...optional(FRA.SRC, rule.from, addressBytes),
     ...optional(FRA.DST, to, addressBytes),
     ...optional(FRA.FWMARK, rule.markBits, u32),
-    ...optional(FRA.FWMASK, rule.markBits, u32),
+    ...optional(FRA.FWMASK, rule.isUnmarked ? -1 : rule.markBits, u32),
     ...optional(FRA.SUPPRESS_IFGROUP, rule.suppressLinkGroup, u32),
     ...optional(FRA.IIFNAME, rule.inputLink, text),
     ...optional(FRA.SUPPRESS_PREFIXLEN, rule.suppressPrefixLength, u32),
@@ -137,6 +163,61 @@ export async function removeRoute(netlink: Netlink, route: Route): Promise<void>
     what: `delete route ${route.destination}`,
     type: RTM.DELROUTE,
     parts: encodeRoute(route),
+  });
+}
+
+/**
+ * Returns the destinations of a family's routes, with prefix lengths.
+ *
+ * @param filter Attributes by which the kernel selects routes, after `filterDumps`.
+ */
+export async function listRoutes(
+  netlink: Netlink,
+  isV6: boolean,
+  isSelected: (link: number | undefined, table: number | undefined) => boolean,
+  filter: readonly Buffer[] = [],
+): Promise<string[]> {
+  const parts = [u32(isV6 ? AF_INET6 : AF_INET, 0, 0), ...filter];
+  const bodies = await netlink
+    .request({ what: 'list routes', type: RTM.GETROUTE, flags: NLM_F_DUMP, parts })
+    // The table does not exist.
+    .catch(ignoring('ENOENT'));
+  return bodies.flatMap((body) => {
+    const values = decodeAttributes(body, HEADER_BYTES);
+    if (!isSelected(values.get(RTA.OIF)?.readUInt32LE(), values.get(RTA.TABLE)?.readUInt32LE()))
+      return [];
+    return `${decodeAddress(values.get(RTA.DST) ?? Buffer.alloc(isV6 ? 16 : 4))}/${body[1]}`;
+  });
+}
+
+export async function hasRoute(netlink: Netlink, route: Route): Promise<boolean> {
+  const found = await listRoutes(
+    netlink,
+    route.destination.includes(':'),
+    (link, table) => link === route.link && table === route.table,
+    [attribute(RTA.TABLE, u32(route.table)), attribute(RTA.OIF, u32(route.link))],
+  );
+  return found.includes(route.destination);
+}
+
+/** Returns the rules of both families, with only the selectors that Shoal's rules on the host use. */
+export async function listRules(netlink: Netlink): Promise<Rule[]> {
+  const request = { what: 'list rules', type: RTM.GETRULE, flags: NLM_F_DUMP };
+  const bodies = await netlink.request({ ...request, parts: [u32(0, 0, 0)] });
+  return bodies.flatMap((body) => {
+    const values = decodeAttributes(body, HEADER_BYTES);
+    const [family, toBits, , , , , , action] = body;
+    if (family !== AF_INET && family !== AF_INET6) return [];
+    const to = values.get(FRA.DST);
+    return {
+      isV6: family === AF_INET6,
+      priority: values.get(FRA.PRIORITY)?.readUInt32LE() ?? 0,
+      inputLink: readText(values.get(FRA.IIFNAME)),
+      isUnmarked: values.has(FRA.FWMASK) && !values.has(FRA.FWMARK),
+      ...(values.get(FRA.PROTOCOL)?.[0] === RTPROT_KERNEL && { isOwn: true as const }),
+      ...(to && { to: `${decodeAddress(to)}/${toBits}` }),
+      ...(action === FR_ACT.TO_TBL && { table: values.get(FRA.TABLE)?.readUInt32LE() ?? 0 }),
+    };
   });
 }
 
@@ -167,16 +248,50 @@ export async function setNeighbor(
   address: string,
   mac: string,
 ): Promise<void> {
-  const { family, bytes } = encodeAddress(address);
-  const macBytes = Buffer.from(mac.replaceAll(':', ''), 'hex');
   await netlink.request({
     what: `add neighbour ${address}`,
     type: RTM.NEWNEIGH,
     flags: NLM_F_CREATE | NLM_F_REPLACE,
-    parts: [
-      u32(family, link, NUD_PERMANENT),
-      attribute(NDA.DST, bytes),
-      attribute(NDA.LLADDR, macBytes),
-    ],
+    parts: [...encodeNeighbor(link, address), attribute(NDA.LLADDR, macBytes(mac))],
   });
+}
+
+export async function removeNeighbor(
+  netlink: Netlink,
+  link: number,
+  address: string,
+): Promise<void> {
+  const parts = encodeNeighbor(link, address);
+  await netlink.request({ what: `delete neighbour ${address}`, type: RTM.DELNEIGH, parts });
+}
+
+/** Whether the entry of `setNeighbor` exists. */
+export async function hasNeighbor(
+  netlink: Netlink,
+  link: number,
+  address: string,
+  mac: string,
+): Promise<boolean> {
+  const { family, bytes } = encodeAddress(address);
+  const bodies = await netlink.request({
+    what: 'list neighbours',
+    type: RTM.GETNEIGH,
+    flags: NLM_F_DUMP,
+    parts: [u32(family, 0, 0), attribute(NDA.IFINDEX, u32(link))],
+  });
+  return bodies.some((body) => {
+    const values = decodeAttributes(body, HEADER_BYTES);
+    return (
+      body.readUInt16LE(8) === NUD_PERMANENT &&
+      values.get(NDA.DST)?.equals(bytes) &&
+      values.get(NDA.LLADDR)?.equals(macBytes(mac))
+    );
+  });
+}
+
+const macBytes = (mac: string) => Buffer.from(mac.replaceAll(':', ''), 'hex');
+
+function encodeNeighbor(link: number, address: string): Buffer[] {
+  const { family, bytes } = encodeAddress(address);
+  return [u32(family, link, NUD_PERMANENT), attribute(NDA.DST, bytes)];
 }

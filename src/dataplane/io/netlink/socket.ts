@@ -2,6 +2,7 @@ import { closeSync } from 'node:fs';
 import koffi from 'koffi';
 import { assert } from '../../../base/assert.js';
 import { inNetnsOrHere } from '../netns.js';
+import { attachFilter } from '../raw-socket.js';
 import {
   calls,
   check,
@@ -31,6 +32,13 @@ const SOL_NETLINK = 270;
 /** Errors do not repeat the request, and carry the kernel's explanation. */
 const ACK_OPTIONS = { NETLINK_CAP_ACK: 10, NETLINK_EXT_ACK: 11 };
 const NETLINK_NO_ENOBUFS = 5;
+const NETLINK_GET_STRICT_CHK = 12;
+const SOL_SOCKET = 1;
+const SO_MEMINFO = 55;
+/** The offset of `SK_MEMINFO_DROPS`, the last number that is read. */
+const DROPS_OFFSET = 32;
+/** `ldb [4]`, `jeq` and `ret` of classic BPF. The fifth byte of a message is the low one of its type. */
+const BPF = { LOAD_BYTE: 0x30, JUMP_IF_EQUAL: 0x15, RETURN: 0x06 };
 const NOTIFICATIONS_PER_TURN = 256;
 const NLM_F_REQUEST_ACK = 0x05;
 const NLMSG_ERROR = 2;
@@ -113,8 +121,31 @@ export class Netlink {
     return this.#replies(request.what);
   }
 
-  /** Reports the messages of multicast groups; the socket then takes no requests. A full queue loses messages. */
-  subscribe(groups: readonly number[], onMessage: (message: Message) => void): void {
+  /** Makes the kernel apply the filters in requests for dumps. Before Linux 4.20 it sends everything. */
+  filterDumps(): void {
+    calls().setsockopt(this.#fd, SOL_NETLINK, NETLINK_GET_STRICT_CHK, int32(1), 4);
+  }
+
+  /** Makes the kernel drop the notifications of other types. */
+  acceptOnly(types: readonly number[]): void {
+    attachFilter(this.#fd, [
+      [BPF.LOAD_BYTE, 0, 0, 4],
+      ...types.map((type, i) => [BPF.JUMP_IF_EQUAL, types.length - i, 0, type] as const),
+      [BPF.RETURN, 0, 0, 0],
+      [BPF.RETURN, 0, 0, received.length],
+    ]);
+  }
+
+  /**
+   * Reports the messages of multicast groups; the socket then takes no requests.
+   *
+   * @param onLoss Called after a full queue has lost messages.
+   */
+  subscribe(
+    groups: readonly number[],
+    onMessage: (message: Message) => void,
+    onLoss?: () => void,
+  ): void {
     const c = calls();
     // The error would end the polling.
     c.setsockopt(this.#fd, SOL_NETLINK, NETLINK_NO_ENOBUFS, int32(1), 4);
@@ -124,12 +155,17 @@ export class Netlink {
       groups.reduce((mask, group) => mask | (1 << (group - 1)), 0),
     );
     check(c.bind(this.#fd, address, address.length), 'netlink bind');
+    const memory = Buffer.alloc(DROPS_OFFSET + 4);
     this.#poll = koffi.node.poll(this.#fd, { readable: true }, () => {
       for (let i = 0; i < NOTIFICATIONS_PER_TURN; i++) {
         const length = c.recv(this.#fd, received, received.length, 0);
-        if (length <= 0) return;
+        if (length <= 0) break;
         decodeMessages(Buffer.from(received.subarray(0, length))).forEach(onMessage);
       }
+      if (onLoss === undefined) return;
+      const drops = memory.readUInt32LE(DROPS_OFFSET);
+      c.getsockopt(this.#fd, SOL_SOCKET, SO_MEMINFO, memory, int32(memory.length));
+      if (memory.readUInt32LE(DROPS_OFFSET) !== drops) onLoss();
     });
   }
 

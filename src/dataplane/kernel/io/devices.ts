@@ -1,12 +1,11 @@
 /** The links of the kernel path in the agent's namespace. They outlive the agent, and are found by name. */
-import { once } from 'node:events';
 import { closeSync, openSync, write } from 'node:fs';
-import { createServer, type Server } from 'node:net';
 import {
   addExternalVxlan,
   findLink,
   type Link,
   listLinks,
+  lockNamespace,
   type Netlink,
   removeFilter,
   removeLinks,
@@ -42,22 +41,8 @@ export function tagOf({ name }: Link): string | undefined {
 export const isOwnLink = (link: Link) =>
   link.name === DEVICE_NAME || link.name === BALANCER_NAME || tagOf(link) !== undefined;
 
-/**
- * One process per network namespace may own the links. An abstract socket has that scope, and ends with the process.
- *
- * @returns `undefined` if another process holds the lock.
- */
-export function lockNamespace(): Promise<Server | undefined> {
-  // Full length: some versions of Node pad the name and others do not.
-  const name = '\0shoal-kernel-path'.padEnd(107, '-');
-  const server = createServer((socket) => socket.destroy())
-    .listen(name)
-    .unref();
-  return once(server, 'listening').then(
-    () => server,
-    () => undefined,
-  );
-}
+/** One process per network namespace may own the links. */
+export const lockKernelPath = () => lockNamespace('shoal-kernel-path');
 
 /** Attaches the program, then brings the link up. @returns Its index. */
 export async function raiseLink(netlink: Netlink, name: string, program: number): Promise<number> {
@@ -107,6 +92,6 @@ export async function removeDevices(netlink: Netlink): Promise<void> {
 /** Removes what a stopped agent has left of its kernel path. Does nothing while an agent uses it. */
 export async function removeKernelPath(): Promise<void> {
   if (!(await withNetlink(undefined, listLinks)).some(isOwnLink)) return;
-  const lock = await lockNamespace();
+  const lock = await lockKernelPath();
   if (lock !== undefined) await withNetlink(undefined, removeDevices).finally(() => lock.close());
 }

@@ -14,7 +14,7 @@ import { indexKey } from '../wire/layout.js';
 import {
   BALANCER_NAME,
   DEVICE_NAME,
-  lockNamespace,
+  lockKernelPath,
   raiseDevice,
   raiseLink,
   removeDevices,
@@ -36,7 +36,7 @@ export interface Started {
  * @throws With a reason for users; SwarmError SWARM_PORT_TAKEN.
  */
 export async function start(nodeId: string, udpPort: number): Promise<Started> {
-  const lock = await lockNamespace();
+  const lock = await lockKernelPath();
   if (lock === undefined) throw new Error('another agent in this network namespace uses it');
   const owner = createHash('sha256').update(`${nodeId} ${udpPort}`).digest().readUInt32LE();
   let programs: Programs | undefined;

@@ -12,7 +12,7 @@ import {
   makeNetns,
 } from '../../support/netns-fixture.js';
 
-const AGENT = fileURLToPath(new URL('./egress-host.js', import.meta.url));
+const AGENT = fileURLToPath(new URL('./host-agent.js', import.meta.url));
 const pathOf = (program: string) =>
   spawnSync('sh', ['-c', `command -v ${program}`], { encoding: 'utf8' }).stdout.trim();
 
@@ -65,7 +65,11 @@ for (const [name, programs] of Object.entries(HOSTS)) {
       symlinkSync(pathOf(file), join(bin, program));
     const [host, peer, task] = [makeNetns(t), makeNetns(t), makeNetns(t)];
     const agent = (...args: string[]) =>
-      inside(host.name, 'env', `PATH=${bin}`, process.execPath, AGENT, ...args);
+      t.equal(
+        inside(host.name, 'env', `PATH=${bin}`, process.execPath, AGENT, bin, ...args),
+        '',
+        'nothing is logged',
+      );
     const shell = ({ name }: typeof host, script: string) => inside(name, 'sh', '-ec', script);
     const rules = () =>
       shell(
@@ -111,6 +115,8 @@ for (const [name, programs] of Object.entries(HOSTS)) {
       ['other ports there', toHost('10.9.0.2', '10.9.0.2', '10.9.0.1', 53), /^10\.9\.0\.2 5000$/],
       ['from the data port', toPeer(4789, 53), /^192\.0\.2\.1 (?!4789$|7946$)\d+$/],
       ['from the gossip port', toPeer(7946, 7946), /^192\.0\.2\.1 (?!4789$|7946$)\d+$/],
+      ['from a published port', toPeer(5060, 5060), /^192\.0\.2\.1 (?!5060$)\d+$/],
+      ['from a privileged one', toPeer(53, 53), /^192\.0\.2\.1 (?!53$)\d+$/],
       ...[123, 1024, 4788, 4790, 7945, 7947, 65_535].map(
         (port) =>
           [`source port ${port} stays`, toPeer(port, 53), RegExp(`^192.0.2.1 ${port}$`)] as const,
@@ -125,20 +131,16 @@ for (const [name, programs] of Object.entries(HOSTS)) {
     check('new');
 
     const before = rules();
-    t.match(before, /policy drop|:FORWARD DROP/, 'the host does not become a router');
+    t.equal(shell(host, 'cat /proc/sys/net/ipv4/ip_forward'), '0\n', 'the host is no router');
     agent('start');
     const tablesOf = (text: string) =>
       text
         .split(/^(?=table )/m)
         .map((one) => one.trim())
         .sort();
-    t.strictSame(
-      tablesOf(rules()),
-      tablesOf(before),
-      'the next agent keeps the rules and the policy',
-    );
+    t.strictSame(tablesOf(rules()), tablesOf(before), 'the next agent keeps the rules');
 
-    // An older release leaves a bridge with tasks, and none of these rules.
+    // The firewall is reloaded while no agent runs.
     shell(host, 'nft flush ruleset');
     if (name === 'iptables-legacy')
       shell(host, 'iptables-legacy -t mangle -F; ip6tables-legacy -t mangle -F');

@@ -1,0 +1,185 @@
+/** What the host needs so that tasks reach the outside, and so that nothing else changes (ADR 24 and 42). */
+import { addressOf, GATEWAY6, SUBNET6 } from '../../../base/egress-subnet.js';
+import { type ChainItem, type HostItem, isPlainName, LOCAL, MAIN, nameOf } from './items.js';
+import { type PortRule, portRules } from './masquerade.js';
+import type { RulePriorities } from './rule-order.js';
+
+export const EGRESS_BRIDGE = 'shoal-out';
+const BRIDGE = EGRESS_BRIDGE;
+const PROTOCOLS = ['tcp', 'udp'] as const;
+
+/** What the host has for one address family. */
+export interface FamilyFacts {
+  readonly isV6: boolean;
+  /** The links on which only Shoal needs forwarding. `undefined` if the operator has enabled it for all. */
+  readonly closedLinks: readonly string[] | undefined;
+  readonly priorities: RulePriorities;
+  /** The iptables programs whose FORWARD chain is in use. */
+  readonly programs: readonly string[];
+  /** Links that tasks may enter only through a published port. */
+  readonly isolatedLinks: readonly string[];
+}
+
+export interface EgressFacts {
+  readonly subnet: string;
+  readonly bridgeMac: string;
+  readonly hasNftables: boolean;
+  /** Ports of the agent and published ports. */
+  readonly reservedPorts: Readonly<Record<(typeof PROTOCOLS)[number], readonly number[]>>;
+  readonly families: readonly FamilyFacts[];
+}
+
+/** Linux 6.17 added the IPv6 setting. Before, IPv6 forwarding is for all links or none. */
+export const forwardingSetting = (isV6: boolean) => (isV6 ? 'force_forwarding' : 'forwarding');
+
+export function egressItems(facts: EgressFacts): HostItem[] {
+  const bridge: HostItem = { kind: 'link', name: BRIDGE, bridgeMac: facts.bridgeMac };
+  return [bridge, ...facts.families.flatMap((family) => familyItems(facts, family))];
+}
+
+function familyItems(facts: EgressFacts, family: FamilyFacts): HostItem[] {
+  const { isV6, closedLinks, priorities } = family;
+  const subnet = isV6 ? SUBNET6 : facts.subnet;
+  const firewall = facts.hasNftables
+    ? [table(facts, family, subnet)]
+    : chains(facts, family, subnet);
+  const forwarding = (link: string, guards: readonly HostItem[]): HostItem => ({
+    kind: 'sysctl',
+    link,
+    isV6,
+    name: forwardingSetting(isV6),
+    value: '1',
+    revertsToAll: true,
+    requires: guards.map(nameOf),
+  });
+  // Routing rules outlast a reload of the firewall, and the firewall covers the packets that the rules miss.
+  const uplink = (inputLink: string): HostItem[] => {
+    const rule = { kind: 'rule', isV6, inputLink } as const;
+    // Marked packets are exempt, because a transparent proxy delivers them through a table of its own.
+    const drop = { ...rule, priority: priorities.noForwarding, isUnmarked: true };
+    // Hosts with VRFs move the rule for this table to the end.
+    const local = { ...rule, priority: priorities.localDelivery, table: LOCAL };
+    return [local, drop, forwarding(inputLink, [drop, ...firewall])];
+  };
+  return [
+    { kind: 'address', link: BRIDGE, cidr: isV6 ? `${GATEWAY6}/64` : addressOf(subnet, 0) },
+    { kind: 'route', link: BRIDGE, destination: subnet, table: MAIN, via: 'direct' },
+    { kind: 'rule', isV6, priority: priorities.egressReplies, to: subnet, table: MAIN },
+    ...firewall,
+    ...family.programs.map((program) => ({
+      ...acceptance(program),
+      requires: firewall.map(nameOf),
+    })),
+    ...(closedLinks ? [forwarding(BRIDGE, firewall), ...closedLinks.flatMap(uplink)] : []),
+  ];
+}
+
+/** Lets tasks pass a policy of DROP, after DOCKER-USER and all other rules. Without matches, nft can save and load it. */
+function acceptance(program: string): ChainItem {
+  return {
+    kind: 'chain',
+    program,
+    table: 'filter',
+    parent: 'FORWARD',
+    name: 'SHOAL-FORWARD',
+    position: 'last',
+    rules: [`-i ${BRIDGE} -j ACCEPT`, `-o ${BRIDGE} -j ACCEPT`],
+    replaces: [
+      `-i ${BRIDGE} ! -o ${BRIDGE} -j ACCEPT`,
+      `-o ${BRIDGE} -m conntrack --ctstate RELATED,ESTABLISHED -j ACCEPT`,
+      `-o ${BRIDGE} -j DROP`,
+    ],
+  };
+}
+
+const portRulesOf = (
+  { reservedPorts }: EgressFacts,
+  write: (to: string, rule: PortRule) => string,
+) =>
+  PROTOCOLS.flatMap((protocol) =>
+    portRules(reservedPorts[protocol]).map((one) => write(protocol, one)),
+  );
+
+/**
+ * Packets from outside the subnet are dropped: they would not be masqueraded, and could carry the address of a node.
+ * With br_netfilter, frames between a bridge's ports pass the forward hook with that bridge on both sides.
+ * The NAT precedes the operator's, whose masquerading would take any port.
+ */
+function table(facts: EgressFacts, family: FamilyFacts, subnet: string): HostItem {
+  const ip = family.isV6 ? 'ip6' : 'ip';
+  const leaving = `${ip} saddr ${subnet} oifname != "${BRIDGE}"`;
+  const forward = [
+    `oifname "${BRIDGE}" ct state established,related accept`,
+    `oifname "${BRIDGE}" drop`,
+    ...family.isolatedLinks
+      .filter(isPlainName)
+      .map((link) => `iifname "${BRIDGE}" oifname "${link}" ct status & dnat == 0 drop`),
+    ...(family.closedLinks ?? [])
+      .filter(isPlainName)
+      .map((link) => `iifname "${link}" oifname != "${link}" drop`),
+  ];
+  const ports = portRulesOf(
+    facts,
+    (protocol, { from, to }) =>
+      `${leaving} ${protocol} sport ${from.join('-')} masquerade to :${to.join('-')}`,
+  );
+  const body = `
+    chain prerouting {
+      type filter hook prerouting priority -150
+      ${family.isV6 ? `iifname "${BRIDGE}" icmpv6 type { nd-neighbor-solicit, nd-neighbor-advert } accept` : ''}
+      ${family.isV6 ? `iifname "${BRIDGE}" icmpv6 type { nd-router-advert, nd-redirect } drop` : ''}
+      iifname "${BRIDGE}" ${ip} saddr != ${subnet} drop
+    }
+    chain forward {
+      type filter hook forward priority 0
+      ${forward.join('\n')}
+    }
+    chain postrouting {
+      type nat hook postrouting priority 99
+      ${ports.join('\n')}
+      ${leaving} masquerade
+    }`;
+  return { kind: 'table', family: ip, name: 'shoal_out', body, masquerades: subnet };
+}
+
+/** The rules of `table`, for a host without nftables. It has no IPv6 egress. */
+function chains(facts: EgressFacts, family: FamilyFacts, subnet: string): ChainItem[] {
+  const chain = { kind: 'chain', program: 'iptables', position: 'first' } as const;
+  const leaving = `-s ${subnet} ! -o ${BRIDGE}`;
+  const sources = [`! -s ${subnet} -i ${BRIDGE} -j DROP`];
+  const forward = [
+    `-o ${BRIDGE} -m conntrack --ctstate RELATED,ESTABLISHED -j RETURN`,
+    `-o ${BRIDGE} -j DROP`,
+    ...family.isolatedLinks
+      .filter(isPlainName)
+      .map((link) => `-i ${BRIDGE} -o ${link} -m conntrack ! --ctstate DNAT -j DROP`),
+    ...(family.closedLinks ?? [])
+      .filter(isPlainName)
+      .map((link) => `-i ${link} ! -o ${link} -j DROP`),
+  ];
+  const ports = portRulesOf(facts, (protocol, { from, to }) => {
+    const match = from[0] === 0 ? '' : ` -m ${protocol} --sport ${from.join(':')}`;
+    return `${leaving} -p ${protocol}${match} -j MASQUERADE --to-ports ${to.join('-')}`;
+  });
+  return [
+    { ...chain, table: 'mangle', parent: 'PREROUTING', name: 'SHOAL-OUT', rules: sources },
+    { ...chain, table: 'mangle', parent: 'FORWARD', name: 'SHOAL-ISOLATION', rules: forward },
+    { ...formerNat(subnet), rules: [...ports, `${leaving} -j MASQUERADE`] },
+  ];
+}
+
+function formerNat(subnet: string): ChainItem {
+  const replaces = [`-s ${subnet} ! -o ${BRIDGE} -j MASQUERADE`];
+  const place = { table: 'nat', parent: 'POSTROUTING', position: 'first' } as const;
+  return { kind: 'chain', program: 'iptables', name: 'SHOAL-OUT', ...place, rules: [], replaces };
+}
+
+/** What releases up to 0.2 wrote for a bridge with this subnet, and left no record of. */
+export function formerEgressItems(subnet: string): HostItem[] {
+  return [
+    acceptance('iptables'),
+    formerNat(subnet),
+    { ...formerNat(subnet), table: 'mangle', parent: 'PREROUTING' },
+    { kind: 'table', family: 'ip', name: 'shoal_out', body: '' },
+  ];
+}

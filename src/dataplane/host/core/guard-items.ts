@@ -1,0 +1,47 @@
+/**
+ * Keeps the datagrams of tasks away from the data port, the one port that identifies a node by its source address.
+ * A task could use a node's address in two ways: the egress bridge masquerades with it, and a raw socket can forge it
+ * on any link that leads from tasks into the host.
+ *
+ * The port is closed towards all destinations. A list of nodes would miss their other addresses, and the nodes that join
+ * while no agent runs. A test of the payload would see only the first datagram of a segmented send (UDP_SEGMENT).
+ */
+import { type HostItem, isPlainName } from './items.js';
+
+/** Matches the egress bridge and its ports. The host receives frames to link-local MACs (01:80:c2:…) on the port itself. */
+export const EGRESS_LINKS_PREFIX = 'shoal-o';
+/** The priority of `mangle`: after defragmentation, and before NAT and the rules of other programs that accept. */
+const PRIORITY = -150;
+
+/**
+ * @param overlayLinks The host's own interfaces on overlays; they need not exist yet.
+ * @param programs The iptables programs to use, on a host without nftables.
+ */
+export function guardItems(
+  port: number,
+  overlayLinks: readonly string[],
+  programs?: readonly string[],
+): HostItem[] {
+  const links = overlayLinks.filter(isPlainName);
+  if (programs !== undefined)
+    return programs.map((program) => ({
+      kind: 'chain',
+      program,
+      table: 'mangle',
+      parent: 'PREROUTING',
+      name: 'SHOAL-GUARD',
+      position: 'first',
+      rules: [`${EGRESS_LINKS_PREFIX}+`, ...links].map(
+        (name) => `-i ${name} -p udp -m udp --dport ${port} -j DROP`,
+      ),
+    }));
+  const rules = [`${EGRESS_LINKS_PREFIX}*`, ...links].map(
+    (name) => `iifname "${name}" udp dport ${port} drop`,
+  );
+  const body = `
+    chain prerouting {
+      type filter hook prerouting priority ${PRIORITY}
+      ${rules.join('\n')}
+    }`;
+  return [{ kind: 'table', family: 'inet', name: 'shoal_guard', body }];
+}

@@ -1,0 +1,197 @@
+/** What Shoal wants in the host's network namespace, as data. Links are named, because their indexes change. */
+
+export interface LinkItem {
+  readonly kind: 'link';
+  readonly name: string;
+  /** The link is a bridge with this MAC, and is created from it. */
+  readonly bridgeMac?: string;
+  /** The link is an isolated port of this bridge. */
+  readonly portOf?: string;
+  /**
+   * Creates any other link again. It runs beside the reconciliation, and so may declare items.
+   *
+   * @returns False if the link is no longer needed; the items of its owner are then released.
+   */
+  readonly recreate?: () => Promise<boolean>;
+}
+
+interface AddressItem {
+  readonly kind: 'address';
+  readonly link: string;
+  /** With prefix length; IPv6 in the form of RFC 5952, like all addresses of items. */
+  readonly cidr: string;
+}
+
+export interface RouteItem {
+  readonly kind: 'route';
+  readonly link: string;
+  readonly destination: string;
+  readonly table: number;
+  /** An on-link gateway; `direct` for a subnet of the link; `local` to deliver to this host. */
+  readonly via: string;
+}
+
+/** A policy routing rule, as in ip-rule(8). */
+export interface RuleItem {
+  readonly kind: 'rule';
+  readonly isV6: boolean;
+  readonly priority: number;
+  readonly inputLink?: string;
+  readonly to?: string;
+  /** Matches only packets without a mark. */
+  readonly isUnmarked?: boolean;
+  /** Absent: packets are dropped. */
+  readonly table?: number;
+}
+
+interface NeighborItem {
+  readonly kind: 'neighbor';
+  readonly link: string;
+  readonly address: string;
+  readonly mac: string;
+}
+
+/** An eBPF program at a link's ingress. */
+interface FilterItem {
+  readonly kind: 'filter';
+  readonly link: string;
+  readonly rank: number;
+  readonly programFd: number;
+  readonly programId: number;
+}
+
+/** An nftables table. */
+export interface TableItem {
+  readonly kind: 'table';
+  readonly family: 'ip' | 'ip6' | 'inet';
+  readonly name: string;
+  /** The sets and chains, in the syntax of nft. They must load where Shoal's links do not exist: operators save them. */
+  readonly body: string;
+  /** The table masquerades this subnet. Flows that began while it was missing are forgotten, so that they are translated. */
+  readonly masquerades?: string;
+}
+
+/** A chain of Shoal's own in iptables, and the jump to it. */
+export interface ChainItem {
+  readonly kind: 'chain';
+  /** `iptables` or `ip6tables`, possibly followed by `-nft` or `-legacy`. */
+  readonly program: string;
+  readonly table: string;
+  readonly parent: string;
+  readonly name: string;
+  /** `last`: the jump follows every rule of the parent that could drop a packet. */
+  readonly position: 'first' | 'last';
+  /** Spelled as `iptables -S` prints them. */
+  readonly rules: readonly string[];
+  /** Rules of the parent that an earlier release wrote instead. A saved ruleset can bring them back at any time. */
+  readonly replaces?: readonly string[];
+}
+
+/** A setting of a link. */
+export interface SysctlItem {
+  readonly kind: 'sysctl';
+  readonly link: string;
+  readonly isV6: boolean;
+  readonly name: string;
+  readonly value: string;
+  /** When it is no longer wanted, it takes the value of `all`. Other settings stay until their link is deleted. */
+  readonly revertsToAll?: boolean;
+}
+
+export type HostItem = (
+  | LinkItem
+  | AddressItem
+  | RouteItem
+  | RuleItem
+  | NeighborItem
+  | FilterItem
+  | TableItem
+  | ChainItem
+  | SysctlItem
+) & {
+  /** Names of earlier items of the same owner. While one of them is missing, this one is taken away. */
+  readonly requires?: readonly string[];
+};
+
+export type ItemKind = HostItem['kind'];
+
+/**
+ * What an event of the kernel may have changed. `link NAME` covers all that belongs to this link; `links` is any
+ * link that is not Shoal's, or an address of it.
+ */
+export type Topic = `link ${string}` | 'links' | 'rules' | 'tables' | 'chains' | 'sysctls';
+
+/** Whether Shoal gives links this name. The host's attachments to users' networks can have any. */
+export const isShoalLink = (name: string) => /^(shoal-|sh[vt][0-9a-f]{12}$)/.test(name);
+
+/** Other characters have a meaning in firewall rules. */
+export const isPlainName = (name: string) => /^\w[\w.-]*$/.test(name);
+
+export const MAIN = 254;
+export const LOCAL = 255;
+const TABLE_NAMES: Partial<Record<number, string>> = { [MAIN]: 'main', [LOCAL]: 'local' };
+
+/** Identifies an item, and shows it in the words of `ip`, `nft` and `sysctl`. */
+export function nameOf(item: HostItem): string {
+  return `${item.kind} ${describe(item)}`;
+}
+
+export function describe(item: HostItem): string {
+  switch (item.kind) {
+    case 'link':
+      return item.name;
+    case 'address':
+      return `${item.cidr} dev ${item.link}`;
+    case 'route':
+      return `${item.destination} dev ${item.link} table ${TABLE_NAMES[item.table] ?? item.table}`;
+    case 'rule':
+      return describeRule(item);
+    case 'neighbor':
+      return `${item.address} dev ${item.link}`;
+    case 'filter':
+      return `${item.rank} dev ${item.link}`;
+    case 'table':
+      return `${item.family} ${item.name}`;
+    case 'chain':
+      return `${item.program} -t ${item.table} ${item.name}`;
+    case 'sysctl':
+      return `net.${item.isV6 ? 'ipv6' : 'ipv4'}.conf.${item.link}.${item.name}=${item.value}`;
+  }
+}
+
+export function describeRule(rule: Omit<RuleItem, 'kind'>): string {
+  const { isV6, priority, to, isUnmarked, inputLink, table } = rule;
+  return [
+    `${isV6 ? '-6' : '-4'} priority ${priority}`,
+    to && `to ${to}`,
+    isUnmarked && 'fwmark 0',
+    inputLink && `iif ${inputLink}`,
+    table === undefined ? 'blackhole' : `lookup ${TABLE_NAMES[table] ?? table}`,
+  ]
+    .filter(Boolean)
+    .join(' ');
+}
+
+export function topicsOf(item: HostItem): Topic[] {
+  switch (item.kind) {
+    case 'link':
+      return [`link ${item.name}`];
+    case 'rule':
+      return ['rules'];
+    case 'table':
+      return ['tables'];
+    case 'chain':
+      return ['chains'];
+    case 'sysctl':
+      return [`link ${item.link}`, 'sysctls'];
+    default:
+      return [`link ${item.link}`];
+  }
+}
+
+/** Whether the item would stay after Shoal's links were deleted. The next agent and `shoal uninstall` must know these. */
+export function outlivesLinks(item: HostItem): boolean {
+  if (item.kind === 'sysctl') return item.revertsToAll === true;
+  if (item.kind === 'route') return item.link === 'lo';
+  return item.kind === 'rule' || item.kind === 'table' || item.kind === 'chain';
+}

@@ -1,0 +1,167 @@
+import { entryOf } from '../../../base/collections.js';
+import { type HostItem, nameOf, type Topic, topicsOf } from './items.js';
+
+/** More repairs of one item than a few reloads of a firewall cause. */
+const FIGHT_REPAIRS = 12;
+const FIGHT_WINDOW_MS = 60_000;
+/** Delays after failures and in a fight double between these. */
+const DELAY_MS_MIN = 1000;
+const DELAY_MS_MAX = 60_000;
+
+export interface Entry {
+  readonly name: string;
+  readonly owner: string;
+  item: HostItem;
+  /** `pending`: it was declared or changed, and has not been in place since. Applying it is no repair. */
+  state: 'pending' | 'present' | 'missing';
+  /** Why the last attempt to apply it failed. */
+  error: string | undefined;
+  failures: number;
+  repairs: number;
+  /** Repairs that followed each other within `FIGHT_WINDOW_MS`. */
+  streak: number;
+  /** The next attempt waits until then. */
+  notBeforeMs: number;
+}
+
+/** `withdraw`: take the item away, because one that it requires is missing. */
+export type Step = 'none' | 'apply' | 'wait' | 'withdraw';
+
+const delayMs = (count: number) => Math.min(DELAY_MS_MIN * 2 ** count, DELAY_MS_MAX);
+
+/** The items of all owners: which of them to look at, and what to do about what was found. */
+export class Wanted {
+  readonly #owners = new Map<string, Map<string, Entry>>();
+  readonly #topics = new Map<Topic, Set<Entry>>();
+  readonly #dirty = new Set<Entry>();
+  /** Entries that are known not to be in place. */
+  readonly #waiting = new Set<Entry>();
+
+  /** Replaces an owner's items. @returns Those that are no longer wanted, last first. */
+  set(owner: string, items: readonly HostItem[]): HostItem[] {
+    const before = this.#owners.get(owner) ?? new Map<string, Entry>();
+    const after = new Map<string, Entry>();
+    for (const item of items) {
+      const name = nameOf(item);
+      const entry = before.get(name) ?? this.#add(owner, name, item);
+      if (JSON.stringify(entry.item) !== JSON.stringify(item)) {
+        Object.assign(entry, { state: 'pending', notBeforeMs: 0 });
+        this.#dirty.add(entry);
+      }
+      entry.item = item;
+      after.set(name, entry);
+    }
+    if (after.size === 0) this.#owners.delete(owner);
+    else this.#owners.set(owner, after);
+    const dropped = [...before.values()].filter(({ name }) => !after.has(name));
+    for (const entry of dropped) this.#forget(entry);
+    return dropped.reverse().map(({ item }) => item);
+  }
+
+  /** Returns the entries of one owner or of all, in the order of their declaration. */
+  entries(owner?: string): Entry[] {
+    const owners = owner === undefined ? [...this.#owners.values()] : [this.#owners.get(owner)];
+    return owners.flatMap((entries) => [...(entries?.values() ?? [])]);
+  }
+
+  isWanted(entry: Entry): boolean {
+    return this.#owners.get(entry.owner)?.get(entry.name) === entry;
+  }
+
+  /** @returns Whether any item belongs to the topic. */
+  touch(topic: Topic): boolean {
+    for (const entry of this.#topics.get(topic) ?? []) this.#dirty.add(entry);
+    return this.#topics.has(topic);
+  }
+
+  /** Makes all items of an owner due. */
+  retry(owner: string): void {
+    for (const entry of this.entries(owner)) this.#dirty.add(entry);
+  }
+
+  topics(): Topic[] {
+    return [...this.#topics.keys()];
+  }
+
+  /** Returns the entries to compare with the kernel now, each after those that it requires. */
+  takeDue(nowMs: number): Entry[] {
+    for (const entry of this.#waiting) if (entry.notBeforeMs <= nowMs) this.#dirty.add(entry);
+    const owners = new Set(Array.from(this.#dirty, ({ owner }) => owner));
+    const due = new Map<string, Entry>();
+    for (const entry of [...owners].flatMap((owner) => this.entries(owner))) {
+      const followsOne = entry.item.requires?.some((name) => due.has(`${entry.owner} ${name}`));
+      if (this.#dirty.has(entry) || followsOne) due.set(`${entry.owner} ${entry.name}`, entry);
+    }
+    this.#dirty.clear();
+    return [...due.values()];
+  }
+
+  /** Records what was found. After `apply` the caller reports the outcome with `applied` or `failed`. */
+  compare(entry: Entry, isPresent: boolean, nowMs: number): Step {
+    const siblings = this.#owners.get(entry.owner);
+    const lacking = entry.item.requires?.find((name) => siblings?.get(name)?.state !== 'present');
+    this.#waiting.delete(entry);
+    if (lacking !== undefined) {
+      // It is due again whenever that item is.
+      Object.assign(entry, { state: 'pending', error: undefined });
+      return isPresent ? 'withdraw' : 'wait';
+    }
+    if (isPresent) {
+      Object.assign(entry, { state: 'present', error: undefined, failures: 0 });
+      return 'none';
+    }
+    if (entry.state === 'present') entry.state = 'missing';
+    if (nowMs >= entry.notBeforeMs) return 'apply';
+    this.#waiting.add(entry);
+    return 'wait';
+  }
+
+  /** @returns `fight` for the repair with which a fight begins. */
+  applied(entry: Entry, nowMs: number): 'set' | 'repair' | 'fight' {
+    const isRepair = entry.state === 'missing';
+    Object.assign(entry, { state: 'present', error: undefined, failures: 0 });
+    if (!isRepair) return 'set';
+    entry.repairs += 1;
+    entry.streak = nowMs < entry.notBeforeMs + FIGHT_WINDOW_MS ? entry.streak + 1 : 1;
+    const excess = entry.streak - FIGHT_REPAIRS;
+    entry.notBeforeMs = excess < 0 ? nowMs : nowMs + delayMs(excess);
+    return excess === 0 ? 'fight' : 'repair';
+  }
+
+  /** @returns Whether the reason is new. */
+  failed(entry: Entry, error: string, nowMs: number): boolean {
+    const isNew = entry.error !== error;
+    entry.error = error;
+    entry.notBeforeMs = nowMs + delayMs(entry.failures++);
+    if (this.isWanted(entry)) this.#waiting.add(entry);
+    return isNew;
+  }
+
+  nextDeadlineMs(): number {
+    let earliestMs = Number.POSITIVE_INFINITY;
+    for (const { notBeforeMs } of this.#waiting) earliestMs = Math.min(earliestMs, notBeforeMs);
+    return earliestMs;
+  }
+
+  #add(owner: string, name: string, item: HostItem): Entry {
+    const counts = { failures: 0, repairs: 0, streak: 0, notBeforeMs: 0 };
+    const entry: Entry = { name, owner, item, state: 'pending', error: undefined, ...counts };
+    for (const topic of topicsOf(item)) entryOf(this.#topics, topic, () => new Set()).add(entry);
+    this.#dirty.add(entry);
+    return entry;
+  }
+
+  #forget(entry: Entry): void {
+    this.#dirty.delete(entry);
+    this.#waiting.delete(entry);
+    for (const topic of topicsOf(entry.item)) {
+      const entries = this.#topics.get(topic);
+      if (entries?.delete(entry) && entries.size === 0) this.#topics.delete(topic);
+    }
+  }
+}
+
+/** Whether another program keeps undoing the item. */
+export function isContested({ streak, notBeforeMs }: Entry, nowMs: number): boolean {
+  return streak >= FIGHT_REPAIRS && nowMs < notBeforeMs + FIGHT_WINDOW_MS;
+}

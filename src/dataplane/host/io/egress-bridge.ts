@@ -1,0 +1,315 @@
+import { writeFileSync } from 'node:fs';
+import {
+  address6Of,
+  addressOf,
+  chooseSubnet,
+  GATEWAY6,
+  portCountOf,
+  subnetOf,
+} from '../../../base/egress-subnet.js';
+import { withoutPrefix } from '../../../base/ip-address.js';
+import {
+  addVeth,
+  configureEgressLink,
+  egressMacOf,
+  findEgressLink,
+  findLink,
+  freeLinkName,
+  linkNames,
+  listAddresses,
+  listLinks,
+  netnsIdentity,
+  netnsPathOfPid,
+  omitLinkLocal,
+  removeLinks,
+  runCommand,
+  SysError,
+  setLink,
+  withNetlink,
+} from '../../io/index.js';
+import {
+  EGRESS_BRIDGE,
+  type EgressFacts,
+  egressItems,
+  formerEgressItems,
+} from '../core/egress-items.js';
+import { EGRESS_LINKS_PREFIX } from '../core/guard-items.js';
+import { nameOf } from '../core/items.js';
+import { hasIpv6Address, ipv6Obstacle, reachedByHost, readFamily } from './egress-facts.js';
+import type { HostState } from './host-state.js';
+import type { HostReader } from './kernel-items.js';
+import { hasNftables } from './nftables.js';
+
+const OWNER = 'egress';
+/** Ports are numbered; a namespace's addresses follow from its port's number. */
+const portName = (number: number) => `${EGRESS_LINKS_PREFIX}${number}`;
+const portNumber = (name: string) => Number(name.slice(EGRESS_LINKS_PREFIX.length));
+const isPort = (name: string) => name === portName(portNumber(name));
+const PORTS_PER_LISTING = 32;
+
+export interface EgressOptions {
+  /** The operator's choice. */
+  readonly subnet?: string | undefined;
+  /** Subnets and addresses that the swarm uses or reserves. */
+  avoided(): readonly string[];
+  /** The host's links to overlays that tasks must not enter through the bridge. */
+  readonly overlayLinks: readonly string[];
+}
+
+/** A namespace on the bridge. The alias of its port holds the pid, for the next agent. */
+interface Member {
+  readonly pid: number;
+  readonly identity: string;
+  /** Of the link inside. */
+  readonly name: string;
+}
+
+/**
+ * Egress of tasks to networks outside the overlay: a bridge whose traffic is masqueraded with the
+ * node's address. Tasks cannot be reached through it, nor reach each other.
+ */
+export class EgressBridge {
+  readonly #host: HostState;
+  readonly #options: EgressOptions;
+  /** By number of the port. */
+  readonly #members = new Map<number, Member>();
+  /** Serializes all changes. */
+  #queue: Promise<unknown> = Promise.resolve();
+  #subnet: string | undefined;
+  #reservedPorts: EgressFacts['reservedPorts'] = { tcp: [], udp: [] };
+  #freePorts: number[] = [];
+  /** Once true it stays so: tasks keep their addresses. */
+  #hasIpv6 = false;
+  #ipv6Obstacle: string | undefined;
+
+  constructor(host: HostState, options: EgressOptions) {
+    this.#host = host;
+    this.#options = options;
+  }
+
+  /** `undefined` before the first task. */
+  get subnet(): string | undefined {
+    return this.#subnet;
+  }
+
+  /** Why tasks have no IPv6 egress, although the host has an IPv6 address. */
+  get ipv6Obstacle(): string | undefined {
+    return this.#ipv6Obstacle;
+  }
+
+  /** Sets the ports that masquerading does not give to tasks. */
+  reservePorts(ports: EgressFacts['reservedPorts']): void {
+    if (JSON.stringify(ports) === JSON.stringify(this.#reservedPorts)) return;
+    this.#reservedPorts = ports;
+    if (this.#subnet !== undefined) void this.#declare();
+  }
+
+  /** Takes over a previous agent's bridge and its tasks. One without tasks is removed, so its subnet is chosen anew. */
+  adopt(): Promise<void> {
+    return this.#enqueue(async () => {
+      const subnet = await existingSubnet();
+      const links = await withNetlink(undefined, listLinks);
+      const ports = links.filter(({ name }) => isPort(name));
+      const isFormer = subnet !== undefined && this.#host.recorded(OWNER).length === 0;
+      if (isFormer) await closeFormerRouter();
+      // The ports of a bridge that was deleted meanwhile keep its subnet.
+      this.#subnet = ports.length === 0 ? undefined : (subnet ?? this.#recordedSubnet());
+      if (this.#subnet === undefined) {
+        await this.#host.want(OWNER, []);
+        return removeFormerEgress(this.#host);
+      }
+      for (const { name, alias } of ports) await this.#adoptMember(portNumber(name), Number(alias));
+      await this.#declare();
+      for (const { name } of ports) void this.#declarePort(portNumber(name));
+      const current = new Set(this.#host.recorded(OWNER).map(nameOf));
+      const former = isFormer ? formerEgressItems(subnet) : [];
+      await this.#host.discard(former.filter((item) => !current.has(nameOf(item))));
+    });
+  }
+
+  /**
+   * Connects a namespace to the bridge; idempotent.
+   *
+   * @param netns `/proc/PID/ns/net`.
+   * @param overlayCount The names from `eth0` that are left to overlays. As in Docker, the link gets the next free one.
+   * @throws SysError LINK_CHANGE_FAILED, SYS_CALL_FAILED
+   */
+  join(netns: string, overlayCount = 0): Promise<void> {
+    return this.#enqueue(async () => {
+      const [, pid] = /^\/proc\/(\d+)\/ns\/net$/.exec(netns) ?? [];
+      if (pid === undefined || (await withNetlink(netns, findEgressLink))) return;
+      const subnet = this.#subnet ?? (await this.#open());
+      if (this.#freePorts.length === 0) this.#freePorts = this.#findFreePorts(subnet);
+      const number = this.#freePorts.shift();
+      if (number === undefined)
+        throw noEgress(`${subnet} has room for ${portCountOf(subnet)} namespaces, and is full`);
+      const name = freeLinkName(netns, 'eth', overlayCount);
+      const member = { pid: Number(pid), identity: netnsIdentity(netns), name };
+      await this.#connect(number, member, subnet);
+      this.#members.set(number, member);
+      const error = await this.#declarePort(number);
+      if (error !== undefined) throw noEgress(error);
+    });
+  }
+
+  /** Resolves when no change is under way. */
+  async idle(): Promise<void> {
+    await this.#queue;
+  }
+
+  #enqueue<Result>(change: () => Promise<Result>): Promise<Result> {
+    const done = this.#queue.then(change);
+    this.#queue = done.catch(() => undefined);
+    return done;
+  }
+
+  /** What cannot be applied now is tried again, and is a problem of the node meanwhile. */
+  async #open(): Promise<string> {
+    const { subnet: chosen, avoided } = this.#options;
+    const subnet = chosen ?? chooseSubnet([...avoided(), ...(await reachedByHost())]);
+    if (subnet === undefined)
+      throw noEgress(
+        'the host uses all subnets that Shoal tries; choose one with --outside-subnet',
+      );
+    this.#subnet = subnet;
+    await this.#declare();
+    return subnet;
+  }
+
+  #declare(): Promise<unknown> {
+    const topics = ['links', 'sysctls', 'rules', 'chains'] as const;
+    return this.#host.follow(OWNER, topics, (kernel) => this.#derive(kernel));
+  }
+
+  async #derive(kernel: HostReader) {
+    const subnet = this.#subnet;
+    if (subnet === undefined) return [];
+    const usesNftables = await hasNftables();
+    const recorded = this.#host.recorded(OWNER);
+    const hadIpv6 = this.#hasIpv6;
+    const wantsIpv6 = hadIpv6 || recorded.some(isIpv6Rule) || hasIpv6Address();
+    this.#ipv6Obstacle = wantsIpv6 ? ipv6Obstacle(usesNftables) : undefined;
+    this.#hasIpv6 = wantsIpv6 && this.#ipv6Obstacle === undefined;
+    if (this.#hasIpv6 && !hadIpv6)
+      for (const [number, member] of this.#members)
+        void this.#enqueue(() => this.#addIpv6(number, member));
+    const families = [];
+    for (const isV6 of this.#hasIpv6 ? [false, true] : [false])
+      families.push(await readFamily(kernel, isV6, recorded, this.#options.overlayLinks));
+    return egressItems({
+      subnet,
+      bridgeMac: egressMacOf(addressOf(subnet, 0)),
+      hasNftables: usesNftables,
+      reservedPorts: this.#reservedPorts,
+      families,
+    });
+  }
+
+  #recordedSubnet(): string | undefined {
+    const rules = this.#host.recorded(OWNER).filter((item) => item.kind === 'rule');
+    return rules.find(({ isV6, to }) => !isV6 && to !== undefined)?.to;
+  }
+
+  /** A port of release 0.2 has no alias, and a pid may have been reused. Such a port is not made again. */
+  async #adoptMember(number: number, pid: number): Promise<void> {
+    if (!(pid > 0) || this.#subnet === undefined) return;
+    const netns = netnsPathOfPid(pid);
+    const link = await withNetlink(netns, findEgressLink).catch(() => undefined);
+    if (link?.mac === egressMacOf(addressOf(this.#subnet, number)))
+      this.#members.set(number, { pid, identity: netnsIdentity(netns), name: link.name });
+  }
+
+  #declarePort(number: number): Promise<string | undefined> {
+    const name = portName(number);
+    const recreate = () => this.#enqueue(() => this.#reconnect(number));
+    return this.#host.want(`${OWNER}:${number}`, [
+      { kind: 'link', name, portOf: EGRESS_BRIDGE, recreate },
+    ]);
+  }
+
+  /** A port also disappears with its namespace. */
+  async #reconnect(number: number): Promise<boolean> {
+    const member = this.#members.get(number);
+    if (member === undefined || this.#subnet === undefined || !isAlive(member)) {
+      this.#members.delete(number);
+      return false;
+    }
+    if (!linkNames(undefined).includes(portName(number)))
+      await this.#connect(number, member, this.#subnet);
+    return true;
+  }
+
+  /** The port stays down until it is declared. */
+  async #connect(number: number, member: Member, subnet: string): Promise<void> {
+    const { pid, name } = member;
+    const netns = netnsPathOfPid(pid);
+    const cidr = addressOf(subnet, number);
+    await withNetlink(undefined, async (netlink) => {
+      const port = portName(number);
+      await addVeth(netlink, { name: port }, { name, mac: egressMacOf(cidr) }, netns);
+      await Promise.all([
+        setLink(netlink, { name: port, alias: String(pid) }),
+        omitLinkLocal(netlink, port),
+      ]);
+    });
+    const gateway = withoutPrefix(addressOf(subnet, 0));
+    await withNetlink(netns, (netlink) => configureEgressLink(netlink, name, cidr, gateway));
+    if (this.#hasIpv6) await this.#addIpv6(number, member);
+  }
+
+  /** The task may have disabled IPv6, or ended. */
+  async #addIpv6(number: number, member: Member): Promise<void> {
+    if (!isAlive(member)) return;
+    await withNetlink(netnsPathOfPid(member.pid), (netlink) =>
+      configureEgressLink(netlink, member.name, address6Of(number), GATEWAY6),
+    ).catch(() => {});
+  }
+
+  /** Returns the lowest unused port numbers. Several, because listing many links is slow. */
+  #findFreePorts(subnet: string): number[] {
+    const links = new Set(linkNames(undefined));
+    const free: number[] = [];
+    for (let n = 1; n <= portCountOf(subnet) && free.length < PORTS_PER_LISTING; n++) {
+      const member = this.#members.get(n);
+      if (!links.has(portName(n)) && !(member && isAlive(member))) free.push(n);
+    }
+    return free;
+  }
+}
+
+const isIpv6Rule = (item: { kind: string; isV6?: boolean }) => item.kind === 'rule' && item.isV6;
+
+function isAlive({ pid, identity }: Member): boolean {
+  try {
+    return netnsIdentity(netnsPathOfPid(pid)) === identity;
+  } catch {
+    return false;
+  }
+}
+
+function existingSubnet(): Promise<string | undefined> {
+  return withNetlink(undefined, async (netlink) => {
+    const bridge = await findLink(netlink, EGRESS_BRIDGE);
+    const [first] = bridge === undefined ? [] : await listAddresses(netlink, bridge.index);
+    return first === undefined || first.includes(':') ? undefined : subnetOf(first);
+  });
+}
+
+/** Releases up to 0.2 enabled forwarding for the whole host. Without iptables this policy shows that it was off before. */
+async function closeFormerRouter(): Promise<void> {
+  const { stdout } = await runCommand('nft', ['list chain ip shoal_out forward']);
+  if (stdout.includes('policy drop')) writeFileSync('/proc/sys/net/ipv4/ip_forward', '0');
+}
+
+/** Deletes a bridge that no owner wants, with its ports and the rules that a release up to 0.2 wrote for it. */
+export async function removeFormerEgress(host: HostState): Promise<void> {
+  const subnet = await existingSubnet();
+  const links = linkNames(undefined).filter((name) => name === EGRESS_BRIDGE || isPort(name));
+  if (links.length > 0) await withNetlink(undefined, (netlink) => removeLinks(netlink, links));
+  if (subnet === undefined) return;
+  await closeFormerRouter();
+  await host.discard(formerEgressItems(subnet));
+}
+
+const noEgress = (reason: string) =>
+  new SysError({ code: 'LINK_CHANGE_FAILED', output: '' }, `tasks have no egress: ${reason}`);

@@ -1,0 +1,104 @@
+/** What the egress bridge needs to know about the host. */
+import { readFileSync } from 'node:fs';
+import { networkInterfaces } from 'node:os';
+import { linkNames, listRoutes, withNetlink } from '../../io/index.js';
+import { dockerBridges } from '../core/chains.js';
+import { EGRESS_BRIDGE, type FamilyFacts, forwardingSetting } from '../core/egress-items.js';
+import { type HostItem, isShoalLink } from '../core/items.js';
+import { forwardingPrograms } from './iptables.js';
+import { type HostReader, readSysctl } from './kernel-items.js';
+
+/** Each has two routing rules, which every route lookup passes. */
+const UPLINKS_MAX = 128;
+
+const isForwarding = (isV6: boolean) =>
+  readSysctl({ isV6, link: 'all', name: 'forwarding' }) === '1';
+
+/** @param recorded Tells the links that forward for Shoal from those that forward for the operator. */
+export async function readFamily(
+  kernel: HostReader,
+  isV6: boolean,
+  recorded: readonly HostItem[],
+  overlayLinks: readonly string[],
+): Promise<FamilyFacts> {
+  const programs = await forwardingPrograms(isV6);
+  const usable: string[] = [];
+  const isolated = new Set(overlayLinks);
+  // IPv6 has no such rules on most Docker hosts, but the same bridges.
+  for (const program of isV6 ? [...(await forwardingPrograms(false)), ...programs] : programs) {
+    const listing = await kernel.listing({ program, table: 'filter', parent: 'FORWARD' });
+    if (listing !== undefined && programs.includes(program)) usable.push(program);
+    for (const bridge of dockerBridges(listing ?? [])) isolated.add(bridge);
+  }
+  return {
+    isV6,
+    closedLinks: isForwarding(isV6) ? undefined : await closedLinks(kernel, isV6, recorded),
+    priorities: await kernel.rulePriorities(isV6),
+    programs: usable,
+    isolatedLinks: [...isolated],
+  };
+}
+
+/** Replies to tasks can arrive on any link, also on one without an address. */
+async function closedLinks(kernel: HostReader, isV6: boolean, recorded: readonly HostItem[]) {
+  const opened = new Set(
+    recorded.flatMap((item) => (item.kind === 'sysctl' && item.isV6 === isV6 ? item.link : [])),
+  );
+  const closed: string[] = [];
+  for (const name of linkNames(undefined).toSorted()) {
+    if (name === 'lo' || isShoalLink(name) || closed.length === UPLINKS_MAX) continue;
+    const value = readSysctl({ isV6, link: name, name: forwardingSetting(isV6) });
+    if (value === undefined || (value !== '0' && !opened.has(name))) continue;
+    const link = await kernel.link(name);
+    // A link that is down may still be renamed, and would lose its rules. A VRF has its own table of local addresses.
+    const isUplink = link?.isUp && link.master === undefined && link.kind !== 'vrf';
+    if (isUplink || (opened.has(name) && link?.master === undefined)) closed.push(name);
+  }
+  return closed;
+}
+
+/** Whether the host has an IPv6 address that reaches beyond its links. */
+export function hasIpv6Address(): boolean {
+  return Object.entries(networkInterfaces()).some(
+    ([name, addresses = []]) =>
+      !isShoalLink(name) &&
+      addresses.some(
+        ({ address, scopeid }) => address.includes(':') && address !== '::1' && !scopeid,
+      ),
+  );
+}
+
+/** Why tasks cannot have IPv6 egress on this host, if so. */
+export function ipv6Obstacle(hasNftables: boolean): string | undefined {
+  if (readSysctl({ isV6: true, link: 'default', name: 'disable_ipv6' }) !== '0')
+    return 'new links have IPv6 disabled (net.ipv6.conf.default.disable_ipv6)';
+  if (!hasNftables) return 'nft is not installed';
+  const canForward = readSysctl({ isV6: true, link: 'all', name: forwardingSetting(true) });
+  return isForwarding(true) || canForward !== undefined
+    ? undefined
+    : 'before Linux 6.17 it needs net.ipv6.conf.all.forwarding=1';
+}
+
+/** The IPv4 subnets and addresses that the host has routes to, in any table, or is connected to. */
+export async function reachedByHost(): Promise<string[]> {
+  const routes = await withNetlink(undefined, async (netlink) => {
+    const bridge = linkNames(undefined).includes(EGRESS_BRIDGE) && netlink.indexOf(EGRESS_BRIDGE);
+    return listRoutes(netlink, false, (link) => link !== bridge);
+  });
+  // The third column of proc(5) is the peer, in the host's byte order. In tcp6 it may be an IPv4-mapped address.
+  const peers = ['tcp', 'tcp6', 'udp'].flatMap((name) =>
+    Array.from(
+      readIfAny(`/proc/self/net/${name}`).matchAll(/:\w{4} (?:0{16}F{4}0{4})?(\w{8}):\w{4} /g),
+      ([, hex = '']) => Buffer.from(hex, 'hex').reverse().join('.'),
+    ),
+  );
+  return [...routes, ...new Set(peers)];
+}
+
+function readIfAny(path: string): string {
+  try {
+    return readFileSync(path, 'latin1');
+  } catch {
+    return '';
+  }
+}

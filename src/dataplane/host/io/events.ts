@@ -1,0 +1,112 @@
+import { addHousekeeping } from '../../../base/io/housekeeping.js';
+import {
+  decodeAttributes,
+  type Message,
+  NETLINK_NETFILTER,
+  Netlink,
+  readText,
+} from '../../io/index.js';
+import { legacyLayout } from './iptables.js';
+
+// linux/rtnetlink.h
+/** RTNLGRP_LINK, NEIGH, TC; IFADDR, ROUTE, RULE and NETCONF of both families. */
+const GROUPS = [1, 3, 4, 5, 7, 8, 9, 11, 19, 24, 25];
+const RTM = {
+  NEWLINK: 16,
+  DELLINK: 17,
+  NEWADDR: 20,
+  DELADDR: 21,
+  DELROUTE: 25,
+  DELNEIGH: 29,
+  NEWRULE: 32,
+  DELRULE: 33,
+  DELQDISC: 37,
+  NEWTFILTER: 44,
+  DELTFILTER: 45,
+  NEWNETCONF: 80,
+};
+const IFINFOMSG_BYTES = 16;
+const IFLA_IFNAME = 3;
+const RTMSG_BYTES = 12;
+const RTA_OIF = 4;
+
+const NFNLGRP_NFTABLES = 7;
+/** NFT_MSG_NEWSETELEM, DELSETELEM and NEWGEN: programs such as fail2ban change sets all the time. */
+const IGNORED_NFT = new Set([0x0a0c, 0x0a0e, 0x0a0f]);
+const LEGACY_POLL_MS = 1000;
+
+export type HostEvent =
+  /** `isPart`: a route, neighbour or filter, and not the link or an address. */
+  | { readonly kind: 'link'; readonly index: number; readonly name?: string; isPart?: true }
+  /** `lost`: the kernel has dropped events. */
+  | { readonly kind: 'rules' | 'sysctls' | 'firewall' | 'lost' };
+
+function eventOf({ type, body }: Message): HostEvent {
+  const index = body.readUInt32LE(4);
+  switch (type) {
+    case RTM.NEWRULE:
+    case RTM.DELRULE:
+      return { kind: 'rules' };
+    case RTM.NEWNETCONF:
+      return { kind: 'sysctls' };
+    case RTM.NEWLINK:
+    case RTM.DELLINK: {
+      const name = readText(decodeAttributes(body, IFINFOMSG_BYTES).get(IFLA_IFNAME));
+      return { kind: 'link', index, name };
+    }
+    case RTM.NEWADDR:
+    case RTM.DELADDR:
+      return { kind: 'link', index };
+    case RTM.DELROUTE: {
+      const link = decodeAttributes(body, RTMSG_BYTES).get(RTA_OIF)?.readUInt32LE() ?? 0;
+      return { kind: 'link', index: link, isPart: true };
+    }
+    default:
+      return { kind: 'link', index, isPart: true };
+  }
+}
+
+/** Reports what may have undone an item. @returns A function that stops it. */
+export function watchHost(report: (event: HostEvent) => void): () => void {
+  const routing = new Netlink();
+  // The kernel drops the other types, so that a busy ARP cache or a BGP daemon does not wake the agent.
+  routing.acceptOnly(Object.values(RTM));
+  routing.subscribe(
+    GROUPS,
+    (message) => report(eventOf(message)),
+    () => report({ kind: 'lost' }),
+  );
+  const stops = [() => routing.close(), watchLegacy(() => report({ kind: 'firewall' }))];
+  try {
+    const firewall = new Netlink(undefined, NETLINK_NETFILTER);
+    stops.push(() => firewall.close());
+    firewall.subscribe(
+      [NFNLGRP_NFTABLES],
+      ({ type }) => IGNORED_NFT.has(type) || report({ kind: 'firewall' }),
+      () => report({ kind: 'firewall' }),
+    );
+  } catch {
+    // The kernel has no nftables, or the agent may not change them either.
+  }
+  return () => {
+    for (const stop of stops) stop();
+  };
+}
+
+/** Polls on the shared timer; more often on the few hosts that have legacy tables. */
+function watchLegacy(onChange: () => void): () => void {
+  let layout = legacyLayout();
+  let timer: NodeJS.Timeout | undefined;
+  const poll = () => {
+    const before = layout;
+    layout = legacyLayout();
+    if (layout !== before) onChange();
+    if (layout !== '') timer ??= setInterval(poll, LEGACY_POLL_MS).unref();
+  };
+  const stop = addHousekeeping(() => timer ?? poll());
+  poll();
+  return () => {
+    stop();
+    clearInterval(timer);
+  };
+}

@@ -1,0 +1,347 @@
+import type { Logger } from '../../../base/logger.js';
+import { lockNamespace, withNetlink } from '../../io/index.js';
+import {
+  describe,
+  type HostItem,
+  type ItemKind,
+  isShoalLink,
+  type LinkItem,
+  nameOf,
+  outlivesLinks,
+  type Topic,
+} from '../core/items.js';
+import { type Entry, isContested, Wanted } from '../core/wanted.js';
+import { type HostEvent, watchHost } from './events.js';
+import { type HostReader, KernelItems, type Memory } from './kernel-items.js';
+import { HostRecord } from './record.js';
+
+/** Events come in bursts, and Shoal's own changes cause some. */
+const EVENT_DELAY_MS = 100;
+/** The sweep finds what no event announces, such as most sysctls. */
+const SWEEP_INTERVAL_MS = 60_000;
+/** A node with many tasks looks at their links in turn. */
+const SWEEP_LINKS_MAX = 64;
+const GENERAL_TOPICS: readonly Topic[] = ['links', 'rules', 'tables', 'chains', 'sysctls'];
+/** Names in one log line, and sentences about problems. */
+const NAMED_MAX = 8;
+
+/** A line of `shoal host show`. */
+export interface ItemStatus {
+  readonly owner: string;
+  readonly kind: ItemKind;
+  readonly name: string;
+  readonly state: 'present' | 'missing';
+  readonly repairs: number;
+  /** Another program keeps undoing it. */
+  readonly isContested: boolean;
+  readonly error?: string;
+}
+
+/** Computes an owner's items from what else the host has. */
+type Derive = (kernel: HostReader) => Promise<readonly HostItem[]>;
+
+interface Follower {
+  readonly topics: readonly Topic[];
+  readonly derive: Derive;
+}
+
+/**
+ * The one owner of what Shoal puts into the host's network namespace (ADR 42). Parts of the agent declare items. This
+ * class applies them, and applies them again when an event or a sweep shows that another program has undone one.
+ */
+export class HostState {
+  /** Repairs by kind of item. */
+  readonly repairs = new Map<ItemKind, number>();
+  readonly #log: Logger;
+  readonly #record: HostRecord;
+  readonly #wanted = new Wanted();
+  readonly #followers = new Map<string, Follower>();
+  /** Owners whose items must be derived again. */
+  readonly #stale = new Set<string>();
+  /** Items to remove, by owner. */
+  readonly #unwanted: [owner: string, items: HostItem[]][] = [];
+  /** Owners whose recorded items are still those of the previous agent. */
+  readonly #inherited: Set<string>;
+  readonly #memory: Memory = { tables: new Map(), listings: new Map(), linkNames: new Map() };
+  readonly #recreating = new Set<Entry>();
+  readonly #stops: (() => void)[] = [];
+  #running: Promise<void> = Promise.resolve();
+  /** The reconciliation that has not begun yet. */
+  #queued: Promise<void> | undefined;
+  #timer: NodeJS.Timeout | undefined;
+  #timerAtMs = Number.POSITIVE_INFINITY;
+  #sweptLinks = 0;
+  #isWatching = false;
+
+  /** Applies what is declared, and repairs nothing before `watch`. */
+  constructor(dataDir: string, log: Logger) {
+    this.#log = log;
+    this.#record = new HostRecord(dataDir, log);
+    this.#inherited = new Set(this.#record.items.keys());
+  }
+
+  /** Starts to repair. Of several agents in one namespace only the first does, or they would fight. */
+  async watch(): Promise<void> {
+    const lock = await lockNamespace('shoal-host-state');
+    if (lock === undefined) return;
+    this.#isWatching = true;
+    const sweeps = setInterval(() => this.#sweep(), SWEEP_INTERVAL_MS).unref();
+    this.#stops.push(
+      () => lock.close(),
+      () => clearInterval(sweeps),
+      watchHost((event) => this.#onEvent(event)),
+    );
+  }
+
+  /**
+   * Replaces an owner's items, which are applied in their order. Those that it no longer wants are removed, last first.
+   * An owner's name is a noun for users, optionally followed by a colon and an id.
+   *
+   * @returns The reason of the first item that could not be applied; it is tried again. Never rejects.
+   */
+  want(owner: string, items: readonly HostItem[]): Promise<string | undefined> {
+    this.#followers.delete(owner);
+    this.#set(owner, items);
+    return this.#outcome(owner);
+  }
+
+  /** Like `want`, for items that depend on the host. `derive` runs again after events of these topics. */
+  follow(owner: string, topics: readonly Topic[], derive: Derive): Promise<string | undefined> {
+    this.#followers.set(owner, { topics, derive });
+    this.#stale.add(owner);
+    return this.#outcome(owner);
+  }
+
+  /** Stops looking after an owner's items, and leaves them in place. */
+  release(owner: string): void {
+    this.#followers.delete(owner);
+    this.#wanted.set(owner, []);
+  }
+
+  /** The items that outlive links, which this agent or an earlier one has applied for an owner. */
+  recorded(owner: string): readonly HostItem[] {
+    return this.#record.items.get(owner) ?? [];
+  }
+
+  /** Removes items that no owner wants, such as those of an earlier release. */
+  discard(items: readonly HostItem[]): Promise<void> {
+    this.#unwanted.push(['', [...items]]);
+    return this.#reconcile();
+  }
+
+  /** Compares all items with the kernel first. */
+  async list(): Promise<ItemStatus[]> {
+    this.#touchAll();
+    await this.#reconcile();
+    return this.#wanted.entries().map((entry) => ({
+      owner: entry.owner,
+      kind: entry.item.kind,
+      name: describe(entry.item),
+      state: entry.state === 'present' ? 'present' : 'missing',
+      repairs: entry.repairs,
+      isContested: isContested(entry, performance.now()),
+      ...(entry.error !== undefined && { error: entry.error }),
+    }));
+  }
+
+  /** One sentence with a remedy for each item that cannot be kept in place. */
+  problems(): { owner: string; problem: string }[] {
+    const nowMs = performance.now();
+    const problems = this.#wanted.entries().flatMap((entry) => {
+      const { owner, name, error } = entry;
+      if (error === undefined && !isContested(entry, nowMs)) return [];
+      const problem =
+        error === undefined
+          ? `another program keeps undoing the ${name} (${owner}), so the agent restores it less often: find it with 'ip monitor' or 'nft monitor', and make it leave that alone`
+          : `the ${name} (${owner}) is missing (${error}): repair that, and the agent applies it within a minute`;
+      return { owner, problem };
+    });
+    return problems.slice(0, NAMED_MAX);
+  }
+
+  /** Stops repairing. Items stay, unless they are dropped afterwards. */
+  stop(): void {
+    this.#isWatching = false;
+    for (const stop of this.#stops.splice(0)) stop();
+    clearTimeout(this.#timer);
+  }
+
+  /** @param forget Removes all items, also the recorded ones of an earlier agent. */
+  async close(forget: boolean): Promise<void> {
+    this.stop();
+    this.#followers.clear();
+    await this.#running;
+    if (!forget) return;
+    const owners = [...this.#record.items.keys(), ...this.#wanted.entries().map((e) => e.owner)];
+    for (const owner of [...new Set(owners)].reverse()) this.#set(owner, []);
+    await this.#reconcile();
+  }
+
+  #set(owner: string, items: readonly HostItem[]): void {
+    const dropped = this.#wanted.set(owner, items);
+    if (this.#inherited.delete(owner)) {
+      const names = new Set(items.map(nameOf));
+      dropped.push(
+        ...this.recorded(owner)
+          .filter((one) => !names.has(nameOf(one)))
+          .reverse(),
+      );
+    }
+    if (dropped.length > 0) this.#unwanted.push([owner, dropped]);
+    // Dropped items stay recorded until they are removed.
+    this.#record.set(owner, [...dropped.toReversed(), ...items].filter(outlivesLinks));
+  }
+
+  async #outcome(owner: string): Promise<string | undefined> {
+    await this.#reconcile();
+    return this.#wanted.entries(owner).find(({ error }) => error !== undefined)?.error;
+  }
+
+  #onEvent(event: HostEvent): void {
+    if (event.kind === 'lost') this.#touchAll();
+    else if (event.kind === 'firewall') {
+      this.#memory.listings.clear();
+      this.#touch(['tables', 'chains']);
+    } else if (event.kind !== 'link') this.#touch([event.kind]);
+    else {
+      const names = [event.name, this.#memory.linkNames.get(event.index)].flatMap(
+        (name) => name ?? [],
+      );
+      // The items of a renamed link are looked at under its old name.
+      if (event.name !== undefined) this.#memory.linkNames.delete(event.index);
+      const isOwn = names.some(isShoalLink);
+      const topics = names.map((name) => `link ${name}` as const);
+      this.#touch(isOwn || event.isPart ? topics : [...topics, 'links']);
+    }
+  }
+
+  #sweep(): void {
+    const links = this.#wanted.topics().filter((topic) => topic.startsWith('link '));
+    if (this.#sweptLinks >= links.length) this.#sweptLinks = 0;
+    this.#touch([...GENERAL_TOPICS, ...links.splice(this.#sweptLinks, SWEEP_LINKS_MAX)]);
+    this.#sweptLinks += SWEEP_LINKS_MAX;
+  }
+
+  #touchAll(): void {
+    this.#memory.listings.clear();
+    this.#touch([...GENERAL_TOPICS, ...this.#wanted.topics()]);
+  }
+
+  #touch(topics: readonly Topic[]): void {
+    const isWanted = topics.filter((topic) => this.#wanted.touch(topic)).length > 0;
+    for (const [owner, follower] of this.#followers)
+      if (follower.topics.some((topic) => topics.includes(topic))) this.#stale.add(owner);
+    if (isWanted || this.#stale.size > 0) this.#reconcileAt(performance.now() + EVENT_DELAY_MS);
+  }
+
+  #reconcileAt(atMs: number): void {
+    if (!this.#isWatching || atMs >= this.#timerAtMs) return;
+    clearTimeout(this.#timer);
+    this.#timerAtMs = atMs;
+    this.#timer = setTimeout(() => {
+      this.#timerAtMs = Number.POSITIVE_INFINITY;
+      void this.#reconcile();
+    }, atMs - performance.now()).unref();
+  }
+
+  /** Resolves after a reconciliation that began after the call. */
+  #reconcile(): Promise<void> {
+    this.#queued ??= this.#running.then(async () => {
+      this.#queued = undefined;
+      if (!this.#isWatching) this.#memory.listings.clear();
+      await withNetlink(undefined, (netlink) =>
+        this.#reconcileWith(new KernelItems(netlink, this.#memory)),
+      ).catch(({ message }: Error) => this.#log.warn({ error: message }, 'host state not read'));
+      this.#reconcileAt(this.#wanted.nextDeadlineMs());
+    });
+    this.#running = this.#queued;
+    return this.#queued;
+  }
+
+  async #reconcileWith(kernel: KernelItems): Promise<void> {
+    for (const owner of [...this.#stale]) {
+      this.#stale.delete(owner);
+      const follower = this.#followers.get(owner);
+      const items = await follower?.derive(kernel);
+      if (items !== undefined && follower === this.#followers.get(owner)) this.#set(owner, items);
+    }
+    // New items come first, so that one which replaces another leaves no gap.
+    const unwanted = this.#unwanted.splice(0);
+    const repaired: string[] = [];
+    for (const entry of this.#wanted.takeDue(performance.now()))
+      try {
+        if ((await this.#reconcileEntry(kernel, entry)) === 'repaired') repaired.push(entry.name);
+      } catch (error) {
+        this.#onFailure(entry, error as Error);
+      }
+    this.#logRepairs(repaired);
+    for (const [owner, items] of unwanted) await this.#remove(kernel, owner, items);
+  }
+
+  async #remove(kernel: KernelItems, owner: string, items: readonly HostItem[]): Promise<void> {
+    const wanted = () => this.#wanted.entries(owner).map(({ item }) => item);
+    // An item may have been declared again meanwhile.
+    const names = new Set(wanted().map(nameOf));
+    for (const item of items.filter((one) => !names.has(nameOf(one))))
+      await kernel
+        .remove(item)
+        .catch(({ message }: Error) =>
+          this.#log.warn({ item: nameOf(item), error: message }, 'host state not removed'),
+        );
+    this.#record.set(owner, wanted().filter(outlivesLinks));
+  }
+
+  async #reconcileEntry(kernel: KernelItems, entry: Entry): Promise<'repaired' | undefined> {
+    const { item } = entry;
+    if (this.#recreating.has(entry)) return;
+    const isPresent = await kernel.isPresent(item);
+    // A declaration during the wait has queued another reconciliation.
+    if (!this.#wanted.isWanted(entry) || JSON.stringify(entry.item) !== JSON.stringify(item))
+      return;
+    const step = this.#wanted.compare(entry, isPresent, performance.now());
+    if (step === 'withdraw') await kernel.remove(item);
+    if (step !== 'apply') return;
+    // The link's own item, or its owner, follows a link that is gone. Its return is an event.
+    if ('link' in item && (await kernel.link(item.link)) === undefined) return;
+    if (item.kind === 'link' && item.recreate && (await kernel.link(item.name)) === undefined)
+      return void this.#recreate(entry, item.recreate);
+    await kernel.apply(item);
+    return this.#countRepair(entry) ? 'repaired' : undefined;
+  }
+
+  async #recreate(entry: Entry, recreate: NonNullable<LinkItem['recreate']>): Promise<void> {
+    this.#recreating.add(entry);
+    try {
+      if (!(await recreate())) {
+        if (this.#wanted.isWanted(entry)) this.release(entry.owner);
+      } else if (this.#countRepair(entry)) this.#logRepairs([entry.name]);
+    } catch (error) {
+      this.#onFailure(entry, error as Error);
+    }
+    this.#recreating.delete(entry);
+    this.#wanted.retry(entry.owner);
+    this.#reconcileAt(performance.now());
+  }
+
+  /** @returns Whether applying the item was a repair. */
+  #countRepair(entry: Entry): boolean {
+    const outcome = this.#wanted.applied(entry, performance.now());
+    if (outcome === 'set') return false;
+    if (outcome === 'fight') this.#log.warn({ item: entry.name }, 'host state keeps being undone');
+    this.repairs.set(entry.item.kind, (this.repairs.get(entry.item.kind) ?? 0) + 1);
+    return true;
+  }
+
+  #logRepairs(names: readonly string[]): void {
+    if (names.length > 0)
+      this.#log.info(
+        { items: names.slice(0, NAMED_MAX), count: names.length },
+        'host state restored',
+      );
+  }
+
+  #onFailure(entry: Entry, { message }: Error): void {
+    if (this.#wanted.failed(entry, message, performance.now()))
+      this.#log.warn({ item: entry.name, error: message }, 'host state not applied');
+  }
+}

@@ -1,0 +1,98 @@
+/** Reads and writes iptables. Listing a table that does not exist would create it, so its existence is asked first. */
+import { closeSync, readFileSync } from 'node:fs';
+import { calls, int32, NOT_INSTALLED, runCommand, SysError } from '../../io/index.js';
+import { chainScript } from '../core/chains.js';
+import type { ChainItem } from '../core/items.js';
+import { hasNftChain } from './nftables.js';
+
+const AF_INET = 2;
+const AF_INET6 = 10;
+const SOCK_RAW_CLOEXEC = 3 | 0o2000000;
+const IPPROTO_RAW = 255;
+const SOL_IP = 0;
+const SOL_IPV6 = 41;
+/** `IPT_SO_GET_INFO` and the size of `struct ipt_getinfo`; the same for IPv6. */
+const GET_INFO = 64;
+const INFO_BYTES = 84;
+
+type Backend = 'nft' | 'legacy';
+const baseName = (isV6: boolean) => (isV6 ? 'ip6tables' : 'iptables');
+
+function legacyTables(isV6: boolean): string[] {
+  try {
+    const names = readFileSync(`/proc/self/net/${isV6 ? 'ip6' : 'ip'}_tables_names`, 'latin1');
+    return names.split('\n').filter(Boolean);
+  } catch {
+    return [];
+  }
+}
+
+function exists(backend: Backend, isV6: boolean, table: string, chain: string): boolean {
+  return backend === 'legacy'
+    ? legacyTables(isV6).includes(table)
+    : hasNftChain(isV6 ? 'ip6' : 'ip', table, chain);
+}
+
+const backends = new Map<string, Backend>();
+
+/** `undefined` if the program is not installed. */
+async function backendOf(program: string): Promise<Backend | undefined> {
+  if (!backends.has(program)) {
+    const { code, stdout } = await runCommand(program, ['-V']);
+    if (code === 0) backends.set(program, stdout.includes('nf_tables') ? 'nft' : 'legacy');
+  }
+  return backends.get(program);
+}
+
+/** The programs whose FORWARD chain is in use. A host can have both kinds, and a packet must pass both. */
+export async function forwardingPrograms(isV6: boolean): Promise<string[]> {
+  const programs: string[] = [];
+  for (const backend of ['nft', 'legacy'] as const) {
+    if (!exists(backend, isV6, 'filter', 'FORWARD')) continue;
+    for (const program of [baseName(isV6), `${baseName(isV6)}-${backend}`])
+      if ((await backendOf(program)) === backend) {
+        programs.push(program);
+        break;
+      }
+  }
+  return programs;
+}
+
+/** The lines of `iptables -S`. `undefined` if nft has written rules there that iptables cannot read. */
+export async function listChains({
+  program,
+  table,
+  parent,
+}: Pick<ChainItem, 'program' | 'table' | 'parent'>): Promise<string[] | undefined> {
+  const backend = await backendOf(program);
+  if (backend === undefined || !exists(backend, program.startsWith('ip6'), table, parent))
+    return [];
+  const { code, stdout } = await runCommand(program, ['-w', '-t', table, '-S']);
+  return code === 0 && stdout.includes(`-P ${parent} `) ? stdout.split('\n') : undefined;
+}
+
+/** @throws SysError LINK_CHANGE_FAILED */
+export async function writeChain(chain: ChainItem, isWanted: boolean): Promise<void> {
+  const listing = (await listChains(chain)) ?? [];
+  const restore = `${chain.program}-restore`;
+  const script = chainScript(chain, listing, isWanted);
+  const { code, stderr: output } = await runCommand(restore, ['-w', '--noflush'], script);
+  if (code === 0) return;
+  const reason = code === NOT_INSTALLED ? 'install nftables or iptables' : `${restore}: ${output}`;
+  throw new SysError({ code: 'LINK_CHANGE_FAILED', output }, reason);
+}
+
+/** The sizes and offsets of all legacy tables, which announce no changes. Empty if there are none. */
+export function legacyLayout(): string {
+  const layouts = [false, true].flatMap((isV6) =>
+    legacyTables(isV6).map((table) => {
+      const info = Buffer.alloc(INFO_BYTES);
+      info.write(table);
+      const fd = calls().socket(isV6 ? AF_INET6 : AF_INET, SOCK_RAW_CLOEXEC, IPPROTO_RAW);
+      calls().getsockopt(fd, isV6 ? SOL_IPV6 : SOL_IP, GET_INFO, info, int32(INFO_BYTES));
+      if (fd >= 0) closeSync(fd);
+      return info.toString('latin1');
+    }),
+  );
+  return layouts.join('');
+}

@@ -1,0 +1,245 @@
+/** Finds, applies and removes single items. */
+import { readFileSync } from 'node:fs';
+import { writeFile } from 'node:fs/promises';
+import { entryOf } from '../../../base/collections.js';
+import {
+  addBridge,
+  addRule,
+  filterProgramId,
+  findLink,
+  forgetUntranslated,
+  hasNeighbor,
+  hasRoute,
+  ignoring,
+  isolatePort,
+  type Link,
+  listAddresses,
+  listRules,
+  type Netlink,
+  type Route,
+  type Rule,
+  removeAddress,
+  removeFilter,
+  removeLink,
+  removeNeighbor,
+  removeRoute,
+  removeRule,
+  setAddress,
+  setFilter,
+  setLink,
+  setNeighbor,
+  setRoute,
+} from '../../io/index.js';
+import { hasTraces, isChainInPlace } from '../core/chains.js';
+import {
+  type ChainItem,
+  describe,
+  describeRule,
+  type HostItem,
+  type LinkItem,
+  type RouteItem,
+  type SysctlItem,
+} from '../core/items.js';
+import { type RulePriorities, rulePriorities } from '../core/rule-order.js';
+import { listChains, writeChain } from './iptables.js';
+import { deleteTable, fingerprintOf, loadTable } from './nftables.js';
+
+/** The errors of deleting what does not exist. The last two come from a kernel without IPv6. */
+const ABSENT = ['ENOENT', 'ESRCH', 'ENODEV', 'EADDRNOTAVAIL', 'EAFNOSUPPORT', 'ENOTSUP'];
+
+const sysctlPath = ({ isV6, link, name }: Pick<SysctlItem, 'isV6' | 'link' | 'name'>) =>
+  `/proc/sys/net/${isV6 ? 'ipv6' : 'ipv4'}/conf/${link}/${name}`;
+
+/** `undefined` if the link, the family or the setting does not exist. */
+export function readSysctl(setting: Parameters<typeof sysctlPath>[0]): string | undefined {
+  try {
+    return readFileSync(sysctlPath(setting), 'latin1').trim();
+  } catch {
+    return undefined;
+  }
+}
+
+function routeOf({ destination, table, via }: RouteItem, link: number): Route {
+  if (via === 'local') return { destination, table, link };
+  return via === 'direct'
+    ? { destination, table, link, isDirect: true }
+    : { destination, table, link, gateway: via, isOnLink: true };
+}
+
+/** What lasts from one reconciliation to the next. */
+export interface Memory {
+  /** The body and the fingerprint of each table, from when it was loaded. */
+  readonly tables: Map<string, string>;
+  /** The output of iptables, by program and table. It is cleared when the firewall changes. */
+  readonly listings: Map<string, Promise<string[] | undefined>>;
+  /** The names of the links that were looked at, by index. */
+  readonly linkNames: Map<number, string>;
+}
+
+export type HostReader = Pick<KernelItems, 'link' | 'listing' | 'rulePriorities'>;
+
+/** The kernel's side of one reconciliation. What several items need is read once. */
+export class KernelItems {
+  readonly #netlink: Netlink;
+  readonly #memory: Memory;
+  readonly #links = new Map<string, Link | undefined>();
+  #rules: Promise<Rule[]> | undefined;
+
+  constructor(netlink: Netlink, memory: Memory) {
+    this.#netlink = netlink;
+    this.#memory = memory;
+    netlink.filterDumps();
+  }
+
+  async rulePriorities(isV6: boolean): Promise<RulePriorities> {
+    const foreign = (await this.#listRules()).filter((rule) => rule.isV6 === isV6 && !rule.isOwn);
+    return rulePriorities(foreign.map(({ priority }) => priority));
+  }
+
+  async link(name: string): Promise<Link | undefined> {
+    if (!this.#links.has(name)) {
+      const link = await findLink(this.#netlink, name);
+      this.#links.set(name, link);
+      if (link !== undefined) this.#memory.linkNames.set(link.index, name);
+    }
+    return this.#links.get(name);
+  }
+
+  /** As `listChains`. */
+  async listing(chain: Parameters<typeof listChains>[0]): Promise<string[] | undefined> {
+    const key = `${chain.program} ${chain.table} ${chain.parent}`;
+    // The promise is kept, so that a change during the listing discards it.
+    return entryOf(this.#memory.listings, key, () => listChains(chain));
+  }
+
+  async isPresent(item: HostItem): Promise<boolean> {
+    const netlink = this.#netlink;
+    const index = await this.#indexOfLink(item);
+    if (index === undefined) return false;
+    switch (item.kind) {
+      case 'link': {
+        const link = await this.link(item.name);
+        if (link?.isUp !== true || item.portOf === undefined) return link?.isUp === true;
+        return link.master !== undefined && link.master === (await this.link(item.portOf))?.index;
+      }
+      case 'rule':
+        return (await this.#listRules()).some(
+          (rule) =>
+            rule.isOwn && rule.priority === item.priority && describeRule(rule) === describe(item),
+        );
+      case 'table':
+        return (
+          this.#memory.tables.get(describe(item)) === `${item.body}${fingerprintOf(item) ?? '?'}`
+        );
+      case 'chain':
+        return isChainInPlace(item, (await this.listing(item)) ?? []);
+      case 'sysctl':
+        return readSysctl(item) === item.value;
+      case 'address':
+        return (await listAddresses(netlink, index)).includes(item.cidr);
+      case 'route':
+        return hasRoute(netlink, routeOf(item, index));
+      case 'neighbor':
+        return hasNeighbor(netlink, index, item.address, item.mac);
+      case 'filter':
+        return (await filterProgramId(netlink, index, item.rank)) === item.programId;
+    }
+  }
+
+  /** @throws SysError */
+  async apply(item: HostItem): Promise<void> {
+    const netlink = this.#netlink;
+    switch (item.kind) {
+      case 'link':
+        return this.#applyLink(item);
+      case 'address':
+        return setAddress(netlink, netlink.indexOf(item.link), item.cidr);
+      case 'route':
+        return setRoute(netlink, routeOf(item, netlink.indexOf(item.link)));
+      case 'rule':
+        return addRule(netlink, { ...item, isOwn: true });
+      case 'neighbor':
+        return setNeighbor(netlink, netlink.indexOf(item.link), item.address, item.mac);
+      case 'filter':
+        return setFilter(netlink, netlink.indexOf(item.link), item.programFd, item.rank);
+      case 'table': {
+        const wasMissing = fingerprintOf(item) === undefined;
+        await loadTable(item);
+        this.#memory.tables.set(describe(item), `${item.body}${fingerprintOf(item)}`);
+        // Without the module for conntrack's netlink, such flows end by their timeout.
+        if (wasMissing && item.masquerades)
+          await forgetUntranslated(item.masquerades).catch(() => {});
+        return;
+      }
+      case 'chain':
+        return this.#writeChain(item, true);
+      case 'sysctl':
+        // The write may wait for the RTNL lock.
+        return writeFile(sysctlPath(item), item.value);
+    }
+  }
+
+  /** An item that does not exist is ignored. @throws SysError */
+  async remove(item: HostItem): Promise<void> {
+    const index = await this.#indexOfLink(item);
+    if (index !== undefined) await this.#remove(item, index).catch(ignoring(...ABSENT));
+  }
+
+  /** 0 for an item that belongs to no link; `undefined` if its link does not exist. */
+  async #indexOfLink(item: HostItem): Promise<number | undefined> {
+    return 'link' in item ? (await this.link(item.link))?.index : 0;
+  }
+
+  async #remove(item: HostItem, index: number): Promise<void> {
+    const netlink = this.#netlink;
+    switch (item.kind) {
+      case 'link':
+        this.#links.delete(item.name);
+        return removeLink(netlink, item.name);
+      case 'address':
+        return removeAddress(netlink, index, item.cidr);
+      case 'route':
+        return removeRoute(netlink, routeOf(item, index));
+      case 'rule':
+        this.#rules = undefined;
+        return removeRule(netlink, { ...item, isOwn: true });
+      case 'neighbor':
+        return removeNeighbor(netlink, index, item.address);
+      case 'filter':
+        return removeFilter(netlink, index, item.rank);
+      case 'table':
+        this.#memory.tables.delete(describe(item));
+        return deleteTable(item);
+      case 'chain':
+        if (hasTraces(item, (await this.listing(item)) ?? [])) await this.#writeChain(item, false);
+        return;
+      case 'sysctl': {
+        const value = readSysctl({ ...item, link: 'all' });
+        if (item.revertsToAll && value !== undefined && readSysctl(item) !== undefined)
+          await writeFile(sysctlPath(item), value);
+      }
+    }
+  }
+
+  #listRules(): Promise<Rule[]> {
+    this.#rules ??= listRules(this.#netlink);
+    return this.#rules;
+  }
+
+  async #applyLink({ name, bridgeMac, portOf }: LinkItem): Promise<void> {
+    const netlink = this.#netlink;
+    if (bridgeMac !== undefined && (await this.link(name)) === undefined)
+      await addBridge(netlink, { name, mac: bridgeMac });
+    this.#links.delete(name);
+    if (portOf !== undefined)
+      await Promise.all([
+        setLink(netlink, { name, master: netlink.indexOf(portOf) }),
+        isolatePort(netlink, name),
+      ]);
+    await setLink(netlink, { name, isUp: true });
+  }
+
+  async #writeChain(chain: ChainItem, isWanted: boolean): Promise<void> {
+    await writeChain(chain, isWanted).finally(() => this.#memory.listings.clear());
+  }
+}

@@ -1,0 +1,84 @@
+/** Looks at nftables through netlink, which is far cheaper than starting nft; linux/netfilter/nf_tables.h. */
+import { createHash } from 'node:crypto';
+import {
+  attribute,
+  decodeAttributes,
+  NETLINK_NETFILTER,
+  Netlink,
+  NLM_F_DUMP,
+  runCommand,
+  runNft,
+  text,
+} from '../../io/index.js';
+import type { TableItem } from '../core/items.js';
+
+const GET = { TABLE: 0x0a01, CHAIN: 0x0a04, RULE: 0x0a07 };
+const FAMILIES = { inet: 1, ip: 2, ip6: 10 };
+const NFGENMSG_BYTES = 4;
+/** The first attribute of tables, chains and rules is the name of the table. */
+const NFTA_TABLE = 1;
+const NFTA_CHAIN_NAME = 3;
+/** Flags of tables; name, hook and policy of chains; chain and expressions of rules. Handles and use counts vary. */
+const COMPARED = [
+  [GET.TABLE, [2]],
+  [GET.CHAIN, [NFTA_CHAIN_NAME, 4, 5]],
+  [GET.RULE, [2, 4]],
+] as const;
+
+type Family = TableItem['family'];
+
+/** Returns the objects of a table; none if it does not exist, or if nftables is not available. */
+function query(type: number, family: Family, table: string, chain?: string) {
+  const parts = [Buffer.of(FAMILIES[family], 0, 0, 0), attribute(NFTA_TABLE, text(table))];
+  if (chain !== undefined) parts.push(attribute(NFTA_CHAIN_NAME, text(chain)));
+  const flags = type === GET.TABLE || chain !== undefined ? 0 : NLM_F_DUMP;
+  let netlink: Netlink | undefined;
+  try {
+    netlink = new Netlink(undefined, NETLINK_NETFILTER);
+    // A dump of chains has those of all tables.
+    return netlink
+      .query({ what: 'list nftables', type, flags, parts })
+      .map((body) => decodeAttributes(body, NFGENMSG_BYTES))
+      .filter((values) => values.get(NFTA_TABLE)?.equals(text(table)));
+  } catch {
+    return [];
+  } finally {
+    netlink?.close();
+  }
+}
+
+export function hasNftChain(family: Family, table: string, chain: string): boolean {
+  return query(GET.CHAIN, family, table, chain).length > 0;
+}
+
+/** Changes with the table's chains and rules, so these must have no counters. `undefined` if there are no rules. */
+export function fingerprintOf({ family, name }: TableItem): string | undefined {
+  const hash = createHash('sha256');
+  for (const [type, attributes] of COMPARED) {
+    const objects = query(type, family, name);
+    if (objects.length === 0) return undefined;
+    for (const values of objects) for (const one of attributes) hash.update(values.get(one) ?? '');
+  }
+  return hash.digest('base64');
+}
+
+/** Works whether the table exists or not. */
+const deletion = ({ family, name }: TableItem) =>
+  `add table ${family} ${name}\ndelete table ${family} ${name}\n`;
+
+/** Adds or replaces a table; no packet passes between the two. @throws SysError LINK_CHANGE_FAILED */
+export function loadTable(table: TableItem): Promise<void> {
+  return runNft(`${deletion(table)}table ${table.family} ${table.name} {\n${table.body}\n}\n`);
+}
+
+export async function deleteTable(table: TableItem): Promise<void> {
+  if (query(GET.TABLE, table.family, table.name).length > 0) await runNft(deletion(table));
+}
+
+let isAvailable: Promise<boolean> | undefined;
+
+/** Whether nft is installed, and the kernel serves it. */
+export function hasNftables(): Promise<boolean> {
+  isAvailable ??= runCommand('nft', ['list tables']).then(({ code }) => code === 0);
+  return isAvailable;
+}

@@ -1,0 +1,55 @@
+/** The proxy connects to tasks from the client's own address, so its node must accept replies to any address. */
+import { CLIENT_TABLE, removeRoute, removeRule, withNetlink } from '../../io/index.js';
+import type { HostItem } from '../core/items.js';
+import type { HostState } from './host-state.js';
+
+/**
+ * Source address of neighbour solicitations on the proxy's node. The link-local address that the kernel
+ * assigns is tentative for a second.
+ */
+const SOLICITOR6 = 'fe80::9475/64';
+/** In every namespace. */
+const LOOPBACK_INDEX = 1;
+
+const ownerOf = (isV6: boolean) => `replies to the proxy:${isV6 ? 'ipv6' : 'ipv4'}`;
+const allOf = (isV6: boolean) => (isV6 ? '::/0' : '0.0.0.0/0');
+
+/**
+ * Delivers all packets from the link to this host. If `cidr` is an IPv6 address, it is also added to the link.
+ *
+ * @param cidr This node's address on the link; determines the address family.
+ * @throws If that is not possible, as on a host without IPv6.
+ */
+export async function acceptReplies(host: HostState, link: string, cidr: string): Promise<void> {
+  const isV6 = cidr.includes(':');
+  const table = CLIENT_TABLE;
+  const error = await host.follow(ownerOf(isV6), ['rules'], async (kernel): Promise<HostItem[]> => {
+    const priority = (await kernel.rulePriorities(isV6)).proxyReplies;
+    return [
+      ...(isV6 ? [cidr, SOLICITOR6] : []).map((cidr) => ({ kind: 'address', link, cidr }) as const),
+      { kind: 'route', link: 'lo', destination: allOf(isV6), table, via: 'local' },
+      { kind: 'rule', isV6, priority, inputLink: link, table },
+    ];
+  });
+  if (error === undefined) return removeFormerRule(link, isV6);
+  await host.want(ownerOf(isV6), []);
+  throw new Error(error);
+}
+
+export async function stopAcceptingReplies(host: HostState): Promise<void> {
+  await Promise.all([false, true].map((isV6) => host.want(ownerOf(isV6), [])));
+}
+
+/** Releases up to 0.2 left no record of their rules and routes. */
+export async function removeFormerReplies(link: string): Promise<void> {
+  for (const isV6 of [false, true]) {
+    await removeFormerRule(link, isV6);
+    const route = { destination: allOf(isV6), table: CLIENT_TABLE, link: LOOPBACK_INDEX };
+    await withNetlink(undefined, (netlink) => removeRoute(netlink, route)).catch(() => {});
+  }
+}
+
+async function removeFormerRule(inputLink: string, isV6: boolean): Promise<void> {
+  const rule = { isV6, inputLink, table: CLIENT_TABLE, priority: CLIENT_TABLE };
+  await withNetlink(undefined, (netlink) => removeRule(netlink, rule)).catch(() => {});
+}

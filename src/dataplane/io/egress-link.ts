@@ -1,0 +1,88 @@
+/** The link to the egress bridge, inside a task's namespace. */
+import { withoutPrefix } from '../../base/ip-address.js';
+import { listAddresses, setAddress } from './netlink/addresses.js';
+import {
+  addAlternativeName,
+  type Link,
+  listLinks,
+  loosenReversePathFilter,
+  setLink,
+} from './netlink/links.js';
+import { LOCAL_TABLE, MAIN_TABLE, setRoute } from './netlink/routes.js';
+import type { Netlink } from './netlink/socket.js';
+
+/** The alternative name of the `ethN`. Releases up to 0.2 gave the link only this name. */
+const ALTERNATIVE_NAME = 'out0';
+/** It ends in 172, so that the MACs of the usual subnets spell their addresses. */
+const MAC_PREFIX = '02:53:ac:';
+/** Higher than usual, so that any other default route of the namespace takes precedence. */
+const METRIC = 500;
+/** The group of the link, by which rules skip its routes. */
+export const EGRESS_GROUP = 9474;
+
+/**
+ * A fixed MAC for each address keeps ARP caches valid: addresses are reused, and a bridge without a MAC of its own takes the
+ * lowest of its current ports.
+ */
+export function egressMacOf(cidr: string): string {
+  const bytes = withoutPrefix(cidr).split('.').slice(1);
+  return MAC_PREFIX + bytes.map((byte) => Number(byte).toString(16).padStart(2, '0')).join(':');
+}
+
+/** The link is recognized by its MAC, because its name varies, and older kernels have no alternative names. */
+export async function findEgressLink(netlink: Netlink): Promise<Link | undefined> {
+  const links = await listLinks(netlink);
+  return links.find(({ name, mac }) => name === ALTERNATIVE_NAME || mac?.startsWith(MAC_PREFIX));
+}
+
+/** The namespace's second address on the bridge (see `addOutboundRoutes`); `undefined` if it has not joined. */
+export async function findSecondAddress(netlink: Netlink): Promise<string | undefined> {
+  const link = await findEgressLink(netlink);
+  const [first] = link === undefined ? [] : await listAddresses(netlink, link.index);
+  return first === undefined || first.includes(':') ? undefined : secondAddressOf(first);
+}
+
+/** It lies in the upper half of the subnet. */
+function secondAddressOf(cidr: string): string {
+  const [address = '', prefix] = cidr.split('/');
+  const bytes = Buffer.from(address.split('.').map(Number));
+  bytes.writeUInt32BE(bytes.readUInt32BE() + 2 ** (31 - Number(prefix)));
+  return bytes.join('.');
+}
+
+/** Prepares the link for `addDatagramRoutes`. */
+export async function markEgressLink(netlink: Netlink, name: string): Promise<void> {
+  await Promise.all([
+    setLink(netlink, { name, group: EGRESS_GROUP }),
+    // Replies to masqueraded flows arrive on this link for the ingress address.
+    loosenReversePathFilter(netlink, name),
+  ]);
+}
+
+/** Brings the link up, with an address of either family and a default route. Idempotent. */
+export async function configureEgressLink(
+  netlink: Netlink,
+  name: string,
+  cidr: string,
+  gateway: string,
+): Promise<void> {
+  const link = netlink.indexOf(name);
+  const isV6 = cidr.includes(':');
+  const route = { destination: isV6 ? '::/0' : '0.0.0.0/0', table: MAIN_TABLE, metric: METRIC };
+  await Promise.all([
+    setAddress(netlink, link, cidr),
+    setLink(netlink, { name, isUp: true }),
+    setRoute(netlink, { ...route, link, gateway }),
+    ...(isV6
+      ? []
+      : [
+          addAlternativeName(netlink, link, ALTERNATIVE_NAME),
+          markEgressLink(netlink, name),
+          setRoute(netlink, {
+            destination: `${secondAddressOf(cidr)}/32`,
+            table: LOCAL_TABLE,
+            link,
+          }),
+        ]),
+  ]);
+}

@@ -1,0 +1,44 @@
+import { once } from 'node:events';
+import { createInterface } from 'node:readline';
+import {
+  acceptReplies,
+  EgressBridge,
+  guardDataPort,
+  HostState,
+  removeHostState,
+} from '../../../src/dataplane/host/index.js';
+
+/**
+ * What an agent does to its host, run inside the host's namespace: `DATA-DIR start|stay [PID…]` or `DATA-DIR leave`.
+ * `stay` goes on repairing, and answers each line of input with the items, the problems and the log as JSON.
+ */
+const [dataDir = '', command, ...pids] = process.argv.slice(2);
+const print = (value: object) => process.stdout.write(`${JSON.stringify(value)}\n`);
+const lines: object[] = [];
+const write = (fields: object, message: string) => lines.push({ message, ...fields });
+const host = new HostState(dataDir, { debug: write, info: write, warn: write, error: write });
+if (command === 'leave') await removeHostState(host, 'overlay0');
+else {
+  await host.watch();
+  const bridge = new EgressBridge(host, {
+    subnet: process.env.SUBNET,
+    avoided: () => process.env.AVOIDED?.split(',') ?? [],
+    overlayLinks: ['overlay0'],
+  });
+  bridge.reservePorts({ tcp: [8080], udp: [4789, 7946, 53, 5060] });
+  await guardDataPort(host, 4789, ['overlay0', 'odd"name']);
+  await bridge.adopt();
+  for (const pid of pids) await bridge.join(`/proc/${pid}/ns/net`);
+  if (command === 'stay') {
+    await acceptReplies(host, 'overlay0', '10.9.0.1/24');
+    print({});
+    const input = createInterface({ input: process.stdin }).on('line', async (line) => {
+      // Listing compares with the kernel, which would hide a missing event.
+      const items = line === 'list' ? await host.list() : undefined;
+      print({ items, problems: host.problems(), log: lines.splice(0) });
+    });
+    await once(input, 'close');
+  }
+  await host.close(false);
+}
+if (command !== 'stay' && lines.length > 0) print(lines);
