@@ -3,6 +3,7 @@ import { Worker } from 'node:worker_threads';
 import { portHolder } from '../../base/io/port-holder.js';
 import { canonicalAddress } from '../../base/ip-address.js';
 import { SwarmError } from '../../base/swarm-error.js';
+import type { HostState } from '../../dataplane/host/index.js';
 import {
   type PacketIoConfig,
   type PacketIoKind,
@@ -58,6 +59,7 @@ export interface DataplaneConfig {
   readonly paths: Pick<PathPlaneConfig, 'seed' | 'dataPort' | 'relayBytesPerSecond'>;
   readonly dataDir: string;
   readonly log: Log;
+  readonly host: HostState;
   /** Gets the same tables, and is closed with the packet thread. */
   readonly kernel?: KernelPath<KernelFlows>;
   /** Turns the reason for the packet driver into that for the whole data path. */

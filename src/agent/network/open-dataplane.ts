@@ -46,18 +46,19 @@ async function openWithKernel(
   config: Config,
   onFailure: (error: Error) => void,
 ): Promise<Dataplane> {
-  const { self, io, log } = config;
+  const { self, io, log, host } = config;
   const kernel = await KernelPath.open(
     {
       nodeId: self,
       udpPort: io.udpPort,
+      host,
       onBypass: (reason) =>
         reason === undefined
           ? log.info({}, 'kernel path resumed')
           : log.warn({ reason }, 'kernel path bypassed'),
     },
-    (started, host) =>
-      new KernelFlows(started, host, (reason) =>
+    (started, kernelHost) =>
+      new KernelFlows(started, kernelHost, (reason) =>
         log.warn({ reason }, 'published ports use the proxy: the kernel path needs nftables'),
       ),
   );

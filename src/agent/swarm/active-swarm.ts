@@ -307,6 +307,7 @@ export class ActiveSwarm {
           },
           dataDir: config.dataDir,
           log,
+          host,
         },
         options.onFatal,
       );

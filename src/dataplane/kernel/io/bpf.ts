@@ -199,6 +199,13 @@ export function mapInfo(fd: number): { id: number; name: string } {
   return { id: info.readUInt32LE(4), name: info.toString('latin1', 24, info.indexOf(0, 24)) };
 }
 
+export function programId(fd: number): number {
+  // In `struct bpf_prog_info`, the type precedes the id.
+  const info = Buffer.alloc(8);
+  bpf('OBJ_GET_INFO_BY_FD', fd, info.length, info);
+  return info.readUInt32LE(4);
+}
+
 /** Opens the maps of a program. @returns Descriptors by name. */
 export function mapsOfProgram(program: number): Map<string, number> {
   const ids = Buffer.alloc(MAPS_MAX * 4);

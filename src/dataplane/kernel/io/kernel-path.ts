@@ -1,4 +1,5 @@
 import { closeSync, openSync } from 'node:fs';
+import type { HostState } from '../../host/index.js';
 import {
   boundPort,
   findLink,
@@ -39,12 +40,15 @@ const REFRESH_DELAY_MS = 20;
 export interface KernelPathOptions {
   readonly nodeId: string;
   readonly udpPort: number;
+  readonly host: HostState;
   /** Called when `bypassReason` changes. */
   readonly onBypass: (reason: string | undefined) => void;
 }
 
 /** How load balancing changes the maps and the host. Nothing runs after the kernel path has stopped. */
 export interface KernelHost {
+  /** Keeps filters and tables in place. Their owners must release them when they close. */
+  readonly state: HostState;
   /** Runs a change of the maps, unless the kernel path has failed. An error makes it fail. */
   guard(change: () => void): void;
   /** Runs a change of links or filters after the earlier ones. */
@@ -112,6 +116,7 @@ export class KernelPath<Services extends KernelServices = KernelServices> {
       this.#underlays.routeTo(address),
     );
     this.flows = createServices(started, {
+      state: options.host,
       guard: (change) => this.#guard(change),
       queue: (step) => this.#queue(step),
     });

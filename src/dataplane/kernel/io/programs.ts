@@ -1,5 +1,6 @@
 import { closeSync } from 'node:fs';
 import { availableParallelism, totalmem } from 'node:os';
+import type { HostItem } from '../../host/index.js';
 import { isErrno } from '../../io/index.js';
 import { ETHERNET_TYPE_OFFSET, ETHERTYPE_IPV4 } from '../../wire/ethernet.js';
 import { BYTECODE } from '../wire/bytecode.js';
@@ -25,6 +26,7 @@ import {
   loadProgram,
   mapsOfProgram,
   openProgram,
+  programId,
   runProgram,
 } from './bpf.js';
 
@@ -78,6 +80,12 @@ export class Programs {
         throw new Error('the kernel has no eBPF: use one with CONFIG_BPF_SYSCALL', { cause });
       throw cause;
     }
+  }
+
+  /** The item that keeps a program at the ingress of a link. */
+  filter(name: ProgramName, link: string, rank = 0): Extract<HostItem, { kind: 'filter' }> {
+    const programFd = this.fds[name];
+    return { kind: 'filter', link, rank, programFd, programId: programId(programFd) };
   }
 
   /** Since this object was created. */
