@@ -1,7 +1,7 @@
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import t, { type Test } from 'tap';
-import { clearDecapsulationFlags, skipWithoutBpf } from '../support/bpf.js';
+import { clearDecapsulationFlags, fillEndpoints, skipWithoutBpf } from '../support/bpf.js';
 import {
   type Endpoint,
   hostOf,
@@ -244,9 +244,11 @@ t.test('it is bypassed while the host has IPsec policies', { skip }, async (t) =
 });
 
 t.test('after a failure the packet thread serves old and new attachments', { skip }, async (t) => {
-  const { lab, on, a } = await world();
-  await on('node2', 'ip link del shoal-vxlan');
-  t.match((await untilDriver('native')).reason, /vxlan device was deleted.*restart the agent/);
+  const { lab, a } = await world();
+  const makeRoom = await fillEndpoints(`/run/netns/${lab.lab.node('node2').netns}`);
+  await lab.addEndpoint(t, 'node1', 'mesh', { name: 'surplus' });
+  t.match((await untilDriver('native')).reason, /kernel path is off.*restart the agent/);
+  makeRoom();
   await onEveryWire(async (name) => t.equal(await carries(t, name), 0));
   const late = await lab.addEndpoint(t, 'node2', 'mesh', { name: 'late' });
   await reaches(a, late);

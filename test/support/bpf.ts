@@ -4,7 +4,7 @@ import type { Test } from 'tap';
 import { filterProgramId, getLink, withNetlink } from '../../src/dataplane/io/index.js';
 import { createMap } from '../../src/dataplane/kernel/io/bpf.js';
 import { Programs } from '../../src/dataplane/kernel/io/programs.js';
-import { indexKey, MAPS } from '../../src/dataplane/kernel/wire/layout.js';
+import { encode, indexKey, MAPS } from '../../src/dataplane/kernel/wire/layout.js';
 
 /** Why this machine cannot run the kernel path, for tap's `skip`. A rejected program is a failure, not a reason. */
 export function skipWithoutBpf(): string | false {
@@ -63,16 +63,37 @@ export function withTunnelKey(code: Buffer, { vni = 0, sender = 0, flags = 0 }):
   ]);
 }
 
+async function adoptPrograms(netns: string): Promise<Programs> {
+  const id = await withNetlink(netns, async (netlink) =>
+    filterProgramId(netlink, (await getLink(netlink, 'shoal-vxlan')).index),
+  );
+  return new Programs(id);
+}
+
+/** Makes the kernel path in a namespace fail at its next new endpoint. @returns A function that makes room again. */
+export async function fillEndpoints(netns: string): Promise<() => void> {
+  const programs = await adoptPrograms(netns);
+  const { endpoints } = programs.maps;
+  const keyOf = (mac: number) => encode('endpoint_key', { mac });
+  let count = 0;
+  try {
+    for (; ; count++) endpoints.set(keyOf(count), encode('endpoint', {}));
+  } catch {
+    // The map is full.
+  }
+  return () => {
+    while (count > 0) endpoints.delete(keyOf(--count));
+    programs.close();
+  };
+}
+
 /**
  * Makes the programs in a namespace work as on a kernel without the flags for decapsulation, until the test ends.
  *
  * @returns A function that does it again: the agent rewrites its settings now and then.
  */
 export async function clearDecapsulationFlags(t: Test, netns: string): Promise<() => void> {
-  const id = await withNetlink(netns, async (netlink) =>
-    filterProgramId(netlink, (await getLink(netlink, 'shoal-vxlan')).index),
-  );
-  const programs = new Programs(id);
+  const programs = await adoptPrograms(netns);
   const { settings } = programs.maps;
   const original = settings.get(indexKey(0)) as Buffer;
   t.teardown(() => {

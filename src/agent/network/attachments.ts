@@ -372,19 +372,7 @@ export class Attachments {
     this.#attachments.set(saved.id, waiting);
     await this.#deps.addPort(waiting, fd);
     try {
-      const configured = configureLink(netns, {
-        name: saved.ifname,
-        mac: saved.mac,
-        mtuBytes,
-        addresses: saved.addresses,
-        transmitQueueLength: TRANSMIT_QUEUE_FRAMES,
-        // Its router solicitations and MLD reports would be flooded to every endpoint of the network.
-        omitsLinkLocal:
-          assigned !== undefined &&
-          !isIngress &&
-          !saved.addresses.some((cidr) => cidr.includes(':')),
-      });
-      await this.#convoys.configuring.join(configured);
+      await this.#convoys.configuring.join(configureInterface(waiting, network));
     } catch (error) {
       this.#attachments.delete(saved.id);
       this.#deps.removePort(waiting);
@@ -397,7 +385,22 @@ export class Attachments {
     const attachment: Attachment = { ...latest, ...transparent, state: 'up' };
     this.#attachments.set(saved.id, attachment);
     this.#deps.changed(attachment);
+    this.#deps.links.keep(waiting, () => this.#queue(() => this.#recreate(saved), saved.id));
     return attachment;
+  }
+
+  /** Creates deleted links again. @returns False if the attachment has ended, or ends with its namespace. */
+  async #recreate(saved: SavedAttachment): Promise<boolean> {
+    const attachment = this.#attachments.get(saved.id);
+    const network = this.#deps.network(saved.networkId);
+    if (attachment === undefined || network === undefined || hasLostNamespace(attachment))
+      return false;
+    const fd = await this.#deps.links.restore(attachment);
+    if (fd !== undefined) await this.#deps.addPort(attachment, fd);
+    // The attachment's own `saved` may have a derived address by now, which `#applyPorts` adds.
+    await configureInterface({ ...attachment, saved }, network);
+    await this.#applyPorts(saved.id);
+    return true;
   }
 
   async #remove(attachment: Attachment): Promise<void> {
@@ -440,6 +443,22 @@ export class Attachments {
     const requested = this.list().filter((a) => a.assigned === undefined);
     this.#deps.state.setAttachments(requested.map((a) => a.saved));
   }
+}
+
+function configureInterface(
+  { saved, netns, mtuBytes, assigned }: Attachment,
+  { isIngress }: AttachableNetwork,
+): Promise<void> {
+  return configureLink(netns, {
+    name: saved.ifname,
+    mac: saved.mac,
+    mtuBytes,
+    addresses: saved.addresses,
+    transmitQueueLength: TRANSMIT_QUEUE_FRAMES,
+    // Its router solicitations and MLD reports would be flooded to every endpoint of the network.
+    omitsLinkLocal:
+      assigned !== undefined && !isIngress && !saved.addresses.some((cidr) => cidr.includes(':')),
+  });
 }
 
 function hasLostNamespace({ netns, saved }: Attachment): boolean {

@@ -108,7 +108,7 @@ export class Dataplane {
     this.#driver = ready.driver;
     this.#reason = config.explain?.(ready.reason) ?? ready.reason;
     this.kernel = config.kernel;
-    this.links = new PortLinks(config.kernel, ready.driver === 'native', config.log);
+    this.links = new PortLinks(config.kernel, ready.driver === 'native', config);
     this.canEncrypt = ready.canEncrypt;
     this.#wakeFd = ready.wakeFd;
     this.#counters = counters;
@@ -187,7 +187,9 @@ export class Dataplane {
   /** Why that driver is used. */
   get reason(): string {
     const bypass = this.kernel?.bypassReason;
-    return bypass === undefined ? this.#reason : kernelOffReason(bypass);
+    return bypass === undefined
+      ? [this.#reason, ...(this.kernel?.limits ?? [])].join('; ')
+      : kernelOffReason(bypass);
   }
 
   /** Replaces the swarm's keys. Datagrams in flight can be decrypted while their key is in the ring. */

@@ -1,24 +1,34 @@
-import { deleteLink, openTap } from '../../dataplane/io/index.js';
+import type { HostItem, HostState } from '../../dataplane/host/index.js';
+import { deleteLink, linkNames, openTap } from '../../dataplane/io/index.js';
 import type { KernelPath } from '../../dataplane/kernel/index.js';
 import type { Log } from '../host/log.js';
 import { type Attachment, identityOf } from './attachment.js';
 
-/** Creates and deletes the interfaces of attachments: a veth on the kernel path, otherwise a TAP. */
+const ownerOf = ({ saved }: Attachment) => `attachment:${saved.id}`;
+
+/** Creates, keeps and deletes the interfaces of attachments: a veth on the kernel path, otherwise a TAP. */
 export class PortLinks {
   readonly #kernel: KernelPath | undefined;
   readonly #offloads: boolean;
   readonly #log: Log;
+  readonly #host: HostState;
 
   /** @param offloads Whether the packet driver supports segmentation offload. */
-  constructor(kernel: KernelPath | undefined, offloads: boolean, log: Log) {
+  constructor(
+    kernel: KernelPath | undefined,
+    offloads: boolean,
+    { log, host }: { readonly log: Log; readonly host: HostState },
+  ) {
     this.#kernel = kernel;
     this.#offloads = offloads;
     this.#log = log;
+    this.#host = host;
   }
 
   /** An existing interface of either kind is adopted. @returns The descriptor of a TAP for the packet thread. */
-  async open({ saved, netns }: Attachment, isEncrypted: boolean): Promise<number> {
-    const request = { netns, name: saved.ifname, offloads: this.#offloads };
+  async open(attachment: Attachment, isEncrypted: boolean): Promise<number> {
+    const { saved } = attachment;
+    const request = this.#requestOf(attachment);
     const kernel = isEncrypted ? undefined : this.#kernel;
     let failure: Error | undefined;
     const fd = await kernel?.openPort(saved.id, request).catch((error: Error) => {
@@ -36,6 +46,32 @@ export class PortLinks {
     return tap;
   }
 
+  /**
+   * Declares what a configured attachment has in the host's namespace.
+   *
+   * @param recreate Called when one of its links was deleted. It must call `restore`, and configure the interface.
+   */
+  keep(attachment: Attachment, recreate: () => Promise<boolean>): void {
+    const { saved, netns, mtuBytes } = attachment;
+    const { ifname: link, mac, addresses } = saved;
+    const items: HostItem[] = this.#kernel?.portItems(saved.id, recreate) ?? [];
+    if (netns === undefined)
+      items.push(
+        { kind: 'link', name: link, mac, mtuBytes, recreate },
+        ...addresses.map((cidr) => ({ kind: 'address', link, cidr }) as const),
+      );
+    if (items.length > 0) void this.#host.want(ownerOf(attachment), items);
+  }
+
+  /** Creates the links again that were deleted. @returns The descriptor of the TAP, if that is new. */
+  async restore(attachment: Attachment): Promise<number | undefined> {
+    const { id } = attachment.saved;
+    const request = this.#requestOf(attachment);
+    if (this.#kernel?.hasPort(id)) return this.#kernel.restorePort(id, request);
+    const exists = linkNames(request.netns).includes(request.name);
+    return exists ? undefined : openTap({ ...request, persist: true });
+  }
+
   /** Whether the interface stays when the agent stops: it carries packets meanwhile, or a task, container or published port uses it. */
   outlivesAgent({ saved, assigned }: Attachment, hasPorts: boolean): boolean {
     if (assigned !== undefined) return assigned.purpose === 'task' || hasPorts;
@@ -45,6 +81,7 @@ export class PortLinks {
   /** Never rejects. */
   async delete(attachment: Attachment): Promise<void> {
     const { saved, netns, assigned } = attachment;
+    this.#host.release(ownerOf(attachment));
     const report = (error: unknown) =>
       this.#log.debug(
         { attachment: saved.id, error: (error as Error).message },
@@ -61,5 +98,9 @@ export class PortLinks {
     const removed = kernel?.removePort(saved.id).catch(report);
     // Tasks do not wait, so that the links of many are removed together.
     if (assigned?.purpose !== 'task') await removed;
+  }
+
+  #requestOf({ saved, netns }: Attachment) {
+    return { netns, name: saved.ifname, mac: saved.mac, offloads: this.#offloads };
   }
 }

@@ -19,7 +19,14 @@ export { loadNative, nativeUnavailableReason } from './native-binding.js';
 export { listAddresses, removeAddress, setAddress } from './netlink/addresses.js';
 export { type NetworkChange, watchAddresses, watchIpsec, watchNetwork } from './netlink/changes.js';
 export { forgetUntranslated } from './netlink/conntrack.js';
-export { filterProgramId, removeFilter, setFilter } from './netlink/filters.js';
+export {
+  decodeFilterQdisc,
+  type FilterQdisc,
+  filterProgramId,
+  hasForeignFilters,
+  removeFilter,
+  setFilter,
+} from './netlink/filters.js';
 export {
   addBridge,
   addExternalVxlan,

@@ -18,6 +18,7 @@ const TUNSETIFF = 0x4004_54ca;
 const TUNSETPERSIST = 0x4004_54cb;
 const TUNSETOFFLOAD = 0x4004_54d0;
 const TUNSETVNETHDRSZ = 0x4004_54d8;
+const TUNSETIFINDEX = 0x4004_54da;
 
 const IFF_TUN = 0x0001;
 const IFF_TAP = 0x0002;
@@ -39,6 +40,8 @@ export interface TapOptions {
   readonly netns?: string | undefined;
   /** Interface name, 1 to 15 bytes. */
   readonly name: string;
+  /** Interface index of a new TAP. Default: the kernel chooses it. */
+  readonly index?: number | undefined;
   /** Receive super-frames (TSO, USO) and partial checksums from the kernel. */
   readonly offloads: boolean;
   /** Keep the TAP when its descriptor is closed, as during a restart of the agent. */
@@ -64,18 +67,24 @@ export function openTap(options: TapOptions): number {
 
 function openTapHere(options: TapOptions): number {
   const queues = options.multiQueue === true ? IFF_MULTI_QUEUE : 0;
-  return openDevice(options.name, IFF_TAP | IFF_VNET_HDR | queues, (fd) => {
+  return openDevice(options, IFF_TAP | IFF_VNET_HDR | queues, (fd) => {
     check(calls().ioctlPointer(fd, TUNSETVNETHDRSZ, int32(VNET_HEADER_BYTES)), 'TUNSETVNETHDRSZ');
     setOffloads(fd, options.offloads);
     setTapPersistence(fd, options.persist);
   });
 }
 
-function openDevice(name: string, flags: number, configure: (fd: number) => void): number {
+function openDevice(
+  { name, index }: Pick<TapOptions, 'name' | 'index'>,
+  flags: number,
+  configure: (fd: number) => void,
+): number {
   const c = calls();
   const path = '/dev/net/tun';
   const fd = check(c.open(path, O_RDWR | O_NONBLOCK | O_CLOEXEC), `open ${path}`);
   try {
+    if (index !== undefined)
+      check(c.ioctlPointer(fd, TUNSETIFINDEX, int32(index)), 'TUNSETIFINDEX');
     check(c.ioctlPointer(fd, TUNSETIFF, encodeIfreq(name, flags | IFF_NO_PI)), `TUNSETIFF ${name}`);
     configure(fd);
   } catch (error) {
@@ -87,7 +96,7 @@ function openDevice(name: string, flags: number, configure: (fd: number) => void
 
 /** Creates a TAP, or a TUN for `ip`, without offloads or virtio-net headers. It ends with the descriptor. */
 export function openPlainTap(name: string, framing: 'ethernet' | 'ip'): number {
-  return openDevice(name, framing === 'ip' ? IFF_TUN : IFF_TAP, () => {});
+  return openDevice({ name }, framing === 'ip' ? IFF_TUN : IFF_TAP, () => {});
 }
 
 function setOffloads(fd: number, offloads: boolean): void {

@@ -3,6 +3,8 @@
 export interface LinkItem {
   readonly kind: 'link';
   readonly name: string;
+  readonly mac?: string;
+  readonly mtuBytes?: number;
   /** The link is a bridge with this MAC, and is created from it. */
   readonly bridgeMac?: string;
   /** The link is an isolated port of this bridge. */

@@ -1,6 +1,8 @@
 import { addHousekeeping } from '../../../base/io/housekeeping.js';
 import {
   decodeAttributes,
+  decodeFilterQdisc,
+  type FilterQdisc,
   type Message,
   NETLINK_NETFILTER,
   Netlink,
@@ -38,6 +40,8 @@ const LEGACY_POLL_MS = 1000;
 export type HostEvent =
   /** `isPart`: a route, neighbour or filter, and not the link or an address. */
   | { readonly kind: 'link'; readonly index: number; readonly name?: string; isPart?: true }
+  /** The qdisc that holds the link's filters was deleted. */
+  | { readonly kind: 'qdisc'; readonly index: number; readonly qdisc: FilterQdisc }
   /** `lost`: the kernel has dropped events. */
   | { readonly kind: 'rules' | 'sysctls' | 'firewall' | 'lost' };
 
@@ -61,8 +65,10 @@ function eventOf({ type, body }: Message): HostEvent {
       const link = decodeAttributes(body, RTMSG_BYTES).get(RTA_OIF)?.readUInt32LE() ?? 0;
       return { kind: 'link', index: link, isPart: true };
     }
-    default:
-      return { kind: 'link', index, isPart: true };
+    default: {
+      const qdisc = type === RTM.DELQDISC ? decodeFilterQdisc(body) : undefined;
+      return qdisc ? { kind: 'qdisc', index, qdisc } : { kind: 'link', index, isPart: true };
+    }
   }
 }
 

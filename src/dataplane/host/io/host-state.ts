@@ -17,6 +17,8 @@ import { HostRecord } from './record.js';
 
 /** Events come in bursts, and Shoal's own changes cause some. */
 const EVENT_DELAY_MS = 100;
+/** The script of a shaper deletes a link's qdisc and then adds its own, which fails if Shoal was faster. */
+const QDISC_DELAY_MS = 500;
 /** The sweep finds what no event announces, such as most sysctls. */
 const SWEEP_INTERVAL_MS = 60_000;
 /** A node with many tasks looks at their links in turn. */
@@ -62,7 +64,12 @@ export class HostState {
   readonly #unwanted: [owner: string, items: HostItem[]][] = [];
   /** Owners whose recorded items are still those of the previous agent. */
   readonly #inherited: Set<string>;
-  readonly #memory: Memory = { tables: new Map(), listings: new Map(), linkNames: new Map() };
+  readonly #memory: Memory = {
+    tables: new Map(),
+    listings: new Map(),
+    linkNames: new Map(),
+    qdiscs: new Map(),
+  };
   readonly #recreating = new Set<Entry>();
   readonly #stops: (() => void)[] = [];
   #running: Promise<void> = Promise.resolve();
@@ -202,6 +209,11 @@ export class HostState {
     else if (event.kind === 'firewall') {
       this.#memory.listings.clear();
       this.#touch(['tables', 'chains']);
+    } else if (event.kind === 'qdisc') {
+      const name = this.#memory.linkNames.get(event.index);
+      if (name === undefined) return;
+      if (!isShoalLink(name)) this.#memory.qdiscs.set(name, event.qdisc);
+      setTimeout(() => this.#touch([`link ${name}`]), QDISC_DELAY_MS).unref();
     } else if (event.kind !== 'link') this.#touch([event.kind]);
     else {
       const names = [event.name, this.#memory.linkNames.get(event.index)].flatMap(

@@ -5,6 +5,7 @@ import { entryOf } from '../../../base/collections.js';
 import {
   addBridge,
   addRule,
+  type FilterQdisc,
   filterProgramId,
   findLink,
   forgetUntranslated,
@@ -74,6 +75,8 @@ export interface Memory {
   readonly listings: Map<string, Promise<string[] | undefined>>;
   /** The names of the links that were looked at, by index. */
   readonly linkNames: Map<number, string>;
+  /** The qdisc that was deleted last, by link name. A shaper's script can delete and add only its own kind. */
+  readonly qdiscs: Map<string, FilterQdisc>;
 }
 
 export type HostReader = Pick<KernelItems, 'link' | 'listing' | 'rulePriorities'>;
@@ -119,7 +122,10 @@ export class KernelItems {
     switch (item.kind) {
       case 'link': {
         const link = await this.link(item.name);
-        if (link?.isUp !== true || item.portOf === undefined) return link?.isUp === true;
+        if (link?.isUp !== true) return false;
+        const { mac = link.mac, mtuBytes = link.mtuBytes } = item;
+        if (mac !== link.mac || mtuBytes !== link.mtuBytes) return false;
+        if (item.portOf === undefined) return true;
         return link.master !== undefined && link.master === (await this.link(item.portOf))?.index;
       }
       case 'rule':
@@ -160,8 +166,11 @@ export class KernelItems {
         return addRule(netlink, { ...item, isOwn: true });
       case 'neighbor':
         return setNeighbor(netlink, netlink.indexOf(item.link), item.address, item.mac);
-      case 'filter':
-        return setFilter(netlink, netlink.indexOf(item.link), item.programFd, item.rank);
+      case 'filter': {
+        const { link, programFd, rank } = item;
+        const qdisc = this.#memory.qdiscs.get(link);
+        return setFilter(netlink, netlink.indexOf(link), programFd, rank, 'ingress', qdisc);
+      }
       case 'table': {
         const wasMissing = fingerprintOf(item) === undefined;
         await loadTable(item);
@@ -226,9 +235,10 @@ export class KernelItems {
     return this.#rules;
   }
 
-  async #applyLink({ name, bridgeMac, portOf }: LinkItem): Promise<void> {
+  async #applyLink({ name, mac, mtuBytes, bridgeMac, portOf }: LinkItem): Promise<void> {
     const netlink = this.#netlink;
-    if (bridgeMac !== undefined && (await this.link(name)) === undefined)
+    const found = await this.link(name);
+    if (bridgeMac !== undefined && found === undefined)
       await addBridge(netlink, { name, mac: bridgeMac });
     this.#links.delete(name);
     if (portOf !== undefined)
@@ -236,7 +246,13 @@ export class KernelItems {
         setLink(netlink, { name, master: netlink.indexOf(portOf) }),
         isolatePort(netlink, name),
       ]);
-    await setLink(netlink, { name, isUp: true });
+    // Setting even the same MAC deletes the link's permanent neighbours.
+    await setLink(netlink, {
+      name,
+      mac: mac === found?.mac ? undefined : mac,
+      mtuBytes,
+      isUp: true,
+    });
   }
 
   async #writeChain(chain: ChainItem, isWanted: boolean): Promise<void> {

@@ -8,7 +8,14 @@ const GROUPS = [1, 4, 5, 7, 8, 11, 19];
 /** RTNLGRP_IPV4_IFADDR, IPV6_IFADDR. */
 const ADDRESS_GROUPS = [5, 9];
 const RT_SCOPE_LINK = 253;
-const RTM = { NEWLINK: 16, DELLINK: 17, NEWQDISC: 36, DELQDISC: 37, DELTFILTER: 45 };
+const RTM = {
+  NEWLINK: 16,
+  DELLINK: 17,
+  NEWQDISC: 36,
+  DELQDISC: 37,
+  NEWTFILTER: 44,
+  DELTFILTER: 45,
+};
 
 // linux/xfrm.h
 const NETLINK_XFRM = 6;
@@ -17,7 +24,7 @@ const XFRM_MSG_GETSPDINFO = 0x25;
 const XFRMA_SPD_INFO = 1;
 
 export type NetworkChange =
-  | { readonly kind: 'link' | 'filter-removed'; readonly index: number }
+  | { readonly kind: 'link' | 'filter-added' | 'filter-removed'; readonly index: number }
   /** A route, rule or address. */
   | { readonly kind: 'routes'; readonly isIpv6: boolean };
 
@@ -25,6 +32,7 @@ function changeOf({ type, body }: Message): NetworkChange | undefined {
   const index = body.readUInt32LE(4);
   if (type === RTM.NEWLINK || type === RTM.DELLINK) return { kind: 'link', index };
   if (type === RTM.DELQDISC || type === RTM.DELTFILTER) return { kind: 'filter-removed', index };
+  if (type === RTM.NEWTFILTER) return { kind: 'filter-added', index };
   return type < RTM.NEWQDISC ? { kind: 'routes', isIpv6: body[0] === AF_INET6 } : undefined;
 }
 

@@ -90,6 +90,8 @@ export interface Link {
 /** `undefined` leaves a setting unchanged. */
 export interface LinkSettings {
   readonly name: string;
+  /** Only for a new link. Default: the kernel chooses it. */
+  readonly index?: number | undefined;
   /** `02:42:0a:00:00:02`. */
   readonly mac?: string | undefined;
   readonly mtuBytes?: number | undefined;
@@ -110,7 +112,7 @@ function encodeSettings(settings: LinkSettings): Buffer[] {
   const number = (type: number, value: number | undefined) =>
     value === undefined ? [] : [attribute(type, u32(value))];
   return [
-    header(0, isUp ? IFF_UP : 0),
+    header(settings.index, isUp ? IFF_UP : 0),
     attribute(IFLA.IFNAME, text(name)),
     ...(mac ? [attribute(IFLA.ADDRESS, Buffer.from(mac.replaceAll(':', ''), 'hex'))] : []),
     ...number(IFLA.MTU, settings.mtuBytes),

@@ -1,5 +1,6 @@
 /** The links of the kernel path in the agent's namespace. They outlive the agent, and are found by name. */
 import { closeSync, openSync, write } from 'node:fs';
+import type { HostItem } from '../../host/index.js';
 import {
   addExternalVxlan,
   findLink,
@@ -7,6 +8,7 @@ import {
   listLinks,
   lockNamespace,
   type Netlink,
+  openTap,
   removeFilter,
   removeLinks,
   runNft,
@@ -15,6 +17,7 @@ import {
   withNetlink,
 } from '../../io/index.js';
 import { CONSTANTS } from '../wire/layout.js';
+import type { Programs } from './programs.js';
 
 export const DEVICE_NAME = 'shoal-vxlan';
 export const BALANCER_NAME = 'shoal-flows';
@@ -61,14 +64,34 @@ async function disableIpv6(name: string): Promise<void> {
   closeSync(fd);
 }
 
+/**
+ * The items that keep one of these links in place. The maps and the flows name links by index, so `recreate` must give
+ * the new link the index of the old one.
+ */
+export function linkItems(
+  filter: ReturnType<Programs['filter']>,
+  recreate: () => Promise<boolean>,
+): HostItem[] {
+  return [{ kind: 'link', name: filter.link, mtuBytes: LINK_MTU_BYTES, recreate }, filter];
+}
+
+export const openBalancer = (index?: number) =>
+  openTap({ name: BALANCER_NAME, index, offloads: false, persist: true });
+
 /** Creates or adopts the vxlan device. @returns Its index. @throws SysError `EADDRINUSE` */
 export async function raiseDevice(
   netlink: Netlink,
   udpPort: number,
   program: number,
+  index?: number,
 ): Promise<number> {
   if ((await findLink(netlink, DEVICE_NAME)) === undefined)
-    await addExternalVxlan(netlink, { name: DEVICE_NAME }, udpPort, CONSTANTS.SOURCE_PORT_MIN);
+    await addExternalVxlan(
+      netlink,
+      { name: DEVICE_NAME, index },
+      udpPort,
+      CONSTANTS.SOURCE_PORT_MIN,
+    );
   return raiseLink(netlink, DEVICE_NAME, program);
 }
 

@@ -1,13 +1,10 @@
 import { closeSync, openSync } from 'node:fs';
-import type { HostState } from '../../host/index.js';
+import type { HostItem, HostState } from '../../host/index.js';
 import {
   boundPort,
-  findLink,
-  ignoring,
   listLinks,
   type Netlink,
   type NetworkChange,
-  setFilter,
   type VtepSource,
   watchIpsec,
   watchNetwork,
@@ -24,7 +21,16 @@ import {
   type KernelDrops,
 } from '../wire/layout.js';
 import { attachSocketLookup } from './bpf.js';
-import { BALANCER_NAME, removeDevices, tagOf } from './devices.js';
+import {
+  BALANCER_NAME,
+  DEVICE_NAME,
+  linkItems,
+  openBalancer,
+  raiseDevice,
+  raiseLink,
+  removeDevices,
+  tagOf,
+} from './devices.js';
 import { type Started, start } from './start.js';
 import { Underlays } from './underlays.js';
 import { type VethRequest, Veths } from './veths.js';
@@ -36,6 +42,7 @@ const SETTLE_CHECK_INTERVAL_MS = 100;
 const REFRESH_INTERVAL_MS = 30_000;
 /** Route changes come in bursts. */
 const REFRESH_DELAY_MS = 20;
+const OWNER = 'kernel path';
 
 export interface KernelPathOptions {
   readonly nodeId: string;
@@ -60,6 +67,8 @@ export interface KernelServices {
   apply(update: TablesUpdate): void;
   /** Sets the veth of the host's attachment to the ingress network. */
   setEntry(veth: number): void;
+  /** Takes the descriptor of a new balancer TAP, and closes that of the deleted one. */
+  replaceTap(fd: number): void;
   /** Whether it has a filter on this link. */
   hasLink(index: number): boolean;
   restoreFilter(index: number): void;
@@ -84,6 +93,7 @@ export class KernelPath<Services extends KernelServices = KernelServices> {
   readonly flows: Services;
   readonly #veths: Veths;
   readonly #started: Started;
+  readonly #host: HostState;
   readonly #onBypass: KernelPathOptions['onBypass'];
   readonly #tables: KernelTables;
   readonly #adopted: AdoptedIdentities;
@@ -91,6 +101,8 @@ export class KernelPath<Services extends KernelServices = KernelServices> {
   readonly #stops: (() => void)[] = [];
   /** Address families whose routes must be looked up again; true: IPv6. */
   readonly #staleFamilies = new Set<boolean>();
+  /** Underlays whose filters are about to be listed. */
+  readonly #unchecked = new Set<number>();
   #agentPorts = { agent_port4: 0, agent_port6: 0 };
   #work: Promise<void> = Promise.resolve();
   #settling: NodeJS.Timeout | undefined;
@@ -108,9 +120,10 @@ export class KernelPath<Services extends KernelServices = KernelServices> {
   ) {
     const { programs } = started;
     this.#started = started;
+    this.#host = options.host;
     this.#onBypass = options.onBypass;
     this.#veths = new Veths(programs, () => this.#settling?.refresh());
-    this.#underlays = new Underlays(programs, (index) => this.#attach(index));
+    this.#underlays = new Underlays(programs, options.host, (index) => this.#checkFilters(index));
     this.#adopted = new AdoptedIdentities(programs.maps);
     this.#tables = new KernelTables(programs.maps, options.udpPort, (address) =>
       this.#underlays.routeTo(address),
@@ -138,6 +151,11 @@ export class KernelPath<Services extends KernelServices = KernelServices> {
     );
   }
 
+  /** Why some packets may go through the packet thread although the kernel path is in use. */
+  get limits(): readonly string[] {
+    return this.#underlays.limits;
+  }
+
   /** Diverts punted datagrams to the packet thread's sockets, and starts to follow the host's network. */
   connect(sockets: readonly (number | undefined)[]): void {
     const { maps, fds } = this.#started.programs;
@@ -150,13 +168,17 @@ export class KernelPath<Services extends KernelServices = KernelServices> {
     this.#stops.push(() => closeSync(netns));
     const link = attachSocketLookup(fds.select_socket, netns);
     this.#settling = setTimeout(() => this.#queue((netlink) => this.#settle(netlink)), SETTLE_MS);
-    const refreshing = setInterval(() => this.#refreshSoon(false, true), REFRESH_INTERVAL_MS);
+    const refreshing = setInterval(() => {
+      this.#refreshSoon(false, true);
+      for (const index of this.#underlays.indexes()) this.#checkFilters(index);
+    }, REFRESH_INTERVAL_MS);
     this.#stops.push(
       () => closeSync(link),
       () => this.#stopSettling(),
       () => clearInterval(refreshing),
     );
     this.#stops.push(watchNetwork((change) => this.#onChange(change)));
+    this.#keepDevices();
   }
 
   /**
@@ -205,6 +227,16 @@ export class KernelPath<Services extends KernelServices = KernelServices> {
     return undefined;
   }
 
+  /** As `Veths.items`. */
+  portItems(id: string, recreate: () => Promise<boolean>): HostItem[] {
+    return this.#veths.items(id, recreate);
+  }
+
+  /** As `Veths.restore`. */
+  restorePort(id: string, request: VethRequest): Promise<number | undefined> {
+    return this.#veths.restore(id, request);
+  }
+
   hasPort(id: string): boolean {
     return this.#veths.get(id) !== undefined;
   }
@@ -250,6 +282,7 @@ export class KernelPath<Services extends KernelServices = KernelServices> {
   /** The programs stay and forward if an attachment still has its veth. @param forget Removes them regardless. */
   async close(forget: boolean): Promise<void> {
     this.freeze();
+    this.#host.release(OWNER);
     for (const stop of this.#stops.splice(0)) stop();
     await Promise.all([this.#work, this.#veths.removed()]);
     this.#lastCounters = this.counters();
@@ -285,31 +318,47 @@ export class KernelPath<Services extends KernelServices = KernelServices> {
 
   #onChange(change: NetworkChange): void {
     if (change.kind === 'routes') this.#refreshSoon(change.isIpv6);
-    else if ([this.#started.settings.device, this.#started.balancer.index].includes(change.index))
-      this.#queue((netlink) => this.#checkDevice(netlink));
-    else if (change.kind === 'filter-removed') this.#attach(change.index);
-    else if (this.#underlays.has(change.index) || this.flows.hasLink(change.index))
+    else if (change.kind !== 'link') {
+      if (change.kind === 'filter-removed') this.flows.restoreFilter(change.index);
+      this.#checkFilters(change.index);
+    } else if (this.#underlays.has(change.index) || this.flows.hasLink(change.index))
       this.#refreshSoon(false, true);
   }
 
-  /** Also restores a filter that another tool has removed. */
-  #attach(index: number): void {
-    this.flows.restoreFilter(index);
-    const program = this.#veths.programOf(index);
-    if (program !== undefined)
-      this.#queue((netlink) => setFilter(netlink, index, program).catch(ignoring('ENODEV')));
-    else if (this.#underlays.has(index))
-      this.#queue((netlink) => this.#underlays.attach(netlink, index));
+  #checkFilters(index: number): void {
+    if (!this.#underlays.has(index) || this.#unchecked.has(index)) return;
+    this.#unchecked.add(index);
+    this.#queue(async (netlink) => {
+      this.#unchecked.delete(index);
+      await this.#underlays.checkFilters(netlink, index);
+      this.#writeSettings();
+    });
   }
 
-  async #checkDevice(netlink: Netlink): Promise<void> {
+  #keepDevices(): void {
     const { settings, programs, balancer } = this.#started;
-    if (!(await findLink(netlink, settings.device))?.isUp)
-      throw new Error('its vxlan device was deleted or set down');
-    await setFilter(netlink, settings.device, programs.fds.from_device);
-    if (!(await findLink(netlink, balancer.index))?.isUp)
-      throw new Error(`its link ${BALANCER_NAME} was deleted or set down`);
-    await setFilter(netlink, balancer.index, programs.fds.from_balancer);
+    // The host's state reports an error and tries again, so it does not make the kernel path fail.
+    const recreate = (step: (netlink: Netlink) => Promise<unknown>) => () => {
+      const done = this.#work.then(() =>
+        this.#isFrozen ? false : withNetlink(undefined, step).then(() => true),
+      );
+      this.#work = done.then(
+        () => {},
+        () => {},
+      );
+      return done;
+    };
+    const device = recreate((netlink) =>
+      raiseDevice(netlink, settings.udp_port, programs.fds.from_device, settings.device),
+    );
+    const tap = recreate((netlink) => {
+      this.flows.replaceTap(openBalancer(balancer.index));
+      return raiseLink(netlink, BALANCER_NAME, programs.fds.from_balancer);
+    });
+    void this.#host.want(OWNER, [
+      ...linkItems(programs.filter('from_device', DEVICE_NAME), device),
+      ...linkItems(programs.filter('from_balancer', BALANCER_NAME), tap),
+    ]);
   }
 
   #refreshSoon(...families: boolean[]): void {

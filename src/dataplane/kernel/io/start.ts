@@ -6,7 +6,6 @@ import {
   findLink,
   isErrno,
   type Netlink,
-  openTap,
   portTaken,
   withNetlink,
 } from '../../io/index.js';
@@ -15,6 +14,7 @@ import {
   BALANCER_NAME,
   DEVICE_NAME,
   lockKernelPath,
+  openBalancer,
   raiseDevice,
   raiseLink,
   removeDevices,
@@ -45,7 +45,7 @@ export async function start(nodeId: string, udpPort: number): Promise<Started> {
     return await withNetlink(undefined, async (netlink) => {
       programs = await load(netlink, owner, udpPort);
       const device = await raiseDevice(netlink, udpPort, programs.fds.from_device);
-      fd = openTap({ name: BALANCER_NAME, offloads: false, persist: true });
+      fd = openBalancer();
       const index = await raiseLink(netlink, BALANCER_NAME, programs.fds.from_balancer);
       return {
         lock,

@@ -1,14 +1,15 @@
 import { isDeepStrictEqual } from 'node:util';
+import type { HostState } from '../../host/index.js';
 import {
   chooseSource,
+  filterProgramId,
   findRoute,
-  isErrno,
+  hasForeignFilters,
   type Link,
   Netlink,
   NO_SOURCE,
   queryLink,
   removeFilter,
-  setFilter,
   type VtepSource,
 } from '../../io/index.js';
 import { parseAddress } from '../../wire/address.js';
@@ -18,24 +19,45 @@ import { indexKey, PRESENT } from '../wire/layout.js';
 import { isOwnLink, RECEIVE_FILTER } from './devices.js';
 import type { Programs } from './programs.js';
 
+const ownerOf = (index: number) => `underlay:${index}`;
+
 /**
  * The routes to the VTEPs, and the receive programs on the links that they use. Datagrams that arrive on other
  * links go to the packet thread.
  */
 export class Underlays {
   readonly #programs: Programs;
-  readonly #onNewLink: (index: number) => void;
+  readonly #host: HostState;
+  readonly #onFilters: (index: number) => void;
   readonly #queries = new Netlink();
   readonly #map: Mirror;
   readonly #routes = new Map<string, UnderlayRoute | undefined>();
   readonly #links = new Map<number, Link>();
+  /** Links that have tc filters of other programs. */
+  readonly #filtered = new Set<number>();
   #source = NO_SOURCE;
 
-  /** @param onNewLink Must lead to a call of `attach`. */
-  constructor(programs: Programs, onNewLink: (index: number) => void) {
+  /** @param onFilters Must lead to a call of `checkFilters`. */
+  constructor(programs: Programs, host: HostState, onFilters: (index: number) => void) {
     this.#programs = programs;
-    this.#onNewLink = onNewLink;
+    this.#host = host;
+    this.#onFilters = onFilters;
     this.#map = new Mirror(programs.maps.underlays);
+  }
+
+  /** The links on which received datagrams may miss the receive program, each with the reason. */
+  get limits(): string[] {
+    return [...this.#links.values()].flatMap(({ index, name, framing }) => {
+      if (framing === 'other')
+        return `${name} is neither Ethernet nor plain IP, so what it receives goes through the agent`;
+      return this.#filtered.has(index)
+        ? `${name} has tc filters of another program, and what they take goes through the agent`
+        : [];
+    });
+  }
+
+  indexes(): number[] {
+    return [...this.#links.keys()];
   }
 
   has(index: number): boolean {
@@ -73,15 +95,17 @@ export class Underlays {
     return changed;
   }
 
-  async attach(netlink: Netlink, index: number): Promise<void> {
-    const framing = this.#links.get(index)?.framing;
-    if (framing === undefined || framing === 'other') return;
-    try {
-      await setFilter(netlink, index, this.#programs.fds[`from_${framing}`], RECEIVE_FILTER);
-      this.#map.write(indexKey(index), PRESENT);
-    } catch (error) {
-      if (!isErrno(error, 'ENODEV')) throw error;
-    }
+  /**
+   * The vxlan device may get a link's datagrams only if the receive program sees them all, because it drops what only the
+   * packet thread can deliver. A shaper passes packets to the host without the filters behind its own.
+   */
+  async checkFilters(netlink: Netlink, index: number): Promise<void> {
+    const isAttached = (await filterProgramId(netlink, index, RECEIVE_FILTER)) !== undefined;
+    const isFiltered = await hasForeignFilters(netlink, index);
+    if (!this.has(index)) return;
+    if (isFiltered) this.#filtered.add(index);
+    else this.#filtered.delete(index);
+    this.#map.write(indexKey(index), isAttached && !isFiltered ? PRESENT : undefined);
   }
 
   /** Removes an earlier agent's program from the links that no route uses. */
@@ -93,6 +117,7 @@ export class Underlays {
   }
 
   close(): void {
+    for (const index of this.#links.keys()) this.#host.release(ownerOf(index));
     this.#queries.close();
   }
 
@@ -126,12 +151,17 @@ export class Underlays {
     const link = queryLink(this.#queries, index);
     if (link === undefined) {
       this.#links.delete(index);
+      this.#filtered.delete(index);
+      this.#host.release(ownerOf(index));
       this.#map.write(indexKey(index), undefined);
       return undefined;
     }
-    const isNew = !this.has(index);
+    const { name, framing } = link;
+    if (this.#links.get(index)?.name !== name && framing !== 'other') {
+      const filter = this.#programs.filter(`from_${framing}`, name, RECEIVE_FILTER);
+      void this.#host.want(ownerOf(index), [filter]).then(() => this.#onFilters(index));
+    }
     this.#links.set(index, link);
-    if (isNew) this.#onNewLink(index);
     return link;
   }
 }

@@ -1,5 +1,6 @@
 import { randomBytes } from 'node:crypto';
 import { closeSync } from 'node:fs';
+import type { HostItem } from '../../host/index.js';
 import {
   addVeth,
   findLink,
@@ -12,7 +13,15 @@ import {
   withNetlink,
 } from '../../io/index.js';
 import type { PortLinks } from '../core/kernel-tables.js';
-import { LINK_MTU_BYTES, raiseLink, TAG_BYTES, tagOf, tapName, vethName } from './devices.js';
+import {
+  LINK_MTU_BYTES,
+  linkItems,
+  raiseLink,
+  TAG_BYTES,
+  tagOf,
+  tapName,
+  vethName,
+} from './devices.js';
 import type { Programs } from './programs.js';
 
 export interface VethRequest {
@@ -20,6 +29,8 @@ export interface VethRequest {
   readonly netns: string | undefined;
   /** Of the endpoint's interface. */
   readonly name: string;
+  /** It is given at creation, because udev replaces a random one. */
+  readonly mac: string;
   /** As in `TapOptions`. */
   readonly offloads: boolean;
 }
@@ -43,13 +54,14 @@ export class Veths {
     return this.#ports.get(id);
   }
 
-  /** The program that belongs on a link, if that is a veth or TAP of a port. */
-  programOf(index: number): number | undefined {
-    for (const { veth, tap } of this.#ports.values()) {
-      if (index === veth) return this.#programs.fds.from_endpoint;
-      if (index === tap) return this.#programs.fds.from_agent;
-    }
-    return undefined;
+  /** The items that keep a port's links in place. @param recreate Must lead to a call of `restore`. */
+  items(id: string, recreate: () => Promise<boolean>): HostItem[] {
+    const tag = this.#ports.get(id)?.tag;
+    if (tag === undefined) return [];
+    return [
+      this.#programs.filter('from_agent', tapName(tag)),
+      this.#programs.filter('from_endpoint', vethName(tag)),
+    ].flatMap((filter) => linkItems(filter, recreate));
   }
 
   /**
@@ -68,18 +80,31 @@ export class Veths {
       this.#tags.add(tag);
       try {
         if (inner) this.#onAdopt();
-        else
-          await addVeth(
-            netlink,
-            { name: vethName(tag), mtuBytes: LINK_MTU_BYTES },
-            { name },
-            netns,
-          );
+        else await addPair(netlink, tag, request);
         return await this.#raise(netlink, id, tag, request);
       } catch (error) {
         await this.#remove([tag]);
         throw error;
       }
+    });
+  }
+
+  /**
+   * Creates those links of a port again that were deleted. The endpoint's interface is not configured.
+   *
+   * @returns The descriptor of the TAP, if that is new.
+   */
+  restore(id: string, request: VethRequest): Promise<number | undefined> {
+    return withNetlink(undefined, async (netlink) => {
+      const port = this.#ports.get(id);
+      if (port === undefined) return undefined;
+      const { tag, veth, tap } = port;
+      if ((await findLink(netlink, vethName(tag))) === undefined) {
+        await addPair(netlink, tag, request, veth);
+        await raiseLink(netlink, vethName(tag), this.#programs.fds.from_endpoint);
+      }
+      const hasTap = (await findLink(netlink, tapName(tag))) !== undefined;
+      return hasTap ? undefined : this.#raise(netlink, id, tag, request, tap);
     });
   }
 
@@ -113,12 +138,13 @@ export class Veths {
     id: string,
     tag: string,
     { netns, offloads }: VethRequest,
+    tapIndex?: number,
   ): Promise<number> {
     const { fds } = this.#programs;
     const isOnHost =
       netns === undefined || netnsIdentity(netns) === netnsIdentity('/proc/self/ns/net');
     // Persistent: closing the last descriptor would otherwise block the packet thread while the link is deleted.
-    const fd = openTap({ name: tapName(tag), offloads, persist: true });
+    const fd = openTap({ name: tapName(tag), index: tapIndex, offloads, persist: true });
     try {
       const [tap, veth] = await Promise.all([
         raiseLink(netlink, tapName(tag), fds.from_agent),
@@ -145,6 +171,20 @@ export class Veths {
     this.#removal = removal.catch(() => {});
     return removal;
   }
+}
+
+function addPair(
+  netlink: Netlink,
+  tag: string,
+  { netns, name, mac }: VethRequest,
+  index?: number,
+): Promise<void> {
+  return addVeth(
+    netlink,
+    { name: vethName(tag), index, mtuBytes: LINK_MTU_BYTES },
+    { name, mac },
+    netns,
+  );
 }
 
 async function tagOfPeer(netlink: Netlink, inner: Link): Promise<string | undefined> {

@@ -8,12 +8,14 @@ const NO_OFFLOADS = Buffer.alloc(VNET_HEADER_BYTES);
 /** The agent's end of the TAP on which the programs ask about flows. */
 export class BalancerTap {
   readonly #fd: number;
+  readonly #onFrame: (frame: Buffer) => void;
   readonly #poll: ReturnType<typeof koffi.node.poll>;
 
   /** Takes the descriptor. @param onFrame The frame is valid during the call. */
   constructor(fd: number, onFrame: (frame: Buffer) => void) {
     const bytes = Buffer.alloc(1 << 17);
     this.#fd = fd;
+    this.#onFrame = onFrame;
     this.#poll = koffi.node.poll(fd, { readable: true }, () => {
       for (let i = 0; i < FRAMES_PER_TURN; i++) {
         const length = calls().read(fd, bytes, bytes.length);
@@ -30,6 +32,12 @@ export class BalancerTap {
     } catch {
       // As any lost packet. A link that is down or deleted is noticed through netlink.
     }
+  }
+
+  /** Closes this TAP. @returns One with the same listener. */
+  replace(fd: number): BalancerTap {
+    this.close();
+    return new BalancerTap(fd, this.#onFrame);
   }
 
   close(): void {

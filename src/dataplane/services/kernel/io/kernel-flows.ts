@@ -38,7 +38,7 @@ export class KernelFlows implements FlowOffload, KernelServices {
   readonly #outputDrops = new OutputDrops();
   readonly #parts: FlowParts;
   readonly #sweep: FlowSweep;
-  readonly #tap: BalancerTap;
+  #tap: BalancerTap;
   readonly #ring: EventRing;
   readonly #poll: ReturnType<typeof koffi.node.poll>;
   readonly #sweeps: NodeJS.Timeout;
@@ -100,6 +100,10 @@ export class KernelFlows implements FlowOffload, KernelServices {
 
   restoreFilter(index: number): void {
     if (this.#externalDevices.forget(index)) this.refreshLinks();
+  }
+
+  replaceTap(fd: number): void {
+    this.#tap = this.#tap.replace(fd);
   }
 
   refreshLinks(): void {
