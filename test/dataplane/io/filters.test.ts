@@ -49,7 +49,7 @@ t.test('a qdisc is removed only if Shoal has added it and it is unused', { skip 
     if (before) tc(before);
     for (const rank of [RECEIVE_FILTER, GATE_FILTER, RECEIVE_FILTER]) await set(rank);
     await removeFilter(netlink, LO, RECEIVE_FILTER);
-    t.same(kinds(), ['bpf'], `${name}: the other filter stays`);
+    t.same(kinds(), ['bpf', 'bpf'], `${name}: the other filter and its anchor stay`);
     if (meanwhile) tc(meanwhile);
     await removeFilter(netlink, LO, GATE_FILTER);
     t.equal(qdisc(), expected, name);
@@ -57,15 +57,22 @@ t.test('a qdisc is removed only if Shoal has added it and it is unused', { skip 
 });
 
 t.test('the filters of other programs come first, whenever they are added', { skip }, async (t) => {
-  const { netlink, tc, set, kinds } = makeHost(t);
-  tc('qdisc add dev lo handle ffff: ingress');
-  await set(RECEIVE_FILTER);
-  t.notOk(await hasForeignFilters(netlink, LO));
-  tc(`filter add dev lo parent ffff: ${MATCH_ALL}`);
-  tc(`filter add dev lo parent ffff: prio 49152 ${MATCH_ALL}`);
-  await set(GATE_FILTER);
-  t.same(kinds(), ['u32', 'u32', 'bpf', 'bpf']);
-  t.ok(await hasForeignFilters(netlink, LO));
+  for (const [first, second] of [
+    [RECEIVE_FILTER, GATE_FILTER],
+    [GATE_FILTER, RECEIVE_FILTER],
+  ] as const) {
+    const { netlink, tc, set, kinds } = makeHost(t);
+    tc('qdisc add dev lo handle ffff: ingress');
+    await set(first);
+    t.notOk(await hasForeignFilters(netlink, LO));
+    tc(`filter add dev lo parent ffff: ${MATCH_ALL}`);
+    t.ok(await hasForeignFilters(netlink, LO));
+    tc(`filter add dev lo parent ffff: prio 49152 ${MATCH_ALL}`);
+    await set(second);
+    t.match(kinds().join(' '), /^u32 u32( bpf){2,3}$/);
+    for (const rank of [first, second]) await removeFilter(netlink, LO, rank);
+    t.same(kinds(), ['u32', 'u32']);
+  }
 });
 
 t.test('the filter and the qdisc of release 0.2 are taken over', { skip }, async (t) => {

@@ -22,7 +22,7 @@ const RTM_GETTFILTER = 46;
 const RTM_NEWCHAIN = 100;
 const RTM_GETCHAIN = 102;
 const TCMSG_BYTES = 20;
-const TCMSG_PRIORITY_OFFSET = 18;
+const TCMSG_INFO_OFFSET = 16;
 const TCA_KIND = 1;
 const TCA_OPTIONS = 2;
 const TCA_CHAIN = 11;
@@ -43,6 +43,13 @@ const ETH_P_ALL = be16(3).readUInt16LE();
  */
 const PRIORITIES = [21_320, 21_321, 65_534, 65_535];
 const FIRST_HOST_RANK = 2;
+/** `tcm_info` by rank: the priority and the protocol. */
+const INFOS = PRIORITIES.map((priority) => priority * 0x1_0000 + ETH_P_ALL);
+/**
+ * tc numbers a filter one below the first that exists, which would take the place of rank 2 on a link with only rank 3.
+ * So rank 3 comes with a filter before both, for a reserved EtherType that no packet has.
+ */
+const ANCHOR = { rank: 3, info: 65_533 * 0x1_0000 + 0xffff };
 /** An empty chain with this number marks a qdisc that Shoal has added. No packet meets it, and it ends with the qdisc. */
 const MARK_CHAIN = 21_320;
 /** The link, its qdisc or the filter does not exist. */
@@ -54,10 +61,13 @@ type Hook = 'ingress' | 'egress';
 export type FilterQdisc = 'clsact' | 'ingress';
 
 /** Names one of Shoal's filters of a link; they run in the order of their ranks. */
-const filterOf = (index: number, rank = 0, hook: Hook = 'ingress') => [
-  u32(0, index, 1, CLSACT[hook], (PRIORITIES[rank] as number) * 0x1_0000 + ETH_P_ALL),
-  attribute(TCA_KIND, text('bpf')),
-];
+const filterOf = (
+  index: number,
+  rank = 0,
+  hook: Hook = 'ingress',
+  info = INFOS[rank] as number,
+) => [u32(0, index, 1, CLSACT[hook], info), attribute(TCA_KIND, text('bpf'))];
+const anchorOf = (index: number, hook: Hook) => filterOf(index, ANCHOR.rank, hook, ANCHOR.info);
 const qdiscOf = (index: number) => u32(0, index, CLSACT.handle, CLSACT.parent, 0);
 const markOf = (index: number) => [
   u32(0, index, 0, CLSACT.ingress, 0),
@@ -111,19 +121,23 @@ export async function setFilter(
     attribute(TCA_BPF.NAME, text('shoal')),
     attribute(TCA_BPF.FLAGS, u32(TCA_BPF_FLAG_ACT_DIRECT)),
   );
-  const filter = netlink.request({
-    what: 'add a tc filter (module cls_bpf)',
-    type: RTM_NEWTFILTER,
-    flags: NLM_F_CREATE,
-    parts: [...filterOf(index, rank, hook), options],
-  });
+  const add = (name: readonly Buffer[]) =>
+    netlink.request({
+      what: 'add a tc filter (module cls_bpf)',
+      type: RTM_NEWTFILTER,
+      flags: NLM_F_CREATE,
+      parts: [...name, options],
+    });
+  // If another filter has the anchor's place, it serves as well.
+  if (rank === ANCHOR.rank) add(anchorOf(index, hook)).catch(() => {});
+  const filter = add(filterOf(index, rank, hook));
   // A failure of the qdisc is the cause of the filter's.
   await filter.finally(() => qdisc);
   if (rank === 0 && hook === 'ingress') return;
   const hadFormer =
     rank >= FIRST_HOST_RANK &&
     hook === 'ingress' &&
-    (await deleteFilter(netlink, index, rank - FIRST_HOST_RANK, hook));
+    (await deleteFilter(netlink, filterOf(index, rank - FIRST_HOST_RANK)));
   // Earlier releases added `clsact` without the mark.
   if ((await qdisc) || (hadFormer && (await findQdisc(netlink, index)) === 'clsact'))
     await netlink
@@ -150,34 +164,28 @@ export async function filterProgramId(
     ?.readUInt32LE();
 }
 
-async function listPriorities(netlink: Netlink, index: number, hook: Hook): Promise<number[]> {
+async function listInfos(netlink: Netlink, index: number, hook: Hook): Promise<number[]> {
   const bodies = await netlink.request({
     what: 'list tc filters',
     type: RTM_GETTFILTER,
     flags: NLM_F_DUMP,
     parts: [u32(0, index, 0, CLSACT[hook], 0)],
   });
-  return bodies.map((body) => body.readUInt16LE(TCMSG_PRIORITY_OFFSET));
+  return bodies.map((body) => body.readUInt32LE(TCMSG_INFO_OFFSET));
 }
 
 /** Whether another program has a filter at the link's ingress. It may keep packets from Shoal's programs. */
 export async function hasForeignFilters(netlink: Netlink, index: number): Promise<boolean> {
-  const priorities = await listPriorities(netlink, index, 'ingress');
-  return priorities.some((priority) => !PRIORITIES.includes(priority));
+  const infos = await listInfos(netlink, index, 'ingress');
+  return infos.some((info) => info !== ANCHOR.info && !INFOS.includes(info));
 }
 
 /** @returns Whether it existed. */
-function deleteFilter(netlink: Netlink, index: number, rank: number, hook: Hook): Promise<boolean> {
-  return netlink
-    .request({
-      what: 'delete a tc filter',
-      type: RTM_DELTFILTER,
-      parts: filterOf(index, rank, hook),
-    })
-    .then(
-      () => true,
-      (error) => absent(error).length > 0,
-    );
+function deleteFilter(netlink: Netlink, parts: readonly Buffer[]): Promise<boolean> {
+  return netlink.request({ what: 'delete a tc filter', type: RTM_DELTFILTER, parts }).then(
+    () => true,
+    (error) => absent(error).length > 0,
+  );
 }
 
 /** Also removes the qdisc, if Shoal has added it and no filter is left. */
@@ -188,13 +196,14 @@ export async function removeFilter(
   hook: Hook = 'ingress',
 ): Promise<void> {
   if (hook === 'egress' && (await findQdisc(netlink, index)) !== 'clsact') return;
-  if (!(await deleteFilter(netlink, index, rank, hook))) return;
+  if (rank === ANCHOR.rank) await deleteFilter(netlink, anchorOf(index, hook));
+  if (!(await deleteFilter(netlink, filterOf(index, rank, hook)))) return;
   const marks = await netlink
     .request({ what: 'find a tc chain', type: RTM_GETCHAIN, parts: markOf(index) })
     .catch(absent);
   if (marks.length === 0) return;
   for (const other of ['ingress', 'egress'] as const)
-    if ((await listPriorities(netlink, index, other)).length > 0) return;
+    if ((await listInfos(netlink, index, other)).length > 0) return;
   await netlink
     .request({ what: 'delete a qdisc', type: RTM_DELQDISC, parts: [qdiscOf(index)] })
     .catch(absent);
