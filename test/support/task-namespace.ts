@@ -4,6 +4,7 @@ import {
   addClientRoutes,
   addDatagramRoutes,
   addOutboundRoutes,
+  catchStrayReplies,
   filterIngressLink,
   type TargetPorts,
 } from '../../src/dataplane/io/index.js';
@@ -150,6 +151,7 @@ export async function makeTask(t: Teardown) {
       const routes = { name: 'eth0', address, ports: ports.udp };
       await addClientRoutes(task.path, 'eth0', address, VTEP_MAC);
       if (!address.includes(':')) await addOutboundRoutes(task.path, routes);
+      await catchStrayReplies(task.path, 'eth0', address);
       if (ports.udp.length > 0) await addDatagramRoutes(task.path, routes);
     }
   };

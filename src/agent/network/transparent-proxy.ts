@@ -4,6 +4,7 @@ import {
   addClientRoutes,
   addDatagramRoutes,
   addOutboundRoutes,
+  catchStrayReplies,
   filterIngressLink,
 } from '../../dataplane/io/index.js';
 import { ingressAddress6, VIP_MAC_TEXT } from '../../dataplane/overlay/index.js';
@@ -91,6 +92,9 @@ async function enableFamily(
       await addOutboundRoutes(netns, routes).catch(({ message }: Error) =>
         log.info({ attachment: saved.id, error: message }, 'no egress from the ingress address'),
       );
+    await catchStrayReplies(netns, saved.ifname, cidr).catch(({ message }: Error) =>
+      log.info({ attachment: saved.id, error: message }, "replies follow the task's own rules"),
+    );
     if (ports.length === 0) return support;
     await addDatagramRoutes(netns, routes);
     return 'datagrams';

@@ -4,6 +4,7 @@ import { EGRESS_GROUP, findEgressLink, findSecondAddress, markEgressLink } from 
 import { addRule, MAIN_TABLE, type Rule } from './netlink/routes.js';
 import { type Netlink, withNetlink } from './netlink/socket.js';
 import { hasNftTable, replaceNftTable } from './nft.js';
+import { replyFamilyOf } from './stray-replies.js';
 
 const TABLE = 'shoal_datagrams';
 /** Releases up to 0.2 used this table to rewrite the addresses of replies. */
@@ -18,18 +19,6 @@ const BEFORE_MAIN = 32_765;
  */
 const OTHER_ROUTE_BIT = 0x2000_0000;
 
-interface Family {
-  /** Name in nft rules. */
-  readonly ip: string;
-  /** Substitutes for the addresses of clients: a prefix, and the range that is used. They never leave the namespace. */
-  readonly substitutes: readonly [cidr: string, range: string];
-}
-const V4: Family = { ip: 'ip', substitutes: ['169.254.95.0/24', '169.254.95.1-169.254.95.254'] };
-const V6: Family = {
-  ip: 'ip6',
-  substitutes: ['fd53:686f:616c::/120', 'fd53:686f:616c::1-fd53:686f:616c::fe'],
-};
-
 export interface DatagramRoutes {
   /** The overlay link in the task's namespace. */
   readonly name: string;
@@ -40,7 +29,7 @@ export interface DatagramRoutes {
 }
 
 /**
- * Routes a task's UDP replies to clients through the overlay link; `addClientRoutes` must have been called (ADR 41).
+ * Routes a task's UDP replies to clients through the overlay link; `catchStrayReplies` must have been called (ADR 41).
  *
  * A server on the wildcard address replies from the address that its route to the client gives. For the published ports,
  * rules put the overlay link in the place of the egress link, so replies are right without any rewriting. Conntrack
@@ -53,21 +42,17 @@ export interface DatagramRoutes {
  */
 export async function addDatagramRoutes(netns: string, routes: DatagramRoutes): Promise<void> {
   const isV6 = routes.address.includes(':');
-  const family = isV6 ? V6 : V4;
+  const family = replyFamilyOf(routes.address);
   // The task's connected sockets depend on that table.
   if (await hasNftTable(netns, `${family.ip} ${FORMER_TABLE}`)) return;
   const secondAddress = isV6 ? undefined : await withNetlink(netns, prepareEgressLink);
   const load = (hasTimeout: boolean) =>
-    replaceNftTable(
-      netns,
-      `${family.ip} ${TABLE}`,
-      rulesetOf(routes, family, secondAddress, hasTimeout),
-    );
+    replaceNftTable(netns, `${family.ip} ${TABLE}`, rulesetOf(routes, secondAddress, hasTimeout));
   // A kernel without CONFIG_NF_CONNTRACK_TIMEOUT keeps its own timeouts.
   await load(true).catch(() => load(false));
   // The rules come last: without the table they would cut off the flows that the task opens.
   await withNetlink(netns, async (netlink) => {
-    for (const rule of rulesOf(routes, family)) await addRule(netlink, { isV6, ...rule });
+    for (const rule of rulesOf(routes, isV6)) await addRule(netlink, { isV6, ...rule });
   });
 }
 
@@ -79,14 +64,13 @@ async function prepareEgressLink(netlink: Netlink): Promise<string | undefined> 
   return findSecondAddress(netlink);
 }
 
-function rulesOf({ address, ports }: DatagramRoutes, family: Family): Omit<Rule, 'isV6'>[] {
+function rulesOf({ address, ports }: DatagramRoutes, isV6: boolean): Omit<Rule, 'isV6'>[] {
   const ownRoutes = { table: MAIN_TABLE, suppressLinkGroup: EGRESS_GROUP };
   const from = withoutPrefix(address);
   // This matches only the lookup that chooses a source address. IPv6 has no such match.
-  const unbound = { priority: BEFORE_MAIN, ...(family === V4 && { from: '0.0.0.0' }) };
+  const unbound = { priority: BEFORE_MAIN, ...(!isV6 && { from: '0.0.0.0' }) };
   return [
     { ...ownRoutes, priority: CLIENT_TABLE, from, markBits: OTHER_ROUTE_BIT },
-    { table: CLIENT_TABLE, priority: CLIENT_TABLE, to: family.substitutes[0] },
     ...toRanges(ports).flatMap((udpSourcePorts) => [
       { ...unbound, udpSourcePorts, ...ownRoutes },
       { ...unbound, udpSourcePorts, table: CLIENT_TABLE },
@@ -107,10 +91,10 @@ function toRanges(ports: readonly number[]): [first: number, last: number][] {
 
 function rulesetOf(
   { name, address }: DatagramRoutes,
-  { ip, substitutes }: Family,
   secondAddress: string | undefined,
   hasTimeout: boolean,
 ): string {
+  const { ip, substitutes } = replyFamilyOf(address);
   const own = withoutPrefix(address);
   const seconds = FLOW_TIMEOUT_SECONDS;
   const timeout = `ct timeout clients { protocol udp; policy = { unreplied: ${seconds}, replied: ${seconds} }; }`;
@@ -129,7 +113,7 @@ function rulesetOf(
       }
       chain substitute {
         type nat hook input priority 90
-        iifname "${name}" meta mark & ${OTHER_ROUTE_BIT} != 0 ${unmark} snat to ${substitutes[1]}
+        iifname "${name}" meta mark & ${OTHER_ROUTE_BIT} != 0 ${unmark} snat to ${substitutes}
       }
       ${secondAddress === undefined ? '' : egressChains(own, secondAddress)}
     }

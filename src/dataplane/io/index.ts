@@ -88,6 +88,7 @@ export { InheritedSockets, listeningSockets, probeTransparentSockets } from './p
 export { openTcpSocketWithMss, openTcpSocketWithSequence, RawSocket } from './raw-socket.js';
 export { StaleDnat } from './stale-dnat.js';
 export { readStats, STATS_FIELDS } from './stats.js';
+export { catchStrayReplies } from './stray-replies.js';
 export {
   boundPort,
   calls,
