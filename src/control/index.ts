@@ -36,6 +36,7 @@ export {
   type ManagerCreation,
   openManager,
 } from './manager/manager-open.js';
+export { ManagerSearch } from './manager/manager-search.js';
 export {
   type Assignments,
   ManagerSession,

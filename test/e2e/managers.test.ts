@@ -5,6 +5,8 @@ import {
   leaderOf,
   listNodes,
   managersUp,
+  untilDocker,
+  untilLeads,
   untilManagers,
 } from './support/managers.js';
 import { EVENT_TIMEOUT_MS, until } from './support/process.js';
@@ -102,4 +104,29 @@ t.test('objects created on one manager are visible on all', { skip }, async (t) 
     await untilManagers(lab, leader, ALL_REACHABLE);
     t.match(await lab.dockerMust(leader, 'network', 'ls'), / after /);
   });
+});
+
+t.test('a node that was away finds the manager that has replaced its own', { skip }, async (t) => {
+  const lab = await TestLab.up(t, { nodes: 3 });
+  await lab.lab.signalAgent('node2', 'SIGTERM');
+  await lab.dockerMust('node1', 'node', 'promote', 'node3');
+  await until(
+    'node3 is a manager',
+    EVENT_TIMEOUT_MS,
+    async () => (await listNodes(lab, 'node3')).get('node3')?.manager === 'Reachable',
+  );
+  await untilDocker(lab, 'node3', 'node', 'demote', 'node1');
+  await untilLeads(lab, 'node3');
+  await until('node1 is a worker', EVENT_TIMEOUT_MS, async () =>
+    /not a swarm manager/.test((await lab.docker('node1', 'node', 'ls')).stderr),
+  );
+  await lab.lab.startAgent('node2');
+  const managersOf = (node: string) =>
+    lab.dockerMust(node, 'info', '--format', '{{json .Swarm.RemoteManagers}}');
+  await until(
+    'the node has the assignments of the new manager',
+    EVENT_TIMEOUT_MS,
+    async () => (await managersOf('node2')) === (await managersOf('node3')),
+  );
+  t.match(await managersOf('node2'), lab.lab.node('node3').address);
 });

@@ -1,11 +1,20 @@
 import { once } from 'node:events';
 import { type ClientRequest, type IncomingMessage, request } from 'node:http';
+import type * as z from 'zod';
+import type { HostPort } from '../../base/host-port.js';
 import type { Gossip } from '../../gossip/index.js';
 import type { LogQuery } from '../../runtime/index.js';
 import { type ReadTaskLog, readLocalLogs } from './local-logs.js';
 import { LogFrameReader } from './log-frames.js';
 import type { LogBlock, NodeLogItem } from './log-merge.js';
-import { FACTS_PATH, factsMessage, LOGS_PATH, readJson } from './peer-protocol.js';
+import {
+  FACTS_PATH,
+  factsMessage,
+  LOGS_PATH,
+  MANAGERS_PATH,
+  managersResponse,
+  readJson,
+} from './peer-protocol.js';
 import { TunnelPool } from './tunnel-pool.js';
 
 /** Ends a log stream without records or heartbeats; allows for two lost heartbeats. */
@@ -75,14 +84,28 @@ export class PeerClient {
     facts: readonly string[],
     signal: AbortSignal,
   ): Promise<readonly string[]> {
-    const opened = request({ method: 'POST', host: nodeId, path: FACTS_PATH, agent: this.#pool });
+    return (await this.#post(nodeId, FACTS_PATH, { facts }, factsMessage, signal)).facts;
+  }
+
+  /** Resolves to the managers that another node knows. Rejects if that has release 0.2 or earlier. */
+  async managers(nodeId: string, signal: AbortSignal): Promise<readonly HostPort[]> {
+    return (await this.#post(nodeId, MANAGERS_PATH, {}, managersResponse, signal)).managers;
+  }
+
+  async #post<Answer>(
+    nodeId: string,
+    path: string,
+    body: object,
+    schema: z.ZodType<Answer>,
+    signal: AbortSignal,
+  ): Promise<Answer> {
+    const opened = request({ method: 'POST', host: nodeId, path, agent: this.#pool });
     opened.on('error', () => undefined);
     const abort = () => opened.destroy(new Error('aborted'));
     signal.addEventListener('abort', abort);
     try {
-      opened.end(JSON.stringify({ facts }));
-      const response = await responseOf(opened, nodeId);
-      return (await readJson(response, factsMessage)).facts;
+      opened.end(JSON.stringify(body));
+      return await readJson(await responseOf(opened, nodeId), schema);
     } catch (error) {
       opened.destroy();
       throw error;

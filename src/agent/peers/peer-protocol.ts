@@ -8,6 +8,7 @@ import { REQUEST_FACTS_MAX } from '../../gossip/index.js';
 export const LOG_TASKS_MAX = 1_000;
 export const LOGS_PATH = '/logs';
 export const FACTS_PATH = '/facts';
+export const MANAGERS_PATH = '/managers';
 /** Prefix of requests to another node's Docker API. */
 export const DOCKER_PREFIX = '/docker';
 /** Prefix of requests of the classic Swarm's endpoint. */
@@ -33,6 +34,11 @@ export const logsRequest = z.object({
 /** A request contains the facts to confirm, the response those that hold. */
 export const factsMessage = z.object({
   facts: z.array(z.string().max(FACT_CHARS_MAX)).max(REQUEST_FACTS_MAX),
+});
+
+/** The managers that the responding node knows. Any member may ask. */
+export const managersResponse = z.object({
+  managers: z.array(z.object({ address: z.string().max(255), port: z.int().min(1).max(65_535) })),
 });
 
 /** @throws Error if the body is not valid. */

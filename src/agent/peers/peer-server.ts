@@ -2,6 +2,7 @@ import { once } from 'node:events';
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
 import type { Duplex } from 'node:stream';
 import { HOP_HEADER, PEER_HEADER, PEER_ROLE_HEADER, SHOAL_PREFIX } from '../../api/index.js';
+import type { HostPort } from '../../base/host-port.js';
 import type { Throttle } from '../../base/io/throttle.js';
 import type { Gossip } from '../../gossip/index.js';
 import type { LogQuery } from '../../runtime/index.js';
@@ -19,6 +20,7 @@ import {
   HEARTBEAT_MS,
   LOGS_PATH,
   logsRequest,
+  MANAGERS_PATH,
   readJson,
 } from './peer-protocol.js';
 
@@ -31,6 +33,7 @@ export interface NodeDocker {
 export interface PeerServerOptions {
   readonly gossip: Pick<Gossip, 'onTunnel'>;
   isManager(nodeId: string): boolean;
+  readonly managers?: () => readonly HostPort[];
   readonly readLog: ReadTaskLog;
   /** Limits transfers for managers. */
   readonly throttle?: Throttle | undefined;
@@ -63,8 +66,8 @@ const DOCKER_ROUTES = [
 ] as const;
 
 /**
- * Answers requests of other nodes. Any member may have facts confirmed; logs and the Docker API are for
- * managers only. Each Shoal route says itself whom it admits (`Route.peers`).
+ * Answers requests of other nodes. Any member may have facts confirmed and ask for the managers; logs and the Docker
+ * API are for managers only. Each Shoal route says itself whom it admits (`Route.peers`).
  */
 export class PeerServer {
   readonly #options: PeerServerOptions;
@@ -96,6 +99,8 @@ export class PeerServer {
     try {
       if (request.method === 'POST' && request.url === FACTS_PATH) {
         await this.#serveFacts(request, response);
+      } else if (this.#options.managers !== undefined && request.url === MANAGERS_PATH) {
+        answer(response, { managers: this.#options.managers() });
       } else if (this.#options.onEnvelopes !== undefined && request.url === ENVELOPES_PATH) {
         await readEnvelopes(request, this.#options.onEnvelopes);
         response.end();
@@ -136,8 +141,7 @@ export class PeerServer {
     const peer = this.#peers.get(request.socket) ?? '';
     const { facts } = await readJson(request, factsMessage);
     const confirmed = await this.#options.confirm(peer, facts, this.#closedSignal(response));
-    response.writeHead(200, { 'Content-Type': 'application/json' });
-    response.end(JSON.stringify({ facts: confirmed }));
+    answer(response, { facts: confirmed });
   }
 
   async #serveLogs(request: IncomingMessage, response: ServerResponse): Promise<void> {
@@ -194,6 +198,11 @@ function toLocal(request: IncomingMessage): IncomingMessage {
   request.url = dockerPathOf(request) ?? '/';
   request.headers[HOP_HEADER] = '1';
   return request;
+}
+
+function answer(response: ServerResponse, body: object): void {
+  response.writeHead(200, { 'Content-Type': 'application/json' });
+  response.end(JSON.stringify(body));
 }
 
 function refuse(response: ServerResponse, status: number, message: string): void {

@@ -156,6 +156,7 @@ export class ActiveSwarm {
       gossip,
       isManager: (id) =>
         this.#assignments.nodes.some((node) => node.id === id && node.role === 'manager'),
+      managers: () => this.#assignments.cluster.managers,
       readLog,
       ...(docker !== undefined && { docker }),
       onEnvelopes: (envelopes) => dataplane.commandPaths({ kind: 'tcp-received', envelopes }),

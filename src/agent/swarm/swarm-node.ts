@@ -41,6 +41,7 @@ import { describeDamage, describeSetAside, describeUnusedStore } from './damage.
 import { removeLeftovers } from './leftovers.js';
 import { LocalManager } from './local-manager.js';
 import { ingressHint, underlayRoutes } from './local-routes.js';
+import { gossipAddress, watchManagers } from './manager-hints.js';
 import { ManagerRole } from './manager-role.js';
 import { registrationOf } from './registration.js';
 import { describeDataPath, describeSwarm, NO_SWARM, warningsOf } from './status.js';
@@ -101,7 +102,7 @@ export class SwarmNode {
       dataDir: config.dataDir,
       log,
       onFatal,
-      addressHint: (nodeId) => this.#gossipAddress(nodeId),
+      addressHint: (nodeId) => this.active && gossipAddress(this.active, nodeId),
     });
     this.#role = new ManagerRole({
       log,
@@ -501,6 +502,7 @@ export class SwarmNode {
 
   async #activate(saved: SavedSwarm, identity: NodeIdentity): Promise<void> {
     const { config, log, state, onFatal, docker, runtimes } = this.#options;
+    let extraManagers = (): readonly HostPort[] => [];
     const session = await ManagerSession.open({
       identity,
       managers: saved.managers,
@@ -512,7 +514,7 @@ export class SwarmNode {
       localManager: () => this.#local.address(localAddressOf((state.swarm ?? saved).listen)),
       beforeHello: () => this.#checkForClone(),
       onReplaced: () => this.#clones.suspect(),
-      extraManagers: () => this.#gossipedManagers(),
+      extraManagers: () => extraManagers(),
     });
     this.#session = session;
     try {
@@ -532,6 +534,7 @@ export class SwarmNode {
         ...(docker === undefined ? {} : { docker }),
       });
       this.#phase = { kind: 'active', swarm };
+      extraManagers = watchManagers(swarm, config.linkProfile === 'wan', log);
       this.#follow(swarm, saved);
       log.info(
         { node: identity.nodeId, manager: this.#local.manager !== undefined },
@@ -664,24 +667,6 @@ export class SwarmNode {
     await swarm.leave();
     await swarm.session.leave(LEAVE_SESSION_MS).catch(() => undefined);
     await swarm.session.close();
-  }
-
-  #gossipAddress(nodeId: string): string | undefined {
-    const member = this.active?.gossip.members().find(({ id }) => id === nodeId);
-    return member?.state === 'alive' ? member.address : undefined;
-  }
-
-  /** Managers at the addresses known from gossip, which may be newer than the assignments. */
-  #gossipedManagers(): readonly HostPort[] {
-    const { active } = this;
-    if (active === undefined) return [];
-    const ports = new Set(active.assignments.cluster.managers.map(({ port }) => port));
-    return active.assignments.nodes
-      .filter(({ role }) => role === 'manager')
-      .flatMap(({ id }) => {
-        const address = this.#gossipAddress(id);
-        return address === undefined ? [] : [...ports].map((port) => ({ address, port }));
-      });
   }
 
   /** Another manager removed this node with `docker node rm`. */

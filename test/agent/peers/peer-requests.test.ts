@@ -43,6 +43,7 @@ async function twoNodes(
     const server = new PeerServer({
       gossip: { onTunnel: (handler) => tunnels.onTunnel(handler) },
       isManager: (id) => managers.has(id),
+      managers: () => [{ address: `known-to-${self}`, port: 2377 }],
       readLog,
       confirm,
       log,
@@ -95,6 +96,12 @@ t.test('reads the same logs from another node as locally', async (t) => {
     numbers.map((_, i) => String(i)),
     'in order',
   );
+});
+
+t.test('tells any member the managers that it knows', async (t) => {
+  const { a, b } = await twoNodes(t);
+  t.strictSame(await b.managers('a', never), [{ address: 'known-to-a', port: 2377 }]);
+  t.strictSame(await a.managers('b', never), [{ address: 'known-to-b', port: 2377 }]);
 });
 
 t.test('rejects workers and unknown routes', async (t) => {

@@ -1,0 +1,56 @@
+import { addHousekeeping } from '../../base/io/housekeeping.js';
+import { type ControlAddress, ManagerSearch } from '../../control/index.js';
+import type { Log } from '../host/log.js';
+import type { ActiveSwarm } from './active-swarm.js';
+
+/** The address of a member that gossip knows to be alive, which may be newer than that in the assignments. */
+export function gossipAddress({ gossip }: ActiveSwarm, nodeId: string): string | undefined {
+  const member = gossip.members().find(({ id }) => id === nodeId);
+  return member?.state === 'alive' ? member.address : undefined;
+}
+
+/**
+ * Looks for managers that the assignments do not list, until the session ends.
+ *
+ * @returns A function that lists those that were found, and the listed ones at their addresses in gossip.
+ */
+export function watchManagers(
+  swarm: ActiveSwarm,
+  isMetered: boolean,
+  log: Log,
+): () => readonly ControlAddress[] {
+  const search = new ManagerSearch({
+    session: swarm.session,
+    isMetered,
+    members: () => otherMembers(swarm),
+    ask: (id, signal) => swarm.peers.managers(id, signal),
+    log,
+  });
+  swarm.session.onEnd(addHousekeeping(() => void search.check(performance.now())));
+  return () => [...gossipedManagers(swarm), ...search.found];
+}
+
+function gossipedManagers(swarm: ActiveSwarm): readonly ControlAddress[] {
+  const { cluster, nodes } = swarm.assignments;
+  const ports = new Set(cluster.managers.map(({ port }) => port));
+  return nodes
+    .filter(({ role }) => role === 'manager')
+    .flatMap(({ id }) => {
+      const address = gossipAddress(swarm, id);
+      return address === undefined ? [] : [...ports].map((port) => ({ address, port }));
+    });
+}
+
+/** Gossip adds the members that have joined or moved. It knows none after its keys were rotated in this node's absence. */
+function otherMembers({ assignments, gossip, identity }: ActiveSwarm) {
+  const members = new Map(
+    assignments.nodes.map(({ id, gossipAddress: address, isMetered = false }) => [
+      id as string,
+      { id: id as string, address, isMetered },
+    ]),
+  );
+  for (const { id, address, state } of gossip.members())
+    if (state === 'alive') members.set(id, { isMetered: false, ...members.get(id), id, address });
+  members.delete(identity.nodeId);
+  return [...members.values()].filter(({ address }) => address !== '');
+}
