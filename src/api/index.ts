@@ -31,6 +31,7 @@ export type {
   Freshness,
   HistoryItem,
   HistoryQuery,
+  HostAnswer,
   HostFacts,
   InitRequest,
   JoinRequest,

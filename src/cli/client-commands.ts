@@ -8,6 +8,7 @@ import { addFlowCommands } from './flows.js';
 import { addGamedayCommand } from './gameday/command.js';
 import { addHelloCommand } from './hello/command.js';
 import { addHistoryCommand } from './history.js';
+import { addHostCommands } from './host.js';
 import { addImportCommand } from './import/command.js';
 import { addInstallCommands } from './install.js';
 import { addLabCommands } from './lab/command.js';
@@ -38,6 +39,7 @@ export function addClientCommands(program: Command, setExitCode: (code: number) 
   addUiCommand(program);
   addReloadCommand(program, setExitCode);
   addFlowCommands(program);
+  addHostCommands(program, setExitCode);
   addDiagnoseCommands(program, setExitCode);
   addHistoryCommand(program);
   addSnapshotCommands(program);

@@ -8,6 +8,7 @@ import type {
   FlowsQuery,
   Freshness,
   HistoryItem,
+  HostAnswer,
   HostFacts,
   InitRequest,
   JoinRequest,
@@ -511,6 +512,10 @@ export class FakeBackend implements Backend, SwarmManager {
       ({ serviceName }) => serviceName === (service ?? serviceName),
     );
     return { total: flows.length, flows: flows.slice(0, limit) };
+  }
+
+  async hostState(): Promise<HostAnswer> {
+    return { items: [], notes: [] };
   }
 
   async publishedPorts(): Promise<readonly PortItem[]> {

@@ -65,6 +65,7 @@ t.test('prints help with commands and examples', async (t) => {
     'history',
     'flows',
     'top services',
+    'host show',
     'lab start',
     'lab exec',
     'lab env',

@@ -17,6 +17,7 @@ import { type DriverInfo, dataPathDriverName } from '../network/driver-info.js';
 import { portItems } from '../network/ingress.js';
 import type { ActiveSwarm } from '../swarm/active-swarm.js';
 import { explainRecovery } from '../swarm/recovery-report.js';
+import { describeHost } from '../swarm/status.js';
 import type { SwarmNode } from '../swarm/swarm-node.js';
 import { taskLogs } from '../tasks/task-logs.js';
 import { assignedAttachments } from './local-tasks.js';
@@ -134,6 +135,7 @@ export function createBackend(
       await active().proxy.refresh();
       return portItems(active().ingress.stats().ports);
     },
+    hostState: () => describeHost(active()),
     reload: options.reload,
     status: () => options.status(),
     metrics: () => options.metrics(),

@@ -69,6 +69,13 @@ export function createMetrics(node: SwarmNode): Metrics {
     read: () => labelled('what', active()?.dataplane.kernel?.counters()),
   });
   metrics.add({
+    name: 'shoal_host_repairs_total',
+    help: "Items of the host's state that another program undid and the agent restored, by kind.",
+    kind: 'counter',
+    labelNames: ['kind'],
+    read: () => labelled('kind', Object.fromEntries(active()?.host.repairs ?? [])),
+  });
+  metrics.add({
     name: 'shoal_overlay_records',
     help: 'Endpoint records currently excluded from the tables, by reason.',
     kind: 'gauge',

@@ -1,6 +1,7 @@
 import { readFileSync } from 'node:fs';
+import { findOverlap } from '../../base/egress-subnet.js';
 import type { Assignments } from '../../control/index.js';
-import { EgressBridge, type HostState } from '../../dataplane/host/index.js';
+import { EGRESS_BRIDGE, EgressBridge, type HostState } from '../../dataplane/host/index.js';
 import type { AgentConfig } from '../host/config.js';
 import { INGRESS_IFNAME } from '../host/interfaces.js';
 
@@ -23,6 +24,23 @@ export function reservedPorts({ cluster, services }: Assignments, gossipPort: nu
       ports.flatMap((port) => (port.protocol === protocol ? port.publishedPort : [])),
     );
   return { tcp: published('tcp'), udp: [cluster.dataPathPort, gossipPort, ...published('udp')] };
+}
+
+/** Names a route, node or network that the bridge hides. These can appear after its subnet was chosen. */
+export function egressConflict(
+  { subnet }: EgressBridge,
+  assignments: Assignments,
+  routes: readonly string[],
+): string | undefined {
+  if (subnet === undefined) return undefined;
+  // A wider route is a summary, of which the operator may have chosen an unused part.
+  const prefixOf = (cidr: string) => Number(cidr.split('/')[1]);
+  const specific = routes.filter((route) => prefixOf(route) >= Math.min(prefixOf(subnet), 16));
+  const overlap = findOverlap(subnet, [...specific, ...usedBySwarm(assignments)]);
+  return (
+    overlap &&
+    `the bridge ${EGRESS_BRIDGE} has the subnet ${subnet}, which overlaps ${overlap}: drain this node, and restart its agent, with --outside-subnet if you want to choose the new one`
+  );
 }
 
 function usedBySwarm({ cluster, networks, nodes }: Assignments): string[] {

@@ -46,6 +46,10 @@ export class LocalRoutes {
     this.#timer = setInterval(() => this.refresh(), POLL_MS).unref();
   }
 
+  get routes(): readonly string[] {
+    return this.#routes;
+  }
+
   /** One sentence for each network; new ones are logged. */
   conflicts(): readonly string[] {
     const { hostname, log, assignments } = this.#options;

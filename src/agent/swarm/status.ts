@@ -1,10 +1,11 @@
-import type { LocalSwarm } from '../../api/index.js';
+import type { HostAnswer, LocalSwarm } from '../../api/index.js';
 import { levelOf, SUPPORTED_LEVEL } from '../../base/feature-level.js';
 import { formatHostPort } from '../../base/host-port.js';
 import { FULL_VERSION } from '../../base/io/build-info.js';
 import type { Manager } from '../../control/index.js';
 import { tablesDigest } from '../../dataplane/overlay/index.js';
 import type { ActiveSwarm } from './active-swarm.js';
+import { egressConflict } from './egress.js';
 
 /** The part of `docker info` about the swarm, on a node that is in none. */
 export const NO_SWARM = {
@@ -48,6 +49,8 @@ export function warningsOf({
   routes,
   tasks,
   host,
+  egress,
+  assignments,
   floods,
   ingress,
 }: ActiveSwarm): string[] {
@@ -56,9 +59,21 @@ export function warningsOf({
     manager?.subnetConflicts() ?? routes.conflicts(),
     tasks?.problems() ?? [],
     host.problems().map(({ problem }) => problem),
+    egressConflict(egress, assignments, routes.routes) ?? [],
     floods.problems(),
     ingress.warnings(),
   ].flat();
+}
+
+/** `shoal host show`. */
+export async function describeHost({ host, egress }: ActiveSwarm): Promise<HostAnswer> {
+  const items = await host.list();
+  const { ipv6Obstacle } = egress;
+  return {
+    items,
+    notes:
+      ipv6Obstacle === undefined ? [] : [`Tasks do not reach IPv6 addresses: ${ipv6Obstacle}.`],
+  };
 }
 
 /** `shoal status`: everything needed to inspect a node's data path, and to compare it between nodes. */

@@ -8,6 +8,7 @@ import type {
   FlowsAnswer,
   FlowsQuery,
   Freshness,
+  HostAnswer,
   HostFacts,
   InitRequest,
   JoinRequest,
@@ -82,6 +83,8 @@ export interface Backend {
   flows(query: FlowsQuery): Promise<FlowsAnswer>;
   /** @throws SwarmError outside a swarm. */
   publishedPorts(): Promise<readonly PortItem[]>;
+  /** @throws SwarmError outside a swarm. */
+  hostState(): Promise<HostAnswer>;
   /** Prometheus text. */
   metrics(): Promise<string>;
 

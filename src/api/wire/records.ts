@@ -293,3 +293,24 @@ export interface ReloadResult {
   /** Why other changes were not applied. */
   readonly errors: readonly string[];
 }
+
+/** What the agent keeps in the host's network namespace. */
+export interface HostAnswer {
+  readonly items: readonly {
+    /** What it is needed for. */
+    readonly owner: string;
+    /** There are such items for each task or attachment. */
+    readonly isOfTask: boolean;
+    readonly kind: string;
+    readonly name: string;
+    readonly state: 'present' | 'missing';
+    /** Since the agent started. */
+    readonly repairs: number;
+    /** Another program keeps undoing it. */
+    readonly isContested: boolean;
+    /** Why it could not be applied. */
+    readonly error?: string;
+  }[];
+  /** Sentences about what this host does not offer. */
+  readonly notes: readonly string[];
+}

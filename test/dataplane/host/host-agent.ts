@@ -13,6 +13,7 @@ import {
  * `stay` goes on repairing, and answers each line of input with the items, the problems and the log as JSON.
  */
 const [dataDir = '', command, ...pids] = process.argv.slice(2);
+const { SUBNET, AVOIDED } = process.env;
 const print = (value: object) => process.stdout.write(`${JSON.stringify(value)}\n`);
 const lines: object[] = [];
 const write = (fields: object, message: string) => lines.push({ message, ...fields });
@@ -21,8 +22,8 @@ if (command === 'leave') await removeHostState(host, 'overlay0');
 else {
   await host.watch();
   const bridge = new EgressBridge(host, {
-    subnet: process.env.SUBNET,
-    avoided: () => process.env.AVOIDED?.split(',') ?? [],
+    subnet: SUBNET,
+    avoided: () => AVOIDED?.split(',') ?? [],
     overlayLinks: ['overlay0'],
   });
   bridge.reservePorts({ tcp: [8080], udp: [4789, 7946, 53, 5060] });

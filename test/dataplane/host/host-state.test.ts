@@ -13,6 +13,7 @@ const missing = ['nft', 'iptables-nft', 'iptables-legacy', 'ping'].find(
 const skip = cannotMakeNamespaces || (missing !== undefined && `needs ${missing}`);
 const hasIpv6Egress = existsSync('/proc/sys/net/ipv6/conf/all/force_forwarding');
 const OUTSIDE = ['192.0.2.2', '10.1.0.2', ...(hasIpv6Egress ? ['2001:db8:1::2'] : [])];
+const { SEED } = process.env;
 const PRIVATE = ['10.1.0.2', '2001:db8:2::2'];
 
 /** Waits far less than the sweep takes, so only an event can have led to the repair. */
@@ -71,7 +72,7 @@ for (const [seed, backend] of ['nft', 'legacy'].entries())
       'sysctl -qw net.ipv4.conf.shoal-out.forwarding=0',
       'sysctl -qw net.ipv6.conf.eth0.force_forwarding=0',
     ];
-    const prng = new Prng(Number(process.env.SEED ?? seed));
+    const prng = new Prng(Number(SEED ?? seed));
     const pending = prng.shuffle([...firewall, ...rules, ...others]);
     for (let round = 0; pending.length > 0; round++) {
       // Either of the two guards against forwarding may be lost, but not both at once.
@@ -87,7 +88,10 @@ for (const [seed, backend] of ['nft', 'legacy'].entries())
     t.strictSame(echoesAt(server), ['0', '0'], 'the host has never been a router');
     for (const address of OUTSIDE) t.ok(reaches(task, address, 5), `the task reaches ${address}`);
     const { items, problems } = await agent.ask('list');
-    t.strictSame([items.filter(({ state }) => state !== 'present'), problems], [[], []]);
+    t.strictSame(
+      [items.filter(({ state }: { state: string }) => state !== 'present'), problems],
+      [[], []],
+    );
     await agent.kill();
     t.equal(leave(), '');
     t.equal(snapshot(), original, 'nothing stays');

@@ -66,6 +66,12 @@ export function shoalRoutes(backend: Backend): Route[] {
     },
     {
       method: 'GET',
+      path: '/shoal/v1/host',
+      peers: 'managers',
+      handle: async () => json(await backend.hostState()),
+    },
+    {
+      method: 'GET',
       path: '/shoal/v1/metrics',
       handle: async () => ({
         kind: 'text',

@@ -37,6 +37,7 @@ import { EGRESS_LINKS_PREFIX } from '../core/guard-items.js';
 import { nameOf } from '../core/items.js';
 import { hasIpv6Address, ipv6Obstacle, reachedByHost, readFamily } from './egress-facts.js';
 import type { HostState } from './host-state.js';
+import { hasIptables } from './iptables.js';
 import type { HostReader } from './kernel-items.js';
 import { hasNftables } from './nftables.js';
 
@@ -165,6 +166,8 @@ export class EgressBridge {
 
   /** What cannot be applied now is tried again, and is a problem of the node meanwhile. */
   async #open(): Promise<string> {
+    if (!(await hasNftables()) && !(await hasIptables()))
+      throw noEgress('install nftables or iptables');
     const { subnet: chosen, avoided } = this.#options;
     const subnet = chosen ?? chooseSubnet([...avoided(), ...(await reachedByHost())]);
     if (subnet === undefined)

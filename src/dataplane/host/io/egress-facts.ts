@@ -72,7 +72,7 @@ export function hasIpv6Address(): boolean {
 export function ipv6Obstacle(hasNftables: boolean): string | undefined {
   if (readSysctl({ isV6: true, link: 'default', name: 'disable_ipv6' }) !== '0')
     return 'new links have IPv6 disabled (net.ipv6.conf.default.disable_ipv6)';
-  if (!hasNftables) return 'nft is not installed';
+  if (!hasNftables) return 'nftables is not available';
   const canForward = readSysctl({ isV6: true, link: 'all', name: forwardingSetting(true) });
   return isForwarding(true) || canForward !== undefined
     ? undefined

@@ -12,6 +12,7 @@ import {
 } from '../core/items.js';
 import { type Entry, isContested, Wanted } from '../core/wanted.js';
 import { type HostEvent, watchHost } from './events.js';
+import { legacyLayout } from './iptables.js';
 import { type HostReader, KernelItems, type Memory } from './kernel-items.js';
 import { HostRecord } from './record.js';
 
@@ -30,6 +31,7 @@ const NAMED_MAX = 8;
 /** A line of `shoal host show`. */
 export interface ItemStatus {
   readonly owner: string;
+  readonly isOfTask: boolean;
   readonly kind: ItemKind;
   readonly name: string;
   readonly state: 'present' | 'missing';
@@ -102,7 +104,7 @@ export class HostState {
 
   /**
    * Replaces an owner's items, which are applied in their order. Those that it no longer wants are removed, last first.
-   * An owner's name is a noun for users, optionally followed by a colon and an id.
+   * An owner's name is a noun for users, followed by a colon and an id if there is one for each task or attachment.
    *
    * @returns The reason of the first item that could not be applied; it is tried again. Never rejects.
    */
@@ -141,7 +143,8 @@ export class HostState {
     this.#touchAll();
     await this.#reconcile();
     return this.#wanted.entries().map((entry) => ({
-      owner: entry.owner,
+      owner: entry.owner.replace(/:.*/, ''),
+      isOfTask: entry.owner.includes(':'),
       kind: entry.item.kind,
       name: describe(entry.item),
       state: entry.state === 'present' ? 'present' : 'missing',
@@ -228,6 +231,8 @@ export class HostState {
   }
 
   #sweep(): void {
+    // A change that keeps the size of a legacy table causes no event.
+    if (legacyLayout() !== '') this.#memory.listings.clear();
     const links = this.#wanted.topics().filter((topic) => topic.startsWith('link '));
     if (this.#sweptLinks >= links.length) this.#sweptLinks = 0;
     this.#touch([...GENERAL_TOPICS, ...links.splice(this.#sweptLinks, SWEEP_LINKS_MAX)]);

@@ -44,6 +44,10 @@ async function backendOf(program: string): Promise<Backend | undefined> {
   return backends.get(program);
 }
 
+export async function hasIptables(): Promise<boolean> {
+  return (await backendOf('iptables')) !== undefined;
+}
+
 /** The programs whose FORWARD chain is in use. A host can have both kinds, and a packet must pass both. */
 export async function forwardingPrograms(isV6: boolean): Promise<string[]> {
   const programs: string[] = [];

@@ -75,10 +75,13 @@ export async function deleteTable(table: TableItem): Promise<void> {
   if (query(GET.TABLE, table.family, table.name).length > 0) await runNft(deletion(table));
 }
 
+const PROBE = `table ip shoal_probe {
+  chain postrouting { type nat hook postrouting priority 100; ct state new masquerade; }
+}`;
 let isAvailable: Promise<boolean> | undefined;
 
-/** Whether nft is installed, and the kernel serves it. */
+/** Whether nft is installed, and the kernel can masquerade with it. Some kernels of small boards can only with iptables. */
 export function hasNftables(): Promise<boolean> {
-  isAvailable ??= runCommand('nft', ['list tables']).then(({ code }) => code === 0);
+  isAvailable ??= runCommand('nft', ['--check', '-f', '-'], PROBE).then(({ code }) => code === 0);
   return isAvailable;
 }

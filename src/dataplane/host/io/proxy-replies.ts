@@ -11,7 +11,7 @@ const SOLICITOR6 = 'fe80::9475/64';
 /** In every namespace. */
 const LOOPBACK_INDEX = 1;
 
-const ownerOf = (isV6: boolean) => `replies to the proxy:${isV6 ? 'ipv6' : 'ipv4'}`;
+const ownerOf = (isV6: boolean) => `${isV6 ? 'IPv6' : 'IPv4'} replies to the proxy`;
 const allOf = (isV6: boolean) => (isV6 ? '::/0' : '0.0.0.0/0');
 
 /**

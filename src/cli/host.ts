@@ -1,0 +1,54 @@
+import type { Command } from 'commander';
+import type { HostAnswer } from '../api/index.js';
+import { clientOf, SOCKET_FLAG } from './flags.js';
+import { formatTable, printJson } from './output.js';
+
+interface HostFlags {
+  readonly all?: boolean;
+  readonly json?: boolean;
+  readonly socket?: string;
+}
+
+/** @param showsAll Also lists the items of single tasks that are in place. */
+export function formatHost({ items, notes }: HostAnswer, showsAll: boolean): string {
+  const shown = items.filter(
+    (item) => showsAll || !item.isOfTask || item.state !== 'present' || item.repairs > 0,
+  );
+  const table = formatTable(
+    ['FOR', 'KIND', 'NAME', 'REPAIRS', 'STATE'],
+    shown.map(({ owner, kind, name, state, repairs, isContested, error }) => [
+      owner,
+      kind,
+      name,
+      String(repairs),
+      [state, isContested && 'another program keeps undoing it', error].filter(Boolean).join(': '),
+    ]),
+  );
+  const missing = items.filter(({ state }) => state !== 'present').length;
+  const hidden = items.length - shown.length;
+  const summary = `${missing} of ${items.length} items are missing.`;
+  const more = hidden === 0 ? '' : ` --all also lists the ${hidden} that belong to single tasks.`;
+  return [table, '', summary + more, ...notes].join('\n');
+}
+
+/** Declares `shoal host show`. */
+export function addHostCommands(program: Command, setExitCode: (code: number) => void): void {
+  program
+    .command('host')
+    .description('Inspect what Shoal keeps on this host')
+    .command('show')
+    .description("List Shoal's links, routes, rules and settings on this host, and what is missing")
+    .option('--all', 'also list the links and filters of each task')
+    .option('--json', 'print JSON')
+    .option(...SOCKET_FLAG)
+    .addHelpText(
+      'after',
+      '\nExits with 1 if something is missing.\n\nExamples:\n  shoal host show\n  shoal host show --all --json',
+    )
+    .action(async (flags: HostFlags) => {
+      const answer = (await clientOf(flags).call('GET', '/shoal/v1/host')) as HostAnswer;
+      if (flags.json) printJson(answer);
+      else console.log(formatHost(answer, flags.all === true));
+      if (answer.items.some(({ state }) => state !== 'present')) setExitCode(1);
+    });
+}
