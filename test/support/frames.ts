@@ -72,6 +72,16 @@ export function ipv6(
   return Buffer.concat([header, payload]);
 }
 
+/** Chains of IPv6 extension headers before ICMPv6, each with the type of its first header. */
+export const EXTENSION_HEADERS: readonly (readonly [next: number, headers: Buffer])[] = [
+  [0, bytes('3a00 0104 00000000')],
+  [43, bytes('3a00 0400 00000000')],
+  [44, bytes('3a00 0000 00000007')],
+  [51, bytes('3a02 0000 00000001 00000001 00000000')],
+  [60, bytes('3a01 010c 00000000 00000000 00000000')],
+  [44, bytes('3c00 0000 00000007 3a00 0104 00000000')],
+];
+
 /** A UDP datagram without checksum. */
 export function udp(from: number, to: number, payload: Buffer): Buffer {
   const header = Buffer.alloc(8);

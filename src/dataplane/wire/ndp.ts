@@ -1,7 +1,15 @@
 import { assert } from '../../base/assert.js';
 import { writeMac } from './ethernet.js';
 import { completeIcmpv6Checksum } from './icmpv6.js';
-import { IPV6_HEADER_BYTES, IPV6_HOP_LIMIT_OFFSET } from './ipv6.js';
+import {
+  IPV6_FRAGMENT_BYTES,
+  IPV6_FRAGMENT_MASK,
+  IPV6_HEADER_BYTES,
+  IPV6_HOP_LIMIT_OFFSET,
+  IPV6_NEXT_HEADER_OFFSET,
+  PROTOCOL_FRAGMENT,
+  PROTOCOL_ICMPV6,
+} from './ipv6.js';
 
 /**
  * Neighbour solicitation and advertisement, RFC 4861 §4.3 and §4.4. 24 bytes, then options:
@@ -52,6 +60,33 @@ export function decodeNdp(view: DataView, ipOffset: number, end: number): number
     view.getUint8(offset + 1) === 0 &&
     view.getUint8(offset + NDP_TARGET_OFFSET) !== 0xff;
   return isValid ? type : 'ndp_malformed';
+}
+
+/** Extension headers, RFC 8200 §4. */
+const HOP_BY_HOP = 0;
+const ROUTING = 43;
+const AUTHENTICATION = 51;
+const DESTINATION_OPTIONS = 60;
+
+/** Whether extension headers precede a solicitation or advertisement that a receiver could accept. */
+export function hidesNdp(view: DataView, ipOffset: number, end: number): boolean {
+  if (view.getUint8(ipOffset + IPV6_HOP_LIMIT_OFFSET) !== NDP_HOP_LIMIT) return false;
+  let next = view.getUint8(ipOffset + IPV6_NEXT_HEADER_OFFSET);
+  // No extension header and no ICMPv6 message is shorter than a fragment header.
+  for (let at = ipOffset + IPV6_HEADER_BYTES; at + IPV6_FRAGMENT_BYTES <= end; ) {
+    const header = next;
+    const length = view.getUint8(at + 1);
+    next = view.getUint8(at);
+    if (header === PROTOCOL_ICMPV6)
+      return next === NEIGHBOR_SOLICITATION || next === NEIGHBOR_ADVERTISEMENT;
+    if (header === HOP_BY_HOP || header === ROUTING || header === DESTINATION_OPTIONS)
+      at += (length + 1) * 8;
+    else if (header === AUTHENTICATION) at += (length + 2) * 4;
+    else if (header === PROTOCOL_FRAGMENT && (view.getUint16(at + 2) & IPV6_FRAGMENT_MASK) === 0)
+      at += IPV6_FRAGMENT_BYTES;
+    else return false;
+  }
+  return false;
 }
 
 /** Writes an advertisement after the IPv6 header at `ipOffset`; the target address must be in place. */

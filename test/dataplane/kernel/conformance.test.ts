@@ -24,7 +24,16 @@ import { ServiceVtep } from '../../../src/dataplane/services/vtep/index.js';
 import { parseAddress } from '../../../src/dataplane/wire/address.js';
 import { skipWithoutBpf, withTunnelKey } from '../../support/bpf.js';
 import { diffTables } from '../../support/diff-tables.js';
-import { bytes, checksum, ethernet, ipv4, ipv6, udp } from '../../support/frames.js';
+import {
+  bytes,
+  checksum,
+  EXTENSION_HEADERS,
+  ethernet,
+  ip6,
+  ipv4,
+  ipv6,
+  udp,
+} from '../../support/frames.js';
 import { fuzzRuns } from '../../support/fuzz.js';
 import {
   endpointOf,
@@ -369,6 +378,21 @@ t.test(
     t.equal(portOfFlow(7, { fragmentWord: 0x2000 }), portOfFlow(7));
   },
 );
+
+t.test('neighbour discovery behind extension headers goes to the agent', { skip }, async (t) => {
+  const paths = openPaths(t);
+  const [from, to] = [station(1), station(3)];
+  const advertisement = Buffer.concat([bytes('8800 0000 20000000'), ip6(to.ip6)]);
+  const countedFor = (next: number, hopLimit: number, ...parts: Buffer[]) => {
+    const fields = { source: from.ip6, destination: to.ip6, next, hopLimit };
+    const sent = ethernet(to.mac, from.mac, 0x86dd, ipv6(fields, Buffer.concat(parts)));
+    return paths.kernel('from_endpoint', sent).counted;
+  };
+  for (const [next, headers] of EXTENSION_HEADERS) {
+    t.equal(countedFor(next, 255, headers, advertisement), 'punts', `next header ${next}`);
+    t.equal(countedFor(next, 64, headers, bytes('8000 0000 0001 0001')), 'tx_frames');
+  }
+});
 
 t.test('the vxlan device drops for the same reasons as the packet thread', { skip }, async (t) => {
   for (const [from, to, sender, reason] of [

@@ -68,8 +68,18 @@ INLINE bool answer_arp(Skb skb, const struct port* port) {
   return write_reply(skb, (struct ethernet){port->mac, *mac, be16(ETH_P_ARP)}, &arp, sizeof arp);
 }
 
-INLINE bool is_ndp(Skb skb, const struct packet* packet) {
-  if (packet->protocol != IPPROTO_ICMPV6 || packet->is_fragment) return false;
+/** Also true if extension headers could hide such a message: only the packet thread follows them. */
+INLINE bool may_be_ndp(Skb skb, const struct packet* packet) {
+  __u8 next = packet->protocol;
+  if (next == IPPROTO_HOPOPTS || next == IPPROTO_ROUTING || next == IPPROTO_FRAGMENT ||
+      next == IPPROTO_AH || next == IPPROTO_DSTOPTS) {
+    __u8 hop_limit;
+    // BIG TCP has no payload length.
+    return packet->end > packet->transport &&
+           LOAD(skb, ETH_HLEN + __builtin_offsetof(struct ipv6, hop_limit), &hop_limit) &&
+           hop_limit == NDP_HOP_LIMIT;
+  }
+  if (next != IPPROTO_ICMPV6 || packet->is_later_fragment) return false;
   __u8 type = transport_byte(skb, packet, 0);
   return type == NEIGHBOR_SOLICITATION || type == NEIGHBOR_ADVERTISEMENT;
 }
@@ -79,8 +89,8 @@ INLINE bool answer_solicitation(Skb skb, const struct port* port) {
   struct ndp ndp;
   if (skb->len != ETH_HLEN + sizeof ndp || !LOAD(skb, ETH_HLEN, &ndp)) return false;
   // Duplicate address detection comes from `::`.
-  if (ndp.type != NEIGHBOR_SOLICITATION || ndp.code || ndp.ip.hop_limit != NDP_HOP_LIMIT ||
-      !ndp.ip.source.words[0])
+  if (ndp.ip.next_header != IPPROTO_ICMPV6 || ndp.type != NEIGHBOR_SOLICITATION || ndp.code ||
+      ndp.ip.hop_limit != NDP_HOP_LIMIT || !ndp.ip.source.words[0])
     return false;
   struct mac* mac = resolve(port, ndp.ip.source, ndp.target);
   if (!mac) return false;

@@ -86,7 +86,7 @@ INLINE int screen(Skb skb, const struct port* port, bool is_bypassed, struct cou
     if (is_bypassed || !is_own || !answer_arp(skb, port)) return punt(port, count);
     count->arp_replies++;
   } else if (ethernet.type == be16(ETH_P_IPV6) &&
-             read_packet(skb, ETH_HLEN, ethernet.type, &packet) && is_ndp(skb, &packet)) {
+             read_packet(skb, ETH_HLEN, ethernet.type, &packet) && may_be_ndp(skb, &packet)) {
     if (is_bypassed || !is_own || !answer_solicitation(skb, port)) return punt(port, count);
     count->advertisements++;
   } else {

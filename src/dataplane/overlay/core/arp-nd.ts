@@ -17,6 +17,7 @@ import {
 } from '../../wire/ipv6.js';
 import {
   decodeNdp,
+  hidesNdp,
   NDP_TARGET_OFFSET,
   NEIGHBOR_ADVERTISEMENT,
   NEIGHBOR_SOLICITATION,
@@ -89,7 +90,10 @@ export class ArpNdProxy {
     const { view } = batch;
     const tables = this.#tables;
     const ip = offset + ETHERNET_HEADER_BYTES;
-    if (decodeIpv6Header(view, ip, end) !== PROTOCOL_ICMPV6) return false;
+    const protocol = decodeIpv6Header(view, ip, end);
+    if (typeof protocol !== 'number') return false;
+    // No stack sends neighbour discovery with extension headers, but Linux accepts it.
+    if (protocol !== PROTOCOL_ICMPV6) return hidesNdp(view, ip, end) && this.#drop('ndp_malformed');
     const type = decodeNdp(view, ip, end);
     if (typeof type !== 'number') return this.#drop(type);
     if (type !== NEIGHBOR_SOLICITATION && type !== NEIGHBOR_ADVERTISEMENT)

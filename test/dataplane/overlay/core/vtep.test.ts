@@ -27,6 +27,7 @@ import {
   bytes,
   checksum,
   checksum6,
+  EXTENSION_HEADERS,
   ethernet,
   icmpv6,
   ip6,
@@ -464,6 +465,22 @@ t.test('other neighbour discovery', async (t) => {
     [[], 'announcement_suppressed'],
     'the ingress network has no router',
   );
+});
+
+t.test('drops neighbour discovery behind extension headers, and nothing else', async (t) => {
+  const bench = new Bench();
+  const spoofed = advertise(1, 'fd00:1::3', 'ff02::1').subarray(54);
+  const echo = bytes('8000 0000 0001 0001');
+  const countedFor = (next: number, ...parts: Buffer[]) => {
+    const fields = { source: 'fd00:1::1', destination: 'fd00:1::3', next, hopLimit: 255 };
+    const sent = ethernet(M(3), M(1), 0x86dd, ipv6(fields, Buffer.concat(parts)));
+    return bench.egress('port-1', sent).counted;
+  };
+  for (const [next, headers] of EXTENSION_HEADERS) {
+    t.equal(countedFor(next, headers, spoofed), 'ndp_malformed', `next header ${next}`);
+    t.equal(countedFor(next, headers, echo), undefined);
+  }
+  t.equal(countedFor(44, bytes('3a00 0008 00000007'), spoofed), undefined, 'a later fragment');
 });
 
 t.test('answers IPv4 packets above the MTU with "fragmentation needed"', async (t) => {
