@@ -5,7 +5,12 @@ import type { Json } from '../../src/cli/client/docker-json.js';
 import { CliError } from '../../src/cli/error.js';
 import { LogDemultiplexer, splitDetails } from '../../src/cli/service/logs.js';
 import { type ServiceFlags, serviceSpec } from '../../src/cli/service/spec.js';
-import { isSame, type UpdateFlags, updatedSpec } from '../../src/cli/service/update.js';
+import {
+  isSame,
+  removalWarnings,
+  type UpdateFlags,
+  updatedSpec,
+} from '../../src/cli/service/update.js';
 import { parseFields } from '../../src/cli/service/values.js';
 
 const created = (flags: Partial<ServiceFlags>, args: readonly string[] = []) =>
@@ -154,6 +159,39 @@ t.test('updates only the given fields', async (t) => {
     },
   });
   t.notOk('b' in (after['Labels'] as Json));
+});
+
+t.test('warns of each removal that matches nothing', async (t) => {
+  const spec = created({
+    name: 'web',
+    env: ['A=1'],
+    label: ['a=1'],
+    containerLabel: ['c=1'],
+    publish: ['9491:80', '53:53/udp'],
+    mount: ['type=tmpfs,target=/tmp'],
+    network: ['front'],
+    constraint: ['node.role==manager'],
+    secret: ['key'],
+    config: ['conf'],
+  });
+  for (const [flag, matching, other] of [
+    ['envRm', 'A', 'A=1'],
+    ['labelRm', 'a', 'c'],
+    ['containerLabelRm', 'c', 'a'],
+    ['publishRm', '9491:80', '53'],
+    ['mountRm', '/tmp', '/var'],
+    ['networkRm', 'front', 'back'],
+    ['constraintRm', 'node.role == manager', 'node.role==worker'],
+    ['secretRm', 'key', 'conf'],
+    ['configRm', 'conf', 'key'],
+  ] as const) {
+    const warnings = removalWarnings(spec, { [flag]: [matching, other] });
+    t.equal(warnings.length, 1, flag);
+    t.match(warnings[0], `-rm ${other} removes nothing: `);
+  }
+  t.strictSame(removalWarnings(spec, { publishRm: ['9491'] }), [
+    '--publish-rm 9491 removes nothing: give the port inside the task, not the published one (80/tcp, 53/udp)',
+  ]);
 });
 
 t.test('scales replicated services and jobs, not global services', async (t) => {

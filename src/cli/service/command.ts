@@ -11,7 +11,7 @@ import { withBlobIds } from '../stack/blobs.js';
 import { type WaitOptions, waitConverged } from '../stack/wait.js';
 import { followLogs } from './logs.js';
 import { type ServiceFlags, serviceSpec } from './spec.js';
-import { isSame, scaledMode, type UpdateFlags, updatedSpec } from './update.js';
+import { isSame, removalWarnings, scaledMode, type UpdateFlags, updatedSpec } from './update.js';
 
 const CONVERGE_SECONDS = 300;
 
@@ -31,6 +31,17 @@ function withIds(api: SwarmApi, spec: Json): Promise<Json> {
     const found = await api.blob(kind, name);
     return found && { id: found.ID, name };
   });
+}
+
+/** A stored spec has the ids of its networks, so these replace the names that it refers to. */
+function networkTargets(api: SwarmApi, spec: Json, names: readonly string[]): Promise<string[]> {
+  const { Networks = [] } = (spec['TaskTemplate'] ?? {}) as { Networks?: readonly Json[] };
+  return Promise.all(
+    names.map(async (name) => {
+      const id = (await api.network(name))?.Id;
+      return id !== undefined && Networks.some(({ Target }) => Target === id) ? id : name;
+    }),
+  );
 }
 
 function authOf(spec: Json, { withRegistryAuth }: CommonFlags): string | undefined {
@@ -71,7 +82,10 @@ async function update(name: string, flags: UpdateFlags & CommonFlags): Promise<v
   } else {
     const args = flags.args === undefined ? undefined : splitWords(flags.args, '--args');
     const before = service.Spec;
-    const after = updatedSpec(before, flags, args);
+    const networkRm = await networkTargets(api, before, flags.networkRm ?? []);
+    const after = updatedSpec(before, { ...flags, networkRm }, args);
+    for (const warning of removalWarnings(before, { ...flags, networkRm }))
+      console.error(`warning: ${warning}`);
     if (isSame(before, after) && !flags.withRegistryAuth)
       throw usage("nothing to update: see 'shoal service update --help'");
     await api.updateService(service, await withIds(api, after), authOf(after, flags));

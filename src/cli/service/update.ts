@@ -57,6 +57,8 @@ function labelsAfter(
 
 const portKey = (port: Json) => `${port['TargetPort']}/${port['Protocol'] ?? 'tcp'}`;
 
+const constraintKey = (constraint: string) => constraint.replaceAll(' ', '');
+
 /** Ports are removed by target: `80`, `80/tcp` and `8080:80` name the same port. */
 function portRemovals(remove: readonly string[] | undefined): readonly string[] {
   return (remove ?? []).flatMap((value) => publishOf(value).map((port) => portKey({ ...port })));
@@ -144,9 +146,9 @@ export function scaledMode(spec: Json, replicas: number): Json {
 function placementAfter(placement: Json | undefined, flags: UpdateFlags): Json {
   const constraints = changed(
     textsAt(placement, 'Constraints'),
-    flags.constraintRm,
+    flags.constraintRm?.map(constraintKey),
     flags.constraintAdd ?? [],
-    (one) => one.replaceAll(' ', ''),
+    constraintKey,
   );
   const most = flags.replicasMaxPerNode;
   return {
@@ -197,6 +199,37 @@ function containerAfter(
       nameOfFile('ConfigName'),
     ),
   };
+}
+
+const REMOVAL_FLAGS = {
+  envRm: 'env',
+  labelRm: 'label',
+  containerLabelRm: 'container-label',
+  publishRm: 'publish',
+  mountRm: 'mount',
+  networkRm: 'network',
+  constraintRm: 'constraint',
+  secretRm: 'secret',
+  configRm: 'config',
+} as const satisfies Record<keyof UpdateFlags & `${string}Rm`, string>;
+
+/** Returns a sentence for each value of a `--…-rm` flag that matches nothing in the spec. */
+export function removalWarnings(spec: Json, flags: UpdateFlags): string[] {
+  const unchanged = updatedSpec(spec, {}, undefined);
+  return Object.entries(REMOVAL_FLAGS).flatMap(([key, name]) =>
+    (flags[key as keyof typeof REMOVAL_FLAGS] ?? [])
+      .filter((value) => isSame(unchanged, updatedSpec(spec, { [key]: [value] }, undefined)))
+      .map((value) => {
+        const remedy = key === 'publishRm' ? describePorts(spec) : "see 'shoal service inspect'";
+        return `--${name}-rm ${value} removes nothing: ${remedy}`;
+      }),
+  );
+}
+
+function describePorts(spec: Json): string {
+  const targets = new Set(listAt(objectAt(spec, 'EndpointSpec'), 'Ports').map(portKey));
+  if (targets.size === 0) return 'the service publishes no port';
+  return `give the port inside the task, not the published one (${[...targets].slice(0, 10).join(', ')})`;
 }
 
 /** Whether an update would change nothing. */
