@@ -6,9 +6,10 @@ import {
   type Label,
   type LabelName,
   type LabelScope,
+  readLabel,
 } from './labels.js';
 import { MULTICAST_OPTION } from './multicast-limit.js';
-import { nearestWord } from './nearest-word.js';
+import { isSlipOf, nearestWord } from './nearest-word.js';
 import type { Labels } from './swarm-model.js';
 
 const PREFIX = 'shoal.';
@@ -45,9 +46,7 @@ export function invalidLabelWarnings(scope: LabelScope, labels: Labels): string[
 /** Returns a sentence for each `shoal.*` label that is unknown, misplaced or invalid, up to a limit. */
 export function labelWarnings(scope: LabelScope, labels: Labels): string[] {
   const ineffective = Object.keys(labels).filter(
-    (key) =>
-      key.slice(0, PREFIX.length).toLowerCase() === PREFIX &&
-      !(isLabelName(key) && find(key).scopes.includes(scope)),
+    (key) => suffixOf(key) !== undefined && !(isLabelName(key) && find(key).scopes.includes(scope)),
   );
   const invalid = invalidLabelWarnings(scope, labels);
   const warnings = [
@@ -58,6 +57,34 @@ export function labelWarnings(scope: LabelScope, labels: Labels): string[] {
   return omitted === 0
     ? warnings
     : [...warnings, `further shoal.* labels without effect: ${omitted}`];
+}
+
+/**
+ * Warns if `shoal.bind` names interfaces that this node lacks. The managers do not know those of other nodes.
+ *
+ * @param own The interfaces of this node that have an address.
+ */
+export function bindWarnings(labels: Labels, own: readonly string[]): string[] {
+  const names = [...(readLabel('shoal.bind', labels)?.interfaces ?? [])];
+  const missing = names.filter((name) => !own.includes(name));
+  if (missing.length === 0) return [];
+  const nearest = nearestWord(missing[0] ?? '', own);
+  return [
+    `label shoal.bind names ${quote(missing.join(', '))}, but this node has no such interface with an address: ports open only on nodes that have it${nearest === undefined ? '' : `; did you mean ${nearest}?`}`,
+  ];
+}
+
+/**
+ * The part of a key after the prefix; `undefined` if the key is not meant for Shoal. After a misspelt prefix only a known
+ * name counts, because other programs' labels may look similar.
+ */
+function suffixOf(key: string): string | undefined {
+  if (key.slice(0, PREFIX.length).toLowerCase() === PREFIX) return key.slice(PREFIX.length);
+  const end = key.search(/[-._/:]/);
+  const suffix = key.slice(end + 1).toLowerCase();
+  return end > 0 && SUFFIXES.includes(suffix) && isSlipOf(key.slice(0, end), PREFIX)
+    ? suffix
+    : undefined;
 }
 
 const find = (name: LabelName): Label => LABELS[name];
@@ -74,7 +101,7 @@ function describeIneffective(scope: LabelScope, key: string): string {
   if (key === MULTICAST_OPTION)
     return `label ${key} has no effect: it is an option of a network, so set it with '--opt' or under 'driver_opts' in a compose file`;
   const unknown = `label ${quote(key)} is unknown and has no effect`;
-  const suffix = nearestWord(key.slice(PREFIX.length), SUFFIXES);
+  const suffix = nearestWord(suffixOf(key) ?? '', SUFFIXES);
   if (suffix === undefined)
     return `${unknown}: remove it, or give it another prefix than ${PREFIX}`;
   const nearest = `${PREFIX}${suffix}` as LabelName;

@@ -34,6 +34,22 @@ t.test('a service is stored with its labels, and the answer warns of them', asyn
   t.strictSame(updated.body, { Warnings });
 });
 
+t.test('an interface that this node lacks gives a warning', async (t) => {
+  const { call } = await serve(t);
+  const create = async (Name: string, bind: string) => {
+    const spec = {
+      Name,
+      Labels: { 'shoal.bind': bind },
+      TaskTemplate: { ContainerSpec: { Image: 'web' } },
+    };
+    return ((await call('POST', '/services/create', spec)).body as { Warnings?: unknown }).Warnings;
+  };
+  t.notOk(await create('a', 'lo,192.0.2.0/24'));
+  t.strictSame(await create('b', 'lo,loo,nowhere7'), [
+    'service b: label shoal.bind names loo, nowhere7, but this node has no such interface with an address: ports open only on nodes that have it; did you mean lo?',
+  ]);
+});
+
 t.test('answers without a field for warnings have them in a header', async (t) => {
   const { call } = await serve(t);
   const relabel = async (path: string) => {

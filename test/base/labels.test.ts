@@ -152,6 +152,16 @@ t.test('each warning names its remedy', async (t) => {
   );
 });
 
+t.test('a misspelt prefix gives a warning, and that of another program does not', async (t) => {
+  for (const name of LABEL_NAMES)
+    for (const prefix of ['shaol.', 'shol.', 'shoall.', 'Shoel.', 'shoal-', 'shoal_', 'SHOAL/']) {
+      const typo = name.replace('shoal.', prefix);
+      t.match(labelWarnings('service', { [typo]: '' }), [`did you mean ${name} (`], typo);
+    }
+  const foreign = ['shop.rate', 'local.bind', 'goal.check', 'shaol.team', 'bind', '.bind'];
+  t.strictSame(labelWarnings('service', Object.fromEntries(foreign.map((key) => [key, '']))), []);
+});
+
 t.test('warnings are few, short and printable', async (t) => {
   const keys = Array.from({ length: 5000 }, (_, i) => `shoal.\x1b\ud800${i}${'%'.repeat(200)}`);
   const warnings = labelWarnings('node', Object.fromEntries(keys.map((key) => [key, ''])));

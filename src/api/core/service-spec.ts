@@ -1,7 +1,7 @@
 import { readCheck } from '../../base/check-labels.js';
 import { checkPatternSize, PREFERENCES_MAX, parseConstraints } from '../../base/constraint.js';
 import { isHostImage } from '../../base/host-image.js';
-import { labelRefusal, labelWarnings } from '../../base/label-problems.js';
+import { bindWarnings, labelRefusal, labelWarnings } from '../../base/label-problems.js';
 import { readLabel } from '../../base/labels.js';
 import {
   type ContainerSpec,
@@ -91,14 +91,19 @@ function portlessCheckRefusal({ labels, endpoint }: ServiceSpec): string | undef
   return `label shoal.check=${kind} needs shoal.check.port: the service publishes no TCP port`;
 }
 
-/** Labels without effect and risks of a valid spec, each with its remedy. */
-export function serviceWarnings(spec: ServiceSpec): string[] {
+/**
+ * Labels without effect and risks of a valid spec, each with its remedy.
+ *
+ * @param interfaces Those of this node that have an address.
+ */
+export function serviceWarnings(spec: ServiceSpec, interfaces: readonly string[]): string[] {
   // A container label that repeats the service's loses nothing.
   const ofContainer = Object.entries(spec.task.container.labels ?? {}).filter(
     ([key, value]) => spec.labels[key] !== value,
   );
   const ofLabels = [
     ...labelWarnings('service', spec.labels),
+    ...bindWarnings(spec.labels, interfaces),
     ...labelWarnings('container', Object.fromEntries(ofContainer)),
   ];
   return [...ofLabels.map((text) => `service ${spec.name}: ${text}`), ...rootWarnings(spec)];

@@ -1,4 +1,5 @@
 import { randomInt } from 'node:crypto';
+import { networkInterfaces } from 'node:os';
 import {
   IMPORT_CONSTRAINT_LABEL,
   IMPORT_PENDING_LABEL,
@@ -146,7 +147,7 @@ export function serviceRoutes(backend: Backend, logs: LogStreams): Route[] {
 }
 
 function warningsJson(ofManager: readonly string[], spec: ServiceSpec): string[] | null {
-  const warnings = [...ofManager, ...serviceWarnings(spec)];
+  const warnings = [...ofManager, ...serviceWarnings(spec, Object.keys(networkInterfaces()))];
   return warnings.length === 0 ? null : warnings;
 }
 

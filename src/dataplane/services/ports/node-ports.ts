@@ -199,6 +199,9 @@ export class NodePorts {
         { ...fields, max: BIND_ADDRESSES_MAX, omitted },
         'published port bound to too many addresses',
       );
+    // Not a problem: a service may be bound to the addresses of other nodes.
+    if (openAt.length === 0 && failure === undefined)
+      log.info(fields, 'published port has no address here');
     const problem = failure && this.#explain(port, failure);
     if (problem === entry.problem) return;
     entry.problem = problem;
