@@ -236,6 +236,30 @@ t.test('a bridge keeps the kernel path, also with br_netfilter', { skip }, async
   }
 });
 
+t.test('the proxy serves without the table or a filter, and all return', { skip }, async (t) => {
+  const { lab, client, hosts, on } = await world();
+  const damages = [
+    'nft flush ruleset',
+    'nft flush chain ip shoal_ports accepted; nft flush chain ip6 shoal_ports accepted',
+    'tc qdisc delete dev lo clsact',
+    'tc filter delete dev eth0 ingress',
+  ];
+  for (const damage of damages) {
+    await lab.lab.signalAgent('node1', 'SIGSTOP');
+    try {
+      await on(damage);
+      for (const host of hosts) await checkServed(t, client, host, 'proxy');
+    } finally {
+      await lab.lab.signalAgent('node1', 'SIGCONT');
+    }
+    // The timers that might find it without an event take longer.
+    await until(`repaired after ${damage}`, 15_000, async () => {
+      const paths = await Promise.all(hosts.map((host) => pathOf(client, host)));
+      return paths.every((path) => path === 'kernel');
+    });
+  }
+});
+
 t.test('the status names links that are not Ethernet', { skip }, async (t) => {
   const { lab, netns, on, ports, status } = await world();
   const fd = inNetnsOrHere(`/run/netns/${netns}`, () => openPlainTap('tun7', 'ip'));

@@ -558,25 +558,14 @@ t.test(
   },
 );
 
-t.test('after a flush of nftables the proxy serves', { skip }, async (t) => {
-  const { on, published } = await world();
-  await on('node2', 'nft flush ruleset');
-  for (const way of published) {
-    t.ok(await (await connect(t, way)).echoes());
-    t.equal((await ask(t, way)).address, way.own);
-  }
-  // Any change of a route has the table checked at once.
-  await on('node2', 'ip route add 192.0.2.0/24 dev eth0');
-  await until('the table is restored', EVENT_TIMEOUT_MS, async () =>
-    (await on('node2', 'nft list tables')).includes('ip6 shoal_ports'),
-  );
-});
-
 t.test('leaving the swarm removes the table and the filters', { skip }, async (t) => {
   const { lab, on } = await world();
   await lab.call('node2', 'POST', '/swarm/leave');
   t.notMatch(
-    await on('node2', 'nft list tables; tc filter show dev eth0 ingress; ip link'),
+    await on(
+      'node2',
+      'nft list tables; tc filter show dev eth0 ingress; tc filter show dev lo egress; ip link',
+    ),
     /shoal_ports|bpf|shoal-flows/,
   );
 });

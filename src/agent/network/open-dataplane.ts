@@ -2,6 +2,7 @@ import { SwarmError } from '../../base/swarm-error.js';
 import { KernelPath, removeKernelPath } from '../../dataplane/kernel/index.js';
 import { KernelFlows } from '../../dataplane/services/kernel/index.js';
 import type { AgentConfig } from '../host/config.js';
+import { INGRESS_IFNAME } from '../host/interfaces.js';
 import { Dataplane, type DataplaneConfig } from './dataplane.js';
 import { kernelChosenReason, kernelOffReason } from './driver-info.js';
 
@@ -58,9 +59,11 @@ async function openWithKernel(
           : log.warn({ reason }, 'kernel path bypassed'),
     },
     (started, kernelHost) =>
-      new KernelFlows(started, kernelHost, (reason) =>
-        log.warn({ reason }, 'published ports use the proxy: the kernel path needs nftables'),
-      ),
+      new KernelFlows(started, kernelHost, {
+        ingressLink: INGRESS_IFNAME,
+        onNoNftables: () =>
+          log.warn({}, 'published ports use the proxy: the kernel path needs nftables'),
+      }),
   );
   const explain = () => kernelChosenReason(config.driver);
   try {

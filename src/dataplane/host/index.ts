@@ -1,7 +1,8 @@
 export { EGRESS_BRIDGE } from './core/egress-items.js';
-export type { HostItem } from './core/items.js';
+export { type HostItem, nameOf } from './core/items.js';
 export { EgressBridge } from './io/egress-bridge.js';
 export { GUARD_OWNER, guardDataPort } from './io/guard.js';
 export { HostState, type ItemStatus } from './io/host-state.js';
+export { hasNftables } from './io/nftables.js';
 export { acceptReplies, stopAcceptingReplies } from './io/proxy-replies.js';
 export { removeHostState } from './io/removal.js';

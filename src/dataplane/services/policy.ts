@@ -95,6 +95,7 @@ const NODE_OBSTACLES = {
   userspace_link: 'the ingress network is encrypted or on the userspace path',
   not_open: 'the port is not open',
   no_nftables: 'this node has no nftables',
+  no_table: 'the nftables table shoal_ports could not be loaded, see shoal host show',
   no_ethernet: 'the port is bound only to links that are not Ethernet',
   output_dropped:
     "the host's firewall drops output on lo: accept all of it, also untracked packets",

@@ -53,11 +53,12 @@ interface NeighborItem {
   readonly mac: string;
 }
 
-/** An eBPF program at a link's ingress. */
+/** An eBPF program at a link's ingress, or at its egress. */
 interface FilterItem {
   readonly kind: 'filter';
   readonly link: string;
   readonly rank: number;
+  readonly hook?: 'egress';
   readonly programFd: number;
   readonly programId: number;
 }
@@ -151,7 +152,7 @@ export function describe(item: HostItem): string {
     case 'neighbor':
       return `${item.address} dev ${item.link}`;
     case 'filter':
-      return `${item.rank} dev ${item.link}`;
+      return `${item.rank} dev ${item.link}${item.hook ? ' egress' : ''}`;
     case 'table':
       return `${item.family} ${item.name}`;
     case 'chain':

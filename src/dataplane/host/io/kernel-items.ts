@@ -148,7 +148,7 @@ export class KernelItems {
       case 'neighbor':
         return hasNeighbor(netlink, index, item.address, item.mac);
       case 'filter':
-        return (await filterProgramId(netlink, index, item.rank)) === item.programId;
+        return (await filterProgramId(netlink, index, item.rank, item.hook)) === item.programId;
     }
   }
 
@@ -167,9 +167,9 @@ export class KernelItems {
       case 'neighbor':
         return setNeighbor(netlink, netlink.indexOf(item.link), item.address, item.mac);
       case 'filter': {
-        const { link, programFd, rank } = item;
-        const qdisc = this.#memory.qdiscs.get(link);
-        return setFilter(netlink, netlink.indexOf(link), programFd, rank, 'ingress', qdisc);
+        const { link, programFd, rank, hook } = item;
+        const qdisc = hook ? 'clsact' : this.#memory.qdiscs.get(link);
+        return setFilter(netlink, netlink.indexOf(link), programFd, rank, hook, qdisc);
       }
       case 'table': {
         const wasMissing = fingerprintOf(item) === undefined;
@@ -215,7 +215,7 @@ export class KernelItems {
       case 'neighbor':
         return removeNeighbor(netlink, index, item.address);
       case 'filter':
-        return removeFilter(netlink, index, item.rank);
+        return removeFilter(netlink, index, item.rank, item.hook);
       case 'table':
         this.#memory.tables.delete(describe(item));
         return deleteTable(item);

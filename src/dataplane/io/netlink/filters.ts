@@ -156,8 +156,10 @@ export async function filterProgramId(
   netlink: Netlink,
   index: number,
   rank = 0,
+  hook?: Hook,
 ): Promise<number | undefined> {
-  const request = { what: 'find a tc filter', type: RTM_GETTFILTER, parts: filterOf(index, rank) };
+  const parts = filterOf(index, rank, hook);
+  const request = { what: 'find a tc filter', type: RTM_GETTFILTER, parts };
   const [body] = await netlink.request(request).catch(absent);
   return decodeAttributes(decodeAttributes(body, TCMSG_BYTES).get(TCA_OPTIONS))
     .get(TCA_BPF.ID)

@@ -71,7 +71,6 @@ export interface KernelServices {
   replaceTap(fd: number): void;
   /** Whether it has a filter on this link. */
   hasLink(index: number): boolean;
-  restoreFilter(index: number): void;
   /** Called when the host's links or addresses may have changed. */
   refreshLinks(): void;
   /** Deletes the entries of an earlier agent that were not confirmed. */
@@ -318,10 +317,8 @@ export class KernelPath<Services extends KernelServices = KernelServices> {
 
   #onChange(change: NetworkChange): void {
     if (change.kind === 'routes') this.#refreshSoon(change.isIpv6);
-    else if (change.kind !== 'link') {
-      if (change.kind === 'filter-removed') this.flows.restoreFilter(change.index);
-      this.#checkFilters(change.index);
-    } else if (this.#underlays.has(change.index) || this.flows.hasLink(change.index))
+    else if (change.kind !== 'link') this.#checkFilters(change.index);
+    else if (this.#underlays.has(change.index) || this.flows.hasLink(change.index))
       this.#refreshSoon(false, true);
   }
 

@@ -8,11 +8,13 @@
  */
 import { CONSTANTS } from '../../../kernel/wire/layout.js';
 
-export const FAMILIES = {
+export const FAMILIES = ['ip', 'ip6'] as const;
+export type Family = (typeof FAMILIES)[number];
+
+const ADDRESSES = {
   ip: { addressType: 'ipv4_addr', loopback: '127.0.0.1' },
   ip6: { addressType: 'ipv6_addr', loopback: '::1' },
 } as const;
-export type Family = keyof typeof FAMILIES;
 
 /** Before defragmentation; just before conntrack's confirmation, so that the packet leaves no entry. */
 const FIRST = -450;
@@ -38,7 +40,7 @@ const portSet = (name: string, timeout: string) =>
  * @param ingressLink The name of the host's interface on the ingress network.
  */
 export function firewallRules(family: Family, ingressLink: string): string {
-  const { addressType, loopback } = FAMILIES[family];
+  const { addressType, loopback } = ADDRESSES[family];
   const destination = `${family} daddr . th dport`;
   const hash = `jhash ${destination} mod ${CONSTANTS.FIREWALL_HASH_COUNT} seed 0x1 offset ${CONSTANTS.FIREWALL_HASH}`;
   const proxySyn = `oifname "${ingressLink}" tcp flags & (syn | ack) == syn`;

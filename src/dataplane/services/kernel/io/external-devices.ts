@@ -1,54 +1,37 @@
 import { networkInterfaces } from 'node:os';
-import {
-  findLink,
-  ignoring,
-  type Link,
-  listLinks,
-  type Netlink,
-  setFilter,
-} from '../../../io/index.js';
+import { isDeepStrictEqual } from 'node:util';
+import type { HostState } from '../../../host/index.js';
+import { findLink, type Link, listLinks, type Netlink } from '../../../io/index.js';
 import { Mirror } from '../../../kernel/core/mirror.js';
-import { FIREWALL_FILTER, GATE_FILTER } from '../../../kernel/io/devices.js';
+import { GATE_FILTER } from '../../../kernel/io/devices.js';
 import type { Programs } from '../../../kernel/io/programs.js';
 import { encode, indexKey, MAPS, PRESENT } from '../../../kernel/wire/layout.js';
 import { parseAddress } from '../../../wire/address.js';
 import { chooseExternalLinks } from '../core/external-links.js';
-import { divertFirstPackets, isDiverting } from './firewall.js';
 
 const MTU_BYTES_MAX = 0xffff;
+const OWNER = 'links of published ports';
 
-/** Keeps `from_outside` on the host's Ethernet links that have addresses. Clients on other links use the proxy. */
+/** Declares `from_outside` on the host's Ethernet links that have addresses. Clients on other links use the proxy. */
 export class ExternalDevices {
   readonly #programs: Programs;
+  readonly #host: HostState;
   readonly #externalDevices: Mirror;
   readonly #locals: Mirror;
-  #links = new Set<number>();
+  /** The names of the links that have the filter, by index. */
+  #filtered = new Map<number, string>();
   /** By address, the links whose clients use the proxy. */
   #proxied = new Map<string, string>();
-  /** The veth for which the nftables table was loaded. */
-  #divertedTo = 0;
-  #onFailure: ((reason: string) => void) | undefined;
 
-  /** @param onFailure Called once, if nftables is not available. */
-  constructor(programs: Programs, onFailure: (reason: string) => void) {
-    this.#onFailure = onFailure;
+  constructor(programs: Programs, host: HostState) {
     this.#programs = programs;
+    this.#host = host;
     this.#externalDevices = new Mirror(programs.maps.external_devs);
     this.#locals = new Mirror(programs.maps.locals);
   }
 
-  /** Whether nftables has refused the table, and has not accepted it since. */
-  get hasFailed(): boolean {
-    return this.#onFailure === undefined && this.#divertedTo === 0;
-  }
-
   has(index: number): boolean {
-    return this.#links.has(index);
-  }
-
-  /** The next `update` attaches the link's filter again. @returns Whether it is an external device. */
-  forget(index: number): boolean {
-    return this.#links.delete(index);
+    return this.#filtered.has(index);
   }
 
   /** Whether the address is on a link whose clients use the proxy. */
@@ -61,54 +44,48 @@ export class ExternalDevices {
     return [...new Set(this.#proxied.values())];
   }
 
-  /** @param entry The veth of the host's attachment to the ingress network. */
-  async update(netlink: Netlink, entry: number): Promise<void> {
-    const { fds } = this.#programs;
-    const { index: loopback, rank, hook } = FIREWALL_FILTER;
-    if (!this.has(loopback)) await setFilter(netlink, loopback, fds.from_firewall, rank, hook);
-    if (entry !== this.#divertedTo || !isDiverting()) {
-      const peer = (await findLink(netlink, entry))?.peerIndex;
-      const inner = peer === undefined ? undefined : await findLink(netlink, peer);
-      // Its routes appear when it has been configured, which leads here again.
-      if (!inner?.isUp) return;
-      try {
-        await divertFirstPackets(inner.name);
-      } catch (error) {
-        this.#onFailure?.((error as Error).message);
-        this.#onFailure = undefined;
-        return;
-      }
-      this.#divertedTo = entry;
-    }
+  async update(netlink: Netlink): Promise<void> {
     const own = ownAddresses().slice(0, MAPS.locals.entriesMax);
     this.#locals.replace(own.map(({ bytes }) => [bytes, PRESENT]));
-    const addressed: Link[] = [];
-    for (const name of new Set(own.map(({ name }) => name))) {
-      const link = await findLink(netlink, name);
-      if (link !== undefined) addressed.push(link);
-    }
+    const addressed = await findLinks(netlink, new Set(own.map(({ name }) => name)));
     const all = addressed.some(({ kind }) => kind === 'bridge') ? await listLinks(netlink) : [];
-    const devices = [...chooseExternalLinks(addressed, all)].slice(
-      0,
-      MAPS.external_devs.entriesMax,
+    const devices = new Map(
+      [...chooseExternalLinks(addressed, all)].slice(0, MAPS.external_devs.entriesMax),
     );
     this.#externalDevices.replace(
-      devices.map(([index, link]) => [indexKey(index), encodeDevice(link)]),
+      Array.from(devices, ([index, link]) => [indexKey(index), encodeDevice(link)]),
     );
-    const added = devices.filter(([index]) => !this.has(index));
-    this.#links = new Set([loopback, ...devices.map(([index]) => index)]);
     // Clients reach an address on the loopback device through other links.
     const others = new Set(
-      addressed.filter(({ index }) => !this.has(index)).map(({ name }) => name),
+      addressed
+        .filter(({ index, name }) => !devices.has(index) && name !== 'lo')
+        .map(({ name }) => name),
     );
     this.#proxied = new Map(
       own
         .filter(({ name }) => others.has(name))
         .map(({ name, bytes }) => [bytes.toString('hex'), name]),
     );
-    for (const [index] of added)
-      await setFilter(netlink, index, fds.from_outside, GATE_FILTER).catch(ignoring('ENODEV'));
+    // A link keeps its filter without a carrier or an address: the host would reset open flows when those return.
+    const links = await findLinks(netlink, new Set([...this.#filtered.keys(), ...devices.keys()]));
+    const filtered = new Map(links.map(({ index, name }) => [index, name]));
+    if (isDeepStrictEqual(filtered, this.#filtered)) return;
+    this.#filtered = filtered;
+    await this.#host.want(
+      OWNER,
+      links.map(({ name }) => this.#programs.filter('from_outside', name, GATE_FILTER)),
+    );
   }
+
+  /** The filters stay. */
+  close(): void {
+    this.#host.release(OWNER);
+  }
+}
+
+async function findLinks(netlink: Netlink, links: Set<string | number>): Promise<Link[]> {
+  const found = await Promise.all(Array.from(links, (link) => findLink(netlink, link)));
+  return found.filter((link) => link !== undefined);
 }
 
 function encodeDevice({ mtuBytes, mac = '0' }: Link): Buffer {

@@ -1,6 +1,10 @@
-/** Loads the table of ../core/firewall-rules.ts, and reads what it has found out about the host's output rules. */
-import { queryNftSet, runNft } from '../../../io/index.js';
-import { PORTS_TABLE } from '../../../kernel/io/devices.js';
+/** Declares the table of ../core/firewall-rules.ts, and reads what it has found out about the host's output rules. */
+import { existsSync } from 'node:fs';
+import { type HostState, hasNftables, nameOf } from '../../../host/index.js';
+import { queryNftSet } from '../../../io/index.js';
+import { FIREWALL_FILTER, PORTS_TABLE } from '../../../kernel/io/devices.js';
+import type { Programs } from '../../../kernel/io/programs.js';
+import type { NodeObstacle } from '../../policy.js';
 import { FAMILIES, type Family, firewallRules } from '../core/firewall-rules.js';
 
 /** A SYN that has not left this long after its output hook began was dropped. */
@@ -8,21 +12,10 @@ const SENT_WITHIN_MS = 400;
 /** The status asks for each port. */
 const CACHE_MS = 200;
 
-/** @throws If nftables is not available. */
-export async function divertFirstPackets(ingressLink: string): Promise<void> {
-  for (const family of Object.keys(FAMILIES) as Family[]) {
-    const table = `table ${family} ${PORTS_TABLE}`;
-    await runNft(
-      `add ${table}\ndelete ${table}\n${table} {${firewallRules(family, ingressLink)}}\n`,
-    ).catch((error) => {
-      // Hosts may have no IPv6.
-      if (family === 'ip') throw error;
-    });
-  }
-}
+const OWNER = 'firewall for published ports';
 
-/** False after a `flush ruleset`, with which many firewalls reload. */
-export const isDiverting = () => queryNftSet('ip', PORTS_TABLE, 'refused') !== undefined;
+const tableOf = (family: Family, ingressLink: string) =>
+  ({ kind: 'table', family, name: PORTS_TABLE, body: firewallRules(family, ingressLink) }) as const;
 
 /** By protocol and port, as in the number of a published port: the milliseconds until the element expires. */
 function readPorts(family: Family, set: string): Map<number, number> {
@@ -34,26 +27,73 @@ function readPorts(family: Family, set: string): Map<number, number> {
   );
 }
 
-/** What the host's output rules have dropped in the last ten minutes, and have not accepted since. */
-export class OutputDrops {
+export interface FirewallOptions {
+  /** The name of the host's interface on the ingress network. */
+  readonly ingressLink: string;
+  /** Called once, if published ports cannot use the kernel path. */
+  readonly onNoNftables: () => void;
+}
+
+/** The way of first packets from the host's firewall to `from_firewall`. */
+export class PortsFirewall {
+  readonly #programs: Programs;
+  readonly #host: HostState;
+  readonly #options: FirewallOptions;
+  #state: 'unused' | 'declared' | 'failed' | 'no_nftables' = 'unused';
   #refused = new Set<number>();
   #readAtMs = -Infinity;
 
-  /** Whether they drop the copies of the port's first packets. */
-  refuses(port: number, nowMs: number): boolean {
-    if (nowMs - this.#readAtMs >= CACHE_MS) {
-      this.#readAtMs = nowMs;
-      this.#refused = new Set([
-        ...readPorts('ip', 'refused').keys(),
-        ...readPorts('ip6', 'refused').keys(),
-      ]);
-    }
-    return this.#refused.has(port);
+  constructor(programs: Programs, host: HostState, options: FirewallOptions) {
+    this.#programs = programs;
+    this.#host = host;
+    this.#options = options;
   }
 
-  /** The TCP ports of tasks to which they drop the proxy's connections. */
+  /** Declares the filter and the tables, unless that was done. @returns False without nftables. */
+  async open(): Promise<boolean> {
+    if (this.#state !== 'unused') return this.#state !== 'no_nftables';
+    if (!(await hasNftables())) {
+      this.#state = 'no_nftables';
+      this.#options.onNoNftables();
+      return false;
+    }
+    const { rank, hook } = FIREWALL_FILTER;
+    const filter = { ...this.#programs.filter('from_firewall', 'lo', rank), hook };
+    const tables = FAMILIES.filter((one) => one === 'ip' || existsSync('/proc/net/if_inet6')).map(
+      (family) => ({ ...tableOf(family, this.#options.ingressLink), requires: [nameOf(filter)] }),
+    );
+    this.#state = 'declared';
+    if (await this.#host.want(OWNER, [filter, ...tables])) this.#state = 'failed';
+    return true;
+  }
+
+  /** Deletes the tables of an earlier agent if this one needs none. Those of release 0.2 do not load at boot. */
+  async settle(): Promise<void> {
+    if (this.#state === 'unused')
+      await this.#host.discard(FAMILIES.map((one) => tableOf(one, this.#options.ingressLink)));
+  }
+
+  /** The tables and the filter stay. */
+  close(): void {
+    this.#host.release(OWNER);
+  }
+
+  /** @param port The number of a published port. */
+  findObstacle(port: number, nowMs: number): NodeObstacle | undefined {
+    if (this.#state === 'no_nftables') return 'no_nftables';
+    if (this.#state === 'failed' && queryNftSet('ip', PORTS_TABLE, 'refused') === undefined)
+      return 'no_table';
+    if (nowMs - this.#readAtMs >= CACHE_MS) {
+      this.#readAtMs = nowMs;
+      this.#refused = new Set(FAMILIES.flatMap((one) => [...readPorts(one, 'refused').keys()]));
+    }
+    return this.#refused.has(port) ? 'output_dropped' : undefined;
+  }
+
+  /** The TCP ports of tasks to which the output rules have dropped the proxy's latest connection. */
   blockedTargets(): number[] {
-    const ports = (['ip', 'ip6'] as const).flatMap((family) => {
+    if (this.#state === 'unused') return [];
+    const ports = FAMILIES.flatMap((family) => {
       const dialed = readPorts(family, 'dialed');
       const sent = dialed.size > 0 ? readPorts(family, 'sent') : dialed;
       return [...dialed]

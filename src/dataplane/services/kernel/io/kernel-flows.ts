@@ -20,7 +20,7 @@ import { type FlowParts, Upcalls } from '../core/upcalls.js';
 import { BalancerTap } from './balancer-tap.js';
 import { EventRing } from './event-ring.js';
 import { ExternalDevices } from './external-devices.js';
-import { OutputDrops } from './firewall.js';
+import { type FirewallOptions, PortsFirewall } from './firewall.js';
 
 /** Events are collected for this long, so that a busy port does not wake the agent for each. */
 const EVENT_INTERVAL_MS = 10;
@@ -35,7 +35,7 @@ export class KernelFlows implements FlowOffload, KernelServices {
   readonly #programs: Started['programs'];
   readonly #host: KernelHost;
   readonly #externalDevices: ExternalDevices;
-  readonly #outputDrops = new OutputDrops();
+  readonly #firewall: PortsFirewall;
   readonly #parts: FlowParts;
   readonly #sweep: FlowSweep;
   #tap: BalancerTap;
@@ -49,19 +49,15 @@ export class KernelFlows implements FlowOffload, KernelServices {
   #isSweeping = false;
   #isClosed = false;
 
-  /** @param onProxyOnly Called once, if published ports cannot use the kernel path. */
-  constructor(
-    { programs, balancer }: Started,
-    host: KernelHost,
-    onProxyOnly: (reason: string) => void,
-  ) {
+  constructor({ programs, balancer }: Started, host: KernelHost, options: FirewallOptions) {
     const { maps } = programs;
     const tables = new ServiceTables(maps);
     // Both clocks are CLOCK_MONOTONIC.
     const originMs = Number(process.hrtime.bigint()) / 1e6 - performance.now();
     this.#programs = programs;
     this.#host = host;
-    this.#externalDevices = new ExternalDevices(programs, onProxyOnly);
+    this.#externalDevices = new ExternalDevices(programs, host.state);
+    this.#firewall = new PortsFirewall(programs, host.state, options);
     this.#parts = {
       tables,
       store: new FlowStore(maps),
@@ -98,17 +94,15 @@ export class KernelFlows implements FlowOffload, KernelServices {
     return this.#externalDevices.has(index);
   }
 
-  restoreFilter(index: number): void {
-    if (this.#externalDevices.forget(index)) this.refreshLinks();
-  }
-
   replaceTap(fd: number): void {
     this.#tap = this.#tap.replace(fd);
   }
 
   refreshLinks(): void {
-    const { entry } = this;
-    if (entry !== 0) this.#host.queue((netlink) => this.#externalDevices.update(netlink, entry));
+    if (this.entry === 0) return;
+    this.#host.queue(async (netlink) => {
+      if (await this.#firewall.open()) await this.#externalDevices.update(netlink);
+    });
   }
 
   apply(update: TablesUpdate): void {
@@ -131,11 +125,10 @@ export class KernelFlows implements FlowOffload, KernelServices {
   }
 
   findObstacle(id: ServiceId): NodeObstacle | undefined {
-    if (this.#externalDevices.hasFailed) return 'no_nftables';
     const addresses = this.#parts.tables.get(id)?.service.addresses;
     if (addresses?.length === 0) return 'maps_full';
     if (addresses?.every((one) => this.#externalDevices.isProxied(one))) return 'no_ethernet';
-    return this.#outputDrops.refuses(id.number, performance.now()) ? 'output_dropped' : undefined;
+    return this.#firewall.findObstacle(id.number, performance.now());
   }
 
   get proxiedLinks(): readonly string[] {
@@ -143,7 +136,7 @@ export class KernelFlows implements FlowOffload, KernelServices {
   }
 
   blockedTargets(): readonly number[] {
-    return this.entry === 0 ? [] : this.#outputDrops.blockedTargets();
+    return this.#firewall.blockedTargets();
   }
 
   /** @returns Whether there were any. */
@@ -185,6 +178,7 @@ export class KernelFlows implements FlowOffload, KernelServices {
   /** Deletes the services of an earlier agent that were not confirmed. */
   settle(): void {
     this.#parts.tables.settle();
+    this.#host.queue(() => this.#firewall.settle());
     if (!this.#parts.accounting.isEmpty) this.#sweepSoon();
   }
 
@@ -202,6 +196,8 @@ export class KernelFlows implements FlowOffload, KernelServices {
     this.#isClosed = true;
     for (const timer of [this.#sweeps, this.#sweepTimer, this.#eventTimer, this.#fragmentTimer])
       clearTimeout(timer);
+    this.#firewall.close();
+    this.#externalDevices.close();
     this.#poll.close();
     this.#ring.close();
     this.#tap.close();
