@@ -38,7 +38,7 @@ function countersOf(stats: NameServerStats): Readonly<Record<string, number>> {
 }
 
 /** The host's own resolvers. */
-function hostUpstreams(): readonly string[] {
+export function hostUpstreams(): readonly string[] {
   try {
     return parseUpstreams(readFileSync('/etc/resolv.conf', 'utf8'));
   } catch {

@@ -31,7 +31,7 @@ import {
 import { Attachments } from '../network/attachments.js';
 import type { Dataplane } from '../network/dataplane.js';
 import { hostPortsOf, NodeIngress } from '../network/ingress.js';
-import { addNameTotals, type NameTotals } from '../network/name-servers.js';
+import { addNameTotals, hostUpstreams, type NameTotals } from '../network/name-servers.js';
 import { openDataplane } from '../network/open-dataplane.js';
 import { PortGuard } from '../network/port-guard.js';
 import { ProxyClient } from '../network/proxy/client.js';
@@ -40,6 +40,7 @@ import type { ReadTaskLog } from '../peers/local-logs.js';
 import { PeerClient } from '../peers/peer-client.js';
 import { type NodeDocker, PeerServer } from '../peers/peer-server.js';
 import { EgressRuntime } from '../tasks/egress-runtime.js';
+import { EgressTasks } from '../tasks/egress-tasks.js';
 import { NodeTasks } from '../tasks/node-tasks.js';
 import type { Runtimes } from '../tasks/runtimes.js';
 import { NodeChecks } from '../tasks/task-checks.js';
@@ -94,6 +95,7 @@ export class ActiveSwarm {
   /** External connectivity of tasks and containers. */
   readonly egress: EgressBridge;
   readonly host: HostState;
+  readonly egressTasks: EgressTasks;
   readonly floods: FloodWarnings;
   readonly acknowledgements: NodeAcknowledgements;
   readonly routes: LocalRoutes;
@@ -136,6 +138,14 @@ export class ActiveSwarm {
     this.host = host;
     this.egress = createEgress(host, config, () => this.#assignments);
     this.#guard = new PortGuard(host, dataPathPort, state.attachments);
+    this.egressTasks = new EgressTasks({
+      proxy,
+      hostUpstreams,
+      apply: () =>
+        this.#usable([])
+          .then(() => proxy.flush())
+          .then(() => proxy.applied()),
+    });
     this.floods = new FloodWarnings(log);
     dataplane.onFloodLimited((vni, limit) => {
       const network = this.#assignments.networks.find((one) => one.vni === vni);
@@ -594,7 +604,13 @@ export class ActiveSwarm {
       runtimes: runtimes.all.map((runtime) =>
         config.outside === 'none'
           ? runtime
-          : new EgressRuntime(runtime, this.egress, (id) => this.#overlayCountIfEgress(id), log),
+          : new EgressRuntime(
+              runtime,
+              this.egress,
+              this.egressTasks,
+              (id) => this.#overlayCountIfEgress(id),
+              log,
+            ),
       ),
       session,
       sockets: {

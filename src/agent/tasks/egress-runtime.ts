@@ -2,12 +2,14 @@ import type { TaskId } from '../../base/swarm-model.js';
 import type { EgressBridge } from '../../dataplane/host/index.js';
 import type { PreparedTask, Runtime, RuntimeTask } from '../../runtime/index.js';
 import type { Log } from '../host/log.js';
+import type { EgressTasks } from './egress-tasks.js';
 
 /** Wraps a runtime so that tasks have external connectivity before they start. */
 export class EgressRuntime implements Runtime {
   readonly kind: Runtime['kind'];
   readonly #inner: Runtime;
   readonly #egress: Pick<EgressBridge, 'join'>;
+  readonly #tasks: EgressTasks;
   readonly #overlayCount: (id: TaskId) => number | undefined;
   readonly #log: Log;
   readonly exec?: NonNullable<Runtime['exec']>;
@@ -18,12 +20,14 @@ export class EgressRuntime implements Runtime {
   constructor(
     inner: Runtime,
     egress: Pick<EgressBridge, 'join'>,
+    tasks: EgressTasks,
     overlayCount: (id: TaskId) => number | undefined,
     log: Log,
   ) {
     this.kind = inner.kind;
     this.#inner = inner;
     this.#egress = egress;
+    this.#tasks = tasks;
     this.#overlayCount = overlayCount;
     this.#log = log;
     if (inner.exec !== undefined) this.exec = inner.exec.bind(inner);
@@ -36,9 +40,15 @@ export class EgressRuntime implements Runtime {
     signal: AbortSignal,
     onPull?: () => void,
   ): Promise<PreparedTask> {
-    const prepared = await this.#inner.prepare(task, signal, onPull);
+    const needsResolver =
+      task.network === 'isolated' &&
+      !task.container.dns?.nameservers?.length &&
+      this.#needsResolver(task.id);
+    const network = needsResolver ? 'resolver' : task.network;
+    const prepared = await this.#inner.prepare({ ...task, network }, signal, onPull);
     const overlayCount = this.#overlayCount(task.id);
     if (prepared.netns === undefined || overlayCount === undefined) return prepared;
+    this.#tasks.add(task.id, { netns: prepared.netns, needsResolver });
     try {
       await this.#egress.join(prepared.netns, overlayCount);
     } catch (error) {
@@ -55,7 +65,8 @@ export class EgressRuntime implements Runtime {
     return this.#inner.describe();
   }
 
-  start(id: TaskId) {
+  async start(id: TaskId) {
+    await this.#tasks.started(id);
     return this.#inner.start(id);
   }
 
@@ -64,15 +75,28 @@ export class EgressRuntime implements Runtime {
   }
 
   remove(id: TaskId) {
+    this.#tasks.remove(id);
     return this.#inner.remove(id);
   }
 
-  list() {
-    return this.#inner.list();
+  /** Also adopts the tasks of the previous agent. */
+  async list() {
+    const known = await this.#inner.list();
+    for (const { id, netns, state } of known) {
+      if (netns === undefined || this.#tasks.has(id)) continue;
+      if (this.#overlayCount(id) === undefined) continue;
+      this.#tasks.add(id, { netns, needsResolver: this.#needsResolver(id) });
+      if (state === 'running') void this.#tasks.started(id);
+    }
+    if (this.kind === 'host') this.#tasks.adopt();
+    return known;
   }
 
-  onEvent(...listener: Parameters<Runtime['onEvent']>) {
-    return this.#inner.onEvent(...listener);
+  onEvent(listener: Parameters<Runtime['onEvent']>[0]) {
+    return this.#inner.onEvent((event) => {
+      if (event.kind === 'exited') this.#tasks.stopped(event.id);
+      listener(event);
+    });
   }
 
   logs(...query: Parameters<Runtime['logs']>) {
@@ -81,5 +105,10 @@ export class EgressRuntime implements Runtime {
 
   close() {
     return this.#inner.close();
+  }
+
+  /** An engine replaces the name servers on the host's loopback by itself. */
+  #needsResolver(id: TaskId): boolean {
+    return this.kind === 'host' && this.#overlayCount(id) === 0 && this.#tasks.hasLocalUpstream;
   }
 }

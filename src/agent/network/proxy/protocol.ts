@@ -52,6 +52,8 @@ export interface RowTypes {
     readonly hasUpstreams: boolean;
     /** The `--dns` of the task or container. */
     readonly requested: readonly string[];
+    /** Set for a task without an overlay. Only stored for the next agent. */
+    readonly taskId?: string;
   };
 
   // Only stored for the next agent.

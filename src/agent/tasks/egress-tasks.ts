@@ -1,0 +1,98 @@
+import ipaddr from 'ipaddr.js';
+import { currentIdentityOf } from '../network/attachment.js';
+import type { ProxyClient } from '../network/proxy/client.js';
+
+export interface EgressTasksDependencies {
+  readonly proxy: Pick<ProxyClient, 'set' | 'inherited'>;
+  /** Resolves when the proxy process has applied the rows. */
+  apply(): Promise<void>;
+  /** The name servers in the host's resolv.conf. */
+  hostUpstreams(): readonly string[];
+}
+
+interface EgressTask {
+  readonly netns: string;
+  readonly needsResolver: boolean;
+}
+
+/**
+ * The local tasks that are meant to have egress. Those without an overlay have no resolver, and use the host's name
+ * servers directly. If the host has a stub on its loopback, such as systemd-resolved, they get a resolver that forwards to it.
+ */
+export class EgressTasks {
+  readonly #deps: EgressTasksDependencies;
+  readonly #tasks = new Map<string, EgressTask>();
+  readonly #running = new Set<string>();
+  /** The identities of the namespaces with an open resolver, by task. */
+  readonly #resolvers = new Map<string, string>();
+
+  /** Keeps the resolvers of the previous agent open until `adopt`. */
+  constructor(dependencies: EgressTasksDependencies) {
+    this.#deps = dependencies;
+    for (const [netnsId, row] of dependencies.proxy.inherited.of('resolvers')) {
+      if (row.taskId === undefined) continue;
+      this.#resolvers.set(row.taskId, netnsId);
+      dependencies.proxy.set('resolvers', netnsId, row);
+    }
+  }
+
+  /** Whether one of the host's name servers cannot be reached from another namespace. */
+  get hasLocalUpstream(): boolean {
+    const ranges = this.#deps.hostUpstreams().map((address) => ipaddr.process(address).range());
+    return ranges.some((range) => range === 'loopback' || range === 'unspecified');
+  }
+
+  /** The namespaces of the running tasks. */
+  namespaces(): string[] {
+    return [...this.#running].flatMap((id) => this.#tasks.get(id)?.netns ?? []);
+  }
+
+  has(id: string): boolean {
+    return this.#tasks.has(id);
+  }
+
+  /** A task whose resolver is open keeps it, because its resolv.conf names it. */
+  add(id: string, { netns, needsResolver }: EgressTask): void {
+    this.#tasks.set(id, { netns, needsResolver: needsResolver || this.#resolvers.has(id) });
+  }
+
+  /** Closes the resolvers of the previous agent whose tasks have not been added and started. */
+  adopt(): void {
+    for (const id of this.#resolvers.keys()) if (!this.#running.has(id)) this.stopped(id);
+  }
+
+  /** Resolves when the task's resolver is open, if it needs one. */
+  async started(id: string): Promise<void> {
+    const task = this.#tasks.get(id);
+    if (task === undefined) return;
+    this.#running.add(id);
+    if (!task.needsResolver || this.#resolvers.has(id)) return;
+    const netnsId = currentIdentityOf(task.netns);
+    if (netnsId === undefined) return;
+    this.#resolvers.set(id, netnsId);
+    this.#deps.proxy.set('resolvers', netnsId, {
+      netns: task.netns,
+      networks: [],
+      serviceId: undefined,
+      hasUpstreams: true,
+      requested: [],
+      taskId: id,
+    });
+    await this.#deps.apply();
+  }
+
+  /** Closes the task's resolver, whose sockets would keep the namespace alive. */
+  stopped(id: string): void {
+    this.#running.delete(id);
+    const netnsId = this.#resolvers.get(id);
+    if (netnsId === undefined) return;
+    this.#resolvers.delete(id);
+    this.#deps.proxy.set('resolvers', netnsId, undefined);
+    void this.#deps.apply();
+  }
+
+  remove(id: string): void {
+    this.stopped(id);
+    this.#tasks.delete(id);
+  }
+}
