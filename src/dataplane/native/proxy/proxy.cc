@@ -12,8 +12,8 @@ namespace {
 /** Difference in flows between two threads above which new flows go to the other one. */
 constexpr int IMBALANCE_MAX = 16;
 
-/** File descriptors left for the rest of the process. */
-constexpr int64_t DESCRIPTORS_RESERVED = 1024;
+/** A quarter of the descriptors, up to this many, is left for listeners, resolvers and pipes. */
+constexpr int64_t DESCRIPTORS_RESERVED_MAX = 1024;
 
 /** Encoding of `Event::flow`. */
 constexpr int SLOT_BITS = 26;
@@ -30,7 +30,8 @@ bool Proxy::open() {
   rlimit descriptors;
   if (getrlimit(RLIMIT_NOFILE, &descriptors) == 0 && descriptors.rlim_cur != RLIM_INFINITY) {
     // A UDP flow needs one descriptor, a TCP flow two.
-    const int64_t available = static_cast<int64_t>(descriptors.rlim_cur) - DESCRIPTORS_RESERVED;
+    const int64_t limit = static_cast<int64_t>(descriptors.rlim_cur);
+    const int64_t available = limit - std::min(limit / 4, DESCRIPTORS_RESERVED_MAX);
     config_.datagram_flows_max =
         static_cast<int>(std::clamp<int64_t>(available / 4, 1, config_.datagram_flows_max));
     const int64_t rest = available - config_.datagram_flows_max;
