@@ -2,6 +2,7 @@ import { mkdirSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { ApiServer } from '../api/index.js';
 import { AssertionFailed } from '../base/assert.js';
+import { descriptorProblems } from '../base/descriptor-limits.js';
 import { raiseDescriptorLimits } from '../base/io/descriptor-limits.js';
 import { Throttle } from '../base/io/throttle.js';
 import { labelWarnings } from '../base/label-problems.js';
@@ -94,7 +95,11 @@ async function runLocked(config: AgentConfig, load: () => AgentConfig): Promise<
   const exitCode = new ExitCode();
   // Before the proxy starts: its threads derive their maximum number of flows from the limit.
   const descriptors = await raiseDescriptorLimits();
-  if (descriptors !== undefined) log.info(descriptors, 'file descriptor limit raised');
+  const limitProblems = descriptorProblems(descriptors);
+  if (descriptors !== undefined && descriptors.now.soft > descriptors.started.soft)
+    log.info(descriptors, 'file descriptor limit raised');
+  for (const problem of limitProblems)
+    log.warn({ ...descriptors, problem }, 'file descriptor limit is low');
   const state = StateFile.load(join(config.dataDir, STATE_FILE));
   const facts = readFacts(config);
   const onFatal = (error: Error) => {
@@ -131,7 +136,9 @@ async function runLocked(config: AgentConfig, load: () => AgentConfig): Promise<
     ingressDriver: plannedIngressDriver(config),
     warnings: [
       ...tcpWarnings(config),
-      ...labelWarnings('agent', config.labels).map((text) => `WARNING: ${text}`),
+      ...[...labelWarnings('agent', config.labels), ...limitProblems].map(
+        (text) => `WARNING: ${text}`,
+      ),
     ],
     node,
     classic: classicCommands(classic),
@@ -180,7 +187,7 @@ async function runLocked(config: AgentConfig, load: () => AgentConfig): Promise<
         ...benchRoutes(node),
         ...faults,
         ...page.routes(),
-        ...diagnoseRoutes({ config, node, engine, log }),
+        ...diagnoseRoutes({ config, node, engine, limitProblems, log }),
       ],
     },
   );

@@ -19,6 +19,8 @@ export interface RaisedLimits {
 
 /** Twice the need at the maximum load: two per proxied connection and one per UDP flow. */
 const DESCRIPTORS_WANTED = 262_144;
+/** With this limit the proxy still relays more than 5,000 connections. */
+const DESCRIPTORS_ENOUGH = 16_384;
 
 /**
  * Raises both limits to `DESCRIPTORS_WANTED`, or, without the permission, the soft limit to the hard limit. Never lowers
@@ -38,4 +40,12 @@ export function raiseLimits(
   const isRaised = before.hard < wanted && calls.set({ soft: wanted, hard: wanted });
   if (!isRaised && before.soft < before.hard) calls.set({ soft: before.hard, hard: before.hard });
   return { started, now: calls.get() };
+}
+
+/** Returns a message with cause and remedy if the limit is so low that clients of a busy node would notice it. */
+export function descriptorProblems(raised: RaisedLimits | undefined): string[] {
+  if (raised === undefined || raised.now.soft >= DESCRIPTORS_ENOUGH) return [];
+  return [
+    `the agent may open only ${raised.now.soft} files, which limits the flows of published ports: raise its hard limit to ${DESCRIPTORS_WANTED} (LimitNOFILE= in a systemd unit, --ulimit nofile in a container)`,
+  ];
 }

@@ -1,6 +1,7 @@
 import t from 'tap';
 import {
   type DescriptorLimits,
+  descriptorProblems,
   type LimitCalls,
   raiseLimits,
 } from '../../src/base/descriptor-limits.js';
@@ -65,4 +66,12 @@ t.test('reads and removes the variable of bin/shoal', async (t) => {
   t.equal(takeOriginalSoftLimit(env), undefined);
   for (const nonsense of ['unlimited', '-1', '1e3', '99999999999'])
     t.equal(takeOriginalSoftLimit({ SHOAL_STARTED_NOFILE: nonsense }), undefined, nonsense);
+});
+
+t.test('names a limit that is too low for a busy node', async (t) => {
+  const problems = (now: number) =>
+    descriptorProblems({ started: limits(1024, 1024), now: limits(now, now) });
+  t.match(problems(16_383), [/only 16383 files.*: raise its hard limit to 262144/]);
+  t.strictSame(problems(16_384), []);
+  t.strictSame(descriptorProblems(undefined), []);
 });

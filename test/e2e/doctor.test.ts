@@ -34,7 +34,8 @@ t.test('faults of hosts', { skip }, async (t) => {
   const lab = await Topology.swarm(t, { nodes: ['a', 'b', 'c'] }, { command });
   await lab.dockerMust(
     'a',
-    ...'service create -d --name web -p 8080:80 host python3 -m http.server 80'.split(' '),
+    ...'service create -d --name web --constraint node.hostname==a -p 8080:80'.split(' '),
+    ...'host python3 -m http.server 80'.split(' '),
   );
   await lab.createNetwork('office', { IPAM: { Config: [{ Subnet: '10.77.0.0/24' }] } });
   const dropAtSwitch = (node: string, match: string) =>
@@ -65,6 +66,7 @@ t.test('faults of hosts', { skip }, async (t) => {
       const code = await expectFindings(t, lab, [
         new RegExp(`^failure checksum_offload b >c,a: .*'${remedies.b}'`),
         new RegExp(`^failure segmentation_offload c >a,b: .*'${remedies.c}'`),
+        /^failure published_port_unserved b: .*8080.* reaches no task => .*shoal trace web:8080/,
       ]);
       t.equal(code, 1);
       for (const [node, remedy] of Object.entries(remedies))
@@ -92,10 +94,10 @@ t.test('faults of hosts', { skip }, async (t) => {
       process.kill(lab.lab.node('b').agent!.pid, 'SIGUSR2');
       await lab.ip('backbone', 'address add 203.0.113.3/32 dev lan');
       await expectFindings(t, lab, [
-        /^failure port_blocked b <c: 7946\/udp \(gossip\) reaches the host, whose firewall.*ufw allow 7946\/udp/,
-        /^failure port_blocked b >c: its firewall blocks outgoing packets to 7946\/udp.*output rules/,
-        /^failure port_blocked a <c: 2377\/tcp \(control\) reaches the host, whose firewall.*ufw allow 2377\/tcp/,
-        /^warning published_port_blocked c <a,b: 8080\/tcp \(published by web\) reaches the host.*ufw allow 8080\/tcp/,
+        /^failure port_blocked b <c: 7946\/udp \(gossip\) reaches the host, whose firewall blocks it in chain input of table inet faults => run 'nft insert rule inet faults input udp dport 7946 accept'/,
+        /^failure port_blocked b >c: its firewall blocks outgoing packets to 7946\/udp \(gossip\) in chain output of table inet faults => .*output udp dport 7946 accept/,
+        /^failure port_blocked a <c: 2377\/tcp \(control\) reaches the host, whose firewall.*inet faults input tcp dport 2377 accept/,
+        /^warning published_port_blocked c <a,b: 8080\/tcp \(published by web\) reaches the host.*inet host in tcp dport 8080 accept/,
         /^failure subnet_overlap b: network office .* overlaps the route 10.77.0.0\/24.*another --subnet/,
         /^warning published_port_blocked b <a,c: 8080.* passes the firewall.*shoal trace web:8080/,
         /^warning clock_skew b: .*2 h ahead.*NTP/,

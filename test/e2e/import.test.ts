@@ -8,7 +8,7 @@ import { datagramsIn } from './support/flow-clients.js';
 import { scratch, shoalArgv, skipUnless } from './support/lab.js';
 import { must, run, start, until } from './support/process.js';
 
-const skip = whyNoDockerd() ?? skipUnless('curl', 'nft');
+const skip = whyNoDockerd() ?? skipUnless('curl', 'nft', 'iptables');
 
 t.test('takes over a Docker Swarm on the same host and engine', { skip }, async (t) => {
   const engine = await Dockerd.raise();
@@ -107,10 +107,17 @@ t.test('takes over a Docker Swarm on the same host and engine', { skip }, async 
   for (const [, command = ''] of (await importing()).stderr.matchAll(/'shoal ([^']+)'/g))
     await must([...shoalArgv, ...command.split(' '), '--socket', socket]);
   t.match(await importing(), { code: 1, stderr: /nothing was imported: secret key: .*--secrets/ });
+  // In host mode, Docker has translated the published port 5000 before this chain.
+  const closing = 'DOCKER-USER -i eth9 -p tcp --dport 80 -j DROP'.split(' ');
+  await run(onHost('iptables', '-N', 'DOCKER-USER'));
+  await must(onHost('iptables', '-I', ...closing));
   t.match(await importing('--secrets', dir, '--dry-run'), {
     code: 0,
     stdout: /db +create +starts at cutover/,
+    stderr:
+      /^WARNING: .* DOCKER-USER \(iptables\) would close 5000\/tcp \(db\) to .*: run 'iptables -I INPUT -p tcp --dport 5000 -i eth9 -j DROP', and save the rules\n$/,
   });
+  await must(onHost('iptables', '-D', ...closing));
   t.equal(await here('config ls -q'), '');
   t.has(await importing('--secrets', dir), { code: 0, stderr: '' });
   t.equal(await here('service ps -q db'), '', 'no second writer of the volume');

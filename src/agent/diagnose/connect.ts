@@ -7,6 +7,7 @@ export const CONNECT_MS_MAX = 4000;
 export function connectFrom(
   fd: number,
   target: TcpSocketConnectOpts,
+  giveUp?: AbortSignal,
 ): Promise<{ socket: Socket; result: string; ms: number }> {
   return new Promise((resolve) => {
     const socket = new Socket({ fd, readable: true, writable: true });
@@ -17,6 +18,7 @@ export function connectFrom(
     };
     // After a stall of the event loop, a completed connection is seen first.
     const timer = setTimeout(() => setImmediate(end, 'ETIMEDOUT'), CONNECT_MS_MAX);
+    giveUp?.addEventListener('abort', () => end('ETIMEDOUT'));
     // Only an established connection is reset; otherwise it is refused.
     socket.on('error', ({ code = 'EIO' }: NodeJS.ErrnoException) =>
       end(code === 'ECONNRESET' ? 'ok' : code),

@@ -1,6 +1,6 @@
 import { createSocket } from 'node:dgram';
 import { once } from 'node:events';
-import { createServer, isIPv4 } from 'node:net';
+import { createServer, isIP, isIPv4 } from 'node:net';
 import { networkInterfaces } from 'node:os';
 import { setTimeout as delay } from 'node:timers/promises';
 import { portHolder } from '../../base/io/port-holder.js';
@@ -10,7 +10,13 @@ import {
   decodeAddressOwner,
   encodeAddressProbe,
 } from '../../dataplane/inspect/index.js';
-import { RawSocket, runCommand } from '../../dataplane/io/index.js';
+import {
+  findRoute,
+  listLinks,
+  RawSocket,
+  runCommand,
+  withNetlink,
+} from '../../dataplane/io/index.js';
 import { DEVICE_NAME } from '../../dataplane/kernel/index.js';
 import { type Finding, failure } from '../../diagnose/index.js';
 
@@ -26,9 +32,21 @@ interface IpLink {
   readonly addr_info?: readonly { readonly local?: string }[];
 }
 
-async function ip(words: string): Promise<readonly IpLink[]> {
+interface IpRoute {
+  readonly dev?: string;
+  readonly gateway?: string;
+  readonly nexthops?: readonly IpRoute[];
+}
+
+async function ip<Row = IpLink>(words: string): Promise<readonly Row[]> {
   const { stdout } = await runCommand('ip', ['-json', ...words.split(' ')]);
-  return (parseJson(stdout) as IpLink[] | undefined) ?? [];
+  return (parseJson(stdout) as Row[] | undefined) ?? [];
+}
+
+/** The first next hop of the preferred IPv4 default route. */
+export async function defaultRoute(): Promise<IpRoute | undefined> {
+  const [route] = await ip<IpRoute>('-4 route show default');
+  return route?.nexthops?.[0] ?? route;
 }
 
 /** The interface that has the address. */
@@ -38,6 +56,21 @@ export function linkOf(address: string): { name: string; mac: string } | undefin
     if (mac !== undefined) return { name: label.replace(/:.*/, ''), mac };
   }
   return undefined;
+}
+
+/** The interface through which other nodes are reached. The node's address may be on another, such as `lo`. */
+export function underlayLink(address: string, peers: readonly string[]) {
+  return withNetlink(undefined, async (netlink) => {
+    const routes = peers.filter(isIP).map((peer) => findRoute(netlink, peer));
+    const used = new Set(routes.flatMap((route) => route?.links ?? []));
+    const links = (await listLinks(netlink)).filter(({ index }) => used.has(index));
+    const own = linkOf(address);
+    return (
+      links.find(({ name }) => name === own?.name) ??
+      links[0] ??
+      (own?.name === 'lo' ? undefined : own)
+    );
+  });
 }
 
 /** Asks the LAN for each IPv4 address. For IPv6 the kernel has done that. */

@@ -2,6 +2,7 @@ import { readFile } from 'node:fs/promises';
 import { GUARD_OWNER } from '../../dataplane/host/index.js';
 import {
   type Examination,
+  type ExposedPort,
   type Finding,
   failure,
   isVmware,
@@ -14,19 +15,23 @@ import type { AgentConfig } from '../host/config.js';
 import type { Engine } from '../host/engine.js';
 import type { ActiveSwarm } from '../swarm/active-swarm.js';
 import type { SwarmNode } from '../swarm/swarm-node.js';
+import { examineEgress } from './egress.js';
+import { examineDockerUser } from './firewall.js';
 import { commonChecks, identityFindings, idleChecks, runChecks } from './host-checks.js';
-import { duplicateAddresses, linkOf } from './host-network.js';
+import { duplicateAddresses, underlayLink } from './host-network.js';
 
 /** What a running agent finds out alone. */
 export async function examineNode(
   config: AgentConfig,
   node: SwarmNode,
   engine: Engine | undefined,
+  limitProblems: readonly string[],
 ): Promise<Examination> {
   const { active: swarm } = node;
   const { state, error, nodeAddress } = node.describe();
   const common = {
     ...commonChecks(config, engine),
+    limits: () => limitProblems.map((text) => warning('descriptor_limit', ...textAndRemedy(text))),
     state: () => node.unusedState().map((text) => warning('unused_state', ...textAndRemedy(text))),
   };
   if (swarm === undefined) {
@@ -41,6 +46,8 @@ export async function examineNode(
     ...common,
     addresses: () => duplicateAddresses([...new Set([nodeAddress, swarm.underlay.address])]),
     certificates: () => identityFindings(swarm.identity, swarm.session.clock.nowMs()),
+    egress: () => examineEgress(swarm),
+    'DOCKER-USER': () => examineDockerUser(nodeAddress, exposedPorts(swarm)),
     swarm: () => [...swarmFindings(swarm)],
   });
   const published = publishedAt(swarm, nodeAddress);
@@ -52,7 +59,8 @@ export async function examineNode(
         "try others with 'shoal trace --published'",
       ),
     );
-  const link = linkOf(swarm.underlay.address);
+  const peers = swarm.assignments.nodes.map(({ dataPathAddress }) => dataPathAddress);
+  const link = await underlayLink(swarm.underlay.address, peers);
   const vendor = await readFile('/sys/class/dmi/id/sys_vendor', 'utf8').catch(() => '');
   const network = {
     link: link?.name ?? 'INTERFACE',
@@ -122,5 +130,21 @@ function publishedAt({ ingress }: ActiveSwarm, address: string) {
     const isOpen =
       open && backends.ready > 0 && openAt.some((one) => ['::', '0.0.0.0', address].includes(one));
     return port !== undefined && isOpen ? { port: Number(port), service: serviceName } : [];
+  });
+}
+
+/** The published ports that other hosts can reach. */
+function exposedPorts({ ingress, assignments }: ActiveSwarm): ExposedPort[] {
+  const targets = new Map<string, number>();
+  for (const { protocol, publishedPort, targetPort } of assignments.tasks.flatMap(
+    ({ ports }) => ports ?? [],
+  ))
+    targets.set(`${protocol}/${publishedPort}`, targetPort);
+  return ingress.stats().ports.flatMap(({ key, mode, serviceName, open, openAt }) => {
+    const [name = '', protocol, port] = /^(tcp|udp)\/(\d+)/.exec(key) ?? [];
+    const isExposed = open && openAt.some((one) => one !== '::1' && !one.startsWith('127.'));
+    if (!isExposed || (protocol !== 'tcp' && protocol !== 'udp')) return [];
+    const containerPort = mode === 'host' ? targets.get(name) : undefined;
+    return { protocol, port: Number(port), containerPort, service: serviceName };
   });
 }

@@ -66,13 +66,7 @@ export function watchProbes(swarm: ActiveSwarm, run: number, keep: Keep): () => 
       : undefined;
   };
   return () => {
-    const onLinks = wire.drain(HEADERS_BYTES);
-    const arrived = onLinks.filter(({ isOutgoing }) => !isOutgoing);
-    // On the kernel path, an admitted SYN to a published port reaches no socket: it leaves unchanged through the
-    // host's interface on the ingress network.
-    const diverted = onLinks.filter(
-      ({ isOutgoing, bytes }) => isOutgoing && !own.includes(decodeIp(bytes)?.source ?? ''),
-    );
+    const arrived = wire.drain(HEADERS_BYTES).filter(({ isOutgoing }) => !isOutgoing);
     const delivered = admitted.flatMap(({ isIpv6, protocol, socket }) =>
       socket
         .drain(HEADERS_BYTES)
@@ -80,7 +74,7 @@ export function watchProbes(swarm: ActiveSwarm, run: number, keep: Keep): () => 
     );
     return {
       beforeFirewall: distinct(arrived.map(({ bytes }) => probeIn(bytes))),
-      behindFirewall: distinct([...delivered, ...diverted.map(({ bytes }) => probeIn(bytes))]),
+      behindFirewall: distinct(delivered),
       overlay: overlay
         ?.drain()
         .flatMap(({ bytes, isOutgoing }) =>

@@ -5,6 +5,7 @@ import { parseJson } from '../../base/json.js';
 import { SwarmError } from '../../base/swarm-error.js';
 import {
   captureRequest,
+  dockerUserRequest,
   type Examination,
   probeRequest,
   runRequest,
@@ -19,7 +20,10 @@ import type { ActiveSwarm } from '../swarm/active-swarm.js';
 import type { SwarmNode } from '../swarm/swarm-node.js';
 import { Capture } from './capture.js';
 import { invalid } from './endpoints.js';
+import { examineDockerUser } from './firewall.js';
+import { runChecks } from './host-checks.js';
 import { examineNode } from './node-checks.js';
+import { watchPorts } from './port-watch.js';
 import { sendProbes, watchProbes } from './probes.js';
 import { sendRequest } from './trace-request.js';
 import { listenersOf, watchRequestOf } from './trace-watch.js';
@@ -29,6 +33,8 @@ export interface DiagnoseContext {
   readonly config: AgentConfig;
   readonly node: SwarmNode;
   readonly engine: Engine | undefined;
+  /** As returned by `descriptorProblems`. */
+  readonly limitProblems: readonly string[];
   readonly log: Log;
 }
 
@@ -56,16 +62,25 @@ export class Steps {
         return json(await this.#examine(parse(runRequest, body).run));
       case 'probe':
         return json(await sendProbes(this.#swarm, parse(probeRequest, body)));
+      case 'docker-user': {
+        const { ports } = parse(dockerUserRequest, body);
+        const { nodeAddress } = this.#context.node.describe();
+        return json(
+          await runChecks({ 'DOCKER-USER': () => examineDockerUser(nodeAddress, ports) }),
+        );
+      }
       case 'watch': {
         const request = parse(watchRequest, body);
-        this.#watches.start(request.run, (keep) => watchRequestOf(this.#swarm, request, keep));
+        await this.#watches.start(request.run, (keep) =>
+          watchRequestOf(this.#swarm, request, keep),
+        );
         return json(listenersOf(this.#swarm, request.service));
       }
       case 'request':
         return json(await sendRequest(this.#swarm, parse(traceRequest, body)));
       case 'arrivals':
       case 'sightings':
-        return json(this.#watches.finish(parse(runRequest, body).run));
+        return json(await this.#watches.finish(parse(runRequest, body).run));
       default:
         throw invalid(`unknown step '${step}': upgrade this node`);
     }
@@ -90,11 +105,16 @@ export class Steps {
   }
 
   async #examine(run: number): Promise<Examination> {
-    const { config, node, engine } = this.#context;
-    const examination = await examineNode(config, node, engine);
+    const { config, node, engine, limitProblems } = this.#context;
+    const examination = await examineNode(config, node, engine, limitProblems);
     try {
-      if (examination.network)
-        this.#watches.start(run, (keep) => watchProbes(this.#swarm, run, keep));
+      const published = examination.network?.published.map(({ port }) => port);
+      if (published === undefined) return examination;
+      await this.#watches.start(run, async (keep) => {
+        const readProbes = watchProbes(this.#swarm, run, keep);
+        const ports = keep(await watchPorts(this.#swarm, node.describe().nodeAddress, published));
+        return async () => ({ ...readProbes(), ...(await ports.read()) });
+      });
       return examination;
     } catch (error) {
       if (!(error instanceof AgentError)) throw error;

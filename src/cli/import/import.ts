@@ -9,6 +9,7 @@ import { registryAuthOf } from '../registry-auth.js';
 import { timeoutOf } from '../stack/command.js';
 import type { WaitOptions } from '../stack/wait.js';
 import { Cutover, type Sockets } from './cutover.js';
+import { warnOfDockerUser } from './firewall.js';
 import { type Inventory, readInventory } from './inventory.js';
 import { areTied, selectMoves, tiedTo, waitingOf } from './moves.js';
 import { type Move, planImport, type Step } from './plan.js';
@@ -72,6 +73,7 @@ export async function runImport(flags: ImportFlags): Promise<void> {
     );
   const waiting = waitingOf(steps);
   const moves = cutover === undefined ? [] : selectMoves(steps, named);
+  await warnOfDockerUser(here, source);
   if (flags.dryRun) return;
 
   await apply(here, steps, loginOf);

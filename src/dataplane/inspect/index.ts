@@ -13,5 +13,6 @@ export {
   decodePortProbe,
   encodePortProbe,
   PORT_PROBE_FILTER,
+  PORT_PROBE_MATCH,
   probeMss,
 } from './wire/port-probe.js';

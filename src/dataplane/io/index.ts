@@ -12,6 +12,7 @@ export { NOT_INSTALLED, runCommand } from './command.js';
 export { addDatagramRoutes } from './datagram-routes.js';
 export { deriveEncryptionKeys, type RingKey } from './derive-keys.js';
 export { configureEgressLink, egressMacOf, findEgressLink } from './egress-link.js';
+export { type TracedDrop, traceDrops } from './firewall-trace.js';
 export { filterIngressLink, type TargetPorts } from './ingress-filter.js';
 export { configureLink, deleteLink } from './link.js';
 export { lockNamespace } from './namespace-lock.js';

@@ -6,7 +6,9 @@ import {
   type Finding,
   PROBE_COPIES,
   type Probes,
+  type Traffic,
 } from '../wire/doctor.js';
+import { allowRemedy, BUILT_IN_CHAINS, describeBlocker } from './firewall-rules.js';
 import { failure, note, warning } from './host-rules.js';
 
 /** A node with the answers that it gave. Its position in the list is its number as a sender. */
@@ -58,7 +60,38 @@ export function pairFindings(nodes: readonly Examined[]): PairFinding[] {
         entry[other]?.push(pair[other].hostname);
       }
     }
-  return [...merged.values()];
+  return [...merged.values(), ...nodes.flatMap(judgeProxy)];
+}
+
+/** Returns where a node's firewall has dropped the traffic, and the remedy. @param mayGuess Nothing else explains the loss. */
+function findDrop({ arrivals }: Examined, traffic: Traffic, mayGuess = false) {
+  const key = (one: Traffic) =>
+    'port' in one ? `${one.kind} ${one.port}/${one.protocol}` : one.kind;
+  const guess = mayGuess ? arrivals?.untraced : undefined;
+  const blocker =
+    arrivals?.drops?.find((drop) => key(drop.traffic) === key(traffic))?.blocker ??
+    (guess && { ...guess, chain: BUILT_IN_CHAINS[traffic.kind] });
+  return blocker && { place: describeBlocker(blocker), remedy: allowRemedy(blocker, traffic) };
+}
+
+/** A client completes its handshake with the proxy before the proxy connects to a task. */
+function judgeProxy(node: Examined): PairFinding[] {
+  const unserved = new Set(node.arrivals?.unserved);
+  const ports = node.network?.published.filter(({ port }) => unserved.has(port)) ?? [];
+  const [first] = ports;
+  if (first === undefined) return [];
+  const names = ports.map(({ port, service }) => `${port}/tcp (published by ${service})`);
+  const text = `the proxy accepts connections to ${names.join(', ')}, but reaches no task`;
+  // A guess needs more evidence: rules for the link would stop all ports.
+  const drop =
+    findDrop(node, { kind: 'from_tasks' }) ??
+    findDrop(node, { kind: 'to_tasks' }, ports.length === node.network?.published.length);
+  const finding = failure(
+    'published_port_unserved',
+    drop ? `${text}: the firewall drops its packets on shoal-ingress ${drop.place}` : text,
+    drop?.remedy ?? `run 'shoal trace ${first.service}:${first.port} --published' on this node`,
+  );
+  return [{ node: node.hostname, ...finding }];
 }
 
 const pathOf = (from: Examined, to: Examined) =>
@@ -98,7 +131,14 @@ function judgePort(
     probes.some(
       (probe) => probe.sender === sender && probe.protocol === protocol && probe.port === port,
     );
-  const isAdmitted = isIn(to.arrivals?.behindFirewall);
+  const incoming = { kind: 'in', protocol, port } as const;
+  // The list does not name senders, and the firewall may have admitted only another one.
+  const isOffloaded =
+    use === 'published' &&
+    to.arrivals?.offloaded?.includes(port) &&
+    isIn(to.arrivals.beforeFirewall) &&
+    findDrop(to, incoming) === undefined;
+  const isAdmitted = isIn(to.arrivals?.behindFirewall) || isOffloaded;
   if (protocol === 'tcp' ? result === 'ok' : isAdmitted) return undefined;
   const key = `${port}/${protocol}`;
   const service = to.network?.published.find((one) => one.port === port)?.service;
@@ -109,12 +149,25 @@ function judgePort(
       ? warning('published_port_blocked', text, remedy)
       : failure('port_blocked', text, remedy);
 
-  if (result === 'EPERM')
+  const hasArrived = isAdmitted || isIn(to.arrivals?.beforeFirewall);
+  const outgoing = hasArrived
+    ? undefined
+    : findDrop(from, { kind: 'out', protocol, port }, result === 'EPERM');
+  if (outgoing !== undefined && use === 'published')
+    return [
+      'from',
+      note(
+        'not_checked',
+        `cannot probe ${what}: its firewall blocks outgoing packets ${outgoing.place}`,
+        'try the port from a client',
+      ),
+    ];
+  if (outgoing !== undefined || result === 'EPERM')
     return [
       'from',
       blocked(
-        `its firewall blocks outgoing packets to ${what}`,
-        `allow ${key} in its output rules`,
+        `its firewall blocks outgoing packets to ${what}${outgoing ? ` ${outgoing.place}` : ''}`,
+        outgoing?.remedy ?? `allow ${key} in its output rules`,
       ),
     ];
   if (result === 'ENETUNREACH')
@@ -156,14 +209,17 @@ function judgePort(
         'allow established connections in the firewalls, and check the route back',
       ),
     ];
-  if (isIn(to.arrivals.beforeFirewall))
+  if (hasArrived) {
+    const drop = findDrop(to, incoming, true);
     return [
       'to',
       blocked(
-        `${what} reaches the host, whose firewall blocks it`,
-        `allow it there, as with 'ufw allow ${key}' or 'firewall-cmd --add-port=${key}'`,
+        `${what} reaches the host, whose firewall blocks it${drop ? ` ${drop.place}` : ''}`,
+        drop?.remedy ??
+          `allow it there, as with 'ufw allow ${key}' or 'firewall-cmd --add-port=${key}'`,
       ),
     ];
+  }
   const isOnlyLoss = to.arrivals.beforeFirewall.some((probe) => probe.sender === sender);
   if (
     use === 'data' &&

@@ -8,6 +8,10 @@ export const PUBLISHED_PORTS_MAX = 128;
 /** Of each datagram and frame: at 20 % loss, all are lost once in 400,000 times. */
 export const PROBE_COPIES = 8;
 
+export const DROPS_MAX = 512;
+/** As many as a node can publish. */
+export const EXPOSED_PORTS_MAX = 4096;
+
 const protocol = z.enum(['tcp', 'udp']);
 
 const finding = z.object({
@@ -19,14 +23,51 @@ const finding = z.object({
 });
 export type Finding = z.infer<typeof finding>;
 
+export const findings = z.array(finding);
+
+/** The chain of a host's firewall that drops some packets. */
+const blocker = z.object({
+  family: name,
+  table: name,
+  chain: name,
+  /** No rule matched, and the policy of the chain is to drop. */
+  isPolicy: z.boolean(),
+  /** The variant of iptables that has the chain; absent for nft. */
+  program: name.optional(),
+  /** The program that writes the chain. */
+  manager: z.enum(['ufw', 'firewalld']).optional(),
+  /** The drop was not observed, because these rules cannot be traced. */
+  isGuess: z.boolean().optional(),
+});
+export type Blocker = z.infer<typeof blocker>;
+
+/** Connections to a port of this or another host; between the host and tasks on the ingress network; from tasks outwards. */
+const traffic = z.union([
+  z.object({ kind: z.enum(['in', 'out']), protocol, port }),
+  z.object({ kind: z.enum(['to_tasks', 'from_tasks', 'egress']) }),
+]);
+export type Traffic = z.infer<typeof traffic>;
+
+const exposedPort = z.object({
+  protocol,
+  port,
+  /** The port to which Docker translates it before FORWARD: the target port in host mode, otherwise the same. */
+  containerPort: port.optional(),
+  service: name,
+});
+export type ExposedPort = z.infer<typeof exposedPort>;
+
+/** The step `docker-user` of `shoal import`, for ports that are not published yet. It is answered with findings. */
+export const dockerUserRequest = z.object({ ports: z.array(exposedPort).max(EXPOSED_PORTS_MAX) });
+
 export const runRequest = z.object({ run });
 
 export const examination = z.object({
-  findings: z.array(finding),
+  findings,
   /** Absent if the node cannot watch for probes. */
   network: z
     .object({
-      /** The interface with the address of the data path. */
+      /** The interface through which the data path reaches other nodes. */
       link: name,
       isVmware: z.boolean(),
       published: z.array(z.object({ port, service: name })).max(PUBLISHED_PORTS_MAX),
@@ -76,5 +117,13 @@ export const arrivals = z.object({
   behindFirewall: portProbes,
   /** One entry for each frame. Absent without an interface on the ingress network. */
   overlay: z.array(z.object({ sender: count, kind: name, isIntact: z.boolean() })).optional(),
+  /** What the firewall has dropped. This and the following fields are absent before 0.3. */
+  drops: z.array(z.object({ traffic, blocker })).max(DROPS_MAX).optional(),
+  /** Published ports for which the kernel path took a probe behind the firewall. No socket sees such a probe. */
+  offloaded: z.array(port).max(PUBLISHED_PORTS_MAX).optional(),
+  /** Rules that may have dropped more. Their chain depends on the traffic. */
+  untraced: blocker.optional(),
+  /** Published ports whose proxy accepts connections, and reaches no task. */
+  unserved: z.array(port).max(PUBLISHED_PORTS_MAX).optional(),
 });
 export type Arrivals = z.infer<typeof arrivals>;

@@ -37,3 +37,10 @@ while True:
     is_tunnel = frame[23:24] == b'\\x11' and frame[36:38] == (4789).to_bytes(2, 'big') and frame[40:42] == bytes(2)
     if is_tunnel and address[2] != socket.PACKET_OUTGOING and len(frame) <= 1514: sink.send(frame)
 `;
+
+/** The shell commands that a remedy tells the operator to run. */
+export function commandsOf(remedy: string): string {
+  const commands = /run '([^']+)'/.exec(remedy)?.[1];
+  if (commands === undefined) throw new Error(`no command in: ${remedy}`);
+  return commands;
+}

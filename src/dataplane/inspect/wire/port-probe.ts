@@ -21,6 +21,9 @@ export const PORT_PROBE_FILTER = matchAny(
   MARK_MASK,
 );
 
+/** The same as an expression of nft. */
+export const PORT_PROBE_MATCH = `meta l4proto { tcp, udp } @th,${8 * MARK_AT},24 ${MARK >>> 8}`;
+
 /** @param sender 0 to 255. */
 export const probeMss = (sender: number) => (MARK & 0xffff) + sender;
 

@@ -1,0 +1,106 @@
+/** Names the place where a host's firewall drops packets, and words the rule that allows them. */
+import type { Blocker, Traffic } from '../wire/doctor.js';
+
+const EGRESS = 'shoal-out';
+const INGRESS = 'shoal-ingress';
+
+/** The chain of iptables' table `filter` that the traffic passes. */
+export const BUILT_IN_CHAINS = {
+  in: 'INPUT',
+  out: 'OUTPUT',
+  to_tasks: 'OUTPUT',
+  from_tasks: 'INPUT',
+  egress: 'FORWARD',
+} as const satisfies Record<Traffic['kind'], string>;
+
+/** Returns words such as `in chain forward of table inet filter`. */
+export function describeBlocker({ family, table, chain, program, isGuess }: Blocker): string {
+  const place = program === undefined ? `${family} ${table}` : `${table} (${program})`;
+  return `${isGuess ? 'probably ' : ''}in chain ${chain} of table ${place}`;
+}
+
+/** Returns a remedy with the commands that allow the traffic, in the terms of the program that manages the firewall. */
+export function allowRemedy(blocker: Blocker, traffic: Traffic): string {
+  const { manager, family, table, chain, program, isPolicy } = blocker;
+  const run = (commands: readonly string[]) => `run '${commands.join(' && ')}'`;
+  if (manager === 'firewalld') {
+    const changes = firewalldChanges(chain, traffic)?.map((one) => `--permanent ${one}`);
+    return changes === undefined
+      ? `allow the traffic in the zone or policy of firewalld that has the chain ${chain}`
+      : run([...changes, '--reload'].map((one) => `firewall-cmd ${one}`));
+  }
+  // ufw appends a rule, which would follow the operator's own rule that drops.
+  if (manager === 'ufw') return run([ufwCommand(traffic, /^ufw6?-user-/.test(chain))]);
+  // After the other rules if possible, so that the operator's exceptions still apply.
+  if (program !== undefined) {
+    const start = `${program}${table === 'filter' ? '' : ` -t ${table}`} ${isPolicy ? '-A' : '-I'}`;
+    const rules = iptablesMatches(traffic).map((one) => `${start} ${word(chain)} ${one} -j ACCEPT`);
+    return `${run(rules)}, and save the rules`;
+  }
+  const start = `nft ${isPolicy ? 'add' : 'insert'} rule ${family} ${word(table)} ${word(chain)}`;
+  const rules = nftMatches(traffic).map((match) => `${start} ${match} accept`);
+  return `${run(rules)}, and add the same to that chain in nftables.conf`;
+}
+
+/** A name with characters that a shell interprets is left for the operator to fill in. */
+export const word = (name: string) => (/^[\w./:-]+$/.test(name) ? name : 'NAME');
+
+function nftMatches(traffic: Traffic): string[] {
+  const replies = 'ct state established,related';
+  switch (traffic.kind) {
+    case 'egress':
+      return [`iifname ${EGRESS}`, `oifname ${EGRESS} ${replies}`];
+    case 'to_tasks':
+      return [`oifname ${INGRESS}`];
+    case 'from_tasks':
+      return [`iifname ${INGRESS} ${replies}`];
+    default:
+      return [`${traffic.protocol} dport ${traffic.port}`];
+  }
+}
+
+function iptablesMatches(traffic: Traffic): string[] {
+  const replies = '-m conntrack --ctstate ESTABLISHED,RELATED';
+  switch (traffic.kind) {
+    case 'egress':
+      return [`-i ${EGRESS}`, `-o ${EGRESS} ${replies}`];
+    case 'to_tasks':
+      return [`-o ${INGRESS}`];
+    case 'from_tasks':
+      return [`-i ${INGRESS} ${replies}`];
+    default:
+      return [`-p ${traffic.protocol} --dport ${traffic.port}`];
+  }
+}
+
+/** ufw and firewalld allow replies by themselves. */
+function ufwCommand(traffic: Traffic, isFirst: boolean): string {
+  const allow = isFirst ? 'prepend allow' : 'allow';
+  switch (traffic.kind) {
+    case 'egress':
+      return `ufw route ${allow} in on ${EGRESS}`;
+    case 'to_tasks':
+      return `ufw ${allow} out on ${INGRESS}`;
+    case 'from_tasks':
+      return `ufw ${allow} in on ${INGRESS}`;
+    default:
+      return `ufw ${allow} ${traffic.kind === 'out' ? 'out ' : ''}${traffic.port}/${traffic.protocol}`;
+  }
+}
+
+/** A zone's own chain ends with its target. Other chains hold rules that the operator wrote in order to drop. */
+function firewalldChanges(chain: string, traffic: Traffic): string[] | undefined {
+  if (/_(?:pre|deny|post)$|_policy_/.test(chain)) return undefined;
+  // The zone `trusted` would be shorter, but opens all ports of the host to tasks.
+  if (traffic.kind === 'egress')
+    return [
+      '--new-zone=shoal-tasks',
+      `--zone=shoal-tasks --change-interface=${EGRESS}`,
+      '--new-policy=shoal-egress',
+      '--policy=shoal-egress --add-ingress-zone=shoal-tasks --add-egress-zone=ANY',
+      '--policy=shoal-egress --set-target=ACCEPT',
+    ];
+  if (traffic.kind !== 'in') return undefined;
+  const zone = /^(?:filter_)?IN_([\w-]+)$/.exec(chain)?.[1];
+  return [`${zone ? `--zone=${zone} ` : ''}--add-port=${traffic.port}/${traffic.protocol}`];
+}
