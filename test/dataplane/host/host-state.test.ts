@@ -99,7 +99,7 @@ for (const [seed, backend] of ['nft', 'legacy'].entries())
 
 t.test('the operator decides about forwarding', { skip }, async (t) => {
   const { host, client, task, snapshot, startAgent, leave } = await makeSite(t);
-  shell(host, 'sysctl -qw net.ipv4.conf.eth1.forwarding=1');
+  shell(host, 'sysctl -qw net.ipv4.conf.eth1.forwarding=1; ip link add guests up type bridge');
   const agent = await startAgent();
   const guards = () =>
     shell(host, 'ip rule')

@@ -39,33 +39,39 @@ export async function readFamily(
   };
 }
 
-/** Replies to tasks can arrive on any link, also on one without an address. */
+/** Replies to tasks can arrive on any link, also on one without an address. A hypervisor's bridges without one get none. */
 async function closedLinks(kernel: HostReader, isV6: boolean, recorded: readonly HostItem[]) {
   const opened = new Set(
     recorded.flatMap((item) => (item.kind === 'sysctl' && item.isV6 === isV6 ? item.link : [])),
   );
+  const addressed = new Set(addressedLinks(() => true));
   const closed: string[] = [];
-  for (const name of linkNames(undefined).toSorted()) {
+  for (const name of new Set([...addressed, ...linkNames(undefined)])) {
     if (name === 'lo' || isShoalLink(name) || closed.length === UPLINKS_MAX) continue;
     const value = readSysctl({ isV6, link: name, name: forwardingSetting(isV6) });
     if (value === undefined || (value !== '0' && !opened.has(name))) continue;
     const link = await kernel.link(name);
-    // A link that is down may still be renamed, and would lose its rules. A VRF has its own table of local addresses.
-    const isUplink = link?.isUp && link.master === undefined && link.kind !== 'vrf';
-    if (isUplink || (opened.has(name) && link?.master === undefined)) closed.push(name);
+    // A port's packets arrive on its master, and a VRF has its own table of local addresses.
+    if (link === undefined || link.master !== undefined || link.kind === 'vrf') continue;
+    // A link that has never been up may still be renamed, and would lose its rules.
+    const isUsed = link.isUp && (link.kind !== 'bridge' || addressed.has(name));
+    if (isUsed || opened.has(name)) closed.push(name);
   }
-  return closed;
+  return closed.sort();
+}
+
+/** The links of other programs that have such an address, which is not link-local. */
+function addressedLinks(isWanted: (address: string) => boolean): string[] {
+  return Object.entries(networkInterfaces()).flatMap(([label, addresses = []]) =>
+    !isShoalLink(label) && addresses.some(({ address, scopeid }) => !scopeid && isWanted(address))
+      ? label.replace(/:.*/, '')
+      : [],
+  );
 }
 
 /** Whether the host has an IPv6 address that reaches beyond its links. */
 export function hasIpv6Address(): boolean {
-  return Object.entries(networkInterfaces()).some(
-    ([name, addresses = []]) =>
-      !isShoalLink(name) &&
-      addresses.some(
-        ({ address, scopeid }) => address.includes(':') && address !== '::1' && !scopeid,
-      ),
-  );
+  return addressedLinks((address) => address.includes(':') && address !== '::1').length > 0;
 }
 
 /** Why tasks cannot have IPv6 egress on this host, if so. */
