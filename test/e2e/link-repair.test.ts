@@ -158,3 +158,39 @@ t.test('repairs are logged, and no problem remains', { skip }, async (t) => {
     t.same(((await lab.status(node)) as { warnings?: string[] }).warnings, []);
   }
 });
+
+t.test('an ingress shaper sees all traffic, and can be set up again', { skip }, async (t) => {
+  const { lab, on, carries } = await world();
+  if ((await on('node2', 'ip link add ifb9 up type ifb || echo none')) === 'none\n')
+    return void t.pass('shaper', { skip: 'the kernel has no ifb' });
+  const shape = `tc qdisc add dev eth0 handle ffff: ingress
+    tc filter add dev eth0 parent ffff: protocol all u32 match u32 0 0 action mirred egress redirect dev ifb9`;
+  const hasFilter = async () =>
+    (await on('node2', 'tc filter show dev eth0 ingress')).includes('pref 65534');
+  const shaped = async () =>
+    JSON.parse(await on('node2', 'ip -s -j link show ifb9'))[0].stats64.tx.bytes;
+  const sees = async (name: string) => {
+    await until('the receive program returns', EVENT_TIMEOUT_MS, hasFilter);
+    const before = await shaped();
+    await carries();
+    // Two clients each: outside at node2, outside through node1, and on node1.
+    t.ok((await shaped()) - before > 6 * ECHO_BYTES, name);
+  };
+  // On a busy machine the agent may restore the qdisc between two commands.
+  const replace = (kind: string) =>
+    until(`the script replaces ${kind}`, EVENT_TIMEOUT_MS, () =>
+      on('node2', `tc qdisc del dev eth0 ${kind}; ${shape}`).then(
+        () => true,
+        () => false,
+      ),
+    );
+  await replace('clsact');
+  await sees('at its first start');
+  t.match((await lab.status('node2')).dataPath.reason, /eth0 has tc filters of another program/);
+
+  await on('node2', 'tc qdisc del dev eth0 ingress');
+  await until('the receive program returns', EVENT_TIMEOUT_MS, hasFilter);
+  t.match(await on('node2', 'tc qdisc show dev eth0'), /qdisc ingress/, 'with the same qdisc');
+  await replace('ingress');
+  await sees('after a restart');
+});

@@ -24,15 +24,15 @@ const XFRM_MSG_GETSPDINFO = 0x25;
 const XFRMA_SPD_INFO = 1;
 
 export type NetworkChange =
-  | { readonly kind: 'link' | 'filter-added' | 'filter-removed'; readonly index: number }
+  | { readonly kind: 'link' | 'filters'; readonly index: number }
   /** A route, rule or address. */
   | { readonly kind: 'routes'; readonly isIpv6: boolean };
 
 function changeOf({ type, body }: Message): NetworkChange | undefined {
   const index = body.readUInt32LE(4);
   if (type === RTM.NEWLINK || type === RTM.DELLINK) return { kind: 'link', index };
-  if (type === RTM.DELQDISC || type === RTM.DELTFILTER) return { kind: 'filter-removed', index };
-  if (type === RTM.NEWTFILTER) return { kind: 'filter-added', index };
+  if (type === RTM.DELQDISC || type === RTM.NEWTFILTER || type === RTM.DELTFILTER)
+    return { kind: 'filters', index };
   return type < RTM.NEWQDISC ? { kind: 'routes', isIpv6: body[0] === AF_INET6 } : undefined;
 }
 

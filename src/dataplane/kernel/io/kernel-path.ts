@@ -317,7 +317,7 @@ export class KernelPath<Services extends KernelServices = KernelServices> {
 
   #onChange(change: NetworkChange): void {
     if (change.kind === 'routes') this.#refreshSoon(change.isIpv6);
-    else if (change.kind !== 'link') this.#checkFilters(change.index);
+    else if (change.kind === 'filters') this.#checkFilters(change.index);
     else if (this.#underlays.has(change.index) || this.flows.hasLink(change.index))
       this.#refreshSoon(false, true);
   }
