@@ -97,7 +97,8 @@ function firewalldChanges(chain: string, traffic: Traffic): string[] | undefined
       '--new-zone=shoal-tasks',
       `--zone=shoal-tasks --change-interface=${EGRESS}`,
       '--new-policy=shoal-egress',
-      '--policy=shoal-egress --add-ingress-zone=shoal-tasks --add-egress-zone=ANY',
+      '--policy=shoal-egress --add-ingress-zone=shoal-tasks',
+      '--policy=shoal-egress --add-egress-zone=ANY',
       '--policy=shoal-egress --set-target=ACCEPT',
     ];
   if (traffic.kind !== 'in') return undefined;
