@@ -46,8 +46,14 @@ export async function addDatagramRoutes(netns: string, routes: DatagramRoutes): 
   // The task's connected sockets depend on that table.
   if (await hasNftTable(netns, `${family.ip} ${FORMER_TABLE}`)) return;
   const secondAddress = isV6 ? undefined : await withNetlink(netns, prepareEgressLink);
+  // The `fib` expression of IPv6 may ignore the rule that hides the egress link's routes.
+  const egress = isV6 ? await withNetlink(netns, findEgressLink) : undefined;
   const load = (hasTimeout: boolean) =>
-    replaceNftTable(netns, `${family.ip} ${TABLE}`, rulesetOf(routes, secondAddress, hasTimeout));
+    replaceNftTable(
+      netns,
+      `${family.ip} ${TABLE}`,
+      rulesetOf(routes, secondAddress, egress?.name, hasTimeout),
+    );
   // A kernel without CONFIG_NF_CONNTRACK_TIMEOUT keeps its own timeouts.
   await load(true).catch(() => load(false));
   // The rules come last: without the table they would cut off the flows that the task opens.
@@ -92,6 +98,7 @@ function toRanges(ports: readonly number[]): [first: number, last: number][] {
 function rulesetOf(
   { name, address }: DatagramRoutes,
   secondAddress: string | undefined,
+  egressName: string | undefined,
   hasTimeout: boolean,
 ): string {
   const { ip, substitutes } = replyFamilyOf(address);
@@ -110,6 +117,7 @@ function rulesetOf(
         ${hasTimeout ? 'ct timeout set "clients"' : ''}
         meta mark set meta mark | ${OTHER_ROUTE_BIT}
         fib saddr . mark oifname "${name}" ${unmark}
+        ${egressName === undefined ? '' : `fib saddr . mark oifname "${egressName}" ${unmark}`}
       }
       chain substitute {
         type nat hook input priority 90
