@@ -30,6 +30,11 @@ t.test('a rule is worded for the program that manages the chain', async (t) => {
       PORT,
       'ip6tables -t raw -I PREROUTING -p tcp --dport 80 -j ACCEPT',
     ],
+    [
+      { ...IPTABLES, chain: 'FORWARD' },
+      { kind: 'egress' },
+      'iptables -A FORWARD -i shoal-out -j ACCEPT && iptables -A FORWARD -o shoal-out -j ACCEPT',
+    ],
     [ufw, PORT, 'ufw allow 80/tcp'],
     [ufw, { ...PORT, kind: 'out' }, 'ufw allow out 80/tcp'],
     [ufw, { kind: 'to_tasks' }, 'ufw allow out on shoal-ingress'],

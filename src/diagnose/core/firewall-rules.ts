@@ -63,7 +63,8 @@ function iptablesMatches(traffic: Traffic): string[] {
   const replies = '-m conntrack --ctstate ESTABLISHED,RELATED';
   switch (traffic.kind) {
     case 'egress':
-      return [`-i ${EGRESS}`, `-o ${EGRESS} ${replies}`];
+      // The agent would take a rule for replies only for that of release 0.2, and delete it. Shoal's own rules drop the rest.
+      return [`-i ${EGRESS}`, `-o ${EGRESS}`];
     case 'to_tasks':
       return [`-o ${INGRESS}`];
     case 'from_tasks':
