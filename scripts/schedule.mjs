@@ -13,7 +13,7 @@ const ALONE = ['test/e2e/interop.test.ts'];
 
 /** @param {string} file */
 function kindOf(file) {
-  if (file.startsWith('test/e2e/')) return 'lab';
+  if (/^test\/(e2e|hosts)\//.test(file)) return 'lab';
   if (/\bsim\b|-model\./.test(file)) return 'simulation';
   return /\/(core|wire|base|compose|store|orchestrate)\/|fuzz/.test(file) ? 'pure' : 'io';
 }

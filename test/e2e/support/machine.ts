@@ -13,22 +13,27 @@ const BOOT = `
   mkdir -p /var/lib/shoal; mount -t tmpfs data /var/lib/shoal
   mount -t tmpfs run /run
   ip link set lo up
-  ip link add eth0 up type veth peer name wire
-  ip link set wire up
-  ip address add 192.0.2.1/24 dev eth0
+  eval "$1"
   echo booted
   # Reaps orphans, as init does.
   sleep infinity & wait`;
 
+const LONE_LINK = `
+  ip link add eth0 up type veth peer name wire
+  ip link set wire up
+  ip address add 192.0.2.1/24 dev eth0`;
+
 /** A host on which packages can be installed: its processes, network and changes to system folders end with the test. */
 export class Machine {
-  readonly #pid: number;
+  /** Of a process in its network namespace. */
+  readonly pid: number;
 
   private constructor(pid: number) {
-    this.#pid = pid;
+    this.pid = pid;
   }
 
-  static async boot(t: Teardown): Promise<Machine> {
+  /** @param prepare A shell script that ends the boot. */
+  static async boot(t: Teardown, prepare = LONE_LINK): Promise<Machine> {
     const unshare = ['unshare', '--net', '--pid', '--mount-proc', '--kill-child'];
     const { child, output } = start(t, [
       'setpriv',
@@ -38,6 +43,7 @@ export class Machine {
       '-ec',
       BOOT,
       scratch(t),
+      prepare,
     ]);
     await until('the machine has booted', EVENT_TIMEOUT_MS, () => {
       if (child.exitCode !== null) throw new Error(output());
@@ -48,16 +54,17 @@ export class Machine {
 
   /** Runs a shell script. Throws if it fails. @returns Its output. */
   async sh(script: string): Promise<string> {
-    return (await must(this.#argv(script), { timeoutMs: 120_000 })).trim();
+    return (await must(this.argv(script), { timeoutMs: 120_000 })).trim();
   }
 
-  #argv(script: string): string[] {
+  /** The command that runs a shell script on the machine. */
+  argv(script: string): string[] {
     const enter = [
       'nsenter',
-      `--target=${this.#pid}`,
+      `--target=${this.pid}`,
       '--mount',
       '--net',
-      `--pid=/proc/${this.#pid}/ns/pid_for_children`,
+      `--pid=/proc/${this.pid}/ns/pid_for_children`,
     ];
     const path = `${dirname(process.execPath)}:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin`;
     return [...enter, 'env', '-i', `PATH=${path}`, 'HOME=/run', 'bash', '-ec', script];

@@ -1,0 +1,9 @@
+// `npm run test:hosts [-- NAME…]`: the matrix of host setups, of which `npm test` runs only a few.
+import { setup } from './setup.mjs';
+import { runTests } from './tap.mjs';
+
+setup();
+process.exitCode = await runTests(['test/hosts/hosts.test.ts'], {
+  env: { SHOAL_TEST_HOSTS: process.argv.slice(2).join(' ') || 'all' },
+  timeoutSeconds: 0,
+});
