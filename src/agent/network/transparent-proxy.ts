@@ -1,5 +1,5 @@
 import type { NetworkId } from '../../base/swarm-model.js';
-import { acceptReplies, type HostState } from '../../dataplane/host/index.js';
+import { acceptOnlyReplies, acceptReplies, type HostState } from '../../dataplane/host/index.js';
 import {
   addClientRoutes,
   addDatagramRoutes,
@@ -80,6 +80,8 @@ async function enableFamily(
   let support: Support = 'none';
   try {
     if (assigned?.purpose === 'ingress') {
+      const error = await acceptOnlyReplies(host, saved.ifname, cidr);
+      if (error !== undefined) log.warn({ error }, 'host ports open on ingress network');
       await acceptReplies(host, saved.ifname, cidr);
       return 'datagrams';
     }

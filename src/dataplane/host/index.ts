@@ -4,5 +4,5 @@ export { EgressBridge } from './io/egress-bridge.js';
 export { GUARD_OWNER, guardDataPort } from './io/guard.js';
 export { HostState, type ItemStatus } from './io/host-state.js';
 export { hasNftables } from './io/nftables.js';
-export { acceptReplies, stopAcceptingReplies } from './io/proxy-replies.js';
+export { acceptOnlyReplies, acceptReplies, stopAcceptingReplies } from './io/proxy-replies.js';
 export { removeHostState } from './io/removal.js';

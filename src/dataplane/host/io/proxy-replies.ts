@@ -1,6 +1,7 @@
 /** The proxy connects to tasks from the client's own address, so its node must accept replies to any address. */
 import { CLIENT_TABLE, removeRoute, removeRule, withNetlink } from '../../io/index.js';
 import type { HostItem } from '../core/items.js';
+import { replyFilter } from '../core/reply-filter.js';
 import type { HostState } from './host-state.js';
 
 /**
@@ -12,6 +13,7 @@ const SOLICITOR6 = 'fe80::9475/64';
 const LOOPBACK_INDEX = 1;
 
 const ownerOf = (isV6: boolean) => `${isV6 ? 'IPv6' : 'IPv4'} replies to the proxy`;
+const filterOwnerOf = (isV6: boolean) => `filter of the ingress link:${isV6 ? 'ipv6' : 'ipv4'}`;
 const allOf = (isV6: boolean) => (isV6 ? '::/0' : '0.0.0.0/0');
 
 /**
@@ -36,8 +38,25 @@ export async function acceptReplies(host: HostState, link: string, cidr: string)
   throw new Error(error);
 }
 
+/**
+ * Drops what tasks send to the host's own ports through the link. `stopAcceptingReplies` ends that.
+ *
+ * @returns Why it is not possible: it needs nftables 0.9.7 and Linux 5.10.
+ */
+export async function acceptOnlyReplies(
+  host: HostState,
+  link: string,
+  cidr: string,
+): Promise<string | undefined> {
+  const owner = filterOwnerOf(cidr.includes(':'));
+  const error = await host.want(owner, [replyFilter(link, cidr)]);
+  if (error !== undefined) await host.want(owner, []);
+  return error;
+}
+
 export async function stopAcceptingReplies(host: HostState): Promise<void> {
-  await Promise.all([false, true].map((isV6) => host.want(ownerOf(isV6), [])));
+  const owners = [false, true].flatMap((isV6) => [ownerOf(isV6), filterOwnerOf(isV6)]);
+  await Promise.all(owners.map((owner) => host.want(owner, [])));
 }
 
 /** Releases up to 0.2 left no record of their rules and routes. */

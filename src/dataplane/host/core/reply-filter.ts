@@ -1,0 +1,29 @@
+import { withoutPrefix } from '../../../base/ip-address.js';
+import type { TableItem } from './items.js';
+
+/**
+ * Closes the host's own ports towards the ingress network, where only replies to the proxy belong. Each task has such a
+ * filter too, but a packet socket passes it, and a task with NET_ADMIN can delete it.
+ *
+ * The rules need no conntrack. The proxy's sockets towards tasks are transparent, or have the host's address on the link;
+ * a server that binds to that very address cannot be told from them.
+ *
+ * @param cidr The host's address on the link.
+ */
+export function replyFilter(link: string, cidr: string): TableItem {
+  const family = cidr.includes(':') ? 'ip6' : 'ip';
+  // IPv6 reassembles after this hook, and only a first fragment has ports.
+  const body = `
+    chain input {
+      type filter hook input priority -150
+      iifname "${link}" goto from_tasks
+    }
+    chain from_tasks {
+      ${family === 'ip6' ? 'frag frag-off != 0 accept' : ''}
+      tcp flags & (syn | ack) == syn drop
+      meta l4proto != udp accept
+      socket wildcard 1 drop
+      ${family} daddr != ${withoutPrefix(cidr)} socket transparent 0 drop
+    }`;
+  return { kind: 'table', family, name: 'shoal_proxy', body };
+}
