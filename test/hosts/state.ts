@@ -29,8 +29,8 @@ const LISTINGS = [
 export const HIDDEN_PROGRAMS = '/usr/lib/hidden';
 const WITH_ALL_PROGRAMS = `PATH=$PATH:${HIDDEN_PROGRAMS}`;
 
-/** Comments, and the links of containers, which dockerd creates anew when it restarts. */
-const VOLATILE_LINE = /^#|\bveth/;
+/** Comments, the links of containers, which dockerd creates anew when it restarts, and the secret of a new tunnel. */
+const VOLATILE_LINE = /^#|\bveth|\.stable_secret /;
 /** Counters, indexes, random link-local addresses, and the priorities that wg-quick chooses at each start. */
 const VOLATILE_TEXT = /\[\d+:\d+\]|@if\d+|(?<=fe80::)\w+:[\w:]+|^\d+:(?=\t)/g;
 /** The kernel creates iptables' tables and built-in chains when they are first used. Empty, they do nothing. */
