@@ -278,9 +278,9 @@ export class HostState {
   async #reconcileWith(kernel: KernelItems): Promise<void> {
     for (const owner of [...this.#stale]) {
       this.#stale.delete(owner);
-      const follower = this.#followers.get(owner);
-      const items = await follower?.derive(kernel);
-      if (items !== undefined && follower === this.#followers.get(owner)) this.#set(owner, items);
+      const items = await this.#followers.get(owner)?.derive(kernel);
+      // A `follow` during the wait has queued its own derivation. The earlier caller still relies on these items.
+      if (items !== undefined && this.#followers.has(owner)) this.#set(owner, items);
     }
     // New items come first, so that one which replaces another leaves no gap.
     const unwanted = this.#unwanted.splice(0);

@@ -1,0 +1,37 @@
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { setImmediate } from 'node:timers/promises';
+import t from 'tap';
+import { silentLogger } from '../../../src/base/logger.js';
+import { type HostItem, HostState } from '../../../src/dataplane/host/index.js';
+
+/** Its link does not exist, so nothing is written to the kernel. */
+const ITEM: HostItem = {
+  kind: 'sysctl',
+  link: 'no-such-link',
+  isV6: false,
+  name: 'forwarding',
+  value: '1',
+  revertsToAll: true,
+};
+
+t.test('an owner that declares again during a derivation', async (t) => {
+  // It ends after the assertion, which follows the first reconciliation without a turn of the event loop.
+  const slow = () => setImmediate([ITEM]);
+  const cases: readonly (readonly [string, (host: HostState) => unknown, HostItem[]])[] = [
+    ['keeps the derived items until the next ones', (host) => host.follow('a', [], slow), [ITEM]],
+    ['does not get them after it has given them up', (host) => host.want('a', []), []],
+  ];
+  for (const [name, declare, expected] of cases) {
+    const dataDir = mkdtempSync(join(tmpdir(), 'shoal-host-'));
+    t.teardown(() => rmSync(dataDir, { recursive: true }));
+    const host = new HostState(dataDir, silentLogger);
+    await host.follow('a', [], async () => {
+      declare(host);
+      return [ITEM];
+    });
+    t.strictSame(host.recorded('a'), expected, name);
+    await host.close(false);
+  }
+});
