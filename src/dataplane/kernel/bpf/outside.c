@@ -138,6 +138,8 @@ INLINE bool is_forwardable(Skb skb, __u32 mtu) {
 
 /** For a packet that may start a flow, and has no usable one. */
 INLINE int begin(Skb skb, struct segment* segment, struct flow* flow, const struct port* port) {
+  // A link that has joined a bond keeps its filter. The packet comes again at the bond, which decides.
+  if (!lookup(&external_devs, skb->ifindex)) return TC_ACT_UNSPEC;
   bool is_whole = is_forwardable(skb, port->mtu);
   if (!flow || is_over(segment, flow)) {
     if (flow) flow_retire(&segment->key, flow);

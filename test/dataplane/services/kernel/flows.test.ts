@@ -527,6 +527,9 @@ t.test(
     maps.locals.set(encode('address', { words: [0, 0, 0xffff, 0x0a00_013c] }), PRESENT);
     const synOf = (port: number, to = 60) =>
       frameOf({ from: 50, to, ports: [port, 80], flags: SYN }).fill(0, 0, 6);
+    runProgram(fds.from_outside, synOf(1));
+    t.same(maps.new_flows.entries(), [], 'nothing at a link that has joined a bond');
+    maps.external_devs.set(indexKey(1), encode('external_dev', { mtu: 1500 }));
     runProgram(fds.from_outside, synOf(1, 61));
     t.same(maps.new_flows.entries(), [], 'nothing for a packet that the host only routes');
     const frames = Array.from({ length: 3 * CONSTANTS.HALF_OPEN_MAX }, (_, port) => synOf(port));
