@@ -21,6 +21,11 @@ const TEARDOWN_SECONDS = 60;
  * @property {number} [timeoutSeconds] Of one file; 0: none.
  * @property {Record<string, string>} [env]
  * @property {boolean} [isVerbose] Prints the whole output, not only failures.
+ * @property {readonly Machine[]} [machines] Every file runs on each of them, instead of this one.
+ *
+ * @typedef {object} Machine
+ * @property {string} name
+ * @property {(command: string[], env: Record<string, string>) => string[]} wrap Returns the command line that runs a command there.
  *
  * @typedef {{ passed: number, failed: number, skipped: string[] }} Counts
  */
@@ -50,12 +55,19 @@ export async function runTests(files, options) {
   );
   /** @type {Counts} */
   const counts = { passed: 0, failed: 0, skipped: [] };
-  await schedule(files, options.jobs, (file) => {
-    const path = resolve(root, file);
-    const copy = copies.get(path);
-    const loader = copy === undefined ? [`--import=${LOADER}`] : [RUN_COPY, copy];
-    return runFile(file, [...COMPILER_FLAGS, ...loader, path], options, counts);
-  });
+  for (const machine of options.machines ?? [undefined])
+    await schedule(files, options.jobs, (file) => {
+      const path = resolve(root, file);
+      const copy = copies.get(path);
+      const loader = copy === undefined ? [`--import=${LOADER}`] : [RUN_COPY, copy];
+      const command = [process.execPath, ...COMPILER_FLAGS, ...loader, path];
+      const env = {
+        TAP_TIMEOUT: String(options.timeoutSeconds ?? TIMEOUT_SECONDS),
+        ...options.env,
+      };
+      const name = machine === undefined ? file : `${file} on ${machine.name}`;
+      return runFile(name, machine?.wrap(command, env) ?? command, { ...options, env }, counts);
+    });
   const { passed, failed, skipped } = counts;
   for (const line of skipped) process.stdout.write(`skipped: ${line}\n`);
   const skips = skipped.length > 0 ? `, ${skipped.length} skipped` : '';
@@ -65,17 +77,22 @@ export async function runTests(files, options) {
 
 /**
  * @param {string} file
- * @param {string[]} args Of Node.
+ * @param {string[]} command
  * @param {Options} options
  * @param {Counts} counts
  */
-async function runFile(file, args, { timeoutSeconds = TIMEOUT_SECONDS, env, isVerbose }, counts) {
+async function runFile(
+  file,
+  [program = '', ...args],
+  { timeoutSeconds = TIMEOUT_SECONDS, env, isVerbose },
+  counts,
+) {
   const startMs = performance.now();
   // With extra certificates, Node parses all root certificates at each start. Tests reach no public server.
   const { NODE_EXTRA_CA_CERTS: _certificates, ...inherited } = process.env;
-  const child = spawn(process.execPath, args, {
+  const child = spawn(program, args, {
     cwd: root,
-    env: { ...inherited, TAP_TIMEOUT: String(timeoutSeconds), ...env },
+    env: { ...inherited, ...env },
     stdio: ['ignore', 'pipe', 'inherit'],
     timeout: timeoutSeconds && (timeoutSeconds + TEARDOWN_SECONDS) * 1000,
     killSignal: 'SIGKILL',
