@@ -14,6 +14,11 @@ const skip = cannotMakeNamespaces || (missing !== undefined && `needs ${missing}
 const hasIpv6Egress = existsSync('/proc/sys/net/ipv6/conf/all/force_forwarding');
 const OUTSIDE = ['192.0.2.2', '10.1.0.2', ...(hasIpv6Egress ? ['2001:db8:1::2'] : [])];
 const { SEED } = process.env;
+const FORMER_RULES = [
+  '-o shoal-out -j DROP',
+  '-o shoal-out -m conntrack --ctstate RELATED,ESTABLISHED -j ACCEPT',
+  '-i shoal-out ! -o shoal-out -j ACCEPT',
+];
 const PRIVATE = ['10.1.0.2', '2001:db8:2::2'];
 
 /** Waits far less than the sweep takes, so only an event can have led to the repair. */
@@ -60,7 +65,7 @@ for (const [seed, backend] of ['nft', 'legacy'].entries())
     const others = [
       reload,
       `${iptables} -F SHOAL-FORWARD`,
-      `${iptables} -D FORWARD -j SHOAL-FORWARD; ${iptables} -I FORWARD -i shoal-out ! -o shoal-out -j ACCEPT`,
+      `${iptables} -D FORWARD -j SHOAL-FORWARD; ${FORMER_RULES.map((rule) => `${iptables} -I FORWARD ${rule}`).join('; ')}`,
       'ip link del shoal-out',
       'ip link set shoal-out down',
       'ip link del shoal-o1',
@@ -149,6 +154,9 @@ t.test("tasks obey the operator's rules and Docker's isolation", { skip }, async
   shell(host, 'iptables-nft -A FORWARD -d 192.0.2.2 -j DROP');
   t.notOk(await settled(() => reaches(task, '192.0.2.2'), false), 'an appended rule is not');
   t.ok(reaches(task, '10.1.0.2', 5));
+  shell(host, `iptables-nft -I FORWARD ${FORMER_RULES[2]}`);
+  await agent.ask('list');
+  t.ok(reaches(task, '192.0.2.2', 5), 'a rule that looks like one of release 0.2 stays');
   shell(host, 'iptables-nft -N DOCKER; iptables-nft -I FORWARD -o eth1 -j DOCKER');
   t.notOk(await settled(() => reaches(task, '10.1.0.2'), false), "nor is a bridge of Docker's");
 

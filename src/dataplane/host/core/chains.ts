@@ -6,11 +6,11 @@ function rulesOf(chain: string, listing: readonly string[]): string[] {
   return listing.flatMap((line) => (line.startsWith(head) ? line.slice(head.length) : []));
 }
 
-/** The rules of the parent that are Shoal's. */
+/** The rules of the parent that are Shoal's. An earlier release wrote all of its rules; some of them alone are the operator's. */
 function ownRules({ parent, name, replaces = [] }: ChainItem, listing: readonly string[]) {
-  return rulesOf(parent, listing).filter(
-    (rule) => rule === `-j ${name}` || replaces.includes(rule),
-  );
+  const rules = rulesOf(parent, listing);
+  const former = replaces.every((rule) => rules.includes(rule)) ? replaces : [];
+  return rules.filter((rule) => rule === `-j ${name}` || former.includes(rule));
 }
 
 /** A first jump may have rules before it: other programs also insert theirs at the top, and would fight for the place. */
