@@ -46,6 +46,7 @@ const OWNER = 'egress';
 const portName = (number: number) => `${EGRESS_LINKS_PREFIX}${number}`;
 const portNumber = (name: string) => Number(name.slice(EGRESS_LINKS_PREFIX.length));
 const isPort = (name: string) => name === portName(portNumber(name));
+const portOwner = (number: number) => `${OWNER}:${number}`;
 const PORTS_PER_LISTING = 32;
 
 export interface EgressOptions {
@@ -146,6 +147,8 @@ export class EgressBridge {
         throw noEgress(`${subnet} has room for ${portCountOf(subnet)} namespaces, and is full`);
       const name = freeLinkName(netns, 'eth', overlayCount);
       const member = { pid: Number(pid), identity: netnsIdentity(netns), name };
+      // The port of an earlier task may still be declared, and the new one would count as its repair.
+      this.#host.release(portOwner(number));
       await this.#connect(number, member, subnet);
       this.#members.set(number, member);
       const error = await this.#declarePort(number);
@@ -225,7 +228,7 @@ export class EgressBridge {
   #declarePort(number: number): Promise<string | undefined> {
     const name = portName(number);
     const recreate = () => this.#enqueue(() => this.#reconnect(number));
-    return this.#host.want(`${OWNER}:${number}`, [
+    return this.#host.want(portOwner(number), [
       { kind: 'link', name, portOf: EGRESS_BRIDGE, recreate },
     ]);
   }

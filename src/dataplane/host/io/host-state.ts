@@ -20,6 +20,7 @@ import { HostRecord } from './record.js';
 const EVENT_DELAY_MS = 100;
 /** The script of a shaper deletes a link's qdisc and then adds its own, which fails if Shoal was faster. */
 const QDISC_DELAY_MS = 500;
+const REREAD_DELAY_MS = 10_000;
 /** The sweep finds what no event announces, such as most sysctls. */
 const SWEEP_INTERVAL_MS = 60_000;
 /** A node with many tasks looks at their links in turn. */
@@ -268,7 +269,7 @@ export class HostState {
       if (!this.#isWatching) this.#memory.listings.clear();
       await withNetlink(undefined, (netlink) =>
         this.#reconcileWith(new KernelItems(netlink, this.#memory)),
-      ).catch(({ message }: Error) => this.#log.warn({ error: message }, 'host state not read'));
+      ).catch((error: Error) => this.#onUnreadable(error));
       this.#reconcileAt(this.#wanted.nextDeadlineMs());
     });
     this.#running = this.#queued;
@@ -278,7 +279,13 @@ export class HostState {
   async #reconcileWith(kernel: KernelItems): Promise<void> {
     for (const owner of [...this.#stale]) {
       this.#stale.delete(owner);
-      const items = await this.#followers.get(owner)?.derive(kernel);
+      const items = await this.#followers
+        .get(owner)
+        ?.derive(kernel)
+        .catch((error: Error) => {
+          this.#stale.add(owner);
+          this.#onUnreadable(error);
+        });
       // A `follow` during the wait has queued its own derivation. The earlier caller still relies on these items.
       if (items !== undefined && this.#followers.has(owner)) this.#set(owner, items);
     }
@@ -329,9 +336,11 @@ export class HostState {
   async #recreate(entry: Entry, recreate: NonNullable<LinkItem['recreate']>): Promise<void> {
     this.#recreating.add(entry);
     try {
-      if (!(await recreate())) {
-        if (this.#wanted.isWanted(entry)) this.release(entry.owner);
-      } else if (this.#countRepair(entry)) this.#logRepairs([entry.name]);
+      const isNeeded = await recreate();
+      if (this.#wanted.isWanted(entry)) {
+        if (!isNeeded) this.release(entry.owner);
+        else if (this.#countRepair(entry)) this.#logRepairs([entry.name]);
+      }
     } catch (error) {
       this.#onFailure(entry, error as Error);
     }
@@ -355,6 +364,11 @@ export class HostState {
         { items: names.slice(0, NAMED_MAX), count: names.length },
         'host state restored',
       );
+  }
+
+  #onUnreadable({ message }: Error): void {
+    this.#log.warn({ error: message }, 'host state not read');
+    this.#reconcileAt(performance.now() + REREAD_DELAY_MS);
   }
 
   #onFailure(entry: Entry, { message }: Error): void {
