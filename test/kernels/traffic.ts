@@ -144,12 +144,13 @@ async function untilSettled(t: Test, way: Way) {
 
 async function checkWay(t: Test, way: Way, crossesTunnel: boolean): Promise<void> {
   const connection = await untilSettled(t, way);
-  const before = await readKernelBytes();
-  t.ok(await connection.echoes(randomBytes(ECHO_BYTES)), `${way.name}: TCP`);
-  if (crossesTunnel)
-    await until(`${way.name}: the programs of both nodes carry it`, EVENT_TIMEOUT_MS, async () =>
-      (await readKernelBytes()).every((bytes, i) => bytes - (before[i] ?? 0) >= ECHO_BYTES),
-    );
+  // The packet thread carries the traffic until an agent has put its program on a new underlay.
+  await until(`${way.name}: the programs of both nodes carry it`, EVENT_TIMEOUT_MS, async () => {
+    const before = await readKernelBytes();
+    t.ok(await connection.echoes(randomBytes(ECHO_BYTES)), `${way.name}: TCP`);
+    const after = await readKernelBytes();
+    return !crossesTunnel || after.every((bytes, i) => bytes - (before[i] ?? 0) >= ECHO_BYTES);
+  });
   const data = randomBytes(1000);
   const answer = await (await datagramsIn(t, way.netns, way.host)).ask(way.host, way.port, data);
   t.ok(answer.rest.equals(data), `${way.name}: UDP`);
