@@ -145,6 +145,33 @@ t.test('the operator decides about forwarding', { skip }, async (t) => {
   );
 });
 
+t.test(
+  'a link that is renamed keeps its guards, and gets its setting back',
+  { skip },
+  async (t) => {
+    const { host, snapshot, startAgent, leave } = await makeSite(t);
+    const rename = (from: string, to: string) =>
+      shell(host, `ip link set ${from} down; ip link set ${from} name ${to}; ip link set ${to} up`);
+    const guards = () =>
+      shell(host, 'ip rule')
+        .match(/\S+(?= blackhole)/g)
+        ?.sort()
+        .join();
+    let agent = await startAgent();
+    rename('eth0', 'wan0');
+    t.equal(await settled(guards, 'eth1,wan0'), 'eth1,wan0');
+    await agent.kill();
+    rename('eth1', 'eth0');
+    agent = await startAgent();
+    t.equal(guards(), 'eth0,wan0');
+    t.match(snapshot(), /ipv4\/conf\/eth0\/forwarding:1.*ipv4\/conf\/wan0\/forwarding:1/s);
+    await agent.kill();
+    rename('wan0', 'wan1');
+    leave();
+    t.notMatch(snapshot(), /forwarding:1|blackhole/);
+  },
+);
+
 t.test("tasks obey the operator's rules and Docker's isolation", { skip }, async (t) => {
   const { host, task, startAgent } = await makeSite(t);
   const agent = await startAgent();

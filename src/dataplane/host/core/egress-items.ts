@@ -1,6 +1,14 @@
 /** What the host needs so that tasks reach the outside, and so that nothing else changes (ADR 24 and 42). */
 import { addressOf, GATEWAY6, SUBNET6 } from '../../../base/egress-subnet.js';
-import { type ChainItem, type HostItem, isPlainName, LOCAL, MAIN, nameOf } from './items.js';
+import {
+  type ChainItem,
+  type HostItem,
+  isPlainName,
+  LOCAL,
+  MAIN,
+  nameOf,
+  type SysctlItem,
+} from './items.js';
 import { type PortRule, portRules } from './masquerade.js';
 import type { RulePriorities } from './rule-order.js';
 
@@ -8,11 +16,16 @@ export const EGRESS_BRIDGE = 'shoal-out';
 const BRIDGE = EGRESS_BRIDGE;
 const PROTOCOLS = ['tcp', 'udp'] as const;
 
+export interface Uplink {
+  readonly name: string;
+  readonly index: number;
+}
+
 /** What the host has for one address family. */
 export interface FamilyFacts {
   readonly isV6: boolean;
   /** The links on which only Shoal needs forwarding. `undefined` if the operator has enabled it for all. */
-  readonly closedLinks: readonly string[] | undefined;
+  readonly closedLinks: readonly Uplink[] | undefined;
   readonly priorities: RulePriorities;
   /** The iptables programs whose FORWARD chain is in use. */
   readonly programs: readonly string[];
@@ -43,23 +56,22 @@ function familyItems(facts: EgressFacts, family: FamilyFacts): HostItem[] {
   const firewall = facts.hasNftables
     ? [table(facts, family, subnet)]
     : chains(facts, family, subnet);
-  const forwarding = (link: string, guards: readonly HostItem[]): HostItem => ({
+  const forwarding = (link: string, guards: readonly HostItem[]): HostItem & SysctlItem => ({
     kind: 'sysctl',
     link,
     isV6,
     name: forwardingSetting(isV6),
     value: '1',
-    revertsToAll: true,
     requires: guards.map(nameOf),
   });
   // Routing rules outlast a reload of the firewall, and the firewall covers the packets that the rules miss.
-  const uplink = (inputLink: string): HostItem[] => {
+  const uplink = ({ name: inputLink, index }: Uplink): HostItem[] => {
     const rule = { kind: 'rule', isV6, inputLink } as const;
     // Marked packets are exempt, because a transparent proxy delivers them through a table of its own.
     const drop = { ...rule, priority: priorities.noForwarding, isUnmarked: true };
     // Hosts with VRFs move the rule for this table to the end.
     const local = { ...rule, priority: priorities.localDelivery, table: LOCAL };
-    return [local, drop, forwarding(inputLink, [drop, ...firewall])];
+    return [local, drop, { ...forwarding(inputLink, [drop, ...firewall]), hostLink: index }];
   };
   return [
     { kind: 'address', link: BRIDGE, cidr: isV6 ? `${GATEWAY6}/64` : addressOf(subnet, 0) },
@@ -115,6 +127,7 @@ function table(facts: EgressFacts, family: FamilyFacts, subnet: string): HostIte
       .filter(isPlainName)
       .map((link) => `iifname "${BRIDGE}" oifname "${link}" ct status & dnat == 0 drop`),
     ...(family.closedLinks ?? [])
+      .map(({ name }) => name)
       .filter(isPlainName)
       .map((link) => `iifname "${link}" oifname != "${link}" drop`),
   ];
@@ -154,6 +167,7 @@ function chains(facts: EgressFacts, family: FamilyFacts, subnet: string): ChainI
       .filter(isPlainName)
       .map((link) => `-i ${BRIDGE} -o ${link} -m conntrack ! --ctstate DNAT -j DROP`),
     ...(family.closedLinks ?? [])
+      .map(({ name }) => name)
       .filter(isPlainName)
       .map((link) => `-i ${link} ! -o ${link} -j DROP`),
   ];

@@ -90,15 +90,15 @@ export interface ChainItem {
   readonly replaces?: readonly string[];
 }
 
-/** A setting of a link. */
+/** A setting of a link. When it is no longer wanted, it takes the value of `all`. */
 export interface SysctlItem {
   readonly kind: 'sysctl';
   readonly link: string;
   readonly isV6: boolean;
   readonly name: string;
   readonly value: string;
-  /** When it is no longer wanted, it takes the value of `all`. Other settings stay until their link is deleted. */
-  readonly revertsToAll?: boolean;
+  /** The index of a link that is not Shoal's, by which it is found after it was renamed. */
+  readonly hostLink?: number;
 }
 
 export type HostItem = (
@@ -137,6 +137,13 @@ const TABLE_NAMES: Partial<Record<number, string>> = { [MAIN]: 'main', [LOCAL]: 
 /** Identifies an item, and shows it in the words of `ip`, `nft` and `sysctl`. */
 export function nameOf(item: HostItem): string {
   return `${item.kind} ${describe(item)}`;
+}
+
+/** Like `nameOf`, but the same for a setting before and after its link was renamed. */
+export function identityOf(item: HostItem): string {
+  return nameOf(
+    item.kind === 'sysctl' && item.hostLink ? { ...item, link: `#${item.hostLink}` } : item,
+  );
 }
 
 export function describe(item: HostItem): string {
@@ -194,7 +201,7 @@ export function topicsOf(item: HostItem): Topic[] {
 
 /** Whether the item would stay after Shoal's links were deleted. The next agent and `shoal uninstall` must know these. */
 export function outlivesLinks(item: HostItem): boolean {
-  if (item.kind === 'sysctl') return item.revertsToAll === true;
+  if (item.kind === 'sysctl') return item.hostLink !== undefined;
   if (item.kind === 'route') return item.link === 'lo';
   return item.kind === 'rule' || item.kind === 'table' || item.kind === 'chain';
 }

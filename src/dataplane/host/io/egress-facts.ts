@@ -3,7 +3,12 @@ import { readFileSync } from 'node:fs';
 import { networkInterfaces } from 'node:os';
 import { linkNames, listRoutes, withNetlink } from '../../io/index.js';
 import { dockerBridges } from '../core/chains.js';
-import { EGRESS_BRIDGE, type FamilyFacts, forwardingSetting } from '../core/egress-items.js';
+import {
+  EGRESS_BRIDGE,
+  type FamilyFacts,
+  forwardingSetting,
+  type Uplink,
+} from '../core/egress-items.js';
 import { type HostItem, isShoalLink } from '../core/items.js';
 import { forwardingPrograms } from './iptables.js';
 import { type HostReader, readSysctl } from './kernel-items.js';
@@ -42,22 +47,20 @@ export async function readFamily(
 /** Replies to tasks can arrive on any link, also on one without an address. A hypervisor's bridges without one get none. */
 async function closedLinks(kernel: HostReader, isV6: boolean, recorded: readonly HostItem[]) {
   const opened = new Set(
-    recorded.flatMap((item) => (item.kind === 'sysctl' && item.isV6 === isV6 ? item.link : [])),
+    recorded.flatMap((item) => (item.kind === 'sysctl' && item.isV6 === isV6 ? item.hostLink : [])),
   );
   const addressed = new Set(addressedLinks(() => true));
-  const closed: string[] = [];
+  const closed: Uplink[] = [];
   for (const name of new Set([...addressed, ...linkNames(undefined)])) {
     if (name === 'lo' || isShoalLink(name) || closed.length === UPLINKS_MAX) continue;
-    const value = readSysctl({ isV6, link: name, name: forwardingSetting(isV6) });
-    if (value === undefined || (value !== '0' && !opened.has(name))) continue;
     const link = await kernel.link(name);
     // A port's packets arrive on its master, and a VRF has its own table of local addresses.
     if (link === undefined || link.master !== undefined || link.kind === 'vrf') continue;
-    // A link that has never been up may still be renamed, and would lose its rules.
     const isUsed = link.isUp && (link.kind !== 'bridge' || addressed.has(name));
-    if (isUsed || opened.has(name)) closed.push(name);
+    const isClosed = readSysctl({ isV6, link: name, name: forwardingSetting(isV6) }) === '0';
+    if (opened.has(link.index) || (isUsed && isClosed)) closed.push({ name, index: link.index });
   }
-  return closed.sort();
+  return closed.sort((a, b) => a.index - b.index);
 }
 
 /** The links of other programs that have such an address, which is not link-local. */

@@ -4,6 +4,7 @@ import {
   describe,
   type HostItem,
   type ItemKind,
+  identityOf,
   isShoalLink,
   type LinkItem,
   nameOf,
@@ -305,8 +306,8 @@ export class HostState {
   async #remove(kernel: KernelItems, owner: string, items: readonly HostItem[]): Promise<void> {
     const wanted = () => this.#wanted.entries(owner).map(({ item }) => item);
     // An item may have been declared again meanwhile.
-    const names = new Set(wanted().map(nameOf));
-    for (const item of items.filter((one) => !names.has(nameOf(one))))
+    const names = new Set(wanted().map(identityOf));
+    for (const item of items.filter((one) => !names.has(identityOf(one))))
       await kernel
         .remove(item)
         .catch(({ message }: Error) =>

@@ -190,7 +190,8 @@ export class KernelItems {
 
   /** An item that does not exist is ignored. @throws SysError */
   async remove(item: HostItem): Promise<void> {
-    const index = await this.#indexOfLink(item);
+    // A setting stays with its link, whatever that is called now.
+    const index = ('hostLink' in item && item.hostLink) || (await this.#indexOfLink(item));
     if (index !== undefined) await this.#remove(item, index).catch(ignoring(...ABSENT));
   }
 
@@ -223,9 +224,10 @@ export class KernelItems {
         if (hasTraces(item, (await this.listing(item)) ?? [])) await this.#writeChain(item, false);
         return;
       case 'sysctl': {
+        const link = (await findLink(netlink, index))?.name;
         const value = readSysctl({ ...item, link: 'all' });
-        if (item.revertsToAll && value !== undefined && readSysctl(item) !== undefined)
-          await writeFile(sysctlPath(item), value);
+        if (link === undefined || value === undefined) return;
+        await writeFile(sysctlPath({ ...item, link }), value);
       }
     }
   }
