@@ -27,6 +27,8 @@ const PRIORITY = -500;
 /** Bounds the cost if other traffic matches too. */
 const PACKETS_PER_SECOND_MAX = 500;
 const PACKETS_KEPT_MAX = 256;
+/** One packet causes a message for each chain that it enters or leaves, and firewalld has dozens. */
+const RECEIVE_BUFFER_BYTES = 8 << 20;
 /** Longer than any diagnosis. */
 const LIFE_MS_MAX = 120_000;
 /** The shell deletes the table when its input ends, so also after the agent was killed. */
@@ -78,6 +80,7 @@ export async function traceDrops(
   };
   try {
     netlink = new Netlink(undefined, NETLINK_NETFILTER);
+    netlink.setReceiveBuffer(RECEIVE_BUFFER_BYTES);
     const decode = createDecoder();
     netlink.subscribe([NFNLGRP_NFTRACE], ({ body }) => {
       const drop = decode(body);

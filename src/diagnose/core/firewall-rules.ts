@@ -30,7 +30,9 @@ export function allowRemedy(blocker: Blocker, traffic: Traffic): string {
       : run([...changes, '--reload'].map((one) => `firewall-cmd ${one}`));
   }
   // ufw appends a rule, which would follow the operator's own rule that drops.
-  if (manager === 'ufw') return run([ufwCommand(traffic, /^ufw6?-user-/.test(chain))]);
+  if (manager === 'ufw' && /^ufw6?-user-/.test(chain))
+    return `${run([ufwCommand(traffic, true)])}; if ufw skips it because a rule denies exactly this, leave out "prepend"`;
+  if (manager === 'ufw') return run([ufwCommand(traffic, false)]);
   // After the other rules if possible, so that the operator's exceptions still apply.
   if (program !== undefined) {
     const start = `${program}${table === 'filter' ? '' : ` -t ${table}`} ${isPolicy ? '-A' : '-I'}`;
@@ -63,7 +65,7 @@ function iptablesMatches(traffic: Traffic): string[] {
   const replies = '-m conntrack --ctstate ESTABLISHED,RELATED';
   switch (traffic.kind) {
     case 'egress':
-      // The agent would take a rule for replies only for that of release 0.2, and delete it. Shoal's own rules drop the rest.
+      // Shoal's own rules drop all but replies, and a rule without matches can be saved by nft too.
       return [`-i ${EGRESS}`, `-o ${EGRESS}`];
     case 'to_tasks':
       return [`-o ${INGRESS}`];

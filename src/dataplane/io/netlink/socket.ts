@@ -34,6 +34,7 @@ const ACK_OPTIONS = { NETLINK_CAP_ACK: 10, NETLINK_EXT_ACK: 11 };
 const NETLINK_NO_ENOBUFS = 5;
 const NETLINK_GET_STRICT_CHK = 12;
 const SOL_SOCKET = 1;
+const SO_RCVBUFFORCE = 33;
 const SO_MEMINFO = 55;
 /** The offset of `SK_MEMINFO_DROPS`, the last number that is read. */
 const DROPS_OFFSET = 32;
@@ -124,6 +125,11 @@ export class Netlink {
   /** Makes the kernel apply the filters in requests for dumps. Before Linux 4.20 it sends everything. */
   filterDumps(): void {
     calls().setsockopt(this.#fd, SOL_NETLINK, NETLINK_GET_STRICT_CHK, int32(1), 4);
+  }
+
+  /** Makes room for a burst of notifications. Without CAP_NET_ADMIN the default stays. */
+  setReceiveBuffer(bytes: number): void {
+    calls().setsockopt(this.#fd, SOL_SOCKET, SO_RCVBUFFORCE, int32(bytes), 4);
   }
 
   /** Makes the kernel drop the notifications of other types. */
