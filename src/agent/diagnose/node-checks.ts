@@ -14,6 +14,7 @@ import {
 import type { AgentConfig } from '../host/config.js';
 import type { Engine } from '../host/engine.js';
 import type { ActiveSwarm } from '../swarm/active-swarm.js';
+import { egressConflict } from '../swarm/egress.js';
 import type { SwarmNode } from '../swarm/swarm-node.js';
 import { examineEgress } from './egress.js';
 import { examineDockerUser } from './firewall.js';
@@ -100,7 +101,8 @@ function* swarmFindings(swarm: ActiveSwarm): Generator<Finding> {
     );
   const { problem } = swarm.session.clock;
   if (problem !== undefined) yield warning('clock_skew', ...textAndRemedy(problem));
-  for (const conflict of swarm.routes.conflicts())
+  const hidden = egressConflict(swarm.egress, swarm.assignments, swarm.routes.routes);
+  for (const conflict of [swarm.routes.conflicts(), hidden ?? []].flat())
     yield failure('subnet_overlap', ...textAndRemedy(conflict));
   for (const { owner, problem } of swarm.host.problems())
     yield warning(

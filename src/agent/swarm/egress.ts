@@ -28,14 +28,16 @@ export function reservedPorts({ cluster, services }: Assignments, gossipPort: nu
 
 /** Names a route, node or network that the bridge hides. These can appear after its subnet was chosen. */
 export function egressConflict(
-  { subnet }: EgressBridge,
+  { subnet, hiddenRoutes }: EgressBridge,
   assignments: Assignments,
   routes: readonly string[],
 ): string | undefined {
   if (subnet === undefined) return undefined;
   // A wider route is a summary, of which the operator may have chosen an unused part.
   const prefixOf = (cidr: string) => Number(cidr.split('/')[1]);
-  const specific = routes.filter((route) => prefixOf(route) >= Math.min(prefixOf(subnet), 16));
+  const specific = [...routes, ...hiddenRoutes].filter(
+    (route) => prefixOf(route) >= Math.min(prefixOf(subnet), 16),
+  );
   const overlap = findOverlap(subnet, [...specific, ...usedBySwarm(assignments)]);
   return (
     overlap &&

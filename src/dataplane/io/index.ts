@@ -59,6 +59,7 @@ export {
   hasRoute,
   listRoutes,
   listRules,
+  listTable,
   MAIN_TABLE,
   type Route,
   type Rule,

@@ -36,7 +36,12 @@ else {
     const input = createInterface({ input: process.stdin }).on('line', async (line) => {
       // Listing compares with the kernel, which would hide a missing event.
       const items = line === 'list' ? await host.list() : undefined;
-      print({ items, problems: host.problems(), log: lines.splice(0) });
+      print({
+        hidden: bridge.hiddenRoutes,
+        items,
+        problems: host.problems(),
+        log: lines.splice(0),
+      });
     });
     await once(input, 'close');
   }

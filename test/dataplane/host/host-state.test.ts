@@ -145,6 +145,34 @@ t.test('the operator decides about forwarding', { skip }, async (t) => {
   );
 });
 
+t.test('marks open nothing, and a transparent proxy keeps working', { skip }, async (t) => {
+  const { host, client, server, startAgent } = await makeSite(t);
+  const reload =
+    "nft 'flush ruleset; table inet own { chain in { type filter hook prerouting priority -200; iifname eth0 meta mark set 1; }; }'";
+  shell(
+    host,
+    'ip rule add priority 2000 fwmark 1 lookup 7; ip route add 10.1.0.0/24 dev eth1 table 7',
+  );
+  await (await startAgent()).kill();
+  shell(host, reload);
+  for (const address of PRIVATE) t.notOk(reaches(client, address));
+  t.strictSame(echoesAt(server), ['0', '0']);
+
+  const agent = await startAgent();
+  shell(
+    host,
+    'ip rule add priority 2001 fwmark 1 lookup 8; ip route add local 203.0.113.0/24 dev lo table 8',
+  );
+  const delivered = () => reaches(client, '203.0.113.9') || echoesAt(host)?.[0] !== '0';
+  t.ok(await settled(delivered, true));
+  t.notOk(reaches(client, '10.1.0.2'));
+  t.strictSame(echoesAt(server), ['0', '0']);
+
+  shell(host, 'ip route add 172.31.0.0/16 dev eth1 table 7');
+  await delay(200);
+  t.strictSame((await agent.ask('list')).hidden, ['172.31.0.0/16'], 'a hidden route is noticed');
+});
+
 t.test(
   'a link that is renamed keeps its guards, and gets its setting back',
   { skip },

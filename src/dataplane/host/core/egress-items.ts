@@ -19,6 +19,7 @@ const PROTOCOLS = ['tcp', 'udp'] as const;
 export interface Uplink {
   readonly name: string;
   readonly index: number;
+  readonly isBridge: boolean;
 }
 
 /** What the host has for one address family. */
@@ -26,6 +27,8 @@ export interface FamilyFacts {
   readonly isV6: boolean;
   /** The links on which only Shoal needs forwarding. `undefined` if the operator has enabled it for all. */
   readonly closedLinks: readonly Uplink[] | undefined;
+  /** A transparent proxy needs marked packets to pass the guards' routing rules. */
+  readonly deliversByMark: boolean;
   readonly priorities: RulePriorities;
   /** The iptables programs whose FORWARD chain is in use. */
   readonly programs: readonly string[];
@@ -67,8 +70,7 @@ function familyItems(facts: EgressFacts, family: FamilyFacts): HostItem[] {
   // Routing rules outlast a reload of the firewall, and the firewall covers the packets that the rules miss.
   const uplink = ({ name: inputLink, index }: Uplink): HostItem[] => {
     const rule = { kind: 'rule', isV6, inputLink } as const;
-    // Marked packets are exempt, because a transparent proxy delivers them through a table of its own.
-    const drop = { ...rule, priority: priorities.noForwarding, isUnmarked: true };
+    const drop = { ...rule, priority: priorities.noForwarding, isUnmarked: family.deliversByMark };
     // Hosts with VRFs move the rule for this table to the end.
     const local = { ...rule, priority: priorities.localDelivery, table: LOCAL };
     return [local, drop, { ...forwarding(inputLink, [drop, ...firewall]), hostLink: index }];
@@ -104,6 +106,9 @@ function acceptance(program: string): ChainItem {
   };
 }
 
+const namedUplinks = ({ closedLinks = [] }: FamilyFacts) =>
+  closedLinks.filter(({ name }) => isPlainName(name));
+
 const portRulesOf = (
   { reservedPorts }: EgressFacts,
   write: (to: string, rule: PortRule) => string,
@@ -126,10 +131,9 @@ function table(facts: EgressFacts, family: FamilyFacts, subnet: string): HostIte
     ...family.isolatedLinks
       .filter(isPlainName)
       .map((link) => `iifname "${BRIDGE}" oifname "${link}" ct status & dnat == 0 drop`),
-    ...(family.closedLinks ?? [])
-      .map(({ name }) => name)
-      .filter(isPlainName)
-      .map((link) => `iifname "${link}" oifname != "${link}" drop`),
+    ...namedUplinks(family).map(
+      ({ name, isBridge }) => `iifname "${name}" ${isBridge ? `oifname != "${name}"` : ''} drop`,
+    ),
   ];
   const ports = portRulesOf(
     facts,
@@ -166,10 +170,9 @@ function chains(facts: EgressFacts, family: FamilyFacts, subnet: string): ChainI
     ...family.isolatedLinks
       .filter(isPlainName)
       .map((link) => `-i ${BRIDGE} -o ${link} -m conntrack ! --ctstate DNAT -j DROP`),
-    ...(family.closedLinks ?? [])
-      .map(({ name }) => name)
-      .filter(isPlainName)
-      .map((link) => `-i ${link} ! -o ${link} -j DROP`),
+    ...namedUplinks(family).map(
+      ({ name, isBridge }) => `-i ${name}${isBridge ? ` ! -o ${name}` : ''} -j DROP`,
+    ),
   ];
   const ports = portRulesOf(facts, (protocol, { from, to }) => {
     const match = from[0] === 0 ? '' : ` -m ${protocol} --sport ${from.join(':')}`;

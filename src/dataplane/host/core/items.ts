@@ -130,6 +130,8 @@ export const isShoalLink = (name: string) => /^(shoal-|sh[vt][0-9a-f]{12}$)/.tes
 /** Other characters have a meaning in firewall rules. */
 export const isPlainName = (name: string) => /^\w[\w.-]*$/.test(name);
 
+/** In every namespace. */
+export const LOOPBACK_INDEX = 1;
 export const MAIN = 254;
 export const LOCAL = 255;
 const TABLE_NAMES: Partial<Record<number, string>> = { [MAIN]: 'main', [LOCAL]: 'local' };

@@ -3,6 +3,7 @@ import {
   address6Of,
   addressOf,
   chooseSubnet,
+  findOverlap,
   GATEWAY6,
   portCountOf,
   subnetOf,
@@ -35,7 +36,13 @@ import {
 } from '../core/egress-items.js';
 import { EGRESS_LINKS_PREFIX } from '../core/guard-items.js';
 import { nameOf } from '../core/items.js';
-import { hasIpv6Address, ipv6Obstacle, reachedByHost, readFamily } from './egress-facts.js';
+import {
+  hasIpv6Address,
+  ipv6Obstacle,
+  policyRoutes,
+  reachedByHost,
+  readFamily,
+} from './egress-facts.js';
 import type { HostState } from './host-state.js';
 import { hasIptables } from './iptables.js';
 import type { HostReader } from './kernel-items.js';
@@ -47,6 +54,8 @@ const portName = (number: number) => `${EGRESS_LINKS_PREFIX}${number}`;
 const portNumber = (name: string) => Number(name.slice(EGRESS_LINKS_PREFIX.length));
 const isPort = (name: string) => name === portName(portNumber(name));
 const portOwner = (number: number) => `${OWNER}:${number}`;
+/** Large tables are read less often. */
+const CHECK_PAUSE_MS_PER_ROUTE = 50;
 const PORTS_PER_LISTING = 32;
 
 export interface EgressOptions {
@@ -83,6 +92,8 @@ export class EgressBridge {
   /** Once true it stays so: tasks keep their addresses. */
   #hasIpv6 = false;
   #ipv6Obstacle: string | undefined;
+  #hiddenRoutes: readonly string[] = [];
+  #nextRouteCheckMs = 0;
 
   constructor(host: HostState, options: EgressOptions) {
     this.#host = host;
@@ -97,6 +108,11 @@ export class EgressBridge {
   /** Why tasks have no IPv6 egress, although the host has an IPv6 address. */
   get ipv6Obstacle(): string | undefined {
     return this.#ipv6Obstacle;
+  }
+
+  /** The routes of policy routing that overlap the subnet. Shoal's own rule hides them. */
+  get hiddenRoutes(): readonly string[] {
+    return this.#hiddenRoutes;
   }
 
   /** Sets the ports that masquerading does not give to tasks. */
@@ -190,6 +206,7 @@ export class EgressBridge {
   async #derive(kernel: HostReader) {
     const subnet = this.#subnet;
     if (subnet === undefined) return [];
+    await this.#checkRoutes(kernel, subnet);
     const usesNftables = await hasNftables();
     const recorded = this.#host.recorded(OWNER);
     const hadIpv6 = this.#hasIpv6;
@@ -209,6 +226,13 @@ export class EgressBridge {
       reservedPorts: this.#reservedPorts,
       families,
     });
+  }
+
+  async #checkRoutes(kernel: HostReader, subnet: string): Promise<void> {
+    if (performance.now() < this.#nextRouteCheckMs) return;
+    const routes = await policyRoutes(kernel);
+    this.#hiddenRoutes = routes.filter((route) => findOverlap(subnet, [route]));
+    this.#nextRouteCheckMs = performance.now() + routes.length * CHECK_PAUSE_MS_PER_ROUTE;
   }
 
   #recordedSubnet(): string | undefined {

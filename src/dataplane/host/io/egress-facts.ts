@@ -9,7 +9,7 @@ import {
   forwardingSetting,
   type Uplink,
 } from '../core/egress-items.js';
-import { type HostItem, isShoalLink } from '../core/items.js';
+import { type HostItem, isShoalLink, LOCAL, LOOPBACK_INDEX, MAIN } from '../core/items.js';
 import { forwardingPrograms } from './iptables.js';
 import { type HostReader, readSysctl } from './kernel-items.js';
 
@@ -38,10 +38,32 @@ export async function readFamily(
   return {
     isV6,
     closedLinks: isForwarding(isV6) ? undefined : await closedLinks(kernel, isV6, recorded),
+    deliversByMark: !isForwarding(isV6) && (await deliversByMark(kernel, isV6)),
     priorities: await kernel.rulePriorities(isV6),
     programs: usable,
     isolatedLinks: [...isolated],
   };
+}
+
+/** The tables of other programs that rules select, with the marks that lead there. */
+async function policyRules(kernel: HostReader, isV6: boolean) {
+  const rules = await kernel.foreignRules(isV6);
+  return rules.flatMap(({ table, markBits }) =>
+    table && table !== MAIN && table !== LOCAL ? { table, markBits } : [],
+  );
+}
+
+/** Transparent proxies mark packets, and look them up in a table with a local route on `lo`. */
+async function deliversByMark(kernel: HostReader, isV6: boolean): Promise<boolean> {
+  for (const { table, markBits } of await policyRules(kernel, isV6))
+    if (markBits && (await kernel.routes(isV6, table, LOOPBACK_INDEX)).length > 0) return true;
+  return false;
+}
+
+/** The IPv4 destinations in the tables of VPNs and other policy routing. */
+export async function policyRoutes(kernel: HostReader): Promise<string[]> {
+  const tables = new Set((await policyRules(kernel, false)).map(({ table }) => table));
+  return (await Promise.all(Array.from(tables, (table) => kernel.routes(false, table)))).flat();
 }
 
 /** Replies to tasks can arrive on any link, also on one without an address. A hypervisor's bridges without one get none. */
@@ -58,7 +80,8 @@ async function closedLinks(kernel: HostReader, isV6: boolean, recorded: readonly
     if (link === undefined || link.master !== undefined || link.kind === 'vrf') continue;
     const isUsed = link.isUp && (link.kind !== 'bridge' || addressed.has(name));
     const isClosed = readSysctl({ isV6, link: name, name: forwardingSetting(isV6) }) === '0';
-    if (opened.has(link.index) || (isUsed && isClosed)) closed.push({ name, index: link.index });
+    if (opened.has(link.index) || (isUsed && isClosed))
+      closed.push({ name, index: link.index, isBridge: link.kind === 'bridge' });
   }
   return closed.sort((a, b) => a.index - b.index);
 }

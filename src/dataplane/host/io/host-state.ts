@@ -21,6 +21,8 @@ import { HostRecord } from './record.js';
 const EVENT_DELAY_MS = 100;
 /** The script of a shaper deletes a link's qdisc and then adds its own, which fails if Shoal was faster. */
 const QDISC_DELAY_MS = 500;
+/** New routes cause no event, and scripts add those of a rule's table after the rule. */
+const RULE_ROUTES_DELAY_MS = 1000;
 const REREAD_DELAY_MS = 10_000;
 /** The sweep finds what no event announces, such as most sysctls. */
 const SWEEP_INTERVAL_MS = 60_000;
@@ -80,6 +82,7 @@ export class HostState {
   /** The reconciliation that has not begun yet. */
   #queued: Promise<void> | undefined;
   #timer: NodeJS.Timeout | undefined;
+  #rulesTimer: NodeJS.Timeout | undefined;
   #timerAtMs = Number.POSITIVE_INFINITY;
   #sweptLinks = 0;
   #isWatching = false;
@@ -219,6 +222,10 @@ export class HostState {
       if (name === undefined) return;
       if (!isShoalLink(name)) this.#memory.qdiscs.set(name, event.qdisc);
       setTimeout(() => this.#touch([`link ${name}`]), QDISC_DELAY_MS).unref();
+    } else if (event.kind === 'rules') {
+      this.#touch(['rules']);
+      this.#rulesTimer ??= setTimeout(() => this.#touch(['rules']), RULE_ROUTES_DELAY_MS).unref();
+      this.#rulesTimer.refresh();
     } else if (event.kind !== 'link') this.#touch([event.kind]);
     else {
       const names = [event.name, this.#memory.linkNames.get(event.index)].flatMap(

@@ -16,6 +16,7 @@ import {
   type Link,
   listAddresses,
   listRules,
+  listTable,
   type Netlink,
   type Route,
   type Rule,
@@ -79,7 +80,10 @@ export interface Memory {
   readonly qdiscs: Map<string, FilterQdisc>;
 }
 
-export type HostReader = Pick<KernelItems, 'link' | 'listing' | 'rulePriorities'>;
+export type HostReader = Pick<
+  KernelItems,
+  'link' | 'listing' | 'rulePriorities' | 'foreignRules' | 'routes'
+>;
 
 /** The kernel's side of one reconciliation. What several items need is read once. */
 export class KernelItems {
@@ -94,9 +98,17 @@ export class KernelItems {
     netlink.filterDumps();
   }
 
+  async foreignRules(isV6: boolean): Promise<Rule[]> {
+    return (await this.#listRules()).filter((rule) => rule.isV6 === isV6 && !rule.isOwn);
+  }
+
   async rulePriorities(isV6: boolean): Promise<RulePriorities> {
-    const foreign = (await this.#listRules()).filter((rule) => rule.isV6 === isV6 && !rule.isOwn);
-    return rulePriorities(foreign.map(({ priority }) => priority));
+    return rulePriorities((await this.foreignRules(isV6)).map(({ priority }) => priority));
+  }
+
+  /** As `listTable`. */
+  routes(isV6: boolean, table: number, link?: number): Promise<string[]> {
+    return listTable(this.#netlink, isV6, table, link);
   }
 
   async link(name: string): Promise<Link | undefined> {

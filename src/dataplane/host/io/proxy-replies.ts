@@ -1,6 +1,6 @@
 /** The proxy connects to tasks from the client's own address, so its node must accept replies to any address. */
 import { CLIENT_TABLE, removeRoute, removeRule, withNetlink } from '../../io/index.js';
-import type { HostItem } from '../core/items.js';
+import { type HostItem, LOOPBACK_INDEX } from '../core/items.js';
 import { replyFilter } from '../core/reply-filter.js';
 import type { HostState } from './host-state.js';
 
@@ -9,8 +9,6 @@ import type { HostState } from './host-state.js';
  * assigns is tentative for a second.
  */
 const SOLICITOR6 = 'fe80::9475/64';
-/** In every namespace. */
-const LOOPBACK_INDEX = 1;
 
 const ownerOf = (isV6: boolean) => `${isV6 ? 'IPv6' : 'IPv4'} replies to the proxy`;
 const filterOwnerOf = (isV6: boolean) => `filter of the ingress link:${isV6 ? 'ipv6' : 'ipv4'}`;

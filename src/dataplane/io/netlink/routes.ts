@@ -190,14 +190,24 @@ export async function listRoutes(
   });
 }
 
-export async function hasRoute(netlink: Netlink, route: Route): Promise<boolean> {
-  const found = await listRoutes(
+/** Returns the destinations in one table; with `link`, of the routes through it. */
+export function listTable(
+  netlink: Netlink,
+  isV6: boolean,
+  table: number,
+  link?: number,
+): Promise<string[]> {
+  return listRoutes(
     netlink,
-    route.destination.includes(':'),
-    (link, table) => link === route.link && table === route.table,
-    [attribute(RTA.TABLE, u32(route.table)), attribute(RTA.OIF, u32(route.link))],
+    isV6,
+    (itsLink, itsTable) => itsTable === table && (link === undefined || itsLink === link),
+    [attribute(RTA.TABLE, u32(table)), ...optional(RTA.OIF, link, u32)],
   );
-  return found.includes(route.destination);
+}
+
+export async function hasRoute(netlink: Netlink, route: Route): Promise<boolean> {
+  const { destination, table, link } = route;
+  return (await listTable(netlink, destination.includes(':'), table, link)).includes(destination);
 }
 
 /** Returns the rules of both families, with only the selectors that Shoal's rules on the host use. */
@@ -215,6 +225,7 @@ export async function listRules(netlink: Netlink): Promise<Rule[]> {
       inputLink: readText(values.get(FRA.IIFNAME)),
       isUnmarked: values.has(FRA.FWMASK) && !values.has(FRA.FWMARK),
       ...(values.get(FRA.PROTOCOL)?.[0] === RTPROT_KERNEL && { isOwn: true as const }),
+      markBits: values.get(FRA.FWMARK)?.readUInt32LE() ?? 0,
       ...(to && { to: `${decodeAddress(to)}/${toBits}` }),
       ...(action === FR_ACT.TO_TBL && { table: values.get(FRA.TABLE)?.readUInt32LE() ?? 0 }),
     };
