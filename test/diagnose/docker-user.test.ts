@@ -128,3 +128,38 @@ t.test('many ports and deeply shared chains stay within limits', async (t) => {
     [[15, 15], [1]],
   );
 });
+
+t.test('ports that no rule tells apart are examined once', async (t) => {
+  const blocked = Array.from(
+    { length: 500 },
+    (_, i) => `-A DOCKER-USER -s 10.${i >> 8}.${i & 255}.0/24 -j DROP`,
+  );
+  const table = parseIptables(
+    [
+      '-P INPUT ACCEPT',
+      '-N DOCKER-USER',
+      '-A DOCKER-USER -p tcp --dport 9007 -j RETURN',
+      ...blocked,
+    ].join('\n'),
+  );
+  const examineCounting = (count: number) => {
+    let lookups = 0;
+    const counting = new Map(table);
+    counting.get = (name) => (++lookups ? table.get(name) : undefined);
+    const ports = Array.from(
+      { length: count },
+      (_, i): ExposedPort => ({ protocol: 'tcp', port: 9000 + i, service: 's' }),
+    );
+    const facts = {
+      program: 'iptables',
+      table: counting,
+      link: 'eth0',
+      address: HOST,
+      ports,
+    } as const;
+    const named = dockerUserFindings(facts).flatMap(({ text }) => text.match(/9\d{3}/g) ?? []);
+    return { lookups, named: named.length };
+  };
+  const { lookups } = examineCounting(10);
+  t.strictSame(examineCounting(300), { lookups, named: 299 });
+});

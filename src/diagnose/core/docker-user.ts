@@ -62,6 +62,10 @@ export function dockerUserFindings(facts: DockerUserFacts): Finding[] {
   const { program, table, address } = facts;
   const clients = clientsOf(facts);
   const groups = new Map<string, { rules: string[][]; protocol: string; ports: ExposedPort[] }>();
+  const keys = new Map<string, string>();
+  const portLists = portListsOf(table);
+  /** The rules that INPUT lacks, for ports that no rule tells apart. */
+  const results = new Map<string, string[][] | undefined>();
   for (const exposed of facts.ports) {
     const { protocol, port, containerPort = port } = exposed;
     const here = { protocol, publishedPort: port, port, destination: address, isForwarded: false };
@@ -69,9 +73,16 @@ export function dockerUserFindings(facts: DockerUserFacts): Finding[] {
     const inDocker = { ...here, port: containerPort, destination, isForwarded: true };
     const isOpened = (client: Client) =>
       drops(table, DOCKER_USER, inDocker, client) && !drops(table, 'INPUT', here, client);
-    if (!clients.some(isOpened)) continue;
-    const rules = translate(table, DOCKER_USER, inDocker, new Map());
-    const key = JSON.stringify([protocol, rules]);
+    const listsWith = (number: number) => portLists.filter((list) => isInPorts(number, list));
+    const kind = JSON.stringify([protocol, listsWith(port), listsWith(containerPort)]);
+    if (!results.has(kind))
+      results.set(
+        kind,
+        clients.some(isOpened) ? translate(table, DOCKER_USER, inDocker, new Map()) : undefined,
+      );
+    const rules = results.get(kind);
+    if (rules === undefined) continue;
+    const key = entryOf(keys, kind, () => JSON.stringify([protocol, rules]));
     entryOf(groups, key, () => ({ rules, protocol, ports: [] })).ports.push(exposed);
   }
   return [...groups.values()].flatMap(({ rules, protocol, ports }) =>
@@ -87,6 +98,14 @@ export function dockerUserFindings(facts: DockerUserFacts): Finding[] {
       );
     }),
   );
+}
+
+function portListsOf(table: IptablesTable): string[] {
+  const conditions = [...table.values()].flatMap(({ rules }) =>
+    rules.flatMap((one) => one.conditions),
+  );
+  const lists = conditions.filter(({ option }) => /ports?$/.test(option));
+  return [...new Set(lists.map(({ values }) => values[0] ?? ''))];
 }
 
 /** Returns a stranger, and the clients that the rules of DOCKER-USER and of the chains below it name. */
@@ -114,6 +133,8 @@ function clientsOf({ program, table, link }: DockerUserFacts): Client[] {
 const traitOf = ({ option, values }: Condition) => [option, ...values].join(' ');
 
 function isInSubnet(address: string, cidr: string): boolean {
+  // Most rules of a large table block single addresses, and parsing is slow.
+  if (cidr.endsWith('/32') && !cidr.includes(':')) return cidr === `${address}/32`;
   if (!ipaddr.isValid(address) || !ipaddr.isValidCIDR(cidr)) return false;
   const [parsed, subnet] = [ipaddr.parse(address), ipaddr.parseCIDR(cidr)];
   return parsed.kind() === subnet[0].kind() && parsed.match(subnet);
