@@ -240,6 +240,8 @@ t.test('WireGuard', async (t) => {
 async function checkSlab(t: Test, ways: readonly Way[], packetsMin: number): Promise<void> {
   const { site } = await world();
   await disableOffloads(t, [...site.nodes, site.outside]);
+  // The device would join the segments again, and a leak for each packet would shrink with their number.
+  for (const node of site.nodes) await node.sh('ethtool -K shoal-vxlan gro off');
   const clients = [...new Set(ways.map(({ netns }) => netns))];
   const inClient = (netns: string, ...argv: string[]) =>
     must(['nsenter', `--net=${netns}`, ...argv]);
