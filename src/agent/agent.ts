@@ -61,7 +61,7 @@ class ExitCode {
  * @throws PreflightError, ConfigError, ApiError or SwarmError if it cannot start.
  */
 export async function runAgent(config: AgentConfig, load: () => AgentConfig): Promise<number> {
-  preflight();
+  preflight(config.outsideSubnet);
   let unlock = () => {};
   try {
     await beforeAgentStarts(config, async () => {

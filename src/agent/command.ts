@@ -156,7 +156,7 @@ export async function runAgentCommand(options: Readonly<Record<string, unknown>>
   if (replace && process.env[FAULT_RESTART_VARIABLE] === undefined) {
     const { preflight } = await import('./host/preflight.js');
     const { restartService, stopAgent } = await import('./host/replace.js');
-    preflight();
+    preflight(config.outsideSubnet);
     const settings = Object.keys(flags).filter((name) => name !== 'config' && name !== 'data-dir');
     const service = restartService(config.dataDir, settings);
     if (service !== undefined) {

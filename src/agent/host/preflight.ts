@@ -1,11 +1,15 @@
 import { existsSync, readFileSync } from 'node:fs';
+import { networkInterfaces } from 'node:os';
+import { findOverlap } from '../../base/egress-subnet.js';
 import { AgentError } from '../../base/error.js';
+import { EGRESS_BRIDGE } from '../../dataplane/host/index.js';
 
 export type PreflightErrorDetail =
   | { readonly code: 'PREFLIGHT_NOT_ROOT' }
   | { readonly code: 'PREFLIGHT_CAPABILITY'; readonly missing: readonly string[] }
   | { readonly code: 'PREFLIGHT_DEVICE'; readonly path: string }
   | { readonly code: 'PREFLIGHT_COMMAND'; readonly command: string }
+  | { readonly code: 'PREFLIGHT_SUBNET'; readonly subnet: string }
   /** The data directory cannot be written, or a file in it is corrupt. */
   | { readonly code: 'PREFLIGHT_DATA_DIR'; readonly path: string }
   /** An agent on another host uses the same identity. */
@@ -41,7 +45,8 @@ function commandExists(name: string): boolean {
 }
 
 /** Checks the requirements of the agent. @throws PreflightError */
-export function preflight(): void {
+export function preflight(outsideSubnet?: string): void {
+  checkOutsideSubnet(outsideSubnet);
   if (process.getuid?.() !== 0) {
     throw new PreflightError(
       { code: 'PREFLIGHT_NOT_ROOT' },
@@ -68,5 +73,24 @@ export function preflight(): void {
       { code: 'PREFLIGHT_COMMAND', command: name },
       `the command '${name}' is missing: ${hint}`,
     );
+  }
+}
+
+/** The bridge would take an address of the host's own network. @throws PreflightError */
+export function checkOutsideSubnet(
+  subnet: string | undefined,
+  interfaces = networkInterfaces(),
+): void {
+  if (subnet === undefined) return;
+  for (const [name, addresses = []] of Object.entries(interfaces)) {
+    const overlap = findOverlap(
+      subnet,
+      addresses.flatMap(({ cidr }) => cidr ?? []),
+    );
+    if (overlap !== undefined && name !== EGRESS_BRIDGE)
+      throw new PreflightError(
+        { code: 'PREFLIGHT_SUBNET', subnet },
+        `outside-subnet ${subnet} overlaps ${overlap} on ${name}: choose a subnet that this host does not use`,
+      );
   }
 }

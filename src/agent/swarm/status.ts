@@ -67,13 +67,7 @@ export function warningsOf({
 
 /** `shoal host show`. */
 export async function describeHost({ host, egress }: ActiveSwarm): Promise<HostAnswer> {
-  const items = await host.list();
-  const { ipv6Obstacle } = egress;
-  return {
-    items,
-    notes:
-      ipv6Obstacle === undefined ? [] : [`Tasks do not reach IPv6 addresses: ${ipv6Obstacle}.`],
-  };
+  return { items: await host.list(), notes: egress.notes };
 }
 
 /** `shoal status`: everything needed to inspect a node's data path, and to compare it between nodes. */

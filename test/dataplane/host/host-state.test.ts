@@ -173,6 +173,21 @@ t.test('marks open nothing, and a transparent proxy keeps working', { skip }, as
   t.strictSame((await agent.ask('list')).hidden, ['172.31.0.0/16'], 'a hidden route is noticed');
 });
 
+t.test('the link of the default route has egress among too many', { skip }, async (t) => {
+  const { host, client, task, startAgent } = await makeSite(t);
+  const pair = (i: number) =>
+    `link add a${i} up type veth peer b${i}\\nlink set b${i} up\\naddress add 10.3.${i}.1/24 dev a${i}\\naddress add 10.4.${i}.1/24 dev b${i}\\n`;
+  shell(host, `printf '${Array.from({ length: 65 }, (_, i) => pair(i)).join('')}' | ip -batch -`);
+  linkByVeth(host.name, 'wan0', client.name, 'wan0');
+  shell(client, 'ip address add 10.2.0.2/24 dev wan0; ip link set wan0 up');
+  shell(
+    host,
+    'ip address add 10.2.0.1/24 dev wan0; ip link set wan0 up; ip route add default via 10.2.0.2',
+  );
+  await startAgent();
+  t.ok(reaches(task, '10.2.0.2', 5));
+});
+
 t.test(
   'a link that is renamed keeps its guards, and gets its setting back',
   { skip },

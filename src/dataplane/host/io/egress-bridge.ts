@@ -42,6 +42,7 @@ import {
   policyRoutes,
   reachedByHost,
   readFamily,
+  UPLINKS_MAX,
 } from './egress-facts.js';
 import type { HostState } from './host-state.js';
 import { hasIptables } from './iptables.js';
@@ -91,7 +92,7 @@ export class EgressBridge {
   #freePorts: number[] = [];
   /** Once true it stays so: tasks keep their addresses. */
   #hasIpv6 = false;
-  #ipv6Obstacle: string | undefined;
+  #notes: readonly string[] = [];
   #hiddenRoutes: readonly string[] = [];
   #nextRouteCheckMs = 0;
 
@@ -105,9 +106,9 @@ export class EgressBridge {
     return this.#subnet;
   }
 
-  /** Why tasks have no IPv6 egress, although the host has an IPv6 address. */
-  get ipv6Obstacle(): string | undefined {
-    return this.#ipv6Obstacle;
+  /** Sentences about what tasks cannot reach on this host. */
+  get notes(): readonly string[] {
+    return this.#notes;
   }
 
   /** The routes of policy routing that overlap the subnet. Shoal's own rule hides them. */
@@ -211,14 +212,23 @@ export class EgressBridge {
     const recorded = this.#host.recorded(OWNER);
     const hadIpv6 = this.#hasIpv6;
     const wantsIpv6 = hadIpv6 || recorded.some(isIpv6Rule) || hasIpv6Address();
-    this.#ipv6Obstacle = wantsIpv6 ? ipv6Obstacle(usesNftables) : undefined;
-    this.#hasIpv6 = wantsIpv6 && this.#ipv6Obstacle === undefined;
+    const obstacle = wantsIpv6 ? ipv6Obstacle(usesNftables) : undefined;
+    this.#hasIpv6 = wantsIpv6 && obstacle === undefined;
     if (this.#hasIpv6 && !hadIpv6)
       for (const [number, member] of this.#members)
         void this.#enqueue(() => this.#addIpv6(number, member));
     const families = [];
     for (const isV6 of this.#hasIpv6 ? [false, true] : [false])
       families.push(await readFamily(kernel, isV6, recorded, this.#options.overlayLinks));
+    const isFull = families.some(({ closedLinks }) => closedLinks?.length === UPLINKS_MAX);
+    this.#notes = [
+      ...(obstacle === undefined ? [] : [`Tasks do not reach IPv6 addresses: ${obstacle}.`]),
+      ...(isFull
+        ? [
+            `Tasks reach only what is behind ${UPLINKS_MAX} links, those of the default route first: enable forwarding on this host for the others.`,
+          ]
+        : []),
+    ];
     return egressItems({
       subnet,
       bridgeMac: egressMacOf(addressOf(subnet, 0)),

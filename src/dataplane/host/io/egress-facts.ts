@@ -14,7 +14,7 @@ import { forwardingPrograms } from './iptables.js';
 import { type HostReader, readSysctl } from './kernel-items.js';
 
 /** Each has two routing rules, which every route lookup passes. */
-const UPLINKS_MAX = 128;
+export const UPLINKS_MAX = 128;
 
 const isForwarding = (isV6: boolean) =>
   readSysctl({ isV6, link: 'all', name: 'forwarding' }) === '1';
@@ -73,7 +73,11 @@ async function closedLinks(kernel: HostReader, isV6: boolean, recorded: readonly
   );
   const addressed = new Set(addressedLinks(() => true));
   const closed: Uplink[] = [];
-  for (const name of new Set([...addressed, ...linkNames(undefined)])) {
+  for (const name of new Set([
+    ...kernel.defaultLinks(isV6),
+    ...addressed,
+    ...linkNames(undefined),
+  ])) {
     if (name === 'lo' || isShoalLink(name) || closed.length === UPLINKS_MAX) continue;
     const link = await kernel.link(name);
     // A port's packets arrive on its master, and a VRF has its own table of local addresses.

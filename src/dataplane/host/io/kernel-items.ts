@@ -8,6 +8,7 @@ import {
   type FilterQdisc,
   filterProgramId,
   findLink,
+  findRoute,
   forgetUntranslated,
   hasNeighbor,
   hasRoute,
@@ -18,6 +19,7 @@ import {
   listRules,
   listTable,
   type Netlink,
+  queryLink,
   type Route,
   type Rule,
   removeAddress,
@@ -82,7 +84,7 @@ export interface Memory {
 
 export type HostReader = Pick<
   KernelItems,
-  'link' | 'listing' | 'rulePriorities' | 'foreignRules' | 'routes'
+  'link' | 'listing' | 'rulePriorities' | 'foreignRules' | 'routes' | 'defaultLinks'
 >;
 
 /** The kernel's side of one reconciliation. What several items need is read once. */
@@ -104,6 +106,12 @@ export class KernelItems {
 
   async rulePriorities(isV6: boolean): Promise<RulePriorities> {
     return rulePriorities((await this.foreignRules(isV6)).map(({ priority }) => priority));
+  }
+
+  /** The links of the route to an address for documentation, which only a default route covers. */
+  defaultLinks(isV6: boolean): string[] {
+    const route = findRoute(this.#netlink, isV6 ? '3fff::1' : '203.0.113.1');
+    return route?.links.flatMap((index) => queryLink(this.#netlink, index)?.name ?? []) ?? [];
   }
 
   /** As `listTable`. */
