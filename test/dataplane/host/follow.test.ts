@@ -13,7 +13,7 @@ const ITEM: HostItem = {
   isV6: false,
   name: 'forwarding',
   value: '1',
-  hostLink: 1,
+  hostLink: 2 ** 30,
 };
 
 t.test('an owner that declares again during a derivation', async (t) => {
