@@ -24,8 +24,8 @@ const QDISC_DELAY_MS = 500;
 /** New routes cause no event, and scripts add those of a rule's table after the rule. */
 const RULE_ROUTES_DELAY_MS = 1000;
 const REREAD_DELAY_MS = 10_000;
-/** The sweep finds what no event announces, such as most sysctls. */
-const SWEEP_INTERVAL_MS = 60_000;
+/** The sweep finds what no event announces, such as most sysctls. One costs as much processor time as ten seconds at rest. */
+const SWEEP_INTERVAL_MS = 300_000;
 /** A node with many tasks looks at their links in turn. */
 const SWEEP_LINKS_MAX = 64;
 const GENERAL_TOPICS: readonly Topic[] = ['links', 'rules', 'tables', 'chains', 'sysctls'];

@@ -1,5 +1,6 @@
 /** Reads and writes iptables. Listing a table that does not exist would create it, so its existence is asked first. */
-import { closeSync, readFileSync } from 'node:fs';
+import { closeSync, existsSync, openSync, readSync } from 'node:fs';
+import { entryOf } from '../../../base/collections.js';
 import { calls, int32, NOT_INSTALLED, runCommand, SysError } from '../../io/index.js';
 import { chainScript } from '../core/chains.js';
 import type { ChainItem } from '../core/items.js';
@@ -18,11 +19,22 @@ const INFO_BYTES = 84;
 type Backend = 'nft' | 'legacy';
 const baseName = (isV6: boolean) => (isV6 ? 'ip6tables' : 'iptables');
 
+/** The lists of legacy tables, by path. They are polled, and reading an open file costs a fraction of opening it. */
+const nameFiles = new Map<string, number>();
+const names = Buffer.alloc(256);
+
 function legacyTables(isV6: boolean): string[] {
+  const path = `/proc/self/net/${isV6 ? 'ip6' : 'ip'}_tables_names`;
+  // The file appears with its module.
+  if (!nameFiles.has(path) && !existsSync(path)) return [];
   try {
-    const names = readFileSync(`/proc/self/net/${isV6 ? 'ip6' : 'ip'}_tables_names`, 'latin1');
-    return names.split('\n').filter(Boolean);
+    const fd = entryOf(nameFiles, path, () => openSync(path, 'r'));
+    const length = readSync(fd, names, 0, names.length, 0);
+    return length === 0 ? [] : names.toString('latin1', 0, length - 1).split('\n');
   } catch {
+    // The module was unloaded, or the agent may not read the file.
+    const fd = nameFiles.get(path);
+    if (nameFiles.delete(path) && fd !== undefined) closeSync(fd);
     return [];
   }
 }
