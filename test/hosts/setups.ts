@@ -69,7 +69,7 @@ const nftables: Setup = {
   },
 };
 
-/** As netfilter-persistent does, it loads files that were saved before Shoal ran. */
+/** It loads files that were saved before Shoal ran, as netfilter-persistent does. */
 async function prepareIptables(host: Host): Promise<Prepared> {
   await host.sh(`${ON_LAN} ${readRecipe('iptables').script}
     iptables-save >/etc/rules.v4; ip6tables-save >/etc/rules.v6`);

@@ -62,7 +62,7 @@ const askOverUdp = (address: string, port: number, text: string, seconds: number
 
 export interface Answer {
   readonly server: string;
-  /** As the server sees it over TCP. */
+  /** The server sees this address over TCP. */
   readonly client?: string;
 }
 

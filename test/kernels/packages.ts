@@ -4,7 +4,7 @@ import { existsSync, mkdirSync, readdirSync, renameSync, rmSync } from 'node:fs'
 import { join } from 'node:path';
 
 export interface Kernel {
-  /** As `uname -r` prints it. */
+  /** `uname -r` prints this. */
   readonly release: string;
   /** The root of the unpacked package. */
   readonly folder: string;

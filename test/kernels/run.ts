@@ -18,7 +18,7 @@ const FILES = [
   'test/dataplane/services/kernel/flows.test.ts',
   'test/kernels/traffic.ts',
 ];
-/** Of one file. */
+/** One file may take this long. */
 const TIMEOUT_SECONDS = 3600;
 /** The Debian package of each program that the host or a guest runs. */
 const TOOLS = {

@@ -174,7 +174,7 @@ async function readReceived(
   return JSON.parse(await host.sh(`ip -j -s link show ${link}`))[0].stats64.rx;
 }
 
-/** As `checkAllWays`, and the traffic between the nodes must have arrived on this link. */
+/** Runs `checkAllWays`, and checks that the traffic between the nodes has arrived on this link. */
 async function checkAllWaysOn(t: Test, link: string): Promise<void> {
   const { site, ways } = await world();
   const before = await readReceived(site.nodes[1], link);

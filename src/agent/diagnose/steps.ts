@@ -33,7 +33,7 @@ export interface DiagnoseContext {
   readonly config: AgentConfig;
   readonly node: SwarmNode;
   readonly engine: Engine | undefined;
-  /** As returned by `descriptorProblems`. */
+  /** `descriptorProblems` returns these sentences. */
   readonly limitProblems: readonly string[];
   readonly log: Log;
 }

@@ -9,7 +9,7 @@ export const PUBLISHED_PORTS_MAX = 128;
 export const PROBE_COPIES = 8;
 
 export const DROPS_MAX = 512;
-/** As many as a node can publish. */
+/** A node can publish this many. */
 export const EXPOSED_PORTS_MAX = 4096;
 
 const protocol = z.enum(['tcp', 'udp']);

@@ -25,7 +25,7 @@ const LONE_LINK = `
 
 /** A host on which packages can be installed: its processes, network and changes to system folders end with the test. */
 export class Machine {
-  /** Of a process in its network namespace. */
+  /** This is the id of a process in its network namespace. */
   readonly pid: number;
 
   private constructor(pid: number) {

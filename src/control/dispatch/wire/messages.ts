@@ -84,7 +84,7 @@ export interface ClusterFacts {
   readonly featureLevel?: number;
   /** Nodes save secrets that have no label of their own for it. */
   readonly savesSecrets?: boolean;
-  /** Of the label `shoal.reserved-subnets`. */
+  /** The value of the label `shoal.reserved-subnets`. */
   readonly reservedSubnets?: readonly string[];
   readonly heartbeatMs: number;
   readonly rootCaPem: string;

@@ -72,7 +72,7 @@ export interface EgressOptions {
 interface Member {
   readonly pid: number;
   readonly identity: string;
-  /** Of the link inside. */
+  /** The name of the link inside the namespace. */
   readonly name: string;
 }
 

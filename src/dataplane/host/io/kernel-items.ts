@@ -114,7 +114,7 @@ export class KernelItems {
     return route?.links.flatMap((index) => queryLink(this.#netlink, index)?.name ?? []) ?? [];
   }
 
-  /** As `listTable`. */
+  /** Returns the destinations in a table; with `link`, those of the routes through it. */
   routes(isV6: boolean, table: number, link?: number): Promise<string[]> {
     return listTable(this.#netlink, isV6, table, link);
   }
@@ -128,7 +128,7 @@ export class KernelItems {
     return this.#links.get(name);
   }
 
-  /** As `listChains`. */
+  /** Returns the cached result of `listChains`. */
   async listing(chain: Parameters<typeof listChains>[0]): Promise<string[] | undefined> {
     const key = `${chain.program} ${chain.table} ${chain.parent}`;
     // The promise is kept, so that a change during the listing discards it.

@@ -226,12 +226,12 @@ export class KernelPath<Services extends KernelServices = KernelServices> {
     return undefined;
   }
 
-  /** As `Veths.items`. */
+  /** See `Veths.items`. */
   portItems(id: string, recreate: () => Promise<boolean>): HostItem[] {
     return this.#veths.items(id, recreate);
   }
 
-  /** As `Veths.restore`. */
+  /** See `Veths.restore`. */
   restorePort(id: string, request: VethRequest): Promise<number | undefined> {
     return this.#veths.restore(id, request);
   }
