@@ -12,7 +12,7 @@ const ROUTE_PREFIX_MIN = 8;
 /** The same on all nodes, since it is masqueraded. */
 const PREFIX6 = 'fd53:686f:616c:1::';
 export const SUBNET6 = `${PREFIX6}/64`;
-export const GATEWAY6 = `${PREFIX6}1`;
+export const BRIDGE_ADDRESS6 = `${PREFIX6}1`;
 
 const toNumber = (address: string) =>
   address.split('.').reduce((sum, byte) => sum * 256 + Number(byte), 0);

@@ -4,7 +4,7 @@ import type { PacketIo } from './packet-io.js';
 export interface VtepSource {
   /** The advertised address; `undefined` if the host does not have it, as behind NAT. */
   readonly address: string | undefined;
-  /** Static VTEPs are not told the advertised address, and may have no route to it. */
+  /** Static VTEPs do not know the advertised address, and may have no route to it. */
   readonly staticVteps: readonly string[];
 }
 

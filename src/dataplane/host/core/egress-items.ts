@@ -1,5 +1,5 @@
 /** What the host needs so that tasks reach the outside, and so that nothing else changes (ADR 24 and 42). */
-import { addressOf, GATEWAY6, SUBNET6 } from '../../../base/egress-subnet.js';
+import { addressOf, BRIDGE_ADDRESS6, SUBNET6 } from '../../../base/egress-subnet.js';
 import {
   type ChainItem,
   type HostItem,
@@ -76,7 +76,7 @@ function familyItems(facts: EgressFacts, family: FamilyFacts): HostItem[] {
     return [local, drop, { ...forwarding(inputLink, [drop, ...firewall]), hostLink: index }];
   };
   return [
-    { kind: 'address', link: BRIDGE, cidr: isV6 ? `${GATEWAY6}/64` : addressOf(subnet, 0) },
+    { kind: 'address', link: BRIDGE, cidr: isV6 ? `${BRIDGE_ADDRESS6}/64` : addressOf(subnet, 0) },
     { kind: 'route', link: BRIDGE, destination: subnet, table: MAIN, via: 'direct' },
     { kind: 'rule', isV6, priority: priorities.egressReplies, to: subnet, table: MAIN },
     ...firewall,

@@ -6,7 +6,7 @@ import type { TableItem } from './items.js';
  * filter too, but a packet socket passes it, and a task with NET_ADMIN can delete it.
  *
  * The rules need no conntrack. The proxy's sockets towards tasks are transparent, or have the host's address on the link;
- * a server that binds to that very address cannot be told from them.
+ * the rules therefore also admit packets for a server that binds to that address.
  *
  * @param cidr The host's address on the link.
  */

@@ -2,9 +2,9 @@ import { writeFileSync } from 'node:fs';
 import {
   address6Of,
   addressOf,
+  BRIDGE_ADDRESS6,
   chooseSubnet,
   findOverlap,
-  GATEWAY6,
   portCountOf,
   subnetOf,
 } from '../../../base/egress-subnet.js';
@@ -301,7 +301,7 @@ export class EgressBridge {
   async #addIpv6(number: number, member: Member): Promise<void> {
     if (!isAlive(member)) return;
     await withNetlink(netnsPathOfPid(member.pid), (netlink) =>
-      configureEgressLink(netlink, member.name, address6Of(number), GATEWAY6),
+      configureEgressLink(netlink, member.name, address6Of(number), BRIDGE_ADDRESS6),
     ).catch(() => {});
   }
 
