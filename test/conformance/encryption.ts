@@ -159,6 +159,23 @@ export function encryptionConformance(
     await until('the highest counter', t, () => holds(port, frame((1n << 64n) - 1n)));
   });
 
+  t.test('refuses counters up to the replay marks, under any index', async (t) => {
+    const { driver, peer, port } = await open(t);
+    const frame = (n: bigint) => testFrame(`number ${n}.`);
+    const send = (n: bigint) => peer.send(encryptWith(theirs, n, vxlan(VNI, frame(n))));
+    t.same(await driver.replayMarks(), []);
+    send(FIRST);
+    await until('the first arrives', t, () => holds(port, frame(FIRST)));
+    const marks = await driver.replayMarks();
+    await driver.removeVtep(7);
+    await driver.setKeys(9, { encrypt: ours, decrypt: [testKey(3), theirs] });
+    await driver.setReplayMarks(JSON.parse(JSON.stringify(marks)));
+    t.same(await driver.replayMarks(), marks);
+    for (const step of [0n, -1n, -100n, -9000n, 70n, 1n, -2n]) send(FIRST + step);
+    await until('newer ones arrive', t, () => holds(port, frame(FIRST + 1n)));
+    await until('the others do not', t, async () => (await driver.stats()).openReplayedDrops === 5);
+  });
+
   t.test('changes keys under traffic and still decrypts datagrams in flight', async (t) => {
     const { driver, peer, port } = await open(t);
     const send = (key: EncryptionKey, n: bigint, label: string) =>

@@ -33,6 +33,8 @@ function memoryBed(): PacketIoBed {
         removeVtep: async (index) => io.removeVtep(index),
         setKeys: async (index, keys) => io.setKeys(index, keys),
         allowNonces: async (first, count) => io.allowNonces(first, count),
+        replayMarks: async () => io.replayMarks(),
+        setReplayMarks: async (marks) => io.setReplayMarks(marks),
         wire: async (routes) => panel.wire(routes),
         report: async () => panel.report(),
         stats: async () => io.stats(),

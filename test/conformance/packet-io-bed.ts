@@ -1,5 +1,5 @@
 import type { Test } from 'tap';
-import type { EncryptionKeys } from '../../src/dataplane/core/encryption.js';
+import type { EncryptionKeys, ReplayMark } from '../../src/dataplane/core/encryption.js';
 import type { PacketIoStats } from '../../src/dataplane/core/packet-io.js';
 import type { PatchReport, PatchRoutes } from './patch-panel.js';
 
@@ -34,6 +34,8 @@ export interface TestDriver {
   removeVtep(index: number): Promise<void>;
   setKeys(index: number, keys: EncryptionKeys | undefined): Promise<void>;
   allowNonces(first: bigint, count: number): Promise<void>;
+  replayMarks(): Promise<ReplayMark[]>;
+  setReplayMarks(marks: readonly ReplayMark[]): Promise<void>;
   wire(routes: PatchRoutes): Promise<void>;
   report(): Promise<PatchReport>;
   stats(): Promise<PacketIoStats>;

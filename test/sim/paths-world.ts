@@ -163,6 +163,22 @@ export class PathsWorld {
     for (const other of this.#nodes.keys()) this.introduce(other, id);
   }
 
+  /** Replaces the node's process. The successor gets `saved` by way of JSON, and the next range of nonces. */
+  restart(id: string, saved: ReturnType<PathsWorld['save']>): void {
+    const { routes, marks } = JSON.parse(JSON.stringify(saved)) as typeof saved;
+    const old = this.node(id);
+    this.#add(id, old.plan, { address: old.address, outside: old.outside, nat: old.nat });
+    for (const peer of old.plan.peers ?? this.#nodes.keys()) this.introduce(id, peer);
+    this.node(id).cipher.setReplayMarks(marks);
+    this.step(id, { kind: 'restore', saved: routes });
+    this.changes.length = 0;
+  }
+
+  save(id: string) {
+    const { carrier, cipher } = this.node(id);
+    return { routes: carrier.save(this.nowMs), marks: cipher.replayMarks() };
+  }
+
   send(from: string, to: string, frame: Buffer): void {
     this.node(from).carrier.sendFrame(to, 7, frame, this.nowMs);
     this.#arm(this.node(from));
@@ -184,12 +200,11 @@ export class PathsWorld {
     return { outside, address: nat ? '192.168.1.10' : outside, nat: nat && new Nat(nat) };
   }
 
-  #add(id: string, plan: NodePlan): void {
-    const location = this.#location(plan.nat);
+  #add(id: string, plan: NodePlan, location = this.#location(plan.nat)): void {
     const cipher = new RingCipher(id, keysOf(id).seed, loadNative());
     const counters = new PathCounters();
     cipher.setRing([{ secret: Buffer.alloc(32, 1) }]);
-    cipher.allowNonces(0n, 2 ** 40);
+    cipher.allowNonces(BigInt(Math.ceil(this.nowMs)) << 20n, 2 ** 40);
     const carrier = new Carrier({
       self: id,
       local: localOf(location.address, plan),
@@ -236,7 +251,7 @@ export class PathsWorld {
     this.#at(this.nowMs + this.delayMs * (1 + this.prng.nextFloat() / 10), () => {
       target.bytes += ETHERNET_BYTES + bytes;
       if ((target.nat ? target.nat.inbound(to.port, source, this.nowMs) : to.port) === PORT)
-        this.#receive(target, envelope, () => source);
+        this.#receive(this.node(target.id), envelope, () => source);
     });
     return true;
   }
@@ -258,7 +273,7 @@ export class PathsWorld {
     if (atMs === undefined || atMs === node.timerMs) return;
     node.timerMs = atMs;
     this.#at(atMs, () => {
-      if (node.timerMs !== atMs) return;
+      if (node.timerMs !== atMs || this.node(node.id) !== node) return;
       node.timerMs = undefined;
       this.step(node.id, { kind: 'timeout' });
     });

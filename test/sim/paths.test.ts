@@ -261,3 +261,27 @@ t.test(
     t.ok(others.filter((id) => world.kind('a', id) === 'tcp').length > 100);
   },
 );
+
+t.test('a successor uses the saved routes at once, and refuses what was received', async (t) => {
+  for (const [plans, kind] of [
+    [TRIO, 'vxlan'],
+    [{ ...TRIO, a: { nat: 'symmetric' } }, 'udp'],
+    [TWO_SITES, 'relay'],
+  ] as const)
+    for (const id of ['a', 'b', 'r']) {
+      const world = settled(plans);
+      const received: Buffer[] = [];
+      world.onDatagram = (envelope, to) => to === id && received.push(envelope);
+      world.send(id === 'a' ? 'b' : 'a', id, Buffer.alloc(60));
+      world.run(0.1);
+      world.node(id).frames.length = 0;
+      const saved = world.save(id);
+      const [first] = received;
+      world.run(4);
+      world.restart(id, saved);
+      t.equal(world.node(id).cipher.decrypt(first!), undefined);
+      assertPair(world, 'a', 'b', kind);
+      world.run(60);
+      t.same(world.changes, [], `${kind}, restart of ${id}`);
+    }
+});

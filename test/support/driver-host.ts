@@ -1,6 +1,6 @@
 import { performance } from 'node:perf_hooks';
 import { parentPort, receiveMessageOnPort, workerData } from 'node:worker_threads';
-import type { EncryptionKeys } from '../../src/dataplane/core/encryption.js';
+import type { EncryptionKeys, ReplayMark } from '../../src/dataplane/core/encryption.js';
 import type { PacketHandler, PacketIo } from '../../src/dataplane/core/packet-io.js';
 import { inNetns } from '../../src/dataplane/io/netns.js';
 import { type OpenedPacketIo, openPacketIo } from '../../src/dataplane/io/open.js';
@@ -37,6 +37,8 @@ export type DriverCommand =
       readonly keys: EncryptionKeys | undefined;
     }
   | { readonly call: 'allowNonces'; readonly first: bigint; readonly count: number }
+  | { readonly call: 'replayMarks' }
+  | { readonly call: 'setReplayMarks'; readonly marks: readonly ReplayMark[] }
   | { readonly call: 'wire'; readonly routes: PatchRoutes }
   | { readonly call: 'apply'; readonly update: TablesUpdate }
   | { readonly call: 'report' }
@@ -115,6 +117,10 @@ class Host {
         return this.#io.setKeys(command.index, command.keys);
       case 'allowNonces':
         return this.#io.allowNonces(command.first, command.count);
+      case 'replayMarks':
+        return this.#io.replayMarks();
+      case 'setReplayMarks':
+        return this.#io.setReplayMarks(command.marks);
       case 'wire':
         return this.#panel.wire(command.routes);
       case 'apply':

@@ -3,6 +3,7 @@ import { once } from 'node:events';
 import { closeSync, readFileSync } from 'node:fs';
 import { Worker } from 'node:worker_threads';
 import koffi from 'koffi';
+import type { ReplayMark } from '../../src/dataplane/core/encryption.js';
 import type { PacketIoStats } from '../../src/dataplane/core/packet-io.js';
 import { inNetns, openUdpInNetns } from '../../src/dataplane/io/netns.js';
 import { signalEventfd } from '../../src/dataplane/io/sys.js';
@@ -192,6 +193,9 @@ export function namespaceBed(t: Teardown, kind: 'native' | 'portable'): PacketIo
         setKeys: async (index, keys) => void (await driver.call({ call: 'setKeys', index, keys })),
         allowNonces: async (first, count) =>
           void (await driver.call({ call: 'allowNonces', first, count })),
+        replayMarks: async () => (await driver.call({ call: 'replayMarks' })) as ReplayMark[],
+        setReplayMarks: async (marks) =>
+          void (await driver.call({ call: 'setReplayMarks', marks })),
         wire: async (routes) => void (await driver.call({ call: 'wire', routes })),
         report: async () => (await driver.call({ call: 'report' })) as PatchReport,
         stats: () => driver.stats(),

@@ -7,7 +7,7 @@ import {
   TO_PORT,
   TO_VTEP_ENCRYPTED,
 } from '../../src/dataplane/core/batch.js';
-import type { EncryptionKeys } from '../../src/dataplane/core/encryption.js';
+import type { EncryptionKeys, ReplayMark } from '../../src/dataplane/core/encryption.js';
 import type {
   PacketHandler,
   PacketIo,
@@ -217,6 +217,14 @@ export class MemoryPacketIo implements PacketIo {
 
   allowNonces(first: bigint, count: number): void {
     this.#cipher.allow(first, count);
+  }
+
+  replayMarks(): ReplayMark[] {
+    return this.#cipher.replayMarks();
+  }
+
+  setReplayMarks(marks: readonly ReplayMark[]): void {
+    this.#cipher.setReplayMarks(marks);
   }
 
   finishOutput(batch: PacketBatch, out: number): readonly Buffer[] {

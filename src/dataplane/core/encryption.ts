@@ -15,6 +15,14 @@ export interface EncryptionKeys {
   readonly decrypt: readonly EncryptionKey[];
 }
 
+/** The newest counter that was accepted under a key. It can be stored as JSON, and contains no secret. */
+export interface ReplayMark {
+  /** A hash of the key. */
+  readonly key: string;
+  /** Decimal. */
+  readonly counter: string;
+}
+
 export const DECRYPTION_KEYS_MAX = 3;
 export const KEY_SECRET_BYTES = 32;
 export const KEY_SALT_BYTES = 4;
@@ -29,6 +37,18 @@ const WORD_BITS = 32;
 export class ReplayWindow {
   readonly #bits = new Uint32Array(WORDS);
   #newest: bigint | undefined;
+
+  get newest(): bigint | undefined {
+    return this.#newest;
+  }
+
+  /** Treats this counter and all lower ones as seen. If a newer one was accepted, that one is the limit. */
+  refuseUpTo(counter: bigint): void {
+    const newest = this.#newest !== undefined && this.#newest > counter ? this.#newest : counter;
+    this.#newest = newest;
+    this.#bits.fill(0xffff_ffff);
+    this.#bits[wordOf(newest)] = maskOf(newest) * 2 - 1;
+  }
 
   /** Whether the counter is new and within the window; checked before decryption. */
   isNew(counter: bigint): boolean {

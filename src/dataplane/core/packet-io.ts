@@ -1,5 +1,5 @@
 import type { PacketBatch } from './batch.js';
-import type { EncryptionKeys } from './encryption.js';
+import type { EncryptionKeys, ReplayMark } from './encryption.js';
 
 /** Decides what happens to each packet. Never throws because of packet data; allocates nothing per packet. */
 export interface PacketHandler {
@@ -70,6 +70,10 @@ export interface PacketIo {
    * again with the same `first` and a higher count. Nothing is encrypted without.
    */
   allowNonces(first: bigint, count: number): void;
+  /** The newest counter of each receive key, for the process that takes over. */
+  replayMarks(): ReplayMark[];
+  /** Refuses all counters up to the marks. Call it after `setKeys`: marks of unknown keys are ignored. */
+  setReplayMarks(marks: readonly ReplayMark[]): void;
   /**
    * For a handler that sends an output itself: its frames, segmented and with checksums. They are valid until the next
    * call or the end of the batch.
@@ -87,6 +91,11 @@ export interface PacketIo {
 export interface PacketIoConfig {
   /** UDP port for VXLAN, on all local IPv4 and IPv6 addresses; 0: chosen by the kernel. */
   readonly udpPort: number;
+  /**
+   * Bound UDP sockets, IPv4 then IPv6, that the driver uses instead of binding `udpPort` in that family. The driver
+   * owns these descriptors and closes them when it stops; duplicates keep a socket and its queue alive.
+   */
+  readonly receiverFds?: readonly (number | undefined)[];
   /** Kernel receive buffer of the VXLAN socket. */
   readonly receiveBufferBytes: number;
   /** Time to poll after the last packet before the thread sleeps; 0: none. */

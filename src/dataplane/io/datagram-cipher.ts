@@ -5,6 +5,7 @@ import {
   type EncryptionKeys,
   KEY_SALT_BYTES,
   KEY_SECRET_BYTES,
+  type ReplayMark,
   ReplayWindow,
 } from '../core/encryption.js';
 import {
@@ -15,6 +16,7 @@ import {
 } from '../wire/encrypted.js';
 import { encodeVxlanHeader, VXLAN_HEADER_BYTES } from '../wire/vxlan.js';
 import { type AeadKey, openAeadKey } from './aead-key.js';
+import { applyReplayMarks, readReplayMarks } from './replay-marks.js';
 import type { StatsCounter } from './stats.js';
 
 /** Drop reasons; each is also the name of a driver's counter. */
@@ -95,6 +97,14 @@ export class DatagramCipher {
     this.#peers.set(vtep, { sending, receiving });
     for (const one of receiving)
       this.#receiving.set(one.key.id, [...(this.#receiving.get(one.key.id) ?? []), one]);
+  }
+
+  replayMarks(): ReplayMark[] {
+    return readReplayMarks([...this.#receiving.values()].flat());
+  }
+
+  setReplayMarks(marks: readonly ReplayMark[]): void {
+    applyReplayMarks([...this.#receiving.values()].flat(), marks);
   }
 
   #removeReceiving(id: number, vtep: number): void {

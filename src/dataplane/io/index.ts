@@ -1,4 +1,4 @@
-export type { EncryptionKeys } from '../core/encryption.js';
+export type { EncryptionKeys, ReplayMark } from '../core/encryption.js';
 export type { PacketIo, PacketIoConfig, PacketIoKind, PacketIoStats } from '../core/packet-io.js';
 export { chooseSource, DriverVteps, NO_SOURCE, type VtepSource } from '../core/vtep-source.js';
 export { type AeadKey, openAeadKey } from './aead-key.js';
@@ -88,6 +88,7 @@ export { addOutboundRoutes } from './outbound-routes.js';
 export { portTaken } from './portable-sys.js';
 export { InheritedSockets, listeningSockets, probeTransparentSockets } from './process-sockets.js';
 export { openTcpSocketWithMss, openTcpSocketWithSequence, RawSocket } from './raw-socket.js';
+export { applyReplayMarks, readReplayMarks } from './replay-marks.js';
 export { StaleDnat } from './stale-dnat.js';
 export { readStats, STATS_FIELDS } from './stats.js';
 export { catchStrayReplies } from './stray-replies.js';

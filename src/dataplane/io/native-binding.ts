@@ -15,6 +15,9 @@ export const WOKEN = 4;
 
 export interface NativeOptions {
   readonly udpPort: number;
+  /** A bound socket to use, or -1. */
+  readonly receiverFd4: number;
+  readonly receiverFd6: number;
   readonly receiveBufferBytes: number;
   readonly busyPollMicros: number;
   readonly sourcePorts: number;
@@ -45,6 +48,9 @@ export interface NativeBinding extends ProxyBinding {
   allowNonces(handle: NativeHandle, first: bigint, count: bigint): void;
   /** @param keys Id (3 bytes), secret (32) and salt (4) of each key, the encrypting one first; empty: removes the keys. */
   setKeys(handle: NativeHandle, index: number, keys: Uint8Array): void;
+  /** @param position Among the receive keys of `setKeys`. */
+  newestCounter(handle: NativeHandle, index: number, position: number): bigint | undefined;
+  refuseCounters(handle: NativeHandle, index: number, position: number, upTo: bigint): void;
   /** Requires `canEncrypt`. @param key Packed as for `setKeys`. */
   openCipher(key: Uint8Array, encrypts: 0 | 1): NativeCipher;
   closeCipher(cipher: NativeCipher): void;

@@ -1,6 +1,6 @@
 import { assert } from '../../base/assert.js';
 import { PacketBatch } from '../core/batch.js';
-import type { EncryptionKeys } from '../core/encryption.js';
+import type { EncryptionKeys, ReplayMark } from '../core/encryption.js';
 import type {
   PacketHandler,
   PacketIo,
@@ -13,6 +13,7 @@ import { packKey } from './aead-key.js';
 import type { NativeBinding, NativeHandle } from './native-binding.js';
 import { PORTS_READY, UNDERLAY_READY, WOKEN } from './native-binding.js';
 import { portTaken } from './portable-sys.js';
+import { applyReplayMarks, readReplayMarks, type WindowedKey } from './replay-marks.js';
 import { readStats, STATS_FIELDS } from './stats.js';
 
 /** Room for one egress batch: 16 full super-frames, or 64 smaller ones. */
@@ -65,7 +66,11 @@ export class NativePacketIo implements PacketIo {
   readonly #stats: Float64Array;
   readonly #egress = new PacketBatch(EGRESS_ROW_BYTES);
   readonly #ingress = new PacketBatch(INGRESS_ROW_BYTES);
+  /** By VTEP. */
+  readonly #receiveKeys = new Map<number, readonly WindowedKey[]>();
   #finished: Buffer | undefined;
+  /** Set when the driver is closed. */
+  #lastMarks: ReplayMark[] | undefined;
   #running = false;
   #stopping = false;
   #closed = false;
@@ -93,6 +98,8 @@ export class NativePacketIo implements PacketIo {
     try {
       return this.#native.open({
         ...config,
+        receiverFd4: config.receiverFds?.[0] ?? -1,
+        receiverFd6: config.receiverFds?.[1] ?? -1,
         sourcePorts: Math.min(config.sourcePorts, SOURCE_PORTS_MAX),
         egress: this.#egress,
         egressRowBytes: EGRESS_ROW_BYTES,
@@ -122,11 +129,35 @@ export class NativePacketIo implements PacketIo {
 
   removeVtep(index: number): void {
     this.#native.removeVtep(this.#handle, index);
+    this.#receiveKeys.delete(index);
   }
 
   setKeys(index: number, keys: EncryptionKeys | undefined): void {
     const all = keys === undefined ? [] : [keys.encrypt, ...keys.decrypt];
     this.#native.setKeys(this.#handle, index, Buffer.concat(all.map(packKey)));
+    this.#receiveKeys.set(
+      index,
+      all.slice(1).map((key, position) => ({ key, window: this.#window(index, position) })),
+    );
+  }
+
+  #window(index: number, position: number): WindowedKey['window'] {
+    const native = this.#native;
+    const handle = this.#handle;
+    return {
+      get newest() {
+        return native.newestCounter(handle, index, position);
+      },
+      refuseUpTo: (counter) => native.refuseCounters(handle, index, position, counter),
+    };
+  }
+
+  replayMarks(): ReplayMark[] {
+    return this.#lastMarks ?? readReplayMarks([...this.#receiveKeys.values()].flat());
+  }
+
+  setReplayMarks(marks: readonly ReplayMark[]): void {
+    applyReplayMarks([...this.#receiveKeys.values()].flat(), marks);
   }
 
   allowNonces(first: bigint, count: number): void {
@@ -213,6 +244,7 @@ export class NativePacketIo implements PacketIo {
   #close(): void {
     if (this.#closed) return;
     this.#closed = true;
+    this.#lastMarks = this.replayMarks();
     this.#native.close(this.#handle);
     for (const resolve of this.#whenClosed) resolve();
     this.#whenClosed = [];

@@ -21,6 +21,7 @@ const IPV6_MTU_DISCOVER = 23;
 const IPV6_V6ONLY = 26;
 const IPPROTO_UDP = 17;
 const UDP_NO_CHECK6_RX = 102;
+const UDP_GRO = 104;
 /**
  * IP_PMTUDISC_INTERFACE, the same value for IPv6: never fragment locally (a VTEP must not, RFC 7348
  * §4.3), leave DF clear, and ignore path MTU messages, which can be forged.
@@ -95,6 +96,8 @@ export function openVxlanSocket(
   }
   try {
     setOptions(fd, family, receiveBufferBytes);
+    if (family === 'ipv6')
+      check(c.setsockopt(fd, IPPROTO_IPV6, IPV6_V6ONLY, int32(1), 4), 'setsockopt IPV6_V6ONLY');
     const local = encodeSocketAddress(address, port);
     check(c.bind(fd, local, local.length), `bind port ${port}`);
   } catch (error) {
@@ -105,6 +108,16 @@ export function openVxlanSocket(
     throw error;
   }
   return fd;
+}
+
+/** Gives a bound socket the options of `openVxlanSocket`. It may come from the native driver, which reads joined datagrams. */
+export function adoptVxlanSocket(
+  fd: number,
+  family: 'ipv4' | 'ipv6',
+  receiveBufferBytes: number,
+): void {
+  setOptions(fd, family, receiveBufferBytes);
+  calls().setsockopt(fd, IPPROTO_UDP, UDP_GRO, int32(0), 4);
 }
 
 function setOptions(fd: number, family: 'ipv4' | 'ipv6', receiveBufferBytes: number): void {
@@ -118,7 +131,6 @@ function setOptions(fd: number, family: 'ipv4' | 'ipv6', receiveBufferBytes: num
     check(set(IPPROTO_IP, IP_MTU_DISCOVER, PMTUDISC_INTERFACE), 'setsockopt IP_MTU_DISCOVER');
     return;
   }
-  check(set(IPPROTO_IPV6, IPV6_V6ONLY, 1), 'setsockopt IPV6_V6ONLY');
   check(set(IPPROTO_IPV6, IPV6_MTU_DISCOVER, PMTUDISC_INTERFACE), 'setsockopt IPV6_MTU_DISCOVER');
   check(set(IPPROTO_UDP, UDP_NO_CHECK6_RX, 1), 'setsockopt UDP_NO_CHECK6_RX');
 }

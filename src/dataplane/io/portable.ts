@@ -12,7 +12,7 @@ import {
   TO_PORT,
   TO_VTEP_ENCRYPTED,
 } from '../core/batch.js';
-import type { EncryptionKeys } from '../core/encryption.js';
+import type { EncryptionKeys, ReplayMark } from '../core/encryption.js';
 import type { PacketHandler, PacketIo, PacketIoConfig, PacketIoStats } from '../core/packet-io.js';
 import { type Offload, pendingOffload } from '../core/unfinished-frame.js';
 import { parseAddress } from '../wire/address.js';
@@ -21,6 +21,7 @@ import { ENCRYPTED_MARKER } from '../wire/encrypted.js';
 import { encodeVxlanHeader, VXLAN_HEADER_BYTES } from '../wire/vxlan.js';
 import { DatagramCipher } from './datagram-cipher.js';
 import {
+  adoptVxlanSocket,
   FAILED,
   openVxlanSocket,
   readFrame,
@@ -185,6 +186,14 @@ export class PortablePacketIo implements PacketIo {
     this.#cipher.allow(first, count);
   }
 
+  replayMarks(): ReplayMark[] {
+    return this.#cipher.replayMarks();
+  }
+
+  setReplayMarks(marks: readonly ReplayMark[]): void {
+    this.#cipher.setReplayMarks(marks);
+  }
+
   finishOutput(batch: PacketBatch, out: number): readonly Buffer[] {
     if (!isSuperFrame(batch, out)) return [batch.frameOf(out)];
     this.#stats.add('datagramSendDrops', 1);
@@ -234,7 +243,9 @@ export class PortablePacketIo implements PacketIo {
   }
 
   #openFamily(family: Family, config: PacketIoConfig): UnderlayFamily | undefined {
-    const fd = openVxlanSocket(family, config.udpPort, config.receiveBufferBytes);
+    const given = config.receiverFds?.[family === 'ipv4' ? 0 : 1];
+    if (given !== undefined) adoptVxlanSocket(given, family, config.receiveBufferBytes);
+    const fd = given ?? openVxlanSocket(family, config.udpPort, config.receiveBufferBytes);
     if (fd === undefined) return undefined;
     const main = adopt(family, fd);
     main.on('message', (payload, sender) => this.#onDatagram(payload, sender));

@@ -79,14 +79,15 @@ void destroy(napi_env env, void* data, void*) {
   delete handle;
 }
 
-/** open({udpPort, receiveBufferBytes, busyPollMicros, sourcePorts, egress, egressRowBytes, ingress,
- * ingressRowBytes, stats}) */
+/** open(options): see `NativeOptions`. */
 napi_value open(napi_env env, napi_callback_info info) {
   Arguments args(env, info);
   napi_value options = args.values[0];
   auto get = [&](const char* name) { return integer(env, property(env, options, name)); };
   DriverConfig config;
   config.underlay.udp_port = static_cast<uint16_t>(get("udpPort"));
+  config.underlay.receiver_fds[0] = static_cast<int>(get("receiverFd4"));
+  config.underlay.receiver_fds[1] = static_cast<int>(get("receiverFd6"));
   config.underlay.receive_buffer_bytes = static_cast<int>(get("receiveBufferBytes"));
   config.underlay.source_ports = static_cast<uint32_t>(get("sourcePorts"));
   config.busy_poll_micros = get("busyPollMicros");
@@ -194,6 +195,26 @@ DRIVER_FUNCTION(set_keys) {
   if (length % sizeof(EncryptionKey) != 0) return fail(env, "EINVAL", "a key must have 39 bytes");
   driver->set_keys(integer32(env, args.values[1]), static_cast<const EncryptionKey*>(keys),
                    static_cast<uint32_t>(length / sizeof(EncryptionKey)));
+  return nullptr;
+}
+
+DRIVER_FUNCTION(newest_counter) {
+  const ReplayWindow* window =
+      driver->window(integer32(env, args.values[1]), integer32(env, args.values[2]));
+  napi_value counter = nullptr;
+  if (window != nullptr && window->is_used())
+    napi_create_bigint_uint64(env, window->newest(), &counter);
+  return counter;
+}
+
+DRIVER_FUNCTION(refuse_counters) {
+  ReplayWindow* window =
+      driver->window(integer32(env, args.values[1]), integer32(env, args.values[2]));
+  uint64_t counter = 0;
+  bool lossless = false;
+  if (napi_get_value_bigint_uint64(env, args.values[3], &counter, &lossless) != napi_ok)
+    return fail(env, "EINVAL", "the counter must be a BigInt");
+  if (window != nullptr) window->refuse_up_to(counter);
   return nullptr;
 }
 
@@ -418,6 +439,8 @@ NAPI_MODULE_INIT() {
       {"removeVtep", remove_vtep},
       {"allowNonces", allow_nonces},
       {"setKeys", set_keys},
+      {"newestCounter", newest_counter},
+      {"refuseCounters", refuse_counters},
       {"canEncrypt", can_encrypt},
       {"openCipher", open_cipher},
       {"closeCipher", close_cipher},

@@ -9,4 +9,5 @@ export {
   type PathEvent,
   PathPlane,
   type PathPlaneConfig,
+  type SavedPaths,
 } from './io/path-plane.js';

@@ -1,9 +1,11 @@
 import { createSocket } from 'node:dgram';
 import { once } from 'node:events';
+import { fstatSync } from 'node:fs';
 import t from 'tap';
 import { SwarmError } from '../../../src/base/swarm-error.js';
 import { loadNative } from '../../../src/dataplane/io/native-binding.js';
 import { openPacketIo } from '../../../src/dataplane/io/open.js';
+import { openVxlanSocket } from '../../../src/dataplane/io/portable-sys.js';
 import { STATS_FIELDS } from '../../../src/dataplane/io/stats.js';
 
 const poll = () => false;
@@ -53,4 +55,14 @@ t.test('counts in the given array', async (t) => {
   t.equal(io.stats().datagramsSent, 0);
   stats[STATS_FIELDS.indexOf('datagramsSent')] = 5;
   t.equal(io.stats().datagramsSent, 5);
+});
+
+t.test('adopts bound sockets, and closes them', async (t) => {
+  for (const kind of ['portable', 'auto'] as const) {
+    const fd = openVxlanSocket('ipv4', 0, 4096, '127.0.0.1')!;
+    const { io } = openPacketIo(kind, { ...config, receiverFds: [fd, undefined] }, { poll });
+    t.equal(io.receiverFds[0], fd, kind);
+    await io.stop();
+    t.throws(() => fstatSync(fd), { code: 'EBADF' }, kind);
+  }
 });

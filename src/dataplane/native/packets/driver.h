@@ -65,6 +65,7 @@ class Driver final : FrameSink {
   void set_keys(int index, const EncryptionKey* keys, uint32_t count) {
     encryption_.set_keys(index, keys, count);
   }
+  ReplayWindow* window(int index, int position) { return encryption_.window(index, position); }
 
   /** Schedules the calling thread, which runs the driver from now on, ahead of applications. */
   void raise_priority();

@@ -91,6 +91,13 @@ void ReplayWindow::accept(uint64_t counter) {
   bits_[(counter / 64) % WORDS] |= uint64_t{1} << (counter % 64);
 }
 
+void ReplayWindow::refuse_up_to(uint64_t counter) {
+  newest_ = std::max(newest_, counter);
+  used_ = true;
+  std::fill(std::begin(bits_), std::end(bits_), UINT64_MAX);
+  bits_[(newest_ / 64) % WORDS] = UINT64_MAX >> (63 - newest_ % 64);
+}
+
 Cipher::Cipher(const EncryptionKey& key, bool encrypts) : key_(key) {
   const OpenSsl& ssl = open_ssl();
   context_ = ssl.context_new();
@@ -195,6 +202,12 @@ void Encryption::set_keys(int vtep, const EncryptionKey* keys, uint32_t count) {
     peer.receive_keys.push_back(std::move(key));
   }
   peers_.emplace(vtep, std::move(peer));
+}
+
+ReplayWindow* Encryption::window(int vtep, size_t position) {
+  const auto peer = peers_.find(vtep);
+  if (peer == peers_.end() || position >= peer->second.receive_keys.size()) return nullptr;
+  return &peer->second.receive_keys[position]->window;
 }
 
 bool Encryption::encrypt(int vtep, const uint8_t* head, uint32_t head_length, const uint8_t* body,

@@ -33,6 +33,10 @@ class ReplayWindow {
   bool is_new(uint64_t counter) const;
   /** Call only after authentication: a forged counter would move the window. */
   void accept(uint64_t counter);
+  /** Treats this counter and all lower ones as seen. If a newer one was accepted, that one is the limit. */
+  void refuse_up_to(uint64_t counter);
+  bool is_used() const { return used_; }
+  uint64_t newest() const { return newest_; }
 
  private:
   static constexpr uint64_t WORDS = 128;
@@ -80,6 +84,8 @@ class Encryption {
   void allow_nonces(uint64_t first, uint64_t count);
   /** The first key encrypts, the others decrypt; none: removes the VTEP's keys. */
   void set_keys(int vtep, const EncryptionKey* keys, uint32_t count);
+  /** The window of a VTEP's receive key, counted from 0; null if there is no such key. */
+  ReplayWindow* window(int vtep, size_t position);
   /** Writes `ENCRYPTION_BYTES` more than it reads. @returns False without a key or counter. */
   bool encrypt(int vtep, const uint8_t* head, uint32_t head_length, const uint8_t* body,
                uint32_t body_length, uint8_t* to);

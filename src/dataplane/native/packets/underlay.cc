@@ -32,8 +32,9 @@ void set_buffer(int fd, int forced, int plain, int bytes) {
   if (set_option(fd, SOL_SOCKET, forced, bytes) != 0) set_option(fd, SOL_SOCKET, plain, bytes);
 }
 
-int open_socket(int family) {
-  const int fd = socket(family, SOCK_DGRAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
+/** @param fd A socket that gets the options; -1: a new one is opened. */
+int open_socket(int family, int fd = -1) {
+  if (fd < 0) fd = socket(family, SOCK_DGRAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
   if (fd < 0) return -1;
   if (family == AF_INET6) {
     set_option(fd, IPPROTO_IPV6, IPV6_V6ONLY, 1);
@@ -98,11 +99,12 @@ std::unique_ptr<T> failed(int fd) {
 }  // namespace
 
 std::unique_ptr<Receiver> open_receiver(int family, const UnderlayConfig& config, Stats* stats) {
-  const int fd = open_socket(family);
+  const int given = config.receiver_fds[family == AF_INET6];
+  const int fd = open_socket(family, given);
   if (fd < 0) return nullptr;
   set_buffer(fd, SO_RCVBUFFORCE, SO_RCVBUF, config.receive_buffer_bytes);
   set_option(fd, IPPROTO_UDP, UDP_GRO, 1);
-  if (bind_to_any(fd, family, config.udp_port) != 0) return failed<Receiver>(fd);
+  if (given < 0 && bind_to_any(fd, family, config.udp_port) != 0) return failed<Receiver>(fd);
   return std::make_unique<Receiver>(fd, stats);
 }
 

@@ -16,6 +16,8 @@ namespace shoal {
 
 struct UnderlayConfig {
   uint16_t udp_port;
+  /** Bound sockets to use instead of binding `udp_port`: IPv4, IPv6. -1: none. */
+  int receiver_fds[2];
   int receive_buffer_bytes;
   uint32_t source_ports;
 };

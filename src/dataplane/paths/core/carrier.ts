@@ -20,7 +20,7 @@ import {
 import type { PathCounters } from './counters.js';
 import { fragmentsOf, MESSAGE_BYTES_MAX, Reassembly } from './fragments.js';
 import type { Path } from './path.js';
-import { type LocalNode, PathFinder, type PathInput } from './path-finder.js';
+import { type LocalNode, PathFinder, type PathInput, type SavedRoutes } from './path-finder.js';
 import { isDirect, type Route, TCP, VXLAN } from './route.js';
 
 /** Probes have their own limit, so that a saturated relay is not taken for a broken one. */
@@ -103,6 +103,14 @@ export class Carrier {
   /** Advertised address. */
   addressOf(peer: string): string | undefined {
     return this.#finder.pathTo(peer)?.peer.address;
+  }
+
+  save(nowMs: number): SavedRoutes {
+    return this.#finder.save(nowMs);
+  }
+
+  reports(): PathReport[] {
+    return Array.from(this.#finder.paths, (path) => this.#reportOf(path));
   }
 
   step(input: PathInput, nowMs: number): void {

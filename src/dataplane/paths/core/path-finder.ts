@@ -3,7 +3,7 @@ import type { Core } from '../../../base/core.js';
 import type { Prng } from '../../../base/prng.js';
 import type { Endpoint, Probe } from '../wire/messages.js';
 import { MTU_MIN_BYTES, MtuSearch } from './mtu-search.js';
-import { Path, type PeerEntry } from './path.js';
+import { Path, type PeerEntry, type SavedPath } from './path.js';
 import { type Attempt, compareRoutes, isDirect, isSameRoute, type Route, VXLAN } from './route.js';
 import { RouteSearch } from './route-search.js';
 import {
@@ -37,7 +37,15 @@ export interface LocalNode {
   readonly isMetered: boolean;
 }
 
+export interface SavedRoutes {
+  readonly local: LocalNode;
+  readonly publicEndpoint: Endpoint | undefined;
+  readonly paths: readonly SavedPath[];
+}
+
 export type PathInput =
+  /** Follows `local` and `peers`. What was saved for other addresses is ignored. */
+  | { readonly kind: 'restore'; readonly saved: SavedRoutes }
   | { readonly kind: 'timeout' }
   | { readonly kind: 'local'; readonly local: LocalNode }
   | {
@@ -98,10 +106,20 @@ export class PathFinder implements Core<PathInput, PathReady> {
     return this.#paths.get(peer);
   }
 
+  get paths(): Iterable<Path> {
+    return this.#paths.values();
+  }
+
+  save(nowMs: number): SavedRoutes {
+    const paths = Array.from(this.paths, (path) => path.save(nowMs));
+    return { local: this.#local, publicEndpoint: this.#publicEndpoint, paths };
+  }
+
   step(input: PathInput, nowMs: number): void {
     this.#nowMs = nowMs;
     if (input.kind === 'timeout') this.#onTimeout();
     else if (input.kind === 'local') this.#setLocal(input.local);
+    else if (input.kind === 'restore') this.#restore(input.saved);
     else if (input.kind === 'peers') {
       for (const id of input.removed) this.#remove(id);
       for (const peer of input.set) this.#setPeer(peer);
@@ -126,7 +144,18 @@ export class PathFinder implements Core<PathInput, PathReady> {
     return Number.isFinite(deadlineMs) ? deadlineMs : undefined;
   }
 
+  #restore({ local, publicEndpoint, paths }: SavedRoutes): void {
+    if (!isSameLocal(local, this.#local)) return;
+    this.#publicEndpoint = publicEndpoint;
+    for (const saved of paths) {
+      const peer = this.#paths.get(saved.peer)?.peer;
+      if (peer?.address === saved.address) this.#reset(peer).restore(saved, this.#nowMs);
+    }
+  }
+
   #setLocal(local: LocalNode): void {
+    // Each new agent repeats it.
+    if (isSameLocal(local, this.#local)) return;
     this.#local = local;
     this.#publicEndpoint = undefined;
     for (const { peer } of [...this.#paths.values()]) this.#reset(peer);
@@ -421,4 +450,13 @@ export class PathFinder implements Core<PathInput, PathReady> {
     };
     this.#ready.probes.push({ ...attempt, path, probe });
   }
+}
+
+function isSameLocal(a: LocalNode, b: LocalNode): boolean {
+  return (
+    a.address === b.address &&
+    a.port === b.port &&
+    a.mtuBytes === b.mtuBytes &&
+    a.isMetered === b.isMetered
+  );
 }

@@ -21,6 +21,14 @@ export interface PeerEntry {
   readonly isLive: boolean;
 }
 
+/** What another process needs to go on using a path. */
+export interface SavedPath
+  extends Pick<Path, 'state' | 'route' | 'mtuBytes' | 'remote' | 'source' | 'fruitless' | 'rttMs'> {
+  readonly peer: string;
+  readonly address: string;
+  readonly isAsleep: boolean;
+}
+
 /** What is known about the path to one peer. Times are monotonic milliseconds. */
 export class Path {
   peer: PeerEntry;
@@ -77,6 +85,23 @@ export class Path {
       (kind === 'udp' || kind === 'relay') &&
       nowMs - this.confirmedMs > NAT_MEMORY_MS
     );
+  }
+
+  save(nowMs: number): SavedPath {
+    const { peer, state, route, mtuBytes, remote, source, fruitless, rttMs } = this;
+    const facts = { state, route, mtuBytes, remote, source, fruitless, rttMs };
+    return { peer: peer.id, address: peer.address, isAsleep: this.isAsleep(nowMs), ...facts };
+  }
+
+  /** Takes the saved facts as just confirmed. The next probe checks the route, and searches no other. */
+  restore(saved: SavedPath, nowMs: number): void {
+    const { state, route, mtuBytes, remote, source, fruitless, rttMs } = saved;
+    Object.assign(this, { state, route, mtuBytes, remote, source, fruitless });
+    if (rttMs !== undefined) this.addRtt(rttMs);
+    this.confirmedMs = saved.isAsleep ? NEVER : nowMs;
+    this.improvedMs = nowMs;
+    this.mtuConfirmedMs = nowMs;
+    this.mtuRaisedMs = nowMs;
   }
 
   addRtt(rttMs: number): void {

@@ -1,12 +1,14 @@
 import { createHash } from 'node:crypto';
 import { keyAgreement } from '../../../base/io/ed25519.js';
-import { type EncryptionKey, ReplayWindow } from '../../core/encryption.js';
+import { type EncryptionKey, type ReplayMark, ReplayWindow } from '../../core/encryption.js';
 import {
   type AeadKey,
+  applyReplayMarks,
   deriveEncryptionKeys,
   type loadNative,
   openAeadKey,
   type RingKey,
+  readReplayMarks,
 } from '../../io/index.js';
 import type { EnvelopeCipher } from '../core/carrier.js';
 import {
@@ -24,7 +26,7 @@ const LABEL = 'shoal path 1';
 
 interface Key {
   readonly id: number;
-  readonly secret: Uint8Array;
+  readonly key: EncryptionKey;
   readonly aead: AeadKey;
 }
 
@@ -34,9 +36,16 @@ interface Peer {
   /** Computed on first use. */
   pairSecret?: Buffer | undefined;
   counter?: bigint;
+  /** Of an earlier process, until the keys are derived. */
+  marks?: readonly ReplayMark[] | undefined;
   /** Derived on first use, and again after the ring has changed. */
   sending?: Key | undefined;
   receiving: readonly (Key & { readonly window: ReplayWindow })[];
+}
+
+export interface PeerMarks {
+  readonly peer: string;
+  readonly marks: readonly ReplayMark[];
 }
 
 export function nodeTag(id: string): number {
@@ -95,6 +104,21 @@ export class RingCipher implements EnvelopeCipher {
     this.#peers.delete(id);
   }
 
+  replayMarks(): PeerMarks[] {
+    return Array.from(this.#peers, ([peer, { marks, receiving }]) => ({
+      peer,
+      marks: marks ?? readReplayMarks(receiving),
+    }));
+  }
+
+  setReplayMarks(all: readonly PeerMarks[]): void {
+    for (const { peer: id, marks } of all) {
+      const peer = this.#peers.get(id);
+      if (peer?.sending !== undefined) applyReplayMarks(peer.receiving, marks);
+      else if (peer !== undefined) peer.marks = marks;
+    }
+  }
+
   tagOf(node: string): number {
     return this.#peers.get(node)?.tag ?? nodeTag(node);
   }
@@ -145,14 +169,16 @@ export class RingCipher implements EnvelopeCipher {
     peer.sending = this.#open(keys.encrypt);
     // Keys that stay keep their replay window.
     peer.receiving = keys.decrypt.map((key) => {
-      const known = peer.receiving.find(({ secret }) => Buffer.compare(secret, key.secret) === 0);
+      const known = peer.receiving.find((old) => Buffer.compare(old.key.secret, key.secret) === 0);
       return { ...this.#open(key), window: known?.window ?? new ReplayWindow() };
     });
+    if (peer.marks !== undefined) applyReplayMarks(peer.receiving, peer.marks);
+    peer.marks = undefined;
     return peer;
   }
 
   #open(key: EncryptionKey): Key {
-    return { id: key.id & 0xff, secret: key.secret, aead: openAeadKey(key, this.#native) };
+    return { id: key.id & 0xff, key, aead: openAeadKey(key, this.#native) };
   }
 }
 

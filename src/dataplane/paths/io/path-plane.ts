@@ -7,10 +7,10 @@ import type { PacketHandler, PacketIo } from '../../core/packet-io.js';
 import { loadNative, type RingKey, type VtepSource } from '../../io/index.js';
 import { Carrier, type PathReport } from '../core/carrier.js';
 import { PathCounters } from '../core/counters.js';
-import type { PathInput } from '../core/path-finder.js';
+import type { PathInput, SavedRoutes } from '../core/path-finder.js';
 import { type Detour, PathHandler } from '../core/path-handler.js';
 import { ReportFilter } from '../core/report-filter.js';
-import { RingCipher } from './cipher.js';
+import { type PeerMarks, RingCipher } from './cipher.js';
 import { EnvelopeSockets } from './sockets.js';
 
 /** Envelopes for TCP that the main thread has not taken yet. */
@@ -28,7 +28,7 @@ export interface PathPlaneConfig {
 
 /** Main thread to packet thread. `local` precedes the first peers. */
 export type PathCommand =
-  | Exclude<PathInput, { kind: 'timeout' | 'probe' }>
+  | Exclude<PathInput, { kind: 'timeout' | 'probe' | 'restore' }>
   | { readonly kind: 'ring'; readonly ring: readonly RingKey[] }
   | { readonly kind: 'detours'; readonly detours: readonly Detour[] }
   | { readonly kind: 'tcp-received'; readonly envelopes: readonly Uint8Array[] }
@@ -39,6 +39,12 @@ export type PathEvent =
   | { readonly kind: 'path'; readonly path: PathReport }
   /** Envelopes as frames of a stream. Answered with `tcp-taken`. */
   | { readonly kind: 'tcp-send'; readonly peer: string; readonly bytes: Uint8Array };
+
+/** The state of the paths for another process. It can be stored as JSON, and contains no secret. */
+export interface SavedPaths {
+  readonly routes: SavedRoutes;
+  readonly replayMarks: readonly PeerMarks[];
+}
 
 /** The packet thread's part of the paths: wires handler, carrier, cipher and sockets. */
 export class PathPlane {
@@ -53,6 +59,7 @@ export class PathPlane {
   /** By peer. */
   readonly #tcpQueues = new Map<string, Buffer[]>();
   readonly #reports = new ReportFilter();
+  readonly #reportedPeers = new Set<string>();
   #tcpBytes = 0;
 
   constructor(
@@ -80,7 +87,7 @@ export class PathPlane {
       counters,
       sendUdp: (envelope, to, isFromDataPort) => this.#sockets.send(envelope, to, isFromDataPort),
       sendTcp: (envelope, peer) => this.#queueTcp(envelope, peer),
-      report: (path) => this.#reports.passes(path, nowMs()) && emit({ kind: 'path', path }),
+      report: (path) => this.#report(path),
     });
     const handler = new PathHandler({ overlay, carrier, io, counters, dataPort, now: nowMs });
     this.#carrier = carrier;
@@ -101,7 +108,10 @@ export class PathPlane {
   /** Called between two batches. */
   command(command: PathCommand): void {
     if (command.kind === 'peers') {
-      for (const id of command.removed) this.cipher.removePeer(id);
+      for (const id of command.removed) {
+        this.cipher.removePeer(id);
+        this.#reportedPeers.delete(id);
+      }
       for (const { id, publicKey } of command.set) this.cipher.addPeer(id, publicKey);
     }
     if (command.kind === 'ring') this.cipher.setRing(command.ring);
@@ -115,6 +125,21 @@ export class PathPlane {
       );
     else this.#carrier.step(command, nowMs());
     this.tick();
+  }
+
+  saved(): SavedPaths {
+    return { routes: this.#carrier.save(nowMs()), replayMarks: this.cipher.replayMarks() };
+  }
+
+  /** Call it after the commands `local`, `ring` and `peers`. Frames then take the saved routes at once. */
+  restore({ routes, replayMarks }: SavedPaths): void {
+    this.cipher.setReplayMarks(replayMarks);
+    this.#carrier.step({ kind: 'restore', saved: routes }, nowMs());
+  }
+
+  /** The current report of each peer. */
+  reports(): PathReport[] {
+    return this.#carrier.reports();
   }
 
   setSource(source: VtepSource): void {
@@ -135,6 +160,13 @@ export class PathPlane {
   close(): void {
     this.#sockets.close();
     this.cipher.setRing([]);
+  }
+
+  /** A path that has just been added is not reported: `restore` may be about to fill it in. */
+  #report(path: PathReport): void {
+    if (path.state === 'new' && !this.#reportedPeers.has(path.peer.id)) return;
+    this.#reportedPeers.add(path.peer.id);
+    if (this.#reports.passes(path, nowMs())) this.#emit({ kind: 'path', path });
   }
 
   #queueTcp(envelope: Buffer, peer: string): undefined {
