@@ -11,9 +11,16 @@ import {
   UNITS,
 } from './overlay/measure.js';
 import { bareVeth, type DataPath, kernelVxlan } from './overlay/paths.js';
-import { shoalPath } from './overlay/shoal-path.js';
+import {
+  SHOAL_PATHS,
+  type ShoalOptions,
+  type ShoalPathName,
+  shoalPath,
+} from './overlay/shoal-path.js';
 import { countOf, interruption, namesOf, numberOf, readOptions } from './support/command-line.js';
+import { findOtherBuild, OTHER } from './support/other-build.js';
 import type { Panel } from './support/plot.js';
+import { processesIn, pssBytesOf } from './support/proc.js';
 import {
   describe,
   type Figures,
@@ -40,8 +47,14 @@ Needs root, iperf3, ethtool and gcc.
   --svg FILE        write a plot
   --rounds N        rounds per wire (default 3); results are medians
   --seconds N       duration of each measurement, rounded up for TCP (default 2)
-  --paths LIST      veth,kernel,kernel-path,kernel-path-sealed,native,native-sealed,portable (default: all)
-                    kernel is the kernel's vxlan with bridge and veth; kernel-path is Shoal's eBPF path
+  --paths LIST      by default veth,kernel,kernel-path,kernel-path-sealed,native,native-sealed,portable
+                    kernel is the kernel's vxlan with bridge and veth; kernel-path is Shoal's eBPF path;
+                    a path that ends with -sealed has an encrypted network. Further paths:
+                      nat,nat-sealed      Shoal by the transport udp, as through NAT (needs nft)
+                      relay,relay-sealed  Shoal through a third node without a limit (needs nft)
+                      other-PATH          one of Shoal's paths with the build of --other
+  --other DIR       a built checkout of another version; the default paths gain other-kernel-path and
+                    other-kernel-path-sealed
   --loads LIST      tcp,udp,latency,busy,idle (default: all); busy runs beside a busy loop on every core
   --attachments N   namespaces attached at the server's host, up to 1000 (default 1)
   --wires LIST      wire,wire-no-gro,pass-through (default: all)
@@ -59,7 +72,7 @@ const WIRES = {
 } as const satisfies Readonly<Record<string, { readonly mode: WireMode; readonly gro: Gro }>>;
 type WireName = keyof typeof WIRES;
 
-const PATHS = [
+const DEFAULT_PATHS = [
   'veth',
   'kernel',
   'kernel-path',
@@ -68,7 +81,22 @@ const PATHS = [
   'native-sealed',
   'portable',
 ] as const;
-type PathName = (typeof PATHS)[number];
+const DEFAULT_OTHER_PATHS = [`${OTHER}kernel-path`, `${OTHER}kernel-path-sealed`];
+const SHOAL_NAMES = Object.keys(SHOAL_PATHS);
+const PATHS = ['veth', 'kernel', ...SHOAL_NAMES, ...SHOAL_NAMES.map((name) => `${OTHER}${name}`)];
+
+/** Each path with those to which its ratios are reported. */
+const BASELINES: Readonly<Record<string, readonly string[]>> = {
+  'kernel-path': ['kernel'],
+  'kernel-path-sealed': ['kernel', 'native-sealed'],
+  native: ['kernel'],
+  'native-sealed': ['native'],
+  portable: ['kernel'],
+  nat: ['kernel-path-sealed'],
+  'nat-sealed': ['kernel-path-sealed'],
+  relay: ['kernel-path-sealed'],
+  'relay-sealed': ['kernel-path-sealed'],
+} satisfies Record<ShoalPathName, readonly string[]>;
 
 /** Metrics in the JSON's `ratios`. */
 const RATIOS = [
@@ -100,19 +128,23 @@ function readFlags() {
     svg: { type: 'string' },
     rounds: { type: 'string', default: '3' },
     seconds: { type: 'string', default: '2' },
-    paths: { type: 'string', default: PATHS.join(',') },
+    paths: { type: 'string' },
+    other: { type: 'string' },
     loads: { type: 'string', default: LOAD_NAMES.join(',') },
     attachments: { type: 'string', default: '1' },
     wires: { type: 'string', default: Object.keys(WIRES).join(',') },
     'agent-flag': { type: 'string', multiple: true, default: [] },
   });
+  const defaults = [...DEFAULT_PATHS, ...(values.other === undefined ? [] : DEFAULT_OTHER_PATHS)];
+  const paths = [...new Set(namesOf('paths', values.paths ?? defaults.join(','), PATHS))];
   return {
     json: values.json,
     html: values.html,
     svg: values.svg,
     rounds: countOf('rounds', values.rounds),
     seconds: numberOf('seconds', values.seconds, { min: 1 }),
-    paths: namesOf('paths', values.paths, PATHS),
+    paths,
+    other: findOtherBuild(values.other, paths),
     wires: namesOf('wires', values.wires, Object.keys(WIRES) as WireName[]),
     loads: namesOf('loads', values.loads, LOAD_NAMES),
     attachments: Math.floor(
@@ -122,15 +154,11 @@ function readFlags() {
   };
 }
 
-async function openPath(
-  name: PathName,
-  prefix: string,
-  dir: string,
-  flags: readonly string[],
-): Promise<DataPath> {
+async function openPath(name: string, prefix: string, options: ShoalOptions): Promise<DataPath> {
   if (name === 'veth') return bareVeth(prefix);
   if (name === 'kernel') return kernelVxlan(prefix);
-  return shoalPath(prefix, dir, name, flags);
+  const build = name.startsWith(OTHER) ? options.build : undefined;
+  return shoalPath(prefix, name.replace(OTHER, '') as ShoalPathName, { ...options, build });
 }
 
 /** Attaches a silent namespace to every path. */
@@ -152,8 +180,8 @@ async function addBystander(paths: readonly DataPath[], netns: string): Promise<
 /** Medians of the ratios of two paths in each round. */
 function ratiosOf(
   figures: ReadonlyMap<string, Figures<Round>>,
-  path: PathName,
-  baseline: PathName,
+  path: string,
+  baseline: string,
 ): Record<string, number> {
   const ratios: Record<string, number> = {};
   for (const metric of RATIOS) {
@@ -182,23 +210,35 @@ async function measureLoads(
   return all;
 }
 
-/** CPU use of idle agents, by path. */
+/** Returns the CPU use of an idle host, by path. */
 async function idleOf(paths: readonly DataPath[]): Promise<Readonly<Record<string, number>>> {
   // Work that follows a start or a load (compilation, gossip) must not count.
   await delay(SETTLE_MS);
   const idle: Record<string, number> = {};
   await Promise.all(
-    paths.map(async ({ name, pids }) => {
-      if (pids.length > 0) idle[name] = await idlePercent(pids, REST_SECONDS);
+    paths.map(async ({ name, hosts }) => {
+      if (hosts.length > 0) idle[name] = await idlePercent(hosts, REST_SECONDS);
     }),
   );
   return idle;
 }
 
+/** Returns the memory of all processes of the server's host, which is a worker, by path. */
+function workerMemory(paths: readonly DataPath[]): Readonly<Record<string, number>> {
+  return Object.fromEntries(
+    paths.flatMap(({ name, hosts: [, worker] }) =>
+      worker === undefined ? [] : [[name, pssBytesOf(processesIn([worker]))]],
+    ),
+  );
+}
+
 async function main(): Promise<number> {
   const options = readFlags();
   requireRoot();
-  requireTools(['ip', 'bridge', 'nsenter', 'ethtool', 'iperf3', 'cc']);
+  requireTools(['ip', 'bridge', 'nsenter', 'ethtool', 'iperf3', 'cc'], {
+    tools: options.paths.some((name) => /nat\b|relay/.test(name)) ? ['nft'] : [],
+    hint: 'leave out the paths through NAT and relays',
+  });
   const tool = compileLoad('udp-load');
   const dir = mkdtempSync(join(tmpdir(), 'shoal-bench-'));
   const prefix = `shb${process.pid}`;
@@ -206,8 +246,9 @@ async function main(): Promise<number> {
   const bystanders: string[] = [];
   const signal = interruption();
   try {
-    for (const name of options.paths)
-      paths.push(await openPath(name, prefix, dir, options.agentFlags));
+    const shoal = { dir, agentFlags: options.agentFlags, build: options.other };
+    for (const [i, name] of options.paths.entries())
+      if (!signal.aborted) paths.push(await openPath(name, `${prefix}-${i}`, shoal));
     while (bystanders.length + 1 < options.attachments && !signal.aborted) {
       const netns = `${prefix}-x${bystanders.length}`;
       bystanders.push(netns);
@@ -221,6 +262,7 @@ async function main(): Promise<number> {
     const { node, commit } = machine;
     process.stdout.write(`${describe(machine, { node, iperf3, commit })}\n`);
     const startedIdle = await measureIdle();
+    const startedMemory = workerMemory(paths);
     const wires: Record<string, ReturnType<typeof summaryOf>> = {};
     const panels: Panel[] = [];
     for (const wire of options.wires) {
@@ -230,14 +272,18 @@ async function main(): Promise<number> {
       process.stdout.write(`\n${wire}:\n`);
       printFigures(paths, UNITS, figures);
       wires[wire] = summaryOf(figures);
-      printRatios(wires[wire]);
+      for (const [pair, ratios] of Object.entries(wires[wire].pairs))
+        process.stdout.write(`${pair}: ${JSON.stringify(ratios)}\n`);
       for (const panel of panelsOf(paths, UNITS, figures))
         panels.push({ ...panel, title: `${wire}: ${panel.title}` });
     }
     const idle = await measureIdle();
+    const memory = workerMemory(paths);
+    const mebibytes = (bytes = Number.NaN) => (bytes / 2 ** 20).toFixed(1);
     for (const [name, percent] of Object.entries(idle))
       process.stdout.write(
-        `idle agent, ${name}: ${percent.toFixed(2)} % of a core (${startedIdle[name]?.toFixed(2)} % after starting)\n`,
+        `idle host, ${name}: ${percent.toFixed(2)} % of a core, ${mebibytes(memory[name])} MiB PSS ` +
+          `(${startedIdle[name]?.toFixed(2)} % and ${mebibytes(startedMemory[name])} MiB after starting)\n`,
       );
     const { rounds, seconds, attachments, agentFlags } = options;
     const report = {
@@ -252,6 +298,10 @@ async function main(): Promise<number> {
       ratios: (wires['wire'] ?? Object.values(wires)[0])?.ratios ?? {},
       idlePercent: idle,
       idlePercentAfterStart: startedIdle,
+      ...(options.loads.includes('idle') && {
+        idlePssBytes: memory,
+        idlePssBytesAfterStart: startedMemory,
+      }),
       wires,
     };
     writeReport(options, report, `Overlay on ${describe(machine, { commit })}`, panels);
@@ -270,18 +320,18 @@ function summaryOf(figures: ReadonlyMap<string, Figures<Round>>) {
     ratiosKernelPath: ratiosOf(figures, 'kernel-path', 'kernel'),
     ratiosPortable: ratiosOf(figures, 'portable', 'kernel'),
     ratiosSealed: ratiosOf(figures, 'native-sealed', 'native'),
+    pairs: pairRatios(figures),
   };
 }
 
-function printRatios(summary: ReturnType<typeof summaryOf>): void {
-  for (const [title, ratios] of [
-    ['kernel-path / kernel', summary.ratiosKernelPath],
-    ['native / kernel', summary.ratios],
-    ['portable / kernel', summary.ratiosPortable],
-    ['native-sealed / native', summary.ratiosSealed],
-  ] as const)
-    if (Object.keys(ratios).length > 0)
-      process.stdout.write(`${title}: ${JSON.stringify(ratios)}\n`);
+/** Returns the ratios of the pairs that were measured, by `nat / kernel-path-sealed` and the like. */
+function pairRatios(figures: ReadonlyMap<string, Figures<Round>>) {
+  const pairs = Object.entries(BASELINES).flatMap(([path, baselines]) =>
+    [...baselines, `${OTHER}${path}`].map(
+      (baseline) => [`${path} / ${baseline}`, ratiosOf(figures, path, baseline)] as const,
+    ),
+  );
+  return Object.fromEntries(pairs.filter(([, ratios]) => Object.keys(ratios).length > 0));
 }
 
 process.exitCode = await main();

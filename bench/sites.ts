@@ -2,7 +2,6 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import type { PathStatus } from '../src/base/path-status.js';
 import { AgentClient } from '../src/cli/client/agent-client.js';
 import type { LabDriver } from '../src/cli/lab/agent.js';
 import { Lab } from '../src/cli/lab/lab.js';
@@ -11,6 +10,7 @@ import { countOf, interruption, namesOf, progress, readOptions } from './support
 import { machineInfo, printTable, writeReport } from './support/report.js';
 import { outputOf, run, startIn } from './support/run.js';
 import { requireRoot, requireTools } from './support/tools.js';
+import { blockAllBetterThan, untilTransport } from './support/transports.js';
 
 const HELP = `shoal bench sites: address changes, blocked data ports, and the traffic of idle workers
 
@@ -94,30 +94,10 @@ async function move(lab: Lab, endpoints: readonly Endpoint[], index: number, rou
 
 /** Blocks more and more of the second node's data port, and measures one TCP stream on each transport. */
 async function paths(lab: Lab, [from, to]: readonly Endpoint[]): Promise<void> {
-  const blocked = {
-    vxlan: 'udp sport 0',
-    udp: 'udp sport != 4789',
-    relay: `ip saddr ${lab.node('node1').address}`,
-    tcp: '',
-  };
-  const uses = async (node: string, peer: string, transport: string) => {
-    const status = await new AgentClient(lab.node(node).socket).call('GET', '/shoal/v1/status');
-    return (status as { paths: PathStatus[] }).paths.some(
-      (path) => path.hostname === peer && path.transport === transport,
-    );
-  };
-  for (const [transport, match] of Object.entries(blocked)) {
-    const chain = `chain input { type filter hook input priority 0; udp dport 4789 ${match} drop; }`;
-    await outputOf(lab.commandIn('node2', ['nft', `table inet blocked { ${chain}; }`]));
+  for (const transport of ['vxlan', 'udp', 'relay', 'tcp'] as const) {
+    await blockAllBetterThan(lab, transport);
     const startMs = performance.now();
-    while (
-      !(await uses('node1', 'node2', transport)) ||
-      !(await uses('node2', 'node1', transport))
-    ) {
-      if (performance.now() - startMs > 60_000)
-        throw new Error(`no path by ${transport} within a minute`);
-      await delay(200, undefined, { signal });
-    }
+    await untilTransport(lab, transport, signal);
     if (transport !== 'vxlan')
       results[`path by ${transport}, chosen after s`] = (performance.now() - startMs) / 1000;
     const server = startIn(to?.netns ?? '', 30_000, 'iperf3', '-s', '-1');

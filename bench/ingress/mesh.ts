@@ -3,6 +3,7 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { kernelVxlan } from '../overlay/paths.js';
 import { shoalPath } from '../overlay/shoal-path.js';
+import { processesIn } from '../support/proc.js';
 import { run, startIn, tryRun, until } from '../support/run.js';
 import { compileLoad } from '../support/tools.js';
 import { addNetns, deleteNetns, joinByVeth, setOffloads } from '../support/wire.js';
@@ -123,7 +124,7 @@ export async function openShoalMesh(
   entry: Entry,
 ): Promise<ProxyPath> {
   const prefix = `si${process.pid}${entry[0]}`;
-  const overlay = await shoalPath(prefix, join(context.dir, entry), 'kernel-path', []);
+  const overlay = await shoalPath(prefix, 'kernel-path', { dir: context.dir });
   const outside = `${prefix}-o`;
   const close = async () => {
     deleteNetns(outside);
@@ -161,7 +162,7 @@ export async function openShoalMesh(
       title: `shoal, kernel path, ${entry}`,
       ...target,
       udp: false,
-      pids: overlay.pids,
+      pids: processesIn(overlay.hosts),
       close,
     };
   } catch (error) {

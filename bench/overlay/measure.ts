@@ -1,6 +1,6 @@
 import { availableParallelism } from 'node:os';
 import { setTimeout as delay } from 'node:timers/promises';
-import { busySeconds, schedulerNanosOf } from '../support/proc.js';
+import { busySeconds, processesIn, schedulerNanosOf } from '../support/proc.js';
 import { run, startIn } from '../support/run.js';
 import type { DataPath } from './paths.js';
 
@@ -195,13 +195,15 @@ export async function measureRound(
 ): Promise<Partial<Round>> {
   const cores = JSON.parse(run(tool, 'cores', String(CORES_SECONDS))) as Record<string, number>;
   const round = await LOADS[load](path, tool, seconds);
+  await path.verify?.();
   return { ...round, coreRoundTrip: cores['roundTripNs'] ?? Number.NaN };
 }
 
-/** Average CPU use of the processes over a period, in percent of a core. */
-export async function idlePercent(pids: readonly number[], seconds: number): Promise<number> {
+/** Returns the CPU use of all processes of an average host over a period, in percent of a core. */
+export async function idlePercent(hosts: readonly string[], seconds: number): Promise<number> {
+  const pids = processesIn(hosts);
   const cpuMs = () => schedulerNanosOf(pids) / 1e6;
   const beforeMs = cpuMs();
   await delay(seconds * 1000);
-  return (cpuMs() - beforeMs) / 10 / seconds / Math.max(1, pids.length);
+  return (cpuMs() - beforeMs) / 10 / seconds / hosts.length;
 }

@@ -16,9 +16,11 @@ export interface DataPath {
   readonly client: string;
   readonly server: string;
   readonly serverAddress: string;
-  /** Agents whose idle CPU use is measured. */
-  readonly pids: readonly number[];
+  /** The namespaces in which the path's own processes run: the client's host, the server's, and any others. */
+  readonly hosts: readonly string[];
   setWire(mode: WireMode, gro: Gro): void;
+  /** Rejects if the packets no longer take the route that the path is named after. */
+  verify?(): Promise<void>;
   /** Attaches a further namespace at the server's host. */
   attach?(netns: string): Promise<unknown> | undefined;
   close(): Promise<void> | void;
@@ -38,7 +40,7 @@ export function bareVeth(prefix: string): DataPath {
     client,
     server,
     serverAddress: '10.90.0.2',
-    pids: [],
+    hosts: [],
     setWire: (mode, gro) => {
       for (const name of [client, server]) setOffloads(name, 'eth0', mode, gro);
     },
@@ -85,7 +87,7 @@ export function kernelVxlan(prefix: string): DataPath & { readonly clientHost: s
     client: apps[0],
     server: apps[1],
     serverAddress: '10.92.0.2',
-    pids: [],
+    hosts: [],
     setWire: (mode, gro) => {
       for (const name of hosts) setOffloads(name, 'eth0', mode, gro);
     },

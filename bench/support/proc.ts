@@ -1,4 +1,5 @@
 import { readdirSync, readFileSync } from 'node:fs';
+import { run } from './run.js';
 
 const TICK_MS = 10;
 
@@ -36,6 +37,20 @@ export function rssBytesOf(pids: readonly number[]): number {
     }
   }
   return kibibytes * 1024;
+}
+
+/** Returns the memory of processes, in which a page that N processes share counts 1/N. */
+export function pssBytesOf(pids: readonly number[]): number {
+  const kibibytes = (pid: number) =>
+    Number(/^Pss:\s+(\d+)/m.exec(readFileSync(`/proc/${pid}/smaps_rollup`, 'utf8'))?.[1]);
+  return pids.reduce((sum, pid) => sum + kibibytes(pid) * 1024, 0);
+}
+
+/** Returns all processes in these network namespaces. */
+export function processesIn(namespaces: readonly string[]): number[] {
+  return namespaces.flatMap((netns) =>
+    run('ip', 'netns', 'pids', netns).split('\n').filter(Boolean).map(Number),
+  );
 }
 
 /** Busy time of all processors since boot, without steal, which is time of other guests. */

@@ -1,0 +1,31 @@
+import { existsSync } from 'node:fs';
+import { join, resolve } from 'node:path';
+import { refuse } from './command-line.js';
+
+/** Starts the name of a path that runs the build of `--other`. */
+export const OTHER = 'other-';
+
+/** Another built checkout or an unpacked package of Shoal. */
+export interface Build {
+  readonly dir: string;
+}
+
+export const mainOf = ({ dir }: Build): string => join(dir, 'dist/main.js');
+
+/** Returns the build that `--other` names. Exits if it is not built, or if `paths` need one and none is named. */
+export function findOtherBuild(
+  dir: string | undefined,
+  paths: readonly string[],
+): Build | undefined {
+  const needing = paths.find((name) => name.startsWith(OTHER));
+  if (dir === undefined)
+    return needing === undefined
+      ? undefined
+      : refuse(`the path ${needing} runs another build: name its folder with --other`);
+  const build = { dir: resolve(dir) };
+  if (!existsSync(mainOf(build)))
+    refuse(`--other: ${mainOf(build)} is missing: run 'npm run build' in that folder`);
+  if (needing === undefined)
+    refuse(`--other has no effect: add a path that starts with '${OTHER}' to --paths`);
+  return build;
+}
