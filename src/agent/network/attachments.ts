@@ -52,7 +52,6 @@ export interface AttachableNetwork {
   readonly mtuBytes: number;
   readonly subnets: readonly { readonly subnet: string }[];
   readonly isIngress: boolean;
-  readonly isEncrypted: boolean;
 }
 
 export interface AttachmentDependencies {
@@ -366,9 +365,7 @@ export class Attachments {
       state: 'waiting',
       ...(assigned !== undefined && { assigned }),
     };
-    const fd = await this.#convoys.opening.join(
-      this.#deps.links.open(waiting, network.isEncrypted),
-    );
+    const fd = await this.#convoys.opening.join(this.#deps.links.open(waiting));
     this.#attachments.set(saved.id, waiting);
     await this.#deps.addPort(waiting, fd);
     try {

@@ -26,12 +26,11 @@ export class PortLinks {
   }
 
   /** An existing interface of either kind is adopted. @returns The descriptor of a TAP for the packet thread. */
-  async open(attachment: Attachment, isEncrypted: boolean): Promise<number> {
+  async open(attachment: Attachment): Promise<number> {
     const { saved } = attachment;
     const request = this.#requestOf(attachment);
-    const kernel = isEncrypted ? undefined : this.#kernel;
     let failure: Error | undefined;
-    const fd = await kernel?.openPort(saved.id, request).catch((error: Error) => {
+    const fd = await this.#kernel?.openPort(saved.id, request).catch((error: Error) => {
       failure = error;
       return undefined;
     });

@@ -55,16 +55,7 @@ export function attachableNetwork(
     );
   }
   const { name, attachable, ingress: isIngress } = spec;
-  return {
-    id,
-    name,
-    vni,
-    subnets,
-    attachable,
-    mtuBytes,
-    isIngress,
-    isEncrypted: isSealed === true,
-  };
+  return { id, name, vni, subnets, attachable, mtuBytes, isIngress };
 }
 
 /**

@@ -92,7 +92,7 @@ const NODE_OBSTACLES = {
   ingress_driver: 'the agent has an --ingress-driver other than auto',
   kernel_path_off: 'the kernel path of this node is off, see docker info',
   not_attached: 'this node is not on the ingress network',
-  userspace_link: 'the ingress network is encrypted or on the userspace path',
+  userspace_link: 'the ingress network is on the userspace path',
   not_open: 'the port is not open',
   no_nftables: 'this node has no nftables',
   no_table: 'the nftables table shoal_ports could not be loaded, see shoal host show',

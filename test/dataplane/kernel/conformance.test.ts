@@ -9,7 +9,12 @@ import { PacketBatch, TO_PORT } from '../../../src/dataplane/core/batch.js';
 import { isErrno } from '../../../src/dataplane/io/sys.js';
 import { KernelTables } from '../../../src/dataplane/kernel/core/kernel-tables.js';
 import { withKernelTotals } from '../../../src/dataplane/kernel/core/stats.js';
-import { linkProgram, loadProgram, runProgram } from '../../../src/dataplane/kernel/io/bpf.js';
+import {
+  linkProgram,
+  loadProgram,
+  programId,
+  runProgram,
+} from '../../../src/dataplane/kernel/io/bpf.js';
 import { Programs } from '../../../src/dataplane/kernel/io/programs.js';
 import { BYTECODE } from '../../../src/dataplane/kernel/wire/bytecode.js';
 import { CONSTANTS, encode, indexKey } from '../../../src/dataplane/kernel/wire/layout.js';
@@ -288,20 +293,50 @@ t.test('a punted datagram keeps a valid UDP checksum', { skip }, async (t) => {
   );
 });
 
-t.test(
-  'nothing of an encrypted network, and nothing in bypass, is forwarded',
-  { skip },
-  async (t) => {
-    for (const options of [
-      { segment: { isEncrypted: true } },
-      { flags: () => CONSTANTS.SETTING_BYPASS },
-    ]) {
-      const { kernel } = openPaths(t, options);
-      t.equal(kernel('from_endpoint', frameOf(1, 3)).counted, 'punts');
-      t.equal(kernel('from_ethernet', datagramOf(frameOf(3, 1))).verdict, TC_ACT.UNSPEC);
+t.test('nothing is forwarded in bypass', { skip }, async (t) => {
+  const { kernel } = openPaths(t, { flags: () => CONSTANTS.SETTING_BYPASS });
+  t.equal(kernel('from_endpoint', frameOf(1, 3)).counted, 'punts');
+  t.equal(kernel('from_ethernet', datagramOf(frameOf(3, 1))).verdict, TC_ACT.UNSPEC);
+});
+
+t.test('of an encrypted network, only what stays on the node is forwarded', { skip }, async (t) => {
+  const prng = new Prng(4);
+  const seen = new Set<string>();
+  for (const [isDirect, flag] of [
+    [true, 0],
+    [false, CONSTANTS.SETTING_HANDOVER],
+  ] as const) {
+    const flags = (features: number) => features | flag;
+    const paths = openPaths(t, { segment: { isEncrypted: true }, isDirect, flags });
+    for (let run = 0; run < fuzzRuns(250); run++) {
+      const sent = randomFrame(prng, station(1), STATIONS);
+      const { frame, counted } = paths.kernel('from_endpoint', sent);
+      if (counted === 'not run') continue;
+      seen.add(counted);
+      if (counted === 'punts') same(frame, sent);
+      else same([[frame[5], frame]], paths.userspace(sent));
+      const received = paths.kernel(
+        'from_ethernet',
+        datagramOf(randomFrame(prng, station(3), STATIONS)),
+      );
+      same([received.verdict, received.counted], [TC_ACT.UNSPEC, 'punts']);
     }
-  },
-);
+  }
+  t.strictSame([...seen].sort(), ['advertisements', 'arp_replies', 'local_frames', 'punts']);
+});
+
+t.test('the next agent adopts no remote endpoint from one in bypass', { skip }, async (t) => {
+  for (const [flags, expected] of [
+    [0, 'tx_frames'],
+    [CONSTANTS.SETTING_BYPASS, 'punts'],
+  ] as const) {
+    const { programs, kernel } = openPaths(t, { flags: () => flags });
+    new Programs(programId(programs.fds.from_device)).close();
+    programs.maps.settings.set(indexKey(0), encode('settings', { udp_port: 4789 }));
+    const ways = [3, 2].map((to) => kernel('from_endpoint', frameOf(1, to)).counted);
+    t.strictSame(ways, [expected, 'local_frames']);
+  }
+});
 
 t.test('the ECN field crosses the tunnel as RFC 6040 says', { skip }, async (t) => {
   const { kernel, programs } = openPaths(t);
@@ -398,13 +433,15 @@ t.test('the vxlan device drops for the same reasons as the packet thread', { ski
   for (const [from, to, sender, reason] of [
     [3, macOfEndpoint(1), 'c', 'mac_spoofed'],
     [2, macOfEndpoint(1), 'b', 'looped'],
+    [3, macOfEndpoint(1), 'b', 'unsealed'],
     [3, macOfEndpoint(5), 'b', 'mac_unknown'],
     [3, macOfEndpoint(4), 'b', 'mac_remote'],
     [3, identityOfEndpoint(1, 'earlier'), 'b', 'mac_unknown'],
     [3, identityOfEndpoint(1), 'b', undefined],
     [3, macOfEndpoint(1), 'b', undefined],
   ] as const) {
-    const { programs, userspace, userspaceStats } = openPaths(t);
+    const segment = { isEncrypted: reason === 'unsealed' };
+    const { programs, userspace, userspaceStats } = openPaths(t, { segment });
     const [frame, address] = [addressed(frameOf(from, 1), to), vtepAddressOf(sender)];
     const word = Buffer.from(address.split('.').map(Number)).readInt32BE();
     const code = withTunnelKey(linkProgram(BYTECODE.from_device, programs.maps), {

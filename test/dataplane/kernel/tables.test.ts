@@ -6,7 +6,7 @@ import {
   KernelTables,
   type UnderlayRoute,
 } from '../../../src/dataplane/kernel/core/kernel-tables.js';
-import { CONSTANTS } from '../../../src/dataplane/kernel/wire/layout.js';
+import { CONSTANTS, decode } from '../../../src/dataplane/kernel/wire/layout.js';
 import { deriveTables, type OverlayInputs } from '../../../src/dataplane/overlay/core/derive.js';
 import { NOTHING_PUBLISHED } from '../../../src/dataplane/overlay/core/diff.js';
 import { diffTables } from '../../support/diff-tables.js';
@@ -71,6 +71,7 @@ t.test('after any changes and restarts the maps equal those of a fresh start', a
         .filter(([, owner]) => owner > 'a')
         .map(([n, owner]) => endpointOf(owner, n, identity(n))),
       underlayMtuBytes: pick(prng, [1500, 1500, 9000]),
+      networks: inputsOf({}).networks.map((one) => ({ ...one, isSealed: prng.chance(0.3) })),
       ownAddresses: prng.chance(0.5) ? ['198.51.100.1'] : [],
     };
     agent.publish(inputs);
@@ -118,6 +119,25 @@ t.test('a new agent finds the addresses that have passed to another identity', a
   const lastBytes = adopted.takeReassigned(update).map(([, , , word = 0]) => word & 0xff);
   t.strictSame(lastBytes.sort(), [2, 2, 3, 3, 5, 5], 'IPv4 and IPv6');
   t.strictSame(adopted.takeReassigned(update), []);
+});
+
+t.test('no entry from before its encryption lets a network cross the underlay', async (t) => {
+  const { IS_LOCAL, IS_ENCRYPTED } = CONSTANTS;
+  const flagsOf = ({ endpoints }: Maps) =>
+    endpoints.entries().map(([, value]) => decode('endpoint', value).flags);
+  const plain = { ports: [portOf(1)], endpoints: [endpointOf('b', 2), endpointOf('c', 3)] };
+  const networks = inputsOf({}).networks.map((network) => ({ ...network, isSealed: true }));
+  for (const isRestarted of [false, true]) {
+    const maps = newMaps();
+    const first = startAgent(maps);
+    first.publish(plain);
+    t.notOk(first.tables.expectsEncrypted);
+    const next = isRestarted ? startAgent(maps) : first;
+    // A new agent has not heard from node c yet.
+    next.publish({ ...plain, endpoints: plain.endpoints.slice(0, 1), networks });
+    t.strictSame(new Set(flagsOf(maps)), new Set([IS_LOCAL, IS_ENCRYPTED]));
+    t.ok(next.tables.expectsEncrypted);
+  }
 });
 
 t.test('the route decides who encapsulates', async (t) => {

@@ -51,6 +51,8 @@ struct settings {
 #define SEND_BY_DEVICE 32
 /** The vxlan device must send from the address in the map `source`, not from that of its route. */
 #define SEND_FROM_SOURCE 64
+/** A remote endpoint in an encrypted network: only the packet thread exchanges frames with it. */
+#define IS_ENCRYPTED 128
 
 /** An attachment, stored under the interface indexes of its veth and of its TAP. */
 struct port {
@@ -127,6 +129,7 @@ enum drop_reason {
   DROP_REWRITE_FAILED,
   DROP_FLOW_TABLE_FULL,
   DROP_BACKEND_REFUSED,
+  DROP_UNSEALED,
 };
 
 /** Counters of each CPU in `drops`: room for further reasons without a new layout. */

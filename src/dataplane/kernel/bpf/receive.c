@@ -9,7 +9,8 @@
 INLINE struct endpoint* admit(__u32 vni, const struct ethernet* ethernet,
                               const struct address* sender) {
   struct endpoint* from = find_endpoint(vni, &ethernet->source);
-  if (!from || (from->flags & IS_LOCAL) || !is_same_address(&from->vtep, sender)) return 0;
+  if (!from || (from->flags & (IS_LOCAL | IS_ENCRYPTED)) || !is_same_address(&from->vtep, sender))
+    return 0;
   struct endpoint* to = find_endpoint(vni, &ethernet->destination);
   return to && (to->flags & IS_LOCAL) ? to : 0;
 }
@@ -20,6 +21,7 @@ INLINE enum drop_reason explain_refusal(__u32 vni, const struct ethernet* ethern
   struct endpoint* from = find_endpoint(vni, &ethernet->source);
   if (!from) return DROP_MAC_UNKNOWN;
   if (from->flags & IS_LOCAL) return DROP_LOOPED;
+  if (from->flags & IS_ENCRYPTED) return DROP_UNSEALED;
   if (!is_same_address(&from->vtep, sender)) return DROP_MAC_SPOOFED;
   return find_endpoint(vni, &ethernet->destination) ? DROP_MAC_REMOTE : DROP_MAC_UNKNOWN;
 }

@@ -1,8 +1,9 @@
 import { overlayMtuBytes, type TablesUpdate } from '../../overlay/index.js';
-import { CONSTANTS, encode, indexKey, PRESENT } from '../wire/layout.js';
+import { CONSTANTS, decode, encode, indexKey, PRESENT } from '../wire/layout.js';
 import { type ByteMap, Mirror } from './mirror.js';
 
 const {
+  IS_ENCRYPTED,
   IS_INGRESS,
   IS_LOCAL,
   IS_ON_HOST,
@@ -37,7 +38,7 @@ export interface UnderlayRoute {
  * Turns the updates of the packet thread's tables into map entries.
  *
  * The programs punt what they do not find, so a missing entry is always safe, and each entry is complete in
- * itself. Encrypted segments have no endpoints here.
+ * itself. The remote endpoints of an encrypted segment have no `SEND_…` flag, so their frames are punted too.
  */
 export class KernelTables {
   readonly #maps: Readonly<Record<TableName, Mirror>>;
@@ -115,6 +116,12 @@ export class KernelTables {
     return this.#maps.endpoints.hasAdopted;
   }
 
+  /** Whether other nodes send encrypted datagrams or envelopes, which only the packet thread can read. */
+  get expectsEncrypted(): boolean {
+    for (const { isEncrypted } of this.#segments.values()) if (isEncrypted) return true;
+    return [...this.#pathLimits.values()].includes(0);
+  }
+
   vtepAddresses(): Set<string> {
     return new Set(Array.from(this.#vteps.values(), ({ address }) => address));
   }
@@ -174,6 +181,7 @@ export class KernelTables {
     const { vni, mtuBytes, isIngress, isEncrypted } = segment;
     const old = this.#segments.get(vni);
     this.#segments.set(vni, segment);
+    if (isEncrypted && old?.isEncrypted !== true) this.#deleteAdoptedPlain(vni);
     if (old === undefined) this.#fdb.set(vni, new Map());
     else if (
       old.mtuBytes !== mtuBytes ||
@@ -183,6 +191,15 @@ export class KernelTables {
       for (const entry of this.#fdb.get(vni)?.values() ?? []) this.#writeEndpoint(entry);
       for (const index of this.#links.keys()) this.#writePort(index);
     }
+  }
+
+  /** They date from before the network was encrypted, or belong to an earlier network with its VNI. */
+  #deleteAdoptedPlain(vni: number): void {
+    this.#maps.endpoints.settle(
+      (key, value) =>
+        decode('endpoint_key', key).vni === vni &&
+        (decode('endpoint', value).flags & (IS_LOCAL | IS_ENCRYPTED)) === 0,
+    );
   }
 
   #writePort(index: number): void {
@@ -201,12 +218,11 @@ export class KernelTables {
 
   #writeEndpoint(entry: Entry<'fdbSet'>): void {
     const segment = this.#segments.get(entry.vni);
-    let value: Buffer | undefined;
-    if (segment?.isEncrypted === false)
-      value =
-        entry.port === -1
-          ? this.#remoteEndpoint(entry, segment.mtuBytes)
-          : this.#localEndpoint(entry, segment);
+    const value =
+      segment &&
+      (entry.port === -1
+        ? this.#remoteEndpoint(entry, segment)
+        : this.#localEndpoint(entry, segment));
     this.#maps.endpoints.write(encode('endpoint_key', entry), value);
     this.#writeIdentity(entry, value);
   }
@@ -230,7 +246,12 @@ export class KernelTables {
     return encode('endpoint', { ifindex: links.veth, mtu: mtuBytes, flags, mac });
   }
 
-  #remoteEndpoint(entry: Entry<'fdbSet'>, segmentBytes: number): Buffer | undefined {
+  #remoteEndpoint(
+    entry: Entry<'fdbSet'>,
+    { isEncrypted, mtuBytes: segmentBytes }: Entry<'segmentsSet'>,
+  ): Buffer | undefined {
+    // The entry must exist: a return path holds only while the programs know its node.
+    if (isEncrypted) return encode('endpoint', { mtu: segmentBytes, flags: IS_ENCRYPTED });
     const vtep = this.#vteps.get(entry.vtep);
     const route = vtep && this.#routeTo(vtep.address);
     if (vtep === undefined || route === undefined) return undefined;

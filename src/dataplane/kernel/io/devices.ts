@@ -21,6 +21,7 @@ import type { Programs } from './programs.js';
 
 export const DEVICE_NAME = 'shoal-vxlan';
 export const BALANCER_NAME = 'shoal-flows';
+export const GRO_NAME = 'shoal-gro';
 /** Rank of the receive program among the filters of a link. */
 export const RECEIVE_FILTER = 2;
 /** Rank of `from_outside`. */
@@ -42,7 +43,7 @@ export function tagOf({ name }: Link): string | undefined {
 }
 
 export const isOwnLink = (link: Link) =>
-  link.name === DEVICE_NAME || link.name === BALANCER_NAME || tagOf(link) !== undefined;
+  [DEVICE_NAME, BALANCER_NAME, GRO_NAME].includes(link.name) || tagOf(link) !== undefined;
 
 /** One process per network namespace may own the links. */
 export const lockKernelPath = () => lockNamespace('shoal-kernel-path');

@@ -31,6 +31,7 @@ import {
   removeDevices,
   tagOf,
 } from './devices.js';
+import { GroDevice } from './gro-device.js';
 import { type Started, start } from './start.js';
 import { Underlays } from './underlays.js';
 import { type VethRequest, Veths } from './veths.js';
@@ -97,6 +98,7 @@ export class KernelPath<Services extends KernelServices = KernelServices> {
   readonly #tables: KernelTables;
   readonly #adopted: AdoptedIdentities;
   readonly #underlays: Underlays;
+  readonly #gro: GroDevice;
   readonly #stops: (() => void)[] = [];
   /** Address families whose routes must be looked up again; true: IPv6. */
   readonly #staleFamilies = new Set<boolean>();
@@ -123,6 +125,7 @@ export class KernelPath<Services extends KernelServices = KernelServices> {
     this.#onBypass = options.onBypass;
     this.#veths = new Veths(programs, () => this.#settling?.refresh());
     this.#underlays = new Underlays(programs, options.host, (index) => this.#checkFilters(index));
+    this.#gro = new GroDevice(programs, options.host, (step) => this.#change(step));
     this.#adopted = new AdoptedIdentities(programs.maps);
     this.#tables = new KernelTables(programs.maps, options.udpPort, (address) =>
       this.#underlays.routeTo(address),
@@ -204,6 +207,7 @@ export class KernelPath<Services extends KernelServices = KernelServices> {
     this.#guard(() => this.flows.settleBackends(this.#adopted.takeReassigned(update)));
     this.#guard(() => this.#tables.apply(update));
     this.#guard(() => this.flows.apply(update));
+    this.#guard(() => this.#gro.set(this.#tables.expectsEncrypted));
   }
 
   setSource(source: VtepSource): void {
@@ -214,6 +218,7 @@ export class KernelPath<Services extends KernelServices = KernelServices> {
   /** As `KernelTables.setPathLimits`. */
   setPathLimits(limits: ReadonlyMap<string, number>): void {
     this.#guard(() => this.#tables.setPathLimits(limits));
+    this.#guard(() => this.#gro.set(this.#tables.expectsEncrypted));
   }
 
   /** As `Veths.open`. After a failure the maps are no longer updated, so new ports must be TAPs. */
@@ -288,6 +293,7 @@ export class KernelPath<Services extends KernelServices = KernelServices> {
     this.#lastDrops = this.drops();
     this.flows.close();
     this.#underlays.close();
+    this.#gro.close();
     this.#started.programs.close();
     await withNetlink(undefined, async (netlink) => {
       const isUsed = (await listLinks(netlink)).some((link) => link.kind === 'veth' && tagOf(link));
@@ -334,17 +340,7 @@ export class KernelPath<Services extends KernelServices = KernelServices> {
 
   #keepDevices(): void {
     const { settings, programs, balancer } = this.#started;
-    // The host's state reports an error and tries again, so it does not make the kernel path fail.
-    const recreate = (step: (netlink: Netlink) => Promise<unknown>) => () => {
-      const done = this.#work.then(() =>
-        this.#isFrozen ? false : withNetlink(undefined, step).then(() => true),
-      );
-      this.#work = done.then(
-        () => {},
-        () => {},
-      );
-      return done;
-    };
+    const recreate = (step: (netlink: Netlink) => Promise<unknown>) => () => this.#change(step);
     const device = recreate((netlink) =>
       raiseDevice(netlink, settings.udp_port, programs.fds.from_device, settings.device),
     );
@@ -356,6 +352,18 @@ export class KernelPath<Services extends KernelServices = KernelServices> {
       ...linkItems(programs.filter('from_device', DEVICE_NAME), device),
       ...linkItems(programs.filter('from_balancer', BALANCER_NAME), tap),
     ]);
+  }
+
+  /** As `#queue`, but the host's state reports an error and tries again, so it does not make the kernel path fail. */
+  #change(step: (netlink: Netlink) => Promise<unknown>): Promise<boolean> {
+    const done = this.#work.then(() =>
+      this.#isFrozen ? false : withNetlink(undefined, step).then(() => true),
+    );
+    this.#work = done.then(
+      () => {},
+      () => {},
+    );
+    return done;
   }
 
   #refreshSoon(...families: boolean[]): void {

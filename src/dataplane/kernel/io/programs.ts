@@ -5,6 +5,8 @@ import { isErrno } from '../../io/index.js';
 import { ETHERNET_TYPE_OFFSET, ETHERTYPE_IPV4 } from '../../wire/ethernet.js';
 import { BYTECODE } from '../wire/bytecode.js';
 import {
+  CONSTANTS,
+  decode,
   decodeCounters,
   decodeDrops,
   FLOWS_MAX,
@@ -61,6 +63,7 @@ export class Programs {
   ) {
     try {
       this.#openMaps(predecessor);
+      this.#deleteBypassed();
       for (const name of Object.keys(bytecode) as ProgramName[])
         this.fds[name] = this.#load(name, bytecode[name]);
       for (const map of Object.values(this.maps)) bindMap(this.fds.from_device, map.fd);
@@ -130,6 +133,15 @@ export class Programs {
     if (old === undefined) return;
     for (const [key, value] of new BpfMap(old, OLD_ENDPOINTS.shape).entries())
       this.maps.endpoints.set(key, OLD_ENDPOINTS.convert(key, value));
+  }
+
+  /** An agent in bypass may have stopped updating the maps, and a network may have become encrypted since. */
+  #deleteBypassed(): void {
+    const { settings, endpoints } = this.maps;
+    const { flags } = decode('settings', settings.get(indexKey(0)) as Buffer);
+    if ((flags & CONSTANTS.SETTING_BYPASS) === 0) return;
+    for (const [key, value] of [...endpoints.entries()])
+      if ((decode('endpoint', value).flags & CONSTANTS.IS_LOCAL) === 0) endpoints.delete(key);
   }
 
   #entriesOf({ type, entriesMax }: MapShape): number {

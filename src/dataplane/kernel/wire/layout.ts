@@ -16,6 +16,7 @@ export const CONSTANTS = {
   SEND_DIRECT: 16,
   SEND_BY_DEVICE: 32,
   SEND_FROM_SOURCE: 64,
+  IS_ENCRYPTED: 128,
   SOURCE_PORT_MIN: 0xf000,
   DROP_REASONS_MAX: 64,
   ...FLOW_CONSTANTS,
@@ -38,6 +39,7 @@ export const KERNEL_DROPS = [
   'rewrite_failed',
   'flow_table_full',
   'backend_refused',
+  'unsealed',
 ] as const;
 
 export const FIELD_BYTES = {
