@@ -6,8 +6,11 @@ import {
   type Fields,
   indexKey,
   type MapName,
+  offsetsOf,
 } from '../../../kernel/wire/layout.js';
 import { type FlowKey, FlowPacket } from '../wire/flow-packet.js';
+
+const STATE_OFFSET = offsetsOf('flow').state;
 
 /** A map that the programs change too. */
 interface LiveMap extends ByteMap {
@@ -109,8 +112,10 @@ export class FlowStore {
     for (const name of ['new_flows', 'flows'] as const)
       for (const batch of this.#maps[name].batches())
         yield batch.flatMap(([key, value]) => {
+          // On a busy port most entries are closed, and decoding them would take a third of a second.
+          if (value.readUInt16LE(STATE_OFFSET) === CONSTANTS.FLOW_CLOSED) return [];
           const flow = decode('flow', value);
-          if (flow.id === 0 || flow.state === CONSTANTS.FLOW_CLOSED) return [];
+          if (flow.id === 0) return [];
           const isCopy =
             name === 'new_flows' &&
             flow.state === CONSTANTS.FLOW_ESTABLISHED &&
