@@ -256,6 +256,28 @@ for (const [kernel, flags] of [
     for (const [kind, count] of Object.entries(seen)) t.ok(count > 50, `${kind}: ${count}`);
   });
 
+t.test('routed TCP takes the vxlan device only behind a super-frame', { skip }, async (t) => {
+  const { kernel, programs } = openPaths(t, { flags: () => 0 });
+  const tcp = Buffer.concat([bytes('1000 0009 00000001 00000001 5010'), Buffer.alloc(1000)]);
+  const isDirect = (destination: string, port: number, gsoSize: number) =>
+    kernel(
+      'from_ethernet',
+      datagramOf(frameOf(3, 2, { protocol: 6, destination }, tcp), { port }),
+      Buffer.concat([Buffer.alloc(176), indexKey(gsoSize)]),
+    ).counted === 'rx_frames';
+  const [own, routed] = [station(2).ip, '198.51.100.7'];
+  // The super-frames of a test run have no GSO type, so the kernel decapsulates none of them.
+  isDirect(own, 0xf001, 500);
+  t.ok(isDirect(routed, 0xf001, 0), "an endpoint's own super-frame does not count");
+  t.same([isDirect(routed, 0xf001, 500), isDirect(routed, 0xf001, 0)], [false, false]);
+  t.same([isDirect(own, 0xf001, 0), isDirect(routed, 0xf002, 0)], [true, true], 'other flows');
+  const { aggregates } = programs.maps;
+  const time = aggregates.get(indexKey(1)) as Buffer;
+  time.writeBigUInt64LE(time.readBigUInt64LE() - 100_000_000n);
+  aggregates.set(indexKey(1), time);
+  t.ok(isDirect(routed, 0xf001, 0), 'a tenth of a second later');
+});
+
 t.test('frames for the vxlan device have the identity MAC too', { skip }, async (t) => {
   const { kernel } = openPaths(t, { isDirect: false });
   for (const [n, mac] of [

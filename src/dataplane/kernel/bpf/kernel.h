@@ -17,7 +17,7 @@
 #define be32(value) __builtin_bswap32(value)
 
 extern char settings, ports, endpoints, neighbors, addresses, underlays, sockets, counters, drops,
-    fragments, fragmented, source;
+    fragments, fragmented, source, aggregates;
 
 typedef struct __sk_buff* Skb;
 

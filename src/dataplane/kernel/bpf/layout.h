@@ -141,5 +141,8 @@ struct fragment {
   __u32 hash;
 };
 
+/** Entries of `aggregates`, which has the time of the latest super-frame by its outer source port. */
+#define AGGREGATE_SLOTS 256
+
 /** The kernel path sends from this port upwards, above the ephemeral ports that agents send from. */
 #define SOURCE_PORT_MIN 0xf000

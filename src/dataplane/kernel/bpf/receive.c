@@ -62,20 +62,29 @@ INLINE int pass_envelope(Skb skb, __u32 offset, struct tunnel* tunnel) {
   return TC_ACT_UNSPEC;
 }
 
+/** Longer than a packet waits in the queues of the vxlan device, and than a tick of the coarse clock. */
+#define DEVICE_DELAY_MAX (50 * MILLISECOND)
+
 /**
  * A super-frame with the state of its tunnel is lost when UDP segments it, and would mislead a NIC that an endpoint
- * routes it to. TCP receives it whole. All packets of a connection take one way, or they would overtake each other.
+ * routes it to. TCP receives it whole. Where a super-frame has taken the way through the device, the next packets of its
+ * connection follow it, or they would overtake it.
  */
-INLINE bool may_keep_tunnel_state(Skb skb, __u32 vni, const struct ethernet* ethernet,
-                                  const struct packet* inner) {
+INLINE bool may_keep_tunnel_state(Skb skb, const struct tunnel* tunnel,
+                                  const struct ethernet* ethernet, const struct packet* inner) {
   if (inner->protocol != IPPROTO_TCP) return !skb->gso_size;
-  struct mac* owner = find_neighbor(vni, inner->destination);
-  return owner && is_same_mac(owner, &ethernet->destination);
+  __u64* latest = lookup(&aggregates, be16(tunnel->source_port) % AGGREGATE_SLOTS);
+  if (!latest) return false;
+  if (!skb->gso_size && age(*latest) > DEVICE_DELAY_MAX) return true;
+  struct mac* owner = find_neighbor(be32(tunnel->vni) >> 8, inner->destination);
+  if (owner && is_same_mac(owner, &ethernet->destination)) return true;
+  if (skb->gso_size) *latest = now();
+  return false;
 }
 
 /** Removes the outer headers of an IPv4 datagram without UDP checksum. The Ethernet header is still the outer one. */
-INLINE bool decapsulate(Skb skb, __u16 features, __u32 vni, const struct ethernet* ethernet,
-                        const struct packet* inner) {
+INLINE bool decapsulate(Skb skb, __u16 features, const struct tunnel* tunnel,
+                        const struct ethernet* ethernet, const struct packet* inner) {
   struct ipv4 ip;
   if (!LOAD_HOT(skb, ETH_HLEN, &ip) || ip.version_length != IPV4_WITHOUT_OPTIONS ||
       checksum(&ip, sizeof ip, 0))
@@ -86,7 +95,7 @@ INLINE bool decapsulate(Skb skb, __u16 features, __u32 vni, const struct etherne
     flags |= DECAP_L3_IPV6;
   }
   if (features & SETTING_DECAP_GSO) flags |= DECAP_L4_UDP;
-  else if (!may_keep_tunnel_state(skb, vni, ethernet, inner)) return false;
+  else if (!may_keep_tunnel_state(skb, tunnel, ethernet, inner)) return false;
   if (bpf_skb_adjust_room(skb, -OVERHEAD_BYTES, BPF_ADJ_ROOM_MAC, flags)) return false;
   // An inner checksum that the NIC or GRO has verified stays verified.
   bpf_csum_level(skb, BPF_CSUM_LEVEL_DEC);
@@ -146,7 +155,7 @@ INLINE int receive(Skb skb, __u32 link_header_bytes, struct port* port) {
   __u8 ecn = read_ecn(skb, link_header_bytes);
   if (!link_header_bytes || skb->protocol != be16(ETH_P_IP) ||
       is_mark_unreadable(skb, ecn, &inner) ||
-      !decapsulate(skb, config->flags, vni, &ethernet, &inner))
+      !decapsulate(skb, config->flags, &tunnel, &ethernet, &inner))
     return pass(skb, outer.transport, &tunnel, true);
   copy_ecn_inwards(skb, ethernet.type, ecn);
   if (bpf_skb_store_bytes(skb, 0, &ethernet, ETH_HLEN, 0)) return drop(DROP_REWRITE_FAILED);

@@ -19,6 +19,7 @@ export const CONSTANTS = {
   IS_ENCRYPTED: 128,
   SOURCE_PORT_MIN: 0xf000,
   DROP_REASONS_MAX: 64,
+  AGGREGATE_SLOTS: 256,
   ...FLOW_CONSTANTS,
 } as const;
 
@@ -247,6 +248,7 @@ export const MAPS = {
   counters: shape('per-cpu', 4, sizeOf('counters'), 1),
   drops: shape('per-cpu', 4, 8 * CONSTANTS.DROP_REASONS_MAX, 1),
   fragments: shape('per-cpu', 4, sizeOf('fragment'), 1),
+  aggregates: shape('array', 4, 8, CONSTANTS.AGGREGATE_SLOTS),
   flow_setup: shape('array', 4, sizeOf('flow_setup'), 1),
   flow_state: shape('array', 4, 12 + CONSTANTS.MARK_COUNT, 1),
   frontends: shape('hash', sizeOf('frontend'), sizeOf('service_id'), 65_536),
