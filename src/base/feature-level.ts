@@ -2,7 +2,7 @@
  * The feature level of a swarm selects the commands, fields and rules that its managers use. A version supports
  * all levels up to its own. docs/compatibility.md lists them.
  */
-export const SUPPORTED_LEVEL = 4;
+export const SUPPORTED_LEVEL = 5;
 
 /** Level of a cluster, or the highest one that a node supports. The first release has level 1 and does not state it. */
 export function levelOf(

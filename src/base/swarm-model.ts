@@ -62,6 +62,8 @@ export interface NodeDescription {
   readonly featureLevel?: number;
   /** IPv4 destinations of the host's routes, in CIDR notation; absent from older nodes. */
   readonly routes?: readonly string[];
+  /** Sent from feature level 5 on, and only if it is not empty. */
+  readonly encryption?: NodeEncryption;
   readonly engineLabels: Labels;
   /** Network drivers and other plugins, shown by `docker node inspect`. */
   readonly plugins: readonly { readonly type: string; readonly name: string }[];
@@ -70,6 +72,16 @@ export interface NodeDescription {
   /** DER of the issuer's subject and public key, base64. */
   readonly certIssuerSubject: string;
   readonly certIssuerPublicKey: string;
+}
+
+/** What a node reports about changes of encryption. */
+export interface NodeEncryption {
+  /** The swarm's `encryptionStep` that the node has applied and saved. */
+  readonly step?: number;
+  /** Its packet driver has no cipher. */
+  readonly isUnsupported?: true;
+  /** The VNIs in which it has static VTEPs. */
+  readonly staticVnis?: readonly number[];
 }
 
 export interface NodeObject extends ObjectMeta {
@@ -153,6 +165,12 @@ export interface Subnet {
   readonly auxAddresses?: Readonly<Record<string, string>>;
 }
 
+/**
+ * The phases of a running network's switch to encryption. Nodes accept plain and encrypted datagrams in the first two, and
+ * send encrypted ones from the second on.
+ */
+export const ENCRYPTION_PHASES = ['accepting', 'sending', 'switched'] as const;
+
 export interface NetworkObject extends ObjectMeta {
   readonly id: NetworkId;
   readonly spec: NetworkSpec;
@@ -163,6 +181,8 @@ export interface NetworkObject extends ObjectMeta {
   readonly mtuBytes?: number;
   /** Encrypted on the underlay. */
   readonly isSealed?: true;
+  /** Only in a network that began without encryption. The last phase comes with `isSealed`. */
+  readonly encryptionPhase?: (typeof ENCRYPTION_PHASES)[number];
 }
 
 /** Addresses of an attached container or process; an attachment task in Docker. */
@@ -225,6 +245,8 @@ export interface ClusterObject extends ObjectMeta {
   readonly rootRotationInProgress: boolean;
   /** Read it with `levelOf`. */
   readonly featureLevel?: number;
+  /** All networks are encrypted or being switched, and new ones are encrypted. */
+  readonly requiresEncryption?: true;
 }
 
 /** Template driver that expands the content on the node, such as `golang`. */

@@ -11,6 +11,8 @@ export type CliErrorDetail =
   | { readonly code: 'CLI_RUN_FAILED' }
   /** `shoal bench` cannot measure, or ended early. */
   | { readonly code: 'CLI_BENCH_FAILED' }
+  /** A change has begun, and was not complete when the command stopped waiting. */
+  | { readonly code: 'CLI_UNFINISHED' }
   /** An external program failed or is not installed. */
   | { readonly code: 'CLI_TOOL_FAILED'; readonly tool: string }
   /** The lab is not in the state that the command requires. */

@@ -1,6 +1,7 @@
 import type { Command } from 'commander';
 import { addClassicCommands, isDiscovery, joinGroup, leaveGroup } from './classic.js';
 import type { AgentClient } from './client/agent-client.js';
+import { updateEncryption } from './encryption.js';
 import { usage } from './error.js';
 import {
   clientOf,
@@ -31,6 +32,8 @@ interface SwarmFlags {
   readonly addr?: string;
   readonly labelAdd?: readonly string[];
   readonly labelRm?: readonly string[];
+  readonly requireEncryption?: boolean;
+  readonly encryptNetwork?: readonly string[];
 }
 
 function numberOf(flag: string, text: string): number {
@@ -117,15 +120,25 @@ async function joinToken(role: string, flags: SwarmFlags): Promise<void> {
 }
 
 async function update(flags: SwarmFlags): Promise<void> {
-  const { labelAdd, labelRm } = flags;
-  if (labelAdd === undefined && labelRm === undefined)
-    throw usage('nothing to update: give --label-add or --label-rm');
+  const { labelAdd, labelRm, requireEncryption: required, encryptNetwork: networks = [] } = flags;
+  const hasLabels = labelAdd !== undefined || labelRm !== undefined;
+  const hasEncryption = required !== undefined || networks.length > 0;
+  if (!hasLabels && !hasEncryption)
+    throw usage(
+      'nothing to update: give --label-add, --label-rm, --require-encryption or --encrypt-network',
+    );
   const client = clientOf(flags);
+  if (hasLabels) await updateLabels(client, flags);
+  if (hasEncryption)
+    await updateEncryption(client, { ...(required !== undefined && { required }), networks });
+  console.log('Swarm updated.');
+}
+
+async function updateLabels(client: AgentClient, { labelAdd, labelRm }: SwarmFlags): Promise<void> {
   const { Version, Spec } = await client.get('/swarm');
   const kept = Object.entries(Spec.Labels ?? {}).filter(([key]) => !labelRm?.includes(key));
   const Labels = { ...Object.fromEntries(kept), ...mappingOf(labelAdd) };
   await client.call('POST', `/swarm/update?version=${Version.Index}`, { ...Spec, Labels });
-  console.log('Swarm updated.');
 }
 
 async function printUnlockKey(client: AgentClient): Promise<void> {
@@ -219,7 +232,10 @@ export function addSwarmCommands(program: Command): void {
     .action(joinToken);
   swarm
     .command('update')
-    .description("Change the swarm's labels, which are defaults for its services and secrets")
+    .description("Change the swarm's labels (defaults for services and secrets) or its encryption")
+    .option('--require-encryption', 'encrypt all present and future networks, also the ingress')
+    .option('--no-require-encryption', 'allow new networks without encryption again')
+    .option('--encrypt-network <network>', 'switch a network to encryption; repeatable', collect)
     .option(...LABEL_ADD_FLAG)
     .option(...LABEL_RM_FLAG)
     .option(...SOCKET_FLAG)

@@ -417,6 +417,14 @@ export class FakeBackend implements Backend, SwarmManager {
     return [];
   }
 
+  encryption() {
+    return { required: false, rotatingKeys: false, pending: [], missedBy: [] };
+  }
+
+  async updateEncryption(request: unknown): Promise<void> {
+    this.#ask('updateEncryption', request);
+  }
+
   moveIngress(): Promise<NetworkObject> {
     return Promise.reject(new SwarmError({ code: 'SWARM_INVALID' }, 'no overlap'));
   }

@@ -68,7 +68,12 @@ function fitted(state: ReadonlyState, command: Command): Command {
   }
   const node = command.kind === 'node_observe' && level > 2 && state.row('node', command.nodeId);
   if (node) {
-    const description = { ...node.description, routes: [`10.0.${(command.atMs % 3) * 4}.0/22`] };
+    const step = state.row('secrets', ONLY_ROW)?.encryptionStep;
+    const description = {
+      ...node.description,
+      routes: [`10.0.${(command.atMs % 3) * 4}.0/22`],
+      ...(step !== undefined && { encryption: { step } }),
+    };
     return { ...command, observation: { ...command.observation, description } };
   }
   if ('specVersion' in command) return { ...command, specVersion: specVersion(command.id) };

@@ -1,8 +1,10 @@
 import t from 'tap';
+import { INGRESS_IFNAME } from '../../src/agent/host/interfaces.js';
+import type { EncryptionStatus } from '../../src/base/encryption.js';
 import { PacketSocket } from '../support/driver-lab.js';
 import { skipUnless, TestLab } from './support/lab.js';
 import { must, until } from './support/process.js';
-import { iperf } from './support/tcp.js';
+import { EchoStream, iperf } from './support/tcp.js';
 
 const PATTERN = 'c0ffee5ea1ed';
 const PORT = 4789;
@@ -16,8 +18,10 @@ const payloadsOf = (frames: readonly Buffer[]) =>
     return isUdp && frame.readUInt16BE(36) === PORT ? [frame.subarray(42)] : [];
   });
 
+const keyIdOf = (payload: Buffer) => (payload[0] === ENCRYPTED ? payload.readUIntBE(1, 3) : []);
+
 t.test('encrypts traffic between nodes', { skip: skipUnless('iperf3') }, async (t) => {
-  const lab = await TestLab.up(t, { nodes: 2 });
+  const lab = await TestLab.up(t, { nodes: 3 });
   await lab.createNetwork('private', { Options: { encrypted: '' } });
   const inspected = (await lab.call('node1', 'GET', '/networks/private')) as { Options: object };
   t.match(inspected.Options, { encrypted: '' });
@@ -76,6 +80,53 @@ t.test('encrypts traffic between nodes', { skip: skipUnless('iperf3') }, async (
   const megabits = Math.round(bitsPerSecond / 1e6);
   // Only detects broken paths, which are far slower.
   t.ok(megabits > 10, `TCP flows: ${megabits} Mbit/s`);
+
+  await t.test('a switch and a removal under traffic lose nothing', async (t) => {
+    await lab.createNetwork('open');
+    const { netns: c } = await lab.addEndpoint(t, 'node1', 'open', { name: 'c' });
+    const { netns: d, address } = await lab.addEndpoint(t, 'node2', 'open', { name: 'd' });
+    await until('they reach each other', 5_000, async () => (await c.ping(address)) === 1);
+    const stream = await EchoStream.open(t, c, d, address);
+    const ping = c.start(t, ['ping', '-i0.01', '-p', PATTERN, '-s1422', address]);
+    const capture = async () => {
+      const { length } = underlay.received();
+      await stream.untilReplies(5, 5_000);
+      return underlay.received().slice(length);
+    };
+    const isReadable = async () => (await capture()).some((frame) => frame.includes(pattern));
+    t.ok(await isReadable());
+
+    const update = await lab.shoal('node1', 'swarm', 'update', '--require-encryption');
+    t.match(update, { code: 0, stderr: /^$/ });
+    t.notOk(await isReadable(), 'the payload is no longer readable');
+    t.match(await c.must(['ip', 'link', 'show', 'eth0']), / mtu 1422 /);
+    const onHost = await must(lab.lab.commandIn('node2', ['ip', 'link', 'show', INGRESS_IFNAME]));
+    t.match(onHost, / mtu 1422 /);
+    // As an outside client would on a connection from before the switch.
+    await c.must(['ip', 'link', 'set', 'eth0', 'mtu', '1450']);
+    t.equal(await c.ping(address, { payloadBytes: 1422, dontFragment: true }), 1, 'the old MTU');
+    for (const name of ['open', 'ingress'])
+      t.match(await lab.call('node1', 'GET', `/networks/${name}`), {
+        Options: { encrypted: /^$/, 'shoal.encryption': 'on' },
+      });
+
+    const keys = async () => new Set(payloadsOf(await capture()).flatMap(keyIdOf));
+    const known = await keys();
+    const { node: removed } = await lab.status('node3');
+    await lab.call('node1', 'DELETE', `/nodes/${removed}?force=1`);
+    await until('the keys are replaced', 10_000, async () => {
+      const status = await lab.call('node1', 'GET', '/shoal/v1/encryption');
+      return !(status as EncryptionStatus).rotatingKeys;
+    });
+    const used = [...(await keys())];
+    t.ok(known.size > 0 && used.length > 0 && !used.some((id) => known.has(id)), 'keys are new');
+
+    await ping.stop('SIGINT');
+    const numbers = Array.from(ping.output().matchAll(/from .* icmp_seq=(\d+)/g), ([, n]) =>
+      Number(n),
+    );
+    t.equal(numbers.length, Math.max(...numbers), 'every ping is answered');
+  });
 
   for (const name of ['node2', 'node1']) {
     await lab.lab.stopAgent(name, 'SIGKILL');

@@ -15,6 +15,7 @@ import type { AgentConfig } from '../host/config.js';
 import type { Engine } from '../host/engine.js';
 import type { ActiveSwarm } from '../swarm/active-swarm.js';
 import { egressConflict } from '../swarm/egress.js';
+import { obstacleWarnings, plainPathWarnings } from '../swarm/encryption-warnings.js';
 import type { SwarmNode } from '../swarm/swarm-node.js';
 import { examineEgress } from './egress.js';
 import { examineDockerUser } from './firewall.js';
@@ -111,6 +112,10 @@ function* swarmFindings(swarm: ActiveSwarm): Generator<Finding> {
     );
   for (const exceeded of swarm.floods.problems())
     yield warning('multicast_limit', ...textAndRemedy(exceeded));
+  for (const text of obstacleWarnings(swarm))
+    yield warning('encryption_incomplete', ...textAndRemedy(text));
+  for (const text of plainPathWarnings(swarm))
+    yield warning('unencrypted_path', ...textAndRemedy(text));
   for (const { key, serviceName, message } of swarm.ingress.problems())
     yield failure(
       'port_taken',

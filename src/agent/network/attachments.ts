@@ -61,6 +61,8 @@ export interface AttachmentDependencies {
   readonly host: HostState;
   /** @param reference Id, name or unique prefix of an id. */
   network(reference: string): AttachableNetwork | undefined;
+  /** As that of `network`, but it never throws. */
+  mtuBytes(id: string): number | undefined;
   /** Allocates an address from the managers. Idempotent for the same `key`. */
   allocate(request: {
     readonly network: NetworkId;
@@ -204,6 +206,19 @@ export class Attachments {
       this.#changeAssigned(saved.id, (before) => ({ ...before, ports }));
       void this.#queue(() => this.#applyPorts(saved.id));
     }
+  }
+
+  /** Gives each interface the MTU of its network, which a switch to encryption lowers. TCP follows it at once. */
+  lowerMtus(): Promise<void> {
+    return this.#queue(async () => {
+      for (const before of this.list()) {
+        const { id, networkId } = before.saved;
+        const mtuBytes = this.#deps.mtuBytes(networkId) ?? before.mtuBytes;
+        if (mtuBytes >= before.mtuBytes || hasLostNamespace(before)) continue;
+        await this.#deps.links.setMtu(id, mtuBytes);
+        this.#attachments.set(id, { ...(this.#attachments.get(id) ?? before), mtuBytes });
+      }
+    });
   }
 
   /** Removes the attachments to networks that no longer exist. */

@@ -194,7 +194,9 @@ export class Dataplane {
 
   /** Replaces the swarm's keys. Datagrams in flight can be decrypted while their key is in the ring. */
   setRing(ring: readonly RingKey[]): void {
-    if (!isDeepStrictEqual(ring, this.#ring)) this.commandPaths({ kind: 'ring', ring });
+    if (isDeepStrictEqual(ring, this.#ring)) return;
+    this.#isBarrierLast = false;
+    this.commandPaths({ kind: 'ring', ring });
     this.#ring = ring;
     const keys = this.#keys.setRing(ring);
     if (keys.length > 0) this.#command({ kind: 'keys', keys });

@@ -1,5 +1,5 @@
 import type { HostItem, HostState } from '../../dataplane/host/index.js';
-import { deleteLink, linkNames, openTap } from '../../dataplane/io/index.js';
+import { configureLink, deleteLink, linkNames, openTap } from '../../dataplane/io/index.js';
 import type { KernelPath } from '../../dataplane/kernel/index.js';
 import type { Log } from '../host/log.js';
 import { type Attachment, identityOf } from './attachment.js';
@@ -12,6 +12,8 @@ export class PortLinks {
   readonly #offloads: boolean;
   readonly #log: Log;
   readonly #host: HostState;
+  /** The arguments of `keep`, by id. */
+  readonly #kept = new Map<string, Parameters<PortLinks['keep']>>();
 
   /** @param offloads Whether the packet driver supports segmentation offload. */
   constructor(
@@ -53,6 +55,7 @@ export class PortLinks {
   keep(attachment: Attachment, recreate: () => Promise<boolean>): void {
     const { saved, netns, mtuBytes } = attachment;
     const { ifname: link, mac, addresses } = saved;
+    this.#kept.set(saved.id, [attachment, recreate]);
     const items: HostItem[] = this.#kernel?.portItems(saved.id, recreate) ?? [];
     if (netns === undefined)
       items.push(
@@ -60,6 +63,17 @@ export class PortLinks {
         ...addresses.map((cidr) => ({ kind: 'address', link, cidr }) as const),
       );
     if (items.length > 0) void this.#host.want(ownerOf(attachment), items);
+  }
+
+  /** Never rejects. */
+  async setMtu(id: string, mtuBytes: number): Promise<void> {
+    const [attachment, recreate] = this.#kept.get(id) ?? [];
+    if (attachment === undefined || recreate === undefined) return;
+    // First, or the host's state would restore the old MTU.
+    this.keep({ ...attachment, mtuBytes }, recreate);
+    await configureLink(attachment.netns, { name: attachment.saved.ifname, mtuBytes }).catch(
+      ({ message }: Error) => this.#log.warn({ attachment: id, error: message }, 'MTU not changed'),
+    );
   }
 
   /** Creates the links again that were deleted. @returns The descriptor of the TAP, if that is new. */
@@ -81,6 +95,7 @@ export class PortLinks {
   async delete(attachment: Attachment): Promise<void> {
     const { saved, netns, assigned } = attachment;
     this.#host.release(ownerOf(attachment));
+    this.#kept.delete(saved.id);
     const report = (error: unknown) =>
       this.#log.debug(
         { attachment: saved.id, error: (error as Error).message },

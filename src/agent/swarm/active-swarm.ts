@@ -12,7 +12,11 @@ import {
   stopAcceptingReplies,
 } from '../../dataplane/host/index.js';
 import { listeningPorts, openTcpClientInNetns } from '../../dataplane/io/index.js';
-import { deriveIdentityMac, type EndpointRecord } from '../../dataplane/overlay/index.js';
+import {
+  deriveIdentityMac,
+  type EndpointRecord,
+  segmentMtuBytes,
+} from '../../dataplane/overlay/index.js';
 import { balanceOfLabels } from '../../dataplane/services/index.js';
 import { Gossip } from '../../gossip/index.js';
 import { isRoutableIpv6 } from '../host/addresses.js';
@@ -46,6 +50,7 @@ import type { Runtimes } from '../tasks/runtimes.js';
 import { NodeChecks } from '../tasks/task-checks.js';
 import { RECORD_HEAD_START_MS, TaskInterfaces } from '../tasks/task-interfaces.js';
 import { createEgress, reservedPorts } from './egress.js';
+import { EncryptionReport } from './encryption-report.js';
 import { FloodWarnings } from './flood-warnings.js';
 import { GossipSync } from './gossip-sync.js';
 import { InheritedView } from './inherited-view.js';
@@ -97,6 +102,7 @@ export class ActiveSwarm {
   readonly host: HostState;
   readonly egressTasks: EgressTasks;
   readonly floods: FloodWarnings;
+  readonly encryption: EncryptionReport;
   readonly acknowledgements: NodeAcknowledgements;
   readonly routes: LocalRoutes;
   readonly checks: NodeChecks;
@@ -145,6 +151,17 @@ export class ActiveSwarm {
         this.#usable([])
           .then(() => proxy.flush())
           .then(() => proxy.applied()),
+    });
+    this.encryption = new EncryptionReport({
+      session,
+      log,
+      canEncrypt: dataplane.canEncrypt,
+      staticVteps: config.staticVteps,
+      cluster: () => this.#assignments.cluster,
+      apply: async () => {
+        this.#tables.publish();
+        await Promise.all([dataplane.applied(), this.attachments.lowerMtus()]);
+      },
     });
     this.floods = new FloodWarnings(log);
     dataplane.onFloodLimited((vni, limit) => {
@@ -198,6 +215,10 @@ export class ActiveSwarm {
       network: (reference) => {
         const network = findNetwork(this.#assignments.networks, reference);
         return network && attachableNetwork(network, this.underlay, dataplane.canEncrypt);
+      },
+      mtuBytes: (id) => {
+        const network = findNetwork(this.#assignments.networks, id);
+        return network && segmentMtuBytes(network, this.underlay.mtuBytes, this.underlay.family);
       },
       allocate: (request) => session.attach(request),
       release: (id) => session.detach(id),
@@ -335,6 +356,7 @@ export class ActiveSwarm {
       .catch(({ message }: Error) => log.warn({ error: message }, 'egress rules not updated'));
     await swarm.attachments.restore();
     swarm.#openTasks();
+    swarm.encryption.start();
     dataplane.kernel?.settleWhen(() => swarm.#areTablesComplete());
     return swarm;
   }
@@ -428,6 +450,7 @@ export class ActiveSwarm {
   async #stop(forget: boolean): Promise<void> {
     if (this.#isClosed) return;
     this.#isStopping = true;
+    this.encryption.close();
     for (const unsubscribe of this.#unsubscribe) unsubscribe();
     if (!forget) this.dataplane.kernel?.freeze();
     this.host.stop();
@@ -476,6 +499,7 @@ export class ActiveSwarm {
     if (nodes !== assignments.nodes) this.paths.schedule();
     this.#subscriptions.update();
     this.dataplane.setRing(assignments.gossipKeys);
+    this.encryption.update();
     this.egress.reservePorts(reservedPorts(assignments, this.#options.config.gossipPort));
     if (networks !== assignments.networks)
       void this.attachments.reconcile(({ saved }) =>

@@ -1,3 +1,4 @@
+import { sendsEncrypted } from '../../base/encryption.js';
 import { SwarmError } from '../../base/swarm-error.js';
 import type { NetworkObject } from '../../base/swarm-model.js';
 import type { Assignments } from '../../control/index.js';
@@ -47,8 +48,8 @@ export function attachableNetwork(
       `the underlay's MTU of ${underlay.mtuBytes} bytes is too small for an overlay: raise it`,
     );
   }
-  const { id, vni, subnets, spec, isSealed } = network;
-  if (isSealed === true && !canEncrypt) {
+  const { id, vni, subnets, spec } = network;
+  if (sendsEncrypted(network) && !canEncrypt) {
     throw new SwarmError(
       { code: 'SWARM_UNSUPPORTED' },
       `network ${spec.name} is encrypted, which this node's packet driver does not support: use --data-path-driver portable`,

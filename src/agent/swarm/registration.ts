@@ -2,7 +2,7 @@ import { SUPPORTED_LEVEL } from '../../base/feature-level.js';
 import { RUNTIME_PLUGIN } from '../../base/host-image.js';
 import { FULL_VERSION } from '../../base/io/build-info.js';
 import { LINK_PROFILE_LABEL } from '../../base/link-profile.js';
-import type { NodeAvailability } from '../../base/swarm-model.js';
+import type { NodeAvailability, NodeEncryption } from '../../base/swarm-model.js';
 import type { NodeRegistration } from '../../control/index.js';
 import type { Runtime, RuntimeDescription } from '../../runtime/index.js';
 import type { NodeAddresses } from '../host/addresses.js';
@@ -19,7 +19,10 @@ interface NodeRuntimes {
 /** The description that this node sends to the managers. */
 export function registrationOf(
   config: AgentConfig,
-  facts: StaticFacts & { readonly routes: readonly string[] },
+  facts: StaticFacts & {
+    readonly routes: readonly string[];
+    readonly encryption?: NodeEncryption | undefined;
+  },
   runtimes: NodeRuntimes,
   addresses: NodeAddresses,
   availability: NodeAvailability,
@@ -36,6 +39,7 @@ export function registrationOf(
       engineVersion: FULL_VERSION,
       featureLevel: SUPPORTED_LEVEL,
       routes: facts.routes,
+      ...(facts.encryption && { encryption: facts.encryption }),
       engineLabels: Object.assign(
         {},
         ...runtimes.descriptions.map(({ labels }) => labels),

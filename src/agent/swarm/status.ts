@@ -1,4 +1,5 @@
 import type { HostAnswer, LocalSwarm } from '../../api/index.js';
+import { readEncryption } from '../../base/encryption.js';
 import { levelOf, SUPPORTED_LEVEL } from '../../base/feature-level.js';
 import { formatHostPort } from '../../base/host-port.js';
 import { FULL_VERSION } from '../../base/io/build-info.js';
@@ -6,6 +7,7 @@ import type { Manager } from '../../control/index.js';
 import { tablesDigest } from '../../dataplane/overlay/index.js';
 import type { ActiveSwarm } from './active-swarm.js';
 import { egressConflict } from './egress.js';
+import { obstacleWarnings, plainPathWarnings } from './encryption-warnings.js';
 
 /** The part of `docker info` about the swarm, on a node that is in none. */
 export const NO_SWARM = {
@@ -27,6 +29,7 @@ export function describeSwarm(swarm: ActiveSwarm, nodeAddress: string): LocalSwa
     nodeAddress,
     error: '',
     controlAvailable: manager !== undefined,
+    ...(assignments.cluster.requiresEncryption && { requiresEncryption: true }),
     remoteManagers: addresses.map((address, i) => ({
       nodeId: ids[i] ?? '',
       address: formatHostPort(address),
@@ -43,17 +46,8 @@ export function describeSwarm(swarm: ActiveSwarm, nodeAddress: string): LocalSwa
 }
 
 /** Problems that need an operator, each with its remedy; also printed by `docker info`. */
-export function warningsOf({
-  session,
-  manager,
-  routes,
-  tasks,
-  host,
-  egress,
-  assignments,
-  floods,
-  ingress,
-}: ActiveSwarm): string[] {
+export function warningsOf(swarm: ActiveSwarm): string[] {
+  const { session, manager, routes, tasks, host, egress, assignments, floods, ingress } = swarm;
   return [
     session.clock.problem ?? [],
     manager?.subnetConflicts() ?? routes.conflicts(),
@@ -62,6 +56,8 @@ export function warningsOf({
     egressConflict(egress, assignments, routes.routes) ?? [],
     floods.problems(),
     ingress.warnings(),
+    obstacleWarnings(swarm),
+    plainPathWarnings(swarm),
   ].flat();
 }
 
@@ -102,6 +98,9 @@ export function describeDataPath(
       }),
       underlayMtuBytes: underlay.mtuBytes,
     },
+    encryption: manager?.encryption() ?? {
+      required: assignments.cluster.requiresEncryption === true,
+    },
     members: gossip.members(),
     paths: swarm.paths.list(),
     ...(manager && { raft: describeRaft(manager) }),
@@ -109,6 +108,7 @@ export function describeDataPath(
       id: network.id,
       name: network.spec.name,
       vni: network.vni,
+      encryption: readEncryption(network),
       subnets: network.subnets.map((s) => s.subnet),
       subscribed: gossip.records.isSubscribed(network.id),
       endpoints: tables.segments.get(network.vni)?.fdb.size ?? 0,

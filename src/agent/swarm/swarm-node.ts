@@ -451,6 +451,7 @@ export class SwarmNode {
       ...facts,
       labels: { ...facts.labels, ...Object.fromEntries(groups), ...this.active?.paths.labels },
       routes: underlayRoutes(this.#options.state),
+      encryption: this.active?.encryption.value,
     };
     return registrationOf(config, grouped, runtimes, addresses, availability);
   }

@@ -1,3 +1,4 @@
+import type { EncryptionRequest, EncryptionStatus } from '../../base/encryption.js';
 import type { ServiceObject, ServiceSpec, TaskObject } from '../../base/service-model.js';
 import type {
   ClusterSpec,
@@ -42,6 +43,9 @@ export interface SwarmManager {
   /** Gives the ingress network a subnet without such an overlap. */
   moveIngress(): Promise<NetworkObject>;
   removeNetwork(id: string): Promise<void>;
+  encryption(): EncryptionStatus;
+  /** Resolves when the switch has begun. */
+  updateEncryption(request: EncryptionRequest): Promise<void>;
 
   secrets(): readonly SecretObject[];
   /** @param data Base64. @returns The id. */

@@ -1,3 +1,4 @@
+import { ENCRYPTION_OPTION, readEncryption } from '../../base/encryption.js';
 import { type ServiceObject, type TaskObject, taskName } from '../../base/service-model.js';
 import type { AttachmentObject, NetworkObject, NodeView } from '../../base/swarm-model.js';
 import type { LocalAttachment } from './records.js';
@@ -32,6 +33,14 @@ export function byFamily(addresses: readonly string[]): readonly (string | undef
 
 const bare = (address: string | undefined) => address?.split('/', 1)[0] ?? '';
 
+/** Shows an encryption that the swarm has given the network. `encrypted` appears only once it is complete. */
+function encryptionOptions(network: NetworkObject): Record<string, string> {
+  const state = readEncryption(network);
+  const isOwn = !network.encryptionPhase && network.spec.driverOptions['encrypted'] !== undefined;
+  if (state === 'off' || isOwn) return {};
+  return { ...(state === 'on' && { encrypted: '' }), [ENCRYPTION_OPTION]: state };
+}
+
 /** An entry of `GET /networks`. */
 export function networkJson(network: NetworkObject) {
   const { spec } = network;
@@ -58,7 +67,11 @@ export function networkJson(network: NetworkObject) {
     ConfigFrom: { Network: '' },
     ConfigOnly: false,
     Containers: null as Record<string, unknown> | null,
-    Options: { ...spec.driverOptions, [VNI_OPTION]: String(network.vni) },
+    Options: {
+      ...spec.driverOptions,
+      ...encryptionOptions(network),
+      [VNI_OPTION]: String(network.vni),
+    },
     Labels: spec.labels,
   };
 }

@@ -49,6 +49,7 @@ export interface LocalSwarm {
   readonly error: string;
   /** This node is a manager. */
   readonly controlAvailable: boolean;
+  readonly requiresEncryption?: boolean;
   /** This node is a manager that cannot serve requests yet. */
   readonly isManagerStarting?: boolean;
   /** `address`: `host:port` of the manager's control port. */

@@ -1,4 +1,5 @@
 import * as z from 'zod';
+import type { EncryptionRequest } from '../../base/encryption.js';
 import { badRequest } from './errors.js';
 import { flag, read } from './fields.js';
 import type {
@@ -45,6 +46,15 @@ export function readPath(body: unknown): string {
 
 export function readRecover(body: unknown): RecoverRequest {
   return read(z.object({ force: flag }), body);
+}
+
+const encryptionBody = z.object({
+  required: z.boolean().exactOptional(),
+  networks: z.array(z.string().max(255)).max(4_096).default([]),
+});
+
+export function readEncryptionRequest(body: unknown): EncryptionRequest {
+  return read(encryptionBody, body);
 }
 
 const CERTIFICATE_DAYS_MAX = 3_650;

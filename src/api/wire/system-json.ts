@@ -80,6 +80,7 @@ export function infoJson(
         : [['Data Path Reason', facts.dataPathDriver.reason]]),
       ['Ingress Driver', facts.ingressDriver.name],
       ['Ingress Reason', facts.ingressDriver.reason],
+      ...(local.requiresEncryption ? [['Network Encryption', 'required']] : []),
     ],
     Plugins: { Volume: [], Network: ['overlay'], Authorization: null, Log: [] },
     MemoryLimit: true,

@@ -1,5 +1,6 @@
 // Changes of the file that a deployment cannot apply, because networks and volumes stay as they were created.
 import ipaddr from 'ipaddr.js';
+import { ENCRYPTION_OPTION } from '../../base/encryption.js';
 import { NAMESPACE_LABEL } from '../../base/service-model.js';
 import {
   containerOf,
@@ -57,7 +58,9 @@ export function networkWarnings(stack: Stack, present: readonly object[]): strin
     const network = byName.get(name);
     if (external || network === undefined) return [];
     const [wanted, actual] = [settingsOf(body), settingsOf(network)];
+    const bySwarm = `driver_opts.${ENCRYPTION_OPTION}`;
     const isAutomatic = (key: string) =>
+      (actual[bySwarm] !== undefined && (key === bySwarm || key === 'encrypted')) ||
       (key === 'enable_ipv6' && body['EnableIPv6'] === undefined) ||
       (key === `driver_opts.${VNI_OPTION}` && wanted[key] === undefined);
     const addresses = new Set(addressesOf(network));

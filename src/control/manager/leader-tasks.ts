@@ -9,7 +9,9 @@ import { type Member, RaftError } from '../raft/index.js';
 import {
   type CommandBody,
   clusterLevel,
+  isKeyStepDue,
   levelRefusal,
+  networksToAdvance,
   nodesWithoutIngress,
   type ReadonlyState,
   shouldMoveIngress,
@@ -29,8 +31,8 @@ const WAKING_TABLES: ReadonlySet<string> = new Set(['node', 'secrets', 'network'
 const SETTLE_MS = 20;
 
 /**
- * Background tasks of the leader: raft membership and roles, key and CA rotation, ingress network,
- * orphaned tasks, feature level, state checks. All are idempotent, so a new leader can repeat them.
+ * Background tasks of the leader: raft membership and roles, key and CA rotation, switches to encryption, ingress
+ * network, orphaned tasks, feature level, state checks. All are idempotent, so a new leader can repeat them.
  */
 export class LeaderTasks {
   readonly #group: ManagerGroup;
@@ -90,6 +92,7 @@ export class LeaderTasks {
       () => this.#settleMembers(),
       () => this.#settleRoles(),
       () => this.#rotateGossipKeys(),
+      () => this.#advanceEncryption(),
       () => this.#finishRotation(),
       () => this.#moveUnusedIngress(),
       () => this.#settleIngress(),
@@ -243,10 +246,32 @@ export class LeaderTasks {
   }
 
   async #rotateGossipKeys(): Promise<void> {
-    const { gossipKeysRotatedAtMs } = this.#group.secrets;
-    if (this.#group.nowMs() < gossipKeysRotatedAtMs + GOSSIP_KEY_LIFE_MS) return;
-    const secret = randomBytes(GOSSIP_KEY_BYTES).toString('base64');
-    await this.#group.propose({ kind: 'gossip_keys_rotate', secret });
+    const { replica, log, secrets } = this.#group;
+    const nowMs = this.#group.nowMs();
+    const newKey = () => randomBytes(GOSSIP_KEY_BYTES).toString('base64');
+    if (secrets.keyReplacement === undefined) {
+      if (nowMs >= secrets.gossipKeysRotatedAtMs + GOSSIP_KEY_LIFE_MS)
+        await this.#group.propose({ kind: 'gossip_keys_rotate', secret: newKey() });
+    } else if (isKeyStepDue(replica.state, nowMs) && !this.#hasRemovedMember()) {
+      await this.#group.propose({ kind: 'gossip_keys_replace', secret: newKey() });
+      if (this.#group.secrets.keyReplacement === undefined)
+        log.info({}, 'keys of removed nodes retired');
+    }
+  }
+
+  /** Such a member would read the new keys in the log. */
+  #hasRemovedMember(): boolean {
+    const { current, state } = this.#group.replica;
+    return current.members.some(({ context }) =>
+      state.row('removed', parseMemberContext(context)?.nodeId ?? ''),
+    );
+  }
+
+  async #advanceEncryption(): Promise<void> {
+    const networks = networksToAdvance(this.#group.replica.state).length;
+    if (networks === 0) return;
+    await this.#group.propose({ kind: 'encryption_advance' });
+    this.#group.log.info({ networks }, 'switch to encryption advanced');
   }
 
   /** Retires the old root CA when all nodes have certificates of the new one. */

@@ -31,6 +31,7 @@ export function dispatchBackend(
       // During a rotation agents trust both root CAs; `cluster.rootCaPem` is only the old one.
       cluster: { ...group.cluster, rootCaPem: trustBundle(group.ca) },
       gossipKeys: group.secrets.gossipKeys,
+      encryptionStep: group.secrets.encryptionStep,
       networks: state.rows('network'),
       nodes: state.rows('node'),
       services: state.rows('service'),

@@ -1,5 +1,6 @@
 import type { TLSSocket } from 'node:tls';
 import * as z from 'zod';
+import type { EncryptionRequest, EncryptionStatus } from '../../base/encryption.js';
 import { SUPPORTED_LEVEL } from '../../base/feature-level.js';
 import { formatHostPort } from '../../base/host-port.js';
 import { addHousekeeping } from '../../base/io/housekeeping.js';
@@ -65,6 +66,7 @@ import {
   addressShortage,
   type ChangeListener,
   type CommandBody,
+  describeEncryption,
   findNetwork,
   type HistoryEntry,
   levelObstacles,
@@ -398,6 +400,15 @@ export class Manager {
   async createNetwork(spec: NetworkSpec): Promise<NetworkObject> {
     const id = await this.#propose({ kind: 'network_create', id: newId<NetworkId>(), spec });
     return findNetwork(this.#state, id);
+  }
+
+  encryption(): EncryptionStatus {
+    return describeEncryption(this.#state);
+  }
+
+  /** Resolves when the switch has begun. @throws SwarmError `SWARM_NOT_FOUND`, `SWARM_PRECONDITION`. */
+  async updateEncryption(request: EncryptionRequest): Promise<void> {
+    await this.#propose({ kind: 'encryption_update', ...request });
   }
 
   /** @throws SwarmError as `moveIngress` of the store. */

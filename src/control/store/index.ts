@@ -11,7 +11,9 @@ export type {
 } from './core/command.js';
 export { isCommand } from './core/decide.js';
 export { checkClusterSpec } from './core/decide-cluster.js';
+export { describeEncryption, networksToAdvance } from './core/decide-encryption.js';
 export { nodesWithoutIngress } from './core/decide-ingress.js';
+export { isKeyStepDue } from './core/decide-keys.js';
 export { findNetwork } from './core/decide-network.js';
 export { isNewStatus } from './core/decide-task.js';
 export type { HistoryEntry, HistoryObjectKind } from './core/history.js';

@@ -13,7 +13,7 @@ import type {
   NodeRole,
   NodeState,
 } from '../../base/swarm-model.js';
-import { ROUTES_MAX } from '../../base/swarm-model.js';
+import { ENCRYPTION_PHASES, ROUTES_MAX } from '../../base/swarm-model.js';
 import { withFallback } from './newer.js';
 
 /** Largest text field accepted from a peer. */
@@ -92,6 +92,13 @@ export const registrationSchema: z.ZodType<NodeRegistration> = z.object({
     engineVersion: textSchema,
     featureLevel: z.int().min(1).exactOptional(),
     routes: z.array(z.string().max(64)).max(ROUTES_MAX).exactOptional(),
+    encryption: z
+      .object({
+        step: z.int().min(0).exactOptional(),
+        isUnsupported: z.literal(true).exactOptional(),
+        staticVnis: z.array(z.int()).max(LIST_ENTRIES_MAX).exactOptional(),
+      })
+      .exactOptional(),
     engineLabels: labelsSchema,
     plugins: z.array(z.object({ type: textSchema, name: textSchema })).max(LIST_ENTRIES_MAX),
   }),
@@ -139,6 +146,7 @@ export const networkSchema: z.ZodType<NetworkObject> = z.object({
   ),
   mtuBytes: z.int().exactOptional(),
   isSealed: z.literal(true).exactOptional(),
+  encryptionPhase: z.enum(ENCRYPTION_PHASES).exactOptional(),
 });
 
 /** An attachment with the key of its request. */

@@ -17,6 +17,7 @@ import type { SwarmManager } from '../../core/swarm-manager.js';
 import { badRequest } from '../../wire/errors.js';
 import { networkInspectJson, networkJson, predefinedNetworkJson } from '../../wire/network-json.js';
 import { readNetworkSpec } from '../../wire/network-requests.js';
+import { readEncryptionRequest } from '../../wire/shoal-requests.js';
 import { type Call, empty, json, type Reply, type Route, readingSwarm } from '../call.js';
 import { parseTimeMs } from '../time-parameter.js';
 
@@ -91,7 +92,22 @@ export function networkRoutes(backend: Backend): Route[] {
         return json({ id, subnets: subnets.map(({ subnet }) => subnet) });
       },
     },
+    {
+      method: 'POST',
+      path: '/shoal/v1/encryption',
+      handle: async (call) => {
+        const request = readEncryptionRequest(await call.body());
+        const manager = requireManager(backend);
+        await manager.updateEncryption(request);
+        return json(manager.encryption());
+      },
+    },
     ...readingSwarm([
+      {
+        method: 'GET',
+        path: '/shoal/v1/encryption',
+        handle: () => json(requireManager(backend).encryption()),
+      },
       {
         method: 'GET',
         path: '/networks',

@@ -43,6 +43,7 @@ export interface AssignmentsSource {
   readonly leader?: NodeId | undefined;
   readonly cluster: ClusterObject;
   readonly gossipKeys: readonly GossipKeyText[];
+  readonly encryptionStep?: number | undefined;
   readonly networks: Iterable<NetworkObject>;
   readonly nodes: Iterable<NodeObject>;
   readonly services: Iterable<ServiceObject>;
@@ -119,7 +120,8 @@ export function projectShared(
   before?: SharedAssignments,
 ): SharedAssignments {
   const nodes = [...source.nodes];
-  const { id, dataPathPort, rootCaPem, spec } = source.cluster;
+  const { id, dataPathPort, rootCaPem, spec, requiresEncryption } = source.cluster;
+  const { encryptionStep } = source;
   const managerAt = ({ manager }: NodeObject) => manager && parseHostPort(manager.address);
   const leader = nodes.find((node) => node.id === source.leader);
   const leaderAddress = leader && managerAt(leader);
@@ -136,6 +138,8 @@ export function projectShared(
       featureLevel: levelOf(source.cluster),
       savesSecrets: secretStorage === 'disk',
       ...(reservedSubnets && { reservedSubnets }),
+      ...(requiresEncryption && { requiresEncryption }),
+      ...(encryptionStep !== undefined && { encryptionStep }),
       rootCaPem,
       heartbeatMs: spec.dispatcherHeartbeatMs,
       managers: nodes.flatMap((node) => managerAt(node) ?? []),

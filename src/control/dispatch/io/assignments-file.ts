@@ -53,6 +53,7 @@ export class AssignmentsFile {
   readonly #cipher: SecretCipher;
   #next: SavedAssignments | undefined;
   #writing: Promise<void> | undefined;
+  #failed: SavedAssignments | undefined;
 
   /** @param seed The node's private key. */
   constructor(dataDir: string, seed: Uint8Array, log: Logger) {
@@ -94,6 +95,13 @@ export class AssignmentsFile {
     await this.#writing;
   }
 
+  /** Waits for the writes so far, and repeats the last one if it had failed. @returns Whether it has succeeded. */
+  async sync(): Promise<boolean> {
+    if (this.#failed !== undefined && this.#writing === undefined) this.write(this.#failed);
+    await this.#writing;
+    return this.#failed === undefined;
+  }
+
   #encrypt({ secrets, cluster }: AssignmentTables): string[] {
     return [...secrets.values()]
       .filter(
@@ -122,7 +130,9 @@ export class AssignmentsFile {
       try {
         await makePrivateFolder(this.#dataDir);
         await writeFileAtomic(this.#path, text);
+        this.#failed = undefined;
       } catch (error) {
+        this.#failed = { tables, manager };
         this.#log.warn({ file: this.#path, err: error }, 'saving assignments failed');
       }
     }

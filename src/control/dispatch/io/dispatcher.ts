@@ -485,8 +485,10 @@ export class Dispatcher {
   #open(session: AgentSession, { era, version }: Extract<AgentMessage, { kind: 'hello' }>): void {
     const { nodeId, number, channel } = session;
     if (session.sentShared !== undefined || this.#closed || channel.closed) return;
-    if (number < this.#latestNumberOf(nodeId)) {
-      this.#reject(session, 'replaced');
+    // A node that was removed since its hello must not get the keys that follow.
+    const isRemoved = this.#backend.isRemoved?.(nodeId) === true;
+    if (isRemoved || number < this.#latestNumberOf(nodeId)) {
+      this.#reject(session, isRemoved ? 'removed' : 'replaced');
       return;
     }
     const former = this.#sessions.get(nodeId);

@@ -299,6 +299,11 @@ export class Session {
     }
   }
 
+  /** Resolves to true when the present assignments, or later ones, are on disk; to false if they cannot be written. */
+  saved(): Promise<boolean> {
+    return this.#end === undefined ? this.#file.sync() : Promise.resolve(false);
+  }
+
   /** Sends the node's current description and addresses. */
   refreshRegistration(): void {
     this.#isRegistrationDue = !this.#isOpen;

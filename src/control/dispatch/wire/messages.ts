@@ -86,6 +86,9 @@ export interface ClusterFacts {
   readonly savesSecrets?: boolean;
   /** The value of the label `shoal.reserved-subnets`. */
   readonly reservedSubnets?: readonly string[];
+  readonly requiresEncryption?: boolean;
+  /** The node reports this number when it has applied and saved the keys and networks that came with it. */
+  readonly encryptionStep?: number;
   readonly heartbeatMs: number;
   readonly rootCaPem: string;
   readonly managers: readonly ControlAddress[];
@@ -255,6 +258,8 @@ const changeSchema: z.ZodType<AssignmentsChange> = z.object({
       dataPathPort: portSchema,
       featureLevel: z.int().min(1).exactOptional(),
       reservedSubnets: z.array(z.string()).exactOptional(),
+      requiresEncryption: z.boolean().exactOptional(),
+      encryptionStep: versionSchema.exactOptional(),
       savesSecrets: z.boolean().exactOptional(),
       heartbeatMs: z.number().positive(),
       rootCaPem: z.string(),

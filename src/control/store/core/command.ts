@@ -1,3 +1,4 @@
+import type { EncryptionRequest } from '../../../base/encryption.js';
 import type {
   NewTask,
   ServiceSpec,
@@ -97,6 +98,12 @@ export type CommandBody =
    * next rotation.
    */
   | { readonly kind: 'gossip_keys_rotate'; readonly secret: string }
+  /** Takes the next step of `ClusterSecrets.keyReplacement`, if it is due. `secret` is a new key. */
+  | { readonly kind: 'gossip_keys_replace'; readonly secret: string }
+  /** Starts to switch networks to encryption, and sets whether the swarm requires it. */
+  | ({ readonly kind: 'encryption_update' } & EncryptionRequest)
+  /** Moves each switch to its next phase, if the nodes have confirmed the present one. */
+  | { readonly kind: 'encryption_advance' }
   /** Idempotent: returns the existing node with the same peer id. */
   | { readonly kind: 'node_create'; readonly node: Omit<NodeObject, keyof ObjectMeta> }
   | {

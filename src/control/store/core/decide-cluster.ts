@@ -1,6 +1,5 @@
 import { assert } from '../../../base/assert.js';
 import type { ClusterObject, ClusterSpec } from '../../../base/swarm-model.js';
-import type { GossipKeyText } from '../../wire/model.js';
 import {
   type CommandOf,
   change,
@@ -103,22 +102,4 @@ export function checkClusterSpec(spec: ClusterSpec): void {
     throw invalid('minimum certificate expiry time must be: 1h0m0s');
   if ((spec.ca?.externalCas.length ?? 0) > 0)
     throw unsupported('certificates by an external CA are not supported: leave it out');
-}
-
-/**
- * Keeps three keys: the announced, the current and the previous encryption key. A key is announced
- * one rotation before it encrypts, so that all nodes have it by then.
- */
-export function rotateGossipKeys(
-  state: ReadonlyState,
-  command: CommandOf<'gossip_keys_rotate'>,
-): Decision {
-  const secrets = secretsOf(state);
-  const announced = secrets.gossipKeys.at(-1);
-  const current = secrets.gossipKeys[0];
-  assert(announced !== undefined && current !== undefined, 'gossip keys exist');
-  const next: GossipKeyText = { id: (announced.id + 1) % 256, secret: command.secret };
-  const gossipKeys = announced === current ? [current, next] : [announced, current, next];
-  const after = { ...secrets, gossipKeys, gossipKeysRotatedAtMs: command.atMs };
-  return { id: ONLY_ROW, changes: [change(state, 'secrets', ONLY_ROW, after)] };
 }

@@ -14,7 +14,7 @@ import {
 } from './decision.js';
 import { clusterLevel } from './level.js';
 import { ATTACHMENTS_PER_NODE_MAX } from './limits.js';
-import { checkNetworkSpec, INGRESS_VNI, lowestFreeVni } from './network-spec.js';
+import { checkNetworkSpec, INGRESS_VNI, lowestFreeVni, OPTION_ENCRYPTED } from './network-spec.js';
 import { exhausted, invalid, notFound, precondition, refuse } from './refuse.js';
 import { underlayBlocks } from './routes.js';
 import { networksOf } from './service-spec.js';
@@ -30,6 +30,9 @@ export function createNetwork(
 ): Decision {
   const { spec } = command;
   const { mtuBytes, vni: wantedVni, isEncrypted } = checkNetworkSpec(spec);
+  const { requiresEncryption } = clusterOf(state);
+  if (requiresEncryption && !isEncrypted && spec.driverOptions[OPTION_ENCRYPTED] !== undefined)
+    throw invalid(`this swarm requires encryption: leave out the option ${OPTION_ENCRYPTED}`);
   const others = [...state.rows('network')];
   if (others.length >= NETWORKS_MAX)
     throw exhausted('network', `the swarm has ${NETWORKS_MAX} networks, and no room for more`);
@@ -47,7 +50,7 @@ export function createNetwork(
     vni: chooseVni(others, spec.ingress, wantedVni),
     subnets: allocateSubnets(spec, poolsOf(state)),
     ...(mtuBytes === undefined ? {} : { mtuBytes }),
-    ...(isEncrypted && { isSealed: isEncrypted }),
+    ...((isEncrypted || requiresEncryption) && { isSealed: true }),
   };
   return { id: network.id, changes: [change(state, 'network', network.id, network)] };
 }

@@ -7,6 +7,7 @@ import {
   type NodeSpec,
 } from '../../../base/swarm-model.js';
 import type { NodeObservation } from './command.js';
+import { startKeyReplacement } from './decide-keys.js';
 import {
   type CommandOf,
   change,
@@ -172,6 +173,7 @@ export function removeNode(state: ReadonlyState, command: CommandOf<'node_remove
       ...orphanTasks(state, node.id, DELETED_TEXT, command.atMs),
       change(state, 'node', node.id, undefined),
       ...rememberRemoved(state, command),
+      ...startKeyReplacement(state, command.atMs),
     ],
   };
 }

@@ -1,8 +1,10 @@
 import { SUPPORTED_LEVEL } from '../../../base/feature-level.js';
 import type { Command, CommandBody, SingleCommand } from './command.js';
 import { createBlob, removeBlob, updateBlob } from './decide-blob.js';
-import { changeCa, createCluster, rotateGossipKeys, updateCluster } from './decide-cluster.js';
+import { changeCa, createCluster, updateCluster } from './decide-cluster.js';
+import { advanceEncryption, updateEncryption } from './decide-encryption.js';
 import { attachNodesToIngress, createIngress } from './decide-ingress.js';
+import { replaceKeys, rotateGossipKeys } from './decide-keys.js';
 import {
   createAttachment,
   createNetwork,
@@ -54,6 +56,9 @@ const DECIDE_BY_KIND: { readonly [Kind in CommandBody['kind']]: Decide<Kind> } =
   ca_rotation_start: changeCa,
   ca_rotation_finish: changeCa,
   gossip_keys_rotate: rotateGossipKeys,
+  gossip_keys_replace: replaceKeys,
+  encryption_update: updateEncryption,
+  encryption_advance: advanceEncryption,
   node_create: createNode,
   node_update: updateNode,
   node_observe: observeNode,

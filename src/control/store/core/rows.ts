@@ -17,6 +17,13 @@ export interface ClusterSecrets {
   /** The first key encrypts, all of them decrypt; the last is the next encryption key. */
   readonly gossipKeys: readonly GossipKeyText[];
   readonly gossipKeysRotatedAtMs: number;
+  /** The store's version at the last change of keys or phases that nodes must confirm. */
+  readonly encryptionStep?: number;
+  /** Present from the removal of a node until the ring has none of the keys that it knows. */
+  readonly keyReplacement?: {
+    readonly phase: 'due' | 'announced' | 'used';
+    readonly sinceMs: number;
+  };
   /** The swarm's own /48 (RFC 4193), for IPv6 subnets. */
   readonly ulaPrefix: string;
   /** Set once an ingress network was created, so that a removed one is not recreated. */

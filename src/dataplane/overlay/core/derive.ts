@@ -1,5 +1,11 @@
 import ipaddr from 'ipaddr.js';
 import { compareText } from '../../../base/collections.js';
+import {
+  type EncryptionFields,
+  isSwitching,
+  readEncryption,
+  sendsEncrypted,
+} from '../../../base/encryption.js';
 import { MULTICAST_OPTION, parseMulticastMbit } from '../../../base/multicast-limit.js';
 import type { BackendState } from '../../services/balance/backend-set.js';
 import { BACKENDS_MAX } from '../../services/balance/backend-set.js';
@@ -33,14 +39,12 @@ import {
   vtepKey,
 } from './tables.js';
 
-export interface OverlayNetwork {
+export interface OverlayNetwork extends EncryptionFields {
   readonly id: string;
   readonly vni: number;
   readonly subnets: readonly { readonly subnet: string }[];
   /** Requested by the user; limited to what the underlay allows. */
   readonly mtuBytes?: number | undefined;
-  /** Encrypted on the underlay. */
-  readonly isSealed?: boolean | undefined;
   readonly spec?: {
     readonly ingress?: boolean | undefined;
     readonly driverOptions?: Readonly<Record<string, string>>;
@@ -141,8 +145,9 @@ export function segmentMtuBytes(
   network: OverlayNetwork,
   underlayMtuBytes: number,
   family: AddressFamily,
+  isEncrypted = readEncryption(network) !== 'off',
 ): number | undefined {
-  const fitting = overlayMtuBytes(underlayMtuBytes, family, network.isSealed === true);
+  const fitting = overlayMtuBytes(underlayMtuBytes, family, isEncrypted);
   if (fitting === undefined) return undefined;
   // IPv6 needs 1,280 bytes (RFC 8200 §5). `dataplane/paths` splits what does not fit the underlay.
   const hasIpv6 = subnetsOf(network).some((subnet) => subnet.includes(':'));
@@ -188,7 +193,10 @@ export function planSegments({
   const plans = new Map<string, SegmentPlan>();
   const vnis = new Set<number>();
   for (const network of [...networks].sort((a, b) => compareText(a.id, b.id))) {
-    const mtuBytes = segmentMtuBytes(network, underlayMtuBytes, family);
+    // Outside clients keep the MSS that they got before a switch, so such a network still carries packets of the plain
+    // MTU. The underlay fragments their datagrams.
+    const wasAlwaysEncrypted = network.isSealed === true && network.encryptionPhase === undefined;
+    const mtuBytes = segmentMtuBytes(network, underlayMtuBytes, family, wasAlwaysEncrypted);
     if (mtuBytes === undefined || vnis.has(network.vni) || vnis.size >= SEGMENTS_MAX) continue;
     vnis.add(network.vni);
     const multicastMbit = parseMulticastMbit(network.spec?.driverOptions?.[MULTICAST_OPTION]);
@@ -196,7 +204,8 @@ export function planSegments({
       vni: network.vni,
       mtuBytes,
       isIngress: network.spec?.ingress === true,
-      isEncrypted: network.isSealed === true,
+      isEncrypted: sendsEncrypted(network),
+      ...(isSwitching(network) && { isSwitching: true }),
       ...(multicastMbit && { multicastMbit }),
       subnets: subnetsOf(network).flatMap((subnet) => parseCidr(subnet) ?? []),
     });
@@ -271,9 +280,13 @@ export interface SegmentPlan {
   readonly mtuBytes: number;
   readonly isIngress: boolean;
   readonly isEncrypted: boolean;
+  readonly isSwitching?: true;
   readonly multicastMbit?: number;
   readonly subnets: readonly [ipaddr.IPv4 | ipaddr.IPv6, number][];
 }
+
+export const needsKeys = (plan: SegmentPlan | undefined): boolean =>
+  plan?.isEncrypted === true || plan?.isSwitching === true;
 
 interface SegmentDraft extends SegmentPlan {
   readonly fdb: Map<Mac, FdbEntry>;
@@ -421,7 +434,7 @@ class Derivation {
       segment.flood.add(key);
       segment.senders.add(vtep.address);
       // If two nodes claim one VTEP, the node with the older endpoint gets it.
-      if (segment.isEncrypted && !this.#encryptedPeers.has(key))
+      if (needsKeys(segment) && !this.#encryptedPeers.has(key))
         this.#encryptedPeers.set(key, claim.owner);
     }
     if (mac === undefined || segment.fdb.has(mac)) {
@@ -549,6 +562,7 @@ class Derivation {
       mtuBytes,
       isIngress,
       isEncrypted,
+      ...(draft.isSwitching && { isSwitching: true }),
       ...(multicastMbit && { multicastMbit }),
       ...rest,
     };

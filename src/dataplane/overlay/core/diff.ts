@@ -87,6 +87,7 @@ export interface SegmentSet {
   readonly mtuBytes: number;
   readonly isIngress: boolean;
   readonly isEncrypted: boolean;
+  readonly isSwitching?: true;
   readonly multicastMbit?: number;
   /** VTEP indexes. */
   readonly floodList: readonly number[];
@@ -151,7 +152,7 @@ type UpdateDraft = {
 
 type SegmentHead = Pick<
   Segment,
-  'mtuBytes' | 'isIngress' | 'isEncrypted' | 'multicastMbit' | 'floodList'
+  'mtuBytes' | 'isIngress' | 'isEncrypted' | 'isSwitching' | 'multicastMbit' | 'floodList'
 >;
 
 interface WrittenSegment extends Segment {
@@ -257,14 +258,16 @@ export class TableWriter {
       return;
     }
     if (before !== undefined && sameHead(before, head)) return;
-    const { mtuBytes, isIngress, isEncrypted, multicastMbit, floodList } = head;
-    // The previous limit must not stay if the new head has none.
-    const { multicastMbit: _, ...entries } = { multicastMbit, ...(before ?? noEntries()) };
+    const { mtuBytes, isIngress, isEncrypted, isSwitching, multicastMbit, floodList } = head;
+    // Optional settings must not stay if the new head lacks them.
+    const previous = { isSwitching, multicastMbit, ...(before ?? noEntries()) };
+    const { isSwitching: _, multicastMbit: __, ...entries } = previous;
     const settings = {
       vni,
       mtuBytes,
       isIngress,
       isEncrypted,
+      ...(isSwitching && { isSwitching }),
       ...(multicastMbit && { multicastMbit }),
     };
     this.#segments.set(vni, { ...entries, ...settings, floodList });
@@ -446,6 +449,7 @@ function sameHead(a: SegmentHead, b: SegmentHead): boolean {
     a.mtuBytes === b.mtuBytes &&
     a.isIngress === b.isIngress &&
     a.isEncrypted === b.isEncrypted &&
+    a.isSwitching === b.isSwitching &&
     a.multicastMbit === b.multicastMbit &&
     sameList(a.floodList, b.floodList)
   );

@@ -5,6 +5,7 @@ import {
   type DeriveStats,
   deriveTables,
   type LocalPort,
+  needsKeys,
   noStats,
   type OverlayInputs,
   type OverlayNetwork,
@@ -250,7 +251,7 @@ export class IncrementalTables {
       if (claim.remote === undefined) continue;
       const { key } = claim.remote;
       this.#byVtep.set(key, claim, isPresent);
-      this.#byEncryptedVtep.set(key, claim, isPresent && segment.plan?.isEncrypted === true);
+      this.#byEncryptedVtep.set(key, claim, isPresent && needsKeys(segment.plan));
       this.#markedVteps.add(key);
     }
   }

@@ -40,6 +40,7 @@ export interface SegmentState {
   mtuBytes: number;
   isIngress: boolean;
   isEncrypted: boolean;
+  isSwitching: boolean;
   multicastMbit: number | undefined;
   /** Services with virtual addresses; if 0, the VIP code is skipped. */
   vipCount: number;
@@ -235,7 +236,7 @@ export class SegmentTable {
   }
 
   #setSegment(
-    { vni, mtuBytes, isIngress, isEncrypted, multicastMbit, floodList }: SegmentSet,
+    { vni, mtuBytes, isIngress, isEncrypted, isSwitching, multicastMbit, floodList }: SegmentSet,
     counters: Float64Array,
     nowMs: number,
   ): boolean {
@@ -244,6 +245,7 @@ export class SegmentTable {
       existing.mtuBytes = mtuBytes;
       existing.isIngress = isIngress;
       existing.isEncrypted = isEncrypted;
+      existing.isSwitching = isSwitching === true;
       // A new network can take the VNI of a removed one within one update.
       if (existing.multicastMbit !== multicastMbit)
         existing.floodLimiter = new FloodLimiter(vni, this.#limits, nowMs, multicastMbit);
@@ -267,6 +269,7 @@ export class SegmentTable {
       mtuBytes,
       isIngress,
       isEncrypted,
+      isSwitching: isSwitching === true,
       multicastMbit,
       vipCount: 0,
       floodList: Int32Array.from(floodList),

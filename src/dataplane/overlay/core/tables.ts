@@ -83,8 +83,10 @@ export interface Segment {
   readonly senders: readonly string[];
   /** The ingress network: return paths to clients outside the overlay are learned. */
   readonly isIngress: boolean;
-  /** Datagrams are encrypted on the underlay; others are dropped. */
+  /** Datagrams are sent encrypted. Those of the other kind are dropped, unless `isSwitching`. */
   readonly isEncrypted: boolean;
+  /** Both plain and encrypted datagrams are accepted. */
+  readonly isSwitching?: true;
   /** The limit of broadcast and multicast UDP, if the network sets one. */
   readonly multicastMbit?: number;
   /** By service id. */
@@ -119,7 +121,7 @@ export interface Tables {
   readonly segments: ReadonlyMap<number, Segment>;
   readonly vteps: ReadonlyMap<VtepKey, VtepAddress>;
   readonly ports: ReadonlyMap<string, PortEntry>;
-  /** Node ids of the VTEPs that share an encrypted segment with this node. */
+  /** Node ids of the VTEPs that share an encrypted or switching segment with this node. */
   readonly encryptedPeers: ReadonlyMap<VtepKey, string>;
   /** This node's underlay addresses, sorted; a datagram from one of them is a loop. */
   readonly ownAddresses: readonly string[];

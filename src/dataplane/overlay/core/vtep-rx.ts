@@ -83,7 +83,7 @@ export class VtepRx {
     if (segment === undefined) return;
     // Envelopes are always encrypted, and carry frames from nodes with a larger MTU.
     const isVxlan = flags !== ROW_FROM_ENVELOPE;
-    if (isVxlan && !segment.isEncrypted && keyVtep !== NOT_ENCRYPTED)
+    if (isVxlan && !segment.isEncrypted && keyVtep !== NOT_ENCRYPTED && !segment.isSwitching)
       return counters.drop('seal_unexpected');
 
     const offset = start + VXLAN_HEADER_BYTES;
@@ -165,7 +165,8 @@ export class VtepRx {
     if (segment === undefined) return this.#counters.drop('vni_unknown');
     if (!this.#tables.isSender(segment.slot, a, b, c, d))
       return this.#counters.drop('vtep_unknown');
-    if (segment.isEncrypted && keyVtep === NOT_ENCRYPTED) return this.#counters.drop('unsealed');
+    if (segment.isEncrypted && keyVtep === NOT_ENCRYPTED && !segment.isSwitching)
+      return this.#counters.drop('unsealed');
     this.#vni = vni;
     this.#keyVtep = keyVtep;
     this.#segment = segment;

@@ -202,6 +202,15 @@ export const bodies: Readonly<Record<CommandBody['kind'], fc.Arbitrary<CommandBo
   ingress_move: fc
     .tuple(fc.nat(99), fc.boolean())
     .map(([n, ifUnused]) => ({ kind: 'ingress_move', id: networkId(`m${n}`), ifUnused })),
+  gossip_keys_replace: few.map((n) => ({ kind: 'gossip_keys_replace', secret: `new${n}` })),
+  encryption_update: fc
+    .tuple(maybe(fc.boolean()), fc.array(few, { maxLength: 1 }))
+    .map(([required, named]) => ({
+      kind: 'encryption_update',
+      ...(required !== undefined && { required }),
+      networks: named.map((n) => `net${n}`),
+    })),
+  encryption_advance: fc.constant({ kind: 'encryption_advance' }),
   ingress_attach: fc.constant({ kind: 'ingress_attach' }),
   attachment_create: fc.tuple(fc.nat(12), few, few).map(([n, on, to]) => ({
     kind: 'attachment_create',

@@ -1,0 +1,89 @@
+import { setTimeout as delay } from 'node:timers/promises';
+import { isDeepStrictEqual } from 'node:util';
+import { ENCRYPTION_LEVEL } from '../../base/encryption.js';
+import { levelOf } from '../../base/feature-level.js';
+import type { NodeEncryption } from '../../base/swarm-model.js';
+import type { ClusterFacts, ManagerSession } from '../../control/index.js';
+import type { Log } from '../host/log.js';
+
+const RETRY_MS = 5000;
+
+export interface EncryptionReportOptions {
+  readonly session: Pick<ManagerSession, 'saved' | 'refreshRegistration'>;
+  readonly log: Log;
+  readonly canEncrypt: boolean;
+  readonly staticVteps: readonly { readonly vni: number }[];
+  cluster(): Pick<ClusterFacts, 'featureLevel' | 'encryptionStep'>;
+  /** Resolves when the data path and the interfaces follow the present assignments. */
+  apply(): Promise<void>;
+}
+
+/** Confirms changes of keys and phases to the managers, and names what keeps this node from encrypting. */
+export class EncryptionReport {
+  readonly #options: EncryptionReportOptions;
+  /** What the node cannot do, whatever the step. */
+  readonly obstacles: NodeEncryption;
+  #value: NodeEncryption = {};
+  #state: 'new' | 'idle' | 'busy' | 'closed' = 'new';
+
+  constructor(options: EncryptionReportOptions) {
+    this.#options = options;
+    const staticVnis = [...new Set(options.staticVteps.map(({ vni }) => vni))];
+    this.obstacles = {
+      ...(!options.canEncrypt && { isUnsupported: true }),
+      ...(staticVnis.length > 0 && { staticVnis }),
+    };
+  }
+
+  /** For the node's description. */
+  get value(): NodeEncryption | undefined {
+    return Object.keys(this.#value).length > 0 ? this.#value : undefined;
+  }
+
+  /** Called when the tables have the endpoints of the previous agent. */
+  start(): void {
+    this.#state = 'idle';
+    this.update();
+  }
+
+  /** Called after each change of the assignments. */
+  update(): void {
+    if (this.#state !== 'idle' || isDeepStrictEqual(this.#wanted(), this.#value)) return;
+    this.#state = 'busy';
+    void this.#confirm().then(() => {
+      if (this.#state === 'busy') this.start();
+    });
+  }
+
+  close(): void {
+    this.#state = 'closed';
+  }
+
+  #wanted(): NodeEncryption {
+    const cluster = this.#options.cluster();
+    if (levelOf(cluster) < ENCRYPTION_LEVEL) return {};
+    const { encryptionStep: step } = cluster;
+    return { ...(step !== undefined && { step }), ...this.obstacles };
+  }
+
+  async #confirm(): Promise<void> {
+    const { session, log, apply } = this.#options;
+    // The caller of `start` must first make this report part of the registration.
+    await delay(0);
+    if (this.#state === 'closed') return;
+    const wanted = this.#wanted();
+    try {
+      await apply();
+      // Otherwise the next agent could start with plain text, or with keys that no node accepts.
+      if (!(await session.saved())) throw new Error('the assignments are not saved');
+    } catch (error) {
+      if (this.#state !== 'busy') return;
+      log.warn({ error: (error as Error).message }, 'change of encryption not confirmed: retrying');
+      return delay(RETRY_MS, undefined, { ref: false });
+    }
+    // A stopping agent no longer applies its tables.
+    if (this.#state !== 'busy') return;
+    this.#value = wanted;
+    session.refreshRegistration();
+  }
+}

@@ -1,0 +1,82 @@
+import ipaddr from 'ipaddr.js';
+import {
+  type EncryptionStatus,
+  isSwitching,
+  listNames,
+  sendsEncrypted,
+} from '../../base/encryption.js';
+import { parseHostPort } from '../../base/host-port.js';
+import type { PathStatus } from '../../base/path-status.js';
+import type { NetworkObject, NodeEncryption } from '../../base/swarm-model.js';
+import type { NodeEntry } from '../../control/index.js';
+
+/** The parts of an `ActiveSwarm` that the warnings are made from. */
+export interface EncryptionFacts {
+  readonly assignments: {
+    readonly networks: readonly NetworkObject[];
+    readonly nodes: readonly Pick<NodeEntry, 'hostname' | 'dataPathAddress'>[];
+  };
+  readonly underlay: { readonly address: string };
+  readonly dataplane: {
+    readonly tables: {
+      readonly segments: ReadonlyMap<number, { readonly senders: readonly string[] }>;
+    };
+  };
+  readonly paths: {
+    list(): readonly Pick<PathStatus, 'transport' | 'endpoint'>[];
+    aliases(): ReadonlyMap<string, string>;
+  };
+  readonly manager: { encryption(): Pick<EncryptionStatus, 'pending'> } | undefined;
+  readonly encryption: { readonly obstacles: NodeEncryption };
+}
+
+const isPublic = (address: string) =>
+  ipaddr.isValid(address) && ipaddr.process(address).range() === 'unicast';
+
+/** Names the networks and peers whose plain VXLAN goes to or from a public address. */
+export function plainPathWarnings(facts: EncryptionFacts): string[] {
+  const { assignments, underlay, dataplane, paths } = facts;
+  // All other transports carry envelopes, which are always encrypted.
+  const enveloped = new Set(paths.aliases().keys());
+  for (const { transport, endpoint = '' } of paths.list())
+    if (transport === 'vxlan') enveloped.delete(parseHostPort(endpoint)?.address ?? '');
+  const isOwnPublic = isPublic(underlay.address);
+  const exposed = new Set<string>();
+  const names = assignments.networks.flatMap((network) => {
+    const peers = sendsEncrypted(network)
+      ? []
+      : dataplane.tables.segments.get(network.vni)?.senders;
+    const open = (peers ?? []).filter(
+      (address) => !enveloped.has(address) && (isOwnPublic || isPublic(address)),
+    );
+    for (const address of open) exposed.add(address);
+    return open.length > 0 ? network.spec.name : [];
+  });
+  if (names.length === 0) return [];
+  const hostnames = new Map(assignments.nodes.map((one) => [one.dataPathAddress, one.hostname]));
+  const peers = [...exposed].map((one) => `${hostnames.get(one) ?? 'VTEP'} (${one})`);
+  return [
+    `traffic of ${listNames('network', names)} uses public addresses without encryption, between ${underlay.address} and ${listNames('peer', peers)}: run 'shoal swarm update --require-encryption' on a manager, or give the nodes private data path addresses`,
+  ];
+}
+
+/** Names what a switch waits for, and what this node cannot do on the networks that are encrypted. */
+export function obstacleWarnings({ assignments, encryption, manager }: EncryptionFacts): string[] {
+  const { isUnsupported, staticVnis = [] } = encryption.obstacles;
+  const encrypted = assignments.networks.filter(sendsEncrypted);
+  const named = (networks: readonly NetworkObject[]) =>
+    listNames(
+      'network',
+      networks.map(({ spec }) => spec.name),
+    );
+  const withVteps = encrypted.filter(({ vni }) => staticVnis.includes(vni));
+  return [
+    (assignments.networks.some(isSwitching) && manager?.encryption().pending) || [],
+    isUnsupported && encrypted.length > 0
+      ? `this node cannot use ${named(encrypted)}, because its packet driver has no encryption: start the agent with --data-path-driver portable`
+      : [],
+    withVteps.length > 0
+      ? `the static VTEPs of ${named(withVteps)} are ignored, because they cannot encrypt: remove them from static-vteps`
+      : [],
+  ].flat();
+}

@@ -1,0 +1,54 @@
+import type { NetworkObject } from './swarm-model.js';
+
+/** The driver option by which the API shows an encryption that the network's own options did not ask for. */
+export const ENCRYPTION_OPTION = 'shoal.encryption';
+
+/** The lowest feature level of nodes that confirm changes of encryption. */
+export const ENCRYPTION_LEVEL = 5;
+
+/** The body of `POST /shoal/v1/encryption`. */
+export interface EncryptionRequest {
+  /** Absent: unchanged. */
+  readonly required?: boolean;
+  /** Ids, names or unique prefixes of ids of networks to switch. */
+  readonly networks: readonly string[];
+}
+
+/** The answer of `GET /shoal/v1/encryption`. */
+export interface EncryptionStatus {
+  readonly required: boolean;
+  /** A node was removed, and the others may still accept keys that it knows. */
+  readonly rotatingKeys: boolean;
+  /** One sentence for each thing that a switch waits for, with the remedy. */
+  readonly pending: readonly string[];
+  /** Host names of the nodes that are down and have missed a change. */
+  readonly missedBy: readonly string[];
+}
+
+export type NetworkEncryption = 'off' | 'accepting' | 'sending' | 'on';
+
+/** The fields of a network that decide about its encryption. */
+export type EncryptionFields = {
+  readonly isSealed?: boolean | undefined;
+  readonly encryptionPhase?: NetworkObject['encryptionPhase'] | undefined;
+};
+
+export function readEncryption({ isSealed, encryptionPhase }: EncryptionFields): NetworkEncryption {
+  return isSealed === true || encryptionPhase === 'switched' ? 'on' : (encryptionPhase ?? 'off');
+}
+
+export const sendsEncrypted = (network: EncryptionFields): boolean =>
+  ['sending', 'on'].includes(readEncryption(network));
+
+/** Whether nodes accept both plain and encrypted datagrams. */
+export const isSwitching = (network: EncryptionFields): boolean =>
+  ['accepting', 'sending'].includes(readEncryption(network));
+
+const NAMES_SHOWN_MAX = 5;
+
+/** Returns `node a`, or `nodes a, b and 7 more`. */
+export function listNames(noun: string, names: readonly string[]): string {
+  const shown = names.toSorted().slice(0, NAMES_SHOWN_MAX);
+  const more = names.length > shown.length ? ` and ${names.length - shown.length} more` : '';
+  return `${noun}${names.length === 1 ? '' : 's'} ${shown.join(', ')}${more}`;
+}

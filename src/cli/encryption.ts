@@ -1,0 +1,32 @@
+import { setTimeout as delay } from 'node:timers/promises';
+import { type EncryptionRequest, type EncryptionStatus, listNames } from '../base/encryption.js';
+import { printable } from '../base/printable.js';
+import type { AgentClient } from './client/agent-client.js';
+import { CliError } from './error.js';
+
+const PATH = '/shoal/v1/encryption';
+/** Longer than the default restart grace, after which a node without an agent counts as down. */
+const WAIT_MS_MAX = 90_000;
+const POLL_MS = 100;
+
+/** Starts the switch, and waits until all nodes that are up refuse plain datagrams. */
+export async function updateEncryption(
+  client: AgentClient,
+  request: EncryptionRequest,
+): Promise<void> {
+  let status = (await client.call('POST', PATH, request)) as EncryptionStatus;
+  if (!request.required && request.networks.length === 0) return;
+  for (const endMs = performance.now() + WAIT_MS_MAX; status.pending.length > 0; ) {
+    if (performance.now() > endMs)
+      throw new CliError(
+        { code: 'CLI_UNFINISHED' },
+        `the switch is not complete, and goes on; ${status.pending.join('; ')}`,
+      );
+    await delay(POLL_MS);
+    status = (await client.call('GET', PATH)) as EncryptionStatus;
+  }
+  if (status.missedBy.length > 0)
+    console.error(
+      `WARNING: the switch went on without ${printable(listNames('node', status.missedBy))}: a node that is down may send plain text, which the others drop, until its agent reaches a manager`,
+    );
+}

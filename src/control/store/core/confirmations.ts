@@ -1,0 +1,22 @@
+/** Nodes confirm each change of keys or phases by reporting the swarm's `encryptionStep`. */
+import type { NodeObject } from '../../../base/swarm-model.js';
+import { change, secretsOf } from './decision.js';
+import type { ClusterSecrets } from './rows.js';
+import { type Change, ONLY_ROW, type ReadonlyState } from './state.js';
+
+/** Stores `secrets`, and asks all nodes for a new confirmation. */
+export function nextStep(state: ReadonlyState, secrets: ClusterSecrets = secretsOf(state)): Change {
+  return change(state, 'secrets', ONLY_ROW, { ...secrets, encryptionStep: state.version + 1 });
+}
+
+/** Includes a node whose agent is away for less than its restart grace. */
+export const isUp = ({ state }: NodeObject): boolean => state !== 'down';
+
+/** Includes nodes that are down, and those of older releases, which never confirm. */
+export function unconfirmedNodes(state: ReadonlyState): NodeObject[] {
+  const { encryptionStep } = secretsOf(state);
+  if (encryptionStep === undefined) return [];
+  return [...state.rows('node')].filter(
+    ({ description }) => description.encryption?.step !== encryptionStep,
+  );
+}

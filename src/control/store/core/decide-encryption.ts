@@ -1,0 +1,140 @@
+/** The switch of running networks to encryption, and the swarm's requirement of it. */
+import {
+  ENCRYPTION_LEVEL,
+  type EncryptionStatus,
+  isSwitching,
+  listNames,
+  readEncryption,
+} from '../../../base/encryption.js';
+import { levelOf } from '../../../base/feature-level.js';
+import type { NetworkObject, NodeObject } from '../../../base/swarm-model.js';
+import { isUp, nextStep, unconfirmedNodes } from './confirmations.js';
+import { findNetwork } from './decide-network.js';
+import {
+  type CommandOf,
+  change,
+  clusterOf,
+  type Decision,
+  secretsOf,
+  touched,
+} from './decision.js';
+import { OPTION_ENCRYPTED } from './network-spec.js';
+import { precondition } from './refuse.js';
+import { type Change, ONLY_ROW, type ReadonlyState } from './state.js';
+
+/** The order of rows differs between managers. */
+const byId = <Row extends { readonly id: string }>(rows: Iterable<Row>) =>
+  [...rows].sort((a, b) => (a.id < b.id ? -1 : 1));
+
+const canConfirm = ({ description }: NodeObject) => levelOf(description) >= ENCRYPTION_LEVEL;
+
+/** Why the node would lose traffic if the network were switched. */
+function findObstacle(node: NodeObject, network: NetworkObject): string | undefined {
+  const { hostname, engineVersion, encryption } = node.description;
+  const cause = `network ${network.spec.name} cannot be encrypted, because node ${hostname}`;
+  if (!canConfirm(node))
+    return `${cause} runs ${engineVersion}, which cannot switch a network: upgrade that node`;
+  if (encryption?.isUnsupported)
+    return `${cause} has a packet driver without encryption: start its agent with --data-path-driver portable`;
+  if (encryption?.staticVnis?.includes(network.vni))
+    return `${cause} has a static VTEP in it: remove VNI ${network.vni} from its static-vteps`;
+  return undefined;
+}
+
+/** Returns a function that names the first obstacle to a network's switch, among the nodes that are up. */
+function findObstacles(state: ReadonlyState): (network: NetworkObject) => string | undefined {
+  const suspects = byId(
+    [...state.rows('node')].filter((node) => {
+      const { isUnsupported, staticVnis } = node.description.encryption ?? {};
+      return isUp(node) && (!canConfirm(node) || isUnsupported || staticVnis);
+    }),
+  );
+  return (network) => {
+    const node = suspects.find((one) => findObstacle(one, network));
+    return node && findObstacle(node, network);
+  };
+}
+
+export function updateEncryption(
+  state: ReadonlyState,
+  { required, networks: references, atMs }: CommandOf<'encryption_update'>,
+): Decision {
+  const named = new Set(references.map((ref) => findNetwork(state, ref).id));
+  const plain = byId(state.rows('network')).filter(
+    (network) => readEncryption(network) === 'off' && (required || named.has(network.id)),
+  );
+  const obstacleTo = findObstacles(state);
+  const changes: Change[] = plain.map((network) => {
+    const { id, spec } = network;
+    if (!named.has(id) && spec.driverOptions[OPTION_ENCRYPTED] !== undefined)
+      throw precondition(
+        `network ${spec.name} was created with encryption off: remove it, or add --encrypt-network ${spec.name}`,
+      );
+    const obstacle = obstacleTo(network);
+    if (obstacle !== undefined) throw precondition(obstacle);
+    const after = { ...touched(state, network, atMs), encryptionPhase: 'accepting' } as const;
+    return change(state, 'network', id, after);
+  });
+  if (changes.length > 0) changes.push(nextStep(state));
+  const { requiresEncryption = false, ...cluster } = clusterOf(state);
+  if (required !== undefined && required !== requiresEncryption) {
+    const after = {
+      ...touched(state, cluster, atMs),
+      ...(required && { requiresEncryption: required }),
+    };
+    changes.push(change(state, 'cluster', ONLY_ROW, after));
+  }
+  return { id: cluster.id, changes };
+}
+
+const awaitedNodes = (state: ReadonlyState) =>
+  unconfirmedNodes(state).filter((node) => isUp(node) && canConfirm(node));
+
+/** Once nodes send encrypted datagrams, an obstacle no longer holds a network back: waiting would not help its node. */
+export function networksToAdvance(state: ReadonlyState): NetworkObject[] {
+  const switching = byId([...state.rows('network')].filter(isSwitching));
+  if (switching.length === 0 || awaitedNodes(state).length > 0) return [];
+  const obstacleTo = findObstacles(state);
+  return switching.filter((one) => one.encryptionPhase === 'sending' || !obstacleTo(one));
+}
+
+export function advanceEncryption(
+  state: ReadonlyState,
+  { atMs }: CommandOf<'encryption_advance'>,
+): Decision {
+  const changes = networksToAdvance(state).map((network) =>
+    change(state, 'network', network.id, {
+      ...touched(state, network, atMs),
+      ...(network.encryptionPhase === 'accepting'
+        ? { encryptionPhase: 'sending' }
+        : { encryptionPhase: 'switched', isSealed: true }),
+    }),
+  );
+  return { id: ONLY_ROW, changes: changes.length > 0 ? [...changes, nextStep(state)] : [] };
+}
+
+export function describeEncryption(state: ReadonlyState): EncryptionStatus {
+  const networks = byId(state.rows('network'));
+  const obstacleTo = findObstacles(state);
+  const obstacles = networks.flatMap(
+    (network) => (network.encryptionPhase === 'accepting' && obstacleTo(network)) || [],
+  );
+  const hostnames = (nodes: readonly NodeObject[]) =>
+    nodes.map(({ description }) => description.hostname);
+  const switching = networks.filter(isSwitching).map(({ spec }) => spec.name);
+  const awaited = hostnames(awaitedNodes(state));
+  const subject =
+    switching.length > 0
+      ? `the encryption of ${listNames('network', switching)}`
+      : 'the last change of encryption';
+  const waiting =
+    awaited.length > 0
+      ? `${subject} waits for ${listNames('node', awaited)}: if this lasts, read the log of that agent, or remove its node`
+      : switching.length > obstacles.length && `${subject} is in progress: wait a few seconds`;
+  return {
+    required: clusterOf(state).requiresEncryption === true,
+    rotatingKeys: secretsOf(state).keyReplacement !== undefined,
+    pending: waiting ? [...obstacles, waiting] : obstacles,
+    missedBy: hostnames(unconfirmedNodes(state).filter((node) => !isUp(node))).sort(),
+  };
+}
