@@ -21,6 +21,7 @@ import {
   progress,
   readOptions,
 } from './support/command-line.js';
+import { findOtherBuild, OTHER } from './support/other-build.js';
 import {
   describe,
   type Figures,
@@ -37,7 +38,9 @@ import { pairedRatioOf } from './support/statistics.js';
 import { compileLoad, requireRoot, requireTools } from './support/tools.js';
 
 const PATH_NAMES = Object.keys(PATHS) as PathName[];
-const DEFAULT_PATHS = PATH_NAMES.filter((name) => !name.startsWith('native-'));
+const DEFAULT_PATHS = PATH_NAMES.filter((name) => !/^native-|^other-|-sealed$/.test(name));
+/** The paths that `--other` adds to the default ones. */
+const COMPARED_PATHS = PATH_NAMES.filter((name) => /^other-|-sealed$/.test(name));
 const PARTS = ['connect', 'keep', 'bulk', 'latency', 'udp', 'idle'] as const;
 const WIRES = ['wire', 'pass-through'] as const;
 
@@ -57,8 +60,9 @@ Needs root, ethtool, gcc and every proxy of --paths.
   --latency-seconds N duration of the measurements at a fixed rate (default 6); the p99 of a shorter one depends on
                       single pauses of the machine
   --paths LIST        ${PATH_NAMES.join(',')}
-                      (default: all but native-1, which has one thread, and native-asks, which chooses a backend only
-                      when a connection arrives)
+                      By default all run but these: native-1 has one thread, native-asks chooses a backend only when
+                      a connection arrives, …-sealed has an encrypted network, and other-… is the build of --other.
+  --other DIR         a built checkout of another version; the default paths gain other-… and …-sealed
   --parts LIST        ${PARTS.join(',')} (default: all)
   --wire NAME         wire (default): segmentation offloads off, GRO on, as on NICs;
                       pass-through: super-frames of 64 KiB cross whole
@@ -105,7 +109,8 @@ function readFlags() {
     rounds: { type: 'string', default: '3' },
     seconds: { type: 'string', default: '1.5' },
     'latency-seconds': { type: 'string', default: '6' },
-    paths: { type: 'string', default: DEFAULT_PATHS.join(',') },
+    paths: { type: 'string' },
+    other: { type: 'string' },
     parts: { type: 'string', default: PARTS.join(',') },
     wire: { type: 'string', default: 'wire' },
     rate: { type: 'string', default: '10000' },
@@ -114,13 +119,16 @@ function readFlags() {
     balance: { type: 'string', default: 'rr' },
     'proxy-flag': { type: 'string', multiple: true, default: [] },
   });
+  const defaults = [...DEFAULT_PATHS, ...(values.other === undefined ? [] : COMPARED_PATHS)];
+  const paths = namesOf('paths', values.paths ?? defaults.join(','), PATH_NAMES);
   return {
     json: values.json,
     html: values.html,
     svg: values.svg,
     rounds: countOf('rounds', values.rounds),
     seconds: numberOf('seconds', values.seconds),
-    paths: namesOf('paths', values.paths, PATH_NAMES),
+    paths,
+    other: findOtherBuild(values.other, paths),
     parts: new Set<string>(namesOf('parts', values.parts, PARTS)),
     wire: namesOf('wire', values.wire, WIRES)[0] ?? 'wire',
     rates: {
@@ -155,12 +163,16 @@ function ratiosOf(
 
 /** By `kernel-port / dnat` and the like, for the pairs that were measured. */
 function kernelRatiosOf(figures: ReadonlyMap<string, Figures<Round>>) {
-  const pairs = ['port', 'vip'].flatMap((entry) =>
-    [[`dnat-${entry}`], [`haproxy-${entry}`], ['dnat'], HAPROXY].map(
-      (peers) =>
-        [`kernel-${entry} / ${peers[0]}`, ratiosOf(figures, `kernel-${entry}`, peers)] as const,
-    ),
-  );
+  const pair = (path: string, peers: readonly string[]) =>
+    [`${path} / ${peers[0]}`, ratiosOf(figures, path, peers)] as const;
+  const pairs = ['port', 'vip'].flatMap((entry) => {
+    const [plain, sealed] = [`kernel-${entry}`, `kernel-${entry}-sealed`];
+    const peers = [[`dnat-${entry}`], [`haproxy-${entry}`], ['dnat'], HAPROXY, [OTHER + plain]];
+    return [
+      ...peers.map((each) => pair(plain, each)),
+      ...[plain, OTHER + sealed].map((peer) => pair(sealed, [peer])),
+    ];
+  });
   return Object.fromEntries(pairs.filter(([, ratios]) => Object.keys(ratios).length > 0));
 }
 
@@ -194,6 +206,7 @@ async function main(): Promise<number> {
       wire: options.wire,
       balance: options.balance,
       flags: options.flags,
+      other: options.other,
     };
     for (const [i, name] of options.paths.entries())
       paths.push(await PATHS[name].open(context, FIRST_PORT + i));
@@ -231,6 +244,7 @@ async function main(): Promise<number> {
       seconds: options.seconds,
       rates: options.rates,
       flags: options.flags,
+      other: options.other?.dir,
       units: UNITS,
       ratios,
       kernelRatios,

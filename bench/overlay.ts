@@ -2,6 +2,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
+import { bareCipher } from './overlay/cipher.js';
 import {
   idlePercent,
   LOADS,
@@ -10,14 +11,26 @@ import {
   type Round,
   UNITS,
 } from './overlay/measure.js';
+import { findLosslessRate, MULTICAST_RECEIVERS } from './overlay/multicast.js';
 import { bareVeth, type DataPath, kernelVxlan } from './overlay/paths.js';
+import { summaryOf } from './overlay/ratios.js';
 import {
   SHOAL_PATHS,
   type ShoalOptions,
+  type ShoalPath,
   type ShoalPathName,
   shoalPath,
 } from './overlay/shoal-path.js';
-import { countOf, interruption, namesOf, numberOf, readOptions } from './support/command-line.js';
+import { isVpn, VPNS, vpnPath } from './overlay/vpn-paths.js';
+import {
+  countOf,
+  interruption,
+  namesOf,
+  numberOf,
+  progress,
+  readOptions,
+  refuse,
+} from './support/command-line.js';
 import { findOtherBuild, OTHER } from './support/other-build.js';
 import type { Panel } from './support/plot.js';
 import { processesIn, pssBytesOf } from './support/proc.js';
@@ -33,8 +46,7 @@ import {
   writeReport,
 } from './support/report.js';
 import { run } from './support/run.js';
-import { pairedRatioOf } from './support/statistics.js';
-import { compileLoad, requireRoot, requireTools } from './support/tools.js';
+import { compileLoad, requireRoot, requireTools, type Tool, whyMissing } from './support/tools.js';
 import { addNetns, deleteNetns, type Gro, type WireMode } from './support/wire.js';
 
 const HELP = `shoal bench overlay: the overlay compared with a bare veth and the kernel's vxlan, in one run
@@ -50,12 +62,16 @@ Needs root, iperf3, ethtool and gcc.
   --paths LIST      by default veth,kernel,kernel-path,kernel-path-sealed,native,native-sealed,portable
                     kernel is the kernel's vxlan with bridge and veth; kernel-path is Shoal's eBPF path;
                     a path that ends with -sealed has an encrypted network. Further paths:
-                      nat,nat-sealed      Shoal by the transport udp, as through NAT (needs nft)
-                      relay,relay-sealed  Shoal through a third node without a limit (needs nft)
+                      nat,nat-sealed      Shoal by the transport udp, as through NAT
+                      relay,relay-sealed  Shoal through a third node without a limit
+                      wireguard-go,nebula the programs of these names on the PATH
+                      cipher              Shoal's cipher without I/O, the limit of encrypted TCP
                       other-PATH          one of Shoal's paths with the build of --other
+                    A path whose program is missing is skipped.
   --other DIR       a built checkout of another version; the default paths gain other-kernel-path and
                     other-kernel-path-sealed
-  --loads LIST      tcp,udp,latency,busy,idle (default: all); busy runs beside a busy loop on every core
+  --loads LIST      by default tcp,udp,latency,busy,idle; busy runs beside a busy loop on every core.
+                    multicast searches the highest rate to three nodes without loss, on each of Shoal's direct paths
   --attachments N   namespaces attached at the server's host, up to 1000 (default 1)
   --wires LIST      wire,wire-no-gro,pass-through (default: all)
                       wire          like NICs without tunnel offload: segmentation offloads off, so one frame per
@@ -83,38 +99,17 @@ const DEFAULT_PATHS = [
 ] as const;
 const DEFAULT_OTHER_PATHS = [`${OTHER}kernel-path`, `${OTHER}kernel-path-sealed`];
 const SHOAL_NAMES = Object.keys(SHOAL_PATHS);
-const PATHS = ['veth', 'kernel', ...SHOAL_NAMES, ...SHOAL_NAMES.map((name) => `${OTHER}${name}`)];
+const PATHS = [
+  'veth',
+  'kernel',
+  ...Object.keys(VPNS),
+  'cipher',
+  ...SHOAL_NAMES,
+  ...SHOAL_NAMES.map((name) => `${OTHER}${name}`),
+];
 
-/** Each path with those to which its ratios are reported. */
-const BASELINES: Readonly<Record<string, readonly string[]>> = {
-  'kernel-path': ['kernel'],
-  'kernel-path-sealed': ['kernel', 'native-sealed'],
-  native: ['kernel'],
-  'native-sealed': ['native'],
-  portable: ['kernel'],
-  nat: ['kernel-path-sealed'],
-  'nat-sealed': ['kernel-path-sealed'],
-  relay: ['kernel-path-sealed'],
-  'relay-sealed': ['kernel-path-sealed'],
-} satisfies Record<ShoalPathName, readonly string[]>;
-
-/** Metrics in the JSON's `ratios`. */
-const RATIOS = [
-  'tcp1',
-  'tcp4',
-  'udp64',
-  'udp1400',
-  'echo64',
-  'latencyP50',
-  'latencyP99',
-  'restLatencyP50',
-  'busyTcp1',
-  'busyLatencyP50',
-  'busyLatencyP99',
-  'cpuPerGb',
-] as const satisfies readonly (keyof Round)[];
-
-const LOAD_NAMES = [...(Object.keys(LOADS) as LoadName[]), 'idle' as const];
+const DEFAULT_LOADS = [...(Object.keys(LOADS) as LoadName[]), 'idle' as const];
+const LOAD_NAMES = [...DEFAULT_LOADS, 'multicast' as const];
 const ATTACHMENTS_MAX = 1000;
 /** V8 shrinks the heaps of the agent's threads until then. */
 const SETTLE_MS = 40_000;
@@ -130,7 +125,7 @@ function readFlags() {
     seconds: { type: 'string', default: '2' },
     paths: { type: 'string' },
     other: { type: 'string' },
-    loads: { type: 'string', default: LOAD_NAMES.join(',') },
+    loads: { type: 'string', default: DEFAULT_LOADS.join(',') },
     attachments: { type: 'string', default: '1' },
     wires: { type: 'string', default: Object.keys(WIRES).join(',') },
     'agent-flag': { type: 'string', multiple: true, default: [] },
@@ -154,11 +149,41 @@ function readFlags() {
   };
 }
 
+type Flags = ReturnType<typeof readFlags>;
+
+/** Returns the name of one of Shoal's paths without the mark of the other build. */
+function shoalNameOf(path: string): ShoalPathName | undefined {
+  const name = path.replace(OTHER, '');
+  return Object.hasOwn(SHOAL_PATHS, name) ? (name as ShoalPathName) : undefined;
+}
+
+function transportOf(path: string) {
+  const name = shoalNameOf(path);
+  return name && SHOAL_PATHS[name].transport;
+}
+
+function toolsOf(path: string): readonly Tool[] {
+  if (isVpn(path)) return VPNS[path].tools;
+  if (path === 'cipher') return ['c++'];
+  return (transportOf(path) ?? 'vxlan') === 'vxlan' ? [] : ['nft'];
+}
+
+/** Says why if the path has to be skipped. */
+function canRun(path: string): boolean {
+  const why = whyMissing(toolsOf(path));
+  if (why !== undefined) progress(`the path ${path} is skipped, because ${why}`);
+  return why === undefined;
+}
+
+function openShoal(path: string, prefix: string, options: ShoalOptions): Promise<ShoalPath> {
+  const build = path.startsWith(OTHER) ? options.build : undefined;
+  return shoalPath(prefix, shoalNameOf(path) as ShoalPathName, { ...options, build });
+}
+
 async function openPath(name: string, prefix: string, options: ShoalOptions): Promise<DataPath> {
   if (name === 'veth') return bareVeth(prefix);
   if (name === 'kernel') return kernelVxlan(prefix);
-  const build = name.startsWith(OTHER) ? options.build : undefined;
-  return shoalPath(prefix, name.replace(OTHER, '') as ShoalPathName, { ...options, build });
+  return isVpn(name) ? vpnPath(prefix, name, options.dir) : openShoal(name, prefix, options);
 }
 
 /** Attaches a silent namespace to every path. */
@@ -177,33 +202,35 @@ async function addBystander(paths: readonly DataPath[], netns: string): Promise<
   for (const path of paths) await path.attach?.(netns);
 }
 
-/** Medians of the ratios of two paths in each round. */
-function ratiosOf(
-  figures: ReadonlyMap<string, Figures<Round>>,
-  path: string,
-  baseline: string,
-): Record<string, number> {
-  const ratios: Record<string, number> = {};
-  for (const metric of RATIOS) {
-    const ratio = pairedRatioOf(figures.get(path)?.[metric], figures.get(baseline)?.[metric]);
-    if (ratio !== undefined) ratios[metric] = ratio;
-  }
-  return ratios;
+/** Everything that a run compares. */
+interface Subjects {
+  readonly paths: DataPath[];
+  /** Shoal's paths again with more nodes, for the load `multicast`. */
+  readonly groups: ShoalPath[];
+  readonly ciphers: ReturnType<typeof bareCipher>[];
 }
 
 /** One load after the other, so that the measurements that are compared are seconds apart. */
 async function measureLoads(
-  paths: readonly DataPath[],
+  { paths, groups, ciphers }: Subjects,
   tool: string,
-  { rounds, seconds, loads }: { rounds: number; seconds: number; loads: readonly LoadName[] },
+  { rounds, seconds, loads }: Flags,
   signal: AbortSignal,
   wire: string,
 ): Promise<ReadonlyMap<string, Figures<Round>>> {
   const all = new Map<string, Figures<Round>>();
   for (const load of loads) {
-    const measured = await measureRounds(paths, rounds, signal, `${wire}, ${load}, `, (path) =>
-      measureRound(path, tool, seconds, load),
-    );
+    if (load === 'idle') continue;
+    const label = `${wire}, ${load}, `;
+    const rows = load === 'tcp' ? [...paths, ...ciphers] : paths;
+    const measured =
+      load === 'multicast'
+        ? await measureRounds(groups, rounds, signal, label, async ({ endpoints }) => ({
+            multicast: await findLosslessRate(endpoints, tool, seconds),
+          }))
+        : await measureRounds(rows, rounds, signal, label, async (row) =>
+            'measure' in row ? row.measure(seconds) : measureRound(row, tool, seconds, load),
+          );
     for (const [name, figures] of measured)
       all.set(name, { ...all.get(name), ...figures } as Figures<Round>);
   }
@@ -235,46 +262,59 @@ function workerMemory(paths: readonly DataPath[]): Readonly<Record<string, numbe
 async function main(): Promise<number> {
   const options = readFlags();
   requireRoot();
-  requireTools(['ip', 'bridge', 'nsenter', 'ethtool', 'iperf3', 'cc'], {
-    tools: options.paths.some((name) => /nat\b|relay/.test(name)) ? ['nft'] : [],
-    hint: 'leave out the paths through NAT and relays',
-  });
+  requireTools(['ip', 'bridge', 'nsenter', 'ethtool', 'iperf3', 'cc']);
+  const names = options.paths.filter(canRun);
+  const pathNames = options.loads.some((load) => load !== 'multicast') ? names : [];
+  const groupNames = names.filter(
+    (name) => options.loads.includes('multicast') && transportOf(name) === 'vxlan',
+  );
+  if (pathNames.length + groupNames.length === 0)
+    refuse('no path can run these loads: select others with --paths');
   const tool = compileLoad('udp-load');
   const dir = mkdtempSync(join(tmpdir(), 'shoal-bench-'));
-  const prefix = `shb${process.pid}`;
-  const paths: DataPath[] = [];
+  const prefix = `sb${process.pid}`;
+  const subjects: Subjects = { paths: [], groups: [], ciphers: [] };
+  const { paths, groups, ciphers } = subjects;
   const bystanders: string[] = [];
   const signal = interruption();
   try {
     const shoal = { dir, agentFlags: options.agentFlags, build: options.other };
-    for (const [i, name] of options.paths.entries())
-      if (!signal.aborted) paths.push(await openPath(name, `${prefix}-${i}`, shoal));
+    for (const [i, name] of pathNames.entries())
+      if (name === 'cipher') ciphers.push(bareCipher(dir));
+      else if (!signal.aborted) paths.push(await openPath(name, `${prefix}-${i}`, shoal));
+    const endpoints = 1 + MULTICAST_RECEIVERS;
+    for (const [i, name] of groupNames.entries())
+      if (!signal.aborted)
+        groups.push(await openShoal(name, `${prefix}-m${i}`, { ...shoal, endpoints }));
+    const columns = [...(paths.length > 0 ? paths : groups), ...ciphers];
     while (bystanders.length + 1 < options.attachments && !signal.aborted) {
       const netns = `${prefix}-x${bystanders.length}`;
       bystanders.push(netns);
       await addBystander(paths, netns);
     }
-    const loads = options.loads.filter((name) => name !== 'idle');
     const measureIdle = async (): ReturnType<typeof idleOf> =>
       options.loads.includes('idle') ? idleOf(paths) : {};
     const iperf3 = versionOf('iperf3', '--version');
-    const machine = { ...machineInfo(), ...ownVersions(), iperf3 };
+    const peers = Object.fromEntries(
+      paths.flatMap(({ name, version }) => (version ? [[name, version]] : [])),
+    );
+    const machine = { ...machineInfo(), ...ownVersions(), iperf3, ...peers };
     const { node, commit } = machine;
-    process.stdout.write(`${describe(machine, { node, iperf3, commit })}\n`);
+    process.stdout.write(`${describe(machine, { node, iperf3, ...peers, commit })}\n`);
     const startedIdle = await measureIdle();
     const startedMemory = workerMemory(paths);
     const wires: Record<string, ReturnType<typeof summaryOf>> = {};
     const panels: Panel[] = [];
     for (const wire of options.wires) {
       if (signal.aborted) break;
-      for (const path of paths) path.setWire(WIRES[wire].mode, WIRES[wire].gro);
-      const figures = await measureLoads(paths, tool, { ...options, loads }, signal, wire);
+      for (const path of [...paths, ...groups]) path.setWire(WIRES[wire].mode, WIRES[wire].gro);
+      const figures = await measureLoads(subjects, tool, options, signal, wire);
       process.stdout.write(`\n${wire}:\n`);
-      printFigures(paths, UNITS, figures);
+      printFigures(columns, UNITS, figures);
       wires[wire] = summaryOf(figures);
       for (const [pair, ratios] of Object.entries(wires[wire].pairs))
         process.stdout.write(`${pair}: ${JSON.stringify(ratios)}\n`);
-      for (const panel of panelsOf(paths, UNITS, figures))
+      for (const panel of panelsOf(columns, UNITS, figures))
         panels.push({ ...panel, title: `${wire}: ${panel.title}` });
     }
     const idle = await measureIdle();
@@ -293,6 +333,7 @@ async function main(): Promise<number> {
       seconds,
       attachments,
       agentFlags,
+      other: options.other?.dir,
       units: UNITS,
       // The project's performance goals are stated for `wire`.
       ratios: (wires['wire'] ?? Object.values(wires)[0])?.ratios ?? {},
@@ -307,31 +348,10 @@ async function main(): Promise<number> {
     writeReport(options, report, `Overlay on ${describe(machine, { commit })}`, panels);
     return signal.aborted ? 130 : 0;
   } finally {
-    for (const path of paths) await path.close();
+    for (const path of [...paths, ...groups]) await path.close();
     bystanders.forEach(deleteNetns);
     rmSync(dir, { recursive: true, force: true });
   }
-}
-
-function summaryOf(figures: ReadonlyMap<string, Figures<Round>>) {
-  return {
-    figures: Object.fromEntries(figures),
-    ratios: ratiosOf(figures, 'native', 'kernel'),
-    ratiosKernelPath: ratiosOf(figures, 'kernel-path', 'kernel'),
-    ratiosPortable: ratiosOf(figures, 'portable', 'kernel'),
-    ratiosSealed: ratiosOf(figures, 'native-sealed', 'native'),
-    pairs: pairRatios(figures),
-  };
-}
-
-/** Returns the ratios of the pairs that were measured, by `nat / kernel-path-sealed` and the like. */
-function pairRatios(figures: ReadonlyMap<string, Figures<Round>>) {
-  const pairs = Object.entries(BASELINES).flatMap(([path, baselines]) =>
-    [...baselines, `${OTHER}${path}`].map(
-      (baseline) => [`${path} / ${baseline}`, ratiosOf(figures, path, baseline)] as const,
-    ),
-  );
-  return Object.fromEntries(pairs.filter(([, ratios]) => Object.keys(ratios).length > 0));
 }
 
 process.exitCode = await main();

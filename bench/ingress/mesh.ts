@@ -3,6 +3,8 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { kernelVxlan } from '../overlay/paths.js';
 import { shoalPath } from '../overlay/shoal-path.js';
+import { encryptIngress } from '../support/ingress-network.js';
+import { OTHER } from '../support/other-build.js';
 import { processesIn } from '../support/proc.js';
 import { run, startIn, tryRun, until } from '../support/run.js';
 import { compileLoad } from '../support/tools.js';
@@ -11,7 +13,13 @@ import { startHaproxy } from './haproxy.js';
 import type { PathContext, ProxyPath } from './paths.js';
 
 /** `port`: an outside client connects to the first node. `vip`: a client on the first node's overlay. */
-type Entry = 'port' | 'vip';
+export type Entry = 'port' | 'vip';
+
+export interface MeshVariant {
+  readonly isEncrypted?: boolean;
+  /** Whether the agents are those of `--other`. */
+  readonly isOther?: boolean;
+}
 
 const NODE_ADDRESS = '10.94.0.1';
 const DOCKER_VIP = '10.92.0.100';
@@ -117,14 +125,19 @@ export async function openHaproxyMesh(context: PathContext, port: number): Promi
   };
 }
 
-/** Two agents on the kernel path, and a service with its task on the second. */
+/** Two agents with the kernel driver, and a service with its task on the second. */
 export async function openShoalMesh(
   context: PathContext,
   port: number,
   entry: Entry,
+  { isEncrypted = false, isOther = false }: MeshVariant,
 ): Promise<ProxyPath> {
-  const prefix = `si${process.pid}${entry[0]}`;
-  const overlay = await shoalPath(prefix, 'kernel-path', { dir: context.dir });
+  const prefix = `si${process.pid}-${port}`;
+  const sealed = isEncrypted ? '-sealed' : '';
+  const overlay = await shoalPath(prefix, `kernel-path${sealed}`, {
+    dir: context.dir,
+    build: isOther ? context.other : undefined,
+  });
   const outside = `${prefix}-o`;
   const close = async () => {
     deleteNetns(outside);
@@ -133,6 +146,7 @@ export async function openShoalMesh(
   try {
     overlay.setWire(context.wire, context.wire === 'wire' ? 'on' : 'off');
     addOutsideClient(outside, overlay.clientHost, context);
+    if (isEncrypted && entry === 'port') await encryptIngress(overlay.manager);
     await overlay.manager.call('POST', '/services/create', {
       Name: 'bench',
       Labels: { 'shoal.balance': context.balance },
@@ -158,8 +172,8 @@ export async function openShoalMesh(
       tryRun('nsenter', ...inNetns(target.client, 'timeout', '2', 'bash', '-c', request)),
     );
     return {
-      name: `kernel-${entry}`,
-      title: `shoal, kernel path, ${entry}`,
+      name: `${isOther ? OTHER : ''}kernel-${entry}${sealed}`,
+      title: `${overlay.title}, ${entry}`,
       ...target,
       udp: false,
       pids: processesIn(overlay.hosts),

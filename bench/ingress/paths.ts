@@ -3,13 +3,20 @@ import { availableParallelism } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { proxyThreads } from '../../src/dataplane/services/proxy/index.js';
+import type { Build } from '../support/other-build.js';
 import { childrenOf } from '../support/proc.js';
 import { type Running, run, startIn, tryRun, until } from '../support/run.js';
 import type { Tool } from '../support/tools.js';
 import type { WireMode } from '../support/wire.js';
 import { startHaproxy } from './haproxy.js';
 import type { Hosts } from './hosts.js';
-import { openDnatMesh, openHaproxyMesh, openShoalMesh } from './mesh.js';
+import {
+  type Entry,
+  type MeshVariant,
+  openDnatMesh,
+  openHaproxyMesh,
+  openShoalMesh,
+} from './mesh.js';
 
 /** A path of connections from the client to the backends. */
 export interface ProxyPath {
@@ -40,6 +47,7 @@ export interface PathContext {
   readonly balance: string;
   /** For Shoal's proxy. */
   readonly flags: readonly string[];
+  readonly other: Build | undefined;
 }
 
 interface PathKind {
@@ -58,6 +66,11 @@ const THREADS = `--threads=${proxyThreads(availableParallelism())}`;
 const shoal = (name: string, ...flags: readonly string[]): PathKind => ({
   tools: [],
   open: (context, port) => openShoal(context, port, name, flags),
+});
+
+const mesh = (entry: Entry, variant: MeshVariant = {}): PathKind => ({
+  tools: ['nft'],
+  open: (context, port) => openShoalMesh(context, port, entry, variant),
 });
 
 export const PATHS = {
@@ -86,10 +99,16 @@ export const PATHS = {
   'native-asks': shoal('native-asks', THREADS, '--preselectedMax=0'),
   portable: shoal('portable'),
   'dnat-port': { tools: ['nft'], open: (context, port) => openDnatMesh(context, port, 'port') },
-  'kernel-port': { tools: ['nft'], open: (context, port) => openShoalMesh(context, port, 'port') },
+  'kernel-port': mesh('port'),
   'haproxy-port': { tools: ['nft', 'haproxy'], open: openHaproxyMesh },
   'dnat-vip': { tools: ['nft'], open: (context, port) => openDnatMesh(context, port, 'vip') },
-  'kernel-vip': { tools: ['nft'], open: (context, port) => openShoalMesh(context, port, 'vip') },
+  'kernel-vip': mesh('vip'),
+  'kernel-port-sealed': mesh('port', { isEncrypted: true }),
+  'kernel-vip-sealed': mesh('vip', { isEncrypted: true }),
+  'other-kernel-port': mesh('port', { isOther: true }),
+  'other-kernel-vip': mesh('vip', { isOther: true }),
+  'other-kernel-port-sealed': mesh('port', { isOther: true, isEncrypted: true }),
+  'other-kernel-vip-sealed': mesh('vip', { isOther: true, isEncrypted: true }),
 } as const satisfies Readonly<Record<string, PathKind>>;
 export type PathName = keyof typeof PATHS;
 

@@ -8,6 +8,10 @@
  *                                           keeps OUTSTANDING requests in flight at an echo
  *   udp-load pingpong ADDR PORT SIZE SECONDS GAP_US
  *                                           one request at a time; prints latency percentiles in ns
+ *   udp-load publish GROUP PORT LOCAL SIZE SECONDS RATE
+ *                                           sends RATE packets a second to an IPv4 group from the address LOCAL
+ *   udp-load subscribe GROUP PORT LOCAL SECONDS
+ *                                           counts them as sink does, until they have stopped for 200 ms
  *   udp-load cores SECONDS                  prints the round trip of a cache line between two cores in ns
  *
  * Results are printed as JSON. ADDR may be IPv4 or IPv6. A packet counts as lost after 50 ms.
@@ -34,6 +38,8 @@
 #define SLOT 2048
 #define SAMPLES_MAX (4 * 1000 * 1000)
 #define LOST_NS 50000000ull
+#define SILENCE_NS 200000000ull
+#define TICK_US 1000
 
 static uint8_t bytes[BATCH][SLOT];
 static struct iovec vectors[BATCH];
@@ -126,6 +132,55 @@ static int flood(const char* address, int port, size_t size, double seconds) {
     else if (errno != ENOBUFS && errno != EAGAIN && errno != ECONNREFUSED) die("sendmmsg");
   }
   printf("{\"packets\":%llu}\n", (unsigned long long)packets);
+  return 0;
+}
+
+static struct in_addr parse_address(const char* text) {
+  struct in_addr address;
+  if (inet_pton(AF_INET, text, &address) != 1) die("address");
+  return address;
+}
+
+static int publish(const char* group, int port, const char* local, size_t size, double seconds,
+                   double rate) {
+  int fd = socket(AF_INET, SOCK_DGRAM, 0);
+  struct in_addr from = parse_address(local);
+  struct sockaddr_in to = {AF_INET, htons((uint16_t)port), parse_address(group), {0}};
+  if (fd < 0 || setsockopt(fd, IPPROTO_IP, IP_MULTICAST_IF, &from, sizeof from)) die("socket");
+  if (connect(fd, (struct sockaddr*)&to, sizeof to)) die("connect");
+  uint64_t start = now_ns(), packets = 0;
+  arm(0, size < SLOT ? size : SLOT);
+  for (double elapsed = 0; elapsed < seconds; elapsed = (double)(now_ns() - start) / 1e9) {
+    uint64_t due = (uint64_t)(elapsed * rate) - packets;
+    int n = sendmmsg(fd, messages, (unsigned)(due < BATCH ? due : BATCH), 0);
+    if (n < 0) die("sendmmsg");
+    packets += (uint64_t)n;
+    if (due < BATCH) usleep(TICK_US);
+  }
+  printf("{\"packets\":%llu}\n", (unsigned long long)packets);
+  return 0;
+}
+
+/* Sleeps between batches: a wake-up for each packet would take the processor from the path. */
+static int subscribe(const char* group, int port, const char* local, double seconds) {
+  int fd = any_socket(port);
+  struct ip_mreq request = {parse_address(group), parse_address(local)};
+  if (setsockopt(fd, IPPROTO_IP, IP_ADD_MEMBERSHIP, &request, sizeof request)) die("join");
+  uint64_t end = now_ns() + (uint64_t)(seconds * 1e9), first = 0, last = 0, packets = 0;
+  arm(0, SLOT);
+  while (now_ns() < end) {
+    int n = recvmmsg(fd, messages, BATCH, MSG_DONTWAIT, NULL);
+    if (n > 0) {
+      last = now_ns();
+      if (!first) first = last;
+      packets += (uint64_t)n;
+    } else if (first && now_ns() - last > SILENCE_NS) {
+      break;
+    }
+    if (n < BATCH) usleep(TICK_US);
+  }
+  printf("{\"packets\":%llu,\"spanNs\":%llu}\n", (unsigned long long)packets,
+         (unsigned long long)(last - first));
   return 0;
 }
 
@@ -276,6 +331,11 @@ int main(int argc, char** argv) {
   if (!strcmp(mode, "sink") && argc == 4) return sink(atoi(argv[2]), atof(argv[3]));
   if (!strcmp(mode, "cores") && argc == 3) return cores(atof(argv[2]));
   if (!strcmp(mode, "echo") && argc == 4) return echo(atoi(argv[2]), atof(argv[3]));
+  if (!strcmp(mode, "publish") && argc == 8)
+    return publish(argv[2], atoi(argv[3]), argv[4], (size_t)atoi(argv[5]), atof(argv[6]),
+                   atof(argv[7]));
+  if (!strcmp(mode, "subscribe") && argc == 6)
+    return subscribe(argv[2], atoi(argv[3]), argv[4], atof(argv[5]));
   size_t size = argc > 4 ? (size_t)atoi(argv[4]) : 0;
   if (size < 4 || size > SLOT) size = 64;
   if (!strcmp(mode, "flood") && argc == 6)
@@ -284,6 +344,6 @@ int main(int argc, char** argv) {
     return window(argv[2], atoi(argv[3]), size, atof(argv[5]), atoi(argv[6]));
   if (!strcmp(mode, "pingpong") && argc == 7)
     return pingpong(argv[2], atoi(argv[3]), size, atof(argv[5]), atoi(argv[6]));
-  fprintf(stderr, "udp-load: see the head of its source for the six modes\n");
+  fprintf(stderr, "udp-load: see the head of its source for the modes\n");
   return 2;
 }

@@ -27,6 +27,8 @@ export interface Round {
   busyTcp1: number;
   busyLatencyP50: number;
   busyLatencyP99: number;
+  /** The highest rate of datagrams that three other nodes receive without loss. */
+  multicast: number;
 }
 
 export const UNITS: Readonly<Record<keyof Round, string>> = {
@@ -43,6 +45,7 @@ export const UNITS: Readonly<Record<keyof Round, string>> = {
   busyTcp1: 'Gbit/s',
   busyLatencyP50: 'µs',
   busyLatencyP99: 'µs',
+  multicast: 'datagrams/s',
 };
 
 const PORT = 5301;

@@ -12,6 +12,8 @@ import {
 export interface DataPath {
   readonly name: string;
   readonly title: string;
+  /** The version of another program that carries the packets. */
+  readonly version?: string;
   /** Network namespaces. */
   readonly client: string;
   readonly server: string;

@@ -7,7 +7,7 @@ import { Lab } from '../../src/cli/lab/lab.js';
 import { type Build, mainOf, OTHER } from '../support/other-build.js';
 import {
   blockAllBetterThan,
-  readPaths,
+  readTransports,
   type Transport,
   untilTransport,
 } from '../support/transports.js';
@@ -42,26 +42,40 @@ export interface ShoalOptions {
   readonly dir: string;
   readonly agentFlags?: readonly string[];
   readonly build?: Build | undefined;
+  /** The number of nodes with an application namespace; default: 2. */
+  readonly endpoints?: number;
 }
 
-/** The highest value that the flag takes. */
-const NO_RELAY_LIMIT = ['--relay-limit-mbit', '100000'];
+/** An application namespace. */
+export interface Endpoint {
+  readonly netns: string;
+  readonly address: string;
+}
 
-/** A lab with an application namespace on node1 and one on node2. A third node is the relay, if the path needs one. */
+export interface ShoalPath extends DataPath {
+  readonly clientHost: string;
+  readonly manager: AgentClient;
+  readonly endpoints: readonly Endpoint[];
+}
+
+/** The highest values that Shoal accepts. */
+const NO_RELAY_LIMIT = ['--relay-limit-mbit', '100000'];
+const NO_MULTICAST_LIMIT = { 'shoal.multicast-mbit': '10000' };
+
+/** A lab with the client on node1 and the server on node2. A third node is the relay, if the path needs one. */
 export async function shoalPath(
   prefix: string,
   name: ShoalPathName,
-  { dir, agentFlags = [], build }: ShoalOptions,
-): Promise<DataPath & { readonly clientHost: string; readonly manager: AgentClient }> {
+  { dir, agentFlags = [], build, endpoints: count = 2 }: ShoalOptions,
+): Promise<ShoalPath> {
   const { driver, transport, isEncrypted } = SHOAL_PATHS[name];
   const lab = new Lab({ dir: join(dir, prefix), prefix });
-  // The lab removes all namespaces with its prefix.
-  const apps = [`${prefix}-client`, `${prefix}-server`] as const;
   const isRelayed = transport === 'relay';
   const route = transport === 'vxlan' ? `${driver} driver` : `by ${transport}`;
   const title = `${build ? 'other ' : ''}shoal, ${route}${isEncrypted ? ', encrypted' : ''}`;
   try {
-    const shape = { nodes: isRelayed ? 3 : 2, wire: isRelayed ? 'bridge' : 'direct' } as const;
+    const nodes = Math.max(count, isRelayed ? 3 : 2);
+    const shape = { nodes, wire: nodes > 2 ? 'bridge' : 'direct' } as const;
     await lab.raise(shape);
     await blockAllBetterThan(lab, transport);
     await lab.up({
@@ -77,26 +91,31 @@ export async function shoalPath(
       Driver: 'overlay',
       Attachable: true,
       IPAM: { Config: [{ Subnet: '10.93.0.0/20' }] },
-      Options: isEncrypted ? { encrypted: 'true' } : {},
+      Options: { ...NO_MULTICAST_LIMIT, ...(isEncrypted && { encrypted: 'true' }) },
     });
-    const attached: Attached[] = [];
-    for (const [i, app] of apps.entries()) {
-      addNetns(app);
-      attached.push(await attach(clients[i] as AgentClient, app));
+    const endpoints: Endpoint[] = [];
+    for (const [i, client] of clients.slice(0, count).entries()) {
+      // The lab removes all namespaces with its prefix.
+      const netns = `${prefix}-app${i + 1}`;
+      addNetns(netns);
+      const [cidr = ''] = (await attach(client, netns)).addresses;
+      endpoints.push({ netns, address: cidr.replace(/\/.*/, '') });
     }
+    const [client, server] = endpoints as [Endpoint, Endpoint];
     await untilTransport(lab, transport);
     return {
       name: build ? `${OTHER}${name}` : name,
       title,
       manager,
       clientHost: lab.node('node1').netns,
-      client: apps[0],
-      server: apps[1],
-      serverAddress: (attached[1]?.addresses[0] ?? '').replace(/\/.*/, ''),
+      endpoints,
+      client: client.netns,
+      server: server.netns,
+      serverAddress: server.address,
       hosts: lab.nodes.map(({ netns }) => netns),
-      setWire: (mode, gro) => setWire(lab, isRelayed ? `${prefix}-wire` : undefined, mode, gro),
+      setWire: (mode, gro) => setWire(lab, nodes > 2 ? `${prefix}-wire` : undefined, mode, gro),
       verify: async () => {
-        const used = (await readPaths(lab)).map((path) => path?.transport ?? 'none');
+        const used = await readTransports(lab);
         if (used.some((one) => one !== transport))
           throw new Error(`${title}: the nodes send by ${used.join(' and ')}, not by ${transport}`);
       },

@@ -21,20 +21,31 @@ export async function blockAllBetterThan(lab: Lab, transport: Transport): Promis
   await outputOf(lab.commandIn('node2', ['nft', `table inet blocked { ${chain}; }`]));
 }
 
-/** Returns the path from node1 to node2 and the reverse one, as their agents report them. */
-export function readPaths(lab: Lab): Promise<(PathStatus | undefined)[]> {
-  const read = async (node: string, peer: string) => {
+const FIRST_TWO = ['node1', 'node2'];
+
+/** Returns the transport from each of `nodes` to each other one, as their agents report it. */
+export async function readTransports(lab: Lab, nodes: readonly string[] = FIRST_TWO) {
+  const read = async (node: string) => {
     const status = await new AgentClient(lab.node(node).socket).call('GET', '/shoal/v1/status');
-    return (status as { paths: PathStatus[] }).paths.find(({ hostname }) => hostname === peer);
+    const { paths } = status as { paths: PathStatus[] };
+    return nodes
+      .filter((peer) => peer !== node)
+      .map((peer) => paths.find(({ hostname }) => hostname === peer)?.transport ?? 'none');
   };
-  return Promise.all([read('node1', 'node2'), read('node2', 'node1')]);
+  return (await Promise.all(nodes.map(read))).flat();
 }
 
-/** Waits until node1 and node2 both send by `transport`. @returns Their paths. */
-export async function untilTransport(lab: Lab, transport: Transport, signal?: AbortSignal) {
+/** Waits until `nodes` all send to each other by `transport`. */
+export async function untilTransport(
+  lab: Lab,
+  transport: Transport,
+  signal?: AbortSignal,
+  nodes: readonly string[] = FIRST_TWO,
+): Promise<void> {
   for (const endMs = performance.now() + CHANGE_MS_MAX; ; await delay(200, 0, { signal })) {
-    const paths = await readPaths(lab);
-    if (paths.every((path) => path?.transport === transport)) return paths;
-    if (performance.now() > endMs) throw new Error(`no path by ${transport} within a minute`);
+    const used = await readTransports(lab, nodes);
+    if (used.every((one) => one === transport)) return;
+    if (performance.now() > endMs)
+      throw new Error(`no path by ${transport} within a minute: the nodes use ${used.join(', ')}`);
   }
 }

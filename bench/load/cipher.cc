@@ -1,0 +1,41 @@
+// The addon's cipher without any I/O. A library for a Node process, in which the cipher finds OpenSSL.
+#include <chrono>
+#include <cstring>
+#include <vector>
+
+#include "../../src/dataplane/native/packets/encryption.h"
+
+/** The datagrams of one super-frame. */
+constexpr uint32_t BATCH = 46;
+
+/**
+ * Encrypts and decrypts datagrams of `text_bytes` for `seconds`, and writes the seconds that each
+ * took per datagram to `result`. Returns false if the cipher fails.
+ */
+extern "C" bool time_cipher(uint32_t text_bytes, double seconds, double result[2]) {
+  using Clock = std::chrono::steady_clock;
+  using namespace shoal;
+  if (!Encryption::is_available()) return false;
+  const EncryptionKey key = {};
+  Cipher sender(key, true), receiver(key, false);
+  const uint32_t length = text_bytes + ENCRYPTION_BYTES;
+  std::vector<uint8_t> texts(BATCH * text_bytes, 1), datagrams(BATCH * length);
+  std::chrono::duration<double> encrypting{}, decrypting{};
+  uint64_t count = 0;
+  while ((encrypting + decrypting).count() < seconds) {
+    const auto start = Clock::now();
+    for (uint32_t i = 0; i < BATCH; ++i, ++count) {
+      uint8_t* datagram = &datagrams[i * length];
+      memcpy(datagram + ENCRYPTION_HEADER_BYTES - sizeof count, &count, sizeof count);
+      if (!sender.encrypt(datagram, &texts[i * text_bytes], text_bytes, nullptr, 0)) return false;
+    }
+    const auto middle = Clock::now();
+    for (uint32_t i = 0; i < BATCH; ++i)
+      if (!receiver.decrypt(&datagrams[i * length], length)) return false;
+    encrypting += middle - start;
+    decrypting += Clock::now() - middle;
+  }
+  result[0] = encrypting.count() / static_cast<double>(count);
+  result[1] = decrypting.count() / static_cast<double>(count);
+  return true;
+}

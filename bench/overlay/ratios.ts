@@ -1,0 +1,71 @@
+import { OTHER } from '../support/other-build.js';
+import type { Figures } from '../support/report.js';
+import { pairedRatioOf } from '../support/statistics.js';
+import type { Round } from './measure.js';
+import type { ShoalPathName } from './shoal-path.js';
+
+/** Each path with those to which its ratios are reported. */
+const BASELINES: Readonly<Record<string, readonly string[]>> = {
+  'kernel-path': ['kernel'],
+  'kernel-path-sealed': ['kernel', 'native-sealed', 'wireguard-go', 'nebula', 'cipher'],
+  native: ['kernel'],
+  'native-sealed': ['native'],
+  portable: ['kernel'],
+  nat: ['kernel-path-sealed'],
+  'nat-sealed': ['kernel-path-sealed'],
+  relay: ['kernel-path-sealed'],
+  'relay-sealed': ['kernel-path-sealed'],
+} satisfies Record<ShoalPathName, readonly string[]>;
+
+/** Metrics in the JSON's `ratios`. */
+const RATIOS = [
+  'tcp1',
+  'tcp4',
+  'udp64',
+  'udp1400',
+  'echo64',
+  'latencyP50',
+  'latencyP99',
+  'restLatencyP50',
+  'busyTcp1',
+  'busyLatencyP50',
+  'busyLatencyP99',
+  'cpuPerGb',
+  'multicast',
+] as const satisfies readonly (keyof Round)[];
+
+/** Medians of the ratios of two paths in each round. */
+function ratiosOf(
+  figures: ReadonlyMap<string, Figures<Round>>,
+  path: string,
+  baseline: string,
+): Record<string, number> {
+  const ratios: Record<string, number> = {};
+  for (const metric of RATIOS) {
+    const ratio = pairedRatioOf(figures.get(path)?.[metric], figures.get(baseline)?.[metric]);
+    if (ratio !== undefined) ratios[metric] = ratio;
+  }
+  return ratios;
+}
+
+/** Returns the part of the JSON for one wire. */
+export function summaryOf(figures: ReadonlyMap<string, Figures<Round>>) {
+  return {
+    figures: Object.fromEntries(figures),
+    ratios: ratiosOf(figures, 'native', 'kernel'),
+    ratiosKernelPath: ratiosOf(figures, 'kernel-path', 'kernel'),
+    ratiosPortable: ratiosOf(figures, 'portable', 'kernel'),
+    ratiosSealed: ratiosOf(figures, 'native-sealed', 'native'),
+    pairs: pairRatios(figures),
+  };
+}
+
+/** Returns the ratios of the pairs that were measured, by `nat / kernel-path-sealed` and the like. */
+function pairRatios(figures: ReadonlyMap<string, Figures<Round>>) {
+  const pairs = Object.entries(BASELINES).flatMap(([path, baselines]) =>
+    [...baselines, `${OTHER}${path}`].map(
+      (baseline) => [`${path} / ${baseline}`, ratiosOf(figures, path, baseline)] as const,
+    ),
+  );
+  return Object.fromEntries(pairs.filter(([, ratios]) => Object.keys(ratios).length > 0));
+}
