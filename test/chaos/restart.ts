@@ -1,63 +1,81 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { countOf, numberOf, progress, readOptions } from '../../bench/support/command-line.js';
-import { outputOf } from '../../bench/support/run.js';
-import { compileLoad, requireRoot, requireTools } from '../../bench/support/tools.js';
-import { netnsPath } from '../../src/cli/lab/tools.js';
-import { bodyOf, call, closeConnections, outcomeOf } from './api.js';
-import type { OpenFlowsOptions, OpenFlowsReport } from './programs/open-flows.js';
+import { requireRoot, requireTools } from '../../bench/support/tools.js';
+import { untilTransport } from '../../bench/support/transports.js';
+import type { Lab } from '../../src/cli/lab/lab.js';
+import { closeConnections } from './api.js';
+import {
+  BROADCASTS_PER_SECOND,
+  BUSY_REPLY_MS,
+  CLIENTS,
+  GAP_MS_MAX,
+  placeClient,
+  RECOVERY_MS_MAX,
+  type Start,
+} from './restart/clients.js';
+import { hideWorkers } from './restart/nat.js';
+import {
+  createServices,
+  dataProcessOf,
+  PORTS,
+  runningTasks,
+  untilComplete,
+} from './restart/swarm.js';
 import {
   type CaseResult,
   COMMON_HELP,
   COMMON_OPTIONS,
   commonFlags,
-  programPath,
   Results,
-  startProgram,
   type TestLab,
   withLab,
 } from './test-lab.js';
 
-const GAP_MS_MAX = 100;
-/** Replies that are in flight when the proxy process is replaced are lost; a busy task is this late. */
-const BUSY_REPLY_MS = 1000;
-
 const HELP = `npm run chaos -- restart: connections, requests, datagrams and name look-ups while agents restart
 
-Each node in turn is restarted in three ways: SIGTERM, 'shoal agent --replace' with a new proxy process as in an
-upgrade, and SIGKILL. No connection may be lost, no request or look-up fail, no task restart, no counter of a
-published port fall, and no UDP flow change its task or pause for ${GAP_MS_MAX} ms. With --driver native or portable the overlay pauses with
-the agent: datagrams may be lost, and the client vip, whose connections would be reset, is left out.
+Each node in turn is restarted in three ways: SIGTERM, 'shoal agent --replace' with a new data process (shoal-proxy) as
+in an upgrade, and SIGKILL. No connection may be lost, no request or look-up fail, no task restart, no counter of a
+published port fall, no UDP flow change its task, and no UDP flow or broadcast stream pause for ${GAP_MS_MAX} ms.
 
-  --only LIST       clients, which share the load equally:
+  --only LIST       clients, of which the first four share the load equally:
                     outside: another host, to the published ports of all nodes
                     vip: a namespace on node1, to the virtual IPs; it also looks up names
+                    direct: a namespace on node1, to the addresses of the tasks
                     proxy: node1 itself, to its published ports on loopback
-  --restarts N      default 20
+                    broadcast: a namespace on each node, which sends ${BROADCASTS_PER_SECOND} datagrams a second to all others
+  --encrypted       encrypt the overlay and the ingress network
+  --nat             put each worker behind a router with NAT, which forwards only the published ports
+  --restarts N      default 20; 0 leaves only the steps of --away and --crash
+  --away SECONDS    after the restarts, kill the agent of the worker node2 and start it again after this time; the
+                    restart grace is long enough, and node2 takes the place of node1 for the clients
+  --crash           at the end, kill the agent of the clients' node and then its data process. Datagrams, new requests
+                    and look-ups must be back within ${RECOVERY_MS_MAX} ms, and direct connections must survive
   --nodes N         default 3; each runs one task of each service
   --connections N   open connections (default 10000)
   --rate N          requests per second, each on a new connection (default 1000)
   --datagrams N     per second (default 1000)
-  --away-seconds N  time without an agent after a signal (default 1)
+  --away-seconds N  time without an agent after the signal of each restart (default 1)
   --no-targets      for a busy machine: late datagrams are no pause, and an upgrade may cost
                     the proxy the replies of ${BUSY_REPLY_MS} ms
 ${COMMON_HELP}
 Exit code 1: something was lost; 2: wrong arguments or a missing tool.
 `;
 
-const CLIENTS = ['outside', 'vip', 'proxy'] as const;
 const KINDS = ['SIGTERM', 'replace', 'SIGKILL'] as const;
-/** Published, and of the tasks. */
-const PORTS = { web: 80, echo: 81 } as const;
-const OUTSIDE_CIDR = '10.213.255.1/16';
-const REQUEST_MS_MAX = 30_000;
-const WAIT_MS_MAX = 90_000;
+/** The restart grace beyond `--away`. It also covers the time that clients wait for answers after a crash. */
+const GRACE_SECONDS = 180;
+const AWAY_SECONDS_MAX = 3600;
 
 function readFlags(args: string[]) {
   const values = readOptions(
     HELP,
     {
       ...COMMON_OPTIONS,
+      encrypted: { type: 'boolean', default: false },
+      nat: { type: 'boolean', default: false },
       restarts: { type: 'string', default: '20' },
+      away: { type: 'string' },
+      crash: { type: 'boolean', default: false },
       nodes: { type: 'string', default: '3' },
       connections: { type: 'string', default: '10000' },
       rate: { type: 'string', default: '1000' },
@@ -68,219 +86,159 @@ function readFlags(args: string[]) {
     args,
   );
   const common = commonFlags(values, CLIENTS);
-  const isUserspace = common.driver !== 'auto';
+  const sharing = common.cases.filter((name) => name !== 'broadcast').length;
+  const share = (flag: 'connections' | 'rate' | 'datagrams') =>
+    Math.ceil(countOf(flag, values[flag]) / Math.max(1, sharing));
+  const absenceSeconds =
+    values.away === undefined ? 0 : countOf('away', values.away, { max: AWAY_SECONDS_MAX });
   return {
     ...common,
-    ...(isUserspace && values.only === undefined && { cases: ['outside', 'proxy'] as const }),
-    isUserspace,
-    restarts: countOf('restarts', values.restarts),
+    isEncrypted: values.encrypted,
+    hasNat: values.nat,
+    hasCrash: values.crash,
+    restarts: values.restarts === '0' ? 0 : countOf('restarts', values.restarts),
+    absenceSeconds,
+    clientNode: absenceSeconds > 0 ? 'node2' : 'node1',
     nodes: countOf('nodes', values.nodes, { min: 2, max: 16 }),
-    connections: countOf('connections', values.connections),
-    rate: countOf('rate', values.rate),
-    datagrams: countOf('datagrams', values.datagrams),
     awayMs: numberOf('away-seconds', values['away-seconds'], { max: 50 }) * 1000,
-    hasTargets: !values['no-targets'],
+    load: {
+      connections: share('connections'),
+      rate: share('rate'),
+      datagrams: share('datagrams'),
+      hasTargets: !values['no-targets'],
+    },
   };
 }
 type Flags = ReturnType<typeof readFlags>;
 
-/** Asks a node until its answer is accepted. */
-async function ask<Value>(
-  { lab, ending }: TestLab,
-  node: string,
-  path: string,
-  isAccepted: (value: Value) => boolean = () => true,
-): Promise<Value> {
-  for (const endMs = performance.now() + WAIT_MS_MAX; ; await delay(100, 0, { signal: ending })) {
-    const value = bodyOf<Value>(await call(lab.node(node).socket, 'GET', path));
-    if (value !== undefined && isAccepted(value)) return value;
-    if (performance.now() > endMs) throw new Error(`${node} ${path}: ${JSON.stringify(value)}`);
+function agentFlags({ absenceSeconds, hasCrash }: Flags, threads = 2): string[] {
+  const grace = `shoal.restart-grace=${absenceSeconds + GRACE_SECONDS}s`;
+  const isLong = absenceSeconds > 0 || hasCrash;
+  return ['--ingress-threads', String(threads), ...(isLong ? ['--label', grace] : [])];
+}
+
+/** Stops and starts the agents, and notes what was wrong after each start. */
+class Agents {
+  readonly problems: string[] = [];
+  readonly #test: TestLab;
+  readonly #flags: Flags;
+  readonly #threads = new Map<string, number>();
+  #startMs = 0;
+
+  constructor(test: TestLab, flags: Flags) {
+    this.#test = test;
+    this.#flags = flags;
   }
-}
 
-interface Task {
-  readonly ID: string;
-  readonly Status: { readonly State: string; readonly ContainerStatus?: { readonly PID: number } };
-}
-
-/** Ids and pids, once all tasks run. */
-async function runningTasks(test: TestLab): Promise<string[]> {
-  const running = (tasks: Task[]) => tasks.filter(({ Status }) => Status.State === 'running');
-  const count = 2 * test.lab.nodes.length;
-  const tasks = await ask<Task[]>(test, 'node1', '/tasks', (all) => running(all).length === count);
-  return running(tasks).map(({ ID, Status }) => `${ID} ${Status.ContainerStatus?.PID}`);
-}
-
-interface Status {
-  readonly managerReachable?: boolean;
-  readonly members: readonly { readonly state: string }[];
-  readonly ingress: {
-    readonly ports: readonly {
-      readonly accepted: number;
-      readonly openAt: readonly string[];
-      readonly backends: { readonly ready: number };
-    }[];
-  };
-}
-
-/** Waits until the node knows all nodes and tasks. @returns The flows that its ports have accepted. */
-async function untilComplete(test: TestLab, node: string): Promise<number> {
-  const count = test.lab.nodes.length;
-  const { ingress } = await ask<Status>(
-    test,
-    node,
-    '/shoal/v1/status',
-    ({ managerReachable, members, ingress }) =>
-      managerReachable === true &&
-      members.filter(({ state }) => state === 'alive').length === count &&
-      ingress.ports.length > 0 &&
-      ingress.ports.every(({ backends, openAt }) => backends.ready === count && openAt.length > 0),
-  );
-  return ingress.ports.reduce((sum, { accepted }) => sum + accepted, 0);
-}
-
-async function createServices(test: TestLab): Promise<void> {
-  await test.docker('network', 'create', '--driver', 'overlay', '--attachable', 'mesh');
-  const create = (name: keyof typeof PORTS, ...rest: string[]) =>
-    test.docker(
-      ...['service', 'create', '--detach', '--name', name, '--network', 'mesh', '--mode', 'global'],
-      ...['--env', 'SLOT={{.Node.Hostname}}', '--publish', `${PORTS[name]}:${PORTS[name]}`],
-      ...rest,
-    );
-  await create('web', 'host', compileLoad('http-task'), String(PORTS.web));
-  const udp = `${PORTS.echo}:${PORTS.echo}/udp`;
-  await create('echo', '--publish', udp, 'host', process.execPath, programPath('flow-server'));
-}
-
-interface Client {
-  readonly netns: string;
-  /** Addresses of the services. */
-  readonly web: readonly string[];
-  readonly echo: readonly string[];
-  readonly names?: OpenFlowsOptions['names'];
-}
-
-async function placeClient(test: TestLab, name: (typeof CLIENTS)[number]): Promise<Client> {
-  const { lab } = test;
-  const first = lab.node('node1').netns;
-  if (name === 'proxy') return { netns: first, web: ['127.0.0.1'], echo: ['127.0.0.1'] };
-  // The lab removes all namespaces with its prefix.
-  const netns = first.replace(/node1$/, name === 'outside' ? 'wire' : 'client');
-  if (name === 'outside') {
-    await outputOf(['ip', '-n', netns, 'address', 'add', OUTSIDE_CIDR, 'dev', 'br0']);
-    const addresses = lab.nodes.map(({ address }) => address);
-    return { netns, web: addresses, echo: addresses };
+  /** Makes the times of the steps comparable with those in the clients' reports. */
+  resetClock(): void {
+    this.#startMs = performance.now();
   }
-  await outputOf(['ip', 'netns', 'add', netns]);
-  const body = { network: 'mesh', target: { kind: 'netns', path: netnsPath(netns) }, aliases: [] };
-  const reply = await call(lab.node('node1').socket, 'POST', '/shoal/v1/attachments', {
-    body,
-    timeoutMs: WAIT_MS_MAX,
-  });
-  if (outcomeOf(reply) !== 'done') throw new Error(`cannot attach: ${JSON.stringify(reply)}`);
-  return {
-    netns,
-    web: [await test.vipOf('web', 'mesh')],
-    echo: [await test.vipOf('echo', 'mesh')],
-    names: { web: 1, 'tasks.echo': lab.nodes.length },
-  };
-}
 
-/** @returns Stops the client, and judges its report. */
-async function startClient(
-  name: string,
-  { netns, web, echo, names = {} }: Client,
-  flags: Flags,
-): Promise<() => Promise<CaseResult>> {
-  const share = (total: number) => Math.ceil(total / flags.cases.length);
-  // Otherwise closed connections use up the client's ports within a minute, and each connect(2) searches them all.
-  await outputOf(['nsenter', `--net=${netnsPath(netns)}`, 'sysctl', 'net.ipv4.tcp_tw_reuse=1']);
-  const open = await startProgram(netns, 'open-flows', {
-    hosts: echo,
-    port: PORTS.echo,
-    connections: share(flags.connections),
-    datagramsPerSecond: share(flags.datagrams),
-    names,
-  } satisfies OpenFlowsOptions);
-  const load = await startProgram(netns, 'http-load', {
-    targets: web.map((address) => `${address}:${PORTS.web}`),
-    rate: share(flags.rate),
-    timeoutMs: REQUEST_MS_MAX,
-    onceTool: compileLoad('http-once'),
-  });
-  return async () => {
-    const [flows, { new: requests }] = await Promise.all([
-      open.stop<OpenFlowsReport>(),
-      load.stop(),
-    ]);
-    const parts = [
-      `${flows.lostConnections} of ${flows.connections} connections lost`,
-      `${requests?.failed} of ${requests?.count} requests failed (slowest ${requests?.maxMs} ms)`,
-      `${flows.lostDatagrams} of ${flows.datagrams} datagrams lost (longest gap ${flows.gapMs} ms at ${flows.gapAtMs} ms, ${flows.moves} changes of task)`,
-      ...(flows.lookups > 0 ? [`${flows.failedLookups} of ${flows.lookups} look-ups failed`] : []),
-    ];
-    const failures = [...flows.failures, ...(requests?.failures.slice(0, 8) ?? [])];
-    const lossMsMax = name === 'proxy' ? BUSY_REPLY_MS : GAP_MS_MAX;
-    const isSteady = flags.hasTargets ? flows.gapMs < GAP_MS_MAX : flows.lossMs < lossMsMax;
-    const isGood =
-      requests?.failed === 0 &&
-      flows.lostConnections + flows.moves + flows.failedLookups === 0 &&
-      (isSteady || flags.isUserspace);
-    return {
-      name,
-      isGood,
-      text: [parts.join(', '), ...failures].join('\n       '),
-      flows,
-      requests,
-    };
-  };
-}
-
-/** @returns The restarts after which a node had counted fewer flows than before. */
-async function restartAgents(
-  test: TestLab,
-  { restarts, nodes, driver, awayMs }: Flags,
-): Promise<number> {
-  const { lab, ending } = test;
-  const startMs = performance.now();
-  const threads = new Map<string, number>();
-  let fallen = 0;
-  for (let i = 0; i < restarts; i++) {
-    const kind = KINDS[i % KINDS.length] ?? 'SIGTERM';
-    const node = `node${1 + (Math.floor(i / KINDS.length) % nodes)}`;
+  /** @param awayMs The time between a signal and the next agent. */
+  async restart(node: string, kind: (typeof KINDS)[number], awayMs: number): Promise<void> {
+    const test = this.#test;
     const accepted = await untilComplete(test, node);
-    progress(`${Math.round(performance.now() - startMs)} ms: ${kind} ${node}`);
-    // Like another version, another number of threads needs a new proxy process.
-    if (kind === 'replace') threads.set(node, threads.get(node) === 1 ? 2 : 1);
-    else await lab.signalAgent(node, kind).then(() => delay(awayMs));
-    ending.throwIfAborted();
-    await lab.replaceAgent(node, { driver, extraFlags: threadFlags(threads.get(node)) });
-    if ((await untilComplete(test, node)) < accepted) fallen += 1;
-    for (const { name } of lab.nodes) await untilComplete(test, name);
+    const pid = await dataProcessOf(test, node);
+    const step = `${Math.round(performance.now() - this.#startMs)} ms: ${kind} ${node}`;
+    progress(step);
+    // Like another version, another number of threads needs a new data process.
+    if (kind === 'replace') this.#threads.set(node, this.#threads.get(node) === 1 ? 2 : 1);
+    else await test.lab.signalAgent(node, kind).then(() => delay(awayMs));
+    if ((await this.start(node)) < accepted) this.problems.push(`${step}: the counters fell`);
+    const isKept = (await dataProcessOf(test, node)) === pid;
+    if (isKept === (kind === 'replace'))
+      this.problems.push(`${step}: the data process was ${isKept ? 'not ' : ''}replaced`);
   }
-  return fallen;
+
+  /** Starts an agent and waits for the whole swarm. @returns The flows that the node's ports have accepted. */
+  async start(node: string): Promise<number> {
+    const test = this.#test;
+    test.ending.throwIfAborted();
+    const extraFlags = agentFlags(this.#flags, this.#threads.get(node));
+    await test.lab.replaceAgent(node, { driver: this.#flags.driver, extraFlags });
+    const accepted = await untilComplete(test, node);
+    for (const { name } of test.lab.nodes) await untilComplete(test, name);
+    return accepted;
+  }
 }
 
-const threadFlags = (count = 2) => ['--ingress-threads', String(count)];
+async function restartUnderLoad(
+  agents: Agents,
+  clients: readonly Start[],
+  { restarts, nodes, awayMs, absenceSeconds, clientNode, load }: Flags,
+): Promise<CaseResult[]> {
+  const stops = await Promise.all(clients.map((start) => start(load)));
+  agents.resetClock();
+  for (let i = 0; i < restarts; i++) {
+    const node = `node${1 + (Math.floor(i / KINDS.length) % nodes)}`;
+    await agents.restart(node, KINDS[i % KINDS.length] ?? 'SIGTERM', awayMs);
+  }
+  if (absenceSeconds > 0) await agents.restart(clientNode, 'SIGKILL', absenceSeconds * 1000);
+  await delay(awayMs);
+  return Promise.all(stops.map((stop) => stop()));
+}
+
+/** Leaves the clients' node without an agent. */
+async function crashUnderLoad(
+  test: TestLab,
+  clients: readonly Start[],
+  { awayMs, clientNode, load }: Flags,
+): Promise<CaseResult[]> {
+  const pid = await dataProcessOf(test, clientNode);
+  const stops = await Promise.all(clients.map((start) => start(load)));
+  await test.lab.signalAgent(clientNode, 'SIGKILL');
+  await delay(awayMs);
+  progress(`SIGKILL to the data process of ${clientNode}, whose agent is away`);
+  process.kill(pid, 'SIGKILL');
+  const crashMs = performance.now();
+  await delay(3 * RECOVERY_MS_MAX);
+  const results = await Promise.all(stops.map((stop) => stop(crashMs)));
+  return results.map((result) => ({ ...result, name: `${result.name} after the crash` }));
+}
 
 export async function restart(args: string[]): Promise<void> {
   const flags = readFlags(args);
+  const { driver, keep, nodes, restarts, clientNode, hasNat } = flags;
   requireRoot();
-  requireTools(['ip', 'nsenter', 'docker', 'cc', 'sysctl']);
-  const { driver, keep, nodes, restarts } = flags;
+  requireTools(['ip', 'nsenter', 'docker', 'cc', 'sysctl', ...(hasNat ? ['nft' as const] : [])]);
   const results = new Results(flags.json);
-  await withLab({ driver, keep, nodes, extraFlags: threadFlags() }, async (test) => {
-    await createServices(test);
+  const publicAddresses: string[] = [];
+  const rewire = async (lab: Lab) => {
+    publicAddresses.push(...lab.nodes.map(({ address }) => address));
+    if (hasNat) await hideWorkers(lab, Object.values(PORTS));
+  };
+  await withLab({ driver, keep, nodes, rewire, extraFlags: agentFlags(flags) }, async (test) => {
+    await createServices(test, flags.isEncrypted);
     const before = await runningTasks(test);
-    const stops = await Promise.all(
-      flags.cases.map(async (name) => startClient(name, await placeClient(test, name), flags)),
+    if (hasNat)
+      await untilTransport(
+        test.lab,
+        'udp',
+        test.ending,
+        test.lab.nodes.map(({ name }) => name),
+      );
+    const clients = await Promise.all(
+      flags.cases.map((name) => placeClient(test, name, { node: clientNode, publicAddresses })),
     );
-    const fallen = await restartAgents(test, flags);
-    await delay(flags.awayMs);
-    for (const result of await Promise.all(stops.map((stop) => stop()))) results.add(result);
+    const agents = new Agents(test, flags);
+    if (restarts + flags.absenceSeconds > 0)
+      for (const result of await restartUnderLoad(agents, clients, flags)) results.add(result);
+    if (flags.hasCrash) {
+      for (const result of await crashUnderLoad(test, clients, flags)) results.add(result);
+      await agents.start(clientNode);
+    }
     const restarted = (await runningTasks(test)).filter((task) => !before.includes(task)).length;
-    const text = `${restarts} restarts, ${restarted} of ${before.length} tasks restarted, counters fell ${fallen} times`;
-    results.add({ name: 'agents', isGood: restarted + fallen === 0, text, restarted, fallen });
+    const { problems } = agents;
+    const summary = `${restarts} restarts, ${restarted} of ${before.length} tasks restarted`;
+    const text = [summary, ...problems].join('\n       ');
+    results.add({
+      name: 'agents',
+      isGood: restarted + problems.length === 0,
+      text,
+      restarted,
+      problems,
+    });
     results.finish();
   }).finally(closeConnections);
 }

@@ -10,6 +10,7 @@ import { outputOf } from '../../bench/support/run.js';
 import { compileLoad } from '../../bench/support/tools.js';
 import { packageRoot } from '../../src/base/io/package-root.js';
 import { Lab, type LabUpOptions } from '../../src/cli/lab/lab.js';
+import { formSwarm } from '../../src/cli/lab/swarm.js';
 import { netnsPath } from '../../src/cli/lab/tools.js';
 import type { LoadOptions, LoadReport } from './programs/http-load.js';
 
@@ -108,6 +109,11 @@ export async function startProgram(
   return load;
 }
 
+const running = new Set<ChildProcess>();
+process.once('exit', () => {
+  for (const child of running) child.kill('SIGTERM');
+});
+
 export class RunningLoad {
   readonly #child: ChildProcess;
   #stdout = '';
@@ -115,9 +121,8 @@ export class RunningLoad {
 
   constructor(child: ChildProcess) {
     this.#child = child;
-    const end = () => child.kill('SIGTERM');
-    process.once('exit', end);
-    child.once('close', () => process.off('exit', end));
+    running.add(child);
+    child.once('close', () => running.delete(child));
     child.stdout?.on('data', (chunk) => {
       this.#stdout += chunk;
     });
@@ -166,10 +171,14 @@ export function commonFlags<Name extends string>(
 
 /** Runs `work` on a new lab, which is removed afterwards, also after a signal. */
 export async function withLab(
-  options: LabUpOptions & { readonly keep: boolean },
+  options: LabUpOptions & {
+    readonly keep: boolean;
+    /** Changes the lab's network before the agents start. */
+    readonly rewire?: (lab: Lab) => Promise<void>;
+  },
   work: (test: TestLab) => Promise<void>,
 ): Promise<void> {
-  const { keep, ...shape } = options;
+  const { keep, rewire, ...shape } = options;
   const parent = mkdtempSync(join(tmpdir(), 'shoal-chaos-'));
   const lab = new Lab({ dir: join(parent, 'lab') });
   let ending: Promise<void> | undefined;
@@ -187,7 +196,10 @@ export async function withLab(
   const interrupt = () => void end().finally(() => process.exit(130));
   for (const signal of signals) process.once(signal, interrupt);
   try {
-    await lab.up({ nodes: 3, ...shape });
+    await lab.raise({ nodes: 3, ...shape });
+    await rewire?.(lab);
+    await lab.startAgents(shape);
+    if (shape.swarm ?? true) await formSwarm(lab.nodes, shape.managers, shape.signal);
     await work(new TestLab(lab, abort.signal));
   } finally {
     await end();

@@ -4,7 +4,7 @@ import { skipUnless } from './support/lab.js';
 import { run } from './support/process.js';
 
 const FLAGS =
-  '--nodes 2 --restarts 3 --connections 150 --rate 60 --datagrams 30 --away-seconds 0.5 --no-targets';
+  '--only outside,vip,proxy --nodes 2 --restarts 3 --connections 150 --rate 60 --datagrams 30 --away-seconds 0.5 --no-targets';
 
 t.test(
   'clients notice neither a restart, nor an upgrade, nor a crash of the agent',

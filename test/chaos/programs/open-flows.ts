@@ -31,6 +31,8 @@ const report = {
   moves: 0,
   lookups: 0,
   failedLookups: 0,
+  /** When the last failed look-up started. */
+  lastFailedLookupMs: 0,
   failures: [] as string[],
 };
 export type OpenFlowsReport = typeof report;
@@ -153,6 +155,7 @@ class DatagramFlow {
 
 /** A single try, with the timeout of the C library. */
 async function lookUp(name: string, count: number): Promise<void> {
+  const atMs = Math.round(performance.now() - startedMs);
   // A new one has no cache.
   const resolver = new Resolver({ timeout: 5000, tries: 1 });
   resolver.setServers(['127.0.0.11']);
@@ -163,6 +166,7 @@ async function lookUp(name: string, count: number): Promise<void> {
   report.lookups += 1;
   if (found === count) return;
   report.failedLookups += 1;
+  report.lastFailedLookupMs = Math.max(report.lastFailedLookupMs, atMs);
   note(`look-up of ${name}: ${found} instead of ${count} addresses`);
 }
 

@@ -1,0 +1,116 @@
+import { setTimeout as delay } from 'node:timers/promises';
+import { encryptIngress } from '../../../bench/support/ingress-network.js';
+import { outputOf } from '../../../bench/support/run.js';
+import { compileLoad } from '../../../bench/support/tools.js';
+import { AgentClient } from '../../../src/cli/client/agent-client.js';
+import { netnsPath } from '../../../src/cli/lab/tools.js';
+import { bodyOf, call } from '../api.js';
+import { programPath, type TestLab } from '../test-lab.js';
+
+/** The services listen on these ports and publish them. */
+export const PORTS = { web: 80, echo: 81 } as const;
+const WAIT_MS_MAX = 90_000;
+
+const withoutPrefix = (cidr: string) => cidr.replace(/\/.*/, '');
+
+/** Asks a node until its answer is accepted. */
+async function ask<Value>(
+  { lab, ending }: TestLab,
+  node: string,
+  path: string,
+  isAccepted: (value: Value) => boolean = () => true,
+): Promise<Value> {
+  for (const endMs = performance.now() + WAIT_MS_MAX; ; await delay(100, 0, { signal: ending })) {
+    const value = bodyOf<Value>(await call(lab.node(node).socket, 'GET', path));
+    if (value !== undefined && isAccepted(value)) return value;
+    if (performance.now() > endMs) throw new Error(`${node} ${path}: ${JSON.stringify(value)}`);
+  }
+}
+
+interface Task {
+  readonly ID: string;
+  readonly NetworksAttachments: readonly {
+    readonly Network: { readonly Spec: { readonly Name: string } };
+    readonly Addresses: readonly string[];
+  }[];
+  readonly Status: { readonly State: string; readonly ContainerStatus?: { readonly PID: number } };
+}
+
+/** Ids and pids, once all tasks run. */
+export async function runningTasks(test: TestLab): Promise<string[]> {
+  const running = (tasks: Task[]) => tasks.filter(({ Status }) => Status.State === 'running');
+  const count = 2 * test.lab.nodes.length;
+  const tasks = await ask<Task[]>(test, 'node1', '/tasks', (all) => running(all).length === count);
+  return running(tasks).map(({ ID, Status }) => `${ID} ${Status.ContainerStatus?.PID}`);
+}
+
+/** Returns the addresses of a service's tasks on the network `mesh`. */
+export async function taskAddresses(test: TestLab, service: string): Promise<string[]> {
+  const filters = encodeURIComponent(JSON.stringify({ service: [service] }));
+  return (await ask<Task[]>(test, 'node1', `/tasks?filters=${filters}`))
+    .flatMap(({ NetworksAttachments }) => NetworksAttachments)
+    .filter(({ Network }) => Network.Spec.Name === 'mesh')
+    .flatMap(({ Addresses }) => Addresses.map(withoutPrefix));
+}
+
+interface Status {
+  readonly proxies: readonly { readonly pid: number; readonly retired: boolean }[];
+  readonly managerReachable?: boolean;
+  readonly members: readonly { readonly state: string }[];
+  readonly ingress: {
+    readonly ports: readonly {
+      readonly accepted: number;
+      readonly openAt: readonly string[];
+      readonly backends: { readonly ready: number };
+    }[];
+  };
+}
+
+/** Waits until the node knows all nodes and tasks. @returns The flows that its ports have accepted. */
+export async function untilComplete(test: TestLab, node: string): Promise<number> {
+  const count = test.lab.nodes.length;
+  const { ingress } = await ask<Status>(
+    test,
+    node,
+    '/shoal/v1/status',
+    ({ managerReachable, members, ingress }) =>
+      managerReachable === true &&
+      members.filter(({ state }) => state === 'alive').length === count &&
+      ingress.ports.length > 0 &&
+      ingress.ports.every(({ backends, openAt }) => backends.ready === count && openAt.length > 0),
+  );
+  return ingress.ports.reduce((sum, { accepted }) => sum + accepted, 0);
+}
+
+/** Returns the pid of the process `shoal-proxy` that serves the node. */
+export async function dataProcessOf(test: TestLab, node: string): Promise<number> {
+  const serving = ({ proxies }: Status) => proxies.find(({ retired }) => !retired)?.pid;
+  const status = await ask<Status>(test, node, '/shoal/v1/status', (s) => serving(s) !== undefined);
+  return serving(status) as number;
+}
+
+/** Attaches a new namespace to the network `mesh`. */
+export async function addEndpoint({ lab }: TestLab, node: string, name: string) {
+  // The lab removes all namespaces with its prefix.
+  const netns = `${lab.node(node).netns}-${name}`;
+  await outputOf(['ip', 'netns', 'add', netns]);
+  const body = { network: 'mesh', target: { kind: 'netns', path: netnsPath(netns) }, aliases: [] };
+  const agent = new AgentClient(lab.node(node).socket, WAIT_MS_MAX);
+  const made = (await agent.call('POST', '/shoal/v1/attachments', body)) as { addresses: [string] };
+  return { netns, address: withoutPrefix(made.addresses[0]) };
+}
+
+export async function createServices(test: TestLab, isEncrypted: boolean): Promise<void> {
+  if (isEncrypted) await encryptIngress(new AgentClient(test.lab.node('node1').socket));
+  const options = isEncrypted ? ['--opt', 'encrypted'] : [];
+  await test.docker('network', 'create', '--driver', 'overlay', '--attachable', ...options, 'mesh');
+  const create = (name: keyof typeof PORTS, ...rest: string[]) =>
+    test.docker(
+      ...['service', 'create', '--detach', '--name', name, '--network', 'mesh', '--mode', 'global'],
+      ...['--env', 'SLOT={{.Node.Hostname}}', '--publish', `${PORTS[name]}:${PORTS[name]}`],
+      ...rest,
+    );
+  await create('web', 'host', compileLoad('http-task'), String(PORTS.web));
+  const udp = `${PORTS.echo}:${PORTS.echo}/udp`;
+  await create('echo', '--publish', udp, 'host', process.execPath, programPath('flow-server'));
+}
