@@ -112,7 +112,14 @@ for (const shim of ['native', 'portable'] as const) {
       args: ['sh', '-c', `${report('command')}; exec sleep 600`],
       // With this capability the task may look into its init process.
       capabilityAdd: ['SYS_PTRACE'],
-      health: { test: ['CMD-SHELL', report('check')], intervalMs: 200 },
+      // A survey has folders open itself, so no two may run at once.
+      health: {
+        test: [
+          'CMD-SHELL',
+          `[ -e /dev/shm/command -a ! -e /dev/shm/check ] || exit 0; ${report('check')}`,
+        ],
+        intervalMs: 200,
+      },
     });
     for (const name of ['command', 'check']) {
       const read = () => exec(id, `cat /dev/shm/${name} 2>/dev/null`);
