@@ -120,6 +120,11 @@ export class Gossip {
     return this.#plane.records;
   }
 
+  /** Sets how a member behind NAT is asked whether its host is up. @param ping Never rejects. */
+  setPing(ping: MemberList['ping']): void {
+    this.#members.ping = ping;
+  }
+
   /** Sets the members that may connect over libp2p: peer ids by member id. */
   setAdmitted(members: ReadonlyMap<string, string>): void {
     this.#plane.setAdmitted(members);

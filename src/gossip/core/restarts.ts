@@ -15,6 +15,8 @@ const PROBES_MAX = 128;
 /** Time for SWIM to find an expected member before its host is probed. */
 const DISCOVERY_MS = 3_000;
 
+const REPORTED = { hasExited: true, isReported: true };
+
 export interface ExpectedMember {
   readonly endpoint: Endpoint;
   /** Longest restart. */
@@ -26,7 +28,7 @@ export type RestartsInput =
   /** All other members that may restart. */
   | { readonly kind: 'expected'; readonly members: ReadonlyMap<string, ExpectedMember> }
   | { readonly kind: 'changes'; readonly changes: readonly Change[] }
-  /** Members whose hosts cannot be probed: an announced exit is trusted for the grace period. */
+  /** Members whose hosts TCP does not reach. An announced exit is trusted for the grace period. */
   | { readonly kind: 'indirect'; readonly members: ReadonlySet<string> }
   /** Result of the `Connect` with this id. */
   | { readonly kind: 'connect'; readonly id: number; readonly result: ConnectResult };
@@ -35,7 +37,11 @@ export interface RestartsReady {
   /** The same object until its contents change. */
   readonly restarting: ReadonlySet<string>;
   readonly connects: readonly Connect[];
+  /** Probes of indirect members by the data path, which outlives the process. An answer counts as `refused`. */
+  readonly pings: readonly Ping[];
 }
+
+type Ping = Omit<Connect, 'endpoint'> & { readonly member: string };
 
 /** A member that SWIM does not list as alive. */
 interface Absent {
@@ -43,6 +49,8 @@ interface Absent {
   /** Start of the grace period. */
   sinceMs: number;
   hasExited: boolean;
+  /** The exit is known without a probe of this member. */
+  isReported: boolean;
   failures: number;
   /** Infinite while a probe is in progress. */
   probeAtMs: number;
@@ -65,6 +73,7 @@ export class Restarts implements Core<RestartsInput, RestartsReady> {
   #restarting: ReadonlySet<string> = new Set();
   #indirect: ReadonlySet<string> = new Set();
   #connects: Connect[] = [];
+  #pings: Ping[] = [];
   #probeCount = 0;
   #deadlineMs = Number.POSITIVE_INFINITY;
 
@@ -83,9 +92,10 @@ export class Restarts implements Core<RestartsInput, RestartsReady> {
   }
 
   takeReady(): RestartsReady {
-    const connects = this.#connects;
+    const ready = { restarting: this.#restarting, connects: this.#connects, pings: this.#pings };
     this.#connects = [];
-    return { restarting: this.#restarting, connects };
+    this.#pings = [];
+    return ready;
   }
 
   nextDeadlineMs(): number | undefined {
@@ -113,11 +123,11 @@ export class Restarts implements Core<RestartsInput, RestartsReady> {
     const absent = (from === 'suspect' && this.#absent.get(id)) || absentAt(endpoint, nowMs);
     this.#absent.set(id, absent);
     absent.endpoint = endpoint;
-    absent.hasExited ||= update.exited === true;
+    if (update.exited === true) Object.assign(absent, REPORTED);
     if (from !== undefined || state !== 'dead') return;
     // It died before this member started, for an unknown reason: a restart until probes show otherwise.
     absent.sinceMs -= ageSeconds * 1000;
-    absent.hasExited = true;
+    Object.assign(absent, REPORTED);
   }
 
   #onConnect(id: number, result: ConnectResult): void {
@@ -133,31 +143,40 @@ export class Restarts implements Core<RestartsInput, RestartsReady> {
 
   #evaluate(nowMs: number): void {
     const restarting = new Set<string>();
-    const due: Absent[] = [];
+    const due: [string, Absent][] = [];
     this.#deadlineMs = Number.POSITIVE_INFINITY;
     for (const [id, absent] of this.#absent) {
       const endMs = absent.sinceMs + (this.#expected.get(id)?.graceMs ?? 0);
       if (nowMs >= endMs || absent.failures >= FAILURES_MAX) continue;
       if (absent.hasExited) restarting.add(id);
       const isDue = absent.probeAtMs <= nowMs;
-      if (isDue && !this.#indirect.has(id)) due.push(absent);
+      if (isDue && !(absent.isReported && this.#indirect.has(id))) due.push([id, absent]);
       this.#deadlineMs = Math.min(this.#deadlineMs, endMs, isDue ? endMs : absent.probeAtMs);
     }
-    due.sort((a, b) => a.probeAtMs - b.probeAtMs);
-    for (const absent of due.slice(0, PROBES_MAX - this.#probes.size)) this.#probe(absent, nowMs);
+    due.sort(([, a], [, b]) => a.probeAtMs - b.probeAtMs);
+    for (const one of due.slice(0, PROBES_MAX - this.#probes.size)) this.#probe(...one, nowMs);
     const before = this.#restarting;
     if (restarting.size !== before.size || [...restarting].some((id) => !before.has(id)))
       this.#restarting = restarting;
   }
 
-  #probe(absent: Absent, nowMs: number): void {
+  #probe(member: string, absent: Absent, nowMs: number): void {
     const id = ++this.#probeCount;
     absent.probeAtMs = Number.POSITIVE_INFINITY;
     this.#probes.set(id, { absent, sentMs: nowMs });
-    this.#connects.push({ id, endpoint: absent.endpoint, timeoutMs: this.#probeMs });
+    const timeoutMs = this.#probeMs;
+    if (this.#indirect.has(member)) this.#pings.push({ id, member, timeoutMs });
+    else this.#connects.push({ id, endpoint: absent.endpoint, timeoutMs });
   }
 }
 
 function absentAt(endpoint: Endpoint, nowMs: number): Absent {
-  return { endpoint, sinceMs: nowMs, hasExited: false, failures: 0, probeAtMs: nowMs };
+  return {
+    endpoint,
+    sinceMs: nowMs,
+    hasExited: false,
+    isReported: false,
+    failures: 0,
+    probeAtMs: nowMs,
+  };
 }

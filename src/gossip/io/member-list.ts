@@ -37,6 +37,8 @@ export interface MemberChange {
 
 /** The main thread's copy of SWIM's member table, in which restarting members are marked. */
 export class MemberList {
+  /** Whether a member's data path answers in time. */
+  ping: (member: string, timeoutMs: number) => Promise<boolean> = async () => false;
   readonly #members = new Map<string, Member>();
   /** SWIM's own states. */
   readonly #states = new Map<string, MemberState>();
@@ -101,7 +103,7 @@ export class MemberList {
     this.#restarts.stop();
   }
 
-  #perform({ restarting, connects }: RestartsReady): void {
+  #perform({ restarting, connects, pings }: RestartsReady): void {
     const before = this.#restarting;
     // Only the last change of a member corresponds to `restarting`.
     const changes = new Map(this.#pending.map((change) => [change.update.member, change]));
@@ -112,6 +114,10 @@ export class MemberList {
     for (const { id, endpoint, timeoutMs } of connects)
       probeTcp(endpoint, timeoutMs, this.#bindAddress, (result) =>
         this.#restarts.input({ kind: 'connect', id, result }),
+      );
+    for (const { id, member, timeoutMs } of pings)
+      void this.ping(member, timeoutMs).then((hasAnswered) =>
+        this.#restarts.input({ kind: 'connect', id, result: hasAnswered ? 'refused' : 'timeout' }),
       );
   }
 

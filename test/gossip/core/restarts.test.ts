@@ -14,7 +14,10 @@ function swim(from: MemberState | undefined, state: MemberState, more = {}): Res
 }
 
 /** Runs inputs at their times against a host, until no deadline is left. @returns When restarts begin and end. */
-function play(host: (atMs: number) => ConnectResult, ...inputs: [number, RestartsInput][]) {
+function play(
+  host: (atMs: number, isPing: boolean) => ConnectResult,
+  ...inputs: [number, RestartsInput][]
+) {
   const core = new Restarts(500);
   const queue: typeof inputs = [[0, grace(60_000)], ...inputs];
   const times: number[] = [];
@@ -25,11 +28,13 @@ function play(host: (atMs: number) => ConnectResult, ...inputs: [number, Restart
     const [nowMs = 0, input] = queue.shift() ?? [];
     if (input === undefined) return times;
     core.step(input, nowMs);
-    const { restarting, connects } = core.takeReady();
+    const { restarting, connects, pings } = core.takeReady();
     if (restarting.size !== times.length % 2) times.push(nowMs);
-    const result = host(nowMs);
-    for (const { id, timeoutMs } of connects)
+    for (const probe of [...connects, ...pings]) {
+      const { id, timeoutMs } = probe;
+      const result = host(nowMs, 'member' in probe);
       queue.push([nowMs + (result === 'timeout' ? timeoutMs : 1), { kind: 'connect', id, result }]);
+    }
   }
 }
 
@@ -91,13 +96,17 @@ t.test('concurrent probes are limited, and each host gets its turn', async (t) =
 });
 
 t.test(
-  'behind NAT only an announced exit is a restart, whatever answers at the address',
+  'behind NAT an announced exit or an answer of the data path is a restart, whatever answers at the address',
   async (t) => {
     const indirect: [number, RestartsInput] = [0, { kind: 'indirect', members: new Set(['a']) }];
     t.strictSame(
       play(() => 'timeout', alive, indirect, exit),
       [1000, 61_000],
     );
-    t.strictSame(play(up, alive, indirect, suspect), []);
+    const lost = (_: number, isPing: boolean) => (isPing ? 'timeout' : 'refused');
+    t.strictSame(play(lost, alive, indirect, suspect), []);
+    const crashed = (atMs: number, isPing: boolean) =>
+      isPing && atMs < 9000 ? 'refused' : 'timeout';
+    t.strictSame(play(crashed, alive, indirect, suspect), [1001, 11_000], 'until the host is lost');
   },
 );

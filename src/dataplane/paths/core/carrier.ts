@@ -96,6 +96,10 @@ export class Carrier {
     this.#relayedFrames = bucketOf(options.relayBytesPerSecond);
   }
 
+  heardMs(peer: string): number | undefined {
+    return this.#finder.pathTo(peer)?.heardMs;
+  }
+
   nextDeadlineMs(): number | undefined {
     return this.#finder.nextDeadlineMs();
   }

@@ -57,6 +57,8 @@ export type PathInput =
   | { readonly kind: 'probe'; readonly peer: string; readonly route: Route; readonly probe: Probe }
   /** Frames are being sent; `undefined`: to any peers. */
   | { readonly kind: 'traffic'; readonly peer: string | undefined }
+  /** Asks for one answer on the present route, which sets `Path.heardMs`. */
+  | { readonly kind: 'ping'; readonly peer: string }
   /** The peer's agent has no probes. */
   | { readonly kind: 'older'; readonly peer: string };
 
@@ -127,6 +129,8 @@ export class PathFinder implements Core<PathInput, PathReady> {
       const path = input.peer === undefined ? this.#leastRecent(1)[0] : this.#paths.get(input.peer);
       if (path === undefined) return;
       if (input.kind === 'traffic') this.#onTraffic(path);
+      else if (input.kind === 'ping')
+        this.#send(path, { route: path.route }, { id: this.#prng.nextUint32() || 1 });
       else if (input.kind === 'older') this.#reset(path.peer).state = 'older';
       else this.#onMessage(path, input.route, input.probe);
     }
@@ -215,6 +219,7 @@ export class PathFinder implements Core<PathInput, PathReady> {
     const { isBehindNat, source } = path;
     if (probe.mtuBytes !== path.remote?.mtuBytes) path.mtuRaisedMs = Number.NEGATIVE_INFINITY;
     path.remote = probe;
+    path.heardMs = this.#nowMs;
     if (isBehindNat !== path.isBehindNat) this.#rankedRelays = undefined;
     if (route.kind === 'udp') path.source = route.endpoint;
     if (probe.kind === 'answer') {

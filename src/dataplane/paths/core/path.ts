@@ -41,6 +41,8 @@ export class Path {
   /** Source of the last probe from the peer's data port. */
   source: Endpoint | undefined;
 
+  /** When its last probe or answer arrived. */
+  heardMs = NEVER;
   dueMs = NEVER;
   searchedMs = NEVER;
   confirmedMs = NEVER;

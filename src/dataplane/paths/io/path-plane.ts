@@ -137,6 +137,11 @@ export class PathPlane {
     this.#carrier.step({ kind: 'restore', saved: routes }, nowMs());
   }
 
+  /** The time since the peer's last probe or answer. */
+  silenceMs(peer: string): number {
+    return nowMs() - (this.#carrier.heardMs(peer) ?? Number.NEGATIVE_INFINITY);
+  }
+
   /** The current report of each peer. */
   reports(): PathReport[] {
     return this.#carrier.reports();
