@@ -126,8 +126,8 @@ function buildTypeScript() {
 /** Each is bundled alone, so that it loads only the modules that it uses (`sideEffects` in package.json). */
 const PROGRAMS = [
   'main.js',
-  'agent/network/dataplane-worker.js',
-  'agent/network/proxy/shoal-proxy.js',
+  'agent/data-process/dataplane-worker.js',
+  'agent/data-process/shoal-proxy.js',
   'agent/tasks/remount.js',
   'gossip/io/swim-worker.js',
   'fault/io/fault-injector.js',
@@ -194,7 +194,7 @@ function bundle() {
     writeFileSync(join(root, 'dist/remount.js'), "import './src/agent/tasks/remount.js';\n");
     writeFileSync(
       join(root, 'dist/shoal-proxy.js'),
-      "import './src/agent/network/proxy/shoal-proxy.js';\n",
+      "import './src/agent/data-process/shoal-proxy.js';\n",
     );
   }
   // A running agent may still load chunks of its own build: delete only those older than a day.

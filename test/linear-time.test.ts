@@ -8,7 +8,7 @@ import t from 'tap';
 /** Files that build a regular expression at run time, from constants. Users' patterns go to `base/pattern.ts`. */
 const BUILDERS = [
   'agent/host/locations.js',
-  'agent/network/proxy/processes.js',
+  'agent/data-process/processes.js',
   'agent/page/disclosure.js',
   'api/classic/io/route.js',
   'api/wire/attach-requests.js',

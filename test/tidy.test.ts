@@ -170,6 +170,7 @@ t.test('modules import only allowed layers', async (t) => {
 /** Folders of `src/agent`, lowest first. A module imports its own folder and lower levels. */
 const AGENT_LEVELS = [
   ['host'],
+  ['data-process'],
   ['network', 'peers'],
   ['tasks'],
   ['swarm'],

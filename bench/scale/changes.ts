@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto';
 import { setImmediate } from 'node:timers/promises';
-import { Rows } from '../../src/agent/network/proxy/protocol.js';
+import type { RowChange } from '../../src/agent/data-process/rows.js';
 import { TablePublisher } from '../../src/agent/swarm/table-publisher.js';
 import { assert } from '../../src/base/assert.js';
 import { Prng } from '../../src/base/prng.js';
@@ -179,15 +179,16 @@ export class SimulatedNode {
       },
       inherited: () => new Map(),
       nameServersOf: () => [],
-      proxy: {
-        set: (...change) => JSON.stringify(change),
-        applied: async () => {},
-        inherited: new Rows(),
+      data: {
+        set: (table, key, row) => {
+          const change = { table, key, row } as RowChange;
+          JSON.stringify(change);
+          if (change.table === 'backends') tasks.set(key, change.row);
+        },
       },
       ingress: {
-        tasks,
         update: ignore,
-        applyTasks: () => {
+        flush: () => {
           for (const change of tasks.takeChanges()) proxy.changeTasks(change, 0);
         },
       },

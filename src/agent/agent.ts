@@ -15,6 +15,7 @@ import { createContainerBackend } from './api/containers.js';
 import { swarmNodes } from './api/swarm-nodes.js';
 import { openTcpListeners, tcpWarnings } from './api/tcp-listeners.js';
 import { benchRoutes } from './bench/routes.js';
+import { plannedDataPathDriver, plannedIngressDriver } from './data-process/driver-info.js';
 import { diagnoseRoutes } from './diagnose/routes.js';
 import { beforeAgentStarts, faultRoutes } from './faults/faults.js';
 import type { AgentConfig } from './host/config.js';
@@ -30,7 +31,6 @@ import { detachFromService } from './host/service-cgroup.js';
 import { ServiceManager } from './host/service-manager.js';
 import { STATE_FILE, StateFile } from './host/state-file.js';
 import { createMetrics } from './metrics/agent-metrics.js';
-import { plannedDataPathDriver, plannedIngressDriver } from './network/driver-info.js';
 import { StatusPage } from './page/status-page.js';
 import { SwarmNode } from './swarm/swarm-node.js';
 import { Runtimes } from './tasks/runtimes.js';
@@ -144,11 +144,8 @@ async function runLocked(config: AgentConfig, load: () => AgentConfig): Promise<
     classic: classicCommands(classic),
     reload: () => reloader.reload(),
     status: async () => {
-      await node.active?.proxy.refresh();
-      const status = node.status();
-      // The answer shows that the proxy has stored these counters.
-      await node.active?.proxy.refresh();
-      return status;
+      await node.active?.data.refresh();
+      return node.status();
     },
     metrics: () => metrics.text(),
   });

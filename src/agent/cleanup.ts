@@ -14,6 +14,7 @@ import {
   stopForShutdown,
   UserContainers,
 } from '../runtime/index.js';
+import { endProxies } from './data-process/processes.js';
 import type { AgentConfig } from './host/config.js';
 import { lockDataDir } from './host/data-dir.js';
 import { Engine } from './host/engine.js';
@@ -22,7 +23,6 @@ import { type Log, openLog } from './host/log.js';
 import { stopAgent } from './host/replace.js';
 import { removeDetachedGroup } from './host/service-cgroup.js';
 import { STATE_FILE, StateFile } from './host/state-file.js';
-import { endProxies } from './network/proxy/processes.js';
 import { removeNetworking, removeTasks, TASK_GRACE_MS_MAX } from './swarm/leftovers.js';
 import { taskJournalPath } from './tasks/node-tasks.js';
 import { ENGINE_FILES, Runtimes } from './tasks/runtimes.js';

@@ -100,7 +100,7 @@ for (const [crashed, other, third] of [
 }
 
 t.test(
-  'on the userspace path a stopped agent removes its interfaces, and restores them when it starts',
+  'on the userspace path interfaces carry packets without the agent, and the next one adopts them',
   { skip },
   async (t) => {
     const { lab, endpoints } = await sharedMesh();
@@ -125,10 +125,8 @@ t.test(
     const startMs = performance.now();
     await lab.lab.stopAgent('node2', 'SIGTERM');
     t.comment(`stopped in ${Math.round(performance.now() - startMs)} ms`);
-    t.strictSame(await b.links(), [], 'no interface in the namespace');
-    t.strictSame(await linksOfNode(), ['lo', 'eth0'], 'no interface on the host');
     t.notOk(existsSync(socket), 'no socket');
-    t.equal(await a.ping(addressB, { timeoutMs: 200 }), 0);
+    t.equal(await a.ping(addressB, { count: 5, intervalMs: 20 }), 5);
 
     await lab.lab.startAgents(userspace);
     await until('the attachments are restored', 15_000, async () => {

@@ -1,10 +1,11 @@
 // Invariant: no flow reaches a service other than the one asked for. Three nodes reuse four addresses, while their
-// views of each other, and their proxy processes, lag behind for any time.
+// views of each other, and their data processes, lag behind for any time.
 import assert from 'node:assert/strict';
 import { setImmediate } from 'node:timers/promises';
 import t from 'tap';
+import { type RowChange, Rows } from '../../src/agent/data-process/rows.js';
+import { TableRowReader, TableRowWriter } from '../../src/agent/data-process/table-rows.js';
 import type { Attachment } from '../../src/agent/network/attachment.js';
-import { type RowChange, Rows } from '../../src/agent/network/proxy/protocol.js';
 import { TablePublisher } from '../../src/agent/swarm/table-publisher.js';
 import { Prng } from '../../src/base/prng.js';
 import {
@@ -12,7 +13,6 @@ import {
   type EndpointRecord,
   encodeEndpointRecord,
 } from '../../src/dataplane/overlay/index.js';
-import { IngressTasks } from '../../src/dataplane/services/index.js';
 import { fuzzRuns } from '../support/fuzz.js';
 import { endpointOf, macOfEndpoint, NETWORK_ID, vtepAddressOf } from '../support/overlay.js';
 import { pick } from '../support/random-frames.js';
@@ -33,38 +33,32 @@ interface Scenario {
   readonly isAnonymous?: boolean;
 }
 
-/** A proxy process that applies its updates only when the simulation says so. */
-class LaggingProxy {
-  serving = new Rows();
-  inherited = new Rows();
+/** A data process that applies its updates only when the simulation says so. */
+class LaggingProcess {
+  readonly serving = new Rows();
+  readonly bench = new VipBench(null);
+  readonly #tables = new TableRowReader();
   #rows = new Rows();
-  #queue: (() => void)[] = [];
-  #applied = Promise.resolve();
+  #queue: Rows[] = [];
 
-  set(table: string, key: string, row: unknown): void {
-    if (table === 'backends') this.#rows.apply({ table, key, row } as RowChange);
-  }
+  set = (table: string, key: string, row: unknown): void => {
+    this.#rows.apply(JSON.parse(JSON.stringify({ table, key, row })) as RowChange);
+  };
 
   flush(): void {
-    const rows = new Rows(this.#rows.changesFrom());
-    this.#applied = new Promise((resolve) =>
-      this.#queue.push(() => {
-        this.serving = rows;
-        resolve();
-      }),
-    );
-  }
-
-  applied(): Promise<void> {
-    return this.#applied;
+    this.#queue.push(new Rows(this.#rows.changesFrom()));
   }
 
   applySome(count: number): void {
-    for (const apply of this.#queue.splice(0, count)) apply();
+    const rows = this.#queue.splice(0, count).at(-1);
+    if (rows === undefined) return;
+    const { serving } = this;
+    const applied = rows.changesFrom(serving).flatMap((change) => serving.apply(change) ?? []);
+    const update = this.#tables.read(applied, serving);
+    this.bench.apply({ update, published: this.#tables as never });
   }
 
   adopt(): void {
-    this.inherited = this.serving;
     this.#rows = new Rows();
     this.#queue = [];
   }
@@ -74,14 +68,14 @@ class Node {
   readonly id: string;
   /** The last byte of its client's address. */
   readonly client: number;
-  readonly proxy = new LaggingProxy();
+  readonly data = new LaggingProcess();
+  readonly bench = this.data.bench;
   /** By the name of the endpoint, which is also the id of its port. */
   readonly own = new Map<string, { record: EndpointRecord; attachment: Attachment }>();
   /** By owner. */
   readonly heard = new Map<string, [string, Uint8Array][]>();
   readonly states = new Map(NODES.map((id) => [id, 'alive' as 'alive' | 'dead']));
   readonly #scenario: Scenario;
-  bench!: VipBench;
   publisher!: TablePublisher;
 
   constructor(id: string, scenario: Scenario) {
@@ -113,8 +107,8 @@ class Node {
 
   startAgent(): void {
     this.publisher?.close();
-    this.proxy.adopt();
-    this.bench = new VipBench(null);
+    this.data.adopt();
+    const writer = new TableRowWriter(this.data.set);
     const { isIngress } = this.#scenario;
     const spec = { name: 'app', ingress: isIngress };
     const assignments = {
@@ -147,11 +141,11 @@ class Node {
         },
       },
       attachments: { list: () => [...this.own.values()].map(({ attachment }) => attachment) },
-      dataplane: { publish: (change) => this.bench.apply(change) },
+      dataplane: { publish: (change) => writer.write(change) },
       inherited: () => new Map(),
       nameServersOf: () => [],
-      proxy: this.proxy,
-      ingress: { tasks: new IngressTasks(), update: ignore, applyTasks: () => this.proxy.flush() },
+      data: this.data,
+      ingress: { update: ignore, flush: () => this.data.flush() },
       checks: { update: ignore },
       acknowledgements: { tablesPublished: ignore },
     });
@@ -164,7 +158,7 @@ class Node {
       udpPacket({ from: `10.0.1.${this.client}`, to, fromPort, toPort: 53 });
     if (!this.#scenario.isIngress)
       return PORTS[service].map((port) => toVip(this.client, datagram(VIPS[service], port)));
-    const backends = [...this.proxy.serving.of('backends').values()];
+    const backends = [...this.data.serving.of('backends').values()];
     return backends.flatMap(({ serviceId, addresses: [to = ''] }) => {
       const mac = macOfEndpoint(Number(to.split('.')[3]));
       return serviceId === service
@@ -197,10 +191,9 @@ async function simulate(seed: number, scenario: Scenario) {
         node.framesFor(asked).map((frame) => ({ asked, answered: send(node, frame) })),
       ),
     );
-  const settle = async (node: Node) => {
+  const settle = (node: Node) => {
     node.publisher.publish();
-    // Runs the callbacks of the proxy's answers.
-    for (let i = 0; i < 4; i++) await Promise.resolve();
+    node.data.applySome(Number.POSITIVE_INFINITY);
   };
 
   for (let step = 1; step <= 150; step++) {
@@ -226,11 +219,12 @@ async function simulate(seed: number, scenario: Scenario) {
       startTask,
       hear,
       hear,
-      () => node.proxy.applySome(1 + prng.nextBelow(30)),
+      () => node.data.applySome(1 + prng.nextBelow(30)),
       () => node.states.set(other.id, prng.chance(0.3) ? 'dead' : 'alive'),
       () => prng.chance(0.3) && node.startAgent(),
     ])();
-    await settle(node);
+    node.publisher.publish();
+    if (prng.chance(0.5)) settle(node);
     for (const { asked, answered } of requests()) {
       if (answered.length === 0) counts.refused += 1;
       for (const service of answered) counts[service === asked ? 'right' : 'wrong'] += 1;
@@ -244,13 +238,7 @@ async function simulate(seed: number, scenario: Scenario) {
   for (const node of nodes) {
     for (const other of nodes) node.states.set(other.id, 'alive');
     for (const other of nodes) if (other !== node) node.hear(other);
-    await settle(node);
-    // The publisher waits for one answer at a time.
-    for (let answers = 0; answers < 2; answers++) {
-      node.proxy.applySome(Number.POSITIVE_INFINITY);
-      await settle(node);
-    }
-    assert.ok(node.publisher.isCurrent, `seed ${seed}: no address stays held`);
+    settle(node);
   }
   const running = nodes.flatMap(({ own }) =>
     [...own.values()].map(({ record }) => record.service?.id),
@@ -287,7 +275,7 @@ t.test('a UDP flow does not follow the address of a lost task to another service
   t.teardown(() => [a, b, c].forEach(({ publisher }) => void publisher.close()));
   const targets = async () => {
     a.publisher.publish();
-    a.proxy.applySome(Number.POSITIVE_INFINITY);
+    a.data.applySome(Number.POSITIVE_INFINITY);
     await setImmediate();
     return a
       .framesFor('shop')
@@ -308,6 +296,7 @@ t.test('only the ingress network does not flood unicast to an unknown MAC', asyn
     t.teardown(() => [a, b].forEach(({ publisher }) => void publisher.close()));
     a.hear(b);
     a.publisher.publish();
+    a.data.applySome(Number.POSITIVE_INFINITY);
     const packet = udpPacket({ from: '10.0.1.1', to: '10.0.1.10', fromPort: 4000, toPort: 53 });
     const frame = frameOf(macOfEndpoint(1), macOfEndpoint(10), packet, '10.0.1.10');
     t.strictSame(

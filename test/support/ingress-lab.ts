@@ -2,14 +2,15 @@ import { createSocket, type Socket as UdpSocket } from 'node:dgram';
 import { once } from 'node:events';
 import { connect, createServer, type Server, type Socket } from 'node:net';
 import type { Test } from 'tap';
-import { decodePorts, encodePorts } from '../../src/agent/network/proxy/port-rows.js';
+import { decodePorts, encodePorts } from '../../src/agent/data-process/port-rows.js';
 import { silentLogger } from '../../src/base/logger.js';
 import {
+  derivePublishedPorts,
   type IngressEndpoint,
-  type IngressInputs,
   NodePorts,
   withTasks,
 } from '../../src/dataplane/services/index.js';
+import type { IngressInputs } from '../../src/dataplane/services/ports/published-ports.js';
 import {
   Ingress,
   type IngressOptions,
@@ -42,7 +43,7 @@ export type OpenDriver = IngressOptions['driver'];
 export const portable: OpenDriver = (policy) =>
   new PortableProxyDriver(policy, { sockets: noNamespaces });
 
-/** The agent's side of published ports and the proxy, in one process. The ports pass between them as JSON. */
+/** The derivation of published ports and the proxy, in one process. The ports pass between them as JSON. */
 export function openIngress(
   t: Test,
   driver: OpenDriver = portable,
@@ -70,8 +71,12 @@ export function openIngress(
   t.teardown(() => ingress.close());
   return {
     update(inputs: IngressInputs & { readonly ingressSubnets?: readonly string[] }): void {
-      const json = JSON.stringify(encodePorts(ports.update(inputs, inputs.ingressSubnets, 0)));
-      ingress.update(withTasks(decodePorts(JSON.parse(json)), inputs.endpoints), inputs);
+      const derived = derivePublishedPorts(inputs);
+      warnings.push(...derived.problems.filter((problem) => !warnings.includes(problem)));
+      const json = JSON.stringify(encodePorts(derived.ports));
+      const published = withTasks(decodePorts(JSON.parse(json)), inputs.endpoints);
+      ports.update(published, inputs.ingressSubnets, 0);
+      ingress.update(published, inputs);
     },
     problems: () => ports.problems(),
     flows: (service: string | undefined, countMax: number) => ingress.flows(service, countMax),

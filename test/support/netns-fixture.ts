@@ -1,5 +1,7 @@
+import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
+import koffi from 'koffi';
 
 /** Why tests with namespaces cannot run here, for tap's `skip`. */
 export const cannotMakeNamespaces: string | false =
@@ -34,4 +36,11 @@ export function makeNetns(t: { teardown(work: () => void): unknown }): {
   ip('netns', 'add', name);
   t.teardown(() => ip('netns', 'delete', name));
   return { name, path: `/run/netns/${name}`, ip: (...args) => ip('-n', name, ...args) };
+}
+
+/** Moves the main thread, and the programs that it starts, to a new network namespace with a loopback device. */
+export function enterNewNetns(): void {
+  const CLONE_NEWNET = 0x4000_0000;
+  assert.equal(koffi.load(null).func('int unshare(int)')(CLONE_NEWNET), 0);
+  ip('link', 'set', 'lo', 'up');
 }

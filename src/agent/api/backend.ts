@@ -12,8 +12,8 @@ import type {
 import { SwarmError } from '../../base/swarm-error.js';
 import type { AttachmentObject, NetworkObject } from '../../base/swarm-model.js';
 import { describeSnapshot, parseSnapshotFile, saveSnapshotFile } from '../../control/index.js';
+import { type DriverInfo, dataPathDriverName } from '../data-process/driver-info.js';
 import type { StaticFacts } from '../host/facts.js';
-import { type DriverInfo, dataPathDriverName } from '../network/driver-info.js';
 import { portItems } from '../network/ingress.js';
 import type { ActiveSwarm } from '../swarm/active-swarm.js';
 import { explainRecovery } from '../swarm/recovery-report.js';
@@ -82,7 +82,10 @@ export function createBackend(
       ingressDriver: options.ingressDriver,
       warnings: options.warnings,
     }),
-    problems: () => node.problems(),
+    async problems() {
+      await node.active?.data.refreshFacts();
+      return node.problems();
+    },
     unusedState: () => node.unusedState(),
     swarm: (): LocalSwarm => node.describe(),
     init: (request) => node.init(request),
@@ -132,7 +135,7 @@ export function createBackend(
     classic: options.classic,
     flows: ({ service, limit }) => active().ingress.flows(service, limit),
     publishedPorts: async () => {
-      await active().proxy.refresh();
+      await active().data.refresh();
       return portItems(active().ingress.stats().ports);
     },
     hostState: () => describeHost(active()),

@@ -144,7 +144,7 @@ export class ContainerInterfaces {
     const { active } = this.#options.node;
     if (active?.hasEgress(wishes.map(({ networkId }) => networkId)) !== true) return;
     try {
-      await active.egress.join(netns);
+      await active.host.joinEgress(netns);
     } catch (error) {
       const detail = { container: id, error: (error as Error).message };
       this.#options.log.warn(detail, 'no external connectivity for container');

@@ -25,7 +25,7 @@ import {
   type Finding,
   NO_EGRESS_LINK,
 } from '../../diagnose/index.js';
-import { currentIdentityOf } from '../network/attachment.js';
+import { currentIdentityOf } from '../host/namespaces.js';
 import type { ActiveSwarm } from '../swarm/active-swarm.js';
 import { connectFrom } from './connect.js';
 import { findUntraced, identifyBlocker, isOwnDrop } from './firewall.js';

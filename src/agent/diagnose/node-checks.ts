@@ -42,7 +42,7 @@ export async function examineNode(
     const others = findings.filter(({ cause }) => state !== 'error' || cause !== 'damaged_file');
     return { findings: [stateFinding(state, error), ...others] };
   }
-  await swarm.proxy.refresh();
+  await swarm.data.refresh();
   swarm.routes.refresh();
   const findings = await runChecks({
     ...common,
@@ -102,10 +102,10 @@ function* swarmFindings(swarm: ActiveSwarm): Generator<Finding> {
     );
   const { problem } = swarm.session.clock;
   if (problem !== undefined) yield warning('clock_skew', ...textAndRemedy(problem));
-  const hidden = egressConflict(swarm.egress, swarm.assignments, swarm.routes.routes);
+  const hidden = egressConflict(swarm.data.facts.egress, swarm.assignments, swarm.routes.routes);
   for (const conflict of [swarm.routes.conflicts(), hidden ?? []].flat())
     yield failure('subnet_overlap', ...textAndRemedy(conflict));
-  for (const { owner, problem } of swarm.host.problems())
+  for (const { owner, problem } of swarm.data.facts.hostProblems)
     yield warning(
       owner === GUARD_OWNER ? 'data_port_open' : 'host_state',
       ...textAndRemedy(problem),

@@ -75,10 +75,10 @@ function trafficOf(drop: TracedDrop, ingressLink: number): Traffic | undefined {
 type FlowCounts = ReadonlyMap<number, { accepted: number; settled: number }>;
 
 /** Counts by TCP port the connections that the proxy has accepted, and those that a task has accepted or a label refused. */
-async function countFlows({ proxy }: ActiveSwarm): Promise<FlowCounts> {
-  await proxy.refresh();
+async function countFlows({ data }: ActiveSwarm): Promise<FlowCounts> {
+  await data.refresh();
   const counts = new Map<number, { accepted: number; settled: number }>();
-  for (const port of proxy.stats().flatMap(({ ingress }) => ingress.ports)) {
+  for (const port of data.stats().flatMap(({ ingress }) => ingress.ports)) {
     const number = Number(/^tcp\/(\d+)/.exec(port.key)?.[1]);
     const sum = entryOf(counts, number, () => ({ accepted: 0, settled: 0 }));
     sum.accepted += port.accepted;

@@ -131,8 +131,8 @@ async function throughPort(
   };
 }
 
-async function statsOf({ proxy, ingress }: ActiveSwarm, port: number) {
-  await proxy.refresh();
+async function statsOf({ data, ingress }: ActiveSwarm, port: number) {
+  await data.refresh();
   return ingress.stats().ports.find(({ key }) => key === `tcp/${port}`);
 }
 

@@ -1,11 +1,6 @@
 import type { AttachTarget, DetachRequest, LocalAttachment } from '../../api/index.js';
 import type { AttachmentId, NetworkId } from '../../base/swarm-model.js';
-import {
-  netnsIdentity,
-  netnsPathOf,
-  netnsPathOfPid,
-  type TargetPorts,
-} from '../../dataplane/io/index.js';
+import { netnsPathOf, netnsPathOfPid, type TargetPorts } from '../../dataplane/io/index.js';
 import type { EndpointRecord } from '../../dataplane/overlay/index.js';
 import type { SavedAttachment } from '../host/state-file.js';
 
@@ -47,20 +42,6 @@ export function netnsOf(target: AttachTarget): string | undefined {
       return netnsPathOfPid(target.pid);
     case 'host':
       return undefined;
-  }
-}
-
-/** `device:inode` of the namespace that is at this path now. */
-export function identityOf(netns: string | undefined): string {
-  return netnsIdentity(netns ?? '/proc/self/ns/net');
-}
-
-/** `undefined` if the namespace was deleted. */
-export function currentIdentityOf(netns: string | undefined): string | undefined {
-  try {
-    return identityOf(netns);
-  } catch {
-    return undefined;
   }
 }
 

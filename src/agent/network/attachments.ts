@@ -12,23 +12,17 @@ import { AgentError } from '../../base/error.js';
 import { addHousekeeping } from '../../base/io/housekeeping.js';
 import { SwarmError } from '../../base/swarm-error.js';
 import type { AttachmentId, AttachmentObject, NetworkId } from '../../base/swarm-model.js';
-import type { HostState } from '../../dataplane/host/index.js';
-import { configureLink, freeLinkName, type TargetPorts } from '../../dataplane/io/index.js';
+import { freeLinkName, type TargetPorts } from '../../dataplane/io/index.js';
 import type { EndpointRecord } from '../../dataplane/overlay/index.js';
+import { configureInterface } from '../data-process/configure-interface.js';
 import type { Log } from '../host/log.js';
+import { currentIdentityOf, identityOf } from '../host/namespaces.js';
+import { OperationQueue } from '../host/operation-queue.js';
 import type { SavedAttachment, StateFile } from '../host/state-file.js';
-import {
-  type Assigned,
-  type Attachment,
-  currentIdentityOf,
-  identityOf,
-  matches,
-  netnsOf,
-  viewOf,
-} from './attachment.js';
+import { type Assigned, type Attachment, matches, netnsOf, viewOf } from './attachment.js';
 import { Convoy } from './convoy.js';
-import { OperationQueue } from './operation-queue.js';
-import type { PortLinks } from './port-links.js';
+import type { HostClient } from './host-client.js';
+import { linkOf, type PortLinks } from './port-links.js';
 import { enableTransparentProxy } from './transparent-proxy.js';
 
 /** Attachments of one node. Each has a TAP, a port and an endpoint record. */
@@ -40,9 +34,6 @@ const ALIASES_MAX = 32;
 const NAME_BYTES_MAX = 1024;
 
 const RELEASE_WAIT_MS = 3000;
-
-/** Frames queued in a TAP while the packet thread is busy. */
-const TRANSMIT_QUEUE_FRAMES = 1000;
 
 export interface AttachableNetwork {
   readonly id: NetworkId;
@@ -57,8 +48,8 @@ export interface AttachableNetwork {
 export interface AttachmentDependencies {
   readonly state: StateFile;
   readonly log: Log;
-  readonly links: PortLinks;
-  readonly host: HostState;
+  readonly links: Pick<PortLinks, 'open' | 'keep' | 'setMtu' | 'delete'>;
+  readonly host: Pick<HostClient, 'acceptReplies'>;
   /** @param reference Id, name or unique prefix of an id. */
   network(reference: string): AttachableNetwork | undefined;
   /** As that of `network`, but it never throws. */
@@ -73,7 +64,7 @@ export interface AttachmentDependencies {
   }): Promise<AttachmentObject>;
   release(id: AttachmentId): Promise<void>;
   /** Called before the interface is configured; `list()` already contains the attachment. */
-  addPort(attachment: Attachment, fd: number): Promise<void>;
+  addPort(attachment: Attachment): Promise<void>;
   /** Called when the interface is up, and when fields of the endpoint record change. */
   changed(attachment: Attachment): void;
   /** Called after the attachment was removed from `list()`. */
@@ -215,7 +206,11 @@ export class Attachments {
         const { id, networkId } = before.saved;
         const mtuBytes = this.#deps.mtuBytes(networkId) ?? before.mtuBytes;
         if (mtuBytes >= before.mtuBytes || hasLostNamespace(before)) continue;
-        await this.#deps.links.setMtu(id, mtuBytes);
+        await this.#deps.links
+          .setMtu(id, mtuBytes)
+          .catch(({ message }: Error) =>
+            this.#deps.log.warn({ attachment: id, error: message }, 'MTU not changed'),
+          );
         this.#attachments.set(id, { ...(this.#attachments.get(id) ?? before), mtuBytes });
       }
     });
@@ -233,23 +228,22 @@ export class Attachments {
     });
   }
 
-  /**
-   * @param forget Also deletes the saved attachments and the interfaces of running tasks.
-   * @param hasPorts The node goes on serving published ports.
-   */
-  async close(forget: boolean, hasPorts = false): Promise<void> {
+  /** Gives an interface its routes again, after the data process has created it anew. */
+  onRecreated(id: string): void {
+    void this.#queue(() => this.#applyPorts(id), id);
+  }
+
+  /** @param forget Deletes the interfaces and the saved attachments. Otherwise the data process goes on with them. */
+  async close(forget: boolean): Promise<void> {
     this.#stopSweeps();
     await this.#queue(async () => {
       this.#closed = true;
-      const deletions: Promise<void>[] = [];
-      for (const attachment of this.list()) {
-        this.#attachments.delete(attachment.saved.id);
-        this.#deps.removePort(attachment);
-        if (forget || !this.#deps.links.outlivesAgent(attachment, hasPorts))
-          deletions.push(this.#deps.links.delete(attachment));
-      }
-      await Promise.all(deletions);
-      if (forget) this.#deps.state.setAttachments([]);
+      const attachments = this.list();
+      this.#attachments.clear();
+      if (!forget) return;
+      for (const attachment of attachments) this.#deps.removePort(attachment);
+      await Promise.all(attachments.map((attachment) => this.#deps.links.delete(attachment)));
+      this.#deps.state.setAttachments([]);
     });
   }
 
@@ -380,11 +374,12 @@ export class Attachments {
       state: 'waiting',
       ...(assigned !== undefined && { assigned }),
     };
-    const fd = await this.#convoys.opening.join(this.#deps.links.open(waiting));
+    const link = linkOf(waiting, isIngress);
+    await this.#convoys.opening.join(this.#deps.links.open(saved.id, link));
     this.#attachments.set(saved.id, waiting);
-    await this.#deps.addPort(waiting, fd);
+    await this.#deps.addPort(waiting);
     try {
-      await this.#convoys.configuring.join(configureInterface(waiting, network));
+      await this.#convoys.configuring.join(configureInterface(link));
     } catch (error) {
       this.#attachments.delete(saved.id);
       this.#deps.removePort(waiting);
@@ -397,22 +392,8 @@ export class Attachments {
     const attachment: Attachment = { ...latest, ...transparent, state: 'up' };
     this.#attachments.set(saved.id, attachment);
     this.#deps.changed(attachment);
-    this.#deps.links.keep(waiting, () => this.#queue(() => this.#recreate(saved), saved.id));
+    this.#deps.links.keep(saved.id);
     return attachment;
-  }
-
-  /** Creates deleted links again. @returns False if the attachment has ended, or ends with its namespace. */
-  async #recreate(saved: SavedAttachment): Promise<boolean> {
-    const attachment = this.#attachments.get(saved.id);
-    const network = this.#deps.network(saved.networkId);
-    if (attachment === undefined || network === undefined || hasLostNamespace(attachment))
-      return false;
-    const fd = await this.#deps.links.restore(attachment);
-    if (fd !== undefined) await this.#deps.addPort(attachment, fd);
-    // The attachment's own `saved` may have a derived address by now, which `#applyPorts` adds.
-    await configureInterface({ ...attachment, saved }, network);
-    await this.#applyPorts(saved.id);
-    return true;
   }
 
   async #remove(attachment: Attachment): Promise<void> {
@@ -455,22 +436,6 @@ export class Attachments {
     const requested = this.list().filter((a) => a.assigned === undefined);
     this.#deps.state.setAttachments(requested.map((a) => a.saved));
   }
-}
-
-function configureInterface(
-  { saved, netns, mtuBytes, assigned }: Attachment,
-  { isIngress }: AttachableNetwork,
-): Promise<void> {
-  return configureLink(netns, {
-    name: saved.ifname,
-    mac: saved.mac,
-    mtuBytes,
-    addresses: saved.addresses,
-    transmitQueueLength: TRANSMIT_QUEUE_FRAMES,
-    // Its router solicitations and MLD reports would be flooded to every endpoint of the network.
-    omitsLinkLocal:
-      assigned !== undefined && !isIngress && !saved.addresses.some((cidr) => cidr.includes(':')),
-  });
 }
 
 function hasLostNamespace({ netns, saved }: Attachment): boolean {

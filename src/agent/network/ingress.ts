@@ -1,37 +1,30 @@
-import { randomInt } from 'node:crypto';
 import type { PortItem } from '../../api/index.js';
 import { addCounts, syncRows } from '../../base/collections.js';
-import { portHolder } from '../../base/io/port-holder.js';
 import { withoutPrefix } from '../../base/ip-address.js';
 import type { ServiceEntry } from '../../base/service-model.js';
 import type { Assignments } from '../../control/index.js';
-import { StaleDnat } from '../../dataplane/io/index.js';
 import { ingressSubnets } from '../../dataplane/overlay/index.js';
 import {
   addPortStats,
+  derivePublishedPorts,
+  type FlowItem,
   type HostModePort,
-  IngressTasks,
-  type NodeObstacle,
-  NodePorts,
   type PortProblem,
 } from '../../dataplane/services/index.js';
-import type { KernelFlows } from '../../dataplane/services/kernel/index.js';
 import type { PublishedTask } from '../../runtime/index.js';
+import type { DataClient } from '../data-process/client.js';
+import { ingressDriverKind } from '../data-process/ingress-driver.js';
+import { encodePorts } from '../data-process/port-rows.js';
 import type { AgentConfig } from '../host/config.js';
 import { INGRESS_IFNAME } from '../host/interfaces.js';
 import type { Log } from '../host/log.js';
-import { type Attachment, currentIdentityOf } from './attachment.js';
+import { currentIdentityOf } from '../host/namespaces.js';
+import { type Attachment } from './attachment.js';
 import type { Attachments } from './attachments.js';
-import type { Dataplane } from './dataplane.js';
-import { ingressDriverKind } from './ingress-driver.js';
-import type { ProxyClient } from './proxy/client.js';
-import { encodePorts } from './proxy/port-rows.js';
 
 /** Allocation key of the host's own attachment to the ingress network. */
 const INGRESS_KEY = 'ingress';
 const ATTACH_RETRY_MS = 2000;
-/** A crash loses at most this much of the kernel path's counters. */
-const SAVE_INTERVAL_MS = 15_000;
 const LISTED_PORTS_MAX = 8;
 
 type NodeIngressConfig = Pick<AgentConfig, 'ingressBind' | 'ingressDriver' | 'ingressThreads'>;
@@ -42,22 +35,16 @@ export interface IngressView {
 }
 
 /**
- * This node's published ports: attaches the host to the ingress network and updates the proxy with services
- * and tasks. All input comes from saved assignments and gossip, so it works while no manager is reachable.
+ * This node's published ports: attaches the host to the ingress network and derives the rows of the
+ * ports. All input comes from saved assignments and gossip, so it works while no manager is reachable.
  */
 export class NodeIngress {
-  /** Of all nodes; changes take effect with `applyTasks`. */
-  readonly tasks = new IngressTasks();
   /** Whether the host may have an address on the ingress network; call `checkAttachment` after a change. */
   mayAttach: (network: Assignments['networks'][number]) => boolean = () => true;
   readonly #log: Log;
   readonly #attachments: Attachments;
-  readonly #ports: NodePorts;
-  readonly #dataplane: Dataplane;
   readonly #driver: ReturnType<typeof ingressDriverKind>;
-  readonly #wantsKernel: boolean;
-  readonly #proxy: ProxyClient;
-  readonly #offload: KernelFlows | undefined;
+  readonly #data: DataClient;
   readonly #bind: AgentConfig['ingressBind'];
   readonly #hostPorts = new Map<string, readonly HostModePort[]>();
   /** Tasks whose host ports are still those of the previous agent. */
@@ -68,41 +55,17 @@ export class NodeIngress {
   #arePortsStale = true;
   #isReconciling = false;
   #isClosed = false;
-  readonly #saveTimer = setInterval(() => this.#saveCounters(), SAVE_INTERVAL_MS).unref();
-  #savedActivity = '0 0';
+  #logged: ReadonlySet<string> = new Set();
   #retryTimer: NodeJS.Timeout | undefined;
 
   /** @throws SwarmError SWARM_UNSUPPORTED if the configured driver is not available. */
-  constructor(
-    log: Log,
-    attachments: Attachments,
-    config: NodeIngressConfig,
-    proxy: ProxyClient,
-    dataplane: Dataplane,
-  ) {
+  constructor(log: Log, attachments: Attachments, config: NodeIngressConfig, data: DataClient) {
     this.#driver = ingressDriverKind(config);
-    this.#wantsKernel = config.ingressDriver === 'auto';
-    const offload = this.#wantsKernel ? dataplane.kernel?.flows : undefined;
-    this.#dataplane = dataplane;
-    this.#offload = offload;
-    this.#proxy = proxy;
+    this.#data = data;
     this.#log = log;
     this.#bind = config.ingressBind;
     this.#attachments = attachments;
-    const staleDnat = new StaleDnat(({ message }) =>
-      log.warn({ error: message }, 'deleting stale conntrack entries failed'),
-    );
-    this.#ports = new NodePorts({
-      seed: randomInt(2 ** 32),
-      log,
-      offload,
-      portHolder,
-      onUdpOpened: (port, addresses) => void staleDnat.clear(port, addresses),
-    });
-    proxy.onPorts = (states) => {
-      if (!this.#isClosed) this.#ports.setStates(states);
-    };
-    const inherited = proxy.inherited.of('ports').get('');
+    const inherited = data.inherited.one('ports');
     this.#subnets = inherited?.ingressSubnets;
     for (const port of inherited?.hostPorts ?? []) {
       this.#hostPorts.set(port.taskId, [...(this.#hostPorts.get(port.taskId) ?? []), port]);
@@ -110,7 +73,7 @@ export class NodeIngress {
     }
   }
 
-  /** Takes effect with `applyTasks`. */
+  /** Takes effect with `flush`. */
   update(view: IngressView): void {
     if (this.#isClosed) return;
     const { services } = view.assignments;
@@ -132,26 +95,10 @@ export class NodeIngress {
     void this.#reconcile();
   }
 
-  /** Derives all ports again only if more than their tasks have changed. */
-  applyTasks(): void {
-    const changes = this.tasks.takeChanges();
-    if (this.#isClosed) return;
-    if (!this.#arePortsStale) {
-      this.#proxy.flush();
-      this.#ports.changeTasks(changes, performance.now());
-      return;
-    }
-    this.#arePortsStale = false;
-    const hostPorts = [...this.#hostPorts.values()].flat();
-    const services = [...this.#services.values()];
-    const inputs = { services, hostPorts, bind: this.#bind, endpoints: this.tasks.all() };
-    this.#proxy.set('ports', '', {
-      published: encodePorts(this.#ports.update(inputs, this.#subnets, performance.now())),
-      hostPorts,
-      ingressSubnets: this.#subnets,
-      detours: this.#offload?.detours,
-    });
-    this.#proxy.flush();
+  /** Derives the ports again if their inputs have changed, and sends all changed rows. */
+  flush(): void {
+    if (this.#arePortsStale && !this.#isClosed) this.#setPorts();
+    this.#data.flush();
   }
 
   /** Sets the host-mode ports of a local task; an empty list closes them. */
@@ -161,97 +108,73 @@ export class NodeIngress {
     this.#arePortsStale = true;
     if (ports.length === 0) this.#hostPorts.delete(taskId);
     else this.#hostPorts.set(taskId, ports);
-    if (this.#view !== undefined) this.applyTasks();
-  }
-
-  /** Whether the ports are current and the proxy has reported on each, so that the kernel path has them all. */
-  get isApplied(): boolean {
-    return !this.#arePortsStale && this.#ports.isApplied;
+    if (this.#view !== undefined) this.flush();
   }
 
   /** Published ports that are not open on this node, with the reason. */
   problems(): readonly PortProblem[] {
-    return this.#ports.problems();
+    return this.#data.facts.portProblems;
   }
 
   /** What the operator must change on this host. */
   warnings(): string[] {
-    const ports = this.#offload?.blockedTargets() ?? [];
+    const ports = this.#data.facts.blockedTargets;
     if (ports.length === 0) return [];
     return [
       `the host's firewall drops the proxy's connections to tasks (port ${ports.slice(0, LISTED_PORTS_MAX).join(', ')}), so published ports fail for the clients that it serves: accept output on ${INGRESS_IFNAME}`,
     ];
   }
 
-  /** Open and connecting TCP flows to each of the tasks; at least 1 while those of the previous agent are unknown. */
+  /** Open and connecting TCP flows to each of the tasks; 1 until the data process has this agent's rows. */
   async flowsTo(taskIds: readonly string[]): Promise<number[]> {
-    if (this.#view === undefined || this.#offload?.isAdopting) return taskIds.map(() => 1);
-    await this.#proxy.applied();
-    const proxied = await this.#proxy.flowsTo(taskIds);
-    return taskIds.map((id, i) => this.#ports.flowsTo(id) + (proxied[i] ?? 0));
+    if (this.#view === undefined) return taskIds.map(() => 1);
+    await this.#data.applied();
+    return this.#data.flowsTo(taskIds);
   }
 
   async flows(
     service: string | undefined,
     countMax: number,
-  ): Promise<ReturnType<NodePorts['flows']>> {
-    const parts = [
-      this.#ports.flows(service, countMax, performance.now()),
-      ...(await this.#proxy.flows(service, countMax)),
-    ];
+  ): Promise<{ total: number; flows: FlowItem[] }> {
+    const parts = await this.#data.flows(service, countMax);
     return {
       total: parts.reduce((sum, { total }) => sum + total, 0),
       flows: parts.flatMap(({ flows }) => flows).slice(0, countMax),
     };
   }
 
-  /** Includes the proxy's counters as of `ProxyClient.refresh`. */
+  /** The counters as of `DataClient.refresh`. */
   stats() {
-    const own = this.#saveCounters();
-    const ended = this.#proxy.rows.of('counters').get('ended') ?? [];
-    const others = this.#proxy.stats().map(({ ingress }) => ingress);
+    const { kernelFlows, ports, proxiedLinks } = this.#data.counters;
+    const ended = this.#data.rows.of('counters').get('ended') ?? [];
+    const proxies = this.#data.stats().map(({ ingress }) => ingress);
     return {
       driver: this.#driver,
-      kernelFlows: own.kernelFlows,
-      proxiedLinks: (this.#offload?.proxiedLinks ?? []).map((link) => ({
-        link,
-        reason: 'the link is not Ethernet',
-      })),
-      flows: others.reduce((sum, { flows }) => sum + flows, own.kernelFlows),
-      datagramDrops: others.map((other) => other.datagramDrops).reduce(addCounts, {}),
-      ports: addPortStats(own.ports, [...ended, ...others.flatMap(({ ports }) => ports)]),
+      kernelFlows,
+      proxiedLinks: proxiedLinks.map((link) => ({ link, reason: 'the link is not Ethernet' })),
+      flows: proxies.reduce((sum, { flows }) => sum + flows, kernelFlows),
+      datagramDrops: proxies.map((proxy) => proxy.datagramDrops).reduce(addCounts, {}),
+      ports: addPortStats(ports, [...ended, ...proxies.flatMap((proxy) => proxy.ports)]),
     };
   }
 
-  /** The host's own attachment is removed by `Attachments.close`. */
+  /** The host's own attachment is left to `Attachments.close`. */
   close(): void {
     this.#isClosed = true;
     clearTimeout(this.#retryTimer);
-    clearInterval(this.#saveTimer);
-    this.#saveCounters();
   }
 
-  /** Leaves this agent's counters for the next one. Also done whenever they are read, so that no reader sees one fall. */
-  #saveCounters(): ReturnType<NodePorts['stats']> {
-    const own = this.#ports.stats(this.#findObstacle());
-    const attempts = own.ports.reduce(
-      (sum, port) => sum + port.accepted + port.connectFailures + port.ejections,
-      0,
-    );
-    const activity = `${attempts} ${own.kernelFlows}`;
-    if (activity === this.#savedActivity) return own;
-    this.#savedActivity = activity;
-    this.#proxy.set('counters', 'agent', own.ports);
-    this.#proxy.flush();
-    return own;
-  }
-
-  #findObstacle(): NodeObstacle | undefined {
-    if (!this.#wantsKernel) return 'ingress_driver';
-    if (this.#dataplane.driver !== 'kernel') return 'kernel_path_off';
-    const own = this.#view && findHostAttachment(this.#view);
-    if (own === undefined || this.#subnets === undefined) return 'not_attached';
-    return this.#dataplane.servesWithoutAgent(own.saved.id) ? undefined : 'userspace_link';
+  #setPorts(): void {
+    this.#arePortsStale = false;
+    const hostPorts = [...this.#hostPorts.values()].flat();
+    const services = [...this.#services.values()];
+    const inputs = { services, hostPorts, bind: this.#bind, endpoints: [] };
+    const { ports, problems } = derivePublishedPorts(inputs);
+    for (const reason of new Set(problems))
+      if (!this.#logged.has(reason)) this.#log.warn({ reason }, 'published port or label ignored');
+    this.#logged = new Set(problems);
+    const row = { published: encodePorts(ports), hostPorts, ingressSubnets: this.#subnets };
+    this.#data.set('ports', '', row);
   }
 
   /** Closes the inherited host ports of tasks that ended before this agent adopted them. */

@@ -1,5 +1,4 @@
 import type { NetworkId } from '../../base/swarm-model.js';
-import { acceptOnlyReplies, acceptReplies, type HostState } from '../../dataplane/host/index.js';
 import {
   addClientRoutes,
   addDatagramRoutes,
@@ -10,6 +9,9 @@ import {
 import { ingressAddress6, VIP_MAC_TEXT } from '../../dataplane/overlay/index.js';
 import type { Log } from '../host/log.js';
 import type { Attachment } from './attachment.js';
+import type { HostClient } from './host-client.js';
+
+type Host = Pick<HostClient, 'acceptReplies'>;
 
 interface IngressNetwork {
   readonly id: NetworkId;
@@ -32,7 +34,7 @@ type Support = 'none' | 'connections' | 'datagrams';
 export async function enableTransparentProxy(
   attachment: Attachment,
   { id, subnets }: IngressNetwork,
-  { host, log }: { readonly host: HostState; readonly log: Log },
+  { host, log }: { readonly host: Host; readonly log: Log },
 ): Promise<Partial<Attachment>> {
   const { saved, netns, assigned } = attachment;
   const derived = ingressAddress6(id, subnets, saved.addresses);
@@ -73,16 +75,15 @@ export async function enableTransparentProxy(
 async function enableFamily(
   { saved, netns, assigned }: Attachment,
   cidr: string | undefined,
-  host: HostState,
+  host: Host,
   log: Log,
 ): Promise<Support> {
   if (cidr === undefined) return 'none';
   let support: Support = 'none';
   try {
     if (assigned?.purpose === 'ingress') {
-      const error = await acceptOnlyReplies(host, saved.ifname, cidr);
+      const error = await host.acceptReplies(cidr);
       if (error !== undefined) log.warn({ error }, 'host ports open on ingress network');
-      await acceptReplies(host, saved.ifname, cidr);
       return 'datagrams';
     }
     if (assigned?.purpose !== 'task' || netns === undefined) return 'none';

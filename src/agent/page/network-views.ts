@@ -83,7 +83,7 @@ export function networksView({ swarm }: Sources): Block[] {
       saved.ifname,
       String(mtuBytes),
     ]);
-  const drops = Object.entries(dataplane.overlayStats().drops).filter(([, count]) => count > 0);
+  const drops = Object.entries(dataplane.counters.drops).filter(([, count]) => count > 0);
   return [
     table(['Network', 'Subnets', 'VNI', 'Options', 'Endpoints'], byName(networks)),
     heading('Endpoints on this node'),

@@ -49,7 +49,7 @@ export class StatusPage {
   /** @param isAdministrator The client has access to the whole API. */
   async view(query: URLSearchParams, isAdministrator: boolean): Promise<Page> {
     const { inactivePage, viewPage } = await import('./views.js');
-    await this.#node.active?.proxy.refresh();
+    await this.#node.active?.data.refresh();
     const swarm = this.#node.active;
     if (swarm === undefined) {
       const local = this.#node.describe();

@@ -5,40 +5,35 @@ import { readCheck } from '../../base/check-labels.js';
 import type { Throttle } from '../../base/io/throttle.js';
 import { SwarmError } from '../../base/swarm-error.js';
 import type { Assignments, Manager, ManagerSession, NodeIdentity } from '../../control/index.js';
-import {
-  type EgressBridge,
-  HostState,
-  removeHostState,
-  stopAcceptingReplies,
-} from '../../dataplane/host/index.js';
+import { HostState, removeHostState } from '../../dataplane/host/index.js';
 import { listeningPorts, openTcpClientInNetns } from '../../dataplane/io/index.js';
+
+import { removeKernelPath } from '../../dataplane/kernel/index.js';
 import {
   deriveIdentityMac,
   type EndpointRecord,
   segmentMtuBytes,
 } from '../../dataplane/overlay/index.js';
+
 import { balanceOfLabels } from '../../dataplane/services/index.js';
 import { Gossip } from '../../gossip/index.js';
+import { DataClient } from '../data-process/client.js';
+import { ingressDriverKind } from '../data-process/ingress-driver.js';
+import { addNameTotals, hostUpstreams, type NameTotals } from '../data-process/name-servers.js';
+import type { DataSettings } from '../data-process/protocol.js';
 import { isRoutableIpv6 } from '../host/addresses.js';
 import type { AgentConfig } from '../host/config.js';
 import { ARCHITECTURE } from '../host/facts.js';
 import { INGRESS_IFNAME, ownAddresses, underlayMtuBytes } from '../host/interfaces.js';
 import type { Log } from '../host/log.js';
+import { currentIdentityOf } from '../host/namespaces.js';
 import type { SavedSwarm, StateFile } from '../host/state-file.js';
-import {
-  type Attachment,
-  currentIdentityOf,
-  netnsOf,
-  toTargetPorts,
-  viewOf,
-} from '../network/attachment.js';
+import { type Attachment, netnsOf, toTargetPorts, viewOf } from '../network/attachment.js';
 import { Attachments } from '../network/attachments.js';
-import type { Dataplane } from '../network/dataplane.js';
+import { NodeDataplane } from '../network/dataplane.js';
+import { HostClient } from '../network/host-client.js';
 import { hostPortsOf, NodeIngress } from '../network/ingress.js';
-import { addNameTotals, hostUpstreams, type NameTotals } from '../network/name-servers.js';
-import { openDataplane } from '../network/open-dataplane.js';
-import { PortGuard } from '../network/port-guard.js';
-import { ProxyClient } from '../network/proxy/client.js';
+import { PortLinks } from '../network/port-links.js';
 import { NodeAcknowledgements } from '../peers/acknowledgements.js';
 import type { ReadTaskLog } from '../peers/local-logs.js';
 import { PeerClient } from '../peers/peer-client.js';
@@ -49,8 +44,10 @@ import { NodeTasks } from '../tasks/node-tasks.js';
 import type { Runtimes } from '../tasks/runtimes.js';
 import { NodeChecks } from '../tasks/task-checks.js';
 import { RECORD_HEAD_START_MS, TaskInterfaces } from '../tasks/task-interfaces.js';
-import { createEgress, reservedPorts } from './egress.js';
+
+import { avoidedByEgress, reservedPorts } from './egress.js';
 import { EncryptionReport } from './encryption-report.js';
+
 import { FloodWarnings } from './flood-warnings.js';
 import { GossipSync } from './gossip-sync.js';
 import { InheritedView } from './inherited-view.js';
@@ -81,25 +78,24 @@ export interface ActiveSwarmOptions {
 }
 
 const LEAVE_GOSSIP_MS = 2000;
-/** Before a restart: longest wait for other nodes to stop sending new flows, and then for open ones to end. */
-const RESTART_DRAIN_MS = 1500;
+const COMPLETE_CHECK_MS = 100;
+/** After this time the kernel path stops waiting for complete tables by itself. */
+const COMPLETE_CHECKS_MAX = 300;
 /** Tasks that have not stopped by then are killed. */
 const LEAVE_TASKS_MS = 15_000;
 
-/** The subsystems of a node that is in a swarm: gossip, packet thread, attachments, names, ingress and tasks. */
+/** The subsystems of a node that is in a swarm: gossip, the data process, attachments, names, ingress and tasks. */
 export class ActiveSwarm {
   readonly session: ManagerSession;
   readonly gossip: Gossip;
-  readonly dataplane: Dataplane;
+  readonly data: DataClient;
+  readonly dataplane: NodeDataplane;
   underlay: Underlay;
   readonly attachments: Attachments;
   /** Requests to other nodes. */
   readonly peers: PeerClient;
   readonly ingress: NodeIngress;
-  readonly proxy: ProxyClient;
-  /** External connectivity of tasks and containers. */
-  readonly egress: EgressBridge;
-  readonly host: HostState;
+  readonly host: HostClient;
   readonly egressTasks: EgressTasks;
   readonly floods: FloodWarnings;
   readonly encryption: EncryptionReport;
@@ -108,7 +104,7 @@ export class ActiveSwarm {
   readonly checks: NodeChecks;
   readonly paths: NodePaths;
   readonly #options: ActiveSwarmOptions;
-  readonly #guard: PortGuard;
+  readonly #links: PortLinks;
   readonly #peerServer: PeerServer;
   readonly #view: InheritedView;
   readonly #gossipSync: GossipSync;
@@ -120,37 +116,30 @@ export class ActiveSwarm {
   /** Shared by the ports that are added together. */
   #portsPublished: Promise<void> | undefined;
   #assignments: Assignments;
-  /** Interfaces may outlive the ports that are removed from now on. */
-  #isStopping = false;
   #isClosed = false;
 
-  private constructor(
-    options: ActiveSwarmOptions,
-    gossip: Gossip,
-    dataplane: Dataplane,
-    proxy: ProxyClient,
-    host: HostState,
-  ) {
+  private constructor(options: ActiveSwarmOptions, gossip: Gossip, data: DataClient) {
     const { config, log, session, state, saved, identity, docker } = options;
     const self = identity.nodeId;
     const { dataPathAddress: address } = saved;
     this.#options = options;
     this.session = session;
     this.gossip = gossip;
+    const dataplane = new NodeDataplane(data);
+    const host = new HostClient(data, state.attachments, () => avoidedByEgress(this.#assignments));
+    this.data = data;
     this.dataplane = dataplane;
-    this.proxy = proxy;
-    this.#assignments = options.assignments;
-    const { dataPathPort } = options.assignments.cluster;
     this.host = host;
-    this.egress = createEgress(host, config, () => this.#assignments);
-    this.#guard = new PortGuard(host, dataPathPort, state.attachments);
+    this.#links = new PortLinks(data);
+    this.#assignments = options.assignments;
+    dataplane.move(address);
     this.egressTasks = new EgressTasks({
-      proxy,
+      data,
       hostUpstreams,
       apply: () =>
         this.#usable([])
-          .then(() => proxy.flush())
-          .then(() => proxy.applied()),
+          .then(() => data.flush())
+          .then(() => data.applied()),
     });
     this.encryption = new EncryptionReport({
       session,
@@ -160,14 +149,17 @@ export class ActiveSwarm {
       cluster: () => this.#assignments.cluster,
       apply: async () => {
         this.#tables.publish();
-        await Promise.all([dataplane.applied(), this.attachments.lowerMtus()]);
+        await Promise.all([data.applied(), this.attachments.lowerMtus()]);
       },
     });
     this.floods = new FloodWarnings(log);
-    dataplane.onFloodLimited((vni, limit) => {
+    gossip.setPing((...ping) => data.call('ping', ...ping).catch(() => false));
+    data.events.restarted = () => void this.#repeatCalls();
+    data.events.linkRecreated = (id) => this.attachments.onRecreated(id);
+    data.events.floodLimited = (vni, limit) => {
       const network = this.#assignments.networks.find((one) => one.vni === vni);
       if (network !== undefined) this.floods.add(network, limit);
-    });
+    };
     this.underlay = {
       address,
       family: address.includes(':') ? 'ipv6' : 'ipv4',
@@ -186,7 +178,11 @@ export class ActiveSwarm {
       managers: () => this.#assignments.cluster.managers,
       readLog,
       ...(docker !== undefined && { docker }),
-      onEnvelopes: (envelopes) => dataplane.commandPaths({ kind: 'tcp-received', envelopes }),
+      onEnvelopes: (envelopes) =>
+        data.notify(
+          'receiveEnvelopes',
+          envelopes.map((envelope) => Buffer.from(envelope).toString('base64')),
+        ),
       confirm: (...query) => this.acknowledgements.confirm(...query),
       log,
     });
@@ -194,14 +190,14 @@ export class ActiveSwarm {
       self,
       records: gossip.records,
       areTablesCurrent: () => this.#tables.isCurrent,
-      tablesApplied: () => dataplane.applied().then(() => proxy.applied()),
+      tablesApplied: () => data.applied(),
       flowsTo: (taskIds) => this.ingress.flowsTo(taskIds),
       request: (...query) => this.peers.confirm(...query),
       log,
     });
     this.#view = new InheritedView({
       gossip,
-      rows: proxy.inherited,
+      rows: data.inherited,
       isExpected: (id) =>
         this.#assignments.nodes.some((node) => node.id === id && node.state !== 'down'),
       onMembers: () => this.#onMembers(),
@@ -210,7 +206,7 @@ export class ActiveSwarm {
     this.attachments = new Attachments(config.hostname, {
       state,
       log,
-      links: dataplane.links,
+      links: this.#links,
       host,
       network: (reference) => {
         const network = findNetwork(this.#assignments.networks, reference);
@@ -222,7 +218,7 @@ export class ActiveSwarm {
       },
       allocate: (request) => session.attach(request),
       release: (id) => session.detach(id),
-      addPort: (attachment, fd) => this.#addPort(attachment, fd),
+      addPort: (attachment) => this.#addPort(attachment),
       changed: (attachment) => this.#onAttachmentChanged(attachment),
       removePort: (attachment) => this.#removePort(attachment),
     });
@@ -241,7 +237,7 @@ export class ActiveSwarm {
       acknowledgements: this.acknowledgements,
       onExpired: () => this.#tables.schedule(),
     });
-    this.ingress = new NodeIngress(log, this.attachments, config, proxy, dataplane);
+    this.ingress = new NodeIngress(log, this.attachments, config, data);
     this.routes = new LocalRoutes({
       hostname: config.hostname,
       state,
@@ -268,7 +264,8 @@ export class ActiveSwarm {
       log,
       gossip,
       peers: this.peers,
-      dataplane,
+      data,
+      members: () => this.#view.members(),
       assignments: () => this.#assignments,
       underlay: () => this.underlay,
       ownAddresses,
@@ -285,7 +282,7 @@ export class ActiveSwarm {
       inherited: () => this.#ownRecords.inherited,
       attachments: this.attachments,
       dataplane,
-      proxy,
+      data,
       nameServersOf: (...endpoint) => this.#nameServersOf(...endpoint),
       paths: this.paths,
       ingress: this.ingress,
@@ -301,6 +298,8 @@ export class ActiveSwarm {
    */
   static async open(options: ActiveSwarmOptions): Promise<ActiveSwarm> {
     const { config, log, saved, identity, assignments } = options;
+    // The data process would refuse a missing driver with less of a reason.
+    ingressDriverKind(config);
     const gossip = await Gossip.open({
       self: identity.nodeId,
       bindAddress:
@@ -315,49 +314,24 @@ export class ActiveSwarm {
       seed: identity.seed,
       log: log.child({ part: 'gossip' }),
     });
-    const host = new HostState(config.dataDir, log);
-    let dataplane: Dataplane;
-    try {
-      await host.watch();
-      dataplane = await openDataplane(
-        {
-          driver: config.dataPathDriver,
-          io: {
-            udpPort: assignments.cluster.dataPathPort,
-            receiveBufferBytes: config.receiveBufferBytes,
-            busyPollMicros: config.busyPollMicros,
-            sourcePorts: config.sourcePorts,
-          },
-          self: identity.nodeId,
-          address: saved.dataPathAddress,
-          staticVteps: config.staticVteps,
-          ring: assignments.gossipKeys,
-          paths: {
-            seed: identity.seed,
-            dataPort: assignments.cluster.dataPathPort,
-            relayBytesPerSecond: config.relayBytesPerSecond,
-          },
-          dataDir: config.dataDir,
-          log,
-          host,
-        },
-        options.onFatal,
-      );
-    } catch (error) {
-      await Promise.all([gossip.close(), host.close(false)]);
+    const data = await DataClient.open({
+      settings: dataSettingsOf(options),
+      dataDir: config.dataDir,
+      seed: identity.seed,
+      address: saved.dataPathAddress,
+      log,
+    }).catch(async (error) => {
+      await gossip.close();
       throw error;
-    }
-    log.info({ driver: dataplane.driver, reason: dataplane.reason }, 'data path opened');
-    const proxy = await ProxyClient.open({ ...config, nodeId: identity.nodeId, log });
-    const swarm = new ActiveSwarm(options, gossip, dataplane, proxy, host);
+    });
+    const { driver, reason } = data.facts;
+    log.info({ driver, reason }, 'data path opened');
+    const swarm = new ActiveSwarm(options, gossip, data);
     swarm.#subscribe();
-    swarm.egress
-      .adopt()
-      .catch(({ message }: Error) => log.warn({ error: message }, 'egress rules not updated'));
     await swarm.attachments.restore();
     swarm.#openTasks();
     swarm.encryption.start();
-    dataplane.kernel?.settleWhen(() => swarm.#areTablesComplete());
+    void swarm.#markComplete();
     return swarm;
   }
 
@@ -418,7 +392,7 @@ export class ActiveSwarm {
   }
 
   nameStats(): NameTotals {
-    return addNameTotals(this.proxy.stats().map(({ names }) => names));
+    return addNameTotals(this.data.stats().map(({ names }) => names));
   }
 
   /** Whether a container that is on exactly these networks gets external connectivity. */
@@ -435,13 +409,7 @@ export class ActiveSwarm {
   /** Tasks keep running and their records stay published; attachments are restored at the next start. */
   async close(): Promise<void> {
     if (this.#isClosed) return;
-    const draining = this.#ownRecords.closeForRestart();
-    const networkIds = new Set(draining.map(({ networkId }) => networkId));
-    const taskIds = new Set(draining.flatMap(({ service }) => service?.taskId ?? []));
-    await this.acknowledgements.published([...networkIds], RESTART_DRAIN_MS);
-    await Promise.all(
-      [...taskIds].map((id) => this.acknowledgements.freed(id, RESTART_DRAIN_MS, [...networkIds])),
-    );
+    this.#ownRecords.close(false);
     await this.gossip.announceRestart(LEAVE_GOSSIP_MS);
     await this.#stop(false);
     await this.gossip.close();
@@ -449,11 +417,9 @@ export class ActiveSwarm {
 
   async #stop(forget: boolean): Promise<void> {
     if (this.#isClosed) return;
-    this.#isStopping = true;
     this.encryption.close();
     for (const unsubscribe of this.#unsubscribe) unsubscribe();
-    if (!forget) this.dataplane.kernel?.freeze();
-    this.host.stop();
+    if (!forget) this.data.freeze();
     // Before the attachments: tasks may use the network while they stop.
     if (forget) await this.#tasks?.leave(LEAVE_TASKS_MS);
     else await this.#tasks?.close();
@@ -465,16 +431,16 @@ export class ActiveSwarm {
     this.peers.close();
     this.#peerServer.close();
     this.ingress.close();
-    await this.proxy.close(forget);
-    await this.attachments.close(forget, this.proxy.rows.hasPorts);
+    await this.attachments.close(forget);
     if (forget) this.#ownRecords.close(true);
-    if (!this.proxy.rows.hasPorts) await stopAcceptingReplies(this.host);
-    await this.egress.idle();
-    await (forget ? removeHostState(this.host, INGRESS_IFNAME) : this.host.close(false));
     this.#isClosed = true;
     this.#tables.close();
     this.#view.close();
-    await this.dataplane.close(forget);
+    await this.data.close(forget);
+    if (!forget) return;
+    const { config, log } = this.#options;
+    await removeHostState(new HostState(config.dataDir, log), INGRESS_IFNAME);
+    await removeKernelPath();
   }
 
   #subscribe(): void {
@@ -490,17 +456,18 @@ export class ActiveSwarm {
     this.#onMembers();
     const networkIds = new Set(this.#assignments.networks.map(({ id }) => id));
     this.#ownRecords.restore(networkIds, this.underlay.address);
+    this.paths.start();
   }
 
   #onAssignments(assignments: Assignments): void {
-    const { networks, nodes } = this.#assignments;
+    const { networks, nodes, cluster } = this.#assignments;
     this.#assignments = assignments;
     this.#gossipSync.update(assignments);
-    if (nodes !== assignments.nodes) this.paths.schedule();
+    if (nodes !== assignments.nodes || cluster !== assignments.cluster) this.paths.schedule();
     this.#subscriptions.update();
     this.dataplane.setRing(assignments.gossipKeys);
     this.encryption.update();
-    this.egress.reservePorts(reservedPorts(assignments, this.#options.config.gossipPort));
+    this.host.reservePorts(reservedPorts(assignments, this.#options.config.gossipPort));
     if (networks !== assignments.networks)
       void this.attachments.reconcile(({ saved }) =>
         this.#assignments.networks.some(({ id }) => id === saved.networkId),
@@ -538,30 +505,40 @@ export class ActiveSwarm {
     const others = this.#assignments.nodes.filter(
       ({ id, state }) => id !== this.identity.nodeId && state !== 'down',
     );
-    return (
-      this.#tables.isCurrent &&
-      this.ingress.isApplied &&
-      this.#view.isComplete(others.map(({ id }) => id))
-    );
+    return this.#tables.isCurrent && this.#view.isComplete(others.map(({ id }) => id));
+  }
+
+  /** Lets the kernel path delete what an earlier process has left in it. */
+  async #markComplete(): Promise<void> {
+    for (let i = 0; i < COMPLETE_CHECKS_MAX && !this.#isClosed && !this.#areTablesComplete(); i++)
+      await delay(COMPLETE_CHECK_MS, undefined, { ref: false });
+    this.data.set('isComplete', '', true);
+    this.data.flushChanges();
+  }
+
+  /** A data process that starts without the state of the last one knows only the rows. */
+  async #repeatCalls(): Promise<void> {
+    for (const attachment of await this.#links.repeat())
+      this.#options.log.warn({ attachment }, 'interface not adopted');
+    await this.host.repeat();
   }
 
   /** Resolves when new endpoints on these networks can resolve names and reach their peers. */
   async #usable(networkIds: readonly string[]): Promise<void> {
     await this.#subscriptions.joined(networkIds);
     if (!this.#tables.isCurrent) this.#tables.publish();
-    await this.proxy.applied();
+    await this.data.applied();
   }
 
-  async #addPort({ saved }: Attachment, fd: number): Promise<void> {
-    // The packet thread needs the port in its tables before it gets the TAP.
+  async #addPort({ saved }: Attachment): Promise<void> {
+    this.host.setGuarded(saved, true);
     this.#portsPublished ??= Promise.resolve().then(() => {
       this.#portsPublished = undefined;
       this.#subscriptions.update();
       this.#tables.publish();
     });
     await this.#portsPublished;
-    this.dataplane.addPort(saved.id, fd);
-    await this.#guard.add(saved);
+    await this.data.applied();
   }
 
   #onAttachmentChanged(attachment: Attachment): void {
@@ -569,20 +546,14 @@ export class ActiveSwarm {
     if (state === 'up') {
       const record = this.#recordOf(attachment);
       this.#ownRecords.publish(saved.id, { netns, netnsId: saved.netnsId, record });
-      if (attachment.assigned?.purpose === 'ingress')
-        this.proxy.set(
-          'overlay',
-          '',
-          this.dataplane.servesWithoutAgent(saved.id) ? 'kernel' : 'agent',
-        );
+      if (attachment.assigned?.purpose === 'ingress') this.data.set('overlay', '', 'up');
     }
     this.#tables.schedule();
   }
 
   #removePort({ saved, assigned }: Attachment): void {
-    this.dataplane.removePort(saved.id);
-    if (!this.#isStopping) this.#guard.delete(saved);
-    if (!this.#isStopping && assigned?.purpose === 'ingress') void stopAcceptingReplies(this.host);
+    this.host.setGuarded(saved, false);
+    if (assigned?.purpose === 'ingress') void this.host.stopAcceptingReplies();
     this.#tables.publish();
     this.#ownRecords.withdraw(saved.networkId, saved.id);
   }
@@ -605,7 +576,7 @@ export class ActiveSwarm {
       ...(service && { service }),
       ...(endpointState && { state: endpointState }),
       ...(isFailing && { isFailing }),
-      ...(service && this.dataplane.servesWithoutAgent(saved.id) && { outlivesAgent: true }),
+      ...(service && { outlivesAgent: true }),
       ...(answersDatagrams && { answersDatagrams }),
       ...(answersDatagrams6 && { answersDatagrams6 }),
     };
@@ -630,7 +601,7 @@ export class ActiveSwarm {
           ? runtime
           : new EgressRuntime(
               runtime,
-              this.egress,
+              this.host,
               this.egressTasks,
               (id) => this.#overlayCountIfEgress(id),
               log,
@@ -667,8 +638,8 @@ export class ActiveSwarm {
       .list()
       .flatMap((one) => (one.netns === netns ? one.saved.networkId : []));
     if (netns === undefined || !this.hasEgress(networkIds)) return;
-    await this.egress
-      .join(netns)
+    await this.host
+      .joinEgress(netns)
       .catch(({ message }: Error) =>
         this.#options.log.warn(
           { attachment: id, error: message },
@@ -703,4 +674,19 @@ export class ActiveSwarm {
   #service(id: string): Assignments['services'][number] | undefined {
     return this.#assignments.services.find((service) => service.id === id);
   }
+}
+
+function dataSettingsOf({ config, identity, assignments }: ActiveSwarmOptions): DataSettings {
+  const { receiveBufferBytes, busyPollMicros, sourcePorts } = config;
+  const udpPort = assignments.cluster.dataPathPort;
+  return {
+    nodeId: identity.nodeId,
+    io: { udpPort, receiveBufferBytes, busyPollMicros, sourcePorts },
+    staticVteps: config.staticVteps.map(({ address }) => ({ address })),
+    dataPathDriver: config.dataPathDriver,
+    relayBytesPerSecond: config.relayBytesPerSecond,
+    outsideSubnet: config.outsideSubnet,
+    ingressDriver: config.ingressDriver,
+    ingressThreads: config.ingressThreads,
+  };
 }

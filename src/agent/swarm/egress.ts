@@ -1,21 +1,13 @@
 import { readFileSync } from 'node:fs';
 import { findOverlap } from '../../base/egress-subnet.js';
 import type { Assignments } from '../../control/index.js';
-import { EGRESS_BRIDGE, EgressBridge, type HostState } from '../../dataplane/host/index.js';
-import type { AgentConfig } from '../host/config.js';
-import { INGRESS_IFNAME } from '../host/interfaces.js';
+import { EGRESS_BRIDGE, type EgressBridge } from '../../dataplane/host/index.js';
 
-export function createEgress(
-  host: HostState,
-  config: AgentConfig,
-  assignments: () => Assignments,
-): EgressBridge {
-  return new EgressBridge(host, {
-    subnet: config.outsideSubnet,
-    avoided: () => [...usedBySwarm(assignments()), ...nameServers()],
-    overlayLinks: [INGRESS_IFNAME],
-  });
-}
+/** The subnets and addresses that a new bridge must not cover. */
+export const avoidedByEgress = (assignments: Assignments) => [
+  ...usedBySwarm(assignments),
+  ...nameServers(),
+];
 
 /** The node's own ports and the published ones, which masquerading must not give to tasks. */
 export function reservedPorts({ cluster, services }: Assignments, gossipPort: number) {
@@ -28,7 +20,7 @@ export function reservedPorts({ cluster, services }: Assignments, gossipPort: nu
 
 /** Names a route, node or network that the bridge hides. These can appear after its subnet was chosen. */
 export function egressConflict(
-  { subnet, hiddenRoutes }: EgressBridge,
+  { subnet, hiddenRoutes }: Pick<EgressBridge, 'subnet' | 'hiddenRoutes'>,
   assignments: Assignments,
   routes: readonly string[],
 ): string | undefined {

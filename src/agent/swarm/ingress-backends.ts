@@ -1,6 +1,15 @@
 import { MultiMap, setOrDelete } from '../../base/collections.js';
-import { isSuperseded, type TablesChange } from '../../dataplane/overlay/index.js';
-import type { BackendRow } from '../network/proxy/protocol.js';
+import {
+  type EndpointIdentity,
+  isSuperseded,
+  type TablesChange,
+} from '../../dataplane/overlay/index.js';
+import type { IngressEndpoint } from '../../dataplane/services/index.js';
+
+export interface BackendRow extends IngressEndpoint {
+  /** Absent if the task's agent is older than this field. */
+  readonly identity?: EndpointIdentity;
+}
 
 /**
  * Selects the backends of published ports from the tasks on the ingress network. The record of a lost node's task can
@@ -32,7 +41,7 @@ export class IngressBackends {
       const after =
         task?.identity && isSuperseded(published.tables, task.identity) ? undefined : task;
       setOrDelete(this.#selected, id, after);
-      return before === after ? [] : { id, before, after };
+      return before === after ? [] : { id, after };
     });
     this.#changed.clear();
     return changes;

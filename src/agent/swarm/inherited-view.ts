@@ -1,7 +1,7 @@
 import { entryOf } from '../../base/collections.js';
 import type { OwnerState } from '../../dataplane/overlay/index.js';
 import type { Records } from '../../gossip/index.js';
-import type { Rows } from '../network/proxy/protocol.js';
+import type { Rows } from '../data-process/rows.js';
 
 const CHECK_INTERVAL_MS = 250;
 /** What gossip has not confirmed after 30 s is dropped, unless its owner's agent is restarting too. */

@@ -4,8 +4,9 @@ import { deleteLink } from '../../dataplane/io/index.js';
 import { removeKernelPath } from '../../dataplane/kernel/index.js';
 import type { Runtime } from '../../runtime/index.js';
 import { INGRESS_IFNAME } from '../host/interfaces.js';
+import { identityOf } from '../host/namespaces.js';
 import type { SavedAttachment } from '../host/state-file.js';
-import { identityOf, netnsOf } from '../network/attachment.js';
+import { netnsOf } from '../network/attachment.js';
 
 // Removal of what an earlier agent has left running.
 

@@ -1,5 +1,6 @@
 import { isDeepStrictEqual } from 'node:util';
 import { entryOf, MultiMap } from '../../base/collections.js';
+import { levelOf } from '../../base/feature-level.js';
 import { canonicalAddress } from '../../base/ip-address.js';
 import type { PathStatus } from '../../base/path-status.js';
 import { type Assignments, publicKeyOfPeer } from '../../control/index.js';
@@ -12,13 +13,11 @@ import {
   type Detour,
   type LocalNode,
   nodeTag,
-  type PathEvent,
   type PathReport,
-  type PeerEntry,
 } from '../../dataplane/paths/index.js';
 import type { Gossip } from '../../gossip/index.js';
+import type { DataClient } from '../data-process/client.js';
 import type { Log } from '../host/log.js';
-import type { Dataplane } from '../network/dataplane.js';
 import { EnvelopeStreams } from '../peers/envelope-streams.js';
 import type { PeerClient } from '../peers/peer-client.js';
 import type { Underlay } from './networks.js';
@@ -26,20 +25,19 @@ import { describePath, labelsOfPaths, type PathFacts } from './path-reasons.js';
 
 /** Changes within this time make one write to the store; it grows with the swarm, all of which may see one change. */
 const LABEL_DELAY_MS = { base: 2000, perNode: 100 };
-/** A metered node probes its VXLAN paths this often while it sends frames. */
-const TRAFFIC_CHECK_MS = 5000;
+/** From this feature level on, all nodes answer probes and carry envelopes while their agent is away. */
+const DATA_PROCESS_LEVEL = 5;
 const IP_PACKET_BYTES_MAX = 0xffff;
 
 export interface NodePathsOptions {
   readonly self: string;
   readonly isMetered: boolean;
   readonly log: Log;
-  readonly gossip: Pick<Gossip, 'members' | 'verify'>;
+  readonly gossip: Pick<Gossip, 'verify'>;
   readonly peers: Pick<PeerClient, 'open'>;
-  readonly dataplane: Pick<
-    Dataplane,
-    'commandPaths' | 'onPathEvent' | 'setDetours' | 'overlayStats'
-  >;
+  readonly data: Pick<DataClient, 'set' | 'flushChanges' | 'notify' | 'events' | 'firstPaths'>;
+  /** Gossip's, completed by those of the previous agent. */
+  members(): readonly { readonly id: string; readonly state: OwnerState }[];
   assignments(): Pick<Assignments, 'nodes' | 'cluster'>;
   underlay(): Underlay;
   ownAddresses(): readonly string[];
@@ -56,8 +54,8 @@ interface Peer {
   /** From the managers or from its records, whichever changed last. */
   address: string;
   memberState?: OwnerState | undefined;
-  /** As the packet thread knows it. */
-  entry?: PeerEntry;
+  /** As the data process knows it. */
+  entry?: { readonly address: string; readonly isLive: boolean };
   report?: PathReport;
   detour?: Detour | undefined;
   isAvoided: boolean;
@@ -66,30 +64,36 @@ interface Peer {
   changedAtMs: number;
 }
 
-/** The main thread's part of the paths: names the peers to probe, and passes the results to tables, log and labels. */
+/** The agent's part of the paths: names the peers to probe, and passes the results to tables, log and labels. */
 export class NodePaths {
   readonly #options: NodePathsOptions;
   readonly #peers = new Map<string, Peer>();
   readonly #streams: EnvelopeStreams;
-  readonly #trafficTimer: NodeJS.Timeout | undefined;
   #local: LocalNode;
   #labels: Readonly<Record<string, string>> = {};
   #labelTimer: NodeJS.Timeout | undefined;
   #scheduled: NodeJS.Immediate | undefined;
-  #sent = { txFrames: 0, floodFrames: 0 };
   #isClosed = false;
 
   constructor(options: NodePathsOptions) {
-    const { dataplane, peers, isMetered } = options;
+    const { data, peers } = options;
     this.#options = options;
     this.#local = this.#currentLocal();
-    this.#streams = new EnvelopeStreams(peers, (peer) =>
-      dataplane.commandPaths({ kind: 'older', peer }),
-    );
-    dataplane.onPathEvent((event) => this.#onEvent(event));
-    dataplane.commandPaths({ kind: 'local', local: this.#local });
-    if (isMetered)
-      this.#trafficTimer = setInterval(() => this.#checkTraffic(), TRAFFIC_CHECK_MS).unref();
+    this.#streams = new EnvelopeStreams(peers, (peer) => data.notify('markOlder', peer));
+    data.set('pathLocal', '', this.#local);
+  }
+
+  /** Continues with the paths that the data process has. Call it before the first tables, which depend on them. */
+  start(): void {
+    const { data } = this.#options;
+    this.#readNodes();
+    for (const report of data.firstPaths.values()) this.#onReport(report);
+    data.firstPaths.clear();
+    data.events.path = (report) => this.#onReport(report);
+    data.events.sendEnvelopes = (peer, bytes) => {
+      if (!this.#isClosed) this.#streams.send(peer, Buffer.from(bytes, 'base64'));
+    };
+    this.#sync();
   }
 
   /** For this node's description. */
@@ -130,21 +134,25 @@ export class NodePaths {
 
   /** Another node's record as this node must use it, given the path to that node. */
   adapt(owner: string, record: EndpointRecord): EndpointRecord {
-    const { detour, isAvoided } = this.#peers.get(owner) ?? {};
+    const { detour, isAvoided, report } = this.#peers.get(owner) ?? {};
     const drained =
       isAvoided && record.service ? ({ ...record, state: 'draining' } as const) : record;
     if (detour === undefined) return drained;
-    // Detours need the agents at both ends.
-    const { outlivesAgent: _, ...rest } = drained;
-    return { ...rest, vtepAddress: detour.address };
+    const { outlivesAgent: _, ...withAgent } = drained;
+    // The tunnel on the gossip port needs the agents at both ends.
+    const needsAgent = report?.route.kind === 'tcp' || !this.#haveDataProcesses;
+    return { ...(needsAgent ? withAgent : drained), vtepAddress: detour.address };
   }
 
   close(): void {
     this.#isClosed = true;
     clearImmediate(this.#scheduled);
     clearTimeout(this.#labelTimer);
-    clearInterval(this.#trafficTimer);
     this.#streams.close();
+  }
+
+  get #haveDataProcesses(): boolean {
+    return levelOf(this.#options.assignments().cluster) >= DATA_PROCESS_LEVEL;
   }
 
   #currentLocal(): LocalNode {
@@ -158,16 +166,9 @@ export class NodePaths {
     };
   }
 
-  #onEvent(event: PathEvent): void {
-    if (this.#isClosed) return;
-    if (event.kind === 'tcp-send') {
-      this.#streams.send(event.peer, event.bytes);
-      this.#options.dataplane.commandPaths({ kind: 'tcp-taken', bytes: event.bytes.length });
-      return;
-    }
-    const { path } = event;
+  #onReport(path: PathReport): void {
     const peer = this.#peers.get(path.peer.id);
-    if (peer === undefined) return;
+    if (peer === undefined || this.#isClosed) return;
     peer.report = path;
     // The next search opens a new stream instead of waiting for a broken one.
     if (path.state === 'unreachable' && !peer.isAvoided) this.#streams.close(path.peer.id);
@@ -177,32 +178,38 @@ export class NodePaths {
   }
 
   #sync(): void {
+    clearImmediate(this.#scheduled);
     this.#scheduled = undefined;
-    const { dataplane } = this.#options;
+    const { data } = this.#options;
     const local = this.#currentLocal();
-    if (!isDeepStrictEqual(local, this.#local)) dataplane.commandPaths({ kind: 'local', local });
+    if (!isDeepStrictEqual(local, this.#local)) data.set('pathLocal', '', local);
     this.#local = local;
-    const removed = this.#readNodes();
-    const set: PeerEntry[] = [];
+    for (const id of this.#readNodes()) {
+      data.set('pathPeers', id, undefined);
+      data.set('detours', id, undefined);
+      this.#labelSoon();
+    }
     for (const [id, peer] of this.#peers) {
       const { address, memberState, entry } = peer;
-      const isLive = memberState === 'alive' || memberState === 'suspect';
+      const isLive =
+        memberState === 'alive' ||
+        memberState === 'suspect' ||
+        (memberState === 'restarting' && this.#haveDataProcesses);
       this.#noteChange(id, peer);
       if (entry?.address === address && entry.isLive === isLive) continue;
       if (entry !== undefined) this.#streams.close(id);
-      peer.entry = { id, address, isLive, publicKey: publicKeyOfPeer(peer.peerId) };
-      set.push(peer.entry);
+      peer.entry = { address, isLive };
+      const publicKey = Buffer.from(publicKeyOfPeer(peer.peerId)).toString('base64');
+      data.set('pathPeers', id, { id, address, isLive, publicKey });
     }
-    if (set.length + removed.length > 0) dataplane.commandPaths({ kind: 'peers', set, removed });
-    if (removed.length > 0) this.#labelSoon();
-    if (this.#decideDetours() || removed.length > 0)
-      dataplane.setDetours([...this.#peers.values()].flatMap(({ detour }) => detour ?? []));
+    this.#decideDetours();
+    data.flushChanges();
   }
 
   /** @returns The nodes that were removed. */
   #readNodes(): string[] {
-    const { self, assignments, gossip } = this.#options;
-    const states = new Map(gossip.members().map(({ id, state }) => [id, state]));
+    const { self, assignments, members } = this.#options;
+    const states = new Map(members().map(({ id, state }) => [id, state]));
     const removed = new Set(this.#peers.keys());
     for (const { id, hostname, peerId, dataPathAddress } of assignments().nodes) {
       const known = this.#peers.get(id);
@@ -228,10 +235,8 @@ export class NodePaths {
     return [...removed];
   }
 
-  /** @returns Whether any has changed. */
-  #decideDetours(): boolean {
+  #decideDetours(): void {
     let users: MultiMap<string, string> | undefined;
-    let hasChanged = false;
     for (const [id, peer] of this.#peers) {
       let detour: Detour | undefined;
       if (this.#needsDetour(peer)) {
@@ -241,10 +246,9 @@ export class NodePaths {
       const isAvoided = peer.report?.state === 'unreachable';
       if (isAvoided === peer.isAvoided && isDeepStrictEqual(detour, peer.detour)) continue;
       Object.assign(peer, { detour, isAvoided });
+      this.#options.data.set('detours', id, detour);
       this.#options.onRecordsAffected(id);
-      hasChanged = true;
     }
-    return hasChanged;
   }
 
   #needsDetour(peer: Peer): boolean {
@@ -304,16 +308,6 @@ export class NodePaths {
       },
       LABEL_DELAY_MS.base + LABEL_DELAY_MS.perNode * this.#peers.size * Math.random(),
     ).unref();
-  }
-
-  /** Broadcasts do not count: idle interfaces send router solicitations. */
-  #checkTraffic(): void {
-    const { dataplane } = this.#options;
-    const { txFrames, floodFrames } = dataplane.overlayStats().totals;
-    const copiesMax = (floodFrames - this.#sent.floodFrames) * this.#peers.size;
-    if (txFrames - this.#sent.txFrames > copiesMax)
-      dataplane.commandPaths({ kind: 'traffic', peer: undefined });
-    this.#sent = { txFrames, floodFrames };
   }
 }
 

@@ -129,21 +129,6 @@ export class OwnRecords {
   }
 
   /**
-   * Closes, and takes the tasks that cannot answer without the agent out of load balancing.
-   *
-   * @returns Their records.
-   */
-  closeForRestart(): EndpointRecord[] {
-    this.close(false);
-    return [...this.#published].flatMap(([id, record]) => {
-      const state = endpointStateOf(record, 'restarting');
-      if (state === endpointStateOf(record, 'alive')) return [];
-      this.#send(id, { ...record, state });
-      return record;
-    });
-  }
-
-  /**
    * Ignores further changes: the records stay published while the agent closes its attachments.
    *
    * @param forget Deletes the saved records.

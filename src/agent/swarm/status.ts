@@ -47,13 +47,14 @@ export function describeSwarm(swarm: ActiveSwarm, nodeAddress: string): LocalSwa
 
 /** Problems that need an operator, each with its remedy; also printed by `docker info`. */
 export function warningsOf(swarm: ActiveSwarm): string[] {
-  const { session, manager, routes, tasks, host, egress, assignments, floods, ingress } = swarm;
+  const { session, manager, routes, tasks, assignments, floods, ingress } = swarm;
+  const { facts } = swarm.data;
   return [
     session.clock.problem ?? [],
     manager?.subnetConflicts() ?? routes.conflicts(),
     tasks?.problems() ?? [],
-    host.problems().map(({ problem }) => problem),
-    egressConflict(egress, assignments, routes.routes) ?? [],
+    facts.hostProblems.map(({ problem }) => problem),
+    egressConflict(facts.egress, assignments, routes.routes) ?? [],
     floods.problems(),
     ingress.warnings(),
     obstacleWarnings(swarm),
@@ -62,8 +63,10 @@ export function warningsOf(swarm: ActiveSwarm): string[] {
 }
 
 /** `shoal host show`. */
-export async function describeHost({ host, egress }: ActiveSwarm): Promise<HostAnswer> {
-  return { items: await host.list(), notes: egress.notes };
+export async function describeHost({ host, data }: ActiveSwarm): Promise<HostAnswer> {
+  const items = await host.list();
+  await data.refreshFacts();
+  return { items, notes: data.facts.egress.notes };
 }
 
 /** `shoal status`: everything needed to inspect a node's data path, and to compare it between nodes. */
@@ -73,7 +76,6 @@ export function describeDataPath(
 ): Record<string, unknown> {
   const { identity, session, manager, assignments, dataplane, underlay, gossip, ingress } = swarm;
   const { tables } = dataplane;
-  const { drops, replies, totals } = dataplane.overlayStats();
   return {
     state: 'active',
     node: identity.nodeId,
@@ -117,17 +119,10 @@ export function describeDataPath(
     })),
     attachments: swarm.localAttachments(),
     records: swarm.recordStats(),
-    counters: {
-      io: dataplane.ioStats(),
-      drops,
-      replies,
-      totals,
-      paths: dataplane.pathCounters.read(),
-      kernel: dataplane.kernel?.counters(),
-    },
+    counters: dataplane.counters,
     tasks: Object.fromEntries(swarm.tasks?.stats().tasks ?? []),
     names: swarm.nameStats(),
-    proxies: swarm.proxy.processes(),
+    proxies: swarm.data.processes(),
     ingress: { ...ingress.stats(), problems: ingress.problems() },
     vipOutliers: vipOutliers(swarm),
     gossip: gossip.stats(),

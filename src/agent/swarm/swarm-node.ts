@@ -16,6 +16,7 @@ import {
   parseSnapshotFile,
 } from '../../control/index.js';
 import { HostState } from '../../dataplane/host/index.js';
+import { endProxies } from '../data-process/processes.js';
 import { watchNodeAddresses } from '../host/address-watch.js';
 import {
   type AddressOptions,
@@ -32,7 +33,6 @@ import { hostAddresses } from '../host/interfaces.js';
 import type { Log } from '../host/log.js';
 import type { SavedSwarm, StateFile } from '../host/state-file.js';
 import { inWorkingFamily } from '../host/working-family.js';
-import { endProxies } from '../network/proxy/processes.js';
 import type { NodeDocker } from '../peers/peer-server.js';
 import type { Runtimes } from '../tasks/runtimes.js';
 import { ActiveSwarm } from './active-swarm.js';

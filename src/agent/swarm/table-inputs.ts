@@ -13,7 +13,7 @@ import {
 } from '../../dataplane/overlay/index.js';
 import { balanceOfLabels } from '../../dataplane/services/index.js';
 import type { Attachment } from '../network/attachment.js';
-import type { BackendRow } from '../network/proxy/protocol.js';
+import type { BackendRow } from './ingress-backends.js';
 
 /** An endpoint of any node. */
 export interface Endpoint extends Omit<LocalPort, 'id'>, Pick<EndpointRecord, 'name' | 'aliases'> {

@@ -6,16 +6,15 @@ import type { NamedEndpoint } from '../../dataplane/names/index.js';
 import {
   type DeriveStats,
   decodeEndpointRecord,
-  IdentityHold,
   IncrementalTables,
   type OwnerState,
 } from '../../dataplane/overlay/index.js';
+import type { DataClient } from '../data-process/client.js';
 import type { AgentConfig } from '../host/config.js';
 import type { Attachment } from '../network/attachment.js';
 import type { Attachments } from '../network/attachments.js';
-import type { Dataplane } from '../network/dataplane.js';
+import type { NodeDataplane } from '../network/dataplane.js';
 import type { NodeIngress } from '../network/ingress.js';
-import type { ProxyClient } from '../network/proxy/client.js';
 import type { NodeAcknowledgements } from '../peers/acknowledgements.js';
 import type { NodeChecks } from '../tasks/task-checks.js';
 import { IngressBackends } from './ingress-backends.js';
@@ -49,13 +48,13 @@ export interface TablePublisherOptions {
   /** Endpoints of the previous agent that are not attached again yet; they keep their names and flows. */
   readonly inherited: () => ReadonlyMap<string, OwnEndpoint>;
   readonly attachments: Pick<Attachments, 'list'>;
-  readonly dataplane: Pick<Dataplane, 'publish'>;
-  /** Flushed by `ingress.applyTasks`. */
-  readonly proxy: Pick<ProxyClient, 'set' | 'applied' | 'inherited'>;
+  readonly dataplane: Pick<NodeDataplane, 'publish'>;
+  /** Flushed by `ingress.flush`. */
+  readonly data: Pick<DataClient, 'set'>;
   /** The `--dns` of a container or task. */
   readonly nameServersOf: (attachmentId: string, taskId: string | undefined) => readonly string[];
   readonly paths: Pick<NodePaths, 'adapt' | 'noteRecord'>;
-  readonly ingress: Pick<NodeIngress, 'tasks' | 'update' | 'applyTasks'>;
+  readonly ingress: Pick<NodeIngress, 'update' | 'flush'>;
   readonly checks: Pick<NodeChecks, 'update'>;
   readonly acknowledgements: Pick<NodeAcknowledgements, 'tablesPublished'>;
 }
@@ -80,7 +79,6 @@ export class TablePublisher {
   readonly #options: TablePublisherOptions;
   readonly #tables: IncrementalTables;
   readonly #backends = new IngressBackends();
-  readonly #hold = new IdentityHold();
 
   readonly #members = new Map<string, OwnerState>();
   readonly #networks = new Map<string, NetworkObject>();
@@ -106,7 +104,6 @@ export class TablePublisher {
   #hasOtherChanges = true;
   #scheduled: NodeJS.Immediate | undefined;
   #hostRefresh: NodeJS.Timeout | undefined;
-  #isAwaitingProxy = false;
   #isClosed = false;
 
   constructor(options: TablePublisherOptions) {
@@ -122,18 +119,15 @@ export class TablePublisher {
       staticVteps: staticVteps.map(({ port, ...vtep }) => ({ ...vtep, udpPort: port })),
     });
     this.#tables.setOwnAddresses(options.ownAddresses());
-    // The proxy process uses these until it has applied the first pass.
-    for (const { identity } of options.proxy.inherited.of('backends').values())
-      if (identity) this.#hold.retire(identity);
   }
 
   get stats(): RecordStats {
     return { ...this.#tables.stats(), malformed: this.#malformed.size };
   }
 
-  /** False if an input has changed since the last pass, or the tables still wait for the proxy. */
+  /** False if an input has changed since the last pass. */
   get isCurrent(): boolean {
-    return this.#scheduled === undefined && !this.#hold.isHolding;
+    return this.#scheduled === undefined;
   }
 
   /** Members, assignments, attachments or subscriptions have changed. */
@@ -176,7 +170,7 @@ export class TablePublisher {
   }
 
   #pass(): void {
-    const { dataplane, ingress, proxy, acknowledgements } = this.#options;
+    const { dataplane, ingress, data, acknowledgements } = this.#options;
     clearImmediate(this.#scheduled);
     this.#scheduled = undefined;
     if (this.#hasOtherChanges) this.#syncOthers();
@@ -185,29 +179,11 @@ export class TablePublisher {
       for (const owner of this.#changedOwners.get(networkId)) this.#syncRecords(networkId, owner);
     this.#changedOwners.clear();
     const change = this.#tables.takeChange();
-    for (const { id, before, after } of this.#backends.takeChanges(change)) {
-      if (before?.identity) this.#hold.retire(before.identity);
-      ingress.tasks.set(id, after);
-      proxy.set('backends', id, after);
-    }
-    dataplane.publish({ ...change, update: this.#hold.filter(change.update) });
-    ingress.applyTasks();
-    void this.#releaseHold();
+    for (const { id, after } of this.#backends.takeChanges(change)) data.set('backends', id, after);
+    dataplane.publish(change);
+    ingress.flush();
     acknowledgements.tablesPublished();
     this.#hostRefresh ??= setTimeout(() => this.#refreshHost(), HOST_REFRESH_MS).unref();
-  }
-
-  /** Gives reused addresses their new identity when the proxy has dropped the earlier holders. */
-  async #releaseHold(): Promise<void> {
-    if (this.#isAwaitingProxy) return;
-    this.#isAwaitingProxy = true;
-    for (let update = this.#hold.unconfirmed; update; update = this.#hold.unconfirmed) {
-      await this.#options.proxy.applied();
-      this.#hold.confirm(update);
-      // At once, because a new local task starts after the same answer.
-      if (this.#hold.isHolding && !this.#isClosed) this.#pass();
-    }
-    this.#isAwaitingProxy = false;
   }
 
   #refreshHost(): void {
@@ -231,7 +207,7 @@ export class TablePublisher {
     const rows = this.#options.gossip.members().map(({ id, state }) => [id, state] as const);
     for (const { id, after } of syncRows(this.#members, rows)) {
       this.#tables.setMember(id, after);
-      this.#options.proxy.set('members', id, after);
+      this.#options.data.set('members', id, after);
       this.#setRecordsOf(id);
     }
   }
@@ -299,7 +275,7 @@ export class TablePublisher {
       const network = this.#joined.get(networkId)?.names;
       const named = service && namedServiceOf(service, networkId);
       const row = network && named ? { network, service: named } : undefined;
-      this.#options.proxy.set('services', `${networkId} ${id}`, row);
+      this.#options.data.set('services', `${networkId} ${id}`, row);
     }
   }
 
@@ -331,7 +307,7 @@ export class TablePublisher {
     this.#tables.setEndpoint(id, record && { owner, record });
     const state = this.#members.get(owner);
     const endpoint = state === 'left' ? undefined : record && remoteEndpointOf(record, state);
-    this.#options.proxy.set('records', id, record && decoder.decode(value));
+    this.#options.data.set('records', id, record && decoder.decode(value));
     if (this.#joined.get(networkId)?.names === undefined)
       this.#backends.set(id, state && record && ingressEndpointOf(endpoint, record.vni, false));
     else this.#setName(networkId, id, state === 'dead' ? undefined : namedEndpointOf(endpoint));
@@ -339,7 +315,7 @@ export class TablePublisher {
 
   #setName(networkId: string, id: string, endpoint: NamedEndpoint | undefined): void {
     const network = this.#joined.get(networkId)?.names;
-    this.#options.proxy.set(
+    this.#options.data.set(
       'endpoints',
       id,
       network && endpoint ? { network, endpoint } : undefined,
@@ -372,8 +348,7 @@ export class TablePublisher {
     if (before && before !== serving && before === this.#inherited.get(id))
       this.#resolvingByNamespace.set(before.netnsId, id, false);
     setOrDelete(this.#serving, id, serving);
-    // An inherited port has no TAP yet: its frames are dropped, where a VIP without it would refuse them.
-    // While it is attached again, only its record has the derived IPv6 address.
+    // While an inherited port is attached again, only its record has the derived IPv6 address.
     this.#tables.setPort(
       id,
       endpoint && { ...(port ?? endpoint), id, addresses: endpoint.addresses },
@@ -391,13 +366,13 @@ export class TablePublisher {
   }
 
   #setResolver(netnsId: string, id: string, isResolving: boolean): void {
-    const { proxy, assignments, nameServersOf } = this.#options;
+    const { data, assignments, nameServersOf } = this.#options;
     this.#resolvingByNamespace.set(netnsId, id, isResolving);
     const ids = [...this.#resolvingByNamespace.get(netnsId)];
     const own = ids.flatMap((each) => this.#serving.get(each) ?? []);
     const networkIds = own.map(({ record }) => record.networkId);
     const [first] = own;
-    proxy.set(
+    data.set(
       'resolvers',
       netnsId,
       first && {

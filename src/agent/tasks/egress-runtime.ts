@@ -1,14 +1,14 @@
 import type { TaskId } from '../../base/swarm-model.js';
-import type { EgressBridge } from '../../dataplane/host/index.js';
 import type { PreparedTask, Runtime, RuntimeTask } from '../../runtime/index.js';
 import type { Log } from '../host/log.js';
+import type { HostClient } from '../network/host-client.js';
 import type { EgressTasks } from './egress-tasks.js';
 
 /** Wraps a runtime so that tasks have external connectivity before they start. */
 export class EgressRuntime implements Runtime {
   readonly kind: Runtime['kind'];
   readonly #inner: Runtime;
-  readonly #egress: Pick<EgressBridge, 'join'>;
+  readonly #egress: Pick<HostClient, 'joinEgress'>;
   readonly #tasks: EgressTasks;
   readonly #overlayCount: (id: TaskId) => number | undefined;
   readonly #log: Log;
@@ -19,7 +19,7 @@ export class EgressRuntime implements Runtime {
   /** @param overlayCount Returns the number of a task's overlays, or `undefined` if they allow no external connectivity. */
   constructor(
     inner: Runtime,
-    egress: Pick<EgressBridge, 'join'>,
+    egress: Pick<HostClient, 'joinEgress'>,
     tasks: EgressTasks,
     overlayCount: (id: TaskId) => number | undefined,
     log: Log,
@@ -50,7 +50,7 @@ export class EgressRuntime implements Runtime {
     if (prepared.netns === undefined || overlayCount === undefined) return prepared;
     this.#tasks.add(task.id, { netns: prepared.netns, needsResolver });
     try {
-      await this.#egress.join(prepared.netns, overlayCount);
+      await this.#egress.joinEgress(prepared.netns, overlayCount);
     } catch (error) {
       // The task's overlay networks work without it.
       this.#log.warn(

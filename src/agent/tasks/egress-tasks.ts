@@ -1,9 +1,9 @@
 import ipaddr from 'ipaddr.js';
-import { currentIdentityOf } from '../network/attachment.js';
-import type { ProxyClient } from '../network/proxy/client.js';
+import type { DataClient } from '../data-process/client.js';
+import { currentIdentityOf } from '../host/namespaces.js';
 
 export interface EgressTasksDependencies {
-  readonly proxy: Pick<ProxyClient, 'set' | 'inherited'>;
+  readonly data: Pick<DataClient, 'set' | 'inherited'>;
   /** Resolves when the proxy process has applied the rows. */
   apply(): Promise<void>;
   /** The name servers in the host's resolv.conf. */
@@ -29,10 +29,10 @@ export class EgressTasks {
   /** Keeps the resolvers of the previous agent open until `adopt`. */
   constructor(dependencies: EgressTasksDependencies) {
     this.#deps = dependencies;
-    for (const [netnsId, row] of dependencies.proxy.inherited.of('resolvers')) {
+    for (const [netnsId, row] of dependencies.data.inherited.of('resolvers')) {
       if (row.taskId === undefined) continue;
       this.#resolvers.set(row.taskId, netnsId);
-      dependencies.proxy.set('resolvers', netnsId, row);
+      dependencies.data.set('resolvers', netnsId, row);
     }
   }
 
@@ -70,7 +70,7 @@ export class EgressTasks {
     const netnsId = currentIdentityOf(task.netns);
     if (netnsId === undefined) return;
     this.#resolvers.set(id, netnsId);
-    this.#deps.proxy.set('resolvers', netnsId, {
+    this.#deps.data.set('resolvers', netnsId, {
       netns: task.netns,
       networks: [],
       serviceId: undefined,
@@ -87,7 +87,7 @@ export class EgressTasks {
     const netnsId = this.#resolvers.get(id);
     if (netnsId === undefined) return;
     this.#resolvers.delete(id);
-    this.#deps.proxy.set('resolvers', netnsId, undefined);
+    this.#deps.data.set('resolvers', netnsId, undefined);
     void this.#deps.apply();
   }
 

@@ -33,7 +33,7 @@ export interface Backend {
   readonly manager: SwarmManager | undefined;
   facts(): HostFacts;
   /** Current problems of this node and its swarm. */
-  problems?(): readonly string[];
+  problems?(): Promise<readonly string[]>;
   /** Those of them that name a manager's state which is not in use. */
   unusedState?(): readonly string[];
   swarm(): LocalSwarm;

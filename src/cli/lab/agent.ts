@@ -2,7 +2,7 @@ import { spawn } from 'node:child_process';
 import { closeSync, existsSync, mkdirSync, openSync, readFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import { endProxies } from '../../agent/network/proxy/processes.js';
+import { endProxies } from '../../agent/data-process/processes.js';
 import { MEMORY_ENVIRONMENT, MEMORY_FLAGS } from '../../base/io/memory-settings.js';
 import { builtProgram } from '../../base/io/package-root.js';
 import { silentLogger } from '../../base/logger.js';

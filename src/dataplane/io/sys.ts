@@ -50,6 +50,9 @@ function loadCalls() {
     recvfrom: libc.func('recvfrom', 'long', ['int', 'void *', 'size_t', 'int', 'void *', 'void *']),
     syscall: libc.func('syscall', 'long', ['long', 'long', 'void *', 'long']),
     listen: libc.func('listen', 'int', ['int', 'int']),
+    fcntl: libc.func('fcntl', 'int', ['int', 'int', 'long']),
+    flock: libc.func('flock', 'int', ['int', 'int']),
+    memfdCreate: libc.func('memfd_create', 'int', ['str', 'uint']),
   };
 }
 

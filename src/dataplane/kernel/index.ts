@@ -2,6 +2,6 @@ export { withKernelIo, withKernelTotals } from './core/stats.js';
 
 export { attachEgress, BpfMap, createMap, linkProgram, loadProgram } from './io/bpf.js';
 
-export { DEVICE_NAME, removeKernelPath } from './io/devices.js';
+export { DEVICE_NAME, removeKernelPath, removeUnusedKernelPath } from './io/devices.js';
 export { KernelPath } from './io/kernel-path.js';
 export { kernelUnavailableReason } from './io/programs.js';

@@ -8,6 +8,8 @@ export {
   segmentMtuBytes,
 } from './core/derive.js';
 export {
+  emptyUpdate,
+  Indexes,
   NOTHING_PUBLISHED,
   type PublishedTables,
   programVteps,
@@ -15,7 +17,6 @@ export {
   type TablesUpdate,
 } from './core/diff.js';
 export type { FloodKind } from './core/flood-limiter.js';
-export { IdentityHold } from './core/identity-hold.js';
 export { IncrementalTables } from './core/incremental-tables.js';
 export { ingressAddress6, ingressSubnets } from './core/ingress-addresses.js';
 export { packetBytes } from './core/inner.js';
@@ -35,6 +36,7 @@ export {
   tablesDigest,
   VIP_MAC,
   VIP_MAC_TEXT,
+  vtepKey,
 } from './core/tables.js';
 export { resetFrameBytes, writeReset } from './core/tcp-reset.js';
 export { DEFAULT_SEGMENT_LIMITS } from './core/vtep.js';

@@ -1,7 +1,6 @@
 export { balanceOfLabels } from './balance/labels.js';
 export {
   FLOW_ENDS,
-  type PortState,
   type PublishedPort,
   type ServicePolicy,
   type VipOutliers,
@@ -12,8 +11,8 @@ export { NodePorts, type PortProblem } from './ports/node-ports.js';
 export type { FlowItem, PortStats } from './ports/port-table.js';
 export { addPortStats, endedCounters } from './ports/port-totals.js';
 export {
+  derivePublishedPorts,
   type HostModePort,
   type IngressEndpoint,
-  type IngressInputs,
   withTasks,
 } from './ports/published-ports.js';

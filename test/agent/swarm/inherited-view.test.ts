@@ -1,5 +1,5 @@
 import t from 'tap';
-import { Rows } from '../../../src/agent/network/proxy/protocol.js';
+import { Rows } from '../../../src/agent/data-process/rows.js';
 import { InheritedView } from '../../../src/agent/swarm/inherited-view.js';
 import type { OwnerState } from '../../../src/dataplane/overlay/index.js';
 

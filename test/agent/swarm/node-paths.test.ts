@@ -1,13 +1,9 @@
 import { setImmediate as turn } from 'node:timers/promises';
 import t, { type Test } from 'tap';
+import { type RowChange, Rows } from '../../../src/agent/data-process/rows.js';
 import { NodePaths } from '../../../src/agent/swarm/node-paths.js';
 import { labelsOfPaths } from '../../../src/agent/swarm/path-reasons.js';
-import type {
-  Detour,
-  PathCommand,
-  PathEvent,
-  PathReport,
-} from '../../../src/dataplane/paths/index.js';
+import type { PathReport } from '../../../src/dataplane/paths/index.js';
 import { endpointOf } from '../../support/overlay.js';
 
 const HOME = '192.168.1.10';
@@ -18,7 +14,14 @@ const task = endpointOf('b', 2, {
   outlivesAgent: true,
 }).record;
 
-async function open(t: Test, isMetered = false) {
+function reportOf(id: string, fields: Partial<PathReport>): PathReport {
+  const peer = { id, address: '', isLive: true, publicKey: new Uint8Array(0) };
+  const measured = { rttMs: 1, loss: 0, mtuBytes: 1500, innerMtuBytes: 1450, hasNat: false };
+  return { peer, state: 'working', route: { kind: 'vxlan' }, ...measured, ...fields };
+}
+
+async function open(t: Test, isMetered = false, featureLevel = 4, first: PathReport[] = []) {
+  const rows = new Rows();
   const nodes = Object.entries({ a: '192.0.2.1', b: '192.0.2.2', c: HOME, d: HOME }).map(
     ([id, dataPathAddress]) => ({
       id,
@@ -29,29 +32,31 @@ async function open(t: Test, isMetered = false) {
     }),
   );
   const seen = {
-    detours: [] as readonly Detour[],
-    commands: [] as PathCommand[],
+    rows,
+    get detours() {
+      return [...rows.of('detours').values()];
+    },
     affected: [] as string[],
     verified: [] as string[],
     logs: [] as string[],
   };
   const log = (_: unknown, message: string) => seen.logs.push(message);
-  let emit: (event: PathEvent) => void;
+  const events: { path?: (report: PathReport) => void } = {};
   const paths = new NodePaths({
     self: 'a',
     isMetered,
     log: { info: log, warn: log } as never,
-    gossip: { members: () => nodes as never, verify: (id) => seen.verified.push(id) },
+    gossip: { verify: (id) => seen.verified.push(id) },
+    members: () => nodes as never,
     peers: undefined as never,
-    dataplane: {
-      commandPaths: (command) => seen.commands.push(command),
-      onPathEvent: (listener) => {
-        emit = listener;
-      },
-      setDetours: (detours) => Object.assign(seen, { detours }),
-      overlayStats: undefined as never,
+    data: {
+      set: (table, key, row) => rows.apply({ table, key, row } as RowChange),
+      flushChanges() {},
+      notify() {},
+      events,
+      firstPaths: new Map(first.map((one) => [one.peer.id, one])),
     },
-    assignments: () => ({ nodes, cluster: { dataPathPort: 4789 } }) as never,
+    assignments: () => ({ nodes, cluster: { dataPathPort: 4789, featureLevel } }) as never,
     underlay: () => ({ address: '192.0.2.1', family: 'ipv4', mtuBytes: 1500 }),
     ownAddresses: () => [],
     onRecordsAffected: (owner) => seen.affected.push(owner),
@@ -59,21 +64,10 @@ async function open(t: Test, isMetered = false) {
   });
   t.teardown(() => paths.close());
   const report = (id: string, fields: Partial<PathReport> = {}) => {
-    const peer = {
-      id,
-      address: nodes.find((node) => node.id === id)!.dataPathAddress,
-      isLive: true,
-      publicKey: new Uint8Array(0),
-    };
-    const measured = { rttMs: 1, loss: 0, mtuBytes: 1500, innerMtuBytes: 1450, hasNat: false };
-    emit({
-      kind: 'path',
-      path: { peer, state: 'working', route: { kind: 'vxlan' }, ...measured, ...fields },
-    });
+    events.path?.(reportOf(id, fields));
     return turn();
   };
-  paths.schedule();
-  await turn();
+  paths.start();
   return { paths, nodes, seen, report };
 }
 
@@ -128,11 +122,30 @@ t.test('a detour never takes the traffic of another node with the same address',
   t.same(seen.detours, [], 'dead and removed nodes have none');
 });
 
+t.test('a new agent has the detours of the data process before its first tables', async (t) => {
+  const { seen } = await open(t, false, 5, [reportOf('d', RELAYED)]);
+  t.has(seen.detours, [{ peer: 'd', isVxlan: false }]);
+});
+
+t.test('a restarting peer is probed and gets flows, if no part of its path needs it', async (t) => {
+  for (const [level, route, isServed] of [
+    [5, RELAYED.route, true],
+    [5, { kind: 'tcp' }, false],
+    [4, RELAYED.route, false],
+  ] as const) {
+    const { paths, nodes, seen, report } = await open(t, false, level);
+    nodes[3]!.state = 'restarting';
+    await report('d', { ...RELAYED, route });
+    t.equal(paths.adapt('d', task).outlivesAgent === true, isServed);
+    t.equal(seen.rows.of('pathPeers').get('d')?.isLive, level === 5);
+  }
+});
+
 t.test('a record changes the probed address without a manager', async (t) => {
   const { paths, seen } = await open(t);
   paths.noteRecord('b', { ...task, vtepAddress: '192.0.2.9' });
   await turn();
-  t.has(seen.commands.at(-1), { set: [{ id: 'b', address: '192.0.2.9' }] });
+  t.equal(seen.rows.of('pathPeers').get('b')?.address, '192.0.2.9');
 });
 
 t.test('a metered node has gossip verify a peer whose direct path has failed', async (t) => {

@@ -102,13 +102,3 @@ t.test('records are published although they cannot be saved', async (t) => {
   own.publish('a', endpoint('a'));
   t.strictSame(states, { a: 'ready' });
 });
-
-t.test('a restart drains only the tasks that need the agent', async (t) => {
-  const { own, states } = start(t.testdir());
-  own.publish('a', endpoint('a'));
-  own.publish('b', endpoint('b', { outlivesAgent: true }));
-  own.publish('c', endpoint('c'));
-  own.withdraw('net', 'c');
-  t.strictSame(own.closeForRestart(), [endpoint('a').record]);
-  t.strictSame(states, { a: 'draining', b: 'ready', c: 'withdrawn' });
-});

@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict';
 import { setImmediate } from 'node:timers/promises';
 import t, { type Test } from 'tap';
+import { NameRows } from '../../../src/agent/data-process/name-rows.js';
+import type { NamespaceNames } from '../../../src/agent/data-process/name-servers.js';
+import { Rows } from '../../../src/agent/data-process/rows.js';
 import type { Attachment } from '../../../src/agent/network/attachment.js';
-import type { NamespaceNames } from '../../../src/agent/network/name-servers.js';
-import { NameRows } from '../../../src/agent/network/proxy/name-rows.js';
-import { Rows } from '../../../src/agent/network/proxy/protocol.js';
 import type { OwnEndpoint } from '../../../src/agent/swarm/own-records.js';
 import { TablePublisher } from '../../../src/agent/swarm/table-publisher.js';
 import { setOrDelete } from '../../../src/base/collections.js';
@@ -99,17 +99,15 @@ function open(t: Test, inputs: Inputs) {
     dataplane: { publish: (change) => changes.push(change) },
     inherited: () => inputs.inherited,
     nameServersOf: () => [],
-    proxy: {
-      applied: async () => {},
-      inherited: new Rows(),
+    data: {
       set: (table, key, row) => {
-        const change = JSON.parse(JSON.stringify({ table, key, row }));
-        names.apply(change, rows);
-        rows.apply(change);
+        const change = rows.apply(JSON.parse(JSON.stringify({ table, key, row })));
+        if (change?.table === 'backends') tasks.set(key, change.row);
+        if (change) names.apply(change);
         names.prune(rows);
       },
     },
-    ingress: { tasks, update: ignore, applyTasks: ignore },
+    ingress: { update: ignore, flush: ignore },
     checks: { update: ignore },
     acknowledgements: { tablesPublished: ignore },
   });

@@ -1,6 +1,6 @@
 /** Counts what services and networks put on the nodes, by asking the kernel rather than the agents. */
 import { closeSync, readdirSync } from 'node:fs';
-import { findProxies } from '../../../src/agent/network/proxy/processes.js';
+import { findProxies } from '../../../src/agent/data-process/processes.js';
 import { commandLineOf } from '../../../src/cli/lab/process.js';
 import { netnsPath, runTool } from '../../../src/cli/lab/tools.js';
 import { pidsIn } from '../../../src/cli/lab/wire.js';

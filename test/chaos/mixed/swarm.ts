@@ -1,7 +1,7 @@
 /** Performs the steps of a plan on a lab. */
 import { setTimeout as delay } from 'node:timers/promises';
 import { compileLoad } from '../../../bench/support/tools.js';
-import { findProxies, isRunning } from '../../../src/agent/network/proxy/processes.js';
+import { findProxies, isRunning } from '../../../src/agent/data-process/processes.js';
 import type { LabDriver } from '../../../src/cli/lab/agent.js';
 import { netnsPath } from '../../../src/cli/lab/tools.js';
 import { call, outcomeOf, type WriteOutcome } from '../api.js';

@@ -3,6 +3,7 @@ import { silentLogger } from '../../../src/base/logger.js';
 import { NodePorts } from '../../../src/dataplane/services/index.js';
 import type { FlowOffload, FlowService } from '../../../src/dataplane/services/offload.js';
 import { connectTimeoutMs, type NodeObstacle } from '../../../src/dataplane/services/policy.js';
+import { derivePublishedPorts } from '../../../src/dataplane/services/ports/published-ports.js';
 
 const OPEN = { key: 'tcp/80', serviceId: 's1', openAt: ['::'], omittedCount: 0 };
 const PORT = { protocol: 'tcp', publishedPort: 80, targetPort: 8080 };
@@ -22,7 +23,11 @@ function publish(labels: Record<string, string>, obstacle?: NodeObstacle) {
     offload: offload as FlowOffload,
   });
   const services = [{ id: 's1', name: 'web', labels, ports: [PORT] }];
-  ports.update({ services, endpoints: [], hostPorts: [] }, ['10.0.0.0/24'], 0);
+  ports.update(
+    derivePublishedPorts({ services, endpoints: [], hostPorts: [] }).ports,
+    ['10.0.0.0/24'],
+    0,
+  );
   return { ports, given };
 }
 
@@ -59,13 +64,11 @@ t.test('names what keeps a port off the kernel path on this node', async (t) => 
 t.test('a port has a problem until the proxy reports it open for its own service', async (t) => {
   const { ports } = publish({});
   const messages = () => ports.problems().map(({ message }) => message);
-  ports.setStates(undefined);
+  const taken = { ...OPEN, openAt: [], failure: { address: '::', errno: 'EADDRINUSE' } };
+  ports.setStates([taken]);
   ports.setStates([{ ...OPEN, serviceId: 'earlier' }]);
-  t.strictSame(messages(), ['port 80/tcp cannot be opened: the proxy process is not running']);
-  ports.setStates([{ ...OPEN, openAt: [], failure: { address: '::', errno: 'EADDRINUSE' } }]);
   t.match(messages(), [/in use on this node by nginx/]);
   ports.setStates([OPEN]);
-  ports.setStates(undefined);
   t.strictSame(messages(), []);
 });
 

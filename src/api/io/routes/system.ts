@@ -27,9 +27,9 @@ export function systemRoutes(backend: Backend, events: EventStreams): Route[] {
     {
       method: 'GET',
       path: '/info',
-      handle: (call) => {
+      handle: async (call) => {
+        const current = ((await backend.problems?.()) ?? []).map((text) => `WARNING: ${text}`);
         const facts = backend.facts();
-        const current = (backend.problems?.() ?? []).map((text) => `WARNING: ${text}`);
         const warnings = [...facts.warnings, ...current];
         return json(infoJson({ ...facts, warnings }, backend.swarm(), call.nowMs, events.count));
       },

@@ -113,9 +113,15 @@ export async function removeDevices(netlink: Netlink): Promise<void> {
   );
 }
 
-/** Removes what a stopped agent has left of its kernel path. Does nothing while an agent uses it. */
+/** Removes what an ended process has left of its kernel path. Does nothing while a process uses it. */
 export async function removeKernelPath(): Promise<void> {
   if (!(await withNetlink(undefined, listLinks)).some(isOwnLink)) return;
   const lock = await lockKernelPath();
   if (lock !== undefined) await withNetlink(undefined, removeDevices).finally(() => lock.close());
+}
+
+/** As `removeKernelPath`, unless an attachment still has its veth. */
+export async function removeUnusedKernelPath(): Promise<void> {
+  const links = await withNetlink(undefined, listLinks);
+  if (!links.some((link) => link.kind === 'veth' && tagOf(link))) await removeKernelPath();
 }

@@ -1,3 +1,4 @@
+import { once } from 'node:events';
 import { closeSync, openSync } from 'node:fs';
 import type { HostItem, HostState } from '../../host/index.js';
 import {
@@ -28,8 +29,6 @@ import {
   openBalancer,
   raiseDevice,
   raiseLink,
-  removeDevices,
-  tagOf,
 } from './devices.js';
 import { GroDevice } from './gro-device.js';
 import { type Started, start } from './start.js';
@@ -49,6 +48,8 @@ export interface KernelPathOptions {
   readonly nodeId: string;
   readonly udpPort: number;
   readonly host: HostState;
+  /** A descriptor of the TAP for upcalls that another process has open. It is copied. */
+  readonly upcallFd?: number | undefined;
   /** Called when `bypassReason` changes. */
   readonly onBypass: (reason: string | undefined) => void;
 }
@@ -142,7 +143,12 @@ export class KernelPath<Services extends KernelServices = KernelServices> {
     options: KernelPathOptions,
     createServices: CreateServices<Services>,
   ): Promise<KernelPath<Services>> {
-    return new KernelPath(await start(options.nodeId, options.udpPort), options, createServices);
+    const { nodeId, udpPort, upcallFd } = options;
+    return new KernelPath(await start(nodeId, udpPort, upcallFd), options, createServices);
+  }
+
+  get hasFailed(): boolean {
+    return this.#failure !== undefined;
   }
 
   /** Why all packets go through the packet thread at present. */
@@ -158,8 +164,12 @@ export class KernelPath<Services extends KernelServices = KernelServices> {
     return this.#underlays.limits;
   }
 
-  /** Diverts punted datagrams to the packet thread's sockets, and starts to follow the host's network. */
-  connect(sockets: readonly (number | undefined)[]): void {
+  /**
+   * Diverts punted datagrams to the packet thread's sockets, and starts to follow the host's network.
+   *
+   * @returns Ends the diversion.
+   */
+  connect(sockets: readonly (number | undefined)[]): () => void {
     const { maps, fds } = this.#started.programs;
     for (const [i, fd] of sockets.entries())
       if (fd !== undefined) maps.sockets.set(indexKey(i), indexKey(fd));
@@ -175,12 +185,12 @@ export class KernelPath<Services extends KernelServices = KernelServices> {
       for (const index of this.#underlays.indexes()) this.#checkFilters(index);
     }, REFRESH_INTERVAL_MS);
     this.#stops.push(
-      () => closeSync(link),
       () => this.#stopSettling(),
       () => clearInterval(refreshing),
     );
     this.#stops.push(watchNetwork((change) => this.#onChange(change)));
     this.#keepDevices();
+    return () => closeSync(link);
   }
 
   /**
@@ -276,16 +286,10 @@ export class KernelPath<Services extends KernelServices = KernelServices> {
     this.#onBypass(this.bypassReason);
   }
 
-  /** Ignores all further changes: a stopping agent empties its tables, and packets must flow on. */
-  freeze(): void {
-    if (this.#isFrozen) return;
+  /** Leaves the links, programs and maps to another process. They go on forwarding. */
+  async yield(): Promise<void> {
     this.#isFrozen = true;
     this.#writeSettings();
-  }
-
-  /** The programs stay and forward if an attachment still has its veth. @param forget Removes them regardless. */
-  async close(forget: boolean): Promise<void> {
-    this.freeze();
     this.#host.release(OWNER);
     for (const stop of this.#stops.splice(0)) stop();
     await Promise.all([this.#work, this.#veths.removed()]);
@@ -295,10 +299,7 @@ export class KernelPath<Services extends KernelServices = KernelServices> {
     this.#underlays.close();
     this.#gro.close();
     this.#started.programs.close();
-    await withNetlink(undefined, async (netlink) => {
-      const isUsed = (await listLinks(netlink)).some((link) => link.kind === 'veth' && tagOf(link));
-      if (forget || !isUsed) await removeDevices(netlink);
-    }).finally(() => this.#started.lock.close());
+    await once(this.#started.lock.close(), 'close');
   }
 
   #setIpsec(hasPolicies: boolean): void {
@@ -389,7 +390,6 @@ export class KernelPath<Services extends KernelServices = KernelServices> {
   }
 
   async #settle(netlink: Netlink): Promise<void> {
-    // A stopping agent empties its tables.
     if (this.#isFrozen) return;
     this.#stopSettling();
     this.#tables.settle();

@@ -2,6 +2,7 @@ import { createHash } from 'node:crypto';
 import { closeSync } from 'node:fs';
 import type { Server } from 'node:net';
 import {
+  duplicate,
   filterProgramId,
   findLink,
   isErrno,
@@ -31,11 +32,12 @@ export interface Started {
 }
 
 /**
- * Loads the programs and raises the vxlan device. The device of an earlier agent of this node is adopted with its maps.
+ * Loads the programs and raises the vxlan device. The device of an earlier process of this node is adopted with its maps.
  *
+ * @param upcallFd As in `KernelPathOptions`.
  * @throws With a reason for users; SwarmError SWARM_PORT_TAKEN.
  */
-export async function start(nodeId: string, udpPort: number): Promise<Started> {
+export async function start(nodeId: string, udpPort: number, upcallFd?: number): Promise<Started> {
   const lock = await lockKernelPath();
   if (lock === undefined) throw new Error('another agent in this network namespace uses it');
   const owner = createHash('sha256').update(`${nodeId} ${udpPort}`).digest().readUInt32LE();
@@ -45,7 +47,7 @@ export async function start(nodeId: string, udpPort: number): Promise<Started> {
     return await withNetlink(undefined, async (netlink) => {
       programs = await load(netlink, owner, udpPort);
       const device = await raiseDevice(netlink, udpPort, programs.fds.from_device);
-      fd = openBalancer();
+      fd = upcallFd === undefined ? openBalancer() : duplicate(upcallFd);
       const index = await raiseLink(netlink, BALANCER_NAME, programs.fds.from_balancer);
       return {
         lock,

@@ -3,6 +3,7 @@ import { closeSync } from 'node:fs';
 import type { HostItem } from '../../host/index.js';
 import {
   addVeth,
+  duplicate,
   findLink,
   type Link,
   linkNames,
@@ -33,6 +34,8 @@ export interface VethRequest {
   readonly mac: string;
   /** As in `TapOptions`. */
   readonly offloads: boolean;
+  /** A descriptor of the TAP that another process has open. It is copied. */
+  readonly inherited?: number | undefined;
 }
 
 /** The veth pair and the TAP of each attachment on the kernel path, by port id. */
@@ -137,14 +140,15 @@ export class Veths {
     netlink: Netlink,
     id: string,
     tag: string,
-    { netns, offloads }: VethRequest,
+    { netns, offloads, inherited }: VethRequest,
     tapIndex?: number,
   ): Promise<number> {
     const { fds } = this.#programs;
     const isOnHost =
       netns === undefined || netnsIdentity(netns) === netnsIdentity('/proc/self/ns/net');
     // Persistent: closing the last descriptor would otherwise block the packet thread while the link is deleted.
-    const fd = openTap({ name: tapName(tag), index: tapIndex, offloads, persist: true });
+    const options = { name: tapName(tag), index: tapIndex, offloads, persist: true };
+    const fd = inherited === undefined ? openTap(options) : duplicate(inherited);
     try {
       const [tap, veth] = await Promise.all([
         raiseLink(netlink, tapName(tag), fds.from_agent),

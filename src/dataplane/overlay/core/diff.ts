@@ -368,7 +368,7 @@ export class TableWriter {
 }
 
 /** A key keeps its index. A removed index is not reused before `free`, that is within the same update. */
-class Indexes {
+export class Indexes {
   readonly byKey: Map<string, number>;
   readonly #taken: Set<number>;
   /** All lower indexes are taken. */
@@ -407,7 +407,7 @@ class Indexes {
   }
 }
 
-function emptyUpdate(): UpdateDraft {
+export function emptyUpdate(): UpdateDraft {
   return {
     fdbRemoved: [],
     neighborsRemoved: [],

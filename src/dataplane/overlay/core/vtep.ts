@@ -17,10 +17,10 @@ export interface VtepConfig {
   readonly counters: Float64Array;
 }
 
-export interface VtepDependencies<Vips> {
+export interface VtepDependencies<Vips, Clients> {
   /** Monotonic milliseconds; called at most once per batch. */
   readonly now: () => number;
-  readonly createStages: (parts: VtepParts) => { vips: Vips; clients: ClientStage };
+  readonly createStages: (parts: VtepParts) => { vips: Vips; clients: Clients };
 }
 
 /** Enough for neighbour discovery and service announcements of a /16, not for a broadcast storm. */
@@ -39,8 +39,9 @@ export const DEFAULT_SEGMENT_LIMITS: SegmentLimits = {
  * Words of packets are read as signed numbers: V8 keeps them in registers, while unsigned ones above
  * 2^30 may be allocated on the heap.
  */
-export class Vtep<Vips extends VipStage> implements PacketHandler {
+export class Vtep<Vips extends VipStage, Clients extends ClientStage> implements PacketHandler {
   readonly vips: Vips;
+  readonly clients: Clients;
   readonly #tables: SegmentTable;
   readonly #countersBlock: Float64Array;
   readonly #counters: CounterWriter;
@@ -48,7 +49,7 @@ export class Vtep<Vips extends VipStage> implements PacketHandler {
   readonly #tx: VtepTx;
   readonly #rx: VtepRx;
 
-  constructor(config: VtepConfig, dependencies: VtepDependencies<Vips>) {
+  constructor(config: VtepConfig, dependencies: VtepDependencies<Vips, Clients>) {
     const { hashSeed, limits } = config;
     const tables = new SegmentTable(limits, hashSeed);
     const counters = new CounterWriter(config.counters);
@@ -59,6 +60,7 @@ export class Vtep<Vips extends VipStage> implements PacketHandler {
     this.#counters = counters;
     this.#clock = clock;
     this.vips = vips;
+    this.clients = clients;
     this.#tx = new VtepTx(tables, vips, clients, counters, clock);
     this.#rx = new VtepRx(tables, vips, clients, counters);
   }

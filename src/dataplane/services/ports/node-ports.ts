@@ -20,7 +20,6 @@ import { choosePath, type NodeObstacle } from '../policy.js';
 import { addressWords } from './client-address.js';
 import type { TasksChange } from './ingress-tasks.js';
 import { PortTable } from './port-table.js';
-import { derivePublishedPorts, type IngressInputs } from './published-ports.js';
 
 export interface NodePortsOptions {
   /** Random and specific to this node. */
@@ -55,11 +54,9 @@ interface Entry {
   service?: FlowService & { readonly backends: Map<string, FlowBackend> };
 }
 
-const NO_PROXY: ListenFailure = { address: '::', errno: 'the proxy process is not running' };
-
 /**
- * The agent's side of published ports: derives them, learns where the proxy listens, and gives them to the kernel path at
- * those addresses. Elsewhere a port may be another program's.
+ * Learns where the proxy listens, and gives the published ports to the kernel path at those addresses. Elsewhere a port may
+ * be another program's.
  */
 export class NodePorts {
   readonly #options: NodePortsOptions;
@@ -72,24 +69,19 @@ export class NodePorts {
     tcp: new WeakMap<Backend, FlowBackend>(),
     udp: new WeakMap<Backend, FlowBackend>(),
   };
-  #logged: ReadonlySet<string> = new Set();
 
   constructor(options: NodePortsOptions) {
     this.#options = options;
     this.#table = new PortTable(options.seed);
   }
 
-  /** Applies services and endpoints to all new flows of the kernel path. @returns The ports, for the proxy. */
+  /** Applies the ports to all new flows of the kernel path. */
   update(
-    inputs: IngressInputs,
+    ports: readonly PublishedPort[],
     ingressSubnets: readonly string[] | undefined,
     nowMs: number,
-  ): readonly PublishedPort[] {
-    const { log, offload } = this.#options;
-    const { ports, problems } = derivePublishedPorts(inputs);
-    for (const reason of new Set(problems))
-      if (!this.#logged.has(reason)) log.warn({ reason }, 'published port or label ignored');
-    this.#logged = new Set(problems);
+  ): void {
+    const { offload } = this.#options;
     this.#table.setIngressSubnets(ingressSubnets);
     const { opened, kept } = this.#table.apply(ports, nowMs);
     const keptPorts = new Map(kept.map(({ port }) => [port.key, port]));
@@ -104,7 +96,6 @@ export class NodePorts {
     for (const entry of this.#entries.values()) this.#offload(entry);
     for (const { listener, port } of opened) this.#entries.set(port.key, { listener, port });
     offload?.retainPorts(ports.filter(({ mode }) => mode === 'ingress').map(serviceIdOf));
-    return ports;
   }
 
   /** As `update`, if only endpoints have changed. */
@@ -117,16 +108,11 @@ export class NodePorts {
     }
   }
 
-  /** @param states The proxy's report; `undefined` if it could not be started. */
-  setStates(states: readonly PortState[] | undefined): void {
-    for (const state of states ?? []) {
+  /** @param states The proxy's report. */
+  setStates(states: readonly PortState[]): void {
+    for (const state of states) {
       const entry = this.#entries.get(state.key);
       if (entry?.port.serviceId === state.serviceId) this.#setState(entry, state);
-    }
-    for (const [key, entry] of states === undefined ? this.#entries : []) {
-      const { serviceId } = entry.port;
-      if (entry.state === undefined)
-        this.#setState(entry, { key, serviceId, openAt: [], failure: NO_PROXY, omittedCount: 0 });
     }
   }
 
@@ -211,7 +197,7 @@ export class NodePorts {
 
   #explain({ protocol, port, bind }: PublishedPort, failure: ListenFailure): string {
     const { address, errno } = failure;
-    const at = bind === undefined || failure === NO_PROXY ? '' : ` at ${address}`;
+    const at = bind === undefined ? '' : ` at ${address}`;
     if (errno !== 'EADDRINUSE') return `port ${port}/${protocol} cannot be opened${at}: ${errno}`;
     const holder = this.#options.portHolder(protocol, port);
     return `port ${port}/${protocol} is in use on this node${at} by ${holder}: stop it, or publish another port`;

@@ -1,1 +1,1 @@
-export { ServiceVtep } from './core/service-vtep.js';
+export { type SavedFlows, ServiceVtep } from './core/service-vtep.js';

@@ -7,14 +7,14 @@ const NO_OFFLOADS = Buffer.alloc(VNET_HEADER_BYTES);
 
 /** The agent's end of the TAP on which the programs ask about flows. */
 export class BalancerTap {
-  readonly #fd: number;
+  readonly fd: number;
   readonly #onFrame: (frame: Buffer) => void;
   readonly #poll: ReturnType<typeof koffi.node.poll>;
 
   /** Takes the descriptor. @param onFrame The frame is valid during the call. */
   constructor(fd: number, onFrame: (frame: Buffer) => void) {
     const bytes = Buffer.alloc(1 << 17);
-    this.#fd = fd;
+    this.fd = fd;
     this.#onFrame = onFrame;
     this.#poll = koffi.node.poll(fd, { readable: true }, () => {
       for (let i = 0; i < FRAMES_PER_TURN; i++) {
@@ -28,7 +28,7 @@ export class BalancerTap {
   /** `from_balancer` has run on return. */
   write(frame: Buffer): void {
     try {
-      writevSync(this.#fd, [NO_OFFLOADS, frame]);
+      writevSync(this.fd, [NO_OFFLOADS, frame]);
     } catch {
       // As any lost packet. A link that is down or deleted is noticed through netlink.
     }
@@ -42,6 +42,6 @@ export class BalancerTap {
 
   close(): void {
     this.#poll.close();
-    closeSync(this.#fd);
+    closeSync(this.fd);
   }
 }

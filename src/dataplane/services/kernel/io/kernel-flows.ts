@@ -94,6 +94,10 @@ export class KernelFlows implements FlowOffload, KernelServices {
     return this.#externalDevices.has(index);
   }
 
+  get tapFd(): number {
+    return this.#tap.fd;
+  }
+
   replaceTap(fd: number): void {
     this.#tap = this.#tap.replace(fd);
   }

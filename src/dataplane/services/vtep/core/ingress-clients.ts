@@ -22,7 +22,7 @@ import {
 import { IPV4_HEADER_BYTES, IPV4_SOURCE_OFFSET } from '../../../wire/ipv4.js';
 import { IPV6_HEADER_BYTES, IPV6_SOURCE_OFFSET } from '../../../wire/ipv6.js';
 import { swapPorts } from '../../../wire/udp.js';
-import { ReturnPaths } from './return-paths.js';
+import { ReturnPaths, type SavedReturnPath } from './return-paths.js';
 
 /**
  * Packets between local tasks and clients outside the overlay, on the ingress network. A node that
@@ -45,6 +45,19 @@ export class IngressClients implements ClientStage {
       seed,
       (slot, macHigh, macLow) => tables.locate(slot, macHigh, macLow) !== ABSENT,
     );
+  }
+
+  save(): SavedReturnPath[] {
+    this.#clock.reset();
+    return this.#paths.save((slot) => this.#tables.segmentAt(slot)?.vni, this.#clock.nowMs);
+  }
+
+  restore(paths: readonly SavedReturnPath[]): void {
+    this.#clock.reset();
+    for (const path of paths) {
+      const segment = this.#tables.segmentOf(path.vni);
+      if (segment !== undefined) this.#paths.restore(path, segment.slot, this.#clock.nowMs);
+    }
   }
 
   /**

@@ -54,6 +54,10 @@ export class ReturnPathTable {
     return best;
   }
 
+  keyAt(at: number): number[] {
+    return [...this.#words.subarray(at * RETURN_WORDS, (at + 1) * RETURN_WORDS)];
+  }
+
   #isAt(at: number, key: Int32Array): boolean {
     for (let i = RETURN_WORDS - 1; i >= 0; i--)
       if (this.#words[at * RETURN_WORDS + i] !== key[i]) return false;

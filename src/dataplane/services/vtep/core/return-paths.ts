@@ -41,7 +41,13 @@ import {
   TCP_SYN,
 } from '../../../wire/tcp.js';
 import { swapPorts, UDP_HEADER_BYTES } from '../../../wire/udp.js';
-import { RETURN_NUMBER, RETURN_SLOT, RETURN_WORDS, ReturnPathTable } from './return-path-table.js';
+import {
+  RETURN_FREE,
+  RETURN_NUMBER,
+  RETURN_SLOT,
+  RETURN_WORDS,
+  ReturnPathTable,
+} from './return-path-table.js';
 import { acknowledgesFin, advance, isInOrder, isNear, isNext } from './tcp-ends.js';
 
 /** TCP connections, and as many UDP flows, for which one node remembers the return path. */
@@ -71,6 +77,18 @@ const RESET = 16;
 const TIME_WAIT_MS = 60_000;
 
 const isOver = (state: number) => (state & CLOSED) === CLOSED || (state & RESET) !== 0;
+
+/** A return path for another process. */
+export interface SavedReturnPath {
+  readonly vni: number;
+  /** The `RETURN_WORDS`. */
+  readonly key: readonly number[];
+  readonly isDatagram: boolean;
+  readonly mac: readonly [high: number, low: number];
+  readonly state: number;
+  readonly next: number;
+  readonly idleMs: number;
+}
 
 /** `other`: the packet needs no return path. */
 export type LearnResult = 'learned' | 'conflict' | 'other';
@@ -160,6 +178,37 @@ export class ReturnPaths {
     else this.#trackTask(table, at);
     if (this.#hasMoreFragments) this.#rememberFragments(macHigh, macLow, nowMs);
     return true;
+  }
+
+  /** The entries of flows that have not ended. @param vniOf The VNI of a slot. */
+  save(vniOf: (slot: number) => number | undefined, nowMs: number): SavedReturnPath[] {
+    const saved: SavedReturnPath[] = [];
+    for (const table of [this.#connections, this.#datagrams])
+      for (const [at, state] of table.state.entries()) {
+        if (state === RETURN_FREE || isOver(state)) continue;
+        const key = table.keyAt(at);
+        const vni = vniOf(key[RETURN_SLOT] as number);
+        if (vni === undefined) continue;
+        saved.push({
+          ...{ vni, key, state, isDatagram: table === this.#datagrams },
+          mac: [table.macHigh[at] as number, table.macLow[at] as number],
+          next: table.next[at] as number,
+          idleMs: Math.round(nowMs - (table.lastMs[at] as number)),
+        });
+      }
+    return saved;
+  }
+
+  /** Adds an entry of `save`. */
+  restore(saved: SavedReturnPath, slot: number, nowMs: number): void {
+    const table = saved.isDatagram ? this.#datagrams : this.#connections;
+    this.#isUsed = true;
+    this.#key.set(saved.key);
+    this.#key[RETURN_SLOT] = slot;
+    const at = table.insert(this.#key, saved.state);
+    [table.macHigh[at], table.macLow[at]] = saved.mac;
+    table.next[at] = saved.next;
+    table.lastMs[at] = nowMs - saved.idleMs;
   }
 
   /** Addresses of the last packet: client in words 0 to 3, task in 4 to 7. */

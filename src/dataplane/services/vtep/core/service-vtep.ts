@@ -1,10 +1,18 @@
 import { GeneratedFrames } from '../../../overlay/core/generated-frames.js';
 import { Vtep, type VtepConfig } from '../../../overlay/core/vtep.js';
 import { IngressClients } from './ingress-clients.js';
+import type { SavedReturnPath } from './return-paths.js';
+import type { SavedVipFlow } from './vip-flows.js';
 import { VipPlane } from './vips.js';
 
+/** What the core has learned from packets, as JSON. */
+export interface SavedFlows {
+  readonly vips: readonly SavedVipFlow[];
+  readonly returnPaths: readonly SavedReturnPath[];
+}
+
 /** The overlay's packet core with the stages for VIPs and outside clients. */
-export class ServiceVtep extends Vtep<VipPlane> {
+export class ServiceVtep extends Vtep<VipPlane, IngressClients> {
   /** @param config `vipFlowsMax` is a power of 2; its default is `VIP_FLOWS_MAX`. */
   constructor(
     config: VtepConfig & { readonly vipFlowsMax?: number | undefined },
@@ -20,5 +28,15 @@ export class ServiceVtep extends Vtep<VipPlane> {
         };
       },
     });
+  }
+
+  saveFlows(): SavedFlows {
+    return { vips: this.vips.saveFlows(), returnPaths: this.clients.save() };
+  }
+
+  /** Continues the flows of another process. Call it after the tables, and before the first packet. */
+  restoreFlows({ vips, returnPaths }: SavedFlows): void {
+    this.vips.restoreFlows(vips);
+    this.clients.restore(returnPaths);
   }
 }

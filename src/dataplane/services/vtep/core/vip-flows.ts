@@ -12,9 +12,12 @@ import {
   BACKEND,
   BACKEND_PORTS,
   CLIENT,
+  FLOW_WORDS,
   type FlowTable,
   PORTS,
   SEGMENT_PROTOCOL,
+  TCP_CLOSED,
+  TCP_CLOSING,
   TCP_OPEN,
   TCP_OPENING,
   UDP_FLOW,
@@ -29,6 +32,21 @@ import type { VipTracker } from './vip-tracker.js';
 const EXPIRY_CHECKS = 4;
 /** The service of a direct connection, which is a flow only because one through a VIP had its ports. */
 const DIRECT = -1;
+
+type BackendMac = Pick<VipBackendTarget, 'macHigh' | 'macLow'>;
+
+/** A flow for another process. */
+export interface SavedVipFlow {
+  readonly vni: number;
+  /** The `FLOW_WORDS`, with the protocol alone in `SEGMENT_PROTOCOL`. */
+  readonly words: readonly number[];
+  /** The ids of service and task; absent for a direct connection. */
+  readonly backend?: readonly [string, string];
+  readonly mac: readonly [high: number, low: number];
+  readonly state: number;
+  readonly ends: number;
+  readonly sequences: readonly [up: number, down: number];
+}
 
 /** Finds, creates and removes the flows of packets through VIPs. */
 export class VipFlows {
@@ -97,7 +115,7 @@ export class VipFlows {
     }
     if (flow === -1) {
       if (isTcp && !isSyn) {
-        // A connection from before a restart: without a reset the client would hang.
+        // A connection from before a crash: without a reset the client would hang.
         if ((flags & TCP_RST) === 0) this.#resets.reply(batch, segment, offset);
         else this.#counters.drop('vip_no_flow');
         return -1;
@@ -212,12 +230,7 @@ export class VipFlows {
     return -1;
   }
 
-  #insert(
-    batch: PacketBatch,
-    index: number,
-    ticket: Ticket,
-    backend: Pick<VipBackendTarget, 'macHigh' | 'macLow'>,
-  ): number {
+  #insert(batch: PacketBatch, index: number, ticket: Ticket, backend: BackendMac): number {
     const flows = this.#flows;
     const { key, protocol } = this.#packet;
     const { nowMs } = this.#tracker;
@@ -229,15 +242,62 @@ export class VipFlows {
       flow = flows.insert(key, state, nowMs);
       if (flow === -1) return -1;
     }
+    this.#describe(flow, key, index, ticket, backend);
+    this.#counters.add(TOTAL_INDEX.vipFlows, 1);
+    return flow;
+  }
+
+  #describe(flow: number, key: Int32Array, index: number, ticket: Ticket, mac: BackendMac): void {
+    const flows = this.#flows;
     flows.ticket[flow] = ticket;
     flows.service[flow] = index;
-    flows.macHigh[flow] = backend.macHigh;
-    flows.macLow[flow] = backend.macLow;
+    flows.macHigh[flow] = mac.macHigh;
+    flows.macLow[flow] = mac.macLow;
     const isHairpin = hasSameClientAndBackend(key);
     flows.hairpin[flow] = isHairpin ? 1 : 0;
     if (isHairpin) this.#hairpins += 1;
-    this.#counters.add(TOTAL_INDEX.vipFlows, 1);
-    return flow;
+  }
+
+  /** All but the closed flows, and those whose task is gone. */
+  save(): SavedVipFlow[] {
+    const flows = this.#flows;
+    const saved: SavedVipFlow[] = [];
+    for (const [flow, state] of flows.state.entries()) {
+      if (state === 0 || state === TCP_CLOSED) continue;
+      const words = Array.from({ length: FLOW_WORDS }, (_, at) => flows.word(flow, at));
+      const vni = this.#tables.segmentAt(flows.word(flow, SEGMENT_PROTOCOL) >>> 8)?.vni;
+      const service = this.#services.at(flows.service[flow] as number);
+      const task = service?.balancer.keyOf(flows.ticket[flow] as number);
+      if (vni === undefined || (service !== undefined && task === undefined)) continue;
+      words[SEGMENT_PROTOCOL] = flows.word(flow, SEGMENT_PROTOCOL) & 0xff;
+      saved.push({
+        ...{ vni, words, state, ends: flows.ends[flow] as number },
+        ...(service && task && { backend: [service.serviceId, task] as const }),
+        mac: [flows.macHigh[flow] as number, flows.macLow[flow] as number],
+        sequences: [flows.sequenceUp[flow] as number, flows.sequenceDown[flow] as number],
+      });
+    }
+    return saved;
+  }
+
+  /** Adds a flow of `save`, if the tables have its task. */
+  restore({ vni, words, backend, mac, state, ends, sequences }: SavedVipFlow, nowMs: number): void {
+    const flows = this.#flows;
+    const slot = this.#tables.segmentOf(vni)?.slot;
+    const index = backend ? this.#services.indexOf(vni, backend[0]) : DIRECT;
+    const balancer = this.#services.at(index)?.balancer;
+    const ticket = backend ? (balancer?.findTicket(backend[1]) ?? NO_BACKEND) : NO_BACKEND;
+    if (slot === undefined || (backend && ticket === NO_BACKEND)) return;
+    const key = Int32Array.from(words);
+    key[SEGMENT_PROTOCOL] = (slot << 8) | (words[SEGMENT_PROTOCOL] as number);
+    const flow = flows.insert(key, state, nowMs);
+    if (flow === -1) return;
+    this.#describe(flow, key, index, ticket, { macHigh: mac[0], macLow: mac[1] });
+    flows.ends[flow] = ends;
+    [flows.sequenceUp[flow], flows.sequenceDown[flow]] = sequences;
+    flows.stopWaiting(flow);
+    if (backend === undefined) this.#directs += 1;
+    else if (state !== TCP_CLOSING) balancer?.resume(backend[1]);
   }
 
   remove(flow: number): void {

@@ -33,7 +33,7 @@ import {
   UNSEEN,
   VIP,
 } from './flow-table.js';
-import { VipFlows } from './vip-flows.js';
+import { type SavedVipFlow, VipFlows } from './vip-flows.js';
 import { VipFragments } from './vip-fragments.js';
 import { VipIcmp } from './vip-icmp.js';
 import { VipPacket } from './vip-packet.js';
@@ -46,8 +46,8 @@ import { VipTracker } from './vip-tracker.js';
  * frame to a VIP is rewritten to a backend, chosen once per flow, and the replies are rewritten to
  * come from the VIP. Backends see the client's address; other nodes see ordinary frames.
  *
- * Services and backends are configured, never learned. Flows are local to the node and lost on a
- * restart, after which packets of an open connection are answered with a reset.
+ * Services and backends are configured, never learned. Flows are local to the node and lost in a
+ * crash, after which packets of an open connection are answered with a reset.
  */
 export class VipPlane implements VipStage {
   readonly #segments: SegmentTable;
@@ -114,6 +114,15 @@ export class VipPlane implements VipStage {
   /** All services with ejected backends; `undefined` if nothing has changed since the last call. */
   changedOutliers(): readonly VipOutliers[] | undefined {
     return this.#services.changedOutliers();
+  }
+
+  saveFlows(): SavedVipFlow[] {
+    return this.#flows.save();
+  }
+
+  restoreFlows(flows: readonly SavedVipFlow[]): void {
+    this.#clock.reset();
+    for (const flow of flows) this.#flows.restore(flow, this.#clock.nowMs);
   }
 
   applyRemovals({ vipsRemoved, segmentsRemoved }: TablesUpdate): void {

@@ -15,7 +15,7 @@ import {
   parseUpstreams,
   usableUpstreams,
 } from '../../dataplane/names/index.js';
-import { currentIdentityOf } from './attachment.js';
+import { currentIdentityOf } from '../host/namespaces.js';
 import { tcpSocketIn, udpSocketIn } from './ingress-driver.js';
 
 const DNS_PORT = 53;

@@ -5,19 +5,18 @@ import { connect, type Socket } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
-import { Channel } from '../../../../src/agent/network/proxy/channel.js';
-import {
-  ProxyClient,
-  type ProxyClientOptions,
-} from '../../../../src/agent/network/proxy/client.js';
-import { encodePorts } from '../../../../src/agent/network/proxy/port-rows.js';
+import { Channel } from '../../../src/agent/data-process/channel.js';
+import { DataClient } from '../../../src/agent/data-process/client.js';
+import { encodePorts } from '../../../src/agent/data-process/port-rows.js';
 import {
   endProxies,
   findProxies,
+  findStandbys,
   isRunning,
-} from '../../../../src/agent/network/proxy/processes.js';
-import { silentLogger } from '../../../../src/base/logger.js';
-import { derivePublishedPorts } from '../../../../src/dataplane/services/ports/published-ports.js';
+} from '../../../src/agent/data-process/processes.js';
+import type { DataSettings } from '../../../src/agent/data-process/protocol.js';
+import { silentLogger } from '../../../src/base/logger.js';
+import { derivePublishedPorts } from '../../../src/dataplane/services/ports/published-ports.js';
 import {
   backend,
   client,
@@ -28,15 +27,16 @@ import {
   refusal,
   udpBackend,
   until,
-} from '../../../support/ingress-lab.js';
+} from '../../support/ingress-lab.js';
+import { enterNewNetns, cannotMakeNamespaces as skip } from '../../support/netns-fixture.js';
 
-const skip = process.getuid?.() !== 0 && 'needs root';
+if (!skip) enterNewNetns();
 const TASKS = ['127.0.0.2', '127.0.0.3', '127.0.0.4'];
 
 /** A data directory, and a service whose tasks echo on TCP and UDP. */
 async function makeHost(t: Test, labels = {}) {
   const dataDir = mkdtempSync(join(tmpdir(), 'shoal-proxy-'));
-  const clients: ProxyClient[] = [];
+  const clients: DataClient[] = [];
   t.teardown(async () => {
     for (const proxy of clients) await proxy.close(false);
     await endProxies(dataDir);
@@ -49,19 +49,28 @@ async function makeHost(t: Test, labels = {}) {
   }
   const port = await freePort();
   const ports = ['tcp', 'udp'].map((protocol) => ({ protocol, publishedPort: port, targetPort }));
-  const open = async (options: Partial<ProxyClientOptions> = {}) => {
-    const proxy = await ProxyClient.open({
+  const open = async (settings: Partial<DataSettings> = {}) => {
+    const proxy = await DataClient.open({
       dataDir,
-      nodeId: 'n1',
+      seed: new Uint8Array(32),
+      address: '127.0.0.1',
       log: silentLogger,
-      ingressDriver: 'auto',
-      ingressThreads: 1,
-      ...options,
+      settings: {
+        nodeId: 'n1',
+        io: { udpPort: 4789, receiveBufferBytes: 1 << 20, busyPollMicros: 0, sourcePorts: 1 },
+        staticVteps: [],
+        dataPathDriver: 'native',
+        relayBytesPerSecond: 0,
+        outsideSubnet: undefined,
+        ingressDriver: 'auto',
+        ingressThreads: 1,
+        ...settings,
+      },
     });
     clients.push(proxy);
     return proxy;
   };
-  const publish = async (proxy: ProxyClient, tasks = TASKS) => {
+  const publish = async (proxy: DataClient, tasks = TASKS) => {
     const services = [{ id: 's1', name: 'web', labels, ports }];
     const derived = derivePublishedPorts({ services, endpoints: [], hostPorts: [] });
     proxy.set('ports', '', { published: encodePorts(derived.ports), hostPorts: [] });
@@ -78,7 +87,7 @@ async function echo(socket: Socket): Promise<string> {
   return String((await once(socket, 'data'))[0]);
 }
 
-const flowsOf = async (proxy: ProxyClient) => (await proxy.flowsTo(TASKS)).reduce((a, b) => a + b);
+const flowsOf = async (proxy: DataClient) => (await proxy.flowsTo(TASKS)).reduce((a, b) => a + b);
 
 t.test(
   'flows, limits and counters go on without an agent, and the next adopts them',
@@ -86,9 +95,6 @@ t.test(
   async (t) => {
     const { port, open, publish, running } = await makeHost(t, { 'shoal.connections-max': '2' });
     const first = await open();
-    first.flush();
-    await first.applied();
-    t.strictSame(running(), [], 'no process without a port');
     await publish(first);
     const started = running();
     t.equal(statSync(started[0]?.socketPath ?? '').mode & 0o077, 0, 'only root may connect');
@@ -113,7 +119,7 @@ t.test(
   },
 );
 
-t.test('a successor takes over the sockets, also with another driver', { skip }, async (t) => {
+t.test('a successor takes over the sockets, also with other drivers', { skip }, async (t) => {
   const { port, open, publish, running } = await makeHost(t);
   const flows = Array.from({ length: 6 }, () => createSocket('udp4').unref());
   const tasksOfFlows = async () => {
@@ -128,13 +134,18 @@ t.test('a successor takes over the sockets, also with another driver', { skip },
   const tasks = await tasksOfFlows();
   const kept: Socket[] = [];
   let accepted = 0;
-  for (const options of [{}, { ingressThreads: 2 }, { ingressDriver: 'portable' }] as const) {
+  const kernel = { dataPathDriver: 'auto' } as const;
+  for (const options of [
+    kernel,
+    { ...kernel, ingressThreads: 2 },
+    { ingressDriver: 'portable' },
+  ] as const) {
     kept.push(await client(t, port));
     await Promise.all(kept.map(echo));
     await proxy.close(false);
-    proxy = await open(options);
     let isReplaced = false;
-    void publish(proxy).then(() => {
+    void open(options).then(async (next) => {
+      proxy = await publish(next);
       isReplaced = true;
     });
     // A refused connection throws.
@@ -165,7 +176,7 @@ t.test('a successor takes over the sockets, also with another driver', { skip },
 
 for (const ingressDriver of ['auto', 'portable'] as const)
   t.test(
-    `${ingressDriver}: new connections wait for an agent that carries the overlay`,
+    `${ingressDriver}: after release 0.2 new connections wait until the overlay is up`,
     { skip },
     async (t) => {
       const { port, open, publish } = await makeHost(t);
@@ -175,23 +186,25 @@ for (const ingressDriver of ['auto', 'portable'] as const)
       await first.close(false);
       const second = await publish(await open({ ingressDriver }), []);
       const echoed = echo((await client(t, port)).on('error', () => {}));
-      await until(() => second.stats()[0]?.ingress.ports[0]?.accepted === 1);
+      await until(() => {
+        void second.refresh();
+        return second.stats()[0]?.ingress.ports[0]?.accepted === 1;
+      });
       await publish(second);
       t.equal(await flowsOf(second), 0, 'neither refused nor connected');
-      second.set('overlay', '', 'agent');
+      second.set('overlay', '', 'up');
       second.flush();
       t.equal(await echoed, 'x');
     },
   );
 
-for (const step of ['stage', 'retire', 'update'])
+for (const step of ['hello', 'open'])
   t.test(
-    `the ports stay open if the agent ends before the ${step} of an upgrade`,
+    `the ports stay open if the agent ends after the ${step} of an upgrade`,
     { skip },
     async (t) => {
       const { port, open, publish, running } = await makeHost(t);
       await (await publish(await open())).close(false);
-      const dying = await open({ ingressThreads: 2 });
       const { call } = Channel.prototype;
       const channels = new Set<{ close(): void }>();
       Channel.prototype.call = function (
@@ -200,14 +213,21 @@ for (const step of ['stage', 'retire', 'update'])
         ...args: unknown[]
       ) {
         channels.add(this);
-        if (method === step) {
-          Channel.prototype.call = call;
-          void dying.close(false);
+        const answer = Reflect.apply(call, this, [method, ...args]);
+        if (method !== step || channels.size < 2) return answer;
+        Channel.prototype.call = call;
+        answer.catch(() => {});
+        setImmediate(() => {
           for (const channel of channels) channel.close();
-        }
-        return Reflect.apply(call, this, [method, ...args]);
+        });
+        // A killed agent does nothing more.
+        return new Promise(() => {});
       } as typeof call;
-      await publish(dying);
+      const { kill } = process;
+      t.teardown(() => Object.assign(process, { kill }));
+      Object.assign(process, { kill: () => true });
+      void open({ ingressThreads: 2 });
+      await until(() => Channel.prototype.call === call);
       const socket = connect(port, '127.0.0.1');
       t.equal(await echo(socket), 'x');
       socket.end();
@@ -215,27 +235,48 @@ for (const step of ['stage', 'retire', 'update'])
       t.ok(next.inherited.hasPorts);
       await publish(next);
       await until(() => running().length === 1);
+      Object.assign(process, { kill });
     },
   );
+
+t.test('after a crash without an agent the standby serves the same rows', { skip }, async (t) => {
+  const { dataDir, port, open, publish, running } = await makeHost(t);
+  await (await publish(await open({ dataPathDriver: 'auto' }))).close(false);
+  for (let crashes = 0; crashes < 2; crashes++) {
+    const [standby] = findStandbys(dataDir).filter(isRunning);
+    for (const { pid } of running()) process.kill(pid, 'SIGKILL');
+    await until(() => running()[0]?.pid === standby?.pid);
+    t.equal(await echo((await client(t, port)).on('error', () => {})), 'x');
+  }
+  const [standby] = findStandbys(dataDir).filter(isRunning);
+  for (const { pid } of running()) process.kill(pid, 'SIGKILL');
+  const next = await open({ dataPathDriver: 'auto' });
+  t.has(next.processes(), [{ pid: standby?.pid }], 'an agent waits for one that is starting');
+  t.strictSame([...next.inherited.of('backends').keys()], TASKS);
+  await next.close(true);
+  t.strictSame([findProxies(dataDir), findStandbys(dataDir)], [[], []]);
+});
 
 t.test('replaces a process that crashes, and ends that of another node', { skip }, async (t) => {
   const { port, open, publish, running } = await makeHost(t);
   const proxy = await publish(await open());
-  const pids = running().map(({ pid }) => pid);
-  const reported = new Promise((resolve) => {
-    proxy.onPorts = resolve;
-  });
-  for (const pid of pids) process.kill(pid, 'SIGKILL');
-  const state = { serviceId: 's1', openAt: ['::'], omittedCount: 0 };
-  await reported;
-  await proxy.applied();
-  t.ok(proxy.processes().some(({ pid }) => !pids.includes(pid)));
-  t.has(await reported, [state]);
-  t.equal(await echo((await client(t, port)).on('error', () => {})), 'x');
+  for (const signal of ['SIGKILL', 'SIGTERM']) {
+    const pids = running().map(({ pid }) => pid);
+    const restarted = new Promise((resolve) => {
+      proxy.events.restarted = () => resolve(undefined);
+    });
+    for (const pid of pids) process.kill(pid, signal);
+    t.match(await proxy.call('stats'), { names: Object }, 'a call is answered');
+    await restarted;
+    await proxy.applied();
+    t.ok(proxy.processes().some(({ pid }) => !pids.includes(pid)));
+    t.equal(await echo((await client(t, port)).on('error', () => {})), 'x');
+  }
   await proxy.close(false);
+  const before = running();
   const other = await open({ nodeId: 'n2' });
   t.notOk(other.inherited.hasPorts);
-  t.equal(running().length, 0);
+  t.notOk(before.some(isRunning));
   t.notOk(await isOpenAt(port, '127.0.0.1'));
 });
 
@@ -250,5 +291,5 @@ for (const without of ['ports', 'data directory'])
     proxy.flush();
     await proxy.close(false);
     await until(() => !started.some(isRunning));
-    t.strictSame(findProxies(dataDir), [], 'its socket is removed');
+    t.strictSame([...findProxies(dataDir), ...findStandbys(dataDir)], [], 'its files are removed');
   });

@@ -1,4 +1,4 @@
-/** Starts, finds and ends the proxy processes of a data directory. */
+/** Starts, finds and ends the data processes of a data directory. */
 import { spawn } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { once } from 'node:events';
@@ -13,14 +13,23 @@ import {
 } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import { bootId, startTimeOf } from '../../../base/io/process-stat.js';
-import type { Command } from './protocol.js';
+import { bootId, startTimeOf } from '../../base/io/process-stat.js';
 
 /** Preferred to the data directory, whose path may be too long for a socket, and whose disk may be full. */
 const SOCKET_FOLDER = '/run/shoal/proxy';
 const END_MS_MAX = 2000;
 /** Number of inherited sockets, which start at descriptor 3. */
 export const INHERITED_VARIABLE = 'SHOAL_LISTEN_FDS';
+/** The numbers of the descriptors that follow them, as the JSON of `PacketFds`. */
+export const PACKET_FDS_VARIABLE = 'SHOAL_PACKET_FDS';
+
+/** The descriptors that packets arrive on, by name. A successor shares them, so that it misses no packet. */
+export type PacketFds = Readonly<Record<string, number>>;
+
+export interface Command {
+  readonly argv: readonly string[];
+  readonly env: Readonly<Record<string, string>>;
+}
 
 /** The name of its socket identifies a process, so that one that hangs can be ended too. */
 export interface ProxyProcess {
@@ -52,15 +61,26 @@ export function proxyProcess(stem: string, pid: number): ProxyProcess {
 
 export const isRunning = ({ pid, startTime }: ProxyProcess) => startTimeOf(pid) === startTime;
 
+/** The path of an empty file that names a standby. */
+export const standbyMarker = (stem: string, pid: number) => markerOf(proxyProcess(stem, pid));
+
+const markerOf = ({ socketPath }: ProxyProcess) => socketPath.replace(/sock$/, 'standby');
+
 /** Oldest first; includes those that were killed and left their socket. */
-export function findProxies(dataDir: string): ProxyProcess[] {
-  const pattern = new RegExp(`^${prefixOf(dataDir)}-(\\d+)-(\\d+)\\.sock$`);
+export const findProxies = (dataDir: string) => find(dataDir, 'sock');
+
+/** The processes that wait for a crash, or start after one. Each will listen at its `socketPath`. */
+export const findStandbys = (dataDir: string) => find(dataDir, 'standby');
+
+function find(dataDir: string, suffix: string): ProxyProcess[] {
+  const pattern = new RegExp(`^(${prefixOf(dataDir)}-(\\d+)-(\\d+))\\.${suffix}$`);
   return [SOCKET_FOLDER, dataDir]
     .filter((folder) => existsSync(folder))
     .flatMap((folder) =>
       readdirSync(folder).flatMap((name) => {
-        const [, pid, startTime] = pattern.exec(name) ?? [];
-        return startTime ? { pid: Number(pid), startTime, socketPath: join(folder, name) } : [];
+        const [, stem, pid, startTime] = pattern.exec(name) ?? [];
+        const socketPath = join(folder, `${stem}.sock`);
+        return startTime ? { pid: Number(pid), startTime, socketPath } : [];
       }),
     )
     .sort((a, b) => Number(a.startTime) - Number(b.startTime));
@@ -70,21 +90,30 @@ export function findProxies(dataDir: string): ProxyProcess[] {
 export async function spawnProxy(
   { argv: [program = '', ...args], env }: Command,
   sockets: readonly number[] = [],
+  packetFds: PacketFds = {},
 ): Promise<number> {
+  const numbers = Object.keys(packetFds).map((name, i) => [name, 3 + sockets.length + i]);
   const child = spawn(program, args, {
     cwd: '/',
     detached: true,
-    env: { ...env, [INHERITED_VARIABLE]: String(sockets.length) },
-    stdio: ['ignore', 'ignore', 'ignore', ...sockets],
+    env: {
+      ...env,
+      [INHERITED_VARIABLE]: String(sockets.length),
+      [PACKET_FDS_VARIABLE]: JSON.stringify(Object.fromEntries(numbers)),
+    },
+    stdio: ['ignore', 'ignore', 'ignore', ...sockets, ...Object.values(packetFds)],
   });
   child.unref();
   await once(child, 'spawn');
   return child.pid as number;
 }
 
-/** Its connections are reset. */
-export async function endProxy(proxy: ProxyProcess): Promise<void> {
-  for (const signal of ['SIGTERM', 'SIGKILL'] as const) {
+/** Its connections are reset. A process that does not end on SIGTERM is followed by its standby. */
+export async function endProxy(
+  proxy: ProxyProcess,
+  signals: readonly NodeJS.Signals[] = ['SIGTERM', 'SIGKILL'],
+): Promise<void> {
+  for (const signal of signals) {
     try {
       if (isRunning(proxy)) process.kill(proxy.pid, signal);
     } catch {
@@ -93,9 +122,14 @@ export async function endProxy(proxy: ProxyProcess): Promise<void> {
     const endMs = performance.now() + END_MS_MAX;
     while (isRunning(proxy) && performance.now() < endMs) await delay(10);
   }
-  rmSync(proxy.socketPath, { force: true });
+  for (const path of [proxy.socketPath, markerOf(proxy)]) rmSync(path, { force: true });
 }
 
 export async function endProxies(dataDir: string): Promise<void> {
-  await Promise.all(findProxies(dataDir).map(endProxy));
+  for (;;) {
+    // Standbys come first, and a process replaces one that has ended.
+    const found = [...findStandbys(dataDir), ...findProxies(dataDir)];
+    if (found.length === 0) return;
+    await Promise.all(found.map((one) => endProxy(one)));
+  }
 }

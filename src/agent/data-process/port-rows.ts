@@ -1,6 +1,6 @@
-/** Published ports as JSON, for the proxy process. The ports of a service share one copy of its policy. */
-import { entryOf } from '../../../base/collections.js';
-import type { PublishedPort, ServicePolicy } from '../../../dataplane/services/index.js';
+/** Published ports as JSON, for the data process. The ports of a service share one copy of its policy. */
+import { entryOf } from '../../base/collections.js';
+import type { PublishedPort, ServicePolicy } from '../../dataplane/services/index.js';
 
 export type ServiceRow = ReturnType<typeof encodePolicy> & {
   readonly ports: Omit<PublishedPort, keyof ServicePolicy>[];
@@ -24,7 +24,7 @@ export function decodePorts(rows: readonly ServiceRow[]): PublishedPort[] {
   return rows.flatMap(({ ports, balance, bind, ...rest }) => {
     const policy: ServicePolicy = {
       ...rest,
-      balance: { ...balance, weights: new Map(balance.weights) },
+      balance: decodeBalance(balance),
       bind: bind && { ...bind, interfaces: new Set(bind.interfaces) },
     };
     return ports.map((port) => ({ ...port, ...policy }));
@@ -33,9 +33,19 @@ export function decodePorts(rows: readonly ServiceRow[]): PublishedPort[] {
 
 function encodePolicy({ balance, clientAddress, access, bind }: ServicePolicy) {
   return {
-    balance: { ...balance, weights: [...balance.weights] },
+    balance: encodeBalance(balance),
     clientAddress,
     access,
     bind: bind && { ...bind, interfaces: [...bind.interfaces] },
   };
 }
+
+type Balance = ServicePolicy['balance'];
+export type BalanceRow = ReturnType<typeof encodeBalance>;
+
+export const encodeBalance = (balance: Balance) => ({ ...balance, weights: [...balance.weights] });
+
+export const decodeBalance = (row: BalanceRow): Balance => ({
+  ...row,
+  weights: new Map(row.weights),
+});

@@ -1,7 +1,7 @@
-import { entryOf } from '../../../base/collections.js';
-import { NameDirectory, NameView } from '../../../dataplane/names/index.js';
-import type { NameServers } from '../name-servers.js';
-import type { RowChange, Rows, RowTypes } from './protocol.js';
+import { entryOf } from '../../base/collections.js';
+import { NameDirectory, NameView } from '../../dataplane/names/index.js';
+import type { NameServers } from './name-servers.js';
+import type { AppliedChange, Rows, RowTypes } from './rows.js';
 
 /** Turns rows into the names that each namespace sees. */
 export class NameRows {
@@ -14,13 +14,12 @@ export class NameRows {
     this.#orderSeed = orderSeed;
   }
 
-  /** @param before The rows without this change. */
-  apply({ table, key, row }: RowChange, before: Rows): void {
+  apply({ table, key, row, before }: AppliedChange): void {
     if (table === 'services') {
-      const known = row ?? before.of(table).get(key);
+      const known = row ?? before;
       if (known) this.#directory(known.network).setService(known.service.id, row?.service);
     } else if (table === 'endpoints') {
-      const known = row ?? before.of(table).get(key);
+      const known = row ?? before;
       if (known) this.#directory(known.network).setEndpoint(key, row?.endpoint);
     } else if (table === 'resolvers') {
       this.#servers.set(key, row && { ...row, names: this.#view(row) });

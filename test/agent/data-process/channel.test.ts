@@ -1,10 +1,12 @@
+import { readFileSync } from 'node:fs';
 import { PassThrough } from 'node:stream';
 import { setImmediate } from 'node:timers/promises';
 import fc from 'fast-check';
 import t from 'tap';
-import { Channel } from '../../../../src/agent/network/proxy/channel.js';
-import { encodeFrame } from '../../../../src/base/frames.js';
-import { fuzzRuns } from '../../../support/fuzz.js';
+import { Channel } from '../../../src/agent/data-process/channel.js';
+import { encodeFrame } from '../../../src/base/frames.js';
+import { SwarmError } from '../../../src/base/swarm-error.js';
+import { fuzzRuns } from '../../support/fuzz.js';
 
 type Calls = Record<string, (...args: number[]) => unknown>;
 
@@ -29,15 +31,32 @@ t.test('executes calls in order, and rejects failed, unknown and interrupted one
   await t.rejects(channel.call('get'), /closed/);
 });
 
-t.test('the last state arrives after the other side has stopped reading for a while', async (t) => {
-  const stream = new PassThrough({ highWaterMark: 1 });
-  const states: number[] = [];
-  const channel = new Channel<Calls>(stream, { state: (value: number) => states.push(value) });
-  stream.pause();
-  for (let value = 1; value <= 100; value++) channel.notifyLatest('state', value);
-  stream.resume();
-  while (states.at(-1) !== 100) await setImmediate();
-  t.ok(states.length < 5, 'those in between are dropped');
+t.test(
+  'notifications are dropped, not queued without end, while the other side does not read',
+  async (t) => {
+    const stream = new PassThrough();
+    const channel = new Channel<Record<string, (text: string) => void>>(stream, {});
+    stream.pause();
+    const sent = Array.from({ length: 100 }, () => channel.notify('log', 'x'.repeat(100_000)));
+    t.strictSame([sent[0], sent.at(-1)], [true, false]);
+    t.ok(stream.writableLength < 5 << 20);
+    channel.close();
+  },
+);
+
+t.test('later calls pass an overlapping one, and errors keep their class', async (t) => {
+  const detail = { code: 'SWARM_UNSUPPORTED' } as const;
+  const handlers = {
+    hang: () => new Promise(() => {}),
+    refuse: () => Promise.reject(new SwarmError(detail, 'no')),
+    read: () => readFileSync('/missing'),
+  };
+  const channel = new Channel<Calls>(new PassThrough(), handlers, ['hang']);
+  channel.notify('hang');
+  const error = await channel.call('refuse').catch((thrown) => thrown);
+  t.ok(error instanceof SwarmError);
+  t.has(error, { message: 'no', detail });
+  await t.rejects(channel.call('read'), { code: 'ENOENT', path: '/missing', syscall: 'open' });
   channel.close();
 });
 

@@ -1,8 +1,10 @@
 import type { Duplex } from 'node:stream';
-import { encodeFrame, FrameDecoder } from '../../../base/frames.js';
+import { encodeFrame, FrameDecoder } from '../../base/frames.js';
+import { decodeError, type ErrorFields, encodeError } from './errors.js';
 
 /** Holds all rows of the largest swarm. */
 const FRAME_BYTES_MAX = 256 << 20;
+const UNREAD_BYTES_MAX = 4 << 20;
 /** Counted in timer ticks, so that a pause of this process is not blamed on the other. */
 const UNANSWERED_SECONDS_MAX = 30;
 
@@ -13,24 +15,27 @@ interface Message {
   readonly args?: unknown[];
   readonly result?: unknown;
   readonly error?: string;
+  readonly errorFields?: ErrorFields;
 }
 
 type Calls<Self> = { [Name in keyof Self]: (...args: never[]) => unknown };
 
-/** Calls between two processes, as JSON in frames. Each side executes them one after another. */
+/** Calls between two processes, as JSON in frames. Each side starts them in order, and each after the end of the last. */
 export class Channel<Remote extends Calls<Remote>> {
   /** Also resolves after invalid input, and if the other side stops answering. */
   readonly closed: Promise<void>;
   readonly #stream: Duplex;
   readonly #handlers: ReadonlyMap<string, (...args: unknown[]) => unknown>;
+  readonly #overlapping: readonly string[];
   readonly #pending = new Map<number, (answer: Omit<Message, 'id'>) => void>();
-  readonly #latest = new Map<string, unknown[]>();
   #executed: Promise<void> = Promise.resolve();
   #lastId = 0;
   #watchdog: NodeJS.Timeout | undefined;
 
-  constructor(stream: Duplex, handlers: object) {
+  /** @param overlapping The calls for whose end later ones do not wait. */
+  constructor(stream: Duplex, handlers: object, overlapping: readonly string[] = []) {
     this.#stream = stream;
+    this.#overlapping = overlapping;
     this.#handlers = new Map(Object.entries(handlers));
     const decoder = new FrameDecoder(FRAME_BYTES_MAX);
     stream.on('data', (chunk: Buffer) => {
@@ -42,10 +47,6 @@ export class Channel<Remote extends Calls<Remote>> {
         this.close();
       }
     });
-    stream.on('drain', () => {
-      for (const [method, args] of this.#latest) this.#send({ id: 0, method, args });
-      this.#latest.clear();
-    });
     stream.on('error', () => this.close());
     this.closed = new Promise((resolve) =>
       stream.once('close', () => {
@@ -55,42 +56,42 @@ export class Channel<Remote extends Calls<Remote>> {
     );
   }
 
+  get isClosed(): boolean {
+    return this.#stream.destroyed;
+  }
+
   /** Rejects if the handler throws or the channel closes. */
   call<Name extends keyof Remote & string>(
     method: Name,
     ...args: Parameters<Remote[Name]>
   ): Promise<Awaited<ReturnType<Remote[Name]>>> {
-    if (this.#stream.destroyed) return Promise.reject(new Error('connection closed'));
+    if (this.isClosed) return Promise.reject(new Error('connection closed'));
     this.#lastId += 1;
     const id = this.#lastId;
     return new Promise((resolve, reject) => {
-      this.#pending.set(id, ({ result, error }) => {
+      this.#pending.set(id, ({ result, error, errorFields }) => {
         this.#pending.delete(id);
         this.#resetWatchdog();
         if (error === undefined) resolve(result as never);
-        else reject(new Error(error));
+        else reject(decodeError(error, errorFields));
       });
       if (this.#pending.size === 1) this.#resetWatchdog();
       this.#send({ id, method, args });
     });
   }
 
-  /** A call without an answer. Dropped while the other side does not read. */
+  /**
+   * A call without an answer.
+   *
+   * @returns False if it was dropped, because the other side has not read for long.
+   */
   notify<Name extends keyof Remote & string>(
     method: Name,
     ...args: Parameters<Remote[Name]>
-  ): void {
-    if (!this.#stream.writableNeedDrain) this.#send({ id: 0, method, args });
-  }
-
-  /** Sends a state. While the other side does not read, the last call waits and replaces earlier ones. */
-  notifyLatest<Name extends keyof Remote & string>(
-    method: Name,
-    ...args: Parameters<Remote[Name]>
-  ): void {
-    this.#latest.delete(method);
-    if (this.#stream.writableNeedDrain) this.#latest.set(method, args);
-    else this.#send({ id: 0, method, args });
+  ): boolean {
+    if (this.#stream.writableLength > UNREAD_BYTES_MAX) return false;
+    this.#send({ id: 0, method, args });
+    return true;
   }
 
   close(): void {
@@ -109,8 +110,11 @@ export class Channel<Remote extends Calls<Remote>> {
 
   #receive(message: Message): void {
     const { id, method, args = [] } = message;
-    if (method === undefined) this.#pending.get(id)?.(message);
-    else this.#executed = this.#executed.then(() => this.#execute(id, method, args));
+    if (method === undefined) return void this.#pending.get(id)?.(message);
+    this.#executed = this.#executed.then(() => {
+      const done = this.#execute(id, method, args);
+      return this.#overlapping.includes(method) ? undefined : done;
+    });
   }
 
   async #execute(id: number, method: string, args: unknown[]): Promise<void> {
@@ -120,7 +124,8 @@ export class Channel<Remote extends Calls<Remote>> {
       const result = await handler(...args);
       if (id !== 0) this.#send({ id, result });
     } catch (error) {
-      if (id !== 0) this.#send({ id, error: (error as Error).message });
+      if (id !== 0)
+        this.#send({ id, error: (error as Error).message, errorFields: encodeError(error) });
     }
   }
 

@@ -14,6 +14,7 @@ import {
   type PacketIo,
   type PacketIoConfig,
   type PacketIoKind,
+  type ReplayMark,
   STATS_FIELDS,
   type VtepSource,
 } from '../../dataplane/io/index.js';
@@ -28,9 +29,11 @@ import {
   type PathEvent,
   PathPlane,
   type PathPlaneConfig,
+  type PathReport,
+  type SavedPaths,
 } from '../../dataplane/paths/index.js';
 import type { VipOutliers } from '../../dataplane/services/index.js';
-import { ServiceVtep } from '../../dataplane/services/vtep/index.js';
+import { type SavedFlows, ServiceVtep } from '../../dataplane/services/vtep/index.js';
 import type { PeerKeysUpdate } from './peer-keys.js';
 
 /** The packet thread's `workerData`. */
@@ -42,6 +45,13 @@ export interface DataplaneWorkerData {
   readonly counters: SharedArrayBuffer;
   /** Float64Array of `STATS_FIELDS.length`, read by the main thread at any time. */
   readonly ioCounters: SharedArrayBuffer;
+}
+
+/** What the packet thread has learned from packets. It is JSON, and names nothing by an index. */
+export interface PacketState {
+  readonly paths?: SavedPaths | undefined;
+  readonly replayMarks?: readonly ReplayMark[];
+  readonly flows?: SavedFlows;
 }
 
 /** Main thread to packet thread; applied between two batches of packets. */
@@ -58,10 +68,20 @@ export type DataplaneCommand =
   /** Transfers ownership of the file descriptor. */
   | { readonly kind: 'add-port'; readonly index: number; readonly fd: number }
   | { readonly kind: 'remove-port'; readonly index: number }
-  /** Answered with `passed` once all earlier commands are applied. */
-  | { readonly kind: 'barrier'; readonly number: number }
+  /** Before it the thread reads and sends nothing: a predecessor may still do that. */
+  | { readonly kind: 'start'; readonly state: PacketState }
   | { readonly kind: 'paths'; readonly command: PathCommand }
-  | { readonly kind: 'stop' };
+  | { readonly kind: 'ask'; readonly question: keyof Answers; readonly peer: string };
+
+/** By question. Answers come in order, once all earlier commands are applied. */
+export interface Answers {
+  readonly barrier: undefined;
+  readonly reports: readonly PathReport[];
+  readonly paths: SavedPaths;
+  /** Of the question's peer. */
+  readonly silenceMs: number;
+  readonly stop: PacketState;
+}
 
 /** Packet thread to main thread. */
 export type DataplaneReport =
@@ -73,7 +93,7 @@ export type DataplaneReport =
       readonly receiverFds: PacketIo['receiverFds'];
       readonly canEncrypt: boolean;
     }
-  | { readonly kind: 'passed'; readonly number: number }
+  | { readonly kind: 'answer'; readonly answer: Answers[keyof Answers] }
   /** The complete list, sent when it changes. */
   | { readonly kind: 'outliers'; readonly outliers: readonly VipOutliers[] }
   | { readonly kind: 'paths'; readonly event: PathEvent }
@@ -85,6 +105,7 @@ export type DataplaneReport =
 const TICK_INTERVAL_MS = 100;
 /** Bounds the delay of reports about outliers. */
 const SLEEP_MS_MAX = 2000;
+const START_POLL_MS = 1;
 
 /**
  * The packet thread: one packet core and one packet driver.
@@ -140,12 +161,35 @@ function run(port: MessagePort, data: DataplaneWorkerData): void {
       case 'remove-port':
         io.removePort(command.index);
         return true;
-      case 'barrier':
-        report({ kind: 'passed', number: command.number });
+      case 'start':
+        io.setReplayMarks(command.state.replayMarks ?? []);
+        if (command.state.paths !== undefined) paths.restore(command.state.paths);
+        if (command.state.flows !== undefined) vtep.restoreFlows(command.state.flows);
         return true;
-      case 'stop':
-        paths.close();
-        return false;
+      case 'ask':
+        report({ kind: 'answer', answer: answers[command.question](command.peer) });
+        if (command.question === 'stop') paths.close();
+        return command.question !== 'stop';
+    }
+  };
+  const answers: { [Question in keyof Answers]: (peer: string) => Answers[Question] } = {
+    barrier: () => undefined,
+    reports: () => paths.reports(),
+    paths: () => paths.saved(),
+    silenceMs: (peer) => paths.silenceMs(peer),
+    stop: () => ({ paths: paths.saved(), replayMarks: io.replayMarks(), flows: vtep.saveFlows() }),
+  };
+  /** Blocks the event loop, in which the portable driver would read. @returns False if the thread must stop. */
+  const awaitStart = (): boolean => {
+    const cell = new Int32Array(new SharedArrayBuffer(4));
+    // These send probes.
+    const waiting: DataplaneCommand[] = [];
+    for (;;) {
+      const command: DataplaneCommand | undefined = receiveMessageOnPort(port)?.message;
+      if (command === undefined) Atomics.wait(cell, 0, 0, START_POLL_MS);
+      else if (command.kind === 'paths') waiting.push(command);
+      else if (command.kind === 'start') return [...waiting, command].every(apply);
+      else if (!apply(command)) return false;
     }
   };
   const tick = () => {
@@ -175,6 +219,10 @@ function run(port: MessagePort, data: DataplaneWorkerData): void {
   const { reason, wakeFd } = opened;
   const { receiverFds, canEncrypt } = io;
   report({ kind: 'ready', driver: io.kind, reason, wakeFd, receiverFds, canEncrypt });
+  if (!awaitStart()) {
+    void io.stop().then(() => port.close());
+    return;
+  }
   if (wakeFd !== undefined) {
     // The native driver's loop: returns after `stop`.
     io.start(paths.handler);

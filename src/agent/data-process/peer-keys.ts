@@ -3,7 +3,6 @@ import {
   type EncryptionKeys,
   type RingKey,
 } from '../../dataplane/io/index.js';
-import type { PublishedTables } from '../../dataplane/overlay/index.js';
 
 /** New keys for one VTEP of the packet thread. */
 export interface PeerKeysUpdate {
@@ -12,13 +11,12 @@ export interface PeerKeysUpdate {
   readonly keys: EncryptionKeys | undefined;
 }
 
-/** Derives the encryption keys of each peer VTEP from the swarm's key ring and the published tables. */
+/** Derives the encryption keys of each peer VTEP from the swarm's key ring. */
 export class PeerKeys {
   readonly #self: string;
   #ring: readonly RingKey[];
   /** Peer of each VTEP index that has keys. */
   #peers: ReadonlyMap<number, string> = new Map();
-  #encryptedPeers: ReadonlyMap<string, string> | undefined;
 
   /** @param ring The first key encrypts; all keys decrypt. */
   constructor(self: string, ring: readonly RingKey[]) {
@@ -35,14 +33,9 @@ export class PeerKeys {
     return [...this.#peers].map(([index, peer]) => ({ index, keys: this.#keysFor(peer) }));
   }
 
-  setTables({ tables, vtepIndexes }: PublishedTables): readonly PeerKeysUpdate[] {
-    if (tables.encryptedPeers === this.#encryptedPeers) return [];
-    this.#encryptedPeers = tables.encryptedPeers;
-    const peers = new Map<number, string>();
-    for (const [key, peer] of tables.encryptedPeers) {
-      const index = vtepIndexes.get(key);
-      if (index !== undefined) peers.set(index, peer);
-    }
+  /** @param peers Node ids by the index of the VTEP. */
+  setPeers(peers: ReadonlyMap<number, string>): readonly PeerKeysUpdate[] {
+    if (peers === this.#peers) return [];
     const updates: PeerKeysUpdate[] = [];
     for (const index of this.#peers.keys())
       if (!peers.has(index)) updates.push({ index, keys: undefined });

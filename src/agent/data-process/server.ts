@@ -1,0 +1,232 @@
+import { once } from 'node:events';
+import { closeSync } from 'node:fs';
+import { connect } from 'node:net';
+import type { Logger } from '../../base/logger.js';
+import { createMemoryFile, type InheritedSockets } from '../../dataplane/io/index.js';
+import type { FlowItem } from '../../dataplane/services/index.js';
+import { INGRESS_IFNAME } from '../host/interfaces.js';
+import { Channel } from './channel.js';
+import type { PacketState } from './dataplane-worker.js';
+import { Journal } from './journal.js';
+import { Listeners } from './listeners.js';
+import { NodeNetwork } from './node-network.js';
+import type { PacketFds } from './processes.js';
+import type {
+  NotifyAgent,
+  OpenRequest,
+  ProcessCalls,
+  ProcessSettings,
+  ProcessStats,
+} from './protocol.js';
+import { type AppliedChange, ROWS_FORMAT, type RowChange, Rows, type SetRow } from './rows.js';
+import { Standby } from './standby.js';
+
+/** A node that has relayed for others stays for this long without an agent. */
+const RELAY_LINGER_MS = 300_000;
+
+export interface DataProcessOptions {
+  readonly settings: ProcessSettings;
+  readonly log: Logger;
+  readonly notify: NotifyAgent;
+  readonly sockets: InheritedSockets;
+  /** The process closes them. */
+  readonly packetFds: PacketFds;
+}
+
+/** The life of a data process: it starts empty, after a crash, or from a predecessor, and applies rows until it retires. */
+export class DataProcess {
+  readonly rows = new Rows();
+  readonly listeners: Listeners;
+  readonly #options: DataProcessOptions;
+  #packetFds: PacketFds;
+  #network: NodeNetwork | undefined;
+  #journal: Journal | undefined;
+  #standby: Standby | undefined;
+  /** It serves ports and names until this process has rows for them. */
+  #predecessor: Channel<ProcessCalls> | undefined;
+  #relayed = { bytes: 0, untilMs: 0 };
+  #hasYielded = false;
+  #isRetired = false;
+
+  constructor(options: DataProcessOptions) {
+    const { settings, sockets, log } = options;
+    this.#options = options;
+    this.#packetFds = options.packetFds;
+    this.listeners = new Listeners(settings, this.rows, sockets, log);
+  }
+
+  get isOpen(): boolean {
+    return this.#network !== undefined && !this.#hasYielded;
+  }
+
+  get isRetired(): boolean {
+    return this.#isRetired;
+  }
+
+  /** False until the first update, and once it is retired. */
+  get hasAgentRows(): boolean {
+    return this.rows.one('ports') !== undefined;
+  }
+
+  /** @throws If the process is not open. */
+  get network(): NodeNetwork {
+    if (this.#network === undefined || this.#hasYielded)
+      throw new Error('the data process does not serve');
+    return this.#network;
+  }
+
+  /** Whether anything depends on this process. */
+  get isNeeded(): boolean {
+    if (this.listeners.stats().ingress.flows > 0) return true;
+    // One that has yielded carries packets until its successor retires it.
+    if (!this.isOpen) return this.#network !== undefined;
+    const { links, dataplane } = this.network;
+    const bytes = dataplane.pathCounters.read().bytesRelayed;
+    if (bytes > this.#relayed.bytes)
+      this.#relayed = { bytes, untilMs: performance.now() + RELAY_LINGER_MS };
+    const ingress = links.findOnHost(INGRESS_IFNAME);
+    return (
+      this.rows.needSockets ||
+      links.ids.some((id) => id !== ingress) ||
+      performance.now() < this.#relayed.untilMs
+    );
+  }
+
+  async open({ seed, address, predecessor }: OpenRequest): Promise<void> {
+    const given: RowChange[] = [
+      { table: 'seed', key: '', row: seed },
+      { table: 'address', key: '', row: address },
+    ];
+    if (predecessor === undefined) return this.#start(given);
+    const socket = connect(predecessor.socketPath);
+    await once(socket, 'connect');
+    const channel = new Channel<ProcessCalls>(socket, {});
+    if (predecessor.format === ROWS_FORMAT) return this.#takeOver(channel, given);
+    this.#predecessor = channel;
+    return this.#start(given);
+  }
+
+  /** Goes on with the rows of a process that has crashed. */
+  async restore(files: readonly [number, number]): Promise<void> {
+    const rows = new Journal(files).read();
+    if (rows === undefined) throw new Error('the rows are of another version');
+    await this.#start(rows.changesFrom());
+    for (const fd of files) closeSync(fd);
+  }
+
+  async update(changes: readonly RowChange[]): Promise<void> {
+    const { network } = this;
+    // Until this process has the ports, connections and datagrams wait in the sockets.
+    const flows = this.#predecessor && (await this.#retirePredecessor());
+    const applied = this.#write(changes);
+    // Balancers and resolvers choose by address. They must drop its last holder before the tables name the next one.
+    const opened = this.listeners.apply(applied, flows);
+    network.apply(applied);
+    await Promise.all([opened, network.applied()]);
+  }
+
+  /** Lets go of namespaces that were deleted while no agent ran. */
+  async sweep(): Promise<void> {
+    if (!this.isOpen) return;
+    const gone = this.listeners.findGone();
+    this.network.links.sweep();
+    if (gone.length > 0) await this.update(gone);
+  }
+
+  stats(): ProcessStats {
+    return { ...this.listeners.stats(), network: this.isOpen ? this.network.stats() : undefined };
+  }
+
+  /** As in `ProcessCalls`. */
+  async yield(): Promise<void> {
+    this.#hasYielded = true;
+    await this.#network?.yield();
+  }
+
+  /** As in `ProcessCalls`. The successor has the node from here on. */
+  stopPackets(): Promise<PacketState> | undefined {
+    this.#standby?.dismiss();
+    return this.#network?.dataplane.stop();
+  }
+
+  /** As in `ProcessCalls`. */
+  async retire(): Promise<readonly FlowItem[]> {
+    this.#standby?.dismiss();
+    await this.yield();
+    const network = this.#network;
+    this.#network = undefined;
+    this.#isRetired = true;
+    for (const change of new Rows().changesFrom(this.rows)) this.rows.apply(change);
+    const [flows] = await Promise.all([this.listeners.retire(), network?.close()]);
+    return flows;
+  }
+
+  /** Resets the proxy's connections. The links of tasks stay. */
+  async close(): Promise<void> {
+    this.#standby?.dismiss();
+    const network = this.#network;
+    const isUnused = this.isOpen && !this.isNeeded;
+    await this.listeners.ingress.close();
+    await (isUnused ? network?.dissolve() : network?.close());
+  }
+
+  async #takeOver(predecessor: Channel<ProcessCalls>, given: RowChange[]): Promise<void> {
+    const { settings, rows } = await predecessor.call('yield');
+    const own = this.#options.settings;
+    this.#predecessor = predecessor;
+    if (settings.dataPathDriver === own.dataPathDriver && settings.io.udpPort === own.io.udpPort)
+      return this.#start([...rows, ...given], () => predecessor.call('stopPackets'));
+    // Another driver needs the data port for itself, and other links. The agent creates those.
+    const state = await predecessor.call('stopPackets');
+    this.#closePacketFds();
+    const flows = await this.#retirePredecessor();
+    const others = rows.filter(({ table }) => table !== 'links');
+    return this.#start([...others, ...given], async () => state, flows);
+  }
+
+  /** @param stopPredecessor Called when all is ready for the first packet. */
+  async #start(
+    rows: readonly RowChange[],
+    stopPredecessor?: () => Promise<PacketState | undefined>,
+    flows?: readonly FlowItem[],
+  ): Promise<void> {
+    const { settings, log, notify } = this.#options;
+    const applied = this.#write(new Rows(rows).changesFrom());
+    const save: SetRow = (table, key, row) => this.#write([{ table, key, row } as RowChange]);
+    const { listeners } = this;
+    const options = { settings, log, notify, save, listeners, rows: this.rows };
+    const network = await NodeNetwork.open(options, this.#packetFds);
+    this.#network = network;
+    this.#closePacketFds();
+    if (settings.ingressDriver === 'auto') listeners.setOffload(network.dataplane.kernel?.flows);
+    network.apply(applied);
+    await network.dataplane.ask('barrier');
+    network.start((await stopPredecessor?.()) ?? { paths: this.rows.one('savedPaths') });
+    const files = [createMemoryFile('rows'), createMemoryFile('rows')] as const;
+    this.#journal = new Journal(files);
+    this.#journal.write([], this.rows);
+    // The rows of release 0.2 come with the agent's first update.
+    if (stopPredecessor !== undefined || this.#predecessor === undefined)
+      await listeners.apply(applied, flows ?? (await this.#retirePredecessor()));
+    this.#standby = new Standby(settings.socketStem, files, log);
+  }
+
+  async #retirePredecessor(): Promise<readonly FlowItem[]> {
+    const predecessor = this.#predecessor;
+    this.#predecessor = undefined;
+    const flows = await predecessor?.call('retire').catch(() => []);
+    predecessor?.close();
+    return flows ?? [];
+  }
+
+  #write(changes: readonly RowChange[]): AppliedChange[] {
+    const applied = changes.flatMap((change) => this.rows.apply(change) ?? []);
+    if (applied.length > 0) this.#journal?.write(changes, this.rows);
+    return applied;
+  }
+
+  #closePacketFds(): void {
+    for (const fd of Object.values(this.#packetFds)) closeSync(fd);
+    this.#packetFds = {};
+  }
+}

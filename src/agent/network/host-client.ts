@@ -1,0 +1,75 @@
+import type { ItemStatus } from '../../dataplane/host/index.js';
+import type { DataClient } from '../data-process/client.js';
+import type { RowTypes } from '../data-process/rows.js';
+import { INGRESS_IFNAME } from '../host/interfaces.js';
+import type { SavedAttachment } from '../host/state-file.js';
+
+/** What the agent asks of the host's state, which the data process owns. */
+export class HostClient {
+  readonly #data: DataClient;
+  readonly #avoided: () => readonly string[];
+  /** The host's own links to overlays, which the guard of the data port covers. */
+  readonly #links = new Set<string>();
+  /** The host's addresses on the ingress network. */
+  readonly #replies = new Set<string>();
+
+  /**
+   * @param saved Their interfaces may have outlived the previous agent.
+   * @param avoided As in `EgressOptions`.
+   */
+  constructor(
+    data: DataClient,
+    saved: readonly SavedAttachment[],
+    avoided: () => readonly string[],
+  ) {
+    this.#data = data;
+    this.#avoided = avoided;
+    for (const one of saved) if (isOnHost(one)) this.#links.add(one.ifname);
+    data.set('hostLinks', '', [...this.#links]);
+  }
+
+  /** As `HostState.list`. */
+  list(): Promise<ItemStatus[]> {
+    return this.#data.call('hostItems');
+  }
+
+  /** Takes effect with the next flush, which must precede the interface. */
+  setGuarded(attachment: SavedAttachment, isGuarded: boolean): void {
+    if (!isOnHost(attachment) || this.#links.has(attachment.ifname) === isGuarded) return;
+    this.#links[isGuarded ? 'add' : 'delete'](attachment.ifname);
+    this.#data.set('hostLinks', '', [...this.#links]);
+  }
+
+  /** As `EgressBridge.reservePorts`. Takes effect with the next flush. */
+  reservePorts(ports: RowTypes['reservedPorts']): void {
+    if (JSON.stringify(ports) !== JSON.stringify(this.#data.rows.one('reservedPorts')))
+      this.#data.set('reservedPorts', '', ports);
+  }
+
+  /** As `EgressBridge.join`. */
+  joinEgress(netns: string, overlayCount = 0): Promise<void> {
+    return this.#data.call('joinEgress', netns, overlayCount, this.#avoided());
+  }
+
+  /** As in `ProcessCalls`. */
+  async acceptReplies(cidr: string): Promise<string | undefined> {
+    const error = await this.#data.call('acceptReplies', cidr);
+    this.#replies.add(cidr);
+    return error;
+  }
+
+  /** Never rejects. */
+  async stopAcceptingReplies(): Promise<void> {
+    this.#replies.clear();
+    await this.#data.call('stopAcceptingReplies').catch(() => {});
+  }
+
+  /** Tells a new data process what calls have told the last one. Never rejects. */
+  async repeat(): Promise<void> {
+    for (const cidr of this.#replies) await this.acceptReplies(cidr).catch(() => {});
+  }
+}
+
+function isOnHost({ target, ifname }: SavedAttachment): boolean {
+  return target.kind === 'host' && ifname !== INGRESS_IFNAME;
+}

@@ -1,2 +1,0 @@
-/** What the proxy process uses. index.ts would load the programs and the overlay too. */
-export { findDetour } from './io/detours.js';
