@@ -11,6 +11,9 @@ export const SCRATCH_BYTES = 256 * 1024;
 export const TO_VTEP = 1;
 export const TO_PORT = 2;
 export const TO_VTEP_ENCRYPTED = 3;
+/** A frame, or a whole message of `dataplane/paths`, for a driver that builds envelopes. */
+export const TO_PEER_FRAME = 4;
+export const TO_PEER_MESSAGE = 5;
 
 /** `rowVtep` of datagrams received without encryption. */
 export const NOT_ENCRYPTED = 0;
@@ -27,6 +30,8 @@ export const ROW_NEEDS_CHECKSUM = 1;
 export const ROW_FROM_ENVELOPE = 2;
 /** `rowFlags`: an envelope without a frame for this node. */
 export const ROW_CONSUMED = 4;
+/** `rowFlags`: the row is the message of an envelope that the driver has decrypted; `rowVtep` is its sender's index. */
+export const ROW_MESSAGE = 8;
 
 /**
  * A batch of packets in one direction. The driver fills the rows, the packet core appends outputs that
@@ -54,6 +59,8 @@ export class PacketBatch {
   readonly rowSender = new Int32Array(ROWS_MAX);
   /** Ingress: index + 1 of the VTEP whose key decrypted the datagram, or `NOT_ENCRYPTED`. */
   readonly rowVtep = new Int32Array(ROWS_MAX);
+  /** With `ROW_MESSAGE`: index of the peer that relayed the envelope, or -1. */
+  readonly rowRelay = new Int32Array(ROWS_MAX);
 
   outCount = 0;
   readonly outKind = new Uint8Array(OUTPUTS_MAX);
@@ -62,7 +69,7 @@ export class PacketBatch {
   /** Arena offset of the inner Ethernet frame. */
   readonly outOffset = new Int32Array(OUTPUTS_MAX);
   readonly outLength = new Int32Array(OUTPUTS_MAX);
-  /** Index of the VTEP or of the port. */
+  /** Index of the VTEP, the port or the peer. */
   readonly outTarget = new Int32Array(OUTPUTS_MAX);
   readonly outVni = new Int32Array(OUTPUTS_MAX);
   /** Hash of the inner flow, which selects the outer source port (RFC 7348 §5). */
@@ -106,6 +113,10 @@ export class PacketBatch {
   /** @param row Row of the frame, or -1. */
   emitToPort(row: number, offset: number, length: number, port: number): void {
     this.#emit(TO_PORT, row, offset, length, port, 0, 0);
+  }
+
+  emitMessage(offset: number, length: number, peer: number, hash: number): void {
+    this.#emit(TO_PEER_MESSAGE, -1, offset, length, peer, 0, hash);
   }
 
   /** The frame of an output, as a view. */

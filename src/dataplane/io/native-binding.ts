@@ -6,7 +6,8 @@ import type { ProxyBinding } from '../core/proxy-binding.js';
 
 /** An open native driver. */
 export type NativeHandle = { readonly opaque: unique symbol };
-export type NativeCipher = { readonly cipher: unique symbol };
+/** The keys of all peers, for encrypted datagrams or for envelopes. */
+export type KeysHandle = { readonly keys: unique symbol };
 
 // Bits of the result of `wait`.
 export const PORTS_READY = 1;
@@ -21,6 +22,8 @@ export interface NativeOptions {
   readonly receiveBufferBytes: number;
   readonly busyPollMicros: number;
   readonly sourcePorts: number;
+  /** Those of the VTEPs. */
+  readonly keys: KeysHandle;
   readonly egress: PacketBatch;
   /** Size of the egress arena without its scratch area. */
   readonly egressRowBytes: number;
@@ -30,7 +33,7 @@ export interface NativeOptions {
   readonly stats: Float64Array;
 }
 
-/** The functions of native/binding.cc, and those of the native proxy. */
+/** The functions of native/binding.cc and native/keys-binding.cc, and those of the native proxy. */
 export interface NativeBinding extends ProxyBinding {
   /** @throws Error with code `EADDRINUSE`, `EACCES` or `ESYSTEM`; the message contains the system call. */
   open(options: NativeOptions): NativeHandle;
@@ -43,20 +46,31 @@ export interface NativeBinding extends ProxyBinding {
   /** @param addresses The VTEP's, then the source or `::`. Each has 16 bytes, IPv4 as `::ffff:a.b.c.d`. */
   setVtep(handle: NativeHandle, index: number, addresses: Uint8Array, udpPort: number): void;
   removeVtep(handle: NativeHandle, index: number): void;
+  carryEnvelopes(handle: NativeHandle, keys: KeysHandle, dataPort: number): void;
+  /** @param addresses As for `setVtep`. @param relay Index of the peer at that address if it is a relay, otherwise -1. */
+  setHop(
+    handle: NativeHandle,
+    peer: number,
+    addresses: Uint8Array,
+    udpPort: number,
+    isFromDataPort: 0 | 1,
+    relay: number,
+  ): void;
   /** Whether the addon can use the OpenSSL of this process. */
   canEncrypt(): boolean;
-  allowNonces(handle: NativeHandle, first: bigint, count: bigint): void;
-  /** @param keys Id (3 bytes), secret (32) and salt (4) of each key, the encrypting one first; empty: removes the keys. */
-  setKeys(handle: NativeHandle, index: number, keys: Uint8Array): void;
+  /** Whether the processor runs native/packets/vector-gcm.cc, and that has passed its self-test. */
+  hasVectorCipher(): boolean;
+  /** @param ownTag This node's, for envelopes; empty for encrypted datagrams. */
+  openKeys(ownTag: Uint8Array, mayUseVectors: 0 | 1): KeysHandle;
+  allowNonces(keys: KeysHandle, first: bigint, count: bigint): void;
+  /** @param packed Id (3 bytes), secret (32) and salt (4) of each key, the encrypting one first; empty: removes the keys. */
+  setKeys(keys: KeysHandle, index: number, packed: Uint8Array, tag: Uint8Array): void;
+  suspendKeys(keys: KeysHandle): void;
   /** @param position Among the receive keys of `setKeys`. */
-  newestCounter(handle: NativeHandle, index: number, position: number): bigint | undefined;
-  refuseCounters(handle: NativeHandle, index: number, position: number, upTo: bigint): void;
-  /** Requires `canEncrypt`. @param key Packed as for `setKeys`. */
-  openCipher(key: Uint8Array, encrypts: 0 | 1): NativeCipher;
-  closeCipher(cipher: NativeCipher): void;
-  encrypt(cipher: NativeCipher, datagram: Uint8Array, plain: Uint8Array): void;
-  /** In place. @returns 1 if the datagram is authentic. */
-  decrypt(cipher: NativeCipher, datagram: Uint8Array): 0 | 1;
+  newestCounter(keys: KeysHandle, index: number, position: number): bigint | undefined;
+  refuseCounters(keys: KeysHandle, index: number, position: number, upTo: bigint): void;
+  encrypt(keys: KeysHandle, index: number, datagram: Uint8Array): boolean;
+  decrypt(keys: KeysHandle, datagram: Uint8Array): number;
   raisePriority(handle: NativeHandle): void;
   wait(handle: NativeHandle, timeoutMs: number): number;
   readPorts(handle: NativeHandle): number;

@@ -9,11 +9,11 @@ import type {
   PacketIoStats,
 } from '../core/packet-io.js';
 import { parseAddress } from '../wire/address.js';
-import { packKey } from './aead-key.js';
 import type { NativeBinding, NativeHandle } from './native-binding.js';
 import { PORTS_READY, UNDERLAY_READY, WOKEN } from './native-binding.js';
+import { NativeKeys } from './native-keys.js';
 import { portTaken } from './portable-sys.js';
-import { applyReplayMarks, readReplayMarks, type WindowedKey } from './replay-marks.js';
+import { applyReplayMarks, readReplayMarks } from './replay-marks.js';
 import { readStats, STATS_FIELDS } from './stats.js';
 
 /** Room for one egress batch: 16 full super-frames, or 64 smaller ones. */
@@ -25,6 +25,16 @@ const POLL_INTERVAL_MS = 100;
 /** A super-frame in small segments, each with its headers. */
 const FINISHED_BYTES_MAX = 256 * 1024;
 const SOURCE_PORTS_MAX = 64;
+
+export interface NativeHop {
+  readonly address: string;
+  readonly udpPort: number;
+  /** As for `setVtep`. */
+  readonly source: string | undefined;
+  readonly isFromDataPort: boolean;
+  /** Index of the peer at that address if it is a relay, otherwise -1. */
+  readonly relay: number;
+}
 
 export interface NativeDependencies {
   readonly binding: NativeBinding;
@@ -66,11 +76,8 @@ export class NativePacketIo implements PacketIo {
   readonly #stats: Float64Array;
   readonly #egress = new PacketBatch(EGRESS_ROW_BYTES);
   readonly #ingress = new PacketBatch(INGRESS_ROW_BYTES);
-  /** By VTEP. */
-  readonly #receiveKeys = new Map<number, readonly WindowedKey[]>();
+  readonly #keys: NativeKeys;
   #finished: Buffer | undefined;
-  /** Set when the driver is closed. */
-  #lastMarks: ReplayMark[] | undefined;
   #running = false;
   #stopping = false;
   #closed = false;
@@ -88,6 +95,7 @@ export class NativePacketIo implements PacketIo {
     this.#sleepMs = dependencies.sleepMs ?? (() => 0);
     this.#stats = dependencies.stats ?? new Float64Array(STATS_FIELDS.length);
     assert(this.#stats.length >= STATS_FIELDS.length, 'the array has room for every counter');
+    this.#keys = new NativeKeys(this.#native);
     this.#handle = this.#open(config);
     this.wakeFd = this.#native.wakeFd(this.#handle);
     this.receiverFds = [0, 1].map((family) => this.#native.receiverFd(this.#handle, family));
@@ -101,6 +109,7 @@ export class NativePacketIo implements PacketIo {
         receiverFd4: config.receiverFds?.[0] ?? -1,
         receiverFd6: config.receiverFds?.[1] ?? -1,
         sourcePorts: Math.min(config.sourcePorts, SOURCE_PORTS_MAX),
+        keys: this.#keys.handle,
         egress: this.#egress,
         egressRowBytes: EGRESS_ROW_BYTES,
         ingress: this.#ingress,
@@ -121,47 +130,40 @@ export class NativePacketIo implements PacketIo {
     this.#native.removePort(this.#handle, index);
   }
 
-  setVtep(index: number, address: string, udpPort: number, source = '::'): void {
-    const [to, from] = [address, source].map((one) => parseAddress(one));
-    assert(to !== undefined && from !== undefined, 'the addresses are literals');
-    this.#native.setVtep(this.#handle, index, Buffer.concat([to, from]), udpPort);
+  setVtep(index: number, address: string, udpPort: number, source?: string): void {
+    this.#native.setVtep(this.#handle, index, packAddresses(address, source), udpPort);
   }
 
   removeVtep(index: number): void {
     this.#native.removeVtep(this.#handle, index);
-    this.#receiveKeys.delete(index);
+    this.#keys.setKeys(index, undefined);
   }
 
   setKeys(index: number, keys: EncryptionKeys | undefined): void {
-    const all = keys === undefined ? [] : [keys.encrypt, ...keys.decrypt];
-    this.#native.setKeys(this.#handle, index, Buffer.concat(all.map(packKey)));
-    this.#receiveKeys.set(
-      index,
-      all.slice(1).map((key, position) => ({ key, window: this.#window(index, position) })),
-    );
-  }
-
-  #window(index: number, position: number): WindowedKey['window'] {
-    const native = this.#native;
-    const handle = this.#handle;
-    return {
-      get newest() {
-        return native.newestCounter(handle, index, position);
-      },
-      refuseUpTo: (counter) => native.refuseCounters(handle, index, position, counter),
-    };
-  }
-
-  replayMarks(): ReplayMark[] {
-    return this.#lastMarks ?? readReplayMarks([...this.#receiveKeys.values()].flat());
-  }
-
-  setReplayMarks(marks: readonly ReplayMark[]): void {
-    applyReplayMarks([...this.#receiveKeys.values()].flat(), marks);
+    this.#keys.setKeys(index, keys);
   }
 
   allowNonces(first: bigint, count: number): void {
-    this.#native.allowNonces(this.#handle, first, BigInt(count));
+    this.#keys.allowNonces(first, count);
+  }
+
+  replayMarks(): ReplayMark[] {
+    return readReplayMarks(this.#keys.allReceiveKeys());
+  }
+
+  setReplayMarks(marks: readonly ReplayMark[]): void {
+    applyReplayMarks(this.#keys.allReceiveKeys(), marks);
+  }
+
+  /** From now on, envelopes that `keys` decrypt become rows with `ROW_MESSAGE`, and outputs may go to their peers. */
+  carryEnvelopes(keys: NativeKeys, dataPort: number): void {
+    this.#native.carryEnvelopes(this.#handle, keys.handle, dataPort);
+  }
+
+  /** Sets where the envelopes for a peer are sent. The handler may call it. */
+  setHop(peer: number, { address, udpPort, source, isFromDataPort, relay }: NativeHop): void {
+    const addresses = packAddresses(address, source);
+    this.#native.setHop(this.#handle, peer, addresses, udpPort, isFromDataPort ? 1 : 0, relay);
   }
 
   finishOutput(batch: PacketBatch, out: number): readonly Buffer[] {
@@ -244,7 +246,6 @@ export class NativePacketIo implements PacketIo {
   #close(): void {
     if (this.#closed) return;
     this.#closed = true;
-    this.#lastMarks = this.replayMarks();
     this.#native.close(this.#handle);
     for (const resolve of this.#whenClosed) resolve();
     this.#whenClosed = [];
@@ -253,4 +254,10 @@ export class NativePacketIo implements PacketIo {
   stats(): PacketIoStats {
     return readStats(this.#stats);
   }
+}
+
+function packAddresses(address: string, source = '::'): Buffer {
+  const [to, from] = [address, source].map((one) => parseAddress(one));
+  assert(to !== undefined && from !== undefined, 'the addresses are literals');
+  return Buffer.concat([to, from]);
 }

@@ -16,14 +16,30 @@ constexpr size_t TEST_FRAMES_MAX = 4096;
 
 struct Handle {
   std::unique_ptr<Driver> driver;
-  /** Protect the typed arrays that the driver uses from garbage collection. */
+  /** Protect the typed arrays and keys that the driver uses from garbage collection. */
   std::vector<napi_ref> references;
 };
 
-Driver* driver_of(napi_env env, napi_value value) {
+Handle* handle_of(napi_env env, napi_value value) {
   void* handle = nullptr;
-  if (napi_get_value_external(env, value, &handle) != napi_ok || handle == nullptr) return nullptr;
-  return static_cast<Handle*>(handle)->driver.get();
+  napi_get_value_external(env, value, &handle);
+  return static_cast<Handle*>(handle);
+}
+
+Driver* driver_of(napi_env env, napi_value value) {
+  Handle* handle = handle_of(env, value);
+  return handle == nullptr ? nullptr : handle->driver.get();
+}
+
+/** The keys that `openKeys` returned, which then live as long as the driver; null for another value. */
+Encryption* keep_keys(napi_env env, Handle* handle, napi_value value) {
+  void* keys = nullptr;
+  napi_ref reference;
+  if (napi_get_value_external(env, value, &keys) != napi_ok ||
+      napi_create_reference(env, value, 1, &reference) != napi_ok)
+    return nullptr;
+  handle->references.push_back(reference);
+  return static_cast<Encryption*>(keys);
 }
 
 void* memory_of(napi_env env, Handle* handle, napi_value array, size_t* length) {
@@ -64,6 +80,7 @@ bool read_batch(napi_env env, Handle* handle, napi_value batch, uint32_t row_byt
          read_array(env, handle, batch, "rowFlags", &to->row_flags, &rows) &&
          read_array(env, handle, batch, "rowSender", &to->row_sender, &rows) &&
          read_array(env, handle, batch, "rowVtep", &to->row_vtep, &rows) &&
+         read_array(env, handle, batch, "rowRelay", &to->row_relay, &rows) &&
          read_array(env, handle, batch, "outKind", &to->out_kind, &outputs) &&
          read_array(env, handle, batch, "outRow", &to->out_row, &outputs) &&
          read_array(env, handle, batch, "outOffset", &to->out_offset, &outputs) &&
@@ -101,14 +118,16 @@ napi_value open(napi_env env, napi_callback_info info) {
                                    static_cast<uint32_t>(get("egressRowBytes")), &egress) &&
                         read_batch(env, handle.get(), property(env, options, "ingress"),
                                    static_cast<uint32_t>(get("ingressRowBytes")), &ingress);
-  const bool is_valid =
-      are_read && stats != nullptr && stats_count >= static_cast<size_t>(Stat::COUNT) &&
-      egress.row_bytes <= egress.arena_bytes && ingress.row_bytes <= ingress.arena_bytes;
+  Encryption* keys = keep_keys(env, handle.get(), property(env, options, "keys"));
+  const bool is_valid = are_read && keys != nullptr && stats != nullptr &&
+                        stats_count >= static_cast<size_t>(Stat::COUNT) &&
+                        egress.row_bytes <= egress.arena_bytes &&
+                        ingress.row_bytes <= ingress.arena_bytes;
   if (!is_valid) {
     for (napi_ref reference : handle->references) napi_delete_reference(env, reference);
-    return fail(env, "EINVAL", "invalid batch or stats array");
+    return fail(env, "EINVAL", "invalid batch, keys or stats array");
   }
-  handle->driver = std::make_unique<Driver>(config, egress, ingress, stats);
+  handle->driver = std::make_unique<Driver>(config, egress, ingress, stats, keys);
   const char* failed_call = handle->driver->open();
   if (failed_call != nullptr) {
     const int error = errno;
@@ -160,13 +179,9 @@ DRIVER_FUNCTION(remove_port) {
 }
 
 DRIVER_FUNCTION(set_vtep) {
-  void* address = nullptr;
-  size_t length = 0;
-  napi_get_typedarray_info(env, args.values[2], nullptr, &length, &address, nullptr, nullptr);
-  if (address == nullptr || length != 32)
-    return fail(env, "EINVAL", "two addresses must have 32 bytes");
-  const uint8_t* bytes = static_cast<uint8_t*>(address);
-  driver->set_vtep(integer32(env, args.values[1]), bytes, bytes + 16,
+  const Bytes addresses(env, args.values[2]);
+  if (addresses.length != 32) return fail(env, "EINVAL", "two addresses must have 32 bytes");
+  driver->set_vtep(integer32(env, args.values[1]), addresses.data, addresses.data + 16,
                    static_cast<uint16_t>(integer32(env, args.values[3])));
   return nullptr;
 }
@@ -176,45 +191,19 @@ DRIVER_FUNCTION(remove_vtep) {
   return nullptr;
 }
 
-/** allowNonces(handle, first, count), both BigInts. */
-DRIVER_FUNCTION(allow_nonces) {
-  uint64_t first = 0, count = 0;
-  bool lossless = false;
-  if (napi_get_value_bigint_uint64(env, args.values[1], &first, &lossless) != napi_ok ||
-      napi_get_value_bigint_uint64(env, args.values[2], &count, &lossless) != napi_ok)
-    return fail(env, "EINVAL", "first and count must be BigInts");
-  driver->allow_nonces(first, count);
+DRIVER_FUNCTION(carry_envelopes) {
+  Encryption* keys = keep_keys(env, handle_of(env, args.values[0]), args.values[1]);
+  if (keys == nullptr) return fail(env, "EINVAL", "invalid keys");
+  driver->carry_envelopes(keys, static_cast<uint16_t>(integer32(env, args.values[2])));
   return nullptr;
 }
 
-/** setKeys(handle, index, keys): packed as EncryptionKey, the sending key first. */
-DRIVER_FUNCTION(set_keys) {
-  void* keys = nullptr;
-  size_t length = 0;
-  napi_get_typedarray_info(env, args.values[2], nullptr, &length, &keys, nullptr, nullptr);
-  if (length % sizeof(EncryptionKey) != 0) return fail(env, "EINVAL", "a key must have 39 bytes");
-  driver->set_keys(integer32(env, args.values[1]), static_cast<const EncryptionKey*>(keys),
-                   static_cast<uint32_t>(length / sizeof(EncryptionKey)));
-  return nullptr;
-}
-
-DRIVER_FUNCTION(newest_counter) {
-  const ReplayWindow* window =
-      driver->window(integer32(env, args.values[1]), integer32(env, args.values[2]));
-  napi_value counter = nullptr;
-  if (window != nullptr && window->is_used())
-    napi_create_bigint_uint64(env, window->newest(), &counter);
-  return counter;
-}
-
-DRIVER_FUNCTION(refuse_counters) {
-  ReplayWindow* window =
-      driver->window(integer32(env, args.values[1]), integer32(env, args.values[2]));
-  uint64_t counter = 0;
-  bool lossless = false;
-  if (napi_get_value_bigint_uint64(env, args.values[3], &counter, &lossless) != napi_ok)
-    return fail(env, "EINVAL", "the counter must be a BigInt");
-  if (window != nullptr) window->refuse_up_to(counter);
+DRIVER_FUNCTION(set_hop) {
+  const Bytes addresses(env, args.values[2]);
+  if (addresses.length != 32) return fail(env, "EINVAL", "two addresses must have 32 bytes");
+  driver->set_hop(integer32(env, args.values[1]), addresses.data, addresses.data + 16,
+                  static_cast<uint16_t>(integer32(env, args.values[3])),
+                  integer32(env, args.values[4]) != 0, integer32(env, args.values[5]));
   return nullptr;
 }
 
@@ -349,68 +338,6 @@ napi_value coalesce(napi_env env, napi_callback_info info) {
   return array_from(env, collector.frames);
 }
 
-napi_value can_encrypt(napi_env env, napi_callback_info) {
-  napi_value result;
-  napi_get_boolean(env, Encryption::is_available(), &result);
-  return result;
-}
-
-struct Bytes {
-  uint8_t* data = nullptr;
-  size_t length = 0;
-
-  Bytes(napi_env env, napi_value array) {
-    void* start = nullptr;
-    napi_get_typedarray_info(env, array, nullptr, &length, &start, nullptr, nullptr);
-    data = static_cast<uint8_t*>(start);
-  }
-};
-
-Cipher* cipher_of(napi_env env, napi_value value) {
-  void* cipher = nullptr;
-  napi_get_value_external(env, value, &cipher);
-  return static_cast<Cipher*>(cipher);
-}
-
-/** openCipher(packedKey, encrypts) */
-napi_value open_cipher(napi_env env, napi_callback_info info) {
-  Arguments args(env, info);
-  const Bytes key(env, args.values[0]);
-  if (key.length != sizeof(EncryptionKey)) return fail(env, "EINVAL", "a key must have 39 bytes");
-  auto* cipher = new Cipher(*reinterpret_cast<const EncryptionKey*>(key.data),
-                            integer32(env, args.values[1]) != 0);
-  napi_value external;
-  napi_create_external(env, cipher, nullptr, nullptr, &external);
-  return external;
-}
-
-/** closeCipher(cipher). Finalizers would not do: they need the event loop, which the driver blocks. */
-napi_value close_cipher(napi_env env, napi_callback_info info) {
-  delete cipher_of(env, Arguments(env, info).values[0]);
-  return nullptr;
-}
-
-/** encrypt(cipher, datagram, plain) */
-napi_value encrypt_datagram(napi_env env, napi_callback_info info) {
-  Arguments args(env, info);
-  Cipher* cipher = cipher_of(env, args.values[0]);
-  const Bytes to(env, args.values[1]), plain(env, args.values[2]);
-  if (cipher == nullptr || to.length != plain.length + ENCRYPTION_BYTES ||
-      !cipher->encrypt(to.data, plain.data, static_cast<uint32_t>(plain.length), nullptr, 0))
-    return fail(env, "EINVAL", "encryption failed");
-  return nullptr;
-}
-
-/** decrypt(cipher, datagram) */
-napi_value decrypt_datagram(napi_env env, napi_callback_info info) {
-  Arguments args(env, info);
-  Cipher* cipher = cipher_of(env, args.values[0]);
-  const Bytes datagram(env, args.values[1]);
-  return integer_value(env,
-                       cipher != nullptr && datagram.length >= ENCRYPTION_BYTES &&
-                           cipher->decrypt(datagram.data, static_cast<uint32_t>(datagram.length)));
-}
-
 /** For tests. checksum(bytes): the sum folded to 16 bits, in memory order. */
 napi_value checksum(napi_env env, napi_callback_info info) {
   Arguments args(env, info);
@@ -437,15 +364,8 @@ NAPI_MODULE_INIT() {
       {"removePort", remove_port},
       {"setVtep", set_vtep},
       {"removeVtep", remove_vtep},
-      {"allowNonces", allow_nonces},
-      {"setKeys", set_keys},
-      {"newestCounter", newest_counter},
-      {"refuseCounters", refuse_counters},
-      {"canEncrypt", can_encrypt},
-      {"openCipher", open_cipher},
-      {"closeCipher", close_cipher},
-      {"encrypt", encrypt_datagram},
-      {"decrypt", decrypt_datagram},
+      {"carryEnvelopes", carry_envelopes},
+      {"setHop", set_hop},
       {"raisePriority", raise_priority},
       {"wait", wait},
       {"readPorts", read_ports},
@@ -462,6 +382,7 @@ NAPI_MODULE_INIT() {
     napi_create_function(env, entry.name, NAPI_AUTO_LENGTH, entry.call, nullptr, &function);
     napi_set_named_property(env, exports, entry.name, function);
   }
+  export_keys(env, exports);
   export_proxy(env, exports);
   return exports;
 }

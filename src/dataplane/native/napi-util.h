@@ -18,6 +18,18 @@ struct Arguments {
   }
 };
 
+/** The memory of a Uint8Array; empty for another value. */
+struct Bytes {
+  uint8_t* data = nullptr;
+  size_t length = 0;
+
+  Bytes(napi_env env, napi_value array) {
+    void* start = nullptr;
+    napi_get_typedarray_info(env, array, nullptr, &length, &start, nullptr, nullptr);
+    data = static_cast<uint8_t*>(start);
+  }
+};
+
 inline napi_value fail(napi_env env, const char* code, const std::string& message) {
   napi_throw_error(env, code, message.c_str());
   return nullptr;
@@ -47,7 +59,8 @@ inline napi_value property(napi_env env, napi_value object, const char* name) {
   return value;
 }
 
-/** Adds the functions of proxy-binding.cc to the module, which binding.cc defines. */
+/** These add the functions of keys-binding.cc and proxy-binding.cc to the module, which binding.cc defines. */
+void export_keys(napi_env env, napi_value exports);
 void export_proxy(napi_env env, napi_value exports);
 
 }  // namespace shoal

@@ -31,6 +31,15 @@ inline uint32_t load32be(const uint8_t* at) { return __builtin_bswap32(load32(at
 inline void store16be(uint8_t* at, uint16_t value) { store16(at, __builtin_bswap16(value)); }
 inline void store32be(uint8_t* at, uint32_t value) { store32(at, __builtin_bswap32(value)); }
 
+inline uint64_t load64be(const uint8_t* at) {
+  return uint64_t{load32be(at)} << 32 | load32be(at + 4);
+}
+
+inline void store64be(uint8_t* at, uint64_t value) {
+  store32be(at, static_cast<uint32_t>(value >> 32));
+  store32be(at + 4, static_cast<uint32_t>(value));
+}
+
 /** Converts a value in host order to a summand in memory order. */
 inline uint64_t summand16(uint16_t value) { return __builtin_bswap16(value); }
 

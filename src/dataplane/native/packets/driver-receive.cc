@@ -152,10 +152,12 @@ bool Driver::add_rows(const Train& train, int* rows) {
       return false;
     }
     stats_.at(Stat::DATAGRAMS_RECEIVED) += 1;
-    if (!decrypt_row(*rows, train.bytes + at, std::min(segment, train.length - at))) continue;
-    const int row = (*rows)++;
-    ingress_.row_sender[row] = static_cast<int32_t>(sender - ingress_.arena);
-    describe_ingress_row(row, train);
+    const uint32_t length = std::min(segment, train.length - at);
+    if (!decrypt_envelope(*rows, train.bytes + at, length)) {
+      if (!decrypt_row(*rows, train.bytes + at, length)) continue;
+      describe_ingress_row(*rows, train);
+    }
+    ingress_.row_sender[(*rows)++] = static_cast<int32_t>(sender - ingress_.arena);
   }
   return true;
 }
@@ -173,7 +175,7 @@ bool Driver::decrypt_row(int row, uint8_t* datagram, uint32_t length) {
     ingress_.row_vtep[row] = 0;
     return true;
   }
-  const int vtep = encryption_.decrypt(datagram, length);
+  const int vtep = encryption_->decrypt(datagram, length);
   if (vtep < 0) {
     stats_.at(static_cast<DecryptDrop>(~vtep)) += 1;
     return false;

@@ -8,9 +8,8 @@
 namespace shoal {
 namespace {
 
-/** `out_kind` of a batch; 1: to a VTEP in plain text. */
-constexpr uint8_t TO_PORT = 2;
-constexpr uint8_t TO_VTEP_ENCRYPTED = 3;
+/** The most that encryption adds to a datagram: two envelopes, and less than a third for the messages' headers. */
+constexpr uint32_t OVERHEAD_BYTES_MAX = 3 * ENVELOPE_BYTES;
 
 }  // namespace
 
@@ -20,7 +19,7 @@ void Driver::perform_egress(int outputs) {
     if (egress_.out_kind[i] == TO_PORT) {
       write_to_port(egress_, i);
     } else {
-      send_to_vtep(egress_, true, i);
+      send_to_node(egress_, true, i);
     }
   }
   flush_queues();
@@ -30,7 +29,7 @@ void Driver::perform_ingress(int outputs) {
   for (int i = 0; i < outputs; ++i) {
     if (!is_in_bounds(ingress_, i)) continue;
     if (ingress_.out_kind[i] != TO_PORT) {
-      send_to_vtep(ingress_, false, i);
+      send_to_node(ingress_, false, i);
       continue;
     }
     const int32_t offset = ingress_.out_offset[i];
@@ -103,19 +102,25 @@ bool Driver::finish_checksum(BatchMemory& batch, int row, int32_t offset, uint32
   return true;
 }
 
-SendQueue* Driver::queue_for(int vtep, uint32_t hash) {
-  if (vtep < 0 || static_cast<size_t>(vtep) >= vteps_.size() || !vteps_[vtep].is_known)
-    return nullptr;
-  const auto& queues = queues_[vteps_[vtep].address.ss_family == AF_INET6 ? 1 : 0];
+SendQueue* Driver::queue_for(const VtepAddress& address, uint32_t hash) {
+  const auto& queues = queues_[address.is_ipv6()];
   if (queues.empty()) return nullptr;
   // The high bits of the product depend on all bits of the hash.
   const uint64_t bucket = (static_cast<uint64_t>(hash) * queues.size()) >> 32;
   return queues[bucket].get();
 }
 
-void Driver::send_to_vtep(BatchMemory& batch, bool egress, int output) {
-  const int vtep = batch.out_target[output];
-  SendQueue* queue = queue_for(vtep, batch.out_hash[output]);
+Driver::Destination Driver::find_vtep(uint8_t kind, int vtep, uint32_t hash) {
+  if (vtep < 0 || static_cast<size_t>(vtep) >= vteps_.size() || !vteps_[vtep].is_known) return {};
+  return {kind, vtep, &vteps_[vtep], queue_for(vteps_[vtep], hash)};
+}
+
+void Driver::send_to_node(BatchMemory& batch, bool egress, int output) {
+  const uint8_t kind = batch.out_kind[output];
+  const Destination to = kind == TO_PEER_FRAME || kind == TO_PEER_MESSAGE
+                             ? find_hop(kind, batch.out_target[output], batch.out_hash[output])
+                             : find_vtep(kind, batch.out_target[output], batch.out_hash[output]);
+  SendQueue* queue = to.queue;
   if (queue == nullptr) {
     stats_.at(Stat::DATAGRAM_SEND_DROPS) += 1;
     return;
@@ -126,20 +131,23 @@ void Driver::send_to_vtep(BatchMemory& batch, bool egress, int output) {
   const uint32_t length = static_cast<uint32_t>(batch.out_length[output]);
   const uint32_t vni = static_cast<uint32_t>(batch.out_vni[output]);
   uint8_t* frame = batch.arena + offset;
-  const bool encrypts = batch.out_kind[output] == TO_VTEP_ENCRYPTED;
 
+  if (kind == TO_PEER_MESSAGE) {
+    send_encrypted(to, {frame, 0, frame, length});
+    return;
+  }
   if (row >= 0 && rows_[row].offload.gso_type != GSO_NONE) {
-    send_super_frame(queue, vtep, frame, length, offload_at(batch, row, offset), vni, encrypts);
+    send_super_frame(to, frame, length, offload_at(batch, row, offset), vni);
     return;
   }
   if (row >= 0 && rows_[row].offload.flags != 0 && !finish_checksum(batch, row, offset, length)) {
     stats_.at(Stat::DATAGRAM_SEND_DROPS) += 1;
     return;
   }
-  if (encrypts) {
+  if (kind != TO_VTEP) {
     uint8_t header[VXLAN_BYTES];
     write_vxlan(header, vni);
-    send_encrypted(queue, vtep, header, VXLAN_BYTES, frame, length);
+    send_encrypted(to, {header, VXLAN_BYTES, frame, length});
     return;
   }
   // The headroom of an egress row holds one VXLAN header; outputs with the same VNI and offset share it.
@@ -151,17 +159,18 @@ void Driver::send_to_vtep(BatchMemory& batch, bool egress, int output) {
       write_vxlan(frame - VXLAN_BYTES, vni);
     }
     if (state.header_vni == vni && state.header_offset == offset) {
-      queue->add(vtep, frame - VXLAN_BYTES, VXLAN_BYTES + length, nullptr, 0);
+      queue->add(to.address, frame - VXLAN_BYTES, VXLAN_BYTES + length, nullptr, 0);
       return;
     }
   }
   uint8_t* block = header_block();
   write_vxlan(block, vni);
-  queue->add(vtep, block, VXLAN_BYTES, frame, length);
+  queue->add(to.address, block, VXLAN_BYTES, frame, length);
 }
 
-void Driver::send_super_frame(SendQueue* queue, int vtep, const uint8_t* frame, uint32_t length,
-                              const Offload& offload, uint32_t vni, bool encrypts) {
+void Driver::send_super_frame(const Destination& to, const uint8_t* frame, uint32_t length,
+                              const Offload& offload, uint32_t vni) {
+  const bool encrypts = to.kind != TO_VTEP;
   Segmenter segmenter;
   if (!segmenter.begin(frame, length, offload, vni)) {
     stats_.at(Stat::DATAGRAM_SEND_DROPS) += 1;
@@ -175,26 +184,42 @@ void Driver::send_super_frame(SendQueue* queue, int vtep, const uint8_t* frame, 
     const uint32_t headers = segmenter.next(block, &payload, &payload_length);
     if (headers == 0) return;
     if (encrypts) {
-      send_encrypted(queue, vtep, block, headers, payload, payload_length);
+      send_encrypted(to, {block, headers, payload, payload_length});
     } else {
-      queue->add(vtep, block, headers, payload, payload_length);
+      to.queue->add(to.address, block, headers, payload, payload_length);
     }
   }
 }
 
-void Driver::send_encrypted(SendQueue* queue, int vtep, const uint8_t* head, uint32_t head_length,
-                            const uint8_t* body, uint32_t body_length) {
-  const uint32_t length = head_length + body_length + ENCRYPTION_BYTES;
-  if (encrypted_used_ + length > ENCRYPTED_BYTES_MAX) drain_queues();
+/** Datagrams are built one after the other, so that a train is one piece of memory. */
+void Driver::send_encrypted(const Destination& to, const Pieces& plain) {
+  const uint32_t length_max = plain.head_length + plain.body_length + OVERHEAD_BYTES_MAX;
+  // After a full train the same memory is used again, which is still cached.
+  if (encrypted_used_ + length_max > ENCRYPTED_BYTES_MAX || to.queue->has_full_train())
+    drain_queues();
   if (encrypted_.empty()) encrypted_.resize(ENCRYPTED_BYTES_MAX);
-  uint8_t* to = &encrypted_[encrypted_used_];
-  if (!encryption_.encrypt(vtep, head, head_length, body, body_length, to)) {
+  uint8_t* datagram = encrypted_.data() + encrypted_used_;
+  const uint32_t length = length_max > ENCRYPTED_BYTES_MAX ? 0
+                          : to.kind == TO_VTEP_ENCRYPTED
+                              ? write_encrypted(to.index, plain, datagram)
+                              : write_envelope(to.index, plain, datagram);
+  if (length == 0) {
     stats_.at(Stat::ENCRYPT_DROPS) += 1;
     return;
   }
+  to.queue->add(to.address, datagram, length, nullptr, 0);
+  encrypted_used_ += length;
+}
+
+/** @returns The datagram's length; 0 without a key or counter. */
+uint32_t Driver::write_encrypted(int vtep, const Pieces& plain, uint8_t* datagram) {
+  const uint32_t length = plain.head_length + plain.body_length + ENCRYPTION_BYTES;
+  uint8_t* text = datagram + ENCRYPTION_HEADER_BYTES;
+  memcpy(text, plain.head, plain.head_length);
+  memcpy(text + plain.head_length, plain.body, plain.body_length);
+  if (!encryption_->encrypt(vtep, datagram, length)) return 0;
   stats_.at(Stat::DATAGRAMS_ENCRYPTED) += 1;
-  queue->add(vtep, to, length, nullptr, 0);
-  encrypted_used_ += align_up(length, 16);
+  return length;
 }
 
 /** @returns Memory for one header, valid until the queues are drained. Drains them if it is used up. */

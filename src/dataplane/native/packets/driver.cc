@@ -27,12 +27,13 @@ void use_huge_pages(const BatchMemory& memory) {
 }  // namespace
 
 Driver::Driver(const DriverConfig& config, const BatchMemory& egress, const BatchMemory& ingress,
-               double* stats)
+               double* stats, Encryption* encryption)
     : config_(config),
       egress_(egress),
       ingress_(ingress),
       stats_(stats),
       poller_(&ports_, config.busy_poll_micros),
+      encryption_(encryption),
       coalescer_(this) {
   rows_.resize(std::max(egress.rows_max, ingress.rows_max));
   header_blocks_.resize(HEADER_BLOCKS_MAX * HEADER_BLOCK_BYTES);
@@ -67,7 +68,7 @@ const char* Driver::open() {
     trains_per_read_ = slots;
     if (!poller_.watch_receiver(i, receivers_[i]->fd())) return "epoll_ctl";
     for (uint32_t n = 0; n < config_.underlay.source_ports; ++n) {
-      auto queue = open_sender(families[i], &stats_, &vteps_);
+      auto queue = open_sender(families[i], &stats_);
       if (!queue) return "socket";
       queues_[i].push_back(std::move(queue));
     }
@@ -100,30 +101,11 @@ void Driver::set_vtep(int index, const uint8_t address[16], const uint8_t source
                       uint16_t udp_port) {
   if (index < 0 || index >= VTEPS_MAX) return;
   if (static_cast<size_t>(index) >= vteps_.size()) vteps_.resize(index + 1);
-  VtepAddress& vtep = vteps_[index];
-  vtep = VtepAddress{};
-  memset(&vtep.address, 0, sizeof vtep.address);
-  static const uint8_t mapped[12] = {0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0xff, 0xff};
-  if (memcmp(address, mapped, sizeof mapped) == 0) {
-    auto* to = reinterpret_cast<sockaddr_in*>(&vtep.address);
-    to->sin_family = AF_INET;
-    to->sin_port = htons(udp_port);
-    memcpy(&to->sin_addr, address + 12, 4);
-    vtep.address_length = sizeof *to;
-  } else {
-    auto* to = reinterpret_cast<sockaddr_in6*>(&vtep.address);
-    to->sin6_family = AF_INET6;
-    to->sin6_port = htons(udp_port);
-    memcpy(&to->sin6_addr, address, 16);
-    vtep.address_length = sizeof *to;
-  }
-  memcpy(&vtep.source, source, sizeof vtep.source);
-  vtep.is_known = true;
+  vteps_[index].set(address, source, udp_port);
 }
 
 void Driver::remove_vtep(int index) {
   if (index >= 0 && static_cast<size_t>(index) < vteps_.size()) vteps_[index].is_known = false;
-  encryption_.set_keys(index, nullptr, 0);
 }
 
 void Driver::raise_priority() {

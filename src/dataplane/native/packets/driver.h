@@ -29,6 +29,7 @@ struct BatchMemory {
   uint8_t* row_flags = nullptr;
   int32_t* row_sender = nullptr;
   int32_t* row_vtep = nullptr;
+  int32_t* row_relay = nullptr;
   uint8_t* out_kind = nullptr;
   int32_t* out_row = nullptr;
   int32_t* out_offset = nullptr;
@@ -38,16 +39,27 @@ struct BatchMemory {
   uint32_t* out_hash = nullptr;
 };
 
+/** `out_kind` of a batch. */
+constexpr uint8_t TO_VTEP = 1;
+constexpr uint8_t TO_PORT = 2;
+constexpr uint8_t TO_VTEP_ENCRYPTED = 3;
+constexpr uint8_t TO_PEER_FRAME = 4;
+constexpr uint8_t TO_PEER_MESSAGE = 5;
+
 struct DriverConfig {
   UnderlayConfig underlay;
   int64_t busy_poll_micros;
 };
 
-/** Lifecycle in driver.cc, receive path in driver-receive.cc, transmit path in driver-transmit.cc. */
+/**
+ * The lifecycle is in driver.cc, the receive path in driver-receive.cc, the transmit path in driver-transmit.cc, and
+ * what both do for envelopes in driver-envelopes.cc.
+ */
 class Driver final : FrameSink {
  public:
+  /** @param encryption The keys of the VTEPs. They must outlive the driver. */
   Driver(const DriverConfig& config, const BatchMemory& egress, const BatchMemory& ingress,
-         double* stats);
+         double* stats, Encryption* encryption);
   ~Driver();
 
   /** Opens sockets, epoll and eventfd. @returns The failed call, with `errno` set; null on success. */
@@ -61,11 +73,11 @@ class Driver final : FrameSink {
   /** IPv4 addresses are `::ffff:a.b.c.d`. @param source `::` leaves the choice to the route. */
   void set_vtep(int index, const uint8_t address[16], const uint8_t source[16], uint16_t udp_port);
   void remove_vtep(int index);
-  void allow_nonces(uint64_t first, uint64_t count) { encryption_.allow_nonces(first, count); }
-  void set_keys(int index, const EncryptionKey* keys, uint32_t count) {
-    encryption_.set_keys(index, keys, count);
-  }
-  ReplayWindow* window(int index, int position) { return encryption_.window(index, position); }
+  /** From now on the driver decrypts and builds envelopes. @param keys They must outlive the driver. */
+  void carry_envelopes(Encryption* keys, uint16_t data_port);
+  /** Sets where envelopes for a peer are sent. @param relay The peer at that address, if it is a relay; otherwise -1. */
+  void set_hop(int peer, const uint8_t address[16], const uint8_t source[16], uint16_t udp_port,
+               bool is_from_data_port, int relay);
 
   /** Schedules the calling thread, which runs the driver from now on, ahead of applications. */
   void raise_priority();
@@ -87,7 +99,7 @@ class Driver final : FrameSink {
   static constexpr int VTEPS_MAX = 65536;
   static constexpr uint32_t HEADER_BLOCKS_MAX = 2048;
   /** Encrypted datagrams queued for sending; small enough to stay in the cache. */
-  static constexpr uint32_t ENCRYPTED_BYTES_MAX = 512 * 1024;
+  static constexpr uint32_t ENCRYPTED_BYTES_MAX = 256 * 1024;
   /**
    * A receive slot: 128 bytes for the sender's address, then the largest train. The stride is not a power of two,
    * so slots do not compete for the same cache sets.
@@ -103,6 +115,31 @@ class Driver final : FrameSink {
     int32_t header_offset;
   };
 
+  /** The next node on the way of envelopes to a peer. */
+  struct Hop {
+    VtepAddress address;
+    bool is_from_data_port;
+    int relay;
+  };
+
+  /** Where an output's datagrams go. */
+  struct Destination {
+    uint8_t kind;
+    /** Index of the VTEP or of the peer. */
+    int index;
+    VtepAddress* address;
+    /** Null if there is no way. */
+    SendQueue* queue;
+  };
+
+  /** The VXLAN header with the frame's headers, if any, and the rest of the frame. */
+  struct Pieces {
+    const uint8_t* head;
+    uint32_t head_length;
+    const uint8_t* body;
+    uint32_t body_length;
+  };
+
   static uint32_t align_up(uint32_t value, uint32_t to) { return (value + to - 1) & ~(to - 1); }
   const Port* port_at(int index) const {
     if (index < 0 || static_cast<size_t>(index) >= ports_.size()) return nullptr;
@@ -113,17 +150,21 @@ class Driver final : FrameSink {
   bool has_trains() const { return next_train_ < train_count_; }
   bool add_rows(const Train& train, int* rows);
   bool decrypt_row(int row, uint8_t* datagram, uint32_t length);
+  bool decrypt_envelope(int row, uint8_t* envelope, uint32_t length);
   void describe_ingress_row(int row, const Train& train);
 
   bool is_in_bounds(const BatchMemory& batch, int output) const;
   Offload offload_at(const BatchMemory& batch, int row, int32_t offset) const;
   bool finish_checksum(BatchMemory& batch, int row, int32_t offset, uint32_t length);
-  SendQueue* queue_for(int vtep, uint32_t hash);
-  void send_to_vtep(BatchMemory& batch, bool egress, int output);
-  void send_super_frame(SendQueue* queue, int vtep, const uint8_t* frame, uint32_t length,
-                        const Offload& offload, uint32_t vni, bool encrypts);
-  void send_encrypted(SendQueue* queue, int vtep, const uint8_t* head, uint32_t head_length,
-                      const uint8_t* body, uint32_t body_length);
+  SendQueue* queue_for(const VtepAddress& address, uint32_t hash);
+  Destination find_vtep(uint8_t kind, int vtep, uint32_t hash);
+  Destination find_hop(uint8_t kind, int peer, uint32_t hash);
+  void send_to_node(BatchMemory& batch, bool egress, int output);
+  void send_super_frame(const Destination& to, const uint8_t* frame, uint32_t length,
+                        const Offload& offload, uint32_t vni);
+  void send_encrypted(const Destination& to, const Pieces& plain);
+  uint32_t write_encrypted(int vtep, const Pieces& plain, uint8_t* datagram);
+  uint32_t write_envelope(int peer, const Pieces& plain, uint8_t* envelope);
   uint8_t* header_block();
   void flush_queues();
   void drain_queues();
@@ -135,7 +176,12 @@ class Driver final : FrameSink {
   std::vector<Port> ports_;
   std::vector<VtepAddress> vteps_;
   Poller poller_;
-  Encryption encryption_;
+  Encryption* encryption_;
+  /** Null until `carry_envelopes`. */
+  Encryption* envelope_keys_ = nullptr;
+  uint16_t data_port_ = 0;
+  /** By peer. */
+  std::vector<Hop> hops_;
   /** Per row of the current batch. */
   std::vector<Row> rows_;
 
@@ -151,6 +197,7 @@ class Driver final : FrameSink {
   uint32_t train_offset_ = 0;
 
   std::vector<std::unique_ptr<SendQueue>> queues_[2];
+  std::unique_ptr<SendQueue> data_port_queues_[2];
   std::vector<SendQueue*> busy_queues_;
   /** Memory of queued datagrams, free again after `drain_queues`. */
   std::vector<uint8_t> header_blocks_;

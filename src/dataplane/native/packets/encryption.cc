@@ -1,77 +1,14 @@
 #include "encryption.h"
 
-#include <dlfcn.h>
-
 #include <algorithm>
 #include <cstring>
+
+#include "frame.h"
 
 namespace shoal {
 namespace {
 
-/**
- * OpenSSL's functions, looked up in the running process: node exports its bundled copy or links the system's, so the
- * addon needs neither headers nor a library of its own.
- */
-struct OpenSsl {
-  using New = void* (*)();
-  using Free = void (*)(void*);
-  using Cipher = const void* (*)();
-  using Init = int (*)(void*, const void*, void*, const uint8_t*, const uint8_t*);
-  using Update = int (*)(void*, uint8_t*, int*, const uint8_t*, int);
-  using Final = int (*)(void*, uint8_t*, int*);
-  using Control = int (*)(void*, int, int, void*);
-
-  New context_new;
-  Free context_free;
-  Control control;
-  Cipher aes256_gcm;
-  Init encrypt_init, decrypt_init;
-  Update encrypt_update, decrypt_update;
-  Final encrypt_final, decrypt_final;
-  bool is_complete = true;
-
-  OpenSsl() {
-    find(&context_new, "EVP_CIPHER_CTX_new");
-    find(&context_free, "EVP_CIPHER_CTX_free");
-    find(&control, "EVP_CIPHER_CTX_ctrl");
-    find(&aes256_gcm, "EVP_aes_256_gcm");
-    find(&encrypt_init, "EVP_EncryptInit_ex");
-    find(&decrypt_init, "EVP_DecryptInit_ex");
-    find(&encrypt_update, "EVP_EncryptUpdate");
-    find(&decrypt_update, "EVP_DecryptUpdate");
-    find(&encrypt_final, "EVP_EncryptFinal_ex");
-    find(&decrypt_final, "EVP_DecryptFinal_ex");
-  }
-
- private:
-  template <typename Function>
-  void find(Function* to, const char* name) {
-    *to = reinterpret_cast<Function>(dlsym(RTLD_DEFAULT, name));
-    if (*to == nullptr) is_complete = false;
-  }
-};
-
-/** EVP_CTRL_AEAD_GET_TAG and EVP_CTRL_AEAD_SET_TAG: part of OpenSSL's stable interface. */
-constexpr int GET_TAG = 0x10;
-constexpr int SET_TAG = 0x11;
-/** Offset in the header. */
-constexpr uint32_t COUNTER_AT = 4;
-constexpr uint32_t VXLAN_HEADER_BYTES = 8;
-
-const OpenSsl& open_ssl() {
-  static const OpenSsl found;
-  return found;
-}
-
-void store64be(uint8_t* at, uint64_t value) {
-  for (int i = 7; i >= 0; --i, value >>= 8) at[i] = static_cast<uint8_t>(value);
-}
-
-uint64_t load64be(const uint8_t* at) {
-  uint64_t value = 0;
-  for (int i = 0; i < 8; ++i) value = (value << 8) | at[i];
-  return value;
-}
+constexpr uint32_t ENVELOPE_SENDER_AT = 4;
 
 }  // namespace
 
@@ -98,140 +35,113 @@ void ReplayWindow::refuse_up_to(uint64_t counter) {
   bits_[(newest_ / 64) % WORDS] = UINT64_MAX >> (63 - newest_ % 64);
 }
 
-Cipher::Cipher(const EncryptionKey& key, bool encrypts) : key_(key) {
-  const OpenSsl& ssl = open_ssl();
-  context_ = ssl.context_new();
-  const auto init = encrypts ? ssl.encrypt_init : ssl.decrypt_init;
-  if (context_ != nullptr && init(context_, ssl.aes256_gcm(), nullptr, key.secret, nullptr) != 1) {
-    ssl.context_free(context_);
-    context_ = nullptr;
-  }
-}
-
-Cipher::~Cipher() {
-  if (context_ != nullptr) open_ssl().context_free(context_);
-  // Erases the secret; volatile, or the compiler would remove these writes.
-  volatile uint8_t* secret = key_.secret;
-  for (size_t i = 0; i < sizeof key_.secret; ++i) secret[i] = 0;
-}
-
-bool Cipher::has_key(const EncryptionKey& other) const {
-  return memcmp(&key_, &other, sizeof key_) == 0;
-}
-
-void Cipher::write_nonce(uint8_t nonce[NONCE_BYTES], const uint8_t* header) const {
-  memcpy(nonce, key_.salt, sizeof key_.salt);
-  memcpy(nonce + sizeof key_.salt, header + COUNTER_AT, NONCE_BYTES - sizeof key_.salt);
-}
-
-bool Cipher::encrypt(uint8_t* to, const uint8_t* head, uint32_t head_length, const uint8_t* body,
-                     uint32_t body_length) {
-  if (context_ == nullptr) return false;
-  const OpenSsl& ssl = open_ssl();
-  uint8_t nonce[NONCE_BYTES];
-  write_nonce(nonce, to);
-  int written = 0;
-  uint8_t* at = to + ENCRYPTION_HEADER_BYTES;
-  if (ssl.encrypt_init(context_, nullptr, nullptr, nullptr, nonce) != 1 ||
-      ssl.encrypt_update(context_, nullptr, &written, to, ENCRYPTION_HEADER_BYTES) != 1 ||
-      ssl.encrypt_update(context_, at, &written, head, static_cast<int>(head_length)) != 1)
-    return false;
-  at += head_length;
-  if (body_length > 0 &&
-      ssl.encrypt_update(context_, at, &written, body, static_cast<int>(body_length)) != 1)
-    return false;
-  at += body_length;
-  return ssl.encrypt_final(context_, at, &written) == 1 &&
-         ssl.control(context_, GET_TAG, TAG_BYTES, at) == 1;
-}
-
-bool Cipher::decrypt(uint8_t* datagram, uint32_t length) {
-  if (context_ == nullptr) return false;
-  const OpenSsl& ssl = open_ssl();
-  uint8_t nonce[NONCE_BYTES];
-  write_nonce(nonce, datagram);
-  int written = 0;
-  uint8_t* text = datagram + ENCRYPTION_HEADER_BYTES;
-  const uint32_t text_length = length - ENCRYPTION_BYTES;
-  return ssl.decrypt_init(context_, nullptr, nullptr, nullptr, nonce) == 1 &&
-         ssl.decrypt_update(context_, nullptr, &written, datagram, ENCRYPTION_HEADER_BYTES) == 1 &&
-         ssl.decrypt_update(context_, text, &written, text, static_cast<int>(text_length)) == 1 &&
-         ssl.control(context_, SET_TAG, TAG_BYTES, text + text_length) == 1 &&
-         ssl.decrypt_final(context_, text + text_length, &written) == 1;
-}
-
-bool Encryption::is_available() { return open_ssl().is_complete; }
+Encryption::Encryption(const NodeTag* own_tag, bool uses_vectors)
+    : header_bytes_(own_tag == nullptr ? ENCRYPTION_HEADER_BYTES : ENVELOPE_HEADER_BYTES),
+      own_tag_(own_tag == nullptr ? NodeTag{} : *own_tag),
+      uses_vectors_(uses_vectors) {}
 
 void Encryption::allow_nonces(uint64_t first, uint64_t count) {
   first_counter_ = first;
   allowed_ = count;
 }
 
-void Encryption::remove_receive_keys(int vtep,
-                                     const std::vector<std::shared_ptr<ReceiveKey>>& keys) {
-  for (const auto& key : keys) {
-    auto [it, last] = receive_keys_.equal_range(key->cipher.key().number());
-    while (it != last) it = it->second->vtep == vtep ? receive_keys_.erase(it) : std::next(it);
+/** Writes the header up to its counter. */
+void Encryption::write_key_name(uint8_t* header, const NodeTag& sender,
+                                const EncryptionKey& key) const {
+  if (!is_envelope()) {
+    header[0] = ENCRYPTED_MARKER;
+    memcpy(header + 1, key.id, sizeof key.id);
+    return;
   }
+  header[0] = ENVELOPE_MARKER;
+  header[1] = key.id[2];
+  store16(header + 2, 0);
+  memcpy(header + ENVELOPE_SENDER_AT, &sender, sizeof sender);
 }
 
-void Encryption::set_keys(int vtep, const EncryptionKey* keys, uint32_t count) {
-  Peer previous;
-  const auto known = peers_.find(vtep);
-  if (known != peers_.end()) {
-    previous = std::move(known->second);
-    peers_.erase(known);
-    remove_receive_keys(vtep, previous.receive_keys);
+/** The marker and the key id, and of an envelope also the sender. */
+uint64_t Encryption::read_key_name(const uint8_t* header) const {
+  if (!is_envelope()) return load32(header);
+  const uint8_t* sender = header + ENVELOPE_SENDER_AT;
+  return uint64_t{load32(sender)} << 32 | uint64_t{load16(sender + 4)} << 16 | load16(header);
+}
+
+uint64_t Encryption::name_key(const NodeTag& sender, const EncryptionKey& key) const {
+  uint8_t header[ENVELOPE_HEADER_BYTES];
+  write_key_name(header, sender, key);
+  return read_key_name(header);
+}
+
+void Encryption::set_keys(int index, const NodeTag& tag, const EncryptionKey* keys,
+                          uint32_t count) {
+  if (index < 0 || index >= PEERS_MAX || !Cipher::is_available()) return;
+  if (!has(index) && count == 0) return;
+  if (!has(index)) peers_.resize(index + 1);
+  Peer previous = std::move(peers_[index]);
+  Peer& peer = peers_[index] = Peer{};
+  for (const auto& key : previous.receive_keys) {
+    auto [it, last] = receive_keys_.equal_range(name_key(previous.tag, key->cipher.key()));
+    while (it != last) it = it->second == key.get() ? receive_keys_.erase(it) : std::next(it);
   }
-  if (count == 0 || !is_available()) return;
-  Peer peer;
+  if (count == 0) return;
+  peer.is_active = true;
+  peer.tag = tag;
   if (previous.send_key && previous.send_key->cipher.has_key(keys[0])) {
     peer.send_key = std::move(previous.send_key);
   } else {
-    peer.send_key = std::make_unique<SendKey>(keys[0]);
     // The key may have been removed and added again. No counter of a key can be beyond this one, so none repeats.
-    peer.send_key->counter = first_counter_ + used_;
+    peer.send_key.reset(new SendKey{Cipher(keys[0], true, uses_vectors_), first_counter_ + used_});
   }
   for (uint32_t i = 1; i < count; ++i) {
     // A key that stays keeps its replay window.
-    const auto same = std::find_if(previous.receive_keys.begin(), previous.receive_keys.end(),
-                                   [&](const auto& key) { return key->cipher.has_key(keys[i]); });
-    auto key =
-        same == previous.receive_keys.end() ? std::make_shared<ReceiveKey>(keys[i], vtep) : *same;
-    receive_keys_.emplace(keys[i].number(), key);
-    peer.receive_keys.push_back(std::move(key));
+    const auto same =
+        std::find_if(previous.receive_keys.begin(), previous.receive_keys.end(),
+                     [&](const auto& key) { return key && key->cipher.has_key(keys[i]); });
+    peer.receive_keys.emplace_back(
+        same == previous.receive_keys.end()
+            ? new ReceiveKey{Cipher(keys[i], false, uses_vectors_), index, {}}
+            : same->release());
+    // A ring may list a key twice. A second window would accept a replay.
+    const auto is_same = [&](const EncryptionKey& key) {
+      return peer.receive_keys.back()->cipher.has_key(key);
+    };
+    if (std::none_of(keys + 1, keys + i, is_same))
+      receive_keys_.emplace(name_key(tag, keys[i]), peer.receive_keys.back().get());
   }
-  peers_.emplace(vtep, std::move(peer));
 }
 
-ReplayWindow* Encryption::window(int vtep, size_t position) {
-  const auto peer = peers_.find(vtep);
-  if (peer == peers_.end() || position >= peer->second.receive_keys.size()) return nullptr;
-  return &peer->second.receive_keys[position]->window;
+void Encryption::suspend() {
+  for (Peer& peer : peers_) peer.is_active = false;
+  receive_keys_.clear();
 }
 
-bool Encryption::encrypt(int vtep, const uint8_t* head, uint32_t head_length, const uint8_t* body,
-                         uint32_t body_length, uint8_t* to) {
-  const auto peer = peers_.find(vtep);
-  if (peer == peers_.end() || used_ >= allowed_) return false;
-  SendKey& key = *peer->second.send_key;
+ReplayWindow* Encryption::window(int peer, size_t position) {
+  if (!has(peer) || position >= peers_[peer].receive_keys.size()) return nullptr;
+  return &peers_[peer].receive_keys[position]->window;
+}
+
+bool Encryption::encrypt(int peer, uint8_t* datagram, uint32_t length) {
+  if (!has(peer) || !peers_[peer].is_active || used_ >= allowed_) return false;
+  SendKey& key = *peers_[peer].send_key;
   // A counter is used up even if encryption fails: nonces must never repeat.
   used_ += 1;
-  to[0] = ENCRYPTED_MARKER;
-  memcpy(to + 1, key.cipher.key().id, sizeof(EncryptionKey::id));
-  store64be(to + COUNTER_AT, key.counter++);
-  return key.cipher.encrypt(to, head, head_length, body, body_length);
+  write_key_name(datagram, own_tag_, key.cipher.key());
+  // From here on an envelope has the layout of an encrypted datagram.
+  const uint32_t start = header_bytes_ - ENCRYPTION_HEADER_BYTES;
+  store64be(datagram + start + COUNTER_AT, key.counter++);
+  return key.cipher.encrypt(datagram + start, length - start);
 }
 
 int Encryption::decrypt(uint8_t* datagram, uint32_t length) {
-  if (length < ENCRYPTION_BYTES + VXLAN_HEADER_BYTES)
+  if (length < header_bytes_ + (is_envelope() ? 1 : VXLAN_BYTES) + TAG_BYTES)
     return ~static_cast<int>(DecryptDrop::TRUNCATED);
-  const uint64_t counter = load64be(datagram + COUNTER_AT);
-  const uint32_t id = (datagram[1] << 16) | (datagram[2] << 8) | datagram[3];
-  const auto [first, last] = receive_keys_.equal_range(id);
+  const auto [first, last] = receive_keys_.equal_range(read_key_name(datagram));
   if (first == last) return ~static_cast<int>(DecryptDrop::UNKNOWN_KEY);
+  datagram += header_bytes_ - ENCRYPTION_HEADER_BYTES;
+  length -= header_bytes_ - ENCRYPTION_HEADER_BYTES;
+  const uint64_t counter = load64be(datagram + COUNTER_AT);
   DecryptDrop drop = DecryptDrop::REPLAYED;
-  // Decryption in place destroys the ciphertext; a second key with the same id needs a copy.
+  // Decryption in place destroys the ciphertext; a second key with the same name needs a copy.
   std::vector<uint8_t> copy;
   const bool is_ambiguous = std::next(first) != last;
   if (is_ambiguous) copy.assign(datagram, datagram + length);
@@ -241,7 +151,7 @@ int Encryption::decrypt(uint8_t* datagram, uint32_t length) {
     drop = DecryptDrop::BAD_TAG;
     if (key.cipher.decrypt(datagram, length)) {
       key.window.accept(counter);
-      return key.vtep;
+      return key.peer;
     }
     if (is_ambiguous) memcpy(datagram, copy.data(), length);
   }

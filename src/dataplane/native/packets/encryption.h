@@ -1,4 +1,4 @@
-// Encrypts datagrams between nodes: AES-256-GCM by the OpenSSL of the running process.
+// The keys, nonce counters and replay windows of encrypted datagrams or of envelopes.
 #pragma once
 
 #include <cstdint>
@@ -6,24 +6,21 @@
 #include <unordered_map>
 #include <vector>
 
+#include "cipher.h"
+
 namespace shoal {
 
 /** First byte of an encrypted datagram; its header is described in wire/encrypted.ts. */
 constexpr uint8_t ENCRYPTED_MARKER = 0x53;
-constexpr uint32_t ENCRYPTION_HEADER_BYTES = 12;
-constexpr uint32_t TAG_BYTES = 16;
-constexpr uint32_t ENCRYPTION_BYTES = ENCRYPTION_HEADER_BYTES + TAG_BYTES;
+/** First byte of an envelope; its header is described in paths/wire/envelope.ts. */
+constexpr uint8_t ENVELOPE_MARKER = 0x50;
+constexpr uint32_t ENVELOPE_HEADER_BYTES = 18;
+constexpr uint32_t ENVELOPE_BYTES = ENVELOPE_HEADER_BYTES + TAG_BYTES;
 
-/** As packed by io/native.ts. */
-struct EncryptionKey {
-  /** Big-endian. */
-  uint8_t id[3];
-  uint8_t secret[32];
-  uint8_t salt[4];
-
-  uint32_t number() const { return (id[0] << 16) | (id[1] << 8) | id[2]; }
+/** Names a node in envelopes. */
+struct NodeTag {
+  uint8_t bytes[6];
 };
-static_assert(sizeof(EncryptionKey) == 39, "JavaScript packs keys without padding");
 
 /** Anti-replay window of RFC 6479, as in core/encryption.ts. */
 class ReplayWindow {
@@ -49,71 +46,60 @@ class ReplayWindow {
 /** Why a datagram was not decrypted, in the order of the counters in stats.h. */
 enum class DecryptDrop : int { TRUNCATED, UNKNOWN_KEY, BAD_TAG, REPLAYED };
 
-/** A key with its OpenSSL context, which is reused with a new nonce for each datagram. */
-class Cipher {
- public:
-  Cipher(const EncryptionKey& key, bool encrypts);
-  ~Cipher();
-  Cipher(const Cipher&) = delete;
-
-  const EncryptionKey& key() const { return key_; }
-  bool has_key(const EncryptionKey& other) const;
-  /** Writes ciphertext and tag after the header at `to`, which must be complete: it contains the nonce. */
-  bool encrypt(uint8_t* to, const uint8_t* head, uint32_t head_length, const uint8_t* body,
-               uint32_t body_length);
-  /** Decrypts the payload of `datagram` in place. */
-  bool decrypt(uint8_t* datagram, uint32_t length);
-
- private:
-  static constexpr uint32_t NONCE_BYTES = 12;
-
-  /** Nonce: the key's salt, then the counter from the header. */
-  void write_nonce(uint8_t nonce[NONCE_BYTES], const uint8_t* header) const;
-
-  EncryptionKey key_;
-  void* context_ = nullptr;
-};
-
-/** The keys of all VTEPs. */
+/** The keys of all peers for one of the two formats. JavaScript numbers the peers. */
 class Encryption {
  public:
-  /** Whether the process exports the OpenSSL functions needed. */
-  static bool is_available();
+  /** @param own_tag Null for encrypted VXLAN datagrams; otherwise the format is that of envelopes. */
+  Encryption(const NodeTag* own_tag, bool uses_vectors);
+
+  uint32_t header_bytes() const { return header_bytes_; }
+  const NodeTag& own_tag() const { return own_tag_; }
+  NodeTag tag_of(int peer) const { return has(peer) ? peers_[peer].tag : NodeTag{}; }
 
   /** Reserves `count` nonce counters from `first` for this process. */
   void allow_nonces(uint64_t first, uint64_t count);
-  /** The first key encrypts, the others decrypt; none: removes the VTEP's keys. */
-  void set_keys(int vtep, const EncryptionKey* keys, uint32_t count);
-  /** The window of a VTEP's receive key, counted from 0; null if there is no such key. */
-  ReplayWindow* window(int vtep, size_t position);
-  /** Writes `ENCRYPTION_BYTES` more than it reads. @returns False without a key or counter. */
-  bool encrypt(int vtep, const uint8_t* head, uint32_t head_length, const uint8_t* body,
-               uint32_t body_length, uint8_t* to);
-  /** Decrypts in place; the plain text follows the header. @returns The VTEP, or ~DecryptDrop. */
+  /** The first key encrypts, the others decrypt; none: removes the peer's keys. */
+  void set_keys(int peer, const NodeTag& tag, const EncryptionKey* keys, uint32_t count);
+  /** Uses no key until it is set again. A key that is set again keeps its counter or its replay window. */
+  void suspend();
+  /** The window of a peer's receive key, counted from 0; null if there is no such key. */
+  ReplayWindow* window(int peer, size_t position);
+  /** Writes header and tag around the text, and encrypts it in place. @returns False without a key or counter. */
+  bool encrypt(int peer, uint8_t* datagram, uint32_t length);
+  /** Decrypts in place; the plain text follows the header. @returns The peer, or ~DecryptDrop. */
   int decrypt(uint8_t* datagram, uint32_t length);
 
  private:
+  static constexpr int PEERS_MAX = 65536;
+
   struct SendKey {
-    explicit SendKey(const EncryptionKey& key) : cipher(key, true) {}
     Cipher cipher;
-    uint64_t counter = 0;
+    uint64_t counter;
   };
   struct ReceiveKey {
-    ReceiveKey(const EncryptionKey& key, int from) : cipher(key, false), vtep(from) {}
     Cipher cipher;
-    int vtep;
+    int peer;
     ReplayWindow window;
   };
   struct Peer {
+    bool is_active = false;
+    NodeTag tag{};
     std::unique_ptr<SendKey> send_key;
-    std::vector<std::shared_ptr<ReceiveKey>> receive_keys;
+    std::vector<std::unique_ptr<ReceiveKey>> receive_keys;
   };
 
-  void remove_receive_keys(int vtep, const std::vector<std::shared_ptr<ReceiveKey>>& keys);
+  bool has(int peer) const { return peer >= 0 && static_cast<size_t>(peer) < peers_.size(); }
+  bool is_envelope() const { return header_bytes_ == ENVELOPE_HEADER_BYTES; }
+  void write_key_name(uint8_t* header, const NodeTag& sender, const EncryptionKey& key) const;
+  uint64_t read_key_name(const uint8_t* header) const;
+  uint64_t name_key(const NodeTag& sender, const EncryptionKey& key) const;
 
-  std::unordered_map<int, Peer> peers_;
-  /** By key id; different VTEPs may have the same. */
-  std::unordered_multimap<uint32_t, std::shared_ptr<ReceiveKey>> receive_keys_;
+  const uint32_t header_bytes_;
+  const NodeTag own_tag_;
+  const bool uses_vectors_;
+  std::vector<Peer> peers_;
+  /** By the name that a header gives them; different keys may have the same. */
+  std::unordered_multimap<uint64_t, ReceiveKey*> receive_keys_;
   uint64_t first_counter_ = 0;
   uint64_t allowed_ = 0;
   uint64_t used_ = 0;

@@ -1,5 +1,6 @@
 #include "underlay.h"
 
+#include <fcntl.h>
 #include <linux/filter.h>
 #include <linux/sock_diag.h>
 #include <linux/udp.h>
@@ -88,6 +89,18 @@ void set_addresses(msghdr* header, VtepAddress* vtep, uint8_t* controls) {
   }
 }
 
+/** For a socket that is never read, so that datagrams do not fill its buffer. */
+void drop_input(int fd) {
+  sock_filter drop_all = BPF_STMT(BPF_RET | BPF_K, 0);
+  const sock_fprog filter{1, &drop_all};
+  setsockopt(fd, SOL_SOCKET, SO_ATTACH_FILTER, &filter, sizeof filter);
+}
+
+/** Both families have the port at the same offset. */
+in_port_t& port_in(sockaddr_storage* address) {
+  return reinterpret_cast<sockaddr_in*>(address)->sin_port;
+}
+
 template <typename T>
 std::unique_ptr<T> failed(int fd) {
   const int error = errno;
@@ -97,6 +110,26 @@ std::unique_ptr<T> failed(int fd) {
 }
 
 }  // namespace
+
+void VtepAddress::set(const uint8_t to[16], const uint8_t from[16], uint16_t udp_port) {
+  sockaddr_storage next{};
+  in6_addr ip;
+  memcpy(&ip, to, sizeof ip);
+  if (IN6_IS_ADDR_V4MAPPED(&ip)) {
+    next.ss_family = AF_INET;
+    memcpy(&reinterpret_cast<sockaddr_in*>(&next)->sin_addr, to + 12, 4);
+    address_length = sizeof(sockaddr_in);
+  } else {
+    next.ss_family = AF_INET6;
+    reinterpret_cast<sockaddr_in6*>(&next)->sin6_addr = ip;
+    address_length = sizeof(sockaddr_in6);
+  }
+  port_in(&next) = htons(udp_port);
+  if (!is_known || memcmp(&next, &address, address_length) != 0) gso_failed_bytes = UINT32_MAX;
+  address = next;
+  memcpy(&source, from, sizeof source);
+  is_known = true;
+}
 
 std::unique_ptr<Receiver> open_receiver(int family, const UnderlayConfig& config, Stats* stats) {
   const int given = config.receiver_fds[family == AF_INET6];
@@ -108,29 +141,49 @@ std::unique_ptr<Receiver> open_receiver(int family, const UnderlayConfig& config
   return std::make_unique<Receiver>(fd, stats);
 }
 
-std::unique_ptr<SendQueue> open_sender(int family, Stats* stats, std::vector<VtepAddress>* vteps) {
+std::unique_ptr<SendQueue> open_sender(int family, Stats* stats) {
   const int fd = open_socket(family);
   if (fd < 0) return nullptr;
   set_buffer(fd, SO_SNDBUFFORCE, SO_SNDBUF, SEND_BUFFER_BYTES);
   // RFC 7348 recommends a zero outer checksum over IPv4 (SO_NO_CHECK). It is computed nevertheless: without it,
   // UDP_SEGMENT fails (EINVAL) and the receiver's GRO does not join the datagrams.
-  // The socket is never read: the filter keeps datagrams sent to its port from filling its buffer.
-  sock_filter drop_all = BPF_STMT(BPF_RET | BPF_K, 0);
-  const sock_fprog filter{1, &drop_all};
-  setsockopt(fd, SOL_SOCKET, SO_ATTACH_FILTER, &filter, sizeof filter);
+  drop_input(fd);
   if (bind_to_any(fd, family, 0) != 0) return failed<SendQueue>(fd);
-  return std::make_unique<SendQueue>(fd, stats, vteps);
+  return std::make_unique<SendQueue>(fd, stats);
 }
 
-SendQueue::SendQueue(int fd, Stats* stats, std::vector<VtepAddress>* vteps)
-    : fd_(fd), stats_(stats), vteps_(vteps) {
+std::unique_ptr<SendQueue> open_data_port_sender(int family, uint16_t data_port,
+                                                 const Receiver& receiver, Stats* stats) {
+  sockaddr_storage bound{};
+  socklen_t length = sizeof bound;
+  getsockname(receiver.fd(), reinterpret_cast<sockaddr*>(&bound), &length);
+  const bool is_raw = port_in(&bound) != htons(data_port);
+  const int fd = is_raw ? socket(family, SOCK_RAW | SOCK_NONBLOCK | SOCK_CLOEXEC, IPPROTO_UDP)
+                        : fcntl(receiver.fd(), F_DUPFD_CLOEXEC, 0);
+  if (fd < 0) return nullptr;
+  set_buffer(fd, SO_SNDBUFFORCE, SO_SNDBUF, SEND_BUFFER_BYTES);
+  // As the probes that measured the path: with DF, whatever path MTU the kernel has learned.
+  if (family == AF_INET6) {
+    set_option(fd, IPPROTO_IPV6, IPV6_MTU_DISCOVER, IPV6_PMTUDISC_PROBE);
+    if (is_raw) set_option(fd, IPPROTO_IPV6, IPV6_CHECKSUM, UDP_CHECKSUM_AT);
+  } else {
+    set_option(fd, IPPROTO_IP, IP_MTU_DISCOVER, IP_PMTUDISC_PROBE);
+  }
+  // A socket that the portable driver opened sends no checksums, which UDP_SEGMENT requires.
+  set_option(fd, SOL_SOCKET, SO_NO_CHECK, 0);
+  if (is_raw) drop_input(fd);
+  return std::make_unique<SendQueue>(fd, stats, is_raw ? data_port : 0);
+}
+
+SendQueue::SendQueue(int fd, Stats* stats, uint16_t raw_port)
+    : fd_(fd), stats_(stats), raw_port_(raw_port) {
   memset(headers_, 0, sizeof headers_);
   memset(controls_, 0, sizeof controls_);
 }
 
 SendQueue::~SendQueue() { close(fd_); }
 
-void SendQueue::add(int vtep, const uint8_t* head, uint32_t head_length, const uint8_t* body,
+void SendQueue::add(VtepAddress* to, const uint8_t* head, uint32_t head_length, const uint8_t* body,
                     uint32_t body_length) {
   const uint32_t size = head_length + body_length;
   if (size > TRAIN_BYTES_MAX) {
@@ -139,7 +192,7 @@ void SendQueue::add(int vtep, const uint8_t* head, uint32_t head_length, const u
   }
   if (piece_count_ + 2 > PIECES_MAX) flush();
   Message* message = message_count_ == 0 ? nullptr : &messages_[message_count_ - 1];
-  const bool joins = message != nullptr && !message->is_closed && message->vtep == vtep &&
+  const bool joins = message != nullptr && !message->is_closed && message->to == to &&
                      size <= message->segment_size && message->bytes + size <= TRAIN_BYTES_MAX;
   if (joins) {
     message->segments += 1;
@@ -150,32 +203,56 @@ void SendQueue::add(int vtep, const uint8_t* head, uint32_t head_length, const u
     if (message != nullptr &&
         (message->bytes > TRAIN_BYTES_MAX / 2 || message_count_ == MESSAGES_MAX))
       flush();
-    VtepAddress& address = (*vteps_)[vtep];
-    bool is_single = size >= address.gso_failed_bytes;
-    if (is_single && monotonic_micros() > address.gso_retry_micros) {
-      address.gso_failed_bytes = UINT32_MAX;
-      is_single = false;
-    }
+    if (size >= to->gso_failed_bytes && monotonic_micros() > to->gso_retry_micros)
+      to->gso_failed_bytes = UINT32_MAX;
+    const bool is_single = size >= to->gso_failed_bytes;
     message = &messages_[message_count_++];
-    *message = Message{vtep, piece_count_, 0, size, 1, size, is_single};
+    *message = Message{to, piece_count_, 0, size, 1, size, is_single};
   }
-  if (head_length > 0) pieces_[piece_count_++] = {const_cast<uint8_t*>(head), head_length};
-  if (body_length > 0) pieces_[piece_count_++] = {const_cast<uint8_t*>(body), body_length};
+  add_piece(*message, head, head_length);
+  add_piece(*message, body, body_length);
   message->piece_count = piece_count_ - message->first_piece;
 }
 
+/** Adjacent pieces of a train become one, which the kernel copies faster. */
+void SendQueue::add_piece(const Message& message, const uint8_t* bytes, uint32_t length) {
+  if (length == 0) return;
+  iovec* last = piece_count_ > message.first_piece ? &pieces_[piece_count_ - 1] : nullptr;
+  if (last != nullptr && static_cast<uint8_t*>(last->iov_base) + last->iov_len == bytes) {
+    last->iov_len += length;
+  } else {
+    pieces_[piece_count_++] = {const_cast<uint8_t*>(bytes), length};
+  }
+}
+
+bool SendQueue::has_full_train() const {
+  if (is_empty()) return false;
+  const Message& last = messages_[message_count_ - 1];
+  return last.bytes + last.segment_size > TRAIN_BYTES_MAX;
+}
+
 void SendQueue::flush() {
+  waits_left_ = WAITS_MAX;
+  if (raw_port_ == 0) {
+    send_trains();
+  } else {
+    for (int i = 0; i < message_count_; ++i) send_singly(messages_[i]);
+  }
+  message_count_ = 0;
+  piece_count_ = 0;
+}
+
+void SendQueue::send_trains() {
   const int total = message_count_;
   for (int i = 0; i < total; ++i) {
     const Message& message = messages_[i];
     msghdr& header = headers_[i].msg_hdr;
-    set_addresses(&header, &(*vteps_)[message.vtep], controls_[i]);
+    set_addresses(&header, message.to, controls_[i]);
     header.msg_iov = &pieces_[message.first_piece];
     header.msg_iovlen = message.piece_count;
     if (message.segments > 1)
       add_control(&header, IPPROTO_UDP, UDP_SEGMENT, static_cast<uint16_t>(message.segment_size));
   }
-  waits_left_ = WAITS_MAX;
   for (int next = 0; next < total;) {
     const int sent = total - next == 1
                          ? (sendmsg(fd_, &headers_[next].msg_hdr, 0) < 0 ? -1 : 1)
@@ -190,7 +267,7 @@ void SendQueue::flush() {
     const Message& message = messages_[next++];
     if (message.segments > 1 && (error == EIO || error == EINVAL || error == EMSGSIZE)) {
       // EIO: the route cannot segment. Otherwise the segments exceed its MTU, and only smaller ones can be joined.
-      VtepAddress& vtep = (*vteps_)[message.vtep];
+      VtepAddress& vtep = *message.to;
       vtep.gso_failed_bytes =
           error == EIO ? 0 : std::min(vtep.gso_failed_bytes, message.segment_size);
       vtep.gso_retry_micros = monotonic_micros() + GSO_RETRY_MICROS;
@@ -199,8 +276,6 @@ void SendQueue::flush() {
       drop(message.segments);
     }
   }
-  message_count_ = 0;
-  piece_count_ = 0;
 }
 
 void SendQueue::count(const Message& message) {
@@ -228,32 +303,46 @@ bool SendQueue::wait_for_buffer(int error) {
   return true;
 }
 
+/** Cuts a train into its datagrams, and sends them with one system call. */
 void SendQueue::send_singly(const Message& message) {
-  VtepAddress& vtep = (*vteps_)[message.vtep];
-  const iovec* piece = &pieces_[message.first_piece];
-  const iovec* end = piece + message.piece_count;
+  VtepAddress to = *message.to;
+  const in_port_t port = port_in(&to.address);
+  // A raw socket takes the port of the address for a protocol number.
+  if (raw_port_ != 0) port_in(&to.address) = 0;
   alignas(cmsghdr) uint8_t controls[sizeof controls_[0]] = {};
-  while (piece < end) {
-    msghdr header{};
-    set_addresses(&header, &vtep, controls);
-    header.msg_iov = const_cast<iovec*>(piece);
-    uint32_t size = 0;
-    // A piece never spans two datagrams, and only the last datagram is shorter.
-    while (piece < end && size < message.segment_size) {
-      size += static_cast<uint32_t>(piece->iov_len);
-      header.msg_iovlen += 1;
-      piece += 1;
+  msghdr common{};
+  set_addresses(&common, &to, controls);
+
+  mmsghdr headers[SEGMENTS_MAX];
+  udphdr udp[SEGMENTS_MAX];
+  // The UDP header, and the two pieces of `add`.
+  iovec parts[SEGMENTS_MAX][3];
+  iovec* piece = &pieces_[message.first_piece];
+  for (uint32_t i = 0; i < message.segments; ++i) {
+    uint32_t left = std::min(message.segment_size, message.bytes - i * message.segment_size);
+    msghdr& header = headers[i].msg_hdr = common;
+    header.msg_iov = parts[i];
+    // Over IPv4 the checksum stays 0: only envelopes take a raw socket, and they are authenticated.
+    udp[i] = {htons(raw_port_), port, htons(static_cast<uint16_t>(sizeof(udphdr) + left)), 0};
+    if (raw_port_ != 0) parts[i][header.msg_iovlen++] = {&udp[i], sizeof(udphdr)};
+    while (left > 0) {
+      const uint32_t taken = std::min(left, static_cast<uint32_t>(piece->iov_len));
+      parts[i][header.msg_iovlen++] = {piece->iov_base, taken};
+      *piece = {static_cast<uint8_t*>(piece->iov_base) + taken, piece->iov_len - taken};
+      if (piece->iov_len == 0) piece += 1;
+      left -= taken;
     }
-    ssize_t sent;
-    do {
-      sent = sendmsg(fd_, &header, 0);
-    } while (sent < 0 && (errno == EINTR || wait_for_buffer(errno)));
-    if (sent < 0) {
+  }
+  for (uint32_t next = 0; next < message.segments;) {
+    const int sent = sendmmsg(fd_, headers + next, message.segments - next, 0);
+    if (sent <= 0 && errno != EINTR && !wait_for_buffer(errno)) {
       drop(1);
-      continue;
+      next += 1;
     }
-    stats_->at(Stat::DATAGRAMS_SENT) += 1;
-    stats_->at(Stat::DATAGRAM_BYTES_SENT) += size;
+    for (int i = 0; i < sent; ++i, ++next) {
+      stats_->at(Stat::DATAGRAMS_SENT) += 1;
+      stats_->at(Stat::DATAGRAM_BYTES_SENT) += ntohs(udp[next].len) - sizeof(udphdr);
+    }
   }
 }
 

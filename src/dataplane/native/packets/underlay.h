@@ -7,7 +7,6 @@
 
 #include <cstdint>
 #include <memory>
-#include <vector>
 
 #include "frame.h"
 #include "stats.h"
@@ -31,6 +30,10 @@ struct VtepAddress {
   /** UDP_SEGMENT failed on this route for datagrams of this size or more; retried after `gso_retry_micros`. */
   uint32_t gso_failed_bytes = UINT32_MAX;
   int64_t gso_retry_micros = 0;
+
+  /** IPv4 addresses are `::ffff:a.b.c.d`. @param from `::` leaves the choice to the route. */
+  void set(const uint8_t to[16], const uint8_t from[16], uint16_t udp_port);
+  bool is_ipv6() const { return address.ss_family == AF_INET6; }
 };
 
 /**
@@ -49,7 +52,7 @@ class SendQueue {
   static constexpr uint32_t TRAIN_BYTES_MAX = 65000;
 
   struct Message {
-    int vtep;
+    VtepAddress* to;
     uint32_t first_piece;
     uint32_t piece_count;
     uint32_t segment_size;
@@ -59,17 +62,22 @@ class SendQueue {
     bool is_closed;
   };
 
-  SendQueue(int fd, Stats* stats, std::vector<VtepAddress>* vteps);
+  /** @param raw_port 0 for a UDP socket. Otherwise `fd` is a raw socket, and this is the source port. */
+  SendQueue(int fd, Stats* stats, uint16_t raw_port = 0);
   ~SendQueue();
   SendQueue(const SendQueue&) = delete;
 
-  /** Queues a datagram in one or two pieces, which must stay valid until `flush`. */
-  void add(int vtep, const uint8_t* head, uint32_t head_length, const uint8_t* body,
+  /** Queues a datagram in one or two pieces. They and `to` must stay valid until `flush`. */
+  void add(VtepAddress* to, const uint8_t* head, uint32_t head_length, const uint8_t* body,
            uint32_t body_length);
   void flush();
   bool is_empty() const { return message_count_ == 0; }
+  /** Whether the last train has no room for another datagram of its size. */
+  bool has_full_train() const;
 
  private:
+  void add_piece(const Message& message, const uint8_t* bytes, uint32_t length);
+  void send_trains();
   void send_singly(const Message& message);
   bool wait_for_buffer(int error);
   void count(const Message& message);
@@ -77,7 +85,7 @@ class SendQueue {
 
   int fd_;
   Stats* stats_;
-  std::vector<VtepAddress>* vteps_;
+  uint16_t raw_port_;
   int message_count_ = 0;
   uint32_t piece_count_ = 0;
   int waits_left_ = 0;
@@ -130,6 +138,12 @@ class Receiver {
 /** @returns nullptr with `errno` set on failure. */
 std::unique_ptr<Receiver> open_receiver(int family, const UnderlayConfig& config, Stats* stats);
 /** Binds to an ephemeral port. @returns nullptr with `errno` set on failure. */
-std::unique_ptr<SendQueue> open_sender(int family, Stats* stats, std::vector<VtepAddress>* vteps);
+std::unique_ptr<SendQueue> open_sender(int family, Stats* stats);
+/**
+ * Sends from the data port, as envelopes through NAT must: by the receiving socket if that holds the port, otherwise
+ * by a raw socket. @returns nullptr on failure.
+ */
+std::unique_ptr<SendQueue> open_data_port_sender(int family, uint16_t data_port,
+                                                 const Receiver& receiver, Stats* stats);
 
 }  // namespace shoal

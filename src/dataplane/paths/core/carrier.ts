@@ -65,6 +65,17 @@ export interface CarrierOptions {
   report(path: PathReport): void;
 }
 
+/** The next node on the way of envelopes to a peer, for a driver that builds them. */
+export interface Hop {
+  readonly peer: string;
+  /** The node at `to`, unless that is the peer. */
+  readonly relay: string | undefined;
+  readonly to: Endpoint;
+  readonly isFromDataPort: boolean;
+  /** Larger frames need fragments. */
+  readonly frameBytesMax: number;
+}
+
 export interface ReceivedFrame {
   readonly peer: string;
   readonly vni: number;
@@ -76,10 +87,10 @@ export interface ReceivedFrame {
  * A relay forwards only what it received directly, and only on a direct route: nothing can loop.
  */
 export class Carrier {
+  readonly ownTag: number;
   readonly #options: CarrierOptions;
   readonly #counters: PathCounters;
   readonly #finder: PathFinder;
-  readonly #ownTag: number;
   readonly #reassembly = new Reassembly();
   readonly #relayedFrames: TokenBucket;
   readonly #relayedProbes = bucketOf(RELAYED_PROBE_BYTES_PER_SECOND);
@@ -87,12 +98,14 @@ export class Carrier {
   readonly #trafficReportedMs = new WeakMap<Path, number>();
   /** By peer. */
   readonly #held = new Map<string, Buffer[]>();
+  /** Valid until the next step. */
+  readonly #hops = new Map<Path, Hop>();
 
   constructor(options: CarrierOptions) {
     this.#options = options;
     this.#counters = options.counters;
     this.#finder = new PathFinder(options.local, options.prng);
-    this.#ownTag = options.cipher.tagOf(options.self);
+    this.ownTag = options.cipher.tagOf(options.self);
     this.#relayedFrames = bucketOf(options.relayBytesPerSecond);
   }
 
@@ -119,6 +132,7 @@ export class Carrier {
 
   step(input: PathInput, nowMs: number): void {
     if (input.kind === 'peers') for (const id of input.removed) this.#held.delete(id);
+    this.#hops.clear();
     this.#finder.step(input, nowMs);
     const { probes, updated } = this.#finder.takeReady();
     for (const { path, route, probe, packetBytes } of probes) {
@@ -147,6 +161,20 @@ export class Carrier {
     held.push(message);
   }
 
+  /** For a driver that is about to send a frame. `undefined`: the frame must go through `sendFrame`. */
+  hopOfFrame(peer: string, nowMs: number): Hop | undefined {
+    const path = this.#finder.pathTo(peer);
+    if (path === undefined) return undefined;
+    this.#reportTraffic(path, nowMs);
+    return path.isAsleep(nowMs) && path.peer.isLive ? undefined : this.#hop(path);
+  }
+
+  /** For a driver that is about to relay a message with a body of `bytes`. `undefined`: it is dropped and counted. */
+  hopOfForward(target: number, bytes: number, nowMs: number): Hop | undefined {
+    const path = this.#admitForward(target, false, bytes, nowMs);
+    return path && (this.#hop(path) ?? this.#counters.add('sendDrops'));
+  }
+
   /**
    * Handles an envelope; never throws.
    *
@@ -157,30 +185,40 @@ export class Carrier {
     source: (() => Endpoint) | undefined,
     nowMs: number,
   ): ReceivedFrame | undefined {
-    const outer = this.#open(envelope);
-    if (outer === undefined) return undefined;
-    const { path, message } = outer;
+    const decrypted = this.#options.cipher.decrypt(envelope);
+    if (decrypted === undefined) return this.#counters.add('rejectedDrops');
+    return this.receiveMessage(decrypted.peer, decrypted.message, source, nowMs);
+  }
+
+  /**
+   * Handles the message of an envelope that was decrypted; never throws.
+   *
+   * @param bytes Kept if they are a fragment.
+   * @param from As `source` of `receive`, or the relay that forwarded the envelope.
+   */
+  receiveMessage(
+    peer: string,
+    bytes: Buffer,
+    from: (() => Endpoint) | string | undefined,
+    nowMs: number,
+  ): ReceivedFrame | undefined {
+    const path = this.#finder.pathTo(peer);
+    const message = decodeMessage(bytes);
+    if (path === undefined || message === undefined) return this.#counters.add('rejectedDrops');
+    if (typeof from === 'string')
+      return this.#accept(path, message, () => ({ kind: 'relay', via: from }), nowMs);
     if (message.kind !== 'forward')
       return this.#accept(
         path,
         message,
-        (probe) => (source ? directRoute(path, probe, source()) : TCP),
+        (probe) => (from ? directRoute(path, probe, from()) : TCP),
         nowMs,
       );
-    if (source === undefined) return this.#counters.add('rejectedDrops');
-    if (message.target !== this.#ownTag) return this.#relay(message, nowMs);
-    const inner = this.#open(message.body);
-    return (
-      inner &&
-      this.#accept(inner.path, inner.message, () => ({ kind: 'relay', via: path.peer.id }), nowMs)
-    );
-  }
-
-  #open(envelope: Buffer): { path: Path; message: Message } | undefined {
-    const decrypted = this.#options.cipher.decrypt(envelope);
-    const path = decrypted && this.#finder.pathTo(decrypted.peer);
-    const message = decrypted && decodeMessage(decrypted.message);
-    return path && message ? { path, message } : this.#counters.add('rejectedDrops');
+    if (from === undefined) return this.#counters.add('rejectedDrops');
+    if (message.target !== this.ownTag) return this.#relay(message, nowMs);
+    const inner = this.#options.cipher.decrypt(message.body);
+    if (inner === undefined) return this.#counters.add('rejectedDrops');
+    return this.receiveMessage(inner.peer, inner.message, peer, nowMs);
   }
 
   #accept(
@@ -207,15 +245,39 @@ export class Carrier {
   }
 
   #relay(message: Forward, nowMs: number): undefined {
-    const { cipher, relayBytesPerSecond } = this.#options;
     const { target, isProbe, body } = message;
+    const path = this.#admitForward(target, isProbe, body.length, nowMs);
+    if (path !== undefined) this.#send(path, path.route, encodeMessage(message), isProbe);
+  }
+
+  /** @returns The direct path to the target, if the relay's limit allows the message. */
+  #admitForward(target: number, isProbe: boolean, bytes: number, nowMs: number): Path | undefined {
+    const { cipher, relayBytesPerSecond } = this.#options;
     const path = this.#directPath(cipher.peerOf(target));
     if (path === undefined || relayBytesPerSecond === 0) return this.#noRoute(isProbe);
-    if (!(isProbe ? this.#relayedProbes : this.#relayedFrames).take(nowMs, body.length))
+    if (!(isProbe ? this.#relayedProbes : this.#relayedFrames).take(nowMs, bytes))
       return this.#counters.add('limitDrops');
-    if (!isProbe) this.#counters.add('bytesRelayed', body.length);
+    if (!isProbe) this.#counters.add('bytesRelayed', bytes);
     if (!isProbe || path.route.kind === 'udp') this.#reportTraffic(path, nowMs);
-    this.#send(path, path.route, encodeMessage(message), isProbe);
+    return path;
+  }
+
+  #hop(path: Path): Hop | undefined {
+    const known = this.#hops.get(path);
+    if (known !== undefined) return known;
+    const { route, peer, mtuBytes } = path;
+    const next = route.kind === 'relay' ? this.#directPath(route.via) : path;
+    const to = next && isDirect(next.route) && this.#endpointOf(next.route, next.peer.address);
+    if (!to) return undefined;
+    const hop = {
+      peer: peer.id,
+      relay: next === path ? undefined : next.peer.id,
+      to,
+      isFromDataPort: next.route.kind === 'udp',
+      frameBytesMax: this.#messageBytesMax(path, route, mtuBytes) - FRAME_MESSAGE_HEADER_BYTES,
+    };
+    this.#hops.set(path, hop);
+    return hop;
   }
 
   #reportTraffic(path: Path, nowMs: number): void {
@@ -260,11 +322,15 @@ export class Carrier {
   }
 
   #sendUdp(envelope: Buffer, route: Route, advertised: string): boolean {
+    const to = this.#endpointOf(route, advertised);
+    return to !== undefined && this.#options.sendUdp(envelope, to, route.kind === 'udp');
+  }
+
+  /** `undefined` for this node's own endpoint: nodes behind different NATs may have the same address. */
+  #endpointOf(route: Route, advertised: string): Endpoint | undefined {
     const { address, port } = this.#finder.local;
     const to = route.kind === 'udp' ? route.endpoint : { address: advertised, port };
-    // Nodes behind different NATs may have the same address.
-    const isSelf = to.address === address && to.port === port;
-    return !isSelf && this.#options.sendUdp(envelope, to, route.kind === 'udp');
+    return to.address === address && to.port === port ? undefined : to;
   }
 
   /** Probes are expected to meet dead ends. */

@@ -18,6 +18,8 @@ const NAMES = [
 
 type Name = (typeof NAMES)[number];
 
+const INDEXES = Object.fromEntries(NAMES.map((name, i) => [name, i])) as Record<Name, number>;
+
 /** In memory that the packet thread writes and the main thread reads. */
 export class PathCounters {
   readonly memory: SharedArrayBuffer;
@@ -29,7 +31,7 @@ export class PathCounters {
   }
 
   add(name: Name, amount = 1): undefined {
-    const index = NAMES.indexOf(name);
+    const index = INDEXES[name];
     this.#values[index] = (this.#values[index] as number) + amount;
   }
 

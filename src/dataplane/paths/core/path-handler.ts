@@ -4,7 +4,10 @@ import {
   type PacketBatch,
   ROW_CONSUMED,
   ROW_FROM_ENVELOPE,
+  ROW_MESSAGE,
   ROW_NEEDS_CHECKSUM,
+  TO_PEER_FRAME,
+  TO_PEER_MESSAGE,
   TO_PORT,
   TO_VTEP_ENCRYPTED,
 } from '../../core/batch.js';
@@ -13,17 +16,30 @@ import { TokenBucket } from '../../core/token-bucket.js';
 import { emitTooBig, maySendTooBig, packetBytes, type TablesUpdate } from '../../overlay/index.js';
 import { ADDRESS_BYTES, formatAddress } from '../../wire/address.js';
 import { ENCRYPTION_OVERHEAD_BYTES } from '../../wire/encrypted.js';
-import { ETHERNET_TYPE_OFFSET, ETHERTYPE_IPV6 } from '../../wire/ethernet.js';
+import {
+  ETHERNET_HEADER_BYTES,
+  ETHERNET_TYPE_OFFSET,
+  ETHERTYPE_IPV6,
+} from '../../wire/ethernet.js';
 import { IPV6_MTU_MIN_BYTES } from '../../wire/ipv6.js';
 import { encodeVxlanHeader, VXLAN_HEADER_BYTES } from '../../wire/vxlan.js';
-import { ENVELOPE_MARKER, PORT_BIT_OFFSET } from '../wire/envelope.js';
-import type { Carrier, ReceivedFrame } from './carrier.js';
+import { ENVELOPE_HEADER_BYTES, ENVELOPE_MARKER, PORT_BIT_OFFSET } from '../wire/envelope.js';
+import {
+  type Endpoint,
+  FORWARD_HEADER_BYTES,
+  FRAME_MESSAGE_HEADER_BYTES,
+  readForwardTarget,
+  readFrameVni,
+} from '../wire/messages.js';
+import type { Carrier, Hop, ReceivedFrame } from './carrier.js';
 import type { PathCounters } from './counters.js';
 import { clampMss, findTcp } from './tcp-mss.js';
 
 const ICMP_PER_SECOND = 100;
 /** So many jumbo frames fit the scratch area of a batch. */
 const INJECTED_ROWS_MAX = 24;
+/** 2^32 divided by the golden ratio. */
+const FIBONACCI_HASH = 0x9e37_79b1;
 
 /** A peer to which not every frame can be sent as VXLAN. */
 export interface Detour {
@@ -35,9 +51,17 @@ export interface Detour {
   readonly innerMtuBytes: number;
 }
 
+/** A driver that builds and decrypts envelopes itself. It knows each peer by an index. */
+export interface EnvelopeOffload {
+  peerAt(index: number): string | undefined;
+  /** Makes the driver ready to use the hop. @returns The peer's index; -1 without keys. */
+  prepare(hop: Hop): number;
+}
+
 export interface PathHandlerOptions {
   readonly overlay: PacketHandler;
-  readonly carrier: Pick<Carrier, 'sendFrame' | 'receive' | 'addressOf'>;
+  readonly carrier: Omit<Carrier, 'step' | 'nextDeadlineMs' | 'save' | 'reports'>;
+  readonly offload: EnvelopeOffload | undefined;
   readonly io: Pick<PacketIo, 'finishOutput' | 'inject'>;
   readonly counters: PathCounters;
   readonly dataPort: number;
@@ -46,7 +70,8 @@ export interface PathHandlerOptions {
 
 /**
  * Stands between the driver and the overlay's packet core: turns envelopes into rows, and outputs for detours into
- * envelopes. Other packets cost one comparison and no allocation.
+ * envelopes. Other packets cost one comparison and no allocation. With an offload, neither do frames that fit one
+ * envelope allocate.
  */
 export class PathHandler implements PacketHandler {
   readonly #options: PathHandlerOptions;
@@ -55,6 +80,11 @@ export class PathHandler implements PacketHandler {
   readonly #detoursByVtep = new Map<number, Detour>();
   readonly #icmp = new TokenBucket(ICMP_PER_SECOND, ICMP_PER_SECOND, 0);
   #detoursByPeer: ReadonlyMap<string, Detour> = new Map();
+  /** Within a batch: the index of the peer that sent the last frame, and its VTEP. */
+  #lastSender = -1;
+  #lastVtep: number | undefined;
+  /** The time of the batch; -1 until it is needed. */
+  #batchMs = -1;
 
   constructor(options: PathHandlerOptions) {
     this.#options = options;
@@ -87,9 +117,12 @@ export class PathHandler implements PacketHandler {
   }
 
   ingress(batch: PacketBatch): void {
-    const { arena, rowOffset, rowLength, rowVtep } = batch;
+    const { arena, rowOffset, rowLength, rowVtep, rowFlags } = batch;
+    this.#lastSender = -1;
+    this.#batchMs = -1;
     for (let row = 0; row < batch.rowCount; row++)
-      if (
+      if (rowFlags[row] === ROW_MESSAGE) this.#readMessage(batch, row);
+      else if (
         arena[rowOffset[row] as number] === ENVELOPE_MARKER &&
         rowLength[row] !== 0 &&
         rowVtep[row] === NOT_ENCRYPTED
@@ -122,26 +155,83 @@ export class PathHandler implements PacketHandler {
 
   #openRow(batch: PacketBatch, row: number): void {
     const { carrier, now } = this.#options;
-    const { arena, view } = batch;
     const offset = batch.rowOffset[row] as number;
-    const sender = batch.rowSender[row] as number;
-    const source = () => ({
-      address: formatAddress(arena, sender),
-      port: view.getUint16(sender + ADDRESS_BYTES) | view.getUint16(offset + PORT_BIT_OFFSET),
-    });
-    const envelope = arena.subarray(offset, offset + (batch.rowLength[row] as number));
+    const envelope = batch.arena.subarray(offset, offset + (batch.rowLength[row] as number));
+    const source = () => readSource(batch, row, offset);
     this.#setRow(batch, row, carrier.receive(envelope, source, now()));
+  }
+
+  /** Handles a message that the driver has decrypted. Frames and relayed data stay where they are. */
+  #readMessage(batch: PacketBatch, row: number): void {
+    const { view } = batch;
+    const offset = batch.rowOffset[row] as number;
+    const length = batch.rowLength[row] as number;
+    batch.rowFlags[row] = ROW_CONSUMED;
+    const vni = readFrameVni(view, offset, length);
+    const target = batch.rowRelay[row] === -1 ? readForwardTarget(view, offset, length) : -1;
+    if (vni !== -1) this.#takeFrame(batch, row, vni);
+    else if (target !== -1 && target !== this.#options.carrier.ownTag)
+      this.#forward(batch, row, target);
+    else this.#passMessage(batch, row);
+  }
+
+  /** The VXLAN header takes the place of the message's header and of the end of the envelope's. */
+  #takeFrame(batch: PacketBatch, row: number, vni: number): undefined {
+    const { counters, offload } = this.#options;
+    const sender = batch.rowVtep[row] as number;
+    if (sender !== this.#lastSender) this.#lastVtep = this.#vtepOf(offload?.peerAt(sender) ?? '');
+    this.#lastSender = sender;
+    counters.add('framesReceived');
+    if (this.#lastVtep === undefined) return counters.add('noRouteDrops');
+    const growth = VXLAN_HEADER_BYTES - FRAME_MESSAGE_HEADER_BYTES;
+    const offset = (batch.rowOffset[row] as number) - growth;
+    encodeVxlanHeader(batch.view, offset, vni);
+    batch.rowOffset[row] = offset;
+    batch.rowLength[row] = (batch.rowLength[row] as number) + growth;
+    batch.rowVtep[row] = this.#lastVtep + 1;
+    batch.rowFlags[row] = ROW_FROM_ENVELOPE;
+  }
+
+  #forward(batch: PacketBatch, row: number, target: number): undefined {
+    const { carrier, counters, offload, now } = this.#options;
+    const length = batch.rowLength[row] as number;
+    if (this.#batchMs === -1) this.#batchMs = now();
+    const hop = carrier.hopOfForward(target, length - FORWARD_HEADER_BYTES, this.#batchMs);
+    if (hop === undefined) return;
+    const index = offload?.prepare(hop) ?? -1;
+    if (index === -1) return counters.add('noRouteDrops');
+    counters.add('envelopesEncrypted');
+    // A relay cannot see flows. One source port for each sender keeps them in order.
+    const hash = Math.imul(batch.rowVtep[row] as number, FIBONACCI_HASH) >>> 0;
+    batch.emitMessage(batch.rowOffset[row] as number, length, index, hash);
+  }
+
+  #passMessage(batch: PacketBatch, row: number): void {
+    const { carrier, offload, now } = this.#options;
+    const offset = batch.rowOffset[row] as number;
+    const bytes = Buffer.copyBytesFrom(batch.arena, offset, batch.rowLength[row] as number);
+    const peer = offload?.peerAt(batch.rowVtep[row] as number) ?? '';
+    const relay = batch.rowRelay[row] as number;
+    const from =
+      relay === -1
+        ? () => readSource(batch, row, offset - ENVELOPE_HEADER_BYTES)
+        : offload?.peerAt(relay);
+    this.#setRow(batch, row, carrier.receiveMessage(peer, bytes, from, now()));
+  }
+
+  #vtepOf(peer: string): number | undefined {
+    return this.#vtepsByAddress.get(
+      this.#detoursByPeer.get(peer)?.address ?? this.#options.carrier.addressOf(peer) ?? '',
+    );
   }
 
   /** Replaces a row by the frame's VXLAN datagram. */
   #setRow(batch: PacketBatch, row: number, frame: ReceivedFrame | undefined): undefined {
-    const { carrier, counters } = this.#options;
+    const { counters } = this.#options;
     batch.rowFlags[row] = ROW_CONSUMED;
     if (frame === undefined) return;
     const { peer, vni, body } = frame;
-    const vtep = this.#vtepsByAddress.get(
-      this.#detoursByPeer.get(peer)?.address ?? carrier.addressOf(peer) ?? '',
-    );
+    const vtep = this.#vtepOf(peer);
     if (vtep === undefined) return counters.add('noRouteDrops');
     const length = VXLAN_HEADER_BYTES + body.length;
     // A driver may write a header before the frame, so it goes to the end of the row.
@@ -161,15 +251,42 @@ export class PathHandler implements PacketHandler {
     if (this.#detoursByVtep.size === 0) return;
     let kept = 0;
     for (let out = 0; out < batch.outCount; out++) {
+      const kind = batch.outKind[out];
       const detour =
-        batch.outKind[out] === TO_PORT
+        kind === TO_PORT || kind === TO_PEER_MESSAGE
           ? undefined
           : this.#detoursByVtep.get(batch.outTarget[out] as number);
-      if (detour === undefined || (this.#fit(batch, out, detour) && detour.isVxlan))
+      if (
+        detour === undefined ||
+        (this.#fit(batch, out, detour) && detour.isVxlan) ||
+        this.#offload(batch, out, detour.peer)
+      )
         batch.moveOutput(out, kept++);
       else this.#send(batch, out, detour.peer);
     }
     batch.outCount = kept;
+  }
+
+  /** Leaves an output to the driver, if each of its segments fits one envelope. */
+  #offload(batch: PacketBatch, out: number, peer: string): boolean {
+    const { carrier, counters, offload, now } = this.#options;
+    const hop = offload && carrier.hopOfFrame(peer, now());
+    if (offload === undefined || hop === undefined) return false;
+    const row = batch.outRow[out] as number;
+    const length = batch.outLength[out] as number;
+    const bytes = segmentBytes(batch, out);
+    const frameBytes = ETHERNET_HEADER_BYTES + bytes;
+    const index = bytes === -1 || frameBytes > hop.frameBytesMax ? -1 : offload.prepare(hop);
+    if (index === -1) return false;
+    const frames =
+      frameBytes === length
+        ? 1
+        : 1 + Math.ceil((length - frameBytes) / (batch.rowGsoSize[row] as number));
+    counters.add('framesSent', frames);
+    counters.add('envelopesEncrypted', hop.relay === undefined ? frames : 2 * frames);
+    batch.outKind[out] = TO_PEER_FRAME;
+    batch.outTarget[out] = index;
+    return true;
   }
 
   #send(batch: PacketBatch, out: number, peer: string): void {
@@ -193,21 +310,14 @@ export class PathHandler implements PacketHandler {
     const isEncrypted = isVxlan && batch.outKind[out] === TO_VTEP_ENCRYPTED;
     const mtuBytes = innerMtuBytes - (isEncrypted ? ENCRYPTION_OVERHEAD_BYTES : 0);
     const etherType = view.getUint16(offset + ETHERNET_TYPE_OFFSET);
-    if (row === -1) return packetBytes(view, offset, end, etherType, GSO_NONE, 0) <= mtuBytes;
+    const bytes = segmentBytes(batch, out);
+    if (row === -1) return bytes <= mtuBytes;
     clampMss(
       view,
       offset,
       end,
       mtuBytes,
       ((batch.rowFlags[row] as number) & ROW_NEEDS_CHECKSUM) === 0,
-    );
-    const bytes = packetBytes(
-      view,
-      offset,
-      end,
-      etherType,
-      batch.rowGsoType[row] as number,
-      batch.rowGsoSize[row] as number,
     );
     const advisedBytes =
       etherType === ETHERTYPE_IPV6 ? Math.max(mtuBytes, IPV6_MTU_MIN_BYTES) : mtuBytes;
@@ -221,4 +331,32 @@ export class PathHandler implements PacketHandler {
       emitTooBig(batch, batch.rowPort[row] as number, offset, end, advisedBytes);
     return bytes <= mtuBytes;
   }
+}
+
+/** Size of the largest IP packet that an output is cut into; -1 for a malformed super-frame. */
+function segmentBytes(batch: PacketBatch, out: number): number {
+  const { view } = batch;
+  const row = batch.outRow[out] as number;
+  const offset = batch.outOffset[out] as number;
+  return packetBytes(
+    view,
+    offset,
+    offset + (batch.outLength[out] as number),
+    view.getUint16(offset + ETHERNET_TYPE_OFFSET),
+    row === -1 ? GSO_NONE : (batch.rowGsoType[row] as number),
+    row === -1 ? 0 : (batch.rowGsoSize[row] as number),
+  );
+}
+
+/** The source of the datagram that carried a row's envelope. */
+function readSource(
+  { arena, view, rowSender }: PacketBatch,
+  row: number,
+  envelope: number,
+): Endpoint {
+  const sender = rowSender[row] as number;
+  return {
+    address: formatAddress(arena, sender),
+    port: view.getUint16(sender + ADDRESS_BYTES) | view.getUint16(envelope + PORT_BIT_OFFSET),
+  };
 }

@@ -1,46 +1,37 @@
 import { createHash } from 'node:crypto';
 import { keyAgreement } from '../../../base/io/ed25519.js';
-import { type EncryptionKey, type ReplayMark, ReplayWindow } from '../../core/encryption.js';
+import type { ReplayMark } from '../../core/encryption.js';
 import {
-  type AeadKey,
   applyReplayMarks,
   deriveEncryptionKeys,
   type loadNative,
-  openAeadKey,
+  NativeKeys,
   type RingKey,
   readReplayMarks,
 } from '../../io/index.js';
 import type { EnvelopeCipher } from '../core/carrier.js';
 import {
-  AUTHENTICATED_OFFSET,
-  COUNTER_OFFSET,
+  ENVELOPE_HEADER_BYTES,
   ENVELOPE_MARKER,
   ENVELOPE_OVERHEAD_BYTES,
-  KEY_ID_OFFSET,
   NODE_TAG_BYTES,
-  PORT_BIT_OFFSET,
   SENDER_OFFSET,
 } from '../wire/envelope.js';
+import { messageOf, PortableKeys } from './portable-keys.js';
 
 const LABEL = 'shoal path 1';
 
-interface Key {
-  readonly id: number;
-  readonly key: EncryptionKey;
-  readonly aead: AeadKey;
-}
-
 interface Peer {
+  /** In the table of keys. */
+  readonly index: number;
   readonly tag: number;
   readonly publicKey: Uint8Array;
   /** Computed on first use. */
   pairSecret?: Buffer | undefined;
-  counter?: bigint;
+  /** Keys are derived on first use, and again after the ring has changed. */
+  hasKeys: boolean;
   /** Of an earlier process, until the keys are derived. */
   marks?: readonly ReplayMark[] | undefined;
-  /** Derived on first use, and again after the ring has changed. */
-  sending?: Key | undefined;
-  receiving: readonly (Key & { readonly window: ReplayWindow })[];
 }
 
 export interface PeerMarks {
@@ -54,37 +45,35 @@ export function nodeTag(id: string): number {
 
 /**
  * One key per pair of nodes, direction and key of the swarm's ring. It also depends on the private key of either node,
- * so that no relay can derive it. Nonces follow the rules of `DatagramCipher`.
+ * so that no relay can derive it.
  */
 export class RingCipher implements EnvelopeCipher {
+  readonly keys: NativeKeys | PortableKeys;
   readonly #self: string;
-  readonly #native: ReturnType<typeof loadNative>;
   readonly #agree: ReturnType<typeof keyAgreement>;
-  readonly #ownTag: number;
   readonly #peers = new Map<string, Peer>();
   readonly #idsByTag = new Map<number, string>();
+  readonly #idsByIndex: (string | undefined)[] = [];
   #ring: readonly RingKey[] = [];
-  #first = 0n;
-  #allowed = 0;
-  #used = 0;
 
   /** @param seed This node's private key. */
   constructor(self: string, seed: Uint8Array, native?: ReturnType<typeof loadNative>) {
+    const ownTag = encodeTag(nodeTag(self));
+    this.keys = native?.canEncrypt() ? new NativeKeys(native, ownTag) : new PortableKeys(ownTag);
     this.#agree = keyAgreement(seed);
-    this.#native = native;
     this.#self = self;
-    this.#ownTag = nodeTag(self);
   }
 
   /** As `PacketIo.allowNonces`. */
   allowNonces(first: bigint, count: number): void {
-    this.#first = first;
-    this.#allowed = count;
+    this.keys.allowNonces(first, count);
   }
 
   setRing(ring: readonly RingKey[]): void {
     this.#ring = ring;
-    for (const peer of this.#peers.values()) closeKeys(peer);
+    for (const peer of this.#peers.values()) peer.hasKeys = false;
+    // The driver does not pass through this class, and would go on using keys that have left the ring.
+    if (this.keys instanceof NativeKeys) this.keys.suspend();
   }
 
   addPeer(id: string, publicKey: Uint8Array): void {
@@ -92,29 +81,33 @@ export class RingCipher implements EnvelopeCipher {
     if (known !== undefined && Buffer.compare(known.publicKey, publicKey) === 0) return;
     this.removePeer(id);
     const tag = nodeTag(id);
-    this.#peers.set(id, { tag, publicKey, receiving: [] });
+    const free = this.#idsByIndex.indexOf(undefined);
+    const index = free === -1 ? this.#idsByIndex.length : free;
+    this.#peers.set(id, { index, tag, publicKey, hasKeys: false });
     this.#idsByTag.set(tag, id);
+    this.#idsByIndex[index] = id;
   }
 
   removePeer(id: string): void {
     const peer = this.#peers.get(id);
     if (peer === undefined) return;
-    closeKeys(peer);
+    this.keys.setKeys(peer.index, undefined);
+    this.#idsByIndex[peer.index] = undefined;
     this.#idsByTag.delete(peer.tag);
     this.#peers.delete(id);
   }
 
   replayMarks(): PeerMarks[] {
-    return Array.from(this.#peers, ([peer, { marks, receiving }]) => ({
+    return Array.from(this.#peers, ([peer, { marks, index }]) => ({
       peer,
-      marks: marks ?? readReplayMarks(receiving),
+      marks: marks ?? readReplayMarks(this.keys.receiveKeys(index)),
     }));
   }
 
   setReplayMarks(all: readonly PeerMarks[]): void {
     for (const { peer: id, marks } of all) {
       const peer = this.#peers.get(id);
-      if (peer?.sending !== undefined) applyReplayMarks(peer.receiving, marks);
+      if (peer?.hasKeys) applyReplayMarks(this.keys.receiveKeys(peer.index), marks);
       else if (peer !== undefined) peer.marks = marks;
     }
   }
@@ -127,62 +120,51 @@ export class RingCipher implements EnvelopeCipher {
     return this.#idsByTag.get(tag);
   }
 
+  peerAt(index: number): string | undefined {
+    return this.#idsByIndex[index];
+  }
+
+  /** Derives the peer's keys if necessary. @returns Its index in `keys`; -1 if it has none. */
+  prepare(id: string): number {
+    const peer = this.#peers.get(id);
+    return peer !== undefined && (peer.hasKeys || this.#derive(id, peer)) ? peer.index : -1;
+  }
+
   encrypt(id: string, message: Buffer): Buffer | undefined {
-    const peer = this.#withKeys(id);
-    if (peer?.sending === undefined || this.#used >= this.#allowed) return undefined;
-    const counter = peer.counter ?? this.#first + BigInt(this.#used);
-    peer.counter = counter + 1n;
-    this.#used += 1;
+    const index = this.prepare(id);
+    if (index === -1) return undefined;
     const envelope = Buffer.allocUnsafe(message.length + ENVELOPE_OVERHEAD_BYTES);
-    envelope[0] = ENVELOPE_MARKER;
-    envelope[KEY_ID_OFFSET] = peer.sending.id;
-    envelope.writeUInt16BE(0, PORT_BIT_OFFSET);
-    envelope.writeUIntBE(this.#ownTag, SENDER_OFFSET, NODE_TAG_BYTES);
-    envelope.writeBigUInt64BE(counter, COUNTER_OFFSET);
-    peer.sending.aead.encrypt(envelope.subarray(AUTHENTICATED_OFFSET), message);
-    return envelope;
+    envelope.set(message, ENVELOPE_HEADER_BYTES);
+    return this.keys.encrypt(index, envelope) ? envelope : undefined;
   }
 
   decrypt(envelope: Buffer): ReturnType<EnvelopeCipher['decrypt']> {
     if (envelope.length <= ENVELOPE_OVERHEAD_BYTES || envelope[0] !== ENVELOPE_MARKER)
       return undefined;
     const peer = this.peerOf(envelope.readUIntBE(SENDER_OFFSET, NODE_TAG_BYTES));
-    if (peer === undefined) return undefined;
-    const counter = envelope.readBigUInt64BE(COUNTER_OFFSET);
-    for (const key of this.#withKeys(peer)?.receiving ?? []) {
-      if (key.id !== envelope[KEY_ID_OFFSET]) continue;
-      const message = key.aead.decrypt(envelope.subarray(AUTHENTICATED_OFFSET));
-      if (message !== undefined && key.window.accept(counter)) return { peer, message };
-    }
-    return undefined;
+    const index = peer === undefined ? -1 : this.prepare(peer);
+    if (peer === undefined || index === -1) return undefined;
+    const copy = Buffer.from(envelope);
+    return this.keys.decrypt(index, copy) ? { peer, message: messageOf(copy) } : undefined;
   }
 
-  #withKeys(id: string): Peer | undefined {
-    const peer = this.#peers.get(id);
-    if (peer === undefined || peer.sending !== undefined) return peer;
+  #derive(id: string, peer: Peer): boolean {
     peer.pairSecret ??= this.#agree(peer.publicKey);
-    const { pairSecret } = peer;
-    if (pairSecret === undefined) return undefined;
+    const { pairSecret, index, marks } = peer;
+    if (pairSecret === undefined) return false;
     const ring = this.#ring.map(({ secret }) => ({ secret: Buffer.concat([secret, pairSecret]) }));
     const keys = deriveEncryptionKeys(ring, this.#self, id, LABEL);
-    if (keys === undefined) return undefined;
-    peer.sending = this.#open(keys.encrypt);
-    // Keys that stay keep their replay window.
-    peer.receiving = keys.decrypt.map((key) => {
-      const known = peer.receiving.find((old) => Buffer.compare(old.key.secret, key.secret) === 0);
-      return { ...this.#open(key), window: known?.window ?? new ReplayWindow() };
-    });
-    if (peer.marks !== undefined) applyReplayMarks(peer.receiving, peer.marks);
+    if (keys === undefined) return false;
+    this.keys.setKeys(index, keys, encodeTag(peer.tag));
+    if (marks !== undefined) applyReplayMarks(this.keys.receiveKeys(index), marks);
     peer.marks = undefined;
-    return peer;
-  }
-
-  #open(key: EncryptionKey): Key {
-    return { id: key.id & 0xff, key, aead: openAeadKey(key, this.#native) };
+    peer.hasKeys = true;
+    return true;
   }
 }
 
-function closeKeys(peer: Peer): void {
-  for (const key of [peer.sending, ...peer.receiving]) key?.aead.close();
-  peer.sending = undefined;
+function encodeTag(tag: number): Buffer {
+  const bytes = Buffer.alloc(NODE_TAG_BYTES);
+  bytes.writeUIntBE(tag, 0, NODE_TAG_BYTES);
+  return bytes;
 }

@@ -4,13 +4,20 @@ import { encodeFrame } from '../../../base/frames.js';
 import { nowMs } from '../../../base/io/driver.js';
 import { Prng } from '../../../base/prng.js';
 import type { PacketHandler, PacketIo } from '../../core/packet-io.js';
-import { loadNative, type RingKey, type VtepSource } from '../../io/index.js';
+import {
+  loadNative,
+  NativeKeys,
+  NativePacketIo,
+  type RingKey,
+  type VtepSource,
+} from '../../io/index.js';
 import { Carrier, type PathReport } from '../core/carrier.js';
 import { PathCounters } from '../core/counters.js';
 import type { PathInput, SavedRoutes } from '../core/path-finder.js';
 import { type Detour, PathHandler } from '../core/path-handler.js';
 import { ReportFilter } from '../core/report-filter.js';
 import { type PeerMarks, RingCipher } from './cipher.js';
+import { DriverHops } from './driver-hops.js';
 import { EnvelopeSockets } from './sockets.js';
 
 /** Envelopes for TCP that the main thread has not taken yet. */
@@ -54,6 +61,7 @@ export class PathPlane {
   readonly #handler: PathHandler;
   readonly #carrier: Carrier;
   readonly #sockets: EnvelopeSockets;
+  readonly #hops: DriverHops | undefined;
   readonly #counters: PathCounters;
   readonly #emit: (event: PathEvent) => void;
   /** By peer. */
@@ -77,6 +85,10 @@ export class PathPlane {
       config.seed,
       io.kind === 'native' ? loadNative() : undefined,
     );
+    if (io instanceof NativePacketIo && this.cipher.keys instanceof NativeKeys) {
+      io.carryEnvelopes(this.cipher.keys, dataPort);
+      this.#hops = new DriverHops(io, this.cipher);
+    }
     this.#sockets = new EnvelopeSockets(dataPort);
     const carrier = new Carrier({
       self,
@@ -89,7 +101,15 @@ export class PathPlane {
       sendTcp: (envelope, peer) => this.#queueTcp(envelope, peer),
       report: (path) => this.#report(path),
     });
-    const handler = new PathHandler({ overlay, carrier, io, counters, dataPort, now: nowMs });
+    const handler = new PathHandler({
+      overlay,
+      carrier,
+      io,
+      offload: this.#hops,
+      counters,
+      dataPort,
+      now: nowMs,
+    });
     this.#carrier = carrier;
     this.#handler = handler;
     this.handler = {
@@ -149,6 +169,7 @@ export class PathPlane {
 
   setSource(source: VtepSource): void {
     this.#sockets.setSource(source);
+    this.#hops?.setSource(source);
   }
 
   nextDeadlineMs(): number | undefined {

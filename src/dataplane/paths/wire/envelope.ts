@@ -16,7 +16,7 @@ export const SENDER_OFFSET = 4;
 export const COUNTER_OFFSET = 10;
 /** From here on the layout is that of an encrypted VXLAN datagram. */
 export const AUTHENTICATED_OFFSET = 6;
-const ENVELOPE_HEADER_BYTES = 18;
+export const ENVELOPE_HEADER_BYTES = 18;
 export const ENVELOPE_OVERHEAD_BYTES = ENVELOPE_HEADER_BYTES + 16;
 
 /** On the wire, a node is named by the start of the SHA-256 of its id. */

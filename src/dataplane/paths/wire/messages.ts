@@ -58,6 +58,8 @@ export const FRAGMENT_HEADER_BYTES = 7;
 export const FORWARD_HEADER_BYTES = 2 + NODE_TAG_BYTES;
 
 const KINDS = ['probe', 'answer', 'frame', 'fragment', 'forward'] as const;
+const KIND_FRAME = KINDS.indexOf('frame');
+const KIND_FORWARD = KINDS.indexOf('forward');
 const FLAG = { vxlan: 1, searching: 2, newRoute: 4, metered: 8 };
 
 /** @param paddedBytes Smallest size of a probe. */
@@ -95,6 +97,20 @@ export function decodeMessage(bytes: Buffer): Message | undefined {
   const kind = KINDS[reader.u8()];
   const message = kind && readFields(reader, kind);
   return reader.failed ? undefined : message;
+}
+
+/** Reads a message without allocating. @returns The VNI if it is a frame, otherwise -1. */
+export function readFrameVni(view: DataView, offset: number, length: number): number {
+  return length >= FRAME_MESSAGE_HEADER_BYTES && view.getUint8(offset) === KIND_FRAME
+    ? view.getUint32(offset) & 0xff_ffff
+    : -1;
+}
+
+/** Reads a message without allocating. @returns The target if it asks to forward data, otherwise -1. */
+export function readForwardTarget(view: DataView, offset: number, length: number): number {
+  return length >= FORWARD_HEADER_BYTES && view.getUint16(offset) === KIND_FORWARD << 8
+    ? view.getUint16(offset + 2) * 2 ** 32 + view.getUint32(offset + 4)
+    : -1;
 }
 
 function readFields(reader: ByteReader, kind: Message['kind']): Message {

@@ -1,0 +1,90 @@
+import {
+  type EncryptionKey,
+  type EncryptionKeys,
+  KEY_SALT_BYTES,
+  KEY_SECRET_BYTES,
+} from '../core/encryption.js';
+import type { KeysHandle, NativeBinding } from './native-binding.js';
+import type { WindowedKey } from './replay-marks.js';
+
+const KEY_ID_BYTES = 3;
+const NO_TAG = new Uint8Array(0);
+
+/**
+ * Keys with their nonce counters and replay windows, kept in the addon (native/packets/encryption.h). The driver and
+ * TypeScript both encrypt through this table, so each key has one counter.
+ */
+export class NativeKeys {
+  readonly handle: KeysHandle;
+  readonly #native: NativeBinding;
+  readonly #receiveKeys = new Map<number, readonly WindowedKey[]>();
+
+  /**
+   * @param ownTag This node's tag, for envelopes. Default: the table is for encrypted datagrams.
+   * @param mayUseVectors If false, OpenSSL encrypts on every processor.
+   */
+  constructor(native: NativeBinding, ownTag: Uint8Array = NO_TAG, mayUseVectors = true) {
+    this.#native = native;
+    this.handle = native.openKeys(ownTag, mayUseVectors ? 1 : 0);
+  }
+
+  /** As `PacketIo.allowNonces`. */
+  allowNonces(first: bigint, count: number): void {
+    this.#native.allowNonces(this.handle, first, BigInt(count));
+  }
+
+  /** Keys that stay keep their counter or replay window. @param tag The peer's, for envelopes. */
+  setKeys(index: number, keys: EncryptionKeys | undefined, tag: Uint8Array = NO_TAG): void {
+    const all = keys === undefined ? [] : [keys.encrypt, ...keys.decrypt];
+    this.#native.setKeys(this.handle, index, Buffer.concat(all.map(packKey)), tag);
+    if (keys === undefined) this.#receiveKeys.delete(index);
+    else
+      this.#receiveKeys.set(
+        index,
+        keys.decrypt.map((key, position) => ({ key, window: this.#window(index, position) })),
+      );
+  }
+
+  /** Uses no key until it is set again. */
+  suspend(): void {
+    this.#native.suspendKeys(this.handle);
+  }
+
+  receiveKeys(index: number): readonly WindowedKey[] {
+    return this.#receiveKeys.get(index) ?? [];
+  }
+
+  allReceiveKeys(): readonly WindowedKey[] {
+    return [...this.#receiveKeys.values()].flat();
+  }
+
+  /** Writes header and tag around the text, and encrypts it in place. @returns False without a key or nonce. */
+  encrypt(index: number, datagram: Uint8Array): boolean {
+    return this.#native.encrypt(this.handle, index, datagram);
+  }
+
+  /** Decrypts in place. @returns Whether the datagram is from this peer, unmodified and new. */
+  decrypt(index: number, datagram: Uint8Array): boolean {
+    return this.#native.decrypt(this.handle, datagram) === index;
+  }
+
+  #window(index: number, position: number): WindowedKey['window'] {
+    const native = this.#native;
+    const { handle } = this;
+    return {
+      get newest() {
+        return native.newestCounter(handle, index, position);
+      },
+      refuseUpTo: (counter) => native.refuseCounters(handle, index, position, counter),
+    };
+  }
+}
+
+/** As `EncryptionKey` in native/packets/cipher.h. */
+function packKey({ id, secret, salt }: EncryptionKey): Buffer {
+  const packed = Buffer.alloc(KEY_ID_BYTES + KEY_SECRET_BYTES + KEY_SALT_BYTES);
+  packed.writeUIntBE(id, 0, KEY_ID_BYTES);
+  packed.set(secret, KEY_ID_BYTES);
+  packed.set(salt, KEY_ID_BYTES + KEY_SECRET_BYTES);
+  return packed;
+}

@@ -1,0 +1,112 @@
+// Builds and decrypts the envelopes of dataplane/paths. JavaScript chooses their routes, and reads their messages.
+#include "driver.h"
+
+namespace shoal {
+namespace {
+
+/** `row_flags` of a batch. */
+constexpr uint8_t ROW_MESSAGE = 8;
+
+// The messages of paths/wire/messages.ts. That of a frame has its kind and the VNI; that for a relay has its kind, a
+// flag for probes, and the target.
+constexpr uint8_t KIND_FRAME = 2;
+constexpr uint8_t KIND_FORWARD = 4;
+constexpr uint32_t FORWARD_TARGET_AT = 2;
+constexpr uint32_t FORWARD_HEADER_BYTES = FORWARD_TARGET_AT + sizeof(NodeTag);
+constexpr uint32_t VNI_AT = 4;
+constexpr uint32_t VNI_BYTES = 3;
+
+}  // namespace
+
+void Driver::carry_envelopes(Encryption* keys, uint16_t data_port) {
+  envelope_keys_ = keys;
+  data_port_ = data_port;
+}
+
+void Driver::set_hop(int peer, const uint8_t address[16], const uint8_t source[16],
+                     uint16_t udp_port, bool is_from_data_port, int relay) {
+  if (peer < 0 || peer >= VTEPS_MAX || envelope_keys_ == nullptr) return;
+  if (static_cast<size_t>(peer) >= hops_.size()) hops_.resize(peer + 1);
+  Hop& hop = hops_[peer];
+  hop.address.set(address, source, udp_port);
+  hop.is_from_data_port = is_from_data_port;
+  hop.relay = relay;
+  const bool is_ipv6 = hop.address.is_ipv6();
+  if (is_from_data_port && receivers_[is_ipv6] && !data_port_queues_[is_ipv6])
+    data_port_queues_[is_ipv6] = open_data_port_sender(hop.address.address.ss_family, data_port_,
+                                                       *receivers_[is_ipv6], &stats_);
+}
+
+Driver::Destination Driver::find_hop(uint8_t kind, int peer, uint32_t hash) {
+  if (peer < 0 || static_cast<size_t>(peer) >= hops_.size() || !hops_[peer].address.is_known)
+    return {};
+  VtepAddress& address = hops_[peer].address;
+  return {kind, peer, &address,
+          hops_[peer].is_from_data_port ? data_port_queues_[address.is_ipv6()].get()
+                                        : queue_for(address, hash)};
+}
+
+/**
+ * @param plain Without a head, the body is a whole message.
+ * @returns The envelope's length; 0 without a key or counter.
+ */
+uint32_t Driver::write_envelope(int peer, const Pieces& plain, uint8_t* envelope) {
+  const int relay = hops_[peer].relay;
+  uint8_t* forward = envelope + ENVELOPE_HEADER_BYTES;
+  uint8_t* inner = relay < 0 ? envelope : forward + FORWARD_HEADER_BYTES;
+  uint8_t* at = inner + ENVELOPE_HEADER_BYTES;
+  if (plain.head_length > 0) {
+    *at++ = KIND_FRAME;
+    memcpy(at, plain.head + VNI_AT, VNI_BYTES);
+    memcpy(at + VNI_BYTES, plain.head + VXLAN_BYTES, plain.head_length - VXLAN_BYTES);
+    at += VNI_BYTES + plain.head_length - VXLAN_BYTES;
+  }
+  memcpy(at, plain.body, plain.body_length);
+  const uint32_t length = static_cast<uint32_t>(at - inner) + plain.body_length + TAG_BYTES;
+  if (!envelope_keys_->encrypt(peer, inner, length)) return 0;
+  if (relay < 0) return length;
+
+  const NodeTag target = envelope_keys_->tag_of(peer);
+  forward[0] = KIND_FORWARD;
+  forward[1] = 0;
+  memcpy(forward + FORWARD_TARGET_AT, &target, sizeof target);
+  const uint32_t outer_length = ENVELOPE_BYTES + FORWARD_HEADER_BYTES + length;
+  return envelope_keys_->encrypt(relay, envelope, outer_length) ? outer_length : 0;
+}
+
+/**
+ * Makes a row of an envelope's message, or of the message in the envelope that a relay forwarded in it.
+ *
+ * @returns False for other datagrams, and for an envelope that was not decrypted. JavaScript gets that one as it is,
+ *   because it derives keys on first use, and counts the drop otherwise.
+ */
+bool Driver::decrypt_envelope(int row, uint8_t* envelope, uint32_t length) {
+  if (envelope_keys_ == nullptr || length == 0 || envelope[0] != ENVELOPE_MARKER) return false;
+  int peer = envelope_keys_->decrypt(envelope, length);
+  if (peer < 0) return false;
+  uint8_t* message = envelope + ENVELOPE_HEADER_BYTES;
+  length -= ENVELOPE_BYTES;
+  int relay = -1;
+  if (length > FORWARD_HEADER_BYTES && message[0] == KIND_FORWARD && message[1] == 0 &&
+      memcmp(message + FORWARD_TARGET_AT, &envelope_keys_->own_tag(), sizeof(NodeTag)) == 0) {
+    const int sender =
+        envelope_keys_->decrypt(message + FORWARD_HEADER_BYTES, length - FORWARD_HEADER_BYTES);
+    if (sender >= 0) {
+      relay = peer;
+      peer = sender;
+      message += FORWARD_HEADER_BYTES + ENVELOPE_HEADER_BYTES;
+      length -= FORWARD_HEADER_BYTES + ENVELOPE_BYTES;
+    }
+  }
+  ingress_.row_offset[row] = static_cast<int32_t>(message - ingress_.arena);
+  ingress_.row_length[row] = static_cast<int32_t>(length);
+  ingress_.row_vtep[row] = peer;
+  ingress_.row_relay[row] = relay;
+  ingress_.row_flags[row] = ROW_MESSAGE;
+  ingress_.row_gso_type[row] = GSO_NONE;
+  ingress_.row_gso_size[row] = 0;
+  rows_[row] = Row{Offload{}, -1, 0};
+  return true;
+}
+
+}  // namespace shoal
