@@ -8,6 +8,7 @@ import { fileURLToPath } from 'node:url';
 
 export const BPF_FOLDER = fileURLToPath(new URL('../src/dataplane/kernel/bpf', import.meta.url));
 const FAULT_FOLDER = fileURLToPath(new URL('../src/fault/bpf', import.meta.url));
+const PATHS_FOLDER = fileURLToPath(new URL('../src/dataplane/paths/bpf', import.meta.url));
 const MODULE = '../wire/bytecode.ts';
 export const BYTECODE_FILE = join(BPF_FOLDER, MODULE);
 const FLAGS =
@@ -84,7 +85,7 @@ export function compileBytecode(folder = BPF_FOLDER) {
 
 /** @param {(text: string) => void} report */
 export function buildBytecode(report) {
-  for (const folder of [BPF_FOLDER, FAULT_FOLDER]) {
+  for (const folder of [BPF_FOLDER, FAULT_FOLDER, PATHS_FOLDER]) {
     const file = join(folder, MODULE);
     if (existsSync(file) && readFileSync(file, 'utf8').includes(sourceHash(folder))) continue;
     if (clangVersion() === undefined) {

@@ -90,6 +90,9 @@ function mayImport(from: Location, to: Location): boolean {
     if (from.subsystem === 'dataplane/host') return to.subsystem === 'dataplane/io';
     if (to.subsystem === 'dataplane/host') return from.subsystem === 'dataplane/kernel';
   }
+  // The paths use the kernel path's eBPF loader.
+  if (from.subsystem === 'dataplane/paths' && to.subsystem === 'dataplane/kernel')
+    return from.layer === 'io' && to.layer === 'index';
   // The fault injector uses the data plane's system calls and eBPF loader.
   if (from.subsystem === 'fault' && from.layer === 'io' && to.layer === 'index')
     return to.subsystem === 'dataplane/io' || to.subsystem === 'dataplane/kernel';

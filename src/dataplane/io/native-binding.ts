@@ -46,14 +46,15 @@ export interface NativeBinding extends ProxyBinding {
   /** @param addresses The VTEP's, then the source or `::`. Each has 16 bytes, IPv4 as `::ffff:a.b.c.d`. */
   setVtep(handle: NativeHandle, index: number, addresses: Uint8Array, udpPort: number): void;
   removeVtep(handle: NativeHandle, index: number): void;
-  carryEnvelopes(handle: NativeHandle, keys: KeysHandle, dataPort: number): void;
-  /** @param addresses As for `setVtep`. @param relay Index of the peer at that address if it is a relay, otherwise -1. */
+  carryEnvelopes(handle: NativeHandle, keys: KeysHandle): void;
+  addSender(handle: NativeHandle, fd: number, rawPort: number): number;
+  /** @param addresses As for `setVtep`. The others are those of `NativeHop`, with -1 for none. */
   setHop(
     handle: NativeHandle,
     peer: number,
     addresses: Uint8Array,
     udpPort: number,
-    isFromDataPort: 0 | 1,
+    sender: number,
     relay: number,
   ): void;
   /** Whether the addon can use the OpenSSL of this process. */

@@ -31,7 +31,8 @@ export interface NativeHop {
   readonly udpPort: number;
   /** As for `setVtep`. */
   readonly source: string | undefined;
-  readonly isFromDataPort: boolean;
+  /** A result of `addSender`; `undefined`: the sockets that send VXLAN. */
+  readonly sender: number | undefined;
   /** Index of the peer at that address if it is a relay, otherwise -1. */
   readonly relay: number;
 }
@@ -156,14 +157,23 @@ export class NativePacketIo implements PacketIo {
   }
 
   /** From now on, envelopes that `keys` decrypt become rows with `ROW_MESSAGE`, and outputs may go to their peers. */
-  carryEnvelopes(keys: NativeKeys, dataPort: number): void {
-    this.#native.carryEnvelopes(this.#handle, keys.handle, dataPort);
+  carryEnvelopes(keys: NativeKeys): void {
+    this.#native.carryEnvelopes(this.#handle, keys.handle);
+  }
+
+  /**
+   * Adds a duplicate of a socket, for hops.
+   *
+   * @param rawPort For a raw socket: the source port of its datagrams.
+   * @returns Its number; -1 on failure.
+   */
+  addSender(fd: number, rawPort = 0): number {
+    return this.#native.addSender(this.#handle, fd, rawPort);
   }
 
   /** Sets where the envelopes for a peer are sent. The handler may call it. */
-  setHop(peer: number, { address, udpPort, source, isFromDataPort, relay }: NativeHop): void {
-    const addresses = packAddresses(address, source);
-    this.#native.setHop(this.#handle, peer, addresses, udpPort, isFromDataPort ? 1 : 0, relay);
+  setHop(peer: number, { address, udpPort, source, sender = -1, relay }: NativeHop): void {
+    this.#native.setHop(this.#handle, peer, packAddresses(address, source), udpPort, sender, relay);
   }
 
   finishOutput(batch: PacketBatch, out: number): readonly Buffer[] {

@@ -194,8 +194,13 @@ DRIVER_FUNCTION(remove_vtep) {
 DRIVER_FUNCTION(carry_envelopes) {
   Encryption* keys = keep_keys(env, handle_of(env, args.values[0]), args.values[1]);
   if (keys == nullptr) return fail(env, "EINVAL", "invalid keys");
-  driver->carry_envelopes(keys, static_cast<uint16_t>(integer32(env, args.values[2])));
+  driver->carry_envelopes(keys);
   return nullptr;
+}
+
+DRIVER_FUNCTION(add_sender) {
+  const auto raw_port = static_cast<uint16_t>(integer32(env, args.values[2]));
+  return integer_value(env, driver->add_sender(integer32(env, args.values[1]), raw_port));
 }
 
 DRIVER_FUNCTION(set_hop) {
@@ -203,7 +208,7 @@ DRIVER_FUNCTION(set_hop) {
   if (addresses.length != 32) return fail(env, "EINVAL", "two addresses must have 32 bytes");
   driver->set_hop(integer32(env, args.values[1]), addresses.data, addresses.data + 16,
                   static_cast<uint16_t>(integer32(env, args.values[3])),
-                  integer32(env, args.values[4]) != 0, integer32(env, args.values[5]));
+                  integer32(env, args.values[4]), integer32(env, args.values[5]));
   return nullptr;
 }
 
@@ -365,6 +370,7 @@ NAPI_MODULE_INIT() {
       {"setVtep", set_vtep},
       {"removeVtep", remove_vtep},
       {"carryEnvelopes", carry_envelopes},
+      {"addSender", add_sender},
       {"setHop", set_hop},
       {"raisePriority", raise_priority},
       {"wait", wait},

@@ -38,6 +38,7 @@ const MAPS_MAX = 64;
 /** BPF_PSEUDO_MAP_FD as source register. */
 const LOADS_MAP = 0x10;
 const BPF_TCX_EGRESS = 47;
+const BPF_F_BEFORE = 8;
 
 /** A 32-bit number, an object name, or a pointer. */
 type Attribute = number | string | Buffer | null;
@@ -225,9 +226,13 @@ export function attachSocketLookup(program: number, netns: number): number {
   return bpf('LINK_CREATE', program, netns, BPF_SK_LOOKUP);
 }
 
-/** @returns A descriptor; closing it detaches the program. @throws SysError `EINVAL` before Linux 6.6. */
-export function attachEgress(program: number, linkIndex: number): number {
-  return bpf('LINK_CREATE', program, linkIndex, BPF_TCX_EGRESS);
+/**
+ * @param isFirst The program runs before those that the link has, not after them.
+ * @returns A descriptor; closing it detaches the program.
+ * @throws SysError `EINVAL` before Linux 6.6.
+ */
+export function attachEgress(program: number, linkIndex: number, isFirst = false): number {
+  return bpf('LINK_CREATE', program, linkIndex, BPF_TCX_EGRESS, isFirst ? BPF_F_BEFORE : 0);
 }
 
 /** Runs a tc program on a frame, as if from loopback. Nothing is sent. @param context A `struct __sk_buff`. */

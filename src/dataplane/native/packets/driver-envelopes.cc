@@ -1,4 +1,6 @@
 // Builds and decrypts the envelopes of dataplane/paths. JavaScript chooses their routes, and reads their messages.
+#include <fcntl.h>
+
 #include "driver.h"
 
 namespace shoal {
@@ -18,32 +20,29 @@ constexpr uint32_t VNI_BYTES = 3;
 
 }  // namespace
 
-void Driver::carry_envelopes(Encryption* keys, uint16_t data_port) {
-  envelope_keys_ = keys;
-  data_port_ = data_port;
+int Driver::add_sender(int fd, uint16_t raw_port) {
+  const int duplicate = fcntl(fd, F_DUPFD_CLOEXEC, 0);
+  if (duplicate < 0) return -1;
+  added_queues_.push_back(std::make_unique<SendQueue>(duplicate, &stats_, raw_port));
+  return static_cast<int>(added_queues_.size()) - 1;
 }
 
 void Driver::set_hop(int peer, const uint8_t address[16], const uint8_t source[16],
-                     uint16_t udp_port, bool is_from_data_port, int relay) {
+                     uint16_t udp_port, int sender, int relay) {
   if (peer < 0 || peer >= VTEPS_MAX || envelope_keys_ == nullptr) return;
   if (static_cast<size_t>(peer) >= hops_.size()) hops_.resize(peer + 1);
   Hop& hop = hops_[peer];
   hop.address.set(address, source, udp_port);
-  hop.is_from_data_port = is_from_data_port;
+  hop.queue =
+      static_cast<size_t>(sender) < added_queues_.size() ? added_queues_[sender].get() : nullptr;
   hop.relay = relay;
-  const bool is_ipv6 = hop.address.is_ipv6();
-  if (is_from_data_port && receivers_[is_ipv6] && !data_port_queues_[is_ipv6])
-    data_port_queues_[is_ipv6] = open_data_port_sender(hop.address.address.ss_family, data_port_,
-                                                       *receivers_[is_ipv6], &stats_);
 }
 
 Driver::Destination Driver::find_hop(uint8_t kind, int peer, uint32_t hash) {
   if (peer < 0 || static_cast<size_t>(peer) >= hops_.size() || !hops_[peer].address.is_known)
     return {};
-  VtepAddress& address = hops_[peer].address;
-  return {kind, peer, &address,
-          hops_[peer].is_from_data_port ? data_port_queues_[address.is_ipv6()].get()
-                                        : queue_for(address, hash)};
+  Hop& hop = hops_[peer];
+  return {kind, peer, &hop.address, hop.queue ? hop.queue : queue_for(hop.address, hash)};
 }
 
 /**

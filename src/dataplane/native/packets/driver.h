@@ -74,10 +74,17 @@ class Driver final : FrameSink {
   void set_vtep(int index, const uint8_t address[16], const uint8_t source[16], uint16_t udp_port);
   void remove_vtep(int index);
   /** From now on the driver decrypts and builds envelopes. @param keys They must outlive the driver. */
-  void carry_envelopes(Encryption* keys, uint16_t data_port);
-  /** Sets where envelopes for a peer are sent. @param relay The peer at that address, if it is a relay; otherwise -1. */
+  void carry_envelopes(Encryption* keys) { envelope_keys_ = keys; }
+  /** Adds a duplicate of a socket, as for `SendQueue`. @returns Its number; -1 on failure. */
+  int add_sender(int fd, uint16_t raw_port);
+  /**
+   * Sets where envelopes for a peer are sent.
+   *
+   * @param sender A result of `add_sender`; -1: the sockets that send VXLAN.
+   * @param relay The peer at that address, if it is a relay; otherwise -1.
+   */
   void set_hop(int peer, const uint8_t address[16], const uint8_t source[16], uint16_t udp_port,
-               bool is_from_data_port, int relay);
+               int sender, int relay);
 
   /** Schedules the calling thread, which runs the driver from now on, ahead of applications. */
   void raise_priority();
@@ -118,7 +125,8 @@ class Driver final : FrameSink {
   /** The next node on the way of envelopes to a peer. */
   struct Hop {
     VtepAddress address;
-    bool is_from_data_port;
+    /** Null: the sockets that send VXLAN. */
+    SendQueue* queue;
     int relay;
   };
 
@@ -179,7 +187,6 @@ class Driver final : FrameSink {
   Encryption* encryption_;
   /** Null until `carry_envelopes`. */
   Encryption* envelope_keys_ = nullptr;
-  uint16_t data_port_ = 0;
   /** By peer. */
   std::vector<Hop> hops_;
   /** Per row of the current batch. */
@@ -197,7 +204,7 @@ class Driver final : FrameSink {
   uint32_t train_offset_ = 0;
 
   std::vector<std::unique_ptr<SendQueue>> queues_[2];
-  std::unique_ptr<SendQueue> data_port_queues_[2];
+  std::vector<std::unique_ptr<SendQueue>> added_queues_;
   std::vector<SendQueue*> busy_queues_;
   /** Memory of queued datagrams, free again after `drain_queues`. */
   std::vector<uint8_t> header_blocks_;

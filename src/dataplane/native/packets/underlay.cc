@@ -1,6 +1,5 @@
 #include "underlay.h"
 
-#include <fcntl.h>
 #include <linux/filter.h>
 #include <linux/sock_diag.h>
 #include <linux/udp.h>
@@ -89,13 +88,6 @@ void set_addresses(msghdr* header, VtepAddress* vtep, uint8_t* controls) {
   }
 }
 
-/** For a socket that is never read, so that datagrams do not fill its buffer. */
-void drop_input(int fd) {
-  sock_filter drop_all = BPF_STMT(BPF_RET | BPF_K, 0);
-  const sock_fprog filter{1, &drop_all};
-  setsockopt(fd, SOL_SOCKET, SO_ATTACH_FILTER, &filter, sizeof filter);
-}
-
 /** Both families have the port at the same offset. */
 in_port_t& port_in(sockaddr_storage* address) {
   return reinterpret_cast<sockaddr_in*>(address)->sin_port;
@@ -147,32 +139,12 @@ std::unique_ptr<SendQueue> open_sender(int family, Stats* stats) {
   set_buffer(fd, SO_SNDBUFFORCE, SO_SNDBUF, SEND_BUFFER_BYTES);
   // RFC 7348 recommends a zero outer checksum over IPv4 (SO_NO_CHECK). It is computed nevertheless: without it,
   // UDP_SEGMENT fails (EINVAL) and the receiver's GRO does not join the datagrams.
-  drop_input(fd);
+  // The socket is never read: the filter keeps datagrams sent to its port from filling its buffer.
+  sock_filter drop_all = BPF_STMT(BPF_RET | BPF_K, 0);
+  const sock_fprog filter{1, &drop_all};
+  setsockopt(fd, SOL_SOCKET, SO_ATTACH_FILTER, &filter, sizeof filter);
   if (bind_to_any(fd, family, 0) != 0) return failed<SendQueue>(fd);
   return std::make_unique<SendQueue>(fd, stats);
-}
-
-std::unique_ptr<SendQueue> open_data_port_sender(int family, uint16_t data_port,
-                                                 const Receiver& receiver, Stats* stats) {
-  sockaddr_storage bound{};
-  socklen_t length = sizeof bound;
-  getsockname(receiver.fd(), reinterpret_cast<sockaddr*>(&bound), &length);
-  const bool is_raw = port_in(&bound) != htons(data_port);
-  const int fd = is_raw ? socket(family, SOCK_RAW | SOCK_NONBLOCK | SOCK_CLOEXEC, IPPROTO_UDP)
-                        : fcntl(receiver.fd(), F_DUPFD_CLOEXEC, 0);
-  if (fd < 0) return nullptr;
-  set_buffer(fd, SO_SNDBUFFORCE, SO_SNDBUF, SEND_BUFFER_BYTES);
-  // As the probes that measured the path: with DF, whatever path MTU the kernel has learned.
-  if (family == AF_INET6) {
-    set_option(fd, IPPROTO_IPV6, IPV6_MTU_DISCOVER, IPV6_PMTUDISC_PROBE);
-    if (is_raw) set_option(fd, IPPROTO_IPV6, IPV6_CHECKSUM, UDP_CHECKSUM_AT);
-  } else {
-    set_option(fd, IPPROTO_IP, IP_MTU_DISCOVER, IP_PMTUDISC_PROBE);
-  }
-  // A socket that the portable driver opened sends no checksums, which UDP_SEGMENT requires.
-  set_option(fd, SOL_SOCKET, SO_NO_CHECK, 0);
-  if (is_raw) drop_input(fd);
-  return std::make_unique<SendQueue>(fd, stats, is_raw ? data_port : 0);
 }
 
 SendQueue::SendQueue(int fd, Stats* stats, uint16_t raw_port)

@@ -139,11 +139,5 @@ class Receiver {
 std::unique_ptr<Receiver> open_receiver(int family, const UnderlayConfig& config, Stats* stats);
 /** Binds to an ephemeral port. @returns nullptr with `errno` set on failure. */
 std::unique_ptr<SendQueue> open_sender(int family, Stats* stats);
-/**
- * Sends from the data port, as envelopes through NAT must: by the receiving socket if that holds the port, otherwise
- * by a raw socket. @returns nullptr on failure.
- */
-std::unique_ptr<SendQueue> open_data_port_sender(int family, uint16_t data_port,
-                                                 const Receiver& receiver, Stats* stats);
 
 }  // namespace shoal

@@ -54,8 +54,8 @@ export interface Detour {
 /** A driver that builds and decrypts envelopes itself. It knows each peer by an index. */
 export interface EnvelopeOffload {
   peerAt(index: number): string | undefined;
-  /** Makes the driver ready to use the hop. @returns The peer's index; -1 without keys. */
-  prepare(hop: Hop): number;
+  /** Makes the driver ready to use the hop. @returns The peer's index; -1 without keys or a socket. */
+  prepare(hop: Hop, nowMs: number): number;
 }
 
 export interface PathHandlerOptions {
@@ -198,7 +198,7 @@ export class PathHandler implements PacketHandler {
     if (this.#batchMs === -1) this.#batchMs = now();
     const hop = carrier.hopOfForward(target, length - FORWARD_HEADER_BYTES, this.#batchMs);
     if (hop === undefined) return;
-    const index = offload?.prepare(hop) ?? -1;
+    const index = offload?.prepare(hop, this.#batchMs) ?? -1;
     if (index === -1) return counters.add('noRouteDrops');
     counters.add('envelopesEncrypted');
     // A relay cannot see flows. One source port for each sender keeps them in order.
@@ -270,13 +270,14 @@ export class PathHandler implements PacketHandler {
   /** Leaves an output to the driver, if each of its segments fits one envelope. */
   #offload(batch: PacketBatch, out: number, peer: string): boolean {
     const { carrier, counters, offload, now } = this.#options;
-    const hop = offload && carrier.hopOfFrame(peer, now());
+    const nowMs = now();
+    const hop = offload && carrier.hopOfFrame(peer, nowMs);
     if (offload === undefined || hop === undefined) return false;
     const row = batch.outRow[out] as number;
     const length = batch.outLength[out] as number;
     const bytes = segmentBytes(batch, out);
     const frameBytes = ETHERNET_HEADER_BYTES + bytes;
-    const index = bytes === -1 || frameBytes > hop.frameBytesMax ? -1 : offload.prepare(hop);
+    const index = bytes === -1 || frameBytes > hop.frameBytesMax ? -1 : offload.prepare(hop, nowMs);
     if (index === -1) return false;
     const frames =
       frameBytes === length

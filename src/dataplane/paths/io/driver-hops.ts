@@ -1,19 +1,46 @@
-import { chooseSource, type NativePacketIo, NO_SOURCE, type VtepSource } from '../../io/index.js';
+import { closeSync } from 'node:fs';
+import { entryOf } from '../../../base/collections.js';
+import {
+  boundPort,
+  chooseSource,
+  type NativePacketIo,
+  NO_SOURCE,
+  type VtepSource,
+} from '../../io/index.js';
 import type { Hop } from '../core/carrier.js';
 import type { EnvelopeOffload } from '../core/path-handler.js';
+import type { Endpoint } from '../wire/messages.js';
 import type { RingCipher } from './cipher.js';
+import { PortRewriter } from './port-rewriter.js';
+import { type Family, familyOf, openEnvelopeSocket, SOCK_RAW, setSendOptions } from './sockets.js';
 
-/** Passes the carrier's hops to the native driver, each when a frame first takes it. */
+/** How long a choice of the socket holds. The carrier makes new hops at least every second while frames flow. */
+const CHOICE_MS = 1000;
+
+interface Passed {
+  readonly hop: Hop;
+  readonly sender: number | undefined;
+  readonly chosenMs: number;
+}
+
+/** Passes the carrier's hops to the native driver, each when a frame first takes it, and chooses their sockets. */
 export class DriverHops implements EnvelopeOffload {
   readonly #io: NativePacketIo;
   readonly #cipher: RingCipher;
+  readonly #dataPort: number;
+  readonly #rewriter: PortRewriter;
   /** By the peer's index. */
-  readonly #passed = new Map<number, Hop>();
+  readonly #passed = new Map<number, Passed>();
+  /** The driver's numbers of the UDP sockets, by descriptor, and of the raw sockets. */
+  readonly #senders = new Map<number, number>();
+  readonly #rawSenders = new Map<Family, number>();
   #source = NO_SOURCE;
 
-  constructor(io: NativePacketIo, cipher: RingCipher) {
+  constructor(io: NativePacketIo, cipher: RingCipher, dataPort: number) {
     this.#io = io;
     this.#cipher = cipher;
+    this.#dataPort = dataPort;
+    this.#rewriter = new PortRewriter(dataPort);
   }
 
   setSource(source: VtepSource): void {
@@ -25,21 +52,61 @@ export class DriverHops implements EnvelopeOffload {
     return this.#cipher.peerAt(index);
   }
 
-  prepare(hop: Hop): number {
+  prepare(hop: Hop, nowMs: number): number {
     const index = this.#cipher.prepare(hop.peer);
     const relay = hop.relay === undefined ? -1 : this.#cipher.prepare(hop.relay);
     if (index === -1 || (relay === -1 && hop.relay !== undefined)) return -1;
-    if (this.#passed.get(index) === hop) return index;
-    const { to, isFromDataPort } = hop;
-    const source = isFromDataPort ? undefined : chooseSource(this.#source, to.address);
-    this.#io.setHop(index, {
-      address: to.address,
-      udpPort: to.port,
-      source,
-      isFromDataPort,
-      relay,
-    });
-    this.#passed.set(index, hop);
-    return index;
+    const known = this.#passed.get(index);
+    const { sender } = known?.hop === hop ? known : this.#pass(index, relay, hop, nowMs);
+    return sender === -1 ? -1 : index;
   }
+
+  close(): void {
+    this.#rewriter.close();
+  }
+
+  #pass(index: number, relay: number, hop: Hop, nowMs: number): Passed {
+    const { to, isFromDataPort } = hop;
+    const known = this.#passed.get(index);
+    const passed =
+      known !== undefined && isSameWay(known.hop, hop) && nowMs - known.chosenMs < CHOICE_MS
+        ? { ...known, hop }
+        : { hop, sender: isFromDataPort ? this.#senderTo(to, nowMs) : undefined, chosenMs: nowMs };
+    const source = isFromDataPort ? undefined : chooseSource(this.#source, to.address);
+    const { sender } = passed;
+    this.#io.setHop(index, { address: to.address, udpPort: to.port, source, sender, relay });
+    this.#passed.set(index, passed);
+    return passed;
+  }
+
+  /** The fastest socket that sends from the data port; -1 if there is none. */
+  #senderTo(to: Endpoint, nowMs: number): number {
+    const family = familyOf(to.address);
+    const receiver = this.#io.receiverFds[family.index];
+    const fd =
+      receiver !== undefined && boundPort(receiver) === this.#dataPort
+        ? receiver
+        : this.#rewriter.socketTo(to, nowMs);
+    if (fd === undefined) return entryOf(this.#rawSenders, family, () => this.#addRaw(family));
+    return entryOf(this.#senders, fd, () => {
+      setSendOptions(fd, family);
+      return this.#io.addSender(fd);
+    });
+  }
+
+  #addRaw(family: Family): number {
+    const fd = openEnvelopeSocket(family, SOCK_RAW);
+    if (fd === -1) return -1;
+    const sender = this.#io.addSender(fd, this.#dataPort);
+    closeSync(fd);
+    return sender;
+  }
+}
+
+function isSameWay(a: Hop, b: Hop): boolean {
+  return (
+    a.isFromDataPort === b.isFromDataPort &&
+    a.to.address === b.to.address &&
+    a.to.port === b.to.port
+  );
 }

@@ -86,8 +86,8 @@ export class PathPlane {
       io.kind === 'native' ? loadNative() : undefined,
     );
     if (io instanceof NativePacketIo && this.cipher.keys instanceof NativeKeys) {
-      io.carryEnvelopes(this.cipher.keys, dataPort);
-      this.#hops = new DriverHops(io, this.cipher);
+      io.carryEnvelopes(this.cipher.keys);
+      this.#hops = new DriverHops(io, this.cipher, dataPort);
     }
     this.#sockets = new EnvelopeSockets(dataPort);
     const carrier = new Carrier({
@@ -185,6 +185,7 @@ export class PathPlane {
 
   close(): void {
     this.#sockets.close();
+    this.#hops?.close();
     this.cipher.setRing([]);
   }
 

@@ -13,14 +13,15 @@ import { PROTOCOL_UDP } from '../../wire/ipv4.js';
 import { UDP_CHECKSUM_OFFSET, UDP_HEADER_BYTES } from '../../wire/udp.js';
 import type { Endpoint } from '../wire/messages.js';
 
-const SOCK_DGRAM = 2;
-const SOCK_RAW = 3;
+export const SOCK_DGRAM = 2;
+export const SOCK_RAW = 3;
 const SOCK_NONBLOCK_CLOEXEC = 0o4000 | 0o2000000;
 const SOL_SOCKET = 1;
+const SO_NO_CHECK = 11;
 const SO_ATTACH_FILTER = 26;
 const SO_SNDBUFFORCE = 32;
-const IPV4 = { domain: 2, level: 0, mtuDiscover: 10 };
-const IPV6 = { domain: 10, level: 41, mtuDiscover: 23 };
+const IPV4 = { index: 0, domain: 2, level: 0, mtuDiscover: 10, any: '0.0.0.0' };
+const IPV6 = { index: 1, domain: 10, level: 41, mtuDiscover: 23, any: '::' };
 const IPV6_CHECKSUM = 7;
 /** Sets DF, never fragments, and ignores the path MTU that the kernel has learned: ip(7). */
 const PMTUDISC_PROBE = 3;
@@ -29,8 +30,12 @@ const BPF_RET_K = 6;
 const ADDRESSES_MAX = 4096;
 const UDP_BYTES_MAX = 0xffff;
 
+export type Family = typeof IPV4;
+
+export const familyOf = (address: string): Family => (address.includes(':') ? IPV6 : IPV4);
+
 /**
- * Sends envelopes; the packet driver receives them. Those from the data port need a raw socket, because on the kernel
+ * Sends the envelopes that TypeScript builds; the packet driver receives them. Those from the data port need a raw socket, because on the kernel
  * path the vxlan device holds that port. Each socket is opened on first use.
  *
  * The others are probes of VXLAN, and have its source address. Envelopes from the data port keep that of the route, and
@@ -56,7 +61,7 @@ export class EnvelopeSockets {
   /** @returns Whether the kernel took the datagram. */
   send(envelope: Buffer, { address, port }: Endpoint, isFromDataPort: boolean): boolean {
     const fd = this.#socket(
-      address.includes(':') ? IPV6 : IPV4,
+      familyOf(address),
       isFromDataPort ? SOCK_RAW : SOCK_DGRAM,
       isFromDataPort ? undefined : chooseSource(this.#source, address),
     );
@@ -82,26 +87,39 @@ export class EnvelopeSockets {
   }
 
   /** -1 without the address, its family or CAP_NET_RAW; routes that need neither still work. */
-  #socket(family: typeof IPV4, type: number, source: string | undefined): number {
+  #socket(family: Family, type: number, source: string | undefined): number {
     const key = family.domain * 8 + type * 2 + Number(source !== undefined);
     const known = this.#fds.get(key);
     if (known !== undefined) return known;
-    const c = calls();
-    const fd: number = c.socket(family.domain, type | SOCK_NONBLOCK_CLOEXEC, PROTOCOL_UDP);
-    if (fd === -1) return fd;
-    const local = source === undefined ? undefined : encodeSocketAddress(source, 0);
-    if (local !== undefined && c.bind(fd, local, local.length) !== 0) {
-      closeSync(fd);
-      return -1;
-    }
-    this.#fds.set(key, fd);
-    c.setsockopt(fd, family.level, family.mtuDiscover, int32(PMTUDISC_PROBE), 4);
-    c.setsockopt(fd, SOL_SOCKET, SO_SNDBUFFORCE, int32(SEND_BUFFER_BYTES), 4);
-    if (family === IPV6 && type === SOCK_RAW)
-      c.setsockopt(fd, family.level, IPV6_CHECKSUM, int32(UDP_CHECKSUM_OFFSET), 4);
-    dropInput(fd);
+    const fd = openEnvelopeSocket(family, type, source);
+    if (fd !== -1) this.#fds.set(key, fd);
     return fd;
   }
+}
+
+/** Opens a socket that only sends. @param source It is bound to this address. @returns -1 on failure. */
+export function openEnvelopeSocket(family: Family, type: number, source?: string): number {
+  const c = calls();
+  const fd: number = c.socket(family.domain, type | SOCK_NONBLOCK_CLOEXEC, PROTOCOL_UDP);
+  if (fd === -1) return fd;
+  const local = source === undefined ? undefined : encodeSocketAddress(source, 0);
+  if (local !== undefined && c.bind(fd, local, local.length) !== 0) {
+    closeSync(fd);
+    return -1;
+  }
+  setSendOptions(fd, family);
+  if (family === IPV6 && type === SOCK_RAW)
+    c.setsockopt(fd, family.level, IPV6_CHECKSUM, int32(UDP_CHECKSUM_OFFSET), 4);
+  dropInput(fd);
+  return fd;
+}
+
+export function setSendOptions(fd: number, family: Family): void {
+  const c = calls();
+  c.setsockopt(fd, family.level, family.mtuDiscover, int32(PMTUDISC_PROBE), 4);
+  c.setsockopt(fd, SOL_SOCKET, SO_SNDBUFFORCE, int32(SEND_BUFFER_BYTES), 4);
+  // A socket that the portable driver has opened sends no checksums, which segmentation offload needs.
+  c.setsockopt(fd, SOL_SOCKET, SO_NO_CHECK, int32(0), 4);
 }
 
 /** A raw socket would queue a copy of every UDP datagram of the host. */
