@@ -40,7 +40,8 @@ export const ROW_MESSAGE = 8;
  *
  * Egress rows are Ethernet frames from a local port. If `rowGsoType` is set, the row is a super-frame of
  * up to 65,535 + 14 bytes, to be split into segments of `rowGsoSize` payload bytes. Ingress rows are
- * UDP payloads, decrypted if necessary, starting with the VXLAN header.
+ * UDP payloads, decrypted if necessary, starting with the VXLAN header. A driver may join decrypted TCP segments
+ * to a super-frame.
  */
 export class PacketBatch {
   readonly arena: Buffer;

@@ -74,6 +74,97 @@ uint8_t gso_type_of(const FrameView& view) {
 
 }  // namespace
 
+void SuperFrame::begin(const uint8_t* frame, const FrameView& frame_view, bool is_partial) {
+  partial = is_partial;
+  verified = is_partial;
+  view = frame_view;
+  first = frame;
+  gso_size = view.end - view.payload;
+  payload_bytes = gso_size;
+  segments = 1;
+  push = false;
+  if (view.protocol == TCP) {
+    sequence = load32be(frame + view.l4 + 4) + gso_size;
+    push = (frame[view.l4 + 13] & PSH) != 0;
+  }
+  if (!view.ipv6) id = load16be(frame + view.l3 + 4);
+}
+
+bool SuperFrame::extend(const uint8_t* frame, const FrameView& next, bool is_partial) {
+  const uint32_t length = next.end - next.payload;
+  const uint32_t segments_max = view.protocol == TCP ? TCP_SEGMENTS_MAX : UDP_SEGMENTS_MAX;
+  // A shorter segment ends a super-frame. PSH need not: the batch is flushed soon anyway.
+  if (next.payload != view.payload || length > gso_size || payload_bytes != segments * gso_size)
+    return false;
+  if (segments >= segments_max || partial != is_partial) return false;
+  if (view.payload - view.l3 + payload_bytes + length > IP_BYTES_MAX) return false;
+  if (!same_headers(first, view, frame)) return false;
+  if (view.protocol == TCP && load32be(frame + view.l4 + 4) != sequence) return false;
+  if (!view.ipv6 && !has_dont_fragment(frame + view.l3)) {
+    if (load16be(frame + view.l3 + 4) != static_cast<uint16_t>(id + segments)) return false;
+  }
+  // The receiver does not check the checksum of a joined frame, so each part is checked here.
+  if (!verified) {
+    if (!has_valid_checksum(first, view)) return false;
+    verified = true;
+  }
+  if (!partial && !has_valid_checksum(frame, next)) return false;
+
+  segments += 1;
+  payload_bytes += length;
+  sequence += length;
+  if (view.protocol == TCP && (frame[view.l4 + 13] & PSH) != 0) push = true;
+  return true;
+}
+
+VnetHeader SuperFrame::finish(uint8_t* headers) const {
+  const uint32_t ip_bytes = view.payload - view.l3 + payload_bytes;
+  const uint32_t l4_bytes = view.payload - view.l4 + payload_bytes;
+  if (view.ipv6) {
+    store16be(headers + view.l3 + 4, static_cast<uint16_t>(l4_bytes));
+  } else {
+    store16be(headers + view.l3 + 2, static_cast<uint16_t>(ip_bytes));
+    store16(headers + view.l3 + 10, 0);
+    const uint16_t sum = static_cast<uint16_t>(~fold(sum_words(headers + view.l3, 20)));
+    store16(headers + view.l3 + 10, sum);
+  }
+  if (view.protocol == TCP) {
+    if (push) headers[view.l4 + 13] |= PSH;
+  } else {
+    store16be(headers + view.l4 + 4, static_cast<uint16_t>(l4_bytes));
+  }
+  const uint64_t pseudo = sum_addresses(headers, view.l3, view.ipv6, view.protocol) +
+                          summand16(static_cast<uint16_t>(l4_bytes));
+  store16(headers + checksum_at(view), fold(pseudo));
+
+  VnetHeader header = partial_header(view);
+  header.gso_type = gso_type_of(view);
+  header.gso_size = static_cast<uint16_t>(gso_size);
+  header.header_length = view.payload;
+  return header;
+}
+
+bool InPlaceJoiner::begin(uint8_t* frame, uint32_t length, const uint8_t* limit) {
+  FrameView view;
+  if (!view_frame(frame, length, &view) || view.protocol != TCP || !can_open(frame, view))
+    return false;
+  whole_.begin(frame, view, false);
+  frame_ = frame;
+  limit_ = limit;
+  return true;
+}
+
+bool InPlaceJoiner::append(const uint8_t* frame, uint32_t frame_length) {
+  FrameView view;
+  uint8_t* end = frame_ + length();
+  if (!view_frame(frame, frame_length, &view) || !same_flow(frame_, whole_.view, frame, view) ||
+      !can_open(frame, view) || limit_ - end < view.end - view.payload ||
+      !whole_.extend(frame, view, false))
+    return false;
+  memmove(end, frame + view.payload, view.end - view.payload);
+  return true;
+}
+
 Coalescer::Flow* Coalescer::find(int port, uint32_t hash, const uint8_t* frame,
                                  const FrameView& view) {
   int seen = 0;
@@ -103,54 +194,18 @@ void Coalescer::open(int port, uint32_t hash, const uint8_t* frame, const FrameV
   }
   free->open = true;
   open_count_ += 1;
-  free->partial = partial;
-  free->verified = partial;
   free->port = port;
   free->hash = hash;
-  free->view = view;
-  free->first = frame;
-  free->gso_size = view.end - view.payload;
-  free->payload_bytes = free->gso_size;
-  free->segments = 1;
-  free->push = false;
-  if (view.protocol == TCP) {
-    free->sequence = load32be(frame + view.l4 + 4) + free->gso_size;
-    free->push = (frame[view.l4 + 13] & PSH) != 0;
-  }
-  if (!view.ipv6) free->id = load16be(frame + view.l3 + 4);
+  free->begin(frame, view, partial);
   free->pieces[1].iov_base = const_cast<uint8_t*>(frame + view.payload);
   free->pieces[1].iov_len = free->gso_size;
 }
 
 bool Coalescer::join(Flow* flow, const uint8_t* frame, const FrameView& view, bool partial) {
-  const uint32_t length = view.end - view.payload;
-  const uint32_t segments_max = view.protocol == TCP ? TCP_SEGMENTS_MAX : UDP_SEGMENTS_MAX;
-  if (view.payload != flow->view.payload || length > flow->gso_size) return false;
-  if (flow->segments >= segments_max || flow->partial != partial) return false;
-  if (view.payload - view.l3 + flow->payload_bytes + length > IP_BYTES_MAX) return false;
-  if (!same_headers(flow->first, flow->view, frame)) return false;
-  if (view.protocol == TCP) {
-    if (load32be(frame + view.l4 + 4) != flow->sequence) return false;
-  } else if (!sink_->accepts_udp_gso(flow->port)) {
-    return false;
-  }
-  if (!view.ipv6 && !has_dont_fragment(frame + view.l3)) {
-    if (load16be(frame + view.l3 + 4) != static_cast<uint16_t>(flow->id + flow->segments))
-      return false;
-  }
-  // The receiver does not check the checksum of a joined frame, so each part is checked here.
-  if (!flow->verified) {
-    if (!has_valid_checksum(flow->first, flow->view)) return false;
-    flow->verified = true;
-  }
-  if (!partial && !has_valid_checksum(frame, view)) return false;
-
-  flow->segments += 1;
-  flow->payload_bytes += length;
-  flow->sequence += length;
-  flow->pieces[flow->segments].iov_base = const_cast<uint8_t*>(frame + view.payload);
-  flow->pieces[flow->segments].iov_len = length;
-  if (view.protocol == TCP && (frame[view.l4 + 13] & PSH) != 0) flow->push = true;
+  if (view.protocol == UDP && !sink_->accepts_udp_gso(flow->port)) return false;
+  if (!flow->extend(frame, view, partial)) return false;
+  flow->pieces[flow->segments] = {const_cast<uint8_t*>(frame + view.payload),
+                                  view.end - view.payload};
   return true;
 }
 
@@ -173,7 +228,6 @@ void Coalescer::deliver(int port, const uint8_t* frame, uint32_t length, bool pa
       open(port, hash, frame, view, partial);
       return;
     }
-    // A shorter segment ends a super-frame. PSH need not: the batch is flushed soon anyway.
     if (view.end - view.payload < flow->gso_size) close(flow);
     return;
   }
@@ -209,29 +263,7 @@ void Coalescer::close(Flow* flow) {
 
   uint8_t headers[HEADER_BLOCK_BYTES];
   memcpy(headers, flow->first, view.payload);
-  const uint32_t ip_bytes = view.payload - view.l3 + flow->payload_bytes;
-  const uint32_t l4_bytes = view.payload - view.l4 + flow->payload_bytes;
-  if (view.ipv6) {
-    store16be(headers + view.l3 + 4, static_cast<uint16_t>(l4_bytes));
-  } else {
-    store16be(headers + view.l3 + 2, static_cast<uint16_t>(ip_bytes));
-    store16(headers + view.l3 + 10, 0);
-    const uint16_t sum = static_cast<uint16_t>(~fold(sum_words(headers + view.l3, 20)));
-    store16(headers + view.l3 + 10, sum);
-  }
-  if (view.protocol == TCP) {
-    if (flow->push) headers[view.l4 + 13] |= PSH;
-  } else {
-    store16be(headers + view.l4 + 4, static_cast<uint16_t>(l4_bytes));
-  }
-  const uint64_t pseudo = sum_addresses(headers, view.l3, view.ipv6, view.protocol) +
-                          summand16(static_cast<uint16_t>(l4_bytes));
-  store16(headers + checksum_at(view), fold(pseudo));
-
-  VnetHeader header = partial_header(view);
-  header.gso_type = gso_type_of(view);
-  header.gso_size = static_cast<uint16_t>(flow->gso_size);
-  header.header_length = view.payload;
+  const VnetHeader header = flow->finish(headers);
   flow->pieces[0].iov_base = headers;
   flow->pieces[0].iov_len = view.payload;
   if (!sink_->write(flow->port, header, flow->pieces, static_cast<int>(flow->segments) + 1))

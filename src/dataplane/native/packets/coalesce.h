@@ -23,6 +23,54 @@ class FrameSink {
   ~FrameSink() = default;
 };
 
+/** Consecutive frames of one flow that segmentation could have made of one frame. */
+struct SuperFrame {
+  static constexpr uint32_t TCP_SEGMENTS_MAX = 128;
+  /** UDP_MAX_SEGMENTS of older kernels. */
+  static constexpr uint32_t UDP_SEGMENTS_MAX = 64;
+  static constexpr uint32_t IP_BYTES_MAX = 65535;
+
+  /** The transport checksums cover only the pseudo-header; joined frames must agree. */
+  bool partial;
+  /** The checksum of the first frame was checked, or is partial. */
+  bool verified;
+  FrameView view;
+  const uint8_t* first;
+  uint32_t gso_size;
+  uint32_t payload_bytes;
+  uint32_t segments;
+  uint32_t sequence;
+  uint16_t id;
+  bool push;
+
+  void begin(const uint8_t* frame, const FrameView& frame_view, bool is_partial);
+  /** Counts a frame of the same flow as the next segment, if it is one. */
+  bool extend(const uint8_t* frame, const FrameView& next, bool is_partial);
+  /** Turns a copy of the first frame's headers into those of the whole. @returns Its virtio-net header. */
+  VnetHeader finish(uint8_t* headers) const;
+};
+
+/**
+ * Joins TCP segments that follow each other in memory, by moving each payload to the end of the first frame. The packet
+ * core then decides once for all of them, and the kernel copies one piece.
+ */
+class InPlaceJoiner {
+ public:
+  /** @param limit The frame may grow up to here. @returns False if nothing can be joined to the frame. */
+  bool begin(uint8_t* frame, uint32_t length, const uint8_t* limit);
+  /** Requires a successful `begin`. Overwrites what follows the joined frames. */
+  bool append(const uint8_t* frame, uint32_t length);
+  uint32_t segments() const { return whole_.segments; }
+  uint32_t length() const { return whole_.view.payload + whole_.payload_bytes; }
+  /** Rewrites the headers of several segments. */
+  VnetHeader finish() { return whole_.finish(frame_); }
+
+ private:
+  SuperFrame whole_;
+  uint8_t* frame_;
+  const uint8_t* limit_;
+};
+
 /**
  * Collects consecutive frames of up to 16 flows. The order within a flow is preserved: a frame that cannot be joined
  * flushes its flow first. Frames are referenced, not copied, and must stay valid until `flush`.
@@ -42,27 +90,11 @@ class Coalescer {
 
  private:
   static constexpr int FLOWS_MAX = 16;
-  static constexpr uint32_t TCP_SEGMENTS_MAX = 128;
-  /** UDP_MAX_SEGMENTS of older kernels. */
-  static constexpr uint32_t UDP_SEGMENTS_MAX = 64;
-  static constexpr uint32_t IP_BYTES_MAX = 65535;
 
-  struct Flow {
+  struct Flow : SuperFrame {
     bool open = false;
-    /** As in `deliver`; joined frames must agree. */
-    bool partial;
-    /** The checksum of the first frame was checked, or is partial. */
-    bool verified;
     int port;
     uint32_t hash;
-    FrameView view;
-    const uint8_t* first;
-    uint32_t gso_size;
-    uint32_t payload_bytes;
-    uint32_t segments;
-    uint32_t sequence;
-    uint16_t id;
-    bool push;
     /** Piece 0 is reserved for the headers. */
     iovec pieces[TCP_SEGMENTS_MAX + 2];
   };

@@ -6,15 +6,11 @@
 namespace shoal {
 namespace {
 
-/** `row_flags` of a batch. */
-constexpr uint8_t ROW_MESSAGE = 8;
-
-// The messages of paths/wire/messages.ts. That of a frame has its kind and the VNI; that for a relay has its kind, a
-// flag for probes, and the target.
-constexpr uint8_t KIND_FRAME = 2;
+// The message for a relay (paths/wire/messages.ts) starts with its kind, a flag for probes, and the target.
 constexpr uint8_t KIND_FORWARD = 4;
 constexpr uint32_t FORWARD_TARGET_AT = 2;
 constexpr uint32_t FORWARD_HEADER_BYTES = FORWARD_TARGET_AT + sizeof(NodeTag);
+/** In the VXLAN header. */
 constexpr uint32_t VNI_AT = 4;
 constexpr uint32_t VNI_BYTES = 3;
 

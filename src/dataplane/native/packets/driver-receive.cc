@@ -128,6 +128,7 @@ int Driver::read_underlay() {
     next_train_ += 1;
     train_offset_ = 0;
   }
+  end_joined_row();
   return rows;
 }
 
@@ -153,11 +154,16 @@ bool Driver::add_rows(const Train& train, int* rows) {
     }
     stats_.at(Stat::DATAGRAMS_RECEIVED) += 1;
     const uint32_t length = std::min(segment, train.length - at);
-    if (!decrypt_envelope(*rows, train.bytes + at, length)) {
-      if (!decrypt_row(*rows, train.bytes + at, length)) continue;
-      describe_ingress_row(*rows, train);
-    }
-    ingress_.row_sender[(*rows)++] = static_cast<int32_t>(sender - ingress_.arena);
+    const int row = *rows;
+    const bool is_message = decrypt_envelope(row, train.bytes + at, length);
+    if (!is_message && !decrypt_row(row, train.bytes + at, length)) continue;
+    if (join_row(row)) continue;
+    end_joined_row();
+    if (!is_message) describe_ingress_row(row, train);
+    ingress_.row_sender[row] = static_cast<int32_t>(sender - ingress_.arena);
+    // Single datagrams of several flows alternate, and the coalescer joins those better.
+    if (train.is_joined) begin_joined_row(row, train);
+    *rows += 1;
   }
   return true;
 }
@@ -169,6 +175,7 @@ bool Driver::add_rows(const Train& train, int* rows) {
  */
 bool Driver::decrypt_row(int row, uint8_t* datagram, uint32_t length) {
   const uint32_t offset = static_cast<uint32_t>(datagram - ingress_.arena);
+  ingress_.row_flags[row] = 0;
   if (length == 0 || datagram[0] != ENCRYPTED_MARKER) {
     ingress_.row_offset[row] = static_cast<int32_t>(offset);
     ingress_.row_length[row] = static_cast<int32_t>(length);
@@ -185,6 +192,45 @@ bool Driver::decrypt_row(int row, uint8_t* datagram, uint32_t length) {
   ingress_.row_length[row] = static_cast<int32_t>(length - ENCRYPTION_BYTES);
   ingress_.row_vtep[row] = vtep + 1;
   return true;
+}
+
+/** Where the frame starts in a row whose sender a key has proved; 0 for other rows. */
+uint32_t Driver::frame_start(int row) const {
+  if (ingress_.row_flags[row] != ROW_MESSAGE) return ingress_.row_vtep[row] == 0 ? 0 : VXLAN_BYTES;
+  const bool is_frame = ingress_.row_length[row] > int{FRAME_MESSAGE_HEADER_BYTES} &&
+                        ingress_.arena[ingress_.row_offset[row]] == KIND_FRAME;
+  return is_frame ? FRAME_MESSAGE_HEADER_BYTES : 0;
+}
+
+void Driver::begin_joined_row(int row, const Train& train) {
+  const uint32_t start = frame_start(row);
+  if (start != 0 && rows_[row].offload.flags == 0 &&
+      joiner_.begin(ingress_.arena + ingress_.row_offset[row] + start,
+                    ingress_.row_length[row] - start, train.bytes + SLOT_BYTES))
+    joined_row_ = row;
+}
+
+/** Appends a row to the previous one, if it has the same sender and network and continues its TCP segment. */
+bool Driver::join_row(int row) {
+  if (joined_row_ < 0) return false;
+  const uint32_t start = frame_start(joined_row_);
+  const uint8_t* bytes = ingress_.arena + ingress_.row_offset[row];
+  return frame_start(row) == start && ingress_.row_vtep[row] == ingress_.row_vtep[joined_row_] &&
+         memcmp(bytes, ingress_.arena + ingress_.row_offset[joined_row_], start) == 0 &&
+         joiner_.append(bytes + start, ingress_.row_length[row] - start);
+}
+
+void Driver::end_joined_row() {
+  const int row = joined_row_;
+  joined_row_ = -1;
+  if (row < 0 || joiner_.segments() == 1) return;
+  const VnetHeader header = joiner_.finish();
+  rows_[row].offload = Offload{header.flags, header.gso_type, header.gso_size,
+                               header.checksum_start, header.checksum_offset};
+  ingress_.row_length[row] = static_cast<int32_t>(frame_start(row) + joiner_.length());
+  ingress_.row_flags[row] |= NEEDS_CHECKSUM;
+  ingress_.row_gso_type[row] = header.gso_type;
+  ingress_.row_gso_size[row] = header.gso_size;
 }
 
 /** Detects a frame whose checksum or segmentation was left to a NIC that it never passed (veth), or that GRO joined. */

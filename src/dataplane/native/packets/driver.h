@@ -46,6 +46,13 @@ constexpr uint8_t TO_VTEP_ENCRYPTED = 3;
 constexpr uint8_t TO_PEER_FRAME = 4;
 constexpr uint8_t TO_PEER_MESSAGE = 5;
 
+/** `row_flags` of a batch, besides `NEEDS_CHECKSUM`. */
+constexpr uint8_t ROW_MESSAGE = 8;
+
+/** The message of a frame (paths/wire/messages.ts) starts with this kind and the VNI. */
+constexpr uint8_t KIND_FRAME = 2;
+constexpr uint32_t FRAME_MESSAGE_HEADER_BYTES = 4;
+
 struct DriverConfig {
   UnderlayConfig underlay;
   int64_t busy_poll_micros;
@@ -159,6 +166,10 @@ class Driver final : FrameSink {
   bool add_rows(const Train& train, int* rows);
   bool decrypt_row(int row, uint8_t* datagram, uint32_t length);
   bool decrypt_envelope(int row, uint8_t* envelope, uint32_t length);
+  uint32_t frame_start(int row) const;
+  bool join_row(int row);
+  void begin_joined_row(int row, const Train& train);
+  void end_joined_row();
   void describe_ingress_row(int row, const Train& train);
 
   bool is_in_bounds(const BatchMemory& batch, int output) const;
@@ -202,6 +213,9 @@ class Driver final : FrameSink {
   int train_count_ = 0;
   int next_train_ = 0;
   uint32_t train_offset_ = 0;
+  InPlaceJoiner joiner_;
+  /** The last row so far, if `joiner_` has its frame; otherwise -1. */
+  int joined_row_ = -1;
 
   std::vector<std::unique_ptr<SendQueue>> queues_[2];
   std::vector<std::unique_ptr<SendQueue>> added_queues_;

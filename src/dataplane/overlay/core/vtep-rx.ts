@@ -82,7 +82,7 @@ export class VtepRx {
         : this.#admitFromVtep(keyVtep, vni);
     if (segment === undefined) return;
     // Envelopes are always encrypted, and carry frames from nodes with a larger MTU.
-    const isVxlan = flags !== ROW_FROM_ENVELOPE;
+    const isVxlan = (flags & ROW_FROM_ENVELOPE) === 0;
     if (isVxlan && !segment.isEncrypted && keyVtep !== NOT_ENCRYPTED && !segment.isSwitching)
       return counters.drop('seal_unexpected');
 

@@ -121,7 +121,7 @@ export class PathHandler implements PacketHandler {
     this.#lastSender = -1;
     this.#batchMs = -1;
     for (let row = 0; row < batch.rowCount; row++)
-      if (rowFlags[row] === ROW_MESSAGE) this.#readMessage(batch, row);
+      if (((rowFlags[row] as number) & ROW_MESSAGE) !== 0) this.#readMessage(batch, row);
       else if (
         arena[rowOffset[row] as number] === ENVELOPE_MARKER &&
         rowLength[row] !== 0 &&
@@ -166,30 +166,31 @@ export class PathHandler implements PacketHandler {
     const { view } = batch;
     const offset = batch.rowOffset[row] as number;
     const length = batch.rowLength[row] as number;
+    const flags = batch.rowFlags[row] as number;
     batch.rowFlags[row] = ROW_CONSUMED;
     const vni = readFrameVni(view, offset, length);
     const target = batch.rowRelay[row] === -1 ? readForwardTarget(view, offset, length) : -1;
-    if (vni !== -1) this.#takeFrame(batch, row, vni);
+    if (vni !== -1) this.#takeFrame(batch, row, vni, flags & ROW_NEEDS_CHECKSUM);
     else if (target !== -1 && target !== this.#options.carrier.ownTag)
       this.#forward(batch, row, target);
     else this.#passMessage(batch, row);
   }
 
   /** The VXLAN header takes the place of the message's header and of the end of the envelope's. */
-  #takeFrame(batch: PacketBatch, row: number, vni: number): undefined {
+  #takeFrame(batch: PacketBatch, row: number, vni: number, flags: number): undefined {
     const { counters, offload } = this.#options;
     const sender = batch.rowVtep[row] as number;
     if (sender !== this.#lastSender) this.#lastVtep = this.#vtepOf(offload?.peerAt(sender) ?? '');
     this.#lastSender = sender;
-    counters.add('framesReceived');
+    const start = (batch.rowOffset[row] as number) + FRAME_MESSAGE_HEADER_BYTES;
+    const length = (batch.rowLength[row] as number) - FRAME_MESSAGE_HEADER_BYTES;
+    counters.add('framesReceived', countSegments(batch, row, start, length));
     if (this.#lastVtep === undefined) return counters.add('noRouteDrops');
-    const growth = VXLAN_HEADER_BYTES - FRAME_MESSAGE_HEADER_BYTES;
-    const offset = (batch.rowOffset[row] as number) - growth;
-    encodeVxlanHeader(batch.view, offset, vni);
-    batch.rowOffset[row] = offset;
-    batch.rowLength[row] = (batch.rowLength[row] as number) + growth;
+    encodeVxlanHeader(batch.view, start - VXLAN_HEADER_BYTES, vni);
+    batch.rowOffset[row] = start - VXLAN_HEADER_BYTES;
+    batch.rowLength[row] = VXLAN_HEADER_BYTES + length;
     batch.rowVtep[row] = this.#lastVtep + 1;
-    batch.rowFlags[row] = ROW_FROM_ENVELOPE;
+    batch.rowFlags[row] = ROW_FROM_ENVELOPE | flags;
   }
 
   #forward(batch: PacketBatch, row: number, target: number): undefined {
@@ -274,15 +275,13 @@ export class PathHandler implements PacketHandler {
     const hop = offload && carrier.hopOfFrame(peer, nowMs);
     if (offload === undefined || hop === undefined) return false;
     const row = batch.outRow[out] as number;
+    const offset = batch.outOffset[out] as number;
     const length = batch.outLength[out] as number;
-    const bytes = segmentBytes(batch, out);
-    const frameBytes = ETHERNET_HEADER_BYTES + bytes;
-    const index = bytes === -1 || frameBytes > hop.frameBytesMax ? -1 : offload.prepare(hop, nowMs);
+    const bytes = segmentBytes(batch, row, offset, length);
+    const fits = bytes !== -1 && ETHERNET_HEADER_BYTES + bytes <= hop.frameBytesMax;
+    const index = fits ? offload.prepare(hop, nowMs) : -1;
     if (index === -1) return false;
-    const frames =
-      frameBytes === length
-        ? 1
-        : 1 + Math.ceil((length - frameBytes) / (batch.rowGsoSize[row] as number));
+    const frames = countSegments(batch, row, offset, length);
     counters.add('framesSent', frames);
     counters.add('envelopesEncrypted', hop.relay === undefined ? frames : 2 * frames);
     batch.outKind[out] = TO_PEER_FRAME;
@@ -311,7 +310,7 @@ export class PathHandler implements PacketHandler {
     const isEncrypted = isVxlan && batch.outKind[out] === TO_VTEP_ENCRYPTED;
     const mtuBytes = innerMtuBytes - (isEncrypted ? ENCRYPTION_OVERHEAD_BYTES : 0);
     const etherType = view.getUint16(offset + ETHERNET_TYPE_OFFSET);
-    const bytes = segmentBytes(batch, out);
+    const bytes = segmentBytes(batch, row, offset, end - offset);
     if (row === -1) return bytes <= mtuBytes;
     clampMss(
       view,
@@ -334,19 +333,23 @@ export class PathHandler implements PacketHandler {
   }
 }
 
-/** Size of the largest IP packet that an output is cut into; -1 for a malformed super-frame. */
-function segmentBytes(batch: PacketBatch, out: number): number {
+/** Size of the largest IP packet that a frame is cut into; -1 for a malformed super-frame. @param row Its row, or -1. */
+function segmentBytes(batch: PacketBatch, row: number, offset: number, length: number): number {
   const { view } = batch;
-  const row = batch.outRow[out] as number;
-  const offset = batch.outOffset[out] as number;
   return packetBytes(
     view,
     offset,
-    offset + (batch.outLength[out] as number),
+    offset + length,
     view.getUint16(offset + ETHERNET_TYPE_OFFSET),
     row === -1 ? GSO_NONE : (batch.rowGsoType[row] as number),
     row === -1 ? 0 : (batch.rowGsoSize[row] as number),
   );
+}
+
+function countSegments(batch: PacketBatch, row: number, offset: number, length: number): number {
+  if (row === -1 || batch.rowGsoType[row] === GSO_NONE) return 1;
+  const restBytes = length - ETHERNET_HEADER_BYTES - segmentBytes(batch, row, offset, length);
+  return 1 + Math.ceil(restBytes / (batch.rowGsoSize[row] as number));
 }
 
 /** The source of the datagram that carried a row's envelope. */
