@@ -48,13 +48,15 @@ function damaged(prng: Prng, original: Buffer, from = 0): Buffer {
 
 const ringOf = (...fills: number[]) => fills.map((fill) => ({ secret: Buffer.alloc(32, fill) }));
 
-function cipherOf(self: string, ring = ringOf(1), nonces = 100, keyOwner = self): RingCipher {
+function cipherOf(
+  self: string,
+  ring = ringOf(1),
+  nonces = 100,
+  keyOwner = self,
   // Both implementations must agree.
-  const cipher = new RingCipher(
-    self,
-    keysOf(keyOwner).seed,
-    self === 'b' ? loadNative() : undefined,
-  );
+  isNative = self === 'b',
+): RingCipher {
+  const cipher = new RingCipher(self, keysOf(keyOwner).seed, isNative ? loadNative() : undefined);
   cipher.setRing(ring);
   cipher.allowNonces(5n, nonces);
   for (const peer of 'abc') cipher.addPeer(peer, keysOf(peer).publicKey);
@@ -108,6 +110,16 @@ t.test('an envelope is accepted by its receiver only, unmodified and once', asyn
   a.setRing(ringOf(2));
   t.ok(b.decrypt(a.encrypt('b', body)!));
   t.notOk(cipherOf('a', ringOf(1), 0).encrypt('b', body), 'no nonces');
+});
+
+t.test('both implementations write and read the envelope of release 0.2', async (t) => {
+  const recorded = bytes(
+    '50ee0000ca978112ca1b0000000000000005c26847480e4e279990ccb5f1fd3704caa1c1',
+  );
+  for (const isNative of [false, true]) {
+    t.same(cipherOf('a', ringOf(1), 100, 'a', isNative).encrypt('b', body), recorded);
+    t.same(cipherOf('b', ringOf(1), 100, 'b', isNative).decrypt(recorded)?.message, body);
+  }
 });
 
 t.test('a member with the ring can neither read nor forge the envelopes of others', async (t) => {

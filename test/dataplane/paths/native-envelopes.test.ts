@@ -1,0 +1,395 @@
+/** The native driver with its `PathPlane`, against peers that use the portable code. A socket pair stands for the TAP. */
+import assert from 'node:assert/strict';
+import { closeSync } from 'node:fs';
+import fc from 'fast-check';
+import koffi from 'koffi';
+import t from 'tap';
+import { Prng } from '../../../src/base/prng.js';
+import { type PacketBatch, ROW_CONSUMED } from '../../../src/dataplane/core/batch.js';
+import { DatagramCipher } from '../../../src/dataplane/io/datagram-cipher.js';
+import { deriveEncryptionKeys } from '../../../src/dataplane/io/derive-keys.js';
+import { NativePacketIo } from '../../../src/dataplane/io/native.js';
+import { loadNative, nativeUnavailableReason } from '../../../src/dataplane/io/native-binding.js';
+import { openVxlanSocket } from '../../../src/dataplane/io/portable-sys.js';
+import { StatsCounter } from '../../../src/dataplane/io/stats.js';
+import {
+  boundPort,
+  calls,
+  encodeSocketAddress,
+  int32,
+  signalEventfd,
+} from '../../../src/dataplane/io/sys.js';
+import { PathCounters } from '../../../src/dataplane/paths/core/counters.js';
+import type { Route } from '../../../src/dataplane/paths/core/route.js';
+import { nodeTag, RingCipher } from '../../../src/dataplane/paths/io/cipher.js';
+import { PathPlane } from '../../../src/dataplane/paths/io/path-plane.js';
+import { decodeMessage, encodeMessage } from '../../../src/dataplane/paths/wire/messages.js';
+import { keysOf } from '../../sim/paths-world.js';
+import { fuzzRuns } from '../../support/fuzz.js';
+import { frames, superFrame, TCP, VNET_BYTES, VXLAN_BYTES } from '../../support/super-frames.js';
+
+const native = loadNative();
+const skip =
+  native === undefined ? nativeUnavailableReason() : process.getuid?.() !== 0 && 'needs root';
+/** `far` is reached through `near`, and `other` directly. The position is the index of the VTEP. */
+const PEERS = ['near', 'far', 'other'] as const;
+type PeerName = (typeof PEERS)[number];
+const VNI = 0xabcdef;
+const LOOPBACK = '127.0.0.1';
+const [IPPROTO_UDP, UDP_SEGMENT, SO_NO_CHECK] = [17, 103, 11];
+const ringOf = (...fills: number[]) => fills.map((fill) => ({ secret: Buffer.alloc(32, fill) }));
+const addressOf = (peer: PeerName) => `127.0.1.${PEERS.indexOf(peer) + 1}`;
+const plainFrame = (fill: number, length = 100) => Buffer.alloc(length, fill);
+
+const untagged = (seed: number, count: number) =>
+  fc.sample(frames, { seed, numRuns: count }).map((frame) => {
+    const gsoSize = Math.min(frame.gsoSize, 1200);
+    const payload = frame.payload.subarray(0, 40 * gsoSize);
+    return { ...frame, tagged: false, gsoSize, payload };
+  });
+const segmentsOf = (frame: Buffer) =>
+  native!.segment(frame, VNI).map((one) => Buffer.from(one.subarray(VXLAN_BYTES)));
+
+function readAll(fd: number): { bytes: Buffer; port: number }[] {
+  const [all, buffer, from] = [[], Buffer.alloc(70_000), Buffer.alloc(28)] as [
+    ReturnType<typeof readAll>,
+    Buffer,
+    Buffer,
+  ];
+  for (;;) {
+    const length = Number(calls().recvfrom(fd, buffer, buffer.length, 0, from, int32(28)));
+    if (length < 0) return all;
+    all.push({ bytes: Buffer.from(buffer.subarray(0, length)), port: from.readUInt16BE(2) });
+  }
+}
+
+class Peer {
+  readonly fd = openVxlanSocket('ipv4', 0, 4 << 20, LOOPBACK)!;
+  readonly cipher: RingCipher;
+
+  constructor(name: PeerName) {
+    this.cipher = new RingCipher(name, keysOf(name).seed);
+    this.cipher.setRing(ringOf(1));
+    this.cipher.allowNonces(0n, 2 ** 40);
+    for (const id of ['self', ...PEERS]) this.cipher.addPeer(id, keysOf(id).publicKey);
+    calls().setsockopt(this.fd, 1, SO_NO_CHECK, int32(0), 4);
+  }
+
+  wrap(body: Buffer, to = 'self', vni = VNI): Buffer {
+    return this.cipher.encrypt(to, encodeMessage({ kind: 'frame', vni, body }))!;
+  }
+
+  forward(body: Buffer, target: string): Buffer {
+    const message = { kind: 'forward', isProbe: false, target: nodeTag(target), body } as const;
+    return this.cipher.encrypt('self', encodeMessage(message))!;
+  }
+
+  open(envelope: Buffer) {
+    const message = decodeMessage(this.cipher.decrypt(envelope)!.message)!;
+    assert.ok('body' in message);
+    return message;
+  }
+}
+
+class Bed {
+  readonly peers = { near: new Peer('near'), far: new Peer('far'), other: new Peer('other') };
+  readonly counters = new PathCounters();
+  readonly io: NativePacketIo;
+  readonly plane: PathPlane;
+  readonly dataPort: number;
+  /** The sender and the VNI of each row that the overlay has received. */
+  readonly rows: string[] = [];
+  target: PeerName = 'near';
+  readonly #pair = new Int32Array(2);
+  readonly #holder = openVxlanSocket('ipv4', 0, 4096)!;
+  #steps: Iterator<undefined> | undefined;
+
+  /** @param holdsDataPort If false, another socket holds it, as on the kernel path. */
+  constructor(holdsDataPort = true, relayBytesPerSecond = 1e9) {
+    const config = { udpPort: 0, receiveBufferBytes: 4 << 20, busyPollMicros: 0, sourcePorts: 1 };
+    this.io = new NativePacketIo(config, { binding: native!, poll: () => this.#poll() });
+    // AF_UNIX, SOCK_SEQPACKET and SOCK_NONBLOCK.
+    koffi.load(null).func('int socketpair(int, int, int, void *)')(1, 5 | 0o4000, 0, this.#pair);
+    this.io.addPort(0, this.#pair[0]!);
+    this.dataPort = boundPort(holdsDataPort ? this.io.receiverFds[0]! : this.#holder);
+    const { dataPort, counters } = this;
+    this.plane = new PathPlane(
+      {
+        self: 'self',
+        seed: keysOf('self').seed,
+        dataPort,
+        relayBytesPerSecond,
+        counters: counters.memory,
+      },
+      this.io,
+      { egress: (batch) => this.#egress(batch), ingress: (batch) => this.#ingress(batch) },
+      () => {},
+    );
+    this.#configure();
+  }
+
+  /** Runs the driver, which handles what is waiting at each `yield`. */
+  run(steps: () => Generator<undefined>): void {
+    this.#steps = steps();
+    signalEventfd(this.io.wakeFd);
+    try {
+      this.io.start(this.plane.handler);
+    } finally {
+      this.plane.close();
+      for (const { fd } of Object.values(this.peers)) closeSync(fd);
+      for (const fd of [this.#pair[1]!, this.#holder]) closeSync(fd);
+    }
+  }
+
+  /** Lets the driver read all that was sent. */
+  *settle(): Generator<undefined> {
+    const work = () => this.io.stats().datagramsReceived + this.io.stats().portFramesRead;
+    for (let before = -1; work() !== before; yield) before = work();
+  }
+
+  writePort(frame: Buffer): void {
+    assert.equal(Number(calls().send(this.#pair[1], frame, frame.length, 0)), frame.length);
+  }
+
+  /** Frames with their virtio-net headers. */
+  readPort(): Buffer[] {
+    return readAll(this.#pair[1]!).map(({ bytes }) => bytes);
+  }
+
+  /** Datagrams of one size go as a train, as GRO would join them. */
+  send(datagrams: readonly Buffer[], trainMax = 1): void {
+    const { fd } = this.peers.near;
+    const to = encodeSocketAddress(LOOPBACK, boundPort(this.io.receiverFds[0]!));
+    for (const rest = [...datagrams]; rest.length > 0; ) {
+      const size = rest[0]!.length;
+      const other = rest.findIndex(({ length }, i) => length !== size || i === trainMax);
+      const train = Buffer.concat(rest.splice(0, other === -1 ? rest.length : other));
+      calls().setsockopt(fd, IPPROTO_UDP, UDP_SEGMENT, int32(size), 4);
+      assert.ok(calls().sendto(fd, train, train.length, 0, to, to.length) >= 0);
+    }
+  }
+
+  #configure(): void {
+    const { plane, dataPort } = this;
+    const local = { address: '127.0.2.1', port: dataPort, mtuBytes: 1500, isMetered: false };
+    const direct = (peer: PeerName): Route => ({
+      kind: 'udp',
+      endpoint: { address: LOOPBACK, port: boundPort(this.peers[peer].fd) },
+    });
+    plane.cipher.allowNonces(0n, 2 ** 40);
+    plane.command({ kind: 'local', local });
+    plane.command({ kind: 'ring', ring: ringOf(1) });
+    // Peers that are not live keep their routes without probes.
+    const set = PEERS.map((id) => ({ id, address: addressOf(id), isLive: false, ...keysOf(id) }));
+    plane.command({ kind: 'peers', set, removed: [] });
+    const saved = plane.saved();
+    const paths = saved.routes.paths.map((path) => ({
+      ...path,
+      state: 'working' as const,
+      mtuBytes: 1500,
+      route:
+        path.peer === 'far'
+          ? ({ kind: 'relay', via: 'near' } as const)
+          : direct(path.peer as PeerName),
+    }));
+    plane.restore({ ...saved, routes: { ...saved.routes, paths } });
+    const vtepsSet = set.map(({ address }, index) => ({ index, address, udpPort: dataPort }));
+    plane.handler.apply({ vtepsSet, vtepsRemoved: [], segmentsSet: [] } as never);
+    const detours = set.map(({ id, address }) => ({
+      peer: id,
+      address,
+      isVxlan: false,
+      innerMtuBytes: 9000,
+    }));
+    plane.command({ kind: 'detours', detours });
+  }
+
+  #poll(): boolean {
+    signalEventfd(this.io.wakeFd);
+    return !this.#steps!.next().done;
+  }
+
+  #egress(batch: PacketBatch): void {
+    const vtep = PEERS.indexOf(this.target);
+    for (let row = 0; row < batch.rowCount; row++)
+      batch.emitToVtep(row, batch.rowOffset[row]!, batch.rowLength[row]!, vtep, VNI, 0);
+  }
+
+  #ingress(batch: PacketBatch): void {
+    for (let row = 0; row < batch.rowCount; row++) {
+      const [offset, length] = [batch.rowOffset[row]!, batch.rowLength[row]!];
+      if (batch.rowFlags[row] === ROW_CONSUMED || batch.rowVtep[row] === 0) continue;
+      const vni = batch.view.getUint32(offset + 4) >>> 8;
+      this.rows.push(`${PEERS[batch.rowVtep[row]! - 1]} ${vni}`);
+      batch.emitToPort(row, offset + VXLAN_BYTES, length - VXLAN_BYTES, 0);
+    }
+  }
+}
+
+for (const holdsDataPort of [true, false])
+  t.test(`sends from the data port, holding it: ${holdsDataPort}`, { skip }, async (t) => {
+    const bed = new Bed(holdsDataPort);
+    const { near, far } = bed.peers;
+    const counters: bigint[] = [];
+    let count = 0;
+    bed.run(function* () {
+      for (const [i, frame] of untagged(1, fuzzRuns(40)).entries()) {
+        bed.target = i % 2 ? 'far' : 'near';
+        bed.writePort(superFrame(frame));
+        yield* bed.settle();
+        const received = readAll(near.fd).map(({ bytes, port }) => {
+          assert.equal(port, bed.dataPort);
+          counters.push(bytes.readBigUInt64BE(10));
+          const outer = near.open(bytes);
+          if (bed.target === 'near') return outer;
+          assert.ok(outer.kind === 'forward' && outer.target === nodeTag('far') && !outer.isProbe);
+          return far.open(outer.body);
+        });
+        const wanted = segmentsOf(superFrame(frame));
+        assert.deepEqual(
+          received,
+          wanted.map((body) => ({ kind: 'frame', vni: VNI, body })),
+        );
+        count += wanted.length;
+        counters.push(bed.plane.cipher.encrypt('near', plainFrame(0))!.readBigUInt64BE(10));
+      }
+      t.equal(bed.io.stats().datagramsSent, count, 'the driver has sent them');
+      t.equal(bed.counters.read().framesSent, count);
+      t.ok(
+        counters.every((counter, i) => counter === BigInt(i)),
+        'the driver and TypeScript share one counter',
+      );
+      bed.target = 'near';
+      for (const length of [1434, 1435]) {
+        bed.writePort(Buffer.concat([Buffer.alloc(VNET_BYTES), plainFrame(1, length)]));
+        yield* bed.settle();
+      }
+      t.same(
+        readAll(near.fd).map(({ bytes }) => near.open(bytes).kind),
+        ['frame', 'fragment', 'fragment'],
+      );
+    });
+  });
+
+t.test(
+  'joined segments are the ones that were sent, whatever happens to them',
+  { skip },
+  async (t) => {
+    const bed = new Bed();
+    const { near, far } = bed.peers;
+    const prng = new Prng(2);
+    const sealed = new DatagramCipher();
+    sealed.allow(0n, 2 ** 40);
+    sealed.setKeys(0, deriveEncryptionKeys(ringOf(1), 'near', 'self'));
+    bed.io.allowNonces(0n, 1);
+    bed.io.setKeys(0, deriveEncryptionKeys(ringOf(1), 'self', 'near'));
+    const formats = [
+      (body: Buffer) => near.wrap(body),
+      (body: Buffer) => near.forward(far.wrap(body), 'self'),
+      (body: Buffer) => sealed.encrypt(0, VNI, body, new StatsCounter())!,
+    ];
+    let count = 0;
+    bed.run(function* () {
+      for (const frame of untagged(3, fuzzRuns(150))) {
+        const segments = segmentsOf(superFrame({ ...frame, protocol: TCP }));
+        const at = prng.nextBelow(segments.length);
+        const segment = segments[at]!;
+        const change = prng.nextBelow(6);
+        if (change === 0) segments.splice(at, 1);
+        if (change === 1) segments.push(...segments.splice(at, 1));
+        if (change === 2) segment[segment.length - 1]! ^= 1;
+        if (change === 3) segment[prng.nextBelow(14)]! ^= 1;
+        bed.send(segments.map(formats[prng.nextBelow(formats.length)]!), 1 + prng.nextBelow(45));
+        yield* bed.settle();
+        assert.deepEqual(bed.readPort().flatMap(segmentsOf), segments);
+        count += segments.length;
+      }
+      t.ok(bed.rows.length < count / 2, 'most were joined before the overlay saw them');
+
+      const whole = superFrame({ ...untagged(4, 1)[0]!, protocol: TCP, flags: 0x10, gsoSize: 8 });
+      const [a, b, c, d] = segmentsOf(whole) as [Buffer, Buffer, Buffer, Buffer];
+      bed.rows.length = 0;
+      bed.send([near.wrap(a), near.wrap(b), far.wrap(c), far.wrap(d, 'self', 1)], 4);
+      yield* bed.settle();
+      t.same(bed.rows, [`near ${VNI}`, `far ${VNI}`, 'far 1'], 'not across senders or networks');
+    });
+  },
+);
+
+t.test('relays within its limit, and on direct routes only', { skip }, async (t) => {
+  const bed = new Bed(true, 1);
+  const { near, far, other } = bed.peers;
+  bed.run(function* () {
+    const inner = Array.from({ length: 80 }, (_, i) => near.wrap(plainFrame(i, 962), 'other'));
+    const twice = near.forward(far.forward(inner[0]!, 'other'), 'self');
+    bed.send([near.forward(inner[0]!, 'far'), near.forward(inner[0]!, 'none'), twice]);
+    yield* bed.settle();
+    bed.send(
+      inner.map((body) => near.forward(body, 'other')),
+      20,
+    );
+    yield* bed.settle();
+    const relayed = readAll(other.fd).map(({ bytes }) => other.open(bytes).body);
+    t.same(relayed, inner.slice(0, 66), 'a burst of 66,000 bytes');
+    t.equal(bed.io.stats().datagramsSent, 66);
+    t.match(bed.counters.read(), { limitDrops: 14, noRouteDrops: 2, rejectedDrops: 1 });
+    t.same(readAll(near.fd), []);
+  });
+});
+
+t.test('refuses replays, and the keys of an old ring or of a removed peer', { skip }, async (t) => {
+  const bed = new Bed();
+  const { near, other } = bed.peers;
+  const accepted = function* (...envelopes: Buffer[]) {
+    bed.send(envelopes);
+    yield* bed.settle();
+    return bed.readPort().length;
+  };
+  bed.run(function* () {
+    const [first, second] = [near.wrap(plainFrame(1)), near.wrap(plainFrame(2))];
+    t.equal(yield* accepted(first), 1, 'by TypeScript, which derives the keys');
+    t.equal(yield* accepted(first, second, second), 1, 'by the driver');
+    bed.plane.command({ kind: 'ring', ring: ringOf(2, 1) });
+    t.equal(yield* accepted(second, near.wrap(plainFrame(3))), 1, 'a key that stays');
+    bed.plane.command({ kind: 'ring', ring: ringOf(2) });
+    t.equal(yield* accepted(near.wrap(plainFrame(4))), 0, 'a key that has left');
+    for (const peer of [near, other]) peer.cipher.setRing(ringOf(2));
+    bed.writePort(Buffer.alloc(100));
+    t.equal(yield* accepted(other.wrap(plainFrame(5))), 1);
+    t.equal(near.open(readAll(near.fd)[0]!.bytes).kind, 'frame', 'the new key encrypts');
+    bed.plane.command({ kind: 'peers', set: [], removed: ['other'] });
+    t.equal(yield* accepted(other.wrap(plainFrame(6))), 0, 'a removed peer');
+  });
+});
+
+t.test('damaged envelopes and messages of members stop nothing', { skip }, async (t) => {
+  const bed = new Bed();
+  const { near, far } = bed.peers;
+  const prng = new Prng(5);
+  const damage = (bytes: Buffer) => {
+    if (prng.chance(0.5)) return bytes;
+    bytes[prng.nextBelow(Math.min(bytes.length, 20))] = prng.nextBelow(6);
+    return bytes.subarray(0, 1 + prng.nextBelow(2 * bytes.length));
+  };
+  const [body] = segmentsOf(superFrame({ ...untagged(6, 1)[0]!, gsoSize: 30 })) as [Buffer];
+  const frame = () => damage(encodeMessage({ kind: 'frame', vni: VNI, body }));
+  const forward = (target: number) => {
+    const inner = damage(far.cipher.encrypt('self', frame())!);
+    return damage(encodeMessage({ kind: 'forward', isProbe: false, target, body: inner }));
+  };
+  bed.run(function* () {
+    for (let run = 0; run < fuzzRuns(300); run++) {
+      const messages = [frame(), frame(), forward(nodeTag('self')), forward(nodeTag('other'))];
+      bed.send(
+        messages.map((message) => damage(near.cipher.encrypt('self', message)!)),
+        4,
+      );
+      yield* bed.settle();
+      bed.readPort();
+    }
+    bed.send([near.wrap(plainFrame(7))]);
+    yield* bed.settle();
+    t.same(bed.readPort().flatMap(segmentsOf), [plainFrame(7)]);
+    t.ok(bed.counters.read().rejectedDrops > 0);
+  });
+});
