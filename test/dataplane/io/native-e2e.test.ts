@@ -4,15 +4,17 @@ import t, { type Test } from 'tap';
 import { NativePacketIo } from '../../../src/dataplane/io/native.js';
 import { loadNative, nativeUnavailableReason } from '../../../src/dataplane/io/native-binding.js';
 import { inNetns } from '../../../src/dataplane/io/netns.js';
+import { openTap } from '../../../src/dataplane/io/tap.js';
 import { SCRATCH_MAC } from '../../support/native-host.js';
 import {
+  configureApp,
   type Lab,
   makeLab,
   startKernel,
   startNative,
   type Teardown,
 } from '../../support/native-lab.js';
-import { inside } from '../../support/netns-fixture.js';
+import { inside, ip } from '../../support/netns-fixture.js';
 
 const isRoot = process.platform === 'linux' && process.getuid?.() === 0;
 const skip = !isRoot
@@ -199,6 +201,44 @@ t.test('reports the process that uses the port', { skip }, async (t) => {
       .stop()
       .catch(t.fail);
   });
+});
+
+t.test('the copies of flooded frames leave in one train for each VTEP', { skip }, async (t) => {
+  const [frames, vteps, frameBytes] = [12, 3, 1000];
+  const lab = makeLab(t);
+  const netns = `/run/netns/${lab.apps[0]}`;
+  const tap = openTap({ netns, name: 'eth0', offloads: true, persist: false });
+  configureApp(lab, 0, 'eth0');
+  // The TAP queues these frames, so the driver reads them as one batch.
+  const send = `printf %${frameBytes - 42}s >/dev/udp/10.8.0.2/9`;
+  ip('-n', lab.apps[0], 'neighbour', 'add', '10.8.0.2', 'lladdr', SCRATCH_MAC, 'dev', 'eth0');
+  inside(lab.apps[0], 'bash', '-c', `for i in {1..${frames}}; do ${send}; done`);
+
+  let flooded = 0;
+  const endMs = performance.now() + 5000;
+  const poll = () => flooded < frames && performance.now() < endMs;
+  const config = { udpPort: 4789, receiveBufferBytes: 65_536, busyPollMicros: 0, sourcePorts: 1 };
+  const io = inNetns(
+    `/run/netns/${lab.hosts[0]}`,
+    () => new NativePacketIo(config, { binding: loadNative()!, poll }),
+  );
+  io.addPort(0, tap);
+  for (let vtep = 0; vtep < vteps; vtep++) io.setVtep(vtep, lab.addresses[1], 5000 + vtep);
+  io.start({
+    egress(batch) {
+      for (let row = 0; row < batch.rowCount; row++) {
+        if (batch.rowLength[row] !== frameBytes) continue;
+        flooded += 1;
+        for (let vtep = 0; vtep < vteps; vtep++)
+          batch.emitToVtep(row, batch.rowOffset[row]!, frameBytes, vtep, 1, 0);
+      }
+    },
+    ingress: () => undefined,
+  });
+  t.equal(flooded, frames);
+  // The kernel counts a train as one datagram; OutDatagrams is the fourth column.
+  const snmp = inside(lab.hosts[0], 'cat', '/proc/net/snmp');
+  t.equal(Number(/^Udp: \d+ \d+ \d+ (\d+)/m.exec(snmp)?.[1]), vteps);
 });
 
 t.test('a stopped driver frees its port', { skip, timeout: 60_000 }, async (t) => {

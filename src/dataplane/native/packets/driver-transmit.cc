@@ -1,6 +1,7 @@
 // Transmit path of the driver: performs the outputs of a batch, to VTEPs and to local ports.
 #include <sys/uio.h>
 
+#include <algorithm>
 #include <cerrno>
 
 #include "driver.h"
@@ -14,7 +15,12 @@ constexpr uint32_t OVERHEAD_BYTES_MAX = 3 * ENVELOPE_BYTES;
 }  // namespace
 
 void Driver::perform_egress(int outputs) {
-  for (int i = 0; i < outputs; ++i) {
+  // Only consecutive datagrams to one node form a train, and the copies of flooded frames alternate
+  // between the nodes. So the outputs are grouped by target, and those of each keep their order.
+  output_order_.clear();
+  for (int i = 0; i < outputs; ++i) output_order_.emplace_back(egress_.out_target[i], i);
+  std::sort(output_order_.begin(), output_order_.end());
+  for (const auto& [target, i] : output_order_) {
     if (!is_in_bounds(egress_, i)) continue;
     if (egress_.out_kind[i] == TO_PORT) {
       write_to_port(egress_, i);

@@ -3,6 +3,7 @@
 
 #include <cstdint>
 #include <memory>
+#include <utility>
 #include <vector>
 
 #include "coalesce.h"
@@ -202,6 +203,8 @@ class Driver final : FrameSink {
   std::vector<Hop> hops_;
   /** Per row of the current batch. */
   std::vector<Row> rows_;
+  /** The target and the index of each egress output. */
+  std::vector<std::pair<int32_t, int>> output_order_;
 
   /** By address family: IPv4, IPv6. */
   std::unique_ptr<Receiver> receivers_[2];
