@@ -21,9 +21,10 @@ async function ask<Value>(
   isAccepted: (value: Value) => boolean = () => true,
 ): Promise<Value> {
   for (const endMs = performance.now() + WAIT_MS_MAX; ; await delay(100, 0, { signal: ending })) {
-    const value = bodyOf<Value>(await call(lab.node(node).socket, 'GET', path));
+    const reply = await call(lab.node(node).socket, 'GET', path);
+    const value = bodyOf<Value>(reply);
     if (value !== undefined && isAccepted(value)) return value;
-    if (performance.now() > endMs) throw new Error(`${node} ${path}: ${JSON.stringify(value)}`);
+    if (performance.now() > endMs) throw new Error(`${node} ${path}: ${JSON.stringify(reply)}`);
   }
 }
 
