@@ -3,7 +3,7 @@
 #include <cstring>
 #include <vector>
 
-#include "../../src/dataplane/native/packets/encryption.h"
+#include "../../src/dataplane/native/packets/cipher.h"
 
 /** The datagrams of one super-frame. */
 constexpr uint32_t BATCH = 46;
@@ -15,11 +15,12 @@ constexpr uint32_t BATCH = 46;
 extern "C" bool time_cipher(uint32_t text_bytes, double seconds, double result[2]) {
   using Clock = std::chrono::steady_clock;
   using namespace shoal;
-  if (!Encryption::is_available()) return false;
+  if (!Cipher::is_available()) return false;
   const EncryptionKey key = {};
-  Cipher sender(key, true), receiver(key, false);
+  const bool uses_vectors = Cipher::has_vector_code();
+  Cipher sender(key, true, uses_vectors), receiver(key, false, uses_vectors);
   const uint32_t length = text_bytes + ENCRYPTION_BYTES;
-  std::vector<uint8_t> texts(BATCH * text_bytes, 1), datagrams(BATCH * length);
+  std::vector<uint8_t> datagrams(BATCH * length);
   std::chrono::duration<double> encrypting{}, decrypting{};
   uint64_t count = 0;
   while ((encrypting + decrypting).count() < seconds) {
@@ -27,7 +28,7 @@ extern "C" bool time_cipher(uint32_t text_bytes, double seconds, double result[2
     for (uint32_t i = 0; i < BATCH; ++i, ++count) {
       uint8_t* datagram = &datagrams[i * length];
       memcpy(datagram + ENCRYPTION_HEADER_BYTES - sizeof count, &count, sizeof count);
-      if (!sender.encrypt(datagram, &texts[i * text_bytes], text_bytes, nullptr, 0)) return false;
+      if (!sender.encrypt(datagram, length)) return false;
     }
     const auto middle = Clock::now();
     for (uint32_t i = 0; i < BATCH; ++i)

@@ -8,7 +8,11 @@ import type { Round } from './measure.js';
 const TEXT_BYTES = 1444;
 /** What remains for TCP's payload after the headers of VXLAN, Ethernet, IPv4 and TCP with timestamps. */
 const PAYLOAD_BYTES = TEXT_BYTES - 8 - 14 - 20 - 32;
-const SOURCES = ['bench/load/cipher.cc', 'src/dataplane/native/packets/encryption.cc'];
+const SOURCES = [
+  'bench/load/cipher.cc',
+  'src/dataplane/native/packets/cipher.cc',
+  'src/dataplane/native/packets/vector-gcm.cc',
+];
 
 /** The limit of an encrypted path: sender and receiver have a core each, and do nothing but run the cipher. */
 export function bareCipher(dir: string) {
