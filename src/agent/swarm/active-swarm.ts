@@ -150,6 +150,8 @@ export class ActiveSwarm {
       apply: async () => {
         this.#tables.publish();
         await Promise.all([data.applied(), this.attachments.lowerMtus()]);
+        // This fails without a data process, whose eBPF programs would go on with the old tables.
+        await data.call('facts');
       },
     });
     this.floods = new FloodWarnings(log);
