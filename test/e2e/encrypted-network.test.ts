@@ -135,6 +135,9 @@ t.test('encrypts traffic between nodes', { skip: skipUnless('iperf3') }, async (
       return (await a.ping(address, { timeoutMs: 300 })) === 1;
     });
   }
-  const { io } = (await lab.status('node2')).counters;
+  // Traffic does not wait for the agent.
+  const { io } = await until('node2 is active', 10_000, async () => {
+    return (await lab.status('node2')).counters;
+  });
   t.match(io, { openBadTagDrops: 0, sealDrops: 0 });
 });
