@@ -46,8 +46,7 @@ __attribute__((section("program/source_port"))) int source_port(struct __sk_buff
     return TC_ACT_SHOT;
   }
 
-  // The length of the link's header is not known, but the datagram ends where the packet does. A train's header may have
-  // the length of the train or of one datagram, so the IP header's is used.
+  // The length of the link's header is not known, but the IP packet ends where the buffer does.
   __u32 udp_bytes = is_ipv4 ? (ip[2] << 8 | ip[3]) - (ip[0] & 15) * 4 : ip[4] << 8 | ip[5];
   __u32 at = skb->len - udp_bytes;
   __be16 port = sender->data_port;

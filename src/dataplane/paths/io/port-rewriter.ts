@@ -69,7 +69,7 @@ export class PortRewriter {
       // A link that has been removed and added again has lost the program.
       for (const link of links) this.#attach(program, link, nowMs);
     } catch {
-      // The raw socket is slower, and nothing else.
+      // The caller then uses a raw socket, which is only slower.
     }
     return undefined;
   }
