@@ -123,16 +123,18 @@ class Agents {
   readonly #test: TestLab;
   readonly #flags: Flags;
   readonly #threads = new Map<string, number>();
-  #startMs = 0;
+  readonly #steps: { readonly name: string; readonly startMs: number }[] = [];
 
   constructor(test: TestLab, flags: Flags) {
     this.#test = test;
     this.#flags = flags;
   }
 
-  /** Makes the times of the steps comparable with those in the clients' reports. */
-  resetClock(): void {
-    this.#startMs = performance.now();
+  /** Names the last step that began before a time. */
+  describe(timeMs: number): string {
+    const step = this.#steps.findLast(({ startMs }) => startMs <= timeMs);
+    if (step === undefined) return 'before the first restart';
+    return `${Math.round(timeMs - step.startMs)} ms after ${step.name}`;
   }
 
   /** @param awayMs The time between a signal and the next agent. */
@@ -140,7 +142,8 @@ class Agents {
     const test = this.#test;
     const accepted = await untilComplete(test, node);
     const pid = await dataProcessOf(test, node);
-    const step = `${Math.round(performance.now() - this.#startMs)} ms: ${kind} ${node}`;
+    const step = `step ${this.#steps.length + 1}, ${kind} ${node}`;
+    this.#steps.push({ name: step, startMs: performance.now() });
     progress(step);
     // Like another version, another number of threads needs a new data process.
     if (kind === 'replace') this.#threads.set(node, this.#threads.get(node) === 1 ? 2 : 1);
@@ -169,14 +172,13 @@ async function restartUnderLoad(
   { restarts, nodes, awayMs, absenceSeconds, clientNode, load }: Flags,
 ): Promise<CaseResult[]> {
   const stops = await Promise.all(clients.map((start) => start(load)));
-  agents.resetClock();
   for (let i = 0; i < restarts; i++) {
     const node = `node${1 + (Math.floor(i / KINDS.length) % nodes)}`;
     await agents.restart(node, KINDS[i % KINDS.length] ?? 'SIGTERM', awayMs);
   }
   if (absenceSeconds > 0) await agents.restart(clientNode, 'SIGKILL', absenceSeconds * 1000);
   await delay(awayMs);
-  return Promise.all(stops.map((stop) => stop()));
+  return Promise.all(stops.map((stop) => stop({ describe: (ms) => agents.describe(ms) })));
 }
 
 /** Leaves the clients' node without an agent. */
@@ -193,7 +195,8 @@ async function crashUnderLoad(
   process.kill(pid, 'SIGKILL');
   const crashMs = performance.now();
   await delay(3 * RECOVERY_MS_MAX);
-  const results = await Promise.all(stops.map((stop) => stop(crashMs)));
+  const describe = (timeMs: number) => `${Math.round(timeMs - crashMs)} ms after the crash`;
+  const results = await Promise.all(stops.map((stop) => stop({ describe, crashMs })));
   return results.map((result) => ({ ...result, name: `${result.name} after the crash` }));
 }
 

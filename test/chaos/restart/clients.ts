@@ -27,8 +27,16 @@ export interface Load {
   readonly hasTargets: boolean;
 }
 
-/** Stops a client and judges its report. @param crashMs When the data process was killed, if it was. */
-type Stop = (crashMs?: number) => Promise<CaseResult>;
+/** What happened while the clients ran, in the times of `performance.now()`. */
+interface Events {
+  /** Says which step was under way at a time. */
+  describe(timeMs: number): string;
+  /** When the data process was killed, if it was. */
+  readonly crashMs?: number;
+}
+
+/** Stops a client and judges its report. */
+type Stop = (events: Events) => Promise<CaseResult>;
 export type Start = (load: Load) => Promise<Stop>;
 
 interface Place {
@@ -114,7 +122,7 @@ async function startFlows(
     timeoutMs: REQUEST_MS_MAX,
     onceTool: compileLoad('http-once'),
   });
-  return async (crashMs) => {
+  return async ({ describe, crashMs }) => {
     const [flows, { new: requests }] = await Promise.all([
       open.stop<OpenFlowsReport>(),
       load.stop(),
@@ -122,7 +130,7 @@ async function startFlows(
     const parts = [
       `${flows.lostConnections} of ${flows.connections} connections lost`,
       `${requests?.failed} of ${requests?.count} requests failed (slowest ${requests?.maxMs} ms)`,
-      `${flows.lostDatagrams} of ${flows.datagrams} datagrams lost (longest gap ${flows.gapMs} ms at ${flows.gapAtMs} ms, ${flows.moves} changes of task)`,
+      `${flows.lostDatagrams} of ${flows.datagrams} datagrams lost (longest gap ${flows.gapMs} ms, until ${describe(open.startedMs + flows.gapAtMs)}; ${flows.moves} changes of task)`,
       ...(flows.lookups > 0 ? [`${flows.failedLookups} of ${flows.lookups} look-ups failed`] : []),
     ];
     const failures = [...flows.failures, ...(requests?.failures.slice(0, 8) ?? [])];
@@ -165,20 +173,21 @@ async function startBroadcasts(
       } satisfies BroadcastOptions),
     ),
   );
-  return async (crashMs) => {
+  return async ({ describe, crashMs }) => {
     const reports = await Promise.all(programs.map((program) => program.stop<StreamReport[]>()));
     const streams = reports.flatMap((heard, i) =>
       heard.map((stream) => ({
         ...stream,
         from: endpoints[addresses.indexOf(stream.from)]?.node,
         to: endpoints[i]?.node,
+        gapEnd: describe((programs[i]?.startedMs ?? 0) + stream.gapAtMs),
       })),
     );
     const sum = (key: 'datagrams' | 'lostDatagrams') =>
       streams.reduce((total, stream) => total + stream[key], 0);
     const worst = streams.reduce((a, b) => (b.gapMs > a.gapMs ? b : a));
     const pauseMs = hasTargets ? worst.gapMs : Math.max(...streams.map(({ lossMs }) => lossMs));
-    const gap = `longest gap ${worst.gapMs} ms at ${worst.gapAtMs} ms, from ${worst.from} to ${worst.to}`;
+    const gap = `longest gap ${worst.gapMs} ms from ${worst.from} to ${worst.to}, until ${worst.gapEnd}`;
     return {
       name: 'broadcast',
       isGood: pauseMs < (crashMs === undefined ? GAP_MS_MAX : RECOVERY_MS_MAX),
