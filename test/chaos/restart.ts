@@ -65,6 +65,8 @@ const KINDS = ['SIGTERM', 'replace', 'SIGKILL'] as const;
 /** The restart grace beyond `--away`. It also covers the time that clients wait for answers after a crash. */
 const GRACE_SECONDS = 180;
 const AWAY_SECONDS_MAX = 3600;
+/** The clients go on this long, so that a late recovery is still measured. */
+const AFTER_CRASH_MS = 10_000;
 
 function readFlags(args: string[]) {
   const values = readOptions(
@@ -194,7 +196,7 @@ async function crashUnderLoad(
   progress(`SIGKILL to the data process of ${clientNode}, whose agent is away`);
   process.kill(pid, 'SIGKILL');
   const crashMs = performance.now();
-  await delay(3 * RECOVERY_MS_MAX);
+  await delay(AFTER_CRASH_MS);
   const describe = (timeMs: number) => `${Math.round(timeMs - crashMs)} ms after the crash`;
   const results = await Promise.all(stops.map((stop) => stop({ describe, crashMs })));
   return results.map((result) => ({ ...result, name: `${result.name} after the crash` }));

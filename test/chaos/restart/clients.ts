@@ -109,6 +109,8 @@ async function startFlows(
   { netns, web, echo, names = {} }: Targets,
   { connections, rate, datagrams, hasTargets }: Load,
 ): Promise<Stop> {
+  // Compiling blocks this process, which would date the start of other clients too late.
+  const onceTool = compileLoad('http-once');
   const open = await startProgram(netns, 'open-flows', {
     hosts: echo,
     port: PORTS.echo,
@@ -120,7 +122,7 @@ async function startFlows(
     targets: web.map((address) => `${address}:${PORTS.web}`),
     rate,
     timeoutMs: REQUEST_MS_MAX,
-    onceTool: compileLoad('http-once'),
+    onceTool,
   });
   return async ({ describe, crashMs }) => {
     const [flows, { new: requests }] = await Promise.all([
