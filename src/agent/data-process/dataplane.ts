@@ -129,6 +129,7 @@ export class Dataplane {
       if (report.kind === 'answer') this.#questions.shift()?.(report.answer as never);
       else if (report.kind === 'outliers') this.#outliers = report.outliers;
       else if (report.kind === 'paths') events.onPath(report.event);
+      else if (report.kind === 'relaying') this.kernel?.setRelaying(report.isRelaying);
       else if (report.kind === 'flood-limited') events.onFloodLimited(report.vni, report.limit);
       else if (report.kind === 'failed') throw new Error(report.message);
     });

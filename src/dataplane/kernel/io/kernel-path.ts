@@ -111,6 +111,7 @@ export class KernelPath<Services extends KernelServices = KernelServices> {
   #settleCheck: NodeJS.Timeout | undefined;
   #failure: string | undefined;
   #hasIpsec = false;
+  #isRelaying = false;
   #isFrozen = false;
   #lastCounters: KernelCounters | undefined;
   #lastDrops: KernelDrops | undefined;
@@ -217,7 +218,7 @@ export class KernelPath<Services extends KernelServices = KernelServices> {
     this.#guard(() => this.flows.settleBackends(this.#adopted.takeReassigned(update)));
     this.#guard(() => this.#tables.apply(update));
     this.#guard(() => this.flows.apply(update));
-    this.#guard(() => this.#gro.set(this.#tables.expectsEncrypted));
+    this.#updateGro();
   }
 
   setSource(source: VtepSource): void {
@@ -228,7 +229,17 @@ export class KernelPath<Services extends KernelServices = KernelServices> {
   /** As `KernelTables.setPathLimits`. */
   setPathLimits(limits: ReadonlyMap<string, number>): void {
     this.#guard(() => this.#tables.setPathLimits(limits));
-    this.#guard(() => this.#gro.set(this.#tables.expectsEncrypted));
+    this.#updateGro();
+  }
+
+  /** A relay receives envelopes also if all its own paths carry plain VXLAN. */
+  setRelaying(isRelaying: boolean): void {
+    this.#isRelaying = isRelaying;
+    this.#updateGro();
+  }
+
+  #updateGro(): void {
+    this.#guard(() => this.#gro.set(this.#isRelaying || this.#tables.expectsEncrypted));
   }
 
   /** As `Veths.open`. After a failure the maps are no longer updated, so new ports must be TAPs. */
