@@ -60,7 +60,16 @@ export interface EnvelopeOffload {
 
 export interface PathHandlerOptions {
   readonly overlay: PacketHandler;
-  readonly carrier: Omit<Carrier, 'step' | 'nextDeadlineMs' | 'save' | 'reports'>;
+  readonly carrier: Pick<
+    Carrier,
+    | 'ownTag'
+    | 'sendFrame'
+    | 'receive'
+    | 'receiveMessage'
+    | 'addressOf'
+    | 'hopOfFrame'
+    | 'hopOfForward'
+  >;
   readonly offload: EnvelopeOffload | undefined;
   readonly io: Pick<PacketIo, 'finishOutput' | 'inject'>;
   readonly counters: PathCounters;
