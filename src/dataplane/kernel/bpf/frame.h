@@ -112,6 +112,22 @@ INLINE void* linear(Skb skb, __u64 offset, __u32 bytes) {
     from_ || LOAD(skb, offset, to);                           \
   })
 
+/**
+ * Makes the verifier forget what it knows of a structure, and changes no byte of it. The verifier can then follow the
+ * code behind it once, and not once for each way of filling the structure.
+ */
+INLINE void forget(Skb skb, void* structure, int bytes) {
+  __u32 unknown = skb->len;
+#pragma unroll
+  for (int i = 0; i < bytes / 4; i++)
+    asm volatile("%0 ^= %1; %0 ^= %1" : "+&w"(((__u32*)structure)[i]) : "w"(unknown) : "memory");
+}
+
+/** Calls `forget` for a field and all behind it. */
+#define FORGET_FROM(skb, structure, field) \
+  forget(skb, &(structure)->field,         \
+         sizeof *(structure) - __builtin_offsetof(typeof(*(structure)), field))
+
 INLINE struct address mapped(__be32 address) {
   return (struct address){{0, 0, be32(0xffff), address}};
 }
@@ -179,8 +195,10 @@ INLINE bool read_ipv6(Skb skb, struct packet* packet) {
 /** @returns False if there is no complete IP header at `offset`. */
 INLINE bool read_packet(Skb skb, __u32 offset, __be16 type, struct packet* packet) {
   *packet = (struct packet){.network = offset};
-  if (type == be16(ETH_P_IP)) return read_ipv4(skb, packet);
-  return type == be16(ETH_P_IPV6) && read_ipv6(skb, packet);
+  bool is_read = type == be16(ETH_P_IP) ? read_ipv4(skb, packet)
+                                        : type == be16(ETH_P_IPV6) && read_ipv6(skb, packet);
+  if (is_read) FORGET_FROM(skb, packet, transport);
+  return is_read;
 }
 
 INLINE bool is_jumbo(const struct ipv6_jumbo* header) {

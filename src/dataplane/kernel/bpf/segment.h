@@ -110,6 +110,7 @@ INLINE bool read_segment(Skb skb, __u32 veth, bool is_up, struct segment* segmen
     if (packet.is_fragment && !follow_fragments(&packet, segment, is_up)) return false;
     set_ports(segment, is_up);
   }
+  FORGET_FROM(skb, segment, key);
   return true;
 }
 
