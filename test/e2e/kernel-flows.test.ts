@@ -181,6 +181,11 @@ t.test(
     const netns = `/run/netns/${lab.lab.node('node2').netns}`;
     const clearAgain = await clearDecapsulationFlags(t, netns);
     await dropFromTunnel(t, netns);
+    // Only super-frames take the device.
+    const setOffloads = (line: string) =>
+      Promise.all(BOTH.map((node) => on(node, `ethtool -K eth0 ${line}`)));
+    await setOffloads('tx on rx on');
+    t.teardown(() => setOffloads('tx off rx off'));
     const decapsulated = async (): Promise<number> =>
       JSON.parse(await on('node2', 'ip -j -s link show shoal-vxlan'))[0].stats64.rx.packets;
     for (const way of published) {

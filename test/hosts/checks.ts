@@ -126,10 +126,12 @@ export function portChecks(name: string, from: Client, own: Addresses, to: Addre
 
 /** The host has no socket for a connection that the kernel path carries. */
 async function expectKernelPath({ host, outside }: Site, address: string): Promise<void> {
-  const list = `nsenter --net=${host.netnsPath} ss -Htn state established sport ${PORTS.there} dst ${OUTSIDE[0]}`;
+  const list = `nsenter --net=${host.netnsPath} ss -Htn state established sport ${PORTS.there} dst ${OUTSIDE[0]}:$port`;
+  // The proxy may still have the socket of an earlier connection.
+  const own = `ss -Htnp state established | awk '/pid='$$',/ { sub(/.*:/, "", $3); print $3 }'`;
   const sockets = await must([
     ...['nsenter', `--net=${outside.netnsPath}`, 'timeout', '3', 'bash', '-ec'],
-    `exec 3<>/dev/tcp/${address}/${PORTS.there}; ${list}`,
+    `exec 3<>/dev/tcp/${address}/${PORTS.there}; port=$(${own}); ${list}`,
   ]);
   if (sockets !== '') throw new Error('the proxy carries the connection');
 }
