@@ -4,6 +4,9 @@
  */
 export const SUPPORTED_LEVEL = 5;
 
+/** In versions that support this level, the packet thread outlives the agent. */
+export const DATA_PROCESS_LEVEL = 5;
+
 /** Level of a cluster, or the highest one that a node supports. The first release has level 1 and does not state it. */
 export function levelOf(
   subject: { readonly featureLevel?: number | undefined } | undefined,

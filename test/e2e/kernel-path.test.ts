@@ -1,6 +1,7 @@
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import t, { type Test } from 'tap';
+import { endProxies } from '../../src/agent/data-process/processes.js';
 import { clearDecapsulationFlags, fillEndpoints, skipWithoutBpf } from '../support/bpf.js';
 import {
   type Endpoint,
@@ -237,7 +238,7 @@ t.test('it is bypassed while the host has IPsec policies', { skip }, async (t) =
     return void t.pass('policies', { skip: 'the kernel has no IPsec' });
   await on('node2', 'ip xfrm policy add dst 198.51.100.0/24 dir out action block');
   t.match((await untilDriver('native')).reason, /IPsec policies/);
-  t.equal(await carries(t, 'bypassed'), 0);
+  await onEveryWire(async (name) => t.equal(await carries(t, `bypassed, ${name}`), 0));
   await on('node2', 'ip xfrm policy flush');
   await untilDriver('kernel');
   await carriesInKernel(t, 'resumed');
@@ -270,7 +271,10 @@ t.test(
   'without the right to use eBPF the userspace path takes over, and says why',
   { skip },
   async (t) => {
-    const { tool, on } = await world();
+    const { lab, tool, on } = await world();
+    // A running data process would keep its rights.
+    await lab.lab.stopAgent('node2');
+    await endProxies(lab.lab.node('node2').dataDir);
     const { reason } = await restart({ command: [tool, 'without-bpf', ...shoalArgv] }, 'native');
     t.match(
       reason,

@@ -85,6 +85,17 @@ export class VipBench {
     this.vtep.apply(structuredClone(update));
   }
 
+  /** A core with the same tables that continues the flows, as in an upgrade. Its segments have other slots. */
+  succeed(inputs: OverlayInputs): VipBench {
+    const next = new VipBench(null);
+    const other = { id: 'other', vni: 1, subnets: [{ subnet: '10.9.0.0/24' }], spec: {} };
+    next.nowMs = 7;
+    next.publish({ ...inputs, networks: [other] });
+    next.publish({ ...inputs, networks: [other, ...inputs.networks] });
+    next.vtep.restoreFlows(JSON.parse(JSON.stringify(this.vtep.saveFlows())));
+    return next;
+  }
+
   get stats(): OverlayStats {
     return readOverlayStats(this.counters);
   }

@@ -104,6 +104,9 @@ export class Channel<Remote extends Calls<Remote>> {
     let seconds = 0;
     this.#watchdog = setInterval(() => {
       seconds += 1;
+      // An overlapping call may take long. Any answer, also a refusal, shows that the other side works.
+      if (seconds === UNANSWERED_SECONDS_MAX / 2)
+        this.call('' as never, ...([] as never)).catch(() => {});
       if (seconds >= UNANSWERED_SECONDS_MAX) this.close();
     }, 1000);
   }

@@ -97,7 +97,6 @@ export type DataplaneReport =
   /** The complete list, sent when it changes. */
   | { readonly kind: 'outliers'; readonly outliers: readonly VipOutliers[] }
   | { readonly kind: 'paths'; readonly event: PathEvent }
-  | { readonly kind: 'relaying'; readonly isRelaying: boolean }
   | { readonly kind: 'flood-limited'; readonly vni: number; readonly limit: FloodKind }
   | { readonly kind: 'port-taken'; readonly port: number }
   | { readonly kind: 'failed'; readonly message: string };
@@ -196,8 +195,6 @@ function run(port: MessagePort, data: DataplaneWorkerData): void {
   const tick = () => {
     vtep.vips.tick();
     paths.tick();
-    const isRelaying = paths.changedRelaying();
-    if (isRelaying !== undefined) report({ kind: 'relaying', isRelaying });
     const outliers = vtep.vips.changedOutliers();
     if (outliers !== undefined) report({ kind: 'outliers', outliers });
   };

@@ -39,7 +39,7 @@ import type {
   PacketState,
 } from './dataplane-worker.js';
 import { kernelOffReason } from './driver-info.js';
-import { NonceCounter, nonceFile } from './nonce-counter.js';
+import type { NonceCounter } from './nonce-counter.js';
 import { PeerKeys } from './peer-keys.js';
 import { SourceWatch } from './source-watch.js';
 
@@ -63,7 +63,7 @@ export interface DataplaneConfig {
   readonly address: string;
   readonly staticVteps: readonly { readonly address: string }[];
   readonly paths: Pick<PathPlaneConfig, 'seed' | 'dataPort' | 'relayBytesPerSecond'>;
-  readonly dataDir: string;
+  readonly nonces: NonceCounter;
   readonly log: Logger;
   readonly host: HostState;
   readonly events: DataplaneEvents;
@@ -112,7 +112,7 @@ export class Dataplane {
     pathCounters: PathCounters,
   ) {
     const { events } = config;
-    this.#nonces = new NonceCounter(nonceFile(config.dataDir), Date.now());
+    this.#nonces = config.nonces;
     this.#detachLookup = config.kernel?.connect(ready.receiverFds);
     this.#worker = worker;
     this.pathCounters = pathCounters;
@@ -129,7 +129,6 @@ export class Dataplane {
       if (report.kind === 'answer') this.#questions.shift()?.(report.answer as never);
       else if (report.kind === 'outliers') this.#outliers = report.outliers;
       else if (report.kind === 'paths') events.onPath(report.event);
-      else if (report.kind === 'relaying') this.kernel?.setRelaying(report.isRelaying);
       else if (report.kind === 'flood-limited') events.onFloodLimited(report.vni, report.limit);
       else if (report.kind === 'failed') throw new Error(report.message);
     });

@@ -50,6 +50,7 @@ export class Listeners {
   #hold: NodeJS.Timeout | undefined;
   #probed: Promise<void> = Promise.resolve();
   #isProbeDue = false;
+  #hasPortsRow = false;
   #refresh: NodeJS.Timeout | undefined;
 
   constructor(config: IngressDriverConfig, rows: Rows, inherited: InheritedSockets, log: Logger) {
@@ -68,6 +69,11 @@ export class Listeners {
     });
     this.#servers = new NameServers(log, inherited);
     this.#names = new NameRows(this.#servers, randomInt(2 ** 32));
+  }
+
+  /** Whether the kernel path has all ports of the rows. */
+  get isApplied(): boolean {
+    return this.#hasPortsRow && this.ports.isApplied;
   }
 
   /** Call it before the first ports, and with `undefined` before the kernel path closes. */
@@ -99,6 +105,7 @@ export class Listeners {
       const { ingressSubnets } = row;
       this.ingress.update(ports, { ingressSubnets, detours: this.offload?.detours });
       this.ports.update(ports, ingressSubnets, performance.now());
+      this.#hasPortsRow = true;
       this.ingress.resume(flows);
       await this.ingress.opened();
       this.#reportPorts();

@@ -14,6 +14,7 @@ import type { Dataplane } from './dataplane.js';
 import type { PacketState } from './dataplane-worker.js';
 import { Links } from './links.js';
 import type { Listeners } from './listeners.js';
+import type { NonceCounter } from './nonce-counter.js';
 import { openDataplane, packetFdsOf } from './open-dataplane.js';
 import { PathLink } from './path-link.js';
 import type { PacketFds } from './processes.js';
@@ -24,7 +25,8 @@ import { TableRowReader } from './table-rows.js';
 export interface NodeNetworkOptions {
   readonly settings: ProcessSettings;
   readonly rows: Rows;
-  /** Writes one of the process's own rows. */
+  readonly nonces: NonceCounter;
+  /** Writes a row that needs no further effect. */
   readonly save: SetRow;
   readonly listeners: Listeners;
   readonly log: Logger;
@@ -71,14 +73,14 @@ export class NodeNetwork {
    * @throws As `openDataplane`.
    */
   static async open(options: NodeNetworkOptions, inherited: PacketFds): Promise<NodeNetwork> {
-    const { settings, rows, log, notify } = options;
+    const { settings, rows, nonces, log, notify } = options;
     const { io, dataDir, relayBytesPerSecond } = settings;
     const host = new HostState(dataDir, log);
     let network: NodeNetwork | undefined;
     await host.watch();
     const seed = Buffer.from(rows.one('seed') ?? '', 'base64');
     const dataplane = await openDataplane({
-      ...{ io, dataDir, log, host, inherited },
+      ...{ io, nonces, log, host, inherited },
       driver: settings.dataPathDriver,
       self: settings.nodeId,
       address: rows.one('address') ?? '',
@@ -105,9 +107,7 @@ export class NodeNetwork {
     this.dataplane.start(state);
     for (const id of this.links.ids) this.links.keep(id);
     for (const cidr of rows.of('replies').values()) this.acceptReplies(cidr).catch(() => {});
-    this.dataplane.kernel?.settleWhen(
-      () => rows.one('isComplete') === true && listeners.ports.isApplied,
-    );
+    this.dataplane.kernel?.settleWhen(() => rows.one('isComplete') === true && listeners.isApplied);
     this.adoptEgress();
   }
 
@@ -130,9 +130,9 @@ export class NodeNetwork {
       if (table === 'overlayPorts' && before === undefined) this.links.connect(key);
   }
 
-  /** Resolves when all changes so far are in effect. */
-  async applied(): Promise<void> {
-    await Promise.all([this.dataplane.ask('barrier'), this.#guarded]);
+  /** As in `ProcessCalls`. */
+  async guarded(): Promise<void> {
+    await this.#guarded;
   }
 
   /** A bridge without tasks is removed, so that its subnet is chosen anew. */

@@ -1,6 +1,6 @@
 import { SwarmError } from '../../base/swarm-error.js';
 import { boundPort, duplicate } from '../../dataplane/io/index.js';
-import { KernelPath, removeKernelPath } from '../../dataplane/kernel/index.js';
+import { KernelPath, removeKernelPath, UPCALL_TAP } from '../../dataplane/kernel/index.js';
 import { KernelFlows } from '../../dataplane/services/kernel/index.js';
 import type { AgentConfig } from '../host/config.js';
 import { INGRESS_IFNAME } from '../host/interfaces.js';
@@ -15,14 +15,13 @@ type Config = Omit<DataplaneConfig, 'driver' | 'kernel' | 'explain'> & {
 };
 
 const RECEIVERS = ['IPv4 socket', 'IPv6 socket'];
-const UPCALLS = 'upcall TAP';
 
 export function packetFdsOf({ receiverFds, kernel }: Dataplane): PacketFds {
   const all = [
     ...RECEIVERS.map((name, i) => [name, receiverFds[i]]),
-    [UPCALLS, kernel?.flows.tapFd],
+    [UPCALL_TAP, kernel?.flows.tapFd],
   ];
-  return Object.fromEntries(all.filter(([, fd]) => fd !== undefined));
+  return { ...Object.fromEntries(all.filter(([, fd]) => fd !== undefined)), ...kernel?.programFds };
 }
 
 /**
@@ -62,7 +61,7 @@ async function openWithKernel(config: Config): Promise<Dataplane> {
       nodeId: self,
       udpPort: io.udpPort,
       host,
-      upcallFd: inherited[UPCALLS],
+      inherited,
       onBypass(reason) {
         if (reason === undefined) log.info({}, 'kernel path resumed');
         else log.warn({ reason }, 'kernel path bypassed');

@@ -1,5 +1,5 @@
 import { setTimeout as delay } from 'node:timers/promises';
-import type { PathEvent, PathReport } from '../../dataplane/paths/index.js';
+import { needsDetour, type PathEvent, type PathReport } from '../../dataplane/paths/index.js';
 import type { Dataplane } from './dataplane.js';
 import type { NotifyAgent } from './protocol.js';
 import type { AppliedChange, Rows, SetRow } from './rows.js';
@@ -57,7 +57,7 @@ export class PathLink {
       notify('sendEnvelopes', event.peer, Buffer.from(event.bytes).toString('base64'));
       dataplane.commandPaths({ kind: 'tcp-taken', bytes: event.bytes.length });
     } else if (!this.#isClosed) {
-      notify('path', withoutKey(event.path));
+      if (!notify('path', withoutKey(event.path))) this.#followAlone(event.path);
       this.#saveIfChanged(event.path);
     }
   }
@@ -83,6 +83,24 @@ export class PathLink {
     this.#isClosed = true;
     clearTimeout(this.#saveTimer);
     clearInterval(this.#trafficTimer);
+  }
+
+  /** Changes a detour without the agent. Only that can give a VTEP another address in the tables. */
+  #followAlone(report: PathReport): void {
+    const { dataplane, rows, save } = this.#options;
+    const { id: peer, address } = report.peer;
+    const [local, before] = [rows.one('pathLocal'), rows.of('detours').get(peer)];
+    const isVxlan = report.route.kind === 'vxlan';
+    const isShared = [...rows.of('pathPeers').values()].some(
+      (other) => other.id !== peer && other.address === address,
+    );
+    if (local === undefined || isShared || (before && before.address !== address)) return;
+    const detour = needsDetour(report, local)
+      ? { peer, address, isVxlan, innerMtuBytes: report.innerMtuBytes ?? 0 }
+      : undefined;
+    if (JSON.stringify(detour) === JSON.stringify(before)) return;
+    save('detours', peer, detour);
+    dataplane.setDetours([...rows.of('detours').values()]);
   }
 
   #saveIfChanged({ peer, state, route, mtuBytes }: PathReport): void {

@@ -23,7 +23,7 @@ export const INHERITED_VARIABLE = 'SHOAL_LISTEN_FDS';
 /** The numbers of the descriptors that follow them, as the JSON of `PacketFds`. */
 export const PACKET_FDS_VARIABLE = 'SHOAL_PACKET_FDS';
 
-/** The descriptors that packets arrive on, by name. A successor shares them, so that it misses no packet. */
+/** Descriptors by name: the eBPF programs, and those that packets arrive on. A successor that shares them misses no packet. */
 export type PacketFds = Readonly<Record<string, number>>;
 
 export interface Command {
@@ -86,20 +86,25 @@ function find(dataDir: string, suffix: string): ProxyProcess[] {
     .sort((a, b) => Number(a.startTime) - Number(b.startTime));
 }
 
+/** Tells a child the numbers of these descriptors, which it gets in their order from `first` on. */
+export function packetFdsVariable(fds: PacketFds, first: number): Record<string, string> {
+  const numbers = Object.keys(fds).map((name, i) => [name, first + i]);
+  return { [PACKET_FDS_VARIABLE]: JSON.stringify(Object.fromEntries(numbers)) };
+}
+
 /** Starts a process that outlives this one. @returns Its pid. */
 export async function spawnProxy(
   { argv: [program = '', ...args], env }: Command,
   sockets: readonly number[] = [],
   packetFds: PacketFds = {},
 ): Promise<number> {
-  const numbers = Object.keys(packetFds).map((name, i) => [name, 3 + sockets.length + i]);
   const child = spawn(program, args, {
     cwd: '/',
     detached: true,
     env: {
       ...env,
       [INHERITED_VARIABLE]: String(sockets.length),
-      [PACKET_FDS_VARIABLE]: JSON.stringify(Object.fromEntries(numbers)),
+      ...packetFdsVariable(packetFds, 3 + sockets.length),
     },
     stdio: ['ignore', 'ignore', 'ignore', ...sockets, ...Object.values(packetFds)],
   });

@@ -126,6 +126,8 @@ export interface ProcessCalls extends LastingCalls {
   keepLink(id: string): void;
   deleteLink(id: string, link: LinkRow, waits: boolean): Promise<void>;
 
+  /** Resolves when the guard of the data port covers the links of the rows, or has failed to. */
+  guarded(): Promise<void>;
   hostItems(): Promise<ItemStatus[]>;
   /** As `EgressBridge.join`. @param avoided As in `EgressOptions`. */
   joinEgress(netns: string, overlayCount: number, avoided: readonly string[]): Promise<void>;
@@ -145,6 +147,7 @@ export interface ProcessCalls extends LastingCalls {
 export const OVERLAPPING_CALLS: readonly (keyof ProcessCalls)[] = [
   'openLink',
   'deleteLink',
+  'guarded',
   'hostItems',
   'ping',
   'joinEgress',

@@ -10,6 +10,7 @@ import type { PacketState } from './dataplane-worker.js';
 import { Journal } from './journal.js';
 import { Listeners } from './listeners.js';
 import { NodeNetwork } from './node-network.js';
+import { NonceCounter, nonceFile } from './nonce-counter.js';
 import type { PacketFds } from './processes.js';
 import type {
   NotifyAgent,
@@ -39,6 +40,7 @@ export class DataProcess {
   readonly listeners: Listeners;
   readonly #options: DataProcessOptions;
   #packetFds: PacketFds;
+  #nonces: NonceCounter | undefined;
   #network: NodeNetwork | undefined;
   #journal: Journal | undefined;
   #standby: Standby | undefined;
@@ -98,6 +100,8 @@ export class DataProcess {
       { table: 'address', key: '', row: address },
     ];
     if (predecessor === undefined) return this.#start(given);
+    // With a full disk this fails while the predecessor still has everything.
+    this.#reserveNonces();
     const socket = connect(predecessor.socketPath);
     await once(socket, 'connect');
     const channel = new Channel<ProcessCalls>(socket, {});
@@ -122,7 +126,7 @@ export class DataProcess {
     // Balancers and resolvers choose by address. They must drop its last holder before the tables name the next one.
     const opened = this.listeners.apply(applied, flows);
     network.apply(applied);
-    await Promise.all([opened, network.applied()]);
+    await Promise.all([opened, network.dataplane.ask('barrier')]);
   }
 
   /** Lets go of namespaces that were deleted while no agent ran. */
@@ -166,6 +170,7 @@ export class DataProcess {
     this.#standby?.dismiss();
     const network = this.#network;
     const isUnused = this.isOpen && !this.isNeeded;
+    this.#hasYielded = true;
     await this.listeners.ingress.close();
     await (isUnused ? network?.dissolve() : network?.close());
   }
@@ -194,7 +199,15 @@ export class DataProcess {
     const applied = this.#write(new Rows(rows).changesFrom());
     const save: SetRow = (table, key, row) => this.#write([{ table, key, row } as RowChange]);
     const { listeners } = this;
-    const options = { settings, log, notify, save, listeners, rows: this.rows };
+    const options = {
+      settings,
+      log,
+      notify,
+      save,
+      listeners,
+      rows: this.rows,
+      nonces: this.#reserveNonces(),
+    };
     const network = await NodeNetwork.open(options, this.#packetFds);
     this.#network = network;
     this.#closePacketFds();
@@ -208,7 +221,17 @@ export class DataProcess {
     // The rows of release 0.2 come with the agent's first update.
     if (stopPredecessor !== undefined || this.#predecessor === undefined)
       await listeners.apply(applied, flows ?? (await this.#retirePredecessor()));
-    this.#standby = new Standby(settings.socketStem, files, log);
+    this.#standby = new Standby(
+      settings.socketStem,
+      files,
+      network.dataplane.kernel?.programFds ?? {},
+      log,
+    );
+  }
+
+  #reserveNonces(): NonceCounter {
+    this.#nonces ??= new NonceCounter(nonceFile(this.#options.settings.dataDir), Date.now());
+    return this.#nonces;
   }
 
   async #retirePredecessor(): Promise<readonly FlowItem[]> {

@@ -98,6 +98,7 @@ const calls = {
   openLink: (id, link) => data.network.links.open(id, link),
   keepLink: (id) => data.network.links.keep(id),
   deleteLink: (...link) => data.network.links.delete(...link),
+  guarded: () => data.network.guarded(),
   hostItems: () => data.network.host.list(),
   joinEgress: (...namespace) => data.network.joinEgress(...namespace),
   acceptReplies: (cidr) => data.network.acceptReplies(cidr),
@@ -189,6 +190,8 @@ process.on('uncaughtExceptionMonitor', ({ message, stack }) =>
   log.error({ error: message, stack }, 'uncaught exception'),
 );
 writeFileSync('/proc/self/comm', 'shoal-proxy');
+// Only root may connect.
+process.umask(0o077);
 const isRestarted = process.env[RESTARTED_VARIABLE] !== undefined;
 if (isRestarted) {
   const marker = standbyMarker(settings.socketStem, process.pid);
@@ -198,8 +201,6 @@ if (isRestarted) {
   await opened;
   log.warn({ pid: process.pid }, 'data process restarted after a crash');
 }
-// Only root may connect.
-process.umask(0o077);
 createServer(serve).listen(socketPath, () =>
   rmSync(standbyMarker(settings.socketStem, process.pid), { force: true }),
 );

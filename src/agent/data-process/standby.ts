@@ -2,7 +2,12 @@ import { type ChildProcess, spawn } from 'node:child_process';
 import { rmSync, writeFileSync } from 'node:fs';
 import type { Socket } from 'node:net';
 import type { Logger } from '../../base/logger.js';
-import { INHERITED_VARIABLE, PACKET_FDS_VARIABLE, standbyMarker } from './processes.js';
+import {
+  INHERITED_VARIABLE,
+  type PacketFds,
+  packetFdsVariable,
+  standbyMarker,
+} from './processes.js';
 
 /** Set in a process that has the files of the journal as its descriptors 3 and 4. */
 export const RESTARTED_VARIABLE = 'SHOAL_RESTARTED';
@@ -17,13 +22,20 @@ const RETRY_MS = 1000;
 export class Standby {
   readonly #socketStem: string;
   readonly #journal: readonly number[];
+  readonly #programs: PacketFds;
   readonly #log: Logger;
   #shell: { readonly child: ChildProcess; readonly marker: string } | undefined;
   #retry: NodeJS.Timeout | undefined;
 
-  constructor(socketStem: string, journal: readonly number[], log: Logger) {
+  constructor(
+    socketStem: string,
+    journal: readonly [number, number],
+    programs: PacketFds,
+    log: Logger,
+  ) {
     this.#socketStem = socketStem;
     this.#journal = journal;
+    this.#programs = programs;
     this.#log = log;
     this.#start();
   }
@@ -38,12 +50,12 @@ export class Standby {
   }
 
   #start(): void {
-    const { [INHERITED_VARIABLE]: _sockets, [PACKET_FDS_VARIABLE]: _taps, ...env } = process.env;
+    const { [INHERITED_VARIABLE]: _sockets, ...env } = process.env;
     const command = [process.execPath, ...process.execArgv, ...process.argv.slice(1)];
     const child = spawn('/bin/sh', [...SHELL, ...command], {
       detached: true,
-      env: { ...env, [RESTARTED_VARIABLE]: '1' },
-      stdio: ['pipe', 'ignore', 'ignore', ...this.#journal],
+      env: { ...env, [RESTARTED_VARIABLE]: '1', ...packetFdsVariable(this.#programs, 5) },
+      stdio: ['pipe', 'ignore', 'ignore', ...this.#journal, ...Object.values(this.#programs)],
     });
     child.on('error', ({ message }) =>
       this.#log.warn({ error: message }, 'only the agent can restart the data process'),

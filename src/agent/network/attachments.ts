@@ -377,8 +377,8 @@ export class Attachments {
     const link = linkOf(waiting, isIngress);
     await this.#convoys.opening.join(this.#deps.links.open(saved.id, link));
     this.#attachments.set(saved.id, waiting);
-    await this.#deps.addPort(waiting);
     try {
+      await this.#deps.addPort(waiting);
       await this.#convoys.configuring.join(configureInterface(link));
     } catch (error) {
       this.#attachments.delete(saved.id);

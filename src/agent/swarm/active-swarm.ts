@@ -462,10 +462,10 @@ export class ActiveSwarm {
   }
 
   #onAssignments(assignments: Assignments): void {
-    const { networks, nodes, cluster } = this.#assignments;
+    const { networks, nodes } = this.#assignments;
     this.#assignments = assignments;
     this.#gossipSync.update(assignments);
-    if (nodes !== assignments.nodes || cluster !== assignments.cluster) this.paths.schedule();
+    if (nodes !== assignments.nodes) this.paths.schedule();
     this.#subscriptions.update();
     this.dataplane.setRing(assignments.gossipKeys);
     this.encryption.update();
@@ -540,7 +540,7 @@ export class ActiveSwarm {
       this.#tables.publish();
     });
     await this.#portsPublished;
-    await this.data.applied();
+    await Promise.all([this.data.applied(), this.data.call('guarded')]);
   }
 
   #onAttachmentChanged(attachment: Attachment): void {

@@ -1,17 +1,13 @@
 import { isDeepStrictEqual } from 'node:util';
 import { entryOf, MultiMap } from '../../base/collections.js';
-import { levelOf } from '../../base/feature-level.js';
 import { canonicalAddress } from '../../base/ip-address.js';
 import type { PathStatus } from '../../base/path-status.js';
 import { type Assignments, publicKeyOfPeer } from '../../control/index.js';
-import {
-  type EndpointRecord,
-  type OwnerState,
-  UNDERLAY_MTU_AMPLE_BYTES,
-} from '../../dataplane/overlay/index.js';
+import type { EndpointRecord, OwnerState } from '../../dataplane/overlay/index.js';
 import {
   type Detour,
   type LocalNode,
+  needsDetour,
   nodeTag,
   type PathReport,
 } from '../../dataplane/paths/index.js';
@@ -25,8 +21,6 @@ import { describePath, labelsOfPaths, type PathFacts } from './path-reasons.js';
 
 /** Changes within this time make one write to the store; it grows with the swarm, all of which may see one change. */
 const LABEL_DELAY_MS = { base: 2000, perNode: 100 };
-/** From this feature level on, all nodes answer probes and carry envelopes while their agent is away. */
-const DATA_PROCESS_LEVEL = 5;
 const IP_PACKET_BYTES_MAX = 0xffff;
 
 export interface NodePathsOptions {
@@ -49,6 +43,7 @@ export interface NodePathsOptions {
 interface Peer {
   hostname: string;
   peerId: string;
+  hasDataProcess: boolean;
   /** According to the managers. */
   assignedAddress: string;
   /** From the managers or from its records, whichever changed last. */
@@ -134,13 +129,13 @@ export class NodePaths {
 
   /** Another node's record as this node must use it, given the path to that node. */
   adapt(owner: string, record: EndpointRecord): EndpointRecord {
-    const { detour, isAvoided, report } = this.#peers.get(owner) ?? {};
+    const { detour, isAvoided, report, hasDataProcess } = this.#peers.get(owner) ?? {};
     const drained =
       isAvoided && record.service ? ({ ...record, state: 'draining' } as const) : record;
     if (detour === undefined) return drained;
     const { outlivesAgent: _, ...withAgent } = drained;
     // The tunnel on the gossip port needs the agents at both ends.
-    const needsAgent = report?.route.kind === 'tcp' || !this.#haveDataProcesses;
+    const needsAgent = report?.route.kind === 'tcp' || !hasDataProcess;
     return { ...(needsAgent ? withAgent : drained), vtepAddress: detour.address };
   }
 
@@ -149,10 +144,6 @@ export class NodePaths {
     clearImmediate(this.#scheduled);
     clearTimeout(this.#labelTimer);
     this.#streams.close();
-  }
-
-  get #haveDataProcesses(): boolean {
-    return levelOf(this.#options.assignments().cluster) >= DATA_PROCESS_LEVEL;
   }
 
   #currentLocal(): LocalNode {
@@ -194,7 +185,7 @@ export class NodePaths {
       const isLive =
         memberState === 'alive' ||
         memberState === 'suspect' ||
-        (memberState === 'restarting' && this.#haveDataProcesses);
+        (memberState === 'restarting' && peer.hasDataProcess);
       this.#noteChange(id, peer);
       if (entry?.address === address && entry.isLive === isLive) continue;
       if (entry !== undefined) this.#streams.close(id);
@@ -211,7 +202,8 @@ export class NodePaths {
     const { self, assignments, members } = this.#options;
     const states = new Map(members().map(({ id, state }) => [id, state]));
     const removed = new Set(this.#peers.keys());
-    for (const { id, hostname, peerId, dataPathAddress } of assignments().nodes) {
+    for (const node of assignments().nodes) {
+      const { id, hostname, peerId, dataPathAddress, hasDataProcess = false } = node;
       const known = this.#peers.get(id);
       const address =
         known?.assignedAddress === dataPathAddress
@@ -222,6 +214,7 @@ export class NodePaths {
       const read = {
         peerId,
         hostname,
+        hasDataProcess,
         address,
         assignedAddress: dataPathAddress,
         memberState: states.get(id),
@@ -252,12 +245,7 @@ export class NodePaths {
   }
 
   #needsDetour(peer: Peer): boolean {
-    const { report } = peer;
-    if (report === undefined || isDown(peer)) return false;
-    const { route, mtuBytes = Number.POSITIVE_INFINITY } = report;
-    return (
-      route.kind !== 'vxlan' || mtuBytes < Math.max(this.#local.mtuBytes, UNDERLAY_MTU_AMPLE_BYTES)
-    );
+    return peer.report !== undefined && !isDown(peer) && needsDetour(peer.report, this.#local);
   }
 
   #usersOfAddresses(): MultiMap<string, string> {

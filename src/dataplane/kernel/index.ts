@@ -5,3 +5,4 @@ export { attachEgress, BpfMap, createMap, linkProgram, loadProgram } from './io/
 export { DEVICE_NAME, removeKernelPath, removeUnusedKernelPath } from './io/devices.js';
 export { KernelPath } from './io/kernel-path.js';
 export { kernelUnavailableReason } from './io/programs.js';
+export { UPCALL_TAP } from './io/start.js';

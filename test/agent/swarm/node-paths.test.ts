@@ -20,7 +20,7 @@ function reportOf(id: string, fields: Partial<PathReport>): PathReport {
   return { peer, state: 'working', route: { kind: 'vxlan' }, ...measured, ...fields };
 }
 
-async function open(t: Test, isMetered = false, featureLevel = 4, first: PathReport[] = []) {
+async function open(t: Test, isMetered = false, hasDataProcess = false, first: PathReport[] = []) {
   const rows = new Rows();
   const nodes = Object.entries({ a: '192.0.2.1', b: '192.0.2.2', c: HOME, d: HOME }).map(
     ([id, dataPathAddress]) => ({
@@ -28,6 +28,7 @@ async function open(t: Test, isMetered = false, featureLevel = 4, first: PathRep
       peerId: id,
       hostname: `host-${id}`,
       dataPathAddress,
+      hasDataProcess,
       state: 'alive',
     }),
   );
@@ -56,7 +57,7 @@ async function open(t: Test, isMetered = false, featureLevel = 4, first: PathRep
       events,
       firstPaths: new Map(first.map((one) => [one.peer.id, one])),
     },
-    assignments: () => ({ nodes, cluster: { dataPathPort: 4789, featureLevel } }) as never,
+    assignments: () => ({ nodes, cluster: { dataPathPort: 4789 } }) as never,
     underlay: () => ({ address: '192.0.2.1', family: 'ipv4', mtuBytes: 1500 }),
     ownAddresses: () => [],
     onRecordsAffected: (owner) => seen.affected.push(owner),
@@ -123,21 +124,21 @@ t.test('a detour never takes the traffic of another node with the same address',
 });
 
 t.test('a new agent has the detours of the data process before its first tables', async (t) => {
-  const { seen } = await open(t, false, 5, [reportOf('d', RELAYED)]);
+  const { seen } = await open(t, false, true, [reportOf('d', RELAYED)]);
   t.has(seen.detours, [{ peer: 'd', isVxlan: false }]);
 });
 
 t.test('a restarting peer is probed and gets flows, if no part of its path needs it', async (t) => {
-  for (const [level, route, isServed] of [
-    [5, RELAYED.route, true],
-    [5, { kind: 'tcp' }, false],
-    [4, RELAYED.route, false],
+  for (const [hasDataProcess, route, isServed] of [
+    [true, RELAYED.route, true],
+    [true, { kind: 'tcp' }, false],
+    [false, RELAYED.route, false],
   ] as const) {
-    const { paths, nodes, seen, report } = await open(t, false, level);
+    const { paths, nodes, seen, report } = await open(t, false, hasDataProcess);
     nodes[3]!.state = 'restarting';
     await report('d', { ...RELAYED, route });
     t.equal(paths.adapt('d', task).outlivesAgent === true, isServed);
-    t.equal(seen.rows.of('pathPeers').get('d')?.isLive, level === 5);
+    t.equal(seen.rows.of('pathPeers').get('d')?.isLive, hasDataProcess);
   }
 });
 

@@ -1,6 +1,6 @@
 /** Counts what services and networks put on the nodes, by asking the kernel rather than the agents. */
 import { closeSync, readdirSync } from 'node:fs';
-import { findProxies } from '../../../src/agent/data-process/processes.js';
+import { findProxies, findStandbys } from '../../../src/agent/data-process/processes.js';
 import { commandLineOf } from '../../../src/cli/lab/process.js';
 import { netnsPath, runTool } from '../../../src/cli/lab/tools.js';
 import { pidsIn } from '../../../src/cli/lab/wire.js';
@@ -94,7 +94,9 @@ export async function checkNoLeftovers(
       found.push(`its links are ${(await listLinks(netns)).join(' ')}`);
     for (const port of new Set(await listPorts(test, node)))
       if (published.includes(port)) found.push(`${node} listens on ${port}`);
-    const needed = [agent?.pid, findProxies(dataDir).at(-1)?.pid];
+    const needed = [agent, findProxies(dataDir).at(-1), findStandbys(dataDir).at(-1)].map(
+      (one) => one?.pid,
+    );
     for (const pid of await pidsIn(netns))
       if (!needed.includes(pid)) found.push(`${node} runs ${commandLineOf(pid).join(' ')}`);
   }

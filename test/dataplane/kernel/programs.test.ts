@@ -139,7 +139,7 @@ t.test(
       if (code[at] === 0x85 && code.readUInt32LE(at + 4) === 155) code.writeUInt32LE(9999, at + 4);
     const from_endpoint = { ...BYTECODE.from_endpoint, code: code.toString('base64') };
     const before = readdirSync('/proc/self/fd').length;
-    t.throws(() => new Programs(undefined, { ...BYTECODE, from_endpoint }), {
+    t.throws(() => new Programs(undefined, {}, { ...BYTECODE, from_endpoint }), {
       message:
         /^the kernel rejects the eBPF program from_endpoint \(.*9999.*\): use Linux 5.17 or newer$/,
     });

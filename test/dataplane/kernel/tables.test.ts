@@ -131,12 +131,10 @@ t.test('no entry from before its encryption lets a network cross the underlay', 
     const maps = newMaps();
     const first = startAgent(maps);
     first.publish(plain);
-    t.notOk(first.tables.expectsEncrypted);
     const next = isRestarted ? startAgent(maps) : first;
     // A new agent has not heard from node c yet.
     next.publish({ ...plain, endpoints: plain.endpoints.slice(0, 1), networks });
     t.strictSame(new Set(flagsOf(maps)), new Set([IS_LOCAL, IS_ENCRYPTED]));
-    t.ok(next.tables.expectsEncrypted);
   }
 });
 

@@ -73,7 +73,7 @@ t.test('offers its socket only where the datagrams get the data port', { skip },
   for (const [chain, rule] of [
     ['filter hook output', 'udp sport != 4789 drop'],
     ['nat hook postrouting', 'meta l4proto udp masquerade to :1000'],
-  ] as const) {
+  ]) {
     inside(here.name, 'nft', `table ip t { chain c { type ${chain} priority 0; ${rule}; }; }`);
     t.equal(socketTo('192.0.2.2'), undefined, rule);
     inside(here.name, 'nft', 'delete table ip t');

@@ -1,4 +1,4 @@
-import { levelOf } from '../../../base/feature-level.js';
+import { DATA_PROCESS_LEVEL, levelOf } from '../../../base/feature-level.js';
 import { parseHostPort } from '../../../base/host-port.js';
 import { readLabel } from '../../../base/labels.js';
 import { isMetered } from '../../../base/link-profile.js';
@@ -75,6 +75,7 @@ function entryOf(node: NodeObject, before: NodeEntry | undefined): NodeEntry {
       node.description.engineLabels,
     ),
     ...(isMetered(node.description.engineLabels) && { isMetered: true }),
+    ...(levelOf(node.description) >= DATA_PROCESS_LEVEL && { hasDataProcess: true }),
   };
   const kept = before !== undefined && isSameEntry(before, entry) ? before : entry;
   entries.set(node, kept);

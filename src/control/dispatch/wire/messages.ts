@@ -76,6 +76,8 @@ export interface NodeEntry {
   readonly restartGraceMs?: number;
   /** The node has the link profile `wan`: other nodes must not poll it. */
   readonly isMetered?: boolean;
+  /** The node answers probes and carries envelopes while its agent is away. */
+  readonly hasDataProcess?: boolean;
 }
 
 export interface ClusterFacts {
@@ -247,6 +249,7 @@ const nodeEntrySchema: z.ZodType<NodeEntry> = z.object({
   gossipPort: portSchema,
   restartGraceMs: z.number().min(0).exactOptional(),
   isMetered: z.boolean().exactOptional(),
+  hasDataProcess: z.boolean().exactOptional(),
 });
 
 const changeSchema: z.ZodType<AssignmentsChange> = z.object({

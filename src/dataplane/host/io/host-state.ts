@@ -54,7 +54,7 @@ interface Follower {
 }
 
 /**
- * The one owner of what Shoal puts into the host's network namespace (ADR 42). Parts of the agent declare items. This
+ * The one owner of what Shoal puts into the host's network namespace (ADR 42). Parts of the data process declare items. This
  * class applies them, and applies them again when an event or a sweep shows that another program has undone one.
  */
 export class HostState {

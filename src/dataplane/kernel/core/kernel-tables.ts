@@ -116,12 +116,6 @@ export class KernelTables {
     return this.#maps.endpoints.hasAdopted;
   }
 
-  /** Whether other nodes send encrypted datagrams or envelopes, which only the packet thread can read. */
-  get expectsEncrypted(): boolean {
-    for (const { isEncrypted } of this.#segments.values()) if (isEncrypted) return true;
-    return [...this.#pathLimits.values()].includes(0);
-  }
-
   vtepAddresses(): Set<string> {
     return new Set(Array.from(this.#vteps.values(), ({ address }) => address));
   }

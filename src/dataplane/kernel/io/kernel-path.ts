@@ -30,8 +30,8 @@ import {
   raiseDevice,
   raiseLink,
 } from './devices.js';
-import { GroDevice } from './gro-device.js';
-import { type Started, start } from './start.js';
+import { GRO_OWNER, keepGroDevice } from './gro-device.js';
+import { type Inherited, type Started, start } from './start.js';
 import { Underlays } from './underlays.js';
 import { type VethRequest, Veths } from './veths.js';
 
@@ -48,8 +48,7 @@ export interface KernelPathOptions {
   readonly nodeId: string;
   readonly udpPort: number;
   readonly host: HostState;
-  /** A descriptor of the TAP for upcalls that another process has open. It is copied. */
-  readonly upcallFd?: number | undefined;
+  readonly inherited?: Inherited;
   /** Called when `bypassReason` changes. */
   readonly onBypass: (reason: string | undefined) => void;
 }
@@ -99,7 +98,6 @@ export class KernelPath<Services extends KernelServices = KernelServices> {
   readonly #tables: KernelTables;
   readonly #adopted: AdoptedIdentities;
   readonly #underlays: Underlays;
-  readonly #gro: GroDevice;
   readonly #stops: (() => void)[] = [];
   /** Address families whose routes must be looked up again; true: IPv6. */
   readonly #staleFamilies = new Set<boolean>();
@@ -111,7 +109,6 @@ export class KernelPath<Services extends KernelServices = KernelServices> {
   #settleCheck: NodeJS.Timeout | undefined;
   #failure: string | undefined;
   #hasIpsec = false;
-  #isRelaying = false;
   #isFrozen = false;
   #lastCounters: KernelCounters | undefined;
   #lastDrops: KernelDrops | undefined;
@@ -127,7 +124,6 @@ export class KernelPath<Services extends KernelServices = KernelServices> {
     this.#onBypass = options.onBypass;
     this.#veths = new Veths(programs, () => this.#settling?.refresh());
     this.#underlays = new Underlays(programs, options.host, (index) => this.#checkFilters(index));
-    this.#gro = new GroDevice(programs, options.host, (step) => this.#change(step));
     this.#adopted = new AdoptedIdentities(programs.maps);
     this.#tables = new KernelTables(programs.maps, options.udpPort, (address) =>
       this.#underlays.routeTo(address),
@@ -144,8 +140,13 @@ export class KernelPath<Services extends KernelServices = KernelServices> {
     options: KernelPathOptions,
     createServices: CreateServices<Services>,
   ): Promise<KernelPath<Services>> {
-    const { nodeId, udpPort, upcallFd } = options;
-    return new KernelPath(await start(nodeId, udpPort, upcallFd), options, createServices);
+    const { nodeId, udpPort, inherited } = options;
+    return new KernelPath(await start(nodeId, udpPort, inherited), options, createServices);
+  }
+
+  /** As `Programs.loaded`. */
+  get programFds(): Inherited {
+    return this.#started.programs.loaded;
   }
 
   get hasFailed(): boolean {
@@ -191,6 +192,7 @@ export class KernelPath<Services extends KernelServices = KernelServices> {
     );
     this.#stops.push(watchNetwork((change) => this.#onChange(change)));
     this.#keepDevices();
+    void keepGroDevice(this.#started.programs, this.#host, (step) => this.#change(step));
     return () => closeSync(link);
   }
 
@@ -218,7 +220,6 @@ export class KernelPath<Services extends KernelServices = KernelServices> {
     this.#guard(() => this.flows.settleBackends(this.#adopted.takeReassigned(update)));
     this.#guard(() => this.#tables.apply(update));
     this.#guard(() => this.flows.apply(update));
-    this.#updateGro();
   }
 
   setSource(source: VtepSource): void {
@@ -229,17 +230,6 @@ export class KernelPath<Services extends KernelServices = KernelServices> {
   /** As `KernelTables.setPathLimits`. */
   setPathLimits(limits: ReadonlyMap<string, number>): void {
     this.#guard(() => this.#tables.setPathLimits(limits));
-    this.#updateGro();
-  }
-
-  /** A relay receives envelopes also if all its own paths carry plain VXLAN. */
-  setRelaying(isRelaying: boolean): void {
-    this.#isRelaying = isRelaying;
-    this.#updateGro();
-  }
-
-  #updateGro(): void {
-    this.#guard(() => this.#gro.set(this.#isRelaying || this.#tables.expectsEncrypted));
   }
 
   /** As `Veths.open`. After a failure the maps are no longer updated, so new ports must be TAPs. */
@@ -308,7 +298,7 @@ export class KernelPath<Services extends KernelServices = KernelServices> {
     this.#lastDrops = this.drops();
     this.flows.close();
     this.#underlays.close();
-    this.#gro.close();
+    this.#host.release(GRO_OWNER);
     this.#started.programs.close();
     await once(this.#started.lock.close(), 'close');
   }

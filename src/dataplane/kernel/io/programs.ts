@@ -1,7 +1,8 @@
+import { createHash } from 'node:crypto';
 import { closeSync } from 'node:fs';
 import { availableParallelism, totalmem } from 'node:os';
 import type { HostItem } from '../../host/index.js';
-import { isErrno } from '../../io/index.js';
+import { duplicate, isErrno } from '../../io/index.js';
 import { ETHERNET_TYPE_OFFSET, ETHERTYPE_IPV4 } from '../../wire/ethernet.js';
 import { BYTECODE } from '../wire/bytecode.js';
 import {
@@ -43,6 +44,8 @@ const FLOWS_MIN = 65_536;
 export class Programs {
   readonly maps = {} as Record<MapName, BpfMap>;
   readonly fds = {} as Record<ProgramName, number>;
+  /** The same descriptors for another process, by names that include the version of the code. */
+  readonly loaded: Record<string, number> = {};
   /** The `SETTING_DECAP_…` flags that this kernel supports. */
   readonly features: number;
   /** A power of two, as the kernel's bucket arrays are. */
@@ -55,17 +58,30 @@ export class Programs {
 
   /**
    * @param predecessor Id of an earlier agent's `from_device`, whose maps are adopted.
+   * @param loaded The `loaded` of that process. They are used if they are the same programs, which saves the verifier's time.
    * @throws With a reason for users, if this host cannot run the programs.
    */
   constructor(
     predecessor?: number,
+    loaded: Readonly<Record<string, number>> = {},
     bytecode: Readonly<Record<ProgramName, Compiled<MapName>>> = BYTECODE,
   ) {
     try {
       this.#openMaps(predecessor);
       this.#deleteBypassed();
-      for (const name of Object.keys(bytecode) as ProgramName[])
-        this.fds[name] = this.#load(name, bytecode[name]);
+      const hash = createHash('sha256')
+        .update(JSON.stringify([bytecode, MAPS]))
+        .digest('hex');
+      const keyOf = (name: ProgramName) => `program ${name} ${hash.slice(0, 16)}`;
+      const device = loaded[keyOf('from_device')];
+      const isReused = device !== undefined && programId(device) === predecessor;
+      for (const name of Object.keys(bytecode) as ProgramName[]) {
+        const fd = isReused ? loaded[keyOf(name)] : undefined;
+        this.fds[name] = this.#own(
+          fd === undefined ? this.#load(name, bytecode[name]) : duplicate(fd),
+        );
+        this.loaded[keyOf(name)] = this.fds[name];
+      }
       for (const map of Object.values(this.maps)) bindMap(this.fds.from_device, map.fd);
       this.features = this.#probe();
       this.#baseline = {
@@ -152,7 +168,7 @@ export class Programs {
 
   #load(name: ProgramName, compiled: Compiled<MapName>): number {
     const code = linkProgram(compiled, this.maps);
-    return this.#own(loadProgram(name, name === 'select_socket' ? 'socket-lookup' : 'tc', code));
+    return loadProgram(name, name === 'select_socket' ? 'socket-lookup' : 'tc', code);
   }
 
   #probe(): number {

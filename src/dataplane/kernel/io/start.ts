@@ -22,6 +22,11 @@ import {
 } from './devices.js';
 import { Programs } from './programs.js';
 
+/** Descriptors of an earlier process: `Programs.loaded`, and `UPCALL_TAP` if it still has that open. */
+export type Inherited = Readonly<Record<string, number>>;
+
+export const UPCALL_TAP = 'upcall TAP';
+
 /** What a running kernel path owns. */
 export interface Started {
   readonly lock: Server;
@@ -34,10 +39,14 @@ export interface Started {
 /**
  * Loads the programs and raises the vxlan device. The device of an earlier process of this node is adopted with its maps.
  *
- * @param upcallFd As in `KernelPathOptions`.
+ * @param inherited They are copied.
  * @throws With a reason for users; SwarmError SWARM_PORT_TAKEN.
  */
-export async function start(nodeId: string, udpPort: number, upcallFd?: number): Promise<Started> {
+export async function start(
+  nodeId: string,
+  udpPort: number,
+  inherited: Inherited = {},
+): Promise<Started> {
   const lock = await lockKernelPath();
   if (lock === undefined) throw new Error('another agent in this network namespace uses it');
   const owner = createHash('sha256').update(`${nodeId} ${udpPort}`).digest().readUInt32LE();
@@ -45,8 +54,9 @@ export async function start(nodeId: string, udpPort: number, upcallFd?: number):
   let fd: number | undefined;
   try {
     return await withNetlink(undefined, async (netlink) => {
-      programs = await load(netlink, owner, udpPort);
+      programs = await load(netlink, owner, udpPort, inherited);
       const device = await raiseDevice(netlink, udpPort, programs.fds.from_device);
+      const upcallFd = inherited[UPCALL_TAP];
       fd = upcallFd === undefined ? openBalancer() : duplicate(upcallFd);
       const index = await raiseLink(netlink, BALANCER_NAME, programs.fds.from_balancer);
       return {
@@ -64,9 +74,17 @@ export async function start(nodeId: string, udpPort: number, upcallFd?: number):
   }
 }
 
-async function load(netlink: Netlink, owner: number, udpPort: number): Promise<Programs> {
+async function load(
+  netlink: Netlink,
+  owner: number,
+  udpPort: number,
+  inherited: Inherited,
+): Promise<Programs> {
   const device = await findLink(netlink, DEVICE_NAME);
-  const programs = new Programs(device && (await filterProgramId(netlink, device.index)));
+  const programs = new Programs(
+    device && (await filterProgramId(netlink, device.index)),
+    inherited,
+  );
   // The first field; 0 in new maps.
   const earlierOwner = programs.maps.settings.get(indexKey(0))?.readUInt32LE() || owner;
   if (device === undefined || (earlierOwner === owner && device.udpPort === udpPort))

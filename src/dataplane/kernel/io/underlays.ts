@@ -49,9 +49,9 @@ export class Underlays {
   get limits(): string[] {
     return [...this.#links.values()].flatMap(({ index, name, framing }) => {
       if (framing === 'other')
-        return `${name} is neither Ethernet nor plain IP, so what it receives goes through the agent`;
+        return `${name} is neither Ethernet nor plain IP, so what it receives goes through the packet thread`;
       return this.#filtered.has(index)
-        ? `${name} has tc filters of another program, and what they take goes through the agent`
+        ? `${name} has tc filters of another program, and what they take goes through the packet thread`
         : [];
     });
   }

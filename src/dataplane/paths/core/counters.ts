@@ -35,10 +35,6 @@ export class PathCounters {
     this.#values[index] = (this.#values[index] as number) + amount;
   }
 
-  get(name: Name): number {
-    return this.#values[INDEXES[name]] as number;
-  }
-
   read(): Readonly<Record<Name, number>> {
     return Object.fromEntries(NAMES.map((name, i) => [name, this.#values[i]])) as Record<
       Name,

@@ -60,16 +60,7 @@ export interface EnvelopeOffload {
 
 export interface PathHandlerOptions {
   readonly overlay: PacketHandler;
-  readonly carrier: Pick<
-    Carrier,
-    | 'ownTag'
-    | 'sendFrame'
-    | 'receive'
-    | 'receiveMessage'
-    | 'addressOf'
-    | 'hopOfFrame'
-    | 'hopOfForward'
-  >;
+  readonly carrier: Omit<Carrier, 'step' | 'nextDeadlineMs' | 'save' | 'reports'>;
   readonly offload: EnvelopeOffload | undefined;
   readonly io: Pick<PacketIo, 'finishOutput' | 'inject'>;
   readonly counters: PathCounters;

@@ -15,7 +15,6 @@ import { Carrier, type PathReport } from '../core/carrier.js';
 import { PathCounters } from '../core/counters.js';
 import type { PathInput, SavedRoutes } from '../core/path-finder.js';
 import { type Detour, PathHandler } from '../core/path-handler.js';
-import { RelayActivity } from '../core/relay-activity.js';
 import { ReportFilter } from '../core/report-filter.js';
 import { type PeerMarks, RingCipher } from './cipher.js';
 import { DriverHops } from './driver-hops.js';
@@ -68,7 +67,6 @@ export class PathPlane {
   /** By peer. */
   readonly #tcpQueues = new Map<string, Buffer[]>();
   readonly #reports = new ReportFilter();
-  readonly #relayActivity = new RelayActivity();
   readonly #reportedPeers = new Set<string>();
   #tcpBytes = 0;
 
@@ -167,11 +165,6 @@ export class PathPlane {
   /** The current report of each peer. */
   reports(): PathReport[] {
     return this.#carrier.reports();
-  }
-
-  /** Whether this node is a busy relay, if that has changed since the last call. */
-  changedRelaying(): boolean | undefined {
-    return this.#relayActivity.update(this.#counters.get('bytesRelayed'), nowMs());
   }
 
   setSource(source: VtepSource): void {

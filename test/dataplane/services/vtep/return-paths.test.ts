@@ -353,3 +353,19 @@ t.test('a UDP flood does not replace TCP paths', async (t) => {
   }
   t.equal(one(vtep.egress('port-5', answer())).output, '192.0.2.98');
 });
+
+t.test('a successor returns answers to the nodes that the flows came through', async (t) => {
+  const first = bench();
+  first.nowMs = 1_000_000;
+  first.ingress('192.0.2.98', inward(3));
+  first.ingress('192.0.2.99', inwardUdp(4));
+  const next = first.succeed(inputs);
+  t.strictSame(
+    [answer(), answerUdp()].map((frame) => next.egress('port-5', frame).map(({ to }) => to)),
+    [['192.0.2.98'], ['192.0.2.99']],
+  );
+  t.notOk(
+    next.ingress('192.0.2.99', inward(4)).some(({ to }) => to === 'port-5'),
+    'and knows a conflict',
+  );
+});

@@ -104,6 +104,31 @@ t.test('balances connections over local and remote tasks, and translates replies
   t.equal(bench.stats.totals.vipFlows, 3);
 });
 
+t.test('a successor continues the flows with their tasks, in both directions', async (t) => {
+  const bench = new VipBench();
+  const ports = [4000, 4001, 4002];
+  const datagram = (fromPort: number) =>
+    toVip(1, udpPacket({ from: '10.0.1.1', to: VIP, fromPort, toPort: 53 }));
+  const connections = ports.map((port) => one(bench.egress('port-1', syn(port))));
+  const datagrams = ports.map((port) => one(bench.egress('port-1', datagram(port))));
+  const next = bench.succeed(vipInputs());
+  t.strictSame(next.vtep.saveFlows(), bench.vtep.saveFlows());
+  // In this order round robin cannot repeat its choices.
+  for (const i of [2, 0, 1]) {
+    const [port, first] = [ports[i]!, connections[i]!];
+    const answer = { from: readTask(first), to: '10.0.1.1', fromPort: 80, toPort: port };
+    const frame = frameOf(first.toMac, M(1), tcpPacket({ ...answer, flags: SYN | ACK }), VIP);
+    const back =
+      first.to === 'port-5' ? next.egress('port-5', frame) : next.ingress(first.to ?? '', frame);
+    t.match(one(back), { to: 'port-1', from: VIP, isSound: true });
+    t.match(one(next.egress('port-1', up(port, ACK))), { toMac: first.toMac, flags: ACK });
+    t.equal(one(next.egress('port-1', datagram(port))).toMac, datagrams[i]?.toMac);
+  }
+  t.equal(next.stats.totals.vipFlows, 0, 'none is new');
+  const kept = bench.succeed(only(3)).vtep.saveFlows().vips;
+  t.equal(kept.length, 2, 'those of other tasks are left out');
+});
+
 /** Address of the task that a frame was sent to. */
 function readTask(seen: { readonly toMac: string }): string {
   return Object.entries(TASKS).find(([, { mac }]) => mac === seen.toMac)?.[0] ?? '?';
