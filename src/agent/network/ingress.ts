@@ -19,7 +19,7 @@ import type { AgentConfig } from '../host/config.js';
 import { INGRESS_IFNAME } from '../host/interfaces.js';
 import type { Log } from '../host/log.js';
 import { currentIdentityOf } from '../host/namespaces.js';
-import { type Attachment } from './attachment.js';
+import type { Attachment } from './attachment.js';
 import type { Attachments } from './attachments.js';
 
 /** Allocation key of the host's own attachment to the ingress network. */

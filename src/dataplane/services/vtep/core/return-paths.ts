@@ -184,7 +184,8 @@ export class ReturnPaths {
   save(vniOf: (slot: number) => number | undefined, nowMs: number): SavedReturnPath[] {
     const saved: SavedReturnPath[] = [];
     for (const table of [this.#connections, this.#datagrams])
-      for (const [at, state] of table.state.entries()) {
+      for (let at = 0; at < table.state.length; at++) {
+        const state = table.state[at] as number;
         if (state === RETURN_FREE || isOver(state)) continue;
         const key = table.keyAt(at);
         const vni = vniOf(key[RETURN_SLOT] as number);

@@ -262,7 +262,9 @@ export class VipFlows {
   save(): SavedVipFlow[] {
     const flows = this.#flows;
     const saved: SavedVipFlow[] = [];
-    for (const [flow, state] of flows.state.entries()) {
+    // No packet flows meanwhile, and an iterator would take several times as long.
+    for (let flow = 0; flow < flows.state.length; flow++) {
+      const state = flows.state[flow] as number;
       if (state === 0 || state === TCP_CLOSED) continue;
       const words = Array.from({ length: FLOW_WORDS }, (_, at) => flows.word(flow, at));
       const vni = this.#tables.segmentAt(flows.word(flow, SEGMENT_PROTOCOL) >>> 8)?.vni;
