@@ -2,6 +2,7 @@ import { cpSync, existsSync, readdirSync, readFileSync, rmSync, statSync } from 
 import { truncate, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import t from 'tap';
+import { endProxies } from '../../src/agent/data-process/processes.js';
 import { agentRuns } from '../../src/cli/lab/agent.js';
 import { scratch, shared, skipUnless, TestLab } from './support/lab.js';
 import { until } from './support/process.js';
@@ -62,6 +63,9 @@ const filesIn = (folder: string) =>
 /** Not state, or checked by their own tests: logs, the lock, and what a supervisor writes. */
 const IGNORED = /^agent\.(log|out|lock|pid)$|^checked-boot$|^host\/tasks\/\w+\/(?!task\.json)/;
 
+/** These are read when the data process starts. */
+const OF_DATA_PROCESS = ['host-state.json', 'seal-counter'];
+
 t.test('every damaged file is named, and none reads as "in no swarm"', { skip }, async (t) => {
   const node = await theNode();
   const files = filesIn(node.dataDir).filter((name) => !IGNORED.test(name));
@@ -71,7 +75,10 @@ t.test('every damaged file is named, and none reads as "in no swarm"', { skip },
   for (const name of files.sort((a, b) => Number(rank(a) < 0) - Number(rank(b) < 0))) {
     const path = join(node.dataDir, name);
     const whole = readFileSync(path);
-    const said = await node.startWith(() => truncate(path, 9));
+    const said = await node.startWith(async () => {
+      if (OF_DATA_PROCESS.includes(name)) await endProxies(node.dataDir);
+      await truncate(path, 9);
+    });
     const isRunning = said.includes('agent started');
     const state = isRunning ? (await node.swarm())['LocalNodeState'] : 'refused';
     const isNamed = said.includes(path.replace(/\/task\.json$/, ''));
