@@ -1,6 +1,7 @@
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
+import { ENCRYPTION_OPTION } from '../../src/base/encryption.js';
 import { packageRoot } from '../../src/base/io/package-root.js';
 import { labelRefusal, labelWarnings } from '../../src/base/label-problems.js';
 import {
@@ -65,7 +66,13 @@ t.test('every label that the source or the manual names is in the table', async 
     ...manual.matchAll(/[` ](shoal\.[a-z.-]*[a-z])[`=]/g),
   ];
   const others = new Set(names.map(([, name = '']) => name).filter((name) => !isLabelName(name)));
-  for (const known of ['shoal.service', 'shoal.sock', 'shoal.alow-from', MULTICAST_OPTION])
+  for (const known of [
+    'shoal.service',
+    'shoal.sock',
+    'shoal.alow-from',
+    MULTICAST_OPTION,
+    ENCRYPTION_OPTION,
+  ])
     others.delete(known);
   t.strictSame([...others], []);
   t.ok(names.length > 2 * LABEL_NAMES.length);

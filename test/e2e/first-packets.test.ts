@@ -2,8 +2,9 @@
 
 import { closeSync } from 'node:fs';
 import t, { type Test } from 'tap';
+import { endProxies } from '../../src/agent/data-process/processes.js';
 import type { PortItem } from '../../src/api/index.js';
-import { inNetnsOrHere, openPlainTap } from '../../src/dataplane/io/index.js';
+import { inNetnsOrHere, lockNamespace, openPlainTap } from '../../src/dataplane/io/index.js';
 import { skipWithoutBpf } from '../support/bpf.js';
 import { connectIn, datagramsIn, GREETER, GREETER_PORTS } from './support/flow-clients.js';
 import { shared, skipUnless, TestLab } from './support/lab.js';
@@ -236,27 +237,29 @@ t.test('a bridge keeps the kernel path, also with br_netfilter', { skip }, async
   }
 });
 
-t.test('the proxy serves without the table or a filter, and all return', { skip }, async (t) => {
-  const { lab, client, hosts, on } = await world();
-  const damages = [
-    'nft flush ruleset',
-    'nft flush chain ip shoal_ports accepted; nft flush chain ip6 shoal_ports accepted',
-    'tc qdisc delete dev lo clsact',
-    'tc filter delete dev eth0 ingress',
-  ];
-  for (const damage of damages) {
-    await lab.lab.signalAgent('node1', 'SIGSTOP');
-    try {
-      await on(damage);
-      for (const host of hosts) await checkServed(t, client, host, 'proxy');
-    } finally {
-      await lab.lab.signalAgent('node1', 'SIGCONT');
-    }
+const DAMAGES = [
+  'nft flush ruleset',
+  'nft flush chain ip shoal_ports accepted; nft flush chain ip6 shoal_ports accepted',
+  'tc qdisc delete dev lo clsact',
+  'tc filter delete dev eth0 ingress',
+];
+
+async function untilKernelPath(what: string, timeoutMs: number): Promise<void> {
+  const { client, hosts } = await world();
+  await until(what, timeoutMs, async () => {
+    const paths = await Promise.all(hosts.map((host) => pathOf(client, host)));
+    return paths.every((path) => path === 'kernel');
+  });
+}
+
+t.test('the table and the filters return without the agent', { skip }, async (t) => {
+  const { lab, on } = await world();
+  await lab.lab.signalAgent('node1', 'SIGSTOP');
+  t.teardown(() => lab.lab.signalAgent('node1', 'SIGCONT'));
+  for (const damage of DAMAGES) {
+    await on(damage);
     // The timers that might find it without an event take longer.
-    await until(`repaired after ${damage}`, 15_000, async () => {
-      const paths = await Promise.all(hosts.map((host) => pathOf(client, host)));
-      return paths.every((path) => path === 'kernel');
-    });
+    await t.resolves(untilKernelPath(`repaired after ${damage}`, 15_000), damage);
   }
 });
 
@@ -277,4 +280,24 @@ t.test('the status names links that are not Ethernet', { skip }, async (t) => {
     { link: 'tun7', reason: 'the link is not Ethernet' },
   ]);
   t.equal((await ports()).filter(({ path }) => path === 'kernel').length, 4);
+});
+
+t.test('the proxy serves without the table or a filter', { skip }, async (t) => {
+  const { lab, netns, client, hosts, on } = await world();
+  await lab.lab.stopAgent('node1');
+  await endProxies(lab.lab.node('node1').dataDir);
+  // While another process has this lock, the node repairs only when it is asked for its state.
+  const [locking] = inNetnsOrHere(`/run/netns/${netns}`, () => [lockNamespace('shoal-host-state')]);
+  const lock = await locking;
+  t.teardown(() => lock?.close());
+  await lab.lab.startAgent('node1', { driver: 'kernel' });
+  await until('the ports are open', EVENT_TIMEOUT_MS, async () =>
+    (await (await world()).ports().catch(() => [])).some(({ path }) => path === 'kernel'),
+  );
+  for (const damage of DAMAGES) {
+    await lab.shoal('node1', 'host', 'show');
+    await untilKernelPath(`before ${damage}`, EVENT_TIMEOUT_MS);
+    await on(damage);
+    for (const host of hosts) await checkServed(t, client, host, 'proxy');
+  }
 });

@@ -4,7 +4,7 @@ import { skipUnless } from './support/lab.js';
 import { run } from './support/process.js';
 
 const FLAGS =
-  '--only outside,vip,proxy --nodes 2 --restarts 3 --connections 150 --rate 60 --datagrams 30 --away-seconds 0.5 --no-targets';
+  '--encrypted --nodes 2 --restarts 3 --connections 200 --rate 80 --datagrams 40 --away-seconds 0.5 --no-targets';
 
 t.test(
   'clients notice neither a restart, nor an upgrade, nor a crash of the agent',
@@ -19,7 +19,7 @@ t.test(
     // Long enough for the program to remove its lab itself.
     const { code, stdout, stderr } = await run(argv, { timeoutMs: 360_000 });
     t.equal(code, 0, stderr + stdout);
-    for (const client of ['outside', 'vip', 'proxy'])
+    for (const client of ['outside', 'vip', 'direct', 'proxy'])
       t.match(stdout, new RegExp(`ok +${client}: 0 of 50 connections lost, 0 of \\d{2,} requests`));
     t.match(stdout, / 0 of \d{2,} look-ups failed/);
   },
