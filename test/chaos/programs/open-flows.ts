@@ -116,7 +116,10 @@ class DatagramFlow {
     this.#socket.on('error', () => undefined);
     this.#socket.on('message', (payload) => {
       const [number, slot] = String(payload).split(' ');
-      if (this.#slot !== undefined && slot !== this.#slot) report.moves += 1;
+      if (this.#slot !== undefined && slot !== this.#slot) {
+        report.moves += 1;
+        note(`task ${slot} instead of ${this.#slot} answered datagram ${number} to ${this.#host}`);
+      }
       this.#slot = slot;
       this.#echoed.add(Number(number));
       if (Number(number) >= this.#next) this.#endGap(Number(number) + 1);

@@ -38,6 +38,7 @@ async function iperf(t: Teardown, lab: Lab, ...args: string[]): Promise<IperfEnd
     stdio: ['ignore', 'pipe', 'ignore'],
   });
   t.teardown(() => server.kill());
+  const exited = once(server, 'exit');
   await once(server.stdout, 'data');
   const text = await new Promise<string>((resolve, reject) => {
     const client = spawn('ip', ['netns', 'exec', lab.apps[0], 'iperf3', '-J', '-t', '1', ...args], {
@@ -51,6 +52,8 @@ async function iperf(t: Teardown, lab: Lab, ...args: string[]): Promise<IperfEnd
   });
   const result = JSON.parse(text) as { end?: IperfEnd; error?: string };
   if (result.end === undefined || result.error !== undefined) throw new Error(result.error ?? text);
+  // The next server needs the port.
+  await exited;
   return result.end;
 }
 

@@ -98,28 +98,38 @@ t.test('a restart writes nothing, and a moved endpoint is one write', async (t) 
   t.equal(writes(maps), before + 1);
 });
 
-t.test('a new agent finds the addresses that have passed to another identity', async (t) => {
-  const held = (n: number, name: string) => ({ identityMac: identityOfEndpoint(n, name) });
-  const maps = startAgent(newMaps()).publish({
-    ports: [1, 2].map((n) => portOf(n, held(n, 'shop'))),
-    endpoints: [...[3, 4, 5].map((n) => endpointOf('b', n, held(n, 'shop'))), endpointOf('b', 6)],
-  });
-  const inputs = inputsOf({
-    ports: [portOf(1, held(1, 'shop')), portOf(3, held(3, 'admin'))],
-    endpoints: [
-      endpointOf('b', 2, held(2, 'admin')),
-      endpointOf('c', 4, held(4, 'shop')),
-      endpointOf('b', 5, held(5, 'admin')),
-      // Its agent was upgraded.
-      endpointOf('b', 6, held(6, 'shop')),
-    ],
-  });
-  const { update } = diffTables(NOTHING_PUBLISHED, deriveTables(inputs).tables);
-  const adopted = new AdoptedIdentities(maps);
-  const lastBytes = adopted.takeReassigned(update).map(([, , , word = 0]) => word & 0xff);
-  t.strictSame(lastBytes.sort(), [2, 2, 3, 3, 5, 5], 'IPv4 and IPv6');
-  t.strictSame(adopted.takeReassigned(update), []);
-});
+for (const isSealed of [false, true])
+  t.test(
+    `a new agent finds the addresses that have passed to another identity${isSealed ? ', with encryption' : ''}`,
+    async (t) => {
+      const networks = inputsOf({}).networks.map((network) => ({ ...network, isSealed }));
+      const held = (n: number, name: string) => ({ identityMac: identityOfEndpoint(n, name) });
+      const maps = startAgent(newMaps()).publish({
+        networks,
+        ports: [1, 2].map((n) => portOf(n, held(n, 'shop'))),
+        endpoints: [
+          ...[3, 4, 5].map((n) => endpointOf('b', n, held(n, 'shop'))),
+          endpointOf('b', 6),
+        ],
+      });
+      const inputs = inputsOf({
+        networks,
+        ports: [portOf(1, held(1, 'shop')), portOf(3, held(3, 'admin'))],
+        endpoints: [
+          endpointOf('b', 2, held(2, 'admin')),
+          endpointOf('c', 4, held(4, 'shop')),
+          endpointOf('b', 5, held(5, 'admin')),
+          // Its agent was upgraded.
+          endpointOf('b', 6, held(6, 'shop')),
+        ],
+      });
+      const { update } = diffTables(NOTHING_PUBLISHED, deriveTables(inputs).tables);
+      const adopted = new AdoptedIdentities(maps);
+      const lastBytes = adopted.takeReassigned(update).map(([, , , word = 0]) => word & 0xff);
+      t.strictSame(lastBytes.sort(), [2, 2, 3, 3, 5, 5], 'IPv4 and IPv6');
+      t.strictSame(adopted.takeReassigned(update), []);
+    },
+  );
 
 t.test('no entry from before its encryption lets a network cross the underlay', async (t) => {
   const { IS_LOCAL, IS_ENCRYPTED } = CONSTANTS;

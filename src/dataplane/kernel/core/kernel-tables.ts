@@ -245,7 +245,8 @@ export class KernelTables {
     { isEncrypted, mtuBytes: segmentBytes }: Entry<'segmentsSet'>,
   ): Buffer | undefined {
     // The entry must exist: a return path holds only while the programs know its node.
-    if (isEncrypted) return encode('endpoint', { mtu: segmentBytes, flags: IS_ENCRYPTED });
+    if (isEncrypted)
+      return encode('endpoint', { mtu: segmentBytes, mac: entry.identityMac, flags: IS_ENCRYPTED });
     const vtep = this.#vteps.get(entry.vtep);
     const route = vtep && this.#routeTo(vtep.address);
     if (vtep === undefined || route === undefined) return undefined;
