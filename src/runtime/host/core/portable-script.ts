@@ -339,7 +339,8 @@ function capabilityList(bits: bigint): string {
 function runScript(command: string, withInit: boolean): string {
   const fail = 'fail() { echo "X$2 $1" >&3; exit "$2"; }\n';
   if (!withInit) return `${fail}${command}echo S >&3\nexec 3>&- </dev/null\nbecome "$@"\n`;
-  const traps = FORWARDED.map((name) => `trap 'kill -${name} "$child" 2>/dev/null' ${name}`);
+  // A signal ends `wait` with a status above 128, and the command may exit before the next `wait` reads its own.
+  const traps = FORWARDED.map((name) => `trap 'signalled=1; kill -${name} "$child"' ${name}`);
   return `${fail}${command}
 echo S >&3
 exec 3>&- </dev/null
@@ -348,9 +349,10 @@ child=$!
 exec >/dev/null 2>&1
 ${traps.join('\n')}
 while :; do
+  signalled=
   wait "$child"
   code=$?
-  kill -0 "$child" 2>/dev/null || break
+  [ -n "$signalled" ] && [ "$code" -gt 128 ] || break
 done
 exit $code
 `;
