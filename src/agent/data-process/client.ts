@@ -10,6 +10,7 @@ import type { PathReport } from '../../dataplane/paths/index.js';
 import { endedCounters } from '../../dataplane/services/index.js';
 import { identityOf } from '../host/namespaces.js';
 import { Channel } from './channel.js';
+import { isRefusal } from './errors.js';
 import {
   type Command,
   endProxies,
@@ -119,14 +120,7 @@ export class DataClient {
    * @throws SwarmError SWARM_PORT_TAKEN; SWARM_UNSUPPORTED if a configured driver is not available.
    */
   static async open(options: DataClientOptions): Promise<DataClient> {
-    const client = new DataClient(options);
-    try {
-      client.#serving = client.#start();
-      await client.#serving;
-    } catch (error) {
-      client.#disconnect();
-      throw error;
-    }
+    const client = await DataClient.#startFirst(options);
     const { inherited, rows } = client;
     const counters = [inherited, rows].flatMap((one) => [...one.of('counters').values()].flat());
     client.set('counters', 'ended', endedCounters(counters));
@@ -134,6 +128,23 @@ export class DataClient {
     client.set('overlay', '', overlay === 'agent' ? 'down' : overlay);
     client.set('isComplete', '', inherited.one('isComplete'));
     return client;
+  }
+
+  /** Begins anew if a process dies during its start or in the middle of an upgrade. */
+  static async #startFirst(options: DataClientOptions): Promise<DataClient> {
+    for (let attempt = 1; ; attempt++) {
+      const client = new DataClient(options);
+      try {
+        client.#serving = client.#start();
+        await client.#serving;
+        return client;
+      } catch (error) {
+        client.#disconnect();
+        if (isRefusal(error) || attempt === ATTEMPTS_MAX) throw error;
+        options.log.warn({ error: (error as Error).message }, 'starting the data process failed');
+        await delay(RESTART_MS);
+      }
+    }
   }
 
   /** `undefined` deletes the row. Takes effect with `flush`. */

@@ -23,3 +23,7 @@ export function decodeError(message: string, fields: ErrorFields = {}): Error {
     ? new CLASSES[fields.class](fields.detail as never, message)
     : Object.assign(new Error(message), fields);
 }
+
+/** Whether the error has a cause that another process would meet too. */
+export const isRefusal = (error: unknown): boolean =>
+  Object.values(CLASSES).some((known) => error instanceof known);

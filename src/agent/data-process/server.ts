@@ -20,7 +20,7 @@ import type {
   ProcessStats,
 } from './protocol.js';
 import { type AppliedChange, ROWS_FORMAT, type RowChange, Rows, type SetRow } from './rows.js';
-import { Standby } from './standby.js';
+import { STARTS_MAX, Standby } from './standby.js';
 
 /** A node that has relayed for others stays for this long without an agent. */
 const RELAY_LINGER_MS = 300_000;
@@ -110,8 +110,9 @@ export class DataProcess {
     return this.#start(given);
   }
 
-  /** Goes on with the rows of a process that has crashed. */
-  async restore(files: readonly [number, number]): Promise<void> {
+  /** Goes on with the rows of a process that has crashed. @param start Counts from 1 since a process served. */
+  async restore(files: readonly [number, number], start: number): Promise<void> {
+    if (start < STARTS_MAX) this.#replaceStandby(files, this.#packetFds, start + 1);
     const rows = new Journal(files).read();
     if (rows === undefined) throw new Error('the rows are of another version');
     await this.#start(rows.changesFrom());
@@ -221,12 +222,24 @@ export class DataProcess {
     // The rows of release 0.2 come with the agent's first update.
     if (stopPredecessor !== undefined || this.#predecessor === undefined)
       await listeners.apply(applied, flows ?? (await this.#retirePredecessor()));
-    this.#standby = new Standby(
-      settings.socketStem,
-      files,
-      network.dataplane.kernel?.programFds ?? {},
+    this.#replaceStandby(files, network.dataplane.kernel?.programFds ?? {}, 1);
+  }
+
+  #replaceStandby(
+    journal: readonly [number, number],
+    programs: PacketFds,
+    nextStart: number,
+  ): void {
+    const { settings, log } = this.#options;
+    // Two would both start after a crash.
+    this.#standby?.dismiss();
+    this.#standby = new Standby({
+      socketStem: settings.socketStem,
+      journal,
+      programs,
+      nextStart,
       log,
-    );
+    });
   }
 
   #reserveNonces(): NonceCounter {

@@ -197,7 +197,7 @@ if (isRestarted) {
   const marker = standbyMarker(settings.socketStem, process.pid);
   process.on('exit', () => rmSync(marker, { force: true }));
   if (!existsSync(settings.dataDir)) process.exit(0);
-  opened = data.restore([3, 4]);
+  opened = data.restore([3, 4], Number(process.env[RESTARTED_VARIABLE]));
   await opened;
   log.warn({ pid: process.pid }, 'data process restarted after a crash');
 }

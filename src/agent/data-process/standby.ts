@@ -9,34 +9,31 @@ import {
   standbyMarker,
 } from './processes.js';
 
-/** Set in a process that has the files of the journal as its descriptors 3 and 4. */
+/** Set in a process that has the files of the journal as its descriptors 3 and 4. It counts the starts since one served. */
 export const RESTARTED_VARIABLE = 'SHOAL_RESTARTED';
 /** The input of the shell ends when the process that holds the other end dies. The second word is its name in `ps`. */
 const SHELL = ['-c', 'trap "" HUP; read _; exec "$@" </dev/null', 'shoal-standby'];
 const RETRY_MS = 1000;
+/** A process that cannot start does not try for ever. */
+export const STARTS_MAX = 3;
 
-/**
- * A shell that waits for the end of this process, and then becomes a new one with the same command line. That one
- * starts its own standby only when it serves again, so a process that cannot start does not try for ever.
- */
+export interface StandbyOptions {
+  readonly socketStem: string;
+  readonly journal: readonly [number, number];
+  readonly programs: PacketFds;
+  /** The value of `RESTARTED_VARIABLE` for the next process. */
+  readonly nextStart: number;
+  readonly log: Logger;
+}
+
+/** A shell that waits for the end of this process, and then becomes a new one with the same command line. */
 export class Standby {
-  readonly #socketStem: string;
-  readonly #journal: readonly number[];
-  readonly #programs: PacketFds;
-  readonly #log: Logger;
+  readonly #options: StandbyOptions;
   #shell: { readonly child: ChildProcess; readonly marker: string } | undefined;
   #retry: NodeJS.Timeout | undefined;
 
-  constructor(
-    socketStem: string,
-    journal: readonly [number, number],
-    programs: PacketFds,
-    log: Logger,
-  ) {
-    this.#socketStem = socketStem;
-    this.#journal = journal;
-    this.#programs = programs;
-    this.#log = log;
+  constructor(options: StandbyOptions) {
+    this.#options = options;
     this.#start();
   }
 
@@ -50,19 +47,20 @@ export class Standby {
   }
 
   #start(): void {
+    const { socketStem, journal, programs, nextStart, log } = this.#options;
     const { [INHERITED_VARIABLE]: _sockets, ...env } = process.env;
     const command = [process.execPath, ...process.execArgv, ...process.argv.slice(1)];
     const child = spawn('/bin/sh', [...SHELL, ...command], {
       detached: true,
-      env: { ...env, [RESTARTED_VARIABLE]: '1', ...packetFdsVariable(this.#programs, 5) },
-      stdio: ['pipe', 'ignore', 'ignore', ...this.#journal, ...Object.values(this.#programs)],
+      env: { ...env, [RESTARTED_VARIABLE]: String(nextStart), ...packetFdsVariable(programs, 5) },
+      stdio: ['pipe', 'ignore', 'ignore', ...journal, ...Object.values(programs)],
     });
     child.on('error', ({ message }) =>
-      this.#log.warn({ error: message }, 'only the agent can restart the data process'),
+      log.warn({ error: message }, 'only the agent can restart the data process'),
     );
     if (child.pid === undefined) return;
     (child.stdin as Socket).on('error', () => {});
-    const marker = standbyMarker(this.#socketStem, child.pid);
+    const marker = standbyMarker(socketStem, child.pid);
     this.#shell = { child, marker };
     try {
       writeFileSync(marker, '');

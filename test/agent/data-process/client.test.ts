@@ -257,6 +257,37 @@ t.test('after a crash without an agent the standby serves the same rows', { skip
   t.strictSame([findProxies(dataDir), findStandbys(dataDir)], [[], []]);
 });
 
+t.test(
+  'a process that is killed while it starts after a crash is followed too',
+  { skip },
+  async (t) => {
+    const { dataDir, port, open, publish, running } = await makeHost(t);
+    await (await publish(await open({ dataPathDriver: 'auto' }))).close(false);
+    const [second] = findStandbys(dataDir).filter(isRunning);
+    for (const { pid } of running()) process.kill(pid, 'SIGKILL');
+    const findThird = () => findStandbys(dataDir).find(({ pid }) => pid !== second?.pid);
+    await until(() => findThird() !== undefined);
+    process.kill(second?.pid as number, 'SIGKILL');
+    await until(() => running().some(({ pid }) => pid !== second?.pid));
+    t.equal(await echo((await client(t, port)).on('error', () => {})), 'x');
+  },
+);
+
+for (const victim of ['old', 'new'])
+  t.test(
+    `an agent starts although the ${victim} process dies in an upgrade`,
+    { skip },
+    async (t) => {
+      const { port, open, publish, running } = await makeHost(t);
+      await (await publish(await open({ dataPathDriver: 'auto' }))).close(false);
+      const opening = open({ dataPathDriver: 'auto', ingressThreads: 2 });
+      await until(() => running().length === 2);
+      process.kill(running()[victim === 'old' ? 0 : 1]?.pid as number, 'SIGKILL');
+      await publish(await opening);
+      t.equal(await echo((await client(t, port)).on('error', () => {})), 'x');
+    },
+  );
+
 t.test('replaces a process that crashes, and ends that of another node', { skip }, async (t) => {
   const { port, open, publish, running } = await makeHost(t);
   const proxy = await publish(await open());
