@@ -129,6 +129,8 @@ async function update(flags: SwarmFlags): Promise<void> {
     );
   const client = clientOf(flags);
   if (hasLabels) await updateLabels(client, flags);
+  // The second step may fail.
+  if (hasLabels && hasEncryption) console.log('Labels updated.');
   if (hasEncryption)
     await updateEncryption(client, { ...(required !== undefined && { required }), networks });
   console.log('Swarm updated.');

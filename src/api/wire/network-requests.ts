@@ -1,4 +1,5 @@
 import * as z from 'zod';
+import { ENCRYPTION_OPTION } from '../../base/encryption.js';
 import {
   MULTICAST_MBIT_MAX,
   MULTICAST_OPTION,
@@ -91,11 +92,15 @@ export function readNetworkSpec(body: unknown): NetworkSpec {
     throw badRequest(
       `invalid value of option ${MULTICAST_OPTION}: give a whole number of Mbit/s from 1 to ${MULTICAST_MBIT_MAX}`,
     );
+  // A client that copies the options of an encrypted network sends both.
+  const { [ENCRYPTION_OPTION]: reported, ...driverOptions } = network.Options;
+  if (reported !== undefined && driverOptions['encrypted'] !== '')
+    throw badRequest(`option ${ENCRYPTION_OPTION} only reports a state: use --opt encrypted`);
   return {
     name: network.Name,
     labels: network.Labels,
     driver,
-    driverOptions: network.Options,
+    driverOptions,
     attachable: network.Attachable,
     internal: network.Internal,
     ingress: network.Ingress,

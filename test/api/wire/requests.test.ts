@@ -137,6 +137,10 @@ t.test('names the invalid field of a malformed body', async (t) => {
       () => readNetworkSpec({ Name: 'x', Scope: 'local' }),
       /^network scope "local" is not supported/,
     ],
+    ...[{}, { encrypted: 'false' }].map((others): [() => unknown, RegExp] => [
+      () => readNetworkSpec({ Name: 'x', Options: { ...others, 'shoal.encryption': 'on' } }),
+      /only reports a state: use --opt encrypted/,
+    ]),
     [() => readNetworkSpec({ Name: 'x', ConfigOnly: true }), /configuration-only/],
     [
       () => readNetworkSpec({ Name: 'x', IPAM: { Config: [{ Subnet: '10.0.0.0/33' }] } }),
@@ -250,4 +254,9 @@ t.test('keeps __proto__ and constructor as plain keys', async (t) => {
   const { labels } = readNetworkSpec(body);
   t.equal(Object.getPrototypeOf(labels), Object.getPrototypeOf({}));
   t.equal(labels['constructor'], '2');
+});
+
+t.test('the options of an encrypted network can be copied to a new one', async (t) => {
+  const Options = { encrypted: '', 'shoal.encryption': 'on' };
+  t.strictSame(readNetworkSpec({ Name: 'x', Options }).driverOptions, { encrypted: '' });
 });
