@@ -17,6 +17,10 @@ t.test('links lead to files that exist', async (t) => {
       t.ok(existsSync(join(root, dirname(path), target)), `${path}: ${target}`);
 });
 
+t.test('no page has the markers of a merge conflict', async (t) => {
+  for (const { path, text } of pages) t.notMatch(text, /^(<{7}|>{7}) /m, path);
+});
+
 /** The first subcommand or long flag that does not exist. */
 function unknownWord(command: Command, words: readonly string[]): string | undefined {
   const [first = '', ...rest] = words;
