@@ -39,6 +39,7 @@ function outcome(frame: Buffer, vni: number, vteps: readonly number[]): string {
       sendFrame: () => void events.push('envelope'),
       receive: () => undefined,
       addressOf: () => undefined,
+      heardMs: () => undefined,
       ownTag: 0,
       receiveMessage: () => undefined,
       hopOfFrame: () => undefined,

@@ -75,7 +75,7 @@ t.test('offers its socket only where the datagrams get the data port', { skip },
     ['nat hook postrouting', 'meta l4proto udp masquerade to :1000'],
   ]) {
     inside(here.name, 'nft', `table ip t { chain c { type ${chain} priority 0; ${rule}; }; }`);
-    t.equal(socketTo('192.0.2.2'), undefined, rule);
+    t.equal(socketTo('192.0.2.2'), undefined, String(rule));
     inside(here.name, 'nft', 'delete table ip t');
   }
   here.ip('link', 'delete', 'eth0');
