@@ -92,7 +92,9 @@ export class VipBench {
     next.nowMs = 7;
     next.publish({ ...inputs, networks: [other] });
     next.publish({ ...inputs, networks: [other, ...inputs.networks] });
-    next.vtep.restoreFlows(JSON.parse(JSON.stringify(this.vtep.saveFlows())));
+    // A successor gets the flows twice.
+    for (let i = 0; i < 2; i++)
+      next.vtep.restoreFlows(JSON.parse(JSON.stringify(this.vtep.saveFlows())));
     return next;
   }
 

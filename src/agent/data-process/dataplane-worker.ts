@@ -1,4 +1,5 @@
 import { randomInt } from 'node:crypto';
+import { setPriority } from 'node:os';
 import { performance } from 'node:perf_hooks';
 import {
   type MessagePort,
@@ -51,7 +52,8 @@ export interface DataplaneWorkerData {
 export interface PacketState {
   readonly paths?: SavedPaths | undefined;
   readonly replayMarks?: readonly ReplayMark[];
-  readonly flows?: SavedFlows;
+  /** `SavedFlows` as text, which the threads and processes on its way copy faster than objects. */
+  readonly flows?: string;
 }
 
 /** Main thread to packet thread; applied between two batches of packets. */
@@ -70,12 +72,16 @@ export type DataplaneCommand =
   | { readonly kind: 'remove-port'; readonly index: number }
   /** Before it the thread reads and sends nothing: a predecessor may still do that. */
   | { readonly kind: 'start'; readonly state: PacketState }
+  /** Only before `start`, which replaces them. */
+  | { readonly kind: 'flows'; readonly flows: string }
   | { readonly kind: 'paths'; readonly command: PathCommand }
   | { readonly kind: 'ask'; readonly question: keyof Answers; readonly peer: string };
 
 /** By question. Answers come in order, once all earlier commands are applied. */
 export interface Answers {
   readonly barrier: undefined;
+  /** As in `PacketState`. */
+  readonly flows: string;
   readonly reports: readonly PathReport[];
   readonly paths: SavedPaths;
   /** Of the question's peer. */
@@ -106,6 +112,17 @@ const TICK_INTERVAL_MS = 100;
 /** Bounds the delay of reports about outliers. */
 const SLEEP_MS_MAX = 2000;
 const START_POLL_MS = 1;
+/** Above applications, but not so high that ksoftirqd (nice 0) starves and the NIC's ring overflows. */
+const NATIVE_NICENESS = -10;
+
+/** On Linux this changes the calling thread only. */
+function raisePriority(): void {
+  try {
+    setPriority(NATIVE_NICENESS);
+  } catch {
+    // Without CAP_SYS_NICE the driver works at normal priority.
+  }
+}
 
 /**
  * The packet thread: one packet core and one packet driver.
@@ -132,6 +149,7 @@ function run(port: MessagePort, data: DataplaneWorkerData): void {
   const setKeys = (updates: readonly PeerKeysUpdate[]) => {
     for (const { index, keys } of updates) io.setKeys(index, keys);
   };
+  const restoreFlows = (text: string) => vtep.restoreFlows(JSON.parse(text) as SavedFlows);
   /** @returns False if the thread must stop. */
   const apply = (command: DataplaneCommand): boolean => {
     switch (command.kind) {
@@ -164,7 +182,10 @@ function run(port: MessagePort, data: DataplaneWorkerData): void {
       case 'start':
         io.setReplayMarks(command.state.replayMarks ?? []);
         if (command.state.paths !== undefined) paths.restore(command.state.paths);
-        if (command.state.flows !== undefined) vtep.restoreFlows(command.state.flows);
+        if (command.state.flows !== undefined) restoreFlows(command.state.flows);
+        return true;
+      case 'flows':
+        restoreFlows(command.flows);
         return true;
       case 'ask':
         report({ kind: 'answer', answer: answers[command.question](command.peer) });
@@ -174,10 +195,15 @@ function run(port: MessagePort, data: DataplaneWorkerData): void {
   };
   const answers: { [Question in keyof Answers]: (peer: string) => Answers[Question] } = {
     barrier: () => undefined,
+    flows: () => JSON.stringify(vtep.saveFlows()),
     reports: () => paths.reports(),
     paths: () => paths.saved(),
     silenceMs: (peer) => paths.silenceMs(peer),
-    stop: () => ({ paths: paths.saved(), replayMarks: io.replayMarks(), flows: vtep.saveFlows() }),
+    stop: () => ({
+      paths: paths.saved(),
+      replayMarks: io.replayMarks(),
+      flows: answers.flows(''),
+    }),
   };
   /** Blocks the event loop, in which the portable driver would read. @returns False if the thread must stop. */
   const awaitStart = (): boolean => {
@@ -219,6 +245,8 @@ function run(port: MessagePort, data: DataplaneWorkerData): void {
   const { reason, wakeFd } = opened;
   const { receiverFds, canEncrypt } = io;
   report({ kind: 'ready', driver: io.kind, reason, wakeFd, receiverFds, canEncrypt });
+  // Packets wait while the thread restores a predecessor's state.
+  if (io.kind === 'native') raisePriority();
   if (!awaitStart()) {
     void io.stop().then(() => port.close());
     return;

@@ -202,6 +202,19 @@ export class Dataplane {
       : kernelOffReason(bypass);
   }
 
+  /** The packet thread's flows, as in `PacketState`. */
+  async saveFlows(): Promise<string | undefined> {
+    return this.#stopped === undefined ? this.ask('flows') : (await this.#stopped).flows;
+  }
+
+  /**
+   * Loads an earlier state of the flows that `start` will get. That compiles the code and faults in the tables' pages
+   * while the predecessor still forwards.
+   */
+  warmUp(flows: string): void {
+    this.#command({ kind: 'flows', flows });
+  }
+
   /** Packets flow from now on. Call it when the thread has its tables, keys and peers. */
   start(state: PacketState): void {
     this.#command({ kind: 'start', state });

@@ -103,7 +103,11 @@ interface LastingCalls {
   /** Starts a process that inherits the listening sockets, the data port and the TAPs. @returns Its pid. */
   spawn(command: Command): Promise<number>;
   /** From the successor, since format 3: leaves the host and the kernel path to it. Packets go on. */
-  yield(): Promise<{ settings: ProcessSettings; rows: readonly RowChange[] }>;
+  yield(): Promise<{
+    settings: ProcessSettings;
+    rows: readonly RowChange[];
+    packetFlows: string | undefined;
+  }>;
   /** From the successor, after `yield`. What arrives from now on waits in the shared descriptors. */
   stopPackets(): Promise<PacketState | undefined>;
   /** Closes everything but TCP connections; the process exits after the last one. @returns The UDP flows. */

@@ -148,6 +148,10 @@ export class DataProcess {
     await this.#network?.yield();
   }
 
+  savePacketFlows(): Promise<string | undefined> | undefined {
+    return this.#network?.dataplane.saveFlows();
+  }
+
   /** As in `ProcessCalls`. The successor has the node from here on. */
   stopPackets(): Promise<PacketState> | undefined {
     this.#standby?.dismiss();
@@ -177,11 +181,15 @@ export class DataProcess {
   }
 
   async #takeOver(predecessor: Channel<ProcessCalls>, given: RowChange[]): Promise<void> {
-    const { settings, rows } = await predecessor.call('yield');
+    const { settings, rows, packetFlows } = await predecessor.call('yield');
     const own = this.#options.settings;
     this.#predecessor = predecessor;
     if (settings.dataPathDriver === own.dataPathDriver && settings.io.udpPort === own.io.udpPort)
-      return this.#start([...rows, ...given], () => predecessor.call('stopPackets'));
+      return this.#start([...rows, ...given], async ({ dataplane }) => {
+        if (packetFlows !== undefined) dataplane.warmUp(packetFlows);
+        await dataplane.ask('barrier');
+        return predecessor.call('stopPackets');
+      });
     // Another driver needs the data port for itself, and other links. The agent creates those.
     const state = await predecessor.call('stopPackets');
     this.#closePacketFds();
@@ -193,7 +201,7 @@ export class DataProcess {
   /** @param stopPredecessor Called when all is ready for the first packet. */
   async #start(
     rows: readonly RowChange[],
-    stopPredecessor?: () => Promise<PacketState | undefined>,
+    stopPredecessor?: (network: NodeNetwork) => Promise<PacketState | undefined>,
     flows?: readonly FlowItem[],
   ): Promise<void> {
     const { settings, log, notify } = this.#options;
@@ -215,7 +223,9 @@ export class DataProcess {
     if (settings.ingressDriver === 'auto') listeners.setOffload(network.dataplane.kernel?.flows);
     network.apply(applied);
     await network.dataplane.ask('barrier');
-    network.start((await stopPredecessor?.()) ?? { paths: this.rows.one('savedPaths') });
+    network.start((await stopPredecessor?.(network)) ?? { paths: this.rows.one('savedPaths') });
+    // The rest must not take the processor from the thread while packets wait for it.
+    await network.dataplane.ask('barrier');
     const files = [createMemoryFile('rows'), createMemoryFile('rows')] as const;
     this.#journal = new Journal(files);
     this.#journal.write([], this.rows);

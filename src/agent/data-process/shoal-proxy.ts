@@ -133,7 +133,7 @@ function serve(socket: Socket): void {
     yield: async () => {
       isTakingOver = true;
       await data.yield();
-      return { settings, rows: rows.changesFrom() };
+      return { settings, rows: rows.changesFrom(), packetFlows: await data.savePacketFlows() };
     },
     stopPackets: async () => {
       isTakingOver = false;

@@ -72,7 +72,6 @@ export interface NativeBinding extends ProxyBinding {
   refuseCounters(keys: KeysHandle, index: number, position: number, upTo: bigint): void;
   encrypt(keys: KeysHandle, index: number, datagram: Uint8Array): boolean;
   decrypt(keys: KeysHandle, datagram: Uint8Array): number;
-  raisePriority(handle: NativeHandle): void;
   wait(handle: NativeHandle, timeoutMs: number): number;
   readPorts(handle: NativeHandle): number;
   readUnderlay(handle: NativeHandle): number;

@@ -201,7 +201,6 @@ export class NativePacketIo implements PacketIo {
     assert(!this.#running && !this.#closed, 'the driver is started only once');
     this.#running = true;
     try {
-      this.#native.raisePriority(this.#handle);
       this.#run(handler);
     } finally {
       this.#running = false;

@@ -212,11 +212,6 @@ DRIVER_FUNCTION(set_hop) {
   return nullptr;
 }
 
-DRIVER_FUNCTION(raise_priority) {
-  driver->raise_priority();
-  return nullptr;
-}
-
 DRIVER_FUNCTION(wait) { return integer_value(env, driver->wait(integer32(env, args.values[1]))); }
 
 DRIVER_FUNCTION(read_ports) { return integer_value(env, driver->read_ports()); }
@@ -372,7 +367,6 @@ NAPI_MODULE_INIT() {
       {"carryEnvelopes", carry_envelopes},
       {"addSender", add_sender},
       {"setHop", set_hop},
-      {"raisePriority", raise_priority},
       {"wait", wait},
       {"readPorts", read_ports},
       {"readUnderlay", read_underlay},

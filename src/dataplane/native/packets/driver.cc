@@ -2,8 +2,6 @@
 
 #include <fcntl.h>
 #include <sys/mman.h>
-#include <sys/resource.h>
-#include <sys/syscall.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -11,9 +9,6 @@
 
 namespace shoal {
 namespace {
-
-/** Above applications, but not so high that ksoftirqd (nice 0) starves and the NIC's ring overflows. */
-constexpr int NICE = -10;
 
 /** Receive slots are far apart: with small pages nearly every datagram would miss the TLB. Best effort. */
 void use_huge_pages(const BatchMemory& memory) {
@@ -106,11 +101,6 @@ void Driver::set_vtep(int index, const uint8_t address[16], const uint8_t source
 
 void Driver::remove_vtep(int index) {
   if (index >= 0 && static_cast<size_t>(index) < vteps_.size()) vteps_[index].is_known = false;
-}
-
-void Driver::raise_priority() {
-  // Fails without CAP_SYS_NICE; the driver works at normal priority too.
-  setpriority(PRIO_PROCESS, static_cast<id_t>(syscall(SYS_gettid)), NICE);
 }
 
 int Driver::wait(int timeout_millis) {

@@ -94,8 +94,6 @@ class Driver final : FrameSink {
   void set_hop(int peer, const uint8_t address[16], const uint8_t source[16], uint16_t udp_port,
                int sender, int relay);
 
-  /** Schedules the calling thread, which runs the driver from now on, ahead of applications. */
-  void raise_priority();
   int wait(int timeout_millis);
   /** Fills the egress batch with frames from ready ports. @returns The number of rows. */
   int read_ports();

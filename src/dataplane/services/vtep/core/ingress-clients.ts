@@ -54,6 +54,7 @@ export class IngressClients implements ClientStage {
 
   restore(paths: readonly SavedReturnPath[]): void {
     this.#clock.reset();
+    this.#paths.clear();
     for (const path of paths) {
       const segment = this.#tables.segmentOf(path.vni);
       if (segment !== undefined) this.#paths.restore(path, segment.slot, this.#clock.nowMs);

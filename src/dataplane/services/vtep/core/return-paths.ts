@@ -200,6 +200,10 @@ export class ReturnPaths {
     return saved;
   }
 
+  clear(): void {
+    for (const table of [this.#connections, this.#datagrams]) table.state.fill(RETURN_FREE);
+  }
+
   /** Adds an entry of `save`. */
   restore(saved: SavedReturnPath, slot: number, nowMs: number): void {
     const table = saved.isDatagram ? this.#datagrams : this.#connections;

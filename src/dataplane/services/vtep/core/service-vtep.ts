@@ -34,7 +34,7 @@ export class ServiceVtep extends Vtep<VipPlane, IngressClients> {
     return { vips: this.vips.saveFlows(), returnPaths: this.clients.save() };
   }
 
-  /** Continues the flows of another process. Call it after the tables, and before the first packet. */
+  /** Replaces all flows with those of another process. Call it after the tables, and before the first packet. */
   restoreFlows({ vips, returnPaths }: SavedFlows): void {
     this.vips.restoreFlows(vips);
     this.clients.restore(returnPaths);

@@ -122,6 +122,7 @@ export class VipPlane implements VipStage {
 
   restoreFlows(flows: readonly SavedVipFlow[]): void {
     this.#clock.reset();
+    this.#flows.removeAll(() => true);
     for (const flow of flows) this.#flows.restore(flow, this.#clock.nowMs);
   }
 
