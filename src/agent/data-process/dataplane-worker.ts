@@ -213,8 +213,10 @@ function run(port: MessagePort, data: DataplaneWorkerData): void {
     for (;;) {
       const command: DataplaneCommand | undefined = receiveMessageOnPort(port)?.message;
       if (command === undefined) Atomics.wait(cell, 0, 0, START_POLL_MS);
-      else if (command.kind === 'paths') waiting.push(command);
-      else if (command.kind === 'start') return [...waiting, command].every(apply);
+      else if (command.kind === 'paths') {
+        paths.deriveKeys(command.command);
+        waiting.push(command);
+      } else if (command.kind === 'start') return [...waiting, command].every(apply);
       else if (!apply(command)) return false;
     }
   };

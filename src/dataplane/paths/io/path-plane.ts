@@ -125,6 +125,15 @@ export class PathPlane {
     };
   }
 
+  /** Does the slow part of a command ahead of it, and sends nothing. */
+  deriveKeys(command: PathCommand): void {
+    if (command.kind !== 'peers') return;
+    for (const { id, publicKey } of command.set) {
+      this.cipher.addPeer(id, publicKey);
+      this.cipher.prepare(id);
+    }
+  }
+
   /** Called between two batches. */
   command(command: PathCommand): void {
     if (command.kind === 'peers') {

@@ -55,7 +55,9 @@ export class ReturnPathTable {
   }
 
   keyAt(at: number): number[] {
-    return [...this.#words.subarray(at * RETURN_WORDS, (at + 1) * RETURN_WORDS)];
+    const key: number[] = [];
+    for (let i = 0; i < RETURN_WORDS; i++) key.push(this.#words[at * RETURN_WORDS + i] as number);
+    return key;
   }
 
   #isAt(at: number, key: Int32Array): boolean {

@@ -41,6 +41,7 @@ import {
   TCP_SYN,
 } from '../../../wire/tcp.js';
 import { swapPorts, UDP_HEADER_BYTES } from '../../../wire/udp.js';
+import { findUsed } from './find-used.js';
 import {
   RETURN_FREE,
   RETURN_NUMBER,
@@ -184,14 +185,17 @@ export class ReturnPaths {
   save(vniOf: (slot: number) => number | undefined, nowMs: number): SavedReturnPath[] {
     const saved: SavedReturnPath[] = [];
     for (const table of [this.#connections, this.#datagrams])
-      for (let at = 0; at < table.state.length; at++) {
+      for (const at of findUsed(table.state)) {
         const state = table.state[at] as number;
-        if (state === RETURN_FREE || isOver(state)) continue;
+        if (isOver(state)) continue;
         const key = table.keyAt(at);
         const vni = vniOf(key[RETURN_SLOT] as number);
         if (vni === undefined) continue;
         saved.push({
-          ...{ vni, key, state, isDatagram: table === this.#datagrams },
+          vni,
+          key,
+          state,
+          isDatagram: table === this.#datagrams,
           mac: [table.macHigh[at] as number, table.macLow[at] as number],
           next: table.next[at] as number,
           idleMs: Math.round(nowMs - (table.lastMs[at] as number)),

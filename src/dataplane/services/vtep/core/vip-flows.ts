@@ -8,6 +8,7 @@ import { swapPorts } from '../../../wire/udp.js';
 import { NO_BACKEND, type Ticket } from '../../balance/backend-set.js';
 import { ATTEMPTS_MAX, keepsBackend, RETRY_AFTER_MS } from '../../policy.js';
 import { ClientPorts } from './client-ports.js';
+import { findUsed } from './find-used.js';
 import {
   BACKEND,
   BACKEND_PORTS,
@@ -41,7 +42,7 @@ export interface SavedVipFlow {
   /** The `FLOW_WORDS`, with the protocol alone in `SEGMENT_PROTOCOL`. */
   readonly words: readonly number[];
   /** The ids of service and task; absent for a direct connection. */
-  readonly backend?: readonly [string, string];
+  readonly backend?: readonly [string, string] | undefined;
   readonly mac: readonly [high: number, low: number];
   readonly state: number;
   readonly ends: number;
@@ -262,19 +263,22 @@ export class VipFlows {
   save(): SavedVipFlow[] {
     const flows = this.#flows;
     const saved: SavedVipFlow[] = [];
-    // No packet flows meanwhile, and an iterator would take several times as long.
-    for (let flow = 0; flow < flows.state.length; flow++) {
+    for (const flow of findUsed(flows.state)) {
       const state = flows.state[flow] as number;
-      if (state === 0 || state === TCP_CLOSED) continue;
-      const words = Array.from({ length: FLOW_WORDS }, (_, at) => flows.word(flow, at));
+      if (state === TCP_CLOSED) continue;
+      const words: number[] = [];
+      for (let at = 0; at < FLOW_WORDS; at++) words.push(flows.word(flow, at));
       const vni = this.#tables.segmentAt(flows.word(flow, SEGMENT_PROTOCOL) >>> 8)?.vni;
       const service = this.#services.at(flows.service[flow] as number);
       const task = service?.balancer.keyOf(flows.ticket[flow] as number);
       if (vni === undefined || (service !== undefined && task === undefined)) continue;
       words[SEGMENT_PROTOCOL] = flows.word(flow, SEGMENT_PROTOCOL) & 0xff;
       saved.push({
-        ...{ vni, words, state, ends: flows.ends[flow] as number },
-        ...(service && task && { backend: [service.serviceId, task] as const }),
+        vni,
+        words,
+        state,
+        ends: flows.ends[flow] as number,
+        backend: service && task !== undefined ? [service.serviceId, task] : undefined,
         mac: [flows.macHigh[flow] as number, flows.macLow[flow] as number],
         sequences: [flows.sequenceUp[flow] as number, flows.sequenceDown[flow] as number],
       });
