@@ -47,6 +47,10 @@ async function connectWireguard(ends: readonly [End, End], dir: string, start: S
       ...['peer', publicKeys.get(peer) ?? '', 'allowed-ips', peer.address],
       ...['endpoint', `${peer.underlay}:${PORT}`],
     ];
+    // `wg` deletes a socket that exists but does not listen yet.
+    await until('wireguard-go listens', START_MS, () =>
+      run('ip', 'netns', 'exec', netns, 'ss', '-xl').includes(`/${device}.sock`),
+    );
     await until('wireguard-go takes its settings', START_MS, () =>
       tryRun('ip', 'netns', 'exec', netns, 'wg', 'set', device, ...settings),
     );
