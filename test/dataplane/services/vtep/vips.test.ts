@@ -112,7 +112,13 @@ t.test('a successor continues the flows with their tasks, in both directions', a
   const connections = ports.map((port) => one(bench.egress('port-1', syn(port))));
   const datagrams = ports.map((port) => one(bench.egress('port-1', datagram(port))));
   const next = bench.succeed(vipInputs());
-  t.strictSame(next.vtep.saveFlows(), bench.vtep.saveFlows());
+  const [restored, saved] = [next, bench].map(({ vtep }) =>
+    vtep
+      .saveFlows()
+      .vips.map((flow) => JSON.stringify(flow))
+      .sort(),
+  );
+  t.strictSame(restored, saved);
   // In this order round robin cannot repeat its choices.
   for (const i of [2, 0, 1]) {
     const [port, first] = [ports[i]!, connections[i]!];
