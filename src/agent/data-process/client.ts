@@ -68,7 +68,7 @@ export interface DataClientOptions {
 
 /** The calls of the data process that the agent's parts handle. */
 type Events = Omit<AgentCalls, 'log' | 'finished' | 'factsChanged'> & {
-  /** Another process has the rows now, and may lack what calls had told the last one. */
+  /** Another process has the rows now, and may lack the state that calls had set in the last one. */
   restarted(): void;
 };
 
@@ -87,7 +87,7 @@ export class DataClient {
   readonly events: Partial<Events> = {};
   /** The rows of the previous agent; empty after the first `flush`. */
   inherited = new Rows();
-  /** As of the last `refresh`. */
+  /** `refresh` updates the facts and the counters. */
   facts!: NetworkFacts;
   counters!: NetworkStats;
   /** The latest report of each path, until `events.path` is set. */
@@ -178,7 +178,7 @@ export class DataClient {
     void this.#applied.then(() => this.#askAll((each) => each.channel.call('resume')));
   }
 
-  /** As `flush`, but leaves the first one to the tables. */
+  /** Calls `flush`, except before the first one, which needs complete tables. */
   flushChanges(): void {
     if (this.#hasFlushed) this.flush();
   }

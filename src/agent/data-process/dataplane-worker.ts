@@ -80,11 +80,11 @@ export type DataplaneCommand =
 /** By question. Answers come in order, once all earlier commands are applied. */
 export interface Answers {
   readonly barrier: undefined;
-  /** As in `PacketState`. */
+  /** The text has the format of `PacketState.flows`. */
   readonly flows: string;
   readonly reports: readonly PathReport[];
   readonly paths: SavedPaths;
-  /** Of the question's peer. */
+  /** The question's peer has sent no probe or answer for this long. */
   readonly silenceMs: number;
   readonly stop: PacketState;
 }

@@ -22,7 +22,7 @@ export interface LinksOptions {
 
 interface OpenLink {
   link: LinkRow;
-  /** Of its TAP. */
+  /** Packets of the link's TAP arrive on this descriptor. */
   fd: number;
   /** The present agent has asked for it. */
   isClaimed: boolean;

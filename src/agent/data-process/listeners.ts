@@ -168,7 +168,7 @@ export class Listeners {
     return { ingress: { ...proxy, ports }, names: this.#servers.stats() };
   }
 
-  /** As in `ProcessCalls`. */
+  /** `ProcessCalls.retire` describes this call. */
   async retire(): Promise<readonly FlowItem[]> {
     const flows = this.ingress.retire();
     this.#inherited.close();

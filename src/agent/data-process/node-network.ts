@@ -130,7 +130,7 @@ export class NodeNetwork {
       if (table === 'overlayPorts' && before === undefined) this.links.connect(key);
   }
 
-  /** As in `ProcessCalls`. */
+  /** `ProcessCalls.guarded` describes this call. */
   async guarded(): Promise<void> {
     await this.#guarded;
   }
@@ -144,13 +144,13 @@ export class NodeNetwork {
       );
   }
 
-  /** As in `ProcessCalls`. */
+  /** `ProcessCalls.joinEgress` describes this call. */
   joinEgress(netns: string, overlayCount: number, avoided: readonly string[]): Promise<void> {
     this.#avoided = avoided;
     return this.egress.join(netns, overlayCount);
   }
 
-  /** As in `ProcessCalls`. */
+  /** `ProcessCalls.acceptReplies` describes this call. */
   async acceptReplies(cidr: string): Promise<string | undefined> {
     const error = await acceptOnlyReplies(this.host, INGRESS_IFNAME, cidr);
     await acceptReplies(this.host, INGRESS_IFNAME, cidr);

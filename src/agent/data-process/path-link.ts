@@ -66,7 +66,7 @@ export class PathLink {
     return (await this.#options.dataplane.ask('reports')).map(withoutKey);
   }
 
-  /** As in `ProcessCalls`. */
+  /** `ProcessCalls.ping` describes this call. */
   async ping(peer: string, timeoutMs: number): Promise<boolean> {
     const { dataplane } = this.#options;
     const startMs = performance.now();

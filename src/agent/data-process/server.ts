@@ -142,7 +142,7 @@ export class DataProcess {
     return { ...this.listeners.stats(), network: this.isOpen ? this.network.stats() : undefined };
   }
 
-  /** As in `ProcessCalls`. */
+  /** `ProcessCalls.yield` describes this call. */
   async yield(): Promise<void> {
     this.#hasYielded = true;
     await this.#network?.yield();
@@ -152,13 +152,13 @@ export class DataProcess {
     return this.#network?.dataplane.saveFlows();
   }
 
-  /** As in `ProcessCalls`. The successor has the node from here on. */
+  /** `ProcessCalls.stopPackets` describes this call. The successor has the node from here on. */
   stopPackets(): Promise<PacketState> | undefined {
     this.#standby?.dismiss();
     return this.#network?.dataplane.stop();
   }
 
-  /** As in `ProcessCalls`. */
+  /** `ProcessCalls.retire` describes this call. */
   async retire(): Promise<readonly FlowItem[]> {
     this.#standby?.dismiss();
     await this.yield();

@@ -51,7 +51,7 @@ export class HostClient {
     return this.#data.call('joinEgress', netns, overlayCount, this.#avoided());
   }
 
-  /** As in `ProcessCalls`. */
+  /** `ProcessCalls.acceptReplies` describes this call. */
   async acceptReplies(cidr: string): Promise<string | undefined> {
     const error = await this.#data.call('acceptReplies', cidr);
     this.#replies.add(cidr);
@@ -64,7 +64,7 @@ export class HostClient {
     await this.#data.call('stopAcceptingReplies').catch(() => {});
   }
 
-  /** Tells a new data process what calls have told the last one. Never rejects. */
+  /** Repeats for a new data process the calls that set state in the last one. It never rejects. */
   async repeat(): Promise<void> {
     for (const cidr of this.#replies) await this.acceptReplies(cidr).catch(() => {});
   }

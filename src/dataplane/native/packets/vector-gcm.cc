@@ -76,7 +76,7 @@ VECTOR_INLINE Block add_lanes(Vector vector) {
 VECTOR_CODE void expand_key(const uint8_t* secret, Tables* tables) {
   memcpy(tables->round_keys, secret, 2 * BLOCK_BYTES);
   for (int i = 2; i <= VectorGcm::ROUNDS; ++i) {
-    // Word 2 is the substituted last word of the previous key, and word 3 is the same, rotated.
+    // Word 2 is SubWord of the previous key's last word, and word 3 is RotWord of word 2.
     const Block assist = _mm_aeskeygenassist_si128(load_block(tables->round_keys[i - 1]), 0);
     const Block word = i % 2 == 0
                            ? _mm_shuffle_epi32(assist, 0xff) ^ _mm_set1_epi32(1 << (i / 2 - 1))
