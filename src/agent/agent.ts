@@ -93,7 +93,7 @@ async function runLocked(config: AgentConfig, load: () => AgentConfig): Promise<
   });
   process.on('SIGHUP', () => void reloader.reload());
   const exitCode = new ExitCode();
-  // Before the proxy starts: its threads derive their maximum number of flows from the limit.
+  // Raise the limit before the proxy starts: its threads derive their maximum number of flows from it.
   const descriptors = await raiseDescriptorLimits();
   const limitProblems = descriptorProblems(descriptors);
   if (descriptors !== undefined && descriptors.now.soft > descriptors.started.soft)
@@ -238,7 +238,7 @@ async function runLocked(config: AgentConfig, load: () => AgentConfig): Promise<
   const code = await exitCode.requested;
   if (exitCode.restart === undefined) serviceManager.stopping();
   log.info({ code }, 'agent stopping');
-  // First, while the agent still carries the tasks' packets.
+  // Stop the tasks first, while their packets are still carried.
   if (serviceManager.isHostStopping())
     await serviceManager.extendStop(node.active?.tasks?.shutDown());
   const timer = setTimeout(() => {

@@ -120,7 +120,7 @@ async function withRuntimes(
   }
 }
 
-/** @returns What is left. */
+/** @returns A description of each thing that could not be removed. */
 async function removeWorkloads(
   config: AgentConfig,
   graceMsMax: number,

@@ -163,7 +163,7 @@ export async function runAgentCommand(options: Readonly<Record<string, unknown>>
       process.stdout.write(`Restarted ${service}.\n`);
       return 0;
     }
-    // As late as possible: this program has loaded, and accepts its configuration.
+    // Stop the old agent as late as possible: by now this program has loaded and accepted its configuration.
     await stopAgent(config.dataDir);
   }
   return runAgent(config, () => loadConfig(flags));

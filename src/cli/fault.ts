@@ -16,7 +16,7 @@ interface Flags {
 type AddFlags = Flags &
   Pick<FaultRequest, 'for' | 'after' | 'flap' | 'plane'> & { readonly oneWay?: boolean };
 
-/** For the events. The agent adds the node. */
+/** The events of a fault name this user. The agent adds the node. */
 function userName(): string {
   const uid = process.getuid?.();
   return process.env['SUDO_USER'] || process.env['USER'] || (uid === 0 ? 'root' : `uid ${uid}`);
@@ -29,7 +29,7 @@ export async function addFaults(
   return (await client.call('POST', PATH, { faults, user: userName() })) as ListedFault[];
 }
 
-/** @param ids None: all faults. */
+/** @param ids An empty list removes all faults. */
 export async function removeFaults(
   client: AgentClient,
   ids: readonly string[],

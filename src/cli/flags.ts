@@ -66,7 +66,7 @@ export function checkWritable(path: string): void {
     accessSync(existing ? path : `${dirname(path)}/`, constants.W_OK);
     if (/[^/]$/.test(path) && !existing?.isDirectory()) return;
   } catch {
-    // Reported below.
+    // The error below covers this case.
   }
   throw usage(`cannot write '${path}': name a file in a folder that exists and is writable`);
 }

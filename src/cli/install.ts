@@ -50,7 +50,7 @@ async function install(): Promise<void> {
   if (foreign !== undefined)
     throw failed(`${unitFile(foreign)} was not written by this command: move it away first`);
   const { CONFIG_FILE_DEFAULT, loadConfig } = await import('../agent/host/config.js');
-  // Before a running agent is restarted.
+  // Check the configuration before a running agent is restarted.
   const { socket } = loadConfig({});
   const root = packageRoot();
   if (!existsSync(CONFIG_FILE_DEFAULT))
@@ -116,7 +116,7 @@ async function locate({ config, dataDir, engineSocket }: AgentFlags) {
   return locateAgent({ config, 'data-dir': dataDir, 'engine-socket': engineSocket });
 }
 
-/** As sd_booted(3). */
+/** sd_booted(3) makes the same check. */
 const hasSystemd = () => existsSync('/run/systemd/system');
 const property = (unit: string, name: string) =>
   systemctl('show', `--property=${name}`, '--value', unit);

@@ -43,7 +43,7 @@ async function list(flags: NodeFlags): Promise<void> {
     return;
   }
   const self = await selfId(client);
-  // Otherwise the columns are Docker's.
+  // The column of paths is shown only if a node needs it; all others are Docker's.
   const showsPaths = sorted.some((node) => pathsOf(node) !== '');
   console.log(
     formatTable(

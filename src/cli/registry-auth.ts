@@ -70,7 +70,7 @@ export function registryAuthOf(
     .replaceAll('/', '_');
 }
 
-/** As in the docker CLI, the key must be exactly the server's, and a malformed value is skipped with a warning. */
+/** The key must be exactly the server's, and a malformed value is skipped with a warning, as in the docker CLI. */
 function fromVariable(
   server: string,
   env: NodeJS.ProcessEnv,

@@ -64,7 +64,7 @@ export class ContainerInterfaces {
     await this.createSandbox(record);
     const { netns, pid } = await engine.startSandbox(sandbox.name, id);
     const addresses = await this.#attachAll(record, netns);
-    // After the overlays, which take the lower interface numbers.
+    // Add this link after the overlays, so that they take the lower interface numbers.
     await this.#addEgress(record, netns);
     const names = userHostNames(sandbox.said, id).join(' ');
     await engine.addHosts(

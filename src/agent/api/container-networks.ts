@@ -331,7 +331,7 @@ export class EngineNetworks implements ContainerNetworks {
     });
   }
 
-  /** After connecting to the engine: events may have been missed. */
+  /** Runs after each connection to the engine, because events may have been missed. */
   async #reconcileAll(): Promise<void> {
     for (const { id } of this.#records.all()) await this.#reconcileLater(id);
     try {

@@ -19,7 +19,7 @@ const ports = z.array(
 const containerRecord = z.object({
   id: z.string(),
   name: z.string(),
-  /** Absent if the container was created on the engine's own networks and connected later. */
+  /** This is absent if the container was created on the engine's own networks and connected later. */
   sandbox: z
     .object({ name: z.string(), said: z.object({ config: json, host: json }), endpoints: json })
     .optional(),

@@ -28,7 +28,7 @@ export function assignedAttachments(node: Node): readonly LocalAttachment[] {
     const { assigned } = attachment;
     if (assigned === undefined) return [];
     const view = viewOf(attachment);
-    // Docker's names.
+    // Docker gives these names to the ingress endpoint.
     if (assigned.purpose === 'ingress')
       return [{ ...view, container: 'ingress-sbox', name: 'ingress-endpoint' }];
     const container = localTask(node, assigned.service?.taskId ?? '')?.status.container?.id;

@@ -8,7 +8,7 @@ import { quantileOf } from '../../base/quantile.js';
  * the connection closes, or after `lifeMs`.
  */
 
-/** Below the idle timeout of tunnels. */
+/** This must stay below the idle timeout of tunnels. */
 export const LIFE_MS_MAX = 3 * 3_600_000;
 export const TRIAL_MS_MAX = 60_000;
 /** The load generator binds without privileges. */
@@ -33,7 +33,7 @@ export const endpointRequest = z.object({
   /** Random, and common to the endpoints of a run. */
   key: z.string().regex(/^[0-9a-f]{16}$/),
   port: z.int().min(PORT_MIN).max(65_535),
-  /** Absent: on the underlay. */
+  /** Without a network, the trial runs on the underlay. */
   network: z.string().min(1).optional(),
 });
 
@@ -67,7 +67,7 @@ export const trialRequest = z.object({
   durationMs,
   warmUpMs: z.int().min(0).max(TRIAL_MS_MAX).default(0),
   streams: z.int().min(1).max(32).default(1),
-  /** 0: no limit. */
+  /** Zero means no limit. */
   bitsPerSecond: z.number().min(0).default(0),
   name: name.optional(),
 });
@@ -100,7 +100,7 @@ export const trialResult = z.object({
   value: z.number(),
   done: z.number(),
   failed: z.number(),
-  /** Absent unless an operation succeeded. */
+  /** This is absent unless an operation succeeded. */
   latency: distribution.optional(),
 });
 

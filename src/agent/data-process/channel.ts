@@ -10,7 +10,7 @@ const UNANSWERED_SECONDS_MAX = 30;
 
 interface Message {
   readonly id: number;
-  /** Absent in answers. */
+  /** Only calls have a method; answers have none. */
   readonly method?: string;
   readonly args?: unknown[];
   readonly result?: unknown;
@@ -22,7 +22,7 @@ type Calls<Self> = { [Name in keyof Self]: (...args: never[]) => unknown };
 
 /** Calls between two processes, as JSON in frames. Each side starts them in order, and each after the end of the last. */
 export class Channel<Remote extends Calls<Remote>> {
-  /** Also resolves after invalid input, and if the other side stops answering. */
+  /** Resolves when the channel closes, which invalid input and a peer that stops answering also cause. */
   readonly closed: Promise<void>;
   readonly #stream: Duplex;
   readonly #handlers: ReadonlyMap<string, (...args: unknown[]) => unknown>;

@@ -49,7 +49,7 @@ const START_POLL_MS = 10;
 const RESTART_MS = 1000;
 /** Status and metrics use the previous counters after this time. */
 const REFRESH_MS_MAX = 3000;
-/** Beyond that, the oldest retired process is ended. */
+/** If more processes than this are retired, the oldest is ended. */
 const RETIRED_MAX = 8;
 /** A call is sent to this many processes, if they crash. */
 const ATTEMPTS_MAX = 3;
@@ -209,7 +209,7 @@ export class DataClient {
     }
   }
 
-  /** A call that may be lost. */
+  /** Makes a call without waiting for its answer. The call may be lost. */
   notify<Name extends keyof ProcessCalls>(
     method: Name,
     ...args: Parameters<ProcessCalls[Name]>
@@ -249,7 +249,7 @@ export class DataClient {
     await Promise.all([this.refreshFacts(), soon(counted)]);
   }
 
-  /** For `shoal status`. */
+  /** Lists the data processes for `shoal status`. */
   processes(): { pid: number; version: string; retired: boolean; flows: number }[] {
     return Array.from(this.#connections, (connection) => ({
       pid: connection.pid,
@@ -444,7 +444,7 @@ export class DataClient {
     }
     this.#options.log.error({ pid: connection.pid }, 'data process lost');
     this.#current = undefined;
-    // One that hangs would keep its sockets.
+    // Kill it: a hung process would keep its listening sockets.
     this.#restartAfter(endProxy(connection, ['SIGKILL']));
   }
 

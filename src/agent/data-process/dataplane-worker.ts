@@ -48,7 +48,7 @@ export interface DataplaneWorkerData {
   readonly ioCounters: SharedArrayBuffer;
 }
 
-/** What the packet thread has learned from packets. It is JSON, and names nothing by an index. */
+/** Holds what the packet thread has learned from packets. It is JSON, and names nothing by an index. */
 export interface PacketState {
   readonly paths?: SavedPaths | undefined;
   readonly replayMarks?: readonly ReplayMark[];
@@ -70,14 +70,14 @@ export type DataplaneCommand =
   /** Transfers ownership of the file descriptor. */
   | { readonly kind: 'add-port'; readonly index: number; readonly fd: number }
   | { readonly kind: 'remove-port'; readonly index: number }
-  /** Before it the thread reads and sends nothing: a predecessor may still do that. */
+  /** The thread reads and sends nothing before this command, because a predecessor may still do so. */
   | { readonly kind: 'start'; readonly state: PacketState }
-  /** Only before `start`, which replaces them. */
+  /** Preloads flows. It is valid only before `start`, whose state replaces them. */
   | { readonly kind: 'flows'; readonly flows: string }
   | { readonly kind: 'paths'; readonly command: PathCommand }
   | { readonly kind: 'ask'; readonly question: keyof Answers; readonly peer: string };
 
-/** By question. Answers come in order, once all earlier commands are applied. */
+/** Maps each question to the type of its answer. Answers come in order, once all earlier commands are applied. */
 export interface Answers {
   readonly barrier: undefined;
   /** The text has the format of `PacketState.flows`. */
@@ -112,7 +112,9 @@ const TICK_INTERVAL_MS = 100;
 /** Bounds the delay of reports about outliers. */
 const SLEEP_MS_MAX = 2000;
 const START_POLL_MS = 1;
-/** Above applications, but not so high that ksoftirqd (nice 0) starves and the NIC's ring overflows. */
+/**
+ * The thread runs ahead of applications, but not so far that ksoftirqd (nice 0) starves and the NIC's ring overflows.
+ */
 const NATIVE_NICENESS = -10;
 
 /** On Linux this changes the calling thread only. */
@@ -208,7 +210,7 @@ function run(port: MessagePort, data: DataplaneWorkerData): void {
   /** Blocks the event loop, in which the portable driver would read. @returns False if the thread must stop. */
   const awaitStart = (): boolean => {
     const cell = new Int32Array(new SharedArrayBuffer(4));
-    // These send probes.
+    // Commands for the paths send probes, so they wait until the thread has started.
     const waiting: DataplaneCommand[] = [];
     for (;;) {
       const command: DataplaneCommand | undefined = receiveMessageOnPort(port)?.message;

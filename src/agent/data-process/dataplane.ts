@@ -67,7 +67,7 @@ export interface DataplaneConfig {
   readonly log: Logger;
   readonly host: HostState;
   readonly events: DataplaneEvents;
-  /** Gets the same tables. */
+  /** The kernel path gets the same tables as the packet thread. */
   readonly kernel?: KernelPath<KernelFlows>;
   /** Turns the reason for the packet driver into that for the whole data path. */
   readonly explain?: (reason: string) => string;
@@ -97,7 +97,7 @@ export class Dataplane {
   readonly #wakeFd: number | undefined;
   readonly #counters: Float64Array;
   readonly #ioCounters: Float64Array;
-  /** Oldest first. */
+  /** Each callback waits for an answer of the packet thread; the oldest comes first. */
   readonly #questions: ((answer: never) => void)[] = [];
   readonly #detachLookup: (() => void) | undefined;
   #outliers: readonly VipOutliers[] = [];
@@ -187,14 +187,14 @@ export class Dataplane {
     }
   }
 
-  /** What carries traffic between known endpoints at present. */
+  /** Returns the driver that carries traffic between known endpoints at present. */
   get driver(): PacketIoKind | 'kernel' {
     return this.kernel !== undefined && this.kernel.bypassReason === undefined
       ? 'kernel'
       : this.#driver;
   }
 
-  /** Why that driver is used. */
+  /** Explains why that driver is used. */
   get reason(): string {
     const bypass = this.kernel?.bypassReason;
     return bypass === undefined

@@ -5,7 +5,7 @@ import type { AgentConfig } from '../host/config.js';
 /** A driver as `docker info` prints it. */
 export interface DriverInfo {
   readonly name: string;
-  /** Why it was selected. */
+  /** Explains why the driver was selected. */
   readonly reason: string;
 }
 

@@ -34,7 +34,7 @@ export function ingressDriverKind({ ingressDriver }: IngressDriverConfig): Proxy
   throw new SwarmError({ code: 'SWARM_UNSUPPORTED' }, nativeUnavailableReason());
 }
 
-/** @throws As `ingressDriverKind`. */
+/** @throws The errors of `ingressDriverKind`. */
 export function openIngressDriver(
   config: IngressDriverConfig,
   takeSocket?: TakeSocket,

@@ -34,7 +34,7 @@ const hasNamespace = ({ netns, netnsId }: LinkRow) => currentIdentityOf(netns) =
 /** Creates, keeps and deletes the interfaces of attachments: a veth on the kernel path, otherwise a TAP. */
 export class Links {
   readonly #options: LinksOptions;
-  /** By the id of the attachment. */
+  /** Maps the id of an attachment to its link. */
   readonly #open = new Map<string, OpenLink>();
   /** Steps of one link do not overlap. */
   readonly #steps = new OperationQueue();
@@ -114,7 +114,7 @@ export class Links {
     if (items.length > 0) void host.want(ownerOf(id), items);
   }
 
-  /** Never rejects. @param waits False lets the links of many tasks be removed together. */
+  /** Deletes a link, and never rejects. @param waits False lets the links of many tasks be removed together. */
   delete(id: string, link: LinkRow, waits: boolean): Promise<void> {
     return this.#steps.run(() => this.#delete(id, link, waits), id);
   }
@@ -147,7 +147,7 @@ export class Links {
     return this.#steps.run(async () => {});
   }
 
-  /** The interfaces stay. */
+  /** Closes the descriptors, and leaves the interfaces in place. */
   close(): void {
     for (const { fd } of this.#open.values()) closeSync(fd);
     this.#open.clear();

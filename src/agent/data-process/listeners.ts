@@ -32,7 +32,7 @@ const REFRESH_MS = 5000;
 const HOLD_MS_MAX = 30_000;
 const PROBE_DELAY_MS = 100;
 
-/** In the data process: serves the published ports and names that the rows describe. */
+/** Runs in the data process, and serves the published ports and names that the rows describe. */
 export class Listeners {
   readonly ingress: Ingress;
   ports: NodePorts;

@@ -47,20 +47,20 @@ export function hostUpstreams(): readonly string[] {
 }
 
 export interface NamespaceNames {
-  /** As in `Attachment`. */
+  /** The path of the network namespace, or `undefined` for the host's. */
   readonly netns: string | undefined;
   readonly names: Names;
-  /** False if all its networks are internal: queries could carry data out. */
+  /** This is false if all networks of the namespace are internal, because queries could carry data out. */
   readonly hasUpstreams: boolean;
   /** The `--dns` of the task or container; read when the resolver opens. */
   readonly requested: readonly string[];
 }
 
-/** One resolver per attached namespace, at 127.0.0.11, from its first attachment to its last. */
+/** Keeps one resolver at 127.0.0.11 in each attached namespace, from its first attachment to its last. */
 export class NameServers {
   readonly #log: Logger;
   readonly #inherited: InheritedSockets;
-  /** By identity of the namespace; resolves to `undefined` if opening failed. */
+  /** Maps the identity of a namespace to its resolver. The promise resolves to `undefined` if opening failed. */
   readonly #servers = new Map<string, Promise<NameServer | undefined>>();
   readonly #open = new Map<string, NameServer>();
   readonly #withUpstreams = new Set<string>();
@@ -82,7 +82,7 @@ export class NameServers {
       const open = this.#open.get(id);
       this.#servers.delete(id);
       this.#open.delete(id);
-      // At once if possible: the next update may open it again.
+      // Close it at once if possible, because the next update may open it again.
       if (open !== undefined) void this.#close(open);
       else void opening?.then((server) => this.#close(server));
     } else if (opening === undefined) {
@@ -182,7 +182,7 @@ export class NameServers {
   }
 }
 
-/** As in Docker, the servers of `--dns` are queried from the container's namespace: they may be on an overlay. */
+/** The servers of `--dns` may be on an overlay, so they are queried from the container's namespace, as in Docker. */
 function requestedIn(netns: string | undefined, servers: readonly string[]) {
   if (netns === undefined || servers.length === 0) return undefined;
   const udp = (address: string) => udpSocketIn(netns, address);

@@ -33,7 +33,7 @@ export interface NodeNetworkOptions {
   readonly notify: NotifyAgent;
 }
 
-/** In the data process: the overlay, the links of attachments, and Shoal's state on the host. */
+/** Runs in the data process, and owns the overlay, the links of attachments and Shoal's state on the host. */
 export class NodeNetwork {
   readonly host: HostState;
   readonly dataplane: Dataplane;

@@ -48,7 +48,7 @@ export async function openDataplane(config: Config): Promise<Dataplane> {
 
 async function openWithoutKernel(config: DataplaneConfig & Config): Promise<Dataplane> {
   const { io, inherited } = config;
-  // Its device would hold the VXLAN port.
+  // The vxlan device of an earlier kernel path would hold the UDP port.
   await removeKernelPath();
   const receiverFds = copyReceivers(inherited, (port) => port === io.udpPort);
   return Dataplane.open({ ...config, io: { ...io, receiverFds } });

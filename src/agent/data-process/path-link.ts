@@ -20,7 +20,7 @@ export interface PathLinkOptions {
 /** Joins the paths in the packet thread to the rows and to the agent. */
 export class PathLink {
   readonly #options: PathLinkOptions;
-  /** By peer: what a process after a crash must know of the path. */
+  /** Holds, for each peer, what the process that follows a crash must know about the path. */
   readonly #saved = new Map<string, string>();
   #saveTimer: NodeJS.Timeout | undefined;
   #trafficTimer: NodeJS.Timeout | undefined;

@@ -113,7 +113,7 @@ export async function spawnProxy(
   return child.pid as number;
 }
 
-/** Its connections are reset. A process that does not end on SIGTERM is followed by its standby. */
+/** Ends a process, which resets its connections. If it takes more than SIGTERM, its standby starts a successor. */
 export async function endProxy(
   proxy: ProxyProcess,
   signals: readonly NodeJS.Signals[] = ['SIGTERM', 'SIGKILL'],

@@ -40,7 +40,7 @@ export interface Hello {
   readonly settings: ProcessSettings;
   readonly version: string;
   readonly format: number;
-  /** Those that agents have written. */
+  /** These are the rows that agents have written, without the process's own. */
   readonly rows: readonly RowChange[];
   /** The kernel path has failed, and a new process would try it again. */
   readonly hasFailed?: boolean;
@@ -54,16 +54,16 @@ export interface OpenRequest {
   readonly predecessor?: { readonly socketPath: string; readonly format: number } | undefined;
 }
 
-/** What the agent shows without asking for the counters. */
+/** The agent shows these facts without asking for the counters. */
 export interface NetworkFacts {
-  /** What carries traffic between known endpoints at present. */
+  /** This driver carries traffic between known endpoints at present. */
   readonly driver: PacketIoKind | 'kernel';
   readonly reason: string;
   readonly canEncrypt: boolean;
   readonly hostProblems: ReturnType<HostState['problems']>;
   readonly egress: Pick<EgressBridge, 'subnet' | 'notes' | 'hiddenRoutes'>;
   readonly portProblems: readonly PortProblem[];
-  /** As in `FlowOffload`. */
+  /** The host's firewall has lately dropped the proxy's connections to these TCP ports of tasks. */
   readonly blockedTargets: readonly number[];
 }
 
@@ -75,16 +75,16 @@ export interface NetworkStats extends ReturnType<NodePorts['stats']> {
     readonly kernel: ReturnType<KernelPath['counters']> | undefined;
   };
   readonly outliers: readonly VipOutliers[];
-  /** Of the host's state, by kind of item. */
+  /** Counts the repairs of the host's state, by kind of item. */
   readonly repairs: Readonly<Record<string, number>>;
-  /** As in `FlowOffload`. */
+  /** All clients on these links use the proxy, because the links are not Ethernet. */
   readonly proxiedLinks: readonly string[];
 }
 
 export interface ProcessStats {
   readonly ingress: IngressStats;
   readonly names: NameTotals;
-  /** Absent once the process is retired. */
+  /** This is absent once the process is retired. */
   readonly network?: NetworkStats | undefined;
 }
 
@@ -102,13 +102,13 @@ interface LastingCalls {
   resume(): void;
   /** Starts a process that inherits the listening sockets, the data port and the TAPs. @returns Its pid. */
   spawn(command: Command): Promise<number>;
-  /** From the successor, since format 3: leaves the host and the kernel path to it. Packets go on. */
+  /** The successor calls this (since format 3) to take over the host and the kernel path. Packets are still carried. */
   yield(): Promise<{
     settings: ProcessSettings;
     rows: readonly RowChange[];
     packetFlows: string | undefined;
   }>;
-  /** From the successor, after `yield`. What arrives from now on waits in the shared descriptors. */
+  /** The successor calls this after `yield`. Packets that arrive from now on wait in the shared descriptors. */
   stopPackets(): Promise<PacketState | undefined>;
   /** Closes everything but TCP connections; the process exits after the last one. @returns The UDP flows. */
   retire(): Promise<readonly FlowItem[]>;
@@ -133,9 +133,11 @@ export interface ProcessCalls extends LastingCalls {
   /** Resolves when the guard of the data port covers the links of the rows, or has failed to. */
   guarded(): Promise<void>;
   hostItems(): Promise<ItemStatus[]>;
-  /** As `EgressBridge.join`. @param avoided As in `EgressOptions`. */
+  /** Calls `EgressBridge.join`. @param avoided The bridge's subnet must not overlap these subnets. */
   joinEgress(netns: string, overlayCount: number, avoided: readonly string[]): Promise<void>;
-  /** As `acceptOnlyReplies` and `acceptReplies`, for the ingress link. @returns The error of the first. */
+  /**
+   * Calls `acceptOnlyReplies` and then `acceptReplies` for the ingress link. @returns Why the first failed, if it did.
+   */
   acceptReplies(cidr: string): Promise<string | undefined>;
   stopAcceptingReplies(): Promise<void>;
 

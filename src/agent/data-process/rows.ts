@@ -34,9 +34,9 @@ export interface LinkRow {
 interface AgentRowTypes extends TableRowTypes {
   ports: {
     readonly published?: readonly ServiceRow[];
-    /** As in `PortTable.setIngressSubnets`. */
+    /** The proxy needs the ingress network's subnets to keep clients' addresses: see `PortTable.setIngressSubnets`. */
     readonly ingressSubnets?: readonly string[] | undefined;
-    /** Only stored for the next agent. */
+    /** The data process only stores these for the next agent. */
     readonly hostPorts: readonly HostModePort[];
   };
   /**
@@ -47,7 +47,7 @@ interface AgentRowTypes extends TableRowTypes {
   backends: IngressEndpoint;
   services: { readonly network: NetworkLabel; readonly service: NamedService };
   endpoints: { readonly network: NetworkLabel; readonly endpoint: NamedEndpoint };
-  /** By identity of the namespace. */
+  /** The key is the identity of the namespace. */
   resolvers: {
     readonly netns: string | undefined;
     readonly networks: readonly NetworkLabel[];
@@ -65,28 +65,31 @@ interface AgentRowTypes extends TableRowTypes {
   /** The swarm's keys in base64. The first one encrypts. */
   ring: readonly string[];
   pathLocal: LocalNode;
-  /** By node id. The key is in base64. */
+  /** The row's key is the node id. The public key is in base64. */
   pathPeers: Omit<PeerEntry, 'publicKey'> & { readonly publicKey: string };
-  /** By node id. */
+  /** The key is the node id. */
   detours: Detour;
   /** The host's own links to overlays, as for `guardDataPort`. */
   hostLinks: readonly string[];
-  /** As for `EgressBridge.reservePorts`. */
+  /** Masquerading does not give these ports to tasks. */
   reservedPorts: { readonly tcp: readonly number[]; readonly udp: readonly number[] };
 
-  // Only stored for the next agent.
+  // The data process only stores these for the next agent.
   members: OwnerState;
   /** Endpoint records of other nodes, by `NETWORK OWNER KEY`. */
   records: string;
-  /** Of published ports. `ended`: those of earlier processes; `agent`: the kernel path's, in formats 1 and 2. */
+  /**
+   * Holds counters of published ports. The key `ended` has those of earlier processes, and `agent` those of the kernel
+   * path in formats 1 and 2.
+   */
   counters: readonly PortStats[];
 }
 
-/** What the data process notes of calls and probes, for the process after it. Agents do not see these rows. */
+/** The data process keeps the results of calls and probes in these rows, for its successor. Agents do not see them. */
 interface OwnRowTypes {
   /** The node's private key in base64. */
   seed: string;
-  /** By the id of the attachment. */
+  /** The key is the id of the attachment. */
   links: LinkRow;
   /** The host's addresses on the ingress network at which the proxy gets replies, by family. */
   replies: string;
@@ -102,7 +105,7 @@ export type Table = keyof RowTypes;
 /** `undefined` deletes the row. */
 export type SetRow = <T extends Table>(table: T, key: string, row: RowTypes[T] | undefined) => void;
 
-/** Without a row: deletes it. */
+/** A change without `row` deletes the row. */
 export type RowChange = {
   [T in Table]: { readonly table: T; readonly key: string; readonly row?: RowTypes[T] | undefined };
 }[Table];

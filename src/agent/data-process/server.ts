@@ -65,7 +65,7 @@ export class DataProcess {
     return this.#isRetired;
   }
 
-  /** False until the first update, and once it is retired. */
+  /** This is false until the first update, and again once the process is retired. */
   get hasAgentRows(): boolean {
     return this.rows.one('ports') !== undefined;
   }
@@ -80,7 +80,7 @@ export class DataProcess {
   /** Whether anything depends on this process. */
   get isNeeded(): boolean {
     if (this.listeners.stats().ingress.flows > 0) return true;
-    // One that has yielded carries packets until its successor retires it.
+    // A process that has yielded carries packets until its successor retires it.
     if (!this.isOpen) return this.#network !== undefined;
     const { links, dataplane } = this.network;
     const bytes = dataplane.pathCounters.read().bytesRelayed;

@@ -37,7 +37,7 @@ export class Standby {
     this.#start();
   }
 
-  /** Nothing follows this process any more. */
+  /** Ends the standby, so that no successor starts when this process exits. */
   dismiss(): void {
     clearTimeout(this.#retry);
     if (this.#shell === undefined) return;

@@ -6,13 +6,13 @@ export type VipId = Pick<Entry<'vipsSet'>, 'vni' | 'serviceId'>;
 
 /** The overlay's tables: the entries of a `TablesUpdate`, with keys in place of indexes. */
 export interface TableRowTypes {
-  /** One row. */
+  /** This table has a single row. */
   ownAddresses: NonNullable<TablesUpdate['ownAddresses']>;
   vteps: Omit<Entry<'vtepsSet'>, 'index'>;
   /** Node ids, by the key of the VTEP. */
   encryptedPeers: string;
   segments: Omit<Entry<'segmentsSet'>, 'floodList'> & { readonly floodList: readonly string[] };
-  /** By the id of the attachment. */
+  /** The key is the id of the attachment. */
   overlayPorts: Omit<Entry<'portsSet'>, 'index'>;
   fdb: Omit<Entry<'fdbSet'>, 'port' | 'vtep'> & {
     readonly port?: string | undefined;

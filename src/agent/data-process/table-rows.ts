@@ -18,10 +18,10 @@ const macKey = ({ vni, mac }: Pick<Entry<'fdbSet'>, 'vni' | 'mac'>) => `${vni} $
 const addressKey = ({ vni, address }: Entry<'sendersSet'>) => `${vni} ${address}`;
 const vipKey = ({ vni, serviceId }: VipId) => `${vni} ${serviceId}`;
 
-/** In the agent: turns the updates of its tables into rows. */
+/** Runs in the agent, and turns the updates of its tables into rows. */
 export class TableRowWriter {
   readonly #set: SetRow;
-  /** Keys by index. */
+  /** Maps an index to the key of its row. */
   readonly #vteps = new Map<number, string>();
   readonly #ports = new Map<number, string>();
   /** The keys of each VIP's backends. */
@@ -106,7 +106,7 @@ export class TableRowWriter {
   }
 }
 
-/** In the data process: turns changes of rows into updates for the packet thread and the kernel path. */
+/** Runs in the data process, and turns changes of rows into updates for the packet thread and the kernel path. */
 export class TableRowReader {
   readonly #vteps = new Indexes(new Map());
   readonly #ports = new Indexes(new Map());
@@ -126,7 +126,7 @@ export class TableRowReader {
   /** @param changes At most one of each row. @param rows With the changes applied. */
   read(changes: readonly AppliedChange[], rows: Rows): TablesUpdate {
     const update = emptyUpdate();
-    // Other rows refer to these.
+    // Read the indexed rows first, because other rows refer to them.
     for (const change of changes) this.#readIndexed(change, update);
     for (const change of changes) this.#readEntry(change, update);
     this.#readVips(changes, rows, update);

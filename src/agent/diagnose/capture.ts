@@ -17,7 +17,7 @@ const BATCH_PACKETS_MAX = 512;
 const BATCH_DATA_BYTES_MAX = 256 << 10;
 /** Interval of names and of batches without packets. */
 const REFRESH_MS = 1000;
-/** After the duration, for a reader that is slow. */
+/** A slow reader gets this much time after the end of the capture. */
 const LINGER_MS = 10_000;
 
 interface Link {
@@ -33,7 +33,7 @@ export class Capture {
   readonly #swarm: ActiveSwarm;
   readonly #request: CaptureRequest;
   readonly #network: NetworkObject;
-  /** By attachment id. */
+  /** Maps the id of an attachment to its link. */
   readonly #links = new Map<string, Link>();
   readonly #skipped = new Set<string>();
   #names = new Map<string, string>();
@@ -91,7 +91,7 @@ export class Capture {
       dataBytes += bytes.length;
       busy.add(link);
       queue.push([id, link]);
-      // Last in the next batch, too.
+      // Move the link to the end, so that it is read last in the next batch too.
       this.#links.delete(id);
       this.#links.set(id, link);
     }

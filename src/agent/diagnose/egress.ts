@@ -47,7 +47,7 @@ interface Target {
 
 interface Client {
   readonly netns: string;
-  /** On the egress bridge. */
+  /** The client has this address on the egress bridge. */
   readonly address: string;
 }
 
@@ -103,7 +103,7 @@ function usesBridge({ netns, address }: Client, targets: readonly Target[]): Pro
 async function probeAll(client: Client, targets: readonly Target[]): Promise<EgressProbe[]> {
   if (targets.length === 0) return [];
   const sequence = 2 * randomInt(1, 2 ** 31 - 1);
-  // By the address of the target.
+  // The key is the address of the target.
   const drops = new Map<string, TracedDrop>();
   const prerouting = [`tcp sequence ${sequence}`, `tcp ackseq ${sequence + 1}`];
   const stop = await traceDrops({ prerouting, output: [] }, (drop) => {

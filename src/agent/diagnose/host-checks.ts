@@ -69,7 +69,7 @@ export function identityFindings({ certPem, caPem }: NodeIdentity, nowMs: number
   );
 }
 
-/** For every host. */
+/** Returns the checks that apply to every host. */
 export function commonChecks(config: AgentConfig, engine: Engine | undefined): Checks {
   const file = config.keys['tls-cert'];
   return {
@@ -82,7 +82,9 @@ export function commonChecks(config: AgentConfig, engine: Engine | undefined): C
   };
 }
 
-/** For a host that takes part in no swarm at present. @param mayHoldPorts An agent may have opened them. */
+/**
+ * Returns the checks for a host that is in no swarm at present. @param mayHoldPorts An agent may have opened its ports.
+ */
 export function idleChecks({ dataDir, gossipPort }: AgentConfig, mayHoldPorts: boolean): Checks {
   return {
     addresses: () => duplicateAddresses(ownAddresses().slice(0, ADDRESSES_MAX)),

@@ -132,11 +132,11 @@ async function isTaken(protocol: 'tcp' | 'udp', port: number): Promise<boolean> 
 export interface AgentPorts {
   readonly data: number;
   readonly gossip: number;
-  /** Absent on a worker. */
+  /** A worker has no control port. */
   readonly control: number | undefined;
 }
 
-/** For a host whose agent has not opened its ports. */
+/** Finds other users of the agent's ports, on a host whose agent has not opened them. */
 export async function takenPorts({ data, gossip, control }: AgentPorts): Promise<Finding[]> {
   const otherPort = "choose another port with 'docker swarm init --data-path-port'";
   const devices = (await ip('-details link show up type vxlan')).filter(

@@ -22,7 +22,7 @@ import { examineDockerUser } from './firewall.js';
 import { commonChecks, identityFindings, idleChecks, runChecks } from './host-checks.js';
 import { duplicateAddresses, underlayLink } from './host-network.js';
 
-/** What a running agent finds out alone. */
+/** Runs the checks that a running agent can make without other nodes. */
 export async function examineNode(
   config: AgentConfig,
   node: SwarmNode,

@@ -31,9 +31,9 @@ import { endpointsOn, localEndpoints } from './endpoints.js';
 import type { Keep } from './watches.js';
 
 const COPY_INTERVAL_MS = 30;
-/** Between two targets, so that a large swarm causes no burst. */
+/** The pause between two targets keeps a large swarm from causing a burst. */
 const TARGET_INTERVAL_MS = 10;
-/** For the last probes to arrive. */
+/** The last probes get this much time to arrive. */
 const TRANSIT_MS = 500;
 const HEADERS_BYTES = 128;
 

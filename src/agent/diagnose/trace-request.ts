@@ -71,7 +71,7 @@ async function throughName(
 ): Promise<Traced> {
   const declared = service.ports.find(({ protocol }) => protocol === 'tcp')?.targetPort;
   const port = request.port ?? declared ?? request.listeningPort ?? HTTP_PORT;
-  // With the network's name, because client and service may share several networks.
+  // The query includes the network's name, because client and service may share several networks.
   const query = `${service.name}.${network.spec.name}`;
   const address = (await resolve(netns, query, 'A')) ?? (await resolve(netns, query, 'AAAA'));
   const traced = {

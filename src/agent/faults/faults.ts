@@ -1,4 +1,4 @@
-/** All that an agent loads for faults before one is requested. */
+/** This module is all that an agent loads for faults until one is requested. */
 import { existsSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { ApiError, type Route } from '../../api/index.js';

@@ -132,7 +132,7 @@ export class SwarmFaults {
     throw invalidFault(`node ${this.#nameOf(nodeId)}: ${reason}`);
   }
 
-  /** By tunnel or side channel, whichever answers first. */
+  /** Sends a control message through the tunnel and the side channel, and takes the first answer. */
   async #control(nodeId: string, control: Control): Promise<readonly PartState[]> {
     if (nodeId === this.#self) return this.#local.control(control);
     const { gossip, assignments } = this.#swarm;

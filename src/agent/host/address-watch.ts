@@ -6,7 +6,7 @@ import { hostAddresses } from './interfaces.js';
 
 /** Time for a DHCP client to add the new address and its routes. */
 const SETTLE_MS = 100;
-/** While an address is missing: one that is added without carrier appears later, without another notification. */
+/** A missing address is polled for, because one that is added without carrier appears later without a notification. */
 const POLL_MS = 1_000;
 
 /** Calls `onMove` each time the host replaces an address of the node. @returns A function that stops it. */

@@ -99,7 +99,7 @@ const schema = z.strictObject({
   'tcp-address': z.string().default('none'),
   'tcp-insecure': z.boolean().default(false),
   'classic-address': z.string().default('none'),
-  /** Without TLS. */
+  /** Lets the classic endpoint listen without TLS. */
   'classic-plain': z.boolean().default(false),
   'classic-strategy': z.enum(CLASSIC_STRATEGIES).default('spread'),
   /** `token://…`: shows only nodes of this group. */
@@ -139,7 +139,7 @@ export interface ApiTls {
 
 export interface ClassicConfig {
   readonly address: ListenAddress;
-  /** Absent: no TLS. */
+  /** This is absent if the endpoint has no TLS. */
   readonly tls?: Pick<ApiTls, 'files'>;
   readonly strategy: ClassicStrategy;
   /** Token of the discovery group to show; absent: all nodes. */
@@ -171,7 +171,7 @@ export interface AgentConfig {
   readonly ingressBind: BindTo | undefined;
   readonly metricsAddress: ListenAddress | undefined;
   readonly tls: ApiTls | undefined;
-  /** Without TLS: gives every client root access to this host. */
+  /** This address has no TLS, so it gives every client root access to this host. */
   readonly tcpAddress: ListenAddress | undefined;
   /** Allows unencrypted APIs on interfaces other than loopback. */
   readonly tcpInsecure: boolean;

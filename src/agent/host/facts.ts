@@ -49,7 +49,7 @@ function agentId(dataDir: string): string {
 
 export type StaticFacts = Omit<HostFacts, 'dataPathDriver' | 'ingressDriver' | 'warnings'>;
 
-/** As `uname -m` and Docker print it. */
+/** The architecture is spelled as `uname -m` and Docker print it. */
 export const ARCHITECTURE = MACHINE[arch()] ?? arch();
 
 /** Host properties that do not change while the agent runs, except labels and resources at a reload. */

@@ -15,7 +15,7 @@ const PRIORITIES: Readonly<Record<string, number>> = {
   fatal: 2,
 };
 
-/** Standard output or a file. */
+/** Writes the log to standard output or to a file. */
 export class LogOutput implements DestinationStream {
   readonly #stdout = destination({ dest: 1, sync: true });
   readonly #isJournal = isJournal(1);

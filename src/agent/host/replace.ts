@@ -1,4 +1,4 @@
-/** `shoal agent --replace`. */
+/** Implements `shoal agent --replace`. */
 import { spawnSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';

@@ -15,7 +15,7 @@ export function parseRoutes(text: string, ignored: ReadonlySet<string>): string[
   const row = /^(\S+)\t([\dA-F]{8})\t([\dA-F]{8})(?:\t\S+){4}\t([\dA-F]{8})\t/gm;
   const [direct, routed]: [string[], string[]] = [[], []];
   for (const [, name = '', destination = '', gateway, mask = ''] of text.matchAll(row)) {
-    // In the host's byte order, which is little-endian on all supported machines.
+    // The mask is in the host's byte order, which is little-endian on all supported machines.
     const prefix = Math.clz32(~Buffer.from(mask, 'hex').readUInt32LE());
     const address = Buffer.from(destination, 'hex').reverse().join('.');
     // `*`: unreachable and blackhole routes.

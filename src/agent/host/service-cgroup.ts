@@ -3,7 +3,7 @@ import { mkdirSync, readFileSync, rmdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 
 const ROOT = '/sys/fs/cgroup';
-/** Beside `shoal`, which has the tasks and may not contain processes itself. */
+/** This cgroup is a sibling of `shoal`, which holds the tasks' cgroups and may not contain processes itself. */
 const DETACHED = join(ROOT, 'shoal-detached');
 
 /**

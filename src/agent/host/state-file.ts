@@ -10,7 +10,7 @@ export const STATE_FILE = 'agent.json';
 const hostPort = z.object({ address: z.string(), port: z.number().int() });
 
 const attachment = z.object({
-  /** Assigned by the managers. */
+  /** The managers assign this id. */
   id: z.string(),
   networkId: z.string(),
   networkName: z.string(),
@@ -44,7 +44,7 @@ const schema = z.object({
       /** Known managers; includes this node if it is one. */
       managers: z.array(hostPort),
       manager: z.boolean(),
-      /** As in `NodeAddresses`. */
+      /** `NodeAddresses` explains these two fields. */
       advertiseGiven: z.boolean().optional(),
       otherInterfaces: z.array(z.string()).optional(),
     })

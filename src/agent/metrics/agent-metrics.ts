@@ -8,7 +8,7 @@ import { addPathMetrics } from './path-metrics.js';
 
 const snake = (name: string) => name.replace(/[A-Z]/g, (c) => `_${c.toLowerCase()}`);
 
-/** One sample for each field; its name is the value of the label. */
+/** Returns one sample for each field, with the field's name as the value of the label. */
 function labelled(label: string, values: Readonly<Record<string, number>> | undefined): Sample[] {
   return Object.entries(values ?? {}).map(([key, value]) => ({
     labels: { [label]: snake(key) },

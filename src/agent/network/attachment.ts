@@ -15,10 +15,10 @@ export interface Attachment {
   readonly state: 'up' | 'waiting';
   /** Address families in which this host accepts replies to its clients' addresses on this interface. */
   readonly transparentFamilies?: readonly ('ipv4' | 'ipv6')[];
-  /** As in `EndpointRecord`. */
+  /** UDP datagrams may keep the client's source address: see `EndpointRecord.answersDatagrams`. */
   readonly answersDatagrams?: boolean;
   readonly answersDatagrams6?: boolean;
-  /** Absent for attachments requested through this node's API. */
+  /** This is absent for attachments requested through this node's API. */
   readonly assigned?: Assigned;
 }
 

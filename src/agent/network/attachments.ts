@@ -28,7 +28,7 @@ import { enableTransparentProxy } from './transparent-proxy.js';
 /** Attachments of one node. Each has a TAP, a port and an endpoint record. */
 const ATTACHMENTS_MAX = 1024;
 
-/** Both bound the size of an endpoint record. */
+/** This limit and the next bound the size of an endpoint record. */
 const ALIASES_MAX = 32;
 /** UTF-8 bytes of the name and all aliases together. */
 const NAME_BYTES_MAX = 1024;
@@ -52,7 +52,7 @@ export interface AttachmentDependencies {
   readonly host: Pick<HostClient, 'acceptReplies'>;
   /** @param reference Id, name or unique prefix of an id. */
   network(reference: string): AttachableNetwork | undefined;
-  /** As that of `network`, but it never throws. */
+  /** Returns the same MTU as `network`, but never throws. */
   mtuBytes(id: string): number | undefined;
   /** Allocates an address from the managers. Idempotent for the same `key`. */
   allocate(request: {
@@ -346,7 +346,7 @@ export class Attachments {
     } catch (error) {
       const detail = { attachment: saved.id, error: (error as Error).message };
       this.#deps.log.warn(detail, 'attachment not restored');
-      // Its interface may have outlived the agent.
+      // The attachment's interface may have outlived the agent.
       await this.#deps.links.delete({
         saved,
         netns: netnsOf(saved.target),

@@ -12,7 +12,7 @@ import { TableRowWriter } from '../data-process/table-rows.js';
 export class NodeDataplane {
   readonly #data: DataClient;
   readonly #writer: TableRowWriter;
-  /** Those that were published last. */
+  /** These are the tables that were published last. */
   tables: Tables = NOTHING_PUBLISHED.tables;
 
   constructor(data: DataClient) {
@@ -20,12 +20,12 @@ export class NodeDataplane {
     this.#writer = new TableRowWriter((...row) => data.set(...row));
   }
 
-  /** What carries traffic between known endpoints at present. */
+  /** Returns the driver that carries traffic between known endpoints at present. */
   get driver() {
     return this.#data.facts.driver;
   }
 
-  /** Why that driver is used. */
+  /** Explains why that driver is used. */
   get reason(): string {
     return this.#data.facts.reason;
   }
@@ -35,7 +35,7 @@ export class NodeDataplane {
     return this.#data.facts.canEncrypt;
   }
 
-  /** As of `DataClient.refresh`. */
+  /** Returns the counters that the last `DataClient.refresh` fetched. */
   get counters() {
     return this.#data.counters.counters;
   }

@@ -4,7 +4,7 @@ import type { RowTypes } from '../data-process/rows.js';
 import { INGRESS_IFNAME } from '../host/interfaces.js';
 import type { SavedAttachment } from '../host/state-file.js';
 
-/** What the agent asks of the host's state, which the data process owns. */
+/** Passes the agent's requests about the host's state to the data process, which owns that state. */
 export class HostClient {
   readonly #data: DataClient;
   readonly #avoided: () => readonly string[];
@@ -28,7 +28,7 @@ export class HostClient {
     data.set('hostLinks', '', [...this.#links]);
   }
 
-  /** As `HostState.list`. */
+  /** Lists the items of the host's state, with their status. */
   list(): Promise<ItemStatus[]> {
     return this.#data.call('hostItems');
   }
@@ -40,13 +40,13 @@ export class HostClient {
     this.#data.set('hostLinks', '', [...this.#links]);
   }
 
-  /** As `EgressBridge.reservePorts`. Takes effect with the next flush. */
+  /** Sets the ports that masquerading does not give to tasks. The change takes effect with the next flush. */
   reservePorts(ports: RowTypes['reservedPorts']): void {
     if (JSON.stringify(ports) !== JSON.stringify(this.#data.rows.one('reservedPorts')))
       this.#data.set('reservedPorts', '', ports);
   }
 
-  /** As `EgressBridge.join`. */
+  /** Connects a namespace to the egress bridge: see `EgressBridge.join`. */
   joinEgress(netns: string, overlayCount = 0): Promise<void> {
     return this.#data.call('joinEgress', netns, overlayCount, this.#avoided());
   }

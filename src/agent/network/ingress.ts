@@ -116,7 +116,7 @@ export class NodeIngress {
     return this.#data.facts.portProblems;
   }
 
-  /** What the operator must change on this host. */
+  /** Returns what the operator must change on this host. */
   warnings(): string[] {
     const ports = this.#data.facts.blockedTargets;
     if (ports.length === 0) return [];

@@ -9,7 +9,7 @@ export function linkOf(
   isIngress = false,
 ): LinkRow {
   const { netnsId, ifname: name, mac, addresses } = saved;
-  // Its router solicitations and MLD reports would be flooded to every endpoint of the network.
+  // With a link-local address, its router solicitations and MLD reports would be flooded to the whole network.
   const omitsLinkLocal =
     assigned !== undefined && !isIngress && !addresses.some((cidr) => cidr.includes(':'));
   return { netns, netnsId, name, mac, mtuBytes, addresses, omitsLinkLocal };
@@ -18,7 +18,7 @@ export function linkOf(
 /** Has the data process create, keep and delete the interfaces of attachments. */
 export class PortLinks {
   readonly #data: DataClient;
-  /** By the id of the attachment. */
+  /** Maps the id of an attachment to its link. */
   readonly #links = new Map<string, LinkRow>();
   readonly #kept = new Set<string>();
 
@@ -41,7 +41,7 @@ export class PortLinks {
   async setMtu(id: string, mtuBytes: number): Promise<void> {
     const link = this.#links.get(id);
     if (link === undefined || !this.#kept.has(id)) return;
-    // First, or the host's state would restore the old MTU.
+    // Change the row first, or the host's state would restore the old MTU.
     await this.open(id, { ...link, mtuBytes });
     await this.#data.call('keepLink', id);
     await configureLink(link.netns, { name: link.name, mtuBytes });

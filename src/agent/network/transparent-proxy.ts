@@ -18,7 +18,7 @@ interface IngressNetwork {
   readonly subnets: readonly { readonly subnet: string }[];
 }
 
-/** `connections`: TCP only. */
+/** `connections` means TCP only, and `datagrams` means UDP too. */
 type Support = 'none' | 'connections' | 'datagrams';
 
 /**

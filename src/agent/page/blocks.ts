@@ -11,7 +11,7 @@ import type { ActiveSwarm } from '../swarm/active-swarm.js';
 import { HIDDEN_VALUE, publicReason } from './disclosure.js';
 import type { FlowRates } from './flow-rates.js';
 
-/** What the views are made from. */
+/** The views are made from these sources. */
 export interface Sources {
   readonly swarm: ActiveSwarm;
   readonly ports: ReturnType<ActiveSwarm['ingress']['stats']>['ports'];

@@ -1,6 +1,7 @@
 /**
- * What clients without a login learn from errors and messages. Those quote commands, paths and variables in more ways than
- * could be removed, so nothing of their text is passed on: a known phrase only selects one of the sentences here.
+ * Decides what clients without a login learn from errors and messages. Those quote commands, paths and variables in
+ * more ways than could be removed, so none of their text is passed on: a known phrase only selects one of the sentences
+ * here.
  */
 import type { Cell } from '../../observe/index.js';
 

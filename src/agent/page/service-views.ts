@@ -55,7 +55,7 @@ export function waitReason(task: Task, siblings: readonly Task[], nowMs: number)
 const isRetired = ({ desiredState }: Task) =>
   isTerminal(desiredState) && desiredState !== 'complete';
 
-/** With errors and messages as the client may see them. */
+/** Returns a service's tasks, with errors and messages as the client may see them. */
 function tasksOf(sources: Sources, id: string): readonly TaskObject[] {
   return knownTasks(sources, id).map((task) => {
     const { message, error } = task.status;

@@ -68,7 +68,7 @@ export function viewPage(view: string, filter: string, given: Omit<Sources, 'exc
   return page('Not found', [note('No such view or service. It may have been removed.')]);
 }
 
-/** Shown above every view. */
+/** Returns the notices that are shown above every view. */
 function alerts({ swarm: { manager, session } }: Sources): Block[] {
   const outdated = 'Nodes, services and tasks are shown as last known.';
   const alert = (text: string): Block[] => [{ kind: 'text', text, tone: 'bad' }];

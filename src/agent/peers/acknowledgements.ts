@@ -86,7 +86,7 @@ export class NodeAcknowledgements {
   readonly #waiting = new Set<() => void>();
   readonly #closing = new AbortController();
   #peers: readonly string[] = [];
-  /** Until when each restarting member is waited for. */
+  /** Holds the time until which each restarting member is waited for. */
   #restarting = new Map<string, number>();
   #restartingTimer: NodeJS.Timeout | undefined;
   #drains = 0;
@@ -238,7 +238,7 @@ export class NodeAcknowledgements {
     return false;
   }
 
-  /** In the order that `AcknowledgementReady` requires. */
+  /** Performs the effects in the order that `AcknowledgementReady` requires. */
   #perform({ requests, settled }: AcknowledgementReady): void {
     for (const { request, member, facts } of requests) void this.#request(request, member, facts);
     for (const { id, missing } of settled) {

@@ -6,7 +6,7 @@ import { ENVELOPES_PATH } from './peer-protocol.js';
 const STREAMS_MAX = 64;
 /** Longer than the interval of probes on a path in use. */
 const IDLE_MS_MAX = 30_000;
-/** Per stream. More is dropped, as by a router. */
+/** Each stream queues this much. It drops what is beyond, as a router does. */
 const QUEUE_BYTES_MAX = 512 * 1024;
 const ENVELOPE_BYTES_MAX = 128 * 1024;
 
@@ -38,7 +38,7 @@ export class EnvelopeStreams {
     }
   }
 
-  /** @param peer Default: all. */
+  /** Closes the stream to `peer`, or all streams. */
   close(peer?: string): void {
     for (const [id, { closing }] of this.#streams) if (id === (peer ?? id)) closing.abort();
   }

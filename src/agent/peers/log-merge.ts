@@ -46,7 +46,9 @@ export class LogMerge {
     options.signal.addEventListener('abort', release, { once: true });
   }
 
-  /** Only sources added before `read` are waited for. Resolves at the end of `blocks`, or after an abort. */
+  /**
+   * Adds a source; only those added before `read` are waited for. Resolves at the end of `blocks`, or after an abort.
+   */
   async add(blocks: AsyncIterable<LogBlock>): Promise<void> {
     const { follow, signal } = this.#options;
     const waitMs = this.#isReading ? 0 : this.#options.waitMs;

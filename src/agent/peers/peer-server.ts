@@ -38,7 +38,7 @@ export interface PeerServerOptions {
   /** Limits transfers for managers. */
   readonly throttle?: Throttle | undefined;
   readonly docker?: NodeDocker;
-  /** As `NodeAcknowledgements.confirm`. */
+  /** Answers another node's request for confirmation: see `NodeAcknowledgements.confirm`. */
   confirm(
     nodeId: string,
     facts: readonly string[],

@@ -346,7 +346,7 @@ export class ActiveSwarm {
     return this.#assignments;
   }
 
-  /** With the certificate renewed last. */
+  /** Returns the identity with the newest certificate. */
   get identity(): NodeIdentity {
     return this.session.identity;
   }
@@ -422,7 +422,7 @@ export class ActiveSwarm {
     this.encryption.close();
     for (const unsubscribe of this.#unsubscribe) unsubscribe();
     if (!forget) this.data.freeze();
-    // Before the attachments: tasks may use the network while they stop.
+    // Stop the tasks before the attachments go, because tasks may use the network while they stop.
     if (forget) await this.#tasks?.leave(LEAVE_TASKS_MS);
     else await this.#tasks?.close();
     this.checks.close();

@@ -1,6 +1,6 @@
 import { AgentError } from '../../base/error.js';
 
-// What a node says about stored state that it cannot use. docs/operate.md has the procedures.
+// Has the messages about stored state that a node cannot use. docs/operate.md has the procedures.
 
 /** Files without which the store can still be read. */
 const REPLACEABLE_FILES = ['identity.json', 'member.json'];

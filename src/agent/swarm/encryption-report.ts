@@ -21,7 +21,7 @@ export interface EncryptionReportOptions {
 /** Confirms changes of keys and phases to the managers, and names what keeps this node from encrypting. */
 export class EncryptionReport {
   readonly #options: EncryptionReportOptions;
-  /** What the node cannot do, whatever the step. */
+  /** Says what the node cannot do at any step. */
   readonly obstacles: NodeEncryption;
   #value: NodeEncryption = {};
   #state: 'new' | 'idle' | 'busy' | 'closed' = 'new';
@@ -35,7 +35,7 @@ export class EncryptionReport {
     };
   }
 
-  /** For the node's description. */
+  /** Returns the report for the node's description. */
   get value(): NodeEncryption | undefined {
     return Object.keys(this.#value).length > 0 ? this.#value : undefined;
   }

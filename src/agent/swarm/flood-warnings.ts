@@ -13,7 +13,7 @@ const SHOWN_MS = 10 * 60_000;
 /** Warnings about networks whose broadcasts and multicasts this node has recently dropped. */
 export class FloodWarnings {
   readonly #log: Log;
-  /** By network id. */
+  /** The key is the network id. */
   readonly #recent = new Map<string, { readonly problem: string; readonly atMs: number }>();
 
   constructor(log: Log) {

@@ -7,7 +7,7 @@ import {
 import type { IngressEndpoint } from '../../dataplane/services/index.js';
 
 export interface BackendRow extends IngressEndpoint {
-  /** Absent if the task's agent is older than this field. */
+  /** This is absent if the task's agent is older than this field. */
   readonly identity?: EndpointIdentity;
 }
 

@@ -4,7 +4,7 @@ import type { Records } from '../../gossip/index.js';
 import type { Rows } from '../data-process/rows.js';
 
 const CHECK_INTERVAL_MS = 250;
-/** What gossip has not confirmed after 30 s is dropped, unless its owner's agent is restarting too. */
+/** Entries that gossip has not confirmed after 30 s are dropped, unless their owner's agent is restarting too. */
 const CHECKS_MAX = 120;
 
 type Entries = (readonly [key: string, value: Uint8Array])[];
@@ -19,9 +19,9 @@ export interface GossipView {
 
 export interface InheritedViewOptions {
   readonly gossip: GossipView & { readonly records: Pick<Records, 'version' | 'mayReceive'> };
-  /** Of the previous agent. */
+  /** The previous agent wrote these rows. */
   readonly rows: Rows;
-  /** False for nodes that the managers have removed or marked down. */
+  /** Returns false for nodes that the managers have removed or marked down. */
   isExpected(nodeId: string): boolean;
   onMembers(): void;
   onRecords(topic: string, owners: readonly string[]): void;
@@ -35,7 +35,7 @@ export class InheritedView implements GossipView {
   readonly records: GossipView['records'];
   readonly #options: InheritedViewOptions;
   readonly #members: Map<string, OwnerState>;
-  /** By topic and owner. */
+  /** The keys are the topic and then the owner. */
   readonly #entries = new Map<string, Map<string, Entries>>();
   readonly #timer: NodeJS.Timeout;
   #checks = 0;

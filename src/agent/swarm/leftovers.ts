@@ -48,7 +48,7 @@ export async function removeNetworking(
   await removeKernelPath();
 }
 
-/** False also if its path or pid belongs to another namespace by now. */
+/** Returns whether the attachment's namespace still exists. Its path or pid may belong to another one by now. */
 function hasNamespace({ target, netnsId }: SavedAttachment): boolean {
   try {
     return identityOf(netnsOf(target)) === netnsId;

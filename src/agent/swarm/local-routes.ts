@@ -50,7 +50,7 @@ export class LocalRoutes {
     return this.#routes;
   }
 
-  /** One sentence for each network; new ones are logged. */
+  /** Returns one sentence for each network that overlaps a route, and logs the new ones. */
   conflicts(): readonly string[] {
     const { hostname, log, assignments } = this.#options;
     const { networks } = assignments();
@@ -64,7 +64,7 @@ export class LocalRoutes {
     return conflicts;
   }
 
-  /** False if an address of this network on the host would cut it off from its LAN or from a manager. */
+  /** Returns false if an address of this network would cut the host off from its LAN or from a manager. */
   mayAttachHost(network: NetworkObject): boolean {
     if (network.subnets.some(({ subnet }) => this.#routes.includes(subnet))) return false;
     const own = this.#options.state.swarm?.advertise.address;

@@ -60,8 +60,8 @@ export function attachableNetwork(
 }
 
 /**
- * As in Docker, containers that are only on internal networks have no external connectivity. The ingress network
- * does not count: publishing a port opens no way out.
+ * Containers that are only on internal networks have no external connectivity, as in Docker. The ingress network does
+ * not count: publishing a port opens no way out.
  */
 export function areInternal(
   { networks }: Pick<Assignments, 'networks'>,

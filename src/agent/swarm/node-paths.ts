@@ -44,17 +44,17 @@ interface Peer {
   hostname: string;
   peerId: string;
   hasDataProcess: boolean;
-  /** According to the managers. */
+  /** The managers have this address for the peer. */
   assignedAddress: string;
-  /** From the managers or from its records, whichever changed last. */
+  /** This address comes from the managers or from the peer's records, whichever changed last. */
   address: string;
   memberState?: OwnerState | undefined;
-  /** As the data process knows it. */
+  /** The data process was last given this entry. */
   entry?: { readonly address: string; readonly isLive: boolean };
   report?: PathReport;
   detour?: Detour | undefined;
   isAvoided: boolean;
-  /** At the last change. */
+  /** These were the facts at the last change. */
   facts?: PathFacts;
   changedAtMs: number;
 }
@@ -91,7 +91,7 @@ export class NodePaths {
     this.#sync();
   }
 
-  /** For this node's description. */
+  /** Returns the labels for this node's description. */
   get labels(): Readonly<Record<string, string>> {
     return this.#labels;
   }

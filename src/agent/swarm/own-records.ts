@@ -33,7 +33,7 @@ const fileSchema = z.object({
 });
 
 export interface OwnEndpoint {
-  /** As in `Attachment`. */
+  /** The path of the network namespace, or `undefined` for the host's. */
   readonly netns?: string | undefined;
   readonly netnsId: string;
   readonly record: EndpointRecord;
@@ -156,7 +156,7 @@ export class OwnRecords {
       const record = decodeEndpointRecord(Buffer.from(JSON.stringify(file.record)));
       if (record !== undefined) return { ...file, record };
     } catch {
-      // Logged below.
+      // The warning below covers this case.
     }
     this.#options.log.warn({ path: join(this.#folder, id) }, 'saved endpoint is corrupt: ignored');
     return undefined;

@@ -4,7 +4,7 @@ import { formatHostPort } from '../../base/host-port.js';
 import { PATH_LABELS, type PathStatus } from '../../base/path-status.js';
 import type { LocalNode, PathReport } from '../../dataplane/paths/index.js';
 
-/** Nodes named in one label. */
+/** One label names at most this many nodes. */
 const NAMES_MAX = 8;
 
 export type PathFacts = Omit<PathStatus, 'node' | 'hostname' | 'changedAt'>;

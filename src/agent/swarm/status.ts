@@ -62,7 +62,7 @@ export function warningsOf(swarm: ActiveSwarm): string[] {
   ].flat();
 }
 
-/** `shoal host show`. */
+/** Returns the answer to `shoal host show`. */
 export async function describeHost({ host, data }: ActiveSwarm): Promise<HostAnswer> {
   const items = await host.list();
   await data.refreshFacts();

@@ -31,7 +31,7 @@ export interface SubscriptionsOptions {
  */
 export class Subscriptions {
   readonly #options: SubscriptionsOptions;
-  /** By network id. */
+  /** The key is the network id. */
   readonly #joins = new Map<string, Promise<unknown>>();
   /** Subscriptions that were not needed in the current period. */
   #idle = new Set<string>();
@@ -80,7 +80,7 @@ export class Subscriptions {
     clearInterval(this.#timer);
   }
 
-  /** In the order of priority. */
+  /** Returns the networks that this node needs, in the order of priority. */
   #needed(): ReadonlySet<string> {
     const { networks, attachments, tasks } = this.#options.assignments();
     const endpoints = [

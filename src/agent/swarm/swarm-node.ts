@@ -91,7 +91,7 @@ export class SwarmNode {
   /** The latest session; it exists before the swarm is active. */
   #session: ManagerSession | undefined;
 
-  /** What a pending join is waiting for. */
+  /** Says what a pending join is waiting for. */
   #joinReason = '';
 
   constructor(options: SwarmNodeOptions) {
@@ -113,7 +113,7 @@ export class SwarmNode {
     });
     options.runtimes.onChange(() => this.#session?.refreshRegistration());
     const saved = options.state.swarm;
-    // Before `restore` runs: an `init` or `join` request may arrive first and must be refused.
+    // Set the phase before `restore` runs, because an `init` or `join` request may arrive first and must be refused.
     this.#phase =
       saved === undefined ? { kind: 'inactive' } : { kind: 'returning', remotes: saved.managers };
   }
@@ -155,7 +155,7 @@ export class SwarmNode {
     return active.manager;
   }
 
-  /** After a restart, or during a promotion. */
+  /** The manager is starting after a restart of the agent, and during a promotion. */
   get #isManagerStarting(): boolean {
     if (this.#phase.kind === 'returning') return this.#options.state.swarm?.manager === true;
     return this.#role.isPromoting && this.active?.manager === undefined;
@@ -240,7 +240,7 @@ export class SwarmNode {
     if (lacksAddress(now, host) || lacksAddress(now, hostAddresses())) this.#awaitAddress(now);
   }
 
-  /** After a start without network: connects again when it is up, because its address and MTU were unknown. */
+  /** Connects again when the network is up. An agent that started without it knew neither its address nor its MTU. */
   #awaitAddress(saved: SavedSwarm): void {
     const { log, state, onFatal } = this.#options;
     const swarm = this.active;
@@ -410,7 +410,7 @@ export class SwarmNode {
     return [...(active === undefined ? [] : warningsOf(active)), ...this.unusedState()];
   }
 
-  /** One sentence for each manager's state in the data folder that is not in use. */
+  /** Returns one sentence for each manager's state in the data folder that is not in use. */
   unusedState(): string[] {
     const { dataDir } = this.#options.config;
     const isUnused = this.#phase.kind === 'inactive' && hasStore(dataDir);
@@ -511,7 +511,7 @@ export class SwarmNode {
       dataDir: config.dataDir,
       log: log.child({ part: 'control' }),
       saveOptions: () => this.#local.saveOptions(),
-      // Not the advertised address: behind NAT the host may be unable to connect to it.
+      // Use the local address: behind NAT the host may be unable to connect to its advertised one.
       localManager: () => this.#local.address(localAddressOf((state.swarm ?? saved).listen)),
       beforeHello: () => this.#checkForClone(),
       onReplaced: () => this.#clones.suspect(),
@@ -686,7 +686,7 @@ export class SwarmNode {
   /** Deletes the state of the former swarm. */
   async #forget(): Promise<void> {
     const { state, config } = this.#options;
-    // First, so that a store that is moved aside gets a copy of the membership.
+    // Do this first, so that a store that is moved aside gets a copy of the membership.
     await this.#local.forget();
     state.setSwarm(undefined);
     state.setAttachments([]);

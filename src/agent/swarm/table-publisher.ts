@@ -49,7 +49,7 @@ export interface TablePublisherOptions {
   readonly inherited: () => ReadonlyMap<string, OwnEndpoint>;
   readonly attachments: Pick<Attachments, 'list'>;
   readonly dataplane: Pick<NodeDataplane, 'publish'>;
-  /** Flushed by `ingress.flush`. */
+  /** `ingress.flush` sends the rows that are set here. */
   readonly data: Pick<DataClient, 'set'>;
   /** The `--dns` of a container or task. */
   readonly nameServersOf: (attachmentId: string, taskId: string | undefined) => readonly string[];
@@ -87,7 +87,7 @@ export class TablePublisher {
   readonly #inherited = new Map<string, OwnEndpoint>();
   #serviceList: Assignments['services'] = [];
 
-  /** By network id. */
+  /** The key is the network id. */
   readonly #joined = new Map<string, JoinedNetwork>();
   readonly #servicesByNetwork = new MultiMap<string, string>();
   /** This node's endpoints whose interface is up. */
@@ -99,7 +99,7 @@ export class TablePublisher {
   readonly #resolvingByNamespace = new MultiMap<string, string>();
   readonly #malformed = new Set<string>();
 
-  /** By network id. */
+  /** The key is the network id. */
   readonly #changedOwners = new MultiMap<string, string>();
   #hasOtherChanges = true;
   #scheduled: NodeJS.Immediate | undefined;
@@ -125,7 +125,7 @@ export class TablePublisher {
     return { ...this.#tables.stats(), malformed: this.#malformed.size };
   }
 
-  /** False if an input has changed since the last pass. */
+  /** Returns false if an input has changed since the last pass. */
   get isCurrent(): boolean {
     return this.#scheduled === undefined;
   }
@@ -153,7 +153,7 @@ export class TablePublisher {
     this.#passSoon();
   }
 
-  /** As `schedule`, without waiting for the end of the turn. */
+  /** Publishes the tables at once, whereas `schedule` waits for the end of the event-loop turn. */
   publish(): void {
     this.#hasOtherChanges = true;
     this.#pass();

@@ -79,7 +79,7 @@ export class EgressRuntime implements Runtime {
     return this.#inner.remove(id);
   }
 
-  /** Also adopts the tasks of the previous agent. */
+  /** Lists the tasks, and adopts those of the previous agent. */
   async list() {
     const known = await this.#inner.list();
     for (const { id, netns, state } of known) {

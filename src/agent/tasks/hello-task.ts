@@ -8,13 +8,13 @@ import type { NodeFacts } from '../../base/templates.js';
 import type { RuntimeTask } from '../../runtime/index.js';
 import { SERVICE_FOLDER } from '../host/locations.js';
 
-/** Exists only inside the task. */
+/** This folder exists only inside the task. */
 const FOLDER = `${SERVICE_FOLDER}/hello`;
 const NODE = `${FOLDER}/bin/node`;
 const PROGRAM = `${FOLDER}/hello.mjs`;
 /** Node exits if it may not read OpenSSL's configuration, which can lie beside its installation. */
 const NODE_FLAGS = ['--openssl-config=/dev/null', '--max-semi-space-size=1'];
-/** Is no id of a stored config. */
+/** No stored config has this id. */
 const CONFIG_ID = 'shoal-hello' as ConfigId;
 
 /**

@@ -88,7 +88,7 @@ export class NodeTasks {
     return this.#worker.stats();
   }
 
-  /** One sentence for each task that waits for its secrets from a manager, or has lost the agent's socket. */
+  /** Returns one sentence for each task that waits for its secrets from a manager, or has lost the agent's socket. */
   problems(): string[] {
     const { tasks } = this.#assignments;
     const running = tasks.filter(({ id }) => this.#worker.status(id)?.state === 'running');
@@ -100,7 +100,7 @@ export class NodeTasks {
     return [...waiting, ...this.#socketMounts.problems(running)];
   }
 
-  /** Tasks keep running. */
+  /** Closes the worker, and leaves the tasks running. */
   async close(): Promise<void> {
     for (const unsubscribe of this.#unsubscribe) unsubscribe();
     await this.#worker.close();

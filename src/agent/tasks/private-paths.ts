@@ -15,7 +15,7 @@ export function privatePaths(config: AgentConfig) {
     // and the secrets of containers, wherever its own socket is.
     mkdirSync(SERVICE_FOLDER, { recursive: true, mode: 0o755 });
   } catch {
-    // Then the agent cannot put anything there either.
+    // If the folder cannot be made, the agent cannot put anything there either.
   }
   const files = [config.socket, config.configFile, config.keys['tls-key']];
   return {

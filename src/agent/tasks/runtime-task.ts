@@ -63,7 +63,7 @@ function networkOf(task: TaskObject): RuntimeTask['network'] {
 /** A task without an overlay has no address that others can reach: its host name resolves to the loopback, as in Debian. */
 function ownHostsOf(task: TaskObject): RuntimeTask['hosts'] {
   if (networkOf(task) === 'isolated') return [{ address: '127.0.1.1', name: '' }];
-  // As in Docker, not the address in the ingress network: programs advertise this one to their peers.
+  // Programs advertise this address to their peers, so the ingress network comes last, as in Docker.
   const requested = task.networks.filter(({ networkId }) =>
     task.spec.networks?.some(({ target }) => target === networkId),
   );

@@ -83,7 +83,7 @@ export class Runtimes {
     return runtimes;
   }
 
-  /** Tasks keep running. */
+  /** Closes the runtimes, and leaves the tasks running. */
   async close(): Promise<void> {
     this.#isClosed = true;
     clearTimeout(this.#retry);

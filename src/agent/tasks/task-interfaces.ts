@@ -38,7 +38,7 @@ export interface TaskInterfacesDependencies {
   /** Timeout for connections to end before a task of this service is stopped. */
   drainMs(serviceId: string): number;
   readonly checks: Pick<NodeChecks, 'add' | 'remove'>;
-  /** Also called for a task that only the previous agent had attached. */
+  /** This is also called for a task that only the previous agent had attached. */
   onUnwire?(taskId: string): void;
   /** Resolves when resolvers are open and the records of these networks have arrived. */
   usable(networkIds: readonly string[]): Promise<void>;
@@ -183,7 +183,7 @@ export class TaskInterfaces implements TaskNetworks {
 
   async #published(id: string): Promise<void> {
     const networks = this.#wired.get(id)?.networks ?? [];
-    // All tasks of this turn then wait for the same version of the records.
+    // Yield once, so that all tasks of this turn wait for the same version of the records.
     await setImmediate();
     await this.#deps.acknowledgements.published(networks, ACKNOWLEDGED_MS_MAX);
   }

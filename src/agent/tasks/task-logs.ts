@@ -21,7 +21,7 @@ export interface TaskLogSources {
   tasks(of: Pick<TaskLogQuery, 'serviceId' | 'taskId'>): readonly TaskObject[];
   /** Calls `listener` when tasks may have changed. @returns Unsubscribes. */
   onTasks(listener: () => void): () => void;
-  /** As `PeerClient.logs`. */
+  /** Reads the logs of tasks on another node: see `PeerClient.logs`. */
   logs(
     nodeId: string,
     tasks: readonly string[],
@@ -225,7 +225,7 @@ const newReading = (task: TaskObject, hasTail: boolean): Reading => ({
   hasWarned: false,
 });
 
-/** Where reading starts: after the last record, at the tail, or at the beginning. */
+/** Reading starts after the last record, at the tail, or at the beginning. */
 const startOf = ({ lastNs, hasTail }: Reading): 'resume' | 'tail' | 'all' =>
   lastNs > 0n ? 'resume' : hasTail ? 'tail' : 'all';
 

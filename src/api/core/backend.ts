@@ -34,7 +34,7 @@ export interface Backend {
   facts(): HostFacts;
   /** Current problems of this node and its swarm. */
   problems?(): Promise<readonly string[]>;
-  /** Those of them that name a manager's state which is not in use. */
+  /** Returns those problems that name a manager's state which is not in use. */
   unusedState?(): readonly string[];
   swarm(): LocalSwarm;
   /**
@@ -51,9 +51,9 @@ export interface Backend {
   /** Unlocks a node in state `locked`. @throws SwarmError `SWARM_UNLOCK_KEY_REFUSED`. */
   unlock(key: string): Promise<void>;
 
-  /** All networks of the swarm; empty outside one. */
+  /** Returns all networks of the swarm, or none outside a swarm. */
   networks(): readonly NetworkObject[];
-  /** All attachments on a manager, this node's own on a worker. */
+  /** Returns all attachments on a manager, and this node's own on a worker. */
   attachments(): readonly AttachmentObject[];
   attach(request: AttachRequest): Promise<LocalAttachment>;
   /** @returns The removed attachments. */
@@ -99,7 +99,7 @@ export interface Backend {
   /** Makes this node the only manager. @returns A JSON report. */
   recover(request: RecoverRequest): Promise<unknown>;
 
-  /** Absent: `docker events` has no events. @returns Unsubscribes. */
+  /** Without this method `docker events` has no events. @returns A function that unsubscribes. */
   onEvent?(listener: (event: SwarmEvent) => void): () => void;
 }
 

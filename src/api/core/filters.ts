@@ -54,7 +54,7 @@ export function parseFilters(parameter: string | null, known: readonly string[])
   return filters;
 }
 
-/** True if the key is absent or one of its values passes `test`. */
+/** Returns true if the key is absent or one of its values passes `test`. */
 export function matchesAny(
   filters: Filters,
   key: string,
@@ -63,10 +63,13 @@ export function matchesAny(
   return filters.get(key)?.some(test) ?? true;
 }
 
-/** By the values of a request, so that each is compiled once. */
+/** Caches the compiled values of a request's filter, so that each is compiled once. */
 const compiledValues = new WeakMap<readonly string[], readonly (Constraint | string)[]>();
 
-/** Like Docker for names and ids of containers and networks, takes values as regular expressions, which match any part. */
+/**
+ * Takes the values as regular expressions that match any part, as Docker does for names and ids of containers and
+ * networks.
+ */
 export function matchesPattern(filters: Filters, key: string, subject: string): boolean {
   const values = filters.get(key);
   if (values === undefined || values.some((value) => subject.includes(value))) return true;

@@ -128,7 +128,7 @@ function isInRange(port: number, protocol: string, range: string): boolean {
 export const SECRET_FILTERS = ['id', 'label', 'name', 'names'];
 export const CONFIG_FILTERS = ['id', 'label', 'name'];
 
-/** Like Docker, `name` matches a prefix, `names` the whole name. */
+/** The filter `name` matches a prefix and `names` the whole name, as in Docker. */
 export function selectBlobs<
   Blob extends { readonly id: string; readonly spec: Pick<SecretSpec, 'name' | 'labels'> },
 >(blobs: readonly Blob[], filters: Filters): Blob[] {
@@ -141,7 +141,7 @@ export function selectBlobs<
   );
 }
 
-/** Like Docker, workers list only networks with a local attachment. */
+/** Workers list only networks with a local attachment, as in Docker. */
 export function visibleNetworks(
   networks: readonly NetworkObject[],
   controlAvailable: boolean,
@@ -212,7 +212,7 @@ export function selectServices(
     .sort(byId);
 }
 
-/** For `GET /services?status=true`. */
+/** `GET /services?status=true` reports these counts. */
 export interface ServiceCounts {
   readonly running: number;
   readonly desired: number;
@@ -223,7 +223,7 @@ export function countTasks(
   { spec: { mode }, job }: ServiceObject,
   tasks: readonly TaskObject[],
 ): ServiceCounts {
-  // Of a job, only the current iteration counts.
+  // Only the tasks of a job's current iteration count.
   const current =
     job === undefined ? tasks : tasks.filter((task) => task.jobIteration === job.iteration);
   const completed =

@@ -141,7 +141,7 @@ function checkCredentialSpec({ configs = [], privileges }: ContainerSpec): void 
   );
 }
 
-/** Like Docker, removes fields that the client's API version does not have. */
+/** Removes fields that the client's API version does not have, as Docker does. */
 export function adjustForVersion(spec: ServiceSpec, version: string): ServiceSpec {
   if (compareVersions(version, '1.44') >= 0) return spec;
   const isBefore = (other: string) => compareVersions(version, other) < 0;

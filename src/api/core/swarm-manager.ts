@@ -38,7 +38,7 @@ export interface SwarmManager {
   removeNode(id: string, force: boolean): Promise<void>;
 
   createNetwork(spec: NetworkSpec): Promise<NetworkObject>;
-  /** One sentence for each network that overlaps a route of a node. */
+  /** Returns one sentence for each network that overlaps a route of a node. */
   subnetConflicts(networks: readonly NetworkObject[]): readonly string[];
   /** Gives the ingress network a subnet without such an overlap. */
   moveIngress(): Promise<NetworkObject>;
@@ -58,7 +58,7 @@ export interface SwarmManager {
   updateConfig(id: string, version: number, update: BlobUpdate): Promise<void>;
   removeConfig(id: string): Promise<void>;
 
-  /** Without services that are being removed. */
+  /** Omits services that are being removed. */
   services(): readonly ServiceObject[];
   service(id: string): ServiceObject | undefined;
   /** Networks in `spec` are ids. */
@@ -70,6 +70,6 @@ export interface SwarmManager {
   tasks(): readonly TaskObject[];
   task(id: string): TaskObject | undefined;
   tasksOfService(id: string): readonly TaskObject[];
-  /** True if replacing the task by the service's current spec would change nothing that matters to it. */
+  /** Returns true if replacing the task by the service's current spec would change nothing that matters to it. */
   isUpToDate(service: ServiceObject, task: TaskObject): boolean;
 }

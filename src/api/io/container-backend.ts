@@ -26,7 +26,7 @@ export interface ContainerBackend {
 export interface RemoteContainer {
   readonly nodeId: string;
   readonly containerId: string;
-  /** Only if the reference is the task's id, and so names no container. */
+  /** This is set only if the reference is the task's id, and so names no container. */
   readonly task?: TaskObject;
 }
 

@@ -23,7 +23,7 @@ const CONTAINER = /^(?:\/v[\d.]+)?\/containers\/([^/?]+)/;
 const CONTAINER_VERB = /^(?:\/v[\d.]+)?\/containers\/([^/?]+)(?:\/([a-z]+))?(?:\?|$)/;
 const EXEC_VERB = /^(?:\/v[\d.]+)?\/exec\/([^/?]+)\/([a-z]+)(?:\?|$)/;
 const EXEC = /^(?:\/v[\d.]+)?\/exec\/([^/?]+)\//;
-/** Never forwarded to the engine, which may be in a swarm of its own. */
+/** These paths are never forwarded to the engine, which may be in a swarm of its own. */
 const SWARM_PATHS = /^\/(?:swarm|nodes|services|tasks|secrets|configs|shoal)(?:\/|$)/;
 /** `/containers/{verb}` without a container. */
 const COLLECTION_VERBS = new Set(['create', 'json', 'prune']);

@@ -42,7 +42,7 @@ interface Exec {
 /** Docker's exec API for tasks of the host runtime. */
 export class HostExecs {
   readonly #host: HostContainers;
-  /** By id, oldest first. */
+  /** The key is the exec's id; the oldest comes first. */
   readonly #execs = new Map<string, Exec>();
 
   constructor(host: HostContainers) {

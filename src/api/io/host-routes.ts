@@ -39,7 +39,7 @@ export class HostRoutes {
     return (await this.#host.list()).map(({ state }) => state);
   }
 
-  /** By full id or name, or by an unambiguous prefix of the id. */
+  /** Finds a container by its full id or name, or by an unambiguous prefix of the id. */
   async find(ref: string): Promise<HostContainer | undefined> {
     const containers = await this.#host.list();
     const name = ref.replace(/^\//, '');

@@ -14,7 +14,7 @@ import type { Answer, Reply } from './call.js';
 
 export type Headers = Readonly<Record<string, string>>;
 
-/** As in Docker. Registry credentials arrive in headers, and can exceed Node's default of 16 KiB. */
+/** Docker has the same limit. Registry credentials arrive in headers, and can exceed Node's default of 16 KiB. */
 export const HEAD_BYTES_MAX = 1024 * 1024;
 
 /** The largest body of Docker's API is a config: 1,000 kB in base64. */
@@ -88,7 +88,7 @@ export function send(
       response.end();
       return;
     case 'json':
-      // Without a charset: the CLI prints errors of any other content type as raw JSON.
+      // The type has no charset, because the CLI prints errors of any other content type as raw JSON.
       response.setHeader('Content-Type', 'application/json');
       sendBody(response, isHead, answer.status, `${JSON.stringify(answer.value ?? null)}\n`);
       return;

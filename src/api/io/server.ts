@@ -58,9 +58,9 @@ export interface ApiConfig {
 export interface ApiDependencies {
   readonly backend: Backend;
   readonly log: Logger;
-  /** Absent: no container routes. */
+  /** Without this, the server has no container routes. */
   readonly containers?: ContainerBackend;
-  /** Absent: no routes to other nodes. */
+  /** Without this, the server has no routes to other nodes. */
   readonly nodes?: SwarmNodes;
   /** Further Shoal routes. */
   readonly routes?: readonly Route[];

@@ -48,7 +48,7 @@ export async function updateSpec<Result>(
   }
 }
 
-/** False if the history, oldest first, does not reach back to `version`. */
+/** Also returns false if the history, which has the oldest item first, does not reach back to `version`. */
 function isSpecUnchanged(history: readonly HistoryItem[], id: string, version: number): boolean {
   const [oldest] = history;
   if (oldest === undefined || oldest.version > version) return false;

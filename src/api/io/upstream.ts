@@ -12,9 +12,9 @@ import { ApiError } from '../wire/errors.js';
 
 /** Another server of Docker's API: this host's engine, or the agent of another node. */
 export interface Upstream {
-  /** For error messages. */
+  /** Error messages use this name. */
   readonly name: string;
-  /** Absent for this host's engine. */
+  /** This is absent for this host's engine. */
   readonly nodeId?: string;
   /** Prefix of all paths. */
   readonly prefix: string;

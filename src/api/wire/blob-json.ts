@@ -1,7 +1,7 @@
 import type { ConfigObject, ObjectMeta, SecretObject, SecretSpec } from '../../base/swarm-model.js';
 import { formatTimeMs } from './time.js';
 
-/** Without the secret's contents. */
+/** Omits the secret's contents. */
 export function secretJson({ id, spec, ...meta }: SecretObject) {
   return { ...metaJson(id, meta), Spec: specJson(spec) };
 }

@@ -63,7 +63,7 @@ export const controlRefusal = (status: ControlStatus, message: string) =>
 export interface Refusal {
   readonly status: number;
   readonly message: string;
-  /** For the header `Retry-After`. */
+  /** The header `Retry-After` gets this value. */
   readonly retryAfterSeconds?: number;
 }
 

@@ -225,7 +225,7 @@ export interface HostContainer {
   }[];
   readonly createdAtMs: number;
   readonly startedAtMs?: number;
-  /** Absent if unknown: workers do not store it. */
+  /** This is absent if the time is unknown: workers do not store it. */
   readonly finishedAtMs?: number;
 }
 

@@ -42,7 +42,7 @@ export type LocalState = 'inactive' | 'pending' | 'active' | 'error' | 'locked';
 /** This node's membership in the swarm. */
 export interface LocalSwarm {
   readonly state: LocalState;
-  /** Empty outside a swarm. */
+  /** This is empty outside a swarm. */
   readonly nodeId: string;
   readonly nodeAddress: string;
   /** The reason for state `error` or `pending`; otherwise empty. */
@@ -63,9 +63,9 @@ export interface LocalSwarm {
 export interface InitRequest {
   /** Address or interface name with an optional port, as given by the user. */
   readonly listenAddress: string;
-  /** Empty: chosen by the agent. */
+  /** If this is empty, the agent chooses the address. */
   readonly advertiseAddress: string;
-  /** Empty: `advertiseAddress`. */
+  /** If this is empty, `advertiseAddress` is used. */
   readonly dataPathAddress: string;
   readonly dataPathPort: number;
   /** Address blocks; empty: the agent's default. */
@@ -119,12 +119,12 @@ export interface FlowsAnswer {
     readonly port: string;
     readonly serviceId: string;
     readonly serviceName: string;
-    /** Absent until the flow is assigned to a task. */
+    /** This is absent until the flow is assigned to a task. */
     readonly taskId?: string;
     /** The task's address and port. */
     readonly backend?: string;
     readonly ageMs: number;
-    /** Absent if the driver counts bytes only at the end of a flow. */
+    /** This is absent if the driver counts bytes only at the end of a flow. */
     readonly bytesUp?: number;
     readonly bytesDown?: number;
   }[];
@@ -144,7 +144,10 @@ export interface PortItem {
   readonly readyTasks: number;
   /** Local addresses of the listeners; `::` covers all, IPv4 included. */
   readonly openAt: readonly string[];
-  /** What takes the new flows of outside clients, and why that is the proxy. Agents before 0.3 send neither. */
+  /**
+   * These say which path takes the new flows of outside clients, and why if it is the proxy. Agents before 0.3 send
+   * neither.
+   */
   readonly path?: 'kernel' | 'proxy';
   readonly pathReason?: string;
 }
@@ -276,7 +279,7 @@ export interface SwarmEvent {
 export interface ManageRequest {
   readonly host: string;
   readonly port: number;
-  /** Without TLS. */
+  /** The endpoint has no TLS. */
   readonly plain: boolean;
   readonly strategy: string;
   /** A group of nodes, `token://…`; empty: all nodes. */
@@ -295,21 +298,21 @@ export interface ReloadResult {
   readonly errors: readonly string[];
 }
 
-/** What the agent keeps in the host's network namespace. */
+/** Lists what the agent keeps in the host's network namespace. */
 export interface HostAnswer {
   readonly items: readonly {
-    /** What it is needed for. */
+    /** Says what the item is needed for. */
     readonly owner: string;
     /** There are such items for each task or attachment. */
     readonly isOfTask: boolean;
     readonly kind: string;
     readonly name: string;
     readonly state: 'present' | 'missing';
-    /** Since the agent started. */
+    /** Counts the item's repairs. */
     readonly repairs: number;
     /** Another program keeps undoing it. */
     readonly isContested: boolean;
-    /** Why it could not be applied. */
+    /** Says why the item could not be applied. */
     readonly error?: string;
   }[];
   /** Sentences about what this host does not offer. */

@@ -127,8 +127,8 @@ const serviceSpecJson = (spec: ServiceSpec) => ({
 });
 
 /**
- * One entry per network, as in Docker: Traefik uses the last one, and Prometheus makes a target of each. So the IPv6
- * address is an additional member; it is in `Addr` if there is no other.
+ * Returns one entry per network, as in Docker: Traefik uses the last one, and Prometheus makes a target of each. So the
+ * IPv6 address is an additional member; it is in `Addr` if there is no other.
  */
 const virtualIpsJson = (virtualIps: readonly VirtualIp[]) =>
   [...new Set(virtualIps.map(({ networkId }) => networkId))].map((NetworkID) => {

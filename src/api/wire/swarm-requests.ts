@@ -65,7 +65,7 @@ const clusterSpec = z.object({
   EncryptionConfig: optionalObject({ AutoLockManagers: flag }),
 });
 
-/** Like Docker, keeps the value in `base` for absent fields, and for most that are zero. */
+/** Keeps the value in `base` for absent fields and for most that are zero, as Docker does. */
 function clusterSpecOf(body: z.output<typeof clusterSpec>, base: ClusterSpec): ClusterSpec {
   const { Raft: raft, Orchestration: orchestration, CAConfig: ca, Dispatcher: dispatcher } = body;
   const period = dispatcher?.HeartbeatPeriod;

@@ -82,7 +82,7 @@ export function taskJson(task: TaskObject, networkOf: (id: string) => NetworkObj
       const [address, v6] = byFamily(addresses);
       return {
         Network: network === undefined ? { ID: networkId } : taskNetworkJson(network),
-        // One address, as in Docker: Prometheus makes a target of each.
+        // The list has one address, as in Docker, because Prometheus makes a target of each.
         Addresses: address === undefined ? undefined : [address],
         IPv6Addresses: v6 === undefined ? undefined : [v6],
       };

@@ -61,7 +61,7 @@ async function measureFailover(
   const writers = measured.filter(({ node }) => followers.includes(node.id));
   if (writers.length === 0) throw usage('--failover is measured on followers: add one to --nodes');
   session.progress('cutting off the leader');
-  // Not the session's client: the fault is also removed after an interruption.
+  // Use a new client: the session's is aborted by an interruption, after which the fault must still be removed.
   const client = new AgentClient(session.client.socketPath);
   const [fault] = await addFaults(client, [
     {

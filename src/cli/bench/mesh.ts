@@ -48,7 +48,7 @@ export async function benchMesh(session: Session, nodes: readonly BenchNode[]): 
       return { from, to, paths, distance: (j - i + nodes.length) % nodes.length };
     }),
   );
-  // In each, every node sends to one other.
+  // In each round, every node sends to one other node.
   const idleRounds = nodes
     .slice(1)
     .map((_, i) => pairs.filter(({ distance }) => distance === i + 1));

@@ -2,7 +2,9 @@ import { parseDurationMs } from '../../base/duration.js';
 import { formatNumber } from '../../observe/index.js';
 import type { Unit } from './metrics.js';
 
-/** What may follow a number; the group is a key of `EXPONENTS`. `5GB` and a time without a unit are ambiguous. */
+/**
+ * Matches what may follow a number; the group is a key of `EXPONENTS`. `5GB` and a time without a unit are ambiguous.
+ */
 const SUFFIXES: Readonly<Record<Unit, RegExp>> = {
   'bit/s': /^([kKmMgGtT]?)(?:[bB]its?(?:\/s)?|bps|b\/s)$|^([kKMGT])$/,
   '/s': /^([kKM]?)(?:\/s|pps)?$/,

@@ -38,7 +38,7 @@ export class Report {
   readonly #metrics: readonly (Metric & ReturnType<typeof scaleOf>)[];
   /** The measured path, then the baseline if there is one. */
   readonly #paths: readonly Path[];
-  /** Empty without an earlier run. */
+  /** This is empty without an earlier run. */
   readonly #earlierPaths: readonly Path[];
 
   constructor(result: Result, verdicts: readonly Verdict[], earlier?: Result) {
@@ -261,7 +261,7 @@ export class Report {
     }));
   }
 
-  /** For each load, the median of the rows at each quantile, and the row with the highest p99. */
+  /** Plots, for each load, the median of the rows at each quantile, and the row with the highest p99. */
   #distributions(): Block[] {
     const { rows } = this.#result;
     const x = Object.keys(QUANTILES) as (keyof Distribution)[];

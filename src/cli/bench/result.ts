@@ -11,11 +11,11 @@ export const RESULT_FORMAT = 1;
 const FILE_BYTES_MAX = 64 << 20;
 
 const figures = z.object({
-  /** By the names of metrics, in their units. */
+  /** Maps the name of a metric to its value, in the metric's unit. */
   values: z.record(z.string(), z.number().optional()),
-  /** By the kind of load. */
+  /** The key is the kind of load. */
   latencies: z.record(z.string(), distribution),
-  /** Why values are missing. */
+  /** Says why values are missing. */
   problem: z.string().optional(),
 });
 
@@ -25,7 +25,7 @@ const row = figures.extend({
   baseline: figures.optional(),
 });
 
-/** What `--json` writes and `--compare` reads. */
+/** `--json` writes this format, and `--compare` reads it. */
 const result = z.object({
   format: z.literal(RESULT_FORMAT),
   bench: z.enum(BENCH_NAMES),
@@ -42,7 +42,7 @@ const result = z.object({
   drivers: z.record(z.string(), z.string()),
   rows: z.array(row),
   notes: z.array(z.string()),
-  /** Why the run ended early. */
+  /** Says why the run ended early. */
   stoppedBy: z.string().optional(),
 });
 

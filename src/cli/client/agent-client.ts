@@ -63,7 +63,7 @@ export class AgentClient {
     throw this.#refused(status, value, path);
   }
 
-  /** Like `call`, for the objects of Docker's API. */
+  /** Calls GET, and gives the answer the type of that object of Docker's API. */
   get<Path extends keyof Resources>(path: Path): Promise<Resources[Path]> {
     return this.call('GET', path) as Promise<Resources[Path]>;
   }

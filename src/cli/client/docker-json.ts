@@ -51,7 +51,7 @@ export interface ServiceJson extends StoredJson {
   readonly UpdateStatus?: { readonly State?: string; readonly Message?: string };
 }
 
-/** Not an interface, so that it is also a `Json`. */
+/** This is a type alias, because an interface would not be assignable to `Json`. */
 export type ServiceSpecJson = {
   readonly Name: string;
   readonly Labels?: Labels;

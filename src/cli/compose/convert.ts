@@ -12,7 +12,7 @@ export interface Stack {
   readonly networks: readonly StackNetwork[];
   readonly secrets: readonly StackBlob[];
   readonly configs: readonly StackBlob[];
-  /** In start order: dependencies first. */
+  /** The services are in start order: dependencies come first. */
   readonly services: readonly StackService[];
 }
 
@@ -24,7 +24,7 @@ interface StackObject {
 }
 
 export interface StackNetwork extends StackObject {
-  /** Must exist already. */
+  /** An external object must exist already. */
   readonly external: boolean;
   readonly body: Json;
 }
@@ -32,7 +32,7 @@ export interface StackNetwork extends StackObject {
 export interface StackBlob extends StackObject {
   readonly external: boolean;
   readonly labels: Readonly<Record<string, string>>;
-  /** Absent if external. */
+  /** An external object has no content. */
   readonly content?: BlobSource;
   readonly templating?: string;
 }

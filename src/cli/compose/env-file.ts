@@ -14,7 +14,7 @@ import { readText } from './read-text.js';
 
 const ENV_BYTES_MAX = 1 << 20;
 
-/** What all files of one input share. */
+/** All files of one input share this state. */
 export interface Reading {
   readonly budget: Budget;
   readonly warn: (message: string) => void;
@@ -147,14 +147,17 @@ export interface EnvEntry {
   readonly name: string;
   /** File and line. */
   readonly where: string;
-  /** In the syntax of `interpolate`; `undefined`: a bare name, whose value comes from the environment. */
+  /**
+   * The value is in the syntax of `interpolate`. It is `undefined` for a bare name, whose value comes from the
+   * environment.
+   */
   readonly template: string | undefined;
   /** The value as `docker stack deploy` reads it: the rest of the line, with quotes and comments. */
   readonly literal: string | undefined;
 }
 
 const EXPORT = /^export[ \t]+(?=[^=:\s])/;
-/** As in the Compose specification, `:` separates like `=`. */
+/** The Compose specification lets `:` separate like `=`. */
 const NAME = /^([\p{L}\p{N}_.[\]-]*)[ \t]*([=:]|$)[ \t]*/u;
 /** A quoted value, which may span lines, up to its quote without a backslash. */
 const QUOTED = { '"': /^"((?:[^"\\]|\\[\s\S])*)"/, "'": /^'((?:[^'\\]|\\[\s\S])*)'/ } as const;

@@ -74,7 +74,7 @@ export function loadCompose(options: LoadOptions): LoadedCompose {
   });
 }
 
-/** As docker compose spells the name of a project. */
+/** Spells the name of a project as docker compose does. */
 const normalProjectName = (name: string) =>
   name
     .toLowerCase()

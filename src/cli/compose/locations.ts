@@ -1,6 +1,6 @@
 import { CliError, specError } from '../error.js';
 
-/** Where a key, or else its nearest parent, is written. */
+/** Says where a key, or else its nearest parent, is written. */
 export interface Location {
   /** Such as `compose.yml:7`. */
   readonly line: string;

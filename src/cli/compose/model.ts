@@ -72,7 +72,7 @@ const whole = z
     'must be a whole number',
   )
   .transform(Number);
-/** With the spellings of YAML 1.1, in any letter case. */
+/** Accepts the spellings of YAML 1.1, in any letter case. */
 const flag = scalar.pipe(
   z.stringbool({
     truthy: ['true', 'yes', 'y', 'on'],
@@ -80,7 +80,7 @@ const flag = scalar.pipe(
     error: 'must be true or false',
   }),
 );
-/** Text is octal. */
+/** A mode that is given as text is octal. */
 const fileMode = z.union([
   z.int(),
   z

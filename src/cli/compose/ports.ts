@@ -142,7 +142,7 @@ function pair(
   rest: { readonly protocol: string; readonly mode: string; readonly name?: string },
   where: string,
 ): readonly PortJson[] {
-  // As in docker, `8000-8002:80` publishes one port three times.
+  // `8000-8002:80` publishes one port three times, as in docker.
   const isFannedOut = target.count === 1 && published !== undefined;
   if (published !== undefined && published.count !== target.count && !isFannedOut)
     throw specError(where, 'both port ranges must have the same length');

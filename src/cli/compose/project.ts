@@ -23,11 +23,11 @@ interface ProjectOptions extends Reading {
 export class Project {
   readonly #options: ProjectOptions;
   readonly #depth: number;
-  /** By path, as written: standard input can be read only once. */
+  /** Caches each file by its path, without interpolation, because standard input can be read only once. */
   readonly #parsed = new Map<string, Layer>();
-  /** By path and base folder, interpolated and with absolute paths. */
+  /** Caches each file by its path and base folder, interpolated and with absolute paths. */
   readonly #files = new Map<string, Layer>();
-  /** By the path of an included service, secret or config, such as `secrets.token`. */
+  /** The key is the path of an included service, secret or config, such as `secrets.token`. */
   readonly #included = new Map<string, Project>();
 
   constructor(options: ProjectOptions, depth = 0) {

@@ -16,7 +16,7 @@ export function readText(path: string, bytesMax: number, optional: boolean): str
   throw specError(decoded.line ? `${path}:${decoded.line}` : path, decoded.error);
 }
 
-/** Like `readText`, without decoding. */
+/** Reads a file as `readText` does, but does not decode it. */
 export function readBytes(path: string, bytesMax: number, optional: boolean): Buffer {
   const name = path === '-' ? 'standard input' : path;
   let bytes: Buffer;

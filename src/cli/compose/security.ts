@@ -65,7 +65,7 @@ export function convertSecurity(
   return Object.keys(privileges).length > 0 ? privileges : undefined;
 }
 
-/** With the spellings of Go's `strconv.ParseBool`, which the engine uses. */
+/** Accepts the spellings of Go's `strconv.ParseBool`, which the engine uses. */
 function parseSwitch(value: string, where: string): boolean {
   if (/^(|1|t|true)$/i.test(value)) return true;
   if (/^(0|f|false)$/i.test(value)) return false;

@@ -282,7 +282,7 @@ export class ServiceConverter {
   #restart(): Json {
     const given = this.#restartPolicy();
     if (!this.#context.runsOnce) return given === undefined ? {} : { RestartPolicy: given };
-    // As in Compose, where `restart` is `no` by default.
+    // In Compose, `restart` is `no` by default.
     if (given === undefined) return { RestartPolicy: { Condition: 'none' } };
     const { Condition = 'on-failure' } = given;
     if (Condition === 'any')

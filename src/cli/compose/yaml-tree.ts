@@ -15,7 +15,7 @@ interface Converted {
   readonly replaced: Replaced;
 }
 
-/** Where a value starts in the file, and its entries by the next part of a path, such as `.ports` or `[0]`. */
+/** Holds where a value starts in the file, and its entries by the next part of a path, such as `.ports` or `[0]`. */
 interface Position {
   readonly offset: number;
   entries?: Map<string, Position>;
@@ -151,7 +151,7 @@ export class YamlTree implements Converted {
         if (!pairs.has(name)) pairs.set(name, pair);
   }
 
-  /** `undefined` for `<<`. */
+  /** Returns `undefined` for the merge key `<<`. */
   #nameOf(key: unknown): string | undefined {
     const node = this.#resolve(key, 0);
     if (!isScalar(node))

@@ -15,7 +15,7 @@ interface Limits {
 export class CaptureFile {
   packets = 0;
   readonly #limits: Limits;
-  /** By interface. */
+  /** Counts the dropped packets of each interface. */
   readonly #drops: number[] = [];
   readonly #names = new Map<string, string>();
   readonly #blocks = [pcapng.section('shoal capture')];
@@ -72,7 +72,7 @@ export class CaptureFile {
     };
   }
 
-  /** The next whole blocks. */
+  /** Returns the next whole blocks. */
   take(nowMs: number): Buffer {
     this.#waiting.sort((a, b) => a.atUs - b.atUs);
     const due = this.#waiting.splice(
@@ -82,7 +82,7 @@ export class CaptureFile {
     return Buffer.concat([...this.#blocks.splice(0), ...due.map(({ block }) => block)]);
   }
 
-  /** The rest of the file. */
+  /** Returns the rest of the file. */
   finish(): Buffer {
     const statistics = this.#drops.map((drops, link) =>
       pcapng.statistics(link, this.#lastUs, drops),

@@ -76,7 +76,7 @@ export interface Assertion {
   holds(value: number): boolean;
 }
 
-/** By name; percent, milliseconds or a count. Absent if there was nothing to measure. */
+/** Maps a name to a percentage, milliseconds or a count. A value is absent if there was nothing to measure. */
 export type Measurements = Readonly<Record<string, number | undefined>>;
 
 export interface Verdict {

@@ -26,7 +26,7 @@ import { expandSteps, type Outcome, ScenarioRun } from './scenario-run.js';
 import { GamedayService } from './service.js';
 import { faultNodes } from './watch.js';
 
-/** Beyond the longest fault, during which writes may fail. */
+/** The lease lasts this much longer than the longest fault, during which writes may fail. */
 const LEASE_MARGIN_MS = 60_000;
 const CLEANUP_MS_MAX = 15_000;
 

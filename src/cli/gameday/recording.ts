@@ -1,6 +1,6 @@
 import { quantileOf } from '../../base/quantile.js';
 
-/** What a run of a scenario has observed. Times are milliseconds since its start. */
+/** Holds what a run of a scenario has observed. Times are milliseconds since its start. */
 export interface Recording {
   readonly requests: Sample[];
   readonly writes: Sample[];
@@ -25,11 +25,13 @@ export interface Window {
 /** A step lasts until the swarm has healed. */
 export interface StepRecord extends Window {
   readonly text: string;
-  /** When its faults and its command were in effect. */
+  /** The step's faults and its command were in effect during these windows. */
   readonly bands: readonly (Window & { readonly label: string })[];
   /** Ids of the nodes that it rebooted. */
   readonly rebooted: readonly string[];
-  /** From the end of its faults; absent for a wait. Infinite if the swarm did not heal. */
+  /**
+   * The time counts from the end of the step's faults. It is absent for a wait, and infinite if the swarm did not heal.
+   */
   readonly healedMs?: number;
 }
 
@@ -39,7 +41,7 @@ export interface Change {
   readonly text: string;
 }
 
-/** Without requests to a node that was rebooting: a load balancer would not have sent them. */
+/** Omits requests to a node that was rebooting, because a load balancer would not have sent them. */
 export function countedRequests({ requests, steps }: Recording): Sample[] {
   const outages = steps.filter(({ rebooted }) => rebooted.length > 0);
   return requests.filter(
@@ -61,7 +63,7 @@ export function successPercent(samples: readonly Sample[]): number | undefined {
     : (100 * (samples.length - failures(samples).length)) / samples.length;
 }
 
-/** Of the successful samples. */
+/** Returns a quantile of the successful samples' latencies. */
 export function latencyMs(samples: readonly Sample[], quantile: number): number | undefined {
   const sorted = Float64Array.from(
     samples.filter(({ error }) => error === undefined),

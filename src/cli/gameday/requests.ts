@@ -5,7 +5,7 @@ import type { FaultNode } from '../../fault/index.js';
 import { NODE_VARIABLE } from './scenario.js';
 
 export interface RequestTarget {
-  /** As `Sample.node`. */
+  /** The samples of this target get this as their `node`. */
   readonly node: string;
   readonly url: string;
 }

@@ -224,7 +224,7 @@ export class ScenarioRun {
     return (await Promise.all(probes)).find(Boolean);
   }
 
-  /** @returns Stops it. */
+  /** @returns A function that stops the load. */
   #startLoad(): () => Promise<void> {
     const { rate, timeoutMs } = this.#scenario.load;
     const stops = [
@@ -296,7 +296,7 @@ function bandsOf({ text, afterMs, forMs, flapMs = forMs }: ListedFault, startMs:
 /** Kills the command's process group when descriptor 3 closes: also if this process is killed. */
 const SUPERVISED = '(read _ <&3; kill -9 0) >/dev/null 2>&1 & exec /bin/sh -ec "$0" 3<&-';
 
-/** Its output goes to stderr. `docker` and `shoal` in it use this run's agent. */
+/** Runs a step's command with its output on stderr. `docker` and `shoal` in it use this run's agent. */
 async function runCommand(command: string, socketPath: string, signal: AbortSignal): Promise<void> {
   signal.throwIfAborted();
   const { DOCKER_CONTEXT: _, ...env } = process.env;

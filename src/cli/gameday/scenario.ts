@@ -18,10 +18,10 @@ import { specError, usage } from '../error.js';
 import { type Assertion, parseAssertion } from './assertions.js';
 
 const SHIPPED_FOLDER = join(packageRoot(), 'packaging/gameday');
-/** With `--short`. */
+/** `--short` uses these durations. */
 const SHORT_MS = { fault: 2_000, wait: 200, min: 100 };
 const REQUEST_TIMEOUT_MS_MAX = 10_000;
-/** In a step with `each`, and in the load's URL. */
+/** This variable is replaced in a step with `each`, and in the load's URL. */
 export const NODE_VARIABLE = '{node}';
 
 const text = z.string().max(4096);
@@ -68,7 +68,7 @@ export interface Step {
 }
 
 export interface Load {
-  /** Absent: the service that the run creates. */
+  /** Without a URL, the load goes to the service that the run creates. */
   readonly url?: string | undefined;
   /** The service whose tasks are watched. */
   readonly service?: string | undefined;

@@ -4,7 +4,7 @@ import { createServer } from 'node:http';
 import { hostname } from 'node:os';
 import { CliError, usage } from '../error.js';
 
-/** Needs no privileges. */
+/** This port needs no privileges. */
 export const HELLO_PORT = 8080;
 const CONNECTIONS_MAX = 512;
 const CONNECTION_MS_MAX = 10_000;

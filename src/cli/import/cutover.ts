@@ -111,7 +111,7 @@ export class Cutover {
     }
   }
 
-  /** After `undo`: waits until Docker serves as it did before. @returns What Docker really does. */
+  /** Waits, after `undo`, until Docker serves as it did before. @returns What Docker really does. */
   async confirmReturn(): Promise<string> {
     const name = this.#name;
     const { pending } = this.move;

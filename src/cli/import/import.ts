@@ -135,7 +135,7 @@ async function moveAll(sockets: Sockets, moves: readonly Move[], wait: WaitOptio
     }
 }
 
-/** All are given back before any is awaited, since one may not run without another. @returns The state of each. */
+/** Gives all services back before it awaits any, since one may not run without another. @returns The state of each. */
 async function returnAll(cutovers: readonly Cutover[]): Promise<string[]> {
   const failures = await Promise.all(cutovers.map((one) => one.undo()));
   return Promise.all(cutovers.map((one, i) => failures[i] ?? one.confirmReturn()));

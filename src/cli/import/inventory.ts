@@ -20,7 +20,7 @@ export interface Inventory {
 }
 
 export interface Swarms {
-  /** Docker's. */
+  /** This is the inventory of Docker's swarm. */
   readonly source: Inventory;
   readonly target: Inventory;
 }

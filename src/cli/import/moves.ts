@@ -1,4 +1,4 @@
-// Which services a cutover moves, in which order, and which of them belong together.
+// Decides which services a cutover moves, in which order, and which of them belong together.
 import { PREDEFINED_NETWORKS } from '../../base/service-model.js';
 import { specError } from '../error.js';
 import type { Move, Step } from './plan.js';

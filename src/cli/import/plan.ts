@@ -35,7 +35,7 @@ export interface Step {
   readonly notes: readonly string[];
   /** Request of `create` and `update`. Services still refer to secrets and configs by Docker's ids. */
   readonly request?: { readonly path: string; readonly body: object };
-  /** Of a service that waits for its cutover after the import. */
+  /** This is set if the service waits for its cutover after the import. */
   readonly move?: Move;
 }
 
@@ -43,7 +43,7 @@ export interface Step {
 export interface Move {
   readonly name: string;
   readonly pending: Pending;
-  /** By name. */
+  /** These are the networks' names. */
   readonly networks: readonly string[];
   /** An earlier command has already taken it from Docker. */
   readonly isResumed: boolean;

@@ -9,7 +9,7 @@ interface ServicePort {
   readonly serviceName: string;
 }
 
-/** Of `shoal status`. */
+/** `shoal status` reports the published ports in this form. */
 interface IngressStatus {
   readonly ports: readonly ServicePort[];
   readonly problems: readonly (ServicePort & { readonly message: string })[];
@@ -45,7 +45,7 @@ export async function waitPorts(
     return missing && `${Hostname}: port ${missing} is not open yet`;
   };
   const done = new Set<string>();
-  // Not printed: on a shared host it is normal that dockerd holds a port for a moment.
+  // Print nothing: on a shared host it is normal that dockerd holds a port for a moment.
   await poll({ ...wait, print: () => {} }, async () => {
     for (const node of await here.get('/nodes')) {
       if (node.Status.State !== 'ready' || done.has(node.ID)) continue;

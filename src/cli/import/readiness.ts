@@ -1,11 +1,11 @@
-// What the tasks and ports of a service say about whether it can move.
+// Decides from the tasks and ports of a service whether it can move.
 
 import type { NodeJson, ServiceSpecJson, TaskJson } from '../client/docker-json.js';
 import { isActive } from './inventory.js';
 
 export interface Readiness {
   readonly isReady: boolean;
-  /** Why it is of no use to wait. */
+  /** Says why it is of no use to wait. */
   readonly refusal?: string | undefined;
 }
 

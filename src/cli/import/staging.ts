@@ -5,12 +5,12 @@ import { IMPORT_CONSTRAINT_LABEL, IMPORT_PENDING_LABEL, NO_NODE } from '../../ba
 import { parseJson } from '../../base/json.js';
 import type { PortsJson, ServiceJson, ServiceSpecJson } from '../client/docker-json.js';
 
-/** On Docker's service once it has given up its ports. Its previous spec is the original. */
+/** Docker's service gets this label once it has given up its ports. Its previous spec is the original. */
 const MOVED_LABEL = 'com.docker.shoal.moved';
 /** No image has this file. */
 const NO_PROGRAM = '/shoal-import-check/this-failure-is-intended';
 
-/** What the cutover restores. */
+/** The cutover restores these settings. */
 export interface Pending {
   readonly ports: PortsJson;
   /** The service must not run in both swarms at once. */
@@ -65,7 +65,7 @@ export function withDataConstraint(
   return withConstraints({ ...spec, Labels }, [...others, constraint]);
 }
 
-/** Without ports; an exclusive service also without tasks. */
+/** Returns the spec without ports, and for an exclusive service also without tasks. */
 function standby(
   spec: ServiceSpecJson,
   { isExclusive }: Pending,
@@ -89,7 +89,9 @@ export const staged = (spec: ServiceSpecJson, pending: Pending) =>
 export const moved = (spec: ServiceSpecJson, pending: Pending) =>
   standby(constrained(spec, pending.dockerConstraints), pending, { [MOVED_LABEL]: 'true' });
 
-/** What gives a moved service back to Docker. A rollback would assign new port numbers, and any node. */
+/**
+ * Returns the update that gives a moved service back to Docker. A rollback would assign new port numbers, and any node.
+ */
 export function returned(
   { Spec: spec, PreviousSpec }: ServiceJson,
   pending: Pending,

@@ -59,7 +59,7 @@ export function startAgent(node: LabNode, options: LabAgentOptions): ProcessReco
     ...['--log-level', options.logLevel, '--data-path-driver', options.driver],
     // Lab nodes do not share the host's container engine.
     ...['--engine-socket', 'none'],
-    // Unless a config file decides it, or the program may be an older version.
+    // Faults are allowed, unless a config file decides that or the program may be an older version.
     ...(options.command || options.extraFlags?.includes('--config') ? [] : ['--allow-faults']),
     ...(options.extraFlags ?? []),
   ] as const;

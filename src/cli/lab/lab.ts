@@ -199,7 +199,7 @@ export class Lab {
     await untilAgentAnswers(this.node(name), options.signal);
   }
 
-  /** As `startAgent`, with `--replace`: also if an agent runs. */
+  /** Starts an agent with `--replace`, so that it takes over from a running one. */
   async replaceAgent(name: string, options: LabUpOptions = {}): Promise<void> {
     const node = this.node(name);
     this.#start(node, { ...options, extraFlags: [...(options.extraFlags ?? []), '--replace'] });
@@ -344,7 +344,10 @@ export class Lab {
     }
   }
 
-  /** Also covers nodes missing in the state. Other processes in the namespaces belong to the user. */
+  /**
+   * Stops the agents that the state lacks, also on nodes that it lacks. Other processes in the namespaces belong to the
+   * user.
+   */
   async #stopUnrecordedAgents(): Promise<void> {
     for (const netns of netnsNames(`${this.#prefix}-`)) {
       const node = { netns, dataDir: join(this.#dir, netns.slice(this.#prefix.length + 1)) };

@@ -36,7 +36,7 @@ export function commandLineOf(pid: number): readonly string[] {
 export function isRunning(record: ProcessRecord, args: readonly string[]): boolean {
   if (record.bootId !== bootId() || startTimeOf(record.pid) !== record.startTicks) return false;
   const commandLine = commandLineOf(record.pid);
-  // Empty during execve(2), for example by `nsenter`.
+  // The command line is empty during execve(2), for example by `nsenter`.
   return commandLine.join('') === '' || hasArguments(commandLine, args);
 }
 

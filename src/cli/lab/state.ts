@@ -6,7 +6,7 @@ import type { ProcessRecord } from './process.js';
 
 /** Limited by the machine; there are addresses for more. */
 export const LAB_NODES_MAX = 100;
-/** Below the 108 bytes of `sun_path`, see unix(7). */
+/** The path must fit the 108 bytes of `sun_path`: see unix(7). */
 const SOCKET_PATH_BYTES_MAX = 100;
 
 export type WireKind = 'bridge' | 'direct';
@@ -30,7 +30,7 @@ export interface LabNode {
   readonly dataDir: string;
   readonly socket: string;
   readonly logFile: string;
-  /** Absent if the agent was not started. */
+  /** This is absent if the agent was not started. */
   readonly agent: ProcessRecord | undefined;
 }
 
@@ -62,7 +62,7 @@ export function readState(dir: string): LabState | undefined {
     const state = JSON.parse(readFileSync(path, 'utf8')) as LabState;
     if (state.version === 1) return state;
   } catch {
-    // Reported below.
+    // The error below covers this case.
   }
   const message = `${path} is corrupt or from another version: delete it, then run 'shoal lab down'`;
   throw new CliError({ code: 'LAB_STATE' }, message);
@@ -80,7 +80,7 @@ export function removeState(dir: string): void {
   rmSync(stateFileOf(dir), { force: true });
 }
 
-/** @param index From 0. */
+/** @param index The first node has index 0. */
 export function planNode(dir: string, prefix: string, index: number, ipv6: boolean): LabNode {
   const name = `node${index + 1}`;
   const dataDir = join(dir, name);

@@ -70,7 +70,7 @@ async function createPair(state: LabState): Promise<void> {
   await runIp(a.netns, [`link add ${NODE_LINK} mtu ${mtuBytes} ${peer}`]);
 }
 
-/** Without a default route: nodes reach only each other. */
+/** The node gets no default route, so nodes reach only each other. */
 async function configureNode(state: LabState, node: LabNode): Promise<void> {
   const lines = [
     'link set dev lo up',

@@ -14,7 +14,7 @@ export interface RunFlags {
   readonly socket?: string;
 }
 
-/** As in docker: `K=V` sets a variable, `K` alone copies it from this process. */
+/** `K=V` sets a variable and `K` alone copies it from this process, as in docker. */
 export function parseEnv(
   texts: readonly string[],
   own: NodeJS.ProcessEnv,

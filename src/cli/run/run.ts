@@ -11,7 +11,7 @@ import { exitCodeOfSignal, exitOf, forwardSignals, spawnForeground } from '../fo
 import { makeSandboxFiles, type SandboxFiles, sandboxCommandLine } from './sandbox.js';
 
 export interface RunRequest {
-  /** Not empty; attached in this order. */
+  /** The networks are attached in this order. There is at least one. */
   readonly networks: readonly string[];
   readonly ip: string | undefined;
   readonly name: string | undefined;
@@ -140,7 +140,7 @@ async function attachAll(
       network,
       target: { kind: 'pid', pid: child.pid },
       aliases: request.aliases,
-      // With the last network, so that the overlays take the lower interface numbers.
+      // Egress comes with the last network, so that the overlays take the lower interface numbers.
       egress: index === request.networks.length - 1,
       name,
       ...(request.ip === undefined ? {} : { ip: request.ip }),
@@ -160,7 +160,7 @@ async function detachAll(
       await client.call('POST', '/shoal/v1/detach', { id });
     } catch (error) {
       if (!(error instanceof CliError)) throw error;
-      // Already detached by the agent.
+      // The agent has already detached it.
       if (error.detail.code === 'CLI_REFUSED' && error.detail.status === 404) continue;
       warn(`cannot detach from ${networkName}: ${error.message}`);
     }

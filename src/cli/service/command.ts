@@ -136,7 +136,7 @@ async function rollback(name: string, flags: CommonFlags): Promise<void> {
   await update(name, { ...flags, rollback: true });
 }
 
-/** Like docker: removes the other services if one fails, then reports the failures. */
+/** Removes the other services if one fails and then reports the failures, as docker does. */
 async function remove(names: readonly string[], flags: CommonFlags): Promise<void> {
   const api = new SwarmApi(clientOf(flags));
   const failures: CliError[] = [];

@@ -14,9 +14,9 @@ import { CliError, specError } from '../error.js';
 /** Label of later versions of a secret or config; its value is the name in the compose file. */
 const VERSION_OF_LABEL = 'com.docker.shoal.version-of';
 
-/** The managers accept less. */
+/** This only bounds what is read: the managers' own limit is lower. */
 const FILE_BYTES_MAX = 1 << 20;
-/** What the managers store of all secrets and configs together, in base64. */
+/** The managers store this much of all secrets and configs together, in base64. */
 const DATA_CHARS_MAX = 128 << 20;
 
 /** Names of each kind in messages and in a container spec. */
@@ -119,7 +119,7 @@ function numberOf(name: string, { Spec }: BlobJson): number {
   return Spec.Name === name ? 1 : Number(Spec.Name.slice(name.length + 1));
 }
 
-/** By the name in the compose file, and by their own. */
+/** Finds the newest version of each secret or config, under its name in the compose file and under its own name. */
 function newestVersions(present: readonly BlobJson[]): ReadonlyMap<string, BlobJson> {
   const newest = new Map<string, BlobJson>();
   for (const blob of present)

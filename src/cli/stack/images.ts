@@ -4,7 +4,7 @@ import type { SwarmApi } from '../client/swarm-api.js';
 import { CliError } from '../error.js';
 import type { PlannedService } from './check.js';
 
-/** When the registry is asked for the digest of an image. */
+/** These modes say when the registry is asked for the digest of an image. */
 export const RESOLVE_MODES = ['always', 'changed', 'never'] as const;
 
 export interface ImageOptions {

@@ -7,7 +7,7 @@ interface Ordered {
 /** Tracks which services of a stack wait for no other one to be deployed. */
 export class DeployOrder<Service extends Ordered> {
   readonly #unblocked = new Set<Service>();
-  /** For each blocked service, the names that it waits for. */
+  /** Maps each blocked service to the names that it waits for. */
   readonly #blocked = new Map<Service, Set<string>>();
   readonly #dependants: ReadonlyMap<string, Service[]>;
 

@@ -6,7 +6,7 @@ import { specError } from '../error.js';
 
 const POLL_MS = 200;
 
-/** What counts as success: running tasks of the new spec, a requested rollback, or tasks that exit with 0. */
+/** Success means running tasks of the new spec, a requested rollback, or tasks that exit with 0. */
 type Expected = 'update' | 'rollback' | 'completion';
 
 export interface WaitOptions {
@@ -86,7 +86,7 @@ export async function readDependency(
 
 /** The service, the state of its update, and the tasks of its current spec and job run. */
 async function readProgress(api: SwarmApi, name: string, expected: Expected) {
-  // In this order: the status of an update is written before its first task runs.
+  // Read the tasks first: the status of an update is written before its first task runs.
   const current = await api.tasks({ service: [name], '_up-to-date': ['true'] });
   const service = await api.service(name);
   const run = service.JobStatus?.JobIteration?.Index;

@@ -33,7 +33,7 @@ export function allowRemedy(blocker: Blocker, traffic: Traffic): string {
   if (manager === 'ufw' && /^ufw6?-user-/.test(chain))
     return `${run([ufwCommand(traffic, true)])}; if ufw skips it because a rule denies exactly this, leave out "prepend"`;
   if (manager === 'ufw') return run([ufwCommand(traffic, false)]);
-  // After the other rules if possible, so that the operator's exceptions still apply.
+  // Append the rule if possible, so that the operator's exceptions still apply.
   if (program !== undefined) {
     const start = `${program}${table === 'filter' ? '' : ` -t ${table}`} ${isPolicy ? '-A' : '-I'}`;
     const rules = iptablesMatches(traffic).map((one) => `${start} ${word(chain)} ${one} -j ACCEPT`);

@@ -5,7 +5,7 @@ import { count, name } from './fields.js';
 
 export const CAPTURE_MS_MAX = 3_600_000;
 export const SNAP_BYTES_MAX = 262_144;
-/** The request is in a URL. */
+/** The filter is short because the request travels in a URL. */
 export const FILTER_INSTRUCTIONS_MAX = 256;
 export const BATCH_BYTES_MAX = 16 << 20;
 

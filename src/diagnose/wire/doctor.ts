@@ -5,7 +5,7 @@ import { count, name, port, run, text } from './fields.js';
 /** A probe has one byte for its sender. */
 export const DOCTOR_NODES_MAX = 256;
 export const PUBLISHED_PORTS_MAX = 128;
-/** Of each datagram and frame: at 20 % loss, all are lost once in 400,000 times. */
+/** Each datagram and frame is sent this often: at 20 % loss, all copies are lost once in 400,000 times. */
 export const PROBE_COPIES = 8;
 
 export const DROPS_MAX = 512;
@@ -64,14 +64,14 @@ export const runRequest = z.object({ run });
 
 export const examination = z.object({
   findings,
-  /** Absent if the node cannot watch for probes. */
+  /** This is absent if the node cannot watch for probes. */
   network: z
     .object({
       /** The interface through which the data path reaches other nodes. */
       link: name,
       isVmware: z.boolean(),
       published: z.array(z.object({ port, service: name })).max(PUBLISHED_PORTS_MAX),
-      /** As in `PathStatus`. */
+      /** `PathStatus` explains these fields. */
       paths: z.array(
         z.object({
           node: name,
@@ -115,9 +115,9 @@ const portProbes = z.array(z.object({ sender: count, protocol, port }));
 export const arrivals = z.object({
   beforeFirewall: portProbes,
   behindFirewall: portProbes,
-  /** One entry for each frame. Absent without an interface on the ingress network. */
+  /** The list has one entry for each frame. It is absent without an interface on the ingress network. */
   overlay: z.array(z.object({ sender: count, kind: name, isIntact: z.boolean() })).optional(),
-  /** What the firewall has dropped. This and the following fields are absent before 0.3. */
+  /** Lists what the firewall has dropped. This and the following fields are absent before 0.3. */
   drops: z.array(z.object({ traffic, blocker })).max(DROPS_MAX).optional(),
   /** Published ports for which the kernel path took a probe behind the firewall. No socket sees such a probe. */
   offloaded: z.array(port).max(PUBLISHED_PORTS_MAX).optional(),

@@ -17,7 +17,7 @@ export interface IptablesRule {
 }
 
 export interface IptablesChain {
-  /** Only built-in chains have one. */
+  /** Only built-in chains have a policy. */
   readonly policy: string | undefined;
   readonly rules: IptablesRule[];
 }

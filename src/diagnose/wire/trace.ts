@@ -30,11 +30,11 @@ export const traced = z.object({
   service: name,
   client: text,
   entry: z.enum(['vip', 'dnsrr', 'published']),
-  /** Absent if the name did not resolve. */
+  /** This is absent if the name did not resolve. */
   address: name.optional(),
   port,
   targetPort: port,
-  /** As the client's node knows them. */
+  /** These are the service's tasks as the client's node knows them. */
   tasks: z.array(
     z.object({ taskId: name, name, node: name, addresses: z.array(name), isReady: z.boolean() }),
   ),

@@ -8,7 +8,7 @@ export interface Page {
 /** Adjacent heat maps, bars and plots are arranged side by side. */
 export type Block =
   | { readonly kind: 'heading'; readonly text: string }
-  /** With a tone: a notice in a box. */
+  /** With a tone, the text is a notice in a box. */
   | { readonly kind: 'text'; readonly text: string; readonly tone?: Tone }
   | { readonly kind: 'facts'; readonly facts: readonly (readonly [label: string, value: Cell])[] }
   | Table
@@ -49,9 +49,9 @@ export interface Bars extends Chart {
   readonly bars: readonly {
     readonly name: string;
     readonly value: number;
-    /** Drawn in grey: a baseline. */
+    /** A reference is a baseline, and is drawn in grey. */
     readonly isReference?: boolean;
-    /** Drawn as marks on the bar. */
+    /** The samples are drawn as marks on the bar. */
     readonly samples?: readonly number[];
   }[];
 }

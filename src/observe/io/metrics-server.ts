@@ -10,7 +10,7 @@ export interface MetricsServerDependencies {
   metrics(): Promise<string>;
   /** The response status is 200 if `ok`, else 503. */
   health(): { readonly ok: boolean; readonly detail: unknown };
-  /** Absent: no status page. */
+  /** Without this, the server has no status page. */
   readonly view?: ViewSource;
 }
 

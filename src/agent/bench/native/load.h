@@ -77,7 +77,7 @@ struct Trial {
 void run_trial(const char* kind, const Trial& trial);
 
 [[noreturn]] inline void fail(const char* what, int error = errno) {
-  // Never unlocked: only the first of several failing threads prints.
+  // The lock is never released, so that only the first of several failing threads prints.
   flockfile(stderr);
   // Blocking calls report their timeout as one of these, socket(7).
   if (error == EAGAIN || error == EINPROGRESS) error = ETIMEDOUT;
@@ -112,7 +112,7 @@ inline bool send_message(int fd, const Message& message) {
 }
 
 inline bool receive_message(int fd, Message& message) {
-  // For an end of stream, which sets no error.
+  // An end of stream sets no error, so this one is reported for it.
   errno = ECONNRESET;
   return recv(fd, &message, sizeof(message), MSG_WAITALL) == sizeof(message);
 }

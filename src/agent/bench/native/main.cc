@@ -47,7 +47,7 @@ Address address_of(const char* host, const char* port) {
   if (inet_pton(AF_INET, host, &address.v4.sin_addr) == 1) address.any.sa_family = AF_INET;
   else if (inet_pton(AF_INET6, host, &address.v6.sin6_addr) == 1) address.any.sa_family = AF_INET6;
   else fail("invalid address", 0);
-  // At the same offset in both families.
+  // The port is at the same offset in both address families.
   address.v4.sin_port = htons(parse<uint16_t>(port));
   return address;
 }
@@ -60,7 +60,8 @@ int main(int count, char** args) {
   if (!is_server && count != 11) fail("this program is a part of 'shoal bench'", 0);
   enter_namespace(args[2]);
   drop_privileges();
-  // After the change of user, which clears it. If the agent died before `getppid`, SIGPIPE ends this process.
+  // A change of user clears this setting, so it comes afterwards. If the agent died before `getppid`, SIGPIPE ends this
+  // process.
   prctl(PR_SET_PDEATHSIG, SIGKILL);
   if (getppid() != agent) return 1;
   const uint64_t key = parse<uint64_t>(args[3], 16);

@@ -201,7 +201,7 @@ void ping(const Trial& trial, Result& result) {
 void mtu(const Trial& trial, Result& result) {
   constexpr int SIZES = 12, COPIES = 4;
   const int64_t patience = LOSS_TIMEOUT + first_echo(must_connect(trial, SOCK_DGRAM), trial);
-  // Not connected: EMSGSIZE then means the MTU of the interface, not an earlier ICMP error.
+  // The socket is not connected, so that EMSGSIZE means the MTU of the interface and not an earlier ICMP error.
   const int fd = open_socket(trial.target, SOCK_DGRAM);
   const bool is_v4 = trial.target.any.sa_family == AF_INET;
   if (is_v4) set_option(fd, IPPROTO_IP, IP_MTU_DISCOVER, IP_PMTUDISC_PROBE);

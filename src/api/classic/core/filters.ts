@@ -3,7 +3,7 @@ import type { Claims, PortClaim } from '../wire/claims.js';
 import type { ClassicContainer, ClassicNode } from './node.js';
 import { findContainer } from './references.js';
 
-/** What a new container requires of its node. */
+/** A new container requires this of its node. */
 export interface Requirements extends Claims {
   readonly image: string;
   readonly constraints: readonly Constraint[];
@@ -144,6 +144,6 @@ export function parseExpression(text: string): Constraint | string {
   return parsed.charAt(0).toUpperCase() + parsed.slice(1);
 }
 
-/** For error messages. Like the classic Swarm, omits the `~` of a preference. */
+/** Formats an expression for error messages. Like the classic Swarm, it omits the `~` of a preference. */
 export const expressionText = ({ key, isEqual, value }: Constraint): string =>
   `${key}${isEqual ? '==' : '!='}${value}`;

@@ -3,7 +3,7 @@ import type { Claims } from '../wire/claims.js';
 
 export interface ClassicContainer extends Claims {
   readonly id: string;
-  /** Without the leading slash. A link adds `other/alias`. */
+  /** Names have no leading slash. A link adds `other/alias`. */
   readonly names: readonly string[];
   readonly labels: Labels;
   /** `running`, `exited`, … */
@@ -26,7 +26,7 @@ export interface ClassicNode {
   readonly memoryBytes: number;
   /** Why the node is unhealthy; absent if it is healthy. */
   readonly problem?: string;
-  /** Neither drained nor paused. */
+  /** The node is neither drained nor paused. */
   readonly isActive: boolean;
   readonly hasEngine: boolean;
   /** The last known ones if the node is unreachable. */

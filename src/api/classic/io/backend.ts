@@ -6,9 +6,9 @@ import type { Origin } from '../wire/lists.js';
 export interface ClassicMember extends Origin {
   /** Why the node cannot be reached; absent if it can. */
   readonly problem?: string;
-  /** Neither drained nor paused. */
+  /** The node is neither drained nor paused. */
   readonly isActive: boolean;
-  /** Only its agent is away: its containers still run. */
+  /** Only the node's agent is away: its containers still run. */
   readonly isRestarting?: boolean;
 }
 
@@ -20,7 +20,7 @@ export interface ClassicBackend {
   members(): readonly ClassicMember[];
   /** Docker's API of one node, which may be this one. */
   upstream(id: string): Upstream;
-  /** True on one endpoint of the swarm, which reschedules containers before the others do. */
+  /** Returns true on one endpoint of the swarm, which reschedules containers before the others do. */
   isFirst(): boolean;
   facts(): Omit<ClusterFacts, 'time'> & { readonly role: 'primary' | 'replica' };
 }

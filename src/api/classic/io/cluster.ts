@@ -47,7 +47,7 @@ interface CachedNode {
   list: readonly Json[];
   containers: readonly ClassicContainer[];
   images: readonly ClassicImage[];
-  /** By container id. Only `update` changes an existing container. */
+  /** The key is the container id. Only `update` changes an existing container. */
   inspected: Map<string, Inspected>;
 }
 
@@ -197,7 +197,7 @@ export class ClassicCluster {
         path: `/containers/${id}/json`,
         timeoutMs: ANSWER_MS_MAX,
       });
-      // Removed since it was listed.
+      // The container was removed after it was listed.
       if (status !== 200) return [];
       const whole = asObject(json);
       const claims = claimsOf(asObject(whole['Config']), asObject(whole['HostConfig']));

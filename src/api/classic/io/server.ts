@@ -36,7 +36,7 @@ import type { ClassicRoute } from './route.js';
 import { systemRoutes } from './system.js';
 import { volumeRoutes } from './volumes.js';
 
-/** As for the node's own socket. */
+/** The node's own socket has the same timeout. */
 const HEADERS_TIMEOUT_MS = 30_000;
 const KEEP_ALIVE_TIMEOUT_MS = 600_000;
 
@@ -126,7 +126,7 @@ export class ClassicServer {
     return this.#listener?.port ?? 0;
   }
 
-  /** As `TcpListener.useTls`. */
+  /** Replaces the certificate and the CAs: see `TcpListener.useTls`. */
   useTls(...material: Parameters<TcpListener['useTls']>): void {
     this.#listener?.useTls(...material);
   }

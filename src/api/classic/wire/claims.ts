@@ -5,7 +5,7 @@ export interface PortClaim {
   readonly port: string;
   /** `tcp`, `udp` or `sctp`. */
   readonly protocol: string;
-  /** Empty: all addresses of the node. */
+  /** An empty text means all addresses of the node. */
   readonly ip: string;
 }
 

@@ -5,7 +5,7 @@ import { asList, asNumber, asObject, asText, asTexts, type Json } from '../../wi
 export interface Origin {
   readonly id: string;
   readonly name: string;
-  /** Without a port. */
+  /** The address has no port. */
   readonly ip: string;
   /** `ip:port` */
   readonly address: string;

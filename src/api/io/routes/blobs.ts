@@ -10,7 +10,7 @@ import { configJson, secretJson } from '../../wire/blob-json.js';
 import { readBlob, readBlobUpdate } from '../../wire/blob-requests.js';
 import { empty, json, type Route, readingSwarm } from '../call.js';
 
-/** What differs between secrets and configs. */
+/** Describes what differs between secrets and configs. */
 interface Kind<Blob extends SecretObject | ConfigObject> {
   readonly name: 'secret' | 'config';
   readonly filters: readonly string[];

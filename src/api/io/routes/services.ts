@@ -151,7 +151,7 @@ function warningsJson(ofManager: readonly string[], spec: ServiceSpec): string[]
   return warnings.length === 0 ? null : warnings;
 }
 
-/** Not a refusal: the cutover itself makes both kinds of update. */
+/** These updates get a warning and no refusal, because the cutover itself makes both kinds. */
 function cutoverWarnings(before: ServiceSpec, after: ServiceSpec): readonly string[] {
   if (!(IMPORT_PENDING_LABEL in before.labels)) return [];
   const isStopped = ({ mode, task }: ServiceSpec) =>

@@ -78,7 +78,7 @@ const fixed = (path: string, value: object, method: Method = 'POST'): Route => (
   handle: () => json(value),
 });
 
-/** All requests about one object, which cannot exist. Clients such as Terraform take its absence for success. */
+/** Answers all requests about one object with "not found". Clients such as Terraform take its absence for success. */
 const missing = (path: string, message: (name: string) => string): Route[] =>
   // HEAD keeps its released answer, 501: without a body, a 404 looks like a missing route.
   VERBS.filter((method) => method !== 'HEAD').flatMap((method) =>
