@@ -12,6 +12,7 @@ import { classicCommands } from './api/classic-commands.js';
 import { type OpenClassic, openClassic } from './api/classic-endpoint.js';
 import { EngineNetworks } from './api/container-networks.js';
 import { createContainerBackend } from './api/containers.js';
+import { inspectRoutes } from './api/inspect-routes.js';
 import { swarmNodes } from './api/swarm-nodes.js';
 import { openTcpListeners, tcpWarnings } from './api/tcp-listeners.js';
 import { benchRoutes } from './bench/routes.js';
@@ -182,6 +183,7 @@ async function runLocked(config: AgentConfig, load: () => AgentConfig): Promise<
       nodes: swarmNodes(node),
       routes: [
         ...benchRoutes(node),
+        ...inspectRoutes(node),
         ...faults,
         ...page.routes(),
         ...diagnoseRoutes({ config, node, engine, limitProblems, log }),

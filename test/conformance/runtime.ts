@@ -53,7 +53,7 @@ export type RuntimeFeature =
   | 'mounts'
   /** Terminals, also of `exec`. */
   | 'tty'
-  /** `exec`, `stats` and `top`. */
+  /** The runtime has `exec` and `top`. */
   | 'exec';
 
 export interface TaskOptions {
@@ -707,7 +707,7 @@ export function runtimeConformance(t: Test, bed: RuntimeBed): void {
     t.match(error, { detail: { code: 'RUNTIME_FAILED' } }, 'not in an exited task');
   });
 
-  t.test('reports resource usage and processes', needs('exec'), async (t) => {
+  t.test('reports processes', needs('exec'), async (t) => {
     const runtime = await bed.open(t);
     const task = sh(
       'sleep 61 & sleep 62 & i=0; while [ $i -lt 20000 ]; do i=$((i+1)); done; echo ready; wait',
@@ -722,12 +722,19 @@ export function runtimeConformance(t: Test, bed: RuntimeBed): void {
       ),
       'with their start times',
     );
-    if (bed.features.has('limits')) {
-      const stats = await runtime.stats?.(task.id);
-      t.ok((stats?.cpuNs ?? 0n) > 0n, 'CPU time');
-      t.ok((stats?.memoryBytes ?? 0) > 0, 'memory');
-      t.ok((stats?.pids ?? 0) >= 3, 'processes');
-    }
+    if (bed.features.has('limits'))
+      t.ok(((await runtime.stats?.(task.id))?.pids ?? 0) >= 3, 'processes');
+  });
+
+  t.test('reports processor time and memory while a task runs', async (t) => {
+    const runtime = await bed.open(t);
+    const task = sh('i=0; while [ $i -lt 50000 ]; do i=$((i+1)); done; echo ready; sleep 60');
+    await startReady(runtime, task);
+    const stats = await runtime.stats?.(task.id);
+    t.ok((stats?.cpuNs ?? 0n) >= 10_000_000n, `processor time: ${stats?.cpuNs} ns`);
+    t.ok((stats?.memoryBytes ?? 0) > 10_000, `memory: ${stats?.memoryBytes} bytes`);
+    await runtime.stop(task.id, { graceMs: 0 });
+    await t.rejects(async () => runtime.stats?.(task.id), { code: 'RUNTIME_FAILED' });
   });
 
   t.test('runs many tasks concurrently', async (t) => {

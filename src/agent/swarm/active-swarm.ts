@@ -629,6 +629,7 @@ export class ActiveSwarm {
       publish: (id, published) =>
         this.ingress.setHostPorts(id, published === undefined ? [] : hostPortsOf(published)),
       node: { id: identity.nodeId, hostname, os: 'linux', architecture: ARCHITECTURE },
+      dataPathAddress: () => this.underlay.address,
       log,
     });
   }

@@ -18,6 +18,8 @@ import type { Log } from '../host/log.js';
 import { withHello } from './hello-task.js';
 import { missingBlobOf, runtimeTaskOf } from './runtime-task.js';
 import { SocketMounts, type SocketPaths } from './socket-mounts.js';
+import { type RunningTask, readCounters } from './usage-counters.js';
+import { UsageSampler } from './usage-sampler.js';
 
 export interface NodeTasksOptions {
   readonly dataDir: string;
@@ -27,6 +29,7 @@ export interface NodeTasksOptions {
   readonly networks: TaskNetworks;
   publish(id: TaskId, published: PublishedTask | undefined): void;
   readonly node: NodeFacts;
+  dataPathAddress(): string;
   readonly log: Log;
 }
 
@@ -34,6 +37,9 @@ export const taskJournalPath = (dataDir: string) => join(dataDir, 'tasks.json');
 
 /** Runs the tasks assigned to this node and reports their states to the managers. */
 export class NodeTasks {
+  readonly usage = new UsageSampler(() =>
+    readCounters(this.#running(), this.#options.runtimes, this.#options.dataPathAddress()),
+  );
   readonly #options: NodeTasksOptions;
   readonly #worker: TaskWorker;
   readonly #socketMounts: SocketMounts;
@@ -91,7 +97,7 @@ export class NodeTasks {
   /** Returns one sentence for each task that waits for its secrets from a manager, or has lost the agent's socket. */
   problems(): string[] {
     const { tasks } = this.#assignments;
-    const running = tasks.filter(({ id }) => this.#worker.status(id)?.state === 'running');
+    const running = this.#running().map(({ task }) => task);
     const waiting = tasks.flatMap((task) => {
       const { message } = this.#worker.status(task.id) ?? {};
       const lacks = missingBlobOf(task, this.#assignments);
@@ -124,6 +130,14 @@ export class NodeTasks {
   async leave(timeoutMs: number): Promise<void> {
     for (const unsubscribe of this.#unsubscribe) unsubscribe();
     await this.#worker.leave(timeoutMs);
+  }
+
+  #running(): RunningTask[] {
+    return this.#assignments.tasks.flatMap((task) => {
+      const { state, container } = this.#worker.status(task.id) ?? {};
+      if (state !== 'running') return [];
+      return { task, pid: container?.pid ?? 0, runtime: this.#choose(task).runtime };
+    });
   }
 
   #assign(assignments: Assignments): void {

@@ -13,6 +13,7 @@ import type {
   RuntimeDescription,
   RuntimeEvent,
   RuntimeTask,
+  TaskStats,
 } from '../../core/runtime.js';
 import { failed, notFound, RuntimeError } from '../../core/runtime-error.js';
 import {
@@ -33,6 +34,7 @@ import {
   knownTask,
   listJson,
   stateOf,
+  statsJson,
   taskOf,
   usesHostNetwork,
   versionJson,
@@ -250,6 +252,17 @@ export class EngineRuntime implements Runtime {
       if (error instanceof EngineError) throw toRuntimeError(error);
       throw failed(`reading the task's log failed: ${(error as Error).message}`);
     }
+  }
+
+  async stats(id: TaskId): Promise<TaskStats> {
+    return withRuntimeErrors(async () => {
+      const path = `/containers/${await this.#requireContainer(id)}/stats`;
+      // Without `one-shot` the engine waits a second for another reading.
+      const query = { stream: 'false', 'one-shot': 'true' };
+      const stats = await this.#client.call(statsJson, { path, query });
+      if (stats === undefined) throw failed(`task ${id} does not run`);
+      return { atMs: Date.now(), ...stats };
+    });
   }
 
   /** A sandbox ignores SIGTERM, so the engine would wait 10 s for it. */

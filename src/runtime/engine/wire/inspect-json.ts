@@ -1,7 +1,7 @@
 import * as z from 'zod';
 import type { Health } from '../../../base/service-model.js';
 import type { TaskId } from '../../../base/swarm-model.js';
-import type { KnownTask } from '../../core/runtime.js';
+import type { KnownTask, TaskStats } from '../../core/runtime.js';
 import { parseNanos } from '../../wire/timestamp.js';
 import { SANDBOX_LABEL, TASK_LABEL } from './container-json.js';
 
@@ -133,3 +133,26 @@ export function knownTask(inspected: Inspected, id: TaskId, netns: string | unde
     labels: config.Labels,
   };
 }
+
+const count = z.number().nonnegative().optional();
+
+/** Reads a container's statistics. The engine sends zeros for one that does not run, which become `undefined`. */
+export const statsJson = z
+  .object({
+    cpu_stats: z.object({ cpu_usage: z.object({ total_usage: count }) }),
+    memory_stats: z.object({
+      usage: count,
+      limit: count,
+      stats: z.object({ total_inactive_file: count, inactive_file: count }).nullish(),
+    }),
+  })
+  .transform(({ cpu_stats: cpu, memory_stats: memory }): Omit<TaskStats, 'atMs'> | undefined => {
+    const { total_usage: cpuNs } = cpu.cpu_usage;
+    if (!cpuNs && !memory.usage) return undefined;
+    const reclaimable = memory.stats?.total_inactive_file ?? memory.stats?.inactive_file ?? 0;
+    return {
+      ...(cpuNs !== undefined && { cpuNs: BigInt(Math.round(cpuNs)) }),
+      ...(memory.usage && { memoryBytes: Math.max(0, memory.usage - reclaimable) }),
+      ...(memory.limit && { memoryLimitBytes: memory.limit }),
+    };
+  });

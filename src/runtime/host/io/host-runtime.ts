@@ -35,7 +35,7 @@ import { createCgroups, readCgroupLayout, removeCgroups } from './cgroup-tree.js
 import { checkBindSources, hostFactsOf, readText } from './host-facts.js';
 import { HostTask } from './host-task.js';
 import { readLogs } from './log-reader.js';
-import { processesOf } from './process.js';
+import { processesOf, usageOfProcesses } from './process.js';
 import { findShim, type Shim, startSupervisor } from './shim.js';
 import { type Exit, TaskFolder } from './task-folder.js';
 
@@ -274,16 +274,17 @@ class HostRuntime implements Runtime {
   }
 
   async stats(id: TaskId): Promise<TaskStats> {
-    // Throws if the task does not run.
-    void this.#find(id).firstProcess;
+    const { pid } = this.#find(id).firstProcess;
     const layout = this.#cgroups;
     const atMs = Date.now();
-    if (layout === undefined) return { atMs };
+    if (layout === undefined) return { atMs, ...usageOfProcesses(pid) };
     const folder = (controller: string) =>
       join(layout.folders.get(controller) ?? '/nowhere', this.#cgroupParent, id);
     const read = (controller: string, file: string) =>
       readText(join(folder(controller), file)) || undefined;
-    return { atMs, ...usageOf(layout, read) };
+    const usage = usageOf(layout, read);
+    const isComplete = usage.cpuNs !== undefined && usage.memoryBytes !== undefined;
+    return { atMs, ...(!isComplete && usageOfProcesses(pid)), ...usage };
   }
 
   async top(id: TaskId): Promise<readonly TaskProcess[]> {

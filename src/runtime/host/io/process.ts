@@ -1,7 +1,8 @@
 import { readdirSync, readFileSync, readlinkSync } from 'node:fs';
-import { startTimeOf } from '../../../base/io/process-stat.js';
-import type { TaskProcess } from '../../core/runtime.js';
+import { startTimeOf, statOf } from '../../../base/io/process-stat.js';
+import type { TaskProcess, TaskStats } from '../../core/runtime.js';
 import { processOf } from '../core/usage.js';
+import { readText } from './host-facts.js';
 
 /** `USER_HZ`, the same on every Linux that Node supports. */
 const TICKS_PER_SECOND = 100;
@@ -26,16 +27,9 @@ export function killProcess({ pid, startTime }: ProcessId): void {
 
 /** All processes in the PID namespace of `firstPid`, even if they moved to other control groups; oldest first. */
 export function processesOf(firstPid: number): readonly TaskProcess[] {
-  const namespace = pidNamespaceOf(firstPid);
-  if (namespace === undefined) return [];
   const bootSeconds = Number(/^btime (\d+)$/m.exec(readFileSync('/proc/stat', 'utf8'))?.[1] ?? 0);
   const clock = { bootMs: bootSeconds * 1000, ticksPerSecond: TICKS_PER_SECOND };
-  const pids = readdirSync('/proc')
-    .filter((name) => /^\d+$/.test(name))
-    .map(Number)
-    .filter((pid) => pidNamespaceOf(pid) === namespace)
-    .slice(0, PROCESSES_MAX);
-  const processes = pids.flatMap((pid) => {
+  const processes = pidsBeside(firstPid).flatMap((pid) => {
     try {
       const read = (file: string) => readFileSync(`/proc/${pid}/${file}`, 'utf8');
       const files = { stat: read('stat'), status: read('status'), cmdline: read('cmdline') };
@@ -46,6 +40,30 @@ export function processesOf(firstPid: number): readonly TaskProcess[] {
     }
   });
   return processes.sort((a, b) => a.startedAtMs - b.startedAtMs || a.pid - b.pid);
+}
+
+/**
+ * Adds up the processes of a task that has no control group. Processes that have ended count through their parents,
+ * and shared pages count once for each process.
+ */
+export function usageOfProcesses(firstPid: number): Pick<TaskStats, 'cpuNs' | 'memoryBytes'> {
+  let [ticks, kibibytes] = [0, 0];
+  for (const pid of pidsBeside(firstPid)) {
+    // These fields are utime, stime, cutime and cstime.
+    for (const field of statOf(pid).slice(11, 15)) ticks += Number(field);
+    kibibytes += Number(/^VmRSS:\s+(\d+)/m.exec(readText(`/proc/${pid}/status`))?.[1] ?? 0);
+  }
+  return { cpuNs: BigInt(ticks) * BigInt(1e9 / TICKS_PER_SECOND), memoryBytes: kibibytes * 1024 };
+}
+
+function pidsBeside(firstPid: number): number[] {
+  const namespace = pidNamespaceOf(firstPid);
+  if (namespace === undefined) return [];
+  return readdirSync('/proc')
+    .filter((name) => /^\d+$/.test(name))
+    .map(Number)
+    .filter((pid) => pidNamespaceOf(pid) === namespace)
+    .slice(0, PROCESSES_MAX);
 }
 
 function pidNamespaceOf(pid: number): string | undefined {

@@ -1,0 +1,109 @@
+import { readFileSync, readlinkSync } from 'node:fs';
+import { freemem, networkInterfaces, totalmem } from 'node:os';
+import { mapConcurrently } from '../../base/io/map-concurrently.js';
+import { slotName, type TaskObject } from '../../base/service-model.js';
+import type { Runtime } from '../../runtime/index.js';
+import type { Counters, Reading } from './usage-sampler.js';
+
+/** An engine that hangs may delay a reading by this time. Its tasks then have no figures. */
+const RUNTIME_MS_MAX = 1000;
+const REQUESTS_MAX = 8;
+/** `USER_HZ` is 100 on every Linux that Node supports. */
+const TICK_MS = 10;
+
+export interface RunningTask {
+  readonly task: TaskObject;
+  readonly pid: number;
+  readonly runtime: Runtime['kind'];
+}
+
+/** Reads the counters of this host and its tasks. @param address Its interface carries the node's traffic. */
+export async function readCounters(
+  running: readonly RunningTask[],
+  runtimes: readonly Runtime[],
+  address: string,
+): Promise<Reading> {
+  const measured = new Map<string, Counters>();
+  const limit = AbortSignal.timeout(RUNTIME_MS_MAX);
+  const work = runtimes.map((runtime) =>
+    mapConcurrently(
+      running.filter((one) => one.runtime === runtime.kind),
+      REQUESTS_MAX,
+      async ({ task, pid }) => {
+        // The request fails if the task has just ended.
+        const stats = limit.aborted ? undefined : await runtime.stats?.(task.id).catch(() => {});
+        if (stats === undefined) return;
+        measured.set(task.id, {
+          atMs: performance.now(),
+          cpuMs: stats.cpuNs === undefined ? undefined : Number(stats.cpuNs) / 1e6,
+          memoryBytes: stats.memoryBytes,
+          memoryLimitBytes: stats.memoryLimitBytes,
+          ...taskTraffic(pid),
+        });
+      },
+    ),
+  );
+  await Promise.race([
+    Promise.all(work),
+    new Promise((resolve) => limit.addEventListener('abort', resolve)),
+  ]);
+  const { cpuCount, cpuMs } = parseProcessorTime(readFileSync('/proc/stat', 'utf8'));
+  const link = linkWith(address);
+  return {
+    cpuCount,
+    memoryTotalBytes: totalmem(),
+    node: {
+      atMs: performance.now(),
+      cpuMs,
+      memoryBytes: totalmem() - freemem(),
+      ...parseTraffic(readFileSync('/proc/net/dev', 'utf8'), (name) => name === link),
+    },
+    tasks: running.map(({ task }) => ({
+      id: task.id,
+      serviceId: task.serviceId,
+      serviceName: task.serviceName,
+      name: slotName(task),
+      counters: measured.get(task.id),
+    })),
+  };
+}
+
+/** Parses proc_stat(5). Idle time, waits for I/O and time stolen by a hypervisor do not count as use. */
+export function parseProcessorTime(text: string): { cpuCount: number; cpuMs: number } {
+  const ticks = (text.split('\n', 1)[0] ?? '').split(/ +/).slice(1).map(Number);
+  const [user = 0, nice = 0, system = 0, , , irq = 0, softirq = 0] = ticks;
+  const cpuCount = text.match(/^cpu\d/gm)?.length ?? 1;
+  return { cpuCount, cpuMs: (user + nice + system + irq + softirq) * TICK_MS };
+}
+
+/** Adds up the bytes of the chosen interfaces in the text of `/proc/net/dev`. */
+export function parseTraffic(
+  text: string,
+  isChosen: (name: string) => boolean,
+): Pick<Counters, 'rxBytes' | 'txBytes'> {
+  const rows = text.split('\n').flatMap((line) => {
+    const [name = '', fields] = line.split(':');
+    return fields !== undefined && isChosen(name.trim()) ? [fields.trim().split(/ +/)] : [];
+  });
+  const sum = (column: number) => rows.reduce((total, row) => total + Number(row[column]), 0);
+  return rows.length === 0 ? {} : { rxBytes: sum(0), txBytes: sum(8) };
+}
+
+function taskTraffic(pid: number): Pick<Counters, 'rxBytes' | 'txBytes'> {
+  try {
+    if (readlinkSync(`/proc/${pid}/ns/net`) === readlinkSync('/proc/self/ns/net')) return {};
+    return parseTraffic(readFileSync(`/proc/${pid}/net/dev`, 'utf8'), (name) => name !== 'lo');
+  } catch {
+    // The task has ended, or its engine runs in another PID namespace.
+    return {};
+  }
+}
+
+function linkWith(address: string): string | undefined {
+  const [label] =
+    Object.entries(networkInterfaces()).find(([, all]) =>
+      all?.some((one) => one.address === address),
+    ) ?? [];
+  // An address may have a label such as `eth0:1`.
+  return label?.split(':')[0];
+}

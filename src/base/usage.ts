@@ -1,0 +1,32 @@
+/** What a node or a task uses. A value is absent if it could not be measured. */
+export interface Usage {
+  /** The processor time per second: 1 is one busy core. */
+  readonly cpuCores?: number;
+  /** The memory in use, without the page cache that the kernel can reclaim. */
+  readonly memoryBytes?: number;
+  readonly rxBytesPerSecond?: number;
+  readonly txBytesPerSecond?: number;
+}
+
+/** The traffic is that of all the task's interfaces, and is absent on the host's own network. */
+export interface TaskUsage extends Usage {
+  readonly id: string;
+  readonly serviceId: string;
+  readonly serviceName: string;
+  /** The name is that of the slot, such as `web.2`. */
+  readonly name: string;
+  readonly memoryLimitBytes?: number;
+}
+
+/**
+ * The answer of `GET /shoal/v1/usage`. The figures cover the whole host, and the traffic is that of the interface
+ * with the data path's address.
+ */
+export interface NodeUsage extends Usage {
+  /** The rates are averages over this time. */
+  readonly intervalMs: number;
+  readonly cpuCount: number;
+  readonly memoryTotalBytes: number;
+  /** These tasks run on the node. */
+  readonly tasks: readonly TaskUsage[];
+}
