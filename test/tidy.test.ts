@@ -38,6 +38,7 @@ const SUBSYSTEMS = [
   'api',
   'observe',
   'diagnose',
+  'problems',
   'cli',
 ] as const;
 
@@ -177,6 +178,7 @@ const AGENT_LEVELS = [
   ['network', 'peers'],
   ['tasks'],
   ['swarm'],
+  ['problems'],
   ['api', 'bench', 'diagnose', 'faults', 'metrics', 'page'],
   [''],
 ] as const;

@@ -33,6 +33,7 @@ import { ServiceManager } from './host/service-manager.js';
 import { STATE_FILE, StateFile } from './host/state-file.js';
 import { createMetrics } from './metrics/agent-metrics.js';
 import { StatusPage } from './page/status-page.js';
+import { Overviews } from './problems/overviews.js';
 import { SwarmNode } from './swarm/swarm-node.js';
 import { Runtimes } from './tasks/runtimes.js';
 
@@ -130,6 +131,7 @@ async function runLocked(config: AgentConfig, load: () => AgentConfig): Promise<
     endpoints: new Set<symbol>(),
   };
   const hostRuntime = runtimes.all.find(({ kind }) => kind === 'host');
+  const overviews = new Overviews({ config, node, nodes: swarmNodes(node) });
   const metrics = createMetrics(node);
   const backend = createBackend({
     facts,
@@ -185,6 +187,7 @@ async function runLocked(config: AgentConfig, load: () => AgentConfig): Promise<
         ...benchRoutes(node),
         ...inspectRoutes(node),
         ...faults,
+        ...overviews.routes(),
         ...page.routes(),
         ...diagnoseRoutes({ config, node, engine, limitProblems, log }),
       ],

@@ -1,6 +1,7 @@
 import type { Command } from 'commander';
 import { addBenchCommands } from './bench/command.js';
 import { addCertificateCommand } from './certificate.js';
+import { SwarmApi } from './client/swarm-api.js';
 import { addDiagnoseCommands } from './diagnose/command.js';
 import { addFaultCommands } from './fault.js';
 import { clientOf, SOCKET_FLAG } from './flags.js';
@@ -61,8 +62,7 @@ function addStatusCommand(program: Command): void {
     .option(...SOCKET_FLAG)
     .addHelpText('after', '\nExamples:\n  shoal status\n  shoal status --json')
     .action(async (flags: { readonly json?: boolean; readonly socket?: string }) => {
-      const client = clientOf(flags);
-      const status = await client.call('GET', '/shoal/v1/status');
+      const status = await new SwarmApi(clientOf(flags)).status();
       if (flags.json) printJson(status);
       else console.log(formatValue(status));
     });

@@ -1,5 +1,6 @@
 import { printable } from '../../base/printable.js';
 import { NAMESPACE_LABEL } from '../../base/service-model.js';
+import type { Overview, ProblemList } from '../../problems/index.js';
 import { CliError } from '../error.js';
 import { type AgentClient, notFound } from './agent-client.js';
 import type {
@@ -37,6 +38,24 @@ export class SwarmApi {
   constructor(client: AgentClient, { isQuiet = false } = {}) {
     this.#client = client;
     this.#isQuiet = isQuiet;
+  }
+
+  /** Returns the problems, nodes, services and ports of the swarm; on a worker, those that it knows. */
+  async overview(): Promise<Overview> {
+    return (await this.#client.call('GET', '/shoal/v1/overview')) as Overview;
+  }
+
+  async problems(): Promise<ProblemList> {
+    return (await this.#client.call('GET', '/shoal/v1/problems')) as ProblemList;
+  }
+
+  /** Returns the node's whole status with `problems` as the first key, which agents before 0.3 do not have. */
+  async status(): Promise<Readonly<Record<string, unknown>>> {
+    const [list, status] = await Promise.all([
+      ifFound(this.problems()),
+      this.#client.call('GET', '/shoal/v1/status'),
+    ]);
+    return { ...(list && { problems: list.problems }), ...(status as object) };
   }
 
   /** @param stack `undefined`: services of all stacks. */

@@ -1,0 +1,64 @@
+/** A failure needs an operator now, a warning soon. A note explains something that works, and leaves the swarm healthy. */
+export const SEVERITIES = ['failure', 'warning', 'note'] as const;
+export type Severity = (typeof SEVERITIES)[number];
+
+export type ObjectKind = 'swarm' | 'node' | 'path' | 'network' | 'service' | 'port' | 'fault';
+
+interface Row {
+  /** A rule may choose another severity for one case. */
+  readonly severity: Severity;
+  /** The title names no object, and so it may be shown to anyone. */
+  readonly title: string;
+}
+
+/**
+ * Causes come before their effects: a problem can only become the evidence of one in an earlier row. Codes are stable,
+ * and docs/problems.md describes them.
+ */
+export const PROBLEMS = {
+  swarm_state: { severity: 'failure', title: 'the node is not active in a swarm' },
+  fault_active: { severity: 'warning', title: 'an injected fault is active' },
+  no_leader: { severity: 'failure', title: 'the managers have no quorum' },
+  no_manager: { severity: 'failure', title: 'the node reaches no manager' },
+  partition: { severity: 'failure', title: 'several nodes became unreachable together' },
+  node_unreachable: { severity: 'failure', title: 'a node is down or cut off' },
+  agent_down: { severity: 'warning', title: 'the agent of a node is away' },
+  data_process_down: { severity: 'failure', title: 'the data process is frozen or restarting' },
+  disk_full: { severity: 'failure', title: 'the disk of the data folder is full' },
+  disk_slow: { severity: 'warning', title: 'the disk of a manager is slow' },
+  state_differs: { severity: 'failure', title: 'the managers hold different states' },
+  clock_skew: { severity: 'warning', title: 'the clock is wrong' },
+  certificate_expiry: { severity: 'warning', title: 'a certificate expires soon' },
+  engine_missing: { severity: 'failure', title: 'no container engine answers' },
+  subnet_overlap: { severity: 'failure', title: 'a subnet overlaps a route of a host' },
+  duplicate_address: { severity: 'failure', title: 'two endpoints share an address' },
+  encryption_incomplete: { severity: 'warning', title: 'a network cannot be encrypted everywhere' },
+  path_cut: { severity: 'failure', title: 'no packet passes between two nodes' },
+  path_relayed: { severity: 'warning', title: 'packets take a detour between two nodes' },
+  packet_loss: { severity: 'warning', title: 'a path loses packets' },
+  path_slow: { severity: 'warning', title: 'a path has become slow' },
+  path_mtu: { severity: 'note', title: 'a path has a smaller MTU than its links' },
+  node_silent: { severity: 'warning', title: 'a node is up, but does not answer requests' },
+  stale_answer: { severity: 'warning', title: 'the answer may be out of date' },
+  host_state: { severity: 'warning', title: "Shoal's part of the host cannot be kept in place" },
+  table_full: { severity: 'failure', title: 'a table is full' },
+  task_blocked: { severity: 'warning', title: 'a task lacks a secret, a config or a socket' },
+  tasks_crashing: { severity: 'failure', title: 'the tasks of a service keep failing' },
+  tasks_missing: { severity: 'failure', title: 'a service is short of tasks' },
+  update_paused: { severity: 'warning', title: 'the update of a service is paused' },
+  tasks_unhealthy: { severity: 'warning', title: 'running tasks fail their checks' },
+  port_taken: { severity: 'failure', title: 'a published port is not open' },
+  published_port_unserved: { severity: 'failure', title: 'the firewall drops flows to tasks' },
+  port_failing: { severity: 'failure', title: 'connections to a published port fail' },
+  unencrypted_path: { severity: 'warning', title: 'plain traffic uses public addresses' },
+  data_port_open: { severity: 'warning', title: 'the data port is not guarded' },
+  multicast_limit: { severity: 'warning', title: 'multicasts exceed their limit' },
+  descriptor_limit: { severity: 'warning', title: 'the limit of open files is low' },
+  engine_old: { severity: 'warning', title: 'the container engine is old' },
+  label_ignored: { severity: 'warning', title: 'a label has no effect' },
+  unused_state: { severity: 'warning', title: "a former manager's state is on the disk" },
+} as const satisfies Record<string, Row>;
+
+export type ProblemCode = keyof typeof PROBLEMS;
+export const PROBLEM_CODES = Object.keys(PROBLEMS) as readonly ProblemCode[];
+export const isProblemCode = (text: string): text is ProblemCode => Object.hasOwn(PROBLEMS, text);
