@@ -20,7 +20,7 @@ Exits with 1 if a fault is more than 10 % off.
   {},
 );
 
-/** Of node2 to node4, which send to node1, the manager. */
+/** node2 to node4 use these drivers, and send to node1, the manager. */
 const DRIVERS = ['kernel', 'native', 'portable'] as const;
 const TOLERANCE = 0.1;
 

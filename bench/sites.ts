@@ -54,7 +54,7 @@ async function withSwarm(
       // With the lab's prefix, so that it is removed with the lab.
       const netns = `${node.netns}-app`;
       run('ip', 'netns', 'add', netns);
-      // As for tasks on an IPv4 network, which send none.
+      // Tasks on an IPv4 network send no router solicitations either.
       run('ip', 'netns', 'exec', netns, 'sysctl', 'net.ipv6.conf.default.router_solicitations=0');
       const target = { kind: 'netns', path: netnsPath(netns) };
       const request = { network: 'mesh', target, name: node.name, aliases: [] };

@@ -9,7 +9,7 @@ import { addressOf } from './cluster.js';
 
 const PORT = 7946;
 const TOPIC = 'bench';
-/** As large as the endpoint record of a task. */
+/** The record is as large as the endpoint record of a task. */
 const RECORD = new Uint8Array(400);
 
 const [first = 0, count = 0, total = 0] = process.argv.slice(2).map(Number);

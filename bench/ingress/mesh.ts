@@ -39,7 +39,7 @@ function addOutsideClient(client: string, node: string, { wire }: PathContext): 
   );
   for (const netns of [client, node])
     setOffloads(netns, 'outside', wire, wire === 'wire' ? 'on' : 'off');
-  // As the client of the other paths.
+  // The client of the other paths has the same range of ports.
   run('nsenter', ...inNetns(client, 'sysctl', '-qw', 'net.ipv4.ip_local_port_range=1024 65000'));
 }
 

@@ -23,7 +23,7 @@ export interface Round {
   latencyP99: number;
   /** One request every 10 ms, so that all threads sleep in between. */
   restLatencyP50: number;
-  /** As `tcp1` and `latency…`, with a busy loop on every core. */
+  /** This and the following fields repeat `tcp1` and `latency…` with a busy loop on every core. */
   busyTcp1: number;
   busyLatencyP50: number;
   busyLatencyP99: number;

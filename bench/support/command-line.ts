@@ -59,7 +59,7 @@ export function numberOf(
   return refuse(`--${flag} takes a positive number${range}, not '${text}'`);
 }
 
-/** As `numberOf`, rounded up. */
+/** Reads a number as `numberOf` does, and rounds it up. */
 export const countOf = (...args: Parameters<typeof numberOf>): number =>
   Math.ceil(numberOf(...args));
 

@@ -53,7 +53,7 @@ export function execute(
   });
 }
 
-/** As `execute`. @returns Trimmed standard output. @throws Error if the command fails. */
+/** Runs a command with `execute`. @returns Trimmed standard output. @throws Error if the command fails. */
 export async function outputOf(
   argv: readonly string[],
   options: ExecuteOptions = {},

@@ -71,7 +71,7 @@ export class History {
     this.#objects.push(operation(key, input, callMs, output));
   }
 
-  /** As `addObject`. */
+  /** Records an operation on a register, by the rules of `addObject`. */
   addRegister(key: string, input: RegisterInput, callMs: number, output: string | undefined): void {
     this.#registers.push(operation(key, input, callMs, output));
   }

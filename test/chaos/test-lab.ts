@@ -52,7 +52,7 @@ export class TestLab {
     return JSON.parse(await this.on(node, ...argv)) as Result;
   }
 
-  /** As `program`, attached to an overlay network. */
+  /** Runs a program like `program`, but attached to an overlay network. */
   async attached<Result>(
     node: string,
     network: string,

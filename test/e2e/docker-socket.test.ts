@@ -9,7 +9,7 @@ const skip = whyNoDockerd() ?? skipUnless('docker', 'curl');
 const WAIT_MS = 60_000;
 const TRAEFIK_IMAGE = 'shoal-test/traefik:3';
 
-/** As in Traefik's manual. */
+/** Traefik's manual has this stack. */
 const STACK = `
 services:
   traefik:

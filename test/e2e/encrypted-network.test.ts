@@ -102,7 +102,7 @@ t.test('encrypts traffic between nodes', { skip: skipUnless('iperf3') }, async (
     t.match(await c.must(['ip', 'link', 'show', 'eth0']), / mtu 1422 /);
     const onHost = await must(lab.lab.commandIn('node2', ['ip', 'link', 'show', INGRESS_IFNAME]));
     t.match(onHost, / mtu 1422 /);
-    // As an outside client would on a connection from before the switch.
+    // An outside client keeps the old MTU on a connection from before the switch.
     await c.must(['ip', 'link', 'set', 'eth0', 'mtu', '1450']);
     t.equal(await c.ping(address, { payloadBytes: 1422, dontFragment: true }), 1, 'the old MTU');
     for (const name of ['open', 'ingress'])

@@ -18,7 +18,7 @@ import { must, run, start, type Teardown, until } from './support/process.js';
 
 const skip = skipUnless('docker', 'tc') || skipWithoutBpf();
 const WAIT_MS = 60_000;
-/** Of the managers. node4 is the worker. */
+/** The managers use these drivers. node4 is the worker. */
 const DRIVERS = ['kernel', 'native', 'portable'];
 const folder = scratch(t);
 const config = join(folder, 'agent.json');

@@ -49,7 +49,7 @@ async function countAfterSending(wanted: number): Promise<number[]> {
   return [count(AFFECTED), count(OTHER)];
 }
 
-// As on a kernel before 6.6.
+// A kernel before 6.6 refuses the link in this way.
 const diverter = new Diverter(() => {
   throw errnoError(constants.errno.EINVAL, 'BPF_LINK_CREATE');
 });

@@ -91,7 +91,7 @@ export interface SimNode {
   address: string;
   outside: string;
   nat: Nat | undefined;
-  /** Of its link; larger packets vanish. */
+  /** The link has this MTU; larger packets vanish. */
   mtuBytes: number;
   /** On its link, in both directions. */
   bytes: number;
@@ -100,7 +100,7 @@ export interface SimNode {
 
 export class PathsWorld {
   readonly prng: Prng;
-  /** Of `summary`, at any node. */
+  /** Lists the changes of `summary` at any node. */
   readonly changes: string[] = [];
   nowMs = 0;
   loss = 0;

@@ -36,7 +36,7 @@ export interface Segment {
   acknowledgment?: number;
   data?: Buffer;
   is6?: boolean;
-  /** Of IPv4. */
+  /** These are IPv4 options. */
   options?: Buffer;
 }
 

@@ -144,7 +144,7 @@ export async function makeTask(t: Teardown) {
     'route add 172.31.0.5 dev wire src 203.0.113.9',
   );
   await serve(t, task);
-  /** As the agent does when it attaches the task, adopts it, or learns of other ports. */
+  /** The agent does the same when it attaches the task, adopts it, or learns of other ports. */
   const publish = async (ports: TargetPorts) => {
     await filterIngressLink(task.path, 'eth0', ADDRESSES, ports);
     for (const address of ADDRESSES) {

@@ -70,7 +70,7 @@ export class NodeNetwork {
   /**
    * Opens the data path and the links that the rows name. No packet is read before `start`.
    *
-   * @throws As `openDataplane`.
+   * @throws The errors of `openDataplane`.
    */
   static async open(options: NodeNetworkOptions, inherited: PacketFds): Promise<NodeNetwork> {
     const { settings, rows, nonces, log, notify } = options;

@@ -133,7 +133,7 @@ export interface ProcessCalls extends LastingCalls {
   /** Resolves when the guard of the data port covers the links of the rows, or has failed to. */
   guarded(): Promise<void>;
   hostItems(): Promise<ItemStatus[]>;
-  /** Calls `EgressBridge.join`. @param avoided The bridge's subnet must not overlap these subnets. */
+  /** Calls `EgressBridge.join`. @param avoided The subnets and addresses that the swarm uses or reserves. */
   joinEgress(netns: string, overlayCount: number, avoided: readonly string[]): Promise<void>;
   /**
    * Calls `acceptOnlyReplies` and then `acceptReplies` for the ingress link. @returns Why the first failed, if it did.

@@ -108,7 +108,7 @@ export function idleChecks({ dataDir, gossipPort }: AgentConfig, mayHoldPorts: b
   };
 }
 
-/** Examines this host in the process of the command. @param flags As those of the agent. */
+/** Examines this host in the process of the command. @param flags The flags mean the same as the agent's. */
 export function examineWithoutAgent(flags: Readonly<Record<string, unknown>>): Promise<Finding[]> {
   return runChecks({
     requirements() {

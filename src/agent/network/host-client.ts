@@ -15,7 +15,7 @@ export class HostClient {
 
   /**
    * @param saved Their interfaces may have outlived the previous agent.
-   * @param avoided As in `EgressOptions`.
+   * @param avoided Returns the subnets and addresses that the swarm uses or reserves.
    */
   constructor(
     data: DataClient,

@@ -21,7 +21,7 @@ interface Versioned {
  * which status changes raise too: an updater writes its progress some milliseconds after each update. So a
  * version is replaced by the current one as long as the spec has not changed since.
  *
- * @param version As read by the client.
+ * @param version The version that the client has read.
  * @throws SwarmError `SWARM_OUT_OF_SEQUENCE` if the spec has changed, and the errors of `update`.
  */
 export async function updateSpec<Result>(

@@ -11,7 +11,7 @@ export function withoutSandboxes(list: unknown): unknown[] {
   return asList(list).filter((one) => !isSandbox(one));
 }
 
-/** @param line Of `GET /events`. */
+/** @param line A line of the answer to `GET /events`. */
 export function isSandboxEvent(line: string): boolean {
   return line.includes(`"${SANDBOX_LABEL}":`);
 }

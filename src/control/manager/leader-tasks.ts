@@ -23,7 +23,7 @@ const GOSSIP_KEY_BYTES = 32;
 const GOSSIP_KEY_LIFE_MS = 12 * 3_600_000;
 /** Pause after the ingress network ran out of addresses. */
 const INGRESS_RETRY_MS = 60_000;
-/** As in swarmkit. */
+/** Swarmkit waits equally long. */
 const ORPHAN_AFTER_MS = 24 * 3_600_000;
 const ORPHANED_TEXT = 'the node has been down for a day';
 const WAKING_TABLES: ReadonlySet<string> = new Set(['node', 'secrets', 'network']);

@@ -88,7 +88,7 @@ import type { StateCheckResult } from './state-checks.js';
 
 /** Time to wait for a quorum before a read is served from the local state. */
 const FRESH_MS_MAX = 1_500;
-/** Of the other managers' reachability. */
+/** The reachability of the other managers is checked this often. */
 const CHECK_INTERVAL_MS = 500;
 /** Time without a leader after which the local state counts as stale. */
 const CUT_OFF_MS = 3_000;

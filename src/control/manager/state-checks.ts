@@ -43,7 +43,7 @@ export class StateChecks {
     this.#config = config;
   }
 
-  /** Of the last completed check. */
+  /** Returns the result of the last completed check. */
   get result(): StateCheckResult | undefined {
     return this.#result;
   }

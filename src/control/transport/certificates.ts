@@ -41,7 +41,7 @@ export function certificatesOf(pem: string): readonly X509Certificate[] | undefi
 
 const parsedBundles = new Map<string, readonly X509Certificate[]>();
 
-/** As `certificatesOf`, cached: all connections are verified against the same few bundles. */
+/** Parses a bundle and caches the result, because all connections are verified against the same few bundles. */
 export function rootsOf(caPem: string): readonly X509Certificate[] {
   const known = parsedBundles.get(caPem);
   if (known !== undefined) return known;
@@ -58,7 +58,7 @@ export function digestOf(pem: string): string | undefined {
   return digestsOf(pem)[0];
 }
 
-/** As `digestOf` for each certificate. */
+/** Returns the SHA-256 of each certificate's DER, in hex. */
 export function digestsOf(pem: string): readonly string[] {
   return (certificatesOf(pem) ?? []).map(({ raw }) =>
     createHash('sha256').update(raw).digest('hex'),

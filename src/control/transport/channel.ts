@@ -43,7 +43,7 @@ export class Channel {
     return !this.#closed && this.sendFrame(encodeFrame(message));
   }
 
-  /** As `send` for an encoded message, which can be shared by many channels. */
+  /** Sends a message that is already encoded, so that many channels can share one encoding. */
   sendFrame(frame: Uint8Array): boolean {
     if (this.#closed || this.#stream.writableEnded) return false;
     if (this.#stream.writableLength > SEND_BUFFER_BYTES_MAX) {

@@ -79,7 +79,7 @@ export class Listener {
     const listener = new Listener(config);
     const { address, port } = config.listen;
     const limitSegments = await loadSegmentLimiter();
-    // As in Docker, 0.0.0.0 includes IPv6. Without a host, Node binds `::` where IPv6 exists.
+    // 0.0.0.0 includes IPv6, as in Docker. Without a host, Node binds `::` where IPv6 exists.
     const host = address === '0.0.0.0' ? undefined : address;
     try {
       await new Promise<void>((resolve, reject) => {

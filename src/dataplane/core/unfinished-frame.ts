@@ -23,7 +23,7 @@ import { GSO_NONE, GSO_TCPV4, GSO_TCPV6 } from './batch.js';
 /** A socket does not report the segment size of a tunnelled TCP super-frame. `ASSUMED_INNER_MTU` in the native driver. */
 export const ASSUMED_INNER_MTU_BYTES = 1280;
 
-/** As in a virtio-net header. */
+/** These fields have the meaning that they have in a virtio-net header. */
 export interface Offload {
   readonly checksumStart: number;
   readonly checksumOffset: number;

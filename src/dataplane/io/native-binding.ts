@@ -48,7 +48,7 @@ export interface NativeBinding extends ProxyBinding {
   removeVtep(handle: NativeHandle, index: number): void;
   carryEnvelopes(handle: NativeHandle, keys: KeysHandle): void;
   addSender(handle: NativeHandle, fd: number, rawPort: number): number;
-  /** @param addresses As for `setVtep`. The others are those of `NativeHop`, with -1 for none. */
+  /** @param addresses The format is that of `setVtep`. The other values are those of `NativeHop`, with -1 for none. */
   setHop(
     handle: NativeHandle,
     peer: number,

@@ -28,7 +28,7 @@ export class NativeKeys {
     this.handle = native.openKeys(ownTag, mayUseVectors ? 1 : 0);
   }
 
-  /** As `PacketIo.allowNonces`. */
+  /** Allows a range of nonce counters: see `PacketIo.allowNonces`. */
   allowNonces(first: bigint, count: number): void {
     this.#native.allowNonces(this.handle, first, BigInt(count));
   }
@@ -80,7 +80,7 @@ export class NativeKeys {
   }
 }
 
-/** As `EncryptionKey` in native/packets/cipher.h. */
+/** Packs a key in the layout of `EncryptionKey` in native/packets/cipher.h. */
 function packKey({ id, secret, salt }: EncryptionKey): Buffer {
   const packed = Buffer.alloc(KEY_ID_BYTES + KEY_SECRET_BYTES + KEY_SALT_BYTES);
   packed.writeUIntBE(id, 0, KEY_ID_BYTES);

@@ -29,7 +29,7 @@ const SOURCE_PORTS_MAX = 64;
 export interface NativeHop {
   readonly address: string;
   readonly udpPort: number;
-  /** As for `setVtep`. */
+  /** Packets are sent from this address of the host, or else from that of the route. */
   readonly source: string | undefined;
   /** A result of `addSender`; `undefined`: the sockets that send VXLAN. */
   readonly sender: number | undefined;

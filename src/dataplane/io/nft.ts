@@ -26,7 +26,7 @@ export async function hasNftTable(netns: string, table: string): Promise<boolean
   return (await runCommand('nsenter', list)).code === 0;
 }
 
-/** Runs commands as one transaction, by default in the caller's namespace. @throws As `addNftTable`. */
+/** Runs commands as one transaction, by default in the caller's namespace. @throws The errors of `addNftTable`. */
 export async function runNft(commands: string, netns?: string): Promise<void> {
   const { code, stderr: output } = await (netns === undefined
     ? runCommand('nft', ['-f', '-'], commands)

@@ -91,7 +91,7 @@ export class InheritedSockets {
     }
   }
 
-  /** @param netnsId As from `netnsIdentity`. */
+  /** @param netnsId A result of `netnsIdentity`. */
   take(
     netnsId: string,
     protocol: Protocol,

@@ -183,7 +183,7 @@ export function attachFilter(fd: number, filter: Filter): void {
   check(calls().setsockopt(fd, SOL_SOCKET, SO_ATTACH_FILTER, program, head), 'packet filter');
 }
 
-/** As `openTcpSocket`; its SYN announces this maximum segment size. */
+/** Opens a TCP socket whose SYN announces this maximum segment size. */
 export function openTcpSocketWithMss(address: string, mssBytes: number): number {
   const fd = openTcpSocket(address);
   // Fails only for a size outside 88 to 32,767.
@@ -191,7 +191,7 @@ export function openTcpSocketWithMss(address: string, mssBytes: number): number 
   return fd;
 }
 
-/** As `openTcpSocket`; its SYN has this sequence number, which `connect` keeps unless it is 0. Needs CAP_NET_ADMIN. */
+/** Opens a TCP socket whose SYN has this sequence number, which `connect` keeps unless it is 0. Needs CAP_NET_ADMIN. */
 export function openTcpSocketWithSequence(address: string, sequence: number): number {
   const fd = openTcpSocket(address);
   const set = (option: number, value: number) =>

@@ -135,7 +135,7 @@ export function engineFindings({ socketPath, isAway, apiVersion }: EngineFacts):
   ];
 }
 
-/** @param vendor Of the machine, from DMI. @param mac Of the underlay interface. */
+/** @param vendor The machine's vendor, from DMI. @param mac The address of the underlay interface. */
 export function isVmware(vendor: string, mac: string): boolean {
   return vendor.startsWith('VMware') || /^00:(50:56|0c:29|05:69|1c:14):/.test(mac);
 }

@@ -12,7 +12,7 @@ const BUFFER = { ms: 100, bytesMin: 16_384 };
 /** A packet that no other overtakes is sent after this time. */
 const REORDER_MS_MAX = 100;
 
-/** As on a real link: the bottleneck comes first, and a lost packet has used it. */
+/** The effects apply in the order of a real link: the bottleneck comes first, and a lost packet has used it. */
 const ORDER: readonly Effect['kind'][] = ['rate', 'loss', 'duplicate', 'delay', 'reorder'];
 
 interface Queued<Packet> {

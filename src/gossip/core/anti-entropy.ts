@@ -211,7 +211,7 @@ export class AntiEntropy {
     return differing.length === 0 ? 'complete' : undefined;
   }
 
-  /** As many topics as fit into one message. */
+  /** Returns the vectors of as many topics as fit into one message. */
   #vectorsOf(topics: readonly string[]): ExchangeMessage & { readonly kind: 'vectors' } {
     const vectors: TopicVector[] = [];
     let ownersLeft = VECTOR_OWNERS_MAX;

@@ -40,7 +40,7 @@ export type SwimInput =
   | { readonly kind: 'verify'; readonly member: MemberId }
   /** A stream to the member is available. It may be the only way to find the others. */
   | { readonly kind: 'connected'; readonly member: MemberId }
-  /** As `MemberTable.metered`. */
+  /** Names the members across a metered link, and this member if it is behind one. */
   | { readonly kind: 'metered'; readonly members: ReadonlySet<string> }
   /** This member has a new address. */
   | { readonly kind: 'move'; readonly endpoint: Endpoint }

@@ -108,7 +108,7 @@ export class Prober {
   #nextProbeMs: number | undefined;
   #restFromMs = 0;
   #seq: number;
-  /** Of this member, if it is behind NAT. */
+  /** A NAT maps this member's socket to this endpoint, if there is a NAT. */
   #mapping: Endpoint | undefined;
   readonly stats: ProbeStats = {
     probes: 0,

@@ -194,7 +194,7 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
     this.#onTimeout(nowMs);
   }
 
-  /** Of the last step: merging calls back without it. */
+  /** Keeps the time of the last step, because merging calls back without it. */
   #nowMs = 0;
 
   takeReady(): RecordReady {

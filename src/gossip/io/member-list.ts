@@ -51,7 +51,7 @@ export class MemberList {
   /** Applied together with their effect on restarts, so that a restarting member never appears dead. */
   #pending: readonly Change[] = [];
 
-  /** @param probeMs As for `Restarts`. */
+  /** @param probeMs `Restarts` is given this value. */
   constructor(self: Member, bindAddress: string, probeMs: number) {
     this.#members.set(self.id, self);
     this.#states.set(self.id, 'alive');

@@ -68,7 +68,7 @@ export interface RuntimeDescription {
   /** `host`, `docker` or `podman`. */
   readonly name: string;
   readonly version: string;
-  /** As listed by `docker node inspect`. */
+  /** `docker node inspect` lists these. */
   readonly plugins: readonly { readonly type: string; readonly name: string }[];
   /** For `engine.labels.…` constraints. */
   readonly labels: Readonly<Record<string, string>>;

@@ -215,7 +215,7 @@ export class TaskTransitions {
     this.kept.add(entry.id);
   }
 
-  /** As in Docker, a task that fails before its start is `rejected`. */
+  /** A task that fails before its start is `rejected`, as in Docker. */
   #fail(entry: TaskEntry, error: string | undefined, nowMs: number, exitCode?: number): void {
     if (exitCode !== undefined) entry.exitCode = exitCode;
     const failure = isBefore(entry, 'starting') ? 'rejected' : 'failed';

@@ -39,7 +39,7 @@ t.test('probes keep their sender, belong to one run, and show damage', async (t)
   const property = fc.property(...inputs, (run, sender, kind, mtuBytes) => {
     const frame = encodeOverlayProbe({ run, sender, kind, from, to, mtuBytes });
     const read = decodeOverlayProbe(frame, run);
-    // As after a card that has not finished the checksum.
+    // The frame is changed, as by a card that has not finished the checksum.
     frame[0] = 0;
     return [
       read?.sender === sender && read.kind === kind && read.isIntact,

@@ -12,7 +12,7 @@ export interface SitePlan {
   readonly lan?: string;
   /** `port-restricted` keeps source ports, `symmetric` chooses one per destination; both admit only replies. */
   readonly nat?: 'port-restricted' | 'symmetric';
-  /** Of the link between router and backbone. Larger packets are dropped without ICMP. */
+  /** The link between router and backbone has this MTU. Larger packets are dropped without ICMP. */
   readonly mtuBytes?: number;
 }
 

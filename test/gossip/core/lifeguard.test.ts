@@ -23,7 +23,7 @@ t.test('the minimum suspicion timeout grows with the logarithm of the group size
 });
 
 t.test('confirmations shorten a suspicion, the first one most', async (t) => {
-  // As memberlist's formula: max - log(c + 1) / log(k + 1) * (max - min).
+  // The values follow memberlist's formula: max - log(c + 1) / log(k + 1) * (max - min).
   const cases = [
     [0, 3, 30_000],
     [1, 3, 16_000],

@@ -17,7 +17,7 @@ planes.byId.set(
 );
 const [hub, a, b] = [planes.get('hub'), planes.get('a'), planes.get('b')];
 
-// As with equal addresses behind different NATs, a member that dials `a` or `b` reaches itself.
+// A member that dials `a` or `b` reaches itself, as happens with equal addresses behind different NATs.
 for (const plane of [hub, a, b]) {
   const common = { address: '127.0.0.1', state: 'alive' } as const;
   const relay = { ...common, id: 'hub', port: hub.port };

@@ -36,7 +36,7 @@ export interface SharedAssignments {
 export interface AssignmentTables extends SharedAssignments, OwnAssignments {}
 
 export interface AssignmentsSource {
-  /** As `SharedAssignments.era`; 0 if absent. */
+  /** Counts the recoveries of the swarm with older state: see `SharedAssignments.era`. The default is 0. */
   readonly era?: number;
   readonly version: number;
   /** The leader, if known; agents prefer other managers. */
@@ -90,7 +90,7 @@ function isSameEntry(a: NodeEntry, b: NodeEntry): boolean {
 
 const serviceEntries = new WeakMap<ServiceObject, ServiceEntry>();
 
-/** As `entryOf`. `version` is that of the last change of the entry. */
+/** Returns the previous entry if nothing in it has changed, so `version` is that of the entry's last change. */
 function serviceEntryOf(service: ServiceObject, before: ServiceEntry | undefined): ServiceEntry {
   const known = serviceEntries.get(service);
   if (known !== undefined) return known;

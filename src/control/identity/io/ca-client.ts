@@ -65,7 +65,7 @@ export class JoinAttempt {
     return new JoinAttempt(joinUntilAnswered(options, token));
   }
 
-  /** As `done`, but throws `SWARM_JOIN_TIMEOUT` after `timeoutMs`. The join continues in the background. */
+  /** Waits for `done`, but throws `SWARM_JOIN_TIMEOUT` after `timeoutMs`. The join continues in the background. */
   async within(timeoutMs: number): Promise<Joined> {
     const finished = new AbortController();
     const late = sleep(timeoutMs, undefined, { signal: finished.signal }).then(() => {

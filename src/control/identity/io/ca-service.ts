@@ -55,7 +55,7 @@ export interface CaServerBackend {
   ): Promise<{ readonly nodeId: NodeId; readonly role: NodeRole }>;
   /** `undefined` if the node does not exist. */
   member(node: NodeId): Promise<CaMember | undefined>;
-  /** As `issueCertificate`. */
+  /** Issues a node certificate with its intermediates from the current root CA. */
   issue(node: NodeId, role: NodeRole, publicKey: Uint8Array): Promise<IssuedCertificate>;
 }
 

@@ -185,7 +185,7 @@ export function renewalAtMs(identity: NodeIdentity, fraction: number): number {
 
 export interface RenewalFacts {
   readonly nowMs: number;
-  /** As for `renewalAtMs`. */
+  /** The node's random number in [0, 1) spreads renewals over time: see `renewalAtMs`. */
   readonly fraction: number;
   /** The node's role in the store. */
   readonly role?: NodeRole | undefined;

@@ -233,7 +233,7 @@ export class RaftNode {
    * timeout it remains a learner.
    *
    * @param context See `Member`.
-   * @throws RaftError As `changeMembers`, and RAFT_TIMEOUT.
+   * @throws RaftError RAFT_TIMEOUT, and the errors of `changeMembers`.
    */
   async addVoter(
     id: RaftId,

@@ -5,7 +5,7 @@ import { hasNftables } from './nftables.js';
 
 export const GUARD_OWNER = 'data port guard';
 
-/** Declares `guardItems`, with nftables or else with iptables. @returns As `HostState.want`. */
+/** Declares `guardItems`, with nftables or else with iptables. @returns The result of `HostState.want`. */
 export function guardDataPort(host: HostState, port: number, overlayLinks: readonly string[]) {
   return host.follow(GUARD_OWNER, [], async () => {
     const programs = existsSync('/proc/sys/net/ipv6') ? ['iptables', 'ip6tables'] : ['iptables'];

@@ -78,12 +78,12 @@ export interface Link {
   readonly mac: string | undefined;
   readonly isUp: boolean;
   readonly mtuBytes: number;
-  /** Of a veth: the index of its other end, in that end's namespace. */
+  /** A veth has this: the index of its other end, in that end's namespace. */
   readonly peerIndex: number | undefined;
   /** Index of the bridge or bond whose port it is. */
   readonly master: number | undefined;
   readonly alias: string;
-  /** Of a vxlan device. */
+  /** Only a vxlan device has a UDP port. */
   readonly udpPort: number | undefined;
 }
 

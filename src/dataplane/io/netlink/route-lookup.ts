@@ -33,7 +33,7 @@ export interface FoundRoute {
   readonly mtuBytes: number | undefined;
 }
 
-/** As `ip route get`. `undefined` if the address is unreachable. */
+/** Looks up a route as `ip route get` does. Returns `undefined` if the address is unreachable. */
 function queryRoute(
   netlink: Netlink,
   address: string,

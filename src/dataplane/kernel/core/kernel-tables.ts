@@ -54,7 +54,7 @@ export class KernelTables {
   #pathLimits: ReadonlyMap<string, number> = new Map();
 
   /**
-   * @param udpPort Of the vxlan device.
+   * @param udpPort The port of the vxlan device.
    * @param routeTo `undefined`: unknown, unreachable, or an address of this host.
    */
   constructor(

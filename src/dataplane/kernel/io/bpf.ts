@@ -33,7 +33,7 @@ const LOG_BYTES = 4 << 20;
 /** A signal, such as the end of a child process, interrupts the verifier. */
 const LOAD_ATTEMPTS = 16;
 const BATCH_ENTRIES = 512;
-/** Of one program. */
+/** One program uses at most this many maps. */
 const MAPS_MAX = 64;
 /** BPF_PSEUDO_MAP_FD as source register. */
 const LOADS_MAP = 0x10;

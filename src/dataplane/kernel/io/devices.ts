@@ -120,7 +120,7 @@ export async function removeKernelPath(): Promise<void> {
   if (lock !== undefined) await withNetlink(undefined, removeDevices).finally(() => lock.close());
 }
 
-/** As `removeKernelPath`, unless an attachment still has its veth. */
+/** Removes the kernel path, unless an attachment still has its veth. */
 export async function removeUnusedKernelPath(): Promise<void> {
   const links = await withNetlink(undefined, listLinks);
   if (!links.some((link) => link.kind === 'veth' && tagOf(link))) await removeKernelPath();

@@ -144,7 +144,7 @@ export class KernelPath<Services extends KernelServices = KernelServices> {
     return new KernelPath(await start(nodeId, udpPort, inherited), options, createServices);
   }
 
-  /** As `Programs.loaded`. */
+  /** Returns the programs' descriptors for a successor: see `Programs.loaded`. */
   get programFds(): Inherited {
     return this.#started.programs.loaded;
   }
@@ -227,12 +227,12 @@ export class KernelPath<Services extends KernelServices = KernelServices> {
     this.#refreshSoon(false, true);
   }
 
-  /** As `KernelTables.setPathLimits`. */
+  /** Sets, for each VTEP address, the largest inner packet that arrives as VXLAN. Zero means that none does. */
   setPathLimits(limits: ReadonlyMap<string, number>): void {
     this.#guard(() => this.#tables.setPathLimits(limits));
   }
 
-  /** As `Veths.open`. After a failure the maps are no longer updated, so new ports must be TAPs. */
+  /** Opens a port with `Veths.open`. After a failure the maps are no longer updated, so new ports must be TAPs. */
   async openPort(id: string, request: VethRequest): Promise<number | undefined> {
     const fd = await this.#veths.open(id, request);
     if (fd === undefined || this.#failure === undefined) return fd;
@@ -356,7 +356,9 @@ export class KernelPath<Services extends KernelServices = KernelServices> {
     ]);
   }
 
-  /** As `#queue`, but the host's state reports an error and tries again, so it does not make the kernel path fail. */
+  /**
+   * Queues a step like `#queue`, but its error does not fail the kernel path: the host's state reports it and retries.
+   */
   #change(step: (netlink: Netlink) => Promise<unknown>): Promise<boolean> {
     const done = this.#work.then(() =>
       this.#isFrozen ? false : withNetlink(undefined, step).then(() => true),

@@ -35,7 +35,7 @@ import {
 
 export type ProgramName = keyof typeof BYTECODE;
 
-/** Of the host's memory, for each flow that the maps may hold. */
+/** The maps may hold one flow for each this many bytes of the host's memory. */
 const MEMORY_BYTES_PER_FLOW = 16_384;
 const CPUS_PER_LRU = 8;
 const FLOWS_MIN = 65_536;

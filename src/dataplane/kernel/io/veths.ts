@@ -28,11 +28,11 @@ import type { Programs } from './programs.js';
 export interface VethRequest {
   /** Namespace file of the endpoint; `undefined`: the agent's own. */
   readonly netns: string | undefined;
-  /** Of the endpoint's interface. */
+  /** The endpoint's interface gets this name. */
   readonly name: string;
   /** It is given at creation, because udev replaces a random one. */
   readonly mac: string;
-  /** As in `TapOptions`. */
+  /** If set, the kernel hands over super-frames (TSO, USO) and partial checksums. */
   readonly offloads: boolean;
   /** A descriptor of the TAP that another process has open. It is copied. */
   readonly inherited?: number | undefined;
@@ -43,7 +43,7 @@ export class Veths {
   readonly #programs: Programs;
   readonly #onAdopt: () => void;
   readonly #ports = new Map<string, PortLinks & { readonly tag: string }>();
-  /** Of the ports, and of those being opened. */
+  /** Holds the tags of the open ports and of those being opened. */
   readonly #tags = new Set<string>();
   readonly #namesToRemove: string[] = [];
   #removal: Promise<unknown> = Promise.resolve();

@@ -162,7 +162,7 @@ export class NameView implements Names {
   readonly #cache = new Map<string, NameIndex>();
   #cachedVersion = 0;
 
-  /** @param serviceId Of the tasks that ask. */
+  /** @param serviceId The service whose tasks ask. */
   constructor(directories: readonly NameDirectory[], serviceId = '') {
     this.#directories = directories;
     this.#serviceId = serviceId;

@@ -25,7 +25,7 @@ export interface SrvTargets {
 }
 
 export interface NetworkNames {
-  /** As in `NAME.NETWORK`. */
+  /** This is the NETWORK of a query for `NAME.NETWORK`. */
   readonly network: string;
   readonly entries: readonly NameEntry[];
   /** Stacks of the network's services, by service id. */
@@ -81,7 +81,7 @@ export class NameIndex {
   readonly #namesOfStack = new Set<string>();
   #omittedCount = 0;
 
-  /** @param stack Of the namespace that asks: names of its services hide equal names outside of it. */
+  /** @param stack The stack of the namespace that asks: names of its services hide equal names outside of it. */
   constructor(table: NameTable, stack?: string) {
     this.#stack = stack;
     for (const { network, entries } of stack === undefined ? [] : table)
@@ -140,7 +140,7 @@ export class NameIndex {
     return found?.slice(0, ADDRESSES_MAX);
   }
 
-  /** @param name Of a PTR query, as in `2.0.0.10.in-addr.arpa`. */
+  /** @param name The name in a PTR query, such as `2.0.0.10.in-addr.arpa`. */
   lookupPointer(name: string): string | undefined {
     const address = addressOfPointer(canonicalName(name));
     return address === undefined ? undefined : this.#pointers.get(address);

@@ -12,7 +12,7 @@ constexpr uint32_t ENCRYPTION_BYTES = ENCRYPTION_HEADER_BYTES + TAG_BYTES;
 /** Offset of the counter in the header. */
 constexpr uint32_t COUNTER_AT = 4;
 
-/** As packed by io/native-keys.ts. */
+/** io/native-keys.ts packs this layout. */
 struct EncryptionKey {
   /** Big-endian. */
   uint8_t id[3];

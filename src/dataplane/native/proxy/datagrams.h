@@ -41,7 +41,7 @@ struct DatagramPort {
 /** Identifies a flow. Compared and hashed as bytes. */
 struct DatagramKey {
   int32_t port = 0;
-  /** As reported by the kernel: IPv4 is mapped on IPv6 sockets; link-local addresses have a scope. */
+  /** The kernel reports the address so: IPv4 is mapped on IPv6 sockets, and link-local addresses have a scope. */
   Endpoint peer;
   /** Address of this host that the client sent to: 16 bytes; zero: the kernel selects the source of replies. */
   uint8_t local[16] = {};

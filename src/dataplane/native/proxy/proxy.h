@@ -231,7 +231,7 @@ class Proxy {
  private:
   int add_socket(Listener* listener, const ListenAddress& address, uint16_t port);
   void close_socket(const ListenSocket& socket);
-  /** @param number Of a TCP or UDP listener. */
+  /** @param number The number of a TCP or UDP listener. */
   BackendQueue* backend_queue_of(int number);
 
   ProxyConfig config_;

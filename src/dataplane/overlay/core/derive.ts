@@ -62,7 +62,7 @@ export interface LocalPort {
   readonly createdAtMs: number;
   /** May send from any MAC; default false. */
   readonly isTrusted?: boolean | undefined;
-  // As in `EndpointRecord`.
+  // `EndpointRecord` explains the following fields.
   readonly identityMac?: string | undefined;
   readonly service?: EndpointRecord['service'] | undefined;
   readonly state?: EndpointRecord['state'] | undefined;
@@ -585,7 +585,7 @@ function addTask(
   else tasks.push(task);
 }
 
-/** Of several endpoints of one task, the first is its backend. */
+/** Returns one backend per task. If a task has several endpoints, the first is used. */
 function backendsOf(tasks: readonly Task[], balance: BalanceConfig): Vip['backends'] {
   const backends = new Map<string, VipBackend>();
   for (const task of [...tasks].sort((a, b) => compareText(a.id, b.id)))

@@ -47,7 +47,7 @@ export interface TablesUpdate {
   }[];
   readonly sendersSet: readonly { readonly vni: number; readonly address: AddressWords }[];
   readonly vipsSet: readonly VipSet[];
-  /** Of services that are not in `vipsSet`. */
+  /** These changes concern services that are not in `vipsSet`. */
   readonly backendsChanged: readonly BackendsChange[];
 }
 

@@ -54,7 +54,7 @@ export interface PathReport
 export interface CarrierOptions {
   readonly self: string;
   readonly local: LocalNode;
-  /** Of frames between other nodes; 0: this node is no relay. */
+  /** Limits the rate of frames that are relayed between other nodes. With 0 this node is no relay. */
   readonly relayBytesPerSecond: number;
   readonly prng: Prng;
   readonly cipher: EnvelopeCipher;
@@ -194,7 +194,7 @@ export class Carrier {
    * Handles the message of an envelope that was decrypted; never throws.
    *
    * @param bytes Kept if they are a fragment.
-   * @param from As `source` of `receive`, or the relay that forwarded the envelope.
+   * @param from The `source` that `receive` was given, or the relay that forwarded the envelope.
    */
   receiveMessage(
     peer: string,

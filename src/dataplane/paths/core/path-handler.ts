@@ -44,7 +44,7 @@ const FIBONACCI_HASH = 0x9e37_79b1;
 /** A peer to which not every frame can be sent as VXLAN. */
 export interface Detour {
   readonly peer: string;
-  /** Of its VTEP in the tables. */
+  /** The peer's VTEP has this address in the tables. */
   readonly address: string;
   /** Packets that fit are sent as VXLAN; otherwise all go in envelopes. */
   readonly isVxlan: boolean;

@@ -44,12 +44,12 @@ export class RouteSearch {
   readonly #current: Route;
   readonly #candidates: Candidates;
   readonly #missesMin: number;
-  /** Of the other routes, in the order of their first answers. */
+  /** Scores the routes other than the current one, in the order of their first answers. */
   readonly #scores = new Map<string, Score>();
   #round = 0;
   #misses = 0;
 
-  /** @param loss Of the current route. */
+  /** @param loss The loss on the current route. */
   constructor(mode: SearchMode, current: Route, loss: number, candidates: Candidates) {
     this.mode = mode;
     this.#current = current;

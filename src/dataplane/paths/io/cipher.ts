@@ -30,7 +30,7 @@ interface Peer {
   pairSecret?: Buffer | undefined;
   /** Keys are derived on first use, and again after the ring has changed. */
   hasKeys: boolean;
-  /** Of an earlier process, until the keys are derived. */
+  /** An earlier process left these replay marks. They are kept here until the keys are derived. */
   marks?: readonly ReplayMark[] | undefined;
 }
 
@@ -64,7 +64,7 @@ export class RingCipher implements EnvelopeCipher {
     this.#self = self;
   }
 
-  /** As `PacketIo.allowNonces`. */
+  /** Allows a range of nonce counters: see `PacketIo.allowNonces`. */
   allowNonces(first: bigint, count: number): void {
     this.keys.allowNonces(first, count);
   }

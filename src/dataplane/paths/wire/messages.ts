@@ -22,7 +22,7 @@ export interface Probe {
   readonly isMetered: boolean;
   /** Shortest interval of routine probes that the sender accepts. */
   readonly intervalSeconds: number;
-  /** Of the sender's interface. */
+  /** The sender's interface has this MTU. */
   readonly mtuBytes: number;
   /** The sender's data port outside its NAT. */
   readonly publicEndpoint: Endpoint | undefined;

@@ -82,7 +82,7 @@ export class Balancer {
   get counts(): {
     readonly known: number;
     readonly ready: number;
-    /** Of the ready ones; including those whose health checks fail. */
+    /** Counts the ready backends that are ejected, including those whose health checks fail. */
     readonly ejected: number;
     /** Beyond `BACKENDS_MAX`. */
     readonly refused: number;
@@ -119,7 +119,7 @@ export class Balancer {
     );
   }
 
-  /** As `replace`, for some backends; the others stay. */
+  /** Removes and sets some backends. Unlike with `replace`, the others stay. */
   change(removed: readonly string[], entries: readonly BackendEntry[], nowMs: number): void {
     const capacity = this.#set.reserve(entries.length);
     this.#outliers.reserve(capacity);
@@ -205,7 +205,7 @@ export class Balancer {
     return ticket;
   }
 
-  /** As `choose`, for a flow that this backend serves already, ready or draining. */
+  /** Counts a flow that this backend already serves, whether it is ready or draining, and returns its ticket. */
   resume(key: string): Ticket {
     const slot = this.#set.slotOf(this.#set.ticketOfKey(key));
     return slot === -1 ? NO_BACKEND : this.#count(slot);

@@ -11,7 +11,7 @@ export class TaskSelection<Endpoint> {
   readonly #ids: string[] = [];
   #changed = new Set<string>();
 
-  /** Of all tasks, sorted. */
+  /** Returns the ids of all tasks, sorted. */
   get ids(): readonly string[] {
     return this.#ids;
   }

@@ -8,7 +8,7 @@ export interface TasksChange {
   /** Task ids. */
   readonly removed: readonly string[];
   readonly set: readonly IngressEndpoint[];
-  /** As in `PublishedPort`. */
+  /** Counts the tasks beyond `BACKENDS_MAX`. */
   readonly refusedCount: number;
 }
 

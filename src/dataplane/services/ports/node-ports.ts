@@ -98,7 +98,7 @@ export class NodePorts {
     offload?.retainPorts(ports.filter(({ mode }) => mode === 'ingress').map(serviceIdOf));
   }
 
-  /** As `update`, if only endpoints have changed. */
+  /** Applies changes of endpoints alone, which is cheaper than `update`. */
   changeTasks(changes: readonly TasksChange[], nowMs: number): void {
     for (const change of changes) this.#table.changeTasks(change, nowMs);
     for (const { serviceId, removed, set } of changes) {
@@ -137,7 +137,7 @@ export class NodePorts {
     return this.#table.flowsTo(taskId);
   }
 
-  /** As `PortTable.listFlows`, for the kernel path. */
+  /** Describes the open flows of the kernel path, in the form of `PortTable.listFlows`. */
   flows(service: string | undefined, countMax: number, nowMs: number) {
     const { offload } = this.#options;
     const listenerOf = ({ balancer }: FlowService) => this.#listeners.get(balancer) ?? 0;

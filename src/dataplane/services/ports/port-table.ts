@@ -129,7 +129,7 @@ interface Listener {
  * outlive their listener.
  */
 export class PortTable {
-  /** As `FindDetour`; set beside the kernel path. */
+  /** Finds the backend that the kernel path has given to a flow. It is set only if that path is in use. */
   findDetour:
     | ((client: number[], clientPort: number, port: number) => number | undefined)
     | undefined;

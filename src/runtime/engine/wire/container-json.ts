@@ -128,7 +128,7 @@ function namesJson({ container, network, hosts }: RuntimeTask, hostname: string 
   };
 }
 
-/** As in Docker, names without a dot are tried before the search domains, unless the user sets `ndots`. */
+/** Names without a dot are tried before the search domains, as in Docker, unless the user sets `ndots`. */
 export const resolverOptions = (options: readonly string[]): readonly string[] =>
   options.some((one) => one.startsWith('ndots:')) ? options : [...options, 'ndots:0'];
 
@@ -142,7 +142,7 @@ export const requestedOfSandbox = ({ dns, hosts, sysctls }: ContainerSpec): Json
     Sysctls: sysctls,
   });
 
-/** As in Docker, `web.example.org` also resolves as `web`. */
+/** `web.example.org` also resolves as `web`, as in Docker. */
 export function ownNames(hostname: string | undefined): string[] {
   if (hostname === undefined) return [];
   const [short = hostname] = hostname.split('.');

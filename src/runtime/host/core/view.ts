@@ -338,7 +338,7 @@ const IPC_SYSCTLS = new Set([
 
 function sysctls(plan: ViewPlan, task: RuntimeTask): void {
   if (task.network !== 'host') {
-    // As in Docker: within its own namespace a task may use low ports and ping without privileges.
+    // Within its own namespace a task may use low ports and ping without privileges, as in Docker.
     plan.step('w', '/proc/sys/net/ipv4/ip_unprivileged_port_start', '0', 'optional');
     plan.step('w', '/proc/sys/net/ipv4/ping_group_range', '0 2147483647', 'optional');
   }

@@ -27,7 +27,7 @@ export type TransportDrop =
   | 'too_many_connections'
   /** Wrong sender or receiver, or a kind that is not sent over the wire. */
   | 'misdirected_message'
-  /** Of a newer version. */
+  /** The message comes from a newer version. */
   | 'unsupported_message';
 
 export interface TransportConfig {

@@ -52,7 +52,7 @@ export class FlowStore {
     return bytes && { key, flow: decode('flow', bytes) };
   }
 
-  /** @param key Of a backend's packet. */
+  /** @param key The key of a packet that a backend has sent. */
   findByReply(key: FlowKey): FoundFlow | undefined {
     const bytes = this.#get('replies', key);
     const reply = bytes && decode('reply', bytes);

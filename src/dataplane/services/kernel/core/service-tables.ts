@@ -82,7 +82,7 @@ export class ServiceTables {
     return this.#maps.backends.has(itemKey(id, number));
   }
 
-  /** As `FlowOffload.set`. @returns The numbers of the removed backends. */
+  /** Adds or updates a service: see `FlowOffload.set`. @returns The numbers of the removed backends. */
   set(wanted: FlowService, nowMs: number, changed?: readonly string[]): number[] {
     const known = this.get(wanted);
     const row = known ?? this.#add(wanted);
@@ -115,7 +115,7 @@ export class ServiceTables {
     return removed;
   }
 
-  /** @returns As `set`. */
+  /** @returns The numbers of the removed backends. */
   remove(id: ServiceId): number[] {
     const row = this.get(id);
     if (row === undefined) return [];
@@ -326,7 +326,7 @@ function arranged({ service: { balancer, backends }, slots: before }: ServiceRow
   return kept.map((number) => number ?? (rest.next().value as number));
 }
 
-/** As `arranged`, when all ready backends have a slot and only these may have changed. */
+/** Is a cheaper `arranged` for the case that all ready backends have a slot and only `changed` may differ. */
 function adjusted(
   { service, backends, slots: before }: ServiceRow,
   changed: ReadonlySet<number>,

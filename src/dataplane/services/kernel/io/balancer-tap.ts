@@ -30,7 +30,7 @@ export class BalancerTap {
     try {
       writevSync(this.fd, [NO_OFFLOADS, frame]);
     } catch {
-      // As any lost packet. A link that is down or deleted is noticed through netlink.
+      // The frame is lost, as any packet may be. A link that is down or deleted is noticed through netlink.
     }
   }
 

@@ -92,7 +92,7 @@ export class FlowPacket {
     return packet.#isLaterFragment && packet.transport <= frame.length ? packet : undefined;
   }
 
-  /** Of an ICMP error with a valid checksum. */
+  /** Returns the packet quoted in this ICMP error, or `undefined` if the checksum is bad. */
   quoted(): FlowPacket | undefined {
     if (this.end > this.frame.length || this.#checksum() !== 0) return undefined;
     return FlowPacket.read(this.frame, this.transport + ICMP_HEADER_BYTES);

@@ -117,7 +117,7 @@ export class Ingress {
     this.#resetGoneLater();
   }
 
-  /** As `update`, if only endpoints have changed. */
+  /** Applies changes of endpoints alone, which is cheaper than `update`. */
   changeTasks(changes: readonly TasksChange[]): void {
     if (this.#isClosed || changes.length === 0) return;
     this.#driver.returnPreselected();

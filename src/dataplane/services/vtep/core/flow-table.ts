@@ -46,7 +46,7 @@ const IDLE_MS_BY_STATE: readonly number[] = [
   IDLE_MS.reset,
   IDLE_MS.udp,
 ];
-/** As long as Linux keeps an incomplete packet, ip(7) ipfrag_time. */
+/** Linux keeps an incomplete packet equally long: see ipfrag_time in ip(7). */
 const FRAGMENT_MS = 30_000;
 
 const NONE = -1;

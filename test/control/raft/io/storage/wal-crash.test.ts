@@ -173,7 +173,7 @@ class Life {
     }
   }
 
-  /** As if other files were created and removed. */
+  /** Changes the free space, as if other files were created and removed. */
   squeeze(): void {
     const { files } = this;
     const free = this.below(2) === 0 ? Number.POSITIVE_INFINITY : this.below(10_000);
