@@ -20,6 +20,7 @@ import {
   describe,
   formatFigure,
   formatNumber,
+  formatRatio,
   machineInfo,
   ownVersions,
   printTable,
@@ -322,12 +323,15 @@ async function main(): Promise<number> {
     const ratios = ratiosOf(figures);
     const metrics = [...new Set([...Object.keys(figures.etcd), ...Object.keys(figures.shoal)])];
     printTable([
-      ['median (min–max)', 'etcd', 'shoal', 'shoal/etcd'],
+      ['median (min–max)', 'etcd', 'shoal', 'against etcd'],
       ...metrics.map((metric) => [
         `${metric} [${unitOf(metric)}]`,
         formatFigure(figures.etcd[metric]),
         formatFigure(figures.shoal[metric]),
-        String((metric === 'failover' ? ratios['failoverMedian'] : ratios[metric]) ?? ''),
+        formatRatio(
+          ratios[metric === 'failover' ? 'failoverMedian' : metric],
+          unitOf(metric).endsWith('/s') ? 'higher' : 'lower',
+        ),
       ]),
     ]);
     if (Object.keys(store).length > 0) {

@@ -18,6 +18,7 @@ import { ENGINE_TOOLS } from './support/docker-engine.js';
 import {
   describe,
   formatFigure,
+  formatRatio,
   machineInfo,
   ownVersions,
   printTable,
@@ -206,11 +207,11 @@ async function main(): Promise<number> {
     const machine = describe(machineInfo(), ownVersions());
     process.stdout.write(`${machine}\n`);
     printTable([
-      ['median (min–max)', ...NAMES, 'shoal/docker'],
+      ['median (min–max)', ...NAMES, 'against docker'],
       ...metrics.map((metric) => [
         `${metric} [${unitOf(metric)}]`,
         ...NAMES.map((name) => formatFigure(figures[name][metric])),
-        String(ratios[metric] ?? ''),
+        formatRatio(ratios[metric], 'lower'),
       ]),
     ]);
     const panels = metrics.map((metric) => ({

@@ -30,6 +30,8 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "percentile.h"
+
 #define REQUEST 64
 #define ANSWER 256
 #define CHUNK (256 * 1024)
@@ -200,9 +202,9 @@ static int by_value(const void* a, const void* b) {
 
 static void report(double seconds) {
   if (count > 0) qsort(samples, count, sizeof *samples, by_value);
-  double p50 = count ? samples[count / 2] / 10.0 : 0,
-         p99 = count ? samples[count * 99 / 100] / 10.0 : 0;
-  double most = count ? samples[count - 1] / 10.0 : 0;
+  double p50 = percentile(samples, count, 50) / 10.0;
+  double p99 = percentile(samples, count, 99) / 10.0;
+  double most = percentile(samples, count, 100) / 10.0;
   printf(
       "{\"count\":%zu,\"failed\":%llu,\"seconds\":%.3f,\"p50Us\":%.1f,\"p99Us\":%.1f,\"maxUs\":%.1f}\n",
       count, (unsigned long long)failed, seconds, p50, p99, most);

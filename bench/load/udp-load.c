@@ -34,6 +34,8 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "percentile.h"
+
 #define BATCH 64
 #define SLOT 2048
 #define SAMPLES_MAX (4 * 1000 * 1000)
@@ -271,8 +273,8 @@ static int pingpong(const char* address, int port, size_t size, double seconds, 
   }
   qsort(samples, count, sizeof *samples, by_value);
   printf("{\"count\":%zu,\"lost\":%llu,\"p50Ns\":%u,\"p90Ns\":%u,\"p99Ns\":%u,\"maxNs\":%u}\n",
-         count, (unsigned long long)lost, samples[count / 2], samples[count * 90 / 100],
-         samples[count * 99 / 100], samples[count - 1]);
+         count, (unsigned long long)lost, percentile(samples, count, 50),
+         percentile(samples, count, 90), percentile(samples, count, 99), samples[count - 1]);
   return 0;
 }
 

@@ -2,6 +2,7 @@ import { spawnSync } from 'node:child_process';
 import { writeFileSync } from 'node:fs';
 import { cpus, release, totalmem } from 'node:os';
 import { packageRoot } from '../../src/base/io/package-root.js';
+import { ratioCell } from '../../src/cli/bench/ratio.js';
 import { type Block, type Page, pageHtml } from '../../src/observe/index.js';
 import { progress } from './command-line.js';
 import { type Panel, plotSvg } from './plot.js';
@@ -55,6 +56,10 @@ export function formatFigure(figure: Figure | undefined): string {
   const { median, min, max } = figure;
   return `${formatNumber(median)} (${formatNumber(min)}–${formatNumber(max)})`;
 }
+
+/** Puts Shoal's ratio to a peer into words, in which a rate and a time read the same way. */
+export const formatRatio = (ratio: number | undefined, better: 'higher' | 'lower') =>
+  ratio === undefined ? '' : ratioCell(ratio, 1, better).text;
 
 export function printTable(rows: readonly (readonly string[])[]): void {
   const widths = (rows[0] ?? []).map((_, i) => Math.max(...rows.map((row) => row[i]?.length ?? 0)));

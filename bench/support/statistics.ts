@@ -1,4 +1,4 @@
-import { quantileOf } from '../../src/base/quantile.js';
+import { medianOf, quantileOf } from '../../src/base/quantile.js';
 
 export { quantileOf };
 
@@ -12,12 +12,10 @@ export interface Figure {
 
 /** @returns undefined if no sample is finite: the metric does not apply, or its measurement failed. */
 export function figureOf(samples: readonly number[]): Figure | undefined {
-  const sorted = samples.filter(Number.isFinite).sort((a, b) => a - b);
-  if (sorted.length === 0) return undefined;
-  const middle = sorted.length >> 1;
-  const upper = sorted[middle] as number;
-  const median = sorted.length % 2 === 1 ? upper : (upper + (sorted[middle - 1] as number)) / 2;
-  return { median, min: sorted[0] as number, max: sorted[sorted.length - 1] as number, samples };
+  const finite = samples.filter(Number.isFinite);
+  const median = medianOf(finite);
+  if (median === undefined) return undefined;
+  return { median, min: Math.min(...finite), max: Math.max(...finite), samples };
 }
 
 export interface Rate {

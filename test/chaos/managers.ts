@@ -2,6 +2,7 @@ import { readFileSync } from 'node:fs';
 import { numberOf, progress, readOptions, refuse } from '../../bench/support/command-line.js';
 import { requireRoot, requireTools } from '../../bench/support/tools.js';
 import { Prng } from '../../src/base/prng.js';
+import { quantileOf } from '../../src/base/quantile.js';
 import type { Lab } from '../../src/cli/lab/lab.js';
 import { bodyOf, call, closeConnections } from './api.js';
 import { type ClientContext, Probe, runObjectClient, runRegisterClient } from './clients.js';
@@ -70,10 +71,7 @@ function gapsOf(events: readonly FaultEvent[], kinds: RegExp): Gaps {
     .filter(({ kind }) => kinds.test(kind))
     .map(({ gapMs }) => gapMs ?? Number.POSITIVE_INFINITY)
     .sort((a, b) => a - b);
-  const at = (share: number) => {
-    const gap = gaps[Math.min(gaps.length - 1, Math.floor(share * gaps.length))];
-    return gap === undefined ? null : Math.round(gap);
-  };
+  const at = (share: number) => (gaps.length === 0 ? null : Math.round(quantileOf(gaps, share)));
   return { count: gaps.length, medianMs: at(0.5), p90Ms: at(0.9), worstMs: at(1) };
 }
 

@@ -127,7 +127,7 @@ t.test('a report compares the same pairs, and keeps names off the terminal', asy
   const report = new Report(now, [], resultOf(rowOf('c', 'b', 1e9), rowOf('b', a, 16e9)));
   t.match(
     report.text(),
-    /TCP, one stream +4 Gbit\/s +4 Gbit\/s +8 Gbit\/s +5 Gbit\/s +80 % +16 Gbit\/s +-50 % worse/,
+    /TCP, one stream +4 Gbit\/s +6 Gbit\/s +8 Gbit\/s +7.5 Gbit\/s +1.25× worse +16 Gbit\/s +2× worse in 1 of 2 rows/,
   );
   t.match(report.text(), 'a\\x1b[2J\\x0d\\x9b → b');
   t.notMatch(report.text().replaceAll('\n', ''), /\p{Cc}/u);
@@ -141,6 +141,37 @@ t.test('a report compares the same pairs, and keeps names off the terminal', asy
     '% of underlay [[null,80],[80,null]]',
     '% of earlier [[null,null],[50,null]]',
   ]);
+});
+
+t.test('a ratio is that of the medians beside it, and reads alike in each row', async (t) => {
+  const pairs = (...values: [Row['values'], Row['values']][]) =>
+    values.map(([own, underlay], i) => ({
+      ...rowOf('a', String(i), 0),
+      values: own,
+      baseline: { values: underlay, latencies: {} },
+    }));
+  const summaryOf = (rows: Row[]) =>
+    new Report(resultOf(...rows), []).text().replace(/ {2,}/g, '|');
+  const text = summaryOf(
+    pairs([
+      { tcp1: 2e9, tcp4: 1e9, p50: 1, p99: 8, mtu: 1450, loss: 1 },
+      { tcp1: 1e9, tcp4: 2e9, p50: 2, p99: 4, mtu: 1450, loss: 0 },
+    ]),
+  );
+  for (const end of [
+    '|2 Gbit/s|1 Gbit/s|2× better',
+    '|1 Gbit/s|2 Gbit/s|2× worse',
+    '|1 ms|2 ms|2× better',
+    '|8 ms|4 ms|2× worse',
+    '|1,450 bytes|same',
+    '|1 %|0 %|worse',
+  ])
+    t.match(text, end);
+  // The median of these rows' ratios would be better than the underlay.
+  t.match(
+    summaryOf(pairs([{ p50: 1 }, { p50: 2 }], [{ p50: 4 }, { p50: 1 }], [{ p50: 5 }, { p50: 6 }])),
+    '|5 ms|4 ms|1 ms|2 ms|2× worse',
+  );
 });
 
 t.test('nodes that are down or metered are left out, unless named', async (t) => {

@@ -1,12 +1,10 @@
 import t from 'tap';
+import { medianOf } from '../../src/base/quantile.js';
 import { everyMs, names, QUIET, SwimWorld, settledWorld } from './swim-world.js';
 
 /** Seeds per test. */
 const SEEDS = Number(process.env['SIM_SEEDS'] ?? 3);
 const seeds = Array.from({ length: SEEDS }, (_, i) => i + 1);
-
-const median = (values: readonly number[]) =>
-  [...values].sort((a, b) => a - b)[values.length >> 1] as number;
 
 t.test('a hundred members join at once and converge within three seconds', async (t) => {
   for (const seed of seeds) {
@@ -43,7 +41,7 @@ t.test('a hundred members detect an exited process within three seconds', async 
     t.strictSame(others, [], `seed ${seed}: no other member is suspected`);
   }
   t.comment(
-    `detected by all after ${median(times)} ms (median), ${Math.max(...times)} ms (longest)`,
+    `detected by all after ${medianOf(times)} ms (median), ${Math.max(...times)} ms (longest)`,
   );
 });
 
@@ -113,7 +111,7 @@ t.test('all members are alive within three seconds after a partition', async (t)
       t.ok(inTime, `seed ${seed}: ${cut} of 50 back after ${times.at(-1)} ms`);
     }
   }
-  t.comment(`converged after ${median(times)} ms (median), ${Math.max(...times)} ms (longest)`);
+  t.comment(`converged after ${medianOf(times)} ms (median), ${Math.max(...times)} ms (longest)`);
 });
 
 t.test('the idle traffic per member does not depend on the group size', async (t) => {

@@ -144,16 +144,17 @@ func load(endpoint string) {
 		failures += failed[c]
 	}
 	sort.Slice(all, func(i, j int) bool { return all[i] < all[j] })
-	at := func(share float64) float64 {
+	// This is the nearest rank, as in quantileOf, which measures Shoal.
+	at := func(percent int) float64 {
 		if len(all) == 0 {
 			return 0
 		}
-		return float64(all[int(float64(len(all)-1)*share)]) / float64(time.Millisecond)
+		return float64(all[(len(all)*percent+99)/100-1]) / float64(time.Millisecond)
 	}
 	say(map[string]interface{}{
 		"perSecond": float64(len(all)) / *seconds,
-		"p50Ms":     at(0.5),
-		"p99Ms":     at(0.99),
+		"p50Ms":     at(50),
+		"p99Ms":     at(99),
 		"failed":    failures,
 	})
 }

@@ -3,6 +3,7 @@ import { existsSync } from 'node:fs';
 import { open, rm, statfs } from 'node:fs/promises';
 import { dirname, join, resolve } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
+import { medianOf } from '../../base/quantile.js';
 import type { DiskFacts } from '../../diagnose/index.js';
 
 const FLUSHES = 5;
@@ -32,7 +33,7 @@ async function medianFlushMs(folder: string): Promise<number> {
       await file.datasync();
       tookMs.push(performance.now() - startMs);
     }
-    return tookMs.sort((a, b) => a - b)[FLUSHES >> 1] ?? 0;
+    return medianOf(tookMs) ?? 0;
   } finally {
     await file.close();
   }

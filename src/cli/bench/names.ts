@@ -1,7 +1,8 @@
 import { setTimeout as delay } from 'node:timers/promises';
+import { medianOf } from '../../base/quantile.js';
 import { CLIENTS } from './metrics.js';
 import type { BenchNode } from './nodes.js';
-import { failedPercent, quantile, setLatency } from './result.js';
+import { failedPercent, setLatency } from './result.js';
 import type { Session } from './session.js';
 
 const RESOLVER = { address: '127.0.0.11', port: 53 };
@@ -49,7 +50,7 @@ export async function benchNames(session: Session, nodes: readonly BenchNode[]):
       session.attempt(row, async () => {
         await awaitName(name);
         delaysMs.push(performance.now() - startedMs);
-        row.values['propagation'] = quantile(delaysMs);
+        row.values['propagation'] = medianOf(delaysMs);
       }),
     );
     await Promise.all([attach(), ...watchers]);

@@ -1,6 +1,7 @@
 import { type Distribution, QUANTILES } from '../../agent/bench/protocol.js';
 import { entryOf } from '../../base/collections.js';
 import { printable } from '../../base/printable.js';
+import { medianOf } from '../../base/quantile.js';
 import {
   type Block,
   type Cell,
@@ -14,10 +15,9 @@ import { formatTable } from '../output.js';
 import type { Verdict } from './expect.js';
 import { BENCHES, betterOf, type Metric } from './metrics.js';
 import { formatQuantity, scaleOf } from './quantities.js';
-import { type Figures, labelOf, percentOf, quantile, type Result, type Row } from './result.js';
+import { ratioCell } from './ratio.js';
+import { type Figures, labelOf, percentOf, type Result, type Row } from './result.js';
 
-/** Smaller changes between two runs get no colour. */
-const NOISE_PERCENT = 10;
 const LISTED_MAX = 6;
 
 const listOf = (items: readonly string[]) =>
@@ -47,7 +47,7 @@ export class Report {
     this.#earlier = earlier;
     this.#verdicts = verdicts;
     this.#metrics = metrics.flatMap((metric) => {
-      const typical = quantile(
+      const typical = medianOf(
         result.rows.map(
           ({ values, baseline }) => values[metric.name] ?? baseline?.values[metric.name],
         ),
@@ -145,10 +145,8 @@ export class Report {
     return `Took ${Math.round(tookMs / 1000)} s: ${describeSettings(settings)}${names && `, ${names} driver`}.${earlier}`;
   }
 
-  /** Ratios are the medians of the rows' ratios, so that unlike nodes are never compared. */
   #summary(): Table {
-    const { rows } = this.#result;
-    const baselines = this.#paths.slice(1);
+    const others = [...this.#paths.slice(1), ...this.#earlierPaths];
     return {
       kind: 'table',
       header: [
@@ -156,31 +154,38 @@ export class Report {
         'worst',
         'median',
         'best',
-        ...baselines.flatMap(({ name }) => [name, `of ${name}`]),
-        ...(this.#earlier ? ['earlier', 'change'] : []),
+        ...others.flatMap(({ name }) => [name, `against ${name}`]),
       ],
       rows: this.#metrics.map((metric) => {
-        const { name, unit } = metric;
-        const own = rows.map(({ values }) => values[name]);
-        const beside = (path: Path, format: (percent: number) => Cell) => {
-          const other = rows.map((row) => path.of(row)?.values[name]);
-          const percent = quantile(own.map((value, i) => percentOf(value, other[i])));
-          return [
-            formatQuantity(quantile(other), unit),
-            percent === undefined ? '–' : format(percent),
-          ];
-        };
-        const shares = betterOf(metric) === 'higher' ? [0, 0.5, 1] : [1, 0.5, 0];
+        const own = this.#result.rows.flatMap(({ values }) => values[metric.name] ?? []);
+        own.sort((a, b) => (betterOf(metric) === 'higher' ? a - b : b - a));
         return [
           metric.title,
-          ...shares.map((share) => formatQuantity(quantile(own, share), unit)),
-          ...baselines.flatMap((path) => beside(path, (percent) => `${Math.round(percent)} %`)),
-          ...this.#earlierPaths.flatMap((path) =>
-            beside(path, (percent) => changeOf(metric, percent)),
-          ),
+          ...[own[0], medianOf(own), own.at(-1)].map((value) => formatQuantity(value, metric.unit)),
+          ...others.flatMap((path) => this.#comparison(metric, path)),
         ];
       }),
     };
+  }
+
+  /**
+   * Returns the median of another path, and its ratio to the measured one. Both count only rows that have both figures, so
+   * that unlike nodes are never compared.
+   */
+  #comparison(metric: Metric, path: Path): Cell[] {
+    const { name, unit } = metric;
+    const measured = this.#result.rows.filter(({ values }) => values[name] !== undefined);
+    const pairs = measured.filter((row) => path.of(row)?.values[name] !== undefined);
+    const medianOn = (rows: readonly Row[]) =>
+      medianOf(rows.map((row) => path.of(row)?.values[name]));
+    const own = medianOf(pairs.map(({ values }) => values[name]));
+    const other = medianOn(pairs);
+    if (own === undefined || other === undefined)
+      return [formatQuantity(medianOn(this.#result.rows), unit), '–'];
+    const ratio = ratioCell(own, other, betterOf(metric));
+    const part =
+      pairs.length < measured.length ? ` in ${pairs.length} of ${measured.length} rows` : '';
+    return [formatQuantity(other, unit), { ...ratio, text: ratio.text + part }];
   }
 
   #details(hasUnits: boolean): Table {
@@ -269,7 +274,7 @@ export class Report {
       const line = (name: string, all: readonly (Figures | undefined)[]) => ({
         name,
         values: x.map(
-          (key) => quantile(all.map((figures) => figures?.latencies[load]?.[key])) ?? null,
+          (key) => medianOf(all.map((figures) => figures?.latencies[load]?.[key])) ?? null,
         ),
       });
       const p99Of = ({ latencies }: Row) => latencies[load]?.p99 ?? 0;
@@ -278,7 +283,8 @@ export class Report {
         ...[...this.#paths, ...this.#earlierPaths].map(({ name, of }) =>
           line(`${name}, median`, rows.map(of)),
         ),
-        line(`worst: ${labelOf(worst)}`, [worst]),
+        // The line of a single row would hide its own median.
+        ...(rows.length > 1 ? [line(`worst: ${labelOf(worst)}`, [worst])] : []),
       ];
       return {
         kind: 'plot',
@@ -307,14 +313,4 @@ function describeSettings({
   ]
     .filter(Boolean)
     .join(', ');
-}
-
-function changeOf(metric: Metric, percent: number): Cell {
-  const change = Math.round(percent - 100);
-  const text = `${change > 0 ? '+' : ''}${change} %`;
-  if (Math.abs(change) < NOISE_PERCENT) return text;
-  const isBetter = change > 0 === (betterOf(metric) === 'higher');
-  return isBetter
-    ? { text: `${text} better`, tone: 'good' }
-    : { text: `${text} worse`, tone: 'bad' };
 }

@@ -2,7 +2,6 @@ import * as z from 'zod';
 import { distribution, type TrialResult } from '../../agent/bench/protocol.js';
 import { parseJson } from '../../base/json.js';
 import { printable } from '../../base/printable.js';
-import { quantileOf } from '../../base/quantile.js';
 import { readText } from '../compose/read-text.js';
 import { usage } from '../error.js';
 import { BENCH_NAMES, type BenchName } from './metrics.js';
@@ -66,12 +65,6 @@ export function setLatency(figures: Figures, load: string, { latency }: TrialRes
 export function failedPercent(...trials: readonly TrialResult[]): number {
   const sum = (key: 'done' | 'failed') => trials.reduce((total, trial) => total + trial[key], 0);
   return (100 * sum('failed')) / (sum('done') + sum('failed') || 1);
-}
-
-/** A quantile of the values that exist; by default the median. */
-export function quantile(values: readonly (number | undefined)[], share = 0.5): number | undefined {
-  const sorted = values.filter((value) => value !== undefined).sort((a, b) => a - b);
-  return sorted.length === 0 ? undefined : quantileOf(sorted, share);
 }
 
 /** `undefined` unless both exist and `whole` is not 0. */

@@ -7,6 +7,7 @@ import { createSocket, type Socket as UdpSocket } from 'node:dgram';
 import { connect, type Socket } from 'node:net';
 import { createInterface } from 'node:readline';
 import { setTimeout as delay } from 'node:timers/promises';
+import { quantileOf } from '../../../src/base/quantile.js';
 
 export interface LoadOptions {
   /** `ADDRESS:PORT`, used in turn. */
@@ -357,8 +358,7 @@ function report(): Promise<void> {
   const kindReports: Partial<Record<Kind, KindReport>> = {};
   for (const [kind, { tookMs, ...rest }] of kinds) {
     tookMs.sort((a, b) => a - b);
-    const at = (share: number) =>
-      Math.round(tookMs[Math.min(tookMs.length - 1, Math.floor(tookMs.length * share))] ?? 0);
+    const at = (share: number) => Math.round(quantileOf(tookMs, share));
     kindReports[kind] = {
       count: tookMs.length,
       p50Ms: at(0.5),

@@ -1,4 +1,5 @@
 import t from 'tap';
+import { quantileOf } from '../../../src/base/quantile.js';
 import { SwarmError } from '../../../src/base/swarm-error.js';
 import { peerIdOf } from '../../../src/gossip/io/record-plane.js';
 import { openPlane, Planes, seedOf, until, valueAt } from './planes.js';
@@ -63,7 +64,7 @@ t.test('latency of a write to eight planes', async (t) => {
     tookMs.push(ms);
   }
   tookMs.sort((a, b) => a - b);
-  const at = (share: number) => tookMs[Math.floor(tookMs.length * share)]?.toFixed(1);
+  const at = (share: number) => quantileOf(tookMs, share).toFixed(1);
   t.comment(`to all of 8, with 10 ms of coalescing: p50 ${at(0.5)} ms, p99 ${at(0.99)} ms`);
   t.ok(agree(planes, NET, 16));
 });

@@ -1,4 +1,5 @@
 import { assert } from '../../../../base/assert.js';
+import { quantileOf } from '../../../../base/quantile.js';
 import type { LogState } from '../../core/wal-recovery.js';
 import { entriesBytes } from '../../wire/entry.js';
 import { encodeWalRecords, type WalHead, type WalRecord } from '../../wire/wal-record.js';
@@ -331,9 +332,6 @@ class FlushTimes {
   /** Zeros before the first flush. */
   summary(): { readonly p50Ms: number; readonly maxMs: number } {
     const sorted = this.#ms.slice(0, Math.min(this.#count, FLUSH_SAMPLES)).sort();
-    return {
-      p50Ms: sorted[Math.floor(sorted.length / 2)] ?? 0,
-      maxMs: sorted[sorted.length - 1] ?? 0,
-    };
+    return { p50Ms: quantileOf(sorted, 0.5), maxMs: quantileOf(sorted, 1) };
   }
 }
