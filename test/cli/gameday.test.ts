@@ -4,8 +4,9 @@ import fc from 'fast-check';
 import t from 'tap';
 import { CliError } from '../../src/cli/error.js';
 import { judge, measure, parseAssertion } from '../../src/cli/gameday/assertions.js';
+import { untilHealed } from '../../src/cli/gameday/healing.js';
 import { pageMarkdown } from '../../src/cli/gameday/markdown.js';
-import type { Recording } from '../../src/cli/gameday/recording.js';
+import type { Recording, Wait } from '../../src/cli/gameday/recording.js';
 import { reportPage } from '../../src/cli/gameday/report.js';
 import { type Overrides, parseScenario, readScenario } from '../../src/cli/gameday/scenario.js';
 import { pageHtml } from '../../src/observe/index.js';
@@ -94,12 +95,18 @@ const recordingOf = (text: string): Recording => ({
     {
       text,
       fromMs: 2000,
+      startMs: 2100,
       toMs: 4000,
       rebooted: ['b'],
       healedMs: 500,
-      bands: [{ fromMs: 2000, toMs: 3500, label: text }],
+      bands: [{ fromMs: 2100, toMs: 3500, label: text }],
+      waits: [
+        { fromMs: 3500, toMs: 3600, text },
+        { fromMs: 3600, toMs: 3900, text: 'b is not ready' },
+        { fromMs: 3900, toMs: 3950, text },
+      ],
     },
-    { text: 'wait', fromMs: 4000, toMs: 10_000, rebooted: [], bands: [] },
+    { text: 'wait', fromMs: 4000, startMs: 4000, toMs: 10_000, rebooted: [], bands: [], waits: [] },
   ],
   changes: [{ atMs: 2500, kind: 'nodes.down', text }],
 });
@@ -113,11 +120,11 @@ t.test('measures and judges a recording', async (t) => {
     ['requests.outage <= 1s', '985ms', true],
     ['requests.p50 > 5ms', '5ms', false],
     ['requests.p99 <= 50ms', '50ms', true],
-    ['healed within 400ms', '500ms', false],
+    ['healed within 500ms', '500ms', true],
     ['nodes.down == 0', '1', false],
     ['writes.failed == 0', 'not measured', false],
   ] as const)
-    t.strictSame(judge(parseAssertion(assertion), measure(recording)), {
+    t.strictSame(judge(parseAssertion(assertion), measure(recording), recording.steps), {
       assertion,
       measured,
       passed,
@@ -127,6 +134,94 @@ t.test('measures and judges a recording', async (t) => {
     { 'requests.failed': 1, 'nodes.down': 0 },
     'of one step',
   );
+});
+
+t.test('an assertion about p99 of a few writes fails by the slowest', async (t) => {
+  const writes = Array.from({ length: 16 }, (_, i) => ({
+    atMs: i,
+    tookMs: i === 3 ? 1200 : 20,
+    node: '',
+  }));
+  t.has(judge(parseAssertion('writes.p99 < 1s'), measure({ ...recordingOf(''), writes }), []), {
+    measured: '1.2s',
+    passed: false,
+  });
+});
+
+t.test('the time until a swarm has healed is accounted to its reasons', async (t) => {
+  let nowMs = 1000;
+  const check = (slow: string, ...rounds: [tookMs: number, problem?: string][]) => ({
+    slow,
+    run: async () => {
+      const [tookMs, problem] = rounds.shift() ?? [10];
+      nowMs += tookMs;
+      return problem;
+    },
+  });
+  const waits: Wait[] = [];
+  await untilHealed(
+    [
+      check('slow nodes', [50, 'down'], [50, 'down'], [5000]),
+      check('slow write', [90, 'no leader']),
+    ],
+    waits,
+    {
+      now: () => nowMs,
+      sleep: async (ms) => {
+        nowMs += ms;
+      },
+      onProblem: () => {},
+    },
+  );
+  t.strictSame(waits, [
+    { fromMs: 1000, toMs: 1500, text: 'down' },
+    { fromMs: 1500, toMs: 6500, text: 'slow nodes' },
+    { fromMs: 6500, toMs: 6790, text: 'no leader' },
+  ]);
+});
+
+t.test('a report says what healing waited for, by the clock of its plots', async (t) => {
+  const recording = recordingOf('x');
+  const measurements = measure(recording);
+  const scenario = parseScenario({ steps: [{ wait: '1s' }] }, 'mine', {});
+  const verdicts = [judge(parseAssertion('healed within 400ms'), measurements, recording.steps)];
+  const outcome = { scenario, url: '', recording, measurements, verdicts, stoppedBy: undefined };
+  const page = reportPage([outcome], [], '');
+  const markdown = pageMarkdown(page);
+  t.match(
+    markdown,
+    "> 'healed within 400ms' failed: after 'x' it waited 300ms while b is not ready; 150ms while x\n",
+  );
+  t.match(
+    markdown,
+    `| 2.1s | start: x |
+| 2.5s | x |
+| 3.5s | end: x |
+| 3.5s | waited 100ms while x |
+| 3.6s | waited 300ms while b is not ready |
+| 3.9s | waited 50ms while x |
+| 4.0s | healed after 500ms |
+`,
+  );
+  t.match(markdown, '| 2.1s | x | 50% |', 'the table of steps');
+  const plots = page.blocks.filter((block) => block.kind === 'plot');
+  t.strictSame(
+    plots.map(({ bands }) => bands?.[0]?.from),
+    [2.1, 2.1, 2.1, 2.1],
+  );
+  const [success] = plots;
+  t.equal(
+    success?.x[Number(success.series[0]?.values.indexOf(0))],
+    2.25,
+    'no effect is drawn before its fault',
+  );
+  t.strictSame(
+    plots.filter(({ unit }) => unit === '%').map(({ series }) => series.length),
+    [1, 1],
+    'lines at 100 % cannot hide each other',
+  );
+  for (const metric of Object.keys(measurements))
+    if (metric.includes('.')) t.notMatch(markdown, metric);
 });
 
 t.test('reports draw the faults, and keep names as text', async (t) => {

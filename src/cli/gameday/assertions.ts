@@ -9,9 +9,12 @@ import {
   outageMs,
   type Recording,
   type Sample,
+  type StepRecord,
   successPercent,
   type Window,
 } from './recording.js';
+
+const REASONS_MAX = 3;
 
 export const formatMs = (ms: number) =>
   ms < 1000 ? `${Number(ms.toPrecision(3))}ms` : `${Number((ms / 1000).toFixed(2))}s`;
@@ -59,12 +62,13 @@ const ofChanges = (name: Change['kind']): Metric => [
   ({ changes }) => changes.filter(({ kind }) => kind === name).length,
 ];
 
+const slowestToHeal = (steps: readonly StepRecord[]) =>
+  steps
+    .filter(({ healedMs }) => healedMs !== undefined)
+    .sort((a, b) => Number(b.healedMs) - Number(a.healedMs))[0];
+
 const METRICS: readonly Metric[] = [
-  [
-    'healed',
-    'time',
-    ({ steps }) => steps.flatMap(({ healedMs }) => healedMs ?? []).sort((a, b) => b - a)[0],
-  ],
+  ['healed', 'time', ({ steps }) => slowestToHeal(steps)?.healedMs],
   ...ofSamples('requests'),
   ...ofSamples('writes'),
   ...(['writes.lost', 'tasks.replaced', 'nodes.down', 'leader.changes'] as const).map(ofChanges),
@@ -83,6 +87,8 @@ export interface Verdict {
   readonly assertion: string;
   readonly measured: string;
   readonly passed: boolean;
+  /** A failed assertion about `healed` says here what the slowest step waited for. */
+  readonly reason?: string;
 }
 
 const unitOf = (metric: string) => METRICS.find(([name]) => name === metric)?.[1];
@@ -123,12 +129,33 @@ export function formatMeasurement(metric: string, value: number | undefined): st
   return value === Infinity ? 'never' : UNITS[unitOf(metric) ?? 'count'].format(value);
 }
 
-/** An assertion about something that was not measured fails. */
-export function judge({ text, metric, holds }: Assertion, measurements: Measurements): Verdict {
+/** Names the reasons for which a step waited longest. */
+function describeWaits({ text, waits }: StepRecord): string {
+  const totals = new Map<string, number>();
+  for (const wait of waits)
+    totals.set(wait.text, (totals.get(wait.text) ?? 0) + wait.toMs - wait.fromMs);
+  const longest = [...totals].sort(([, a], [, b]) => b - a).slice(0, REASONS_MAX);
+  const reasons = longest.map(([reason, ms]) => `${formatMs(ms)} while ${reason}`);
+  return `after '${text}' it waited ${reasons.join('; ')}`;
+}
+
+/**
+ * An assertion about something that was not measured fails.
+ *
+ * @param steps The measurements were taken during these steps.
+ */
+export function judge(
+  { text, metric, holds }: Assertion,
+  measurements: Measurements,
+  steps: readonly StepRecord[],
+): Verdict {
   const value = measurements[metric];
+  const passed = value !== undefined && holds(value);
+  const slowest = metric === 'healed' && !passed ? slowestToHeal(steps) : undefined;
   return {
     assertion: text,
     measured: formatMeasurement(metric, value),
-    passed: value !== undefined && holds(value),
+    passed,
+    ...(slowest !== undefined && slowest.waits.length > 0 && { reason: describeWaits(slowest) }),
   };
 }

@@ -13,7 +13,7 @@ import { checkWritable, clientOf } from '../flags.js';
 import { exitCodeOfSignal } from '../foreground.js';
 import { formatTable } from '../output.js';
 import { pageMarkdown } from './markdown.js';
-import { hasPassed, reportJson, reportPage } from './report.js';
+import { failureReasons, hasPassed, reportJson, reportPage } from './report.js';
 import {
   faultsLengthMs,
   type Overrides,
@@ -178,8 +178,12 @@ async function report(
     );
   else if (rows.length > 0)
     console.log(formatTable(['SCENARIO', 'ASSERTION', 'MEASURED', 'RESULT'], rows));
-  for (const { scenario, stoppedBy } of outcomes)
-    if (stoppedBy !== undefined) console.error(printable(`shoal: ${scenario.name}: ${stoppedBy}`));
+  for (const { scenario, verdicts, stoppedBy } of outcomes)
+    for (const text of [
+      ...failureReasons(verdicts),
+      ...(stoppedBy === undefined ? [] : [stoppedBy]),
+    ])
+      console.error(printable(`shoal: ${scenario.name}: ${text}`));
   const page = reportPage(
     outcomes,
     nodes,

@@ -41,16 +41,16 @@ function plotOf({
         : `${formatNumber(Math.min(...known))} to ${formatNumber(Math.max(...known))} ${unit}`;
     return `${name.padEnd(13)}${columns.join('')}  ${range}`;
   });
+  // Points stand in the middle of their intervals, and the first interval begins at 0.
+  const interval = 2 * Number(x[0]);
   const marks = starts.map((start) =>
-    bands.some(
-      ({ from, to }) => to > Number(x[start]) && from < Number(x[start + width] ?? Infinity),
-    )
+    bands.some(({ from, to }) => to > start * interval && from < (start + width) * interval)
       ? '#'
       : '·',
   );
   return [
     '```',
-    `${title}, 0 to ${x.at(-1)} ${xLabel}`,
+    `${title}, 0 to ${x.length * interval} ${xLabel}`,
     ...lines,
     `${'faults'.padEnd(13)}${marks.join('')}`,
     '```',
@@ -61,7 +61,6 @@ function blockOf(block: Block): string {
   if (block.kind === 'heading') return `## ${escaped(block.text)}`;
   if (block.kind === 'text') return `${block.tone === undefined ? '' : '> '}${escaped(block.text)}`;
   if (block.kind === 'table') return tableOf(block.header, block.rows);
-  if (block.kind === 'facts') return tableOf(['Metric', 'Value'], block.facts);
   return block.kind === 'plot' ? plotOf(block) : '';
 }
 

@@ -22,9 +22,16 @@ export interface Window {
   readonly toMs: number;
 }
 
-/** A step lasts until the swarm has healed. */
+/** The swarm did not count as healthy during this time, for the reason in `text`. */
+export interface Wait extends Window {
+  readonly text: string;
+}
+
+/** A step lasts from the preparation of its faults until the swarm has healed. */
 export interface StepRecord extends Window {
   readonly text: string;
+  /** The nodes had prepared the faults at this time, and the step took effect. Reports give it as the step's start. */
+  readonly startMs: number;
   /** The step's faults and its command were in effect during these windows. */
   readonly bands: readonly (Window & { readonly label: string })[];
   /** Ids of the nodes that it rebooted. */
@@ -33,6 +40,8 @@ export interface StepRecord extends Window {
    * The time counts from the end of the step's faults. It is absent for a wait, and infinite if the swarm did not heal.
    */
   readonly healedMs?: number;
+  /** These follow each other without a gap from the end of the faults, and make up `healedMs` but for a quick last check. */
+  readonly waits: readonly Wait[];
 }
 
 export interface Change {

@@ -1,7 +1,13 @@
 import { entryOf } from '../../base/collections.js';
 import type { FaultNode } from '../../fault/index.js';
 import type { Block, Cell, Page } from '../../observe/index.js';
-import { formatMeasurement, formatMs, measure } from './assertions.js';
+import {
+  formatMeasurement,
+  formatMs,
+  type Measurements,
+  measure,
+  type Verdict,
+} from './assertions.js';
 import {
   countedRequests,
   failures,
@@ -18,6 +24,11 @@ const ROWS_MAX = 200;
 
 export const hasPassed = ({ stoppedBy, verdicts }: Outcome) =>
   stoppedBy === undefined && verdicts.every(({ passed }) => passed);
+
+export const failureReasons = (verdicts: readonly Verdict[]) =>
+  verdicts.flatMap(({ assertion, reason }) =>
+    reason === undefined ? [] : `'${assertion}' failed: ${reason}`,
+  );
 
 const resultCell = (passed: boolean): Cell =>
   passed ? { text: 'passed', tone: 'good' } : { text: 'FAILED', tone: 'bad' };
@@ -50,35 +61,55 @@ function timelineOf(recording: Recording) {
   };
 }
 
+/** Requests and writes have plots of their own, because both succeed at 100 % most of the time and would hide each other. */
 function plotsOf(recording: Recording): Block[] {
   const { seconds, requests, writes } = timelineOf(recording);
-  if (seconds.length === 0) return [];
+  if (seconds.length < 2) return [];
   const bands = recording.steps
-    .flatMap((step) => step.bands)
+    .flatMap(({ bands }) => bands)
     .map(({ fromMs, toMs, label }) => ({ from: fromMs / 1000, to: toMs / 1000, label }));
-  const plot = { kind: 'plot', xLabel: 'seconds', x: seconds, bands, isWide: true } as const;
+  // A point stands in the middle of its interval: at the start, an effect would be drawn before its fault.
+  const x = seconds.map((start) => start + Number(seconds[1]) / 2);
+  const plot = (title: string, unit: string, lines: Record<string, (number | null)[]>): Block => ({
+    kind: 'plot',
+    title,
+    unit,
+    xLabel: 'seconds',
+    x,
+    bands,
+    isLogarithmic: unit === 'ms',
+    series: Object.entries(lines).map(([name, values]) => ({ name, values })),
+  });
   return [
-    {
-      ...plot,
-      title: 'Success rate',
-      unit: '%',
-      series: [
-        { name: 'requests', values: requests.success },
-        { name: 'writes', values: writes.success },
-      ],
-    },
-    {
-      ...plot,
-      title: 'Latency',
-      unit: 'ms',
-      isLogarithmic: true,
-      series: [
-        { name: 'requests p50', values: requests.p50 },
-        { name: 'writes', values: writes.p99 },
-        { name: 'requests p99', values: requests.p99 },
-      ],
-    },
+    plot('Successful requests', '%', { requests: requests.success }),
+    plot('Latency of requests', 'ms', { median: requests.p50, p99: requests.p99 }),
+    plot('Successful writes', '%', { writes: writes.success }),
+    plot('Latency of writes', 'ms', { p99: writes.p99 }),
   ];
+}
+
+/** Lists steps, waits and changes by the clock of the plots. */
+function eventRows({ steps, changes }: Recording): Cell[][] {
+  const events = steps.flatMap(({ text, startMs, bands, waits, healedMs }) => {
+    if (healedMs === undefined) return [];
+    const endMs = waits[0]?.fromMs ?? Math.max(startMs, ...bands.map(({ toMs }) => toMs));
+    const healed: [number, Cell] = [
+      endMs + healedMs,
+      { text: `healed after ${formatMs(healedMs)}`, tone: 'good' },
+    ];
+    return [
+      [startMs, { text: `start: ${text}`, tone: 'warning' }],
+      [endMs, { text: `end: ${text}`, tone: 'warning' }],
+      ...waits.map(({ fromMs, toMs, text }) => [
+        fromMs,
+        `waited ${formatMs(toMs - fromMs)} while ${text}`,
+      ]),
+      ...(healedMs === Infinity ? [] : [healed]),
+    ] as [number, Cell][];
+  });
+  return [...events, ...changes.map(({ atMs, text }): [number, Cell] => [atMs, text])]
+    .sort(([a], [b]) => a - b)
+    .map(([atMs, cell]) => [formatTime(atMs), cell]);
 }
 
 function failureRows(recording: Recording, nodes: readonly FaultNode[]): string[][] {
@@ -109,9 +140,34 @@ function table(header: readonly string[], rows: readonly (readonly Cell[])[]): B
   return [{ kind: 'table', header, rows: rows.slice(0, ROWS_MAX) }, ...more];
 }
 
-const SUMMARY = ['requests.success', 'requests.outage', 'requests.p99', 'writes.success', 'healed'];
-const summaryOf = (values: Outcome['measurements']) =>
-  SUMMARY.map((name) => (values[name] === undefined ? '-' : formatMeasurement(name, values[name])));
+/** Each of these maps the headings of a table to metrics. */
+const SUMMARY = {
+  'Successful requests': 'requests.success',
+  'Longest outage': 'requests.outage',
+  'Latency, p99': 'requests.p99',
+  'Successful writes': 'writes.success',
+  'Healed after': 'healed',
+};
+const LOAD = {
+  Sent: 'total',
+  Failed: 'failed',
+  Successful: 'success',
+  'Longest outage': 'outage',
+  'Latency, median': 'p50',
+  'Latency, p99': 'p99',
+};
+const CHANGES = {
+  'Lost writes': 'writes.lost',
+  'Replaced tasks': 'tasks.replaced',
+  'Nodes that went down': 'nodes.down',
+  'Changes of the leader': 'leader.changes',
+};
+
+const cellsOf = (columns: Record<string, string>, values: Measurements, prefix = '') =>
+  Object.values(columns).map((name) => {
+    const value = values[prefix + name];
+    return value === undefined ? '–' : formatMeasurement(prefix + name, value);
+  });
 
 function blocksOf(
   { scenario, url, recording, measurements, verdicts, stoppedBy }: Outcome,
@@ -131,27 +187,23 @@ function blocksOf(
       ['Assertion', 'Measured', 'Result'],
       verdicts.map(({ assertion, measured, passed }) => [assertion, measured, resultCell(passed)]),
     ),
+    ...failureReasons(verdicts).map((text): Block => ({ kind: 'text', tone: 'bad', text })),
     ...plotsOf(recording),
+    ...table(['Time', 'Event'], eventRows(recording)),
     ...table(
-      ['Time', 'Step', ...SUMMARY],
+      ['Start', 'Step', ...Object.keys(SUMMARY)],
       recording.steps.map((step) => [
-        formatTime(step.fromMs),
+        formatTime(step.startMs),
         step.text,
-        ...summaryOf(measure(recording, step)),
+        ...cellsOf(SUMMARY, measure(recording, step)),
       ]),
     ),
     ...table(
-      ['Time', 'Observed'],
-      recording.changes.map(({ atMs, text }) => [formatTime(atMs), text]),
+      ['Load', ...Object.keys(LOAD)],
+      ['requests', 'writes'].map((kind) => [kind, ...cellsOf(LOAD, measurements, `${kind}.`)]),
     ),
     ...table(['Failed', 'Node', 'Error', 'Count'], failureRows(recording, nodes)),
-    {
-      kind: 'facts',
-      facts: Object.entries(measurements).map(([metric, value]) => [
-        metric,
-        formatMeasurement(metric, value),
-      ]),
-    },
+    ...table(Object.keys(CHANGES), [cellsOf(CHANGES, measurements)]),
   ];
 }
 
@@ -163,13 +215,13 @@ export function reportPage(
   const rows = outcomes.map((one) => [
     one.scenario.name,
     resultCell(hasPassed(one)),
-    ...summaryOf(one.measurements),
+    ...cellsOf(SUMMARY, one.measurements),
   ]);
   return {
     title: 'Game day',
     subtitle,
     blocks: [
-      ...table(['Scenario', 'Result', ...SUMMARY], rows),
+      ...table(['Scenario', 'Result', ...Object.keys(SUMMARY)], rows),
       ...outcomes.flatMap((one) => blocksOf(one, nodes)),
     ],
   };

@@ -20,14 +20,14 @@ import {
   measure,
   type Verdict,
 } from './assertions.js';
-import type { Change, Recording, Sample, StepRecord, Window } from './recording.js';
+import { type Check, untilHealed } from './healing.js';
+import type { Change, Recording, Sample, StepRecord, Wait, Window } from './recording.js';
 import { type RequestTarget, requestTargets, sendAtRate, sendRequest } from './requests.js';
 import { at, faultsLengthMs, NODE_VARIABLE, type Scenario, type Step } from './scenario.js';
 import type { GamedayService } from './service.js';
 import { SwarmWatch } from './watch.js';
 
 const HEAL_MS_MAX = 120_000;
-const HEAL_POLL_MS = 200;
 const OBSERVE_INTERVAL_MS = 500;
 const WRITE_INTERVAL_MS = 1_000;
 const COMMAND_MS_MAX = 600_000;
@@ -120,12 +120,13 @@ export class ScenarioRun {
     let stoppedBy: string | undefined;
     try {
       steps = expandSteps(scenario, this.#context.nodes);
-      await this.#untilHealthy('no fault was started, because the swarm is not healthy').finally(
-        () => {
-          recording.writes.length = 0;
-          recording.changes.length = 0;
-        },
-      );
+      await this.#untilHealthy(
+        'no fault was started, because the swarm is not healthy',
+        [],
+      ).finally(() => {
+        recording.writes.length = 0;
+        recording.changes.length = 0;
+      });
       this.#startMs = performance.now();
       stopLoad = this.#startLoad();
       for (const step of steps) await this.#runStep(step);
@@ -139,14 +140,16 @@ export class ScenarioRun {
       ...(!this.#hasTasks && { 'tasks.replaced': undefined }),
     });
     const ofStep = (record: StepRecord, assertion: Assertion) =>
-      judge({ ...assertion, text: `${record.text}: ${assertion.text}` }, measured(record));
+      judge({ ...assertion, text: `${record.text}: ${assertion.text}` }, measured(record), [
+        record,
+      ]);
     const measurements = measured();
     const verdicts = [
       ...recording.steps.flatMap(
         (record, i) => steps[i]?.expect.map((assertion) => ofStep(record, assertion)) ?? [],
       ),
       ...(stoppedBy === undefined
-        ? scenario.expect.map((assertion) => judge(assertion, measurements))
+        ? scenario.expect.map((assertion) => judge(assertion, measurements, recording.steps))
         : []),
     ];
     return { scenario, url: this.#url, recording, measurements, verdicts, stoppedBy };
@@ -170,6 +173,7 @@ export class ScenarioRun {
     );
     const sleepUntil = (atMs: number) =>
       delay(Math.max(0, atMs - this.#now()), undefined, { signal: this.#signal });
+    const waits: Wait[] = [];
     let healedMs: number | undefined;
     progress(text);
     try {
@@ -181,7 +185,7 @@ export class ScenarioRun {
         await sleepUntil(startMs + faultsLengthMs(faults));
         const endMs = this.#now();
         healedMs = Infinity;
-        await this.#untilHealthy(`not healed within ${formatMs(HEAL_MS_MAX)}`);
+        await this.#untilHealthy(`not healed within ${formatMs(HEAL_MS_MAX)}`, waits);
         healedMs = this.#now() - endMs;
         faultIds.clear();
         progress(`healed after ${formatMs(healedMs)}`);
@@ -191,29 +195,40 @@ export class ScenarioRun {
       this.#recording.steps.push({
         text,
         fromMs,
+        startMs,
         toMs: this.#now(),
         bands,
         rebooted,
+        waits,
         ...(healedMs !== undefined && { healedMs }),
       });
     }
   }
 
-  async #untilHealthy(otherwise: string): Promise<void> {
-    const startMs = performance.now();
-    for (let reportAtMs = 5_000; ; await delay(HEAL_POLL_MS, undefined, { signal: this.#signal })) {
-      const problem =
-        (await this.#watch.askNodes([...this.#context.faultIds])) ??
-        (await this.#observe()) ??
-        (await this.#probeTargets()) ??
-        (await this.#write());
-      if (problem === undefined) return;
-      const waitedMs = performance.now() - startMs;
-      if (waitedMs > HEAL_MS_MAX) throw failure(`${otherwise}: ${problem}`);
-      if (waitedMs < reportAtMs) continue;
-      reportAtMs = 2 * waitedMs;
-      this.#context.progress(`waiting: ${problem}`);
-    }
+  #untilHealthy(otherwise: string, waits: Wait[]): Promise<void> {
+    const { faultIds, progress } = this.#context;
+    const checks: Check[] = [
+      { slow: 'the nodes are slow to answer', run: () => this.#watch.askNodes([...faultIds]) },
+      { slow: 'the manager on this node is slow to answer', run: this.#observe },
+      { slow: 'a request is slow', run: () => this.#probeTargets() },
+      {
+        slow: 'a write is slow',
+        run: () => this.#write().then((error) => error && `a write fails (${error})`),
+      },
+    ];
+    const startMs = this.#now();
+    let reportAtMs = 5_000;
+    return untilHealed(checks, waits, {
+      now: () => this.#now(),
+      sleep: (ms) => delay(ms, undefined, { signal: this.#signal }),
+      onProblem: (problem) => {
+        const waitedMs = this.#now() - startMs;
+        if (waitedMs > HEAL_MS_MAX) throw failure(`${otherwise}: ${problem}`);
+        if (waitedMs < reportAtMs) return;
+        reportAtMs = 2 * waitedMs;
+        progress(`waiting: ${problem}`);
+      },
+    });
   }
 
   async #probeTargets(): Promise<string | undefined> {
