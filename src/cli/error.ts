@@ -42,8 +42,15 @@ export async function about<Result>(where: string, work: Promise<Result>): Promi
     return await work;
   } catch (error) {
     if (!(error instanceof AgentError) || error.code === 'CLI_UNREACHABLE') throw error;
-    throw specError(where, error.message.replace(/^rpc error: code = \w+ desc = /, ''));
+    throw specError(where, error.message);
   }
+}
+
+/** Adds a remedy to an error of the operating system that the command itself met. */
+export function explainSystemError({ code, message }: NodeJS.ErrnoException): string {
+  if (code === 'ENOSPC' || code === 'EDQUOT') return `${message}: free some space on that disk`;
+  const needsRoot = (code === 'EACCES' || code === 'EPERM') && process.getuid?.() !== 0;
+  return needsRoot ? `${message}: check the permissions, or use sudo` : message;
 }
 
 export const EXIT_OK = 0;

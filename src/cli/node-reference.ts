@@ -1,3 +1,4 @@
+import { suggestName } from './client/advice.js';
 import { usage } from './error.js';
 
 /**
@@ -12,8 +13,10 @@ export function findNode<Node extends { readonly id: string; readonly hostname: 
   const named = nodes.filter(({ hostname }) => hostname === reference);
   const [node, other] =
     named.length > 0 ? named : nodes.filter(({ id }) => id.startsWith(reference));
-  if (node === undefined || reference === '')
-    throw usage(`${kind} '${reference}' not found: see 'shoal node ls'`);
+  if (node === undefined || reference === '') {
+    const names = nodes.map(({ hostname }) => hostname);
+    throw usage(`${kind} '${reference}' not found: ${suggestName('node', reference, names)}`);
+  }
   if (other !== undefined) throw usage(`'${reference}' matches several nodes: give an id`);
   return node;
 }

@@ -4,8 +4,16 @@ import { AgentError } from '../base/error.js';
 import { SUPPORTED_LEVEL } from '../base/feature-level.js';
 import { BUILD_INFO } from '../base/io/build-info.js';
 import { printable } from '../base/printable.js';
-import { EXIT_BUG, EXIT_FAILURE, EXIT_OK, EXIT_USAGE, exitCodeOf } from './error.js';
+import {
+  EXIT_BUG,
+  EXIT_FAILURE,
+  EXIT_OK,
+  EXIT_USAGE,
+  exitCodeOf,
+  explainSystemError,
+} from './error.js';
 import { pluginArguments } from './plugin.js';
+import { explainUsage } from './usage-error.js';
 
 /**
  * Runs the `shoal` command.
@@ -20,27 +28,27 @@ export async function runCli(line: readonly string[]): Promise<number> {
   const argv = pluginArguments(line);
   if (argv === undefined) return EXIT_OK;
   let exitCode = EXIT_OK;
+  let program: Command | undefined;
   try {
-    const program = await makeProgram(argv, (code) => {
+    program = await makeProgram(argv, (code) => {
       exitCode = code;
     });
     await program.parseAsync([...argv], { from: 'user' });
     return exitCode;
   } catch (error) {
-    return report(error, argv);
+    return error instanceof CommanderError ? reportUsage(error, program, argv) : report(error);
   }
 }
 
 /** Prints the error and returns its exit code. */
-function report(error: unknown, argv: readonly string[]): number {
-  if (error instanceof CommanderError) return reportUsage(error, argv);
+function report(error: unknown): number {
   if (error instanceof AgentError) {
     console.error(`shoal: ${oneLine(error.message)}`);
     return exitCodeOf(error);
   }
   const isSystemError = error instanceof Error && 'code' in error;
   if (!isSystemError || error instanceof AssertionFailed) return reportBug(error);
-  console.error(`shoal: ${oneLine(error.message)}`);
+  console.error(`shoal: ${oneLine(explainSystemError(error as NodeJS.ErrnoException))}`);
   return EXIT_FAILURE;
 }
 
@@ -55,12 +63,13 @@ function oneLine(text: string): string {
 }
 
 /** commander also throws after it printed help or the version: exit code 0. */
-function reportUsage(error: CommanderError, argv: readonly string[]): number {
+function reportUsage(
+  error: CommanderError,
+  program: Command | undefined,
+  argv: readonly string[],
+): number {
   if (error.exitCode === 0 || error.code === 'commander.help') return EXIT_OK;
-  const command = argv.slice(0, 2).filter((word) => /^[a-z]+$/.test(word));
-  const known = error.code === 'commander.unknownCommand' ? command.slice(0, -1) : command;
-  const see = ['shoal', ...known, '--help'].join(' ');
-  console.error(`shoal: ${oneLine(error.message).replace(/^error: |\.$/g, '')}: see '${see}'`);
+  console.error(`shoal: ${oneLine(explainUsage(error, program, argv))}`);
   return EXIT_USAGE;
 }
 

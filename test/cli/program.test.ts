@@ -18,6 +18,9 @@ function isUsageError(work: () => unknown): boolean {
 
 const wrongLines: readonly (readonly [readonly string[], RegExp])[] = [
   [['nonsense'], /^shoal: unknown command 'nonsense': see 'shoal --help'\n$/],
+  [['nonsense', 'ls'], /^shoal: unknown command 'nonsense': see 'shoal --help'\n$/],
+  [['logs', 'web'], /^shoal: unknown command 'logs': did you mean 'shoal service logs'/],
+  [['trace', 'web', '--nonsense'], /: see 'shoal trace --help'\n$/],
   [['--nonsense'], /^shoal: unknown option '--nonsense': see 'shoal --help'\n$/],
   [['network', 'attach'], /missing required argument 'network': see 'shoal network attach --help'/],
   [['network', 'attach', 'm', '--colour'], /unknown option '--colour'/],

@@ -222,7 +222,7 @@ t.test('shoal run: names, exit codes and several networks', { skip }, async (t) 
   t.equal((await one('sh', '-c', 'kill -9 $$')).code, 137);
   const refusedRun = await lab.shoal('node2', 'run', '--network', 'nope', '--', 'true');
   t.equal(refusedRun.code, 125);
-  t.equal(refusedRun.stderr, 'shoal: network nope not found\n');
+  t.equal(refusedRun.stderr, "shoal: network nope not found: see 'shoal network ls'\n");
   const left = (await lab.status('node2')).attachments;
   t.strictSame(left, [], 'all attachments are removed');
   succeeded(t, await lab.shoal('node1', 'network', 'detach', 'mesh', '--netns', web.name));

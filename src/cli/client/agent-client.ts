@@ -1,13 +1,23 @@
 import { type IncomingMessage, type OutgoingHttpHeaders, request } from 'node:http';
+import { connect, type Socket } from 'node:net';
 import { createInterface } from 'node:readline';
 import type { Writable } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
 import { printable } from '../../base/printable.js';
 import { CliError, usage } from '../error.js';
+import { explainRefusal, type LookUp, nameObjects } from './advice.js';
 import type { Resources } from './docker-json.js';
+import { explainUnreachable } from './unreachable.js';
 
 export const SOCKET_DEFAULT = '/run/shoal/docker.sock';
 const RESPONSE_BYTES_MAX = 64 << 20;
+/** An error message does not wait longer than this for the names of its objects. */
+const LOOK_UP_MS_MAX = 5_000;
+
+interface Answer {
+  readonly response: IncomingMessage;
+  readonly value: unknown;
+}
 
 /** Socket of the agent: from the flag, else `SHOAL_SOCKET`, else `DOCKER_HOST`, else the default. */
 export function socketPathOf(flag: string | undefined, env: NodeJS.ProcessEnv): string {
@@ -57,34 +67,92 @@ export class AgentClient {
     body?: unknown,
     headers: OutgoingHttpHeaders = {},
   ): Promise<unknown> {
-    const { status, text } = await this.#exchange(method, path, body, headers);
-    const value = parseBody(text);
-    if (status < 400) return value;
-    throw this.#refused(status, value, path);
+    const answer = await this.#exchange(method, path, body, headers);
+    if (isSuccess(answer.response)) return answer.value;
+    throw await this.#refused(answer, path);
   }
 
-  /** Calls GET, and gives the answer the type of that object of Docker's API. */
+  /** Like `call`, for the objects of Docker's API. */
   get<Path extends keyof Resources>(path: Path): Promise<Resources[Path]> {
     return this.call('GET', path) as Promise<Resources[Path]>;
   }
 
-  #refused(status: number, value: unknown, path: string): CliError {
+  /** Like `get`, but resolves to `undefined` if the object does not exist. */
+  async find<Path extends keyof Resources>(path: Path): Promise<Resources[Path] | undefined> {
+    const answer = await this.#exchange('GET', path);
+    if (isSuccess(answer.response)) return answer.value as Resources[Path];
+    if (answer.response.statusCode === 404) return undefined;
+    throw await this.#refused(answer, path);
+  }
+
+  /** Replaces the ids in a text of the agent by the names of their objects. */
+  withNames(text: string): Promise<string> {
+    return nameObjects(text, this.#lookUp);
+  }
+
+  readonly #lookUp: LookUp = <Value>(path: string) =>
+    new AgentClient(this.#socketPath, LOOK_UP_MS_MAX, this.#signal).#exchange('GET', path).then(
+      ({ response, value }) => (isSuccess(response) ? (value as Value) : undefined),
+      () => undefined,
+    );
+
+  async #refused({ response, value }: Answer, path: string): Promise<CliError> {
+    const { statusCode: status = 500, headers } = response;
     const { message, code } = (typeof value === 'object' && value !== null ? value : {}) as {
       message?: unknown;
       code?: unknown;
     };
     const refusal = typeof code === 'string' ? code : undefined;
-    // A container engine does not have Shoal's paths.
-    if (status === 404 && refusal === undefined && path.startsWith('/shoal/')) {
-      const node = /^\/shoal\/v1\/nodes\/([^/]+)\//.exec(path)?.[1];
-      const text =
-        node !== undefined && message === 'no such route'
-          ? `node ${node} runs an older version of shoal: upgrade it`
-          : `${this.#socketPath} does not belong to a shoal agent: give --socket`;
-      return new CliError({ code: 'CLI_REFUSED', status, refusal }, text);
-    }
-    const text = typeof message === 'string' && message !== '' ? message : `HTTP status ${status}`;
+    const refused = {
+      socket: this.#socketPath,
+      path,
+      status,
+      message: typeof message === 'string' && message !== '' ? message : `HTTP status ${status}`,
+      code: refusal,
+      isAgent: String(headers['server']).startsWith('Shoal/'),
+    };
+    const text = await explainRefusal(refused, this.#lookUp);
     return new CliError({ code: 'CLI_REFUSED', status, refusal }, text);
+  }
+
+  /** Reads an error response, and rejects with its error. */
+  async #throwRefusal(response: IncomingMessage, path: string): Promise<never> {
+    const text = await textOf(response).catch((error) => this.#throwUnreachable(error));
+    throw await this.#refused({ response, value: parseBody(text) }, path);
+  }
+
+  /**
+   * Posts a request after which the connection carries another protocol. The socket has no timeout, and can be half-closed.
+   *
+   * @throws CliError CLI_UNREACHABLE, CLI_REFUSED.
+   */
+  upgrade(path: string, body?: unknown): Promise<Socket> {
+    return new Promise((resolve, reject) => {
+      const payload = body === undefined ? '' : JSON.stringify(body);
+      const outgoing = request({
+        method: 'POST',
+        path,
+        headers: {
+          host: 'shoal',
+          connection: 'Upgrade',
+          upgrade: 'tcp',
+          'content-type': 'application/json',
+          'content-length': Buffer.byteLength(payload),
+        },
+        createConnection: () => connect({ path: this.#socketPath, allowHalfOpen: true }),
+      });
+      const timer = setTimeout(() => outgoing.destroy(this.#timeoutError()), this.#timeoutMs);
+      outgoing.on('close', () => clearTimeout(timer));
+      outgoing.on('upgrade', (_response, socket, head) => {
+        // The caller learns of an error when the socket closes.
+        socket.on('error', () => {});
+        if (head.length > 0) socket.unshift(head);
+        resolve(socket);
+      });
+      outgoing.on('response', (response) => this.#throwRefusal(response, path).catch(reject));
+      outgoing.on('error', (error) => this.#throwUnreachable(error).catch(reject));
+      outgoing.end(payload);
+    });
   }
 
   /**
@@ -104,12 +172,8 @@ export class AgentClient {
           ...(this.#signal === undefined ? {} : { signal: this.#signal }),
         },
         (response) => {
-          const { statusCode: status = 500 } = response;
-          if (status >= 400) {
-            textOf(response).then(
-              (text) => reject(this.#refused(status, parseBody(text), path)),
-              (error) => reject(this.#unreachable(error)),
-            );
+          if (!isSuccess(response)) {
+            this.#throwRefusal(response, path).catch(reject);
             return;
           }
           let bytes = 0;
@@ -119,7 +183,7 @@ export class AgentClient {
           });
           pipeline(response, sink).then(resolve, (error: NodeJS.ErrnoException) =>
             // Write errors of the sink are reported as they are.
-            reject(error.syscall === 'write' ? error : this.#unreachable(error)),
+            error.syscall === 'write' ? reject(error) : this.#throwUnreachable(error).catch(reject),
           );
         },
       );
@@ -131,7 +195,7 @@ export class AgentClient {
           else outgoing.destroy(this.#timeoutError());
         }),
       );
-      outgoing.on('error', (error) => reject(this.#unreachable(error)));
+      outgoing.on('error', (error) => this.#throwUnreachable(error).catch(reject));
       outgoing.end();
     });
   }
@@ -152,14 +216,10 @@ export class AgentClient {
         timeout: this.#timeoutMs,
         signal: this.#signal,
       });
-      const fail = (error: Error) => reject(this.#unreachable(error));
+      const fail = (error: Error) => this.#throwUnreachable(error).catch(reject);
       outgoing.on('response', (response) => {
-        const { statusCode: status = 500 } = response;
-        if (status >= 400) {
-          textOf(response).then(
-            (text) => reject(this.#refused(status, parseBody(text), path)),
-            fail,
-          );
+        if (!isSuccess(response)) {
+          this.#throwRefusal(response, path).catch(reject);
           return;
         }
         response.once('close', () => {
@@ -186,9 +246,9 @@ export class AgentClient {
   #exchange(
     method: string,
     path: string,
-    body: unknown,
-    headers: OutgoingHttpHeaders,
-  ): Promise<{ readonly status: number; readonly text: string }> {
+    body?: unknown,
+    headers: OutgoingHttpHeaders = {},
+  ): Promise<Answer> {
     return new Promise((resolve, reject) => {
       const payload = body === undefined ? undefined : JSON.stringify(body);
       const outgoing = request(
@@ -214,29 +274,25 @@ export class AgentClient {
           for (const warning of response.headersDistinct['shoal-warning'] ?? [])
             console.error(`warning: ${printable(decodeURI(warning))}`);
           textOf(response).then(
-            (text) => resolve({ status: response.statusCode ?? 500, text }),
-            (error) => reject(this.#unreachable(error)),
+            (text) => resolve({ response, value: parseBody(text) }),
+            (error) => this.#throwUnreachable(error).catch(reject),
           );
         },
       );
       outgoing.on('timeout', () => outgoing.destroy(this.#timeoutError()));
-      outgoing.on('error', (error) => reject(this.#unreachable(error)));
+      outgoing.on('error', (error) => this.#throwUnreachable(error).catch(reject));
       outgoing.end(payload);
     });
   }
 
-  #unreachable(error: NodeJS.ErrnoException): CliError {
+  async #throwUnreachable(error: NodeJS.ErrnoException): Promise<never> {
     const socket = this.#socketPath;
-    const why: Readonly<Record<string, string>> = {
-      ENOENT: `no agent socket at ${socket}: start 'shoal agent' or give --socket`,
-      ECONNREFUSED: `no agent listens on ${socket}: start 'shoal agent' or give --socket`,
-      EACCES: `permission denied for ${socket}: run as root`,
-    };
-    const message =
-      why[error.code ?? ''] ?? `request to the agent on ${socket} failed: ${error.message}`;
-    return new CliError({ code: 'CLI_UNREACHABLE', socket }, message, { cause: error });
+    const message = await explainUnreachable(socket, error);
+    throw new CliError({ code: 'CLI_UNREACHABLE', socket }, message, { cause: error });
   }
 }
+
+const isSuccess = ({ statusCode = 500 }: IncomingMessage) => statusCode < 400;
 
 function textOf(response: IncomingMessage): Promise<string> {
   return new Promise((resolve, reject) => {

@@ -2,7 +2,7 @@ import { printable } from '../../base/printable.js';
 import { NAMESPACE_LABEL } from '../../base/service-model.js';
 import type { Overview, ProblemList } from '../../problems/index.js';
 import { CliError } from '../error.js';
-import { type AgentClient, notFound } from './agent-client.js';
+import type { AgentClient } from './agent-client.js';
 import type {
   BlobJson,
   BlobKind,
@@ -23,10 +23,6 @@ function query(filters: Filters, more: Readonly<Record<string, string>> = {}): s
 
 function ofStack(stack: string): Filters {
   return { label: [`${NAMESPACE_LABEL}=${stack}`] };
-}
-
-function ifFound<Value>(answer: Promise<Value>): Promise<Value | undefined> {
-  return answer.catch((error) => (notFound(error) ? undefined : Promise.reject(error)));
 }
 
 /** Typed calls of Docker's API. */
@@ -77,6 +73,11 @@ export class SwarmApi {
     return this.#client.get(`/tasks?${query(filters)}`);
   }
 
+  /** Replaces the ids in a text of the agent by the names of their objects. */
+  withNames(text: string): Promise<string> {
+    return this.#client.withNames(text);
+  }
+
   async nodeNames(): Promise<ReadonlyMap<string, string>> {
     const nodes = await this.#client.get('/nodes');
     return new Map(nodes.map((node) => [node.ID, node.Description.Hostname ?? '']));
@@ -88,7 +89,7 @@ export class SwarmApi {
 
   /** `undefined` if it does not exist. */
   network(name: string): Promise<NetworkJson | undefined> {
-    return ifFound(this.#client.get(`/networks/${encodeURIComponent(name)}`));
+    return this.#client.find(`/networks/${encodeURIComponent(name)}`);
   }
 
   async createNetwork(body: unknown): Promise<string> {
@@ -105,7 +106,7 @@ export class SwarmApi {
   }
 
   blob(kind: BlobKind, name: string): Promise<BlobJson | undefined> {
-    return ifFound(this.#client.get(`/${kind}/${encodeURIComponent(name)}`));
+    return this.#client.find(`/${kind}/${encodeURIComponent(name)}`);
   }
 
   async createBlob(kind: BlobKind, spec: unknown): Promise<string> {

@@ -38,12 +38,13 @@ export async function poll<Result>(
  */
 export async function waitConverged(
   api: SwarmApi,
-  name: string,
+  ref: string,
   options: WaitOptions,
   expected: Expected,
 ): Promise<void> {
   await poll(options, async () => {
-    const { service, tasks, state } = await readProgress(api, name, expected);
+    const { service, tasks, state } = await readProgress(api, ref, expected);
+    const name = service.Spec.Name;
     const isJob = service.JobStatus !== undefined;
     const mayEnd = expected === 'completion' || mayComplete(service);
     const converged = tasks.filter(
@@ -85,10 +86,11 @@ export async function readDependency(
 }
 
 /** The service, the state of its update, and the tasks of its current spec and job run. */
-async function readProgress(api: SwarmApi, name: string, expected: Expected) {
+async function readProgress(api: SwarmApi, ref: string, expected: Expected) {
   // Read the tasks first: the status of an update is written before its first task runs.
-  const current = await api.tasks({ service: [name], '_up-to-date': ['true'] });
-  const service = await api.service(name);
+  const current = await api.tasks({ service: [ref], '_up-to-date': ['true'] });
+  const service = await api.service(ref);
+  const name = service.Spec.Name;
   const run = service.JobStatus?.JobIteration?.Index;
   const tasks = current.filter(({ JobIteration }) => JobIteration?.Index === run);
   const { State: state = '', Message: message = '' } = service.UpdateStatus ?? {};
@@ -108,7 +110,7 @@ async function readProgress(api: SwarmApi, name: string, expected: Expected) {
     const reason = lastError(await api.tasks({ service: [service.ID] }));
     throw specError(
       '',
-      `${name}: ${isRolledBack ? 'update failed and was rolled back' : message}${reason}`,
+      `${name}: ${isRolledBack ? 'update failed and was rolled back' : await api.withNames(message)}${reason}`,
     );
   }
   return { service, state, tasks };

@@ -1,0 +1,206 @@
+// The API answers in Docker's words, which programs match. This file turns them into those of the `shoal` command.
+import { nearestWord } from '../../base/nearest-word.js';
+import { compareNames } from '../output.js';
+import type { NodeJson, TaskJson } from './docker-json.js';
+
+/** An error response of the server on the socket. */
+export interface Refused {
+  readonly socket: string;
+  readonly path: string;
+  readonly status: number;
+  readonly message: string;
+  /** Shoal's own routes add a code to their errors. */
+  readonly code: string | undefined;
+  /** The server is a Shoal agent, and not a container engine. */
+  readonly isAgent: boolean;
+}
+
+/** Asks the same agent for more facts. Resolves to `undefined` if that fails. */
+export type LookUp = <Answer>(path: string) => Promise<Answer | undefined>;
+
+type Advice = (match: RegExpExecArray, lookUp: LookUp) => string | Promise<string>;
+
+/** A message names few objects; each costs a request. */
+const NAMED_IDS_MAX = 8;
+const LISTED_NAMES_MAX = 5;
+const KIND_AND_ID = /\b(node|network|service|task|secret|config) ([0-9a-z]{25})\b/g;
+
+/** The first pattern that matches a message gives its replacement. */
+const ADVICE: readonly (readonly [RegExp, Advice])[] = [
+  // Docker gives a worker the advice for a node without a swarm when it creates a network.
+  [/^This node is not a swarm manager\. (?:Use|Worker)/, (_, lookUp) => whyNoManager(lookUp)],
+  [/^This node is not a swarm manager\. (.*)/s, ([, damage = '']) => damage],
+  [/^This node is not part of a swarm/, () => 'this node is in no swarm'],
+  [
+    /^This node is already part of a swarm/,
+    () => "this node is already part of a swarm: run 'shoal swarm leave' first",
+  ],
+  [/^Swarm is encrypted and needs/, () => "this manager is locked: run 'shoal swarm unlock'"],
+  [/^The swarm does not have a leader/, (_, lookUp) => whyNoLeader(lookUp)],
+  [
+    /^Timeout was reached before node joined\.(?:.{0,200} Reason: (.*))?/s,
+    ([, reason]) =>
+      `this node has not joined yet${reason ? ` (${reason})` : ''}, and keeps trying: see 'shoal status'`,
+  ],
+  [
+    /^(?:invalid join token|A valid join token is necessary)/,
+    () => "the join token is invalid: run 'shoal swarm join-token worker' on a manager",
+  ],
+  [
+    /^could not (?:choose an IP address|find the system's IP).*/s,
+    ([text]) => `${text}: give --advertise-addr`,
+  ],
+  [/^update out of sequence/, () => 'the object was changed at the same time: repeat the command'],
+  [/^name conflicts with an existing object: (.*)/s, ([, rest = '']) => rest],
+  [
+    /^node \S+ is not down and can't be removed/,
+    ([text]) => `${text}: run 'shoal swarm leave' on it, or give --force`,
+  ],
+  [
+    /^network \S+ is in use by service \S+$/,
+    ([text]) => `${text}: remove the service, or take it off the network with --network-rm`,
+  ],
+  [
+    /^network \S+ is in use by task \S+$/,
+    ([text]) => `${text}: stop or detach what uses the network first`,
+  ],
+  [
+    /^(port '\d+' is already in use by service '[^']*') \(\w{25}\)(.*)/s,
+    ([, head, tail]) => `${head}${tail}`,
+  ],
+  [
+    /^(?:ENOSPC|EDQUOT)\b.*/s,
+    ([text]) => `a disk of the agent's host is full (${text}): free some space`,
+  ],
+  [
+    /^(node|network|service|task|secret|config) (\S+) not found(?:$|: see )/,
+    async ([, kind = '', ref = ''], lookUp) =>
+      `${kind} ${ref} not found: ${suggestName(kind, ref, await listNames(kind, lookUp))}`,
+  ],
+];
+
+/** One sentence for the user of the `shoal` command: objects have their names, and the remedy fits this node. */
+export async function explainRefusal(refused: Refused, lookUp: LookUp): Promise<string> {
+  const message = refused.message.replaceAll(/rpc error: code = \w+ desc = /g, '');
+  const missing = explainMissingRoute(refused);
+  if (!refused.isAgent) return missing ?? message;
+  return nameObjects(missing ?? (await advise(message, lookUp)), lookUp);
+}
+
+/** The remedy for a name that no object has: the nearest name, or the command that lists them. */
+export function suggestName(kind: string, ref: string, known: readonly string[]): string {
+  const nearest = nearestWord(
+    ref,
+    known.filter((name) => name !== ref),
+  );
+  const list = kind === 'task' ? 'service ps' : `${kind} ls`;
+  return nearest === undefined ? `see 'shoal ${list}'` : `did you mean ${nearest}?`;
+}
+
+function advise(message: string, lookUp: LookUp): string | Promise<string> {
+  for (const [pattern, advice] of ADVICE) {
+    const match = pattern.exec(message);
+    if (match !== null) return advice(match, lookUp);
+  }
+  return message;
+}
+
+function explainMissingRoute({ socket, path, status, message, code, isAgent }: Refused) {
+  if (status !== 404 || !path.startsWith('/shoal/')) return undefined;
+  if (code !== undefined && message !== 'page not found') return undefined;
+  const node = /^\/shoal\/v1\/nodes\/([^/]+)\//.exec(path)?.[1];
+  if (node !== undefined) return `node ${node} runs an older version of shoal: upgrade it`;
+  return isAgent
+    ? 'the agent runs an older version of shoal than this command: upgrade and restart it'
+    : `${socket} does not belong to a shoal agent: give --socket`;
+}
+
+interface Member {
+  readonly id: string;
+  readonly hostname: string;
+  readonly role?: string;
+}
+
+/** Workers know the nodes too. */
+const listMembers = (lookUp: LookUp) => lookUp<readonly Member[]>('/shoal/v1/nodes');
+
+function formatNames(names: readonly string[]): string {
+  const shown = names.toSorted(compareNames).slice(0, LISTED_NAMES_MAX);
+  return [...shown, ...(names.length > shown.length ? ['…'] : [])].join(', ');
+}
+
+async function whyNoManager(lookUp: LookUp): Promise<string> {
+  const info = await lookUp<{ Swarm?: { LocalNodeState?: string } }>('/info');
+  const state = info?.Swarm?.LocalNodeState;
+  if (state === 'inactive')
+    return "this node is in no swarm: run 'shoal swarm init' or 'shoal swarm join'";
+  if (state === 'pending') return "this node is still joining its swarm: see 'shoal status'";
+  const managers = ((await listMembers(lookUp)) ?? []).filter(({ role }) => role === 'manager');
+  const names = formatNames(managers.map(({ hostname }) => hostname));
+  return `this node is a worker, not a swarm manager: run the command on a manager${names && ` (${names})`}`;
+}
+
+/** Docker has one message for all reasons that keep a change from being committed. */
+async function whyNoLeader(lookUp: LookUp): Promise<string> {
+  const [status, nodes] = await Promise.all([
+    lookUp<{ raft?: { readOnly?: boolean } }>('/shoal/v1/status'),
+    lookUp<readonly NodeJson[]>('/nodes'),
+  ]);
+  if (status?.raft?.readOnly === true)
+    return "this manager's disk is full, so nothing was changed: free some space in its data folder";
+  const lost = (nodes ?? [])
+    .filter(({ ManagerStatus }) => ManagerStatus?.Reachability === 'unreachable')
+    .map(({ ID, Description }) => Description.Hostname ?? ID);
+  return lost.length === 0
+    ? "the swarm does not have a leader: check that more than half of the managers run, and see 'shoal status'"
+    : `the swarm does not have a leader: start or reconnect the unreachable managers (${formatNames(lost)}), or see 'shoal recover --help' if they are lost`;
+}
+
+interface Named {
+  readonly Name?: string;
+  readonly Spec?: { readonly Name?: string };
+}
+
+const nameIn = (object: Named | undefined) => object?.Spec?.Name ?? object?.Name;
+
+async function listNames(kind: string, lookUp: LookUp): Promise<readonly string[]> {
+  if (kind === 'task') return [];
+  if (kind === 'node') return ((await listMembers(lookUp)) ?? []).map(({ hostname }) => hostname);
+  return ((await lookUp<readonly Named[]>(`/${kind}s`)) ?? []).flatMap((one) => nameIn(one) ?? []);
+}
+
+/** Replaces `service 79bq…` by `service web`. An id stays if its object cannot be read. */
+export async function nameObjects(text: string, lookUp: LookUp): Promise<string> {
+  const found = [...text.matchAll(KIND_AND_ID)].slice(0, NAMED_IDS_MAX);
+  const named = new Map(
+    await Promise.all(
+      found.map(
+        async ([whole, kind = '', id = '']) => [whole, await describe(kind, id, lookUp)] as const,
+      ),
+    ),
+  );
+  return text.replace(KIND_AND_ID, (whole) => named.get(whole) ?? whole);
+}
+
+async function describe(kind: string, id: string, lookUp: LookUp): Promise<string | undefined> {
+  if (kind === 'task') return describeTask(id, lookUp);
+  const name =
+    kind === 'node'
+      ? (await listMembers(lookUp))?.find((node) => node.id === id)?.hostname
+      : nameIn(await lookUp<Named>(`/${kind}s/${id}`));
+  return name && `${kind} ${name}`;
+}
+
+async function describeTask(id: string, lookUp: LookUp): Promise<string | undefined> {
+  const task = await lookUp<TaskJson>(`/tasks/${id}`);
+  if (task === undefined) {
+    // Docker calls an attached container or namespace a task too.
+    const local = await lookUp<readonly { id: string; name: string }[]>('/shoal/v1/attachments');
+    const name = local?.find((attachment) => attachment.id === id)?.name;
+    return name && `attachment ${name}`;
+  }
+  const service = nameIn(await lookUp<Named>(`/services/${task.ServiceID}`));
+  if (service === undefined) return undefined;
+  if (task.Slot) return `task ${service}.${task.Slot}`;
+  return `task ${service} on ${(await describe('node', task.NodeID ?? '', lookUp)) ?? 'its node'}`;
+}

@@ -1,0 +1,185 @@
+import { chownSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import fc from 'fast-check';
+import t from 'tap';
+import { ApiServer } from '../../src/api/index.js';
+import { swarmRefusal } from '../../src/api/wire/errors.js';
+import { silentLogger } from '../../src/base/logger.js';
+import type { SwarmErrorDetail } from '../../src/base/swarm-error.js';
+import { explainRefusal, type LookUp } from '../../src/cli/client/advice.js';
+import { AgentClient } from '../../src/cli/client/agent-client.js';
+import { explainUnreachable } from '../../src/cli/client/unreachable.js';
+import { explainSystemError } from '../../src/cli/error.js';
+import { FakeBackend } from '../api/fake-backend.js';
+import { scratch, type Teardown } from './shoal.js';
+
+const id = (text: string) => text.padEnd(25, '0');
+const MEMBERS = [
+  { id: id('n1'), hostname: 'node1', role: 'manager', isSelf: false },
+  { id: id('n2'), hostname: 'node2', role: 'worker', isSelf: true },
+];
+
+async function connect(t: Teardown, backend: FakeBackend): Promise<AgentClient> {
+  const socketPath = join(scratch(t), 'api.sock');
+  const nodes = { list: () => MEMBERS, upstream: () => assertUnused() };
+  const api = await ApiServer.listen({ socketPath }, { backend, log: silentLogger, nodes });
+  t.teardown(() => api.close());
+  return new AgentClient(socketPath);
+}
+
+function assertUnused(): never {
+  throw new Error('no test asks another node');
+}
+
+const messageOf = (answer: Promise<unknown>) =>
+  answer.then(
+    () => 'no error',
+    (error: Error) => error.message,
+  );
+const createMesh = (client: AgentClient) =>
+  client.call('POST', '/networks/create', { Name: 'mesh', Driver: 'overlay' });
+
+/** The text for an error of the swarm, on an agent that has these answers. */
+function explain(detail: SwarmErrorDetail, answers: Record<string, unknown> = {}, text = 'why') {
+  const { status, message } = swarmRefusal(detail, text, { byControlPlane: true });
+  const lookUp = (async (path) => answers[path]) as LookUp;
+  const refused = { socket: '/s', path: '/x', status, message, code: undefined, isAgent: true };
+  return explainRefusal(refused, lookUp);
+}
+
+t.test('a worker names the managers, and a node without a swarm says how to get one', async (t) => {
+  const worker = await connect(t, FakeBackend.worker());
+  const advice = 'this node is a worker, not a swarm manager: run the command on a manager (node1)';
+  t.equal(await messageOf(createMesh(worker)), advice);
+  t.equal(await messageOf(worker.get('/services')), advice);
+  t.equal(
+    await messageOf(createMesh(await connect(t, new FakeBackend()))),
+    "this node is in no swarm: run 'shoal swarm init' or 'shoal swarm join'",
+  );
+});
+
+t.test('a mistyped name gets the nearest one', async (t) => {
+  const client = await connect(t, FakeBackend.manager());
+  await createMesh(client);
+  t.equal(
+    await messageOf(client.get('/networks/mseh')),
+    'network mseh not found: did you mean mesh?',
+  );
+  t.equal(await messageOf(client.get('/nodes/nde2')), 'node nde2 not found: did you mean node2?');
+  t.equal(
+    await messageOf(client.get('/services/x')),
+    "service x not found: see 'shoal service ls'",
+  );
+  t.equal(await client.find('/networks/mseh'), undefined);
+});
+
+t.test('an agent that lacks a route is called older', async (t) => {
+  const client = await connect(t, FakeBackend.manager());
+  const ask = (path: string) => messageOf(client.call('GET', path));
+  t.match(await ask('/shoal/v1/later'), /^the agent runs an older version of shoal than this/);
+  t.equal(
+    await ask(`/shoal/v1/nodes/${id('n2')}/later`),
+    'node node2 runs an older version of shoal: upgrade it',
+  );
+});
+
+t.test('objects have their names', async (t) => {
+  const answers = {
+    '/shoal/v1/nodes': MEMBERS,
+    '/shoal/v1/attachments': [{ id: id('a'), name: 'blue' }],
+    [`/networks/${id('m')}`]: { Name: 'mesh' },
+    [`/services/${id('s')}`]: { Spec: { Name: 'web' } },
+    [`/tasks/${id('t')}`]: { ServiceID: id('s'), Slot: 2 },
+    [`/tasks/${id('g')}`]: { ServiceID: id('s'), NodeID: id('n2') },
+  };
+  for (const [by, name] of [
+    [`service ${id('s')}`, 'service web'],
+    [`task ${id('t')}`, 'task web.2'],
+    [`task ${id('g')}`, 'task web on node node2'],
+    [`task ${id('a')}`, 'attachment blue'],
+    [`task ${id('gone')}`, `task ${id('gone')}`],
+  ] as const) {
+    const text = await explain({ code: 'SWARM_IN_USE', kind: 'network', id: id('m'), by }, answers);
+    t.equal(text.split(':')[0], `network mesh is in use by ${name}`);
+  }
+  t.match(
+    await explain({ code: 'SWARM_NODE_NOT_DOWN', nodeId: id('n2') }, answers),
+    /^node node2 is not down and can't be removed: .*--force$/,
+  );
+  const taken = `port '80' is already in use by service 'web' (${id('s')}) as an ingress port`;
+  t.equal(
+    await explain({ code: 'SWARM_INVALID' }, {}, taken),
+    "port '80' is already in use by service 'web' as an ingress port",
+  );
+});
+
+t.test('a refused change names the full disk, or the managers that are lost', async (t) => {
+  const noQuorum = { code: 'SWARM_NO_QUORUM' } as const;
+  const full = { '/shoal/v1/status': { raft: { readOnly: true } } };
+  t.match(await explain(noQuorum, full), /^this manager's disk is full.*free some space/);
+  const manager = (Hostname: string, Reachability: string) => ({
+    Description: { Hostname },
+    ManagerStatus: { Reachability },
+  });
+  const nodes = [
+    manager('a', 'reachable'),
+    manager('b', 'unreachable'),
+    manager('c', 'unreachable'),
+  ];
+  t.match(await explain(noQuorum, { '/nodes': nodes }), /unreachable managers \(b, c\)/);
+  t.match(await explain({ code: 'SWARM_INTERNAL' }, {}, 'ENOSPC: write'), /is full.*free some/);
+  const error = Object.assign(new Error('ENOSPC: write'), { code: 'ENOSPC' });
+  t.equal(explainSystemError(error), 'ENOSPC: write: free some space on that disk');
+});
+
+t.test("no message keeps a gRPC status or Docker's commands", async (t) => {
+  const details: SwarmErrorDetail[] = [
+    { code: 'SWARM_INACTIVE' },
+    { code: 'SWARM_NOT_MANAGER' },
+    { code: 'SWARM_ALREADY_ACTIVE' },
+    { code: 'SWARM_TOKEN_REFUSED' },
+    { code: 'SWARM_JOIN_TIMEOUT', reason: 'refused' },
+    { code: 'SWARM_NO_MANAGER' },
+    { code: 'SWARM_LOCKED' },
+    { code: 'SWARM_NAME_TAKEN', kind: 'service', name: 'web' },
+    { code: 'SWARM_IN_USE', kind: 'secret', id: 'key', by: 'the following service: web' },
+    { code: 'SWARM_OUT_OF_SEQUENCE' },
+    { code: 'SWARM_NOT_ATTACHABLE', network: 'mesh' },
+    { code: 'SWARM_PRECONDITION' },
+  ];
+  for (const detail of details)
+    t.notMatch(await explain(detail), /rpc|docker |^[A-Z]/, detail.code);
+});
+
+t.test('any message of an agent gives a text', async () => {
+  const words = fc.constantFrom('node', 'task', id('x'), 'not found', 'rpc error: code = A desc =');
+  const texts = fc.array(fc.oneof(words, fc.string())).map((parts) => parts.join(' '));
+  await fc.assert(
+    fc.asyncProperty(texts, async (text) => {
+      return typeof (await explain({ code: 'SWARM_INTERNAL' }, {}, text)) === 'string';
+    }),
+  );
+});
+
+t.test('advice without an answer fits the state of the agent', async (t) => {
+  const advise = (code: string, pid: number | undefined, isService: boolean, socket = '/s') =>
+    explainUnreachable('/s', Object.assign(new Error(code), { code }), async () => ({
+      socket,
+      pid,
+      isService,
+    }));
+  t.match(await advise('ENOENT', 7, true), /^the agent \(pid 7\) is starting/);
+  t.match(
+    await advise('ENOENT', 7, true, '/other'),
+    /listens on \/other, so give that as --socket/,
+  );
+  t.match(await advise('ECONNREFUSED', undefined, true), /see 'systemctl status shoal'/);
+  t.match(await advise('ENOENT', undefined, false), /start 'shoal agent'/);
+  t.match(await advise('ECONNRESET', 7, true), /it may be restarting/);
+  t.match(await advise('EACCES', 7, true), /^permission denied for \/s: run as root/);
+  const socket = join(scratch(t), 'socket');
+  writeFileSync(socket, '');
+  if (process.getuid?.() === 0) chownSync(socket, 0, 1);
+  const denied = Object.assign(new Error('denied'), { code: 'EACCES' });
+  t.match(await explainUnreachable(socket, denied), /use sudo, or join the group \w/);
+});
