@@ -190,16 +190,16 @@ t.test('a report says what healing waited for, by the clock of its plots', async
   const markdown = pageMarkdown(page);
   t.match(
     markdown,
-    "> 'healed within 400ms' failed: after 'x' it waited 300ms while b is not ready; 150ms while x\n",
+    "> 'healed within 400ms' failed: after 'x' it waited 300ms: b is not ready; and 150ms: x\n",
   );
   t.match(
     markdown,
     `| 2.1s | start: x |
 | 2.5s | x |
 | 3.5s | end: x |
-| 3.5s | waited 100ms while x |
-| 3.6s | waited 300ms while b is not ready |
-| 3.9s | waited 50ms while x |
+| 3.5s | waited 100ms: x |
+| 3.6s | waited 300ms: b is not ready |
+| 3.9s | waited 50ms: x |
 | 4.0s | healed after 500ms |
 `,
   );

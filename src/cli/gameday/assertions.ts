@@ -135,8 +135,8 @@ function describeWaits({ text, waits }: StepRecord): string {
   for (const wait of waits)
     totals.set(wait.text, (totals.get(wait.text) ?? 0) + wait.toMs - wait.fromMs);
   const longest = [...totals].sort(([, a], [, b]) => b - a).slice(0, REASONS_MAX);
-  const reasons = longest.map(([reason, ms]) => `${formatMs(ms)} while ${reason}`);
-  return `after '${text}' it waited ${reasons.join('; ')}`;
+  const reasons = longest.map(([reason, ms]) => `${formatMs(ms)}: ${reason}`);
+  return `after '${text}' it waited ${reasons.join('; and ')}`;
 }
 
 /**

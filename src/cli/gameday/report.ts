@@ -102,7 +102,7 @@ function eventRows({ steps, changes }: Recording): Cell[][] {
       [endMs, { text: `end: ${text}`, tone: 'warning' }],
       ...waits.map(({ fromMs, toMs, text }) => [
         fromMs,
-        `waited ${formatMs(toMs - fromMs)} while ${text}`,
+        `waited ${formatMs(toMs - fromMs)}: ${text}`,
       ]),
       ...(healedMs === Infinity ? [] : [healed]),
     ] as [number, Cell][];
