@@ -2,7 +2,7 @@ import { printable } from '../../base/printable.js';
 import { NAMESPACE_LABEL } from '../../base/service-model.js';
 import type { Overview, ProblemList } from '../../problems/index.js';
 import { CliError } from '../error.js';
-import type { AgentClient } from './agent-client.js';
+import { type AgentClient, notFound } from './agent-client.js';
 import type {
   BlobJson,
   BlobKind,
@@ -48,7 +48,7 @@ export class SwarmApi {
   /** Returns the node's whole status with `problems` as the first key, which agents before 0.3 do not have. */
   async status(): Promise<Readonly<Record<string, unknown>>> {
     const [list, status] = await Promise.all([
-      ifFound(this.problems()),
+      this.problems().catch((error) => (notFound(error) ? undefined : Promise.reject(error))),
       this.#client.call('GET', '/shoal/v1/status'),
     ]);
     return { ...(list && { problems: list.problems }), ...(status as object) };
