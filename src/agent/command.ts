@@ -50,7 +50,7 @@ export function addAgentFlags(command: Command): Command {
     )
     .option(
       '--ingress-driver <driver>',
-      'proxy driver of published ports: auto, native or portable (default: auto)',
+      'driver of published ports: auto uses the kernel path where it can; native or portable sends all clients through that proxy (default: auto)',
     )
     .option(
       '--ingress-threads <n>',
@@ -62,7 +62,7 @@ export function addAgentFlags(command: Command): Command {
     )
     .option(
       '--metrics-address <host:port>',
-      'listen address of /metrics and /healthz, or none (default: 127.0.0.1:9477)',
+      'listen address of /metrics, /healthz and the status page, or none (default: 127.0.0.1:9477)',
     )
     .option(
       '--tls-address <host:port>',

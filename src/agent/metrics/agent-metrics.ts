@@ -16,6 +16,27 @@ function labelled(label: string, values: Readonly<Record<string, number>> | unde
   }));
 }
 
+const DRIVER_HELP: Readonly<Record<(typeof STATS_FIELDS)[number], string>> = {
+  portFramesRead: 'Frames that the packet thread read from local endpoints.',
+  portBytesRead: 'Bytes that the packet thread read from local endpoints.',
+  portFramesWritten: 'Frames that the packet thread wrote to local endpoints.',
+  portBytesWritten: 'Bytes that the packet thread wrote to local endpoints.',
+  portWriteDrops: "Frames dropped because a local endpoint's queue was full, or it was removed.",
+  datagramsReceived: 'Datagrams that the packet thread received from other nodes.',
+  datagramBytesReceived: 'Bytes that the packet thread received from other nodes.',
+  datagramsSent: 'Datagrams that the packet thread sent to other nodes.',
+  datagramBytesSent: 'Bytes that the packet thread sent to other nodes.',
+  datagramSendDrops: 'Datagrams not sent for lack of a route, of buffer space or of a known VTEP.',
+  datagramReceiveDrops: "Datagrams dropped because the socket's receive buffer was full.",
+  datagramsSealed: 'Datagrams encrypted.',
+  datagramsOpened: 'Datagrams decrypted.',
+  sealDrops: 'Datagrams not sent because their VTEP has no key, or no nonces were left.',
+  openTruncatedDrops: 'Encrypted datagrams dropped because they were too short.',
+  openUnknownKeyDrops: 'Encrypted datagrams dropped because their key is too new, old or foreign.',
+  openBadTagDrops: 'Encrypted datagrams dropped because their authentication failed.',
+  openReplayedDrops: 'Encrypted datagrams dropped as replays, or as older than the replay window.',
+};
+
 /** Declares the agent's metrics. Those that dockerd also has use its names. */
 export function createMetrics(node: SwarmNode): Metrics {
   const metrics = new Metrics();
@@ -35,7 +56,7 @@ export function createMetrics(node: SwarmNode): Metrics {
   for (const field of STATS_FIELDS) {
     metrics.add({
       name: `shoal_io_${snake(field)}_total`,
-      help: `Packet driver: ${snake(field).replaceAll('_', ' ')}.`,
+      help: DRIVER_HELP[field],
       kind: 'counter',
       read: () => [{ value: active()?.dataplane.counters.io[field] ?? 0 }],
     });

@@ -62,13 +62,13 @@ export function addManagerMetrics(metrics: Metrics, manager: () => Manager | und
   gauge('swarm_manager_leader', '1 while this manager is the leader.', (_, { raft }) => [
     { value: raft.role === 'leader' ? 1 : 0 },
   ]);
-  gauge('swarm_manager_networks_total', 'Networks.', (manager) => [
+  gauge('swarm_manager_networks_total', 'Networks in the swarm.', (manager) => [
     { value: manager.networks().length },
   ]);
-  gauge('swarm_manager_secrets_total', 'Secrets.', (manager) => [
+  gauge('swarm_manager_secrets_total', 'Secrets in the swarm.', (manager) => [
     { value: manager.secrets().length },
   ]);
-  gauge('swarm_manager_configs_total', 'Configs.', (manager) => [
+  gauge('swarm_manager_configs_total', 'Configs in the swarm.', (manager) => [
     { value: manager.configs().length },
   ]);
   gauge('shoal_feature_level', 'Feature level of the swarm.', (manager) => [

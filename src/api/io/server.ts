@@ -161,6 +161,10 @@ export class ApiServer {
     return listener;
   }
 
+  routes(): Route[] {
+    return [...this.#routes.values()];
+  }
+
   stats(): Readonly<ApiStats> {
     return { ...this.#stats };
   }

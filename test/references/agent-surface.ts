@@ -1,0 +1,49 @@
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { mock } from 'node:test';
+import { runAgent } from '../../src/agent/agent.js';
+import { parseConfig } from '../../src/agent/host/config.js';
+import { ApiServer, type Route } from '../../src/api/index.js';
+import { type MetricSource, Metrics } from '../../src/observe/io/metrics.js';
+
+export interface AgentSurface {
+  readonly metrics: readonly MetricSource[];
+  readonly routes: readonly Route[];
+}
+
+/**
+ * Starts a real agent in a temporary folder, and returns the metrics and routes that it declares. The start is cut
+ * short once the API listens, so the agent opens no port and leaves the host's network alone. It needs root.
+ */
+export async function readAgentSurface(): Promise<AgentSurface> {
+  const folder = mkdtempSync(join(tmpdir(), 'shoal-references-'));
+  const config = parseConfig(
+    {},
+    {
+      'data-dir': folder,
+      socket: join(folder, 'docker.sock'),
+      'engine-socket': 'none',
+      'log-level': 'silent',
+    },
+  );
+  const declared = mock.method(Metrics.prototype, 'add');
+  const { listen } = ApiServer;
+  const cutShort = new Error('the API listens');
+  let routes: readonly Route[] = [];
+  mock.method(ApiServer, 'listen', async (...args: Parameters<typeof listen>) => {
+    const api = await listen(...args);
+    routes = api.routes();
+    await api.close();
+    throw cutShort;
+  });
+  try {
+    await runAgent(config, () => config);
+  } catch (error) {
+    if (error !== cutShort) throw error;
+  } finally {
+    mock.restoreAll();
+    rmSync(folder, { recursive: true, force: true });
+  }
+  return { metrics: declared.mock.calls.map((call) => call.arguments[0]), routes };
+}

@@ -1,0 +1,33 @@
+import { spawnSync } from 'node:child_process';
+import { fileURLToPath } from 'node:url';
+import t from 'tap';
+import type { Route } from '../../src/api/index.js';
+import { skipUnless } from '../e2e/support/lab.js';
+import { listRoutes, replaceTable } from './tables.js';
+
+t.test('the tables of options, metrics and routes are current', { skip: skipUnless() }, async (t) => {
+  const program = fileURLToPath(new URL('update.ts', import.meta.url));
+  const args = [...process.execArgv, program, '--check'];
+  const { status, stderr } = spawnSync(process.execPath, args, { encoding: 'utf8' });
+  t.equal(status, 0, stderr.trim() || "'npm run docs' would change nothing");
+});
+
+t.test('an update keeps descriptions, marks new routes and drops removed ones', async (t) => {
+  const page = (...rows: string[]) =>
+    [
+      'Before.\n\n<!-- The table below is updated by `npm run docs`. -->\n',
+      '| route | open to other nodes | what it does |\n|---|---|---|',
+      ...rows,
+      '\n<!-- End of the table. -->\n\nAfter.',
+    ].join('\n');
+  const routes = [
+    { method: 'POST', path: '/shoal/v1/new' },
+    { method: 'GET', path: '/shoal/v1/kept', peers: 'managers' },
+    { method: 'GET', path: '/info' },
+  ] as Route[];
+  const before = page('| `GET /kept` | no | Takes a \\| b. |', '| `GET /gone` | no | Is gone. |');
+  t.equal(
+    replaceTable(before, listRoutes({ routes, metrics: [] }, before)),
+    page('| `GET /kept` | managers | Takes a \\| b. |', '| `POST /new` | no | UNDESCRIBED |'),
+  );
+});
