@@ -5,12 +5,16 @@ import type { Route } from '../../src/api/index.js';
 import { skipUnless } from '../e2e/support/lab.js';
 import { listRoutes, replaceTable } from './tables.js';
 
-t.test('the tables of options, metrics and routes are current', { skip: skipUnless() }, async (t) => {
-  const program = fileURLToPath(new URL('update.ts', import.meta.url));
-  const args = [...process.execArgv, program, '--check'];
-  const { status, stderr } = spawnSync(process.execPath, args, { encoding: 'utf8' });
-  t.equal(status, 0, stderr.trim() || "'npm run docs' would change nothing");
-});
+t.test(
+  'the tables of options, metrics and routes are current',
+  { skip: skipUnless() },
+  async (t) => {
+    const program = fileURLToPath(new URL('update.ts', import.meta.url));
+    const args = [...process.execArgv, program, '--check'];
+    const { status, stderr } = spawnSync(process.execPath, args, { encoding: 'utf8' });
+    t.equal(status, 0, stderr.trim() || "'npm run docs' would change nothing");
+  },
+);
 
 t.test('an update keeps descriptions, marks new routes and drops removed ones', async (t) => {
   const page = (...rows: string[]) =>

@@ -10,7 +10,8 @@ const END = '<!-- End of the table. -->';
 export const UNDESCRIBED = 'UNDESCRIBED';
 
 const code = (text: string) => `\`${text}\``;
-const codeFlags = (text: string) => text.replace(/(?<![\w`-])--[a-z-]+|\bshoal\.[a-z.-]*[a-z]/g, code);
+const codeFlags = (text: string) =>
+  text.replace(/(?<![\w`-])--[a-z-]+|\bshoal\.[a-z.-]*[a-z]/g, code);
 
 /** Returns the page with a new table between its markers. */
 export function replaceTable(page: string, [head = [], ...rows]: readonly string[][]): string {
