@@ -6,14 +6,20 @@ function rulesOf(chain: string, listing: readonly string[]): string[] {
   return listing.flatMap((line) => (line.startsWith(head) ? line.slice(head.length) : []));
 }
 
-/** The rules of the parent that are Shoal's. An earlier release wrote all of its rules; some of them alone are the operator's. */
+/**
+ * Returns the rules of the parent that are Shoal's. An earlier release wrote all of its rules; some of them alone are
+ * the operator's.
+ */
 function ownRules({ parent, name, replaces = [] }: ChainItem, listing: readonly string[]) {
   const rules = rulesOf(parent, listing);
   const former = replaces.every((rule) => rules.includes(rule)) ? replaces : [];
   return rules.filter((rule) => rule === `-j ${name}` || former.includes(rule));
 }
 
-/** A first jump may have rules before it: other programs also insert theirs at the top, and would fight for the place. */
+/**
+ * Returns whether the chain and its jump are as wanted. A `first` jump may have rules before it: other programs also
+ * insert theirs at the top, and would fight for the place.
+ */
 export function isChainInPlace(chain: ChainItem, listing: readonly string[]): boolean {
   const jump = `-j ${chain.name}`;
   const siblings = rulesOf(chain.parent, listing);
@@ -25,7 +31,7 @@ export function isChainInPlace(chain: ChainItem, listing: readonly string[]): bo
   );
 }
 
-/** Input for `iptables-restore --noflush` that puts the chain in place, or removes it, in one step. */
+/** Returns input for `iptables-restore --noflush` that puts the chain in place, or removes it, in one step. */
 export function chainScript(
   chain: ChainItem,
   listing: readonly string[],
@@ -50,7 +56,7 @@ export function hasTraces(chain: ChainItem, listing: readonly string[]): boolean
   return listing.includes(`-N ${chain.name}`) || ownRules(chain, listing).length > 0;
 }
 
-/** The bridges of Docker's networks, from the rules that lead to their published ports. */
+/** Returns the bridges of Docker's networks, from the rules that lead to their published ports. */
 export function dockerBridges(listing: readonly string[]): string[] {
   return listing.flatMap((line) => /^-A \S+ -o (\S+) -j DOCKER$/.exec(line)?.[1] ?? []);
 }

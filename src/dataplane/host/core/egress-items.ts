@@ -1,4 +1,11 @@
-/** What the host needs so that tasks reach the outside, and so that nothing else changes (ADR 24 and 42). */
+/**
+ * Derives the items that let tasks reach the outside, and that keep everything else on the host as it was (ADR 24 and
+ * 42).
+ *
+ * A host that does not forward must not become a router. So each link on which Shoal enables forwarding has two guards,
+ * a routing rule and a firewall rule, and the sysctl `requires` them: it is applied after them, and taken back while
+ * one is missing.
+ */
 import { addressOf, BRIDGE_ADDRESS6, SUBNET6 } from '../../../base/egress-subnet.js';
 import {
   type ChainItem,
@@ -22,17 +29,17 @@ export interface Uplink {
   readonly isBridge: boolean;
 }
 
-/** What the host has for one address family. */
+/** Describes what the host has for one address family. */
 export interface FamilyFacts {
   readonly isV6: boolean;
-  /** The links on which only Shoal needs forwarding. `undefined` if the operator has enabled it for all. */
+  /** Only Shoal needs forwarding on these links. This is `undefined` if the operator has enabled it for all. */
   readonly closedLinks: readonly Uplink[] | undefined;
   /** A transparent proxy needs marked packets to pass the guards' routing rules. */
   readonly deliversByMark: boolean;
   readonly priorities: RulePriorities;
-  /** The iptables programs whose FORWARD chain is in use. */
+  /** These iptables programs have a FORWARD chain that is in use. */
   readonly programs: readonly string[];
-  /** Links that tasks may enter only through a published port. */
+  /** Tasks may enter these links only through a published port. */
   readonly isolatedLinks: readonly string[];
 }
 
@@ -40,7 +47,7 @@ export interface EgressFacts {
   readonly subnet: string;
   readonly bridgeMac: string;
   readonly hasNftables: boolean;
-  /** Ports of the agent and published ports. */
+  /** These are the agent's ports and the published ones, which masquerading must not give to tasks. */
   readonly reservedPorts: Readonly<Record<(typeof PROTOCOLS)[number], readonly number[]>>;
   readonly families: readonly FamilyFacts[];
 }
@@ -71,7 +78,7 @@ function familyItems(facts: EgressFacts, family: FamilyFacts): HostItem[] {
   const uplink = ({ name: inputLink, index }: Uplink): HostItem[] => {
     const rule = { kind: 'rule', isV6, inputLink } as const;
     const drop = { ...rule, priority: priorities.noForwarding, isUnmarked: family.deliversByMark };
-    // Hosts with VRFs move the rule for this table to the end.
+    // Hosts with VRFs move the kernel's rule for the table `local` to the end, so it is repeated before the drop.
     const local = { ...rule, priority: priorities.localDelivery, table: LOCAL };
     return [local, drop, { ...forwarding(inputLink, [drop, ...firewall]), hostLink: index }];
   };
@@ -88,7 +95,10 @@ function familyItems(facts: EgressFacts, family: FamilyFacts): HostItem[] {
   ];
 }
 
-/** Lets tasks pass a policy of DROP, after DOCKER-USER and all other rules. Without matches, nft can save and load it. */
+/**
+ * Lets tasks pass a policy of DROP, after DOCKER-USER and all other rules. The rules use no match extension, so nft can
+ * save and load them.
+ */
 function acceptance(program: string): ChainItem {
   return {
     kind: 'chain',
@@ -159,7 +169,7 @@ function table(facts: EgressFacts, family: FamilyFacts, subnet: string): HostIte
   return { kind: 'table', family: ip, name: 'shoal_out', body, masquerades: subnet };
 }
 
-/** The rules of `table`, for a host without nftables. It has no IPv6 egress. */
+/** Returns the rules of `table`, for a host without nftables. It has no IPv6 egress. */
 function chains(facts: EgressFacts, family: FamilyFacts, subnet: string): ChainItem[] {
   const chain = { kind: 'chain', program: 'iptables', position: 'first' } as const;
   const leaving = `-s ${subnet} ! -o ${BRIDGE}`;
@@ -191,7 +201,7 @@ function formerNat(subnet: string): ChainItem {
   return { kind: 'chain', program: 'iptables', name: 'SHOAL-OUT', ...place, rules: [], replaces };
 }
 
-/** What releases up to 0.2 wrote for a bridge with this subnet, and left no record of. */
+/** Returns what releases up to 0.2 wrote for a bridge with this subnet, and left no record of. */
 export function formerEgressItems(subnet: string): HostItem[] {
   return [
     acceptance('iptables'),

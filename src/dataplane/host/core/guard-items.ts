@@ -10,7 +10,9 @@ import { type HostItem, isPlainName } from './items.js';
 
 /** Matches the egress bridge and its ports. The host receives frames to link-local MACs (01:80:c2:…) on the port itself. */
 export const EGRESS_LINKS_PREFIX = 'shoal-o';
-/** The priority of `mangle`: after defragmentation, and before NAT and the rules of other programs that accept. */
+/**
+ * This is the priority of `mangle`: after defragmentation, and before NAT and the rules of other programs that accept.
+ */
 const PRIORITY = -150;
 
 /**

@@ -1,4 +1,7 @@
-/** What Shoal wants in the host's network namespace, as data. Links are named, because their indexes change. */
+/**
+ * An item describes, as data, one thing that Shoal wants in the host's network namespace. Items refer to links by name,
+ * because indexes change.
+ */
 
 export interface LinkItem {
   readonly kind: 'link';
@@ -20,7 +23,7 @@ export interface LinkItem {
 interface AddressItem {
   readonly kind: 'address';
   readonly link: string;
-  /** With prefix length; IPv6 in the form of RFC 5952, like all addresses of items. */
+  /** The address has its prefix length. IPv6 is in the form of RFC 5952, like all addresses of items. */
   readonly cidr: string;
 }
 
@@ -29,7 +32,7 @@ export interface RouteItem {
   readonly link: string;
   readonly destination: string;
   readonly table: number;
-  /** An on-link gateway; `direct` for a subnet of the link; `local` to deliver to this host. */
+  /** This is an on-link gateway, `direct` for a subnet of the link, or `local` to deliver to this host. */
   readonly via: string;
 }
 
@@ -42,7 +45,7 @@ export interface RuleItem {
   readonly to?: string;
   /** Matches only packets without a mark. */
   readonly isUnmarked?: boolean;
-  /** Absent: packets are dropped. */
+  /** Without a table, the rule drops the packets. */
   readonly table?: number;
 }
 
@@ -84,9 +87,9 @@ export interface ChainItem {
   readonly name: string;
   /** `last`: the jump follows every rule of the parent that could drop a packet. */
   readonly position: 'first' | 'last';
-  /** Spelled as `iptables -S` prints them. */
+  /** The rules must be spelled as `iptables -S` prints them, because they are compared as text. */
   readonly rules: readonly string[];
-  /** Rules of the parent that an earlier release wrote instead. A saved ruleset can bring them back at any time. */
+  /** An earlier release wrote these rules into the parent instead. A saved ruleset can bring them back at any time. */
   readonly replaces?: readonly string[];
 }
 
@@ -112,25 +115,25 @@ export type HostItem = (
   | ChainItem
   | SysctlItem
 ) & {
-  /** Names of earlier items of the same owner. While one of them is missing, this one is taken away. */
+  /** Names earlier items of the same owner. While one of them is missing, this item is taken away. */
   readonly requires?: readonly string[];
 };
 
 export type ItemKind = HostItem['kind'];
 
 /**
- * What an event of the kernel may have changed. `link NAME` covers all that belongs to this link; `links` is any
- * link that is not Shoal's, or an address of it.
+ * A topic says what an event of the kernel may have changed. `link NAME` covers all that belongs to this link; `links`
+ * is any link that is not Shoal's, or an address of it.
  */
 export type Topic = `link ${string}` | 'links' | 'rules' | 'tables' | 'chains' | 'sysctls';
 
 /** Whether Shoal gives links this name. The host's attachments to users' networks can have any. */
 export const isShoalLink = (name: string) => /^(shoal-|sh[vt][0-9a-f]{12}$)/.test(name);
 
-/** Other characters have a meaning in firewall rules. */
+/** Returns whether a link's name may be written into firewall rules, where other characters have a meaning. */
 export const isPlainName = (name: string) => /^\w[\w.-]*$/.test(name);
 
-/** In every namespace. */
+/** The loopback device has this index in every namespace. */
 export const LOOPBACK_INDEX = 1;
 export const MAIN = 254;
 export const LOCAL = 255;
@@ -141,7 +144,7 @@ export function nameOf(item: HostItem): string {
   return `${item.kind} ${describe(item)}`;
 }
 
-/** Like `nameOf`, but the same for a setting before and after its link was renamed. */
+/** Returns a name like `nameOf`, which for a setting stays the same when its link is renamed. */
 export function identityOf(item: HostItem): string {
   return nameOf(
     item.kind === 'sysctl' && item.hostLink ? { ...item, link: `#${item.hostLink}` } : item,
@@ -201,7 +204,10 @@ export function topicsOf(item: HostItem): Topic[] {
   }
 }
 
-/** Whether the item would stay after Shoal's links were deleted. The next agent and `shoal uninstall` must know these. */
+/**
+ * Returns whether the item would stay after Shoal's links were deleted. The next process and `shoal uninstall` must
+ * know such items.
+ */
 export function outlivesLinks(item: HostItem): boolean {
   if (item.kind === 'sysctl') return item.hostLink !== undefined;
   if (item.kind === 'route') return item.link === 'lo';

@@ -8,7 +8,7 @@ const RANGE_PORTS_MIN = 16;
 
 type Range = readonly [first: number, last: number];
 
-/** Source ports in `from` get one of `to`; the same one if it is in `to` and free. */
+/** A source port in `from` is mapped into `to`. It stays the same if it is in `to` and free. */
 export interface PortRule {
   readonly from: Range;
   readonly to: Range;
@@ -17,8 +17,8 @@ export interface PortRule {
 const width = ([first, last]: Range) => last - first + 1;
 
 /**
- * Rules by which masquerading never gives a task one of the reserved source ports. Connection tracking would take a
- * peer's packets to that port for replies, and pass them to the task. The first rule that matches applies.
+ * Returns rules by which masquerading never gives a task one of the reserved source ports. Connection tracking would
+ * take a peer's packets to that port for replies, and pass them to the task. The first rule that matches applies.
  */
 export function portRules(reserved: readonly number[]): PortRule[] {
   if (reserved.length === 0) return [];

@@ -1,7 +1,7 @@
-/** Shoal's routing rules in the host's namespace, in their order. */
+/** Shoal's routing rules in the host's namespace have this order. */
 const RANKS = { proxyReplies: 0, egressReplies: 1, localDelivery: 2, noForwarding: 3 } as const;
 const RANK_COUNT = Object.keys(RANKS).length;
-/** Before the rules of VRFs (1000) and of Tailscale (5210). */
+/** Shoal's rules come before those of VRFs (1000) and of Tailscale (5210). */
 const FIRST_PRIORITY = 990;
 /** Rules below this priority stay before Shoal's, so that an operator can have the last word. */
 const OPERATOR_PRIORITIES = 10;

@@ -1,10 +1,10 @@
 import { entryOf } from '../../../base/collections.js';
 import { type HostItem, nameOf, type Topic, topicsOf } from './items.js';
 
-/** More repairs of one item than a few reloads of a firewall cause. */
+/** A few reloads of a firewall cause fewer repairs of one item than this. */
 const FIGHT_REPAIRS = 12;
 const FIGHT_WINDOW_MS = 60_000;
-/** Delays after failures and in a fight double between these. */
+/** The delay after a failure, and in a fight, doubles from the first of these to the second. */
 const DELAY_MS_MIN = 1000;
 const DELAY_MS_MAX = 60_000;
 
@@ -12,13 +12,16 @@ export interface Entry {
   readonly name: string;
   readonly owner: string;
   item: HostItem;
-  /** `pending`: it was declared or changed, and has not been in place since. Applying it is no repair. */
+  /**
+   * `pending` means that the item was declared or changed, and has not been in place since. Applying it is then no
+   * repair.
+   */
   state: 'pending' | 'present' | 'missing';
-  /** Why the last attempt to apply it failed. */
+  /** Says why the last attempt to apply the item failed. */
   error: string | undefined;
   failures: number;
   repairs: number;
-  /** Repairs that followed each other within `FIGHT_WINDOW_MS`. */
+  /** Counts the repairs that followed each other within `FIGHT_WINDOW_MS`. */
   streak: number;
   /** The next attempt waits until then. */
   notBeforeMs: number;
@@ -29,12 +32,25 @@ export type Step = 'none' | 'apply' | 'wait' | 'withdraw';
 
 const delayMs = (count: number) => Math.min(DELAY_MS_MIN * 2 ** count, DELAY_MS_MAX);
 
-/** The items of all owners: which of them to look at, and what to do about what was found. */
+/**
+ * Keeps the items of all owners. It decides which of them to compare with the kernel, and what to do about the result.
+ *
+ *             applied, or found in place      found absent
+ *   pending ─────────────────────► present ─────────────► missing
+ *      ▲                            │   ▲                    │
+ *      └────────────────────────────┘   └────────────────────┘
+ *       changed, or an item that it       applied: a repair
+ *       requires is not present
+ *
+ * An item is compared only when it is due: it was declared, an event touched its topic, its delay has ended, or an item
+ * that it requires is due. So a host at rest costs nothing. Failed attempts are repeated at growing intervals, and so
+ * are repairs in a fight, when another program keeps undoing the item.
+ */
 export class Wanted {
   readonly #owners = new Map<string, Map<string, Entry>>();
   readonly #topics = new Map<Topic, Set<Entry>>();
   readonly #dirty = new Set<Entry>();
-  /** Entries that are known not to be in place. */
+  /** These entries are known not to be in place, and wait for their `notBeforeMs`. */
   readonly #waiting = new Set<Entry>();
 
   /** Replaces an owner's items. @returns Those that are no longer wanted, last first. */
@@ -68,7 +84,7 @@ export class Wanted {
     return this.#owners.get(entry.owner)?.get(entry.name) === entry;
   }
 
-  /** @returns Whether any item belongs to the topic. */
+  /** Makes the items of a topic due. @returns Whether there are any. */
   touch(topic: Topic): boolean {
     for (const entry of this.#topics.get(topic) ?? []) this.#dirty.add(entry);
     return this.#topics.has(topic);
@@ -102,7 +118,7 @@ export class Wanted {
     const lacking = entry.item.requires?.find((name) => siblings?.get(name)?.state !== 'present');
     this.#waiting.delete(entry);
     if (lacking !== undefined) {
-      // It is due again whenever that item is.
+      // The entry needs no timer: it is due again whenever the required item is.
       Object.assign(entry, { state: 'pending', error: undefined });
       return isPresent ? 'withdraw' : 'wait';
     }

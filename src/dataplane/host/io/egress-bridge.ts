@@ -55,20 +55,20 @@ const portName = (number: number) => `${EGRESS_LINKS_PREFIX}${number}`;
 const portNumber = (name: string) => Number(name.slice(EGRESS_LINKS_PREFIX.length));
 const isPort = (name: string) => name === portName(portNumber(name));
 const portOwner = (number: number) => `${OWNER}:${number}`;
-/** Large tables are read less often. */
+/** The pause between two checks grows with the routing tables, so that large ones are read less often. */
 const CHECK_PAUSE_MS_PER_ROUTE = 50;
 const PORTS_PER_LISTING = 32;
 
 export interface EgressOptions {
-  /** The operator's choice. */
+  /** This is set if the operator has chosen a subnet. */
   readonly subnet?: string | undefined;
-  /** Subnets and addresses that the swarm uses or reserves. */
+  /** Returns the subnets and addresses that the swarm uses or reserves. */
   avoided(): readonly string[];
-  /** The host's links to overlays that tasks must not enter through the bridge. */
+  /** Tasks must not enter these links of the host to overlays through the bridge. */
   readonly overlayLinks: readonly string[];
 }
 
-/** A namespace on the bridge. The alias of its port holds the pid, for the next agent. */
+/** Describes a namespace on the bridge. The alias of its port holds the pid, for the next process. */
 interface Member {
   readonly pid: number;
   readonly identity: string;
@@ -77,20 +77,23 @@ interface Member {
 }
 
 /**
- * Egress of tasks to networks outside the overlay: a bridge whose traffic is masqueraded with the
- * node's address. Tasks cannot be reached through it, nor reach each other.
+ * Lets tasks reach networks outside the overlays, through a bridge whose traffic is masqueraded with the node's
+ * address. Tasks cannot be reached through it, nor reach each other.
+ *
+ * The bridge is made for the first task. Nothing about tasks is stored: the number in a port's name gives the addresses
+ * and its alias gives the task, so `adopt` finds all in the kernel.
  */
 export class EgressBridge {
   readonly #host: HostState;
   readonly #options: EgressOptions;
-  /** By number of the port. */
+  /** The key is the number of the port. */
   readonly #members = new Map<number, Member>();
   /** Serializes all changes. */
   #queue: Promise<unknown> = Promise.resolve();
   #subnet: string | undefined;
   #reservedPorts: EgressFacts['reservedPorts'] = { tcp: [], udp: [] };
   #freePorts: number[] = [];
-  /** Once true it stays so: tasks keep their addresses. */
+  /** Once this is true it stays so, because tasks keep their addresses. */
   #hasIpv6 = false;
   #notes: readonly string[] = [];
   #hiddenRoutes: readonly string[] = [];
@@ -101,17 +104,17 @@ export class EgressBridge {
     this.#options = options;
   }
 
-  /** `undefined` before the first task. */
+  /** Returns `undefined` before the first task. */
   get subnet(): string | undefined {
     return this.#subnet;
   }
 
-  /** Sentences about what tasks cannot reach on this host. */
+  /** Returns sentences about what tasks cannot reach on this host. */
   get notes(): readonly string[] {
     return this.#notes;
   }
 
-  /** The routes of policy routing that overlap the subnet. Shoal's own rule hides them. */
+  /** Returns the routes of policy routing that overlap the subnet. Shoal's own rule hides them. */
   get hiddenRoutes(): readonly string[] {
     return this.#hiddenRoutes;
   }
@@ -123,7 +126,10 @@ export class EgressBridge {
     if (this.#subnet !== undefined) void this.#declare();
   }
 
-  /** Takes over a previous agent's bridge and its tasks. One without tasks is removed, so its subnet is chosen anew. */
+  /**
+   * Takes over an earlier process's bridge and its tasks. A bridge without tasks is removed, so its subnet is chosen
+   * anew.
+   */
   adopt(): Promise<void> {
     return this.#enqueue(async () => {
       const subnet = await existingSubnet();
@@ -184,7 +190,10 @@ export class EgressBridge {
     return done;
   }
 
-  /** What cannot be applied now is tried again, and is a problem of the node meanwhile. */
+  /**
+   * Chooses the subnet and declares the bridge. An item that cannot be applied now is tried again, and is a problem of
+   * the node meanwhile.
+   */
   async #open(): Promise<string> {
     if (!(await hasNftables()) && !(await hasIptables()))
       throw noEgress('install nftables or iptables');
@@ -267,7 +276,7 @@ export class EgressBridge {
     ]);
   }
 
-  /** A port also disappears with its namespace. */
+  /** Creates a deleted port again. @returns False if the port has disappeared together with its namespace. */
   async #reconnect(number: number): Promise<boolean> {
     const member = this.#members.get(number);
     if (member === undefined || this.#subnet === undefined || !isAlive(member)) {
@@ -297,7 +306,7 @@ export class EgressBridge {
     if (this.#hasIpv6) await this.#addIpv6(number, member);
   }
 
-  /** The task may have disabled IPv6, or ended. */
+  /** Ignores errors, because the task may have disabled IPv6, or ended. */
   async #addIpv6(number: number, member: Member): Promise<void> {
     if (!isAlive(member)) return;
     await withNetlink(netnsPathOfPid(member.pid), (netlink) =>
@@ -305,7 +314,7 @@ export class EgressBridge {
     ).catch(() => {});
   }
 
-  /** Returns the lowest unused port numbers. Several, because listing many links is slow. */
+  /** Returns the lowest unused port numbers. It finds several at once, because listing many links is slow. */
   #findFreePorts(subnet: string): number[] {
     const links = new Set(linkNames(undefined));
     const free: number[] = [];

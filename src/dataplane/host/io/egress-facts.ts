@@ -1,4 +1,4 @@
-/** What the egress bridge needs to know about the host. */
+/** Reads what the egress bridge needs to know about the host. */
 import { readFileSync } from 'node:fs';
 import { networkInterfaces } from 'node:os';
 import { linkNames, listRoutes, withNetlink } from '../../io/index.js';
@@ -13,7 +13,7 @@ import { type HostItem, isShoalLink, LOCAL, LOOPBACK_INDEX, MAIN } from '../core
 import { forwardingPrograms } from './iptables.js';
 import { type HostReader, readSysctl } from './kernel-items.js';
 
-/** Each has two routing rules, which every route lookup passes. */
+/** Each uplink has two routing rules, which every route lookup passes. */
 export const UPLINKS_MAX = 128;
 
 const isForwarding = (isV6: boolean) =>
@@ -45,7 +45,7 @@ export async function readFamily(
   };
 }
 
-/** The tables of other programs that rules select, with the marks that lead there. */
+/** Returns the tables of other programs that rules select, with the marks that lead there. */
 async function policyRules(kernel: HostReader, isV6: boolean) {
   const rules = await kernel.foreignRules(isV6);
   return rules.flatMap(({ table, markBits }) =>
@@ -60,13 +60,16 @@ async function deliversByMark(kernel: HostReader, isV6: boolean): Promise<boolea
   return false;
 }
 
-/** The IPv4 destinations in the tables of VPNs and other policy routing. */
+/** Returns the IPv4 destinations in the tables of VPNs and other policy routing. */
 export async function policyRoutes(kernel: HostReader): Promise<string[]> {
   const tables = new Set((await policyRules(kernel, false)).map(({ table }) => table));
   return (await Promise.all(Array.from(tables, (table) => kernel.routes(false, table)))).flat();
 }
 
-/** Replies to tasks can arrive on any link, also on one without an address. A hypervisor's bridges without one get none. */
+/**
+ * Returns the links on which Shoal must enable forwarding. Replies to tasks can arrive on any link, also on one without
+ * an address; only a hypervisor's bridges without an address get none.
+ */
 async function closedLinks(kernel: HostReader, isV6: boolean, recorded: readonly HostItem[]) {
   const opened = new Set(
     recorded.flatMap((item) => (item.kind === 'sysctl' && item.isV6 === isV6 ? item.hostLink : [])),
@@ -90,7 +93,7 @@ async function closedLinks(kernel: HostReader, isV6: boolean, recorded: readonly
   return closed.sort((a, b) => a.index - b.index);
 }
 
-/** The links of other programs that have such an address, which is not link-local. */
+/** Returns the links of other programs that have such an address, which is not link-local. */
 function addressedLinks(isWanted: (address: string) => boolean): string[] {
   return Object.entries(networkInterfaces()).flatMap(([label, addresses = []]) =>
     !isShoalLink(label) && addresses.some(({ address, scopeid }) => !scopeid && isWanted(address))
@@ -115,7 +118,7 @@ export function ipv6Obstacle(hasNftables: boolean): string | undefined {
     : 'before Linux 6.17 it needs net.ipv6.conf.all.forwarding=1';
 }
 
-/** The IPv4 subnets and addresses that the host has routes to, in any table, or is connected to. */
+/** Returns the IPv4 subnets and addresses that the host has routes to, in any table, or is connected to. */
 export async function reachedByHost(): Promise<string[]> {
   const routes = await withNetlink(undefined, async (netlink) => {
     const bridge = linkNames(undefined).includes(EGRESS_BRIDGE) && netlink.indexOf(EGRESS_BRIDGE);

@@ -10,7 +10,7 @@ import {
 } from '../../io/index.js';
 import { legacyLayout } from './iptables.js';
 
-// linux/rtnetlink.h
+// Turns the kernel's notifications into events for `HostState`. The numbers are those of linux/rtnetlink.h.
 /** RTNLGRP_LINK, NEIGH, TC; IFADDR, ROUTE, RULE and NETCONF of both families. */
 const GROUPS = [1, 3, 4, 5, 7, 8, 9, 11, 19, 24, 25];
 const RTM = {
@@ -38,7 +38,7 @@ const IGNORED_NFT = new Set([0x0a0c, 0x0a0e, 0x0a0f]);
 const LEGACY_POLL_MS = 1000;
 
 export type HostEvent =
-  /** `isPart`: a route, neighbour or filter, and not the link or an address. */
+  /** `isPart` is set if the event concerns a route, neighbour or filter, and not the link or an address. */
   | { readonly kind: 'link'; readonly index: number; readonly name?: string; isPart?: true }
   /** The qdisc that holds the link's filters was deleted. */
   | { readonly kind: 'qdisc'; readonly index: number; readonly qdisc: FilterQdisc }
@@ -75,7 +75,7 @@ function eventOf({ type, body }: Message): HostEvent {
 /** Reports what may have undone an item. @returns A function that stops it. */
 export function watchHost(report: (event: HostEvent) => void): () => void {
   const routing = new Netlink();
-  // The kernel drops the other types, so that a busy ARP cache or a BGP daemon does not wake the agent.
+  // The kernel drops the other types, so that a busy ARP cache or a BGP daemon does not wake the process.
   routing.acceptOnly(Object.values(RTM));
   routing.subscribe(
     GROUPS,
@@ -99,7 +99,7 @@ export function watchHost(report: (event: HostEvent) => void): () => void {
   };
 }
 
-/** Polls on the shared timer; more often on the few hosts that have legacy tables. */
+/** Polls on the shared timer, and more often on the few hosts that have legacy tables. */
 function watchLegacy(onChange: () => void): () => void {
   let layout = legacyLayout();
   let timer: NodeJS.Timeout | undefined;

@@ -29,7 +29,7 @@ const SWEEP_INTERVAL_MS = 300_000;
 /** A node with many tasks looks at their links in turn. */
 const SWEEP_LINKS_MAX = 64;
 const GENERAL_TOPICS: readonly Topic[] = ['links', 'rules', 'tables', 'chains', 'sysctls'];
-/** Names in one log line, and sentences about problems. */
+/** One log line names at most this many items, and so do the sentences about problems. */
 const NAMED_MAX = 8;
 
 /** A line of `shoal host show`. */
@@ -54,8 +54,17 @@ interface Follower {
 }
 
 /**
- * The one owner of what Shoal puts into the host's network namespace (ADR 42). Parts of the data process declare items. This
+ * Owns all that Shoal puts into the host's network namespace (ADR 42). Parts of the data process declare items. This
  * class applies them, and applies them again when an event or a sweep shows that another program has undone one.
+ *
+ * One reconciliation runs at a time, in this order:
+ *
+ * 1. Owners that `follow` the host derive their items again.
+ * 2. The due items are compared with the kernel and applied, each after those that it requires.
+ * 3. Items that are no longer wanted are removed. They go last, so that a replacement leaves no gap.
+ *
+ * An item that outlives Shoal's links is recorded on disk before it is applied, and until it is removed. So a crash at
+ * any step leaves nothing that the next process does not know of.
  */
 export class HostState {
   /** Repairs by kind of item. */
@@ -64,11 +73,11 @@ export class HostState {
   readonly #record: HostRecord;
   readonly #wanted = new Wanted();
   readonly #followers = new Map<string, Follower>();
-  /** Owners whose items must be derived again. */
+  /** The items of these owners must be derived again. */
   readonly #stale = new Set<string>();
   /** Items to remove, by owner. */
   readonly #unwanted: [owner: string, items: HostItem[]][] = [];
-  /** Owners whose recorded items are still those of the previous agent. */
+  /** The recorded items of these owners are still those of the previous process. */
   readonly #inherited: Set<string>;
   readonly #memory: Memory = {
     tables: new Map(),
@@ -79,7 +88,7 @@ export class HostState {
   readonly #recreating = new Set<Entry>();
   readonly #stops: (() => void)[] = [];
   #running: Promise<void> = Promise.resolve();
-  /** The reconciliation that has not begun yet. */
+  /** Callers share this reconciliation until it begins. */
   #queued: Promise<void> | undefined;
   #timer: NodeJS.Timeout | undefined;
   #rulesTimer: NodeJS.Timeout | undefined;
@@ -119,7 +128,10 @@ export class HostState {
     return this.#outcome(owner);
   }
 
-  /** Like `want`, for items that depend on the host. `derive` runs again after events of these topics. */
+  /**
+   * Declares items that depend on the host, and returns what `want` returns. `derive` runs again after events of these
+   * topics.
+   */
   follow(owner: string, topics: readonly Topic[], derive: Derive): Promise<string | undefined> {
     this.#followers.set(owner, { topics, derive });
     this.#stale.add(owner);
@@ -132,7 +144,7 @@ export class HostState {
     this.#wanted.set(owner, []);
   }
 
-  /** The items that outlive links, which this agent or an earlier one has applied for an owner. */
+  /** Returns the items that outlive links, which this process or an earlier one has applied for an owner. */
   recorded(owner: string): readonly HostItem[] {
     return this.#record.items.get(owner) ?? [];
   }
@@ -143,7 +155,7 @@ export class HostState {
     return this.#reconcile();
   }
 
-  /** Compares all items with the kernel first. */
+  /** Compares all items with the kernel, and returns their states. */
   async list(): Promise<ItemStatus[]> {
     this.#touchAll();
     await this.#reconcile();
@@ -159,7 +171,7 @@ export class HostState {
     }));
   }
 
-  /** One sentence with a remedy for each item that cannot be kept in place. */
+  /** Returns one sentence with a remedy for each item that cannot be kept in place. */
   problems(): { owner: string; problem: string }[] {
     const nowMs = performance.now();
     const problems = this.#wanted.entries().flatMap((entry) => {
@@ -181,7 +193,7 @@ export class HostState {
     clearTimeout(this.#timer);
   }
 
-  /** @param forget Removes all items, also the recorded ones of an earlier agent. */
+  /** @param forget Removes all items, also the recorded ones of an earlier process. */
   async close(forget: boolean): Promise<void> {
     this.stop();
     this.#followers.clear();

@@ -60,7 +60,7 @@ export async function hasIptables(): Promise<boolean> {
   return (await backendOf('iptables')) !== undefined;
 }
 
-/** The programs whose FORWARD chain is in use. A host can have both kinds, and a packet must pass both. */
+/** Returns the programs whose FORWARD chain is in use. A host can have both kinds, and a packet must pass both. */
 export async function forwardingPrograms(isV6: boolean): Promise<string[]> {
   const programs: string[] = [];
   for (const backend of ['nft', 'legacy'] as const) {
@@ -74,7 +74,7 @@ export async function forwardingPrograms(isV6: boolean): Promise<string[]> {
   return programs;
 }
 
-/** The lines of `iptables -S`. `undefined` if nft has written rules there that iptables cannot read. */
+/** Returns the lines of `iptables -S`. `undefined` if nft has written rules there that iptables cannot read. */
 export async function listChains({
   program,
   table,
@@ -98,7 +98,7 @@ export async function writeChain(chain: ChainItem, isWanted: boolean): Promise<v
   throw new SysError({ code: 'LINK_CHANGE_FAILED', output }, reason);
 }
 
-/** The sizes and offsets of all legacy tables, which announce no changes. Empty if there are none. */
+/** Returns the sizes and offsets of all legacy tables, which announce no changes. Empty if there are none. */
 export function legacyLayout(): string {
   const layouts = [false, true].flatMap((isV6) =>
     legacyTables(isV6).map((table) => {

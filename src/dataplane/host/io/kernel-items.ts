@@ -48,7 +48,7 @@ import { type RulePriorities, rulePriorities } from '../core/rule-order.js';
 import { listChains, writeChain } from './iptables.js';
 import { deleteTable, fingerprintOf, loadTable } from './nftables.js';
 
-/** The errors of deleting what does not exist. The last two come from a kernel without IPv6. */
+/** Deleting what does not exist gives these errors. The last two come from a kernel without IPv6. */
 const ABSENT = ['ENOENT', 'ESRCH', 'ENODEV', 'EADDRNOTAVAIL', 'EAFNOSUPPORT', 'ENOTSUP'];
 
 const sysctlPath = ({ isV6, link, name }: Pick<SysctlItem, 'isV6' | 'link' | 'name'>) =>
@@ -70,7 +70,7 @@ function routeOf({ destination, table, via }: RouteItem, link: number): Route {
     : { destination, table, link, gateway: via, isOnLink: true };
 }
 
-/** What lasts from one reconciliation to the next. */
+/** Holds what lasts from one reconciliation to the next. */
 export interface Memory {
   /** The body and the fingerprint of each table, from when it was loaded. */
   readonly tables: Map<string, string>;
@@ -87,7 +87,7 @@ export type HostReader = Pick<
   'link' | 'listing' | 'rulePriorities' | 'foreignRules' | 'routes' | 'defaultLinks'
 >;
 
-/** The kernel's side of one reconciliation. What several items need is read once. */
+/** Reads and changes the kernel during one reconciliation. What several items need is read once. */
 export class KernelItems {
   readonly #netlink: Netlink;
   readonly #memory: Memory;
@@ -108,7 +108,7 @@ export class KernelItems {
     return rulePriorities((await this.foreignRules(isV6)).map(({ priority }) => priority));
   }
 
-  /** The links of the route to an address for documentation, which only a default route covers. */
+  /** Returns the links of the route to an address for documentation, which only a default route covers. */
   defaultLinks(isV6: boolean): string[] {
     const route = findRoute(this.#netlink, isV6 ? '3fff::1' : '203.0.113.1');
     return route?.links.flatMap((index) => queryLink(this.#netlink, index)?.name ?? []) ?? [];
@@ -215,7 +215,7 @@ export class KernelItems {
     if (index !== undefined) await this.#remove(item, index).catch(ignoring(...ABSENT));
   }
 
-  /** 0 for an item that belongs to no link; `undefined` if its link does not exist. */
+  /** Returns 0 for an item that belongs to no link, and `undefined` if its link does not exist. */
   async #indexOfLink(item: HostItem): Promise<number | undefined> {
     return 'link' in item ? (await this.link(item.link))?.index : 0;
   }

@@ -51,7 +51,10 @@ export function hasNftChain(family: Family, table: string, chain: string): boole
   return query(GET.CHAIN, family, table, chain).length > 0;
 }
 
-/** Changes with the table's chains and rules, so these must have no counters. `undefined` if there are no rules. */
+/**
+ * Returns a hash of the table's chains and rules, so these must have no counters. Returns `undefined` if there are no
+ * rules.
+ */
 export function fingerprintOf({ family, name }: TableItem): string | undefined {
   const hash = createHash('sha256');
   for (const [type, attributes] of COMPARED) {
@@ -62,7 +65,7 @@ export function fingerprintOf({ family, name }: TableItem): string | undefined {
   return hash.digest('base64');
 }
 
-/** Works whether the table exists or not. */
+/** The script works whether the table exists or not. */
 const deletion = ({ family, name }: TableItem) =>
   `add table ${family} ${name}\ndelete table ${family} ${name}\n`;
 

@@ -16,11 +16,11 @@ const schema = z.object({
 });
 
 /**
- * The file of the items that outlive Shoal's links, written before they are applied. It tells the next agent which
- * settings are Shoal's and not the operator's, and `shoal uninstall` what to take back.
+ * Keeps the file of the items that outlive Shoal's links, which is written before they are applied. It tells the next
+ * process which settings are Shoal's and not the operator's, and `shoal uninstall` what to take back.
  */
 export class HostRecord {
-  /** By owner. */
+  /** The key is the owner. */
   readonly items = new Map<string, readonly HostItem[]>();
   readonly #path: string;
   readonly #log: Logger;

@@ -5,9 +5,12 @@ import type { ByteMap } from './mirror.js';
 
 type Words = readonly number[];
 
-/** Who held which addresses in the maps of an earlier agent, whose backends are adopted by address. */
+/**
+ * Remembers which identity held each address in the maps of an earlier process. The backends in those maps are adopted
+ * by address, so one must be deleted before its address goes to another identity (ADR 40).
+ */
 export class AdoptedIdentities {
-  /** By VNI and MAC. */
+  /** The key is VNI and MAC. */
   readonly #holders = new Map<string, { identityMac?: number; readonly addresses: Words[] }>();
 
   constructor(maps: Readonly<Record<'endpoints' | 'neighbors', ByteMap>>) {
@@ -39,7 +42,7 @@ export class AdoptedIdentities {
     });
   }
 
-  /** Called when no adopted backend is left. */
+  /** Call this when no adopted backend is left. */
   clear(): void {
     this.#holders.clear();
   }

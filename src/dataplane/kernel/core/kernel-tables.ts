@@ -17,7 +17,7 @@ type Entry<List extends 'fdbSet' | 'vtepsSet' | 'portsSet' | 'segmentsSet'> =
   TablesUpdate[List][number];
 type TableName = 'ports' | 'endpoints' | 'neighbors' | 'addresses';
 
-/** Interface indexes of an attachment in the agent's namespace. */
+/** Holds the interface indexes of an attachment in the host's namespace. */
 export interface PortLinks {
   readonly veth: number;
   readonly tap: number;
@@ -25,20 +25,23 @@ export interface PortLinks {
   readonly isOnHost: boolean;
 }
 
-/** How the host reaches a VTEP. */
+/** Describes how the host reaches a VTEP. */
 export interface UnderlayRoute {
   readonly mtuBytes: number;
   /** The route might choose another source address than the advertised one. */
   readonly needsSource?: boolean;
-  /** Set for IPv4 through one next hop on Ethernet. Addresses are 32-bit numbers. */
+  /** This is set for IPv4 through one next hop on Ethernet. Addresses are 32-bit numbers. */
   readonly direct?: { readonly ifindex: number; readonly source: number; readonly nextHop: number };
 }
 
 /**
  * Turns the updates of the packet thread's tables into map entries.
  *
- * The programs punt what they do not find, so a missing entry is always safe, and each entry is complete in
- * itself. The remote endpoints of an encrypted segment have no `SEND_…` flag, so their frames are punted too.
+ * The programs read the maps while this class writes them, and only the change of a single entry is atomic. That is
+ * safe for two reasons: the programs punt what they do not find, so a missing entry only costs time; and each entry is
+ * complete in itself, so one write moves an endpoint.
+ *
+ * The remote endpoints of an encrypted segment have no `SEND_…` flag, so their frames are punted too.
  */
 export class KernelTables {
   readonly #maps: Readonly<Record<TableName, Mirror>>;
@@ -48,7 +51,7 @@ export class KernelTables {
   readonly #vteps = new Map<number, Entry<'vtepsSet'>>();
   readonly #ports = new Map<number, Entry<'portsSet'>>();
   readonly #links = new Map<number, PortLinks>();
-  /** By VNI and MAC. */
+  /** The keys are the VNI and then the MAC. */
   readonly #fdb = new Map<number, Map<number, Entry<'fdbSet'>>>();
   #addresses: readonly Buffer[] = [];
   #pathLimits: ReadonlyMap<string, number> = new Map();
@@ -111,7 +114,7 @@ export class KernelTables {
     return segment?.isIngress === true && this.#links.get(index)?.isOnHost === true;
   }
 
-  /** Whether the maps have endpoints of an earlier agent that the tables lack. */
+  /** Returns whether the maps have endpoints of an earlier process that the tables lack. */
   get isAhead(): boolean {
     return this.#maps.endpoints.hasAdopted;
   }
@@ -130,14 +133,14 @@ export class KernelTables {
     );
   }
 
-  /** Called when `routeTo` has new results for these addresses. */
+  /** Writes the endpoints behind these addresses again. Call it when `routeTo` has new results for them. */
   reroute(addresses: ReadonlySet<string>): void {
     for (const entries of this.#fdb.values())
       for (const entry of entries.values())
         if (addresses.has(this.#vteps.get(entry.vtep)?.address ?? '')) this.#writeEndpoint(entry);
   }
 
-  /** Deletes the entries of an earlier agent that the tables have not confirmed. */
+  /** Deletes the entries of an earlier process that the tables have not confirmed. */
   settle(): void {
     for (const map of Object.values(this.#maps)) map.settle();
   }
@@ -187,7 +190,10 @@ export class KernelTables {
     }
   }
 
-  /** They date from before the network was encrypted, or belong to an earlier network with its VNI. */
+  /**
+   * Deletes adopted entries that would send this VNI in plain text. They date from before the network was encrypted, or
+   * belong to an earlier network with its VNI.
+   */
   #deleteAdoptedPlain(vni: number): void {
     this.#maps.endpoints.settle(
       (key, value) =>
@@ -206,7 +212,7 @@ export class KernelTables {
       (port?.isTrusted ? IS_TRUSTED : 0) |
       (segment?.isIngress ? IS_INGRESS : 0);
     const value = segment && encode('port', { ...port, ...links, mtu: segment.mtuBytes, flags });
-    // The way back from the packet thread first.
+    // Write the TAP's entry first, so that the way back from the packet thread exists before the first punt.
     for (const ifindex of [links.tap, links.veth]) this.#maps.ports.write(indexKey(ifindex), value);
   }
 

@@ -10,8 +10,9 @@ const textOf = (bytes: Buffer) => bytes.toString('latin1');
 /**
  * Writes to a map only what differs from its contents.
  *
- * Entries of an earlier agent stay until they are set again or until `settle`. A starting agent learns its
- * tables piece by piece, and packets must flow meanwhile.
+ * An entry is either *own*, if this process has written it, or *adopted* from an earlier process. Adopted entries stay
+ * until they are written again or until `settle`, because a starting process learns its tables piece by piece, and
+ * packets must flow meanwhile.
  */
 export class Mirror {
   readonly #map: ByteMap;

@@ -1,4 +1,4 @@
-/** bpf(2). The attributes of each command are listed in the order of `union bpf_attr` in linux/bpf.h. */
+/** Wraps bpf(2). The attributes of each command are listed in the order of `union bpf_attr` in linux/bpf.h. */
 import { readFileSync } from 'node:fs';
 import { constants } from 'node:os';
 import koffi from 'koffi';
@@ -53,7 +53,7 @@ function pack(attributes: readonly Attribute[]): Buffer & { readonly targets: un
       at += NAME_BYTES;
     } else at = bytes.writeBigUInt64LE(value === null ? 0n : koffi.address(value), (at + 7) & ~7);
   }
-  // The garbage collector does not see the pointers.
+  // Keep the buffers alive: the garbage collector does not see the pointers to them.
   return Object.assign(bytes, { targets: attributes });
 }
 
@@ -76,7 +76,7 @@ function onEntry(command: keyof typeof COMMANDS, packed: Buffer): boolean {
   return check(result, `BPF_${command}`) === 0;
 }
 
-/** An upper bound: the file has ranges such as `0-3,8-11`. */
+/** Returns an upper bound, because the file has ranges such as `0-3,8-11`. */
 function possibleCpus(): number {
   return (
     Number(readFileSync('/sys/devices/system/cpu/possible', 'latin1').split(/[-,]/).at(-1)) + 1
@@ -143,7 +143,7 @@ export interface Compiled<MapName extends string> {
   readonly maps: readonly (readonly [number, MapName])[];
 }
 
-/** The instructions, with the descriptors of their maps. */
+/** Returns the instructions, with the descriptors of their maps. */
 export function linkProgram<MapName extends string>(
   compiled: Compiled<MapName>,
   maps: Readonly<Record<MapName, BpfMap>>,
@@ -167,7 +167,7 @@ export function loadProgram(name: string, type: keyof typeof PROGRAM_TYPES, code
       if (isErrno(error, 'EPERM')) throw error;
       if (!isErrno(error, 'EAGAIN')) break;
     }
-  // Again with a log, which slows the verifier down.
+  // Load it again with a log, which the first attempts omit because it slows the verifier down.
   const log = Buffer.alloc(LOG_BYTES);
   try {
     return bpf('PROG_LOAD', ...program, 1, log.length, log, ...rest);

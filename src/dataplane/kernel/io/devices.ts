@@ -1,4 +1,7 @@
-/** The links of the kernel path in the agent's namespace. They outlive the agent, and are found by name. */
+/**
+ * Creates and removes the links of the kernel path in the host's namespace. They outlive the data process, and are
+ * found by name.
+ */
 import { closeSync, openSync, write } from 'node:fs';
 import type { HostItem } from '../../host/index.js';
 import {
@@ -26,18 +29,18 @@ export const GRO_NAME = 'shoal-gro';
 export const RECEIVE_FILTER = 2;
 /** Rank of `from_outside`. */
 export const GATE_FILTER = 3;
-/** Where `from_firewall` is. The loopback device has this index in every namespace. */
+/** `from_firewall` is attached here. The loopback device has this index in every namespace. */
 export const FIREWALL_FILTER = { index: 1, rank: 1, hook: 'egress' } as const;
 /** The nftables table, in the families `ip` and `ip6`, that sends first packets there. */
 export const PORTS_TABLE = 'shoal_ports';
-/** The programs enforce the MTU of each network, so these links need not. The largest that all of them accept. */
+/** The programs enforce the MTU of each network, so these links get the largest one that all of them accept. */
 export const LINK_MTU_BYTES = 65_520;
 
 export const vethName = (tag: string) => `shv${tag}`;
 export const tapName = (tag: string) => `sht${tag}`;
 export const TAG_BYTES = 6;
 
-/** What the veth and the TAP of one attachment have in common; `undefined` for other links. */
+/** Returns what the veth and the TAP of one attachment have in common; `undefined` for other links. */
 export function tagOf({ name }: Link): string | undefined {
   return /^sh[vt]([0-9a-f]{12})$/.exec(name)?.[1];
 }
@@ -66,8 +69,8 @@ async function disableIpv6(name: string): Promise<void> {
 }
 
 /**
- * The items that keep one of these links in place. The maps and the flows name links by index, so `recreate` must give
- * the new link the index of the old one.
+ * Returns the items that keep one of these links in place. The maps and the flows name links by index, so `recreate`
+ * must give the new link the index of the old one.
  */
 export function linkItems(
   filter: ReturnType<Programs['filter']>,

@@ -35,7 +35,10 @@ import { type Inherited, type Started, start } from './start.js';
 import { Underlays } from './underlays.js';
 import { type VethRequest, Veths } from './veths.js';
 
-/** If the tables stay incomplete, an earlier agent's entries go this long after the start or the last adoption of a veth. */
+/**
+ * If the tables stay incomplete, an earlier process's entries go this long after the start or the last adoption of a
+ * veth.
+ */
 const SETTLE_MS = 30_000;
 const SETTLE_CHECK_INTERVAL_MS = 100;
 /** Netlink does not announce every change of a route, such as a learned path MTU. */
@@ -53,7 +56,9 @@ export interface KernelPathOptions {
   readonly onBypass: (reason: string | undefined) => void;
 }
 
-/** How load balancing changes the maps and the host. Nothing runs after the kernel path has stopped. */
+/**
+ * Load balancing changes the maps and the host through this interface. Nothing runs after the kernel path has stopped.
+ */
 export interface KernelHost {
   /** Keeps filters and tables in place. Their owners must release them when they close. */
   readonly state: HostState;
@@ -63,7 +68,7 @@ export interface KernelHost {
   queue(step: (netlink: Netlink) => Promise<unknown>): void;
 }
 
-/** What the kernel path reports to load balancing. `services/kernel` implements it. */
+/** The kernel path reports to load balancing through this interface, which `services/kernel` implements. */
 export interface KernelServices {
   apply(update: TablesUpdate): void;
   /** Sets the veth of the host's attachment to the ingress network. */
@@ -74,9 +79,9 @@ export interface KernelServices {
   hasLink(index: number): boolean;
   /** Called when the host's links or addresses may have changed. */
   refreshLinks(): void;
-  /** Deletes the entries of an earlier agent that were not confirmed. */
+  /** Deletes the entries of an earlier process that were not confirmed. */
   settle(): void;
-  /** Deletes the unconfirmed backends of an earlier agent that have one of these addresses. */
+  /** Deletes the unconfirmed backends of an earlier process that have one of these addresses. */
   settleBackends(addresses: readonly (readonly number[])[]): void;
   /** Called when the maps are no longer updated. */
   abandon(): void;
@@ -86,8 +91,22 @@ export interface KernelServices {
 type CreateServices<Services> = (started: Started, host: KernelHost) => Services;
 
 /**
- * The overlay's path through eBPF programs: keeps their maps equal to the packet thread's tables and the host's
- * routes. After a failure the programs pass every packet to the packet thread, so attachments keep working.
+ * Runs the overlay's path through eBPF programs, and keeps their maps equal to the packet thread's tables and the
+ * host's routes.
+ *
+ *   open ──► adopting ──► settled ──► yielded
+ *               │            │           ▲
+ *               └─► failed ◄─┘───────────┘
+ *
+ * - *Adopting*: the maps still have the entries and flows of an earlier process, and forward by them. They are deleted
+ *   when the tables are complete (`settleWhen`), or after `SETTLE_MS`.
+ * - *Failed*: a change of the maps or links has thrown. The maps are no longer updated, and the programs pass every
+ * packet
+ *   to the packet thread, so attachments keep working. IPsec policies on the host cause the same bypass while they exist.
+ * - *Yielded*: this object changes nothing more. Links, programs and maps stay, and go on forwarding.
+ *
+ * Changes of maps are synchronous (`#guard`). Changes of links and filters wait for netlink, and run one after the
+ * other (`#queue`).
  */
 export class KernelPath<Services extends KernelServices = KernelServices> {
   readonly flows: Services;
@@ -99,7 +118,7 @@ export class KernelPath<Services extends KernelServices = KernelServices> {
   readonly #adopted: AdoptedIdentities;
   readonly #underlays: Underlays;
   readonly #stops: (() => void)[] = [];
-  /** Address families whose routes must be looked up again; true: IPv6. */
+  /** The routes of these address families must be looked up again; `true` stands for IPv6. */
   readonly #staleFamilies = new Set<boolean>();
   /** Underlays whose filters are about to be listed. */
   readonly #unchecked = new Set<number>();
@@ -197,9 +216,9 @@ export class KernelPath<Services extends KernelServices = KernelServices> {
   }
 
   /**
-   * Deletes what is left of an earlier agent as soon as this one knows better.
+   * Deletes what is left of an earlier process as soon as this one knows better.
    *
-   * @param isComplete Whether the tables that were applied last have all endpoints and services.
+   * @param isComplete Returns whether the tables that were applied last have all endpoints and services.
    */
   settleWhen(isComplete: () => boolean): void {
     if (this.#settling === undefined) return;
@@ -214,9 +233,9 @@ export class KernelPath<Services extends KernelServices = KernelServices> {
     }, SETTLE_CHECK_INTERVAL_MS);
   }
 
-  /** In effect on return. */
+  /** Writes an update of the tables to the maps. It is in effect when this returns. */
   apply(update: TablesUpdate): void {
-    // First, or an adopted backend would lead to the next holder of its address.
+    // Delete such backends first, or an adopted one would lead to the next holder of its address.
     this.#guard(() => this.flows.settleBackends(this.#adopted.takeReassigned(update)));
     this.#guard(() => this.#tables.apply(update));
     this.#guard(() => this.flows.apply(update));
@@ -310,7 +329,7 @@ export class KernelPath<Services extends KernelServices = KernelServices> {
     if (this.bypassReason !== before) this.#onBypass(this.bypassReason);
   }
 
-  /** Also clears the cache in `checked`. */
+  /** Writing the settings also clears the programs' cache in `checked`. */
   #writeSettings(): void {
     const { programs, settings } = this.#started;
     const flags =

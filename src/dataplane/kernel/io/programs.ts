@@ -40,7 +40,10 @@ const MEMORY_BYTES_PER_FLOW = 16_384;
 const CPUS_PER_LRU = 8;
 const FLOWS_MIN = 65_536;
 
-/** The loaded programs and their maps. */
+/**
+ * Loads the programs, and creates or adopts their maps. Nothing is pinned: all maps are bound to `from_device`, so the
+ * next process finds them through the filter of the vxlan device.
+ */
 export class Programs {
   readonly maps = {} as Record<MapName, BpfMap>;
   readonly fds = {} as Record<ProgramName, number>;
@@ -48,7 +51,7 @@ export class Programs {
   readonly loaded: Record<string, number> = {};
   /** The `SETTING_DECAP_…` flags that this kernel supports. */
   readonly features: number;
-  /** A power of two, as the kernel's bucket arrays are. */
+  /** This is a power of two, as the kernel's bucket arrays are. */
   readonly flowsMax = Math.min(
     FLOWS_MAX,
     Math.max(FLOWS_MIN, 2 ** Math.round(Math.log2(totalmem() / MEMORY_BYTES_PER_FLOW))),
@@ -101,13 +104,13 @@ export class Programs {
     }
   }
 
-  /** The item that keeps a program at the ingress of a link. */
+  /** Returns the item that keeps a program at the ingress of a link. */
   filter(name: ProgramName, link: string, rank = 0): Extract<HostItem, { kind: 'filter' }> {
     const programFd = this.fds[name];
     return { kind: 'filter', link, rank, programFd, programId: programId(programFd) };
   }
 
-  /** Since this object was created. */
+  /** Returns the counters since this object was created. */
   counters(): KernelCounters {
     const counters = decodeCounters(this.#read('counters'), this.#baseline.counters);
     return {
@@ -116,12 +119,12 @@ export class Programs {
     };
   }
 
-  /** By reason, since this object was created. */
+  /** Returns the drops by reason since this object was created. */
   drops(): KernelDrops {
     return decodeDrops(this.#read('drops'), this.#baseline.drops);
   }
 
-  /** Attached programs and their maps stay. */
+  /** Closes the descriptors. Attached programs and their maps stay. */
   close(): void {
     for (const fd of this.#open.splice(0)) closeSync(fd);
   }
@@ -151,7 +154,7 @@ export class Programs {
       this.maps.endpoints.set(key, OLD_ENDPOINTS.convert(key, value));
   }
 
-  /** An agent in bypass may have stopped updating the maps, and a network may have become encrypted since. */
+  /** A process in bypass may have stopped updating the maps, and a network may have become encrypted since. */
   #deleteBypassed(): void {
     const { settings, endpoints } = this.maps;
     const { flags } = decode('settings', settings.get(indexKey(0)) as Buffer);

@@ -27,11 +27,11 @@ export type Inherited = Readonly<Record<string, number>>;
 
 export const UPCALL_TAP = 'upcall TAP';
 
-/** What a running kernel path owns. */
+/** A running kernel path owns these things. */
 export interface Started {
   readonly lock: Server;
   readonly programs: Programs;
-  /** The TAP for questions about flows. */
+  /** The programs send their upcalls on this TAP. */
   readonly balancer: { readonly fd: number; readonly index: number };
   readonly settings: { readonly owner: number; readonly device: number; readonly udp_port: number };
 }
@@ -85,7 +85,7 @@ async function load(
     device && (await filterProgramId(netlink, device.index)),
     inherited,
   );
-  // The first field; 0 in new maps.
+  // The owner is the first field of the settings, and is 0 in new maps.
   const earlierOwner = programs.maps.settings.get(indexKey(0))?.readUInt32LE() || owner;
   if (device === undefined || (earlierOwner === owner && device.udpPort === udpPort))
     return programs;

@@ -22,8 +22,8 @@ import type { Programs } from './programs.js';
 const ownerOf = (index: number) => `underlay:${index}`;
 
 /**
- * The routes to the VTEPs, and the receive programs on the links that they use. Datagrams that arrive on other
- * links go to the packet thread.
+ * Looks up the routes to the VTEPs, and keeps the receive program on the links that they use. Datagrams that arrive on
+ * other links go to the packet thread.
  */
 export class Underlays {
   readonly #programs: Programs;
@@ -45,7 +45,7 @@ export class Underlays {
     this.#map = new Mirror(programs.maps.underlays);
   }
 
-  /** The links on which received datagrams may miss the receive program, each with the reason. */
+  /** Returns the links on which received datagrams may miss the receive program, each with the reason. */
   get limits(): string[] {
     return [...this.#links.values()].flatMap(({ index, name, framing }) => {
       if (framing === 'other')
@@ -108,7 +108,7 @@ export class Underlays {
     this.#map.write(indexKey(index), isAttached && !isFiltered ? PRESENT : undefined);
   }
 
-  /** Removes an earlier agent's program from the links that no route uses. */
+  /** Removes an earlier process's program from the links that no route uses. */
   async settle(netlink: Netlink, links: readonly Link[]): Promise<void> {
     this.#map.settle();
     for (const link of links)

@@ -38,7 +38,11 @@ export interface VethRequest {
   readonly inherited?: number | undefined;
 }
 
-/** The veth pair and the TAP of each attachment on the kernel path, by port id. */
+/**
+ * Keeps the veth pair and the TAP of each attachment on the kernel path. The veth carries the endpoint's frames, and
+ * the TAP those that are punted to and from the packet thread. Both have the same random tag in their names, by which
+ * the next process finds the TAP of a veth that it adopts.
+ */
 export class Veths {
   readonly #programs: Programs;
   readonly #onAdopt: () => void;
@@ -57,7 +61,7 @@ export class Veths {
     return this.#ports.get(id);
   }
 
-  /** The items that keep a port's links in place. @param recreate Must lead to a call of `restore`. */
+  /** Returns the items that keep a port's links in place. @param recreate Must lead to a call of `restore`. */
   items(id: string, recreate: () => Promise<boolean>): HostItem[] {
     const tag = this.#ports.get(id)?.tag;
     if (tag === undefined) return [];
@@ -111,7 +115,7 @@ export class Veths {
     });
   }
 
-  /** Also removes the endpoint's interface. */
+  /** Deletes the port's links, and with them the endpoint's interface. */
   remove(id: string): Promise<void> {
     const port = this.#ports.get(id);
     this.#ports.delete(id);
@@ -146,7 +150,8 @@ export class Veths {
     const { fds } = this.#programs;
     const isOnHost =
       netns === undefined || netnsIdentity(netns) === netnsIdentity('/proc/self/ns/net');
-    // Persistent: closing the last descriptor would otherwise block the packet thread while the link is deleted.
+    // The TAP is persistent, because closing its last descriptor would otherwise block the packet thread while the link
+    // is deleted.
     const options = { name: tapName(tag), index: tapIndex, offloads, persist: true };
     const fd = inherited === undefined ? openTap(options) : duplicate(inherited);
     try {

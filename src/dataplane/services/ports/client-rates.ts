@@ -1,7 +1,10 @@
 import { hashAddress } from '../../core/hash.js';
 import { reduceToClient } from './client-address.js';
 
-/** Clients tracked per published port; beyond that, the least recently active one of a hash bucket is replaced. */
+/**
+ * Each published port tracks this many clients. A further one replaces the least recently active one of its hash
+ * bucket.
+ */
 const RATE_CLIENTS_MAX = 8192;
 const WAYS = 4;
 

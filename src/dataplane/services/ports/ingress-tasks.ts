@@ -12,10 +12,13 @@ export interface TasksChange {
   readonly refusedCount: number;
 }
 
-/** The tasks on the ingress network; reports the changes of the backends that `derivePublishedPorts` selects. */
+/**
+ * Keeps the tasks on the ingress network, and reports the changes of the backends that `derivePublishedPorts` would
+ * select.
+ */
 export class IngressTasks {
   readonly #endpoints = new Map<string, IngressEndpoint>();
-  /** By service id. */
+  /** The key is the service id. */
   readonly #selections = new Map<string, TaskSelection<IngressEndpoint>>();
   readonly #changed = new Map<string, TaskSelection<IngressEndpoint>>();
 
@@ -26,7 +29,7 @@ export class IngressTasks {
     this.#select(endpoint, true);
   }
 
-  /** One endpoint of each task. */
+  /** Returns one endpoint of each task. */
   all(): IngressEndpoint[] {
     return [...this.#selections.values()].flatMap((selection) =>
       endpointsOf(selection, selection.ids),

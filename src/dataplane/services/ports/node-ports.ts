@@ -27,7 +27,7 @@ export interface NodePortsOptions {
   readonly log: Logger;
   /** The kernel path, which then carries the flows of outside clients. */
   readonly offload?: FlowOffload | undefined;
-  /** The process that listens on a port, for error messages: `process 812 (nginx)`. */
+  /** Names the process that listens on a port, for error messages: `process 812 (nginx)`. */
   readonly portHolder: (protocol: PortProtocol, port: number) => string;
   /** Called when a UDP port has begun to listen on further addresses, with all that it listens on. */
   readonly onUdpOpened?: (port: number, addresses: readonly string[]) => void;
@@ -39,7 +39,7 @@ export interface PortProblem {
   readonly serviceId: string;
   readonly serviceName: string;
   readonly mode: 'ingress' | 'host';
-  /** Host mode only. */
+  /** Only a port in host mode has a task. */
   readonly taskId: string | undefined;
   readonly message: string;
 }
@@ -47,24 +47,29 @@ export interface PortProblem {
 interface Entry {
   readonly listener: number;
   port: PublishedPort;
-  /** Absent until the proxy has reported on the port. */
+  /** This is absent until the proxy has reported on the port. */
   state?: PortState;
   problem?: string | undefined;
-  /** What the kernel path has of it. */
+  /** The kernel path was last given this description of the port. */
   service?: FlowService & { readonly backends: Map<string, FlowBackend> };
 }
 
 /**
- * Learns where the proxy listens, and gives the published ports to the kernel path at those addresses. Elsewhere a port may
- * be another program's.
+ * Learns where the proxy listens, and gives the published ports to the kernel path at those addresses only. At another
+ * address the port may belong to another program, whose packets the eBPF programs must not take.
+ *
+ * So a new port takes three steps: `update` gives it a balancer, the proxy opens its sockets, and `setStates` passes it
+ * to the kernel path. A removed port leaves the kernel path at once.
  */
 export class NodePorts {
   readonly #options: NodePortsOptions;
   readonly #table: PortTable;
-  /** By the port's key. */
+  /** The key is that of the port, such as `tcp/80`. */
   readonly #entries = new Map<string, Entry>();
   readonly #listeners = new WeakMap<FlowService['balancer'], number>();
-  /** By protocol. */
+  /**
+   * Caches the kernel path's form of each backend, because `FlowService` needs the same object for an unchanged one.
+   */
   readonly #backends = {
     tcp: new WeakMap<Backend, FlowBackend>(),
     udp: new WeakMap<Backend, FlowBackend>(),
@@ -116,12 +121,12 @@ export class NodePorts {
     }
   }
 
-  /** Whether the proxy has reported on each port, so that the kernel path has them all. */
+  /** Returns whether the proxy has reported on each port, so that the kernel path has them all. */
   get isApplied(): boolean {
     return [...this.#entries.values()].every(({ state }) => state !== undefined);
   }
 
-  /** Ports that are not open, with the reason. */
+  /** Returns the ports that are not open, with the reason. */
   problems(): readonly PortProblem[] {
     return [...this.#entries.values()].flatMap(({ port, problem: message }) => {
       if (message === undefined) return [];
@@ -131,7 +136,7 @@ export class NodePorts {
     });
   }
 
-  /** Open and connecting TCP flows of the kernel path to a task. */
+  /** Counts the open and connecting TCP flows of the kernel path to a task. */
   flowsTo(taskId: string): number {
     this.#options.offload?.deliverEvents();
     return this.#table.flowsTo(taskId);
@@ -149,7 +154,9 @@ export class NodePorts {
     return this.#table.listFlows(service, find, nowMs);
   }
 
-  /** The counters are those of the kernel path. @param obstacle Applies to all ports of this node. */
+  /**
+   * Returns each port's path, and its counters on the kernel path. @param obstacle Applies to all ports of this node.
+   */
   stats(obstacle?: NodeObstacle) {
     const { offload } = this.#options;
     offload?.deliverEvents();
@@ -185,7 +192,7 @@ export class NodePorts {
         { ...fields, max: BIND_ADDRESSES_MAX, omitted },
         'published port bound to too many addresses',
       );
-    // Not a problem: a service may be bound to the addresses of other nodes.
+    // This is not a problem: a service may be bound to the addresses of other nodes.
     if (openAt.length === 0 && failure === undefined)
       log.info(fields, 'published port has no address here');
     const problem = failure && this.#explain(port, failure);

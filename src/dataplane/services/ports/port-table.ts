@@ -38,7 +38,7 @@ const CLIENT_RANGES: ReadonlySet<string> = new Set([
   'amt',
 ]);
 
-/** Why the labels of a service deny a flow. */
+/** The labels of a service deny a flow for one of these reasons. */
 const REFUSALS = ['allow_from', 'connections_max', 'rate'] as const;
 type Refusal = (typeof REFUSALS)[number];
 
@@ -78,17 +78,17 @@ export interface FlowItem {
   readonly port: string;
   readonly serviceId: string;
   readonly serviceName: string;
-  /** Absent while the flow has no backend, and after the task was removed. */
+  /** This is absent while the flow has no backend, and after the task was removed. */
   readonly taskId?: string;
   /** The task's address and port. */
   readonly backend?: string;
   readonly ageMs: number;
-  /** Absent if the driver counts bytes only at the end. */
+  /** These are absent if the driver counts bytes only at the end. */
   readonly bytesUp?: number;
   readonly bytesDown?: number;
 }
 
-/** Listeners for the driver to close and, after that, to open. Kept listeners need no action. */
+/** The driver must close the first list of listeners before it opens the second. Kept listeners need no action. */
 export interface ListenerChanges {
   readonly closed: readonly number[];
   readonly opened: readonly { readonly listener: number; readonly port: PublishedPort }[];
@@ -99,7 +99,7 @@ interface Listener {
   readonly number: number;
   port: PublishedPort;
   readonly balancer: Balancer;
-  /** The current ones; `port.backends` are those of the last `apply`. */
+  /** These are the current backends; `port.backends` has those of the last `apply`. */
   backends: Map<string, Backend>;
   accepted: number;
   active: number;
@@ -111,19 +111,19 @@ interface Listener {
   readonly ends: Record<FlowEnd, number>;
   readonly refusals: Record<Refusal, number>;
   tasks: Map<string, { connects: number; failures: number }>;
-  /** Tickets held by flows and preselected backends. */
+  /** Counts the tickets that flows and preselected backends hold. */
   ticketCount: number;
   rates: ClientRates | undefined;
-  /** Results of the policy for `port`, which flows need often. */
+  /** These two fields cache the policy's results for `port`, which each flow needs. */
   isLimited: boolean;
   allowsKernel: boolean;
-  /** Tasks by `clientKey`; see `resume`. */
+  /** Maps a `clientKey` to the task that its flow had in another process: see `resume`. */
   resumable?: { readonly tasks: Map<string, string>; readonly untilMs: number } | undefined;
 }
 
 /**
- * The published ports of a node with their balancers and counters. The proxy has one table for its flows, and the agent
- * one for those of the kernel path.
+ * Keeps the published ports of a node with their balancers and counters. The proxy has one table for its flows, and
+ * `NodePorts` one for those of the kernel path.
  *
  * A port keeps its listener number while it belongs to the same service. Numbers are never reused, because flows can
  * outlive their listener.

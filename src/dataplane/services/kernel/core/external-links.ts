@@ -1,4 +1,4 @@
-/** Which links of the host get `from_outside`. */
+/** Decides which links of the host get the program `from_outside`. */
 
 interface HostLink {
   readonly index: number;

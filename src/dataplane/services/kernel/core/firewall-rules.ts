@@ -16,7 +16,10 @@ const ADDRESSES = {
   ip6: { addressType: 'ipv6_addr', loopback: '::1' },
 } as const;
 
-/** Before defragmentation; just before conntrack's confirmation, so that the packet leaves no entry. */
+/**
+ * The first chains run before defragmentation. The last run just before conntrack confirms a flow, so that a packet
+ * which is handed back leaves no entry.
+ */
 const FIRST = -450;
 const LAST = 2 ** 31 - 2;
 
@@ -29,13 +32,13 @@ const portSet = (name: string, timeout: string) =>
   `set ${name} { type inet_proto . inet_service; flags dynamic, timeout; timeout ${timeout}; size 131072; }`;
 
 /**
- * The sets and chains of the table.
+ * Returns the sets and chains of the table.
  *
  * - `fib` checks that replies will leave through the same link.
  * - `offered` pairs each destination with its hash, which the packet carries. After NAT they no longer match.
  * - `dup` runs the output and postrouting hooks before it returns. If they have dropped the copy, the port is not in
  *   `passed`, and the original goes on to the proxy.
- * - `refused`, `dialed` and `sent` only tell the agent what the host's output rules drop.
+ * - `refused`, `dialed` and `sent` only record what the host's output rules drop, for `shoal status`.
  *
  * @param ingressLink The name of the host's interface on the ingress network.
  */

@@ -8,7 +8,7 @@ import { type ServiceRow, type ServiceTables, textOfId } from './service-tables.
 
 const { EVENT_OPENED, EVENT_ACCEPTED, EVENT_ESTABLISHED, EVENT_REQUEST, EVENT_RESPONSE } =
   CONSTANTS;
-/** Where the fields of `struct event` are, in words. The protocol shares its word with the port. */
+/** These are the offsets of the fields of `struct event`, in words. The protocol shares its word with the port. */
 const AT = offsetsOf('event');
 const TIME = AT.time / 4;
 const BYTES_UP = AT.bytes_up / 4;
@@ -33,41 +33,61 @@ interface Entry {
   readonly id: number;
   readonly service: FlowService;
   readonly ticket: Ticket;
-  /** Protocol and port behind a VIP, whose ports are judged apart. */
+  /**
+   * Holds protocol and port of a flow to a VIP, because outlier detection judges each port separately. It is 0
+   * otherwise.
+   */
   readonly port: number;
   isConnected: boolean;
-  /** A response after the timeout is not reported. */
+  /** The balancer was told of a timeout, so a response that comes after all is not reported. */
   isOverdue: boolean;
-  /** The last sweep that has seen it. */
+  /** This is the number of the last sweep that found the flow in the maps. */
   round: number;
-  /** Since when it is opening, and since when it waits for a response. */
+  /**
+   * These say since when the flow is opening, and since when it waits for a response. Each is unset outside that phase.
+   */
   openedMs: number | undefined;
   requestedMs: number | undefined;
-  /** Whether `#opening` or `#waiting` may have it. */
+  /** If this is false, the entry is in neither `#opening` nor `#waiting`, which saves their look-ups. */
   isListed: boolean;
 }
 
 /**
- * Tells the balancers what the programs report of their flows. Events are lost while no agent runs and when the ring is
- * full, so each sweep compares the accounting with the maps.
+ * Tells the balancers what the programs report of their flows. Each flow holds one ticket of its balancer, from its
+ * first event to its last:
  *
- * A connection has six events, and V8 optimizes the agent's code late (`COMPILER_FLAGS`). So their handling avoids
- * calls, strings and changes of maps.
+ *   OPENED ──► ACCEPTED ──► ESTABLISHED ──► REQUEST ──► RESPONSE ──► CLOSED, a reset, or ABORTED
+ *   resume     connected                               succeeded    ended
+ *
+ * Events are lost while no data process runs and when the ring is full. So each sweep compares the accounting with the
+ * maps: it adopts established flows that are unknown here, and ends those that the maps no longer have.
+ *
+ * A connection has six events, and V8 optimizes this code late (`COMPILER_FLAGS`). So their handling avoids calls,
+ * strings and changes of maps.
  */
 export class FlowAccounting {
   readonly #tables: ServiceTables;
   readonly #originMs: number;
-  /** By the flow's id. */
+  /** The key is the flow's id. */
   readonly #entries = new Map<number, Entry>();
-  /** The flows that were opening at a tick, and those that waited for a response; oldest first. */
+  /**
+   * Hold the flows that were still opening at a tick, and those that still waited for a response. The oldest come
+   * first.
+   */
   readonly #opening = new Set<Entry>();
   readonly #waiting = new Set<Entry>();
-  /** The flows that have begun to do so since the last tick. Most have gone on by the next. */
+  /**
+   * Hold the flows that have begun to open or to wait since the last tick. Most have gone on by the next, and never
+   * enter a set.
+   */
   readonly #opened: Entry[] = [];
   readonly #requested: Entry[] = [];
-  /** The service of the latest new flow since the last tick. */
+  /** Caches the service of the latest new flow until the next tick. */
   #lastRow: ServiceRow | undefined;
-  /** By service and id, the backends of flows that a starting agent cannot place yet. */
+  /**
+   * Holds flows whose service or backend a starting process does not know yet. It maps service and flow id to the
+   * backend's number.
+   */
   readonly #unplaced = new Map<string, Map<number, number>>();
   readonly #touched = new Set<FlowService>();
   #round = 0;
@@ -86,7 +106,7 @@ export class FlowAccounting {
     return this.#waiting.size > 0;
   }
 
-  /** Converts a time of the programs. */
+  /** Converts a time of the programs' clock to the balancers' clock. */
   msOf(nanoseconds: number): number {
     return nanoseconds / 1e6 - this.#originMs;
   }
@@ -125,7 +145,11 @@ export class FlowAccounting {
     }
   };
 
-  /** Called after all pending events. @param mayHaveLost The ring was full: silence then says nothing. */
+  /**
+   * Reports overdue responses, and passes ejections on to the maps. Call it after all pending events.
+   *
+   * @param mayHaveLost The ring was full, so a missing response may be a lost event and counts against no backend.
+   */
   tick(nowMs: number, mayHaveLost: boolean): void {
     this.#lastRow = undefined;
     list(this.#opened, 'openedMs', this.#opening);
@@ -140,7 +164,7 @@ export class FlowAccounting {
       entry.service.counters.timedOut?.();
       this.#touched.add(entry.service);
     }
-    // The LRU map has replaced these.
+    // More flows are opening than the LRU map holds, so it has evicted the oldest without an event.
     for (const entry of this.#opening) {
       if (this.#opening.size <= NEW_FLOWS_MAX) break;
       this.#end(entry, 'closed', 0, 0);
@@ -167,11 +191,11 @@ export class FlowAccounting {
     this.#unplaced.clear();
   }
 
-  /** The maps have this flow. */
+  /** Notes that the sweep has found this flow in the maps. */
   confirm(flow: Flow): void {
     const entry = this.#entries.get(flow.id);
     if (entry !== undefined) entry.round = this.#round;
-    // The event of a new flow may be on its way.
+    // Adopt only established flows: the first event of a new one may still be on its way.
     else if (flow.state === CONSTANTS.FLOW_ESTABLISHED) this.#adopt(flow.id, flow, flow.backend);
   }
 
@@ -180,7 +204,7 @@ export class FlowAccounting {
     for (const [id, { round }] of this.#entries) if (round !== this.#round) this.end(id, 'closed');
   }
 
-  /** Called when a service has new backends. */
+  /** Adopts the flows that waited for this service's backends. Call it when the service has changed. */
   place(service: ServiceId): void {
     const flows = this.#unplaced.get(textOfId(service)) ?? [];
     this.#unplaced.delete(textOfId(service));
@@ -273,7 +297,7 @@ export class FlowAccounting {
   }
 }
 
-/** Empties `recent`, and adds to `all` the entries that still have that time. */
+/** Empties `recent`, and adds to `all` the entries that are still in the phase that `time` names. */
 function list(recent: Entry[], time: 'openedMs' | 'requestedMs', all: Set<Entry>): void {
   for (let i = 0; i < recent.length; i++) {
     const entry = recent[i]!;

@@ -11,10 +11,13 @@ import {
 import type { FlowKey, FlowPacket } from '../wire/flow-packet.js';
 import type { FoundFlow } from './flow-store.js';
 
-/** More than any ICMP error quotes. */
+/** No ICMP error quotes this many bytes. */
 const QUOTE_BYTES = 2048;
 
-/** Makes the frames that the agent writes to the balancer's TAP. */
+/**
+ * Builds the frames that the data process writes to the balancer's TAP. Their `upcall_header` tells `from_balancer`
+ * what to do.
+ */
 export class FlowSender {
   readonly #write: (frame: Buffer) => void;
   #batch: PacketBatch | undefined;

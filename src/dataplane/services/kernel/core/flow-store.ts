@@ -12,10 +12,10 @@ import { type FlowKey, FlowPacket } from '../wire/flow-packet.js';
 
 const STATE_OFFSET = offsetsOf('flow').state;
 
-/** A map that the programs change too. */
+/** The programs change this map too, so it is read from the kernel each time. */
 interface LiveMap extends ByteMap {
   get(key: Buffer): Buffer | undefined;
-  /** Has each entry that exists throughout. */
+  /** Yields at least each entry that exists during the whole iteration. */
   batches(): Iterable<readonly (readonly [Buffer, Buffer])[]>;
 }
 
@@ -27,7 +27,7 @@ export interface FoundFlow {
   readonly flow: Flow;
 }
 
-/** Whether it is a direct connection, which is a flow only because one to a VIP had its ports. */
+/** Returns whether this is a direct connection, which became a flow only because a flow to a VIP had its ports. */
 export const isDirect = (flow: Flow): boolean => flow.backend === 0;
 
 type Side = Pick<FlowKey, 'server' | 'client_port' | 'server_port'>;
@@ -39,7 +39,12 @@ const withSide = (key: FlowKey, { server, client_port, server_port }: Side): Flo
   server_port,
 });
 
-/** Reads and deletes the flows that the programs keep; ../bpf/flows.h describes the maps. */
+/**
+ * Reads and deletes the flows that the programs keep; ../../../kernel/bpf/flows.h describes the maps.
+ *
+ * Each table is a pair of maps. A flow begins in the small LRU map `new_…` and is copied to the hash map when it is
+ * established, so a look-up tries both and a deletion clears both.
+ */
 export class FlowStore {
   readonly #maps: FlowMaps;
 
@@ -60,7 +65,7 @@ export class FlowStore {
     return found?.flow.id === reply?.id ? found : undefined;
   }
 
-  /** Source and destination port of a fragmented packet, once its first fragment has passed. */
+  /** Returns the source and destination port of a fragmented packet, once its first fragment has passed. */
   findFragmentPorts(key: FlowKey): readonly [number, number] | undefined {
     const bytes = this.#maps.fragmented.get(encode('flow_key', key));
     return bytes && [bytes.readUInt16BE(0), bytes.readUInt16BE(2)];
@@ -76,7 +81,7 @@ export class FlowStore {
     return bytes && decode('service_id', bytes);
   }
 
-  /** `undefined` if the attachment is gone. */
+  /** Returns `undefined` if the attachment is gone. */
   vniOf(veth: number): number | undefined {
     const bytes = this.#maps.ports.get(indexKey(veth));
     return bytes && decode('port', bytes).vni;
@@ -86,7 +91,7 @@ export class FlowStore {
     return this.#maps.neighbors.get(encode('neighbor_key', { vni, address })) !== undefined;
   }
 
-  /** `undefined` if later flows have replaced it. */
+  /** Returns the flow's first frame for another attempt, or `undefined` if a later flow has taken its slot. */
   firstFrame({ id }: Flow): Buffer | undefined {
     const frame = this.#maps.firsts.get(indexKey(id % CONSTANTS.FIRST_FRAMES));
     return frame?.readUInt32LE() === id ? FlowPacket.read(frame)?.finish() : undefined;
@@ -107,7 +112,7 @@ export class FlowStore {
     this.#maps[table].delete(key);
   }
 
-  /** The open flows, in batches. One that is established meanwhile may come twice. */
+  /** Yields the open flows in batches. A flow that is established meanwhile may come twice. */
   *open(): Iterable<FoundFlow[]> {
     for (const name of ['new_flows', 'flows'] as const)
       for (const batch of this.#maps[name].batches())

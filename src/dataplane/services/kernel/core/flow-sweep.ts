@@ -7,20 +7,26 @@ import { type FoundFlow, isDirect } from './flow-store.js';
 import { textOfId } from './service-tables.js';
 import type { FlowParts } from './upcalls.js';
 
-/** Share of a map's entries from which it counts as crowded. */
+/** A map counts as crowded once this share of its entries is in use. */
 const CROWDED = 0.75;
 
 type Timed = Pick<Fields<'flow'>, 'seen' | 'state' | 'fin_up' | 'fin_down'>;
 
-/** Deletes flows and return paths that are idle or whose task is gone, and has the accounting check the rest. */
+/**
+ * Deletes flows and return paths that are idle or whose task is gone, and has the accounting check the rest. The
+ * programs have no timers, so without a sweep an established flow would stay until its ends close it.
+ *
+ * A sweep is a generator that handles one batch of a map at a time, so a million flows do not block the event loop. The
+ * connections of a removed backend get `GONE_GRACE_MS` for their last bytes, and are then reset.
+ */
 export class FlowSweep {
   readonly #parts: FlowParts;
   readonly #flowsMax: number;
-  /** By service and backend. */
+  /** Holds when each backend was removed, until its grace period ends. The key names service and backend. */
   readonly #removedAtMs = new Map<string, number>();
-  /** Found by the last sweep. */
+  /** The last sweep found this many entries. */
   readonly #counts = { flows: 0, returns: 0 };
-  /** Answers that hold for one batch. */
+  /** Caches the VNI of each veth for one batch. */
   readonly #vnis = new Map<number, number | undefined>();
 
   constructor(parts: FlowParts, flowsMax: number) {
@@ -28,7 +34,7 @@ export class FlowSweep {
     this.#flowsMax = flowsMax;
   }
 
-  /** Whether a later sweep has flows to reset. */
+  /** Returns whether a later sweep has flows to reset. */
   get hasRemovals(): boolean {
     return this.#removedAtMs.size > 0;
   }
@@ -86,7 +92,7 @@ export class FlowSweep {
     if (!store.delete(found)) return;
     if (isIdle) accounting.get(flow.id)?.service.counters.expired?.();
     accounting.end(flow.id, isGone ? 'backend_gone' : 'closed', flow.bytes_up, flow.bytes_down);
-    // The retransmission of an unanswered SYN gets another backend.
+    // Only established connections are reset. The retransmission of an unanswered SYN gets another backend.
     if (
       vni === undefined ||
       key.protocol !== PROTOCOL_TCP ||

@@ -6,14 +6,14 @@ import type { FlowSender } from './flow-sender.js';
 import type { FlowStore } from './flow-store.js';
 
 interface Fragmented {
-  /** In the map `fragmented`. */
+  /** This is the packet's key in the map `fragmented`. */
   readonly key: FlowKey;
   readonly isUp: boolean;
 }
 
 /**
- * Holds the fragments that the programs could not place (`ASK_EARLY_…`), until the map `fragmented` shows that the first
- * one has passed. That one does not come to the agent, so the map is polled.
+ * Holds the fragments that the programs could not place (`ASK_EARLY_…`), until the map `fragmented` shows that the
+ * first fragment has passed. That fragment causes no upcall, so the map is polled.
  */
 export class FragmentQueue {
   readonly #store: FlowStore;
@@ -28,7 +28,7 @@ export class FragmentQueue {
     this.#sender = sender;
   }
 
-  /** While it is not, `poll` must be called every few milliseconds. */
+  /** While the queue is not empty, `poll` must be called every few milliseconds. */
   get isEmpty(): boolean {
     return this.#early.isEmpty;
   }

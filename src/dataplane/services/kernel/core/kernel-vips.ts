@@ -11,9 +11,12 @@ import {
 
 type VipSet = TablesUpdate['vipsSet'][number];
 
-/** Gives VIPs to the kernel path. Attachments with a plain TAP use those of the packet thread. */
+/**
+ * Keeps the balancers of VIPs for the kernel path, and passes each change to the maps. Attachments with a plain TAP use
+ * the packet thread's balancers instead.
+ */
 export class KernelVips {
-  /** Named as the packet thread's totals. */
+  /** The names are those of the packet thread's totals, to which these are added. */
   readonly totals = {
     vipFlows: 0,
     vipEvictions: 0,
@@ -45,7 +48,7 @@ export class KernelVips {
       this.#remove(this.#vips.get(id));
       this.#vips.delete(id);
     }
-    // First, because another service may take the address.
+    // Remove the services whose address has changed first, because another service may take that address.
     for (const set of update.vipsSet) {
       const vip = this.#vips.get(set);
       if (this.#services.get(vip)?.number !== numberOf(set)) this.#remove(vip);
@@ -68,7 +71,7 @@ export class KernelVips {
     }
   }
 
-  /** The packet thread's list, with the ejections made here. */
+  /** Returns the packet thread's list together with the ejections that were made here. */
   addOutliers(others: readonly VipOutliers[]): VipOutliers[] {
     return listOutliers(this.#vips.values(), others);
   }

@@ -8,23 +8,23 @@ import type { FlowMaps } from './flow-store.js';
 /** Published ports beyond this many map entries stay with the proxy, so that all VIPs fit. */
 const PUBLISHED_ENTRIES_MAX = MAPS.frontends.entriesMax * 0.75;
 
-/** A service, and what the maps have of it. */
+/** Holds a service, and what has been written to the maps for it. */
 export interface ServiceRow {
   service: FlowService;
-  /** By number. */
+  /** The key is the backend's number, by which the programs know it. */
   readonly backends: Map<number, { readonly key: string; readonly backend: FlowBackend }>;
-  /** By key. */
+  /** Maps the balancer's key of a backend to its number. */
   readonly numbers: Map<string, number>;
-  /** Numbers of the backends that UDP flows must leave; see `parkedKey`. */
+  /** UDP flows must leave the backends with these numbers: see `parkedKey`. */
   readonly parked: Set<number>;
   frontends: Buffer[];
   slots: number[];
-  /** The balancer's state when `slots` was written. */
+  /** These four fields record the balancer's state when `slots` was written, so that `refresh` can detect a change. */
   asksAgent: boolean;
   hasAllReady: boolean;
   ejected: number;
   ejections: number;
-  /** Counted against `PUBLISHED_ENTRIES_MAX`. */
+  /** The service uses this many of the `PUBLISHED_ENTRIES_MAX` entries. */
   entries: number;
 }
 
@@ -33,19 +33,29 @@ export const textOfId = ({ vni, number }: ServiceId) => `${vni} ${number}`;
 const itemKey = ({ vni, number }: ServiceId, item: number) =>
   encode('service_item', { vni, number, item });
 
-/** VNIs have 24 bits. */
+/** A VNI has 24 bits, so this bit is free to mark a parked backend. */
 const PARKED = 1 << 24;
 
 /**
- * The programs look up the backend of each datagram, and choose again if it is missing. So a backend that UDP flows must
- * leave is parked under a key that they never use. It tells the next agent that the connections to it may stay.
+ * The programs look up the backend of each datagram, and choose again if it is missing. So a backend that UDP flows
+ * must leave is parked under a key that they never use. The entry tells the next data process that the connections to
+ * it may stay.
  */
 const parkedKey = ({ vni, number }: ServiceId, item: number) =>
   itemKey({ vni: vni | PARKED, number }, item);
 
 /**
- * Writes services and their backends to the maps. The list of slots has the backends that the balancer would choose from.
- * The programs go through it for plain round robin, and for all services while no agent runs.
+ * Writes services and their backends to four maps, which the programs follow for each new flow:
+ *
+ *   frontends ──► services ──► backend_slots ──► backends
+ *   address       cursor and    number of the     its addresses
+ *   or port       slot count    backend
+ *
+ * The programs read while this class writes. So an entry is written before any that leads to it, and deleted after
+ * those. The slots have the backends that the balancer would choose from. The programs go through them for plain round
+ * robin, and for all services while no data process runs; otherwise they ask for each flow (`Upcalls`).
+ *
+ * Entries of an earlier process stay in use until they are written again or a `settle…` method deletes them.
  */
 export class ServiceTables {
   readonly #live: FlowMaps['services'];
@@ -72,12 +82,12 @@ export class ServiceTables {
     return this.#rows.get(textOfId(id));
   }
 
-  /** Whether the backend exists, in this agent's tables or in those of an earlier one. */
+  /** Returns whether the backend exists, in this process's tables or in those of an earlier one. */
   hasBackend(id: ServiceId, number: number): boolean {
     return this.isInUse(id, number) || this.#maps.backends.has(parkedKey(id, number));
   }
 
-  /** Whether the programs find the backend, for new flows and for datagrams. */
+  /** Returns whether the programs find the backend, for new flows and for datagrams. */
   isInUse(id: ServiceId, number: number): boolean {
     return this.#maps.backends.has(itemKey(id, number));
   }
@@ -109,7 +119,7 @@ export class ServiceTables {
     for (const number of removed) this.#deleteBackend(row, number);
     if (only) return removed;
     this.#writeFrontends(row, service.addresses);
-    // A label that closes the port may have been set while no agent ran.
+    // Delete the frontends that an earlier process had for this port: a label may have closed them since.
     const id = encode('service_id', service);
     if (!known && service.published) this.#maps.frontends.settle((_, value) => value.equals(id));
     return removed;
@@ -157,12 +167,12 @@ export class ServiceTables {
     this.#withoutIpv6.clear();
   }
 
-  /** Deletes the entries of an earlier agent that were not confirmed. */
+  /** Deletes the entries of an earlier process that this one has not written again. */
   settle(): void {
     for (const map of Object.values(this.#maps)) map.settle();
   }
 
-  /** Deletes an earlier agent's backends that have one of these addresses. */
+  /** Deletes an earlier process's backends that have one of these addresses. */
   settleBackends(addresses: readonly (readonly number[])[]): void {
     if (addresses.length === 0) return;
     const stale = new Set(addresses.map(String));
@@ -173,7 +183,7 @@ export class ServiceTables {
   }
 
   /**
-   * Deletes the services that an earlier agent had on these networks, except for those that this one has or expects.
+   * Deletes the services that an earlier process had on these networks, except for those that this one has or expects.
    *
    * @param vnis 0 stands for the published ports.
    */
@@ -183,7 +193,7 @@ export class ServiceTables {
   }
 
   #settleServices(isStale: (id: ServiceId) => boolean): void {
-    // The other keys begin with a `service_id`.
+    // The values of `frontends`, and the keys of the other maps, begin with a `service_id`.
     const isOfStale = (bytes: Buffer) => {
       const { vni, number } = decode('service_id', bytes);
       return isStale({ vni: vni & ~PARKED, number });
@@ -211,6 +221,7 @@ export class ServiceTables {
     return row;
   }
 
+  /** Returns the service, or a copy without addresses and backends if the maps have no room for this published port. */
   #fitting(row: ServiceRow, service: FlowService): FlowService {
     if (service.published === undefined) return service;
     const others = this.#publishedEntries - row.entries;
@@ -246,6 +257,7 @@ export class ServiceTables {
       if (isKept) this.#writeBackend(row, entry.backend, false);
       else leaving.push(entry.backend);
     }
+    /** Writes the slots before the count that covers them, and deletes surplus slots after it. */
     this.#writeTurns(row, nowMs, changed);
     for (const backend of leaving) this.#writeBackend(row, backend, true);
   }
@@ -292,14 +304,14 @@ export class ServiceTables {
     for (let at = 0; at < slots.length; at++)
       if (before[at] !== slots[at])
         this.#maps.backend_slots.write(itemKey(service, at), indexKey(slots[at] as number));
-    // An earlier agent's entry stays until this one knows a backend.
+    // This leaves an earlier process's entry in place until this one knows a backend.
     if (slots.length === 0) this.#maps.services.write(key, undefined);
     else this.#writeService(row, key, before.length === 0);
     for (let at = slots.length; at < before.length; at++)
       this.#maps.backend_slots.write(itemKey(service, at), undefined);
   }
 
-  /** The next flow continues at the same position. */
+  /** Keeps the cursor, so that the next flow continues at the same position. */
   #writeService({ service, slots, asksAgent }: ServiceRow, key: Buffer, isNew: boolean): void {
     const fields = {
       slot_count: slots.length,
@@ -316,7 +328,7 @@ export class ServiceTables {
   }
 }
 
-/** Backends keep their positions as far as possible, so that a change costs few writes. */
+/** Returns the new slots. Backends keep their positions as far as possible, so that a change costs few writes. */
 function arranged({ service: { balancer, backends }, slots: before }: ServiceRow): number[] {
   const wanted = new Set(balancer.candidates().flatMap((key) => backends.get(key)?.number ?? []));
   const kept = Array.from({ length: wanted.size }, (_, at) =>
@@ -326,7 +338,7 @@ function arranged({ service: { balancer, backends }, slots: before }: ServiceRow
   return kept.map((number) => number ?? (rest.next().value as number));
 }
 
-/** Is a cheaper `arranged` for the case that all ready backends have a slot and only `changed` may differ. */
+/** Does the work of `arranged` faster, if all ready backends have a slot and only those in `changed` may differ. */
 function adjusted(
   { service, backends, slots: before }: ServiceRow,
   changed: ReadonlySet<number>,
@@ -341,7 +353,10 @@ function adjusted(
   return slots;
 }
 
-/** False if two backends have one number, before or after a change: a task of a lost node and the next with its address. */
+/**
+ * Returns false if two backends have one number, before or after a change. That happens to a task of a lost node and
+ * the next task with its address.
+ */
 function areApart({ service, backends, numbers }: ServiceRow, changed: readonly string[]): boolean {
   const claims = new Map<number, string>();
   return (

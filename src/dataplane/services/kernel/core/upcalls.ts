@@ -12,11 +12,11 @@ import type { ServiceRow, ServiceTables } from './service-tables.js';
 
 const { DO_ANSWER, DO_OPEN, DO_PROXY, DO_REOPEN, DO_SEND, FLOW_OPENING } = CONSTANTS;
 
-/** Flows whose failed backends are remembered. */
+/** The failed backends of at most this many flows are remembered. */
 const RETRYING_MAX = 4096;
-/** An older first datagram is not sent again. */
+/** A first datagram that is older than this is not sent again. */
 const RESEND_MS_MAX = 3000;
-/** By ICMP type and code. */
+/** The key is the ICMP type times 256 plus the code: port unreachable, or administratively prohibited. */
 const REFUSALS4: Refusals = { 771: 'closed', 781: 'collision' };
 const REFUSALS6: Refusals = { 260: 'closed', 257: 'collision' };
 
@@ -31,7 +31,20 @@ export interface FlowParts {
   readonly sender: FlowSender;
 }
 
-/** Decides about the packets that the programs pass to the agent (`ASK_…`). */
+/**
+ * Decides about the packets that the programs pass up (`ASK_…`), and sends them back with an order (`DO_…`).
+ *
+ * - `ASK_BACKEND`: the balancer chooses the backend of a new flow, or another one for a repeated SYN.
+ * - `ASK_REFUSED`: a backend has refused a SYN, so the flow's first frame is sent again. After a collision it keeps
+ *   its backend and gets another client port; otherwise it gets another backend. With none left, an outside client
+ *   goes to the proxy and a client of a VIP gets a reset.
+ * - `ASK_ERROR_…`: an ICMP error quotes a flow's packet, so both layers are translated.
+ * - `ASK_CONFLICT`: another node already uses this client's address and port towards a local task, so the newcomer is
+ *   refused. That node takes it for a collision.
+ * - `ASK_EARLY_…`: a fragment has overtaken the first one, and waits in `fragments`.
+ *
+ * The programs make the entries of flows; this class only reads and deletes them.
+ */
 export class Upcalls {
   readonly fragments: FragmentQueue;
   readonly #parts: FlowParts;
@@ -43,7 +56,7 @@ export class Upcalls {
     this.fragments = new FragmentQueue(parts.store, parts.sender);
   }
 
-  /** The accounting must have had all earlier events. The frame is changed. */
+  /** Handles one upcall, and may change its frame. The accounting must have had all earlier events. */
   answer(frame: Buffer, nowMs: number): void {
     if (frame.length < sizeOf('upcall_header')) return;
     this.#nowMs = nowMs;
@@ -52,7 +65,7 @@ export class Upcalls {
     if (action === CONSTANTS.ASK_EARLY_UP || action === CONSTANTS.ASK_EARLY_DOWN)
       this.fragments.add(frame, veth, action === CONSTANTS.ASK_EARLY_UP, nowMs);
     else if (packet === undefined) {
-      // A later fragment, whose first has opened the flow.
+      // This is a later fragment, whose first fragment has opened the flow.
       if (action === CONSTANTS.ASK_BACKEND) this.#parts.sender.send(frame, veth, DO_OPEN);
     } else if (action === CONSTANTS.ASK_BACKEND) this.#open(packet, veth);
     else if (action === CONSTANTS.ASK_REFUSED) this.#refused(packet, veth);
@@ -71,7 +84,7 @@ export class Upcalls {
       sender.send(packet.frame, veth, action, backend);
     if (found === undefined || !this.#isOpen(found)) {
       const id = store.serviceOf(key, isPublished);
-      // A starting agent knows less than the backend slots.
+      // A starting process may not know the service yet. The programs then take the next of the adopted slots.
       send(DO_OPEN, this.#choose(id && tables.get(id), key, []));
     } else if (this.#isUnanswered(found)) {
       // The task may have no route to this client; the proxy then connects from the node's address.
@@ -102,7 +115,7 @@ export class Upcalls {
     const { balancer, backends } = row.service;
     const ports = (key.client_port << 16) | key.server_port;
     const ticket = balancer.choose(Int32Array.from(key.client), ports, this.#nowMs, tried);
-    // The flow counts from its first event.
+    // Return the ticket at once: the accounting takes its own at the flow's first event.
     balancer.ended(ticket);
     const number = backends.get(balancer.keyOf(ticket) ?? '')?.number;
     // The balancer's last resort may be a task that fails its check.
@@ -147,7 +160,7 @@ export class Upcalls {
       return;
     }
     const frame = store.firstFrame(flow);
-    // Otherwise the client's retransmission does it.
+    // Without the kept frame, the client's retransmission makes the next attempt.
     if (frame !== undefined)
       sender.send(frame, key.veth, backend === undefined ? DO_PROXY : DO_REOPEN, backend);
   }
@@ -188,7 +201,7 @@ export class Upcalls {
     } else if (flow.exchange === 0 && this.#ageMs(found) < RESEND_MS_MAX) {
       this.#retry(found, refusal, error.is4);
     } else {
-      // The next datagram chooses again.
+      // It is too late for another attempt, so delete the flow: its next datagram chooses a backend again.
       accounting.fail(flow.id, this.#nowMs);
       accounting.end(flow.id, 'backend_reset', flow.bytes_up, flow.bytes_down);
       store.delete(found);
@@ -201,7 +214,10 @@ function isFirst(packet: FlowPacket): boolean {
   return packet.protocol === PROTOCOL_UDP || flags === TCP_SYN;
 }
 
-/** The quoted transport checksum stays: receivers do not check it (RFC 5508 §4.1). */
+/**
+ * Translates an ICMP error and the packet that it quotes. The quoted transport checksum stays, because receivers do not
+ * check it (RFC 5508 §4.1).
+ */
 function translated(
   error: FlowPacket,
   quoted: FlowPacket,

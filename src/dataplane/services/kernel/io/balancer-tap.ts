@@ -5,7 +5,7 @@ import { calls, VNET_HEADER_BYTES } from '../../../io/index.js';
 const FRAMES_PER_TURN = 128;
 const NO_OFFLOADS = Buffer.alloc(VNET_HEADER_BYTES);
 
-/** The agent's end of the TAP on which the programs ask about flows. */
+/** This is the data process's end of the TAP `shoal-flows`, on which the programs send their upcalls. */
 export class BalancerTap {
   readonly fd: number;
   readonly #onFrame: (frame: Buffer) => void;
@@ -25,7 +25,7 @@ export class BalancerTap {
     });
   }
 
-  /** `from_balancer` has run on return. */
+  /** When this returns, `from_balancer` has already handled the frame. */
   write(frame: Buffer): void {
     try {
       writevSync(this.fd, [NO_OFFLOADS, frame]);
@@ -34,7 +34,7 @@ export class BalancerTap {
     }
   }
 
-  /** Closes this TAP. @returns One with the same listener. */
+  /** Closes this TAP. @returns A new one on `fd`, with the same listener. */
   replace(fd: number): BalancerTap {
     this.close();
     return new BalancerTap(fd, this.#onFrame);

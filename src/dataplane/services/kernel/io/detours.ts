@@ -4,7 +4,7 @@ import { BpfMap, openMap } from '../../../kernel/io/bpf.js';
 import { encode, MAPS } from '../../../kernel/wire/layout.js';
 import type { FindDetour } from '../../offload.js';
 
-/** For the proxy's process. The map is opened for each look-up, so that it goes when the kernel path is removed. */
+/** The map is opened anew for each look-up, so that no descriptor keeps it alive when the kernel path is removed. */
 export const findDetour: FindDetour = (mapId, client, client_port, server_port) => {
   let fd: number;
   try {

@@ -5,7 +5,7 @@ const PROT_READ = 1;
 const PROT_WRITE = 2;
 const MAP_SHARED = 1;
 const HEADER_BYTES = 8;
-/** BPF_RINGBUF_BUSY_BIT */
+/** The kernel calls this BPF_RINGBUF_BUSY_BIT. */
 const BUSY = 2 ** 31;
 /** A ring with less room than this may have refused a record. */
 const SPARE_BYTES = 4096;
@@ -21,7 +21,7 @@ export class EventRing {
   readonly #producer: BigUint64Array;
   readonly #words: Uint32Array;
 
-  /** Earlier records are skipped. */
+  /** Skips the records that are already in the ring. */
   constructor(fd: number, size: number) {
     const page = calls().getpagesize();
     const shared = this.#map(fd, page, page + 2 * size, PROT_READ);
@@ -43,7 +43,7 @@ export class EventRing {
     let at = start;
     while (at < start + available) {
       const length = Atomics.load(words, at >> 2);
-      // Still being written. The programs discard no record.
+      // This record is still being written. The programs discard no record, so the discard bit needs no test.
       if (length >= BUSY) break;
       onRecord(words, (at + HEADER_BYTES) >> 2);
       at += (HEADER_BYTES + length + 7) & ~7;

@@ -18,9 +18,9 @@ export class ExternalDevices {
   readonly #host: HostState;
   readonly #externalDevices: Mirror;
   readonly #locals: Mirror;
-  /** The names of the links that have the filter, by index. */
+  /** Maps the index of each link that has the filter to its name. */
   #filtered = new Map<number, string>();
-  /** By address, the links whose clients use the proxy. */
+  /** Maps an address to the name of its link, if the clients on that link use the proxy. */
   #proxied = new Map<string, string>();
 
   constructor(programs: Programs, host: HostState) {
@@ -34,12 +34,12 @@ export class ExternalDevices {
     return this.#filtered.has(index);
   }
 
-  /** Whether the address is on a link whose clients use the proxy. */
+  /** Returns whether the address is on a link whose clients use the proxy. */
   isProxied(address: readonly number[]): boolean {
     return this.#proxied.has(encode('address', { words: address }).toString('hex'));
   }
 
-  /** The links with addresses that are not external devices. */
+  /** Returns the links with addresses that are not external devices. */
   get proxiedLinks(): string[] {
     return [...new Set(this.#proxied.values())];
   }
@@ -77,7 +77,7 @@ export class ExternalDevices {
     );
   }
 
-  /** The filters stay. */
+  /** Stops repairing the filters, and leaves them in place. */
   close(): void {
     this.#host.release(OWNER);
   }
@@ -95,7 +95,7 @@ function encodeDevice({ mtuBytes, mac = '0' }: Link): Buffer {
   });
 }
 
-/** Tasks have their own routes to the clients on Shoal's links. */
+/** Returns the host's addresses, except on Shoal's own links: tasks have their own routes to the clients there. */
 function ownAddresses(): { name: string; bytes: Buffer }[] {
   return Object.entries(networkInterfaces()).flatMap(([label, addresses = []]) =>
     addresses.flatMap(({ address, scopeid }) => {

@@ -9,7 +9,7 @@ import { FAMILIES, type Family, firewallRules } from '../core/firewall-rules.js'
 
 /** A SYN that has not left this long after its output hook began was dropped. */
 const SENT_WITHIN_MS = 400;
-/** The status asks for each port. */
+/** The set of refused ports is cached, because a status asks about each port in turn. */
 const CACHE_MS = 200;
 
 const OWNER = 'firewall for published ports';
@@ -17,7 +17,9 @@ const OWNER = 'firewall for published ports';
 const tableOf = (family: Family, ingressLink: string) =>
   ({ kind: 'table', family, name: PORTS_TABLE, body: firewallRules(family, ingressLink) }) as const;
 
-/** By protocol and port, as in the number of a published port: the milliseconds until the element expires. */
+/**
+ * Maps protocol and port, combined as in the number of a published port, to the milliseconds until the element expires.
+ */
 function readPorts(family: Family, set: string): Map<number, number> {
   return new Map(
     queryNftSet(family, PORTS_TABLE, set)?.map(({ key, expiresMs }) => [
@@ -34,7 +36,9 @@ export interface FirewallOptions {
   readonly onNoNftables: () => void;
 }
 
-/** The way of first packets from the host's firewall to `from_firewall`. */
+/**
+ * Sets up the way of first packets from the host's firewall to `from_firewall`, when the first published port needs it.
+ */
 export class PortsFirewall {
   readonly #programs: Programs;
   readonly #host: HostState;
@@ -67,13 +71,13 @@ export class PortsFirewall {
     return true;
   }
 
-  /** Deletes the tables of an earlier agent if this one needs none. Those of release 0.2 do not load at boot. */
+  /** Deletes the tables of an earlier process if this one needs none. Those of release 0.2 do not load at boot. */
   async settle(): Promise<void> {
     if (this.#state === 'unused')
       await this.#host.discard(FAMILIES.map((one) => tableOf(one, this.#options.ingressLink)));
   }
 
-  /** The tables and the filter stay. */
+  /** Stops repairing the tables and the filter, and leaves them in place. */
   close(): void {
     this.#host.release(OWNER);
   }
@@ -90,7 +94,7 @@ export class PortsFirewall {
     return this.#refused.has(port) ? 'output_dropped' : undefined;
   }
 
-  /** The TCP ports of tasks to which the output rules have dropped the proxy's latest connection. */
+  /** Returns the TCP ports of tasks to which the output rules have dropped the proxy's latest connection. */
   blockedTargets(): number[] {
     if (this.#state === 'unused') return [];
     const ports = FAMILIES.flatMap((family) => {

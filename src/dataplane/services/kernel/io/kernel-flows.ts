@@ -22,13 +22,24 @@ import { EventRing } from './event-ring.js';
 import { ExternalDevices } from './external-devices.js';
 import { type FirewallOptions, PortsFirewall } from './firewall.js';
 
-/** Events are collected for this long, so that a busy port does not wake the agent for each. */
+/** Events are collected for this long, so that a busy port does not wake the process for each. */
 const EVENT_INTERVAL_MS = 10;
-/** While fragments wait for their first one. */
+/** The map is polled this often while fragments wait for their first one. */
 const FRAGMENT_POLL_MS = 5;
 const SWEEP_INTERVAL_MS = 60_000;
 
-/** VIPs and published ports on the kernel path: runs the cores with the programs' events, their upcalls and timers. */
+/**
+ * Runs the cores that serve VIPs and published ports on the kernel path:
+ *
+ *   `set`, `remove` ──► ServiceTables ──► maps of services
+ *   ring of events ──► FlowAccounting ──► balancers, whose ejections return to ServiceTables
+ *   TAP `shoal-flows` ──► Upcalls ──► FlowSender ──► the same TAP
+ *   timers ──► FlowSweep ──► maps of flows
+ *
+ * Pending events are delivered before each upcall and each batch of a sweep, so that neither judges a flow by an
+ * outdated account. Writes to the maps go through `KernelHost.guard`, so an error ends the kernel path and not the
+ * process.
+ */
 export class KernelFlows implements FlowOffload, KernelServices {
   readonly vips = new KernelVips(randomInt(2 ** 32), this);
   isAdopting = false;
@@ -80,7 +91,7 @@ export class KernelFlows implements FlowOffload, KernelServices {
     this.#sweeps = setInterval(() => this.#run(this.#sweepAll()), SWEEP_INTERVAL_MS);
   }
 
-  /** The veth that outside clients enter through; 0 without published ports. */
+  /** Returns the veth that outside clients enter through, or 0 without published ports. */
   get entry(): number {
     return this.#parts.tables.hasPublishedPorts ? this.#setup.entry : 0;
   }
@@ -143,7 +154,7 @@ export class KernelFlows implements FlowOffload, KernelServices {
     return this.#firewall.blockedTargets();
   }
 
-  /** @returns Whether there were any. */
+  /** Passes the pending events to the accounting. @returns Whether there were any. */
   deliverEvents(): boolean {
     const { accounting } = this.#parts;
     const nowMs = performance.now();
@@ -179,7 +190,7 @@ export class KernelFlows implements FlowOffload, KernelServices {
     return mapInfo(this.#programs.maps.oversize_udp_flows.fd).id;
   }
 
-  /** Deletes the services of an earlier agent that were not confirmed. */
+  /** Deletes the services of an earlier process that this one has not confirmed. */
   settle(): void {
     this.#parts.tables.settle();
     this.#host.queue(() => this.#firewall.settle());
@@ -190,7 +201,10 @@ export class KernelFlows implements FlowOffload, KernelServices {
     this.#parts.tables.settleBackends(addresses);
   }
 
-  /** The maps are no longer updated: open flows continue, and new ones go to the packet thread and the proxy. */
+  /**
+   * Tells the programs that the maps are no longer updated. Open flows continue, and new ones go to the packet thread
+   * and the proxy.
+   */
   abandon(): void {
     this.isAdopting = false;
     this.#writeSetup({ is_current: 0 });
@@ -261,7 +275,7 @@ export class KernelFlows implements FlowOffload, KernelServices {
     if (this.#setup.entry !== 0) yield* this.#sweep.returnPaths(performance.now());
   }
 
-  /** One batch in each turn of the event loop. */
+  /** Runs a sweep, with one batch in each turn of the event loop. It does nothing while another sweep runs. */
   #run(sweep: Generator<void>): void {
     if (this.#isSweeping) return;
     const step = () =>

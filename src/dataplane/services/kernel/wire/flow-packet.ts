@@ -1,4 +1,6 @@
-/** Frames on the balancer's TAP. Their checksums are complete, except those of kept first frames. */
+/**
+ * Reads and rewrites the frames on the balancer's TAP. Their checksums are complete, except those of kept first frames.
+ */
 
 import { type Fields, readWords } from '../../../kernel/wire/layout.js';
 import { addBytes, finishChecksum } from '../../../wire/checksum.js';
@@ -43,7 +45,7 @@ export class FlowPacket {
   readonly is4: boolean;
   readonly protocol: number;
   readonly isFragment: boolean;
-  /** Offsets in the frame. `end` is what the header claims. */
+  /** These are offsets in the frame. `end` is what the header claims, and may lie beyond the frame. */
   readonly transport: number;
   readonly end: number;
   readonly #ip: number;
@@ -120,7 +122,10 @@ export class FlowPacket {
     };
   }
 
-  /** The key of a fragment in the map `fragmented`: it has the identification for ports, and the direction. */
+  /**
+   * Returns the key of a fragment in the map `fragmented`. It has the identification in place of ports, and the
+   * direction.
+   */
   fragmentKey(veth: number, isUp: boolean): FlowKey {
     const at = this.is4 ? this.#ip + IPV4_IDENTIFICATION_OFFSET : this.transport - 4;
     return {
@@ -154,7 +159,7 @@ export class FlowPacket {
     const at = this.transport + (CHECKSUM_OFFSETS[this.protocol] ?? ICMP_CHECKSUM_OFFSET);
     if (this.isFragment || at + 2 > this.end || this.end > this.frame.length) return undefined;
     this.frame.writeUInt16BE(0, at);
-    // For UDP, zero would mean none.
+    // A zero would mean "no checksum" in UDP.
     this.frame.writeUInt16BE(this.#checksum() || 0xffff, at);
     return this.frame.subarray(0, this.end);
   }
