@@ -18,7 +18,7 @@ export interface BindTo {
   readonly interfaces: ReadonlySet<string>;
 }
 
-/** Whether an address (four words) is in one of the ranges. */
+/** Returns whether an address (four words) is in one of the ranges. */
 export function rangesInclude(ranges: readonly AddressRange[], address: Int32Array): boolean {
   const isV4 = address[0] === 0 && address[1] === 0 && address[2] === 0xffff;
   return ranges.some(

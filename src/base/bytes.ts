@@ -118,7 +118,7 @@ export class ByteReader {
     return this.#failed;
   }
 
-  /** True if every byte was read without an error. */
+  /** Returns true if every byte was read without an error. */
   get done(): boolean {
     return !this.#failed && this.#offset === this.#end;
   }

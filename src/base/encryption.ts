@@ -40,7 +40,7 @@ export function readEncryption({ isSealed, encryptionPhase }: EncryptionFields):
 export const sendsEncrypted = (network: EncryptionFields): boolean =>
   ['sending', 'on'].includes(readEncryption(network));
 
-/** Whether nodes accept both plain and encrypted datagrams. */
+/** Returns whether nodes accept both plain and encrypted datagrams. */
 export const isSwitching = (network: EncryptionFields): boolean =>
   ['accepting', 'sending'].includes(readEncryption(network));
 

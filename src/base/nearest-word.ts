@@ -13,7 +13,7 @@ export function nearestWord(word: string, known: readonly string[]): string | un
   return nearest && nearest.edits <= Math.ceil(wanted.length / 3) ? nearest.candidate : undefined;
 }
 
-/** Whether `word` is `known` apart from case and separators, and one wrong letter or the order of its letters. */
+/** Returns whether `word` is `known` apart from case and separators, and one wrong letter or the order of its letters. */
 export function isSlipOf(word: string, known: string): boolean {
   if (word.length > WORD_CHARS_MAX) return false;
   const [a, b] = [normalize(word), normalize(known)];

@@ -316,7 +316,7 @@ export function compareTaskStates(a: TaskState, b: TaskState): number {
   return (STATE_ORDER.get(a) ?? 0) - (STATE_ORDER.get(b) ?? 0);
 }
 
-/** Whether the task has ended; ended tasks are not restarted but replaced. */
+/** Returns whether the task has ended; ended tasks are not restarted but replaced. */
 export function isTerminal(state: TaskState): boolean {
   return compareTaskStates(state, 'running') > 0;
 }

@@ -23,7 +23,7 @@ export class SharedJson<Value> {
     Atomics.add(this.#header, SEQUENCE, 1);
   }
 
-  /** `undefined` before the first write, and during one. */
+  /** Returns `undefined` before the first write, and during one. */
   read(): Value | undefined {
     const sequence = Atomics.load(this.#header, SEQUENCE);
     if (sequence === 0 || sequence % 2 !== 0) return undefined;

@@ -50,7 +50,7 @@ export class ReplayWindow {
     this.#bits[wordOf(newest)] = maskOf(newest) * 2 - 1;
   }
 
-  /** Whether the counter is new and within the window; checked before decryption. */
+  /** Returns whether the counter is new and within the window; checked before decryption. */
   isNew(counter: bigint): boolean {
     const newest = this.#newest;
     if (newest === undefined || counter > newest) return true;

@@ -57,9 +57,9 @@ export interface NativeBinding extends ProxyBinding {
     sender: number,
     relay: number,
   ): void;
-  /** Whether the addon can use the OpenSSL of this process. */
+  /** Returns whether the addon can use the OpenSSL of this process. */
   canEncrypt(): boolean;
-  /** Whether the processor runs native/packets/vector-gcm.cc, and that has passed its self-test. */
+  /** Returns whether the processor runs native/packets/vector-gcm.cc, and that has passed its self-test. */
   hasVectorCipher(): boolean;
   /** @param ownTag This node's, for envelopes; empty for encrypted datagrams. */
   openKeys(ownTag: Uint8Array, mayUseVectors: 0 | 1): KeysHandle;
@@ -112,7 +112,7 @@ export function loadNative(): NativeBinding | undefined {
   return loaded;
 }
 
-/** Why the last `loadNative` failed; empty if it did not. */
+/** Returns why the last `loadNative` failed; empty if it did not. */
 export function nativeUnavailableReason(): string {
   return loaded === undefined ? reason : '';
 }

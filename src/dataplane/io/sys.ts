@@ -79,7 +79,7 @@ export function errnoError(number: number, call: string, explanation = ''): SysE
   return new SysError({ code: 'SYS_CALL_FAILED', call, errno }, message);
 }
 
-/** Whether `error` is a failed system call with this `errno` name. */
+/** Returns whether `error` is a failed system call with this `errno` name. */
 export function isErrno(error: unknown, errno: string): boolean {
   return (
     error instanceof SysError &&

@@ -60,7 +60,7 @@ export const GONE_GRACE_MS = 3000;
 export const MOVE_GRACE_MS = 500;
 
 /**
- * Whether a flow stays with its backend. A connection cannot move, so it stays while the task exists. A UDP flow never
+ * Returns whether a flow stays with its backend. A connection cannot move, so it stays while the task exists. A UDP flow never
  * ends by itself, so it leaves a task that is not ready or fails its check, unless no better task is left.
  */
 export function keepsBackend(balancer: Balancer, ticket: Ticket, isTcp: boolean): boolean {

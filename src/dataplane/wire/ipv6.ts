@@ -56,7 +56,7 @@ export function encodeIpv6Header(
   view.setUint8(offset + IPV6_HOP_LIMIT_OFFSET, hopLimit);
 }
 
-/** Whether the 16 bytes at `offset` are `::`. */
+/** Returns whether the 16 bytes at `offset` are `::`. */
 export function isUnspecified6(view: DataView, offset: number): boolean {
   return (
     (view.getUint32(offset) |
@@ -67,7 +67,7 @@ export function isUnspecified6(view: DataView, offset: number): boolean {
   );
 }
 
-/** Whether the address at `offset` is in ff00::/8. */
+/** Returns whether the address at `offset` is in ff00::/8. */
 export function isMulticast6(view: DataView, offset: number): boolean {
   return view.getUint8(offset) === 0xff;
 }

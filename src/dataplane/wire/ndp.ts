@@ -68,7 +68,7 @@ const ROUTING = 43;
 const AUTHENTICATION = 51;
 const DESTINATION_OPTIONS = 60;
 
-/** Whether extension headers precede a solicitation or advertisement that a receiver could accept. */
+/** Returns whether extension headers precede a solicitation or advertisement that a receiver could accept. */
 export function hidesNdp(view: DataView, ipOffset: number, end: number): boolean {
   if (view.getUint8(ipOffset + IPV6_HOP_LIMIT_OFFSET) !== NDP_HOP_LIMIT) return false;
   let next = view.getUint8(ipOffset + IPV6_NEXT_HEADER_OFFSET);

@@ -55,7 +55,7 @@ function find(name: string, nodes: Nodes): Nodes {
 
 const namesIn = (list: string) => list.split(',').map((name) => name.trim());
 
-/** Whether each name or selector of the list has a node. */
+/** Returns whether each name or selector of the list has a node. */
 export const isSelectable = (list: string, nodes: Nodes): boolean =>
   namesIn(list).every((name) => find(name, nodes).length > 0);
 

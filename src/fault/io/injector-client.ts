@@ -62,7 +62,7 @@ export class InjectorClient {
     return answer?.parts ?? [];
   }
 
-  /** `undefined` without a connection, or if it closes. */
+  /** Returns `undefined` without a connection, or if it closes. */
   async #exchange(request: InjectorRequest): Promise<InjectorMessage | undefined> {
     const socket = this.#socket;
     if (socket === undefined) return undefined;

@@ -88,7 +88,7 @@ export class Suspicion {
     return this.#exitReporters.size > 0;
   }
 
-  /** Whether enough members reported the exit: one in a group of two. */
+  /** Returns whether enough members reported the exit: one in a group of two. */
   get isExitConfirmed(): boolean {
     return this.#exitReporters.size >= this.#exitReportersMax;
   }

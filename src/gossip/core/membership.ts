@@ -824,7 +824,7 @@ function isInactive(update: MemberUpdate): boolean {
   return update.state === 'dead' || update.state === 'left';
 }
 
-/** Whether `update` confirms the current suspicion. */
+/** Returns whether `update` confirms the current suspicion. */
 function isConfirmation(update: MemberUpdate, known: MemberUpdate): boolean {
   return (
     update.state === 'suspect' &&

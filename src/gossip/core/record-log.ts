@@ -51,7 +51,7 @@ export class RecordLog {
     this.#put({ key, seq: this.seq, value }, nowMs);
   }
 
-  /** Whether `delta` can be merged. `log` is undefined for an owner without a log. */
+  /** Returns whether `delta` can be merged. `log` is undefined for an owner without a log. */
   static fit(log: RecordLog | undefined, delta: Delta): Fit {
     if (log === undefined) return delta.from === 0 ? 'fits' : 'gap';
     if (delta.epoch < log.epoch) return 'stale';

@@ -223,7 +223,7 @@ export class RecordTable {
     return 'merged';
   }
 
-  /** Whether (epoch, seq) is beyond this node's own writes. */
+  /** Returns whether (epoch, seq) is beyond this node's own writes. */
   isAhead(topic: string, epoch: number, seq: number): 'own_ahead' | 'own_echo' {
     const state = this.#topics.get(topic);
     if (state === undefined) return epoch > this.#epoch ? 'own_ahead' : 'own_echo';
@@ -268,7 +268,7 @@ export class RecordTable {
     return delta && { topic, owner, ...delta };
   }
 
-  /** Whether `deltaFor` would return a delta. */
+  /** Returns whether `deltaFor` would return a delta. */
   knowsMore(topic: string, owner: string, have: OwnerVersion | undefined): boolean {
     const log = this.#topics.get(topic)?.logs.get(owner);
     if (log === undefined) return false;
@@ -276,7 +276,7 @@ export class RecordTable {
     return log.seq > have.seq;
   }
 
-  /** `undefined` without records of the owner or a subscription. */
+  /** Returns `undefined` without records of the owner or a subscription. */
   versionOf(topic: string, owner: string): Omit<OwnerVersion, 'owner'> | undefined {
     const log = this.#topics.get(topic)?.logs.get(owner);
     return log && { epoch: log.epoch, seq: log.seq };
@@ -453,7 +453,7 @@ export class RecordTable {
     if (topic !== DIRECTORY) this.#changed.set(topic, owner);
   }
 
-  /** Whether the directory invalidates the owner's records of `epoch`. */
+  /** Returns whether the directory invalidates the owner's records of `epoch`. */
   #isVoid(topic: string, owner: string, epoch: number): boolean {
     if (topic === DIRECTORY) return false;
     const directory = this.#topics.get(DIRECTORY)?.logs.get(owner);

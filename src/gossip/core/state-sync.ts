@@ -80,7 +80,7 @@ export class StateSync {
     this.#out.send(to, [updateMessage(this.#own()), this.#digest(true, false)]);
   }
 
-  /** Whether `from` answers our join: its updates are known to the rest of the cluster. */
+  /** Returns whether `from` answers our join: its updates are known to the rest of the cluster. */
   isJoining(from: Route): boolean {
     return this.#syncs.get(keyOf(from))?.isJoin === true;
   }

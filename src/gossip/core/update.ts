@@ -4,7 +4,7 @@ import type { MemberState, MemberUpdate } from '../wire/update.js';
 const RANK: Readonly<Record<MemberState, number>> = { alive: 0, suspect: 1, dead: 2, left: 3 };
 
 /**
- * Whether `update` overrides `current`, an earlier update about the same member.
+ * Returns whether `update` overrides `current`, an earlier update about the same member.
  *
  * Updates are ordered by (incarnation, rank). Merging is therefore commutative, associative and
  * idempotent, and members converge despite lost, duplicated or reordered gossip (SWIM §4.2). Unlike

@@ -101,7 +101,7 @@ export interface Records {
   isSubscribed(topic: string): boolean;
   /** The subscribed topics. */
   topics(): readonly string[];
-  /** Whether another member subscribes to the topic; true while its subscriptions are unknown. */
+  /** Returns whether another member subscribes to the topic; true while its subscriptions are unknown. */
   mayReceive(topic: string, member: string): boolean;
   /**
    * A member has writes that are missing here: starts an exchange with it, unless gossip delivers

@@ -25,7 +25,7 @@ export function encodeEndpoint(writer: ByteWriter, endpoint: Endpoint): void {
   writer.u16(endpoint.port);
 }
 
-/** `undefined` for an invalid address length, an unspecified address, or port 0. */
+/** Returns `undefined` for an invalid address length, an unspecified address, or port 0. */
 export function decodeEndpoint(reader: ByteReader): Endpoint | undefined {
   const length = reader.u8();
   if (length !== 4 && length !== 16) return undefined;

@@ -91,7 +91,7 @@ export function writeDelta(
   }
 }
 
-/** `undefined` if the bytes violate the layout or the rules of {@link Delta}. */
+/** Returns `undefined` if the bytes violate the layout or the rules of {@link Delta}. */
 export function readDelta(reader: ByteReader): Delta | undefined {
   const topic = reader.text8();
   const owner = reader.text8();
@@ -141,7 +141,7 @@ export function encodeSubscription(subscription: Subscription): Buffer {
   return writer.finish();
 }
 
-/** `undefined` if malformed. Later versions may append fields. */
+/** Returns `undefined` if malformed. Later versions may append fields. */
 export function decodeSubscription(bytes: Uint8Array): Subscription | undefined {
   const reader = new ByteReader(bytes);
   const epoch = reader.u48();

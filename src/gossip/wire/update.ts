@@ -65,7 +65,7 @@ export function encodeUpdate(writer: ByteWriter, update: MemberUpdate): void {
   if (update.ageSeconds !== undefined) writer.u32(update.ageSeconds);
 }
 
-/** `undefined` if malformed. */
+/** Returns `undefined` if malformed. */
 export function decodeUpdate(reader: ByteReader): MemberUpdate | undefined {
   const head = reader.u8();
   const incarnation = reader.u32() as Incarnation;
@@ -101,7 +101,7 @@ export function isMemberId(text: string): text is MemberId {
   return text.length >= 1 && text.length <= MEMBER_ID_BYTES_MAX && /^[\x21-\x7e]+$/.test(text);
 }
 
-/** `undefined` if malformed. */
+/** Returns `undefined` if malformed. */
 export function decodeMemberId(reader: ByteReader): MemberId | undefined {
   const text = reader.text8();
   return isMemberId(text) ? text : undefined;

@@ -158,7 +158,7 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
     return published;
   }
 
-  /** Whether a restart that a user has requested is in progress. */
+  /** Returns whether a restart that a user has requested is in progress. */
   isRestarting(id: TaskId): boolean {
     const entry = this.#entries.get(id);
     return entry?.userRestart !== undefined && !isEnded(entry);

@@ -118,7 +118,7 @@ export function shouldStop(entry: TaskEntry): boolean {
   return entry.isRevoked || compareTaskStates(entry.desired, 'shutdown') >= 0;
 }
 
-/** Whether a running task is to end for good. */
+/** Returns whether a running task is to end for good. */
 export function mustStop(entry: TaskEntry): boolean {
   return shouldStop(entry) || entry.isUnhealthy || isEnded(entry);
 }

@@ -127,7 +127,7 @@ export type ItemKind = HostItem['kind'];
  */
 export type Topic = `link ${string}` | 'links' | 'rules' | 'tables' | 'chains' | 'sysctls';
 
-/** Whether Shoal gives links this name. The host's attachments to users' networks can have any. */
+/** Returns whether Shoal gives links this name. The host's attachments to users' networks can have any. */
 export const isShoalLink = (name: string) => /^(shoal-|sh[vt][0-9a-f]{12}$)/.test(name);
 
 /** Returns whether a link's name may be written into firewall rules, where other characters have a meaning. */

@@ -43,7 +43,7 @@ const delayMs = (count: number) => Math.min(DELAY_MS_MIN * 2 ** count, DELAY_MS_
  *       requires is not present
  *
  * An item is compared only when it is due: it was declared, an event touched its topic, its delay has ended, or an item
- * that it requires is due. So a host at rest costs nothing. Failed attempts are repeated at growing intervals, and so
+ * that it requires is due. So a host at rest costs little. Failed attempts are repeated at growing intervals, and so
  * are repairs in a fight, when another program keeps undoing the item.
  */
 export class Wanted {
@@ -177,7 +177,7 @@ export class Wanted {
   }
 }
 
-/** Whether another program keeps undoing the item. */
+/** Returns whether another program keeps undoing the item. */
 export function isContested({ streak, notBeforeMs }: Entry, nowMs: number): boolean {
   return streak >= FIGHT_REPAIRS && nowMs < notBeforeMs + FIGHT_WINDOW_MS;
 }

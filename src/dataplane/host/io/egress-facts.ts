@@ -102,12 +102,12 @@ function addressedLinks(isWanted: (address: string) => boolean): string[] {
   );
 }
 
-/** Whether the host has an IPv6 address that reaches beyond its links. */
+/** Returns whether the host has an IPv6 address that reaches beyond its links. */
 export function hasIpv6Address(): boolean {
   return addressedLinks((address) => address.includes(':') && address !== '::1').length > 0;
 }
 
-/** Why tasks cannot have IPv6 egress on this host, if so. */
+/** Returns why tasks cannot have IPv6 egress on this host, if so. */
 export function ipv6Obstacle(hasNftables: boolean): string | undefined {
   if (readSysctl({ isV6: true, link: 'default', name: 'disable_ipv6' }) !== '0')
     return 'new links have IPv6 disabled (net.ipv6.conf.default.disable_ipv6)';

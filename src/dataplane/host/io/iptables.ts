@@ -47,7 +47,7 @@ function exists(backend: Backend, isV6: boolean, table: string, chain: string): 
 
 const backends = new Map<string, Backend>();
 
-/** `undefined` if the program is not installed. */
+/** Returns `undefined` if the program is not installed. */
 async function backendOf(program: string): Promise<Backend | undefined> {
   if (!backends.has(program)) {
     const { code, stdout } = await runCommand(program, ['-V']);

@@ -54,7 +54,7 @@ const ABSENT = ['ENOENT', 'ESRCH', 'ENODEV', 'EADDRNOTAVAIL', 'EAFNOSUPPORT', 'E
 const sysctlPath = ({ isV6, link, name }: Pick<SysctlItem, 'isV6' | 'link' | 'name'>) =>
   `/proc/sys/net/${isV6 ? 'ipv6' : 'ipv4'}/conf/${link}/${name}`;
 
-/** `undefined` if the link, the family or the setting does not exist. */
+/** Returns `undefined` if the link, the family or the setting does not exist. */
 export function readSysctl(setting: Parameters<typeof sysctlPath>[0]): string | undefined {
   try {
     return readFileSync(sysctlPath(setting), 'latin1').trim();

@@ -83,7 +83,10 @@ const PROBE = `table ip shoal_probe {
 }`;
 let isAvailable: Promise<boolean> | undefined;
 
-/** Whether nft is installed, and the kernel can masquerade with it. Some kernels of small boards can only with iptables. */
+/**
+ * Returns whether nft is installed, and the kernel can masquerade with it. Some kernels of small boards can only with
+ * iptables.
+ */
 export function hasNftables(): Promise<boolean> {
   isAvailable ??= runCommand('nft', ['--check', '-f', '-'], PROBE).then(({ code }) => code === 0);
   return isAvailable;

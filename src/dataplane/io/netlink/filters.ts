@@ -176,7 +176,7 @@ async function listInfos(netlink: Netlink, index: number, hook: Hook): Promise<n
   return bodies.map((body) => body.readUInt32LE(TCMSG_INFO_OFFSET));
 }
 
-/** Whether another program has a filter at the link's ingress. It may keep packets from Shoal's programs. */
+/** Returns whether another program has a filter at the link's ingress. It may keep packets from Shoal's programs. */
 export async function hasForeignFilters(netlink: Netlink, index: number): Promise<boolean> {
   const infos = await listInfos(netlink, index, 'ingress');
   return infos.some((info) => info !== ANCHOR.info && !INFOS.includes(info));

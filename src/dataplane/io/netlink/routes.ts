@@ -276,7 +276,7 @@ export async function removeNeighbor(
   await netlink.request({ what: `delete neighbour ${address}`, type: RTM.DELNEIGH, parts });
 }
 
-/** Whether the entry of `setNeighbor` exists. */
+/** Returns whether the entry of `setNeighbor` exists. */
 export async function hasNeighbor(
   netlink: Netlink,
   link: number,

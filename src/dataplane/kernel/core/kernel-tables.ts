@@ -108,7 +108,7 @@ export class KernelTables {
     if (entry !== undefined) this.#writeEndpoint(entry);
   }
 
-  /** Whether the port is the host's own attachment to the ingress network. */
+  /** Returns whether the port is the host's own attachment to the ingress network. */
   isEntry(index: number): boolean {
     const segment = this.#segments.get(this.#ports.get(index)?.vni ?? -1);
     return segment?.isIngress === true && this.#links.get(index)?.isOnHost === true;

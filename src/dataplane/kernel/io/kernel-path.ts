@@ -75,7 +75,7 @@ export interface KernelServices {
   setEntry(veth: number): void;
   /** Takes the descriptor of a new balancer TAP, and closes that of the deleted one. */
   replaceTap(fd: number): void;
-  /** Whether it has a filter on this link. */
+  /** Returns whether it has a filter on this link. */
   hasLink(index: number): boolean;
   /** Called when the host's links or addresses may have changed. */
   refreshLinks(): void;
@@ -96,13 +96,12 @@ type CreateServices<Services> = (started: Started, host: KernelHost) => Services
  *
  *   open ──► adopting ──► settled ──► yielded
  *               │            │           ▲
- *               └─► failed ◄─┘───────────┘
+ *               └────────────┴► failed ──┘
  *
- * - *Adopting*: the maps still have the entries and flows of an earlier process, and forward by them. They are deleted
- *   when the tables are complete (`settleWhen`), or after `SETTLE_MS`.
+ * - *Adopting*: the maps still have the entries of an earlier process, and forward by them. These are deleted when the
+ *   tables are complete (`settleWhen`), or after `SETTLE_MS`.
  * - *Failed*: a change of the maps or links has thrown. The maps are no longer updated, and the programs pass every
- * packet
- *   to the packet thread, so attachments keep working. IPsec policies on the host cause the same bypass while they exist.
+ *   packet to the packet thread, so attachments keep working. IPsec policies cause the same bypass while they exist.
  * - *Yielded*: this object changes nothing more. Links, programs and maps stay, and go on forwarding.
  *
  * Changes of maps are synchronous (`#guard`). Changes of links and filters wait for netlink, and run one after the
@@ -172,7 +171,7 @@ export class KernelPath<Services extends KernelServices = KernelServices> {
     return this.#failure !== undefined;
   }
 
-  /** Why all packets go through the packet thread at present. */
+  /** Returns why all packets go through the packet thread at present. */
   get bypassReason(): string | undefined {
     return (
       this.#failure ??
@@ -180,7 +179,7 @@ export class KernelPath<Services extends KernelServices = KernelServices> {
     );
   }
 
-  /** Why some packets may go through the packet thread although the kernel path is in use. */
+  /** Returns why some packets may go through the packet thread although the kernel path is in use. */
   get limits(): readonly string[] {
     return this.#underlays.limits;
   }

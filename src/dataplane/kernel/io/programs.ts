@@ -183,7 +183,7 @@ export class Programs {
   }
 }
 
-/** Why this host cannot load the programs; `undefined` if it can. Changes nothing. */
+/** Returns why this host cannot load the programs; `undefined` if it can. Changes nothing. */
 export function kernelUnavailableReason(): string | undefined {
   try {
     new Programs().close();

@@ -129,7 +129,7 @@ export class Veths {
     return this.#remove(tags.filter((tag) => !this.#tags.has(tag) && !names.has(vethName(tag))));
   }
 
-  /** Whether each veth among these links belongs to a port of this agent. */
+  /** Returns whether each veth among these links belongs to a port of this agent. */
   hasAll(links: readonly Link[]): boolean {
     const own = new Set(Array.from(this.#ports.values(), ({ veth }) => veth));
     return links.every((link) => link.kind !== 'veth' || !tagOf(link) || own.has(link.index));

@@ -111,7 +111,7 @@ export class NameIndex {
     return { v4: [...addresses.v4], v6: [...addresses.v6] };
   }
 
-  /** Whether the name is a slot of a known service, even if the slot is empty. */
+  /** Returns whether the name is a slot of a known service, even if the slot is empty. */
   isSlotName(name: string): boolean {
     return this.#srv.has(serviceOfSlot(name));
   }

@@ -33,7 +33,7 @@ export class MessageSplitter {
     return message;
   }
 
-  /** Whether the next message is longer than allowed; no further message can be taken. */
+  /** Returns whether the next message is longer than allowed; no further message can be taken. */
   get isOversized(): boolean {
     return (this.#nextEnd() ?? 0) > LENGTH_BYTES + this.#bytesMax;
   }

@@ -119,7 +119,7 @@ export function decodeRequest(message: Buffer): DnsRequest {
 }
 
 /**
- * Whether the header announces more records than can follow. `dns-packet` allocates arrays for all announced records:
+ * Returns whether the header announces more records than can follow. `dns-packet` allocates arrays for all announced records:
  * two megabytes for a datagram of twelve bytes.
  */
 function announcesTooMuch(message: Buffer, end: number): boolean {
@@ -268,7 +268,7 @@ export function withMessageId(message: Buffer, id: number): Buffer {
   return copy;
 }
 
-/** Whether `response` has the id and question of `request`; otherwise it may be forged. */
+/** Returns whether `response` has the id and question of `request`; otherwise it may be forged. */
 export function isResponseTo(response: Buffer, request: Buffer): boolean {
   const end = questionEnd(request);
   if (end === undefined || response.length < end) return false;
@@ -280,7 +280,7 @@ export function isResponseTo(response: Buffer, request: Buffer): boolean {
   );
 }
 
-/** Whether an upstream server's error suggests trying another one (SERVFAIL, NOTIMP, REFUSED). */
+/** Returns whether an upstream server's error suggests trying another one (SERVFAIL, NOTIMP, REFUSED). */
 export function isLameResponse(response: Buffer): boolean {
   const rcode = response.readUInt16BE(2) & 0xf;
   return rcode === 2 || rcode === 4 || rcode === 5;

@@ -226,7 +226,7 @@ export function selectOwnAddresses(inputs: Pick<OverlayInputs, 'self' | 'ownAddr
   return { ownAddresses, refused: own.size - ownAddresses.length };
 }
 
-/** Why another node's record is left out of the tables; `undefined` if it is not. */
+/** Returns why another node's record is left out of the tables; `undefined` if it is not. */
 export function exclusionOf(
   record: EndpointRecord,
   ownerState: OwnerState | undefined,
@@ -259,7 +259,7 @@ export function createFdbEntry(
   return { vtep, port, isStatic: false, ...(identityMac !== undefined && { identityMac }) };
 }
 
-/** `undefined` if the endpoint's agent is older than identities. */
+/** Returns `undefined` if the endpoint's agent is older than identities. */
 export function parseIdentity(
   endpoint: Pick<LocalPort, 'mac' | 'identityMac'>,
   vni: number,

@@ -121,7 +121,7 @@ export function writeAdvertisement(batch: PacketBatch, offset: number, targetMac
 
 const REPLY_TTL = 64;
 
-/** Whether the sender of the frame at `offset` may be notified of a smaller MTU. */
+/** Returns whether the sender of the frame at `offset` may be notified of a smaller MTU. */
 export function maySendTooBig(view: DataView, offset: number, end: number): boolean {
   const etherType = view.getUint16(offset + ETHERNET_TYPE_OFFSET);
   if (etherType === ETHERTYPE_IPV4) return maySendFragmentationNeeded(view, offset, end);
@@ -144,7 +144,7 @@ export function emitTooBig(
 }
 
 /**
- * Whether "fragmentation needed" may be sent for a too large IPv4 packet: only if DF is set, and
+ * Returns whether "fragmentation needed" may be sent for a too large IPv4 packet: only if DF is set, and
  * subject to RFC 1122 §3.2.2. Without DF a router would fragment, which a VTEP must not do, so the
  * packet is dropped silently.
  */
@@ -216,7 +216,7 @@ function writeError4(batch: PacketBatch, offset: number, end: number): number {
   return reply;
 }
 
-/** Whether "packet too big" may be sent for an IPv6 packet, RFC 4443 §2.4 (e). */
+/** Returns whether "packet too big" may be sent for an IPv6 packet, RFC 4443 §2.4 (e). */
 function maySendPacketTooBig(view: DataView, offset: number, end: number): boolean {
   const ip = offset + ETHERNET_HEADER_BYTES;
   const nextHeader = decodeIpv6Header(view, ip, end);

@@ -89,7 +89,7 @@ export class SegmentClaims {
     this.vni = vni;
   }
 
-  /** `undefined` if the segment was removed. */
+  /** Returns `undefined` if the segment was removed. */
   get plan(): SegmentPlan | undefined {
     return this.#plan;
   }

@@ -152,7 +152,7 @@ export class SegmentTable {
     view.setInt32(at + 2, this.portMacLow[port] as number);
   }
 
-  /** Whether the MAC at `at` is the port's own. */
+  /** Returns whether the MAC at `at` is the port's own. */
   isPortMac(port: number, view: DataView, at: number): boolean {
     return (
       view.getInt32(at + 2) === this.portMacLow[port] &&
@@ -173,7 +173,7 @@ export class SegmentTable {
     return this.#vtepWords[vtep * 4 + word] as number;
   }
 
-  /** Whether the VTEP has this address. */
+  /** Returns whether the VTEP has this address. */
   isVtepAt(vtep: number, a: number, b: number, c: number, d: number): boolean {
     const words = this.#vtepWords;
     const at = vtep * 4;

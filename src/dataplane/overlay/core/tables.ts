@@ -55,7 +55,7 @@ export interface EndpointIdentity {
   readonly identityMac: number;
 }
 
-/** Whether frames to an endpoint would be sent to another, which has the `holder` entry for its MAC. */
+/** Returns whether frames to an endpoint would be sent to another, which has the `holder` entry for its MAC. */
 export function hasOtherIdentity(
   holder: FdbEntry | undefined,
   identityMac: number | undefined,
@@ -64,7 +64,7 @@ export function hasOtherIdentity(
   return holder.identityMac !== identityMac;
 }
 
-/** Whether the tables give the endpoint's MAC to another identity. */
+/** Returns whether the tables give the endpoint's MAC to another identity. */
 export function isSuperseded(tables: Tables, { vni, mac, identityMac }: EndpointIdentity): boolean {
   return hasOtherIdentity(tables.segments.get(vni)?.fdb.get(mac as Mac), identityMac);
 }

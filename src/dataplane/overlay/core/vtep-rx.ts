@@ -103,7 +103,7 @@ export class VtepRx {
   }
 
   /**
-   * Whether an oversized frame is a super-frame whose segments fit the MTU: joined by the driver, or
+   * Returns whether an oversized frame is a super-frame whose segments fit the MTU: joined by the driver, or
    * never segmented because both nodes are on one machine (veth).
    */
   #hasSegmentsWithin(
@@ -180,7 +180,7 @@ export class VtepRx {
     return segment;
   }
 
-  /** Whether the admitted sender may use the source MAC; otherwise the frame is dropped and counted. */
+  /** Returns whether the admitted sender may use the source MAC; otherwise the frame is dropped and counted. */
   #isSourceValid(view: DataView, segment: SegmentState, at: number): boolean {
     const high = view.getUint16(at);
     const low = view.getInt32(at + 2);

@@ -37,9 +37,9 @@ const TRAFFIC_REPORT_MS = 1000;
 export interface EnvelopeCipher {
   tagOf(node: string): number;
   peerOf(tag: number): string | undefined;
-  /** `undefined` without a key or nonce. */
+  /** Returns `undefined` without a key or nonce. */
   encrypt(peer: string, message: Buffer): Buffer | undefined;
-  /** `undefined` unless the envelope is a member's, unmodified and new. The message is a copy. */
+  /** Returns `undefined` unless the envelope is a member's, unmodified and new. The message is a copy. */
   decrypt(envelope: Buffer): { readonly peer: string; readonly message: Buffer } | undefined;
 }
 
@@ -326,7 +326,7 @@ export class Carrier {
     return to !== undefined && this.#options.sendUdp(envelope, to, route.kind === 'udp');
   }
 
-  /** `undefined` for this node's own endpoint: nodes behind different NATs may have the same address. */
+  /** Returns `undefined` for this node's own endpoint: nodes behind different NATs may have the same address. */
   #endpointOf(route: Route, advertised: string): Endpoint | undefined {
     const { address, port } = this.#finder.local;
     const to = route.kind === 'udp' ? route.endpoint : { address: advertised, port };

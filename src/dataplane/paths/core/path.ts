@@ -79,7 +79,7 @@ export class Path {
     );
   }
 
-  /** Whether NATs on the route may have forgotten it. */
+  /** Returns whether NATs on the route may have forgotten it. */
   isAsleep(nowMs: number): boolean {
     const { kind } = this.route;
     return (

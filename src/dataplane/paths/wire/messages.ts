@@ -91,7 +91,7 @@ export function encodeMessage(message: Message, paddedBytes = 0): Buffer {
   return writer.finish();
 }
 
-/** `undefined` if the message is malformed or of a newer version. Bodies are views. */
+/** Returns `undefined` if the message is malformed or of a newer version. Bodies are views. */
 export function decodeMessage(bytes: Buffer): Message | undefined {
   const reader = new ByteReader(bytes);
   const kind = KINDS[reader.u8()];

@@ -146,12 +146,12 @@ export class Balancer {
     return this.#set.ready.length > 0;
   }
 
-  /** Whether a ready backend is neither ejected nor excluded by its check. */
+  /** Returns whether a ready backend is neither ejected nor excluded by its check. */
   get hasHealthy(): boolean {
     return this.#set.ready.length > this.#outliers.ejectedCount + this.#outliers.failingCount;
   }
 
-  /** Whether the backend is excluded because its active check fails. */
+  /** Returns whether the backend is excluded because its active check fails. */
   isFailing(ticket: Ticket): boolean {
     return this.#failing.size > 0 && this.#outliers.isFailing(this.#set.slotOf(ticket));
   }
@@ -165,7 +165,7 @@ export class Balancer {
     return this.#set.keyOf(ticket);
   }
 
-  /** `undefined` if the backend was removed. */
+  /** Returns `undefined` if the backend was removed. */
   stateOf(ticket: Ticket): BackendState | undefined {
     return this.#set.stateOf(ticket);
   }
@@ -220,7 +220,7 @@ export class Balancer {
     return Array.from(slots, (slot) => this.keyOf(this.#set.ticketOf(slot)) as string);
   }
 
-  /** Whether the `candidates` are simply the ready backends. */
+  /** Returns whether the `candidates` are simply the ready backends. */
   get usesAllReady(): boolean {
     return !this.#config.preferLocal && this.counts.ejected === 0;
   }
@@ -229,13 +229,13 @@ export class Balancer {
     return this.stateOf(this.#set.ticketOfKey(key)) === 'ready';
   }
 
-  /** Whether the next flows take the `candidates` in turn. */
+  /** Returns whether the next flows take the `candidates` in turn. */
   isRoundRobin(nowMs: number): boolean {
     return this.#config.method === 'rr' && this.isPredictable(nowMs);
   }
 
   /**
-   * Whether the next choices depend on neither clients, time nor the outcome of flows, so that they can
+   * Returns whether the next choices depend on neither clients, time nor the outcome of flows, so that they can
    * be made in advance. Unused ones are returned through `withdraw`.
    */
   isPredictable(nowMs: number): boolean {
@@ -437,7 +437,7 @@ export class Balancer {
     }
   }
 
-  /** Whether the backend is available for the current choice. */
+  /** Returns whether the backend is available for the current choice. */
   #isOpen(slot: number): boolean {
     if (!this.#ignoreEjection && !this.#outliers.isOpen(slot, this.#nowMs)) return false;
     if (this.#localOnly) {

@@ -86,7 +86,7 @@ export class Outliers {
     for (const slot of slots.slice(0, this.#failingCount)) this.#isFailing[slot] = 1;
   }
 
-  /** Whether the backend may get a new flow. */
+  /** Returns whether the backend may get a new flow. */
   isOpen(slot: number, nowMs: number): boolean {
     if (this.isFailing(slot)) return false;
     const untilMs = this.#ejectedUntilMs[slot] as number;

@@ -103,7 +103,7 @@ export class ResponseTimes {
     return this.#slowFromMs;
   }
 
-  /** Whether timeouts also occur at the median backend, as with long polls. */
+  /** Returns whether timeouts also occur at the median backend, as with long polls. */
   get areTimeoutsUsual(): boolean {
     return this.#usualTimeoutShare > 0 && this.#usualTimeoutShare !== Number.POSITIVE_INFINITY;
   }
@@ -161,7 +161,7 @@ export class ResponseTimes {
   }
 
   /**
-   * Whether a backend is slow, by the last update.
+   * Returns whether a backend is slow, by the last update.
    *
    * @param waitedMs Its latest response time.
    */

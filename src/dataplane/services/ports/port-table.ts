@@ -517,7 +517,7 @@ export class PortTable {
     return rates?.take(this.#client, nowMs) === false ? 'rate' : undefined;
   }
 
-  /** Whether the backend can be connected from the client's own address, and the address for IPv6 clients. */
+  /** Returns whether the backend can be connected from the client's own address, and the address for IPv6 clients. */
   #clientTargets(
     clientAddress: string,
     protocol: PublishedPort['protocol'],
@@ -543,12 +543,12 @@ export class PortTable {
     return isAccepted && this.#isRoutable(client) ? targets : {};
   }
 
-  /** Whether responses to clients of this family are routed back through this node. */
+  /** Returns whether responses to clients of this family are routed back through this node. */
   #routesBack(kind: 'ipv4' | 'ipv6'): boolean {
     return this.#subnets?.some(([subnet]) => subnet.kind() === kind) === true;
   }
 
-  /** Whether a client's address is valid in a task's namespace. */
+  /** Returns whether a client's address is valid in a task's namespace. */
   #isRoutable(client: ipaddr.IPv4 | ipaddr.IPv6): boolean {
     if (!CLIENT_RANGES.has(client.range())) return false;
     // Addresses of the ingress network belong to its endpoints.

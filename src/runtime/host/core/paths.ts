@@ -16,7 +16,7 @@ export function parentOf(path: string): string {
   return path.slice(0, path.lastIndexOf('/')) || '/';
 }
 
-/** Whether `path` is `folder` or inside it; both must be clean. */
+/** Returns whether `path` is `folder` or inside it; both must be clean. */
 export function isBelow(path: string, folder: string): boolean {
   return path === folder || path.startsWith(folder === '/' ? '/' : `${folder}/`);
 }

@@ -63,7 +63,7 @@ function resolveHidden(hidden: HiddenPaths): HiddenPaths {
   };
 }
 
-/** Empty if the path does not exist. */
+/** The result is empty if the path does not exist. */
 function realPath(path: string): string[] {
   return existsSync(path) ? [realpathSync(path)] : [];
 }

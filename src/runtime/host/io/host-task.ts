@@ -193,7 +193,7 @@ export class HostTask {
     return !this.#hasSupervisorExited;
   }
 
-  /** Whether the task has exited and its supervisor still exists. */
+  /** Returns whether the task has exited and its supervisor still exists. */
   get isRestartable(): boolean {
     return this.exit !== undefined && !this.#hasSupervisorExited;
   }

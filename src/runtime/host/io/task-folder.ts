@@ -71,7 +71,7 @@ export class TaskFolder {
     }
   }
 
-  /** `undefined` if the agent or the host crashed during the preparation. */
+  /** Returns `undefined` if the agent or the host crashed during the preparation. */
   record(): TaskRecord | undefined {
     return this.readJson(RECORD_FILE);
   }
@@ -163,7 +163,7 @@ export class TaskFolder {
     };
   }
 
-  /** `undefined` if the supervisor has exited or never started. */
+  /** Returns `undefined` if the supervisor has exited or never started. */
   #openLife(): number | undefined {
     let fd: number | undefined;
     try {

@@ -19,7 +19,7 @@ export class Ipv4Only {
     this.#countMax = countMax;
   }
 
-  /** Whether this flow should try IPv6. */
+  /** Returns whether this flow should try IPv6. */
   shouldTry(backend: string, nowMs: number): boolean {
     const untilMs = this.#untilMs.get(backend);
     if (untilMs === undefined) return true;

@@ -77,13 +77,16 @@ export interface ProxyPolicy {
     clientPort: number,
     tried: readonly Ticket[],
   ): Upstream | 'refused' | undefined;
-  /** Whether the next choices depend neither on the client nor on the state of flows, and can be made in advance. */
+  /**
+   * Returns whether the next choices depend neither on the client nor on the state of flows, and can be made in
+   * advance.
+   */
   canPreselect(listener: number): boolean;
   /** Returns a preselected backend that no flow used; several in reverse order. */
   returned(listener: number, ticket: Ticket): void;
-  /** Whether the flow's backend still exists, ready or draining. */
+  /** Returns whether the flow's backend still exists, ready or draining. */
   isLive(listener: number, ticket: Ticket): boolean;
-  /** Whether a UDP flow stays with its backend; otherwise its next datagram selects another. */
+  /** Returns whether a UDP flow stays with its backend; otherwise its next datagram selects another. */
   keepsDatagrams(listener: number, ticket: Ticket): boolean;
   connected(listener: number, ticket: Ticket, latencyMs: number): void;
   /**

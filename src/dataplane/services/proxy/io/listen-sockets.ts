@@ -57,7 +57,7 @@ export class ListenSockets<Socket> {
   }
 }
 
-/** Whether listening on all addresses failed because the host has no IPv6. */
+/** Returns whether listening on all addresses failed because the host has no IPv6. */
 export function isWithoutIpv6(address: string, error: unknown): boolean {
   const errno = errnoOf(error);
   return ANY_ADDRESS.includes(address) && (errno === 'EAFNOSUPPORT' || errno === 'EADDRNOTAVAIL');

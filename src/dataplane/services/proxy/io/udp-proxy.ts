@@ -212,7 +212,7 @@ class UdpFlow {
     return undefined;
   }
 
-  /** Whether the flow has a backend that meets this rule; otherwise releases it. */
+  /** Returns whether the flow has a backend that meets this rule; otherwise releases it. */
   checkBackend(rule: 'isLive' | 'keepsDatagrams'): boolean {
     if (this.#backend === undefined) return false;
     if (this.#deps.policy[rule](this.listener, this.#backend.ticket)) return true;

@@ -43,7 +43,9 @@ export class ClientPorts {
     if ((this.#flagsOf(view) & (TCP_SYN | TCP_RST)) === 0) this.move(flow);
   }
 
-  /** Whether the current packet is the client's reset after such an answer. The flow waits for the repeated SYN. */
+  /**
+   * Returns whether the current packet is the client's reset after such an answer. The flow waits for the repeated SYN.
+   */
   isResetOfCollision(view: DataView, flow: number): boolean {
     const flows = this.#flows;
     return (

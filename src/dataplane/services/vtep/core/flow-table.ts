@@ -165,7 +165,7 @@ export class FlowTable {
     return ((this.ends[flow] as number) & SENT_FIN & side) !== 0;
   }
 
-  /** Whether the backend's first byte is still outstanding and has not timed out. */
+  /** Returns whether the backend's first byte is still outstanding and has not timed out. */
   isUnanswered(flow: number): boolean {
     return this.#exchange[flow] !== FINISHED;
   }

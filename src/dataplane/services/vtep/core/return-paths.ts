@@ -233,7 +233,7 @@ export class ReturnPaths {
     return this.#sequence;
   }
 
-  /** Whether the last packet opens a TCP connection. */
+  /** Returns whether the last packet opens a TCP connection. */
   get isSyn(): boolean {
     return (this.#flags & (TCP_SYN | TCP_ACK | TCP_RST)) === TCP_SYN;
   }

@@ -185,7 +185,7 @@ export class VipFlows {
     return flow;
   }
 
-  /** Whether an existing flow applies to the current packet, rather than a new one. */
+  /** Returns whether an existing flow applies to the current packet, rather than a new one. */
   #isUsable(flow: number, isTcp: boolean, isSyn: boolean): boolean {
     const flows = this.#flows;
     const { nowMs } = this.#tracker;

@@ -53,7 +53,7 @@ export class VipIcmp {
     this.#flows = flows;
   }
 
-  /** Whether the current packet is a whole ICMP message. */
+  /** Returns whether the current packet is a whole ICMP message. */
   isComplete(): boolean {
     const { isFragment, transport, end } = this.#packet;
     return !isFragment && transport + 8 <= end;

@@ -94,7 +94,7 @@ export class VipServices {
     this.#withOutliers.delete(service);
   }
 
-  /** Whether the service has had a backend ejected since the last call. */
+  /** Returns whether the service has had a backend ejected since the last call. */
   hasNewEjection(index: number): boolean {
     const service = this.#services[index];
     if (service === undefined || service.balancer.ejectionsTotal === service.ejections)

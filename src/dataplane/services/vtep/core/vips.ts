@@ -87,7 +87,7 @@ export class VipPlane implements VipStage {
     this.#frames = frames;
   }
 
-  /** Whether there are any VIPs, or flows of removed ones. */
+  /** Returns whether there are any VIPs, or flows of removed ones. */
   get #isUsed(): boolean {
     return this.#services.vipCount > 0 || this.#table.size > 0;
   }
@@ -99,7 +99,7 @@ export class VipPlane implements VipStage {
     this.#fragments.expire(this.#clock.nowMs);
   }
 
-  /** Whether a flow waits for its backend's first byte. */
+  /** Returns whether a flow waits for its backend's first byte. */
   get awaitsResponse(): boolean {
     return this.#tracker.awaitsResponse;
   }
