@@ -25,10 +25,10 @@ import { isDirect, type Route, TCP, VXLAN } from './route.js';
 
 /** Probes have their own limit, so that a saturated relay is not taken for a broken one. */
 const RELAYED_PROBE_BYTES_PER_SECOND = 2_000_000;
-/** TCP is served by the main thread. */
+/** The rate over TCP is limited because the agent's main thread serves it. */
 const TCP_BYTES_PER_SECOND = 12_500_000;
 const BURST_SECONDS = 0.25;
-/** Frames kept per path while it is woken, and paths with such frames. */
+/** A sleeping path keeps this many frames while it is woken, and at most this many paths do so. */
 const HELD_FRAMES_MAX = 16;
 const HELD_PATHS_MAX = 64;
 const TRAFFIC_REPORT_MS = 1000;
@@ -45,9 +45,12 @@ export interface EnvelopeCipher {
 
 export interface PathReport
   extends Pick<Path, 'peer' | 'state' | 'route' | 'rttMs' | 'loss' | 'mtuBytes'> {
-  /** Largest inner IP packet that is sent in one piece; `undefined` on a VXLAN route that is not measured. */
+  /**
+   * This is the largest inner IP packet that is sent in one piece. It is `undefined` on a VXLAN route that is not
+   * measured.
+   */
   readonly innerMtuBytes: number | undefined;
-  /** At either end. */
+  /** This node or the peer is behind a NAT. */
   readonly hasNat: boolean;
 }
 
@@ -65,10 +68,10 @@ export interface CarrierOptions {
   report(path: PathReport): void;
 }
 
-/** The next node on the way of envelopes to a peer, for a driver that builds them. */
+/** Tells a driver that builds envelopes itself where to send those for one peer. */
 export interface Hop {
   readonly peer: string;
-  /** The node at `to`, unless that is the peer. */
+  /** Names the node at `to` if that is a relay, and not the peer itself. */
   readonly relay: string | undefined;
   readonly to: Endpoint;
   readonly isFromDataPort: boolean;
@@ -84,7 +87,12 @@ export interface ReceivedFrame {
 
 /**
  * Carries probes and frames in envelopes, on the routes that its `PathFinder` chooses, and relays those of other nodes.
- * A relay forwards only what it received directly, and only on a direct route: nothing can loop.
+ *
+ *   direct:   envelope for the peer [ probe, frame or fragment ]
+ *   relayed:  envelope for the relay [ forward: target, envelope for the peer [ … ] ]
+ *
+ * The relay decrypts only the outer envelope, which proves that the sender is a member, and puts a new one around the
+ * inner. It forwards only what it received directly, and only on a direct route, so nothing can loop.
  */
 export class Carrier {
   readonly ownTag: number;
@@ -96,9 +104,9 @@ export class Carrier {
   readonly #relayedProbes = bucketOf(RELAYED_PROBE_BYTES_PER_SECOND);
   readonly #tcpFrames = bucketOf(TCP_BYTES_PER_SECOND);
   readonly #trafficReportedMs = new WeakMap<Path, number>();
-  /** By peer. */
+  /** Holds each peer's frames while its path is woken. */
   readonly #held = new Map<string, Buffer[]>();
-  /** Valid until the next step. */
+  /** Caches the hop of each path until the next step. */
   readonly #hops = new Map<Path, Hop>();
 
   constructor(options: CarrierOptions) {
@@ -117,7 +125,7 @@ export class Carrier {
     return this.#finder.nextDeadlineMs();
   }
 
-  /** Advertised address. */
+  /** Returns the peer's advertised address. */
   addressOf(peer: string): string | undefined {
     return this.#finder.pathTo(peer)?.peer.address;
   }
@@ -161,7 +169,10 @@ export class Carrier {
     held.push(message);
   }
 
-  /** For a driver that is about to send a frame. `undefined`: the frame must go through `sendFrame`. */
+  /**
+   * Returns the hop for a frame that a driver is about to send, or `undefined` if the frame must go through
+   * `sendFrame`.
+   */
   hopOfFrame(peer: string, nowMs: number): Hop | undefined {
     const path = this.#finder.pathTo(peer);
     if (path === undefined) return undefined;
@@ -169,7 +180,10 @@ export class Carrier {
     return path.isAsleep(nowMs) && path.peer.isLive ? undefined : this.#hop(path);
   }
 
-  /** For a driver that is about to relay a message with a body of `bytes`. `undefined`: it is dropped and counted. */
+  /**
+   * Returns the hop for a message with a body of `bytes` that a driver is about to relay, or `undefined` if it is
+   * dropped and counted.
+   */
   hopOfForward(target: number, bytes: number, nowMs: number): Hop | undefined {
     const path = this.#admitForward(target, false, bytes, nowMs);
     return path && (this.#hop(path) ?? this.#counters.add('sendDrops'));
@@ -333,7 +347,7 @@ export class Carrier {
     return to.address === address && to.port === port ? undefined : to;
   }
 
-  /** Probes are expected to meet dead ends. */
+  /** Counts a drop, except of a probe: probes are expected to meet dead ends. */
   #noRoute(isProbe: boolean): undefined {
     if (!isProbe) this.#counters.add('noRouteDrops');
   }
@@ -368,7 +382,10 @@ export class Carrier {
   }
 }
 
-/** VXLAN is accepted only from the advertised address, so its probes are too. */
+/**
+ * Returns the route on which a probe has arrived. VXLAN is accepted only from the advertised address, so its probes are
+ * too.
+ */
 function directRoute({ peer }: Path, { isVxlan }: Probe, endpoint: Endpoint): Route | undefined {
   if (!isVxlan) return { kind: 'udp', endpoint };
   return endpoint.address === peer.address ? VXLAN : undefined;

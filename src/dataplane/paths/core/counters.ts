@@ -3,16 +3,16 @@ const NAMES = [
   'framesSent',
   'framesReceived',
   'framesFragmented',
-  /** For other nodes. */
+  /** These bytes were relayed for other nodes. */
   'bytesRelayed',
   /** Each uses one nonce. */
   'envelopesEncrypted',
-  /** Not from a member, modified, replayed or malformed. */
+  /** The envelope was not from a member, or was modified, replayed or malformed. */
   'rejectedDrops',
   'noRouteDrops',
-  /** Over the rate of the relay or of TCP, or a full queue. */
+  /** The rate of the relay or of TCP was exceeded, or a queue was full. */
   'limitDrops',
-  /** Refused by the kernel. */
+  /** The kernel refused to send the datagram. */
   'sendDrops',
 ] as const;
 
@@ -20,7 +20,7 @@ type Name = (typeof NAMES)[number];
 
 const INDEXES = Object.fromEntries(NAMES.map((name, i) => [name, i])) as Record<Name, number>;
 
-/** In memory that the packet thread writes and the main thread reads. */
+/** The counters are in shared memory, which the packet thread writes and the main thread reads. */
 export class PathCounters {
   readonly memory: SharedArrayBuffer;
   readonly #values: Float64Array;

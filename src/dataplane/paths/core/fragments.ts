@@ -1,6 +1,6 @@
 import { FRAGMENT_HEADER_BYTES, type Fragment } from '../wire/messages.js';
 
-/** Incomplete messages over all peers; a further one replaces the oldest. */
+/** This many incomplete messages are kept, for all peers together. A further one replaces the oldest. */
 const PENDING_MAX = 128;
 const PENDING_MS_MAX = 5000;
 /** The largest frame with its headers. */
@@ -26,6 +26,7 @@ interface Pending {
   bytes: number;
 }
 
+/** Joins the fragments of messages, which may arrive in any order and more than once. */
 export class Reassembly {
   readonly #pending = new Map<string, Pending>();
 

@@ -1,17 +1,21 @@
 import type { Attempt, Route } from './route.js';
 
-/** Assumed to pass every path (RFC 791). */
+/** Every path is assumed to pass this size (RFC 791). */
 export const MTU_MIN_BYTES = 576;
 /** A size is too large after this many rounds in which only smaller probes arrived: MAX_PROBES of RFC 8899 §5.1.2. */
 const FAILURES_MAX = 5;
 const ROUNDS_MAX = 30;
 
 /**
- * Path MTU discovery with padded probes, RFC 8899; it does not use ICMP. The ceiling is tried in every round and the
- * upper bound is never final, so random loss delays the result but does not lower it.
+ * Finds the path MTU with padded probes (RFC 8899), without ICMP. The first two rounds try only the ceiling. Each later
+ * one tries sizes between the largest that has passed and the smallest that has not, and one small probe, which tells a
+ * size limit from a dead path.
+ *
+ * The ceiling is tried in every round and the upper bound is never final, so random loss delays the result but does not
+ * lower it.
  */
 export class MtuSearch {
-  /** Set when the search has succeeded. It fails if small probes are lost too. */
+  /** This is set when the search has succeeded. The search fails if small probes are lost too. */
   result: number | undefined;
   readonly #route: Route;
   readonly #ceilingBytes: number;
@@ -35,7 +39,7 @@ export class MtuSearch {
     return packetBytes === this.#ceilingBytes;
   }
 
-  /** No attempts: the search is over. */
+  /** Returns the probes of the next round, or none if the search is over. */
   nextRound(): readonly Attempt[] {
     const route = this.#route;
     const passed = this.#passedBytes;

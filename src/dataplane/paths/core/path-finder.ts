@@ -21,17 +21,17 @@ const SEARCHES_MAX = 64;
 /** Routine searches start in groups of this size, this far apart. */
 const STARTS_MAX = 8;
 const START_INTERVAL_MS = 200;
-/** Relays that all nodes try first, and to which nodes behind NAT keep a path awake. */
+/** All nodes try the same few relays first, and nodes behind NAT keep their paths to these awake. */
 const HOME_RELAYS = 2;
 const RANDOM_RELAYS = 2;
-/** Other paths that are checked when one fails. If this node is the cause, the checks spread to all. */
+/** When a path fails, this many others are checked. If this node is the cause, the checks spread to all. */
 const SAMPLED_PATHS = 3;
 
-/** This node. */
+/** Describes this node. */
 export interface LocalNode {
-  /** Advertised data path address, canonical. */
+  /** This is the advertised data path address, in canonical form. */
   readonly address: string;
-  /** Data port of all nodes. */
+  /** All nodes have the same data port. */
   readonly port: number;
   readonly mtuBytes: number;
   readonly isMetered: boolean;
@@ -44,7 +44,7 @@ export interface SavedRoutes {
 }
 
 export type PathInput =
-  /** Follows `local` and `peers`. What was saved for other addresses is ignored. */
+  /** This must follow `local` and `peers`. What was saved for other addresses is ignored. */
   | { readonly kind: 'restore'; readonly saved: SavedRoutes }
   | { readonly kind: 'timeout' }
   | { readonly kind: 'local'; readonly local: LocalNode }
@@ -53,9 +53,9 @@ export type PathInput =
       readonly set: readonly PeerEntry[];
       readonly removed: readonly string[];
     }
-  /** Authenticated. `route` leads back to the sender. */
+  /** An authenticated probe or answer has arrived. `route` leads back to the sender. */
   | { readonly kind: 'probe'; readonly peer: string; readonly route: Route; readonly probe: Probe }
-  /** Frames are being sent; `undefined`: to any peers. */
+  /** Frames are being sent to this peer. `undefined` means that the caller does not know to which. */
   | { readonly kind: 'traffic'; readonly peer: string | undefined }
   /** Asks for one answer on the present route, which sets `Path.heardMs`. */
   | { readonly kind: 'ping'; readonly peer: string }
@@ -64,28 +64,38 @@ export type PathInput =
 
 export interface PathReady {
   readonly probes: (Attempt & { readonly path: Path; readonly probe: Probe })[];
-  /** Paths with a new state or measurement. */
+  /** These paths have a new state or measurement. */
   readonly updated: Set<Path>;
 }
 
 /** A running search. */
 interface Job {
   readonly search: RouteSearch | MtuSearch;
-  /** By probe id. */
+  /** The key is the id of the probe. */
   readonly unanswered: Map<number, Attempt & { readonly sentMs: number; readonly round: number }>;
   readonly hasTraffic: boolean;
   round: number;
   deadlineMs: number;
 }
 
-/** Finds and monitors the route and the MTU to each peer. Each node decides alone how it sends. */
+/**
+ * Finds and monitors the route and the MTU to each peer. Each node decides alone how it sends, so the two directions of
+ * a path may differ, and no agreement can get stuck.
+ *
+ * A path is idle or has one job. When it is due (`schedule.ts`), a `RouteSearch` checks its route and looks for others;
+ * if that succeeds, an `MtuSearch` may follow. Both work in rounds of probes. A round ends with its deadline or with
+ * the answer that it waits for, and a late answer still counts while the job runs.
+ *
+ * A search starts early if frames are sent on a path that was not checked lately, if the peer announces a new route, or
+ * if another path has just failed.
+ */
 export class PathFinder implements Core<PathInput, PathReady> {
   readonly #prng: Prng;
   readonly #paths = new Map<string, Path>();
   readonly #jobs = new Map<Path, Job>();
   #local: LocalNode;
   #publicEndpoint: Endpoint | undefined;
-  /** Cache of `#relays`. */
+  /** Caches the result of `#relays`. */
   #rankedRelays: readonly Path[] | undefined;
   #startAtMs = Number.POSITIVE_INFINITY;
   #nowMs = 0;
@@ -158,7 +168,7 @@ export class PathFinder implements Core<PathInput, PathReady> {
   }
 
   #setLocal(local: LocalNode): void {
-    // Each new agent repeats it.
+    // Each new agent sends the same description again, which must not reset the paths.
     if (isSameLocal(local, this.#local)) return;
     this.#local = local;
     this.#publicEndpoint = undefined;
@@ -174,7 +184,7 @@ export class PathFinder implements Core<PathInput, PathReady> {
     path.peer = peer;
     this.#jobs.delete(path);
     this.#rankedRelays = undefined;
-    // Its agent was away, which says nothing about the path.
+    // The peer's agent was away, which says nothing about the path.
     if (path.state !== 'working') path.state = 'new';
     path.fruitless = 0;
     this.#ready.updated.add(path);
@@ -239,7 +249,10 @@ export class PathFinder implements Core<PathInput, PathReady> {
     this.#follow(path, route, probe.isNewRoute || hasMoved, probe.isSearching);
   }
 
-  /** Searches early if the peer seems to know better. Its own searches are no evidence, or two would never rest. */
+  /**
+   * Searches early if the peer seems to know better. The peer's own searches are no evidence, or the two nodes would
+   * keep each other searching.
+   */
   #follow(path: Path, route: Route, isNewRoute: boolean, isSearching: boolean): void {
     if (path.state === 'older') {
       path.state = 'new';
@@ -385,7 +398,9 @@ export class PathFinder implements Core<PathInput, PathReady> {
     this.#startAtMs = Math.min(this.#startAtMs, path.dueMs);
   }
 
-  /** Paths that carry VXLAN, whose traffic this core does not see. */
+  /**
+   * Returns the VXLAN paths that were checked longest ago. This core does not see their traffic, so it samples them.
+   */
   #leastRecent(count: number): Path[] {
     return [...this.#paths.values()]
       .filter(
@@ -421,7 +436,7 @@ export class PathFinder implements Core<PathInput, PathReady> {
     return chosen.map(({ peer }) => ({ kind: 'relay', via: peer.id }));
   }
 
-  /** Peers with a direct path, in an order that all nodes share. */
+  /** Returns the peers with a direct path, in an order that all nodes share. */
   #relays(): readonly Path[] {
     const rank = (path: Path) => 2 * Number(path.isBehindNat) + Number(path.remote?.isMetered);
     this.#rankedRelays ??= [...this.#paths.values()]

@@ -41,12 +41,12 @@ const INJECTED_ROWS_MAX = 24;
 /** 2^32 divided by the golden ratio. */
 const FIBONACCI_HASH = 0x9e37_79b1;
 
-/** A peer to which not every frame can be sent as VXLAN. */
+/** Describes a peer to which not every frame can be sent as VXLAN. */
 export interface Detour {
   readonly peer: string;
   /** The peer's VTEP has this address in the tables. */
   readonly address: string;
-  /** Packets that fit are sent as VXLAN; otherwise all go in envelopes. */
+  /** If this is set, packets that fit are sent as VXLAN. Otherwise all go in envelopes. */
   readonly isVxlan: boolean;
   readonly innerMtuBytes: number;
 }
@@ -69,9 +69,13 @@ export interface PathHandlerOptions {
 }
 
 /**
- * Stands between the driver and the overlay's packet core: turns envelopes into rows, and outputs for detours into
- * envelopes. Other packets cost one comparison and no allocation. With an offload, neither do frames that fit one
- * envelope allocate.
+ * Stands between the driver and the overlay's packet core, which knows nothing of paths:
+ *
+ *   received:  envelopes become VXLAN rows ──► overlay.ingress ──► outputs for detours become envelopes
+ *   sent:                                      overlay.egress  ──► outputs for detours become envelopes
+ *
+ * Other packets cost one comparison and no allocation. With an offload, frames that fit one envelope need no allocation
+ * either.
  */
 export class PathHandler implements PacketHandler {
   readonly #options: PathHandlerOptions;
@@ -80,10 +84,10 @@ export class PathHandler implements PacketHandler {
   readonly #detoursByVtep = new Map<number, Detour>();
   readonly #icmp = new TokenBucket(ICMP_PER_SECOND, ICMP_PER_SECOND, 0);
   #detoursByPeer: ReadonlyMap<string, Detour> = new Map();
-  /** Within a batch: the index of the peer that sent the last frame, and its VTEP. */
+  /** These cache, within a batch, the index of the peer that sent the last frame, and its VTEP. */
   #lastSender = -1;
   #lastVtep: number | undefined;
-  /** The time of the batch; -1 until it is needed. */
+  /** Caches the time of the batch, and is -1 until that is needed. */
   #batchMs = -1;
 
   constructor(options: PathHandlerOptions) {
@@ -333,7 +337,10 @@ export class PathHandler implements PacketHandler {
   }
 }
 
-/** Size of the largest IP packet that a frame is cut into; -1 for a malformed super-frame. @param row Its row, or -1. */
+/**
+ * Returns the size of the largest IP packet that a frame is cut into, or -1 for a malformed super-frame. @param row Its
+ * row, or -1.
+ */
 function segmentBytes(batch: PacketBatch, row: number, offset: number, length: number): number {
   const { view } = batch;
   return packetBytes(
@@ -352,7 +359,7 @@ function countSegments(batch: PacketBatch, row: number, offset: number, length: 
   return 1 + Math.ceil(restBytes / (batch.rowGsoSize[row] as number));
 }
 
-/** The source of the datagram that carried a row's envelope. */
+/** Returns the source of the datagram that carried a row's envelope. */
 function readSource(
   { arena, view, rowSender }: PacketBatch,
   row: number,

@@ -13,15 +13,15 @@ const NEVER = Number.NEGATIVE_INFINITY;
 
 export interface PeerEntry {
   readonly id: string;
-  /** Ed25519, from the managers. */
+  /** The managers distribute this Ed25519 key. */
   readonly publicKey: Uint8Array;
-  /** Advertised data path address, canonical. */
+  /** This is the advertised data path address, in canonical form. */
   readonly address: string;
-  /** Whether gossip considers its agent running. Other peers keep their route and are not probed. */
+  /** Gossip considers the peer's agent running. Other peers keep their route and are not probed. */
   readonly isLive: boolean;
 }
 
-/** What another process needs to go on using a path. */
+/** Holds what another process needs to go on using a path. */
 export interface SavedPath
   extends Pick<Path, 'state' | 'route' | 'mtuBytes' | 'remote' | 'source' | 'fruitless' | 'rttMs'> {
   readonly peer: string;
@@ -29,28 +29,51 @@ export interface SavedPath
   readonly isAsleep: boolean;
 }
 
-/** What is known about the path to one peer. Times are monotonic milliseconds. */
+/**
+ * Holds what is known about the path to one peer. Times are monotonic milliseconds.
+ *
+ *           a route answers              no route answers
+ *   new ───────────────────► working ◄────────────────────► unreachable
+ *    │                          ▲        a route answers
+ *    └──────► silent ───────────┘
+ *     no answer yet
+ *
+ * A `silent` peer may be an older agent without probes, so it is sent VXLAN. A peer that is known to be one is `older`,
+ * and is not probed until a probe of its own shows that it was upgraded.
+ */
 export class Path {
   peer: PeerEntry;
-  /** `silent`: has never answered, so it may be an older agent. `older`: is one. */
   state: 'new' | 'silent' | 'older' | 'working' | 'unreachable' = 'new';
   route: Route = VXLAN;
   mtuBytes: number | undefined;
-  /** The peer's last message, which describes it. */
+  /** This is the peer's last message, which describes the peer. */
   remote: Probe | undefined;
-  /** Source of the last probe from the peer's data port. */
+  /** The last probe from the peer's data port came from here. */
   source: Endpoint | undefined;
 
-  /** When its last probe or answer arrived. */
+  /** The peer's last probe or answer arrived then. */
   heardMs = NEVER;
+  /** The next routine search starts then. */
   dueMs = NEVER;
+  /** The last search for a route ended then, whatever its result. */
   searchedMs = NEVER;
+  /** The last successful search ended then. NATs remember the route for `NAT_MEMORY_MS` from that time. */
   confirmedMs = NEVER;
+  /** The route was last changed, or a better one was last sought, at this time. */
   improvedMs = NEVER;
+  /** The last search for the MTU succeeded then. */
   mtuConfirmedMs = NEVER;
+  /** The last search for an MTU above the known one began then. */
   mtuRaisedMs = NEVER;
+  /**
+   * After a fall to a worse route, no better one is sought until then, so that a flapping route is not taken again at
+   * once.
+   */
   heldUntilMs = NEVER;
-  /** Searches that failed, or found no better route, since the last change. */
+  /**
+   * Counts the searches that failed, or found no better route, since the last change. The pause between searches grows
+   * with it.
+   */
   fruitless = 0;
 
   #holdMs = 0;
@@ -62,7 +85,7 @@ export class Path {
     this.peer = peer;
   }
 
-  /** The median, which a pause of either process does not distort. */
+  /** Returns the median, which a pause of either process does not distort. */
   get rttMs(): number | undefined {
     return this.#rtts.toSorted((a, b) => a - b)[(this.#rtts.length - 1) >> 1];
   }
@@ -110,7 +133,7 @@ export class Path {
     this.#rtts = [...this.#rtts.slice(1 - RTT_SAMPLES), rttMs];
   }
 
-  /** One probe was answered after `lost` were not. */
+  /** Records that one probe was answered after `lost` were not. */
   addLoss(lost: number): void {
     const weight = (1 - 1 / LOSS_PROBES) ** (lost + 1);
     this.#probes = this.#probes * weight + lost + 1;

@@ -4,7 +4,7 @@ const REPEAT_MS = 60_000;
 /** Round trips between idle threads vary by this much. */
 const RTT_NOISE_MS = 1;
 
-/** Each report wakes the main thread: drops those that only repeat that a path works. */
+/** Drops the reports that only repeat that a path works, because each report wakes the main thread. */
 export class ReportFilter {
   readonly #last = new WeakMap<
     PathReport['peer'],

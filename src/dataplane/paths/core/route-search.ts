@@ -2,23 +2,31 @@ import { entryOf } from '../../../base/collections.js';
 import { type Attempt, compareRoutes, isSameRoute, type Route, routeKey, TCP } from './route.js';
 
 /**
- * `verify`: tries other routes only if the current one does not answer. `improve`: also tries better ones. `wake`: NATs
- * may have forgotten the idle route, so the peer must be asked to open it. `retry`: the last search has failed.
+ * - `verify` tries other routes only if the current one does not answer.
+ * - `improve` also tries better routes.
+ * - `wake` asks the peer to open an idle route, which NATs may have forgotten.
+ * - `retry` follows a search that has failed.
  */
 export type SearchMode = 'verify' | 'improve' | 'wake' | 'retry';
 
-/** The first round that tries other routes, random relays and TCP; and the number of rounds without any answer. */
+/**
+ * Gives the first round that tries other routes, random relays and TCP. A search gives up after `rounds` without any
+ * answer.
+ */
 const SCHEDULES = {
   verify: { others: 2, anyRelay: 5, tcp: 8, rounds: 20 },
   improve: { others: 2, anyRelay: 5, tcp: 8, rounds: 20 },
   wake: { others: 0, anyRelay: 6, tcp: 1, rounds: 20 },
   retry: { others: 0, anyRelay: 0, tcp: 0, rounds: 3 },
 } as const;
-/** Enough to exchange public endpoints and open both NATs. */
+/** This many rounds suffice to exchange public endpoints and open both NATs. */
 const IMPROVE_ROUNDS = 4;
 const ROUNDS_MAX = 32;
 
-/** Rounds in which a route must answer to be chosen. The better ones, which are probed too, have failed as often. */
+/**
+ * A route must answer in this many rounds to be chosen. The better routes, which are probed too, have then failed as
+ * often.
+ */
 const WINS = { vxlan: 3, udp: 3, relay: 4, tcp: 8 } as const;
 /** A lossy route is left when chance would explain its silence less often than this. */
 const CHANCE_MAX = 1e-6;
@@ -34,10 +42,17 @@ interface Score {
   lastRound: number;
 }
 
-/** Decides, in rounds of probes, which route to one peer is used. A route is left only for one that answers. */
+/**
+ * Decides, in rounds of probes, which route to one peer is used.
+ *
+ * Each round probes the current route, and from `SCHEDULES` on also its rivals: the direct routes, then relays, then
+ * TCP. A rival replaces the current route when it has answered in `WINS` rounds, and either is of a better kind, or the
+ * current route has missed more probes than its usual loss explains. If no route answers, the current one stays, so
+ * silence alone changes nothing.
+ */
 export class RouteSearch {
   readonly mode: SearchMode;
-  /** Set when the search has succeeded. */
+  /** This is set when the search has succeeded. */
   result: Route | undefined;
   /** The current route has answered. */
   isConfirmed = false;
@@ -70,7 +85,7 @@ export class RouteSearch {
     return false;
   }
 
-  /** No attempts: the search is over. */
+  /** Returns the probes of the next round, or none if the search is over. */
   nextRound(): readonly Attempt[] {
     const rivals = [...this.#scores.values()]
       .filter(({ route, lastRound }) => this.#isWanted(route) && this.#round - lastRound < 3)

@@ -1,9 +1,9 @@
 import type { Endpoint } from '../wire/messages.js';
 
-/** How datagrams reach a peer. The kinds are the transports of `PathStatus`. */
+/** Says how datagrams reach a peer. The kinds are the transports of `PathStatus`. */
 export type Route =
   | { readonly kind: 'vxlan' }
-  /** From data port to data port, so that NATs and stateful firewalls see one flow. */
+  /** Datagrams go from data port to data port, so that NATs and stateful firewalls see one flow. */
   | { readonly kind: 'udp'; readonly endpoint: Endpoint }
   | { readonly kind: 'relay'; readonly via: string }
   | { readonly kind: 'tcp' };
@@ -13,7 +13,7 @@ export const TCP: Route = { kind: 'tcp' };
 
 const RANKS = { vxlan: 0, udp: 1, relay: 2, tcp: 3 } as const;
 
-/** Negative if `a` is of a better kind. */
+/** Returns a negative number if `a` is of a better kind. */
 export function compareRoutes(a: Route, b: Route): number {
   return RANKS[a.kind] - RANKS[b.kind];
 }
@@ -34,7 +34,7 @@ export function isSameRoute(a: Route, b: Route): boolean {
 /** A probe that a search wants sent. */
 export interface Attempt {
   readonly route: Route;
-  /** Size of the IP packet; absent: no padding. */
+  /** The probe is padded to an IP packet of this size. Without it, the probe has no padding. */
   readonly packetBytes?: number;
   readonly isSearching?: boolean;
 }

@@ -1,21 +1,21 @@
-/** When paths are probed. The cost at rest does not grow with the swarm: the interval per peer does. */
+/** Decides when paths are probed. The cost at rest does not grow with the swarm: the interval per peer does. */
 import { NAT_MEMORY_MS, type Path } from './path.js';
 import type { SearchMode } from './route-search.js';
 
 export interface Pace {
-  /** Between routine probes of one node, over all its peers. */
+  /** This time lies between two routine probes of one node, over all its peers. */
   readonly spacingMs: number;
-  /** Between probes of a path that carries traffic, and the shortest routine interval. */
+  /** A path that carries traffic is probed this often. It is also the shortest routine interval. */
   readonly busyMs: number;
-  /** Longest time between searches for a better route, while the path is probed at all. */
+  /** A better route is sought at least this often, while the path is probed at all. */
   readonly improveMs: number;
-  /** Longest time between searches for an unreachable peer. */
+  /** An unreachable peer is sought at least this often. */
   readonly retryMs: number;
-  /** Routine intervals between probes of a sleeping path, which cost more. */
+  /** A sleeping path is probed only once in this many routine intervals, because waking it costs more. */
   readonly sleepFactor: number;
-  /** Between probes of the known MTU. */
+  /** The known MTU is confirmed this often. */
   readonly mtuConfirmMs: number;
-  /** Between searches for a larger MTU: PMTU_RAISE_TIMER of RFC 8899 §5.1.1. */
+  /** A larger MTU is sought this often: PMTU_RAISE_TIMER of RFC 8899 §5.1.1. */
   readonly mtuRaiseMs: number;
 }
 
@@ -47,9 +47,9 @@ const BACKOFF_FIRST_MS = 2000;
 const EAGER_SEARCHES = 3;
 
 /**
- * Time until the next search.
+ * Returns the time until the next search.
  *
- * @param intervalMs Routine interval that both nodes accept.
+ * @param intervalMs The routine interval that both nodes accept.
  * @param isHome The peer is a relay through which others can wake their paths to this node.
  */
 export function delayMs(
@@ -78,7 +78,7 @@ export function mayImprove(path: Path, pace: Pace, nowMs: number): boolean {
   return path.route.kind !== 'vxlan' && nowMs >= improveAtMs(path, pace);
 }
 
-/** How long a round waits for answers. Later ones still count. */
+/** Returns how long a round waits for answers. Later answers still count. */
 export function roundMs(path: Path, round: number): number {
   return Math.min(Math.max(round < 16 ? 250 : 1000, 1.5 * (path.rttMs ?? 0)), 3000);
 }

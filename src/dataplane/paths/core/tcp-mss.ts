@@ -27,7 +27,7 @@ const OPTION_NOP = 1;
 const OPTION_MSS = 2;
 const OPTION_MSS_BYTES = 4;
 
-/** Offset of the TCP header in the Ethernet frame at `frame`; -1 if it has none. */
+/** Returns the offset of the TCP header in the Ethernet frame at `frame`, or -1 if it has none. */
 export function findTcp(view: DataView, frame: number, end: number): number {
   const etherType = view.getUint16(frame + ETHERNET_TYPE_OFFSET);
   const ip = frame + ETHERNET_HEADER_BYTES;
@@ -68,7 +68,7 @@ export function clampMss(
     adjustChecksum(view, tcp + TCP_CHECKSUM_OFFSET, (~before & 0xffff) + view.getUint16(at, isOdd));
 }
 
-/** Offset of the option's value, or -1. */
+/** Returns the offset of the option's value, or -1. */
 function findMss(view: DataView, options: number, end: number): number {
   for (let at = options; at + OPTION_MSS_BYTES <= end; ) {
     const kind = view.getUint8(at);

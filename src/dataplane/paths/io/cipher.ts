@@ -22,11 +22,11 @@ import { messageOf, PortableKeys } from './portable-keys.js';
 const LABEL = 'shoal path 1';
 
 interface Peer {
-  /** In the table of keys. */
+  /** This is the peer's index in the table of keys. */
   readonly index: number;
   readonly tag: number;
   readonly publicKey: Uint8Array;
-  /** Computed on first use. */
+  /** The secret is computed on first use. */
   pairSecret?: Buffer | undefined;
   /** Keys are derived on first use, and again after the ring has changed. */
   hasKeys: boolean;
@@ -44,8 +44,8 @@ export function nodeTag(id: string): number {
 }
 
 /**
- * One key per pair of nodes, direction and key of the swarm's ring. It also depends on the private key of either node,
- * so that no relay can derive it.
+ * Derives one key for each pair of nodes, direction and key of the swarm's ring. The key also depends on the private
+ * key of either node, so that no relay can derive it.
  */
 export class RingCipher implements EnvelopeCipher {
   readonly keys: NativeKeys | PortableKeys;

@@ -14,7 +14,7 @@ import type { RingCipher } from './cipher.js';
 import { PortRewriter } from './port-rewriter.js';
 import { type Family, familyOf, openEnvelopeSocket, SOCK_RAW, setSendOptions } from './sockets.js';
 
-/** How long a choice of the socket holds. The carrier makes new hops at least every second while frames flow. */
+/** A choice of the socket holds for this long. The carrier makes new hops at least every second while frames flow. */
 const CHOICE_MS = 1000;
 
 interface Passed {
@@ -29,7 +29,7 @@ export class DriverHops implements EnvelopeOffload {
   readonly #cipher: RingCipher;
   readonly #dataPort: number;
   readonly #rewriter: PortRewriter;
-  /** By the peer's index. */
+  /** The key is the peer's index. */
   readonly #passed = new Map<number, Passed>();
   /** The driver's numbers of the UDP sockets, by descriptor, and of the raw sockets. */
   readonly #senders = new Map<number, number>();
@@ -79,7 +79,7 @@ export class DriverHops implements EnvelopeOffload {
     return passed;
   }
 
-  /** The fastest socket that sends from the data port; -1 if there is none. */
+  /** Returns the fastest socket that sends from the data port, or -1 if there is none. */
   #senderTo(to: Endpoint, nowMs: number): number {
     const family = familyOf(to.address);
     const receiver = this.#io.receiverFds[family.index];

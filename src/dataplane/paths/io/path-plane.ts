@@ -33,7 +33,7 @@ export interface PathPlaneConfig {
   readonly counters: SharedArrayBuffer;
 }
 
-/** Main thread to packet thread. `local` precedes the first peers. */
+/** The main thread sends these to the packet thread. `local` must precede the first peers. */
 export type PathCommand =
   | Exclude<PathInput, { kind: 'timeout' | 'probe' | 'restore' }>
   | { readonly kind: 'ring'; readonly ring: readonly RingKey[] }
@@ -41,10 +41,10 @@ export type PathCommand =
   | { readonly kind: 'tcp-received'; readonly envelopes: readonly Uint8Array[] }
   | { readonly kind: 'tcp-taken'; readonly bytes: number };
 
-/** Packet thread to main thread. */
+/** The packet thread sends these to the main thread. */
 export type PathEvent =
   | { readonly kind: 'path'; readonly path: PathReport }
-  /** Envelopes as frames of a stream. Answered with `tcp-taken`. */
+  /** Carries envelopes as frames of a stream. The main thread answers with `tcp-taken`. */
   | { readonly kind: 'tcp-send'; readonly peer: string; readonly bytes: Uint8Array };
 
 /** The state of the paths for another process. It can be stored as JSON, and contains no secret. */
@@ -53,9 +53,20 @@ export interface SavedPaths {
   readonly replayMarks: readonly PeerMarks[];
 }
 
-/** The packet thread's part of the paths: wires handler, carrier, cipher and sockets. */
+/**
+ * Wires the parts of the paths in the packet thread:
+ *
+ *   driver ◄──► PathHandler ◄──► the overlay's packet core
+ *                   │
+ *                Carrier ──► PathFinder, which chooses the routes
+ *                   │
+ *                RingCipher ──► EnvelopeSockets, or the main thread for TCP
+ *
+ * With the native driver, frames that fit one envelope skip the last two steps: `DriverHops` gives the driver their
+ * keys and hops.
+ */
 export class PathPlane {
-  /** For the driver, in place of the overlay's packet core. */
+  /** The driver calls this in place of the overlay's packet core. */
   readonly handler: PacketHandler & Pick<PathHandler, 'apply'>;
   readonly cipher: RingCipher;
   readonly #handler: PathHandler;
@@ -64,7 +75,7 @@ export class PathPlane {
   readonly #hops: DriverHops | undefined;
   readonly #counters: PathCounters;
   readonly #emit: (event: PathEvent) => void;
-  /** By peer. */
+  /** The key is the peer. */
   readonly #tcpQueues = new Map<string, Buffer[]>();
   readonly #reports = new ReportFilter();
   readonly #reportedPeers = new Set<string>();
@@ -134,7 +145,7 @@ export class PathPlane {
     }
   }
 
-  /** Called between two batches. */
+  /** Call it only between two batches. */
   command(command: PathCommand): void {
     if (command.kind === 'peers') {
       for (const id of command.removed) {
@@ -166,12 +177,12 @@ export class PathPlane {
     this.#carrier.step({ kind: 'restore', saved: routes }, nowMs());
   }
 
-  /** The time since the peer's last probe or answer. */
+  /** Returns the time since the peer's last probe or answer. */
   silenceMs(peer: string): number {
     return nowMs() - (this.#carrier.heardMs(peer) ?? Number.NEGATIVE_INFINITY);
   }
 
-  /** The current report of each peer. */
+  /** Returns the current report of each peer. */
   reports(): PathReport[] {
     return this.#carrier.reports();
   }

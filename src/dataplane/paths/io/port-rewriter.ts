@@ -28,19 +28,20 @@ interface Loaded {
 }
 
 /**
- * UDP sockets whose datagrams leave from the data port although the vxlan device holds it. Unlike a raw socket they can
- * send trains. A program at the link's egress rewrites their source port, from Linux 6.6. It ends with this process.
+ * Provides UDP sockets whose datagrams leave from the data port although the vxlan device holds it. Unlike a raw socket
+ * they can send trains. A program at the link's egress rewrites their source port, from Linux 6.6. It ends with this
+ * process.
  *
- * Routing rules, IPsec, the host's NAT or its firewall may keep a datagram from the program. So an empty one is sent first,
- * which the program counts and drops.
+ * Routing rules, IPsec, the host's NAT or its firewall may keep a datagram from the program. So an empty one is sent
+ * first, which the program counts and drops.
  */
 export class PortRewriter {
   readonly #dataPort: number;
   readonly #sockets = new Map<Family, { readonly fd: number; readonly cookie: Buffer }>();
-  /** By the index of the link. -1: attaching has failed. */
+  /** The key is the index of the link. A descriptor of -1 means that attaching has failed. */
   readonly #links = new Map<number, { readonly fd: number; readonly atMs: number }>();
   readonly #fds: number[] = [];
-  /** Null if this host cannot load the program. */
+  /** This is null if this host cannot load the program. */
   #loaded: Loaded | null | undefined;
 
   constructor(dataPort: number) {
@@ -115,7 +116,7 @@ export class PortRewriter {
     const [oldest = link] = this.#links.keys();
     this.#detach(old === undefined && this.#links.size >= LINKS_MAX ? oldest : link);
     this.#links.set(link, { fd: -1, atMs: nowMs });
-    // First, so that the fault injector and other programs see the final port.
+    // The program runs first, so that the fault injector and other programs see the final port.
     this.#links.set(link, { fd: attachEgress(program, link, true), atMs: nowMs });
   }
 

@@ -86,7 +86,7 @@ export class EnvelopeSockets {
     this.#fds.clear();
   }
 
-  /** -1 without the address, its family or CAP_NET_RAW; routes that need neither still work. */
+  /** Returns -1 if the host lacks the address, its family or CAP_NET_RAW. Routes that need none of them still work. */
   #socket(family: Family, type: number, source: string | undefined): number {
     const key = family.domain * 8 + type * 2 + Number(source !== undefined);
     const known = this.#fds.get(key);
