@@ -2,8 +2,8 @@ import { unreachable } from '../../base/assert.js';
 import type { Core } from '../../base/core.js';
 
 /**
- * Concurrent requests per member. Members hold requests (long polls), which must not delay further
- * ones.
+ * A member gets this many requests at once. It holds them until a fact is true (long polls), which must not delay
+ * further ones.
  */
 const REQUESTS_MAX = 4;
 /**
@@ -16,12 +16,12 @@ const PACE_MS_MIN = 150;
 const PACE_MS_MAX = 1000;
 /** Facts per request. */
 export const REQUEST_FACTS_MAX = 256;
-/** Timeout of a request. Members answer sooner, with an empty list if no fact holds yet. */
+/** A request times out after this. Members answer sooner, with an empty list if no fact holds yet. */
 const REQUEST_MS_MAX = 4000;
-/** Delay after a failed request or an empty answer, doubled each time. */
+/** The delay after a failed request or an empty answer begins with this, and doubles each time. */
 const RETRY_MS = 50;
 const RETRY_MS_MAX = 1000;
-/** Concurrent waits. Further ones fail immediately, as after a timeout. */
+/** This many waits run at once. Further ones fail immediately, as after a timeout. */
 export const ACKNOWLEDGEMENT_WAITS_MAX = 8192;
 
 export type AcknowledgementInput =
@@ -37,20 +37,20 @@ export type AcknowledgementInput =
     }
   /** Ends a wait without reporting it as settled. */
   | { readonly kind: 'cancel'; readonly id: number }
-  /** The members to request from: alive and suspect ones. */
+  /** Names the members to ask, which are the alive and the suspect ones. */
   | { readonly kind: 'members'; readonly ids: readonly string[] }
-  /** Facts of the request that hold. */
+  /** Lists the facts of the request that hold. */
   | { readonly kind: 'answer'; readonly request: number; readonly facts: readonly string[] }
   | { readonly kind: 'failed'; readonly request: number };
 
-/** Effects, in the order to perform them. */
+/** The effects must be performed in this order. */
 export interface AcknowledgementReady {
   readonly requests: readonly {
     readonly request: number;
     readonly member: string;
     readonly facts: readonly string[];
   }[];
-  /** Completed waits. `missing`: members without an acknowledgement before the timeout. */
+  /** These waits are over. `missing` names the members that had not acknowledged by the timeout. */
   readonly settled: readonly { readonly id: number; readonly missing: readonly string[] }[];
 }
 
@@ -58,18 +58,18 @@ interface Wait {
   readonly facts: readonly string[];
   readonly deadlineMs: number;
   readonly among: ReadonlySet<string> | undefined;
-  /** Members that have not acknowledged all facts. */
+  /** These members have not acknowledged all facts. */
   readonly missing: Set<string>;
 }
 
 interface Member {
-  /** Acknowledged facts, only while a wait needs them. */
+  /** The member has acknowledged these facts. They are kept only while a wait needs them. */
   readonly known: Set<string>;
-  /** Facts that a wait needs from it and that are not acknowledged. */
+  /** A wait needs these facts from the member, which has not acknowledged them. */
   readonly needed: Set<string>;
-  /** Needed facts that are in no pending request. */
+  /** These needed facts are in no pending request. */
   readonly unsent: Set<string>;
-  /** Advances by one interval per request (GCRA). */
+  /** This time advances by one interval per request (GCRA). */
   pacedUntilMs: number;
   readonly requests: Map<
     number,
@@ -80,10 +80,13 @@ interface Member {
 }
 
 /**
- * Waits until all live members acknowledge facts, for instance that they have applied this node's
- * records. Each member is asked repeatedly until it acknowledges or dies, or the wait times out.
+ * Waits until all live members acknowledge facts, for instance that they have applied this node's records. Each member
+ * is asked repeatedly until it acknowledges or dies, or the wait times out. A member that appears during a wait is
+ * asked too.
  *
- * Facts are opaque strings. Once a fact holds on a member, it must hold until the member restarts.
+ * Facts are opaque strings. Once a fact holds on a member, it must hold until the member restarts. So waits share
+ * facts, and one request carries those of many waits. For each member a fact is first `needed` and `unsent`, then in a
+ * request, and then `known`; if the request fails or its answer lacks the fact, it is `unsent` again.
  */
 export class Acknowledgements implements Core<AcknowledgementInput, AcknowledgementReady> {
   readonly #waits = new Map<number, Wait>();

@@ -28,7 +28,7 @@ export class Awareness {
   }
 }
 
-/** Timeout of a suspicion with all expected confirmations. */
+/** Returns timeout of a suspicion with all expected confirmations. */
 export function suspicionMsMin(
   config: Pick<SwimConfig, 'suspicionMult' | 'probeIntervalMs'>,
   membersCount: number,
@@ -38,8 +38,8 @@ export function suspicionMsMin(
 }
 
 /**
- * Timeout of a suspicion from its start (Lifeguard §IV.B). It falls logarithmically from `msMax`
- * without confirmations to `msMin` with all `expected` ones.
+ * Returns timeout of a suspicion from its start (Lifeguard §IV.B). It falls logarithmically from `msMax` without
+ * confirmations to `msMin` with all `expected` ones.
  */
 export function suspicionMs(
   confirmations: number,
@@ -57,9 +57,9 @@ export class Suspicion {
   readonly #expected: number;
   readonly #msMin: number;
   readonly #msMax: number;
-  /** The first `#expected` + 1 reporters. */
+  /** Holds the first `#expected` + 1 reporters. */
   readonly #reporters = new Set<MemberId>();
-  /** Reporters whose TCP connection was refused: the process has exited. */
+  /** These reporters had their TCP connection refused, so the process has exited. */
   readonly #exitReporters = new Set<MemberId>();
   readonly #exitReportersMax: number;
   #startMs: number;
@@ -93,7 +93,7 @@ export class Suspicion {
     return this.#exitReporters.size >= this.#exitReportersMax;
   }
 
-  /** The reporter named when the suspicion is gossiped. */
+  /** Returns the reporter named when the suspicion is gossiped. */
   get reporter(): MemberId | undefined {
     for (const reporter of this.#exitReporters) return reporter;
     for (const reporter of this.#reporters) return reporter;
@@ -140,7 +140,7 @@ export class Suspicion {
     return this.#lastPingMs !== undefined;
   }
 
-  /** When to send the last ping, and after it, when to declare the member dead. */
+  /** Returns when to send the last ping, and after that, when to declare the member dead. */
   deadlineMs(): number {
     const deathMs = this.#deathMs();
     if (this.isExitConfirmed) return deathMs;

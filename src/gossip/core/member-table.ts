@@ -10,11 +10,11 @@ const DRAWS_PER_WANTED = 4;
 
 export interface KnownMember {
   update: MemberUpdate;
-  /** Set if and only if the state is `suspect`. */
+  /** This is set if and only if the state is `suspect`. */
   suspicion: Suspicion | undefined;
-  /** When the member died or left; `undefined` while it is alive or suspect. */
+  /** The member died or left then. This is `undefined` while it is alive or suspect. */
   inactiveSinceMs: number | undefined;
-  /** When `Membership` last sent the member its own state. */
+  /** `Membership` last sent the member its own state then. */
   correctedMs: number;
   /** Smoothed round trip of direct probes; `undefined` before the first ack. */
   rttMs: number | undefined;
@@ -26,7 +26,10 @@ export interface KnownMember {
   index: number;
 }
 
-/** All other members, with an incrementally updated digest. */
+/**
+ * Holds all other members. Their digest is an XOR of the hashes of their updates in each bucket, so a change of one
+ * member updates it in constant time.
+ */
 export class MemberTable {
   readonly #byId = new Map<MemberId, KnownMember>();
   readonly #list: KnownMember[] = [];
@@ -40,7 +43,7 @@ export class MemberTable {
     return this.#list.length;
   }
 
-  /** Number of alive and suspect members. */
+  /** Returns number of alive and suspect members. */
   get activeCount(): number {
     return this.#list.length - this.#inactive.size;
   }
@@ -49,7 +52,7 @@ export class MemberTable {
     return this.#suspects;
   }
 
-  /** Dead and left members. */
+  /** Returns dead and left members. */
   get inactive(): ReadonlySet<KnownMember> {
     return this.#inactive;
   }
@@ -58,7 +61,7 @@ export class MemberTable {
     return this.#list;
   }
 
-  /** One hash per bucket, without this member itself: see `digestWith`. */
+  /** Returns one hash per bucket, without this member itself: see `digestWith`. */
   get buckets(): readonly number[] {
     return this.#buckets;
   }
@@ -119,7 +122,7 @@ export class MemberTable {
     last.index = member.index;
   }
 
-  /** The digest including this member's own update. */
+  /** Returns the digest including this member's own update. */
   digestWith(own: MemberUpdate): number[] {
     const buckets = this.#buckets.slice();
     const bucket = bucketOf(own.member);
@@ -127,7 +130,7 @@ export class MemberTable {
     return buckets;
   }
 
-  /** Up to `count` distinct random members that match `wanted`. */
+  /** Returns up to `count` distinct random members that match `wanted`. */
   random(count: number, prng: Prng, wanted: (member: KnownMember) => boolean): KnownMember[] {
     const found: KnownMember[] = [];
     if (this.#list.length === 0) return found;
@@ -141,7 +144,7 @@ export class MemberTable {
     return [...found, ...prng.shuffle(rest).slice(0, count - found.length)];
   }
 
-  /** The nearest active, unmetered member on the ring after (1) or before (-1) `position`. */
+  /** Returns the nearest active, unmetered member on the ring after (1) or before (-1) `position`. */
   neighborOf(position: number, direction: 1 | -1): KnownMember | undefined {
     let nearest: KnownMember | undefined;
     let gapMin = Number.POSITIVE_INFINITY;
@@ -168,9 +171,7 @@ export function isAlive(member: KnownMember): boolean {
   return member.update.state === 'alive';
 }
 
-/**
- * The update to send about a member, with the reporter of the suspicion or the time since death.
- */
+/** Returns the update to send about a member, with the reporter of the suspicion or the time since death. */
 export function currentUpdate(member: KnownMember, nowMs: number): MemberUpdate {
   const { update, suspicion, inactiveSinceMs } = member;
   if (suspicion !== undefined) {

@@ -47,14 +47,14 @@ export type SwimInput =
   /** `isRestart`: announces the exit of this process instead of a departure for good. */
   | { readonly kind: 'leave'; readonly isRestart?: boolean };
 
-/** Effects, in the order to perform them: report `changes`, send, connect; close if `hasLeft`. */
+/** The effects must be performed in this order: report `changes`, send, connect, and close if `hasLeft`. */
 export interface SwimReady {
   readonly changes: readonly Change[];
   readonly sends: readonly Send[];
   readonly connects: readonly Connect[];
-  /** Measured by direct probes. */
+  /** Direct probes have measured these. */
   readonly roundTrips: readonly RoundTrip[];
-  /** Members that only detours reach; the same object until its contents change. */
+  /** Only detours reach these members. It is the same object until its contents change. */
   readonly indirect: ReadonlySet<string>;
   /** The leave messages are sent: the socket may be closed. */
   readonly hasLeft: boolean;
@@ -63,7 +63,8 @@ export interface SwimReady {
 export interface Change {
   readonly update: MemberUpdate;
   /**
-   * Previous state; `undefined` for a new member. For this member itself: its incarnation changed.
+   * This is the previous state, or `undefined` for a new member. A change of this member itself means a new
+   * incarnation.
    */
   readonly from: MemberState | undefined;
   /** The member was removed from the table. */
@@ -99,17 +100,32 @@ export interface SwimStats extends ProbeStats, StateSyncStats {
  */
 const CONFLICT_REFUTATIONS_MAX = 3;
 const CONFLICT_REFUTATION_PERIOD_MS = 60_000;
-/** Interval of `#correctSender` per member. */
+/** `#correctSender` corrects one member at most this often. */
 const CORRECTION_INTERVAL_MS = 200;
 /** Delays the first broadcast after an idle time, so that it carries more updates. */
 const GOSSIP_DELAY_MS_MAX = 10;
-/** Members that are sent a new address directly, and the leave message twice. */
+/** This many members are sent a new address directly, and the leave message twice. */
 const LEAVE_FANOUT = 16;
 const LEAVE_REPEAT_MS = 100;
 
 /**
- * SWIM with Lifeguard: a pure core without sockets, encryption and clocks. Received updates are
- * applied in `#onUpdate`, failures of own probes in `#onProbeFailure`.
+ * Decides which members are alive, by SWIM with Lifeguard. It is a pure core without sockets, encryption and clocks.
+ *
+ *            a probe fails              the suspicion times out
+ *   alive ─────────────────► suspect ──────────────────────────► dead
+ *     ▲                         │                                  │
+ *     └─────────────────────────┴──────────────────────────────────┘
+ *       the member refutes: it announces a higher incarnation
+ *
+ * A member that leaves announces `left`. Dead and left members are forgotten after `forgetAfterMs`. Only a member
+ * raises its own incarnation, so no report of others can keep a running member dead.
+ *
+ * This differs from the papers in two ways. A refused TCP connection shows that a process has exited, and two such
+ * reports end a suspicion early. And another member's `dead` without that evidence counts only as a short suspicion
+ * (`#dispute`).
+ *
+ * Received updates are applied in `#onUpdate`, and failures of own probes in `#onProbeFailure`. `Prober` sends the
+ * probes, and `StateSync` repairs what the broadcasts have missed.
  */
 export class Membership implements Core<SwimInput, SwimReady> {
   readonly #config: SwimConfig;
@@ -178,7 +194,7 @@ export class Membership implements Core<SwimInput, SwimReady> {
     this.#stateSync = new StateSync(config, this.#table, this.#out, prng, own);
   }
 
-  /** Updates about this member and all known ones. */
+  /** Returns updates about this member and all known ones. */
   updates(): MemberUpdate[] {
     return [this.#ownUpdate(), ...this.#table.members.map((member) => member.update)];
   }
@@ -811,11 +827,11 @@ export class Membership implements Core<SwimInput, SwimReady> {
 }
 
 const SEEDS_PER_ATTEMPT = 3;
-/** Approximate number, with node ids as member ids. */
+/** About this many updates fit into a packet, with node ids as member ids. */
 const UPDATES_PER_PACKET = 30;
-/** Per member and gossip interval. */
+/** A member gets at most this many packets in one gossip interval. */
 const GOSSIP_PACKETS_MAX = 4;
-/** First sync interval after a change, doubled up to `syncIntervalMs`. */
+/** The sync interval begins with this after a change, and doubles up to `syncIntervalMs`. */
 const SYNC_INTERVAL_MS_MIN = 1_000;
 const METERED_SYNC_INTERVAL_MS = 3_600_000;
 const METERED_JOIN_RETRY_MS = 30_000;

@@ -16,15 +16,15 @@ import { ProbeOrder } from './probe-order.js';
 import type { Route } from './reachability.js';
 import { RingWatch } from './ring-watch.js';
 
-// The low bits of a sequence number, by which an ack shows which ping it answers.
-/** Not sent by the direct route. */
+// The low bits of a sequence number are flags, by which an ack shows which ping it answers.
+/** The ping was not sent by the direct route. */
 const DETOUR = 1;
-/** Not the first ping of its probe. */
+/** The ping is not the first of its probe. */
 const REPEATED = 2;
 const SEQ_STEP = 4;
 /** The probe of a distant member lasts this many round trips, so that lost packets can be repeated. */
 const PROBE_ROUND_TRIPS = 6;
-/** A longer time is a stall of either member. */
+/** A longer round trip is taken for a stall of either member. */
 const ROUND_TRIP_MS_MAX = 2_000;
 
 /**
@@ -49,21 +49,21 @@ interface Probe {
   readonly member: MemberId;
   readonly seq: number;
   sentMs: number;
-  /** When the indirect probe starts; `undefined` afterwards. */
+  /** The indirect probe starts then. This is `undefined` afterwards. */
   indirectAtMs: number | undefined;
-  /** When the ping is repeated, in a probe period that local health awareness extends. */
+  /** The ping is repeated then, in a probe period that local health awareness extends. */
   repeatAtMs: number;
-  /** When the next probe starts if this one is answered. */
+  /** The next probe starts then, if this one is answered. */
   nextMs: number;
   endMs: number;
   nacksMissing: number;
 }
 
-/** A probe for another member. */
+/** This member makes such a probe for another one. */
 interface Relay {
   readonly requester: Route;
   readonly requesterSeq: number;
-  /** When the `nack` is sent; `undefined` afterwards. */
+  /** The `nack` is sent then. This is `undefined` afterwards. */
   nackAtMs: number | undefined;
   endMs: number;
 }
@@ -71,7 +71,7 @@ interface Relay {
 /** Checks whether a member's process has exited: no ack over UDP, and a refused TCP connection. */
 interface Check {
   readonly member: MemberId;
-  /** When the missing ack counts; `undefined` afterwards. */
+  /** From then on the ack counts as missing. This is `undefined` afterwards. */
   timeoutAtMs: number | undefined;
   endMs: number;
   connecting: boolean;
@@ -82,14 +82,25 @@ export interface ProbeStats {
   probes: number;
   probesFailed: number;
   probesIndirect: number;
-  /** Answered only over TCP: UDP to that member is blocked. */
+  /** Counts probes that were answered only over TCP, which means that UDP to that member is blocked. */
   probesTcpOnly: number;
   checks: number;
   relays: number;
   relaysRefused: number;
 }
 
-/** SWIM's failure detector: direct probes, indirect probes and exit checks. */
+/**
+ * Detects failed members, as SWIM does. One probe runs at a time:
+ *
+ * 1. A ping goes to the next member. An ack ends the probe.
+ * 2. Without an ack in time, a few other members are asked to ping it. The ping is also repeated by detours, and a TCP
+ *    connection is tried.
+ * 3. If nothing has answered by the end of the period, the probe fails, and `Membership` suspects the member.
+ *
+ * A *check* runs beside the probes, after a hint such as a closed connection. It reports an exit only if a ping gets no
+ * ack and the host refuses a TCP connection. While nothing changes the member rests: `RingWatch` then does most of the
+ * watching, and probes are rare (ADR 38).
+ */
 export class Prober {
   readonly #config: SwimConfig;
   readonly #self: Self;
@@ -141,7 +152,7 @@ export class Prober {
 
   add(member: MemberId, nowMs: number): void {
     this.#order.add(member);
-    // Random phases, so that members started together don't probe at the same time.
+    // The phase is random, so that members that started together don't probe at the same time.
     this.#nextProbeMs ??= nowMs + this.#prng.nextFloat() * this.#config.probeIntervalMs;
     this.#watch.start(nowMs, this.#prng);
   }
@@ -472,7 +483,7 @@ export class Prober {
     }
   }
 
-  /** At rest, no other member would probe it soon. */
+  /** Probes a silent member at once if this one rests, because no other member would probe it soon. */
   #onSilence(member: KnownMember, nowMs: number): void {
     const { isResting } = this.#watch;
     this.wake(nowMs);

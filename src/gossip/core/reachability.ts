@@ -11,13 +11,13 @@ export function streamRoute(member: MemberId): Route {
   return { address: '', port: 0, stream: member };
 }
 
-/** Consecutive pings answered only by a detour after which a direct route that has worked counts as broken. */
+/** A direct route that has worked counts as broken after this many pings in a row were answered only by a detour. */
 const MISSES_MAX = 3;
 
 /**
- * How packets reach one member. The direct route is UDP to its advertised endpoint. The detours are a stream, and UDP to
- * the source of its last datagram, which is its mapping in a NAT, or to the mapping that it reports. If two members behind
- * NAT ping each other's mapping, both NATs open (hole punching, RFC 5128 §3.3).
+ * Knows how packets reach one member. The direct route is UDP to its advertised endpoint. The detours are a stream, and
+ * UDP to the source of its last datagram, which is its mapping in a NAT, or to the mapping that it reports. If two
+ * members behind NAT ping each other's mapping, both NATs open (hole punching, RFC 5128 §3.3).
  */
 export class Reachability {
   readonly #member: MemberId;
@@ -28,7 +28,7 @@ export class Reachability {
   #misses = MISSES_MAX - 1;
   #awaitsDetour = false;
   #lastRoundTripMs = 0;
-  /** The lesser of the last two, so that a stall is not taken for distance; 0 before. */
+  /** This is the lesser of the last two round trips, so that a stall is not taken for distance. It is 0 before. */
   roundTripMs = 0;
   /** The member has answered since the last reason to doubt it. */
   isVerified = false;
@@ -48,18 +48,18 @@ export class Reachability {
     return this.#misses === 0;
   }
 
-  /** Its endpoint outside its NAT, if known. */
+  /** Returns the member's endpoint outside its NAT, if that is known. */
   get mapping(): Endpoint | undefined {
     return this.#observed ?? this.#reported;
   }
 
-  /** For packets that are sent once. */
+  /** Returns the routes for packets that are sent only once. */
   get routes(): readonly Route[] {
     if (!this.isIndirect) return [this.#advertised];
     return [this.mapping ?? this.#advertised, streamRoute(this.#member)];
   }
 
-  /** For packets that are repeated until they are answered. */
+  /** Returns the route for packets that are repeated until they are answered. */
   get route(): Route {
     return this.isIndirect ? streamRoute(this.#member) : this.#advertised;
   }
@@ -70,7 +70,7 @@ export class Reachability {
     return [...(this.mapping ? [this.mapping] : []), streamRoute(this.#member)];
   }
 
-  /** The source of its last datagram, unless that is the advertised endpoint. */
+  /** Returns the source of its last datagram, unless that is the advertised endpoint. */
   get observed(): Endpoint | undefined {
     return this.#observed;
   }

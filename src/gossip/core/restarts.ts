@@ -8,36 +8,38 @@ import type { ConnectResult } from './probe.js';
 /** SWIM's state, or `restarting`: the process has exited, its host is up, and its grace period has not ended. */
 export type MemberStatus = MemberState | 'restarting';
 
-/** Consecutive unanswered probes after which a host is gone. */
+/** A host is gone after this many unanswered probes in a row. */
 const FAILURES_MAX = 4;
-/** Concurrent probes; with more hosts, each is probed less often. */
+/** This many probes run at once; with more hosts, each is probed less often. */
 const PROBES_MAX = 128;
-/** Time for SWIM to find an expected member before its host is probed. */
+/** SWIM gets this long to find an expected member before its host is probed. */
 const DISCOVERY_MS = 3_000;
 
 const REPORTED = { hasExited: true, isReported: true };
 
 export interface ExpectedMember {
   readonly endpoint: Endpoint;
-  /** Longest restart. */
+  /** A restart may take this long. */
   readonly graceMs: number;
 }
 
 export type RestartsInput =
   | { readonly kind: 'timeout' }
-  /** All other members that may restart. */
+  /** Names all other members that may restart. */
   | { readonly kind: 'expected'; readonly members: ReadonlyMap<string, ExpectedMember> }
   | { readonly kind: 'changes'; readonly changes: readonly Change[] }
-  /** Members whose hosts TCP does not reach. An announced exit is trusted for the grace period. */
+  /**
+   * TCP does not reach the hosts of these members. An exit that one of them announces is trusted for the grace period.
+   */
   | { readonly kind: 'indirect'; readonly members: ReadonlySet<string> }
   /** Result of the `Connect` with this id. */
   | { readonly kind: 'connect'; readonly id: number; readonly result: ConnectResult };
 
 export interface RestartsReady {
-  /** The same object until its contents change. */
+  /** It is the same object until its contents change. */
   readonly restarting: ReadonlySet<string>;
   readonly connects: readonly Connect[];
-  /** Probes of indirect members by the data path, which outlives the process. An answer counts as `refused`. */
+  /** The data path, which outlives the process, must probe these indirect members. An answer counts as `refused`. */
   readonly pings: readonly Ping[];
 }
 
@@ -52,7 +54,7 @@ interface Absent {
   /** The exit is known without a probe of this member. */
   isReported: boolean;
   failures: number;
-  /** Infinite while a probe is in progress. */
+  /** This is infinite while a probe is in progress. */
   probeAtMs: number;
 }
 

@@ -42,7 +42,7 @@ export class RingWatch {
     return Number.isFinite(this.#heartbeatAtMs);
   }
 
-  /** Idempotent. */
+  /** Does nothing if the watch has started. */
   start(nowMs: number, prng: Prng): void {
     if (!Number.isFinite(this.#checkAtMs))
       this.#checkAtMs = nowMs + prng.nextFloat() * this.#intervalMs;

@@ -24,9 +24,9 @@ export interface StateSyncStats {
 }
 
 /**
- * Push-pull anti-entropy, starting with digests: a member sends one hash per bucket of its table,
- * and both sides send only the updates of differing buckets. The answering side keeps no state. The
- * initiator repeats its digest until the tables are equal, so that lost packets don't matter.
+ * Repairs differences between two members' tables by push-pull anti-entropy. A member sends one hash per bucket of its
+ * table, and both sides send only the updates of differing buckets. The answering side keeps no state. The initiator
+ * repeats its digest until the tables are equal, so that lost packets don't matter.
  */
 export class StateSync {
   readonly #config: SwimConfig;
@@ -117,7 +117,7 @@ export class StateSync {
 
   #request(sync: Sync, nowMs: number): void {
     sync.roundsLeft -= 1;
-    // Jitter: many members joining together would otherwise repeat their requests at the same time.
+    // Add jitter, because many members that join together would otherwise repeat their requests at the same time.
     sync.nextMs = nowMs + this.#config.syncRetryMs * (0.75 + this.#prng.nextFloat() / 2);
     this.sendDigest(sync.to);
   }
@@ -152,7 +152,7 @@ export class StateSync {
     if (buckets.has(bucketOf(own.member))) yield own;
     const members: readonly KnownMember[] = this.#table.members;
     if (members.length === 0) return;
-    // A random start: if not all updates fit, the next reply contains others.
+    // Start at a random member, so that the next reply contains others if not all updates fit.
     const start = this.#prng.nextBelow(members.length);
     for (let i = 0; i < members.length; i++) {
       const member = members[(start + i) % members.length] as KnownMember;

@@ -12,7 +12,7 @@ import { socketOf } from './libp2p-workarounds.js';
 import { probeTcp } from './tcp-probe.js';
 import { unreachableMember } from './tunnel.js';
 
-/** For TCP's own handshake: three attempts. */
+/** This time allows three attempts of TCP's own handshake. */
 const CONNECT_MS_MAX = 4_000;
 /** SWIM looks for another route to a member that has not accepted by then. */
 const UNREACHABLE_MS = 1_000;
@@ -24,7 +24,7 @@ const KEEPALIVE_MS = 30_000;
 const METERED_KEEPALIVE_MS = { outbound: 220_000, inbound: 1_800_000 };
 
 export interface Hub extends DialTarget {
-  /** Tried before the advertised address, which this member may be unable to reach. */
+  /** This address is tried before the advertised one, which this member may be unable to reach. */
   readonly alternateAddress?: string | undefined;
 }
 
@@ -46,7 +46,19 @@ interface Dial {
   isConnecting: boolean;
 }
 
-/** libp2p's connections by member: admits peers, dials them directly or through a relay, and closes stale connections. */
+/**
+ * Keeps libp2p's connections by member: admits peers, dials them directly or through a relay, and closes stale
+ * connections.
+ *
+ * A dial tries these ways in order, until one connects:
+ *
+ * 1. a circuit through a relay, if SWIM reaches the member only by detours or across a metered link
+ * 2. a hub's alternate address, and then the advertised address
+ * 3. a circuit, if that was not tried and no host has answered
+ *
+ * Connections with hubs are always direct. Every dial ends with `connected` or `disconnected` for the core. A periodic
+ * review closes a connection of the wrong kind, so that the next dial opens the right one.
+ */
 export class Connections {
   readonly counters = { dials: 0, dial_failed: 0, stranger_refused: 0 };
   readonly #node: Libp2pNode;
@@ -60,7 +72,9 @@ export class Connections {
   /** All members, also those that are dead. */
   #listed: readonly RecordMember[] = [];
   #hubs: ReadonlyMap<string, Hub> = new Map();
-  /** By the member id that was reported to the core: a peer may get another while it is connected. */
+  /**
+   * The key is the member id that was reported to the core, because a peer may get another id while it is connected.
+   */
   readonly #connected = new Map<string, PeerId>();
   readonly #dials = new Map<string, Dial>();
   readonly #pins = new Map<string, number>();
@@ -80,7 +94,7 @@ export class Connections {
     node.addEventListener('peer:disconnect', ({ detail }) => this.#onDisconnected(detail));
   }
 
-  /** Number of connected members. */
+  /** Returns number of connected members. */
   get count(): number {
     return this.#connected.size;
   }
@@ -119,7 +133,7 @@ export class Connections {
     return false;
   }
 
-  /** Open connections, direct or relayed. */
+  /** Returns open connections, direct or relayed. */
   to(member: string): Connection[] {
     const peer = this.#connected.get(member);
     const all = peer === undefined ? [] : this.#node.getConnections(peer);
@@ -130,7 +144,7 @@ export class Connections {
     return this.to(member).some(socketOf);
   }
 
-  /** An existing direct connection. @throws SwarmError SWARM_UNREACHABLE */
+  /** Returns an existing direct connection. @throws SwarmError SWARM_UNREACHABLE */
   direct(member: string): Promise<Connection> {
     const connection = this.to(member).find(socketOf);
     return connection
@@ -146,7 +160,7 @@ export class Connections {
     return this.#hubs.has(member);
   }
 
-  /** A random few of the directly connected members, hubs first. */
+  /** Returns a random few of the directly connected members, hubs first. */
   relays(): string[] {
     const usable = (ids: Iterable<string>) =>
       this.#prng.shuffle(
@@ -192,12 +206,15 @@ export class Connections {
       this.#events.emit(`settled ${member}`);
       if (this.#connected.has(member)) return;
       this.counters.dial_failed += 1;
-      // Required for every dial that ends without a connection: the core waits for this input.
+      // The core waits for this input after every dial that ends without a connection.
       this.#config.input({ kind: 'disconnected', member });
     });
   }
 
-  /** Also cancels a dial. Aborts: a graceful close would wait for an unreachable peer. */
+  /**
+   * Closes the member's connections and cancels its dial. It aborts them, because a graceful close would wait for an
+   * unreachable peer.
+   */
   disconnect(member: string): void {
     const dial = this.#dials.get(member);
     if (dial !== undefined) dial.isCancelled = true;
@@ -238,7 +255,7 @@ export class Connections {
     if (address !== was.address || (isIndirect && !was.isIndirect && this.#mayRelay(id)))
       this.#skipConnect(id);
     if (address === was.address) return;
-    // All of them: gossipsub opens its stream again only after the last connection has closed.
+    // Close all connections, because gossipsub opens its stream again only after the last one has closed.
     if (this.to(id).some((one) => socketOf(one)?.remoteAddress === was.address))
       this.disconnect(id);
   }

@@ -17,7 +17,7 @@ export interface Member {
   readonly port: number;
   readonly state: MemberStatus;
   readonly incarnation: number;
-  /** Smoothed round trip in milliseconds; absent before the first ack. */
+  /** This is the smoothed round trip. It is absent before the first ack. */
   readonly rttMs?: number;
   /** UDP does not reach it at its address, because of NAT or a firewall: gossip takes a detour. */
   readonly isIndirect?: boolean;
@@ -26,18 +26,18 @@ export interface Member {
 export interface MemberChange {
   readonly member: Member;
   /**
-   * Previous state; `undefined` for a new member. Equal to the current one if only the address
-   * changed, or for this member itself, the incarnation.
+   * This is the previous state, or `undefined` for a new member. It equals the current one if only the address changed,
+   * or for this member itself, the incarnation.
    */
   readonly from: MemberStatus | undefined;
   readonly previousAddress: string | undefined;
-  /** Removed from the list, a day after the member died or left. */
+  /** The member was removed from the list, a day after it died or left. */
   readonly forgotten: boolean;
 }
 
-/** The main thread's copy of SWIM's member table, in which restarting members are marked. */
+/** Keeps the main thread's copy of SWIM's member table, and runs `Restarts` to mark the restarting members in it. */
 export class MemberList {
-  /** Whether a member's data path answers in time. */
+  /** Resolves to whether a member's data path answers in time. */
   ping: (member: string, timeoutMs: number) => Promise<boolean> = async () => false;
   readonly #members = new Map<string, Member>();
   /** SWIM's own states. */
@@ -48,10 +48,12 @@ export class MemberList {
   #expected: ReadonlyMap<string, ExpectedMember> = new Map();
   #restarting: ReadonlySet<string> = new Set();
   #indirect: ReadonlySet<string> = new Set();
-  /** Applied together with their effect on restarts, so that a restarting member never appears dead. */
+  /**
+   * These changes are applied together with their effect on restarts, so that a restarting member never appears dead.
+   */
   #pending: readonly Change[] = [];
 
-  /** @param probeMs `Restarts` is given this value. */
+  /** @param probeMs The timeout and interval of the probes of one absent host. */
   constructor(self: Member, bindAddress: string, probeMs: number) {
     this.#members.set(self.id, self);
     this.#states.set(self.id, 'alive');

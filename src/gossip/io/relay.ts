@@ -4,9 +4,12 @@ import type { Connections } from './connections.js';
 import { type TunnelKind, Tunnels } from './tunnel.js';
 
 const CIRCUITS_PER_MEMBER_MAX = 256;
-/** From the dialing member to the relay: the id of the target, padded with spaces to 64 bytes, then the circuit. */
+/**
+ * This hop leads from the dialing member to the relay. It carries the id of the target, padded with spaces to 64 bytes,
+ * and then the circuit.
+ */
 const FIRST_HOP: TunnelKind = { protocol: '/shoal/relay/1', perMemberMax: CIRCUITS_PER_MEMBER_MAX };
-/** From the relay to the target. */
+/** This hop leads from the relay to the target. */
 const LAST_HOP: TunnelKind = {
   protocol: '/shoal/circuit/1',
   perMemberMax: CIRCUITS_PER_MEMBER_MAX,
@@ -14,8 +17,8 @@ const LAST_HOP: TunnelKind = {
 const HEADER_MS_MAX = 10_000;
 
 /**
- * Circuits: byte streams between two members through a third. Both hops use existing direct connections, so a relay
- * serves only members, and circuits cannot loop. The ends authenticate each other and encrypt.
+ * Makes circuits, which are byte streams between two members through a third. Both hops use existing direct
+ * connections, so a relay serves only members, and circuits cannot loop. The ends authenticate each other and encrypt.
  */
 export class Relay {
   readonly counters = { circuits_relayed: 0, circuits_refused: 0 };

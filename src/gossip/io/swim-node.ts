@@ -29,7 +29,7 @@ import {
 } from './packet-cipher.js';
 import { probeTcp } from './tcp-probe.js';
 
-/** Plain data: it is passed to a worker thread. */
+/** This must be plain data, because it is passed to a worker thread. */
 export interface SwimNodeConfig {
   readonly self: MemberId;
   readonly bindAddress: string;
@@ -45,7 +45,7 @@ export interface SwimEvents {
   onRoundTrips(roundTrips: readonly RoundTrip[]): void;
   onIndirect(members: ReadonlySet<string>): void;
   sendByStream(member: MemberId, datagram: Uint8Array): void;
-  /** After each input and timeout. */
+  /** This is called after each input and timeout. */
   onStep?(): void;
 }
 
@@ -55,7 +55,7 @@ export type SwimCommand = Exclude<SwimInput, { kind: 'timeout' | 'packet' | 'con
 export type DropReason =
   | PacketDrop
   | DecryptDrop
-  /** Larger than any member sends. */
+  /** The packet is larger than any member sends. */
   | 'packet_oversized'
   /** The source sent many invalid packets during a flood, see `FloodGuard`. */
   | 'source_throttled';
