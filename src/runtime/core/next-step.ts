@@ -12,7 +12,7 @@ import {
 } from './task-entry.js';
 import type { StopOptions, TaskAction } from './task-input.js';
 
-/** An action without the fields that are common to all. */
+/** This is an action without the fields that are common to all. */
 export type ActionDraft = TaskAction extends infer A
   ? A extends { readonly action: number; readonly kind: PendingKind }
     ? Omit<A, 'id' | 'runtime' | 'action'>
@@ -20,7 +20,7 @@ export type ActionDraft = TaskAction extends infer A
   : never;
 
 export type TaskStep =
-  /** Starts an action that counts as failed after `timeoutMs`; `undefined`: it has no limit. */
+  /** Starts an action that counts as failed after `timeoutMs`. With `undefined` it has no limit. */
   | { readonly kind: 'act'; readonly draft: ActionDraft; readonly timeoutMs: number | undefined }
   | { readonly kind: 'report'; readonly state: TaskState; readonly message: string }
   | { readonly kind: 'finish'; readonly state: 'shutdown' | 'rejected'; readonly error?: string }
@@ -34,20 +34,27 @@ export const WIRE_MS_MAX = 30_000;
 const CHOOSE_MS_MAX = 10_000;
 /** The worker's own limit is shorter; this one covers a worker that hangs. */
 const ANNOUNCE_MS_MAX = 15_000;
-/** Longer than the longest drain time that a service can set. */
+/** This is longer than the longest drain time that a service can set. */
 const DRAIN_MS_MAX = 70_000;
-/** Added to the grace period of a stop. */
+/** A stop may take this much longer than its grace period. */
 export const STOP_EXTRA_MS_MAX = 10_000;
 const REMOVE_MS_MAX = 60_000;
 /** Docker's default grace period. */
 export const GRACE_MS = 10_000;
 
 /**
- * The next step of a task without an action in progress, derived from its present state alone, so that any order of
- * events leads to the right one.
+ * Returns the next step of a task without an action in progress. It is derived from the task's present state alone, so
+ * any order of events, and a restart of the agent, lead to the right one. An undisturbed task takes these steps:
  *
- * @param takenPorts Host ports of all tasks, as `portKey`.
- * @returns `undefined`: nothing to do until something changes.
+ *   prepare ──► wire ──► start ──► choose ──► announce ──► (runs) ──► drain ──► stop ──► remove
+ *   reported:    ready    starting             running                          shutdown
+ *
+ * `wire` comes before `start`, so the first instruction has its network. `announce` comes before the report `running`,
+ * and `drain` before `stop`, so a rolling update loses no request. `choose` picks the numbers of host ports that have
+ * none.
+ *
+ * @param takenPorts Returns the host ports of all tasks, as `portKey`.
+ * @returns `undefined` if there is nothing to do until something changes.
  */
 export function nextStep(
   entry: TaskEntry,
@@ -82,7 +89,7 @@ function stepToStart(entry: TaskEntry): TaskStep | undefined {
   return act({ kind: 'start' }, undefined);
 }
 
-/** From the start of the process until the task is reported as running. */
+/** Returns the steps from the start of the process until the task is reported as running. */
 function stepToReady(
   entry: TaskEntry,
   takenPorts: () => ReadonlySet<string>,

@@ -37,44 +37,53 @@ import type {
 import { TaskOutputs } from './task-outputs.js';
 import { planRestart, restoreStatus, TaskTransitions } from './task-transitions.js';
 
-/** Ended tasks that keep their files and logs. */
+/** At most this many ended tasks keep their files and logs. */
 export const ENDED_KEPT_MAX = 500;
 /** Further tasks are rejected. Above the scheduler's limit there is room for ended tasks, and as many stopping ones. */
 export const TASKS_MAX = NODE_TASKS_MAX + 2 * ENDED_KEPT_MAX;
 
 export interface TaskCoreConfig {
-  /** Concurrent preparations. */
+  /** This many preparations run at once. */
   readonly preparesMax: number;
   /** A longer preparation no longer counts towards `preparesMax`; neither does one that pulls an image. */
   readonly prepareSlotMs: number;
-  /** Time without a reachable manager after which the node restarts tasks itself. */
+  /** The node restarts tasks itself after no manager was reachable for this long. */
   readonly isolatedMs: number;
 }
 
-/** Time for a cancelled preparation to return before its leftovers are removed. */
+/** A cancelled preparation has this long to return before its leftovers are removed. */
 const CANCEL_MS_MAX = 10_000;
-/** Time for a start in progress to return once the task is to stop. */
+/** A start in progress has this long to return once the task is to stop. */
 const START_MS_MAX = 10_000;
 
 /**
- * State machine of all tasks of a node.
+ * Decides what happens to all tasks of a node (ADR 18).
  *
- * Each task has at most one action in progress, so it never runs twice, and tasks do not wait for each other except for
- * preparation slots. Inputs only update the entry of a task; `nextStep` then derives the next action from it.
+ * Each entry joins three sources: what the managers desire (`assigned`, `desired`), what the runtime has (`presence`),
+ * and what was reported (`state`). Inputs only update the entry; `nextStep` then derives the next action from it.
+ *
+ * - A task has at most one action in progress, so it never runs twice. Tasks wait for each other only for preparation
+ *   slots.
+ * - Nothing is done with a task until its runtime has been listed, so a new agent adopts tasks and starts no second
+ *   copy.
+ * - Only assignments that a manager has confirmed to this process revoke a task. Those from the disk remove nothing.
+ * - An action that times out is abandoned. If its answer comes after all, what it created is removed.
  */
 export class TaskCore implements Core<TaskInput, TaskReady> {
   readonly #config: TaskCoreConfig;
   readonly #remembered: ReadonlyMap<TaskId, RememberedTask>;
   readonly #entries = new Map<TaskId, TaskEntry>();
-  /** Runtimes that have been listed. */
+  /** These runtimes have been listed. */
   readonly #listed = new Set<RuntimeKind>();
-  /** Runtimes that do not run at present, with the error. Their tasks wait until the runtime is listed again. */
+  /**
+   * Maps the runtimes that do not run at present to their error. Their tasks wait until the runtime is listed again.
+   */
   readonly #unavailable = new Map<RuntimeKind, string>();
   readonly #slots: PrepareSlots;
   readonly #out = new TaskOutputs();
   readonly #transitions = new TaskTransitions(this.#out);
   #isConfirmed = false;
-  /** Since when no manager has been reachable; `undefined`: one is. */
+  /** No manager has been reachable since then. This is `undefined` while one is. */
   #isolatedSinceMs: number | undefined = Number.NEGATIVE_INFINITY;
 
   /** @param remembered Task statuses that the previous agent saved. */
@@ -141,12 +150,12 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
     return next === Number.POSITIVE_INFINITY ? undefined : next;
   }
 
-  /** Tasks that are assigned or not yet removed. */
+  /** Counts the tasks that are assigned or not yet removed. */
   get size(): number {
     return this.#entries.size;
   }
 
-  /** Running tasks with ports published on this node. */
+  /** Returns the running tasks that publish ports on this node. */
   published(): PublishedTask[] {
     const published: PublishedTask[] = [];
     for (const entry of this.#entries.values()) {
@@ -239,7 +248,7 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
         this.#out.setState(entry, 'accepted', 'accepted');
       else restoreStatus(entry, status);
     } else if (isNew) {
-      // Found running without a saved status: the managers know which ports were chosen.
+      // The task was found running without a saved status, but the managers know which ports were chosen.
       if (entry.knownPorts.length === 0) entry.knownPorts = status.ports ?? [];
       // It may have ended before this agent started, or before its restart policy was known.
       if (isEnded(entry)) planRestart(entry, nowMs);
@@ -271,7 +280,9 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
     }
   }
 
-  /** Takes over the runtime's state of a task; for a known task only what a missed event would have changed. */
+  /**
+   * Takes over the runtime's state of a task. For a known task it applies only what a missed event would have changed.
+   */
   #adopt(entry: TaskEntry, task: KnownTask, nowMs: number): void {
     if (entry.presence !== 'unknown') {
       if (entry.presence !== 'running') return;
@@ -381,7 +392,7 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
     this.#advance(entry, nowMs);
   }
 
-  /** The answer to an abandoned action: what it created must be removed. */
+  /** Handles the answer to an abandoned action: what that action created must be removed. */
   #onLate(entry: TaskEntry, action: number, outcome: Outcome, nowMs: number): void {
     if (entry.abandonedAction !== action) return;
     entry.abandonedAction = undefined;
@@ -494,7 +505,7 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
     }
   }
 
-  /** When this node restarts the task itself, because no manager can replace it. */
+  /** Returns when this node restarts the task itself, because no manager can replace it. */
   #restartDueMs(entry: TaskEntry): number | undefined {
     const { restartAtMs: atMs, presence, pending, retryAtMs } = entry;
     if (this.#isolatedSinceMs === undefined || atMs === undefined) return undefined;
@@ -510,7 +521,7 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
     entry.restartsMs.push(nowMs);
     if (entry.restartsMs.length > RESTARTS_REMEMBERED_MAX) entry.restartsMs.shift();
     entry.restartAtMs = undefined;
-    // Prepared again: namespaces and files of secrets do not survive a reboot.
+    // The task is prepared again, because namespaces and files of secrets do not survive a reboot.
     if (entry.presence === 'exited') entry.presence = 'partial';
     entry.exitCode = undefined;
     entry.error = undefined;

@@ -10,8 +10,8 @@ import type { RuntimeKind } from './runtime.js';
 import type { AssignedTask, StopOptions, TaskAction, TaskStatusDraft } from './task-input.js';
 
 /**
- * What the runtime has of a task. `unknown`: the runtime has not been listed yet. `partial`: possible leftovers of a
- * preparation that failed or was cancelled, or of an earlier run.
+ * Says what the runtime has of a task. `unknown` means that the runtime has not been listed yet. `partial` means
+ * possible leftovers of a preparation that failed or was cancelled, or of an earlier run.
  */
 type Presence = 'unknown' | 'absent' | 'partial' | 'prepared' | 'running' | 'exited';
 
@@ -21,7 +21,7 @@ export type PendingKind = Exclude<TaskAction['kind'], 'cancel' | 'unwire'> | 'ex
 export interface PendingAction {
   readonly kind: PendingKind;
   readonly action: number;
-  /** When the action counts as failed; `undefined`: never. */
+  /** The action counts as failed from then on. With `undefined` it never does. */
   deadlineMs: number | undefined;
   isCancelled: boolean;
 }
@@ -49,32 +49,32 @@ export interface TaskEntry {
   isUnhealthy: boolean;
   /** The task outlived the grace period of a stop; the next one kills it. */
   hasStopTimedOut: boolean;
-  /** Set from a user's request for a restart until the task runs again or has ended. */
+  /** This is set from a user's request for a restart until the task runs again or has ended. */
   userRestart: StopOptions | undefined;
   /** Includes the ports that the node chose for ports without a published number. */
   knownPorts: HostPorts;
-  /** Beyond `ENDED_KEPT_MAX`: removed although it is still assigned. */
+  /** The task is beyond `ENDED_KEPT_MAX`, so it is removed although it is still assigned. */
   isSurplus: boolean;
 
   state: TaskState;
   message: string;
   error: string | undefined;
   exitCode: number | undefined;
-  /** An exit event that arrived before the answer to `start`, or to the `stop` of a restart. */
+  /** Keeps an exit event that arrived before the answer to `start`, or to the `stop` of a restart. */
   earlyExit:
     | { readonly exitCode: number | undefined; readonly error: string | undefined }
     | undefined;
 
   pending: PendingAction | undefined;
-  /** A `prepare` or `start` that timed out and may still be answered. */
+  /** This `prepare` or `start` has timed out, and may still be answered. */
   abandonedAction: number | undefined;
-  /** When a failed action is retried. */
+  /** A failed action is retried then. */
   retryAtMs: number | undefined;
   retries: number;
 
   /** A manager has stored the end of the task and is responsible for its replacement. */
   isAcknowledged: boolean;
-  /** When the task may be restarted locally if no manager is reachable. */
+  /** From then on the task may be restarted locally, if no manager is reachable. */
   restartAtMs: number | undefined;
   readonly restartsMs: number[];
 }
@@ -123,7 +123,7 @@ export function mustStop(entry: TaskEntry): boolean {
   return shouldStop(entry) || entry.isUnhealthy || isEnded(entry);
 }
 
-/** `false` also for a task that is only to be prepared. */
+/** Also returns false for a task that is only to be prepared. */
 export function shouldRun(entry: TaskEntry): boolean {
   return !shouldStop(entry) && compareTaskStates(entry.desired, 'running') >= 0;
 }
@@ -162,7 +162,7 @@ export function statusOf(entry: TaskEntry): TaskStatusDraft {
   };
 }
 
-/** Ports that the task publishes on its node (publish mode `host`), as far as their numbers are known. */
+/** Returns the ports that the task publishes on its node (publish mode `host`), as far as their numbers are known. */
 export function hostPorts(entry: TaskEntry): HostPorts {
   const chosen = chosenPorts(entry);
   return portConfigs(entry).flatMap((port) => {
@@ -176,7 +176,7 @@ export function hostPorts(entry: TaskEntry): HostPorts {
   });
 }
 
-/** Host ports for which the node still has to choose a number. */
+/** Returns the host ports for which the node still has to choose a number. */
 export function unnumberedPorts(entry: TaskEntry): readonly PortConfig[] {
   if (usesHostNetwork(entry)) return [];
   const chosen = chosenPorts(entry);
@@ -188,7 +188,7 @@ export function unnumberedPorts(entry: TaskEntry): readonly PortConfig[] {
   });
 }
 
-/** `tcp/80`. */
+/** Returns a key such as `tcp/80`. */
 export function portKey(port: Pick<PortConfig, 'protocol' | 'publishedPort'>): string {
   return `${port.protocol}/${port.publishedPort ?? 0}`;
 }

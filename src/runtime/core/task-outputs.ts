@@ -26,7 +26,7 @@ export class TaskOutputs {
   }
 
   unwire(entry: TaskEntry): void {
-    // Also if `wire` was only in progress: it may have created interfaces.
+    // Unwire also if `wire` was only in progress, because it may have created interfaces.
     if (entry.isWired || hasNetworks(entry)) this.#actions.push({ kind: 'unwire', id: entry.id });
     entry.isWired = false;
   }

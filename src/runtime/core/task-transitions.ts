@@ -15,7 +15,7 @@ import {
 import type { Outcome, RememberedTask } from './task-input.js';
 import type { TaskOutputs } from './task-outputs.js';
 
-/** Time for the exit event to arrive after a successful stop. */
+/** The exit event has this long to arrive after a successful stop. */
 const EXIT_MS_MAX = 1000;
 const RETRY_MS = 1000;
 const RETRY_MS_MAX = 30_000;
@@ -23,7 +23,7 @@ const RETRY_MS_MAX = 30_000;
 /** Applies results of actions, and the end of a task, to its entry. */
 export class TaskTransitions {
   readonly #out: TaskOutputs;
-  /** Ended tasks with files and logs, earliest end first. */
+  /** Holds the ended tasks that still have files and logs. The one that ended first comes first. */
   readonly kept = new Set<TaskId>();
 
   constructor(outputs: TaskOutputs) {
@@ -268,7 +268,7 @@ export function restoreStatus(
   entry.exitCode = container.exitCode;
 }
 
-/** The first and last forms are Docker's. */
+/** Builds the error of an exit. The first and the last form are Docker's. */
 function exitMessage(
   exitCode: number | undefined,
   isUnhealthy: boolean,

@@ -8,7 +8,7 @@ import type { Runtime } from '../core/runtime.js';
 import { TaskJournal } from './task-journal.js';
 import type { TaskNetworks, TaskReport } from './worker.js';
 
-/** Enough for other nodes to stop sending new flows. Open connections do not delay a shutdown. */
+/** This is enough for other nodes to stop sending new flows. Open connections do not delay a shutdown. */
 const DRAIN_MS_MAX = 2000;
 
 export interface Shutdown {
@@ -17,7 +17,7 @@ export interface Shutdown {
   readonly tasks: readonly Pick<TaskObject, 'id' | 'spec'>[];
   readonly journalPath: string;
   readonly log: Logger;
-  /** Absent if no agent runs. */
+  /** This is absent if no agent runs. */
   readonly networks?: Pick<TaskNetworks, 'drain' | 'unwire'>;
   report?(reports: readonly TaskReport[]): void;
 }
@@ -42,7 +42,7 @@ export async function stopForShutdown(shutdown: Shutdown): Promise<void> {
         status: finalStatus(statuses.get(id), containerId),
       }));
     if (reports.length === 0) return;
-    // Saved before the first signal: the power may go at any time.
+    // Save the final states before the first signal, because the power may go at any time.
     for (const { taskId, status } of reports) statuses.set(taskId, status);
     journal.touch();
     journal.flush();
@@ -78,7 +78,7 @@ async function stopTask(
     log.warn({ task: taskId }, 'task did not stop');
     return;
   }
-  // Before the report: the managers reuse the task's addresses.
+  // Remove the interfaces before the report, because the managers then reuse the task's addresses.
   networks?.unwire(taskId);
   report?.([{ taskId, status }]);
 }

@@ -10,10 +10,10 @@ import { imageParts, PULL_MS_MAX, Pull } from './pull.js';
 export const SANDBOX_IMAGE = 'shoal/sandbox:1';
 
 export interface PullLimits {
-  /** Time for a registry to answer, and time without progress, if the image is on the node. */
+  /** If the image is on the node, a registry has `answerMs` to answer, and a pull may go `stallMs` without progress. */
   readonly answerMs: number;
   readonly stallMs: number;
-  /** Time without progress if it is not. */
+  /** If the image is missing, a pull may go this long without progress. */
   readonly missingMs: number;
 }
 
@@ -27,13 +27,17 @@ const POLL_MS = 100;
 
 const anything = z.unknown();
 
+/**
+ * Makes sure that the engine has a task's image. Tasks of one revision share a pull, and a task that has a local image
+ * waits for the registry only as long as its restart allows. docs/operate.md has the table of these times.
+ */
 export class Images {
   readonly #client: EngineClient;
   readonly #prefersLocal: boolean;
   readonly #log: Logger;
   readonly #limits: PullLimits;
   readonly #pulls = new Map<string, Pull>();
-  /** The last progress of pulls that have ended. */
+  /** A pull that has ended made its last progress then. */
   #endedProgressMs = Number.NEGATIVE_INFINITY;
 
   constructor(

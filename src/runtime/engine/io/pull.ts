@@ -10,13 +10,15 @@ const LAYERS_MAX = 1024;
 export interface PullRequest {
   readonly image: string;
   readonly auth: string | undefined;
-  /** Time for the registry to answer. */
+  /** The registry has this long to answer. */
   readonly answerMsMax: number;
-  /** Time without progress after the answer. */
+  /** After the answer, the pull may go this long without progress. */
   readonly stallMsMax: number;
 }
 
-/** One pull of an image, shared by the tasks that wait for it. It is cancelled when the last of them is. */
+/**
+ * Runs one pull of an image for all tasks that wait for it. The pull is cancelled when the last of them is cancelled.
+ */
 export class Pull {
   /** Rejects with an EngineError, or with the reason of the cancellation. */
   readonly done: Promise<void>;

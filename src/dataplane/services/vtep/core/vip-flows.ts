@@ -29,9 +29,9 @@ import type { VipResets } from './vip-resets.js';
 import type { VipBackendTarget, VipServices } from './vip-services.js';
 import type { VipTracker } from './vip-tracker.js';
 
-/** Calls of `FlowTable.nextIdle` per batch. */
+/** `FlowTable.nextIdle` is called this often in each batch. */
 const EXPIRY_CHECKS = 4;
-/** The service of a direct connection, which is a flow only because one through a VIP had its ports. */
+/** A direct connection has this in place of a service. It is a flow only because one through a VIP had its ports. */
 const DIRECT = -1;
 
 type BackendMac = Pick<VipBackendTarget, 'macHigh' | 'macLow'>;
@@ -59,9 +59,9 @@ export class VipFlows {
   readonly #resets: VipResets;
   readonly #tables: SegmentTable;
   readonly #counters: CounterWriter;
-  /** Backends that the current packet's flow must not use. */
+  /** The current packet's flow must not use these backends. */
   readonly #tried: Ticket[] = [];
-  /** Flows whose client is their backend. */
+  /** Counts the flows whose client is their own backend. */
   #hairpins = 0;
   #directs = 0;
 
@@ -85,8 +85,8 @@ export class VipFlows {
   }
 
   /**
-   * The flow of the current packet, whose destination is a VIP of service `index`; created if the
-   * packet starts one. -1: the packet was answered or dropped.
+   * Returns the flow of the current packet, whose destination is a VIP of service `index`, and creates it if the packet
+   * starts one. Returns -1 if the packet was answered or dropped.
    */
   ofPacketToVip(batch: PacketBatch, segment: SegmentState, index: number, offset: number): number {
     const { view } = batch;
@@ -116,7 +116,7 @@ export class VipFlows {
     }
     if (flow === -1) {
       if (isTcp && !isSyn) {
-        // A connection from before a crash: without a reset the client would hang.
+        // The connection is from before a crash. Without a reset the client would hang.
         if ((flags & TCP_RST) === 0) this.#resets.reply(batch, segment, offset);
         else this.#counters.drop('vip_no_flow');
         return -1;
@@ -133,9 +133,9 @@ export class VipFlows {
   }
 
   /**
-   * The flow of the current TCP or UDP packet, whose destination is no VIP; -1 if it passes unchanged. A client gets its
-   * own replies from a backend even if a flow has the same ports: a UDP flow gives way, and beside a connection the
-   * direct one becomes a flow with another port.
+   * Returns the flow of the current TCP or UDP packet, whose destination is no VIP, or -1 if the packet passes
+   * unchanged. A client gets its own replies from a backend even if a flow has the same ports: a UDP flow gives way,
+   * and beside a connection the direct one becomes a flow with another port.
    */
   ofDirectPacket(batch: PacketBatch, slot: number, offset: number): number {
     const { view } = batch;

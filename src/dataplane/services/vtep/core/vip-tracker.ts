@@ -29,12 +29,25 @@ import { acknowledgesFin, advance, isInOrder, isNear, isNext } from './tcp-ends.
 import type { VipPacket } from './vip-packet.js';
 import type { VipServices } from './vip-services.js';
 
-/** Response timeouts handled per call; each flow needs three packets to get there, a batch has fewer. */
+/**
+ * One call handles this many response timeouts. Each flow needs three packets to get there, so a batch cannot add as
+ * many.
+ */
 const TIMEOUTS_MAX = 128;
 
 /**
- * Follows the TCP state of flows from the packets that pass, and reports to the service's balancer
- * how its backends respond (passive health checks).
+ * Follows the TCP state of flows from the packets that pass, and reports to the service's balancer how its backends
+ * respond (passive health checks).
+ *
+ *              SYN-ACK              both FINs
+ *   OPENING ───────────► OPEN ─────────────────► CLOSING
+ *      │                 │  ▲
+ *      │           reset │  │ the side that sent the reset goes on
+ *      │                 ▼  │
+ *      └──── reset ────► CLOSED
+ *
+ * Only a segment whose sequence numbers fit changes the state, so a blind reset or FIN ends no flow (RFC 5961). A flow
+ * counts as load of its backend while it is OPENING or OPEN.
  */
 export class VipTracker {
   readonly #packet: VipPacket;
@@ -173,7 +186,10 @@ export class VipTracker {
       this.#revive(flow);
   }
 
-  /** If the connection has ended after all, the peer answers with a reset at the number that was just acknowledged. */
+  /**
+   * Reopens a flow after a reset. If the connection has ended after all, the peer answers with a reset at the number
+   * that was just acknowledged.
+   */
   #revive(flow: number): void {
     const flows = this.#flows;
     const balancer = this.#balancerOf(flow);
@@ -228,7 +244,7 @@ export class VipTracker {
     return this.#services.at(this.#flows.service[flow] as number)?.balancer;
   }
 
-  /** Protocol and port of the service, as one number. */
+  /** Returns protocol and port of the service, as one number. */
   #portOf(flow: number): number {
     const protocol = this.#flows.word(flow, SEGMENT_PROTOCOL) & 0xff;
     return (protocol << 16) | (this.#flows.word(flow, PORTS) & 0xffff);

@@ -42,12 +42,16 @@ import { VipServices } from './vip-services.js';
 import { VipTracker } from './vip-tracker.js';
 
 /**
- * Load balancing of services with virtual addresses, by destination NAT on the client's node: a
- * frame to a VIP is rewritten to a backend, chosen once per flow, and the replies are rewritten to
- * come from the VIP. Backends see the client's address; other nodes see ordinary frames.
+ * Balances services with virtual addresses by destination NAT on the client's node. A frame to a VIP is rewritten to a
+ * backend, which is chosen once per flow, and the replies are rewritten to come from the VIP. Backends see the client's
+ * address; other nodes see ordinary frames.
  *
- * Services and backends are configured, never learned. Flows are local to the node and lost in a
- * crash, after which packets of an open connection are answered with a reset.
+ *   `egress`        a local client's frame to the VIP MAC gets its backend
+ *   `egressDirect`  its frame to a task's own address changes only if a flow has the same ports
+ *   `restore`       a frame for a local client gets the VIP as its source, if it is a flow's reply
+ *
+ * Services and backends are configured, never learned. Flows are local to the node and lost in a crash, after which
+ * packets of an open connection are answered with a reset.
  */
 export class VipPlane implements VipStage {
   readonly #segments: SegmentTable;
@@ -104,14 +108,14 @@ export class VipPlane implements VipStage {
     return this.#tracker.awaitsResponse;
   }
 
-  /** Called a few times per second while `awaitsResponse`, to detect response timeouts. */
+  /** Detects response timeouts. Call it a few times per second while `awaitsResponse`. */
   tick(): void {
     if (!this.#isUsed) return;
     this.#clock.reset();
     this.#tracker.tick(this.#clock.nowMs);
   }
 
-  /** All services with ejected backends; `undefined` if nothing has changed since the last call. */
+  /** Returns all services with ejected backends, or `undefined` if nothing has changed since the last call. */
   changedOutliers(): readonly VipOutliers[] | undefined {
     return this.#services.changedOutliers();
   }
@@ -238,7 +242,7 @@ export class VipPlane implements VipStage {
     if (packet.isFirst && packet.isFragment) this.#releaseFragments(batch, segment, flow, false);
   }
 
-  /** For a later fragment. @returns Its flow, -1, or `UNSEEN` if a copy now waits for the first fragment. */
+  /** Looks up a later fragment. @returns Its flow, -1, or `UNSEEN` if a copy now waits for the first fragment. */
   #findOrHold(batch: PacketBatch, segment: SegmentState, offset: number, isUp: boolean): number {
     const { nowMs } = this.#clock;
     const flow = this.#fragments.find(segment.slot, isUp, nowMs);
@@ -246,7 +250,7 @@ export class VipPlane implements VipStage {
     return flow;
   }
 
-  /** Called last for a first fragment: it sends those that have waited, and they replace the current packet. */
+  /** Sends the fragments that have waited for this first one. Call it last, because they replace the current packet. */
   #releaseFragments(batch: PacketBatch, segment: SegmentState, flow: number, isUp: boolean): void {
     const frames = this.#fragments.remember(segment.slot, isUp, flow, this.#clock.nowMs);
     if (flow === -1) return;
