@@ -32,6 +32,7 @@ import { detachFromService } from './host/service-cgroup.js';
 import { ServiceManager } from './host/service-manager.js';
 import { STATE_FILE, StateFile } from './host/state-file.js';
 import { createMetrics } from './metrics/agent-metrics.js';
+import { publicReason } from './page/disclosure.js';
 import { StatusPage } from './page/status-page.js';
 import { Overviews } from './problems/overviews.js';
 import { SwarmNode } from './swarm/swarm-node.js';
@@ -185,7 +186,12 @@ async function runLocked(config: AgentConfig, load: () => AgentConfig): Promise<
       nodes: swarmNodes(node),
       routes: [
         ...benchRoutes(node),
-        ...inspectRoutes(node),
+        ...inspectRoutes({
+          node,
+          facts,
+          output,
+          publicOverview: () => overviews.get(publicReason),
+        }),
         ...faults,
         ...overviews.routes(),
         ...page.routes(),

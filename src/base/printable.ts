@@ -10,9 +10,9 @@ export function printable(text: string): string {
 }
 
 /** Indented JSON that is safe for a terminal. `JSON.stringify` escapes only the control characters below U+0020. */
-export function printableJson(value: unknown): string {
+export function printableJson(value: unknown, indent = 2): string {
   // The line feeds that remain are those of the indentation.
-  return (JSON.stringify(value, null, 2) ?? 'null').replace(UNPRINTABLE, (character) =>
+  return (JSON.stringify(value, null, indent) ?? 'null').replace(UNPRINTABLE, (character) =>
     character === '\n' ? character : `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`,
   );
 }

@@ -1,6 +1,7 @@
 import { accessSync, constants, statSync } from 'node:fs';
 import { isIP } from 'node:net';
 import { dirname } from 'node:path';
+import { parseDurationMs } from '../base/duration.js';
 import { AgentClient, socketPathOf } from './client/agent-client.js';
 import { usage } from './error.js';
 
@@ -69,4 +70,11 @@ export function checkWritable(path: string): void {
     // The error below covers this case.
   }
   throw usage(`cannot write '${path}': name a file in a folder that exists and is writable`);
+}
+
+/** Returns the milliseconds of a duration such as `30s`. Throws a usage error unless it is between the two bounds. */
+export function parseDurationFlag(flag: string, text: string, least: string, most: string): number {
+  const [ms = -1, leastMs = 0, mostMs = 0] = [text, least, most].map(parseDurationMs);
+  if (ms >= leastMs && ms <= mostMs) return Math.round(ms);
+  throw usage(`${flag} must be a duration from ${least} to ${most}, not '${text}'`);
 }

@@ -1,16 +1,48 @@
 import type { Command } from 'commander';
 import type { HistoryItem } from '../api/index.js';
+import { nearestWord } from '../base/nearest-word.js';
+import type { AgentClient } from './client/agent-client.js';
+import { CliError } from './error.js';
 import { checkLimit, clientOf, SOCKET_FLAG } from './flags.js';
 import { formatTable, printJson } from './output.js';
+import { describeTerminal, paint } from './terminal/lines.js';
 
 interface HistoryFlags {
   readonly limit: string;
   readonly object?: string;
+  readonly all?: boolean;
   readonly json?: boolean;
   readonly socket?: string;
 }
 
-/** API path for the flags. */
+/** The managers keep no more changes than this. */
+const LIMIT_MAX = '10000';
+const OBJECT_KINDS = [
+  ...['cluster', 'node', 'network', 'attachment'],
+  ...['secret', 'config', 'service', 'task'],
+];
+const ACTIONS = { create: 'created', update: 'updated', remove: 'removed' } as const;
+
+/** These commands of the store say more than their action. An empty text hides a step that no user has asked for. */
+const CHANGES: ReadonlyMap<string, string> = new Map([
+  ['cluster_level', 'feature level raised'],
+  ['ca_rotation_start', 'CA rotation started'],
+  ['ca_rotation_finish', 'CA rotation finished'],
+  ['gossip_keys_rotate', 'keys rotated'],
+  ['gossip_keys_replace', 'keys replaced'],
+  ['encryption_update', 'encryption changed'],
+  ['encryption_advance', 'encryption advanced'],
+  ['node_create', 'joined'],
+  ['node_observe', ''],
+  ['node_role', 'role changed'],
+  ['ingress_move', 'moved to another subnet'],
+  ['service_remove', 'removed'],
+  ['service_purge', ''],
+  ['service_status', ''],
+  ['service_rollback', 'rolled back after a failure'],
+]);
+
+/** Returns the API path for the flags. */
 export function historyPathOf(flags: Pick<HistoryFlags, 'limit' | 'object'>): string {
   checkLimit(flags.limit);
   const query = new URLSearchParams({ limit: flags.limit });
@@ -18,7 +50,7 @@ export function historyPathOf(flags: Pick<HistoryFlags, 'limit' | 'object'>): st
   return `/shoal/v1/history?${query}`;
 }
 
-/** The changes as a table, latest last. */
+/** Formats the changes with all their fields, latest last. */
 export function formatHistory(items: readonly HistoryItem[]): string {
   return formatTable(
     ['TIME', 'VERSION', 'ACTION', 'OBJECT', 'ID', 'NAME', 'COMMAND', 'NOTE'],
@@ -35,12 +67,92 @@ export function formatHistory(items: readonly HistoryItem[]): string {
   );
 }
 
+/** The name of a task ends with its id. */
+const shortName = ({ objectKind, name, id }: HistoryItem) =>
+  objectKind === 'task' ? name.replace(`.${id}`, '') : name;
+
+/** The note of a task has the form `failed (ERROR)`. */
+function describeFailure(note: string, count: number): string {
+  const [opening = '', state] = /^([a-z]+) \((?:task: )?/.exec(note) ?? [];
+  const times = count === 1 ? '' : ` ${count} times`;
+  return state === undefined ? note + times : `${state}${times}: ${note.slice(opening.length, -1)}`;
+}
+
+/**
+ * Formats the last changes in plain words. A change that repeats the previous one of its object, such as a crash, is
+ * counted in the latest row.
+ *
+ * @param showsAttachments Each task has attachments, which would hide everything else.
+ */
+export function summarizeHistory(
+  items: readonly HistoryItem[],
+  limit: number,
+  showsAttachments: boolean,
+): string {
+  type Row = { atMs: number; kind: string; name: string; change: string; count: number };
+  const rows = new Set<Row>();
+  const latest = new Map<string, Row>();
+  const nodeNames = new Map(
+    items.flatMap((one) => (one.objectKind === 'node' ? [[one.id, one.name]] : [])),
+  );
+  for (const item of items) {
+    const { atMs, objectKind: kind } = item;
+    const change = item.note ?? CHANGES.get(item.kind) ?? ACTIONS[item.action];
+    if (change === '' || (kind === 'attachment' && !showsAttachments)) continue;
+    // The task of a global service is named after its node's id.
+    const name =
+      shortName(item).replace(/\w{25}$/, (id) => nodeNames.get(id) ?? id) || item.id.slice(0, 12);
+    const before = latest.get(`${kind} ${name}`);
+    const repeated = kind === 'task' && before?.change === change ? before : undefined;
+    if (repeated !== undefined) rows.delete(repeated);
+    const row = { atMs, kind, name, change, count: (repeated?.count ?? 0) + 1 };
+    rows.add(row);
+    latest.set(`${kind} ${name}`, row);
+  }
+  return formatTable(
+    ['TIME (UTC)', 'OBJECT', 'CHANGE'],
+    [...rows]
+      .slice(-limit)
+      .map(({ atMs, kind, name, change, count }) => [
+        new Date(atMs).toISOString().slice(0, 19).replace('T', ' '),
+        kind === 'cluster' ? 'swarm' : `${kind} ${name}`,
+        kind === 'task' ? describeFailure(change, count) : change,
+      ]),
+  );
+}
+
+const readHistory = async (client: AgentClient, flags: Pick<HistoryFlags, 'limit' | 'object'>) =>
+  (await client.call('GET', historyPathOf(flags))) as readonly HistoryItem[];
+
+async function refuseUnknown(client: AgentClient, object: string): Promise<never> {
+  const all = await readHistory(client, { limit: LIMIT_MAX });
+  const nearest = nearestWord(object, [...new Set([...all.map(shortName), ...OBJECT_KINDS])]);
+  const remedy =
+    nearest === undefined || nearest === object
+      ? 'give a name, an id, or a kind such as node or service'
+      : `did you mean ${nearest}?`;
+  throw new CliError(
+    { code: 'CLI_REFUSED', status: 404, refusal: undefined },
+    `the history has no change of ${object}: ${remedy}`,
+  );
+}
+
 async function history(flags: HistoryFlags): Promise<void> {
-  const path = historyPathOf(flags);
+  checkLimit(flags.limit);
+  const { object, json, all } = flags;
   const client = clientOf(flags);
-  const items = (await client.call('GET', path)) as readonly HistoryItem[];
-  if (flags.json) printJson(items);
-  else console.log(formatHistory(items));
+  const items = await readHistory(client, json || all ? flags : { ...flags, limit: LIMIT_MAX });
+  // Programs that poll for an object's first change get an empty list, as before.
+  if (json) return printJson(items);
+  if (items.length === 0 && object && !OBJECT_KINDS.includes(object))
+    await refuseUnknown(client, object);
+  if (all) return console.log(formatHistory(items));
+  const showsAttachments =
+    Boolean(object) && items.every((item) => item.objectKind === 'attachment');
+  const text = summarizeHistory(items, Number(flags.limit), showsAttachments);
+  const terminal = describeTerminal(process.stdout, process.env);
+  const fit = (line: string) => (process.stdout.isTTY ? paint([line], terminal) : line);
+  console.log(text.split('\n').map(fit).join('\n'));
 }
 
 /** Declares `shoal history`. */
@@ -49,8 +161,9 @@ export function addHistoryCommand(program: Command): void {
     .command('history')
     .description('Show the latest changes of the swarm (on a manager)')
     .option('--limit <n>', 'maximum number of changes, up to 10000', '100')
-    .option('--object <ref>', 'show only changes of this kind of object, id or name')
-    .option('--json', 'print JSON')
+    .option('--object <ref>', 'show only this kind of object, id or name; a service with its tasks')
+    .option('--all', "also show attachments, ids, the store's commands and whole errors")
+    .option('--json', 'print all of it as JSON')
     .option(...SOCKET_FLAG)
     .addHelpText(
       'after',

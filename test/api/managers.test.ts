@@ -274,6 +274,16 @@ t.test('returns the history of one object or all', async (t) => {
   t.same(await versions(''), [1, 2, 3]);
   t.same(await versions('?limit=1'), [3]);
   t.same(await versions('?object=a'), [1, 3]);
+  backend.historyItems = [
+    { ...item(1, 'web'), objectKind: 'service', id: '9o03az277g7zjqpfvdtk30mxl' },
+    ...['web.1.x', 'web.10.y', 'web2.1.z'].map((name, at) => ({
+      ...item(at + 2, name),
+      objectKind: 'task',
+    })),
+  ];
+  t.same(await versions('?object=web'), [1, 2, 3], 'a service comes with its tasks');
+  t.same(await versions('?object=9o03az277g7z'), [1, 2, 3], 'also by its short id');
+  t.same(await versions('?object=web.1'), [2]);
   for (const limit of ['0', '10001', '-1', 'x', '1e3']) {
     const answer = await call('GET', `/shoal/v1/history?limit=${limit}`);
     t.same([answer.status, (answer.body as { code: string }).code], [400, 'API_BAD_REQUEST']);

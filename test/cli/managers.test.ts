@@ -3,7 +3,7 @@ import { createServer } from 'node:http';
 import { join } from 'node:path';
 import t from 'tap';
 import type { RecoveryReport } from '../../src/agent/swarm/recovery-report.js';
-import { formatHistory, historyPathOf } from '../../src/cli/history.js';
+import { formatHistory, historyPathOf, summarizeHistory } from '../../src/cli/history.js';
 import { formatRecovery } from '../../src/cli/recover.js';
 import { describeSnapshot, explainRestore } from '../../src/cli/snapshot.js';
 import { fakeAgent, scratch, shoal } from './shoal.js';
@@ -203,7 +203,7 @@ t.test('queries the history with the given flags', async (t) => {
   t.match(formatHistory([item]), `${line}   node_update   ready → down`);
   const agent = await fakeAgent(t, () => ({ status: 200, body: [item] }));
   const env = { SHOAL_SOCKET: agent.socket };
-  t.match((await shoal(['history', '--object', 'node3'], env)).stdout, line);
+  t.match((await shoal(['history', '--all', '--object', 'node3'], env)).stdout, line);
   t.equal(agent.calls[0]?.path, '/shoal/v1/history?limit=100&object=node3');
   t.strictSame(JSON.parse((await shoal(['history', '--json'], env)).stdout), [item]);
   for (const limit of ['0', 'x', '-1', '100000'])
@@ -211,6 +211,47 @@ t.test('queries the history with the given flags', async (t) => {
       code: 2,
       stderr: `shoal: --limit must be a number from 1 to 10000, not '${limit}'\n`,
     });
+});
+
+t.test('tells the history in few words, and refuses an unknown object', async (t) => {
+  const item = (kind: string, action: 'create' | 'update' | 'remove', name: string, more = {}) => ({
+    ...{ version: 1, atMs: 0, kind, action, name, id: `id-${name}` },
+    ...{ objectKind: kind.split('_')[0] ?? '', ...more },
+  });
+  const crash = (id: string, atMs: number) =>
+    item('task_status', 'update', `web.1.${id}`, {
+      id,
+      atMs,
+      note: 'failed (task: non-zero exit (3))',
+    });
+  const items = [
+    item('service_create', 'create', 'web'),
+    item('attachment_create', 'create', 'web.1.a'),
+    crash('a', 1000),
+    item('service_status', 'update', 'web'),
+    item('node_observe', 'update', 'node2', { note: 'ready → down' }),
+    crash('b', 2000),
+    item('service_remove', 'update', 'web'),
+    item('service_purge', 'remove', 'web'),
+  ];
+  t.strictSame(summarizeHistory(items, 100, false).split('\n'), [
+    'TIME (UTC)            OBJECT        CHANGE',
+    '1970-01-01 00:00:00   service web   created',
+    '1970-01-01 00:00:00   node node2    ready → down',
+    '1970-01-01 00:00:02   task web.1    failed 2 times: non-zero exit (3)',
+    '1970-01-01 00:00:00   service web   removed',
+  ]);
+  t.equal(summarizeHistory(items, 1, false).split('\n').length, 2, 'the limit counts shown rows');
+  const agent = await fakeAgent(t, ({ path }) => ({
+    status: 200,
+    body: path.includes('object=') ? [] : items,
+  }));
+  const ask = (object: string) => shoal(['history', '--object', object, '--socket', agent.socket]);
+  t.match(await ask('wep'), {
+    code: 1,
+    stderr: 'shoal: the history has no change of wep: did you mean web?\n',
+  });
+  t.match(await ask('secret'), { code: 0, stderr: /^$/ }, 'a kind is always known');
 });
 
 t.test('prints flows and published ports', async (t) => {
@@ -247,15 +288,21 @@ t.test('prints flows and published ports', async (t) => {
   };
   const agent = await fakeAgent(t, ({ path }) => ({
     status: 200,
-    body: path === '/shoal/v1/ports' ? [port] : { total: 5, flows: [flow, taken] },
+    body:
+      path === '/shoal/v1/ports'
+        ? [port]
+        : path.includes('wep')
+          ? { total: 0, flows: [] }
+          : { total: 6, flows: [flow, taken, { ...taken, taskName: 'web.2' }] },
   }));
   const env = { SHOAL_SOCKET: agent.socket };
   const columns = async (...line: readonly string[]) =>
     (await shoal(line, env)).stdout.split('\n').map((row) => row.split(/ {2,}/));
   const table = await columns('flows', '--service', 'web', '--limit', '2');
-  t.strictSame(table.slice(1, 4), [
+  t.strictSame(table.slice(1, 5), [
     ['[2001:db8::1]:4000', 'tcp/80', 'web', '-', '-', '1m5s', '-', '-'],
     ['192.0.2.1:4000', 'tcp/80', 'web', '9o03az277g7z', '10.0.0.5:8080', '1h5m', '999B', '12.3MB'],
+    ['192.0.2.1:4000', 'tcp/80', 'web', 'web.2', '10.0.0.5:8080', '1h5m', '999B', '12.3MB'],
     ['… and 3 more'],
   ]);
   t.equal(agent.calls[0]?.path, '/shoal/v1/flows?limit=2&service=web');
@@ -263,7 +310,11 @@ t.test('prints flows and published ports', async (t) => {
     ...['web', 'tcp/80', '9', '2', '3', '8', '4', '3', '10.0.0.1,::1', 'proxy: shoal.rate is set'],
   ]);
   t.strictSame(JSON.parse((await shoal(['top', 'services', '--json'], env)).stdout), [port]);
-  t.match(JSON.parse((await shoal(['flows', '--json'], env)).stdout), { total: 5 });
+  t.match(JSON.parse((await shoal(['flows', '--json'], env)).stdout), { total: 6 });
+  t.match(await shoal(['flows', '--service', 'wep'], env), {
+    code: 1,
+    stderr: 'shoal: no service wep publishes a port on this node: did you mean web?\n',
+  });
   t.match(await shoal(['flows', '--limit=10001'], env), { code: 2, stderr: /from 1 to 10000/ });
 });
 

@@ -212,7 +212,7 @@ t.test('attaches, lists and detaches a namespace', async (t) => {
 
 t.test('prints errors of the agent with exit code 1', async (t) => {
   const agent = await fakeAgent(t, ({ path }) =>
-    path.endsWith('status')
+    !path.endsWith('attachments')
       ? { status: 404, body: { message: 'page not found' } }
       : { status: 403, body: { message: 'network mesh not manually attachable', code: 'X' } },
   );
@@ -238,7 +238,10 @@ t.test('times out if the agent does not respond', async (t) => {
 
 t.test('prints the status as indented text or JSON', async (t) => {
   const status = { node: 'a', up: true, list: [{ x: 1 }, 'y'], none: [], deep: { z: null } };
-  const agent = await fakeAgent(t, () => ({ status: 200, body: status }));
+  const agent = await fakeAgent(t, ({ path }) => ({
+    status: path.endsWith('status') ? 200 : 404,
+    body: status,
+  }));
   const { stdout } = await shoal(['status', '--socket', agent.socket]);
   t.equal(stdout, 'node: a\nup: true\nlist:\n  -\n    x: 1\n  - y\nnone: none\ndeep:\n  z: -\n');
   t.equal(formatValue(status), stdout.trimEnd());

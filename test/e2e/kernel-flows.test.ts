@@ -451,7 +451,7 @@ t.test(
           .catch(() => ({ flows: [] }))) as { flows: FlowItem[] };
         for (const way of ways)
           if (new Set(await nodesOf(2, () => ask(t, way))).size < 2) return false;
-        return ports.every((port) => flows.some((flow) => flow.clientPort === port && flow.taskId));
+        return ports.every((port) => flows.some((flow) => flow.clientPort === port && flow.taskName));
       });
     }
   },

@@ -1,6 +1,8 @@
-import { writeFileSync } from 'node:fs';
+import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import t from 'tap';
+import { gunzipSync } from 'node:zlib';
+import t, { type Test } from 'tap';
+import { AgentClient } from '../../src/cli/client/agent-client.js';
 import type { ServiceJson, TaskJson } from '../../src/cli/client/docker-json.js';
 import { VIEW_PATH, VIEWS } from '../../src/observe/index.js';
 import { Dockerd, TEST_IMAGE, whyNoDockerd } from '../support/dockerd.js';
@@ -74,6 +76,56 @@ function specOf(Name: string, container: object, template: object = {}) {
   };
 }
 
+/** Plants the marker also where the page never looks, and searches the archive of `shoal report` for it and for keys. */
+async function searchReport(t: Test, lab: TestLab): Promise<void> {
+  const post = (path: string, body: object) =>
+    lab.call('node1', 'POST', path, body) as Promise<{ ID: string }>;
+  const Labels = { key: MARK, 'shoal.drain': MARK };
+  const Data = btoa(MARK);
+  const secret = await post('/secrets/create', { Name: 'key', Data, Labels });
+  const config = await post('/configs/create', { Name: 'settings', Data, Labels });
+  await lab.createNetwork('mesh', { Labels, Options: { encrypted: '', password: MARK } });
+  const File = { Name: 'file', UID: '0', GID: '0', Mode: 0o400 };
+  const auth = btoa(JSON.stringify({ username: 'me', password: MARK }));
+  const spec = specOf('reader', {
+    Command: ['sh', '-c', `echo ${MARK}; exec sleep 600`],
+    Secrets: [{ SecretID: secret.ID, SecretName: 'key', File }],
+    Configs: [{ ConfigID: config.ID, ConfigName: 'settings', File }],
+  });
+  const client = new AgentClient(lab.lab.node('node1').socket);
+  await client.call('POST', '/services/create', spec, { 'x-registry-auth': auth });
+  await lab.shoal('node1', 'swarm', 'update', '--label-add', `key=${MARK}`);
+  await lab.dockerMust('node1', 'swarm', 'update', '--autolock');
+  // The history and the log outlast a service.
+  await lab.call('node1', 'DELETE', '/services/path');
+  await until('the task runs', 30_000, async () =>
+    (await lab.shoal('node1', 'service', 'logs', 'reader')).stdout.includes(MARK),
+  );
+
+  const out = join(lab.dir, 'report.tar.gz');
+  t.match(await lab.shoal('node1', 'report', '--out', out), {
+    code: 0,
+    stdout: /from 2 of 2 nodes\.\nIt has/,
+  });
+  const archive = gunzipSync(readFileSync(out)).toString();
+  const { JoinTokens } = await client.get('/swarm');
+  const { UnlockKey } = await client.get('/swarm/unlockkey');
+  const keys = [JoinTokens.Worker, JoinTokens.Manager, UnlockKey].map((key) => key.slice(-20));
+  const planted = [MARK, MARK.toUpperCase(), Data, auth, 'PRIVATE KEY', ...keys];
+  t.strictSame(
+    archive.split('\n').filter((line) => planted.some((text) => line.includes(text))),
+    [],
+  );
+  for (const text of [
+    'nodes/node2/metrics.txt',
+    '"msg":"task action failed"',
+    '"SecretName": "key"',
+    'the command was not found)"',
+    '"name": "reader.1"',
+  ])
+    t.ok(archive.includes(text), text);
+}
+
 t.test(
   'nothing private reaches a client without a login',
   { skip, timeout: 300_000 },
@@ -126,6 +178,8 @@ t.test(
     }
     for (const view of ['overview', 'nodes', 'services', 'events', 'services/command'])
       t.match(JSON.stringify(await lab.call('node1', 'GET', pathOf(view))), MARK, 'with a login');
+
+    await t.test('nor does it reach a bug report', (t) => searchReport(t, lab));
 
     await t.test('the error of a node may quote a file', async (t) => {
       const { dataDir } = lab.lab.node('node2');

@@ -20,6 +20,7 @@ import { explainRecovery } from '../swarm/recovery-report.js';
 import { describeHost } from '../swarm/status.js';
 import type { SwarmNode } from '../swarm/swarm-node.js';
 import { taskLogs } from '../tasks/task-logs.js';
+import { listFlows } from './flows.js';
 import { assignedAttachments } from './local-tasks.js';
 import { eventOf } from './swarm-events.js';
 
@@ -133,7 +134,7 @@ export function createBackend(
       node.manager.apiCertificate({ use: 'client', name, names: [], addresses: [], lifeMs }),
 
     classic: options.classic,
-    flows: ({ service, limit }) => active().ingress.flows(service, limit),
+    flows: (query) => listFlows(active(), query),
     publishedPorts: async () => {
       await active().data.refresh();
       return portItems(active().ingress.stats().ports);

@@ -1,19 +1,44 @@
+import { uptime } from 'node:os';
 import { json, type Route } from '../../api/index.js';
+import { FULL_VERSION } from '../../base/io/build-info.js';
 import { SwarmError } from '../../base/swarm-error.js';
+import type { Overview } from '../../problems/index.js';
+import type { StaticFacts } from '../host/facts.js';
+import type { LogOutput } from '../host/log.js';
 import type { SwarmNode } from '../swarm/swarm-node.js';
 
-/** The routes from which `shoal top` and `shoal report` learn about one node. */
-export function inspectRoutes(node: SwarmNode): Route[] {
+export interface InspectSources {
+  readonly node: SwarmNode;
+  readonly facts: StaticFacts;
+  readonly output: Pick<LogOutput, 'readRecent'>;
+  /** The overview's texts quote no command, path or value of a label. */
+  publicOverview(): Promise<Overview>;
+}
+
+/** Returns the routes from which `shoal top` and `shoal report` learn about one node. */
+export function inspectRoutes({ node, facts, output, publicOverview }: InspectSources): Route[] {
+  const route = (name: string, handle: Route['handle']): Route => ({
+    ...{ method: 'GET', peers: 'managers', handle },
+    path: `/shoal/v1/${name}`,
+  });
   return [
-    {
-      method: 'GET',
-      path: '/shoal/v1/usage',
-      peers: 'managers',
-      handle: async () => {
-        const { tasks } = node.requireActive();
-        if (tasks !== undefined) return json(await tasks.usage.sample());
-        throw new SwarmError({ code: 'SWARM_INACTIVE' }, 'this node is starting: try again');
-      },
-    },
+    route('usage', async () => {
+      const { tasks } = node.requireActive();
+      if (tasks !== undefined) return json(await tasks.usage.sample());
+      throw new SwarmError({ code: 'SWARM_INACTIVE' }, 'this node is starting: try again');
+    }),
+    route('versions', () =>
+      json({
+        shoal: FULL_VERSION,
+        nodejs: process.versions.node,
+        kernel: facts.kernelVersion,
+        operatingSystem: facts.operatingSystem,
+        architecture: facts.architecture,
+        hostUptimeMs: Math.round(uptime() * 1000),
+        agentUptimeMs: Math.round(process.uptime() * 1000),
+      }),
+    ),
+    route('log', async () => json({ text: await output.readRecent() })),
+    route('public-overview', async () => json(await publicOverview())),
   ];
 }

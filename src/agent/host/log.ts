@@ -2,8 +2,12 @@ import { closeSync, fstatSync, mkdirSync, openSync, writeFileSync } from 'node:f
 import { dirname } from 'node:path';
 import { type DestinationStream, destination, type Logger, pino } from 'pino';
 import { type AgentConfig, ConfigError } from './config.js';
+import { readFileTail, readJournalTail, takeLastLines } from './log-tail.js';
 
 export type Log = Logger;
+
+/** A pipe or a terminal cannot be read back, so this much of what went there is kept. */
+const KEPT_BYTES = 32 << 10;
 
 /** syslog(3) priorities of the levels. */
 const PRIORITIES: Readonly<Record<string, number>> = {
@@ -20,6 +24,7 @@ export class LogOutput implements DestinationStream {
   readonly #stdout = destination({ dest: 1, sync: true });
   readonly #isJournal = isJournal(1);
   #file: number | undefined;
+  #kept = '';
 
   /** @throws ConfigError */
   constructor(path: string | undefined) {
@@ -36,6 +41,8 @@ export class LogOutput implements DestinationStream {
   write(line: string): void {
     if (this.#file === undefined) {
       this.#stdout.write(this.#isJournal ? withPriority(line) : line);
+      this.#kept += line;
+      if (this.#kept.length > 2 * KEPT_BYTES) this.#kept = takeLastLines(this.#kept, KEPT_BYTES);
       return;
     }
     try {
@@ -43,6 +50,15 @@ export class LogOutput implements DestinationStream {
     } catch {
       // A full disk loses the line, but must not stop the agent.
     }
+  }
+
+  /** Returns the last lines of the log. */
+  async readRecent(): Promise<string> {
+    const isInJournal = this.#file === undefined && this.#isJournal;
+    const stored = isInJournal
+      ? readJournalTail()
+      : readFileTail(`/proc/self/fd/${this.#file ?? 1}`);
+    return (await stored) ?? this.#kept;
   }
 }
 

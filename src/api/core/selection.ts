@@ -183,10 +183,16 @@ export function selectHistory(
   history: readonly HistoryItem[],
   { object, limit }: HistoryQuery,
 ): readonly HistoryItem[] {
+  if (object === undefined) return history.slice(-limit);
+  const isNamed = ({ objectKind, id, name }: HistoryItem) =>
+    [objectKind, name, id].includes(object) || (object.length >= 12 && id.startsWith(object));
+  // A service's tasks belong to it. Their names begin with its name and their slot.
+  const service = history.find(
+    (item) => item.objectKind === 'service' && item.id.startsWith(object) && object.length >= 12,
+  );
+  const prefix = `${service?.name ?? object}.`;
   return history
-    .filter(
-      ({ objectKind, id, name }) => object === undefined || [objectKind, id, name].includes(object),
-    )
+    .filter((item) => isNamed(item) || (item.objectKind === 'task' && item.name.startsWith(prefix)))
     .slice(-limit);
 }
 

@@ -121,6 +121,8 @@ export interface FlowsAnswer {
     readonly serviceName: string;
     /** This is absent until the flow is assigned to a task. */
     readonly taskId?: string;
+    /** The name has the form `web.2`. Agents before 0.3 do not send it. */
+    readonly taskName?: string;
     /** The task's address and port. */
     readonly backend?: string;
     readonly ageMs: number;

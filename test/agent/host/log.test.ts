@@ -1,7 +1,8 @@
-import { readFileSync } from 'node:fs';
+import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { openLog } from '../../../src/agent/host/log.js';
+import { LogOutput, openLog } from '../../../src/agent/host/log.js';
+import { readFileTail, takeLastLines } from '../../../src/agent/host/log-tail.js';
 
 t.test('a line about another node has the key node once', async (t) => {
   const logFile = join(t.testdir(), 'log');
@@ -14,3 +15,20 @@ t.test('a line about another node has the key node once', async (t) => {
   t.match(stopped, '"node":"alpha","part":"control","msg":');
   t.match(failed, '"message":"full"');
 });
+
+t.test(
+  'the recent lines are whole, bounded, and include those of the previous agent',
+  async (t) => {
+    const logFile = join(t.testdir(), 'log');
+    const old = `${'x'.repeat(999)}\n`;
+    writeFileSync(logFile, old.repeat(2000));
+    const output = new LogOutput(logFile);
+    output.write('new\n');
+    t.equal(await output.readRecent(), `${old.repeat(524)}new\n`);
+    t.equal(await readFileTail('/dev/null'), undefined, 'only a regular file is read');
+    t.strictSame(
+      [9, 6, 5, 2].map((bytes) => takeLastLines('ab\ncd\nef\n', bytes)),
+      ['ab\ncd\nef\n', 'cd\nef\n', 'ef\n', ''],
+    );
+  },
+);

@@ -2,7 +2,7 @@ import fc from 'fast-check';
 import t from 'tap';
 import { imageParts } from '../../../src/runtime/engine/io/pull.js';
 import { containerJson, sandboxJson } from '../../../src/runtime/engine/wire/container-json.js';
-import { pauseProgram, tarOf } from '../../../src/runtime/engine/wire/pause-image.js';
+import { pauseProgram } from '../../../src/runtime/engine/wire/pause-image.js';
 import {
   LineReader,
   RawStreamReader,
@@ -92,9 +92,6 @@ t.test('generates the ELF program of sandboxes for each architecture', async (t)
     t.equal(elf.subarray(120).toString('hex'), code);
     t.equal(elf.readBigUInt64LE(96), BigInt(elf.length));
   }
-  const tar = tarOf('pause', Buffer.from('x'));
-  t.equal(tar.length % 512, 0);
-  t.equal(tar.toString('latin1', 257, 262), 'ustar');
 });
 
 t.test('splits the options of a task between its container and its sandbox', async (t) => {

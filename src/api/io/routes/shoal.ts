@@ -73,6 +73,7 @@ export function shoalRoutes(backend: Backend): Route[] {
     {
       method: 'GET',
       path: '/shoal/v1/metrics',
+      peers: 'managers',
       handle: async () => ({
         kind: 'text',
         type: 'text/plain; version=0.0.4; charset=utf-8',

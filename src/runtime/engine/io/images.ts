@@ -1,8 +1,9 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import * as z from 'zod';
 import { type Logger, silentLogger } from '../../../base/logger.js';
+import { encodeTar } from '../../../base/tar.js';
 import type { RuntimeTask } from '../../core/runtime.js';
-import { type PauseArchitecture, pauseProgram, tarOf } from '../wire/pause-image.js';
+import { type PauseArchitecture, pauseProgram } from '../wire/pause-image.js';
 import { type EngineClient, EngineError } from './engine-client.js';
 import { imageParts, PULL_MS_MAX, Pull } from './pull.js';
 
@@ -96,7 +97,7 @@ export class Images {
       path: '/images/create',
       query: { fromSrc: '-', repo: name, tag, changes: 'ENTRYPOINT ["/pause"]' },
       headers: { 'content-type': 'application/x-tar' },
-      bytes: tarOf('pause', pauseProgram(architecture)),
+      bytes: encodeTar([{ name: 'pause', mode: 0o755, content: pauseProgram(architecture) }]),
     });
   }
 

@@ -58,24 +58,3 @@ export function pauseProgram(architecture: PauseArchitecture): Buffer {
   elf.writeBigUInt64LE(ALIGNMENT, 112);
   return Buffer.concat([elf, instructions]);
 }
-
-const BLOCK_BYTES = 512;
-
-/** A POSIX ustar archive with one executable file. */
-export function tarOf(name: string, content: Uint8Array): Buffer {
-  const head = Buffer.alloc(BLOCK_BYTES);
-  head.write(name, 0);
-  head.write('0000755\0', 100);
-  head.write('0000000\0', 108);
-  head.write('0000000\0', 116);
-  head.write(`${content.length.toString(8).padStart(11, '0')}\0`, 124);
-  head.write('00000000000\0', 136);
-  // The checksum is computed with spaces in its own field.
-  head.write('        ', 148);
-  head.write('0', 156);
-  head.write('ustar\x0000', 257);
-  const sum = head.reduce((total, byte) => total + byte, 0);
-  head.write(`${sum.toString(8).padStart(6, '0')}\0 `, 148);
-  const padding = Buffer.alloc((BLOCK_BYTES - (content.length % BLOCK_BYTES)) % BLOCK_BYTES);
-  return Buffer.concat([head, content, padding, Buffer.alloc(2 * BLOCK_BYTES)]);
-}

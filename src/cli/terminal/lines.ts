@@ -1,0 +1,115 @@
+/** Lays out text for a terminal. All text passes through `printable`, so that users' names cannot control it. */
+import { printable } from '../../base/printable.js';
+
+/** These are the parameters of the sequence Select Graphic Rendition (ECMA-48 §8.3.117). */
+const TONES = { good: 32, warning: 33, bad: 31, muted: 2, strong: 1, selected: 7 } as const;
+
+export type Tone = keyof typeof TONES;
+export type Span = string | { readonly text: string; readonly tone: Tone | undefined };
+export type Line = readonly Span[];
+
+export interface Size {
+  readonly columns: number;
+  readonly rows: number;
+}
+
+export interface Terminal extends Size {
+  readonly hasColour: boolean;
+}
+
+const GAP = '  ';
+const NAME_COLUMNS_MIN = 12;
+const WIDE =
+  /[\p{sc=Han}\p{sc=Hiragana}\p{sc=Katakana}\p{sc=Hangul}\p{Emoji_Presentation}\u3000-\u303f\uff01-\uff60]/u;
+
+/** Output that is no terminal, or one that does not know its size, counts as 80 by 24. */
+export function describeTerminal(
+  { isTTY, columns, rows }: Partial<Pick<NodeJS.WriteStream, 'isTTY' | 'columns' | 'rows'>>,
+  env: NodeJS.ProcessEnv,
+): Terminal {
+  const hasColour = isTTY === true && !env['NO_COLOR'] && env['TERM'] !== 'dumb';
+  return { columns: columns || 80, rows: rows || 24, hasColour };
+}
+
+export const toned = (text: string, tone: Tone | undefined): Span => ({ text, tone });
+
+const plain = (span: Span) => printable(typeof span === 'string' ? span : span.text);
+const withText = (span: Span, text: string) =>
+  typeof span === 'string' ? text : toned(text, span.tone);
+
+/** Counts the columns that the text takes. */
+export function measure(text: string): number {
+  if (/^[ -~]*$/.test(text)) return text.length;
+  let columns = 0;
+  for (const character of text) columns += WIDE.test(character) ? 2 : 1;
+  return columns;
+}
+
+function takeColumns(text: string, columns: number): string {
+  let [taken, left] = ['', columns];
+  for (const character of text) {
+    left -= measure(character);
+    if (left < 0) break;
+    taken += character;
+  }
+  return taken;
+}
+
+function clip(text: string, columns: number): string {
+  if (measure(text) <= columns) return text;
+  return columns <= 0 ? '' : `${takeColumns(text, columns - 1)}…`;
+}
+
+/** Turns a line into text that is no wider than the terminal. */
+export function paint(line: Line, { columns, hasColour }: Omit<Terminal, 'rows'>): string {
+  let left = columns;
+  const parts = line.map((span) => {
+    const text = clip(plain(span), left);
+    left -= measure(text);
+    const tone = hasColour && typeof span !== 'string' && text !== '' ? span.tone : undefined;
+    return tone === undefined ? text : `\x1b[${TONES[tone]}m${text}\x1b[0m`;
+  });
+  return parts.join('').trimEnd();
+}
+
+/** Breaks text at spaces, and inside words that are longer than a line. The last line ends with `…` if text is left. */
+export function wrap(text: string, columns: number, linesMax: number): string[] {
+  const lines: string[] = [];
+  const width = Math.max(columns, 2);
+  let rest = printable(text.replaceAll(/[\n\t]/g, ' ')).trim();
+  while (lines.length < linesMax - 1 && measure(rest) > width) {
+    const space = takeColumns(rest, width + 1).lastIndexOf(' ');
+    const line = space > 0 ? rest.slice(0, space) : takeColumns(rest, width);
+    lines.push(line);
+    rest = rest.slice(line.length).trimStart();
+  }
+  return [...lines, clip(rest, width)];
+}
+
+/**
+ * Aligns cells in columns. If the table is too wide, its widest columns are shortened first.
+ *
+ * @param isNumber These columns are aligned to the right.
+ */
+export function alignColumns(
+  rows: readonly Line[],
+  columns: number,
+  isNumber: (column: number) => boolean = () => false,
+): Line[] {
+  const widths = (rows[0] ?? []).map((_, at) =>
+    rows.reduce((most, row) => Math.max(most, measure(plain(row[at] ?? ''))), 0),
+  );
+  const total = (limit: number) =>
+    widths.reduce((sum, width) => sum + Math.min(width, limit) + GAP.length, -GAP.length);
+  let limit = Math.min(Math.max(0, ...widths), columns);
+  while (limit > NAME_COLUMNS_MIN && total(limit) > columns) limit -= 1;
+  return rows.map((row) =>
+    row.flatMap((cell, at) => {
+      const width = Math.min(widths[at] ?? 0, limit);
+      const text = withText(cell, clip(plain(cell), width));
+      const padding = ' '.repeat(width - measure(plain(text)));
+      const gap = at === 0 ? '' : GAP;
+      return isNumber(at) ? [gap + padding, text] : [gap, text, padding];
+    }),
+  );
+}

@@ -1,0 +1,138 @@
+import t from 'tap';
+import type { NodeUsage } from '../../src/base/usage.js';
+import { paint } from '../../src/cli/terminal/lines.js';
+import { computeLoad } from '../../src/cli/top/load.js';
+import { TopView } from '../../src/cli/top/view.js';
+import { changeAt, makeOverview, NOW_MS } from './overviews.js';
+import { startOnTerminal } from './pty.js';
+import { fakeAgent, shoal, until } from './shoal.js';
+
+const makeUsage = (slot: number, service = 'service1'): NodeUsage => ({
+  ...{ intervalMs: 1000, cpuCount: 4, cpuCores: 1, memoryBytes: 1e9, memoryTotalBytes: 4e9 },
+  tasks: [
+    {
+      ...{ id: `t${slot}`, serviceId: 's', serviceName: service, name: `${service}.${slot}` },
+      ...{
+        cpuCores: slot / 4,
+        memoryBytes: 3e6 / slot,
+        rxBytesPerSecond: 100,
+        txBytesPerSecond: 2000,
+      },
+    },
+  ],
+});
+const usages = new Map([
+  ['id1', makeUsage(1)],
+  ['id2', makeUsage(2)],
+]);
+
+t.test('rates are sums over nodes, and do not jump when a node returns or restarts', async (t) => {
+  const first = makeOverview(4, 1, 1000);
+  const before = { ...first, nodes: changeAt(first.nodes, 2, { ports: [] }) };
+  const later = makeOverview(4, 1, 1010);
+  const restarted = { ports: makeOverview(1, 1, 3).ports };
+  const overview = { ...later, atMs: NOW_MS + 2000, nodes: changeAt(later.nodes, 3, restarted) };
+  const load = computeLoad({ overview, usages }, before);
+  t.strictSame(load.services, [
+    {
+      ...{ name: 'service1', running: 2, desired: 2, flowsPerSecond: 10, failuresPerSecond: 0 },
+      ...{
+        openFlows: 4,
+        cpuCores: 0.75,
+        memoryBytes: 4.5e6,
+        rxBytesPerSecond: 200,
+        txBytesPerSecond: 4000,
+      },
+    },
+  ]);
+  t.strictSame(
+    load.nodes.map((node) => node.flowsPerSecond),
+    [5, 5, undefined, undefined],
+  );
+  t.strictSame(load.unmeasured, ['node3', 'node4']);
+});
+
+t.test('keys switch, sort and scroll, and the view fills the terminal exactly', async (t) => {
+  const overview = makeOverview(100, 200);
+  const view = new TopView(
+    'services',
+    'cpu',
+    overview,
+    computeLoad({ overview, usages }, undefined),
+  );
+  const terminal = { columns: 80, rows: 24, hasColour: false };
+  const press = (...keys: string[]) => {
+    for (const key of keys) t.ok(view.onKey(key));
+    const lines = view.render(terminal).map((line) => paint(line, terminal));
+    t.equal(lines.length, 24);
+    return lines.slice(4);
+  };
+  t.strictSame(press().slice(0, 3), [
+    '[1 services]  2 tasks   3 nodes   by cpu; 1-17 of 200 (arrows)',
+    'SERVICE    TASKS  FLOWS/S  FAIL/S  OPEN     RX/S     TX/S   CPU   MEMORY',
+    'service1     2/2        -       -   100     200B    4.0kB   75%    4.5MB',
+  ]);
+  t.match(press('end', 'down').at(-2), /^service200 /);
+  t.match(press('up')[0], '183-199 of 200');
+  t.match(press('2')[2], /^service1\.2 +node2 /);
+  t.match(press('m')[2], /^service1\.1 +node1 /);
+  t.match(press('tab', 'n', 'r', 'constructor', '9', '')[2], /^node100 /);
+  t.notOk(view.onKey('q'));
+});
+
+async function startAgent(t: Parameters<typeof fakeAgent>[0]) {
+  const state = { samples: 0, fault: '' };
+  const agent = await fakeAgent(t, ({ path }) => {
+    if (state.fault === 'away') return { status: 503, body: { message: 'the agent is starting' } };
+    if (path.includes('id2')) return { status: 502, body: { message: 'no answer' } };
+    if (path.endsWith('usage')) return { status: 200, body: makeUsage(1) };
+    if (state.fault === 'bug') return { status: 200, body: {} };
+    state.samples += 1;
+    return {
+      status: 200,
+      body: { ...makeOverview(2, 1, 7 * state.samples), atMs: 1000 * state.samples },
+    };
+  });
+  return { state, env: { SHOAL_SOCKET: agent.socket } };
+}
+
+t.test('without a terminal it prints one sample', async (t) => {
+  const { env } = await startAgent(t);
+  const { code, stdout } = await shoal(['top', '--interval', '1s'], env);
+  t.equal(code, 0);
+  t.match(
+    stdout,
+    /\n14 flows\/s, 0 failures\/s, CPU 25% of 4 cores, memory 1\.0GB of 4\.0GB\n.* missing for node2\./,
+  );
+  t.match(
+    stdout,
+    /\nSERVICE .*\nservice1 +2\/2 +14 .*\n\nTASK .*\nservice1\.1 .*\n\nNODE .*\nnode1 .*\nnode2 .*\n$/,
+  );
+  const nodes = await shoal(['top', 'nodes', '--json', '--interval', '1s'], env);
+  t.match(JSON.parse(nodes.stdout), [{ name: 'node1', cpuCores: 1, flowsPerSecond: 7 }]);
+  t.match(await shoal(['top', '--interval', '1ms'], env), { code: 2, stderr: /from 1s to 1h/ });
+});
+
+t.test('the terminal is restored whatever ends the view', async (t) => {
+  const script = `before=$(stty -g); sh -c 'echo "pid $$"; exec $SHOAL top --interval 1s'; echo "code $?"; [ "$before" = "$(stty -g)" ] && echo restored`;
+  const endings = { q: 0, '\x03': 130, SIGTERM: 143, SIGHUP: 129, bug: 70 };
+  const end = async ([how, code]: [string, number]) => {
+    const { env, state } = await startAgent(t);
+    const terminal = startOnTerminal(t, script, env);
+    await until('the view is drawn', () => terminal.output().includes('q quit'));
+    if (how === 'q') {
+      state.fault = 'away';
+      await until('the view outlasts its agent', () =>
+        terminal.output().includes('Not up to date: the agent is starting'),
+      );
+    }
+    if (how === 'bug') state.fault = how;
+    else if (how.startsWith('SIG'))
+      process.kill(Number(/pid (\d+)/.exec(terminal.output())?.[1]), how);
+    else terminal.type(how);
+    const [, after = ''] = (await terminal.finished).output.split('\x1b[?7h\x1b[?25h\x1b[?1049l');
+    t.match(after, `code ${code}\r\nrestored`, JSON.stringify(how));
+    if (how === 'bug') t.match(after, 'TypeError', 'the stack stays on the screen');
+  };
+  await Promise.all(Object.entries(endings).map(end));
+});
