@@ -80,7 +80,7 @@ async function measureNodes(): Promise<void> {
   record('clock, s', 60, (await during('clock +1m node1', offsetMs)) / 1000);
 }
 
-/** On the underlay, where nothing but the fault decides when packets pass again. */
+/** Measures on the underlay, where nothing but the fault decides when packets pass again. */
 async function measureEnds(senders: readonly StreamEnd[], receiver: StreamEnd): Promise<void> {
   progress('partition and pause, with the asking agent killed');
   const timing = { after: '1s', for: '3s' };

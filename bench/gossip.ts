@@ -108,7 +108,10 @@ async function measureRound(cluster: Cluster): Promise<Round> {
   };
 }
 
-/** One system after the other: an idle cluster of this size would take processor time from the measured one. */
+/**
+ * Measures one system after the other, because an idle cluster of this size would take processor time from the measured
+ * one.
+ */
 async function measureSize(members: number): Promise<Map<string, Figures<Round>>> {
   const figures = new Map<string, Figures<Round>>();
   for (const system of systems) {

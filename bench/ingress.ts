@@ -144,7 +144,7 @@ function readFlags() {
 
 const HAPROXY = ['haproxy', 'haproxy-splice'];
 
-/** One of our paths over the best of the peers. */
+/** Divides the figures of one of our paths by the best of the peers. */
 function ratiosOf(
   figures: ReadonlyMap<string, Figures<Round>>,
   driver: string,
@@ -161,7 +161,7 @@ function ratiosOf(
   return ratios;
 }
 
-/** By `kernel-port / dnat` and the like, for the pairs that were measured. */
+/** Returns ratios with keys such as `kernel-port / dnat`, for the pairs that were measured. */
 function kernelRatiosOf(figures: ReadonlyMap<string, Figures<Round>>) {
   const pair = (path: string, peers: readonly string[]) =>
     [`${path} / ${peers[0]}`, ratiosOf(figures, path, peers)] as const;

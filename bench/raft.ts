@@ -128,7 +128,7 @@ class Run {
     const { rounds, clients, seconds } = this.#options;
     await this.#withAll('writes', async (all) => {
       for (let round = 0; round < rounds; round++)
-        // In turn, so that a slow minute of the machine affects both.
+        // Measure them in turn, so that a slow minute of the machine affects both.
         for (const count of clients)
           for (const cluster of all) {
             if (this.#signal.aborted) return;

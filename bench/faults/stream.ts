@@ -10,7 +10,7 @@ const SO_RCVBUFFORCE = 33;
 const TICK_MS = 5;
 const BURST_MAX = 50;
 const PAYLOAD_BYTES = 1000;
-/** With inner UDP, IPv4 and Ethernet, VXLAN, and outer UDP and IPv4. */
+/** This counts inner UDP, IPv4 and Ethernet, VXLAN, and outer UDP and IPv4. */
 const WIRE_BITS = 8 * (PAYLOAD_BYTES + 78);
 
 export interface StreamEnd {

@@ -27,7 +27,7 @@ export class Cluster {
   readonly #processes: ChildProcess[] = [];
   /** The process of each running member. */
   readonly #running: ChildProcess[] = [];
-  /** By event and member. */
+  /** The keys are the event and then the member. */
   readonly #times = new Map<string, Map<number, number>>();
   #messages = 0;
 

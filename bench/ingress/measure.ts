@@ -12,10 +12,12 @@ export interface Round {
   keepAlive: number;
   bulk1: number;
   bulk4: number;
-  /** At a fixed rate over kept connections, from the time a request was due to its response. */
+  /**
+   * Requests come at a fixed rate over kept connections. The time counts from when a request was due to its response.
+   */
   latencyP50: number;
   latencyP99: number;
-  /** At a fixed rate, from the time a connection was due to its end. */
+  /** Connections come at a fixed rate. The time counts from when one was due to its end. */
   connectP50: number;
   connectP99: number;
   /** CPU time of the whole machine at these rates, client and backend included. */

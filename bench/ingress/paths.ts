@@ -45,7 +45,7 @@ export interface PathContext {
   readonly wire: WireMode;
   /** `shoal.balance` on the kernel path. */
   readonly balance: string;
-  /** For Shoal's proxy. */
+  /** Shoal's proxy gets these flags. */
   readonly flags: readonly string[];
   readonly other: Build | undefined;
 }

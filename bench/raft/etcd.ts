@@ -81,7 +81,7 @@ export class EtcdCluster implements Cluster {
     }
   }
 
-  /** With Shoal's snapshot interval, so that the install times compare. */
+  /** Starts etcd with Shoal's snapshot interval, so that the install times compare. */
   static openForInstall(load: string, dir: string): Promise<EtcdCluster> {
     return EtcdCluster.open(load, dir, [`--snapshot-count=${INSTALL_SNAPSHOT_ENTRIES}`]);
   }

@@ -8,7 +8,7 @@ import type { StoreRequest } from './store-member.js';
 
 const WARM_SECONDS = 0.5;
 
-/** By number of clients. */
+/** The key is the number of clients. */
 export type StoreFigures = Record<string, { readonly leader: Load; readonly follower: Load }>;
 
 /**

@@ -80,8 +80,8 @@ function recordOf(
 }
 
 /**
- * One node of a simulated swarm, from the bytes of a gossip message to the tables of packet thread, names and
- * proxy. Without sockets and threads.
+ * Simulates one node of a swarm, from the bytes of a gossip message to the tables of packet thread, names and proxy. It
+ * has no sockets and threads.
  */
 export class SimulatedNode {
   readonly #prng = new Prng(1);

@@ -9,7 +9,7 @@ export type Note = (metric: string, value: number) => void;
 
 /** Frequent polls would load the manager. */
 const POLL_MS = 200;
-/** For the kernel to delete the namespaces of stopped tasks. */
+/** The kernel gets this long to delete the namespaces of stopped tasks. */
 const CLEANUP_MS = 2000;
 /** Compilation and garbage collection after the start have ended by then. */
 const SETTLE_MS = 40_000;

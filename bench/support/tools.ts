@@ -63,7 +63,7 @@ interface Optional {
   readonly hint: string;
 }
 
-/** One sentence that names the missing tools and their packages; undefined if all are installed. */
+/** Returns one sentence that names the missing tools and their packages, or `undefined` if all are installed. */
 export function whyMissing(
   tools: readonly Tool[],
   optional: Optional = { tools: [], hint: '' },

@@ -3,7 +3,7 @@ export class AssertionFailed extends Error {
   override readonly name = 'AssertionFailed';
 }
 
-/** Not for data from peers or operators. */
+/** Checks our own logic. Do not use it for data from peers or operators. */
 export function assert(condition: boolean, message: string): asserts condition {
   if (!condition) throw new AssertionFailed(message);
 }

@@ -74,7 +74,7 @@ export class ByteWriter {
     this.bytes(value);
   }
 
-  /** One length byte, then UTF-8. */
+  /** Writes one length byte, and then UTF-8. */
   text8(text: string): void {
     const sizeBytes = utf8Bytes(text);
     assert(sizeBytes <= 0xff, 'the text fits its length byte');

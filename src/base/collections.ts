@@ -1,4 +1,4 @@
-/** By UTF-16 code unit, independent of the locale. */
+/** Compares by UTF-16 code unit, independent of the locale. */
 export function compareText(a: string, b: string): number {
   return a < b ? -1 : a > b ? 1 : 0;
 }

@@ -51,7 +51,7 @@ export function parseConstraint(text: string): Constraint | string {
   return { key, isEqual: operator === '==', isSoft, value, ...(pattern && { pattern }) };
 }
 
-/** By the list of a spec: compiling a pattern costs far more than matching it. */
+/** Caches the result for each list of a spec, because compiling a pattern costs far more than matching it. */
 const parsedLists = new WeakMap<readonly string[], readonly Constraint[] | string>();
 
 /** @returns The message of the first error, if any. */

@@ -8,7 +8,7 @@ export const ENCRYPTION_LEVEL = 5;
 
 /** The body of `POST /shoal/v1/encryption`. */
 export interface EncryptionRequest {
-  /** Absent: unchanged. */
+  /** If this is absent, the setting stays as it is. */
   readonly required?: boolean;
   /** Ids, names or unique prefixes of ids of networks to switch. */
   readonly networks: readonly string[];
@@ -19,7 +19,7 @@ export interface EncryptionStatus {
   readonly required: boolean;
   /** A node was removed, and the others may still accept keys that it knows. */
   readonly rotatingKeys: boolean;
-  /** One sentence for each thing that a switch waits for, with the remedy. */
+  /** Has one sentence for each thing that a switch waits for, with the remedy. */
   readonly pending: readonly string[];
   /** Host names of the nodes that are down and have missed a change. */
   readonly missedBy: readonly string[];

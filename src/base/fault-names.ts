@@ -1,4 +1,4 @@
-/** In the agent's data directory while a fault injector runs. Deleting it ends the node's faults. */
+/** This socket is in the agent's data directory while a fault injector runs. Deleting it ends the node's faults. */
 export const FAULT_SOCKET = 'fault.sock';
 
 /** In the environment of an agent that a fault has restarted: the kind of the fault. */
@@ -7,5 +7,5 @@ export const FAULT_RESTART_VARIABLE = 'SHOAL_FAULT_RESTART';
 /** The service that `shoal gameday` creates. */
 export const GAMEDAY_SERVICE = 'shoal-gameday';
 
-/** Its label: the time without an update after which the managers remove it. */
+/** This label of the service gives the time without an update after which the managers remove it. */
 export const GAMEDAY_LEASE_LABEL = 'shoal.gameday.lease';

@@ -2,7 +2,7 @@ import { parseConstraint } from './constraint.js';
 
 /** Service label whose value is the constraint by which `shoal import` keeps a service on the node that has its data. */
 export const IMPORT_CONSTRAINT_LABEL = 'shoal.import.constraint';
-/** On an imported service until its cutover: what the cutover restores, as JSON. */
+/** An imported service has this label until its cutover. It holds what the cutover restores, as JSON. */
 export const IMPORT_PENDING_LABEL = 'com.docker.shoal.import';
 /** Stops a global service, which has no number of replicas. */
 export const NO_NODE = 'node.id==stopped-by-shoal-import';

@@ -19,7 +19,7 @@ export function oneOf<Word extends string>(...words: readonly Word[]): Syntax<Wo
   };
 }
 
-/** In milliseconds. */
+/** The parsed value is in milliseconds. */
 export function duration(wanted = 'a duration', min = 0, max = Infinity): Syntax<number> {
   return { wanted, parse: (text) => within(parseDurationMs(text), min, max) };
 }
@@ -32,7 +32,7 @@ export function count(wanted: string, min = 0, max = 999_999): Syntax<number> {
   };
 }
 
-/** From 1, without leading zeros. */
+/** Accepts numbers from 1, without leading zeros. */
 export function positive(max: number, wanted = `a number from 1 to ${max}`): Syntax<number> {
   const { parse } = count(wanted, 1, max);
   return { wanted, parse: (text) => (text.startsWith('0') ? undefined : parse(text)) };
@@ -71,7 +71,7 @@ export const PERCENTAGE: Syntax<number> = {
 
 const WEIGHT_MAX = 1000;
 
-/** By the task's slot number. */
+/** The key is the task's slot number. A slot without a weight has 1. */
 export const WEIGHTS: Syntax<ReadonlyMap<number, number>> = {
   wanted: `SLOT=WEIGHT, …, with weights from 1 to ${WEIGHT_MAX}`,
   parse(text) {

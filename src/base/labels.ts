@@ -43,7 +43,7 @@ export interface Label<Value = unknown> {
   readonly default?: string;
   /** The safe value, in the place of an invalid one. Without it an invalid label counts as absent. */
   readonly ifInvalid?: Value;
-  /** Its meaning in the manual. */
+  /** The manual gives this as the label's meaning. */
   readonly help: string;
 }
 
@@ -107,7 +107,7 @@ export const LABELS = {
   'shoal.drain': {
     ...BALANCING,
     syntax: duration('a duration up to 1m', 0, 60_000),
-    // Enough for requests in progress; an update does not wait for long-lived connections.
+    // This is enough for requests in progress; an update does not wait for long-lived connections.
     default: '5s',
     help: 'time that open connections of a stopping task get before its stop signal',
   },

@@ -27,7 +27,7 @@ export interface PathStatus {
   readonly mtuBytes?: number;
   /** Largest packet of an unencrypted overlay that is sent in one piece. */
   readonly innerMtuBytes?: number;
-  /** Last change of state, transport, relay or MTU; RFC 3339. */
+  /** The state, transport, relay or MTU last changed then (RFC 3339). */
   readonly changedAt: string;
   readonly cause:
     | 'none'

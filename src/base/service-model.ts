@@ -39,7 +39,7 @@ export interface UpdateConfig {
 export interface RestartPolicy {
   readonly condition?: 'none' | 'on-failure' | 'any';
   readonly delayMs?: number;
-  /** Absent or 0: unlimited. */
+  /** If this is absent or 0, attempts are unlimited. */
   readonly maxAttempts?: number;
   /** Window for `maxAttempts`; absent or 0: unlimited. */
   readonly windowMs?: number;
@@ -104,7 +104,7 @@ export interface ConfigReference {
   readonly configId: ConfigId;
   readonly configName: string;
   readonly file?: FileTarget;
-  /** For the container runtime instead of a file, such as a credential spec. */
+  /** The config is for the container runtime, such as a credential spec, and becomes no file. */
   readonly runtime?: boolean;
 }
 
@@ -219,7 +219,7 @@ export interface PortConfig {
   readonly name?: string;
   readonly protocol: 'tcp' | 'udp' | 'sctp';
   readonly targetPort: number;
-  /** Absent or 0: allocated from 30000 to 32767. */
+  /** If this is absent or 0, a port from 30000 to 32767 is allocated. */
   readonly publishedPort?: number;
   readonly publishMode: 'ingress' | 'host';
 }
@@ -288,7 +288,7 @@ export interface ServiceObject extends ObjectMeta {
   readonly pendingDelete?: boolean;
 }
 
-/** In order: a task never returns to an earlier state. */
+/** The states are in order: a task never returns to an earlier one. */
 export const TASK_STATES = [
   'new',
   'pending',

@@ -66,11 +66,11 @@ export type SwarmErrorDetail =
   | { readonly code: 'SWARM_NODE_NOT_DOWN'; readonly nodeId: string }
   /** Invalid request; see `message`. */
   | { readonly code: 'SWARM_INVALID' }
-  /** Not possible in the current state of the object; see `message`. */
+  /** The object's current state does not allow the change; `message` says why. */
   | { readonly code: 'SWARM_PRECONDITION' }
   /** A bug; nothing was changed. */
   | { readonly code: 'SWARM_INTERNAL' }
-  /** Not supported; see `message`. */
+  /** The request is not supported; `message` says why. */
   | { readonly code: 'SWARM_UNSUPPORTED' }
   | { readonly code: 'SWARM_NOT_ATTACHABLE'; readonly network: string }
   /** The node does not respond; retry later. */

@@ -181,7 +181,7 @@ export interface NetworkObject extends ObjectMeta {
   readonly mtuBytes?: number;
   /** Encrypted on the underlay. */
   readonly isSealed?: true;
-  /** Only in a network that began without encryption. The last phase comes with `isSealed`. */
+  /** Only a network that began without encryption has this. The last phase comes with `isSealed`. */
   readonly encryptionPhase?: (typeof ENCRYPTION_PHASES)[number];
 }
 

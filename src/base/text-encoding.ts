@@ -22,7 +22,7 @@ function encodingOf(bytes: Uint8Array): 'utf-8' | 'utf-16le' | 'utf-16be' {
   const [first, second] = bytes;
   if (first === 0xff && second === 0xfe) return 'utf-16le';
   if (first === 0xfe && second === 0xff) return 'utf-16be';
-  // Without a mark: an ASCII character beside a zero byte does not occur in text of another encoding.
+  // The file has no mark, but an ASCII character beside a zero byte does not occur in text of another encoding.
   if (first !== 0 && second === 0 && bytes.length > 1) return 'utf-16le';
   if (first === 0 && second !== 0 && bytes.length > 1) return 'utf-16be';
   return 'utf-8';

@@ -32,7 +32,7 @@ async function loadCalls(): Promise<LimitCalls> {
   const libc = koffi.load(null);
   const types = ['int', 'int', 'void *', 'void *'];
   const declare = (name: string) => libc.func(name, 'int', types);
-  // With 64-bit limits: `prlimit64` in glibc, `prlimit` in musl.
+  // The call with 64-bit limits is `prlimit64` in glibc, and `prlimit` in musl.
   let prlimit: ReturnType<typeof declare>;
   try {
     prlimit = declare('prlimit64');

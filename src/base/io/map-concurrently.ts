@@ -1,4 +1,4 @@
-/** Like `Promise.all` over `items.map(work)`, with at most `limit` calls at a time. */
+/** Works like `Promise.all` over `items.map(work)`, with at most `limit` calls at a time. */
 export async function mapConcurrently<Item, Result>(
   items: readonly Item[],
   limit: number,

@@ -2,7 +2,7 @@ import type { Server } from 'node:net';
 
 const IPPROTO_TCP = 6;
 const TCP_MAXSEG = 2;
-/** With TCP and IPv6 headers: 1280 bytes, the minimum MTU of IPv6 (RFC 8200 §5). */
+/** With TCP and IPv6 headers this makes 1280 bytes, the minimum MTU of IPv6 (RFC 8200 §5). */
 const SEGMENT_BYTES_MAX = 1220;
 
 /**

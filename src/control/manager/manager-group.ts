@@ -506,7 +506,7 @@ export class ManagerGroup {
     return false;
   }
 
-  /** On the leader: adds another manager to the raft group. */
+  /** Runs on the leader, and adds another manager to the raft group. */
   async #onJoin(params: unknown, from: NodeId): Promise<unknown> {
     const request = joinSchema.safeParse(params).data;
     if (request === undefined)

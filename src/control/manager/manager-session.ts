@@ -41,7 +41,7 @@ export interface Assignments {
 /** A secret or a config with its data. */
 export interface TaskBlob {
   readonly name: string;
-  /** Absent: `data` is used unchanged. */
+  /** Without this, `data` is used unchanged. */
   readonly templating?: Templating;
   readonly data: Uint8Array;
 }
@@ -113,7 +113,7 @@ export class ManagerSession extends Session {
     return this.#renewal.onIdentity(listener);
   }
 
-  /** `undefined` before the first assignments. */
+  /** Returns `undefined` before the first assignments. */
   assignments(): Assignments | undefined {
     const { tables } = this;
     if (tables === undefined) return undefined;

@@ -253,7 +253,7 @@ export class Manager {
     return [...this.#state.rows('attachment')];
   }
 
-  /** Without their data. */
+  /** Returns the secrets without their data. */
   secrets(): SecretObject[] {
     return [...this.#state.rows('secret')].map(({ data: _, ...secret }) => secret);
   }
@@ -298,13 +298,13 @@ export class Manager {
     );
   }
 
-  /** One sentence for each of these networks that overlaps a route of any node. */
+  /** Returns one sentence for each of these networks that overlaps a route of any node. */
   subnetConflicts(networks: readonly NetworkObject[] = this.networks()): string[] {
     const blocks = underlayBlocks(this.#state);
     return networks.flatMap((network) => subnetConflict(network, blocks) ?? []);
   }
 
-  /** True if replacing the task by the service's current spec would change nothing that matters to it. */
+  /** Returns true if replacing the task by the service's current spec would change nothing that matters to it. */
   isUpToDate(service: ServiceObject, task: TaskObject): boolean {
     let outdated = this.#outdated.get(service);
     if (outdated === undefined) {
@@ -332,7 +332,7 @@ export class Manager {
     return this.#group.replica.history();
   }
 
-  /** `undefined` while autolock is off. */
+  /** Returns `undefined` while autolock is off. */
   unlockKey(): string | undefined {
     return this.#group.secrets.unlockKey;
   }
@@ -658,7 +658,7 @@ export class Manager {
     return Promise.resolve({});
   }
 
-  /** On the leader: demotes a manager that leaves; `LeaderTasks` then removes it from the group. */
+  /** Runs on the leader, and demotes a manager that leaves; `LeaderTasks` then removes it from the group. */
   async #onLeave(from: NodeId): Promise<unknown> {
     if (this.#group.replica.status.role !== 'leader') throw new NotLeader(this.#group.leaderHint());
     const node = this.#state.row('node', from);

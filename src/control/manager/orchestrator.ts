@@ -59,7 +59,7 @@ export class LeaderOrchestrator {
     this.#check();
   }
 
-  /** `undefined` unless this manager is the leader. */
+  /** Returns `undefined` unless this manager is the leader. */
   stats(): OrchestratorStats | undefined {
     return this.#leadership?.core.stats();
   }
@@ -113,7 +113,7 @@ export class LeaderOrchestrator {
     this.#leadership = undefined;
   }
 
-  /** Never earlier than existing tasks, so that creation times follow the order of creation. */
+  /** Returns a clock that is never earlier than existing tasks, so that creation times follow the order of creation. */
   #clock(): () => number {
     let latestMs = this.#group.nowMs();
     for (const { createdAtMs } of this.#view.tasks()) latestMs = Math.max(latestMs, createdAtMs);

@@ -12,7 +12,7 @@ const SLICE_MS = 5;
 const requestSchema = z.object({ index: z.int().min(0) });
 const hashesSchema = z.record(z.string().max(64), z.string().max(64));
 
-/** By table. */
+/** The key is the table. */
 type Hashes = Readonly<Record<string, string>>;
 
 export interface StateCheckResult {
@@ -69,7 +69,7 @@ export class StateChecks {
       this.#config.log.error({ ...one, index }, 'state differs between managers');
   }
 
-  /** `undefined` unless the request is for this manager's latest check. */
+  /** Returns `undefined` unless the request is for this manager's latest check. */
   async answer(request: unknown, signal: AbortSignal): Promise<Hashes | undefined> {
     const index = requestSchema.safeParse(request).data?.index;
     if (index === undefined) return undefined;

@@ -7,7 +7,10 @@ import { Channel } from './channel.js';
 import { verifyManager } from './verify-manager.js';
 
 const KEEPALIVE_MS = 10_000;
-/** For names with several addresses. Node gives up an address after this time; its default is less than a slow round trip. */
+/**
+ * These apply to names with several addresses. Node gives up an address after this time; its default is less than a
+ * slow round trip.
+ */
 const NAME_ATTEMPTS = { autoSelectFamily: true, autoSelectFamilyAttemptTimeout: 1_200 };
 
 export const NO_ANSWER =
@@ -21,7 +24,7 @@ const CAUSES: Readonly<Record<string, string>> = {
   ETIMEDOUT: NO_ANSWER,
 };
 
-/** Why a manager cannot be used, for operators. */
+/** Returns why a manager cannot be used, for operators. */
 export function describeFailure(remote: ControlAddress, error: unknown): string {
   const cause = CAUSES[errnoOf(error) ?? ''] ?? (error instanceof Error ? error.message : error);
   return `manager ${formatHostPort(remote)}: ${cause}`;
@@ -35,7 +38,7 @@ export function keepAlive(socket: TLSSocket): void {
 export interface ConnectOptions {
   readonly remote: ControlAddress;
   readonly alpn: string;
-  /** Absent: the server is not verified, which is allowed only to fetch the CA certificate. */
+  /** Without this the server is not verified, which is allowed only to fetch the CA certificate. */
   readonly caPem?: string;
   readonly keyPem?: string;
   readonly certPem?: string;

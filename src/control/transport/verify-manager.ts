@@ -5,7 +5,7 @@ import { readPeerCertificate } from './certificates.js';
 export class ManagerExpired extends Error {}
 
 /**
- * Why the server of a TLS connection is not accepted as a manager; `undefined` if it is.
+ * Returns why the server of a TLS connection is not accepted as a manager; `undefined` if it is.
  *
  * A certificate that is not valid yet is accepted, as in `authorizePeer`. An expired one is not: it may be that of
  * a former manager.

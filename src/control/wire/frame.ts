@@ -17,7 +17,7 @@ export function encodeFrame(message: unknown): Uint8Array {
   return frame;
 }
 
-/** `undefined` if the body is not valid JSON. */
+/** Returns `undefined` if the body is not valid JSON. */
 export function decodeJson(body: Uint8Array): unknown {
   try {
     return JSON.parse(decoder.decode(body)) as unknown;

@@ -18,7 +18,7 @@ export function formatMemberContext(context: MemberContext): string {
   return JSON.stringify({ nodeId: context.nodeId, address: context.address });
 }
 
-/** `undefined` if malformed. */
+/** Returns `undefined` if malformed. */
 export function parseMemberContext(text: string): MemberContext | undefined {
   try {
     return schema.safeParse(JSON.parse(text)).data;

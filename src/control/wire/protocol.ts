@@ -1,7 +1,7 @@
 /** ALPN names on the control port. */
 export const ALPN_CA = 'shoal-ca/1';
 export const ALPN_DISPATCH = 'shoal-dispatch/1';
-/** Between managers: raft messages, and snapshots. */
+/** Managers use these two among themselves, for raft messages and for snapshots. */
 export const ALPN_RAFT = 'shoal-raft/1';
 export const ALPN_RAFT_SNAPSHOT = 'shoal-raft-snapshot/1';
 /** Certificate names of the node roles; clients of the control port require the manager's. */

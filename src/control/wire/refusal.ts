@@ -38,7 +38,7 @@ const detailSchema = z.union([
 
 export const refusalSchema: z.ZodType<Refusal> = z.object({ detail: detailSchema, message: text });
 
-/** `undefined` for other errors: these are internal errors of the manager. */
+/** Returns `undefined` for other errors: these are internal errors of the manager. */
 export function refusalOf(error: unknown): Refusal | undefined {
   return error instanceof SwarmError ? { detail: error.detail, message: error.message } : undefined;
 }

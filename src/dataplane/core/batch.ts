@@ -60,7 +60,7 @@ export class PacketBatch {
   readonly rowSender = new Int32Array(ROWS_MAX);
   /** Ingress: index + 1 of the VTEP whose key decrypted the datagram, or `NOT_ENCRYPTED`. */
   readonly rowVtep = new Int32Array(ROWS_MAX);
-  /** With `ROW_MESSAGE`: index of the peer that relayed the envelope, or -1. */
+  /** With `ROW_MESSAGE`, this is the index of the peer that relayed the envelope, or -1. */
   readonly rowRelay = new Int32Array(ROWS_MAX);
 
   outCount = 0;

@@ -11,7 +11,7 @@ export interface EncryptionKey {
 /** Keys for the datagrams exchanged with one VTEP. */
 export interface EncryptionKeys {
   readonly encrypt: EncryptionKey;
-  /** For the ring's previous, current and next key; at most `DECRYPTION_KEYS_MAX`. */
+  /** These come from the ring's previous, current and next key. There are at most `DECRYPTION_KEYS_MAX`. */
   readonly decrypt: readonly EncryptionKey[];
 }
 

@@ -75,11 +75,14 @@ export interface PacketIo {
   /** Refuses all counters up to the marks. Call it after `setKeys`: marks of unknown keys are ignored. */
   setReplayMarks(marks: readonly ReplayMark[]): void;
   /**
-   * For a handler that sends an output itself: its frames, segmented and with checksums. They are valid until the next
-   * call or the end of the batch.
+   * Returns the frames of an output, segmented and with checksums, for a handler that sends them itself. They are valid
+   * until the next call or the end of the batch.
    */
   finishOutput(batch: PacketBatch, out: number): readonly Buffer[];
-  /** Between two batches: performs the outputs of generated frames that `fill` adds to an empty batch, if one is free. */
+  /**
+   * Performs the outputs of generated frames that `fill` adds to an empty batch, if one is free. Call it between two
+   * batches.
+   */
   inject(fill: (batch: PacketBatch) => void): void;
   /** Starts moving packets; `handler` is called on this thread. */
   start(handler: PacketHandler): void;

@@ -60,7 +60,7 @@ interface Peer {
  */
 export class DatagramCipher {
   readonly #peers = new Map<number, Peer>();
-  /** By key id. */
+  /** The map's key is the key id. */
   readonly #receiving = new Map<number, readonly ReceivingKey[]>();
   #first: bigint | undefined;
   #allowed = 0;

@@ -9,13 +9,13 @@ import { replyFamilyOf } from './stray-replies.js';
 const TABLE = 'shoal_datagrams';
 /** Releases up to 0.2 used this table to rewrite the addresses of replies. */
 const FORMER_TABLE = 'shoal_answers';
-/** Above the proxy's UDP flow timeout of two minutes. */
+/** This is above the proxy's UDP flow timeout of two minutes. */
 const FLOW_TIMEOUT_SECONDS = 150;
 /** The last priority before the rule for the table `main`. */
 const BEFORE_MAIN = 32_765;
 /**
- * In a packet's mark, between the hooks prerouting and input: the task has another route to this client. In a flow's
- * mark: the task has opened it, and it leaves the overlay link.
+ * In a packet's mark, between the hooks prerouting and input, this bit says that the task has another route to this
+ * client. In a flow's mark it says that the task has opened the flow, and that it leaves the overlay link.
  */
 const OTHER_ROUTE_BIT = 0x2000_0000;
 

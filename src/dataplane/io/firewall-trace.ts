@@ -22,7 +22,7 @@ const NFTA_VERDICT_CODE = 1;
 const NF_DROP = 0;
 const FAMILIES: Readonly<Record<number, string>> = { 1: 'inet', 2: 'ip', 7: 'bridge', 10: 'ip6' };
 
-/** Before all usual chains, also those that precede defragmentation. */
+/** This comes before all usual chains, also those that precede defragmentation. */
 const PRIORITY = -500;
 /** Bounds the cost if other traffic matches too. */
 const PACKETS_PER_SECOND_MAX = 500;

@@ -4,7 +4,7 @@ import { withNetlink } from './netlink/socket.js';
 import { SysError } from './sys.js';
 
 export interface LinkConfig extends LinkSettings {
-  /** With prefix length: `10.0.0.2/24`, `fd00::2/64`. */
+  /** The addresses have their prefix length: `10.0.0.2/24`, `fd00::2/64`. */
   readonly addresses?: readonly string[] | undefined;
   /** No IPv6 link-local address. */
   readonly omitsLinkLocal?: boolean;

@@ -22,7 +22,7 @@ export interface NativeOptions {
   readonly receiveBufferBytes: number;
   readonly busyPollMicros: number;
   readonly sourcePorts: number;
-  /** Those of the VTEPs. */
+  /** These are the keys of the VTEPs. */
   readonly keys: KeysHandle;
   readonly egress: PacketBatch;
   /** Size of the egress arena without its scratch area. */
@@ -79,11 +79,11 @@ export interface NativeBinding extends ProxyBinding {
   performIngress(handle: NativeHandle, outputs: number): void;
   /** Writes the finished frames of an egress output, each after its length (32 bits, big-endian). @returns Bytes written. */
   finishOutput(handle: NativeHandle, output: number, to: Uint8Array): number;
-  /** For tests: segments and encapsulates a frame with virtio-net header. */
+  /** Segments and encapsulates a frame with virtio-net header. Only tests use it. */
   segment(frame: Uint8Array, vni: number): Uint8Array[];
-  /** For tests: the frames, with virtio-net headers, that one batch of datagrams is joined to. */
+  /** Returns the frames, with virtio-net headers, that one batch of datagrams is joined to. Only tests use it. */
   coalesce(datagrams: readonly Uint8Array[], acceptsUdpGso?: boolean): Uint8Array[];
-  /** For tests: the one's complement sum folded to 16 bits, in host byte order. */
+  /** Returns the one's complement sum folded to 16 bits, in host byte order. Only tests use it. */
   checksum(bytes: Uint8Array): number;
 }
 

@@ -226,7 +226,7 @@ export class NativePacketIo implements PacketIo {
 
   #handleUnderlay(handler: PacketHandler): void {
     const batch = this.#ingress;
-    // One batch per address family; the rest is read in the next iteration.
+    // Read one batch per address family; the rest is read in the next iteration.
     for (let family = 0; family < 2; family += 1) {
       batch.clear();
       batch.rowCount = this.#native.readUnderlay(this.#handle);

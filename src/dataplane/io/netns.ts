@@ -108,7 +108,7 @@ function returnTo(home: number): void {
   }
 }
 
-/** Like `inNetns`; if `path` is `undefined`, in the current namespace. */
+/** Runs `work` with `inNetns`, or in the current namespace if `path` is `undefined`. */
 export function inNetnsOrHere<Result>(path: string | undefined, work: () => Result): Result {
   return path === undefined ? work() : inNetns(path, work);
 }

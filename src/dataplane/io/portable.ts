@@ -86,9 +86,9 @@ class PendingBatch {
   /** Bytes of the arena used by rows. */
   used = 0;
   sendsPending = 0;
-  /** By row: VNI of the VXLAN header written before it; -1: none. */
+  /** Holds for each row the VNI of the VXLAN header that was written before it, or -1. */
   readonly headerVni = new Int32Array(ROWS_PER_BATCH);
-  /** By row, of datagrams. */
+  /** Holds the offloads of each row that is a datagram. */
   readonly offloads = new Array<Offload | undefined>(ROWS_PER_BATCH);
 }
 

@@ -46,7 +46,7 @@ type Filter = readonly (readonly [number, number, number, number])[];
 
 export interface RawPacket {
   readonly bytes: Buffer;
-  /** Before truncation. */
+  /** This is the packet's length before truncation. */
   readonly length: number;
   readonly isOutgoing: boolean;
   /** Unix time at which the kernel saw it. */
@@ -54,7 +54,7 @@ export interface RawPacket {
 }
 
 interface LinkOptions {
-  /** Absent: all links. */
+  /** Without this, the socket sees all links. */
   readonly link?: string;
   /** The first header of a packet; `virtio`: `struct virtio_net_hdr` before the Ethernet header. */
   readonly header: 'ip' | 'ethernet' | 'virtio';

@@ -51,7 +51,7 @@ export class StatsCounter {
     this.#values[index] = (this.#values[index] as number) + amount;
   }
 
-  /** For values counted by the kernel. */
+  /** Sets a value that the kernel counts. */
   set(name: StatName, value: number): void {
     this.#values[INDEX[name]] = value;
   }

@@ -60,7 +60,7 @@ export interface PortState extends Pick<Frontend, 'key' | 'serviceId'> {
 export interface VipOutliers {
   readonly vni: number;
   readonly serviceId: string;
-  /** Since the service was added on this node. */
+  /** Counts the ejections since the service was added on this node. */
   readonly ejections: number;
   /** Task ids of the backends that are ejected or on probation now. */
   readonly passedOver: readonly string[];
@@ -70,7 +70,7 @@ export interface OpenFlow {
   readonly listener: number;
   readonly clientAddress: string;
   readonly clientPort: number;
-  /** From `performance.now()`. */
+  /** The clock is that of `performance.now()`. */
   readonly startedMs: number;
   /** Absent while the flow has no backend. */
   readonly ticket?: Ticket;

@@ -109,7 +109,9 @@ export type PathChoice =
   | { readonly path: 'kernel' }
   | { readonly path: 'proxy'; readonly reason: string };
 
-/** Which executor takes the new flows of a published port. The programs still leave single clients to the proxy. */
+/**
+ * Returns which executor takes the new flows of a published port. The programs still leave single clients to the proxy.
+ */
 export function choosePath(
   { mode, clientAddress, access }: Pick<PublishedPort, 'mode' | 'clientAddress' | 'access'>,
   obstacle?: NodeObstacle,

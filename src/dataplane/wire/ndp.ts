@@ -25,7 +25,7 @@ import {
  */
 export const NDP_BYTES = 24;
 export const NDP_TARGET_OFFSET = 8;
-/** With the target link-layer address option. */
+/** The size includes the target link-layer address option. */
 export const NEIGHBOR_ADVERTISEMENT_BYTES = 32;
 
 export const NEIGHBOR_SOLICITATION = 135;

@@ -63,7 +63,7 @@ export class Diverter {
     libc.sendto(this.#socket, frame, frame.length, 0, to, to.length),
   );
   readonly #attach: typeof attachEgress;
-  /** By link index. */
+  /** The key is the link index. */
   readonly #underlays = new Map<number, Underlay>();
   /** Links with a filter, which would outlive the process. */
   readonly #filtered: number[] = [];
@@ -110,7 +110,7 @@ export class Diverter {
       );
   }
 
-  /** To be called before the process exits. */
+  /** Call this before the process exits. */
   async detach(): Promise<void> {
     this.update([]);
     for (const index of this.#filtered)
@@ -143,7 +143,7 @@ export class Diverter {
     try {
       this.#attach(this.#program, index);
     } catch (error) {
-      // Before Linux 6.6.
+      // Kernels before 6.6 refuse the link with EINVAL.
       if (!isErrno(error, 'EINVAL')) throw error;
       await setFilter(netlink, index, this.#program, 0, 'egress');
       this.#filtered.push(index);

@@ -76,7 +76,7 @@ export const reapChild = (pid: number): boolean => libc.waitpid(pid, null, WNOHA
 /** koffi stops polling when a handle is garbage collected. */
 const polls: unknown[] = [];
 
-/** For as long as the process runs. */
+/** Polls the descriptor for as long as the process runs. */
 export function onReadable(fd: number, read: () => void): void {
   polls.push(koffi.node.poll(fd, { readable: true }, read));
 }

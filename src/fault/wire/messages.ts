@@ -1,6 +1,6 @@
 import * as z from 'zod';
 
-/** On one node. */
+/** One node has at most this many faults. */
 export const FAULTS_MAX = 32;
 export const DURATION_MS_MIN = 100;
 export const DURATION_MS_MAX = 3_600_000;
@@ -55,7 +55,7 @@ export const addRequestSchema = z.strictObject({
 
 const faultSchema = z.object({
   id: faultId,
-  /** For people, with the names of the nodes. */
+  /** This text is for people, and has the names of the nodes. */
   text,
   /** `user@node`. */
   by: z.string().max(512),
@@ -63,7 +63,7 @@ const faultSchema = z.object({
   planes: z.array(z.enum(PLANES)).max(PLANES.length),
   afterMs: z.number().min(0).max(DURATION_MS_MAX),
   forMs: durationMs,
-  /** On for this long, then off for as long. */
+  /** The fault is on for this long, and then off for as long. */
   flapMs: durationMs.optional(),
 });
 export type Fault = z.infer<typeof faultSchema>;

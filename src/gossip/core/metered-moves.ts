@@ -21,7 +21,7 @@ export function forwardMove(move: MemberUpdate, table: MemberTable, out: Outbox,
   }
 }
 
-/** After a failed probe: others answer with the updates that this member has missed. */
+/** Starts syncs after a failed probe: others answer with the updates that this member has missed. */
 export function requestMoves(table: MemberTable, sync: StateSync, prng: Prng): void {
   const isReachable = (member: KnownMember) => isAlive(member) && !member.reachability.isIndirect;
   for (const { update } of table.random(DIGESTS_PER_FAILURE, prng, isReachable))

@@ -58,7 +58,7 @@ export interface DialTarget {
   readonly port: number;
   /** Across a metered link; for this member itself: behind one. */
   readonly isMetered?: boolean;
-  /** Not reachable by UDP at its address. */
+  /** UDP does not reach the member at its address. */
   readonly isIndirect?: boolean;
 }
 

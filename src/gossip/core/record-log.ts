@@ -26,7 +26,7 @@ export class RecordLog {
   compactedSeq = 0;
   liveCount = 0;
   liveBytes = 0;
-  /** In ascending order of `seq`: a rewritten key moves to the end. */
+  /** The entries are in ascending order of `seq`: a rewritten key moves to the end. */
   readonly #entries = new Map<string, Entry>();
 
   constructor(epoch: number) {

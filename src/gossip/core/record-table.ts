@@ -83,7 +83,7 @@ interface PendingDelta {
 
 interface Topic {
   readonly logs: Map<string, RecordLog>;
-  /** By owner. */
+  /** The key is the owner. */
   readonly pending: Map<string, PendingDelta[]>;
   /** Own writes up to here were passed to gossip. */
   announcedSeq: number;

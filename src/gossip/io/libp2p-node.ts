@@ -13,7 +13,7 @@ import { gatherWrites, guardedYamux, withServers } from './libp2p-workarounds.js
 /** Loads libp2p after the polyfill in `libp2p-workarounds.ts`. */
 const modules = () => import('./libp2p-modules.js');
 
-/** In both directions. Records use up to 80 connections, and a hub has one with each member. */
+/** The limit covers both directions. Records use up to 80 connections, and a hub has one with each member. */
 const CONNECTIONS_MAX = 4_096;
 /** The handshake takes four round trips, possibly over two slow links. */
 export const HANDSHAKE_MS_MAX = 15_000;

@@ -6,7 +6,7 @@ export interface TunnelKind {
   readonly protocol: string;
   /** Concurrent tunnels per member and direction. */
   readonly perMemberMax: number;
-  /** Absent: a tunnel may last as long as its connection. */
+  /** Without this, a tunnel may last as long as its connection. */
   readonly idleMsMax?: number;
 }
 

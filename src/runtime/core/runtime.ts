@@ -13,7 +13,7 @@ export type RuntimeKind = 'host' | 'engine';
  */
 export interface Runtime {
   readonly kind: RuntimeKind;
-  /** For the node's description and `docker info`. */
+  /** Returns facts for the node's description and `docker info`. */
   describe(): Promise<RuntimeDescription>;
   /**
    * Creates everything that the task needs without starting it. Idempotent. Rejects soon after `signal` aborts;
@@ -70,7 +70,7 @@ export interface RuntimeDescription {
   readonly version: string;
   /** `docker node inspect` lists these. */
   readonly plugins: readonly { readonly type: string; readonly name: string }[];
-  /** For `engine.labels.…` constraints. */
+  /** Constraints on `engine.labels.…` use these. */
   readonly labels: Readonly<Record<string, string>>;
   /** Docker API socket for requests that do not concern the swarm; absent without an engine. */
   readonly engineSocket?: string;
@@ -156,7 +156,7 @@ export interface LogQuery {
   readonly stdout: boolean;
   readonly stderr: boolean;
   readonly follow: boolean;
-  /** Only the last records; absent: all. */
+  /** Limits the log to its last records. By default all are read. */
   readonly tail?: number;
   readonly sinceMs?: number;
   readonly untilMs?: number;
@@ -174,9 +174,9 @@ export interface ExecSpec {
   readonly command: readonly string[];
   /** Added to the task's environment. */
   readonly env?: readonly string[];
-  /** Absent: the task's working directory. */
+  /** The default is the task's working directory. */
   readonly dir?: string;
-  /** Absent: the task's user. */
+  /** The default is the task's user. */
   readonly user?: string;
   /** Allocates a terminal; all output then arrives as `stdout`. */
   readonly tty: boolean;
@@ -198,7 +198,7 @@ export interface ExecStreams {
 }
 
 export interface ExecProcess {
-  /** In the host's PID namespace. */
+  /** The pid is that in the host's PID namespace. */
   readonly pid: number;
   resize(size: TerminalSize): void;
   /** Resolves to the exit code once all output is delivered. Never rejects. */
@@ -220,7 +220,7 @@ export interface TaskStats {
 }
 
 export interface TaskProcess {
-  /** In the host's PID namespace. */
+  /** The pid is that in the host's PID namespace. */
   readonly pid: number;
   readonly parentPid: number;
   readonly uid: number;

@@ -92,7 +92,7 @@ export type Outcome =
 /** A running task with ports published on its node. */
 export interface PublishedTask {
   readonly task: TaskObject;
-  /** Absent: the host's own network. */
+  /** This is `undefined` for the host's own network. */
   readonly netns: string | undefined;
   readonly ports: NonNullable<TaskStatus['ports']>;
 }

@@ -167,7 +167,7 @@ function diffTable<Id, Row>(
   return put.length + remove.length === 0 ? undefined : { put, remove };
 }
 
-/** `undefined` if nothing that agents receive has changed. */
+/** Returns `undefined` if nothing that agents receive has changed. */
 export function diffShared(
   before: SharedAssignments,
   after: SharedAssignments,
@@ -192,7 +192,7 @@ export function diffShared(
 /** Changes of one node's own tables. */
 type OwnChange = Pick<AssignmentsChange, 'attachments' | 'tasks' | 'secrets' | 'configs'>;
 
-/** Without removals of secrets and configs: the node drops those that no task uses. */
+/** The change omits removals of secrets and configs, because the node drops those that no task uses. */
 export function diffOwn(before: OwnAssignments, after: OwnAssignments): OwnChange | undefined {
   const attachments = diffTable(before.attachments, after.attachments);
   const tasks = diffTable(before.tasks, after.tasks);

@@ -56,7 +56,7 @@ export interface SessionClose {
   readonly reason: 'timeout' | 'moved';
 }
 
-/** To be performed in this order: propose the reports, close the sessions, send the probes. */
+/** The effects must be performed in this order: propose the reports, close the sessions, send the probes. */
 export interface LivenessReady {
   readonly reports: readonly LivenessReport[];
   readonly closes: readonly SessionClose[];
@@ -112,7 +112,7 @@ export class Liveness implements Core<LivenessInput, LivenessReady> {
   #reports: LivenessReport[] = [];
   #closes: SessionClose[] = [];
   #probes: NodeId[] = [];
-  /** Not later than the earliest deadline. */
+  /** This is never later than the earliest deadline. */
   #deadlineMs: number | undefined;
 
   constructor(self: NodeId, heartbeatMs: number) {

@@ -9,7 +9,7 @@ export interface KnownManagers {
   readonly local: ControlAddress | undefined;
   /** Managers in the assignments. */
   readonly listed: readonly ControlAddress[];
-  /** One of `listed`; avoided because it has the most load. */
+  /** The leader is one of `listed`. It is avoided because it has the most load. */
   readonly leader: ControlAddress | undefined;
   /** Addresses from the join, from gossip and of the last session. */
   readonly others: readonly ControlAddress[];
@@ -44,7 +44,7 @@ export class ManagerChoice {
     return [...all.values()];
   }
 
-  /** `undefined` if all addresses were tried in this round. */
+  /** Returns `undefined` if all addresses were tried in this round. */
   next(known: KnownManagers): ControlAddress | undefined {
     const isListed = new Set(known.listed.map(keyOf));
     const rankOf = (key: string) => {

@@ -82,7 +82,7 @@ function isAssigned({ status }: TaskObject): boolean {
   return compareTaskStates(status.state, 'assigned') >= 0;
 }
 
-/** True if the node must receive the new version. It has reported the status itself. */
+/** Returns true if the node must receive the new version. It has reported the status itself. */
 export function differsForNode(before: TaskObject, after: TaskObject): boolean {
   return (
     before.desiredState !== after.desiredState ||

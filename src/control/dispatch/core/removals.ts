@@ -43,7 +43,7 @@ export class Removals {
     this.#floorVersion = version;
   }
 
-  /** `undefined` if removals since `version` may have been forgotten. */
+  /** Returns `undefined` if removals since `version` may have been forgotten. */
   since(version: number): readonly Removal[] | undefined {
     if (version < this.#floorVersion) return undefined;
     return this.#removals.filter((removal) => removal.version > version);

@@ -63,7 +63,7 @@ export class AssignmentsFile {
     this.#log = log;
   }
 
-  /** `undefined` if the file is missing or corrupt; the next session replaces it. */
+  /** Returns `undefined` if the file is missing or corrupt; the next session replaces it. */
   async read(): Promise<SavedAssignments | undefined> {
     // They may contain secrets that are no longer assigned.
     await removeTemporaries(this.#path);

@@ -65,13 +65,13 @@ export interface DispatchBackend {
   nowMs?(): number;
   source(): AssignmentsSource;
   own(node: NodeId): OwnSource;
-  /** `undefined` if the node is no member, or if the local state is not up to date. */
+  /** Returns `undefined` if the node is no member, or if the local state is not up to date. */
   node(id: NodeId): NodeObject | undefined;
-  /** True if the node was removed. A new node may be missing from `node` without being removed. */
+  /** Returns true if the node was removed. A new node may be missing from `node` without being removed. */
   isRemoved?(node: NodeId): boolean;
   /** Resolves when the local state includes everything committed before the call. */
   current?(): Promise<void>;
-  /** True while this manager has no quorum: its state may be out of date. */
+  /** Returns true while this manager has no quorum: its state may be out of date. */
   stale?(): boolean;
   /**
    * Commits a node's registration and, with `session`, its state `ready` and its session. Resolves
@@ -632,7 +632,7 @@ function isShared({ table }: RowChange): boolean {
   return SHARED_TABLES.has(table);
 }
 
-/** True for a service that was removed or is being removed. */
+/** Returns true for a service that was removed or is being removed. */
 function isHidden(row: unknown): boolean {
   return row === undefined || (row as ServiceObject).pendingDelete === true;
 }

@@ -30,7 +30,7 @@ export class SecretCipher {
     return text;
   }
 
-  /** `undefined` if `text` is damaged or from another node. */
+  /** Returns `undefined` if `text` is damaged or from another node. */
   decrypt(text: unknown): AssignedSecret | undefined {
     if (typeof text !== 'string') return undefined;
     const message = Buffer.from(text, 'base64');

@@ -205,7 +205,7 @@ export class Session {
     return this.#remoteAddress;
   }
 
-  /** Why there is no session. */
+  /** Returns why there is no session. */
   get problem(): string | undefined {
     return this.#isOpen ? undefined : this.#problem;
   }
@@ -574,7 +574,7 @@ export class Session {
     );
   }
 
-  /** True if it is time to leave a manager without quorum: another one may have it. */
+  /** Returns true if it is time to leave a manager without quorum: another one may have it. */
   #leaveStale(): boolean {
     const sinceMs = this.#staleSinceMs;
     if (sinceMs === undefined || performance.now() - sinceMs < this.#stalePatienceMs) return false;

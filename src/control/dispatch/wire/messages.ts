@@ -94,7 +94,7 @@ export interface ClusterFacts {
   readonly heartbeatMs: number;
   readonly rootCaPem: string;
   readonly managers: readonly ControlAddress[];
-  /** One of `managers`; agents prefer the others. */
+  /** The leader is one of `managers`; agents prefer the others. */
   readonly leader?: ControlAddress;
 }
 
@@ -134,7 +134,9 @@ export type AgentMessage =
       /** The agent has restarted and lacks the contents of its secrets. */
       readonly bare: boolean;
     }
-  /** In place of `hello`: asks whether the node has a live session. Answered by `session_state`. */
+  /**
+   * An agent sends this in place of `hello`, to ask whether its node has a live session. The answer is `session_state`.
+   */
   | { readonly kind: 'session_query'; readonly request: number }
   | { readonly kind: 'heartbeat' }
   /** Status of tasks; answered when committed. */
@@ -174,7 +176,7 @@ export type ManagerMessage =
   | {
       readonly kind: 'goodbye';
       readonly reason: GoodbyeReason;
-      /** For `replaced`: number of the newer session. */
+      /** With `replaced`, this is the number of the newer session. */
       readonly session?: number;
       /** The manager's time, by which the node's certificate has expired. */
       readonly nowMs?: number;
@@ -325,7 +327,7 @@ const managerMessageSchema: z.ZodType<ManagerMessage> = z.discriminatedUnion('ki
   }),
 ]);
 
-/** `undefined` if `value` is no valid message. */
+/** Returns `undefined` if `value` is no valid message. */
 export function parseAgentMessage(
   value: unknown,
   onUnknown?: OnUnknown,

@@ -192,7 +192,7 @@ export class LeaderClient {
     }
   }
 
-  /** `undefined` if the hint names the manager that gave it. */
+  /** Returns `undefined` if the hint names the manager that gave it. */
   #locationOf(
     { nodeId, address }: LeaderHint,
     hintedBy: LeaderLocation,

@@ -16,7 +16,7 @@ import { callMethod, type ForwardMethods, type Propose } from './local-calls.js'
 
 /** Unanswered requests per manager; further ones are answered `busy`. */
 const REQUESTS_MAX = 4_096;
-/** Above the number of managers in any swarm. */
+/** This is above the number of managers in any swarm. */
 const CONNECTIONS_MAX = 64;
 
 export interface ForwardServerConfig extends ForwardMethods {
@@ -42,7 +42,10 @@ interface Connection {
 }
 
 interface OpenRequest {
-  /** Only for calls: proposals cannot be cancelled, and one controller each costs a fifth of a commit's allocations. */
+  /**
+   * Only calls have one: proposals cannot be cancelled, and a controller for each would cost a fifth of a commit's
+   * allocations.
+   */
   controller?: AbortController;
 }
 

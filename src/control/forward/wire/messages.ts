@@ -29,9 +29,9 @@ export type ProposeOutcome =
   | { readonly kind: 'done'; readonly id: string; readonly index: number }
   /** Rejected by the store; nothing was changed. Final. */
   | { readonly kind: 'refused'; readonly refusal: Refusal }
-  /** Not proposed: this manager is not the leader. */
+  /** The command was not proposed, because this manager is not the leader. */
   | { readonly kind: 'not_leader'; readonly leader?: LeaderHint }
-  /** Not proposed: overload or a full disk. A retry may succeed. */
+  /** The command was not proposed, because of overload or a full disk. A retry may succeed. */
   | { readonly kind: 'busy'; readonly reason: string }
   /** May have been committed, or may be later. Only a retry with the same `dedupe` is safe. */
   | { readonly kind: 'unknown' };
@@ -108,7 +108,7 @@ const responseMessageSchema: z.ZodType<ForwardResponse> = z.discriminatedUnion('
   z.object({ kind: z.literal('pong') }),
 ]);
 
-/** `undefined` if `value` is no valid message. */
+/** Returns `undefined` if `value` is no valid message. */
 export function parseForwardRequest(value: unknown): ForwardRequest | Unsupported | undefined {
   return parseTolerantly(requestMessageSchema, value);
 }

@@ -84,7 +84,7 @@ export class JoinAttempt {
 }
 
 async function joinUntilAnswered(options: JoinOptions, token: JoinToken): Promise<Joined> {
-  // One key for all attempts: if a response is lost, the managers recognise the node by its key.
+  // All attempts use one key: if a response is lost, the managers recognise the node by it.
   const seed = options.seed ?? randomBytes(32);
   const backoff = new Backoff(
     RETRY_FIRST_MS,

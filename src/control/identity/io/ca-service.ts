@@ -53,7 +53,7 @@ export interface CaServerBackend {
     registration: NodeRegistration,
     remoteAddress: string,
   ): Promise<{ readonly nodeId: NodeId; readonly role: NodeRole }>;
-  /** `undefined` if the node does not exist. */
+  /** Returns `undefined` if the node does not exist. */
   member(node: NodeId): Promise<CaMember | undefined>;
   /** Issues a node certificate with its intermediates from the current root CA. */
   issue(node: NodeId, role: NodeRole, publicKey: Uint8Array): Promise<IssuedCertificate>;

@@ -19,7 +19,7 @@ import {
 import { peerIdOf } from '../core/peer-id.js';
 
 const SEED_BYTES = 32;
-/** In the data folder. */
+/** This folder is in the data folder. */
 export const IDENTITY_FOLDER = 'identity';
 
 /** A node's private key, which never changes, and its current certificate. */
@@ -45,7 +45,7 @@ function certifiedBy(certPem: string, caPem: string): CertifiedNode | undefined 
   return leaf && readNodeCertificate(leaf, caPem, intermediates);
 }
 
-/** `undefined` if key, certificate and root CAs do not match. */
+/** Returns `undefined` if key, certificate and root CAs do not match. */
 export function makeIdentity(
   seed: Uint8Array,
   certPem: string,
@@ -88,7 +88,7 @@ export type Wrap = (bytes: Uint8Array) => Uint8Array;
 export type Unwrap = (bytes: Uint8Array) => Uint8Array | undefined;
 
 export interface SaveOptions {
-  /** Absent: the private key is stored unencrypted. */
+  /** Without this, the private key is stored unencrypted. */
   readonly wrap?: Wrap | undefined;
 }
 
@@ -120,7 +120,7 @@ export interface LoadOptions {
 }
 
 /**
- * `undefined` if the file does not exist.
+ * Returns `undefined` if the file does not exist.
  * @throws DamagedFileError; Error if the key is encrypted and `options` is absent.
  */
 export async function loadIdentity(dataDir: string): Promise<NodeIdentity | undefined>;
@@ -193,7 +193,7 @@ export interface RenewalFacts {
   readonly caPem?: string | undefined;
 }
 
-/** `undefined` if no renewal is due. */
+/** Returns `undefined` if no renewal is due. */
 export function renewalReason(
   identity: NodeIdentity,
   { nowMs, fraction, role, caPem }: RenewalFacts,

@@ -16,7 +16,7 @@ const LOGGED_MAX = 1_024;
 
 export type PeerRefusal =
   | 'no_certificate'
-  /** Not issued by a trusted root CA, or not a node's certificate. */
+  /** The certificate was not issued by a trusted root CA, or is not a node's. */
   | 'foreign_ca'
   | 'wrong_cluster'
   /** The node was removed from the swarm. */
@@ -125,7 +125,7 @@ export class PeerAuthorizer {
 }
 
 /**
- * True if the manager's certificate is from a root CA that the node trusts only through a cross-signed
+ * Returns true if the manager's certificate is from a root CA that the node trusts only through a cross-signed
  * certificate. The swarm has changed its root CA, and the node must renew its certificate first: the
  * manager may close the connection without a message.
  */

@@ -41,7 +41,7 @@ function algorithmOf(
   return curve && { name: 'ECDSA', ...curve };
 }
 
-/** True for supported CA keys: ECDSA on a NIST curve, or RSA with at least 2048 bits. */
+/** Returns true for supported CA keys: ECDSA on a NIST curve, or RSA with at least 2048 bits. */
 export function canSign(key: KeyObject): boolean {
   return algorithmOf(key) !== undefined;
 }

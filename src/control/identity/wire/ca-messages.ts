@@ -83,7 +83,7 @@ const caReplySchema: z.ZodType<CaReply> = z.union([
   z.object({ kind: z.literal('refused'), refusal: refusalSchema }),
 ]);
 
-/** `undefined` if `value` is no valid request. */
+/** Returns `undefined` if `value` is no valid request. */
 export function parseCaRequest(value: unknown): CaRequest | undefined {
   return caRequestSchema.safeParse(value).data;
 }

@@ -13,7 +13,7 @@ export interface RootRotation {
 /** A retired root CA: no longer signs, no longer trusted. */
 export interface RetiredRoot {
   readonly rootPem: string;
-  /** Its successor, cross-signed by it. */
+  /** This is the root's successor, cross-signed by it. */
   readonly crossSignedPem: string;
   readonly retiredAtMs: number;
 }
@@ -52,7 +52,7 @@ const caStateSchema: z.ZodType<CaState> = z.object({
   forceRotate: z.int(),
 });
 
-/** `undefined` if `value` is no valid CA state. */
+/** Returns `undefined` if `value` is no valid CA state. */
 export function parseCaState(value: unknown): CaState | undefined {
   return caStateSchema.safeParse(value).data;
 }

@@ -10,7 +10,7 @@ export interface JoinToken {
   readonly secret: string;
 }
 
-/** `undefined` if `text` is no join token. */
+/** Returns `undefined` if `text` is no join token. */
 export function parseJoinToken(text: string): JoinToken | undefined {
   const match = TOKEN.exec(text.trim());
   if (match === null) return undefined;

@@ -73,7 +73,7 @@ function withdraw(draft: Draft, replacements: readonly TaskObject[]): void {
 }
 
 /**
- * Whether a pending replacement waits although a node may be free. The nodes of a site return one by one, and the
+ * Returns whether a pending replacement waits although a node may be free. The nodes of a site return one by one, and the
  * first must not get the tasks that run on the others.
  */
 export function awaitsSite(draft: Draft, task: TaskObject): boolean {
@@ -104,7 +104,7 @@ function hasStarted({ status: { state } }: TaskObject): boolean {
   return compareTaskStates(state, 'starting') >= 0 && !isTerminal(state);
 }
 
-/** Whether the time is in the future; the service is then reconciled again at that time. */
+/** Returns whether the time is in the future; the service is then reconciled again at that time. */
 function waitsUntil(draft: Draft, atMs: number): boolean {
   if (atMs <= draft.nowMs) return false;
   if (Number.isFinite(atMs)) draft.wakeAt(atMs);

@@ -73,7 +73,7 @@ export class Draft {
   readonly tasks: Map<TaskId, TaskObject>;
   /** Tasks of nodes that are down, which are neither replaced nor updated now. */
   readonly kept = new Set<TaskId>();
-  /** By slot; see `setStandby`. */
+  /** The key is the slot: see `setStandby`. */
   readonly standby = new Map<number | NodeId, TaskObject>();
   /** Tasks for which an earlier pass has found no node or address. */
   readonly unplacedCount: number = 0;

@@ -30,7 +30,7 @@ export class Filters {
     return this.#filters.every((filter) => filter.fits(load));
   }
 
-  /** Why no node fits: `scheduling constraints not satisfied on 3 nodes; …`. */
+  /** Returns why no node fits: `scheduling constraints not satisfied on 3 nodes; …`. */
   explain(loads: Iterable<KnownNodeLoad>): string {
     const failures = new Map<Filter, number>();
     for (const load of loads) {

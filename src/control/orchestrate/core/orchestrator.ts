@@ -217,7 +217,7 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
     }
   }
 
-  /** Whether a task's change can affect its service. Most progress of starting tasks does not. */
+  /** Returns whether a task's change can affect its service. Most progress of starting tasks does not. */
   #affectsService(before: TaskObject | undefined, after: TaskObject | undefined): boolean {
     if (before === undefined || after === undefined) return true;
     if (before.desiredState !== after.desiredState || before.nodeId !== after.nodeId) return true;

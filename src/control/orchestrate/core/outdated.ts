@@ -38,7 +38,7 @@ export class Outdated {
   }
 }
 
-/** Whether the node satisfies the service's present constraints. */
+/** Returns whether the node satisfies the service's present constraints. */
 export function isAllowed({ service }: Pick<Draft, 'service'>, node: NodeObject): boolean {
   return satisfiesAll(node, service.spec.task.placement?.constraints ?? []);
 }

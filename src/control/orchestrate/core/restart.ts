@@ -42,7 +42,7 @@ export function restart(draft: Draft, task: TaskObject, rows: readonly TaskObjec
 }
 
 /**
- * Whether the slot has another active task. During a start-first update, the outdated task that
+ * Returns whether the slot has another active task. During a start-first update, the outdated task that
  * still serves does not replace the new one.
  */
 function isReplaced({ service }: Draft, task: TaskObject, rows: readonly TaskObject[]): boolean {
@@ -94,7 +94,7 @@ function predecessorsDeadlineMs(
 }
 
 /**
- * Whether the restart policy allows a replacement.
+ * Returns whether the restart policy allows a replacement.
  * @param rows All tasks of its slot.
  */
 export function shouldRestart(

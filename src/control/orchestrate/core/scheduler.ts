@@ -29,7 +29,7 @@ export class GroupScheduler {
   readonly #scope: SchedulerScope;
   readonly #task: TaskObject;
   readonly #filters: Filters;
-  /** First the nodes that also satisfy the soft constraints, then all suitable nodes. */
+  /** The first stage has the nodes that also satisfy the soft constraints, and the next all suitable nodes. */
   readonly #stages: (() => DecisionTree)[];
   #stage: DecisionTree | undefined;
   #explanation: string | undefined;
@@ -74,7 +74,7 @@ export class GroupScheduler {
     return assignmentTo(this.#task, load as KnownNodeLoad);
   }
 
-  /** Whether the node of `other` would be suitable without that task. */
+  /** Returns whether the node of `other` would be suitable without that task. */
   fitsInsteadOf(other: TaskObject): boolean {
     if (other.nodeId === undefined) return false;
     const { loads } = this.#scope;

@@ -57,7 +57,7 @@ export function isUpdating(status: UpdateStatus | undefined): status is UpdateSt
   return status?.state === 'updating' || status?.state === 'rollback_started';
 }
 
-/** Whether a task of the slot may still be stopping. */
+/** Returns whether a task of the slot may still be stopping. */
 export function isStopping(draft: Draft, rows: readonly TaskObject[]): boolean {
   return rows.some((row) => !isWanted(row) && !isFinished(row) && !isDown(draft.nodeOf(row)));
 }

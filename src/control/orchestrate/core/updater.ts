@@ -248,7 +248,7 @@ function finishUpdate(
   const updated = progress.filter(({ update }) => update !== undefined);
   let endMs = 0;
   for (const { doneAtMs, slot } of updated) {
-    // Not finished while a new task starts or an outdated one still runs.
+    // The slot is not finished while a new task starts or an outdated one still runs.
     if (doneAtMs === undefined || slot.live.length > 1) return;
     endMs = Math.max(endMs, doneAtMs + delayMs);
   }

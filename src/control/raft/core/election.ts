@@ -14,7 +14,7 @@ export class Election {
   readonly #prng: Prng;
   #timeoutMs = 0;
   #deadlineMs = 0;
-  /** Last message from the current leader; undefined if there is no leader. */
+  /** The last message from the current leader came then. This is undefined if there is no leader. */
   #lastContactMs: number | undefined;
   readonly #votes = new Map<RaftId, boolean>();
 

@@ -5,7 +5,7 @@ import type { ProposalRefusal, RaftId } from './types.js';
 export type RaftStorageErrorDetail =
   /** Not retryable: acknowledged data is damaged. Rejoin the group, or restore a copy. */
   | { readonly code: 'RAFT_STORAGE_CORRUPT'; readonly file: string; readonly offsetBytes: number }
-  /** Not retryable: written by a newer version. */
+  /** A retry does not help: a newer version wrote the file. */
   | { readonly code: 'RAFT_STORAGE_SCHEMA'; readonly file: string; readonly version: number }
   /** The keys are locked: unlock with the operator's key. */
   | { readonly code: 'RAFT_STORAGE_LOCKED'; readonly file: string }

@@ -65,7 +65,7 @@ export class Inbox {
 
   // Terms
 
-  /** True for a vote request that the current leader did not initiate. */
+  /** Returns true for a vote request that the current leader did not initiate. */
   #disruptsLeader(message: RaftMessage): boolean {
     const isVote = message.kind === 'pre_vote' || message.kind === 'vote';
     return isVote && !message.transfer && this.#hasLeader;
@@ -224,7 +224,7 @@ export class Inbox {
     return undefined;
   }
 
-  /** Also for snapshots of an earlier term. Leaders need none: their log has every committed entry. */
+  /** A snapshot of an earlier term can be useful too. Leaders need none: their log has every committed entry. */
   #isUsefulSnapshot(message: RaftMessage): message is Message<'snapshot'> {
     if (message.kind !== 'snapshot' || this.#roles.role !== 'follower') return false;
     return isValidSnapshot(message) && this.#isAhead(message.meta);

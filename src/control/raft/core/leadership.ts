@@ -93,7 +93,9 @@ export class Leadership {
 
   // Replication
 
-  /** Last index durable on a quorum. This member counts with its own durable index (thesis, 10.2.1). */
+  /**
+   * Returns the last index that is durable on a quorum. This member counts with its own durable index (thesis, 10.2.1).
+   */
   quorumIndex(): LogIndex {
     const { config, members, writes } = this.#state;
     return reachedByQuorum(members.voters, (voter) =>
@@ -187,7 +189,9 @@ export class Leadership {
     return able.find(({ matchIndex }) => matchIndex === best)?.id ?? 0;
   }
 
-  /** For a leader removed from the group: sends the last commit index, and starts an election on the best follower. */
+  /**
+   * Sends the last commit index and starts an election on the best follower, when the leader is removed from the group.
+   */
   handOff(out: Outbox, nowMs: number): void {
     this.flush(out, false, nowMs);
     const target = this.bestFollower(nowMs);

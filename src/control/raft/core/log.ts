@@ -43,7 +43,7 @@ export class RaftLog {
     return this.#entries.at(-1)?.term ?? this.#base.term;
   }
 
-  /** `undefined` if compacted or beyond the end. */
+  /** Returns `undefined` if compacted or beyond the end. */
   termAt(index: LogIndex): Term | undefined {
     if (index === this.#base.index) return this.#base.term;
     return this.#entries[index - this.#base.index - 1]?.term;
@@ -98,7 +98,7 @@ export class RaftLog {
     this.#entries = [];
   }
 
-  /** Whether a candidate whose log ends at `last` is at least as up-to-date as this log (Raft paper, 5.4.1). */
+  /** Returns whether a candidate whose log ends at `last` is at least as up-to-date as this log (Raft paper, 5.4.1). */
   isUpToDate(last: LogPosition): boolean {
     return (
       last.term > this.lastTerm || (last.term === this.lastTerm && last.index >= this.lastIndex)
@@ -106,9 +106,9 @@ export class RaftLog {
   }
 
   /**
-   * Last position with an index up to `limit.index` and a term up to `limit.term`. A log that contains `limit`
-   * cannot match this one after that position, so a rejected probe skips a whole term instead of one entry. Used by
-   * follower and leader. The returned term is 0 if it was compacted.
+   * Returns the last position with an index up to `limit.index` and a term up to `limit.term`. A log that contains
+   * `limit` cannot match this one after that position, so a rejected probe skips a whole term instead of one entry.
+   * Follower and leader both use it. The returned term is 0 if it was compacted.
    */
   findConflictByTerm(limit: LogPosition): LogPosition {
     let index = Math.min(limit.index, this.lastIndex);
@@ -117,7 +117,7 @@ export class RaftLog {
     return { index, term: term === undefined || term > limit.term ? 0 : term };
   }
 
-  /** First of `entries` that this log lacks. Their predecessor is in the log. */
+  /** Returns the first of `entries` that this log lacks. Their predecessor is in the log. */
   firstNew(entries: readonly LogEntry[]): LogEntry | undefined {
     return entries.find((entry) => !this.has(entry));
   }

@@ -52,7 +52,7 @@ export class MembershipHistory {
   }
 
   /**
-   * Whether `id` may campaign: voters, and voters whose removal is not committed yet. The entry that removes such a
+   * Returns whether `id` may campaign: voters, and voters whose removal is not committed yet. The entry that removes such a
    * member may be in its log only, and then no other member can win an election (thesis, 4.2.2).
    */
   isElectable(id: RaftId, commitIndex: LogIndex): boolean {

@@ -22,7 +22,7 @@ export class Progress {
   mode: 'probe' | 'replicate' | 'snapshot' = 'probe';
   matchIndex: LogIndex = 0;
   nextIndex: LogIndex;
-  /** Last message from the follower since this member became leader. */
+  /** The follower's last message since this member became leader came then. */
   lastContactMs: number;
   /** Latest read round that the follower confirmed. */
   readRound = 0;

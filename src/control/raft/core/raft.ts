@@ -68,7 +68,7 @@ export class Raft implements Core<RaftInput, RaftReady> {
     return this.#state.log.lastIndex;
   }
 
-  /** `undefined` if compacted or beyond the end. */
+  /** Returns `undefined` if compacted or beyond the end. */
   termAt(index: LogIndex): Term | undefined {
     return this.#state.log.termAt(index);
   }

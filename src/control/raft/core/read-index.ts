@@ -91,7 +91,7 @@ export class ForwardedReads {
   readonly #timeoutMs: number;
   #nextBatch: number;
   #pending: number[] = [];
-  /** In order of their deadlines. */
+  /** The batches are in the order of their deadlines. */
   readonly #sent = new Map<number, Batch>();
   #count = 0;
 

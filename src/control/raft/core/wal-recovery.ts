@@ -42,7 +42,7 @@ export type WalRecovery =
 export const NO_SNAPSHOT: SnapshotMeta = { index: 0, term: 0, members: [] };
 export const NO_HARD_STATE: HardState = { term: 0, vote: 0, commitIndex: 0 };
 
-/** Whether a restart from `snapshot` needs no segment before the one with this head. */
+/** Returns whether a restart from `snapshot` needs no segment before the one with this head. */
 export function isSelfContained(head: WalHead, snapshot: SnapshotMeta): boolean {
   return head.isReset || head.lastIndex <= snapshot.index;
 }

@@ -13,7 +13,7 @@ const SECTOR_BYTES = 512;
 
 export interface ScanTools {
   readonly crc32: Crc32;
-  /** `undefined` if the frame was not encrypted with this segment's key. */
+  /** Returns `undefined` if the frame was not encrypted with this segment's key. */
   decrypt(frame: Frame): Uint8Array | undefined;
 }
 
@@ -104,7 +104,7 @@ function lacksBody(bytes: Buffer, offset: number, sequence: number, crc32: Crc32
   return read.kind === 'broken' && lacksSector(bytes, offset, read.nextOffset);
 }
 
-/** Whether a sector in this range is all zeros or beyond the end of the file. */
+/** Returns whether a sector in this range is all zeros or beyond the end of the file. */
 function lacksSector(bytes: Buffer, start: number, end: number): boolean {
   if (end > bytes.length) return true;
   let at = start;

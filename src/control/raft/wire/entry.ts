@@ -16,7 +16,7 @@ import type { EntryKind, HardState, LogEntry, RaftId, SnapshotMeta } from './rec
 
 /** Largest proposal, plus space for its envelope. */
 export const ENTRY_BYTES_MAX = 1_600 * 1_024;
-/** Above the number of entries that fit into `uncommittedBytesMax`. */
+/** This is above the number of entries that fit into `uncommittedBytesMax`. */
 export const ENTRIES_MAX = 1_048_576;
 
 /** Stored on disk: append only. */
@@ -33,7 +33,7 @@ export function encodeEntries(entries: readonly LogEntry[]): Uint8Array {
   return writer.finish();
 }
 
-/** `undefined` if malformed. The `data` of the entries are views of `bytes`. */
+/** Returns `undefined` if malformed. The `data` of the entries are views of `bytes`. */
 export function decodeEntries(bytes: Uint8Array): LogEntry[] | undefined {
   return complete(bytes, readEntries);
 }

@@ -98,7 +98,7 @@ export function formatUnlockKey(bytes: Uint8Array): string {
   return PREFIX + Buffer.from(bytes).toString('base64').replace('=', '');
 }
 
-/** `undefined` if malformed. Surrounding white space is ignored. */
+/** Returns `undefined` if malformed. Surrounding white space is ignored. */
 export function parseUnlockKey(text: string): Buffer | undefined {
   const trimmed = text.trim();
   const bytes = Buffer.from(trimmed.slice(PREFIX.length), 'base64');

@@ -12,7 +12,7 @@ import type { Member, Membership, RaftId } from './records.js';
 export const MEMBERS_MAX = 64;
 export const CONTEXT_BYTES_MAX = 1_024;
 
-/** Whether `members` is within the limits that `encodeMembers` asserts. */
+/** Returns whether `members` is within the limits that `encodeMembers` asserts. */
 export function membersFit(members: Membership): boolean {
   return (
     members.length <= MEMBERS_MAX &&
@@ -26,7 +26,7 @@ export function encodeMembers(members: Membership): Uint8Array {
   return writer.finish();
 }
 
-/** `undefined` if malformed, or if an id occurs twice. */
+/** Returns `undefined` if malformed, or if an id occurs twice. */
 export function decodeMembers(bytes: Uint8Array): Membership | undefined {
   const reader = new ByteReader(bytes);
   const members = readMembers(reader);

@@ -68,7 +68,7 @@ export function encodeMessages(messages: readonly RaftMessage[]): Uint8Array {
   return writer.finish();
 }
 
-/** `undefined` if any message is malformed. The `data` of entries are views of `bytes`. */
+/** Returns `undefined` if any message is malformed. The `data` of entries are views of `bytes`. */
 export function decodeMessages(bytes: Uint8Array): RaftMessage[] | undefined {
   const reader = new ByteReader(bytes);
   if (reader.u8() !== VERSION) return undefined;
@@ -134,7 +134,7 @@ function writeBody(writer: ByteWriter, message: RaftMessage): void {
   }
 }
 
-/** Whether a batch that cannot be decoded has a version or a kind of message that was added later. */
+/** Returns whether a batch that cannot be decoded has a version or a kind of message that was added later. */
 export function isNewerBatch(bytes: Uint8Array): boolean {
   const reader = new ByteReader(bytes);
   const version = reader.u8();

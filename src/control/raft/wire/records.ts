@@ -34,7 +34,7 @@ export interface Member {
   readonly context: string;
 }
 
-/** In effect once appended to the log, committed or not (thesis, 4.1). */
+/** A membership is in effect once it is appended to the log, committed or not (thesis, 4.1). */
 export type Membership = readonly Member[];
 
 /** Position and membership at the last entry that a snapshot covers. */
@@ -79,7 +79,7 @@ export type RaftMessage = Envelope &
       }
     | {
         readonly kind: 'heartbeat';
-        /** At most the follower's match index. */
+        /** This is at most the follower's match index. */
         readonly commitIndex: LogIndex;
         /** Latest read round, confirmed by the reply; 0 if none. Never reused within a term. */
         readonly readRound: number;

@@ -54,7 +54,7 @@ export function encodeWalRecords(records: readonly WalRecord[]): Buffer {
   return writer.finish();
 }
 
-/** `undefined` if malformed. The `data` of entries are views of `bytes`. */
+/** Returns `undefined` if malformed. The `data` of entries are views of `bytes`. */
 export function decodeWalRecords(bytes: Uint8Array): WalRecord[] | undefined {
   const reader = new ByteReader(bytes);
   const records: WalRecord[] = [];

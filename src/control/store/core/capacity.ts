@@ -112,7 +112,7 @@ export function addressShortage(
   const subnets = network.subnets.map(parsedSubnet).filter(({ cidr }) => cidr.family === 4);
   if (mode.kind !== 'replicated' || subnets.length === 0) return undefined;
   let room = -[...state.addressesOn(network.id).keys()].filter((one) => !one.includes(':')).length;
-  // Without the addresses of the network and for broadcasts.
+  // The network's own address and the broadcast address do not count.
   for (const { lowest, highest, reserved } of subnets)
     room += Number(highest - lowest) - 1 - reserved.size;
   for (const taskId of state.tasksOfService(id))

@@ -28,7 +28,7 @@ const byId = <Row extends { readonly id: string }>(rows: Iterable<Row>) =>
 
 const canConfirm = ({ description }: NodeObject) => levelOf(description) >= ENCRYPTION_LEVEL;
 
-/** Why the node would lose traffic if the network were switched. */
+/** Returns why the node would lose traffic if the network were switched. */
 function findObstacle(node: NodeObject, network: NetworkObject): string | undefined {
   const { hostname, engineVersion, encryption } = node.description;
   const cause = `network ${network.spec.name} cannot be encrypted, because node ${hostname}`;

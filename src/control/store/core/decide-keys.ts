@@ -45,7 +45,10 @@ export function rotateGossipKeys(
   return { id: ONLY_ROW, changes: [change(state, 'secrets', ONLY_ROW, after)] };
 }
 
-/** For the removal of a node. A replacement in progress starts again, because the node knows its keys too. */
+/**
+ * Starts to replace the keys after the removal of a node. A replacement in progress starts again, because the node
+ * knows its keys too.
+ */
 export function startKeyReplacement(state: ReadonlyState, atMs: number): Change[] {
   if (clusterLevel(state) < ENCRYPTION_LEVEL) return [];
   const keyReplacement = { phase: 'due', sinceMs: atMs } as const;

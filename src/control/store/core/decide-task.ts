@@ -155,7 +155,7 @@ function milestones(
 }
 
 /**
- * Whether a reported status changes a task: it must come from the task's node and must not move the
+ * Returns whether a reported status changes a task: it must come from the task's node and must not move the
  * task backwards or out of a terminal state.
  *
  * @param nodeId The reporting node; absent for the leader.

@@ -100,7 +100,7 @@ function isKnown(value: unknown): value is { readonly kind: CommandBody['kind'] 
 }
 
 /**
- * Whether this version implements the command. Unknown commands come from newer versions and must not
+ * Returns whether this version implements the command. Unknown commands come from newer versions and must not
  * be proposed: managers of this version could not apply any later log entry.
  */
 export function isCommand(value: unknown): value is Command {

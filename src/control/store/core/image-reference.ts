@@ -6,7 +6,7 @@ const IMAGE_ID = /^[0-9a-f]{64}$/;
 const NAME_CHARS_MAX = 255;
 
 /**
- * Whether the text is an image reference of the distribution project:
+ * Returns whether the text is an image reference of the distribution project:
  * `[domain[:port]/]path[:tag][@digest]`.
  */
 export function isImageReference(text: string): boolean {

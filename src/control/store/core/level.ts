@@ -80,7 +80,7 @@ function needsLinearMatcher(constraint: string): boolean {
   return count(/[*+?]/g) > 3 || count(/\)[*+?]/g) > 0 || count(/\(/g) > 8;
 }
 
-/** Why a command must stay out of the log: some manager could not apply it, and would stop. */
+/** Returns why a command must stay out of the log: some manager could not apply it, and would stop. */
 export function levelRefusal(
   state: ReadonlyState,
   command: CommandBody | Transaction,

@@ -12,7 +12,7 @@ import type { Change, ReadonlyState } from './state.js';
 import { allocateSubnets, freeBlock } from './subnets.js';
 import { INGRESS_KEY, ingressOf } from './task-attachments.js';
 
-/** Whether the ingress network overlaps a route, and can move without affecting a service or a user's choice. */
+/** Returns whether the ingress network overlaps a route, and can move without affecting a service or a user's choice. */
 export function shouldMoveIngress(state: ReadonlyState): boolean {
   const ingress = ingressOf(state);
   if (ingress === undefined || ingress.spec.ipam.some(({ subnet }) => subnet !== '')) return false;

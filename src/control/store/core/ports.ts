@@ -57,7 +57,7 @@ function keyOf({ protocol, publishedPort = 0 }: PortConfig): string {
   return `${protocol}/${publishedPort}`;
 }
 
-/** Whether the port's number may have been assigned automatically. */
+/** Returns whether the port's number may have been assigned automatically. */
 function isDynamic({ publishMode, publishedPort }: Port): boolean {
   return (
     publishMode === 'ingress' &&

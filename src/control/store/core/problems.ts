@@ -31,7 +31,7 @@ function nodeProblem(
   return `node ${hostname} has not accepted the task: check its agent, and the control port (2377/tcp by default) and the MTU on its path to the managers`;
 }
 
-/** Why not all tasks of a service are known to run; `undefined` if they are, and for jobs. */
+/** Returns why not all tasks of a service are known to run; `undefined` if they are, and for jobs. */
 export function serviceProblem(
   state: ReadonlyState,
   { id, job, spec: { mode } }: ServiceObject,

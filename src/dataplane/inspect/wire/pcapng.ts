@@ -59,7 +59,7 @@ export function name(address: string, text: string): Buffer {
 interface Packet {
   readonly atUs: number;
   readonly bytes: Uint8Array;
-  /** Before truncation. */
+  /** This is the packet's length before truncation. */
   readonly length: number;
   readonly isOutgoing: boolean;
 }

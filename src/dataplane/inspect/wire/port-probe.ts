@@ -13,7 +13,7 @@ const MARK = 0x0204_0300;
 const MARK_MASK = 0xffff_ff00;
 const MARK_AT = TCP_HEADER_BYTES;
 
-/** For packets with or without their IP header. */
+/** The filter matches packets with or without their IP header. */
 export const PORT_PROBE_FILTER = matchAny(
   [0, ...IP_HEADERS_BYTES].map((ip) => ip + MARK_AT),
   4,

@@ -90,12 +90,12 @@ export interface Link {
 /** `undefined` leaves a setting unchanged. */
 export interface LinkSettings {
   readonly name: string;
-  /** Only for a new link. Default: the kernel chooses it. */
+  /** This applies only to a new link. By default the kernel chooses the index. */
   readonly index?: number | undefined;
   /** `02:42:0a:00:00:02`. */
   readonly mac?: string | undefined;
   readonly mtuBytes?: number | undefined;
-  /** In frames. */
+  /** The length is in frames. */
   readonly transmitQueueLength?: number | undefined;
   /** Index of a bridge. */
   readonly master?: number | undefined;

@@ -4,7 +4,7 @@
  */
 const HEADER_BYTES = 16;
 const ATTRIBUTE_HEADER_BYTES = 4;
-/** Without NLA_F_NESTED and NLA_F_NET_BYTEORDER. */
+/** The mask removes NLA_F_NESTED and NLA_F_NET_BYTEORDER. */
 const ATTRIBUTE_TYPE_MASK = 0x3fff;
 
 /** Newer requests are refused if a nested attribute's type lacks it. */

@@ -57,12 +57,12 @@ export const MAIN_TABLE = 254;
 export const LOCAL_TABLE = 255;
 
 export interface Route {
-  /** With prefix length. */
+  /** The address has its prefix length. */
   readonly destination: string;
   readonly table: number;
   /** Index of the link. */
   readonly link: number;
-  /** Without it and `isDirect`: a `local` route, which delivers to this host. */
+  /** Without this and `isDirect`, the route is `local`, and delivers to this host. */
   readonly gateway?: string;
   /** The destination is on the link. */
   readonly isDirect?: true;
@@ -76,13 +76,13 @@ export interface Route {
 export interface Rule {
   readonly isV6: boolean;
   readonly priority: number;
-  /** Absent: packets are dropped. */
+  /** Without a table, the rule drops the packets. */
   readonly table?: number;
   /** Has the protocol `kernel`, the only one whose foreign rules systemd-networkd keeps. */
   readonly isOwn?: true;
-  /** One address. */
+  /** This is a single address. */
   readonly from?: string;
-  /** With prefix length. */
+  /** The address has its prefix length. */
   readonly to?: string;
   readonly inputLink?: string;
   /** Bits that are set in the packet's mark. */

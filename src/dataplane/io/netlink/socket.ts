@@ -54,7 +54,7 @@ const BATCH_REQUESTS_MAX = 16;
 const received = Buffer.alloc(32 * 1024);
 
 export interface Request {
-  /** For error messages: `delete link eth0`. */
+  /** Error messages use this, such as `delete link eth0`. */
   readonly what: string;
   readonly type: number;
   readonly flags?: number;
@@ -115,7 +115,7 @@ export class Netlink {
     return ifreq.readInt32LE(IFNAMSIZ);
   }
 
-  /** Like `request`, on this thread: for look-ups. */
+  /** Makes a request on this thread, which suits look-ups. */
   query(request: Request): Buffer[] {
     const bytes = encodeRequest(request);
     check(calls().send(this.#fd, bytes, bytes.length, 0), request.what);
@@ -241,7 +241,7 @@ export async function withNetlink<Result>(
   }
 }
 
-/** For `catch`: turns the named errors into an empty list of replies. */
+/** Returns a handler for `catch` that turns the named errors into an empty list of replies. */
 export function ignoring(...errnos: readonly string[]): (error: unknown) => Buffer[] {
   return (error) => {
     if (errnos.some((errno) => isErrno(error, errno))) return [];

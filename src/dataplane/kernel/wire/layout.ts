@@ -23,7 +23,7 @@ export const CONSTANTS = {
   ...FLOW_CONSTANTS,
 } as const;
 
-/** In the order of `enum drop_reason`. Each is also one of `OVERLAY_DROPS`. */
+/** The order is that of `enum drop_reason`. Each is also one of `OVERLAY_DROPS`. */
 export const KERNEL_DROPS = [
   'port_unknown',
   'frame_truncated',
@@ -129,7 +129,7 @@ export function sizeOf(name: keyof Structs): number {
   return LAYOUTS[name].size;
 }
 
-/** For readers that cannot afford `decode`. */
+/** Returns the offsets of a struct's fields, for readers that cannot afford `decode`. */
 export function offsetsOf<Name extends keyof Structs>(name: Name) {
   const entries = LAYOUTS[name].fields.map(({ field, at }) => [field, at]);
   return Object.fromEntries(entries) as Record<keyof Structs[Name], number>;
@@ -268,7 +268,7 @@ export const MAPS = {
   fragmented: shape('lru', sizeOf('flow_key'), 4, 4096),
   oversize_udp_flows: shape('lru', sizeOf('oversize_udp_flow'), 4, 4096),
   firsts: shape('array', 4, CONSTANTS.FIRST_FRAME_BYTES, CONSTANTS.FIRST_FRAMES),
-  /** In bytes. */
+  /** The size of a ring is in bytes. */
   events: shape('ring', 0, 0, 1 << 21),
 } as const;
 

@@ -30,10 +30,10 @@ export class NameDirectory {
   readonly #orderSeed: number;
   readonly #services = new Map<string, NamedService>();
   readonly #endpoints = new Map<string, NamedEndpoint>();
-  /** By name, alias and address. */
+  /** The keys are names, aliases and addresses. */
   readonly #servicesByTerm = new MultiMap<string, NamedService>();
   readonly #endpointsByTerm = new MultiMap<string, NamedEndpoint>();
-  /** By `SERVICE` and by `SERVICE SLOT`. */
+  /** The keys are `SERVICE` and `SERVICE SLOT`. */
   readonly #tasks = new MultiMap<string, NamedEndpoint>();
   #version = 0;
   #invalidCount = 0;

@@ -6,7 +6,7 @@ export interface NameEntry {
   readonly name: string;
   readonly aliases: readonly string[];
   readonly addresses: readonly string[];
-  /** For SRV queries. */
+  /** SRV queries are answered from this. */
   readonly srv?: SrvTargets;
   /** The stack of a service. */
   readonly stack?: string;

@@ -21,7 +21,10 @@ export interface NameServerConfig {
   readonly udpFd: number;
   readonly tcpFd: number;
   readonly names: Names;
-  /** From `parseUpstreams`, reached from the agent's own namespace. May include a port: `10.0.0.1#5353`. */
+  /**
+   * These come from `parseUpstreams`, and are reached from the host's namespace. One may include a port:
+   * `10.0.0.1#5353`.
+   */
   readonly upstreams: readonly string[];
   /** Servers that replace `upstreams` for good, and sockets in the served namespace to reach them. */
   readonly requested?:

@@ -92,7 +92,7 @@ export class TcpConnections {
   }
 
   #end(connection: TcpConnection): void {
-    // At once: its `close` event arrives later, and new connections may come before that.
+    // Delete it at once: its `close` event arrives later, and new connections may come before that.
     this.#open.delete(connection);
     this.#ready.delete(connection);
     connection.end();

@@ -56,7 +56,7 @@ const RCODES: Readonly<Record<Rcode, number>> = {
 export interface DnsQuery {
   /** Header and question as received. Replies repeat them bit by bit (0x20 randomization). */
   readonly head: Buffer;
-  /** In the client's case, without a trailing dot; the root is `.`. */
+  /** The name keeps the client's letter case and has no trailing dot; the root is `.`. */
   readonly name: string;
   /** `A`, `AAAA`, `PTR`, …; `UNKNOWN_n` for others. */
   readonly type: string;

@@ -34,7 +34,7 @@ export const OVERLAY_DROPS = [
   // Frames to a VIP.
   /** No service has this address. */
   'vip_unknown',
-  /** Not TCP, UDP or ICMP, or with IPv6 extension headers other than that of a fragment. */
+  /** The packet is not TCP, UDP or ICMP, or has IPv6 extension headers other than that of a fragment. */
   'vip_unsupported',
   'vip_malformed',
   /** A later fragment whose first fragment did not come in time, or a fragmented ICMP error. */
@@ -46,7 +46,7 @@ export const OVERLAY_DROPS = [
   /** The backend's node has left the tables. */
   'vip_unreachable',
   // Frames between tasks and clients outside the overlay.
-  /** From a task to a client with no known return path. */
+  /** A task has sent to a client with no known return path. */
   'return_unknown',
   /**
    * Two nodes forward flows with the same client address and port. New connections are reset and
@@ -59,7 +59,7 @@ export const OVERLAY_DROPS = [
   'vni_unknown',
   /** The sender has no endpoint in the segment and is not a configured VTEP. */
   'vtep_unknown',
-  /** Not encrypted, in an encrypted segment. */
+  /** The datagram is not encrypted, but its segment is. */
   'unsealed',
   /** Encrypted, in a segment without encryption. */
   'seal_unexpected',
@@ -73,10 +73,10 @@ export const OVERLAY_DROPS = [
   'mac_unknown',
   /** The destination is behind another VTEP: frames are not forwarded between tunnels (split horizon). */
   'mac_remote',
-  // Both directions.
+  // These occur in both directions.
   /** The batch had no room for more outputs or generated frames. */
   'batch_full',
-  // Only on the kernel path.
+  // These occur only on the kernel path.
   /** The vxlan device received a datagram while all traffic must pass the packet thread. */
   'kernel_bypassed',
   /** The kernel could not write a packet's headers, for lack of memory. */

@@ -293,7 +293,7 @@ interface SegmentDraft extends SegmentPlan {
   readonly neighbors: Map<string, Mac>;
   readonly flood: Set<VtepKey>;
   readonly senders: Set<string>;
-  /** By service id. */
+  /** The key is the service id. */
   readonly tasks: Map<string, Task[]>;
   readonly vips: Map<string, Vip>;
 }

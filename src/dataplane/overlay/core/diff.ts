@@ -115,7 +115,7 @@ export interface FdbSet {
 export interface PublishedTables {
   readonly tables: Tables;
   readonly vtepIndexes: ReadonlyMap<string, number>;
-  /** By port id. */
+  /** The key is the port id. */
   readonly portIndexes: ReadonlyMap<string, number>;
 }
 

@@ -36,7 +36,7 @@ const REFUSED_MAX = 64;
 const REPORT_INTERVAL_MS = 60_000;
 const NONE = -1;
 
-/** Which limit was exceeded: that of UDP bytes, or that of other frames. */
+/** Says which limit was exceeded: that of UDP bytes, or that of other frames. */
 export type FloodKind = 'datagrams' | 'frames';
 
 export interface FloodLimits {

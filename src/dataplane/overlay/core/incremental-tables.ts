@@ -66,7 +66,7 @@ export class IncrementalTables {
 
   readonly #segmentsByVni = new Map<number, SegmentClaims>();
   readonly #segmentsByNetwork = new Map<string, SegmentClaims>();
-  /** By kind and key of the input. */
+  /** The key combines kind and key of the input. */
   readonly #placed = new Map<string, Placed>();
   readonly #byVtep = new MultiMap<VtepKey, Claim>();
   readonly #byEncryptedVtep = new MultiMap<VtepKey, Claim>();
@@ -168,7 +168,7 @@ export class IncrementalTables {
     }
   }
 
-  /** One update for all changes since the last call. */
+  /** Returns one update for all changes since the last call. */
   takeChange(): TablesChange {
     const isOverLimit = this.#isOverLimit();
     if (isOverLimit || this.#statsOverLimit !== undefined) {

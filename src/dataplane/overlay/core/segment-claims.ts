@@ -32,7 +32,7 @@ import {
 export interface Claim {
   /** Decides where seniority does not. */
   readonly key: string;
-  /** Absent for configured VTEPs and tasks of dead nodes, which yield to all others. */
+  /** This is absent for configured VTEPs and tasks of dead nodes, which yield to all others. */
   readonly seniority?: Seniority;
   readonly remote?: { readonly key: VtepKey; readonly vtep: VtepAddress; readonly floods: boolean };
   readonly fdb?: { readonly mac: Mac; readonly entry: FdbEntry };
@@ -79,7 +79,7 @@ export class SegmentClaims {
   readonly #byFloodedVtep = new MultiMap<VtepKey, Claim>();
   /** Sorted. */
   readonly #flooded: VtepKey[] = [];
-  /** By service id. */
+  /** The key is the service id. */
   readonly #tasks = new Map<string, TaskSelection<Claim>>();
   readonly #vips = new Map<string, VipClaim>();
   readonly #servicesByVip = new MultiMap<string, string>();
@@ -247,7 +247,7 @@ function nothingMarked() {
     senders: new Set<string>(),
     macs: new Set<Mac>(),
     addresses: new Set<string>(),
-    /** By service id. */
+    /** The key is the service id. */
     vips: new Set<string>(),
     tasks: new Map<string, TaskSelection<Claim>>(),
   };

@@ -62,7 +62,7 @@ export class SegmentTable {
   readonly #slots: (SegmentState | undefined)[] = [];
   readonly #slotOfVni: WordTable;
   readonly #fdb: WordTable;
-  /** By MAC. */
+  /** The key is the MAC. */
   readonly #identities: WordTable;
   /** The locations of local ports, by identity MAC. */
   readonly #localIdentities: WordTable;
@@ -168,7 +168,7 @@ export class SegmentTable {
     return this.#own.get(a, b, c, d, 0) !== ABSENT;
   }
 
-  /** One of the four words of a VTEP's address. */
+  /** Returns one of the four words of a VTEP's address. */
   vtepWord(vtep: number, word: number): number {
     return this.#vtepWords[vtep * 4 + word] as number;
   }

@@ -75,7 +75,7 @@ export interface Segment {
   /** Largest IP packet that endpoints may send. */
   readonly mtuBytes: number;
   readonly fdb: ReadonlyMap<Mac, FdbEntry>;
-  /** By canonical address text. */
+  /** The key is the address in canonical text. */
   readonly neighbors: ReadonlyMap<string, Mac>;
   /** Remote VTEPs that receive broadcasts, sorted. */
   readonly floodList: readonly VtepKey[];
@@ -89,7 +89,7 @@ export interface Segment {
   readonly isSwitching?: true;
   /** The limit of broadcast and multicast UDP, if the network sets one. */
   readonly multicastMbit?: number;
-  /** By service id. */
+  /** The key is the service id. */
   readonly vips: ReadonlyMap<string, Vip>;
 }
 
@@ -105,7 +105,7 @@ export interface VipBackend extends BackendEntry {
 export interface Vip {
   readonly addresses: readonly string[];
   readonly balance: BalanceConfig;
-  /** By key. */
+  /** The key is that of the backend. */
   readonly backends: ReadonlyMap<string, VipBackend>;
 }
 

@@ -240,7 +240,7 @@ export class VtepRx {
     this.#counters.received(segment.countersAt, length);
   }
 
-  /** To every local port but to no VTEP: the sender has replicated the frame. */
+  /** Delivers to every local port but to no VTEP, because the sender has replicated the frame. */
   #deliverToAll(
     batch: PacketBatch,
     row: number,

@@ -9,7 +9,7 @@ import { VtepRx } from './vtep-rx.js';
 import { VtepTx } from './vtep-tx.js';
 
 export interface VtepConfig {
-  /** Per segment. */
+  /** These limits apply to each segment. */
   readonly limits: SegmentLimits;
   /** Must be unpredictable to endpoints, which choose the addresses that are hashed. */
   readonly hashSeed: number;
@@ -23,7 +23,7 @@ export interface VtepDependencies<Vips, Clients> {
   readonly createStages: (parts: VtepParts) => { vips: Vips; clients: Clients };
 }
 
-/** Enough for neighbour discovery and service announcements of a /16, not for a broadcast storm. */
+/** This is enough for neighbour discovery and service announcements of a /16, but not for a broadcast storm. */
 export const DEFAULT_SEGMENT_LIMITS: SegmentLimits = {
   floodPerSecond: 2_000,
   floodBurst: 1_000,

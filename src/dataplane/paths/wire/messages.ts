@@ -26,7 +26,7 @@ export interface Probe {
   readonly mtuBytes: number;
   /** The sender's data port outside its NAT. */
   readonly publicEndpoint: Endpoint | undefined;
-  /** In an answer: the source of the probe. */
+  /** An answer gives the source of the probe here. */
   readonly observed: Endpoint | undefined;
 }
 

@@ -13,7 +13,7 @@ export interface BackendEntry {
   /** Task id. */
   readonly key: string;
   readonly state: BackendState;
-  /** Above 0. */
+  /** The weight must be above 0. */
   readonly weight: number;
   /** The task runs on this node. */
   readonly isLocal: boolean;

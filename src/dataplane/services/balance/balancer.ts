@@ -84,7 +84,7 @@ export class Balancer {
     readonly ready: number;
     /** Counts the ready backends that are ejected, including those whose health checks fail. */
     readonly ejected: number;
-    /** Beyond `BACKENDS_MAX`. */
+    /** Counts the backends beyond `BACKENDS_MAX`. */
     readonly refused: number;
   } {
     const { size, ready, refusedCount } = this.#set;

@@ -21,13 +21,13 @@ export const RESPONSE_TIMEOUT_MS = 1000;
 /** Load balancing configuration of a service. */
 export interface BalanceConfig {
   readonly method: BalanceMethod;
-  /** By the task's slot number; default 1. */
+  /** The key is the task's slot number. A slot without a weight has 1. */
   readonly weights: ReadonlyMap<number, number>;
   /** Session affinity: time after a client's last flow in which it gets the same backend; 0: off. */
   readonly affinityMs: number;
   /** Prefer backends on this node. */
   readonly preferLocal: boolean;
-  /** With `preferLocal`: flows per local backend above which remote ones are used; 0: no limit. */
+  /** With `preferLocal`, remote backends are used when local ones have more flows than this. Zero means no limit. */
   readonly overflowAt: number;
   /** Time in which a new backend reaches its full share; 0: at once. */
   readonly slowStartMs: number;

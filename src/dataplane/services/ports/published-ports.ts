@@ -26,7 +26,7 @@ export interface IngressEndpoint {
   readonly serviceId: string;
   readonly taskId: string;
   readonly slot: number;
-  /** Without prefix length. */
+  /** The addresses have no prefix length. */
   readonly addresses: readonly string[];
   readonly state: BackendState;
   readonly isLocal: boolean;

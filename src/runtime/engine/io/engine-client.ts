@@ -6,7 +6,7 @@ import { parseJson } from '../../../base/json.js';
 import { minorVersion } from '../wire/api-versions.js';
 
 const CALL_MS_MAX = 30_000;
-/** For creating, starting and removing containers, which wait for disks. */
+/** This limit applies to creating, starting and removing containers, which wait for disks. */
 export const WORK_MS_MAX = 120_000;
 const ANSWER_BYTES_MAX = 16 << 20;
 /** Newest API version requested; an older engine announces its own. */

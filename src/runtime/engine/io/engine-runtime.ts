@@ -285,7 +285,7 @@ export class EngineRuntime implements Runtime {
     signal: AbortSignal,
   ): Promise<PreparedTask> {
     signal.throwIfAborted();
-    // Also for an existing container: the files are in memory, and lost at a reboot.
+    // Write them for an existing container too: the files are in memory, and are lost at a reboot.
     const files = await this.#files.write(task);
     signal.throwIfAborted();
     if (task.network === 'host') {
@@ -378,7 +378,7 @@ export class EngineRuntime implements Runtime {
       msMax: WORK_MS_MAX,
       signal,
     });
-    // Such as a limit that the kernel lacks, which the engine discards.
+    // A warning may name a limit that the kernel lacks, which the engine discards.
     for (const warning of warnings ?? [])
       this.#log.warn({ container: name, warning }, 'engine warns about a container');
     return Id;

@@ -3,7 +3,7 @@ import type { RuntimeTask } from '../../core/runtime.js';
 
 /** A field of `POST /containers/create` that an older engine would ignore without an error. */
 export interface VersionedField {
-  /** Its name in a service's spec. */
+  /** A service's spec has this name for the option. */
   readonly name: string;
   /** The first version of the API that has it, and of Docker that has this API. */
   readonly api: string;

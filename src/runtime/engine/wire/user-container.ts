@@ -2,7 +2,7 @@ import { ownNames, resolverOptions, SANDBOX_LABEL } from './container-json.js';
 
 type Json = Readonly<Record<string, unknown>>;
 
-/** On the sandbox of a container that a user created: the agent that manages it. */
+/** The sandbox of a container that a user created has this label. It names the agent that manages it. */
 export const USER_OWNER_LABEL = 'com.docker.shoal.user-owner';
 
 /** Options that the engine rejects for a container in another one's network namespace: the sandbox gets them. */

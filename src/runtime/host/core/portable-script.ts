@@ -328,7 +328,7 @@ become() {
 `;
 }
 
-/** For `setpriv`, by number: old versions do not know the names of new capabilities. */
+/** Lists the capabilities for `setpriv` by number, because old versions do not know the names of new ones. */
 function capabilityList(bits: bigint): string {
   const kept = Array.from({ length: 64 }, (_, i) => i).filter(
     (i) => ((bits >> BigInt(i)) & 1n) === 1n,

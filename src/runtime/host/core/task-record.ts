@@ -27,7 +27,7 @@ export interface CommandRecord {
   /** Hexadecimal bit mask. */
   readonly capabilities: string;
   readonly noNewPrivileges: boolean;
-  /** Absent in files of older agents. */
+  /** This is absent in files of older agents. */
   readonly limits?: readonly LimitRecord[];
 }
 

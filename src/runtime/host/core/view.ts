@@ -22,7 +22,7 @@ const QUIET = MS_NOSUID | MS_NODEV | MS_NOEXEC;
 const MOUNTS_MAX = 128;
 const SECRETS_FOLDER = '/run/secrets';
 
-/** Without `shared` and `rshared`: mounts of a task must not reach the host. */
+/** `shared` and `rshared` are left out, because mounts of a task must not reach the host. */
 const PROPAGATION: Readonly<Record<string, number>> = {
   private: MS_PRIVATE,
   rprivate: MS_PRIVATE | MS_REC,

@@ -43,7 +43,7 @@ export interface HostRuntimeOptions {
   /** Contains the folders `tasks`, `volumes` and `trash`. */
   readonly dataDir: string;
   readonly log: Logger;
-  /** Absent: the native shim if it has been built, else the portable one. */
+  /** The default is the native shim if it has been built, and else the portable one. */
   readonly shim?: 'native' | 'portable';
   /** Parent of all tasks' control groups in each hierarchy. */
   readonly cgroupParent?: string;

@@ -103,7 +103,7 @@ export class KeyStore implements KeySource {
     return this.#keys === undefined;
   }
 
-  /** Whether the keys are encrypted: a restart then needs the unlock key. */
+  /** Returns whether the keys are encrypted: a restart then needs the unlock key. */
   get autolock(): boolean {
     return this.#file.salt !== undefined;
   }
@@ -191,7 +191,7 @@ export class KeyStore implements KeySource {
     return secret;
   }
 
-  /** Whether `wrapped` is encrypted with the newest node key. */
+  /** Returns whether `wrapped` is encrypted with the newest node key. */
   isCurrent(wrapped: string): boolean {
     return wrapped.startsWith(`${newestOf(this.#opened().nodeKeys).id}.`);
   }

@@ -101,7 +101,7 @@ async function readKeyId({ files }: Tools, { path }: FoundSegment): Promise<stri
   return read.kind === 'header' ? read.header.keyId : '';
 }
 
-/** `undefined` if the file contains only zeros. */
+/** Returns `undefined` if the file contains only zeros. */
 async function readSegment(
   { files, keys }: Tools,
   { path, sizeBytes, sequence }: FoundSegment,

@@ -68,7 +68,7 @@ export class Segment {
     return this.#sizeBytes;
   }
 
-  /** Whether the allocated space suffices for `plainBytes` of content, leaving `reserveBytes`. */
+  /** Returns whether the allocated space suffices for `plainBytes` of content, leaving `reserveBytes`. */
   hasSpace(plainBytes: number, reserveBytes: number): boolean {
     return this.#offset + frameBytes(plainBytes) + reserveBytes <= this.#sizeBytes;
   }
@@ -131,7 +131,7 @@ export function segmentName(sequence: number): string {
   return `${sequence.toString(16).padStart(12, '0')}${SEGMENT_SUFFIX}`;
 }
 
-/** `undefined` if the file is not a segment. */
+/** Returns `undefined` if the file is not a segment. */
 export function sequenceOf(name: string): number | undefined {
   const digits = /^([0-9a-f]{12})\.wal$/.exec(name)?.[1];
   return digits === undefined ? undefined : Number.parseInt(digits, 16);

@@ -90,7 +90,7 @@ export class WalWriter {
     return this.#full;
   }
 
-  /** `undefined` before the first write. */
+  /** Returns `undefined` before the first write. */
   get segment(): Segment | undefined {
     return this.#segment;
   }

@@ -98,7 +98,7 @@ export class Connection {
     });
   }
 
-  /** To be called regularly: sends keepalives, and ends the connection on a timeout. */
+  /** Call this regularly. It sends keepalives, and ends the connection on a timeout. */
   tick(): void {
     if (this.#ended) return;
     const now = nowMs();

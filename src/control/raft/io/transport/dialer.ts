@@ -103,7 +103,7 @@ export class Dialer {
   }
 }
 
-/** Whether all attempts failed with ECONNREFUSED, which proves that no process listens. */
+/** Returns whether all attempts failed with ECONNREFUSED, which proves that no process listens. */
 function isRefusal(error: unknown): boolean {
   if (typeof error !== 'object' || error === null) return false;
   if (error instanceof AggregateError)

@@ -74,7 +74,7 @@ export function encodeHello(hello: Hello): Uint8Array {
   return finishFrame(writer);
 }
 
-/** `undefined` if malformed, or of another version. */
+/** Returns `undefined` if malformed, or of another version. */
 export function decodeHello(body: Uint8Array): Hello | undefined {
   const reader = new ByteReader(body);
   for (const byte of MAGIC) if (reader.u8() !== byte) reader.fail();
@@ -112,7 +112,7 @@ export function encodeSnapshotFrame(frame: SnapshotFrame): Uint8Array {
   return finishFrame(writer);
 }
 
-/** `undefined` if malformed, or if a chunk's checksum is wrong. */
+/** Returns `undefined` if malformed, or if a chunk's checksum is wrong. */
 export function decodeSnapshotFrame(body: Uint8Array): SnapshotFrame | undefined {
   const reader = new ByteReader(body);
   const frame = readSnapshotFrame(reader);

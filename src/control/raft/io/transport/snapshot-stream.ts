@@ -65,7 +65,7 @@ export class SnapshotStream {
     return this.#inbox.length;
   }
 
-  /** To be called regularly. */
+  /** Call this regularly. */
   tick(): void {
     this.#connection.tick();
   }

@@ -141,7 +141,7 @@ export class Transport {
     for (const peer of this.#peers.values()) peer.redial(false);
   }
 
-  /** To be called at every heartbeat interval. */
+  /** Call this at every heartbeat interval. */
   tick(): void {
     for (const peer of this.#peers.values()) {
       peer.tick();

@@ -7,7 +7,7 @@ export const ANY_ADDRESS: readonly string[] = ['::'];
 
 /** An address of this node. */
 export interface OwnAddress {
-  /** With the zone if link-local: `fe80::1%eth0`. */
+  /** A link-local address has its zone: `fe80::1%eth0`. */
   readonly address: string;
   readonly ifname: string;
 }

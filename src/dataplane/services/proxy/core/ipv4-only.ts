@@ -11,7 +11,7 @@ const ATTEMPT_MS = 1000;
  * (native/proxy/sockets.h).
  */
 export class Ipv4Only {
-  /** By address and port. */
+  /** The key is address and port. */
   readonly #untilMs = new Map<string, number>();
   readonly #countMax: number;
 

@@ -44,7 +44,7 @@ export class Ingress {
   readonly #core: PortTable;
   readonly #driver: ProxyDriver;
   readonly #options: IngressOptions;
-  /** By listener. */
+  /** The key is the listener. */
   readonly #ports = new Map<number, OpenPort>();
   #own: readonly OwnAddress[] = [];
   readonly #stopRetries: () => void;

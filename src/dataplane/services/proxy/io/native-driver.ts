@@ -109,12 +109,12 @@ export class NativeProxyDriver implements ProxyDriver {
   readonly #handle: ProxyHandle;
   readonly #takeSocket: TakeSocket | undefined;
   readonly #preselectedMax: number;
-  /** By open listener. */
+  /** The key is an open listener. */
   readonly #preselections = new Map<number, Preselection>();
   readonly #udpListeners = new Set<number>();
   /** The newest of each listener and ticket. Flows may still use earlier ones, which only `#byId` has. */
   readonly #backends = new Map<number, Map<Ticket, NativeBackend>>();
-  /** By id; 0 means no backend. */
+  /** The index is the id; 0 means no backend. */
   readonly #byId: (NativeBackend | undefined)[] = [undefined];
   readonly #freeIds: number[] = [];
   readonly #events = new Int32Array(EVENTS_MAX * EVENT_WORDS);

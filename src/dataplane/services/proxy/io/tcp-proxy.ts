@@ -358,13 +358,13 @@ class TcpFlow {
     if (this.#hasResponse) return;
     this.#hasResponse = true;
     clearTimeout(this.#responseTimer);
-    // Already reported as not responding.
+    // The task was already reported as not responding.
     if (this.#hasTimedOut || this.#ticket === undefined) return;
     const waitedMs = this.#requestMs && performance.now() - this.#requestMs;
     this.#deps.policy.responded(this.listener, this.#ticket, waitedMs);
   }
 
-  /** One of the connections closed; the flow endpoints when both have. */
+  /** One of the connections has closed; the flow ends when both have. */
   #onClose(): void {
     if (this.#end !== undefined) return;
     const upstream = this.#upstream;

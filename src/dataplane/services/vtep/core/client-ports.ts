@@ -3,7 +3,7 @@ import { ATTEMPTS_MAX } from '../../policy.js';
 import { BACKEND_PORTS, type FlowTable, PORTS, TCP_OPENING } from './flow-table.js';
 import type { VipPacket } from './vip-packet.js';
 
-/** Below Linux's ephemeral range, as in kernel/bpf/balance.c. */
+/** Moved ports lie below Linux's ephemeral range, as in kernel/bpf/balance.c. */
 const MOVED_MIN = 1024;
 const MOVED_MAX = 32_767;
 

@@ -329,7 +329,7 @@ function unchain(heads: Int32Array, nexts: Int32Array, bucket: number, flow: num
   nexts[at] = nexts[flow] as number;
 }
 
-/** From `FragmentTable.get`: the first fragment has not passed. */
+/** `FragmentTable.get` returns this if the first fragment has not passed. */
 export const UNSEEN = -2;
 
 /** Maps fragments to flows, or to -1: a direct-mapped cache, in which a newer packet replaces an older one. */

@@ -1,8 +1,9 @@
 /**
- * Which segments end a direction of a connection. The twin of kernel/bpf/tcp-ends.h.
+ * Decides which segments end a direction of a connection. It is the twin of kernel/bpf/tcp-ends.h.
  *
  * A receiver acts on a reset only at exactly its next sequence number (RFC 5961 §3.2), and on a FIN only when all data
- * before it has arrived. Any other may be stale or forged. `next` follows the highest byte seen, and does not count a FIN.
+ * before it has arrived. Any other may be stale or forged. `next` follows the highest byte seen, and does not count a
+ * FIN.
  */
 
 /** Numbers further than this from the expected one are ignored. */

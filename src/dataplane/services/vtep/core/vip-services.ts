@@ -28,7 +28,7 @@ export class VipServices {
   readonly #balancers: VipBalancers<VipBackendSet, VipBackendTarget>;
   readonly #services: (VipService | undefined)[] = [];
   readonly #indexes = new Map<Vip<VipBackendTarget> | undefined, number>();
-  /** From segment slot and virtual address to the index of the service. */
+  /** Maps segment slot and virtual address to the index of the service. */
   readonly #vips: WordTable;
   readonly #withOutliers = new Set<VipService>();
   #reportedOutliers = '[]';
