@@ -3,6 +3,7 @@ import type { PathStatus } from '../../base/path-status.js';
 import type { FaultNode, PartState } from '../../fault/index.js';
 import { AgentClient } from '../client/agent-client.js';
 import { SwarmApi } from '../client/swarm-api.js';
+import { CliError } from '../error.js';
 import type { Change } from './recording.js';
 
 const TIMEOUT_MS = 5_000;
@@ -12,6 +13,13 @@ interface NodeStatus {
   readonly managerReachable?: boolean;
   readonly members?: readonly { readonly id: string; readonly state: string }[];
   readonly paths?: readonly PathStatus[];
+}
+
+/** Status 503 is expected of a node that a fault has stopped, so its advice to check the node is left out. */
+function describeSilence(error: Error): string {
+  const isUnavailable =
+    error instanceof CliError && error.detail.code === 'CLI_REFUSED' && error.detail.status === 503;
+  return isUnavailable ? 'does not answer' : `does not answer (${error.message})`;
 }
 
 export async function faultNodes(client: AgentClient): Promise<readonly FaultNode[]> {
@@ -57,9 +65,7 @@ export class SwarmWatch {
       [...this.#names],
       CONCURRENT_NODES,
       async ([id, name]) => {
-        const problem = await this.#askNode(id, faultIds).catch(
-          ({ message }: Error) => `does not answer (${message})`,
-        );
+        const problem = await this.#askNode(id, faultIds).catch(describeSilence);
         return problem && `${name} ${problem}`;
       },
     );
