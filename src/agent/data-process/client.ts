@@ -45,7 +45,7 @@ import {
 
 const START_MS_MAX = 30_000;
 const START_POLL_MS = 10;
-/** Minimum interval of starts. */
+/** Two starts are at least this far apart. */
 const RESTART_MS = 1000;
 /** Status and metrics use the previous counters after this time. */
 const REFRESH_MS_MAX = 3000;
@@ -79,13 +79,26 @@ interface Connection extends ProxyProcess {
 }
 
 /**
- * The agent's handle to the data process. It adopts that of the previous agent, replaces one of another version, and
+ * Connects the agent to the data process. It adopts that of the previous agent, replaces one of another version, and
  * follows it through crashes.
+ *
+ *           found or spawned             first `flush`
+ *   starting ──────────────► open ──────────────────► in step
+ *      ▲                      │                          │
+ *      └──────────────────────┴──────────────────────────┘
+ *       the process exits, hangs, or fails to apply an update
+ *
+ * - *Starting*: there is no `#current`. Calls wait for `#serving`, and rows are only collected.
+ * - *Open*: the process serves the rows that it came with (`#held`). A starting agent stays here until its tables are
+ *   complete, so that packets never meet half of them. After a crash it flushes at once.
+ * - *In step*: the process has all `rows` except `#changes`, which the next `flush` sends.
+ *
+ * Retired processes stay in `#connections` until their connections end, because their flows still count.
  */
 export class DataClient {
   readonly rows = new Rows();
   readonly events: Partial<Events> = {};
-  /** The rows of the previous agent; empty after the first `flush`. */
+  /** Holds the rows of the previous agent, and is empty after the first `flush`. */
   inherited = new Rows();
   /** `refresh` updates the facts and the counters. */
   facts!: NetworkFacts;
@@ -94,12 +107,12 @@ export class DataClient {
   readonly firstPaths = new Map<string, PathReport>();
   readonly #options: DataClientOptions;
   readonly #owner: string;
-  /** Oldest first. All but `#current` are retired, or about to be. */
+  /** The oldest comes first. All but `#current` are retired, or about to be. */
   readonly #connections = new Set<Connection>();
   #current: Connection | undefined;
   /** Resolves to `#current`, or rejects if the latest start has failed. */
   #serving!: Promise<Connection>;
-  /** The rows that `#current` came with, until it has those of this agent. Then it lacks only `#changes`. */
+  /** Holds the rows that `#current` came with, until it has those of this agent. Then it lacks only `#changes`. */
   #held: Rows | undefined;
   /** The last change of each row. */
   readonly #changes = new Map<string, RowChange>();
@@ -147,7 +160,7 @@ export class DataClient {
     }
   }
 
-  /** `undefined` deletes the row. Takes effect with `flush`. */
+  /** Sets a row, or deletes it with `undefined`. The change takes effect with `flush`. */
   set<T extends Table>(table: T, key: string, row: RowTypes[T] | undefined): void {
     if (this.#isClosed || this.rows.of(table).get(key) === row) return;
     const change = { table, key, row } as RowChange;
@@ -217,7 +230,7 @@ export class DataClient {
     this.#current?.channel.notify(method, ...args);
   }
 
-  /** Open and connecting TCP flows to each of the tasks. */
+  /** Counts the open and connecting TCP flows to each of the tasks. */
   async flowsTo(taskIds: readonly string[]): Promise<number[]> {
     const answers = await this.#askAll(({ channel }) => channel.call('flowsTo', taskIds));
     return taskIds.map((_, i) => answers.reduce((sum, counts) => sum + (counts[i] ?? 0), 0));
@@ -227,7 +240,7 @@ export class DataClient {
     return this.#askAll(({ channel }) => channel.call('flows', { service, countMax }));
   }
 
-  /** Each process's counters, as of the last `refresh`. */
+  /** Returns each process's counters from the last `refresh`. */
   stats(): ProcessStats[] {
     return [...this.#connections].flatMap(({ stats }) => stats ?? []);
   }
@@ -466,7 +479,7 @@ function soon<Result>(answer: Promise<Result> | undefined): Promise<Result | und
   return Promise.race([answer, delay(REFRESH_MS_MAX, undefined, { ref: false })]);
 }
 
-/** Whether the change shows that the overlay of this node or another is back after a restart of release 0.2. */
+/** Returns whether the change shows that the overlay of this node or another is back after a restart of release 0.2. */
 function endsPause({ table, key, row }: RowChange, before: Rows): boolean {
   if (table === 'overlay') return before.of(table).get(key) === 'down';
   if (table !== 'backends' || row?.state !== 'ready') return false;

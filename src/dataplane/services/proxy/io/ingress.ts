@@ -16,7 +16,7 @@ export interface IngressOptions {
   readonly seed: number;
   readonly driver: (policy: ProxyPolicy) => ProxyDriver;
   readonly findDetour?: FindDetour;
-  /** Called when `portStates` has changed. */
+  /** This is called when `portStates` has changed. */
   readonly onPortStates?: () => void;
   /** Default: the addresses of the host's interfaces. */
   readonly ownAddresses?: () => readonly OwnAddress[];
@@ -27,10 +27,10 @@ export interface IngressOptions {
 
 interface OpenPort {
   port: PublishedPort;
-  /** Addresses it should listen on. */
+  /** The port should listen on these addresses. */
   addresses: readonly string[];
   omittedCount: number;
-  /** Absent until the first attempt to open it has ended. */
+  /** This is absent until the first attempt to open the port has ended. */
   state?: PortState;
   isOpening: boolean;
   /** The addresses have changed while it was being opened. */
@@ -39,7 +39,17 @@ interface OpenPort {
 
 export type IngressStats = ReturnType<Ingress['stats']>;
 
-/** The proxy of one node: listens on published ports and balances their flows. It works without the agent. */
+/**
+ * Runs the proxy of one node: listens on published ports and balances their flows. It works without the agent.
+ *
+ * `PortTable` decides and a `ProxyDriver` moves the bytes; this class joins the two. A change of backends takes these
+ * steps:
+ *
+ * 1. The driver returns the backends that it was given in advance, so that the balancer's turn is right.
+ * 2. The table changes, and new flows follow it.
+ * 3. UDP flows leave the backends that they may not keep.
+ * 4. After `GONE_GRACE_MS` the connections to removed tasks are reset.
+ */
 export class Ingress {
   readonly #core: PortTable;
   readonly #driver: ProxyDriver;
@@ -48,7 +58,7 @@ export class Ingress {
   readonly #ports = new Map<number, OpenPort>();
   #own: readonly OwnAddress[] = [];
   readonly #stopRetries: () => void;
-  /** Flows that wait for the overlay; the driver limits their number. */
+  /** These flows wait for the overlay; the driver limits their number. */
   #held: (() => void)[] | undefined;
   #goneTimer: NodeJS.Timeout | undefined;
   #isClosed = false;
@@ -133,13 +143,13 @@ export class Ingress {
     }, this.#options.goneGraceMs ?? GONE_GRACE_MS).unref();
   }
 
-  /** Open and connecting TCP flows from this node to a task. */
+  /** Counts the open and connecting TCP flows from this node to a task. */
   flowsTo(taskId: string): number {
     this.#driver.deliverEvents();
     return this.#core.flowsTo(taskId);
   }
 
-  /** Open flows of one service (id or name) or of all, at most `countMax`; `total` counts all. */
+  /** Returns at most `countMax` open flows of one service (id or name) or of all. `total` counts all of them. */
   flows(service: string | undefined, countMax: number): { total: number; flows: FlowItem[] } {
     this.#driver.deliverEvents();
     return this.#core.listFlows(
@@ -203,7 +213,7 @@ export class Ingress {
     await this.#driver.stop();
   }
 
-  /** Opens or moves ports whose addresses have changed; `isRetry`: also those that failed before. */
+  /** Opens or moves ports whose addresses have changed. With `isRetry` it also tries those that failed before. */
   #openPorts(isRetry: boolean): void {
     const isBound = [...this.#ports.values()].some(({ port }) => port.bind !== undefined);
     if (isBound) this.#own = (this.#options.ownAddresses ?? ownAddresses)();
@@ -253,7 +263,7 @@ export class Ingress {
 function ownAddresses(): readonly OwnAddress[] {
   return Object.entries(networkInterfaces()).flatMap(([name, addresses = []]) =>
     addresses.map(({ address, family, scopeid }) => {
-      // Address labels, as in `eth0:1`.
+      // Remove the label of an address, as in `eth0:1`.
       const ifname = name.replace(/:.*/, '');
       const isZoned = family === 'IPv6' && scopeid !== 0;
       return { address: isZoned ? `${address}%${ifname}` : address, ifname };
