@@ -132,8 +132,15 @@ async function runLocked(config: AgentConfig, load: () => AgentConfig): Promise<
     endpoints: new Set<symbol>(),
   };
   const hostRuntime = runtimes.all.find(({ kind }) => kind === 'host');
-  const overviews = new Overviews({ config, node, nodes: swarmNodes(node) });
-  const metrics = createMetrics(node);
+  const overviews = new Overviews({
+    config,
+    node,
+    nodes: swarmNodes(node),
+    engine,
+    limitProblems,
+    labels: () => facts.labels,
+  });
+  const metrics = createMetrics(node, overviews);
   const backend = createBackend({
     facts,
     plannedDriver: () => plannedDataPathDriver(config),
@@ -171,6 +178,7 @@ async function runLocked(config: AgentConfig, load: () => AgentConfig): Promise<
     nodes: swarmNodes(node),
     backend,
     emit: backend.emit,
+    onParts: (parts) => overviews.setFaults(parts),
     stop(restart) {
       exitCode.restart = restart;
       exitCode.request(0);
@@ -195,7 +203,7 @@ async function runLocked(config: AgentConfig, load: () => AgentConfig): Promise<
         ...faults,
         ...overviews.routes(),
         ...page.routes(),
-        ...diagnoseRoutes({ config, node, engine, limitProblems, log }),
+        ...diagnoseRoutes({ config, node, overviews, log }),
       ],
     },
   );

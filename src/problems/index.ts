@@ -1,6 +1,10 @@
 /** The one list of problems, and the overview of a swarm (ADR 47). `agent/problems` gathers the facts. */
-export type { Facts, NodeFacts, ServiceFacts } from './core/facts.js';
+export { GrowthWatch, PortWatch } from './core/counter-watch.js';
+export type { Facts, Labelled, NodeFacts, ServiceFacts } from './core/facts.js';
 export { buildOverview, judgeHealth } from './core/overview.js';
+export { findProblems, type Sightings } from './core/problems.js';
+export { formatSpan } from './core/words.js';
 export * from './wire/codes.js';
 export * from './wire/node-report.js';
+export { readOlderStatus } from './wire/older-status.js';
 export type * from './wire/overview.js';

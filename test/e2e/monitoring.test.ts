@@ -12,33 +12,24 @@ const DASHBOARD = join(packageRoot(), 'packaging/monitoring/dashboard.json');
 
 /** The one series of a healthy agent that is changed to make each alert fire, and its values by minute. */
 const FAULTS: Readonly<Record<string, readonly [RegExp, string]>> = {
+  ShoalFailure: [/^shoal_problems.*"failure"/, '1x20'],
+  ShoalWarning: [/^shoal_problems.*"warning"/, '1x20'],
   ShoalAgentDown: [/^up\{/, '0x20'],
-  ShoalNoLeader: [/^swarm_manager_leader/, '0x20'],
   ShoalFrequentElections: [/^shoal_raft_term/, '1+1x20'],
-  ShoalManagerUnreachable: [/^shoal_manager_connected/, '0x20'],
-  ShoalNodesDown: [/^swarm_manager_nodes.*"down"/, '1x20'],
-  ShoalStateDiffers: [/^shoal_raft_state_differences/, '1x20'],
-  ShoalDiskFull: [/^shoal_raft_read_only/, '1x20'],
-  ShoalDiskSlow: [/"flush_ms_p50"/, '250x20'],
-  ShoalCertificateNotRenewed: [/^shoal_certificate_remaining_ratio/, '0.1x20'],
-  ShoalKernelPathOff: [/driver="kernel"/, '1 stale'],
-  ShoalPathBlocked: [/cause="port_blocked"/, '1x20'],
-  ShoalPathLoss: [/^shoal_path_loss_ratio/, '0.2x20'],
   ShoalOverlayDrops: [/^shoal_overlay_drops_total.*"mtu_exceeded"/, '0+6000x20'],
-  ShoalPortClosed: [/^shoal_ingress_port_open/, '0x20'],
-  ShoalNoReadyTask: [/^shoal_ingress_backends.*"ready"/, '0x20'],
-  ShoalConnectsFailing: [/^shoal_ingress_connects_total.*"failed"/, '0+60x20'],
-  ShoalFlowLimit: [/^shoal_ingress_flows_total.*"limit"/, '0+1x20'],
   ShoalChangesUnconfirmed: [/^shoal_acknowledgements_expired_total/, '0+1x20'],
 };
 
-/** A scrape as constant series. Measurements that a busy machine could spoil are 0. */
+/** Returns a scrape as constant series. problems.test.ts has real problems, and those of a busy machine are left out. */
 function seriesOf(scrape: string) {
-  const lines = `${scrape}\nup 1\nshoal_data_path_driver{driver="kernel"} _\nshoal_path_changed_timestamp_seconds{cause="port_blocked"} _`;
+  const absent = ['failure', 'warning'].map(
+    (severity) => `shoal_problems{scope="swarm",code="disk_full",severity="${severity}"} _`,
+  );
+  const lines = [scrape.replace(/^shoal_problems\{.*/gm, ''), 'up 1', ...absent].join('\n');
   return [...lines.matchAll(/^((?:shoal|swarm|process|up)\w*)(?:\{(.*)\})? (\S+)$/gm)].map(
-    ([line, name, labels = '', value]) => ({
+    ([, name, labels = '', value]) => ({
       series: `${name}{job="shoal",instance="node1",${labels}}`,
-      values: `${/flush_ms|loss/.test(line) ? 0 : value}x20`,
+      values: `${value}x20`,
     }),
   );
 }
@@ -98,6 +89,19 @@ t.test('alerts and dashboard work on the metrics of a real agent', { skip }, asy
       input_series: faulty(fault),
       promql_expr_test: [
         expect('group by (alertname) (ALERTS{alertstate="firing"})', `{alertname="${alert}"}`),
+      ],
+    })),
+    // A worker's list counts only while no manager is scraped.
+    ...[healthy, []].map((others) => ({
+      input_series: [
+        ...others,
+        {
+          series: 'shoal_problems{job="shoal",scope="node",code="no_manager",severity="failure"}',
+          values: '1x20',
+        },
+      ],
+      promql_expr_test: [
+        expect('group by (code) (ALERTS)', others.length > 0 ? undefined : '{code="no_manager"}'),
       ],
     })),
     // Every panel has data.

@@ -1,13 +1,9 @@
 /** The checks of `shoal doctor` that need no running agent. */
-import { X509Certificate } from 'node:crypto';
-import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { DamagedFileError } from '../../base/damaged-file.js';
 import { silentLogger } from '../../base/logger.js';
-import { loadIdentity, type NodeIdentity, savedDataPathPort } from '../../control/index.js';
+import { loadIdentity, savedDataPathPort } from '../../control/index.js';
 import {
-  type CertificateFacts,
-  certificateFindings,
   diskFindings,
   engineFindings,
   type Finding,
@@ -17,11 +13,12 @@ import {
 } from '../../diagnose/index.js';
 import { type AgentConfig, ConfigError, loadConfig } from '../host/config.js';
 import { lockHolder } from '../host/data-dir.js';
+import { measureDisk } from '../host/disk.js';
 import { Engine } from '../host/engine.js';
 import { ownAddresses } from '../host/interfaces.js';
 import { PreflightError, preflight } from '../host/preflight.js';
 import { STATE_FILE, StateFile } from '../host/state-file.js';
-import { measureDisk } from './disk.js';
+import { checkApiCertificate, checkIdentity } from '../problems/certificates.js';
 import { duplicateAddresses, takenPorts } from './host-network.js';
 
 const DATA_PORT_DEFAULT = 4789;
@@ -56,31 +53,9 @@ export async function runChecks(checks: Checks): Promise<Finding[]> {
   return (await Promise.all(results)).flat();
 }
 
-function validityOf(use: CertificateFacts['use'], pem: string): CertificateFacts {
-  const { validFrom, validTo } = new X509Certificate(pem);
-  return { use, notBeforeMs: Date.parse(validFrom), expiresAtMs: Date.parse(validTo) };
-}
-
-export function identityFindings({ certPem, caPem }: NodeIdentity, nowMs: number): Finding[] {
-  // During a rotation, the last root is the one that stays.
-  const root = caPem.slice(caPem.lastIndexOf('-----BEGIN'));
-  return [validityOf('node', certPem), validityOf('root', root)].flatMap((one) =>
-    certificateFindings(one, nowMs),
-  );
-}
-
-/** Returns the checks that apply to every host. */
-export function commonChecks(config: AgentConfig, engine: Engine | undefined): Checks {
-  const file = config.keys['tls-cert'];
-  return {
-    disk: async () => diskFindings(await measureDisk(config.dataDir)),
-    engine: () => (engine === undefined ? [] : engineFindings(engine)),
-    '--tls-cert': async () =>
-      file === undefined
-        ? []
-        : certificateFindings(validityOf('api', await readFile(file, 'utf8')), Date.now()),
-  };
-}
+/** The agent looks only at the free space, and at the flushes of a manager's log. */
+export const checkDisk = async ({ dataDir }: AgentConfig) =>
+  diskFindings(await measureDisk(dataDir));
 
 /**
  * Returns the checks for a host that is in no swarm at present. @param mayHoldPorts An agent may have opened its ports.
@@ -103,7 +78,7 @@ export function idleChecks({ dataDir, gossipPort }: AgentConfig, mayHoldPorts: b
       const identity = await loadIdentity(dataDir, { unwrap: undefined });
       return identity === undefined || 'locked' in identity
         ? []
-        : identityFindings(identity, Date.now());
+        : checkIdentity(identity, Date.now());
     },
   };
 }
@@ -120,7 +95,12 @@ export function examineWithoutAgent(flags: Readonly<Record<string, unknown>>): P
       const engine = await Engine.watch(config, silentLogger);
       engine?.close();
       const isRunning = lockHolder(config.dataDir) !== undefined;
-      return runChecks({ ...commonChecks(config, engine), ...idleChecks(config, isRunning) });
+      return runChecks({
+        disk: () => checkDisk(config),
+        engine: () => (engine === undefined ? [] : engineFindings(engine)),
+        '--tls-cert': () => checkApiCertificate(config),
+        ...idleChecks(config, isRunning),
+      });
     },
   });
 }

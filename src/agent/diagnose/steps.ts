@@ -14,8 +14,8 @@ import {
   watchRequest,
 } from '../../diagnose/index.js';
 import type { AgentConfig } from '../host/config.js';
-import type { Engine } from '../host/engine.js';
 import type { Log } from '../host/log.js';
+import type { Overviews } from '../problems/overviews.js';
 import type { ActiveSwarm } from '../swarm/active-swarm.js';
 import type { SwarmNode } from '../swarm/swarm-node.js';
 import { Capture } from './capture.js';
@@ -32,9 +32,7 @@ import { Watches } from './watches.js';
 export interface DiagnoseContext {
   readonly config: AgentConfig;
   readonly node: SwarmNode;
-  readonly engine: Engine | undefined;
-  /** `descriptorProblems` returns these sentences. */
-  readonly limitProblems: readonly string[];
+  readonly overviews: Pick<Overviews, 'reportNode'>;
   readonly log: Log;
 }
 
@@ -105,8 +103,9 @@ export class Steps {
   }
 
   async #examine(run: number): Promise<Examination> {
-    const { config, node, engine, limitProblems } = this.#context;
-    const examination = await examineNode(config, node, engine, limitProblems);
+    const { config, node, overviews } = this.#context;
+    const { notices } = await overviews.reportNode(true);
+    const examination = await examineNode(config, node, notices);
     try {
       const published = examination.network?.published.map(({ port }) => port);
       if (published === undefined) return examination;

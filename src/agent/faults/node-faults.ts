@@ -20,6 +20,7 @@ export interface NodeFaultsOptions {
   readonly dataDir: string;
   readonly log: Log;
   emit(event: Omit<SwarmEvent, 'atMs'>): void;
+  onParts(parts: readonly PartState[]): void;
   /** Stops the agent as SIGTERM does, and then calls `restart`. */
   stop(restart: () => Promise<never>): void;
 }
@@ -73,6 +74,7 @@ export class NodeFaults {
   }
 
   #apply(parts: readonly PartState[]): void {
+    this.#options.onParts(parts);
     const active = parts.filter(({ state }) => state === 'active');
     // Starts are reported before the clock is stepped, ends after.
     for (const { fault } of active) {

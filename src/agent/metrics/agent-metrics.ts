@@ -1,10 +1,13 @@
 import { STATS_FIELDS } from '../../dataplane/io/index.js';
 import { Metrics, type Sample } from '../../observe/index.js';
+import type { ProblemList } from '../../problems/index.js';
+import type { Overviews } from '../problems/overviews.js';
 import { vipOutliers } from '../swarm/status.js';
 import type { SwarmNode } from '../swarm/swarm-node.js';
 import { addIngressMetrics } from './ingress-metrics.js';
 import { addManagerMetrics } from './manager-metrics.js';
 import { addPathMetrics } from './path-metrics.js';
+import { addProblemMetrics } from './problem-metrics.js';
 
 const snake = (name: string) => name.replace(/[A-Z]/g, (c) => `_${c.toLowerCase()}`);
 
@@ -38,9 +41,13 @@ const DRIVER_HELP: Readonly<Record<(typeof STATS_FIELDS)[number], string>> = {
 };
 
 /** Declares the agent's metrics. Those that dockerd also has use its names. */
-export function createMetrics(node: SwarmNode): Metrics {
+export function createMetrics(node: SwarmNode, overviews: Overviews): Metrics {
   const metrics = new Metrics();
-  metrics.beforeRead = async () => node.active?.data.refresh();
+  let problems: ProblemList | undefined;
+  metrics.beforeRead = async () => {
+    [problems] = await Promise.all([overviews.forScrape(), node.active?.data.refresh()]);
+  };
+  addProblemMetrics(metrics, () => problems);
   const active = () => node.active;
   const outliers = () => (node.active === undefined ? [] : vipOutliers(node.active));
   metrics.add({

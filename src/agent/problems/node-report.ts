@@ -1,53 +1,139 @@
 import { FULL_VERSION } from '../../base/io/build-info.js';
-import type { PathStatus } from '../../base/path-status.js';
-import type { PortStats } from '../../dataplane/services/index.js';
 import {
+  type Age,
+  LISTED_MAX,
+  NOTICE_CHARS_MAX,
   type NodeReport,
-  type PortCounters,
+  type Notice,
+  PortWatch,
+  REPORTED_NOTICES_MAX,
   REPORTED_PATHS_MAX,
   REPORTED_PORTS_MAX,
+  type ReportedFault,
   type ReportedPath,
+  reportPort,
 } from '../../problems/index.js';
+import type { ActiveSwarm } from '../swarm/active-swarm.js';
+import { DeafTasks } from './deaf-tasks.js';
+import { findHostNotices } from './host-notices.js';
 import type { ReportSources } from './sources.js';
+import { SwarmNotices } from './swarm-notices.js';
 
-/** Returns what only this node knows. */
-export async function reportNode({ node }: ReportSources): Promise<NodeReport> {
-  await node.active?.data.refresh();
-  const swarm = node.active;
+/** What a node notices this soon after its start may be older than the node's memory. */
+const STARTING_MS = 15_000;
+
+interface Watches {
+  readonly notices: SwarmNotices;
+  readonly ports: PortWatch;
+  readonly tasks: DeafTasks;
+}
+
+/** Reports what only this node knows. */
+export class NodeReporter {
+  readonly #sources: ReportSources;
+  readonly #watches = new WeakMap<ActiveSwarm, Watches>();
+
+  constructor(sources: ReportSources) {
+    this.#sources = sources;
+  }
+
+  /** @param isBrief The report leaves out the ordinary paths and the counters, so that its size does not grow with the swarm. */
+  async report(isBrief: boolean): Promise<NodeReport> {
+    const sources = this.#sources;
+    const swarm = sources.node.active;
+    const watches = swarm && this.#watch(swarm);
+    const [ofHost] = await Promise.all([
+      findHostNotices(sources, watches?.notices.measureFlushMs(sources.config.dataDir)),
+      watches?.notices.refresh(),
+    ]);
+    const common = { version: FULL_VERSION, faults: reportFaults(sources) };
+    if (swarm === undefined || watches === undefined) {
+      const none = { paths: [], ports: [], failingPorts: [], deafTasks: [], failingTasks: [] };
+      return { ...common, ...none, notices: limitNotices(ofHost) };
+    }
+    const { ports } = swarm.ingress.stats();
+    const failingPorts = watches.ports.update(ports, performance.now()).slice(0, LISTED_MAX);
+    const ofSwarm = watches.notices.find(ports);
+    const isPaused = ofSwarm.some(({ code }) => code === 'disk_full');
+    const failingTasks = swarm.attachments
+      .list()
+      .flatMap(({ assigned }) => (assigned?.isFailing && assigned.service?.taskId) || []);
+    return {
+      ...common,
+      notices: limitNotices([
+        ...ofHost.filter(({ code }) => !isPaused || code !== 'disk_full'),
+        ...ofSwarm,
+      ]),
+      cutOff: reportCutOff(swarm),
+      failingPorts,
+      deafTasks: watches.tasks.find(swarm, new Set(failingPorts.map(({ service }) => service))),
+      failingTasks: [...new Set(failingTasks)].slice(0, LISTED_MAX),
+      paths: reportPaths(swarm, isBrief),
+      ports: (isBrief ? [] : ports)
+        .toSorted((a, b) => b.accepted - a.accepted)
+        .slice(0, REPORTED_PORTS_MAX)
+        .map(reportPort),
+    };
+  }
+
+  #watch(swarm: ActiveSwarm): Watches {
+    const watches = this.#watches.get(swarm) ?? {
+      notices: new SwarmNotices(swarm),
+      ports: new PortWatch(),
+      tasks: new DeafTasks(),
+    };
+    this.#watches.set(swarm, watches);
+    return watches;
+  }
+}
+
+const limitNotices = (notices: readonly Notice[]): Notice[] =>
+  notices.slice(0, REPORTED_NOTICES_MAX).map((notice) => ({
+    ...notice,
+    text: notice.text.slice(0, NOTICE_CHARS_MAX),
+    remedy: notice.remedy.slice(0, NOTICE_CHARS_MAX),
+  }));
+
+function reportCutOff({ manager, session, timeline }: ActiveSwarm): NodeReport['cutOff'] {
+  if (manager ? !manager.isCutOff && session.connected : session.hasQuorum) return undefined;
+  const { quorumLostMs, startMs } = timeline;
+  const ageMs = performance.now() - (quorumLostMs ?? startMs);
   return {
-    version: FULL_VERSION,
-    notices: [],
-    paths: reportPaths(swarm?.paths.list() ?? [], Date.now()),
-    ports: reportPorts(swarm?.ingress.stats().ports ?? []),
+    // A manager that is cut off may still have a session with another one.
+    since: session.hasQuorum ? undefined : { ageMs, isFirstSeen: quorumLostMs === undefined },
+    error: manager?.isCutOff ? undefined : session.problem?.slice(0, NOTICE_CHARS_MAX),
   };
 }
 
-/** If there are too many, the ordinary paths are left out. */
-function reportPaths(paths: readonly PathStatus[], nowMs: number): ReportedPath[] {
-  const rank = ({ cause, loss }: PathStatus) => Number(cause === 'none' && !loss);
-  return paths
-    .toSorted((a, b) => rank(a) - rank(b))
-    .slice(0, REPORTED_PATHS_MAX)
-    .map(({ node, state, transport, cause, via, rttMs, loss, mtuBytes, changedAt }) => ({
-      ...{ node, state, transport, cause, via, rttMs, loss, mtuBytes },
-      ageMs: Math.max(0, nowMs - Date.parse(changedAt)),
-    }));
+/** A fault that flaps counts as active between its first and its last moment. */
+function reportFaults({ faults }: ReportSources): ReportedFault[] {
+  const passedMs = performance.now() - (faults?.atMs ?? 0);
+  return (faults?.parts ?? []).flatMap(({ fault, state, leftMs: reportedMs }) => {
+    const { id, text, by, effect, planes, forMs } = fault;
+    const leftMs = reportedMs - passedMs;
+    if (state === 'prepared' || leftMs <= 0 || leftMs > forMs) return [];
+    const amount = 'share' in effect ? effect.share : 'ms' in effect ? effect.ms : undefined;
+    return { id, text, by, kind: effect.kind, amount, planes, ageMs: forMs - leftMs, leftMs };
+  });
 }
 
-/** If there are too many, the least used ports are left out. */
-function reportPorts(ports: readonly PortStats[]): PortCounters[] {
-  return ports
-    .toSorted((a, b) => b.accepted - a.accepted)
-    .slice(0, REPORTED_PORTS_MAX)
-    .map(({ key, serviceName, accepted, active, bytesUp, bytesDown, ends, refusals, backends }) => ({
-      port: key,
-      service: serviceName,
-      flows: accepted,
-      openFlows: active,
-      bytesUp,
-      bytesDown,
-      failures: ends.no_backend + ends.unreachable + ends.limit,
-      refused: Object.values(refusals).reduce((a, b) => a + b, 0),
-      readyTasks: backends.ready,
-    }));
+function reportPaths({ paths, timeline }: ActiveSwarm, isBrief: boolean): ReportedPath[] {
+  const nowMs = performance.now();
+  const toAge = (ageMs: number): Age => ({
+    ageMs: Math.max(0, Math.round(ageMs)),
+    ...(nowMs - ageMs - timeline.startMs < STARTING_MS && { isFirstSeen: true }),
+  });
+  const all = paths.list().map((path): ReportedPath => {
+    const { node, state, transport, cause, via, rttMs, loss, mtuBytes, changedAt } = path;
+    const { lossySinceMs, slowSinceMs, usualRttMs = 0 } = paths.trendOf(node) ?? {};
+    return {
+      ...{ node, state, transport, cause, via, rttMs, loss, mtuBytes },
+      since: toAge(Date.now() - Date.parse(changedAt)),
+      lossy: lossySinceMs === undefined ? undefined : toAge(nowMs - lossySinceMs),
+      slow: slowSinceMs === undefined ? undefined : { ...toAge(nowMs - slowSinceMs), usualRttMs },
+    };
+  });
+  const isOrdinary = ({ cause, lossy, slow }: ReportedPath) => cause === 'none' && !lossy && !slow;
+  const notable = all.filter((path) => !isOrdinary(path));
+  return [...notable, ...(isBrief ? [] : all.filter(isOrdinary))].slice(0, REPORTED_PATHS_MAX);
 }

@@ -1,5 +1,7 @@
 import type { SwarmNodes } from '../../api/index.js';
+import type { PartState } from '../../fault/index.js';
 import type { AgentConfig } from '../host/config.js';
+import type { Engine } from '../host/engine.js';
 import type { SwarmNode } from '../swarm/swarm-node.js';
 
 /** A node's report and the swarm's facts are read from these parts of the agent. */
@@ -7,4 +9,11 @@ export interface ReportSources {
   readonly config: AgentConfig;
   readonly node: SwarmNode;
   readonly nodes: SwarmNodes;
+  readonly engine: Engine | undefined;
+  /** They say that the limit of open files is low. */
+  readonly limitProblems: readonly string[];
+  /** The labels of the agent change with a reload. */
+  labels(): Readonly<Record<string, string>>;
+  /** The injector last reported these parts of faults, at this monotonic time. */
+  faults?: { readonly parts: readonly PartState[]; readonly atMs: number };
 }

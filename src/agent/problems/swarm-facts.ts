@@ -1,69 +1,209 @@
-import { countTasks, requestJson } from '../../api/index.js';
-import { mapConcurrently } from '../../base/io/map-concurrently.js';
-import { type Facts, type NodeFacts, nodeReport, type ServiceFacts } from '../../problems/index.js';
+import { setTimeout as delay } from 'node:timers/promises';
+import { countTasks } from '../../api/index.js';
+import { entryOf } from '../../base/collections.js';
+import type { TaskObject } from '../../base/service-model.js';
+import { NODE_LEFT_MESSAGE, type NodeState } from '../../base/swarm-model.js';
+import type { NodeEntry } from '../../control/index.js';
+import type { Member } from '../../gossip/index.js';
+import type { Facts, Labelled, NodeFacts, NodeReport, ServiceFacts } from '../../problems/index.js';
 import type { ActiveSwarm } from '../swarm/active-swarm.js';
-import { reportNode } from './node-report.js';
 import type { ReportSources } from './sources.js';
+import type { Answer, Survey } from './survey.js';
 
-const ASK_MS_MAX = 1500;
-const CONCURRENT_NODES = 64;
+/** A manager asks this many nodes. The others are judged by their state and by the paths to them. */
+const ASKED_MAX = 256;
+const PINGED_MAX = 32;
+const PING_MS = 400;
+/** Gossip has found all members that are up after this time. */
+const DISCOVERY_MS = 10_000;
+/** A history of this length may have lost older entries. */
+const LONG_HISTORY = 10_000;
 
-export async function gatherFacts(sources: ReportSources): Promise<Facts> {
-  const { node, config } = sources;
+const STATES: Readonly<Record<Member['state'], NodeState | undefined>> = {
+  alive: 'ready',
+  suspect: undefined,
+  restarting: 'disconnected',
+  dead: 'down',
+  left: 'down',
+};
+
+export interface Gathering {
+  readonly sources: ReportSources;
+  readonly own: Promise<NodeReport>;
+  readonly survey: Survey;
+  /** `doctor` asks for this: no answer is reused, and nodes on metered links are asked too. */
+  readonly isThorough: boolean;
+  /** Only the nodes with these ids are asked. */
+  readonly chosen?: ReadonlySet<string> | undefined;
+}
+
+export async function gatherFacts(gathering: Gathering): Promise<Facts> {
+  const { node, config } = gathering.sources;
   const swarm = node.active;
-  const own = reportNode(sources);
-  if (swarm === undefined) {
-    const self: NodeFacts = {
-      ...{ id: '', name: config.hostname, address: '', role: 'worker', state: 'unknown' },
-      ...{ availability: 'active', answer: 'full', report: await own },
-    };
-    const { state } = node.describe();
-    return { scope: 'node', state, atMs: Date.now(), self, nodes: [self], services: [] };
-  }
-  const { manager, identity } = swarm;
-  const fresh = manager?.fresh();
-  const nodes = await mapConcurrently(
-    swarm.assignments.nodes,
-    CONCURRENT_NODES,
-    async ({ id, hostname: name, role, state, availability, address }): Promise<NodeFacts> => {
-      const known = {
-        ...{ id, name, state, availability, address },
-        role: manager?.node(id)?.manager?.leader ? ('leader' as const) : role,
-      };
-      if (id === identity.nodeId) return { ...known, answer: 'full', report: await own };
-      if (manager === undefined || state === 'down') return { ...known, answer: 'not_asked' };
-      const request = { path: '/shoal/v1/node-report', timeoutMs: ASK_MS_MAX };
-      const answer = await requestJson(sources.nodes.upstream(id), request).catch(() => undefined);
-      const report = nodeReport.safeParse(answer?.json).data;
-      return { ...known, answer: report ? 'full' : 'none', report };
-    },
-  );
-  const staleMs = await fresh;
+  if (swarm !== undefined) return gatherSwarm(swarm, gathering);
+  const { state } = node.describe();
+  const self: NodeFacts = {
+    ...{ id: '', name: config.hostname, address: '', role: 'worker', state: 'unknown' },
+    ...{ availability: 'active', answer: 'full', report: await gathering.own },
+  };
+  const none = { services: [], labelled: [], taskFailures: new Map(), recordedFromMs: 0 };
+  return { scope: 'node', state, atMs: Date.now(), self, nodes: [self], ...none };
+}
+
+async function gatherSwarm(swarm: ActiveSwarm, gathering: Gathering): Promise<Facts> {
+  const { manager, identity, gossip } = swarm;
+  const { survey, isThorough, chosen } = gathering;
+  const members = new Map(gossip.members().map(({ id, state }) => [id, state]));
+  const others = swarm.assignments.nodes.filter(({ id }) => id !== identity.nodeId);
+  const isAbsent = ({ id, state }: NodeEntry) =>
+    members.get(id) !== 'alive' &&
+    (state !== 'ready' || (!hasQuorum(swarm) && members.get(id) !== 'suspect'));
+  const asked = others
+    .filter((node) => manager !== undefined && !isAbsent(node) && (isThorough || !node.isMetered))
+    .filter(({ id }) => chosen?.has(id) ?? true)
+    .slice(0, ASKED_MAX);
+  const pinged = others
+    .filter(({ id, hasDataProcess }) => hasDataProcess && members.get(id) !== 'alive')
+    .filter(({ id, isMetered }) => members.get(id) !== 'left' && (isThorough || !isMetered))
+    .slice(0, PINGED_MAX);
+  const [own, staleMs, answers, forwarding] = await Promise.all([
+    gathering.own,
+    manager?.fresh(),
+    survey.ask(
+      asked.map(({ id }) => id),
+      isThorough,
+    ),
+    findForwarding(swarm, pinged),
+  ]);
+  answers.set(identity.nodeId, { answer: 'full', report: own, ageMs: 0 });
+  const atMs = Date.now();
+  const history = readHistory(swarm);
+  const nodes = swarm.assignments.nodes.map((entry) => ({
+    ...describeNode(swarm, entry, members.get(entry.id), answers.get(entry.id), atMs),
+    awaySinceMs: toUnixMs(swarm.timeline.awaySinceMs(entry.id)) ?? history.awayAtMs.get(entry.id),
+    isForwarding: forwarding.has(entry.id),
+  }));
+  const self = nodes.find(({ id }) => id === identity.nodeId) ?? {
+    // The managers have removed this node.
+    ...{ id: identity.nodeId, name: gathering.sources.config.hostname, address: '' },
+    ...({ role: 'worker', state: 'down', availability: 'active', answer: 'full' } as const),
+    report: own,
+  };
   return {
     scope: manager ? 'swarm' : 'node',
     state: 'active',
-    atMs: Date.now(),
+    atMs,
     ...(staleMs !== undefined && { staleMs }),
-    self: nodes.find(({ id }) => id === identity.nodeId) as NodeFacts,
+    self,
     nodes,
-    services: serviceFacts(swarm),
+    services: manager ? storedServices(manager) : localServices(swarm),
+    labelled: listLabelled(swarm),
+    taskFailures: history.taskFailures,
+    recordedFromMs: history.recordedFromMs,
   };
 }
 
-function serviceFacts({ manager, assignments, tasks: runtime }: ActiveSwarm): ServiceFacts[] {
-  if (manager !== undefined)
-    return manager.services().map((stored) => {
-      const { id, spec, endpoint, job } = stored;
-      const tasks = manager.tasksOfService(id);
-      const { desired, completed } = countTasks(stored, tasks);
-      const { name, labels } = spec;
-      return { id, name, labels, ports: endpoint.ports, stored, tasks, desired, ...(job && { completed }) };
-    });
-  return assignments.services.map(({ id, name, labels, ports }) => {
-    const tasks = assignments.tasks
-      .filter(({ serviceId }) => serviceId === id)
-      .map((task) => ({ ...task, status: runtime?.status(task.id) ?? task.status }));
-    const desired = tasks.filter(({ desiredState }) => desiredState === 'running').length;
-    return { id, name, labels, ports, tasks, desired };
+/** Returns the ids of the nodes whose data process answers. It does not wait long for this node's own. */
+async function findForwarding({ data }: ActiveSwarm, nodes: readonly NodeEntry[]) {
+  const ids = new Set<string>();
+  const pings = nodes.map(async ({ id }) => {
+    if (await data.call('ping', id, PING_MS).catch(() => false)) ids.add(id);
   });
+  await Promise.race([Promise.all(pings), delay(2 * PING_MS, undefined, { ref: false })]);
+  return ids;
+}
+
+const hasQuorum = ({ manager, session }: ActiveSwarm) =>
+  manager ? !manager.isCutOff : session.hasQuorum;
+
+const toUnixMs = (monotonicMs: number | undefined) =>
+  monotonicMs === undefined ? undefined : Date.now() - (performance.now() - monotonicMs);
+
+function describeNode(
+  swarm: ActiveSwarm,
+  { id, hostname: name, role, state, availability, address }: NodeEntry,
+  member: Member['state'] | undefined,
+  { answer, report, ageMs }: Answer = { answer: 'not_asked', ageMs: 0 },
+  atMs: number,
+): NodeFacts {
+  const stored = swarm.manager?.node(id);
+  const isCurrent = hasQuorum(swarm);
+  const isStarting = performance.now() - swarm.timeline.startMs < DISCOVERY_MS;
+  return {
+    ...{ id, name, availability, address, answer, report, reportAtMs: atMs - ageMs },
+    role: stored?.manager?.leader && isCurrent ? 'leader' : role,
+    state: isCurrent
+      ? (stored?.state ?? state)
+      : (STATES[member ?? (isStarting ? 'suspect' : 'dead')] ?? state),
+    hasLeft: stored ? stored.stateMessage === NODE_LEFT_MESSAGE : member === 'left',
+    isUnreachableManager: stored?.manager?.reachability === 'unreachable',
+  };
+}
+
+function readHistory({ manager }: ActiveSwarm) {
+  const awayAtMs = new Map<string, number>();
+  const taskFailures = new Map<string, number[]>();
+  const entries = manager?.history() ?? [];
+  for (const { objectKind, id, name, note, atMs } of entries) {
+    if (objectKind === 'node' && note?.startsWith('ready →')) awayAtMs.set(id, atMs);
+    // A task's name is that of its service, its slot and its id.
+    if (objectKind === 'task')
+      entryOf(taskFailures, name.split('.').slice(0, -2).join('.'), () => []).push(atMs);
+  }
+  const recordedFromMs = entries.length < LONG_HISTORY ? 0 : (entries[0]?.atMs ?? 0);
+  return { awayAtMs, taskFailures, recordedFromMs };
+}
+
+function storedServices(manager: NonNullable<ActiveSwarm['manager']>): ServiceFacts[] {
+  return manager.services().map((stored) => {
+    const { id, spec, endpoint, job } = stored;
+    const tasks = manager.tasksOfService(id);
+    const { desired, completed } = countTasks(stored, tasks);
+    return {
+      ...{
+        id,
+        name: spec.name,
+        labels: spec.labels,
+        ports: endpoint.ports,
+        stored,
+        tasks,
+        desired,
+      },
+      ...(job && { completed }),
+      isCurrent: (task) => manager.isUpToDate(stored, task),
+    };
+  });
+}
+
+function localServices({ assignments, tasks: runtime }: ActiveSwarm): ServiceFacts[] {
+  const byService = new Map<string, TaskObject[]>();
+  for (const task of assignments.tasks) {
+    const status = runtime?.status(task.id) ?? task.status;
+    entryOf(byService, task.serviceId, () => []).push({ ...task, status });
+  }
+  return assignments.services.map(({ id, name, labels, ports }) => {
+    const tasks = byService.get(id) ?? [];
+    const newest = tasks.reduce((max, { specVersion }) => Math.max(max, specVersion), 0);
+    const desired = tasks.filter(({ desiredState }) =>
+      ['ready', 'running'].includes(desiredState),
+    ).length;
+    const isCurrent = ({ specVersion }: TaskObject) => specVersion === newest;
+    return { id, name, labels, ports, tasks, desired, isCurrent };
+  });
+}
+
+function listLabelled({ manager, assignments }: ActiveSwarm): Labelled[] {
+  const networks = assignments.networks.map(
+    ({ spec: { name, labels } }): Labelled => ({ scope: 'network', name, labels }),
+  );
+  if (manager === undefined) return networks;
+  const nodes = manager.nodes().map(
+    ({ description, spec }): Labelled => ({
+      scope: 'node',
+      name: description.hostname,
+      labels: spec.labels,
+    }),
+  );
+  const { labels } = manager.cluster().spec;
+  return [{ scope: 'swarm', name: 'swarm', labels }, ...nodes, ...networks];
 }

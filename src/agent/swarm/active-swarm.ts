@@ -57,6 +57,7 @@ import { NodePaths } from './node-paths.js';
 import { OwnRecords } from './own-records.js';
 import { Subscriptions } from './subscriptions.js';
 import { type RecordStats, TablePublisher } from './table-publisher.js';
+import { Timeline } from './timeline.js';
 
 export interface ActiveSwarmOptions {
   readonly config: AgentConfig;
@@ -103,6 +104,7 @@ export class ActiveSwarm {
   readonly routes: LocalRoutes;
   readonly checks: NodeChecks;
   readonly paths: NodePaths;
+  readonly timeline: Timeline;
   readonly #options: ActiveSwarmOptions;
   readonly #links: PortLinks;
   readonly #peerServer: PeerServer;
@@ -156,7 +158,11 @@ export class ActiveSwarm {
     });
     this.floods = new FloodWarnings(log);
     gossip.setPing((...ping) => data.call('ping', ...ping).catch(() => false));
-    data.events.restarted = () => void this.#repeatCalls();
+    this.timeline = new Timeline(dataplane.driver === 'kernel');
+    data.events.restarted = () => {
+      this.timeline.onCrash();
+      void this.#repeatCalls();
+    };
     data.events.linkRecreated = (id) => this.attachments.onRecreated(id);
     data.events.floodLimited = (vni, limit) => {
       const network = this.#assignments.networks.find((one) => one.vni === vni);
@@ -448,6 +454,8 @@ export class ActiveSwarm {
   #subscribe(): void {
     this.#unsubscribe.push(
       this.session.onAssignments((assignments) => this.#onAssignments(assignments)),
+      this.session.onQuorum((hasQuorum) => this.timeline.onQuorum(hasQuorum)),
+      this.gossip.onMembers((change) => this.timeline.onMember(change)),
       this.gossip.onMembers((change) => this.#gossipSync.onMember(change)),
       this.gossip.records.onChange((...change) => this.#tables.recordsChanged(...change)),
     );

@@ -18,6 +18,7 @@ import { EnvelopeStreams } from '../peers/envelope-streams.js';
 import type { PeerClient } from '../peers/peer-client.js';
 import type { Underlay } from './networks.js';
 import { describePath, labelsOfPaths, type PathFacts } from './path-reasons.js';
+import { PathTrend } from './path-trend.js';
 
 /** Changes within this time make one write to the store; it grows with the swarm, all of which may see one change. */
 const LABEL_DELAY_MS = { base: 2000, perNode: 100 };
@@ -52,6 +53,7 @@ interface Peer {
   /** The data process was last given this entry. */
   entry?: { readonly address: string; readonly isLive: boolean };
   report?: PathReport;
+  trend?: PathTrend | undefined;
   detour?: Detour | undefined;
   isAvoided: boolean;
   /** These were the facts at the last change. */
@@ -103,6 +105,10 @@ export class NodePaths {
       ...this.#describe(peer),
       changedAt: new Date(peer.changedAtMs).toISOString(),
     }));
+  }
+
+  trendOf(node: string): PathTrend | undefined {
+    return this.#peers.get(node)?.trend;
   }
 
   /** Advertised addresses by those that stand for them in the tables. */
@@ -160,6 +166,10 @@ export class NodePaths {
   #onReport(path: PathReport): void {
     const peer = this.#peers.get(path.peer.id);
     if (peer === undefined || this.#isClosed) return;
+    const isSameRoute = path.route.kind === peer.report?.route.kind;
+    peer.trend =
+      path.state === 'working' ? (isSameRoute && peer.trend) || new PathTrend() : undefined;
+    peer.trend?.add(path.loss, path.rttMs, performance.now());
     peer.report = path;
     // The next search opens a new stream instead of waiting for a broken one.
     if (path.state === 'unreachable' && !peer.isAvoided) this.#streams.close(path.peer.id);

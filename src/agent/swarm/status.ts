@@ -4,7 +4,9 @@ import { levelOf, SUPPORTED_LEVEL } from '../../base/feature-level.js';
 import { formatHostPort } from '../../base/host-port.js';
 import { FULL_VERSION } from '../../base/io/build-info.js';
 import type { Manager } from '../../control/index.js';
+import { GUARD_OWNER } from '../../dataplane/host/index.js';
 import { tablesDigest } from '../../dataplane/overlay/index.js';
+import type { ProblemCode } from '../../problems/index.js';
 import type { ActiveSwarm } from './active-swarm.js';
 import { egressConflict } from './egress.js';
 import { obstacleWarnings, plainPathWarnings } from './encryption-warnings.js';
@@ -45,21 +47,34 @@ export function describeSwarm(swarm: ActiveSwarm, nodeAddress: string): LocalSwa
   };
 }
 
-/** Problems that need an operator, each with its remedy; also printed by `docker info`. */
-export function warningsOf(swarm: ActiveSwarm): string[] {
-  const { session, manager, routes, tasks, assignments, floods, ingress } = swarm;
+/**
+ * Returns the warnings of this node's parts, each with its remedy and its code in the list of problems.
+ *
+ * @param conflicts These networks overlap routes.
+ */
+export function findWarnings(swarm: ActiveSwarm, conflicts = swarm.routes.conflicts()) {
+  const { session, routes, tasks, assignments, floods, ingress } = swarm;
   const { facts } = swarm.data;
+  const as = (code: ProblemCode, texts: string | readonly string[] = []) =>
+    [texts].flat().map((text) => ({ code, text }));
   return [
-    session.clock.problem ?? [],
-    manager?.subnetConflicts() ?? routes.conflicts(),
-    tasks?.problems() ?? [],
-    facts.hostProblems.map(({ problem }) => problem),
-    egressConflict(facts.egress, assignments, routes.routes) ?? [],
-    floods.problems(),
-    ingress.warnings(),
-    obstacleWarnings(swarm),
-    plainPathWarnings(swarm),
+    as('clock_skew', session.clock.problem),
+    as('subnet_overlap', conflicts),
+    as('task_blocked', tasks?.problems()),
+    facts.hostProblems.flatMap(({ owner, problem }) =>
+      as(owner === GUARD_OWNER ? 'data_port_open' : 'host_state', problem),
+    ),
+    as('subnet_overlap', egressConflict(facts.egress, assignments, routes.routes)),
+    as('multicast_limit', floods.problems()),
+    as('published_port_unserved', ingress.warnings()),
+    as('encryption_incomplete', obstacleWarnings(swarm)),
+    as('unencrypted_path', plainPathWarnings(swarm)),
   ].flat();
+}
+
+/** Returns the key `warnings` of the status, which `docker info` prints too. A manager knows the routes of all nodes. */
+export function warningsOf(swarm: ActiveSwarm): string[] {
+  return findWarnings(swarm, swarm.manager?.subnetConflicts()).map(({ text }) => text);
 }
 
 /** Returns the answer to `shoal host show`. */

@@ -5,6 +5,7 @@ import {
   DOCTOR_NODES_MAX,
   type Examined,
   examination,
+  type Finding,
   failure,
   note,
   type PairFinding,
@@ -13,10 +14,12 @@ import {
   textAndRemedy,
   warning,
 } from '../../diagnose/index.js';
+import { type Overview, type Problem, SEVERITIES } from '../../problems/index.js';
 import { type AgentClient, notFound } from '../client/agent-client.js';
 import { CliError, EXIT_FAILURE, EXIT_OK, usage } from '../error.js';
 import { clientOf } from '../flags.js';
 import { compareNames, printJson } from '../output.js';
+import { type DoctorFinding, isAway, joinFindings } from './doctor-findings.js';
 import {
   isManager,
   listNodes,
@@ -39,23 +42,25 @@ interface DoctorFlags {
 }
 
 export interface DoctorReport {
+  /** This is the list that `shoal status` shows. Each entry is also among the findings, or among their effects. */
+  readonly problems?: readonly Problem[];
   /** Nodes that were examined. */
   readonly nodes: number;
   /** Ordered pairs that were probed. */
   readonly paths: number;
-  readonly findings: PairFinding[];
+  readonly findings: DoctorFinding[];
 }
 
 type Patient = SwarmMember & Examined;
 
-const SEVERITIES = ['failure', 'warning', 'note'] as const;
+const EVIDENCE_LINES_MAX = 6;
 /** Nodes that probe the published ports of another. Each probe is a connection to a task. */
 const PUBLISHED_PROBERS = 2;
 
 export async function doctor(flags: DoctorFlags): Promise<number> {
   const report = await examine(clientOf(flags, STEP_MS_MAX), flags);
   const rank = ({ severity }: PairFinding) => SEVERITIES.indexOf(severity);
-  report.findings.sort((a, b) => rank(a) - rank(b) || compareNames(a.node, b.node));
+  report.findings.sort((a, b) => rank(a) - rank(b));
   if (flags.json) printJson(report);
   else console.log(formatReport(report));
   const isBad = ({ severity }: PairFinding) =>
@@ -69,12 +74,7 @@ async function examine(client: AgentClient, flags: DoctorFlags): Promise<DoctorR
     all = await listNodes(client);
   } catch (error) {
     if (!(error instanceof CliError) || flags.nodes !== undefined) throw error;
-    const findings = await examineAlone(client, flags, error);
-    return {
-      nodes: 1,
-      paths: 0,
-      findings: findings.map((finding) => ({ node: hostname(), ...finding })),
-    };
+    return examineAlone(client, flags, error);
   }
   const chosen = flags.local ? [] : selectNodes(all, flags.nodes);
   const mayAsk = isManager(all) && !flags.local;
@@ -82,7 +82,14 @@ async function examine(client: AgentClient, flags: DoctorFlags): Promise<DoctorR
   if (nodes.length > DOCTOR_NODES_MAX)
     throw usage(`at most ${DOCTOR_NODES_MAX} nodes are examined at once: choose some with --nodes`);
   const asked = nodes.filter(({ isSelf }) => isSelf || mayAsk);
-  const report = await examineSwarm(client, nodes, asked);
+  const overview = await readOverview(client, flags.local || flags.nodes ? nodes : undefined);
+  const away = new Set(overview?.nodes.flatMap((node) => (isAway(node) ? node.id : [])));
+  const probed = await examineSwarm(
+    client,
+    nodes,
+    asked.filter(({ id }) => !away.has(id)),
+  );
+  const report = withProblems(probed, overview);
   if (asked.length < nodes.length)
     report.findings.push({
       node: asked[0]?.hostname ?? '',
@@ -95,13 +102,50 @@ async function examine(client: AgentClient, flags: DoctorFlags): Promise<DoctorR
   return report;
 }
 
-/** @param why The reason that no nodes are known. */
-async function examineAlone(client: AgentClient, { config, dataDir }: DoctorFlags, why: CliError) {
-  if (why.code !== 'CLI_UNREACHABLE')
-    return (await perform(client, undefined, 'examine', { run: newRun() }, examination)).findings;
+/** @returns `undefined` from an agent of an older release. */
+async function readOverview(client: AgentClient, chosen?: readonly SwarmMember[]) {
+  const only = chosen === undefined ? '' : `&nodes=${chosen.map(({ id }) => id).join()}`;
+  return (await client
+    .call('GET', `/shoal/v1/overview?thorough=true${only}`)
+    .catch((error) => (notFound(error) ? undefined : Promise.reject(error)))) as
+    | Overview
+    | undefined;
+}
+
+function withProblems(report: DoctorReport, overview: Overview | undefined): DoctorReport {
+  const probed = report.findings.toSorted((a, b) => compareNames(a.node, b.node));
+  if (overview === undefined) return { ...report, findings: probed };
+  return { problems: overview.problems, ...report, findings: joinFindings(overview, probed) };
+}
+
+/** @param why This is the reason that no nodes are known. */
+async function examineAlone(client: AgentClient, flags: DoctorFlags, why: CliError) {
+  const report = (node: string, findings: readonly Finding[]): DoctorReport => ({
+    nodes: 1,
+    paths: 0,
+    findings: findings.map((finding) => ({ node, ...finding })),
+  });
+  if (why.code !== 'CLI_UNREACHABLE') {
+    const overview = await readOverview(client);
+    const { findings } = await perform(
+      client,
+      undefined,
+      'examine',
+      { run: newRun() },
+      examination,
+    );
+    return withProblems(report(overview?.node ?? hostname(), findings), overview);
+  }
+  // The agent may be healthy, and the error says how to reach it.
+  if ((why.cause as NodeJS.ErrnoException | undefined)?.code === 'EACCES') throw why;
+  const down = warning('agent_down', ...textAndRemedy(why.message));
+  if (process.getuid?.() !== 0) {
+    const text = 'only root can examine a host whose agent does not answer';
+    return report(hostname(), [failure('not_checked', text, "run 'sudo shoal doctor'"), down]);
+  }
   const { examineWithoutAgent } = await import('../../agent/diagnose/host-checks.js');
-  const findings = await examineWithoutAgent({ config, 'data-dir': dataDir });
-  return [warning('agent_down', ...textAndRemedy(why.message)), ...findings];
+  const findings = await examineWithoutAgent({ config: flags.config, 'data-dir': flags.dataDir });
+  return report(hostname(), [down, ...findings]);
 }
 
 async function examineSwarm(
@@ -155,13 +199,22 @@ function targetsOf(from: Patient, nodes: readonly Patient[], watching: readonly 
 
 export function formatReport({ nodes, paths, findings }: DoctorReport): string {
   const counted = (count: number, noun: string) => `${count} ${noun}${count === 1 ? '' : 's'}`;
-  const lines = findings.flatMap(({ severity, node, text, cause, from, to, remedy }) => [
-    `${severity.toUpperCase().padEnd(8)} ${node}: ${text} [${cause}]`,
-    ...Object.entries({ from: from?.join(', '), to: to?.join(', '), remedy }).flatMap(
-      ([label, value]) => (value ? `         ${label}: ${value}` : []),
-    ),
-    '',
-  ]);
+  const lines = findings.flatMap((finding) => {
+    const { severity, node, namesObject, text, cause, from, to, evidence = [], remedy } = finding;
+    const more = evidence.length - EVIDENCE_LINES_MAX;
+    const details = [
+      from?.length ? `from: ${from.join(', ')}` : [],
+      to?.length ? `to: ${to.join(', ')}` : [],
+      evidence.slice(0, EVIDENCE_LINES_MAX).map((line) => `- ${line}`),
+      more > 0 ? `- --json has ${more} more` : [],
+      remedy ? `remedy: ${remedy}` : [],
+    ];
+    return [
+      `${severity.toUpperCase().padEnd(8)} ${namesObject ? '' : `${node}: `}${text} [${cause}]`,
+      ...details.flat().map((line) => `         ${line}`),
+      '',
+    ];
+  });
   const totals = ['failure', 'warning'].map((kind) =>
     counted(findings.filter(({ severity }) => severity === kind).length, kind),
   );

@@ -19,7 +19,7 @@ const FULL_BYTES = 64 * MIB;
 const LOW_BYTES = 1024 * MIB;
 const LOW_SHARE = 0.1;
 /** Every change to the swarm waits for a flush. A hard disk needs about 10 ms. */
-const SLOW_FLUSH_MS = 100;
+export const SLOW_FLUSH_MS = 100;
 
 export interface DiskFacts {
   readonly path: string;
@@ -110,7 +110,7 @@ export interface EngineFacts {
 export function engineFindings({ socketPath, isAway, apiVersion }: EngineFacts): Finding[] {
   if (socketPath === undefined)
     return [
-      warning(
+      note(
         'engine_missing',
         "no container engine was found: only tasks of the image 'host' run here",
         'install Docker or podman, or set --engine-socket to its socket or to none',

@@ -1,24 +1,50 @@
+import type { LabelScope } from '../../base/labels.js';
 import type { ServiceObject, TaskObject } from '../../base/service-model.js';
 import type { Labels } from '../../base/swarm-model.js';
 import type { NodeReport } from '../wire/node-report.js';
 import type { NodeOverview, Overview, ServiceOverview } from '../wire/overview.js';
 
-/** This is all that the answering node knows at one moment. */
+/** This is all that the answering node knows at one moment. Times are Unix times by its clock. */
 export interface Facts extends Pick<Overview, 'scope' | 'state' | 'atMs' | 'staleMs'> {
   /** Outside a swarm the list has only the answering node. */
   readonly nodes: readonly NodeFacts[];
   readonly self: NodeFacts;
   readonly services: readonly ServiceFacts[];
+  /** The labels of services are not among these. */
+  readonly labelled: readonly Labelled[];
+  /** The managers have recorded these failures of tasks, oldest first, by the name of their service. */
+  readonly taskFailures: ReadonlyMap<string, readonly number[]>;
+  /** The record of failures has nothing before this time. */
+  readonly recordedFromMs: number;
 }
 
 export interface NodeFacts extends Omit<NodeOverview, 'paths' | 'ports' | 'tasks' | 'version'> {
   readonly report?: NodeReport | undefined;
+  /** The ages in the report count from this time, and without it from `Facts.atMs`. */
+  readonly reportAtMs?: number | undefined;
+  /** The node stopped being ready at this time. */
+  readonly awaySinceMs?: number | undefined;
+  /** Its data process answers, although the node is not ready. */
+  readonly isForwarding?: boolean | undefined;
+  /** It has left the swarm for good. */
+  readonly hasLeft?: boolean | undefined;
+  /** It is a manager to which the answering manager has no connection. */
+  readonly isUnreachableManager?: boolean | undefined;
 }
 
-export interface ServiceFacts extends Pick<ServiceOverview, 'id' | 'name' | 'desired' | 'completed'> {
+export interface ServiceFacts
+  extends Pick<ServiceOverview, 'id' | 'name' | 'desired' | 'completed'> {
   readonly labels: Labels;
   readonly ports: ServiceObject['endpoint']['ports'];
   /** Only managers have it. */
   readonly stored?: ServiceObject | undefined;
   readonly tasks: readonly TaskObject[];
+  /** Says whether the task has the service's present spec, so that its failure says something about the next one. */
+  isCurrent(task: TaskObject): boolean;
+}
+
+export interface Labelled {
+  readonly scope: Extract<LabelScope, 'node' | 'swarm' | 'network'>;
+  readonly name: string;
+  readonly labels: Labels;
 }

@@ -2,10 +2,8 @@ import { addCounts } from '../../base/collections.js';
 import type { PortCounters, ReportedPath } from '../wire/node-report.js';
 import type { Overview, PathOverview, PortOverview, Problem } from '../wire/overview.js';
 import type { Facts } from './facts.js';
-
-const LOSSY_SHARE = 0.1;
-const NAMES = new Intl.Collator('en', { numeric: true });
-const byName = (a: { name: string }, b: { name: string }) => NAMES.compare(a.name, b.name);
+import { isCut } from './path-rules.js';
+import { byName, compareNames } from './words.js';
 
 /** The swarm is `healthy` unless it has a warning or a failure. */
 export function judgeHealth(problems: readonly Problem[]): 'healthy' | 'degraded' | 'failing' {
@@ -21,7 +19,8 @@ export function buildOverview(facts: Facts, problems: readonly Problem[]): Overv
     const running = tasks.filter(
       ({ status, nodeId = '' }) => status.state === 'running' && !down.has(nodeId),
     );
-    for (const { nodeId = '' } of running) taskCounts.set(nodeId, (taskCounts.get(nodeId) ?? 0) + 1);
+    for (const { nodeId = '' } of running)
+      taskCounts.set(nodeId, (taskCounts.get(nodeId) ?? 0) + 1);
     return {
       id,
       name,
@@ -58,12 +57,11 @@ export function buildOverview(facts: Facts, problems: readonly Problem[]): Overv
 function describePath(path: ReportedPath): PathOverview {
   const { node: to, transport, rttMs, loss } = path;
   const via = transport === 'tcp' ? 'tcp' : path.via;
-  if (path.state === 'unreachable' || (path.state === 'unknown' && path.cause === 'port_blocked'))
-    return { to, state: 'cut' };
+  if (isCut(path)) return { to, state: 'cut' };
   if (path.state !== 'direct' && path.state !== 'relayed') return { to, state: 'unknown' };
   return {
     to,
-    state: (loss ?? 0) >= LOSSY_SHARE ? 'lossy' : path.state,
+    state: path.lossy ? 'lossy' : path.state,
     ...(via !== undefined && { via }),
     ...(rttMs !== undefined && { rttMs }),
     ...(loss !== undefined && { loss }),
@@ -92,5 +90,5 @@ function sumPorts({ nodes, services }: Facts): PortOverview[] {
   return Array.from(sums, ([key, sum]) => {
     const targetPort = targets.get(key);
     return { ...sum, ...(targetPort !== undefined && { targetPort }) };
-  }).sort((a, b) => numberOf(a) - numberOf(b) || NAMES.compare(a.port, b.port));
+  }).sort((a, b) => numberOf(a) - numberOf(b) || compareNames(a.port, b.port));
 }

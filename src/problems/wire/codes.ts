@@ -41,6 +41,7 @@ export const PROBLEMS = {
   node_silent: { severity: 'warning', title: 'a node is up, but does not answer requests' },
   stale_answer: { severity: 'warning', title: 'the answer may be out of date' },
   host_state: { severity: 'warning', title: "Shoal's part of the host cannot be kept in place" },
+  kernel_path_off: { severity: 'warning', title: 'the node has left the kernel path' },
   table_full: { severity: 'failure', title: 'a table is full' },
   task_blocked: { severity: 'warning', title: 'a task lacks a secret, a config or a socket' },
   tasks_crashing: { severity: 'failure', title: 'the tasks of a service keep failing' },
@@ -49,6 +50,7 @@ export const PROBLEMS = {
   tasks_unhealthy: { severity: 'warning', title: 'running tasks fail their checks' },
   port_taken: { severity: 'failure', title: 'a published port is not open' },
   published_port_unserved: { severity: 'failure', title: 'the firewall drops flows to tasks' },
+  wrong_target_port: { severity: 'failure', title: 'no task listens on the target port' },
   port_failing: { severity: 'failure', title: 'connections to a published port fail' },
   unencrypted_path: { severity: 'warning', title: 'plain traffic uses public addresses' },
   data_port_open: { severity: 'warning', title: 'the data port is not guarded' },
@@ -57,6 +59,7 @@ export const PROBLEMS = {
   engine_old: { severity: 'warning', title: 'the container engine is old' },
   label_ignored: { severity: 'warning', title: 'a label has no effect' },
   unused_state: { severity: 'warning', title: "a former manager's state is on the disk" },
+  node_warning: { severity: 'warning', title: 'an agent of another version has a warning' },
 } as const satisfies Record<string, Row>;
 
 export type ProblemCode = keyof typeof PROBLEMS;

@@ -5,21 +5,33 @@ import { SEVERITIES } from './codes.js';
 export const REPORTED_NOTICES_MAX = 64;
 export const REPORTED_PATHS_MAX = 256;
 export const REPORTED_PORTS_MAX = 512;
+/** The other lists of a report have this limit. */
+export const LISTED_MAX = 64;
 export const NOTICE_CHARS_MAX = 2048;
 
 const name = z.string().max(1024);
 const amount = z.number().min(0);
 
-/** A problem that a node finds alone. Ages stand for times, because the clocks of nodes may differ. */
+const text = z.string().max(NOTICE_CHARS_MAX);
+const portNumbers = z.array(z.int().min(0).max(65_535)).max(LISTED_MAX);
+
+/** Something began this long ago. Ages stand for times, because the clocks of nodes may differ. */
+const age = z.object({
+  ageMs: amount,
+  /** The node has no record of the start, which may have been earlier. */
+  isFirstSeen: z.boolean().optional(),
+});
+export type Age = z.infer<typeof age>;
+
+/** A notice is a problem that a node finds alone. */
 const notice = z.object({
   code: name,
   severity: z.enum(SEVERITIES).optional(),
-  /** The text has the form `what is wrong: what to do`. */
-  text: z.string().max(NOTICE_CHARS_MAX),
-  /** The notice is about this service or network, and other nodes may have the same one. */
-  object: z.object({ kind: z.enum(['service', 'network']), name }).optional(),
-  /** It is absent if the start is not known. */
-  ageMs: amount.optional(),
+  text,
+  remedy: text,
+  /** Without it the notice is about the node. */
+  object: z.object({ kind: z.enum(['network', 'port']), name }).optional(),
+  since: age.optional(),
 });
 export type Notice = z.infer<typeof notice>;
 
@@ -33,7 +45,9 @@ const path = z.object({
   rttMs: amount.optional(),
   loss: amount.max(1).optional(),
   mtuBytes: amount.optional(),
-  ageMs: amount,
+  since: age,
+  lossy: age.optional(),
+  slow: age.extend({ usualRttMs: amount }).optional(),
 });
 export type ReportedPath = z.infer<typeof path>;
 
@@ -54,10 +68,72 @@ const portCounters = z.object({
 });
 export type PortCounters = z.infer<typeof portCounters>;
 
+/** Most of the recent attempts to connect to the tasks of this port have failed. */
+const failingPort = z.object({
+  port: name,
+  service: name,
+  failures: amount,
+  attempts: amount,
+  since: age,
+});
+export type FailingPort = z.infer<typeof failingPort>;
+
+/** A task on this node listens on none of its service's TCP target ports. */
+const deafTask = z.object({ service: name, listensOn: portNumbers, since: age });
+export type DeafTask = z.infer<typeof deafTask>;
+
+const fault = z.object({
+  id: name,
+  /** The text ends with the names of the nodes. */
+  text: name,
+  by: name,
+  kind: name,
+  /** A loss drops this share, and a delay takes this many milliseconds. */
+  amount: z.number().optional(),
+  planes: z.array(name).max(LISTED_MAX),
+  ageMs: amount,
+  leftMs: amount,
+});
+export type ReportedFault = z.infer<typeof fault>;
+
 export const nodeReport = z.object({
   version: name,
   notices: z.array(notice).max(REPORTED_NOTICES_MAX),
+  /** It is present while the node reaches no manager with a quorum. `error` says why it has no session at all. */
+  cutOff: z.object({ since: age.optional(), error: text.optional() }).optional(),
+  faults: z.array(fault).max(LISTED_MAX),
+  failingPorts: z.array(failingPort).max(LISTED_MAX),
+  deafTasks: z.array(deafTask).max(LISTED_MAX),
+  /** These are the ids of the node's tasks that fail the check of the label `shoal.check`. */
+  failingTasks: z.array(name).max(LISTED_MAX),
+  /** A brief report has only the paths that are not ordinary, and no ports. */
   paths: z.array(path).max(REPORTED_PATHS_MAX),
   ports: z.array(portCounters).max(REPORTED_PORTS_MAX),
 });
 export type NodeReport = z.infer<typeof nodeReport>;
+
+/** Selects the counters of an entry of `ingress.ports` in a node's status. */
+export function reportPort(port: {
+  readonly key: string;
+  readonly serviceName: string;
+  readonly accepted: number;
+  readonly active: number;
+  readonly bytesUp: number;
+  readonly bytesDown: number;
+  readonly ends: Readonly<Record<string, number>>;
+  readonly refusals: Readonly<Record<string, number>>;
+  readonly backends: { readonly ready: number };
+}): PortCounters {
+  const { no_backend = 0, unreachable = 0, limit = 0 } = port.ends;
+  return {
+    port: port.key,
+    service: port.serviceName,
+    flows: port.accepted,
+    openFlows: port.active,
+    bytesUp: port.bytesUp,
+    bytesDown: port.bytesDown,
+    failures: no_backend + unreachable + limit,
+    refused: Object.values(port.refusals).reduce((a, b) => a + b, 0),
+    readyTasks: port.backends.ready,
+  };
+}

@@ -18,6 +18,10 @@ export interface Problem {
   /** These sentences give observations, and the effects that the problem has on other objects. */
   readonly evidence: readonly string[];
   readonly remedy: string;
+  /** These nodes have the problem, or one of its effects. */
+  readonly nodes: readonly string[];
+  /** Problems of these codes follow from this one, and are listed only as its evidence. */
+  readonly effects: readonly ProblemCode[];
 }
 
 export interface ProblemList {

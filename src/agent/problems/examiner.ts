@@ -1,0 +1,91 @@
+import { requestJson } from '../../api/index.js';
+import {
+  buildOverview,
+  type Facts,
+  findProblems,
+  type NodeFacts,
+  type Overview,
+  type Sightings,
+} from '../../problems/index.js';
+import { NodeReporter } from './node-report.js';
+import type { ReportSources } from './sources.js';
+import { REQUEST_MS_MAX, type Request, Survey } from './survey.js';
+import { gatherFacts } from './swarm-facts.js';
+
+const SHARED_MS = 1000;
+
+export interface Question {
+  /** The paths and ports of the answer may be incomplete. Its problems are the same. */
+  readonly isBrief?: boolean;
+  /** `Gathering` describes these two. */
+  readonly isThorough?: boolean;
+  readonly chosen?: ReadonlySet<string> | undefined;
+  /** `Overviews.get` describes it. */
+  readonly disclose?: ((error: string) => string) | undefined;
+}
+
+interface Source {
+  readonly survey: Survey;
+  shared?: Promise<Facts> | undefined;
+}
+
+/** Gathers facts and applies the rules to them. */
+export class Examiner {
+  readonly reporter: NodeReporter;
+  readonly #sources: ReportSources;
+  readonly #brief: Source;
+  readonly #full: Source;
+  #sightings: Sightings = new Map();
+
+  constructor(sources: ReportSources) {
+    const request: Request = (nodeId, path) =>
+      requestJson(sources.nodes.upstream(nodeId), { path, timeoutMs: REQUEST_MS_MAX });
+    this.#sources = sources;
+    this.reporter = new NodeReporter(sources);
+    this.#brief = { survey: new Survey(request, true) };
+    this.#full = { survey: new Survey(request, false) };
+  }
+
+  async answer(question: Question): Promise<Overview> {
+    const { chosen, disclose } = question;
+    const facts = await this.#gather(question);
+    if (chosen !== undefined) return this.#answerFor(chosen, facts);
+    const { problems, sightings } = findProblems(facts, this.#sightings, disclose);
+    this.#sightings = sightings;
+    return buildOverview(facts, problems);
+  }
+
+  #gather({ isBrief = false, isThorough = false, chosen }: Question): Promise<Facts> {
+    const source = isBrief ? this.#brief : this.#full;
+    const gather = () => {
+      const own = this.reporter.report(isBrief);
+      return gatherFacts({ sources: this.#sources, own, survey: source.survey, isThorough, chosen });
+    };
+    if (isThorough || chosen !== undefined) return gather();
+    const forget = () => {
+      source.shared = undefined;
+    };
+    source.shared ??= gather().finally(() => setTimeout(forget, SHARED_MS).unref());
+    return source.shared;
+  }
+
+  /** Leaves out the paths to other nodes, and the problems that concern none of the chosen ones. */
+  #answerFor(chosen: ReadonlySet<string>, all: Facts): Overview {
+    const nodes = all.nodes.map(
+      ({ report, ...node }): NodeFacts => ({
+        ...node,
+        report: report && {
+          ...report,
+          paths: report.paths.filter((path) => chosen.has(node.id) && chosen.has(path.node)),
+        },
+      }),
+    );
+    const facts = { ...all, nodes, self: nodes.find(({ id }) => id === all.self.id) ?? all.self };
+    const names = new Set(nodes.flatMap(({ id, name }) => (chosen.has(id) ? name : [])));
+    const { problems } = findProblems(facts, this.#sightings);
+    return buildOverview(
+      facts,
+      problems.filter((problem) => problem.nodes.some((name) => names.has(name))),
+    );
+  }
+}

@@ -1,0 +1,65 @@
+import { statfs } from 'node:fs/promises';
+import { labelWarnings } from '../../base/label-problems.js';
+import { diskFindings, engineFindings, type Finding, textAndRemedy } from '../../diagnose/index.js';
+import type { Notice, ProblemCode } from '../../problems/index.js';
+import { checkApiCertificate } from './certificates.js';
+import type { ReportSources } from './sources.js';
+
+export function createNotice(
+  code: ProblemCode,
+  text: string,
+  remedy: string,
+  more: Partial<Notice> = {},
+): Notice {
+  return { code, text, remedy, ...more };
+}
+
+/** Converts a message of the form `what is wrong: what to do`. */
+export function splitNotice(code: ProblemCode, message: string): Notice {
+  const [text, remedy] = textAndRemedy(message);
+  return createNotice(code, text, remedy || "read the agent's log on that node");
+}
+
+export const toNotice = ({ cause: code, ...rest }: Finding): Notice => ({ code, ...rest });
+
+/** These notices apply in a swarm and outside. @param flushMs A flush was lately measured to take this long. */
+export async function findHostNotices(sources: ReportSources, flushMs = 0): Promise<Notice[]> {
+  const { config, node, engine, limitProblems } = sources;
+  const [disk, certificate] = await Promise.all([
+    checkDisk(config.dataDir, flushMs).catch(() => []),
+    // The listener goes on with the certificate that it has loaded.
+    checkApiCertificate(config).catch(() => []),
+  ]);
+  return [
+    ...checkState(sources),
+    ...[...disk, ...certificate, ...(engine ? engineFindings(engine) : [])].map(toNotice),
+    ...limitProblems.map((text) => splitNotice('descriptor_limit', text)),
+    ...labelWarnings('agent', sources.labels()).map((text) =>
+      createNotice('label_ignored', text, "correct the agent's configuration, and run 'shoal reload'"),
+    ),
+    ...node.unusedState().map((text) => splitNotice('unused_state', text)),
+  ];
+}
+
+async function checkDisk(path: string, flush: number): Promise<Finding[]> {
+  const { bsize, bavail, blocks } = await statfs(path);
+  return diskFindings({ path, freeBytes: bavail * bsize, totalBytes: blocks * bsize, flush });
+}
+
+function checkState({ node }: ReportSources): Notice[] {
+  if (node.active !== undefined) return [];
+  const { state, error } = node.describe();
+  const notice = (text: string, remedy: string, more?: Partial<Notice>) => [
+    createNotice('swarm_state', text, remedy, more),
+  ];
+  if (state === 'inactive')
+    return notice('is in no swarm', "run 'shoal swarm init' or 'shoal swarm join'", {
+      severity: 'note',
+    });
+  if (state === 'locked') return notice('is locked', "run 'shoal swarm unlock'");
+  if (state === 'error') return [splitNotice('swarm_state', error)];
+  return notice(
+    `is not active in its swarm: ${error || 'it is connecting'}`,
+    "wait a few seconds, then read the agent's log",
+  );
+}

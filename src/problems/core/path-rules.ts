@@ -1,0 +1,171 @@
+/** These rules judge the data paths. All paths with the same trouble that share a node are one problem. */
+import type { Severity } from '../wire/codes.js';
+import type { Age, ReportedPath } from '../wire/node-report.js';
+import type { NodeFacts } from './facts.js';
+import {
+  type Condition,
+  earliest,
+  groupBy,
+  linkBetween,
+  type Rule,
+  type Symptom,
+  sinceAge,
+} from './rule.js';
+import { byName, counted, listNodes, shellName } from './words.js';
+
+/** Paths to a node that has joined or returned need this long to settle. */
+const SETTLE_MS = 5000;
+
+interface Path {
+  readonly from: NodeFacts;
+  readonly to: NodeFacts;
+  readonly path: ReportedPath;
+}
+
+interface Trouble {
+  /** Returns since when the path has this trouble, or `undefined` if it has not. */
+  ageOf(path: ReportedPath): Age | undefined;
+  /** @param between The form is `between node1 and node2`. @param nodes These two are the ends of one of the paths. */
+  describe(
+    between: string,
+    paths: readonly ReportedPath[],
+    nodes: string,
+  ): Pick<Symptom, 'summary' | 'remedy'>;
+  readonly severity?: Severity;
+  /** Connections on such a path may fail. */
+  readonly harmsFlows?: boolean;
+}
+
+export const isCut = ({ state, cause }: ReportedPath) =>
+  state === 'unreachable' || (state === 'unknown' && cause === 'port_blocked');
+
+const causesOf = ({ from, to }: Path): Condition[] => [
+  `node ${from.id}`,
+  `node ${to.id}`,
+  linkBetween(from.id, to.id),
+];
+
+function pathRule({ ageOf, describe, severity, harmsFlows }: Trouble): Rule {
+  return (scene) => {
+    const troubled = scene.nodes.flatMap((from) =>
+      (from.report?.paths ?? []).flatMap((path) => {
+        const to = ageOf(path) && scene.nodeById.get(path.node);
+        return to === undefined || to === from ? [] : { from, to, path };
+      }),
+    );
+    const groups = [...groupBy(troubled, (one) => scene.findCause(causesOf(one)))].flatMap(
+      ([cause, paths]) => (cause === undefined ? connectedGroups(paths) : [paths]),
+    );
+    return groups.map((paths) => {
+      const [first] = paths;
+      const nodes = [...new Set(paths.flatMap(({ from, to }) => [from, to]))].sort(byName);
+      const reported = paths.map(({ path }) => path);
+      const pair = [first.from, first.to].sort(byName);
+      return {
+        ...describe(describeEnds(paths, nodes), reported, pair.map(shellName).join()),
+        severity,
+        object: { kind: 'path', name: pair.map(({ name }) => name).join('-') },
+        nodes,
+        since: earliest(paths.map(({ from, path }) => sinceAge(scene, from, ageOf(path)))),
+        patienceMs: SETTLE_MS,
+        causes: paths.flatMap(causesOf),
+        explains: harmsFlows ? paths.map(({ from, to }) => linkBetween(from.id, to.id)) : [],
+      };
+    });
+  };
+}
+
+function connectedGroups(paths: readonly Path[]): [Path, ...Path[]][] {
+  const parents = new Map<NodeFacts, NodeFacts>();
+  const rootOf = (node: NodeFacts): NodeFacts => {
+    const parent = parents.get(node);
+    const root = parent === undefined ? node : rootOf(parent);
+    if (parent !== undefined) parents.set(node, root);
+    return root;
+  };
+  for (const { from, to } of paths)
+    if (rootOf(from) !== rootOf(to)) parents.set(rootOf(to), rootOf(from));
+  return [...groupBy(paths, ({ from }) => rootOf(from)).values()];
+}
+
+/** Names the two sides if all paths lead from one to the other, as they do around one node or one site. */
+function describeEnds(paths: readonly Path[], nodes: readonly NodeFacts[]): string {
+  const far = new Set(
+    paths.flatMap(({ from, to }) => (from === nodes[0] ? to : to === nodes[0] ? from : [])),
+  );
+  if (paths.some(({ from, to }) => far.has(from) === far.has(to))) {
+    const count = new Set(paths.map(({ from, to }) => linkBetween(from.id, to.id))).size;
+    return `on ${counted(count, 'path')} among ${listNodes(nodes)}`;
+  }
+  const sides = [nodes.filter((node) => !far.has(node)), [...far]];
+  const [small = [], large = []] = sides.sort((a, b) => a.length - b.length);
+  return large.length === 1
+    ? `between ${listNodes(small)} and ${listNodes(large)}`
+    : `between ${listNodes(small)} on one side and ${listNodes(large)} on the other`;
+}
+
+const greatest = (paths: readonly ReportedPath[], read: (path: ReportedPath) => number) =>
+  paths.reduce((a, b) => (read(b) > read(a) ? b : a));
+
+export const cutPaths = pathRule({
+  ageOf: (path) => (isCut(path) ? path.since : undefined),
+  describe: (between, _, nodes) => ({
+    summary: `no packet passes ${between}`,
+    remedy: `run 'shoal doctor --nodes ${nodes}' on a manager: it names the port and the firewall`,
+  }),
+  harmsFlows: true,
+});
+
+const blockedPaths = pathRule({
+  ageOf: (path) => (path.cause === 'port_blocked' && !isCut(path) ? path.since : undefined),
+  describe: (between, _, nodes) => ({
+    summary: `the data port is blocked ${between}, so packets take a slower detour`,
+    remedy: `run 'shoal doctor --nodes ${nodes}' on a manager: it names the direction and the firewall`,
+  }),
+});
+
+const relayedForNat = pathRule({
+  ageOf: (path) => (path.cause === 'nat' && path.state === 'relayed' ? path.since : undefined),
+  describe: (between) => ({
+    summary: `NAT makes packets ${between} pass a relay`,
+    remedy: 'for a direct path, forward the data port on one side and advertise its public address',
+  }),
+  severity: 'note',
+});
+
+export const relayedPaths: Rule = (scene) => [...blockedPaths(scene), ...relayedForNat(scene)];
+
+export const lossyPaths = pathRule({
+  ageOf: (path) => (isCut(path) ? undefined : path.lossy),
+  describe(between, paths, nodes) {
+    const { loss = 0 } = greatest(paths, (path) => path.loss ?? 0);
+    return {
+      summary: `up to ${Math.round(100 * loss)} % of the probes ${between} are lost`,
+      remedy: `check the links and cables in between; 'shoal doctor --nodes ${nodes}' on a manager finds the direction`,
+    };
+  },
+  harmsFlows: true,
+});
+
+export const slowPaths = pathRule({
+  ageOf: (path) => (isCut(path) ? undefined : path.slow),
+  describe(between, paths, nodes) {
+    const { rttMs = 0, slow } = greatest(paths, (path) => path.rttMs ?? 0);
+    const usual = slow && slow.usualRttMs < rttMs / 2 ? `, not ${Math.ceil(slow.usualRttMs)} ms` : '';
+    return {
+      summary: `a round trip ${between} takes ${Math.round(rttMs)} ms${usual}`,
+      remedy: `look for a saturated link or an overloaded host; 'shoal bench mesh --nodes ${nodes}' compares overlay and underlay`,
+    };
+  },
+});
+
+export const narrowPaths = pathRule({
+  ageOf: (path) => (path.cause === 'small_mtu' ? path.since : undefined),
+  describe(between, paths) {
+    const { mtuBytes } = greatest(paths, (path) => -(path.mtuBytes ?? 0));
+    return {
+      summary: `packets above ${mtuBytes} bytes do not pass ${between}; overlays adapt to that`,
+      remedy: `raise the MTU of the links in between, or set that of the nodes to ${mtuBytes}`,
+    };
+  },
+});

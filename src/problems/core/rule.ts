@@ -1,0 +1,76 @@
+import type { Severity } from '../wire/codes.js';
+import type { Age } from '../wire/node-report.js';
+import type { Problem } from '../wire/overview.js';
+import type { Facts, NodeFacts } from './facts.js';
+
+/**
+ * A condition links an effect to its cause. Nodes and services are given by id.
+ *
+ * - `lost`: something would make the node look down. `node`: the node does not carry its packets or tasks.
+ * - `link`: packets between two nodes suffer. `service`: the service's tasks do not work.
+ */
+export type Condition =
+  | 'quorum'
+  | 'engine'
+  | `${'lost' | 'node' | 'disk' | 'clock' | 'firewall' | 'service' | 'link'} ${string}`;
+
+export const linkBetween = (a: string, b: string): Condition =>
+  a < b ? `link ${a} ${b}` : `link ${b} ${a}`;
+
+export type Since = Pick<Problem, 'sinceMs' | 'isFirstSeen'>;
+
+/** A rule finds symptoms. Each becomes a problem, or the evidence of an earlier one. */
+export interface Symptom extends Pick<Problem, 'object' | 'summary' | 'remedy'> {
+  readonly severity?: Severity | undefined;
+  readonly evidence?: readonly string[];
+  readonly nodes?: readonly NodeFacts[];
+  /** Without it the problem is dated to when it was first seen. */
+  readonly since?: Since | undefined;
+  /** A younger symptom is normal, and no problem of its own. */
+  readonly patienceMs?: number;
+  /** The symptom is an effect of a problem that explains one of these. */
+  readonly causes?: readonly Condition[];
+  readonly explains?: readonly Condition[];
+}
+
+export interface Scene extends Facts {
+  readonly nodeById: ReadonlyMap<string, NodeFacts>;
+  /** The reader has no login, and gets no path, label value or other text that users or hosts have supplied. */
+  readonly isPublic: boolean;
+  /** Returns an error of a task or an update as the reader may see it. */
+  quote(error: string): string;
+  /** Returns the problem of an earlier rule that explains one of the conditions. */
+  findCause(conditions: readonly Condition[]): object | undefined;
+}
+
+export type Rule = (scene: Scene) => readonly Symptom[];
+
+export const SWARM = { kind: 'swarm', name: 'swarm' } as const;
+
+export const exactly = (sinceMs: number | undefined): Since | undefined =>
+  sinceMs === undefined ? undefined : { sinceMs, isFirstSeen: false };
+
+/** Converts an age in a node's report. */
+export function sinceAge(facts: Facts, node: NodeFacts, age: Age | undefined): Since | undefined {
+  const atMs = node.reportAtMs ?? facts.atMs;
+  return age && { sinceMs: atMs - age.ageMs, isFirstSeen: age.isFirstSeen === true };
+}
+
+export function earliest(all: readonly (Since | undefined)[]): Since | undefined {
+  return all.reduce((a, b) => (b && (a === undefined || b.sinceMs < a.sinceMs) ? b : a), undefined);
+}
+
+/** The node is not ready, and has not answered for itself. */
+export const isAway = ({ state, report }: NodeFacts) =>
+  report === undefined && (state === 'down' || state === 'disconnected');
+
+export function groupBy<Item, Key>(items: Iterable<Item>, keyOf: (item: Item) => Key) {
+  const groups = new Map<Key, [Item, ...Item[]]>();
+  for (const item of items) {
+    const key = keyOf(item);
+    const group = groups.get(key);
+    if (group === undefined) groups.set(key, [item]);
+    else group.push(item);
+  }
+  return groups;
+}

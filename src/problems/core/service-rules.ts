@@ -1,0 +1,305 @@
+/** These rules judge the tasks of services. A start, a rolling update and a single restart are normal. */
+import { isTerminal, type TaskObject } from '../../base/service-model.js';
+import type { ServiceFacts } from './facts.js';
+import {
+  type Condition,
+  exactly,
+  groupBy,
+  isAway,
+  type Rule,
+  type Scene,
+  type Since,
+  type Symptom,
+} from './rule.js';
+import { counted, formatSpan, listNodes } from './words.js';
+
+/** A task may wait this long for a node, for the pull and the first health check, and after one failure. */
+const PATIENCE_MS = { placement: 5000, start: 300_000, restart: 30_000 };
+const RESTART_DELAY_MS = 5000;
+/** Failures that are further apart than this and the restart delay are not one series. */
+const SERIES_GAP_MS = 600_000;
+/** A task ends a series of failures when it has run twice as long as its predecessors, and at least this long. */
+const PROVEN_MS_MIN = 10_000;
+const ERROR_CHARS_MAX = 400;
+
+/** A slot has the tasks of one replica, or those of a global service on one node, newest first. */
+type Slot = readonly [TaskObject, ...TaskObject[]];
+
+const endOf = ({ endedAtMs, status }: TaskObject) => endedAtMs ?? status.atMs;
+const lifeOf = (task: TaskObject) => endOf(task) - (task.runningAtMs ?? endOf(task));
+const isJobTask = ({ jobIteration }: TaskObject) => jobIteration !== undefined;
+
+/** The tasks of a job are meant to become `complete`. */
+const isWanted = ({ desiredState, status }: TaskObject) =>
+  !isTerminal(status.state) && (!isTerminal(desiredState) || desiredState === 'complete');
+
+/** A task that exits with 0 has failed too if it is meant to run for ever. */
+function hasFailed(task: TaskObject): boolean {
+  const { state } = task.status;
+  if (state !== 'complete') return state === 'failed' || state === 'rejected';
+  return !isJobTask(task) && (task.spec.restart?.condition ?? 'any') === 'any';
+}
+
+function slotsOf({ tasks, stored }: ServiceFacts): Slot[] {
+  const iteration = stored?.job?.iteration;
+  const current = tasks
+    .filter(({ desiredState }) => desiredState !== 'remove')
+    .filter(({ jobIteration }) => iteration === undefined || jobIteration === iteration)
+    .sort((a, b) => b.createdAtMs - a.createdAtMs);
+  return [...groupBy(current, ({ slot, nodeId }) => slot || nodeId).values()];
+}
+
+function isOnLostNode({ nodeById }: Scene, { nodeId }: TaskObject): boolean {
+  return nodeById.get(nodeId ?? '')?.state === 'down';
+}
+
+const isServing = (scene: Scene, task: TaskObject) =>
+  task.status.state === 'running' && !isOnLostNode(scene, task);
+
+function describeEnd(scene: Scene, { status }: TaskObject): string {
+  if (status.state === 'complete') return 'it exited with 0';
+  return quote(scene, status.error ?? status.message);
+}
+
+const quote = (scene: Scene, error: string) => scene.quote(error).slice(0, ERROR_CHARS_MAX);
+
+/** Returns the unbroken series of failures at the end of a slot's history, newest first. */
+function failuresOf(service: ServiceFacts, slot: Slot): TaskObject[] {
+  const ended = slot.filter(({ status }) => isTerminal(status.state));
+  const end = ended.findIndex((task) => !hasFailed(task) || !service.isCurrent(task));
+  return end < 0 ? ended : ended.slice(0, end);
+}
+
+const gapOf = ({ spec }: TaskObject) => SERIES_GAP_MS + (spec.restart?.delayMs ?? RESTART_DELAY_MS);
+
+function isCrashing({ atMs }: Scene, service: ServiceFacts, slot: Slot): boolean {
+  const [last, before] = failuresOf(service, slot);
+  if (last === undefined || before === undefined || endOf(last) - endOf(before) > gapOf(last))
+    return false;
+  const next = slot.find(isWanted);
+  // The leader needs a moment to replace a task. If it does not, the service is short of tasks.
+  if (next === undefined) return atMs - endOf(last) < PATIENCE_MS.placement;
+  if (!service.isCurrent(next)) return false;
+  const provenMs = Math.max(PROVEN_MS_MIN, 2 * Math.max(lifeOf(last), lifeOf(before)));
+  return next.status.state !== 'running' || atMs - (next.runningAtMs ?? atMs) < provenMs;
+}
+
+/** The store keeps only the last few tasks of a slot, so the start of a long series is in the record of failures. */
+function findSeriesStart(scene: Scene, { name }: ServiceFacts, failures: TaskObject[]): Since {
+  const ends = failures.map(endOf).sort((a, b) => a - b);
+  const steps = ends.slice(1).map((endMs, i) => endMs - (ends[i] as number));
+  const gapMs = steps.reduce((a, b) => Math.max(a, 3 * b), 6 * RESTART_DELAY_MS);
+  const recorded = scene.taskFailures.get(name) ?? [];
+  let sinceMs = ends[0] ?? scene.atMs;
+  for (const atMs of recorded.toReversed())
+    if (atMs < sinceMs && sinceMs - atMs <= gapMs) sinceMs = atMs;
+  const isRecorded = recorded.length > 0 && sinceMs - scene.recordedFromMs > gapMs;
+  return { sinceMs, isFirstSeen: !isRecorded };
+}
+
+const about = ({ id, name }: ServiceFacts) =>
+  ({ object: { kind: 'service', name }, explains: [`service ${id}`] }) satisfies Partial<Symptom>;
+
+/** A worker knows only its own tasks, so it cannot tell an outage. */
+const judgeLoss = ({ stored }: ServiceFacts, working: number) =>
+  working === 0 && stored !== undefined && stored.job === undefined ? 'failure' : 'warning';
+
+const nodesOf = ({ nodeById }: Scene, tasks: readonly TaskObject[]) => [
+  ...new Set(tasks.flatMap(({ nodeId = '' }) => nodeById.get(nodeId) ?? [])),
+];
+
+function adviseOnFailure({ name, stored }: ServiceFacts, { status }: TaskObject): string {
+  const look =
+    status.state === 'rejected'
+      ? `correct that with 'shoal service update ${name}'`
+      : `read 'shoal service logs --tail 20 ${name}', and correct the service`;
+  const isUpdating = ['updating', 'paused'].includes(stored?.updateStatus?.state ?? '');
+  const advice = isUpdating ? `${look}, or run 'shoal service rollback ${name}'` : look;
+  return stored === undefined ? `on a manager, ${advice}` : advice;
+}
+
+export const crashingTasks: Rule = (scene) =>
+  scene.services.flatMap((service): Symptom[] => {
+    const slots = slotsOf(service);
+    const crashing = new Set(slots.filter((slot) => isCrashing(scene, service, slot)));
+    const failures = [...crashing].flatMap((slot) => failuresOf(service, slot));
+    if (failures.length === 0) return [];
+    const last = failures.reduce((a, b) => (endOf(b) > endOf(a) ? b : a));
+    // During a start-first update the old task serves while its successors fail.
+    const working = slots.filter((slot) =>
+      slot.some(
+        (task) => isServing(scene, task) && !(crashing.has(slot) && service.isCurrent(task)),
+      ),
+    ).length;
+    const nodes = nodesOf(scene, failures);
+    return [
+      {
+        ...about(service),
+        severity: judgeLoss(service, working),
+        summary: `the tasks of ${service.name} keep failing: ${describeEnd(scene, last)}`,
+        evidence: [
+          `${working} of ${counted(Math.max(service.desired, slots.length), 'task')} work; the last one failed ${formatSpan(scene.atMs - endOf(last))} ago on ${listNodes(nodesOf(scene, [last]))}`,
+        ],
+        remedy: adviseOnFailure(service, last),
+        nodes,
+        since: findSeriesStart(scene, service, failures),
+        causes: /container engine/.test(last.status.error ?? '') ? ['engine'] : [],
+      },
+    ];
+  });
+
+interface Gap {
+  readonly reason: string;
+  readonly remedy: string;
+  readonly sinceMs: number;
+  readonly causes: readonly Condition[];
+}
+
+/** Explains why a slot has no running task, unless that is normal. */
+function findGap(scene: Scene, service: ServiceFacts, slot: Slot): Gap | undefined {
+  const { name } = service;
+  const next = slot.find(isWanted);
+  const [failed] = failuresOf(service, slot);
+  const lost = nodesOf(
+    scene,
+    slot.filter(({ status }) => !isTerminal(status.state)),
+  ).filter((node) => node.state === 'down' || isAway(node));
+  const causes = lost.map(({ id }): Condition => `node ${id}`);
+  const ran = slot.find((task) => task.runningAtMs !== undefined && isTerminal(task.status.state));
+  const previous = failed ?? (slot[1] === ran ? ran : undefined);
+  const sinceMs = lost[0]?.awaySinceMs ?? (previous ? endOf(previous) : slot[0].createdAtMs);
+  const after = (patienceMs: number, reason: string, remedy: string, more: Condition[] = []) =>
+    scene.atMs - sinceMs < patienceMs
+      ? undefined
+      : { reason, remedy, sinceMs, causes: [...causes, ...more] };
+  const look = `run 'shoal service ps --no-trunc ${name}'`;
+
+  if (next === undefined)
+    return (
+      failed &&
+      after(
+        PATIENCE_MS.placement,
+        `the last one failed (${describeEnd(scene, failed)}), and the restart policy starts no other`,
+        `${adviseOnFailure(service, failed)}; 'shoal service update --force ${name}' tries again`,
+        ['quorum'],
+      )
+    );
+  const { state, error, health } = next.status;
+  if (error?.startsWith('no suitable node'))
+    return after(
+      PATIENCE_MS.placement,
+      quote(scene, error),
+      adviseOnPlacement(scene, service, error),
+      error.includes('no container engine') ? ['engine'] : [],
+    );
+  if (lost.length > 0 && next.nodeId === lost[0]?.id)
+    return after(0, `${listNodes(lost)} is away`, `start or reconnect ${listNodes(lost)}`);
+  if (error !== undefined) return after(PATIENCE_MS.restart, quote(scene, error), look, ['quorum']);
+  if (failed !== undefined)
+    return after(
+      PATIENCE_MS.restart,
+      `the last one failed (${describeEnd(scene, failed)})`,
+      adviseOnFailure(service, failed),
+      ['quorum'],
+    );
+  const waits = health === 'starting' ? 'waits for its first health check' : `is still ${state}`;
+  return after(PATIENCE_MS.start, `a task ${waits}`, look, ['quorum']);
+}
+
+function adviseOnPlacement({ isPublic }: Scene, { name, stored }: ServiceFacts, error: string) {
+  const update = 'shoal service update';
+  if (error.includes('constraints not satisfied')) {
+    const [first = '', ...others] = stored?.spec.task.placement?.constraints ?? [];
+    const isShown = !isPublic && /^\w[\w.=! -]{0,200}$/.test(first) && others.length === 0;
+    return `give a node what the constraints ask for, or run '${update} --constraint-rm ${isShown ? `"${first}"` : 'CONSTRAINT'} ${name}'`;
+  }
+  if (error.includes('insufficient resources'))
+    return `add a node, or reserve less with '${update} --reserve-cpu 0 --reserve-memory 0 ${name}'`;
+  if (error.includes('no container engine')) return 'install Docker or podman on a node';
+  if (/max replicas|host-mode port/.test(error))
+    return `add a node, or run fewer tasks with 'shoal service scale ${name}=N'`;
+  return "add a node, or make one available: 'shoal node ls' shows those that are down or drained";
+}
+
+export const missingTasks: Rule = (scene) =>
+  scene.services.flatMap((service): Symptom[] => {
+    const { id, name, stored, desired } = service;
+    if (stored === undefined) return [];
+    const slots = slotsOf(service);
+    if (stored.spec.mode.kind === 'global' && !slots.flat().some(isMeantToRun))
+      return scene.atMs - stored.updatedAtMs < PATIENCE_MS.placement ? [] : [noNode(scene, service)];
+    const empty = slots.filter((slot) => !slot.some((task) => isServing(scene, task)));
+    const running = slots.length - empty.length;
+    if (stored.spec.mode.kind === 'replicated' && running >= desired) return [];
+    const gaps = empty
+      .filter((slot) => !isCrashing(scene, service, slot))
+      .flatMap((slot) => findGap(scene, service, slot) ?? [])
+      .sort((a, b) => a.sinceMs - b.sinceMs);
+    const [first] = gaps;
+    if (first === undefined) return [];
+    const wanted = Math.max(desired, running + gaps.length);
+    return [
+      {
+        ...about(service),
+        severity: judgeLoss(service, running),
+        summary: `${name} runs ${running} of ${counted(wanted, 'task')}: ${first.reason}`,
+        evidence: [...new Set(gaps.map(({ reason }) => reason))].slice(1),
+        remedy: first.remedy,
+        since: exactly(first.sinceMs),
+        causes: [`service ${id}`, ...first.causes],
+      },
+    ];
+  });
+
+const isMeantToRun = (task: TaskObject) =>
+  isWanted(task) || hasFailed(task) || task.status.state === 'complete';
+
+function noNode(scene: Scene, service: ServiceFacts): Symptom {
+  return {
+    ...about(service),
+    summary: `${service.name} runs no task: no active node satisfies its constraints`,
+    remedy: adviseOnPlacement(scene, service, 'constraints not satisfied'),
+    causes: nodesOf(scene, service.tasks)
+      .filter(isAway)
+      .map(({ id }) => `node ${id}` as const),
+  };
+}
+
+export const pausedUpdates: Rule = (scene) =>
+  scene.services.flatMap(({ id, name, stored }): Symptom[] => {
+    const { state, message = '' } = stored?.updateStatus ?? {};
+    if (stored === undefined || (state !== 'paused' && state !== 'rollback_paused')) return [];
+    const undo = state === 'paused' ? `run 'shoal service rollback ${name}', or ` : '';
+    return [
+      {
+        object: { kind: 'service', name },
+        summary: `the ${state === 'paused' ? 'update' : 'rollback'} of ${name} is paused`,
+        evidence: [quote(scene, message)],
+        remedy: `${undo}correct the service and update it again; 'shoal service ps --no-trunc ${name}' shows the failed task`,
+        // The pause was the last change of the service, because any update resumes.
+        since: exactly(stored.updatedAtMs),
+        causes: [`service ${id}`],
+      },
+    ];
+  });
+
+export const unhealthyTasks: Rule = (scene) => {
+  const failing = new Set(scene.nodes.flatMap(({ report }) => report?.failingTasks ?? []));
+  return scene.services.flatMap((service): Symptom[] => {
+    const { id, name, tasks } = service;
+    const running = tasks.filter((task) => isWanted(task) && isServing(scene, task));
+    const sick = running.filter((task) => failing.has(task.id) || task.status.health === 'unhealthy');
+    if (sick.length === 0) return [];
+    const nodes = nodesOf(scene, sick);
+    return [
+      {
+        ...about(service),
+        severity: judgeLoss(service, running.length - sick.length),
+        summary: `the check of ${name} fails for ${sick.length} of ${counted(running.length, 'task')}, on ${listNodes(nodes)}`,
+        remedy: `read 'shoal service logs --tail 20 ${name}'; 'shoal service update --force ${name}' replaces the tasks`,
+        nodes,
+        causes: [`service ${id}`],
+      },
+    ];
+  });
+};
