@@ -146,10 +146,7 @@ t.test('faults of the network', { skip }, async (t) => {
   await expectFindings(
     t,
     lab,
-    [
-      /^failure node_unreachable vm: .*on that host/,
-      /^failure port_blocked vm <a: 7946\/tcp \(gossip\) accepts no connection \(ECONNREFUSED\)/,
-    ],
+    [/^warning agent_down vm: the agent of vm is away.* => .*restart shoal' on vm/],
     '--nodes',
     'a,vm',
   );

@@ -69,13 +69,16 @@ export async function examineEgress(swarm: ActiveSwarm): Promise<Finding[]> {
   return unlinked === namespaces.length ? [NO_EGRESS_LINK] : [];
 }
 
-async function findTargets({ assignments, identity }: ActiveSwarm): Promise<Target[]> {
+async function findTargets({ assignments, identity, gossip }: ActiveSwarm): Promise<Target[]> {
+  // Without a quorum the assignments call a node ready that is cut off.
+  const alive = new Set(gossip.members().flatMap(({ id, state }) => (state === 'alive' ? id : [])));
   const gateway = (await defaultRoute())?.gateway;
   const peer = await withNetlink(undefined, async (netlink) =>
     assignments.nodes.find(
       ({ id, state, gossipAddress }) =>
         id !== identity.nodeId &&
         state === 'ready' &&
+        alive.has(id) &&
         isIPv4(gossipAddress) &&
         findRoute(netlink, gossipAddress) !== undefined,
     ),

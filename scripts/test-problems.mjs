@@ -1,0 +1,9 @@
+// `npm run test:problems [-- WORD…]` breaks a lab in every way that has a problem code. `npm test` runs only a few cases.
+import { setup } from './setup.mjs';
+import { runTests } from './tap.mjs';
+
+setup();
+process.exitCode = await runTests(['test/e2e/problems.test.ts'], {
+  env: { SHOAL_TEST_PROBLEMS: process.argv.slice(2).join(' ') || 'all' },
+  timeoutSeconds: 0,
+});

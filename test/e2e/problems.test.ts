@@ -1,0 +1,211 @@
+/** `npm run test:problems [-- WORD…]` runs all cases, or those whose name or code has one of the words. */
+import { spawnSync } from 'node:child_process';
+import { mkdirSync, mkdtempSync, rmdirSync, symlinkSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { setTimeout as delay } from 'node:timers/promises';
+import t, { type Test } from 'tap';
+import { packageRoot } from '../../src/base/io/package-root.js';
+import type { DoctorReport } from '../../src/cli/diagnose/doctor.js';
+import type { Overview, Problem, ProblemList } from '../../src/problems/index.js';
+import { driver, labFolder, scratch, shoalArgv, skipUnless, TestLab } from './support/lab.js';
+import { Bed, CASES, type Case, SERVER } from './support/problem-cases.js';
+import { EVENT_TIMEOUT_MS, must, run, until } from './support/process.js';
+
+const skip = skipUnless('promtool', 'python3', 'nft', 'script', 'setpriv');
+const words = process.env['SHOAL_TEST_PROBLEMS']?.split(' ');
+const chosen = Object.entries(CASES).filter(([name, { code, isQuick }]) =>
+  words ? words.some((word) => word === 'all' || `${name} ${code}`.includes(word)) : isQuick,
+);
+const CHANGE_MS_MAX = 6 * EVENT_TIMEOUT_MS;
+const ALERTS = { failure: 'ShoalFailure', warning: 'ShoalWarning', note: undefined };
+
+/** The disk of a busy test machine may really be slow, or nearly full. */
+const isOfMachine = (code: string, severity: string) =>
+  code.startsWith('disk_') && severity === 'warning';
+
+const lab = new TestLab(labFolder(t));
+const bed = new Bed(t, lab);
+/** Each scrape comes with the labels of the alert that it must raise. */
+const scrapes: { readonly text: string; readonly alert?: string | undefined }[] = [];
+
+async function list(node: string, expected?: string): Promise<Problem[]> {
+  const { problems } = (await lab.call(node, 'GET', '/shoal/v1/problems')) as ProblemList;
+  return problems.filter(({ code, severity }) => code === expected || !isOfMachine(code, severity));
+}
+
+/** Waits for a list, and names the last one if it does not come. */
+async function untilList(node: string, isRight: (problems: Problem[]) => boolean, code?: string) {
+  let last: Problem[] = [];
+  await until('the list is right', CHANGE_MS_MAX, async () => {
+    last = await list(node, code);
+    return isRight(last);
+  }).catch((error) => Promise.reject(new Error(`${error.message}: ${JSON.stringify(last)}`)));
+  return last;
+}
+
+async function untilHealthy(): Promise<void> {
+  await until('all nodes and tasks are up', CHANGE_MS_MAX, async () => {
+    const { nodes, services } = (await lab.call('node1', 'GET', '/shoal/v1/overview')) as Overview;
+    const isUp = ({ state, answer, paths }: Overview['nodes'][number]) =>
+      state === 'ready' && answer === 'full' && paths.every((path) => path.state === 'direct');
+    return nodes.every(isUp) && services.every(({ running, desired }) => running === desired);
+  });
+  await untilList('node1', (problems) => problems.length === 0);
+}
+
+async function scrape(node: string, expected?: string): Promise<string> {
+  const text = String(await lab.call(node, 'GET', '/shoal/v1/metrics'));
+  const isKept = (line: string) =>
+    line.startsWith('shoal_problems') &&
+    (line.includes(`"${expected}"`) || !/"disk_\w+",severity="warning"/.test(line));
+  return text.split('\n').filter(isKept).join('\n');
+}
+
+const readPage = async (node: string) =>
+  JSON.stringify(await lab.call(node, 'GET', '/shoal/v1/ui/view?view=overview'));
+
+async function askDoctor(node: string, expected?: string) {
+  const { code, stdout } = await lab.shoal(node, 'doctor', '--json');
+  const findings = (JSON.parse(stdout) as DoctorReport).findings.filter(
+    ({ cause, severity }) =>
+      cause === expected || (cause !== 'not_checked' && !isOfMachine(cause, severity)),
+  );
+  return { code, findings };
+}
+
+/** Returns the first ten lines of `shoal status` on a terminal of 120 columns, as one line of words. */
+async function readScreen(node: string): Promise<string> {
+  const line = `stty cols 120 rows 40; NO_COLOR=1 ${shoalArgv.join(' ')} status`;
+  const { stdout } = await run(['script', '-qc', line, '/dev/null'], { env: lab.lab.envOf(node) });
+  return stdout.split('\n').slice(0, 10).join(' ').replace(/\s+/g, ' ');
+}
+
+async function check(t: Test, one: Case): Promise<void> {
+  const { code, severity, effects = [], at = 'node1' } = one;
+  const startMs = Date.now();
+  const repair = await one.cause(bed);
+  const causedMs = Date.now();
+  const isFound = ([first, other]: Problem[]) =>
+    other === undefined &&
+    first?.code === code &&
+    first.severity === severity &&
+    one.summary.test(first.summary) &&
+    effects.every((effect) => first.effects.includes(effect));
+  const problem = (await untilList(at, isFound, code))[0]!;
+  t.comment(JSON.stringify(problem));
+  t.match(problem.object.name, one.object, 'it names the object');
+  t.ok(problem.sinceMs >= startMs - 100, 'it has not begun before its cause');
+  if (one.hasStart) t.notOk(problem.isFirstSeen, `it began ${problem.sinceMs - causedMs} ms after`);
+
+  const status = JSON.parse((await lab.shoal(at, 'status', '--json')).stdout);
+  t.equal(Object.keys(status)[0], 'problems');
+  t.ok(status.problems.some((shown: Problem) => shown.code === code), 'status has it');
+  const start = (text: string) => text.split(/\d/)[0]?.slice(0, 40) ?? '';
+  const screen = await readScreen(at);
+  t.match(screen, start(problem.summary), 'the first ten lines name the cause');
+  t.match(screen, problem.remedy, 'and the remedy');
+  if (!process.env['NOPAGE'])
+  t.match(await readPage(at), JSON.stringify(problem.remedy).slice(1, -1), 'the page has it');
+  const series = new RegExp(`code="${code}",severity="${severity}"} 1`);
+  const text = await until('the metric has it', EVENT_TIMEOUT_MS, async () => {
+    const text = await scrape(at, code);
+    return series.test(text) && text;
+  });
+  const alert = ALERTS[severity];
+  scrapes.push({ text, alert: alert && `{alertname="${alert}",code="${code}"}` });
+  const doctor = await askDoctor(at, code);
+  const has = doctor.findings.filter((one) => one.cause === code || one.effects?.includes(code));
+  t.ok(has.length > 0, 'doctor has it', doctor);
+  t.strictSame(doctor.findings, has, 'and nothing else');
+  if (has.every(({ cause }) => cause === code) && code !== 'path_mtu') t.equal(has.length, 1);
+  if (severity === 'failure') t.equal(doctor.code, 1);
+
+  if (repair) await repair(problem);
+  else await bed.sh(at, /'((?:shoal|kill) [^']+)'/.exec(problem.remedy)?.[1] ?? 'false');
+  await untilHealthy();
+  await untilList(at, (problems) => problems.length === 0);
+  await until('page and metric are clear', EVENT_TIMEOUT_MS, async () => {
+    const [page, text] = await Promise.all([readPage(at), scrape(at)]);
+    return !text.includes('code=') && !page.includes(problem.remedy) && scrapes.push({ text });
+  });
+}
+
+await t.test('a healthy swarm under load has no problem', { skip }, async (t) => {
+  if (chosen.some(([, { code }]) => code === 'disk_full')) {
+    const disk = mkdtempSync(join(tmpdir(), 'she-disk-'));
+    await must(['mount', '-t', 'tmpfs', '-o', 'size=160m,mode=700', 'none', disk]);
+    process.on('exit', () => {
+      spawnSync('umount', ['-l', disk]);
+      rmdirSync(disk);
+    });
+    mkdirSync(lab.dir, { recursive: true });
+    symlinkSync(disk, join(lab.dir, 'node4'));
+  }
+  await lab.lab.up({ nodes: 4, managers: 3, driver });
+  const seen: Problem[] = [];
+  let isDone = false;
+  const repeat = async (work: () => Promise<unknown>) => {
+    while (!isDone) await Promise.all([work(), delay(300)]);
+  };
+  const watching = repeat(async () => seen.push(...(await list('node1')), ...(await list('node4'))));
+  await bed.create('web', `--mode global --update-parallelism 2 -p 8080:80 ${SERVER}`);
+  await bed.untilRunning('web');
+  if (words !== undefined && !words.includes('all')) {
+    isDone = true;
+    return void (await watching);
+  }
+  const loading = repeat(() => bed.request('node4', bed.address('node1'), 8080, 100));
+  await bed.sh('node1', 'shoal service update --force web').finally(() => {
+    isDone = true;
+  });
+  await Promise.all([watching, loading]);
+  t.strictSame(seen, [], 'not during a start, nor during a rolling update');
+
+  const overview = (await lab.call('node1', 'GET', '/shoal/v1/overview')) as Overview;
+  t.match(overview, { scope: 'swarm', unanswered: [], services: [{ running: 4, desired: 4 }] });
+  t.match(overview.ports, [{ port: 'tcp/8080', service: 'web', targetPort: 80 }]);
+  t.ok(overview.ports[0]!.flows >= 100);
+  t.strictSame(
+    overview.nodes.map(({ paths }) => paths.length),
+    [3, 3, 3, 3],
+  );
+  t.match(await lab.call('node4', 'GET', '/shoal/v1/problems'), { scope: 'node', node: 'node4' });
+  scrapes.push({ text: await scrape('node1') });
+});
+
+await t.test('doctor tells a user without root how to reach the agent', { skip }, async (t) => {
+  const user = 'setpriv --reuid 65534 --regid 65534 --clear-groups'.split(' ');
+  const { code, stdout, stderr } = await run([...user, ...shoalArgv, 'doctor'], {
+    env: lab.lab.envOf('node1'),
+  });
+  t.match({ code, stdout, stderr }, { code: 1, stdout: /^$/, stderr: /permission denied.*sudo/ });
+});
+
+for (const [name, one] of chosen) await t.test(name, { skip }, (t) => check(t, one));
+
+await t.test('doctor finds nothing after the repairs', { skip }, async (t) => {
+  t.strictSame(await askDoctor('node1'), { code: 0, findings: [] });
+});
+
+await t.test('each scrape raises the alert of its problem, and no other', { skip }, async (t) => {
+  const tests = scrapes.map(({ text, alert }) => ({
+    interval: '1m',
+    input_series: [...text.matchAll(/^(\w+)\{(.*)\} (\S+)$/gm)].map(([, name, labels, value]) => ({
+      series: `${name}{job="shoal",${labels}}`,
+      values: `${value}x10`,
+    })),
+    promql_expr_test: [
+      {
+        expr: 'group by (alertname, code) (ALERTS{alertstate="firing"})',
+        eval_time: '10m',
+        exp_samples: alert === undefined ? [] : [{ labels: alert, value: 1 }],
+      },
+    ],
+  }));
+  const file = join(scratch(t), 'tests.yml');
+  const rules = join(packageRoot(), 'packaging/monitoring/alerts.yml');
+  writeFileSync(file, JSON.stringify({ rule_files: [rules], tests }));
+  const { code, stdout, stderr } = await run(['promtool', 'test', 'rules', file]);
+  t.equal(code, 0, `${tests.length} scrapes`, { stdout, stderr });
+});

@@ -1,0 +1,469 @@
+/** Each case breaks the lab of problems.test.ts in one way. node1 to node3 are managers, and `web` has the port 8080. */
+import { mkdirSync, rmSync, statfsSync, writeFileSync } from 'node:fs';
+import { createServer } from 'node:http';
+import { join } from 'node:path';
+import { MULTICAST_OPTION } from '../../../src/base/multicast-limit.js';
+import type { LabUpOptions } from '../../../src/cli/lab/lab.js';
+import type { Problem, ProblemCode, Severity } from '../../../src/problems/index.js';
+import { driver, scratch, shoalArgv, type TestLab } from './lab.js';
+import { EVENT_TIMEOUT_MS, must, run, start, type Teardown, until } from './process.js';
+
+export interface Case {
+  readonly code: ProblemCode;
+  readonly severity: Severity;
+  readonly object: string | RegExp;
+  readonly summary: RegExp;
+  /** These must be among its evidence, and no problems of their own. */
+  readonly effects?: readonly ProblemCode[];
+  /** The start is on record, although nobody has asked before. */
+  readonly hasStart?: true;
+  /** `npm test` runs it too. */
+  readonly isQuick?: true;
+  /** This node is asked; the default is node1. */
+  readonly at?: string;
+  /** @returns Repairs the lab. Without it, the test pastes the command of the remedy. */
+  cause(bed: Bed): Promise<((problem: Problem) => Promise<unknown>) | undefined>;
+}
+
+export const SERVER = 'host python3 -m http.server 80 --directory /nonexistent';
+const REQUESTS = `
+import socket, sys
+for _ in range(int(sys.argv[3])):
+    try:
+        with socket.create_connection((sys.argv[1], int(sys.argv[2])), 1) as s:
+            s.sendall(b'GET / HTTP/1.0\\r\\n\\r\\n'); s.recv(99)
+    except OSError: pass`;
+const HOLD = `
+import socket, sys, time
+held = []
+for _ in range(int(sys.argv[1])):
+    try: held.append(socket.create_connection(('127.0.0.1', 8080), 1))
+    except OSError: pass
+print('ready', flush=True); time.sleep(600)`;
+const LISTEN =
+  "import socket, time; s = socket.create_server(('', 8085)); print('ready', flush=True); time.sleep(600)";
+const FLOOD = `
+import socket
+s = socket.socket(socket.AF_INET, socket.SOCK_DGRAM); s.setsockopt(socket.SOL_SOCKET, socket.SO_BROADCAST, 1)
+for _ in range(5000):
+    try: s.sendto(bytes(1200), ('10.78.0.255', 9))
+    except OSError: pass`;
+const TMPFS_MAGIC = 0x1021994;
+const SLOW_FLUSH = '#include <unistd.h>\nint fdatasync(int) { return usleep(150000); }';
+const WRONG_CLOCK =
+  "data:text/javascript,const {now}=Date;let ms=0;Date.now=()=>now()+ms;process.on('SIGUSR2',()=>{ms=72e5})";
+
+export class Bed {
+  readonly t: Teardown;
+  readonly lab: TestLab;
+
+  constructor(t: Teardown, lab: TestLab) {
+    this.t = t;
+    this.lab = lab;
+  }
+
+  /** Runs a line of the shell on a node, in which `shoal` is the program under test. */
+  sh(node: string, line: string): Promise<string> {
+    const script = `shoal() { ${shoalArgv.join(' ')} "$@"; }; ${line}`;
+    const { lab } = this.lab;
+    return must(lab.commandIn(node, ['sh', '-c', script]), { env: lab.envOf(node) });
+  }
+
+  /** @returns Removes the service. */
+  async create(name: string, flags: string) {
+    await this.sh('node1', `shoal service create -d --name ${name} ${flags}`);
+    return () => this.sh('node1', `shoal service rm ${name}`);
+  }
+
+  untilRunning(name: string): Promise<unknown> {
+    return until(`${name} runs`, 2 * EVENT_TIMEOUT_MS, async () => {
+      const { services } = (await this.lab.call('node1', 'GET', '/shoal/v1/overview')) as {
+        services: { name: string; running: number; desired: number }[];
+      };
+      return services.some((one) => one.name === name && one.running >= Math.max(one.desired, 1));
+    });
+  }
+
+  request(from: string, address: string, port: number, count: number): Promise<unknown> {
+    const argv = ['python3', '-c', REQUESTS, address, String(port), String(count)];
+    return run(this.lab.lab.commandIn(from, argv));
+  }
+
+  /** Starts a program that prints `ready`. @returns Ends it. */
+  async keep(node: string, ...argv: string[]) {
+    const program = start(this.t, this.lab.lab.commandIn(node, argv));
+    await until('the program is ready', EVENT_TIMEOUT_MS, () => program.output().includes('ready'));
+    return async () => program.child.kill();
+  }
+
+  /** @returns Removes the rules. */
+  async drop(node: string, hook: string, ...matches: string[]) {
+    const rules = matches.map((match) => `${match} drop;`).join(' ');
+    await this.sh(node, `nft 'table inet wall { chain c { type filter hook ${hook} priority 0; ${rules} }; }'`);
+    return () => this.sh(node, 'nft delete table inet wall');
+  }
+
+  /** Drops what a node sends, at its port of the switch. @returns Removes the rule. */
+  async dropOnWire(node: string, match: string) {
+    const wire = this.lab.lab.node('node1').netns.replace(/node1$/, 'wire');
+    const inWire = (...argv: string[]) => must(['ip', 'netns', 'exec', wire, ...argv]);
+    const { address } = this.lab.lab.node(node);
+    await inWire(
+      'nft',
+      `table bridge wall { chain c { type filter hook forward priority 0; ip saddr ${address} ${match} drop; }; }`,
+    );
+    return () => inWire('nft', 'delete table bridge wall');
+  }
+
+  async partition(...groups: string[]) {
+    await this.lab.lab.partition(groups);
+    return () => this.lab.lab.heal();
+  }
+
+  /** @returns Starts the agent as it was. */
+  async restart(node: string, options: LabUpOptions) {
+    const startWith = async (given: LabUpOptions) => {
+      await this.lab.lab.stopAgent(node);
+      await this.lab.lab.startAgent(node, { driver, ...given });
+    };
+    await startWith(options);
+    return () => startWith({});
+  }
+
+  async dataPid(node: string): Promise<number> {
+    const status = (await this.lab.call(node, 'GET', '/shoal/v1/status')) as {
+      proxies: { pid: number; retired: boolean }[];
+    };
+    return status.proxies.find(({ retired }) => !retired)!.pid;
+  }
+
+  address(node: string): string {
+    return this.lab.lab.node(node).address;
+  }
+}
+
+const pasted = async (work: Promise<unknown>) => void (await work);
+
+export const CASES: Readonly<Record<string, Case>> = {
+  'an impossible constraint': {
+    ...{ code: 'tasks_missing', severity: 'failure', object: 'picky', hasStart: true, isQuick: true },
+    summary: /^picky runs 0 of 1 task: no suitable node \(scheduling constraints not satisfied/,
+    cause: (bed) => pasted(bed.create('picky', '--constraint node.labels.gpu==yes host sleep 999')),
+  },
+  'a crashing program': {
+    ...{ code: 'tasks_crashing', severity: 'failure', object: 'crash', hasStart: true, isQuick: true },
+    summary: /^the tasks of crash keep failing: task: non-zero exit \(3\)/,
+    cause: (bed) => bed.create('crash', '--restart-delay 1s host sh -c "exit 3"'),
+  },
+  'a mistyped label': {
+    ...{ code: 'label_ignored', severity: 'warning', object: 'web', isQuick: true },
+    summary: /^service web: label shoal.balanse is unknown.*did you mean shoal.balance/,
+    cause: (bed) => pasted(bed.sh('node1', 'shoal service update -d --label-add shoal.balanse=x web')),
+  },
+  'a stopped agent': {
+    ...{ code: 'agent_down', severity: 'warning', object: 'node4', hasStart: true, isQuick: true },
+    summary: /^the agent of node4 is away, while its data process still forwards/,
+    async cause({ lab: { lab } }) {
+      await lab.stopAgent('node4');
+      return () => lab.startAgent('node4', { driver });
+    },
+  },
+  'a manager without the others': {
+    ...{ code: 'no_leader', severity: 'failure', object: 'swarm', hasStart: true, isQuick: true },
+    summary: /^the managers have no quorum: node1 cannot reach node2 and node3, 2 of 3 managers/,
+    effects: ['partition', 'path_cut', 'tasks_missing'],
+    cause: (bed) => bed.partition('node1'),
+  },
+  'a wrong target port': {
+    ...{ code: 'wrong_target_port', severity: 'failure', object: 'tcp/8084' },
+    summary: /^port 8084 leads to port 81 of wrong, whose tasks listen on 80$/,
+    effects: ['port_failing'],
+    async cause(bed) {
+      await bed.create('wrong', `-p 8084:81 ${SERVER}`);
+      await bed.untilRunning('wrong');
+      await bed.request('node2', bed.address('node1'), 8084, 4);
+      return undefined;
+    },
+  },
+  'a program that listens on loopback': {
+    ...{ code: 'port_failing', severity: 'failure', object: 'tcp/8083' },
+    summary: /^connections to tcp\/8083 of shy fail on node1.*: its tasks do not listen on port 80/,
+    async cause(bed) {
+      const remove = await bed.create('shy', `-p 8083:80 ${SERVER} --bind 127.0.0.1`);
+      await bed.untilRunning('shy');
+      await bed.request('node2', bed.address('node1'), 8083, 4);
+      return remove;
+    },
+  },
+  'a port that another program holds': {
+    ...{ code: 'port_taken', severity: 'failure', object: 'tcp/8085' },
+    summary: /^node4: tcp\/8085 of late is not open: .* in use on this node by process \d+/,
+    async cause(bed) {
+      const end = await bed.keep('node4', 'python3', '-c', LISTEN);
+      const remove = await bed.create('late', `-p 8085:80 ${SERVER}`);
+      return () => end().then(remove);
+    },
+  },
+  'a failing check': {
+    ...{ code: 'tasks_unhealthy', severity: 'failure', object: 'sick' },
+    summary: /^the check of sick fails for 1 of 1 task/,
+    cause: (bed) =>
+      bed.create(
+        'sick',
+        `-p 8086:80 --label shoal.check=http --label shoal.check.path=/none --label shoal.check.interval=200ms ${SERVER}`,
+      ),
+  },
+  'a paused update': {
+    ...{ code: 'update_paused', severity: 'warning', object: 'stuck', hasStart: true },
+    summary: /^the update of stuck is paused/,
+    async cause(bed) {
+      const once = join(scratch(bed.t), 'once');
+      await bed.create('stuck', '--restart-delay 1s --update-order start-first host sleep 999');
+      await bed.untilRunning('stuck');
+      const args = `sh -c "mkdir ${once} && exit 1; sleep 999"`;
+      await bed.sh('node1', `shoal service update -d --args '${args}' stuck`);
+      return undefined;
+    },
+  },
+  'injected loss': {
+    ...{ code: 'fault_active', severity: 'warning', object: /^\w{8}$/, hasStart: true },
+    summary: /^the fault 'loss 30% node1 \| node3' is active/,
+    effects: ['packet_loss'],
+    cause: (bed) => pasted(bed.sh('node1', 'shoal fault add loss 30% node1-node3 --plane data --for 5m')),
+  },
+  'injected delay': {
+    ...{ code: 'fault_active', severity: 'warning', object: /^\w{8}$/, hasStart: true },
+    summary: /^the fault 'delay 200ms node1 \| node4' is active/,
+    effects: ['path_slow'],
+    cause: (bed) => pasted(bed.sh('node1', 'shoal fault add delay 200ms node1-node4 --plane data --for 5m')),
+  },
+  'a node that is cut off': {
+    ...{ code: 'node_unreachable', severity: 'failure', object: 'node4', hasStart: true },
+    summary: /^node4 is down or cut off/,
+    effects: ['path_cut', 'tasks_missing'],
+    cause: (bed) => bed.partition('node4'),
+  },
+  'a worker that is cut off, in its own view': {
+    ...{ code: 'no_manager', severity: 'failure', object: 'node4', hasStart: true, at: 'node4' },
+    summary: /^node4 reaches no manager/,
+    effects: ['partition', 'path_cut'],
+    cause: (bed) => bed.partition('node4'),
+  },
+  'two nodes that are cut off': {
+    ...{ code: 'partition', severity: 'failure', object: 'swarm', hasStart: true },
+    summary: /^node3 and node4 became unreachable together/,
+    effects: ['path_cut', 'tasks_missing'],
+    cause: (bed) => bed.partition('node3,node4'),
+  },
+  'a blocked control port': {
+    ...{ code: 'no_manager', severity: 'failure', object: 'node4', hasStart: true },
+    summary: /^node4 reaches no manager/,
+    cause: (bed) => bed.drop('node4', 'output', 'tcp dport 2377'),
+  },
+  'a blocked gossip port': {
+    ...{ code: 'node_silent', severity: 'warning', object: 'node4' },
+    summary: /^node4 is not down, but does not answer node1/,
+    cause: (bed) => bed.drop('node4', 'input', 'tcp dport 7946', 'tcp sport 7946'),
+  },
+  'a blocked data port': {
+    ...{ code: 'path_relayed', severity: 'warning', object: 'node1-node4', hasStart: true },
+    summary: /^the data port is blocked between node1 and node4/,
+    cause: (bed) => bed.dropOnWire('node4', `ip daddr ${bed.address('node1')} udp dport 4789`),
+  },
+  'a lossy link': {
+    ...{ code: 'packet_loss', severity: 'warning', object: /node4/ },
+    summary: /^up to \d+ % of the probes between .*node4.* are lost/,
+    cause: (bed) => bed.dropOnWire('node4', 'udp dport 4789 numgen random mod 100 < 40'),
+  },
+  'a narrow link': {
+    ...{ code: 'path_mtu', severity: 'note', object: /node4/ },
+    summary: /^packets above 14\d\d bytes do not pass between .*node4/,
+    async cause(bed) {
+      const widen = await bed.dropOnWire('node4', 'udp dport 4789 ip length > 1420');
+      // A path looks for a larger MTU only every ten minutes, and a new data process at once.
+      return async () => {
+        await widen();
+        for (const { name } of bed.lab.lab.nodes) process.kill(await bed.dataPid(name), 'SIGKILL');
+      };
+    },
+  },
+  'a frozen data process': {
+    ...{ code: 'data_process_down', severity: 'failure', object: 'node4' },
+    summary: /^node4: the data process \(pid \d+\) is stopped/,
+    async cause(bed) {
+      process.kill(await bed.dataPid('node4'), 'SIGSTOP');
+      return undefined;
+    },
+  },
+  'an overlapping route': {
+    ...{ code: 'subnet_overlap', severity: 'failure', object: 'node4' },
+    summary: /^node4: network office \(10.77.0.0\/24\) overlaps the route 10.77.0.0\/24/,
+    async cause(bed) {
+      await bed.lab.createNetwork('office', { IPAM: { Config: [{ Subnet: '10.77.0.0/24' }] } });
+      await bed.sh('node4', `ip route add 10.77.0.0/24 via ${bed.address('node1')}`);
+      return () => bed.sh('node4', 'ip route del 10.77.0.0/24');
+    },
+  },
+  'a firewall before the tasks': {
+    ...{ code: 'published_port_unserved', severity: 'failure', object: 'node4' },
+    summary: /^node4: the host's firewall drops the proxy's connections to tasks \(port 80\)/,
+    async cause(bed) {
+      const open = await bed.drop('node4', 'output', 'oifname shoal-ingress');
+      await bed.request('node4', '127.0.0.1', 8080, 2);
+      return () => open().then(() => bed.request('node4', '127.0.0.1', 8080, 20));
+    },
+  },
+  'IPsec on the host': {
+    ...{ code: 'kernel_path_off', severity: 'note', object: 'node4' },
+    summary: /^node4: packets take the slower \w+ driver .*IPsec/,
+    async cause(bed) {
+      await bed.sh('node4', 'ip xfrm policy add src 192.0.2.1 dst 192.0.2.2 dir out');
+      return () => bed.sh('node4', 'ip xfrm policy flush');
+    },
+  },
+  'a flood of broadcasts': {
+    ...{ code: 'multicast_limit', severity: 'warning', object: 'node4' },
+    summary: /^node4: multicast and broadcast UDP on network noisy exceeded 1 Mbit\/s/,
+    async cause(bed) {
+      await bed.lab.createNetwork('noisy', {
+        IPAM: { Config: [{ Subnet: '10.78.0.0/24' }] },
+        Options: { [MULTICAST_OPTION]: '1' },
+      });
+      const { netns } = await bed.lab.addEndpoint(bed.t, 'node4', 'noisy', { name: 'a' });
+      await bed.lab.addEndpoint(bed.t, 'node4', 'noisy', { name: 'b' });
+      await netns.must(['python3', '-c', FLOOD]);
+      // The warning would stay for ten minutes.
+      return () => bed.restart('node4', {});
+    },
+  },
+  'a full disk': {
+    ...{ code: 'disk_full', severity: 'failure', object: 'node4' },
+    summary: /^node4: the file system of \S+ has \d+ MiB free/,
+    async cause({ lab: { lab } }) {
+      const { dataDir } = lab.node('node4');
+      const { bavail, bsize, type } = statfsSync(dataDir);
+      if (type !== TMPFS_MAGIC) throw new Error('node4 has no file system of its own');
+      writeFileSync(join(dataDir, 'fill'), Buffer.alloc(bavail * bsize - 2 ** 25));
+      return async () => rmSync(join(dataDir, 'fill'));
+    },
+  },
+  'a slow disk': {
+    ...{ code: 'disk_slow', severity: 'warning', object: 'node3' },
+    summary: /^node3: a flush in \S+ takes \d+ ms/,
+    async cause(bed) {
+      const library = join(scratch(bed.t), 'slow.so');
+      await must(['g++', '-shared', '-fPIC', '-xc++', '-', '-o', library], { input: SLOW_FLUSH });
+      const command = ['env', `LD_PRELOAD=${library}`, 'UV_USE_IO_URING=0', ...shoalArgv];
+      return bed.restart('node3', { command });
+    },
+  },
+  'a wrong clock': {
+    ...{ code: 'clock_skew', severity: 'warning', object: 'node4' },
+    summary: /^node4: the clock of this node is 2 h ahead/,
+    async cause(bed) {
+      const [node = '', ...program] = shoalArgv;
+      const repair = await bed.restart('node4', { command: [node, '--import', WRONG_CLOCK, ...program] });
+      await until('node4 is back', EVENT_TIMEOUT_MS, async () => (await bed.lab.status('node4')).managerReachable);
+      process.kill(bed.lab.lab.node('node4').agent!.pid, 'SIGUSR2');
+      return repair;
+    },
+  },
+  'an old certificate': {
+    ...{ code: 'certificate_expiry', severity: 'warning', object: 'node4' },
+    summary: /^node4: the certificate of --tls-cert expires in 5 days/,
+    async cause(bed) {
+      const [cert, key] = ['cert.pem', 'key.pem'].map((name) => join(scratch(bed.t), name));
+      await bed.sh(
+        'node4',
+        `faketime -f -85d openssl req -x509 -newkey ed25519 -nodes -subj /CN=old -days 90 -keyout ${key} -out ${cert}`,
+      );
+      const flags = `--tls-address 127.0.0.1:2376 --tls-cert ${cert} --tls-key ${key} --tls-ca ${cert}`;
+      return bed.restart('node4', { extraFlags: flags.split(' ') });
+    },
+  },
+  'a missing engine': {
+    ...{ code: 'engine_missing', severity: 'failure', object: 'node4' },
+    summary: /^node4: the container engine at \S+ does not answer/,
+    cause: (bed) =>
+      bed.restart('node4', { extraFlags: ['--engine-socket', join(scratch(bed.t), 'none.sock')] }),
+  },
+  'an old engine': {
+    ...{ code: 'engine_old', severity: 'warning', object: 'node4' },
+    summary: /^node4: the container engine has API 1.39/,
+    cause(bed) {
+      const socket = join(scratch(bed.t), 'engine.sock');
+      const engine = createServer(({ url }, response) =>
+        response.setHeader('Api-Version', '1.39').end(url?.includes('/json') ? '[]' : '{}'),
+      ).listen(socket);
+      bed.t.teardown(() => void engine.close().closeAllConnections());
+      return bed.restart('node4', { extraFlags: ['--engine-socket', socket] });
+    },
+  },
+  'a low limit of open files': {
+    ...{ code: 'descriptor_limit', severity: 'warning', object: 'node4' },
+    summary: /^node4: the agent may open only 4096 files/,
+    cause: (bed) =>
+      bed.restart('node4', {
+        command: [
+          ...'prlimit --nofile=4096 setpriv --bounding-set -sys_resource'.split(' '),
+          ...shoalArgv,
+        ],
+      }),
+  },
+  'a proxy without descriptors': {
+    ...{ code: 'table_full', severity: 'failure', object: 'node4' },
+    summary: /^node4: the proxy was at its limit of flows, and refused clients: \d+ in the last/,
+    async cause(bed) {
+      const pid = await bed.dataPid('node4');
+      const limit = await bed.sh('node4', `prlimit --pid ${pid} --nofile --noheadings -o SOFT`);
+      await bed.sh('node4', `prlimit --pid ${pid} --nofile=$(($(ls /proc/${pid}/fd | wc -l) + 21)):`);
+      const end = await bed.keep('node4', 'python3', '-c', HOLD, '60');
+      await bed.sh('node4', `prlimit --pid ${pid} --nofile=${limit.trim()}:`);
+      return end;
+    },
+  },
+  'a static VTEP on an encrypted network': {
+    ...{ code: 'encryption_incomplete', severity: 'warning', object: 'node4' },
+    summary: /^node4: the static VTEPs of network safe are ignored/,
+    async cause(bed) {
+      await bed.lab.createNetwork('safe', { Options: { encrypted: '' } });
+      const { vni } = await bed.lab.network('node4', 'safe');
+      const file = join(scratch(bed.t), 'agent.json');
+      const address = bed.address('node4').replace(/\d+$/, '200');
+      writeFileSync(file, JSON.stringify({ 'static-vteps': [{ vni, address }] }));
+      return bed.restart('node4', { extraFlags: ['--config', file] });
+    },
+  },
+  'a program that deletes rules': {
+    ...{ code: 'data_port_open', severity: 'warning', object: 'node4' },
+    summary: /^node4: another program keeps undoing the .*data port guard/,
+    async cause(bed) {
+      const table = (await bed.sh('node4', 'nft list tables')).match(/table .*guard.*/)?.[0];
+      const loop = `echo ready; for i in $(seq 600); do nft delete ${table}; sleep 0.3; done`;
+      const end = await bed.keep('node4', 'sh', '-c', loop);
+      return async () => {
+        await end();
+        process.kill(await bed.dataPid('node4'), 'SIGKILL');
+      };
+    },
+  },
+  "a former manager's state": {
+    ...{ code: 'unused_state', severity: 'warning', object: 'node4' },
+    summary: /^node4: the state of a former swarm was moved to/,
+    async cause({ lab: { lab } }) {
+      const folder = join(lab.node('node4').dataDir, 'set-aside');
+      mkdirSync(join(folder, 'earlier'), { recursive: true });
+      return async () => rmSync(folder, { recursive: true });
+    },
+  },
+  'a damaged file': {
+    ...{ code: 'swarm_state', severity: 'failure', object: 'node4', at: 'node4' },
+    summary: /^node4: .*identity.json.* damaged/,
+    async cause(bed) {
+      const file = join(bed.lab.lab.node('node4').dataDir, 'identity/identity.json');
+      await bed.sh('node4', `cp -p ${file} ${file}.kept && echo '{' > ${file}`);
+      const restart = await bed.restart('node4', {});
+      return () => bed.sh('node4', `mv ${file}.kept ${file}`).then(restart);
+    },
+  },
+};
