@@ -10,6 +10,8 @@ export const makeProblem = (more: Partial<Problem> = {}): Problem => ({
   sinceMs: NOW_MS - 65_000,
   isFirstSeen: false,
   evidence: ['the last task ended with exit code 3'],
+  nodes: [],
+  effects: [],
   remedy: "see 'shoal service logs service1'",
   ...more,
 });

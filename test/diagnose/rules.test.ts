@@ -47,7 +47,7 @@ t.test('limits of disks, certificates and engines', async (t) => {
   t.strictSame(['1.9', '1.41', '1.100', '2.0'].map(engine), ['warning engine_old', '', '', '']);
   t.equal(
     causes(engineFindings({ socketPath: undefined, isAway: true, apiVersion: '' })),
-    'warning engine_missing',
+    'note engine_missing',
   );
 });
 

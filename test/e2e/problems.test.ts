@@ -100,13 +100,16 @@ async function check(t: Test, one: Case): Promise<void> {
 
   const status = JSON.parse((await lab.shoal(at, 'status', '--json')).stdout);
   t.equal(Object.keys(status)[0], 'problems');
-  t.ok(status.problems.some((shown: Problem) => shown.code === code), 'status has it');
+  t.ok(
+    status.problems.some((shown: Problem) => shown.code === code),
+    'status has it',
+  );
   const start = (text: string) => text.split(/\d/)[0]?.slice(0, 40) ?? '';
   const screen = await readScreen(at);
   t.match(screen, start(problem.summary), 'the first ten lines name the cause');
   t.match(screen, problem.remedy, 'and the remedy');
   if (!process.env['NOPAGE'])
-  t.match(await readPage(at), JSON.stringify(problem.remedy).slice(1, -1), 'the page has it');
+    t.match(await readPage(at), JSON.stringify(problem.remedy).slice(1, -1), 'the page has it');
   const series = new RegExp(`code="${code}",severity="${severity}"} 1`);
   const text = await until('the metric has it', EVENT_TIMEOUT_MS, async () => {
     const text = await scrape(at, code);
@@ -148,7 +151,9 @@ await t.test('a healthy swarm under load has no problem', { skip }, async (t) =>
   const repeat = async (work: () => Promise<unknown>) => {
     while (!isDone) await Promise.all([work(), delay(300)]);
   };
-  const watching = repeat(async () => seen.push(...(await list('node1')), ...(await list('node4'))));
+  const watching = repeat(async () =>
+    seen.push(...(await list('node1')), ...(await list('node4'))),
+  );
   await bed.create('web', `--mode global --update-parallelism 2 -p 8080:80 ${SERVER}`);
   await bed.untilRunning('web');
   if (words !== undefined && !words.includes('all')) {

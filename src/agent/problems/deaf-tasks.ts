@@ -44,7 +44,8 @@ export class DeafTasks {
         let look = before.get(key);
         const isSuspect = look?.listensOn !== undefined || failing.has(service);
         const isDue = !look || nowMs - look.atMs > MEMORY_MS[isSuspect ? 'deaf' : 'listening'];
-        if (isDue && looks++ < LOOKS_MAX) look = { atMs: nowMs, listensOn: findOtherPorts(netns, targets) };
+        if (isDue && looks++ < LOOKS_MAX)
+          look = { atMs: nowMs, listensOn: findOtherPorts(netns, targets) };
         if (look !== undefined) this.#looks.set(key, look);
         if (look?.listensOn === undefined) return [];
         const since = { ageMs: Math.max(0, Date.now() - startedMs), isFirstSeen: true };

@@ -59,7 +59,13 @@ export class Examiner {
     const source = isBrief ? this.#brief : this.#full;
     const gather = () => {
       const own = this.reporter.report(isBrief);
-      return gatherFacts({ sources: this.#sources, own, survey: source.survey, isThorough, chosen });
+      return gatherFacts({
+        sources: this.#sources,
+        own,
+        survey: source.survey,
+        isThorough,
+        chosen,
+      });
     };
     if (isThorough || chosen !== undefined) return gather();
     const forget = () => {

@@ -35,7 +35,11 @@ export async function findHostNotices(sources: ReportSources, flushMs = 0): Prom
     ...[...disk, ...certificate, ...(engine ? engineFindings(engine) : [])].map(toNotice),
     ...limitProblems.map((text) => splitNotice('descriptor_limit', text)),
     ...labelWarnings('agent', sources.labels()).map((text) =>
-      createNotice('label_ignored', text, "correct the agent's configuration, and run 'shoal reload'"),
+      createNotice(
+        'label_ignored',
+        text,
+        "correct the agent's configuration, and run 'shoal reload'",
+      ),
     ),
     ...node.unusedState().map((text) => splitNotice('unused_state', text)),
   ];

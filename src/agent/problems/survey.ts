@@ -64,7 +64,9 @@ export class Survey {
         const ageMs = ageOf(entry);
         return [
           id,
-          entry.answer && ageMs < KEEP_MS ? { ...entry.answer, ageMs } : { answer: 'none', ageMs: 0 },
+          entry.answer && ageMs < KEEP_MS
+            ? { ...entry.answer, ageMs }
+            : { answer: 'none', ageMs: 0 },
         ];
       }),
     );

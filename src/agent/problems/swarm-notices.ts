@@ -124,7 +124,9 @@ export class SwarmNotices {
         `the agent replaces it within 30 s; ${readLog}`,
         ageOf(askedMs, true),
       );
-    const crashes = timeline.crashesMs.filter((atMs) => performance.now() - atMs < CRASHES.withinMs);
+    const crashes = timeline.crashesMs.filter(
+      (atMs) => performance.now() - atMs < CRASHES.withinMs,
+    );
     if (crashes.length < CRASHES.count) return [];
     return notice(`the data process has crashed ${crashes.length} times in 10 min`, readLog, {
       severity: 'warning',

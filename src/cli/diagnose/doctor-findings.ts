@@ -97,7 +97,9 @@ function explains(problem: Problem, finding: PairFinding, away: ReadonlySet<stri
 function repeats(finding: PairFinding, { code, effects, nodes, summary, evidence }: Problem) {
   const codes: readonly string[] = [code, ...effects];
   if (finding.cause === 'no_leader' || finding.cause === 'no_manager')
-    return codes.includes('no_leader') || (codes.includes('no_manager') && nodes.includes(finding.node));
+    return (
+      codes.includes('no_leader') || (codes.includes('no_manager') && nodes.includes(finding.node))
+    );
   if (!codes.includes(finding.cause) || !nodes.includes(finding.node)) return false;
   // Two findings of one cause differ in more than their numbers.
   const words = (text: string) => text.replace(/\d+/g, '');

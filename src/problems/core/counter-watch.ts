@@ -36,7 +36,9 @@ export class PortWatch {
   /** Returns the ports on which more than two thirds of the attempts have failed since the last verdict. */
   update(ports: readonly PortAttempts[], nowMs: number): FailingPort[] {
     const before = this.#ports;
-    this.#ports = new Map(ports.map((port) => [port.key, judge(port, before.get(port.key), nowMs)]));
+    this.#ports = new Map(
+      ports.map((port) => [port.key, judge(port, before.get(port.key), nowMs)]),
+    );
     return ports.flatMap(({ key: port, serviceName: service }) => {
       const failing = this.#ports.get(port)?.failing;
       if (failing === undefined) return [];

@@ -151,7 +151,8 @@ export const slowPaths = pathRule({
   ageOf: (path) => (isCut(path) ? undefined : path.slow),
   describe(between, paths, nodes) {
     const { rttMs = 0, slow } = greatest(paths, (path) => path.rttMs ?? 0);
-    const usual = slow && slow.usualRttMs < rttMs / 2 ? `, not ${Math.ceil(slow.usualRttMs)} ms` : '';
+    const usual =
+      slow && slow.usualRttMs < rttMs / 2 ? `, not ${Math.ceil(slow.usualRttMs)} ms` : '';
     return {
       summary: `a round trip ${between} takes ${Math.round(rttMs)} ms${usual}`,
       remedy: `look for a saturated link or an overloaded host; 'shoal bench mesh --nodes ${nodes}' compares overlay and underlay`,

@@ -16,7 +16,9 @@ import { listNodes, listWords } from './words.js';
 const LISTEN_MS = 10_000;
 
 function deafTasksByService({ nodes }: Scene) {
-  const all = nodes.flatMap((node) => (node.report?.deafTasks ?? []).map((task) => ({ node, task })));
+  const all = nodes.flatMap((node) =>
+    (node.report?.deafTasks ?? []).map((task) => ({ node, task })),
+  );
   return groupBy(all, ({ task }) => task.service);
 }
 

@@ -227,7 +227,9 @@ export const missingTasks: Rule = (scene) =>
     if (stored === undefined) return [];
     const slots = slotsOf(service);
     if (stored.spec.mode.kind === 'global' && !slots.flat().some(isMeantToRun))
-      return scene.atMs - stored.updatedAtMs < PATIENCE_MS.placement ? [] : [noNode(scene, service)];
+      return scene.atMs - stored.updatedAtMs < PATIENCE_MS.placement
+        ? []
+        : [noNode(scene, service)];
     const empty = slots.filter((slot) => !slot.some((task) => isServing(scene, task)));
     const running = slots.length - empty.length;
     if (stored.spec.mode.kind === 'replicated' && running >= desired) return [];
@@ -288,7 +290,9 @@ export const unhealthyTasks: Rule = (scene) => {
   return scene.services.flatMap((service): Symptom[] => {
     const { id, name, tasks } = service;
     const running = tasks.filter((task) => isWanted(task) && isServing(scene, task));
-    const sick = running.filter((task) => failing.has(task.id) || task.status.health === 'unhealthy');
+    const sick = running.filter(
+      (task) => failing.has(task.id) || task.status.health === 'unhealthy',
+    );
     if (sick.length === 0) return [];
     const nodes = nodesOf(scene, sick);
     return [

@@ -99,7 +99,10 @@ export class Bed {
   /** @returns Removes the rules. */
   async drop(node: string, hook: string, ...matches: string[]) {
     const rules = matches.map((match) => `${match} drop;`).join(' ');
-    await this.sh(node, `nft 'table inet wall { chain c { type filter hook ${hook} priority 0; ${rules} }; }'`);
+    await this.sh(
+      node,
+      `nft 'table inet wall { chain c { type filter hook ${hook} priority 0; ${rules} }; }'`,
+    );
     return () => this.sh(node, 'nft delete table inet wall');
   }
 
@@ -146,19 +149,32 @@ const pasted = async (work: Promise<unknown>) => void (await work);
 
 export const CASES: Readonly<Record<string, Case>> = {
   'an impossible constraint': {
-    ...{ code: 'tasks_missing', severity: 'failure', object: 'picky', hasStart: true, isQuick: true },
+    ...{
+      code: 'tasks_missing',
+      severity: 'failure',
+      object: 'picky',
+      hasStart: true,
+      isQuick: true,
+    },
     summary: /^picky runs 0 of 1 task: no suitable node \(scheduling constraints not satisfied/,
     cause: (bed) => pasted(bed.create('picky', '--constraint node.labels.gpu==yes host sleep 999')),
   },
   'a crashing program': {
-    ...{ code: 'tasks_crashing', severity: 'failure', object: 'crash', hasStart: true, isQuick: true },
+    ...{
+      code: 'tasks_crashing',
+      severity: 'failure',
+      object: 'crash',
+      hasStart: true,
+      isQuick: true,
+    },
     summary: /^the tasks of crash keep failing: task: non-zero exit \(3\)/,
     cause: (bed) => bed.create('crash', '--restart-delay 1s host sh -c "exit 3"'),
   },
   'a mistyped label': {
     ...{ code: 'label_ignored', severity: 'warning', object: 'web', isQuick: true },
     summary: /^service web: label shoal.balanse is unknown.*did you mean shoal.balance/,
-    cause: (bed) => pasted(bed.sh('node1', 'shoal service update -d --label-add shoal.balanse=x web')),
+    cause: (bed) =>
+      pasted(bed.sh('node1', 'shoal service update -d --label-add shoal.balanse=x web')),
   },
   'a stopped agent': {
     ...{ code: 'agent_down', severity: 'warning', object: 'node4', hasStart: true, isQuick: true },
@@ -229,13 +245,15 @@ export const CASES: Readonly<Record<string, Case>> = {
     ...{ code: 'fault_active', severity: 'warning', object: /^\w{8}$/, hasStart: true },
     summary: /^the fault 'loss 30% node1 \| node3' is active/,
     effects: ['packet_loss'],
-    cause: (bed) => pasted(bed.sh('node1', 'shoal fault add loss 30% node1-node3 --plane data --for 5m')),
+    cause: (bed) =>
+      pasted(bed.sh('node1', 'shoal fault add loss 30% node1-node3 --plane data --for 5m')),
   },
   'injected delay': {
     ...{ code: 'fault_active', severity: 'warning', object: /^\w{8}$/, hasStart: true },
     summary: /^the fault 'delay 200ms node1 \| node4' is active/,
     effects: ['path_slow'],
-    cause: (bed) => pasted(bed.sh('node1', 'shoal fault add delay 200ms node1-node4 --plane data --for 5m')),
+    cause: (bed) =>
+      pasted(bed.sh('node1', 'shoal fault add delay 200ms node1-node4 --plane data --for 5m')),
   },
   'a node that is cut off': {
     ...{ code: 'node_unreachable', severity: 'failure', object: 'node4', hasStart: true },
@@ -362,8 +380,14 @@ export const CASES: Readonly<Record<string, Case>> = {
     summary: /^node4: the clock of this node is 2 h ahead/,
     async cause(bed) {
       const [node = '', ...program] = shoalArgv;
-      const repair = await bed.restart('node4', { command: [node, '--import', WRONG_CLOCK, ...program] });
-      await until('node4 is back', EVENT_TIMEOUT_MS, async () => (await bed.lab.status('node4')).managerReachable);
+      const repair = await bed.restart('node4', {
+        command: [node, '--import', WRONG_CLOCK, ...program],
+      });
+      await until(
+        'node4 is back',
+        EVENT_TIMEOUT_MS,
+        async () => (await bed.lab.status('node4')).managerReachable,
+      );
       process.kill(bed.lab.lab.node('node4').agent!.pid, 'SIGUSR2');
       return repair;
     },
@@ -416,7 +440,10 @@ export const CASES: Readonly<Record<string, Case>> = {
     async cause(bed) {
       const pid = await bed.dataPid('node4');
       const limit = await bed.sh('node4', `prlimit --pid ${pid} --nofile --noheadings -o SOFT`);
-      await bed.sh('node4', `prlimit --pid ${pid} --nofile=$(($(ls /proc/${pid}/fd | wc -l) + 21)):`);
+      await bed.sh(
+        'node4',
+        `prlimit --pid ${pid} --nofile=$(($(ls /proc/${pid}/fd | wc -l) + 21)):`,
+      );
       const end = await bed.keep('node4', 'python3', '-c', HOLD, '60');
       await bed.sh('node4', `prlimit --pid ${pid} --nofile=${limit.trim()}:`);
       return end;
