@@ -95,6 +95,8 @@ export function packDeb(release, content) {
     'usr/lib/systemd/system/shoal.service': read('packaging/shoal.service'),
     'usr/lib/systemd/system/shoal-shutdown.service': read('packaging/shoal-shutdown.service'),
     'usr/share/bash-completion/completions/shoal': read('packaging/shoal.bash'),
+    'usr/share/zsh/vendor-completions/_shoal': read('packaging/shoal.zsh'),
+    'usr/share/fish/vendor_completions.d/shoal.fish': read('packaging/shoal.fish'),
     'usr/share/man/man1/shoal.1.gz': gzipSync(read('packaging/shoal.1'), { level: 9 }),
     'usr/share/doc/shoal/copyright': `${read('LICENSE')}\n${read('THIRD-PARTY-LICENSES')}`,
   };

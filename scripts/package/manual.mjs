@@ -1,4 +1,4 @@
-// Man page and shell completion, generated from the command tree so that they agree with `--help`.
+// The man page is generated from the command tree, so that it agrees with `--help`.
 
 /** @typedef {import('commander').Command} Command */
 
@@ -30,24 +30,59 @@ const roff = (text) =>
 const item = (term, text) => `.TP\n\\fB${roff(term)}\\fR\n${roff(text)}`;
 
 /**
+ * Returns the notes and examples that end a command's help.
+ *
+ * @param {Command} command
+ */
+function notesOf(command) {
+  /** @type {string[]} */
+  const texts = [];
+  const context = { command, write: (/** @type {string} */ text) => texts.push(text.trim()) };
+  /** @type {import('node:events').EventEmitter} */ (/** @type {unknown} */ (command)).emit(
+    'afterHelp',
+    context,
+  );
+  return texts.map((text) => `.PP\n.nf\n${roff(text)}\n.fi`);
+}
+
+/** @param {{ path: string, command: Command }} entry */
+function describe({ path, command }) {
+  const aliases = command.aliases().length > 0 ? ` (also: ${command.aliases().join(', ')})` : '';
+  return [
+    `.SS ${roff(`${path} ${command.usage()}`)}`,
+    roff(command.description() + aliases),
+    ...command.registeredArguments
+      .filter(({ description }) => description !== '')
+      .map((argument) => item(argument.name(), argument.description)),
+    ...optionsOf(command).map((one) =>
+      item(one.flags, command.createHelp().optionDescription(one)),
+    ),
+    ...notesOf(command),
+  ];
+}
+
+/**
  * @param {Command} program
  * @param {string} version
  */
 export function manPage(program, version) {
-  const commands = walk(program)
-    .slice(1)
-    .flatMap(({ path, command }) => [
-      `.SS ${roff(`${path} ${command.usage()}`)}`,
-      roff(command.description()),
-      ...optionsOf(command).map(({ flags, description }) => item(flags, description)),
-    ]);
+  const commands = program.commands.flatMap((command, at, all) => {
+    const group = command.helpGroup() || 'Other commands:';
+    const isFirst = command.helpGroup() !== all[at - 1]?.helpGroup();
+    return [
+      ...(isFirst ? [`.SH ${roff(group.slice(0, -1).toUpperCase())}`] : []),
+      ...walk(command, `shoal ${command.name()}`).flatMap(describe),
+    ];
+  });
   return `.TH SHOAL 1 "" "shoal ${version}"
 .SH NAME
 shoal \\- ${roff(program.description())}
 .SH SYNOPSIS
 \\fBshoal\\fR \\fIcommand\\fR [\\fIoptions\\fR]
-.SH COMMANDS
+${notesOf(program).join('\n')}
 ${commands.join('\n')}
+.SH ENVIRONMENT
+${item('SHOAL_SOCKET, DOCKER_HOST', "The first of them that is set names the agent's unix socket, unless --socket does.")}
 .SH FILES
 ${item('/etc/shoal/agent.json', "Configuration: a JSON object with the flags of 'shoal agent' as keys.")}
 ${item('/var/lib/shoal', 'Certificates, state and volumes.')}
@@ -56,30 +91,5 @@ ${item('/run/shoal/docker.sock', 'Docker Engine API, for DOCKER_HOST.')}
 0 on success, 1 on an error, 2 for a wrong command line or configuration, 70 for a bug.
 .SH SEE ALSO
 \\fBdocker\\fR(1), /usr/share/doc/shoal
-`;
-}
-
-/** @param {Command} program */
-export function bashCompletion(program) {
-  const entries = walk(program).map(({ path, command }) => {
-    const flags = optionsOf(command).flatMap(({ long }) => long ?? []);
-    const words = [...command.commands.map((one) => one.name()), ...flags, '--help'];
-    return `    ['${path}']='${words.join(' ')}'`;
-  });
-  return `# bash completion for shoal
-_shoal() {
-  local -A words=(
-${entries.join('\n')}
-  )
-  local path=shoal word
-  for word in "\${COMP_WORDS[@]:1:COMP_CWORD-1}"; do
-    [[ \${words["$path $word"]-} ]] && path+=" $word"
-  done
-  # Flags only after a dash, so that arguments are completed as file names.
-  local hidden='-*'
-  [[ $2 == -* ]] && hidden=
-  mapfile -t COMPREPLY < <(compgen -W "\${words[$path]}" -X "$hidden" -- "$2")
-}
-complete -o default -F _shoal shoal
 `;
 }

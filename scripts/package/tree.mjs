@@ -6,7 +6,7 @@ import { dirname, join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { buildNative, bundleInto, NATIVE, root } from '../setup.mjs';
 import { put, readJson, runTool } from './files.mjs';
-import { bashCompletion, manPage } from './manual.mjs';
+import { manPage } from './manual.mjs';
 
 const KOFFI = 'node_modules/koffi';
 const COPIED = [
@@ -18,6 +18,7 @@ const COPIED = [
   'packaging/shoal.service',
   'packaging/shoal-shutdown.service',
   'packaging/agent.json',
+  ...['bash', 'zsh', 'fish'].map((shell) => `packaging/shoal.${shell}`),
   ...readdirSync(join(root, 'packaging/gameday')).map((name) => join('packaging/gameday', name)),
   'packaging/monitoring/alerts.yml',
   'packaging/monitoring/dashboard.json',
@@ -62,7 +63,6 @@ export async function stageProgram(tree) {
   const { makeProgram } = await import(pathToFileURL(join(root, 'dist/src/cli/program.js')).href);
   const program = await makeProgram(['help', 'agent'], () => {});
   put(join(tree, 'packaging/shoal.1'), manPage(program, version));
-  put(join(tree, 'packaging/shoal.bash'), bashCompletion(program));
   return { version, description, ...readJson(join(root, 'dist/build-info.json')) };
 }
 

@@ -9,7 +9,12 @@ export function printable(text: string): string {
   });
 }
 
-/** Indented JSON that is safe for a terminal. `JSON.stringify` escapes only the control characters below U+0020. */
+/** Does what `printable` does, but keeps line feeds and tabs. */
+export function printableLines(text: string): string {
+  return text.replace(/[^\n\t]+/g, printable);
+}
+
+/** Returns JSON that is safe for a terminal. `JSON.stringify` escapes only the control characters below U+0020. */
 export function printableJson(value: unknown, indent = 2): string {
   // The line feeds that remain are those of the indentation.
   return (JSON.stringify(value, null, indent) ?? 'null').replace(UNPRINTABLE, (character) =>

@@ -1,6 +1,8 @@
 import type { Command } from 'commander';
 import { addBenchCommands } from './bench/command.js';
+import { addBlobCommands } from './blobs.js';
 import { addCertificateCommand } from './certificate.js';
+import { addCompletionCommand } from './completion/scripts.js';
 import { addDiagnoseCommands } from './diagnose/command.js';
 import { addFaultCommands } from './fault.js';
 import { addFlowsCommand } from './flows.js';
@@ -35,6 +37,7 @@ export function addClientCommands(program: Command, setExitCode: (code: number) 
   addServiceCommands(program);
   addHelloCommand(program);
   addStackCommands(program);
+  addBlobCommands(program);
   addImportCommand(program);
   addStatusCommand(program, setExitCode);
   addTopCommand(program, setExitCode);
@@ -50,6 +53,7 @@ export function addClientCommands(program: Command, setExitCode: (code: number) 
   addCertificateCommand(program);
   addInstallCommands(program);
   addPluginCommands(program);
+  addCompletionCommand(program);
   addFaultCommands(program);
   addGamedayCommand(program, setExitCode);
   addLabCommands(program, setExitCode);

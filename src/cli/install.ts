@@ -3,6 +3,7 @@ import { cpSync, existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs
 import { dirname, join } from 'node:path';
 import type { Command } from 'commander';
 import { packageRoot } from '../base/io/package-root.js';
+import { installCompletion, uninstallCompletion } from './completion/scripts.js';
 import { CliError } from './error.js';
 
 const UNIT = 'shoal.service';
@@ -56,6 +57,7 @@ async function install(): Promise<void> {
   if (!existsSync(CONFIG_FILE_DEFAULT))
     cpSync(join(root, 'packaging/agent.json'), CONFIG_FILE_DEFAULT);
   for (const unit of UNITS) writeFileSync(unitFile(unit), unitText(root, process.execPath, unit));
+  withWarning(installCompletion);
   systemctl('enable', UNIT);
   systemctl('restart', UNIT);
   console.log(
@@ -103,6 +105,19 @@ function removeUnits(): void {
   const ours = UNITS.filter(isUnitOurs);
   for (const unit of ours) rmSync(unitFile(unit));
   if (ours.length > 0) systemctl('daemon-reload');
+  withWarning(uninstallCompletion);
+}
+
+/** Some hosts have a read-only `/usr`, and the service works without completion. */
+function withWarning(changeCompletion: () => void): void {
+  try {
+    changeCompletion();
+  } catch (error) {
+    const cause = (error as Error).message;
+    console.error(
+      `warning: the shells' completion is unchanged: ${cause}: see 'shoal completion --help'`,
+    );
+  }
 }
 
 async function shutdown(flags: AgentFlags): Promise<void> {

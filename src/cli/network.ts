@@ -1,11 +1,10 @@
 import { resolve } from 'node:path';
 import type { Command } from 'commander';
 import type { AttachTarget, DetachRequest, LocalAttachment } from '../api/index.js';
-import { SwarmApi } from './client/swarm-api.js';
-import { shortId } from './docker-tables.js';
 import { usage } from './error.js';
-import { checkIp, checkName, clientOf, collect, mappingOf, SOCKET_FLAG } from './flags.js';
-import { compareNames, formatTable, printJson } from './output.js';
+import { checkIp, checkName, clientOf, collect, SOCKET_FLAG } from './flags.js';
+import { addNetworkObjectCommands } from './network-objects.js';
+import { formatTable, printJson } from './output.js';
 
 const IFNAME_PATTERN = /^[^\s/:]{1,15}$/;
 
@@ -20,7 +19,9 @@ export interface TargetFlags {
  * is made absolute, because the agent has another working directory.
  */
 export function targetOf(flags: TargetFlags): AttachTarget {
-  const given = [flags.netns, flags.pid, flags.host].filter((flag) => flag !== undefined);
+  const given = [flags.netns, flags.pid, flags.host].filter(
+    (flag) => flag !== undefined && flag !== false,
+  );
   if (given.length !== 1) {
     throw usage('select one network namespace: --netns PATH, --pid N or --host');
   }
@@ -187,118 +188,4 @@ Examples:
     )
     .action(list);
   addNetworkObjectCommands(network);
-}
-
-interface NetworkFlags {
-  readonly socket?: string;
-  readonly json?: boolean;
-  readonly driver: string;
-  readonly attachable?: boolean;
-  readonly ingress?: boolean;
-  readonly internal?: boolean;
-  readonly ipv6?: boolean;
-  readonly subnet?: readonly string[];
-  readonly gateway?: readonly string[];
-  readonly ipRange?: readonly string[];
-  readonly label?: readonly string[];
-  readonly opt?: readonly string[];
-}
-
-async function createNetwork(name: string, flags: NetworkFlags): Promise<void> {
-  const { subnet = [], gateway = [], ipRange = [] } = flags;
-  if (gateway.length > subnet.length || ipRange.length > subnet.length)
-    throw usage('each --gateway and --ip-range needs a --subnet, given in the same order');
-  const config = subnet.map((one, at) => ({
-    Subnet: one,
-    ...(gateway[at] !== undefined && { Gateway: gateway[at] }),
-    ...(ipRange[at] !== undefined && { IPRange: ipRange[at] }),
-  }));
-  const id = await new SwarmApi(clientOf(flags)).createNetwork({
-    Name: name,
-    Driver: flags.driver,
-    Attachable: flags.attachable === true,
-    Ingress: flags.ingress === true,
-    Internal: flags.internal === true,
-    EnableIPv6: flags.ipv6 === true,
-    Labels: mappingOf(flags.label),
-    Options: mappingOf(flags.opt),
-    IPAM: { Driver: 'default', Config: config },
-  });
-  console.log(id);
-}
-
-async function moveIngress(flags: NetworkFlags): Promise<void> {
-  const moved = await clientOf(flags).call('POST', '/shoal/v1/ingress/move');
-  console.log(`Ingress network moved to ${(moved as { subnets: string[] }).subnets.join(', ')}.`);
-}
-
-async function listNetworks(flags: NetworkFlags): Promise<void> {
-  const all = await clientOf(flags).get('/networks');
-  const sorted = all.toSorted((a, b) => compareNames(a.Name, b.Name));
-  if (flags.json) return printJson(sorted);
-  const rows = sorted.map(({ Id, Name, Driver, Scope }) => [shortId(Id), Name, Driver, Scope]);
-  console.log(formatTable(['NETWORK ID', 'NAME', 'DRIVER', 'SCOPE'], rows));
-}
-
-async function inspectNetworks(refs: readonly string[], flags: NetworkFlags): Promise<void> {
-  const client = clientOf(flags);
-  const all = refs.map((ref) => client.get(`/networks/${encodeURIComponent(ref)}`));
-  printJson(await Promise.all(all));
-}
-
-async function removeNetworks(refs: readonly string[], flags: NetworkFlags): Promise<void> {
-  const client = clientOf(flags);
-  for (const ref of refs) {
-    await client.call('DELETE', `/networks/${encodeURIComponent(ref)}`);
-    console.log(ref);
-  }
-}
-
-function addNetworkObjectCommands(network: Command): void {
-  network
-    .command('create')
-    .argument('<name>')
-    .description('Create a network')
-    .option('-d, --driver <name>', 'network driver', 'overlay')
-    .option('--attachable', 'allow containers and processes outside services to attach')
-    .option('--ingress', 'the network of published ports; remove the present one first')
-    .option('--internal', 'no external connectivity')
-    .option('--ipv6', 'enable IPv6')
-    .option('--subnet <cidr>', 'subnet; repeatable', collect)
-    .option('--gateway <address>', 'gateway of the subnet; repeatable', collect)
-    .option(
-      '--ip-range <cidr>',
-      'range of the subnet from which addresses are allocated; repeatable',
-      collect,
-    )
-    .option('--label <key=value>', 'label; repeatable', collect)
-    .option('-o, --opt <key=value>', 'driver option; repeatable', collect)
-    .option(...SOCKET_FLAG)
-    .addHelpText('after', '\nExamples:\n  shoal network create --attachable mesh')
-    .action(createNetwork);
-  network
-    .command('ls')
-    .description('List networks')
-    .option('--json', 'print JSON')
-    .option(...SOCKET_FLAG)
-    .action(listNetworks);
-  network
-    .command('inspect')
-    .argument('<network...>')
-    .description('Print details of networks as JSON')
-    .option(...SOCKET_FLAG)
-    .action(inspectNetworks);
-  network
-    .command('rm')
-    .argument('<network...>')
-    .description('Remove networks')
-    .option(...SOCKET_FLAG)
-    .action(removeNetworks);
-  network
-    .command('move-ingress')
-    .description(
-      "Move the ingress network off the nodes' LANs; restarts all tasks with ingress ports at once",
-    )
-    .option(...SOCKET_FLAG)
-    .action(moveIngress);
 }

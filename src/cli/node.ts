@@ -1,18 +1,25 @@
 import type { Command } from 'commander';
-import { PATH_LABELS } from '../base/path-status.js';
 import type { AgentClient } from './client/agent-client.js';
 import type { NodeJson } from './client/docker-json.js';
-import { SwarmApi } from './client/swarm-api.js';
-import { printTasks, titleCase } from './docker-tables.js';
+import { query, SwarmApi } from './client/swarm-api.js';
+import { forEachArgument } from './each.js';
 import { usage } from './error.js';
 import { clientOf, LABEL_ADD_FLAG, LABEL_RM_FLAG, mappingOf, SOCKET_FLAG } from './flags.js';
-import { compareNames, formatTable, printJson } from './output.js';
+import { nodeType } from './format/go-types.js';
+import {
+  addInspectFlags,
+  type InspectFlags,
+  PRETTY_FLAG,
+  printInspected,
+} from './format/inspect.js';
+import { addListFlags, type ListFlags, parseFilters, printList } from './format/list.js';
+import { prettyNode } from './format/pretty.js';
+import { addTaskListFlags, printTasks, taskFilters } from './format/swarm-lists.js';
+import { viewNodes } from './format/views.js';
+import { compareNames } from './output.js';
 
 interface NodeFlags {
   readonly socket?: string;
-  readonly json?: boolean;
-  readonly quiet?: boolean;
-  readonly trunc?: boolean;
   readonly force?: boolean;
   readonly availability?: string;
   readonly role?: string;
@@ -31,68 +38,30 @@ async function selfId(client: AgentClient): Promise<string> {
   return info.Swarm.NodeID;
 }
 
-async function list(flags: NodeFlags): Promise<void> {
+async function list(flags: ListFlags): Promise<void> {
   const client = clientOf(flags);
-  const nodes = await client.get('/nodes');
+  const [nodes, info] = await Promise.all([
+    client.get(`/nodes?${query(parseFilters(flags))}`),
+    client.get('/info'),
+  ]);
   const sorted = nodes.toSorted((a, b) =>
     compareNames(a.Description.Hostname ?? '', b.Description.Hostname ?? ''),
   );
-  if (flags.json) return printJson(sorted);
-  if (flags.quiet) {
-    for (const { ID } of sorted) console.log(ID);
-    return;
-  }
-  const self = await selfId(client);
-  // The column of paths is shown only if a node needs it; all others are Docker's.
-  const showsPaths = sorted.some((node) => pathsOf(node) !== '');
-  console.log(
-    formatTable(
-      [
-        'ID',
-        'HOSTNAME',
-        'STATUS',
-        'AVAILABILITY',
-        'MANAGER STATUS',
-        'ENGINE VERSION',
-        ...(showsPaths ? ['PATHS'] : []),
-      ],
-      sorted.map((node) => [
-        `${node.ID}${node.ID === self ? ' *' : ''}`,
-        node.Description.Hostname ?? '',
-        titleCase(node.Status.State),
-        titleCase(node.Spec.Availability),
-        managerStatus(node),
-        node.Description.Engine?.EngineVersion ?? '',
-        ...(showsPaths ? [pathsOf(node)] : []),
-      ]),
-    ),
-  );
+  printList(client, viewNodes(sorted, info, flags.format), sorted, flags);
 }
 
-function pathsOf({ Description, Status }: NodeJson): string {
-  const labels = Status.State === 'ready' ? Description.Engine?.Labels : undefined;
-  return Object.entries(PATH_LABELS)
-    .flatMap(([kind, key]) => (labels?.[key] ? `${kind}: ${labels[key]}` : []))
-    .join('; ');
-}
-
-function managerStatus({ ManagerStatus }: NodeJson): string {
-  if (ManagerStatus === undefined) return '';
-  return ManagerStatus.Leader ? 'Leader' : titleCase(ManagerStatus.Reachability);
-}
-
-async function ps(refs: readonly string[], flags: NodeFlags): Promise<void> {
+async function ps(refs: readonly string[], flags: ListFlags): Promise<void> {
   const client = clientOf(flags);
-  const api = new SwarmApi(client);
   const selected = refs.length === 0 ? ['self'] : refs;
   const nodes = await Promise.all(selected.map((ref) => nodeOf(client, ref)));
-  const tasks = await api.tasks({ node: nodes.map(({ ID }) => ID) });
-  await printTasks(api, tasks, flags);
+  const filters = await taskFilters(client, flags, { node: nodes.map(({ ID }) => ID) });
+  await printTasks(client, await new SwarmApi(client).tasks(filters), flags);
 }
 
-async function inspect(refs: readonly string[], flags: NodeFlags): Promise<void> {
+function inspect(refs: readonly string[], flags: InspectFlags): Promise<void> {
   const client = clientOf(flags);
-  printJson(await Promise.all(refs.map((ref) => nodeOf(client, ref))));
+  const read = (ref: string) => nodeOf(client, ref);
+  return printInspected(client, refs, flags, { type: nodeType, read, pretty: prettyNode });
 }
 
 async function change(
@@ -125,36 +94,26 @@ async function update(ref: string, flags: NodeFlags): Promise<void> {
 
 async function remove(refs: readonly string[], flags: NodeFlags): Promise<void> {
   const client = clientOf(flags);
-  for (const ref of refs) {
+  await forEachArgument(refs, async (ref) => {
     const { ID } = await nodeOf(client, ref);
     await client.call('DELETE', `/nodes/${ID}?force=${flags.force ? 1 : 0}`);
     console.log(ref);
-  }
+  });
 }
 
 /** Declares `shoal node …`. */
 export function addNodeCommands(program: Command): void {
   const node = program.command('node').description('Manage swarm nodes');
-  node
-    .command('ls')
+  addListFlags(node.command('ls').alias('list'), 'id, label, membership, name, node.label or role')
     .description('List nodes')
-    .option('-q, --quiet', 'print only ids')
-    .option('--json', 'print JSON')
-    .option(...SOCKET_FLAG)
     .action(list);
-  node
-    .command('ps')
+  addTaskListFlags(node.command('ps'))
     .argument('[node...]', 'nodes by id or hostname (default: this node)')
     .description('List tasks running on nodes')
-    .option('--no-trunc', 'do not truncate ids, images and errors')
-    .option('--json', 'print JSON')
-    .option(...SOCKET_FLAG)
     .action(ps);
-  node
-    .command('inspect')
-    .argument('<node...>')
-    .description('Print details of nodes as JSON')
-    .option(...SOCKET_FLAG)
+  addInspectFlags(node.command('inspect').option(...PRETTY_FLAG))
+    .argument('<node...>', "nodes by id or hostname, or 'self'")
+    .description('Print details of nodes')
     .action(inspect);
   node
     .command('update')
@@ -180,6 +139,7 @@ export function addNodeCommands(program: Command): void {
       );
   node
     .command('rm')
+    .alias('remove')
     .argument('<node...>')
     .description('Remove nodes from the swarm')
     .option('-f, --force', 'remove nodes that are not down')

@@ -1,9 +1,10 @@
-import { Command, CommanderError } from 'commander';
+import { type Command, CommanderError } from 'commander';
 import { AssertionFailed } from '../base/assert.js';
 import { AgentError } from '../base/error.js';
 import { SUPPORTED_LEVEL } from '../base/feature-level.js';
 import { BUILD_INFO } from '../base/io/build-info.js';
 import { printable } from '../base/printable.js';
+import { ShoalCommand } from './command-tree.js';
 import {
   EXIT_BUG,
   EXIT_FAILURE,
@@ -12,8 +13,9 @@ import {
   exitCodeOf,
   explainSystemError,
 } from './error.js';
+import { arrangeHelp, expandHelp, SUMMARY } from './help.js';
 import { pluginArguments } from './plugin.js';
-import { explainUsage } from './usage-error.js';
+import { checkCommand, explainUsage } from './usage-error.js';
 
 /**
  * Runs the `shoal` command.
@@ -25,19 +27,30 @@ import { explainUsage } from './usage-error.js';
  *   command that `run`, `lab exec` or `bench` executed.
  */
 export async function runCli(line: readonly string[]): Promise<number> {
-  const argv = pluginArguments(line);
+  let argv = pluginArguments(line);
   if (argv === undefined) return EXIT_OK;
   let exitCode = EXIT_OK;
   let program: Command | undefined;
   try {
+    if (argv[0] === '__complete') return await printCompletions(argv.slice(1));
     program = await makeProgram(argv, (code) => {
       exitCode = code;
     });
+    argv = expandHelp(program, argv);
+    checkCommand(program, argv);
     await program.parseAsync([...argv], { from: 'user' });
     return exitCode;
   } catch (error) {
     return error instanceof CommanderError ? reportUsage(error, program, argv) : report(error);
   }
+}
+
+async function printCompletions(args: readonly string[]): Promise<number> {
+  const { complete } = await import('./completion/complete.js');
+  const needsAgent = args.some((text) => text.includes('agent'));
+  const program = await makeProgram(needsAgent ? ['help', 'agent'] : [], () => {});
+  console.log((await complete(program, args)).join('\n'));
+  return EXIT_OK;
 }
 
 /** Prints the error and returns its exit code. */
@@ -78,8 +91,8 @@ export async function makeProgram(
   argv: readonly string[],
   setExitCode: (code: number) => void,
 ): Promise<Command> {
-  const program = new Command('shoal')
-    .description('Cluster agent with its own overlay networks, compatible with Docker Swarm.')
+  const program = new ShoalCommand('shoal')
+    .description(SUMMARY)
     .version(versionText(), '-v, --version', 'print the version')
     .helpOption('-h, --help', 'show help')
     .helpCommand('help [command]', 'Show help for a command')
@@ -90,8 +103,7 @@ export async function makeProgram(
     .configureOutput({
       outputError: () => {},
       writeErr: (text) => process.stdout.write(text),
-    })
-    .addHelpText('after', MAIN_EXAMPLES);
+    });
   await addAgentCommand(program, argv, setExitCode);
   const isAgent = argv[0] === 'agent';
   if (!isAgent) (await import('./client-commands.js')).addClientCommands(program, setExitCode);
@@ -99,16 +111,9 @@ export async function makeProgram(
     .command('version')
     .description('Print the version')
     .action(() => console.log(versionText()));
+  arrangeHelp(program);
   return program;
 }
-
-const MAIN_EXAMPLES = `
-Examples:
-  shoal lab up                                   # start a test cluster of three agents on this machine
-  shoal agent                                    # run the agent on this host
-  docker -H unix:///run/shoal/docker.sock swarm init
-  shoal network attach mesh --netns blue         # attach a network namespace to a network
-  shoal run --network mesh -- curl http://web/   # run a command on a network`;
 
 function versionText(): string {
   const { version, commit } = BUILD_INFO;

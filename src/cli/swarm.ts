@@ -2,7 +2,7 @@ import type { Command } from 'commander';
 import { addClassicCommands, isDiscovery, joinGroup, leaveGroup } from './classic.js';
 import type { AgentClient } from './client/agent-client.js';
 import { updateEncryption } from './encryption.js';
-import { usage } from './error.js';
+import { specError, usage } from './error.js';
 import {
   clientOf,
   collect,
@@ -11,10 +11,19 @@ import {
   mappingOf,
   SOCKET_FLAG,
 } from './flags.js';
+import { ask } from './prompt.js';
+import {
+  addCaCommand,
+  addSettingFlags,
+  changeSwarm,
+  hasSettings,
+  type SettingFlags,
+  withSettings,
+} from './swarm-settings.js';
 
 const CONTROL_PORT = 2377;
 
-interface SwarmFlags {
+interface SwarmFlags extends SettingFlags {
   readonly socket?: string;
   readonly advertiseAddr?: string;
   readonly listenAddr: string;
@@ -23,7 +32,6 @@ interface SwarmFlags {
   readonly defaultAddrPool?: readonly string[];
   readonly defaultAddrPoolMaskLength: string;
   readonly availability: string;
-  readonly autolock?: boolean;
   readonly forceNewCluster?: boolean;
   readonly token?: string;
   readonly force?: boolean;
@@ -53,7 +61,7 @@ async function init(flags: SwarmFlags): Promise<void> {
     ForceNewCluster: flags.forceNewCluster === true,
     AutoLockManagers: flags.autolock === true,
     Availability: flags.availability,
-    Spec: { EncryptionConfig: { AutoLockManagers: flags.autolock === true } },
+    Spec: withSettings({}, { ...flags, autolock: flags.autolock === true }),
   });
   console.log(`Swarm initialized: current node (${id}) is now a manager.\n`);
   await printJoin(client, 'worker');
@@ -109,9 +117,8 @@ async function joinToken(role: string, flags: SwarmFlags): Promise<void> {
     throw usage(`the role must be worker or manager, not '${role}'`);
   const client = clientOf(flags);
   if (flags.rotate) {
-    const { Version, Spec } = await client.get('/swarm');
     const which = role === 'worker' ? 'rotateWorkerToken' : 'rotateManagerToken';
-    await client.call('POST', `/swarm/update?version=${Version.Index}&${which}=true`, Spec);
+    await changeSwarm(client, (spec) => spec, which);
     if (!flags.quiet) console.log(`Successfully rotated ${role} join token.\n`);
   }
   if (!flags.quiet) return printJoin(client, role);
@@ -123,24 +130,42 @@ async function update(flags: SwarmFlags): Promise<void> {
   const { labelAdd, labelRm, requireEncryption: required, encryptNetwork: networks = [] } = flags;
   const hasLabels = labelAdd !== undefined || labelRm !== undefined;
   const hasEncryption = required !== undefined || networks.length > 0;
-  if (!hasLabels && !hasEncryption)
-    throw usage(
-      'nothing to update: give --label-add, --label-rm, --require-encryption or --encrypt-network',
-    );
+  const hasSpec = hasLabels || hasSettings(flags);
+  if (!hasSpec && !hasEncryption) throw usage("nothing to update: see 'shoal swarm update --help'");
   const client = clientOf(flags);
-  if (hasLabels) await updateLabels(client, flags);
-  // The second step may fail.
-  if (hasLabels && hasEncryption) console.log('Labels updated.');
-  if (hasEncryption)
-    await updateEncryption(client, { ...(required !== undefined && { required }), networks });
+  const locks = hasSpec && (await updateSpec(client, flags));
+  // The second step may fail, and the user must not miss the key then.
+  if (hasSpec)
+    console.log(
+      hasEncryption ? `${hasSettings(flags) ? 'Settings' : 'Labels'} updated.` : 'Swarm updated.',
+    );
+  if (locks) await printUnlockKey(client);
+  if (!hasEncryption) return;
+  await updateEncryption(client, { ...(required !== undefined && { required }), networks });
   console.log('Swarm updated.');
 }
 
-async function updateLabels(client: AgentClient, { labelAdd, labelRm }: SwarmFlags): Promise<void> {
-  const { Version, Spec } = await client.get('/swarm');
-  const kept = Object.entries(Spec.Labels ?? {}).filter(([key]) => !labelRm?.includes(key));
-  const Labels = { ...Object.fromEntries(kept), ...mappingOf(labelAdd) };
-  await client.call('POST', `/swarm/update?version=${Version.Index}`, { ...Spec, Labels });
+/** Returns whether the change has switched autolock on. */
+async function updateSpec(client: AgentClient, flags: SwarmFlags): Promise<boolean> {
+  let wasLocking = false;
+  await changeSwarm(client, (spec) => {
+    wasLocking = spec.EncryptionConfig?.AutoLockManagers === true;
+    const kept = Object.entries(spec.Labels ?? {}).filter(([key]) => !flags.labelRm?.includes(key));
+    const Labels = { ...Object.fromEntries(kept), ...mappingOf(flags.labelAdd) };
+    return withSettings({ ...spec, Labels }, flags);
+  });
+  return flags.autolock === true && !wasLocking;
+}
+
+async function unlockKey(flags: SwarmFlags): Promise<void> {
+  const client = clientOf(flags);
+  const readKey = async () => (await client.get('/swarm/unlockkey')).UnlockKey;
+  if ((flags.rotate || flags.quiet) && (await readKey()) === '')
+    throw specError('', "there is no unlock key: run 'shoal swarm update --autolock' first");
+  if (flags.rotate) await changeSwarm(client, (spec) => spec, 'rotateManagerUnlockKey');
+  if (flags.quiet) return console.log(await readKey());
+  if (flags.rotate) console.log('Successfully rotated manager unlock key.\n');
+  await printUnlockKey(client);
 }
 
 async function printUnlockKey(client: AgentClient): Promise<void> {
@@ -152,7 +177,9 @@ async function printUnlockKey(client: AgentClient): Promise<void> {
   );
 }
 
-async function unlock(key: string, flags: SwarmFlags): Promise<void> {
+async function unlock(given: string | undefined, flags: SwarmFlags): Promise<void> {
+  const key = given ?? (await ask('Unlock key: ', true));
+  if (key === '') throw usage('the unlock key is missing: type it, or pass it on standard input');
   await clientOf(flags).call('POST', '/swarm/unlock', { UnlockKey: key });
 }
 
@@ -181,7 +208,7 @@ function addAddressFlags(command: Command): Command {
 /** Declares `shoal swarm …`. */
 export function addSwarmCommands(program: Command): void {
   const swarm = program.command('swarm').description('Manage the swarm');
-  addAddressFlags(swarm.command('init'))
+  addSettingFlags(addAddressFlags(swarm.command('init')))
     .description('Initialize a swarm with this node as its first manager')
     .option('--data-path-port <port>', 'UDP port of overlay traffic (default: 4789)')
     .option(
@@ -193,10 +220,6 @@ export function addSwarmCommands(program: Command): void {
       '--default-addr-pool-mask-length <bits>',
       'prefix length of subnets from the pool',
       '24',
-    )
-    .option(
-      '--autolock',
-      "encrypt the managers' state with an unlock key, required after each restart",
     )
     .option(
       '--force-new-cluster',
@@ -232,9 +255,10 @@ export function addSwarmCommands(program: Command): void {
     .option('-q, --quiet', 'print only the token')
     .option(...SOCKET_FLAG)
     .action(joinToken);
-  swarm
-    .command('update')
-    .description("Change the swarm's labels (defaults for services and secrets) or its encryption")
+  addSettingFlags(swarm.command('update'))
+    .description(
+      "Change the swarm's settings, its labels (defaults for services and secrets) or its encryption",
+    )
     .option('--require-encryption', 'encrypt all present and future networks, also the ingress')
     .option('--no-require-encryption', 'allow new networks without encryption again')
     .option('--encrypt-network <network>', 'switch a network to encryption; repeatable', collect)
@@ -244,14 +268,20 @@ export function addSwarmCommands(program: Command): void {
     .action(update);
   swarm
     .command('unlock-key')
-    .description('Print the unlock key of the managers')
+    .description('Print or replace the unlock key of the managers')
+    .option('--rotate', 'replace the key')
+    .option('-q, --quiet', 'print only the key')
     .option(...SOCKET_FLAG)
-    .action((flags: SwarmFlags) => printUnlockKey(clientOf(flags)));
+    .action(unlockKey);
   swarm
     .command('unlock')
-    .argument('<key>', "unlock key, printed by 'shoal swarm unlock-key'")
+    .argument(
+      '[key]',
+      'unlock key (default: read from standard input, where other users cannot see it)',
+    )
     .description('Unlock this manager after a restart')
     .option(...SOCKET_FLAG)
     .action(unlock);
-  addClassicCommands(swarm);
+  addCaCommand(swarm);
+  addClassicCommands(swarm.commandsGroup('Classic Swarm:'));
 }

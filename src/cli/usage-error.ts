@@ -1,24 +1,59 @@
 import type { Command, CommanderError } from 'commander';
+import { isSlipOf, nearestWord } from '../base/nearest-word.js';
+import { findSubcommand, namesOf, pathOf, resolveCommand } from './command-tree.js';
+import { usage } from './error.js';
 
-const subcommand = (parent: Command | undefined, word: string | undefined) =>
-  parent?.commands.find((one) => [one.name(), ...one.aliases()].includes(word ?? ''));
+/** Docker and its relatives have these commands, and Shoal has another word for them. */
+const SYNONYMS = new Map([
+  ['info', 'status'],
+  ['events', 'history'],
+  ['stats', 'top'],
+  ['compose', 'stack'],
+  ['delete', 'rm'],
+]);
 
-/** Adds a remedy to an error of the command line. The remedy names only commands that exist. */
+/** Adds the help of the command that was named to an error of the command line. */
 export function explainUsage(
   error: CommanderError,
   program: Command | undefined,
   argv: readonly string[],
 ): string {
-  const cause = error.message.replace(/^error: |\.$/g, '');
-  const known: string[] = [];
-  for (let at = subcommand(program, argv[0]); at; at = subcommand(at, argv[known.length]))
-    known.push(at.name());
-  // A verb without its object, as in `shoal logs web`.
-  const meant =
-    error.code === 'commander.unknownCommand' && known.length === 0
-      ? (program?.commands ?? []).filter((group) => subcommand(group, argv[0]) !== undefined)
-      : [];
-  if (meant.length === 0) return `${cause}: see '${['shoal', ...known, '--help'].join(' ')}'`;
-  const lines = meant.map((group) => `'shoal ${group.name()} ${argv[0]}'`);
-  return `unknown command '${argv[0]}': did you mean ${lines.join(' or ')}?`;
+  const path = program ? pathOf(resolveCommand(program, argv).command) : 'shoal';
+  return `${error.message.replace(/^error: |\.$/g, '')}: see '${path} --help'`;
+}
+
+/** @throws CliError CLI_USAGE if a word should be a command and is none. The remedy names only commands that exist. */
+export function checkCommand(program: Command, argv: readonly string[]): void {
+  const { command, rest } = resolveCommand(program, argv);
+  const [word] = rest;
+  const needsSubcommand = command.commands.length > 0 && command.registeredArguments.length === 0;
+  if (!needsSubcommand || word === undefined || word === 'help' || word.startsWith('-')) return;
+  const meant = guessCommands(program, command, word, rest[1]).map((one) => `'${pathOf(one)}'`);
+  const remedy =
+    meant.length > 0 ? `did you mean ${meant.join(' or ')}?` : `see '${pathOf(command)} --help'`;
+  throw usage(`unknown command '${word}': ${remedy}`);
+}
+
+function guessCommands(
+  program: Command,
+  parent: Command,
+  typed: string,
+  next: string | undefined,
+): readonly Command[] {
+  const word = SYNONYMS.get(typed) ?? typed;
+  const names = parent.commands.flatMap(namesOf);
+  const sibling = (name: string | undefined) => findSubcommand(parent, name) ?? [];
+  const groups = parent === program ? program.commands : [program];
+  const elsewhere = groups.flatMap((group) => findSubcommand(group, word) ?? []);
+  // One wrong letter makes a different word of a short one, such as `ls` of `ps`.
+  const slip = word.length > 3 ? names.find((name) => isSlipOf(word, name)) : undefined;
+  const guesses = [
+    // The user has put the verb first, as in `shoal ls service`.
+    elsewhere.filter((verb) => parent === program && verb.parent?.name() === next),
+    sibling(word),
+    sibling(slip),
+    elsewhere,
+    sibling(nearestWord(word, names)),
+  ];
+  return guesses.map((guess) => [guess].flat()).find((guess) => guess.length > 0) ?? [];
 }

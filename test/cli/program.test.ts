@@ -24,10 +24,7 @@ const wrongLines: readonly (readonly [readonly string[], RegExp])[] = [
   [['--nonsense'], /^shoal: unknown option '--nonsense': see 'shoal --help'\n$/],
   [['network', 'attach'], /missing required argument 'network': see 'shoal network attach --help'/],
   [['network', 'attach', 'm', '--colour'], /unknown option '--colour'/],
-  [
-    ['lab', 'partitio'],
-    /unknown command 'partitio' \(Did you mean partition\?\): see 'shoal lab --help'/,
-  ],
+  [['lab', 'partitio'], /unknown command 'partitio': did you mean 'shoal lab partition'\?/],
   [['lab', 'exec', 'node1', 'ls', '-l'], /unknown option '-l'/],
   [['network', 'ls', 'more'], /too many arguments/],
   [['agent', '--nonsense'], /unknown option '--nonsense'/],

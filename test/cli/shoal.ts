@@ -1,4 +1,4 @@
-import { type ChildProcess, spawn } from 'node:child_process';
+import { type ChildProcess, fork, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync, mkdtempSync, rmSync } from 'node:fs';
 import { createServer } from 'node:http';
@@ -106,4 +106,21 @@ export async function until(
     if (performance.now() > deadlineMs) throw new Error(`not within 30 s: ${what}`);
     await new Promise((done) => setTimeout(done, 20));
   }
+}
+
+/** Returns a quicker `shoal` for many command lines. They run in one process, so the caller awaits each before the next. */
+export function startRunner(
+  t: Teardown,
+  socket: string,
+): (args: readonly string[]) => Promise<Finished> {
+  const env = { ...process.env, SHOAL_SOCKET: socket };
+  const child = fork(join(root, 'test/cli/runner.ts'), {
+    env,
+    stdio: ['ignore', 'ignore', 'inherit', 'ipc'],
+  });
+  t.teardown(() => child.kill());
+  return async (args) => {
+    child.send(args);
+    return (await once(child, 'message'))[0];
+  };
 }

@@ -10,7 +10,9 @@ import { SwarmApi } from '../../src/cli/client/swarm-api.js';
 import { convertStack, type Stack } from '../../src/cli/compose/convert.js';
 import { loadCompose, toStack } from '../../src/cli/compose/load.js';
 import { checkCompose } from '../../src/cli/compose/model.js';
-import { ago, taskRows } from '../../src/cli/docker-tables.js';
+import { formatList } from '../../src/cli/format/list.js';
+import { ago } from '../../src/cli/format/units.js';
+import { viewTasks } from '../../src/cli/format/views.js';
 import { type DeployOptions, deployStack } from '../../src/cli/stack/deploy.js';
 
 type Json = Record<string, unknown>;
@@ -402,30 +404,39 @@ t.test('formats tasks like docker', async (t) => {
     nodes: new Map([['n', 'node1']]),
     nowMs: Date.parse('2026-01-01T00:03:00Z'),
     truncate: true,
+    indent: true,
   };
-  t.strictSame(taskRows(tasks, options), [
-    ['b2', 'web.2', 'a:1', 'node1', 'Running', 'Running 2 minutes ago', ''],
+  const { view, sorted } = viewTasks(tasks, options);
+  const rows = formatList(view, sorted, { format: view.table.replace('\t{{.Ports}}', '') });
+  t.strictSame(
+    rows
+      .split('\n')
+      .slice(0, -1)
+      .map((row) => row.split('\t')),
     [
-      'a1',
-      ' \\_ web.2',
-      'a:1',
-      'node1',
-      'Shutdown',
-      'Failed 3 minutes ago',
-      '"task: non-zero exit (1) and m…"',
+      ['b2', 'web.2', 'a:1', 'node1', 'Running', 'Running 2 minutes ago', ''],
+      [
+        'a1',
+        ' \\_ web.2',
+        'a:1',
+        'node1',
+        'Shutdown',
+        'Failed 3 minutes ago',
+        '"task: non-zero exit (1) and m…"',
+      ],
+      ['c3', 'web.10', 'a:1', 'node1', 'Running', 'Running 3 minutes ago', ''],
     ],
-    ['c3', 'web.10', 'a:1', 'node1', 'Running', 'Running 3 minutes ago', ''],
-  ]);
+  );
 });
 
 t.test('formats relative times like docker', async (t) => {
   const rows = [
-    [0, 'less than a second ago'],
+    [0, 'Less than a second ago'],
     [1, '1 second ago'],
     [59, '59 seconds ago'],
-    [60, 'about a minute ago'],
-    [45 * 60, '45 minutes ago'],
-    [46 * 60, 'about an hour ago'],
+    [60, 'About a minute ago'],
+    [59 * 60, '59 minutes ago'],
+    [60 * 60, 'About an hour ago'],
     [30 * 3600, '30 hours ago'],
     [3 * 86_400, '3 days ago'],
     [20 * 86_400, '2 weeks ago'],

@@ -140,7 +140,7 @@ t.test('creates and lists networks', async (t) => {
   });
   t.match(
     (await shoal(['network', 'ls'], env)).stdout,
-    /\nabcdefghijkl {3}mesh {3}overlay {3}swarm\n/,
+    /\nabcdefghijkl {3}mesh {6}overlay {3}swarm\n/,
   );
   t.match(await shoal(['network', 'create', '--gateway', '10.0.0.1', 'x'], env), { code: 2 });
 });

@@ -55,7 +55,10 @@ t.test('commands, arguments and flags exist', async (t) => {
     const now = found.get(path);
     if (now === undefined) t.fail(`shoal ${path} is missing`);
     const isFlag = (part: string) => part.startsWith('-');
-    for (const flag of wanted.filter(isFlag)) t.ok(now?.includes(flag), `shoal ${path} ${flag}`);
+    // A flag may have gained a short form.
+    const offered = now?.flatMap((flag) => [flag, flag.replace(/^-\w, /, '')]);
+    for (const flag of wanted.filter(isFlag))
+      t.ok(offered?.includes(flag), `shoal ${path} ${flag}`);
     const required = now?.filter((part) => part.startsWith('<')) ?? [];
     const given = wanted.filter((part) => !isFlag(part));
     t.ok(required.length <= given.length, `shoal ${path} requires no further argument`);

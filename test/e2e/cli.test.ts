@@ -107,6 +107,26 @@ t.test('swarm init accepts addresses and interfaces', { skip }, async (t) => {
     'data path port',
   );
   t.match(succeeded(t, await docker('info'), 'info'), / Swarm: inactive/, 'no swarm was created');
+
+  const shoal = async (line: string) =>
+    succeeded(t, await lab.shoal('node1', ...wordsOf(line)), line);
+  await shoal(`swarm init --advertise-addr ${MANAGER_ADDRESS} --task-history-limit 2`);
+  t.match(await shoal('swarm update --autolock=true --dispatcher-heartbeat 7s'), /SWMKEY-1-/);
+  const first = await shoal('swarm ca');
+  t.not(await shoal('swarm ca --rotate'), first, 'the root certificate is new');
+  t.match(
+    await lab.dockerMust('node1', 'info'),
+    /Retention Limit: 2\n.*Heartbeat Period: 7 seconds\n/s,
+  );
+  await shoal('config create site /etc/passwd');
+  await shoal('service create -q --name nap --config source=site,target=/tmp/site host sleep 600');
+  for (const line of [
+    'service inspect --pretty nap',
+    'node inspect --pretty self',
+    'node ls --format json',
+    'service ps --no-trunc --format {{.ID}},{{.Name}},{{.Node}},{{.Image}} nap',
+  ])
+    t.equal((await shoal(line)).trimEnd(), await lab.dockerMust('node1', ...wordsOf(line)), line);
 });
 
 t.test('join tokens, node commands and leaving', { skip }, async (t) => {

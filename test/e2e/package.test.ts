@@ -89,9 +89,12 @@ t.test(
     t.match(await machine.sh('zcat /usr/share/man/man1/shoal.1.gz'), /socket\\-group/);
     const complete = (...words: string[]) =>
       machine.sh(`. /usr/share/bash-completion/completions/shoal
-      COMP_WORDS=(shoal ${words.join(' ')}) COMP_CWORD=${words.length}; _shoal shoal ${words.at(-1)}; echo "\${COMPREPLY[*]}"`);
+      COMP_LINE='shoal ${words.join(' ')}'; COMP_POINT=\${#COMP_LINE}; _shoal shoal ${words.at(-1)}; echo "\${COMPREPLY[*]}"`);
     t.equal(await complete('network', 'det'), 'detach');
     t.equal(await complete('agent', '--validate', '--socket-g'), '--socket-group');
+    await machine.sh(
+      'ls /usr/share/zsh/vendor-completions/_shoal /usr/share/fish/vendor_completions.d/shoal.fish',
+    );
 
     t.match(await machine.sh('curl -fs 127.0.0.1:9477/'), 'Filter rows', 'the status page');
     t.match(await machine.sh('shoal bench names --seconds 0.05'), 'New name resolves');

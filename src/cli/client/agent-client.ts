@@ -42,6 +42,7 @@ export class AgentClient {
   readonly #socketPath: string;
   readonly #timeoutMs: number;
   readonly #signal: AbortSignal | undefined;
+  #staleMs: number | undefined;
 
   /**
    * @param timeoutMs Timeout of a request; attaching waits for a manager.
@@ -51,6 +52,11 @@ export class AgentClient {
     this.#socketPath = socketPath;
     this.#timeoutMs = timeoutMs;
     this.#signal = signal;
+  }
+
+  /** Says how long the manager had been without a quorum, if one of this client's answers was stale. */
+  get staleMs(): number | undefined {
+    return this.#staleMs;
   }
 
   get socketPath(): string {
@@ -271,6 +277,8 @@ export class AgentClient {
           ...(this.#signal === undefined ? {} : { signal: this.#signal }),
         },
         (response) => {
+          const staleMs = Number(response.headers['shoal-stale']);
+          if (staleMs >= 0) this.#staleMs = staleMs;
           for (const warning of response.headersDistinct['shoal-warning'] ?? [])
             console.error(`warning: ${printable(decodeURI(warning))}`);
           textOf(response).then(

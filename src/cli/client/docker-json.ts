@@ -10,6 +10,14 @@ type Attachments = readonly { readonly Target: string }[];
 export interface StoredJson {
   readonly ID: string;
   readonly Version: { readonly Index: number };
+  readonly CreatedAt?: string;
+  readonly UpdatedAt?: string;
+}
+
+interface TlsInfoJson {
+  readonly TrustRoot?: string;
+  readonly CertIssuerSubject?: string;
+  readonly CertIssuerPublicKey?: string;
 }
 
 export interface InfoJson {
@@ -18,24 +26,41 @@ export interface InfoJson {
     readonly NodeID: string;
     readonly NodeAddr: string;
     readonly ControlAvailable: boolean;
+    readonly Cluster?: { readonly TLSInfo?: TlsInfoJson };
     readonly RemoteManagers?: readonly { readonly NodeID: string; readonly Addr: string }[] | null;
   };
   readonly Warnings?: readonly string[] | null;
 }
 
 export interface SwarmJson extends StoredJson {
-  readonly Spec: { readonly Labels?: Labels };
+  readonly Spec: {
+    readonly Labels?: Labels;
+    readonly CAConfig?: { readonly ForceRotate?: number };
+    readonly EncryptionConfig?: { readonly AutoLockManagers?: boolean };
+  };
+  readonly TLSInfo?: TlsInfoJson;
+  readonly RootRotationInProgress?: boolean;
   readonly JoinTokens: { readonly Worker: string; readonly Manager: string };
 }
 
 export interface NodeJson extends StoredJson {
-  readonly Spec: { readonly Labels?: Labels; readonly Role: string; readonly Availability: string };
+  readonly Spec: {
+    readonly Name?: string;
+    readonly Labels?: Labels;
+    readonly Role: string;
+    readonly Availability: string;
+  };
   readonly Description: {
     readonly Hostname?: string;
+    readonly TLSInfo?: TlsInfoJson;
     readonly Engine?: { readonly EngineVersion?: string; readonly Labels?: Labels };
   };
-  readonly Status: { readonly State: string };
-  readonly ManagerStatus?: { readonly Leader?: boolean; readonly Reachability: string };
+  readonly Status: { readonly State: string; readonly Message?: string; readonly Addr?: string };
+  readonly ManagerStatus?: {
+    readonly Leader?: boolean;
+    readonly Reachability: string;
+    readonly Addr?: string;
+  };
 }
 
 export interface ServiceJson extends StoredJson {
@@ -48,7 +73,12 @@ export interface ServiceJson extends StoredJson {
     readonly CompletedTasks?: number;
   };
   readonly Endpoint?: { readonly Ports?: PortsJson };
-  readonly UpdateStatus?: { readonly State?: string; readonly Message?: string };
+  readonly UpdateStatus?: {
+    readonly State?: string;
+    readonly Message?: string;
+    readonly StartedAt?: string;
+    readonly CompletedAt?: string;
+  };
 }
 
 /** This is a type alias, because an interface would not be assignable to `Json`. */
@@ -123,6 +153,7 @@ export interface TaskJson {
     readonly State: string;
     readonly Timestamp: string;
     readonly Err?: string;
+    readonly PortStatus?: { readonly Ports?: PortsJson };
     readonly Message?: string;
   };
 }
@@ -135,7 +166,7 @@ export interface BlobJson extends StoredJson {
     readonly Name: string;
     readonly Labels?: Labels;
     readonly Data?: string;
-    readonly Driver?: unknown;
+    readonly Driver?: { readonly Name?: string };
     readonly Templating?: { readonly Name: string };
   };
 }
@@ -145,6 +176,11 @@ export interface NetworkJson {
   readonly Name: string;
   readonly Driver: string;
   readonly Scope: string;
+  readonly Created?: string;
+  readonly Labels?: Labels | null;
+  readonly EnableIPv4?: boolean;
+  readonly EnableIPv6?: boolean;
+  readonly Internal?: boolean;
   readonly Attachable?: boolean;
   readonly Ingress?: boolean;
   readonly Options?: Labels | null;

@@ -15,9 +15,9 @@ import type {
 const authHeader = (auth: string | undefined) =>
   auth === undefined ? {} : { 'x-registry-auth': auth };
 
-type Filters = Readonly<Record<string, readonly string[]>>;
+export type Filters = Readonly<Record<string, readonly string[]>>;
 
-function query(filters: Filters, more: Readonly<Record<string, string>> = {}): string {
+export function query(filters: Filters, more: Readonly<Record<string, string>> = {}): string {
   return new URLSearchParams({ filters: JSON.stringify(filters), ...more }).toString();
 }
 

@@ -1,11 +1,27 @@
 import type { Command } from 'commander';
 import { containerOf, type Json } from '../client/docker-json.js';
-import { SwarmApi } from '../client/swarm-api.js';
+import { query, SwarmApi } from '../client/swarm-api.js';
 import { splitWords } from '../compose/words.js';
-import { printServices, printTasks } from '../docker-tables.js';
-import { CliError, usage } from '../error.js';
+import { forEachArgument } from '../each.js';
+import { usage } from '../error.js';
 import { clientOf, collect, SOCKET_FLAG } from '../flags.js';
-import { formatValue, printJson } from '../output.js';
+import { serviceType } from '../format/go-types.js';
+import {
+  addInspectFlags,
+  type InspectFlags,
+  PRETTY_FLAG,
+  printInspected,
+} from '../format/inspect.js';
+import { addListFlags, type ListFlags, parseFilters } from '../format/list.js';
+import { prettyService } from '../format/pretty.js';
+import {
+  addTaskListFlags,
+  printServices,
+  printTasks,
+  SERVICE_FILTERS,
+  taskFilters,
+} from '../format/swarm-lists.js';
+import { formatValue } from '../output.js';
 import { REGISTRY_AUTH_FLAG, registryAuthOf } from '../registry-auth.js';
 import { withBlobIds } from '../stack/blobs.js';
 import { type WaitOptions, waitConverged } from '../stack/wait.js';
@@ -17,12 +33,10 @@ const CONVERGE_SECONDS = 300;
 
 interface CommonFlags {
   readonly socket?: string;
-  readonly json?: boolean;
   readonly quiet?: boolean;
   readonly detach?: boolean;
   readonly rollback?: boolean;
   readonly withRegistryAuth?: boolean;
-  readonly trunc?: boolean;
 }
 
 /** Adds the ids of the secrets and configs that the spec references by name. */
@@ -110,49 +124,59 @@ async function scale(pairs: readonly string[], flags: CommonFlags): Promise<void
   for (const { name } of requests) await converge(api, name, flags);
 }
 
-async function list(flags: CommonFlags): Promise<void> {
+async function list(flags: ListFlags): Promise<void> {
   const client = clientOf(flags);
-  printServices(await new SwarmApi(client).allServices(), flags);
-  if (flags.json || flags.quiet) return;
+  const services = await client.get(`/services?${query(parseFilters(flags), { status: 'true' })}`);
+  printServices(client, services, flags);
+  if (flags.json || flags.quiet || flags.format) return;
   // The socket may be that of a Docker Engine.
   const status = await client.call('GET', '/shoal/v1/status').catch(() => ({}));
   const { serviceProblems = {} } = status as { serviceProblems?: object };
-  if (Object.keys(serviceProblems).length > 0) console.error(formatValue(serviceProblems));
+  const listed = new Set(services.map(({ Spec }) => Spec.Name));
+  const problems = Object.entries(serviceProblems).filter(
+    ([name]) => !flags.filter || listed.has(name),
+  );
+  if (problems.length > 0) console.error(formatValue(Object.fromEntries(problems)));
 }
 
-async function ps(names: readonly string[], flags: CommonFlags): Promise<void> {
-  const api = new SwarmApi(clientOf(flags));
+async function ps(names: readonly string[], flags: ListFlags): Promise<void> {
+  const client = clientOf(flags);
+  const api = new SwarmApi(client);
   const services = await Promise.all(names.map((name) => api.service(name)));
-  const tasks = await api.tasks({ service: services.map(({ ID }) => ID) });
-  await printTasks(api, tasks, flags);
+  const filters = await taskFilters(client, flags, { service: services.map(({ ID }) => ID) });
+  // Docker does not shorten the ids of this list.
+  await printTasks(client, await api.tasks(filters), {
+    ...flags,
+    ...(flags.quiet && { trunc: false }),
+  });
 }
 
-async function inspect(names: readonly string[], flags: CommonFlags): Promise<void> {
-  const api = new SwarmApi(clientOf(flags));
-  printJson(await Promise.all(names.map((name) => api.service(name))));
+function inspect(names: readonly string[], flags: InspectFlags): Promise<void> {
+  const client = clientOf(flags);
+  const nameNetwork = async ({ Target }: { readonly Target: string }) =>
+    (await new SwarmApi(client).network(Target))?.Name ?? Target;
+  return printInspected(client, names, flags, {
+    type: serviceType,
+    read: (name) => client.get(`/services/${encodeURIComponent(name)}?insertDefaults=true`),
+    pretty: async (service) => {
+      const networks = await Promise.all(
+        (service.Spec.TaskTemplate.Networks ?? []).map(nameNetwork),
+      );
+      return prettyService(service, networks, Date.now());
+    },
+  });
 }
 
 async function rollback(name: string, flags: CommonFlags): Promise<void> {
   await update(name, { ...flags, rollback: true });
 }
 
-/** Removes the other services if one fails and then reports the failures, as docker does. */
-async function remove(names: readonly string[], flags: CommonFlags): Promise<void> {
+function remove(names: readonly string[], flags: CommonFlags): Promise<void> {
   const api = new SwarmApi(clientOf(flags));
-  const failures: CliError[] = [];
-  for (const name of names) {
-    try {
-      await api.remove('services', name);
-      console.log(name);
-    } catch (error) {
-      if (!(error instanceof CliError)) throw error;
-      failures.push(error);
-    }
-  }
-  const [first, ...others] = failures;
-  if (first === undefined) return;
-  for (const other of others) console.error(`shoal: ${other.message}`);
-  throw first;
+  return forEachArgument(names, async (name) => {
+    await api.remove('services', name);
+    console.log(name);
+  });
 }
 
 type Flag = readonly [flags: string, description: string];
@@ -186,17 +210,29 @@ const SHARED: readonly Flag[] = [
   ['--health-timeout <duration>', 'timeout of a health check'],
   ['--health-retries <n>', 'consecutive failures that make a task unhealthy'],
   ['--health-start-period <duration>', 'start-up time in which failures are not counted'],
+  ['--health-start-interval <duration>', 'time between health checks in the start period'],
   ['--no-healthcheck', 'disable health checks, including that of the image'],
   ['--hostname <name>', 'hostname of the tasks'],
-  ['--user <user>', 'user, or user:group, as names or ids'],
-  ['--workdir <path>', 'working directory of the tasks'],
+  ['-u, --user <user>', 'user, or user:group, as names or ids'],
+  ['-w, --workdir <path>', 'working directory of the tasks'],
   ['--entrypoint <command>', 'overwrite the entrypoint of the image'],
   ['--stop-signal <signal>', 'signal that stops the tasks'],
   ['--stop-grace-period <duration>', 'time to wait before killing a task'],
+  ['--max-concurrent <n>', 'number of job tasks to run concurrently'],
+  ['--log-driver <name>', 'log driver'],
+  ['--oom-score-adj <n>', 'preference of the kernel for killing a task, from -1000 to 1000'],
+  ['--isolation <mode>', 'isolation of containers, which has no effect on Linux'],
+  ['--no-resolve-image', 'do not pin the image to a digest, which this command never does'],
   REGISTRY_AUTH_FLAG,
   ['--init', 'run an init process in each task'],
-  ['--tty', 'allocate a pseudo-terminal'],
+  ['-t, --tty', 'allocate a pseudo-terminal'],
   ['--read-only', 'mount the root filesystem read-only'],
+];
+
+const SHARED_LISTS: readonly Flag[] = [
+  ['--cap-add <capability>', 'capability to add'],
+  ['--cap-drop <capability>', 'capability to drop'],
+  ['--log-opt <key=value>', 'option of --log-driver'],
 ];
 
 const CREATE_LISTS: readonly Flag[] = [
@@ -216,11 +252,10 @@ const CREATE_LISTS: readonly Flag[] = [
   ['--dns-search <domain>', 'DNS search domain'],
   ['--dns-option <option>', 'DNS option'],
   ['--group <group>', 'supplementary group'],
-  ['--cap-add <capability>', 'capability to add'],
-  ['--cap-drop <capability>', 'capability to drop'],
   ['--sysctl <key=value>', 'sysctl of the container'],
   ['--ulimit <name=soft:hard>', 'ulimit, such as nofile=1024:2048'],
-  ['--log-opt <key=value>', 'log driver option'],
+  ['--generic-resource <kind=count>', 'resource to reserve, such as gpu=1'],
+  ...SHARED_LISTS,
 ];
 
 /** Lists that `service update` changes with `--NAME-add` and `--NAME-rm`. */
@@ -234,6 +269,15 @@ const UPDATE_LISTS: readonly Flag[] = [
   ['constraint', 'a constraint'],
   ['secret', 'a secret'],
   ['config', 'a config'],
+  ['placement-pref', 'a placement preference'],
+  ['host', 'an entry of /etc/hosts'],
+  ['dns', 'a DNS server'],
+  ['dns-search', 'a DNS search domain'],
+  ['dns-option', 'a DNS option'],
+  ['group', 'a supplementary group'],
+  ['sysctl', 'a sysctl'],
+  ['ulimit', 'a ulimit'],
+  ['generic-resource', 'a reserved resource'],
 ];
 
 /** Declares `shoal service …`. */
@@ -250,9 +294,7 @@ export function addServiceCommands(program: Command): void {
       '--mode <mode>',
       'service mode: replicated, global, replicated-job or global-job',
       'replicated',
-    )
-    .option('--max-concurrent <n>', 'number of job tasks to run concurrently')
-    .option('--log-driver <name>', 'log driver');
+    );
   for (const [flags, text] of SHARED) make.option(flags, text);
   for (const [flags, text] of CREATE_LISTS) make.option(flags, `${text}; repeatable`, collect);
   addWaiting(make)
@@ -274,6 +316,7 @@ Examples:
     .option('--force', 'replace all tasks even if nothing changes')
     .option('--rollback', 'roll back to the previous specification');
   for (const [flags, text] of SHARED) change.option(flags, text);
+  for (const [flags, text] of SHARED_LISTS) change.option(flags, `${text}; repeatable`, collect);
   for (const [name, item] of UPDATE_LISTS) {
     change.option(`--${name}-add <value>`, `add or update ${item}; repeatable`, collect);
     change.option(`--${name}-rm <name>`, `remove ${item}; repeatable`, collect);
@@ -289,29 +332,24 @@ Examples:
   addWaiting(
     service.command('rollback').argument('<service>').description("Revert a service's last update"),
   ).action(rollback);
-  service
-    .command('ls')
+  addListFlags(service.command('ls').alias('list'), SERVICE_FILTERS)
     .description('List services')
-    .option('-q, --quiet', 'print only ids')
-    .option('--json', 'print JSON')
-    .option(...SOCKET_FLAG)
+    .addHelpText(
+      'after',
+      "\nExamples:\n  shoal service ls --filter mode=global --format 'table {{.Name}}\\t{{.Replicas}}'",
+    )
     .action(list);
-  service
-    .command('ps')
+  addTaskListFlags(service.command('ps'))
     .argument('<service...>')
     .description('List the tasks of services')
-    .option('--no-trunc', 'do not truncate ids, images and errors')
-    .option('--json', 'print JSON')
-    .option(...SOCKET_FLAG)
     .action(ps);
-  service
-    .command('inspect')
+  addInspectFlags(service.command('inspect').option(...PRETTY_FLAG))
     .argument('<service...>')
-    .description('Print details of services as JSON')
-    .option(...SOCKET_FLAG)
+    .description('Print details of services')
     .action(inspect);
   service
     .command('rm')
+    .alias('remove')
     .argument('<service...>')
     .description('Remove services')
     .option(...SOCKET_FLAG)
@@ -325,6 +363,10 @@ Examples:
     .option('--since <when>', 'show lines since a timestamp or a relative time, such as 10m')
     .option('-t, --timestamps', 'show timestamps')
     .option('--raw', 'do not prefix lines with the task name')
+    .option('--details', 'show the details that the log driver adds')
+    .option('--no-resolve', 'show the ids of services and nodes instead of their names')
+    .option('--no-task-ids', 'leave out the ids of tasks')
+    .option('--no-trunc', 'do not truncate the ids of tasks')
     .option(...SOCKET_FLAG)
     .action(followLogs);
 }

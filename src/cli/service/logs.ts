@@ -1,5 +1,6 @@
 import { Writable } from 'node:stream';
 import { parseDurationMs } from '../../base/duration.js';
+import { printable } from '../../base/printable.js';
 import { AgentClient, notFound, socketPathOf } from '../client/agent-client.js';
 import { SwarmApi } from '../client/swarm-api.js';
 import { usage } from '../error.js';
@@ -17,6 +18,10 @@ interface LogFlags {
   readonly since?: string;
   readonly timestamps?: boolean;
   readonly raw?: boolean;
+  readonly details?: boolean;
+  readonly resolve?: boolean;
+  readonly taskIds?: boolean;
+  readonly trunc?: boolean;
   readonly socket?: string;
 }
 
@@ -93,9 +98,11 @@ export async function followLogs(ref: string, flags: LogFlags): Promise<void> {
     const known = slots.get(taskId);
     if (known !== undefined) return known;
     const [task] = await api.tasks({ id: [taskId] });
-    const service = services.get(serviceId) ?? serviceId;
-    const name = `${service}.${task?.Slot ? task.Slot : nodeId}.${taskId.slice(0, 12)}`;
-    const whole = `${name}@${nodes.get(nodeId) ?? nodeId}`;
+    const named = (names: ReadonlyMap<string, string>, id: string) =>
+      (flags.resolve !== false && names.get(id)) || id;
+    const shownId = flags.trunc === false ? taskId : taskId.slice(0, 12);
+    const name = `${named(services, serviceId)}.${task?.Slot || nodeId}${flags.taskIds === false ? '' : `.${shownId}`}`;
+    const whole = printable(`${name}@${named(nodes, nodeId)}`);
     slots.set(taskId, whole);
     return whole;
   };
@@ -103,7 +110,7 @@ export async function followLogs(ref: string, flags: LogFlags): Promise<void> {
     stdout: '1',
     stderr: '1',
     tail: flags.tail,
-    ...(flags.raw ? {} : { details: '1' }),
+    ...(flags.raw && !flags.details ? {} : { details: '1' }),
     ...(flags.follow && { follow: '1' }),
     ...(flags.timestamps && { timestamps: '1' }),
     ...(flags.since !== undefined && { since: sinceOf(flags.since) }),
@@ -113,7 +120,11 @@ export async function followLogs(ref: string, flags: LogFlags): Promise<void> {
     const { details, line } = splitDetails(bytes.toString('utf8'), flags.timestamps === true);
     const id = (key: string) => details.get(`com.docker.swarm.${key}`) ?? '';
     const name = await nameTask(id('task.id'), id('service.id'), id('node.id'));
-    return write(process[stream], `${name} | ${line.endsWith('\n') ? line : `${line}\n`}`);
+    const others = [...details].filter(([key]) => !/^com\.docker\.swarm\.\w+\.id$/.test(key));
+    const extra = flags.details
+      ? `${printable(others.map((pair) => pair.join('=')).join(','))} `
+      : '';
+    return write(process[stream], `${name} | ${extra}${line.endsWith('\n') ? line : `${line}\n`}`);
   });
   const reader = new AgentClient(socket, flags.follow ? FOLLOW_MS : READ_MS);
   const path = `/${isService ? 'services' : 'tasks'}/${encodeURIComponent(ref)}/logs?${query}`;

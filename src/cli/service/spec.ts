@@ -5,10 +5,12 @@ import { mappingOf } from '../flags.js';
 import {
   environmentOf,
   fileOf,
+  genericResourceOf,
   hostOf,
   mountOf,
   networkOf,
   numberOf,
+  oomScoreOf,
   preferenceOf,
   publishOf,
   ulimitOf,
@@ -59,6 +61,7 @@ export interface ServiceFlags {
   readonly healthTimeout?: string;
   readonly healthRetries?: string;
   readonly healthStartPeriod?: string;
+  readonly healthStartInterval?: string;
   readonly healthcheck?: boolean;
   readonly hostname?: string;
   readonly host?: readonly string[];
@@ -78,6 +81,9 @@ export interface ServiceFlags {
   readonly init?: boolean;
   readonly tty?: boolean;
   readonly readOnly?: boolean;
+  readonly genericResource?: readonly string[];
+  readonly oomScoreAdj?: string;
+  readonly isolation?: string;
   readonly logDriver?: string;
   readonly logOpt?: readonly string[];
 }
@@ -118,10 +124,7 @@ export function serviceSpec(image: string, args: readonly string[], flags: Servi
         MaxReplicas: count(flags.replicasMaxPerNode, 'replicas-max-per-node'),
       }),
       Networks: listOf(flags.network, networkOf),
-      LogDriver:
-        flags.logDriver === undefined
-          ? undefined
-          : { Name: flags.logDriver, Options: mappingOf(flags.logOpt) },
+      LogDriver: logDriverOf(flags),
     }),
     Mode: modeOf(flags),
     ...defined({
@@ -173,7 +176,15 @@ export function containerSpec(
     CapabilityAdd: flags.capAdd,
     CapabilityDrop: flags.capDrop,
     Ulimits: listOf(flags.ulimit, ulimitOf),
+    OomScoreAdj: flags.oomScoreAdj === undefined ? undefined : oomScoreOf(flags.oomScoreAdj),
+    Isolation: flags.isolation,
   }) as Json;
+}
+
+export function logDriverOf({ logDriver, logOpt }: Omit<ServiceFlags, 'mode'>): Json | undefined {
+  if (logDriver !== undefined) return { Name: logDriver, Options: mappingOf(logOpt) };
+  if (logOpt !== undefined) console.error('warning: --log-opt is ignored without --log-driver');
+  return undefined;
 }
 
 function healthOf(flags: Omit<ServiceFlags, 'mode'>): Json | undefined {
@@ -183,6 +194,7 @@ function healthOf(flags: Omit<ServiceFlags, 'mode'>): Json | undefined {
     Interval: duration(flags.healthInterval, 'health-interval'),
     Timeout: duration(flags.healthTimeout, 'health-timeout'),
     StartPeriod: duration(flags.healthStartPeriod, 'health-start-period'),
+    StartInterval: duration(flags.healthStartInterval, 'health-start-interval'),
     Retries: count(flags.healthRetries, 'health-retries'),
   });
 }
@@ -200,7 +212,10 @@ export function resourcesOf(flags: Omit<ServiceFlags, 'mode'>): Json | undefined
       ...amounts(flags.limitCpu, flags.limitMemory, 'limit'),
       Pids: count(flags.limitPids, 'limit-pids'),
     }),
-    Reservations: defined(amounts(flags.reserveCpu, flags.reserveMemory, 'reserve')),
+    Reservations: defined({
+      ...amounts(flags.reserveCpu, flags.reserveMemory, 'reserve'),
+      GenericResources: listOf(flags.genericResource, genericResourceOf),
+    }),
   });
 }
 

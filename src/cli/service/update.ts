@@ -2,34 +2,45 @@ import { isDeepStrictEqual } from 'node:util';
 import type { Json } from '../client/docker-json.js';
 import { usage } from '../error.js';
 import { mappingOf } from '../flags.js';
-import { containerSpec, resourcesOf, restartOf, type ServiceFlags, updateOf } from './spec.js';
-import { fileOf, mountOf, networkOf, numberOf, publishOf } from './values.js';
+import {
+  containerSpec,
+  logDriverOf,
+  resourcesOf,
+  restartOf,
+  type ServiceFlags,
+  updateOf,
+} from './spec.js';
+import {
+  fileOf,
+  genericResourceOf,
+  hostOf,
+  mountOf,
+  networkOf,
+  numberOf,
+  preferenceOf,
+  publishOf,
+  ulimitOf,
+} from './values.js';
 
-/** The flags of `service update`. */
-export interface UpdateFlags extends Omit<ServiceFlags, 'mode'> {
+/** `service update` changes each of these lists with `--NAME-add` and `--NAME-rm`. */
+const LISTS = [
+  ...(['env', 'label', 'containerLabel', 'publish', 'mount', 'network', 'constraint'] as const),
+  ...(['secret', 'config', 'placementPref', 'host', 'dns', 'dnsSearch', 'dnsOption'] as const),
+  ...(['group', 'sysctl', 'ulimit', 'genericResource'] as const),
+];
+type ListName = (typeof LISTS)[number];
+
+export interface UpdateFlags
+  extends Omit<ServiceFlags, 'mode'>,
+    Partial<Record<`${ListName}${'Add' | 'Rm'}`, readonly string[]>> {
   readonly image?: string;
   readonly args?: string;
   readonly force?: boolean;
   readonly rollback?: boolean;
-  readonly envAdd?: readonly string[];
-  readonly envRm?: readonly string[];
-  readonly labelAdd?: readonly string[];
-  readonly labelRm?: readonly string[];
-  readonly containerLabelAdd?: readonly string[];
-  readonly containerLabelRm?: readonly string[];
-  readonly publishAdd?: readonly string[];
-  readonly publishRm?: readonly string[];
-  readonly mountAdd?: readonly string[];
-  readonly mountRm?: readonly string[];
-  readonly networkAdd?: readonly string[];
-  readonly networkRm?: readonly string[];
-  readonly constraintAdd?: readonly string[];
-  readonly constraintRm?: readonly string[];
-  readonly secretAdd?: readonly string[];
-  readonly secretRm?: readonly string[];
-  readonly configAdd?: readonly string[];
-  readonly configRm?: readonly string[];
 }
+
+const touches = (flags: UpdateFlags, ...names: readonly ListName[]) =>
+  names.some((name) => (flags[`${name}Add`] ?? flags[`${name}Rm`]) !== undefined);
 
 const objectAt = (of: Json | undefined, key: string) => of?.[key] as Json | undefined;
 const listAt = (of: Json | undefined, key: string) => (of?.[key] ?? []) as readonly Json[];
@@ -101,7 +112,8 @@ export function updatedSpec(
     TaskTemplate: {
       ...template,
       ContainerSpec: containerAfter(objectAt(template, 'ContainerSpec') ?? {}, flags, args),
-      Resources: merge(objectAt(template, 'Resources'), resourcesOf(flags)),
+      Resources: resourcesAfter(objectAt(template, 'Resources'), flags),
+      LogDriver: logDriverOf(flags) ?? template['LogDriver'],
       RestartPolicy: merge(objectAt(template, 'RestartPolicy'), restartOf(flags)),
       Placement: placementAfter(objectAt(template, 'Placement'), flags),
       Networks: changed(
@@ -119,9 +131,7 @@ export function updatedSpec(
       ...(flags.endpointMode !== undefined && { Mode: flags.endpointMode }),
       Ports: ports,
     },
-    ...(flags.replicas !== undefined && {
-      Mode: scaledMode(spec, numberOf(flags.replicas, 'replicas')),
-    }),
+    Mode: modeAfter(spec, flags),
   };
   return JSON.parse(JSON.stringify(after)) as Json;
 }
@@ -143,6 +153,93 @@ export function scaledMode(spec: Json, replicas: number): Json {
   throw usage(`${spec['Name']}: scale can only be used with replicated or replicated-job mode`);
 }
 
+function modeAfter(spec: Json, { replicas, maxConcurrent }: UpdateFlags): Json | undefined {
+  const mode =
+    replicas === undefined
+      ? objectAt(spec, 'Mode')
+      : scaledMode(spec, numberOf(replicas, 'replicas'));
+  if (maxConcurrent === undefined) return mode;
+  if (objectAt(mode, 'ReplicatedJob') === undefined)
+    throw usage('--max-concurrent can only be used with replicated-job mode');
+  return merge(mode, {
+    ReplicatedJob: { MaxConcurrent: numberOf(maxConcurrent, 'max-concurrent') },
+  });
+}
+
+function resourcesAfter(before: Json | undefined, flags: UpdateFlags): Json | undefined {
+  const resources = merge(before, resourcesOf(flags));
+  if (!touches(flags, 'genericResource')) return resources;
+  const GenericResources = changed(
+    listAt(objectAt(resources, 'Reservations'), 'GenericResources'),
+    flags.genericResourceRm,
+    (flags.genericResourceAdd ?? []).map(genericResourceOf),
+    (one) => String(objectAt(one, 'DiscreteResourceSpec')?.['Kind']),
+  );
+  return merge(resources, { Reservations: { GenericResources } });
+}
+
+/** `--host-rm NAME` removes the name from all entries, and `--host-rm NAME:ADDRESS` from those of that address. */
+function hostsAfter(
+  hosts: readonly string[],
+  { hostAdd = [], hostRm = [] }: UpdateFlags,
+): string[] {
+  const kept = hosts.flatMap((entry) => {
+    const [address, ...names] = entry.split(' ');
+    const left = names.filter(
+      (name) => !hostRm.includes(name) && !hostRm.includes(`${name}:${address}`),
+    );
+    return left.length === 0 ? [] : [address, ...left].join(' ');
+  });
+  return [...new Set([...kept, ...hostAdd.map(hostOf)])];
+}
+
+/** Adding a dropped capability only undoes the drop, and the reverse, as in docker. `RESET` empties a list. */
+function capabilitiesAfter(container: Json, flags: UpdateFlags): Json {
+  const normalize = (names: readonly string[] = []) =>
+    new Set(names.map((name) => name.toUpperCase().replace(/^(?!CAP_|ALL$|RESET$)/, 'CAP_')));
+  const [toAdd, toDrop] = [normalize(flags.capAdd), normalize(flags.capDrop)];
+  const added = normalize(toAdd.delete('RESET') ? [] : textsAt(container, 'CapabilityAdd'));
+  const dropped = normalize(toDrop.delete('RESET') ? [] : textsAt(container, 'CapabilityDrop'));
+  for (const name of toDrop) if (!toAdd.has(name) && !added.delete(name)) dropped.add(name);
+  for (const name of toAdd) if (!dropped.delete(name)) added.add(name);
+  const sorted = (names: Set<string>) => (names.has('ALL') ? ['ALL'] : [...names].sort());
+  return { CapabilityAdd: sorted(added), CapabilityDrop: sorted(dropped) };
+}
+
+/** Returns only the fields whose flags are given. */
+function containerListsAfter(container: Json, flags: UpdateFlags): Json {
+  const texts = (of: Json | undefined, key: string, name: ListName) =>
+    changed(textsAt(of, key), flags[`${name}Rm`], flags[`${name}Add`] ?? [], String);
+  const dns = objectAt(container, 'DNSConfig');
+  return {
+    ...((flags.capAdd ?? flags.capDrop) && capabilitiesAfter(container, flags)),
+    ...(touches(flags, 'group') && { Groups: texts(container, 'Groups', 'group') }),
+    ...(touches(flags, 'host') && { Hosts: hostsAfter(textsAt(container, 'Hosts'), flags) }),
+    ...(touches(flags, 'dns', 'dnsSearch', 'dnsOption') && {
+      DNSConfig: {
+        Nameservers: texts(dns, 'Nameservers', 'dns'),
+        Search: texts(dns, 'Search', 'dnsSearch'),
+        Options: texts(dns, 'Options', 'dnsOption'),
+      },
+    }),
+    ...(touches(flags, 'sysctl') && {
+      Sysctls: labelsAfter(
+        objectAt(container, 'Sysctls'),
+        flags.sysctlAdd,
+        Object.keys(mappingOf(flags.sysctlRm)),
+      ),
+    }),
+    ...(touches(flags, 'ulimit') && {
+      Ulimits: changed(
+        listAt(container, 'Ulimits'),
+        flags.ulimitRm,
+        (flags.ulimitAdd ?? []).map(ulimitOf),
+        ({ Name }) => String(Name),
+      ),
+    }),
+  };
+}
+
 function placementAfter(placement: Json | undefined, flags: UpdateFlags): Json {
   const constraints = changed(
     textsAt(placement, 'Constraints'),
@@ -154,6 +251,14 @@ function placementAfter(placement: Json | undefined, flags: UpdateFlags): Json {
   return {
     ...placement,
     Constraints: constraints,
+    ...(touches(flags, 'placementPref') && {
+      Preferences: changed(
+        listAt(placement, 'Preferences'),
+        flags.placementPrefRm,
+        (flags.placementPrefAdd ?? []).map(preferenceOf),
+        (one) => `spread=${objectAt(one, 'Spread')?.['SpreadDescriptor']}`,
+      ),
+    }),
     ...(most !== undefined && { MaxReplicas: Number(most) }),
   };
 }
@@ -168,6 +273,7 @@ function containerAfter(
   return {
     ...container,
     ...merge(container, own),
+    ...containerListsAfter(container, flags),
     ...(args !== undefined && { Args: args }),
     Labels: labelsAfter(
       objectAt(container, 'Labels'),
@@ -201,29 +307,17 @@ function containerAfter(
   };
 }
 
-const REMOVAL_FLAGS = {
-  envRm: 'env',
-  labelRm: 'label',
-  containerLabelRm: 'container-label',
-  publishRm: 'publish',
-  mountRm: 'mount',
-  networkRm: 'network',
-  constraintRm: 'constraint',
-  secretRm: 'secret',
-  configRm: 'config',
-} as const satisfies Record<keyof UpdateFlags & `${string}Rm`, string>;
-
 /** Returns a sentence for each value of a `--…-rm` flag that matches nothing in the spec. */
 export function removalWarnings(spec: Json, flags: UpdateFlags): string[] {
-  const unchanged = updatedSpec(spec, {}, undefined);
-  return Object.entries(REMOVAL_FLAGS).flatMap(([key, name]) =>
-    (flags[key as keyof typeof REMOVAL_FLAGS] ?? [])
-      .filter((value) => isSame(unchanged, updatedSpec(spec, { [key]: [value] }, undefined)))
-      .map((value) => {
-        const remedy = key === 'publishRm' ? describePorts(spec) : "see 'shoal service inspect'";
-        return `--${name}-rm ${value} removes nothing: ${remedy}`;
-      }),
-  );
+  return LISTS.flatMap((list) => {
+    const without = (values: readonly string[]) =>
+      updatedSpec(spec, { [`${list}Rm`]: values }, undefined);
+    const flag = `--${list.replace(/[A-Z]/g, '-$&').toLowerCase()}-rm`;
+    const remedy = list === 'publish' ? describePorts(spec) : "see 'shoal service inspect'";
+    return (flags[`${list}Rm`] ?? [])
+      .filter((value) => isSame(without([]), without([value])))
+      .map((value) => `${flag} ${value} removes nothing: ${remedy}`);
+  });
 }
 
 function describePorts(spec: Json): string {

@@ -154,6 +154,18 @@ export function preferenceOf(value: string): Json {
   return { Spread: { SpreadDescriptor: match['over'] } };
 }
 
+/** Converts `gpu=2` to a reservation. */
+export function genericResourceOf(value: string): Json {
+  const [, Kind, count] = /^([^=]+)=(\d{1,9})$/.exec(value) ?? [];
+  if (Kind === undefined) throw specError('--generic-resource', `'${value}' must be KIND=COUNT`);
+  return { DiscreteResourceSpec: { Kind, Value: Number(count) } };
+}
+
+export function oomScoreOf(value: string): number {
+  if (/^-?\d{1,4}$/.test(value) && Math.abs(Number(value)) <= 1000) return Number(value);
+  throw specError('--oom-score-adj', `'${value}' is not a number from -1000 to 1000`);
+}
+
 /** Converts `db:10.0.0.9` to a line of `/etc/hosts`. */
 export function hostOf(value: string): string {
   const at = value.indexOf(':');

@@ -15,7 +15,7 @@ import { CliError, specError } from '../error.js';
 const VERSION_OF_LABEL = 'com.docker.shoal.version-of';
 
 /** This only bounds what is read: the managers' own limit is lower. */
-const FILE_BYTES_MAX = 1 << 20;
+export const FILE_BYTES_MAX = 1 << 20;
 /** The managers store this much of all secrets and configs together, in base64. */
 const DATA_CHARS_MAX = 128 << 20;
 

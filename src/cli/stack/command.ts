@@ -1,7 +1,7 @@
 import { type Command, Option } from 'commander';
 import { printable } from '../../base/printable.js';
 import { NAMESPACE_LABEL } from '../../base/service-model.js';
-import { SwarmApi } from '../client/swarm-api.js';
+import { query, SwarmApi } from '../client/swarm-api.js';
 import {
   formatCompose,
   type LoadedCompose,
@@ -10,17 +10,27 @@ import {
   withoutRepeats,
 } from '../compose/load.js';
 import { withLocation } from '../compose/locations.js';
-import { printServices, printTasks } from '../docker-tables.js';
 import { CliError, usage } from '../error.js';
 import { clientOf, collect, SOCKET_FLAG } from '../flags.js';
 import { exitCodeOfSignal } from '../foreground.js';
-import { compareNames, formatTable, printJson } from '../output.js';
+import { addListFlags, type ListFlags, parseFilters, printList } from '../format/list.js';
+import {
+  addTaskListFlags,
+  printServices,
+  printTasks,
+  SERVICE_FILTERS,
+  taskFilters,
+} from '../format/swarm-lists.js';
+import { STACK_VIEW } from '../format/views.js';
+import { compareNames } from '../output.js';
 import { REGISTRY_AUTH_FLAG, registryAuthOf } from '../registry-auth.js';
 import { deployStack } from './deploy.js';
 import { type ImageOptions, RESOLVE_MODES } from './images.js';
+import { poll } from './wait.js';
 
 const STACK_NAME = /^[a-zA-Z0-9][a-zA-Z0-9_.-]{0,62}$/;
 const WAIT_SECONDS = 300;
+const ENDED_STATES = ['complete', 'shutdown', 'failed', 'rejected', 'orphaned'];
 
 interface FileFlags {
   readonly composeFile?: readonly string[];
@@ -31,7 +41,7 @@ interface FileFlags {
 
 interface StackFlags extends FileFlags {
   readonly socket?: string;
-  readonly json?: boolean;
+  readonly detach?: boolean;
   readonly prune?: boolean;
   readonly wait?: boolean;
   readonly 'detach=false'?: boolean;
@@ -39,7 +49,6 @@ interface StackFlags extends FileFlags {
   readonly resolveImage: ImageOptions['resolveImage'];
   readonly waitTimeout: string;
   readonly quiet?: boolean;
-  readonly trunc: boolean;
 }
 
 const warn = (message: string) => console.error(`warning: ${printable(message)}`);
@@ -85,7 +94,7 @@ async function deploy(name: string, flags: StackFlags): Promise<void> {
     await deployStack(apiOf(flags), stack, {
       variablesOf: loaded.variablesOf,
       prune: flags.prune === true,
-      wait: flags.wait === true || flags['detach=false'] === true,
+      wait: flags.wait === true || flags['detach=false'] === true || flags.detach === false,
       resolveImage: flags.resolveImage,
       authOf: (image) =>
         flags.withRegistryAuth ? registryAuthOf(image, process.env, warnOnce) : undefined,
@@ -117,33 +126,50 @@ function nothingFound(name: string): CliError {
   );
 }
 
-async function list(flags: StackFlags): Promise<void> {
+const labelOf = (stack: string) => `${NAMESPACE_LABEL}=${stack}`;
+
+async function list(flags: ListFlags): Promise<void> {
+  const client = clientOf(flags);
   const counts = new Map<string, number>();
-  for (const { Spec } of await apiOf(flags).services(undefined)) {
+  for (const { Spec } of await new SwarmApi(client).services(undefined)) {
     const name = Spec.Labels?.[NAMESPACE_LABEL] ?? '';
     counts.set(name, (counts.get(name) ?? 0) + 1);
   }
-  const rows = [...counts].toSorted(([a], [b]) => compareNames(a, b));
-  if (flags.json) return printJson(rows.map(([Name, Services]) => ({ Name, Services })));
-  console.log(
-    formatTable(
-      ['NAME', 'SERVICES'],
-      rows.map(([name, count]) => [name, String(count)]),
-    ),
-  );
+  const stacks = [...counts]
+    .sort(([a], [b]) => compareNames(a, b))
+    .map(([Name, Services]) => ({ Name, Services }));
+  printList(client, STACK_VIEW, stacks, flags);
 }
 
-async function services(name: string, flags: StackFlags): Promise<void> {
-  const all = await apiOf(flags).services(name);
-  if (all.length === 0) throw nothingFound(name);
-  printServices(all, { json: flags.json === true });
+async function services(name: string, flags: ListFlags): Promise<void> {
+  const client = clientOf(flags);
+  const { label = [], ...others } = parseFilters(flags);
+  const filters = { ...others, label: [...label, labelOf(name)] };
+  const all = await client.get(`/services?${query(filters, { status: 'true' })}`);
+  if (all.length === 0 && flags.filter === undefined) throw nothingFound(name);
+  printServices(client, all, flags);
 }
 
-async function ps(name: string, flags: StackFlags): Promise<void> {
-  const api = apiOf(flags);
-  const tasks = await api.tasks({ label: [`${NAMESPACE_LABEL}=${name}`] });
-  if (tasks.length === 0) throw nothingFound(name);
-  await printTasks(api, tasks, flags);
+async function ps(name: string, flags: ListFlags): Promise<void> {
+  const client = clientOf(flags);
+  const filters = await taskFilters(client, flags, { label: [labelOf(name)] });
+  const tasks = await new SwarmApi(client).tasks(filters);
+  if (tasks.length === 0 && flags.filter === undefined) throw nothingFound(name);
+  await printTasks(client, tasks, flags);
+}
+
+async function waitForRemoval(api: SwarmApi, name: string): Promise<void> {
+  const waiting = {
+    timeoutMs: WAIT_SECONDS * 1000,
+    signal: new AbortController().signal,
+    print: console.error,
+    remedy: `see 'shoal stack ps ${name}'`,
+  };
+  await poll(waiting, async () => {
+    const tasks = await api.tasks({ label: [labelOf(name)] });
+    const { length } = tasks.filter(({ Status }) => !ENDED_STATES.includes(Status.State));
+    return length === 0 ? { text: '', result: true } : { text: `${name}: ${length} still to stop` };
+  });
 }
 
 async function remove(names: readonly string[], flags: StackFlags): Promise<void> {
@@ -162,6 +188,7 @@ async function remove(names: readonly string[], flags: StackFlags): Promise<void
         await api.remove(kind as keyof typeof parts, id);
       }
   }
+  if (flags.detach === false) for (const name of names) await waitForRemoval(api, name);
 }
 
 function showConfig(flags: FileFlags): void {
@@ -228,32 +255,21 @@ Examples:
   shoal stack deploy -c compose.yml -c compose.prod.yml --prune --wait shop`,
     )
     .action(deploy);
-  stack
-    .command('ls')
-    .description('List stacks')
-    .option('--json', 'print JSON')
-    .option(...SOCKET_FLAG)
-    .action(list);
-  stack
-    .command('services')
+  addListFlags(stack.command('ls').alias('list')).description('List stacks').action(list);
+  addListFlags(stack.command('services'), SERVICE_FILTERS)
     .argument('<stack>')
     .description('List the services of a stack')
-    .option('--json', 'print JSON')
-    .option(...SOCKET_FLAG)
     .action(services);
-  stack
-    .command('ps')
+  addTaskListFlags(stack.command('ps'))
     .argument('<stack>')
     .description('List the tasks of a stack')
-    .option('--no-trunc', 'do not truncate ids, images and errors')
-    .option('--json', 'print JSON')
-    .option(...SOCKET_FLAG)
     .action(ps);
   stack
     .command('rm')
-    .alias('down')
+    .aliases(['down', 'remove'])
     .argument('<stack...>')
     .description('Remove stacks with their services, secrets, configs and networks')
+    .option('-d, --detach', 'do not wait for the tasks to end (default); --detach=false waits')
     .option(...SOCKET_FLAG)
     .action(remove);
   addFileFlags(stack.command('config'))

@@ -1,4 +1,5 @@
 import { setTimeout as delay } from 'node:timers/promises';
+import { printable } from '../../base/printable.js';
 import type { ServiceJson, TaskJson } from '../client/docker-json.js';
 import type { SwarmApi } from '../client/swarm-api.js';
 import type { Dependency } from '../compose/convert.js';
@@ -13,21 +14,23 @@ export interface WaitOptions {
   readonly timeoutMs: number;
   readonly signal: AbortSignal;
   readonly print: (line: string) => void;
+  /** The error of a timeout ends with this. */
+  readonly remedy?: string;
 }
 
 /** Calls `look` until it has a result, printing each change of its text. @throws CliError after the timeout. */
 export async function poll<Result>(
-  { timeoutMs, signal, print }: WaitOptions,
+  { timeoutMs, signal, print, remedy = "see 'shoal service ps'" }: WaitOptions,
   look: () => Promise<{ readonly result?: Result; readonly text: string }>,
 ): Promise<Result> {
   const deadlineMs = performance.now() + timeoutMs;
   for (let shown = ''; ; await delay(POLL_MS, undefined, { signal })) {
     const { result, text } = await look();
-    if (text !== shown && text !== '') print(text);
+    if (text !== shown && text !== '') print(printable(text));
     shown = text;
     if (result !== undefined) return result;
     if (performance.now() > deadlineMs)
-      throw specError('', `timeout after ${timeoutMs / 1000} s: ${text}: see 'shoal service ps'`);
+      throw specError('', `timeout after ${timeoutMs / 1000} s: ${text}: ${remedy}`);
   }
 }
 

@@ -1,0 +1,124 @@
+import type { Command } from 'commander';
+import type { BlobKind } from './client/docker-json.js';
+import { query, SwarmApi } from './client/swarm-api.js';
+import { readBytes } from './compose/read-text.js';
+import { forEachArgument } from './each.js';
+import { specError, usage } from './error.js';
+import { clientOf, collect, mappingOf, SOCKET_FLAG } from './flags.js';
+import { blobType } from './format/go-types.js';
+import {
+  addInspectFlags,
+  type InspectFlags,
+  PRETTY_FLAG,
+  printInspected,
+} from './format/inspect.js';
+import { addListFlags, type ListFlags, parseFilters, printList } from './format/list.js';
+import { prettyBlob } from './format/pretty.js';
+import { viewBlobs } from './format/views.js';
+import { compareNames } from './output.js';
+import { FILE_BYTES_MAX } from './stack/blobs.js';
+
+interface CreateFlags {
+  readonly socket?: string;
+  readonly label?: readonly string[];
+  readonly driver?: string;
+  readonly templateDriver?: string;
+}
+
+function readData(file: string | undefined, { driver }: CreateFlags): string {
+  if (driver !== undefined) {
+    if (file === undefined) return '';
+    throw usage('give a file or --driver, not both');
+  }
+  if (file === undefined)
+    throw usage("the content is missing: give a file, or '-' for standard input");
+  const bytes = readBytes(file, FILE_BYTES_MAX, false);
+  if (bytes.length > 0) return bytes.toString('base64');
+  throw specError(file === '-' ? 'standard input' : file, 'is empty: give at least one byte');
+}
+
+async function create(kind: BlobKind, name: string, file: string | undefined, flags: CreateFlags) {
+  const id = await new SwarmApi(clientOf(flags)).createBlob(kind, {
+    Name: name,
+    Labels: mappingOf(flags.label),
+    Data: readData(file, flags),
+    ...(flags.driver !== undefined && { Driver: { Name: flags.driver } }),
+    ...(flags.templateDriver !== undefined && { Templating: { Name: flags.templateDriver } }),
+  });
+  console.log(id);
+}
+
+async function list(kind: BlobKind, flags: ListFlags): Promise<void> {
+  const client = clientOf(flags);
+  const all = await client.get(`/${kind}?${query(parseFilters(flags))}`);
+  const sorted = all.toSorted((a, b) => compareNames(a.Spec.Name, b.Spec.Name));
+  printList(client, viewBlobs(kind, Date.now()), sorted, flags);
+}
+
+function inspect(kind: BlobKind, refs: readonly string[], flags: InspectFlags): Promise<void> {
+  const client = clientOf(flags);
+  const isTerminal = process.stdout.isTTY === true;
+  return printInspected(client, refs, flags, {
+    type: blobType(isTerminal),
+    read: (ref) => client.get(`/${kind}/${encodeURIComponent(ref)}`),
+    pretty: (blob) => prettyBlob(kind, blob, isTerminal),
+  });
+}
+
+function remove(kind: BlobKind, refs: readonly string[], flags: ListFlags): Promise<void> {
+  const api = new SwarmApi(clientOf(flags));
+  return forEachArgument(refs, async (ref) => {
+    await api.remove(kind, ref);
+    console.log(ref);
+  });
+}
+
+const EXAMPLES = {
+  secret: `  head -c 24 /dev/urandom | base64 | shoal secret create db-password -
+  shoal service update --secret-add db-password web   # the tasks read /run/secrets/db-password`,
+  config: `  shoal config create site ./site.conf
+  shoal service update --config-add source=site,target=/etc/site.conf web`,
+};
+
+/** Declares `shoal secret …` and `shoal config …`. */
+export function addBlobCommands(program: Command): void {
+  for (const noun of ['secret', 'config'] as const) {
+    const kind = `${noun}s` as const;
+    const group = program
+      .command(noun)
+      .description(
+        noun === 'secret'
+          ? 'Manage secrets: files that only the tasks of chosen services can read'
+          : 'Manage configs: files that the swarm puts into tasks',
+      );
+    const make = group
+      .command('create')
+      .argument('<name>')
+      .argument('[file]', "file with the content, or '-' for standard input")
+      .description(`Create a ${noun}`)
+      .option('-l, --label <key=value>', 'label; repeatable', collect)
+      .option(
+        '--template-driver <driver>',
+        "'golang' expands the content as a template for each task",
+      )
+      .option(...SOCKET_FLAG)
+      .addHelpText('after', `\nExamples:\n${EXAMPLES[noun]}`)
+      .action((name, file, flags) => create(kind, name, file, flags));
+    if (noun === 'secret')
+      make.option('-d, --driver <driver>', "secret driver; Shoal's managers refuse all drivers");
+    addListFlags(group.command('ls').alias('list'), 'id, label or name')
+      .description(`List ${kind}`)
+      .action((flags) => list(kind, flags));
+    addInspectFlags(group.command('inspect').option(...PRETTY_FLAG))
+      .argument(`<${noun}...>`)
+      .description(`Print details of ${kind}${noun === 'secret' ? ', without their content' : ''}`)
+      .action((refs, flags) => inspect(kind, refs, flags));
+    group
+      .command('rm')
+      .alias('remove')
+      .argument(`<${noun}...>`)
+      .description(`Remove ${kind} that no service uses`)
+      .option(...SOCKET_FLAG)
+      .action((refs, flags) => remove(kind, refs, flags));
+  }
+}

@@ -1,0 +1,51 @@
+import { Command, type ParseOptionsResult } from 'commander';
+
+const SWITCH = /^(--[^=]+)=(?:(true|1)|false|0)$/i;
+
+/** This command also takes docker's `--flag=true` and `--flag=false` for each flag without a value. */
+export class ShoalCommand extends Command {
+  /** The first argument ends this command's flags. */
+  passesFlagsOn = false;
+
+  override createCommand(name?: string): Command {
+    return new ShoalCommand(name);
+  }
+
+  override passThroughOptions(passThrough = true): this {
+    this.passesFlagsOn = passThrough;
+    return super.passThroughOptions(passThrough);
+  }
+
+  override parseOptions(args: string[]): ParseOptionsResult {
+    const operands: string[] = [];
+    for (let rest = args; ; ) {
+      const parsed = super.parseOptions(rest);
+      operands.push(...parsed.operands);
+      const [, long, on] = SWITCH.exec(parsed.unknown[0] ?? '') ?? [];
+      const option = this.options.find((one) => one.long === long && !one.required);
+      if (long === undefined || option === undefined || findSubcommand(this, operands[0]))
+        return { operands, unknown: parsed.unknown };
+      const value = (on !== undefined) !== option.negate;
+      this.setOptionValueWithSource(option.attributeName(), value, 'cli');
+      rest = parsed.unknown.slice(1);
+    }
+  }
+}
+
+export const namesOf = (command: Command) => [command.name(), ...command.aliases()];
+
+export const findSubcommand = (parent: Command, word: string | undefined) =>
+  parent.commands.find((command) => namesOf(command).includes(word ?? ''));
+
+/** Returns the command that the first words name, and the words that follow. */
+export function resolveCommand(
+  parent: Command,
+  words: readonly string[],
+): { readonly command: Command; readonly rest: readonly string[] } {
+  const command = findSubcommand(parent, words[0]);
+  return command ? resolveCommand(command, words.slice(1)) : { command: parent, rest: words };
+}
+
+/** Returns the words that run a command, such as `shoal service ls`. */
+export const pathOf = (command: Command): string =>
+  command.parent ? `${pathOf(command.parent)} ${command.name()}` : command.name();

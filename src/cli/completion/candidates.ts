@@ -1,0 +1,95 @@
+import type { Argument, Command, Option } from 'commander';
+import { findSubcommand, pathOf, resolveCommand, ShoalCommand } from '../command-tree.js';
+
+// Completion follows the command tree. The name of an argument or of a flag's value says what it takes, so a new command
+// with `<service>` or `--node <name>` is completed without a change here.
+
+const KINDS = ['service', 'node', 'network', 'stack', 'secret', 'config'] as const;
+export type ObjectKind = (typeof KINDS)[number];
+
+export interface Candidate {
+  readonly word: string;
+  readonly description?: string;
+}
+
+export interface Expected {
+  readonly candidates: readonly Candidate[];
+  /** The names of these objects are candidates too, each followed by `suffix`. */
+  readonly objects?: { readonly kind: ObjectKind; readonly suffix: string };
+  /** The shell completes file names instead. */
+  readonly isFile?: boolean;
+  /** Each candidate follows this start of the word, such as `--role=`. */
+  readonly prefix?: string;
+  readonly socket?: string | undefined;
+}
+
+const NOTHING: Expected = { candidates: [] };
+const FILE = /^(?:file|path|dir|folder|scenario)\b/;
+/** A description lists the values if it ends like "role: worker or manager". */
+const CHOICES = /(?:^|: )((?:[a-z-]{1,20}, ){0,12}[a-z-]{1,20} or [a-z-]{1,20})$/;
+
+/** Says what may stand after `before`, which are the whole words after `shoal`. @param word Holds what the user has typed of it. */
+export function expectedAt(program: Command, before: readonly string[], word: string): Expected {
+  const named = before[0] === 'help' ? before.slice(1) : before;
+  const { command, rest } = resolveCommand(program, named);
+  const { position, pending, hasFlags, socket } = readWords(command, rest);
+  if (pending) return { ...expectedValue(command, pending), socket };
+  if (hasFlags && word.startsWith('-')) {
+    const prefix = word.slice(0, word.indexOf('=') + 1);
+    const option = findOption(command, prefix.slice(0, -1));
+    if (option) return { ...expectedValue(command, option), prefix, socket };
+    const candidates = command
+      .createHelp()
+      .visibleOptions(command)
+      .flatMap(({ long, description }) => (long ? { word: long, description } : []));
+    return { candidates };
+  }
+  const { registeredArguments: args } = command;
+  const argument = args[position] ?? (args.at(-1)?.variadic ? args.at(-1) : undefined);
+  const value = argument ? expectedValue(command, argument) : NOTHING;
+  const subcommands = (position === 0 ? command.createHelp().visibleCommands(command) : [])
+    .filter((one) => findSubcommand(command, one.name()) || command === program)
+    .map((one) => ({ word: one.name(), description: one.description() }));
+  return { ...value, candidates: [...subcommands, ...value.candidates], socket };
+}
+
+const findOption = (command: Command, flag: string) =>
+  command.options.find(({ short, long }) => flag === long || flag === short);
+
+/** Counts the arguments among a command's words, and finds the flag whose value comes next. */
+function readWords(command: Command, words: readonly string[]) {
+  let position = 0;
+  let hasFlags = true;
+  let pending: Option | undefined;
+  let socket: string | undefined;
+  for (const word of words) {
+    if (pending !== undefined) {
+      if (pending.long === '--socket') socket = word;
+      pending = undefined;
+    } else if (hasFlags && word === '--') hasFlags = false;
+    else if (hasFlags && /^-./.test(word)) {
+      if (word.startsWith('--socket=')) socket = word.slice(word.indexOf('=') + 1);
+      const option = findOption(command, word);
+      pending = option?.required ? option : undefined;
+    } else {
+      position += 1;
+      if (command instanceof ShoalCommand && command.passesFlagsOn) hasFlags = false;
+    }
+  }
+  return { position, pending, hasFlags, socket };
+}
+
+function expectedValue(command: Command, slot: Argument | Option): Expected {
+  const isFlag = 'flags' in slot;
+  const name = isFlag ? (/[<[]([^>\]]{1,40})/.exec(slot.flags)?.[1] ?? '') : slot.name();
+  if (FILE.test(name) || name === 'command') return { ...NOTHING, isFile: true };
+  const kind = [name, slot.name()]
+    .map((text) => KINDS.find((one) => one === /^[a-z]+/.exec(text)?.[0]))
+    // A flag such as `--config-only` names no object.
+    .find((found, at) => (at === 0 ? found : /^[a-z]+(?:-add|-rm)?$/.test(slot.name())));
+  // The nodes of a lab are not those of this host's swarm.
+  if (kind !== undefined && !pathOf(command).startsWith('shoal lab '))
+    return { ...NOTHING, objects: { kind, suffix: name.startsWith(`${kind}=`) ? '=' : '' } };
+  const choices = slot.argChoices ?? CHOICES.exec(slot.description)?.[1]?.split(/, | or /) ?? [];
+  return { candidates: choices.map((word) => ({ word })) };
+}

@@ -1,0 +1,59 @@
+import type { Command } from 'commander';
+import { printable } from '../../base/printable.js';
+import { NAMESPACE_LABEL } from '../../base/service-model.js';
+import { AgentClient, socketPathOf } from '../client/agent-client.js';
+import { SwarmApi } from '../client/swarm-api.js';
+import { readBashLine } from './bash-words.js';
+import { type Candidate, expectedAt, type ObjectKind } from './candidates.js';
+
+/** A manager without a quorum answers after 1.5 s. */
+const WAIT_MS_MAX = 2_000;
+const CANDIDATES_MAX = 5_000;
+
+/**
+ * Answers the completion scripts, which call `shoal __complete SHELL WORD…`, or `shoal __complete bash LINE WORD`.
+ *
+ * @returns The line `files`, or the line `words` and one line for each candidate. For zsh and fish a tab and a description may
+ *   follow the candidate.
+ */
+export async function complete(program: Command, [shell, ...args]: readonly string[]) {
+  const bash = shell === 'bash' ? readBashLine(args[0] ?? '', args[1] ?? '') : undefined;
+  const words = shell === 'bash' ? (bash?.words ?? []) : args;
+  const typed = words.at(-1);
+  if (typed === undefined) return ['words'];
+  const expected = expectedAt(program, words.slice(0, -1), typed);
+  if (expected.isFile) return ['files'];
+  const { objects, socket, prefix = '' } = expected;
+  const names = objects ? await readNames(objects.kind, socket).catch(() => []) : [];
+  const candidates: readonly Candidate[] = [
+    ...expected.candidates,
+    // A name must not become a flag, a second line or a command to the terminal.
+    ...[...new Set(names)]
+      .filter((name) => /^[^-]/.test(name) && printable(name) === name)
+      .map((name) => ({ word: name + objects?.suffix })),
+  ];
+  const lines = candidates
+    .filter(({ word }) => (prefix + word).startsWith(typed))
+    .slice(0, CANDIDATES_MAX)
+    .map(({ word, description }) => {
+      if (bash) return bash.insertion(prefix + word);
+      return `${prefix}${word}${description ? `\t${printable(description)}` : ''}`;
+    });
+  return ['words', ...lines];
+}
+
+async function readNames(kind: ObjectKind, socket: string | undefined): Promise<string[]> {
+  const path = socketPathOf(socket, process.env);
+  const client = new AgentClient(path, WAIT_MS_MAX, AbortSignal.timeout(WAIT_MS_MAX));
+  if (kind === 'network') return (await client.get('/networks')).map(({ Name }) => Name);
+  if (kind === 'stack') {
+    const services = await new SwarmApi(client).services(undefined);
+    return services.map(({ Spec }) => Spec.Labels?.[NAMESPACE_LABEL] ?? '');
+  }
+  if (kind === 'node') {
+    // Workers answer this too.
+    const nodes = (await client.call('GET', '/shoal/v1/nodes')) as { hostname: string }[];
+    return nodes.map(({ hostname }) => hostname);
+  }
+  return (await client.get(`/${kind}s`)).map(({ Spec }) => Spec.Name);
+}

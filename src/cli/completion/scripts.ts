@@ -1,0 +1,52 @@
+import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import { Argument, type Command } from 'commander';
+import { packageRoot } from '../../base/io/package-root.js';
+
+const HEADER = "# Written by 'shoal install'.\n";
+
+/** Each shell looks for its script at this place under `/usr/local/share`. */
+const PLACES = {
+  bash: 'bash-completion/completions/shoal',
+  zsh: 'zsh/site-functions/_shoal',
+  fish: 'fish/vendor_completions.d/shoal.fish',
+};
+
+const readScript = (shell: string) =>
+  readFileSync(join(packageRoot(), `packaging/shoal.${shell}`), 'utf8');
+const isOurs = (path: string) => existsSync(path) && readFileSync(path, 'utf8').includes(HEADER);
+
+/** Leaves the scripts that others have put there. */
+export function installCompletion(share = '/usr/local/share'): void {
+  for (const [shell, place] of Object.entries(PLACES)) {
+    const path = join(share, place);
+    if (existsSync(path) && !isOurs(path)) continue;
+    mkdirSync(dirname(path), { recursive: true, mode: 0o755 });
+    // Zsh needs its own first line.
+    writeFileSync(path, readScript(shell).replace('\n', `\n${HEADER}`), { mode: 0o644 });
+  }
+}
+
+export function uninstallCompletion(share = '/usr/local/share'): void {
+  for (const path of Object.values(PLACES).map((place) => join(share, place)))
+    if (isOurs(path)) rmSync(path);
+}
+
+/** Declares `shoal completion`. */
+export function addCompletionCommand(program: Command): void {
+  program
+    .command('completion')
+    .addArgument(new Argument('<shell>').choices(Object.keys(PLACES)))
+    .description('Print the completion script for bash, zsh or fish')
+    .addHelpText(
+      'after',
+      `
+The .deb and 'shoal install' install these scripts for all users.
+
+Examples:
+  source <(shoal completion bash)   # in ~/.bashrc
+  source <(shoal completion zsh)    # in ~/.zshrc, after compinit
+  shoal completion fish | source    # in ~/.config/fish/config.fish`,
+    )
+    .action((shell: string) => void process.stdout.write(readScript(shell)));
+}

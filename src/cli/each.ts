@@ -1,0 +1,20 @@
+import { printable } from '../base/printable.js';
+import { CliError } from './error.js';
+
+/** Goes on with the other arguments if the agent refuses one, as docker does. It prints all refusals but the last, which it throws. */
+export async function forEachArgument(
+  refs: readonly string[],
+  work: (ref: string) => Promise<void>,
+): Promise<void> {
+  let refusal: CliError | undefined;
+  for (const ref of refs) {
+    try {
+      await work(ref);
+    } catch (error) {
+      if (refusal !== undefined) console.error(`shoal: ${printable(refusal.message)}`);
+      if (!(error instanceof CliError) || error.code !== 'CLI_REFUSED') throw error;
+      refusal = error;
+    }
+  }
+  if (refusal !== undefined) throw refusal;
+}

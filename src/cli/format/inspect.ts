@@ -1,0 +1,56 @@
+import type { Command } from 'commander';
+import { printableJson } from '../../base/printable.js';
+import type { AgentClient } from '../client/agent-client.js';
+import { forEachArgument } from '../each.js';
+import { usage } from '../error.js';
+import { SOCKET_FLAG } from '../flags.js';
+import { Template } from '../template/execute.js';
+import { encodeOutput, type GoType } from './go-types.js';
+import { blamingFormat, warnIfStale } from './list.js';
+
+export interface InspectFlags {
+  readonly socket?: string;
+  readonly format?: string;
+  readonly pretty?: boolean;
+}
+
+interface Inspected<Item> {
+  readonly type: GoType;
+  readonly read: (ref: string) => Promise<Item>;
+  readonly pretty?: (item: Item) => string | Promise<string>;
+}
+
+export const PRETTY_FLAG = ['--pretty', 'print a summary for people'] as const;
+
+export function addInspectFlags(command: Command): Command {
+  return command
+    .option('-f, --format <format>', "'json' for one line, or a Go template")
+    .option(...SOCKET_FLAG);
+}
+
+/** Prints the objects that exist, and then fails if one does not. */
+export async function printInspected<Item>(
+  client: AgentClient,
+  refs: readonly string[],
+  flags: InspectFlags,
+  { type, read, pretty }: Inspected<Item>,
+): Promise<void> {
+  if (flags.pretty && flags.format) throw usage('give --pretty or --format, not both');
+  const format = flags.pretty ? 'pretty' : flags.format || undefined;
+  const summarize = format === 'pretty' ? pretty : undefined;
+  const isJson = format === undefined || format === 'json';
+  const template = isJson ? undefined : blamingFormat(() => new Template(format));
+  const found: Item[] = [];
+  try {
+    await forEachArgument(refs, async (ref) => {
+      const item = await read(ref);
+      found.push(item);
+      if (template === undefined) return;
+      const text = (await summarize?.(item)) ?? blamingFormat(() => template.run(type(item)));
+      process.stdout.write(encodeOutput(`${text}\n`));
+    });
+  } finally {
+    if (isJson && found.length > 0) console.log(printableJson(found, format ? 0 : 2));
+    warnIfStale(client);
+  }
+}

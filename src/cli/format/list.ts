@@ -1,0 +1,179 @@
+import { type Command, Option } from 'commander';
+import { printable } from '../../base/printable.js';
+import type { AgentClient } from '../client/agent-client.js';
+import type { Filters } from '../client/swarm-api.js';
+import { usage } from '../error.js';
+import { collect, SOCKET_FLAG } from '../flags.js';
+import { printJson } from '../output.js';
+import { Template } from '../template/execute.js';
+import { HEADER_FUNCTIONS } from '../template/functions.js';
+import { asText, checkLength, dataText, TemplateError, type Value } from '../template/value.js';
+import { formatGoDuration } from './units.js';
+
+const CELL_CHARS_MIN = 10;
+const GAP_CHARS = 3;
+
+export interface ListFlags {
+  readonly socket?: string;
+  readonly filter?: readonly string[];
+  readonly format?: string;
+  readonly quiet?: boolean;
+  readonly json?: boolean;
+  readonly trunc?: boolean;
+  readonly resolve?: boolean;
+}
+
+/** Says how a list shows its items. */
+export interface View<Item> {
+  /** Each field of the templates has a header and a value. */
+  readonly columns: Readonly<Record<string, readonly [string, (item: Item) => string | boolean]>>;
+  /** The default table has these columns, as a template. */
+  readonly table: string;
+  /** `--format raw` stands for this template. */
+  readonly raw?: string;
+  /** `--quiet` prints this, if it is not the field `ID`. */
+  readonly id?: (item: Item) => string;
+  /** `.Label` looks names up here. */
+  readonly labels?: (item: Item) => Readonly<Record<string, string>> | null | undefined;
+}
+
+/** Adds the flags of a list. @param filters Names the keys of `--filter`; a list without them has only `--format`. */
+export function addListFlags(command: Command, filters?: string): Command {
+  if (filters !== undefined)
+    command
+      .option('-f, --filter <key=value>', `filter by ${filters}; repeatable`, collect)
+      .option('-q, --quiet', 'print only ids');
+  return command
+    .option('--format <format>', "'table', 'table TEMPLATE', 'json' or a Go template")
+    .addOption(new Option('--json', "print the API's objects as JSON").conflicts('format'))
+    .option(...SOCKET_FLAG);
+}
+
+export function parseFilters({ filter = [] }: Pick<ListFlags, 'filter'>): Filters {
+  const filters = new Map<string, string[]>();
+  for (const pair of filter.filter((text) => text !== '')) {
+    const at = pair.indexOf('=');
+    if (at < 0) throw usage(`--filter must be KEY=VALUE, such as name=web, not '${pair}'`);
+    const key = pair.slice(0, at).trim().toLowerCase();
+    filters.set(key, [...(filters.get(key) ?? []), pair.slice(at + 1).trim()]);
+  }
+  return Object.fromEntries(filters);
+}
+
+export function printList<Item>(
+  client: AgentClient,
+  view: View<Item>,
+  items: readonly Item[],
+  flags: ListFlags,
+): void {
+  if (flags.json) printJson(items);
+  else process.stdout.write(blamingFormat(() => formatList(view, items, flags)));
+  warnIfStale(client);
+}
+
+export function warnIfStale({ staleMs }: AgentClient): void {
+  if (staleMs === undefined) return;
+  const age = formatGoDuration(Math.ceil(staleMs / 1000) * 1e9);
+  console.error(
+    `warning: this answer may be out of date: this manager has had no quorum for ${age}: see 'shoal status'`,
+  );
+}
+
+/** Turns the errors of a template into usage errors. */
+export function blamingFormat<Result>(work: () => Result): Result {
+  try {
+    return work();
+  } catch (error) {
+    throw error instanceof TemplateError ? usage(`invalid --format: ${error.message}`) : error;
+  }
+}
+
+export const isTable = ({ format }: ListFlags) => (format || 'table').startsWith('table');
+
+/** @throws TemplateError */
+export function formatList<Item>(
+  view: View<Item>,
+  items: readonly Item[],
+  flags: ListFlags,
+): string {
+  const format = flags.format || 'table';
+  const idOf = view.id ?? view.columns['ID']?.[1];
+  if (flags.quiet && format === 'table')
+    return items.map((item) => `${printable(String(idOf?.(item)))}\n`).join('');
+  const raw = flags.quiet ? view.raw?.split('\n')[0] : view.raw;
+  const known = new Map(Object.entries({ table: view.table, json: '{{json .}}', raw }));
+  const source = known.get(format) ?? format.replace(/^table/, '');
+  const template = new Template(trimSpaces(source).replaceAll('\\t', '\t').replaceAll('\\n', '\n'));
+  const columns = Object.entries(view.columns).sort(([a], [b]) => (a < b ? -1 : 1));
+  const rows = items.map((item) => {
+    const labels = view.labels?.(item) ?? {};
+    const row = rowOf(
+      columns.map(([name, [, read]]) => [name, read(item)]),
+      view.labels && ((name) => (Object.hasOwn(labels, name) && labels[name]) || ''),
+    );
+    return `${template.run(row)}\n`;
+  });
+  if (!isTable(flags)) return rows.join('');
+  const header = rowOf(
+    columns.map(([name, [title]]) => [name, title]),
+    view.labels && ((name) => name.slice(name.lastIndexOf('.') + 1).replace(/[-_]/g, ' ')),
+  );
+  return align(`${runHeader(template, header)}\n${rows.join('')}`);
+}
+
+/** A template that fits the rows may not fit their titles, as `index (split .Name ".") 1`. The header then ends there. */
+function runHeader(template: Template, header: Value): string {
+  try {
+    return template.run(header, HEADER_FUNCTIONS);
+  } catch (error) {
+    if (!(error instanceof TemplateError)) throw error;
+    return template.output;
+  }
+}
+
+function trimSpaces(text: string): string {
+  const chars = text.split('');
+  const isKept = (character: string) => character !== ' ';
+  return text.slice(chars.findIndex(isKept), chars.findLastIndex(isKept) + 1);
+}
+
+function rowOf(
+  cells: readonly (readonly [string, string | boolean])[],
+  label: ((name: string) => string) | undefined,
+): Value {
+  const values = cells.map(
+    ([name, cell]) => [name, typeof cell === 'string' ? dataText(cell) : cell] as const,
+  );
+  return {
+    kind: 'struct',
+    entries: new Map(values),
+    json: Object.fromEntries(cells),
+    methods: label ? { Label: (name) => dataText(label(asText(name))) } : {},
+  };
+}
+
+/** Pads the cells between tabs as docker does, but leaves no spaces at the end of a line. */
+function align(text: string): string {
+  // Each cell costs memory, so a table may have only a quarter of the usual length.
+  checkLength(4 * text.length);
+  const lines = text.split('\n').map((line) => line.split('\t'));
+  const widths: number[] = [];
+  for (const cells of lines)
+    for (const [at, cell] of cells.slice(0, -1).entries())
+      widths[at] = Math.max(widths[at] ?? CELL_CHARS_MIN, widthOf(cell) + GAP_CHARS);
+  let chars = 0;
+  const pad = (cell: string, at: number) => {
+    chars += widths[at] ?? 0;
+    checkLength(chars);
+    return cell + ' '.repeat(Math.max(0, (widths[at] ?? 0) - widthOf(cell)));
+  };
+  return lines.map((cells) => cells.map(pad).join('').trimEnd()).join('\n');
+}
+
+const WIDE = /[\p{sc=Han}\p{sc=Hiragana}\p{sc=Katakana}\p{sc=Hangul}\p{Emoji_Presentation}]/gu;
+
+/** Counts the columns that a text takes on a terminal. */
+function widthOf(text: string): number {
+  if (/^[ -~]*$/.test(text)) return text.length;
+  return [...text.replace(WIDE, '..').replace(/\p{Mn}/gu, '')].length;
+}

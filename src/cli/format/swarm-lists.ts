@@ -1,0 +1,60 @@
+import type { Command } from 'commander';
+import type { AgentClient } from '../client/agent-client.js';
+import type { ServiceJson, TaskJson } from '../client/docker-json.js';
+import { type Filters, SwarmApi } from '../client/swarm-api.js';
+import { compareNames } from '../output.js';
+import { addListFlags, isTable, type ListFlags, parseFilters, printList } from './list.js';
+import { SERVICE_VIEW, viewTasks } from './views.js';
+
+// Services, stacks and nodes share these lists.
+
+export const SERVICE_FILTERS = 'id, label, mode or name';
+
+export function addTaskListFlags(command: Command): Command {
+  return addListFlags(command, 'desired-state, id, label, name or node')
+    .option('--no-trunc', 'do not truncate ids, images and errors')
+    .option('--no-resolve', 'show the ids of services and nodes instead of their names');
+}
+
+export function printServices(
+  client: AgentClient,
+  services: readonly ServiceJson[],
+  flags: ListFlags,
+): void {
+  const sorted = services.toSorted((a, b) => compareNames(a.Spec.Name, b.Spec.Name));
+  printList(client, SERVICE_VIEW, sorted, flags);
+}
+
+/** Returns the user's filters together with those that select the command's tasks. */
+export async function taskFilters(
+  client: AgentClient,
+  flags: ListFlags,
+  own: Filters,
+): Promise<Filters> {
+  const filters = { ...parseFilters(flags) };
+  for (const [key, values] of Object.entries(own))
+    filters[key] = [...(filters[key] ?? []), ...values];
+  if (!filters['node']?.includes('self')) return filters;
+  const { NodeID } = (await client.get('/info')).Swarm;
+  return { ...filters, node: filters['node'].map((ref) => (ref === 'self' ? NodeID : ref)) };
+}
+
+export async function printTasks(
+  client: AgentClient,
+  tasks: readonly TaskJson[],
+  flags: ListFlags,
+): Promise<void> {
+  const api = new SwarmApi(client);
+  const [services, nodes] =
+    flags.resolve === false || flags.json
+      ? [[], new Map<string, string>()]
+      : await Promise.all([client.get('/services'), api.nodeNames()]);
+  const { view, sorted } = viewTasks(tasks, {
+    services: new Map(services.map(({ ID, Spec }) => [ID, Spec.Name])),
+    nodes,
+    nowMs: Date.now(),
+    truncate: flags.trunc !== false,
+    indent: isTable(flags),
+  });
+  printList(client, view, flags.json ? tasks : sorted, flags);
+}

@@ -1,0 +1,84 @@
+// These functions write times and sizes as docker does.
+
+/** Returns a relative time, such as `3 minutes ago` or `About an hour ago`. */
+export function ago(then: string, nowMs: number): string {
+  const seconds = Math.max(0, Math.floor((nowMs - Date.parse(then)) / 1000));
+  const minutes = Math.floor(seconds / 60);
+  const hours = Math.round(seconds / 3600);
+  const days = Math.floor(hours / 24);
+  if (seconds < 1) return 'Less than a second ago';
+  if (seconds === 1) return '1 second ago';
+  if (seconds < 60) return `${seconds} seconds ago`;
+  if (minutes === 1) return 'About a minute ago';
+  if (minutes < 60) return `${minutes} minutes ago`;
+  if (hours === 1) return 'About an hour ago';
+  if (hours < 48) return `${hours} hours ago`;
+  if (days < 14) return `${days} days ago`;
+  if (days < 60) return `${Math.floor(days / 7)} weeks ago`;
+  if (days < 730) return `${Math.floor(days / 30)} months ago`;
+  return `${Math.floor(days / 365)} years ago`;
+}
+
+/** Returns a duration in Go's notation, such as `1m30s` or `500ms`. */
+export function formatGoDuration(ns: number): string {
+  if (ns < 0) return `-${formatGoDuration(-ns)}`;
+  if (ns === 0) return '0s';
+  if (ns < 1e3) return `${ns}ns`;
+  if (ns < 1e6) return `${ns / 1e3}µs`;
+  if (ns < 1e9) return `${ns / 1e6}ms`;
+  const [hours, minutes] = [Math.floor(ns / 3600e9), Math.floor(ns / 60e9)];
+  return `${hours ? `${hours}h` : ''}${minutes ? `${minutes % 60}m` : ''}${(ns % 60e9) / 1e9}s`;
+}
+
+const SIZE_UNITS = ['B', 'KiB', 'MiB', 'GiB', 'TiB', 'PiB', 'EiB'];
+
+export function formatSize(bytes: number): string {
+  const power = Math.max(0, Math.floor(Math.log2(bytes) / 10));
+  return `${Number((bytes / 1024 ** power).toPrecision(4))}${SIZE_UNITS[power]}`;
+}
+
+const LAYOUT =
+  /January|Jan|Monday|Mon|MST|2006|Z07(?::?00)?|-07(?::?00)?|\.(?:0{1,9}|9{1,9})(?!\d)|0[1-6]|15|_2|[1-5]|PM|pm/g;
+
+/**
+ * Formats a time in UTC.
+ *
+ * @param layout Go's reference time as it shall look. The default is that of Go's `Time.String`.
+ */
+export function formatGoTime(iso: string, layout = '2006-01-02 15:04:05.999999999 -0700 MST') {
+  const time = new Date(iso);
+  const two = (number: number, fill = '0') => String(number).padStart(2, fill);
+  const names = time.toUTCString().split(/,? /);
+  const long = (part: 'month' | 'weekday') =>
+    Number.isNaN(time.getTime())
+      ? ''
+      : time.toLocaleString('en', { [part]: 'long', timeZone: 'UTC' });
+  const hours = time.getUTCHours();
+  // The reference time numbers these from 1 to 6.
+  const parts = [
+    ...[time.getUTCMonth() + 1, time.getUTCDate(), hours % 12 || 12],
+    ...[time.getUTCMinutes(), time.getUTCSeconds(), time.getUTCFullYear() % 100],
+  ];
+  const nanoseconds = (/\.(\d{1,9})/.exec(iso)?.[1] ?? '').padEnd(9, '0');
+  const words: Readonly<Record<string, string | undefined>> = {
+    ...{ Mon: names[0], Jan: names[2], 2006: names[3], 15: two(hours), MST: 'UTC' },
+    ...{ _2: two(time.getUTCDate(), ' '), PM: hours < 12 ? 'AM' : 'PM' },
+    ...{ pm: hours < 12 ? 'am' : 'pm' },
+    ...(layout.includes('January') && { January: long('month') }),
+    ...(layout.includes('Monday') && { Monday: long('weekday') }),
+  };
+  return layout.replace(LAYOUT, (token) => {
+    if (token[0] === 'Z') return 'Z';
+    if (token[0] === '-') return token.replace('-07', '+00');
+    if (token[0] !== '.')
+      return words[token] ?? String(parts[Number(token) - 1]).padStart(token.length, '0');
+    const fraction = `.${nanoseconds.slice(0, token.length - 1)}`;
+    return token[1] === '0' ? fraction : fraction.replace(/\.?0{0,9}$/, '');
+  });
+}
+
+export function titleCase(text: string): string {
+  return text.slice(0, 1).toUpperCase() + text.slice(1).toLowerCase();
+}
+
+export const shortId = (id: string) => id.slice(0, 12);

@@ -1,0 +1,242 @@
+import type { Command } from 'commander';
+import ipaddr from 'ipaddr.js';
+import { printable } from '../base/printable.js';
+import { notFound } from './client/agent-client.js';
+import { query, SwarmApi } from './client/swarm-api.js';
+import { forEachArgument } from './each.js';
+import { usage } from './error.js';
+import { clientOf, collect, mappingOf, SOCKET_FLAG } from './flags.js';
+import { networkType } from './format/go-types.js';
+import { addInspectFlags, type InspectFlags, printInspected } from './format/inspect.js';
+import { addListFlags, type ListFlags, parseFilters, printList } from './format/list.js';
+import { viewNetworks } from './format/views.js';
+import { compareNames } from './output.js';
+import { ask } from './prompt.js';
+
+interface CreateFlags {
+  readonly socket?: string;
+  readonly driver: string;
+  readonly scope?: string;
+  readonly attachable?: boolean;
+  readonly ingress?: boolean;
+  readonly internal?: boolean;
+  readonly ipv4?: boolean;
+  readonly ipv6?: boolean;
+  readonly configOnly?: boolean;
+  readonly configFrom?: string;
+  readonly ipamDriver?: string;
+  readonly ipamOpt?: readonly string[];
+  readonly subnet?: readonly string[];
+  readonly gateway?: readonly string[];
+  readonly ipRange?: readonly string[];
+  readonly auxAddress?: readonly string[];
+  readonly label?: readonly string[];
+  readonly opt?: readonly string[];
+}
+
+interface ConnectFlags {
+  readonly socket?: string;
+  readonly alias?: readonly string[];
+  readonly driverOpt?: readonly string[];
+  readonly ip?: string;
+  readonly ip6?: string;
+  readonly link?: readonly string[];
+  readonly linkLocalIp?: readonly string[];
+}
+
+type ForceFlags = ListFlags & { readonly force?: boolean };
+
+const pathOf = (network: string) => `/networks/${encodeURIComponent(network)}` as const;
+
+function isInside(address: string, subnet: string): boolean {
+  if (!ipaddr.isValid(address) || !ipaddr.isValidCIDR(subnet)) return false;
+  const [ip, range] = [ipaddr.parse(address), ipaddr.parseCIDR(subnet)];
+  return ip.kind() === range[0].kind() && ip.match(range);
+}
+
+function subnetsOf({ subnet = [], gateway = [], ipRange = [], auxAddress }: CreateFlags) {
+  if (gateway.length > subnet.length || ipRange.length > subnet.length)
+    throw usage('each --gateway and --ip-range needs a --subnet, given in the same order');
+  const reserved = Object.entries(mappingOf(auxAddress));
+  const stray = reserved.find(([, address]) => !subnet.some((one) => isInside(address, one)));
+  if (stray) throw usage(`--aux-address ${stray[0]} must be NAME=ADDRESS, inside a --subnet`);
+  return subnet.map((one, at) => ({
+    Subnet: one,
+    ...(gateway[at] !== undefined && { Gateway: gateway[at] }),
+    ...(ipRange[at] !== undefined && { IPRange: ipRange[at] }),
+    ...(reserved.length > 0 && {
+      AuxiliaryAddresses: Object.fromEntries(reserved.filter(([, ip]) => isInside(ip, one))),
+    }),
+  }));
+}
+
+async function create(name: string, flags: CreateFlags): Promise<void> {
+  if (flags.ipv4 === false) throw usage('every network has IPv4: leave out --ipv4=false');
+  const id = await new SwarmApi(clientOf(flags)).createNetwork({
+    Name: name,
+    Driver: flags.driver,
+    Scope: flags.scope,
+    Attachable: flags.attachable === true,
+    Ingress: flags.ingress === true,
+    Internal: flags.internal === true,
+    EnableIPv6: flags.ipv6 === true,
+    ConfigOnly: flags.configOnly,
+    ConfigFrom: flags.configFrom === undefined ? undefined : { Network: flags.configFrom },
+    Labels: mappingOf(flags.label),
+    Options: mappingOf(flags.opt),
+    IPAM: {
+      Driver: flags.ipamDriver ?? 'default',
+      Options: flags.ipamOpt && mappingOf(flags.ipamOpt),
+      Config: subnetsOf(flags),
+    },
+  });
+  console.log(id);
+}
+
+async function moveIngress(flags: ListFlags): Promise<void> {
+  const moved = await clientOf(flags).call('POST', '/shoal/v1/ingress/move');
+  console.log(`Ingress network moved to ${(moved as { subnets: string[] }).subnets.join(', ')}.`);
+}
+
+async function list(flags: ListFlags): Promise<void> {
+  const client = clientOf(flags);
+  const all = await client.get(`/networks?${query(parseFilters(flags))}`);
+  const sorted = all.toSorted((a, b) => compareNames(a.Name, b.Name));
+  printList(client, viewNetworks(flags.trunc !== false), sorted, flags);
+}
+
+function inspect(refs: readonly string[], flags: InspectFlags & { readonly verbose?: boolean }) {
+  const client = clientOf(flags);
+  const read = (ref: string) => client.get(`${pathOf(ref)}${flags.verbose ? '?verbose=true' : ''}`);
+  return printInspected(client, refs, flags, { type: networkType, read });
+}
+
+function remove(refs: readonly string[], flags: ForceFlags): Promise<void> {
+  const client = clientOf(flags);
+  return forEachArgument(refs, async (ref) => {
+    try {
+      await client.call('DELETE', pathOf(ref));
+      console.log(ref);
+    } catch (error) {
+      if (!flags.force || !notFound(error)) throw error;
+    }
+  });
+}
+
+async function prune(flags: ForceFlags): Promise<void> {
+  const path = `/networks/prune?${query(parseFilters(flags))}`;
+  const question = 'Remove the networks that no service, container or attachment uses? [y/N] ';
+  if (!flags.force && !/^y(es)?$/i.test(await ask(question)))
+    throw usage('no network was removed: answer y, or give --force');
+  const answer = await clientOf(flags).call('POST', path);
+  const names = (answer as { NetworksDeleted: readonly string[] | null }).NetworksDeleted ?? [];
+  if (names.length > 0) console.log(`Deleted Networks:\n${names.map(printable).join('\n')}\n`);
+}
+
+async function connect(network: string, container: string, flags: ConnectFlags): Promise<void> {
+  await clientOf(flags).call('POST', `${pathOf(network)}/connect`, {
+    Container: container,
+    EndpointConfig: {
+      IPAMConfig: {
+        IPv4Address: flags.ip,
+        IPv6Address: flags.ip6,
+        LinkLocalIPs: flags.linkLocalIp,
+      },
+      Links: flags.link,
+      Aliases: flags.alias,
+      DriverOpts: flags.driverOpt && mappingOf(flags.driverOpt),
+    },
+  });
+}
+
+async function disconnect(network: string, container: string, flags: ForceFlags): Promise<void> {
+  const body = { Container: container, Force: flags.force === true };
+  await clientOf(flags).call('POST', `${pathOf(network)}/disconnect`, body);
+}
+
+/** Declares the commands that `docker network` has too, and `move-ingress`. */
+export function addNetworkObjectCommands(network: Command): void {
+  network
+    .command('create')
+    .argument('<name>')
+    .description('Create a network')
+    .option('-d, --driver <name>', 'network driver', 'overlay')
+    .option('--attachable', 'allow containers and processes outside services to attach')
+    .option('--ingress', 'the network of published ports; remove the present one first')
+    .option('--internal', 'no external connectivity')
+    .option('--ipv4', 'enable IPv4, which every network has')
+    .option('--ipv6', 'enable IPv6')
+    .option('--subnet <cidr>', 'subnet; repeatable', collect)
+    .option('--gateway <address>', 'gateway of the subnet; repeatable', collect)
+    .option(
+      '--ip-range <cidr>',
+      'range of the subnet from which addresses are allocated; repeatable',
+      collect,
+    )
+    .option('--aux-address <name=address>', 'address that is not allocated; repeatable', collect)
+    .option('--ipam-driver <name>', 'driver that allocates addresses')
+    .option('--ipam-opt <key=value>', 'option of that driver; repeatable', collect)
+    .option('--label <key=value>', 'label; repeatable', collect)
+    .option('-o, --opt <key=value>', 'driver option; repeatable', collect)
+    .option('--scope <scope>', 'scope: swarm or local')
+    .option('--config-only', 'only hold settings for other networks of the container engine')
+    .option('--config-from <network>', 'copy the settings of such a network')
+    .option(...SOCKET_FLAG)
+    .addHelpText('after', '\nExamples:\n  shoal network create --attachable mesh')
+    .action(create);
+  addListFlags(
+    network.command('ls').alias('list'),
+    'dangling, driver, id, label, name, scope or type',
+  )
+    .description('List networks')
+    .option('--no-trunc', 'do not truncate ids')
+    .action(list);
+  addInspectFlags(network.command('inspect'))
+    .argument('<network...>')
+    .description('Print details of networks')
+    .option('-v, --verbose', 'add the services and tasks on the network')
+    .action(inspect);
+  network
+    .command('rm')
+    .alias('remove')
+    .argument('<network...>')
+    .description('Remove networks')
+    .option('-f, --force', 'do not fail if a network does not exist')
+    .option(...SOCKET_FLAG)
+    .action(remove);
+  network
+    .command('prune')
+    .description('Remove all unused networks')
+    .option('--filter <key=value>', 'filter by label or until; repeatable', collect)
+    .option('-f, --force', 'do not ask for confirmation')
+    .option(...SOCKET_FLAG)
+    .action(prune);
+  network
+    .command('connect')
+    .argument('<network>')
+    .argument('<container>')
+    .description("Connect a container of this host's engine to a network")
+    .option('--alias <name>', 'additional DNS name; repeatable', collect)
+    .option('--driver-opt <key=value>', 'driver option; repeatable', collect)
+    .option('--ip <address>', 'IPv4 address to request')
+    .option('--ip6 <address>', 'IPv6 address to request')
+    .option('--link <container>', 'link to another container; repeatable', collect)
+    .option('--link-local-ip <address>', 'link-local address; repeatable', collect)
+    .option(...SOCKET_FLAG)
+    .action(connect);
+  network
+    .command('disconnect')
+    .argument('<network>')
+    .argument('<container>')
+    .description("Disconnect a container of this host's engine from a network")
+    .option('-f, --force', 'disconnect even if the container is gone')
+    .option(...SOCKET_FLAG)
+    .action(disconnect);
+  network
+    .command('move-ingress')
+    .description(
+      "Move the ingress network off the nodes' LANs; restarts all tasks with ingress ports at once",
+    )
+    .option(...SOCKET_FLAG)
+    .action(moveIngress);
+}

@@ -1,0 +1,151 @@
+import type { Command } from 'commander';
+import { printableLines } from '../base/printable.js';
+import type { AgentClient } from './client/agent-client.js';
+import type { Json, SwarmJson } from './client/docker-json.js';
+import { readText } from './compose/read-text.js';
+import { parseDuration } from './compose/units.js';
+import { usage } from './error.js';
+import { clientOf, SOCKET_FLAG } from './flags.js';
+import { poll } from './stack/wait.js';
+
+const PEM_BYTES_MAX = 1 << 20;
+const ROTATION_MS_MAX = 300_000;
+
+const parseCount = (text: string, flag: string) => {
+  if (/^-?\d{1,15}$/.test(text)) return Number(text);
+  throw usage(`${flag} must be a whole number, not '${text}'`);
+};
+
+/** Each of these flags sets one field in a section of the swarm's spec. */
+const SETTINGS = [
+  {
+    key: 'taskHistoryLimit',
+    flag: ['--task-history-limit <n>', 'tasks to keep for each slot, with the ended ones'],
+    path: ['Orchestration', 'TaskHistoryRetentionLimit'],
+    parse: parseCount,
+  },
+  {
+    key: 'dispatcherHeartbeat',
+    flag: ['--dispatcher-heartbeat <duration>', 'time between the heartbeats of a node'],
+    path: ['Dispatcher', 'HeartbeatPeriod'],
+    parse: parseDuration,
+  },
+  {
+    key: 'certExpiry',
+    flag: ['--cert-expiry <duration>', 'validity of node certificates, such as 2160h'],
+    path: ['CAConfig', 'NodeCertExpiry'],
+    parse: parseDuration,
+  },
+  {
+    key: 'maxSnapshots',
+    flag: ['--max-snapshots <n>', 'older raft snapshots to keep'],
+    path: ['Raft', 'KeepOldSnapshots'],
+    parse: parseCount,
+  },
+  {
+    key: 'snapshotInterval',
+    flag: ['--snapshot-interval <n>', 'log entries between raft snapshots'],
+    path: ['Raft', 'SnapshotInterval'],
+    parse: parseCount,
+  },
+] as const;
+
+export type SettingFlags = { readonly [Key in (typeof SETTINGS)[number]['key']]?: string } & {
+  readonly autolock?: boolean;
+};
+
+/** Adds the flags that `swarm init` and `swarm update` share. */
+export function addSettingFlags(command: Command): Command {
+  command.option(
+    '--autolock',
+    "encrypt the managers' state with an unlock key, required after each restart; --autolock=false ends that",
+  );
+  for (const { flag } of SETTINGS) command.option(flag[0], flag[1]);
+  return command;
+}
+
+export const hasSettings = (flags: SettingFlags) =>
+  flags.autolock !== undefined || SETTINGS.some(({ key }) => flags[key] !== undefined);
+
+export function withSettings(spec: Json, flags: SettingFlags): Json {
+  const after = { ...spec };
+  for (const { key, flag, path, parse } of SETTINGS) {
+    const text = flags[key];
+    if (text === undefined) continue;
+    const value = parse(text, flag[0].split(' ')[0] ?? '');
+    after[path[0]] = { ...(after[path[0]] as Json), [path[1]]: value };
+  }
+  if (flags.autolock !== undefined)
+    after['EncryptionConfig'] = { AutoLockManagers: flags.autolock };
+  return after;
+}
+
+/** Replaces the swarm's spec. @param rotate Names what the managers replace, such as `rotateWorkerToken`. */
+export async function changeSwarm(
+  client: AgentClient,
+  change: (spec: SwarmJson['Spec']) => Json,
+  rotate?: string,
+): Promise<void> {
+  const { Version, Spec } = await client.get('/swarm');
+  const path = `/swarm/update?version=${Version.Index}${rotate ? `&${rotate}=true` : ''}`;
+  await client.call('POST', path, change(Spec));
+}
+
+interface CaFlags extends SettingFlags {
+  readonly socket?: string;
+  readonly rotate?: boolean;
+  readonly caCert?: string;
+  readonly caKey?: string;
+  readonly detach?: boolean;
+  readonly quiet?: boolean;
+}
+
+async function rotateCa(client: AgentClient, flags: CaFlags): Promise<void> {
+  if ((flags.caCert === undefined) !== (flags.caKey === undefined))
+    throw usage('give --ca-cert and --ca-key together');
+  const [SigningCACert, SigningCAKey] = [flags.caCert, flags.caKey].map(
+    (file) => file && readText(file, PEM_BYTES_MAX, false),
+  );
+  if (SigningCACert === '' || SigningCAKey === '')
+    throw usage('--ca-cert and --ca-key must name PEM files that are not empty');
+  await changeSwarm(client, (spec) => {
+    const ForceRotate = (spec.CAConfig?.ForceRotate ?? 0) + 1;
+    const root = SigningCACert ? { SigningCACert, SigningCAKey } : { ForceRotate };
+    return withSettings({ ...spec, CAConfig: { ...spec.CAConfig, ...root } }, flags);
+  });
+  if (flags.detach) return;
+  const waiting = {
+    timeoutMs: ROTATION_MS_MAX,
+    signal: new AbortController().signal,
+    print: (line: string) => flags.quiet || console.error(line),
+    remedy: "the rotation goes on until each node is up or removed: see 'shoal node ls'",
+  };
+  await poll(waiting, async () =>
+    (await client.get('/swarm')).RootRotationInProgress
+      ? { text: 'waiting for all nodes to renew their certificates' }
+      : { text: '', result: true },
+  );
+}
+
+async function ca(flags: CaFlags): Promise<void> {
+  const client = clientOf(flags);
+  if (flags.rotate) await rotateCa(client, flags);
+  else if ((flags.caCert ?? flags.caKey ?? flags.certExpiry) !== undefined)
+    throw usage('--ca-cert, --ca-key and --cert-expiry need --rotate');
+  if (flags.rotate && (flags.detach || flags.quiet)) return;
+  console.log(printableLines((await client.get('/swarm')).TLSInfo?.TrustRoot?.trim() ?? ''));
+}
+
+export function addCaCommand(swarm: Command): void {
+  swarm
+    .command('ca')
+    .description("Print or replace the swarm's root certificate")
+    .option('--rotate', 'replace the root CA, all node certificates and the join tokens')
+    .option('--ca-cert <file>', 'new root certificate as PEM (default: a generated one)')
+    .option('--ca-key <file>', 'private key of --ca-cert')
+    .option(...SETTINGS[2].flag)
+    .option('-d, --detach', 'do not wait for the nodes to renew their certificates')
+    .option('-q, --quiet', 'print nothing during and after a rotation')
+    .option(...SOCKET_FLAG)
+    .action(ca);
+}

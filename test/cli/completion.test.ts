@@ -1,0 +1,157 @@
+import { spawn } from 'node:child_process';
+import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import fc from 'fast-check';
+import t, { type Test } from 'tap';
+import { readBashLine } from '../../src/cli/completion/bash-words.js';
+import { expectedAt } from '../../src/cli/completion/candidates.js';
+import { installCompletion, uninstallCompletion } from '../../src/cli/completion/scripts.js';
+import { makeProgram } from '../../src/cli/program.js';
+import { skipUnless } from '../e2e/support/lab.js';
+import { fuzzRuns } from '../support/fuzz.js';
+import { fakeAgent, scratch, shoalCommand, startRunner, until } from './shoal.js';
+
+/** A label can give a stack any name. */
+const ODD = `odd $(touch ran) \`touch ran\` 'a' "b" c:d=e !f \\ *;`;
+
+function agent(t: Test) {
+  const stackOf = (name: string) => ({ 'com.docker.stack.namespace': name });
+  const services = [
+    { Spec: { Name: 'web', Labels: stackOf(ODD) } },
+    { Spec: { Name: 'db', Labels: stackOf('evil\n\x1b[2J') } },
+  ];
+  const answers: Record<string, unknown> = {
+    '/services': services,
+    '/networks': [{ Name: 'mesh' }],
+    '/secrets': [{ Spec: { Name: 'pass' } }],
+    '/shoal/v1/nodes': [{ hostname: 'node1' }, { hostname: '--socket=x' }],
+  };
+  return fakeAgent(t, ({ path }) => ({ status: 200, body: answers[path.split('?')[0] ?? ''] }));
+}
+
+t.test('completes commands, flags, values and names', async (t) => {
+  const shoal = startRunner(t, (await agent(t)).socket);
+  const silent = await fakeAgent(t, () => new Promise(() => {}));
+  for (const [line, wanted] of [
+    ['sec', ['secret']],
+    ['help service l', ['ls', 'logs']],
+    ['service ls --fo', ['--format']],
+    ['agent --socket-g', ['--socket-group']],
+    ['service remove db ', ['web', 'db']],
+    ['service scale w', ['web=']],
+    ['service update --secret-rm ', ['pass']],
+    ['service update --image x ', ['web', 'db']],
+    ['service update web ', []],
+    ['service create --network=m', ['--network=mesh']],
+    ['service create --update-order st', ['stop-first', 'start-first']],
+    ['service create host ls --na', 'files'],
+    ['node update --availability d', ['drain']],
+    ['node rm ', ['node1']],
+    ['lab kill ', []],
+    ['stack rm ', [ODD]],
+    ['swarm join-token ', ['worker', 'manager']],
+    ['completion z', ['zsh']],
+    ['secret create ', []],
+    ['secret create name ', 'files'],
+    ['agent --config ', 'files'],
+    ['config rm ', []],
+    ['service rm --socket /nowhere ', []],
+    [`service rm --socket=${silent.socket} `, []],
+  ] as const) {
+    const { code, stdout, stderr } = await shoal(['__complete', 'fish', ...line.split(' ')]);
+    const [kind, ...lines] = stdout.trimEnd().split('\n');
+    const found = kind === 'words' ? lines.map((text) => text.split('\t')[0]) : kind;
+    t.strictSame([code, stderr, found], [0, '', wanted], line);
+  }
+});
+
+t.test('completes a command that is added later', async (t) => {
+  const program = await makeProgram([], () => {});
+  program.command('new').argument('<service[.slot]>').option('--node <name>');
+  t.equal(expectedAt(program, ['new'], '').objects?.kind, 'service');
+  t.equal(expectedAt(program, ['new', '--node'], '').objects?.kind, 'node');
+});
+
+t.test('any line of bash is read without an error', async (t) => {
+  const text = fc.string({ unit: fc.constantFrom(...'a =:\'"\\$#\n') });
+  fc.assert(
+    fc.property(text, text, (start, word) => {
+      readBashLine(`shoal ${start}${word}`, word)?.insertion(ODD);
+    }),
+    { numRuns: fuzzRuns(1000) },
+  );
+  t.strictSame(readBashLine('shoal a\\ b "c d', 'c d')?.words, ['a b', 'c d']);
+});
+
+t.test('installs and removes only its own scripts', async (t) => {
+  const share = scratch(t);
+  const foreign = join(share, 'fish/vendor_completions.d/shoal.fish');
+  mkdirSync(join(foreign, '..'), { recursive: true });
+  writeFileSync(foreign, 'mine');
+  installCompletion(share);
+  t.match(readFileSync(join(share, 'zsh/site-functions/_shoal'), 'utf8'), /^#compdef shoal\n/);
+  uninstallCompletion(share);
+  const files = readdirSync(share, { recursive: true, encoding: 'utf8' });
+  t.strictSame(
+    files.filter((path) => path.includes('shoal')),
+    ['fish/vendor_completions.d/shoal.fish'],
+  );
+  t.equal(readFileSync(foreign, 'utf8'), 'mine');
+});
+
+/** Each shell starts without the user's files, and then finds the script where `shoal install` has put it. */
+const SHELLS = {
+  bash: ['bash --norc', '. share/bash-completion/completions/shoal'],
+  zsh: ['zsh -f', 'fpath=($PWD/share/zsh/site-functions $fpath); autoload compinit; compinit -uD'],
+  fish: ['fish', 'set fish_autosuggestion_enabled 0'],
+} as const;
+
+/** The user types each text and presses Enter; the shell must then pass these arguments. */
+const TYPED = [
+  ['serv\tscal\twe\t3', ['service', 'scale', 'web=3']],
+  ['stack ps od\t', ['stack', 'ps', ODD]],
+  ["stack ps 'od\t", ['stack', 'ps', ODD]],
+  ['stack ps "od\t', ['stack', 'ps', ODD]],
+  ['run --network=m\t', ['run', '--network=mesh']],
+  ['stack deploy -c comp\t', ['stack', 'deploy', '-c', 'compose.yml']],
+  ['node rm --socket /nowhere c\t', ['node', 'rm', '--socket', '/nowhere', 'c']],
+] as const;
+
+for (const [name, [start, load]] of Object.entries(SHELLS))
+  t.test(`${name} completes on a terminal`, { skip: skipUnless(name, 'script') }, async (t) => {
+    const home = scratch(t);
+    installCompletion(join(home, 'share'));
+    writeFileSync(join(home, 'compose.yml'), '');
+    // This `shoal` completes as the real one, and only records other command lines.
+    const recorder = `#!/bin/sh
+[ "$1" = __complete ] && exec ${shoalCommand.join(' ')} "$@"
+printf '%s\\n' "$@" END >>${home}/lines`;
+    writeFileSync(join(home, 'shoal'), recorder, { mode: 0o755 });
+    writeFileSync(join(home, 'lines'), '');
+    // With this folder, fish does not start a job that reads all man pages.
+    mkdirSync(join(home, '.local/share/fish/generated_completions'), { recursive: true });
+    const env = {
+      HOME: home,
+      PATH: `${home}:${process.env['PATH']}`,
+      TERM: 'vt100',
+      XDG_DATA_DIRS: join(home, 'share'),
+      SHOAL_SOCKET: (await agent(t)).socket,
+    };
+    const terminal = spawn('script', ['-qc', start, '/dev/null'], { cwd: home, env });
+    t.teardown(() => terminal.kill('SIGKILL'));
+    let screen = '';
+    terminal.stdout.on('data', (bytes) => {
+      screen += bytes;
+    });
+    const lines = () => readFileSync(join(home, 'lines'), 'utf8').split('\nEND\n').slice(0, -1);
+    const enter = async (text: string) => {
+      const count = lines().length;
+      terminal.stdin.write(`${text}\n`);
+      await until(`${name} runs ${text}`, () => lines().length > count);
+      return lines().at(-1)?.split('\n');
+    };
+    await enter(`${load}; shoal ready`);
+    for (const [text, wanted] of TYPED) t.strictSame(await enter(`shoal ${text}`), wanted, text);
+    t.notOk(existsSync(join(home, 'ran')), 'no name was executed');
+    t.notMatch(screen, /no agent/);
+  });
