@@ -106,3 +106,13 @@ export function addCounts<Name extends string>(
   for (const [name, count] of Object.entries(more)) sums[name] = (sums[name] ?? 0) + count;
   return sums;
 }
+
+/** Like `Map.groupBy`, which Node 20 lacks. */
+export function groupBy<Item, Key>(
+  items: Iterable<Item>,
+  keyOf: (item: Item) => Key,
+): Map<Key, Item[]> {
+  const groups = new Map<Key, Item[]>();
+  for (const item of items) entryOf(groups, keyOf(item), () => []).push(item);
+  return groups;
+}

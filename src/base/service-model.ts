@@ -373,6 +373,8 @@ export interface TaskObject extends ObjectMeta {
   /** When the managers received the states `running` and a terminal one, by the leader's clock. */
   readonly runningAtMs?: number;
   readonly endedAtMs?: number;
+  /** This task was created to take over from that one of its slot, which runs until then. */
+  readonly movedFrom?: TaskId;
   /** Allocated when the task is scheduled. */
   readonly networks: readonly TaskNetwork[];
   /** Ports of the service when the task was scheduled; the node opens those in `host` mode. */

@@ -4,13 +4,13 @@
  */
 import { join } from 'node:path';
 import fc from 'fast-check';
-import type { Command } from '../../src/control/store/core/command.js';
+import type { Command, CommandBody } from '../../src/control/store/core/command.js';
 import { levelRefusal } from '../../src/control/store/core/level.js';
 import { StoreMachine } from '../../src/control/store/core/machine.js';
 import { ONLY_ROW, type ReadonlyState } from '../../src/control/store/core/state.js';
 import { buildReleased } from '../chaos/released.js';
-import { anyCommand } from '../control/store/core/commands.js';
-import { clusterCreate } from '../control/support.js';
+import { anyCommand, serviceId, serviceSpec, taskId } from '../control/store/core/commands.js';
+import { clusterCreate, node, nodeId } from '../control/support.js';
 import { play, writeLogs } from './golden-log.js';
 
 const level = Number(process.argv[2]);
@@ -62,15 +62,20 @@ function fitted(state: ReadonlyState, command: Command): Command {
       ...command,
       task: { ...command.task, specVersion: specVersion(command.task.serviceId), status: PENDING },
     };
+  if (command.kind === 'task_move') {
+    const task = [...state.rows('task')].findLast(({ status }) => status.state === 'running');
+    return task ? { ...command, from: task.id, specVersion: specVersion(task.serviceId) } : command;
+  }
   if (command.kind === 'node_create' && level > 1) {
     const description = { ...command.node.description, featureLevel: level };
     return { ...command, node: { ...command.node, description } };
   }
-  const node = command.kind === 'node_observe' && level > 2 && state.row('node', command.nodeId);
-  if (node) {
+  const observed =
+    command.kind === 'node_observe' && level > 2 && state.row('node', command.nodeId);
+  if (observed) {
     const step = state.row('secrets', ONLY_ROW)?.encryptionStep;
     const description = {
-      ...node.description,
+      ...observed.description,
       routes: [`10.0.${(command.atMs % 3) * 4}.0/22`],
       ...(step !== undefined && { encryption: { step } }),
     };
@@ -84,9 +89,28 @@ function fitted(state: ReadonlyState, command: Command): Command {
   return { ...command, version };
 }
 
+/** Random commands rarely get a task to run, so from level 6 on each log begins with some that can move. */
+function* runningTasks(state: ReadonlyState): Generator<CommandBody> {
+  for (const n of [0, 1, 2]) yield { kind: 'node_create', node: node(nodeId(n)) };
+  yield { kind: 'service_create', id: serviceId(9), spec: serviceSpec('moving') };
+  const specVersion = state.version;
+  for (const slot of [1, 2]) {
+    const status = { ...PENDING, state: 'running' } as const;
+    const task = {
+      id: taskId(slot),
+      serviceId: serviceId(9),
+      slot,
+      nodeId: nodeId(0),
+      specVersion,
+    };
+    yield { kind: 'task_create', task: { ...task, desiredState: 'running', status } };
+  }
+}
+
 function* commandsOf(state: ReadonlyState, seed: number): Generator<Command> {
   yield { ...clusterCreate(), atMs: 0 };
   if (level > 1) yield { kind: 'cluster_level', level, atMs: 0 };
+  if (level > 5) for (const body of runningTasks(state)) yield { ...body, atMs: 0 };
   for (const [atMs, body] of fc.sample(anyCommand, { seed, numRuns: COMMANDS }).entries()) {
     const command = { ...body, atMs } as Command;
     if (levelRefusal(state, command) || JSON.stringify(command).includes('cluster_level')) continue;

@@ -7,6 +7,7 @@ import { addHousekeeping } from '../../base/io/housekeeping.js';
 import { newId } from '../../base/io/ids.js';
 import { labelRefusal } from '../../base/label-problems.js';
 import type { LabelScope } from '../../base/labels.js';
+import type { RebalancePlan, RebalanceRequest } from '../../base/rebalance.js';
 import type { ServiceObject, ServiceSpec, TaskObject } from '../../base/service-model.js';
 import { SwarmError } from '../../base/swarm-error.js';
 import type {
@@ -30,6 +31,7 @@ import type {
   SecretObject,
   SecretSpec,
   ServiceId,
+  TaskId,
 } from '../../base/swarm-model.js';
 import type {
   BlobUpdate,
@@ -60,7 +62,7 @@ import {
   startRotation,
   trustBundle,
 } from '../identity/index.js';
-import { Outdated } from '../orchestrate/index.js';
+import { Outdated, planRebalance } from '../orchestrate/index.js';
 import { generateUnlockKey, type RaftNodeStatus } from '../raft/index.js';
 import {
   addressShortage,
@@ -83,6 +85,7 @@ import { caBackend } from './manager-ca.js';
 import { dispatchBackend } from './manager-dispatch.js';
 import type { ManagerGroup } from './manager-group.js';
 import { ManagerLock } from './manager-lock.js';
+import { StoreView } from './orchestrate-store.js';
 import { LeaderOrchestrator } from './orchestrator.js';
 import type { StateCheckResult } from './state-checks.js';
 
@@ -94,6 +97,7 @@ const CHECK_INTERVAL_MS = 500;
 const CUT_OFF_MS = 3_000;
 const LEAVE_GROUP_MS_MAX = 5_000;
 const ADDRESS_RETRY_MS = 1_000;
+const PLAN_SLICE_MS = 5;
 
 const removedSchema = z.object({ raftId: z.int().min(1) });
 
@@ -485,6 +489,37 @@ export class Manager {
   /** Resolves before the service's tasks have stopped. @throws SwarmError `SWARM_NOT_FOUND`. */
   async removeService(id: string): Promise<void> {
     await this.#propose({ kind: 'service_remove', id: id as ServiceId });
+  }
+
+  /** Changes nothing. A large plan is computed in slices, so that heartbeats are not delayed. */
+  async planRebalance(request: RebalanceRequest): Promise<RebalancePlan> {
+    const steps = planRebalance(new StoreView(this.#state), request, this.#group.nowMs());
+    for (let sliceEndMs = performance.now() + PLAN_SLICE_MS; ; ) {
+      const step = steps.next();
+      if (step.done) return step.value;
+      if (performance.now() < sliceEndMs) continue;
+      await new Promise(setImmediate);
+      sliceEndMs = performance.now() + PLAN_SLICE_MS;
+    }
+  }
+
+  /**
+   * Starts a successor of a running task on another node. The leader then stops the original, or the successor if that fails.
+   *
+   * @returns The id of the successor.
+   * @throws SwarmError `SWARM_NOT_FOUND`, `SWARM_PRECONDITION`, `SWARM_UNSUPPORTED` below feature level 6.
+   */
+  moveTask(from: string, nodeId: string): Promise<string> {
+    const task = this.task(from);
+    const service = task && this.service(task.serviceId);
+    return this.#propose({
+      kind: 'task_move',
+      id: newId<TaskId>(),
+      from: from as TaskId,
+      nodeId: nodeId as NodeId,
+      // No service has version -1, so the store refuses to move an outdated task.
+      specVersion: task && service && this.isUpToDate(service, task) ? service.specVersion : -1,
+    });
   }
 
   /** The encoded state, in chunks. */

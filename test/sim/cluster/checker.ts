@@ -23,6 +23,8 @@ export class Checker {
   readonly #replaced = new Map<ServiceId, Map<string, TaskId>>();
   /** Running tasks whose node had been down when another task of their slot was created. */
   readonly #standby = new Set<TaskId>();
+  /** The original of each task that a move has created. The two may run together, and count as one. */
+  readonly #moves = new Map<TaskId, TaskId>();
   /** When nodes were last down in the store. */
   readonly #downMs = new Map<NodeId, number>();
   readonly services = new Set<ServiceId>();
@@ -52,6 +54,7 @@ export class Checker {
 
   #onCreated(task: TaskObject): void {
     const { store, time } = this.#world;
+    if (task.movedFrom !== undefined) this.#moves.set(task.id, task.movedFrom);
     for (const other of store.tasksOfService(task.serviceId)) {
       const { id, nodeId, status } = other;
       if (!nodeId || slotOf(other) !== slotOf(task) || status.state !== 'running') continue;
@@ -85,12 +88,17 @@ export class Checker {
         (other.desiredState === 'running' || other.desiredState === 'complete') &&
         !isTerminal(other.status.state),
     );
-    if (wanted.length < 2) return;
+    if (this.#countApartFromMoves(wanted) < 2) return;
     const specs = new Set(wanted.map(({ specVersion }) => specVersion));
     if (isStartFirst(service) && wanted.length === 2 && specs.size === 2) return;
     throw new Violation(
       `${slotOf(task)} has ${wanted.length} tasks desired to run: ${wanted.map(({ id }) => id).join(' ')}`,
     );
+  }
+
+  #countApartFromMoves(tasks: readonly TaskObject[]): number {
+    return tasks.filter(({ id }) => !tasks.some((other) => other.id === this.#moves.get(id)))
+      .length;
   }
 
   /** Counts the slots that an update stops at the same time. */
@@ -156,7 +164,7 @@ export class Checker {
     const known = [...running.values()].filter(
       (one) => one.node.isReachable && nowMs - one.node.unreachableAtMs > UNREACHABLE_MS,
     );
-    if (known.length > 1) {
+    if (this.#countApartFromMoves(known.map((one) => one.task)) > 1) {
       this.doubles++;
       throw new Violation(
         `${slot} has ${known.length} processes: ${known.map((one) => `${one.task.id} on ${one.node.id}`).join(', ')}`,

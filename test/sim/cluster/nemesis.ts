@@ -40,6 +40,7 @@ export class Nemesis {
     const acts: readonly (readonly [number, string, () => void])[] = [
       [3, 'update', () => this.#update()],
       [2, 'scale', () => this.#scale()],
+      [3, 'move', () => this.#move()],
       [1, 'rollback', () => this.#rollback()],
       [1, 'create', () => this.createService()],
       [1, 'remove', () => this.#remove()],
@@ -167,6 +168,13 @@ export class Nemesis {
     const replicas = prng.nextBelow(8);
     if (service?.spec.mode.kind !== 'replicated') return;
     this.#change(service.id, (spec) => ({ ...spec, mode: { kind: 'replicated', replicas } }));
+  }
+
+  #move(): void {
+    const service = this.#anyService();
+    const node = this.#pick([...this.#world.store.nodes()]);
+    if (service?.spec.mode.kind === 'replicated' && node !== undefined)
+      this.#world.move(service.id, 1 + this.#world.prng.nextBelow(2), node.id);
   }
 
   #rollback(): void {

@@ -16,6 +16,7 @@ import { ClusterWorld } from './world.js';
  *     cluster shoal.replace-after=1m        sets labels; also an option of `service`
  *     drain a, pause a, activate a
  *     update web image=bad:2       scale web 5     rollback web     remove web
+ *     move web 1 b                 starts a successor of the slot's running task on the node
  *     leader                       elects another leader
  *   run 20                         runs until this time
  *   expect web: 1@a running 2@b running         tasks desired to run
@@ -115,6 +116,7 @@ class Scenario {
     const node = world.nodes.get(target as NodeId);
     const availability = { drain: 'drain', pause: 'pause', activate: 'active' } as const;
     if (verb === 'leader') world.changeLeader();
+    else if (verb === 'move') world.move(idOf(target), Number(args[0]), args[1] as NodeId);
     else if (verb === 'cluster') world.commit(() => [world.store.withLabels(labelsOf([target]))]);
     else if (verb === 'leave')
       world.commit(() => [{ kind: 'node_leave', nodeId: target as NodeId }]);

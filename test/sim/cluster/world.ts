@@ -1,6 +1,6 @@
 import { Prng } from '../../../src/base/prng.js';
 import type { TaskObject } from '../../../src/base/service-model.js';
-import type { NodeId, NodeObject, TaskId } from '../../../src/base/swarm-model.js';
+import type { NodeId, NodeObject, ServiceId, TaskId } from '../../../src/base/swarm-model.js';
 import { commandOf } from '../../../src/control/manager/orchestrate-store.js';
 import type { Orchestrator, Refusal } from '../../../src/control/orchestrate/core/orchestrator.js';
 import type { CommandGroup, ViewChange } from '../../../src/control/orchestrate/core/view.js';
@@ -117,6 +117,19 @@ export class ClusterWorld {
       if (refusal === undefined) return;
       this.refusals++;
       this.trace(`refused: ${refusal}`);
+    });
+  }
+
+  /** Asks for a move as a manager does, if the slot has a task that is up to date. */
+  move(serviceId: ServiceId, slot: number, nodeId: NodeId): void {
+    this.commit(() => {
+      const service = this.store.service(serviceId);
+      const task = [...this.store.tasksOfService(serviceId)].find(
+        (one) => one.slot === slot && one.desiredState === 'running',
+      );
+      if (task === undefined || task.specVersion !== service?.specVersion) return [];
+      const { specVersion } = task;
+      return [{ kind: 'task_move', id: this.#newTaskId(), from: task.id, nodeId, specVersion }];
     });
   }
 

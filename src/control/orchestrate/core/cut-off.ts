@@ -78,7 +78,7 @@ function withdraw(draft: Draft, replacements: readonly TaskObject[]): void {
  */
 export function awaitsSite(draft: Draft, task: TaskObject): boolean {
   const original = draft.standby.get(keyOf(task));
-  if (original === undefined) return false;
+  if (original === undefined || task.movedFrom !== undefined) return false;
   if (!isDown(draft.nodeOf(original))) return true;
   let firstMs: number | undefined;
   for (const [id, atMs] of draft.scope.returnedAtMs) {

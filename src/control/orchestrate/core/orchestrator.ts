@@ -11,6 +11,7 @@ import type { NodeId, NodeObject, ServiceId, TaskId } from '../../../base/swarm-
 import { awaitsSite, settleCutOff } from './cut-off.js';
 import { AssumedLoads, Draft, type DraftScope } from './draft.js';
 import { noncompliantTasks } from './enforcer.js';
+import { settleMoves } from './moves.js';
 import { isActive, NodeLoads } from './node-load.js';
 import { reap } from './reaper.js';
 import { startReady } from './restart.js';
@@ -398,6 +399,7 @@ function reconcile(draft: Draft): void {
   }
   if (service.pendingDelete === true) removeService(draft);
   else {
+    settleMoves(draft);
     settleCutOff(draft);
     reap(draft, reconcileMode(draft, service));
     startReady(draft);

@@ -111,7 +111,7 @@ export function shouldRestart(
   const attempts = rows.filter(
     (row) => row.specVersion === task.specVersion && row.jobIteration === task.jobIteration,
   );
-  const restarts = attempts.slice(1);
+  const restarts = attempts.slice(1).filter(({ movedFrom }) => movedFrom === undefined);
   if (windowMs === 0) return restarts.length < maxAttempts;
   const endedAtMs = task.endedAtMs ?? draft.nowMs;
   const recent = restarts.filter(

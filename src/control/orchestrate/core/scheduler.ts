@@ -14,6 +14,8 @@ export interface SchedulerScope {
   readonly view: Pick<View, 'services' | 'networkDriver' | 'clusterLabels'>;
   readonly prng: Prng;
   readonly nowMs: number;
+  /** A rebalance names the nodes from which it took a task of the service. They win over nodes with as many of its tasks. */
+  readonly isVacated?: (load: KnownNodeLoad) => boolean;
 }
 
 export interface TaskAssignment {
@@ -99,7 +101,7 @@ export class GroupScheduler {
     const { spec, serviceLabels, serviceId } = this.#task;
     const strategy = readLabel('shoal.strategy', serviceLabels, this.#scope.view.clusterLabels);
     const ranking = rankingOf(strategy, this.#task, this.#scope);
-    const root = new DecisionTree(ranking, filters, serviceId);
+    const root = new DecisionTree(ranking, filters, serviceId, this.#scope.isVacated);
     const keys = spec.placement?.spreadOver?.slice(0, PREFERENCES_MAX) ?? [];
     for (const load of this.#scope.loads.all()) {
       const path = keys.flatMap((key) => labelOf(load.node, key)?.value ?? []);
@@ -129,9 +131,11 @@ function rankingOf(strategy: Strategy, task: TaskObject, scope: SchedulerScope):
   if (strategy === 'binpack')
     return (a, b) => byFailures(a, b) || b.share - a.share || b.activeTasks - a.activeTasks;
   const { serviceId } = task;
+  const { isVacated } = scope;
   return (a, b) =>
     byFailures(a, b) ||
     a.activeOf(serviceId) - b.activeOf(serviceId) ||
+    (isVacated && Number(isVacated(b)) - Number(isVacated(a))) ||
     a.activeTasks - b.activeTasks;
 }
 
@@ -143,6 +147,7 @@ class DecisionTree {
   readonly #ranking: Ranking;
   readonly #filters: Filters;
   readonly #serviceId: TaskObject['serviceId'];
+  readonly #isVacated: SchedulerScope['isVacated'];
   readonly #children = new Map<string, DecisionTree>();
   readonly #nodes: KnownNodeLoad[] = [];
   #isOrdered = false;
@@ -150,10 +155,16 @@ class DecisionTree {
   #serviceTasks = 0;
   #allTasks = 0;
 
-  constructor(ranking: Ranking, filters: Filters, serviceId: TaskObject['serviceId']) {
+  constructor(
+    ranking: Ranking,
+    filters: Filters,
+    serviceId: TaskObject['serviceId'],
+    isVacated: SchedulerScope['isVacated'],
+  ) {
     this.#ranking = ranking;
     this.#filters = filters;
     this.#serviceId = serviceId;
+    this.#isVacated = isVacated;
   }
 
   add(load: KnownNodeLoad, path: readonly string[]): void {
@@ -166,7 +177,7 @@ class DecisionTree {
     }
     let fork = this.#children.get(value);
     if (fork === undefined) {
-      fork = new DecisionTree(this.#ranking, this.#filters, this.#serviceId);
+      fork = new DecisionTree(this.#ranking, this.#filters, this.#serviceId, this.#isVacated);
       this.#children.set(value, fork);
     }
     fork.add(load, rest);
@@ -187,18 +198,37 @@ class DecisionTree {
 
   #takeFromChildren(): KnownNodeLoad | undefined {
     for (;;) {
-      let best: DecisionTree | undefined;
-      for (const fork of this.#children.values())
-        if (!fork.#isFull && (best === undefined || fork.#isEmptierThan(best))) best = fork;
+      const best = this.#bestChild();
       if (best === undefined) return undefined;
       const load = best.take();
       if (load !== undefined) return load;
     }
   }
 
+  #bestChild(): DecisionTree | undefined {
+    let best: DecisionTree | undefined;
+    for (const fork of this.#children.values())
+      if (!fork.#isFull && (best === undefined || fork.#isEmptierThan(best))) best = fork;
+    return best;
+  }
+
   #isEmptierThan(other: DecisionTree): boolean {
-    const services = this.#serviceTasks - other.#serviceTasks;
-    return services < 0 || (services === 0 && this.#allTasks < other.#allTasks);
+    const order =
+      this.#serviceTasks - other.#serviceTasks ||
+      Number(other.#takesVacated()) - Number(this.#takesVacated()) ||
+      this.#allTasks - other.#allTasks;
+    return order < 0;
+  }
+
+  /** Whether the next task of this branch would go to a node that a rebalance has vacated. */
+  #takesVacated(): boolean {
+    const isVacated = this.#isVacated;
+    if (isVacated === undefined) return false;
+    const best = this.#bestChild();
+    if (best !== undefined) return best.#takesVacated();
+    const fitting = this.#nodes.filter((load) => this.#filters.fits(load));
+    const fewest = Math.min(...fitting.map((load) => load.activeOf(this.#serviceId)));
+    return fitting.some((load) => load.activeOf(this.#serviceId) === fewest && isVacated(load));
   }
 
   #takeFromNodes(): KnownNodeLoad | undefined {

@@ -65,6 +65,9 @@ export function update(
   return progressTasks(progress);
 }
 
+/** A task that ends within this time after its start has failed to replace its predecessor. */
+export const monitorMsOf = (config: UpdateConfig | undefined) => config?.monitorMs ?? MONITOR_MS;
+
 function configOf({ spec, updateStatus }: ServiceObject): Config {
   const isRollback = updateStatus?.state.startsWith('rollback') ?? false;
   return {

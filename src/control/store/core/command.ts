@@ -245,7 +245,16 @@ export type CommandBody =
       readonly nodeId?: NodeId;
       readonly reports: readonly TaskReport[];
     }
-  | { readonly kind: 'task_remove'; readonly id: TaskId };
+  | { readonly kind: 'task_remove'; readonly id: TaskId }
+  /** Creates the task `id` on `nodeId`, to take over from the running task `from`. The orchestrator stops one of the two. */
+  | {
+      readonly kind: 'task_move';
+      readonly id: TaskId;
+      readonly from: TaskId;
+      readonly nodeId: NodeId;
+      /** The asking manager has checked that `from` is up to date with this version of its service. */
+      readonly specVersion: number;
+    };
 
 export type CommandKind = CommandBody['kind'] | 'transaction';
 

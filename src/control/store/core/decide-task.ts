@@ -2,12 +2,15 @@ import { assert } from '../../../base/assert.js';
 import {
   compareTaskStates,
   isTerminal,
+  slotName,
   type TaskObject,
   type TaskStatus,
 } from '../../../base/service-model.js';
 import { SwarmError } from '../../../base/swarm-error.js';
+import type { TaskId } from '../../../base/swarm-model.js';
 import { checkRoomForTask } from './capacity.js';
 import { type CommandOf, change, type Decision, newMeta, touched } from './decision.js';
+import { notFound, precondition } from './refuse.js';
 import type { Change, ReadonlyState } from './state.js';
 import { attachTask, detachTask } from './task-attachments.js';
 
@@ -22,7 +25,8 @@ export function isAssigned({ nodeId, status }: Pick<TaskObject, 'nodeId' | 'stat
 /** The spec is shared by reference between all tasks of a spec version. */
 export function createTask(
   state: ReadonlyState,
-  { task, atMs }: CommandOf<'task_create'>,
+  { task, atMs }: Pick<CommandOf<'task_create'>, 'task' | 'atMs'>,
+  movedFrom?: TaskId,
 ): Decision {
   const { id, serviceId, slot, nodeId, desiredState, status } = task;
   const { assignedResources, startsAtMs } = task;
@@ -52,9 +56,47 @@ export function createTask(
     ports: service.endpoint.ports,
     ...(assignedResources !== undefined && { assignedResources }),
     ...(startsAtMs !== undefined && { startsAtMs }),
+    ...(movedFrom !== undefined && { movedFrom }),
   };
   if (!isAssigned(row)) return { id, changes: [change(state, 'task', id, row)] };
   return assignOrWait(state, { ...row, status: { ...status, state: 'pending' } }, row, atMs);
+}
+
+/** A user asks for a move, so unlike the leader's commands it is refused if it cannot be made. */
+export function moveTask(state: ReadonlyState, command: CommandOf<'task_move'>): Decision {
+  const { id, from, nodeId, specVersion, atMs } = command;
+  const original = state.row('task', from);
+  if (original === undefined) throw notFound('task', from);
+  if (state.row('node', nodeId) === undefined) throw notFound('node', nodeId);
+  const { serviceId, slot } = original;
+  const service = state.row('service', serviceId);
+  const refusal = (why: string) => precondition(`task ${slotName(original)} cannot move: ${why}`);
+  if (service?.spec.mode.kind !== 'replicated') throw refusal('its service is not replicated');
+  if (service.specVersion !== specVersion || service.pendingDelete === true)
+    throw refusal('its service has changed');
+  if (original.desiredState !== 'running' || original.status.state !== 'running')
+    throw refusal('it does not run');
+  if (original.nodeId === nodeId) throw refusal('it runs on that node already');
+  const isWanted = (task: TaskObject | undefined) =>
+    task !== undefined && compareTaskStates(task.desiredState, 'running') <= 0;
+  for (const otherId of state.tasksOfService(serviceId)) {
+    const other = state.row('task', otherId);
+    if (other === undefined || !isWanted(other)) continue;
+    const isMoving = other.movedFrom !== undefined && isWanted(state.row('task', other.movedFrom));
+    if (isMoving || (other.slot === slot && otherId !== from))
+      throw refusal(`${slotName(other)} is being replaced`);
+  }
+  const status = { state: 'pending', atMs, message: 'pending task scheduling' } as const;
+  const task = {
+    id,
+    serviceId,
+    slot,
+    nodeId,
+    specVersion,
+    desiredState: 'running',
+    status,
+  } as const;
+  return createTask(state, { task, atMs }, from);
 }
 
 export function assignTask(state: ReadonlyState, command: CommandOf<'task_assign'>): Decision {

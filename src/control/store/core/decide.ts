@@ -31,6 +31,7 @@ import {
 import {
   assignTask,
   createTask,
+  moveTask,
   removeTask,
   reportStatus,
   setDesiredState,
@@ -90,6 +91,7 @@ const DECIDE_BY_KIND: { readonly [Kind in CommandBody['kind']]: Decide<Kind> } =
   task_desired: setDesiredState,
   task_status: reportStatus,
   task_remove: removeTask,
+  task_move: moveTask,
 };
 
 function isKnown(value: unknown): value is { readonly kind: CommandBody['kind'] } {

@@ -61,6 +61,7 @@ const LEVELS: { readonly [Body in CommandBody as Body['kind']]: LevelRule<Body> 
   task_desired: 1,
   task_status: 1,
   task_remove: 1,
+  task_move: 6,
 };
 
 function requiredLevel(command: CommandBody): number {

@@ -291,6 +291,13 @@ export const bodies: Readonly<Record<CommandBody['kind'], fc.Arbitrary<CommandBo
         reports: reports.map(([n, status]) => ({ taskId: taskId(n), status })),
       } as CommandBody),
     ),
+  task_move: fc.tuple(fc.nat(19), fc.nat(9), few, specVersion).map(([n, from, to, at]) => ({
+    kind: 'task_move',
+    id: taskId(n),
+    from: taskId(from),
+    nodeId: nodeId(to),
+    specVersion: at,
+  })),
   task_remove: fc.nat(9).map((n) => ({ kind: 'task_remove', id: taskId(n) })),
 };
 

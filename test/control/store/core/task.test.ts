@@ -7,6 +7,7 @@ import type {
 } from '../../../../src/base/service-model.js';
 import type { NodeId } from '../../../../src/base/swarm-model.js';
 import type { CommandBody } from '../../../../src/control/store/core/command.js';
+import { levelRefusal } from '../../../../src/control/store/core/level.js';
 import { Bench, node, nodeId } from '../../support.js';
 import { serviceId, serviceSpec, taskId } from './commands.js';
 
@@ -166,4 +167,30 @@ t.test('takes start and end times from the first command that reports them', asy
   t.equal(row(bench, 1).endedAtMs, undefined);
   bench.do(report(1, status('failed'), nodeId(1)));
   t.equal(row(bench, 1).endedAtMs, row(bench, 1).updatedAtMs);
+});
+
+t.test('a move creates a successor, and is refused unless the task runs alone', async (t) => {
+  const { bench, specVersion } = begun();
+  const move = (n: number, from: number, to: number, version = specVersion): CommandBody => ({
+    kind: 'task_move',
+    id: taskId(n),
+    from: taskId(from),
+    nodeId: nodeId(to),
+    specVersion: version,
+  });
+  const refusal = (command: CommandBody) => bench.refusal(command)?.message;
+  for (const n of [1, 2])
+    for (const command of [create(n, specVersion), assign(n, 1)]) bench.do(command);
+  t.equal(refusal(move(3, 1, 2)), 'task web.1 cannot move: it does not run');
+  for (const n of [1, 2]) bench.do(report(n, status('running')));
+  t.match(refusal(move(3, 1, 1)), /it runs on that node already/);
+  t.match(refusal(move(3, 1, 2, -1)), /its service has changed/);
+  t.match(refusal(move(3, 9, 2)), /^task \w+ not found/);
+  t.match(refusal(move(3, 1, 9)), /^node \w+ not found/);
+  bench.do(move(3, 1, 2));
+  t.match(bench.state.row('task', taskId(3)), { slot: 1, nodeId: nodeId(2), movedFrom: taskId(1) });
+  for (const from of [1, 2]) t.match(refusal(move(4, from, 2)), /web\.1 is being replaced/);
+  bench.do({ kind: 'task_desired', id: taskId(1), desiredState: 'shutdown' });
+  bench.do(move(4, 2, 2));
+  t.match(levelRefusal(bench.state, move(5, 2, 2))?.message, /needs feature level 6/);
 });

@@ -1,0 +1,57 @@
+import { isTerminal, type TaskObject } from '../../../base/service-model.js';
+import type { Draft } from './draft.js';
+import { Outdated } from './outdated.js';
+import { isInvalid, isWanted } from './task-state.js';
+import { monitorMsOf } from './updater.js';
+
+// The command `task_move` gives a running task a successor on another node. The leader ends each move from the tasks
+// alone, so it needs neither the client that asked nor the leader that saw it begin.
+
+/** A successor that does not run after this time is given up. The time allows for the pull of a large image. */
+const START_MS_MAX = 15 * 60_000;
+/** No event reports that the scheduler has found a fault with a pending task. */
+const PENDING_CHECK_MS = 500;
+
+/** Stops the original of each move that has succeeded, and the successor of each that has failed. Call before `settleCutOff`. */
+export function settleMoves(draft: Draft): void {
+  const outdated = new Outdated(draft);
+  for (const task of [...draft.tasks.values()]) {
+    if (task.movedFrom === undefined || !isWanted(task)) continue;
+    const original = draft.tasks.get(task.movedFrom);
+    if (task.status.state === 'pending') draft.wakeAt(draft.nowMs + PENDING_CHECK_MS);
+    // The task is bound to its node, so it would wait for ever.
+    if (task.status.state === 'pending' && task.status.error !== undefined)
+      draft.desire(task, 'shutdown');
+    else if (original === undefined || !mayContinue(draft, original)) continue;
+    else if (hasFailed(draft, task) || outdated.has(task)) draft.desire(task, 'shutdown');
+    else awaitSuccessor(draft, original, task);
+  }
+}
+
+/** Otherwise the original is stopped by the usual rules, and its successor becomes an ordinary task. */
+function mayContinue(draft: Draft, original: TaskObject): boolean {
+  const isDrained = draft.nodeOf(original)?.spec.availability === 'drain';
+  const isRunning = isWanted(original) && original.status.state === 'running';
+  return isRunning && !isDrained && !draft.isNoncompliant(original);
+}
+
+function hasFailed(draft: Draft, task: TaskObject): boolean {
+  return (
+    isTerminal(task.status.state) || isInvalid(draft.nodeOf(task)) || draft.isNoncompliant(task)
+  );
+}
+
+/** Both tasks serve while the successor is monitored, so one that crashes at its start costs no replica. */
+function awaitSuccessor(draft: Draft, original: TaskObject, successor: TaskObject): void {
+  const { runningAtMs, createdAtMs } = successor;
+  const endMs =
+    runningAtMs === undefined
+      ? createdAtMs + START_MS_MAX
+      : runningAtMs + monitorMsOf(draft.service.spec.update);
+  if (endMs <= draft.nowMs) {
+    draft.desire(runningAtMs === undefined ? successor : original, 'shutdown');
+    return;
+  }
+  draft.wakeAt(endMs);
+  draft.setStandby(original);
+}
