@@ -13,7 +13,9 @@ import { type OpenClassic, openClassic } from './api/classic-endpoint.js';
 import { EngineNetworks } from './api/container-networks.js';
 import { createContainerBackend } from './api/containers.js';
 import { inspectRoutes } from './api/inspect-routes.js';
+import { rebalanceRoutes } from './api/rebalance-routes.js';
 import { swarmNodes } from './api/swarm-nodes.js';
+import { taskPortRoutes, taskPorts } from './api/task-ports.js';
 import { openTcpListeners, tcpWarnings } from './api/tcp-listeners.js';
 import { benchRoutes } from './bench/routes.js';
 import { plannedDataPathDriver, plannedIngressDriver } from './data-process/driver-info.js';
@@ -190,7 +192,10 @@ async function runLocked(config: AgentConfig, load: () => AgentConfig): Promise<
     {
       backend,
       log: log.child({ part: 'api' }),
-      containers: createContainerBackend(node, engine, hostRuntime, networks),
+      containers: {
+        ...createContainerBackend(node, engine, hostRuntime, networks),
+        ports: taskPorts(node),
+      },
       nodes: swarmNodes(node),
       routes: [
         ...benchRoutes(node),
@@ -200,6 +205,8 @@ async function runLocked(config: AgentConfig, load: () => AgentConfig): Promise<
           output,
           publicOverview: () => overviews.get(publicReason),
         }),
+        ...rebalanceRoutes(node),
+        ...taskPortRoutes(node),
         ...faults,
         ...overviews.routes(),
         ...page.routes(),

@@ -1,5 +1,6 @@
 export type { Logger } from '../base/logger.js';
 export { type Backend, type ClassicCommands, requireManager } from './core/backend.js';
+export { resolve as resolveReference } from './core/references.js';
 export { countTasks } from './core/selection.js';
 export { checkServiceSpec } from './core/service-spec.js';
 export type { SwarmManager } from './core/swarm-manager.js';
@@ -12,6 +13,7 @@ export type {
   HostContainers,
 } from './io/container-backend.js';
 export { HOP_HEADER } from './io/gateway.js';
+export { isLocalPortForward, type TaskPorts } from './io/port-forward.js';
 export { PEER_HEADER, PEER_ROLE_HEADER, type SwarmNodes } from './io/routes/other-nodes.js';
 export { SHOAL_PREFIX } from './io/routes/shoal.js';
 export { type ApiConfig, type ApiDependencies, ApiServer, type ApiStats } from './io/server.js';

@@ -16,6 +16,7 @@ import { addLabCommands } from './lab/command.js';
 import { addNetworkCommands } from './network.js';
 import { addNodeCommands } from './node.js';
 import { addPluginCommands } from './plugin.js';
+import { addPortForwardCommand } from './port-forward/command.js';
 import { addRecoverCommand } from './recover.js';
 import { addReloadCommand } from './reload.js';
 import { addReportCommand } from './report/command.js';
@@ -34,7 +35,8 @@ export function addClientCommands(program: Command, setExitCode: (code: number) 
   addSwarmCommands(program);
   addNodeCommands(program);
   addRunCommand(program, setExitCode);
-  addServiceCommands(program);
+  addServiceCommands(program, setExitCode);
+  addPortForwardCommand(program);
   addHelloCommand(program);
   addStackCommands(program);
   addBlobCommands(program);

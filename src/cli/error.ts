@@ -9,6 +9,8 @@ export type CliErrorDetail =
   | { readonly code: 'CLI_REFUSED'; readonly status: number; readonly refusal: string | undefined }
   /** `shoal run` failed before the command could start. */
   | { readonly code: 'CLI_RUN_FAILED' }
+  /** The service exists, but the task that the command needs does not run. */
+  | { readonly code: 'CLI_NO_TASK' }
   /** `shoal bench` cannot measure, or ended early. */
   | { readonly code: 'CLI_BENCH_FAILED' }
   /** A change has begun, and was not complete when the command stopped waiting. */

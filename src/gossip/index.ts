@@ -162,9 +162,19 @@ export class Gossip {
     return this.#plane.tunnels.open(member, signal);
   }
 
+  /** Like `openTunnel`, for one connection to a forwarded port. Releases 0.1 and 0.2 do not accept it. */
+  openPortTunnel(member: string, signal: AbortSignal): Promise<Duplex> {
+    return this.#plane.portTunnels.open(member, signal);
+  }
+
   /** Accepts tunnels from other members. @returns Stops accepting. */
   onTunnel(handler: TunnelHandler): () => void {
-    return this.#plane.tunnels.onTunnel(handler);
+    const stops = [this.#plane.tunnels, this.#plane.portTunnels].map((one) =>
+      one.onTunnel(handler),
+    );
+    return () => {
+      for (const stop of stops) stop();
+    };
   }
 
   /** Probes a member immediately, for instance after a connection to it broke. */

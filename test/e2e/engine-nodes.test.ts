@@ -1,7 +1,9 @@
+import { connect } from 'node:net';
+import { text } from 'node:stream/consumers';
 import t from 'tap';
 import { Dockerd, TEST_IMAGE, whyNoDockerd } from '../support/dockerd.js';
-import { skipUnless, TestLab } from './support/lab.js';
-import { until } from './support/process.js';
+import { shoalArgv, skipUnless, TestLab } from './support/lab.js';
+import { start, until } from './support/process.js';
 
 const skip = whyNoDockerd() ?? skipUnless('docker');
 
@@ -46,6 +48,23 @@ t.test('nodes with container engines', { skip, timeout: 240_000 }, async (t) => 
     const names = ['ps', '--format', '{{.Names}}'];
     t.equal(await on('node2', ...names), name);
     t.equal(await on('node1', ...names), '', 'docker ps lists only local containers');
+  });
+
+  await t.test('service exec and port-forward reach a container on another node', async (t) => {
+    const shoal = (...args: string[]) =>
+      start(t, [...shoalArgv, ...args], { env: lab.lab.envOf('node1') });
+    const script =
+      'trap "exit 7" TERM; echo $NODE $A $PWD; echo hi | busybox nc -l -p 7000; sleep 99 & wait';
+    const exec = shoal('service', 'exec', '-e', 'A=b', '-w', '/bin', 'web', 'sh', '-c', script);
+    await until('the command runs', 30_000, () => exec.output().includes('node2 b /bin'));
+    const forward = shoal('port-forward', 'web', ':7000');
+    const port = await until(
+      'it listens',
+      30_000,
+      () => /127\.0\.0\.1:(\d+)/.exec(forward.output())?.[1],
+    );
+    t.equal(await text(connect(Number(port), '127.0.0.1')), 'hi\n');
+    t.equal((await exec.stop('SIGTERM')).code, 7);
   });
 
   await t.test('restart, pause, stop and kill work through a manager', async (t) => {

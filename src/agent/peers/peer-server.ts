@@ -1,7 +1,13 @@
 import { once } from 'node:events';
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
 import type { Duplex } from 'node:stream';
-import { HOP_HEADER, PEER_HEADER, PEER_ROLE_HEADER, SHOAL_PREFIX } from '../../api/index.js';
+import {
+  HOP_HEADER,
+  isLocalPortForward,
+  PEER_HEADER,
+  PEER_ROLE_HEADER,
+  SHOAL_PREFIX,
+} from '../../api/index.js';
 import type { HostPort } from '../../base/host-port.js';
 import type { Throttle } from '../../base/io/throttle.js';
 import type { Gossip } from '../../gossip/index.js';
@@ -126,9 +132,14 @@ export class PeerServer {
 
   #upgrade(request: IncomingMessage, socket: Duplex, head: Buffer): void {
     const { docker } = this.#options;
-    if (docker !== undefined && this.#isFromManager(request) && dockerPathOf(request) !== undefined)
+    const isAllowed = docker !== undefined && this.#isFromManager(request);
+    if (isAllowed && isLocalPortForward(request.url)) docker.onUpgrade(request, socket, head);
+    else if (isAllowed && dockerPathOf(request) !== undefined)
       docker.onUpgrade(toLocal(request), socket, head);
-    else socket.end('HTTP/1.1 403 Forbidden\r\nConnection: close\r\nContent-Length: 0\r\n\r\n');
+    else
+      socket
+        .resume()
+        .end('HTTP/1.1 403 Forbidden\r\nConnection: close\r\nContent-Length: 0\r\n\r\n');
   }
 
   /** Checked for each request: the peer may have been demoted since it opened the tunnel. */

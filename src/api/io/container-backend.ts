@@ -2,6 +2,7 @@ import type { TaskObject } from '../../base/service-model.js';
 import type { StopRequest } from '../core/parameters.js';
 import type { HostContainer, HostStats, HostTop } from '../wire/host-container-json.js';
 import type { LogQuery, OverlayEndpoint, TaskLogRecord } from '../wire/records.js';
+import type { TaskPorts } from './port-forward.js';
 import type { Upstream } from './upstream.js';
 
 /** Containers of this host and of other nodes, as the API needs them. */
@@ -12,6 +13,7 @@ export interface ContainerBackend {
   readonly networks?: ContainerNetworks;
   /** Tasks of the host runtime, which no engine lists. */
   readonly host?: HostContainers;
+  readonly ports?: TaskPorts;
   /**
    * Finds a task of another node by the container's name, or by a prefix of the task's or container's
    * id. `undefined` if the task is local, unknown or ambiguous. Managers only.
@@ -41,6 +43,7 @@ export interface HostExecSpec {
   readonly dir?: string;
   readonly user?: string;
   readonly tty: boolean;
+  readonly size?: TerminalSize;
   readonly privileged?: boolean;
 }
 

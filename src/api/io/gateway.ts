@@ -10,9 +10,11 @@ import { type Call, empty, json, type Reply, type Route } from './call.js';
 import type { ContainerBackend } from './container-backend.js';
 import { listContainers } from './container-list.js';
 import { mergeWithEngine } from './engine-merge.js';
+import { execSignalRoute } from './exec-signal.js';
 import { HostRoutes } from './host-routes.js';
 import { readJson } from './http.js';
 import { OverlayContainers } from './overlay-containers.js';
+import { forwardPort, isPortForward } from './port-forward.js';
 import { refuseCrossSite } from './tcp.js';
 import { forward, optionalJson, requestJson, splice, type Upstream } from './upstream.js';
 
@@ -68,6 +70,11 @@ export class Gateway {
     return this.#containers?.engine();
   }
 
+  /** Shoal's own routes about containers. */
+  routes(): Route[] {
+    return [execSignalRoute(this.#host?.execs, () => this.#engine)];
+  }
+
   /** A route of the swarm, to which the engine may add its part. */
   swarmRoute(route: Route): Route {
     return mergeWithEngine(this.#withAllFields(route), {
@@ -111,9 +118,12 @@ export class Gateway {
     return { method: 'GET', path: '*', handle: () => this.#forward() };
   }
 
-  /** Handles protocol upgrades: attach, exec and build sessions. */
+  /** Handles protocol upgrades: attach, exec, build sessions and forwarded ports. */
   async upgrade(request: IncomingMessage, socket: Duplex, head: Buffer): Promise<void> {
     refuseCrossSite(request);
+    const ports = this.#containers?.ports;
+    if (ports !== undefined && isPortForward(request.url))
+      return forwardPort(ports, request, socket, head);
     const exec = EXEC.exec(request.url ?? '')?.[1] ?? '';
     if (this.#host?.execs.has(exec) === true) {
       await this.#host.execs.attach(exec, request, socket, head);

@@ -27,6 +27,10 @@ const execBody = z.object({
   WorkingDir: z.string().nullish(),
   User: z.string().nullish(),
   Tty: z.boolean().nullish(),
+  ConsoleSize: z
+    .tuple([z.int().min(1).max(65_535), z.int().min(1).max(65_535)])
+    .nullish()
+    .catch(null),
   Privileged: z.boolean().nullish(),
   AttachStdin: z.boolean().nullish(),
 });
@@ -53,6 +57,14 @@ export class HostExecs {
     return this.#execs.has(id);
   }
 
+  /** Returns `undefined` before the command has started, and after it has ended. */
+  runningPid(id: string): number | undefined {
+    const { process, exitCode } = this.#get(id);
+    return exitCode === undefined && process !== undefined && process.pid > 1
+      ? process.pid
+      : undefined;
+  }
+
   /** `POST /containers/{id}/exec`. */
   create(container: HostContainer, body: unknown): Reply {
     if (container.state !== 'running')
@@ -60,10 +72,12 @@ export class HostExecs {
     const parsed = execBody.safeParse(withMemberNames(execBody, body));
     if (!parsed.success) throw badRequest('No exec command specified');
     const { Cmd: command, Env: env, WorkingDir: dir, User: user, Privileged } = parsed.data;
+    const [rows, columns] = parsed.data.ConsoleSize ?? [];
     const id = randomBytes(32).toString('hex');
     const spec: HostExecSpec = {
       command,
       tty: parsed.data.Tty ?? false,
+      ...(rows && columns ? { size: { rows, columns } } : {}),
       ...(env ? { env } : {}),
       ...(dir ? { dir } : {}),
       ...(user ? { user } : {}),

@@ -127,7 +127,8 @@ export function answerRaw(socket: Duplex, headers: Headers, status: string, mess
     Connection: 'close',
   }).map(([name, value]) => `${name}: ${value}\r\n`);
   socket.on('error', () => socket.destroy());
-  socket.end(`HTTP/1.1 ${status}\r\n${lines.join('')}\r\n${body}`);
+  // A tunnel is released only after its end has been read.
+  socket.resume().end(`HTTP/1.1 ${status}\r\n${lines.join('')}\r\n${body}`);
 }
 
 /**

@@ -127,6 +127,7 @@ export class ApiServer {
       ...taskRoutes(backend, logs),
       hostImageRoute,
       ...shoalRoutes(backend),
+      ...this.#gateway.routes(),
       ...(nodes ? otherNodeRoutes(nodes, (...request) => this.onRequest(...request)) : []),
       ...routes,
       ...classicRoutes(backend.classic),

@@ -171,6 +171,7 @@ export async function splice(
   request: IncomingMessage,
   socket: Duplex,
   head: Buffer,
+  connect: (client: Duplex, server: Duplex) => void = join,
 ): Promise<() => void> {
   const disconnected = new AbortController();
   const hangUp = () => disconnected.abort();
@@ -184,7 +185,7 @@ export async function splice(
   for (const [name, value] of Object.entries(upstream.headers)) lines.push(`${name}: ${value}`);
   other.write(`${lines.join('\r\n')}\r\n\r\n`);
   if (head.length > 0) other.write(head);
-  join(socket, other);
+  connect(socket, other);
   return () => other.destroy();
 }
 

@@ -150,6 +150,7 @@ export interface TaskJson {
   readonly DesiredState: string;
   readonly Spec: { readonly ContainerSpec?: { readonly Image: string } };
   readonly Status: {
+    readonly ContainerStatus?: { readonly ContainerID?: string };
     readonly State: string;
     readonly Timestamp: string;
     readonly Err?: string;
@@ -214,7 +215,7 @@ export type Resources = Collection<'/nodes', NodeJson> &
   Collection<'/services', ServiceJson> &
   Collection<'/networks', NetworkJson> &
   Collection<`/${BlobKind}`, BlobJson> &
-  List<'/tasks', TaskJson> & {
+  Collection<'/tasks', TaskJson> & {
     '/info': InfoJson;
     '/swarm': SwarmJson;
     '/swarm/unlockkey': { readonly UnlockKey: string };

@@ -25,7 +25,9 @@ import { formatValue } from '../output.js';
 import { REGISTRY_AUTH_FLAG, registryAuthOf } from '../registry-auth.js';
 import { withBlobIds } from '../stack/blobs.js';
 import { type WaitOptions, waitConverged } from '../stack/wait.js';
+import { addExecCommand } from './exec.js';
 import { followLogs } from './logs.js';
+import { addRebalanceCommand } from './rebalance.js';
 import { type ServiceFlags, serviceSpec } from './spec.js';
 import { isSame, removalWarnings, scaledMode, type UpdateFlags, updatedSpec } from './update.js';
 
@@ -281,7 +283,7 @@ const UPDATE_LISTS: readonly Flag[] = [
 ];
 
 /** Declares `shoal service …`. */
-export function addServiceCommands(program: Command): void {
+export function addServiceCommands(program: Command, setExitCode: (code: number) => void): void {
   const service = program.command('service').description('Manage services');
   const make = service
     .command('create')
@@ -369,6 +371,8 @@ Examples:
     .option('--no-trunc', 'do not truncate the ids of tasks')
     .option(...SOCKET_FLAG)
     .action(followLogs);
+  addExecCommand(service, setExitCode);
+  addRebalanceCommand(service);
 }
 
 function addWaiting(command: Command): Command {

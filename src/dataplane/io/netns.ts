@@ -151,22 +151,31 @@ const LISTENING = { tcp: '0A', udp: '07' } as const;
  *
  * @throws SysError NETNS_NOT_FOUND, NETNS_INVALID.
  */
-export function listeningPorts(path: string, protocol: 'tcp' | 'udp'): ReadonlySet<number> {
+export function listeningPorts(
+  path: string,
+  protocol: 'tcp' | 'udp',
+  withLoopback = false,
+): ReadonlySet<number> {
   const tables = inNetns(path, () =>
     [protocol, `${protocol}6`].map((name) =>
       readFileSync(`/proc/thread-self/net/${name}`, 'latin1'),
     ),
   );
-  return listeningPortsIn(tables.join(''), LISTENING[protocol]);
+  return listeningPortsIn(tables.join(''), LISTENING[protocol], withLoopback);
 }
 
 /** @param table Contents of `/proc/net/tcp` or similar, proc(5). */
-export function listeningPortsIn(table: string, state: string): ReadonlySet<number> {
+export function listeningPortsIn(
+  table: string,
+  state: string,
+  withLoopback = false,
+): ReadonlySet<number> {
   const ports = new Set<number>();
   for (const [, address = '', port = '', st] of table.matchAll(
     /^ *\d+: ([0-9A-F]{8,32}):([0-9A-F]{4}) \S+ ([0-9A-F]{2}) /gm,
   ))
-    if (st === state && !isLoopback(address)) ports.add(Number.parseInt(port, 16));
+    if (st === state && (!isLoopback(address) || (withLoopback && isLocalhost(address))))
+      ports.add(Number.parseInt(port, 16));
   return ports;
 }
 
@@ -174,6 +183,9 @@ export function listeningPortsIn(table: string, state: string): ReadonlySet<numb
 function isLoopback(address: string): boolean {
   return /^(?:[0-9A-F]{6}7F|7F[0-9A-F]{6}|0{24}(?:01000000|00000001))$/.test(address);
 }
+
+/** Only 127.0.0.1 and ::1 count: the namespace's resolver listens on another loopback address. */
+const isLocalhost = (address: string) => /^(?:0100007F|0{24}01000000)$/.test(address);
 
 /** Highest number tried. */
 const LINKS_MAX = 4096;

@@ -36,7 +36,7 @@ import {
   upgradeCircuit,
 } from './libp2p-node.js';
 import { Relay } from './relay.js';
-import { REQUEST_TUNNEL, Tunnels } from './tunnel.js';
+import { PORT_TUNNEL, REQUEST_TUNNEL, Tunnels } from './tunnel.js';
 
 export type { RecordMember } from '../core/record-core.js';
 export type { GossipRecord } from '../core/record-table.js';
@@ -141,6 +141,7 @@ export class RecordPlane {
   readonly #connections: Connections;
   readonly #relay: Relay;
   readonly tunnels: Tunnels;
+  readonly portTunnels: Tunnels;
   readonly datagrams: DatagramStreams;
   #inboundExchanges = 0;
   #port = 0;
@@ -179,6 +180,7 @@ export class RecordPlane {
       upgradeCircuit(node, circuit, signal),
     );
     this.tunnels = new Tunnels(REQUEST_TUNNEL, this.#connections);
+    this.portTunnels = new Tunnels(PORT_TUNNEL, this.#connections);
     this.datagrams = new DatagramStreams(this.#connections, signal, (datagram) =>
       config.onDatagram?.(datagram),
     );
@@ -243,7 +245,7 @@ export class RecordPlane {
     for (const [name, count] of this.#counters) counters[name] = count;
     Object.assign(counters, this.#connections.counters, this.#relay.counters);
     const { count: connections } = this.#connections;
-    const { count: tunnels } = this.tunnels;
+    const tunnels = this.tunnels.count + this.portTunnels.count;
     return { counters, connections, tunnels, ...this.#core.table.counts() };
   }
 
@@ -251,6 +253,7 @@ export class RecordPlane {
     this.#driver.stop();
     this.#closing.abort();
     this.tunnels.close();
+    this.portTunnels.close();
     for (const stream of this.#streams.values()) stream.abort();
     this.#streams.clear();
     this.#listeners.clear();
@@ -265,7 +268,12 @@ export class RecordPlane {
       (stream, connection) => this.#onInbound(stream, connection),
       { maxInboundStreams: EXCHANGE_STREAMS_MAX, maxOutboundStreams: EXCHANGE_STREAMS_MAX },
     );
-    for (const tunnels of [this.tunnels, this.datagrams.tunnels, ...this.#relay.tunnels]) {
+    for (const tunnels of [
+      this.tunnels,
+      this.portTunnels,
+      this.datagrams.tunnels,
+      ...this.#relay.tunnels,
+    ]) {
       const { protocol, perMemberMax } = tunnels.kind;
       await node.handle(
         protocol,

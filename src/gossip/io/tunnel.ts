@@ -17,6 +17,12 @@ export const REQUEST_TUNNEL: TunnelKind = {
   perMemberMax: TUNNELS_PER_MEMBER_MAX,
   idleMsMax: 4 * 3_600_000,
 };
+/** Forwarded ports are counted apart, so that a busy one cannot keep the agents' own requests out. */
+export const PORT_TUNNEL: TunnelKind = {
+  ...REQUEST_TUNNEL,
+  protocol: '/shoal/port/1',
+  perMemberMax: 128,
+};
 /** Limit for dialing the member and opening the stream. */
 const TUNNEL_OPEN_MS_MAX = 10_000;
 /**

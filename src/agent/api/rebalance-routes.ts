@@ -1,0 +1,34 @@
+import * as z from 'zod';
+import { json, type Route, readBody } from '../../api/index.js';
+import type { SwarmNode } from '../swarm/swarm-node.js';
+
+const id = z.string().max(64);
+const planRequest = z.object({
+  serviceIds: z.array(id).optional(),
+  withVolumes: z.boolean().default(false),
+});
+const moveRequest = z.object({ nodeId: id });
+
+/** The routes of `shoal service rebalance`. The client asks for a plan, and then for each of its moves. */
+export function rebalanceRoutes(node: SwarmNode): Route[] {
+  return [
+    {
+      method: 'POST',
+      path: '/shoal/v1/rebalance/plan',
+      readsSwarm: true,
+      async handle(call) {
+        const request = readBody(planRequest, await call.body());
+        return json(await node.manager.planRebalance(request));
+      },
+    },
+    {
+      method: 'POST',
+      path: '/shoal/v1/tasks/:id/move',
+      readsSwarm: true,
+      async handle(call) {
+        const { nodeId } = readBody(moveRequest, await call.body());
+        return json({ taskId: await node.manager.moveTask(call.param('id'), nodeId) }, 201);
+      },
+    },
+  ];
+}

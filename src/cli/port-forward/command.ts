@@ -1,0 +1,153 @@
+import { once } from 'node:events';
+import {
+  type AddressInfo,
+  BlockList,
+  createServer,
+  isIP,
+  type Server,
+  type Socket,
+} from 'node:net';
+import type { Command } from 'commander';
+import { formatHostPort } from '../../base/host-port.js';
+import { joinStreams } from '../../base/io/join-streams.js';
+import { printable } from '../../base/printable.js';
+import { CliError, usage } from '../error.js';
+import { clientOf, SOCKET_FLAG } from '../flags.js';
+import { TaskFollower } from './task-follower.js';
+
+/** A node takes as many from one manager. */
+const CONNECTIONS_MAX = 128;
+
+interface ForwardFlags {
+  readonly address: string;
+  readonly socket?: string;
+}
+
+export interface PortPair {
+  /** 0 lets the kernel choose. */
+  readonly local: number;
+  readonly remote: number;
+}
+
+/** Declares `shoal port-forward`. */
+export function addPortForwardCommand(program: Command): void {
+  program
+    .command('port-forward')
+    .description('Forward local TCP ports to a task, on whichever node it runs')
+    .argument(
+      '<service[.task]>',
+      'a service, or one of its tasks by slot or node: web, web.2, web.node1',
+    )
+    .argument(
+      '<[local:]port...>',
+      "local port and the task's port; ':80' chooses a free local port",
+    )
+    .option('--address <ip>', 'local address to listen on', '127.0.0.1')
+    .option(...SOCKET_FLAG)
+    .addHelpText(
+      'after',
+      `
+The ports need not be published. The command runs until it is interrupted, and follows the service
+when its task is replaced.
+
+Examples:
+  shoal port-forward web 8080:80
+  shoal port-forward db.1 5432 :9187`,
+    )
+    .action(portForward);
+}
+
+/** Parses `8080:80`, `80` or `:80`. @throws CliError CLI_USAGE */
+export function parsePortPair(text: string): PortPair {
+  const [, first, second] = /^(?:(\d{0,5}):)?(\d{1,5})(?:\/tcp)?$/.exec(text) ?? [];
+  const [local, remote] = [Number(first ?? second), Number(second)];
+  if (remote >= 1 && remote <= 65_535 && local <= 65_535) return { local, remote };
+  throw usage(`'${text}' is not PORT or LOCAL:PORT, with TCP ports from 1 to 65535`);
+}
+
+async function portForward(target: string, ports: readonly string[], flags: ForwardFlags) {
+  const pairs = ports.map(parsePortPair);
+  const address = flags.address === 'localhost' ? '127.0.0.1' : flags.address;
+  if (isIP(address) === 0) throw usage(`--address must be an IP address, not '${address}'`);
+  const follower = new TaskFollower(clientOf(flags), target, ({ name, hostname }) =>
+    warn(`new connections go to ${name} on ${hostname}`),
+  );
+  const { task, listening } = await follower.start();
+  const stopped = Promise.race([once(process, 'SIGINT'), once(process, 'SIGTERM')]);
+  const accept = limited((client, port) => relay(follower, client, port));
+  const lines: string[] = [];
+  for (const { local, remote } of pairs) {
+    const server = await listen(address, local, (client) => accept(client, remote));
+    const from = formatHostPort({ address, port: (server.address() as AddressInfo).port });
+    lines.push(`Forwarding ${from} to port ${remote} of ${task.name} on ${task.hostname}`);
+    if (listening.includes(remote)) continue;
+    const others = listening.length === 0 ? '' : `; it listens on ${listening.join(', ')}`;
+    warn(`warning: ${task.name} does not listen on port ${remote}${others}`);
+  }
+  if (!isLoopback(address))
+    warn(`warning: everyone who reaches ${address} can use these ports, without a login`);
+  // Scripts wait for these lines, so they follow the last port that could fail.
+  console.log(lines.map(printable).join('\n'));
+  await stopped;
+}
+
+const warn = (text: string) => console.error(printable(text));
+
+function isLoopback(address: string): boolean {
+  const loopback = new BlockList();
+  loopback.addSubnet('127.0.0.0', 8);
+  loopback.addAddress('::1', 'ipv6');
+  return loopback.check(address, isIP(address) === 6 ? 'ipv6' : 'ipv4');
+}
+
+type Accept = (client: Socket, port: number) => void;
+
+function limited(accept: Accept): Accept {
+  let open = 0;
+  return (client, port) => {
+    client.on('error', () => client.destroy());
+    if (open >= CONNECTIONS_MAX) {
+      warn(`connection refused: ${CONNECTIONS_MAX} are open, so close some first`);
+      client.resetAndDestroy();
+      return;
+    }
+    open++;
+    client.once('close', () => open--);
+    accept(client, port);
+  };
+}
+
+function relay(follower: TaskFollower, client: Socket, port: number): void {
+  // A reset tells the client that the connection failed, and did not simply end.
+  const reset = () => client.destroyed || client.resetAndDestroy();
+  follower
+    .connect(port, () => !client.destroyed)
+    .then(
+      (task) => joinStreams(client, task, (side) => (side === client ? reset() : side.destroy())),
+      (error) => {
+        if (!(error instanceof CliError)) throw error;
+        warn(`connection to port ${port} failed: ${error.message}`);
+        reset();
+      },
+    );
+}
+
+const WHY_NOT: Readonly<Record<string, string>> = {
+  EADDRINUSE: "it is in use: choose another local port, or let ':PORT' find a free one",
+  EACCES: 'only root may open a port below 1024: choose a higher local port',
+  EADDRNOTAVAIL: 'this host does not have that address: correct --address',
+};
+
+async function listen(
+  host: string,
+  port: number,
+  accept: (client: Socket) => void,
+): Promise<Server> {
+  const server = createServer({ allowHalfOpen: true, noDelay: true, keepAlive: true }, accept);
+  await once(server.listen({ host, port }), 'listening').catch((error: NodeJS.ErrnoException) => {
+    const why = WHY_NOT[error.code ?? ''] ?? error.message;
+    const message = `cannot listen on ${formatHostPort({ address: host, port })}, because ${why}`;
+    throw new CliError({ code: 'CLI_TOOL_FAILED', tool: 'port-forward' }, message);
+  });
+  return server.on('error', ({ message }) => warn(`a connection was not accepted: ${message}`));
+}

@@ -1,0 +1,84 @@
+import type { Socket } from 'node:net';
+import { setTimeout as delay } from 'node:timers/promises';
+import type { AgentClient } from '../client/agent-client.js';
+import { CliError } from '../error.js';
+import { findRunningTask, isNotRunning, type RunningTask } from '../service/running-task.js';
+
+/** A connection waits this long for a task that is being replaced, or for an agent that restarts. */
+const WAIT_MS_MAX = 30_000;
+/** The managers learn within this time that a task has ended. A new task gets as long to open its port. */
+const SETTLE_MS = 2_000;
+const RETRY_MS = 250;
+
+/**
+ * Connects to one task of a service, and to another one when that fails. While the task works, no manager is asked, so
+ * the connections do not depend on a quorum.
+ */
+export class TaskFollower {
+  readonly #client: AgentClient;
+  readonly #target: string;
+  readonly #onChange: (task: RunningTask) => void;
+  #task: RunningTask | undefined;
+  /** Connections that fail together share one search. */
+  #search: Promise<RunningTask> | undefined;
+
+  constructor(client: AgentClient, target: string, onChange: (task: RunningTask) => void) {
+    this.#client = client;
+    this.#target = target;
+    this.#onChange = onChange;
+  }
+
+  /** Chooses the first task, and asks its node for the ports that it listens on. @throws CliError */
+  async start(): Promise<{ readonly task: RunningTask; readonly listening: readonly number[] }> {
+    const task = await this.#find();
+    const answer = await this.#client.call('GET', portsPath(task));
+    return { task, listening: (answer as { listening: number[] }).listening };
+  }
+
+  /** @throws CliError with the last reason, if no task accepts in time. */
+  async connect(port: number, isWanted: () => boolean): Promise<Socket> {
+    const deadlineMs = performance.now() + WAIT_MS_MAX;
+    let refused: { readonly id: string; readonly atMs: number } | undefined;
+    for (let task = this.#task; ; task = undefined) {
+      try {
+        task ??= await this.#find();
+        return await this.#client.upgrade(`${portsPath(task)}/${port}`);
+      } catch (error) {
+        const nowMs = performance.now();
+        if (task !== undefined && isRefusedByNode(error)) {
+          if (refused?.id !== task.id) refused = { id: task.id, atMs: nowMs };
+          if (nowMs - refused.atMs > SETTLE_MS) throw error;
+        } else if (!mayPass(error)) throw error;
+        if (nowMs > deadlineMs || !isWanted()) throw error;
+        await delay(RETRY_MS);
+      }
+    }
+  }
+
+  #find(): Promise<RunningTask> {
+    this.#search ??= findRunningTask(this.#client, this.#target)
+      .then((task) => {
+        if (this.#task !== undefined && this.#task.id !== task.id) this.#onChange(task);
+        this.#task = task;
+        return task;
+      })
+      .finally(() => {
+        this.#search = undefined;
+      });
+    return this.#search;
+  }
+}
+
+const portsPath = ({ nodeId, id }: RunningTask) => `/shoal/v1/nodes/${nodeId}/tasks/${id}/ports`;
+
+const statusOf = (error: unknown) =>
+  error instanceof CliError && error.detail.code === 'CLI_REFUSED' ? error.detail.status : 0;
+
+/** The task has ended or does not listen on the port, or its node has been removed. */
+const isRefusedByNode = (error: unknown) => [404, 409].includes(statusOf(error));
+
+/** The service lacks a task, or an agent cannot be reached. */
+const mayPass = (error: unknown) =>
+  isNotRunning(error) ||
+  statusOf(error) === 503 ||
+  (error instanceof CliError && error.code === 'CLI_UNREACHABLE');

@@ -1,0 +1,207 @@
+import type { Socket } from 'node:net';
+import { Writable } from 'node:stream';
+import { finished } from 'node:stream/promises';
+import { setTimeout as delay } from 'node:timers/promises';
+import type { Command } from 'commander';
+import type { AgentClient } from '../client/agent-client.js';
+import { CliError, usage } from '../error.js';
+import { clientOf, collect, SOCKET_FLAG } from '../flags.js';
+import { exitCodeOfSignal } from '../foreground.js';
+import { isReaderGone, write } from '../standard-streams.js';
+import { LogDemultiplexer } from './logs.js';
+import { findRunningTask, type RunningTask } from './running-task.js';
+
+const FORWARDED = ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGQUIT', 'SIGUSR1', 'SIGUSR2'] as const;
+/** A user who interrupts this often wants to leave a command that ignores it. */
+const INTERRUPTS_MAX = 3;
+/** An engine may report the exit code a moment after the output has ended. */
+const EXIT_CODE_MS_MAX = 5_000;
+const EXIT_CODE_POLL_MS = 50;
+
+interface ExecFlags {
+  readonly interactive?: boolean;
+  readonly tty?: boolean;
+  readonly env?: readonly string[];
+  readonly user?: string;
+  readonly workdir?: string;
+  readonly socket?: string;
+}
+
+/** Declares `shoal service exec`. */
+export function addExecCommand(service: Command, setExitCode: (code: number) => void): void {
+  service
+    .command('exec')
+    .description('Run a command in a task, on whichever node it runs')
+    .argument(
+      '<service[.task]>',
+      'a service, or one of its tasks by slot or node: web, web.2, web.node1',
+    )
+    .argument('<command...>', 'command and arguments')
+    .passThroughOptions()
+    .option('-i, --interactive', 'pass standard input to the command')
+    .option('-t, --tty', 'allocate a pseudo-terminal')
+    .option(
+      '-e, --env <key=value>',
+      'environment variable; KEY alone passes its value here; repeatable',
+      collect,
+    )
+    .option('-u, --user <user>', "user, or user:group (default: the task's)")
+    .option('-w, --workdir <path>', "working directory (default: the task's)")
+    .option(...SOCKET_FLAG)
+    .addHelpText(
+      'after',
+      `
+Exit code: that of the command; 128+n if signal n ended it; 125 if it could not be started or was lost.
+
+Examples:
+  shoal service exec web hostname
+  shoal service exec -it web.2 sh`,
+    )
+    .action(async (target: string, words: readonly string[], flags: ExecFlags) => {
+      setExitCode(await exec(target, words[0] === '--' ? words.slice(1) : words, flags));
+    });
+}
+
+async function exec(target: string, command: readonly string[], flags: ExecFlags): Promise<number> {
+  if (command.length === 0) throw usage("the command is missing: see 'shoal service exec --help'");
+  if (command[0]?.startsWith('-'))
+    throw usage(`'${command[0]}' is no command: give options before the service`);
+  // A terminal never passes on the end of its input, so the command would wait for ever.
+  if (flags.tty && flags.interactive && !process.stdin.isTTY)
+    throw usage('standard input is not a terminal: omit -t');
+  const client = clientOf(flags);
+  try {
+    const task = await findRunningTask(client, target);
+    const id = await create(client, task, command, flags);
+    const socket = await client.upgrade(`/exec/${id}/start`, { Tty: flags.tty === true });
+    return await attend({ client, task, id, socket }, flags);
+  } catch (error) {
+    // The other exit codes belong to the command.
+    if (!(error instanceof CliError) || error.code === 'CLI_INTERRUPTED') throw error;
+    throw new CliError({ code: 'CLI_RUN_FAILED' }, error.message, { cause: error });
+  }
+}
+
+/** Rows and columns, if the output is a terminal that knows them. */
+function terminalSize(): readonly [number, number] | undefined {
+  const { rows, columns } = process.stdout;
+  return rows > 0 && columns > 0 ? [rows, columns] : undefined;
+}
+
+async function create(
+  client: AgentClient,
+  { containerId }: RunningTask,
+  command: readonly string[],
+  { interactive = false, tty = false, env = [], user = '', workdir = '' }: ExecFlags,
+): Promise<string> {
+  const withValue = (entry: string) => {
+    if (entry.includes('=')) return [entry];
+    return Object.hasOwn(process.env, entry) ? [`${entry}=${process.env[entry]}`] : [];
+  };
+  const made = await client.call('POST', `/containers/${containerId}/exec`, {
+    Cmd: command,
+    Env: env.flatMap(withValue),
+    User: user,
+    WorkingDir: workdir,
+    Tty: tty,
+    ConsoleSize: tty ? terminalSize() : undefined,
+    AttachStdin: interactive,
+    AttachStdout: true,
+    AttachStderr: true,
+  });
+  return (made as { Id: string }).Id;
+}
+
+interface Session {
+  readonly client: AgentClient;
+  readonly task: RunningTask;
+  readonly id: string;
+  readonly socket: Socket;
+}
+
+/** Connects this process's streams, terminal and signals to the command. @returns Its exit code. */
+async function attend(session: Session, { interactive, tty }: ExecFlags): Promise<number> {
+  const { client, id, socket } = session;
+  const { stdin, stdout } = process;
+  const resize = () => {
+    const [rows, columns] = terminalSize() ?? [];
+    // A command that has ended has no terminal left.
+    if (rows) client.call('POST', `/exec/${id}/resize?h=${rows}&w=${columns}`).catch(() => {});
+  };
+  const signals = relaySignals(session);
+  const isRaw = tty === true && interactive === true;
+  if (isRaw) stdin.setRawMode(true);
+  if (tty) stdout.on('resize', resize).emit('resize');
+  if (interactive) stdin.on('error', () => socket.end()).pipe(socket);
+  try {
+    await Promise.race([copyOutput(socket, tty === true), signals.abandoned]);
+    return await readExitCode(session);
+  } catch (error) {
+    if (!isReaderGone(error)) throw error;
+    await sendSignal(session, 'SIGTERM');
+    return exitCodeOfSignal('SIGPIPE');
+  } finally {
+    signals.stop();
+    stdout.off('resize', resize);
+    if (isRaw) stdin.setRawMode(false);
+    socket.destroy();
+  }
+}
+
+/** Resolves when the connection has ended, for whatever reason, and all that it carried is written. */
+async function copyOutput(socket: Socket, isTerminal: boolean): Promise<void> {
+  const sink = isTerminal
+    ? new Writable({ write: (chunk, _, done) => process.stdout.write(chunk, done) })
+    : new LogDemultiplexer((stream, bytes) => write(process[stream], bytes));
+  socket.once('close', () => sink.end()).pipe(sink);
+  await finished(sink).catch((error: Error) => {
+    throw 'code' in error ? error : new CliError({ code: 'CLI_RUN_FAILED' }, error.message);
+  });
+}
+
+function sendSignal({ client, task, id }: Session, signal: NodeJS.Signals): Promise<boolean> {
+  return client.call('POST', `/shoal/v1/nodes/${task.nodeId}/exec/${id}/signal`, { signal }).then(
+    () => true,
+    () => false,
+  );
+}
+
+/** `abandoned` rejects if a signal that ends a program cannot be delivered, or if the user insists. */
+function relaySignals(session: Session) {
+  let interrupts = 0;
+  let stop = () => {};
+  const abandoned = new Promise<never>((_, reject) => {
+    const relay = async (signal: NodeJS.Signals) => {
+      const isInsisting = signal === 'SIGINT' && ++interrupts >= INTERRUPTS_MAX;
+      if (!isInsisting && ((await sendSignal(session, signal)) || signal.includes('USR'))) return;
+      const detail = { code: 'CLI_INTERRUPTED', exitCode: exitCodeOfSignal(signal) } as const;
+      reject(
+        new CliError(
+          detail,
+          `${signal} received: the command may still run in ${session.task.name}`,
+        ),
+      );
+    };
+    for (const signal of FORWARDED) process.on(signal, relay);
+    stop = () => {
+      for (const signal of FORWARDED) process.off(signal, relay);
+    };
+  });
+  return { abandoned, stop };
+}
+
+async function readExitCode({ client, task, id }: Session): Promise<number> {
+  const deadlineMs = performance.now() + EXIT_CODE_MS_MAX;
+  do {
+    const exec = (await client.call('GET', `/exec/${id}/json`).catch(() => undefined)) as
+      | { Running: boolean; ExitCode: number | null }
+      | undefined;
+    if (exec === undefined) break;
+    if (!exec.Running && exec.ExitCode !== null) return exec.ExitCode;
+    await delay(EXIT_CODE_POLL_MS);
+  } while (performance.now() < deadlineMs);
+  throw new CliError(
+    { code: 'CLI_RUN_FAILED' },
+    `the connection to ${task.name} ended without an exit code: check the agents here and on ${task.hostname}`,
+  );
+}

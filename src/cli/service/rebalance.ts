@@ -1,0 +1,175 @@
+import { setTimeout as delay } from 'node:timers/promises';
+import type { Command } from 'commander';
+import { printable } from '../../base/printable.js';
+import type {
+  PlannedMove,
+  RebalancePlan,
+  RebalanceRequest,
+  SkipReason,
+} from '../../base/rebalance.js';
+import { isTerminal, type TaskState } from '../../base/service-model.js';
+import type { AgentClient } from '../client/agent-client.js';
+import type { TaskJson } from '../client/docker-json.js';
+import { SwarmApi } from '../client/swarm-api.js';
+import { CliError, usage } from '../error.js';
+import { clientOf, SOCKET_FLAG } from '../flags.js';
+import { exitCodeOfSignal } from '../foreground.js';
+import { formatTable, printJson } from '../output.js';
+
+const POLL_MS = 200;
+/** A plan costs the manager more than a look at two tasks. */
+const PLAN_POLL_MS = 1_000;
+/** The leader gives up on a new task after 15 minutes, so a longer wait means that there is no leader. */
+const MOVE_MS_MAX = 30 * 60_000;
+
+const WHY_SKIPPED: Readonly<Record<SkipReason, string>> = {
+  volumes: 'its data would stay behind; give --with-volumes to move it anyway',
+  updating: 'its update is not complete',
+  strategy: 'its shoal.strategy is not spread',
+  mode: 'only the tasks of replicated services can move',
+};
+
+interface RebalanceFlags {
+  readonly dryRun?: boolean;
+  readonly withVolumes?: boolean;
+  readonly json?: boolean;
+  readonly socket?: string;
+}
+
+/** Declares `shoal service rebalance`. */
+export function addRebalanceCommand(service: Command): void {
+  service
+    .command('rebalance')
+    .description('Spread running tasks over the nodes again, one task at a time')
+    .argument('[service...]', 'services to move (default: all)')
+    .option('--dry-run', 'print the moves, and change nothing')
+    .option(
+      '--with-volumes',
+      'also move tasks with volumes or writable bind mounts; data is not copied',
+    )
+    .option('--json', 'with --dry-run, print JSON')
+    .option(...SOCKET_FLAG)
+    .addHelpText(
+      'after',
+      `
+Each task stops only after its successor has run on the other node for the service's --update-monitor.
+The command may be interrupted at any time.
+
+Examples:
+  shoal service rebalance --dry-run
+  shoal service rebalance web`,
+    )
+    .action(rebalance);
+}
+
+async function rebalance(names: readonly string[], flags: RebalanceFlags): Promise<void> {
+  if (flags.json && !flags.dryRun) throw usage('--json prints a plan: give --dry-run too');
+  const client = clientOf(flags);
+  const api = new SwarmApi(client);
+  const services = await Promise.all(names.map((name) => api.service(name)));
+  const request: RebalanceRequest = {
+    serviceIds: names.length === 0 ? undefined : services.map(({ ID }) => ID),
+    withVolumes: flags.withVolumes === true,
+  };
+  const readPlan = () =>
+    client.call('POST', '/shoal/v1/rebalance/plan', request) as Promise<RebalancePlan>;
+  if (flags.json) return printJson(await readPlan());
+  const plan = await (flags.dryRun ? readPlan() : planAfterEarlierMoves(readPlan));
+  for (const { service, reason } of plan.skipped)
+    console.error(`${service} stays: ${WHY_SKIPPED[reason]}`);
+  if (plan.moves.length === 0) console.log('No task needs to move.');
+  else if (flags.dryRun) {
+    const rows = plan.moves.map((one) => [nameOf(one), one.from.hostname, one.to.hostname]);
+    console.log(formatTable(['TASK', 'FROM', 'TO'], rows));
+  } else await Promise.race([moveAll(client, plan.moves), interruption()]);
+}
+
+const nameOf = ({ service, slot }: PlannedMove) => `${service}.${slot}`;
+
+/** A run that was interrupted may have left a move, which the leader is still completing. */
+async function planAfterEarlierMoves(readPlan: () => Promise<RebalancePlan>) {
+  const deadlineMs = performance.now() + MOVE_MS_MAX;
+  for (let isFirst = true; ; isFirst = false) {
+    const plan = await readPlan();
+    if (plan.moving.length === 0) return plan;
+    if (isFirst) console.error(`waiting for the move of ${plan.moving.join(', ')}`);
+    if (performance.now() > deadlineMs) throw unfinished(plan.moving.join(', '));
+    await delay(PLAN_POLL_MS);
+  }
+}
+
+function interruption(): Promise<never> {
+  return new Promise((_, reject) => {
+    for (const signal of ['SIGINT', 'SIGTERM'] as const)
+      process.once(signal, () => {
+        const detail = { code: 'CLI_INTERRUPTED', exitCode: exitCodeOfSignal(signal) } as const;
+        reject(
+          new CliError(
+            detail,
+            'interrupted: the managers complete the current move, and begin no other',
+          ),
+        );
+      });
+  });
+}
+
+/** After a failed move, the other tasks of that service stay: their successors would probably fail too. */
+async function moveAll(client: AgentClient, moves: readonly PlannedMove[]): Promise<void> {
+  const failed = new Set<string>();
+  for (const [index, one] of moves.entries()) {
+    if (failed.has(one.service)) continue;
+    const way = `from ${one.from.hostname} to ${one.to.hostname}`;
+    console.log(printable(`moving ${nameOf(one)} ${way} (${index + 1}/${moves.length})`));
+    const failure = await move(client, one);
+    if (failure === undefined) continue;
+    console.error(printable(`${nameOf(one)} was not moved: ${failure}`));
+    failed.add(one.service);
+  }
+  if (failed.size > 0)
+    throw new CliError(
+      { code: 'CLI_UNFINISHED' },
+      `not all tasks were moved: see 'shoal service ps ${[...failed].join(' ')}', then run the command again`,
+    );
+  console.log(`Moved ${moves.length} ${moves.length === 1 ? 'task' : 'tasks'}.`);
+}
+
+/** Resolves when the original has ended, or to the reason why it stays. */
+async function move(client: AgentClient, planned: PlannedMove): Promise<string | undefined> {
+  let successorId: string;
+  try {
+    const made = await client.call('POST', `/shoal/v1/tasks/${planned.taskId}/move`, {
+      nodeId: planned.to.id,
+    });
+    successorId = (made as { taskId: string }).taskId;
+  } catch (error) {
+    // The swarm has changed since the plan. Other errors would meet every move.
+    const isOutdated =
+      error instanceof CliError && error.detail.code === 'CLI_REFUSED' && error.detail.status < 500;
+    if (isOutdated) return error.message;
+    throw error;
+  }
+  const find = (id: string) => client.find(`/tasks/${id}`);
+  for (const deadlineMs = performance.now() + MOVE_MS_MAX; performance.now() < deadlineMs; ) {
+    await delay(POLL_MS);
+    const [original, successor] = await Promise.all([find(planned.taskId), find(successorId)]);
+    if (successor?.DesiredState !== 'running') {
+      const why = successor?.Status.Err || 'it was stopped, or did not start in time';
+      return `its successor on ${planned.to.hostname} failed (${why})`;
+    }
+    if (successor.Status.State === 'running' && !(await mayRun(client, original))) return undefined;
+  }
+  throw unfinished(nameOf(planned));
+}
+
+/** A node that is down does not report the end of its task. */
+async function mayRun(client: AgentClient, task: TaskJson | undefined): Promise<boolean> {
+  if (task === undefined || isTerminal(task.Status.State as TaskState)) return false;
+  if (task.DesiredState === 'running') return true;
+  return (await client.find(`/nodes/${task.NodeID}`))?.Status.State === 'ready';
+}
+
+const unfinished = (name: string) =>
+  new CliError(
+    { code: 'CLI_UNFINISHED' },
+    `the move of ${name} has not ended within ${MOVE_MS_MAX / 60_000} minutes: see 'shoal status'`,
+  );

@@ -1,0 +1,65 @@
+import type { AgentClient } from '../client/agent-client.js';
+import type { TaskJson } from '../client/docker-json.js';
+import { SwarmApi } from '../client/swarm-api.js';
+import { CliError } from '../error.js';
+import { compareNames } from '../output.js';
+
+const LISTED_TASKS_MAX = 8;
+
+export interface RunningTask {
+  readonly id: string;
+  /** `web.2`, or `web.node1` for a global service. */
+  readonly name: string;
+  readonly nodeId: string;
+  readonly hostname: string;
+  readonly containerId: string;
+}
+
+/** The service exists, but the task that was asked for does not run now. */
+export const isNotRunning = (error: unknown) =>
+  error instanceof CliError && error.code === 'CLI_NO_TASK';
+
+/**
+ * Finds the task that a user means. A service stands for its first running task.
+ *
+ * @param target `SERVICE`, `SERVICE.SLOT` or `SERVICE.NODE`.
+ * @throws CliError CLI_NO_TASK, CLI_REFUSED
+ */
+export async function findRunningTask(client: AgentClient, target: string): Promise<RunningTask> {
+  const api = new SwarmApi(client);
+  // The name of a service has no dots, but that of a node may.
+  const [ref = '', ...rest] = target.split('.');
+  const which = rest.join('.');
+  const { ID, Spec } = await api.service(ref || target);
+  const [tasks, hostnames] = await Promise.all([
+    api.tasks({ service: [ID], 'desired-state': ['running'] }),
+    api.nodeNames(),
+  ]);
+  const running = tasks
+    .filter(({ Status }) => Status.State === 'running')
+    .map((task) => describe(task, Spec.Name, hostnames.get(task.NodeID ?? '') ?? ''))
+    // A task with an error is on a node that is down.
+    .sort((a, b) => Number(a.hasError) - Number(b.hasError) || compareNames(a.name, b.name));
+  const found =
+    running.find(({ name }) => which === '' || name === `${Spec.Name}.${which}`) ??
+    running.find(({ hostname }) => hostname === which);
+  if (found !== undefined) return found;
+  const names = running.slice(0, LISTED_TASKS_MAX).map(({ name }) => name);
+  throw new CliError(
+    { code: 'CLI_NO_TASK' },
+    names.length === 0
+      ? `service ${Spec.Name} has no running task: see 'shoal service ps ${Spec.Name}'`
+      : `task ${Spec.Name}.${which} does not run: choose one that does, such as ${names.join(', ')}`,
+  );
+}
+
+function describe({ ID, Slot, NodeID = '', Status }: TaskJson, service: string, hostname: string) {
+  return {
+    id: ID,
+    name: `${service}.${Slot || hostname}`,
+    nodeId: NodeID,
+    hostname,
+    containerId: Status.ContainerStatus?.ContainerID ?? ID,
+    hasError: Boolean(Status.Err),
+  };
+}
