@@ -1,6 +1,7 @@
 import { spawnSync } from 'node:child_process';
 import { existsSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
+import { removeStaleSocket } from '../api/index.js';
 import { FAULT_SOCKET } from '../base/fault-names.js';
 import { isHostImage } from '../base/host-image.js';
 import { silentLogger } from '../base/logger.js';
@@ -44,6 +45,8 @@ export function cleanUpHost(
     const { attachments } = StateFile.load(join(dataDir, STATE_FILE));
     await removeNetworking(attachments, new HostState(dataDir, openWarnings(config)));
     removeDetachedGroup();
+    // An agent that was killed has left its socket. One on which another process listens stays.
+    await removeStaleSocket(config.socket).catch(() => {});
     return left;
   });
 }

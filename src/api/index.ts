@@ -17,6 +17,7 @@ export { isLocalPortForward, type TaskPorts } from './io/port-forward.js';
 export { PEER_HEADER, PEER_ROLE_HEADER, type SwarmNodes } from './io/routes/other-nodes.js';
 export { SHOAL_PREFIX } from './io/routes/shoal.js';
 export { type ApiConfig, type ApiDependencies, ApiServer, type ApiStats } from './io/server.js';
+export { removeStaleSocket } from './io/socket.js';
 export type { TcpListener, TlsMaterial } from './io/tcp.js';
 export { requestJson, type Upstream } from './io/upstream.js';
 export { ApiError, type ApiErrorDetail, attachRefusal } from './wire/errors.js';

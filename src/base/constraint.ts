@@ -179,3 +179,17 @@ export function checkPatternSize(texts: readonly string[]): string | undefined {
     ? `constraints with patterns have ${chars} characters, and the limit is ${PATTERN_CHARS_MAX}: label the nodes instead`
     : undefined;
 }
+
+/** The constraints that none of the nodes satisfies. If only their combination fails, returns those that exclude a node. */
+export function blockingConstraints(
+  texts: readonly string[],
+  nodes: readonly NodeObject[],
+): string[] {
+  const constraints = parseConstraints(texts);
+  if (typeof constraints === 'string') return [];
+  const excluded = constraints.map((one) =>
+    one.isSoft ? 0 : nodes.filter((node) => !satisfies(node, one)).length,
+  );
+  const least = excluded.includes(nodes.length) ? Math.max(1, nodes.length) : 1;
+  return texts.filter((_, at) => (excluded[at] ?? 0) >= least);
+}

@@ -14,6 +14,7 @@ const SYSTEM_PATH = ['/usr/local/sbin', '/usr/local/bin', '/usr/sbin', '/usr/bin
 interface AgentFlags {
   readonly config?: string;
   readonly dataDir?: string;
+  readonly socket?: string;
   readonly engineSocket?: string;
 }
 
@@ -40,6 +41,7 @@ function withAgentFlags(command: Command): Command {
   return command
     .option('--config <file>', 'as given to the agent')
     .option('--data-dir <dir>', 'as given to the agent')
+    .option('--socket <path>', 'as given to the agent')
     .option('--engine-socket <path>', 'as given to the agent');
 }
 
@@ -125,10 +127,10 @@ async function shutdown(flags: AgentFlags): Promise<void> {
   await (await import('../agent/cleanup.js')).shutDownHost(config);
 }
 
-async function locate({ config, dataDir, engineSocket }: AgentFlags) {
+async function locate({ config, dataDir, socket, engineSocket }: AgentFlags) {
   requireRoot();
   const { locateAgent } = await import('../agent/host/locations.js');
-  return locateAgent({ config, 'data-dir': dataDir, 'engine-socket': engineSocket });
+  return locateAgent({ config, 'data-dir': dataDir, socket, 'engine-socket': engineSocket });
 }
 
 /** sd_booted(3) makes the same check. */

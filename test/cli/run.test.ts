@@ -5,7 +5,7 @@ import t from 'tap';
 import { exitCodeOfSignal } from '../../src/cli/foreground.js';
 import { formatHosts } from '../../src/cli/run/sandbox.js';
 import { cannotMakeNamespaces } from '../support/netns-fixture.js';
-import { fakeAgent, root, shoal, startShoal, type Teardown, until } from './shoal.js';
+import { fakeAgent, root, shoal, shoalCommand, startShoal, type Teardown, until } from './shoal.js';
 
 const skip = cannotMakeNamespaces;
 const execute = promisify(execFile);
@@ -159,6 +159,20 @@ t.test('does not start the command after an early signal', { skip }, async (t) =
   const { code, stdout } = await finished;
   t.match({ code, stdout }, { code: 143, stdout: '' });
   t.match(agent.calls.at(-1), { path: '/shoal/v1/detach' }, 'detaches after the signal');
+});
+
+t.test('sets the hostname where /proc/sys is read-only', { skip }, async (t) => {
+  const { socket } = await attachingAgent(t);
+  const readOnly = [
+    '--mount',
+    'sh',
+    '-c',
+    'mount --bind -o ro /proc/sys /proc/sys && exec "$@"',
+    'sh',
+  ];
+  const line = ['run', '--socket', socket, '--hostname', 'box', ...sh('uname -n')];
+  const finished = await execute('unshare', [...readOnly, ...shoalCommand, ...line]);
+  t.same(finished, { stdout: 'box\n', stderr: '' });
 });
 
 t.test('writes /etc/hosts with loopback and the own hostname', async (t) => {

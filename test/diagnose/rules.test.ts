@@ -140,4 +140,23 @@ t.test('a trace ends where the handshake was last seen', async (t) => {
     { text: /no connection/ },
     'no claim about a node that was not observed',
   );
+
+  const connect = { result: 'ok', ms: 1 };
+  const published = { ...traced, entry: 'published', port: 8084, targetPort: 81, connect } as const;
+  const listening = { id: 'b', hostname: 'b', tasks: [{ taskId: 't', listening: [80] }] };
+  t.match(explainTrace(published, node('a'), [listening]).at(-1), {
+    text: /no task listens on the target port 81; web\.1 listens on 80$/,
+    remedy: /--publish-rm 81 --publish-add 8084:80 web/,
+  });
+  const fails = (line: string) =>
+    explainTrace({ ...traced, connect, http: { line, ms: 1 } }, a, [a, b]).at(-1)?.remedy !==
+    undefined;
+  const lines = [
+    'HTTP/1.1 200 OK',
+    'HTTP/1.1 302 Found',
+    'HTTP/1.1 404 Not Found',
+    'HTTP/1.1 503',
+    '',
+  ];
+  t.strictSame(lines.map(fails), [false, false, true, true, true]);
 });

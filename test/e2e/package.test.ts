@@ -117,6 +117,7 @@ t.test(
     const npm = 'npm --global --prefix=/usr/local --offline --no-audit';
     const { machine, checkClean } = await installAndRun(t, `${npm} install ${out}/*.tgz`);
     await machine.sh(`kill -KILL $(cat /run/pid); shoal uninstall; ${npm} uninstall shoal`);
+    await machine.sh('test ! -e /run/shoal/docker.sock');
     await checkClean();
   },
 );

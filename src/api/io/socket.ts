@@ -47,7 +47,7 @@ function probe(path: string): Promise<Listener> {
 }
 
 /** Removes a stale socket. Throws if `path` is in use or not a socket. */
-async function removeStale(path: string): Promise<void> {
+export async function removeStaleSocket(path: string): Promise<void> {
   const found = await lstat(path).catch((error) => {
     if (codeOf(error) === 'ENOENT') return undefined;
     throw refused(path, String(error.message));
@@ -103,7 +103,7 @@ export async function listenOnSocket(
     throw refused(path, (error as Error).message);
   }
   for (let attempt = 1; ; attempt++) {
-    await removeStale(path);
+    await removeStaleSocket(path);
     try {
       await bind(server, path);
       break;

@@ -222,7 +222,7 @@ export class AgentClient {
         timeout: this.#timeoutMs,
         signal: this.#signal,
       });
-      const fail = (error: Error) => this.#throwUnreachable(error).catch(reject);
+      const fail = (error: Error) => void this.#throwUnreachable(error).catch(reject);
       outgoing.on('response', (response) => {
         if (!isSuccess(response)) {
           this.#throwRefusal(response, path).catch(reject);

@@ -25,7 +25,8 @@ const GATE_SCRIPT = `
 hostname=$1 resolv=$2 hosts=$3 workdir=$4 descriptors=$5
 shift 5
 set -e
-printf %s "$hostname" >/proc/sys/kernel/hostname
+{ printf %s "$hostname" >/proc/sys/kernel/hostname || hostname "$hostname"; } 2>/dev/null ||
+  echo 'shoal: /proc/sys is read-only and hostname(1) failed: the command keeps the name of this host' >&2
 if command -v ip >/dev/null; then ip link set lo up; fi
 if [ -e /etc/resolv.conf ]; then mount --bind "$resolv" /etc/resolv.conf
 else echo 'shoal: this host has no /etc/resolv.conf to replace: DNS names may not resolve' >&2; fi

@@ -36,7 +36,7 @@ export function explainTrace(
 
 function* stepsOf(traced: Traced, from: Witness, nodes: readonly Witness[]): Generator<TraceStep> {
   const { service, entry, address, port, tasks, connect, http } = traced;
-  const seeTasks = `see 'docker service ps --no-trunc ${service}'`;
+  const seeTasks = `see 'shoal service ps --no-trunc ${service}'`;
   yield { step: 'client', text: `${traced.client} on ${from.hostname}` };
   if (address === undefined || connect === undefined)
     return yield { step: 'name', text: `${service} does not resolve`, remedy: seeTasks };
@@ -47,7 +47,9 @@ function* stepsOf(traced: Traced, from: Witness, nodes: readonly Witness[]): Gen
     const step = entry === 'vip' ? 'vip' : 'port';
     const ready = tasks.filter(({ isReady }) => isReady).length;
     const text = `${address} port ${port}, ${ready} of ${tasks.length} tasks ready`;
+    const deaf = entry === 'published' ? findWrongTarget(traced, nodes) : undefined;
     if (task !== undefined) yield { step, text: `${text}: chose ${task.name}` };
+    else if (deaf !== undefined) yield { step, ...deaf, text: `${text}: ${deaf.text}` };
     else if (ready === 0) yield { step, text, remedy: seeTasks };
     else if (entry === 'vip') yield { step, text: `${text}: the choice was not seen` };
     else
@@ -64,8 +66,31 @@ function* stepsOf(traced: Traced, from: Witness, nodes: readonly Witness[]): Gen
   else yield { step: 'reply', text: `no connection (${connect.result})`, remedy: DOCTOR };
   if (http === undefined) return;
   const text = `${http.line || 'no response'} after ${millis(http.ms)}`;
-  if (/^HTTP\/\S+ [1-4]/.test(http.line)) yield { step: 'http', text };
-  else yield { step: 'http', text, remedy: `see 'docker service logs ${service}'` };
+  const statusClass = /^HTTP\/\S+ (\d)/.exec(http.line)?.[1] ?? '5';
+  const logs = `see 'shoal service logs ${service}'`;
+  if (statusClass < '4') yield { step: 'http', text };
+  else if (statusClass > '4') yield { step: 'http', text, remedy: logs };
+  else yield { step: 'http', text, remedy: `the network works, so check the path, or ${logs}` };
+}
+
+/** A published port tries all its tasks and reports none, so the cause is found in the ports that they listen on. */
+function findWrongTarget({ service, tasks, port, targetPort }: Traced, nodes: readonly Witness[]) {
+  const watched = nodes.flatMap((node) => node.tasks ?? []);
+  const [first] = watched;
+  if (first === undefined || watched.some(({ listening }) => listening.includes(targetPort)))
+    return undefined;
+  const name = tasks.find(({ taskId }) => taskId === first.taskId)?.name ?? service;
+  const text = `no task listens on the target port ${targetPort}`;
+  const [other] = first.listening;
+  if (other === undefined)
+    return {
+      text,
+      remedy: `let ${name} listen on all addresses, and see 'shoal service logs ${service}'`,
+    };
+  return {
+    text: `${text}; ${name} listens on ${first.listening.join(', ')}`,
+    remedy: `run 'shoal service update --publish-rm ${targetPort} --publish-add ${port}:${other} ${service}'`,
+  };
 }
 
 /** A repeated SYN may go to another task: the one that accepted counts, otherwise the first. */

@@ -1,8 +1,10 @@
+import { blockingConstraints } from '../../../base/constraint.js';
 import {
   compareTaskStates,
   isTerminal,
   type ServiceObject,
   type TaskObject,
+  type TaskSpec,
 } from '../../../base/service-model.js';
 import type { ReadonlyState } from './state.js';
 
@@ -34,7 +36,7 @@ function nodeProblem(
 /** Returns why not all tasks of a service are known to run; `undefined` if they are, and for jobs. */
 export function serviceProblem(
   state: ReadonlyState,
-  { id, job, spec: { mode } }: ServiceObject,
+  { id, job, spec: { mode, task: template } }: ServiceObject,
   nowMs: number,
 ): string | undefined {
   if (job !== undefined) return undefined;
@@ -44,7 +46,9 @@ export function serviceProblem(
     .sort((a, b) => b.createdAtMs - a.createdAtMs);
   const wanted = tasks.filter(isWanted);
   const stuck = wanted.findLast(({ status }) => status.error !== undefined);
-  if (stuck !== undefined) return stuck.status.error;
+  const error = stuck?.status.error;
+  if (error?.includes('constraints not satisfied')) return error + nameConstraints(state, template);
+  if (error !== undefined) return error;
   const starting = wanted.find(({ status }) => status.state !== 'running');
   if (starting === undefined && wanted.length >= (mode.kind === 'replicated' ? mode.replicas : 1))
     return undefined;
@@ -53,5 +57,16 @@ export function serviceProblem(
   if (ended?.state === 'complete') return 'the last task exited with 0';
   if (starting?.status.health === 'starting') return 'a task waits for its health check';
   if (starting !== undefined) return `a task is ${starting.status.state}`;
-  return mode.kind === 'global' ? 'no active node satisfies its constraints' : undefined;
+  return mode.kind === 'global'
+    ? `no active node satisfies its constraints${nameConstraints(state, template)}`
+    : undefined;
+}
+
+/** The task's own error is Docker's, which only counts the nodes. */
+function nameConstraints(state: ReadonlyState, { placement }: TaskSpec): string {
+  const available = [...state.rows('node')].filter(
+    (node) => node.state === 'ready' && node.spec.availability === 'active',
+  );
+  const blocking = blockingConstraints(placement?.constraints ?? [], available);
+  return blocking.length === 0 ? '' : `: check ${blocking.join(' and ')}`;
 }

@@ -585,6 +585,23 @@ t.test('the ingress network moves by itself only while it is unused', async (t) 
   );
 });
 
+t.test('names the constraints that keep a task from starting', async (t) => {
+  const problem = (...constraints: string[]) => {
+    const bench = begun();
+    for (const { id } of [...bench.state.rows('node')])
+      bench.do({ kind: 'node_observe', nodeId: id, observation: { state: 'ready' } });
+    const task = { container: { image: 'host' }, placement: { constraints } };
+    bench.do(create(1, 'web', { mode: { kind: 'global' }, task }));
+    return serviceProblem(bench.state, service(bench, 1), 0)?.split(': check ')[1];
+  };
+  const [one, other] = [`node.id==${nodeId(1)}`, `node.id!=${nodeId(1)}`];
+  t.equal(
+    problem(one, 'node.labels.zone==mars', 'node.labels.disk==~ssd'),
+    'node.labels.zone==mars',
+  );
+  t.equal(problem('node.hostname==host', one, other), `${one} and ${other}`);
+});
+
 t.test('says why the tasks of a service do not run', async (t) => {
   const bench = begun();
   const problem = (nowMs = 60_000) => serviceProblem(bench.state, service(bench, 1), nowMs);
