@@ -167,7 +167,7 @@ t.test('exec, port-forward and rebalance', { skip, timeout: 240_000 }, async (t)
       const local = await manager.upgrade(own);
       t.match(await text(local.end('GET / HTTP/1.0\r\n\r\n')), /Hello from task web\.1/);
       const worker = new AgentClient(lab.lab.node('node2').socket);
-      await t.rejects(worker.upgrade(own), { detail: { status: 403 } });
+      await t.rejects(worker.upgrade(own), /HTTP status 403/);
       await t.rejects(manager.upgrade(await pathOf('open', 7946)), /uses the network of its host/);
       await t.rejects(manager.upgrade(gossip), /task db\.1 does not listen on port 7946/);
       await until('no tunnel stays open', EVENT_TIMEOUT_MS, async () => {

@@ -1,6 +1,5 @@
 // The API answers in Docker's words, which programs match. This file turns them into those of the `shoal` command.
 import { nearestWord } from '../../base/nearest-word.js';
-import { compareNames } from '../output.js';
 import type { NodeJson, TaskJson } from './docker-json.js';
 
 /** An error response of the server on the socket. */
@@ -125,7 +124,7 @@ interface Member {
 const listMembers = (lookUp: LookUp) => lookUp<readonly Member[]>('/shoal/v1/nodes');
 
 function formatNames(names: readonly string[]): string {
-  const shown = names.toSorted(compareNames).slice(0, LISTED_NAMES_MAX);
+  const shown = names.toSorted().slice(0, LISTED_NAMES_MAX);
   return [...shown, ...(names.length > shown.length ? ['…'] : [])].join(', ');
 }
 

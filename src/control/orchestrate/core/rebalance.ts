@@ -27,7 +27,7 @@ interface Group {
   /** Stands for a new task of the service. */
   readonly template: TaskObject;
   readonly tasks: readonly TaskObject[];
-  /** As many tasks, on the nodes where the plan has them so far. */
+  /** This list has as many tasks, on the nodes where the plan has put them so far. */
   placed: TaskObject[];
 }
 
