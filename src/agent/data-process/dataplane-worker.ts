@@ -104,6 +104,8 @@ export type DataplaneReport =
   | { readonly kind: 'outliers'; readonly outliers: readonly VipOutliers[] }
   | { readonly kind: 'paths'; readonly event: PathEvent }
   | { readonly kind: 'flood-limited'; readonly vni: number; readonly limit: FloodKind }
+  /** Sent once, when `BUSY_DATAGRAMS` have arrived within a second. */
+  | { readonly kind: 'busy' }
   | { readonly kind: 'port-taken'; readonly port: number }
   | { readonly kind: 'failed'; readonly message: string };
 
@@ -112,9 +114,10 @@ const TICK_INTERVAL_MS = 100;
 /** Bounds the delay of reports about outliers. */
 const SLEEP_MS_MAX = 2000;
 const START_POLL_MS = 1;
-/**
- * The thread runs ahead of applications, but not so far that ksoftirqd (nice 0) starves and the NIC's ring overflows.
- */
+/** Probes and broadcasts stay below this rate, and a transfer of 25 Mbit/s reaches it. */
+const BUSY_DATAGRAMS = 2000;
+const RECEIVED = STATS_FIELDS.indexOf('datagramsReceived');
+/** Above applications, but not so high that ksoftirqd (nice 0) starves and the NIC's ring overflows. */
 const NATIVE_NICENESS = -10;
 
 /** On Linux this changes the calling thread only. */
@@ -222,7 +225,21 @@ function run(port: MessagePort, data: DataplaneWorkerData): void {
       else if (!apply(command)) return false;
     }
   };
+  let second: { readonly endMs: number; readonly received: number } | undefined = {
+    endMs: 0,
+    received: 0,
+  };
+  const watchRate = () => {
+    if (second === undefined) return;
+    const [nowMs, received = 0] = [performance.now(), ioCounters[RECEIVED]];
+    if (nowMs > second.endMs) second = { endMs: nowMs + 1000, received };
+    else if (received - second.received >= BUSY_DATAGRAMS) {
+      second = undefined;
+      report({ kind: 'busy' });
+    }
+  };
   const tick = () => {
+    watchRate();
     vtep.vips.tick();
     paths.tick();
     const outliers = vtep.vips.changedOutliers();

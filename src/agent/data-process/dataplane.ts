@@ -114,6 +114,7 @@ export class Dataplane {
     const { events } = config;
     this.#nonces = config.nonces;
     this.#detachLookup = config.kernel?.connect(ready.receiverFds);
+    if (ready.driver !== 'native') config.kernel?.joinForPacketThread();
     this.#worker = worker;
     this.pathCounters = pathCounters;
     this.#driver = ready.driver;
@@ -128,6 +129,7 @@ export class Dataplane {
     worker.on('message', (report: DataplaneReport) => {
       if (report.kind === 'answer') this.#questions.shift()?.(report.answer as never);
       else if (report.kind === 'outliers') this.#outliers = report.outliers;
+      else if (report.kind === 'busy') this.kernel?.joinForPacketThread();
       else if (report.kind === 'paths') events.onPath(report.event);
       else if (report.kind === 'flood-limited') events.onFloodLimited(report.vni, report.limit);
       else if (report.kind === 'failed') throw new Error(report.message);

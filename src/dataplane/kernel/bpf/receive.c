@@ -148,6 +148,9 @@ INLINE int receive(Skb skb, __u32 link_header_bytes, struct port* port) {
   ethernet.destination = to.mac;
   struct packet inner;
   if (!read_packet(skb, frame + ETH_HLEN, ethernet.type, &inner)) goto punt;
+  // The device would cut up TCP that GRO has joined without finishing it. The packet thread finishes it.
+  if (is_train && skb->gso_size && inner.end < skb->len && inner.end - frame > skb->gso_size)
+    goto punt;
   if (is_train) return pass(skb, outer.transport, &tunnel, true);
   if ((skb->gso_size && inner.end != skb->len) || !fits(skb, &inner, to.mtu)) goto punt;
 

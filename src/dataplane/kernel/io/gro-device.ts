@@ -14,8 +14,8 @@ const PORTS = [49_152, 61_000] as const;
  * Keeps a second vxlan device, so that `select_socket` decides how GRO joins the datagrams of the data port.
  *
  * From Linux 6.16, GRO skips the socket look-up while a namespace has exactly one tunnel socket (`udp4_gro_lookup_skb`).
- * It then joins VXLAN for the vxlan device although the packet thread gets it, and such TCP is lost. Encrypted datagrams
- * and envelopes are not joined at all. The second device is no port, so `from_endpoint` drops whatever reaches it.
+ * That makes plain VXLAN faster, but encrypted datagrams and envelopes are not joined, and only the native driver can
+ * read the TCP that is joined for it. The second device is no port, so `from_endpoint` drops whatever reaches it.
  *
  * @param run Runs a change of links after the earlier ones. Its result is false if the kernel path has stopped.
  */

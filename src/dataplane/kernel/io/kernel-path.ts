@@ -3,6 +3,7 @@ import { closeSync, openSync } from 'node:fs';
 import type { HostItem, HostState } from '../../host/index.js';
 import {
   boundPort,
+  findLink,
   listLinks,
   type Netlink,
   type NetworkChange,
@@ -25,6 +26,7 @@ import { attachSocketLookup } from './bpf.js';
 import {
   BALANCER_NAME,
   DEVICE_NAME,
+  GRO_NAME,
   linkItems,
   openBalancer,
   raiseDevice,
@@ -123,6 +125,7 @@ export class KernelPath<Services extends KernelServices = KernelServices> {
   readonly #unchecked = new Set<number>();
   #agentPorts = { agent_port4: 0, agent_port6: 0 };
   #work: Promise<void> = Promise.resolve();
+  #groDevice: Promise<void> | undefined;
   #settling: NodeJS.Timeout | undefined;
   #settleCheck: NodeJS.Timeout | undefined;
   #failure: string | undefined;
@@ -210,8 +213,17 @@ export class KernelPath<Services extends KernelServices = KernelServices> {
     );
     this.#stops.push(watchNetwork((change) => this.#onChange(change)));
     this.#keepDevices();
-    void keepGroDevice(this.#started.programs, this.#host, (step) => this.#change(step));
+    this.#queue(async (netlink) => {
+      if (await findLink(netlink, GRO_NAME)) this.joinForPacketThread();
+    });
     return () => closeSync(link);
+  }
+
+  /** Makes GRO join datagrams for the packet thread from now on. That costs plain VXLAN a look-up for each datagram. */
+  joinForPacketThread(): void {
+    this.#groDevice ??= keepGroDevice(this.#started.programs, this.#host, (step) =>
+      this.#change(step),
+    );
   }
 
   /**

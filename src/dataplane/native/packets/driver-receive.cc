@@ -35,6 +35,30 @@ void write_sender(uint8_t* at, const sockaddr_storage* sender) {
   memcpy(at + 12, &reinterpret_cast<const sockaddr_in*>(sender)->sin_addr, 4);
 }
 
+/**
+ * Recognizes a VXLAN datagram that has the segment size of its inner packet, and so only looks like a train.
+ *
+ * One source is a UDP super-frame that a kernel has encapsulated and never segmented (veth). The other is GRO from
+ * Linux 6.16, which joins inner TCP for the only tunnel socket of a namespace and then finds this socket. It has
+ * verified the checksums, but leaves the headers of the first segment, which are corrected here.
+ */
+bool finish_as_one_datagram(const Train& train) {
+  if (!train.is_joined || !(train.bytes[0] & VXLAN_FLAG_I) || train.length <= VXLAN_BYTES)
+    return false;
+  uint8_t* frame = train.bytes + VXLAN_BYTES;
+  const uint32_t length = train.length - VXLAN_BYTES;
+  FrameView view;
+  if (!view_frame(frame, length, &view) || VXLAN_BYTES + view.end <= train.segment_size)
+    return false;
+  if (view.protocol == TCP && view.end < length && view.end - view.payload == train.segment_size) {
+    SuperFrame whole;
+    whole.begin(frame, view, true);
+    whole.payload_bytes = length - view.payload;
+    whole.finish(frame);
+  }
+  return true;
+}
+
 }  // namespace
 
 int Driver::read_ports() {
@@ -136,17 +160,7 @@ int Driver::read_underlay() {
 bool Driver::add_rows(const Train& train, int* rows) {
   uint8_t* sender = train.bytes - SLOT_HEAD_BYTES;
   write_sender(sender, train.sender);
-  uint32_t segment = train.segment_size;
-  if (train.is_joined && (train.bytes[0] & VXLAN_FLAG_I) != 0) {
-    // A UDP super-frame that was encapsulated by a kernel and never segmented (veth) reports the segment size of
-    // the inner packet, but is one datagram.
-    FrameView view;
-    if (train.length > VXLAN_BYTES &&
-        view_frame(train.bytes + VXLAN_BYTES, train.length - VXLAN_BYTES, &view) &&
-        VXLAN_BYTES + view.end > segment) {
-      segment = train.length;
-    }
-  }
+  const uint32_t segment = finish_as_one_datagram(train) ? train.length : train.segment_size;
   for (uint32_t at = train_offset_; at < train.length; at += segment) {
     if (*rows >= static_cast<int>(ingress_.rows_max)) {
       train_offset_ = at;
