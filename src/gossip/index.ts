@@ -125,6 +125,11 @@ export class Gossip {
     this.#members.ping = ping;
   }
 
+  /** Takes over what the data path knows: TCP cannot show whether the host of such a member is up. */
+  setBehindNat(member: string, isBehindNat: boolean): void {
+    this.#members.setBehindNat(member, isBehindNat);
+  }
+
   /** Sets the members that may connect over libp2p: peer ids by member id. */
   setAdmitted(members: ReadonlyMap<string, string>): void {
     this.#plane.setAdmitted(members);

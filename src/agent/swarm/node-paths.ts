@@ -28,7 +28,7 @@ export interface NodePathsOptions {
   readonly self: string;
   readonly isMetered: boolean;
   readonly log: Log;
-  readonly gossip: Pick<Gossip, 'verify'>;
+  readonly gossip: Pick<Gossip, 'verify' | 'setBehindNat'>;
   readonly peers: Pick<PeerClient, 'open'>;
   readonly data: Pick<DataClient, 'set' | 'flushChanges' | 'notify' | 'events' | 'firstPaths'>;
   /** Gossip's, completed by those of the previous agent. */
@@ -171,6 +171,7 @@ export class NodePaths {
       path.state === 'working' ? (isSameRoute && peer.trend) || new PathTrend() : undefined;
     peer.trend?.add(path.loss, path.rttMs, performance.now());
     peer.report = path;
+    if (path.state === 'working') this.#options.gossip.setBehindNat(path.peer.id, path.isBehindNat);
     // The next search opens a new stream instead of waiting for a broken one.
     if (path.state === 'unreachable' && !peer.isAvoided) this.#streams.close(path.peer.id);
     const isOrdinary =
@@ -188,6 +189,7 @@ export class NodePaths {
     for (const id of this.#readNodes()) {
       data.set('pathPeers', id, undefined);
       data.set('detours', id, undefined);
+      this.#options.gossip.setBehindNat(id, false);
       this.#labelSoon();
     }
     for (const [id, peer] of this.#peers) {

@@ -48,6 +48,7 @@ export class MemberList {
   #expected: ReadonlyMap<string, ExpectedMember> = new Map();
   #restarting: ReadonlySet<string> = new Set();
   #indirect: ReadonlySet<string> = new Set();
+  readonly #behindNat = new Set<string>();
   /**
    * These changes are applied together with their effect on restarts, so that a restarting member never appears dead.
    */
@@ -90,7 +91,15 @@ export class MemberList {
 
   onIndirect(members: ReadonlySet<string>): void {
     this.#indirect = members;
-    this.#restarts.input({ kind: 'indirect', members });
+    this.#reportIndirect();
+  }
+
+  /** SWIM finds a NAT only when it next probes that member, which can be long after this process has started. */
+  setBehindNat(member: string, isBehindNat: boolean): void {
+    if (isBehindNat === this.#behindNat.has(member)) return;
+    if (isBehindNat) this.#behindNat.add(member);
+    else this.#behindNat.delete(member);
+    this.#reportIndirect();
   }
 
   onRoundTrips(roundTrips: readonly RoundTrip[]): void {
@@ -103,6 +112,11 @@ export class MemberList {
 
   close(): void {
     this.#restarts.stop();
+  }
+
+  #reportIndirect(): void {
+    const members = new Set([...this.#indirect, ...this.#behindNat]);
+    this.#restarts.input({ kind: 'indirect', members });
   }
 
   #perform({ restarting, connects, pings }: RestartsReady): void {

@@ -7,7 +7,12 @@ import type { PathReport } from '../../../src/dataplane/paths/index.js';
 import { endpointOf } from '../../support/overlay.js';
 
 const HOME = '192.168.1.10';
-const RELAYED = { route: { kind: 'relay', via: 'b' }, hasNat: true, innerMtuBytes: 1378 } as const;
+const RELAYED = {
+  route: { kind: 'relay', via: 'b' },
+  hasNat: true,
+  isBehindNat: true,
+  innerMtuBytes: 1378,
+} as const;
 const task = endpointOf('b', 2, {
   service: { id: 's', name: 's', taskId: 't', slot: 1 },
   state: 'ready',
@@ -16,7 +21,14 @@ const task = endpointOf('b', 2, {
 
 function reportOf(id: string, fields: Partial<PathReport>): PathReport {
   const peer = { id, address: '', isLive: true, publicKey: new Uint8Array(0) };
-  const measured = { rttMs: 1, loss: 0, mtuBytes: 1500, innerMtuBytes: 1450, hasNat: false };
+  const measured = {
+    rttMs: 1,
+    loss: 0,
+    mtuBytes: 1500,
+    innerMtuBytes: 1450,
+    hasNat: false,
+    isBehindNat: false,
+  };
   return { peer, state: 'working', route: { kind: 'vxlan' }, ...measured, ...fields };
 }
 
@@ -39,6 +51,7 @@ async function open(t: Test, isMetered = false, hasDataProcess = false, first: P
     },
     affected: [] as string[],
     verified: [] as string[],
+    behindNat: new Map<string, boolean>(),
     logs: [] as string[],
   };
   const log = (_: unknown, message: string) => seen.logs.push(message);
@@ -47,7 +60,10 @@ async function open(t: Test, isMetered = false, hasDataProcess = false, first: P
     self: 'a',
     isMetered,
     log: { info: log, warn: log } as never,
-    gossip: { verify: (id) => seen.verified.push(id) },
+    gossip: {
+      verify: (id) => seen.verified.push(id),
+      setBehindNat: (id, isBehindNat) => seen.behindNat.set(id, isBehindNat),
+    },
     members: () => nodes as never,
     peers: undefined as never,
     data: {
@@ -83,6 +99,21 @@ t.test('ordinary paths and older agents change no record, label or log', async (
   t.same([seen.detours, seen.affected, seen.logs, labelsOfPaths(paths.list())], [[], [], [], {}]);
   t.equal(paths.adapt('b', task), task);
 });
+
+t.test(
+  'a new agent tells gossip at once which nodes the data process knows behind NAT',
+  async (t) => {
+    const { seen, report } = await open(t, false, true, [
+      reportOf('b', {}),
+      reportOf('d', RELAYED),
+    ]);
+    t.same(Object.fromEntries(seen.behindNat), { b: false, d: true });
+    await report('d', { state: 'unreachable' });
+    t.equal(seen.behindNat.get('d'), true, 'silence changes nothing');
+    await report('d');
+    t.equal(seen.behindNat.get('d'), false);
+  },
+);
 
 t.test('the tasks of an unreachable node drain until it answers', async (t) => {
   const { paths, seen, report } = await open(t);

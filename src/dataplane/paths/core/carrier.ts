@@ -44,7 +44,7 @@ export interface EnvelopeCipher {
 }
 
 export interface PathReport
-  extends Pick<Path, 'peer' | 'state' | 'route' | 'rttMs' | 'loss' | 'mtuBytes'> {
+  extends Pick<Path, 'peer' | 'state' | 'route' | 'rttMs' | 'loss' | 'mtuBytes' | 'isBehindNat'> {
   /**
    * This is the largest inner IP packet that is sent in one piece. It is `undefined` on a VXLAN route that is not
    * measured.
@@ -377,8 +377,9 @@ export class Carrier {
       route.kind === 'vxlan'
         ? mtuBytes && bytes + ENVELOPE_OVERHEAD_BYTES - VXLAN_HEADER_BYTES
         : bytes - FRAME_MESSAGE_HEADER_BYTES;
-    const hasNat = path.isBehindNat || this.#finder.isBehindNat;
-    return { peer, state, route, rttMs, loss, mtuBytes, innerMtuBytes, hasNat };
+    const { isBehindNat } = path;
+    const hasNat = isBehindNat || this.#finder.isBehindNat;
+    return { peer, state, route, rttMs, loss, mtuBytes, innerMtuBytes, hasNat, isBehindNat };
   }
 }
 
