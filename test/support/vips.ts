@@ -92,10 +92,13 @@ export class VipBench {
     next.nowMs = 7;
     next.publish({ ...inputs, networks: [other] });
     next.publish({ ...inputs, networks: [other, ...inputs.networks] });
-    // A successor gets the flows twice.
-    for (let i = 0; i < 2; i++)
-      next.vtep.restoreFlows(JSON.parse(JSON.stringify(this.vtep.saveFlows())));
+    // A flow that comes again replaces itself.
+    for (let i = 0; i < 2; i++) this.copyTo(next);
     return next;
+  }
+
+  copyTo(next: VipBench, sinceMs?: number): void {
+    next.vtep.restoreFlows(JSON.parse(JSON.stringify(this.vtep.saveFlows(sinceMs))));
   }
 
   get stats(): OverlayStats {

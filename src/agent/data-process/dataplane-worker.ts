@@ -1,5 +1,4 @@
 import { randomInt } from 'node:crypto';
-import { setPriority } from 'node:os';
 import { performance } from 'node:perf_hooks';
 import {
   type MessagePort,
@@ -52,7 +51,7 @@ export interface DataplaneWorkerData {
 export interface PacketState {
   readonly paths?: SavedPaths | undefined;
   readonly replayMarks?: readonly ReplayMark[];
-  /** `SavedFlows` as text, which the threads and processes on its way copy faster than objects. */
+  /** The `SavedFlows` that have changed since the last state. They are text, which the threads and processes on its way copy faster than objects. */
   readonly flows?: string;
 }
 
@@ -70,18 +69,17 @@ export type DataplaneCommand =
   /** Transfers ownership of the file descriptor. */
   | { readonly kind: 'add-port'; readonly index: number; readonly fd: number }
   | { readonly kind: 'remove-port'; readonly index: number }
-  /** The thread reads and sends nothing before this command, because a predecessor may still do so. */
-  | { readonly kind: 'start'; readonly state: PacketState }
-  /** Preloads flows. It is valid only before `start`, whose state replaces them. */
-  | { readonly kind: 'flows'; readonly flows: string }
+  /** This is valid only before `start`. A later state adds to the earlier ones. */
+  | { readonly kind: 'restore'; readonly state: PacketState }
+  /** The thread reads nothing and sends no probe before this command, because a predecessor may still do so. */
+  | { readonly kind: 'start' }
   | { readonly kind: 'paths'; readonly command: PathCommand }
   | { readonly kind: 'ask'; readonly question: keyof Answers; readonly peer: string };
 
 /** Maps each question to the type of its answer. Answers come in order, once all earlier commands are applied. */
 export interface Answers {
   readonly barrier: undefined;
-  /** The text has the format of `PacketState.flows`. */
-  readonly flows: string;
+  readonly state: PacketState;
   readonly reports: readonly PathReport[];
   readonly paths: SavedPaths;
   /** The question's peer has sent no probe or answer for this long. */
@@ -104,7 +102,7 @@ export type DataplaneReport =
   | { readonly kind: 'outliers'; readonly outliers: readonly VipOutliers[] }
   | { readonly kind: 'paths'; readonly event: PathEvent }
   | { readonly kind: 'flood-limited'; readonly vni: number; readonly limit: FloodKind }
-  /** Sent once, when `BUSY_DATAGRAMS` have arrived within a second. */
+  /** The thread sends this once, when `BUSY_DATAGRAMS` have arrived within a second. */
   | { readonly kind: 'busy' }
   | { readonly kind: 'port-taken'; readonly port: number }
   | { readonly kind: 'failed'; readonly message: string };
@@ -117,17 +115,6 @@ const START_POLL_MS = 1;
 /** Probes and broadcasts stay below this rate, and a transfer of 25 Mbit/s reaches it. */
 const BUSY_DATAGRAMS = 2000;
 const RECEIVED = STATS_FIELDS.indexOf('datagramsReceived');
-/** Above applications, but not so high that ksoftirqd (nice 0) starves and the NIC's ring overflows. */
-const NATIVE_NICENESS = -10;
-
-/** On Linux this changes the calling thread only. */
-function raisePriority(): void {
-  try {
-    setPriority(NATIVE_NICENESS);
-  } catch {
-    // Without CAP_SYS_NICE the driver works at normal priority.
-  }
-}
 
 /**
  * The packet thread: one packet core and one packet driver.
@@ -154,7 +141,7 @@ function run(port: MessagePort, data: DataplaneWorkerData): void {
   const setKeys = (updates: readonly PeerKeysUpdate[]) => {
     for (const { index, keys } of updates) io.setKeys(index, keys);
   };
-  const restoreFlows = (text: string) => vtep.restoreFlows(JSON.parse(text) as SavedFlows);
+  let savedMs: number | undefined;
   /** @returns False if the thread must stop. */
   const apply = (command: DataplaneCommand): boolean => {
     switch (command.kind) {
@@ -184,13 +171,14 @@ function run(port: MessagePort, data: DataplaneWorkerData): void {
       case 'remove-port':
         io.removePort(command.index);
         return true;
-      case 'start':
-        io.setReplayMarks(command.state.replayMarks ?? []);
-        if (command.state.paths !== undefined) paths.restore(command.state.paths);
-        if (command.state.flows !== undefined) restoreFlows(command.state.flows);
+      case 'restore': {
+        const { replayMarks = [], paths: saved, flows } = command.state;
+        io.setReplayMarks(replayMarks);
+        if (saved !== undefined) paths.restore(saved);
+        if (flows !== undefined) vtep.restoreFlows(JSON.parse(flows) as SavedFlows);
         return true;
-      case 'flows':
-        restoreFlows(command.flows);
+      }
+      case 'start':
         return true;
       case 'ask':
         report({ kind: 'answer', answer: answers[command.question](command.peer) });
@@ -200,28 +188,23 @@ function run(port: MessagePort, data: DataplaneWorkerData): void {
   };
   const answers: { [Question in keyof Answers]: (peer: string) => Answers[Question] } = {
     barrier: () => undefined,
-    flows: () => JSON.stringify(vtep.saveFlows()),
+    state: () => {
+      const flows = JSON.stringify(vtep.saveFlows(savedMs));
+      savedMs = performance.now();
+      return { paths: paths.saved(), replayMarks: io.replayMarks(), flows };
+    },
     reports: () => paths.reports(),
     paths: () => paths.saved(),
     silenceMs: (peer) => paths.silenceMs(peer),
-    stop: () => ({
-      paths: paths.saved(),
-      replayMarks: io.replayMarks(),
-      flows: answers.flows(''),
-    }),
+    stop: () => answers.state(''),
   };
   /** Blocks the event loop, in which the portable driver would read. @returns False if the thread must stop. */
   const awaitStart = (): boolean => {
     const cell = new Int32Array(new SharedArrayBuffer(4));
-    // Commands for the paths send probes, so they wait until the thread has started.
-    const waiting: DataplaneCommand[] = [];
     for (;;) {
       const command: DataplaneCommand | undefined = receiveMessageOnPort(port)?.message;
       if (command === undefined) Atomics.wait(cell, 0, 0, START_POLL_MS);
-      else if (command.kind === 'paths') {
-        paths.deriveKeys(command.command);
-        waiting.push(command);
-      } else if (command.kind === 'start') return [...waiting, command].every(apply);
+      else if (command.kind === 'start') return true;
       else if (!apply(command)) return false;
     }
   };
@@ -246,12 +229,10 @@ function run(port: MessagePort, data: DataplaneWorkerData): void {
     if (outliers !== undefined) report({ kind: 'outliers', outliers });
   };
   const poll = (): boolean => {
+    for (let next = receiveMessageOnPort(port); next; next = receiveMessageOnPort(port))
+      if (!apply(next.message as DataplaneCommand)) return false;
     tick();
-    for (;;) {
-      const received = receiveMessageOnPort(port);
-      if (received === undefined) return true;
-      if (!apply(received.message as DataplaneCommand)) return false;
-    }
+    return true;
   };
 
   const sleepMs = (): number =>
@@ -266,8 +247,6 @@ function run(port: MessagePort, data: DataplaneWorkerData): void {
   const { reason, wakeFd } = opened;
   const { receiverFds, canEncrypt } = io;
   report({ kind: 'ready', driver: io.kind, reason, wakeFd, receiverFds, canEncrypt });
-  // Packets wait while the thread restores a predecessor's state.
-  if (io.kind === 'native') raisePriority();
   if (!awaitStart()) {
     void io.stop().then(() => port.close());
     return;
@@ -286,7 +265,7 @@ function run(port: MessagePort, data: DataplaneWorkerData): void {
     for (const [i, name] of STATS_FIELDS.entries()) ioCounters[i] = stats[name];
   }, TICK_INTERVAL_MS);
   port.on('message', (command: DataplaneCommand) => {
-    if (apply(command)) return;
+    if (apply(command)) return paths.tick();
     clearInterval(ticking);
     void io.stop().then(() => port.close());
   });

@@ -204,22 +204,19 @@ export class Dataplane {
       : kernelOffReason(bypass);
   }
 
-  /** The packet thread's flows, as in `PacketState`. */
-  async saveFlows(): Promise<string | undefined> {
-    return this.#stopped === undefined ? this.ask('flows') : (await this.#stopped).flows;
+  /** Returns what has changed since the last call. `stop` returns the rest. */
+  save(): Promise<PacketState> {
+    return this.#stopped ?? this.ask('state');
   }
 
-  /**
-   * Loads an earlier state of the flows that `start` will get. That compiles the code and faults in the tables' pages
-   * while the predecessor still forwards.
-   */
-  warmUp(flows: string): void {
-    this.#command({ kind: 'flows', flows });
+  /** Loads a state of a predecessor. Call it when the thread has its tables, keys and peers. */
+  restore(state: PacketState | undefined): void {
+    if (state !== undefined) this.#command({ kind: 'restore', state });
   }
 
-  /** Packets flow from now on. Call it when the thread has its tables, keys and peers. */
-  start(state: PacketState): void {
-    this.#command({ kind: 'start', state });
+  /** Packets flow from now on. */
+  start(): void {
+    this.#command({ kind: 'start' });
   }
 
   /** Replaces the swarm's keys. Datagrams in flight can be decrypted while their key is in the ring. */

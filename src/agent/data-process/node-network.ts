@@ -11,7 +11,6 @@ import { removeUnusedKernelPath } from '../../dataplane/kernel/index.js';
 import type { NodeObstacle } from '../../dataplane/services/index.js';
 import { INGRESS_IFNAME } from '../host/interfaces.js';
 import type { Dataplane } from './dataplane.js';
-import type { PacketState } from './dataplane-worker.js';
 import { Links } from './links.js';
 import type { Listeners } from './listeners.js';
 import type { NonceCounter } from './nonce-counter.js';
@@ -102,9 +101,9 @@ export class NodeNetwork {
   }
 
   /** Lets packets flow, and looks after what an earlier process has put on the host. */
-  start(state: PacketState): void {
+  start(): void {
     const { rows, listeners } = this.#options;
-    this.dataplane.start(state);
+    this.dataplane.start();
     for (const id of this.links.ids) this.links.keep(id);
     for (const cidr of rows.of('replies').values()) this.acceptReplies(cidr).catch(() => {});
     this.dataplane.kernel?.settleWhen(() => rows.one('isComplete') === true && listeners.isApplied);

@@ -10,7 +10,9 @@ import {
   readdirSync,
   realpathSync,
   rmSync,
+  writeFileSync,
 } from 'node:fs';
+import { setPriority } from 'node:os';
 import { join, resolve } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { bootId, startTimeOf } from '../../base/io/process-stat.js';
@@ -18,6 +20,8 @@ import { bootId, startTimeOf } from '../../base/io/process-stat.js';
 /** Preferred to the data directory, whose path may be too long for a socket, and whose disk may be full. */
 const SOCKET_FOLDER = '/run/shoal/proxy';
 const END_MS_MAX = 2000;
+/** This is above applications, but not so high that ksoftirqd (nice 0) starves and the NIC's ring overflows. */
+const NICENESS = -10;
 /** Number of inherited sockets, which start at descriptor 3. */
 export const INHERITED_VARIABLE = 'SHOAL_LISTEN_FDS';
 /** The numbers of the descriptors that follow them, as the JSON of `PacketFds`. */
@@ -90,6 +94,20 @@ function find(dataDir: string, suffix: string): ProxyProcess[] {
 export function packetFdsVariable(fds: PacketFds, first: number): Record<string, string> {
   const numbers = Object.keys(fds).map((name, i) => [name, first + i]);
   return { [PACKET_FDS_VARIABLE]: JSON.stringify(Object.fromEntries(numbers)) };
+}
+
+/**
+ * Puts a session leader ahead of applications, with the threads that it starts from now on. All of them need it: beside a
+ * busy packet thread, a main thread of lower priority would not answer names or upcalls for many seconds. Between
+ * sessions the niceness counts only as that of their autogroups (sched(7)).
+ */
+export function raisePriority(pid: number): void {
+  try {
+    setPriority(pid, NICENESS);
+    writeFileSync(`/proc/${pid}/autogroup`, String(NICENESS));
+  } catch {
+    // The process lacks CAP_SYS_NICE, or the kernel has no autogroups.
+  }
 }
 
 /** Starts a process that outlives this one. @returns Its pid. */

@@ -103,12 +103,10 @@ interface LastingCalls {
   /** Starts a process that inherits the listening sockets, the data port and the TAPs. @returns Its pid. */
   spawn(command: Command): Promise<number>;
   /** The successor calls this (since format 3) to take over the host and the kernel path. Packets are still carried. */
-  yield(): Promise<{
-    settings: ProcessSettings;
-    rows: readonly RowChange[];
-    packetFlows: string | undefined;
-  }>;
-  /** The successor calls this after `yield`. Packets that arrive from now on wait in the shared descriptors. */
+  yield(): Promise<{ settings: ProcessSettings; rows: readonly RowChange[] }>;
+  /** The successor calls this after `yield`. It returns what the packet thread has learned since the last call. */
+  savePackets(): Promise<PacketState | undefined>;
+  /** This returns the rest. Packets that arrive from now on wait in the shared descriptors. */
   stopPackets(): Promise<PacketState | undefined>;
   /** Closes everything but TCP connections; the process exits after the last one. @returns The UDP flows. */
   retire(): Promise<readonly FlowItem[]>;

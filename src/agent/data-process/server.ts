@@ -24,6 +24,8 @@ import { STARTS_MAX, Standby } from './standby.js';
 
 /** A node that has relayed for others stays for this long without an agent. */
 const RELAY_LINGER_MS = 300_000;
+/** Each copy of the packet thread's state has what changed during the last, so little is left for the pause. */
+const EARLY_COPIES = 3;
 
 export interface DataProcessOptions {
   readonly settings: ProcessSettings;
@@ -148,8 +150,8 @@ export class DataProcess {
     await this.#network?.yield();
   }
 
-  savePacketFlows(): Promise<string | undefined> | undefined {
-    return this.#network?.dataplane.saveFlows();
+  savePackets(): Promise<PacketState> | undefined {
+    return this.#network?.dataplane.save();
   }
 
   /** `ProcessCalls.stopPackets` describes this call. The successor has the node from here on. */
@@ -181,13 +183,16 @@ export class DataProcess {
   }
 
   async #takeOver(predecessor: Channel<ProcessCalls>, given: RowChange[]): Promise<void> {
-    const { settings, rows, packetFlows } = await predecessor.call('yield');
+    const { settings, rows } = await predecessor.call('yield');
     const own = this.#options.settings;
     this.#predecessor = predecessor;
     if (settings.dataPathDriver === own.dataPathDriver && settings.io.udpPort === own.io.udpPort)
       return this.#start([...rows, ...given], async ({ dataplane }) => {
-        if (packetFlows !== undefined) dataplane.warmUp(packetFlows);
-        await dataplane.ask('barrier');
+        for (let copy = 0; copy < EARLY_COPIES; copy++) {
+          // A predecessor without this call gives all at the stop.
+          dataplane.restore(await predecessor.call('savePackets').catch(() => undefined));
+          await dataplane.ask('barrier');
+        }
         return predecessor.call('stopPackets');
       });
     // Another driver needs the data port for itself, and other links. The agent creates those.
@@ -223,7 +228,9 @@ export class DataProcess {
     if (settings.ingressDriver === 'auto') listeners.setOffload(network.dataplane.kernel?.flows);
     network.apply(applied);
     await network.dataplane.ask('barrier');
-    network.start((await stopPredecessor?.(network)) ?? { paths: this.rows.one('savedPaths') });
+    const state = await stopPredecessor?.(network);
+    network.dataplane.restore(state ?? { paths: this.rows.one('savedPaths') });
+    network.start();
     // The rest must not take the processor from the thread while packets wait for it.
     await network.dataplane.ask('barrier');
     const files = [createMemoryFile('rows'), createMemoryFile('rows')] as const;

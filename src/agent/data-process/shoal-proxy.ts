@@ -9,6 +9,7 @@ import {
   INHERITED_VARIABLE,
   PACKET_FDS_VARIABLE,
   proxyProcess,
+  raisePriority,
   spawnProxy,
   standbyMarker,
 } from './processes.js';
@@ -29,6 +30,8 @@ const FIRST_AGENT_MS = 10_000;
 /** Log lines kept for the next agent. */
 const UNSENT_LINES_MAX = 32;
 const EXIT_BUG = 70;
+
+raisePriority(process.pid);
 
 const settings: ProcessSettings = JSON.parse(process.argv[2] ?? '');
 const { socketPath } = proxyProcess(settings.socketStem, process.pid);
@@ -133,8 +136,9 @@ function serve(socket: Socket): void {
     yield: async () => {
       isTakingOver = true;
       await data.yield();
-      return { settings, rows: rows.changesFrom(), packetFlows: await data.savePacketFlows() };
+      return { settings, rows: rows.changesFrom() };
     },
+    savePackets: async () => data.savePackets(),
     stopPackets: async () => {
       isTakingOver = false;
       return data.stopPackets();

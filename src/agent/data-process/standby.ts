@@ -6,6 +6,7 @@ import {
   INHERITED_VARIABLE,
   type PacketFds,
   packetFdsVariable,
+  raisePriority,
   standbyMarker,
 } from './processes.js';
 
@@ -59,6 +60,7 @@ export class Standby {
       log.warn({ error: message }, 'only the agent can restart the data process'),
     );
     if (child.pid === undefined) return;
+    raisePriority(child.pid);
     (child.stdin as Socket).on('error', () => {});
     const marker = standbyMarker(socketStem, child.pid);
     this.#shell = { child, marker };

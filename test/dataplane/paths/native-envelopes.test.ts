@@ -100,6 +100,7 @@ class Bed {
   /** The sender and the VNI of each row that the overlay has received. */
   readonly rows: string[] = [];
   target: PeerName = 'near';
+  acceptsPlain = false;
   readonly #pair = new Int32Array(2);
   readonly #holder = openVxlanSocket('ipv4', 0, 4096)!;
   #steps: Iterator<undefined> | undefined;
@@ -158,15 +159,18 @@ class Bed {
 
   /** Datagrams of one size go as a train, as GRO would join them. */
   send(datagrams: readonly Buffer[], trainMax = 1): void {
-    const { fd } = this.peers.near;
-    const to = encodeSocketAddress(LOOPBACK, boundPort(this.io.receiverFds[0]!));
     for (const rest = [...datagrams]; rest.length > 0; ) {
       const size = rest[0]!.length;
       const other = rest.findIndex(({ length }, i) => length !== size || i === trainMax);
-      const train = Buffer.concat(rest.splice(0, other === -1 ? rest.length : other));
-      calls().setsockopt(fd, IPPROTO_UDP, UDP_SEGMENT, int32(size), 4);
-      assert.ok(calls().sendto(fd, train, train.length, 0, to, to.length) >= 0);
+      this.sendTrain(Buffer.concat(rest.splice(0, other === -1 ? rest.length : other)), size);
     }
+  }
+
+  sendTrain(train: Buffer, segmentBytes: number): void {
+    const { fd } = this.peers.near;
+    const to = encodeSocketAddress(LOOPBACK, boundPort(this.io.receiverFds[0]!));
+    calls().setsockopt(fd, IPPROTO_UDP, UDP_SEGMENT, int32(segmentBytes), 4);
+    assert.ok(calls().sendto(fd, train, train.length, 0, to, to.length) >= 0);
   }
 
   #configure(): void {
@@ -218,7 +222,8 @@ class Bed {
   #ingress(batch: PacketBatch): void {
     for (let row = 0; row < batch.rowCount; row++) {
       const [offset, length] = [batch.rowOffset[row]!, batch.rowLength[row]!];
-      if (batch.rowFlags[row] === ROW_CONSUMED || batch.rowVtep[row] === 0) continue;
+      if (batch.rowFlags[row] === ROW_CONSUMED) continue;
+      if (batch.rowVtep[row] === 0 && !this.acceptsPlain) continue;
       const vni = batch.view.getUint32(offset + 4) >>> 8;
       this.rows.push(`${PEERS[batch.rowVtep[row]! - 1]} ${vni}`);
       batch.emitToPort(row, offset + VXLAN_BYTES, length - VXLAN_BYTES, 0);
@@ -315,6 +320,26 @@ t.test(
     });
   },
 );
+
+t.test('finishes TCP that GRO has joined for a tunnel socket', { skip }, async (t) => {
+  const bed = new Bed();
+  bed.acceptsPlain = true;
+  const header = Buffer.from('0800000000000100', 'hex');
+  bed.run(function* () {
+    for (const frame of untagged(5, fuzzRuns(30))) {
+      const payload = Buffer.alloc(2500, frame.payload.length);
+      const whole = { ...frame, protocol: TCP, flags: 0x10, gsoSize: 1000, payload } as const;
+      const [first] = segmentsOf(superFrame(whole)) as [Buffer];
+      bed.sendTrain(Buffer.concat([header, first, payload.subarray(1000)]), 1000);
+      yield* bed.settle();
+      const [written] = bed.readPort() as [Buffer];
+      // The driver does not keep the size of the segments.
+      written.writeUInt16LE(1000, 4);
+      assert.deepEqual(segmentsOf(written), segmentsOf(superFrame(whole)));
+    }
+    t.equal(bed.rows.length, fuzzRuns(30), 'each was one row');
+  });
+});
 
 t.test('relays within its limit, and on direct routes only', { skip }, async (t) => {
   const bed = new Bed(true, 1);

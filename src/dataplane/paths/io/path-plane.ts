@@ -136,16 +136,7 @@ export class PathPlane {
     };
   }
 
-  /** Does the slow part of a command ahead of it, and sends nothing. */
-  deriveKeys(command: PathCommand): void {
-    if (command.kind !== 'peers') return;
-    for (const { id, publicKey } of command.set) {
-      this.cipher.addPeer(id, publicKey);
-      this.cipher.prepare(id);
-    }
-  }
-
-  /** Call it only between two batches. */
+  /** Call it only between two batches. The probes that it makes due leave with the next `tick`. */
   command(command: PathCommand): void {
     if (command.kind === 'peers') {
       for (const id of command.removed) {
@@ -164,7 +155,6 @@ export class PathPlane {
         ),
       );
     else this.#carrier.step(command, nowMs());
-    this.tick();
   }
 
   saved(): SavedPaths {
@@ -175,6 +165,11 @@ export class PathPlane {
   restore({ routes, replayMarks }: SavedPaths): void {
     this.cipher.setReplayMarks(replayMarks);
     this.#carrier.step({ kind: 'restore', saved: routes }, nowMs());
+    // The first frame must not wait for a key agreement, or for the program that rewrites its port.
+    for (const { peer } of routes.paths) this.cipher.prepare(peer);
+    const behindNat = routes.paths.find(({ route }) => route.kind === 'udp');
+    const hop = behindNat && this.#carrier.hopOfFrame(behindNat.peer, nowMs());
+    if (hop !== undefined) this.#hops?.prepare(hop, nowMs());
   }
 
   /** Returns the time since the peer's last probe or answer. */

@@ -135,6 +135,24 @@ t.test('a successor continues the flows with their tasks, in both directions', a
   t.equal(kept.length, 2, 'those of other tasks are left out');
 });
 
+t.test(
+  'a later copy has only the flows with packets since the last, also ended ones',
+  async (t) => {
+    const bench = new VipBench(vipInputs());
+    const flowsOf = ({ vtep }: VipBench) =>
+      vtep.saveFlows().vips.map((flow) => JSON.stringify(flow));
+    for (const port of [4000, 4001]) bench.egress('port-1', syn(port));
+    const next = bench.succeed(vipInputs());
+    bench.nowMs += 10;
+    bench.egress('port-1', up(4001, RST));
+    bench.egress('port-1', syn(4002));
+    t.equal(bench.vtep.saveFlows(bench.nowMs).vips.length, 2);
+    bench.copyTo(next, bench.nowMs);
+    t.equal(flowsOf(next).length, 2, 'the one that was reset is closed');
+    t.strictSame(flowsOf(next).sort(), flowsOf(bench).sort());
+  },
+);
+
 /** Address of the task that a frame was sent to. */
 function readTask(seen: { readonly toMac: string }): string {
   return Object.entries(TASKS).find(([, { mac }]) => mac === seen.toMac)?.[0] ?? '?';

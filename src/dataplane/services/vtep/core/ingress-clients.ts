@@ -47,14 +47,17 @@ export class IngressClients implements ClientStage {
     );
   }
 
-  save(): SavedReturnPath[] {
+  save(sinceMs?: number): SavedReturnPath[] {
     this.#clock.reset();
-    return this.#paths.save((slot) => this.#tables.segmentAt(slot)?.vni, this.#clock.nowMs);
+    return this.#paths.save(
+      (slot) => this.#tables.segmentAt(slot)?.vni,
+      this.#clock.nowMs,
+      sinceMs,
+    );
   }
 
   restore(paths: readonly SavedReturnPath[]): void {
     this.#clock.reset();
-    this.#paths.clear();
     for (const path of paths) {
       const segment = this.#tables.segmentOf(path.vni);
       if (segment !== undefined) this.#paths.restore(path, segment.slot, this.#clock.nowMs);

@@ -42,13 +42,7 @@ import {
 } from '../../../wire/tcp.js';
 import { swapPorts, UDP_HEADER_BYTES } from '../../../wire/udp.js';
 import { findUsed } from './find-used.js';
-import {
-  RETURN_FREE,
-  RETURN_NUMBER,
-  RETURN_SLOT,
-  RETURN_WORDS,
-  ReturnPathTable,
-} from './return-path-table.js';
+import { RETURN_NUMBER, RETURN_SLOT, RETURN_WORDS, ReturnPathTable } from './return-path-table.js';
 import { acknowledgesFin, advance, isInOrder, isNear, isNext } from './tcp-ends.js';
 
 /** TCP connections, and as many UDP flows, for which one node remembers the return path. */
@@ -181,13 +175,18 @@ export class ReturnPaths {
     return true;
   }
 
-  /** The entries of flows that have not ended. @param vniOf The VNI of a slot. */
-  save(vniOf: (slot: number) => number | undefined, nowMs: number): SavedReturnPath[] {
+  /** `ServiceVtep.saveFlows` describes `sinceMs`. @param vniOf Returns the VNI of a slot. */
+  save(
+    vniOf: (slot: number) => number | undefined,
+    nowMs: number,
+    sinceMs?: number,
+  ): SavedReturnPath[] {
     const saved: SavedReturnPath[] = [];
     for (const table of [this.#connections, this.#datagrams])
       for (const at of findUsed(table.state)) {
         const state = table.state[at] as number;
-        if (isOver(state)) continue;
+        if (sinceMs === undefined ? isOver(state) : (table.lastMs[at] as number) < sinceMs)
+          continue;
         const key = table.keyAt(at);
         const vni = vniOf(key[RETURN_SLOT] as number);
         if (vni === undefined) continue;
@@ -204,17 +203,15 @@ export class ReturnPaths {
     return saved;
   }
 
-  clear(): void {
-    for (const table of [this.#connections, this.#datagrams]) table.state.fill(RETURN_FREE);
-  }
-
-  /** Adds an entry of `save`. */
+  /** Adds or replaces an entry of `save`. */
   restore(saved: SavedReturnPath, slot: number, nowMs: number): void {
     const table = saved.isDatagram ? this.#datagrams : this.#connections;
     this.#isUsed = true;
     this.#key.set(saved.key);
     this.#key[RETURN_SLOT] = slot;
-    const at = table.insert(this.#key, saved.state);
+    const found = table.find(this.#key);
+    const at = found === -1 ? table.insert(this.#key, saved.state) : found;
+    table.state[at] = saved.state;
     [table.macHigh[at], table.macLow[at]] = saved.mac;
     table.next[at] = saved.next;
     table.lastMs[at] = nowMs - saved.idleMs;

@@ -30,11 +30,12 @@ export class ServiceVtep extends Vtep<VipPlane, IngressClients> {
     });
   }
 
-  saveFlows(): SavedFlows {
-    return { vips: this.vips.saveFlows(), returnPaths: this.clients.save() };
+  /** @param sinceMs The time of an earlier call. Only flows with a packet since then are saved, including ended ones. */
+  saveFlows(sinceMs?: number): SavedFlows {
+    return { vips: this.vips.saveFlows(sinceMs), returnPaths: this.clients.save(sinceMs) };
   }
 
-  /** Replaces all flows with those of another process. Call it after the tables, and before the first packet. */
+  /** Adds or replaces flows with those of another process. Call it after the tables, and before the first packet. */
   restoreFlows({ vips, returnPaths }: SavedFlows): void {
     this.vips.restoreFlows(vips);
     this.clients.restore(returnPaths);

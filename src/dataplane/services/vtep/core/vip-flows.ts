@@ -259,13 +259,14 @@ export class VipFlows {
     if (isHairpin) this.#hairpins += 1;
   }
 
-  /** All but the closed flows, and those whose task is gone. */
-  save(): SavedVipFlow[] {
+  /** Leaves out flows whose task is gone. `ServiceVtep.saveFlows` describes the parameter. */
+  save(sinceMs?: number): SavedVipFlow[] {
     const flows = this.#flows;
     const saved: SavedVipFlow[] = [];
     for (const flow of findUsed(flows.state)) {
       const state = flows.state[flow] as number;
-      if (state === TCP_CLOSED) continue;
+      if (sinceMs === undefined ? state === TCP_CLOSED : (flows.lastMs[flow] as number) < sinceMs)
+        continue;
       const words: number[] = [];
       for (let at = 0; at < FLOW_WORDS; at++) words.push(flows.word(flow, at));
       const vni = this.#tables.segmentAt(flows.word(flow, SEGMENT_PROTOCOL) >>> 8)?.vni;
@@ -286,7 +287,7 @@ export class VipFlows {
     return saved;
   }
 
-  /** Adds a flow of `save`, if the tables have its task. */
+  /** Adds a flow of `save` if the tables have its task, in place of earlier ones with its ports. */
   restore({ vni, words, backend, mac, state, ends, sequences }: SavedVipFlow, nowMs: number): void {
     const flows = this.#flows;
     const slot = this.#tables.segmentOf(vni)?.slot;
@@ -296,6 +297,8 @@ export class VipFlows {
     if (slot === undefined || (backend && ticket === NO_BACKEND)) return;
     const key = Int32Array.from(words);
     key[SEGMENT_PROTOCOL] = (slot << 8) | (words[SEGMENT_PROTOCOL] as number);
+    for (const earlier of new Set([flows.findByVip(key), flows.findByBackend(key)]))
+      if (earlier !== -1) this.remove(earlier);
     const flow = flows.insert(key, state, nowMs);
     if (flow === -1) return;
     this.#describe(flow, key, index, ticket, { macHigh: mac[0], macLow: mac[1] });
@@ -303,7 +306,7 @@ export class VipFlows {
     [flows.sequenceUp[flow], flows.sequenceDown[flow]] = sequences;
     flows.stopWaiting(flow);
     if (backend === undefined) this.#directs += 1;
-    else if (state !== TCP_CLOSING) balancer?.resume(backend[1]);
+    else if (state !== TCP_CLOSING && state !== TCP_CLOSED) balancer?.resume(backend[1]);
   }
 
   remove(flow: number): void {

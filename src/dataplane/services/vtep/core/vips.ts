@@ -120,13 +120,12 @@ export class VipPlane implements VipStage {
     return this.#services.changedOutliers();
   }
 
-  saveFlows(): SavedVipFlow[] {
-    return this.#flows.save();
+  saveFlows(sinceMs?: number): SavedVipFlow[] {
+    return this.#flows.save(sinceMs);
   }
 
   restoreFlows(flows: readonly SavedVipFlow[]): void {
     this.#clock.reset();
-    this.#flows.removeAll(() => true);
     for (const flow of flows) this.#flows.restore(flow, this.#clock.nowMs);
   }
 
