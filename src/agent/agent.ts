@@ -162,7 +162,8 @@ async function runLocked(config: AgentConfig, load: () => AgentConfig): Promise<
     },
     metrics: () => metrics.text(),
   });
-  const page = new StatusPage(node, config.hostname, backend);
+  const page = new StatusPage(node, swarmNodes(node), overviews, backend);
+  node.onActive = (swarm) => page.record(swarm);
   const networks =
     engine &&
     new EngineNetworks({

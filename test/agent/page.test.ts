@@ -1,23 +1,115 @@
 import fc from 'fast-check';
 import t from 'tap';
+import { Answers } from '../../src/agent/page/answers.js';
 import { limitRows, ROWS_MAX, table } from '../../src/agent/page/blocks.js';
 import { publicNodeError, publicReason } from '../../src/agent/page/disclosure.js';
-import { FlowRates } from '../../src/agent/page/flow-rates.js';
+import { History } from '../../src/agent/page/history.js';
+import { portPlots } from '../../src/agent/page/plots.js';
+import { problemsByService } from '../../src/agent/page/problem-blocks.js';
+import { LOG_LINES_MAX, readLogEnd } from '../../src/agent/page/remote.js';
 import { waitReason } from '../../src/agent/page/service-views.js';
 import type { TaskState } from '../../src/base/service-model.js';
-import type { TaskId } from '../../src/base/swarm-model.js';
+import type { NodeId, TaskId } from '../../src/base/swarm-model.js';
+import type { Overview } from '../../src/problems/index.js';
 
-t.test('rates come from the differences of counters', async (t) => {
-  const rates = new FlowRates();
-  const add = (atMs: number, count: number) => rates.add(atMs, new Map([['tcp/80', count]]));
+const sample = (atMs: number, count: number, loss = 0) => ({
+  atMs,
+  counters: new Map([['flows tcp/80 web', count]]),
+  gauges: new Map([['loss', loss]]),
+});
+
+t.test('rates come from the differences of counters, at clock times', async (t) => {
+  const history = new History();
   for (const [atMs, count] of Object.entries({ 0: 100, 2000: 120, 2100: 125, 6000: 200, 8000: 5 }))
-    add(Number(atMs), count);
-  t.strictSame(rates.of('tcp/80'), [10, 20, null]);
-  t.strictSame(rates.seconds(), [-6, -2, 0]);
-  add(60_000, 1000);
-  t.strictSame(rates.of('tcp/80'), [], 'no average over the time without a browser');
-  for (let i = 1; i < 500; i++) add(60_000 + 2000 * i, 1000);
-  t.equal(rates.seconds().length, 60);
+    history.add(sample(Number(atMs), count));
+  const timeline = { ...history.read(9000), atMs: 1_000_000 };
+  t.match(portPlots(timeline, 'here'), [
+    { isTime: true, x: [993, 997, 999], series: [{ name: 'tcp/80 web', values: [10, 20, null] }] },
+  ]);
+  t.strictSame(portPlots(timeline, 'here', 'other'), []);
+});
+
+t.test('the history keeps an hour, with its totals and peaks, in bounded space', async (t) => {
+  for (const stepMs of [1500, 2000, 45_000, 60_000, 62_000]) {
+    const history = new History();
+    const steps = Math.ceil((2 * 3_600_000) / stepMs);
+    const peak = Math.floor(0.8 * steps);
+    for (let i = 0; i <= steps; i++)
+      history.add(sample(i * stepMs, (i * stepMs) / 100, i === peak ? 0.4 : 0));
+    const { agesMs, series } = history.read(steps * stepMs);
+    const [flows, loss] = series.map(({ values }) => values);
+    t.ok(agesMs.length >= 40 && agesMs.length <= 142, `${agesMs.length} points at ${stepMs} ms`);
+    t.ok(agesMs[0]! > 56 * 60_000 && agesMs[0]! <= 3_600_000);
+    t.strictSame([...new Set(flows)], [10]);
+    t.strictSame(loss?.filter(Boolean), [0.4]);
+  }
+});
+
+t.test('viewers share an answer, and a silent node delays only the first', async (t) => {
+  const answers = new Answers<number>();
+  const pending: ((value: number) => void)[] = [];
+  const get = (freshMs: number) =>
+    answers.get('node', freshMs, () => new Promise((resolve) => pending.push(resolve)));
+  const both = Promise.all([get(0), get(0)]);
+  pending[0]!(1);
+  t.strictSame(await both, [1, 1]);
+  t.equal(await get(3_600_000), 1);
+  t.equal(pending.length, 1);
+  t.equal(await get(0), 1, 'the old answer stands in');
+  const next = get(0);
+  pending[1]!(2);
+  t.equal(await next, 2);
+  await t.rejects(answers.get('node', 0, () => Promise.reject(new Error('broken'))));
+});
+
+t.test('the end of a log is bounded, whatever its node sends', async (t) => {
+  const read = (...lines: (string | Buffer | Error)[]) =>
+    readLogEnd(
+      {
+        async *logs(_, [taskId = '']) {
+          for (const line of lines) {
+            if (line instanceof Error) throw line;
+            yield [{ taskId, record: { stream: 'stderr', atNs: 0n, data: Buffer.from(line) } }];
+          }
+        },
+      },
+      { id: 'task' as TaskId, nodeId: 'node' as NodeId },
+    );
+  t.strictSame(await read('a\t\x1b[31mb\r\n', Buffer.of(0xff), 'x'.repeat(9000)), [
+    'a    b',
+    '\ufffd',
+    `${'x'.repeat(1000)}…`,
+  ]);
+  const numbers = Array.from({ length: 500 }, (_, i) => String(i));
+  t.strictSame(await read(...numbers), numbers.slice(-LOG_LINES_MAX));
+  t.match(await read('a', new Error('reset')), { message: 'its node does not answer' });
+});
+
+t.test('a service has the problems of its ports, and those that it is an effect of', async (t) => {
+  const port = { kind: 'port', name: 'tcp/80' };
+  const service = (name: string) => ({ kind: 'service', name });
+  const overview = {
+    ports: [{ port: 'tcp/80', service: 'web' }],
+    problems: [
+      { code: 'port_failing', object: port },
+      {
+        code: 'partition',
+        object: { kind: 'swarm' },
+        affected: [port, service('web'), service('db')],
+      },
+      { code: 'agent_down', object: { kind: 'node', name: 'db' } },
+    ],
+  } as unknown as Overview;
+  t.strictSame(
+    Array.from(problemsByService(overview), ([name, all]) => [
+      name,
+      ...all.map(({ code }) => code),
+    ]),
+    [
+      ['web', 'port_failing', 'partition'],
+      ['db', 'partition'],
+    ],
+  );
 });
 
 t.test('the filter finds rows beyond the limit', async (t) => {

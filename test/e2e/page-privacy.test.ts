@@ -156,7 +156,12 @@ t.test(
       const failed = tasks.filter(({ Status }) => Status.Err).map(({ ServiceID }) => ServiceID);
       return new Set(failed).size === names.length;
     });
-    const views = [...Object.keys(VIEWS), ...names.map((name) => `services/${name}`)];
+    const views = [
+      ...Object.keys(VIEWS),
+      'nodes/node1',
+      'nodes/node2',
+      ...names.map((name) => `services/${name}`),
+    ];
     const pathOf = (view: string) => `${VIEW_PATH}?view=${view}`;
     const leaks = async (node: string) => {
       const found: string[] = [];

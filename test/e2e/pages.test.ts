@@ -2,8 +2,8 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { pageHtml, VIEW_PATH, VIEWS } from '../../src/observe/index.js';
-import { openBrowser } from './support/browser.js';
-import { scratch, shoalArgv, skipUnless, TestLab } from './support/lab.js';
+import { openBrowser, serveUi } from './support/browser.js';
+import { scratch, skipUnless, TestLab } from './support/lab.js';
 import { must, start, until } from './support/process.js';
 
 const skip = skipUnless('chromium', 'curl', 'busybox');
@@ -36,7 +36,14 @@ t.test('pages in a browser', { skip }, async (t) => {
   await create('waits', ['sleep', 'inf'], {
     Placement: { Constraints: ['node.labels.disk==ssd'] },
   });
-  await create('crashes', ['sh', '-c', 'exit 3'], { RestartPolicy: { Delay: 3600e9 } });
+  await create(
+    'crashes',
+    ['sh', '-c', 'echo "password $0" >&2; exit 3', HOSTILE.replace('\n', '')],
+    {
+      RestartPolicy: { Delay: 3600e9 },
+      Placement: { Constraints: ['node.hostname==node2'] },
+    },
+  );
   await create(
     'deaf',
     ['sleep', 'inf'],
@@ -55,19 +62,28 @@ t.test('pages in a browser', { skip }, async (t) => {
     start(t, inNode('node1', 'sh', '-c', load));
     await page.goto(HOME);
     t.ok((await must(inNode('node1', 'curl', '-fs', HOME))).length < 300_000);
-    await row('service waits', 'scheduling constraints not satisfied on 2 nodes');
-    await row('service crashes', /restarts in \d+ min.*non-zero exit \(3\)/);
-    await row('service deaf', '1 of 1 tasks unhealthy');
-    await until('new flows', 60_000, async () => Number((await row('tcp/8080', '2 of 2'))[2]) > 0);
-    await page.locator('canvas').waitFor();
+    const problem = (hasText: RegExp) => page.locator('section.notice', { hasText }).waitFor();
+    await problem(/waits.*scheduling constraints not satisfied.*Remedy.*tasks_missing/);
+    await problem(/crashes.*non-zero exit \(3\).*Remedy/);
+    await problem(/deaf.*Remedy.*tasks_unhealthy/);
+    await page.getByText('The swarm is failing').waitFor();
+    await until('flows', 60_000, async () => Number((await row('tcp/8080', 'web'))[3]) > 0);
+    const legend = /time:?\d\d:\d\d:\d\d.*tcp\/8080 web:?(?!0 )[\d.]+ \/s/;
+    await page.locator('figure', { hasText: 'New flows' }).filter({ hasText: legend }).waitFor();
+    t.equal(await page.locator('.map > svg line.direct').count(), 1);
+    t.notMatch(await page.locator('main').textContent(), 'password');
     await screenshot('overview');
   });
 
   await t.test('all views work by keyboard', async (t) => {
     for (const key of ['Tab', 'Tab', 'Enter']) await page.keyboard.press(key);
     await row('node2', 'worker', 'ready', 'alive');
-    await row('node2', 'direct', /\d ms/);
     await screenshot('nodes');
+    await page.locator('.map > svg a', { hasText: 'node2' }).first().press('Enter');
+    await row('web.node2', 'running', '% of a core', 'iB');
+    await row('node1', 'direct', /\d ms/);
+    await page.locator('figure', { hasText: /processor:?[\d.]+ %.*memory:?[\d.]+ %/ }).waitFor();
+    await screenshot('node');
     await open('networks');
     t.match(await row('mesh', 'attachable'), ['mesh', '10.0.1.0/24', '4097']);
     await screenshot('networks');
@@ -108,10 +124,11 @@ t.test('pages in a browser', { skip }, async (t) => {
     await page.emulateMedia({ colorScheme: 'dark' });
     await page.setViewportSize({ width: 360, height: 740 });
     t.not(await background(), light);
-    for (const view of ['nodes', 'services/web']) {
+    for (const view of ['nodes', 'services/web', 'services/crashes']) {
       await page.goto(`${HOME}#${view}`);
       if (view === 'nodes') await row(SHOWN.replaceAll('=', ''), 'node2');
-      else await row(SHOWN, 'shoal ui');
+      else if (view === 'services/web') await row(SHOWN, 'shoal ui');
+      else await page.getByText("'shoal ui' shows the last log lines of crashes.1").waitFor();
       t.equal(await page.locator('img').count(), 0);
       t.notMatch(await page.locator('main').textContent(), 'password');
       t.equal(await isTooWide(), false);
@@ -137,13 +154,17 @@ t.test('pages in a browser', { skip }, async (t) => {
     );
   });
 
+  await t.test("with a login, a manager shows the log of another node's failed task", async (t) => {
+    const { url } = await serveUi(t, lab, 'node1');
+    await page.goto(`${url}#services/crashes`);
+    t.equal(await page.locator('pre').textContent(), `password ${MARKUP}\\u202e`);
+    t.equal(await page.locator('img').count(), 0);
+    await row('crashes.1', 'waiting', /restarts in \d+ min/);
+    await row('crashes.1', 'failed', / ago/);
+  });
+
   await t.test("shoal ui shows a worker's page, and passes on nothing else", async (t) => {
-    const ui = start(t, inNode('node1', ...shoalArgv, 'ui', '--node', 'node2'), {
-      env: lab.lab.envOf('node1'),
-    });
-    const url = await until('an address', 60_000, () =>
-      /http:\S+\/\n/.exec(ui.output())?.[0].trim(),
-    );
+    const { ui, url } = await serveUi(t, lab, 'node1', '--node', 'node2');
     await page.goto(url);
     for (const view of Object.keys(VIEWS)) await open(view as keyof typeof VIEWS);
     await page.goto(`${url}#services/web`);
@@ -161,6 +182,7 @@ t.test('pages in a browser', { skip }, async (t) => {
     const text = HOSTILE;
     const chart = { title: text, unit: text };
     const path = join(scratch(t), 'report.html');
+    const node = { name: text, view: text, isManager: true, state: 'well' } as const;
     const html = pageHtml({
       title: text,
       subtitle: text,
@@ -179,6 +201,14 @@ t.test('pages in a browser', { skip }, async (t) => {
           ],
           better: 'higher',
         },
+        { kind: 'text', text, tone: 'bad', details: [[text, text]] },
+        { kind: 'log', ...chart, lines: [text] },
+        {
+          kind: 'map',
+          ...chart,
+          groups: [{ count: 2, nodes: [node, node] }],
+          links: [{ from: 0, to: 0, kind: 'cut', label: text }],
+        },
         { kind: 'bars', ...chart, bars: [{ name: text, value: 1, samples: [1, 2] }] },
         {
           kind: 'plot',
@@ -195,7 +225,7 @@ t.test('pages in a browser', { skip }, async (t) => {
     requests.length = 0;
     await page.goto(`file://${path}`);
     await page.locator('canvas').waitFor();
-    t.equal((await page.locator('main').textContent())!.split(SHOWN).length - 1, 19);
+    t.equal((await page.locator('main').textContent())!.split(SHOWN).length - 1, 34);
     t.equal(await page.locator('img').count(), 0);
     t.match(await page.locator('.heat').last().getAttribute('style'), '--heat: 60%');
     t.strictSame(requests, [`file://${path}`]);

@@ -255,11 +255,16 @@ export class DataClient {
 
   /** Updates `facts`, `counters` and `stats`. */
   async refresh(): Promise<void> {
+    await Promise.all([this.refreshFacts(), this.refreshCounters()]);
+  }
+
+  /** Updates `counters` and `stats`. */
+  async refreshCounters(): Promise<void> {
     const counted = this.#askAll(async (connection) => {
       connection.stats = await connection.channel.call('stats');
       this.counters = connection.stats.network ?? this.counters;
     });
-    await Promise.all([this.refreshFacts(), soon(counted)]);
+    await soon(counted);
   }
 
   /** Lists the data processes for `shoal status`. */

@@ -1,21 +1,27 @@
 import type { SwarmEvent } from '../../api/index.js';
+import type { TaskObject } from '../../base/service-model.js';
 import {
   type Block,
   type Cell,
+  type Fact,
   formatNumber,
   type Table,
   type Tone,
   textOf,
 } from '../../observe/index.js';
+import type { NodeOverview, Overview } from '../../problems/index.js';
 import type { ActiveSwarm } from '../swarm/active-swarm.js';
 import { HIDDEN_VALUE, publicReason } from './disclosure.js';
-import type { FlowRates } from './flow-rates.js';
+import type { DatedTimeline } from './history.js';
+import type { NodeLoad } from './remote.js';
 
 /** The views are made from these sources. */
 export interface Sources {
   readonly swarm: ActiveSwarm;
-  readonly ports: ReturnType<ActiveSwarm['ingress']['stats']>['ports'];
-  readonly rates: FlowRates;
+  /** Its texts are those that this client may see. */
+  readonly overview: Overview;
+  /** This is the history of the answering node. */
+  readonly timeline: DatedTimeline;
   readonly events: readonly SwarmEvent[];
   /** From `excludedTasks`. */
   readonly excluded: ReadonlyMap<string, string>;
@@ -24,9 +30,14 @@ export interface Sources {
   readonly nowMs: number;
   /** The host name of a node. */
   nameOf(id: string | undefined): string;
+  /** Resolves to `undefined` if the node may not be asked, or does not answer. */
+  loadOf(node: NodeOverview): Promise<NodeLoad | undefined>;
+  /** Only an administrator has it, because a log may hold anything. */
+  readonly logOf?: (task: TaskObject) => Promise<readonly string[] | Error>;
 }
 
 export const ROWS_MAX = 200;
+const BYTE_UNITS = { step: 1024, names: ['B', 'KiB', 'MiB', 'GiB', 'TiB'] };
 
 /** An error or message, as this client may see it. */
 export const reasonFor = ({ isAdministrator }: Sources, text: string): string =>
@@ -38,7 +49,7 @@ export const valueFor = ({ isAdministrator }: Sources, text: string): Cell =>
 
 const STATES: readonly (readonly [Tone, readonly string[]])[] = [
   ['good', ['ready', 'alive', 'direct', 'reachable', 'running', 'healthy', 'connected']],
-  ['bad', ['down', 'dead', 'unreachable', 'failed', 'rejected', 'orphaned', 'unhealthy']],
+  ['bad', ['down', 'dead', 'cut', 'unreachable', 'failed', 'rejected', 'orphaned', 'unhealthy']],
   ['muted', ['active', 'unknown', 'left', 'complete', 'completed', 'shutdown', 'remove']],
 ];
 
@@ -58,6 +69,11 @@ export const numberCell = (value: number | null | undefined, unit = ''): string 
   value == null ? '' : `${formatNumber(value)} ${unit}`.trimEnd();
 
 export const serviceLink = (id: string, text: string): Cell => ({ text, view: `services/${id}` });
+export const nodeLink = (id: string, text: string): Cell => ({ text, view: `nodes/${id}` });
+export const facts = (all: readonly Fact[]): Block => ({
+  kind: 'facts',
+  facts: all.filter(([, value]) => textOf(value) !== ''),
+});
 export const heading = (text: string): Block => ({ kind: 'heading', text });
 export const note = (text: string): Block => ({ kind: 'text', text, tone: 'muted' });
 
@@ -74,23 +90,31 @@ const NAMES = new Intl.Collator('en', { numeric: true });
 export const byName = (rows: Table['rows']): Table['rows'] =>
   rows.toSorted(([a = ''], [b = '']) => NAMES.compare(textOf(a), textOf(b)));
 
-export function formatAge(ms: number): string {
-  const seconds = Math.max(Math.round(ms / 1000), 0);
-  if (seconds < 120) return `${seconds} s`;
-  if (seconds < 7200) return `${Math.floor(seconds / 60)} min`;
-  return seconds < 172_800
-    ? `${Math.floor(seconds / 3600)} h`
-    : `${Math.floor(seconds / 86_400)} days`;
+/** Chooses the largest unit in which `value` is at least 1. */
+export function scaleFor(value: number, units: { step: number; names: readonly string[] }) {
+  const power = Math.max(
+    0,
+    units.names.findLastIndex((_, i) => value >= units.step ** i),
+  );
+  return { divisor: units.step ** power, unit: units.names[power]! };
 }
 
-/** Keeps the first `ROWS_MAX` rows of each table that contain `filter`. */
+/** Writes an amount, or its share of a limit in the limit's unit: "0.5 of 2 GiB". */
+export function formatBytes(bytes: number, limit?: number): string {
+  const { divisor, unit } = scaleFor(limit ?? bytes, BYTE_UNITS);
+  const amounts = limit === undefined ? [bytes] : [bytes, limit];
+  return `${amounts.map((amount) => formatNumber(amount / divisor)).join(' of ')} ${unit}`;
+}
+
+/** Keeps the first `ROWS_MAX` rows of each table that contain `filter`, and the problems that do. */
 export function limitRows(blocks: readonly Block[], filter: string): Block[] {
   const wanted = filter.trim().toLowerCase();
-  return blocks.flatMap((block) => {
+  const isWanted = (cell: Cell) => textOf(cell).toLowerCase().includes(wanted);
+  return blocks.flatMap((block): Block | Block[] => {
+    if (block.kind === 'text' && block.details !== undefined)
+      return [block.text, ...block.details.map(([, cell]) => cell)].some(isWanted) ? block : [];
     if (block.kind !== 'table' || block.rows.length === 0) return block;
-    const rows = block.rows.filter((row) =>
-      row.some((cell) => textOf(cell).toLowerCase().includes(wanted)),
-    );
+    const rows = block.rows.filter((row) => row.some(isWanted));
     const limited = {
       ...block,
       rows: rows.slice(0, ROWS_MAX),

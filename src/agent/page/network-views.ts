@@ -1,65 +1,18 @@
 import type { Block, Cell } from '../../observe/index.js';
+import type { PortCounters } from '../../problems/index.js';
 import {
   byName,
-  formatAge,
+  formatBytes,
   heading,
   note,
   numberCell,
-  reasonFor,
   type Sources,
   serviceLink,
-  shareCell,
-  stateCell,
   table,
 } from './blocks.js';
-
-const PLOTTED_PORTS_MAX = 6;
-
-export function nodesView({ swarm, nameOf, nowMs, isAdministrator }: Sources): Block[] {
-  const gossip = new Map(swarm.gossip.members().map(({ id, state }) => [id, state]));
-  const nodes = swarm.assignments.nodes.map(
-    ({ id, hostname, role, state, availability, address }) => {
-      const stored = swarm.manager?.node(id);
-      return [
-        hostname,
-        stored?.manager?.leader ? 'leader' : role,
-        stateCell(state),
-        stateCell(gossip.get(id) ?? 'unknown'),
-        stateCell(availability),
-        address,
-        stored?.description.engineVersion ?? '',
-        Object.entries(stored?.spec.labels ?? {})
-          .map(([key, value]) => (isAdministrator ? `${key}=${value}` : key))
-          .join(', '),
-      ];
-    },
-  );
-  const paths = swarm.paths.list().map((path): Cell[] => [
-    path.hostname,
-    stateCell(path.state),
-    path.via === undefined ? path.transport : `via ${nameOf(path.via)}`,
-    numberCell(path.rttMs, 'ms'),
-    {
-      text: numberCell(path.loss && 100 * path.loss, '%'),
-      tone: path.loss ? 'warning' : undefined,
-    },
-    String(path.mtuBytes ?? ''),
-    formatAge(nowMs - Date.parse(path.changedAt)),
-    path.cause === 'none' ? '' : path.reason,
-  ]);
-  return [
-    table(
-      ['Node', 'Role', 'State', 'Gossip', 'Availability', 'Address', 'Version', 'Labels'],
-      byName(nodes),
-    ),
-    heading('Paths from this node'),
-    table(
-      ['To', 'State', 'Transport', 'Round trip', 'Loss', 'MTU', 'For', 'Reason'],
-      byName(paths),
-      'This is the only node.',
-    ),
-  ];
-}
+import { DROP_REASONS, ORDINARY_DROPS } from './drop-reasons.js';
+import { portPlots } from './plots.js';
+import { namesIn, problemBlocks } from './problem-blocks.js';
 
 export function networksView({ swarm }: Sources): Block[] {
   const { assignments, dataplane, attachments } = swarm;
@@ -83,88 +36,63 @@ export function networksView({ swarm }: Sources): Block[] {
       saved.ifname,
       String(mtuBytes),
     ]);
-  const drops = Object.entries(dataplane.counters.drops).filter(([, count]) => count > 0);
+  const drops = Object.entries(DROP_REASONS).flatMap(([name, reason]) => {
+    const count = dataplane.counters.drops[name as keyof typeof DROP_REASONS];
+    return count > 0 ? { name, cells: [reason, numberCell(count), name] } : [];
+  });
+  const dropTable = (isOrdinary: boolean) =>
+    table(
+      ['Reason', 'Packets', 'Counter'],
+      drops.filter(({ name }) => ORDINARY_DROPS.has(name) === isOrdinary).map(({ cells }) => cells),
+    );
   return [
     table(['Network', 'Subnets', 'VNI', 'Options', 'Endpoints'], byName(networks)),
     heading('Endpoints on this node'),
     table(['Name', 'Network', 'Addresses', 'Interface', 'MTU'], byName(endpoints)),
-    heading('Packets dropped since the agent started'),
-    table(
-      ['Reason', 'Packets'],
-      drops.map(([reason, count]) => [reason, numberCell(count)]),
-    ),
+    heading('Unexpected drops on this node'),
+    dropTable(false),
+    heading('Drops that are normal in small numbers'),
+    dropTable(true),
   ];
 }
 
 export function portsView(sources: Sources): Block[] {
+  const { problems, scope } = sources.overview;
+  const nodes = scope === 'swarm' ? 'all nodes that answer' : 'this node';
   return [
+    ...problemBlocks(
+      sources,
+      problems.filter((problem) => namesIn(problem, 'port').length > 0),
+    ),
     ...portBlocks(sources),
     note(
-      'Counted where clients arrive, on this node. A flow is a TCP connection or a UDP client: requests that share a connection count once.',
+      `The table counts the flows that clients have opened on ${nodes}. A flow is a TCP connection or a UDP client: requests that share a connection count once.`,
     ),
   ];
 }
 
-/** @param serviceId Absent: of all services. */
-export function portBlocks(sources: Sources, serviceId?: string): Block[] {
-  const { swarm, ports, rates } = sources;
-  const isWanted = (port: { serviceId: string }) =>
-    (serviceId ?? port.serviceId) === port.serviceId;
-  const shown = ports.filter(isWanted).map((port) => ({ ...port, values: rates.of(port.key) }));
-  const rows = shown.map((port) => [
-    port.key,
-    serviceLink(port.serviceId, port.serviceName),
-    numberCell(port.values.at(-1)) || '…',
-    numberCell(port.active),
-    numberCell(port.accepted),
-    numberCell(Object.values(port.refusals).reduce((a, b) => a + b, 0)),
-    numberCell(port.connectFailures),
-    port.backends.known === 0
-      ? stateCell('none')
-      : shareCell(port.backends.ready, port.backends.known),
+/** @param service If absent, the ports of all services are shown. */
+export function portBlocks(sources: Sources, service?: string): Block[] {
+  const { overview, timeline } = sources;
+  const ports = overview.ports.filter((port) => (service ?? port.service) === port.service);
+  return [portTable(sources, ports), ...portPlots(timeline, overview.node, service)];
+}
+
+export function portTable({ overview }: Sources, ports: readonly PortCounters[]): Block {
+  const failing = new Set(overview.problems.flatMap((problem) => namesIn(problem, 'port')));
+  const rows = ports.map((port): Cell[] => [
+    port.port,
+    serviceLink(port.service, port.service),
+    numberCell(port.openFlows),
+    numberCell(port.flows),
+    { text: numberCell(port.failures), tone: failing.has(port.port) ? 'bad' : undefined },
+    numberCell(port.refused),
+    formatBytes(port.bytesUp + port.bytesDown),
+    { text: numberCell(port.readyTasks), tone: port.readyTasks === 0 ? 'bad' : undefined },
   ]);
-  const peakOf = ({ values }: (typeof shown)[number]) => Math.max(0, ...values.map(Number));
-  const busiest = new Set(
-    shown.toSorted((a, b) => peakOf(b) - peakOf(a)).slice(0, PLOTTED_PORTS_MAX),
+  return table(
+    ['Port', 'Service', 'Open flows', 'All flows', 'Failed', 'Refused', 'Traffic', 'Ready tasks'],
+    byName(rows),
+    'No port is published.',
   );
-  const series = shown
-    .filter((port) => busiest.has(port))
-    .map(({ key, serviceName, values }) => ({ name: `${key} ${serviceName}`, values }));
-  const plot: Block = {
-    kind: 'plot',
-    title: 'New flows',
-    unit: '/s',
-    xLabel: 'seconds',
-    x: rates.seconds(),
-    series,
-    isWide: true,
-  };
-  return [
-    ...swarm.ingress
-      .problems()
-      .filter(isWanted)
-      .slice(0, 10)
-      .map(
-        ({ key, message }): Block => ({
-          kind: 'text',
-          tone: 'bad',
-          text: `${key}: ${reasonFor(sources, message)}`,
-        }),
-      ),
-    table(
-      [
-        'Port',
-        'Service',
-        'New flows/s',
-        'Open',
-        'Total',
-        'Refused',
-        'Failed connects',
-        'Ready tasks',
-      ],
-      byName(rows),
-      'No port is published.',
-    ),
-    ...(series.length > 0 && plot.x.length > 1 ? [plot] : []),
-  ];
 }

@@ -1,11 +1,12 @@
-import { countTasks } from '../../api/index.js';
 import { isTerminal, type ServiceEntry, type TaskObject } from '../../base/service-model.js';
 import { decodeEndpointRecord } from '../../dataplane/overlay/index.js';
 import type { Block, Cell } from '../../observe/index.js';
+import { formatSpan, type ServiceOverview } from '../../problems/index.js';
 import {
   byName,
-  formatAge,
+  facts,
   heading,
+  nodeLink,
   note,
   reasonFor,
   type Sources,
@@ -16,6 +17,7 @@ import {
   valueFor,
 } from './blocks.js';
 import { portBlocks } from './network-views.js';
+import { problemBlocks, problemCell, problemsByService } from './problem-blocks.js';
 
 const WORKER_NOTE = note(
   "A worker knows only its own tasks. A manager's page shows all, also those that wait for a node.",
@@ -44,7 +46,7 @@ export function waitReason(task: Task, siblings: readonly Task[], nowMs: number)
     const cause = previous?.status.error
       ? `; the previous task failed: ${previous.status.error}`
       : '';
-    return `restarts in ${formatAge((task.startsAtMs ?? nowMs) - nowMs)}${cause}`;
+    return `restarts in ${formatSpan((task.startsAtMs ?? nowMs) - nowMs)}${cause}`;
   }
   if (state === 'assigned') return 'its node has not accepted it yet';
   if (state === 'preparing') return 'its node prepares the image, files and networks';
@@ -56,15 +58,21 @@ const isRetired = ({ desiredState }: Task) =>
   isTerminal(desiredState) && desiredState !== 'complete';
 
 /** Returns a service's tasks, with errors and messages as the client may see them. */
-function tasksOf(sources: Sources, id: string): readonly TaskObject[] {
-  return knownTasks(sources, id).map((task) => {
-    const { message, error } = task.status;
-    const texts = {
-      message: reasonFor(sources, message),
-      ...(error !== undefined && { error: reasonFor(sources, error) }),
-    };
-    return { ...task, status: { ...task.status, ...texts } };
-  });
+export function tasksOf(
+  sources: Sources,
+  id: string,
+  isWanted = (_: TaskObject) => true,
+): readonly TaskObject[] {
+  return knownTasks(sources, id)
+    .filter(isWanted)
+    .map((task) => {
+      const { message, error } = task.status;
+      const texts = {
+        message: reasonFor(sources, message),
+        ...(error !== undefined && { error: reasonFor(sources, error) }),
+      };
+      return { ...task, status: { ...task.status, ...texts } };
+    });
 }
 
 function knownTasks({ swarm }: Sources, id: string): readonly TaskObject[] {
@@ -73,38 +81,38 @@ function knownTasks({ swarm }: Sources, id: string): readonly TaskObject[] {
   return own.map((task) => ({ ...task, status: swarm.tasks?.status(task.id) ?? task.status }));
 }
 
-/** `problem` is empty if the service has the tasks that it should have. */
-export function summarize(sources: Sources, { id }: ServiceEntry) {
-  const stored = sources.swarm.manager?.service(id);
-  const tasks = tasksOf(sources, id);
-  const wanted = tasks.filter((task) => !isRetired(task));
-  const running = wanted.filter(({ status }) => status.state === 'running').length;
-  const { desired = wanted.length, completed = 0 } = stored ? countTasks(stored, tasks) : {};
-  const isJob = tasks.some(({ jobIteration }) => jobIteration !== undefined);
-  const reasonOf = (task: Task) => waitReason(task, tasks, sources.nowMs);
-  const problemOf = () => {
-    const { state, message = '' } = stored?.updateStatus ?? {};
-    if (state?.endsWith('paused')) return reasonFor(sources, message);
-    const waiting = wanted.find(reasonOf);
-    if (waiting !== undefined) return reasonOf(waiting);
-    const unhealthy = wanted.filter(
-      ({ id, status }) => sources.excluded.has(id) || status.health === 'unhealthy',
-    );
-    if (unhealthy.length > 0) return `${unhealthy.length} of ${desired} tasks unhealthy`;
-    if (isJob || running >= desired) return '';
-    return (
-      tasks.findLast(({ status }) => status.error)?.status.error ??
-      `${running} of ${desired} tasks are running`
-    );
-  };
-  const count = isJob
-    ? `${running} running${stored ? `, ${completed} complete` : ''}`
-    : shareCell(running, desired);
-  const image = (stored?.spec.task ?? tasks.at(-1)?.spec)?.container.image.replace(/@.*/, '') ?? '';
-  return { stored, tasks, count, image, problem: problemOf() };
+function countCell({ running, desired, completed }: ServiceOverview): Cell {
+  return completed === undefined
+    ? shareCell(running, desired)
+    : `${running} running, ${completed} complete`;
 }
 
-const portsOf = ({ ports }: ServiceEntry) =>
+function imageOf(sources: Sources, id: string): string {
+  const spec =
+    sources.swarm.manager?.service(id)?.spec.task ?? knownTasks(sources, id).at(-1)?.spec;
+  return spec?.container.image.replace(/@.*/, '') ?? '';
+}
+
+/** @param siblings These tasks of its service are searched for its predecessor. */
+export function taskCells(
+  { nameOf, nowMs, excluded }: Sources,
+  service: string,
+  task: TaskObject,
+  siblings: readonly TaskObject[],
+) {
+  const { state, health = 'none', atMs, error = '' } = task.status;
+  const shownHealth = excluded.get(task.id) ?? (health === 'none' ? '' : health);
+  return {
+    label: `${service}.${task.slot || nameOf(task.nodeId)}`,
+    // Docker's `ready` means prepared but not started. Nodes and ports use the word for what works.
+    state: stateCell(state === 'ready' ? 'waiting' : state),
+    health: state === 'running' ? stateCell(shownHealth) : '',
+    age: formatSpan(nowMs - atMs),
+    reason: waitReason(task, siblings, nowMs) || error,
+  };
+}
+
+const formatPorts = (ports: ServiceEntry['ports']) =>
   ports
     .map(
       ({ publishedPort, targetPort, protocol }) =>
@@ -113,19 +121,21 @@ const portsOf = ({ ports }: ServiceEntry) =>
     .join(', ');
 
 export function servicesView(sources: Sources): Block[] {
-  const { assignments, manager } = sources.swarm;
-  const rows = assignments.services.map((service): Cell[] => {
-    const { stored, count, image, problem } = summarize(sources, service);
-    return [
-      serviceLink(service.id, service.name),
-      count,
-      stored?.spec.mode.kind ?? '',
-      image,
-      portsOf(service),
-      stateCell(stored?.updateStatus?.state),
-      { text: problem, tone: 'warning' },
-    ];
-  });
+  const {
+    swarm: { assignments, manager },
+    overview,
+  } = sources;
+  const entries = new Map<string, ServiceEntry>(assignments.services.map((one) => [one.id, one]));
+  const problems = problemsByService(overview);
+  const rows = overview.services.map((service): Cell[] => [
+    serviceLink(service.id, service.name),
+    countCell(service),
+    service.mode ?? '',
+    imageOf(sources, service.id),
+    formatPorts(entries.get(service.id)?.ports ?? []),
+    stateCell(service.update),
+    problemCell(problems.get(service.name)),
+  ]);
   const header = [
     'Service',
     manager ? 'Tasks' : 'Tasks here',
@@ -138,53 +148,73 @@ export function servicesView(sources: Sources): Block[] {
   return [table(header, byName(rows), 'No services.'), ...(manager ? [] : [WORKER_NOTE])];
 }
 
+/** Shows the end of the log of the task that failed last, to a client that may read logs. */
+export async function logBlocks(sources: Sources, { id, name }: ServiceOverview): Promise<Block[]> {
+  const { logOf, nameOf, nowMs } = sources;
+  const [task] = knownTasks(sources, id)
+    .filter(({ status }) => status.state === 'failed')
+    .sort((a, b) => b.status.atMs - a.status.atMs);
+  if (task === undefined) return [];
+  const { label } = taskCells(sources, name, task, []);
+  if (logOf === undefined) return [note(`'shoal ui' shows the last log lines of ${label}.`)];
+  const lines = await logOf(task);
+  if (lines instanceof Error) return [note(`The log of ${label} cannot be read: ${lines.message}`)];
+  if (lines.length === 0) return [note(`${label} wrote nothing before it failed.`)];
+  const unit = `failed on ${nameOf(task.nodeId)} ${formatSpan(nowMs - task.status.atMs)} ago`;
+  return [{ kind: 'log', title: `Last log lines of ${label}`, unit, lines }];
+}
+
 /** Commands, environment and mounts are not listed: they often contain passwords. */
-export function serviceView(sources: Sources, service: ServiceEntry): Block[] {
-  const { swarm, nameOf, nowMs, excluded } = sources;
-  const { stored, tasks, count, image, problem } = summarize(sources, service);
+export async function serviceView(sources: Sources, service: ServiceOverview): Promise<Block[]> {
+  const { swarm, nameOf, overview } = sources;
+  const stored = swarm.manager?.service(service.id);
+  const {
+    virtualIps = [],
+    ports = [],
+    labels = {},
+  } = swarm.assignments.services.find(({ id }) => id === service.id) ?? {};
+  const tasks = tasksOf(sources, service.id);
   const rowOf = (task: TaskObject): Cell[] => {
-    const { state, health = 'none', atMs, error = '' } = task.status;
-    const isRunning = state === 'running';
+    const { label, state, health, age, reason } = taskCells(sources, service.name, task, tasks);
+    const networks = task.status.state === 'running' ? task.networks : [];
     return [
-      `${service.name}.${task.slot || nameOf(task.nodeId)}`,
+      label,
       task.id.slice(0, 12),
-      nameOf(task.nodeId),
-      state === 'ready' ? { text: state, tone: 'warning' } : stateCell(state),
-      isRunning ? stateCell(excluded.get(task.id) ?? (health === 'none' ? '' : health)) : '',
-      formatAge(nowMs - atMs),
-      isRunning ? task.networks.flatMap(({ addresses }) => addresses).join(', ') : '',
-      waitReason(task, tasks, nowMs) || error,
+      task.nodeId === undefined ? '' : nodeLink(task.nodeId, nameOf(task.nodeId)),
+      state,
+      health,
+      isTerminal(task.status.state) ? `${age} ago` : age,
+      networks.flatMap(({ addresses }) => addresses).join(', '),
+      reason,
     ];
   };
   const header = ['Task', 'Id', 'Node', 'State', 'Health', 'For', 'Addresses', 'Reason'];
   const ended = tasks
     .filter(({ status }) => isTerminal(status.state))
     .sort((a, b) => b.status.atMs - a.status.atMs);
-  const facts: [string, Cell][] = [
-    ['Tasks', count],
-    ['Mode', stored?.spec.mode.kind ?? ''],
-    ['Image', image],
-    ['Virtual IPs', service.virtualIps.flatMap(({ address }) => address ?? []).join(', ')],
-    ['Constraints', valueFor(sources, stored?.spec.task.placement?.constraints?.join(', ') ?? '')],
-    ['Update', reasonFor(sources, stored?.updateStatus?.message ?? '')],
-  ];
-  const labels = Object.entries(service.labels).map(([key, value]): Cell[] => [
-    key,
-    valueFor(sources, value),
-  ]);
+  const labelRows = Object.entries(labels).map(([key, value]) => [key, valueFor(sources, value)]);
   return [
-    { kind: 'facts', facts: facts.filter(([, value]) => value !== '') },
-    ...(problem === '' ? [] : [{ kind: 'text', text: problem, tone: 'warning' } as const]),
+    facts([
+      ['Tasks', countCell(service)],
+      ['Mode', service.mode ?? ''],
+      ['Image', imageOf(sources, service.id)],
+      ['Virtual IPs', virtualIps.flatMap(({ address }) => address ?? []).join(', ')],
+      [
+        'Constraints',
+        valueFor(sources, stored?.spec.task.placement?.constraints?.join(', ') ?? ''),
+      ],
+      ['Update', reasonFor(sources, stored?.updateStatus?.message ?? '')],
+    ]),
+    ...problemBlocks(sources, problemsByService(overview).get(service.name) ?? []),
+    ...(await logBlocks(sources, service)),
     heading('Tasks'),
     table(header, byName(tasks.filter(({ status }) => !isTerminal(status.state)).map(rowOf))),
     ...(swarm.manager ? [] : [WORKER_NOTE]),
-    ...(service.ports.length === 0
-      ? []
-      : [heading('Ports on this node'), ...portBlocks(sources, service.id)]),
+    ...(ports.length === 0 ? [] : [heading('Ports'), ...portBlocks(sources, service.name)]),
     heading('Ended tasks'),
-    table(header, ended.map(rowOf)),
+    table(header.with(header.indexOf('For'), 'Ended'), ended.map(rowOf)),
     heading('Labels'),
-    table(['Label', 'Value'], byName(labels)),
+    table(['Label', 'Value'], byName(labelRows)),
   ];
 }
 

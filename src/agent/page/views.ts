@@ -1,33 +1,42 @@
-import type { LocalSwarm } from '../../api/index.js';
 import { levelOf } from '../../base/feature-level.js';
 import { FULL_VERSION } from '../../base/io/build-info.js';
 import { type Block, type Cell, type Page, VIEWS } from '../../observe/index.js';
+import { formatSpan, type Overview, type ProblemCode } from '../../problems/index.js';
 import {
   byName,
-  formatAge,
+  facts,
   heading,
   limitRows,
+  nodeLink,
   note,
   numberCell,
   reasonFor,
   type Sources,
-  serviceLink,
   shareCell,
   stateCell,
   table,
 } from './blocks.js';
-import { networksView, nodesView, portBlocks, portsView } from './network-views.js';
-import { excludedTasks, servicesView, serviceView, summarize } from './service-views.js';
+import { networksView, portBlocks, portsView } from './network-views.js';
+import { mapBlock, nodesView, nodeView } from './node-views.js';
+import { problemBlocks, verdict } from './problem-blocks.js';
+import { excludedTasks, logBlocks, servicesView, serviceView } from './service-views.js';
 
+/** The overview has the logs of this many crashing services. */
+const OVERVIEW_LOGS_MAX = 3;
+const OUTDATING: readonly ProblemCode[] = ['no_leader', 'no_manager', 'stale_answer'];
 const OVERVIEW_EVENTS = 8;
+const SEARCHED_REPEATS_MAX = 200;
+const TASK_ID = /\.[0-9a-z]{25}$/;
 /** Events that the filter searches; `shoal history` has more. */
 const EVENTS_MAX = 2000;
 
 /** Attributes of events that hold only names, ids and numbers. */
 const PUBLIC_ATTRIBUTES = ['container', 'type', 'by', 'for', 'planes'];
 
-const BLOCKS: Readonly<Record<keyof typeof VIEWS, (sources: Sources) => Block[]>> = {
-  overview,
+const BLOCKS: Readonly<
+  Record<keyof typeof VIEWS, (sources: Sources) => Block[] | Promise<Block[]>>
+> = {
+  overview: overviewView,
   nodes: nodesView,
   networks: networksView,
   services: servicesView,
@@ -36,93 +45,100 @@ const BLOCKS: Readonly<Record<keyof typeof VIEWS, (sources: Sources) => Block[]>
   control: controlView,
 };
 
-export function inactivePage(hostname: string, { state, error }: LocalSwarm): Page {
-  const advice: Partial<Record<LocalSwarm['state'], string>> = {
-    inactive: "This node is in no swarm: run 'docker swarm init' or 'docker swarm join'.",
-    locked: "This manager is locked: run 'docker swarm unlock'.",
-  };
-  const text = advice[state] ?? (error || 'This node is connecting to its swarm.');
+export function inactivePage(overview: Overview): Page {
+  const blocks = problemBlocks({ overview }, overview.problems);
   return {
-    title: hostname,
+    title: overview.node,
     subtitle: `version ${FULL_VERSION}`,
-    blocks: [{ kind: 'text', text, tone: state === 'error' ? 'bad' : 'warning' }],
+    blocks: blocks.length > 0 ? blocks : [note('This node is connecting to its swarm.')],
   };
 }
 
-export function viewPage(view: string, filter: string, given: Omit<Sources, 'excluded'>): Page {
+export async function viewPage(
+  view: string,
+  filter: string,
+  given: Omit<Sources, 'excluded'>,
+): Promise<Page> {
   const sources = { ...given, excluded: excludedTasks(given.swarm) };
-  const { identity, assignments } = sources.swarm;
+  const { overview, swarm } = sources;
   const page = (title: string, blocks: Block[]): Page => ({
     title,
-    subtitle: `As seen by ${sources.nameOf(identity.nodeId)}: ${identity.role}, version ${FULL_VERSION}`,
-    blocks: [...alerts(sources), ...limitRows(blocks, filter)],
+    subtitle: `As seen by ${overview.node}: ${swarm.identity.role}, version ${FULL_VERSION}`,
+    blocks: [
+      ...(view === 'overview' ? [verdict(overview)] : alerts(overview)),
+      ...limitRows(blocks, filter),
+    ],
   });
   if (Object.hasOwn(VIEWS, view)) {
     const name = view as keyof typeof VIEWS;
-    return page(VIEWS[name], BLOCKS[name](sources));
+    return page(VIEWS[name], await BLOCKS[name](sources));
   }
-  const service = assignments.services.find(
-    ({ id, name }) => view === `services/${id}` || view === `services/${name}`,
+  const find = <Item extends { id: string; name: string }>(folder: string, all: readonly Item[]) =>
+    all.find(({ id }) => view === `${folder}/${id}`) ??
+    all.find(({ name }) => view === `${folder}/${name}`);
+  const service = find('services', overview.services);
+  if (service !== undefined) return page(service.name, await serviceView(sources, service));
+  const node = find('nodes', overview.nodes);
+  if (node !== undefined) return page(node.name, await nodeView(sources, node));
+  return page('Not found', [
+    note('There is no such view, service or node. It may have been removed.'),
+  ]);
+}
+
+/** Every view names the problems that make its content out of date. */
+function alerts({ problems, node }: Overview): Block[] {
+  const cause = problems.find(
+    ({ code, effects, nodes }) =>
+      nodes.includes(node) && [code, ...effects].some((one) => OUTDATING.includes(one)),
   );
-  if (service !== undefined) return page(service.name, serviceView(sources, service));
-  return page('Not found', [note('No such view or service. It may have been removed.')]);
+  if (cause === undefined) return [];
+  const text = `Nodes, services and tasks are shown as last known: ${cause.summary}`;
+  return [{ kind: 'text', text, tone: 'bad' }];
 }
 
-/** Returns the notices that are shown above every view. */
-function alerts({ swarm: { manager, session } }: Sources): Block[] {
-  const outdated = 'Nodes, services and tasks are shown as last known.';
-  const alert = (text: string): Block[] => [{ kind: 'text', text, tone: 'bad' }];
-  if (manager?.stats().raft.readOnly)
-    return alert("This manager's disk is full: writes are paused.");
-  if (manager ? manager.isCutOff : session.connected && !session.hasQuorum)
-    return alert(`No quorum of managers: changes are refused. ${outdated}`);
-  return manager || session.connected ? [] : alert(`No manager is reachable. ${outdated}`);
+/** Puts the log of a crashing service below its problem. */
+async function problemsWithLogs(sources: Sources): Promise<Block[]> {
+  const { problems, services } = sources.overview;
+  const crashing = problems
+    .filter(({ code }) => code === 'tasks_crashing')
+    .slice(0, OVERVIEW_LOGS_MAX);
+  const logs = await Promise.all(
+    crashing.map(({ object }) => {
+      const service = services.find(({ name }) => name === object.name);
+      return service && sources.logOf ? logBlocks(sources, service) : [];
+    }),
+  );
+  return problemBlocks(sources, problems).flatMap((block, i) => [
+    block,
+    ...(logs[crashing.indexOf(problems[i]!)] ?? []),
+  ]);
 }
 
-function overview(sources: Sources): Block[] {
-  const {
-    assignments: { nodes, services, networks },
-    paths,
-    dataplane,
-    manager,
-  } = sources.swarm;
-  const away = nodes.filter(({ state }) => state !== 'ready');
-  const all = paths.list();
-  const broken = all.filter(({ state }) => state === 'unreachable');
-  const troubled = services.flatMap((service) => {
-    const { problem } = summarize(sources, service);
-    return problem === '' ? [] : [[serviceLink(service.id, `service ${service.name}`), problem]];
-  });
-  const problems: Cell[][] = [
-    ...away.map(({ hostname, state }) => [
-      { text: `node ${hostname}`, view: 'nodes' },
-      stateCell(state),
-    ]),
-    ...broken.map(({ hostname, reason }) => [
-      { text: `path to ${hostname}`, view: 'nodes' },
-      reason,
-    ]),
-    ...troubled,
-  ];
+async function overviewView(sources: Sources): Promise<Block[]> {
+  const { nodes, services, scope } = sources.overview;
+  const { assignments, dataplane } = sources.swarm;
+  const lasting = services.filter(({ completed }) => completed === undefined);
+  const sum = (key: 'running' | 'desired') => lasting.reduce((all, one) => all + one[key], 0);
   return [
-    {
-      kind: 'facts',
-      facts: [
-        ['Nodes ready', shareCell(nodes.length - away.length, nodes.length)],
-        ['Paths in use', shareCell(all.length - broken.length, all.length)],
-        manager
-          ? ['Services healthy', shareCell(services.length - troubled.length, services.length)]
-          : ['Services', numberCell(services.length)],
-        ['Networks', numberCell(networks.length)],
-        ['Packet driver', dataplane.driver],
+    ...(await problemsWithLogs(sources)),
+    facts([
+      [
+        'Nodes ready',
+        shareCell(nodes.filter(({ state }) => state === 'ready').length, nodes.length),
       ],
-    },
-    heading('Needs attention'),
-    table(['What', 'Why'], byName(problems), 'Nothing.'),
-    heading('Ports on this node'),
+      ['Services', numberCell(services.length)],
+      [
+        scope === 'swarm' ? 'Tasks running' : 'Tasks running here',
+        shareCell(sum('running'), sum('desired')),
+      ],
+      ['Networks', numberCell(assignments.networks.length)],
+      ['Packet driver', dataplane.driver],
+    ]),
+    mapBlock(sources),
+    heading('Ports'),
     ...portBlocks(sources),
     heading('Latest events'),
-    ...eventBlocks(sources, OVERVIEW_EVENTS),
+    ...eventBlocks(sources, OVERVIEW_EVENTS, true),
   ];
 }
 
@@ -134,18 +150,23 @@ function historyNote(sources: Sources, objectKind: string, note: string): string
   return `${state} (${reasonFor(sources, note.slice(start.length, -1))})`;
 }
 
-function eventBlocks(sources: Sources, limit: number): Block[] {
+/** @param skipsRepeats Only the latest of equal events is shown, so that a crashing task does not fill a short list. */
+function eventBlocks(sources: Sources, limit: number, skipsRepeats = false): Block[] {
   const { swarm, events, nowMs, isAdministrator } = sources;
   // Each task has attachments, which would crowd out the rest.
   const history =
     swarm.manager
       ?.history()
       .filter(({ objectKind }) => objectKind !== 'attachment')
-      .slice(-limit) ?? [];
+      .slice(skipsRepeats ? -SEARCHED_REPEATS_MAX : -limit) ?? [];
   const all = [
     ...history.map(({ atMs, objectKind, name, action, note = '' }) => ({
       atMs,
-      cells: [`${objectKind} ${name}`, action, historyNote(sources, objectKind, note)],
+      cells: [
+        `${objectKind} ${objectKind === 'task' ? name.replace(TASK_ID, '') : name}`,
+        action,
+        historyNote(sources, objectKind, note),
+      ],
     })),
     ...events.map(({ atMs, kind, action, attributes: { name = '', ...more } }) => ({
       atMs,
@@ -163,12 +184,12 @@ function eventBlocks(sources: Sources, limit: number): Block[] {
       cells: [`path to ${hostname}`, state, cause === 'none' ? '' : reason],
     })),
   ];
-  const latest = all
-    .sort((a, b) => a.atMs - b.atMs)
-    .slice(-limit)
-    .reverse();
+  all.sort((a, b) => a.atMs - b.atMs).reverse();
+  const seen = new Set<string>();
+  const isFirst = (key: string) => !seen.has(key) && seen.add(key);
+  const latest = all.filter(({ cells }) => !skipsRepeats || isFirst(cells.join())).slice(0, limit);
   const rows = latest.map(({ atMs, cells }) =>
-    cells.toSpliced(2, 0, `${formatAge(nowMs - atMs)} ago`),
+    cells.toSpliced(2, 0, `${formatSpan(nowMs - atMs)} ago`),
   );
   return [
     table(['Object', 'Event', 'When', 'Details'], rows),
@@ -181,12 +202,12 @@ function eventBlocks(sources: Sources, limit: number): Block[] {
 function controlView({ swarm: { manager, session, assignments }, nameOf }: Sources): Block[] {
   const raft = manager?.stats().raft;
   const members = manager?.group.raftReport().members ?? [];
-  const facts: [string, Cell][] = [
+  const tiles: [string, Cell][] = [
     ['Session with a manager', stateCell(session.connected ? 'connected' : 'down')],
     ['Feature level', String(levelOf(assignments.cluster))],
   ];
   if (raft !== undefined)
-    facts.push(
+    tiles.push(
       [
         'Leader',
         nameOf(members.find(({ raftId }) => raftId === raft.leader)?.nodeId) || {
@@ -205,7 +226,7 @@ function controlView({ swarm: { manager, session, assignments }, nameOf }: Sourc
       const raftId = members.find(({ nodeId }) => nodeId === id)?.raftId;
       const follower = raft?.followers.find((one) => one.id === raftId);
       return [
-        hostname,
+        nodeLink(id, hostname),
         status ? (status.leader ? 'leader' : 'follower') : '',
         stateCell(status?.reachability ?? state),
         status?.address ?? address,
@@ -213,7 +234,7 @@ function controlView({ swarm: { manager, session, assignments }, nameOf }: Sourc
       ];
     });
   return [
-    { kind: 'facts', facts },
+    facts(tiles),
     ...(manager?.levelObstacles() ?? []).map((obstacle) =>
       note(`The feature level is held back: ${obstacle}`),
     ),

@@ -120,6 +120,19 @@ export class NodePaths {
     );
   }
 
+  /** Returns the highest loss and round-trip time among the paths to nodes that are up. A cut path loses all. */
+  worst(): { readonly loss: number; readonly rttMs: number } | undefined {
+    const worst = { loss: 0, rttMs: 0 };
+    for (const peer of this.#peers.values()) {
+      const { state, loss = 0, rttMs = 0 } = (!isDown(peer) && peer.report) || {};
+      if (state === 'unreachable') worst.loss = 1;
+      if (state !== 'working') continue;
+      worst.loss = Math.max(worst.loss, loss);
+      worst.rttMs = Math.max(worst.rttMs, rttMs);
+    }
+    return this.#peers.size === 0 ? undefined : worst;
+  }
+
   /** Nodes, members or this node's address have changed. */
   schedule(): void {
     if (!this.#isClosed) this.#scheduled ??= setImmediate(() => this.#sync());

@@ -5,12 +5,15 @@ import {
   type Bars,
   type Block,
   type Cell,
+  type Fact,
   formatNumber,
   type HeatMap,
   type Page,
   type Table,
+  type Text,
   textOf,
 } from '../core/page.js';
+import { MapView } from './map.js';
 import { PlotView } from './plot.js';
 
 /** Longer cells may wrap. */
@@ -39,37 +42,55 @@ function BlockView({ block }: { block: Block }) {
     case 'heading':
       return <h2>{printable(block.text)}</h2>;
     case 'text':
-      return <p class={block.tone && `notice ${block.tone}`}>{printable(block.text)}</p>;
+      return <TextView {...block} />;
     case 'facts':
-      return (
-        <dl>
-          {block.facts.map(([label, value], i) => (
-            <div key={i}>
-              <dt>{printable(label)}</dt>
-              <dd>
-                <CellView cell={value} />
-              </dd>
-            </div>
-          ))}
-        </dl>
-      );
+      return <FactsView facts={block.facts} style="tiles" />;
     case 'table':
       return <TableView {...block} />;
-    default: {
-      const isWide =
-        block.kind === 'heat-map' ? block.names.length > 8 : block.kind === 'plot' && block.isWide;
+    default:
       return (
-        <figure class={isWide ? 'wide' : undefined}>
+        <figure class={isWide(block) ? 'wide' : undefined}>
           <figcaption>
             {printable(block.title)} <span class="muted">{printable(block.unit)}</span>
           </figcaption>
           {block.kind === 'heat-map' && <HeatMapView {...block} />}
           {block.kind === 'bars' && <BarsView {...block} />}
           {block.kind === 'plot' && <PlotView plot={block} />}
+          {block.kind === 'map' && <MapView {...block} />}
+          {block.kind === 'log' && <pre>{block.lines.map(printable).join('\n')}</pre>}
         </figure>
       );
-    }
   }
+}
+
+function isWide(block: Block): boolean {
+  if (block.kind === 'heat-map') return block.names.length > 8;
+  return block.kind === 'plot' ? block.isWide === true : block.kind !== 'bars';
+}
+
+function TextView({ text, tone, details }: Text) {
+  if (details === undefined) return <p class={tone && `notice ${tone}`}>{printable(text)}</p>;
+  return (
+    <section class={`notice ${tone}`}>
+      <h3>{printable(text)}</h3>
+      <FactsView facts={details} style="details" />
+    </section>
+  );
+}
+
+function FactsView({ facts, style }: { facts: readonly Fact[]; style: 'tiles' | 'details' }) {
+  return (
+    <dl class={style}>
+      {facts.map(([label, value], i) => (
+        <div key={i}>
+          <dt>{printable(label)}</dt>
+          <dd>
+            <CellView cell={value} />
+          </dd>
+        </div>
+      ))}
+    </dl>
+  );
 }
 
 function CellView({ cell }: { cell: Cell }) {

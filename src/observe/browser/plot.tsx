@@ -4,6 +4,8 @@ import { printable } from '../../base/printable.js';
 import { formatNumber, type Plot } from '../core/page.js';
 
 const HEIGHT_PX = 240;
+/** Timelines come in sets of four or more. */
+const TIMELINE_HEIGHT_PX = 170;
 /** From Okabe and Ito's palette for colour-blind readers; visible on light and dark. */
 const COLOURS = ['#2b8fd0', '#e69f00', '#009e73', '#cc79a7', '#d55e00', '#8a94a0'];
 /** Labels of overlapping bands are written on different lines. */
@@ -12,6 +14,22 @@ const BAND_LINES = 4;
 /** A colour of the style sheet, read at each drawing because the theme may change. */
 const themed = (name: string) => () => getComputedStyle(document.body).getPropertyValue(name);
 const formatTick = (value: number | null) => (value === null ? '' : formatNumber(value));
+
+const heightOf = ({ isTime }: Plot) => (isTime ? TIMELINE_HEIGHT_PX : HEIGHT_PX);
+
+function formatClock(seconds: number, hasSeconds = true): string {
+  const timeStyle = hasSeconds ? 'medium' : 'short';
+  return new Date(seconds * 1000).toLocaleTimeString('en-GB', { timeStyle });
+}
+
+/** Without a cursor, the legend of a timeline has the latest values, and other legends have only the names. */
+function legendValue(plot: Plot, format: (value: number) => string): uPlot.Series.Value {
+  return ({ data }, value, series, index) => {
+    if (index === null && !plot.isTime) return '';
+    const shown = index === null ? data[series]?.[data[0].length - 1] : value;
+    return shown == null ? '–' : format(shown);
+  };
+}
 
 function drawBands(chart: uPlot, bands: Plot['bands'] = []): void {
   const { ctx, bbox } = chart;
@@ -41,35 +59,44 @@ function optionsOf(plot: Plot, width: number): uPlot.Options {
   const hasLabels = typeof plot.x[0] === 'string';
   const formatX = (x: number | null) =>
     hasLabels ? printable(String(plot.x[x ?? -1] ?? '')) : formatTick(x);
+  const formatY = (y: number) => `${formatNumber(y)} ${printable(plot.unit)}`;
   const lines = { stroke: themed('--line'), width: 1 };
   const axis = { stroke: themed('--muted'), grid: lines, ticks: lines };
   const label = printable(plot.xLabel);
   return {
     width,
-    height: HEIGHT_PX,
+    height: heightOf(plot),
     scales: {
-      x: { time: false },
+      x: { time: plot.isTime === true },
       y: plot.isLogarithmic ? { distr: 3 } : { range: (_, _min, max) => [0, 1.08 * (max || 1)] },
     },
     axes: [
-      {
-        ...axis,
-        label,
-        size: 30,
-        values: (_, ticks) => ticks.map(formatX),
-        ...(hasLabels && { incrs: [1, 2, 5, 10, 100], space: 36 }),
-      },
+      plot.isTime
+        ? {
+            ...axis,
+            size: 30,
+            space: 80,
+            values: (_, ticks, _axis, _space, step) => ticks.map((x) => formatClock(x, step < 60)),
+          }
+        : {
+            ...axis,
+            label,
+            size: 30,
+            values: (_, ticks) => ticks.map(formatX),
+            ...(hasLabels && { incrs: [1, 2, 5, 10, 100], space: 36 }),
+          },
       { ...axis, size: 60, values: (_, ticks) => ticks.map(formatTick) },
     ],
     series: [
-      { label, value: (_, x) => formatX(x) || '–' },
+      { label, class: 'x', value: legendValue(plot, plot.isTime ? formatClock : formatX) },
       ...plot.series.map(
         ({ name }, i): uPlot.Series => ({
           label: printable(name),
           stroke: COLOURS[i % COLOURS.length]!,
           width: 2,
           dash: i < COLOURS.length ? [] : [6, 4],
-          value: (_, y) => formatTick(y) || '–',
+          value: legendValue(plot, formatY),
+          ...(plot.isTime && { points: { show: false } }),
         }),
       ),
     ],
@@ -88,12 +115,12 @@ export function PlotView({ plot }: { plot: Plot }) {
   const box = useRef<HTMLDivElement>(null);
   const current = useRef<uPlot>(null);
   // New values keep the chart, with its cursor and hidden series.
-  const shape = JSON.stringify([plot.title, plot.series.map(({ name }) => name)]);
+  const shape = JSON.stringify([plot.title, plot.unit, plot.series.map(({ name }) => name)]);
   useLayoutEffect(() => {
     const parent = box.current!;
     const chart = new uPlot(optionsOf(plot, parent.clientWidth), dataOf(plot), parent);
     current.current = chart;
-    const redraw = () => chart.setSize({ width: parent.clientWidth, height: HEIGHT_PX });
+    const redraw = () => chart.setSize({ width: parent.clientWidth, height: heightOf(plot) });
     const resizes = new ResizeObserver(() => requestAnimationFrame(redraw));
     resizes.observe(parent);
     const theme = matchMedia('(prefers-color-scheme: dark)');

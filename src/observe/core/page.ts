@@ -5,16 +5,20 @@ export interface Page {
   readonly blocks: readonly Block[];
 }
 
-/** Adjacent heat maps, bars and plots are arranged side by side. */
+/**
+ * Adjacent charts are arranged side by side. The browser program of an older `shoal ui` draws the title of a kind that it
+ * does not know, so each new kind is a `Chart`.
+ */
 export type Block =
   | { readonly kind: 'heading'; readonly text: string }
-  /** With a tone, the text is a notice in a box. */
-  | { readonly kind: 'text'; readonly text: string; readonly tone?: Tone }
-  | { readonly kind: 'facts'; readonly facts: readonly (readonly [label: string, value: Cell])[] }
+  | Text
+  | { readonly kind: 'facts'; readonly facts: readonly Fact[] }
   | Table
   | HeatMap
   | Bars
-  | Plot;
+  | Plot
+  | NodeMap
+  | Log;
 
 export type Tone = 'good' | 'warning' | 'bad' | 'muted';
 
@@ -22,6 +26,17 @@ export type Cell =
   | string
   /** `view` links to a view of the status page. */
   | { readonly text: string; readonly tone?: Tone | undefined; readonly view?: string };
+
+export type Fact = readonly [label: string, value: Cell];
+
+export interface Text {
+  readonly kind: 'text';
+  readonly text: string;
+  /** A tone puts the text in a box. */
+  readonly tone?: Tone;
+  /** They are listed in the box, below the text. */
+  readonly details?: readonly Fact[];
+}
 
 export interface Table {
   readonly kind: 'table';
@@ -62,6 +77,8 @@ export interface Plot extends Chart {
   readonly xLabel: string;
   /** Ascending numbers, or labels at equal distances. */
   readonly x: readonly number[] | readonly string[];
+  /** `x` is in seconds since 1970, and is shown as the viewer's clock time. */
+  readonly isTime?: boolean;
   /** `null` leaves a gap. */
   readonly series: readonly {
     readonly name: string;
@@ -76,6 +93,38 @@ export interface Plot extends Chart {
   readonly isLogarithmic?: boolean;
   /** Takes the whole width of the page. */
   readonly isWide?: boolean;
+}
+
+/** The kinds of paths on a map, from the best to the worst. */
+export const LINK_KINDS = ['direct', 'relayed', 'lossy', 'cut'] as const;
+export type LinkKind = (typeof LINK_KINDS)[number];
+
+export interface MapNode {
+  readonly name: string;
+  readonly view: string;
+  readonly isManager: boolean;
+  readonly state: 'well' | 'troubled' | 'down';
+}
+
+/** Stands for all paths between two groups, or within one if `from` equals `to`. It has the kind of the worst. */
+export interface MapLink {
+  readonly from: number;
+  readonly to: number;
+  readonly kind: LinkKind;
+  readonly label: string;
+}
+
+/** Nodes and the paths between them, from `mapMesh`. */
+export interface NodeMap extends Chart {
+  readonly kind: 'map';
+  readonly groups: readonly { readonly count: number; readonly nodes: readonly MapNode[] }[];
+  readonly links: readonly MapLink[];
+}
+
+/** Lines that a program has written. */
+export interface Log extends Chart {
+  readonly kind: 'log';
+  readonly lines: readonly string[];
 }
 
 export const textOf = (cell: Cell): string => (typeof cell === 'string' ? cell : cell.text);

@@ -1,4 +1,4 @@
-/** Views of the status page, by name. A service's view is `services/ID`. */
+/** Views of the status page, by name. A service's view is `services/ID`, and a node's is `nodes/ID`. */
 export const VIEWS = {
   overview: 'Overview',
   nodes: 'Nodes',
@@ -13,3 +13,5 @@ export const VIEWS = {
 export const PAGE_PATH = '/shoal/v1/ui';
 /** The content of a view, as a `Page`; the query has `view` and `filter`. */
 export const VIEW_PATH = `${PAGE_PATH}/view`;
+/** A manager asks here for the use of resources and the history that it shows in a node's view. */
+export const LOAD_PATH = `${PAGE_PATH}/load`;

@@ -144,5 +144,6 @@ function finish({ code, symptom, rank, sinceMs, isFirstSeen, effects }: Draft): 
     remedy,
     nodes: [...new Set(nodes.map(({ name }) => name))].sort(compareNames),
     effects: [...new Set(effects.map((one) => one.code))],
+    ...(effects.length > 0 && { affected: effects.map((one) => one.symptom.object) }),
   };
 }

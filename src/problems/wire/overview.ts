@@ -22,6 +22,8 @@ export interface Problem {
   readonly nodes: readonly string[];
   /** Problems of these codes follow from this one, and are listed only as its evidence. */
   readonly effects: readonly ProblemCode[];
+  /** These objects have the effects. It is absent if there are none. */
+  readonly affected?: readonly Problem['object'][];
 }
 
 export interface ProblemList {

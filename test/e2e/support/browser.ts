@@ -1,8 +1,8 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { chromium } from 'playwright-core';
-import { scratch, type TestLab } from './lab.js';
-import type { Teardown } from './process.js';
+import { scratch, shoalArgv, type TestLab } from './lab.js';
+import { start, type Teardown, until } from './process.js';
 
 const TIMEOUT_MS = 90_000;
 
@@ -17,7 +17,7 @@ export async function openBrowser(t: Teardown, { lab }: TestLab, node: string) {
   );
   const browser = await chromium.launch({
     executablePath,
-    args: ['--disable-gpu'],
+    args: ['--disable-gpu', '--disable-lcd-text'],
     env: { ...process.env, HOME: folder },
   });
   t.teardown(() => browser.close());
@@ -49,4 +49,15 @@ export async function openBrowser(t: Teardown, { lab }: TestLab, node: string) {
       if (pictures) await page.screenshot({ path: join(pictures, `${name}.png`), fullPage: true });
     },
   };
+}
+
+/** Starts `shoal ui` on a node, and waits for the address that it prints. */
+export async function serveUi(t: Teardown, { lab }: TestLab, node: string, ...flags: string[]) {
+  const ui = start(t, lab.commandIn(node, [...shoalArgv, 'ui', ...flags]), {
+    env: lab.envOf(node),
+  });
+  const url = await until('an address', TIMEOUT_MS, () =>
+    /http:\S+\/\n/.exec(ui.output())?.[0].trim(),
+  );
+  return { ui, url };
 }

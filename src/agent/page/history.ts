@@ -1,0 +1,87 @@
+const WINDOW_MS = 3_600_000;
+/** Older samples are thinned to this interval, at which an agent without a browser takes them. */
+export const RESTING_INTERVAL_MS = 60_000;
+/** All samples of this recent time are kept. */
+const DETAILED_MS = 120_000;
+/** Several browsers share the samples. */
+const INTERVAL_MS_MIN = 1500;
+
+export interface Sample {
+  /** The clock is monotonic. */
+  readonly atMs: number;
+  /** These totals only grow, and are plotted as rates. */
+  readonly counters: ReadonlyMap<string, number>;
+  /** Higher values are worse, so the highest one survives the thinning. */
+  readonly gauges: ReadonlyMap<string, number>;
+}
+
+/** Each value belongs to the interval that ends at the age with the same index. `null` is a gap. */
+export interface Timeline {
+  readonly agesMs: readonly number[];
+  readonly series: readonly {
+    readonly name: string;
+    readonly values: readonly (number | null)[];
+  }[];
+}
+
+/** The ages are counted from the Unix time `atMs`. */
+export interface DatedTimeline extends Timeline {
+  readonly atMs: number;
+}
+
+/** Keeps an hour of samples: at most 61 old ones and 81 recent ones. */
+export class History {
+  #samples: readonly Sample[] = [];
+
+  get lastMs(): number {
+    return this.#samples.at(-1)?.atMs ?? Number.NEGATIVE_INFINITY;
+  }
+
+  add(sample: Sample): void {
+    if (sample.atMs - this.lastMs < INTERVAL_MS_MIN) return;
+    const kept: Sample[] = [];
+    for (const next of [...this.#samples, sample]) {
+      const ageMs = sample.atMs - next.atMs;
+      if (ageMs > WINDOW_MS) continue;
+      const [before, last] = [kept.at(-2), kept.at(-1)];
+      const isShort = before && last && last.atMs - before.atMs < RESTING_INTERVAL_MS;
+      if (isShort && ageMs > DETAILED_MS) kept.splice(-1, 1, joinIntervals(last, next));
+      else kept.push(next);
+    }
+    this.#samples = kept;
+  }
+
+  read(nowMs: number): Timeline {
+    const samples = this.#samples;
+    const ends = samples.slice(1);
+    const namesOf = (kind: 'counters' | 'gauges') => [
+      ...new Set(ends.flatMap((sample) => [...sample[kind].keys()])),
+    ];
+    return {
+      agesMs: ends.map(({ atMs }) => Math.round(nowMs - atMs)),
+      series: [
+        ...namesOf('counters').map((name) => ({
+          name,
+          values: ends.map((end, i) => rateBetween(samples[i]!, end, name)),
+        })),
+        ...namesOf('gauges').map((name) => ({
+          name,
+          values: ends.map(({ gauges }) => gauges.get(name) ?? null),
+        })),
+      ],
+    };
+  }
+}
+
+function joinIntervals(first: Sample, second: Sample): Sample {
+  const gauges = new Map(first.gauges);
+  for (const [name, value] of second.gauges)
+    gauges.set(name, Math.max(value, gauges.get(name) ?? value));
+  return { ...second, gauges };
+}
+
+/** A counter that has appeared, vanished or started again has no rate. */
+function rateBetween(start: Sample, end: Sample, name: string): number | null {
+  const count = (end.counters.get(name) ?? Number.NaN) - (start.counters.get(name) ?? Number.NaN);
+  return count >= 0 ? Number(((1000 * count) / (end.atMs - start.atMs)).toPrecision(4)) : null;
+}
