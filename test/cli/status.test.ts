@@ -1,6 +1,8 @@
 import fc from 'fast-check';
 import t from 'tap';
+import { AgentClient } from '../../src/cli/client/agent-client.js';
 import { findObstacle } from '../../src/cli/status/command.js';
+import { readOverview } from '../../src/cli/status/read-overview.js';
 import { layOutStatus } from '../../src/cli/status/screen.js';
 import { annotateStatus } from '../../src/cli/status/tree.js';
 import { describeTerminal, measure, paint, wrap } from '../../src/cli/terminal/lines.js';
@@ -28,8 +30,8 @@ t.test('a small swarm is shown whole', async (t) => {
     services: changeAt(healthy.services, 1, { running: 0 }),
   };
   t.strictSame(show(overview), [
-    'Swarm is failing: 1 failure, 3 of 3 nodes ready, 2 services (node1, leader)',
-    'FAILURE  the tasks of service1 keep failing (for 1m5s)',
+    'Swarm is failing: 1 failure; 3 of 3 nodes ready (node1, leader)',
+    'FAILURE  the tasks of service1 keep failing (for 65 s)',
     '  seen   the last task ended with exit code 3',
     "  remedy see 'shoal service logs service1'",
     '',
@@ -125,13 +127,22 @@ t.test('the screen says what it does not cover', async (t) => {
   );
   t.notMatch(worker, /^service2/m, 'a service without tasks here is not called stopped');
   t.strictSame(show({ ...base, staleMs: 40_000, unanswered: ['node2'] }).slice(1, 3), [
-    'No quorum confirms the services and tasks, which are 40s old.',
+    'No quorum confirms the services and tasks, which are 40 s old.',
     'No answer came from node2.',
   ]);
 });
 
 t.test('text, figures and colour follow the terminal', async (t) => {
   t.strictSame(wrap('one two three four', 9, 5), ['one two', 'three', 'four']);
+  t.strictSame(wrap("then run 'shoal node ls' on a manager", 20, 3), [
+    'then run',
+    "'shoal node ls' on a",
+    'manager',
+  ]);
+  t.strictSame(wrap("then run 'shoal node ls' on a manager", 20, 2), [
+    "then run 'shoal node",
+    "ls' on a manager",
+  ]);
   t.strictSame(wrap('abcdefgh ij kl mn', 5, 3), ['abcde', 'fgh', 'ij k…']);
   t.strictSame([999, 999_960, undefined].map(formatBytes), ['999B', '1.0MB', '-']);
   t.strictSame([0, 0.01, 7.25, 12_345].map(formatCount), ['0', '0.1', '7.3', '12.3k']);
@@ -222,4 +233,46 @@ t.test('the command chooses its output and its exit code', async (t) => {
     code: 2,
     stderr: /--timeout must be a duration from 1s to 24h, not '30'/,
   });
+});
+
+t.test('an agent of release 0.2 is judged by its status', async (t) => {
+  const member = (number: number) => ({
+    ...{ id: `id${number}`, hostname: `node${number}`, address: `192.0.2.${number}` },
+    ...{ role: 'manager', state: 'ready', availability: 'active' },
+  });
+  const answers: Record<string, unknown> = {
+    '/info': { Name: 'node1' },
+    '/shoal/v1/nodes': [1, 2, 3].map(member),
+    '/services?status=true': [
+      { ID: 's', Spec: { Name: 'web' }, ServiceStatus: { RunningTasks: 0, DesiredTasks: 2 } },
+    ],
+    '/shoal/v1/status': {
+      ...{
+        state: 'active',
+        node: 'id1',
+        version: '0.2.0',
+        managerReachable: true,
+        raft: { leader: '' },
+      },
+      ...{
+        members: ['id2', 'id3'].map((id) => ({ id, state: 'dead' })),
+        ingress: { problems: [], ports: [] },
+      },
+      serviceProblems: { web: 'no suitable node' },
+    },
+  };
+  const agent = await fakeAgent(t, ({ path }) => ({
+    status: path in answers ? 200 : 404,
+    body: answers[path],
+  }));
+  const read = async () => show(await readOverview(new AgentClient(agent.socket))).join('\n');
+  const text = await read();
+  t.match(
+    text,
+    /^Swarm is failing: 2 failures; 1 of 3 nodes ready.*\nFAILURE +the managers have no quorum/,
+  );
+  t.match(text, 'web runs 0 of 2 tasks: no suitable node');
+  t.match(text, 'This agent is older than the command');
+  answers['/shoal/v1/status'] = { state: 'inactive' };
+  t.match(await read(), /^Node is in no swarm \(node1\)\n.*\n.*shoal swarm init/);
 });

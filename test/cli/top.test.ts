@@ -50,6 +50,15 @@ t.test('rates are sums over nodes, and do not jump when a node returns or restar
     [5, 5, undefined, undefined],
   );
   t.strictSame(load.unmeasured, ['node3', 'node4']);
+  const reused = {
+    ...overview,
+    nodes: changeAt(overview.nodes, 0, { countedAtMs: NOW_MS + 1000 }),
+  };
+  t.equal(
+    computeLoad({ overview: reused, usages }, before).nodes[0]?.flowsPerSecond,
+    10,
+    'by the time of its counters',
+  );
 });
 
 t.test('keys switch, sort and scroll, and the view fills the terminal exactly', async (t) => {

@@ -4,7 +4,7 @@ import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import { closeSync } from 'node:fs';
 import t, { type Test } from 'tap';
-import type { PortItem } from '../../src/api/index.js';
+import type { FlowsAnswer, PortItem } from '../../src/api/index.js';
 import {
   filterProgramId,
   getLink,
@@ -22,7 +22,6 @@ import {
   openProgram,
 } from '../../src/dataplane/kernel/io/bpf.js';
 import { decode, loadedMapName, MAPS } from '../../src/dataplane/kernel/wire/layout.js';
-import type { FlowItem } from '../../src/dataplane/services/index.js';
 import { clearDecapsulationFlags, instruction, OPCODES, skipWithoutBpf } from '../support/bpf.js';
 import { connectIn, datagramsIn, GREETER, GREETER_PORTS, nodesOf } from './support/flow-clients.js';
 import { hostOf, shared, skipUnless, TestLab } from './support/lab.js';
@@ -448,10 +447,12 @@ t.test(
         for (const { echoes } of open) await echoes();
         const { flows } = (await lab
           .call('node2', 'GET', '/shoal/v1/flows')
-          .catch(() => ({ flows: [] }))) as { flows: FlowItem[] };
+          .catch(() => ({ flows: [] }))) as FlowsAnswer;
         for (const way of ways)
           if (new Set(await nodesOf(2, () => ask(t, way))).size < 2) return false;
-        return ports.every((port) => flows.some((flow) => flow.clientPort === port && flow.taskName));
+        return ports.every((port) =>
+          flows.some((flow) => flow.clientPort === port && flow.taskName),
+        );
       });
     }
   },

@@ -8,11 +8,12 @@ import { readJournalTail } from '../../agent/host/log-tail.js';
 import { FULL_VERSION } from '../../base/io/build-info.js';
 import { printable } from '../../base/printable.js';
 import { encodeTar } from '../../base/tar.js';
+import { counted, listWords } from '../../problems/index.js';
 import { socketPathOf } from '../client/agent-client.js';
 import { CliError, usage } from '../error.js';
 import { checkWritable, parseDurationFlag, SOCKET_FLAG } from '../flags.js';
 import { write } from '../standard-streams.js';
-import { countNoun, formatBytes, listNames } from '../terminal/units.js';
+import { formatBytes } from '../terminal/units.js';
 import { type Gathered, gatherReport } from './gather.js';
 import { redactLog } from './redact.js';
 
@@ -23,7 +24,6 @@ interface ReportFlags {
 }
 
 const REPORT_BYTES_MAX = 128 << 20;
-const LISTED_NODES_MAX = 20;
 const CONTENTS = `It contains names, images, addresses and the keys of labels. It contains no
 secrets, contents of configs, environments, commands, tokens, keys or output of
 tasks. Errors of tasks are reduced to their kind.`;
@@ -105,12 +105,11 @@ async function report(flags: ReportFlags): Promise<void> {
   const archive = gzipSync(encodeTar(tarFiles, now.getTime()));
   if (out === '-') await write(process.stdout, archive);
   else await writeNewFile(out, archive);
-  const asked = countNoun(answered.length + unanswered.size, 'node');
+  const asked = counted(answered.length + unanswered.size, 'node');
   const lines = [
     `Wrote ${out === '-' ? 'the report' : out} (${formatBytes(archive.length)}), from ${answered.length} of ${asked}.`,
-    unanswered.size > 0 &&
-      `No answer came from ${listNames([...unanswered.keys()], LISTED_NODES_MAX)}.`,
-    missing.size > 0 && `Its README.txt says why it lacks ${countNoun(missing.size, 'file')}.`,
+    unanswered.size > 0 && `No answer came from ${listWords([...unanswered.keys()])}.`,
+    missing.size > 0 && `Its README.txt says why it lacks ${counted(missing.size, 'file')}.`,
     !isWholeSwarm && 'A report on the whole swarm needs a manager.',
     'It has no secrets, but names and addresses: read it before you publish it.',
   ].flatMap((line) => (line === false ? [] : printable(line)));

@@ -77,9 +77,11 @@ export async function gatherReport(socketPath: string, limits: Limits): Promise<
   });
   const isWholeSwarm = isManager(members);
   const self = members.find(({ isSelf }) => isSelf);
+  const overview = gatherer.addOverview();
+  const own = self ?? { id: '', hostname: (await overview)?.node ?? hostname(), isSelf: true };
   await Promise.all([
-    gatherer.addOverview(),
-    gatherer.addNode(self),
+    overview,
+    gatherer.addNode(own),
     ...(isWholeSwarm ? SWARM_PARTS : []).map(([file, path, render]) =>
       gatherer.add([`swarm/${file}`, encodeURI(path), render]),
     ),
@@ -112,24 +114,26 @@ class Gatherer {
     this.#bytesLeft = bytesMax;
   }
 
-  async addOverview(): Promise<void> {
-    let overview: Overview | undefined;
-    const keep = (answer: unknown) => {
-      overview = redactTexts(answer) as Overview;
+  async addOverview(): Promise<Overview | undefined> {
+    let kept: Overview | undefined;
+    const render = (answer: unknown) => {
+      const overview = redactTexts(answer) as Overview;
+      const lines = layOutStatus(overview, SCREEN).map((line) => `${paint(line, SCREEN)}\n`);
+      this.#store('status.txt', lines.join(''));
+      kept = overview;
       return overview.problems;
     };
-    await this.add(['problems.json', '/shoal/v1/public-overview', asJson(keep)]);
-    if (overview === undefined) return;
-    const lines = layOutStatus(overview, SCREEN).map((line) => `${paint(line, SCREEN)}\n`);
-    this.#store('status.txt', lines.join(''));
+    await this.add(['problems.json', '/shoal/v1/public-overview', asJson(render)]);
+    return kept;
   }
 
-  /** @param member It is `undefined` for this node outside a swarm. */
-  async addNode(member: SwarmMember | undefined): Promise<void> {
-    const name = member?.hostname ?? hostname();
+  async addNode({
+    id,
+    hostname: name,
+    isSelf,
+  }: Pick<SwarmMember, 'id' | 'hostname' | 'isSelf'>): Promise<void> {
     const folder = this.#chooseFolder(name);
-    const prefix =
-      member === undefined || member.isSelf ? '' : `nodes/${encodeURIComponent(member.id)}/`;
+    const prefix = isSelf ? '' : `nodes/${encodeURIComponent(id)}/`;
     for (const [at, [file, path, render]] of NODE_PARTS.entries()) {
       const part = [`nodes/${folder}/${file}`, `/shoal/v1/${prefix}${path}`, render] as const;
       const failure = await this.add(part);

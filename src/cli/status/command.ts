@@ -28,17 +28,19 @@ const ANSWER_MS_MAX = 15_000;
 const POLL_MS = 1000;
 const TIMEOUT_DEFAULT = '5m';
 
-function findProblem({ problems }: Overview, ignoresWarnings: boolean): string | undefined {
+function findProblem({ problems, state }: Overview, ignoresWarnings: boolean): string | undefined {
   const health = judgeHealth(problems);
   const isWell = health === 'healthy' || (health === 'degraded' && ignoresWarnings);
-  return isWell ? undefined : problems[0]?.summary;
+  if (!isWell) return problems[0]?.summary;
+  return state === 'active'
+    ? undefined
+    : `this node is ${state === 'inactive' ? 'in no swarm' : state}`;
 }
 
 /** Says what `--wait` still waits for. Tasks that are starting are no problem yet, but a script must not go on. */
 export function findObstacle(overview: Overview, ignoresWarnings: boolean): string | undefined {
   const problem = findProblem(overview, ignoresWarnings);
   if (problem !== undefined) return problem;
-  if (overview.state !== 'active') return `this node is ${overview.state}`;
   const busy = overview.services.find((service) => !isSettled(service));
   return busy && `service ${busy.name}: ${describeService(busy)} (${busy.running}/${busy.desired})`;
 }
@@ -125,7 +127,7 @@ export function addStatusCommand(program: Command, setExitCode: (code: number) =
       ]),
     )
     .option('--json', 'print the tree as JSON')
-    .option('--check', 'exit with 1 if there is a failure or a warning')
+    .option('--check', 'exit with 1 if there is a failure or a warning, or no swarm')
     .option('--wait', 'wait until there is none, and all services have their tasks')
     .option('--timeout <duration>', `time limit of --wait (default: ${TIMEOUT_DEFAULT})`)
     .option('--ignore-warnings', 'let only failures count for --check and --wait')

@@ -1,6 +1,5 @@
-import type { Problem, Severity } from '../../problems/index.js';
+import { counted, formatSpan, type Problem, type Severity } from '../../problems/index.js';
 import { type Line, type Tone, toned, wrap } from '../terminal/lines.js';
-import { countNoun, formatAge } from '../terminal/units.js';
 
 export const SEVERITY_TONES: Readonly<Record<Severity, Tone>> = {
   failure: 'bad',
@@ -19,7 +18,7 @@ export function countProblems(problems: readonly Problem[]): string {
     .map(
       (severity) => [problems.filter((one) => one.severity === severity).length, severity] as const,
     )
-    .flatMap(([count, severity]) => (count === 0 ? [] : countNoun(count, severity)))
+    .flatMap(([count, severity]) => (count === 0 ? [] : counted(count, severity)))
     .join(', ');
 }
 
@@ -70,7 +69,9 @@ function layOutProblem(
   const ageMs = nowMs - sinceMs;
   // The age of a problem that this very request has found says nothing.
   const age =
-    isFirstSeen && ageMs < 1000 ? '' : ` (for ${formatAge(ageMs)}${isFirstSeen ? '+' : ''})`;
+    isFirstSeen && ageMs < 1000
+      ? ''
+      : ` (for ${isFirstSeen ? 'at least ' : ''}${formatSpan(ageMs)})`;
   const label = severity.toUpperCase();
   const head = paragraph(
     label,

@@ -1,8 +1,13 @@
-import { judgeHealth, type Overview } from '../../problems/index.js';
+import {
+  counted,
+  formatSpan,
+  judgeHealth,
+  listWords,
+  type Overview,
+} from '../../problems/index.js';
 import { type Line, type Size, type Span, toned } from '../terminal/lines.js';
-import { countNoun, formatAge, listNames } from '../terminal/units.js';
 import { countProblems, layOutProblems } from './problem-lines.js';
-import { buildTables, layOutTable } from './tables.js';
+import { buildTables, describeNodeState, layOutTable } from './tables.js';
 
 const HEALTH_TONES = { healthy: 'good', degraded: 'warning', failing: 'bad' } as const;
 
@@ -30,22 +35,16 @@ export function layOutStatus(overview: Overview, { columns, rows }: Size): Line[
 }
 
 /** Says in one line how the swarm is, and which node says so. */
-export function layOutVerdict({ problems, scope, node, state, nodes, services }: Overview): Span[] {
+export function layOutVerdict({ problems, scope, node, state, nodes }: Overview): Span[] {
   const health = judgeHealth(problems);
+  if (state === 'inactive' && health === 'healthy')
+    return [toned('Node is in no swarm', 'warning'), toned(` (${node})`, 'muted')];
   const self = nodes.find(({ name }) => name === node);
-  const ready = nodes.filter((one) => one.state === 'ready').length;
-  const facts = [
-    countProblems(problems) || 'no problems',
-    ...(scope === 'swarm'
-      ? [
-          `${ready} of ${countNoun(nodes.length, 'node')} ready`,
-          countNoun(services.length, 'service'),
-        ]
-      : []),
-  ];
+  const ready = nodes.filter((one) => describeNodeState(one) === 'ready').length;
+  const ofNodes = scope === 'swarm' ? `; ${ready} of ${counted(nodes.length, 'node')} ready` : '';
   return [
     toned(`${scope === 'swarm' ? 'Swarm' : 'Node'} is ${health}`, HEALTH_TONES[health]),
-    `: ${facts.join(', ')}`,
+    `: ${countProblems(problems) || 'no problems'}${ofNodes}`,
     toned(` (${node}, ${self?.role ?? state})`, 'muted'),
   ];
 }
@@ -55,14 +54,14 @@ function describeLimits({ state, scope, staleMs, unanswered, nodes, node }: Over
   const older = nodes.filter(({ answer }) => answer === 'older').map(({ name }) => name);
   const ofOlder = older.includes(node)
     ? 'This agent is older than the command and finds fewer problems: upgrade it.'
-    : `Older agents report fewer problems: ${listNames(older)}.`;
+    : `Older agents report fewer problems: ${listWords(older)}.`;
   return [
     state === 'active' &&
       scope === 'node' &&
       'This is what one node knows: a manager shows the whole swarm.',
     staleMs !== undefined &&
-      `No quorum confirms the services and tasks, which are ${formatAge(staleMs)} old.`,
-    unanswered.length > 0 && `No answer came from ${listNames(unanswered)}.`,
+      `No quorum confirms the services and tasks, which are ${formatSpan(staleMs)} old.`,
+    unanswered.length > 0 && `No answer came from ${listWords(unanswered)}.`,
     older.length > 0 && ofOlder,
   ].filter((text) => text !== false);
 }

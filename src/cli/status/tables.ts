@@ -1,13 +1,14 @@
 /** The tables of `shoal status`. Each lists its worst rows first, and can stand as one line. */
-import type {
-  NodeOverview,
-  Overview,
-  PathOverview,
-  PortOverview,
-  ServiceOverview,
+import {
+  counted,
+  type NodeOverview,
+  type Overview,
+  type PathOverview,
+  type PortOverview,
+  type ServiceOverview,
 } from '../../problems/index.js';
 import { alignColumns, type Line, type Span, type Tone, toned } from '../terminal/lines.js';
-import { countNoun, formatBytes, formatCount, formatPercent } from '../terminal/units.js';
+import { formatBytes, formatCount, formatPercent } from '../terminal/units.js';
 
 interface Row {
   readonly cells: Line;
@@ -37,12 +38,19 @@ const worstFirst = (rows: readonly Row[]) => rows.toSorted((a, b) => rank(b.tone
 
 export function buildTables(overview: Overview): Table[] {
   const tones = new Map<string, Tone>();
-  for (const { object, severity } of overview.problems.toReversed())
-    if (severity !== 'note')
-      tones.set(`${object.kind} ${object.name}`, severity === 'failure' ? 'bad' : 'warning');
+  for (const { object, severity, nodes } of overview.problems.toReversed()) {
+    if (severity === 'note') continue;
+    const isOfNodes = object.kind === 'swarm' || object.kind === 'fault';
+    const keys = isOfNodes
+      ? nodes.map((name) => `node ${name}`)
+      : [`${object.kind} ${object.name}`];
+    for (const key of keys) tones.set(key, severity === 'failure' ? 'bad' : 'warning');
+  }
   const names = new Map(overview.nodes.map(({ id, name }) => [id, name]));
+  // The paths to these nodes are cut as a matter of course, and would mark every other row.
+  const down = new Set(overview.nodes.flatMap(({ id, state }) => (state === 'down' ? id : [])));
   const nodes = overview.nodes.map((node) =>
-    nodeRow(node, overview, names, tones.get(`node ${node.name}`)),
+    nodeRow(node, overview, names, down, tones.get(`node ${node.name}`)),
   );
   const isLocal = overview.scope === 'node';
   const services = overview.services
@@ -79,7 +87,7 @@ export function layOutTable(table: Table, columns: number, linesMax: number): Li
   const { noun, header, numbers, rows } = table;
   const shownCount = rows.length < linesMax ? rows.length : linesMax - 2;
   if (shownCount < 1)
-    return [[toned(`${countNoun(rows.length, noun)}: `, 'strong'), ...countConditions(rows)]];
+    return [[toned(`${counted(rows.length, noun)}: `, 'strong'), ...countConditions(rows)]];
   const lines = alignColumns(
     [
       header.map((text) => toned(text, 'muted')),
@@ -90,7 +98,7 @@ export function layOutTable(table: Table, columns: number, linesMax: number): Li
   );
   const omitted = rows.slice(shownCount);
   if (omitted.length === 0) return lines;
-  const more = toned(`… and ${countNoun(omitted.length, `more ${noun}`)}: `, 'muted');
+  const more = toned(`… and ${counted(omitted.length, `more ${noun}`)}: `, 'muted');
   return [...lines, [more, ...countConditions(omitted)]];
 }
 
@@ -110,18 +118,19 @@ function nodeRow(
   node: NodeOverview,
   overview: Overview,
   names: ReadonlyMap<string, string>,
+  down: ReadonlySet<string>,
   problemTone: Tone | undefined,
 ): Row {
   const isSelf = node.name === overview.node;
   const state = describeNodeState(node);
   const stateTone = node.state === 'down' ? 'bad' : state === 'ready' ? undefined : 'warning';
-  // A node that was not asked is shown with the answering node's path to it.
-  const isRemote = node.answer === 'not_asked';
+  // A node that has not answered is shown with the answering node's path to it.
+  const isRemote = !isSelf && node.paths.length === 0;
   const paths = isRemote
     ? overview.nodes
         .find(({ name }) => name === overview.node)
         ?.paths.filter(({ to }) => to === node.id)
-    : node.paths;
+    : node.paths.filter(({ to }) => !down.has(to));
   const described = describePaths(paths ?? [], names, isRemote);
   const tone = worse(stateTone, problemTone);
   const isQuiet = tone === undefined && described.tone === undefined;
@@ -136,12 +145,12 @@ function nodeRow(
       toned(described.text, described.tone),
     ],
     condition: isQuiet || stateTone !== undefined ? state : trouble,
-    // A node that is down cuts a path of every other node, and must still come before them.
+    // A node's own trouble comes before that of its paths.
     tone: tone ?? (described.tone && 'warning'),
   };
 }
 
-const describeNodeState = ({ state, answer }: NodeOverview) =>
+export const describeNodeState = ({ state, answer }: NodeOverview) =>
   state === 'ready' && answer === 'none' ? 'silent' : state;
 
 function describePaths(

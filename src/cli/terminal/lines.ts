@@ -72,17 +72,30 @@ export function paint(line: Line, { columns, hasColour }: Omit<Terminal, 'rows'>
   return parts.join('').trimEnd();
 }
 
-/** Breaks text at spaces, and inside words that are longer than a line. The last line ends with `…` if text is left. */
-export function wrap(text: string, columns: number, linesMax: number): string[] {
+/**
+ * Breaks text at spaces, and inside words that are longer than a line. The last line ends with `…` if text is left.
+ *
+ * @param keepsCommands A quoted command of Shoal stays on one line if there is room, so that it can be pasted.
+ */
+export function wrap(
+  text: string,
+  columns: number,
+  linesMax: number,
+  keepsCommands = true,
+): string[] {
   const lines: string[] = [];
   const width = Math.max(columns, 2);
   let rest = printable(text.replaceAll(/[\n\t]/g, ' ')).trim();
   while (lines.length < linesMax - 1 && measure(rest) > width) {
     const space = takeColumns(rest, width + 1).lastIndexOf(' ');
-    const line = space > 0 ? rest.slice(0, space) : takeColumns(rest, width);
+    const opening = keepsCommands ? rest.lastIndexOf(" 'shoal ", space) : -1;
+    const closing = rest.indexOf("'", opening + 2);
+    const end = opening > 0 && closing > space && closing - opening < width ? opening : space;
+    const line = end > 0 ? rest.slice(0, end) : takeColumns(rest, width);
     lines.push(line);
     rest = rest.slice(line.length).trimStart();
   }
+  if (keepsCommands && measure(rest) > width) return wrap(text, columns, linesMax, false);
   return [...lines, clip(rest, width)];
 }
 

@@ -29,13 +29,3 @@ export function formatAge(ms: number): string {
   if (minutes < 60) return `${minutes}m${seconds % 60}s`;
   return hours < 48 ? `${hours}h${minutes % 60}m` : `${Math.floor(hours / 24)}d${hours % 24}h`;
 }
-
-/** Writes `1 node` or `2 nodes`. */
-export const countNoun = (count: number, noun: string) =>
-  `${count} ${noun}${count === 1 ? '' : 's'}`;
-
-/** Writes `a, b, c and 7 more`. */
-export function listNames(names: readonly string[], shownMax = 3): string {
-  const shown = names.slice(0, shownMax).join(', ');
-  return names.length > shownMax ? `${shown} and ${names.length - shownMax} more` : shown;
-}

@@ -64,9 +64,12 @@ export function computeLoad({ overview, usages }: Sample, before: Overview | und
       return { ...task, name: task.name.replace(nodeId, () => node), node };
     }),
   );
-  // A worker knows all services by name, but only its own tasks and ports.
+  // A worker knows all nodes and services by name, but only its own tasks and ports.
   const services = overview.services.filter(
     ({ name, desired }) => overview.scope === 'swarm' || desired > 0 || ofService.get(name)?.length,
+  );
+  const nodes = overview.nodes.filter(
+    ({ name }) => overview.scope === 'swarm' || name === overview.node,
   );
   return {
     services: services.map(({ name, running, desired }) => ({
@@ -74,7 +77,7 @@ export function computeLoad({ overview, usages }: Sample, before: Overview | und
       ...addFigures(ofService.get(name) ?? []),
     })),
     tasks,
-    nodes: overview.nodes.map(({ id, name, state, tasks }) => {
+    nodes: nodes.map(({ id, name, state, tasks }) => {
       const usage = usages.get(id);
       return {
         ...{ name, state, ...(tasks !== undefined && { tasks }) },
@@ -82,24 +85,23 @@ export function computeLoad({ overview, usages }: Sample, before: Overview | und
         ...addFigures([usage ?? {}, ...(ofNode.get(id) ?? [])]),
       };
     }),
-    unmeasured: overview.nodes.flatMap(({ id, name, state }) => {
-      const isExpected = state !== 'down' && (overview.scope === 'swarm' || name === overview.node);
-      return isExpected && !usages.has(id) ? name : [];
-    }),
+    unmeasured: nodes.flatMap(({ id, name, state }) =>
+      state === 'down' || usages.has(id) ? [] : name,
+    ),
   };
 }
 
 /** Compares each node's own counters, so that a node that is missing from one sample causes no jump. */
 function ratePorts(overview: Overview, before: Overview | undefined) {
-  const seconds = (overview.atMs - (before?.atMs ?? Number.NaN)) / 1000;
   const earlier = new Map(
-    before?.nodes.flatMap(({ id, ports }) =>
-      ports.map((port) => [`${id} ${port.port} ${port.service}`, port] as const),
+    before?.nodes.flatMap(({ id, ports, countedAtMs: atMs = before.atMs }) =>
+      ports.map((port) => [`${id} ${port.port} ${port.service}`, { ...port, atMs }] as const),
     ),
   );
-  return overview.nodes.flatMap(({ id, ports }) =>
+  return overview.nodes.flatMap(({ id, ports, countedAtMs = overview.atMs }) =>
     ports.map(({ port, service, flows, failures, openFlows }) => {
       const old = earlier.get(`${id} ${port} ${service}`);
+      const seconds = (countedAtMs - (old?.atMs ?? countedAtMs)) / 1000;
       // The counters begin again when a port is opened again.
       const hasRates = old && seconds > 0 && flows >= old.flows && failures >= old.failures;
       return {

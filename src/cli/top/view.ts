@@ -1,10 +1,10 @@
-import type { Overview } from '../../problems/index.js';
+import { listWords, type Overview } from '../../problems/index.js';
 import { compareNames } from '../output.js';
 import { SEVERITY_TONES } from '../status/problem-lines.js';
 import { layOutVerdict } from '../status/screen.js';
 import type { FullScreenView } from '../terminal/full-screen.js';
 import { alignColumns, type Line, type Size, type Span, toned } from '../terminal/lines.js';
-import { formatBytes, formatCount, formatPercent, listNames } from '../terminal/units.js';
+import { formatBytes, formatCount, formatPercent } from '../terminal/units.js';
 import { addFigures, type Load, type LoadRow } from './load.js';
 
 export const TABLES = ['services', 'tasks', 'nodes'] as const;
@@ -148,7 +148,7 @@ export function layOutSummary(overview: Overview, load: Load): Line[] {
     shareCell(total.cpuCores, sum('cpuCount')),
     ` of ${formatCount(sum('cpuCount'))} cores, memory ${formatBytes(total.memoryBytes)} of ${formatBytes(sum('memoryTotalBytes'))}`,
   ];
-  const missing = `Processor, memory and bytes are missing for ${listNames(load.unmeasured)}.`;
+  const missing = `Processor, memory and bytes are missing for ${listWords(load.unmeasured)}.`;
   return [
     layOutVerdict(overview),
     ...(problem ? [[toned(problem.summary, SEVERITY_TONES[problem.severity])]] : []),

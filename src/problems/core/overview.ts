@@ -32,12 +32,13 @@ export function buildOverview(facts: Facts, problems: readonly Problem[]): Overv
     };
   });
   const nodes = (state === 'active' ? facts.nodes : [])
-    .map(({ id, name, role, state, availability, address, answer, report }) => ({
+    .map(({ id, name, role, state, availability, address, answer, report, reportAtMs }) => ({
       ...{ id, name, role, state, availability, address, answer },
       ...(report && { version: report.version }),
       ...((scope === 'swarm' || id === self.id) && { tasks: taskCounts.get(id) ?? 0 }),
       paths: report?.paths.map(describePath) ?? [],
       ports: report?.ports ?? [],
+      ...(report && reportAtMs !== undefined && { countedAtMs: Math.round(reportAtMs) }),
     }))
     .sort(byName);
   return {

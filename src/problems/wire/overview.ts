@@ -67,6 +67,8 @@ export interface NodeOverview {
   /** These lead from this node to the others. Both lists are empty unless the node has answered. */
   readonly paths: readonly PathOverview[];
   readonly ports: readonly PortCounters[];
+  /** The node's counters were read at this Unix time, which may be before the overview's. */
+  readonly countedAtMs?: number;
 }
 
 export interface PathOverview {
