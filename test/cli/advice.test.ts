@@ -6,7 +6,7 @@ import { ApiServer } from '../../src/api/index.js';
 import { swarmRefusal } from '../../src/api/wire/errors.js';
 import { silentLogger } from '../../src/base/logger.js';
 import type { SwarmErrorDetail } from '../../src/base/swarm-error.js';
-import { explainRefusal, type LookUp } from '../../src/cli/client/advice.js';
+import { explainRefusal, type LookUp, suggestName } from '../../src/cli/client/advice.js';
 import { AgentClient } from '../../src/cli/client/agent-client.js';
 import { explainUnreachable } from '../../src/cli/client/unreachable.js';
 import { explainSystemError } from '../../src/cli/error.js';
@@ -70,6 +70,7 @@ t.test('a mistyped name gets the nearest one', async (t) => {
     await messageOf(client.get('/services/x')),
     "service x not found: see 'shoal service ls'",
   );
+  t.equal(suggestName('service', 'wbe', ['db', 'web']), 'did you mean web?');
   t.equal(await client.find('/networks/mseh'), undefined);
 });
 

@@ -171,6 +171,7 @@ function storedServices(manager: NonNullable<ActiveSwarm['manager']>): ServiceFa
       },
       ...(job && { completed }),
       isCurrent: (task) => manager.isUpToDate(stored, task),
+      blockingConstraints: () => manager.blockingConstraints(stored),
     };
   });
 }

@@ -1,5 +1,5 @@
 // The API answers in Docker's words, which programs match. This file turns them into those of the `shoal` command.
-import { nearestWord } from '../../base/nearest-word.js';
+import { isSlipOf, nearestWord } from '../../base/nearest-word.js';
 import type { NodeJson, TaskJson } from './docker-json.js';
 
 /** An error response of the server on the socket. */
@@ -88,10 +88,9 @@ export async function explainRefusal(refused: Refused, lookUp: LookUp): Promise<
 
 /** The remedy for a name that no object has: the nearest name, or the command that lists them. */
 export function suggestName(kind: string, ref: string, known: readonly string[]): string {
-  const nearest = nearestWord(
-    ref,
-    known.filter((name) => name !== ref),
-  );
+  const others = known.filter((name) => name !== ref);
+  // In a short name, two swapped letters are too many edits for the nearest word.
+  const nearest = nearestWord(ref, others) ?? others.find((name) => isSlipOf(ref, name));
   const list = kind === 'task' ? 'service ps' : `${kind} ls`;
   return nearest === undefined ? `see 'shoal ${list}'` : `did you mean ${nearest}?`;
 }

@@ -109,6 +109,11 @@ export class SwarmApi {
     return this.#client.find(`/${kind}/${encodeURIComponent(name)}`);
   }
 
+  /** Unlike `blob`, this throws an error that names the nearest name. */
+  existingBlob(kind: BlobKind, name: string): Promise<BlobJson> {
+    return this.#client.get(`/${kind}/${encodeURIComponent(name)}`);
+  }
+
   async createBlob(kind: BlobKind, spec: unknown): Promise<string> {
     const made = (await this.#client.call('POST', `/${kind}/create`, spec)) as { ID: string };
     return made.ID;

@@ -34,14 +34,8 @@ export function addPortForwardCommand(program: Command): void {
   program
     .command('port-forward')
     .description('Forward local TCP ports to a task, on whichever node it runs')
-    .argument(
-      '<service[.task]>',
-      'a service, or one of its tasks by slot or node: web, web.2, web.node1',
-    )
-    .argument(
-      '<[local:]port...>',
-      "local port and the task's port; ':80' chooses a free local port",
-    )
+    .argument('<service>', 'a service, or one of its tasks by slot or node: web, web.2, web.node1')
+    .argument('<port...>', "LOCAL:PORT, or PORT for both; ':PORT' chooses a free local port")
     .option('--address <ip>', 'local address to listen on', '127.0.0.1')
     .option(...SOCKET_FLAG)
     .addHelpText(

@@ -44,8 +44,8 @@ interface CommonFlags {
 /** Adds the ids of the secrets and configs that the spec references by name. */
 function withIds(api: SwarmApi, spec: Json): Promise<Json> {
   return withBlobIds(spec, async (kind, name) => {
-    const found = await api.blob(kind, name);
-    return found && { id: found.ID, name };
+    const { ID } = await api.existingBlob(kind, name);
+    return { id: ID, name };
   });
 }
 

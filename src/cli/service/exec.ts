@@ -32,10 +32,7 @@ export function addExecCommand(service: Command, setExitCode: (code: number) => 
   service
     .command('exec')
     .description('Run a command in a task, on whichever node it runs')
-    .argument(
-      '<service[.task]>',
-      'a service, or one of its tasks by slot or node: web, web.2, web.node1',
-    )
+    .argument('<service>', 'a service, or one of its tasks by slot or node: web, web.2, web.node1')
     .argument('<command...>', 'command and arguments')
     .passThroughOptions()
     .option('-i, --interactive', 'pass standard input to the command')

@@ -45,6 +45,7 @@ export async function waitConverged(
   options: WaitOptions,
   expected: Expected,
 ): Promise<void> {
+  let constraints: Promise<string> | undefined;
   await poll(options, async () => {
     const { service, tasks, state } = await readProgress(api, ref, expected);
     const name = service.Spec.Name;
@@ -61,9 +62,21 @@ export async function waitConverged(
     const count = countSlots(converged);
     const text = `${name}: ${count}/${desired} ${isJob ? 'complete' : 'running'}`;
     if (state === 'rollback_started') return { text: `${name}: rolling back` };
-    if (count < desired) return { text: `${text}${lastError(tasks)}` };
+    const error = lastError(tasks);
+    if (count < desired && error.includes('constraints not satisfied')) {
+      constraints ??= nameConstraints(api, name);
+      return { text: `${text}${error}${await constraints}` };
+    }
+    if (count < desired) return { text: `${text}${error}` };
     return state === 'updating' ? { text } : { text, result: true };
   });
+}
+
+/** A task's error only counts the nodes. The agent's status names the constraints, unless it is of an older release. */
+async function nameConstraints(api: SwarmApi, service: string): Promise<string> {
+  const status = await api.status().catch(() => ({}));
+  const { serviceProblems = {} } = status as { serviceProblems?: Record<string, string> };
+  return /: check .*/s.exec(serviceProblems[service] ?? '')?.[0] ?? '';
 }
 
 /** Why a dependency is not ready; `undefined` if it is. @throws CliError if its update has failed. */

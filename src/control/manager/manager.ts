@@ -68,6 +68,7 @@ import {
   addressShortage,
   type ChangeListener,
   type CommandBody,
+  constraintsInTheWay,
   describeEncryption,
   findNetwork,
   type HistoryEntry,
@@ -300,6 +301,11 @@ export class Manager {
         return problem === undefined ? [] : [[service.spec.name, problem]];
       }),
     );
+  }
+
+  /** Returns the constraints that keep the service's tasks off the available nodes. */
+  blockingConstraints({ spec }: ServiceObject): string[] {
+    return constraintsInTheWay(this.#state, spec.task);
   }
 
   /** Returns one sentence for each of these networks that overlaps a route of any node. */

@@ -30,7 +30,7 @@ export {
   type StoreMachineStats,
 } from './core/machine.js';
 export { shouldMoveIngress } from './core/move-ingress.js';
-export { serviceProblem, withNodeProblem } from './core/problems.js';
+export { constraintsInTheWay, serviceProblem, withNodeProblem } from './core/problems.js';
 export { blocksOfNode, subnetConflict, underlayBlocks } from './core/routes.js';
 export type {
   ClusterSecrets,

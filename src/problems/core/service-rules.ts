@@ -206,11 +206,12 @@ function findGap(scene: Scene, service: ServiceFacts, slot: Slot): Gap | undefin
   return after(PATIENCE_MS.start, `a task ${waits}`, look, ['quorum']);
 }
 
-function adviseOnPlacement({ isPublic }: Scene, { name, stored }: ServiceFacts, error: string) {
+function adviseOnPlacement({ isPublic }: Scene, service: ServiceFacts, error: string) {
+  const { name, stored, blockingConstraints } = service;
   const update = 'shoal service update';
   if (error.includes('constraints not satisfied')) {
-    const [first = '', ...others] = stored?.spec.task.placement?.constraints ?? [];
-    const isShown = !isPublic && /^\w[\w.=! -]{0,200}$/.test(first) && others.length === 0;
+    const [first = ''] = blockingConstraints?.() ?? stored?.spec.task.placement?.constraints ?? [];
+    const isShown = !isPublic && /^\w[\w.=! -]{0,200}$/.test(first);
     return `give a node what the constraints ask for, or run '${update} --constraint-rm ${isShown ? `"${first}"` : 'CONSTRAINT'} ${name}'`;
   }
   if (error.includes('insufficient resources'))

@@ -56,10 +56,7 @@ export function* planRebalance(
   for (let round = 0, isChanged = true; isChanged && round < ROUNDS_MAX; round++) {
     isChanged = false;
     // These moves are needed in any case, and may even out the nodes' totals too.
-    for (const group of groups) {
-      isChanged = spreadService(group, scope) || isChanged;
-      yield;
-    }
+    for (const group of groups) if (yield* spreadService(group, scope)) isChanged = true;
     while (yield* evenOutNodes(groups, scope)) isChanged = true;
   }
   const moves = yield* inFeasibleOrder(groups.flatMap(differenceOf), newScope());
@@ -127,7 +124,7 @@ function groupOf(view: View, service: ServiceObject, wanted: readonly TaskObject
 }
 
 /** Schedules all tasks of the service anew. Among equally good nodes, one that has a task already keeps it. */
-function spreadService(group: Group, scope: SchedulerScope): boolean {
+function* spreadService(group: Group, scope: SchedulerScope): Steps<boolean> {
   const { loads } = scope;
   const { template, placed: before } = group;
   const had = new Map([...loads.all()].map((load) => [load, load.activeOf(template.serviceId)]));
@@ -142,6 +139,7 @@ function spreadService(group: Group, scope: SchedulerScope): boolean {
     const task = { ...template, ...assignment };
     loads.move(undefined, task);
     after.push(task);
+    yield;
   }
   // Tasks that fit on no node any more stay where they run.
   if (after.length === before.length && [...loads.all()].some(isVacated)) {

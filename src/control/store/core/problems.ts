@@ -62,11 +62,16 @@ export function serviceProblem(
     : undefined;
 }
 
-/** The task's own error is Docker's, which only counts the nodes. */
-function nameConstraints(state: ReadonlyState, { placement }: TaskSpec): string {
+/** Returns the constraints that keep new tasks of a spec off the available nodes. */
+export function constraintsInTheWay(state: ReadonlyState, { placement }: TaskSpec): string[] {
   const available = [...state.rows('node')].filter(
     (node) => node.state === 'ready' && node.spec.availability === 'active',
   );
-  const blocking = blockingConstraints(placement?.constraints ?? [], available);
+  return blockingConstraints(placement?.constraints ?? [], available);
+}
+
+/** The task's own error is Docker's, which only counts the nodes. */
+function nameConstraints(state: ReadonlyState, spec: TaskSpec): string {
+  const blocking = constraintsInTheWay(state, spec);
   return blocking.length === 0 ? '' : `: check ${blocking.join(' and ')}`;
 }
