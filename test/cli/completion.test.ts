@@ -1,4 +1,5 @@
 import { spawn } from 'node:child_process';
+import { once } from 'node:events';
 import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import fc from 'fast-check';
@@ -154,4 +155,7 @@ printf '%s\\n' "$@" END >>${home}/lines`;
     for (const [text, wanted] of TYPED) t.strictSame(await enter(`shoal ${text}`), wanted, text);
     t.notOk(existsSync(join(home, 'ran')), 'no name was executed');
     t.notMatch(screen, /no agent/);
+    // The shell writes its history when it ends.
+    terminal.stdin.write('exit\n');
+    await once(terminal, 'exit');
   });

@@ -10,7 +10,7 @@ import { AT_MS } from '../api/fake-backend.js';
 import { serve } from '../api/harness.js';
 import { skipUnless } from '../e2e/support/lab.js';
 import { run } from '../e2e/support/process.js';
-import { scratch, shoalCommand, startRunner } from './shoal.js';
+import { fakeAgent, scratch, shoalCommand, startRunner, until } from './shoal.js';
 
 // The docker CLI and `shoal` get the same command lines, and talk to the same API server.
 
@@ -253,6 +253,69 @@ t.test('asks for what docker asks for', { skip }, async (t) => {
     t.strictSame(await asked('ours', shoal), await asked('theirs'), line);
   }
 });
+
+t.test('connects, prunes and unlocks with the requests of docker', { skip }, async (t) => {
+  const { socket, calls } = await fakeAgent(t, ({ path }) => ({
+    status: 200,
+    body: path.endsWith('/info')
+      ? { Swarm: { LocalNodeState: 'locked' } }
+      : { NetworksDeleted: ['old'] },
+  }));
+  const env = {
+    PATH,
+    HOME: scratch(t),
+    DOCKER_HOST: `unix://${socket}`,
+    DOCKER_API_VERSION: '1.45',
+  };
+  for (const [line, input] of [
+    ['network connect --alias a --ip 10.0.0.5 --link b --driver-opt k=v mesh box', ''],
+    ['network disconnect -f mesh box', ''],
+    ['network prune', 'y\n'],
+    ['swarm unlock', 'SWMKEY-1-abc\n'],
+  ] as const) {
+    const ask = async (cli: readonly string[]) => {
+      const { code, stdout } = await run([...cli, ...words(line)], { env, input });
+      const { path = '', body } = calls.at(-1) ?? {};
+      const isSet = (_: string, value: unknown) => value || undefined;
+      const sent = canonical(JSON.parse(JSON.stringify(body ?? {}, isSet)));
+      return [
+        code,
+        /\/(networks|swarm)[^?]*/.exec(path)?.[0],
+        sent,
+        /Deleted.*/s.exec(stdout)?.[0],
+      ];
+    };
+    t.strictSame(await ask(shoalCommand), await ask(['docker']), line);
+  }
+  calls.length = 0;
+  t.match(await run([...shoalCommand, 'network', 'prune'], { env, input: '' }), { code: 2 });
+  t.strictSame(calls, [], 'nothing is removed without an answer');
+});
+
+t.test(
+  'names the tasks of log lines, and waits for those of a removed stack',
+  { skip },
+  async (t) => {
+    const clis = await both(t);
+    const { must, shoal, backend } = clis;
+    await populate(clis);
+    const { id: taskId, serviceId, nodeId = '' } = backend.taskObjects[0]!;
+    backend.logLines = [
+      { taskId, serviceId, nodeId, stream: 'stdout', atNs: 1n, data: Buffer.from('hi\n') },
+    ];
+    await must('service update -d --tty=false web', shoal);
+    for (const flags of ['--no-trunc', '--no-task-ids --no-resolve', '--details']) {
+      const line = `service logs ${flags} web`;
+      t.equal(await must(line, shoal), (await must(line)).replace(/ +\|/, ' |'), line);
+    }
+    const removal = shoal('stack rm --detach=false shop');
+    await until('the service is removed', () => backend.serviceObjects.length === 2);
+    const before = backend.freshened;
+    await until('the tasks are read twice', () => backend.freshened >= before + 2);
+    backend.taskObjects = [];
+    t.match(await removal, { code: 0, stderr: /^shop: 2 still to stop\n$/ });
+  },
+);
 
 t.test('handles secrets and configs', async (t) => {
   const { shoal, must, folder, file, backend, socketPath } = await both(t);

@@ -126,7 +126,7 @@ t.test('swarm init accepts addresses and interfaces', { skip }, async (t) => {
     'node ls --format json',
     'service ps --no-trunc --format {{.ID}},{{.Name}},{{.Node}},{{.Image}} nap',
   ])
-    t.equal((await shoal(line)).trimEnd(), await lab.dockerMust('node1', ...wordsOf(line)), line);
+    t.equal(await shoal(line), succeeded(t, await docker(line), line), line);
 });
 
 t.test('join tokens, node commands and leaving', { skip }, async (t) => {

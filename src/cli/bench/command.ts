@@ -20,7 +20,7 @@ const BENCHES: Readonly<Record<string, string>> = {
 export function addBenchCommands(program: Command, setExitCode: (code: number) => void): void {
   const bench = program.command('bench').description('Run benchmarks against a baseline');
   addSwarmBenches(bench.commandsGroup('On the running swarm:'), setExitCode);
-  bench.commandsGroup('Commands:');
+  bench.commandsGroup('Only in a source checkout:');
   for (const [name, description] of Object.entries(BENCHES)) {
     bench
       .command(name)

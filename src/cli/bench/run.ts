@@ -1,7 +1,7 @@
 import { writeFileSync } from 'node:fs';
 import { createInterface } from 'node:readline/promises';
 import { FULL_VERSION } from '../../base/io/build-info.js';
-import { printable } from '../../base/printable.js';
+import { printable, printableJson } from '../../base/printable.js';
 import { formatNumber, pageHtml } from '../../observe/index.js';
 import { CliError, EXIT_FAILURE, EXIT_OK, exitCodeOf, usage } from '../error.js';
 import { checkWritable, clientOf } from '../flags.js';
@@ -35,7 +35,7 @@ export async function runSwarmBench(bench: BenchName, flags: BenchFlags): Promis
   const verdicts = expectations.map((expectation) => judge(expectation, result.rows));
   const report = new Report(result, verdicts, earlier);
   const units = Object.fromEntries(BENCHES[bench].metrics.map(({ name, unit }) => [name, unit]));
-  const json = JSON.stringify({ ...result, units, verdicts }, null, 2);
+  const json = printableJson({ ...result, units, verdicts });
   console.log(flags.json === true ? json : report.text());
   if (flags.json === true) for (const { text } of report.notices()) console.error(printable(text));
   if (typeof flags.json === 'string') writeFileSync(flags.json, `${json}\n`);

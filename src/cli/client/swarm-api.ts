@@ -97,7 +97,7 @@ export class SwarmApi {
       Id: string;
       Warning?: string;
     };
-    if (made.Warning) console.error(`WARNING: ${made.Warning}`);
+    if (made.Warning) console.error(`WARNING: ${printable(made.Warning)}`);
     return made.Id;
   }
 

@@ -83,10 +83,9 @@ function expectedValue(command: Command, slot: Argument | Option): Expected {
   const isFlag = 'flags' in slot;
   const name = isFlag ? (/[<[]([^>\]]{1,40})/.exec(slot.flags)?.[1] ?? '') : slot.name();
   if (FILE.test(name) || name === 'command') return { ...NOTHING, isFile: true };
-  const kind = [name, slot.name()]
-    .map((text) => KINDS.find((one) => one === /^[a-z]+/.exec(text)?.[0]))
-    // A flag such as `--config-only` names no object.
-    .find((found, at) => (at === 0 ? found : /^[a-z]+(?:-add|-rm)?$/.test(slot.name())));
+  const kind = KINDS.find(
+    (one) => one === /^[a-z]+/.exec(name)?.[0] || one === slot.name().replace(/-(?:add|rm)$/, ''),
+  );
   // The nodes of a lab are not those of this host's swarm.
   if (kind !== undefined && !pathOf(command).startsWith('shoal lab '))
     return { ...NOTHING, objects: { kind, suffix: name.startsWith(`${kind}=`) ? '=' : '' } };

@@ -9,7 +9,11 @@ import { formatGoDuration, formatGoTime } from './units.js';
 
 export type GoType = (json: unknown) => Value;
 
-const text: GoType = (json) => dataText(String(json ?? ''), printableLines(String(json ?? '')));
+/** The way through a buffer replaces lone surrogates, which `encodeOutput` would write as raw bytes. */
+const text: GoType = (json) => {
+  const value = String(json ?? '');
+  return dataText(value, printableLines(Buffer.from(value).toString()));
+};
 const number: GoType = (json) => Number(json ?? 0);
 const flag: GoType = (json) => json === true;
 
@@ -75,9 +79,10 @@ const time: GoType = (json) => {
     Format: (layout: Value) => formatGoTime(iso, asText(layout)),
     Unix: () => Math.floor(Date.parse(iso) / 1000),
     UnixMilli: () => Date.parse(iso),
-    UTC: () => time(iso),
+    UTC: (): Value => value,
   };
-  return { kind: 'named', value: iso, text: formatGoTime(iso), json: iso, methods };
+  const value: Value = { kind: 'named', value: iso, text: formatGoTime(iso), json: iso, methods };
+  return value;
 };
 
 const version: GoType = (json) => {

@@ -47,7 +47,7 @@ export async function printInspected<Item>(
       found.push(item);
       if (template === undefined) return;
       const text = (await summarize?.(item)) ?? blamingFormat(() => template.run(type(item)));
-      process.stdout.write(encodeOutput(`${text}\n`));
+      process.stdout.write(process.stdout.isTTY ? `${text}\n` : encodeOutput(`${text}\n`));
     });
   } finally {
     if (isJson && found.length > 0) console.log(printableJson(found, format ? 0 : 2));

@@ -37,6 +37,11 @@ export function formatSize(bytes: number): string {
   return `${Number((bytes / 1024 ** power).toPrecision(4))}${SIZE_UNITS[power]}`;
 }
 
+const MONTHS =
+  'January February March April May June July August September October November December'.split(
+    ' ',
+  );
+const WEEKDAYS = 'Sunday Monday Tuesday Wednesday Thursday Friday Saturday'.split(' ');
 const LAYOUT =
   /January|Jan|Monday|Mon|MST|2006|Z07(?::?00)?|-07(?::?00)?|\.(?:0{1,9}|9{1,9})(?!\d)|0[1-6]|15|_2|[1-5]|PM|pm/g;
 
@@ -48,11 +53,7 @@ const LAYOUT =
 export function formatGoTime(iso: string, layout = '2006-01-02 15:04:05.999999999 -0700 MST') {
   const time = new Date(iso);
   const two = (number: number, fill = '0') => String(number).padStart(2, fill);
-  const names = time.toUTCString().split(/,? /);
-  const long = (part: 'month' | 'weekday') =>
-    Number.isNaN(time.getTime())
-      ? ''
-      : time.toLocaleString('en', { [part]: 'long', timeZone: 'UTC' });
+  const [month, weekday] = [MONTHS[time.getUTCMonth()], WEEKDAYS[time.getUTCDay()]];
   const hours = time.getUTCHours();
   // The reference time numbers these from 1 to 6.
   const parts = [
@@ -61,11 +62,16 @@ export function formatGoTime(iso: string, layout = '2006-01-02 15:04:05.99999999
   ];
   const nanoseconds = (/\.(\d{1,9})/.exec(iso)?.[1] ?? '').padEnd(9, '0');
   const words: Readonly<Record<string, string | undefined>> = {
-    ...{ Mon: names[0], Jan: names[2], 2006: names[3], 15: two(hours), MST: 'UTC' },
-    ...{ _2: two(time.getUTCDate(), ' '), PM: hours < 12 ? 'AM' : 'PM' },
-    ...{ pm: hours < 12 ? 'am' : 'pm' },
-    ...(layout.includes('January') && { January: long('month') }),
-    ...(layout.includes('Monday') && { Monday: long('weekday') }),
+    January: month,
+    Jan: month?.slice(0, 3),
+    Monday: weekday,
+    Mon: weekday?.slice(0, 3),
+    2006: iso.slice(0, 4),
+    _2: two(time.getUTCDate(), ' '),
+    15: two(hours),
+    PM: hours < 12 ? 'AM' : 'PM',
+    pm: hours < 12 ? 'am' : 'pm',
+    MST: 'UTC',
   };
   return layout.replace(LAYOUT, (token) => {
     if (token[0] === 'Z') return 'Z';

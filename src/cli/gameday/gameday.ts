@@ -11,7 +11,7 @@ import { CliError, EXIT_FAILURE, EXIT_OK, exitCodeOf, usage } from '../error.js'
 import { removeFaults } from '../fault.js';
 import { checkWritable, clientOf } from '../flags.js';
 import { exitCodeOfSignal } from '../foreground.js';
-import { formatTable } from '../output.js';
+import { formatTable, printJson } from '../output.js';
 import { pageMarkdown } from './markdown.js';
 import { failureReasons, hasPassed, reportJson, reportPage } from './report.js';
 import {
@@ -169,13 +169,7 @@ async function report(
     ]),
   );
   if (flags.json)
-    console.log(
-      JSON.stringify(
-        { startedAt, version: FULL_VERSION, scenarios: outcomes.map(reportJson) },
-        null,
-        2,
-      ),
-    );
+    printJson({ startedAt, version: FULL_VERSION, scenarios: outcomes.map(reportJson) });
   else if (rows.length > 0)
     console.log(formatTable(['SCENARIO', 'ASSERTION', 'MEASURED', 'RESULT'], rows));
   for (const { scenario, verdicts, stoppedBy } of outcomes)

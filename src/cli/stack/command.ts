@@ -184,7 +184,7 @@ async function remove(names: readonly string[], flags: StackFlags): Promise<void
     if (Object.values(parts).every((part) => part.length === 0)) throw nothingFound(name);
     for (const [kind, objects] of Object.entries(parts))
       for (const [id, object] of objects) {
-        console.log(`Removing ${kind.slice(0, -1)} ${object}`);
+        console.log(`Removing ${kind.slice(0, -1)} ${printable(object)}`);
         await api.remove(kind as keyof typeof parts, id);
       }
   }

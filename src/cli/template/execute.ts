@@ -8,6 +8,7 @@ import {
   describe,
   isComposite,
   isTrue,
+  scalarOf,
   show,
   TemplateError,
   type Value,
@@ -81,6 +82,7 @@ export class Template {
     const variables = pipeline.variables.map((name) => this.#variable(name));
     const [itemVariable, keyVariable] = variables.reverse();
     for (const [key, item] of iterate(value)) {
+      if (typeof key !== 'number') this.#charge(key);
       if (itemVariable) itemVariable.value = item;
       if (keyVariable) keyVariable.value = key;
       if (this.#runNodes(body, item) === 'break') break;
@@ -131,7 +133,7 @@ export class Template {
         throw new TemplateError(`too ${args.length < argumentsMin ? 'few' : 'many'} arguments`);
       // These take the same time for a value of any size.
       const isLookup = ['index', 'len', 'and', 'or', 'not'].includes(name);
-      for (const arg of args) if (!isLookup || typeof arg === 'string') this.#charge(arg);
+      for (const arg of args) if (!isLookup || typeof scalarOf(arg) === 'string') this.#charge(arg);
       const result = call(...args);
       if (!isLookup) this.#charge(result);
       return result;
