@@ -85,25 +85,31 @@ t.test('any line of bash is read without an error', async (t) => {
 });
 
 t.test('installs and removes only its own scripts', async (t) => {
-  const share = scratch(t);
-  const foreign = join(share, 'fish/vendor_completions.d/shoal.fish');
+  const root = scratch(t);
+  const foreign = join(root, 'etc/fish/completions/shoal.fish');
   mkdirSync(join(foreign, '..'), { recursive: true });
   writeFileSync(foreign, 'mine');
-  installCompletion(share);
-  t.match(readFileSync(join(share, 'zsh/site-functions/_shoal'), 'utf8'), /^#compdef shoal\n/);
-  uninstallCompletion(share);
-  const files = readdirSync(share, { recursive: true, encoding: 'utf8' });
+  installCompletion(root);
+  t.match(
+    readFileSync(join(root, 'usr/local/share/zsh/site-functions/_shoal'), 'utf8'),
+    /^#compdef shoal\n/,
+  );
+  uninstallCompletion(root);
+  const files = readdirSync(root, { recursive: true, encoding: 'utf8' });
   t.strictSame(
     files.filter((path) => path.includes('shoal')),
-    ['fish/vendor_completions.d/shoal.fish'],
+    ['etc/fish/completions/shoal.fish'],
   );
   t.equal(readFileSync(foreign, 'utf8'), 'mine');
 });
 
 /** Each shell starts without the user's files, and then finds the script where `shoal install` has put it. */
 const SHELLS = {
-  bash: ['bash --norc', '. share/bash-completion/completions/shoal'],
-  zsh: ['zsh -f', 'fpath=($PWD/share/zsh/site-functions $fpath); autoload compinit; compinit -uD'],
+  bash: ['bash --norc', '. usr/local/share/bash-completion/completions/shoal'],
+  zsh: [
+    'zsh -f',
+    'fpath=($PWD/usr/local/share/zsh/site-functions $fpath); autoload compinit; compinit -uD',
+  ],
   fish: ['fish', 'set fish_autosuggestion_enabled 0'],
 } as const;
 
@@ -121,7 +127,7 @@ const TYPED = [
 for (const [name, [start, load]] of Object.entries(SHELLS))
   t.test(`${name} completes on a terminal`, { skip: skipUnless(name, 'script') }, async (t) => {
     const home = scratch(t);
-    installCompletion(join(home, 'share'));
+    installCompletion(home);
     writeFileSync(join(home, 'compose.yml'), '');
     // This `shoal` completes as the real one, and only records other command lines.
     const recorder = `#!/bin/sh
@@ -135,7 +141,7 @@ printf '%s\\n' "$@" END >>${home}/lines`;
       HOME: home,
       PATH: `${home}:${process.env['PATH']}`,
       TERM: 'vt100',
-      XDG_DATA_DIRS: join(home, 'share'),
+      XDG_CONFIG_HOME: join(home, 'etc'),
       SHOAL_SOCKET: (await agent(t)).socket,
     };
     const terminal = spawn('script', ['-qc', start, '/dev/null'], { cwd: home, env });

@@ -1,3 +1,4 @@
+import { spawnSync } from 'node:child_process';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
@@ -8,14 +9,14 @@ import { splitWords } from '../../src/cli/compose/words.js';
 import { makeProgram } from '../../src/cli/program.js';
 import { AT_MS } from '../api/fake-backend.js';
 import { serve } from '../api/harness.js';
-import { skipUnless } from '../e2e/support/lab.js';
 import { run } from '../e2e/support/process.js';
 import { fakeAgent, scratch, shoalCommand, startRunner, until } from './shoal.js';
 
 // The docker CLI and `shoal` get the same command lines, and talk to the same API server.
 
 const PATH = process.env['PATH'] ?? '';
-const skip = skipUnless('docker');
+const { stdout: version } = spawnSync('docker', ['--version'], { encoding: 'utf8' });
+const skip = !(Number(/\d+/.exec(version)?.[0]) >= 28) && 'needs the docker CLI 28 or later';
 const words = (line: string) => splitWords(line, 'line');
 
 async function both(t: Test) {
@@ -57,14 +58,7 @@ t.test("has docker's commands, aliases and flags", { skip }, async (t) => {
       )) {
         const own = command.options.find((option) => option.long === long);
         const fits = own?.required === (value !== undefined) && (!short || own.short === short);
-        // Debian's docker is old enough to have flags for Kubernetes.
-        const isGone = [
-          '--orchestrator',
-          '--kubeconfig',
-          '--namespace',
-          '--all-namespaces',
-        ].includes(long);
-        if (!fits && !ABSENT.includes(long) && !isGone) lacks.push(long);
+        if (!fits && !ABSENT.includes(long)) lacks.push(long);
         flags += 1;
       }
       missing.push(...lacks.map((word) => `${group} ${verb}: ${word}`));

@@ -1,6 +1,7 @@
 import { readFileSync } from 'node:fs';
 import type { Command } from 'commander';
 import t from 'tap';
+// biome-ignore lint/correctness/useImportExtensions: The file is not compiled from TypeScript.
 import { manPage } from '../../scripts/package/manual.mjs';
 import { pathOf, ShoalCommand } from '../../src/cli/command-tree.js';
 import { SUMMARY } from '../../src/cli/help.js';

@@ -114,7 +114,7 @@ export function startRunner(
   socket: string,
 ): (args: readonly string[]) => Promise<Finished> {
   const env = { ...process.env, SHOAL_SOCKET: socket };
-  const child = fork(join(root, 'test/cli/runner.ts'), {
+  const child = fork(fileURLToPath(new URL('./runner.ts', import.meta.url)), {
     env,
     stdio: ['ignore', 'ignore', 'inherit', 'ipc'],
   });

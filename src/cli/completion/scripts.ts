@@ -5,11 +5,11 @@ import { packageRoot } from '../../base/io/package-root.js';
 
 const HEADER = "# Written by 'shoal install'.\n";
 
-/** Each shell looks for its script at this place under `/usr/local/share`. */
+/** Each shell looks for its script at this place. Debian's fish does not search `/usr/local`. */
 const PLACES = {
-  bash: 'bash-completion/completions/shoal',
-  zsh: 'zsh/site-functions/_shoal',
-  fish: 'fish/vendor_completions.d/shoal.fish',
+  bash: 'usr/local/share/bash-completion/completions/shoal',
+  zsh: 'usr/local/share/zsh/site-functions/_shoal',
+  fish: 'etc/fish/completions/shoal.fish',
 };
 
 const readScript = (shell: string) =>
@@ -17,9 +17,9 @@ const readScript = (shell: string) =>
 const isOurs = (path: string) => existsSync(path) && readFileSync(path, 'utf8').includes(HEADER);
 
 /** Leaves the scripts that others have put there. */
-export function installCompletion(share = '/usr/local/share'): void {
+export function installCompletion(root = '/'): void {
   for (const [shell, place] of Object.entries(PLACES)) {
-    const path = join(share, place);
+    const path = join(root, place);
     if (existsSync(path) && !isOurs(path)) continue;
     mkdirSync(dirname(path), { recursive: true, mode: 0o755 });
     // Zsh needs its own first line.
@@ -27,8 +27,8 @@ export function installCompletion(share = '/usr/local/share'): void {
   }
 }
 
-export function uninstallCompletion(share = '/usr/local/share'): void {
-  for (const path of Object.values(PLACES).map((place) => join(share, place)))
+export function uninstallCompletion(root = '/'): void {
+  for (const path of Object.values(PLACES).map((place) => join(root, place)))
     if (isOurs(path)) rmSync(path);
 }
 
