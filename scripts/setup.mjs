@@ -109,6 +109,7 @@ function buildTypeScript() {
     ...['bench', 'test/chaos', 'test/conformance/docker'].flatMap((folder) =>
       filesUnder(join(root, folder), /\.ts$/),
     ),
+    join(root, 'scripts/setup.mjs'),
     join(root, 'tsconfig.json'),
     join(root, 'tsconfig.build.json'),
     join(root, 'package-lock.json'),
@@ -152,6 +153,10 @@ export function bundleInto(outdir) {
       metafile: true,
       bundle: true,
       splitting: true,
+      // V8 keeps each source in memory, and with two bytes a character if one comment has a character beyond Latin-1.
+      // Names stay, for stack traces.
+      minifyWhitespace: true,
+      lineLimit: 200,
       platform: 'node',
       // The ES module of a package, if it has one: a dynamic import of a CommonJS module has no named exports.
       mainFields: ['module', 'main'],

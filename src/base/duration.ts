@@ -15,7 +15,9 @@ export function parseDurationNs(text: string): number | undefined {
   if (text === '0') return 0;
   let totalNs = 0;
   let parsedChars = 0;
-  for (const [part, count, unit = ''] of text.matchAll(/(\d+(?:\.\d*)?|\.\d+)([nuµμm]?s|m|h)/gy)) {
+  for (const [part, count, unit = ''] of text.matchAll(
+    /(\d+(?:\.\d*)?|\.\d+)([nuµ\u03bcm]?s|m|h)/gy,
+  )) {
     totalNs += Number(count) * (UNITS_NS[unit] ?? 0);
     parsedChars += part.length;
   }

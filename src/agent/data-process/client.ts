@@ -54,7 +54,7 @@ const RETIRED_MAX = 8;
 /** A call is sent to this many processes, if they crash. */
 const ATTEMPTS_MAX = 3;
 /** A small young generation and few helper threads save memory. */
-const NODE_FLAGS = ['--max-semi-space-size=2', '--v8-pool-size=1', ...COMPILER_FLAGS];
+const NODE_FLAGS = ['--max-semi-space-size=1', '--v8-pool-size=1', ...COMPILER_FLAGS];
 
 export interface DataClientOptions {
   readonly settings: DataSettings;
