@@ -129,6 +129,15 @@ t.test('the .deb under systemd', { skip }, async (t) => {
     );
   });
 
+  await t.test('a report has the journal, also while the agent is away', async (t) => {
+    const log = "shoal report --out - | tar -xzO --wildcards '*/log.jsonl'";
+    t.match(
+      await host.sh(`systemctl stop shoal; journalctl --sync; ${log}`),
+      '"msg":"agent stopped"',
+    );
+    t.match(await host.sh(`systemctl start shoal; ${log}`), '"msg":"agent stopped"');
+  });
+
   await t.test("the manual's first example answers, without a warning", async (t) => {
     const manual = readFileSync(join(packageRoot(), 'docs/install.md'), 'utf8');
     const [create = ''] = /shoal service create .*hello/.exec(manual) ?? [];
