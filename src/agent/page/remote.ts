@@ -11,6 +11,7 @@ const ASK_MS_MAX = 2000;
 export const LOG_LINES_MAX = 20;
 const LINE_BYTES_MAX = 1000;
 const POINTS_MAX = 256;
+const AGE_MS_MAX = 86_400_000;
 const SERIES_MAX = 256;
 
 const amount = z.number().min(0).max(Number.MAX_SAFE_INTEGER);
@@ -29,7 +30,11 @@ const nodeLoad = z.object({
     })
     .optional(),
   timeline: z.object({
-    agesMs: z.array(amount).max(POINTS_MAX),
+    // The browser's plots need times in order, and within the range of a date.
+    agesMs: z
+      .array(amount.max(AGE_MS_MAX))
+      .max(POINTS_MAX)
+      .refine((ages) => ages.every((age, i) => i === 0 || age < ages[i - 1]!)),
     series: z
       .array(
         z.object({ name: z.string().max(256), values: z.array(amount.nullable()).max(POINTS_MAX) }),

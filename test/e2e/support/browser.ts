@@ -17,7 +17,7 @@ export async function openBrowser(t: Teardown, { lab }: TestLab, node: string) {
   );
   const browser = await chromium.launch({
     executablePath,
-    args: ['--disable-gpu', '--disable-lcd-text'],
+    args: ['--disable-gpu'],
     env: { ...process.env, HOME: folder },
   });
   t.teardown(() => browser.close());
