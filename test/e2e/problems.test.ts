@@ -108,8 +108,7 @@ async function check(t: Test, one: Case): Promise<void> {
   const screen = await readScreen(at);
   t.match(screen, start(problem.summary), 'the first ten lines name the cause');
   t.match(screen, problem.remedy, 'and the remedy');
-  if (!process.env['NOPAGE'])
-    t.match(await readPage(at), JSON.stringify(problem.remedy).slice(1, -1), 'the page has it');
+  t.match(await readPage(at), JSON.stringify(problem.remedy).slice(1, -1), 'the page has it');
   const series = new RegExp(`code="${code}",severity="${severity}"} 1`);
   const text = await until('the metric has it', EVENT_TIMEOUT_MS, async () => {
     const text = await scrape(at, code);

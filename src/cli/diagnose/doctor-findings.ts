@@ -47,7 +47,7 @@ export function joinFindings(
   const added = new Map(problems.map((problem) => [problem, new Set<string>()]));
   const own: PairFinding[] = [];
   for (const finding of probed) {
-    const cause = problems.find((problem) => explains(problem, finding, away));
+    const cause = problems.find((problem) => explains(problem, finding, away) || isOfPort(problem, finding, probed));
     if (cause !== undefined) added.get(cause)?.add(describe(finding));
     else if (!problems.some((problem) => repeats(finding, problem))) own.push(finding);
   }
@@ -76,7 +76,7 @@ export const isAway = ({ state, answer }: Overview['nodes'][number]) =>
   (state === 'down' || state === 'disconnected') && answer !== 'full' && answer !== 'older';
 
 function explains(problem: Problem, finding: PairFinding, away: ReadonlySet<string>): boolean {
-  const { code, nodes, object } = problem;
+  const { code, nodes } = problem;
   const ends = endsOf(finding);
   const others = ends.slice(1);
   const isOfAway = (name: string) => away.has(name) && nodes.includes(name);
@@ -84,13 +84,20 @@ function explains(problem: Problem, finding: PairFinding, away: ReadonlySet<stri
   const isSendersFault = finding.cause === 'port_blocked' && finding.to !== undefined;
   if (isOfAway(finding.node) || (!isSendersFault && others.length > 0 && others.every(isOfAway)))
     return true;
-  if (code === 'wrong_target_port' && finding.cause.startsWith('published_port_'))
-    return finding.text.includes(`${object.name.replace('tcp/', '')}/tcp (`);
   if (code === 'node_silent' && finding.cause === 'node_unreachable')
     return nodes.includes(finding.node);
   return (
     (EXPLAINS[code]?.includes(finding.cause) ?? false) && ends.some((name) => nodes.includes(name))
   );
+}
+
+/** A port that fails on only one node has its cause there, and the probe knows more about that than the list. */
+function isOfPort({ code, object }: Problem, finding: PairFinding, all: readonly PairFinding[]) {
+  const concerns = ({ cause, text }: PairFinding) =>
+    cause.startsWith('published_port_') && ` ${text}`.includes(` ${object.name.slice(4)}/tcp (`);
+  if (object.kind !== 'port' || !concerns(finding)) return false;
+  const isEverywhere = all.some((other) => concerns(other) && other.node !== finding.node);
+  return code === 'wrong_target_port' || (code === 'port_failing' && isEverywhere);
 }
 
 /** An agent also returns its own notices, and one of release 0.2 the loss of its managers. */

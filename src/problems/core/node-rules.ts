@@ -73,6 +73,8 @@ export const noLeader: Rule = (scene) => {
   const { self, nodes, scope, staleMs } = scene;
   const cutOff = self.report?.cutOff;
   if (cutOff === undefined || cutOff.error !== undefined) return [];
+  // A quorum has confirmed a read since the node made its report.
+  if (scope === 'swarm' && staleMs === undefined) return [];
   const managers = nodes.filter(isManager);
   const missing = managers.filter((node) => isAway(node) || node.isUnreachableManager);
   const names = listNodes(missing);

@@ -20,6 +20,7 @@ const RESTART_DELAY_MS = 5000;
 const SERIES_GAP_MS = 600_000;
 /** A task ends a series of failures when it has run twice as long as its predecessors, and at least this long. */
 const PROVEN_MS_MIN = 10_000;
+const NO_NODE = 'no suitable node';
 const ERROR_CHARS_MAX = 400;
 
 /** A slot has the tasks of one replica, or those of a global service on one node, newest first. */
@@ -185,7 +186,7 @@ function findGap(scene: Scene, service: ServiceFacts, slot: Slot): Gap | undefin
       )
     );
   const { state, error, health } = next.status;
-  if (error?.startsWith('no suitable node'))
+  if (error?.startsWith(NO_NODE))
     return after(
       PATIENCE_MS.placement,
       quote(scene, error),
@@ -269,8 +270,10 @@ function noNode(scene: Scene, service: ServiceFacts): Symptom {
 }
 
 export const pausedUpdates: Rule = (scene) =>
-  scene.services.flatMap(({ id, name, stored }): Symptom[] => {
+  scene.services.flatMap((service): Symptom[] => {
+    const { id, name, stored } = service;
     const { state, message = '' } = stored?.updateStatus ?? {};
+    if (state === 'updating') return findStuckUpdate(scene, service);
     if (stored === undefined || (state !== 'paused' && state !== 'rollback_paused')) return [];
     const undo = state === 'paused' ? `run 'shoal service rollback ${name}', or ` : '';
     return [
@@ -285,6 +288,24 @@ export const pausedUpdates: Rule = (scene) =>
       },
     ];
   });
+
+/** A start-first update whose new task finds no node waits for ever, while the old tasks serve. */
+function findStuckUpdate(scene: Scene, service: ServiceFacts): Symptom[] {
+  const { id, name, tasks } = service;
+  const task = tasks.find((one) => isWanted(one) && one.status.error?.startsWith(NO_NODE));
+  if (task === undefined) return [];
+  const { error = '' } = task.status;
+  return [
+    {
+      object: { kind: 'service', name },
+      summary: `the update of ${name} waits: ${quote(scene, error)}`,
+      remedy: `run 'shoal service rollback ${name}', or ${adviseOnPlacement(scene, service, error)}`,
+      since: exactly(task.createdAtMs),
+      patienceMs: PATIENCE_MS.start,
+      causes: [`service ${id}`],
+    },
+  ];
+}
 
 export const unhealthyTasks: Rule = (scene) => {
   const failing = new Set(scene.nodes.flatMap(({ report }) => report?.failingTasks ?? []));

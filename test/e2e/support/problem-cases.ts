@@ -118,6 +118,16 @@ export class Bed {
     return () => inWire('nft', 'delete table bridge wall');
   }
 
+  /** @returns Ends that, and replaces the data process, which would remember it for minutes. */
+  async keepDeleting(table: string) {
+    const loop = `echo ready; for i in $(seq 600); do nft delete table ${table}; sleep 0.3; done`;
+    const end = await this.keep('node4', 'sh', '-c', loop);
+    return async () => {
+      await end();
+      process.kill(await this.dataPid('node4'), 'SIGKILL');
+    };
+  }
+
   async partition(...groups: string[]) {
     await this.lab.lab.partition(groups);
     return () => this.lab.lab.heal();
@@ -464,15 +474,12 @@ export const CASES: Readonly<Record<string, Case>> = {
   'a program that deletes rules': {
     ...{ code: 'data_port_open', severity: 'warning', object: 'node4' },
     summary: /^node4: another program keeps undoing the .*data port guard/,
-    async cause(bed) {
-      const table = (await bed.sh('node4', 'nft list tables')).match(/table .*guard.*/)?.[0];
-      const loop = `echo ready; for i in $(seq 600); do nft delete ${table}; sleep 0.3; done`;
-      const end = await bed.keep('node4', 'sh', '-c', loop);
-      return async () => {
-        await end();
-        process.kill(await bed.dataPid('node4'), 'SIGKILL');
-      };
-    },
+    cause: (bed) => bed.keepDeleting('inet shoal_guard'),
+  },
+  'a program that deletes the rules for egress': {
+    ...{ code: 'host_state', severity: 'warning', object: 'node4' },
+    summary: /^node4: another program keeps undoing the .*shoal_out/,
+    cause: (bed) => bed.keepDeleting('ip shoal_out'),
   },
   "a former manager's state": {
     ...{ code: 'unused_state', severity: 'warning', object: 'node4' },

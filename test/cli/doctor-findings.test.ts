@@ -1,0 +1,40 @@
+import t from 'tap';
+import { joinFindings } from '../../src/cli/diagnose/doctor-findings.js';
+import type { PairFinding } from '../../src/diagnose/index.js';
+import { buildOverview, type Facts, findProblems } from '../../src/problems/index.js';
+import { cut, down, makeFacts, reporting } from '../problems/facts.js';
+
+const probed = (cause: string, node: string, more: Partial<PairFinding> = {}): PairFinding => ({
+  ...{ cause, node, severity: 'failure', text: 'it fails', remedy: 'mend it' },
+  ...more,
+});
+const join = (facts: Facts, ...findings: PairFinding[]) =>
+  joinFindings(buildOverview(facts, findProblems(facts).problems), findings).map(
+    ({ cause, node, effects = [] }) => [cause, node, ...effects].join(' '),
+  );
+
+t.test('probes that fail for a known cause are its evidence', async (t) => {
+  const facts = makeFacts({ 4: down(20) });
+  const toLost = probed('port_blocked', 'node4', { from: ['node1', 'node2'] });
+  t.strictSame(join(facts, toLost, toLost), ['node_unreachable node4']);
+  t.strictSame(join(facts, toLost, probed('port_blocked', 'node2', { from: ['node1'] })), [
+    'node_unreachable node4',
+    'port_blocked node2',
+  ]);
+});
+
+t.test('a probe that names the cause replaces the problem that it explains', async (t) => {
+  const facts = makeFacts({ 1: reporting({ paths: [cut(2)] }) });
+  t.strictSame(join(facts, probed('port_blocked', 'node2', { from: ['node1'] })), [
+    'port_blocked node2 path_cut',
+  ]);
+  t.equal(join(facts, probed('port_blocked', 'node2', { from: ['node3'] })).length, 2);
+});
+
+t.test("an agent's notices are shown once", async (t) => {
+  const notices = [{ code: 'duplicate_address', text: '2 endpoints collide', remedy: 'mend it' }];
+  const facts = makeFacts({ 2: reporting({ notices }) });
+  const finding = (text: string) => probed('duplicate_address', 'node2', { text });
+  t.equal(join(facts, finding('3 endpoints collide')).length, 1);
+  t.equal(join(facts, finding('a host has its address')).length, 2);
+});

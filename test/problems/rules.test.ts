@@ -1,0 +1,310 @@
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import t from 'tap';
+import { packageRoot } from '../../src/base/io/package-root.js';
+import type { ServiceObject, TaskObject } from '../../src/base/service-model.js';
+import {
+  buildOverview,
+  type Facts,
+  findProblems,
+  judgeHealth,
+  PROBLEM_CODES,
+  PROBLEMS,
+  type ReportedFault,
+} from '../../src/problems/index.js';
+import { CASES } from '../e2e/support/problem-cases.js';
+import {
+  ago,
+  cut,
+  down,
+  makeFacts,
+  makePath,
+  makeService,
+  makeTask,
+  NOW_MS,
+  reporting,
+} from './facts.js';
+
+const find = (facts: Facts) => findProblems(facts).problems;
+/** Returns `severity code object < effects` for each problem. */
+const brief = (facts: Facts) =>
+  find(facts).map(
+    ({ severity, code, object, effects }) =>
+      `${severity} ${code} ${object.name}${effects.length > 0 ? ` < ${effects}` : ''}`,
+  );
+const withTasks = (...service: Parameters<typeof makeService>) =>
+  makeFacts({}, { services: [makeService(...service)] });
+
+const NO_NODE = 'no suitable node (scheduling constraints not satisfied on 5 nodes)';
+const EXIT = { error: 'task: non-zero exit (3)' };
+const FAILING = {
+  failingPorts: [
+    { port: 'tcp/8080', service: 'web', failures: 9, attempts: 9, since: { ageMs: 0, isFirstSeen: true } },
+  ],
+};
+const fault = (more: Partial<ReportedFault>): ReportedFault => ({
+  ...{ id: 'f1', text: 'partition node1,node2,node3 | node4', by: 'root@node1', kind: 'partition' },
+  ...{ planes: ['data', 'gossip', 'control'], ageMs: 30_000, leftMs: 30_000 },
+  ...more,
+});
+
+t.test('the manual has each code with its severity, in the order of the table', async (t) => {
+  const page = readFileSync(join(packageRoot(), 'docs/problems.md'), 'utf8');
+  t.strictSame(
+    Array.from(page.matchAll(/^\| `(\w+)` \| (failure|warning|note) \|/gm), ([, ...row]) => row),
+    PROBLEM_CODES.map((code) => [code, PROBLEMS[code].severity]),
+  );
+});
+
+t.test('each code has a case in a real lab, or is known to have none', async (t) => {
+  const produced = Object.values(CASES).flatMap(({ code, effects = [] }) => [code, ...effects]);
+  t.strictSame(
+    PROBLEM_CODES.filter((code) => !produced.includes(code)),
+    [
+      ...['state_differs', 'duplicate_address', 'stale_answer', 'task_blocked'],
+      ...['unencrypted_path', 'node_warning'],
+    ],
+  );
+});
+
+t.test('what is normal for a service is no problem', async (t) => {
+  const old = { specVersion: 0, desiredState: 'shutdown' } as const;
+  const once = { spec: { restart: { condition: 'on-failure' } } } as const;
+  const normal: Record<string, Parameters<typeof makeService>> = {
+    'it runs': [[makeTask('running', 100)]],
+    'it has no task yet': [[], 3],
+    'it is scaled to zero': [[makeTask('failed', 100, EXIT)], 0],
+    'its image is pulled': [[makeTask('preparing', 200)]],
+    'it waits for its health check': [[makeTask('starting', 100)]],
+    'the scheduler has just refused': [[makeTask('pending', 2, { error: NO_NODE })]],
+    'it has failed once': [[makeTask('failed', 4, EXIT), makeTask('ready', 3)]],
+    'the old task stops': [[makeTask('running', 900, old), makeTask('ready', 40)]],
+    'the old task has stopped': [
+      [makeTask('shutdown', 900, { ...old, endedAtMs: ago(1) }), makeTask('starting', 2)],
+    ],
+    'an update has cured it': [
+      [30, 20].map((age) => makeTask('failed', age, old)).concat(makeTask('starting', 1)),
+    ],
+    'it has run for long since it failed': [
+      [makeTask('failed', 90), makeTask('failed', 80), makeTask('running', 70)],
+    ],
+    'its failures are days apart': [
+      [makeTask('failed', 200_000), makeTask('failed', 3), makeTask('ready', 2)],
+    ],
+    'it was meant to end': [[makeTask('complete', 100, once)]],
+  };
+  for (const [name, service] of Object.entries(normal))
+    t.strictSame(brief(withTasks(...service)), [], name);
+});
+
+t.test('services that are short of tasks or crash', async (t) => {
+  const pending = makeTask('pending', 60, { error: NO_NODE });
+  const loop = [makeTask('failed', 13, EXIT), makeTask('failed', 7, EXIT)];
+  const paused: Partial<ServiceObject> = { updateStatus: { state: 'paused', message: 'paused' } };
+  const cases: [TaskObject[], number, string, RegExp, Partial<ServiceObject>?][] = [
+    [[pending], 1, 'failure tasks_missing web', /^web runs 0 of 1 task: no suitable node/],
+    [[pending, makeTask('running', 60, { slot: 2 })], 2, 'warning tasks_missing web', /1 of 2/],
+    [[makeTask('preparing', 400)], 1, 'failure tasks_missing web', /is still preparing/],
+    [[makeTask('failed', 60, EXIT)], 1, 'failure tasks_missing web', /exit \(3\).*starts no other/],
+    [[...loop, makeTask('ready', 6)], 1, 'failure tasks_crashing web', /exit \(3\)/],
+    [[...loop, makeTask('running', 1)], 1, 'failure tasks_crashing web', /keep failing/],
+    [
+      [makeTask('complete', 13), makeTask('complete', 7), makeTask('ready', 6)],
+      ...([1, 'failure tasks_crashing web', /exited with 0/] as const),
+    ],
+    [
+      [makeTask('running', 900, { specVersion: 0 }), ...loop, makeTask('ready', 6)],
+      ...([1, 'warning tasks_crashing web < update_paused', /keep failing/] as const),
+      { ...paused, updatedAtMs: ago(12) },
+    ],
+    [
+      [makeTask('running', 900, { specVersion: 0 }), makeTask('pending', 400, { error: NO_NODE })],
+      ...([1, 'warning update_paused web', /waits: no suitable node/] as const),
+      { updateStatus: { state: 'updating', message: '' } },
+    ],
+  ];
+  for (const [tasks, replicas, expected, summary, stored] of cases) {
+    const facts = withTasks(tasks, replicas, stored);
+    t.strictSame(brief(facts), [expected]);
+    t.match(find(facts)[0]?.summary, summary);
+  }
+  const { spec } = makeService([]).stored as ServiceObject;
+  t.strictSame(brief(withTasks([], 0, { spec: { ...spec, mode: { kind: 'global' } } })), [
+    'failure tasks_missing web',
+  ]);
+});
+
+t.test('a problem has its true start, or says that it was first seen', async (t) => {
+  const since = (facts: Facts, before?: ReadonlyMap<string, number>) => {
+    const { sinceMs = 0, isFirstSeen } = findProblems(facts, before).problems[0] ?? {};
+    return [(NOW_MS - sinceMs) / 1000, isFirstSeen];
+  };
+  t.strictSame(since(makeFacts({ 4: down(3600) })), [3600, false]);
+  t.strictSame(since(makeFacts({ 4: down(-5) })), [0, false], 'not in the future');
+  t.strictSame(since(withTasks([makeTask('pending', 60, { error: NO_NODE })])), [60, false]);
+
+  const crashing = withTasks([13, 7].map((age) => makeTask('failed', age)).concat(makeTask('ready', 6)));
+  const series = Array.from({ length: 100 }, (_, i) => ago(600 - 6 * i));
+  const taskFailures = new Map([['web', [ago(90_000), ...series]]]);
+  t.strictSame(since({ ...crashing, taskFailures }), [600, false], 'beyond the kept tasks');
+  t.strictSame(since({ ...crashing, taskFailures, recordedFromMs: ago(601) }), [600, true]);
+
+  const noticed = makeFacts({ 2: reporting({ notices: [{ code: 'disk_full', text: 'a', remedy: 'b' }] }) });
+  const { sightings } = findProblems({ ...noticed, atMs: ago(50) });
+  t.strictSame(since(noticed), [0, true]);
+  t.strictSame(since(noticed, sightings), [50, true]);
+  t.strictSame(since(noticed, findProblems(makeFacts(), sightings).sightings), [0, true]);
+});
+
+t.test('one cause is one problem', async (t) => {
+  const services = [makeService([makeTask('running', 900)])];
+  const cutFrom = (...others: number[]) => reporting({ paths: others.map(cut), ...FAILING });
+  const lost4 = { 1: cutFrom(4), 2: cutFrom(4), 4: down(25) };
+  const effects = 'path_cut,tasks_missing,port_failing';
+  const cases: Record<string, [Facts, string[]]> = {
+    'a lost node': [makeFacts(lost4, { services }), [`failure node_unreachable node4 < ${effects}`]],
+    'a partition': [
+      makeFacts({ 1: cutFrom(4, 5), 4: down(25), 5: down(20) }, { services }),
+      [`failure partition swarm < ${effects}`],
+    ],
+    'nodes that were lost apart': [
+      makeFacts({ 4: down(25), 5: down(2000) }),
+      ['failure node_unreachable node4', 'failure node_unreachable node5'],
+    ],
+    'a lost quorum': [
+      makeFacts(
+        {
+          1: reporting({ paths: [2, 3, 4].map(cut), cutOff: { since: { ageMs: 20_000 } } }),
+          ...{ 2: down(21), 3: down(22), 4: down(20) },
+          5: reporting({ cutOff: { since: { ageMs: 15_000 } } }),
+        },
+        { services, staleMs: 20_000 },
+      ),
+      ['failure no_leader swarm < no_manager,partition,path_cut,tasks_missing'],
+    ],
+    'an injected partition': [
+      makeFacts({ ...lost4, 3: reporting({ faults: [fault({})] }) }, { services }),
+      [`failure fault_active f1 < node_unreachable,${effects}`],
+    ],
+    'a fault that cannot be the cause': [
+      makeFacts({ 3: reporting({ faults: [fault({ kind: 'loss', amount: 0.01 })] }), 4: down(25) }),
+      ['failure node_unreachable node4', 'warning fault_active f1'],
+    ],
+    'a fault that came later': [
+      makeFacts({ 3: reporting({ faults: [fault({})] }), 4: down(2000) }),
+      ['failure node_unreachable node4', 'warning fault_active f1'],
+    ],
+    'a frozen data process': [
+      makeFacts({
+        1: reporting({ paths: [cut(4)] }),
+        4: reporting({ notices: [{ code: 'data_process_down', text: 'a', remedy: 'b' }] }),
+      }),
+      ['failure data_process_down node4 < path_cut'],
+    ],
+    'a cut path beside a lost node': [
+      makeFacts({ 1: reporting({ paths: [cut(2), cut(4)] }), 4: down(25) }),
+      ['failure node_unreachable node4 < path_cut', 'failure path_cut node1-node2'],
+    ],
+    'a service that is broken by itself': [
+      makeFacts({ 5: down(25) }, { services: [makeService([makeTask('pending', 9, { error: NO_NODE })])] }),
+      ['failure node_unreachable node5', 'failure tasks_missing web'],
+    ],
+    'a wrong target port': [
+      makeFacts(
+        {
+          1: reporting(FAILING),
+          4: reporting({ deafTasks: [{ service: 'web', listensOn: [81], since: { ageMs: 11_000 } }] }),
+        },
+        { services },
+      ),
+      ['failure wrong_target_port tcp/8080 < port_failing'],
+    ],
+    'an unconfirmed read': [makeFacts({}, { staleMs: 1500 }), ['warning stale_answer node1']],
+  };
+  for (const [name, [facts, expected]] of Object.entries(cases))
+    t.strictSame(brief(facts), expected, name);
+});
+
+t.test('paths are named by their sides', async (t) => {
+  const summaries = (paths: Record<number, number[]>) => {
+    const nodes = Object.entries(paths).map(([from, to]) => [from, reporting({ paths: to.map(cut) })]);
+    return find(makeFacts(Object.fromEntries(nodes))).map(({ summary }) => summary.slice(17));
+  };
+  t.strictSame(summaries({ 1: [2], 2: [1], 4: [5] }), [
+    'between node1 and node2',
+    'between node4 and node5',
+  ]);
+  t.strictSame(summaries({ 4: [1, 2] }), ['between node4 on one side and node1 and node2 on the other']);
+  t.strictSame(summaries({ 1: [2, 3], 2: [3] }), ['on 3 paths among node1, node2 and node3']);
+  const young = makePath(2, { state: 'unreachable', since: { ageMs: 1000 } });
+  t.strictSame(brief(makeFacts({ 1: reporting({ paths: [young] }) })), []);
+});
+
+t.test('the remedy for a lost node warns of an agent that is away', async (t) => {
+  const away = { ...down(5), state: 'disconnected', isForwarding: true } as const;
+  const [lost, agent] = find(makeFacts({ 3: down(100), 5: away }));
+  t.match(lost?.remedy, "start the agent on node5 and then run 'shoal node demote node3 && shoal node rm node3'");
+  t.match(agent?.summary, 'while its data process still forwards');
+  t.match(agent?.evidence.join(), /node rm.* cut node5 off from encrypted networks/);
+  const hostile = find(makeFacts({ 4: { ...down(9), name: "x'; reboot #" } }));
+  t.match(hostile[0]?.remedy, /run 'shoal node rm n4'$/, 'a strange name is not pasted');
+});
+
+t.test('a node that misses one request is named, but is no problem yet', async (t) => {
+  const facts = makeFacts({ 4: { answer: 'none', report: undefined } });
+  const first = findProblems({ ...facts, atMs: ago(10) });
+  t.match(buildOverview(facts, first.problems), { problems: { length: 0 }, unanswered: ['node4'] });
+  t.match(findProblems(facts, first.sightings).problems, [{ code: 'node_silent' }]);
+});
+
+t.test('a reader without a login gets no text of users or hosts', async (t) => {
+  const secret = 'hunter2';
+  const { spec } = makeService([]).stored as ServiceObject;
+  const task = { ...spec.task, placement: { constraints: [`node.labels.a==${secret}`] } };
+  const failed = [13, 7].map((age) => makeTask('failed', age, { error: secret }));
+  const facts = makeFacts(
+    {
+      2: reporting({ notices: PROBLEM_CODES.map((code) => ({ code, text: secret, remedy: secret })) }),
+      5: reporting({ cutOff: { error: secret, since: { ageMs: 9000 } } }),
+    },
+    {
+      services: [
+        makeService([makeTask('pending', 60, { error: NO_NODE })], 1, { spec: { ...spec, task } }, 'a'),
+        makeService([...failed, makeTask('ready', 6)], 1, {}, 'b'),
+        makeService([], 0, { updateStatus: { state: 'paused', message: secret } }, 'c'),
+        { ...makeService([], 0, {}, 'd'), labels: { 'shoal.balance': secret } },
+      ],
+    },
+  );
+  const all = findProblems(facts).problems;
+  const shown = findProblems(facts, undefined, () => 'hidden').problems;
+  t.equal(all.filter((one) => JSON.stringify(one).includes(secret)).length, all.length);
+  t.equal(shown.length, all.length);
+  t.notMatch(JSON.stringify(shown), secret);
+});
+
+t.test('a large swarm gives a short list', async (t) => {
+  const numbers = Array.from({ length: 200 }, (_, i) => i + 1);
+  const notices = [
+    { code: 'descriptor_limit', text: 'it is low', remedy: 'raise it' },
+    { code: 'of_a_later_release', text: 'it is new', remedy: 'read on' },
+  ];
+  const paths = numbers.slice(100).map(cut);
+  const nodes = numbers.map((n) => [n, n > 100 ? down(20) : reporting({ paths, notices })]);
+  const services = numbers.map((n) =>
+    makeService([makeTask('running', 900, { node: n })], 1, {}, `web${n}`),
+  );
+  const facts = makeFacts(Object.fromEntries(nodes), { services }, 200);
+  t.strictSame(brief(facts), [
+    'failure partition swarm < path_cut,tasks_missing',
+    'warning descriptor_limit swarm',
+    'warning node_warning swarm',
+  ]);
+  const [first] = find(facts);
+  t.equal(first?.summary, 'node101, node102, node103 and 97 more became unreachable together');
+  t.equal(first?.evidence.length, 12);
+  t.equal(first?.evidence.at(-1), '90 more are left out');
+  t.equal(judgeHealth(find(facts)), 'failing');
+  const overview = buildOverview(facts, []);
+  t.equal(overview.services.filter(({ running }) => running === 1).length, 100);
+});
