@@ -92,7 +92,11 @@ async function check(t: Test, one: Case): Promise<void> {
     first.severity === severity &&
     one.summary.test(first.summary) &&
     effects.every((effect) => first.effects.includes(effect));
-  const problem = (await untilList(at, isFound, code))[0]!;
+  const [problem] = (await untilList(at, isFound, code).catch((error) => {
+    // The next cases would each wait in vain for a healthy swarm.
+    t.bailout(error.message);
+    throw error;
+  })) as [Problem];
   t.comment(JSON.stringify(problem));
   t.match(problem.object.name, one.object, 'it names the object');
   t.ok(problem.sinceMs >= startMs - 100, 'it has not begun before its cause');

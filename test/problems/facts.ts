@@ -69,7 +69,12 @@ export function makeService(
   const ports = [
     { protocol: 'tcp', publishedPort: 8080, targetPort: 80, publishMode: 'ingress' },
   ] as const;
-  const spec = { name, labels: {}, task: taskObject().spec, mode: { kind: 'replicated', replicas } };
+  const spec = {
+    name,
+    labels: {},
+    task: taskObject().spec,
+    mode: { kind: 'replicated', replicas },
+  };
   return {
     ...{ id: name, name, labels: {}, ports, tasks, desired: replicas },
     stored: { spec, updatedAtMs: ago(1000), ...stored } as ServiceObject,

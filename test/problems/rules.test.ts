@@ -39,7 +39,13 @@ const NO_NODE = 'no suitable node (scheduling constraints not satisfied on 5 nod
 const EXIT = { error: 'task: non-zero exit (3)' };
 const FAILING = {
   failingPorts: [
-    { port: 'tcp/8080', service: 'web', failures: 9, attempts: 9, since: { ageMs: 0, isFirstSeen: true } },
+    {
+      port: 'tcp/8080',
+      service: 'web',
+      failures: 9,
+      attempts: 9,
+      since: { ageMs: 0, isFirstSeen: true },
+    },
   ],
 };
 const fault = (more: Partial<ReportedFault>): ReportedFault => ({
@@ -60,10 +66,7 @@ t.test('each code has a case in a real lab, or is known to have none', async (t)
   const produced = Object.values(CASES).flatMap(({ code, effects = [] }) => [code, ...effects]);
   t.strictSame(
     PROBLEM_CODES.filter((code) => !produced.includes(code)),
-    [
-      ...['state_differs', 'duplicate_address', 'stale_answer', 'task_blocked'],
-      ...['unencrypted_path', 'node_warning'],
-    ],
+    ['state_differs', 'duplicate_address', 'unencrypted_path', 'node_warning'],
   );
 });
 
@@ -143,13 +146,17 @@ t.test('a problem has its true start, or says that it was first seen', async (t)
   t.strictSame(since(makeFacts({ 4: down(-5) })), [0, false], 'not in the future');
   t.strictSame(since(withTasks([makeTask('pending', 60, { error: NO_NODE })])), [60, false]);
 
-  const crashing = withTasks([13, 7].map((age) => makeTask('failed', age)).concat(makeTask('ready', 6)));
+  const crashing = withTasks(
+    [13, 7].map((age) => makeTask('failed', age)).concat(makeTask('ready', 6)),
+  );
   const series = Array.from({ length: 100 }, (_, i) => ago(600 - 6 * i));
   const taskFailures = new Map([['web', [ago(90_000), ...series]]]);
   t.strictSame(since({ ...crashing, taskFailures }), [600, false], 'beyond the kept tasks');
   t.strictSame(since({ ...crashing, taskFailures, recordedFromMs: ago(601) }), [600, true]);
 
-  const noticed = makeFacts({ 2: reporting({ notices: [{ code: 'disk_full', text: 'a', remedy: 'b' }] }) });
+  const noticed = makeFacts({
+    2: reporting({ notices: [{ code: 'disk_full', text: 'a', remedy: 'b' }] }),
+  });
   const { sightings } = findProblems({ ...noticed, atMs: ago(50) });
   t.strictSame(since(noticed), [0, true]);
   t.strictSame(since(noticed, sightings), [50, true]);
@@ -162,7 +169,10 @@ t.test('one cause is one problem', async (t) => {
   const lost4 = { 1: cutFrom(4), 2: cutFrom(4), 4: down(25) };
   const effects = 'path_cut,tasks_missing,port_failing';
   const cases: Record<string, [Facts, string[]]> = {
-    'a lost node': [makeFacts(lost4, { services }), [`failure node_unreachable node4 < ${effects}`]],
+    'a lost node': [
+      makeFacts(lost4, { services }),
+      [`failure node_unreachable node4 < ${effects}`],
+    ],
     'a partition': [
       makeFacts({ 1: cutFrom(4, 5), 4: down(25), 5: down(20) }, { services }),
       [`failure partition swarm < ${effects}`],
@@ -206,14 +216,19 @@ t.test('one cause is one problem', async (t) => {
       ['failure node_unreachable node4 < path_cut', 'failure path_cut node1-node2'],
     ],
     'a service that is broken by itself': [
-      makeFacts({ 5: down(25) }, { services: [makeService([makeTask('pending', 9, { error: NO_NODE })])] }),
+      makeFacts(
+        { 5: down(25) },
+        { services: [makeService([makeTask('pending', 9, { error: NO_NODE })])] },
+      ),
       ['failure node_unreachable node5', 'failure tasks_missing web'],
     ],
     'a wrong target port': [
       makeFacts(
         {
           1: reporting(FAILING),
-          4: reporting({ deafTasks: [{ service: 'web', listensOn: [81], since: { ageMs: 11_000 } }] }),
+          4: reporting({
+            deafTasks: [{ service: 'web', listensOn: [81], since: { ageMs: 11_000 } }],
+          }),
         },
         { services },
       ),
@@ -227,14 +242,19 @@ t.test('one cause is one problem', async (t) => {
 
 t.test('paths are named by their sides', async (t) => {
   const summaries = (paths: Record<number, number[]>) => {
-    const nodes = Object.entries(paths).map(([from, to]) => [from, reporting({ paths: to.map(cut) })]);
+    const nodes = Object.entries(paths).map(([from, to]) => [
+      from,
+      reporting({ paths: to.map(cut) }),
+    ]);
     return find(makeFacts(Object.fromEntries(nodes))).map(({ summary }) => summary.slice(17));
   };
   t.strictSame(summaries({ 1: [2], 2: [1], 4: [5] }), [
     'between node1 and node2',
     'between node4 and node5',
   ]);
-  t.strictSame(summaries({ 4: [1, 2] }), ['between node4 on one side and node1 and node2 on the other']);
+  t.strictSame(summaries({ 4: [1, 2] }), [
+    'between node4 on one side and node1 and node2 on the other',
+  ]);
   t.strictSame(summaries({ 1: [2, 3], 2: [3] }), ['on 3 paths among node1, node2 and node3']);
   const young = makePath(2, { state: 'unreachable', since: { ageMs: 1000 } });
   t.strictSame(brief(makeFacts({ 1: reporting({ paths: [young] }) })), []);
@@ -243,7 +263,10 @@ t.test('paths are named by their sides', async (t) => {
 t.test('the remedy for a lost node warns of an agent that is away', async (t) => {
   const away = { ...down(5), state: 'disconnected', isForwarding: true } as const;
   const [lost, agent] = find(makeFacts({ 3: down(100), 5: away }));
-  t.match(lost?.remedy, "start the agent on node5 and then run 'shoal node demote node3 && shoal node rm node3'");
+  t.match(
+    lost?.remedy,
+    "start the agent on node5 and then run 'shoal node demote node3 && shoal node rm node3'",
+  );
   t.match(agent?.summary, 'while its data process still forwards');
   t.match(agent?.evidence.join(), /node rm.* cut node5 off from encrypted networks/);
   const hostile = find(makeFacts({ 4: { ...down(9), name: "x'; reboot #" } }));
@@ -264,12 +287,19 @@ t.test('a reader without a login gets no text of users or hosts', async (t) => {
   const failed = [13, 7].map((age) => makeTask('failed', age, { error: secret }));
   const facts = makeFacts(
     {
-      2: reporting({ notices: PROBLEM_CODES.map((code) => ({ code, text: secret, remedy: secret })) }),
+      2: reporting({
+        notices: PROBLEM_CODES.map((code) => ({ code, text: secret, remedy: secret })),
+      }),
       5: reporting({ cutOff: { error: secret, since: { ageMs: 9000 } } }),
     },
     {
       services: [
-        makeService([makeTask('pending', 60, { error: NO_NODE })], 1, { spec: { ...spec, task } }, 'a'),
+        makeService(
+          [makeTask('pending', 60, { error: NO_NODE })],
+          1,
+          { spec: { ...spec, task } },
+          'a',
+        ),
         makeService([...failed, makeTask('ready', 6)], 1, {}, 'b'),
         makeService([], 0, { updateStatus: { state: 'paused', message: secret } }, 'c'),
         { ...makeService([], 0, {}, 'd'), labels: { 'shoal.balance': secret } },

@@ -11,8 +11,12 @@ t.test('a port fails while most of its recent attempts do', async (t) => {
   const follow = (...steps: string[]) => {
     const watch = new PortWatch();
     return steps.map((step) => {
-      const [seconds, connects, connectFailures, task = 0] = step.split(' ').map(Number) as number[];
-      const tasks = [{ taskId: `t${task}`, connects: connects ?? 0, connectFailures: connectFailures ?? 0 }];
+      const [seconds, connects, connectFailures, task = 0] = step
+        .split(' ')
+        .map(Number) as number[];
+      const tasks = [
+        { taskId: `t${task}`, connects: connects ?? 0, connectFailures: connectFailures ?? 0 },
+      ];
       const ports = [{ key: 'tcp/80', serviceName: 'web', tasks }];
       return watch.update(ports, 1000 * (seconds ?? 0))[0]?.failures ?? 0;
     });
@@ -59,8 +63,16 @@ t.test('a path is slow beside its own usual round trip', async (t) => {
     for (const [at, rttMs] of rtts.entries()) trend.add(0, rttMs, at * 50_000_000);
     return trend.slowSinceMs !== undefined;
   };
-  const cases = [[0.3, 150], [600, 700], [1, 400, 2], [1, 400, 400, 400]];
-  t.strictSame(cases.map((rtts) => follow(...rtts)), [false, false, false, false]);
+  const cases = [
+    [0.3, 150],
+    [600, 700],
+    [1, 400, 2],
+    [1, 400, 400, 400],
+  ];
+  t.strictSame(
+    cases.map((rtts) => follow(...rtts)),
+    [false, false, false, false],
+  );
   t.strictSame([follow(0.3, 250), follow(150, 500), follow(1200)], [true, true, true]);
 });
 

@@ -44,11 +44,13 @@ export function joinFindings(
   probed: readonly PairFinding[],
 ): DoctorFinding[] {
   const away = new Set(nodes.flatMap((node) => (isAway(node) ? node.name : [])));
-  const added = new Map(problems.map((problem) => [problem, new Set<string>()]));
+  const added = new Map(problems.map((problem) => [problem, [] as PairFinding[]]));
   const own: PairFinding[] = [];
   for (const finding of probed) {
-    const cause = problems.find((problem) => explains(problem, finding, away) || isOfPort(problem, finding, probed));
-    if (cause !== undefined) added.get(cause)?.add(describe(finding));
+    const cause = problems.find(
+      (problem) => explains(problem, finding, away) || isOfPort(problem, finding, probed),
+    );
+    if (cause !== undefined) added.get(cause)?.push(finding);
     else if (!problems.some((problem) => repeats(finding, problem))) own.push(finding);
   }
   const refined = new Set<Problem>();
@@ -122,7 +124,7 @@ function refines(finding: PairFinding, { code, object, nodes, severity }: Proble
   return [node, ...others].some((name) => nodes.includes(name));
 }
 
-function toFinding(problem: Problem, self: string, probed: Iterable<string>): DoctorFinding {
+function toFinding(problem: Problem, self: string, probed: readonly PairFinding[]): DoctorFinding {
   const { code, severity, summary, remedy, effects, object, nodes } = problem;
   const only = nodes.length === 1 ? nodes[0] : undefined;
   const name = object.kind === 'node' ? object.name : (only ?? self);
@@ -130,11 +132,11 @@ function toFinding(problem: Problem, self: string, probed: Iterable<string>): Do
   return {
     node: name,
     cause: code,
-    severity,
+    severity: probed.some((one) => one.severity === 'failure') ? 'failure' : severity,
     text: isPrefixed ? summary.slice(name.length + 2) : summary,
     remedy,
     ...(!isPrefixed && { namesObject: true }),
-    evidence: [...problem.evidence, ...probed],
+    evidence: [...problem.evidence, ...new Set(probed.map(describe))],
     effects,
   };
 }

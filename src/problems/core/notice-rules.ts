@@ -23,7 +23,7 @@ const LINKS: Partial<Record<ProblemCode, Links>> = {
   disk_slow: (id) => ({ causes: [`disk ${id}`] }),
   clock_skew: (id) => ({ causes: [`clock ${id}`] }),
   engine_missing: () => ({ explains: ['engine'] }),
-  task_blocked: () => ({ causes: ['quorum'] }),
+  task_blocked: (id) => ({ causes: ['quorum', `node ${id}`] }),
   published_port_unserved: (id) => ({ explains: [`firewall ${id}`] }),
 };
 

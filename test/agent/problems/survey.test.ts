@@ -16,7 +16,9 @@ t.test('a survey of 200 nodes is bounded, shared, and not held up by silent ones
   const survey = new Survey(async (id, path) => {
     asked.push(`${id} ${path}`);
     openMax = Math.max(openMax, ++open);
-    await (id.endsWith('0') ? new Promise<void>((resolve) => silent.push(resolve)) : setImmediate());
+    await (id.endsWith('0')
+      ? new Promise<void>((resolve) => silent.push(resolve))
+      : setImmediate());
     open -= 1;
     return answers[id] ?? { status: 200, json: makeReport() };
   }, true);

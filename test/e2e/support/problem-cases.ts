@@ -1,5 +1,5 @@
 /** Each case breaks the lab of problems.test.ts in one way. node1 to node3 are managers, and `web` has the port 8080. */
-import { mkdirSync, rmSync, statfsSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, rmSync, statfsSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:http';
 import { join } from 'node:path';
 import { MULTICAST_OPTION } from '../../../src/base/multicast-limit.js';
@@ -49,7 +49,16 @@ for _ in range(5000):
     try: s.sendto(bytes(1200), ('10.78.0.255', 9))
     except OSError: pass`;
 const TMPFS_MAGIC = 0x1021994;
-const SLOW_FLUSH = '#include <unistd.h>\nint fdatasync(int) { return usleep(150000); }';
+/** The log flushes by `O_DSYNC`, and a test write by `fdatasync`. */
+const SLOW_FLUSH = `
+#include <fcntl.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+int fdatasync(int) { return usleep(150000); }
+ssize_t pwrite64(int fd, const void* data, size_t size, off64_t at) {
+  if (fcntl(fd, F_GETFL) & O_DSYNC) usleep(150000);
+  return syscall(SYS_pwrite64, fd, data, size, at);
+}`;
 const WRONG_CLOCK =
   "data:text/javascript,const {now}=Date;let ms=0;Date.now=()=>now()+ms;process.on('SIGUSR2',()=>{ms=72e5})";
 
@@ -264,6 +273,35 @@ export const CASES: Readonly<Record<string, Case>> = {
     effects: ['path_slow'],
     cause: (bed) =>
       pasted(bed.sh('node1', 'shoal fault add delay 200ms node1-node4 --plane data --for 5m')),
+  },
+  'a slow way to the other managers': {
+    ...{ code: 'fault_active', severity: 'warning', object: /^\w{8}$/, hasStart: true },
+    summary: /^the fault 'delay 800ms node1 \| node2,node3' is active/,
+    effects: ['stale_answer'],
+    cause: (bed) =>
+      pasted(
+        bed.sh('node1', 'shoal fault add delay 800ms node1-node2,node3 --plane control --for 5m'),
+      ),
+  },
+  'a secret that only the managers have': {
+    ...{ code: 'no_manager', severity: 'failure', object: 'node4' },
+    summary: /^node4 reaches no manager/,
+    effects: ['task_blocked'],
+    async cause(bed) {
+      const Labels = { 'shoal.secret-storage': 'memory' };
+      await bed.lab.call('node1', 'POST', '/secrets/create', { Name: 'key', Data: 'a2V5', Labels });
+      const marker = join(scratch(bed.t), 'runs');
+      const remove = await bed.create(
+        'secretive',
+        `--secret key --constraint node.hostname==node4 host sh -c 'touch ${marker}; while [ -e ${marker} ]; do sleep 0.2; done'`,
+      );
+      await until('the task runs', 2 * EVENT_TIMEOUT_MS, () => existsSync(marker));
+      await bed.untilRunning('secretive');
+      const open = await bed.drop('node4', 'output', 'tcp dport 2377');
+      await bed.restart('node4', {});
+      rmSync(marker);
+      return () => open().then(remove);
+    },
   },
   'a node that is cut off': {
     ...{ code: 'node_unreachable', severity: 'failure', object: 'node4', hasStart: true },
