@@ -4,7 +4,7 @@ import { createServer } from 'node:http';
 import { join } from 'node:path';
 import { MULTICAST_OPTION } from '../../../src/base/multicast-limit.js';
 import type { LabUpOptions } from '../../../src/cli/lab/lab.js';
-import type { Problem, ProblemCode, Severity } from '../../../src/problems/index.js';
+import type { Overview, Problem, ProblemCode, Severity } from '../../../src/problems/index.js';
 import { driver, scratch, shoalArgv, type TestLab } from './lab.js';
 import { EVENT_TIMEOUT_MS, must, run, start, type Teardown, until } from './process.js';
 
@@ -86,9 +86,7 @@ export class Bed {
 
   untilRunning(name: string): Promise<unknown> {
     return until(`${name} runs`, 2 * EVENT_TIMEOUT_MS, async () => {
-      const { services } = (await this.lab.call('node1', 'GET', '/shoal/v1/overview')) as {
-        services: { name: string; running: number; desired: number }[];
-      };
+      const { services } = (await this.lab.call('node1', 'GET', '/shoal/v1/overview')) as Overview;
       return services.some((one) => one.name === name && one.running >= Math.max(one.desired, 1));
     });
   }
@@ -345,11 +343,16 @@ export const CASES: Readonly<Record<string, Case>> = {
     ...{ code: 'path_mtu', severity: 'note', object: /node4/ },
     summary: /^packets above 14\d\d bytes do not pass between .*node4/,
     async cause(bed) {
-      const widen = await bed.dropOnWire('node4', 'udp dport 4789 ip length > 1420');
-      // A path looks for a larger MTU only every ten minutes, and a new data process at once.
+      const widen = await bed.dropOnWire('node4', 'udp dport 4789 ip length 1421-1500');
+      // A path looks for a larger MTU only every ten minutes, or when it takes another route.
       return async () => {
         await widen();
-        for (const { name } of bed.lab.lab.nodes) process.kill(await bed.dataPid(name), 'SIGKILL');
+        const open = await bed.dropOnWire('node4', 'udp dport 4789');
+        await until('all paths of node4 have another route', 4 * EVENT_TIMEOUT_MS, async () => {
+          const { nodes } = (await bed.lab.call('node1', 'GET', '/shoal/v1/overview')) as Overview;
+          return nodes.flatMap(({ paths }) => paths.filter(({ via }) => via)).length === 6;
+        });
+        await open();
       };
     },
   },
