@@ -112,7 +112,10 @@ async function check(t: Test, one: Case): Promise<void> {
   const screen = await readScreen(at);
   t.match(screen, start(problem.summary), 'the first ten lines name the cause');
   t.match(screen, problem.remedy, 'and the remedy');
-  t.match(await readPage(at), JSON.stringify(problem.remedy).slice(1, -1), 'the page has it');
+  // While a node is slow to answer, the page shows the previous list once more.
+  await until('the page has it', EVENT_TIMEOUT_MS, async () =>
+    (await readPage(at)).includes(JSON.stringify(problem.remedy).slice(1, -1)),
+  );
   const series = new RegExp(`code="${code}",severity="${severity}"} 1`);
   const text = await until('the metric has it', EVENT_TIMEOUT_MS, async () => {
     const text = await scrape(at, code);
