@@ -191,6 +191,14 @@ await t.test('doctor tells a user without root how to reach the agent', { skip }
     env: lab.lab.envOf('node1'),
   });
   t.match({ code, stdout, stderr }, { code: 1, stdout: /^$/, stderr: /permission denied.*sudo/ });
+  const alone = await run([
+    ...user,
+    ...shoalArgv,
+    'doctor',
+    '--socket',
+    '/nonexistent/docker.sock',
+  ]);
+  t.match(alone, { code: 1, stdout: /only root can examine.*sudo shoal doctor/s });
 });
 
 for (const [name, one] of chosen) await t.test(name, { skip }, (t) => check(t, one));

@@ -32,6 +32,7 @@ const ALL_PROBES = [
 const EXPLAINS: Partial<Record<ProblemCode, readonly string[]>> = {
   fault_active: ALL_PROBES,
   data_process_down: ALL_PROBES,
+  host_state: ['no_egress'],
   path_cut: LOST_PROBES,
   packet_loss: LOST_PROBES,
 };
