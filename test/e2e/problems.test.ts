@@ -109,6 +109,11 @@ async function check(t: Test, one: Case): Promise<void> {
     'status has it',
   );
   const start = (text: string) => text.split(/\d/)[0]?.slice(0, 40) ?? '';
+  // Screen and page share the facts of the overview, which may be two seconds older than the list.
+  await until('the overview has it', EVENT_TIMEOUT_MS, async () => {
+    const { problems } = (await lab.call(at, 'GET', '/shoal/v1/overview')) as Overview;
+    return problems.some(({ remedy }) => remedy === problem.remedy);
+  });
   const screen = await readScreen(at);
   t.match(screen, start(problem.summary), 'the first ten lines name the cause');
   t.match(screen, problem.remedy, 'and the remedy');

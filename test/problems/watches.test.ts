@@ -81,7 +81,10 @@ t.test('the status of release 0.2 gives a report, and no answer throws', async (
   const status = {
     ...{ version: '0.2.0', managerReachable: true, warnings: ['the clock is wrong: set it'] },
     paths: [path],
-    ingress: { problems: [{ key: 'tcp/80', message: 'it is in use' }], ports: [] },
+    ingress: {
+      problems: [{ key: 'tcp/80', serviceName: 'web', message: 'it is in use' }],
+      ports: [],
+    },
   };
   const problemsOf = (json: unknown) =>
     findProblems(makeFacts({ 4: { answer: 'older', report: readOlderStatus(json) } })).problems;

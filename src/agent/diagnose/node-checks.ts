@@ -16,6 +16,9 @@ import { examineDockerUser } from './firewall.js';
 import { checkDisk, idleChecks, runChecks } from './host-checks.js';
 import { duplicateAddresses, underlayLink } from './host-network.js';
 
+/** The probes of the same run know better than these notices. */
+const PROBED = ['disk_full', 'disk_slow', 'published_port_unserved'];
+
 /**
  * Runs the checks that are too costly for the list of problems.
  *
@@ -29,7 +32,7 @@ export async function examineNode(
   const { active: swarm } = node;
   const { state, nodeAddress } = node.describe();
   const common = {
-    notices: () => notices.filter(({ code }) => !code.startsWith('disk_')).map(toFinding),
+    notices: () => notices.filter(({ code }) => !PROBED.includes(code)).map(toFinding),
     disk: () => checkDisk(config),
   };
   if (swarm === undefined) {

@@ -129,11 +129,16 @@ function toFinding(problem: Problem, self: string, probed: readonly PairFinding[
   const { code, severity, summary, remedy, effects, object, nodes } = problem;
   const only = nodes.length === 1 ? nodes[0] : undefined;
   const name = object.kind === 'node' ? object.name : (only ?? self);
+  // Probes of a node that is known to be away add nothing to its severity.
+  const isWorse =
+    code !== 'agent_down' &&
+    code !== 'node_unreachable' &&
+    probed.some((one) => one.severity === 'failure');
   const isPrefixed = summary.startsWith(`${name}: `);
   return {
     node: name,
     cause: code,
-    severity: probed.some((one) => one.severity === 'failure') ? 'failure' : severity,
+    severity: isWorse ? 'failure' : severity,
     text: isPrefixed ? summary.slice(name.length + 2) : summary,
     remedy,
     ...(!isPrefixed && { namesObject: true }),

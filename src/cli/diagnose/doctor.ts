@@ -82,14 +82,19 @@ async function examine(client: AgentClient, flags: DoctorFlags): Promise<DoctorR
   if (nodes.length > DOCTOR_NODES_MAX)
     throw usage(`at most ${DOCTOR_NODES_MAX} nodes are examined at once: choose some with --nodes`);
   const asked = nodes.filter(({ isSelf }) => isSelf || mayAsk);
-  const overview = await readOverview(client, flags.local || flags.nodes ? nodes : undefined);
+  const read = () => readOverview(client, flags.local || flags.nodes ? nodes : undefined);
+  const overview = await read();
   const away = new Set(overview?.nodes.flatMap((node) => (isAway(node) ? node.id : [])));
   const probed = await examineSwarm(
     client,
     nodes,
     asked.filter(({ id }) => !away.has(id)),
   );
-  const report = withProblems(probed, overview);
+  // These problems last until a connection succeeds, which one of the probes may just have done.
+  const mayBeOver = overview?.problems.some(({ code }) =>
+    ['published_port_unserved', 'port_failing'].includes(code),
+  );
+  const report = withProblems(probed, mayBeOver ? await read() : overview);
   if (asked.length < nodes.length)
     report.findings.push({
       node: asked[0]?.hostname ?? '',

@@ -21,7 +21,7 @@ const status = z.object({
   warnings: z.array(z.string()).default([]),
   paths: z.array(z.looseObject({ loss: z.number().optional() })).default([]),
   ingress: z.object({
-    problems: z.array(z.object({ key: z.string(), message: z.string() })),
+    problems: z.array(z.object({ key: z.string(), serviceName: z.string(), message: z.string() })),
     ports: z.array(
       z.object({
         key: z.string(),
@@ -46,10 +46,10 @@ export function readOlderStatus(json: unknown): NodeReport | undefined {
   // Its times are by its own clock.
   const since = { ageMs: 0, isFirstSeen: true };
   const notices = [
-    ...ingress.problems.slice(0, LISTED_MAX / 2).map(({ key, message }) => ({
+    ...ingress.problems.slice(0, LISTED_MAX / 2).map(({ key, serviceName, message }) => ({
       code: 'port_taken',
       object: { kind: 'port', name: key },
-      text: message,
+      text: `${key} of ${serviceName} is not open: ${message}`,
       remedy: 'free the port, or publish another',
     })),
     ...warnings.map((text) => ({

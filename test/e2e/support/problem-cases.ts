@@ -188,7 +188,7 @@ export const CASES: Readonly<Record<string, Case>> = {
     cause: (bed) => bed.create('crash', '--restart-delay 1s host sh -c "exit 3"'),
   },
   'a mistyped label': {
-    ...{ code: 'label_ignored', severity: 'warning', object: 'web', isQuick: true },
+    ...{ code: 'label_ignored', severity: 'warning', object: 'web' },
     summary: /^service web: label shoal.balanse is unknown.*did you mean shoal.balance/,
     cause: (bed) =>
       pasted(bed.sh('node1', 'shoal service update -d --label-add shoal.balanse=x web')),
