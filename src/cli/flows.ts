@@ -2,8 +2,8 @@ import type { Command } from 'commander';
 import type { FlowsAnswer, PortItem } from '../api/index.js';
 import { formatHostPort } from '../base/host-port.js';
 import { nearestWord } from '../base/nearest-word.js';
+import { printable } from '../base/printable.js';
 import type { AgentClient } from './client/agent-client.js';
-import { CliError } from './error.js';
 import { checkLimit, clientOf, SOCKET_FLAG } from './flags.js';
 import { formatTable, printJson } from './output.js';
 import { formatAge, formatBytes } from './terminal/units.js';
@@ -15,15 +15,15 @@ interface FlowsFlags {
   readonly socket?: string;
 }
 
-/** Open flows as a table, followed by the number of flows not shown. */
-export function formatFlows({ total, flows }: FlowsAnswer): string {
+/** Returns the open flows as a table, followed by the number of flows not shown. Programs expect the ids of tasks. */
+export function formatFlows({ total, flows }: FlowsAnswer, namesTasks: boolean): string {
   const table = formatTable(
     ['CLIENT', 'PORT', 'SERVICE', 'TASK', 'BACKEND', 'AGE', 'UP', 'DOWN'],
     flows.map((flow) => [
       formatHostPort({ address: flow.client, port: flow.clientPort }),
       flow.port,
       flow.serviceName,
-      flow.taskName ?? flow.taskId?.slice(0, 12) ?? '-',
+      (namesTasks && flow.taskName) || (flow.taskId?.slice(0, 12) ?? '-'),
       flow.backend ?? '-',
       formatAge(flow.ageMs),
       formatBytes(flow.bytesUp),
@@ -44,9 +44,8 @@ async function checkPublished(client: AgentClient, service: string): Promise<voi
     ports.map(({ serviceName }) => serviceName),
   );
   const remedy = nearest === undefined ? "see 'shoal top services'" : `did you mean ${nearest}?`;
-  throw new CliError(
-    { code: 'CLI_REFUSED', status: 404, refusal: undefined },
-    `no service ${service} publishes a port on this node: ${remedy}`,
+  console.error(
+    printable(`warning: no service ${service} publishes a port on this node: ${remedy}`),
   );
 }
 
@@ -58,7 +57,7 @@ async function flows(flags: FlowsFlags): Promise<void> {
   const answer = (await client.call('GET', `/shoal/v1/flows?${query}`)) as FlowsAnswer;
   if (flags.json) return printJson(answer);
   if (answer.total === 0 && flags.service) await checkPublished(client, flags.service);
-  console.log(formatFlows(answer));
+  console.log(formatFlows(answer, process.stdout.isTTY === true));
 }
 
 /** Declares `shoal flows`. */

@@ -1,8 +1,8 @@
 import type { Command } from 'commander';
 import type { HistoryItem } from '../api/index.js';
 import { nearestWord } from '../base/nearest-word.js';
+import { printable } from '../base/printable.js';
 import type { AgentClient } from './client/agent-client.js';
-import { CliError } from './error.js';
 import { checkLimit, clientOf, SOCKET_FLAG } from './flags.js';
 import { formatTable, printJson } from './output.js';
 import { describeTerminal, paint } from './terminal/lines.js';
@@ -124,35 +124,32 @@ export function summarizeHistory(
 const readHistory = async (client: AgentClient, flags: Pick<HistoryFlags, 'limit' | 'object'>) =>
   (await client.call('GET', historyPathOf(flags))) as readonly HistoryItem[];
 
-async function refuseUnknown(client: AgentClient, object: string): Promise<never> {
+async function warnOfUnknown(client: AgentClient, object: string): Promise<void> {
   const all = await readHistory(client, { limit: LIMIT_MAX });
   const nearest = nearestWord(object, [...new Set([...all.map(shortName), ...OBJECT_KINDS])]);
   const remedy =
     nearest === undefined || nearest === object
       ? 'give a name, an id, or a kind such as node or service'
       : `did you mean ${nearest}?`;
-  throw new CliError(
-    { code: 'CLI_REFUSED', status: 404, refusal: undefined },
-    `the history has no change of ${object}: ${remedy}`,
-  );
+  console.error(printable(`warning: the history has no change of ${object}: ${remedy}`));
 }
 
 async function history(flags: HistoryFlags): Promise<void> {
   checkLimit(flags.limit);
-  const { object, json, all } = flags;
+  const { object, json } = flags;
+  // Programs that read a pipe rely on the columns of the whole table.
+  const all = flags.all || !process.stdout.isTTY;
   const client = clientOf(flags);
   const items = await readHistory(client, json || all ? flags : { ...flags, limit: LIMIT_MAX });
-  // Programs that poll for an object's first change get an empty list, as before.
   if (json) return printJson(items);
   if (items.length === 0 && object && !OBJECT_KINDS.includes(object))
-    await refuseUnknown(client, object);
+    await warnOfUnknown(client, object);
   if (all) return console.log(formatHistory(items));
   const showsAttachments =
     Boolean(object) && items.every((item) => item.objectKind === 'attachment');
   const text = summarizeHistory(items, Number(flags.limit), showsAttachments);
   const terminal = describeTerminal(process.stdout, process.env);
-  const fit = (line: string) => (process.stdout.isTTY ? paint([line], terminal) : line);
-  console.log(text.split('\n').map(fit).join('\n'));
+  for (const line of text.split('\n')) console.log(paint([line], terminal));
 }
 
 /** Declares `shoal history`. */
@@ -162,7 +159,10 @@ export function addHistoryCommand(program: Command): void {
     .description('Show the latest changes of the swarm (on a manager)')
     .option('--limit <n>', 'maximum number of changes, up to 10000', '100')
     .option('--object <ref>', 'show only this kind of object, id or name; a service with its tasks')
-    .option('--all', "also show attachments, ids, the store's commands and whole errors")
+    .option(
+      '--all',
+      "also show attachments, ids, the store's commands and whole errors, as in a pipe",
+    )
     .option('--json', 'print all of it as JSON')
     .option(...SOCKET_FLAG)
     .addHelpText(

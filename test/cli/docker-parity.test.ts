@@ -119,7 +119,8 @@ async function populate({ must, file, backend }: Awaited<ReturnType<typeof both>
   ];
 }
 
-const FORMATS = ['', '--format json', '--format raw'];
+// Without `--format`, a pipe gets the services and tasks of release 0.2.
+const FORMATS = ['--format table', '--format json', '--format raw'];
 const LINES = [
   ...[
     'service ls',
@@ -142,11 +143,12 @@ const LINES = [
     'node ps -q',
     'stack ps -q shop',
   ],
-  'service ps --no-trunc --no-resolve web',
-  'service ps -f desired-state=running -f node=self web',
+  'service ps --format table --no-trunc --no-resolve web',
+  'service ps --format table -f desired-state=running -f node=self web',
   `node ps self --format '{{.Name}} {{.Error}}'`,
-  'stack ps shop',
-  'stack services -f name=w shop',
+  'stack ps --format table shop',
+  'stack services --format table -f name=w shop',
+  ...['node ls', 'network ls', 'secret ls', 'config ls', 'stack ls'],
   ...['service inspect --pretty web agent10', 'node inspect --pretty self'],
   ...['secret inspect --pretty pass', 'config inspect --pretty site'],
   `config inspect -f '{{printf "%s" .Spec.Data}}|{{json .Spec.Data}}|{{len .Spec.Data}}' site`,
@@ -192,6 +194,20 @@ t.test('prints what docker prints', { skip }, async (t) => {
     const [wanted, found] = await Promise.all([clis.must(line), clis.must(line, clis.shoal)]);
     t.strictSame(JSON.parse(found), JSON.parse(wanted), line);
   }
+});
+
+t.test('gives a pipe the tables of release 0.2', async (t) => {
+  const clis = await both(t);
+  const must = (line: string) => clis.must(line, clis.shoal);
+  await populate({ ...clis, must });
+  const cells = async (line: string) =>
+    (await must(line)).split('\n').map((row) => row.split(/ {3,}/).slice(1));
+  const image = 'docker.io/library/nginx:1';
+  const ports = '*:53->53/udp, *:8080->80/tcp, *:8081->81/tcp, *:8082->82/tcp';
+  t.match((await cells('service ls'))[3], ['web', 'replicated', /^\d\/\d$/, image, ports]);
+  const [header, task] = await cells('service ps web');
+  t.strictSame(header, ['NAME', 'IMAGE', 'NODE', 'DESIRED STATE', 'CURRENT STATE', 'ERROR']);
+  t.equal(task?.[1], image);
 });
 
 /** Sorts lists and drops empty values, which mean the same as none. */

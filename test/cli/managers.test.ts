@@ -3,6 +3,7 @@ import { createServer } from 'node:http';
 import { join } from 'node:path';
 import t from 'tap';
 import type { RecoveryReport } from '../../src/agent/swarm/recovery-report.js';
+import { formatFlows } from '../../src/cli/flows.js';
 import { formatHistory, historyPathOf, summarizeHistory } from '../../src/cli/history.js';
 import { formatRecovery } from '../../src/cli/recover.js';
 import { describeSnapshot, explainRestore } from '../../src/cli/snapshot.js';
@@ -203,7 +204,7 @@ t.test('queries the history with the given flags', async (t) => {
   t.match(formatHistory([item]), `${line}   node_update   ready → down`);
   const agent = await fakeAgent(t, () => ({ status: 200, body: [item] }));
   const env = { SHOAL_SOCKET: agent.socket };
-  t.match((await shoal(['history', '--all', '--object', 'node3'], env)).stdout, line);
+  t.match((await shoal(['history', '--object', 'node3'], env)).stdout, line);
   t.equal(agent.calls[0]?.path, '/shoal/v1/history?limit=100&object=node3');
   t.strictSame(JSON.parse((await shoal(['history', '--json'], env)).stdout), [item]);
   for (const limit of ['0', 'x', '-1', '100000'])
@@ -248,8 +249,8 @@ t.test('tells the history in few words, and refuses an unknown object', async (t
   }));
   const ask = (object: string) => shoal(['history', '--object', object, '--socket', agent.socket]);
   t.match(await ask('wep'), {
-    code: 1,
-    stderr: 'shoal: the history has no change of wep: did you mean web?\n',
+    code: 0,
+    stderr: 'warning: the history has no change of wep: did you mean web?\n',
   });
   t.match(await ask('secret'), { code: 0, stderr: /^$/ }, 'a kind is always known');
 });
@@ -302,18 +303,22 @@ t.test('prints flows and published ports', async (t) => {
   t.strictSame(table.slice(1, 5), [
     ['[2001:db8::1]:4000', 'tcp/80', 'web', '-', '-', '1m5s', '-', '-'],
     ['192.0.2.1:4000', 'tcp/80', 'web', '9o03az277g7z', '10.0.0.5:8080', '1h5m', '999B', '12.3MB'],
-    ['192.0.2.1:4000', 'tcp/80', 'web', 'web.2', '10.0.0.5:8080', '1h5m', '999B', '12.3MB'],
+    ['192.0.2.1:4000', 'tcp/80', 'web', '9o03az277g7z', '10.0.0.5:8080', '1h5m', '999B', '12.3MB'],
     ['… and 3 more'],
   ]);
   t.equal(agent.calls[0]?.path, '/shoal/v1/flows?limit=2&service=web');
-  t.strictSame((await columns('top', 'services'))[1], [
+  const named = { ...taken, taskName: 'web.2' };
+  t.match(formatFlows({ total: 1, flows: [named] }, true), / web\.2 /, 'a terminal gets the name');
+  const [header, row] = await columns('top', 'services');
+  t.equal(header?.[2], 'NEW', 'a pipe gets the name of release 0.2');
+  t.strictSame(row, [
     ...['web', 'tcp/80', '9', '2', '3', '8', '4', '3', '10.0.0.1,::1', 'proxy: shoal.rate is set'],
   ]);
   t.strictSame(JSON.parse((await shoal(['top', 'services', '--json'], env)).stdout), [port]);
   t.match(JSON.parse((await shoal(['flows', '--json'], env)).stdout), { total: 6 });
   t.match(await shoal(['flows', '--service', 'wep'], env), {
-    code: 1,
-    stderr: 'shoal: no service wep publishes a port on this node: did you mean web?\n',
+    code: 0,
+    stderr: 'warning: no service wep publishes a port on this node: did you mean web?\n',
   });
   t.match(await shoal(['flows', '--limit=10001'], env), { code: 2, stderr: /from 1 to 10000/ });
 });

@@ -405,9 +405,10 @@ t.test('formats tasks like docker', async (t) => {
     nowMs: Date.parse('2026-01-01T00:03:00Z'),
     truncate: true,
     indent: true,
+    isPiped: true,
   };
   const { view, sorted } = viewTasks(tasks, options);
-  const rows = formatList(view, sorted, { format: view.table.replace('\t{{.Ports}}', '') });
+  const rows = formatList(view, sorted, { format: view.table });
   t.strictSame(
     rows
       .split('\n')

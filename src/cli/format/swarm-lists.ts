@@ -4,11 +4,14 @@ import type { ServiceJson, TaskJson } from '../client/docker-json.js';
 import { type Filters, SwarmApi } from '../client/swarm-api.js';
 import { compareNames } from '../output.js';
 import { addListFlags, isTable, type ListFlags, parseFilters, printList } from './list.js';
-import { SERVICE_VIEW, viewTasks } from './views.js';
+import { PIPED_SERVICE_VIEW, SERVICE_VIEW, viewTasks } from './views.js';
 
 // Services, stacks and nodes share these lists.
 
 export const SERVICE_FILTERS = 'id, label, mode or name';
+
+/** Programs written for release 0.2 read the default table from a pipe, so that table keeps its columns and cells. */
+const isPiped = ({ format }: ListFlags) => !format && !process.stdout.isTTY;
 
 export function addTaskListFlags(command: Command): Command {
   return addListFlags(command, 'desired-state, id, label, name or node')
@@ -22,7 +25,7 @@ export function printServices(
   flags: ListFlags,
 ): void {
   const sorted = services.toSorted((a, b) => compareNames(a.Spec.Name, b.Spec.Name));
-  printList(client, SERVICE_VIEW, sorted, flags);
+  printList(client, isPiped(flags) ? PIPED_SERVICE_VIEW : SERVICE_VIEW, sorted, flags);
 }
 
 /** Returns the user's filters together with those that select the command's tasks. */
@@ -55,6 +58,7 @@ export async function printTasks(
     nowMs: Date.now(),
     truncate: flags.trunc !== false,
     indent: isTable(flags),
+    isPiped: isPiped(flags),
   });
   printList(client, view, flags.json ? tasks : sorted, flags);
 }

@@ -28,6 +28,11 @@ const joinLabels = (labels: Readonly<Record<string, string>> | null | undefined)
     .map(([key, value]) => `${key}=${value}`)
     .join(',');
 
+const withoutDigest = (image: string) => image.replace(/@sha256:[0-9a-f]{1,64}$/, '');
+
+const formatPort = (port: PortsJson[number]) =>
+  `*:${port.PublishedPort}->${port.TargetPort}/${port.Protocol}`;
+
 /** Drops the digest and the default registry of an image that has a tag. */
 function shortImage(image: string): string {
   const [name = ''] = image.split('@');
@@ -93,6 +98,31 @@ export const SERVICE_VIEW: View<ServiceJson> = {
   id: ({ ID }) => ID,
 };
 
+/** This view has the cells of release 0.2: it joins no ports, keeps the registry, and adds only to replicated jobs. */
+export const PIPED_SERVICE_VIEW: View<ServiceJson> = {
+  ...SERVICE_VIEW,
+  columns: {
+    ...SERVICE_VIEW.columns,
+    Replicas: [
+      'REPLICAS',
+      (service) => {
+        const text = replicasOf(service);
+        return service.Spec.Mode.ReplicatedJob ? text : text.replace(/ .*/, '');
+      },
+    ],
+    Image: ['IMAGE', ({ Spec }) => withoutDigest(Spec.TaskTemplate.ContainerSpec.Image)],
+    Ports: [
+      'PORTS',
+      ({ Endpoint }) =>
+        (Endpoint?.Ports ?? [])
+          .filter(({ PublishMode }) => PublishMode !== 'host')
+          .sort((a, b) => (a.PublishedPort ?? 0) - (b.PublishedPort ?? 0))
+          .map(formatPort)
+          .join(', '),
+    ],
+  },
+};
+
 const ERROR_CHARS = 30;
 const TASK_FIELDS = ['Name', 'Image', 'Node', 'DesiredState', 'CurrentState', 'Error', 'Ports'];
 
@@ -104,11 +134,13 @@ export interface TaskViewOptions {
   readonly truncate: boolean;
   /** A table indents the earlier tasks of a slot below its newest. */
   readonly indent: boolean;
+  /** The table is that of release 0.2: it has no ports, and keeps the registry of an image. */
+  readonly isPiped: boolean;
 }
 
 export function viewTasks(
   tasks: readonly TaskJson[],
-  { services, nodes, nowMs, truncate, indent }: TaskViewOptions,
+  { services, nodes, nowMs, truncate, indent, isPiped }: TaskViewOptions,
 ): { readonly view: View<TaskJson>; readonly sorted: readonly TaskJson[] } {
   const nameOf = ({ ServiceID, Slot, NodeID = '' }: TaskJson) =>
     `${services.get(ServiceID) ?? ServiceID}.${Slot || NodeID}`;
@@ -125,16 +157,15 @@ export function viewTasks(
   const stateOf = ({ Status }: TaskJson) =>
     titleCase(`${Status.State} ${ago(Status.Timestamp, nowMs)}`);
   const portsOf = ({ Status }: TaskJson) =>
-    (Status.PortStatus?.Ports ?? [])
-      .map((port) => `*:${port.PublishedPort}->${port.TargetPort}/${port.Protocol}`)
-      .join(',');
+    (Status.PortStatus?.Ports ?? []).map(formatPort).join(',');
+  const shorten = isPiped ? withoutDigest : shortImage;
   const view: View<TaskJson> = {
     columns: {
       ID: ['ID', ({ ID }) => (truncate ? shortId(ID) : ID)],
       Name: ['NAME', (task) => prefixOf(task) + nameOf(task)],
       Image: [
         'IMAGE',
-        ({ Spec }) => (truncate ? shortImage : String)(Spec.ContainerSpec?.Image ?? ''),
+        ({ Spec }) => (truncate ? shorten : String)(Spec.ContainerSpec?.Image ?? ''),
       ],
       Node: ['NODE', ({ NodeID = '' }) => nodes.get(NodeID) || NodeID],
       DesiredState: ['DESIRED STATE', ({ DesiredState }) => titleCase(DesiredState)],
@@ -142,7 +173,7 @@ export function viewTasks(
       Error: ['ERROR', errorOf],
       Ports: ['PORTS', portsOf],
     },
-    table: tableOf('ID', ...TASK_FIELDS),
+    table: tableOf('ID', ...TASK_FIELDS.filter((name) => !isPiped || name !== 'Ports')),
     raw: rawOf('id', ...TASK_FIELDS),
   };
   return { view, sorted };

@@ -107,9 +107,11 @@ async function top(table: TableName | undefined, flags: TopFlags): Promise<numbe
 }
 
 function formatPorts(ports: readonly PortItem[]): string {
+  // Programs that read a pipe know the column by its earlier name.
+  const total = process.stdout.isTTY ? 'TOTAL' : 'NEW';
   return formatTable(
     [
-      ...['SERVICE', 'PORT', 'TOTAL', 'OPEN', 'REFUSED', 'CONNECTS', 'FAILED'],
+      ...['SERVICE', 'PORT', total, 'OPEN', 'REFUSED', 'CONNECTS', 'FAILED'],
       ...['READY TASKS', 'OPEN AT', 'PATH'],
     ],
     ports.map((port) => [
