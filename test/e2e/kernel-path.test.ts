@@ -135,6 +135,9 @@ t.test('the programs carry the traffic, with and without offloads', { skip }, as
   const { totals, io } = (await (await world()).lab.status('node2')).counters;
   for (const bytes of [totals['rxBytes'], totals['txBytes'], io['datagramBytesSent']])
     t.ok((bytes ?? 0) > 12e6, 'counted');
+  const links = JSON.stringify(await (await world()).onBoth('ip link'));
+  t.match(links, /shoal-vxlan/);
+  t.notMatch(links, /shoal-gro/, 'GRO needs no socket look-up');
 });
 
 t.test('the vxlan device decapsulates what an older kernel cannot', { skip }, async (t) => {

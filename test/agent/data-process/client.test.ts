@@ -1,8 +1,8 @@
 import { createSocket } from 'node:dgram';
 import { once } from 'node:events';
-import { mkdtempSync, rmSync, statSync } from 'node:fs';
+import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, statSync } from 'node:fs';
 import { connect, type Socket } from 'node:net';
-import { tmpdir } from 'node:os';
+import { getPriority, tmpdir } from 'node:os';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
 import { Channel } from '../../../src/agent/data-process/channel.js';
@@ -238,6 +238,17 @@ for (const step of ['hello', 'open'])
       Object.assign(process, { kill });
     },
   );
+
+t.test('the threads that answer names and carry packets have one priority', { skip }, async (t) => {
+  const { open, publish, running } = await makeHost(t);
+  await publish(await open());
+  const { pid } = running()[0]!;
+  const threads = readdirSync(`/proc/${pid}/task`).map((id) => getPriority(Number(id)));
+  t.equal(getPriority(pid), -10, 'the main thread');
+  t.ok(threads.filter((niceness) => niceness === -10).length >= 3, 'the packet and proxy threads');
+  if (existsSync(`/proc/${pid}/autogroup`))
+    t.match(readFileSync(`/proc/${pid}/autogroup`, 'utf8'), /nice -10$/m);
+});
 
 t.test('after a crash without an agent the standby serves the same rows', { skip }, async (t) => {
   const { dataDir, port, open, publish, running } = await makeHost(t);

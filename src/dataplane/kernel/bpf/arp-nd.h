@@ -1,4 +1,4 @@
-// Answers ordinary ARP requests and neighbour solicitations, so that neighbour entries outlive the agent. The rules and
+// Answers ordinary ARP requests and neighbour solicitations, so that neighbour entries outlive the data process. The rules and
 // the replies are those of overlay/core/arp-nd.ts, which handles all other messages.
 #pragma once
 

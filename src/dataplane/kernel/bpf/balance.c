@@ -1,4 +1,4 @@
-// Opens flows, for first packets from the other programs, the agent and the host's firewall.
+// Opens flows, for first packets from the other programs, the data process and the host's firewall.
 #include "deliver.h"
 
 /** Linux chooses client ports from here upwards. */
@@ -37,7 +37,7 @@ INLINE __u32 next_round_robin(const struct flow* flow, struct service* service) 
   key.item %= service->slot_count;
   __u32* backend = bpf_map_lookup_elem(&backend_slots, &key);
   if (backend) return *backend;
-  // The agent has just shortened the list.
+  // The data process has just shortened the list.
   key.item = 0;
   backend = bpf_map_lookup_elem(&backend_slots, &key);
   return backend ? *backend : 0;
@@ -117,10 +117,10 @@ INLINE int open_flow(Skb skb, const struct port* port, __u16 action, __u32 backe
     service = bpf_map_lookup_elem(&services, id);
   }
   if (service && action == DO_BALANCE && !flow.backend && (service->asks_agent || flow.attempts) &&
-      is_agent_running())
+      has_data_process())
     return to_balancer(skb, port->veth, ASK_BACKEND);
   if (old) flow_retire(key, old);
-  // Without an agent, only the proxy can try further backends and ports at once.
+  // Without a data process, only the proxy can try further backends and ports at once.
   bool needs_retries =
       action == DO_BALANCE && flow.ingress_ifindex && flow.attempts && !is_udp(&segment);
   if ((!service && !is_direct) || needs_retries) return decline(skb, port, key, &flow);
@@ -151,7 +151,7 @@ PROGRAM(from_balancer)(Skb skb) {
   if (header.action == DO_SEND) return resend(skb, port, header.argument);
   __u32 number = be16(header.argument.words[1]) << 16 | be16(header.argument.words[2]);
   if (header.action != DO_ANSWER)
-    // Only the agent writes an argument.
+    // Only the data process writes an argument.
     return open_flow(skb, port, header.action,
                      header.action == DO_OPEN || header.action == DO_REOPEN ? number : 0);
   set_macs(skb, port->mac, VIP_MAC);

@@ -43,7 +43,7 @@ INLINE bool is_published_task(__u16 flags) {
   return (flags & (IS_INGRESS | IS_ON_HOST)) == IS_INGRESS;
 }
 
-/** While no agent runs, a refused SYN waits this often for its retransmission, which goes to the next backend. */
+/** While no data process runs, a refused SYN waits this often for its retransmission, which goes to the next backend. */
 #define SILENT_REFUSALS 2
 
 /** Rewrites a backend's packet to come from the frontend. */
@@ -51,19 +51,19 @@ INLINE int to_client(Skb skb, __u32 veth) {
   struct segment segment;
   struct reply front;
   if (!read_segment(skb, veth, false, &segment))
-    return segment.is_early && is_agent_running() ? to_balancer(skb, veth, ASK_EARLY_DOWN)
+    return segment.is_early && has_data_process() ? to_balancer(skb, veth, ASK_EARLY_DOWN)
                                                   : CONTINUE;
   struct flow* flow = find_by_reply(&segment.key, &front);
   if (!flow) return CONTINUE;
   if (segment.is_error) {
-    // The task's node may have this client port through another node. Without an agent to send the datagram again, the
+    // The task's node may have this client port through another node. Without a data process to send the datagram again, the
     // next one takes another port.
-    if (is_udp(&segment) && flow->ingress_ifindex && !flow->exchange && !is_agent_running())
+    if (is_udp(&segment) && flow->ingress_ifindex && !flow->exchange && !has_data_process())
       flow->state = FLOW_DISPLACED;
     return to_balancer(skb, veth, ASK_ERROR_DOWN);
   }
   if (flow->state == FLOW_OPENING && !is_udp(&segment) && !(segment.header.flags & TCP_SYN)) {
-    if (is_agent_running()) return to_balancer(skb, veth, ASK_REFUSED);
+    if (has_data_process()) return to_balancer(skb, veth, ASK_REFUSED);
     // The client answers an ACK from TIME-WAIT with a reset, and repeats its SYN (RFC 9293 §3.5.1).
     if ((segment.header.flags & TCP_RST) && flow->attempts < SILENT_REFUSALS)
       return drop(DROP_BACKEND_REFUSED);

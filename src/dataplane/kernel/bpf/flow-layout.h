@@ -20,7 +20,7 @@ struct frontend {
   __u16 protocol;
 };
 
-/** The same for every agent of a node, so that the next one can adopt flows. */
+/** The same for every data process of a node, so that the next one can adopt flows. */
 struct service_id {
   __u32 vni;
   __u32 number;
@@ -32,7 +32,7 @@ struct service {
   __u32 slot_count;
   /** 0: the frontend's. */
   __be16 target_port;
-  /** While an agent runs, it chooses each backend itself. */
+  /** While a data process runs, it chooses each backend itself. */
   __u16 asks_agent;
 };
 
@@ -59,7 +59,7 @@ struct external_dev {
 struct flow_key {
   struct address client;
   struct address server;
-  /** Of the attachment that the flow passes. */
+  /** The flow passes the attachment with this veth. */
   __u32 veth;
   __be16 client_port;
   __be16 server_port;
@@ -175,7 +175,7 @@ struct event {
   __u16 protocol;
 };
 
-// To the agent.
+// To the data process.
 /** A first packet needs a backend. */
 #define ASK_BACKEND 1
 /** A backend has answered a SYN with something else than its own. */
@@ -186,7 +186,7 @@ struct event {
 /** Another node already sends this client's address and port to the task. */
 #define ASK_CONFLICT 5
 // To `from_balancer`.
-/** From another program: open the flow, or ask the agent. */
+/** From another program: open the flow, or ask the data process. */
 #define DO_BALANCE 6
 /** Open the flow; the argument is the backend, or 0 for the next by round robin. */
 #define DO_OPEN 7
@@ -199,7 +199,7 @@ struct event {
 #define DO_SEND 11
 /** Open a flow for a direct connection whose ports a flow to a VIP has. */
 #define DO_DIRECT 12
-// To the agent too: a later fragment has overtaken its first, on the way to a VIP or to an attachment with flows.
+// To the data process too: a later fragment has overtaken its first, on the way to a VIP or to an attachment with flows.
 #define ASK_EARLY_UP 32
 #define ASK_EARLY_DOWN 33
 
@@ -210,7 +210,7 @@ struct upcall_header {
   struct mac argument;
 };
 
-/** First frames of the latest flows, by id, which the agent sends again if a backend refuses. */
+/** First frames of the latest flows, by id, which the data process sends again if a backend refuses. */
 #define FIRST_FRAMES 1024
 #define FIRST_FRAME_BYTES 1520
 #define MARK_COUNT 65536

@@ -13,7 +13,7 @@ extern char flow_setup, flow_state, frontends, services, backend_slots, backends
 #define MILLISECOND 1000000ll
 #define SECOND (1000 * MILLISECOND)
 
-/** Of all VIPs, and of the gateway to outside clients. */
+/** All VIPs have this MAC, and so has the gateway to outside clients. */
 #define VIP_MAC ((struct mac){{be16(0x0253), be16(0x484f), be16(0x414c)}})
 
 #define FIND(table, key) \
@@ -59,7 +59,7 @@ INLINE void set_macs(Skb skb, struct mac destination, struct mac source) {
   bpf_skb_store_bytes(skb, 0, macs, sizeof macs, 0);
 }
 
-/** Passes the frame to `from_balancer` (DO_…) or to the agent (ASK_…). The source MAC becomes the argument. */
+/** Passes the frame to `from_balancer` (DO_…) or to the data process (ASK_…). The source MAC becomes the argument. */
 INLINE int to_balancer(Skb skb, __u32 veth, __u16 action) {
   struct flow_setup* setup = lookup(&flow_setup, 0);
   struct upcall_header header = {.veth = veth, .action = action};
@@ -93,7 +93,7 @@ INLINE struct flow* find_by_reply(struct flow_key* key, struct reply* front) {
   return flow && flow->id == front->id && flow->state >= FLOW_OPENING ? flow : 0;
 }
 
-/** A full ring loses the event; the agent's sweep corrects its counts. */
+/** A full ring loses the event; the data process's sweep corrects its counts. */
 INLINE void flow_report(const struct flow_key* key, const struct flow* flow, __u32 kind) {
   struct event* event = bpf_ringbuf_reserve(&events, sizeof *event, 0);
   if (!event) return;

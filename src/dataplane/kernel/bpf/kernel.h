@@ -89,7 +89,7 @@ INLINE struct mac* find_neighbor(__u32 vni, struct address address) {
 }
 
 /** The kernel removes a socket from its map when the process ends. */
-INLINE bool is_agent_running(void) {
+INLINE bool has_data_process(void) {
   void* socket = lookup(&sockets, 0);
   if (!socket) return false;
   bpf_sk_release(socket);

@@ -14,13 +14,13 @@ struct mac {
   __be16 words[3];
 };
 
-/** Every packet goes through the agent. */
+/** Every packet goes through the data process. */
 #define SETTING_BYPASS 1
 /** bpf_skb_adjust_room() can decapsulate IPv6 from IPv4. */
 #define SETTING_DECAP_IPV6 2
 /** bpf_skb_adjust_room() can clear the tunnel state of a super-frame. */
 #define SETTING_DECAP_GSO 4
-/** The agent is starting or stopping: the maps know endpoints that the packet thread does not. */
+/** The data process is starting or stopping: the maps know endpoints that the packet thread does not. */
 #define SETTING_HANDOVER 8
 
 struct settings {
@@ -28,10 +28,10 @@ struct settings {
   __u32 owner;
   /** Interface index of the vxlan device. */
   __u32 device;
-  /** Cache of `was_checked`: an underlay and an IPv4 address. The agent only clears it. */
+  /** Cache of `was_checked`: an underlay and an IPv4 address. The data process only clears it. */
   __u64 checked;
   __be16 udp_port;
-  /** Ports that the agent's sockets are bound to. */
+  /** Ports that the data process's sockets are bound to. */
   __u16 agent_port4;
   __u16 agent_port6;
   __u16 flags;
@@ -39,7 +39,7 @@ struct settings {
 
 /** An endpoint on this node. */
 #define IS_LOCAL 1
-/** Both ends of the veth are in the agent's namespace. */
+/** Both ends of the veth are in the data process's namespace. */
 #define IS_ON_HOST 2
 /** May send from any MAC. */
 #define IS_TRUSTED 4
@@ -75,7 +75,7 @@ struct endpoint_key {
  * identity MAC.
  */
 struct endpoint {
-  /** Of the veth if local, else of the underlay. */
+  /** This names the veth of a local endpoint, and the underlay of a remote one. */
   __u32 ifindex;
   __u32 mtu;
   struct address vtep;
@@ -106,7 +106,7 @@ struct counters {
   __u64 local_bytes;
   __u64 arp_replies;
   __u64 advertisements;
-  /** Frames and datagrams passed to the agent. */
+  /** Frames and datagrams passed to the data process. */
   __u64 punts;
   /** Only the programs of 0.2 count here, until they are replaced. */
   __u64 drops;
@@ -144,5 +144,5 @@ struct fragment {
 /** Entries of `aggregates`, which has the time of the latest super-frame by its outer source port. */
 #define AGGREGATE_SLOTS 256
 
-/** The kernel path sends from this port upwards, above the ephemeral ports that agents send from. */
+/** The kernel path sends from this port upwards, above the ephemeral ports that data processes send from. */
 #define SOURCE_PORT_MIN 0xf000

@@ -52,7 +52,7 @@ INLINE bool is_envelope(const struct tunnel* tunnel) {
   return (tunnel->flags & be32(0xff00ffff)) == be32(0x50000000);
 }
 
-/** As `pass` to the packet thread, which must learn a NAT's port: its top bit moves into the envelope. No sum changes. */
+/** Passes an envelope to the packet thread, which must learn a NAT's port: its top bit moves into the envelope. No sum changes. */
 INLINE int pass_envelope(Skb skb, __u32 offset, struct tunnel* tunnel) {
   if (!selects_device(tunnel->source_port)) return TC_ACT_UNSPEC;
   if (skb->gso_size) return pass(skb, offset, tunnel, false);
@@ -192,7 +192,7 @@ INLINE bool read_tunnel_key(Skb skb, __u32* vni, struct address* sender) {
   return true;
 }
 
-/** At the vxlan device. It checks the sender itself: while no agent runs, the device gets the punted datagrams too. */
+/** At the vxlan device. It checks the sender itself: while no data process runs, the device gets the punted datagrams too. */
 PROGRAM(from_device)(Skb skb) {
   struct settings* config = lookup(&settings, 0);
   struct counters* count = lookup(&counters, 0);
@@ -226,13 +226,13 @@ INLINE bool was_checked(struct settings* config, volatile struct bpf_sk_lookup* 
   return true;
 }
 
-/** At the socket look-up of the namespace, for as long as the agent runs. */
+/** At the socket look-up of the namespace, for as long as the data process runs. */
 PROGRAM(select_socket)(struct bpf_sk_lookup* context) {
   if (context->protocol != IPPROTO_UDP) return SK_PASS;
   struct settings* config = lookup(&settings, 0);
   if (!config) return SK_PASS;
   bool is_ipv6 = context->family != AF_INET;
-  // The agent's own port would be a way around firewall rules for the VXLAN port.
+  // The data process's own port would be a way around firewall rules for the VXLAN port.
   if (context->local_port == (is_ipv6 ? config->agent_port6 : config->agent_port4)) return SK_DROP;
   if (context->local_port != be16(config->udp_port)) return SK_PASS;
   if (!(config->flags & SETTING_BYPASS) && selects_device(context->remote_port) &&

@@ -11,8 +11,8 @@ INLINE bool is_taken(__u32 vni, const struct segment* segment, const struct retu
   if (!find_endpoint(vni, &path->mac)) return false;
   // In TIME-WAIT the task's kernel decides: it accepts the SYN, or answers with an ACK.
   if (path->state == FLOW_CLOSED) return false;
-  // Only an agent can refuse the other node. Without one, answers go the way of the latest datagram.
-  if (is_udp(segment) && !is_agent_running()) return false;
+  // Only a data process can refuse the other node. Without one, answers go the way of the latest datagram.
+  if (is_udp(segment) && !has_data_process()) return false;
   return (path->state == FLOW_ESTABLISHED && !is_udp(segment)) || age(path->seen) < RETURN_IDLE;
 }
 
