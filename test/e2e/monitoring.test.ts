@@ -18,6 +18,20 @@ const FAULTS: Readonly<Record<string, readonly [RegExp, string]>> = {
   ShoalFrequentElections: [/^shoal_raft_term/, '1+1x20'],
   ShoalOverlayDrops: [/^shoal_overlay_drops_total.*"mtu_exceeded"/, '0+6000x20'],
   ShoalChangesUnconfirmed: [/^shoal_acknowledgements_expired_total/, '0+1x20'],
+  ShoalNoLeader: [/^swarm_manager_leader/, '0x20'],
+  ShoalManagerUnreachable: [/^shoal_manager_connected/, '0x20'],
+  ShoalNodesDown: [/^swarm_manager_nodes.*"down"/, '1x20'],
+  ShoalStateDiffers: [/^shoal_raft_state_differences/, '1x20'],
+  ShoalDiskFull: [/^shoal_raft_read_only/, '1x20'],
+  ShoalDiskSlow: [/"flush_ms_p50"/, '250x20'],
+  ShoalCertificateNotRenewed: [/^shoal_certificate_remaining_ratio/, '0.1x20'],
+  ShoalKernelPathOff: [/driver="kernel"/, '1 stale'],
+  ShoalPathBlocked: [/cause="port_blocked"/, '1x20'],
+  ShoalPathLoss: [/^shoal_path_loss_ratio/, '0.2x20'],
+  ShoalPortClosed: [/^shoal_ingress_port_open/, '0x20'],
+  ShoalNoReadyTask: [/^shoal_ingress_backends.*"ready"/, '0x20'],
+  ShoalConnectsFailing: [/^shoal_ingress_connects_total.*"failed"/, '0+60x20'],
+  ShoalFlowLimit: [/^shoal_ingress_flows_total.*"limit"/, '0+1x20'],
 };
 
 /** Returns a scrape as constant series. problems.test.ts has real problems, and those of a busy machine are left out. */
@@ -25,11 +39,15 @@ function seriesOf(scrape: string) {
   const absent = ['failure', 'warning'].map(
     (severity) => `shoal_problems{scope="swarm",code="disk_full",severity="${severity}"} _`,
   );
+  absent.push(
+    'shoal_data_path_driver{driver="kernel"} _',
+    'shoal_path_changed_timestamp_seconds{cause="port_blocked"} _',
+  );
   const lines = [scrape.replace(/^shoal_problems\{.*/gm, ''), 'up 1', ...absent].join('\n');
   return [...lines.matchAll(/^((?:shoal|swarm|process|up)\w*)(?:\{(.*)\})? (\S+)$/gm)].map(
-    ([, name, labels = '', value]) => ({
+    ([line, name, labels = '', value]) => ({
       series: `${name}{job="shoal",instance="node1",${labels}}`,
-      values: `${value}x20`,
+      values: `${/flush_ms|loss/.test(line) ? 0 : value}x20`,
     }),
   );
 }

@@ -120,7 +120,8 @@ export function addManagerMetrics(metrics: Metrics, manager: () => Manager | und
   counter(
     'shoal_raft_drops_total',
     'Messages between managers dropped, by reason.',
-    (_, { raft }) => by('reason', raft.dropped),
+    // The usual reason starts at 0, so that the metric exists before the first drop.
+    (_, { raft }) => by('reason', { unconnected: 0, ...raft.dropped }),
     'reason',
   );
   counter(
