@@ -111,8 +111,8 @@ export function addCounts<Name extends string>(
 export function groupBy<Item, Key>(
   items: Iterable<Item>,
   keyOf: (item: Item) => Key,
-): Map<Key, Item[]> {
+): Map<Key, [Item, ...Item[]]> {
   const groups = new Map<Key, Item[]>();
   for (const item of items) entryOf(groups, keyOf(item), () => []).push(item);
-  return groups;
+  return groups as Map<Key, [Item, ...Item[]]>;
 }

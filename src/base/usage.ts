@@ -1,3 +1,5 @@
+import * as z from 'zod';
+
 /** What a node or a task uses. A value is absent if it could not be measured. */
 export interface Usage {
   /** The processor time per second: 1 is one busy core. */
@@ -30,3 +32,26 @@ export interface NodeUsage extends Usage {
   /** These tasks run on the node. */
   readonly tasks: readonly TaskUsage[];
 }
+
+export const amount = z.number().min(0).max(Number.MAX_SAFE_INTEGER);
+const usage = {
+  cpuCores: amount.optional(),
+  memoryBytes: amount.optional(),
+  rxBytesPerSecond: amount.optional(),
+  txBytesPerSecond: amount.optional(),
+};
+
+/** This schema checks what another node has sent. JSON cannot hold the `undefined` that its inferred type allows. */
+export const nodeUsage = z.object({
+  ...usage,
+  intervalMs: amount,
+  cpuCount: amount.min(1),
+  memoryTotalBytes: amount,
+  tasks: z.array(
+    z.object({
+      ...{ id: z.string(), serviceId: z.string(), serviceName: z.string(), name: z.string() },
+      ...usage,
+      memoryLimitBytes: amount.optional(),
+    }),
+  ),
+}) as z.ZodType<NodeUsage>;

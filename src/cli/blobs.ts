@@ -1,4 +1,5 @@
 import type { Command } from 'commander';
+import { compareNames } from '../base/compare-names.js';
 import type { BlobKind } from './client/docker-json.js';
 import { query, SwarmApi } from './client/swarm-api.js';
 import { readBytes } from './compose/read-text.js';
@@ -15,7 +16,6 @@ import {
 import { addListFlags, type ListFlags, parseFilters, printList } from './format/list.js';
 import { prettyBlob } from './format/pretty.js';
 import { viewBlobs } from './format/views.js';
-import { compareNames } from './output.js';
 import { FILE_BYTES_MAX } from './stack/blobs.js';
 
 interface CreateFlags {

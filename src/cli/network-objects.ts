@@ -1,5 +1,6 @@
 import type { Command } from 'commander';
 import ipaddr from 'ipaddr.js';
+import { compareNames } from '../base/compare-names.js';
 import { printable } from '../base/printable.js';
 import { notFound } from './client/agent-client.js';
 import { query, SwarmApi } from './client/swarm-api.js';
@@ -10,7 +11,6 @@ import { networkType } from './format/go-types.js';
 import { addInspectFlags, type InspectFlags, printInspected } from './format/inspect.js';
 import { addListFlags, type ListFlags, parseFilters, printList } from './format/list.js';
 import { viewNetworks } from './format/views.js';
-import { compareNames } from './output.js';
 import { ask } from './prompt.js';
 
 interface CreateFlags {

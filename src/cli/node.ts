@@ -1,4 +1,5 @@
 import type { Command } from 'commander';
+import { compareNames } from '../base/compare-names.js';
 import type { AgentClient } from './client/agent-client.js';
 import type { NodeJson } from './client/docker-json.js';
 import { query, SwarmApi } from './client/swarm-api.js';
@@ -16,7 +17,6 @@ import { addListFlags, type ListFlags, parseFilters, printList } from './format/
 import { prettyNode } from './format/pretty.js';
 import { addTaskListFlags, printTasks, taskFilters } from './format/swarm-lists.js';
 import { viewNodes } from './format/views.js';
-import { compareNames } from './output.js';
 
 interface NodeFlags {
   readonly socket?: string;

@@ -1,10 +1,5 @@
 import { printable, printableJson } from '../base/printable.js';
 
-/** Orders names like people do: `web2` before `web10`. */
-export function compareNames(a: string, b: string): number {
-  return a.localeCompare(b, 'en', { numeric: true });
-}
-
 /** A table in docker's format: columns padded to their widest cell. */
 export function formatTable(
   header: readonly string[],

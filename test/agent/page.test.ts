@@ -1,16 +1,19 @@
+import { setTimeout as delay } from 'node:timers/promises';
 import fc from 'fast-check';
 import t from 'tap';
 import { Answers } from '../../src/agent/page/answers.js';
 import { limitRows, ROWS_MAX, table } from '../../src/agent/page/blocks.js';
 import { publicNodeError, publicReason } from '../../src/agent/page/disclosure.js';
 import { History } from '../../src/agent/page/history.js';
+import { whyNoLoad } from '../../src/agent/page/node-views.js';
 import { portPlots } from '../../src/agent/page/plots.js';
 import { problemsByService } from '../../src/agent/page/problem-blocks.js';
 import { LOG_LINES_MAX, readLogEnd } from '../../src/agent/page/remote.js';
 import { waitReason } from '../../src/agent/page/service-views.js';
+import { StatusPage } from '../../src/agent/page/status-page.js';
 import type { TaskState } from '../../src/base/service-model.js';
 import type { NodeId, TaskId } from '../../src/base/swarm-model.js';
-import type { Overview } from '../../src/problems/index.js';
+import type { NodeOverview, Overview } from '../../src/problems/index.js';
 
 const sample = (atMs: number, count: number, loss = 0) => ({
   atMs,
@@ -184,4 +187,32 @@ t.test('without a login, no part of a reason is copied', async (t) => {
   });
   const isClean = (text: string) => !(publicReason(text) + publicNodeError(text)).includes('§');
   t.doesNotThrow(() => fc.assert(fc.property(cuts, isClean), { numRuns: 2000 }));
+});
+
+t.test('a sample that cannot be read does not end the agent', async (t) => {
+  let tries = 0;
+  const page = new StatusPage({} as never, {} as never, {} as never, {});
+  for (const ports of [[], [{}]])
+    page.record({
+      assignments: { services: [{ ports }] },
+      attachments: { list: () => [] },
+      data: { refreshCounters: async () => {} },
+      session: { onEnd: (stop: () => void) => t.teardown(stop) },
+      get dataplane() {
+        tries += 1;
+        throw Object.assign(new Error('too many open files'), { code: 'EMFILE' });
+      },
+    } as never);
+  while (tries < 2) await delay(50);
+  t.equal(tries, 2);
+});
+
+t.test("a command to paste has a node's name only if a shell takes it as one word", async (t) => {
+  const advise = (name: string) =>
+    whyNoLoad(
+      { scope: 'swarm' } as Overview,
+      { id: 'n2', name, state: 'ready', answer: 'not_asked' } as NodeOverview,
+    );
+  t.match(advise('edge7'), "'shoal ui --node edge7'");
+  t.match(advise('a;date'), "'shoal ui --node n2'");
 });

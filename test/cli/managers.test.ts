@@ -7,6 +7,7 @@ import { formatFlows } from '../../src/cli/flows.js';
 import { formatHistory, historyPathOf, summarizeHistory } from '../../src/cli/history.js';
 import { formatRecovery } from '../../src/cli/recover.js';
 import { describeSnapshot, explainRestore } from '../../src/cli/snapshot.js';
+import { startOnTerminal } from './pty.js';
 import { fakeAgent, scratch, shoal } from './shoal.js';
 
 const described = {
@@ -252,6 +253,8 @@ t.test('tells the history in few words, and refuses an unknown object', async (t
     code: 0,
     stderr: 'warning: the history has no change of wep: did you mean web?\n',
   });
+  const terminal = startOnTerminal(t, '$SHOAL history', { SHOAL_SOCKET: agent.socket });
+  t.match(await terminal.finished, { code: 0, output: /^TIME \(UTC\) +OBJECT +CHANGE/ });
   t.match(await ask('secret'), { code: 0, stderr: /^$/ }, 'a kind is always known');
 });
 

@@ -1,7 +1,9 @@
 import t from 'tap';
 import type { NodeUsage } from '../../src/base/usage.js';
+import { AgentClient } from '../../src/cli/client/agent-client.js';
 import { paint } from '../../src/cli/terminal/lines.js';
 import { computeLoad } from '../../src/cli/top/load.js';
+import { takeSample } from '../../src/cli/top/sample.js';
 import { TopView } from '../../src/cli/top/view.js';
 import { changeAt, makeOverview, NOW_MS } from './overviews.js';
 import { startOnTerminal } from './pty.js';
@@ -120,6 +122,23 @@ t.test('without a terminal it prints one sample', async (t) => {
   const nodes = await shoal(['top', 'nodes', '--json', '--interval', '1s'], env);
   t.match(JSON.parse(nodes.stdout), [{ name: 'node1', cpuCores: 1, flowsPerSecond: 7 }]);
   t.match(await shoal(['top', '--interval', '1ms'], env), { code: 2, stderr: /from 1s to 1h/ });
+});
+
+t.test('a node whose figures are malformed counts as not measured', async (t) => {
+  const usage = makeUsage(1);
+  const overview = makeOverview(2, 1);
+  for (const tasks of [
+    [null],
+    [{ ...usage.tasks[0], name: 7 }],
+    [{ ...usage.tasks[0], cpuCores: 'x' }],
+  ]) {
+    const { socket } = await fakeAgent(t, ({ path }) => ({
+      status: 200,
+      body: path.includes('id2') ? { ...usage, tasks } : path.endsWith('usage') ? usage : overview,
+    }));
+    const client = new AgentClient(socket, 30_000);
+    t.strictSame(computeLoad(await takeSample(client, client), undefined).unmeasured, ['node2']);
+  }
 });
 
 t.test('the terminal is restored whatever ends the view', async (t) => {

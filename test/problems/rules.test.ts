@@ -192,6 +192,25 @@ t.test('one cause is one problem', async (t) => {
       ),
       ['failure no_leader swarm < no_manager,partition,path_cut,tasks_missing'],
     ],
+    'a minority whose gossip only suspects the others': [
+      makeFacts(
+        {
+          1: reporting({ cutOff: { since: { ageMs: 15_000 } }, paths: [2, 3, 4, 5].map(cut) }),
+          ...Object.fromEntries(
+            [2, 3, 4, 5].map((n) => [n, { answer: 'none', report: undefined }]),
+          ),
+        },
+        { staleMs: 15_000 },
+      ),
+      ['failure no_leader swarm < path_cut,node_silent'],
+    ],
+    'a port that fails beside an agent that is away': [
+      makeFacts(
+        { 1: reporting(FAILING), 4: { ...down(25), state: 'disconnected', isForwarding: true } },
+        { services },
+      ),
+      ['failure port_failing tcp/8080', 'warning agent_down node4'],
+    ],
     'an injected partition': [
       makeFacts({ ...lost4, 3: reporting({ faults: [fault({})] }) }, { services }),
       [`failure fault_active f1 < node_unreachable,${effects}`],
@@ -271,6 +290,17 @@ t.test('the remedy for a lost node warns of an agent that is away', async (t) =>
   t.match(agent?.evidence.join(), /node rm.* cut node5 off from encrypted networks/);
   const hostile = find(makeFacts({ 4: { ...down(9), name: "x'; reboot #" } }));
   t.match(hostile[0]?.remedy, /run 'shoal node rm n4'$/, 'a strange name is not pasted');
+});
+
+t.test('a remedy quotes only constraints that a shell leaves as they are', async (t) => {
+  const advise = (constraint: string) => {
+    const service = makeService([makeTask('pending', 60, { error: NO_NODE })]);
+    const services = [{ ...service, blockingConstraints: () => [constraint] }];
+    return find(makeFacts({}, { services }))[0]?.remedy;
+  };
+  t.match(advise('node.role != worker'), '--constraint-rm "node.role != worker" web');
+  for (const value of ['!ls', '$HOME', '"'])
+    t.match(advise(`node.labels.a==${value}`), '--constraint-rm CONSTRAINT web');
 });
 
 t.test('a node that misses one request is named, but is no problem yet', async (t) => {

@@ -10,7 +10,6 @@ import {
   type FlowItem,
   type HostModePort,
   type PortProblem,
-  type PortStats,
 } from '../../dataplane/services/index.js';
 import type { PublishedTask } from '../../runtime/index.js';
 import type { DataClient } from '../data-process/client.js';
@@ -233,10 +232,6 @@ export class NodeIngress {
     };
   }
 }
-
-/** Counts the flows of a port that reached no task. */
-export const failedFlows = ({ ends }: PortStats): number =>
-  ends.no_backend + ends.unreachable + ends.limit;
 
 /** Published ports as `shoal top services` lists them, busiest first. */
 export function portItems(ports: ReturnType<NodeIngress['stats']>['ports']): readonly PortItem[] {

@@ -1,4 +1,5 @@
 import type { SwarmEvent } from '../../api/index.js';
+import { compareNames } from '../../base/compare-names.js';
 import type { TaskObject } from '../../base/service-model.js';
 import {
   type Block,
@@ -84,11 +85,9 @@ export function table(header: readonly string[], rows: Table['rows'], empty = 'N
   return { kind: 'table', header: used(header), rows: rows.map(used), empty };
 }
 
-const NAMES = new Intl.Collator('en', { numeric: true });
-
 /** Sorts rows by their first cell: `web2` before `web10`. */
 export const byName = (rows: Table['rows']): Table['rows'] =>
-  rows.toSorted(([a = ''], [b = '']) => NAMES.compare(textOf(a), textOf(b)));
+  rows.toSorted(([a = ''], [b = '']) => compareNames(textOf(a), textOf(b)));
 
 /** Chooses the largest unit in which `value` is at least 1. */
 export function scaleFor(value: number, units: { step: number; names: readonly string[] }) {

@@ -11,6 +11,7 @@ import {
   type NodeOverview,
   type Overview,
   type PathOverview,
+  shellName,
 } from '../../problems/index.js';
 import {
   byName,
@@ -167,14 +168,14 @@ function inboundTable(sources: Sources, { id }: NodeOverview): Block {
   return table(PATH_HEADER.with(0, 'From'), byState(rows));
 }
 
-function whyNoLoad({ scope }: Overview, { name, state, answer }: NodeOverview): string {
+export function whyNoLoad({ scope }: Overview, { id, name, state, answer }: NodeOverview): string {
   if (scope === 'node')
     return `A manager's page has the tasks, the load and the history of ${name}.`;
   if (state !== 'ready') return `${name} is not ready. Its tasks are shown as last known.`;
   if (answer === 'older') return `Upgrade the agent of ${name} to see its load and history.`;
   if (answer !== 'not_asked')
     return `${name} does not answer, so its load and history are missing.`;
-  return `${name} is not polled. 'shoal ui --node ${name}' shows its load and history.`;
+  return `${name} is not polled. 'shoal ui --node ${shellName({ id, name })}' shows its load and history.`;
 }
 
 export async function nodeView(sources: Sources, node: NodeOverview): Promise<Block[]> {

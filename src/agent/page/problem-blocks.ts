@@ -1,7 +1,9 @@
 /** Shows the swarm's list of problems. The page has no rules of its own for them. */
+
 import { entryOf } from '../../base/collections.js';
 import type { Block, Cell, Fact, Tone } from '../../observe/index.js';
 import {
+  countProblems,
   formatSpan,
   judgeHealth,
   type ObjectKind,
@@ -43,20 +45,14 @@ export function problemsByService({ problems, ports }: Overview): Map<string, Pr
 export const problemCell = ([worst]: readonly Problem[] = []): Cell =>
   worst === undefined ? '' : { text: worst.summary, tone: TONES[worst.severity] };
 
-function countProblems(problems: readonly Problem[]): string {
-  return (['failure', 'warning'] as const)
-    .flatMap((severity) => {
-      const { length } = problems.filter((one) => one.severity === severity);
-      return length === 0 ? [] : `${length} ${severity}${length === 1 ? '' : 's'}`;
-    })
-    .join(' and ');
-}
-
 export function verdict({ problems, scope, node }: Overview): Block {
   const health = judgeHealth(problems);
   const tone = ({ healthy: 'good', degraded: 'warning', failing: 'bad' } as const)[health];
   const subject = scope === 'swarm' ? 'The swarm' : node;
-  const counts = health === 'healthy' ? '' : `: ${countProblems(problems)}`;
+  const counts =
+    health === 'healthy'
+      ? ''
+      : `: ${countProblems(problems.filter(({ severity }) => severity !== 'note')).join(' and ')}`;
   const limit = scope === 'swarm' ? '' : " A manager's page has the problems of the whole swarm.";
   return { kind: 'text', tone, text: `${subject} is ${health}${counts}.${limit}` };
 }

@@ -1,8 +1,10 @@
 /** Asks other nodes for what only one view needs: a node's load, and the end of a task's log. */
+
 import { stripVTControlCharacters } from 'node:util';
 import * as z from 'zod';
 import { requestJson, type Upstream } from '../../api/index.js';
 import type { TaskObject } from '../../base/service-model.js';
+import { amount, type NodeUsage, nodeUsage } from '../../base/usage.js';
 import { LOAD_PATH } from '../../observe/index.js';
 import type { PeerClient } from '../peers/peer-client.js';
 import type { DatedTimeline } from './history.js';
@@ -14,21 +16,9 @@ const POINTS_MAX = 256;
 const AGE_MS_MAX = 86_400_000;
 const SERIES_MAX = 256;
 
-const amount = z.number().min(0).max(Number.MAX_SAFE_INTEGER);
-const usage = { cpuCores: amount.optional(), memoryBytes: amount.optional() };
-
-/** The parts are a `NodeUsage`, which a starting node lacks, and a `Timeline`. */
+/** A starting node has no usage yet. */
 const nodeLoad = z.object({
-  usage: z
-    .object({
-      ...usage,
-      cpuCount: amount.min(1),
-      memoryTotalBytes: amount,
-      tasks: z
-        .array(z.object({ id: z.string(), ...usage, memoryLimitBytes: amount.optional() }))
-        .readonly(),
-    })
-    .optional(),
+  usage: nodeUsage.optional(),
   timeline: z.object({
     // The browser's plots need times in order, and within the range of a date.
     agesMs: z
@@ -44,7 +34,7 @@ const nodeLoad = z.object({
 });
 
 export interface NodeLoad {
-  readonly usage?: z.infer<typeof nodeLoad>['usage'];
+  readonly usage?: NodeUsage | undefined;
   readonly timeline: DatedTimeline;
 }
 

@@ -1,6 +1,6 @@
 import { readFileSync } from 'node:fs';
 import { freemem, totalmem } from 'node:os';
-import { failedFlows } from '../network/ingress.js';
+import { reportPort } from '../../problems/index.js';
 import type { ActiveSwarm } from '../swarm/active-swarm.js';
 import { parseProcessorTime } from '../tasks/usage-counters.js';
 import type { Sample } from './history.js';
@@ -21,7 +21,7 @@ export function takeSample(swarm: ActiveSwarm): Sample {
   const ports = swarm.ingress.stats().ports.toSorted((a, b) => b.accepted - a.accepted);
   for (const port of ports.slice(0, RECORDED_PORTS_MAX)) {
     counters.set(portSeries('flows', port.key, port.serviceName), port.accepted);
-    counters.set(portSeries('failures', port.key, port.serviceName), failedFlows(port));
+    counters.set(portSeries('failures', port.key, port.serviceName), reportPort(port).failures);
   }
   const gauges = {
     memory: Math.round(1000 * (1 - freemem() / totalmem())) / 10,

@@ -53,13 +53,17 @@ export class StatusPage {
 
   /** Records the history until the node's session ends. It uses a timer that runs anyway. */
   record(swarm: ActiveSwarm): void {
+    const sample = async () => {
+      // The data process is not woken for counters that cannot have changed.
+      if (mayHaveTraffic(swarm)) await swarm.data.refreshCounters();
+      this.#history.add(takeSample(swarm));
+    };
     let dueMs = 0;
     const stop = addHousekeeping(() => {
       if (performance.now() < dueMs) return;
       dueMs = performance.now() + RESTING_INTERVAL_MS;
-      // The data process is not woken for counters that cannot have changed.
-      if (mayHaveTraffic(swarm)) void this.#sample(swarm);
-      else this.#history.add(takeSample(swarm));
+      // A sample fails while the agent is out of descriptors, which must not end the agent.
+      sample().catch(() => {});
     });
     swarm.session.onEnd(stop);
   }

@@ -1,7 +1,7 @@
+import { compareNames } from '../../base/compare-names.js';
 import type { Assignments } from '../../control/index.js';
 import { usage } from '../error.js';
 import { findNode } from '../node-reference.js';
-import { compareNames } from '../output.js';
 import type { BenchName } from './metrics.js';
 
 /** Each has two connections to the agent for its endpoints, and up to two for trials. */

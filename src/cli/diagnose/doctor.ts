@@ -1,4 +1,5 @@
 import { hostname } from 'node:os';
+import { compareNames } from '../../base/compare-names.js';
 import { printable } from '../../base/printable.js';
 import {
   arrivals,
@@ -14,11 +15,11 @@ import {
   textAndRemedy,
   warning,
 } from '../../diagnose/index.js';
-import { type Overview, type Problem, SEVERITIES } from '../../problems/index.js';
+import { counted, type Overview, type Problem, SEVERITIES } from '../../problems/index.js';
 import { type AgentClient, notFound } from '../client/agent-client.js';
 import { CliError, EXIT_FAILURE, EXIT_OK, usage } from '../error.js';
 import { clientOf } from '../flags.js';
-import { compareNames, printJson } from '../output.js';
+import { printJson } from '../output.js';
 import { type DoctorFinding, isAway, joinFindings } from './doctor-findings.js';
 import {
   isManager,
@@ -203,7 +204,6 @@ function targetsOf(from: Patient, nodes: readonly Patient[], watching: readonly 
 }
 
 export function formatReport({ nodes, paths, findings }: DoctorReport): string {
-  const counted = (count: number, noun: string) => `${count} ${noun}${count === 1 ? '' : 's'}`;
   const lines = findings.flatMap((finding) => {
     const { severity, node, namesObject, text, cause, from, to, evidence = [], remedy } = finding;
     const more = evidence.length - EVIDENCE_LINES_MAX;

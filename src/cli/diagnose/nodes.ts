@@ -1,9 +1,9 @@
 import { randomInt } from 'node:crypto';
 import type * as z from 'zod';
+import { compareNames } from '../../base/compare-names.js';
 import type { AgentClient } from '../client/agent-client.js';
 import { CliError } from '../error.js';
 import { findNode } from '../node-reference.js';
-import { compareNames } from '../output.js';
 
 export const STEP_MS_MAX = 30_000;
 

@@ -8,6 +8,7 @@ import { printJson } from '../output.js';
 import { Template } from '../template/execute.js';
 import { HEADER_FUNCTIONS } from '../template/functions.js';
 import { asText, checkLength, dataText, TemplateError, type Value } from '../template/value.js';
+import { measure } from '../terminal/lines.js';
 import { formatGoDuration } from './units.js';
 
 const CELL_CHARS_MIN = 10;
@@ -160,20 +161,12 @@ function align(text: string): string {
   const widths: number[] = [];
   for (const cells of lines)
     for (const [at, cell] of cells.slice(0, -1).entries())
-      widths[at] = Math.max(widths[at] ?? CELL_CHARS_MIN, widthOf(cell) + GAP_CHARS);
+      widths[at] = Math.max(widths[at] ?? CELL_CHARS_MIN, measure(cell) + GAP_CHARS);
   let chars = 0;
   const pad = (cell: string, at: number) => {
     chars += widths[at] ?? 0;
     checkLength(chars);
-    return cell + ' '.repeat(Math.max(0, (widths[at] ?? 0) - widthOf(cell)));
+    return cell + ' '.repeat(Math.max(0, (widths[at] ?? 0) - measure(cell)));
   };
   return lines.map((cells) => cells.map(pad).join('').trimEnd()).join('\n');
-}
-
-const WIDE = /[\p{sc=Han}\p{sc=Hiragana}\p{sc=Katakana}\p{sc=Hangul}\p{Emoji_Presentation}]/gu;
-
-/** Counts the columns that a text takes on a terminal. */
-function widthOf(text: string): number {
-  if (/^[ -~]*$/.test(text)) return text.length;
-  return [...text.replace(WIDE, '..').replace(/\p{Mn}/gu, '')].length;
 }

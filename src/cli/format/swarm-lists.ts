@@ -1,8 +1,8 @@
 import type { Command } from 'commander';
+import { compareNames } from '../../base/compare-names.js';
 import type { AgentClient } from '../client/agent-client.js';
 import type { ServiceJson, TaskJson } from '../client/docker-json.js';
 import { type Filters, SwarmApi } from '../client/swarm-api.js';
-import { compareNames } from '../output.js';
 import { addListFlags, isTable, type ListFlags, parseFilters, printList } from './list.js';
 import { PIPED_SERVICE_VIEW, SERVICE_VIEW, viewTasks } from './views.js';
 

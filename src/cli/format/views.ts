@@ -1,3 +1,4 @@
+import { compareNames } from '../../base/compare-names.js';
 import { PATH_LABELS } from '../../base/path-status.js';
 import type {
   BlobJson,
@@ -9,7 +10,6 @@ import type {
   ServiceJson,
   TaskJson,
 } from '../client/docker-json.js';
-import { compareNames } from '../output.js';
 import type { View } from './list.js';
 import { ago, formatGoTime, shortId, titleCase } from './units.js';
 

@@ -1,8 +1,8 @@
+import { compareNames } from '../../base/compare-names.js';
 import type { AgentClient } from '../client/agent-client.js';
 import type { TaskJson } from '../client/docker-json.js';
 import { SwarmApi } from '../client/swarm-api.js';
 import { CliError } from '../error.js';
-import { compareNames } from '../output.js';
 
 const LISTED_TASKS_MAX = 8;
 

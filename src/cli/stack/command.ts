@@ -1,6 +1,7 @@
 import { type Command, Option } from 'commander';
+import { compareNames } from '../../base/compare-names.js';
 import { printable } from '../../base/printable.js';
-import { NAMESPACE_LABEL } from '../../base/service-model.js';
+import { isTerminal, NAMESPACE_LABEL, type TaskState } from '../../base/service-model.js';
 import { query, SwarmApi } from '../client/swarm-api.js';
 import {
   formatCompose,
@@ -22,7 +23,6 @@ import {
   taskFilters,
 } from '../format/swarm-lists.js';
 import { STACK_VIEW } from '../format/views.js';
-import { compareNames } from '../output.js';
 import { REGISTRY_AUTH_FLAG, registryAuthOf } from '../registry-auth.js';
 import { deployStack } from './deploy.js';
 import { type ImageOptions, RESOLVE_MODES } from './images.js';
@@ -30,7 +30,6 @@ import { poll } from './wait.js';
 
 const STACK_NAME = /^[a-zA-Z0-9][a-zA-Z0-9_.-]{0,62}$/;
 const WAIT_SECONDS = 300;
-const ENDED_STATES = ['complete', 'shutdown', 'failed', 'rejected', 'orphaned'];
 
 interface FileFlags {
   readonly composeFile?: readonly string[];
@@ -167,7 +166,7 @@ async function waitForRemoval(api: SwarmApi, name: string): Promise<void> {
   };
   await poll(waiting, async () => {
     const tasks = await api.tasks({ label: [labelOf(name)] });
-    const { length } = tasks.filter(({ Status }) => !ENDED_STATES.includes(Status.State));
+    const { length } = tasks.filter(({ Status }) => !isTerminal(Status.State as TaskState));
     return length === 0 ? { text: '', result: true } : { text: `${name}: ${length} still to stop` };
   });
 }

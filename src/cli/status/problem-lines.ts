@@ -1,4 +1,4 @@
-import { counted, formatSpan, type Problem, type Severity } from '../../problems/index.js';
+import { countProblems, formatSpan, type Problem, type Severity } from '../../problems/index.js';
 import { type Line, type Tone, toned, wrap } from '../terminal/lines.js';
 
 export const SEVERITY_TONES: Readonly<Record<Severity, Tone>> = {
@@ -11,16 +11,6 @@ const LABEL_COLUMNS = 9;
 const PROBLEM_LINES_MAX = 9;
 const SUMMARY_LINES_MAX = 3;
 const REMEDY_LINES_MAX = 4;
-
-/** Writes `2 failures, 1 note`. */
-export function countProblems(problems: readonly Problem[]): string {
-  return Object.keys(SEVERITY_TONES)
-    .map(
-      (severity) => [problems.filter((one) => one.severity === severity).length, severity] as const,
-    )
-    .flatMap(([count, severity]) => (count === 0 ? [] : counted(count, severity)))
-    .join(', ');
-}
 
 /** Shows as many problems as fit, each with its remedy, and counts the others. The first is always shown. */
 export function layOutProblems(
@@ -42,7 +32,7 @@ export function layOutProblems(
   }
   const omitted = problems.slice(blocks.length);
   if (omitted.length > 0) {
-    const text = `… not shown: ${countProblems(omitted)}; 'shoal doctor' lists all problems`;
+    const text = `… not shown: ${countProblems(omitted).join(', ')}; 'shoal doctor' lists all problems`;
     return [...blocks.flat(), [toned(text, 'muted')]];
   }
   return blocks.flatMap((block, at) => {

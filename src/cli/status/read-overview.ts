@@ -1,3 +1,4 @@
+import { compareNames } from '../../base/compare-names.js';
 import { mapConcurrently } from '../../base/io/map-concurrently.js';
 import {
   buildOverview,
@@ -14,7 +15,6 @@ import { AgentClient, notFound } from '../client/agent-client.js';
 import type { ServiceJson } from '../client/docker-json.js';
 import { SwarmApi } from '../client/swarm-api.js';
 import { CliError } from '../error.js';
-import { compareNames } from '../output.js';
 
 /** These fields of `GET /shoal/v1/status` are the same in releases 0.1 and 0.2. */
 interface OlderStatus {

@@ -1,12 +1,13 @@
 import {
   counted,
+  countProblems,
   formatSpan,
   judgeHealth,
   listWords,
   type Overview,
 } from '../../problems/index.js';
 import { type Line, type Size, type Span, toned } from '../terminal/lines.js';
-import { countProblems, layOutProblems } from './problem-lines.js';
+import { layOutProblems } from './problem-lines.js';
 import { buildTables, describeNodeState, layOutTable } from './tables.js';
 
 const HEALTH_TONES = { healthy: 'good', degraded: 'warning', failing: 'bad' } as const;
@@ -44,7 +45,7 @@ export function layOutVerdict({ problems, scope, node, state, nodes }: Overview)
   const ofNodes = scope === 'swarm' ? `; ${ready} of ${counted(nodes.length, 'node')} ready` : '';
   return [
     toned(`${scope === 'swarm' ? 'Swarm' : 'Node'} is ${health}`, HEALTH_TONES[health]),
-    `: ${countProblems(problems) || 'no problems'}${ofNodes}`,
+    `: ${countProblems(problems).join(', ') || 'no problems'}${ofNodes}`,
     toned(` (${node}, ${self?.role ?? state})`, 'muted'),
   ];
 }

@@ -37,11 +37,11 @@ const plain = (span: Span) => printable(typeof span === 'string' ? span : span.t
 const withText = (span: Span, text: string) =>
   typeof span === 'string' ? text : toned(text, span.tone);
 
-/** Counts the columns that the text takes. */
+/** Counts the columns that the text takes. A combining mark takes none. */
 export function measure(text: string): number {
   if (/^[ -~]*$/.test(text)) return text.length;
   let columns = 0;
-  for (const character of text) columns += WIDE.test(character) ? 2 : 1;
+  for (const character of text.replace(/\p{Mn}/gu, '')) columns += WIDE.test(character) ? 2 : 1;
   return columns;
 }
 

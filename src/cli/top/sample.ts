@@ -1,5 +1,5 @@
 import { mapConcurrently } from '../../base/io/map-concurrently.js';
-import type { NodeUsage } from '../../base/usage.js';
+import { type NodeUsage, nodeUsage } from '../../base/usage.js';
 import type { Overview } from '../../problems/index.js';
 import type { AgentClient } from '../client/agent-client.js';
 import { CliError } from '../error.js';
@@ -20,8 +20,9 @@ export async function takeSample(client: AgentClient, nodeClient: AgentClient): 
   const usages = new Map<string, NodeUsage>();
   await mapConcurrently(asked, REQUESTS_MAX, async ({ id }) => {
     try {
-      const usage = (await nodeClient.call('GET', `/shoal/v1/nodes/${id}/usage`)) as NodeUsage;
-      if (Array.isArray(usage?.tasks)) usages.set(id, usage);
+      const answer = await nodeClient.call('GET', `/shoal/v1/nodes/${id}/usage`);
+      const usage = nodeUsage.safeParse(answer).data;
+      if (usage !== undefined) usages.set(id, usage);
     } catch (error) {
       if (!(error instanceof CliError)) throw error;
     }

@@ -1,5 +1,5 @@
+import { compareNames } from '../../base/compare-names.js';
 import { listWords, type Overview } from '../../problems/index.js';
-import { compareNames } from '../output.js';
 import { SEVERITY_TONES } from '../status/problem-lines.js';
 import { layOutVerdict } from '../status/screen.js';
 import type { FullScreenView } from '../terminal/full-screen.js';

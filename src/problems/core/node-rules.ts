@@ -1,11 +1,11 @@
 /** These rules find injected faults, a lost quorum and lost nodes. */
+import { groupBy } from '../../base/collections.js';
 import type { ReportedFault } from '../wire/node-report.js';
 import type { NodeFacts } from './facts.js';
 import {
   type Condition,
   earliest,
   exactly,
-  groupBy,
   isAway,
   linkBetween,
   type Rule,
@@ -73,8 +73,8 @@ export const noLeader: Rule = (scene) => {
   const { self, nodes, scope, staleMs } = scene;
   const cutOff = self.report?.cutOff;
   if (cutOff === undefined || cutOff.error !== undefined) return [];
-  // A quorum has confirmed a read since the node made its report.
-  if (scope === 'swarm' && staleMs === undefined) return [];
+  // A quorum has confirmed a read since the node made its report. An older agent's status does not say that.
+  if (scope === 'swarm' && staleMs === undefined && self.answer === 'full') return [];
   const managers = nodes.filter(isManager);
   const missing = managers.filter((node) => isAway(node) || node.isUnreachableManager);
   const names = listNodes(missing);

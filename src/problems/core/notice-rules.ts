@@ -1,4 +1,5 @@
 /** These rules pass on what nodes have found alone, and the labels that have no effect. */
+import { groupBy } from '../../base/collections.js';
 import { labelWarnings } from '../../base/label-problems.js';
 import type { Labels } from '../../base/swarm-model.js';
 import { isProblemCode, PROBLEMS, type ProblemCode } from '../wire/codes.js';
@@ -6,7 +7,6 @@ import type { Labelled } from './facts.js';
 import {
   type Condition,
   earliest,
-  groupBy,
   type Rule,
   type Scene,
   SWARM,

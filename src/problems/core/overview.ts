@@ -1,9 +1,10 @@
 import { addCounts } from '../../base/collections.js';
+import { compareNames } from '../../base/compare-names.js';
 import type { PortCounters, ReportedPath } from '../wire/node-report.js';
 import type { Overview, PathOverview, PortOverview, Problem } from '../wire/overview.js';
 import type { Facts } from './facts.js';
 import { isCut } from './path-rules.js';
-import { byName, compareNames } from './words.js';
+import { byName } from './words.js';
 
 /** The swarm is `healthy` unless it has a warning or a failure. */
 export function judgeHealth(problems: readonly Problem[]): 'healthy' | 'degraded' | 'failing' {

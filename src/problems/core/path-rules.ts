@@ -1,11 +1,11 @@
 /** These rules judge the data paths. All paths with the same trouble that share a node are one problem. */
+import { groupBy } from '../../base/collections.js';
 import type { Severity } from '../wire/codes.js';
 import type { Age, ReportedPath } from '../wire/node-report.js';
 import type { NodeFacts } from './facts.js';
 import {
   type Condition,
   earliest,
-  groupBy,
   linkBetween,
   type Rule,
   type Symptom,
@@ -39,10 +39,12 @@ interface Trouble {
 export const isCut = ({ state, cause }: ReportedPath) =>
   state === 'unreachable' || (state === 'unknown' && cause === 'port_blocked');
 
-const causesOf = ({ from, to }: Path): Condition[] => [
+const causesOf = ({ from, to, path }: Path): Condition[] => [
   `node ${from.id}`,
   `node ${to.id}`,
   linkBetween(from.id, to.id),
+  // A node that is cut off from the quorum loses its paths before gossip declares the other side dead.
+  ...(isCut(path) && from.report?.cutOff && to.answer === 'none' ? ['quorum' as const] : []),
 ];
 
 function pathRule({ ageOf, describe, severity, harmsFlows }: Trouble): Rule {

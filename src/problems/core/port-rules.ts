@@ -1,9 +1,9 @@
 /** These rules find published ports whose connections fail. */
+import { groupBy } from '../../base/collections.js';
 import type { ServiceFacts } from './facts.js';
 import {
   type Condition,
   earliest,
-  groupBy,
   linkBetween,
   type Rule,
   type Scene,
@@ -73,20 +73,28 @@ export const failingPorts: Rule = (scene) => {
           : `run 'shoal trace ${service.name}:${number} --published' on ${node.name}: it shows where a connection ends`,
         nodes,
         since: earliest(group.map((one) => sinceAge(scene, one.node, one.port.since))),
-        causes: nodes.flatMap(({ id }) => causesOf(id, service)),
+        causes: nodes.flatMap(({ id }) => causesOf(scene, id, service)),
       },
     ];
   });
 };
 
-function causesOf(nodeId: string, { id, tasks }: ServiceFacts): Condition[] {
+function causesOf({ nodeById }: Scene, nodeId: string, { id, tasks }: ServiceFacts): Condition[] {
   const hosts = new Set(
     tasks.flatMap(({ status, nodeId }) => (status.state === 'running' && nodeId) || []),
   );
+  // Connections do not need the agent of a task's node, as long as its data process forwards.
+  const isServed = (host: string) => {
+    const node = nodeById.get(host);
+    return node?.isForwarding === true && node.report === undefined;
+  };
   return [
     `service ${id}`,
     `firewall ${nodeId}`,
     `node ${nodeId}`,
-    ...[...hosts].flatMap((host): Condition[] => [`node ${host}`, linkBetween(nodeId, host)]),
+    ...[...hosts].flatMap((host): Condition[] => [
+      ...(isServed(host) ? [] : [`node ${host}` as const]),
+      linkBetween(nodeId, host),
+    ]),
   ];
 }

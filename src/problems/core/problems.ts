@@ -1,3 +1,4 @@
+import { compareNames } from '../../base/compare-names.js';
 import { PROBLEM_CODES, PROBLEMS, type ProblemCode, SEVERITIES } from '../wire/codes.js';
 import type { Problem } from '../wire/overview.js';
 import type { Facts } from './facts.js';
@@ -16,7 +17,6 @@ import { cutPaths, lossyPaths, narrowPaths, relayedPaths, slowPaths } from './pa
 import { failingPorts, wrongTargetPorts } from './port-rules.js';
 import type { Condition, Rule, Scene, Since, Symptom } from './rule.js';
 import { crashingTasks, missingTasks, pausedUpdates, unhealthyTasks } from './service-rules.js';
-import { compareNames } from './words.js';
 
 /** A code without a rule here comes only from the notices of nodes. */
 const RULES: Partial<Record<ProblemCode, Rule>> = {

@@ -63,14 +63,3 @@ export function earliest(all: readonly (Since | undefined)[]): Since | undefined
 /** The node is not ready, and has not answered for itself. */
 export const isAway = ({ state, report }: NodeFacts) =>
   report === undefined && (state === 'down' || state === 'disconnected');
-
-export function groupBy<Item, Key>(items: Iterable<Item>, keyOf: (item: Item) => Key) {
-  const groups = new Map<Key, [Item, ...Item[]]>();
-  for (const item of items) {
-    const key = keyOf(item);
-    const group = groups.get(key);
-    if (group === undefined) groups.set(key, [item]);
-    else group.push(item);
-  }
-  return groups;
-}

@@ -1,10 +1,10 @@
 /** These rules judge the tasks of services. A start, a rolling update and a single restart are normal. */
+import { groupBy } from '../../base/collections.js';
 import { isTerminal, type TaskObject } from '../../base/service-model.js';
 import type { ServiceFacts } from './facts.js';
 import {
   type Condition,
   exactly,
-  groupBy,
   isAway,
   type Rule,
   type Scene,
@@ -212,7 +212,8 @@ function adviseOnPlacement({ isPublic }: Scene, service: ServiceFacts, error: st
   const update = 'shoal service update';
   if (error.includes('constraints not satisfied')) {
     const [first = ''] = blockingConstraints?.() ?? stored?.spec.task.placement?.constraints ?? [];
-    const isShown = !isPublic && /^\w[\w.=! -]{0,200}$/.test(first);
+    // Inside double quotes an interactive shell expands each `!` that no `=` follows.
+    const isShown = !isPublic && /^\w(?:[\w.= -]|!=){0,200}$/.test(first);
     return `give a node what the constraints ask for, or run '${update} --constraint-rm ${isShown ? `"${first}"` : 'CONSTRAINT'} ${name}'`;
   }
   if (error.includes('insufficient resources'))

@@ -1,7 +1,8 @@
-const NAMES = new Intl.Collator('en', { numeric: true });
+import { compareNames } from '../../base/compare-names.js';
+import { SEVERITIES, type Severity } from '../wire/codes.js';
+
 const NAMED_MAX = 4;
 
-export const compareNames = NAMES.compare;
 export const byName = (a: { name: string }, b: { name: string }) => compareNames(a.name, b.name);
 
 /** Returns `a, b and c`, and counts the rest of a long list. */
@@ -34,3 +35,10 @@ export function formatSpan(ms: number): string {
     ? `${Math.floor(seconds / 3600)} h`
     : `${Math.floor(seconds / 86_400)} days`;
 }
+
+/** Returns words such as `2 failures` for each severity that occurs, the worst first. */
+export const countProblems = (problems: readonly { readonly severity: Severity }[]): string[] =>
+  SEVERITIES.flatMap((severity) => {
+    const { length } = problems.filter((one) => one.severity === severity);
+    return length === 0 ? [] : counted(length, severity);
+  });
