@@ -179,6 +179,7 @@ function run(port: MessagePort, data: DataplaneWorkerData): void {
         return true;
       }
       case 'start':
+        paths.start();
         return true;
       case 'ask':
         report({ kind: 'answer', answer: answers[command.question](command.peer) });
@@ -204,7 +205,7 @@ function run(port: MessagePort, data: DataplaneWorkerData): void {
     for (;;) {
       const command: DataplaneCommand | undefined = receiveMessageOnPort(port)?.message;
       if (command === undefined) Atomics.wait(cell, 0, 0, START_POLL_MS);
-      else if (command.kind === 'start') return true;
+      else if (command.kind === 'start') return apply(command);
       else if (!apply(command)) return false;
     }
   };

@@ -132,6 +132,7 @@ class Bed {
   /** Runs the driver, which handles what is waiting at each `yield`. */
   run(steps: () => Generator<undefined>): void {
     this.#steps = steps();
+    this.plane.start();
     signalEventfd(this.io.wakeFd);
     try {
       this.io.start(this.plane.handler);
@@ -320,6 +321,19 @@ t.test(
     });
   },
 );
+
+t.test('sends no probe while a predecessor may still send', { skip }, async (t) => {
+  const bed = new Bed();
+  const ping = () => {
+    bed.plane.command({ kind: 'ping', peer: 'near' });
+    return readAll(bed.peers.near.fd).length;
+  };
+  t.equal(ping(), 0);
+  bed.run(function* () {
+    t.equal(ping(), 1);
+    yield;
+  });
+});
 
 t.test('finishes TCP that GRO has joined for a tunnel socket', { skip }, async (t) => {
   const bed = new Bed();

@@ -80,6 +80,7 @@ export class PathPlane {
   readonly #reports = new ReportFilter();
   readonly #reportedPeers = new Set<string>();
   #tcpBytes = 0;
+  #isStarted = false;
 
   constructor(
     config: PathPlaneConfig,
@@ -108,8 +109,9 @@ export class PathPlane {
       prng: new Prng(randomInt(2 ** 47)),
       cipher: this.cipher,
       counters,
-      sendUdp: (envelope, to, isFromDataPort) => this.#sockets.send(envelope, to, isFromDataPort),
-      sendTcp: (envelope, peer) => this.#queueTcp(envelope, peer),
+      sendUdp: (envelope, to, isFromDataPort) =>
+        this.#isStarted && this.#sockets.send(envelope, to, isFromDataPort),
+      sendTcp: (envelope, peer) => (this.#isStarted ? this.#queueTcp(envelope, peer) : undefined),
       report: (path) => this.#report(path),
     });
     const handler = new PathHandler({
@@ -134,6 +136,14 @@ export class PathPlane {
         this.#flushTcp();
       },
     };
+  }
+
+  /**
+   * No envelope leaves before this call. One with this process's counters would move the peer's replay window past all
+   * that a predecessor still sends.
+   */
+  start(): void {
+    this.#isStarted = true;
   }
 
   /** Call it only between two batches. The probes that it makes due leave with the next `tick`. */
