@@ -422,8 +422,12 @@ export class DataClient {
     const { events } = this;
     const channel = new Channel<ProcessCalls>(socket, {
       log: (level, fields, message) => this.#options.log[level](fields, message),
-      finished: (stats) => {
+      // The process exits on the answer, so the rows must have its counters by then: this agent may be killed.
+      finished: async (stats) => {
         connection.stats = stats;
+        this.#keepCounters(connection);
+        this.flushChanges();
+        await this.#applied;
       },
       factsChanged: (facts) => {
         this.facts = facts;
@@ -449,12 +453,17 @@ export class DataClient {
     else this.events.path(report);
   }
 
-  #onClosed(connection: Connection): void {
-    this.#connections.delete(connection);
-    if (this.#isClosed) return;
+  /** Moves the counters of a process that ends into a row, once. */
+  #keepCounters(connection: Connection): void {
+    if (!this.#connections.delete(connection)) return;
     const { ingress, network } = connection.stats ?? {};
     const counters = [this.rows.of('counters').get('ended'), ingress?.ports, network?.ports];
     this.set('counters', 'ended', endedCounters(counters.flatMap((ports) => ports ?? [])));
+  }
+
+  #onClosed(connection: Connection): void {
+    this.#keepCounters(connection);
+    if (this.#isClosed) return;
     if (connection !== this.#current) {
       this.flushChanges();
       void endProxy(connection);
