@@ -12,7 +12,7 @@ import {
   rmSync,
   writeFileSync,
 } from 'node:fs';
-import { setPriority } from 'node:os';
+import { getPriority, setPriority } from 'node:os';
 import { join, resolve } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { bootId, startTimeOf } from '../../base/io/process-stat.js';
@@ -97,13 +97,13 @@ export function packetFdsVariable(fds: PacketFds, first: number): Record<string,
 }
 
 /**
- * Puts a session leader ahead of applications, with the threads that it starts from now on. All of them need it: beside a
- * busy packet thread, a main thread of lower priority would not answer names or upcalls for many seconds. Between
- * sessions the niceness counts only as that of their autogroups (sched(7)).
+ * Puts a session leader ahead of applications. All its threads need that: beside a busy packet thread, a main thread of
+ * lower priority would not answer names or upcalls for many seconds. Between sessions the niceness counts only as that
+ * of their autogroups (sched(7)).
  */
 export function raisePriority(pid: number): void {
   try {
-    setPriority(pid, NICENESS);
+    for (const thread of readdirSync(`/proc/${pid}/task`)) setPriority(Number(thread), NICENESS);
     writeFileSync(`/proc/${pid}/autogroup`, String(NICENESS));
   } catch {
     // The process lacks CAP_SYS_NICE, or the kernel has no autogroups.
@@ -128,6 +128,8 @@ export async function spawnProxy(
   });
   child.unref();
   await once(child, 'spawn');
+  // It has inherited a raised priority, but must not delay applications while it loads.
+  if (getPriority() === NICENESS) setPriority(child.pid as number, 0);
   return child.pid as number;
 }
 

@@ -11,7 +11,7 @@ import { Journal } from './journal.js';
 import { Listeners } from './listeners.js';
 import { NodeNetwork } from './node-network.js';
 import { NonceCounter, nonceFile } from './nonce-counter.js';
-import type { PacketFds } from './processes.js';
+import { type PacketFds, raisePriority } from './processes.js';
 import type {
   NotifyAgent,
   OpenRequest,
@@ -228,6 +228,7 @@ export class DataProcess {
     if (settings.ingressDriver === 'auto') listeners.setOffload(network.dataplane.kernel?.flows);
     network.apply(applied);
     await network.dataplane.ask('barrier');
+    raisePriority(process.pid);
     const state = await stopPredecessor?.(network);
     network.dataplane.restore(state ?? { paths: this.rows.one('savedPaths') });
     network.start();

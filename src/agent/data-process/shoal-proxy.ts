@@ -9,7 +9,6 @@ import {
   INHERITED_VARIABLE,
   PACKET_FDS_VARIABLE,
   proxyProcess,
-  raisePriority,
   spawnProxy,
   standbyMarker,
 } from './processes.js';
@@ -30,8 +29,6 @@ const FIRST_AGENT_MS = 10_000;
 /** Log lines kept for the next agent. */
 const UNSENT_LINES_MAX = 32;
 const EXIT_BUG = 70;
-
-raisePriority(process.pid);
 
 const settings: ProcessSettings = JSON.parse(process.argv[2] ?? '');
 const { socketPath } = proxyProcess(settings.socketStem, process.pid);
