@@ -1,11 +1,13 @@
 import type { Command } from 'commander';
 import { compareNames } from '../base/compare-names.js';
+import { printable } from '../base/printable.js';
 import type { BlobKind } from './client/docker-json.js';
 import { query, SwarmApi } from './client/swarm-api.js';
 import { readBytes } from './compose/read-text.js';
 import { forEachArgument } from './each.js';
-import { specError, usage } from './error.js';
+import { CliError, specError, usage } from './error.js';
 import { clientOf, collect, mappingOf, SOCKET_FLAG } from './flags.js';
+import { parseFilters } from './format/filters.js';
 import { blobType } from './format/go-types.js';
 import {
   addInspectFlags,
@@ -13,7 +15,7 @@ import {
   PRETTY_FLAG,
   printInspected,
 } from './format/inspect.js';
-import { addListFlags, type ListFlags, parseFilters, printList } from './format/list.js';
+import { addListFlags, type ListFlags, printList } from './format/list.js';
 import { prettyBlob } from './format/pretty.js';
 import { viewBlobs } from './format/views.js';
 import { FILE_BYTES_MAX } from './stack/blobs.js';
@@ -37,13 +39,29 @@ function readData(file: string | undefined, { driver }: CreateFlags): string {
   throw specError(file === '-' ? 'standard input' : file, 'is empty: give at least one byte');
 }
 
+/** Collects the values of `--label`, and refuses the keys that the docker CLI refuses. */
+function collectLabel(label: string, all: readonly string[] | undefined): readonly string[] {
+  if (/^[ \t]*[^ \t=]+(?:=|$)/.test(label)) return collect(label, all);
+  throw usage(
+    `--label must be KEY or KEY=VALUE, with a key that is not empty and has no spaces, not '${printable(label)}'`,
+  );
+}
+
 async function create(kind: BlobKind, name: string, file: string | undefined, flags: CreateFlags) {
-  const id = await new SwarmApi(clientOf(flags)).createBlob(kind, {
+  const spec = {
     Name: name,
     Labels: mappingOf(flags.label),
     Data: readData(file, flags),
     ...(flags.driver !== undefined && { Driver: { Name: flags.driver } }),
     ...(flags.templateDriver !== undefined && { Templating: { Name: flags.templateDriver } }),
+  };
+  const id = await new SwarmApi(clientOf(flags)).createBlob(kind, spec).catch((error) => {
+    if (!(error instanceof CliError) || !error.message.startsWith('invalid name,')) throw error;
+    // Docker's text omits the name, whose wrong character may be invisible.
+    throw new CliError(
+      error.detail,
+      error.message.replace(',', () => ` '${printable(name)}':`),
+    );
   });
   console.log(id);
 }
@@ -96,7 +114,7 @@ export function addBlobCommands(program: Command): void {
       .argument('<name>')
       .argument('[file]', "file with the content, or '-' for standard input")
       .description(`Create a ${noun}`)
-      .option('-l, --label <key=value>', 'label; repeatable', collect)
+      .option('-l, --label <key=value>', 'label; repeatable', collectLabel)
       .option(
         '--template-driver <driver>',
         "'golang' expands the content as a template for each task",
@@ -106,7 +124,7 @@ export function addBlobCommands(program: Command): void {
       .action((name, file, flags) => create(kind, name, file, flags));
     if (noun === 'secret')
       make.option('-d, --driver <driver>', "secret driver; Shoal's managers refuse all drivers");
-    addListFlags(group.command('ls').alias('list'), 'id, label or name')
+    addListFlags(group.command('ls').alias('list'), 'blob')
       .description(`List ${kind}`)
       .action((flags) => list(kind, flags));
     addInspectFlags(group.command('inspect').option(...PRETTY_FLAG))

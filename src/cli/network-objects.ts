@@ -7,9 +7,10 @@ import { query, SwarmApi } from './client/swarm-api.js';
 import { forEachArgument } from './each.js';
 import { usage } from './error.js';
 import { clientOf, collect, mappingOf, SOCKET_FLAG } from './flags.js';
+import { FilterOption, parseFilters } from './format/filters.js';
 import { networkType } from './format/go-types.js';
 import { addInspectFlags, type InspectFlags, printInspected } from './format/inspect.js';
-import { addListFlags, type ListFlags, parseFilters, printList } from './format/list.js';
+import { addListFlags, type ListFlags, printList } from './format/list.js';
 import { viewNetworks } from './format/views.js';
 import { ask } from './prompt.js';
 
@@ -184,10 +185,7 @@ export function addNetworkObjectCommands(network: Command): void {
     .option(...SOCKET_FLAG)
     .addHelpText('after', '\nExamples:\n  shoal network create --attachable mesh')
     .action(create);
-  addListFlags(
-    network.command('ls').alias('list'),
-    'dangling, driver, id, label, name, scope or type',
-  )
+  addListFlags(network.command('ls').alias('list'), 'network')
     .description('List networks')
     .option('--no-trunc', 'do not truncate ids')
     .action(list);
@@ -207,7 +205,7 @@ export function addNetworkObjectCommands(network: Command): void {
   network
     .command('prune')
     .description('Remove all unused networks')
-    .option('--filter <key=value>', 'filter by label or until; repeatable', collect)
+    .addOption(new FilterOption('--filter', 'prune'))
     .option('-f, --force', 'do not ask for confirmation')
     .option(...SOCKET_FLAG)
     .action(prune);

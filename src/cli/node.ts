@@ -6,6 +6,7 @@ import { query, SwarmApi } from './client/swarm-api.js';
 import { forEachArgument } from './each.js';
 import { usage } from './error.js';
 import { clientOf, LABEL_ADD_FLAG, LABEL_RM_FLAG, mappingOf, SOCKET_FLAG } from './flags.js';
+import { parseFilters } from './format/filters.js';
 import { nodeType } from './format/go-types.js';
 import {
   addInspectFlags,
@@ -13,7 +14,7 @@ import {
   PRETTY_FLAG,
   printInspected,
 } from './format/inspect.js';
-import { addListFlags, type ListFlags, parseFilters, printList } from './format/list.js';
+import { addListFlags, type ListFlags, printList } from './format/list.js';
 import { prettyNode } from './format/pretty.js';
 import { addTaskListFlags, printTasks, taskFilters } from './format/swarm-lists.js';
 import { viewNodes } from './format/views.js';
@@ -104,9 +105,7 @@ async function remove(refs: readonly string[], flags: NodeFlags): Promise<void> 
 /** Declares `shoal node …`. */
 export function addNodeCommands(program: Command): void {
   const node = program.command('node').description('Manage swarm nodes');
-  addListFlags(node.command('ls').alias('list'), 'id, label, membership, name, node.label or role')
-    .description('List nodes')
-    .action(list);
+  addListFlags(node.command('ls').alias('list'), 'node').description('List nodes').action(list);
   addTaskListFlags(node.command('ps'))
     .argument('[node...]', 'nodes by id or hostname (default: this node)')
     .description('List tasks running on nodes')

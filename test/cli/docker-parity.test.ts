@@ -6,6 +6,7 @@ import type { TaskObject } from '../../src/base/service-model.js';
 import type { TaskId } from '../../src/base/swarm-model.js';
 import { namesOf, resolveCommand } from '../../src/cli/command-tree.js';
 import { splitWords } from '../../src/cli/compose/words.js';
+import { FILTER_KEYS, type FilterKind } from '../../src/cli/format/filters.js';
 import { makeProgram } from '../../src/cli/program.js';
 import { AT_MS } from '../api/fake-backend.js';
 import { serve } from '../api/harness.js';
@@ -354,7 +355,14 @@ t.test('handles secrets and configs', async (t) => {
     [`secret create x ${folder}/none`, 1, /no such file/],
     ['secret create -d vault x', 1, /drivers are not supported/],
     ['secret ls -f name', 2, /must be KEY=VALUE/],
-    ['secret ls -f colour=red', 1, /invalid filter/i],
+    ['secret ls -f colour=red', 2, /invalid filter 'colour': use id, label or name\n/],
+    ['service ls -f nme=web', 2, /'nme': use id, label, mode or name\n/],
+    ['service ls -f mode=globl', 2, /'mode=globl': mode must be replicated, global, /],
+    ['node ls -f role=master', 2, /role must be manager or worker\n/],
+    ['network prune -f --filter constructor=x', 2, /use label, label! or until\n/],
+    [`secret create -l =x x ${file}`, 2, /key that is not empty.* not '=x'/],
+    [`config create -l 'a b=x' x ${file}`, 2, /has no spaces, not 'a b=x'/],
+    ['top task', 2, /choices are services, tasks, nodes/],
     [`secret ls --format '{{.Nmae}}'`, 2, /invalid --format: there is no field \.Nmae: use \.Name/],
     [`secret inspect -f '{{' pass`, 2, /invalid --format/],
     ['secret ls --json --format json', 2, /cannot be used with/],
@@ -370,6 +378,41 @@ t.test('handles secrets and configs', async (t) => {
   t.match(await shoal('secret remove nope pass'), { code: 1, stdout: /^pass\n$/, stderr: /nope/ });
   t.strictSame(backend.secretObjects, []);
   t.match(await shoal('network rm -f nope'), { code: 0, stderr: /^$/ });
+});
+
+t.test('the agent takes each filter that a list offers', async (t) => {
+  const { shoal, must } = await both(t);
+  await must('service create -d --name web host true', shoal);
+  const lists = {
+    service: 'service ls',
+    task: 'service ps web',
+    node: 'node ls',
+    network: 'network ls',
+    blob: 'config ls',
+  };
+  for (const [kind, list] of Object.entries(lists)) {
+    const flags = Object.entries<readonly string[]>(FILTER_KEYS[kind as FilterKind]).flatMap(
+      ([key, values]) =>
+        (values.length > 0 ? values : ['self']).map((value) => `-f ${key}=${value}`),
+    );
+    for (const flag of flags) t.equal((await shoal(`${list} ${flag}`)).code, 0, `${list} ${flag}`);
+  }
+  for (const line of ['secret ls -f names=x', 'service ps web -f Desired-State=Running'])
+    t.equal((await shoal(line)).code, 0, line);
+});
+
+t.test('logs of an unknown name suggest the nearest service', async (t) => {
+  const { shoal, must } = await both(t);
+  await must('service create -d --name web host true', shoal);
+  const { code, stderr } = await shoal('service logs wbe');
+  t.strictSame([code, stderr], [1, 'shoal: no service or task is named wbe: did you mean web?\n']);
+});
+
+t.test('an invalid name of a secret is shown, escaped', async (t) => {
+  const message = 'invalid name, only 64 characters allowed';
+  const { socket } = await fakeAgent(t, () => ({ status: 400, body: { message } }));
+  const { code, stderr } = await startRunner(t, socket)(['secret', 'create', 'a$&\r', 'LICENSE']);
+  t.strictSame([code, stderr], [1, "shoal: invalid name 'a$&\\x0d': only 64 characters allowed\n"]);
 });
 
 t.test('escapes control characters in every form of output', async (t) => {

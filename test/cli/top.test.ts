@@ -1,6 +1,7 @@
 import t from 'tap';
 import type { NodeUsage } from '../../src/base/usage.js';
 import { AgentClient } from '../../src/cli/client/agent-client.js';
+import { layOutStatus } from '../../src/cli/status/screen.js';
 import { paint } from '../../src/cli/terminal/lines.js';
 import { computeLoad } from '../../src/cli/top/load.js';
 import { takeSample } from '../../src/cli/top/sample.js';
@@ -89,6 +90,40 @@ t.test('keys switch, sort and scroll, and the view fills the terminal exactly', 
   t.match(press('m')[2], /^service1\.1 +node1 /);
   t.match(press('tab', 'n', 'r', 'constructor', '9', '')[2], /^node100 /);
   t.notOk(view.onKey('q'));
+});
+
+t.test('long names stay distinct in top and status', async (t) => {
+  const terminal = { columns: 80, rows: 24, hasColour: false };
+  const show = (nameOf: (at: number) => string) => {
+    const base = makeOverview(1, 60);
+    const overview = {
+      ...base,
+      services: base.services.map((one, at) => ({ ...one, name: nameOf(at) })),
+      ports: base.ports.map((one, at) => ({ ...one, service: nameOf(at) })),
+    };
+    const load = computeLoad({ overview, usages: new Map() }, undefined);
+    const top = new TopView('services', 'cpu', overview, load).render(terminal);
+    return [top, layOutStatus(overview, terminal)].map((lines) =>
+      lines.map((line) => paint(line, terminal)),
+    );
+  };
+  const [top = []] = show((at) => `shop_a-rather-long-service-name-number-${at}`);
+  t.match(
+    top.join('\n'),
+    /\nSERVICE +TASKS .*CPU.*\nshop_a-rather-long-service-name-number-0 +2\/2 /,
+  );
+  const long = 'x'.repeat(45);
+  for (const nameOf of [
+    (at: number) => `shop${long}${long}${at}`,
+    (at: number) => `shop${at}${long}${long}`,
+    (at: number) => `shop${'x'.repeat(14)}${at}${long}${long}`,
+  ])
+    for (const lines of show(nameOf))
+      for (const pattern of [/^(shop\S+)/, /^tcp\S+ +(shop\S+)/]) {
+        const names = lines.flatMap((line) => pattern.exec(line)?.[1] ?? []);
+        t.strictSame([...new Set(names)], names);
+        t.ok(lines.filter((line) => /shop\S*…/.test(line)).length > 10);
+      }
 });
 
 async function startAgent(t: Parameters<typeof fakeAgent>[0]) {

@@ -1,4 +1,5 @@
 import { execFile, spawnSync } from 'node:child_process';
+import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import t, { type Test } from 'tap';
@@ -143,6 +144,37 @@ t.test('creates and lists networks', async (t) => {
     /\nabcdefghijkl {3}mesh {6}overlay {3}swarm\n/,
   );
   t.match(await shoal(['network', 'create', '--gateway', '10.0.0.1', 'x'], env), { code: 2 });
+});
+
+t.test('port-forward outlasts a lost quorum, and ends when its service is removed', async (t) => {
+  const statuses = [200, 404, 503, 404, 404];
+  const answers: Record<string, unknown> = {
+    '/tasks': [{ ID: 't', Slot: 1, NodeID: 'n1', Status: { State: 'running' } }],
+    '/nodes': nodes,
+    '/shoal/v1/nodes/n1/tasks/t/ports': { listening: [80] },
+  };
+  const { socket } = await fakeAgent(t, ({ path }) =>
+    path === '/services/web'
+      ? { status: statuses.shift() ?? 500, body: { ID: 's', Spec: { Name: 'web' } } }
+      : { status: 200, body: answers[path.split('?')[0] ?? ''] },
+  );
+  const { code, stderr } = await shoal(['port-forward', 'web.1', ':80'], { SHOAL_SOCKET: socket });
+  t.strictSame(
+    [code, stderr, statuses],
+    [1, 'shoal: service web was removed, so its ports are no longer forwarded\n', []],
+  );
+});
+
+t.test('the help and the manual name the same exit codes of exec', async (t) => {
+  const help = (await shoal(['service', 'exec', '--help'])).stdout;
+  const manual = /^- The exit code is that of the command.*/m.exec(
+    readFileSync('docs/services.md', 'utf8'),
+  )?.[0];
+  for (const text of [help, manual])
+    t.match(
+      text,
+      /127 if the command was not found.*126 if\sit is not executable.*125 if the task/s,
+    );
 });
 
 const docker = spawnSync('docker', ['--version']).status === 0;

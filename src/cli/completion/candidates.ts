@@ -1,11 +1,12 @@
 import type { Argument, Command, Option } from 'commander';
 import { findSubcommand, pathOf, resolveCommand, ShoalCommand } from '../command-tree.js';
+import { FilterOption } from '../format/filters.js';
 
 // Completion follows the command tree. The name of an argument or of a flag's value says what it takes, so a new command
 // with `<service>` or `--node <name>` is completed without a change here.
 
 const KINDS = ['service', 'node', 'network', 'stack', 'secret', 'config'] as const;
-export type ObjectKind = (typeof KINDS)[number];
+export type ObjectKind = (typeof KINDS)[number] | 'task';
 
 export interface Candidate {
   readonly word: string;
@@ -33,11 +34,14 @@ export function expectedAt(program: Command, before: readonly string[], word: st
   const named = before[0] === 'help' ? before.slice(1) : before;
   const { command, rest } = resolveCommand(program, named);
   const { position, pending, hasFlags, socket } = readWords(command, rest);
-  if (pending) return { ...expectedValue(command, pending), socket };
+  if (pending) return { ...expectedValue(command, pending, word), socket };
   if (hasFlags && word.startsWith('-')) {
     const prefix = word.slice(0, word.indexOf('=') + 1);
     const option = findOption(command, prefix.slice(0, -1));
-    if (option) return { ...expectedValue(command, option), prefix, socket };
+    if (option) {
+      const value = expectedValue(command, option, word.slice(prefix.length));
+      return { ...value, prefix: prefix + (value.prefix ?? ''), socket };
+    }
     const candidates = command
       .createHelp()
       .visibleOptions(command)
@@ -46,11 +50,12 @@ export function expectedAt(program: Command, before: readonly string[], word: st
   }
   const { registeredArguments: args } = command;
   const argument = args[position] ?? (args.at(-1)?.variadic ? args.at(-1) : undefined);
-  const value = argument ? expectedValue(command, argument) : NOTHING;
+  const value = argument ? expectedValue(command, argument, word) : NOTHING;
   const subcommands = (position === 0 ? command.createHelp().visibleCommands(command) : [])
     .filter((one) => findSubcommand(command, one.name()) || command === program)
     .map((one) => ({ word: one.name(), description: one.description() }));
-  return { ...value, candidates: [...subcommands, ...value.candidates], socket };
+  const others = value.candidates.filter((one) => !findSubcommand(command, one.word));
+  return { ...value, candidates: [...subcommands, ...others], socket };
 }
 
 const findOption = (command: Command, flag: string) =>
@@ -79,7 +84,21 @@ function readWords(command: Command, words: readonly string[]) {
   return { position, pending, hasFlags, socket };
 }
 
-function expectedValue(command: Command, slot: Argument | Option): Expected {
+function expectedFilter({ keys }: FilterOption, typed: string): Expected {
+  const prefix = typed.slice(0, typed.indexOf('=') + 1);
+  if (prefix === '') return { candidates: [...keys.keys()].map((key) => ({ word: `${key}=` })) };
+  const values = keys.get(prefix.slice(0, -1));
+  if (values && prefix === 'node=') return { ...namesOfKind('node'), prefix };
+  return { candidates: (values ?? []).map((word) => ({ word })), prefix };
+}
+
+const namesOfKind = (kind: ObjectKind, suffix = ''): Expected => ({
+  ...NOTHING,
+  objects: { kind, suffix },
+});
+
+function expectedValue(command: Command, slot: Argument | Option, typed: string): Expected {
+  if (slot instanceof FilterOption) return expectedFilter(slot, typed);
   const isFlag = 'flags' in slot;
   const name = isFlag ? (/[<[]([^>\]]{1,40})/.exec(slot.flags)?.[1] ?? '') : slot.name();
   if (FILE.test(name) || name === 'command') return { ...NOTHING, isFile: true };
@@ -87,8 +106,12 @@ function expectedValue(command: Command, slot: Argument | Option): Expected {
     (one) => one === /^[a-z]+/.exec(name)?.[0] || one === slot.name().replace(/-(?:add|rm)$/, ''),
   );
   // The nodes of a lab are not those of this host's swarm.
-  if (kind !== undefined && !pathOf(command).startsWith('shoal lab '))
-    return { ...NOTHING, objects: { kind, suffix: name.startsWith(`${kind}=`) ? '=' : '' } };
+  if (!pathOf(command).startsWith('shoal lab ')) {
+    if (name === 'service[.slot]' && typed.includes('.')) return namesOfKind('task');
+    if (kind !== undefined) return namesOfKind(kind, name.startsWith(`${kind}=`) ? '=' : '');
+    if (slot.name() === 'nodes')
+      return { ...namesOfKind('node'), prefix: typed.slice(0, typed.lastIndexOf(',') + 1) };
+  }
   const choices = slot.argChoices ?? CHOICES.exec(slot.description)?.[1]?.split(/, | or /) ?? [];
   return { candidates: choices.map((word) => ({ word })) };
 }

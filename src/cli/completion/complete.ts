@@ -3,6 +3,7 @@ import { printable } from '../../base/printable.js';
 import { NAMESPACE_LABEL } from '../../base/service-model.js';
 import { AgentClient, socketPathOf } from '../client/agent-client.js';
 import { SwarmApi } from '../client/swarm-api.js';
+import { listRunningTasks } from '../service/running-task.js';
 import { readBashLine } from './bash-words.js';
 import { type Candidate, expectedAt, type ObjectKind } from './candidates.js';
 
@@ -24,7 +25,7 @@ export async function complete(program: Command, [shell, ...args]: readonly stri
   const expected = expectedAt(program, words.slice(0, -1), typed);
   if (expected.isFile) return ['files'];
   const { objects, socket, prefix = '' } = expected;
-  const names = objects ? await readNames(objects.kind, socket).catch(() => []) : [];
+  const names = objects ? await readNames(objects.kind, socket, typed).catch(() => []) : [];
   const candidates: readonly Candidate[] = [
     ...expected.candidates,
     // A name must not become a flag, a second line or a command to the terminal.
@@ -42,10 +43,16 @@ export async function complete(program: Command, [shell, ...args]: readonly stri
   return ['words', ...lines];
 }
 
-async function readNames(kind: ObjectKind, socket: string | undefined): Promise<string[]> {
+async function readNames(
+  kind: ObjectKind,
+  socket: string | undefined,
+  typed: string,
+): Promise<string[]> {
   const path = socketPathOf(socket, process.env);
   const client = new AgentClient(path, WAIT_MS_MAX, AbortSignal.timeout(WAIT_MS_MAX));
   if (kind === 'network') return (await client.get('/networks')).map(({ Name }) => Name);
+  if (kind === 'task')
+    return (await listRunningTasks(client, typed)).running.map(({ name }) => name);
   if (kind === 'stack') {
     const services = await new SwarmApi(client).services(undefined);
     return services.map(({ Spec }) => Spec.Labels?.[NAMESPACE_LABEL] ?? '');

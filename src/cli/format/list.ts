@@ -1,14 +1,14 @@
 import { type Command, Option } from 'commander';
 import { printable } from '../../base/printable.js';
 import type { AgentClient } from '../client/agent-client.js';
-import type { Filters } from '../client/swarm-api.js';
 import { usage } from '../error.js';
-import { collect, SOCKET_FLAG } from '../flags.js';
+import { SOCKET_FLAG } from '../flags.js';
 import { printJson } from '../output.js';
 import { Template } from '../template/execute.js';
 import { HEADER_FUNCTIONS } from '../template/functions.js';
 import { asText, checkLength, dataText, TemplateError, type Value } from '../template/value.js';
 import { measure } from '../terminal/lines.js';
+import { type FilterKind, FilterOption } from './filters.js';
 import { formatGoDuration } from './units.js';
 
 const CELL_CHARS_MIN = 10;
@@ -38,27 +38,16 @@ export interface View<Item> {
   readonly labels?: (item: Item) => Readonly<Record<string, string>> | null | undefined;
 }
 
-/** Adds the flags of a list. @param filters Names the keys of `--filter`; a list without them has only `--format`. */
-export function addListFlags(command: Command, filters?: string): Command {
+/** Adds the flags of a list. @param filters Selects the keys of `--filter`; a list without them has only `--format`. */
+export function addListFlags(command: Command, filters?: FilterKind): Command {
   if (filters !== undefined)
     command
-      .option('-f, --filter <key=value>', `filter by ${filters}; repeatable`, collect)
+      .addOption(new FilterOption('-f, --filter', filters))
       .option('-q, --quiet', 'print only ids');
   return command
     .option('--format <format>', "'table', 'table TEMPLATE', 'json' or a Go template")
     .addOption(new Option('--json', "print the API's objects as JSON").conflicts('format'))
     .option(...SOCKET_FLAG);
-}
-
-export function parseFilters({ filter = [] }: Pick<ListFlags, 'filter'>): Filters {
-  const filters = new Map<string, string[]>();
-  for (const pair of filter.filter((text) => text !== '')) {
-    const at = pair.indexOf('=');
-    if (at < 0) throw usage(`--filter must be KEY=VALUE, such as name=web, not '${pair}'`);
-    const key = pair.slice(0, at).trim().toLowerCase();
-    filters.set(key, [...(filters.get(key) ?? []), pair.slice(at + 1).trim()]);
-  }
-  return Object.fromEntries(filters);
 }
 
 export function printList<Item>(

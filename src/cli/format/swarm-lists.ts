@@ -3,18 +3,17 @@ import { compareNames } from '../../base/compare-names.js';
 import type { AgentClient } from '../client/agent-client.js';
 import type { ServiceJson, TaskJson } from '../client/docker-json.js';
 import { type Filters, SwarmApi } from '../client/swarm-api.js';
-import { addListFlags, isTable, type ListFlags, parseFilters, printList } from './list.js';
+import { parseFilters } from './filters.js';
+import { addListFlags, isTable, type ListFlags, printList } from './list.js';
 import { PIPED_SERVICE_VIEW, SERVICE_VIEW, viewTasks } from './views.js';
 
 // Services, stacks and nodes share these lists.
-
-export const SERVICE_FILTERS = 'id, label, mode or name';
 
 /** Programs written for release 0.2 read the default table from a pipe, so that table keeps its columns and cells. */
 const isPiped = ({ format }: ListFlags) => !format && !process.stdout.isTTY;
 
 export function addTaskListFlags(command: Command): Command {
-  return addListFlags(command, 'desired-state, id, label, name or node')
+  return addListFlags(command, 'task')
     .option('--no-trunc', 'do not truncate ids, images and errors')
     .option('--no-resolve', 'show the ids of services and nodes instead of their names');
 }

@@ -34,15 +34,18 @@ export function addPortForwardCommand(program: Command): void {
   program
     .command('port-forward')
     .description('Forward local TCP ports to a task, on whichever node it runs')
-    .argument('<service>', 'a service, or one of its tasks by slot or node: web, web.2, web.node1')
+    .argument(
+      '<service[.slot]>',
+      'a service, or one of its tasks by slot or node: web, web.2, web.node1',
+    )
     .argument('<port...>', "LOCAL:PORT, or PORT for both; ':PORT' chooses a free local port")
     .option('--address <ip>', 'local address to listen on', '127.0.0.1')
     .option(...SOCKET_FLAG)
     .addHelpText(
       'after',
       `
-The ports need not be published. The command runs until it is interrupted, and follows the service
-when its task is replaced.
+The ports need not be published. The command runs until it is interrupted or the service is removed,
+and follows the service when its task is replaced.
 
 Examples:
   shoal port-forward web 8080:80
@@ -82,7 +85,7 @@ async function portForward(target: string, ports: readonly string[], flags: Forw
     warn(`warning: everyone who reaches ${address} can use these ports, without a login`);
   // Scripts wait for these lines, so they follow the last port that could fail.
   console.log(lines.map(printable).join('\n'));
-  await stopped;
+  await Promise.race([stopped, follower.watchService(task)]);
 }
 
 const warn = (text: string) => console.error(printable(text));

@@ -9,10 +9,11 @@ const WAIT_MS_MAX = 30_000;
 /** The managers learn within this time that a task has ended. A new task gets as long to open its port. */
 const SETTLE_MS = 2_000;
 const RETRY_MS = 250;
+const REMOVAL_POLL_MS = 1_000;
 
 /**
- * Connects to one task of a service, and to another one when that fails. While the task works, no manager is asked, so
- * the connections do not depend on a quorum.
+ * Connects to one task of a service, and to another one when that fails. While the task works, a connection asks no
+ * manager, so it does not depend on a quorum.
  */
 export class TaskFollower {
   readonly #client: AgentClient;
@@ -53,6 +54,22 @@ export class TaskFollower {
         await delay(RETRY_MS);
       }
     }
+  }
+
+  /** Rejects when the service has been removed. An agent that restarts or has no quorum does not end the wait. */
+  async watchService({ service }: RunningTask): Promise<never> {
+    // A manager that has just started may not know the service yet, so one answer is not enough.
+    for (let misses = 0; misses < 2; ) {
+      await delay(REMOVAL_POLL_MS, undefined, { ref: false });
+      const found = await this.#client
+        .find(`/services/${encodeURIComponent(service)}`)
+        .catch(() => 'unknown');
+      misses = found === undefined ? misses + 1 : 0;
+    }
+    throw new CliError(
+      { code: 'CLI_REFUSED', status: 404, refusal: undefined },
+      `service ${service} was removed, so its ports are no longer forwarded`,
+    );
   }
 
   #find(): Promise<RunningTask> {

@@ -5,6 +5,7 @@ import { splitWords } from '../compose/words.js';
 import { forEachArgument } from '../each.js';
 import { usage } from '../error.js';
 import { clientOf, collect, SOCKET_FLAG } from '../flags.js';
+import { parseFilters } from '../format/filters.js';
 import { serviceType } from '../format/go-types.js';
 import {
   addInspectFlags,
@@ -12,15 +13,9 @@ import {
   PRETTY_FLAG,
   printInspected,
 } from '../format/inspect.js';
-import { addListFlags, type ListFlags, parseFilters } from '../format/list.js';
+import { addListFlags, type ListFlags } from '../format/list.js';
 import { prettyService } from '../format/pretty.js';
-import {
-  addTaskListFlags,
-  printServices,
-  printTasks,
-  SERVICE_FILTERS,
-  taskFilters,
-} from '../format/swarm-lists.js';
+import { addTaskListFlags, printServices, printTasks, taskFilters } from '../format/swarm-lists.js';
 import { formatValue } from '../output.js';
 import { REGISTRY_AUTH_FLAG, registryAuthOf } from '../registry-auth.js';
 import { withBlobIds } from '../stack/blobs.js';
@@ -334,7 +329,7 @@ Examples:
   addWaiting(
     service.command('rollback').argument('<service>').description("Revert a service's last update"),
   ).action(rollback);
-  addListFlags(service.command('ls').alias('list'), SERVICE_FILTERS)
+  addListFlags(service.command('ls').alias('list'), 'service')
     .description('List services')
     .addHelpText(
       'after',

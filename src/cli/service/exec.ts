@@ -32,7 +32,10 @@ export function addExecCommand(service: Command, setExitCode: (code: number) => 
   service
     .command('exec')
     .description('Run a command in a task, on whichever node it runs')
-    .argument('<service>', 'a service, or one of its tasks by slot or node: web, web.2, web.node1')
+    .argument(
+      '<service[.slot]>',
+      'a service, or one of its tasks by slot or node: web, web.2, web.node1',
+    )
     .argument('<command...>', 'command and arguments')
     .passThroughOptions()
     .option('-i, --interactive', 'pass standard input to the command')
@@ -48,7 +51,8 @@ export function addExecCommand(service: Command, setExitCode: (code: number) => 
     .addHelpText(
       'after',
       `
-Exit code: that of the command; 128+n if signal n ended it; 125 if it could not be started or was lost.
+Exit code: that of the command; 128+n if signal n ended it; 127 if the command was not found; 126 if
+it is not executable, or --user or --workdir is wrong; 125 if the task was not reached or was lost.
 
 Examples:
   shoal service exec web hostname

@@ -1,9 +1,10 @@
 import { Writable } from 'node:stream';
 import { parseDurationMs } from '../../base/duration.js';
 import { printable } from '../../base/printable.js';
+import { suggestName } from '../client/advice.js';
 import { AgentClient, notFound, socketPathOf } from '../client/agent-client.js';
 import { SwarmApi } from '../client/swarm-api.js';
-import { usage } from '../error.js';
+import { CliError, usage } from '../error.js';
 import { isReaderGone, write } from '../standard-streams.js';
 
 const HEADER_BYTES = 8;
@@ -131,7 +132,10 @@ export async function followLogs(ref: string, flags: LogFlags): Promise<void> {
   await reader
     .download(path, sink, () => {})
     .catch((error) => {
-      if (!isReaderGone(error)) throw error;
+      if (isReaderGone(error)) return;
+      if (isService || !notFound(error)) throw error;
+      const remedy = suggestName('service', ref, [...services.values()]);
+      throw new CliError(error.detail, `no service or task is named ${ref}: ${remedy}`);
     });
 }
 

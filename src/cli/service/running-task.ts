@@ -10,6 +10,7 @@ export interface RunningTask {
   readonly id: string;
   /** `web.2`, or `web.node1` for a global service. */
   readonly name: string;
+  readonly service: string;
   readonly nodeId: string;
   readonly hostname: string;
   readonly containerId: string;
@@ -20,16 +21,15 @@ export const isNotRunning = (error: unknown) =>
   error instanceof CliError && error.code === 'CLI_NO_TASK';
 
 /**
- * Finds the task that a user means. A service stands for its first running task.
+ * Lists the running tasks of the service that a target names, those on working nodes first.
  *
  * @param target `SERVICE`, `SERVICE.SLOT` or `SERVICE.NODE`.
- * @throws CliError CLI_NO_TASK, CLI_REFUSED
+ * @throws CliError CLI_REFUSED
  */
-export async function findRunningTask(client: AgentClient, target: string): Promise<RunningTask> {
+export async function listRunningTasks(client: AgentClient, target: string) {
   const api = new SwarmApi(client);
   // The name of a service has no dots, but that of a node may.
   const [ref = '', ...rest] = target.split('.');
-  const which = rest.join('.');
   const { ID, Spec } = await api.service(ref || target);
   const [tasks, hostnames] = await Promise.all([
     api.tasks({ service: [ID], 'desired-state': ['running'] }),
@@ -40,16 +40,26 @@ export async function findRunningTask(client: AgentClient, target: string): Prom
     .map((task) => describe(task, Spec.Name, hostnames.get(task.NodeID ?? '') ?? ''))
     // A task with an error is on a node that is down.
     .sort((a, b) => Number(a.hasError) - Number(b.hasError) || compareNames(a.name, b.name));
+  return { service: Spec.Name, which: rest.join('.'), running };
+}
+
+/**
+ * Finds the task that a user means. A service stands for its first running task.
+ *
+ * @throws CliError CLI_NO_TASK, CLI_REFUSED
+ */
+export async function findRunningTask(client: AgentClient, target: string): Promise<RunningTask> {
+  const { service, which, running } = await listRunningTasks(client, target);
   const found =
-    running.find(({ name }) => which === '' || name === `${Spec.Name}.${which}`) ??
+    running.find(({ name }) => which === '' || name === `${service}.${which}`) ??
     running.find(({ hostname }) => hostname === which);
   if (found !== undefined) return found;
   const names = running.slice(0, LISTED_TASKS_MAX).map(({ name }) => name);
   throw new CliError(
     { code: 'CLI_NO_TASK' },
     names.length === 0
-      ? `service ${Spec.Name} has no running task: see 'shoal service ps ${Spec.Name}'`
-      : `task ${Spec.Name}.${which} does not run: choose one that does, such as ${names.join(', ')}`,
+      ? `service ${service} has no running task: see 'shoal service ps ${service}'`
+      : `task ${service}.${which} does not run: choose one that does, such as ${names.join(', ')}`,
   );
 }
 
@@ -57,6 +67,7 @@ function describe({ ID, Slot, NodeID = '', Status }: TaskJson, service: string, 
   return {
     id: ID,
     name: `${service}.${Slot || hostname}`,
+    service,
     nodeId: NodeID,
     hostname,
     containerId: Status.ContainerStatus?.ContainerID ?? ID,

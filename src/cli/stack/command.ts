@@ -14,14 +14,9 @@ import { withLocation } from '../compose/locations.js';
 import { CliError, usage } from '../error.js';
 import { clientOf, collect, SOCKET_FLAG } from '../flags.js';
 import { exitCodeOfSignal } from '../foreground.js';
-import { addListFlags, type ListFlags, parseFilters, printList } from '../format/list.js';
-import {
-  addTaskListFlags,
-  printServices,
-  printTasks,
-  SERVICE_FILTERS,
-  taskFilters,
-} from '../format/swarm-lists.js';
+import { parseFilters } from '../format/filters.js';
+import { addListFlags, type ListFlags, printList } from '../format/list.js';
+import { addTaskListFlags, printServices, printTasks, taskFilters } from '../format/swarm-lists.js';
 import { STACK_VIEW } from '../format/views.js';
 import { REGISTRY_AUTH_FLAG, registryAuthOf } from '../registry-auth.js';
 import { deployStack } from './deploy.js';
@@ -255,7 +250,7 @@ Examples:
     )
     .action(deploy);
   addListFlags(stack.command('ls').alias('list')).description('List stacks').action(list);
-  addListFlags(stack.command('services'), SERVICE_FILTERS)
+  addListFlags(stack.command('services'), 'service')
     .argument('<stack>')
     .description('List the services of a stack')
     .action(services);

@@ -33,7 +33,7 @@ export function describeTerminal(
 
 export const toned = (text: string, tone: Tone | undefined): Span => ({ text, tone });
 
-const plain = (span: Span) => printable(typeof span === 'string' ? span : span.text);
+export const plain = (span: Span) => printable(typeof span === 'string' ? span : span.text);
 const withText = (span: Span, text: string) =>
   typeof span === 'string' ? text : toned(text, span.tone);
 
@@ -58,6 +58,27 @@ function takeColumns(text: string, columns: number): string {
 function clip(text: string, columns: number): string {
   if (measure(text) <= columns) return text;
   return columns <= 0 ? '' : `${takeColumns(text, columns - 1)}…`;
+}
+
+/** Keeps `head` columns of the start, and fills the other columns with the end. */
+function clipInside(text: string, columns: number, head: number): string {
+  if (measure(text) <= columns) return text;
+  const reverse = (part: string) => [...part].reverse().join('');
+  return `${takeColumns(text, head)}…${reverse(takeColumns(reverse(text), columns - 1 - head))}`;
+}
+
+/** Finds the cut that leaves most names distinct, and among equal ones that nearest to the middle. */
+function chooseHead(names: readonly string[], columns: number): number {
+  const middle = Math.floor((columns - 1) / 2);
+  const distinct = [...new Set(names)];
+  const heads = Array.from({ length: columns }, (_, head) => head);
+  let best = { head: middle, count: 0 };
+  for (const head of heads.sort((a, b) => Math.abs(a - middle) - Math.abs(b - middle))) {
+    const count = new Set(distinct.map((name) => clipInside(name, columns, head))).size;
+    if (count > best.count) best = { head, count };
+    if (count === distinct.length) break;
+  }
+  return best.head;
 }
 
 /** Turns a line into text that is no wider than the terminal. */
@@ -99,8 +120,19 @@ export function wrap(
   return [...lines, clip(rest, width)];
 }
 
+const measureColumns = (rows: readonly Line[]) =>
+  (rows[0] ?? []).map((_, at) =>
+    rows.reduce((most, row) => Math.max(most, measure(plain(row[at] ?? ''))), 0),
+  );
+const addWidths = (widths: readonly number[]) =>
+  widths.reduce((sum, width) => sum + width + GAP.length, -GAP.length);
+
+/** Counts the columns of the terminal that a table needs to show all cells whole. */
+export const measureTable = (rows: readonly Line[]) => addWidths(measureColumns(rows));
+
 /**
- * Aligns cells in columns. If the table is too wide, its widest columns are shortened first.
+ * Aligns cells in columns. If the table is too wide, its widest columns are shortened first. A name loses its middle, and
+ * other text its end. Names are the cells of the first column, and those without a space.
  *
  * @param isNumber These columns are aligned to the right.
  */
@@ -109,17 +141,27 @@ export function alignColumns(
   columns: number,
   isNumber: (column: number) => boolean = () => false,
 ): Line[] {
-  const widths = (rows[0] ?? []).map((_, at) =>
-    rows.reduce((most, row) => Math.max(most, measure(plain(row[at] ?? ''))), 0),
-  );
-  const total = (limit: number) =>
-    widths.reduce((sum, width) => sum + Math.min(width, limit) + GAP.length, -GAP.length);
+  const widths = measureColumns(rows);
+  const total = (limit: number) => addWidths(widths.map((width) => Math.min(width, limit)));
   let limit = Math.min(Math.max(0, ...widths), columns);
   while (limit > NAME_COLUMNS_MIN && total(limit) > columns) limit -= 1;
+  const heads = widths.map((width, at) =>
+    width > limit
+      ? chooseHead(
+          rows.map((row) => plain(row[at] ?? '')),
+          limit,
+        )
+      : 0,
+  );
   return rows.map((row) =>
     row.flatMap((cell, at) => {
       const width = Math.min(widths[at] ?? 0, limit);
-      const text = withText(cell, clip(plain(cell), width));
+      const whole = plain(cell);
+      const isName = at === 0 || !whole.includes(' ');
+      const text = withText(
+        cell,
+        isName ? clipInside(whole, width, heads[at] ?? 0) : clip(whole, width),
+      );
       const padding = ' '.repeat(width - measure(plain(text)));
       const gap = at === 0 ? '' : GAP;
       return isNumber(at) ? [gap + padding, text] : [gap, text, padding];

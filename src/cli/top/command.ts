@@ -141,7 +141,11 @@ export function addTopCommand(program: Command, setExitCode: (code: number) => v
   program
     .command('top')
     .description('Watch the load of services, tasks and nodes')
-    .addArgument(new Argument('[table]', 'begin with this table').choices(['tasks', 'nodes']))
+    .addArgument(
+      new Argument('[table]', "begin with this table; 'services' is the command below").choices(
+        TABLES,
+      ),
+    )
     .option('--interval <duration>', 'time between samples', '2s')
     .addOption(
       new Option('--sort <column>', 'order of the rows').choices(SORT_NAMES).default('cpu'),
@@ -153,7 +157,8 @@ export function addTopCommand(program: Command, setExitCode: (code: number) => v
       'after',
       `
 Keys: 1, 2, 3 or Tab switch the table; c, m, f, e, b and n sort it, r reverses it; q quits.
-Flows are those of published ports. The CPU of a task is in % of a core, that of a node in % of all.
+Flows are those of published ports, not those to VIPs.
+The CPU of a task is in % of a core, that of a node in % of all.
 
 Examples:
   shoal top

@@ -3,7 +3,15 @@ import { listWords, type Overview } from '../../problems/index.js';
 import { SEVERITY_TONES } from '../status/problem-lines.js';
 import { layOutVerdict } from '../status/screen.js';
 import type { FullScreenView } from '../terminal/full-screen.js';
-import { alignColumns, type Line, type Size, type Span, toned } from '../terminal/lines.js';
+import {
+  alignColumns,
+  type Line,
+  measureTable,
+  plain,
+  type Size,
+  type Span,
+  toned,
+} from '../terminal/lines.js';
 import { formatBytes, formatCount, formatPercent } from '../terminal/units.js';
 import { addFigures, type Load, type LoadRow } from './load.js';
 
@@ -26,6 +34,8 @@ export type Sort = keyof typeof SORTS;
 export const SORT_NAMES = Object.keys(SORTS) as readonly Sort[];
 
 const KEYS = 'sort: c cpu, m memory, f flows, e failures, b bytes, n name, r reverse | q quit';
+
+const NO_FIGURE = /^(?:-|0B?)$/;
 
 interface Column<Row> {
   readonly title: string;
@@ -125,16 +135,25 @@ export function layOutLoad(
     (a, b) => (figure(b) - figure(a) || compareNames(a.name, b.name)) * (isReversed ? -1 : 1),
   );
   // Figures have room for their usual size, so that the columns stay in place between samples.
-  const header = columns.map((column) =>
+  const title = (column: Column<LoadRow>) =>
     toned(
       column.isText
         ? column.title
         : column.title.padStart(column.sort === 'bytes' || column.sort === 'memory' ? 7 : 4),
       column.sort === sort ? 'strong' : 'muted',
-    ),
-  );
-  const cells = rows.slice(from, to).map((row) => columns.map((column) => column.cell(row)));
-  return alignColumns([header, ...cells], width, (at) => !columns[at]?.isText);
+    );
+  const fill = (shown: typeof columns) => [
+    shown.map(title),
+    ...rows.slice(from, to).map((row) => shown.map((column) => column.cell(row))),
+  ];
+  // Columns that say nothing give their room to the names.
+  let shown = columns;
+  for (const column of columns.filter((one) => !one.isText && one.sort !== sort)) {
+    if (measureTable(fill(shown)) <= width) break;
+    if (rows.every((row) => NO_FIGURE.test(plain(column.cell(row)))))
+      shown = shown.filter((one) => one !== column);
+  }
+  return alignColumns(fill(shown), width, (at) => !shown[at]?.isText);
 }
 
 /** Lays out the verdict, the worst problem and the totals. */
