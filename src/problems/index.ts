@@ -3,7 +3,14 @@ export { GrowthWatch, PortWatch } from './core/counter-watch.js';
 export type { Facts, Labelled, NodeFacts, ServiceFacts } from './core/facts.js';
 export { buildOverview, judgeHealth } from './core/overview.js';
 export { findProblems, type Sightings } from './core/problems.js';
-export { counted, countProblems, formatSpan, listWords, shellName } from './core/words.js';
+export {
+  counted,
+  countProblems,
+  formatSpan,
+  isPlainWord,
+  listWords,
+  shellName,
+} from './core/words.js';
 export * from './wire/codes.js';
 export * from './wire/node-report.js';
 export { readOlderStatus } from './wire/older-status.js';

@@ -177,6 +177,7 @@ t.test('advice without an answer fits the state of the agent', async (t) => {
   t.match(await advise('ECONNREFUSED', undefined, true), /see 'systemctl status shoal'/);
   t.match(await advise('ENOENT', undefined, false), /start 'shoal agent'/);
   t.match(await advise('ECONNRESET', 7, true), /it may be restarting/);
+  t.match(await advise('ETIMEDOUT', 7, true), /stopped or overloaded.*systemctl status shoal/);
   t.match(await advise('EACCES', 7, true), /^permission denied for \/s: run as root/);
   const socket = join(scratch(t), 'socket');
   writeFileSync(socket, '');

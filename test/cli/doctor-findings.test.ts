@@ -23,6 +23,15 @@ t.test('probes that fail for a known cause are its evidence', async (t) => {
   ]);
 });
 
+t.test("probes that fail for a node's own link are its evidence", async (t) => {
+  const facts = makeFacts({
+    1: reporting({ notices: [{ code: 'link_down', text: 'a', remedy: 'b' }] }),
+  });
+  t.strictSame(join(facts, probed('port_blocked', 'node1', { to: ['node2', 'node3'] })), [
+    'link_down node1',
+  ]);
+});
+
 t.test('a probe that names the cause replaces the problem that it explains', async (t) => {
   const facts = makeFacts({ 1: reporting({ paths: [cut(2)] }) });
   t.strictSame(join(facts, probed('port_blocked', 'node2', { from: ['node1'] })), [

@@ -253,6 +253,27 @@ t.test('one cause is one problem', async (t) => {
       ),
       ['failure wrong_target_port tcp/8080 < port_failing'],
     ],
+    "the answering node's own link": [
+      makeFacts(
+        {
+          1: reporting({
+            notices: [{ code: 'link_down', text: 'a', remedy: 'b' }],
+            cutOff: { since: { ageMs: 20_000 } },
+            paths: [2, 3, 4, 5].map(cut),
+          }),
+          ...{ 2: down(21), 3: down(22), 4: down(20), 5: down(20) },
+        },
+        { services, staleMs: 20_000 },
+      ),
+      ['failure link_down node1 < no_leader,partition,path_cut,tasks_missing'],
+    ],
+    'a node that counts as down, but forwards': [
+      makeFacts({
+        1: reporting({ paths: [makePath(4, { state: 'unreachable', cause: 'node_down' })] }),
+        4: { ...down(25), isForwarding: true },
+      }),
+      ['failure agent_down node4'],
+    ],
     'an unconfirmed read': [makeFacts({}, { staleMs: 1500 }), ['warning stale_answer node1']],
   };
   for (const [name, [facts, expected]] of Object.entries(cases))
@@ -279,15 +300,48 @@ t.test('paths are named by their sides', async (t) => {
   t.strictSame(brief(makeFacts({ 1: reporting({ paths: [young] }) })), []);
 });
 
+t.test('a small MTU is blamed on the link that has it', async (t) => {
+  const end = (mtuBytes: number, to: number, pathBytes: number) =>
+    reporting({
+      link: { name: 'eth0', mtuBytes, startMtuBytes: 1500 },
+      paths: [makePath(to, { cause: 'small_mtu', mtuBytes: pathBytes })],
+    });
+  const facts = makeFacts({ 1: end(1500, 3, 1204), 2: end(1500, 3, 1204), 3: end(1200, 1, 1200) });
+  t.strictSame(brief(facts), ['note link_mtu node3 < path_mtu']);
+  t.match(find(facts)[0], {
+    summary: 'node3: the MTU of eth0 is 1200, but other nodes have 1500',
+    remedy: "run 'ip link set eth0 mtu 1500' on node3",
+  });
+  t.match(find(makeFacts({ 1: end(1200, 3, 1200) }))[0]?.summary, 'it had 1500 when the agent');
+  t.strictSame(brief(makeFacts({ 1: end(1500, 3, 900), 3: end(1200, 1, 900) })), [
+    'note path_mtu node1-node3',
+  ]);
+});
+
+t.test(
+  "a data port that is blocked for several peers points to the node's other ports",
+  async (t) => {
+    const blocked = reporting({
+      paths: [makePath(4, { state: 'relayed', cause: 'port_blocked' })],
+    });
+    const services = [makeService([makeTask('running', 900)])];
+    t.match(find(makeFacts({ 1: blocked, 2: blocked }, { services }))[0]?.evidence, [
+      /end at node4, whose firewall may close .* published port 8080$/,
+    ]);
+    t.strictSame(find(makeFacts({ 1: blocked }, { services }))[0]?.evidence, []);
+  },
+);
+
 t.test('the remedy for a lost node warns of an agent that is away', async (t) => {
   const away = { ...down(5), state: 'disconnected', isForwarding: true } as const;
-  const [lost, agent] = find(makeFacts({ 3: down(100), 5: away }));
+  const [lost, agent] = find(makeFacts({ 3: down(100), 5: away }, { hasEncryption: true }));
   t.match(
     lost?.remedy,
     "start the agent on node5 and then run 'shoal node demote node3 && shoal node rm node3'",
   );
   t.match(agent?.summary, 'while its data process still forwards');
   t.match(agent?.evidence.join(), /node rm.* cut node5 off from encrypted networks/);
+  t.notMatch(JSON.stringify(find(makeFacts({ 3: down(100), 5: away }))), /encrypted|and then/);
   const hostile = find(makeFacts({ 4: { ...down(9), name: "x'; reboot #" } }));
   t.match(hostile[0]?.remedy, /run 'shoal node rm n4'$/, 'a strange name is not pasted');
 });

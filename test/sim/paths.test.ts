@@ -142,6 +142,42 @@ t.test('the path MTU is found to the byte, after it falls and after it rises', a
   }
 });
 
+t.test('a larger MTU is found soon after a brief fall, and at once on request', async (t) => {
+  const world = settled(TRIO);
+  const mtus = () => [world.report('a', 'b').mtuBytes, world.report('b', 'a').mtuBytes];
+  const narrowFor = (seconds: number) => {
+    world.node('b').mtuBytes = 1200;
+    world.run(seconds);
+    t.same(mtus(), [1200, 1200]);
+    world.node('b').mtuBytes = 1500;
+  };
+  narrowFor(25);
+  world.run(40);
+  t.same(mtus(), [1500, 1500]);
+  narrowFor(1500);
+  world.step('a', { kind: 'raise-mtu', peer: 'b' });
+  world.run(1);
+  t.same(mtus(), [1500, 1200], 'a lasting limit is tried only rarely');
+});
+
+t.test("both ends follow a change of a link's MTU at once", async (t) => {
+  const world = settled(TRIO);
+  const local = {
+    address: world.report('a', 'b').peer.address,
+    port: 4789,
+    mtuBytes: 1500,
+    isMetered: false,
+  };
+  for (const linkMtuBytes of [1200, undefined]) {
+    const mtuBytes = linkMtuBytes ?? 1500;
+    world.node('b').mtuBytes = mtuBytes;
+    world.step('b', { kind: 'local', local: { ...local, linkMtuBytes } });
+    world.run(1);
+    t.has([world.report('a', 'b'), world.report('b', 'a')], [{ mtuBytes }, { mtuBytes }]);
+    world.run(900);
+  }
+});
+
 t.test('peers that never answer, older agents and restarting ones keep VXLAN', async (t) => {
   const world = settled({ a: {}, b: {}, old: { peers: [] } });
   t.has(world.report('a', 'old'), { state: 'silent', route: { kind: 'vxlan' } });

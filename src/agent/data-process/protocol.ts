@@ -143,6 +143,8 @@ export interface ProcessCalls extends LastingCalls {
   ping(peer: string, timeoutMs: number): Promise<boolean>;
   /** The peer's agent has no probes. */
   markOlder(peer: string): void;
+  /** Makes the path search for a larger MTU at once. */
+  raiseMtu(peer: string): void;
   /** Envelopes that came over TCP, in base64. */
   receiveEnvelopes(envelopes: readonly string[]): void;
 }

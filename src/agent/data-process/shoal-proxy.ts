@@ -105,6 +105,7 @@ const calls = {
   stopAcceptingReplies: () => data.network.stopAcceptingReplies(),
   ping: (peer, timeoutMs) => data.network.paths.ping(peer, timeoutMs),
   markOlder: (peer) => data.network.dataplane.commandPaths({ kind: 'older', peer }),
+  raiseMtu: (peer) => data.network.dataplane.commandPaths({ kind: 'raise-mtu', peer }),
   receiveEnvelopes: (texts) => {
     const envelopes = texts.map((text) => new Uint8Array(Buffer.from(text, 'base64')));
     data.network.dataplane.commandPaths({ kind: 'tcp-received', envelopes });

@@ -104,7 +104,10 @@ export class Steps {
 
   async #examine(run: number): Promise<Examination> {
     const { config, node, overviews } = this.#context;
-    const { notices } = await overviews.reportNode(true);
+    const [{ notices }] = await Promise.all([
+      overviews.reportNode(true),
+      node.active?.paths.raiseMtus(),
+    ]);
     const examination = await examineNode(config, node, notices);
     try {
       const published = examination.network?.published.map(({ port }) => port);

@@ -16,6 +16,7 @@ import {
 import type { ActiveSwarm } from '../swarm/active-swarm.js';
 import { DeafTasks } from './deaf-tasks.js';
 import { findHostNotices } from './host-notices.js';
+import { checkLink } from './link-notices.js';
 import type { ReportSources } from './sources.js';
 import { SwarmNotices } from './swarm-notices.js';
 
@@ -42,8 +43,9 @@ export class NodeReporter {
     const sources = this.#sources;
     const swarm = sources.node.active;
     const watches = swarm && this.#watch(swarm);
-    const [ofHost] = await Promise.all([
+    const [ofHost, links = []] = await Promise.all([
       findHostNotices(sources, watches?.notices.measureFlushMs(sources.config.dataDir)),
+      swarm?.ownLinks.list(),
       watches?.notices.refresh(),
     ]);
     const common = { version: FULL_VERSION, faults: reportFaults(sources) };
@@ -55,16 +57,23 @@ export class NodeReporter {
     const failingPorts = watches.ports.update(ports, performance.now()).slice(0, LISTED_MAX);
     const ofSwarm = watches.notices.find(ports);
     const isPaused = ofSwarm.some(({ code }) => code === 'disk_full');
+    const { link } = links.find(({ address }) => address === swarm.underlay.address) ?? {};
     const failingTasks = swarm.attachments
       .list()
       .flatMap(({ assigned }) => (assigned?.isFailing && assigned.service?.taskId) || []);
     return {
       ...common,
       notices: limitNotices([
+        ...links.flatMap(checkLink),
         ...ofHost.filter(({ code }) => !isPaused || code !== 'disk_full'),
         ...ofSwarm,
       ]),
       cutOff: reportCutOff(swarm),
+      link: link && {
+        name: link.name,
+        mtuBytes: link.mtuBytes,
+        startMtuBytes: swarm.underlay.mtuBytes,
+      },
       failingPorts,
       deafTasks: watches.tasks.find(swarm, new Set(failingPorts.map(({ service }) => service))),
       failingTasks: [...new Set(failingTasks)].slice(0, LISTED_MAX),

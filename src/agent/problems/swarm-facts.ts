@@ -98,6 +98,7 @@ async function gatherSwarm(swarm: ActiveSwarm, gathering: Gathering): Promise<Fa
     nodes,
     services: manager ? storedServices(manager) : localServices(swarm),
     labelled: listLabelled(swarm),
+    hasEncryption: swarm.assignments.networks.some((one) => one.isSealed || one.encryptionPhase),
     taskFailures: history.taskFailures,
     recordedFromMs: history.recordedFromMs,
   };

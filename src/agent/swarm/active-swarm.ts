@@ -27,6 +27,7 @@ import { ARCHITECTURE } from '../host/facts.js';
 import { INGRESS_IFNAME, ownAddresses, underlayMtuBytes } from '../host/interfaces.js';
 import type { Log } from '../host/log.js';
 import { currentIdentityOf } from '../host/namespaces.js';
+import { OwnLinks } from '../host/own-links.js';
 import type { SavedSwarm, StateFile } from '../host/state-file.js';
 import { type Attachment, netnsOf, toTargetPorts, viewOf } from '../network/attachment.js';
 import { Attachments } from '../network/attachments.js';
@@ -85,6 +86,12 @@ const COMPLETE_CHECKS_MAX = 300;
 /** Tasks that have not stopped by then are killed. */
 const LEAVE_TASKS_MS = 15_000;
 
+const readMtuBytes = (address: string, { nodes }: Assignments) =>
+  underlayMtuBytes(
+    address,
+    nodes.map((node) => node.dataPathAddress),
+  );
+
 /** The subsystems of a node that is in a swarm: gossip, the data process, attachments, names, ingress and tasks. */
 export class ActiveSwarm {
   readonly session: ManagerSession;
@@ -104,6 +111,7 @@ export class ActiveSwarm {
   readonly routes: LocalRoutes;
   readonly checks: NodeChecks;
   readonly paths: NodePaths;
+  readonly ownLinks: OwnLinks;
   readonly timeline: Timeline;
   readonly #options: ActiveSwarmOptions;
   readonly #links: PortLinks;
@@ -171,10 +179,7 @@ export class ActiveSwarm {
     this.underlay = {
       address,
       family: address.includes(':') ? 'ipv6' : 'ipv4',
-      mtuBytes: underlayMtuBytes(
-        address,
-        options.assignments.nodes.map((node) => node.dataPathAddress),
-      ),
+      mtuBytes: readMtuBytes(address, options.assignments),
     };
     const readLog: ReadTaskLog = (...query) => this.#readLog(...query);
     this.peers = new PeerClient({ gossip, self, readLog });
@@ -280,6 +285,9 @@ export class ActiveSwarm {
       onRecordsAffected: (owner) => this.#tables.pathChanged(owner),
       onLabels: () => session.refreshRegistration(),
     });
+    this.ownLinks = new OwnLinks([saved.advertise.address, address], () =>
+      this.paths.setLinkMtu(readMtuBytes(this.underlay.address, this.#assignments)),
+    );
     this.#tables = new TablePublisher({
       self,
       underlay: this.underlay,
@@ -386,6 +394,7 @@ export class ActiveSwarm {
   /** Announces new addresses of this host. Tasks and their interfaces are not touched. */
   move({ advertise, dataPathAddress: address }: SavedSwarm): void {
     this.underlay = { ...this.underlay, address };
+    this.ownLinks.setAddresses([advertise.address, address]);
     this.dataplane.move(address);
     this.#tables.move(address);
     this.paths.schedule();
@@ -433,6 +442,7 @@ export class ActiveSwarm {
     else await this.#tasks?.close();
     this.checks.close();
     this.routes.close();
+    this.ownLinks.close();
     this.#subscriptions.close();
     this.acknowledgements.close();
     this.paths.close();

@@ -1,3 +1,4 @@
+import { setTimeout as delay } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
 import { entryOf, MultiMap } from '../../base/collections.js';
 import { canonicalAddress } from '../../base/ip-address.js';
@@ -7,6 +8,7 @@ import type { EndpointRecord, OwnerState } from '../../dataplane/overlay/index.j
 import {
   type Detour,
   type LocalNode,
+  MTU_MIN_BYTES,
   needsDetour,
   nodeTag,
   type PathReport,
@@ -23,6 +25,8 @@ import { PathTrend } from './path-trend.js';
 /** Changes within this time make one write to the store; it grows with the swarm, all of which may see one change. */
 const LABEL_DELAY_MS = { base: 2000, perNode: 100 };
 const IP_PACKET_BYTES_MAX = 0xffff;
+/** A path whose full MTU passes again finds that in two round trips. */
+const RAISE_MS = 1000;
 
 export interface NodePathsOptions {
   readonly self: string;
@@ -67,6 +71,7 @@ export class NodePaths {
   readonly #peers = new Map<string, Peer>();
   readonly #streams: EnvelopeStreams;
   #local: LocalNode;
+  #linkMtuBytes = Number.POSITIVE_INFINITY;
   #labels: Readonly<Record<string, string>> = {};
   #labelTimer: NodeJS.Timeout | undefined;
   #scheduled: NodeJS.Immediate | undefined;
@@ -138,6 +143,19 @@ export class NodePaths {
     if (!this.#isClosed) this.#scheduled ??= setImmediate(() => this.#sync());
   }
 
+  setLinkMtu(mtuBytes: number): void {
+    if (mtuBytes === this.#linkMtuBytes) return;
+    this.#linkMtuBytes = Math.max(mtuBytes, MTU_MIN_BYTES);
+    this.schedule();
+  }
+
+  /** Makes the paths with a small MTU search for a larger one, and gives them time to find it. */
+  async raiseMtus(): Promise<void> {
+    const narrow = this.list().filter(({ cause }) => cause === 'small_mtu');
+    for (const { node } of narrow) this.#options.data.notify('raiseMtu', node);
+    if (narrow.length > 0) await delay(RAISE_MS);
+  }
+
   /** A new record names its owner's address, also while no manager is reachable. */
   noteRecord(owner: string, { vtepAddress }: EndpointRecord): void {
     const peer = this.#peers.get(owner);
@@ -172,6 +190,9 @@ export class NodePaths {
       address,
       port: assignments().cluster.dataPathPort,
       mtuBytes: Math.min(mtuBytes, IP_PACKET_BYTES_MAX),
+      ...(this.#linkMtuBytes < Math.min(mtuBytes, IP_PACKET_BYTES_MAX) && {
+        linkMtuBytes: this.#linkMtuBytes,
+      }),
       isMetered,
     };
   }

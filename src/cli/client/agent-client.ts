@@ -246,7 +246,8 @@ export class AgentClient {
   }
 
   #timeoutError(): Error {
-    return new Error(`no response within ${this.#timeoutMs / 1000} s`);
+    const error = new Error(`no response within ${this.#timeoutMs / 1000} s`);
+    return Object.assign(error, { code: 'ETIMEDOUT' });
   }
 
   #exchange(

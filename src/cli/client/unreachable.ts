@@ -17,10 +17,13 @@ export async function explainUnreachable(
   findAgent: () => Promise<HostAgent> = findHostAgent,
 ): Promise<string> {
   if (error.code === 'EACCES') return `permission denied for ${socket}: ${howToGetAccess(socket)}`;
+  const failed = `request to the agent on ${socket} failed: ${error.message}`;
+  if (error.code === 'ETIMEDOUT')
+    return `${failed}: if that repeats, the agent is stopped or overloaded, so look at it with 'systemctl status shoal', and restart it`;
   if (error.code !== 'ENOENT' && error.code !== 'ECONNREFUSED') {
     const isCut = error.code === 'ECONNRESET' || error.code === 'EPIPE';
     const remedy = isCut ? ': it may be restarting, so try again in a few seconds' : '';
-    return `request to the agent on ${socket} failed: ${error.message}${remedy}`;
+    return `${failed}${remedy}`;
   }
   const cause = `no agent ${error.code === 'ENOENT' ? 'socket at' : 'listens on'} ${socket}`;
   const agent = await findAgent();

@@ -1,6 +1,6 @@
 /** Joins the list of problems and the results of probes, so that one cause is one finding. */
 import type { PairFinding } from '../../diagnose/index.js';
-import type { Overview, Problem, ProblemCode } from '../../problems/index.js';
+import { type Overview, type Problem, type ProblemCode, SEVERITIES } from '../../problems/index.js';
 
 export interface DoctorFinding extends PairFinding {
   /** The text names its object itself, so `node` is only one of its nodes, or the one that answered. */
@@ -30,6 +30,8 @@ const ALL_PROBES = [
 
 /** These problems make probes fail on their nodes. */
 const EXPLAINS: Partial<Record<ProblemCode, readonly string[]>> = {
+  link_down: ALL_PROBES,
+  link_mtu: ['path_mtu'],
   fault_active: ALL_PROBES,
   data_process_down: ALL_PROBES,
   host_state: ['no_egress'],
@@ -130,15 +132,15 @@ function toFinding(problem: Problem, self: string, probed: readonly PairFinding[
   const only = nodes.length === 1 ? nodes[0] : undefined;
   const name = object.kind === 'node' ? object.name : (only ?? self);
   // Probes of a node that is known to be away add nothing to its severity.
-  const isWorse =
-    code !== 'agent_down' &&
-    code !== 'node_unreachable' &&
-    probed.some((one) => one.severity === 'failure');
+  const counting = code === 'agent_down' || code === 'node_unreachable' ? [] : probed;
+  const worst = SEVERITIES.find((rank) =>
+    [problem, ...counting].some((one) => one.severity === rank),
+  );
   const isPrefixed = summary.startsWith(`${name}: `);
   return {
     node: name,
     cause: code,
-    severity: isWorse ? 'failure' : severity,
+    severity: worst ?? severity,
     text: isPrefixed ? summary.slice(name.length + 2) : summary,
     remedy,
     ...(!isPrefixed && { namesObject: true }),

@@ -91,9 +91,9 @@ async function examine(client: AgentClient, flags: DoctorFlags): Promise<DoctorR
     nodes,
     asked.filter(({ id }) => !away.has(id)),
   );
-  // These problems last until a connection succeeds, which one of the probes may just have done.
+  // These problems last until a connection or a large packet passes, which one of the probes may just have done.
   const mayBeOver = overview?.problems.some(({ code }) =>
-    ['published_port_unserved', 'port_failing'].includes(code),
+    ['published_port_unserved', 'port_failing', 'path_mtu'].includes(code),
   );
   const report = withProblems(probed, mayBeOver ? await read() : overview);
   if (asked.length < nodes.length)

@@ -20,8 +20,19 @@ export { lockNamespace } from './namespace-lock.js';
 export { NativePacketIo } from './native.js';
 export { loadNative, nativeUnavailableReason } from './native-binding.js';
 export { NativeKeys } from './native-keys.js';
-export { listAddresses, removeAddress, setAddress } from './netlink/addresses.js';
-export { type NetworkChange, watchAddresses, watchIpsec, watchNetwork } from './netlink/changes.js';
+export {
+  findLinkOfAddress,
+  listAddresses,
+  removeAddress,
+  setAddress,
+} from './netlink/addresses.js';
+export {
+  type NetworkChange,
+  watchAddresses,
+  watchIpsec,
+  watchLinks,
+  watchNetwork,
+} from './netlink/changes.js';
 export { forgetUntranslated } from './netlink/conntrack.js';
 export {
   decodeFilterQdisc,

@@ -1,6 +1,7 @@
 export type { PathReport } from './core/carrier.js';
 export { PathCounters } from './core/counters.js';
 export { needsDetour } from './core/detours.js';
+export { MTU_MIN_BYTES } from './core/mtu-search.js';
 export type { PeerEntry } from './core/path.js';
 export type { LocalNode } from './core/path-finder.js';
 export type { Detour } from './core/path-handler.js';

@@ -12,6 +12,8 @@ export interface Facts extends Pick<Overview, 'scope' | 'state' | 'atMs' | 'stal
   readonly services: readonly ServiceFacts[];
   /** The labels of services are not among these. */
   readonly labelled: readonly Labelled[];
+  /** A network is encrypted, or is being switched to that. */
+  readonly hasEncryption?: boolean;
   /** The managers have recorded these failures of tasks, oldest first, by the name of their service. */
   readonly taskFailures: ReadonlyMap<string, readonly number[]>;
   /** The record of failures has nothing before this time. */

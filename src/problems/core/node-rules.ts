@@ -170,7 +170,7 @@ export const unreachableNodes: Rule = (scene) =>
     if (node === undefined || other !== undefined) return [];
     const [name, word] = [node.name, shellName(node)];
     const demote = isManager(node) ? `shoal node demote ${word} && ` : '';
-    const away = scene.nodes.filter(hasLostAgent);
+    const away = scene.hasEncryption ? scene.nodes.filter(hasLostAgent) : [];
     const caution = away.length > 0 ? `start the agent on ${listNodes(away)} and then ` : '';
     const remove = `${caution}run '${demote}shoal node rm ${word}'${scene.scope === 'swarm' ? '' : ' on a manager'}`;
     return [
@@ -209,7 +209,11 @@ export const lostAgents: Rule = (scene) =>
         state === 'down'
           ? `${name} counts as down, so its tasks are replaced on other nodes`
           : `the tasks of ${name} run on, but nothing restarts them, and its tables grow old`,
-        `'shoal node rm' of another node would now cut ${name} off from encrypted networks until its agent is back`,
+        ...(scene.hasEncryption
+          ? [
+              `'shoal node rm' of another node would now cut ${name} off from encrypted networks until its agent is back`,
+            ]
+          : []),
         ...describeMargin(scene, [node]),
       ],
       remedy: `run 'systemctl restart shoal' on ${name}, and 'shoal doctor' there if that fails`,

@@ -15,10 +15,17 @@ import {
 } from './rule.js';
 import { isPlainWord, listNodes } from './words.js';
 
-type Links = (nodeId: string) => Pick<Symptom, 'causes' | 'explains'>;
+type Links = (nodeId: string, scene: Scene) => Pick<Symptom, 'causes' | 'explains'>;
 
 /** A notice of a code that is not listed stands alone. */
 const LINKS: Partial<Record<ProblemCode, Links>> = {
+  link_down: (id, { self, nodes }) => ({
+    // To a node without its link, all others look lost.
+    explains:
+      id === self.id
+        ? ['quorum', `node ${id}`, ...nodes.map((node): Condition => `lost ${node.id}`)]
+        : [`node ${id}`, `lost ${id}`],
+  }),
   data_process_down: (id) => ({ explains: [`node ${id}`] }),
   disk_slow: (id) => ({ causes: [`disk ${id}`] }),
   clock_skew: (id) => ({ causes: [`clock ${id}`] }),
@@ -41,7 +48,7 @@ export function findNotices(scene: Scene, code: ProblemCode): Symptom[] {
   return Array.from(groups.values(), (group): Symptom => {
     const [{ node, notice }] = group;
     const nodes = [...new Set(group.map((one) => one.node))];
-    const links = notice.severity === 'note' ? [] : nodes.map(({ id }) => LINKS[code]?.(id));
+    const links = notice.severity === 'note' ? [] : nodes.map(({ id }) => LINKS[code]?.(id, scene));
     const all = (key: 'causes' | 'explains'): Condition[] =>
       links.flatMap((one) => one?.[key] ?? []);
     return {

@@ -2,8 +2,8 @@ import { addCounts } from '../../base/collections.js';
 import { compareNames } from '../../base/compare-names.js';
 import type { PortCounters, ReportedPath } from '../wire/node-report.js';
 import type { Overview, PathOverview, PortOverview, Problem } from '../wire/overview.js';
-import type { Facts } from './facts.js';
-import { isCut } from './path-rules.js';
+import type { Facts, NodeFacts } from './facts.js';
+import { isCut, isGivenUp } from './path-rules.js';
 import { byName } from './words.js';
 
 /** The swarm is `healthy` unless it has a warning or a failure. */
@@ -15,6 +15,7 @@ export function judgeHealth(problems: readonly Problem[]): 'healthy' | 'degraded
 export function buildOverview(facts: Facts, problems: readonly Problem[]): Overview {
   const { scope, state, atMs, staleMs, self } = facts;
   const down = new Set(facts.nodes.flatMap((node) => (node.state === 'down' ? node.id : [])));
+  const byId = new Map(facts.nodes.map((node) => [node.id, node]));
   const taskCounts = new Map<string, number>();
   const services = facts.services.map(({ id, name, desired, completed, stored, tasks }) => {
     const running = tasks.filter(
@@ -37,7 +38,7 @@ export function buildOverview(facts: Facts, problems: readonly Problem[]): Overv
       ...{ id, name, role, state, availability, address, answer },
       ...(report && { version: report.version }),
       ...((scope === 'swarm' || id === self.id) && { tasks: taskCounts.get(id) ?? 0 }),
-      paths: report?.paths.map(describePath) ?? [],
+      paths: report?.paths.map((path) => describePath(path, byId.get(path.node))) ?? [],
       ports: report?.ports ?? [],
       ...(report && reportAtMs !== undefined && { countedAtMs: Math.round(reportAtMs) }),
     }))
@@ -56,10 +57,10 @@ export function buildOverview(facts: Facts, problems: readonly Problem[]): Overv
   };
 }
 
-function describePath(path: ReportedPath): PathOverview {
+function describePath(path: ReportedPath, end: NodeFacts | undefined): PathOverview {
   const { node: to, transport, rttMs, loss } = path;
   const via = transport === 'tcp' ? 'tcp' : path.via;
-  if (isCut(path)) return { to, state: 'cut' };
+  if (isCut(path) && !isGivenUp(path, end)) return { to, state: 'cut' };
   if (path.state !== 'direct' && path.state !== 'relayed') return { to, state: 'unknown' };
   return {
     to,

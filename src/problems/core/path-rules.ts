@@ -8,10 +8,11 @@ import {
   earliest,
   linkBetween,
   type Rule,
+  type Scene,
   type Symptom,
   sinceAge,
 } from './rule.js';
-import { byName, counted, listNodes, shellName } from './words.js';
+import { byName, counted, isPlainWord, listNodes, listWords, shellName } from './words.js';
 
 /** Paths to a node that has joined or returned need this long to settle. */
 const SETTLE_MS = 5000;
@@ -31,6 +32,8 @@ interface Trouble {
     paths: readonly ReportedPath[],
     nodes: string,
   ): Pick<Symptom, 'summary' | 'remedy'>;
+  /** Returns further evidence if several paths have the trouble, and all of them end at this node. */
+  suspect?(node: NodeFacts, scene: Scene): string;
   readonly severity?: Severity;
   /** Connections on such a path may fail. */
   readonly harmsFlows?: boolean;
@@ -39,20 +42,30 @@ interface Trouble {
 export const isCut = ({ state, cause }: ReportedPath) =>
   state === 'unreachable' || (state === 'unknown' && cause === 'port_blocked');
 
+/** A node gives up its path to one that counts as down, although that one's data process may still answer. */
+export const isGivenUp = ({ cause }: ReportedPath, to: NodeFacts | undefined) =>
+  cause === 'node_down' && to?.isForwarding === true;
+
 const causesOf = ({ from, to, path }: Path): Condition[] => [
   `node ${from.id}`,
   `node ${to.id}`,
   linkBetween(from.id, to.id),
+  ...(path.cause === 'small_mtu' ? [from, to].filter((end) => isLimitedBy(end, path)) : []).map(
+    ({ id }): Condition => `mtu ${id}`,
+  ),
   // A node that is cut off from the quorum loses its paths before gossip declares the other side dead.
   ...(isCut(path) && from.report?.cutOff && to.answer === 'none' ? ['quorum' as const] : []),
 ];
 
-function pathRule({ ageOf, describe, severity, harmsFlows }: Trouble): Rule {
+const isLimitedBy = ({ report }: NodeFacts, { mtuBytes = 0 }: ReportedPath) =>
+  report?.link !== undefined && mtuBytes >= report.link.mtuBytes;
+
+function pathRule({ ageOf, describe, suspect, severity, harmsFlows }: Trouble): Rule {
   return (scene) => {
     const troubled = scene.nodes.flatMap((from) =>
       (from.report?.paths ?? []).flatMap((path) => {
         const to = ageOf(path) && scene.nodeById.get(path.node);
-        return to === undefined || to === from ? [] : { from, to, path };
+        return to === undefined || to === from || isGivenUp(path, to) ? [] : { from, to, path };
       }),
     );
     const groups = [...groupBy(troubled, (one) => scene.findCause(causesOf(one)))].flatMap(
@@ -63,9 +76,14 @@ function pathRule({ ageOf, describe, severity, harmsFlows }: Trouble): Rule {
       const nodes = [...new Set(paths.flatMap(({ from, to }) => [from, to]))].sort(byName);
       const reported = paths.map(({ path }) => path);
       const pair = [first.from, first.to].sort(byName);
+      const hub =
+        nodes.length > 2
+          ? pair.find((end) => paths.every(({ from, to }) => from === end || to === end))
+          : undefined;
       return {
         ...describe(describeEnds(paths, nodes), reported, pair.map(shellName).join()),
         severity,
+        evidence: hub && suspect ? [suspect(hub, scene)] : [],
         object: { kind: 'path', name: pair.map(({ name }) => name).join('-') },
         nodes,
         since: earliest(paths.map(({ from, path }) => sinceAge(scene, from, ageOf(path)))),
@@ -124,6 +142,16 @@ const blockedPaths = pathRule({
     summary: `the data port is blocked ${between}, so packets take a slower detour`,
     remedy: `run 'shoal doctor --nodes ${nodes}' on a manager: it names the direction and the firewall`,
   }),
+  suspect({ name }, { services }) {
+    const published = services.flatMap(({ ports }) =>
+      ports.flatMap((one) => one.publishedPort || []),
+    );
+    const also =
+      published.length > 0
+        ? `: clients may not reach its published ${published.length > 1 ? 'ports' : 'port'} ${listWords(published)}`
+        : '';
+    return `all these paths end at ${name}, whose firewall may close its other ports too${also}`;
+  },
 });
 
 const relayedForNat = pathRule({
@@ -162,13 +190,45 @@ export const slowPaths = pathRule({
   },
 });
 
+/** Finds the nodes whose own link limits a path: its MTU has fallen, or is below that of most nodes. */
+export const narrowLinks: Rule = ({ nodes, isPublic }) => {
+  const mtus = nodes.flatMap(({ report }) => report?.link?.mtuBytes ?? []).sort((a, b) => a - b);
+  const usualBytes = mtus[mtus.length >> 1] ?? 0;
+  const narrow = nodes.flatMap((from) =>
+    (from.report?.paths ?? []).flatMap((path) =>
+      path.cause === 'small_mtu' ? { from, path } : [],
+    ),
+  );
+  return nodes.flatMap((node): Symptom[] => {
+    const link = node.report?.link;
+    if (link === undefined || link.mtuBytes >= Math.max(usualBytes, link.startMtuBytes)) return [];
+    const limits = ({ from, path }: (typeof narrow)[number]) =>
+      (from === node || path.node === node.id) && isLimitedBy(node, path);
+    if (!narrow.some(limits)) return [];
+    const word = !isPublic && isPlainWord(link.name) ? link.name : undefined;
+    const [wantedBytes, comparison] =
+      link.mtuBytes < usualBytes
+        ? [usualBytes, `other nodes have ${usualBytes}`]
+        : [link.startMtuBytes, `it had ${link.startMtuBytes} when the agent started`];
+    return [
+      {
+        object: { kind: 'node', name: node.name },
+        summary: `${node.name}: the MTU of ${word ?? 'its link'} is ${link.mtuBytes}, but ${comparison}`,
+        remedy: `unless that is intended, run 'ip link set ${word ?? 'LINK'} mtu ${wantedBytes}' on ${node.name}`,
+        nodes: [node],
+        explains: [`mtu ${node.id}`],
+      },
+    ];
+  });
+};
+
 export const narrowPaths = pathRule({
   ageOf: (path) => (path.cause === 'small_mtu' ? path.since : undefined),
   describe(between, paths) {
     const { mtuBytes } = greatest(paths, (path) => -(path.mtuBytes ?? 0));
     return {
       summary: `packets above ${mtuBytes} bytes do not pass ${between}; overlays adapt to that`,
-      remedy: `raise the MTU of the links in between, or set that of the nodes to ${mtuBytes}`,
+      remedy: `raise the MTU of the nodes' links and of those in between, or set that of all nodes to ${mtuBytes}`,
     };
   },
 });

@@ -13,7 +13,14 @@ import {
   unreachableNodes,
 } from './node-rules.js';
 import { findNotices, ignoredLabels } from './notice-rules.js';
-import { cutPaths, lossyPaths, narrowPaths, relayedPaths, slowPaths } from './path-rules.js';
+import {
+  cutPaths,
+  lossyPaths,
+  narrowLinks,
+  narrowPaths,
+  relayedPaths,
+  slowPaths,
+} from './path-rules.js';
 import { failingPorts, wrongTargetPorts } from './port-rules.js';
 import type { Condition, Rule, Scene, Since, Symptom } from './rule.js';
 import { crashingTasks, missingTasks, pausedUpdates, unhealthyTasks } from './service-rules.js';
@@ -30,6 +37,7 @@ const RULES: Partial<Record<ProblemCode, Rule>> = {
   path_relayed: relayedPaths,
   packet_loss: lossyPaths,
   path_slow: slowPaths,
+  link_mtu: narrowLinks,
   path_mtu: narrowPaths,
   node_silent: silentNodes,
   stale_answer: staleAnswer,

@@ -8,11 +8,12 @@ import type { Facts, NodeFacts } from './facts.js';
  *
  * - `lost`: something would make the node look down. `node`: the node does not carry its packets or tasks.
  * - `link`: packets between two nodes suffer. `service`: the service's tasks do not work.
+ * - `mtu`: the node's own link limits the size of packets.
  */
 export type Condition =
   | 'quorum'
   | 'engine'
-  | `${'lost' | 'node' | 'disk' | 'clock' | 'firewall' | 'service' | 'link'} ${string}`;
+  | `${'lost' | 'node' | 'disk' | 'clock' | 'firewall' | 'service' | 'link' | 'mtu'} ${string}`;
 
 export const linkBetween = (a: string, b: string): Condition =>
   a < b ? `link ${a} ${b}` : `link ${b} ${a}`;

@@ -17,6 +17,7 @@ interface Row {
  */
 export const PROBLEMS = {
   swarm_state: { severity: 'failure', title: 'the node is not active in a swarm' },
+  link_down: { severity: 'failure', title: "the link with the node's address is down" },
   fault_active: { severity: 'warning', title: 'an injected fault is active' },
   no_leader: { severity: 'failure', title: 'the managers have no quorum' },
   no_manager: { severity: 'failure', title: 'the node reaches no manager' },
@@ -37,6 +38,7 @@ export const PROBLEMS = {
   path_relayed: { severity: 'warning', title: 'packets take a detour between two nodes' },
   packet_loss: { severity: 'warning', title: 'a path loses packets' },
   path_slow: { severity: 'warning', title: 'a path has become slow' },
+  link_mtu: { severity: 'note', title: "a node's link has a smaller MTU than the others" },
   path_mtu: { severity: 'note', title: 'a path has a smaller MTU than its links' },
   node_silent: { severity: 'warning', title: 'a node is up, but does not answer requests' },
   stale_answer: { severity: 'warning', title: 'the answer may be out of date' },

@@ -101,6 +101,8 @@ export const nodeReport = z.object({
   notices: z.array(notice).max(REPORTED_NOTICES_MAX),
   /** It is present while the node reaches no manager with a quorum. `error` says why it has no session at all. */
   cutOff: z.object({ since: age.optional(), error: text.optional() }).optional(),
+  /** This link has the data path address. The overlays were sized for `startMtuBytes`. */
+  link: z.object({ name, mtuBytes: amount, startMtuBytes: amount }).optional(),
   faults: z.array(fault).max(LISTED_MAX),
   failingPorts: z.array(failingPort).max(LISTED_MAX),
   deafTasks: z.array(deafTask).max(LISTED_MAX),

@@ -342,18 +342,33 @@ export const CASES: Readonly<Record<string, Case>> = {
   'a narrow link': {
     ...{ code: 'path_mtu', severity: 'note', object: /node4/ },
     summary: /^packets above 14\d\d bytes do not pass between .*node4/,
+    cause: (bed) => bed.dropOnWire('node4', 'udp dport 4789 ip length 1421-1500'),
+  },
+  'a link with a lowered MTU': {
+    ...{ code: 'link_mtu', severity: 'note', object: 'node3' },
+    summary: /^node3: the MTU of eth0 is 1200, but other nodes have 1500$/,
+    effects: ['path_mtu'],
     async cause(bed) {
-      const widen = await bed.dropOnWire('node4', 'udp dport 4789 ip length 1421-1500');
-      // A path looks for a larger MTU only every ten minutes, or when it takes another route.
-      return async () => {
-        await widen();
-        const open = await bed.dropOnWire('node4', 'udp dport 4789');
-        await until('all paths of node4 have another route', 4 * EVENT_TIMEOUT_MS, async () => {
-          const { nodes } = (await bed.lab.call('node1', 'GET', '/shoal/v1/overview')) as Overview;
-          return nodes.flatMap(({ paths }) => paths.filter(({ via }) => via)).length === 6;
-        });
-        await open();
-      };
+      await bed.sh('node3', 'ip link set eth0 mtu 1200');
+      return () => bed.sh('node3', 'ip link set eth0 mtu 1500');
+    },
+  },
+  'a link that is down': {
+    ...{ code: 'link_down', severity: 'failure', object: 'node4', at: 'node4' },
+    summary: /^node4: the link eth0, with this node's address \S+, is down$/,
+    effects: ['no_manager', 'path_cut'],
+    async cause(bed) {
+      await bed.sh('node4', 'ip link set eth0 down');
+      return () => bed.sh('node4', 'ip link set eth0 up');
+    },
+  },
+  'a frozen agent': {
+    ...{ code: 'agent_down', severity: 'failure', object: 'node4' },
+    summary: /^the agent of node4 is away, while its data process still forwards/,
+    async cause({ lab: { lab } }) {
+      const { pid } = lab.node('node4').agent!;
+      process.kill(pid, 'SIGSTOP');
+      return async () => process.kill(pid, 'SIGCONT');
     },
   },
   'a frozen data process': {

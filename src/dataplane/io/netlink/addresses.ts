@@ -1,4 +1,5 @@
 import ipaddr from 'ipaddr.js';
+import { findLink, type Link } from './links.js';
 import {
   AF_INET,
   AF_INET6,
@@ -61,8 +62,7 @@ export function decodeAddress(bytes: Buffer): string {
   return ipaddr.fromByteArray([...bytes]).toString();
 }
 
-/** The addresses of a link, with prefix lengths; IPv4 first. */
-export async function listAddresses(netlink: Netlink, index: number): Promise<string[]> {
+async function dumpAddresses(netlink: Netlink, index: number) {
   const bodies = await netlink.request({
     what: 'list addresses',
     type: RTM_GETADDR,
@@ -70,9 +70,26 @@ export async function listAddresses(netlink: Netlink, index: number): Promise<st
     parts: [u32(0, index)],
   });
   return bodies.flatMap((body) => {
-    if (body.readUInt32LE(4) !== index) return [];
     const values = decodeAttributes(body, IFADDRMSG_BYTES);
     const bytes = values.get(IFA_LOCAL) ?? values.get(IFA_ADDRESS);
-    return bytes === undefined ? [] : `${decodeAddress(bytes)}/${body[1]}`;
+    return bytes === undefined ? [] : { index: body.readUInt32LE(4), bytes, prefix: body[1] };
   });
+}
+
+/** The addresses of a link, with prefix lengths; IPv4 first. */
+export async function listAddresses(netlink: Netlink, index: number): Promise<string[]> {
+  return (await dumpAddresses(netlink, index))
+    .filter((one) => one.index === index)
+    .map(({ bytes, prefix }) => `${decodeAddress(bytes)}/${prefix}`);
+}
+
+/** Returns the link that has this address, also if it is down. One that works is preferred. */
+export async function findLinkOfAddress(
+  netlink: Netlink,
+  address: string,
+): Promise<Link | undefined> {
+  const { bytes } = encodeAddress(address);
+  const holders = (await dumpAddresses(netlink, 0)).filter((one) => one.bytes.equals(bytes));
+  const links = await Promise.all(holders.map(({ index }) => findLink(netlink, index)));
+  return links.find((link) => link?.hasCarrier) ?? links[0];
 }

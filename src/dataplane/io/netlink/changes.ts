@@ -7,6 +7,7 @@ import { Netlink } from './socket.js';
 const GROUPS = [1, 4, 5, 7, 8, 11, 19];
 /** RTNLGRP_IPV4_IFADDR, IPV6_IFADDR. */
 const ADDRESS_GROUPS = [5, 9];
+const RTNLGRP_LINK = 1;
 const RT_SCOPE_LINK = 253;
 const RTM = {
   NEWLINK: 16,
@@ -51,6 +52,13 @@ export function watchAddresses(onChange: () => void): () => void {
   const netlink = new Netlink();
   // The scope is the fourth byte of `struct ifaddrmsg`.
   netlink.subscribe(ADDRESS_GROUPS, ({ body }) => body[3] !== RT_SCOPE_LINK && onChange());
+  return () => netlink.close();
+}
+
+/** Reports that a link was added, changed or removed. @returns A function that stops it. */
+export function watchLinks(onChange: () => void): () => void {
+  const netlink = new Netlink();
+  netlink.subscribe([RTNLGRP_LINK], onChange);
   return () => netlink.close();
 }
 

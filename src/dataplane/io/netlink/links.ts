@@ -59,6 +59,7 @@ const IFLA_VXLAN = {
   COLLECT_METADATA: 25,
 };
 const IFF_UP = 1;
+const IFF_RUNNING = 0x40;
 /** ARPHRD_ETHER, ARPHRD_PPP, ARPHRD_RAWIP, ARPHRD_NONE. */
 const FRAMINGS: Partial<Record<number, Link['framing']>> = {
   1: 'ethernet',
@@ -77,6 +78,7 @@ export interface Link {
   /** `02:42:0a:00:00:02`. */
   readonly mac: string | undefined;
   readonly isUp: boolean;
+  readonly hasCarrier: boolean;
   readonly mtuBytes: number;
   /** A veth has this: the index of its other end, in that end's namespace. */
   readonly peerIndex: number | undefined;
@@ -135,6 +137,7 @@ function decodeLink(body: Buffer): Link {
     framing: FRAMINGS[body.readUInt16LE(2)] ?? 'other',
     mac: values.get(IFLA.ADDRESS)?.toString('hex').replace(/..\B/g, '$&:'),
     isUp: (body.readUInt32LE(8) & IFF_UP) !== 0,
+    hasCarrier: (body.readUInt32LE(8) & IFF_RUNNING) !== 0,
     mtuBytes: values.get(IFLA.MTU)?.readUInt32LE() ?? 0,
     peerIndex: kind === 'veth' ? values.get(IFLA.LINK)?.readUInt32LE() : undefined,
     master: values.get(IFLA.MASTER)?.readUInt32LE(),

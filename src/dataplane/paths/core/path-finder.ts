@@ -11,6 +11,7 @@ import {
   JITTER,
   METERED,
   mayImprove,
+  mayRaiseMtu,
   type Pace,
   roundMs,
   searchMode,
@@ -33,7 +34,10 @@ export interface LocalNode {
   readonly address: string;
   /** All nodes have the same data port. */
   readonly port: number;
+  /** The overlays were sized for this MTU. */
   readonly mtuBytes: number;
+  /** The link's MTU has since fallen to this. */
+  readonly linkMtuBytes?: number | undefined;
   readonly isMetered: boolean;
 }
 
@@ -59,6 +63,8 @@ export type PathInput =
   | { readonly kind: 'traffic'; readonly peer: string | undefined }
   /** Asks for one answer on the present route, which sets `Path.heardMs`. */
   | { readonly kind: 'ping'; readonly peer: string }
+  /** Searches for a larger MTU at once. */
+  | { readonly kind: 'raise-mtu'; readonly peer: string }
   /** The peer's agent has no probes. */
   | { readonly kind: 'older'; readonly peer: string };
 
@@ -87,7 +93,7 @@ interface Job {
  * the answer that it waits for, and a late answer still counts while the job runs.
  *
  * A search starts early if frames are sent on a path that was not checked lately, if the peer announces a new route, or
- * if another path has just failed.
+ * if another path has just failed. The MTU is measured again when that of a link at either end has changed.
  */
 export class PathFinder implements Core<PathInput, PathReady> {
   readonly #prng: Prng;
@@ -141,6 +147,7 @@ export class PathFinder implements Core<PathInput, PathReady> {
       if (input.kind === 'traffic') this.#onTraffic(path);
       else if (input.kind === 'ping')
         this.#send(path, { route: path.route }, { id: this.#prng.nextUint32() || 1 });
+      else if (input.kind === 'raise-mtu') this.#measureMtu(path);
       else if (input.kind === 'older') this.#reset(path.peer).state = 'older';
       else this.#onMessage(path, input.route, input.probe);
     }
@@ -168,9 +175,14 @@ export class PathFinder implements Core<PathInput, PathReady> {
   }
 
   #setLocal(local: LocalNode): void {
-    // Each new agent sends the same description again, which must not reset the paths.
-    if (isSameLocal(local, this.#local)) return;
+    const before = this.#local;
     this.#local = local;
+    // Each new agent sends the same description again, which must not reset the paths.
+    if (isSameLocal(local, before)) {
+      if (local.linkMtuBytes !== before.linkMtuBytes)
+        for (const path of this.#paths.values()) this.#measureMtu(path);
+      return;
+    }
     this.#publicEndpoint = undefined;
     for (const { peer } of [...this.#paths.values()]) this.#reset(peer);
   }
@@ -227,8 +239,9 @@ export class PathFinder implements Core<PathInput, PathReady> {
 
   #onMessage(path: Path, route: Route, probe: Probe): void {
     const { isBehindNat, source } = path;
-    if (probe.mtuBytes !== path.remote?.mtuBytes) path.mtuRaisedMs = Number.NEGATIVE_INFINITY;
+    const hasNewMtu = path.remote !== undefined && probe.mtuBytes !== path.remote.mtuBytes;
     path.remote = probe;
+    if (hasNewMtu) this.#measureMtu(path);
     path.heardMs = this.#nowMs;
     if (isBehindNat !== path.isBehindNat) this.#rankedRelays = undefined;
     if (route.kind === 'udp') path.source = route.endpoint;
@@ -364,6 +377,17 @@ export class PathFinder implements Core<PathInput, PathReady> {
     this.#setDue(path, share * delayMs(path, this.#pace(path), intervalMs, isHome, this.#nowMs));
   }
 
+  #measureMtu(path: Path): void {
+    path.mtuRaisedMs = Number.NEGATIVE_INFINITY;
+    path.mtuConfirmedMs = Number.NEGATIVE_INFINITY;
+    if (this.#jobs.get(path)?.search instanceof MtuSearch) this.#jobs.delete(path);
+    if (path.state === 'working') this.#searchNow(path, true);
+  }
+
+  get #linkMtuBytes(): number {
+    return this.#local.linkMtuBytes ?? this.#local.mtuBytes;
+  }
+
   #searchMtu(path: Path, hasTraffic: boolean): void {
     const nowMs = this.#nowMs;
     const pace = this.#pace(path);
@@ -371,9 +395,9 @@ export class PathFinder implements Core<PathInput, PathReady> {
     const isDue =
       (hasTraffic || pace === UNMETERED) && nowMs - path.mtuConfirmedMs >= pace.mtuConfirmMs;
     if (known !== undefined && !isDue) return;
-    const raises = known === undefined || nowMs - path.mtuRaisedMs >= pace.mtuRaiseMs;
+    const raises = known === undefined || mayRaiseMtu(path, pace, nowMs);
     if (raises) path.mtuRaisedMs = nowMs;
-    const interfaces = Math.min(this.#local.mtuBytes, path.remote?.mtuBytes ?? MTU_MIN_BYTES);
+    const interfaces = Math.min(this.#linkMtuBytes, path.remote?.mtuBytes ?? MTU_MIN_BYTES);
     this.#start(
       path,
       new MtuSearch(path.route, raises ? interfaces : Math.min(known, interfaces)),
@@ -386,8 +410,10 @@ export class PathFinder implements Core<PathInput, PathReady> {
       this.#setDue(path, Math.min(path.dueMs - this.#nowMs, this.#pace(path).busyMs));
       return;
     }
-    if (result < (path.mtuBytes ?? 0))
+    if (result < (path.mtuBytes ?? 0)) {
+      path.mtuLoweredMs = this.#nowMs;
       for (const other of this.#leastRecent(SAMPLED_PATHS)) this.#searchNow(other, true);
+    }
     path.mtuBytes = result;
     path.mtuConfirmedMs = this.#nowMs;
     this.#setDue(path, path.dueMs - this.#nowMs);
@@ -463,7 +489,7 @@ export class PathFinder implements Core<PathInput, PathReady> {
       isNewRoute: false,
       isMetered: this.#local.isMetered,
       intervalSeconds: Math.floor(this.#intervalMs() / 1000),
-      mtuBytes: this.#local.mtuBytes,
+      mtuBytes: this.#linkMtuBytes,
       publicEndpoint: this.#publicEndpoint,
       observed: undefined,
       ...fields,

@@ -65,6 +65,8 @@ export class Path {
   mtuConfirmedMs = NEVER;
   /** The last search for an MTU above the known one began then. */
   mtuRaisedMs = NEVER;
+  /** A search last found a smaller MTU than the known one then. */
+  mtuLoweredMs = NEVER;
   /**
    * After a fall to a worse route, no better one is sought until then, so that a flapping route is not taken again at
    * once.

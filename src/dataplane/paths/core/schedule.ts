@@ -78,6 +78,17 @@ export function mayImprove(path: Path, pace: Pace, nowMs: number): boolean {
   return path.route.kind !== 'vxlan' && nowMs >= improveAtMs(path, pace);
 }
 
+/** A fall of the MTU is often brief, so the pause between searches for a larger one starts short and doubles. */
+export function mayRaiseMtu(
+  { mtuRaisedMs, mtuLoweredMs }: Path,
+  pace: Pace,
+  nowMs: number,
+): boolean {
+  const isSinceFall = pace === UNMETERED && Number.isFinite(mtuLoweredMs);
+  const pauseMs = isSinceFall ? Math.max(0, mtuRaisedMs - mtuLoweredMs) : pace.mtuRaiseMs;
+  return nowMs - mtuRaisedMs >= Math.min(pauseMs, pace.mtuRaiseMs);
+}
+
 /** Returns how long a round waits for answers. Later answers still count. */
 export function roundMs(path: Path, round: number): number {
   return Math.min(Math.max(round < 16 ? 250 : 1000, 1.5 * (path.rttMs ?? 0)), 3000);
