@@ -31,7 +31,11 @@ export class OwnLinks {
     this.#unwatch = watchLinks(() => {
       this.#timer ??= setTimeout(() => {
         this.#timer = undefined;
-        onChange();
+        try {
+          onChange();
+        } catch {
+          // A host that is out of descriptors cannot read its links, which must not end the agent.
+        }
       }, SETTLE_MS).unref();
     });
   }

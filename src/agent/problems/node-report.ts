@@ -45,7 +45,7 @@ export class NodeReporter {
     const watches = swarm && this.#watch(swarm);
     const [ofHost, links = []] = await Promise.all([
       findHostNotices(sources, watches?.notices.measureFlushMs(sources.config.dataDir)),
-      swarm?.ownLinks.list(),
+      swarm?.ownLinks.list().catch(() => undefined),
       watches?.notices.refresh(),
     ]);
     const common = { version: FULL_VERSION, faults: reportFaults(sources) };
