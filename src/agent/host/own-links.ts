@@ -58,7 +58,12 @@ export class OwnLinks {
         const link = isIP(address) ? await findLinkOfAddress(netlink, address) : undefined;
         if (link !== undefined) found.push({ address, name: link.name, link });
         else if (seen !== undefined)
-          found.push({ address, name: seen.name, link: queryLink(netlink, seen.name), lostCidr: seen.cidr });
+          found.push({
+            address,
+            name: seen.name,
+            link: queryLink(netlink, seen.name),
+            lostCidr: seen.cidr,
+          });
       }
       return found;
     } finally {
