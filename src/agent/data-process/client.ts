@@ -424,6 +424,7 @@ export class DataClient {
       log: (level, fields, message) => this.#options.log[level](fields, message),
       // The process exits on the answer, so the rows must have its counters by then: this agent may be killed.
       finished: async (stats) => {
+        if (this.#isClosed) throw new Error('the agent is stopping');
         connection.stats = stats;
         this.#keepCounters(connection);
         this.flushChanges();

@@ -170,7 +170,11 @@ async function check(): Promise<void> {
   // The next agent collects the counters of a retired process.
   const hasAgent = agent !== undefined;
   if (data.isNeeded || hasAgent !== data.isRetired) return checkAfter(CHECK_INTERVAL_MS);
-  await agent?.call('finished', data.stats()).catch(() => {});
+  try {
+    await agent?.call('finished', data.stats());
+  } catch {
+    return checkAfter(CHECK_INTERVAL_MS);
+  }
   return exit();
 }
 
