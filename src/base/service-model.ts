@@ -36,6 +36,9 @@ export interface UpdateConfig {
   readonly order?: 'stop-first' | 'start-first';
 }
 
+export const MONITOR_MS = 5_000;
+export const monitorMsOf = (config: UpdateConfig | undefined) => config?.monitorMs ?? MONITOR_MS;
+
 export interface RestartPolicy {
   readonly condition?: 'none' | 'on-failure' | 'any';
   readonly delayMs?: number;

@@ -1,7 +1,12 @@
 /** The one list of problems, and the overview of a swarm (ADR 47). `agent/problems` gathers the facts. */
 export { GrowthWatch, PortWatch } from './core/counter-watch.js';
 export type { Facts, Labelled, NodeFacts, ServiceFacts } from './core/facts.js';
-export { buildOverview, judgeHealth } from './core/overview.js';
+export {
+  buildOverview,
+  describeNodeState,
+  findUnreadyNodes,
+  judgeHealth,
+} from './core/overview.js';
 export { findProblems, type Sightings } from './core/problems.js';
 export {
   counted,

@@ -2,7 +2,7 @@ import t from 'tap';
 import { joinFindings } from '../../src/cli/diagnose/doctor-findings.js';
 import type { PairFinding } from '../../src/diagnose/index.js';
 import { buildOverview, type Facts, findProblems } from '../../src/problems/index.js';
-import { cut, down, makeFacts, reporting } from '../problems/facts.js';
+import { cut, down, makeFacts, makeService, makeTask, reporting } from '../problems/facts.js';
 
 const probed = (cause: string, node: string, more: Partial<PairFinding> = {}): PairFinding => ({
   ...{ cause, node, severity: 'failure', text: 'it fails', remedy: 'mend it' },
@@ -38,6 +38,25 @@ t.test('a probe that names the cause replaces the problem that it explains', asy
     'port_blocked node2 path_cut',
   ]);
   t.equal(join(facts, probed('port_blocked', 'node2', { from: ['node3'] })).length, 2);
+});
+
+t.test('the probe of a port is not joined with the problem of another', async (t) => {
+  const services = [makeService([makeTask('running', 900)])];
+  const since = { ageMs: 20_000 };
+  const unserved = (...ports: number[]) =>
+    probed('published_port_unserved', 'node4', {
+      text: ports.map((port) => `${port}/tcp (published by x)`).join(', '),
+    });
+  const own = 'published_port_unserved node4';
+  const deafTasks = [{ service: 'web', listensOn: [81], since }];
+  const deaf = makeFacts({ 4: reporting({ deafTasks }) }, { services });
+  t.strictSame(join(deaf, unserved(8080)), ['wrong_target_port node4']);
+  for (const finding of [unserved(8083), unserved(8080, 8083)])
+    t.strictSame(join(deaf, finding), ['wrong_target_port node4', own]);
+  const failingPorts = [{ port: 'tcp/8080', service: 'web', failures: 9, attempts: 9, since }];
+  const failing = makeFacts({ 4: reporting({ failingPorts }) }, { services });
+  t.strictSame(join(failing, unserved(8080)), [`${own} port_failing`]);
+  t.strictSame(join(failing, unserved(8083)), ['port_failing node4', own]);
 });
 
 t.test("an agent's notices are shown once", async (t) => {

@@ -1,5 +1,6 @@
 import fc from 'fast-check';
 import t from 'tap';
+import type { ServiceObject } from '../../src/base/service-model.js';
 import { AgentClient } from '../../src/cli/client/agent-client.js';
 import { findObstacle } from '../../src/cli/status/command.js';
 import { readOverview } from '../../src/cli/status/read-overview.js';
@@ -7,7 +8,14 @@ import { layOutStatus } from '../../src/cli/status/screen.js';
 import { annotateStatus } from '../../src/cli/status/tree.js';
 import { describeTerminal, measure, paint, wrap } from '../../src/cli/terminal/lines.js';
 import { formatAge, formatBytes, formatCount } from '../../src/cli/terminal/units.js';
-import { type Overview, SEVERITIES } from '../../src/problems/index.js';
+import {
+  buildOverview,
+  type Facts,
+  findProblems,
+  type Overview,
+  SEVERITIES,
+} from '../../src/problems/index.js';
+import { ago, makeFacts, makeService, makeTask, reporting } from '../problems/facts.js';
 import { changeAt, makeOverview, makeProblem } from './overviews.js';
 import { startOnTerminal } from './pty.js';
 import { fakeAgent, shoal } from './shoal.js';
@@ -187,10 +195,86 @@ t.test('waiting covers problems, the node and services that are not ready', asyn
   t.equal(withService({ running: 1 }), 'service service1: short of tasks (1/2)');
   t.equal(withService({ update: 'updating' }), 'service service1: updating (2/2)');
   t.equal(
-    withService({ mode: 'replicated-job', running: 0 }),
+    withService({ mode: 'replicated-job', running: 0, job: { state: 'running', total: 2 } }),
     undefined,
     'a job may take any time',
   );
+});
+
+const judge = (facts: Facts) => buildOverview(facts, findProblems(facts).problems);
+const withTasks = (...service: Parameters<typeof makeService>) =>
+  judge(makeFacts({}, { services: [makeService(...service)] }));
+const rowOf = (overview: Overview) =>
+  show(overview)
+    .find((line) => line.startsWith('web '))
+    ?.replace(/ +/g, ' ');
+const { spec } = makeService([]).stored as ServiceObject;
+
+t.test('a swarm is not healthy while a node is silent or not ready', async (t) => {
+  const cases = [
+    [{ answer: 'none', report: undefined }, 'node2 does not answer'],
+    [{ state: 'down' }, 'node2 is not ready (down)'],
+    [{ state: 'unknown', answer: 'not_asked', report: undefined }, 'node2 is not ready (unknown)'],
+  ] as const;
+  for (const [change, obstacle] of cases) {
+    const overview = judge(makeFacts({ 2: change }));
+    t.match(show(overview)[0], /^Swarm is not ready: no problems yet; 4 of 5 nodes ready/);
+    for (const ignoresWarnings of [false, true])
+      t.equal(findObstacle(overview, ignoresWarnings), obstacle);
+  }
+  const metered = { answer: 'not_asked', report: undefined } as const;
+  t.equal(findObstacle(judge(makeFacts({ 2: metered })), false), undefined);
+  const retired = { ...metered, state: 'down', availability: 'drain' } as const;
+  t.equal(findObstacle(judge(makeFacts({ 2: retired })), true), undefined, 'it has a warning');
+});
+
+t.test('waiting goes on until the tasks of a service have proved to run', async (t) => {
+  const wait = (...service: Parameters<typeof makeService>) =>
+    findObstacle(withTasks(...service), false);
+  const old = makeTask('running', 900);
+  const monitored = /^service web: its tasks have not yet run/;
+  t.match(wait([old, makeTask('running', 4, { slot: 2 })], 2), monitored);
+  t.equal(wait([makeTask('running', 5)]), undefined);
+  const slow = { spec: { ...spec, update: { parallelism: 1, monitorMs: 20_000 } } };
+  t.match(wait([makeTask('running', 19)], 1, slow), monitored);
+  const now = { updatedAtMs: ago(0) };
+  t.match(wait([{ ...old, specVersion: 0 }], 1, now), monitored, 'the update has not begun');
+  t.match(wait([], 0, { ...now, spec: { ...spec, mode: { kind: 'global' } } }), monitored);
+  t.match(wait([old], 0), 'stopping tasks');
+  const once = { spec: { restart: { condition: 'on-failure' } } } as const;
+  t.equal(wait([makeTask('complete', 60, once)]), undefined, 'it was meant to end');
+  const deafTasks = [{ service: 'web', listensOn: [], since: { ageMs: 6000 } }];
+  const deaf = makeFacts({ 4: reporting({ deafTasks }) }, { services: [makeService([old])] });
+  t.equal(findObstacle(judge(deaf), false), 'service web: not listening (1/1)');
+});
+
+t.test('an automatic rollback is on the row, and a note for an hour', async (t) => {
+  const tasks = [makeTask('running', 9000), makeTask('failed', 70, { specVersion: 2, error: 'x' })];
+  const after = (seconds: number, more = {}) =>
+    withTasks(tasks, 1, {
+      updateStatus: { state: 'rollback_completed', message: '', completedAtMs: ago(seconds) },
+      ...more,
+    });
+  t.match(after(60).problems, [{ code: 'update_rolled_back', evidence: ['a new task failed: x'] }]);
+  t.equal(rowOf(after(4000)), 'web 1/1 running, update rolled back');
+  const manual = after(60, { previousSpec: spec });
+  t.equal(rowOf(manual), 'web 1/1 running');
+  t.strictSame([after(4000).problems, manual.problems], [[], []]);
+});
+
+t.test('the row of a job says whether it runs, is complete or has failed', async (t) => {
+  const row = (...states: ('complete' | 'failed' | 'running')[]) => {
+    const tasks = states.map((state, at) => makeTask(state, 60, { slot: at + 1, jobIteration: 0 }));
+    const service = makeService(tasks, 2, {
+      spec: { ...spec, mode: { kind: 'replicated-job', maxConcurrent: 2, totalCompletions: 2 } },
+      job: { iteration: 0, lastExecutionMs: ago(60) },
+    });
+    const completed = states.filter((state) => state === 'complete').length;
+    return rowOf(judge(makeFacts({}, { services: [{ ...service, completed }] })));
+  };
+  t.equal(row('complete', 'running'), 'web 1/2 running (1 of 2 completed)');
+  t.equal(row('complete', 'complete'), 'web - complete (2 of 2 completed)');
+  t.equal(row('complete', 'failed'), 'web - failed (1 of 2 completed)');
 });
 
 t.test('the command chooses its output and its exit code', async (t) => {

@@ -88,6 +88,10 @@ t.test('a proxy that reaches no task blames the firewall only with a reason', as
   t.strictSame(judge({}), [], 'an older agent');
   t.strictSame(judge({ unserved: [], untraced }), []);
   t.strictSame(judge({ unserved: [81], untraced }), ['shoal trace web:81 --published']);
+  t.strictSame(judge({ unserved: [80, 81] }), [
+    'shoal trace web:80 --published',
+    'shoal trace web:81 --published',
+  ]);
   t.strictSame(judge({ unserved: [80, 81], untraced }), [
     'iptables -I OUTPUT -o shoal-ingress -j ACCEPT',
   ]);

@@ -113,7 +113,7 @@ t.test('services that are short of tasks or crash', async (t) => {
     [[...loop, makeTask('running', 1)], 1, 'failure tasks_crashing web', /keep failing/],
     [
       [makeTask('complete', 13), makeTask('complete', 7), makeTask('ready', 6)],
-      ...([1, 'failure tasks_crashing web', /exited with 0/] as const),
+      ...([1, 'failure tasks_crashing web', /keep exiting with 0/] as const),
     ],
     [
       [makeTask('running', 900, { specVersion: 0 }), ...loop, makeTask('ready', 6)],
@@ -135,6 +135,69 @@ t.test('services that are short of tasks or crash', async (t) => {
   t.strictSame(brief(withTasks([], 0, { spec: { ...spec, mode: { kind: 'global' } } })), [
     'failure tasks_missing web',
   ]);
+});
+
+t.test('the remedy for a failed task names the flag that mends it', async (t) => {
+  const limited = { spec: { resources: { limits: { memoryBytes: 20 * 2 ** 20 } } } };
+  const cases: [TaskObject['status']['state'], string, string, object?][] = [
+    ['failed', 'exec: "nope": executable file not found in $PATH', '--entrypoint COMMAND web'],
+    [
+      'failed',
+      'exec: "/x": no such file',
+      '--args COMMAND web',
+      { spec: { container: { command: [] } } },
+    ],
+    ['failed', 'task: non-zero exit (137): out of memory', '--limit-memory 40M web', limited],
+    ['failed', 'task: non-zero exit (137): out of memory', '--limit-memory SIZE web'],
+    ['failed', 'task: non-zero exit (143): unhealthy container', '--health-cmd COMMAND web'],
+    ['complete', '', '--restart-condition on-failure web'],
+    ['rejected', 'unable to find user x: no matching entries in passwd file', '--user USER web'],
+    ['rejected', 'invalid mount config: bind source path does not exist: /x', '--mount-rm TARGET'],
+    ['rejected', 'invalid mount target, must be an absolute path: x', '--mount-add MOUNT web'],
+    ['rejected', 'No such image: mount:latest', '--image IMAGE web'],
+    ['rejected', 'invalid signal: X', 'update --help'],
+    ['failed', EXIT.error, 'service logs --tail 20 web'],
+  ];
+  for (const [state, error, expected, more] of cases) {
+    const ended = [13, 7].map((age) => makeTask(state, age, { error, ...more }));
+    const { remedy = '' } = find(withTasks([...ended, makeTask('ready', 6)]))[0] ?? {};
+    t.match(remedy, expected, error);
+    t.equal(remedy.includes('logs'), expected.includes('logs'));
+  }
+});
+
+t.test('a swarm without an active node has one problem', async (t) => {
+  const drained = Object.fromEntries(
+    [1, 2, 3, 4, 5].map((number) => [number, { availability: 'drain' } as const]),
+  );
+  const { spec } = makeService([]).stored as ServiceObject;
+  const error = 'no suitable node (5 nodes not available for new tasks)';
+  const services = [
+    makeService([], 0, { spec: { ...spec, mode: { kind: 'global' } } }, 'everywhere'),
+    makeService([makeTask('pending', 600, { error })]),
+  ];
+  const facts = makeFacts(drained, { services });
+  t.strictSame(brief(facts), ['failure no_active_node swarm < tasks_missing']);
+  t.match(find(facts)[0]?.remedy, "'shoal node update --availability active node1'");
+  t.notMatch(JSON.stringify(find(facts)), /constraint/i);
+  t.strictSame(brief(makeFacts(drained)), ['note no_active_node swarm']);
+});
+
+t.test('a task that does not listen on its target port is found without a client', async (t) => {
+  const services = [makeService([makeTask('running', 900)])];
+  const deaf = (seconds: number, listensOn: number[], onLoopback: number[], more = {}) => {
+    const task = { service: 'web', listensOn, onLoopback, since: { ageMs: 1000 * seconds } };
+    return find(makeFacts({ 4: reporting({ deafTasks: [task], ...more }) }, { services }));
+  };
+  t.strictSame([deaf(9, [], [80]), deaf(29, [], []), deaf(29, [], [9229])], [[], [], []]);
+  for (const listensOn of [[], [9100]])
+    t.match(deaf(11, listensOn, [80]), [
+      { severity: 'failure', summary: /only at the loopback/, remedy: /^let .* 0\.0\.0\.0:80;/ },
+    ]);
+  const nowhere = { summary: /listen on no TCP port$/, remedy: /--publish-rm 8080:80 web/ };
+  t.match(deaf(31, [], []), [{ ...nowhere, code: 'wrong_target_port', severity: 'warning' }]);
+  t.match(deaf(301, [], []), [{ ...nowhere, severity: 'failure' }]);
+  t.match(deaf(5, [], [], FAILING), [{ ...nowhere, code: 'port_failing' }]);
 });
 
 t.test('a problem has its true start, or says that it was first seen', async (t) => {
@@ -418,7 +481,7 @@ t.test('a large swarm gives a short list', async (t) => {
   t.equal(first?.summary, 'node101, node102, node103 and 97 more became unreachable together');
   t.equal(first?.evidence.length, 12);
   t.equal(first?.evidence.at(-1), '90 more are left out');
-  t.equal(judgeHealth(find(facts)), 'failing');
+  t.equal(judgeHealth(buildOverview(facts, find(facts))), 'failing');
   const overview = buildOverview(facts, []);
   t.equal(overview.services.filter(({ running }) => running === 1).length, 100);
 });

@@ -45,12 +45,13 @@ export function problemsByService({ problems, ports }: Overview): Map<string, Pr
 export const problemCell = ([worst]: readonly Problem[] = []): Cell =>
   worst === undefined ? '' : { text: worst.summary, tone: TONES[worst.severity] };
 
-export function verdict({ problems, scope, node }: Overview): Block {
-  const health = judgeHealth(problems);
-  const tone = ({ healthy: 'good', degraded: 'warning', failing: 'bad' } as const)[health];
+export function verdict(overview: Overview): Block {
+  const { problems, scope, node } = overview;
+  const health = judgeHealth(overview);
+  const tone = health === 'healthy' ? 'good' : health === 'failing' ? 'bad' : 'warning';
   const subject = scope === 'swarm' ? 'The swarm' : node;
   const counts =
-    health === 'healthy'
+    health === 'healthy' || health === 'not ready'
       ? ''
       : `: ${countProblems(problems.filter(({ severity }) => severity !== 'note')).join(' and ')}`;
   const limit = scope === 'swarm' ? '' : " A manager's page has the problems of the whole swarm.";

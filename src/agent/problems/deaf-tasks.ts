@@ -6,10 +6,12 @@ import type { ActiveSwarm } from '../swarm/active-swarm.js';
 const LOOKS_MAX = 8;
 const MEMORY_MS = { listening: 600_000, deaf: 3000 };
 
+type OtherPorts = Pick<DeafTask, 'listensOn' | 'onLoopback'>;
+
 interface Look {
   readonly atMs: number;
   /** It is absent if the task listens on a target port. */
-  readonly listensOn: readonly number[] | undefined;
+  readonly others: OtherPorts | undefined;
 }
 
 /** Finds the services whose oldest task on this node listens on none of their TCP target ports. */
@@ -42,23 +44,28 @@ export class DeafTasks {
       .sort((a, b) => lookedMs(a.key) - lookedMs(b.key))
       .flatMap(({ key, service, netns, targets, startedMs }) => {
         let look = before.get(key);
-        const isSuspect = look?.listensOn !== undefined || failing.has(service);
+        const isSuspect = look?.others !== undefined || failing.has(service);
         const isDue = !look || nowMs - look.atMs > MEMORY_MS[isSuspect ? 'deaf' : 'listening'];
         if (isDue && looks++ < LOOKS_MAX)
-          look = { atMs: nowMs, listensOn: findOtherPorts(netns, targets) };
+          look = { atMs: nowMs, others: findOtherPorts(netns, targets) };
         if (look !== undefined) this.#looks.set(key, look);
-        if (look?.listensOn === undefined) return [];
+        if (look?.others === undefined) return [];
         const since = { ageMs: Math.max(0, Date.now() - startedMs), isFirstSeen: true };
-        return { service, listensOn: [...look.listensOn], since };
+        return { service, ...look.others, since };
       })
       .slice(0, LISTED_MAX);
   }
 }
 
-function findOtherPorts(netns: string, targets: readonly number[]): number[] | undefined {
+function findOtherPorts(netns: string, targets: readonly number[]): OtherPorts | undefined {
   try {
     const open = listeningPorts(netns, 'tcp');
-    return targets.some((port) => open.has(port)) ? undefined : [...open].slice(0, LISTED_MAX);
+    if (targets.some((port) => open.has(port))) return undefined;
+    const local = [...listeningPorts(netns, 'tcp', true)].filter((port) => !open.has(port));
+    // A port that was opened between the two looks is not on loopback.
+    const again = local.length > 0 ? listeningPorts(netns, 'tcp') : open;
+    const onLoopback = local.filter((port) => !again.has(port)).slice(0, LISTED_MAX);
+    return { listensOn: [...open].slice(0, LISTED_MAX), onLoopback };
   } catch {
     // The task has ended.
     return undefined;

@@ -5,6 +5,7 @@ import { bindWarnings, labelRefusal, labelWarnings } from '../../base/label-prob
 import { readLabel } from '../../base/labels.js';
 import {
   type ContainerSpec,
+  MONITOR_MS,
   PATH_CHARS_MAX,
   type ServiceObject,
   type ServiceSpec,
@@ -15,7 +16,6 @@ import { checkTemplates } from '../../base/templates.js';
 import { badRequest, controlRefusal } from '../wire/errors.js';
 import { compareVersions } from './version.js';
 
-const MONITOR_MS = 5_000;
 const UPDATE: UpdateConfig = {
   parallelism: 1,
   failureAction: 'pause',

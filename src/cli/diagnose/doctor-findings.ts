@@ -96,10 +96,14 @@ function explains(problem: Problem, finding: PairFinding, away: ReadonlySet<stri
   );
 }
 
+/** Returns the published ports that a finding names, in the form `tcp/80`. */
+const portsIn = ({ text }: PairFinding) =>
+  Array.from(text.matchAll(/(\d+)\/tcp \(published by /g), ([, port]) => `tcp/${port}`);
+
 /** A port that fails on only one node has its cause there, and the probe knows more about that than the list. */
 function isOfPort({ code, object }: Problem, finding: PairFinding, all: readonly PairFinding[]) {
-  const concerns = ({ cause, text }: PairFinding) =>
-    cause.startsWith('published_port_') && ` ${text}`.includes(` ${object.name.slice(4)}/tcp (`);
+  const concerns = (one: PairFinding) =>
+    one.cause.startsWith('published_port_') && portsIn(one).join() === object.name;
   if (object.kind !== 'port' || !concerns(finding)) return false;
   const isEverywhere = all.some((other) => concerns(other) && other.node !== finding.node);
   return code === 'wrong_target_port' || (code === 'port_failing' && isEverywhere);
@@ -120,6 +124,7 @@ function repeats(finding: PairFinding, { code, effects, nodes, summary, evidence
 
 function refines(finding: PairFinding, { code, object, nodes, severity }: Problem): boolean {
   if (!REFINES[finding.cause]?.includes(code)) return false;
+  if (object.kind === 'port' && !portsIn(finding).includes(object.name)) return false;
   if (finding.cause === 'nat' && severity !== 'note') return false;
   const [node = '', ...others] = endsOf(finding);
   if (object.kind === 'path')

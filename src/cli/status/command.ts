@@ -1,6 +1,11 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { type Command, Option } from 'commander';
-import { judgeHealth, type Overview } from '../../problems/index.js';
+import {
+  describeNodeState,
+  findUnreadyNodes,
+  judgeHealth,
+  type Overview,
+} from '../../problems/index.js';
 import type { AgentClient } from '../client/agent-client.js';
 import { SwarmApi } from '../client/swarm-api.js';
 import { CliError, EXIT_FAILURE, usage } from '../error.js';
@@ -28,10 +33,19 @@ const ANSWER_MS_MAX = 15_000;
 const POLL_MS = 1000;
 const TIMEOUT_DEFAULT = '5m';
 
-function findProblem({ problems, state }: Overview, ignoresWarnings: boolean): string | undefined {
-  const health = judgeHealth(problems);
-  const isWell = health === 'healthy' || (health === 'degraded' && ignoresWarnings);
-  if (!isWell) return problems[0]?.summary;
+function describeUnready(overview: Overview): string | undefined {
+  const [node] = findUnreadyNodes(overview);
+  if (node === undefined) return undefined;
+  const state = describeNodeState(node);
+  return `${node.name} ${state === 'silent' ? 'does not answer' : `is not ready (${state})`}`;
+}
+
+function findProblem(overview: Overview, ignoresWarnings: boolean): string | undefined {
+  const { problems, state } = overview;
+  const health = judgeHealth(overview);
+  if (health === 'failing' || (health === 'degraded' && !ignoresWarnings))
+    return problems[0]?.summary;
+  if (health === 'not ready' && !ignoresWarnings) return describeUnready(overview);
   return state === 'active'
     ? undefined
     : `this node is ${state === 'inactive' ? 'in no swarm' : state}`;
@@ -39,10 +53,15 @@ function findProblem({ problems, state }: Overview, ignoresWarnings: boolean): s
 
 /** Says what `--wait` still waits for. Tasks that are starting are no problem yet, but a script must not go on. */
 export function findObstacle(overview: Overview, ignoresWarnings: boolean): string | undefined {
-  const problem = findProblem(overview, ignoresWarnings);
+  const problem = findProblem(overview, ignoresWarnings) ?? describeUnready(overview);
   if (problem !== undefined) return problem;
   const busy = overview.services.find((service) => !isSettled(service));
-  return busy && `service ${busy.name}: ${describeService(busy)} (${busy.running}/${busy.desired})`;
+  if (busy !== undefined)
+    return `service ${busy.name}: ${describeService(busy)} (${busy.running}/${busy.desired})`;
+  const fresh = overview.services.find(({ isMonitored }) => isMonitored);
+  return (
+    fresh && `service ${fresh.name}: its tasks have not yet run for the time of --update-monitor`
+  );
 }
 
 /** @returns The last overview, if the agent gave one, and what was still wrong at the time limit. */
@@ -127,8 +146,8 @@ export function addStatusCommand(program: Command, setExitCode: (code: number) =
       ]),
     )
     .option('--json', 'print the tree as JSON')
-    .option('--check', 'exit with 1 if there is a failure or a warning, or no swarm')
-    .option('--wait', 'wait until there is none, and all services have their tasks')
+    .option('--check', 'exit with 1 unless the verdict is healthy')
+    .option('--wait', 'wait until it is, and all services have converged')
     .option('--timeout <duration>', `time limit of --wait (default: ${TIMEOUT_DEFAULT})`)
     .option('--ignore-warnings', 'let only failures count for --check and --wait')
     .option(...SOCKET_FLAG)

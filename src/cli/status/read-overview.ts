@@ -145,12 +145,19 @@ function describeOlderService({
   JobStatus,
 }: ServiceJson): ServiceOverview {
   const update = UpdateStatus?.State as ServiceOverview['update'];
+  const completed = ServiceStatus?.CompletedTasks ?? 0;
+  const total =
+    Spec.Mode?.ReplicatedJob?.TotalCompletions ?? completed + (ServiceStatus?.DesiredTasks ?? 0);
   return {
     id: ID,
     name: Spec.Name,
     running: ServiceStatus?.RunningTasks ?? 0,
     desired: ServiceStatus?.DesiredTasks ?? 0,
-    ...(JobStatus && { mode: Spec.Mode.ReplicatedJob ? 'replicated-job' : 'global-job' }),
+    ...(JobStatus && {
+      mode: Spec.Mode.ReplicatedJob ? 'replicated-job' : 'global-job',
+      completed,
+      job: { state: completed >= total ? 'complete' : 'running', total },
+    }),
     ...(update && { update }),
   };
 }

@@ -1,6 +1,7 @@
 import {
   counted,
   countProblems,
+  describeNodeState,
   formatSpan,
   judgeHealth,
   listWords,
@@ -8,9 +9,14 @@ import {
 } from '../../problems/index.js';
 import { type Line, type Size, type Span, toned } from '../terminal/lines.js';
 import { layOutProblems } from './problem-lines.js';
-import { buildTables, describeNodeState, layOutTable } from './tables.js';
+import { buildTables, layOutTable } from './tables.js';
 
-const HEALTH_TONES = { healthy: 'good', degraded: 'warning', failing: 'bad' } as const;
+const HEALTH_TONES = {
+  healthy: 'good',
+  'not ready': 'warning',
+  degraded: 'warning',
+  failing: 'bad',
+} as const;
 
 /** Lays out `shoal status`, and leaves one row of the terminal for the prompt. */
 export function layOutStatus(overview: Overview, { columns, rows }: Size): Line[] {
@@ -36,8 +42,9 @@ export function layOutStatus(overview: Overview, { columns, rows }: Size): Line[
 }
 
 /** Says in one line how the swarm is, and which node says so. */
-export function layOutVerdict({ problems, scope, node, state, nodes }: Overview): Span[] {
-  const health = judgeHealth(problems);
+export function layOutVerdict(overview: Overview): Span[] {
+  const { problems, scope, node, state, nodes } = overview;
+  const health = judgeHealth(overview);
   if (state === 'inactive' && health === 'healthy')
     return [toned('Node is in no swarm', 'warning'), toned(` (${node})`, 'muted')];
   const self = nodes.find(({ name }) => name === node);
@@ -45,7 +52,7 @@ export function layOutVerdict({ problems, scope, node, state, nodes }: Overview)
   const ofNodes = scope === 'swarm' ? `; ${ready} of ${counted(nodes.length, 'node')} ready` : '';
   return [
     toned(`${scope === 'swarm' ? 'Swarm' : 'Node'} is ${health}`, HEALTH_TONES[health]),
-    `: ${countProblems(problems).join(', ') || 'no problems'}${ofNodes}`,
+    `: ${countProblems(problems).join(', ') || (health === 'healthy' ? 'no problems' : 'no problems yet')}${ofNodes}`,
     toned(` (${node}, ${self?.role ?? state})`, 'muted'),
   ];
 }

@@ -1,6 +1,7 @@
 /** The tables of `shoal status`. Each lists its worst rows first, and can stand as one line. */
 import {
   counted,
+  describeNodeState,
   type NodeOverview,
   type Overview,
   type PathOverview,
@@ -150,9 +151,6 @@ function nodeRow(
   };
 }
 
-export const describeNodeState = ({ state, answer }: NodeOverview) =>
-  state === 'ready' && answer === 'none' ? 'silent' : state;
-
 function describePaths(
   paths: readonly PathOverview[],
   names: ReadonlyMap<string, string>,
@@ -184,32 +182,42 @@ function describeLatency(paths: readonly PathOverview[]): string {
   return ` (${least === most ? most : `${least}-${most}`} ms)`;
 }
 
-/** Says what a service is doing. It is `running`, `complete` or `stopped` once it has nothing more to do. */
-export function describeService({ mode, running, desired, update }: ServiceOverview): string {
+/** Says what a service is doing. */
+export function describeService(service: ServiceOverview): string {
+  const { running, desired, completed = 0, update, job, isDeaf } = service;
   if (update === 'updating') return 'updating';
   if (update === 'rollback_started') return 'rolling back';
   if (update === 'paused' || update === 'rollback_paused') return 'update paused';
-  if (mode?.endsWith('-job')) return running === 0 && desired === 0 ? 'complete' : 'running';
-  if (running < desired) return 'short of tasks';
-  return desired === 0 && running === 0 ? 'stopped' : 'running';
+  if (job !== undefined) return job.state;
+  if (running + completed < desired) return 'short of tasks';
+  if (running > desired && service.mode !== undefined) return 'stopping tasks';
+  if (isDeaf) return 'not listening';
+  if (running > 0) return 'running';
+  return completed > 0 ? 'complete' : 'stopped';
 }
 
+/** The service has nothing more to do. A job may take any time. */
 export const isSettled = (service: ServiceOverview) =>
-  ['running', 'complete', 'stopped'].includes(describeService(service));
+  ['running', 'complete', 'failed', 'stopped'].includes(describeService(service));
 
 function serviceRow(service: ServiceOverview, problemTone: Tone | undefined): Row {
-  const { name, running, desired, completed } = service;
+  const { name, running, desired, completed, job, isRolledBack } = service;
   const state = describeService(service);
-  const tone = problemTone ?? (isSettled(service) ? undefined : 'warning');
-  const condition = isSettled(service) && tone !== undefined ? 'with problems' : state;
-  const text = isSettled(service) && tone !== undefined ? `${state}, with problems` : state;
+  const isWell = isSettled(service) && state !== 'failed';
+  const tone = problemTone ?? (isWell && !isRolledBack ? undefined : 'warning');
+  const hasProblems = isWell && problemTone !== undefined;
+  const remarks = [isRolledBack && 'update rolled back', hasProblems && 'with problems'].filter(
+    (remark) => remark !== false && remark !== undefined,
+  );
+  const count =
+    completed === undefined ? '' : ` (${completed}${job ? ` of ${job.total}` : ''} completed)`;
   return {
     cells: [
       toned(name, tone),
-      `${running}/${desired}`,
-      toned(completed === undefined ? text : `${text} (${completed} completed)`, tone ?? 'good'),
+      state === 'complete' || state === 'failed' ? '-' : `${running}/${desired}`,
+      toned([state, ...remarks].join(', ') + count, tone ?? 'good'),
     ],
-    condition,
+    condition: remarks.at(-1) ?? state,
     tone,
   };
 }

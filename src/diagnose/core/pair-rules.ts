@@ -78,20 +78,27 @@ function findDrop({ arrivals }: Examined, traffic: Traffic, mayGuess = false) {
 function judgeProxy(node: Examined): PairFinding[] {
   const unserved = new Set(node.arrivals?.unserved);
   const ports = node.network?.published.filter(({ port }) => unserved.has(port)) ?? [];
-  const [first] = ports;
-  if (first === undefined) return [];
-  const names = ports.map(({ port, service }) => `${port}/tcp (published by ${service})`);
-  const text = `the proxy accepts connections to ${names.join(', ')}, but reaches no task`;
+  if (ports.length === 0) return [];
   // A guess needs more evidence: rules for the link would stop all ports.
   const drop =
     findDrop(node, { kind: 'from_tasks' }) ??
     findDrop(node, { kind: 'to_tasks' }, ports.length === node.network?.published.length);
-  const finding = failure(
-    'published_port_unserved',
-    drop ? `${text}: the firewall drops its packets on shoal-ingress ${drop.place}` : text,
-    drop?.remedy ?? `run 'shoal trace ${first.service}:${first.port} --published' on this node`,
-  );
-  return [{ node: node.hostname, ...finding }];
+  const describe = (some: typeof ports) =>
+    `the proxy accepts connections to ${some.map(({ port, service }) => `${port}/tcp (published by ${service})`).join(', ')}, but reaches no task`;
+  const found = (text: string, remedy: string) => ({
+    node: node.hostname,
+    ...failure('published_port_unserved', text, remedy),
+  });
+  // Without a common cause, each port may have its own.
+  if (drop === undefined)
+    return ports.map((one) =>
+      found(
+        describe([one]),
+        `run 'shoal trace ${one.service}:${one.port} --published' on this node`,
+      ),
+    );
+  const cause = `the firewall drops its packets on shoal-ingress ${drop.place}`;
+  return [found(`${describe(ports)}: ${cause}`, drop.remedy)];
 }
 
 const pathOf = (from: Examined, to: Examined) =>

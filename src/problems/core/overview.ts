@@ -1,15 +1,40 @@
 import { addCounts } from '../../base/collections.js';
 import { compareNames } from '../../base/compare-names.js';
 import type { PortCounters, ReportedPath } from '../wire/node-report.js';
-import type { Overview, PathOverview, PortOverview, Problem } from '../wire/overview.js';
+import type {
+  NodeOverview,
+  Overview,
+  PathOverview,
+  PortOverview,
+  Problem,
+  ServiceOverview,
+} from '../wire/overview.js';
 import type { Facts, NodeFacts } from './facts.js';
 import { isCut, isGivenUp } from './path-rules.js';
+import { deafTasksByService, tcpPortsOf } from './port-rules.js';
+import { describeProgress } from './service-rules.js';
 import { byName } from './words.js';
 
-/** The swarm is `healthy` unless it has a warning or a failure. */
-export function judgeHealth(problems: readonly Problem[]): 'healthy' | 'degraded' | 'failing' {
-  if (problems.some(({ severity }) => severity === 'failure')) return 'failing';
-  return problems.some(({ severity }) => severity === 'warning') ? 'degraded' : 'healthy';
+type Judged = Pick<Overview, 'problems' | 'nodes' | 'scope' | 'node'>;
+
+export const describeNodeState = ({ state, answer }: NodeOverview) =>
+  state === 'ready' && answer === 'none' ? 'silent' : state;
+
+/** Returns the nodes that are silent or not ready, but have no problem yet because the rules wait for what may pass. */
+export function findUnreadyNodes({ problems, nodes, scope, node }: Judged): NodeOverview[] {
+  const named = new Set(problems.flatMap((one) => (one.severity === 'note' ? [] : one.nodes)));
+  return nodes
+    .filter(({ name }) => (scope === 'swarm' || name === node) && !named.has(name))
+    .filter((one) => describeNodeState(one) !== 'ready');
+}
+
+/** The swarm is `healthy` if it has no warning or failure, and all nodes are ready and have answered. */
+export function judgeHealth(overview: Judged): 'healthy' | 'not ready' | 'degraded' | 'failing' {
+  const has = (wanted: Problem['severity']) =>
+    overview.problems.some(({ severity }) => severity === wanted);
+  if (has('failure')) return 'failing';
+  if (has('warning')) return 'degraded';
+  return findUnreadyNodes(overview).length > 0 ? 'not ready' : 'healthy';
 }
 
 export function buildOverview(facts: Facts, problems: readonly Problem[]): Overview {
@@ -17,7 +42,9 @@ export function buildOverview(facts: Facts, problems: readonly Problem[]): Overv
   const down = new Set(facts.nodes.flatMap((node) => (node.state === 'down' ? node.id : [])));
   const byId = new Map(facts.nodes.map((node) => [node.id, node]));
   const taskCounts = new Map<string, number>();
-  const services = facts.services.map(({ id, name, desired, completed, stored, tasks }) => {
+  const deaf = deafTasksByService(facts);
+  const services = facts.services.map((service): ServiceOverview => {
+    const { id, name, desired, stored, tasks } = service;
     const running = tasks.filter(
       ({ status, nodeId = '' }) => status.state === 'running' && !down.has(nodeId),
     );
@@ -29,7 +56,8 @@ export function buildOverview(facts: Facts, problems: readonly Problem[]): Overv
       ...(stored && { mode: stored.spec.mode.kind }),
       running: running.length,
       desired,
-      ...(completed !== undefined && { completed }),
+      ...describeProgress(service, atMs),
+      ...(deaf.has(name) && tcpPortsOf(service).length > 0 && { isDeaf: true }),
       ...(stored?.updateStatus && { update: stored.updateStatus.state }),
     };
   });

@@ -23,7 +23,14 @@ import {
 } from './path-rules.js';
 import { failingPorts, wrongTargetPorts } from './port-rules.js';
 import type { Condition, Rule, Scene, Since, Symptom } from './rule.js';
-import { crashingTasks, missingTasks, pausedUpdates, unhealthyTasks } from './service-rules.js';
+import {
+  crashingTasks,
+  missingTasks,
+  noActiveNode,
+  pausedUpdates,
+  rolledBackUpdates,
+  unhealthyTasks,
+} from './service-rules.js';
 
 /** A code without a rule here comes only from the notices of nodes. */
 const RULES: Partial<Record<ProblemCode, Rule>> = {
@@ -41,9 +48,11 @@ const RULES: Partial<Record<ProblemCode, Rule>> = {
   path_mtu: narrowPaths,
   node_silent: silentNodes,
   stale_answer: staleAnswer,
+  no_active_node: noActiveNode,
   tasks_crashing: crashingTasks,
   tasks_missing: missingTasks,
   update_paused: pausedUpdates,
+  update_rolled_back: rolledBackUpdates,
   tasks_unhealthy: unhealthyTasks,
   wrong_target_port: wrongTargetPorts,
   port_failing: failingPorts,

@@ -7,12 +7,14 @@ import type { Facts, NodeFacts } from './facts.js';
  * A condition links an effect to its cause. Nodes and services are given by id.
  *
  * - `lost`: something would make the node look down. `node`: the node does not carry its packets or tasks.
+ * - `placement`: no node takes new tasks.
  * - `link`: packets between two nodes suffer. `service`: the service's tasks do not work.
  * - `mtu`: the node's own link limits the size of packets.
  */
 export type Condition =
   | 'quorum'
   | 'engine'
+  | 'placement'
   | `${'lost' | 'node' | 'disk' | 'clock' | 'firewall' | 'service' | 'link' | 'mtu'} ${string}`;
 
 export const linkBetween = (a: string, b: string): Condition =>

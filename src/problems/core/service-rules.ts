@@ -1,6 +1,7 @@
 /** These rules judge the tasks of services. A start, a rolling update and a single restart are normal. */
 import { groupBy } from '../../base/collections.js';
-import { isTerminal, type TaskObject } from '../../base/service-model.js';
+import { isTerminal, monitorMsOf, type TaskObject } from '../../base/service-model.js';
+import type { ServiceOverview } from '../wire/overview.js';
 import type { ServiceFacts } from './facts.js';
 import {
   type Condition,
@@ -9,9 +10,11 @@ import {
   type Rule,
   type Scene,
   type Since,
+  SWARM,
   type Symptom,
 } from './rule.js';
-import { counted, formatSpan, listNodes } from './words.js';
+import { adviseOnTask } from './task-advice.js';
+import { byName, counted, formatSpan, listNodes, shellName } from './words.js';
 
 /** A task may wait this long for a node, for the pull and the first health check, and after one failure. */
 const PATIENCE_MS = { placement: 5000, start: 300_000, restart: 30_000 };
@@ -20,6 +23,7 @@ const RESTART_DELAY_MS = 5000;
 const SERIES_GAP_MS = 600_000;
 /** A task ends a series of failures when it has run twice as long as its predecessors, and at least this long. */
 const PROVEN_MS_MIN = 10_000;
+const ROLLBACK_SHOWN_MS = 3_600_000;
 const NO_NODE = 'no suitable node';
 const ERROR_CHARS_MAX = 400;
 
@@ -109,15 +113,29 @@ const nodesOf = ({ nodeById }: Scene, tasks: readonly TaskObject[]) => [
   ...new Set(tasks.flatMap(({ nodeId = '' }) => nodeById.get(nodeId) ?? [])),
 ];
 
-function adviseOnFailure({ name, stored }: ServiceFacts, { status }: TaskObject): string {
-  const look =
-    status.state === 'rejected'
-      ? `correct that with 'shoal service update ${name}'`
-      : `read 'shoal service logs --tail 20 ${name}', and correct the service`;
+function adviseOnFailure({ name, stored }: ServiceFacts, task: TaskObject): string {
+  const look = adviseOnTask(name, task);
   const isUpdating = ['updating', 'paused'].includes(stored?.updateStatus?.state ?? '');
-  const advice = isUpdating ? `${look}, or run 'shoal service rollback ${name}'` : look;
+  const advice = isUpdating ? `${look}; 'shoal service rollback ${name}' undoes the update` : look;
   return stored === undefined ? `on a manager, ${advice}` : advice;
 }
+
+/** It is a note until a service needs a node, and then takes the severity of that effect. */
+export const noActiveNode: Rule = ({ scope, nodes }) => {
+  if (scope !== 'swarm' || nodes.some(({ availability }) => availability === 'active')) return [];
+  const sorted = nodes.toSorted(byName);
+  const node = sorted.find(({ state }) => state === 'ready') ?? sorted[0];
+  if (node === undefined) return [];
+  return [
+    {
+      object: SWARM,
+      severity: 'note',
+      summary: 'no node is active: all are drained or paused, and take no new tasks',
+      remedy: `run 'shoal node update --availability active ${shellName(node)}', and the same for each node that is to run tasks`,
+      explains: ['placement'],
+    },
+  ];
+};
 
 export const crashingTasks: Rule = (scene) =>
   scene.services.flatMap((service): Symptom[] => {
@@ -137,9 +155,12 @@ export const crashingTasks: Rule = (scene) =>
       {
         ...about(service),
         severity: judgeLoss(service, working),
-        summary: `the tasks of ${service.name} keep failing: ${describeEnd(scene, last)}`,
+        summary:
+          last.status.state === 'complete'
+            ? `the tasks of ${service.name} keep exiting with 0, and are restarted`
+            : `the tasks of ${service.name} keep failing: ${describeEnd(scene, last)}`,
         evidence: [
-          `${working} of ${counted(Math.max(service.desired, slots.length), 'task')} work; the last one failed ${formatSpan(scene.atMs - endOf(last))} ago on ${listNodes(nodesOf(scene, [last]))}`,
+          `${working} of ${counted(Math.max(service.desired, slots.length), 'task')} work; the last one ended ${formatSpan(scene.atMs - endOf(last))} ago on ${listNodes(nodesOf(scene, [last]))}`,
         ],
         remedy: adviseOnFailure(service, last),
         nodes,
@@ -191,7 +212,7 @@ function findGap(scene: Scene, service: ServiceFacts, slot: Slot): Gap | undefin
       PATIENCE_MS.placement,
       quote(scene, error),
       adviseOnPlacement(scene, service, error),
-      error.includes('no container engine') ? ['engine'] : [],
+      error.includes('no container engine') ? ['placement', 'engine'] : ['placement'],
     );
   if (lost.length > 0 && next.nodeId === lost[0]?.id)
     return after(0, `${listNodes(lost)} is away`, `start or reconnect ${listNodes(lost)}`);
@@ -211,7 +232,7 @@ function adviseOnPlacement({ isPublic }: Scene, service: ServiceFacts, error: st
   const { name, stored, blockingConstraints } = service;
   const update = 'shoal service update';
   if (error.includes('constraints not satisfied')) {
-    const [first = ''] = blockingConstraints?.() ?? stored?.spec.task.placement?.constraints ?? [];
+    const first = blockingConstraints?.()[0] ?? stored?.spec.task.placement?.constraints?.[0] ?? '';
     // Inside double quotes an interactive shell expands each `!` that no `=` follows.
     const isShown = !isPublic && /^\w(?:[\w.= -]|!=){0,200}$/.test(first);
     return `give a node what the constraints ask for, or run '${update} --constraint-rm ${isShown ? `"${first}"` : 'CONSTRAINT'} ${name}'`;
@@ -260,13 +281,15 @@ const isMeantToRun = (task: TaskObject) =>
   isWanted(task) || hasFailed(task) || task.status.state === 'complete';
 
 function noNode(scene: Scene, service: ServiceFacts): Symptom {
+  const isConstrained =
+    scene.nodes.some(({ state, availability }) => state === 'ready' && availability === 'active') &&
+    (service.stored?.spec.task.placement?.constraints?.length ?? 0) > 0;
+  const away = nodesOf(scene, service.tasks).filter(isAway);
   return {
     ...about(service),
-    summary: `${service.name} runs no task: no active node satisfies its constraints`,
-    remedy: adviseOnPlacement(scene, service, 'constraints not satisfied'),
-    causes: nodesOf(scene, service.tasks)
-      .filter(isAway)
-      .map(({ id }) => `node ${id}` as const),
+    summary: `${service.name} runs no task: ${isConstrained ? 'no active node satisfies its constraints' : 'no node is available'}`,
+    remedy: adviseOnPlacement(scene, service, isConstrained ? 'constraints not satisfied' : ''),
+    causes: ['placement', ...away.map(({ id }) => `node ${id}` as const)],
   };
 }
 
@@ -303,9 +326,70 @@ function findStuckUpdate(scene: Scene, service: ServiceFacts): Symptom[] {
       remedy: `run 'shoal service rollback ${name}', or ${adviseOnPlacement(scene, service, error)}`,
       since: exactly(task.createdAtMs),
       patienceMs: PATIENCE_MS.start,
-      causes: [`service ${id}`],
+      causes: [`service ${id}`, 'placement'],
     },
   ];
+}
+
+/** A rollback that a user has asked for keeps the other spec, and an automatic one does not. */
+const isRolledBack = ({ stored }: ServiceFacts) =>
+  stored?.updateStatus?.state === 'rollback_completed' && stored.previousSpec === undefined;
+
+export const rolledBackUpdates: Rule = (scene) =>
+  scene.services.filter(isRolledBack).flatMap((service): Symptom[] => {
+    const { name, stored, tasks } = service;
+    const { startedAtMs = 0, completedAtMs = 0 } = stored?.updateStatus ?? {};
+    if (scene.atMs - completedAtMs > ROLLBACK_SHOWN_MS) return [];
+    const failed = tasks.find(
+      (task) => hasFailed(task) && !service.isCurrent(task) && endOf(task) >= startedAtMs,
+    );
+    return [
+      {
+        object: { kind: 'service', name },
+        summary: `the update of ${name} failed, and was rolled back`,
+        evidence: failed ? [`a new task failed: ${describeEnd(scene, failed)}`] : [],
+        remedy: `correct the update and repeat it; 'shoal service ps --no-trunc ${name}' shows the failed task`,
+        since: exactly(completedAtMs),
+      },
+    ];
+  });
+
+/** Says how far a service has come, where the count of its running tasks does not. */
+export function describeProgress(
+  service: ServiceFacts,
+  atMs: number,
+): Pick<ServiceOverview, 'completed' | 'job' | 'isRolledBack' | 'isMonitored'> {
+  const { stored, tasks, completed = 0 } = service;
+  const slots = slotsOf(service);
+  const mode = stored?.spec.mode;
+  const ended = slots.filter((slot) => !slot.some(isWanted)).map(([last]) => last);
+  if (mode?.kind === 'replicated-job' || mode?.kind === 'global-job') {
+    const total = mode.kind === 'global-job' ? slots.length : mode.totalCompletions;
+    const isGivenUp =
+      ended.length === slots.length &&
+      ended.some(hasFailed) &&
+      ended.every((task) => atMs - endOf(task) >= PATIENCE_MS.placement);
+    const state = completed >= total ? 'complete' : isGivenUp ? 'failed' : 'running';
+    return { completed, job: { state, total } };
+  }
+  const running = tasks.filter((task) => task.status.state === 'running' && !isJobTask(task));
+  const monitorMs = monitorMsOf(stored?.spec.update);
+  const isNew = ({ runningAtMs, status }: TaskObject) =>
+    atMs - (runningAtMs ?? status.atMs) < monitorMs;
+  // The leader needs a moment to begin an update, and to create the tasks of a global service.
+  const isChanging =
+    stored !== undefined &&
+    atMs - stored.updatedAtMs < PATIENCE_MS.placement &&
+    (running.some((task) => !service.isCurrent(task)) ||
+      (mode?.kind === 'global' && running.length === 0));
+  const done = ended.filter(
+    (task) => task.status.state === 'complete' && !hasFailed(task) && !isJobTask(task),
+  );
+  return {
+    ...(done.length > 0 && { completed: done.length }),
+    ...(isRolledBack(service) && { isRolledBack: true }),
+    ...((isChanging || running.some(isNew)) && { isMonitored: true }),
+  };
 }
 
 export const unhealthyTasks: Rule = (scene) => {
@@ -318,12 +402,15 @@ export const unhealthyTasks: Rule = (scene) => {
     );
     if (sick.length === 0) return [];
     const nodes = nodesOf(scene, sick);
+    const setting = sick.some((task) => failing.has(task.id))
+      ? `the labels shoal.check in 'shoal service inspect ${name}' with what the program serves, and correct them with --label-add`
+      : `the health check in 'shoal service inspect ${name}' with what the program does, and correct it with --health-cmd`;
     return [
       {
         ...about(service),
         severity: judgeLoss(service, running.length - sick.length),
         summary: `the check of ${name} fails for ${sick.length} of ${counted(running.length, 'task')}, on ${listNodes(nodes)}`,
-        remedy: `read 'shoal service logs --tail 20 ${name}'; 'shoal service update --force ${name}' replaces the tasks`,
+        remedy: `compare ${setting}; 'shoal service update --force ${name}' replaces the tasks`,
         nodes,
         causes: [`service ${id}`],
       },

@@ -79,7 +79,13 @@ const failingPort = z.object({
 export type FailingPort = z.infer<typeof failingPort>;
 
 /** A task on this node listens on none of its service's TCP target ports. */
-const deafTask = z.object({ service: name, listensOn: portNumbers, since: age });
+const deafTask = z.object({
+  service: name,
+  listensOn: portNumbers,
+  /** It listens on these ports only at 127.0.0.1 or ::1. */
+  onLoopback: portNumbers.optional(),
+  since: age,
+});
 export type DeafTask = z.infer<typeof deafTask>;
 
 const fault = z.object({

@@ -91,9 +91,17 @@ export interface ServiceOverview {
   /** Tasks on nodes that are down do not count. */
   readonly running: number;
   readonly desired: number;
-  /** Only jobs have it. */
+  /** Jobs have it, and services with tasks that have ended as their restart policy allows. */
   readonly completed?: number;
+  /** A job is complete when `total` tasks are. It has failed when the restart policy starts no other. */
+  readonly job?: { readonly state: 'running' | 'complete' | 'failed'; readonly total: number };
   readonly update?: UpdateState;
+  /** The last update failed, and its failure action has restored the previous spec. */
+  readonly isRolledBack?: true;
+  /** The service has just changed, or a task has not yet run for the time of `--update-monitor`. */
+  readonly isMonitored?: true;
+  /** A task listens on none of the target ports. It may still be starting. */
+  readonly isDeaf?: true;
 }
 
 export interface PortOverview extends PortCounters {

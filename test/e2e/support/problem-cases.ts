@@ -219,12 +219,29 @@ export const CASES: Readonly<Record<string, Case>> = {
     },
   },
   'a program that listens on loopback': {
-    ...{ code: 'port_failing', severity: 'failure', object: 'tcp/8083' },
-    summary: /^connections to tcp\/8083 of shy fail on node1.*: its tasks do not listen on port 80/,
+    ...{ code: 'wrong_target_port', severity: 'failure', object: 'tcp/8083' },
+    summary: /^port 8083 leads to port 80 of shy, whose tasks listen on it only at the loopback/,
+    cause: (bed) => bed.create('shy', `-p 8083:80 ${SERVER} --bind 127.0.0.1`),
+  },
+  'drained nodes': {
+    ...{ code: 'no_active_node', severity: 'failure', object: 'swarm' },
+    summary: /^no node is active/,
+    effects: ['tasks_missing'],
     async cause(bed) {
-      const remove = await bed.create('shy', `-p 8083:80 ${SERVER} --bind 127.0.0.1`);
-      await bed.untilRunning('shy');
-      await bed.request('node2', bed.address('node1'), 8083, 4);
+      const set = (to: string) =>
+        bed.sh('node1', `for n in 1 2 3 4; do shoal node update --availability ${to} node$n; done`);
+      await set('drain');
+      return () => set('active');
+    },
+  },
+  'an update that is rolled back': {
+    ...{ code: 'update_rolled_back', severity: 'note', object: 'undone', hasStart: true },
+    summary: /^the update of undone failed, and was rolled back/,
+    async cause(bed) {
+      const flags = '--update-failure-action rollback --update-order start-first';
+      const remove = await bed.create('undone', `${flags} host sleep 999`);
+      await bed.untilRunning('undone');
+      await bed.sh('node1', 'shoal service update -d --args false undone');
       return remove;
     },
   },

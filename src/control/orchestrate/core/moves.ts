@@ -1,8 +1,7 @@
-import { isTerminal, type TaskObject } from '../../../base/service-model.js';
+import { isTerminal, monitorMsOf, type TaskObject } from '../../../base/service-model.js';
 import type { Draft } from './draft.js';
 import { Outdated } from './outdated.js';
 import { isInvalid, isWanted } from './task-state.js';
-import { monitorMsOf } from './updater.js';
 
 // The command `task_move` gives a running task a successor on another node. The leader ends each move from the tasks
 // alone, so it needs neither the client that asked nor the leader that saw it begin.

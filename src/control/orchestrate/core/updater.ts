@@ -1,5 +1,6 @@
 import {
   isTerminal,
+  MONITOR_MS,
   type ServiceObject,
   type TaskObject,
   type UpdateConfig,
@@ -11,7 +12,6 @@ import { Outdated } from './outdated.js';
 import type { Slot } from './slots.js';
 import { hasEndedByItself, isUpdating, isWanted } from './task-state.js';
 
-const MONITOR_MS = 5_000;
 /**
  * Extends monitoring if the delay is at least as long: otherwise monitoring would end before the
  * last delay.
@@ -66,7 +66,6 @@ export function update(
 }
 
 /** A task that ends within this time after its start has failed to replace its predecessor. */
-export const monitorMsOf = (config: UpdateConfig | undefined) => config?.monitorMs ?? MONITOR_MS;
 
 function configOf({ spec, updateStatus }: ServiceObject): Config {
   const isRollback = updateStatus?.state.startsWith('rollback') ?? false;
