@@ -4,7 +4,16 @@ import { setup } from './setup.mjs';
 import { runTests, testFilesOf } from './tap.mjs';
 
 const USAGE =
-  'npm test -- [--grep PATTERN] [--jobs N] [--timeout SECONDS] [--verbose] [FILE or FOLDER…]';
+  'npm test -- [--long] [--grep PATTERN] [--jobs N] [--timeout SECONDS] [--verbose] [FILE or FOLDER…]';
+
+/** CI has half an hour. These files run only with `--long`, or when they or a folder of theirs are named. */
+const LONG = [
+  'test/cli/compose/limits.test.ts',
+  'test/e2e/bench.test.ts',
+  'test/e2e/damaged-files.test.ts',
+  'test/e2e/import.test.ts',
+  'test/sim/raft-mutants.test.ts',
+];
 
 function readArguments() {
   try {
@@ -14,14 +23,17 @@ function readArguments() {
         grep: { type: 'string', short: 'g', multiple: true },
         jobs: { type: 'string', short: 'j' },
         timeout: { type: 'string', short: 't' },
+        long: { type: 'boolean', default: false },
         verbose: { type: 'boolean', default: false },
       },
     });
-    const { grep, jobs, timeout, verbose } = values;
+    const { grep, jobs, long, timeout, verbose } = values;
     if (!/^[1-9]\d*$/.test(jobs ?? '1') || !/^\d+$/.test(timeout ?? '0'))
       throw new Error('--jobs and --timeout take whole numbers');
+    const named = [...positionals.flatMap(testFilesOf), ...(long ? LONG : [])];
+    const usual = () => testFilesOf('test').filter((file) => !LONG.includes(file));
     return {
-      files: [...new Set((positionals.length > 0 ? positionals : ['test']).flatMap(testFilesOf))],
+      files: [...new Set(positionals.length > 0 || long ? named : usual())],
       isVerbose: verbose,
       ...(grep && { env: { TAP_GREP: grep.join('\n') } }),
       ...(jobs && { jobs: Number(jobs) }),

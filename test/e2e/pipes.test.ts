@@ -140,7 +140,11 @@ t.test('every command writes all its output to a slow reader', { skip }, async (
   const others = leavesOf(await makeProgram([], () => {}))
     .filter((leaf) => !lines.some((line) => `${line} `.startsWith(`${leaf} `)))
     .map(
-      (leaf) => [leaf.replace(/\S+$/, 'help $&'), /^Usage: shoal [\s\S]*\n$/] as [string, RegExp],
+      (leaf) =>
+        [leaf.replace(/\S+$/, 'help $&'), /^(Usage: shoal|shoal bench) [\s\S]*\n$/] as [
+          string,
+          RegExp,
+        ],
     );
   for (const group of [...GROUPS.map(Object.entries), others])
     await mapConcurrently(group, 3, async ([line, end]) => {

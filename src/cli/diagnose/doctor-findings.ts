@@ -98,7 +98,7 @@ function explains(problem: Problem, finding: PairFinding, away: ReadonlySet<stri
 
 /** Returns the published ports that a finding names, in the form `tcp/80`. */
 const portsIn = ({ text }: PairFinding) =>
-  Array.from(text.matchAll(/(\d+)\/tcp \(published by /g), ([, port]) => `tcp/${port}`);
+  Array.from(text.matchAll(/\b(\d{1,5})\/tcp \(published by /g), ([, port]) => `tcp/${port}`);
 
 /** A port that fails on only one node has its cause there, and the probe knows more about that than the list. */
 function isOfPort({ code, object }: Problem, finding: PairFinding, all: readonly PairFinding[]) {
