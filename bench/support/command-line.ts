@@ -1,3 +1,4 @@
+import { writeSync } from 'node:fs';
 import { basename } from 'node:path';
 import { type ParseArgsConfig, parseArgs } from 'node:util';
 
@@ -24,7 +25,7 @@ export function readOptions<const Options extends OptionsConfig>(
   args: string[] = process.argv.slice(2),
 ) {
   if (args.includes('--help') || args.includes('-h')) {
-    process.stdout.write(help);
+    writeWhole(help);
     process.exit(0);
   }
   try {
@@ -68,4 +69,15 @@ export function interruption(): AbortSignal {
   const controller = new AbortController();
   for (const name of ['SIGINT', 'SIGTERM'] as const) process.once(name, () => controller.abort());
   return controller.signal;
+}
+
+/** Writes to standard output before an exit, which would drop what waits for a full pipe. */
+function writeWhole(text: string): void {
+  for (let rest = Buffer.from(text); rest.length > 0; )
+    try {
+      rest = rest.subarray(writeSync(1, rest));
+    } catch (error) {
+      if ((error as NodeJS.ErrnoException).code !== 'EAGAIN') return;
+      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 10);
+    }
 }
