@@ -18,6 +18,8 @@ const chosen = Object.entries(CASES).filter(([name, { code, isQuick }]) =>
   words ? words.some((word) => word === 'all' || `${name} ${code}`.includes(word)) : isQuick,
 );
 const CHANGE_MS_MAX = 6 * EVENT_TIMEOUT_MS;
+/** Loss just above the threshold needs 45 answered probes to end, and each node probes a peer every 4.5 s. */
+const LOSS_FADES_MS = 240_000;
 const ALERTS = { failure: 'ShoalFailure', warning: 'ShoalWarning', note: undefined };
 
 /** The disk of a busy test machine may really be slow, or nearly full. */
@@ -45,7 +47,7 @@ async function untilList(node: string, isRight: (problems: Problem[]) => boolean
 }
 
 async function untilHealthy(): Promise<void> {
-  await until('all nodes and tasks are up', CHANGE_MS_MAX, async () => {
+  await until('all nodes and tasks are up', LOSS_FADES_MS, async () => {
     const { nodes, services } = (await lab.call('node1', 'GET', '/shoal/v1/overview')) as Overview;
     const isUp = ({ state, answer, paths }: Overview['nodes'][number]) =>
       state === 'ready' && answer === 'full' && paths.every((path) => path.state === 'direct');
