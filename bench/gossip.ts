@@ -23,7 +23,7 @@ import {
 import { quantileOf, ratioOf } from './support/statistics.js';
 import { compileGo, requireRoot, requireTools } from './support/tools.js';
 
-const HELP = `Failure detection and propagation of Shoal's gossip, beside serf and memberlist.
+const HELP = `shoal bench gossip: failure detection and propagation compared with serf and memberlist
 
   --members LIST   cluster sizes (50,100,200)
   --systems LIST   shoal,serf,memberlist
