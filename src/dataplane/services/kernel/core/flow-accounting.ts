@@ -39,7 +39,7 @@ interface Entry {
    */
   readonly port: number;
   isConnected: boolean;
-  /** The balancer was told of a timeout, so a response that comes after all is not reported. */
+  /** A timeout was reported to the balancer, so a late response is not reported. */
   isOverdue: boolean;
   /** This is the number of the last sweep that found the flow in the maps. */
   round: number;
