@@ -30,9 +30,20 @@ const PLACES: Readonly<Record<LabelScope, string>> = {
   config: 'a config',
 };
 
-/** Returns why an object with these labels is refused; `undefined` if it is not. */
-export function labelRefusal(scope: LabelScope, labels: Labels): string | undefined {
-  const name = invalidLabels(labels).find((one) => find(one).refusedOn.includes(scope));
+/**
+ * Returns why an object with these labels is refused; `undefined` if it is not.
+ *
+ * @param stored The object's labels so far. A release below a label's level stored any value, and that value may stay.
+ */
+export function labelRefusal(
+  scope: LabelScope,
+  labels: Labels,
+  stored: Labels = {},
+): string | undefined {
+  const isKept = (one: LabelName) => find(one).level !== undefined && labels[one] === stored[one];
+  const name = invalidLabels(labels).find(
+    (one) => find(one).refusedOn.includes(scope) && !isKept(one),
+  );
   return name && describeInvalid(name, labels[name] ?? '');
 }
 
@@ -114,6 +125,8 @@ function describePlace(scope: LabelScope, name: LabelName): string {
   const { scopes } = find(name);
   if (scope === 'container' && scopes.includes('service'))
     return "set it on the service, with '--label' or under 'deploy.labels' in a compose file";
+  if (scope === 'service' && scopes.includes('container'))
+    return "set it on the container, with '--container-label' or under 'labels' in a compose file";
   return `set it on ${scopes.map((one) => PLACES[one]).join(' or ')}`;
 }
 

@@ -32,8 +32,12 @@ export type LabelScope =
 export interface Label<Value = unknown> {
   /** Where it has an effect. */
   readonly scopes: readonly LabelScope[];
-  /** Where an invalid value is refused. Elsewhere it gives a warning: a new refusal would break what users have. */
+  /** Where an invalid value is refused. Elsewhere it gives a warning. Only a label with a `level` may be added to these. */
   readonly refusedOn: readonly LabelScope[];
+  /** Below this feature level the swarm refuses to set or change the label. */
+  readonly level?: number;
+  /** The task's node applies the label, so the scheduler keeps the task off nodes below `level`. */
+  readonly isAppliedByNode?: true;
   /** False if any value but the default takes published ports off the kernel path. */
   readonly isKernelCapable: boolean;
   /** Shoal writes it, and users need not. */

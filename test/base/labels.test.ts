@@ -90,7 +90,10 @@ t.test('refuses the invalid values that 0.2 refuses, and no others', async (t) =
     agent: 'restart-grace',
   };
   for (const scope of SCOPES) {
-    const names = LABEL_NAMES.filter((name) => labelRefusal(scope, { [name]: '?' }) !== undefined);
+    // A label with a level is younger, and an invalid value that is stored already stays accepted.
+    const names = LABEL_NAMES.filter(
+      (name) => labelRefusal(scope, { [name]: '?' }, { [name]: '?' }) !== undefined,
+    );
     t.equal(names.join(' ').replaceAll('shoal.', ''), refused[scope] ?? '', scope);
     t.equal(labelRefusal(scope, { 'shoal.alow-from': '?' }), undefined);
   }

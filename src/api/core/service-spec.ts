@@ -59,11 +59,15 @@ const updateDefaults = (update: UpdateConfig | undefined): UpdateConfig =>
 /**
  * Validates the syntax of a spec. The store checks everything that depends on other objects.
  *
+ * @param stored The spec that an update replaces.
  * @throws ApiError with the message of Docker's control plane.
  */
-export function checkServiceSpec(spec: ServiceSpec): void {
+export function checkServiceSpec(spec: ServiceSpec, stored?: ServiceSpec): void {
   const { labels, task, update, rollback } = spec;
-  const problem = labelRefusal('service', labels) ?? portlessCheckRefusal(spec);
+  const problem =
+    labelRefusal('service', labels, stored?.labels) ??
+    labelRefusal('container', task.container.labels ?? {}, stored?.task.container.labels) ??
+    portlessCheckRefusal(spec);
   if (problem !== undefined) throw controlRefusal('InvalidArgument', problem);
   const texts = task.placement?.constraints ?? [];
   const constraints = checkPatternSize(texts) ?? parseConstraints(texts);

@@ -361,7 +361,7 @@ export class Manager {
 
   /** @throws SwarmError `SWARM_OUT_OF_SEQUENCE`, `SWARM_INVALID`, `SWARM_UNSUPPORTED`. */
   async updateCluster(version: number, spec: ClusterSpec, rotation: Rotation = {}): Promise<void> {
-    checkLabels('swarm', spec.labels);
+    checkLabels('swarm', spec.labels, this.cluster().spec.labels);
     refuseExternalCas(spec.ca?.externalCas ?? []);
     const { rootCaPem } = this.cluster();
     const needsKey = rotation.managerUnlockKey === true || this.unlockKey() === undefined;
@@ -395,8 +395,8 @@ export class Manager {
 
   /** @throws SwarmError `SWARM_NOT_FOUND`, `SWARM_OUT_OF_SEQUENCE`, `SWARM_INVALID` for the role. */
   async updateNode(id: string, version: number, spec: NodeSpec): Promise<void> {
-    checkLabels('node', spec.labels);
     const node = this.#state.row('node', id);
+    checkLabels('node', spec.labels, node?.spec.labels);
     if (node?.manager !== undefined && spec.role === 'worker') this.#checkDemotion(node);
     await this.#propose({ kind: 'node_update', nodeId: id as NodeId, version, spec });
   }
@@ -408,6 +408,7 @@ export class Manager {
 
   /** @throws SwarmError as `checkNetworkSpec` and `allocateSubnets` of the store. */
   async createNetwork(spec: NetworkSpec): Promise<NetworkObject> {
+    checkLabels('network', spec.labels);
     const id = await this.#propose({ kind: 'network_create', id: newId<NetworkId>(), spec });
     return findNetwork(this.#state, id);
   }
@@ -443,7 +444,7 @@ export class Manager {
   }
 
   async updateSecret(id: string, version: number, update: BlobUpdate): Promise<void> {
-    checkLabels('secret', update.labels);
+    checkLabels('secret', update.labels, this.#state.row('secret', id)?.spec.labels);
     await this.#propose({ kind: 'secret_update', id: id as SecretId, version, ...update });
   }
 
@@ -738,7 +739,7 @@ export class Manager {
 }
 
 /** Not in the store, whose rules for existing commands must not change. */
-function checkLabels(scope: LabelScope, labels: Labels): void {
-  const problem = labelRefusal(scope, labels);
+function checkLabels(scope: LabelScope, labels: Labels, stored?: Labels): void {
+  const problem = labelRefusal(scope, labels, stored);
   if (problem !== undefined) throw new SwarmError({ code: 'SWARM_INVALID' }, problem);
 }

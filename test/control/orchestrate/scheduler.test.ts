@@ -8,6 +8,10 @@ import { nodeOf, type TaskOptions, taskOf } from './objects.js';
 
 /** Uses a private field, as the store's view does. */
 class TestView {
+  service(): undefined {
+    return undefined;
+  }
+
   readonly clusterLabels = {};
   readonly #foreign = 'weave';
 

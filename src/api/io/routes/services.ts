@@ -100,7 +100,7 @@ export function serviceRoutes(backend: Backend, logs: LogStreams): Route[] {
     const service = find(call.param('id'));
     const spec = withStoredForm(requested, service);
     const change = updateOf(call, spec, service);
-    checkServiceSpec(spec);
+    checkServiceSpec(spec, service.spec);
     const manager = requireManager(backend);
     const { warnings } = await updateSpec(
       backend,

@@ -1,5 +1,7 @@
 import { architectures, type Constraint, satisfies } from '../../../base/constraint.js';
+import { levelOf } from '../../../base/feature-level.js';
 import { isHostImage, RUNTIME_PLUGIN } from '../../../base/host-image.js';
+import type { LevelNeed } from '../../../base/label-levels.js';
 import {
   type Mount,
   NODE_TASKS_MAX,
@@ -46,6 +48,8 @@ export class Filters {
 
 export interface FilterScope {
   readonly constraints: readonly Constraint[];
+  /** The labels in force for the task that older nodes would ignore. */
+  readonly levelNeeds: readonly LevelNeed[];
   readonly networkDriver: (id: NetworkId) => string | undefined;
   /** Number of ports that every node opens. */
   readonly ingressPorts: () => number;
@@ -54,7 +58,7 @@ export interface FilterScope {
 /** Returns only the filters that can reject a node for this task. */
 export function filtersOf(task: TaskObject, scope: FilterScope): Filters {
   const { constraints, networkDriver } = scope;
-  const filters: Filter[] = [READY, HAS_ROOM];
+  const filters: Filter[] = [READY, HAS_ROOM, ...scope.levelNeeds.map(supports)];
   const { resources, placement } = task.spec;
   const { nanoCpus = 0, memoryBytes = 0, generic = [] } = resources?.reservations ?? {};
   if (nanoCpus > 0 || memoryBytes > 0 || generic.length > 0)
@@ -123,6 +127,13 @@ const HAS_ROOM: Filter = {
   fits: ({ activeTasks }) => activeTasks < NODE_TASKS_MAX,
   explain: onNodes(`limit of ${NODE_TASKS_MAX} tasks reached`),
 };
+
+function supports({ name, level }: LevelNeed): Filter {
+  return {
+    fits: ({ node }) => levelOf(node.description) >= level,
+    explain: onNodes(`label ${name} needs a newer Shoal (feature level ${level})`),
+  };
+}
 
 function onNodes(what: string): (nodes: number) => string {
   return (nodes) => `${what} on ${nodes} node${nodes === 1 ? '' : 's'}`;

@@ -1,4 +1,5 @@
 import { labelOf, PREFERENCES_MAX, parseConstraints } from '../../../base/constraint.js';
+import { type LevelNeed, nodeLevelNeed } from '../../../base/label-levels.js';
 import { type LabelValue, readLabel } from '../../../base/labels.js';
 import type { Prng } from '../../../base/prng.js';
 import type { TaskObject } from '../../../base/service-model.js';
@@ -11,7 +12,7 @@ type Strategy = LabelValue<'shoal.strategy'>;
 
 export interface SchedulerScope {
   readonly loads: NodeLoads;
-  readonly view: Pick<View, 'services' | 'networkDriver' | 'clusterLabels'>;
+  readonly view: Pick<View, 'service' | 'services' | 'networkDriver' | 'clusterLabels'>;
   readonly prng: Prng;
   readonly nowMs: number;
   /** A rebalance names the nodes from which it took a task of the service. They win over nodes with as many of its tasks. */
@@ -50,10 +51,11 @@ export class GroupScheduler {
       [...scope.view.services()]
         .flatMap(({ endpoint, pendingDelete }) => (pendingDelete === true ? [] : endpoint.ports))
         .filter(({ publishMode }) => publishMode === 'ingress').length;
-    this.#filters = filtersOf(task, { constraints: hard, networkDriver, ingressPorts });
+    const shared = { networkDriver, ingressPorts, levelNeeds: levelNeedsOf(task, scope.view) };
+    this.#filters = filtersOf(task, { ...shared, constraints: hard });
     this.#stages = [() => this.#branch(this.#filters)];
     if (hard.length < constraints.length) {
-      const all = filtersOf(task, { constraints, networkDriver, ingressPorts });
+      const all = filtersOf(task, { ...shared, constraints });
       this.#stages.unshift(() => this.#branch(all));
     }
   }
@@ -109,6 +111,16 @@ export class GroupScheduler {
     }
     return root;
   }
+}
+
+function levelNeedsOf(task: TaskObject, view: SchedulerScope['view']): LevelNeed[] {
+  // A change of the service's labels replaces no task, so those in the task may be outdated.
+  const serviceLabels = view.service(task.serviceId)?.spec.labels ?? task.serviceLabels;
+  return [
+    nodeLevelNeed('service', serviceLabels),
+    nodeLevelNeed('container', task.spec.container.labels ?? {}),
+    nodeLevelNeed('swarm', view.clusterLabels),
+  ].filter((need) => need !== undefined);
 }
 
 function assignmentTo(task: TaskObject, load: KnownNodeLoad): TaskAssignment {

@@ -1,4 +1,5 @@
 import { levelOf } from '../../../base/feature-level.js';
+import { type LevelNeed, swarmLevelNeed } from '../../../base/label-levels.js';
 import type { ServiceSpec } from '../../../base/service-model.js';
 import type { SwarmError } from '../../../base/swarm-error.js';
 import type { NodeDescription, NodeObject } from '../../../base/swarm-model.js';
@@ -90,12 +91,47 @@ export function levelRefusal(
     if (body.kind === 'cluster_level') {
       const [obstacle] = levelObstacles(state, body.level);
       if (obstacle !== undefined) return precondition(obstacle);
-    } else if (requiredLevel(body) > clusterLevel(state))
-      return unsupported(
-        `this change needs feature level ${requiredLevel(body)}, and the swarm has level ${clusterLevel(state)}: upgrade all managers`,
+      continue;
+    }
+    const refuse = (what: string, level: number) =>
+      unsupported(
+        `${what} needs feature level ${level}, and the swarm has level ${clusterLevel(state)}: upgrade all managers`,
       );
+    if (requiredLevel(body) > clusterLevel(state))
+      return refuse('this change', requiredLevel(body));
+    for (const need of labelNeeds(state, body))
+      if (need !== undefined && need.level > clusterLevel(state))
+        return refuse(`label ${need.name}`, need.level);
   }
   return undefined;
+}
+
+/** An older manager would store these labels, but ignore them as the leader. */
+function labelNeeds(state: ReadonlyState, body: CommandBody): (LevelNeed | undefined)[] {
+  if (!('spec' in body) || body.spec === undefined) return [];
+  switch (body.kind) {
+    case 'service_create':
+    case 'service_update': {
+      const stored = state.row('service', body.id)?.spec;
+      const { labels = {} } = body.spec.task.container;
+      return [
+        swarmLevelNeed('service', body.spec.labels, stored?.labels),
+        swarmLevelNeed('container', labels, stored?.task.container.labels),
+      ];
+    }
+    case 'cluster_update':
+      return [
+        swarmLevelNeed('swarm', body.spec.labels, state.row('cluster', ONLY_ROW)?.spec.labels),
+      ];
+    case 'node_update':
+      return [
+        swarmLevelNeed('node', body.spec.labels, state.row('node', body.nodeId)?.spec.labels),
+      ];
+    case 'network_create':
+      return [swarmLevelNeed('network', body.spec.labels)];
+    default:
+      return [];
+  }
 }
 
 /** One sentence for each manager that keeps the swarm below `level`. */

@@ -1,0 +1,48 @@
+import {
+  LABEL_NAMES,
+  LABELS,
+  type Label,
+  type LabelName,
+  type LabelScope,
+  readLabel,
+} from './labels.js';
+import type { Labels } from './swarm-model.js';
+
+/** A label that an object has, and the feature level that it needs. */
+export interface LevelNeed {
+  readonly name: LabelName;
+  readonly level: number;
+}
+
+/** The labels that need a level, with the highest level first. */
+const LEVELLED = LABEL_NAMES.flatMap((name) => {
+  const label: Label = LABELS[name];
+  return label.level === undefined ? [] : { ...label, name, level: label.level };
+}).sort((a, b) => b.level - a.level);
+
+/**
+ * Returns the level that the swarm needs before an object may get these labels.
+ *
+ * @param stored The object's labels so far. An older release stored any label, so an unchanged one needs nothing.
+ */
+export function swarmLevelNeed(
+  scope: LabelScope,
+  labels: Labels,
+  stored: Labels = {},
+): LevelNeed | undefined {
+  return LEVELLED.find(
+    ({ name, scopes }) =>
+      scopes.includes(scope) && labels[name] !== undefined && labels[name] !== stored[name],
+  );
+}
+
+/** Returns the level that a node needs for tasks under these labels. An older node applies the default. */
+export function nodeLevelNeed(scope: LabelScope, labels: Labels): LevelNeed | undefined {
+  return LEVELLED.find(
+    ({ name, scopes, isAppliedByNode }) =>
+      isAppliedByNode === true &&
+      scopes.includes(scope) &&
+      labels[name] !== undefined &&
+      readLabel(name, labels) !== readLabel(name),
+  );
+}
