@@ -39,6 +39,7 @@ const SUBSYSTEMS = [
   'observe',
   'diagnose',
   'problems',
+  'policy',
   'cli',
 ] as const;
 

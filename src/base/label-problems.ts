@@ -51,7 +51,7 @@ export function labelRefusal(
 export function invalidLabelWarnings(scope: LabelScope, labels: Labels): string[] {
   return invalidLabels(labels)
     .filter((name) => find(name).scopes.includes(scope))
-    .map((name) => describeInvalid(name, quote(labels[name] ?? '')));
+    .map((name) => describeInvalid(name, labels[name] ?? '', quote));
 }
 
 /** Returns a sentence for each `shoal.*` label that is unknown, misplaced or invalid, up to a limit. */
@@ -100,10 +100,12 @@ function suffixOf(key: string): string | undefined {
 
 const find = (name: LabelName): Label => LABELS[name];
 
-function describeInvalid(name: LabelName, text: string): string {
+function describeInvalid(name: LabelName, text: string, show = (all: string) => all): string {
   const { refusedOn, ifInvalid, syntax } = find(name);
+  const reason = syntax.explain?.(text.trim());
+  if (reason !== undefined) return `label ${name} is not valid: ${reason}`;
   const verdict = refusedOn.length === 0 && ifInvalid === undefined ? 'is ignored' : 'is not valid';
-  return `label ${name}=${text} ${verdict}: it must be ${syntax.wanted}`;
+  return `label ${name}=${show(text)} ${verdict}: it must be ${syntax.wanted}`;
 }
 
 function describeIneffective(scope: LabelScope, key: string): string {

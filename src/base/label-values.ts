@@ -9,6 +9,8 @@ export interface Syntax<Value> {
   readonly words?: readonly string[];
   /** Returns `undefined` for an invalid value. The text has been trimmed. */
   parse(text: string): Value | undefined;
+  /** Says what is wrong with an invalid value, where `wanted` would leave the user to search a long list. */
+  explain?(text: string): string | undefined;
 }
 
 export function oneOf<Word extends string>(...words: readonly Word[]): Syntax<Word> {

@@ -16,6 +16,7 @@ import {
   TEXT,
   WEIGHTS,
 } from './label-values.js';
+import { ACCEPT_RULES, REACH_RULES } from './policy-rules.js';
 import type { Labels } from './swarm-model.js';
 
 /** What can have labels. Those of an `agent` are its node's engine labels; a `container` is a service's template. */
@@ -63,6 +64,13 @@ const CHECK = { scopes: ['service'], refusedOn: ['service'], isKernelCapable: tr
 const ACCESS = { scopes: ['service'], refusedOn: ['service'], isKernelCapable: false } as const;
 /** About nodes that are cut off. */
 const SITE = { refusedOn: ['service', 'swarm', 'secret'], isKernelCapable: true } as const;
+const POLICY = {
+  scopes: ['service', 'network', 'swarm'],
+  refusedOn: ['service', 'network', 'swarm'],
+  isKernelCapable: true,
+  level: 7,
+  isAppliedByNode: true,
+} as const;
 const INTERNAL = { refusedOn: [], isKernelCapable: true, isInternal: true, syntax: TEXT } as const;
 
 /** Every `shoal.*` label. A test compares the manual's tables with it. */
@@ -224,6 +232,27 @@ export const LABELS = {
     ...ACCESS,
     syntax: FLOW_RATE,
     help: 'new flows a second for each client, port and node, with a burst of N',
+  },
+
+  'shoal.accept': {
+    ...POLICY,
+    syntax: ACCEPT_RULES,
+    ifInvalid: [],
+    help: 'who may open flows to the tasks',
+  },
+  'shoal.reach': {
+    ...POLICY,
+    scopes: ['service', 'swarm'],
+    refusedOn: ['service', 'swarm'],
+    syntax: REACH_RULES,
+    ifInvalid: [],
+    help: 'what the tasks may reach outside the overlay networks',
+  },
+  'shoal.policy': {
+    ...POLICY,
+    syntax: oneOf('enforce', 'audit', 'off'),
+    ifInvalid: 'enforce',
+    help: 'whether flows that no rule allows are denied or only reported',
   },
 
   'shoal.strategy': {

@@ -16,6 +16,7 @@ import { addLabCommands } from './lab/command.js';
 import { addNetworkCommands } from './network.js';
 import { addNodeCommands } from './node.js';
 import { addPluginCommands } from './plugin.js';
+import { addPolicyCommands } from './policy/command.js';
 import { addPortForwardCommand } from './port-forward/command.js';
 import { addRecoverCommand } from './recover.js';
 import { addReloadCommand } from './reload.js';
@@ -47,6 +48,7 @@ export function addClientCommands(program: Command, setExitCode: (code: number) 
   addUiCommand(program);
   addReloadCommand(program, setExitCode);
   addFlowsCommand(program);
+  addPolicyCommands(program);
   addHostCommands(program, setExitCode);
   addDiagnoseCommands(program, setExitCode);
   addHistoryCommand(program);

@@ -13,6 +13,7 @@ const GROUPS: Readonly<Record<string, readonly string[]>> = {
     'secret',
     'config',
     'network',
+    'policy',
     'port-forward',
     'run',
     'hello',

@@ -108,7 +108,9 @@ t.test(
       for (const scope of scopes) {
         if (valid !== undefined) t.strictSame(labelWarnings(scope, { [name]: ` ${valid} ` }), []);
         if (syntax.parse('?') === undefined)
-          t.match(labelWarnings(scope, { [name]: '?' }), [`it must be ${syntax.wanted}`]);
+          t.match(labelWarnings(scope, { [name]: '?' }), [
+            syntax.explain?.('?') ?? `it must be ${syntax.wanted}`,
+          ]);
         for (const typo of [name.slice(0, -1), name.toUpperCase(), `${name.replaceAll('-', '_')}_`])
           t.match(labelWarnings(scope, { [typo]: '' }), [`did you mean ${name} (`], typo);
       }

@@ -1,0 +1,35 @@
+/**
+ * Who sends or receives a packet. All tasks of a service have one identity. Identities are made of names, as rules are,
+ * so a service that is removed and deployed again keeps its permissions.
+ */
+export type Identity =
+  | { readonly kind: 'service'; readonly name: string }
+  /** This is a container, or a namespace or host that `shoal network attach` has joined. It chooses its own name. */
+  | { readonly kind: 'attachment'; readonly name: string }
+  /** This is any node's own interface on the ingress network, through which clients of published ports arrive. */
+  | { readonly kind: 'ingress' }
+  /** The sender has no endpoint record here, like a host behind a configured VTEP. */
+  | { readonly kind: 'unknown' };
+
+/** Equal identities have equal keys: `service:shop_api`, `attachment:debug`, `ingress` or `unknown`. */
+export type IdentityKey = string;
+
+export function formatIdentity(identity: Identity): IdentityKey {
+  return 'name' in identity ? `${identity.kind}:${identity.name}` : identity.kind;
+}
+
+/** Text that is no key gives the unknown identity. */
+export function parseIdentity(key: IdentityKey): Identity {
+  for (const kind of ['service', 'attachment'] as const)
+    if (key.startsWith(`${kind}:`)) return { kind, name: key.slice(kind.length + 1) };
+  return { kind: key === 'ingress' ? key : 'unknown' };
+}
+
+/** Returns the identity of an endpoint record. It reads only fields that every release writes. */
+export function identifyEndpoint(
+  endpoint: { readonly name: string; readonly service?: { readonly name: string } | undefined },
+  isOnIngressNetwork: boolean,
+): Identity {
+  if (endpoint.service !== undefined) return { kind: 'service', name: endpoint.service.name };
+  return isOnIngressNetwork ? { kind: 'ingress' } : { kind: 'attachment', name: endpoint.name };
+}
