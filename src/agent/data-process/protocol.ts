@@ -3,7 +3,7 @@
 import type { EgressBridge, HostState, ItemStatus } from '../../dataplane/host/index.js';
 import type { PacketIoConfig, PacketIoKind, PacketIoStats } from '../../dataplane/io/index.js';
 import type { KernelPath } from '../../dataplane/kernel/index.js';
-import type { FloodKind, OverlayStats } from '../../dataplane/overlay/index.js';
+import type { CountedFlows, FloodKind, OverlayStats } from '../../dataplane/overlay/index.js';
 import type { PathCounters, PathReport } from '../../dataplane/paths/index.js';
 import type {
   FlowItem,
@@ -119,6 +119,8 @@ export interface ProcessCalls extends LastingCalls {
   /** Resolves when the changes are in effect. */
   update(changes: readonly RowChange[]): Promise<void>;
   facts(): NetworkFacts;
+  /** Returns the flows that have begun since the last call, also while no agent ran. */
+  takeCountedFlows(): Promise<CountedFlows>;
   /** The agent stops. The process ends too, unless it has something to serve. @returns Whether it ends. */
   release(): Promise<boolean>;
 

@@ -1,7 +1,11 @@
 /** The state of the data process: tables of rows, each of which is JSON. */
 import { entryOf, setOrDelete } from '../../base/collections.js';
 import type { NamedEndpoint, NamedService } from '../../dataplane/names/index.js';
-import type { OwnerState } from '../../dataplane/overlay/index.js';
+import type {
+  EndpointPolicyIdentity,
+  IdentityPolicy,
+  OwnerState,
+} from '../../dataplane/overlay/index.js';
 import type { Detour, LocalNode, PeerEntry, SavedPaths } from '../../dataplane/paths/index.js';
 import type { HostModePort, IngressEndpoint, PortStats } from '../../dataplane/services/index.js';
 import type { ServiceRow } from './port-rows.js';
@@ -73,6 +77,10 @@ interface AgentRowTypes extends TableRowTypes {
   hostLinks: readonly string[];
   /** Masquerading does not give these ports to tasks. */
   reservedPorts: { readonly tcp: readonly number[]; readonly udp: readonly number[] };
+  /** The key is `VNI MAC`, as in `fdb`. */
+  identities: EndpointPolicyIdentity;
+  /** The key is `VNI IDENTITY`. */
+  policies: IdentityPolicy;
 
   // The data process only stores these for the next agent.
   members: OwnerState;

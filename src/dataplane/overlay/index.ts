@@ -1,3 +1,4 @@
+export * from '../core/policy.js';
 export { newOverlayCounters, type OverlayStats, readOverlayStats } from './core/counters.js';
 export {
   type DeriveStats,
