@@ -1,65 +1,49 @@
 import type { Command } from 'commander';
-import { addBenchCommands } from './bench/command.js';
-import { addBlobCommands } from './blobs.js';
-import { addCertificateCommand } from './certificate.js';
-import { addCompletionCommand } from './completion/scripts.js';
-import { addDiagnoseCommands } from './diagnose/command.js';
-import { addFaultCommands } from './fault.js';
-import { addFlowsCommand } from './flows.js';
-import { addGamedayCommand } from './gameday/command.js';
-import { addHelloCommand } from './hello/command.js';
-import { addHistoryCommand } from './history.js';
-import { addHostCommands } from './host.js';
-import { addImportCommand } from './import/command.js';
-import { addInstallCommands } from './install.js';
-import { addLabCommands } from './lab/command.js';
-import { addNetworkCommands } from './network.js';
-import { addNodeCommands } from './node.js';
-import { addPluginCommands } from './plugin.js';
-import { addPolicyCommands } from './policy/command.js';
-import { addPortForwardCommand } from './port-forward/command.js';
-import { addRecoverCommand } from './recover.js';
-import { addReloadCommand } from './reload.js';
-import { addReportCommand } from './report/command.js';
-import { addRunCommand } from './run/command.js';
-import { addServiceCommands } from './service/command.js';
-import { addSnapshotCommands } from './snapshot.js';
-import { addStackCommands } from './stack/command.js';
-import { addStatusCommand } from './status/command.js';
-import { addSwarmCommands } from './swarm.js';
-import { addTopCommand } from './top/command.js';
-import { addUiCommand } from './ui.js';
 
-/** All commands except `agent` and `version`. */
-export function addClientCommands(program: Command, setExitCode: (code: number) => void): void {
-  addNetworkCommands(program);
-  addSwarmCommands(program);
-  addNodeCommands(program);
-  addRunCommand(program, setExitCode);
-  addServiceCommands(program, setExitCode);
-  addPortForwardCommand(program);
-  addHelloCommand(program);
-  addStackCommands(program);
-  addBlobCommands(program);
-  addImportCommand(program);
-  addStatusCommand(program, setExitCode);
-  addTopCommand(program, setExitCode);
-  addReportCommand(program);
-  addUiCommand(program);
-  addReloadCommand(program, setExitCode);
-  addFlowsCommand(program);
-  addPolicyCommands(program);
-  addHostCommands(program, setExitCode);
-  addDiagnoseCommands(program, setExitCode);
-  addHistoryCommand(program);
-  addSnapshotCommands(program);
-  addRecoverCommand(program);
-  addCertificateCommand(program);
-  addInstallCommands(program);
-  addPluginCommands(program);
-  addCompletionCommand(program);
-  addFaultCommands(program);
-  addGamedayCommand(program, setExitCode);
-  addLabCommands(program, setExitCode);
-  addBenchCommands(program, setExitCode);
+type AddCommands = (program: Command, setExitCode: (code: number) => void) => void;
+
+/** Each key lists the commands that its module adds. These are all commands except `agent` and `version`. */
+const MODULES: Readonly<Record<string, () => Promise<AddCommands>>> = {
+  network: async () => (await import('./network.js')).addNetworkCommands,
+  swarm: async () => (await import('./swarm.js')).addSwarmCommands,
+  node: async () => (await import('./node.js')).addNodeCommands,
+  run: async () => (await import('./run/command.js')).addRunCommand,
+  service: async () => (await import('./service/command.js')).addServiceCommands,
+  'port-forward': async () => (await import('./port-forward/command.js')).addPortForwardCommand,
+  hello: async () => (await import('./hello/command.js')).addHelloCommand,
+  stack: async () => (await import('./stack/command.js')).addStackCommands,
+  'secret config': async () => (await import('./blobs.js')).addBlobCommands,
+  import: async () => (await import('./import/command.js')).addImportCommand,
+  status: async () => (await import('./status/command.js')).addStatusCommand,
+  top: async () => (await import('./top/command.js')).addTopCommand,
+  report: async () => (await import('./report/command.js')).addReportCommand,
+  ui: async () => (await import('./ui.js')).addUiCommand,
+  reload: async () => (await import('./reload.js')).addReloadCommand,
+  flows: async () => (await import('./flows.js')).addFlowsCommand,
+  policy: async () => (await import('./policy/command.js')).addPolicyCommands,
+  host: async () => (await import('./host.js')).addHostCommands,
+  'doctor trace capture': async () => (await import('./diagnose/command.js')).addDiagnoseCommands,
+  history: async () => (await import('./history.js')).addHistoryCommand,
+  snapshot: async () => (await import('./snapshot.js')).addSnapshotCommands,
+  recover: async () => (await import('./recover.js')).addRecoverCommand,
+  certificate: async () => (await import('./certificate.js')).addCertificateCommand,
+  'install uninstall shutdown': async () => (await import('./install.js')).addInstallCommands,
+  plugin: async () => (await import('./plugin.js')).addPluginCommands,
+  completion: async () => (await import('./completion/scripts.js')).addCompletionCommand,
+  fault: async () => (await import('./fault.js')).addFaultCommands,
+  gameday: async () => (await import('./gameday/command.js')).addGamedayCommand,
+  lab: async () => (await import('./lab/command.js')).addLabCommands,
+  bench: async () => (await import('./bench/command.js')).addBenchCommands,
+};
+
+/** Loads only the module of the command `name`, for a faster start. Another word loads all modules. */
+export async function addClientCommands(
+  program: Command,
+  setExitCode: (code: number) => void,
+  name = '',
+): Promise<void> {
+  const all = Object.entries(MODULES);
+  const named = all.filter(([names]) => names.split(' ').includes(name));
+  const modules = await Promise.all((named.length > 0 ? named : all).map(([, load]) => load()));
+  for (const add of modules) add(program, setExitCode);
 }

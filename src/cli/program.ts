@@ -4,6 +4,7 @@ import { AgentError } from '../base/error.js';
 import { SUPPORTED_LEVEL } from '../base/feature-level.js';
 import { BUILD_INFO } from '../base/io/build-info.js';
 import { printable } from '../base/printable.js';
+import { addClientCommands } from './client-commands.js';
 import { ShoalCommand } from './command-tree.js';
 import {
   EXIT_BUG,
@@ -15,7 +16,7 @@ import {
 } from './error.js';
 import { arrangeHelp, expandHelp, SUMMARY } from './help.js';
 import { pluginArguments } from './plugin.js';
-import { checkCommand, explainUsage } from './usage-error.js';
+import { checkCommand, explainUsage, unknownWord } from './usage-error.js';
 
 /**
  * Runs the `shoal` command.
@@ -37,7 +38,9 @@ export async function runCli(line: readonly string[]): Promise<number> {
       exitCode = code;
     });
     argv = expandHelp(program, argv);
-    checkCommand(program, argv);
+    // The advice may name a command of another module.
+    if (unknownWord(program, argv) !== undefined)
+      checkCommand(await makeProgram([], () => {}), argv);
     await program.parseAsync([...argv], { from: 'user' });
     return exitCode;
   } catch (error) {
@@ -106,7 +109,7 @@ export async function makeProgram(
     });
   await addAgentCommand(program, argv, setExitCode);
   const isAgent = argv[0] === 'agent';
-  if (!isAgent) (await import('./client-commands.js')).addClientCommands(program, setExitCode);
+  if (!isAgent) await addClientCommands(program, setExitCode, argv[0]);
   program
     .command('version')
     .description('Print the version')

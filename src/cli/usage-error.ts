@@ -22,12 +22,19 @@ export function explainUsage(
   return `${error.message.replace(/^error: |\.$/g, '')}: see '${path} --help'`;
 }
 
-/** @throws CliError CLI_USAGE if a word should be a command and is none. The remedy names only commands that exist. */
-export function checkCommand(program: Command, argv: readonly string[]): void {
+/** Returns the word that should be a command and is none. */
+export function unknownWord(program: Command, argv: readonly string[]): string | undefined {
   const { command, rest } = resolveCommand(program, argv);
   const [word] = rest;
   const needsSubcommand = command.commands.length > 0 && command.registeredArguments.length === 0;
-  if (!needsSubcommand || word === undefined || word === 'help' || word.startsWith('-')) return;
+  return needsSubcommand && word !== 'help' && !word?.startsWith('-') ? word : undefined;
+}
+
+/** @throws CliError CLI_USAGE if a word should be a command and is none. The remedy names only commands that exist. */
+export function checkCommand(program: Command, argv: readonly string[]): void {
+  const word = unknownWord(program, argv);
+  if (word === undefined) return;
+  const { command, rest } = resolveCommand(program, argv);
   const meant = guessCommands(program, command, word, rest[1]).map((one) => `'${pathOf(one)}'`);
   const remedy =
     meant.length > 0 ? `did you mean ${meant.join(' or ')}?` : `see '${pathOf(command)} --help'`;

@@ -65,3 +65,11 @@ t.test('takes true and false for flags without a value, but not in a command', a
   t.strictSame(command.opts(), { a: false, b: false, text: '--c=true' });
   t.strictSame(command.args, ['sh', '--c=true']);
 });
+
+t.test('each command is loaded without those of other modules', async (t) => {
+  for (const name of program.commands.map((command) => command.name())) {
+    if (name === 'version') continue;
+    const names = (await makeProgram([name], () => {})).commands.map((one) => one.name());
+    t.ok(names.includes(name) && names.length < program.commands.length / 2, name);
+  }
+});
