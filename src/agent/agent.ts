@@ -163,7 +163,7 @@ async function runLocked(config: AgentConfig, load: () => AgentConfig): Promise<
     metrics: () => metrics.text(),
   });
   const page = new StatusPage(node, swarmNodes(node), overviews, backend);
-  node.onActive = (swarm) => page.record(swarm);
+  node.onActive.add((swarm) => page.record(swarm));
   const networks =
     engine &&
     new EngineNetworks({

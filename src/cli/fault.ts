@@ -26,7 +26,10 @@ export async function addFaults(
   client: AgentClient,
   faults: readonly FaultRequest[],
 ): Promise<readonly ListedFault[]> {
-  return (await client.call('POST', PATH, { faults, user: userName() })) as ListedFault[];
+  const added = (await client.call('POST', PATH, { faults, user: userName() })) as ListedFault[];
+  for (const text of new Set(added.flatMap(({ warnings = [] }) => warnings)))
+    console.error(`warning: ${printable(text)}`);
+  return added;
 }
 
 /** @param ids An empty list removes all faults. */
@@ -109,11 +112,14 @@ Faults of nodes:
 
 NODES is a list such as a,b of names, @all, @leader, @managers, @workers or @LABEL=VALUE.
 LINKS is a-b, "a,b|c", or NODES for their links to all other nodes.
+Between services, LINKS is service:web-service:db, or one side for its traffic with all others.
+A side is a list of service:NAME, stack:NAME, attachment:NAME and container:NAME.
 
 Examples:
   shoal fault add partition "node1,node2|node3" --for 2m
   shoal fault add loss 20% node1-node2 --one-way --plane data
   shoal fault add delay 10ms @all --plane all --for 10m
+  shoal fault add delay 200ms service:web-service:db
   shoal fault add pause @leader --for 10s`;
 
 /** Declares `shoal fault …`. */
@@ -124,7 +130,7 @@ export function addFaultCommands(program: Command): void {
   fault
     .command('add')
     .description('Start a fault; run it on a manager, with allow-faults set on the nodes')
-    .argument('<fault...>', 'kind, amount, and links or nodes')
+    .argument('<fault...>', 'kind, amount, and links, services or nodes')
     .allowUnknownOption()
     .option('--for <duration>', 'time until the fault ends, up to 1h (default: 1m)')
     .option('--after <duration>', 'time until it starts')

@@ -1,5 +1,6 @@
 export { planFault } from './core/plan.js';
 export { type FaultNode, selectNodes } from './core/selectors.js';
+export { deriveServiceTargets, type Party, planServiceFault } from './core/services.js';
 export { InjectorClient } from './io/injector-client.js';
 export { askBySideChannel, sideChannelKeys } from './io/side-channel.js';
 export { reapChild } from './io/sys.js';
@@ -18,6 +19,7 @@ export {
   type PartState,
   partSchema,
   partStatesSchema,
+  type ServiceTargets,
   type Target,
 } from './wire/messages.js';
 export {

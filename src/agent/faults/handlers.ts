@@ -16,12 +16,11 @@ import {
   invalidFault,
   partSchema,
 } from '../../fault/index.js';
-import type { SwarmNode } from '../swarm/swarm-node.js';
 import { NodeFaults, type NodeFaultsOptions } from './node-faults.js';
+import { listParties } from './service-faults.js';
 import { SwarmFaults } from './swarm-faults.js';
 
 export interface HandlerOptions extends NodeFaultsOptions {
-  readonly node: SwarmNode;
   readonly nodes: SwarmNodes;
   readonly backend: Backend;
 }
@@ -60,7 +59,7 @@ export function openHandlers(options: HandlerOptions): Handlers {
     nodes: () => json(faultNodes()),
     async add(call) {
       const { faults, user } = read(addRequestSchema, await call.body());
-      const known = faultNodes();
+      const known = { nodes: faultNodes(), parties: () => listParties(active()) };
       return {
         kind: 'raw',
         serve: (_request, response) =>

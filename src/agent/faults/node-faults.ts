@@ -13,12 +13,15 @@ import {
 import { parseRemote } from '../host/addresses.js';
 import type { Log } from '../host/log.js';
 import type { ActiveSwarm } from '../swarm/active-swarm.js';
+import type { SwarmNode } from '../swarm/swarm-node.js';
 import { stepClock } from './clock.js';
 import { restartingPart, restartProgram } from './restart.js';
+import { ServiceFaults } from './service-faults.js';
 
 export interface NodeFaultsOptions {
   readonly dataDir: string;
   readonly log: Log;
+  readonly node: SwarmNode;
   emit(event: Omit<SwarmEvent, 'atMs'>): void;
   onParts(parts: readonly PartState[]): void;
   /** Stops the agent as SIGTERM does, and then calls `restart`. */
@@ -31,6 +34,7 @@ const LOG_MESSAGES = { start: 'fault started', end: 'fault ended', remove: 'faul
 export class NodeFaults {
   readonly #options: NodeFaultsOptions;
   readonly #injector: InjectorClient;
+  readonly #services: ServiceFaults;
   /** Faults whose start was reported, by id. */
   readonly #started = new Map<string, Fault>();
   #isRestarting = false;
@@ -40,10 +44,13 @@ export class NodeFaults {
     this.#injector = new InjectorClient(options.dataDir, options.log, (parts) =>
       this.#apply(parts),
     );
+    this.#services = new ServiceFaults(options.node, options.log, (targets) =>
+      this.#injector.request({ op: 'follow', ...targets }),
+    );
   }
 
-  prepare(swarm: ActiveSwarm, parts: readonly Part[]): Promise<readonly PartState[]> {
-    return this.#injector.request({
+  async prepare(swarm: ActiveSwarm, parts: readonly Part[]): Promise<readonly PartState[]> {
+    const states = await this.#injector.request({
       op: 'prepare',
       parts: parts.map(({ peers, ...part }) => ({
         ...part,
@@ -54,6 +61,12 @@ export class NodeFaults {
         Buffer.from(secret).toString('base64'),
       ),
     });
+    if (parts.some(({ fault }) => fault.between))
+      await this.#services.update().catch(async (error) => {
+        await this.control({ op: 'end', ids: parts.map(({ fault }) => fault.id) });
+        throw error;
+      });
+    return states;
   }
 
   async control(control: Control): Promise<readonly PartState[]> {
@@ -75,6 +88,7 @@ export class NodeFaults {
 
   #apply(parts: readonly PartState[]): void {
     this.#options.onParts(parts);
+    this.#services.setFaults(parts.map(({ fault }) => fault));
     const active = parts.filter(({ state }) => state === 'active');
     // Starts are reported before the clock is stepped, ends after.
     for (const { fault } of active) {

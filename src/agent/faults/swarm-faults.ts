@@ -15,9 +15,11 @@ import {
   type ListedFault,
   type Part,
   type PartState,
+  type Party,
   parseFault,
   partStatesSchema,
   planFault,
+  planServiceFault,
   sideChannelKeys,
 } from '../../fault/index.js';
 import type { ActiveSwarm } from '../swarm/active-swarm.js';
@@ -44,22 +46,37 @@ export class SwarmFaults {
   }
 
   /**
-   * Prepares the faults on all nodes, then starts them. If one node fails, ends them on all.
+   * Prepares the faults on all nodes, then starts them. If one node fails, ends them on all. A node that only waits
+   * for tasks of a fault between services may fail, and gives a warning.
    *
    * @param answer Called with the faults before one of them interrupts this agent.
    */
   async add(
     requests: readonly FaultRequest[],
     user: string,
-    nodes: readonly FaultNode[],
+    known: { readonly nodes: readonly FaultNode[]; parties(): readonly Party[] },
     answer: (faults: readonly ListedFault[]) => Promise<void>,
   ): Promise<void> {
     const by = this.#author(user);
-    const plans = requests.map((request) =>
-      planFault(parseFault(request), nodes, { id: randomBytes(4).toString('hex'), by }),
-    );
-    const partsOf = (nodeId: string) => plans.flatMap((plan) => plan.get(nodeId) ?? []);
-    const involved = [...new Set(plans.flatMap((plan) => [...plan.keys()]))];
+    const plans = requests.map(parseFault).map((parsed) => {
+      const origin = { id: randomBytes(4).toString('hex'), by };
+      if (parsed.between) return planServiceFault(parsed, known.nodes, known.parties(), origin);
+      const parts = planFault(parsed, known.nodes, origin);
+      return { parts, required: [...parts.keys()] };
+    });
+    const partsOf = (nodeId: string) => plans.flatMap(({ parts }) => parts.get(nodeId) ?? []);
+    const involved = [...new Set(plans.flatMap(({ parts }) => [...parts.keys()]))];
+    const required = new Set(plans.flatMap((plan) => plan.required));
+    const warnings: string[] = [];
+    const onEach = (nodeIds: readonly string[], work: (nodeId: string) => Promise<unknown>) =>
+      onAll(nodeIds, (id) =>
+        work(id).catch((error: Error) => {
+          if (required.has(id)) throw error;
+          warnings.push(
+            `tasks that start on ${this.#nameOf(id)} will not be affected (${error.message})`,
+          );
+        }),
+      );
     const own = partsOf(this.#self);
     const ids = own.map(({ fault }) => fault.id);
     const isInterrupted = own.some(
@@ -68,12 +85,12 @@ export class SwarmFaults {
     const deadline = AbortSignal.timeout(PREPARE_MS_MAX);
     const prepared: string[] = [];
     try {
-      await onAll(involved, async (id) => {
+      await onEach(involved, async (id) => {
         await this.#prepare(id, partsOf(id), deadline);
         prepared.push(id);
       });
-      await onAll(
-        involved.filter((id) => id !== this.#self || !isInterrupted),
+      await onEach(
+        prepared.filter((id) => id !== this.#self || !isInterrupted),
         (id) => this.#control(id, { op: 'start', ids }),
       );
     } catch (error) {
@@ -85,8 +102,11 @@ export class SwarmFaults {
       state: part.fault.afterMs > 0 ? 'waiting' : 'active',
       leftMs: part.fault.afterMs + part.fault.forMs,
     });
+    const added = merge(
+      [...new Set([this.#self, ...involved])].map((id) => [id, partsOf(id).map(started)]),
+    );
     await answer(
-      merge([...new Set([this.#self, ...involved])].map((id) => [id, partsOf(id).map(started)])),
+      added.map((fault) => (fault.between && warnings.length > 0 ? { ...fault, warnings } : fault)),
     );
     if (isInterrupted) await this.#local.control({ op: 'start', ids });
   }
@@ -124,7 +144,15 @@ export class SwarmFaults {
   async #prepare(nodeId: string, parts: readonly Part[], deadline: AbortSignal): Promise<unknown> {
     if (nodeId === this.#self) return this.#local.prepare(this.#swarm, parts);
     const { status, json } = await this.#post(nodeId, 'prepare', parts, deadline);
-    if (status === 200) return;
+    if (status === 200) {
+      const kept = partStatesSchema.safeParse(json).data ?? [];
+      const isKept = (id: string) => kept.some(({ fault }) => fault.id === id && fault.between);
+      if (parts.every(({ fault }) => !fault.between || isKept(fault.id))) return;
+      await this.#control(nodeId, { op: 'end', ids: parts.map(({ fault }) => fault.id) });
+      throw invalidFault(
+        `node ${this.#nameOf(nodeId)}: its version of shoal has no faults between services: upgrade it`,
+      );
+    }
     const reason =
       status === 404
         ? 'its version of shoal has no faults: upgrade it'

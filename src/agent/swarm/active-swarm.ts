@@ -49,6 +49,7 @@ import { RECORD_HEAD_START_MS, TaskInterfaces } from '../tasks/task-interfaces.j
 import { avoidedByEgress, reservedPorts } from './egress.js';
 import { EncryptionReport } from './encryption-report.js';
 
+import { Endpoints } from './endpoints.js';
 import { FloodWarnings } from './flood-warnings.js';
 import { GossipSync } from './gossip-sync.js';
 import { InheritedView } from './inherited-view.js';
@@ -113,6 +114,7 @@ export class ActiveSwarm {
   readonly paths: NodePaths;
   readonly ownLinks: OwnLinks;
   readonly timeline: Timeline;
+  readonly endpoints: Endpoints;
   readonly #options: ActiveSwarmOptions;
   readonly #links: PortLinks;
   readonly #peerServer: PeerServer;
@@ -203,7 +205,7 @@ export class ActiveSwarm {
       self,
       records: gossip.records,
       areTablesCurrent: () => this.#tables.isCurrent,
-      tablesApplied: () => data.applied(),
+      tablesApplied: () => this.endpoints.followed().then(() => data.applied()),
       flowsTo: (taskIds) => this.ingress.flowsTo(taskIds),
       request: (...query) => this.peers.confirm(...query),
       log,
@@ -242,6 +244,7 @@ export class ActiveSwarm {
       identityOf: currentIdentityOf,
       confirmedAssignments: () => (session.isConfirmed ? this.#assignments : undefined),
     });
+    this.endpoints = new Endpoints(this.#view, this.#ownRecords);
     this.#gossipSync = new GossipSync(gossip, self, session);
     this.#subscriptions = new Subscriptions({
       records: gossip.records,
@@ -304,6 +307,7 @@ export class ActiveSwarm {
       ingress: this.ingress,
       checks: this.checks,
       acknowledgements: this.acknowledgements,
+      onPublished: () => this.endpoints.changed(),
     });
   }
 
@@ -547,7 +551,7 @@ export class ActiveSwarm {
   async #usable(networkIds: readonly string[]): Promise<void> {
     await this.#subscriptions.joined(networkIds);
     if (!this.#tables.isCurrent) this.#tables.publish();
-    await this.data.applied();
+    await Promise.all([this.data.applied(), this.endpoints.followed()]);
   }
 
   async #addPort({ saved }: Attachment): Promise<void> {

@@ -61,6 +61,7 @@ export class OwnRecords {
   readonly #folder: string;
   /** Endpoints of the previous agent that this one has not attached yet. */
   readonly #inherited = new Map<string, OwnEndpoint>();
+  readonly #attached = new Map<string, OwnEndpoint>();
   readonly #published = new Map<string, EndpointRecord>();
   #sweeper: NodeJS.Timeout | undefined;
   #isClosed = false;
@@ -72,6 +73,11 @@ export class OwnRecords {
 
   get inherited(): ReadonlyMap<string, OwnEndpoint> {
     return this.#inherited;
+  }
+
+  /** Returns the attached and the inherited endpoints by their ids. */
+  list(): [string, OwnEndpoint][] {
+    return [...this.#attached, ...this.#inherited];
   }
 
   /** Publishes the saved records. Call in the event loop turn in which gossip admits its first peers. */
@@ -93,6 +99,7 @@ export class OwnRecords {
   publish(id: string, endpoint: OwnEndpoint): void {
     if (this.#isClosed) return;
     this.#inherited.delete(id);
+    this.#attached.set(id, endpoint);
     this.#send(id, endpoint.record);
     this.#onDisk(() =>
       overwrite(join(this.#folder, id), JSON.stringify({ schema: 1, ...endpoint })),
@@ -107,6 +114,7 @@ export class OwnRecords {
   withdraw(networkId: string, id: string): void {
     if (this.#isClosed) return;
     this.#inherited.delete(id);
+    this.#attached.delete(id);
     this.#published.delete(id);
     this.#options.records.publish(networkId, id, undefined);
     this.#delete(id);

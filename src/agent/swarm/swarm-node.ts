@@ -83,7 +83,7 @@ type Phase =
 /** This node's membership in a swarm: init, join, leave, and restore after a restart, one at a time. */
 export class SwarmNode {
   /** The node calls it each time that it has become active in a swarm. */
-  onActive: (swarm: ActiveSwarm) => void = () => {};
+  readonly onActive = new Set<(swarm: ActiveSwarm) => void>();
   readonly #options: SwarmNodeOptions;
   readonly #local: LocalManager;
   readonly #clones: CloneGuard;
@@ -539,7 +539,7 @@ export class SwarmNode {
       this.#phase = { kind: 'active', swarm };
       extraManagers = watchManagers(swarm, config.linkProfile === 'wan', log);
       this.#follow(swarm, saved);
-      this.onActive(swarm);
+      for (const listener of this.onActive) listener(swarm);
       log.info(
         { node: identity.nodeId, manager: this.#local.manager !== undefined },
         'connected to the swarm',

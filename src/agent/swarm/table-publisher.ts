@@ -56,6 +56,7 @@ export interface TablePublisherOptions {
   readonly paths: Pick<NodePaths, 'adapt' | 'noteRecord'>;
   readonly ingress: Pick<NodeIngress, 'update' | 'flush'>;
   readonly checks: Pick<NodeChecks, 'update'>;
+  readonly onPublished?: () => void;
   readonly acknowledgements: Pick<NodeAcknowledgements, 'tablesPublished'>;
 }
 
@@ -182,6 +183,7 @@ export class TablePublisher {
     for (const { id, after } of this.#backends.takeChanges(change)) data.set('backends', id, after);
     dataplane.publish(change);
     ingress.flush();
+    this.#options.onPublished?.();
     acknowledgements.tablesPublished();
     this.#hostRefresh ??= setTimeout(() => this.#refreshHost(), HOST_REFRESH_MS).unref();
   }

@@ -75,8 +75,9 @@ export function expandSteps({ name, steps, load }: Scenario, nodes: readonly Fau
       });
       const repeated =
         step.each === undefined ? [step] : selectNodes(step.each, nodes).map(forNode);
-      for (const fault of repeated.flatMap(({ faults }) => faults))
-        planFault(parseFault(fault), nodes, { id: '', by: '' });
+      // Services are looked up when their fault starts, because an earlier step may create them.
+      for (const parsed of repeated.flatMap(({ faults }) => faults).map(parseFault))
+        if (!parsed.between) planFault(parsed, nodes, { id: '', by: '' });
       return repeated;
     }),
   );

@@ -1,5 +1,5 @@
-// At the egress of an underlay link: diverts the packets that a fault affects to the injector's TAP.
-// wire/packet.ts has the layouts of the maps.
+// This program runs at the egress of an underlay link or of a task's interface, and diverts the packets that a fault
+// affects to the injector's TAP. Each link has its own copy. wire/packet.ts has the layouts of the maps.
 #include <linux/bpf.h>
 #include <linux/if_ether.h>
 #include <linux/in.h>
@@ -13,17 +13,19 @@ struct link {
   /** The injector renews it. Afterwards the program does nothing. */
   __u64 lease_ns;
   __u32 tap;
-  __u32 header_bytes;
+  __u16 header_bytes;
+  /** The link has the targets of this scope. */
+  __u16 scope;
 };
 
 struct target {
   __be32 address[4];
   /** Source or destination port; 0: all packets. */
   __be16 port;
-  __u16 padding;
+  __u16 scope;
 };
 
-extern char links, targets;
+extern char own_link, targets;
 
 static void* (*const lookup)(void* map, const void* key) = (void*)BPF_FUNC_map_lookup_elem;
 static __u64 (*const now_ns)(void) = (void*)BPF_FUNC_ktime_get_ns;
@@ -32,12 +34,12 @@ static long (*const load)(void* skb, __u32 at, void* to,
 static long (*const redirect)(__u32 ifindex, __u64 flags) = (void*)BPF_FUNC_redirect;
 
 __attribute__((section("program/divert"))) int divert(struct __sk_buff* skb) {
-  __u32 ifindex = skb->ifindex;
-  struct link* link = lookup(&links, &ifindex);
+  __u32 first = 0;
+  struct link* link = lookup(&own_link, &first);
   if (!link || skb->priority == EXEMPT_PRIORITY || now_ns() > link->lease_ns) return TC_ACT_UNSPEC;
 
   // Only the first fragment has ports. Its fate is that of the datagram.
-  struct target key = {};
+  struct target key = {.scope = link->scope};
   __u32 at = link->header_bytes;
   __u8 head[10], protocol;
   if (load(skb, at, head, sizeof head)) return TC_ACT_UNSPEC;

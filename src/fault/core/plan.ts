@@ -1,16 +1,32 @@
-import { type Part, TEXT_CHARS_MAX } from '../wire/messages.js';
+import { type Fault, type Part, TEXT_CHARS_MAX } from '../wire/messages.js';
 import { invalidFault, type ParsedFault } from '../wire/syntax.js';
 import { type FaultNode, isSelectable, selectNodes } from './selectors.js';
 
 type Nodes = readonly FaultNode[];
+export type Origin = Pick<Fault, 'id' | 'by'>;
+
+/** @param sides The text of each side. */
+export function completeFault(
+  parsed: ParsedFault,
+  sides: readonly string[],
+  origin: Origin,
+): Fault {
+  const { on: _on, where: _where, isOneWay, ...rest } = parsed;
+  const text = `${rest.text} ${sides.join(isOneWay ? ' > ' : ' | ')}`;
+  return {
+    ...rest,
+    ...origin,
+    text: text.length > TEXT_CHARS_MAX ? `${text.slice(0, TEXT_CHARS_MAX - 1)}…` : text,
+  };
+}
 
 /** The part of each node that a fault involves, by node id. @throws SwarmError SWARM_INVALID */
 export function planFault(
   parsed: ParsedFault,
   nodes: Nodes,
-  origin: { readonly id: string; readonly by: string },
+  origin: Origin,
 ): ReadonlyMap<string, Part> {
-  const { on, where, isOneWay, ...rest } = parsed;
+  const { on, where, isOneWay } = parsed;
   const groups = on === 'nodes' ? [selectNodes(where, nodes)] : groupsOf(where, nodes);
   if (isOneWay && groups.length > 2)
     throw invalidFault(`a one-way fault has two sides, and '${where}' has ${groups.length}`);
@@ -20,12 +36,7 @@ export function planFault(
       .sort()
       .join(','),
   );
-  const text = `${rest.text} ${sides.join(isOneWay ? ' > ' : ' | ')}`;
-  const fault = {
-    ...rest,
-    ...origin,
-    text: text.length > TEXT_CHARS_MAX ? `${text.slice(0, TEXT_CHARS_MAX - 1)}…` : text,
-  };
+  const fault = completeFault(parsed, sides, origin);
   const named = new Set(groups.flat());
 
   const peersOf = (node: FaultNode): Nodes => {

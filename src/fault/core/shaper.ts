@@ -56,15 +56,15 @@ export class Shaper<Packet> {
     this.#rules.clear();
     const rank = ({ fault }: LocalPart) => ORDER.indexOf(fault.effect.kind);
     for (const { fault, targets } of [...parts].sort((a, b) => rank(a) - rank(b))) {
-      for (const { peer, address, port } of targets) {
-        const key = `${fault.id} ${peer}`;
+      for (const { peer, address, port, scope } of targets) {
+        const key = `${fault.id} ${scope} ${peer}`;
         const lane = entryOf(
           this.#lanes,
           key,
           () =>
             before.get(key) ?? { faultId: fault.id, effect: fault.effect, idleAtMs: 0, held: [] },
         );
-        const rules = entryOf(this.#rules, hostOf(address), () => new Map());
+        const rules = entryOf(this.#rules, hostOf(address, scope), () => new Map());
         entryOf(rules, lane, () => new Set<number>()).add(port);
       }
     }

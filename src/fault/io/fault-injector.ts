@@ -9,7 +9,14 @@ import { setPriority } from 'node:os';
 import { createInterface } from 'node:readline';
 import { FAULT_SOCKET } from '../../base/fault-names.js';
 import { Schedule } from '../core/schedule.js';
-import type { Control, InjectorMessage, InjectorRequest, PartState } from '../wire/messages.js';
+import type {
+  Control,
+  InjectorMessage,
+  InjectorRequest,
+  PartState,
+  ServiceTargets,
+} from '../wire/messages.js';
+import { MAPS } from '../wire/packet.js';
 import { Diverter } from './diverter.js';
 import { serveSideChannel, sideChannelKeys } from './side-channel.js';
 import { pauseProcess } from './sys.js';
@@ -19,6 +26,8 @@ const TICK_MS = 500;
 const LINGER_MS = 5_000;
 /** Packets are due on time on a busy host too. */
 const NICENESS = -10;
+/** The other half of the map is for faults between nodes. */
+const SERVICE_TARGETS_MAX = MAPS.targets.entriesMax / 2;
 
 class Injector {
   readonly #schedule = new Schedule();
@@ -28,10 +37,11 @@ class Injector {
   /** Resumes a paused agent. */
   readonly #paused = new Map<Socket, () => void>();
   #diverter: Diverter | undefined;
+  #serviceTargets: ServiceTargets['targets'] = {};
   #keys: readonly KeyObject[] = [];
   #requests = Promise.resolve();
   /** Ids and states of the parts at the last tick. */
-  #applied = '';
+  #applied: string | undefined = '';
   #usedAtMs = performance.now();
   #isExiting = false;
   #timer: NodeJS.Timeout | undefined;
@@ -80,7 +90,19 @@ class Injector {
       if (targets.length > 0) this.#diverter ??= new Diverter();
       await this.#diverter?.prepare(targets);
       this.#schedule.prepare(request.parts, performance.now());
-    } else this.#control(request);
+    } else if (request.op === 'follow') await this.#follow(request);
+    else this.#control(request);
+  }
+
+  async #follow({ links, targets }: ServiceTargets): Promise<void> {
+    if (Object.values(targets).flat().length > SERVICE_TARGETS_MAX)
+      throw new Error(
+        `the faults affect more than ${SERVICE_TARGETS_MAX} addresses: name fewer services`,
+      );
+    this.#serviceTargets = targets;
+    this.#applied = undefined;
+    if (links.length > 0) this.#diverter ??= new Diverter();
+    await this.#diverter?.setTaskLinks(links);
   }
 
   #control(control: Control): readonly PartState[] {
@@ -100,7 +122,12 @@ class Injector {
     if (summary !== this.#applied) {
       this.#applied = summary;
       // Before the agent is notified: a node that reboots sends nothing more.
-      this.#diverter?.update(active);
+      this.#diverter?.update(
+        active.map((part) => ({
+          ...part,
+          targets: this.#serviceTargets[part.fault.id] ?? part.targets,
+        })),
+      );
       for (const socket of this.#agents.keys()) send(socket, { isAnswer: false, parts: states });
     }
     this.#setPaused(

@@ -74,9 +74,14 @@ export function pauseProcess(pid: number): () => void {
 export const reapChild = (pid: number): boolean => libc.waitpid(pid, null, WNOHANG) === 0;
 
 /** koffi stops polling when a handle is garbage collected. */
-const polls: unknown[] = [];
+const polls = new Set<unknown>();
 
-/** Polls the descriptor for as long as the process runs. */
-export function onReadable(fd: number, read: () => void): void {
-  polls.push(koffi.node.poll(fd, { readable: true }, read));
+/** Polls the descriptor until the result is called. */
+export function onReadable(fd: number, read: () => void): () => void {
+  const poll = koffi.node.poll(fd, { readable: true }, read);
+  polls.add(poll);
+  return () => {
+    polls.delete(poll);
+    poll.close();
+  };
 }

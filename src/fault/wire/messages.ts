@@ -9,6 +9,8 @@ export const CLOCK_STEP_MS_MAX = 86_400_000;
 export const RATE_BITS_MIN = 8_000;
 export const TEXT_CHARS_MAX = 200;
 const NODES_MAX = 4_096;
+/** A fault between services has at most this many names. */
+export const NAMES_MAX = 16;
 
 export const SWARM_PLANES = ['data', 'gossip', 'control'] as const;
 /** `all`: every IP packet, also those of other programs. */
@@ -53,6 +55,13 @@ export const addRequestSchema = z.strictObject({
   user: text.default('unknown'),
 });
 
+/** Each side lists names such as `service:web` and `stack:shop`. An empty side stands for all that are not named. */
+const betweenSchema = z.object({
+  sides: z.array(z.array(z.string().max(300)).max(NAMES_MAX)).max(NAMES_MAX),
+  isOneWay: z.boolean(),
+});
+export type Between = z.infer<typeof betweenSchema>;
+
 const faultSchema = z.object({
   id: faultId,
   /** This text is for people, and has the names of the nodes. */
@@ -65,6 +74,8 @@ const faultSchema = z.object({
   forMs: durationMs,
   /** The fault is on for this long, and then off for as long. */
   flapMs: durationMs.optional(),
+  /** Only a fault between services has this. An agent before 0.4 drops the field. */
+  between: betweenSchema.optional(),
 });
 export type Fault = z.infer<typeof faultSchema>;
 
@@ -83,6 +94,27 @@ export interface Target {
   readonly peer: string;
   readonly address: string;
   readonly port: number;
+  /** The target applies to the interfaces of this scope; without one, to the underlay links. */
+  readonly scope?: string;
+}
+
+/** The interface of a task or attachment on this node. */
+export interface TaskLink {
+  /** This is the id of the attachment. */
+  readonly id: string;
+  /** The path of the namespace, or `undefined` for the host's. */
+  readonly netns?: string | undefined;
+  readonly netnsId: string;
+  readonly mac: string;
+  /** The interfaces of one service on one network share a scope, and with it their targets. */
+  readonly scope: string;
+}
+
+/** What the faults between services affect on this node. It changes as tasks start and stop. */
+export interface ServiceTargets {
+  readonly links: readonly TaskLink[];
+  /** The key is the id of the fault. */
+  readonly targets: Readonly<Record<string, readonly Target[]>>;
 }
 
 /** A part with the addresses under which this node knows the peers. */
@@ -112,6 +144,7 @@ export type Control = z.infer<typeof controlSchema>;
 export type InjectorRequest =
   | Control
   | { readonly op: 'hello'; readonly pid: number }
+  | ({ readonly op: 'follow' } & ServiceTargets)
   | {
       readonly op: 'prepare';
       readonly parts: readonly LocalPart[];
@@ -131,6 +164,8 @@ export interface InjectorMessage {
 export interface ListedFault extends Fault, Pick<PartState, 'state' | 'leftMs'> {
   /** Ids of the nodes that a fault of nodes applies to. */
   readonly subjects: readonly string[];
+  /** The answer to adding a fault between services says here why a node takes no part in it. */
+  readonly warnings?: readonly string[];
 }
 
 export interface FaultList {

@@ -5,41 +5,50 @@ import type { Target } from './messages.js';
 export const EXEMPT_PRIORITY = 0x5348_0000;
 
 export const MAPS = {
-  links: { type: 'hash', keyBytes: 4, valueBytes: 16, entriesMax: 256 },
+  link: { type: 'array', keyBytes: 4, valueBytes: 16, entriesMax: 1 },
   targets: { type: 'hash', keyBytes: 20, valueBytes: 1, entriesMax: 32_768 },
 } as const;
 
 const PROTOCOL = { tcp: 6, udp: 17, fragment: 44 };
 
-export function encodeLink(leaseNs: bigint, tap: number, headerBytes: number): Buffer {
-  const value = Buffer.alloc(MAPS.links.valueBytes);
+export interface DivertedLink {
+  readonly tapIndex: number;
+  readonly headerBytes: number;
+  readonly scopeNumber: number;
+}
+
+export function encodeLink(leaseNs: bigint, link: DivertedLink): Buffer {
+  const value = Buffer.alloc(MAPS.link.valueBytes);
   value.writeBigUInt64LE(leaseNs);
-  value.writeUInt32LE(tap, 8);
-  value.writeUInt32LE(headerBytes, 12);
+  value.writeUInt32LE(link.tapIndex, 8);
+  value.writeUInt16LE(link.headerBytes, 12);
+  value.writeUInt16LE(link.scopeNumber, 14);
   return value;
 }
 
 export const addressBytes = (address: string): Buffer =>
   Buffer.from(ipaddr.process(address).toByteArray());
 
-export function encodeTarget({ address, port }: Target): Buffer {
+export function encodeTarget({ address, port }: Target, scopeNumber: number): Buffer {
   const key = Buffer.alloc(MAPS.targets.keyBytes);
   const bytes = addressBytes(address);
   key.writeUInt16BE(0xffff, 10);
   key.set(bytes, 16 - bytes.length);
   key.writeUInt16BE(port, 16);
+  key.writeUInt16LE(scopeNumber, 18);
   return key;
 }
 
 export interface Destination {
-  /** The 4 or 16 bytes of the address as Latin-1. */
+  /** The 4 or 16 bytes of the address as Latin-1. The shaper expects the link's scope before them. */
   readonly host: string;
   /** Both 0 if the packet has none. */
   readonly sourcePort: number;
   readonly port: number;
 }
 
-export const hostOf = (address: string): string => addressBytes(address).toString('latin1');
+export const hostOf = (address: string, scope = ''): string =>
+  scope + addressBytes(address).toString('latin1');
 
 /** @param at Offset of the IP header. @returns `undefined` if there is none. */
 export function readDestination(frame: Buffer, at: number): Destination | undefined {

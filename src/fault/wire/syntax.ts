@@ -8,6 +8,7 @@ import {
   type Fault,
   type FaultKind,
   type FaultRequest,
+  NAMES_MAX,
   PLANES,
   type Plane,
   SWARM_PLANES,
@@ -102,17 +103,55 @@ export function parseFault(request: FaultRequest): ParsedFault {
   const isOneWay = request['one-way'] ?? false;
   if (on === 'nodes' && (isOneWay || request.plane !== undefined))
     throw invalidFault(`${kind} is not a fault of the network: omit 'plane' and 'one-way'`);
+  const where = words.join(' ').replace(/^"(.*)"$/, '$1');
+  const sides = parseSides(where);
+  if (sides !== undefined && on === 'nodes')
+    throw invalidFault(
+      `${kind} is a fault of nodes, not of services: see 'shoal fault add --help'`,
+    );
+  if (sides !== undefined && request.plane !== undefined)
+    throw invalidFault(`a fault between services affects only their own packets: omit 'plane'`);
+  if (sides !== undefined && isOneWay && sides.length > 2)
+    throw invalidFault(`a one-way fault has two sides, and '${where}' has ${sides.length}`);
   return {
     text: `${kind} ${value}`.trim(),
     effect,
     on,
-    where: words.join(' ').replace(/^"(.*)"$/, '$1'),
+    where,
+    ...(sides && { between: { sides, isOneWay } }),
     isOneWay,
-    planes: on === 'links' || kind === 'reboot' ? planesOf(request.plane) : [],
+    planes: (on === 'links' && !sides) || kind === 'reboot' ? planesOf(request.plane) : [],
     forMs: durationOf('for', request.for ?? '1m'),
     afterMs: durationOf('after', request.after ?? '0', 0),
     ...(request.flap !== undefined && { flapMs: durationOf('flap', request.flap) }),
   };
+}
+
+const PREFIX = '(?:service|stack|attachment|container):';
+const HAS_PREFIX = new RegExp(`(?:^|[ ,|-])${PREFIX}`, 'i');
+/** Names contain hyphens, but no colon. */
+const SIDE_SEPARATOR = new RegExp(`\\||-(?= ?${PREFIX})`, 'i');
+const PREFIXED_NAME = new RegExp(`^(${PREFIX}) ?([^ :]{1,255})$`, 'i');
+
+/** Returns the sides of a fault between services, and `undefined` if `where` names nodes. */
+function parseSides(where: string): string[][] | undefined {
+  if (!HAS_PREFIX.test(where)) return undefined;
+  const sides = where.split(SIDE_SEPARATOR).map((side) =>
+    side.split(',').map((text) => {
+      const [, prefix, name] = PREFIXED_NAME.exec(text.trim()) ?? [];
+      // A container is an attachment, as in the rules of policy.
+      if (prefix !== undefined)
+        return prefix.toLowerCase().replace('container', 'attachment') + name;
+      throw invalidFault(
+        `'${text.trim().slice(0, 80)}' is not a name such as service:web or stack:shop: write for example service:web-service:db`,
+      );
+    }),
+  );
+  if (sides.flat().length > NAMES_MAX)
+    throw invalidFault(
+      `a fault has at most ${NAMES_MAX} names: name a stack, or add several faults`,
+    );
+  return sides.length > 1 ? sides : [...sides, []];
 }
 
 function planesOf(text: string | undefined): Plane[] {

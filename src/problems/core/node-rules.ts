@@ -38,7 +38,9 @@ export const activeFaults: Rule = (scene) => {
   );
   return Array.from(groupBy(all, ({ fault }) => fault.id).values(), ([{ node, fault }]) => {
     const named = new Set(fault.text.split(/[ ,]+/));
-    const isTruncated = fault.text.endsWith('…');
+    // A fault between services names no node, however long its text is.
+    const isTruncated =
+      fault.text.endsWith('…') && !/ (service|stack|attachment):/.test(fault.text);
     const nodes = scene.nodes.filter(({ name }) => isTruncated || named.has(name));
     return {
       object: { kind: 'fault', name: fault.id },
