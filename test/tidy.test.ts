@@ -139,7 +139,7 @@ function targetsOf({ path, text }: { path: string; text: string }): string[] {
 }
 
 /** Packages without I/O, allowed in `wire` and `core`. */
-const PURE_PACKAGES = new Set(['ipaddr.js', 'zod', 'dns-packet', 're2js']);
+const PURE_PACKAGES = new Set(['ipaddr.js', 'zod', 'dns-packet', 're2js', 'croner']);
 
 const FORBIDDEN_IN_CORES: readonly (readonly [RegExp, string])[] = [
   [/\bMath\.random\b/, 'pass a Prng'],

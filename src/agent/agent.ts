@@ -13,6 +13,7 @@ import { type OpenClassic, openClassic } from './api/classic-endpoint.js';
 import { EngineNetworks } from './api/container-networks.js';
 import { createContainerBackend } from './api/containers.js';
 import { inspectRoutes } from './api/inspect-routes.js';
+import { jobRoutes } from './api/job-routes.js';
 import { rebalanceRoutes } from './api/rebalance-routes.js';
 import { swarmNodes } from './api/swarm-nodes.js';
 import { taskPortRoutes, taskPorts } from './api/task-ports.js';
@@ -207,6 +208,7 @@ async function runLocked(config: AgentConfig, load: () => AgentConfig): Promise<
           publicOverview: () => overviews.get(publicReason),
         }),
         ...rebalanceRoutes(node),
+        ...jobRoutes(node),
         ...taskPortRoutes(node),
         ...faults,
         ...overviews.routes(),

@@ -1,3 +1,4 @@
+import { CRON_PATTERN, TIME_ZONE } from './cron.js';
 import {
   ADDRESS_RANGES,
   count,
@@ -71,6 +72,7 @@ const POLICY = {
   level: 7,
   isAppliedByNode: true,
 } as const;
+const SCHEDULE = { ...CHECK, level: 7 } as const;
 const INTERNAL = { refusedOn: [], isKernelCapable: true, isInternal: true, syntax: TEXT } as const;
 
 /** Every `shoal.*` label. A test compares the manual's tables with it. */
@@ -253,6 +255,31 @@ export const LABELS = {
     syntax: oneOf('enforce', 'audit', 'off'),
     ifInvalid: 'enforce',
     help: 'whether flows that no rule allows are denied or only reported',
+  },
+
+  'shoal.schedule': {
+    ...SCHEDULE,
+    syntax: CRON_PATTERN,
+    help: 'times at which a job runs',
+  },
+  'shoal.schedule.timezone': {
+    ...SCHEDULE,
+    syntax: TIME_ZONE,
+    default: 'UTC',
+    help: 'time zone of the schedule',
+  },
+  'shoal.schedule.overlap': {
+    ...SCHEDULE,
+    syntax: oneOf('wait', 'skip', 'replace'),
+    default: 'wait',
+    help: 'what a run does that is due while the last one goes on',
+  },
+  'shoal.schedule.deadline': {
+    ...SCHEDULE,
+    // A shorter deadline would skip runs that the leader handles in time.
+    syntax: orWord('none', Infinity, duration('a duration from 1s, such as 30m', 1_000)),
+    default: 'none',
+    help: 'delay after which a run that has not begun is skipped',
   },
 
   'shoal.strategy': {

@@ -273,6 +273,29 @@ export interface UpdateStatus {
   readonly message: string;
 }
 
+export interface JobStatus {
+  /** It is incremented to run the job again. */
+  readonly iteration: number;
+  readonly lastExecutionMs: number;
+  readonly schedule?: JobSchedule;
+}
+
+/** The runs of a job with the label `shoal.schedule`. Times are Unix times. */
+export interface JobSchedule {
+  /** Every due time up to this one has been run or skipped. */
+  readonly handledMs: number;
+  /** The job gets tasks only while this is true. */
+  readonly isRunning: boolean;
+  /** The present or last run was due, or was asked for, at this time. */
+  readonly dueMs?: number;
+  /** The last run that has ended did so at this time. */
+  readonly endedAtMs?: number;
+  /** This many runs have failed since the last one that completed. */
+  readonly failedRuns: number;
+  /** This due time was skipped, and no run has begun since. */
+  readonly skippedMs?: number;
+}
+
 export interface ServiceObject extends ObjectMeta {
   readonly id: ServiceId;
   readonly spec: ServiceSpec;
@@ -282,8 +305,8 @@ export interface ServiceObject extends ObjectMeta {
   readonly previousSpecVersion?: number;
   readonly endpoint: ServiceEndpoint;
   readonly updateStatus?: UpdateStatus;
-  /** Job modes only. `iteration` is incremented to run the job again. */
-  readonly job?: { readonly iteration: number; readonly lastExecutionMs: number };
+  /** Only the job modes have it. */
+  readonly job?: JobStatus;
   /** Base64 JSON of `X-Registry-Auth`, for image pulls; never returned by the API. */
   readonly registryAuth?: string;
   readonly previousRegistryAuth?: string;
@@ -369,6 +392,8 @@ export interface TaskObject extends ObjectMeta {
   readonly spec: TaskSpec;
   readonly specVersion: number;
   readonly jobIteration?: number;
+  /** The run of a scheduled job to which the task belongs was due at this time. Only managers have it. */
+  readonly dueMs?: number;
   readonly desiredState: TaskState;
   readonly status: TaskStatus;
   /** If the desired state is `ready`: when it changes to `running` (restart delay), by the leader's clock. */

@@ -36,6 +36,7 @@ const CHANGES: ReadonlyMap<string, string> = new Map([
   ['node_observe', ''],
   ['node_role', 'role changed'],
   ['ingress_move', 'moved to another subnet'],
+  ['job_run', 'run started'],
   ['service_remove', 'removed'],
   ['service_purge', ''],
   ['service_status', ''],

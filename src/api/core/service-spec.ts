@@ -1,6 +1,7 @@
 import { readCheck } from '../../base/check-labels.js';
 import { checkPatternSize, PREFERENCES_MAX, parseConstraints } from '../../base/constraint.js';
 import { isHostImage } from '../../base/host-image.js';
+import { hasSchedule } from '../../base/job-schedule.js';
 import { bindWarnings, labelRefusal, labelWarnings } from '../../base/label-problems.js';
 import { readLabel } from '../../base/labels.js';
 import {
@@ -67,7 +68,8 @@ export function checkServiceSpec(spec: ServiceSpec, stored?: ServiceSpec): void 
   const problem =
     labelRefusal('service', labels, stored?.labels) ??
     labelRefusal('container', task.container.labels ?? {}, stored?.task.container.labels) ??
-    portlessCheckRefusal(spec);
+    portlessCheckRefusal(spec) ??
+    scheduleRefusal(spec, stored);
   if (problem !== undefined) throw controlRefusal('InvalidArgument', problem);
   const texts = task.placement?.constraints ?? [];
   const constraints = checkPatternSize(texts) ?? parseConstraints(texts);
@@ -86,6 +88,19 @@ export function checkServiceSpec(spec: ServiceSpec, stored?: ServiceSpec): void 
   } catch (error) {
     throw controlRefusal('InvalidArgument', (error as Error).message);
   }
+}
+
+const isJob = ({ mode }: ServiceSpec) => mode.kind.endsWith('-job');
+
+function scheduleRefusal(spec: ServiceSpec, stored: ServiceSpec | undefined): string | undefined {
+  if (!hasSchedule(spec) || isJob(spec) || (stored && hasSchedule(stored))) return undefined;
+  return "label shoal.schedule needs a job: create the service with '--mode replicated-job' or global-job, or set 'deploy.mode' in a compose file";
+}
+
+/** Docker's default restarts a failed job for ever, and a due time must not run twice unless the user says so. */
+export function withScheduleDefaults(spec: ServiceSpec): ServiceSpec {
+  if (!hasSchedule(spec) || !isJob(spec) || spec.task.restart !== undefined) return spec;
+  return { ...spec, task: { ...spec.task, restart: { condition: 'none' } } };
 }
 
 function portlessCheckRefusal({ labels, endpoint }: ServiceSpec): string | undefined {

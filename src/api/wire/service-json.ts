@@ -1,5 +1,7 @@
+import { findNextRunMs } from '../../base/job-schedule.js';
 import type {
   EndpointSpec,
+  JobSchedule,
   Placement,
   PortConfig,
   Resources,
@@ -154,6 +156,12 @@ const updateStatusJson = ({ state, startedAtMs, completedAtMs, message }: Update
   Message: text(message),
 });
 
+const scheduleJson = ({ isRunning, failedRuns }: JobSchedule, nextMs: number | undefined) => ({
+  NextRun: nextMs === undefined ? undefined : formatTimeMs(nextMs),
+  Running: isRunning,
+  FailedRuns: failedRuns,
+});
+
 /** `GET /services/{id}` */
 export const serviceJson = (service: ServiceObject) => ({
   ID: service.id,
@@ -167,5 +175,6 @@ export const serviceJson = (service: ServiceObject) => ({
   JobStatus: service.job && {
     JobIteration: { Index: number(service.job.iteration) },
     LastExecution: formatTimeMs(service.job.lastExecutionMs),
+    Schedule: service.job.schedule && scheduleJson(service.job.schedule, findNextRunMs(service)),
   },
 });

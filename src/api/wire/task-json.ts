@@ -90,6 +90,7 @@ export function taskJson(task: TaskObject, networkOf: (id: string) => NetworkObj
     GenericResources: list(task.assignedResources)?.map(genericResourceJson),
     JobIteration:
       task.jobIteration === undefined ? undefined : { Index: number(task.jobIteration) },
+    DueAt: task.dueMs === undefined ? undefined : formatTimeMs(task.dueMs),
     Volumes: null,
   };
 }

@@ -66,7 +66,14 @@ export interface NodeJson extends StoredJson {
 export interface ServiceJson extends StoredJson {
   readonly Spec: ServiceSpecJson;
   readonly PreviousSpec?: ServiceSpecJson;
-  readonly JobStatus?: { readonly JobIteration?: { readonly Index?: number } };
+  readonly JobStatus?: {
+    readonly JobIteration?: { readonly Index?: number };
+    readonly Schedule?: {
+      readonly NextRun?: string;
+      readonly Running: boolean;
+      readonly FailedRuns: number;
+    };
+  };
   readonly ServiceStatus?: {
     readonly RunningTasks: number;
     readonly DesiredTasks: number;
@@ -146,6 +153,7 @@ export interface TaskJson {
   readonly NodeID?: string;
   readonly Slot?: number;
   readonly JobIteration?: { readonly Index?: number };
+  readonly DueAt?: string;
   readonly CreatedAt: string;
   readonly DesiredState: string;
   readonly Spec: { readonly ContainerSpec?: { readonly Image: string } };

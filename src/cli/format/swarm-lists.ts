@@ -5,6 +5,7 @@ import type { ServiceJson, TaskJson } from '../client/docker-json.js';
 import { type Filters, SwarmApi } from '../client/swarm-api.js';
 import { parseFilters } from './filters.js';
 import { addListFlags, isTable, type ListFlags, printList } from './list.js';
+import { timezoneOf, withNextRuns } from './runs.js';
 import { PIPED_SERVICE_VIEW, SERVICE_VIEW, viewTasks } from './views.js';
 
 // Services, stacks and nodes share these lists.
@@ -24,7 +25,8 @@ export function printServices(
   flags: ListFlags,
 ): void {
   const sorted = services.toSorted((a, b) => compareNames(a.Spec.Name, b.Spec.Name));
-  printList(client, isPiped(flags) ? PIPED_SERVICE_VIEW : SERVICE_VIEW, sorted, flags);
+  const view = isPiped(flags) ? PIPED_SERVICE_VIEW : SERVICE_VIEW;
+  printList(client, withNextRuns(view, services, flags.format), sorted, flags);
 }
 
 /** Returns the user's filters together with those that select the command's tasks. */
@@ -53,6 +55,7 @@ export async function printTasks(
       : await Promise.all([client.get('/services'), api.nodeNames()]);
   const { view, sorted } = viewTasks(tasks, {
     services: new Map(services.map(({ ID, Spec }) => [ID, Spec.Name])),
+    timezones: new Map(services.map((service) => [service.ID, timezoneOf(service)])),
     nodes,
     nowMs: Date.now(),
     truncate: flags.trunc !== false,

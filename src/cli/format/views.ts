@@ -11,6 +11,7 @@ import type {
   TaskJson,
 } from '../client/docker-json.js';
 import type { View } from './list.js';
+import { formatDueTime } from './runs.js';
 import { ago, formatGoTime, shortId, titleCase } from './units.js';
 
 // These views have the fields and default columns of docker's lists.
@@ -136,11 +137,13 @@ export interface TaskViewOptions {
   readonly indent: boolean;
   /** The table is that of release 0.2: it has no ports, and keeps the registry of an image. */
   readonly isPiped: boolean;
+  /** These map the ids of scheduled jobs to their time zones. */
+  readonly timezones?: ReadonlyMap<string, string | undefined>;
 }
 
 export function viewTasks(
   tasks: readonly TaskJson[],
-  { services, nodes, nowMs, truncate, indent, isPiped }: TaskViewOptions,
+  { services, nodes, nowMs, truncate, indent, isPiped, timezones }: TaskViewOptions,
 ): { readonly view: View<TaskJson>; readonly sorted: readonly TaskJson[] } {
   const nameOf = ({ ServiceID, Slot, NodeID = '' }: TaskJson) =>
     `${services.get(ServiceID) ?? ServiceID}.${Slot || NodeID}`;
@@ -159,6 +162,10 @@ export function viewTasks(
   const portsOf = ({ Status }: TaskJson) =>
     (Status.PortStatus?.Ports ?? []).map(formatPort).join(',');
   const shorten = isPiped ? withoutDigest : shortImage;
+  const hasRuns = tasks.some(({ DueAt }) => DueAt !== undefined);
+  const runOf = ({ DueAt, ServiceID }: TaskJson) =>
+    DueAt === undefined ? '' : formatDueTime(DueAt, timezones?.get(ServiceID));
+  const fields = TASK_FIELDS.filter((name) => !isPiped || name !== 'Ports');
   const view: View<TaskJson> = {
     columns: {
       ID: ['ID', ({ ID }) => (truncate ? shortId(ID) : ID)],
@@ -172,8 +179,9 @@ export function viewTasks(
       CurrentState: ['CURRENT STATE', stateOf],
       Error: ['ERROR', errorOf],
       Ports: ['PORTS', portsOf],
+      ...(hasRuns && { Run: ['RUN', runOf] }),
     },
-    table: tableOf('ID', ...TASK_FIELDS.filter((name) => !isPiped || name !== 'Ports')),
+    table: tableOf('ID', ...fields, ...(hasRuns ? ['Run'] : [])),
     raw: rawOf('id', ...TASK_FIELDS),
   };
   return { view, sorted };

@@ -23,6 +23,7 @@ import { type WaitOptions, waitConverged } from '../stack/wait.js';
 import { addExecCommand } from './exec.js';
 import { followLogs } from './logs.js';
 import { addRebalanceCommand } from './rebalance.js';
+import { addRunCommand } from './run.js';
 import { type ServiceFlags, serviceSpec } from './spec.js';
 import { isSame, removalWarnings, scaledMode, type UpdateFlags, updatedSpec } from './update.js';
 
@@ -368,6 +369,7 @@ Examples:
     .action(followLogs);
   addExecCommand(service, setExitCode);
   addRebalanceCommand(service);
+  addRunCommand(service);
 }
 
 function addWaiting(command: Command): Command {

@@ -4,6 +4,7 @@ import type { ServiceJson, TaskJson } from '../client/docker-json.js';
 import type { SwarmApi } from '../client/swarm-api.js';
 import type { Dependency } from '../compose/convert.js';
 import { specError } from '../error.js';
+import { describeNextRun } from '../format/runs.js';
 
 const POLL_MS = 200;
 
@@ -49,6 +50,8 @@ export async function waitConverged(
   await poll(options, async () => {
     const { service, tasks, state } = await readProgress(api, ref, expected);
     const name = service.Spec.Name;
+    if (service.JobStatus?.Schedule)
+      return { text: `${name}: next run: ${describeNextRun(service, Date.now())}`, result: true };
     const isJob = service.JobStatus !== undefined;
     const mayEnd = expected === 'completion' || mayComplete(service);
     const converged = tasks.filter(
@@ -90,7 +93,7 @@ export async function readDependency(
     name,
     mustComplete ? 'completion' : 'update',
   );
-  if (scaleOf(service) === 0) return undefined;
+  if (scaleOf(service) === 0 || service.JobStatus?.Schedule) return undefined;
   if (state === 'rollback_started') return `${name} (rolling back)`;
   // A task with a health check stays `starting` until it is healthy.
   const isMet = mustComplete
@@ -115,7 +118,8 @@ async function readProgress(api: SwarmApi, ref: string, expected: Expected) {
   // The orchestrator pauses an update when a task ends early, even one that is meant to complete.
   const hasCompleted =
     (expected === 'completion' || mayComplete(service)) && allComplete(service, tasks);
-  const failure = expected === 'completion' ? await findFinalFailure(api, service) : undefined;
+  const isAwaited = expected === 'completion' && !service.JobStatus?.Schedule;
+  const failure = isAwaited ? await findFinalFailure(api, service) : undefined;
   if (failure !== undefined && tasks.some(({ ID }) => ID === failure.ID))
     throw specError(
       '',
@@ -156,7 +160,7 @@ function mayComplete({ JobStatus, Spec }: ServiceJson): boolean {
   return JobStatus !== undefined || (Spec.TaskTemplate.RestartPolicy?.Condition ?? 'any') !== 'any';
 }
 
-function allComplete(service: ServiceJson, tasks: readonly TaskJson[]): boolean {
+export function allComplete(service: ServiceJson, tasks: readonly TaskJson[]): boolean {
   return (
     countSlots(tasks.filter(isComplete)) >= (scaleOf(service) ?? Math.max(1, countSlots(tasks)))
   );
@@ -175,7 +179,7 @@ function scaleOf({ Spec }: ServiceJson): number | undefined {
 }
 
 /** The error of the newest task that has one, as the end of a message. */
-function lastError(tasks: readonly TaskJson[]): string {
+export function lastError(tasks: readonly TaskJson[]): string {
   const [last] = tasks
     .filter(({ Status }) => Status.Err)
     .toSorted((a, b) => Date.parse(b.CreatedAt) - Date.parse(a.CreatedAt));

@@ -198,7 +198,7 @@ export function describeService(service: ServiceOverview): string {
 
 /** The service has nothing more to do. A job may take any time. */
 export const isSettled = (service: ServiceOverview) =>
-  ['running', 'complete', 'failed', 'stopped'].includes(describeService(service));
+  ['running', 'complete', 'failed', 'scheduled', 'stopped'].includes(describeService(service));
 
 function serviceRow(service: ServiceOverview, problemTone: Tone | undefined): Row {
   const { name, running, desired, completed, job, isRolledBack } = service;
@@ -210,11 +210,13 @@ function serviceRow(service: ServiceOverview, problemTone: Tone | undefined): Ro
     (remark) => remark !== false && remark !== undefined,
   );
   const count =
-    completed === undefined ? '' : ` (${completed}${job ? ` of ${job.total}` : ''} completed)`;
+    completed === undefined || state === 'scheduled'
+      ? ''
+      : ` (${completed}${job ? ` of ${job.total}` : ''} completed)`;
   return {
     cells: [
       toned(name, tone),
-      state === 'complete' || state === 'failed' ? '-' : `${running}/${desired}`,
+      ['complete', 'failed', 'scheduled'].includes(state) ? '-' : `${running}/${desired}`,
       toned([state, ...remarks].join(', ') + count, tone ?? 'good'),
     ],
     condition: remarks.at(-1) ?? state,

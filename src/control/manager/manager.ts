@@ -529,6 +529,17 @@ export class Manager {
     });
   }
 
+  /**
+   * Starts a run of a scheduled job now.
+   *
+   * @returns The run's iteration.
+   * @throws SwarmError `SWARM_NOT_FOUND`, `SWARM_PRECONDITION`, `SWARM_UNSUPPORTED` below feature level 7.
+   */
+  async runJob(id: string): Promise<number> {
+    await this.#propose({ kind: 'job_run', id: id as ServiceId });
+    return this.service(id)?.job?.iteration ?? 0;
+  }
+
   /** The encoded state, in chunks. */
   capture(): Iterable<Uint8Array> {
     return this.#group.replica.capture();

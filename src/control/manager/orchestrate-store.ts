@@ -100,6 +100,8 @@ export function commandOf(command: OrchestrateCommand): CommandBody {
     case 'service_status':
     case 'service_rollback':
     case 'service_purge':
+    case 'job_due':
+    case 'job_end':
       return command;
     default:
       return unreachable(command);

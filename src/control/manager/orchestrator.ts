@@ -93,7 +93,11 @@ export class LeaderOrchestrator {
     if (this.#closed || current.role !== 'leader' || current.term !== term) return;
     const clock = this.#clock();
     const core = new Orchestrator(
-      { newTaskId: () => newId<TaskId>(), prng: new Prng(randomInt(SEEDS)) },
+      {
+        newTaskId: () => newId<TaskId>(),
+        prng: new Prng(randomInt(SEEDS)),
+        wallMs: () => this.#group.nowMs(),
+      },
       this.#view,
       clock(),
     );

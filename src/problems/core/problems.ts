@@ -23,6 +23,7 @@ import {
 } from './path-rules.js';
 import { failingPorts, wrongTargetPorts } from './port-rules.js';
 import type { Condition, Rule, Scene, Since, Symptom } from './rule.js';
+import { failedRuns, lateRuns } from './run-rules.js';
 import {
   crashingTasks,
   missingTasks,
@@ -49,8 +50,10 @@ const RULES: Partial<Record<ProblemCode, Rule>> = {
   node_silent: silentNodes,
   stale_answer: staleAnswer,
   no_active_node: noActiveNode,
+  run_failed: failedRuns,
   tasks_crashing: crashingTasks,
   tasks_missing: missingTasks,
+  run_late: lateRuns,
   update_paused: pausedUpdates,
   update_rolled_back: rolledBackUpdates,
   tasks_unhealthy: unhealthyTasks,

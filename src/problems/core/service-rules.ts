@@ -248,7 +248,7 @@ function adviseOnPlacement({ isPublic }: Scene, service: ServiceFacts, error: st
 export const missingTasks: Rule = (scene) =>
   scene.services.flatMap((service): Symptom[] => {
     const { id, name, stored, desired } = service;
-    if (stored === undefined) return [];
+    if (stored === undefined || stored.job?.schedule?.isRunning === false) return [];
     const slots = slotsOf(service);
     if (stored.spec.mode.kind === 'global' && !slots.flat().some(isMeantToRun))
       return scene.atMs - stored.updatedAtMs < PATIENCE_MS.placement
@@ -365,6 +365,9 @@ export function describeProgress(
   const ended = slots.filter((slot) => !slot.some(isWanted)).map(([last]) => last);
   if (mode?.kind === 'replicated-job' || mode?.kind === 'global-job') {
     const total = mode.kind === 'global-job' ? slots.length : mode.totalCompletions;
+    const { isRunning, failedRuns = 0 } = stored?.job?.schedule ?? {};
+    if (isRunning === false)
+      return { completed, job: { state: failedRuns > 0 ? 'failed' : 'scheduled', total } };
     const isGivenUp =
       ended.length === slots.length &&
       ended.some(hasFailed) &&

@@ -93,8 +93,11 @@ export interface ServiceOverview {
   readonly desired: number;
   /** Jobs have it, and services with tasks that have ended as their restart policy allows. */
   readonly completed?: number;
-  /** A job is complete when `total` tasks are. It has failed when the restart policy starts no other. */
-  readonly job?: { readonly state: 'running' | 'complete' | 'failed'; readonly total: number };
+  /** A job is complete when `total` tasks are. It has failed when the restart policy starts no other. Between runs it is scheduled. */
+  readonly job?: {
+    readonly state: 'running' | 'complete' | 'failed' | 'scheduled';
+    readonly total: number;
+  };
   readonly update?: UpdateState;
   /** The last update failed, and its failure action has restored the previous spec. */
   readonly isRolledBack?: true;

@@ -43,6 +43,7 @@ class Swarm {
       clusterLabels: {},
       node: (id) => this.nodes.find((node) => node.id === id),
       nodes: () => this.nodes,
+      service: (id) => this.services.find((service) => service.id === id),
       services: () => this.services,
       tasks: () => this.tasks,
       networkDriver: () => undefined,

@@ -187,6 +187,22 @@ export const CASES: Readonly<Record<string, Case>> = {
     summary: /^the tasks of crash keep failing: task: non-zero exit \(3\)/,
     cause: (bed) => bed.create('crash', '--restart-delay 1s host sh -c "exit 3"'),
   },
+  'a failed run': {
+    ...{ code: 'run_failed', severity: 'warning', object: 'cron', hasStart: true },
+    summary: /^the last run of cron failed: task: non-zero exit \(3\)/,
+    async cause(bed) {
+      const job = '--mode replicated-job --label shoal.schedule=never';
+      const remove = await bed.create('cron', `${job} host sh -c "exit 3"`);
+      await bed.sh('node1', 'shoal service run -d cron');
+      return remove;
+    },
+  },
+  'a run that does not end': {
+    ...{ code: 'run_late', severity: 'warning', object: 'long', hasStart: true },
+    summary: /^the run of long at .* UTC has not started/,
+    cause: (bed) =>
+      bed.create('long', '--mode replicated-job -l "shoal.schedule=* * * * * *" host sleep 999'),
+  },
   'a mistyped label': {
     ...{ code: 'label_ignored', severity: 'warning', object: 'web' },
     summary: /^service web: label shoal.balanse is unknown.*did you mean shoal.balance/,

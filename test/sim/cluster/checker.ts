@@ -9,6 +9,7 @@ import type { ViewChange } from '../../../src/control/orchestrate/core/view.js';
 import type { CommandBody } from '../../../src/control/store/core/command.js';
 import { Violation } from '../raft/violation.js';
 import type { SimNode } from './node.js';
+import { RunChecker } from './runs.js';
 import type { ClusterWorld } from './world.js';
 
 /** Nodes unreachable within this time may still run tasks that were replaced. */
@@ -27,6 +28,7 @@ export class Checker {
   readonly #moves = new Map<TaskId, TaskId>();
   /** When nodes were last down in the store. */
   readonly #downMs = new Map<NodeId, number>();
+  readonly runs = new RunChecker();
   readonly services = new Set<ServiceId>();
   replacements = 0;
   restarts = 0;
@@ -65,6 +67,7 @@ export class Checker {
   }
 
   #onService(before: ServiceObject | undefined, after: ServiceObject | undefined): void {
+    this.runs.onService(before, after);
     const id = (after ?? before)?.id;
     if (id === undefined) return;
     if (after !== undefined) {
@@ -159,6 +162,7 @@ export class Checker {
       return;
     }
     running.set(task.id, { task, node });
+    this.runs.onStarted(task);
     if (isStartFirst(this.#world.store.service(task.serviceId))) return;
     const nowMs = this.#world.time.nowMs;
     const known = [...running.values()].filter(

@@ -25,6 +25,7 @@ import {
   randomName,
   serviceWarnings,
   withDefaults,
+  withScheduleDefaults,
 } from '../../core/service-spec.js';
 import { badRequest } from '../../wire/errors.js';
 import { serviceJson } from '../../wire/service-json.js';
@@ -74,7 +75,7 @@ export function serviceRoutes(backend: Backend, logs: LogStreams): Route[] {
   async function specOf(call: Call): Promise<ServiceSpec> {
     const spec = adjustForVersion(readServiceSpec(await call.body()), call.version);
     requireManager(backend);
-    return withNetworkIds(backend, spec);
+    return withNetworkIds(backend, withScheduleDefaults(spec));
   }
 
   async function create(call: Call): Promise<Reply> {

@@ -14,6 +14,8 @@ import type { CommandGroup, OrchestrateCommand, View } from './view.js';
 export interface DraftScope {
   readonly view: View;
   readonly nowMs: number;
+  /** Schedules follow this Unix time. Unlike `nowMs` it jumps when the host's clock is set. */
+  readonly wallMs: number;
   readonly newTaskId: () => TaskId;
   /** When this leader first saw a task with a delayed start. */
   readonly firstSeenMs: (task: TaskObject) => number;
@@ -101,6 +103,10 @@ export class Draft {
 
   get isJob(): boolean {
     return this.service.job !== undefined;
+  }
+
+  get isScheduled(): boolean {
+    return this.service.job?.schedule !== undefined;
   }
 
   get groups(): readonly CommandGroup[] {

@@ -15,6 +15,7 @@ import { settleMoves } from './moves.js';
 import { isActive, NodeLoads } from './node-load.js';
 import { reap } from './reaper.js';
 import { startReady } from './restart.js';
+import { reconcileRuns } from './runs.js';
 import { GroupScheduler, type SchedulerScope } from './scheduler.js';
 import {
   reconcileGlobal,
@@ -40,6 +41,8 @@ export interface OrchestratorConfig {
   readonly newTaskId: () => TaskId;
   /** Used by the `random` strategy. */
   readonly prng: Prng;
+  /** Returns the Unix time for schedules. The default is the time of the step. */
+  readonly wallMs?: () => number;
 }
 
 /** A command group refused by the store. */
@@ -224,6 +227,8 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
     if (before.desiredState !== after.desiredState || before.nodeId !== after.nodeId) return true;
     if (before.status.state === after.status.state) return false;
     if (isTerminal(after.status.state) || this.#withStandby.has(after.serviceId)) return true;
+    // The task of a scheduled job starts only after it is ready.
+    if (after.status.state === 'ready') return after.jobIteration !== undefined;
     if (after.status.state !== 'running') return false;
     // A running task lets a rolling update continue, and a paused one finish the slots it has
     // started.
@@ -268,6 +273,7 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
       {
         view: this.#view,
         nowMs,
+        wallMs: this.#config.wallMs?.() ?? nowMs,
         newTaskId: this.#config.newTaskId,
         firstSeenMs: (task) => this.#firstSeenMs.get(task.id) ?? nowMs,
         downAtMs: this.#downAtMs,
@@ -406,18 +412,22 @@ function reconcile(draft: Draft): void {
   }
 }
 
-function reconcileMode(draft: Draft, { spec: { mode } }: ServiceObject): ReadonlySet<TaskId> {
+function reconcileMode(draft: Draft, { spec: { mode }, job }: ServiceObject): ReadonlySet<TaskId> {
   switch (mode.kind) {
     case 'replicated':
       return reconcileReplicated(draft, mode.replicas);
     case 'global':
       return reconcileGlobal(draft);
     case 'replicated-job':
-      reconcileReplicatedJob(draft, mode);
+    case 'global-job': {
+      const reconcileJob = () =>
+        mode.kind === 'global-job'
+          ? reconcileGlobalJob(draft)
+          : reconcileReplicatedJob(draft, mode);
+      if (job?.schedule === undefined) reconcileJob();
+      else reconcileRuns(draft, job.schedule, reconcileJob);
       return new Set();
-    case 'global-job':
-      reconcileGlobalJob(draft);
-      return new Set();
+    }
     default:
       return unreachable(mode);
   }
@@ -506,7 +516,7 @@ function serviceIdsOf(group: CommandGroup, view: View): ReadonlySet<ServiceId> {
   const ids = new Set<ServiceId>();
   for (const command of group) {
     if (command.kind === 'task_create') ids.add(command.task.serviceId);
-    else if (command.kind.startsWith('service')) ids.add(command.id as ServiceId);
+    else if (/^(service|job)_/.test(command.kind)) ids.add(command.id as ServiceId);
     else {
       const task = view.task(command.id as TaskId);
       if (task !== undefined) ids.add(task.serviceId);

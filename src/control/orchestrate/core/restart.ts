@@ -50,6 +50,7 @@ function isReplaced({ service }: Draft, task: TaskObject, rows: readonly TaskObj
   return rows.some(
     (other) =>
       other.id !== task.id &&
+      other.jobIteration === task.jobIteration &&
       isWanted(other) &&
       (!isCurrent || other.specVersion === service.specVersion),
   );
@@ -60,6 +61,7 @@ export function startReady(draft: Draft): void {
   const slots = slotRows(draft);
   for (const task of draft.tasks.values()) {
     if (task.desiredState !== 'ready' || isTerminal(task.status.state)) continue;
+    if (draft.isScheduled && task.status.state !== 'ready') continue;
     const startsAtMs = Math.max(
       startTimeMs(draft, task),
       predecessorsDeadlineMs(draft, task, slots),

@@ -7,6 +7,7 @@ import { type Slot, slotsOf } from './slots.js';
 import {
   hasEndedByItself,
   isInvalid,
+  isOfIteration,
   isStopping,
   isWanted,
   type SlotKey,
@@ -119,9 +120,11 @@ export function reconcileGlobalJob(draft: Draft): void {
     const isCandidate = node.spec.availability === 'active' && node.state === 'ready';
     if (!isCandidate || !isAllowed(draft, node)) continue;
     const rows = slots.get(node.id) ?? [];
-    // Tasks stopped with their node run again when it is back.
+    // Tasks stopped with their node run again when it is back, except that no due time runs twice.
     const isSettled = rows.some(
-      (task) => isOfIteration(draft, task) && (isWanted(task) || hasEndedByItself(task)),
+      (task) =>
+        isOfIteration(draft, task) &&
+        (draft.isScheduled || isWanted(task) || hasEndedByItself(task)),
     );
     if (!isSettled) fillSlot(draft, { slot: 0, nodeId: node.id }, rows);
   }
@@ -130,11 +133,8 @@ export function reconcileGlobalJob(draft: Draft): void {
 /** Stops tasks of previous job iterations; ended tasks remain as history. */
 function stopPreviousIterations(draft: Draft): void {
   for (const task of [...draft.tasks.values()])
-    if (!isOfIteration(draft, task) && !isTerminal(task.status.state)) draft.desire(task, 'remove');
-}
-
-function isOfIteration({ service }: Draft, task: TaskObject): boolean {
-  return task.jobIteration === service.job?.iteration;
+    if (!isOfIteration(draft, task) && !isTerminal(task.status.state))
+      draft.desire(task, draft.isScheduled ? 'shutdown' : 'remove');
 }
 
 /** The task has ended or must leave its node. */
@@ -153,7 +153,8 @@ function fillSlot(
   const isBlocked = target.nodeId === undefined && draft.unplacedCount >= UNPLACED_MAX;
   if (isBlocked || !draft.takeBudget()) return;
   const running = draft.isJob ? 'complete' : 'running';
-  draft.create({ ...target, desiredState: isStopping(draft, rows) ? 'ready' : running });
+  const waits = draft.isScheduled || isStopping(draft, rows);
+  draft.create({ ...target, desiredState: waits ? 'ready' : running });
 }
 
 /**

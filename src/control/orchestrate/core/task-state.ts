@@ -39,6 +39,11 @@ function isWantedJob(task: TaskObject): boolean {
   return task.jobIteration !== undefined && isActive(task);
 }
 
+/** A task that was withdrawn before its start does not count. */
+export function isOfIteration({ service }: Draft, task: TaskObject): boolean {
+  return task.jobIteration === service.job?.iteration && task.desiredState !== 'remove';
+}
+
 /** The task does not run: it has ended or was never assigned. */
 export function isFinished(task: TaskObject): boolean {
   return isTerminal(task.status.state) || compareTaskStates(task.status.state, 'assigned') < 0;

@@ -70,6 +70,21 @@ export type OrchestrateCommand =
       readonly specVersion: number;
       readonly updateStatus: UpdateStatus;
     }
+  /** Ignored if the iteration or the spec version has changed, or the due time has been handled. */
+  | {
+      readonly kind: 'job_due';
+      readonly id: ServiceId;
+      readonly iteration: number;
+      readonly specVersion: number;
+      readonly dueMs: number;
+      readonly isSkipped: boolean;
+    }
+  | {
+      readonly kind: 'job_end';
+      readonly id: ServiceId;
+      readonly iteration: number;
+      readonly hasFailed: boolean;
+    }
   | { readonly kind: 'service_purge'; readonly id: ServiceId };
 
 /** Commands committed in one transaction. */

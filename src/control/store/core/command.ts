@@ -225,6 +225,25 @@ export type CommandBody =
       readonly specVersion: number;
       readonly updateStatus: UpdateStatus;
     }
+  /** Starts or skips the run of a scheduled job. No effect unless `dueMs` is later than all due times so far. */
+  | {
+      readonly kind: 'job_due';
+      readonly id: ServiceId;
+      /** The command has no effect if another run has begun since, or the spec has changed. */
+      readonly iteration: number;
+      readonly specVersion: number;
+      readonly dueMs: number;
+      readonly isSkipped: boolean;
+    }
+  /** Starts a run of a scheduled job outside its schedule. */
+  | { readonly kind: 'job_run'; readonly id: ServiceId }
+  /** Records that a run of a scheduled job has ended. */
+  | {
+      readonly kind: 'job_end';
+      readonly id: ServiceId;
+      readonly iteration: number;
+      readonly hasFailed: boolean;
+    }
   /**
    * No effect if the service's spec version has changed since. The task is already assigned if it has a
    * node and its state is `assigned`.

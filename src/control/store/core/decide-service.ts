@@ -12,6 +12,7 @@ import { SwarmError } from '../../../base/swarm-error.js';
 import type { NetworkObject } from '../../../base/swarm-model.js';
 import { AddressPlan } from './address-plan.js';
 import { checkCapacity } from './capacity.js';
+import { respecifyJob } from './decide-job.js';
 import {
   type CommandOf,
   change,
@@ -57,7 +58,7 @@ export function createService(
     spec,
     specVersion: meta.version,
     endpoint,
-    ...(isJob(spec.mode) && { job: { iteration: 0, lastExecutionMs: atMs } }),
+    ...(isJob(spec.mode) && { job: respecifyJob(state, spec, undefined, atMs) }),
     ...(registryAuth !== undefined && { registryAuth }),
   };
   return { id, changes: [...changes, change(state, 'service', id, row)] };
@@ -144,7 +145,7 @@ export function updateService(
     ...respecified,
     ...authAfter(row, command),
     endpoint,
-    ...(row.job && { job: { iteration: row.job.iteration + 1, lastExecutionMs: atMs } }),
+    ...(row.job && { job: respecifyJob(state, spec, row, atMs) }),
     ...(command.spec === undefined && {
       updateStatus: {
         state: 'rollback_started',

@@ -39,6 +39,7 @@ export function createTask(
     state.row('task', id) !== undefined;
   if (isStale) return { id, changes: [] };
   checkRoomForTask(state, service);
+  const dueMs = service.job?.schedule?.dueMs;
   const row: TaskObject = {
     id,
     ...newMeta(state, atMs),
@@ -50,6 +51,7 @@ export function createTask(
     spec: service.spec.task,
     specVersion: service.specVersion,
     ...(service.job && { jobIteration: service.job.iteration }),
+    ...(dueMs !== undefined && { dueMs }),
     desiredState,
     status,
     networks: [],

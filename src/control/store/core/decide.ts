@@ -4,6 +4,7 @@ import { createBlob, removeBlob, updateBlob } from './decide-blob.js';
 import { changeCa, createCluster, updateCluster } from './decide-cluster.js';
 import { advanceEncryption, updateEncryption } from './decide-encryption.js';
 import { attachNodesToIngress, createIngress } from './decide-ingress.js';
+import { endRun, handleDueTime, runJob } from './decide-job.js';
 import { replaceKeys, rotateGossipKeys } from './decide-keys.js';
 import {
   createAttachment,
@@ -86,6 +87,9 @@ const DECIDE_BY_KIND: { readonly [Kind in CommandBody['kind']]: Decide<Kind> } =
   service_purge: purgeService,
   service_status: setUpdateStatus,
   service_rollback: rollBackService,
+  job_due: handleDueTime,
+  job_run: runJob,
+  job_end: endRun,
   task_create: createTask,
   task_assign: assignTask,
   task_desired: setDesiredState,

@@ -85,7 +85,9 @@ function entryOf(
   change: Change,
 ): HistoryEntry | undefined {
   const objectKind = OBJECT_KINDS[change.table];
-  if (objectKind === undefined || !isRecorded(change)) return undefined;
+  // A frequent job would displace all other entries.
+  const isOfRun = command.kind === 'job_due' || command.kind === 'job_end';
+  if (objectKind === undefined || isOfRun || !isRecorded(change)) return undefined;
   const note = noteOf(change);
   return {
     version,

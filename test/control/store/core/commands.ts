@@ -74,9 +74,11 @@ const anyServiceSpec = fc
       { kind: 'global-job' },
     ),
     endpointMode: fc.constantFrom('vip' as const, 'vip' as const, 'dnsrr' as const),
+    schedule: fc.constantFrom({}, { 'shoal.schedule': '@daily' }),
   })
-  .map(({ n, secrets, configs, networks, ports, mode, endpointMode }) =>
+  .map(({ n, schedule, secrets, configs, networks, ports, mode, endpointMode }) =>
     serviceSpec(`web${n}`, {
+      labels: mode.kind === 'global-job' ? schedule : {},
       task: {
         container: {
           image: 'host',
@@ -254,6 +256,17 @@ export const bodies: Readonly<Record<CommandBody['kind'], fc.Arbitrary<CommandBo
     id: serviceId(n),
     specVersion: at,
     updateStatus: status,
+  })),
+  job_due: fc
+    .tuple(few, fc.nat(2), specVersion, fc.integer({ min: 0, max: 2e12 }), fc.boolean())
+    .map(([n, iteration, at, dueMs, isSkipped]) => ({
+      kind: 'job_due',
+      ...{ id: serviceId(n), iteration, specVersion: at, dueMs, isSkipped },
+    })),
+  job_run: few.map((n) => ({ kind: 'job_run', id: serviceId(n) })),
+  job_end: fc.tuple(few, fc.nat(2), fc.boolean()).map(([n, iteration, hasFailed]) => ({
+    kind: 'job_end',
+    ...{ id: serviceId(n), iteration, hasFailed },
   })),
   task_create: fc
     .tuple(fc.nat(9), few, maybe(few), specVersion, taskStatus)

@@ -1,0 +1,22 @@
+import { type Calendar, findNextDueMs, NEVER } from './cron.js';
+import { readLabel } from './labels.js';
+import type { ServiceObject, ServiceSpec } from './service-model.js';
+import type { Labels } from './swarm-model.js';
+
+export const SCHEDULE_LEVEL = 7;
+
+/** A rule of the store reads this. It ignores the value, because managers may differ in what their calendars accept. */
+export const hasSchedule = ({ labels }: Pick<ServiceSpec, 'labels'>) =>
+  labels['shoal.schedule'] !== undefined;
+
+export function readCalendar(labels: Labels): Calendar {
+  return {
+    pattern: readLabel('shoal.schedule', labels) ?? NEVER,
+    timezone: readLabel('shoal.schedule.timezone', labels),
+  };
+}
+
+/** Returns the first due time that has been neither run nor skipped. It is in the past while that run has to wait. */
+export function findNextRunMs({ spec, job }: ServiceObject): number | undefined {
+  return job?.schedule && findNextDueMs(readCalendar(spec.labels), job.schedule.handledMs);
+}

@@ -1,0 +1,98 @@
+/** Starts and ends the runs of scheduled jobs. A run is one iteration of the job. */
+import { findLastDueMs, findNextDueMs } from '../../../base/cron.js';
+import { readCalendar } from '../../../base/job-schedule.js';
+import { readLabel } from '../../../base/labels.js';
+import { isTerminal, type JobSchedule, type TaskObject } from '../../../base/service-model.js';
+import type { Draft } from './draft.js';
+import { isAllowed } from './outdated.js';
+import { isInvalid, isOfIteration, isWanted, slotRows } from './task-state.js';
+
+/** The leader's timers do not follow a step of the wall clock, so it looks at that clock this often. */
+const CLOCK_CHECK_MS = 60_000;
+
+/** @param reconcileJob Creates and replaces the tasks of the present iteration. */
+export function reconcileRuns(draft: Draft, schedule: JobSchedule, reconcileJob: () => void): void {
+  const { id, job } = draft.service;
+  if (schedule.isRunning) {
+    withdrawUnstarted(draft);
+    reconcileJob();
+    const outcome = findOutcome(draft);
+    if (outcome !== undefined) {
+      const hasFailed = outcome === 'failed';
+      // The next pass sees that the run has ended, and handles a due time that has waited.
+      draft.push({ kind: 'job_end', id, iteration: job?.iteration ?? 0, hasFailed });
+      return;
+    }
+  }
+  handleDueTime(draft, schedule);
+}
+
+function handleDueTime(draft: Draft, { handledMs, isRunning }: JobSchedule): void {
+  const { id, job, spec, specVersion } = draft.service;
+  const overlap = readLabel('shoal.schedule.overlap', spec.labels);
+  if (isRunning && overlap === 'wait') return;
+  const calendar = readCalendar(spec.labels);
+  const { wallMs } = draft.scope;
+  const dueMs = findLastDueMs(calendar, handledMs, wallMs);
+  if (dueMs === undefined) {
+    const nextMs = findNextDueMs(calendar, handledMs);
+    if (nextMs !== undefined) draft.wakeAt(draft.nowMs + Math.min(nextMs - wallMs, CLOCK_CHECK_MS));
+    return;
+  }
+  const isSkipped =
+    (isRunning && overlap === 'skip') ||
+    wallMs - dueMs > readLabel('shoal.schedule.deadline', spec.labels);
+  draft.push({
+    kind: 'job_due',
+    id,
+    iteration: job?.iteration ?? 0,
+    specVersion,
+    dueMs,
+    isSkipped,
+  });
+}
+
+/**
+ * A task of a run may start only after its node has reported it ready. Until then it certainly has not run, so another
+ * one takes its place without a restart policy if its node is lost or the service is corrected.
+ */
+function withdrawUnstarted(draft: Draft): void {
+  for (const task of [...draft.tasks.values()]) {
+    if (task.desiredState !== 'ready' || isTerminal(task.status.state)) continue;
+    const isOutdated = task.specVersion !== draft.service.specVersion;
+    const isLost =
+      task.nodeId !== undefined && (isInvalid(draft.nodeOf(task)) || draft.isNoncompliant(task));
+    const isRetry = task.startsAtMs !== undefined;
+    // A withdrawn retry ends its slot, so one that can still start stays.
+    if (isRetry ? isOutdated && task.status.state === 'pending' : isOutdated || isLost)
+      draft.desire(task, 'remove');
+  }
+}
+
+/** Returns `undefined` while the run goes on. */
+function findOutcome(draft: Draft): 'complete' | 'failed' | undefined {
+  const { mode } = draft.service.spec;
+  const slots = [...slotRows(draft).values()]
+    .map((rows) => rows.filter((task) => isOfIteration(draft, task)))
+    .filter((rows) => rows.length > 0);
+  const isComplete = ({ status }: TaskObject) => status.state === 'complete';
+  if (slots.flat().some((task) => isWanted(task) && !isComplete(task))) return undefined;
+  const isIncomplete =
+    mode.kind === 'replicated-job'
+      ? slots.length < mode.totalCompletions
+      : slots.length === 0 || awaitsNode(draft, slots.flat());
+  if (isIncomplete) return undefined;
+  return slots.every((rows) => rows.some(isComplete)) ? 'complete' : 'failed';
+}
+
+/** Returns whether a node without a task may get one soon: after an election, or a restart of its agent. */
+function awaitsNode(draft: Draft, tasks: readonly TaskObject[]): boolean {
+  const served = new Set(tasks.map(({ nodeId }) => nodeId));
+  return [...draft.scope.view.nodes()].some(
+    (node) =>
+      !served.has(node.id) &&
+      node.state !== 'down' &&
+      node.spec.availability === 'active' &&
+      isAllowed(draft, node),
+  );
+}

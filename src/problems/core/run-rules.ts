@@ -1,0 +1,93 @@
+/** These rules judge the runs of scheduled jobs. Only managers know them. */
+import { findNextRunMs } from '../../base/job-schedule.js';
+import { isTerminal, type TaskObject } from '../../base/service-model.js';
+import type { ServiceFacts } from './facts.js';
+import { exactly, type Rule, type Scene, type Symptom } from './rule.js';
+import { adviseOnTask } from './task-advice.js';
+import { formatSpan, listNodes } from './words.js';
+
+/** A run may start this long after its due time, for an election. */
+const LATE_MS = 10_000;
+/** The store forgets a due time at the next update if it is this far ahead. */
+const AHEAD_MS = 3_600_000;
+const ERROR_CHARS_MAX = 400;
+
+const formatTime = (atMs: number) =>
+  `${new Date(atMs).toISOString().slice(0, 19).replace('T', ' ')} UTC`;
+
+const hasFailed = ({ status: { state }, desiredState }: TaskObject) =>
+  isTerminal(state) ? state !== 'complete' : desiredState === 'shutdown';
+
+export const failedRuns: Rule = (scene) =>
+  scene.services.flatMap(({ id, name, stored, tasks }): Symptom[] => {
+    const { iteration = 0, schedule } = stored?.job ?? {};
+    if (schedule === undefined || schedule.failedRuns === 0) return [];
+    const [task] = tasks
+      .filter((one) => hasFailed(one) && (!schedule.isRunning || one.jobIteration !== iteration))
+      .sort((a, b) => b.createdAtMs - a.createdAtMs);
+    const node = scene.nodeById.get(task?.nodeId ?? '');
+    const hasOwnError = task?.status.state === 'failed' || task?.status.state === 'rejected';
+    const reason = hasOwnError
+      ? scene.quote(task.status.error ?? task.status.message).slice(0, ERROR_CHARS_MAX)
+      : 'a task was stopped, or lost with its node';
+    const runs = schedule.failedRuns === 1 ? 'run' : `${schedule.failedRuns} runs`;
+    const look = hasOwnError
+      ? adviseOnTask(name, task)
+      : `see 'shoal service ps --no-trunc ${name}'`;
+    return [
+      {
+        object: { kind: 'service', name },
+        summary: `the last ${runs} of ${name} failed: ${reason}`,
+        evidence:
+          task?.dueMs === undefined
+            ? []
+            : [
+                `the run of ${formatTime(task.dueMs)} failed${node ? ` on ${listNodes([node])}` : ''}`,
+              ],
+        remedy: `${look}; 'shoal service run ${name}' tries again`,
+        nodes: node ? [node] : [],
+        since: exactly(schedule.endedAtMs),
+        explains: schedule.isRunning ? [] : [`service ${id}`],
+      },
+    ];
+  });
+
+export const lateRuns: Rule = (scene) =>
+  scene.services.flatMap((service): Symptom[] => {
+    const found = findDelay(scene, service);
+    return found ? [{ object: { kind: 'service', name: service.name }, ...found }] : [];
+  });
+
+function findDelay(
+  { atMs }: Scene,
+  { id, name, stored }: ServiceFacts,
+): Omit<Symptom, 'object'> | undefined {
+  const { schedule, lastExecutionMs = 0 } = stored?.job ?? {};
+  if (stored === undefined || schedule === undefined) return undefined;
+  const { handledMs, skippedMs, isRunning } = schedule;
+  if (handledMs - atMs > AHEAD_MS)
+    return {
+      summary: `${name} has no run before ${formatTime(handledMs)}, because a manager's clock was ahead`,
+      remedy: `correct the clocks of the managers, and run 'shoal service update --force ${name}'`,
+    };
+  const busy = {
+    evidence: [`the present run began ${formatSpan(atMs - lastExecutionMs)} ago`],
+    remedy: `see 'shoal service ps --no-trunc ${name}'; give the job more time between its runs, or let a new run stop the old one with the label shoal.schedule.overlap=replace`,
+    causes: ['quorum', `service ${id}`],
+  } as const;
+  if (skippedMs !== undefined)
+    return {
+      summary: `the run of ${name} at ${formatTime(skippedMs)} was skipped`,
+      since: exactly(skippedMs),
+      ...(isRunning ? busy : { remedy: `'shoal service run ${name}' makes up for it` }),
+    };
+  const dueMs = findNextRunMs(stored);
+  if (dueMs === undefined || atMs - dueMs < LATE_MS) return undefined;
+  return {
+    summary: `the run of ${name} at ${formatTime(dueMs)} has not started`,
+    since: exactly(dueMs),
+    ...(isRunning
+      ? busy
+      : { remedy: "check the managers' quorum and their clocks", causes: ['quorum'] }),
+  };
+}
