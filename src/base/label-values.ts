@@ -21,6 +21,10 @@ export function oneOf<Word extends string>(...words: readonly Word[]): Syntax<Wo
   };
 }
 
+export function anyCase<Value>(syntax: Syntax<Value>): Syntax<Value> {
+  return { ...syntax, parse: (text) => syntax.parse(text.toLowerCase()) };
+}
+
 /** The parsed value is in milliseconds. */
 export function duration(wanted = 'a duration', min = 0, max = Infinity): Syntax<number> {
   return { wanted, parse: (text) => within(parseDurationMs(text), min, max) };

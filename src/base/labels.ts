@@ -1,6 +1,7 @@
 import { CRON_PATTERN, TIME_ZONE } from './cron.js';
 import {
   ADDRESS_RANGES,
+  anyCase,
   count,
   duration,
   FLOW_COUNT,
@@ -290,6 +291,14 @@ export const LABELS = {
     default: 'spread',
     ifInvalid: 'spread',
     help: 'how nodes are chosen for new tasks',
+  },
+  'shoal.volumes': {
+    scopes: ['service'],
+    refusedOn: ['service'],
+    isKernelCapable: true,
+    level: 7,
+    syntax: anyCase(oneOf('pinned', 'free')),
+    help: 'whether each replica stays on the node that has its data',
   },
   'shoal.docker-socket': {
     scopes: ['service'],

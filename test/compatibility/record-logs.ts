@@ -107,10 +107,26 @@ function* runningTasks(state: ReadonlyState): Generator<CommandBody> {
   }
 }
 
+/** From level 7 on each log has a service with pins, under a name that random commands use. */
+function* pinnedReplicas(state: ReadonlyState): Generator<CommandBody> {
+  const mounts = [{ type: 'volume', source: 'data-{{.Task.Slot}}', target: '/data' }] as const;
+  const task = { container: { image: 'host', mounts } };
+  const spec = serviceSpec('web4', { labels: { 'shoal.volumes': 'pinned' }, task });
+  yield { kind: 'service_create', id: serviceId(4), spec };
+  const of = { serviceId: serviceId(4), specVersion: state.version, nodeId: nodeId(1) };
+  const status = { ...PENDING, state: 'assigned' } as const;
+  for (const slot of [1, 2])
+    yield {
+      kind: 'task_create',
+      task: { ...of, id: taskId(slot + 2), slot, desiredState: 'running', status },
+    };
+}
+
 function* commandsOf(state: ReadonlyState, seed: number): Generator<Command> {
   yield { ...clusterCreate(), atMs: 0 };
   if (level > 1) yield { kind: 'cluster_level', level, atMs: 0 };
   if (level > 5) for (const body of runningTasks(state)) yield { ...body, atMs: 0 };
+  if (level > 6) for (const body of pinnedReplicas(state)) yield { ...body, atMs: 0 };
   for (const [atMs, body] of fc.sample(anyCommand, { seed, numRuns: COMMANDS }).entries()) {
     const command = { ...body, atMs } as Command;
     if (levelRefusal(state, command) || JSON.stringify(command).includes('cluster_level')) continue;

@@ -35,6 +35,7 @@ import {
   isCommand,
   levelRefusal,
   ONLY_ROW,
+  type Transaction,
 } from '../store/index.js';
 import { Listener } from '../transport/listener.js';
 import { formatMemberContext, parseMemberContext } from '../wire/member-context.js';
@@ -343,7 +344,7 @@ export class ManagerGroup {
   }
 
   /** Resolves when the command is committed and applied here. @throws SwarmError */
-  propose(body: CommandBody): Promise<{ readonly id: string }> {
+  propose(body: CommandBody | Transaction): Promise<{ readonly id: string }> {
     // An older leader would not notice a new field.
     const refusal = levelRefusal(this.replica.state, body);
     if (refusal !== undefined) return Promise.reject(refusal);

@@ -7,6 +7,7 @@ import { addHousekeeping } from '../../base/io/housekeeping.js';
 import { newId } from '../../base/io/ids.js';
 import { labelRefusal } from '../../base/label-problems.js';
 import type { LabelScope } from '../../base/labels.js';
+import type { PinChange, ServicePins } from '../../base/pins.js';
 import type { RebalancePlan, RebalanceRequest } from '../../base/rebalance.js';
 import type { ServiceObject, ServiceSpec, TaskObject } from '../../base/service-model.js';
 import { SwarmError } from '../../base/swarm-error.js';
@@ -538,6 +539,20 @@ export class Manager {
   async runJob(id: string): Promise<number> {
     await this.#propose({ kind: 'job_run', id: id as ServiceId });
     return this.service(id)?.job?.iteration ?? 0;
+  }
+
+  pins(): ServicePins[] {
+    return [...this.#state.rows('pin')];
+  }
+
+  pinsOf(serviceName: string): ServicePins | undefined {
+    return this.#state.row('pin', serviceName);
+  }
+
+  /** Makes all changes or none. @throws SwarmError as `changePin` of the store, `SWARM_UNSUPPORTED` below feature level 7. */
+  async changePins(changes: readonly PinChange[]): Promise<void> {
+    const commands = changes.map((one) => ({ kind: 'volume_pin' as const, ...one }));
+    await this.#group.propose({ kind: 'transaction', commands });
   }
 
   /** The encoded state, in chunks. */

@@ -1,4 +1,5 @@
 import { unreachable } from '../../base/assert.js';
+import type { ServicePins } from '../../base/pins.js';
 import type { ServiceObject, TaskObject } from '../../base/service-model.js';
 import type { Labels, NodeId, NodeObject, ServiceId, TaskId } from '../../base/swarm-model.js';
 import type { OrchestrateCommand, View, ViewChange } from '../orchestrate/index.js';
@@ -61,6 +62,14 @@ export class StoreView implements View {
     return this.#rows(this.#state.tasksOnNode(id));
   }
 
+  pinsOf(serviceName: string): ServicePins | undefined {
+    return this.#state.row('pin', serviceName);
+  }
+
+  allPins(): Iterable<ServicePins> {
+    return this.#state.rows('pin');
+  }
+
   networkDriver(id: string): string | undefined {
     return this.#state.row('network', id)?.spec.driver;
   }
@@ -78,7 +87,7 @@ export function viewChanges(changes: readonly Change[]): readonly ViewChange[] {
   return changes.flatMap((change): readonly ViewChange[] => {
     const { table } = change;
     if (table === 'cluster') return [{ table }];
-    if (table !== 'node' && table !== 'service' && table !== 'task') return [];
+    if (table !== 'node' && table !== 'service' && table !== 'task' && table !== 'pin') return [];
     const { before, after } = change;
     return [{ table, ...(before && { before }), ...(after && { after }) } as ViewChange];
   });

@@ -47,6 +47,8 @@ class Swarm {
       services: () => this.services,
       tasks: () => this.tasks,
       networkDriver: () => undefined,
+      pinsOf: () => undefined,
+      service: (id) => this.services.find((one) => one.id === id),
     } satisfies Partial<View>;
     const steps = planRebalance(view as unknown as View, { withVolumes: false, ...request }, 0);
     for (;;) {

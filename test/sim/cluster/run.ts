@@ -58,7 +58,7 @@ export function runSeed(seed: number, options: RunOptions): RunResult {
   };
 }
 
-function conditionsOf(seed: number): Conditions {
+export function conditionsOf(seed: number): Conditions {
   const prng = new Prng(seed ^ 0x5ea);
   const isRough = prng.chance(0.5);
   return {

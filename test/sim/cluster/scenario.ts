@@ -10,6 +10,8 @@ import { ClusterWorld } from './world.js';
  *   nodes a b c [zone=x]           adds ready nodes
  *   service web replicas=3 …       or `global`; image=good:1, parallelism=2, order=start-first, action=rollback,
  *                                  constraint=node.labels.zone==x, condition=none, host-port=80, max-per-node=1
+ *                                  volume=data
+ *   level 7                        raises the feature level
  *   at 5 COMMAND                   schedules a command:
  *     lose a, return a             the node crashes, and recovers
  *     cut a, leave a               the node is cut off until `return`; it leaves the swarm
@@ -17,6 +19,7 @@ import { ClusterWorld } from './world.js';
  *     drain a, pause a, activate a
  *     update web image=bad:2       scale web 5     rollback web     remove web
  *     move web 1 b                 starts a successor of the slot's running task on the node
+ *     forget a, release db 1       removes the node; releases the slot's pin
  *     leader                       elects another leader
  *   run 20                         runs until this time
  *   expect web: 1@a running 2@b running         tasks desired to run
@@ -62,6 +65,8 @@ class Scenario {
   play(line: string): void {
     const [verb = '', ...args] = line.split(/\s+/);
     if (verb === 'nodes') this.#nodes(args);
+    else if (verb === 'level')
+      this.#world.store.apply([{ kind: 'cluster_level', level: Number(args[0]) }], 0);
     else if (verb === 'service') this.#service(args);
     else if (verb === 'at') this.#world.time.at(seconds(args[0]), () => this.#act(args.slice(1)));
     else if (verb === 'run') this.#world.time.run(seconds(args[0]));
@@ -84,6 +89,7 @@ class Scenario {
       failureAction: options.get('action') ?? 'pause',
     } as UpdateConfig;
     const constraint = options.get('constraint');
+    const source = options.get('volume');
     const port = Number(options.get('host-port') ?? 0);
     const spec: ServiceSpec = {
       name,
@@ -92,7 +98,10 @@ class Scenario {
         ? { kind: 'global' }
         : { kind: 'replicated', replicas: Number(options.get('replicas') ?? 1) },
       task: {
-        container: { image: options.get('image') ?? 'good:1' },
+        container: {
+          image: options.get('image') ?? 'good:1',
+          ...(source && { mounts: [{ type: 'volume', source, target: '/data' }] }),
+        },
         restart: { condition: (options.get('condition') ?? 'any') as 'any', delayMs: 1_000 },
         placement: {
           constraints: constraint === undefined ? [] : [constraint],
@@ -118,6 +127,10 @@ class Scenario {
     if (verb === 'leader') world.changeLeader();
     else if (verb === 'move') world.move(idOf(target), Number(args[0]), args[1] as NodeId);
     else if (verb === 'cluster') world.commit(() => [world.store.withLabels(labelsOf([target]))]);
+    else if (verb === 'forget')
+      world.commit(() => [{ kind: 'node_remove', nodeId: target as NodeId, force: true }]);
+    else if (verb === 'release')
+      world.commit(() => [{ kind: 'volume_pin', service: target, slot: Number(args[0]) }]);
     else if (verb === 'leave')
       world.commit(() => [{ kind: 'node_leave', nodeId: target as NodeId }]);
     else if (verb === 'cut' && node !== undefined) {
@@ -151,8 +164,11 @@ class Scenario {
       const image = new Map(args.filter(isPair).map(pairOf)).get('image');
       const spec: ServiceSpec = {
         ...row.spec,
+        labels: { ...row.spec.labels, ...labelsOf(args) },
         ...(verb === 'scale' && { mode: { kind: 'replicated', replicas: Number(args[0]) } }),
-        ...(image !== undefined && { task: { ...row.spec.task, container: { image } } }),
+        ...(image !== undefined && {
+          task: { ...row.spec.task, container: { ...row.spec.task.container, image } },
+        }),
       };
       const { id, version } = row;
       const as = verb === 'rollback' ? {} : { spec };

@@ -337,6 +337,7 @@ function batched(groups: readonly CommandGroup[]): CommandGroup[][] {
 
 function shown(change: ViewChange): string {
   if (change.table === 'cluster') return 'cluster';
+  if (change.table === 'pin') return `pins ${JSON.stringify(change.after)}`;
   const row = change.after ?? change.before;
   if (row === undefined) return change.table;
   const verb = change.before === undefined ? '+' : change.after === undefined ? '-' : ' ';

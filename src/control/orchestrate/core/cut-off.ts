@@ -21,8 +21,8 @@ export function settleCutOff(draft: Draft): void {
   const delayMs = readLabel('shoal.replace-after', labels, clusterLabels);
   for (const task of draft.tasks.values()) {
     if (!isCutOff(draft, task)) continue;
-    // No other node can take over the task of a global service.
-    const isBound = mode.kind === 'global' && task.status.state === 'running';
+    // No other node can take over the task of a global service, or a pinned one.
+    const isBound = draft.isPinned || (mode.kind === 'global' && task.status.state === 'running');
     const sinceMs = (task.nodeId && draft.scope.downAtMs.get(task.nodeId)) ?? draft.nowMs;
     if (isBound || waitsUntil(draft, sinceMs + delayMs)) draft.kept.add(task.id);
   }

@@ -1,3 +1,4 @@
+import { isPinned, type ServicePins } from '../../../base/pins.js';
 import {
   compareTaskStates,
   type NewTask,
@@ -79,6 +80,9 @@ export class Draft {
   readonly standby = new Map<number | NodeId, TaskObject>();
   /** Tasks for which an earlier pass has found no node or address. */
   readonly unplacedCount: number = 0;
+  readonly pins: ServicePins | undefined;
+  /** Each replica stays on the node with its data, and has one task there at a time. */
+  readonly isPinned: boolean;
   readonly #loads: AssumedLoads;
   readonly #groups: OrchestrateCommand[][] = [];
   readonly #creations = new Map<TaskId, Creation>();
@@ -88,6 +92,8 @@ export class Draft {
   constructor(service: ServiceObject, scope: DraftScope, loads: AssumedLoads) {
     this.service = service;
     this.scope = scope;
+    this.pins = scope.view.pinsOf(service.spec.name);
+    this.isPinned = isPinned(service.spec, this.pins);
     this.tasks = new Map();
     for (const task of scope.view.tasksOfService(service.id)) {
       this.tasks.set(task.id, task);

@@ -15,7 +15,7 @@ import { hostPortsOf, type NodeLoad } from './node-load.js';
 export type KnownNodeLoad = NodeLoad & { readonly node: NodeObject };
 
 /** A scheduling requirement. The first one that fails explains why a node is unsuitable. */
-interface Filter {
+export interface Filter {
   readonly fits: (load: KnownNodeLoad) => boolean;
   readonly explain: (nodes: number) => string;
 }
@@ -47,6 +47,7 @@ export class Filters {
 }
 
 export interface FilterScope {
+  readonly filter?: Filter | undefined;
   readonly constraints: readonly Constraint[];
   /** The labels in force for the task that older nodes would ignore. */
   readonly levelNeeds: readonly LevelNeed[];
@@ -115,6 +116,7 @@ export function filtersOf(task: TaskObject, scope: FilterScope): Filters {
       fits: (load) => load.activeOf(task.serviceId) < maxReplicas,
       explain: () => 'max replicas per node limit exceed',
     });
+  if (scope.filter !== undefined) filters.push(scope.filter);
   return new Filters(filters);
 }
 

@@ -13,6 +13,7 @@ import { AssumedLoads, Draft, type DraftScope } from './draft.js';
 import { noncompliantTasks } from './enforcer.js';
 import { settleMoves } from './moves.js';
 import { isActive, NodeLoads } from './node-load.js';
+import { PinScheduler, type Placement, type ReplicaPin } from './pins.js';
 import { reap } from './reaper.js';
 import { startReady } from './restart.js';
 import { reconcileRuns } from './runs.js';
@@ -166,6 +167,10 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
         if (change.before?.spec !== change.after?.spec) this.#shouldSchedule = true;
         return;
       }
+      case 'pin':
+        this.#shouldSchedule = true;
+        this.#schedulePass(nowMs);
+        return;
       case 'task':
         this.#onTask(change.before, change.after, nowMs);
         return;
@@ -341,9 +346,11 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
     pass.resetBudget();
     const drafts = inSchedulingOrder(pass.drafts());
     const scope = { loads: this.#loads, view: this.#view, prng: this.#config.prng, nowMs };
+    const newPins: ReplicaPin[] = [];
     for (const draft of drafts) {
       const refusal = this.#refused.get(draft.service.id);
-      scheduleTasks(draft, scope, refusal?.reason);
+      const pins = draft.isPinned ? new PinScheduler(draft, scope, newPins) : undefined;
+      scheduleTasks(draft, scope, pins, refusal?.reason);
     }
     pass.undoAssumptions();
     return drafts;
@@ -440,7 +447,12 @@ function removeService(draft: Draft): void {
 }
 
 /** @param refusal Why the store refused the service's last commands, if it did. */
-function scheduleTasks(draft: Draft, scope: SchedulerScope, refusal: string | undefined): void {
+function scheduleTasks(
+  draft: Draft,
+  scope: SchedulerScope,
+  pins: PinScheduler | undefined,
+  refusal: string | undefined,
+): void {
   const schedulers = new Map<number, GroupScheduler>();
   const awaiting = slotsAwaitingStop(draft);
   const unplaced: TaskObject[] = [];
@@ -451,14 +463,11 @@ function scheduleTasks(draft: Draft, scope: SchedulerScope, refusal: string | un
       scheduler = new GroupScheduler(task, scope);
       schedulers.set(task.specVersion, scheduler);
     }
-    const { nodeId } = task;
-    const assignment =
-      refusal !== undefined
-        ? undefined
-        : nodeId === undefined
-          ? scheduler.next()
-          : scheduler.onNode(nodeId);
-    const error = assignment ? undefined : (refusal ?? explanationOf(scheduler, nodeId));
+    const { assignment, error }: Placement =
+      refusal === undefined
+        ? (pins?.place(task, scheduler) ?? place(task, scheduler))
+        : { error: refusal };
+    if (assignment === undefined && error === undefined) continue;
     if (error !== undefined && task.specVersion === draft.service.specVersion) unplaced.push(task);
     if (error !== undefined && error === task.status.error) continue;
     if (!draft.takeBudget()) break;
@@ -471,8 +480,13 @@ function scheduleTasks(draft: Draft, scope: SchedulerScope, refusal: string | un
       draft.setStatus(task, { ...task.status, state: 'pending', atMs: draft.nowMs, error });
   }
   const current = schedulers.get(draft.service.specVersion);
-  if (current !== undefined && refusal === undefined && unplaced.length > 0)
+  if (current !== undefined && refusal === undefined && unplaced.length > 0 && !draft.isPinned)
     stopBlockingTasks(draft, unplaced, current);
+}
+
+function place({ nodeId }: TaskObject, scheduler: GroupScheduler): Placement {
+  const assignment = nodeId === undefined ? scheduler.next() : scheduler.onNode(nodeId);
+  return assignment ? { assignment } : { error: explanationOf(scheduler, nodeId) };
 }
 
 function explanationOf(scheduler: GroupScheduler, nodeId: NodeId | undefined): string {

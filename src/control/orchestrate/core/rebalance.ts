@@ -1,5 +1,6 @@
 import { groupBy } from '../../../base/collections.js';
 import { readLabel } from '../../../base/labels.js';
+import { isPinned } from '../../../base/pins.js';
 import { Prng } from '../../../base/prng.js';
 import type {
   PlannedMove,
@@ -95,6 +96,7 @@ function whySkipped(
 ): SkipReason | undefined {
   const { mode, labels, task } = service.spec;
   if (mode.kind !== 'replicated') return 'mode';
+  if (isPinned(service.spec, view.pinsOf(service.spec.name))) return 'pinned';
   if (readLabel('shoal.strategy', labels, view.clusterLabels) !== 'spread') return 'strategy';
   const outdated = new Outdated({ service, nodeOf: ({ nodeId }) => nodeId && view.node(nodeId) });
   const state = service.updateStatus?.state ?? 'completed';

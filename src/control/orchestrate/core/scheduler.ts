@@ -4,7 +4,7 @@ import { type LabelValue, readLabel } from '../../../base/labels.js';
 import type { Prng } from '../../../base/prng.js';
 import type { TaskObject } from '../../../base/service-model.js';
 import type { GenericResource, NetworkId, NodeId } from '../../../base/swarm-model.js';
-import { type Filters, filtersOf, type KnownNodeLoad } from './filters.js';
+import { type Filter, type Filters, filtersOf, type KnownNodeLoad } from './filters.js';
 import { FAILURES_TOLERATED, type NodeLoads } from './node-load.js';
 import type { View } from './view.js';
 
@@ -15,6 +15,8 @@ export interface SchedulerScope {
   readonly view: Pick<View, 'service' | 'services' | 'networkDriver' | 'clusterLabels'>;
   readonly prng: Prng;
   readonly nowMs: number;
+  /** Nodes must pass this filter besides those of the task. */
+  readonly filter?: Filter;
   /** A rebalance names the nodes from which it took a task of the service. They win over nodes with as many of its tasks. */
   readonly isVacated?: (load: KnownNodeLoad) => boolean;
 }
@@ -51,7 +53,12 @@ export class GroupScheduler {
       [...scope.view.services()]
         .flatMap(({ endpoint, pendingDelete }) => (pendingDelete === true ? [] : endpoint.ports))
         .filter(({ publishMode }) => publishMode === 'ingress').length;
-    const shared = { networkDriver, ingressPorts, levelNeeds: levelNeedsOf(task, scope.view) };
+    const shared = {
+      filter: scope.filter,
+      networkDriver,
+      ingressPorts,
+      levelNeeds: levelNeedsOf(task, scope.view),
+    };
     this.#filters = filtersOf(task, { ...shared, constraints: hard });
     this.#stages = [() => this.#branch(this.#filters)];
     if (hard.length < constraints.length) {

@@ -29,11 +29,13 @@ export function reconcileReplicated(draft: Draft, replicas: number): ReadonlySet
 
   const { occupied, vacant } = slotsOf(draft);
   occupied.sort((a, b) => Number(a.key) - Number(b.key));
-  const order = occupied.length > replicas ? inScaleDownOrder(occupied) : occupied;
+  // A pinned service keeps its lowest slots, which a new deployment fills too.
+  const order =
+    occupied.length > replicas && !draft.isPinned ? inScaleDownOrder(occupied) : occupied;
   const used = new Set<SlotKey>(occupied.map(({ key }) => key));
-  for (let missing = replicas - occupied.length, slot = 1; missing > 0; slot++) {
+  for (const slot of inFillOrder(draft, vacant)) {
+    if (used.size >= replicas) break;
     if (used.has(slot)) continue;
-    missing--;
     used.add(slot);
     fillSlot(draft, { slot }, vacant.get(slot) ?? []);
   }
@@ -43,6 +45,16 @@ export function reconcileReplicated(draft: Draft, replicas: number): ReadonlySet
     for (const task of live.concat(draft.standby.get(key) ?? [])) draft.desire(task, 'remove');
   const isReachable = ({ live }: Slot) => !live.some(({ id }) => draft.kept.has(id));
   return update(draft, order.slice(0, replicas).filter(isReachable));
+}
+
+/** A pinned service first refills the slots that have just lost their task, and then those that have data. */
+function* inFillOrder(draft: Draft, vacant: ReadonlyMap<SlotKey, readonly TaskObject[]>) {
+  if (draft.isPinned) {
+    const emptied = [...vacant].filter(([, rows]) => rows.at(-1)?.desiredState !== 'remove');
+    yield* emptied.map(([slot]) => Number(slot)).sort((a, b) => a - b);
+    yield* draft.pins?.pins.map(({ slot }) => slot) ?? [];
+  }
+  for (let slot = 1; ; slot++) yield slot;
 }
 
 /** Runs one task on each node that satisfies the constraints. */

@@ -1,7 +1,7 @@
+import { readLabel } from '../../../base/labels.js';
 import {
   isTerminal,
   MONITOR_MS,
-  type ServiceObject,
   type TaskObject,
   type UpdateConfig,
   type UpdateStatus,
@@ -45,7 +45,7 @@ export function update(
 ): ReadonlySet<TaskId> {
   const { service } = draft;
   const status = service.updateStatus;
-  const config = configOf(service);
+  const config = configOf(draft);
   const outdated = new Outdated(draft);
   for (const slot of slots) stopSuperseded(draft, slot, outdated, config);
   if (status?.state === 'paused' || status?.state === 'rollback_paused') return new Set();
@@ -65,9 +65,7 @@ export function update(
   return progressTasks(progress);
 }
 
-/** A task that ends within this time after its start has failed to replace its predecessor. */
-
-function configOf({ spec, updateStatus }: ServiceObject): Config {
+function configOf({ service: { spec, updateStatus }, isPinned }: Draft): Config {
   const isRollback = updateStatus?.state.startsWith('rollback') ?? false;
   return {
     parallelism: 1,
@@ -77,6 +75,10 @@ function configOf({ spec, updateStatus }: ServiceObject): Config {
     maxFailureRatio: 0,
     order: 'stop-first',
     ...(isRollback ? spec.rollback : spec.update),
+    // Two tasks would write to the same files. A global service needs no pins, but has that risk too.
+    ...((isPinned || readLabel('shoal.volumes', spec.labels) === 'pinned') && {
+      order: 'stop-first',
+    }),
   };
 }
 

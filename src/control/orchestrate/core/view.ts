@@ -1,3 +1,4 @@
+import type { ServicePins } from '../../../base/pins.js';
 import type {
   NewTask,
   ServiceObject,
@@ -32,6 +33,8 @@ export interface View {
   tasks(): Iterable<TaskObject>;
   tasksOfService(id: ServiceId): Iterable<TaskObject>;
   tasksOnNode(id: NodeId): Iterable<TaskObject>;
+  pinsOf(serviceName: string): ServicePins | undefined;
+  allPins(): Iterable<ServicePins>;
   /** Driver of a network; `undefined` if the network does not exist. */
   networkDriver(id: NetworkId): string | undefined;
 }
@@ -41,6 +44,7 @@ export type ViewChange =
   | { readonly table: 'node'; readonly before?: NodeObject; readonly after?: NodeObject }
   | { readonly table: 'service'; readonly before?: ServiceObject; readonly after?: ServiceObject }
   | { readonly table: 'task'; readonly before?: TaskObject; readonly after?: TaskObject }
+  | { readonly table: 'pin'; readonly before?: ServicePins; readonly after?: ServicePins }
   | { readonly table: 'cluster' };
 
 /** Commands to the store. They are idempotent, and have no effect on removed objects. */

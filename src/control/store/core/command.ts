@@ -1,4 +1,5 @@
 import type { EncryptionRequest } from '../../../base/encryption.js';
+import type { PinChange } from '../../../base/pins.js';
 import type {
   NewTask,
   ServiceSpec,
@@ -265,6 +266,7 @@ export type CommandBody =
       readonly reports: readonly TaskReport[];
     }
   | { readonly kind: 'task_remove'; readonly id: TaskId }
+  | ({ readonly kind: 'volume_pin' } & PinChange)
   /** Creates the task `id` on `nodeId`, to take over from the running task `from`. The orchestrator stops one of the two. */
   | {
       readonly kind: 'task_move';

@@ -9,6 +9,7 @@ import {
 import { SwarmError } from '../../../base/swarm-error.js';
 import type { TaskId } from '../../../base/swarm-model.js';
 import { checkRoomForTask } from './capacity.js';
+import { findPinOfTask, isServicePinned } from './decide-pin.js';
 import { type CommandOf, change, type Decision, newMeta, touched } from './decision.js';
 import { notFound, precondition } from './refuse.js';
 import type { Change, ReadonlyState } from './state.js';
@@ -61,7 +62,18 @@ export function createTask(
     ...(movedFrom !== undefined && { movedFrom }),
   };
   if (!isAssigned(row)) return { id, changes: [change(state, 'task', id, row)] };
+  if (isPinnedElsewhere(state, row, nodeId)) {
+    const { nodeId: _, assignedResources: __, ...unassigned } = row;
+    const pending = { ...status, state: 'pending', message: 'pending task scheduling' } as const;
+    return { id, changes: [change(state, 'task', id, { ...unassigned, status: pending })] };
+  }
   return assignOrWait(state, { ...row, status: { ...status, state: 'pending' } }, row, atMs);
+}
+
+/** A pin may change between the leader's decision and its command. */
+function isPinnedElsewhere(state: ReadonlyState, task: TaskObject, nodeId: TaskObject['nodeId']) {
+  const pin = findPinOfTask(state, task);
+  return pin !== undefined && pin.nodeId !== nodeId;
 }
 
 /** A user asks for a move, so unlike the leader's commands it is refused if it cannot be made. */
@@ -76,6 +88,7 @@ export function moveTask(state: ReadonlyState, command: CommandOf<'task_move'>):
   if (service?.spec.mode.kind !== 'replicated') throw refusal('its service is not replicated');
   if (service.specVersion !== specVersion || service.pendingDelete === true)
     throw refusal('its service has changed');
+  if (isServicePinned(state, service)) throw refusal('it is pinned to the node with its data');
   if (original.desiredState !== 'running' || original.status.state !== 'running')
     throw refusal('it does not run');
   if (original.nodeId === nodeId) throw refusal('it runs on that node already');
@@ -109,6 +122,7 @@ export function assignTask(state: ReadonlyState, command: CommandOf<'task_assign
     isAssigned(row) ||
     isTerminal(row.status.state) ||
     (row.nodeId !== undefined && row.nodeId !== nodeId) ||
+    isPinnedElsewhere(state, row, nodeId) ||
     state.row('node', nodeId) === undefined;
   if (isStale) return { id, changes: [] };
   const after: TaskObject = {

@@ -21,6 +21,7 @@ import {
   settleNodeRole,
   updateNode,
 } from './decide-node.js';
+import { changePin, withPins } from './decide-pin.js';
 import {
   createService,
   purgeService,
@@ -96,6 +97,7 @@ const DECIDE_BY_KIND: { readonly [Kind in CommandBody['kind']]: Decide<Kind> } =
   task_status: reportStatus,
   task_remove: removeTask,
   task_move: moveTask,
+  volume_pin: changePin,
 };
 
 function isKnown(value: unknown): value is { readonly kind: CommandBody['kind'] } {
@@ -124,7 +126,8 @@ export function isCommand(value: unknown): value is Command {
  */
 export function decide(state: ReadonlyState, command: SingleCommand): Decision {
   const decideKind = DECIDE_BY_KIND[command.kind] as Decide<CommandBody['kind']>;
-  return decideKind(state, command as Parameters<typeof decideKind>[1]);
+  const decision = decideKind(state, command as Parameters<typeof decideKind>[1]);
+  return withPins(state, decision, command.atMs);
 }
 
 /** An applied command, alone or part of a transaction. */

@@ -46,6 +46,7 @@ const OBJECT_KINDS: Readonly<Record<TableName, HistoryObjectKind | undefined>> =
   service: 'service',
   task: 'task',
   removed: undefined,
+  pin: undefined,
 };
 
 /** The most recent changes; identical on every manager. */

@@ -66,6 +66,7 @@ const LEVELS: { readonly [Body in CommandBody as Body['kind']]: LevelRule<Body> 
   task_status: 1,
   task_remove: 1,
   task_move: 6,
+  volume_pin: 7,
 };
 
 function requiredLevel(command: CommandBody): number {

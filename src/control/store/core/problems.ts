@@ -1,4 +1,5 @@
 import { blockingConstraints } from '../../../base/constraint.js';
+import { WAITS_FOR_DATA } from '../../../base/pins.js';
 import {
   compareTaskStates,
   isTerminal,
@@ -6,6 +7,7 @@ import {
   type TaskObject,
   type TaskSpec,
 } from '../../../base/service-model.js';
+import { findPinOfTask } from './decide-pin.js';
 import type { ReadonlyState } from './state.js';
 
 /** A node accepts a task within a round trip. */
@@ -20,14 +22,13 @@ export function withNodeProblem(state: ReadonlyState, task: TaskObject, nowMs: n
   return error === undefined ? task : { ...task, status: { ...task.status, error } };
 }
 
-function nodeProblem(
-  state: ReadonlyState,
-  { nodeId, status }: TaskObject,
-  nowMs: number,
-): string | undefined {
+function nodeProblem(state: ReadonlyState, task: TaskObject, nowMs: number): string | undefined {
+  const { nodeId, status } = task;
   const node = nodeId && state.row('node', nodeId);
   if (node === undefined) return undefined;
   const { hostname } = node.description;
+  if (node.state === 'down' && findPinOfTask(state, task) !== undefined)
+    return `${WAITS_FOR_DATA} on node ${hostname}, which is down`;
   if (node.state === 'down') return `node ${hostname} is down: this is the task's last known state`;
   if (status.state !== 'assigned' || nowMs - status.atMs < ACCEPT_MS_MAX) return undefined;
   return `node ${hostname} has not accepted the task: check its agent, and the control port (2377/tcp by default) and the MTU on its path to the managers`;

@@ -1,3 +1,4 @@
+import type { ServicePins } from '../../../base/pins.js';
 import type { ServiceObject, TaskObject } from '../../../base/service-model.js';
 import type {
   ClusterObject,
@@ -63,6 +64,8 @@ export interface Rows {
   readonly service: ServiceObject;
   readonly task: TaskObject;
   readonly removed: RemovedNode;
+  /** The key is the name of a service. */
+  readonly pin: ServicePins;
 }
 
 export type TableName = keyof Rows;
@@ -79,4 +82,5 @@ export const TABLE_NAMES: readonly TableName[] = [
   'service',
   'task',
   'removed',
+  'pin',
 ];

@@ -311,6 +311,15 @@ export const bodies: Readonly<Record<CommandBody['kind'], fc.Arbitrary<CommandBo
     nodeId: nodeId(to),
     specVersion: at,
   })),
+  volume_pin: fc.tuple(few, fc.nat(3), maybe(few), maybe(version)).map(([of, slot, on, at]) =>
+    clean({
+      kind: 'volume_pin',
+      service: `web${of}`,
+      slot,
+      nodeId: on === undefined ? undefined : nodeId(on),
+      copiedVersion: at,
+    } as CommandBody),
+  ),
   task_remove: fc.nat(9).map((n) => ({ kind: 'task_remove', id: taskId(n) })),
 };
 

@@ -1,0 +1,125 @@
+/** A pin keeps a replica on the node that has its data. The store's rules use these functions, so their results must not change. */
+import { parseConstraint } from './constraint.js';
+import { readLabel } from './labels.js';
+import type { Mount, ServiceSpec, TaskSpec } from './service-model.js';
+import type { Labels, NodeId } from './swarm-model.js';
+import { expandTemplate, type TemplateValue } from './templates.js';
+
+export const PINS_LEVEL = 7;
+
+export interface Pin {
+  readonly slot: number;
+  readonly nodeId: NodeId;
+  /** The name stays known after the node was removed. */
+  readonly hostname: string;
+  /** These are the names of the replica's volumes and the paths of its bind mounts. */
+  readonly data: readonly string[];
+  /** The version rises whenever a task is assigned, so an unchanged one proves that no task has written to the data. */
+  readonly version: number;
+  /** The data was copied from this node, and no task has run on the copy yet. */
+  readonly movedFrom?: NodeId;
+}
+
+/** Pins belong to a service's name, so that they outlive the service. */
+export interface ServicePins {
+  readonly service: string;
+  /** The list is sorted by slot, and is never empty. */
+  readonly pins: readonly Pin[];
+}
+
+export interface PinChange {
+  readonly service: string;
+  readonly slot: number;
+  /** Without a node the pin is released. */
+  readonly nodeId?: NodeId;
+  /** The change follows a copy of the data, and is refused unless the pin still has this version. */
+  readonly copiedVersion?: number;
+}
+
+/** The error of a task that waits for the node with its data begins with these words. */
+export const WAITS_FOR_DATA = 'waits for its data';
+
+/** Every host has these. An entry with a final slash includes what is in the folder. */
+const SYSTEM_PATHS = [
+  ...['/etc/localtime', '/etc/timezone', '/etc/hostname', '/etc/machine-id', '/etc/os-release'],
+  ...['/dev/', '/proc/', '/sys/', '/run/udev/', '/run/dbus/', '/lib/modules/'],
+  ...['/etc/ssl/certs/ca-certificates.crt', '/usr/share/zoneinfo/'],
+];
+const NETWORK_FILE_SYSTEMS = ['nfs', 'nfs4', 'cifs', 'smb3', 'ceph', 'glusterfs'];
+
+/** Returns whether a mount shows the same, or what belongs to the host, on any host. */
+export function isEverywhere(source: string, driver = '', fileSystem = ''): boolean {
+  return (
+    (driver || 'local') !== 'local' ||
+    NETWORK_FILE_SYSTEMS.includes(fileSystem) ||
+    source === '/' ||
+    SYSTEM_PATHS.some(
+      (path) => path === source || (path.endsWith('/') && `${source}/`.startsWith(path)),
+    )
+  );
+}
+
+function holdsLocalData({ type, source = '', readOnly, volume }: Mount): boolean {
+  const fileSystem = volume?.driver?.options?.['type'];
+  if (source === '' || isEverywhere(source, volume?.driver?.name, fileSystem)) return false;
+  if (type === 'volume') return fileSystem !== 'tmpfs';
+  return type === 'bind' && readOnly !== true && !source.endsWith('.sock');
+}
+
+export interface Mounting {
+  readonly name: string;
+  readonly labels: Labels;
+  readonly task: Pick<TaskSpec, 'container'>;
+}
+
+/** Returns a replica's local volumes and writable bind mounts. Templates that depend on the node or the task stay as they are. */
+export function listData({ name, labels, task }: Mounting, slot: number): string[] {
+  const sources = (task.container.mounts ?? []).filter(holdsLocalData).map(({ source = '' }) => {
+    const context: TemplateValue = {
+      Service: { Name: name, Labels: labels },
+      Task: { Slot: `${slot}` },
+    };
+    try {
+      return expandTemplate(source, context, new Map());
+    } catch {
+      return source;
+    }
+  });
+  return [...new Set(sources)].sort();
+}
+
+/** Returns whether an entry of `Pin.data` names one volume, which is the same on every node. */
+export const isVolumeName = (text: string) => /^[a-zA-Z0-9][a-zA-Z0-9_.-]{0,254}$/.test(text);
+
+/** Existing pins hold without the label, so a deployment from an older file cannot separate a replica from its data. */
+export function isPinned(spec: ServiceSpec, pins: ServicePins | undefined): boolean {
+  if (spec.mode.kind.startsWith('global')) return false;
+  const wanted = readLabel('shoal.volumes', spec.labels);
+  if (wanted !== undefined) return wanted === 'pinned';
+  return pins !== undefined && (spec.task.container.mounts ?? []).some(holdsLocalData);
+}
+
+export const findPin = (row: ServicePins | undefined, slot: number) =>
+  row?.pins.find((pin) => pin.slot === slot);
+
+/** Returns the writable local volumes that a replica would leave behind, because no pin or constraint holds it. */
+export function listVolumesAtRisk(spec: ServiceSpec, pins: ServicePins | undefined): string[] {
+  const { labels, mode, task } = spec;
+  const volumes = (task.container.mounts ?? []).filter(
+    (mount) => mount.type === 'volume' && mount.readOnly !== true && holdsLocalData(mount),
+  );
+  const isSettled =
+    volumes.length === 0 ||
+    mode.kind.startsWith('global') ||
+    pins !== undefined ||
+    readLabel('shoal.volumes', labels) !== undefined ||
+    task.placement?.constraints?.some(choosesNodes);
+  return isSettled ? [] : [...new Set(volumes.map(({ source = '' }) => source))];
+}
+
+/** A role or a platform is shared by nodes that do not have the data. */
+function choosesNodes(text: string): boolean {
+  const constraint = parseConstraint(text);
+  if (typeof constraint === 'string' || !constraint.isEqual || constraint.isSoft) return false;
+  return !/^node\.(?:role$|platform\.)/i.test(constraint.key);
+}

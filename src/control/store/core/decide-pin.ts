@@ -1,0 +1,255 @@
+/** The store keeps the pins, so that a pin and the assignment that it records are one change. */
+import { compareText, groupBy } from '../../../base/collections.js';
+import { readLabel } from '../../../base/labels.js';
+import {
+  findPin,
+  isPinned,
+  listData,
+  PINS_LEVEL,
+  type Pin,
+  type PinChange,
+  type ServicePins,
+} from '../../../base/pins.js';
+import {
+  compareTaskStates,
+  isTerminal,
+  type ServiceObject,
+  type TaskObject,
+} from '../../../base/service-model.js';
+import type { NodeId } from '../../../base/swarm-model.js';
+import { type CommandOf, change, type Decision, touched } from './decision.js';
+import { clusterLevel } from './level.js';
+import { exhausted, invalid, notFound, precondition } from './refuse.js';
+import type { Change, ReadonlyState } from './state.js';
+
+/** The pins of removed services remain, so the limit is twice that of services. */
+const PINNED_SERVICES_MAX = 8_192;
+
+const wasAssigned = ({ nodeId, status }: TaskObject) =>
+  nodeId !== undefined && compareTaskStates(status.state, 'assigned') >= 0;
+const mayRun = (task: TaskObject) => wasAssigned(task) && !isTerminal(task.status.state);
+const isWanted = ({ desiredState }: TaskObject) => compareTaskStates(desiredState, 'shutdown') < 0;
+
+export function isServicePinned(state: ReadonlyState, service: ServiceObject | undefined): boolean {
+  return (
+    service !== undefined &&
+    clusterLevel(state) >= PINS_LEVEL &&
+    isPinned(service.spec, state.row('pin', service.spec.name))
+  );
+}
+
+/** Returns the pin that is in force for a task. */
+export function findPinOfTask(state: ReadonlyState, task: TaskObject): Pin | undefined {
+  const pin = findPin(state.row('pin', task.serviceName), task.slot);
+  return pin && isServicePinned(state, state.row('service', task.serviceId)) ? pin : undefined;
+}
+
+/** Collects the changes of one service's pins. */
+class PinEdit {
+  readonly #state: ReadonlyState;
+  readonly #name: string;
+  readonly #pins: Map<number, Pin>;
+
+  constructor(state: ReadonlyState, name: string) {
+    this.#state = state;
+    this.#name = name;
+    this.#pins = new Map(state.row('pin', name)?.pins.map((pin) => [pin.slot, pin]));
+  }
+
+  get row(): ServicePins | undefined {
+    const pins = [...this.#pins.values()].sort((a, b) => a.slot - b.slot);
+    return pins.length === 0 ? undefined : { service: this.#name, pins };
+  }
+
+  set(slot: number, nodeId: NodeId, movedFrom?: NodeId): void {
+    const before = this.#pins.get(slot);
+    const node = this.#state.row('node', nodeId);
+    this.#pins.set(slot, {
+      slot,
+      nodeId,
+      hostname: node?.description.hostname ?? nodeId,
+      data: before?.data ?? [],
+      version: this.#state.version + 1,
+      ...(movedFrom !== undefined && { movedFrom }),
+    });
+  }
+
+  delete(slot: number): void {
+    this.#pins.delete(slot);
+  }
+
+  /** A spec without mounts leaves the recorded names, because the data is still there. */
+  recordData({ spec }: ServiceObject, slots: Iterable<number> = [...this.#pins.keys()]): void {
+    for (const slot of slots) {
+      const pin = this.#pins.get(slot);
+      const data = listData(spec, slot);
+      if (pin !== undefined && data.length > 0) this.#pins.set(slot, { ...pin, data });
+    }
+  }
+
+  /** Pins the replicas of a service that becomes pinned where they run, or ran last. */
+  adopt(service: ServiceObject, except?: number): void {
+    const tasks = listTasks(this.#state, service).filter(
+      (task) => wasAssigned(task) && task.desiredState !== 'remove' && task.slot !== except,
+    );
+    for (const [slot, rows] of groupBy(tasks, (task) => task.slot)) {
+      const hasRun = ({ runningAtMs }: TaskObject) => runningAtMs !== undefined;
+      const { nodeId } =
+        rows.find((task) => isWanted(task) && mayRun(task) && hasRun(task)) ??
+        rows.findLast(hasRun) ??
+        rows.findLast(mayRun) ??
+        {};
+      if (nodeId !== undefined && nodeId !== this.#pins.get(slot)?.nodeId) this.set(slot, nodeId);
+    }
+  }
+
+  /** Stops the tasks that a pin contradicts, and those of a slot that was released. */
+  stopMisplaced(service: ServiceObject, atMs: number, released?: number): Change[] {
+    return listTasks(this.#state, service)
+      .filter((task) => task.nodeId !== undefined && isWanted(task))
+      .filter(({ status }) => !isTerminal(status.state))
+      .filter(({ slot, nodeId }) => {
+        const pin = this.#pins.get(slot);
+        return pin === undefined ? slot === released : pin.nodeId !== nodeId;
+      })
+      .map((task) =>
+        change(this.#state, 'task', task.id, {
+          ...touched(this.#state, task, atMs),
+          desiredState: 'shutdown',
+        }),
+      );
+  }
+
+  changes(): Change[] {
+    const { row } = this;
+    const before = this.#state.row('pin', this.#name);
+    return JSON.stringify(row) === JSON.stringify(before)
+      ? []
+      : [change(this.#state, 'pin', this.#name, row)];
+  }
+}
+
+/** The oldest task comes first, because the order of an index differs between managers. */
+function listTasks(state: ReadonlyState, { id }: ServiceObject): TaskObject[] {
+  return [...state.tasksOfService(id)]
+    .flatMap((taskId) => state.row('task', taskId) ?? [])
+    .sort((a, b) => a.createdAtMs - b.createdAtMs || compareText(a.id, b.id));
+}
+
+/** Adds to any decision what its changes of tasks, services and the feature level mean for the pins. */
+export function withPins(state: ReadonlyState, decision: Decision, atMs: number): Decision {
+  const more: Change[] = [];
+  const edits = new Map<string, PinEdit>();
+  const edit = (name: string) => {
+    const found = edits.get(name) ?? new PinEdit(state, name);
+    edits.set(name, found);
+    return found;
+  };
+  const settle = (before: ServiceObject | undefined, service: ServiceObject) => {
+    const { name, labels } = service.spec;
+    const row = state.row('pin', name);
+    if (readLabel('shoal.volumes', labels) === 'free')
+      for (const { slot } of row?.pins ?? []) edit(name).delete(slot);
+    if (!isPinned(service.spec, row)) return;
+    if (!isServicePinned(state, before)) {
+      // Existing pins know where the data is, and the tasks of a spec without mounts do not.
+      if (row === undefined) edit(name).adopt(service);
+      more.push(...edit(name).stopMisplaced(service, atMs));
+    }
+    edit(name).recordData(service);
+  };
+  const isActive = clusterLevel(state) >= PINS_LEVEL;
+  for (const { table, before, after } of decision.changes) {
+    if (after === undefined) continue;
+    if (table === 'cluster' && !isActive && (after.featureLevel ?? 1) >= PINS_LEVEL) {
+      // An older release has stored the label and ignored it.
+      const services = [...state.rows('service')].filter((one) => one.pendingDelete !== true);
+      for (const service of services.sort((a, b) => compareText(a.id, b.id)))
+        settle(undefined, service);
+    } else if (table === 'service' && isActive && before?.spec !== after.spec) {
+      if (before === undefined && isPinned(after.spec, undefined))
+        checkRoom(state, after.spec.name);
+      settle(before, after);
+    } else if (table === 'task' && isActive && after.nodeId !== undefined) {
+      const isAssigned = mayRun(after) && !(before !== undefined && wasAssigned(before));
+      const hasStarted = after.runningAtMs !== undefined && before?.runningAtMs === undefined;
+      const service = isAssigned || hasStarted ? state.row('service', after.serviceId) : undefined;
+      if (service === undefined || !isServicePinned(state, service)) continue;
+      const { serviceName, slot, nodeId } = after;
+      const pin = findPinOfTask(state, after);
+      if (isAssigned) {
+        edit(serviceName).set(slot, nodeId, pin?.movedFrom);
+        edit(serviceName).recordData(service, [slot]);
+      } else if (pin?.movedFrom !== undefined && pin.nodeId === nodeId)
+        edit(serviceName).set(slot, nodeId);
+    }
+  }
+  for (const one of edits.values()) more.push(...one.changes());
+  return more.length === 0 ? decision : { ...decision, changes: [...decision.changes, ...more] };
+}
+
+function checkRoom(state: ReadonlyState, name: string): void {
+  if (state.row('pin', name) === undefined && state.size('pin') >= PINNED_SERVICES_MAX)
+    throw exhausted(
+      'pin',
+      `${PINNED_SERVICES_MAX} services have pins: release those of removed services with 'shoal volume release'`,
+    );
+}
+
+/** Sets or releases the pin of a replica that does not run, or whose node is down. */
+export function changePin(state: ReadonlyState, command: CommandOf<'volume_pin'>): Decision {
+  const { service: name, slot, nodeId, copiedVersion, atMs } = command;
+  if (!Number.isSafeInteger(slot) || slot < 1) throw invalid('replicas are numbered from 1');
+  if (nodeId !== undefined && state.row('node', nodeId) === undefined)
+    throw notFound('node', nodeId);
+  const pin = findPin(state.row('pin', name), slot);
+  if (copiedVersion !== undefined && copiedVersion !== pin?.version)
+    throw precondition(`${name}.${slot} was started or released while its data was copied`);
+  if (nodeId === pin?.nodeId) return { id: name, changes: [] };
+  const service = state.row('service', state.serviceByName(name) ?? '');
+  if (nodeId !== undefined) checkPinnable(state, name, service);
+  checkStopped(state, command, pin, service);
+
+  const edit = new PinEdit(state, name);
+  if (nodeId === undefined) edit.delete(slot);
+  else edit.set(slot, nodeId, copiedVersion === undefined ? undefined : pin?.nodeId);
+  if (service === undefined) return { id: name, changes: edit.changes() };
+  if (nodeId !== undefined && !isServicePinned(state, service)) edit.adopt(service, slot);
+  edit.recordData(service);
+  const stops = edit.stopMisplaced(service, atMs, slot);
+  return { id: name, changes: [...stops, ...edit.changes()] };
+}
+
+function checkPinnable(state: ReadonlyState, name: string, service: ServiceObject | undefined) {
+  checkRoom(state, name);
+  if (service === undefined || isPinned(service.spec, { service: name, pins: [] })) return;
+  throw precondition(
+    service.spec.mode.kind.startsWith('global')
+      ? `service ${name} is global, so its tasks stay on their nodes without pins`
+      : `service ${name} has no local data, or has the label shoal.volumes=free`,
+  );
+}
+
+/** A removed service of the same name may still have a task on the pin's node. */
+function checkStopped(
+  state: ReadonlyState,
+  { service: name, slot, nodeId, copiedVersion }: PinChange,
+  pin: Pin | undefined,
+  service: ServiceObject | undefined,
+): void {
+  const ids = [
+    ...(pin === undefined ? [] : state.tasksOnNode(pin.nodeId)),
+    ...(service === undefined ? [] : state.tasksOfService(service.id)),
+  ];
+  const isInUse = ids.some((id) => {
+    const task = state.row('task', id);
+    if (task?.serviceName !== name || task.slot !== slot || !mayRun(task)) return false;
+    const node = state.row('node', task.nodeId ?? '');
+    const isGone = node === undefined || (node.state === 'down' && copiedVersion === undefined);
+    return !isGone && task.nodeId !== nodeId;
+  });
+  if (isInUse)
+    throw precondition(
+      `${name}.${slot} is running: stop it first, with 'shoal service scale ${name}=0' or by draining its node`,
+    );
+}
