@@ -19,8 +19,11 @@ import {
   type VtepSource,
 } from '../../dataplane/io/index.js';
 import {
+  type CountedFlows,
   DEFAULT_SEGMENT_LIMITS,
   type FloodKind,
+  type PolicyUpdate,
+  type PortJudge,
   programVteps,
   type TablesUpdate,
 } from '../../dataplane/overlay/index.js';
@@ -53,6 +56,8 @@ export interface PacketState {
   readonly replayMarks?: readonly ReplayMark[];
   /** The `SavedFlows` that have changed since the last state. They are text, which the threads and processes on its way copy faster than objects. */
   readonly flows?: string;
+  /** The last state has the flows that were counted and not taken. */
+  readonly counts?: CountedFlows;
 }
 
 /** Main thread to packet thread; applied between two batches of packets. */
@@ -60,6 +65,7 @@ export type DataplaneCommand =
   | {
       readonly kind: 'tables';
       readonly update: TablesUpdate;
+      readonly policy: PolicyUpdate | undefined;
       readonly keys: readonly PeerKeysUpdate[];
     }
   | { readonly kind: 'keys'; readonly keys: readonly PeerKeysUpdate[] }
@@ -67,7 +73,12 @@ export type DataplaneCommand =
   /** Nonce counters that may be used for encryption. Precedes the first keys. */
   | { readonly kind: 'nonces'; readonly first: bigint; readonly count: number }
   /** Transfers ownership of the file descriptor. */
-  | { readonly kind: 'add-port'; readonly index: number; readonly fd: number }
+  | {
+      readonly kind: 'add-port';
+      readonly index: number;
+      readonly fd: number;
+      readonly judge: PortJudge;
+    }
   | { readonly kind: 'remove-port'; readonly index: number }
   /** This is valid only before `start`. A later state adds to the earlier ones. */
   | { readonly kind: 'restore'; readonly state: PacketState }
@@ -80,6 +91,7 @@ export type DataplaneCommand =
 export interface Answers {
   readonly barrier: undefined;
   readonly state: PacketState;
+  readonly counts: CountedFlows;
   readonly reports: readonly PathReport[];
   readonly paths: SavedPaths;
   /** The question's peer has sent no probe or answer for this long. */
@@ -149,6 +161,7 @@ function run(port: MessagePort, data: DataplaneWorkerData): void {
         programVteps(command.update, vteps);
         setKeys(command.keys);
         vtep.apply(command.update);
+        if (command.policy !== undefined) vtep.policy.apply(command.policy);
         paths.handler.apply(command.update);
         return true;
       case 'paths':
@@ -166,13 +179,15 @@ function run(port: MessagePort, data: DataplaneWorkerData): void {
         paths.cipher.allowNonces(command.first, command.count);
         return true;
       case 'add-port':
+        vtep.policy.setJudge(command.index, command.judge);
         io.addPort(command.index, command.fd);
         return true;
       case 'remove-port':
         io.removePort(command.index);
         return true;
       case 'restore': {
-        const { replayMarks = [], paths: saved, flows } = command.state;
+        const { replayMarks = [], paths: saved, flows, counts } = command.state;
+        if (counts !== undefined) vtep.policy.counts.addAll(counts);
         io.setReplayMarks(replayMarks);
         if (saved !== undefined) paths.restore(saved);
         if (flows !== undefined) vtep.restoreFlows(JSON.parse(flows) as SavedFlows);
@@ -194,10 +209,11 @@ function run(port: MessagePort, data: DataplaneWorkerData): void {
       savedMs = performance.now();
       return { paths: paths.saved(), replayMarks: io.replayMarks(), flows };
     },
+    counts: () => vtep.policy.counts.take(),
     reports: () => paths.reports(),
     paths: () => paths.saved(),
     silenceMs: (peer) => paths.silenceMs(peer),
-    stop: () => answers.state(''),
+    stop: () => ({ ...answers.state(''), counts: answers.counts('') }),
   };
   /** Blocks the event loop, in which the portable driver would read. @returns False if the thread must stop. */
   const awaitStart = (): boolean => {

@@ -16,9 +16,12 @@ import {
 } from '../../dataplane/io/index.js';
 import { type KernelPath, withKernelIo, withKernelTotals } from '../../dataplane/kernel/index.js';
 import {
+  type CountedFlows,
   type FloodKind,
+  FlowCounts,
   newOverlayCounters,
   type OverlayStats,
+  type PolicyUpdate,
   readOverlayStats,
   type TablesUpdate,
 } from '../../dataplane/overlay/index.js';
@@ -249,11 +252,18 @@ export class Dataplane {
   }
 
   /** @param encryptedPeers Node ids by the index of the VTEP. */
-  apply(update: TablesUpdate, encryptedPeers: ReadonlyMap<number, string>): void {
+  apply(
+    update: TablesUpdate,
+    encryptedPeers: ReadonlyMap<number, string>,
+    policy?: PolicyUpdate,
+  ): void {
     const keys = this.#keys.setPeers(encryptedPeers);
-    if (![keys, ...Object.values(update)].some((list) => list?.length > 0)) return;
+    const hasTables = [keys, ...Object.values(update)].some((list) => list?.length > 0);
+    if (!hasTables && policy === undefined) return;
+    // An endpoint is protected before it can be reached.
+    if (policy !== undefined) this.kernel?.applyPolicy(policy);
     for (const index of update.portsRemoved) this.#command({ kind: 'remove-port', index });
-    this.#command({ kind: 'tables', update, keys });
+    this.#command({ kind: 'tables', update, policy, keys });
     this.kernel?.apply(update);
   }
 
@@ -264,21 +274,29 @@ export class Dataplane {
   }
 
   /** Gives the packet thread a copy of a TAP's descriptor, until the port leaves the tables. */
-  addPort(id: string, index: number, fd: number): void {
+  addPort(id: string, index: number, fd: number, isEntry = false): void {
     this.kernel?.addPort(id, index);
-    this.#command({ kind: 'add-port', index, fd: duplicate(fd) });
+    // The host's own attachment to the ingress network gets only answers.
+    const judge = this.kernel?.hasPort(id) ? 'kernel' : isEntry ? 'none' : 'thread';
+    this.#command({ kind: 'add-port', index, fd: duplicate(fd), judge });
+  }
+
+  /** Returns the flows that both paths have counted since the last call. */
+  async takeCountedFlows(): Promise<CountedFlows> {
+    const counts = new FlowCounts(Number.POSITIVE_INFINITY);
+    counts.addAll(await this.ask('counts'));
+    if (this.kernel !== undefined) counts.addAll(this.kernel.takeCountedFlows());
+    return counts.take();
   }
 
   overlayStats(): OverlayStats {
     const stats = readOverlayStats(this.#counters);
     this.kernel?.flows.deliverEvents();
     return this.kernel
-      ? withKernelTotals(
-          stats,
-          this.kernel.counters(),
-          this.kernel.drops(),
-          this.kernel.flows.vips.totals,
-        )
+      ? withKernelTotals(stats, this.kernel.counters(), this.kernel.drops(), {
+          ...this.kernel.flows.vips.totals,
+          tableRefusals: this.kernel.policyRefusals,
+        })
       : stats;
   }
 

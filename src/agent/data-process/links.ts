@@ -2,6 +2,7 @@ import { closeSync } from 'node:fs';
 import type { Logger } from '../../base/logger.js';
 import type { HostItem, HostState } from '../../dataplane/host/index.js';
 import { deleteLink, duplicate, linkNames, openTap } from '../../dataplane/io/index.js';
+import { INGRESS_IFNAME } from '../host/interfaces.js';
 import { currentIdentityOf } from '../host/namespaces.js';
 import { OperationQueue } from '../host/operation-queue.js';
 import { configureInterface } from './configure-interface.js';
@@ -94,7 +95,9 @@ export class Links {
   connect(id: string): void {
     const { dataplane, indexOf } = this.#options;
     const [index, open] = [indexOf(id), this.#open.get(id)];
-    if (index !== undefined && open !== undefined) dataplane.addPort(id, index, open.fd);
+    if (index === undefined || open === undefined) return;
+    const isEntry = open.link.netns === undefined && open.link.name === INGRESS_IFNAME;
+    dataplane.addPort(id, index, open.fd, isEntry);
   }
 
   /** Declares what a configured link has in the host's namespace. */

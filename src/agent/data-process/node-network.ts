@@ -16,6 +16,7 @@ import type { Listeners } from './listeners.js';
 import type { NonceCounter } from './nonce-counter.js';
 import { openDataplane, packetFdsOf } from './open-dataplane.js';
 import { PathLink } from './path-link.js';
+import { readPolicyUpdate } from './policy-update.js';
 import type { PacketFds } from './processes.js';
 import type { NetworkFacts, NetworkStats, NotifyAgent, ProcessSettings } from './protocol.js';
 import type { AppliedChange, Rows, SetRow } from './rows.js';
@@ -124,7 +125,7 @@ export class NodeNetwork {
     }
     this.paths.apply(changes);
     const update = this.#tables.read(changes, rows);
-    this.dataplane.apply(update, this.#tables.encryptedPeers);
+    this.dataplane.apply(update, this.#tables.encryptedPeers, readPolicyUpdate(changes));
     for (const { table, key, before } of changes)
       if (table === 'overlayPorts' && before === undefined) this.links.connect(key);
   }

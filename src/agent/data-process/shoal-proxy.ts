@@ -75,7 +75,7 @@ const calls = {
   },
   update: (changes) => data.update(changes),
   facts: () => data.network.facts(),
-  takeCountedFlows: async () => ({ flows: [], overflow: 0 }),
+  takeCountedFlows: () => data.network.dataplane.takeCountedFlows(),
   stats: () => data.stats(),
   flows: ({ service, countMax }) => listeners.flows(service, countMax),
   flowsTo: (taskIds) => taskIds.map((id) => listeners.flowsTo(id)),

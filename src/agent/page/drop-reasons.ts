@@ -46,6 +46,7 @@ export const DROP_REASONS: Readonly<Record<Drop, string>> = {
   mac_spoofed: "A node sent a frame from another node's endpoint.",
   mac_unknown: 'A frame was for an endpoint that had ended, or was not known yet.',
   mac_remote: 'A frame arrived for an endpoint on another node.',
+  policy_denied: 'No rule of network policy allows the flow.',
   batch_full: 'The packet thread had no room for more frames.',
   kernel_bypassed: 'The kernel received a datagram that had to pass the packet thread.',
   rewrite_failed: 'The kernel had no memory to rewrite a packet.',

@@ -62,6 +62,7 @@ export interface CountedFlow {
   /** This is the destination's port, and 0 for `icmp` and `other`. */
   readonly port: number;
   readonly verdict: FlowVerdict;
+  /** This is 0 if only flows that began earlier were in use. */
   readonly count: number;
 }
 
@@ -71,3 +72,32 @@ export interface CountedFlows {
   /** This many flows are missing from the list, because a table of counts was full. */
   readonly overflow: number;
 }
+
+/** A change of the rows. Each endpoint and each policy is in at most one of the lists. */
+export interface PolicyUpdate {
+  readonly identitiesRemoved: readonly Pick<EndpointPolicyIdentity, 'vni' | 'mac'>[];
+  readonly policiesRemoved: readonly Pick<IdentityPolicy, 'vni' | 'identity'>[];
+  readonly identitiesSet: readonly EndpointPolicyIdentity[];
+  readonly policiesSet: readonly IdentityPolicy[];
+}
+
+// Both data paths use the following values. overlay/core/policy-stage.ts explains the sessions.
+
+/** Each path keeps this many different counts between two readings. */
+export const FLOW_COUNTS_MAX = 8192;
+/** Each path keeps this many sessions of TCP, and as many of other protocols. It is a power of 2. */
+export const SESSIONS_MAX = 16_384;
+/** A session in use is judged and noted in the counts again after this time. */
+export const SESSION_CHECK_MS = 10_000;
+/** A session of datagrams ends after this time without a verdict. */
+export const SESSION_IDLE_MS = 180_000;
+/** Frames whose transport header cannot be found have this in place of an IP protocol. */
+export const SESSION_UNREADABLE = 256;
+/** Echo replies have this in place of ICMP, so that a session for them admits no requests. */
+export const SESSION_ECHO_REPLY = 257;
+
+export const REFUSALS_PER_SECOND = 4096;
+/** A reset for a denied flow has this window, which receivers ignore. It tells balancers that the backend has not failed. */
+export const REFUSAL_WINDOW = 0x5348;
+/** The programs give a denied frame this destination when they pass it to the packet thread for an answer. */
+export const REFUSAL_MAC = 0x0253_484f_414d;

@@ -1,3 +1,4 @@
+export { FlowCounts } from '../core/flow-counts.js';
 export * from '../core/policy.js';
 export { newOverlayCounters, type OverlayStats, readOverlayStats } from './core/counters.js';
 export {
@@ -22,6 +23,7 @@ export { IncrementalTables } from './core/incremental-tables.js';
 export { ingressAddress6, ingressSubnets } from './core/ingress-addresses.js';
 export { packetBytes } from './core/inner.js';
 export { type AddressFamily, overlayMtuBytes, UNDERLAY_MTU_AMPLE_BYTES } from './core/mtu.js';
+export type { PortJudge } from './core/policy-stage.js';
 export {
   emitTooBig,
   errorBytes4,

@@ -13,6 +13,7 @@
 export const TCP_HEADER_BYTES = 20;
 export const TCP_DATA_OFFSET_OFFSET = 12;
 export const TCP_FLAGS_OFFSET = 13;
+export const TCP_WINDOW_OFFSET = 14;
 export const TCP_CHECKSUM_OFFSET = 16;
 
 export const TCP_FIN = 0x01;

@@ -58,6 +58,7 @@ t.test(
     }
     const input = [
       '#include "flow-layout.h"',
+      '#include "policy-layout.h"',
       ...claims.map((claim) => `_Static_assert(${claim}, "");`),
     ].join('\n');
     const { status, stderr } = spawnSync('clang', ['-fsyntax-only', '-xc', '-'], {

@@ -116,6 +116,8 @@ INLINE int open_flow(Skb skb, const struct port* port, __u16 action, __u32 backe
     flow.number = id->number;
     service = bpf_map_lookup_elem(&services, id);
   }
+  // The packet thread refuses and counts it.
+  if (service && !flow.ingress_ifindex && is_denied_at_vip(port, key)) service = 0;
   if (service && action == DO_BALANCE && !flow.backend && (service->asks_agent || flow.attempts) &&
       has_data_process())
     return to_balancer(skb, port->veth, ASK_BACKEND);
@@ -137,6 +139,7 @@ INLINE int open_flow(Skb skb, const struct port* port, __u16 action, __u32 backe
   flow_store(&new_flows, &new_replies, key, &flow);
   // Without its entry the frame would come back for ever.
   if (!bpf_map_lookup_elem(&new_flows, key)) return drop(DROP_FLOW_TABLE_FULL);
+  if (is_vip_mac(&flow.mac)) count_hairpin(port, key);
   keep_first_frame(skb, flow.id);
   if (!is_direct) flow_report(key, &flow, EVENT_OPENED);
   return resend(skb, port, VIP_MAC);

@@ -1,6 +1,7 @@
 // Delivery to endpoints of this node.
 #pragma once
 
+#include "policy.h"
 #include "returns.h"
 
 /** Passes a unicast frame to the other end of a veth. */
@@ -62,7 +63,8 @@ INLINE int to_client(Skb skb, __u32 veth) {
       flow->state = FLOW_DISPLACED;
     return to_balancer(skb, veth, ASK_ERROR_DOWN);
   }
-  if (flow->state == FLOW_OPENING && !is_udp(&segment) && !(segment.header.flags & TCP_SYN)) {
+  if (flow->state == FLOW_OPENING && !is_udp(&segment) && !(segment.header.flags & TCP_SYN) &&
+      !is_refusal(&segment)) {
     if (has_data_process()) return to_balancer(skb, veth, ASK_REFUSED);
     // The client answers an ACK from TIME-WAIT with a reset, and repeats its SYN (RFC 9293 §3.5.1).
     if ((segment.header.flags & TCP_RST) && flow->attempts < SILENT_REFUSALS)
@@ -77,6 +79,8 @@ INLINE int to_client(Skb skb, __u32 veth) {
 
 /** The last step of every unicast frame to an attachment, whichever way it came. */
 INLINE int arrive(Skb skb, __u32 vni, __u32 veth, __u16 flags) {
+  int denial = check_received(skb, veth, flags);
+  if (denial != CONTINUE) return denial;
   if (is_published_task(flags)) {
     if (!learn_return(skb, vni, veth)) return to_balancer(skb, veth, ASK_CONFLICT);
   } else if (is_marked(ATTACHMENT(veth))) {

@@ -188,7 +188,7 @@ INLINE __u32 track_tcp(const struct segment* segment, struct flow* flow, bool is
     if (flow->state == FLOW_CLOSED) return 0;
     if (flow->state != FLOW_OPENING && !is_next(sequence, *next, *ends)) return 0;
     if (flow->state == FLOW_ESTABLISHED) *ends |= END_RESET;
-    if (is_up) return EVENT_CLIENT_RESET;
+    if (is_up || is_refusal(segment)) return EVENT_CLIENT_RESET;
     return flow->exchange == EXCHANGE_ANSWERED || (flow->fin_up & END_FIN) ? EVENT_BACKEND_RESET
                                                                            : EVENT_ABORTED;
   }

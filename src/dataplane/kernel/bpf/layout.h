@@ -130,6 +130,7 @@ enum drop_reason {
   DROP_FLOW_TABLE_FULL,
   DROP_BACKEND_REFUSED,
   DROP_UNSEALED,
+  DROP_POLICY_DENIED,
 };
 
 /** Counters of each CPU in `drops`: room for further reasons without a new layout. */

@@ -3,6 +3,7 @@
 
 #include "flow-layout.h"
 #include "frame.h"
+#include "policy-layout.h"
 
 #define TCP_FIN 1
 #define TCP_SYN 2
@@ -121,6 +122,11 @@ INLINE __u8 handshake_flags(const struct segment* segment) {
 }
 
 INLINE bool is_syn(const struct segment* segment) { return handshake_flags(segment) == TCP_SYN; }
+
+/** Whether network policy has sent this reset, and not the backend. */
+INLINE bool is_refusal(const struct segment* segment) {
+  return (segment->header.flags & TCP_RST) && segment->header.window == be16(REFUSAL_WINDOW);
+}
 
 INLINE bool may_open(const struct segment* segment) {
   return !segment->is_error && (is_udp(segment) || is_syn(segment));

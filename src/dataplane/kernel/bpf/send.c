@@ -106,7 +106,9 @@ PROGRAM(from_endpoint)(Skb skb) {
   if (!LOAD_HOT(skb, 0, &destination)) return drop(DROP_FRAME_TRUNCATED);
   int verdict = screen(skb, port, config->flags & SETTING_BYPASS, count);
   if (verdict == CONTINUE) verdict = translate(skb, port, is_vip_mac(&destination));
-  return verdict == CONTINUE ? forward(skb, port) : verdict;
+  if (verdict != CONTINUE) return verdict;
+  note_sent(skb, port);
+  return forward(skb, port);
 }
 
 /** At each TAP: what the packet thread writes goes to the endpoint. */
@@ -115,10 +117,12 @@ PROGRAM(from_agent)(Skb skb) {
   struct mac destination;
   if (!port) return drop(DROP_PORT_UNKNOWN);
   if (!LOAD_HOT(skb, 0, &destination)) return drop(DROP_FRAME_TRUNCATED);
-  if (is_group(&destination)) return bpf_redirect(port->veth, 0);
-  // A frame for another MAC goes through the veth, which sets the packet type.
-  return arrive(skb, port->vni, port->veth,
-                is_same_mac(&destination, &port->mac) ? port->flags : IS_ON_HOST);
+  if (is_same_mac(&destination, &port->mac)) return arrive(skb, port->vni, port->veth, port->flags);
+  // A flooded frame for another endpoint is no flow to this one.
+  if (!is_group(&destination) && is_enforcing(port)) return drop(DROP_POLICY_DENIED);
+  int denial = is_group(&destination) ? check_received(skb, port->veth, port->flags) : CONTINUE;
+  // These frames go through the veth, which sets the packet type.
+  return denial == CONTINUE ? bpf_redirect(port->veth, 0) : denial;
 }
 
 /** Run at start on an IPv4 packet, never attached. @returns The SETTING_DECAP_… flags, or -1 without encapsulation. */

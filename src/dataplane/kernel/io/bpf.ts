@@ -19,11 +19,20 @@ const COMMANDS = {
   MAP_GET_FD_BY_ID: 14,
   OBJ_GET_INFO_BY_FD: 15,
   MAP_LOOKUP_BATCH: 24,
+  MAP_LOOKUP_AND_DELETE_BATCH: 25,
   LINK_CREATE: 28,
   PROG_BIND_MAP: 35,
 } as const;
 
-const MAP_TYPES = { hash: 1, array: 2, 'per-cpu': 6, lru: 9, sockets: 15, ring: 27 } as const;
+const MAP_TYPES = {
+  hash: 1,
+  array: 2,
+  'per-cpu': 6,
+  lru: 9,
+  trie: 11,
+  sockets: 15,
+  ring: 27,
+} as const;
 const BPF_F_NO_PREALLOC = 1;
 const PROGRAM_TYPES = { tc: 3, 'socket-lookup': 30 } as const;
 const BPF_SK_LOOKUP = 36;
@@ -111,14 +120,22 @@ export class BpfMap implements ByteMap {
     return [...this.batches()].flat();
   }
 
+  /** Deletes all entries of a hash map, and returns them. */
+  drain(): (readonly [Buffer, Buffer])[] {
+    return [...this.batches('MAP_LOOKUP_AND_DELETE_BATCH')].flat();
+  }
+
   /** Goes by the buckets of a hash map, so changes meanwhile do not disturb it. */
-  *batches(): Generator<(readonly [Buffer, Buffer])[]> {
-    const bucket = Buffer.alloc(4);
+  *batches(
+    command: `MAP_${string}_BATCH` & keyof typeof COMMANDS = 'MAP_LOOKUP_BATCH',
+  ): Generator<(readonly [Buffer, Buffer])[]> {
+    // A trie keeps its last key here, and starts at the beginning for a key that it lacks.
+    const bucket = Buffer.alloc(Math.max(4, this.#keyBytes));
     for (let hasMore = true; hasMore; ) {
       const keys = Buffer.allocUnsafeSlow(BATCH_ENTRIES * this.#keyBytes);
       const values = Buffer.allocUnsafeSlow(BATCH_ENTRIES * this.#valueBytes);
       const packed = pack([bucket, bucket, keys, values, BATCH_ENTRIES, this.fd]);
-      hasMore = onEntry('MAP_LOOKUP_BATCH', packed);
+      hasMore = onEntry(command, packed);
       yield Array.from({ length: packed.readUInt32LE(32) }, (_, i) => [
         keys.subarray(i * this.#keyBytes, (i + 1) * this.#keyBytes),
         values.subarray(i * this.#valueBytes, (i + 1) * this.#valueBytes),
@@ -132,7 +149,7 @@ export function createMap(
   name: string,
   { type, keyBytes, valueBytes, entriesMax }: MapShape,
 ): number {
-  const flags = type === 'hash' ? BPF_F_NO_PREALLOC : 0;
+  const flags = type === 'hash' || type === 'trie' ? BPF_F_NO_PREALLOC : 0;
   return bpf('MAP_CREATE', MAP_TYPES[type], keyBytes, valueBytes, entriesMax, flags, 0, 0, name);
 }
 

@@ -12,7 +12,7 @@ import {
   watchNetwork,
   withNetlink,
 } from '../../io/index.js';
-import type { TablesUpdate } from '../../overlay/index.js';
+import type { CountedFlows, PolicyUpdate, TablesUpdate } from '../../overlay/index.js';
 import { AdoptedIdentities } from '../core/adopted-identities.js';
 import { KernelTables } from '../core/kernel-tables.js';
 import {
@@ -33,6 +33,7 @@ import {
   raiseLink,
 } from './devices.js';
 import { GRO_OWNER, keepGroDevice } from './gro-device.js';
+import { PolicyMaps } from './policy-maps.js';
 import { type Inherited, type Started, start } from './start.js';
 import { Underlays } from './underlays.js';
 import { type VethRequest, Veths } from './veths.js';
@@ -116,6 +117,7 @@ export class KernelPath<Services extends KernelServices = KernelServices> {
   readonly #host: HostState;
   readonly #onBypass: KernelPathOptions['onBypass'];
   readonly #tables: KernelTables;
+  readonly #policy: PolicyMaps;
   readonly #adopted: AdoptedIdentities;
   readonly #underlays: Underlays;
   readonly #stops: (() => void)[] = [];
@@ -145,6 +147,7 @@ export class KernelPath<Services extends KernelServices = KernelServices> {
     this.#onBypass = options.onBypass;
     this.#veths = new Veths(programs, () => this.#settling?.refresh());
     this.#underlays = new Underlays(programs, options.host, (index) => this.#checkFilters(index));
+    this.#policy = new PolicyMaps(programs);
     this.#adopted = new AdoptedIdentities(programs.maps);
     this.#tables = new KernelTables(programs.maps, options.udpPort, (address) =>
       this.#underlays.routeTo(address),
@@ -204,6 +207,7 @@ export class KernelPath<Services extends KernelServices = KernelServices> {
     const link = attachSocketLookup(fds.select_socket, netns);
     this.#settling = setTimeout(() => this.#queue((netlink) => this.#settle(netlink)), SETTLE_MS);
     const refreshing = setInterval(() => {
+      this.#policy.retry();
       this.#refreshSoon(false, true);
       for (const index of this.#underlays.indexes()) this.#checkFilters(index);
     }, REFRESH_INTERVAL_MS);
@@ -250,6 +254,21 @@ export class KernelPath<Services extends KernelServices = KernelServices> {
     this.#guard(() => this.flows.settleBackends(this.#adopted.takeReassigned(update)));
     this.#guard(() => this.#tables.apply(update));
     this.#guard(() => this.flows.apply(update));
+  }
+
+  /** The programs judge the frames to veths even in bypass, so these maps are updated after a failure too. */
+  applyPolicy(update: PolicyUpdate): void {
+    if (!this.#isFrozen) this.#policy.apply(update);
+  }
+
+  /** Returns the flows that the programs have counted since the last call. */
+  takeCountedFlows(): CountedFlows {
+    return this.#isFrozen ? { flows: [], overflow: 0 } : this.#policy.takeCounts();
+  }
+
+  /** Counts the entries of policy that the maps did not take. */
+  get policyRefusals(): number {
+    return this.#policy.refusals;
   }
 
   setSource(source: VtepSource): void {
@@ -427,6 +446,7 @@ export class KernelPath<Services extends KernelServices = KernelServices> {
     this.#stopSettling();
     this.#tables.settle();
     this.flows.settle();
+    this.#policy.settle();
     this.#adopted.clear();
     const links = await listLinks(netlink);
     await this.#underlays.settle(netlink, links);

@@ -1,5 +1,7 @@
 /** Keys and values of the maps: the twin of ../bpf/layout.h, which describes the fields. */
+import { FLOW_COUNTS_MAX, SESSIONS_MAX } from '../../core/policy.js';
 import { FLOW_CONSTANTS, FLOW_STRUCTS } from './flow-layout.js';
+import { POLICY_CONSTANTS, POLICY_STRUCTS } from './policy-layout.js';
 
 /** Part of each map's name. Increase it when a layout or a meaning changes: other versions are not adopted. */
 const LAYOUT_VERSION = 1;
@@ -21,6 +23,7 @@ export const CONSTANTS = {
   DROP_REASONS_MAX: 64,
   AGGREGATE_SLOTS: 256,
   ...FLOW_CONSTANTS,
+  ...POLICY_CONSTANTS,
 } as const;
 
 /** The order is that of `enum drop_reason`. Each is also one of `OVERLAY_DROPS`. */
@@ -41,6 +44,7 @@ export const KERNEL_DROPS = [
   'flow_table_full',
   'backend_refused',
   'unsealed',
+  'policy_denied',
 ] as const;
 
 export const FIELD_BYTES = {
@@ -97,6 +101,7 @@ export const STRUCTS = {
   },
   fragment: { packet: 'u32', hash: 'u32' },
   ...FLOW_STRUCTS,
+  ...POLICY_STRUCTS,
 } as const satisfies Record<string, Record<string, FieldType>>;
 
 type Structs = typeof STRUCTS;
@@ -207,7 +212,7 @@ function sumOverCpus<Name extends string>(
 }
 
 export interface MapShape {
-  readonly type: 'hash' | 'array' | 'per-cpu' | 'sockets' | 'lru' | 'ring';
+  readonly type: 'hash' | 'array' | 'per-cpu' | 'sockets' | 'lru' | 'trie' | 'ring';
   readonly keyBytes: number;
   readonly valueBytes: number;
   readonly entriesMax: number;
@@ -268,6 +273,17 @@ export const MAPS = {
   fragmented: shape('lru', sizeOf('flow_key'), 4, 4096),
   oversize_udp_flows: shape('lru', sizeOf('oversize_udp_flow'), 4, 4096),
   firsts: shape('array', 4, CONSTANTS.FIRST_FRAME_BYTES, CONSTANTS.FIRST_FRAMES),
+  policy: shape('array', 4, sizeOf('policy_setup'), 1),
+  denials: shape('array', 4, sizeOf('policy_state'), 1),
+  identities: shape('hash', sizeOf('endpoint_key'), sizeOf('identity'), 65_536 + 4096),
+  policies: shape('hash', sizeOf('policy_key'), 4, 32_768),
+  rules: shape('trie', sizeOf('rule'), 1, 262_144),
+  /** The identities of the services with a policy, by their VIPs. */
+  vip_owners: shape('hash', sizeOf('neighbor_key'), 8, 16_384),
+  tcp_peers: shape('lru', sizeOf('session_key'), sizeOf('session'), SESSIONS_MAX),
+  /** The sessions of all protocols but TCP. */
+  udp_peers: shape('lru', sizeOf('session_key'), sizeOf('session'), SESSIONS_MAX),
+  flow_counts: shape('hash', sizeOf('count_key'), 8, FLOW_COUNTS_MAX),
   /** The size of a ring is in bytes. */
   events: shape('ring', 0, 0, 1 << 21),
 } as const;

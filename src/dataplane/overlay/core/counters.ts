@@ -76,6 +76,8 @@ export const OVERLAY_DROPS = [
   // These occur in both directions.
   /** The batch had no room for more outputs or generated frames. */
   'batch_full',
+  /** No rule of network policy allows the flow. Its sender may also get an answer (`policy_reset`, `policy_prohibited`). */
+  'policy_denied',
   // These occur only on the kernel path.
   /** The vxlan device received a datagram while all traffic must pass the packet thread. */
   'kernel_bypassed',
@@ -99,6 +101,8 @@ export const OVERLAY_REPLIES = [
   'vip_reset',
   'return_reset',
   'return_prohibited',
+  'policy_reset',
+  'policy_prohibited',
 ] as const;
 
 export type OverlayReply = (typeof OVERLAY_REPLIES)[number];

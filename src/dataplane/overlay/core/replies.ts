@@ -124,8 +124,17 @@ const REPLY_TTL = 64;
 /** Returns whether the sender of the frame at `offset` may be notified of a smaller MTU. */
 export function maySendTooBig(view: DataView, offset: number, end: number): boolean {
   const etherType = view.getUint16(offset + ETHERNET_TYPE_OFFSET);
-  if (etherType === ETHERTYPE_IPV4) return maySendFragmentationNeeded(view, offset, end);
-  return etherType === ETHERTYPE_IPV6 && maySendPacketTooBig(view, offset, end);
+  if (!maySendError(view, offset, end)) return false;
+  // Without DF a router would fragment, which a VTEP must not do, so the packet is dropped silently.
+  const fragment = offset + ETHERNET_HEADER_BYTES + IPV4_FRAGMENT_OFFSET;
+  return etherType === ETHERTYPE_IPV6 || (view.getUint16(fragment) & IPV4_DONT_FRAGMENT) !== 0;
+}
+
+/** Returns whether the frame at `offset` may be answered with an error. */
+export function maySendError(view: DataView, offset: number, end: number): boolean {
+  const etherType = view.getUint16(offset + ETHERNET_TYPE_OFFSET);
+  if (etherType === ETHERTYPE_IPV4) return maySendError4(view, offset, end);
+  return etherType === ETHERTYPE_IPV6 && maySendError6(view, offset, end);
 }
 
 /** Adds the ICMP error that `maySendTooBig` allows. @returns False if the batch is full. */
@@ -143,17 +152,12 @@ export function emitTooBig(
   return true;
 }
 
-/**
- * Returns whether "fragmentation needed" may be sent for a too large IPv4 packet: only if DF is set, and
- * subject to RFC 1122 §3.2.2. Without DF a router would fragment, which a VTEP must not do, so the
- * packet is dropped silently.
- */
-function maySendFragmentationNeeded(view: DataView, offset: number, end: number): boolean {
+/** RFC 1122 §3.2.2 has the conditions. */
+function maySendError4(view: DataView, offset: number, end: number): boolean {
   const ip = offset + ETHERNET_HEADER_BYTES;
   const headerBytes = decodeIpv4Header(view, ip, end);
   if (typeof headerBytes !== 'number' || isToGroup(view, offset)) return false;
-  const fragment = view.getUint16(ip + IPV4_FRAGMENT_OFFSET);
-  if ((fragment & IPV4_DONT_FRAGMENT) === 0 || (fragment & IPV4_FRAGMENT_MASK) !== 0) return false;
+  if ((view.getUint16(ip + IPV4_FRAGMENT_OFFSET) & IPV4_FRAGMENT_MASK) !== 0) return false;
   if (!isUnicast4(view.getUint32(ip + IPV4_SOURCE_OFFSET))) return false;
   if (!isUnicast4(view.getUint32(ip + IPV4_DESTINATION_OFFSET))) return false;
   if (view.getUint8(ip + IPV4_PROTOCOL_OFFSET) !== PROTOCOL_ICMP) return true;
@@ -216,8 +220,8 @@ function writeError4(batch: PacketBatch, offset: number, end: number): number {
   return reply;
 }
 
-/** Returns whether "packet too big" may be sent for an IPv6 packet, RFC 4443 §2.4 (e). */
-function maySendPacketTooBig(view: DataView, offset: number, end: number): boolean {
+/** RFC 4443 §2.4 (e) has the conditions. */
+function maySendError6(view: DataView, offset: number, end: number): boolean {
   const ip = offset + ETHERNET_HEADER_BYTES;
   const nextHeader = decodeIpv6Header(view, ip, end);
   if (typeof nextHeader !== 'number' || isToGroup(view, offset)) return false;

@@ -1,6 +1,6 @@
 /** Where the VTEP passes frames to load balancing. `services/vtep` implements these stages. */
 import type { PacketBatch } from '../../core/batch.js';
-import { macHigh, macLow } from '../../wire/ethernet.js';
+import { ETHERNET_SOURCE_OFFSET, macHigh, macLow } from '../../wire/ethernet.js';
 import type { BatchClock } from './batch-clock.js';
 import type { CounterWriter } from './counters.js';
 import type { TablesUpdate } from './diff.js';
@@ -20,6 +20,11 @@ export const VIP_DONE = 3;
 
 export function isVipMac(view: DataView, at: number): boolean {
   return view.getInt32(at + 2) === VIP_MAC_LOW && view.getUint16(at) === VIP_MAC_HIGH;
+}
+
+export function writeVipSource(view: DataView, offset: number): void {
+  view.setUint16(offset + ETHERNET_SOURCE_OFFSET, VIP_MAC_HIGH);
+  view.setInt32(offset + ETHERNET_SOURCE_OFFSET + 2, VIP_MAC_LOW);
 }
 
 type FrameStep<Result> = (
@@ -42,8 +47,8 @@ export interface VipStage {
   egress: FrameStep<number>;
   /** Rewrites any other frame from a local port, if a flow through a VIP has its addresses and ports. */
   egressDirect: FrameStep<void>;
-  /** Rewrites a frame to a local port, if it belongs to a flow through a VIP. */
-  restore: FrameStep<void>;
+  /** Rewrites a frame to a local port, if it belongs to a flow through a VIP. @returns Whether that flow's backend sent it. */
+  restore: FrameStep<boolean>;
 }
 
 /** Frames between local tasks and outside clients, on the ingress network. Both return false to drop the frame. */

@@ -19,7 +19,13 @@ import {
   IPV6_SOURCE_OFFSET,
   pseudoHeaderSum6,
 } from '../../wire/ipv6.js';
-import { TCP_ACK, TCP_CHECKSUM_OFFSET, TCP_HEADER_BYTES, TCP_RST } from '../../wire/tcp.js';
+import {
+  TCP_ACK,
+  TCP_CHECKSUM_OFFSET,
+  TCP_HEADER_BYTES,
+  TCP_RST,
+  TCP_WINDOW_OFFSET,
+} from '../../wire/tcp.js';
 
 /** A TCP reset, RFC 9293 §3.5.2. */
 export interface Reset {
@@ -32,6 +38,7 @@ export interface Reset {
   readonly sequence: number;
   readonly acknowledgment: number;
   readonly isAck: boolean;
+  readonly window?: number;
 }
 
 const TTL = 64;
@@ -77,7 +84,7 @@ export function writeReset(
   view.setInt32(tcp + 4, sequence);
   view.setInt32(tcp + 8, acknowledgment);
   view.setUint16(tcp + 12, DATA_OFFSET | TCP_RST | (isAck ? TCP_ACK : 0));
-  view.setUint16(tcp + 14, 0);
+  view.setUint16(tcp + TCP_WINDOW_OFFSET, reset.window ?? 0);
   view.setUint32(tcp + TCP_CHECKSUM_OFFSET, 0);
   const pseudo = is4
     ? pseudoHeaderSum4(view, ip, PROTOCOL_TCP, TCP_HEADER_BYTES)

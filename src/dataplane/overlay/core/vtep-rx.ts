@@ -19,8 +19,9 @@ import {
 import { decodeVxlanHeader, VXLAN_HEADER_BYTES } from '../../wire/vxlan.js';
 import type { CounterWriter, OverlayDrop } from './counters.js';
 import { packetBytes } from './inner.js';
+import type { PolicyStage } from './policy-stage.js';
 import type { SegmentState, SegmentTable } from './segments.js';
-import type { ClientStage, VipStage } from './service-stages.js';
+import { type ClientStage, isVipMac, type VipStage } from './service-stages.js';
 import { ABSENT } from './word-table.js';
 
 /** An Ethernet frame may exceed the MTU by its header and a VLAN tag that was removed on the way. */
@@ -34,6 +35,7 @@ export class VtepRx {
   readonly #tables: SegmentTable;
   readonly #vips: VipStage;
   readonly #clients: ClientStage;
+  readonly #policy: PolicyStage;
   readonly #counters: CounterWriter;
 
   // The last look-ups: consecutive datagrams mostly belong to one flow.
@@ -51,10 +53,17 @@ export class VtepRx {
   #targetMacLow = -1;
   #targetLocation = ABSENT;
 
-  constructor(tables: SegmentTable, vips: VipStage, clients: ClientStage, counters: CounterWriter) {
+  constructor(
+    tables: SegmentTable,
+    vips: VipStage,
+    clients: ClientStage,
+    policy: PolicyStage,
+    counters: CounterWriter,
+  ) {
     this.#tables = tables;
     this.#vips = vips;
     this.#clients = clients;
+    this.#policy = policy;
     this.#counters = counters;
   }
 
@@ -186,6 +195,8 @@ export class VtepRx {
     const low = view.getInt32(at + 2);
     if (this.#sourceMacLow !== low || this.#sourceMacHigh !== high) {
       if ((high & MAC_GROUP_BIT_HIGH) !== 0) return this.#reject('mac_invalid');
+      // Policy takes frames from this MAC for those of the node's own balancer.
+      if (isVipMac(view, at)) return this.#reject('mac_spoofed');
       this.#sourceMacHigh = high;
       this.#sourceMacLow = low;
       this.#sourceLocation = this.#tables.locate(segment.slot, high, low);
@@ -228,15 +239,18 @@ export class VtepRx {
     if (location === ABSENT) return this.#counters.drop('mac_unknown');
     if ((location & 1) === 0) return this.#counters.drop('mac_remote');
     if (batch.outCount >= OUTPUTS_MAX) return this.#counters.drop('batch_full');
+    const port = location >>> 1;
     // The frame may be addressed to the port's identity MAC.
-    this.#tables.writePortMac(location >>> 1, view, offset);
+    this.#tables.writePortMac(port, view, offset);
     const end = offset + length;
+    if (!this.#policy.admit(batch, segment, port, offset, end)) return;
     if (segment.vipCount > 0) {
       const etherType = view.getUint16(offset + ETHERNET_TYPE_OFFSET);
-      this.#vips.restore(batch, row, segment, offset, end, etherType);
+      if (this.#vips.restore(batch, row, segment, offset, end, etherType))
+        this.#policy.markAnswer(view, port, offset);
     }
     if (segment.isIngress && !this.#clients.admit(batch, segment, offset, end)) return;
-    batch.emitToPort(row, offset, length, location >>> 1);
+    batch.emitToPort(row, offset, length, port);
     this.#counters.received(segment.countersAt, length);
   }
 
@@ -251,8 +265,11 @@ export class VtepRx {
     const { ports } = segment;
     if (ports.length === 0) return this.#counters.drop('flood_empty');
     if (batch.outCount + ports.length > OUTPUTS_MAX) return this.#counters.drop('batch_full');
-    for (let i = 0; i < ports.length; i++)
-      batch.emitToPort(row, offset, length, ports[i] as number);
+    for (let i = 0; i < ports.length; i++) {
+      const port = ports[i] as number;
+      if (this.#policy.admitCopy(batch, segment, port, offset, offset + length))
+        batch.emitToPort(row, offset, length, port);
+    }
     this.#counters.received(segment.countersAt, length);
   }
 

@@ -1,4 +1,5 @@
 import { GSO_NONE, OUTPUTS_MAX, type PacketBatch } from '../../core/batch.js';
+import { REFUSAL_MAC } from '../../core/policy.js';
 import {
   ETHERNET_HEADER_BYTES,
   ETHERNET_SOURCE_OFFSET,
@@ -11,11 +12,13 @@ import {
   MAC_GROUP_BIT_HIGH,
   macHigh,
   macLow,
+  readMac,
 } from '../../wire/ethernet.js';
 import { ArpNdProxy } from './arp-nd.js';
 import type { BatchClock } from './batch-clock.js';
 import { type CounterWriter, REPLY_INDEX, TOTAL_INDEX } from './counters.js';
 import { FlowHasher, packetBytes } from './inner.js';
+import type { PolicyStage } from './policy-stage.js';
 import { emitTooBig, maySendTooBig } from './replies.js';
 import type { SegmentState, SegmentTable } from './segments.js';
 import {
@@ -35,6 +38,7 @@ export class VtepTx {
   readonly #tables: SegmentTable;
   readonly #vips: VipStage;
   readonly #clients: ClientStage;
+  readonly #policy: PolicyStage;
   readonly #counters: CounterWriter;
   readonly #clock: BatchClock;
   readonly #arpNd: ArpNdProxy;
@@ -54,12 +58,14 @@ export class VtepTx {
     tables: SegmentTable,
     vips: VipStage,
     clients: ClientStage,
+    policy: PolicyStage,
     counters: CounterWriter,
     clock: BatchClock,
   ) {
     this.#tables = tables;
     this.#vips = vips;
     this.#clients = clients;
+    this.#policy = policy;
     this.#counters = counters;
     this.#clock = clock;
     this.#arpNd = new ArpNdProxy(tables, counters);
@@ -85,7 +91,7 @@ export class VtepTx {
     if ((sourceHigh & MAC_GROUP_BIT_HIGH) !== 0) return counters.drop('mac_invalid');
     const isTrusted = tables.portTrusted[port] === 1;
     if (!isTrusted && !tables.isPortMac(port, view, offset + ETHERNET_SOURCE_OFFSET))
-      return counters.drop('mac_not_attached');
+      return this.#handleForeign(batch, segment, port, offset, end);
 
     const etherType = view.getUint16(offset + ETHERNET_TYPE_OFFSET);
     if (etherType === ETHERTYPE_VLAN || etherType === ETHERTYPE_QINQ)
@@ -112,7 +118,21 @@ export class VtepTx {
     } else if (segment.vipCount > 0) {
       this.#vips.egressDirect(batch, row, segment, offset, end, etherType);
     }
+    this.#policy.noteSent(view, segment, port, offset, end);
     this.#forward(batch, row, segment, port, offset, end, etherType);
+  }
+
+  /** A frame from another MAC is forged, or the programs have denied it. An endpoint could send the answer itself. */
+  #handleForeign(
+    batch: PacketBatch,
+    segment: SegmentState,
+    port: number,
+    offset: number,
+    end: number,
+  ): undefined {
+    if (readMac(batch.view, offset) !== REFUSAL_MAC) return this.#counters.drop('mac_not_attached');
+    this.#tables.writePortMac(port, batch.view, offset);
+    this.#policy.refusals.answer(batch, segment, offset, end);
   }
 
   #returnToSender(
@@ -169,13 +189,25 @@ export class VtepTx {
       this.#counters.sent(segment.countersAt, length);
     } else if (location >>> 1 === port) {
       this.#counters.drop('hairpin');
-    } else {
-      if (segment.vipCount > 0 && !this.#isRewritten)
-        this.#vips.restore(batch, row, segment, offset, end, etherType);
-      if (segment.isIngress && !this.#clients.admit(batch, segment, offset, end)) return;
-      batch.emitToPort(row, offset, length, location >>> 1);
-      this.#counters.local(length);
-    }
+    } else this.#deliver(batch, row, segment, location >>> 1, offset, end, etherType);
+  }
+
+  #deliver(
+    batch: PacketBatch,
+    row: number,
+    segment: SegmentState,
+    target: number,
+    offset: number,
+    end: number,
+    etherType: number,
+  ): void {
+    if (!this.#policy.admit(batch, segment, target, offset, end)) return;
+    const mayBeAnswer = segment.vipCount > 0 && !this.#isRewritten;
+    if (mayBeAnswer && this.#vips.restore(batch, row, segment, offset, end, etherType))
+      this.#policy.markAnswer(batch.view, target, offset);
+    if (segment.isIngress && !this.#clients.admit(batch, segment, offset, end)) return;
+    batch.emitToPort(row, offset, end - offset, target);
+    this.#counters.local(end - offset);
   }
 
   /** Head-end replication: one copy per VTEP of the segment and per other local port, all or none. */
@@ -207,7 +239,7 @@ export class VtepTx {
     }
     for (let i = 0; i < ports.length; i++) {
       const target = ports[i] as number;
-      if (target === port) continue;
+      if (target === port || !this.#policy.admitCopy(batch, segment, target, offset, end)) continue;
       batch.emitToPort(row, offset, length, target);
       counters.local(length);
     }

@@ -3,6 +3,7 @@ import type { PacketHandler } from '../../core/packet-io.js';
 import { BatchClock } from './batch-clock.js';
 import { CounterWriter, TOTAL_INDEX } from './counters.js';
 import type { TablesUpdate } from './diff.js';
+import { PolicyStage } from './policy-stage.js';
 import { type SegmentLimits, SegmentTable } from './segments.js';
 import type { ClientStage, VipStage, VtepParts } from './service-stages.js';
 import { VtepRx } from './vtep-rx.js';
@@ -20,7 +21,10 @@ export interface VtepConfig {
 export interface VtepDependencies<Vips, Clients> {
   /** Monotonic milliseconds; called at most once per batch. */
   readonly now: () => number;
-  readonly createStages: (parts: VtepParts) => { vips: Vips; clients: Clients };
+  readonly createStages: (
+    parts: VtepParts,
+    policy: PolicyStage,
+  ) => { vips: Vips; clients: Clients };
 }
 
 /** This is enough for neighbour discovery and service announcements of a /16, but not for a broadcast storm. */
@@ -42,6 +46,7 @@ export const DEFAULT_SEGMENT_LIMITS: SegmentLimits = {
 export class Vtep<Vips extends VipStage, Clients extends ClientStage> implements PacketHandler {
   readonly vips: Vips;
   readonly clients: Clients;
+  readonly policy: PolicyStage;
   readonly #tables: SegmentTable;
   readonly #countersBlock: Float64Array;
   readonly #counters: CounterWriter;
@@ -54,15 +59,19 @@ export class Vtep<Vips extends VipStage, Clients extends ClientStage> implements
     const tables = new SegmentTable(limits, hashSeed);
     const counters = new CounterWriter(config.counters);
     const clock = new BatchClock(dependencies.now);
-    const { vips, clients } = dependencies.createStages({ tables, counters, clock });
+    const parts = { tables, counters, clock };
+    const policy = new PolicyStage(parts, hashSeed);
+    const { vips, clients } = dependencies.createStages(parts, policy);
+    policy.refusals.vips = vips;
+    this.policy = policy;
     this.#tables = tables;
     this.#countersBlock = config.counters;
     this.#counters = counters;
     this.#clock = clock;
     this.vips = vips;
     this.clients = clients;
-    this.#tx = new VtepTx(tables, vips, clients, counters, clock);
-    this.#rx = new VtepRx(tables, vips, clients, counters);
+    this.#tx = new VtepTx(tables, vips, clients, policy, counters, clock);
+    this.#rx = new VtepRx(tables, vips, clients, policy, counters);
   }
 
   /** Changes the tables; called between two batches. */
@@ -70,6 +79,7 @@ export class Vtep<Vips extends VipStage, Clients extends ClientStage> implements
     this.#clock.reset();
     const { nowMs } = this.#clock;
     this.vips.applyRemovals(update);
+    this.policy.removePorts(update.portsRemoved);
     const refused =
       this.#tables.apply(update, this.#countersBlock, nowMs) +
       this.vips.applyAdditions(update, nowMs);

@@ -1,4 +1,5 @@
 import { GeneratedFrames } from '../../../overlay/core/generated-frames.js';
+import type { SavedSession } from '../../../overlay/core/policy-stage.js';
 import { Vtep, type VtepConfig } from '../../../overlay/core/vtep.js';
 import { IngressClients } from './ingress-clients.js';
 import type { SavedReturnPath } from './return-paths.js';
@@ -9,6 +10,8 @@ import { VipPlane } from './vips.js';
 export interface SavedFlows {
   readonly vips: readonly SavedVipFlow[];
   readonly returnPaths: readonly SavedReturnPath[];
+  /** Releases before 0.4 save none. */
+  readonly sessions?: readonly SavedSession[];
 }
 
 /** The overlay's packet core with the stages for VIPs and outside clients. */
@@ -20,10 +23,10 @@ export class ServiceVtep extends Vtep<VipPlane, IngressClients> {
   ) {
     super(config, {
       now,
-      createStages(parts) {
+      createStages(parts, policy) {
         const frames = new GeneratedFrames(parts.tables, parts.counters);
         return {
-          vips: new VipPlane(parts, frames, config.hashSeed, config.vipFlowsMax),
+          vips: new VipPlane(parts, policy, frames, config.hashSeed, config.vipFlowsMax),
           clients: new IngressClients(parts, frames, config.hashSeed),
         };
       },
@@ -32,11 +35,16 @@ export class ServiceVtep extends Vtep<VipPlane, IngressClients> {
 
   /** @param sinceMs The time of an earlier call. Only flows with a packet since then are saved, including ended ones. */
   saveFlows(sinceMs?: number): SavedFlows {
-    return { vips: this.vips.saveFlows(sinceMs), returnPaths: this.clients.save(sinceMs) };
+    return {
+      vips: this.vips.saveFlows(sinceMs),
+      returnPaths: this.clients.save(sinceMs),
+      sessions: this.policy.save(sinceMs),
+    };
   }
 
   /** Adds or replaces flows with those of another process. Call it after the tables, and before the first packet. */
-  restoreFlows({ vips, returnPaths }: SavedFlows): void {
+  restoreFlows({ vips, returnPaths, sessions = [] }: SavedFlows): void {
+    this.policy.restore(sessions);
     this.vips.restoreFlows(vips);
     this.clients.restore(returnPaths);
   }

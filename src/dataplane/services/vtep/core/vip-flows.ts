@@ -1,5 +1,6 @@
 import type { PacketBatch } from '../../../core/batch.js';
 import { type CounterWriter, TOTAL_INDEX } from '../../../overlay/core/counters.js';
+import type { PolicyStage } from '../../../overlay/core/policy-stage.js';
 import type { SegmentState, SegmentTable } from '../../../overlay/core/segments.js';
 import { macHigh, macLow, readMac } from '../../../wire/ethernet.js';
 import { PROTOCOL_TCP } from '../../../wire/ipv4.js';
@@ -59,6 +60,7 @@ export class VipFlows {
   readonly #resets: VipResets;
   readonly #tables: SegmentTable;
   readonly #counters: CounterWriter;
+  readonly #policy: PolicyStage;
   /** The current packet's flow must not use these backends. */
   readonly #tried: Ticket[] = [];
   /** Counts the flows whose client is their own backend. */
@@ -73,7 +75,9 @@ export class VipFlows {
     resets: VipResets,
     tables: SegmentTable,
     counters: CounterWriter,
+    policy: PolicyStage,
   ) {
+    this.#policy = policy;
     this.ports = new ClientPorts(packet, flows);
     this.#packet = packet;
     this.#flows = flows;
@@ -121,14 +125,24 @@ export class VipFlows {
         else this.#counters.drop('vip_no_flow');
         return -1;
       }
-      flow = this.#open(batch, index);
-      if (flow === -1) {
-        if (isTcp) this.#resets.reply(batch, segment, offset);
-        else this.#counters.drop('vip_no_backend');
-        return -1;
-      }
+      flow = this.#openIfAllowed(batch, segment, index, offset);
+      if (flow === -1) return -1;
     }
     this.#trackUp(view, flow);
+    return flow;
+  }
+
+  /** Returns -1 if the packet was answered or dropped. */
+  #openIfAllowed(batch: PacketBatch, segment: SegmentState, index: number, offset: number): number {
+    const { destination, protocol, end } = this.#packet;
+    const verdict = this.#policy.judgeAtVip(batch, segment, destination, offset, end);
+    if (verdict === 'denied') return -1;
+    const flow = this.#open(batch, index);
+    if (flow !== -1) {
+      if (this.#flows.hairpin[flow] === 1)
+        this.#policy.countHairpin(batch.view, segment, offset, end, verdict);
+    } else if (protocol === PROTOCOL_TCP) this.#resets.reply(batch, segment, offset);
+    else this.#counters.drop('vip_no_backend');
     return flow;
   }
 

@@ -1,3 +1,4 @@
+import { REFUSAL_WINDOW } from '../../../core/policy.js';
 import { type CounterWriter, TOTAL_INDEX } from '../../../overlay/core/counters.js';
 import { PROTOCOL_TCP } from '../../../wire/ipv4.js';
 import {
@@ -7,6 +8,7 @@ import {
   TCP_FLAGS_OFFSET,
   TCP_RST,
   TCP_SYN,
+  TCP_WINDOW_OFFSET,
 } from '../../../wire/tcp.js';
 import { NO_BACKEND } from '../../balance/backend-set.js';
 import type { Balancer } from '../../balance/balancer.js';
@@ -99,7 +101,8 @@ export class VipTracker {
     const flags = view.getUint8(transport + TCP_FLAGS_OFFSET);
     const sequence = view.getInt32(transport + 4);
     const acknowledgment = view.getInt32(transport + 8);
-    if ((flags & TCP_RST) !== 0) this.#onReset(flow, isUp, sequence);
+    if ((flags & TCP_RST) !== 0)
+      this.#onReset(flow, isUp, sequence, view.getUint16(transport + TCP_WINDOW_OFFSET));
     else if ((flags & TCP_SYN) === 0) {
       const payload = end - transport - header;
       this.#onSegment(flow, isUp, sequence, acknowledgment, payload, (flags & TCP_FIN) !== 0);
@@ -202,7 +205,7 @@ export class VipTracker {
   }
 
   /** A reset by the backend is a failure if the client was still waiting for the first byte. */
-  #onReset(flow: number, isUp: boolean, sequence: number): void {
+  #onReset(flow: number, isUp: boolean, sequence: number, window: number): void {
     const flows = this.#flows;
     const state = flows.state[flow] as number;
     const side = isUp ? CLIENT_SIDE : BACKEND_SIDE;
@@ -212,7 +215,7 @@ export class VipTracker {
     const isEarly =
       state === TCP_OPENING ||
       (state === TCP_OPEN && flows.isUnanswered(flow) && !flows.hasFin(flow, CLIENT_SIDE));
-    if (!isUp && isEarly) {
+    if (!isUp && isEarly && window !== REFUSAL_WINDOW) {
       if (state === TCP_OPENING && this.#mayListenOnIpv4Only(flow))
         this.#counters.add(TOTAL_INDEX.vipFailures, 1);
       else this.fail(flow);

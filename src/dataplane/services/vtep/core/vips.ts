@@ -7,15 +7,15 @@ import {
 } from '../../../overlay/core/counters.js';
 import type { TablesUpdate } from '../../../overlay/core/diff.js';
 import type { GeneratedFrames } from '../../../overlay/core/generated-frames.js';
+import type { PolicyStage } from '../../../overlay/core/policy-stage.js';
 import type { SegmentState, SegmentTable } from '../../../overlay/core/segments.js';
 import {
   VIP_DONE,
   VIP_FORWARD,
-  VIP_MAC_HIGH,
-  VIP_MAC_LOW,
   VIP_RETURN,
   type VipStage,
   type VtepParts,
+  writeVipSource,
 } from '../../../overlay/core/service-stages.js';
 import { ABSENT } from '../../../overlay/core/word-table.js';
 import { ETHERNET_SOURCE_OFFSET, ETHERNET_TYPE_OFFSET } from '../../../wire/ethernet.js';
@@ -69,6 +69,7 @@ export class VipPlane implements VipStage {
 
   constructor(
     { tables, counters, clock }: VtepParts,
+    policy: PolicyStage,
     frames: GeneratedFrames,
     seed: number,
     flowsMax?: number,
@@ -85,7 +86,7 @@ export class VipPlane implements VipStage {
     this.#services = services;
     this.#tracker = tracker;
     this.#resets = resets;
-    this.#flows = new VipFlows(packet, table, services, tracker, resets, tables, counters);
+    this.#flows = new VipFlows(packet, table, services, tracker, resets, tables, counters, policy);
     this.#icmp = new VipIcmp(packet, table);
     this.#fragments = new VipFragments(packet, table, counters);
     this.#frames = frames;
@@ -220,18 +221,18 @@ export class VipPlane implements VipStage {
     offset: number,
     end: number,
     etherType: number,
-  ): void {
-    if (this.#table.size === 0) return;
+  ): boolean {
+    if (this.#table.size === 0) return false;
     const { view } = batch;
     const packet = this.#packet;
-    if (!packet.read(view, offset, end, etherType)) return;
+    if (!packet.read(view, offset, end, etherType)) return false;
     const { protocol } = packet;
     if (protocol === PROTOCOL_ICMP || protocol === PROTOCOL_ICMPV6) {
       if (this.#icmp.isComplete() && this.#icmp.readError(view))
         this.#icmp.translateToClient(batch, row, segment.slot);
-      return;
+      return false;
     }
-    if (protocol !== PROTOCOL_TCP && protocol !== PROTOCOL_UDP) return;
+    if (protocol !== PROTOCOL_TCP && protocol !== PROTOCOL_UDP) return false;
     // An early fragment may belong to no flow, so it also passes as it is.
     const flow = packet.isFirst
       ? this.#flowFromBackend(view, segment.slot)
@@ -239,6 +240,11 @@ export class VipPlane implements VipStage {
     if (flow >= 0) this.#toClient(batch, row, flow);
     if (flow >= 0 && packet.isFirst) this.#flows.ports.avoidCollision(view, flow);
     if (packet.isFirst && packet.isFragment) this.#releaseFragments(batch, segment, flow, false);
+    return (
+      flow >= 0 &&
+      view.getInt32(offset + ETHERNET_SOURCE_OFFSET + 2) === this.#table.macLow[flow] &&
+      view.getUint16(offset + ETHERNET_SOURCE_OFFSET) === this.#table.macHigh[flow]
+    );
   }
 
   /** Looks up a later fragment. @returns Its flow, -1, or `UNSEEN` if a copy now waits for the first fragment. */
@@ -350,9 +356,4 @@ export class VipPlane implements VipStage {
     this.#counters.drop(reason);
     return VIP_DONE;
   }
-}
-
-function writeVipSource(view: DataView, offset: number): void {
-  view.setUint16(offset + ETHERNET_SOURCE_OFFSET, VIP_MAC_HIGH);
-  view.setInt32(offset + ETHERNET_SOURCE_OFFSET + 2, VIP_MAC_LOW);
 }

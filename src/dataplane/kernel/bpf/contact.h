@@ -1,0 +1,122 @@
+// Reads what network policy needs to know of a frame. The twin of overlay/core/contact.ts.
+#pragma once
+
+#include "segment.h"
+
+enum contact_kind {
+  /** Policy does not apply. */
+  CONTACT_EXEMPT,
+  CONTACT_SYN,
+  /** Any other TCP segment but a reset. */
+  CONTACT_SEGMENT,
+  CONTACT_DATAGRAM,
+};
+
+struct contact {
+  struct session_key key;
+  __u32 kind;
+};
+
+#define ICMP_ECHO_REPLY 0
+#define ICMP_ECHO_REQUEST 8
+#define ICMPV6_ECHO_REQUEST 128
+#define ICMPV6_ECHO_REPLY 129
+/** Destination unreachable, time exceeded, parameter problem. */
+#define ICMP_EXEMPT (1 << 3 | 1 << 11 | 1 << 12)
+/** Counted from type 128: multicast listener discovery, router solicitation, neighbour discovery. */
+#define ICMPV6_EXEMPT (1 << 2 | 1 << 3 | 1 << 4 | 1 << 5 | 1 << 7 | 1 << 8 | 1 << 15)
+#define ICMPV6_ERROR_LAST 4
+
+/** The result of `find_transport` for frames that policy does not apply to. */
+#define NO_TRANSPORT 0xffff
+
+/** @returns The protocol, with ICMPv6 as it is. @param end Set to the end of the IP packet. */
+INLINE __u32 find_transport(Skb skb, __be16 type, __u32* offset, __u32* end) {
+  if (type == be16(ETH_P_IP)) {
+    struct ipv4 ip;
+    if (!LOAD_HOT(skb, ETH_HLEN, &ip) || ip.version_length < IPV4_WITHOUT_OPTIONS ||
+        ip.version_length > 0x4f)
+      return SESSION_UNREADABLE;
+    if ((ip.fragment & IPV4_FRAGMENT_OFFSET) || ip.protocol == IPPROTO_IGMP) return NO_TRANSPORT;
+    *offset = ETH_HLEN + (ip.version_length & 15) * 4;
+    // A super-frame above 64 KiB has the length 0.
+    if (ip.length) *end = ETH_HLEN + be16(ip.length);
+    return ip.protocol == IPPROTO_ICMPV6 ? SESSION_UNREADABLE : ip.protocol;
+  }
+  if (type != be16(ETH_P_IPV6)) return type == be16(ETH_P_ARP) ? NO_TRANSPORT : SESSION_UNREADABLE;
+  struct ipv6 ip;
+  if (!LOAD(skb, ETH_HLEN, &ip) || be32(ip.version_flow) >> 28 != 6) return SESSION_UNREADABLE;
+  *offset = ETH_HLEN + sizeof ip;
+  if (ip.payload_length) *end = *offset + be16(ip.payload_length);
+  __u32 protocol = ip.next_header;
+  // Linux itself sends one extension header: that of a fragment, or a router alert or jumbo option of 8 bytes.
+  if (protocol == IPPROTO_FRAGMENT || protocol == IPPROTO_HOPOPTS) {
+    struct ipv6_fragment header;
+    if (!LOAD(skb, *offset, &header)) return SESSION_UNREADABLE;
+    if (protocol == IPPROTO_HOPOPTS && header.reserved) return SESSION_UNREADABLE;
+    if (protocol == IPPROTO_FRAGMENT && (header.offset & IPV6_FRAGMENT_OFFSET)) return NO_TRANSPORT;
+    protocol = header.next_header;
+    *offset += sizeof header;
+  }
+  return protocol == IPPROTO_ICMP ? SESSION_UNREADABLE : protocol;
+}
+
+/** Whether a receiver would look for the transport header behind this one. */
+INLINE bool is_extension(__u32 protocol) {
+  return protocol == IPPROTO_HOPOPTS || protocol == IPPROTO_ROUTING ||
+         protocol == IPPROTO_FRAGMENT || protocol == IPPROTO_DSTOPTS;
+}
+
+INLINE __u32 classify_icmp(struct session_key* key, const __be16* header, bool is_sent) {
+  bool is_ipv6 = key->protocol == IPPROTO_ICMPV6;
+  __u32 type = be16(header[0]) >> 8;
+  key->protocol = IPPROTO_ICMP;
+  bool is_request = type == (is_ipv6 ? ICMPV6_ECHO_REQUEST : ICMP_ECHO_REQUEST);
+  bool is_reply = type == (is_ipv6 ? ICMPV6_ECHO_REPLY : ICMP_ECHO_REPLY);
+  if (is_request || is_reply) key->peer_port = header[2];
+  if (is_sent ? is_request : is_reply) key->protocol = SESSION_ECHO_REPLY;
+  if (is_sent) return is_request ? CONTACT_DATAGRAM : CONTACT_EXEMPT;
+  if (is_ipv6 && type - 1 < ICMPV6_ERROR_LAST) return CONTACT_EXEMPT;
+  __u32 bit = is_ipv6 ? type - ICMPV6_ECHO_REQUEST : type;
+  return bit < 16 && ((is_ipv6 ? ICMPV6_EXEMPT : ICMP_EXEMPT) >> bit & 1) ? CONTACT_EXEMPT
+                                                                          : CONTACT_DATAGRAM;
+}
+
+INLINE __u32 classify(Skb skb, struct session_key* key, __be16 type, bool is_sent) {
+  __u32 offset = 0;
+  __u32 end = skb->len;
+  __u32 protocol = find_transport(skb, type, &offset, &end);
+  if (protocol == NO_TRANSPORT) return CONTACT_EXEMPT;
+  key->protocol = protocol;
+  if (protocol == IPPROTO_TCP) {
+    __be16 header[TCP_BYTES / 2];
+    if (offset + sizeof header > end || !LOAD_HOT(skb, offset, &header)) goto unreadable;
+    key->port = header[!is_sent];
+    __u32 flags = be16(header[6]);
+    if (flags & TCP_RST) return CONTACT_EXEMPT;
+    return (flags & (TCP_SYN | TCP_ACK)) == TCP_SYN ? CONTACT_SYN : CONTACT_SEGMENT;
+  }
+  if (protocol == IPPROTO_UDP || protocol == IPPROTO_ICMP || protocol == IPPROTO_ICMPV6) {
+    __be16 header[UDP_BYTES / 2];
+    if (offset + sizeof header > end || !LOAD_HOT(skb, offset, &header)) goto unreadable;
+    if (protocol != IPPROTO_UDP) return classify_icmp(key, header, is_sent);
+    key->port = header[!is_sent];
+    key->peer_port = header[is_sent];
+    return CONTACT_DATAGRAM;
+  }
+  if (protocol != SESSION_UNREADABLE && !is_extension(protocol)) return CONTACT_DATAGRAM;
+unreadable:
+  key->protocol = SESSION_UNREADABLE;
+  return is_sent ? CONTACT_EXEMPT : CONTACT_DATAGRAM;
+}
+
+/** @param is_sent The frame comes from the endpoint behind `veth`. The key is then that of the answers. */
+INLINE void read_contact(Skb skb, __u32 veth, bool is_sent, struct contact* contact) {
+  struct ethernet ethernet;
+  *contact = (struct contact){.key.veth = veth};
+  if (LOAD_HOT(skb, 0, &ethernet)) {
+    contact->key.peer = is_sent ? ethernet.destination : ethernet.source;
+    contact->kind = classify(skb, &contact->key, ethernet.type, is_sent);
+  }
+  FORGET_FROM(skb, contact, key.peer);
+}

@@ -1,0 +1,26 @@
+import { createHash } from 'node:crypto';
+import type { CountedFlows } from '../../core/policy.js';
+import { KernelPolicy } from '../core/kernel-policy.js';
+import { decode, encode, indexKey } from '../wire/layout.js';
+import type { Programs } from './programs.js';
+
+/** Adopted maps and their counts hold these numbers, so later versions must keep them. */
+const hashName = (name: string) => createHash('sha256').update(name).digest().readUIntBE(0, 6) || 1;
+
+/** Keeps the maps of policy, and reads the programs' counts of flows. */
+export class PolicyMaps extends KernelPolicy {
+  readonly #maps: Programs['maps'];
+
+  constructor({ maps }: Pick<Programs, 'maps'>) {
+    super(maps, hashName);
+    this.#maps = maps;
+  }
+
+  /** Returns the counts since the last call of any process. */
+  takeCounts(): CountedFlows {
+    const { flow_counts, denials } = this.#maps;
+    const { overflow } = decode('policy_state', denials.get(indexKey(0)) as Buffer);
+    if (overflow > 0) denials.set(indexKey(0), encode('policy_state', {}));
+    return { flows: this.decodeCounts(flow_counts.drain()), overflow };
+  }
+}
