@@ -3,10 +3,12 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { entryOf } from '../src/base/collections.js';
 import { SimulatedNode } from './scale/changes.js';
+import { createGrowthLab, GROWTH_NODES_MIN, measureGrowth } from './scale/growth.js';
 import { measureNetworks, measureRest, measureTasks, type Note } from './scale/lab.js';
 import { measureLinks } from './scale/links.js';
 import { openShoal } from './services/shoal.js';
-import { countOf, namesOf, progress, readOptions } from './support/command-line.js';
+import { countOf, namesOf, numberOf, progress, readOptions } from './support/command-line.js';
+import { readBuild } from './support/other-build.js';
 import {
   describe,
   formatFigure,
@@ -20,17 +22,23 @@ import { requireRoot, requireTools } from './support/tools.js';
 
 const HELP = `shoal bench scale: the cost of changes in large swarms, and of an agent at rest
 
-The part 'changes' simulates one node among up to 1,000. The others need root: 'links' only creates interfaces, the rest
-run three agents in network namespaces.
+The part 'changes' simulates one node among up to 1,000. The others need root: 'links' only creates interfaces, 'growth'
+runs a swarm of each size of --nodes in network namespaces, and the rest run three agents there.
 
   --json FILE    write all results as JSON
   --html FILE    write a page with plots
   --rounds N     rounds, in turn (default 3); results are medians
-  --parts LIST   changes,rest,tasks,networks,links (default: changes)
+  --parts LIST   changes,rest,tasks,networks,links,growth (default: changes)
   --tasks N      tasks of the parts 'tasks' and 'links' (default 300)
+  --nodes LIST   sizes of the part 'growth', from 4 to 64 (default 4,16)
+  --settle S     seconds that 'growth' waits after the start of a swarm (default 45)
+  --rest S       seconds for which 'growth' measures the cost at rest (default 20)
+  --build DIR    run the agents of 'growth' from another built checkout
 `;
 
-const PARTS = ['changes', 'rest', 'tasks', 'networks', 'links'] as const;
+const PARTS = ['changes', 'rest', 'tasks', 'networks', 'links', 'growth'] as const;
+const THREE_NODE_PARTS: readonly string[] = ['rest', 'tasks', 'networks'];
+const GROWTH_NODES = { min: GROWTH_NODES_MIN, max: 64 };
 const NODE_COUNTS = [10, 100, 1000];
 
 function readFlags() {
@@ -40,6 +48,10 @@ function readFlags() {
     rounds: { type: 'string', default: '3' },
     parts: { type: 'string', default: 'changes' },
     tasks: { type: 'string', default: '300' },
+    nodes: { type: 'string', default: '4,16' },
+    settle: { type: 'string', default: '45' },
+    rest: { type: 'string', default: '20' },
+    build: { type: 'string' },
   });
   return {
     json: values.json,
@@ -47,6 +59,10 @@ function readFlags() {
     rounds: countOf('rounds', values.rounds),
     parts: namesOf('parts', values.parts, PARTS),
     tasks: countOf('tasks', values.tasks),
+    nodes: values.nodes.split(',').map((count) => countOf('nodes', count, GROWTH_NODES)),
+    settleMs: 1000 * numberOf('settle', values.settle),
+    restMs: 1000 * numberOf('rest', values.rest),
+    build: values.build === undefined ? undefined : readBuild('build', values.build),
   };
 }
 
@@ -79,20 +95,45 @@ async function measureLab(
     opening
       .then((swarm) => swarm.close())
       .finally(() => rmSync(dir, { recursive: true, force: true }));
-  const interrupted = new Promise<void>((resolve) => {
-    for (const signal of ['SIGINT', 'SIGTERM'])
-      process.on(signal, () => {
-        process.exitCode = 130;
-        resolve();
-      });
-  });
   const measure = async () => {
     const swarm = await opening;
     if (parts.includes('rest')) await measureRest(swarm, rounds, note);
     if (parts.includes('tasks')) await measureTasks(swarm, rounds, tasks, note);
     if (parts.includes('networks')) await measureNetworks(swarm, note);
   };
-  await Promise.race([measure(), interrupted]).finally(close);
+  await Promise.race([measure(), untilInterrupted()]).finally(close);
+}
+
+async function measureSizes(options: ReturnType<typeof readFlags>, note: Note): Promise<void> {
+  requireRoot();
+  requireTools(['ip', 'nsenter', 'ss', 'busybox']);
+  for (const count of options.nodes) {
+    if (process.exitCode !== undefined) return;
+    const dir = mkdtempSync(join(tmpdir(), 'shoal-bench-scale-'));
+    const lab = createGrowthLab(dir);
+    const ending = new AbortController();
+    const measuring = measureGrowth(
+      lab,
+      count,
+      { ...options, signal: ending.signal },
+      (metric, value) => note(`${count} nodes: ${metric}`, value),
+    );
+    await Promise.race([measuring, untilInterrupted()]).finally(async () => {
+      ending.abort();
+      await lab.down();
+      rmSync(dir, { recursive: true, force: true });
+    });
+  }
+}
+
+function untilInterrupted(): Promise<void> {
+  return new Promise((resolve) => {
+    for (const signal of ['SIGINT', 'SIGTERM'])
+      process.on(signal, () => {
+        process.exitCode = 130;
+        resolve();
+      });
+  });
 }
 
 async function main(): Promise<void> {
@@ -105,8 +146,9 @@ async function main(): Promise<void> {
     requireTools(['unshare']);
     await measureLinks(options.tasks, note);
   }
-  if (options.parts.some((part) => part !== 'changes' && part !== 'links'))
+  if (options.parts.some((part) => THREE_NODE_PARTS.includes(part)))
     await measureLab(options, note);
+  if (options.parts.includes('growth')) await measureSizes(options, note);
   const figures = [...samples].map(([metric, values]) => [metric, figureOf(values)] as const);
   const machine = describe(machineInfo(), ownVersions());
   process.stdout.write(`${machine}\n`);

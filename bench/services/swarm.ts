@@ -87,7 +87,7 @@ export async function createService(
   return ID;
 }
 
-async function changeService(
+export async function changeService(
   client: AgentClient,
   id: string,
   change: (spec: Record<string, unknown>) => Record<string, unknown>,
