@@ -9,7 +9,12 @@ import type { ExpectedMember } from './core/restarts.js';
 import type { Hub } from './io/connections.js';
 import { type Member, type MemberChange, MemberList } from './io/member-list.js';
 import type { GossipKey } from './io/packet-cipher.js';
-import { RecordPlane, type RecordPlaneStats, type Records } from './io/record-plane.js';
+import {
+  RecordPlane,
+  type RecordPlaneStats,
+  type Records,
+  type RoundChannel,
+} from './io/record-plane.js';
 import { Swim } from './io/swim.js';
 import type { SwimNodeStats } from './io/swim-node.js';
 import type { TunnelHandler } from './io/tunnel.js';
@@ -20,10 +25,18 @@ export {
   type AcknowledgementReady,
   Acknowledgements,
   REQUEST_FACTS_MAX,
+  type Settled,
 } from './core/acknowledgements.js';
+export type { RoundResult } from './core/rounds.js';
 export type { Member, MemberChange } from './io/member-list.js';
 export type { GossipKey } from './io/packet-cipher.js';
-export type { GossipRecord, RecordPlaneStats, Records } from './io/record-plane.js';
+export type {
+  GossipRecord,
+  RecordPlaneStats,
+  Records,
+  RecordVersion,
+  RoundChannel,
+} from './io/record-plane.js';
 export type { MemberState } from './wire/update.js';
 
 export interface GossipConfig {
@@ -118,6 +131,10 @@ export class Gossip {
 
   get records(): Records {
     return this.#plane.records;
+  }
+
+  get rounds(): RoundChannel {
+    return this.#plane.rounds;
   }
 
   /** Sets how a member behind NAT is asked whether its host is up. @param ping Never rejects. */

@@ -53,7 +53,7 @@ class Peer {
   }
 }
 
-/** Nodes that publish and wait for all live nodes, with message loss, crashes and partitions. */
+/** Nodes that publish and ask each live node directly, as they ask those of older releases, with message loss, crashes and partitions. */
 class World {
   readonly records: MemberWorld;
   readonly peers: readonly Peer[];
@@ -175,7 +175,7 @@ class World {
       if (peer.node.up && peer.node.boot === boot) peer.core.step(input, this.records.nowMs);
     };
     if (this.prng.chance(this.#lossRate)) {
-      this.#later(20, () => tell({ kind: 'failed', request }));
+      this.#later(20, () => tell({ kind: 'answers', answers: [{ request, facts: [] }] }));
       return;
     }
     const other = this.peers.find(({ node }) => node.id === member);
@@ -186,7 +186,7 @@ class World {
       const [fact = ''] = facts;
       const answer = (holds: boolean) =>
         this.#send(other, peer, () =>
-          tell({ kind: 'answer', request, facts: holds ? [fact] : [] }),
+          tell({ kind: 'answers', answers: [{ request, facts: holds ? [fact] : [] }] }),
         );
       other.heldRequests.push({ requester: peer.node.id, fact, untilMs, answer });
       this.records.input(other.node, { kind: 'sync', member: peer.node.id });
@@ -290,6 +290,7 @@ t.test('a wait takes a round trip, or until a dead node is detected', async (t) 
     world.publish(anyOf(world));
     world.run(world.prng.nextBelow(100));
   }
+  world.run(200);
   t.strictSame([world.violations, world.expired], [[], 0]);
   t.ok(Math.max(...world.tookMs) < 120, `${Math.max(...world.tookMs)} ms at most`);
 

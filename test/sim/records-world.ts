@@ -7,6 +7,7 @@ import {
 } from '../../src/gossip/core/record-core.js';
 import { decodeGossip, encodeGossip } from '../../src/gossip/wire/record-delta.js';
 import { decodeExchange, encodeExchange } from '../../src/gossip/wire/record-exchange.js';
+import { decodeRound, encodeRound } from '../../src/gossip/wire/round.js';
 
 export const sha256 = (bytes: Uint8Array) => createHash('sha256').update(bytes).digest();
 
@@ -39,6 +40,10 @@ export class SimNode {
   readonly topics = new Set<string>();
   readonly connections = new Set<string>();
   readonly streams = new Map<number, Stream>();
+  /** These messages of rounds wait for a connection. */
+  readonly unsent = new Map<string, Buffer[]>();
+  /** A frozen process leaves its inputs in this queue. */
+  frozen: RecordInput[] | undefined;
   boot = 0;
   inbound = 0;
   up = true;
@@ -61,6 +66,7 @@ export class RecordsWorld {
   nowMs = 1_000;
   gossipCount = 0;
   exchangeCount = 0;
+  roundMessageCount = 0;
   #order = 0;
   readonly #events: Event[] = [];
   readonly #lastArrivalMs = new Map<string, number>();
@@ -90,8 +96,15 @@ export class RecordsWorld {
 
   input(node: SimNode, input: RecordInput): void {
     if (!node.up) return;
+    if (node.frozen !== undefined) return void node.frozen.push(input);
     node.core.step(input, this.nowMs);
-    this.#perform(node, node.core.takeReady());
+    this.perform(node, node.core.takeReady());
+  }
+
+  thaw(node: SimNode): void {
+    const inputs = node.frozen ?? [];
+    node.frozen = undefined;
+    for (const input of inputs) this.input(node, input);
   }
 
   /**
@@ -102,7 +115,8 @@ export class RecordsWorld {
     for (;;) {
       if (done()) return true;
       let nextMs = untilMs;
-      for (const { core } of this.up()) nextMs = Math.min(nextMs, core.nextDeadlineMs() ?? untilMs);
+      for (const { core } of this.#running())
+        nextMs = Math.min(nextMs, core.nextDeadlineMs() ?? untilMs);
       const event = this.#events[0];
       if (event !== undefined && event.atMs <= nextMs) {
         this.#events.shift();
@@ -115,7 +129,7 @@ export class RecordsWorld {
         return done();
       }
       this.nowMs = Math.max(this.nowMs, nextMs);
-      for (const node of this.up()) {
+      for (const node of this.#running()) {
         if ((node.core.nextDeadlineMs() ?? untilMs) <= this.nowMs)
           this.input(node, { kind: 'timeout' });
       }
@@ -125,7 +139,7 @@ export class RecordsWorld {
   /** Splits the nodes into groups that cannot reach each other. Connections between them stall. */
   partition(groupOf: (node: SimNode) => number): void {
     for (const node of this.nodes.values()) node.group = groupOf(node);
-    this.#after(this.config.detectMs, () => this.updateMembers());
+    this.after(this.config.detectMs, () => this.updateMembers());
   }
 
   heal(): void {
@@ -134,8 +148,10 @@ export class RecordsWorld {
 
   crash(node: SimNode): void {
     node.up = false;
+    node.frozen = undefined;
+    node.unsent.clear();
     for (const other of [...node.connections]) this.#disconnect(node.id, other);
-    this.#after(this.config.detectMs, () => this.updateMembers());
+    this.after(this.config.detectMs, () => this.updateMembers());
   }
 
   /** Starts with a later epoch and without state. */
@@ -170,22 +186,27 @@ export class RecordsWorld {
     return new Set(digests).size <= 1;
   }
 
+  #running(): SimNode[] {
+    return this.up().filter(({ frozen }) => frozen === undefined);
+  }
+
   #newCore(id: string, boot: number, epoch?: number): RecordCore {
     const seed = this.config.seed * 1_000 + Number(id.slice(5)) * 10 + boot;
     return new RecordCore({ self: id, epoch: epoch ?? 1_000_000 + this.nowMs, seed, hash: sha256 });
   }
 
-  #perform(node: SimNode, ready: RecordReady): void {
+  protected perform(node: SimNode, ready: RecordReady): void {
     for (const topic of ready.subscribe) node.topics.add(topic);
     for (const topic of ready.unsubscribe) node.topics.delete(topic);
     for (const member of ready.disconnects) this.#disconnect(node.id, member);
     for (const { id } of ready.dials) this.#dial(node, id);
+    for (const { member, message } of ready.sends) this.#send(node, member, encodeRound(message));
     for (const delta of ready.gossip) this.#gossip(node, delta.topic, encodeGossip(delta));
     for (const { exchange, member } of ready.opens) this.#open(node, exchange, member);
     for (const { exchange, message } of ready.messages) {
       const stream = node.streams.get(exchange);
       if (stream === undefined) continue;
-      this.#overStream(node, stream, (other) => {
+      this.#overConnection(node, stream.other.member, (other) => {
         const decoded = decodeExchange(encodeExchange(message));
         if (typeof decoded === 'string') throw new Error(decoded);
         this.input(other, {
@@ -200,8 +221,30 @@ export class RecordsWorld {
       if (stream === undefined) continue;
       node.streams.delete(exchange);
       if (outcome === 'complete') continue;
-      this.#overStream(node, stream, (other) => this.#closeStream(other, stream.other.exchange));
+      this.#overConnection(node, stream.other.member, (other) =>
+        this.#closeStream(other, stream.other.exchange),
+      );
     }
+  }
+
+  #send(node: SimNode, member: string, bytes: Buffer): void {
+    if (!node.connections.has(member)) {
+      if (!node.unsent.has(member)) this.#dial(node, member);
+      node.unsent.set(member, [...(node.unsent.get(member) ?? []), bytes]);
+      return;
+    }
+    this.roundMessageCount += 1;
+    this.#overConnection(node, member, (other) => {
+      const message = decodeRound(bytes);
+      if (message === undefined) throw new Error('a message of a round is malformed');
+      this.input(other, { kind: 'round_message', member: node.id, message });
+    });
+  }
+
+  #sendUnsent(node: SimNode, member: string): void {
+    const unsent = node.unsent.get(member) ?? [];
+    node.unsent.delete(member);
+    for (const bytes of unsent) this.#send(node, member, bytes);
   }
 
   #gossip(from: SimNode, topic: string, bytes: Buffer): void {
@@ -215,7 +258,7 @@ export class RecordsWorld {
       for (let i = 0; i < copies; i++) {
         if (this.prng.chance(this.config.lossRate)) continue;
         const { boot } = node;
-        this.#after(this.#latencyMs(), () => {
+        this.after(this.#latencyMs(), () => {
           const delta = decodeGossip(bytes);
           if (typeof delta === 'string') throw new Error(delta);
           if (node.boot === boot) this.input(node, { kind: 'gossip', delta });
@@ -227,16 +270,20 @@ export class RecordsWorld {
 
   #dial(node: SimNode, id: string): void {
     const { boot } = node;
-    this.#after(this.#latencyMs() * 2, () => {
+    this.after(this.#latencyMs() * 2, () => {
       const other = this.nodes.get(id);
       if (other === undefined || node.boot !== boot || !node.up) return;
       if (node.connections.has(id)) return;
       if (!other.up || other.group !== node.group) {
+        node.unsent.delete(id);
+        this.input(node, { kind: 'round_link_failed', member: id });
         this.input(node, { kind: 'disconnected', member: id });
         return;
       }
       node.connections.add(id);
       other.connections.add(node.id);
+      this.#sendUnsent(node, id);
+      this.#sendUnsent(other, node.id);
       this.input(node, { kind: 'connected', member: id, outbound: true });
       this.input(other, { kind: 'connected', member: node.id, outbound: false });
     });
@@ -252,7 +299,8 @@ export class RecordsWorld {
       for (const stream of [...node.streams.values()]) {
         if (stream.other.member === otherId) this.#closeStream(node, stream.exchange);
       }
-      this.#after(0, () => {
+      this.after(0, () => {
+        this.input(node, { kind: 'round_link_failed', member: otherId });
         if (!node.connections.has(otherId))
           this.input(node, { kind: 'disconnected', member: otherId });
       });
@@ -262,7 +310,7 @@ export class RecordsWorld {
   #open(node: SimNode, exchange: number, member: string): void {
     const other = this.nodes.get(member);
     if (other === undefined || !node.connections.has(member)) {
-      this.#after(0, () => this.input(node, { kind: 'exchange_closed', exchange }));
+      this.after(0, () => this.input(node, { kind: 'exchange_closed', exchange }));
       return;
     }
     this.exchangeCount += 1;
@@ -271,7 +319,7 @@ export class RecordsWorld {
     const mine = { member: node.id, exchange };
     const stream = { ...mine, other: { member, exchange: theirs } };
     node.streams.set(exchange, stream);
-    this.#overStream(node, stream, () => {
+    this.#overConnection(node, stream.other.member, () => {
       other.streams.set(theirs, { member, exchange: theirs, other: mine });
       this.input(other, { kind: 'exchange_opened', exchange: theirs, member: node.id });
     });
@@ -279,19 +327,19 @@ export class RecordsWorld {
 
   #closeStream(node: SimNode, exchange: number): void {
     if (node.streams.delete(exchange))
-      this.#after(0, () => this.input(node, { kind: 'exchange_closed', exchange }));
+      this.after(0, () => this.input(node, { kind: 'exchange_closed', exchange }));
   }
 
   /** Delivers in order, unless the connection breaks or stalls first. */
-  #overStream(from: SimNode, stream: Stream, deliver: (to: SimNode) => void): void {
-    const to = this.nodes.get(stream.other.member);
+  #overConnection(from: SimNode, member: string, deliver: (to: SimNode) => void): void {
+    const to = this.nodes.get(member);
     if (to === undefined) return;
     const pair = `${from.id}>${to.id}`;
     const earliestMs = this.#lastArrivalMs.get(pair) ?? 0;
     const arrivalMs = Math.max(this.nowMs + this.#latencyMs(), earliestMs);
     this.#lastArrivalMs.set(pair, arrivalMs);
     const boots = [from.boot, to.boot];
-    this.#after(arrivalMs - this.nowMs, () => {
+    this.after(arrivalMs - this.nowMs, () => {
       if (from.boot !== boots[0] || to.boot !== boots[1] || !to.up) return;
       if (from.group === to.group && to.connections.has(from.id)) deliver(to);
     });
@@ -301,7 +349,7 @@ export class RecordsWorld {
     return 0.2 + this.prng.nextFloat() * this.config.latencyMsMax;
   }
 
-  #after(delayMs: number, run: () => void): void {
+  after(delayMs: number, run: () => void): void {
     const event = { atMs: this.nowMs + delayMs, order: this.#order++, run };
     let low = 0;
     let high = this.#events.length;

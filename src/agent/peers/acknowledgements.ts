@@ -1,10 +1,16 @@
 import { performance } from 'node:perf_hooks';
+import { setTimeout as delay } from 'node:timers/promises';
+import { groupBy } from '../../base/collections.js';
 import { CoreDriver } from '../../base/io/driver.js';
 import {
   type AcknowledgementInput,
   type AcknowledgementReady,
   Acknowledgements,
   type Records,
+  type RecordVersion,
+  type RoundChannel,
+  type RoundResult,
+  type Settled,
 } from '../../gossip/index.js';
 import type { Log } from '../host/log.js';
 
@@ -19,40 +25,68 @@ const HELD_REQUESTS_MAX = 1024;
 /** Timeout of a request: `HOLD_MS` plus the round trip. */
 const ANSWER_MS_MAX = 4000;
 
+/** Minimum drain time, for packets in flight when the last node stopped sending work. */
+const DRAIN_MS_MIN = 50;
+/** A drain that waits for silent nodes looks at the task's connections this often. */
+const CLIENTS_POLL_MS = 100;
+
 /** Drains wait for an agent that has been away for less than this. */
 const RESTARTING_MS_MAX = 10_000;
 
-/** A condition that nodes confirm to each other. */
-export type Fact =
-  /** The node has applied the requesting node's records of this topic up to this version. */
-  | { readonly kind: 'has'; readonly topic: string; readonly epoch: number; readonly seq: number }
-  /** The node has no connections to this task. */
-  | { readonly kind: 'free'; readonly taskId: string };
+/** Names the requesting node's records of a topic, up to a version. */
+interface Written extends RecordVersion {
+  readonly topic: string;
+}
 
-/** Format: `has TOPIC EPOCH SEQ` or `free TASK`. */
-export function encodeFact(fact: Fact): string {
-  if (fact.kind === 'free') return `free ${fact.taskId}`;
-  return `has ${fact.topic} ${fact.epoch} ${fact.seq}`;
+/** A condition that nodes confirm to each other. It has at least one of these parts. */
+export interface Fact {
+  /** The node has applied these records. */
+  readonly has?: Written | undefined;
+  /** After that, the node has no connections to the task with this id. */
+  readonly free?: string | undefined;
+}
+
+/** Format: `has TOPIC EPOCH SEQ`, `free TASK`, or both. Releases before 0.4 never confirm the last form. */
+export function encodeFact({ has, free }: Fact): string {
+  const parts = [has && `has ${has.topic} ${has.epoch} ${has.seq}`, free && `free ${free}`];
+  return parts.filter(Boolean).join(' ');
 }
 
 export function decodeFact(text: string): Fact | undefined {
-  const has = /^has (\S+) (\d{1,15}) (\d{1,15})$/.exec(text);
-  if (has !== null)
-    return { kind: 'has', topic: has[1] ?? '', epoch: Number(has[2]), seq: Number(has[3]) };
-  const free = /^free (\S+)$/.exec(text);
-  return free === null ? undefined : { kind: 'free', taskId: free[1] ?? '' };
+  const match = /^(?: has (\S+) (\d{1,15}) (\d{1,15}))?(?: free (\S+))?$/.exec(` ${text}`);
+  if (match === null) return undefined;
+  const [, topic, epoch, seq, free] = match;
+  const has = topic === undefined ? undefined : { topic, epoch: Number(epoch), seq: Number(seq) };
+  return { has, free };
 }
+
+export interface Drain {
+  readonly taskId: string;
+  readonly topics: readonly string[];
+  /** Nodes get this long to apply the task's records. */
+  readonly confirmMs: number;
+  /** Their connections then get this long to end. */
+  readonly drainMs: number;
+  /** Returns whether the task has a client, or has had one since the previous call. */
+  hasClients(): boolean;
+}
+
+type WaitOptions = Omit<Extract<AcknowledgementInput, { kind: 'wait' }>, 'kind' | 'id'>;
+type Outcome = Omit<Settled, 'id'>;
+
+const DONE: Outcome = { missing: [], skipped: [], lacking: [] };
 
 export interface AcknowledgementDependencies {
   readonly self: string;
-  readonly records: Pick<Records, 'version' | 'isSubscribed' | 'mayReceive' | 'sync'>;
+  readonly records: Pick<Records, 'version' | 'isSubscribed' | 'mayReceive' | 'sync' | 'hurry'>;
+  readonly rounds: RoundChannel;
   /** Whether the tables published last include all records received so far. */
   areTablesCurrent(): boolean;
   /** Resolves when the packet thread and the proxy use the tables published last. */
   tablesApplied(): Promise<void>;
   /** Connections from this node to each of the tasks. */
   flowsTo(taskIds: readonly string[]): Promise<readonly number[]>;
-  /** Resolves to those of the facts that hold on another node. */
+  /** Resolves to those of the facts that hold on a node that takes no rounds. */
   request(
     nodeId: string,
     facts: readonly string[],
@@ -72,7 +106,7 @@ export interface AcknowledgementStats {
 
 /**
  * Waits until the live nodes of a network have applied the records that this node published, and confirms the
- * same to other nodes. See docs/adr/0020.
+ * same to other nodes. See docs/adr/0020 and 0051.
  */
 export class NodeAcknowledgements {
   readonly #deps: AcknowledgementDependencies;
@@ -81,7 +115,7 @@ export class NodeAcknowledgements {
     Exclude<AcknowledgementInput, { readonly kind: 'timeout' }>,
     AcknowledgementReady
   >;
-  readonly #waits = new Map<number, (missing: readonly string[]) => void>();
+  readonly #waits = new Map<number, (outcome: Outcome) => void>();
   /** Wakes the requests that wait for new tables. */
   readonly #waiting = new Set<() => void>();
   readonly #closing = new AbortController();
@@ -89,6 +123,7 @@ export class NodeAcknowledgements {
   /** Holds the time until which each restarting member is waited for. */
   #restarting = new Map<string, number>();
   #restartingTimer: NodeJS.Timeout | undefined;
+  #silent: readonly string[] = [];
   #drains = 0;
   #waitCount = 0;
   #acknowledged = 0;
@@ -99,6 +134,10 @@ export class NodeAcknowledgements {
     this.#deps = dependencies;
     this.#driver = new CoreDriver(this.#core, (ready) => this.#perform(ready));
     this.#driver.start();
+    dependencies.rounds.listen({
+      confirm: (origin, facts) => this.confirm(origin, facts, this.#closing.signal),
+      onResult: (result) => this.#onResult(result),
+    });
     this.setMembers([]);
   }
 
@@ -114,17 +153,40 @@ export class NodeAcknowledgements {
   }
 
   /**
-   * During `drain`, waits include nodes whose agent has just gone: their connections go on, and they send a task new
+   * Resolves when the nodes have applied the records that make a task draining, and have no connections to it, or after
+   * the timeouts.
+   *
+   * Meanwhile all waits include nodes whose agent has just gone: their connections go on, and they send a task new
    * ones until their next agent knows better.
    */
-  async whileDraining(drain: () => Promise<unknown>): Promise<void> {
+  async drained(drain: Drain): Promise<void> {
     this.#drains += 1;
     if (this.#restarting.size > 0) this.#updateMembers();
     try {
-      await drain();
+      await this.#drain(drain);
     } finally {
       this.#drains -= 1;
       if (this.#restarting.size > 0) this.#updateMembers();
+    }
+  }
+
+  async #drain({ taskId, topics, confirmMs, drainMs, hasClients }: Drain): Promise<void> {
+    const endMs = performance.now() + confirmMs;
+    const written = this.#hurry(topics);
+    const facts = written.map((has) => encodeFact({ has }));
+    // Most nodes have no connection to the task, and say so in the same answer.
+    const optional = written.map((has) => encodeFact({ has, free: taskId }));
+    const freed = (ids: readonly string[]) =>
+      this.#wait({ facts: [encodeFact({ free: taskId })], among: new Set(ids), forMs: drainMs });
+    const among = this.#subscribers(topics);
+    const { skipped, lacking } = await this.#wait({ facts, optional, among, forMs: confirmMs });
+    if (skipped.length > 0) hasClients();
+    // A task without networks can have connections to its host ports.
+    await Promise.all([delay(DRAIN_MS_MIN), freed(facts.length > 0 ? lacking : [...among])]);
+    // The data process of a silent node goes on forwarding. If the task has clients now, they may come from there.
+    while (skipped.length > 0 && performance.now() < endMs && hasClients()) {
+      const wait = { facts, among: new Set(skipped), forMs: CLIENTS_POLL_MS, isPatient: true };
+      if ((await this.#settled(wait)).missing.length === 0) return void (await freed(skipped));
     }
   }
 
@@ -147,19 +209,14 @@ export class NodeAcknowledgements {
     return peers.filter((id) => topics.some((topic) => records.mayReceive(topic, id)));
   }
 
-  /** Resolves when their subscribers have applied this node's records of these topics; false after a timeout. */
+  /**
+   * Resolves when their subscribers have applied this node's records of these topics, except for silent ones. It resolves
+   * to false after a timeout.
+   */
   async published(topics: readonly string[], timeoutMs: number): Promise<boolean> {
-    const { records, self } = this.#deps;
-    const facts = topics.flatMap((topic) => {
-      const version = records.version(topic, self);
-      return version === undefined ? [] : [encodeFact({ kind: 'has', topic, ...version })];
-    });
-    return this.#wait(facts, topics, timeoutMs, true);
-  }
-
-  /** Resolves when no subscriber of the topics has connections to the task; false after a timeout. */
-  freed(taskId: string, timeoutMs: number, topics: readonly string[]): Promise<boolean> {
-    return this.#wait([encodeFact({ kind: 'free', taskId })], topics, timeoutMs, false);
+    const facts = this.#hurry(topics).map((has) => encodeFact({ has }));
+    const wait = { facts, among: this.#subscribers(topics), forMs: timeoutMs };
+    return (await this.#wait(wait)).missing.length === 0;
   }
 
   stats(): AcknowledgementStats {
@@ -185,106 +242,122 @@ export class NodeAcknowledgements {
       const fact = decodeFact(text);
       return fact === undefined ? [] : [{ text, fact }];
     });
-    const taskIds = facts.flatMap(({ fact }) => (fact.kind === 'free' ? fact.taskId : []));
-    const waitsForFlows = taskIds.length > 0;
     const untilMs = performance.now() + HOLD_MS;
     this.#requestMissing(peer, facts);
     for (;;) {
-      const flows = waitsForFlows ? await this.#deps.flowsTo(taskIds) : [];
-      const free = new Set(taskIds.filter((_, i) => flows[i] === 0));
-      const found = facts.filter(({ fact }) => this.#holds(peer, fact, free));
+      const applied = facts.filter(({ fact }) => this.#hasApplied(peer, fact));
+      const taskIds = [...new Set(applied.flatMap(({ fact }) => fact.free ?? []))];
+      const flows = taskIds.length > 0 ? await this.#deps.flowsTo(taskIds) : [];
+      const busy = new Set(taskIds.filter((_, i) => flows[i] !== 0));
+      const found = applied.filter(({ fact }) => fact.free === undefined || !busy.has(fact.free));
       const leftMs = untilMs - performance.now();
       const isOver = signal.aborted || leftMs <= 0 || this.#waiting.size >= HELD_REQUESTS_MAX;
       if (found.length > 0) await this.#deps.tablesApplied();
       if (found.length > 0 || isOver) return found.map(({ text }) => text);
-      await this.#tablesChanged(waitsForFlows ? Math.min(FLOWS_POLL_MS, leftMs) : leftMs);
+      await this.#tablesChanged(busy.size > 0 ? Math.min(FLOWS_POLL_MS, leftMs) : leftMs);
     }
   }
 
   close(): void {
     this.#driver.stop();
+    this.#deps.rounds.listen(undefined);
     this.#closing.abort();
-    for (const settle of this.#waits.values()) settle([]);
+    for (const settle of this.#waits.values()) settle(DONE);
     this.#waits.clear();
     this.tablesPublished();
   }
 
-  async #wait(
-    facts: readonly string[],
-    topics: readonly string[],
-    timeoutMs: number,
-    isExpected: boolean,
-  ): Promise<boolean> {
-    if (facts.length === 0 || this.#closing.signal.aborted) return true;
-    this.#waitCount += 1;
-    const id = this.#waitCount;
-    const peers = this.peersOn(topics, [...this.#peers, ...this.#restarting.keys()]);
-    const among = new Set([this.#deps.self, ...peers]);
-    const startedMs = performance.now();
-    const missing = await new Promise<readonly string[]>((resolve) => {
-      this.#waits.set(id, resolve);
-      this.#driver.input({ kind: 'wait', id, facts, forMs: timeoutMs, among });
+  /** Makes this node's writes of the topics urgent, and returns their versions. */
+  #hurry(topics: readonly string[]): readonly Written[] {
+    const { records, self } = this.#deps;
+    return topics.flatMap((topic) => {
+      const version = records.version(topic, self);
+      records.hurry(topic);
+      return version === undefined ? [] : { topic, ...version };
     });
-    if (missing.length === 0) {
+  }
+
+  #subscribers(topics: readonly string[]): ReadonlySet<string> {
+    const peers = this.peersOn(topics, [...this.#peers, ...this.#restarting.keys()]);
+    return new Set([this.#deps.self, ...peers]);
+  }
+
+  /** Counts the wait, and reports a timeout unless that is the end of a drain time. */
+  async #wait(wait: WaitOptions): Promise<Outcome> {
+    const startedMs = performance.now();
+    const outcome = await this.#settled(wait);
+    if (outcome === DONE) return outcome;
+    if (outcome.missing.length === 0) {
       this.#acknowledged += 1;
       this.#waitedMsTotal += performance.now() - startedMs;
-      return true;
-    }
-    if (isExpected) {
+    } else if (wait.facts.some((fact) => decodeFact(fact)?.has)) {
       this.#expired += 1;
-      const detail = { nodes: missing, waitedMs: timeoutMs };
+      const detail = { nodes: outcome.missing, waitedMs: wait.forMs };
       this.#deps.log.warn(detail, 'nodes did not acknowledge in time');
     }
-    return false;
+    return outcome;
+  }
+
+  async #settled(wait: WaitOptions): Promise<Outcome> {
+    if (wait.facts.length === 0 || wait.among?.size === 0 || this.#closing.signal.aborted)
+      return DONE;
+    this.#waitCount += 1;
+    const id = this.#waitCount;
+    return new Promise((resolve) => {
+      this.#waits.set(id, resolve);
+      this.#driver.input({ kind: 'wait', id, ...wait });
+    });
   }
 
   /** Performs the effects in the order that `AcknowledgementReady` requires. */
   #perform({ requests, settled }: AcknowledgementReady): void {
-    for (const { request, member, facts } of requests) void this.#request(request, member, facts);
-    for (const { id, missing } of settled) {
-      this.#waits.get(id)?.(missing);
+    const { rounds } = this.#deps;
+    const byRound = groupBy(requests, ({ member }) => rounds.takesRounds(member));
+    if (byRound.has(true)) rounds.ask(byRound.get(true) ?? []);
+    for (const { request, member, facts } of byRound.get(false) ?? [])
+      void this.#request(request, member, facts);
+    for (const { id, ...outcome } of settled) {
+      this.#waits.get(id)?.(outcome);
       this.#waits.delete(id);
     }
   }
 
-  async #request(request: number, member: string, facts: readonly string[]): Promise<void> {
-    const { self } = this.#deps;
-    const signal = AbortSignal.any([this.#closing.signal, AbortSignal.timeout(ANSWER_MS_MAX)]);
-    try {
-      const found =
-        member === self
-          ? await this.confirm(self, facts, signal)
-          : await this.#deps.request(member, facts, signal);
-      this.#driver.input({ kind: 'answer', request, facts: found });
-    } catch (error) {
-      const detail = { node: member, error: (error as Error).message };
-      this.#deps.log.debug(detail, 'acknowledgement request failed');
-      this.#driver.input({ kind: 'failed', request });
+  #onResult(result: RoundResult): void {
+    if (result.kind === 'silent') {
+      const { log } = this.#deps;
+      for (const node of result.ids)
+        if (!this.#silent.includes(node)) log.info({ node }, 'node is silent: not waited for');
+      this.#silent = result.ids;
     }
+    this.#driver.input(result);
   }
 
-  #holds(peer: string, fact: Fact, freeTasks: ReadonlySet<string>): boolean {
-    const { records, areTablesCurrent } = this.#deps;
-    if (fact.kind === 'free') return freeTasks.has(fact.taskId);
-    // Records of other topics do not affect this node.
-    if (!records.isSubscribed(fact.topic)) return true;
-    return this.#hasRecords(peer, fact) && areTablesCurrent();
+  async #request(request: number, member: string, facts: readonly string[]): Promise<void> {
+    const signal = AbortSignal.any([this.#closing.signal, AbortSignal.timeout(ANSWER_MS_MAX)]);
+    const found = await this.#deps.request(member, facts, signal).catch(({ message }: Error) => {
+      this.#deps.log.debug({ node: member, error: message }, 'acknowledgement request failed');
+      return [];
+    });
+    this.#driver.input({ kind: 'answers', answers: [{ request, facts: found }] });
   }
 
-  #hasRecords(peer: string, { topic, epoch, seq }: Extract<Fact, { kind: 'has' }>): boolean {
-    const version = this.#deps.records.version(topic, peer);
-    if (version === undefined) return false;
-    return version.epoch > epoch || (version.epoch === epoch && version.seq >= seq);
+  #hasApplied(peer: string, { has }: Fact): boolean {
+    if (has === undefined || !this.#deps.records.isSubscribed(has.topic)) return true;
+    return !this.#lacks(peer, has) && this.#deps.areTablesCurrent();
+  }
+
+  /** Records of topics without a subscription do not affect this node. */
+  #lacks(peer: string, { topic, epoch, seq }: Written): boolean {
+    const { records } = this.#deps;
+    const version = records.version(topic, peer);
+    if (version === undefined) return records.isSubscribed(topic);
+    return version.epoch < epoch || (version.epoch === epoch && version.seq < seq);
   }
 
   /** Requests records that have not arrived: their messages may have been lost. */
   #requestMissing(peer: string, facts: readonly { readonly fact: Fact }[]): void {
     const { records, self } = this.#deps;
-    const isBehind = () =>
-      facts.some(
-        ({ fact }) =>
-          fact.kind === 'has' && records.isSubscribed(fact.topic) && !this.#hasRecords(peer, fact),
-      );
+    const isBehind = () => facts.some(({ fact }) => fact.has && this.#lacks(peer, fact.has));
     if (peer === self || !isBehind()) return;
     setTimeout(() => isBehind() && records.sync(peer), OVERDUE_MS).unref();
   }

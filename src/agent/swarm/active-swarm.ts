@@ -6,7 +6,7 @@ import type { Throttle } from '../../base/io/throttle.js';
 import { SwarmError } from '../../base/swarm-error.js';
 import type { Assignments, Manager, ManagerSession, NodeIdentity } from '../../control/index.js';
 import { HostState, removeHostState } from '../../dataplane/host/index.js';
-import { listeningPorts, openTcpClientInNetns } from '../../dataplane/io/index.js';
+import { countClients, listeningPorts, openTcpClientInNetns } from '../../dataplane/io/index.js';
 
 import { removeKernelPath } from '../../dataplane/kernel/index.js';
 import {
@@ -204,6 +204,7 @@ export class ActiveSwarm {
     this.acknowledgements = new NodeAcknowledgements({
       self,
       records: gossip.records,
+      rounds: gossip.rounds,
       areTablesCurrent: () => this.#tables.isCurrent,
       tablesApplied: () => this.endpoints.followed().then(() => data.applied()),
       flowsTo: (taskIds) => this.ingress.flowsTo(taskIds),
@@ -242,6 +243,7 @@ export class ActiveSwarm {
       records: gossip.records,
       log,
       identityOf: currentIdentityOf,
+      isIngress: (id) => findNetwork(this.#assignments.networks, id)?.spec.ingress === true,
       confirmedAssignments: () => (session.isConfirmed ? this.#assignments : undefined),
     });
     this.endpoints = new Endpoints(this.#view, this.#ownRecords);
@@ -644,6 +646,7 @@ export class ActiveSwarm {
         acknowledgements: this.acknowledgements,
         portsOf: (serviceId) => this.#service(serviceId)?.ports ?? [],
         listeningPorts,
+        countClients,
         onUnwire: (taskId) => this.#ownRecords.withdrawTask(taskId),
         drainMs: (serviceId) => balanceOfLabels(this.#service(serviceId)?.labels ?? {}).drainMs,
         usable: (networkIds) => this.#usable(networkIds),

@@ -45,6 +45,7 @@ export interface OwnRecordsOptions {
   readonly log: Logger;
   /** Identity of the namespace that is at this path now; `undefined` if there is none. */
   identityOf(netns: string | undefined): string | undefined;
+  isIngress(networkId: string): boolean;
   /** `undefined` until a manager has sent them. */
   confirmedAssignments(): Pick<Assignments, 'attachments' | 'tasks'> | undefined;
 }
@@ -115,8 +116,9 @@ export class OwnRecords {
     if (this.#isClosed) return;
     this.#inherited.delete(id);
     this.#attached.delete(id);
+    const mayWait = this.#isUnused(this.#published.get(id));
     this.#published.delete(id);
-    this.#options.records.publish(networkId, id, undefined);
+    this.#options.records.publish(networkId, id, undefined, mayWait);
     this.#delete(id);
   }
 
@@ -148,8 +150,19 @@ export class OwnRecords {
   }
 
   #send(id: string, record: EndpointRecord): void {
+    const mayWait =
+      !this.#published.has(id) && record.state === 'starting' && this.#isUnused(record);
     this.#published.set(id, record);
-    this.#options.records.publish(record.networkId, id, encodeEndpointRecord(record));
+    this.#options.records.publish(record.networkId, id, encodeEndpointRecord(record), mayWait);
+  }
+
+  /**
+   * Every node has the records of the ingress network, where a task that is not ready neither sends nor gets new flows.
+   * So its first record and its withdrawal can share a later message.
+   */
+  #isUnused(record: EndpointRecord | undefined): boolean {
+    const { state = 'ready', networkId = '' } = record ?? {};
+    return state !== 'ready' && this.#options.isIngress(networkId);
   }
 
   #exists({ netns, netnsId }: OwnEndpoint): boolean {

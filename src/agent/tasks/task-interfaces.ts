@@ -3,6 +3,7 @@ import { setTimeout as delay, setImmediate } from 'node:timers/promises';
 import { withoutPrefix } from '../../base/ip-address.js';
 import { type TaskObject, taskName } from '../../base/service-model.js';
 import type { AttachmentId } from '../../base/swarm-model.js';
+import type { ClientCounts } from '../../dataplane/io/index.js';
 import type { EndpointState, TaskNetworks } from '../../runtime/index.js';
 import { toTargetPorts } from '../network/attachment.js';
 import type { Attachments } from '../network/attachments.js';
@@ -20,8 +21,6 @@ const ACKNOWLEDGED_MS_MAX = 5000;
 /** Timeout for a program to listen at its published ports. */
 const LISTENING_MS_MAX = 5000;
 const LISTENING_POLL_MS = 20;
-/** Minimum drain time, for packets in flight when the last node stopped sending work. */
-const DRAIN_MS_MIN = 50;
 
 export interface TaskInterfacesDependencies {
   readonly attachments: Pick<
@@ -30,11 +29,13 @@ export interface TaskInterfacesDependencies {
   >;
   /** Whether the swarm has other members. */
   hasOthers(): boolean;
-  readonly acknowledgements: Pick<NodeAcknowledgements, 'published' | 'freed' | 'whileDraining'>;
+  readonly acknowledgements: Pick<NodeAcknowledgements, 'published' | 'drained'>;
   /** Published ports of a service. */
   portsOf(serviceId: string): readonly { readonly protocol: string; readonly targetPort: number }[];
   /** Ports with a listener in the namespace. @throws Error if the namespace is gone. */
   listeningPorts(netns: string, protocol: 'tcp' | 'udp'): ReadonlySet<number>;
+  /** Counts the TCP connections to those ports. @throws Error if the namespace is gone. */
+  countClients(netns: string): ClientCounts;
   /** Timeout for connections to end before a task of this service is stopped. */
   drainMs(serviceId: string): number;
   readonly checks: Pick<NodeChecks, 'add' | 'remove'>;
@@ -127,22 +128,36 @@ export class TaskInterfaces implements TaskNetworks {
    * Idle connections must end too: they cannot be told apart from those that the program has not accepted yet,
    * which would be reset when it exits.
    */
-  drain(id: string): Promise<void> {
-    return this.#deps.acknowledgements.whileDraining(() => this.#drain(id));
-  }
-
-  async #drain(id: string): Promise<void> {
+  async drain(id: string): Promise<void> {
     const wired = this.#wired.get(id);
     if (wired !== undefined) wired.isDraining = true;
     this.#deps.checks.remove(id);
     this.#setEndpoint(id, 'draining');
-    await this.#published(id);
-    const { acknowledgements, drainMs } = this.#deps;
-    const { serviceId = '', networks = [] } = this.#wired.get(id) ?? {};
-    await Promise.all([
-      delay(DRAIN_MS_MIN),
-      acknowledgements.freed(id, drainMs(serviceId), networks),
-    ]);
+    // Yield once, so that all tasks of this turn wait for the same version of the records.
+    await setImmediate();
+    await this.#deps.acknowledgements.drained({
+      taskId: id,
+      topics: wired?.networks ?? [],
+      confirmMs: ACKNOWLEDGED_MS_MAX,
+      drainMs: this.#deps.drainMs(wired?.serviceId ?? ''),
+      hasClients: this.#watchClients(wired?.netns ?? ''),
+    });
+  }
+
+  /** A short connection leaves a closed socket behind for a minute. */
+  #watchClients(netns: string): () => boolean {
+    let closedBefore = 0;
+    return () => {
+      try {
+        const { open, closed } = this.#deps.countClients(netns);
+        const hasNew = closed > closedBefore;
+        closedBefore = closed;
+        return open > 0 || hasNew;
+      } catch {
+        // The task has exited, which is handled elsewhere.
+        return false;
+      }
+    };
   }
 
   #startChecks(id: string): void {

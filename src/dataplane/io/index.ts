@@ -85,6 +85,8 @@ export {
 } from './netlink/routes.js';
 export { ignoring, NETLINK_NETFILTER, Netlink, withNetlink } from './netlink/socket.js';
 export {
+  type ClientCounts,
+  countClients,
   freeLinkName,
   inNetnsOrHere,
   linkNames,

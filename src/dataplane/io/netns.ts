@@ -145,6 +145,9 @@ export function linkNames(path: string | undefined): readonly string[] {
 
 /** `st` in /proc/net: TCP_LISTEN; for unconnected UDP sockets TCP_CLOSE. */
 const LISTENING = { tcp: '0A', udp: '07' } as const;
+const TIME_WAIT = '06';
+/** This matches the local address and port of a socket, and its state. */
+const SOCKET_LINE = /^ *\d+: ([0-9A-F]{8,32}):([0-9A-F]{4}) \S+ ([0-9A-F]{2}) /gm;
 
 /**
  * Ports on which programs in a namespace listen, except on loopback addresses.
@@ -156,12 +159,33 @@ export function listeningPorts(
   protocol: 'tcp' | 'udp',
   withLoopback = false,
 ): ReadonlySet<number> {
-  const tables = inNetns(path, () =>
-    [protocol, `${protocol}6`].map((name) =>
-      readFileSync(`/proc/thread-self/net/${name}`, 'latin1'),
-    ),
-  );
-  return listeningPortsIn(tables.join(''), LISTENING[protocol], withLoopback);
+  return listeningPortsIn(readSocketTable(path, protocol), LISTENING[protocol], withLoopback);
+}
+
+export interface ClientCounts {
+  readonly open: number;
+  /** These connections are in TIME_WAIT. */
+  readonly closed: number;
+}
+
+/** Counts the TCP connections to the ports of `listeningPorts`, and throws its errors. */
+export function countClients(path: string): ClientCounts {
+  return countClientsIn(readSocketTable(path, 'tcp'));
+}
+
+/** @param table Contents of `/proc/net/tcp`. */
+export function countClientsIn(table: string): ClientCounts {
+  const ports = listeningPortsIn(table, LISTENING.tcp);
+  const counts = { open: 0, closed: 0 };
+  for (const [, address = '', port = '', st] of table.matchAll(SOCKET_LINE))
+    if (st !== LISTENING.tcp && !isLoopback(address) && ports.has(Number.parseInt(port, 16)))
+      counts[st === TIME_WAIT ? 'closed' : 'open'] += 1;
+  return counts;
+}
+
+function readSocketTable(path: string, protocol: 'tcp' | 'udp'): string {
+  const read = (name: string) => readFileSync(`/proc/thread-self/net/${name}`, 'latin1');
+  return inNetns(path, () => read(protocol) + read(`${protocol}6`));
 }
 
 /** @param table Contents of `/proc/net/tcp` or similar, proc(5). */
@@ -171,9 +195,7 @@ export function listeningPortsIn(
   withLoopback = false,
 ): ReadonlySet<number> {
   const ports = new Set<number>();
-  for (const [, address = '', port = '', st] of table.matchAll(
-    /^ *\d+: ([0-9A-F]{8,32}):([0-9A-F]{4}) \S+ ([0-9A-F]{2}) /gm,
-  ))
+  for (const [, address = '', port = '', st] of table.matchAll(SOCKET_LINE))
     if (st === state && (!isLoopback(address) || (withLoopback && isLocalhost(address))))
       ports.add(Number.parseInt(port, 16));
   return ports;

@@ -1,5 +1,6 @@
 import { unreachable } from '../../base/assert.js';
 import type { Core } from '../../base/core.js';
+import { ROUND_FACTS_MAX } from '../wire/round.js';
 
 /**
  * A member gets this many requests at once. It holds them until a fact is true (long polls), which must not delay
@@ -7,15 +8,12 @@ import type { Core } from '../../base/core.js';
  */
 const REQUESTS_MAX = 4;
 /**
- * After a burst, requests to a member are paced, so that each carries the facts of many tasks. The interval grows with
- * the number of members: a node sends about 50 requests a second.
+ * After a burst, requests to a member are paced, so that each carries the facts of many tasks.
  */
 const BURST_REQUESTS = 6;
-const PACE_MS_PER_MEMBER = 20;
-const PACE_MS_MIN = 150;
-const PACE_MS_MAX = 1000;
+const PACE_MS = 150;
 /** Facts per request. */
-export const REQUEST_FACTS_MAX = 256;
+export const REQUEST_FACTS_MAX = ROUND_FACTS_MAX;
 /** A request times out after this. Members answer sooner, with an empty list if no fact holds yet. */
 const REQUEST_MS_MAX = 4000;
 /** The delay after a failed request or an empty answer begins with this, and doubles each time. */
@@ -34,28 +32,50 @@ export type AcknowledgementInput =
       readonly forMs: number;
       /** Only these members must acknowledge. */
       readonly among?: ReadonlySet<string>;
+      /** Each member is asked once for these too, and the wait does not depend on the answer. */
+      readonly optional?: readonly string[];
+      /** The wait depends on silent members too. */
+      readonly isPatient?: boolean;
     }
   /** Ends a wait without reporting it as settled. */
   | { readonly kind: 'cancel'; readonly id: number }
   /** Names the members to ask, which are the alive and the suspect ones. */
   | { readonly kind: 'members'; readonly ids: readonly string[] }
-  /** Lists the facts of the request that hold. */
-  | { readonly kind: 'answer'; readonly request: number; readonly facts: readonly string[] }
-  | { readonly kind: 'failed'; readonly request: number };
+  /** Names the members that do not answer at present. They are not asked, and waits end without them. */
+  | { readonly kind: 'silent'; readonly ids: readonly string[] }
+  /** Lists the facts of each request that hold. A request that has failed has none. */
+  | {
+      readonly kind: 'answers';
+      readonly answers: readonly { readonly request: number; readonly facts: readonly string[] }[];
+    };
+
+export interface AcknowledgementRequest {
+  readonly request: number;
+  readonly member: string;
+  readonly facts: readonly string[];
+}
+
+export interface Settled {
+  readonly id: number;
+  /** These members had not acknowledged by the timeout. */
+  readonly missing: readonly string[];
+  /** The wait has ended without these members, because they are silent. */
+  readonly skipped: readonly string[];
+  /** These members have not acknowledged all optional facts. */
+  readonly lacking: readonly string[];
+}
 
 /** The effects must be performed in this order. */
 export interface AcknowledgementReady {
-  readonly requests: readonly {
-    readonly request: number;
-    readonly member: string;
-    readonly facts: readonly string[];
-  }[];
-  /** These waits are over. `missing` names the members that had not acknowledged by the timeout. */
-  readonly settled: readonly { readonly id: number; readonly missing: readonly string[] }[];
+  readonly requests: readonly AcknowledgementRequest[];
+  /** These waits are over. */
+  readonly settled: readonly Settled[];
 }
 
 interface Wait {
   readonly facts: readonly string[];
+  readonly optional: readonly string[];
+  readonly isPatient: boolean;
   readonly deadlineMs: number;
   readonly among: ReadonlySet<string> | undefined;
   /** These members have not acknowledged all facts. */
@@ -81,7 +101,7 @@ interface Member {
 
 /**
  * Waits until all live members acknowledge facts, for instance that they have applied this node's records. Each member
- * is asked repeatedly until it acknowledges or dies, or the wait times out. A member that appears during a wait is
+ * is asked repeatedly until it acknowledges, dies or is silent, or the wait times out. A member that appears during a wait is
  * asked too.
  *
  * Facts are opaque strings. Once a fact holds on a member, it must hold until the member restarts. So waits share
@@ -95,9 +115,12 @@ export class Acknowledgements implements Core<AcknowledgementInput, Acknowledgem
   readonly #members = new Map<string, Member>();
   /** Member of each pending request. */
   readonly #memberOf = new Map<number, string>();
+  /** These facts are in one request to each member at most. */
+  readonly #optional = new Set<string>();
+  #silent: ReadonlySet<string> = new Set();
   #requestCount = 0;
-  #requests: AcknowledgementReady['requests'][number][] = [];
-  #settled: AcknowledgementReady['settled'][number][] = [];
+  #requests: AcknowledgementRequest[] = [];
+  #settled: Settled[] = [];
 
   get waitCount(): number {
     return this.#waits.size;
@@ -110,6 +133,8 @@ export class Acknowledgements implements Core<AcknowledgementInput, Acknowledgem
       case 'wait':
         this.#onWait(input.id, {
           facts: input.facts,
+          optional: input.optional ?? [],
+          isPatient: input.isPatient ?? false,
           deadlineMs: nowMs + input.forMs,
           among: input.among,
           missing: new Set(),
@@ -121,11 +146,11 @@ export class Acknowledgements implements Core<AcknowledgementInput, Acknowledgem
       case 'members':
         this.#onMembers(input.ids);
         break;
-      case 'answer':
-        this.#onAnswer(input.request, input.facts, nowMs);
+      case 'silent':
+        this.#silent = new Set(input.ids);
         break;
-      case 'failed':
-        this.#onFailed(input.request, nowMs);
+      case 'answers':
+        for (const { request, facts } of input.answers) this.#onAnswer(request, facts, nowMs);
         break;
       default:
         unreachable(input);
@@ -143,25 +168,26 @@ export class Acknowledgements implements Core<AcknowledgementInput, Acknowledgem
   nextDeadlineMs(): number | undefined {
     let nextMs = Number.POSITIVE_INFINITY;
     for (const { deadlineMs } of this.#waits.values()) nextMs = Math.min(nextMs, deadlineMs);
-    for (const member of this.#members.values()) {
+    for (const [name, member] of this.#members) {
       for (const { deadlineMs } of member.requests.values()) nextMs = Math.min(nextMs, deadlineMs);
-      nextMs = Math.min(nextMs, this.#nextRequestMs(member));
+      nextMs = Math.min(nextMs, this.#nextRequestMs(name, member));
     }
     return nextMs === Number.POSITIVE_INFINITY ? undefined : nextMs;
   }
 
   #onWait(id: number, wait: Wait): void {
     if (this.#waits.size >= ACKNOWLEDGEMENT_WAITS_MAX) {
-      this.#settled.push({ id, missing: [...this.#members.keys()] });
+      const missing = [...this.#members.keys()];
+      this.#settled.push({ id, missing, skipped: [], lacking: missing });
       return;
     }
     this.#waits.set(id, wait);
-    for (const fact of wait.facts) {
+    for (const fact of wait.optional) this.#optional.add(fact);
+    for (const fact of [...wait.facts, ...wait.optional]) {
       const ids = this.#waitsByFact.get(fact) ?? new Set();
       this.#waitsByFact.set(fact, ids.add(id));
     }
     for (const [name, member] of this.#members) include(wait, name, member);
-    this.#settleIfDone(id);
   }
 
   #onMembers(ids: readonly string[]): void {
@@ -186,7 +212,6 @@ export class Acknowledgements implements Core<AcknowledgementInput, Acknowledgem
       this.#members.set(id, member);
       for (const wait of this.#waits.values()) include(wait, id, member);
     }
-    for (const id of [...this.#waits.keys()]) this.#settleIfDone(id);
   }
 
   #onAnswer(request: number, facts: readonly string[], nowMs: number): void {
@@ -204,16 +229,10 @@ export class Acknowledgements implements Core<AcknowledgementInput, Acknowledgem
     if (!needed.delete(fact)) return;
     unsent.delete(fact);
     known.add(fact);
-    for (const id of [...(this.#waitsByFact.get(fact) ?? [])]) {
+    for (const id of this.#waitsByFact.get(fact) ?? []) {
       const wait = this.#waits.get(id);
       if (wait?.facts.every((each) => known.has(each))) wait.missing.delete(name);
-      this.#settleIfDone(id);
     }
-  }
-
-  #onFailed(request: number, nowMs: number): void {
-    const { member } = this.#takeRequest(request);
-    if (member !== undefined) this.#pause(member, nowMs);
   }
 
   #takeRequest(request: number): {
@@ -225,7 +244,8 @@ export class Acknowledgements implements Core<AcknowledgementInput, Acknowledgem
     this.#memberOf.delete(request);
     if (member === undefined || requested === undefined) return {};
     member.requests.delete(request);
-    for (const fact of requested) if (member.needed.has(fact)) member.unsent.add(fact);
+    for (const fact of requested)
+      if (member.needed.has(fact) && !this.#optional.has(fact)) member.unsent.add(fact);
     return { member, requested };
   }
 
@@ -236,22 +256,22 @@ export class Acknowledgements implements Core<AcknowledgementInput, Acknowledgem
   }
 
   #onTime(nowMs: number): void {
-    for (const [id, { deadlineMs, missing }] of this.#waits)
-      if (deadlineMs <= nowMs) this.#settle(id, [...missing]);
+    for (const [id, wait] of this.#waits)
+      if (wait.deadlineMs <= nowMs || this.#isDone(wait)) this.#settle(id, wait);
     for (const [name, member] of this.#members) {
       for (const [request, { deadlineMs }] of member.requests)
-        if (deadlineMs <= nowMs) this.#onFailed(request, nowMs);
+        if (deadlineMs <= nowMs) this.#onAnswer(request, [], nowMs);
       this.#request(name, member, nowMs);
     }
   }
 
   #request(name: string, member: Member, nowMs: number): void {
-    while (this.#nextRequestMs(member) <= nowMs) {
+    while (this.#nextRequestMs(name, member) <= nowMs) {
       const facts = [...member.unsent].slice(0, REQUEST_FACTS_MAX);
       for (const fact of facts) member.unsent.delete(fact);
       // A full request cannot gain from waiting.
       if (facts.length < REQUEST_FACTS_MAX)
-        member.pacedUntilMs = Math.max(member.pacedUntilMs, nowMs) + this.#paceMs();
+        member.pacedUntilMs = Math.max(member.pacedUntilMs, nowMs) + PACE_MS;
       this.#requestCount += 1;
       member.requests.set(this.#requestCount, { facts, deadlineMs: nowMs + REQUEST_MS_MAX });
       this.#memberOf.set(this.#requestCount, name);
@@ -259,32 +279,39 @@ export class Acknowledgements implements Core<AcknowledgementInput, Acknowledgem
     }
   }
 
-  #nextRequestMs({ requests, unsent, retryAtMs, pacedUntilMs }: Member): number {
-    if (requests.size >= REQUESTS_MAX || unsent.size === 0) return Number.POSITIVE_INFINITY;
-    return Math.max(retryAtMs, pacedUntilMs - (BURST_REQUESTS - 1) * this.#paceMs());
+  #nextRequestMs(name: string, { requests, unsent, retryAtMs, pacedUntilMs }: Member): number {
+    if (unsent.size === 0 || requests.size >= REQUESTS_MAX || this.#silent.has(name))
+      return Number.POSITIVE_INFINITY;
+    return Math.max(retryAtMs, pacedUntilMs - (BURST_REQUESTS - 1) * PACE_MS);
   }
 
-  #paceMs(): number {
-    return Math.min(Math.max(this.#members.size * PACE_MS_PER_MEMBER, PACE_MS_MIN), PACE_MS_MAX);
+  #isDone({ missing, isPatient }: Wait): boolean {
+    if (missing.size > (isPatient ? 0 : this.#silent.size)) return false;
+    return [...missing].every((name) => this.#silent.has(name));
   }
 
-  #settleIfDone(id: number): void {
-    if (this.#waits.get(id)?.missing.size === 0) this.#settle(id, []);
-  }
-
-  #settle(id: number, missing: readonly string[]): void {
+  #settle(id: number, { missing, optional, among, isPatient }: Wait): void {
+    const isSkipped = (name: string) => !isPatient && this.#silent.has(name);
+    const lacks = ([name, { known }]: [string, Member]) =>
+      among?.has(name) !== false && optional.some((fact) => !known.has(fact));
+    this.#settled.push({
+      id,
+      missing: [...missing].filter((name) => !isSkipped(name)),
+      skipped: [...missing].filter(isSkipped),
+      lacking: optional.length === 0 ? [] : [...this.#members].filter(lacks).map(([name]) => name),
+    });
     this.#drop(id);
-    this.#settled.push({ id, missing });
   }
 
   #drop(id: number): void {
-    const facts = this.#waits.get(id)?.facts ?? [];
+    const { facts = [], optional = [] } = this.#waits.get(id) ?? {};
     this.#waits.delete(id);
-    for (const fact of facts) {
+    for (const fact of [...facts, ...optional]) {
       const ids = this.#waitsByFact.get(fact);
       ids?.delete(id);
       if (ids === undefined || ids.size > 0) continue;
       this.#waitsByFact.delete(fact);
+      this.#optional.delete(fact);
       for (const { known, needed, unsent } of this.#members.values())
         for (const set of [known, needed, unsent]) set.delete(fact);
     }
@@ -294,9 +321,10 @@ export class Acknowledgements implements Core<AcknowledgementInput, Acknowledgem
 /** Makes the wait depend on a member, if it concerns that member. */
 function include(wait: Wait, name: string, { known, needed, unsent }: Member): void {
   if (wait.among?.has(name) === false) return;
-  for (const fact of wait.facts) {
+  if (wait.facts.every((fact) => known.has(fact))) return;
+  wait.missing.add(name);
+  for (const fact of [...wait.facts, ...wait.optional]) {
     if (known.has(fact)) continue;
-    wait.missing.add(name);
     if (!needed.has(fact)) unsent.add(fact);
     needed.add(fact);
   }

@@ -3,8 +3,10 @@ import type { Core } from '../../base/core.js';
 import { Prng } from '../../base/prng.js';
 import { type Delta, DIRECTORY, eventBytes } from '../wire/record-delta.js';
 import type { ExchangeMessage } from '../wire/record-exchange.js';
+import type { RoundMessage } from '../wire/round.js';
+import type { AcknowledgementRequest } from './acknowledgements.js';
 import { AntiEntropy, EXCHANGE_LIMITS, type ExchangeEnd } from './anti-entropy.js';
-import { type DialTarget, RecordDialer } from './record-dialer.js';
+import { type DialTarget, RecordDialer, type RecordMember } from './record-dialer.js';
 import {
   type Hash,
   type Merged,
@@ -12,29 +14,33 @@ import {
   RecordTable,
   type TopicChange,
 } from './record-table.js';
-import type { MemberStatus } from './restarts.js';
+import { type RoundPayload, Rounds, type RoundsReady } from './rounds.js';
+
+export type { RecordMember };
 
 /** Collects writes for this time into one message. */
 const COALESCE_MS = 10;
+/** A write that is not urgent waits this long for one that is. */
+const UNHURRIED_MS = 2000;
 /** Size at which pending writes are sent immediately. */
 const GOSSIP_BYTES = 64 * 1024;
 /** Larger deltas are left to anti-entropy. The limit of gossipsub messages is 1 MiB. */
 const GOSSIP_BYTES_MAX = 256 * 1024;
-const ROUND_MS = 10_000;
+const COMPARISON_MS = 10_000;
 /**
- * After this many rounds without a write or a change of connections, only one in as many starts an exchange. The members
+ * After this many periodic comparisons without a write or a change of connections, only one in as many starts an exchange. The members
  * that know a new record keep the full rate, and reach those that missed it.
  */
-const QUIET_ROUNDS = 3;
-/** A member behind a metered link starts the rounds across it, at this interval. */
-const METERED_ROUND_MS = 3_600_000;
-const ROUND_JITTER = 0.3;
+const QUIET_COMPARISONS = 3;
+/** A member behind a metered link starts the comparisons across it, at this interval. */
+const METERED_COMPARISON_MS = 3_600_000;
+const COMPARISON_JITTER = 0.3;
 /**
  * After a new subscription or connection, gossipsub may not know all receivers yet. For
- * `FREQUENT_MS`, exchanges therefore run every `FREQUENT_ROUND_MS`.
+ * `FREQUENT_MS`, exchanges therefore run every `FREQUENT_COMPARISON_MS`.
  */
 const FREQUENT_MS = 5_000;
-const FREQUENT_ROUND_MS = 1_000;
+const FREQUENT_COMPARISON_MS = 1_000;
 /** Delay after an exchange that the peer aborted. */
 const CLOSED_RETRY_MS = 1_000;
 /** Delay before an exchange fills a gap: gossip may only have reordered the messages. */
@@ -50,10 +56,6 @@ const REPEAT_MS = 100;
 
 /** Consecutive exchange timeouts after which the connection is closed. */
 const TIMEOUTS_MAX = 2;
-
-export interface RecordMember extends DialTarget {
-  readonly state: MemberStatus;
-}
 
 export interface RecordCoreConfig {
   readonly self: string;
@@ -72,7 +74,18 @@ export type RecordInput =
       readonly topic: string;
       readonly key: string;
       readonly value: Uint8Array | undefined;
+      /** No other node needs this write soon. */
+      readonly mayWait?: boolean | undefined;
     }
+  /** Makes the waiting writes of a topic urgent. */
+  | { readonly kind: 'hurry'; readonly topic: string }
+  /** Sends the requests in rounds, together with the urgent writes. Their members must take rounds. */
+  | { readonly kind: 'ask'; readonly requests: readonly AcknowledgementRequest[] }
+  /** Lists the facts of a question that hold on this node. */
+  | { readonly kind: 'answer'; readonly question: number; readonly facts: readonly string[] }
+  | { readonly kind: 'round_message'; readonly member: string; readonly message: RoundMessage }
+  /** Messages of rounds to or from the member may have been lost. */
+  | { readonly kind: 'round_link_failed'; readonly member: string }
   | { readonly kind: 'members'; readonly members: readonly RecordMember[] }
   /** Members to stay connected to, whatever SWIM knows about them. */
   | { readonly kind: 'hubs'; readonly hubs: readonly DialTarget[] }
@@ -105,6 +118,8 @@ export interface RecordReady {
   /** Members to disconnect, which includes canceling a dial. */
   readonly disconnects: readonly string[];
   readonly dials: readonly DialTarget[];
+  /** The link to a member keeps their order, and dials it if necessary. */
+  readonly sends: Readonly<RoundsReady['sends']>;
   readonly gossip: readonly Delta[];
   /** Streams to open over existing connections. */
   readonly opens: readonly { readonly exchange: number; readonly member: string }[];
@@ -114,6 +129,10 @@ export interface RecordReady {
    */
   readonly ends: readonly ExchangeEnd[];
   readonly changed: readonly TopicChange[];
+  /** Each needs an `answer`. They follow `changed`, because their facts are often about those changes. */
+  readonly questions: Readonly<RoundsReady['questions']>;
+  /** These are inputs for `Acknowledgements`. */
+  readonly results: Readonly<RoundsReady['results']>;
 }
 
 export type RecordCounter =
@@ -123,6 +142,9 @@ export type RecordCounter =
   | 'gossip_sent'
   | 'gossip_unheard'
   | 'gossip_oversized'
+  | 'round_messages_sent'
+  | 'round_deltas_undelivered'
+  | 'round_members_silent'
   | 'gaps'
   | 'behind'
   | 'own_epoch_raised'
@@ -132,9 +154,12 @@ export type RecordCounter =
   | 'connections_stalled';
 
 /**
- * Decides what to gossip, when to start anti-entropy exchanges, and which members to connect to.
+ * Decides how writes travel, when to start anti-entropy exchanges, and which members to connect to.
  *
- * Gossip is fast, but may lose, duplicate and reorder messages. Consistency depends on anti-entropy
+ * A write travels in a round, which costs each receiver one message. Gossip costs several, but needs no knowledge of the
+ * receivers: it carries the directory, and takes over where a round cannot be planned or has failed.
+ *
+ * Both are fast, but may lose, duplicate and reorder messages. Consistency depends on anti-entropy
  * alone: an exchange with a random connected member every ten seconds (thirty at rest), and immediately when records
  * may be missing: after a gap in gossip, a subscription, a new connection, the recovery of a
  * member, a write that gossip did not deliver, or new records from an exchange.
@@ -145,21 +170,23 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
   readonly #prng: Prng;
   readonly #dialer: RecordDialer;
   readonly #exchanges: AntiEntropy;
+  readonly #rounds: Rounds;
   /** When to start an exchange, by member. */
   readonly #due = new Map<string, number>();
   readonly #outbound = new Set<string>();
   /** Exchanges that timed out since the member's last message. */
   readonly #timeouts = new Map<string, number>();
   readonly #pendingBytes = new Map<string, number>();
+  /** Holds the time at which the pending writes of each topic are sent. */
+  readonly #flushes = new Map<string, number>();
   readonly #counters = new Map<RecordCounter, number>();
   #members: ReadonlyMap<string, RecordMember> = new Map();
   #admitted: ReadonlySet<string> = new Set();
   #hubs: readonly DialTarget[] = [];
-  #meteredRoundMs = 0;
-  #flushMs = Number.POSITIVE_INFINITY;
-  #roundMs: number | undefined;
+  #meteredComparisonMs = 0;
+  #comparisonMs: number | undefined;
   #compareOftenUntilMs = 0;
-  #quietRounds = 0;
+  #quietComparisons = 0;
   #gapMs = Number.POSITIVE_INFINITY;
   #exchangeCount = 0;
   #isPlanStale = false;
@@ -169,6 +196,7 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
   #opens: { readonly exchange: number; readonly member: string }[] = [];
   #messages: RecordReady['messages'][number][] = [];
   #ends: ExchangeEnd[] = [];
+  #fromRounds: RoundsReady[] = [];
 
   constructor({ self, epoch, seed, hash }: RecordCoreConfig) {
     this.#self = self;
@@ -177,6 +205,7 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
     this.#dialer = new RecordDialer(self, this.#prng);
     const onMerge = (merged: Merged, delta: Delta) => this.#onMerge(merged, delta);
     this.#exchanges = new AntiEntropy(this.table, onMerge, EXCHANGE_LIMITS);
+    this.#rounds = new Rounds(self, epoch % 2 ** 20, (member) => this.table.takesRounds(member));
     this.#subscribes.push(DIRECTORY);
   }
 
@@ -199,16 +228,20 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
 
   takeReady(): RecordReady {
     const { dials, disconnects } = this.#dialer.takeReady();
+    const fromRounds = this.#fromRounds.splice(0);
     const ready = {
       subscribe: this.#subscribes,
       unsubscribe: this.#unsubscribes,
       disconnects,
       dials,
+      sends: fromRounds.flatMap(({ sends }) => sends),
       gossip: this.#gossip,
       opens: this.#opens,
       messages: this.#messages,
       ends: this.#ends,
       changed: this.table.takeChanged(),
+      questions: fromRounds.flatMap(({ questions }) => questions),
+      results: fromRounds.flatMap(({ results }) => results),
     };
     this.#subscribes = [];
     this.#unsubscribes = [];
@@ -220,7 +253,8 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
   }
 
   nextDeadlineMs(): number | undefined {
-    let nextMs = Math.min(this.#flushMs, this.#gapMs, this.#roundMs ?? Number.POSITIVE_INFINITY);
+    let nextMs = Math.min(this.#gapMs, this.#rounds.nextDeadlineMs(), ...this.#flushes.values());
+    nextMs = Math.min(nextMs, this.#comparisonMs ?? nextMs);
     nextMs = Math.min(nextMs, this.#dialer.nextDeadlineMs() ?? nextMs);
     nextMs = Math.min(nextMs, this.#exchanges.nextDeadlineMs() ?? nextMs);
     if (this.#outbound.size < OUTBOUND_MAX) {
@@ -242,7 +276,22 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
         this.#unsubscribe(input.topic, nowMs);
         break;
       case 'publish':
-        this.#publish(input.topic, input.key, input.value, nowMs);
+        this.#publish(input, nowMs);
+        break;
+      case 'hurry':
+        if (this.#flushes.has(input.topic)) this.#flushSoon([input.topic], nowMs);
+        break;
+      case 'ask':
+        this.#flush(nowMs + COALESCE_MS, input.requests);
+        break;
+      case 'answer':
+        this.#rounds.answer(input.question, input.facts, nowMs);
+        break;
+      case 'round_message':
+        this.#rounds.receive(input.member, input.message, nowMs);
+        break;
+      case 'round_link_failed':
+        this.#rounds.linkFailed(input.member, nowMs);
         break;
       case 'members':
         this.#onMembers(input.members, nowMs);
@@ -301,7 +350,8 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
     }
     this.#subscribes.push(topic);
     this.#isPlanStale = true;
-    this.#flushSoon(nowMs);
+    // A full directory gives all topics new epochs.
+    this.#flushSoon(this.table.topics(), nowMs);
     this.#compareOften(nowMs);
     const connected = this.#connectedTo(topic);
     for (const member of this.#pick(connected, 2)) this.#scheduleExchange(member, nowMs);
@@ -312,21 +362,23 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
     this.table.unsubscribe(topic, nowMs);
     this.#unsubscribes.push(topic);
     this.#pendingBytes.delete(topic);
+    this.#flushes.delete(topic);
     this.#isPlanStale = true;
-    this.#flushSoon(nowMs);
+    this.#flushSoon(this.table.topics(), nowMs);
   }
 
-  #publish(topic: string, key: string, value: Uint8Array | undefined, nowMs: number): void {
+  #publish(input: Extract<RecordInput, { kind: 'publish' }>, nowMs: number): void {
+    const { topic, key, value, mayWait } = input;
     // Flush before the limit is exceeded: a delta must end at a complete write, see `RecordLog`.
     const pendingBytes = this.#pendingBytes.get(topic) ?? 0;
     const bytes = eventBytes({ key, seq: 0, value });
-    if (pendingBytes + bytes > GOSSIP_BYTES) this.#announce(topic);
+    if (pendingBytes + bytes > GOSSIP_BYTES) this.#rounds.start(this.#announce(topic), [], nowMs);
     if (!this.table.publish(topic, key, value, nowMs)) {
       this.#count('own_keys_over_limit');
       return;
     }
     this.#pendingBytes.set(topic, (this.#pendingBytes.get(topic) ?? 0) + bytes);
-    this.#flushSoon(nowMs);
+    this.#flushSoon([topic], nowMs, mayWait ? UNHURRIED_MS : COALESCE_MS);
   }
 
   #onMembers(members: readonly RecordMember[], nowMs: number): void {
@@ -334,7 +386,7 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
     this.#members = new Map(members.map((member) => [member.id, member]));
     const gone = ({ state }: RecordMember) => state === 'dead' || state === 'left';
     this.table.setSuspended(new Set(members.filter(gone).map(({ id }) => id)));
-    this.#isPlanStale = true;
+    this.#updateRoundMembers(nowMs);
     this.#planConnections(nowMs);
     for (const member of members) {
       const was = before.get(member.id)?.state;
@@ -355,11 +407,19 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
     for (const id of this.#admitted) if (!ids.has(id)) this.#dialer.disconnect(id);
     this.#admitted = ids;
     this.table.setAdmitted(ids);
+    this.#updateRoundMembers(nowMs);
     this.#isPlanStale = true;
     // Earlier deltas of the new member were rejected: fetch them.
     if (added)
       for (const member of this.#pick(this.#dialer.connected(), 2))
         this.#scheduleExchange(member, nowMs);
+  }
+
+  #updateRoundMembers(nowMs: number): void {
+    const members = [...this.#members].filter(
+      ([id, { state }]) => this.#admitted.has(id) && state !== 'dead' && state !== 'left',
+    );
+    this.#rounds.setMembers(new Map(members), nowMs);
   }
 
   #onUndelivered(topic: string, nowMs: number): void {
@@ -371,17 +431,22 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
 
   #onSyncRequest(member: string, nowMs: number): void {
     this.#count('behind');
-    if (this.#dialer.isConnected(member)) this.#scheduleExchange(member, nowMs + GAP_MS);
+    const topics = this.table.topics().filter((topic) => topic !== DIRECTORY);
+    const neighboursOn = (topic: string) =>
+      this.table.mayReceive(topic, member) ? this.#pick(this.#connectedTo(topic), 1) : [];
+    const sources = this.#dialer.isConnected(member) ? [member] : topics.flatMap(neighboursOn);
+    for (const source of sources) this.#scheduleExchange(source, nowMs + GAP_MS);
   }
 
-  #onMerge(merged: Merged, { topic, owner, epoch }: Delta): void {
+  /** @param isTracked The owner learns which members the delta has not reached, so no exchange needs to find them. */
+  #onMerge(merged: Merged, { topic, owner, epoch }: Delta, isTracked = false): void {
     this.#count(merged);
-    if (merged === 'merged') this.#quietRounds = 0;
-    if (merged === 'merged' && topic === DIRECTORY) this.#isPlanStale = true;
+    if (merged === 'merged' && !isTracked) this.#quietComparisons = 0;
+    if (this.table.takeHasNewSubscribers()) this.#isPlanStale = true;
     if (merged === 'own_ahead') {
       const raiseEpoch = this.table.raiseEpoch(epoch, this.#nowMs);
       this.#count(raiseEpoch ? 'own_epoch_raised' : 'own_epoch_absurd');
-      if (raiseEpoch) this.#flushSoon(this.#nowMs);
+      if (raiseEpoch) this.#flushSoon(this.table.topics(), this.#nowMs);
     }
     if (merged !== 'gap') return;
     this.#count('gaps');
@@ -394,9 +459,11 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
 
   #onTimeout(nowMs: number): void {
     if (this.#isPlanStale) this.#planConnections(nowMs);
-    if (this.#flushMs <= nowMs) this.#flush();
+    if (Math.min(...this.#flushes.values()) <= nowMs) this.#flush(nowMs + COALESCE_MS, []);
+    this.#rounds.timeout(nowMs);
+    this.#collectRounds(nowMs);
     if (this.#gapMs <= nowMs) this.#retryGaps(nowMs);
-    if (this.#roundMs === undefined || this.#roundMs <= nowMs) this.#round(nowMs);
+    if (this.#comparisonMs === undefined || this.#comparisonMs <= nowMs) this.#compare(nowMs);
     this.#exchanges.timeout(nowMs);
     this.#collect(nowMs);
     this.#startExchanges(nowMs);
@@ -404,33 +471,41 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
     this.#dialer.timeout(nowMs);
   }
 
-  #round(nowMs: number): void {
-    const first = this.#roundMs === undefined;
-    const roundMs = nowMs < this.#compareOftenUntilMs ? FREQUENT_ROUND_MS : ROUND_MS;
-    this.#roundMs = nowMs + roundMs * (1 + (this.#prng.nextFloat() * 2 - 1) * ROUND_JITTER);
+  #compare(nowMs: number): void {
+    const first = this.#comparisonMs === undefined;
+    const intervalMs = nowMs < this.#compareOftenUntilMs ? FREQUENT_COMPARISON_MS : COMPARISON_MS;
+    this.#comparisonMs =
+      nowMs + intervalMs * (1 + (this.#prng.nextFloat() * 2 - 1) * COMPARISON_JITTER);
     if (first) return;
     this.table.sweep(nowMs);
-    this.#quietRounds = roundMs === ROUND_MS ? this.#quietRounds + 1 : 0;
-    if (this.#quietRounds > QUIET_ROUNDS && this.#quietRounds % QUIET_ROUNDS !== 0) return;
+    this.#quietComparisons = intervalMs === COMPARISON_MS ? this.#quietComparisons + 1 : 0;
+    if (
+      this.#quietComparisons > QUIET_COMPARISONS &&
+      this.#quietComparisons % QUIET_COMPARISONS !== 0
+    )
+      return;
     const topics = this.table.topics();
     const topic = topics[this.#prng.nextBelow(topics.length)] ?? DIRECTORY;
     const sharing = this.#connectedTo(topic);
     const members = sharing.length > 0 ? sharing : this.#dialer.connected();
-    for (const member of this.#pick(this.#dueInRound(members, nowMs), 1))
+    for (const member of this.#pick(this.#dueInComparison(members, nowMs), 1))
       this.#scheduleExchange(member, nowMs);
   }
 
-  #dueInRound(members: readonly string[], nowMs: number): readonly string[] {
+  #dueInComparison(members: readonly string[], nowMs: number): readonly string[] {
     const isMetered = (id: string) => this.#members.get(id)?.isMetered === true;
     if (isMetered(this.#self) && nowMs < this.#compareOftenUntilMs) return members;
-    const isMeteredDue = isMetered(this.#self) && nowMs >= this.#meteredRoundMs;
-    if (isMeteredDue) this.#meteredRoundMs = nowMs + METERED_ROUND_MS;
+    const isMeteredDue = isMetered(this.#self) && nowMs >= this.#meteredComparisonMs;
+    if (isMeteredDue) this.#meteredComparisonMs = nowMs + METERED_COMPARISON_MS;
     return members.filter((id) => isMetered(id) === isMeteredDue);
   }
 
   #compareOften(nowMs: number): void {
     this.#compareOftenUntilMs = nowMs + FREQUENT_MS;
-    this.#roundMs = Math.min(this.#roundMs ?? Number.POSITIVE_INFINITY, nowMs + FREQUENT_ROUND_MS);
+    this.#comparisonMs = Math.min(
+      this.#comparisonMs ?? Number.POSITIVE_INFINITY,
+      nowMs + FREQUENT_COMPARISON_MS,
+    );
   }
 
   #retryGaps(nowMs: number): void {
@@ -453,6 +528,18 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
       this.#opens.push({ exchange: this.#exchangeCount, member });
       this.#exchanges.open(this.#exchangeCount, member, true, nowMs);
     }
+  }
+
+  #collectRounds(nowMs: number): void {
+    const ready = this.#rounds.takeReady();
+    this.#fromRounds.push(ready);
+    for (const delta of ready.received) this.#onMerge(this.table.merge(delta, nowMs), delta, true);
+    for (const delta of ready.undelivered) this.#sendGossip(delta);
+    // If the exchange times out too, the connection is replaced.
+    for (const member of ready.stalled) this.#scheduleExchange(member, nowMs);
+    this.#count('round_messages_sent', ready.sends.length);
+    this.#count('round_deltas_undelivered', ready.undelivered.length);
+    this.#count('round_members_silent', ready.stalled.length);
   }
 
   #collect(nowMs: number): void {
@@ -498,44 +585,78 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
     this.#due.set(member, Math.min(this.#due.get(member) ?? Number.POSITIVE_INFINITY, dueMs));
   }
 
-  #flushSoon(nowMs: number): void {
-    this.#quietRounds = 0;
-    this.#flushMs = Math.min(this.#flushMs, nowMs + COALESCE_MS);
+  #flushSoon(topics: readonly string[], nowMs: number, afterMs = COALESCE_MS): void {
+    this.#quietComparisons = 0;
+    for (const topic of topics)
+      this.#flushes.set(topic, Math.min(this.#flushes.get(topic) ?? Infinity, nowMs + afterMs));
   }
 
-  #flush(): void {
-    this.#flushMs = Number.POSITIVE_INFINITY;
-    for (const topic of this.table.topics()) this.#announce(topic);
+  /** Sends the writes that are due by `untilMs`, and the requests with them. */
+  #flush(untilMs: number, requests: readonly AcknowledgementRequest[]): void {
+    let payloads: RoundPayload[] = [];
+    let bytes = 0;
+    for (const topic of this.table.topics()) {
+      if ((this.#flushes.get(topic) ?? Infinity) > untilMs) continue;
+      if (bytes > GOSSIP_BYTES) {
+        this.#rounds.start(payloads, [], this.#nowMs);
+        [payloads, bytes] = [[], 0];
+      }
+      const more = this.#announce(topic);
+      payloads.push(...more);
+      for (const { delta } of more) bytes += sizeOf(delta);
+    }
+    this.#rounds.start(payloads, requests, this.#nowMs);
   }
 
-  #announce(topic: string): void {
+  /** Takes the pending writes of a topic, and returns what a round should carry of them. */
+  #announce(topic: string): RoundPayload[] {
     this.#pendingBytes.delete(topic);
+    this.#flushes.delete(topic);
     const delta = this.table.takeAnnouncement(topic);
-    if (delta === undefined) return;
-    const bytes = delta.events.reduce((sum, event) => sum + eventBytes(event), 0);
-    if (bytes > GOSSIP_BYTES_MAX) {
+    if (delta === undefined) return [];
+    if (sizeOf(delta) > GOSSIP_BYTES_MAX) {
       this.#count('gossip_oversized');
       this.#onUndelivered(topic, this.#nowMs);
-      return;
+      return [];
     }
+    const receivers = this.#receiversByRound(topic);
+    if (receivers === undefined) this.#sendGossip(delta);
+    return [{ delta, receivers: receivers ?? [] }];
+  }
+
+  /** Returns `undefined` if this node may not know all receivers, or if one of them takes no rounds. */
+  #receiversByRound(topic: string): readonly string[] | undefined {
+    if (topic === DIRECTORY || this.#nowMs < this.#compareOftenUntilMs) return undefined;
+    const receivers = [...this.#dialTargets().keys()].filter((id) =>
+      this.table.mayReceive(topic, id),
+    );
+    const isPlannable = receivers.length > 0 && receivers.every((id) => this.table.takesRounds(id));
+    return isPlannable ? receivers : undefined;
+  }
+
+  #sendGossip(delta: Delta): void {
     this.#count('gossip_sent');
     this.#gossip.push(delta);
   }
 
+  #dialTargets(): ReadonlyMap<string, DialTarget> {
+    const targets = new Map<string, DialTarget>();
+    for (const member of this.#members.values()) {
+      const { id, state } = member;
+      if (id === this.#self || !this.#admitted.has(id)) continue;
+      if (state === 'alive' || state === 'suspect') targets.set(id, member);
+    }
+    return targets;
+  }
+
   #planConnections(nowMs: number): void {
     this.#isPlanStale = false;
-    const targets = new Map<string, DialTarget>();
-    for (const { state, ...target } of this.#members.values()) {
-      const { id } = target;
-      if (id === this.#self || !this.#admitted.has(id)) continue;
-      if (state === 'alive' || state === 'suspect') targets.set(id, target);
-    }
     const topics = this.table
       .topics()
       .filter((topic) => topic !== DIRECTORY)
       .map((topic) => this.table.subscribersOf(topic));
     const hubs = this.#hubs.filter(({ id }) => id !== this.#self && this.#admitted.has(id));
-    this.#dialer.plan(targets, topics, nowMs, hubs);
+    this.#dialer.plan(this.#dialTargets(), topics, nowMs, hubs);
   }
 
   #connectedTo(topic: string): readonly string[] {
@@ -546,7 +667,11 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
     return this.#prng.shuffle([...members]).slice(0, count);
   }
 
-  #count(counter: RecordCounter): void {
-    this.#counters.set(counter, (this.#counters.get(counter) ?? 0) + 1);
+  #count(counter: RecordCounter, by = 1): void {
+    if (by > 0) this.#counters.set(counter, (this.#counters.get(counter) ?? 0) + by);
   }
+}
+
+function sizeOf({ events }: Delta): number {
+  return events.reduce((sum, event) => sum + eventBytes(event), 0);
 }

@@ -1,11 +1,12 @@
 import { assert } from '../../base/assert.js';
 import type { Prng } from '../../base/prng.js';
+import type { MemberStatus } from './restarts.js';
+import { MESH_MEMBERS_MAX, neighboursOn, RINGS } from './rings.js';
 
-/** Neighbours dialed on the ring of all members and on the ring of each topic. */
-const SWARM_DEGREE = 8;
-const TOPIC_DEGREE = 4;
-/** Neighbours dialed on rings that include members across a metered link. */
-const METERED_DEGREE = 2;
+/** This many rings include the members across a metered link. */
+const METERED_RINGS = 2;
+/** A topic gets a second ring, which shortens its paths, while this member wants fewer connections than this many, besides hubs. */
+const WANTED_ENOUGH = 10;
 /** Limit of dialed members. The libp2p connection limit leaves room for as many incoming ones. */
 const WANTED_MAX = 40;
 
@@ -17,41 +18,6 @@ const YIELD_MS = 500;
 /** How long an unwanted connection stays open. */
 const LINGER_MS = 30_000;
 
-/** Position on the ring, equal on all nodes: a 32-bit FNV-1a hash. */
-export function ringPosition(id: string): number {
-  let hash = 0x811c9dc5;
-  for (let i = 0; i < id.length; i++) hash = Math.imul(hash ^ id.charCodeAt(i), 0x01000193);
-  // FNV-1a barely mixes the last characters into the high bits, which determine the order.
-  hash = Math.imul(hash ^ (hash >>> 16), 0x85ebca6b);
-  return (hash ^ (hash >>> 13)) >>> 0;
-}
-
-/**
- * The members that `self` dials: the next two on a ring of hashes, chords to one half, one quarter,
- * one eighth of the ring and so on (as in Chord), then further neighbours.
- *
- * As each member dials its successor, the graph is always connected. The chords keep its diameter
- * logarithmic.
- */
-export function ringNeighbours(
-  self: string,
-  others: readonly string[],
-  degree: number,
-): readonly string[] {
-  const ring = [...others, self]
-    .map((id) => ({ id, position: ringPosition(id) }))
-    .sort((a, b) => a.position - b.position || (a.id < b.id ? -1 : 1));
-  const size = ring.length;
-  const own = ring.findIndex(({ id }) => id === self);
-  const steps = new Set([1, 2]);
-  for (let chord = size >> 1; chord > 2; chord >>= 1) steps.add(chord);
-  for (let step = 3; step < size && steps.size < degree; step++) steps.add(step);
-  return [...steps]
-    .filter((step) => step < size)
-    .slice(0, degree)
-    .map((step) => ring[(own + step) % size]?.id ?? self);
-}
-
 export interface DialTarget {
   readonly id: string;
   readonly address: string;
@@ -60,6 +26,10 @@ export interface DialTarget {
   readonly isMetered?: boolean;
   /** UDP does not reach the member at its address. */
   readonly isIndirect?: boolean;
+}
+
+export interface RecordMember extends DialTarget {
+  readonly state: MemberStatus;
 }
 
 export interface DialReady {
@@ -79,7 +49,7 @@ interface Link {
 }
 
 /**
- * Maintains a small set of connections, such that the members of each topic form a connected graph.
+ * Maintains a small set of connections, such that all members and those of each topic form connected graphs.
  * Lost connections are restored within a second after the peer is reachable again.
  */
 export class RecordDialer {
@@ -222,25 +192,29 @@ export class RecordDialer {
     topics: readonly (readonly string[])[],
     hubs: readonly DialTarget[],
   ): ReadonlySet<string> {
-    const rings = [
-      ...topics.map((ids) => ({ ids: ids.filter((id) => targets.has(id)), degree: TOPIC_DEGREE })),
-      { ids: [...targets.keys()], degree: SWARM_DEGREE },
-    ].flatMap(({ ids, degree }) => {
-      const unmetered = ids.filter((id) => !targets.get(id)?.isMetered);
-      return [
-        ringNeighbours(this.#self, unmetered, degree),
-        unmetered.length < ids.length ? ringNeighbours(this.#self, ids, METERED_DEGREE) : [],
-      ];
-    });
-    const wanted = new Set(hubs.map(({ id }) => id));
-    // Successors first: they alone connect each ring.
-    for (let rank = 0; rank < SWARM_DEGREE; rank++) {
-      for (const ring of rings) {
-        const id = ring[rank];
-        if (id !== undefined && wanted.size < WANTED_MAX) wanted.add(id);
-      }
-    }
-    return wanted;
+    const isUnmetered = (id: string) => !targets.get(id)?.isMetered;
+    const ringOf = (ids: readonly string[], ring: number) => {
+      const unmetered = ids.filter(isUnmetered);
+      const hasMetered = unmetered.length < ids.length && ring < METERED_RINGS;
+      const across = hasMetered ? neighboursOn(ring, this.#self, ids).slice(0, 1) : [];
+      return [neighboursOn(ring, this.#self, unmetered), across];
+    };
+    const all = [...targets.keys()];
+    const subscribers = topics.map((ids) => ids.filter((id) => targets.has(id)));
+    const needed = [
+      ...Array.from({ length: RINGS }, (_, ring) => ringOf(all, ring)).flat(),
+      ...subscribers.flatMap((ids) => ringOf(ids, 0)),
+    ];
+    const mesh = all.filter(isUnmetered);
+    const wanted = new Set(mesh.length < MESH_MEMBERS_MAX ? mesh : []);
+    const add = (ids: readonly string[], countMax: number) => {
+      for (const id of ids) if (wanted.size < countMax) wanted.add(id);
+    };
+    // Successors come first, because they alone connect each ring.
+    for (const ids of needed) add(ids.slice(0, 1), WANTED_MAX);
+    add(needed.flat(), WANTED_MAX);
+    for (const ids of subscribers) add(ringOf(ids, 1).flat(), WANTED_ENOUGH);
+    return new Set([...hubs.map(({ id }) => id), ...wanted]);
   }
 }
 

@@ -1,6 +1,6 @@
 import { assert } from '../../base/assert.js';
 import { ByteWriter, UINT48_MAX } from '../../base/bytes.js';
-import { compareText, MultiMap } from '../../base/collections.js';
+import { compareText, MultiMap, setOrDelete } from '../../base/collections.js';
 import {
   type Delta,
   DIRECTORY,
@@ -111,6 +111,9 @@ export class RecordTable {
   readonly #limits: RecordLimits;
   readonly #topics = new Map<string, Topic>();
   readonly #subscriptions = new Map<string, ReadonlyMap<string, Subscription>>();
+  /** Holds the other owners with an active subscription, by topic. */
+  readonly #subscribers = new MultiMap<string, string>();
+  #hasNewSubscribers = false;
   /** Owners by topic. */
   readonly #changed = new MultiMap<string, string>();
   #admitted: ReadonlySet<string> = new Set();
@@ -348,18 +351,27 @@ export class RecordTable {
 
   /** Other owners that subscribe to the topic. */
   subscribersOf(topic: string): readonly string[] {
-    const owners: string[] = [];
-    for (const [owner, topics] of this.#subscriptions) {
-      if (topic === DIRECTORY || topics.get(topic)?.active === true) owners.push(owner);
-    }
-    return owners;
+    return [...(topic === DIRECTORY ? this.#subscriptions.keys() : this.#subscribers.get(topic))];
+  }
+
+  /** Returns whether the subscribers of a subscribed topic have changed since the last call. */
+  takeHasNewSubscribers(): boolean {
+    const hasNew = this.#hasNewSubscribers;
+    this.#hasNewSubscribers = false;
+    return hasNew;
+  }
+
+  /** Returns whether an owner is this node, or has announced that it takes part in rounds. */
+  takesRounds(owner: string): boolean {
+    const [subscription] = this.#subscriptions.get(owner)?.values() ?? [];
+    return owner === this.#self || subscription?.takesRounds === true;
   }
 
   /** Removes records of owners that are not in `admitted`, and rejects their deltas. */
   setAdmitted(admitted: ReadonlySet<string>): void {
     this.#admitted = admitted;
     for (const owner of this.#subscriptions.keys()) {
-      if (!admitted.has(owner)) this.#subscriptions.delete(owner);
+      if (!admitted.has(owner)) this.#setSubscriptions(owner, undefined);
     }
     for (const [topic, state] of this.#topics) {
       for (const owner of [...state.logs.keys(), ...state.pending.keys()]) {
@@ -439,8 +451,8 @@ export class RecordTable {
     return this.#epoch;
   }
 
-  #announce(topic: string, subscription: Subscription, nowMs: number): void {
-    const value = encodeSubscription(subscription);
+  #announce(topic: string, subscription: Omit<Subscription, 'takesRounds'>, nowMs: number): void {
+    const value = encodeSubscription({ ...subscription, takesRounds: true });
     if (this.publish(DIRECTORY, topic, value, nowMs)) return;
     // Earlier topics fill this node's directory. A new epoch removes them.
     this.raiseEpoch(this.#epoch, nowMs);
@@ -470,7 +482,7 @@ export class RecordTable {
       const subscription = decodeSubscription(value);
       if (subscription !== undefined) topics.set(topic, subscription);
     }
-    this.#subscriptions.set(owner, topics);
+    this.#setSubscriptions(owner, topics);
     for (const [topic, state] of this.#topics) {
       const log = state.logs.get(owner);
       if (log !== undefined && this.#isVoid(topic, owner, log.epoch)) {
@@ -479,6 +491,17 @@ export class RecordTable {
       const isValid = ({ delta }: PendingDelta) => !this.#isVoid(topic, owner, delta.epoch);
       const deltas = state.pending.get(owner);
       if (deltas !== undefined) this.#setPending(state, owner, deltas.filter(isValid));
+    }
+  }
+
+  #setSubscriptions(owner: string, topics: ReadonlyMap<string, Subscription> | undefined): void {
+    const before = this.#subscriptions.get(owner);
+    setOrDelete(this.#subscriptions, owner, topics);
+    for (const topic of [...(before?.keys() ?? []), ...(topics?.keys() ?? [])]) {
+      const isActive = topics?.get(topic)?.active === true;
+      if (isActive === this.#subscribers.get(topic).has(owner)) continue;
+      this.#subscribers.set(topic, owner, isActive);
+      this.#hasNewSubscribers ||= this.#topics.has(topic);
     }
   }
 

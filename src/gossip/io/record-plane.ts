@@ -5,6 +5,7 @@ import { utf8Bytes } from '../../base/bytes.js';
 import { CoreDriver } from '../../base/io/driver.js';
 import type { Logger } from '../../base/logger.js';
 import { SwarmError } from '../../base/swarm-error.js';
+import type { AcknowledgementRequest } from '../core/acknowledgements.js';
 import {
   RecordCore,
   type RecordInput,
@@ -12,6 +13,7 @@ import {
   type RecordReady,
 } from '../core/record-core.js';
 import type { GossipRecord } from '../core/record-table.js';
+import type { Question, RoundResult } from '../core/rounds.js';
 import {
   type Delta,
   type DeltaDrop,
@@ -36,6 +38,7 @@ import {
   upgradeCircuit,
 } from './libp2p-node.js';
 import { Relay } from './relay.js';
+import { ROUND_PROTOCOL, RoundLinks } from './round-links.js';
 import { PORT_TUNNEL, REQUEST_TUNNEL, Tunnels } from './tunnel.js';
 
 export type { RecordMember } from '../core/record-core.js';
@@ -82,10 +85,13 @@ export interface Records {
    * Writes a record of this node, or deletes it if `value` is `undefined`. Subscribes to the topic
    * if necessary.
    *
+   * @param mayWait The write is sent with the next urgent one of its topic, or after two seconds.
    * @throws SwarmError SWARM_INVALID for an invalid name or value, SWARM_EXHAUSTED for too many
    *   records or topics.
    */
-  publish(topic: string, key: string, value: Uint8Array | undefined): void;
+  publish(topic: string, key: string, value: Uint8Array | undefined, mayWait?: boolean): void;
+  /** Makes the waiting writes of a topic urgent. */
+  hurry(topic: string): void;
   /** The list and its values are shared: do not modify them. */
   entries(topic: string): readonly GossipRecord[];
   /** Keys and values of one owner. A changed value is a new object. */
@@ -104,10 +110,25 @@ export interface Records {
   /** Returns whether another member subscribes to the topic; true while its subscriptions are unknown. */
   mayReceive(topic: string, member: string): boolean;
   /**
-   * A member has writes that are missing here: starts an exchange with it, unless gossip delivers
-   * them first.
+   * A member has writes that are missing here: starts an exchange with it or with neighbours, unless gossip
+   * delivers them first.
    */
   sync(owner: string): void;
+}
+
+/** Carries requests for acknowledgement in rounds, together with this node's urgent writes. */
+export interface RoundChannel {
+  /** Returns whether `ask` can reach a member, which may be this one. */
+  takesRounds(member: string): boolean;
+  ask(requests: readonly AcknowledgementRequest[]): void;
+  /** Replaces the listener. Without one, no fact holds on this node. */
+  listen(listener: RoundChannelListener | undefined): void;
+}
+
+export interface RoundChannelListener {
+  /** Resolves to those of the facts that hold on this node. It never rejects. */
+  confirm(origin: string, facts: readonly string[]): Promise<readonly string[]>;
+  onResult(result: RoundResult): void;
 }
 
 export interface RecordPlaneStats {
@@ -120,10 +141,15 @@ export interface RecordPlaneStats {
   readonly tunnels: number;
 }
 
-type ShellCounter = DeltaDrop | ExchangeDrop | 'gossip_topic_mismatch' | 'publish_failed';
+type ShellCounter =
+  | DeltaDrop
+  | ExchangeDrop
+  | 'gossip_topic_mismatch'
+  | 'publish_failed'
+  | 'round_malformed';
 
 /**
- * Runs {@link RecordCore} on libp2p over TCP: gossipsub carries deltas, and streams of the protocol
+ * Runs {@link RecordCore} on libp2p over TCP: streams of `/shoal/round/1` and gossipsub carry deltas, and those of
  * `/shoal/ae/1` carry anti-entropy. Peers that are not admitted fail after the noise handshake.
  */
 export class RecordPlane {
@@ -140,16 +166,19 @@ export class RecordPlane {
   readonly #closing = new AbortController();
   readonly #connections: Connections;
   readonly #relay: Relay;
+  readonly #links: RoundLinks;
   readonly tunnels: Tunnels;
   readonly portTunnels: Tunnels;
   readonly datagrams: DatagramStreams;
+  #roundListener: RoundChannelListener | undefined;
   #inboundExchanges = 0;
   #port = 0;
 
   readonly records: Records = {
     subscribe: (topic) => this.#subscribe(topic),
     unsubscribe: (topic) => this.#driver.input({ kind: 'unsubscribe', topic }),
-    publish: (topic, key, value) => this.#publish(topic, key, value),
+    publish: (...write) => this.#publish(...write),
+    hurry: (topic) => this.#driver.input({ kind: 'hurry', topic }),
     entries: (topic) => this.#core.table.records(topic),
     entriesOf: (topic, owner) => this.#core.table.recordsOf(topic, owner),
     topics: () => this.#core.table.topics().filter((topic) => topic !== DIRECTORY),
@@ -162,6 +191,14 @@ export class RecordPlane {
     version: (topic, owner) => this.#core.table.versionOf(topic, owner),
     isSubscribed: (topic) => this.#core.table.has(topic),
     sync: (member) => this.#driver.input({ kind: 'sync', member }),
+  };
+
+  readonly rounds: RoundChannel = {
+    takesRounds: (member) => this.#core.table.takesRounds(member),
+    ask: (requests) => this.#driver.input({ kind: 'ask', requests }),
+    listen: (listener) => {
+      this.#roundListener = listener;
+    },
   };
 
   private constructor(config: RecordPlaneConfig, node: Libp2pNode) {
@@ -184,6 +221,12 @@ export class RecordPlane {
     this.datagrams = new DatagramStreams(this.#connections, signal, (datagram) =>
       config.onDatagram?.(datagram),
     );
+    this.#links = new RoundLinks(this.#connections, signal, {
+      onMessage: (member, message) =>
+        this.#driver.input({ kind: 'round_message', member, message }),
+      onMalformed: () => this.#count('round_malformed'),
+      onFailed: (member) => this.#driver.input({ kind: 'round_link_failed', member }),
+    });
     this.peerId = node.peerId.toString();
     this.#core = new RecordCore({
       self: config.self,
@@ -268,6 +311,11 @@ export class RecordPlane {
       (stream, connection) => this.#onInbound(stream, connection),
       { maxInboundStreams: EXCHANGE_STREAMS_MAX, maxOutboundStreams: EXCHANGE_STREAMS_MAX },
     );
+    await node.handle(ROUND_PROTOCOL, (stream, { remotePeer }) => {
+      const member = this.#connections.memberOf(remotePeer);
+      if (member === undefined) stream.abort(new Error('peer is not a member'));
+      else this.#links.accept(stream, member);
+    });
     for (const tunnels of [
       this.tunnels,
       this.portTunnels,
@@ -293,14 +341,14 @@ export class RecordPlane {
     });
   }
 
-  #publish(topic: string, key: string, value: Uint8Array | undefined): void {
+  #publish(topic: string, key: string, value: Uint8Array | undefined, mayWait?: boolean): void {
     if (key === '' || utf8Bytes(key) > KEY_BYTES_MAX) throw invalid('key', KEY_BYTES_MAX);
     if (value !== undefined && value.length > VALUE_BYTES_MAX) {
       throw invalid('value', VALUE_BYTES_MAX);
     }
     if (!this.#core.table.has(topic)) this.#subscribe(topic);
     this.#checkLimit('own_keys_over_limit', 'records of this node on one network', () => {
-      this.#driver.input({ kind: 'publish', topic, key, value });
+      this.#driver.input({ kind: 'publish', topic, key, value, mayWait });
     });
   }
 
@@ -321,6 +369,7 @@ export class RecordPlane {
     for (const topic of ready.unsubscribe) this.#unsubscribeGossip(topic);
     for (const member of ready.disconnects) this.#connections.disconnect(member);
     for (const target of ready.dials) this.#connections.dial(target);
+    for (const { member, message } of ready.sends) this.#links.send(member, message);
     for (const delta of ready.gossip) this.#background(this.#gossip(delta));
     for (const { exchange, member } of ready.opens) this.#background(this.#open(exchange, member));
     for (const { exchange, message } of ready.messages) this.#streams.get(exchange)?.send(message);
@@ -332,6 +381,13 @@ export class RecordPlane {
     }
     for (const { topic, owners } of ready.changed)
       for (const listener of this.#listeners) listener(topic, owners);
+    for (const question of ready.questions) this.#background(this.#answer(question));
+    for (const result of ready.results) this.#roundListener?.onResult(result);
+  }
+
+  async #answer({ question, origin, facts }: Question): Promise<void> {
+    const holding = (await this.#roundListener?.confirm(origin, facts)) ?? [];
+    this.#driver.input({ kind: 'answer', question, facts: holding });
   }
 
   /** The promises handle expected errors themselves: any rejection is a bug. */

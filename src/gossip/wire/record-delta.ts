@@ -129,15 +129,18 @@ export interface Subscription {
   readonly epoch: number;
   /** False after unsubscribing: records written in `epoch` are invalid too. */
   readonly active: boolean;
+  /** The owner takes part in rounds. Releases before 0.4 do not, and omit this field. */
+  readonly takesRounds: boolean;
 }
 
-const SUBSCRIPTION_BYTES = 7;
+const SUBSCRIPTION_BYTES = 8;
 
-/** epoch u48 | active u8 */
+/** epoch u48 | active u8 | rounds u8 */
 export function encodeSubscription(subscription: Subscription): Buffer {
   const writer = new ByteWriter(SUBSCRIPTION_BYTES);
   writer.u48(subscription.epoch);
   writer.u8(subscription.active ? 1 : 0);
+  writer.flag(subscription.takesRounds);
   return writer.finish();
 }
 
@@ -146,5 +149,7 @@ export function decodeSubscription(bytes: Uint8Array): Subscription | undefined 
   const reader = new ByteReader(bytes);
   const epoch = reader.u48();
   const active = reader.u8() === 1;
-  return !reader.failed && epoch > 0 && epoch <= UINT48_MAX ? { epoch, active } : undefined;
+  const takesRounds = reader.remaining > 0 && reader.u8() === 1;
+  const isValid = !reader.failed && epoch > 0 && epoch <= UINT48_MAX;
+  return isValid ? { epoch, active, takesRounds } : undefined;
 }

@@ -4,11 +4,14 @@ import t, { type Test } from 'tap';
 import { openLog } from '../../../src/agent/host/log.js';
 import {
   type AcknowledgementDependencies,
+  type Drain,
   decodeFact,
   encodeFact,
   type Fact,
   NodeAcknowledgements,
 } from '../../../src/agent/peers/acknowledgements.js';
+import type { AcknowledgementRequest } from '../../../src/gossip/core/acknowledgements.js';
+import type { RoundChannel } from '../../../src/gossip/index.js';
 
 const log = openLog({ logLevel: 'silent' } as never);
 const never = new AbortController().signal;
@@ -18,6 +21,9 @@ class Node {
   readonly versions = new Map<string, { epoch: number; seq: number }>();
   readonly topics = new Set(['net']);
   readonly synced: string[] = [];
+  /** Lists the requests to other nodes that take rounds. Those confirm everything. */
+  readonly asked: string[] = [];
+  listener: Parameters<RoundChannel['listen']>[0];
   flows = 0;
   areTablesCurrent = true;
   onApplied: () => void = () => {};
@@ -31,6 +37,16 @@ class Node {
         isSubscribed: (topic) => this.topics.has(topic),
         mayReceive: (_topic, member) => member !== 'elsewhere',
         sync: (owner) => this.synced.push(owner),
+        hurry: () => {},
+      },
+      rounds: {
+        takesRounds: (member) => member === 'a' || member.startsWith('new'),
+        ask: (requests) => {
+          for (const request of requests) void this.#ask(request);
+        },
+        listen: (listener) => {
+          this.listener = listener;
+        },
       },
       areTablesCurrent: () => this.areTablesCurrent,
       tablesApplied: async () => this.onApplied(),
@@ -41,29 +57,35 @@ class Node {
     t.teardown(() => this.acknowledgements.close());
   }
 
+  async #ask({ request, member, facts }: AcknowledgementRequest): Promise<void> {
+    if (member !== 'a') this.asked.push(`${member}: ${facts.join()}`);
+    const holding = await (member === 'a' ? this.listener?.confirm('a', facts) : facts);
+    this.listener?.onResult({ kind: 'answers', answers: [{ request, facts: holding ?? [] }] });
+  }
+
+  /** Resolves to whether the drain has ended before its timeout. */
+  async drain(drainMs: number, more: Partial<Drain> = {}): Promise<boolean> {
+    const startMs = performance.now();
+    const drain = { taskId: 't1', topics: ['net'], confirmMs: 10_000, hasClients: () => false };
+    await this.acknowledgements.drained({ ...drain, drainMs, ...more });
+    return performance.now() - startMs < drainMs;
+  }
+
   set(owner: string, seq: number, epoch = 1): void {
     this.versions.set(`net ${owner}`, { epoch, seq });
   }
 }
 
 t.test('decodes encoded facts, and nothing else', async () => {
+  const name = fc.stringMatching(/^[a-z0-9]{1,25}$/);
+  const has = fc.record({ topic: name, epoch: fc.nat(2 ** 47), seq: fc.nat(2 ** 47) });
   const fact: fc.Arbitrary<Fact> = fc.oneof(
-    fc.record({
-      kind: fc.constant('has' as const),
-      topic: fc.stringMatching(/^[a-z0-9]{1,25}$/),
-      epoch: fc.nat(2 ** 47),
-      seq: fc.nat(2 ** 47),
-    }),
-    fc.record({
-      kind: fc.constant('free' as const),
-      taskId: fc.stringMatching(/^[a-z0-9]{1,25}$/),
-    }),
+    fc.record({ has }),
+    fc.record({ free: name }),
+    fc.record({ has, free: name }),
   );
   fc.assert(
-    fc.property(fact, (one) => {
-      const read = decodeFact(encodeFact(one));
-      return read !== undefined && encodeFact(read) === encodeFact(one);
-    }),
+    fc.property(fact, (one) => JSON.stringify(decodeFact(encodeFact(one))) === JSON.stringify(one)),
   );
   fc.assert(fc.property(fc.string(), (text) => decodeFact(text) !== null));
 });
@@ -126,9 +148,11 @@ t.test('times out if a node does not confirm', async (t) => {
 t.test('waits for connections to end, without reporting a timeout', async (t) => {
   const node = new Node(t);
   node.flows = 1;
-  t.equal(await node.acknowledgements.freed('t1', 30, ['net']), false);
+  t.equal(await node.drain(200), false, 'also those of a task without records');
+  node.set('a', 3);
+  t.equal(await node.drain(200), false);
   t.match(node.acknowledgements.stats(), { expired: 0 });
-  const freed = node.acknowledgements.freed('t1', 10_000, ['net']);
+  const freed = node.drain(10_000);
   node.flows = 0;
   t.equal(await freed, true);
 });
@@ -136,10 +160,10 @@ t.test('waits for connections to end, without reporting a timeout', async (t) =>
 t.test('resolves all waits on close', async (t) => {
   const node = new Node(t);
   node.flows = 1;
-  const freed = node.acknowledgements.freed('t1', 10_000, ['net']);
+  const freed = node.drain(10_000);
   node.acknowledgements.close();
   t.equal(await freed, true);
-  t.equal(await node.acknowledgements.freed('t1', 10_000, ['net']), true);
+  t.equal(await node.drain(10_000), true);
 });
 
 t.test('requests only those records that gossip does not deliver', async (t) => {
@@ -155,14 +179,51 @@ t.test('requests only those records that gossip does not deliver', async (t) => 
 
 t.test('only drains wait for a node whose agent restarts', async (t) => {
   let isAway = true;
-  const { acknowledgements } = new Node(t, async (_, facts) => (isAway ? [] : facts));
-  acknowledgements.setMembers([], ['b']);
-  await acknowledgements.whileDraining(async () => {
-    t.equal(await acknowledgements.freed('t1', 30, ['net']), false);
-    const freed = acknowledgements.freed('t1', 10_000, ['net']);
-    isAway = false;
-    t.equal(await freed, true);
-  });
+  const node = new Node(t, async (_, facts) => (isAway ? [] : facts));
+  node.acknowledgements.setMembers([], ['b']);
+  t.equal(await node.drain(200), false);
+  const freed = node.drain(10_000);
+  isAway = false;
+  t.equal(await freed, true);
   isAway = true;
-  t.equal(await acknowledgements.freed('t1', 5000, ['net']), true);
+  node.set('a', 3);
+  t.equal(await node.acknowledgements.published(['net'], 5000), true);
+});
+
+t.test('a drain asks an idle node once, and one of an older release twice', async (t) => {
+  const requests: string[] = [];
+  const node = new Node(t, async (member, facts) => {
+    requests.push(`${member}: ${facts.join()}`);
+    return facts.filter((fact) => /^(has \S+ \d+ \d+|free \S+)$/.test(fact));
+  });
+  node.acknowledgements.setMembers(['new', 'old']);
+  node.set('a', 3);
+  t.equal(await node.drain(10_000), true);
+  t.strictSame(node.asked, ['new: has net 1 3,has net 1 3 free t1']);
+  t.strictSame(requests, ['old: has net 1 3,has net 1 3 free t1', 'old: free t1']);
+});
+
+t.test('a task is free only after the records that drain it are applied', async (t) => {
+  const node = new Node(t);
+  const facts = ['has net 1 5 free t1'];
+  t.strictSame(await node.acknowledgements.confirm('b', facts, AbortSignal.abort()), []);
+  node.set('b', 5);
+  t.strictSame(await node.acknowledgements.confirm('b', facts, never), facts);
+});
+
+t.test('a drain waits for a silent node only while the task has clients', async (t) => {
+  const node = new Node(t);
+  node.acknowledgements.setMembers(['new']);
+  node.set('a', 3);
+  node.listener?.onResult({ kind: 'silent', ids: ['new'] });
+  t.equal(await node.drain(10_000), true);
+  t.strictSame(node.asked, []);
+  let looks = 0;
+  const hasClients = () => {
+    if (++looks === 4) node.listener?.onResult({ kind: 'silent', ids: [] });
+    return true;
+  };
+  t.equal(await node.drain(10_000, { hasClients }), true);
+  t.strictSame(node.asked, ['new: has net 1 3', 'new: free t1']);
+  t.match(node.acknowledgements.stats(), { expired: 0 });
 });

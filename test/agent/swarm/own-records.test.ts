@@ -32,6 +32,7 @@ function start(dataDir: string, more: Partial<OwnRecordsOptions> = {}) {
     dataDir,
     log: silentLogger,
     identityOf: (netns) => netns,
+    isIngress: (networkId) => networkId === 'ingress',
     confirmedAssignments: () => undefined,
     records: {
       publish(_topic, key, value) {
@@ -56,6 +57,24 @@ t.test('the next agent starts with the records of the endpoints that still exist
   t.strictSame(states, { kept: 'draining', served: 'ready' });
   t.strictSame(readdirSync(join(dir, 'endpoints')), ['kept', 'served']);
 });
+
+t.test(
+  'only the first and the last record of a task on the ingress network may wait',
+  async (t) => {
+    const waiting: string[] = [];
+    const publish = (topic: string, _: string, value?: Uint8Array, mayWait?: boolean) => {
+      if (mayWait) waiting.push(`${topic} ${value && decodeEndpointRecord(value)?.state}`);
+    };
+    const { own } = start(t.testdir(), { records: { publish } });
+    for (const networkId of ['net', 'ingress']) {
+      for (const state of ['starting', 'ready', 'starting', 'draining'] as const)
+        own.publish('drained', endpoint('drained', { networkId, state }));
+      own.publish('ready', endpoint('ready', { networkId }));
+      for (const id of ['drained', 'ready']) own.withdraw(networkId, id);
+    }
+    t.strictSame(waiting, ['ingress starting', 'ingress undefined']);
+  },
+);
 
 t.test('an inherited record stays until its endpoint is gone or no longer assigned', async (t) => {
   const dir = t.testdir();

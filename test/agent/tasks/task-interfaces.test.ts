@@ -34,14 +34,12 @@ function interfaces(listening: () => ReadonlySet<number>) {
         calls.push(`published ${topics.join()}`);
         return true;
       },
-      whileDraining: async (drain) => void (await drain()),
-      freed: async (id, forMs) => {
-        calls.push(`freed ${id} within ${forMs} ms`);
-        return true;
-      },
+      drained: async ({ taskId, topics, drainMs }) =>
+        void calls.push(`drained ${taskId} on ${topics.join()} within ${drainMs} ms`),
     },
     portsOf: () => [{ protocol: 'tcp', targetPort: 80 }],
     listeningPorts: listening,
+    countClients: () => ({ open: 0, closed: 0 }),
     drainMs: () => 7,
     usable: async () => undefined,
   });
@@ -86,5 +84,5 @@ t.test('does not make a task ready after it was drained', async (t) => {
 t.test('drains connections after all nodes have stopped sending work', async (t) => {
   const { made, calls, id } = await wired(t, () => new Set());
   await made.drain(id);
-  t.strictSame(calls, ['a1 draining', 'published n1', `freed ${id} within 7 ms`]);
+  t.strictSame(calls, ['a1 draining', `drained ${id} on n1 within 7 ms`]);
 });

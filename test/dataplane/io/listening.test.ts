@@ -1,5 +1,5 @@
 import t from 'tap';
-import { listeningPortsIn } from '../../../src/dataplane/io/netns.js';
+import { countClientsIn, listeningPortsIn } from '../../../src/dataplane/io/netns.js';
 
 t.test('reads listening ports from /proc/net, except on loopback', async (t) => {
   const table = [
@@ -12,4 +12,17 @@ t.test('reads listening ports from /proc/net, except on loopback', async (t) => 
   ].join('\n');
   t.strictSame([...listeningPortsIn(table, '0A')], [80, 8080]);
   t.strictSame([...listeningPortsIn('', '0A')], []);
+});
+
+t.test('counts the connections to listening ports, and not those that a task opens', async (t) => {
+  const sockets = [
+    '00000000:0050 00000000:0000 0A',
+    '0501000A:0050 0601000A:9C40 01',
+    '0501000A:0050 0601000A:9C41 03',
+    '0501000A:0050 0601000A:9C42 06',
+    '0501000A:9C43 0701000A:1538 01',
+    '0100007F:0050 0100007F:9C44 01',
+  ];
+  const table = sockets.map((socket, i) => `   ${i}: ${socket} 00000000:00000000\n`).join('');
+  t.strictSame(countClientsIn(table), { open: 2, closed: 1 });
 });

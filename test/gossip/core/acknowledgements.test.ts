@@ -22,7 +22,14 @@ class Driven {
     const { requests, settled } = this.core.takeReady();
     return [
       ...requests.map(({ request, member, facts }) => `${request}: ${member}? ${facts.join()}`),
-      ...settled.map(({ id, missing }) => `${id} done${missing.map((m) => ` -${m}`).join('')}`),
+      ...settled.map(({ id, missing, skipped, lacking }) =>
+        [
+          `${id} done`,
+          ...missing.map((member) => `-${member}`),
+          ...skipped.map((member) => `without ${member}`),
+          ...lacking.map((member) => `lacking ${member}`),
+        ].join(' '),
+      ),
     ];
   }
 
@@ -31,7 +38,7 @@ class Driven {
   }
 
   answer(request: number, ...facts: readonly string[]): string[] {
-    return this.step({ kind: 'answer', request, facts });
+    return this.step({ kind: 'answers', answers: [{ request, facts }] });
   }
 
   /** Advances the time to the next deadline. */
@@ -77,7 +84,7 @@ t.test('retries failed requests with exponential backoff', async (t) => {
   const pauses: number[] = [];
   for (let request = 1; request <= 6; request++) {
     const failedMs = driven.atMs;
-    t.strictSame(driven.step({ kind: 'failed', request }), []);
+    t.strictSame(driven.answer(request), []);
     t.strictSame(driven.pass(), [`${request + 1}: a? x`]);
     pauses.push(driven.atMs - failedMs);
   }
@@ -120,7 +127,7 @@ t.test('limits facts per request and concurrent waits', async (t) => {
   const requests = driven.wait(0, ...many).map((request) => request.split(',').length);
   t.strictSame(requests, [REQUEST_FACTS_MAX, 1]);
   for (let id = 1; id < ACKNOWLEDGEMENT_WAITS_MAX; id++) driven.wait(id, 'f0');
-  t.strictSame(driven.wait(-1, 'f0'), ['-1 done -a']);
+  t.strictSame(driven.wait(-1, 'f0'), ['-1 done -a lacking a']);
 });
 
 t.test('every wait completes in time for arbitrary inputs', async () => {
@@ -128,17 +135,19 @@ t.test('every wait completes in time for arbitrary inputs', async () => {
   const input: fc.Arbitrary<AcknowledgementInput> = fc.oneof(
     fc.record({ kind: fc.constant('members' as const), ids: fc.array(name) }),
     fc.record({
-      kind: fc.constant('answer' as const),
-      request: fc.nat(20),
-      facts: fc.array(fc.constantFrom('x', 'y', 'z')),
+      kind: fc.constant('answers' as const),
+      answers: fc.array(
+        fc.record({ request: fc.nat(20), facts: fc.array(fc.constantFrom('x', 'y', 'z')) }),
+      ),
     }),
-    fc.record({ kind: fc.constant('failed' as const), request: fc.nat(20) }),
+    fc.record({ kind: fc.constant('silent' as const), ids: fc.array(name) }),
     fc.record({ kind: fc.constant('cancel' as const), id: fc.nat(20) }),
     fc.constant({ kind: 'timeout' as const }),
     fc.record({
       kind: fc.constant('wait' as const),
       id: fc.constant(0),
       facts: fc.array(fc.constantFrom('x', 'y', 'z')),
+      optional: fc.array(fc.constantFrom('z', 'o')),
       forMs: fc.nat(3000),
     }),
   );
@@ -192,6 +201,27 @@ t.test('asks only the members that a wait concerns', async (t) => {
   t.strictSame(driven.answer(2, 'x'), ['2 done']);
 });
 
+t.test('asks once for optional facts, and reports who lacks them', async (t) => {
+  const driven = new Driven('a', 'b', 'c');
+  const wait = { kind: 'wait', id: 1, facts: ['x'], optional: ['o'], forMs: 5000 } as const;
+  t.strictSame(driven.step(wait), ['1: a? x,o', '2: b? x,o', '3: c? x,o']);
+  t.strictSame([driven.answer(1, 'x', 'o'), driven.answer(2, 'x'), driven.answer(3)], [[], [], []]);
+  t.strictSame(driven.pass(), ['4: c? x']);
+  t.strictSame(driven.answer(4, 'x'), ['1 done lacking b lacking c']);
+});
+
+t.test('only a patient wait depends on a silent member', async (t) => {
+  const driven = new Driven('a', 'b');
+  driven.wait(1, 'x');
+  driven.answer(1, 'x');
+  t.strictSame(driven.step({ kind: 'silent', ids: ['b'] }), ['1 done without b']);
+  const wait = { kind: 'wait', id: 2, facts: ['y'], forMs: 5000, isPatient: true } as const;
+  t.strictSame(driven.step(wait), ['3: a? y'], 'does not ask it');
+  t.strictSame(driven.answer(3, 'y'), []);
+  t.strictSame(driven.step({ kind: 'silent', ids: [] }), ['4: b? y']);
+  t.strictSame(driven.answer(4, 'y'), ['2 done']);
+});
+
 t.test('confirms a stream of changes with few requests', async (t) => {
   const core = new Acknowledgements();
   const counts = { requests: 0, acknowledged: 0 };
@@ -200,7 +230,7 @@ t.test('confirms a stream of changes with few requests', async (t) => {
     const { requests, settled } = core.takeReady();
     counts.requests += requests.length;
     counts.acknowledged += settled.filter(({ missing }) => missing.length === 0).length;
-    for (const { request, facts } of requests) step({ kind: 'answer', request, facts }, nowMs);
+    if (requests.length > 0) step({ kind: 'answers', answers: requests }, nowMs);
   };
   step({ kind: 'members', ids: Array.from({ length: 30 }, (_, i) => `m${i}`) }, 0);
   for (let id = 0; id < 300; id++)
@@ -208,7 +238,7 @@ t.test('confirms a stream of changes with few requests', async (t) => {
   step({ kind: 'timeout' }, core.nextDeadlineMs() ?? 0);
   t.strictSame(
     counts,
-    { requests: 30 * (6 + 5), acknowledged: 300 },
-    'a burst, then one per 600 ms',
+    { requests: 30 * (6 + 20), acknowledged: 300 },
+    'a burst, then one per 150 ms',
   );
 });

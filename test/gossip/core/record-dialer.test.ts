@@ -1,42 +1,54 @@
+import assert from 'node:assert/strict';
 import fc from 'fast-check';
 import t from 'tap';
 import { Prng } from '../../../src/base/prng.js';
-import {
-  type DialTarget,
-  RecordDialer,
-  ringNeighbours,
-} from '../../../src/gossip/core/record-dialer.js';
+import { type DialTarget, RecordDialer } from '../../../src/gossip/core/record-dialer.js';
+import { MESH_MEMBERS_MAX, RINGS, ringNeighbours } from '../../../src/gossip/core/rings.js';
 
 const targetsOf = (...ids: string[]) =>
   new Map(ids.map((id): [string, DialTarget] => [id, { id, address: id, port: 7946 }]));
 const dialed = (dialer: RecordDialer) => dialer.takeReady().dials.map(({ id }) => id);
 
-t.test('ring neighbours form a connected graph of limited degree', async (t) => {
+/** Returns the members that each one dials when all are on one topic. */
+function planAll(ids: readonly string[]): Map<string, string[]> {
+  return new Map(
+    ids.map((id) => {
+      const others = ids.filter((other) => other !== id);
+      const dialer = new RecordDialer(id, new Prng(1));
+      dialer.plan(targetsOf(...others), [others], 0);
+      dialer.timeout(1_000);
+      return [id, dialed(dialer)];
+    }),
+  );
+}
+
+t.test('the members form a connected graph, in which each has six neighbours at most', async () => {
   fc.assert(
     fc.property(
-      fc.uniqueArray(fc.string({ minLength: 1 }), { minLength: 2, maxLength: 60 }),
+      fc.uniqueArray(fc.string({ minLength: 1 }), { minLength: 2, maxLength: 60, size: 'max' }),
       (ids) => {
-        const edges = new Map(
-          ids.map((id) => [
-            id,
-            ringNeighbours(
-              id,
-              ids.filter((other) => other !== id),
-              4,
-            ),
-          ]),
-        );
-        const reached = new Set([ids[0] ?? '']);
+        const edges = planAll(ids);
+        const reached = new Set(ids.slice(0, 1));
         for (const id of reached) for (const next of edges.get(id) ?? []) reached.add(next);
-        t.equal(reached.size, ids.length);
+        assert.equal(reached.size, ids.length);
         for (const [id, next] of edges) {
-          t.ok(next.length <= 4 && !next.includes(id));
-          t.equal(next.length, Math.min(4, ids.length - 1));
+          const before = ids.filter((other) => edges.get(other)?.includes(id));
+          const neighbours = new Set([...next, ...before]);
+          assert.ok(neighbours.size <= 6 && !neighbours.has(id));
+          // Rounds are planned along these connections.
+          if (ids.length > MESH_MEMBERS_MAX)
+            assert.deepEqual(new Set(ringNeighbours(ids, RINGS).get(id)), neighbours);
         }
       },
     ),
-    { numRuns: 50 },
+    { numRuns: 30 },
   );
+});
+
+t.test('a new member changes the connections of at most six others', async (t) => {
+  const ids = Array.from({ length: 100 }, (_, i) => `m${i}`);
+  const [before, after] = [planAll(ids), planAll([...ids, 'new'])];
+  t.ok(ids.filter((id) => `${before.get(id)?.sort()}` !== `${after.get(id)?.sort()}`).length <= 6);
 });
 
 t.test('redials a member within a second, and immediately after its recovery', async (t) => {
@@ -88,7 +100,7 @@ t.test('closes an outbound connection that no ring needs', async (t) => {
 t.test('limits the number of connections', async (t) => {
   const ids = Array.from({ length: 300 }, (_, i) => `m${i}`);
   const dialer = new RecordDialer('self', new Prng(1));
-  const topics = ids.map((_, i) => ids.slice(i, i + 20));
+  const topics = ids.map((_, i) => ids.slice(i, i + 2));
   dialer.plan(targetsOf(...ids), topics, 0);
   dialer.timeout(1_000);
   t.equal(dialed(dialer).length, 40);

@@ -91,8 +91,10 @@ t.test('decodes encoded messages', async (t) => {
     }),
     RUNS,
   );
-  const subscription = { epoch: 1_800_000_000_000, active: true };
+  const subscription = { epoch: 1_800_000_000_000, active: true, takesRounds: true };
   t.same(decodeSubscription(encodeSubscription(subscription)), subscription);
+  const older = encodeSubscription(subscription).subarray(0, 7);
+  t.same(decodeSubscription(older), { ...subscription, takesRounds: false });
 });
 
 t.test('never throws on received bytes', async (t) => {

@@ -1,0 +1,372 @@
+import { groupBy } from '../../base/collections.js';
+import type { Delta } from '../wire/record-delta.js';
+import {
+  type OutcomeRun,
+  type RoundMessage,
+  type RoundRequest,
+  SILENT_MEMBERS_MAX,
+} from '../wire/round.js';
+import type { AcknowledgementInput, AcknowledgementRequest } from './acknowledgements.js';
+import type { RecordMember } from './record-dialer.js';
+import { ANSWERED, RoundHop } from './round-hop.js';
+import { RoundTrees } from './round-tree.js';
+import { SilentMembers } from './silent-members.js';
+
+/** A member whose subtree has not answered by then reports what it has, which shows that it runs. */
+const RECEIPT_MS = 150;
+/** Later outcomes are collected for this time. */
+const NEWS_MS = 20;
+/** A child without a report is silent after this time, or after twice the time that its last first report took. */
+export const SILENT_MS = 600;
+/** A hop ends after this time. It is also the patience with a member across a metered link or a detour. */
+const HOP_MS_MAX = 4000;
+/** A timer later than this means that this process was paused: reports may wait in the sockets. */
+const LATE_MS = 100;
+/** A member that has failed a round of this node relays none for this time. */
+const AVOIDED_MS = 10_000;
+const NOTICE_INTERVAL_MS = 250;
+/** Further requests are not passed on, so their origins use gossip and ask again. */
+const HOPS_MAX = 4096;
+
+export interface RoundPayload {
+  readonly delta: Delta;
+  /** Lists the other members that the round must bring it to. It is empty if gossip does that. */
+  readonly receivers: readonly string[];
+}
+
+/** The origin of a round asks which of the facts hold on this node. */
+export interface Question {
+  readonly question: number;
+  readonly origin: string;
+  readonly facts: readonly string[];
+}
+
+export type RoundResult = Extract<AcknowledgementInput, { kind: 'answers' | 'silent' }>;
+
+export interface RoundsReady {
+  readonly sends: { readonly member: string; readonly message: RoundMessage }[];
+  readonly received: Delta[];
+  readonly questions: Question[];
+  readonly results: RoundResult[];
+  /** These deltas of this node have not reached all their receivers. */
+  readonly undelivered: Delta[];
+  /** The connections to these children may be broken. */
+  readonly stalled: string[];
+}
+
+interface Running {
+  readonly hop: RoundHop;
+  /** This is `undefined` at the origin. */
+  readonly parent: string | undefined;
+  readonly startedMs: number;
+  /** At the origin, this holds the number of the request to each asked member. */
+  readonly requests: ReadonlyMap<string, number>;
+  /** At the origin, these are left to gossip if the round fails. */
+  deltas: readonly Delta[];
+  reportMs: number;
+  hasReported: boolean;
+  /** The silence of children is measured from here. */
+  listeningMs: number;
+}
+
+/**
+ * Sends this node's deltas and requests for acknowledgement down a tree, and sums up the answers on the way back. It
+ * does the same for the rounds of other nodes. On average a member handles one request and one report in each
+ * direction, whatever the size of the swarm (docs/adr/0051).
+ *
+ * A request contains its subtree, so the members need not agree on the membership, and the origin learns exactly whom
+ * it has not reached. A round is never repeated: gossip takes over its deltas, and `Acknowledgements` asks again.
+ */
+export class Rounds {
+  readonly #self: string;
+  readonly #takesRounds: (member: string) => boolean;
+  readonly #trees: RoundTrees;
+  readonly #silent: SilentMembers;
+  readonly #running = new Map<number, Running>();
+  /** Holds the time until which each member is avoided. */
+  readonly #avoided = new Map<string, number>();
+  /** Holds the time that the last first report of each child took, if that was long. */
+  readonly #slowMs = new Map<string, number>();
+  /** Holds the time of the request that each silent child has left unanswered. */
+  readonly #overdueMs = new Map<string, number>();
+  #members: ReadonlyMap<string, RecordMember> = new Map();
+  #lastRound: number;
+  /** At this time a round tells all members who is silent, and that this one is not. */
+  #noticeMs = Number.POSITIVE_INFINITY;
+  #noticedMs = Number.NEGATIVE_INFINITY;
+  #ready = emptyReady();
+
+  /** @param firstRound It differs between the starts of an agent, so that no late report fits a new round. */
+  constructor(self: string, firstRound: number, takesRounds: (member: string) => boolean) {
+    this.#self = self;
+    this.#lastRound = firstRound;
+    this.#takesRounds = takesRounds;
+    this.#trees = new RoundTrees(self);
+    this.#silent = new SilentMembers(self);
+  }
+
+  /** @param members These are the admitted members that have neither died nor left. */
+  setMembers(members: ReadonlyMap<string, RecordMember>, nowMs: number): void {
+    const before = this.#members;
+    this.#members = members;
+    this.#trees.setMembers(members);
+    this.#silent.retain((id) => members.has(id));
+    for (const id of before.keys()) {
+      if (members.has(id)) continue;
+      this.linkFailed(id, nowMs);
+      for (const map of [this.#avoided, this.#slowMs]) map.delete(id);
+    }
+  }
+
+  /** Starts one round for each different list of facts. The first carries the deltas. */
+  start(
+    payloads: readonly RoundPayload[],
+    requests: readonly AcknowledgementRequest[],
+    nowMs: number,
+  ): void {
+    const [first = [], ...others] = groupBy(requests, ({ facts }) => facts.join('\n')).values();
+    this.#start(payloads, first, [], nowMs);
+    for (const group of others) this.#start([], group, [], nowMs);
+  }
+
+  receive(member: string, message: RoundMessage, nowMs: number): void {
+    if (message.kind === 'request') {
+      this.#onRequest(member, message, nowMs);
+      return;
+    }
+    const running = this.#running.get(message.round);
+    const isFirst = running?.hop.unheard.has(member) === true;
+    const askedMs = this.#overdueMs.get(member) ?? (isFirst ? running.listeningMs : undefined);
+    this.#overdueMs.delete(member);
+    if (askedMs !== undefined && 2 * (nowMs - askedMs) > SILENT_MS)
+      this.#slowMs.set(member, nowMs - askedMs);
+    else if (isFirst) this.#slowMs.delete(member);
+    if (running === undefined) return;
+    running.hop.addReport(member, message.runs);
+    this.#advance(message.round, running, nowMs);
+  }
+
+  /** @param holding These facts of the question hold. */
+  answer(question: number, holding: readonly string[], nowMs: number): void {
+    const running = this.#running.get(question);
+    if (running === undefined) return;
+    const held = new Set(holding);
+    const lacking = running.hop.request.facts.flatMap((fact, i) => (held.has(fact) ? [] : i));
+    running.hop.setOwn({ verdict: 'answered', lacking });
+    this.#advance(question, running, nowMs);
+  }
+
+  /** Messages to or from a member may have been lost. */
+  linkFailed(member: string, nowMs: number): void {
+    this.#overdueMs.delete(member);
+    for (const [round, running] of this.#running) {
+      if (running.parent === member) this.#running.delete(round);
+      else if (running.hop.children.has(member)) {
+        running.hop.giveUp(member, 'failed');
+        this.#advance(round, running, nowMs);
+      }
+    }
+  }
+
+  timeout(nowMs: number): void {
+    for (const [round, running] of this.#running) {
+      const deadlineMs = this.#deadlineOf(running);
+      if (deadlineMs > nowMs) continue;
+      if (nowMs - deadlineMs > LATE_MS) running.listeningMs = nowMs;
+      this.#expire(running, nowMs);
+      this.#advance(round, running, nowMs);
+    }
+    if (this.#noticeMs > nowMs) return;
+    this.#noticeMs = Number.POSITIVE_INFINITY;
+    this.#noticedMs = nowMs;
+    const all = [...this.#members.keys()].filter((id) => this.#isReachable(id));
+    this.#start([], [], all, nowMs);
+  }
+
+  /** Returns whether another member runs and takes rounds. */
+  #isReachable(id: string): boolean {
+    return id !== this.#self && this.#isRunning(id) && this.#takesRounds(id);
+  }
+
+  nextDeadlineMs(): number {
+    let nextMs = this.#noticeMs;
+    for (const running of this.#running.values())
+      nextMs = Math.min(nextMs, this.#deadlineOf(running));
+    return nextMs;
+  }
+
+  takeReady(): RoundsReady {
+    const ready = this.#ready;
+    this.#ready = emptyReady();
+    if (this.#silent.takeHasChanged())
+      ready.results.push({ kind: 'silent', ids: [...this.#silent.ids] });
+    return ready;
+  }
+
+  #start(
+    payloads: readonly RoundPayload[],
+    asks: readonly AcknowledgementRequest[],
+    notified: readonly string[],
+    nowMs: number,
+  ): void {
+    const requests = new Map(asks.map(({ member, request }) => [member, request]));
+    const topics = payloads.map(({ receivers }) => receivers);
+    const targets = new Set([...requests.keys(), ...topics.flat(), ...notified]);
+    if (targets.size === 0) return;
+    for (const [id, untilMs] of this.#avoided) if (untilMs <= nowMs) this.#avoided.delete(id);
+    const avoided = [...this.#avoided.keys()].slice(0, SILENT_MEMBERS_MAX);
+    const tree = this.#trees.plan({
+      targets,
+      asked: requests,
+      topics,
+      // The fault may be in the link from their last parent.
+      direct: new Set([...this.#silent.ids, ...avoided]),
+      mayRelay: (id) => this.#mayRelay(id),
+    });
+    const request: RoundRequest = {
+      kind: 'request',
+      round: 0,
+      origin: this.#self,
+      incarnation: this.#silent.incarnationOf(this.#self),
+      silent: this.#silent.list(),
+      deltas: payloads.map(({ delta }) => delta),
+      facts: asks[0]?.facts ?? [],
+      tree,
+    };
+    const deltas = payloads.flatMap(({ delta, receivers }) => (receivers.length > 0 ? delta : []));
+    this.#run(request, { parent: undefined, requests, deltas }, nowMs);
+  }
+
+  #mayRelay(id: string): boolean {
+    const { state, isIndirect } = this.#members.get(id) ?? {};
+    return state === 'alive' && !isIndirect && !this.#avoided.has(id) && this.#takesRounds(id);
+  }
+
+  #isRunning(id: string): boolean {
+    const state = this.#members.get(id)?.state;
+    return state === 'alive' || state === 'suspect';
+  }
+
+  #onRequest(parent: string, request: RoundRequest, nowMs: number): void {
+    const { origin, incarnation, silent, deltas, tree, round } = request;
+    this.#ready.received.push(...deltas);
+    if (this.#members.has(origin)) this.#silent.hear(origin, incarnation);
+    for (const member of silent) {
+      if (member.id === this.#self) {
+        this.#silent.refute(member.incarnation);
+        this.#noticeSoon(nowMs);
+      } else if (this.#isRunning(member.id)) this.#silent.add(member);
+    }
+    if (this.#running.size < HOPS_MAX && tree[0]?.id === this.#self) {
+      this.#run(request, { parent, requests: new Map(), deltas: [] }, nowMs);
+      return;
+    }
+    const run: OutcomeRun = { first: 0, count: tree.length, verdict: 'unreached', lacking: [] };
+    this.#ready.sends.push({ member: parent, message: { kind: 'report', round, runs: [run] } });
+  }
+
+  #run(
+    request: RoundRequest,
+    role: Pick<Running, 'parent' | 'requests' | 'deltas'>,
+    nowMs: number,
+  ): void {
+    const { origin, facts, tree, silent } = request;
+    const hop = new RoundHop(request);
+    const round = ++this.#lastRound;
+    const running: Running = {
+      ...role,
+      hop,
+      startedMs: nowMs,
+      listeningMs: nowMs,
+      reportMs: role.parent === undefined ? Number.POSITIVE_INFINITY : nowMs + RECEIPT_MS,
+      hasReported: false,
+    };
+    this.#running.set(round, running);
+    for (const [member, index] of hop.children)
+      this.#ready.sends.push({
+        member,
+        message: { ...request, round, tree: hop.subtreeAt(index) },
+      });
+    for (const { id } of silent) hop.giveUp(id, 'unreached');
+    if (tree[0]?.isAsked) this.#ready.questions.push({ question: round, origin, facts });
+    else hop.setOwn(ANSWERED);
+    this.#advance(round, running, nowMs);
+  }
+
+  #deadlineOf(running: Running): number {
+    let nextMs = Math.min(running.reportMs, running.startedMs + HOP_MS_MAX);
+    for (const child of running.hop.unheard)
+      nextMs = Math.min(nextMs, running.listeningMs + this.#patienceMs(child));
+    return nextMs;
+  }
+
+  #patienceMs(child: string): number {
+    const { isMetered, isIndirect } = this.#members.get(child) ?? {};
+    if (isMetered || isIndirect) return HOP_MS_MAX;
+    return Math.max(SILENT_MS, 2 * (this.#slowMs.get(child) ?? 0));
+  }
+
+  #expire({ hop, startedMs, listeningMs }: Running, nowMs: number): void {
+    if (nowMs >= startedMs + HOP_MS_MAX) {
+      hop.setOwn({ verdict: 'failed', lacking: [] });
+      for (const child of hop.children.keys()) hop.giveUp(child, 'failed');
+    }
+    for (const child of hop.unheard) {
+      if (nowMs < listeningMs + this.#patienceMs(child)) continue;
+      hop.giveUp(child, 'silent');
+      if (!this.#members.has(child) || this.#overdueMs.has(child)) continue;
+      this.#overdueMs.set(child, listeningMs);
+      this.#ready.stalled.push(child);
+    }
+  }
+
+  /** Passes on what is known of a round, if the time for that has come. */
+  #advance(round: number, running: Running, nowMs: number): void {
+    const { hop, parent } = running;
+    if (hop.isComplete) this.#running.delete(round);
+    if (parent === undefined) {
+      if (hop.hasNews) this.#conclude(running, nowMs);
+    } else if (hop.isComplete || running.reportMs <= nowMs) {
+      const message = { kind: 'report', round: hop.request.round, runs: hop.takeNews() } as const;
+      this.#ready.sends.push({ member: parent, message });
+      running.hasReported = true;
+      running.reportMs = Number.POSITIVE_INFINITY;
+    } else if (running.hasReported && hop.hasNews)
+      running.reportMs = Math.min(running.reportMs, nowMs + NEWS_MS);
+  }
+
+  /** Turns the new outcomes of this node's round into answers, and repairs what has failed. */
+  #conclude(running: Running, nowMs: number): void {
+    const { tree, facts } = running.hop.request;
+    const answers: { readonly request: number; readonly facts: readonly string[] }[] = [];
+    for (const { first, count, verdict, lacking } of running.hop.takeNews()) {
+      const holding = verdict === 'answered' ? facts.filter((_, i) => !lacking.includes(i)) : [];
+      for (const { id } of tree.slice(first, first + count)) {
+        const request = running.requests.get(id);
+        if (request !== undefined) answers.push({ request, facts: holding });
+        if (verdict !== 'answered') this.#onMissed(running, id, verdict, nowMs);
+      }
+    }
+    if (answers.length > 0) this.#ready.results.push({ kind: 'answers', answers });
+  }
+
+  #onMissed(running: Running, id: string, verdict: OutcomeRun['verdict'], nowMs: number): void {
+    const { silent } = running.hop.request;
+    // The request waits in the link to a member that was known to be silent.
+    if (id === this.#self || silent.some((member) => member.id === id)) return;
+    this.#ready.undelivered.push(...running.deltas);
+    running.deltas = [];
+    if (verdict === 'unreached' || !this.#isRunning(id)) return;
+    this.#avoided.set(id, nowMs + AVOIDED_MS);
+    const member = { id, incarnation: this.#silent.incarnationOf(id) };
+    if (verdict === 'silent' && this.#silent.add(member)) this.#noticeSoon(nowMs);
+  }
+
+  #noticeSoon(nowMs: number): void {
+    this.#noticeMs = Math.max(nowMs, this.#noticedMs + NOTICE_INTERVAL_MS);
+  }
+}
+
+function emptyReady(): RoundsReady {
+  return { sends: [], received: [], questions: [], results: [], undelivered: [], stalled: [] };
+}
