@@ -5,6 +5,9 @@ import type { Syntax } from './label-values.js';
 
 export const RULES_MAX = 1024;
 
+export const isPolicyLabel = (name: string) =>
+  name === 'shoal.accept' || name === 'shoal.reach' || name === 'shoal.policy';
+
 /** `icmp` stands for echo requests of both address families. */
 export type RuleProtocol = 'tcp' | 'udp' | 'icmp';
 
@@ -31,6 +34,22 @@ export interface ReachRule {
   readonly target: string;
   readonly ports?: Ports;
 }
+
+/** The target `internet` leaves out these blocks of IANA's special-purpose registries, multicast and the reserved rest. */
+export const NOT_INTERNET = [
+  '0.0.0.0/8',
+  '10.0.0.0/8',
+  '100.64.0.0/10',
+  '127.0.0.0/8',
+  '169.254.0.0/16',
+  '172.16.0.0/12',
+  '192.0.0.0/24',
+  '192.168.0.0/16',
+  '198.18.0.0/15',
+  '224.0.0.0/3',
+];
+/** This is the block of global unicast addresses. */
+export const INTERNET6 = '2000::/3';
 
 const PORT_MAX = 65_535;
 const NAME = /^[a-zA-Z0-9][\w.-]{0,254}$/;

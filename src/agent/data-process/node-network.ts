@@ -5,6 +5,7 @@ import {
   EgressBridge,
   guardDataPort,
   HostState,
+  ReachFilter,
   stopAcceptingReplies,
 } from '../../dataplane/host/index.js';
 import { removeUnusedKernelPath } from '../../dataplane/kernel/index.js';
@@ -40,10 +41,12 @@ export class NodeNetwork {
   readonly links: Links;
   readonly paths: PathLink;
   readonly egress: EgressBridge;
+  readonly reach: ReachFilter;
   readonly #options: NodeNetworkOptions;
   readonly #tables = new TableRowReader();
   #avoided: readonly string[] = [];
   #guarded: Promise<unknown> = Promise.resolve();
+  #isStarted = false;
   #yielded: Promise<void> | undefined;
 
   private constructor(options: NodeNetworkOptions, host: HostState, dataplane: Dataplane) {
@@ -65,6 +68,7 @@ export class NodeNetwork {
       avoided: () => this.#avoided,
       overlayLinks: [INGRESS_IFNAME],
     });
+    this.reach = new ReachFilter(host, this.egress, () => [...rows.of('reach').values()]);
   }
 
   /**
@@ -109,6 +113,8 @@ export class NodeNetwork {
     for (const cidr of rows.of('replies').values()) this.acceptReplies(cidr).catch(() => {});
     this.dataplane.kernel?.settleWhen(() => rows.one('isComplete') === true && listeners.isApplied);
     this.adoptEgress();
+    this.#isStarted = true;
+    if (rows.of('reach').size > 0) void this.reach.update();
   }
 
   /** The kernel path has the changes on return. */
@@ -123,6 +129,9 @@ export class NodeNetwork {
       else if (table === 'hostLinks')
         this.#guarded = guardDataPort(this.host, settings.io.udpPort, [INGRESS_IFNAME, ...row]);
     }
+    // Before the start the bridge has no ports. An earlier process's tables stay until the rows are complete.
+    if (this.#isStarted && changes.some(({ table }) => table === 'reach' || table === 'isComplete'))
+      void this.reach.update();
     this.paths.apply(changes);
     const update = this.#tables.read(changes, rows);
     this.dataplane.apply(update, this.#tables.encryptedPeers, readPolicyUpdate(changes));
@@ -145,9 +154,11 @@ export class NodeNetwork {
   }
 
   /** `ProcessCalls.joinEgress` describes this call. */
-  joinEgress(netns: string, overlayCount: number, avoided: readonly string[]): Promise<void> {
+  async joinEgress(netns: string, overlayCount: number, avoided: readonly string[]): Promise<void> {
     this.#avoided = avoided;
-    return this.egress.join(netns, overlayCount);
+    await this.egress.join(netns, overlayCount);
+    // The port may have been that of a restricted task.
+    if (this.#options.rows.of('reach').size > 0) await this.reach.update();
   }
 
   /** `ProcessCalls.acceptReplies` describes this call. */
@@ -204,7 +215,7 @@ export class NodeNetwork {
       this.#options.listeners.setOffload(undefined);
       this.paths.close();
       this.host.stop();
-      await Promise.all([this.egress.idle(), this.links.idle()]);
+      await Promise.all([this.reach.idle(), this.egress.idle(), this.links.idle()]);
       await this.host.close(false);
       await this.dataplane.yield();
     })();

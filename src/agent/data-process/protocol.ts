@@ -135,6 +135,8 @@ export interface ProcessCalls extends LastingCalls {
   hostItems(): Promise<ItemStatus[]>;
   /** Calls `EgressBridge.join`. @param avoided The subnets and addresses that the swarm uses or reserves. */
   joinEgress(netns: string, overlayCount: number, avoided: readonly string[]): Promise<void>;
+  /** Resolves when the rows `reach` are in force. @returns Why they are not, if they are not. */
+  restrictEgress(): Promise<string | undefined>;
   /**
    * Calls `acceptOnlyReplies` and then `acceptReplies` for the ingress link. @returns Why the first failed, if it did.
    */
@@ -159,6 +161,7 @@ export const OVERLAPPING_CALLS: readonly (keyof ProcessCalls)[] = [
   'hostItems',
   'ping',
   'joinEgress',
+  'restrictEgress',
   'acceptReplies',
   'stopAcceptingReplies',
 ];

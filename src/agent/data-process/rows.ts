@@ -1,5 +1,6 @@
 /** The state of the data process: tables of rows, each of which is JSON. */
 import { entryOf, setOrDelete } from '../../base/collections.js';
+import type { NamespaceReach } from '../../dataplane/host/index.js';
 import type { NamedEndpoint, NamedService } from '../../dataplane/names/index.js';
 import type {
   EndpointPolicyIdentity,
@@ -75,6 +76,8 @@ interface AgentRowTypes extends TableRowTypes {
   detours: Detour;
   /** The host's own links to overlays, as for `guardDataPort`. */
   hostLinks: readonly string[];
+  /** Restricts what a task reaches through the egress bridge. The key is the task id. */
+  reach: NamespaceReach;
   /** Masquerading does not give these ports to tasks. */
   reservedPorts: { readonly tcp: readonly number[]; readonly udp: readonly number[] };
   /** The key is `VNI MAC`, as in `fdb`. */

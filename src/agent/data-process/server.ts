@@ -91,6 +91,7 @@ export class DataProcess {
     const ingress = links.findOnHost(INGRESS_IFNAME);
     return (
       this.rows.needSockets ||
+      this.rows.of('reach').size > 0 ||
       links.ids.some((id) => id !== ingress) ||
       performance.now() < this.#relayed.untilMs
     );

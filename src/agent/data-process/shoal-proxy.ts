@@ -102,6 +102,7 @@ const calls = {
   guarded: () => data.network.guarded(),
   hostItems: () => data.network.host.list(),
   joinEgress: (...namespace) => data.network.joinEgress(...namespace),
+  restrictEgress: () => data.network.reach.update(),
   acceptReplies: (cidr) => data.network.acceptReplies(cidr),
   stopAcceptingReplies: () => data.network.stopAcceptingReplies(),
   ping: (peer, timeoutMs) => data.network.paths.ping(peer, timeoutMs),

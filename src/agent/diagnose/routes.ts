@@ -1,7 +1,7 @@
 import type { Route } from '../../api/index.js';
 import type { DiagnoseContext, Steps } from './steps.js';
 
-/** The routes of `shoal doctor`, `trace` and `capture`. Their code is loaded by the first request. */
+/** The routes of `shoal doctor`, `trace`, `capture` and `policy check`. Their code is loaded by the first request. */
 export function diagnoseRoutes(context: DiagnoseContext): Route[] {
   let steps: Promise<Steps> | undefined;
   const load = () => {
@@ -14,6 +14,11 @@ export function diagnoseRoutes(context: DiagnoseContext): Route[] {
       path: '/shoal/v1/diagnose/:step',
       peers: 'managers',
       handle: async (call) => (await load()).perform(call.param('step'), await call.body()),
+    },
+    {
+      method: 'GET',
+      path: '/shoal/v1/policy/check',
+      handle: async (call) => (await load()).checkPolicy(call.query),
     },
     {
       method: 'GET',

@@ -23,6 +23,7 @@ import { invalid } from './endpoints.js';
 import { examineDockerUser } from './firewall.js';
 import { runChecks } from './host-checks.js';
 import { examineNode } from './node-checks.js';
+import { answerCheck } from './policy-check.js';
 import { watchPorts } from './port-watch.js';
 import { sendProbes, watchProbes } from './probes.js';
 import { sendRequest } from './trace-request.js';
@@ -82,6 +83,10 @@ export class Steps {
       default:
         throw invalid(`unknown step '${step}': upgrade this node`);
     }
+  }
+
+  checkPolicy(query: URLSearchParams): Reply {
+    return answerCheck(this.#swarm.assignments, query);
   }
 
   capture(text: string): Reply {

@@ -15,6 +15,15 @@ import {
 } from '../../dataplane/io/index.js';
 import { NAME_SERVER_ADDRESS } from '../../dataplane/names/index.js';
 import type { Traced, TraceRequest } from '../../diagnose/index.js';
+import {
+  type CheckedSwarm,
+  findNamed,
+  formatIdentity,
+  identifyEndpoint,
+  type NamedIdentity,
+  type Ruling,
+  ruleOn,
+} from '../../policy/index.js';
 import type { ActiveSwarm } from '../swarm/active-swarm.js';
 import { CONNECT_MS_MAX, connectFrom } from './connect.js';
 import {
@@ -25,17 +34,20 @@ import {
   requireNetwork,
   requireService,
 } from './endpoints.js';
+import { checkedSwarmOf } from './policy-check.js';
 
 const RESPONSE_MS_MAX = 5000;
 const LINE_CHARACTERS_MAX = 200;
 const FLOWS_MAX = 10_000;
 const FLOW_POLL_MS = 100;
 const HTTP_PORT = 80;
+const TEMPORARY = { kind: 'attachment', name: 'shoal-trace' } as const;
 
 interface Client {
   readonly name: string;
   readonly netns: string | undefined;
   readonly network: NetworkObject;
+  readonly identity: NamedIdentity;
   close?(): Promise<unknown>;
 }
 
@@ -48,7 +60,7 @@ export async function sendRequest(swarm: ActiveSwarm, request: TraceRequest): Pr
   if (wanted !== undefined && !networks.includes(wanted))
     throw invalid(`service ${service.name} is not on network ${wanted.spec.name}: omit --network`);
   if (request.isPublished || networks.length === 0) return throughPort(swarm, service, request);
-  const client = await openClient(swarm, service, wanted ? [wanted] : networks);
+  const client = await openClient(swarm, service, request, wanted ? [wanted] : networks);
   try {
     return await throughName(swarm, service, request, client);
   } finally {
@@ -63,14 +75,34 @@ function viewOf(swarm: ActiveSwarm, { id, name }: ServiceEntry, networkId = '') 
   return { service: name, tasks, paths: [...swarm.paths.list()] };
 }
 
+function choosePort({ ports }: ServiceEntry, request: TraceRequest): number {
+  const declared = ports.find(({ protocol }) => protocol === 'tcp')?.targetPort;
+  return request.port ?? declared ?? request.listeningPort ?? HTTP_PORT;
+}
+
+/** Returns `undefined` if no policy applies. */
+function findRuling(
+  swarm: CheckedSwarm,
+  { name }: ServiceEntry,
+  port: number,
+  { network: { spec }, identity: source }: Client,
+): Ruling | undefined {
+  const ruling = ruleOn(swarm, spec, {
+    source,
+    destination: { kind: 'service', name },
+    ports: { protocol: 'tcp', from: port, to: port },
+  });
+  return ruling.verdict === 'allowed' && ruling.rule === undefined ? undefined : ruling;
+}
+
 async function throughName(
   swarm: ActiveSwarm,
   service: ServiceEntry,
   request: TraceRequest,
-  { name, netns, network }: Client,
+  client: Client,
 ): Promise<Traced> {
-  const declared = service.ports.find(({ protocol }) => protocol === 'tcp')?.targetPort;
-  const port = request.port ?? declared ?? request.listeningPort ?? HTTP_PORT;
+  const { name, netns, network } = client;
+  const port = choosePort(service, request);
   // The query includes the network's name, because client and service may share several networks.
   const query = `${service.name}.${network.spec.name}`;
   const address = (await resolve(netns, query, 'A')) ?? (await resolve(netns, query, 'AAAA'));
@@ -81,6 +113,7 @@ async function throughName(
     address,
     port,
     targetPort: port,
+    policy: findRuling(checkedSwarmOf(swarm.assignments), service, port, client),
   };
   return address === undefined
     ? traced
@@ -136,19 +169,33 @@ async function statsOf({ data, ingress }: ActiveSwarm, port: number) {
   return ingress.stats().ports.find(({ key }) => key === `tcp/${port}`);
 }
 
-/** An endpoint that exists, preferably not a task of the service; otherwise a new one. */
+/** Prefers an endpoint that the policy allows, and then one that is no task of the service. Without any it makes one. */
 async function openClient(
   swarm: ActiveSwarm,
   service: ServiceEntry,
+  request: TraceRequest,
   networks: readonly NetworkObject[],
 ): Promise<Client> {
+  const checked = checkedSwarmOf(swarm.assignments);
+  const wanted = request.as === undefined ? undefined : findNamed(checked, request.as);
+  if (typeof wanted === 'string') throw invalid(wanted);
+  const port = choosePort(service, request);
   const existing = localEndpoints(swarm).flatMap((endpoint) => {
-    const network = networks.find(({ id }) => id === endpoint.saved.networkId);
-    const isTask = endpoint.assigned?.service?.id === service.id;
-    return network ? { name: nameOf(endpoint), netns: endpoint.netns, network, isTask } : [];
+    const { saved, assigned, netns } = endpoint;
+    const network = networks.find(({ id }) => id === saved.networkId);
+    const identity = identifyEndpoint({ ...saved, service: assigned?.service }, false);
+    if (network === undefined || !('name' in identity)) return [];
+    if (wanted && formatIdentity(wanted) !== formatIdentity(identity)) return [];
+    const client = { name: nameOf(endpoint), netns, network, identity };
+    const isDenied = findRuling(checked, service, port, client)?.verdict === 'denied';
+    return { ...client, rank: 2 * Number(isDenied) + Number(assigned?.service?.id === service.id) };
   });
-  const client = existing.find(({ isTask }) => !isTask) ?? existing[0];
+  const [client] = existing.sort((a, b) => a.rank - b.rank);
   if (client !== undefined) return client;
+  if (wanted !== undefined)
+    throw invalid(
+      `${wanted.name} has no endpoint on this node in a network of ${service.name}: choose its node with --from`,
+    );
   const network = networks.find(({ spec }) => spec.attachable);
   if (network !== undefined) return temporaryClient(swarm, network);
   throw invalid(
@@ -168,11 +215,17 @@ async function temporaryClient(swarm: ActiveSwarm, network: NetworkObject): Prom
     const { id } = await swarm.attach({
       network: network.id,
       target: { kind: 'pid', pid },
-      name: 'shoal-trace',
+      name: TEMPORARY.name,
       aliases: [],
     });
     const close = () => swarm.detach({ id }).finally(() => holder.kill());
-    return { name: 'a temporary endpoint', netns: netnsPathOfPid(pid), network, close };
+    return {
+      name: 'a temporary endpoint',
+      netns: netnsPathOfPid(pid),
+      network,
+      identity: TEMPORARY,
+      close,
+    };
   } catch (error) {
     holder.kill();
     throw error;

@@ -45,6 +45,7 @@ import { NodeTasks } from '../tasks/node-tasks.js';
 import type { Runtimes } from '../tasks/runtimes.js';
 import { NodeChecks } from '../tasks/task-checks.js';
 import { RECORD_HEAD_START_MS, TaskInterfaces } from '../tasks/task-interfaces.js';
+import { TaskReach } from '../tasks/task-reach.js';
 
 import { avoidedByEgress, reservedPorts } from './egress.js';
 import { EncryptionReport } from './encryption-report.js';
@@ -81,6 +82,8 @@ export interface ActiveSwarmOptions {
 }
 
 const LEAVE_GOSSIP_MS = 2000;
+/** Timeout for the nodes of a network with policy to learn a new endpoint's identity. */
+const IDENTITY_MS_MAX = 5000;
 const COMPLETE_CHECK_MS = 100;
 /** After this time the kernel path stops waiting for complete tables by itself. */
 const COMPLETE_CHECKS_MAX = 300;
@@ -123,6 +126,7 @@ export class ActiveSwarm {
   readonly #ownRecords: OwnRecords;
   readonly #subscriptions: Subscriptions;
   readonly #tables: TablePublisher;
+  readonly #reach: TaskReach;
   readonly #unsubscribe: (() => void)[] = [];
   #tasks: NodeTasks | undefined;
   /** Shared by the ports that are added together. */
@@ -145,14 +149,12 @@ export class ActiveSwarm {
     this.#links = new PortLinks(data);
     this.#assignments = options.assignments;
     dataplane.move(address);
-    this.egressTasks = new EgressTasks({
-      data,
-      hostUpstreams,
-      apply: () =>
-        this.#usable([])
-          .then(() => data.flush())
-          .then(() => data.applied()),
-    });
+    const apply = () =>
+      this.#usable([])
+        .then(() => data.flush())
+        .then(() => data.applied());
+    this.#reach = new TaskReach({ data, apply, assignments: () => this.#assignments });
+    this.egressTasks = new EgressTasks({ data, hostUpstreams, apply, reach: this.#reach });
     this.encryption = new EncryptionReport({
       session,
       log,
@@ -505,6 +507,7 @@ export class ActiveSwarm {
       const service = services.get(id);
       return service && toTargetPorts(service.ports);
     });
+    this.#reach.update();
     this.#tables.schedule();
   }
 
@@ -553,6 +556,9 @@ export class ActiveSwarm {
   async #usable(networkIds: readonly string[]): Promise<void> {
     await this.#subscriptions.joined(networkIds);
     if (!this.#tables.isCurrent) this.#tables.publish();
+    // A receiver that still knows the last holder of the address would judge the new endpoint as that one.
+    const guarded = networkIds.filter((id) => this.#tables.hasPolicyOn(id));
+    if (guarded.length > 0) await this.acknowledgements.published(guarded, IDENTITY_MS_MAX);
     await Promise.all([this.data.applied(), this.endpoints.followed()]);
   }
 

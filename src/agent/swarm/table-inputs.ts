@@ -99,9 +99,19 @@ export function namedServiceOf(service: ServiceEntry, networkId: string): NamedS
   return { id, name, stack, aliases, vips: vipsOn(service, networkId), ports, ceiling };
 }
 
-function vipsOn(service: ServiceEntry, networkId: string): readonly string[] {
+export function vipsOn(service: ServiceEntry, networkId: string): readonly string[] {
   if (service.endpointMode !== 'vip') return [];
   return service.virtualIps.flatMap((vip) =>
     vip.networkId === networkId && vip.address !== undefined ? [withoutPrefix(vip.address)] : [],
   );
+}
+
+export function networkIdsOf(service: ServiceEntry | undefined): string[] {
+  const { networks = [], virtualIps = [] } = service ?? {};
+  return [
+    ...new Set([
+      ...networks.map(({ target }) => target),
+      ...virtualIps.map(({ networkId }) => networkId),
+    ]),
+  ];
 }

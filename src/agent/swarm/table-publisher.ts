@@ -22,12 +22,14 @@ import type { GossipView } from './inherited-view.js';
 import { areInternal, type Underlay } from './networks.js';
 import type { NodePaths } from './node-paths.js';
 import type { OwnEndpoint } from './own-records.js';
+import { PolicyRows } from './policy-rows.js';
 import {
   type Endpoint,
   ingressEndpointOf,
   localEndpointOf,
   namedEndpointOf,
   namedServiceOf,
+  networkIdsOf,
   overlayServiceOf,
   remoteEndpointOf,
 } from './table-inputs.js';
@@ -80,6 +82,7 @@ export class TablePublisher {
   readonly #options: TablePublisherOptions;
   readonly #tables: IncrementalTables;
   readonly #backends = new IngressBackends();
+  readonly #policy: PolicyRows;
 
   readonly #members = new Map<string, OwnerState>();
   readonly #networks = new Map<string, NetworkObject>();
@@ -120,6 +123,7 @@ export class TablePublisher {
       staticVteps: staticVteps.map(({ port, ...vtep }) => ({ ...vtep, udpPort: port })),
     });
     this.#tables.setOwnAddresses(options.ownAddresses());
+    this.#policy = new PolicyRows({ data: options.data, assignments, networks: this.#networks });
   }
 
   get stats(): RecordStats {
@@ -129,6 +133,11 @@ export class TablePublisher {
   /** Returns false if an input has changed since the last pass. */
   get isCurrent(): boolean {
     return this.#scheduled === undefined;
+  }
+
+  /** Returns whether something on the network was protected at the last pass. */
+  hasPolicyOn(networkId: string): boolean {
+    return this.#policy.hasPolicyOn(networkId);
   }
 
   /** Members, assignments, attachments or subscriptions have changed. */
@@ -181,6 +190,7 @@ export class TablePublisher {
     this.#changedOwners.clear();
     const change = this.#tables.takeChange();
     for (const { id, after } of this.#backends.takeChanges(change)) data.set('backends', id, after);
+    this.#policy.write(change);
     dataplane.publish(change);
     ingress.flush();
     this.#options.onPublished?.();
@@ -228,7 +238,9 @@ export class TablePublisher {
       this.#networks,
       joined.map((network) => [network.id, network]),
     );
-    if (changes.length > 0) this.#tables.setNetworks(joined);
+    if (changes.length === 0) return;
+    this.#tables.setNetworks(joined);
+    this.#policy.networksChanged();
     for (const { id, before, after } of changes) {
       if (after === undefined) this.#leave(id);
       else if (before === undefined) this.#join(after);
@@ -263,6 +275,7 @@ export class TablePublisher {
       for (const networkId of affected)
         this.#servicesByNetwork.set(networkId, id, current.includes(networkId));
       this.#setService(id, affected);
+      this.#policy.setService(before, after);
     }
     this.#options.checks.update();
   }
@@ -307,6 +320,7 @@ export class TablePublisher {
     if (value !== undefined && record === undefined) this.#malformed.add(id);
     else this.#malformed.delete(id);
     this.#tables.setEndpoint(id, record && { owner, record });
+    this.#policy.setEndpoint(id, record, false);
     const state = this.#members.get(owner);
     const endpoint = state === 'left' ? undefined : record && remoteEndpointOf(record, state);
     this.#options.data.set('records', id, record && decoder.decode(value));
@@ -355,6 +369,7 @@ export class TablePublisher {
       id,
       endpoint && { ...(port ?? endpoint), id, addresses: endpoint.addresses },
     );
+    this.#policy.setEndpoint(id, endpoint, true);
     this.#setName(networkId, id, namedEndpointOf(endpoint));
     this.#backends.set(
       id,
@@ -386,14 +401,4 @@ export class TablePublisher {
       },
     );
   }
-}
-
-function networkIdsOf(service: ServiceEntry | undefined): string[] {
-  const { networks = [], virtualIps = [] } = service ?? {};
-  return [
-    ...new Set([
-      ...networks.map(({ target }) => target),
-      ...virtualIps.map(({ networkId }) => networkId),
-    ]),
-  ];
 }

@@ -66,7 +66,7 @@ export class EgressRuntime implements Runtime {
   }
 
   async start(id: TaskId) {
-    await this.#tasks.started(id);
+    await this.#tasks.starting(id);
     return this.#inner.start(id);
   }
 

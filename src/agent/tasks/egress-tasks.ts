@@ -1,6 +1,7 @@
 import ipaddr from 'ipaddr.js';
 import type { DataClient } from '../data-process/client.js';
 import { currentIdentityOf } from '../host/namespaces.js';
+import type { TaskReach } from './task-reach.js';
 
 export interface EgressTasksDependencies {
   readonly data: Pick<DataClient, 'set' | 'inherited'>;
@@ -8,6 +9,7 @@ export interface EgressTasksDependencies {
   apply(): Promise<void>;
   /** The name servers in the host's resolv.conf. */
   hostUpstreams(): readonly string[];
+  readonly reach: Pick<TaskReach, 'add' | 'remove' | 'confirm' | 'isEnforced'>;
 }
 
 interface EgressTask {
@@ -42,9 +44,10 @@ export class EgressTasks {
     return ranges.some((range) => range === 'loopback' || range === 'unspecified');
   }
 
-  /** The namespaces of the running tasks. */
+  /** Returns the namespaces of the running tasks that may reach everything. */
   namespaces(): string[] {
-    return [...this.#running].flatMap((id) => this.#tasks.get(id)?.netns ?? []);
+    const open = [...this.#running].filter((id) => !this.#deps.reach.isEnforced(id));
+    return open.flatMap((id) => this.#tasks.get(id)?.netns ?? []);
   }
 
   has(id: string): boolean {
@@ -54,11 +57,18 @@ export class EgressTasks {
   /** A task whose resolver is open keeps it, because its resolv.conf names it. */
   add(id: string, { netns, needsResolver }: EgressTask): void {
     this.#tasks.set(id, { netns, needsResolver: needsResolver || this.#resolvers.has(id) });
+    this.#deps.reach.add(id, netns);
   }
 
   /** Closes the resolvers of the previous agent whose tasks have not been added and started. */
   adopt(): void {
     for (const id of this.#resolvers.keys()) if (!this.#running.has(id)) this.stopped(id);
+  }
+
+  /** Readies a task that is about to start. @throws Error if its label `shoal.reach` cannot be enforced. */
+  async starting(id: string): Promise<void> {
+    await this.#deps.reach.confirm(id);
+    await this.started(id);
   }
 
   /** Resolves when the task's resolver is open, if it needs one. */
@@ -94,5 +104,6 @@ export class EgressTasks {
   remove(id: string): void {
     this.stopped(id);
     this.#tasks.delete(id);
+    this.#deps.reach.remove(id);
   }
 }

@@ -26,9 +26,13 @@ export function addDiagnoseCommands(program: Command, setExitCode: (code: number
     .description('Follow one TCP connection to a service through name, VIP, node and task')
     .argument('<service>', 'name of the service, optionally with :PORT')
     .option('--from <node>', 'node of the client (default: this one)')
+    .option('--as <name>', 'service or container:NAME on that node whose endpoint is the client')
     .option('--network <name>', 'network of the client')
     .addOption(
-      new Option('--published', "connect to the node's published port").conflicts('network'),
+      new Option('--published', "connect to the node's published port").conflicts([
+        'network',
+        'as',
+      ]),
     )
     .option('--http <path>', 'also send an HTTP GET request')
     .option('--json', 'print JSON')

@@ -26,6 +26,7 @@ import {
 
 interface TraceFlags {
   readonly from?: string;
+  readonly as?: string;
   readonly network?: string;
   readonly published?: boolean;
   readonly http?: string;
@@ -52,6 +53,7 @@ export async function trace(target: string, flags: TraceFlags): Promise<number> 
   const request = {
     ...watch,
     network: flags.network,
+    as: flags.as,
     isPublished: flags.published === true,
     port: port && Number(port),
     listeningPort: asked.flatMap(({ tasks = [] }) =>

@@ -1,6 +1,10 @@
 import type { Command } from 'commander';
+import { addCheckCommand } from './check.js';
 
 /** Declares `shoal policy`. */
-export function addPolicyCommands(program: Command): void {
-  program.command('policy').description('Check and suggest rules about who may talk to whom');
+export function addPolicyCommands(program: Command, setExitCode: (code: number) => void): void {
+  const policy = program
+    .command('policy')
+    .description('Check and suggest rules about who may talk to whom');
+  addCheckCommand(policy, setExitCode);
 }

@@ -1,9 +1,11 @@
 import { IMPORT_PENDING_LABEL } from '../../base/import-pin.js';
+import { labelRefusal } from '../../base/label-problems.js';
 import {
   NAMESPACE_LABEL,
   PREDEFINED_NETWORKS,
   type ServiceSpec,
 } from '../../base/service-model.js';
+import type { Labels } from '../../base/swarm-model.js';
 import type { NetworkJson, ServiceJson } from '../client/docker-json.js';
 import type { SwarmApi } from '../client/swarm-api.js';
 import type { Stack, StackNetwork, StackService } from '../compose/convert.js';
@@ -182,6 +184,8 @@ async function planNetworks(
   const missing = new Map<string, StackNetwork>();
   for (const network of stack.networks) {
     const { name, where, external } = network;
+    const refusal = labelRefusal('network', (network.body['Labels'] ?? {}) as Labels);
+    if (refusal !== undefined) throw specError(`${where}.labels`, refusal);
     if (own.has(name) || (external && PREDEFINED_NETWORKS.has(name))) continue;
     const present = await api.network(name);
     if (!external) {

@@ -74,6 +74,10 @@ export class StoreView implements View {
     return this.#state.row('network', id)?.spec.driver;
   }
 
+  networkLabels(id: string) {
+    return this.#state.row('network', id)?.spec.labels ?? {};
+  }
+
   *#rows(ids: Iterable<TaskId>): Iterable<TaskObject> {
     for (const id of ids) {
       const task = this.#state.row('task', id);

@@ -43,7 +43,7 @@ export async function findSecondAddress(netlink: Netlink): Promise<string | unde
 }
 
 /** It lies in the upper half of the subnet. */
-function secondAddressOf(cidr: string): string {
+export function secondAddressOf(cidr: string): string {
   const [address = '', prefix] = cidr.split('/');
   const bytes = Buffer.from(address.split('.').map(Number));
   bytes.writeUInt32BE(bytes.readUInt32BE() + 2 ** (31 - Number(prefix)));

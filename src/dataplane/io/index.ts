@@ -12,7 +12,12 @@ export { NOT_INSTALLED, runCommand } from './command.js';
 export { addDatagramRoutes } from './datagram-routes.js';
 export { deriveEncryptionKeys, type RingKey } from './derive-keys.js';
 export { createMemoryFile, duplicate, withFileLock } from './descriptors.js';
-export { configureEgressLink, egressMacOf, findEgressLink } from './egress-link.js';
+export {
+  configureEgressLink,
+  egressMacOf,
+  findEgressLink,
+  secondAddressOf,
+} from './egress-link.js';
 export { type TracedDrop, traceDrops } from './firewall-trace.js';
 export { filterIngressLink, type TargetPorts } from './ingress-filter.js';
 export { configureLink, deleteLink } from './link.js';

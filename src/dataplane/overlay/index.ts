@@ -1,5 +1,6 @@
 export { FlowCounts } from '../core/flow-counts.js';
 export * from '../core/policy.js';
+export { type Mac, parseMac } from '../wire/ethernet.js';
 export { newOverlayCounters, type OverlayStats, readOverlayStats } from './core/counters.js';
 export {
   type DeriveStats,

@@ -9,7 +9,7 @@ export interface Witness {
 }
 
 export interface TraceStep {
-  readonly step: 'client' | 'name' | 'vip' | 'port' | 'node' | 'task' | 'reply' | 'http';
+  readonly step: 'client' | 'name' | 'policy' | 'vip' | 'port' | 'node' | 'task' | 'reply' | 'http';
   readonly text: string;
   /** Present on the step that failed, which is the last. */
   readonly remedy?: string;
@@ -41,6 +41,7 @@ function* stepsOf(traced: Traced, from: Witness, nodes: readonly Witness[]): Gen
   if (address === undefined || connect === undefined)
     return yield { step: 'name', text: `${service} does not resolve`, remedy: seeTasks };
   if (entry !== 'published') yield { step: 'name', text: `${service} is ${address}` };
+  if (traced.policy !== undefined) yield policyStep(traced.policy, connect.result === 'ok');
 
   const task = chosenTask(traced, [from, ...nodes]);
   if (entry !== 'dnsrr') {
@@ -71,6 +72,20 @@ function* stepsOf(traced: Traced, from: Witness, nodes: readonly Witness[]): Gen
   if (statusClass < '4') yield { step: 'http', text };
   else if (statusClass > '4') yield { step: 'http', text, remedy: logs };
   else yield { step: 'http', text, remedy: `the network works, so check the path, or ${logs}` };
+}
+
+function policyStep(
+  { verdict, reason, remedy = DOCTOR }: NonNullable<Traced['policy']>,
+  isConnected: boolean,
+): TraceStep {
+  const step = { step: 'policy', text: `${verdict}: ${reason}` } as const;
+  if (verdict !== 'denied') return step;
+  if (!isConnected) return { ...step, remedy };
+  return {
+    ...step,
+    text: `${step.text}, but the connection succeeded`,
+    remedy: "check with 'shoal status' that the task's node is up to date and reaches a manager",
+  };
 }
 
 /** A published port tries all its tasks and reports none, so the cause is found in the ports that they listen on. */

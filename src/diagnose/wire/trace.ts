@@ -18,6 +18,8 @@ export const traceRequest = z.object({
   service: name,
   sequence,
   network: name.optional(),
+  /** Names the service or container whose endpoint is the client. */
+  as: name.optional(),
   isPublished: z.boolean(),
   port: port.optional(),
   /** Used if neither the request nor the service names a port. */
@@ -39,6 +41,8 @@ export const traced = z.object({
     z.object({ taskId: name, name, node: name, addresses: z.array(name), isReady: z.boolean() }),
   ),
   paths: z.array(z.object({ node: name, state: name, rttMs: z.number().optional() })),
+  /** This is absent if no policy applies, and if the client's agent is older than policy. */
+  policy: z.object({ verdict: name, reason: text, remedy: text.optional() }).optional(),
   /** The task that the proxy of a published port chose. */
   taskId: name.optional(),
   /** `result`: `ok` or an errno name. */

@@ -16,7 +16,6 @@ export interface PolicyLabels {
   readonly service?: Labels | undefined;
   readonly network: Labels;
   readonly swarm: Labels;
-  readonly isIngressNetwork?: boolean;
 }
 
 export interface ScopedRule extends AcceptRule {
@@ -64,16 +63,32 @@ export function setsPolicy(labels: Labels | undefined): boolean {
  */
 export function readPolicy(labels: PolicyLabels): Policy | undefined {
   const scope = SCOPES.find((each) => setsPolicy(labels[each]));
-  if (scope === undefined) return undefined;
+  // The networks of `shoal bench` carry only its own traffic, which the swarm's default would stop.
+  if (scope === undefined || (scope === 'swarm' && 'shoal.bench' in labels.network))
+    return undefined;
   const mode = readLabel('shoal.policy', labels[scope] ?? {}) ?? 'enforce';
   if (mode === 'off') return undefined;
-  const isIngressNetwork = labels.isIngressNetwork === true;
-  const rules = (isIngressNetwork ? [] : SCOPES).flatMap((each) => {
+  const rules = SCOPES.flatMap((each) => {
     const own = labels[each] ?? {};
     const stack = own[NAMESPACE_LABEL];
     return (readLabel('shoal.accept', own) ?? []).map((rule) => ({ ...rule, scope: each, stack }));
   });
-  return { mode, scope, rules, isIngressNetwork };
+  return { mode, scope, rules, isIngressNetwork: false };
+}
+
+/**
+ * Returns a service's policy on the ingress network, which it shares with all services that publish a port. That is no
+ * way around its rules: it has the strictest mode that it has on any of its `networks`.
+ */
+export function readIngressPolicy(
+  labels: Omit<PolicyLabels, 'network'>,
+  networks: readonly Labels[],
+): Policy | undefined {
+  const policies = (networks.length === 0 ? [{}] : networks).flatMap(
+    (network) => readPolicy({ ...labels, network }) ?? [],
+  );
+  const strictest = policies.find(({ mode }) => mode === 'enforce') ?? policies[0];
+  return strictest && { ...strictest, rules: [], isIngressNetwork: true };
 }
 
 /** Replaces a name by the service that it means: that of the rule's stack if there is one. */

@@ -20,15 +20,16 @@ const networkOf = (id: string) => ({
   id,
   vni: vniOf(id),
   subnets: [{ subnet: '10.0.1.0/24' }],
-  spec: { name: id, ingress: id === 'ingress', internal: id === 'b' },
+  spec: { name: id, ingress: id === 'ingress', internal: id === 'b', labels: {} },
 });
 
 /** What the node `me` knows. */
 class Inputs {
-  readonly cluster = { dataPathPort: 4789 };
+  readonly cluster = { dataPathPort: 4789, policyLabels: { 'shoal.accept': 'web:80' } };
   networks = NETWORKS.map(networkOf);
   topics = NETWORKS;
   services: object[] = [];
+  readonly tasks = [];
   readonly members = new Map([
     ['b', 'alive'],
     ['c', 'dead'],
@@ -125,6 +126,8 @@ function open(t: Test, inputs: Inputs) {
   const outputs = () => ({
     tables: changes.at(-1)?.published.tables,
     stats: publisher.stats,
+    identities: rows.of('identities'),
+    policies: rows.of('policies'),
     backends: tasks.all().map(({ taskId, state }) => `${taskId} ${state}`),
     names: Object.fromEntries([...resolvers].map(([id, resolver]) => [id, known(resolver)])),
     internal: [...resolvers].flatMap(([id, { hasUpstreams }]) => (hasUpstreams ? [] : id)),

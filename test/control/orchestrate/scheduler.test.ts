@@ -21,6 +21,10 @@ class TestView {
     return [{ endpoint: { ports } } as unknown as ServiceObject];
   }
 
+  networkLabels(id: NetworkId) {
+    return id === 'locked' ? { 'shoal.policy': 'enforce' } : {};
+  }
+
   networkDriver(id: NetworkId): string {
     return id.startsWith(this.#foreign) ? this.#foreign : 'overlay';
   }
@@ -157,6 +161,11 @@ t.test('each filter explains why no node is suitable', async (t) => {
       'network plugin',
       { taskSpec: { networks: [{ target: 'weave1' as NetworkId }] } },
       'missing plugin on 1 node',
+    ],
+    [
+      'network with a policy, and an old node',
+      { taskSpec: { networks: [{ target: 'locked' as NetworkId }] } },
+      'label shoal.policy needs a newer Shoal (feature level 7) on 1 node',
     ],
     [
       'volume plugin',

@@ -1,16 +1,21 @@
 import { once } from 'node:events';
 import { createInterface } from 'node:readline';
+import { REACH_RULES } from '../../../src/base/policy-rules.js';
 import {
   acceptReplies,
   EgressBridge,
   guardDataPort,
   HostState,
+  type NamespaceReach,
+  ReachFilter,
   removeHostState,
 } from '../../../src/dataplane/host/index.js';
+import { netnsIdentity } from '../../../src/dataplane/io/index.js';
 
 /**
  * What an agent does to its host, run inside the host's namespace: `DATA-DIR start|stay [PID…]` or `DATA-DIR leave`.
  * `stay` goes on repairing, and answers each line of input with the items, the problems and the log as JSON.
+ * The line `reach MODE RULES` restricts the tasks first.
  */
 const [dataDir = '', command, ...pids] = process.argv.slice(2);
 const { SUBNET, AVOIDED } = process.env;
@@ -33,7 +38,20 @@ else {
   if (command === 'stay') {
     await acceptReplies(host, 'overlay0', '10.9.0.1/24');
     print({});
+    let restricted: NamespaceReach[] = [];
+    const filter = new ReachFilter(host, bridge, () => restricted);
     const input = createInterface({ input: process.stdin }).on('line', async (line) => {
+      const [word, mode, text = ''] = line.split(' ');
+      if (word === 'reach') {
+        restricted = pids.map((pid) => ({
+          netns: `/proc/${pid}/ns/net`,
+          netnsId: netnsIdentity(`/proc/${pid}/ns/net`),
+          service: '1st-api',
+          mode: mode === 'audit' ? mode : 'enforce',
+          rules: REACH_RULES.parse(text) ?? [],
+        }));
+        await filter.update();
+      }
       // Listing compares with the kernel, which would hide a missing event.
       const items = line === 'list' ? await host.list() : undefined;
       print({

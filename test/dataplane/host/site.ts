@@ -67,7 +67,7 @@ export async function makeSite(t: Teardown) {
     const answer = async () => JSON.parse((await lines.next()).value);
     await answer();
     return {
-      ask: (line: 'list' | 'log') => child.stdin.write(`${line}\n`) && answer(),
+      ask: (line: 'list' | 'log' | `reach ${string}`) => child.stdin.write(`${line}\n`) && answer(),
       kill: () => child.kill('SIGKILL') && once(child, 'exit'),
     };
   };

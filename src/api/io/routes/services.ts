@@ -17,6 +17,7 @@ import { type Backend, requireManager } from '../../core/backend.js';
 import { withStoredForm } from '../../core/equal-spec.js';
 import { parseFilters } from '../../core/filters.js';
 import { flagOf, versionOf } from '../../core/parameters.js';
+import { refuseUnenforceable } from '../../core/policy-refusal.js';
 import { resolve } from '../../core/references.js';
 import { countTasks, SERVICE_FILTERS, selectServices } from '../../core/selection.js';
 import {
@@ -103,6 +104,11 @@ export function serviceRoutes(backend: Backend, logs: LogStreams): Route[] {
     const change = updateOf(call, spec, service);
     checkServiceSpec(spec, service.spec);
     const manager = requireManager(backend);
+    refuseUnenforceable(
+      { before: service.spec.labels, after: spec.labels },
+      () => manager.nodes(),
+      () => manager.tasksOfService(service.id),
+    );
     const { warnings } = await updateSpec(
       backend,
       version,

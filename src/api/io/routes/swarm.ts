@@ -3,6 +3,7 @@ import { SwarmError } from '../../../base/swarm-error.js';
 import type { ClusterObject, NodeView } from '../../../base/swarm-model.js';
 import { type Backend, requireManager } from '../../core/backend.js';
 import { flagOf, versionOf } from '../../core/parameters.js';
+import { refuseUnenforceable } from '../../core/policy-refusal.js';
 import { clusterJson } from '../../wire/cluster-json.js';
 import { readClusterSpec, readInit, readJoin, readUnlock } from '../../wire/swarm-requests.js';
 import { empty, json, type Route, readingSwarm } from '../call.js';
@@ -31,6 +32,11 @@ export function swarmRoutes(backend: Backend): Route[] {
           const version = versionOf(call.query, 'swarm');
           const { spec, root } = readClusterSpec(body, requireCluster().spec);
           const manager = requireManager(backend);
+          refuseUnenforceable(
+            { before: requireCluster().spec.labels, after: spec.labels },
+            () => manager.nodes(),
+            () => manager.tasks(),
+          );
           const rotation = {
             workerToken: flagOf(call.query, 'rotateWorkerToken'),
             managerToken: flagOf(call.query, 'rotateManagerToken'),

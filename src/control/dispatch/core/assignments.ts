@@ -2,6 +2,7 @@ import { DATA_PROCESS_LEVEL, levelOf } from '../../../base/feature-level.js';
 import { parseHostPort } from '../../../base/host-port.js';
 import { readLabel } from '../../../base/labels.js';
 import { isMetered } from '../../../base/link-profile.js';
+import { isPolicyLabel } from '../../../base/policy-rules.js';
 import type { ServiceEntry, ServiceObject } from '../../../base/service-model.js';
 import type {
   AttachmentId,
@@ -130,6 +131,7 @@ export function projectShared(
   const secretStorage =
     readLabel('shoal.secret-storage', spec.labels) ?? (spec.autolock ? 'memory' : 'disk');
   const reservedSubnets = readLabel('shoal.reserved-subnets', spec.labels);
+  const policyLabels = Object.entries(spec.labels).filter(([name]) => isPolicyLabel(name));
   return {
     era: source.era ?? 0,
     version: source.version,
@@ -139,6 +141,7 @@ export function projectShared(
       featureLevel: levelOf(source.cluster),
       savesSecrets: secretStorage === 'disk',
       ...(reservedSubnets && { reservedSubnets }),
+      ...(policyLabels.length > 0 && { policyLabels: Object.fromEntries(policyLabels) }),
       ...(requiresEncryption && { requiresEncryption }),
       ...(encryptionStep !== undefined && { encryptionStep }),
       rootCaPem,

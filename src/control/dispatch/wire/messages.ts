@@ -88,6 +88,8 @@ export interface ClusterFacts {
   readonly savesSecrets?: boolean;
   /** The value of the label `shoal.reserved-subnets`. */
   readonly reservedSubnets?: readonly string[];
+  /** These are the swarm's labels of network policy. */
+  readonly policyLabels?: Readonly<Record<string, string>>;
   readonly requiresEncryption?: boolean;
   /** The node reports this number when it has applied and saved the keys and networks that came with it. */
   readonly encryptionStep?: number;
@@ -263,6 +265,7 @@ const changeSchema: z.ZodType<AssignmentsChange> = z.object({
       dataPathPort: portSchema,
       featureLevel: z.int().min(1).exactOptional(),
       reservedSubnets: z.array(z.string()).exactOptional(),
+      policyLabels: z.record(z.string(), z.string()).exactOptional(),
       requiresEncryption: z.boolean().exactOptional(),
       encryptionStep: versionSchema.exactOptional(),
       savesSecrets: z.boolean().exactOptional(),

@@ -12,7 +12,10 @@ type Strategy = LabelValue<'shoal.strategy'>;
 
 export interface SchedulerScope {
   readonly loads: NodeLoads;
-  readonly view: Pick<View, 'service' | 'services' | 'networkDriver' | 'clusterLabels'>;
+  readonly view: Pick<
+    View,
+    'service' | 'services' | 'networkDriver' | 'networkLabels' | 'clusterLabels'
+  >;
   readonly prng: Prng;
   readonly nowMs: number;
   /** Nodes must pass this filter besides those of the task. */
@@ -122,10 +125,13 @@ export class GroupScheduler {
 
 function levelNeedsOf(task: TaskObject, view: SchedulerScope['view']): LevelNeed[] {
   // A change of the service's labels replaces no task, so those in the task may be outdated.
-  const serviceLabels = view.service(task.serviceId)?.spec.labels ?? task.serviceLabels;
+  const spec = view.service(task.serviceId)?.spec;
+  const serviceLabels = spec?.labels ?? task.serviceLabels;
+  const networks = [...(task.spec.networks ?? []), ...(spec?.networks ?? [])];
   return [
     nodeLevelNeed('service', serviceLabels),
     nodeLevelNeed('container', task.spec.container.labels ?? {}),
+    ...networks.map(({ target }) => nodeLevelNeed('network', view.networkLabels(target))),
     nodeLevelNeed('swarm', view.clusterLabels),
   ].filter((need) => need !== undefined);
 }

@@ -37,6 +37,7 @@ export interface View {
   allPins(): Iterable<ServicePins>;
   /** Driver of a network; `undefined` if the network does not exist. */
   networkDriver(id: NetworkId): string | undefined;
+  networkLabels(id: NetworkId): Labels;
 }
 
 /** A row before and after a change; absent if it did not exist. */

@@ -25,6 +25,7 @@ import {
   removeLinks,
   runCommand,
   SysError,
+  secondAddressOf,
   setLink,
   withNetlink,
 } from '../../io/index.js';
@@ -36,6 +37,7 @@ import {
 } from '../core/egress-items.js';
 import { EGRESS_LINKS_PREFIX } from '../core/guard-items.js';
 import { nameOf } from '../core/items.js';
+import type { BridgePort } from '../core/reach-items.js';
 import {
   hasIpv6Address,
   ipv6Obstacle,
@@ -74,6 +76,11 @@ interface Member {
   readonly identity: string;
   /** The name of the link inside the namespace. */
   readonly name: string;
+}
+
+interface Namespace {
+  readonly netns: string;
+  readonly netnsId: string;
 }
 
 /**
@@ -179,6 +186,15 @@ export class EgressBridge {
     });
   }
 
+  /** Returns the port of each namespace, or `undefined` for one that has not joined or is gone. */
+  findPorts(namespaces: readonly Namespace[]): Promise<(BridgePort | undefined)[]> {
+    return this.#enqueue(async () => {
+      const ports: (BridgePort | undefined)[] = [];
+      for (const namespace of namespaces) ports.push(await this.#findPort(namespace));
+      return ports;
+    });
+  }
+
   /** Resolves when no change is under way. */
   async idle(): Promise<void> {
     await this.#queue;
@@ -268,6 +284,21 @@ export class EgressBridge {
       this.#members.set(number, { pid, identity: netnsIdentity(netns), name: link.name });
   }
 
+  async #findPort({ netns, netnsId }: Namespace): Promise<BridgePort | undefined> {
+    const subnet = this.#subnet;
+    if (subnet === undefined || !hasIdentity(netns, netnsId)) return undefined;
+    const [known] =
+      [...this.#members].find(([, member]) => member.identity === netnsId && isAlive(member)) ?? [];
+    const number = known ?? (await findPortByMac(netns, subnet));
+    if (number === undefined) return undefined;
+    const cidr = addressOf(subnet, number);
+    return {
+      name: portName(number),
+      addresses: [withoutPrefix(cidr), secondAddressOf(cidr)],
+      address6: withoutPrefix(address6Of(number)),
+    };
+  }
+
   #declarePort(number: number): Promise<string | undefined> {
     const name = portName(number);
     const recreate = () => this.#enqueue(() => this.#reconnect(number));
@@ -328,12 +359,22 @@ export class EgressBridge {
 
 const isIpv6Rule = (item: { kind: string; isV6?: boolean }) => item.kind === 'rule' && item.isV6;
 
-function isAlive({ pid, identity }: Member): boolean {
+const isAlive = ({ pid, identity }: Member) => hasIdentity(netnsPathOfPid(pid), identity);
+
+function hasIdentity(netns: string, identity: string): boolean {
   try {
-    return netnsIdentity(netnsPathOfPid(pid)) === identity;
+    return netnsIdentity(netns) === identity;
   } catch {
     return false;
   }
+}
+
+/** Finds a port that is no member, because release 0.2 has made it. */
+async function findPortByMac(netns: string, subnet: string): Promise<number | undefined> {
+  const link = await withNetlink(netns, findEgressLink).catch(() => undefined);
+  for (let number = 1; link !== undefined && number <= portCountOf(subnet); number++)
+    if (link.mac === egressMacOf(addressOf(subnet, number))) return number;
+  return undefined;
 }
 
 function existingSubnet(): Promise<string | undefined> {

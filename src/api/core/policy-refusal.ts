@@ -1,0 +1,41 @@
+import { levelOf } from '../../base/feature-level.js';
+import { LABELS, readLabel } from '../../base/labels.js';
+import { isPolicyLabel } from '../../base/policy-rules.js';
+import { compareTaskStates, type TaskObject } from '../../base/service-model.js';
+import type { Labels, NodeObject } from '../../base/swarm-model.js';
+import { controlRefusal } from '../wire/errors.js';
+
+const NAMED_MAX = 5;
+
+const enforces = (labels: Labels) =>
+  Object.keys(labels).some(isPolicyLabel) &&
+  (readLabel('shoal.policy', labels) ?? 'enforce') === 'enforce';
+
+/**
+ * Refuses to begin enforcing while one of the tasks runs on a node that would ignore the labels. A change of labels
+ * replaces no task, and moving one unasked could part it from its volume.
+ */
+export function refuseUnenforceable(
+  labels: { readonly before: Labels; readonly after: Labels },
+  nodes: () => Iterable<Pick<NodeObject, 'id' | 'description'>>,
+  tasks: () => Iterable<TaskObject>,
+): void {
+  if (enforces(labels.before) || !enforces(labels.after)) return;
+  const running = [...tasks()].filter(
+    ({ desiredState, status }) =>
+      compareTaskStates(desiredState, 'running') <= 0 &&
+      compareTaskStates(status.state, 'running') <= 0,
+  );
+  const used = new Set(running.map(({ nodeId }) => nodeId));
+  const old = [...nodes()]
+    .filter(
+      ({ id, description }) => used.has(id) && levelOf(description) < LABELS['shoal.policy'].level,
+    )
+    .map(({ description }) => description.hostname);
+  if (old.length === 0) return;
+  const more = old.length > NAMED_MAX ? ` and ${old.length - NAMED_MAX} more` : '';
+  throw controlRefusal(
+    'FailedPrecondition',
+    `the policy cannot be enforced, because tasks run on nodes with an older Shoal (${old.slice(0, NAMED_MAX).join(', ')}${more}): upgrade or drain these nodes first`,
+  );
+}
