@@ -48,6 +48,7 @@ export function testFilesOf(path) {
  * @returns {Promise<number>} Exit code.
  */
 export async function runTests(files, options) {
+  stopFilesAtSignals();
   await bundlePackages();
   const copies = await writeTree();
   const { COMPILER_FLAGS } = await import(
@@ -75,6 +76,18 @@ export async function runTests(files, options) {
   return failed === 0 && passed > 0 ? 0 : 1;
 }
 
+/** @type {Set<import('node:child_process').ChildProcess>} */
+const running = new Set();
+
+/** A signal to the runner alone would leave its files running, and with them labs and guests. */
+function stopFilesAtSignals() {
+  for (const signal of ['SIGTERM', 'SIGINT', 'SIGHUP'])
+    process.once(signal, () => {
+      for (const child of running) child.kill();
+      process.exit(1);
+    });
+}
+
 /**
  * @param {string} file
  * @param {string[]} command
@@ -97,7 +110,9 @@ async function runFile(
     timeout: timeoutSeconds && (timeoutSeconds + TEARDOWN_SECONDS) * 1000,
     killSignal: 'SIGKILL',
   });
+  running.add(child);
   const [lines, [code, signal]] = await Promise.all([linesOf(child.stdout), once(child, 'close')]);
+  running.delete(child);
   const { passed, failed, skipped, failures, isComplete } = summarize(lines);
   if (failed === 0 && (code !== 0 || !isComplete))
     failures.push(...lines.slice(-10), `ended unexpectedly (exit ${code ?? signal})`);

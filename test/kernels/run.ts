@@ -62,14 +62,12 @@ function prepare() {
 const { files, kernels, grep } = prepare();
 const scratch = mkdtempSync(join(tmpdir(), 'shoal-kernels-'));
 process.on('exit', () => rmSync(scratch, { recursive: true, force: true }));
-for (const signal of ['SIGINT', 'SIGHUP'] as const) process.once(signal, () => process.exit(1));
 for (const kernel of kernels) {
   rmSync(consoleFile(kernel), { force: true });
   process.stdout.write(`Linux ${kernel.release} writes its console to ${consoleFile(kernel)}\n`);
 }
 process.exitCode = await runTests(files, {
   jobs: 1,
-
   timeoutSeconds: TIMEOUT_SECONDS,
   ...(grep && { env: { TAP_GREP: grep.join('\n') } }),
   machines: kernels.map((kernel) => ({

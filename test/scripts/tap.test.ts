@@ -1,6 +1,7 @@
+import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { run } from '../e2e/support/process.js';
+import { run, until } from '../e2e/support/process.js';
 
 const RUNNER = new URL('../../scripts/tap.mjs', import.meta.url).href;
 const MAIN = `const { runTests } = await import('${RUNNER}');
@@ -27,4 +28,18 @@ t.test('reports every way in which a test file fails', async (t) => {
   for (const [i, path] of paths.entries()) t.match(stdout, `${i === 0 ? 'ok  ' : 'FAIL'} ${path} `);
   t.match(stdout, /fileName: \S*assertion.ts/);
   t.match(stdout, /^2 passed, 6 failed$/m);
+});
+
+t.test('a signal to the runner reaches the file that runs', async (t) => {
+  const folder = t.testdir({
+    'waits.ts': `import { writeFileSync } from 'node:fs';
+const timer = setTimeout(() => {}, 60_000);
+process.once('SIGTERM', () => { writeFileSync(new URL('stopped', import.meta.url), ''); clearTimeout(timer); });
+process.kill(process.ppid, 'SIGTERM');`,
+  });
+  const argv = [process.execPath, '--input-type=module', '-e', MAIN, join(folder, 'waits.ts')];
+  t.equal((await run(argv, { timeoutMs: 120_000 })).code, 1);
+  await t.resolves(
+    until('the file has stopped', 30_000, () => existsSync(join(folder, 'stopped'))),
+  );
 });
