@@ -130,6 +130,11 @@ export function addAgentFlags(command: Command): Command {
       '--generic-resource <kind=value>',
       'resource that tasks can reserve, repeatable: gpu=UUID1 for each named unit, or ssd=3 for a count',
       repeated,
+    )
+    .option(
+      '--cdi-spec-dir <path>',
+      'folder of CDI files, repeatable (default: /etc/cdi and /var/run/cdi)',
+      repeated,
     );
 }
 

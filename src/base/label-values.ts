@@ -1,4 +1,5 @@
 import { BIND_WANTED, parseBindTo, parseRanges, RANGES_WANTED } from './address-ranges.js';
+import { parseByteSize } from './byte-size.js';
 import { parseDurationMs } from './duration.js';
 
 /** The syntax of a label's values. */
@@ -57,6 +58,15 @@ function within(value: number | undefined, min: number, max: number): number | u
 }
 
 export const TEXT: Syntax<string> = { wanted: 'any text', parse: (text) => text };
+export const BOOLEAN: Syntax<boolean> = {
+  wanted: 'true or false',
+  parse: (text) => (/^(true|false)$/i.test(text) ? text.toLowerCase() === 'true' : undefined),
+};
+export const BYTE_SIZE: Syntax<number> = {
+  wanted: 'a size such as 256m or 1g',
+  // A tmpfs of size 0 has no limit.
+  parse: (text) => within(parseByteSize(text), 1, Number.MAX_SAFE_INTEGER),
+};
 export const ADDRESS_RANGES = { wanted: RANGES_WANTED, parse: parseRanges };
 export const LISTEN_ADDRESSES = { wanted: BIND_WANTED, parse: parseBindTo };
 export const FLOW_COUNT = count('a number of flows from 1 to 999999', 1);

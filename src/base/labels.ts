@@ -1,7 +1,10 @@
 import { CRON_PATTERN, TIME_ZONE } from './cron.js';
+import { CDI_KIND, DEVICE_LIST, UNIT_REQUEST } from './device-values.js';
 import {
   ADDRESS_RANGES,
   anyCase,
+  BOOLEAN,
+  BYTE_SIZE,
   count,
   duration,
   FLOW_COUNT,
@@ -74,6 +77,11 @@ const POLICY = {
   isAppliedByNode: true,
 } as const;
 const SCHEDULE = { ...CHECK, level: 7 } as const;
+/** These are labels of the container, because a change must replace the tasks. */
+const DEVICE = {
+  ...({ scopes: ['container'], refusedOn: ['container'], isKernelCapable: true } as const),
+  ...({ level: 7, isAppliedByNode: true } as const),
+};
 const INTERNAL = { refusedOn: [], isKernelCapable: true, isInternal: true, syntax: TEXT } as const;
 
 /** Every `shoal.*` label. A test compares the manual's tables with it. */
@@ -256,6 +264,35 @@ export const LABELS = {
     syntax: oneOf('enforce', 'audit', 'off'),
     ifInvalid: 'enforce',
     help: 'whether flows that no rule allows are denied or only reported',
+  },
+
+  'shoal.devices': {
+    ...DEVICE,
+    syntax: DEVICE_LIST,
+    help: 'devices that each task gets, and shares with other tasks',
+  },
+  'shoal.gpus': {
+    ...DEVICE,
+    syntax: UNIT_REQUEST,
+    default: '0',
+    help: 'GPUs that each task reserves for itself',
+  },
+  'shoal.gpus.kind': {
+    ...DEVICE,
+    syntax: CDI_KIND,
+    default: '*/gpu',
+    help: 'CDI kind of the reserved devices',
+  },
+  'shoal.privileged': {
+    ...DEVICE,
+    syntax: BOOLEAN,
+    default: 'false',
+    help: 'tasks get all capabilities and all devices',
+  },
+  'shoal.shm-size': {
+    ...DEVICE,
+    syntax: BYTE_SIZE,
+    help: 'size of /dev/shm',
   },
 
   'shoal.schedule': {

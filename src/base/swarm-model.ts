@@ -48,6 +48,14 @@ export type GenericResource =
   | { readonly kind: 'named'; readonly name: string; readonly value: string }
   | { readonly kind: 'discrete'; readonly name: string; readonly value: number };
 
+/** A node reports only the devices that services name: paths, CDI names and CDI kinds. */
+export interface NodeDevices {
+  readonly present: readonly string[];
+  readonly missing: readonly string[];
+  /** Tasks can reserve these units of the named kinds. Each is the list of its CDI names. */
+  readonly units: readonly (readonly string[])[];
+}
+
 /** Properties that a node reports when it joins and when they change. */
 export interface NodeDescription {
   readonly hostname: string;
@@ -57,6 +65,7 @@ export interface NodeDescription {
   readonly memoryBytes: number;
   /** Such as `gpu`. */
   readonly genericResources?: readonly GenericResource[];
+  readonly devices?: NodeDevices;
   readonly engineVersion: string;
   /** Highest supported feature level; read it with `levelOf`. */
   readonly featureLevel?: number;

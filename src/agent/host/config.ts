@@ -125,6 +125,10 @@ const schema = z.strictObject({
     .max(256)
     .default([]),
   'generic-resource': z.array(z.string().max(255)).max(256).default([]),
+  'cdi-spec-dir': z
+    .array(z.string().startsWith('/', 'must be an absolute path'))
+    .max(16)
+    .default(['/etc/cdi', '/var/run/cdi']),
   /** VTEPs that are not agents, such as switches or Linux hosts. Config file only. */
   'static-vteps': z.array(staticVtep).max(1024).default([]),
 });
@@ -187,6 +191,7 @@ export interface AgentConfig {
   readonly receiveBufferBytes: number;
   readonly labels: Readonly<Record<string, string>>;
   readonly genericResources: readonly GenericResource[];
+  readonly cdiFolders: readonly string[];
   readonly staticVteps: Parsed['static-vteps'];
 }
 
@@ -372,6 +377,7 @@ function fromKeys(keys: Parsed, configFile: string): AgentConfig {
       ]),
     ),
     genericResources: genericResourcesOf(keys),
+    cdiFolders: keys['cdi-spec-dir'],
     staticVteps: keys['static-vteps'],
   };
 }

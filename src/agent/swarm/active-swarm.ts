@@ -2,7 +2,9 @@ import { randomInt } from 'node:crypto';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { AttachRequest, DetachRequest, LocalAttachment } from '../../api/index.js';
 import { readCheck } from '../../base/check-labels.js';
+import { listNamedDevices } from '../../base/devices.js';
 import type { Throttle } from '../../base/io/throttle.js';
+import { isTerminal } from '../../base/service-model.js';
 import { SwarmError } from '../../base/swarm-error.js';
 import type { Assignments, Manager, ManagerSession, NodeIdentity } from '../../control/index.js';
 import { HostState, removeHostState } from '../../dataplane/host/index.js';
@@ -41,6 +43,7 @@ import { PeerClient } from '../peers/peer-client.js';
 import { type NodeDocker, PeerServer } from '../peers/peer-server.js';
 import { EgressRuntime } from '../tasks/egress-runtime.js';
 import { EgressTasks } from '../tasks/egress-tasks.js';
+import { DeviceWatch } from '../tasks/node-devices.js';
 import { NodeTasks } from '../tasks/node-tasks.js';
 import type { Runtimes } from '../tasks/runtimes.js';
 import { NodeChecks } from '../tasks/task-checks.js';
@@ -113,6 +116,7 @@ export class ActiveSwarm {
   readonly encryption: EncryptionReport;
   readonly acknowledgements: NodeAcknowledgements;
   readonly routes: LocalRoutes;
+  readonly devices: DeviceWatch;
   readonly checks: NodeChecks;
   readonly paths: NodePaths;
   readonly ownLinks: OwnLinks;
@@ -269,6 +273,11 @@ export class ActiveSwarm {
       },
     });
     this.ingress.mayAttach = (network) => this.routes.mayAttachHost(network);
+    this.devices = new DeviceWatch({
+      cdiFolders: config.cdiFolders,
+      log,
+      onChange: () => session.refreshRegistration(),
+    });
     this.checks = new NodeChecks({
       seed: randomInt(2 ** 32),
       checkOf: (serviceId) => {
@@ -353,6 +362,7 @@ export class ActiveSwarm {
     const swarm = new ActiveSwarm(options, gossip, data);
     swarm.#subscribe();
     await swarm.attachments.restore();
+    await swarm.#watchDevices();
     swarm.#openTasks();
     swarm.encryption.start();
     void swarm.#markComplete();
@@ -449,6 +459,7 @@ export class ActiveSwarm {
     if (forget) await this.#tasks?.leave(LEAVE_TASKS_MS);
     else await this.#tasks?.close();
     this.checks.close();
+    this.devices.close();
     this.routes.close();
     this.ownLinks.close();
     this.#subscriptions.close();
@@ -495,6 +506,7 @@ export class ActiveSwarm {
     this.#subscriptions.update();
     this.dataplane.setRing(assignments.gossipKeys);
     this.encryption.update();
+    void this.#watchDevices();
     this.host.reservePorts(reservedPorts(assignments, this.#options.config.gossipPort));
     if (networks !== assignments.networks)
       void this.attachments.reconcile(({ saved }) =>
@@ -509,6 +521,13 @@ export class ActiveSwarm {
     });
     this.#reach.update();
     this.#tables.schedule();
+  }
+
+  /** A task with an older spec may need a device that no service names any more. */
+  #watchDevices(): Promise<void> {
+    const { cluster, tasks } = this.#assignments;
+    const specs = tasks.filter(({ status }) => !isTerminal(status.state)).map(({ spec }) => spec);
+    return this.devices.setNames([...(cluster.devices ?? []), ...listNamedDevices(specs)]);
   }
 
   #onMembers(): void {
@@ -660,6 +679,7 @@ export class ActiveSwarm {
       publish: (id, published) =>
         this.ingress.setHostPorts(id, published === undefined ? [] : hostPortsOf(published)),
       node: { id: identity.nodeId, hostname, os: 'linux', architecture: ARCHITECTURE },
+      devices: this.devices,
       dataPathAddress: () => this.underlay.address,
       log,
     });

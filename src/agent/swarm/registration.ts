@@ -2,7 +2,7 @@ import { SUPPORTED_LEVEL } from '../../base/feature-level.js';
 import { RUNTIME_PLUGIN } from '../../base/host-image.js';
 import { FULL_VERSION } from '../../base/io/build-info.js';
 import { LINK_PROFILE_LABEL } from '../../base/link-profile.js';
-import type { NodeAvailability, NodeEncryption } from '../../base/swarm-model.js';
+import type { NodeAvailability, NodeDevices, NodeEncryption } from '../../base/swarm-model.js';
 import type { NodeRegistration } from '../../control/index.js';
 import type { Runtime, RuntimeDescription } from '../../runtime/index.js';
 import type { NodeAddresses } from '../host/addresses.js';
@@ -22,6 +22,7 @@ export function registrationOf(
   facts: StaticFacts & {
     readonly routes: readonly string[];
     readonly encryption?: NodeEncryption | undefined;
+    readonly devices?: NodeDevices | undefined;
   },
   runtimes: NodeRuntimes,
   addresses: NodeAddresses,
@@ -36,6 +37,7 @@ export function registrationOf(
       nanoCpus: facts.cpuCount * NANO,
       memoryBytes: facts.memoryBytes,
       ...(genericResources.length > 0 && { genericResources }),
+      ...(facts.devices && { devices: facts.devices }),
       engineVersion: FULL_VERSION,
       featureLevel: SUPPORTED_LEVEL,
       routes: facts.routes,

@@ -60,6 +60,7 @@ export function findWarnings(swarm: ActiveSwarm, conflicts = swarm.routes.confli
   return [
     as('clock_skew', session.clock.problem),
     as('subnet_overlap', conflicts),
+    as('cdi_invalid', swarm.devices.problems()),
     as('task_blocked', tasks?.problems()),
     facts.hostProblems.flatMap(({ owner, problem }) =>
       as(owner === GUARD_OWNER ? 'data_port_open' : 'host_state', problem),

@@ -454,6 +454,7 @@ export class SwarmNode {
       labels: { ...facts.labels, ...Object.fromEntries(groups), ...this.active?.paths.labels },
       routes: underlayRoutes(this.#options.state),
       encryption: this.active?.encryption.value,
+      devices: this.active?.devices.value,
     };
     return registrationOf(config, grouped, runtimes, addresses, availability);
   }
@@ -537,6 +538,8 @@ export class SwarmNode {
         ...(docker === undefined ? {} : { docker }),
       });
       this.#phase = { kind: 'active', swarm };
+      // The registrations so far could not include what the swarm found while it opened.
+      if (swarm.devices.value !== undefined) session.refreshRegistration();
       extraManagers = watchManagers(swarm, config.linkProfile === 'wan', log);
       this.#follow(swarm, saved);
       for (const listener of this.onActive) listener(swarm);

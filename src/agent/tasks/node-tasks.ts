@@ -18,6 +18,7 @@ import type { Log } from '../host/log.js';
 import { withHello } from './hello-task.js';
 import { missingBlobOf, runtimeTaskOf } from './runtime-task.js';
 import { SocketMounts, type SocketPaths } from './socket-mounts.js';
+import { type FoundDevices, withDevices } from './task-devices.js';
 import { type RunningTask, readCounters } from './usage-counters.js';
 import { UsageSampler } from './usage-sampler.js';
 
@@ -29,6 +30,7 @@ export interface NodeTasksOptions {
   readonly networks: TaskNetworks;
   publish(id: TaskId, published: PublishedTask | undefined): void;
   readonly node: NodeFacts;
+  readonly devices: FoundDevices;
   dataPathAddress(): string;
   readonly log: Log;
 }
@@ -62,7 +64,10 @@ export class NodeTasks {
         log: log.child({ part: 'tasks' }),
         runtimeTask: (task) =>
           this.#socketMounts.mapSources(
-            withHello(runtimeTaskOf(task, node, this.#assignments), node),
+            withHello(
+              withDevices(runtimeTaskOf(task, node, this.#assignments), task, options.devices),
+              node,
+            ),
             task.serviceLabels,
           ),
         onRunning: (pids) => void this.#socketMounts.repair(this.#assignments.tasks, pids),

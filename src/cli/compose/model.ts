@@ -108,6 +108,16 @@ const updateSchema = object({
   order: text.optional(),
 });
 
+const deviceRequestsSchema = listOf(
+  object({
+    driver: text.optional(),
+    count: scalar.optional(),
+    device_ids: list.optional(),
+    capabilities: list.optional(),
+    options: mapping.optional(),
+  }),
+);
+
 const deploySchema = object({
   mode: text.optional(),
   replicas: whole.optional(),
@@ -138,7 +148,7 @@ const deploySchema = object({
       generic_resources: listOf(
         object({ discrete_resource_spec: object({ kind: text, value: number }) }),
       ).optional(),
-      devices: z.unknown().optional(),
+      devices: deviceRequestsSchema.nullish(),
     }).optional(),
   }).optional(),
 });
@@ -300,6 +310,16 @@ export const serviceSchema = object({
   mem_limit: scalar.nullish(),
   mem_reservation: scalar.nullish(),
   shm_size: scalar.nullish(),
+  devices: listOf(
+    z.union([
+      text,
+      object({ source: text, target: text.optional(), permissions: text.optional() }),
+    ]),
+  ).nullish(),
+  privileged: flag.nullish(),
+  gpus: z
+    .union([scalar.transform((count): ComposeDeviceRequest[] => [{ count }]), deviceRequestsSchema])
+    .nullish(),
   ...(Object.fromEntries(IGNORED_KEYS.map((key) => [key, z.unknown().optional()])) as object),
 });
 
@@ -372,6 +392,7 @@ export type ComposeNetwork = z.output<typeof networkSchema>;
 export type ComposeBlob = z.output<typeof blobSchema>;
 export type ComposeVolume = z.output<typeof volumeSchema>;
 export type ComposePort = z.output<typeof portSchema>;
+export type ComposeDeviceRequest = z.output<typeof deviceRequestsSchema>[number];
 export type ComposeUpdate = z.output<typeof updateSchema>;
 
 const includesSchema = listOf(

@@ -3,6 +3,7 @@ import { PREDEFINED_NETWORKS } from '../../base/service-model.js';
 import type { Json } from '../client/docker-json.js';
 import { specError } from '../error.js';
 import type { Budget } from './budget.js';
+import { convertDevices } from './devices.js';
 import type { ComposeFile, ComposeService, ComposeUpdate } from './model.js';
 import { IMAGE_LABEL, labelsOf, nameInSwarm, stackLabels } from './names.js';
 import { BIND_LABEL, convertPorts, type PublishedPorts } from './ports.js';
@@ -161,7 +162,10 @@ export class ServiceConverter {
     }));
     return {
       Image: image,
-      Labels: stackLabels(this.#context.stack, service.labels),
+      Labels: {
+        ...convertDevices(service, this.#at(''), this.#context.warn),
+        ...stackLabels(this.#context.stack, service.labels),
+      },
       ...this.#commandLine(),
       ...(service.hostname !== undefined && { Hostname: service.hostname }),
       ...(env.length > 0 && { Env: env }),
@@ -211,6 +215,7 @@ export class ServiceConverter {
       ...this.#context,
       definitions: this.#file.volumes,
       isContainer: !isHostImage(image),
+      hasDevices: this.#service.privileged === true || !!this.#service.devices?.length,
     };
     // Each mount of a volume has a copy of its definition.
     const mounts = [

@@ -13,6 +13,8 @@ export interface VolumeContext {
   readonly warn: (message: string) => void;
   /** Host tasks may open any device. */
   readonly isContainer: boolean;
+  /** The service has the key `devices`, or is privileged. */
+  readonly hasDevices: boolean;
 }
 
 const OPTIONS_MAX = 16;
@@ -112,16 +114,16 @@ function common({ target, read_only: readOnly, consistency }: LongVolume): Mount
 
 function bindMount(
   volume: LongVolume,
-  { folder, home, warn, isContainer }: VolumeContext,
+  { folder, home, warn, isContainer, hasDevices }: VolumeContext,
   where: string,
 ): MountJson {
   const { source, bind } = volume;
   if (source === undefined) throw specError(where, 'a bind mount requires a source');
   const path = source.startsWith('~') ? `${home}${source.slice(1)}` : resolveIn(folder, source);
   if (bind?.selinux !== undefined) warn(`${where}.bind.selinux is ignored: ${NO_RELABELLING}`);
-  if (isContainer && /^\/dev(\/|$)/.test(path) && !OPEN_DEVICES.test(path))
+  if (isContainer && !hasDevices && /^\/dev(\/|$)/.test(path) && !OPEN_DEVICES.test(path))
     warn(
-      `${where}: ${path} is mounted, but a container of a service is not permitted to open devices`,
+      `${where}: ${path} is mounted, but the container may open only what is listed under devices`,
     );
   const options = {
     ...RECURSION[bind?.recursive ?? 'enabled'],

@@ -1,4 +1,6 @@
 import * as z from 'zod';
+import { DEVICE_NAME_CHARS_MAX } from '../../base/device-values.js';
+import { NAMED_DEVICES_MAX } from '../../base/devices.js';
 import type { HostPort } from '../../base/host-port.js';
 import type {
   AttachmentId,
@@ -79,6 +81,7 @@ export const genericResourceSchema: z.ZodType<GenericResource> = z.discriminated
   z.object({ kind: z.literal('discrete'), name: textSchema, value: z.number() }),
 ]);
 
+const devicesSchema = z.array(z.string().max(DEVICE_NAME_CHARS_MAX)).max(NAMED_DEVICES_MAX);
 const addressSchema = z.string().max(255);
 
 export const registrationSchema: z.ZodType<NodeRegistration> = z.object({
@@ -89,6 +92,13 @@ export const registrationSchema: z.ZodType<NodeRegistration> = z.object({
     nanoCpus: z.number().min(0),
     memoryBytes: z.number().min(0),
     genericResources: z.array(genericResourceSchema).max(LIST_ENTRIES_MAX).exactOptional(),
+    devices: z
+      .object({
+        present: devicesSchema,
+        missing: devicesSchema,
+        units: z.array(devicesSchema).max(NAMED_DEVICES_MAX),
+      })
+      .exactOptional(),
     engineVersion: textSchema,
     featureLevel: z.int().min(1).exactOptional(),
     routes: z.array(z.string().max(64)).max(ROUTES_MAX).exactOptional(),

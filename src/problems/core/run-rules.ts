@@ -23,7 +23,7 @@ export const failedRuns: Rule = (scene) =>
     const { iteration = 0, schedule } = stored?.job ?? {};
     if (schedule === undefined || schedule.failedRuns === 0) return [];
     const [task] = tasks
-      .filter((one) => hasFailed(one) && (!schedule.isRunning || one.jobIteration !== iteration))
+      .filter((one) => hasFailed(one) && (one.jobIteration === iteration) !== schedule.isRunning)
       .sort((a, b) => b.createdAtMs - a.createdAtMs);
     const node = scene.nodeById.get(task?.nodeId ?? '');
     const hasOwnError = task?.status.state === 'failed' || task?.status.state === 'rejected';

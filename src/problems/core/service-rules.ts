@@ -1,5 +1,6 @@
 /** These rules judge the tasks of services. A start, a rolling update and a single restart are normal. */
 import { groupBy } from '../../base/collections.js';
+import { readDevices } from '../../base/devices.js';
 import { isTerminal, monitorMsOf, type TaskObject } from '../../base/service-model.js';
 import type { ServiceOverview } from '../wire/overview.js';
 import type { ServiceFacts } from './facts.js';
@@ -14,7 +15,7 @@ import {
   type Symptom,
 } from './rule.js';
 import { adviseOnTask } from './task-advice.js';
-import { byName, counted, formatSpan, listNodes, shellName } from './words.js';
+import { byName, counted, formatSpan, listNodes, listWords, shellName } from './words.js';
 
 /** A task may wait this long for a node, for the pull and the first health check, and after one failure. */
 const PATIENCE_MS = { placement: 5000, start: 300_000, restart: 30_000 };
@@ -231,6 +232,11 @@ function findGap(scene: Scene, service: ServiceFacts, slot: Slot): Gap | undefin
 function adviseOnPlacement({ isPublic }: Scene, service: ServiceFacts, error: string) {
   const { name, stored, blockingConstraints } = service;
   const update = 'shoal service update';
+  if (error.includes('too few free units'))
+    return "run fewer tasks with GPUs, or let them share one: name it in the container label shoal.devices, or under 'devices' in a compose file, in the place of the reservation";
+  if (error.includes('missing device'))
+    return `plug the device in, or install its CDI file, and the task starts by itself; 'shoal service inspect ${name}' has its name in the labels of the container`;
+  if (error.includes('needs a newer Shoal')) return 'upgrade Shoal on the nodes';
   if (error.includes('constraints not satisfied')) {
     const first = blockingConstraints?.()[0] ?? stored?.spec.task.placement?.constraints?.[0] ?? '';
     // Inside double quotes an interactive shell expands each `!` that no `=` follows.
@@ -285,6 +291,14 @@ function noNode(scene: Scene, service: ServiceFacts): Symptom {
     scene.nodes.some(({ state, availability }) => state === 'ready' && availability === 'active') &&
     (service.stored?.spec.task.placement?.constraints?.length ?? 0) > 0;
   const away = nodesOf(scene, service.tasks).filter(isAway);
+  const devices = service.stored ? readDevices(service.stored.spec.task).names : [];
+  if (devices.length > 0)
+    return {
+      ...about(service),
+      summary: `${service.name} runs no task: no suitable node has ${scene.isPublic ? 'its devices' : listWords(devices)}`,
+      remedy: adviseOnPlacement(scene, service, 'missing device'),
+      causes: ['placement', ...away.map(({ id }) => `node ${id}` as const)],
+    };
   return {
     ...about(service),
     summary: `${service.name} runs no task: ${isConstrained ? 'no active node satisfies its constraints' : 'no node is available'}`,

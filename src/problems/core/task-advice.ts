@@ -20,6 +20,11 @@ const ADVICE: readonly (readonly [RegExp, Advice])[] = [
     (update) =>
       `correct the health check with ${update('--health-cmd COMMAND')}, or allow for a slow start with --health-start-period`,
   ],
+  [
+    /could not select device driver|unresolvable CDI/,
+    () =>
+      "the device's CDI file has hooks, so the engine must read it too: use Docker 28.2 or later, or enable the feature cdi in Docker 25 or later",
+  ],
   [/out of memory/, adviseOnMemory],
   [
     /executable file not found|exec: "|no command specified/,

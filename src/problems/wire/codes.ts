@@ -45,6 +45,7 @@ export const PROBLEMS = {
   host_state: { severity: 'warning', title: "Shoal's part of the host cannot be kept in place" },
   kernel_path_off: { severity: 'warning', title: 'the node has left the kernel path' },
   table_full: { severity: 'failure', title: 'a table is full' },
+  cdi_invalid: { severity: 'warning', title: 'a file that describes devices is invalid' },
   task_blocked: { severity: 'warning', title: 'a task lacks a secret, a config or a socket' },
   no_active_node: { severity: 'failure', title: 'all nodes are drained or paused' },
   run_failed: { severity: 'warning', title: 'the last run of a scheduled job failed' },

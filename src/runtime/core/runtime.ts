@@ -1,3 +1,4 @@
+import type { DeviceMapping } from '../../base/device-values.js';
 import type { ContainerSpec, Health, Resources } from '../../base/service-model.js';
 import type { ConfigId, SecretId, TaskId } from '../../base/swarm-model.js';
 
@@ -83,6 +84,10 @@ export interface RuntimeTask {
   readonly name: string;
   readonly container: ContainerSpec;
   readonly resources?: Resources;
+  readonly devices?: readonly DeviceMapping[];
+  /** The engine looks these names up in its own CDI files. */
+  readonly cdiDevices?: readonly string[];
+  readonly isPrivileged?: boolean;
   readonly logDriver?: {
     readonly name: string;
     readonly options?: Readonly<Record<string, string>>;

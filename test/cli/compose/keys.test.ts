@@ -42,7 +42,7 @@ const EVERY_KEY = `
 include: [{path: part.yml, env_file: a.env, project_directory: named}]
 models: {m: {model: x}}
 services:
-  base: {image: x}
+  base: {image: x, gpus: [{device_ids: [a], capabilities: [tpu]}]}
   heir: {extends: {file: part.yml, service: part}}
   off: {image: x, profiles: [p]}
   short: {image: x, scale: 2, restart: "no", network_mode: host, cpus: 1, mem_limit: 1g, mem_reservation: 9m, pids_limit: 9, healthcheck: {disable: true}}
@@ -63,7 +63,10 @@ services:
       placement: {constraints: [a==b], preferences: [{spread: s}], max_replicas_per_node: 1}
       resources:
         limits: {cpus: 1, memory: 1g, pids: 1}
-        reservations: {cpus: 1, memory: 1g, devices: [], generic_resources: [{discrete_resource_spec: {kind: k, value: 1}}]}
+        reservations: {cpus: 1, memory: 1g, devices: [{driver: nvidia, count: 1, options: [o]}], generic_resources: [{discrete_resource_spec: {kind: k, value: 1}}]}
+    devices: [{source: /dev/a, target: /dev/b, permissions: r}]
+    gpus: all
+    privileged: true
     dns: 192.0.2.1
     dns_opt: [o]
     dns_search: s
@@ -108,8 +111,8 @@ services:
   ignored:
     image: x
 ${`annotations attach blkio_config build cgroup cgroup_parent container_name cpu_count cpu_percent cpu_period cpu_quota
-  cpu_rt_period cpu_rt_runtime cpu_shares cpuset credential_spec develop device_cgroup_rules devices domainname expose
-  external_links gpus ipc links mac_address models oom_kill_disable pid platform post_start pre_start pre_stop privileged
+  cpu_rt_period cpu_rt_runtime cpu_shares cpuset credential_spec develop device_cgroup_rules domainname expose
+  external_links ipc links mac_address models oom_kill_disable pid platform post_start pre_start pre_stop
   provider pull_policy pull_refresh_after runtime storage_opt use_api_socket userns_mode uts volumes_from`
   .split(/\s+/)
   .map((key) => `    ${key}: value`)
@@ -323,4 +326,37 @@ t.test('a service whose completion is awaited is not restarted after it', async 
     t.notMatch(JSON.stringify(b), 'RestartPolicy');
     t.equal(warnings.length, warningCount);
   }
+});
+
+t.test('devices, privileged and GPUs become labels of the container', async (t) => {
+  const labelsOf = (keys: string) =>
+    Object.entries(convert(keys).container['Labels'] as Json)
+      .filter(([name]) => name.startsWith('shoal.'))
+      .map(([name, value]) => `${name.slice('shoal.'.length)}=${value}`)
+      .join(' ');
+  const reserve = (entries: string) =>
+    `deploy: {resources: {reservations: {devices: [${entries}]}}}`;
+  for (const [keys, labels] of [
+    ['privileged: false, devices: []', ''],
+    ['privileged: "Yes", gpus: all', 'privileged=true gpus=all'],
+    [
+      'devices: ["/dev/a:/dev/b:r", {source: /dev/c, permissions: w}, {source: a.b/c=d, target: a.b/c=d}]',
+      'devices=/dev/a:/dev/b:r,/dev/c:w,a.b/c=d',
+    ],
+    [reserve('{capabilities: [gpu]}'), 'gpus=all'],
+    [reserve('{driver: nvidia, count: 2}'), 'gpus=2 gpus.kind=nvidia.com/gpu'],
+    [reserve('{driver: amd, device_ids: [0, "3"]}'), 'gpus=device=0,3 gpus.kind=amd.com/gpu'],
+    [reserve('{driver: cdi, device_ids: [a.b/c=d]}'), 'gpus=device=d gpus.kind=a.b/c'],
+    ['gpus: 1, labels: [shoal.gpus=2]', 'gpus=2'],
+  ] as const)
+    t.equal(labelsOf(keys), labels, keys);
+  for (const [keys, error] of [
+    ['devices: [ttyUSB0]', /devices\[0\]: invalid device 'ttyUSB0'/],
+    ['gpus: some', /must be a number or all/],
+    [reserve('{driver: nvida}'), /unknown driver 'nvida'/],
+    [reserve('{count: 1, device_ids: [0]}'), /exclude each other/],
+    [reserve('{device_ids: [a.b/c=d, e.f/g=h]}'), /one kind of device/],
+    [reserve('{count: 1}, {count: 2}'), /reserves one kind of device/],
+  ] as const)
+    t.throws(() => convert(keys), error, keys);
 });

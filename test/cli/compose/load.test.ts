@@ -231,12 +231,12 @@ t.test('drops services of inactive profiles', async (t) => {
 t.test('warns about unsupported keys', async (t) => {
   const { warnings } = stackOf(t, {
     'compose.yml':
-      'services: {a: {image: x, privileged: true, container_name: me, ports: ["127.0.0.1:80:80"]}}',
+      'services: {a: {image: x, userns_mode: host, container_name: me, ports: ["127.0.0.1:80:80"]}}',
   });
   t.match(warnings.toSorted(), [
     /^ignored, and not needed in a swarm: container_name/,
     /a\.ports: published only on 127\.0\.0\.1 of each node, by the label shoal\.bind/,
-    /a\.privileged is ignored: use cap_add/,
+    /a\.userns_mode is ignored: not supported for services/,
   ]);
 });
 
@@ -535,11 +535,11 @@ t.test('skips an optional dependency that is not defined', async (t) => {
   t.strictSame(stackOf(t, { 'compose.yml': text }).stack.services[0]?.dependsOn, []);
 });
 
-t.test('warns about ignored volumes, devices and addresses', async (t) => {
+t.test('warns about ignored volumes, runtimes and addresses', async (t) => {
   const text =
-    'services: {a: {image: x, volumes_from: [b], gpus: all, networks: {default: {ipv4_address: 10.0.0.9}}}}';
+    'services: {a: {image: x, volumes_from: [b], runtime: nvidia, networks: {default: {ipv4_address: 10.0.0.9}}}}';
   t.match(stackOf(t, { 'compose.yml': text }).warnings, [
-    /gpus is ignored/,
+    /runtime is ignored: .* use gpus/,
     /volumes_from is ignored/,
     /ipv4_address is ignored/,
   ]);

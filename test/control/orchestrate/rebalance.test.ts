@@ -48,7 +48,6 @@ class Swarm {
       tasks: () => this.tasks,
       networkDriver: () => undefined,
       pinsOf: () => undefined,
-      service: (id) => this.services.find((one) => one.id === id),
       networkLabels: () => ({}),
     } satisfies Partial<View>;
     const steps = planRebalance(view as unknown as View, { withVolumes: false, ...request }, 0);

@@ -504,6 +504,26 @@ export const CASES: Readonly<Record<string, Case>> = {
       return bed.restart('node4', { extraFlags: flags.split(' ') });
     },
   },
+  'a damaged CDI file': {
+    ...{ code: 'cdi_invalid', severity: 'warning', object: 'node4' },
+    summary: /^node4: the CDI file \S+gpus.json is ignored/,
+    async cause(bed) {
+      const folder = scratch(bed.t);
+      writeFileSync(join(folder, 'gpus.json'), '{}');
+      const restore = await bed.restart('node4', { extraFlags: ['--cdi-spec-dir', folder] });
+      const remove = await bed.create(
+        'gpu',
+        '--replicas 0 --container-label shoal.gpus=1 host true',
+      );
+      return () => remove().then(restore);
+    },
+  },
+  'a missing device': {
+    ...{ code: 'tasks_missing', severity: 'failure', object: 'modem' },
+    summary: /^modem runs no task: no suitable node has \/dev\/absent/,
+    cause: (bed) =>
+      bed.create('modem', '--mode global --container-label shoal.devices=/dev/absent host true'),
+  },
   'a missing engine': {
     ...{ code: 'engine_missing', severity: 'failure', object: 'node4' },
     summary: /^node4: the container engine at \S+ does not answer/,

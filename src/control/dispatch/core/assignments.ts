@@ -1,3 +1,4 @@
+import { listNamedDevices } from '../../../base/devices.js';
 import { DATA_PROCESS_LEVEL, levelOf } from '../../../base/feature-level.js';
 import { parseHostPort } from '../../../base/host-port.js';
 import { readLabel } from '../../../base/labels.js';
@@ -132,6 +133,8 @@ export function projectShared(
     readLabel('shoal.secret-storage', spec.labels) ?? (spec.autolock ? 'memory' : 'disk');
   const reservedSubnets = readLabel('shoal.reserved-subnets', spec.labels);
   const policyLabels = Object.entries(spec.labels).filter(([name]) => isPolicyLabel(name));
+  const services = [...source.services].filter((service) => service.pendingDelete !== true);
+  const devices = listNamedDevices(services.map((service) => service.spec.task));
   return {
     era: source.era ?? 0,
     version: source.version,
@@ -142,6 +145,7 @@ export function projectShared(
       savesSecrets: secretStorage === 'disk',
       ...(reservedSubnets && { reservedSubnets }),
       ...(policyLabels.length > 0 && { policyLabels: Object.fromEntries(policyLabels) }),
+      ...(devices.length > 0 && { devices }),
       ...(requiresEncryption && { requiresEncryption }),
       ...(encryptionStep !== undefined && { encryptionStep }),
       rootCaPem,
@@ -153,9 +157,10 @@ export function projectShared(
     networks: new Map([...source.networks].map((network) => [network.id, network])),
     nodes: new Map(nodes.map((node) => [node.id, entryOf(node, before?.nodes.get(node.id))])),
     services: new Map(
-      [...source.services]
-        .filter((service) => service.pendingDelete !== true)
-        .map((service) => [service.id, serviceEntryOf(service, before?.services.get(service.id))]),
+      services.map((service) => [
+        service.id,
+        serviceEntryOf(service, before?.services.get(service.id)),
+      ]),
     ),
   };
 }

@@ -90,6 +90,8 @@ export interface ClusterFacts {
   readonly reservedSubnets?: readonly string[];
   /** These are the swarm's labels of network policy. */
   readonly policyLabels?: Readonly<Record<string, string>>;
+  /** Services name these devices, and each node reports which of them it has. */
+  readonly devices?: readonly string[];
   readonly requiresEncryption?: boolean;
   /** The node reports this number when it has applied and saved the keys and networks that came with it. */
   readonly encryptionStep?: number;
@@ -266,6 +268,7 @@ const changeSchema: z.ZodType<AssignmentsChange> = z.object({
       featureLevel: z.int().min(1).exactOptional(),
       reservedSubnets: z.array(z.string()).exactOptional(),
       policyLabels: z.record(z.string(), z.string()).exactOptional(),
+      devices: z.array(z.string()).exactOptional(),
       requiresEncryption: z.boolean().exactOptional(),
       encryptionStep: versionSchema.exactOptional(),
       savesSecrets: z.boolean().exactOptional(),

@@ -1,3 +1,4 @@
+import { isUnplugged, listReservedUnits } from '../../../base/devices.js';
 import { compareTaskStates, isTerminal, type TaskObject } from '../../../base/service-model.js';
 import type { GenericResource, NodeObject, TaskId } from '../../../base/swarm-model.js';
 import { isActive } from './node-load.js';
@@ -5,7 +6,7 @@ import { satisfiesAll } from './outdated.js';
 import type { View } from './view.js';
 
 /**
- * Tasks that violate the constraints or exceed the resources of their node after it changed; newer
+ * Tasks that violate the constraints, lack a device or exceed the resources of their node after it changed; newer
  * tasks are rejected first.
  */
 export function noncompliantTasks(view: View, node: NodeObject): readonly TaskId[] {
@@ -23,11 +24,16 @@ export function noncompliantTasks(view: View, node: NodeObject): readonly TaskId
     const constraints = placement?.constraints ?? [];
     const reserved = task.spec.resources?.reservations ?? {};
     const { nanoCpus: cpus = 0, memoryBytes: bytes = 0 } = reserved;
+    const units = listReservedUnits(task);
+    const resources = (task.assignedResources ?? []).filter(
+      ({ value }) => !units.includes(`${value}`),
+    );
     if (
       !satisfiesAll(node, constraints) ||
+      isUnplugged(node, task.spec) ||
       cpus > nanoCpus ||
       bytes > memoryBytes ||
-      !generic.take(task.assignedResources ?? [])
+      !generic.take(resources)
     ) {
       rejected.push(task.id);
       continue;

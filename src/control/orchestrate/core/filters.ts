@@ -1,4 +1,5 @@
 import { architectures, type Constraint, satisfies } from '../../../base/constraint.js';
+import { hasDevice, readDevices } from '../../../base/devices.js';
 import { levelOf } from '../../../base/feature-level.js';
 import { isHostImage, RUNTIME_PLUGIN } from '../../../base/host-image.js';
 import type { LevelNeed } from '../../../base/label-levels.js';
@@ -10,6 +11,7 @@ import {
   usesHostNetwork,
 } from '../../../base/service-model.js';
 import type { NetworkId, NodeObject } from '../../../base/swarm-model.js';
+import { chooseUnits } from './devices.js';
 import { hostPortsOf, type NodeLoad } from './node-load.js';
 
 export type KnownNodeLoad = NodeLoad & { readonly node: NodeObject };
@@ -85,6 +87,17 @@ export function filtersOf(task: TaskObject, scope: FilterScope): Filters {
     filters.push({
       fits: ({ node }) => constraints.every((constraint) => satisfies(node, constraint)),
       explain: onNodes('scheduling constraints not satisfied'),
+    });
+  const devices = readDevices(task.spec);
+  for (const name of devices.names)
+    filters.push({
+      fits: ({ node }) => hasDevice(node, name),
+      explain: onNodes(`missing device ${name}`),
+    });
+  if (devices.reserved !== undefined)
+    filters.push({
+      fits: (load) => chooseUnits(load, task.spec) !== undefined,
+      explain: onNodes(`too few free units of ${devices.reserved.kind}`),
     });
   const { platforms = [], maxReplicas = 0 } = placement ?? {};
   if (platforms.length > 0)

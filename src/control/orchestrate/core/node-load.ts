@@ -48,6 +48,10 @@ export class NodeLoad {
     return Math.max(cpus, memoryBytes > 0 ? this.memoryBytes / memoryBytes : 0);
   }
 
+  isReserved(name: string, value: string): boolean {
+    return this.#named.has(`${name}=${value}`);
+  }
+
   /** @returns Generic resources to assign; `undefined` if too few are free. */
   choose(wanted: readonly GenericResource[]): readonly GenericResource[] | undefined {
     const chosen: GenericResource[] = [];
@@ -66,7 +70,7 @@ export class NodeLoad {
       (resource) => resource.name === name,
     );
     const free = offered.filter(
-      (resource) => resource.kind === 'named' && !this.#named.has(`${name}=${resource.value}`),
+      (resource) => resource.kind === 'named' && !this.isReserved(name, resource.value),
     );
     if (free.length > 0) return free.length >= value ? free.slice(0, value) : undefined;
     const [first] = offered;

@@ -1,5 +1,6 @@
 import { unreachable } from '../../../base/assert.js';
 import type { Core } from '../../../base/core.js';
+import { isUnplugged } from '../../../base/devices.js';
 import type { Prng } from '../../../base/prng.js';
 import {
   compareTaskStates,
@@ -395,13 +396,17 @@ function reconcile(draft: Draft): void {
   const { service, nowMs } = draft;
   for (const task of [...draft.tasks.values()]) {
     // The task keeps its state until its node stops it; the message explains why.
+    const node = draft.nodeOf(task);
     if (draft.isNoncompliant(task))
       draft.setStatus(task, {
         ...task.status,
         message: 'task rejected by constraint enforcer',
-        error: 'assigned node no longer meets constraints',
+        error:
+          node && isUnplugged(node, task.spec)
+            ? 'a device of the task was unplugged'
+            : 'assigned node no longer meets constraints',
       });
-    const isOrphan = task.nodeId !== undefined && draft.nodeOf(task) === undefined;
+    const isOrphan = task.nodeId !== undefined && node === undefined;
     if (isOrphan && !isTerminal(task.status.state))
       draft.setStatus(task, {
         ...task.status,

@@ -1,4 +1,5 @@
 import { parseConstraints, satisfies } from '../../../base/constraint.js';
+import { isUnplugged } from '../../../base/devices.js';
 import type { TaskObject } from '../../../base/service-model.js';
 import type { NodeObject } from '../../../base/swarm-model.js';
 import type { Draft } from './draft.js';
@@ -38,9 +39,10 @@ export class Outdated {
   }
 }
 
-/** Returns whether the node satisfies the service's present constraints. */
+/** Returns whether the node satisfies the service's present constraints, and has not lost one of its devices. */
 export function isAllowed({ service }: Pick<Draft, 'service'>, node: NodeObject): boolean {
-  return satisfiesAll(node, service.spec.task.placement?.constraints ?? []);
+  const { task } = service.spec;
+  return satisfiesAll(node, task.placement?.constraints ?? []) && !isUnplugged(node, task);
 }
 
 export function satisfiesAll(node: NodeObject, texts: readonly string[]): boolean {

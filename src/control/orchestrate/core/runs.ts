@@ -3,6 +3,7 @@ import { findLastDueMs, findNextDueMs } from '../../../base/cron.js';
 import { readCalendar } from '../../../base/job-schedule.js';
 import { readLabel } from '../../../base/labels.js';
 import { isTerminal, type JobSchedule, type TaskObject } from '../../../base/service-model.js';
+import { lacksDevices } from './devices.js';
 import type { Draft } from './draft.js';
 import { isAllowed } from './outdated.js';
 import { isInvalid, isOfIteration, isWanted, slotRows } from './task-state.js';
@@ -93,6 +94,7 @@ function awaitsNode(draft: Draft, tasks: readonly TaskObject[]): boolean {
       !served.has(node.id) &&
       node.state !== 'down' &&
       node.spec.availability === 'active' &&
-      isAllowed(draft, node),
+      isAllowed(draft, node) &&
+      !lacksDevices(node, draft.service.spec.task),
   );
 }

@@ -4,6 +4,7 @@ import { type LabelValue, readLabel } from '../../../base/labels.js';
 import type { Prng } from '../../../base/prng.js';
 import type { TaskObject } from '../../../base/service-model.js';
 import type { GenericResource, NetworkId, NodeId } from '../../../base/swarm-model.js';
+import { chooseUnits } from './devices.js';
 import { type Filter, type Filters, filtersOf, type KnownNodeLoad } from './filters.js';
 import { FAILURES_TOLERATED, type NodeLoads } from './node-load.js';
 import type { View } from './view.js';
@@ -138,7 +139,11 @@ function levelNeedsOf(task: TaskObject, view: SchedulerScope['view']): LevelNeed
 
 function assignmentTo(task: TaskObject, load: KnownNodeLoad): TaskAssignment {
   const wanted = task.spec.resources?.reservations?.generic ?? [];
-  return { nodeId: load.node.id, assignedResources: load.choose(wanted) ?? [] };
+  const assignedResources = [
+    ...(load.choose(wanted) ?? []),
+    ...(chooseUnits(load, task.spec) ?? []),
+  ];
+  return { nodeId: load.node.id, assignedResources };
 }
 
 /** Comparison of suitable nodes, best first, or a random choice. */

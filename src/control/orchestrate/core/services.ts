@@ -1,5 +1,6 @@
 import { isTerminal, type TaskObject } from '../../../base/service-model.js';
 import type { NodeId, TaskId } from '../../../base/swarm-model.js';
+import { offersDevices } from './devices.js';
 import type { Draft } from './draft.js';
 import { isAllowed } from './outdated.js';
 import { restart } from './restart.js';
@@ -81,7 +82,8 @@ export function reconcileGlobal(draft: Draft): ReadonlySet<TaskId> {
     const slot = slots.get(node.id);
     if (node.spec.availability === 'pause') frozen.push(...(slot ? [slot] : []));
     else if (slot !== undefined) updatable.push(slot);
-    else fillSlot(draft, { slot: 0, nodeId: node.id }, vacant.get(node.id) ?? []);
+    else if (offersDevices(node, draft.service.spec.task))
+      fillSlot(draft, { slot: 0, nodeId: node.id }, vacant.get(node.id) ?? []);
   }
   return update(draft, updatable, frozen);
 }
@@ -138,7 +140,8 @@ export function reconcileGlobalJob(draft: Draft): void {
         isOfIteration(draft, task) &&
         (draft.isScheduled || isWanted(task) || hasEndedByItself(task)),
     );
-    if (!isSettled) fillSlot(draft, { slot: 0, nodeId: node.id }, rows);
+    if (!isSettled && offersDevices(node, draft.service.spec.task))
+      fillSlot(draft, { slot: 0, nodeId: node.id }, rows);
   }
 }
 

@@ -39,6 +39,7 @@ const FIELDS: readonly Row[] = [
   ['Mounts.Consistency', '1.28', '17.04', 'warn', anyMount(({ consistency }) => consistency)],
   ['Healthcheck.StartPeriod', '1.29', '17.05', 'warn', ({ health }) => health?.startPeriodMs],
   ['BindOptions.NonRecursive', '1.40', '19.03', 'reject', anyMount(({ bind }) => bind?.nonRecursive)],
+  ['DeviceRequests', '1.40', '19.03', 'reject', (_, { cdiDevices }) => cdiDevices?.length],
   ['BindOptions.CreateMountpoint', '1.42', '23', 'emulate', anyMount(({ bind }) => bind?.createMountpoint)],
   ['BindOptions.ReadOnlyForceRecursive', '1.44', '25', 'reject', anyMount(({ bind }) => bind?.readOnlyForceRecursive)],
   ['Healthcheck.StartInterval', '1.44', '25', 'warn', ({ health }) => health?.startIntervalMs],

@@ -56,6 +56,7 @@ export function containerJson(
         ...files.map(fileJson),
       ],
       ...tmpfsJson(spec.mounts?.filter(hasTmpfsOptions) ?? []),
+      ...devicesJson(task),
       GroupAdd: spec.groups,
       CapAdd: spec.capabilityAdd,
       CapDrop: spec.capabilityDrop,
@@ -160,6 +161,19 @@ const isNetwork = (name: string) => name.startsWith('net.');
 function sysctls(spec: ContainerSpec, isIncluded: (name: string) => boolean): Json | undefined {
   const kept = Object.entries(spec.sysctls ?? {}).filter(([name]) => isIncluded(name));
   return kept.length === 0 ? undefined : Object.fromEntries(kept);
+}
+
+function devicesJson({ devices = [], cdiDevices = [], isPrivileged }: RuntimeTask): Json {
+  const mappings = devices.map(({ source, target, permissions }) => ({
+    PathOnHost: source,
+    PathInContainer: target,
+    CgroupPermissions: permissions,
+  }));
+  return {
+    ...(mappings.length > 0 && { Devices: mappings }),
+    ...(cdiDevices.length > 0 && { DeviceRequests: [{ Driver: 'cdi', DeviceIDs: cdiDevices }] }),
+    ...(isPrivileged && { Privileged: true }),
+  };
 }
 
 /** Reservations only guide the scheduler: as under Docker, the container does not get them. */

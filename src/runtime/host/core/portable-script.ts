@@ -72,6 +72,7 @@ bind_entries() {
     case $name in .|..|'*'|'.*') continue;; esac
     case $hidden$newline in *"$newline$3/$name$newline"*) continue;; esac
     if [ -L "$entry" ]; then ln -s "$(readlink "$entry")" "$2/$name"; continue; fi
+    if [ "$3/$name" = /dev/ptmx ] && mknod -m 666 "$2/$name" c 5 2 2>/dev/null; then continue; fi
     if [ -d "$entry" ]; then mkdir "$2/$name"; else : > "$2/$name"; fi
     mount -n -c --rbind "$entry" "$2/$name" 2>/dev/null || rm -rf "$2/$name"
   done

@@ -4,7 +4,7 @@ import type { ContainerSpec } from '../../../base/service-model.js';
 import type { RuntimeTask } from '../../core/runtime.js';
 import { rejected } from '../../core/runtime-error.js';
 import { hasNul, type PlanRecord } from '../wire/plan.js';
-import { capabilitiesOf } from './capabilities.js';
+import { ALL_CAPABILITIES, capabilitiesOf } from './capabilities.js';
 import type { CgroupPlan } from './cgroups.js';
 import {
   CLONE_NEWIPC,
@@ -57,6 +57,7 @@ export function taskPlanOf(
   const hostname = hostnameOf(task, containerId, facts);
   const command = {
     ...commandOf(container, hostname, facts),
+    ...(task.isPrivileged && { capabilities: ALL_CAPABILITIES.toString(16) }),
     limits: limitsOf(task, cgroups, facts.descriptors),
   };
   const log = logOptionsOf(task.logDriver);

@@ -115,7 +115,7 @@ class ViewPlan {
 export function viewPlanOf(task: RuntimeTask, facts: ViewFacts): readonly PlanRecord[] {
   const { container } = task;
   const plan = new ViewPlan();
-  const mounts = [...(container.mounts ?? [])]
+  const mounts = [...(container.mounts ?? []), ...deviceMounts(task)]
     .map((mount) => ({ ...mount, target: targetOf(mount) }))
     .sort((a, b) => a.target.split('/').length - b.target.split('/').length);
   if (mounts.length > MOUNTS_MAX) throw rejected(`a task can have at most ${MOUNTS_MAX} mounts`);
@@ -157,27 +157,36 @@ export function viewPlanOf(task: RuntimeTask, facts: ViewFacts): readonly PlanRe
   mountFiles();
   sysctls(plan, task);
   if (container.readOnly === true) plan.step('z', 'made mount points');
-  processFiles(plan);
+  processFiles(plan, task);
   return plan.records(before);
 }
 
+/** The task sees the host's devices, so only one that gets another path needs a mount. */
+function deviceMounts({ devices = [] }: RuntimeTask): Mount[] {
+  return devices
+    .filter(({ source, target }) => source !== target)
+    .map(({ source, target }) => ({ type: 'bind', source, target }));
+}
+
 function kernelFiles(plan: ViewPlan, task: RuntimeTask): void {
+  const readOnly = task.isPrivileged ? 0 : MS_RDONLY;
   if (task.network !== 'host') plan.step('u', 'lo');
   // sysfs shows the network interfaces of the namespace in which it was mounted, so the task needs its own.
   if (task.network !== 'host') {
-    plan.step('m', '/sys', 'sysfs', 'sysfs', `${QUIET | MS_RDONLY}`, '', 'optional');
-  } else {
+    plan.step('m', '/sys', 'sysfs', 'sysfs', `${QUIET | readOnly}`, '', 'optional');
+  } else if (!task.isPrivileged) {
     plan.step('a', '/sys', '1', `${MS_RDONLY}`, 'optional');
   }
-  maskFolder(plan, '/sys/firmware');
+  if (!task.isPrivileged) maskFolder(plan, '/sys/firmware');
   plan.step('m', '/dev/shm', 'shm', 'tmpfs', `${QUIET}`, 'mode=1777,size=64m', 'optional');
   plan.step('m', '/dev/mqueue', 'mqueue', 'mqueue', `${QUIET}`, '', 'optional');
 }
 
 /** `/proc` belongs to a PID namespace, and each run has its own: these steps are repeated for each run. */
-function processFiles(plan: ViewPlan): void {
+function processFiles(plan: ViewPlan, task: RuntimeTask): void {
   plan.step('y', 'each run');
   plan.step('m', '/proc', 'proc', 'proc', `${QUIET}`, '');
+  if (task.isPrivileged) return;
   for (const path of MASKED_FILES)
     plan.step('m', path, '/dev/null', '', `${MS_BIND}`, '', 'optional');
   for (const path of MASKED_FOLDERS) maskFolder(plan, path);

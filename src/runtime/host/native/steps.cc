@@ -86,6 +86,12 @@ static void bind_entry(int from, int to, const char* name) {
     if (symlinkat(target, to, name) != 0) return;
     return;
   }
+  // The kernel looks for pts in the folder of ptmx, and a bind mount of the file alone has none.
+  if (S_ISCHR(facts.st_mode) && strcmp(name, "ptmx") == 0 &&
+      mknodat(to, name, facts.st_mode, facts.st_rdev) == 0) {
+    fchmodat(to, name, facts.st_mode & 0777, 0);
+    return;
+  }
   if (S_ISDIR(facts.st_mode)) {
     if (mkdirat(to, name, 0755) != 0) return;
   } else {

@@ -1,0 +1,49 @@
+/** Decides where tasks with devices go, and which units they reserve. */
+import {
+  CDI_RESOURCE,
+  hasDevice,
+  isOfKind,
+  lacksDevice,
+  readDevices,
+} from '../../../base/devices.js';
+import { levelOf } from '../../../base/feature-level.js';
+import { nodeLevelNeed } from '../../../base/label-levels.js';
+import type { TaskSpec } from '../../../base/service-model.js';
+import type { GenericResource, NodeObject } from '../../../base/swarm-model.js';
+import type { NodeLoad } from './node-load.js';
+
+/** Returns the units that a task would reserve on a node; `undefined` if too few are free. */
+export function chooseUnits(load: NodeLoad, spec: TaskSpec): GenericResource[] | undefined {
+  const { reserved } = readDevices(spec);
+  if (reserved === undefined) return [];
+  const { kind, units: wanted } = reserved;
+  const units = (load.node?.description.devices?.units ?? []).filter(([name = '']) =>
+    isOfKind(name, kind),
+  );
+  const isFree = (names: readonly string[]) =>
+    !names.some((name) => load.isReserved(CDI_RESOURCE, name));
+  const findNamed = (id: string) =>
+    units.find((names) => names.some((one) => one.endsWith(`=${id}`)));
+  const free = units.filter(isFree);
+  const chosen =
+    typeof wanted === 'number'
+      ? Array.from({ length: wanted }, (_, i) => free[i])
+      : wanted === 'all'
+        ? units
+        : [...new Set(wanted.map(findNamed))];
+  if (chosen.length === 0 || !chosen.every((names) => names && isFree(names))) return undefined;
+  return chosen.map((names) => ({ kind: 'named', name: CDI_RESOURCE, value: names?.[0] ?? '' }));
+}
+
+/**
+ * A global service runs on the nodes that have its devices. A node that is too old to tell gets a task too, which stays
+ * pending and says so.
+ */
+export function offersDevices(node: NodeObject, spec: TaskSpec): boolean {
+  if (readDevices(spec).names.every((name) => hasDevice(node, name))) return true;
+  const need = nodeLevelNeed('container', spec.container.labels ?? {});
+  return need !== undefined && levelOf(node.description) < need.level;
+}
+
+export const lacksDevices = (node: NodeObject, spec: TaskSpec) =>
+  readDevices(spec).names.some((name) => lacksDevice(node, name));
