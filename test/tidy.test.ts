@@ -17,6 +17,7 @@ const SUBSYSTEMS = [
   'dataplane/kernel',
   'dataplane/paths',
   'dataplane/host',
+  'dataplane/floating',
   'dataplane/inspect',
   'dataplane/io',
   'dataplane',
@@ -90,6 +91,8 @@ function mayImport(from: Location, to: Location): boolean {
   // The owner of the host's state uses those system calls too, and the kernel path declares its items there.
   if (from.layer === 'io' && to.layer === 'index') {
     if (from.subsystem === 'dataplane/host') return to.subsystem === 'dataplane/io';
+    if (from.subsystem === 'dataplane/floating')
+      return to.subsystem === 'dataplane/io' || to.subsystem === 'dataplane/host';
     if (to.subsystem === 'dataplane/host') return from.subsystem === 'dataplane/kernel';
   }
   // The paths use the kernel path's eBPF loader.

@@ -268,8 +268,7 @@ async function runLocked(config: AgentConfig, load: () => AgentConfig): Promise<
   if (exitCode.restart === undefined) serviceManager.stopping();
   log.info({ code }, 'agent stopping');
   // Stop the tasks first, while their packets are still carried.
-  if (serviceManager.isHostStopping())
-    await serviceManager.extendStop(node.active?.tasks?.shutDown());
+  if (serviceManager.isHostStopping()) await serviceManager.extendStop(node.active?.shutDown());
   const timer = setTimeout(() => {
     log.error({ timeoutMs: SHUTDOWN_TIMEOUT_MS }, 'shutdown timed out');
     if (exitCode.restart === undefined) process.exit(1);

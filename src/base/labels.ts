@@ -1,5 +1,8 @@
 import { CRON_PATTERN, TIME_ZONE } from './cron.js';
 import { CDI_KIND, DEVICE_LIST, UNIT_REQUEST } from './device-values.js';
+
+import { ADDRESS_MODES, FLOATING_ADDRESSES } from './floating-addresses.js';
+
 import {
   ADDRESS_RANGES,
   anyCase,
@@ -82,6 +85,7 @@ const DEVICE = {
   ...({ scopes: ['container'], refusedOn: ['container'], isKernelCapable: true } as const),
   ...({ level: 7, isAppliedByNode: true } as const),
 };
+const FLOATING = { ...CHECK, level: 7 } as const;
 const INTERNAL = { refusedOn: [], isKernelCapable: true, isInternal: true, syntax: TEXT } as const;
 
 /** Every `shoal.*` label. A test compares the manual's tables with it. */
@@ -233,6 +237,17 @@ export const LABELS = {
     syntax: LISTEN_ADDRESSES,
     ifInvalid: { ranges: [], interfaces: new Set<string>() },
     help: 'node addresses to listen on',
+  },
+  'shoal.address': {
+    ...FLOATING,
+    syntax: FLOATING_ADDRESSES,
+    help: 'floating addresses at which the published ports listen',
+  },
+  'shoal.address.mode': {
+    ...FLOATING,
+    syntax: oneOf(...ADDRESS_MODES),
+    default: 'link',
+    help: 'whether one node holds an address on its link, or all hold it for a routing daemon',
   },
   'shoal.connections-max': {
     ...ACCESS,

@@ -6,7 +6,7 @@ export const SUMMARY =
 
 /** The main help and the man page list the commands in this order. */
 const GROUPS: Readonly<Record<string, readonly string[]>> = {
-  'Watch the swarm:': ['status', 'top', 'ui', 'flows', 'history'],
+  'Watch the swarm:': ['status', 'top', 'ui', 'flows', 'address', 'history'],
   'Run services:': [
     'service',
     'stack',

@@ -5,9 +5,11 @@ import { SwarmError } from '../../base/swarm-error.js';
 import {
   loadNative,
   nativeUnavailableReason,
+  openFreeSocket,
   openTcpClientInNetns,
   openTcpSocketAs,
   openUdpInNetns,
+  SysError,
 } from '../../dataplane/io/index.js';
 import {
   type IngressOptions,
@@ -43,8 +45,23 @@ export function openIngressDriver(
   const threads = config.ingressThreads;
   return (policy) =>
     binding === undefined
-      ? new PortableProxyDriver(policy, { sockets, takeSocket })
+      ? new PortableProxyDriver(policy, { sockets, takeSocket: orAbsentAddress(takeSocket) })
       : new NativeProxyDriver(policy, { binding, threads, takeSocket });
+}
+
+/** Node cannot bind a floating address that the host does not hold, so this supplies the socket for it. */
+function orAbsentAddress(takeSocket: TakeSocket | undefined): TakeSocket {
+  return (protocol, address, port) => {
+    const inherited = takeSocket?.(protocol, address, port);
+    if (inherited !== undefined || address === '::' || address.includes('%')) return inherited;
+    try {
+      return { fd: openFreeSocket(protocol, address, port), isIpv6: address.includes(':') };
+    } catch (error) {
+      const isKnown = error instanceof SysError && error.detail.code === 'SYS_CALL_FAILED';
+      // The driver reports the `code` of Node's own errors.
+      throw isKnown ? Object.assign(new Error(error.message), { code: error.detail.errno }) : error;
+    }
+  };
 }
 
 export function tcpSocketIn(netns: string, address: string): Socket {

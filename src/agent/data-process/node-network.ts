@@ -12,6 +12,7 @@ import { removeUnusedKernelPath } from '../../dataplane/kernel/index.js';
 import type { NodeObstacle } from '../../dataplane/services/index.js';
 import { INGRESS_IFNAME } from '../host/interfaces.js';
 import type { Dataplane } from './dataplane.js';
+import { FloatingRows } from './floating-rows.js';
 import { Links } from './links.js';
 import type { Listeners } from './listeners.js';
 import type { NonceCounter } from './nonce-counter.js';
@@ -42,6 +43,7 @@ export class NodeNetwork {
   readonly paths: PathLink;
   readonly egress: EgressBridge;
   readonly reach: ReachFilter;
+  readonly floating: FloatingRows;
   readonly #options: NodeNetworkOptions;
   readonly #tables = new TableRowReader();
   #avoided: readonly string[] = [];
@@ -62,6 +64,12 @@ export class NodeNetwork {
       indexOf: (id) => this.#tables.portIndexes.get(id),
       save: (id, link) => save('links', id, link),
       onRecreated: (id) => notify('linkRecreated', id),
+    });
+    this.floating = new FloatingRows({
+      ...{ rows, host, log },
+      self: settings.nodeId,
+      listeners: options.listeners,
+      isAttached: () => this.links.findOnHost(INGRESS_IFNAME) !== undefined,
     });
     this.egress = new EgressBridge(host, {
       subnet: settings.outsideSubnet,
@@ -185,6 +193,7 @@ export class NodeNetwork {
       hostProblems: this.host.problems(),
       egress: { subnet, notes, hiddenRoutes },
       portProblems: listeners.ports.problems(),
+      addresses: this.floating.status(),
       blockedTargets: listeners.offload?.blockedTargets() ?? [],
     };
   }
@@ -212,6 +221,7 @@ export class NodeNetwork {
   /** Leaves the host and the kernel path to another process. The packet thread goes on. */
   yield(): Promise<void> {
     this.#yielded ??= (async () => {
+      await this.floating.close(true);
       this.#options.listeners.setOffload(undefined);
       this.paths.close();
       this.host.stop();

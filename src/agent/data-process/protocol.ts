@@ -1,5 +1,6 @@
 /** The calls between the agent, its data process, and that process's successor. See docs/adr/0044. */
 
+import type { AddressStatus } from '../../dataplane/floating/index.js';
 import type { EgressBridge, HostState, ItemStatus } from '../../dataplane/host/index.js';
 import type { PacketIoConfig, PacketIoKind, PacketIoStats } from '../../dataplane/io/index.js';
 import type { KernelPath } from '../../dataplane/kernel/index.js';
@@ -63,6 +64,7 @@ export interface NetworkFacts {
   readonly hostProblems: ReturnType<HostState['problems']>;
   readonly egress: Pick<EgressBridge, 'subnet' | 'notes' | 'hiddenRoutes'>;
   readonly portProblems: readonly PortProblem[];
+  readonly addresses: readonly AddressStatus[];
   /** The host's firewall has lately dropped the proxy's connections to these TCP ports of tasks. */
   readonly blockedTargets: readonly number[];
 }
@@ -123,6 +125,8 @@ export interface ProcessCalls extends LastingCalls {
   takeCountedFlows(): Promise<CountedFlows>;
   /** The agent stops. The process ends too, unless it has something to serve. @returns Whether it ends. */
   release(): Promise<boolean>;
+  /** Hands the floating addresses to other nodes, and takes none until the next agent opens. */
+  leaveAddresses(): Promise<void>;
 
   /** Creates or adopts the interface of an attachment. It carries frames while the tables have its port. */
   openLink(id: string, link: LinkRow): Promise<void>;
@@ -159,6 +163,7 @@ export const OVERLAPPING_CALLS: readonly (keyof ProcessCalls)[] = [
   'deleteLink',
   'guarded',
   'hostItems',
+  'leaveAddresses',
   'ping',
   'joinEgress',
   'restrictEgress',

@@ -78,6 +78,8 @@ interface AgentRowTypes extends TableRowTypes {
   hostLinks: readonly string[];
   /** Restricts what a task reaches through the egress bridge. The key is the task id. */
   reach: NamespaceReach;
+  /** `ofNodes` has the floating addresses with which nodes have registered as their own. */
+  floating: { readonly isDrained: boolean; readonly ofNodes: readonly string[] };
   /** Masquerading does not give these ports to tasks. */
   reservedPorts: { readonly tcp: readonly number[]; readonly udp: readonly number[] };
   /** The key is `VNI MAC`, as in `fdb`. */

@@ -26,6 +26,8 @@ import { STARTS_MAX, Standby } from './standby.js';
 const RELAY_LINGER_MS = 300_000;
 /** Each copy of the packet thread's state has what changed during the last, so little is left for the pause. */
 const EARLY_COPIES = 3;
+/** This is enough for another node to take the floating addresses, and SIGKILL follows SIGTERM after two seconds. */
+const LEAVE_ADDRESSES_MS = 1200;
 
 export interface DataProcessOptions {
   readonly settings: ProcessSettings;
@@ -131,6 +133,7 @@ export class DataProcess {
     const opened = this.listeners.apply(applied, flows);
     network.apply(applied);
     await Promise.all([opened, network.dataplane.ask('barrier')]);
+    network.floating.apply(applied);
   }
 
   /** Lets go of namespaces that were deleted while no agent ran. */
@@ -178,6 +181,8 @@ export class DataProcess {
     this.#standby?.dismiss();
     const network = this.#network;
     const isUnused = this.isOpen && !this.isNeeded;
+    await network?.floating.leave(LEAVE_ADDRESSES_MS);
+    await network?.floating.close(false);
     this.#hasYielded = true;
     await this.listeners.ingress.close();
     await (isUnused ? network?.dissolve() : network?.close());
@@ -241,6 +246,7 @@ export class DataProcess {
     // The rows of release 0.2 come with the agent's first update.
     if (stopPredecessor !== undefined || this.#predecessor === undefined)
       await listeners.apply(applied, flows ?? (await this.#retirePredecessor()));
+    network.floating.apply(applied);
     this.#replaceStandby(files, network.dataplane.kernel?.programFds ?? {}, 1);
   }
 

@@ -28,6 +28,8 @@ const CHECK_INTERVAL_MS = 1000;
 const FIRST_AGENT_MS = 10_000;
 /** Log lines kept for the next agent. */
 const UNSENT_LINES_MAX = 32;
+/** Another node takes an address within a second. The rest of this time is for requests in progress. */
+const LEAVE_ADDRESSES_MS = 3000;
 const EXIT_BUG = 70;
 
 const settings: ProcessSettings = JSON.parse(process.argv[2] ?? '');
@@ -65,8 +67,10 @@ const { listeners, rows } = data;
 /** The calls that do not depend on who makes them. */
 const calls = {
   open: async (request) => {
-    if (data.isOpen) data.network.adoptEgress();
-    else {
+    if (data.isOpen) {
+      data.network.adoptEgress();
+      data.network.floating.stay();
+    } else {
       const opening = data.open(request);
       opened = opening.catch(() => {});
       await opening;
@@ -87,6 +91,7 @@ const calls = {
     if (!data.isNeeded) await close();
     return closed !== undefined;
   },
+  leaveAddresses: () => data.network.floating.leave(LEAVE_ADDRESSES_MS),
   spawn: (command) => {
     const packetFds = data.isOpen ? data.network.packetFds : {};
     const others = listeningSockets().filter((fd) => !Object.values(packetFds).includes(fd));

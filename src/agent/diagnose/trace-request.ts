@@ -5,6 +5,8 @@ import { once } from 'node:events';
 import type { Socket } from 'node:net';
 import { setTimeout as delay } from 'node:timers/promises';
 import dns from 'dns-packet';
+import { portKeyOf } from '../../base/floating-addresses.js';
+import { readLabel } from '../../base/labels.js';
 import type { ServiceEntry } from '../../base/service-model.js';
 import type { NetworkObject } from '../../base/swarm-model.js';
 import {
@@ -136,8 +138,10 @@ async function throughPort(
     );
   }
   const { publishedPort: port, targetPort } = published;
-  const before = await statsOf(swarm, port);
-  const bound = before?.openAt[0] ?? '::';
+  const floating = readLabel('shoal.address', service.labels);
+  const key = portKeyOf('tcp', port, floating);
+  const before = await statsOf(swarm, key);
+  const bound = floating ? findHeld(swarm, floating) : (before?.openAt[0] ?? '::');
   const address = bound === '::' || bound === '0.0.0.0' ? '127.0.0.1' : bound;
   const ingress = swarm.assignments.networks.find(({ spec }) => spec.ingress);
   // The proxy accepts before it has reached a task, and tries others if one fails.
@@ -149,7 +153,7 @@ async function throughPort(
       const taskId = flows.find(({ clientPort }) => clientPort === socket.localPort)?.taskId;
       const connects = (stats: typeof before) =>
         stats?.tasks.find((task) => task.taskId === taskId)?.connects ?? 0;
-      if (connects(await statsOf(swarm, port)) > connects(before)) return taskId;
+      if (connects(await statsOf(swarm, key)) > connects(before)) return taskId;
     }
     return undefined;
   };
@@ -164,9 +168,20 @@ async function throughPort(
   };
 }
 
-async function statsOf({ data, ingress }: ActiveSwarm, port: number) {
+async function statsOf({ data, ingress }: ActiveSwarm, key: string) {
   await data.refresh();
-  return ingress.stats().ports.find(({ key }) => key === `tcp/${port}`);
+  return ingress.stats().ports.find((port) => port.key === key);
+}
+
+/** A connection to an address that another node holds would enter there. */
+function findHeld({ data }: ActiveSwarm, addresses: readonly string[]): string {
+  const held = data.facts.addresses.find(
+    ({ address, state }) => state === 'holder' && addresses.includes(address),
+  );
+  if (held !== undefined) return held.address;
+  throw invalid(
+    `this node does not hold ${addresses[0]}: trace from the node that 'shoal address ls' names`,
+  );
 }
 
 /** Prefers an endpoint that the policy allows, and then one that is no task of the service. Without any it makes one. */

@@ -2,7 +2,7 @@ import { isIP } from 'node:net';
 import { networkInterfaces } from 'node:os';
 import ipaddr from 'ipaddr.js';
 import { EGRESS_BRIDGE } from '../../dataplane/host/index.js';
-import { findRoute, Netlink, queryLink } from '../../dataplane/io/index.js';
+import { findRoute, Netlink, queryAddresses, queryLink } from '../../dataplane/io/index.js';
 import type { HostAddress } from './addresses.js';
 
 /** The host's own interface in the ingress network. */
@@ -10,20 +10,39 @@ export const INGRESS_IFNAME = 'shoal-ingress';
 
 /**
  * Addresses of this host (the agent's network namespace), without those of interfaces that the agent made:
- * other hosts cannot reach them. Such interfaces may be left over from an agent that was killed.
+ * other hosts cannot reach them. Such interfaces may be left over from an agent that was killed. Floating addresses
+ * are left out too, because they move to other hosts.
  */
 export function hostAddresses(interfaces = networkInterfaces()): readonly HostAddress[] {
   const usable = Object.entries(interfaces).filter(
     ([name]) => name !== EGRESS_BRIDGE && name !== INGRESS_IFNAME,
   );
-  return usable.flatMap(([interfaceName, addresses]) =>
-    (addresses ?? []).map(({ address, family, internal }) => ({
-      interfaceName,
-      address,
-      family,
-      loopback: internal,
-    })),
+  // Only an address without a subnet can be floating, and most hosts have none.
+  const mayFloat = usable.some(([, addresses = []]) =>
+    addresses.some(({ address, cidr }) => address !== '::1' && /\/(32|128)$/.test(cidr ?? '')),
   );
+  const floating = mayFloat ? floatingAddresses() : [];
+  return usable.flatMap(([interfaceName, addresses]) =>
+    (addresses ?? [])
+      .filter(({ address }) => !floating.includes(address))
+      .map(({ address, family, internal }) => ({
+        interfaceName,
+        address,
+        family,
+        loopback: internal,
+      })),
+  );
+}
+
+function floatingAddresses(): string[] {
+  const netlink = new Netlink();
+  try {
+    return queryAddresses(netlink).flatMap(({ address, isFloating }) =>
+      isFloating ? address : [],
+    );
+  } finally {
+    netlink.close();
+  }
 }
 
 /** The addresses that this host can send VXLAN datagrams from. */

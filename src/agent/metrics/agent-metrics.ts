@@ -4,6 +4,7 @@ import type { ProblemList } from '../../problems/index.js';
 import type { Overviews } from '../problems/overviews.js';
 import { vipOutliers } from '../swarm/status.js';
 import type { SwarmNode } from '../swarm/swarm-node.js';
+import { addAddressMetrics } from './address-metrics.js';
 import { addIngressMetrics } from './ingress-metrics.js';
 import { addManagerMetrics } from './manager-metrics.js';
 import { addPathMetrics } from './path-metrics.js';
@@ -199,6 +200,7 @@ export function createMetrics(node: SwarmNode, overviews: Overviews): Metrics {
     },
   });
   addIngressMetrics(metrics, () => active()?.ingress);
+  addAddressMetrics(metrics, () => active()?.data.facts.addresses ?? []);
   metrics.add({
     name: 'shoal_vip_ejections_total',
     help: 'Times that a task behind a VIP was ejected from load balancing, by service and network.',

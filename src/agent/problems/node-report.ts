@@ -1,3 +1,4 @@
+import { SWARM_ADDRESSES_MAX } from '../../base/floating-addresses.js';
 import { FULL_VERSION } from '../../base/io/build-info.js';
 import {
   type Age,
@@ -54,6 +55,7 @@ export class NodeReporter {
       return { ...common, ...none, notices: limitNotices(ofHost) };
     }
     const { ports } = swarm.ingress.stats();
+    const { addresses } = swarm.data.facts;
     const failingPorts = watches.ports.update(ports, performance.now()).slice(0, LISTED_MAX);
     const ofSwarm = watches.notices.find(ports);
     const isPaused = ofSwarm.some(({ code }) => code === 'disk_full');
@@ -78,6 +80,7 @@ export class NodeReporter {
       deafTasks: watches.tasks.find(swarm, new Set(failingPorts.map(({ service }) => service))),
       failingTasks: [...new Set(failingTasks)].slice(0, LISTED_MAX),
       paths: reportPaths(swarm, isBrief),
+      ...(addresses.length > 0 && { addresses: addresses.slice(0, SWARM_ADDRESSES_MAX) }),
       ports: (isBrief ? [] : ports)
         .toSorted((a, b) => b.accepted - a.accepted)
         .slice(0, REPORTED_PORTS_MAX)

@@ -63,7 +63,14 @@ export class Overviews {
   }
 
   async #list(): Promise<ProblemList> {
-    const { state: _, nodes, services, ports, ...list } = await this.#answer({ isBrief: true });
+    const {
+      state: _,
+      nodes,
+      services,
+      ports,
+      addresses,
+      ...list
+    } = await this.#answer({ isBrief: true });
     this.#last = { list, atMs: performance.now() };
     return list;
   }

@@ -54,6 +54,7 @@ import { avoidedByEgress, reservedPorts } from './egress.js';
 import { EncryptionReport } from './encryption-report.js';
 
 import { Endpoints } from './endpoints.js';
+import { setFloatingRow } from './floating.js';
 import { FloodWarnings } from './flood-warnings.js';
 import { GossipSync } from './gossip-sync.js';
 import { InheritedView } from './inherited-view.js';
@@ -437,8 +438,20 @@ export class ActiveSwarm {
 
   /** Stops the tasks, deletes the attachments, and announces the departure to the other members. */
   async leave(): Promise<void> {
+    await this.#leaveAddresses();
     await this.#stop(true);
     await this.gossip.leave(LEAVE_GOSSIP_MS);
+  }
+
+  /** Hands over the floating addresses and stops the tasks, because the host shuts down. */
+  async shutDown(): Promise<void> {
+    await this.#leaveAddresses();
+    await this.#tasks?.shutDown();
+  }
+
+  async #leaveAddresses(): Promise<void> {
+    if (this.data.rows.one('floating') !== undefined)
+      await this.data.call('leaveAddresses').catch(() => {});
   }
 
   /** Tasks keep running and their records stay published; attachments are restored at the next start. */
@@ -507,6 +520,7 @@ export class ActiveSwarm {
     this.dataplane.setRing(assignments.gossipKeys);
     this.encryption.update();
     void this.#watchDevices();
+    setFloatingRow(this.data, this.identity.nodeId, assignments);
     this.host.reservePorts(reservedPorts(assignments, this.#options.config.gossipPort));
     if (networks !== assignments.networks)
       void this.attachments.reconcile(({ saved }) =>

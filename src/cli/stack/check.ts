@@ -1,5 +1,7 @@
+import { canSharePort } from '../../base/floating-addresses.js';
 import { IMPORT_PENDING_LABEL } from '../../base/import-pin.js';
 import { labelRefusal } from '../../base/label-problems.js';
+import { readLabel } from '../../base/labels.js';
 import {
   NAMESPACE_LABEL,
   PREDEFINED_NETWORKS,
@@ -53,7 +55,7 @@ export async function planStack(api: SwarmApi, stack: Stack, prune: boolean): Pr
   const services: PlannedService[] = [];
   for (const service of stack.services) {
     const { name, where, spec, dependsOn } = service;
-    const { endpoint } = await about(where, checkSpec(service));
+    const { endpoint, labels } = await about(where, checkSpec(service));
     const present = byName.get(name);
     if (present !== undefined && !isOwn(present))
       throw specError(
@@ -66,7 +68,7 @@ export async function planStack(api: SwarmApi, stack: Stack, prune: boolean): Pr
         `the mode cannot be changed: run 'shoal service rm ${name}' first`,
       );
     const ports = (endpoint?.ports ?? []).flatMap((port) =>
-      portUse(name, port.publishedPort, port.protocol, port.publishMode),
+      portUse(name, labels, port.publishedPort, port.protocol, port.publishMode),
     );
     const [taken] = finalPorts.conflicts(ports);
     if (taken !== undefined)
@@ -121,20 +123,25 @@ interface PortUse {
   /** Such as `80/tcp`. */
   readonly port: string;
   readonly isIngress: boolean;
+  readonly addresses: readonly string[] | undefined;
 }
 
 function portUse(
   service: string,
+  labels: ServiceSpec['labels'],
   number: number | undefined,
   protocol: string,
   mode: string | undefined,
 ): readonly PortUse[] {
-  return number ? [{ service, port: `${number}/${protocol}`, isIngress: mode !== 'host' }] : [];
+  const addresses = readLabel('shoal.address', labels);
+  return number
+    ? [{ service, port: `${number}/${protocol}`, isIngress: mode !== 'host', addresses }]
+    : [];
 }
 
 function portsInUse({ Spec, Endpoint }: ServiceJson): readonly PortUse[] {
   return (Endpoint?.Ports ?? []).flatMap((port) =>
-    portUse(Spec.Name, port.PublishedPort, port.Protocol, port.PublishMode),
+    portUse(Spec.Name, Spec.Labels ?? {}, port.PublishedPort, port.Protocol, port.PublishMode),
   );
 }
 
@@ -154,11 +161,14 @@ class PortTable {
     }
   }
 
-  /** Services can share a port only in host mode, so the first use of a port tells the mode of all. */
+  /** Services that share a port have it in the same mode, so the first use of a port tells the mode of all. */
   conflicts(wanted: readonly PortUse[]): readonly PortUse[] {
-    return wanted.flatMap(({ service, port, isIngress }) => {
+    return wanted.flatMap(({ service, port, isIngress, addresses }) => {
       const uses = this.#uses.get(port) ?? [];
-      return isIngress || uses[0]?.isIngress ? uses.filter((use) => use.service !== service) : [];
+      if (!isIngress && !uses[0]?.isIngress) return [];
+      return uses.filter(
+        (use) => use.service !== service && !canSharePort(addresses, use.addresses),
+      );
     });
   }
 }

@@ -27,9 +27,12 @@ export { loadNative, nativeUnavailableReason } from './native-binding.js';
 export { NativeKeys } from './native-keys.js';
 export {
   findLinkOfAddress,
+  isAboutFloatingAddress,
   listAddresses,
+  queryAddresses,
   removeAddress,
   setAddress,
+  setFloatingAddress,
 } from './netlink/addresses.js';
 export {
   type NetworkChange,
@@ -120,6 +123,7 @@ export {
   encodeSocketAddress,
   int32,
   isErrno,
+  openFreeSocket,
   openTcpSocketAs,
   SysError,
   sendUnixDatagram,

@@ -40,6 +40,7 @@ const SOCKADDR_LL_TYPE_OFFSET = 10;
 /** A super-frame with its headers. */
 const PACKET_BYTES_MAX = 65_536 + 64;
 const DRAIN_PACKETS_MAX = 20_000;
+const PACKETS_PER_TURN = 256;
 
 /** Classic BPF: code, jump if true, jump if false, operand. */
 type Filter = readonly (readonly [number, number, number, number])[];
@@ -59,6 +60,8 @@ interface LinkOptions {
   /** The first header of a packet; `virtio`: `struct virtio_net_hdr` before the Ethernet header. */
   readonly header: 'ip' | 'ethernet' | 'virtio';
   readonly filter: Filter | undefined;
+  /** The socket receives only arriving frames of this type, after tc. Other traffic then costs nothing. */
+  readonly etherType?: number;
   readonly bufferBytes?: number;
 }
 
@@ -69,9 +72,10 @@ let closing: Promise<unknown> = Promise.resolve();
 /** Receives copies of packets in the current network namespace. They queue in the kernel until they are read. */
 export class RawSocket {
   #fd: number;
+  #poll: ReturnType<typeof koffi.node.poll> | undefined;
 
   /** packet(7): sees packets before tc and the firewall when they arrive, and after both when they leave. */
-  static onLink({ link, header, filter, bufferBytes }: LinkOptions): RawSocket {
+  static onLink({ link, header, filter, etherType, bufferBytes }: LinkOptions): RawSocket {
     const c = calls();
     const type = header === 'ip' ? SOCK_DGRAM : SOCK_RAW;
     // Protocol 0 receives nothing until `bind`, so no packet bypasses the filter.
@@ -80,7 +84,7 @@ export class RawSocket {
         check(c.setsockopt(fd, SOL_PACKET, PACKET_VNET_HDR, int32(1), 4), 'PACKET_VNET_HDR');
       const address = Buffer.alloc(SOCKADDR_LL_BYTES);
       address.writeUInt16LE(AF_PACKET, 0);
-      address.writeUInt16BE(ETH_P_ALL, 2);
+      address.writeUInt16BE(etherType ?? ETH_P_ALL, 2);
       if (link !== undefined) {
         const ifreq = encodeIfreq(link);
         check(c.ioctlPointer(fd, SIOCGIFINDEX, ifreq), `SIOCGIFINDEX ${link}`);
@@ -143,6 +147,20 @@ export class RawSocket {
     return packets;
   }
 
+  /** Reports each packet as it arrives, until `close`. */
+  listen(onPacket: (packet: RawPacket) => void): void {
+    const onReadable = () => {
+      for (let i = 0; i < PACKETS_PER_TURN; i++) {
+        const packet = this.read();
+        if (packet === undefined) break;
+        onPacket(packet);
+      }
+      // A link that goes down sets an error, which ends the polling. The read has cleared it.
+      this.#poll?.start({ readable: true }, onReadable);
+    };
+    this.#poll = koffi.node.poll(this.#fd, { readable: true }, onReadable);
+  }
+
   /** Sends on the socket's link. @returns Whether the kernel took the frame. */
   send(frame: Uint8Array): boolean {
     return calls().send(this.#fd, frame, frame.length, 0) >= 0;
@@ -156,6 +174,8 @@ export class RawSocket {
   }
 
   close(): void {
+    this.#poll?.close();
+    this.#poll = undefined;
     const fd = this.#fd;
     this.#fd = -1;
     if (fd >= 0) closing = closing.then(() => new Promise((done) => close(fd, done)));

@@ -103,6 +103,7 @@ const SOCK_CLOEXEC = O_CLOEXEC;
 const SOL_SOCKET = 1;
 const SO_REUSEADDR = 2;
 const IPPROTO_IP = 0;
+const IP_FREEBIND = 15;
 const IP_TRANSPARENT = 19;
 const IP_BIND_ADDRESS_NO_PORT = 24;
 const IPV6_TRANSPARENT = 75;
@@ -202,6 +203,25 @@ export function openUdpSocket(address: string, port: number): number {
 /** Opens a TCP listener, for `net`'s `listen({ fd })`. */
 export function openTcpListener(address: string, port: number): number {
   return openBoundSocket(SOCK_STREAM, address, port);
+}
+
+/** Binds a socket to an address that the host need not have (IP_FREEBIND, ip(7)). */
+export function openFreeSocket(protocol: 'tcp' | 'udp', address: string, port: number): number {
+  const c = calls();
+  const family = isIPv4(address) ? AF_INET : AF_INET6;
+  const type = protocol === 'tcp' ? SOCK_STREAM : SOCK_DGRAM;
+  const fd = check(c.socket(family, type | SOCK_NONBLOCK | SOCK_CLOEXEC, 0), 'socket');
+  try {
+    // For UDP the option would let another program bind the same port.
+    if (protocol === 'tcp') c.setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, int32(1), 4);
+    check(c.setsockopt(fd, IPPROTO_IP, IP_FREEBIND, int32(1), 4), 'setsockopt IP_FREEBIND');
+    const target = encodeSocketAddress(address, port);
+    check(c.bind(fd, target, target.length), `bind ${address} port ${port}`);
+  } catch (error) {
+    closeSync(fd);
+    throw error;
+  }
+  return fd;
 }
 
 /** Opens an unbound TCP socket for the family of `address`, for `net.Socket`'s `fd`. */

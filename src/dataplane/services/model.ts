@@ -1,6 +1,7 @@
 /** The model of a service that all executors share: frontends, the policy of their flows, and backends. */
 import type { Access } from '../../base/access-labels.js';
 import type { BindTo } from '../../base/address-ranges.js';
+import type { AddressMode } from '../../base/floating-addresses.js';
 import type { BackendEntry, Ticket } from './balance/backend-set.js';
 import type { BalanceConfig } from './balance/config.js';
 import type { ClientAddressWay } from './balance/labels.js';
@@ -9,7 +10,7 @@ export type PortProtocol = 'tcp' | 'udp';
 
 /** What outside clients connect to. */
 export interface Frontend {
-  /** `tcp/80`; unique on a node. */
+  /** `portKeyOf` gives the form, such as `tcp/80`. */
   readonly key: string;
   readonly protocol: PortProtocol;
   readonly port: number;
@@ -17,6 +18,15 @@ export interface Frontend {
   readonly mode: 'ingress' | 'host';
   readonly serviceId: string;
   readonly serviceName: string;
+  /** Such a port listens only on these addresses, and on every node whether it holds them or not. */
+  readonly floating?: Floating;
+}
+
+export interface Floating {
+  readonly addresses: readonly string[];
+  readonly mode: AddressMode;
+  /** The kernel path knows the port by this number, because other ports may have the same protocol and port. */
+  readonly number: number;
 }
 
 /** What a service's labels say about its flows. Only `balance` applies to VIPs. */

@@ -9,9 +9,10 @@ import type {
   Problem,
   ServiceOverview,
 } from '../wire/overview.js';
+import { describeAddresses } from './address-rules.js';
 import type { Facts, NodeFacts } from './facts.js';
 import { isCut, isGivenUp } from './path-rules.js';
-import { deafTasksByService, tcpPortsOf } from './port-rules.js';
+import { deafTasksByService, keyOfPort, tcpPortsOf } from './port-rules.js';
 import { describeProgress } from './service-rules.js';
 import { byName } from './words.js';
 
@@ -43,6 +44,7 @@ export function buildOverview(facts: Facts, problems: readonly Problem[]): Overv
   const byId = new Map(facts.nodes.map((node) => [node.id, node]));
   const taskCounts = new Map<string, number>();
   const deaf = deafTasksByService(facts);
+  const addresses = describeAddresses(facts);
   const services = facts.services.map((service): ServiceOverview => {
     const { id, name, desired, stored, tasks } = service;
     const running = tasks.filter(
@@ -82,6 +84,7 @@ export function buildOverview(facts: Facts, problems: readonly Problem[]): Overv
     nodes,
     services: services.sort(byName),
     ports: sumPorts(facts),
+    ...(addresses.length > 0 && { addresses }),
   };
 }
 
@@ -101,8 +104,10 @@ function describePath(path: ReportedPath, end: NodeFacts | undefined): PathOverv
 
 function sumPorts({ nodes, services }: Facts): PortOverview[] {
   const targets = new Map<string, number>(
-    services.flatMap(({ name, ports }) =>
-      ports.map((one) => [`${one.protocol}/${one.publishedPort} ${name}`, one.targetPort] as const),
+    services.flatMap((service) =>
+      service.ports.map(
+        (one) => [`${keyOfPort(service, one)} ${service.name}`, one.targetPort] as const,
+      ),
     ),
   );
   const sums = new Map<string, PortCounters>();

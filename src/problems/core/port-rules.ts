@@ -1,5 +1,7 @@
 /** These rules find published ports whose connections fail. */
 import { groupBy } from '../../base/collections.js';
+import { portKeyOf } from '../../base/floating-addresses.js';
+import { readLabel } from '../../base/labels.js';
 import type { DeafTask } from '../wire/node-report.js';
 import type { Facts, ServiceFacts } from './facts.js';
 import {
@@ -17,6 +19,9 @@ import { listNodes, listWords } from './words.js';
 const LISTEN_MS = { some: 10_000, none: 30_000, failure: 300_000 };
 
 type Port = ServiceFacts['ports'][number];
+
+export const keyOfPort = ({ labels }: ServiceFacts, { protocol, publishedPort }: Port) =>
+  portKeyOf(protocol, publishedPort, readLabel('shoal.address', labels));
 
 export const tcpPortsOf = ({ ports }: ServiceFacts) =>
   ports.filter(({ protocol, publishMode }) => protocol === 'tcp' && publishMode === 'ingress');
@@ -66,7 +71,7 @@ export const wrongTargetPorts: Rule = (scene) => {
     const { where, remedy, mayBeStarting } = explainDeafness(name, port, task);
     return [
       {
-        object: { kind: 'port', name: `tcp/${port.publishedPort}` },
+        object: { kind: 'port', name: keyOfPort(service, port) },
         severity: mayBeStarting && task.since.ageMs < LISTEN_MS.failure ? 'warning' : 'failure',
         summary: `port ${port.publishedPort} leads to port ${port.targetPort} of ${name}, whose tasks listen ${where}`,
         remedy,
@@ -93,7 +98,7 @@ export const failingPorts: Rule = (scene) => {
     const nodes = group.map((one) => one.node);
     const sum = (key: 'failures' | 'attempts') => group.reduce((a, one) => a + one.port[key], 0);
     const number = Number.parseInt(port.port.slice(4), 10);
-    const published = tcpPortsOf(service).find((one) => `tcp/${one.publishedPort}` === port.port);
+    const published = tcpPortsOf(service).find((one) => keyOfPort(service, one) === port.port);
     const task = deaf.get(service.name)?.[0].task;
     const deafness = published && task && explainDeafness(service.name, published, task);
     return [

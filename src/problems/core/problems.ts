@@ -1,6 +1,12 @@
 import { compareNames } from '../../base/compare-names.js';
 import { PROBLEM_CODES, PROBLEMS, type ProblemCode, SEVERITIES } from '../wire/codes.js';
 import type { Problem } from '../wire/overview.js';
+import {
+  conflictingAddresses,
+  loneHolders,
+  splitAddresses,
+  unheldAddresses,
+} from './address-rules.js';
 import type { Facts } from './facts.js';
 import {
   activeFaults,
@@ -57,6 +63,10 @@ const RULES: Partial<Record<ProblemCode, Rule>> = {
   update_paused: pausedUpdates,
   update_rolled_back: rolledBackUpdates,
   tasks_unhealthy: unhealthyTasks,
+  address_conflict: conflictingAddresses,
+  address_unheld: unheldAddresses,
+  address_split: splitAddresses,
+  address_no_standby: loneHolders,
   wrong_target_port: wrongTargetPorts,
   port_failing: failingPorts,
   label_ignored: ignoredLabels,

@@ -2,7 +2,15 @@
 export const SEVERITIES = ['failure', 'warning', 'note'] as const;
 export type Severity = (typeof SEVERITIES)[number];
 
-export type ObjectKind = 'swarm' | 'node' | 'path' | 'network' | 'service' | 'port' | 'fault';
+export type ObjectKind =
+  | 'swarm'
+  | 'node'
+  | 'path'
+  | 'network'
+  | 'service'
+  | 'port'
+  | 'address'
+  | 'fault';
 
 interface Row {
   /** A rule may choose another severity for one case. */
@@ -55,6 +63,10 @@ export const PROBLEMS = {
   update_paused: { severity: 'warning', title: 'the update of a service is paused' },
   update_rolled_back: { severity: 'note', title: 'the update of a service was rolled back' },
   tasks_unhealthy: { severity: 'warning', title: 'running tasks fail their checks' },
+  address_conflict: { severity: 'failure', title: 'another host has a floating address' },
+  address_unheld: { severity: 'failure', title: 'no node holds a floating address' },
+  address_split: { severity: 'warning', title: 'several nodes hold a floating address' },
+  address_no_standby: { severity: 'warning', title: 'no other node can take a floating address' },
   port_taken: { severity: 'failure', title: 'a published port is not open' },
   published_port_unserved: { severity: 'failure', title: 'the firewall drops flows to tasks' },
   wrong_target_port: { severity: 'failure', title: 'no task listens on the target port' },

@@ -1,5 +1,6 @@
 /** A node answers `GET /shoal/v1/node-report` with what only it knows. Later versions may add optional fields and codes. */
 import * as z from 'zod';
+import { SWARM_ADDRESSES_MAX } from '../../base/floating-addresses.js';
 import { SEVERITIES } from './codes.js';
 
 export const REPORTED_NOTICES_MAX = 64;
@@ -88,6 +89,18 @@ const deafTask = z.object({
 });
 export type DeafTask = z.infer<typeof deafTask>;
 
+/** The fields are those of `AddressStatus`. */
+const floatingAddress = z.object({
+  address: name,
+  state: name,
+  link: name.optional(),
+  obstacle: name.optional(),
+  error: text.optional(),
+  holder: name.optional(),
+  foreignMac: name.optional(),
+});
+export type ReportedAddress = z.infer<typeof floatingAddress>;
+
 const fault = z.object({
   id: name,
   /** The text ends with the names of the nodes. */
@@ -117,6 +130,7 @@ export const nodeReport = z.object({
   /** A brief report has only the paths that are not ordinary, and no ports. */
   paths: z.array(path).max(REPORTED_PATHS_MAX),
   ports: z.array(portCounters).max(REPORTED_PORTS_MAX),
+  addresses: z.array(floatingAddress).max(SWARM_ADDRESSES_MAX).optional(),
 });
 export type NodeReport = z.infer<typeof nodeReport>;
 

@@ -48,6 +48,8 @@ export interface Overview extends ProblemList {
   readonly services: readonly ServiceOverview[];
   /** The counters are sums over the nodes that answered. */
   readonly ports: readonly PortOverview[];
+  /** It is absent if no service has a floating address. */
+  readonly addresses?: readonly AddressOverview[];
 }
 
 export interface NodeOverview {
@@ -109,4 +111,16 @@ export interface ServiceOverview {
 
 export interface PortOverview extends PortCounters {
   readonly targetPort?: number;
+}
+
+/** Nodes and services are given by name. */
+export interface AddressOverview {
+  readonly address: string;
+  readonly mode: 'link' | 'routed';
+  readonly services: readonly string[];
+  readonly holders: readonly string[];
+  /** These nodes could take the address. A worker knows only of itself. */
+  readonly standbys: readonly string[];
+  /** These nodes have handed the address over, and still carry its open connections. */
+  readonly formerHolders: readonly string[];
 }

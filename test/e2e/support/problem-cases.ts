@@ -164,6 +164,14 @@ export class Bed {
 
 const pasted = async (work: Promise<unknown>) => void (await work);
 
+/** Creates a service with a floating address, and gives each of these nodes a link of its own in that subnet. */
+async function floatOn(bed: Bed, nodes: readonly string[]) {
+  const link = 'ip link add lan0 up type veth peer name lan1; ip link set lan1 up';
+  for (const node of nodes) await bed.sh(node, `${link}; ip address add 192.0.2.1/24 dev lan0`);
+  const remove = await bed.create('float', `-p 8086:80 --label shoal.address=192.0.2.10 ${SERVER}`);
+  return () => Promise.all([remove(), ...nodes.map((node) => bed.sh(node, 'ip link del lan0'))]);
+}
+
 export const CASES: Readonly<Record<string, Case>> = {
   'an impossible constraint': {
     ...{
@@ -269,6 +277,29 @@ export const CASES: Readonly<Record<string, Case>> = {
       const remove = await bed.create('late', `-p 8085:80 ${SERVER}`);
       return () => end().then(remove);
     },
+  },
+  'a floating address that another host has': {
+    ...{ code: 'address_conflict', severity: 'failure', object: '10.213.0.99' },
+    summary: /^10.213.0.99 of float is not taken: the host with the MAC \S+ answers for it/,
+    async cause(bed) {
+      await bed.lab.addHost(bed.t, '10.213.0.99/24');
+      return bed.create('float', `-p 8086:80 --label shoal.address=10.213.0.99 ${SERVER}`);
+    },
+  },
+  'a floating address outside all subnets': {
+    ...{ code: 'address_unheld', severity: 'failure', object: '192.0.2.10' },
+    summary: /^no node can hold 192.0.2.10 of float/,
+    cause: (bed) => floatOn(bed, []),
+  },
+  'a floating address on the link of one node': {
+    ...{ code: 'address_no_standby', severity: 'warning', object: '192.0.2.10' },
+    summary: /^only node4 can hold 192.0.2.10 of float/,
+    cause: (bed) => floatOn(bed, ['node4']),
+  },
+  'a floating address on two separate links': {
+    ...{ code: 'address_split', severity: 'warning', object: '192.0.2.10' },
+    summary: /^node3 and node4 each hold 192.0.2.10 of float/,
+    cause: (bed) => floatOn(bed, ['node3', 'node4']),
   },
   'a failing check': {
     ...{ code: 'tasks_unhealthy', severity: 'failure', object: 'sick' },

@@ -101,7 +101,7 @@ function serviceEntryOf(service: ServiceObject, before: ServiceEntry | undefined
     id,
     version,
     name: spec.name,
-    labels: spec.labels,
+    labels: withBindOfFloating(spec.labels),
     endpointMode: endpoint.spec.mode,
     virtualIps: endpoint.virtualIps,
     ports: endpoint.ports.filter(({ publishMode }) => publishMode === 'ingress'),
@@ -110,6 +110,12 @@ function serviceEntryOf(service: ServiceObject, before: ServiceEntry | undefined
   const kept = before !== undefined && same({ ...entry, version: before.version }, before);
   serviceEntries.set(service, kept ? before : entry);
   return kept ? before : entry;
+}
+
+/** An older node ignores `shoal.address`, and would open the ports on all its addresses. `shoal.bind` keeps them closed. */
+function withBindOfFloating(labels: ServiceEntry['labels']): ServiceEntry['labels'] {
+  const addresses = readLabel('shoal.address', labels);
+  return addresses === undefined ? labels : { ...labels, 'shoal.bind': addresses.join() };
 }
 
 /** Networks in the task spec take precedence over the deprecated ones of the service. */

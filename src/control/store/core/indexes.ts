@@ -14,7 +14,8 @@ import type { Rows, TableName } from './rows.js';
 
 /** Services that publish a port. */
 export interface Publishers {
-  readonly ingress: ServiceId | undefined;
+  /** Several services may publish the same port on different floating addresses. */
+  readonly ingress: ReadonlySet<ServiceId>;
   /** Several services may publish the same port in host mode, on different nodes. */
   readonly host: ReadonlySet<ServiceId>;
 }
@@ -43,7 +44,7 @@ export class Indexes {
   readonly #attachmentsByKey = new Map<string, AttachmentId>();
   readonly #tasksByService = new Map<ServiceId, Set<TaskId>>();
   readonly #tasksByNode = new Map<NodeId, Set<TaskId>>();
-  readonly #ingressPorts = new Map<string, ServiceId>();
+  readonly #ingressPorts = new Map<string, Set<ServiceId>>();
   readonly #hostPorts = new Map<string, Set<ServiceId>>();
 
   addressesOn(network: NetworkId): ReadonlyMap<string, AddressUser> {
@@ -72,7 +73,7 @@ export class Indexes {
 
   publishersOf(protocol: PortConfig['protocol'], port: number): Publishers {
     const key = portKey(protocol, port);
-    return { ingress: this.#ingressPorts.get(key), host: this.#hostPorts.get(key) ?? NONE };
+    return { ingress: this.#ingressPorts.get(key) ?? NONE, host: this.#hostPorts.get(key) ?? NONE };
   }
 
   clear(): void {
@@ -119,8 +120,8 @@ export class Indexes {
     for (const { publishMode, protocol, publishedPort } of row.endpoint.ports) {
       if (publishedPort === 0) continue;
       const key = portKey(protocol, publishedPort);
-      if (publishMode === 'ingress') setEntry(this.#ingressPorts, key, row.id, present);
-      else setMember(this.#hostPorts, key, row.id, present);
+      const index = publishMode === 'ingress' ? this.#ingressPorts : this.#hostPorts;
+      setMember(index, key, row.id, present);
     }
   }
 

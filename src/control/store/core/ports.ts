@@ -1,4 +1,6 @@
+import { canSharePort } from '../../../base/floating-addresses.js';
 import type { PortConfig, ServiceObject, ServiceSpec } from '../../../base/service-model.js';
+import { checkFloatingAddresses, floatingAddressesOf } from './floating.js';
 import { exhausted, invalid } from './refuse.js';
 import type { ReadonlyState } from './state.js';
 
@@ -20,7 +22,9 @@ export function allocatePorts(
   before: ServiceObject | undefined,
 ): readonly Port[] {
   const wanted = spec.endpoint?.ports ?? [];
-  for (const port of wanted) checkConflict(state, port, before?.id);
+  checkFloatingAddresses(state, spec, before);
+  const addresses = floatingAddressesOf(state, spec);
+  for (const port of wanted) checkConflict(state, port, addresses, before?.id);
   // Ports that must not be assigned: those the user chose, and those kept from before.
   const reserved = new Set(wanted.map(keyOf));
   const previous = new Map<string, Port[]>();
@@ -35,7 +39,8 @@ export function allocatePorts(
       return { ...port, publishedPort: port.publishedPort ?? 0 };
     const same = previous.get(targetOf(port));
     let again = same?.pop();
-    while (again !== undefined && reserved.has(keyOf(again))) again = same?.pop();
+    while (again !== undefined && (reserved.has(keyOf(again)) || isShared(state, again)))
+      again = same?.pop();
     if (again !== undefined) reserved.add(keyOf(again));
     return again && { ...port, publishedPort: again.publishedPort };
   });
@@ -66,6 +71,11 @@ function isDynamic({ publishMode, publishedPort }: Port): boolean {
   );
 }
 
+/** A port that others have on their floating addresses is not kept, because the service's own addresses may change. */
+function isShared(state: ReadonlyState, { protocol, publishedPort }: Port): boolean {
+  return state.publishersOf(protocol, publishedPort).ingress.size > 1;
+}
+
 /** Identifies a port without a number across updates. */
 function targetOf({ protocol, targetPort, name = '' }: PortConfig): string {
   return `${protocol}/${targetPort}/${name}`;
@@ -75,11 +85,20 @@ function targetOf({ protocol, targetPort, name = '' }: PortConfig): string {
  * Several services may publish the same port in host mode: the scheduler puts them on different
  * nodes.
  */
-function checkConflict(state: ReadonlyState, port: PortConfig, self: string | undefined): void {
+function checkConflict(
+  state: ReadonlyState,
+  port: PortConfig,
+  addresses: readonly string[] | undefined,
+  self: string | undefined,
+): void {
   if (!isNumbered(port)) return;
   const { ingress, host } = state.publishersOf(port.protocol, port.publishedPort);
-  if (ingress !== undefined && ingress !== self)
-    throw inUse(state, port, ingress, 'an ingress port');
+  for (const id of [...ingress].filter((one) => one !== self).sort()) {
+    const others = floatingAddressesOf(state, state.row('service', id)?.spec);
+    if (canSharePort(addresses, others)) continue;
+    const remedy = (addresses ?? others) ? ': give each its own shoal.address' : '';
+    throw inUse(state, port, id, `an ingress port${remedy}`);
+  }
   const [other] = [...host].filter((id) => id !== self).sort();
   if (port.publishMode === 'ingress' && other !== undefined)
     throw inUse(state, port, other, 'a host-published port');
@@ -102,10 +121,7 @@ function freePort(
   for (let port = first; port <= DYNAMIC_PORT_LAST; port++) {
     if (reserved.has(keyOf({ protocol, publishedPort: port } as PortConfig))) continue;
     const { ingress, host } = state.publishersOf(protocol, port);
-    const taken =
-      (ingress !== undefined && ingress !== before?.id) ||
-      [...host].some((id) => id !== before?.id);
-    if (!taken) return port;
+    if ([...ingress, ...host].every((id) => id === before?.id)) return port;
   }
   throw exhausted(
     'port',

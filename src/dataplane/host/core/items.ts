@@ -69,7 +69,7 @@ interface FilterItem {
 /** An nftables table. */
 export interface TableItem {
   readonly kind: 'table';
-  readonly family: 'ip' | 'ip6' | 'inet' | 'bridge';
+  readonly family: 'ip' | 'ip6' | 'inet' | 'bridge' | 'arp' | 'netdev';
   readonly name: string;
   /** The sets and chains, in the syntax of nft. They must load where Shoal's links do not exist: operators save them. */
   readonly body: string;

@@ -3,6 +3,7 @@ import {
   decodeAttributes,
   decodeFilterQdisc,
   type FilterQdisc,
+  isAboutFloatingAddress,
   type Message,
   NETLINK_NETFILTER,
   Netlink,
@@ -79,7 +80,7 @@ export function watchHost(report: (event: HostEvent) => void): () => void {
   routing.acceptOnly(Object.values(RTM));
   routing.subscribe(
     GROUPS,
-    (message) => report(eventOf(message)),
+    (message) => isAboutFloatingAddress(message) || report(eventOf(message)),
     () => report({ kind: 'lost' }),
   );
   const stops = [() => routing.close(), watchLegacy(() => report({ kind: 'firewall' }))];

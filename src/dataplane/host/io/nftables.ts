@@ -13,7 +13,7 @@ import {
 import type { TableItem } from '../core/items.js';
 
 const GET = { TABLE: 0x0a01, CHAIN: 0x0a04, RULE: 0x0a07 };
-const FAMILIES = { inet: 1, ip: 2, bridge: 7, ip6: 10 };
+const FAMILIES = { inet: 1, ip: 2, arp: 3, netdev: 5, bridge: 7, ip6: 10 };
 const NFGENMSG_BYTES = 4;
 /** The first attribute of tables, chains and rules is the name of the table. */
 const NFTA_TABLE = 1;

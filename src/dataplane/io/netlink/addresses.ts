@@ -1,17 +1,20 @@
 import ipaddr from 'ipaddr.js';
+import { canonicalAddress } from '../../../base/ip-address.js';
 import { findLink, type Link } from './links.js';
 import {
   AF_INET,
   AF_INET6,
   attribute,
   decodeAttributes,
+  type Message,
   NLM_F_CREATE,
   NLM_F_DUMP,
+  NLM_F_EXCL,
   NLM_F_REPLACE,
   u8,
   u32,
 } from './message.js';
-import type { Netlink } from './socket.js';
+import type { Netlink, Request } from './socket.js';
 
 // linux/if_addr.h
 const RTM_NEWADDR = 20;
@@ -21,6 +24,10 @@ const IFADDRMSG_BYTES = 8;
 const IFA_ADDRESS = 1;
 const IFA_LOCAL = 2;
 const IFA_F_NODAD = 2;
+const IFA_CACHEINFO = 6;
+const IFA_RT_PRIORITY = 9;
+/** This metric marks a floating address. `IFA_PROTO` is made for that, but needs Linux 5.18. */
+const FLOATING_METRIC = 9474;
 
 /** An address literal as netlink takes it. */
 export function encodeAddress(address: string): { family: number; bytes: Buffer } {
@@ -39,6 +46,38 @@ export async function setAddress(netlink: Netlink, index: number, cidr: string):
     flags: NLM_F_CREATE | NLM_F_REPLACE,
     parts: encodeLinkAddress(index, cidr),
   });
+}
+
+/**
+ * Adds or renews a floating address, which the kernel deletes after its lifetime. It is deprecated from the start, so the
+ * host does not choose it as a source.
+ *
+ * @param isRenewal Without it the call fails if the link has the address, which may be the operator's.
+ */
+export async function setFloatingAddress(
+  netlink: Netlink,
+  index: number,
+  address: string,
+  lifetimeMs: number,
+  isRenewal: boolean,
+): Promise<void> {
+  await netlink.request({
+    what: `add address ${address}`,
+    type: RTM_NEWADDR,
+    flags: NLM_F_CREATE | (isRenewal ? NLM_F_REPLACE : NLM_F_EXCL),
+    parts: [
+      ...encodeLinkAddress(index, address),
+      attribute(IFA_CACHEINFO, u32(0, lifetimeMs / 1000, 0, 0)),
+      attribute(IFA_RT_PRIORITY, u32(FLOATING_METRIC)),
+    ],
+  });
+}
+
+/** Returns whether the message is about a floating address. Each renewal causes one, which watchers should ignore. */
+export function isAboutFloatingAddress({ type, body }: Pick<Message, 'type' | 'body'>): boolean {
+  if (type !== RTM_NEWADDR && type !== RTM_DELADDR) return false;
+  const metric = decodeAttributes(body, IFADDRMSG_BYTES).get(IFA_RT_PRIORITY)?.readUInt32LE();
+  return metric === FLOATING_METRIC && body[1] === (body[0] === AF_INET ? 32 : 128);
 }
 
 export async function removeAddress(netlink: Netlink, index: number, cidr: string): Promise<void> {
@@ -62,17 +101,32 @@ export function decodeAddress(bytes: Buffer): string {
   return ipaddr.fromByteArray([...bytes]).toString();
 }
 
-async function dumpAddresses(netlink: Netlink, index: number) {
-  const bodies = await netlink.request({
-    what: 'list addresses',
-    type: RTM_GETADDR,
-    flags: NLM_F_DUMP,
-    parts: [u32(0, index)],
-  });
+const dumpRequest = (index: number): Request => ({
+  what: 'list addresses',
+  type: RTM_GETADDR,
+  flags: NLM_F_DUMP,
+  parts: [u32(0, index)],
+});
+
+function decodeDump(bodies: readonly Buffer[]) {
   return bodies.flatMap((body) => {
     const values = decodeAttributes(body, IFADDRMSG_BYTES);
     const bytes = values.get(IFA_LOCAL) ?? values.get(IFA_ADDRESS);
-    return bytes === undefined ? [] : { index: body.readUInt32LE(4), bytes, prefix: body[1] };
+    if (bytes === undefined) return [];
+    const isFloating = isAboutFloatingAddress({ type: RTM_NEWADDR, body });
+    return { index: body.readUInt32LE(4), bytes, prefix: body[1] as number, isFloating };
+  });
+}
+
+const dumpAddresses = async (netlink: Netlink, index: number) =>
+  decodeDump(await netlink.request(dumpRequest(index)));
+
+/** Lists the IP addresses of all links in their canonical form, on this thread. */
+export function queryAddresses(netlink: Netlink) {
+  return decodeDump(netlink.query(dumpRequest(0))).flatMap(({ bytes, ...rest }) => {
+    const isIp = bytes.length === 4 || bytes.length === 16;
+    const address = isIp ? canonicalAddress(decodeAddress(bytes)) : undefined;
+    return address === undefined ? [] : { ...rest, address };
   });
 }
 

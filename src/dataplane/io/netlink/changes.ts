@@ -1,4 +1,5 @@
 import { isErrno } from '../sys.js';
+import { isAboutFloatingAddress } from './addresses.js';
 import { AF_INET6, decodeAttributes, type Message, u32 } from './message.js';
 import { Netlink } from './socket.js';
 
@@ -41,17 +42,19 @@ function changeOf({ type, body }: Message): NetworkChange | undefined {
 export function watchNetwork(onChange: (change: NetworkChange) => void): () => void {
   const netlink = new Netlink();
   netlink.subscribe(GROUPS, (message) => {
-    const change = changeOf(message);
+    const change = isAboutFloatingAddress(message) ? undefined : changeOf(message);
     if (change !== undefined) onChange(change);
   });
   return () => netlink.close();
 }
 
-/** Reports that an address was added or removed, unless it is link-local. @returns A function that stops it. */
+/** Reports that an address was added or removed, unless it is link-local or floating. @returns A function that stops it. */
 export function watchAddresses(onChange: () => void): () => void {
   const netlink = new Netlink();
   // The scope is the fourth byte of `struct ifaddrmsg`.
-  netlink.subscribe(ADDRESS_GROUPS, ({ body }) => body[3] !== RT_SCOPE_LINK && onChange());
+  netlink.subscribe(ADDRESS_GROUPS, (message) => {
+    if (message.body[3] !== RT_SCOPE_LINK && !isAboutFloatingAddress(message)) onChange();
+  });
   return () => netlink.close();
 }
 

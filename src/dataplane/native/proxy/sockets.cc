@@ -69,11 +69,15 @@ bool should_try_ipv4(const ListenAddress& address, int error) {
          (address.is_any() || IN6_IS_ADDR_V4MAPPED(&address.ip));
 }
 
+/** A port listens on a floating address before the node holds it. The option applies to IPv6 too. */
+void allow_absent_address(int fd) { set_option(fd, IPPROTO_IP, IP_FREEBIND, 1); }
+
 int listen_on(const Endpoint& own, int backlog) {
   const int family = own.any.sa_family;
   const int fd = socket(family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
   if (fd < 0) return -errno;
   set_option(fd, SOL_SOCKET, SO_REUSEADDR, 1);
+  allow_absent_address(fd);
   set_tcp_options(fd);
   if (family == AF_INET6 && !set_option(fd, IPPROTO_IPV6, IPV6_V6ONLY, 0)) return failed(fd);
   if (bind(fd, &own.any, own.length()) != 0 || listen(fd, backlog) != 0) return failed(fd);
@@ -102,6 +106,7 @@ int bind_datagrams(const Endpoint& own) {
   const int family = own.any.sa_family;
   const int fd = open_socket(family, SOCK_DGRAM);
   if (fd < 0) return fd;
+  allow_absent_address(fd);
   if (family == AF_INET6 && !set_option(fd, IPPROTO_IPV6, IPV6_V6ONLY, 0)) return failed(fd);
   if (!set_port_options(fd, family) || bind(fd, &own.any, own.length()) != 0) return failed(fd);
   return fd;

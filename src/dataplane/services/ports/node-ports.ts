@@ -257,8 +257,8 @@ const PROTOCOLS = { tcp: PROTOCOL_TCP, udp: PROTOCOL_UDP } as const;
 
 const wordsOf = (address: string) => [...addressWords(address)];
 
-function serviceIdOf({ protocol, port }: PublishedPort): ServiceId {
-  return { vni: 0, number: (PROTOCOLS[protocol] << 16) | port };
+function serviceIdOf({ protocol, port, floating }: PublishedPort): ServiceId {
+  return { vni: 0, number: floating?.number ?? (PROTOCOLS[protocol] << 16) | port };
 }
 
 function flowBackendOf(

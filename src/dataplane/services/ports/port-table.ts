@@ -604,6 +604,7 @@ function proxyProtocolOf({ clientAddress, protocol }: PublishedPort): Upstream['
 
 function isSameListener(a: PublishedPort, b: PublishedPort): boolean {
   if (a.serviceId !== b.serviceId || a.mode !== b.mode) return false;
+  if (a.floating?.number !== b.floating?.number) return false;
   // In host mode a port belongs to one task.
   return a.mode === 'ingress' || a.backends[0]?.key === b.backends[0]?.key;
 }

@@ -1,8 +1,11 @@
 import { type Access, OPEN_ACCESS, readAccess } from '../../../base/access-labels.js';
 import type { BindTo } from '../../../base/address-ranges.js';
 import { compareText, entryOf, MultiMap } from '../../../base/collections.js';
+import { portKeyOf } from '../../../base/floating-addresses.js';
 import { invalidLabelWarnings } from '../../../base/label-problems.js';
+import { readLabel } from '../../../base/labels.js';
 import { PUBLISHED_PORTS_MAX } from '../../../base/service-model.js';
+import { hashText } from '../../core/hash.js';
 import type { BackendState } from '../balance/backend-set.js';
 import { BACKENDS_MAX } from '../balance/backend-set.js';
 import type { BalanceConfig } from '../balance/config.js';
@@ -84,6 +87,7 @@ export function derivePublishedPorts(inputs: IngressInputs): DerivedPorts {
       );
     else ports.set(port.key, port);
   };
+  const numbers = new Set<number>();
   const read = new Map<string, Pick<PublishedPort, 'access' | 'bind'>>();
   for (const service of [...inputs.services].sort((a, b) => compareText(a.id, b.id))) {
     const { access, bind = inputs.bind } = readAccess(service.labels);
@@ -92,6 +96,8 @@ export function derivePublishedPorts(inputs: IngressInputs): DerivedPorts {
       problems.push(`service ${service.name}: ${text}`);
     if (service.ports.length === 0) continue;
     const { balance, clientAddress } = balanceOfLabels(service.labels);
+    const addresses = readLabel('shoal.address', service.labels);
+    const mode = readLabel('shoal.address.mode', service.labels);
     for (const { protocol, publishedPort, targetPort } of service.ports) {
       if (!isProtocol(protocol)) {
         problems.push(
@@ -103,8 +109,10 @@ export function derivePublishedPorts(inputs: IngressInputs): DerivedPorts {
         problems.push(
           `port ${publishedPort}/udp of service ${service.name}: sent without client addresses, since proxy-v1 does not support UDP: use proxy-v2`,
         );
+      const key = portKeyOf(protocol, publishedPort, addresses);
       add({
-        key: `${protocol}/${publishedPort}`,
+        key,
+        ...(addresses && { floating: { addresses, mode, number: takeNumber(key, numbers) } }),
         protocol,
         port: publishedPort,
         targetPort,
@@ -129,6 +137,16 @@ export function derivePublishedPorts(inputs: IngressInputs): DerivedPorts {
     if (port !== undefined) add(port);
   }
   return { ports: withTasks([...ports.values()], inputs.endpoints), problems };
+}
+
+/** The highest bit sets these numbers apart from those of other ports. A hash keeps them through restarts. */
+function takeNumber(key: string, taken: Set<number>): number {
+  for (let seed = 0; ; seed++) {
+    const number = (hashText(key, seed) | (1 << 31)) >>> 0;
+    if (taken.has(number)) continue;
+    taken.add(number);
+    return number;
+  }
 }
 
 /** Gives the ports in ingress mode their backends. */

@@ -75,10 +75,16 @@ const anyServiceSpec = fc
     ),
     endpointMode: fc.constantFrom('vip' as const, 'vip' as const, 'dnsrr' as const),
     schedule: fc.constantFrom({}, { 'shoal.schedule': '@daily' }),
+    floating: fc.constantFrom<ServiceSpec['labels']>(
+      ...[{}, {}, {}, {}],
+      { 'shoal.address': '192.0.2.10' },
+      { 'shoal.address': '192.0.2.11', 'shoal.address.mode': 'routed' },
+      { 'shoal.address': '192.0.2.11,2001:db8::11' },
+    ),
   })
-  .map(({ n, schedule, secrets, configs, networks, ports, mode, endpointMode }) =>
+  .map(({ n, floating, schedule, secrets, configs, networks, ports, mode, endpointMode }) =>
     serviceSpec(`web${n}`, {
-      labels: mode.kind === 'global-job' ? schedule : {},
+      labels: mode.kind === 'global-job' ? schedule : floating,
       task: {
         container: {
           image: 'host',

@@ -82,7 +82,7 @@ export class PortsFirewall {
     this.#host.release(OWNER);
   }
 
-  /** @param port The number of a published port. */
+  /** @param port Protocol and port, combined as in `readPorts`. */
   findObstacle(port: number, nowMs: number): NodeObstacle | undefined {
     if (this.#state === 'no_nftables') return 'no_nftables';
     if (this.#state === 'failed' && queryNftSet('ip', PORTS_TABLE, 'refused') === undefined)

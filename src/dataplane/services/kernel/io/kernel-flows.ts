@@ -140,10 +140,11 @@ export class KernelFlows implements FlowOffload, KernelServices {
   }
 
   findObstacle(id: ServiceId): NodeObstacle | undefined {
-    const addresses = this.#parts.tables.get(id)?.service.addresses;
+    const { addresses, published } = this.#parts.tables.get(id)?.service ?? {};
     if (addresses?.length === 0) return 'maps_full';
     if (addresses?.every((one) => this.#externalDevices.isProxied(one))) return 'no_ethernet';
-    return this.#firewall.findObstacle(id.number, performance.now());
+    const port = published ? (published.protocol << 16) | published.port : id.number;
+    return this.#firewall.findObstacle(port, performance.now());
   }
 
   get proxiedLinks(): readonly string[] {

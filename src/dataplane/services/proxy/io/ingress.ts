@@ -215,10 +215,10 @@ export class Ingress {
 
   /** Opens or moves ports whose addresses have changed. With `isRetry` it also tries those that failed before. */
   #openPorts(isRetry: boolean): void {
-    const isBound = [...this.#ports.values()].some(({ port }) => port.bind !== undefined);
+    const isBound = [...this.#ports.values()].some(({ port }) => port.bind && !port.floating);
     if (isBound) this.#own = (this.#options.ownAddresses ?? ownAddresses)();
     for (const [listener, open] of this.#ports) {
-      const { addresses, omitted } = bindAddresses(open.port.bind, this.#own);
+      const { addresses, omitted } = this.#addressesOf(open.port);
       const before = isRetry ? (open.state?.openAt ?? []) : open.addresses;
       const isSame = addresses.join() === before.join() && omitted === open.omittedCount;
       if (!isSame || (open.state === undefined && !open.isOpening)) void this.#open(listener, open);
@@ -232,7 +232,7 @@ export class Ingress {
     do {
       open.isStale = false;
       const { key, serviceId, protocol, port, bind } = open.port;
-      const { addresses, omitted } = bindAddresses(bind, this.#own);
+      const { addresses, omitted } = this.#addressesOf(open.port);
       open.addresses = addresses;
       open.omittedCount = omitted;
       const failures = await this.#driver.open(listener, protocol, port, addresses);
@@ -252,6 +252,12 @@ export class Ingress {
       this.#options.onPortStates?.();
     } while (open.isStale);
     open.isOpening = false;
+  }
+
+  #addressesOf({ floating, bind }: PublishedPort): ReturnType<typeof bindAddresses> {
+    return floating
+      ? { addresses: floating.addresses, omitted: 0 }
+      : bindAddresses(bind, this.#own);
   }
 
   #close(listener: number): void {

@@ -1,0 +1,75 @@
+import { SWARM_ADDRESSES_MAX } from '../../../base/floating-addresses.js';
+import { canonicalAddress } from '../../../base/ip-address.js';
+import { LABELS, readLabel } from '../../../base/labels.js';
+import type { ServiceObject, ServiceSpec } from '../../../base/service-model.js';
+import { clusterLevel } from './level.js';
+import { exhausted, invalid } from './refuse.js';
+import type { ReadonlyState } from './state.js';
+
+/** Below the label's level the store ignores it, as older managers do. */
+export function floatingAddressesOf(
+  state: ReadonlyState,
+  spec: ServiceSpec | undefined,
+): readonly string[] | undefined {
+  if (spec === undefined || clusterLevel(state) < LABELS['shoal.address'].level) return undefined;
+  return readLabel('shoal.address', spec.labels);
+}
+
+/** @throws SwarmError `SWARM_INVALID`, `SWARM_EXHAUSTED`. */
+export function checkFloatingAddresses(
+  state: ReadonlyState,
+  spec: ServiceSpec,
+  before: ServiceObject | undefined,
+): void {
+  const addresses = floatingAddressesOf(state, spec);
+  if (addresses === undefined) return;
+  const ports = spec.endpoint?.ports ?? [];
+  if (ports.length === 0 || ports.some(({ publishMode }) => publishMode !== 'ingress'))
+    throw invalid(
+      'label shoal.address needs published ports, all in ingress mode: publish one, or remove the label',
+    );
+  if (spec.labels['shoal.bind'] !== undefined)
+    throw invalid('labels shoal.address and shoal.bind both say where ports listen: remove one');
+  const known = floatingAddressesOf(state, before?.spec) ?? [];
+  checkNotOfNodes(
+    state,
+    addresses.filter((address) => !known.includes(address)),
+  );
+  const mode = readLabel('shoal.address.mode', spec.labels);
+  const all = new Set(addresses);
+  const conflicts: string[] = [];
+  for (const other of state.rows('service')) {
+    if (other.id === before?.id || other.pendingDelete === true) continue;
+    for (const address of floatingAddressesOf(state, other.spec) ?? []) {
+      all.add(address);
+      const otherMode = readLabel('shoal.address.mode', other.spec.labels);
+      if (addresses.includes(address) && otherMode !== mode)
+        conflicts.push(
+          `service ${other.spec.name} has the address ${address} in ${otherMode} mode`,
+        );
+    }
+  }
+  const [conflict] = conflicts.sort();
+  if (conflict !== undefined)
+    throw invalid(`${conflict}: set the same shoal.address.mode, or choose another address`);
+  if (all.size > SWARM_ADDRESSES_MAX)
+    throw exhausted(
+      'service',
+      `a swarm has at most ${SWARM_ADDRESSES_MAX} floating addresses: let services with different ports share one`,
+    );
+}
+
+function checkNotOfNodes(state: ReadonlyState, addresses: readonly string[]): void {
+  for (const address of addresses) {
+    const [name] = [...state.rows('node')]
+      .filter((node) =>
+        [node.address, node.dataPathAddress].some((own) => canonicalAddress(own) === address),
+      )
+      .map(({ description }) => description.hostname)
+      .sort();
+    if (name !== undefined)
+      throw invalid(
+        `label shoal.address names ${address}, the address of node ${name}: choose an unused address`,
+      );
+  }
+}

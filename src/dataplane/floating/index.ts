@@ -1,0 +1,5 @@
+export {
+  type AddressStatus,
+  FloatingAddresses,
+  type WantedAddress,
+} from './io/floating-addresses.js';

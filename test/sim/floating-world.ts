@@ -1,0 +1,182 @@
+/** Runs the elections of several nodes on a simulated link, with a model of each host's kernel. */
+import { Prng } from '../../src/base/prng.js';
+import { LIFETIME_MS, type Place } from '../../src/dataplane/floating/core/candidate.js';
+import { Election, type ElectionInput } from '../../src/dataplane/floating/core/election.js';
+import { decodeMessage, encodeMessage } from '../../src/dataplane/floating/wire/messages.js';
+
+export const STEP_MS = 10;
+const RENEW_MS = 2000;
+const LINK = 'eth0';
+const FOREIGN_MAC = 999;
+
+export class SimHost {
+  readonly id: string;
+  readonly mac: number;
+  /** This is absent while the data process is dead. */
+  election: Election | undefined;
+  /** The process is stopped, and its frames wait in its sockets. */
+  isFrozen = false;
+  isPowered = true;
+  hasCarrier = true;
+  isDrained = false;
+  isLeaving = false;
+  isBusy = false;
+  servedCount = 1;
+  /** Hosts with the same number hear each other. */
+  segment = 0;
+  readonly kernel = new Map<string, { readonly place: Place; readonly endMs: number }>();
+  readonly inbox: ElectionInput[] = [];
+  reconcileMs = 0;
+
+  constructor(index: number) {
+    this.id = `node${index}`;
+    this.mac = index;
+    this.election = new Election(this.id);
+  }
+
+  get isOnLink(): boolean {
+    return this.isPowered && this.hasCarrier;
+  }
+
+  kill(): void {
+    this.election = undefined;
+    this.isFrozen = false;
+    this.inbox.length = 0;
+  }
+
+  powerOff(): void {
+    this.kill();
+    this.isPowered = false;
+    this.kernel.clear();
+  }
+
+  start(): void {
+    this.isPowered = true;
+    this.isFrozen = false;
+    this.election ??= new Election(this.id);
+    this.reconcileMs = 0;
+  }
+}
+
+export class FloatingWorld {
+  readonly hosts: readonly SimHost[];
+  readonly addresses: readonly string[];
+  readonly prng: Prng;
+  /** A host outside the swarm has these addresses on segment 0. */
+  readonly foreign = new Set<string>();
+  /** A client on segment 0 has these MACs in its cache. */
+  readonly clientCache = new Map<string, number>();
+  nowMs = 0;
+  lossShare = 0;
+  /** A filter on the link drops the nodes' own EtherType. */
+  dropsMessages = false;
+  frameCount = 0;
+  #inFlight: { readonly atMs: number; deliver(): void }[] = [];
+
+  constructor(seed: number, hostCount: number, addresses: readonly string[]) {
+    this.prng = new Prng(seed);
+    this.hosts = Array.from({ length: hostCount }, (_, index) => new SimHost(index + 1));
+    this.addresses = addresses;
+  }
+
+  /** Returns the hosts on a segment whose kernel answers for the address. */
+  holders(address: string, segment = 0): SimHost[] {
+    return this.hosts.filter(
+      (host) =>
+        host.isOnLink && host.segment === segment && host.kernel.get(address)?.place === 'held',
+    );
+  }
+
+  /** Returns whether the host that the client sends to accepts packets for the address. */
+  isReachable(address: string): boolean {
+    const host = this.hosts.find(({ mac }) => mac === this.clientCache.get(address));
+    return host?.isOnLink === true && host.segment === 0 && host.kernel.has(address);
+  }
+
+  /** @param onStep Called after each step, to check an invariant. */
+  run(durationMs: number, onStep?: () => void): void {
+    for (const endMs = this.nowMs + durationMs; this.nowMs < endMs; ) {
+      this.nowMs += STEP_MS;
+      const due = this.#inFlight.filter(({ atMs }) => atMs <= this.nowMs);
+      this.#inFlight = this.#inFlight.filter(({ atMs }) => atMs > this.nowMs);
+      for (const { deliver } of due) deliver();
+      for (const host of this.hosts) this.#runHost(host);
+      onStep?.();
+    }
+  }
+
+  /** @returns The time until the condition held, or `Infinity` after a minute. */
+  until(holds: () => boolean): number {
+    const startMs = this.nowMs;
+    while (!holds() && this.nowMs - startMs < 60_000) this.run(STEP_MS);
+    return holds() ? this.nowMs - startMs : Infinity;
+  }
+
+  #runHost(host: SimHost): void {
+    for (const [address, { endMs }] of host.kernel)
+      if (endMs <= this.nowMs) host.kernel.delete(address);
+    const { election } = host;
+    if (election === undefined || host.isFrozen) return;
+    for (const input of host.inbox.splice(0)) this.#step(host, election, input);
+    if (this.nowMs >= host.reconcileMs) this.#reconcile(host, election);
+    if (this.nowMs >= (election.nextDeadlineMs() ?? Infinity))
+      this.#step(host, election, { kind: 'timeout' });
+  }
+
+  #reconcile(host: SimHost, election: Election): void {
+    const { isDrained, isLeaving, isBusy, servedCount } = host;
+    host.reconcileMs = this.nowMs + RENEW_MS;
+    const situations = this.addresses.map((address) => ({
+      ...{ address, isDrained, isLeaving, isBusy, servedCount },
+      mode: 'link' as const,
+      link: host.hasCarrier ? LINK : undefined,
+      place: host.kernel.get(address)?.place ?? 'none',
+    }));
+    this.#step(host, election, { kind: 'situations', situations });
+    for (const [address, { wanted }] of election.candidates)
+      if (wanted === 'none') host.kernel.delete(address);
+      else host.kernel.set(address, { place: wanted, endMs: this.nowMs + LIFETIME_MS });
+  }
+
+  #step(host: SimHost, election: Election, input: ElectionInput): void {
+    election.step(input, this.nowMs);
+    const { entries, announcements, probes } = election.takeReady();
+    for (const { wanted, situation } of election.candidates.values())
+      if (wanted !== situation.place)
+        host.reconcileMs = Math.min(host.reconcileMs, this.nowMs + this.prng.nextBelow(40));
+    if (!host.isOnLink) return;
+    const { mac, segment } = host;
+    const message = decodeMessage(encodeMessage({ node: host.id, entries }));
+    if (message !== undefined && entries.length > 0 && !this.dropsMessages)
+      this.#broadcast(host, (to) =>
+        this.#receive(to, { kind: 'message', link: LINK, mac, message }),
+      );
+    for (const address of announcements) {
+      this.#broadcast(host, (to) =>
+        this.#receive(to, { kind: 'answer', link: LINK, mac, address }),
+      );
+      if (segment === 0) this.#carry(() => this.clientCache.set(address, mac));
+    }
+    for (const address of probes) {
+      const answer = (from: number) =>
+        this.#carry(() => this.#receive(host, { kind: 'answer', link: LINK, mac: from, address }));
+      this.#broadcast(host, (to) => to.kernel.get(address)?.place === 'held' && answer(to.mac));
+      if (segment === 0 && this.foreign.has(address)) this.#carry(() => answer(FOREIGN_MAC));
+    }
+  }
+
+  #broadcast(from: SimHost, deliver: (to: SimHost) => unknown): void {
+    this.frameCount += 1;
+    for (const to of this.hosts)
+      if (to !== from && to.segment === from.segment) this.#carry(() => to.isOnLink && deliver(to));
+  }
+
+  #carry(deliver: () => void): void {
+    if (!this.prng.chance(this.lossShare))
+      this.#inFlight.push({ atMs: this.nowMs + this.prng.nextBelow(2 * STEP_MS), deliver });
+  }
+
+  #receive(host: SimHost, input: ElectionInput): void {
+    if (host.election !== undefined) host.inbox.push(input);
+  }
+}
