@@ -11,6 +11,8 @@ const LONG = [
   'test/cli/compose/limits.test.ts',
   'test/e2e/bench.test.ts',
   'test/e2e/damaged-files.test.ts',
+  'test/e2e/floating-faults.test.ts',
+  'test/e2e/floating-routed.test.ts',
   'test/e2e/import.test.ts',
   'test/sim/raft-mutants.test.ts',
 ];

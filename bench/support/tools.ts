@@ -22,6 +22,7 @@ const PACKAGES = {
   haproxy: 'haproxy',
   ip: 'iproute2',
   iperf3: 'iperf3',
+  keepalived: 'keepalived',
   nebula: 'nebula',
   'nebula-cert': 'nebula',
   nft: 'nftables',

@@ -20,6 +20,8 @@ const COPIED = [
   'packaging/agent.json',
   ...['bash', 'zsh', 'fish'].map((shell) => `packaging/shoal.${shell}`),
   ...readdirSync(join(root, 'packaging/gameday')).map((name) => join('packaging/gameday', name)),
+  'packaging/routing/bird.conf',
+  'packaging/routing/frr.conf',
   'packaging/monitoring/alerts.yml',
   'packaging/monitoring/dashboard.json',
   // Only what loads the binary; the rest of koffi is its source.

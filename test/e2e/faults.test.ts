@@ -265,8 +265,8 @@ t.test('the swarm heals after each shipped scenario', { skip }, async (t) => {
   const supervisor = parentOf(task);
   const [html, markdown] = [join(folder, 'report.html'), join(folder, 'report.md')];
   const args = [
-    // That one needs an application, which service-faults.test.ts has.
-    ...shippedScenarios().filter((name) => name !== 'slow-database'),
+    // These need an application, which service-faults.test.ts and floating-faults.test.ts have.
+    ...shippedScenarios().filter((name) => !['slow-database', 'address-moved'].includes(name)),
     '--short',
     '--set=nodes=node1,node4',
     '--json',

@@ -13,6 +13,7 @@ const BENCHES: Readonly<Record<string, string>> = {
   gossip: 'Compare failure detection and propagation with serf and memberlist',
   raft: 'Compare writes, failover and snapshot installation of the raft log with etcd',
   sites: 'Measure address changes, relays and the traffic of idle workers',
+  floating: 'Compare the outage of a floating address with keepalived',
   faults: "Measure how exact the faults of 'shoal fault' are",
 };
 

@@ -127,6 +127,11 @@ function readScenarios(paths: readonly string[], flags: GamedayFlags): Scenario[
   for (const name of variables.keys())
     if (!scenarios.some((scenario) => scenario.variables.includes(name)))
       throw usage(`--set: no scenario has a variable '${name}': see --print`);
+  for (const { name, unset } of scenarios)
+    if (unset.length > 0)
+      throw usage(
+        `${printable(name)} has no default for '${unset[0]}': add --set ${unset[0]}=VALUE`,
+      );
   return scenarios;
 }
 

@@ -42,7 +42,7 @@ const schema = z.strictObject({
   name: text.optional(),
   description: text.default(''),
   variables: z
-    .record(z.string().regex(/^\w+$/), z.union([text, z.number().transform(String)]))
+    .record(z.string().regex(/^\w+$/), z.union([text, z.number().transform(String), z.null()]))
     .default({}),
   load: z
     .strictObject({
@@ -83,6 +83,8 @@ export interface Scenario {
   readonly description: string;
   /** Names of the variables that it declares. */
   readonly variables: readonly string[];
+  /** These are declared as `null`, and `--set` has not given them a value. */
+  readonly unset: readonly string[];
   readonly load: Load;
   readonly steps: readonly Step[];
   readonly expect: readonly Assertion[];
@@ -141,6 +143,7 @@ export function parseScenario(tree: unknown, fileName: string, overrides: Overri
     name: file.name ?? basename(fileName).replace(/\.\w+$/, ''),
     description: file.description.trim().replaceAll('\n', ' '),
     variables: [...values.keys()],
+    unset: [...values].flatMap(([name, value]) => (value === null ? name : [])),
     load: { url, service, via: file.load.via, rate: file.load.rate, timeoutMs },
     steps: file.steps.map((step, i) => parseStep(step, `steps[${i}]`, short)),
     expect: parseAssertions(file.expect, 'expect'),

@@ -1,0 +1,118 @@
+import { mkdirSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import t from 'tap';
+import {
+  echoService,
+  findDataProcesses,
+  findHolders,
+  inNode,
+  readOverview,
+  startLoad,
+  untilAnswer,
+  untilHolder,
+} from './support/floating.js';
+import { scratch, shoalArgv, skipUnless, TestLab } from './support/lab.js';
+import { EVENT_TIMEOUT_MS, run, until } from './support/process.js';
+
+const skip = skipUnless('docker', 'nft', 'bash');
+const [WEB, SITE] = ['10.213.0.100', '10.213.0.101'];
+const MOVE_TABLES = /shoal_move_/;
+
+for (const ingressDriver of ['auto', 'portable'])
+  t.test(`faults of the holder, with the ingress driver ${ingressDriver}`, { skip }, async (t) => {
+    const flags = ['--ingress-driver', ingressDriver];
+    const lab = await TestLab.up(t, { nodes: 3 }, () => flags);
+    const client = await lab.addHost(t, '10.213.0.200/24');
+    const docker = (...args: readonly string[]) => lab.dockerMust('node1', ...args);
+    // The manager runs the task, and has no link in the address's subnet.
+    await inNode(lab, 'node1', 'ip', 'address', 'add', '10.213.0.11/27', 'dev', 'eth0');
+    await inNode(lab, 'node1', 'ip', 'address', 'del', '10.213.0.11/24', 'dev', 'eth0');
+    await inNode(lab, 'node1', 'ip', 'route', 'add', '10.213.0.0/24', 'dev', 'eth0');
+    await docker(...echoService('web', WEB, '--constraint', 'node.role==manager'));
+    await untilAnswer(client, WEB, 'web');
+    await untilAnswer(client, WEB, 'web', 'udp');
+    const untilStandby = () =>
+      until('a standby is ready', EVENT_TIMEOUT_MS, async () => {
+        const { addresses, problems } = await readOverview(lab);
+        return addresses?.[0]?.standbys.length === 1 && problems.length === 0;
+      });
+
+    await t.test('a new data process adopts the address', async (t) => {
+      const holder = await untilHolder(lab, WEB);
+      const end = await startLoad(t, client, WEB);
+      await lab.lab.replaceAgent(holder, { extraFlags: [...flags, '--ingress-threads', '3'] });
+      await untilStandby();
+      t.strictSame(await findHolders(lab, WEB), [holder]);
+      t.match(await end(), { failures: { length: 0 }, lastingAnswers: 1 });
+    });
+
+    await t.test('a shutdown fails no new connection', async (t) => {
+      const holder = await untilHolder(lab, WEB);
+      const end = await startLoad(t, client, WEB);
+      const { dataDir } = lab.lab.node(holder);
+      t.match(await lab.shoal(holder, 'shutdown', '--data-dir', dataDir), { code: 0 });
+      await untilHolder(lab, WEB, holder);
+      t.strictSame((await end()).failures, []);
+      t.notMatch(await inNode(lab, holder, 'ip', 'address'), WEB, 'the address is gone at once');
+      t.notMatch(await inNode(lab, holder, 'nft', 'list', 'tables'), MOVE_TABLES);
+      await lab.lab.startAgent(holder, { extraFlags: flags });
+      await untilStandby();
+    });
+
+    await t.test('no address stays behind when all processes are killed', async (t) => {
+      const holder = await untilHolder(lab, WEB);
+      await lab.lab.stopAgent(holder, 'SIGKILL');
+      const pids = await findDataProcesses(lab, holder);
+      for (const pid of pids) process.kill(pid, 'SIGSTOP');
+      for (const pid of pids) process.kill(pid, 'SIGKILL');
+      await untilHolder(lab, WEB, holder);
+      await untilAnswer(client, WEB, 'web');
+      t.notMatch(await inNode(lab, holder, 'ip', 'address'), WEB);
+      await lab.lab.startAgent(holder, { extraFlags: flags });
+      await untilStandby();
+    });
+
+    await t.test('a holder that loses its own address does not take the floating one for it', async (t) => {
+      const holder = await untilHolder(lab, WEB);
+      const { address } = lab.lab.node(holder);
+      const script = `ip address del ${address}/24 dev eth0; sleep 0.5; ip address add 10.213.0.20/24 dev eth0`;
+      await inNode(lab, holder, 'sh', '-c', script);
+      const moved = await until('the node has a new address', EVENT_TIMEOUT_MS, async () => {
+        const now = (await readOverview(lab)).nodes.find(({ name }) => name === holder)?.address;
+        return now !== address && now;
+      });
+      t.equal(moved, '10.213.0.20');
+      await untilAnswer(client, WEB, 'web');
+    });
+
+    await docker('service', 'rm', 'web');
+    await until('the address and the tables are gone', EVENT_TIMEOUT_MS, async () => {
+      const lists = lab.lab.nodes.map(({ name }) => inNode(lab, name, 'sh', '-c', 'ip a; nft list tables'));
+      return (await Promise.all(lists)).every((text) => !text.includes(WEB) && !MOVE_TABLES.test(text));
+    });
+  });
+
+t.test('the game day moves the address twice', { skip }, async (t) => {
+  const folder = scratch(t);
+  const config = join(folder, 'agent.json');
+  writeFileSync(config, '{"allow-faults": true}');
+  mkdirSync(join(folder, 'bin'));
+  writeFileSync(join(folder, 'bin/shoal'), `#!/bin/sh\nexec ${shoalArgv.join(' ')} "$@"`, { mode: 0o755 });
+  const lab = await TestLab.up(t, { nodes: 3, managers: 3 }, () => ['--config', config]);
+  const server = "require('http').createServer((_, response) => response.end()).listen(80)";
+  await lab.dockerMust(
+    'node1',
+    ...['service', 'create', '--name', 'site', '--mode', 'global', '--publish', '80:80'],
+    ...['--label', `shoal.address=${SITE}`, '--detach', 'host', process.execPath, '-e', server],
+  );
+  const env = { ...lab.lab.envOf('node1'), PATH: `${folder}/bin:${process.env['PATH']}` };
+  const play = (...flags: string[]) =>
+    run(lab.lab.commandIn('node1', [...shoalArgv, 'gameday', 'address-moved', ...flags]), {
+      env,
+      timeoutMs: 180_000,
+    });
+  t.match(await play(), { code: 2, stderr: /no default for 'address': add --set address=VALUE/ });
+  const { code, stdout, stderr } = await play('--set', `address=${SITE}`, '--set', 'for=3s');
+  t.equal(code, 0, 'its assertions hold', { stdout, stderr });
+  t.comment(stdout);
+});
