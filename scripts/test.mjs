@@ -14,6 +14,7 @@ const LONG = [
   'test/e2e/floating-faults.test.ts',
   'test/e2e/floating-routed.test.ts',
   'test/e2e/import.test.ts',
+  'test/e2e/policy-stack.test.ts',
   'test/sim/raft-mutants.test.ts',
 ];
 

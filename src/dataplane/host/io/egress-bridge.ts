@@ -286,10 +286,13 @@ export class EgressBridge {
 
   async #findPort({ netns, netnsId }: Namespace): Promise<BridgePort | undefined> {
     const subnet = this.#subnet;
-    if (subnet === undefined || !hasIdentity(netns, netnsId)) return undefined;
-    const [known] =
-      [...this.#members].find(([, member]) => member.identity === netnsId && isAlive(member)) ?? [];
-    const number = known ?? (await findPortByMac(netns, subnet));
+    if (subnet === undefined) return undefined;
+    // A namespace can outlive the process that it is known by, and the kernel reuses identities.
+    const isSame = (member: Member) =>
+      member.identity === netnsId && (netnsPathOfPid(member.pid) === netns || isAlive(member));
+    const [known] = [...this.#members].find(([, member]) => isSame(member)) ?? [];
+    const number =
+      known ?? (hasIdentity(netns, netnsId) ? await findPortByMac(netns, subnet) : undefined);
     if (number === undefined) return undefined;
     const cidr = addressOf(subnet, number);
     return {
