@@ -6,6 +6,8 @@ import { EVENT_TIMEOUT_MS, start, until } from './support/process.js';
 
 const skip = skipUnless('docker', 'python3', 'nmap', 'nft');
 const UPDATE_MS_MAX = 90_000;
+/** A task reaches its own node at this address of the egress bridge. */
+const GATEWAY = '172.31.0.1';
 
 /** The published port opens last, so a task is ready only when it has all. */
 const SERVER = `
@@ -39,16 +41,22 @@ services:
     deploy: {replicas: 2, update_config: *update}
   web:
     <<: *task
-    command: [sh, ${dir}/scan.sh, ${dir}/web, db ${outside}, '5432,6379,9000,15432']
-    deploy: {update_config: *update, labels: {shoal.reach: '${outside}:9000'}}
+    command: [sh, ${dir}/scan.sh, ${dir}/web, db ${outside} ${GATEWAY}, '5432,6379,9000,15432']
+    deploy:
+      update_config: *update
+      placement: {constraints: [node.hostname==node1]}
+      labels: {shoal.reach: '${outside}:9000'}
 networks:
   default: {attachable: true}
 `;
 
+const flagsOf = (index: number) => [
+  ...['--outside-subnet', '172.31.0.0/21'],
+  ...(index === 1 ? ['--data-path-driver', 'native'] : []),
+];
+
 t.test('nmap finds exactly the allowed ports', { skip, timeout: 240_000 }, async (t) => {
-  const lab = await TestLab.up(t, { nodes: 2 }, (index) =>
-    index === 1 ? ['--data-path-driver', 'native'] : [],
-  );
+  const lab = await TestLab.up(t, { nodes: 2 }, flagsOf);
   const file = (name: string) => join(lab.dir, name);
   writeFileSync(file('server.py'), SERVER);
   writeFileSync(file('scan.sh'), SCANNER);
@@ -128,7 +136,10 @@ t.test('nmap finds exactly the allowed ports', { skip, timeout: 240_000 }, async
   });
   t.match(await shoal('policy check web db:5432'), { code: 1, stdout: /^denied/ });
   t.match(await shoal('policy check shop_webb db:5432'), { code: 2, stderr: /mean shop_web/ });
-  t.match(await shoal('trace shop_db:5432'), { code: 0, stdout: /ok +policy +allowed: the rule api/ });
+  t.match(await shoal('trace shop_db:5432'), {
+    code: 0,
+    stdout: /ok +policy +allowed: the rule api/,
+  });
   t.match(await shoal('trace shop_db:5432 --as container:api'), {
     code: 1,
     stdout: /FAILED +policy +denied.*\n +remedy: add attachment:api:5432\/tcp/,
@@ -136,8 +147,8 @@ t.test('nmap finds exactly the allowed ports', { skip, timeout: 240_000 }, async
 
   for (const node of ['node1', 'node2']) await lab.lab.stopAgent(node, 'SIGKILL');
   await checkAll('without agents');
-  await lab.lab.startAgent('node1');
-  await lab.lab.startAgent('node2', { extraFlags: ['--data-path-driver', 'native'] });
+  await lab.lab.startAgent('node1', { extraFlags: flagsOf(0) });
+  await lab.lab.startAgent('node2', { extraFlags: flagsOf(1) });
   await until('the nodes are back', UPDATE_MS_MAX, async () =>
     [...(await lab.nodeStates()).values()].every((state) => state === 'ready'),
   );
@@ -148,4 +159,14 @@ t.test('nmap finds exactly the allowed ports', { skip, timeout: 240_000 }, async
   const scanners = () => new Set(linesOf('api').map((line) => line.split(' ')[0])).size;
   await until('old and new tasks have scanned', EVENT_TIMEOUT_MS, () => scanners() >= 4);
   await checkScans('during an update of both sides');
+
+  await lab.dockerMust(
+    'node1',
+    ...'service update -d --label-add shoal.reach=host:15432 shop_web'.split(' '),
+  );
+  await until(
+    'the new rule holds',
+    EVENT_TIMEOUT_MS,
+    () => resultsOf('web').at(-1) === '15432/open',
+  );
 });

@@ -1,5 +1,6 @@
 import t from 'tap';
 import { refuseUnenforceable } from '../../src/api/core/policy-refusal.js';
+import { serviceWarnings } from '../../src/api/core/service-spec.js';
 import { labelRefusal } from '../../src/base/label-problems.js';
 import {
   ACCEPT_RULES,
@@ -203,4 +204,13 @@ t.test('enforcing cannot begin while a task runs on an old node', async (t) => {
   t.doesNotThrow(update({}, rule, 'n6', 'failed'));
   t.doesNotThrow(update({}, audit, 'n6'));
   t.doesNotThrow(update(rule, { 'shoal.accept': 'web' }, 'n6'));
+});
+
+t.test('a rule on the network host gives a warning', async (t) => {
+  const warnings = (target: string) => {
+    const task = { container: { image: 'nginx' }, networks: [{ target }] };
+    return serviceWarnings({ name: 'web', labels: { 'shoal.reach': 'none' }, task } as never, []);
+  };
+  t.match(warnings('host'), [/shoal.reach has no effect on the network host/]);
+  t.strictSame(warnings('mesh'), []);
 });

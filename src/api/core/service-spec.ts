@@ -4,6 +4,7 @@ import { isHostImage } from '../../base/host-image.js';
 import { hasSchedule } from '../../base/job-schedule.js';
 import { bindWarnings, labelRefusal, labelWarnings } from '../../base/label-problems.js';
 import { readLabel } from '../../base/labels.js';
+import { isPolicyLabel } from '../../base/policy-rules.js';
 import {
   type ContainerSpec,
   MONITOR_MS,
@@ -12,6 +13,7 @@ import {
   type ServiceSpec,
   type TaskSpec,
   type UpdateConfig,
+  usesHostNetwork,
 } from '../../base/service-model.js';
 import { checkTemplates } from '../../base/templates.js';
 import { badRequest, controlRefusal } from '../wire/errors.js';
@@ -123,9 +125,19 @@ export function serviceWarnings(spec: ServiceSpec, interfaces: readonly string[]
   const ofLabels = [
     ...labelWarnings('service', spec.labels),
     ...bindWarnings(spec.labels, interfaces),
+    ...hostNetworkWarnings(spec),
     ...labelWarnings('container', Object.fromEntries(ofContainer)),
   ];
   return [...ofLabels.map((text) => `service ${spec.name}: ${text}`), ...rootWarnings(spec)];
+}
+
+function hostNetworkWarnings({ labels, task }: ServiceSpec): string[] {
+  const name = usesHostNetwork(task) ? Object.keys(labels).find(isPolicyLabel) : undefined;
+  return name === undefined
+    ? []
+    : [
+        `label ${name} has no effect on the network host: use an overlay network, or the host's firewall`,
+      ];
 }
 
 function rootWarnings({ name, task: { container }, endpoint }: ServiceSpec): string[] {
