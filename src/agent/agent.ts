@@ -22,6 +22,7 @@ import { benchRoutes } from './bench/routes.js';
 import { plannedDataPathDriver, plannedIngressDriver } from './data-process/driver-info.js';
 import { diagnoseRoutes } from './diagnose/routes.js';
 import { beforeAgentStarts, faultRoutes } from './faults/faults.js';
+import { flowRoutes } from './flows/routes.js';
 import type { AgentConfig } from './host/config.js';
 import { explainDataDirError, lockDataDir } from './host/data-dir.js';
 import { Engine } from './host/engine.js';
@@ -211,6 +212,7 @@ async function runLocked(config: AgentConfig, load: () => AgentConfig): Promise<
         ...jobRoutes(node),
         ...taskPortRoutes(node),
         ...faults,
+        ...flowRoutes(node, swarmNodes(node)),
         ...overviews.routes(),
         ...page.routes(),
         ...diagnoseRoutes({ config, node, overviews, log }),

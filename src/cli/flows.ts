@@ -4,14 +4,16 @@ import { formatHostPort } from '../base/host-port.js';
 import { nearestWord } from '../base/nearest-word.js';
 import { printable } from '../base/printable.js';
 import type { AgentClient } from './client/agent-client.js';
+import { usage } from './error.js';
 import { checkLimit, clientOf, SOCKET_FLAG } from './flags.js';
 import { formatTable, printJson } from './output.js';
+import { type SwarmFlowsFlags, showSwarmFlows } from './policy/flows.js';
 import { formatAge, formatBytes } from './terminal/units.js';
 
-interface FlowsFlags {
+interface FlowsFlags extends SwarmFlowsFlags {
   readonly limit: string;
-  readonly service?: string;
-  readonly json?: boolean;
+  readonly open?: boolean;
+  readonly swarm?: boolean;
   readonly socket?: string;
 }
 
@@ -49,8 +51,23 @@ async function checkPublished(client: AgentClient, service: string): Promise<voi
   );
 }
 
+/** Each of these flags selects the flows of the swarm. */
+const SWARM_FLAGS = ['swarm', 'since', 'follow', 'stack', 'network', 'verdict'] as const;
+
 async function flows(flags: FlowsFlags): Promise<void> {
   checkLimit(flags.limit);
+  const selecting = SWARM_FLAGS.find((name) => flags[name] !== undefined);
+  if (flags.open && selecting)
+    throw usage(
+      `--${selecting} is for the flows of the swarm, and --open for this node's: omit one`,
+    );
+  // Programs that were written for 0.3 or earlier read the open flows.
+  const isProgram = flags.json || !process.stdout.isTTY;
+  if (selecting || !(flags.open || isProgram)) return showSwarmFlows(clientOf(flags), flags);
+  if (!flags.open && process.stderr.isTTY)
+    console.error(
+      "These are this node's open flows (--open). Add --swarm to see who talks to whom.",
+    );
   const query = new URLSearchParams({ limit: flags.limit });
   if (flags.service !== undefined) query.set('service', flags.service);
   const client = clientOf(flags);
@@ -64,14 +81,24 @@ async function flows(flags: FlowsFlags): Promise<void> {
 export function addFlowsCommand(program: Command): void {
   program
     .command('flows')
-    .description('List open flows of published ports on this node')
-    .option('--service <ref>', 'show only flows of this service (id or name)')
-    .option('--limit <n>', 'maximum number of flows, up to 10000', '100')
-    .option('--json', 'print JSON')
+    .description('Show who has talked to whom in the last hour, or the clients of published ports')
+    .option('--swarm', 'show the flows between services on all nodes; the default on a terminal')
+    .option(
+      '--open',
+      "show the open flows of this node's published ports; the default for a pipe and --json",
+    )
+    .option('-f, --follow', 'print new flows every second')
+    .option('--since <duration>', 'show only the flows of this time, up to 1h (default: 1h)')
+    .option('--service <ref>', 'show only flows from or to this service (id or name)')
+    .option('--stack <name>', 'show only flows from or to this stack')
+    .option('--network <ref>', 'show only flows on this network')
+    .option('--verdict <verdicts>', 'show only these of allowed, audited and denied')
+    .option('--limit <n>', 'maximum number of lines, up to 10000', '100')
+    .option('--json', 'print JSON; with --follow, one object a line')
     .option(...SOCKET_FLAG)
     .addHelpText(
       'after',
-      '\nExamples:\n  shoal flows\n  shoal flows --service web --limit 20 --json',
+      '\nExamples:\n  shoal flows\n  shoal flows --follow --verdict denied,audited\n  shoal flows --swarm --service shop_db --json\n  shoal flows --open --service web --limit 20',
     )
     .action(flows);
 }

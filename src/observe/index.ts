@@ -4,6 +4,7 @@ export {
   type Cell,
   type Fact,
   formatNumber,
+  type Graph,
   type Page,
   type Table,
   type Tone,

@@ -5,6 +5,7 @@ import type { Overviews } from '../problems/overviews.js';
 import { vipOutliers } from '../swarm/status.js';
 import type { SwarmNode } from '../swarm/swarm-node.js';
 import { addAddressMetrics } from './address-metrics.js';
+import { addFlowMetrics } from './flow-metrics.js';
 import { addIngressMetrics } from './ingress-metrics.js';
 import { addManagerMetrics } from './manager-metrics.js';
 import { addPathMetrics } from './path-metrics.js';
@@ -46,9 +47,14 @@ export function createMetrics(node: SwarmNode, overviews: Overviews): Metrics {
   const metrics = new Metrics();
   let problems: ProblemList | undefined;
   metrics.beforeRead = async () => {
-    [problems] = await Promise.all([overviews.forScrape(), node.active?.data.refresh()]);
+    [problems] = await Promise.all([
+      overviews.forScrape(),
+      node.active?.data.refresh(),
+      node.active?.flows.refresh(),
+    ]);
   };
   addProblemMetrics(metrics, () => problems);
+  addFlowMetrics(metrics, node);
   const active = () => node.active;
   const outliers = () => (node.active === undefined ? [] : vipOutliers(node.active));
   metrics.add({

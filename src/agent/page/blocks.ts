@@ -10,6 +10,7 @@ import {
   type Tone,
   textOf,
 } from '../../observe/index.js';
+import type { SwarmFlows } from '../../policy/index.js';
 import type { NodeOverview, Overview } from '../../problems/index.js';
 import type { ActiveSwarm } from '../swarm/active-swarm.js';
 import { HIDDEN_VALUE, publicReason } from './disclosure.js';
@@ -33,6 +34,7 @@ export interface Sources {
   nameOf(id: string | undefined): string;
   /** Resolves to `undefined` if the node may not be asked, or does not answer. */
   loadOf(node: NodeOverview): Promise<NodeLoad | undefined>;
+  flows(): Promise<SwarmFlows>;
   /** Only an administrator has it, because a log may hold anything. */
   readonly logOf?: (task: TaskObject) => Promise<readonly string[] | Error>;
 }
@@ -105,10 +107,15 @@ export function formatBytes(bytes: number, limit?: number): string {
   return `${amounts.map((amount) => formatNumber(amount / divisor)).join(' of ')} ${unit}`;
 }
 
+/** Returns a test whether a cell contains the text of the page's filter. */
+export function matching(filter: string): (cell: Cell) => boolean {
+  const wanted = filter.trim().toLowerCase();
+  return (cell) => textOf(cell).toLowerCase().includes(wanted);
+}
+
 /** Keeps the first `ROWS_MAX` rows of each table that contain `filter`, and the problems that do. */
 export function limitRows(blocks: readonly Block[], filter: string): Block[] {
-  const wanted = filter.trim().toLowerCase();
-  const isWanted = (cell: Cell) => textOf(cell).toLowerCase().includes(wanted);
+  const isWanted = matching(filter);
   return blocks.flatMap((block): Block | Block[] => {
     if (block.kind === 'text' && block.details !== undefined)
       return [block.text, ...block.details.map(([, cell]) => cell)].some(isWanted) ? block : [];

@@ -8,6 +8,7 @@ import {
 import { addHousekeeping } from '../../base/io/housekeeping.js';
 import type { TaskObject } from '../../base/service-model.js';
 import { LOAD_PATH, PAGE_PATH, type Page, pageHtml, VIEW_PATH } from '../../observe/index.js';
+import type { SwarmFlows } from '../../policy/index.js';
 import type { NodeOverview, Overview } from '../../problems/index.js';
 import type { Overviews } from '../problems/overviews.js';
 import type { ActiveSwarm } from '../swarm/active-swarm.js';
@@ -20,6 +21,7 @@ import { mayHaveTraffic, takeSample } from './samples.js';
 
 const EVENTS_MAX = 200;
 const LOAD_FRESH_MS = 1000;
+const FLOWS_FRESH_MS = 3000;
 const LOG_FRESH_MS = 10_000;
 /** An open page makes a manager ask at most 20 nodes a second for their reports. */
 const OVERVIEW_FRESH_MS_PER_NODE = 50;
@@ -32,6 +34,7 @@ export class StatusPage {
   readonly #history = new History();
   readonly #recentOverviews = new Answers<Overview>();
   readonly #loads = new Answers<NodeLoad | undefined>();
+  readonly #flows = new Answers<SwarmFlows>();
   readonly #logs = new Answers<readonly string[] | Error>();
   /** Events of this node that are not in the managers' history. */
   readonly #events: SwarmEvent[] = [];
@@ -126,6 +129,7 @@ export class StatusPage {
       nowMs: Date.now(),
       nameOf: (id = '') => names.get(id) ?? id,
       loadOf: (node) => this.#loadOf(swarm, node),
+      flows: () => this.#flowsOf(swarm),
       ...(isAdministrator && { logOf: (task) => this.#logOf(swarm, task) }),
     });
   }
@@ -148,6 +152,16 @@ export class StatusPage {
     if (answer !== 'full') return undefined;
     const { askLoad } = await import('./remote.js');
     return this.#loads.get(id, LOAD_FRESH_MS, () => askLoad(this.#nodes.upstream(id)));
+  }
+
+  async #flowsOf(swarm: ActiveSwarm): Promise<SwarmFlows> {
+    const { gatherFlows } = await import('../flows/swarm-flows.js');
+    const freshMs = FLOWS_FRESH_MS + OVERVIEW_FRESH_MS_PER_NODE * swarm.assignments.nodes.length;
+    return this.#flows.get(swarm.identity.nodeId, freshMs, () =>
+      gatherFlows(swarm, this.#nodes, new URLSearchParams({ open: 'true' }), {
+        sparesMetered: true,
+      }),
+    );
   }
 
   async #logOf({ peers }: ActiveSwarm, task: TaskObject): Promise<readonly string[] | Error> {

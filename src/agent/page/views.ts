@@ -16,6 +16,7 @@ import {
   stateCell,
   table,
 } from './blocks.js';
+import { flowsView } from './flow-views.js';
 import { networksView, portBlocks, portsView } from './network-views.js';
 import { mapBlock, nodesView, nodeView } from './node-views.js';
 import { problemBlocks, verdict } from './problem-blocks.js';
@@ -34,12 +35,13 @@ const EVENTS_MAX = 2000;
 const PUBLIC_ATTRIBUTES = ['container', 'type', 'by', 'for', 'planes'];
 
 const BLOCKS: Readonly<
-  Record<keyof typeof VIEWS, (sources: Sources) => Block[] | Promise<Block[]>>
+  Record<keyof typeof VIEWS, (sources: Sources, filter: string) => Block[] | Promise<Block[]>>
 > = {
   overview: overviewView,
   nodes: nodesView,
   networks: networksView,
   services: servicesView,
+  flows: flowsView,
   ports: portsView,
   events: (sources) => eventBlocks(sources, EVENTS_MAX),
   control: controlView,
@@ -71,7 +73,7 @@ export async function viewPage(
   });
   if (Object.hasOwn(VIEWS, view)) {
     const name = view as keyof typeof VIEWS;
-    return page(VIEWS[name], await BLOCKS[name](sources));
+    return page(VIEWS[name], await BLOCKS[name](sources, filter));
   }
   const find = <Item extends { id: string; name: string }>(folder: string, all: readonly Item[]) =>
     all.find(({ id }) => view === `${folder}/${id}`) ??

@@ -16,6 +16,7 @@ import {
 } from '../../problems/index.js';
 import type { ActiveSwarm } from '../swarm/active-swarm.js';
 import { DeafTasks } from './deaf-tasks.js';
+import { checkUncountedFlows, reportRefusedFlows } from './flow-report.js';
 import { findHostNotices } from './host-notices.js';
 import { checkLink } from './link-notices.js';
 import type { ReportSources } from './sources.js';
@@ -48,6 +49,7 @@ export class NodeReporter {
       findHostNotices(sources, watches?.notices.measureFlushMs(sources.config.dataDir)),
       swarm?.ownLinks.list().catch(() => undefined),
       watches?.notices.refresh(),
+      swarm?.flows.refresh(),
     ]);
     const common = { version: FULL_VERSION, faults: reportFaults(sources) };
     if (swarm === undefined || watches === undefined) {
@@ -69,6 +71,7 @@ export class NodeReporter {
         ...links.flatMap(checkLink),
         ...ofHost.filter(({ code }) => !isPaused || code !== 'disk_full'),
         ...ofSwarm,
+        ...checkUncountedFlows(swarm),
       ]),
       cutOff: reportCutOff(swarm),
       link: link && {
@@ -77,6 +80,7 @@ export class NodeReporter {
         startMtuBytes: swarm.underlay.mtuBytes,
       },
       failingPorts,
+      refusedFlows: reportRefusedFlows(swarm),
       deafTasks: watches.tasks.find(swarm, new Set(failingPorts.map(({ service }) => service))),
       failingTasks: [...new Set(failingTasks)].slice(0, LISTED_MAX),
       paths: reportPaths(swarm, isBrief),

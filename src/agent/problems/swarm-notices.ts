@@ -151,14 +151,14 @@ export class SwarmNotices {
         flows,
         drops.flow_table_full,
         'the table of flows was full, and new ones were dropped',
-        "spread the clients over more nodes; 'shoal flows' shows who has the flows",
+        "spread the clients over more nodes; 'shoal flows --open' shows who has the flows",
       ),
       grown(entries, totals.tableRefusals, 'a table of the overlay refused entries', split),
       grown(
         clients,
         ports.reduce((sum, { ends }) => sum + ends.limit, 0),
         'the proxy was at its limit of flows, and refused clients',
-        "spread the clients over more nodes, or raise the agent's limit of open files; 'shoal flows' shows who has the flows",
+        "spread the clients over more nodes, or raise the agent's limit of open files; 'shoal flows --open' shows who has the flows",
       ),
       refused === 0
         ? []

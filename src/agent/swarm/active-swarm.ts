@@ -23,6 +23,8 @@ import { DataClient } from '../data-process/client.js';
 import { ingressDriverKind } from '../data-process/ingress-driver.js';
 import { addNameTotals, hostUpstreams, type NameTotals } from '../data-process/name-servers.js';
 import type { DataSettings } from '../data-process/protocol.js';
+import { FlowRecorder } from '../flows/flow-recorder.js';
+import { listOutsideEdges } from '../flows/outside-flows.js';
 import { isRoutableIpv6 } from '../host/addresses.js';
 import type { AgentConfig } from '../host/config.js';
 import { ARCHITECTURE } from '../host/facts.js';
@@ -123,6 +125,7 @@ export class ActiveSwarm {
   readonly ownLinks: OwnLinks;
   readonly timeline: Timeline;
   readonly endpoints: Endpoints;
+  readonly flows: FlowRecorder;
   readonly #options: ActiveSwarmOptions;
   readonly #links: PortLinks;
   readonly #peerServer: PeerServer;
@@ -254,6 +257,15 @@ export class ActiveSwarm {
       confirmedAssignments: () => (session.isConfirmed ? this.#assignments : undefined),
     });
     this.endpoints = new Endpoints(this.#view, this.#ownRecords);
+    this.flows = new FlowRecorder({
+      ...{ dataDir: config.dataDir, nodeId: self, log },
+      take: () => data.call('takeCountedFlows'),
+      listOutside: (withinMs) => listOutsideEdges(data, withinMs),
+      mayHaveTraffic: () =>
+        data.rows.of('reach').size > 0 ||
+        this.attachments.list().some(({ assigned }) => assigned?.purpose !== 'ingress'),
+      networks: () => this.#assignments.networks,
+    });
     this.#gossipSync = new GossipSync(gossip, self, session);
     this.#subscriptions = new Subscriptions({
       records: gossip.records,
@@ -473,6 +485,7 @@ export class ActiveSwarm {
     else await this.#tasks?.close();
     this.checks.close();
     this.devices.close();
+    this.flows.close(forget);
     this.routes.close();
     this.ownLinks.close();
     this.#subscriptions.close();

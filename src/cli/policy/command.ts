@@ -1,5 +1,6 @@
 import type { Command } from 'commander';
 import { addCheckCommand } from './check.js';
+import { addSuggestCommand } from './suggest.js';
 
 /** Declares `shoal policy`. */
 export function addPolicyCommands(program: Command, setExitCode: (code: number) => void): void {
@@ -7,4 +8,5 @@ export function addPolicyCommands(program: Command, setExitCode: (code: number) 
     .command('policy')
     .description('Check and suggest rules about who may talk to whom');
   addCheckCommand(policy, setExitCode);
+  addSuggestCommand(policy);
 }

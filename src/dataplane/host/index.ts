@@ -7,3 +7,4 @@ export { hasNftables } from './io/nftables.js';
 export { acceptOnlyReplies, acceptReplies, stopAcceptingReplies } from './io/proxy-replies.js';
 export { type NamespaceReach, ReachFilter } from './io/reach-filter.js';
 export { removeHostState } from './io/removal.js';
+export { listUnlistedFlows } from './io/unlisted-flows.js';

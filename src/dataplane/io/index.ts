@@ -130,3 +130,4 @@ export {
   signalEventfd,
 } from './sys.js';
 export { openPlainTap, openTap, VNET_HEADER_BYTES } from './tap.js';
+export { listTcpConnections, type TcpConnections } from './tcp-connections.js';

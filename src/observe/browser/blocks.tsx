@@ -13,6 +13,7 @@ import {
   type Text,
   textOf,
 } from '../core/page.js';
+import { GraphView } from './graph.js';
 import { MapView } from './map.js';
 import { PlotView } from './plot.js';
 
@@ -57,6 +58,7 @@ function BlockView({ block }: { block: Block }) {
           {block.kind === 'bars' && <BarsView {...block} />}
           {block.kind === 'plot' && <PlotView plot={block} />}
           {block.kind === 'map' && <MapView {...block} />}
+          {block.kind === 'graph' && <GraphView {...block} />}
           {block.kind === 'log' && <pre>{block.lines.map(printable).join('\n')}</pre>}
         </figure>
       );

@@ -18,6 +18,7 @@ export type Block =
   | Bars
   | Plot
   | NodeMap
+  | Graph
   | Log;
 
 export type Tone = 'good' | 'warning' | 'bad' | 'muted';
@@ -119,6 +120,24 @@ export interface NodeMap extends Chart {
   readonly kind: 'map';
   readonly groups: readonly { readonly count: number; readonly nodes: readonly MapNode[] }[];
   readonly links: readonly MapLink[];
+}
+
+/** Services and the flows between them. Two edges between the same nodes differ in their verdict. */
+export interface Graph extends Chart {
+  readonly kind: 'graph';
+  readonly nodes: readonly {
+    readonly name: string;
+    readonly view?: string;
+    /** This is a service's mode of network policy, and `other` for what is no service. */
+    readonly mode: 'enforce' | 'audit' | 'open' | 'other';
+  }[];
+  readonly edges: readonly {
+    /** The ends are indexes of nodes. */
+    readonly from: number;
+    readonly to: number;
+    readonly verdict: 'allowed' | 'audited' | 'denied';
+    readonly label: string;
+  }[];
 }
 
 /** Lines that a program has written. */

@@ -4,6 +4,7 @@ export const VIEWS = {
   nodes: 'Nodes',
   networks: 'Networks',
   services: 'Services',
+  flows: 'Flows',
   ports: 'Ports',
   events: 'Events',
   control: 'Control plane',

@@ -12,6 +12,14 @@ export interface Facts extends Pick<Overview, 'scope' | 'state' | 'atMs' | 'stal
   readonly services: readonly ServiceFacts[];
   /** The labels of services are not among these. */
   readonly labelled: readonly Labelled[];
+  /** Only a manager looks for labels of policy that have no effect. */
+  readonly policyFlaws?: readonly {
+    readonly scope: 'service' | 'network' | 'swarm';
+    readonly name: string;
+    readonly text: string;
+    readonly remedy: string;
+    readonly isMistake: boolean;
+  }[];
   /** A network is encrypted, or is being switched to that. */
   readonly hasEncryption?: boolean;
   /** The managers have recorded these failures of tasks, oldest first, by the name of their service. */

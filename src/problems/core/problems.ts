@@ -27,6 +27,7 @@ import {
   relayedPaths,
   slowPaths,
 } from './path-rules.js';
+import { auditedFlows, deniedFlows, ineffectivePolicies } from './policy-rules.js';
 import { failingPorts, wrongTargetPorts } from './port-rules.js';
 import type { Condition, Rule, Scene, Since, Symptom } from './rule.js';
 import { failedRuns, lateRuns } from './run-rules.js';
@@ -69,6 +70,9 @@ const RULES: Partial<Record<ProblemCode, Rule>> = {
   address_no_standby: loneHolders,
   wrong_target_port: wrongTargetPorts,
   port_failing: failingPorts,
+  policy_ineffective: ineffectivePolicies,
+  policy_audit: auditedFlows,
+  policy_denied: deniedFlows,
   label_ignored: ignoredLabels,
 };
 

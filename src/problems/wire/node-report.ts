@@ -115,6 +115,22 @@ const fault = z.object({
 });
 export type ReportedFault = z.infer<typeof fault>;
 
+/** Network policy has denied these flows, or would deny them in the mode `enforce`. */
+const refusedFlow = z.object({
+  /** The rules of this service have decided. An attachment has only those of its network and the swarm. */
+  service: name.optional(),
+  /** This is the other end. */
+  peer: name,
+  isOutside: z.boolean(),
+  /** The text names both ends and the port. */
+  text,
+  verdict: z.enum(['audited', 'denied']),
+  count: amount,
+  since: age,
+  lastAgeMs: amount,
+});
+export type RefusedFlow = z.infer<typeof refusedFlow>;
+
 export const nodeReport = z.object({
   version: name,
   notices: z.array(notice).max(REPORTED_NOTICES_MAX),
@@ -125,6 +141,7 @@ export const nodeReport = z.object({
   faults: z.array(fault).max(LISTED_MAX),
   failingPorts: z.array(failingPort).max(LISTED_MAX),
   deafTasks: z.array(deafTask).max(LISTED_MAX),
+  refusedFlows: z.array(refusedFlow).max(LISTED_MAX).optional(),
   /** These are the ids of the node's tasks that fail the check of the label `shoal.check`. */
   failingTasks: z.array(name).max(LISTED_MAX),
   /** A brief report has only the paths that are not ordinary, and no ports. */

@@ -172,6 +172,17 @@ async function floatOn(bed: Bed, nodes: readonly string[]) {
   return () => Promise.all([remove(), ...nodes.map((node) => bed.sh(node, 'ip link del lan0'))]);
 }
 
+/** Lets a service call another one that accepts nothing. @returns Removes both. */
+async function callGuarded(bed: Bed, mode: string) {
+  await bed.lab.createNetwork(mode);
+  const labels = `-l shoal.accept=none -l shoal.policy=${mode}`;
+  const removeServer = await bed.create('guarded', `--network ${mode} ${labels} ${SERVER}`);
+  await bed.untilRunning('guarded');
+  const loop = "sh -c 'while sleep 1; do curl -s -m 1 guarded; done'";
+  const removeClient = await bed.create('caller', `--network ${mode} host ${loop}`);
+  return () => removeClient().then(removeServer);
+}
+
 export const CASES: Readonly<Record<string, Case>> = {
   'an impossible constraint': {
     ...{
@@ -216,6 +227,21 @@ export const CASES: Readonly<Record<string, Case>> = {
     summary: /^service web: label shoal.balanse is unknown.*did you mean shoal.balance/,
     cause: (bed) =>
       pasted(bed.sh('node1', 'shoal service update -d --label-add shoal.balanse=x web')),
+  },
+  'a rule on the containers': {
+    ...{ code: 'policy_ineffective', severity: 'warning', object: 'naive' },
+    summary: /^service naive: shoal.accept is a label of its containers/,
+    cause: (bed) => bed.create('naive', '--container-label shoal.accept=none host sleep 999'),
+  },
+  'flows in the mode audit': {
+    ...{ code: 'policy_audit', severity: 'warning', object: 'guarded' },
+    summary: /^the policy of guarded would deny flows from caller$/,
+    cause: (bed) => callGuarded(bed, 'audit'),
+  },
+  'denied flows': {
+    ...{ code: 'policy_denied', severity: 'note', object: 'guarded' },
+    summary: /^the policy of guarded denies flows from caller$/,
+    cause: (bed) => callGuarded(bed, 'enforce'),
   },
   'a stopped agent': {
     ...{ code: 'agent_down', severity: 'warning', object: 'node4', hasStart: true, isQuick: true },

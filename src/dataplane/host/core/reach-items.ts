@@ -30,6 +30,7 @@ type RestrictedPort = BridgePort & ReachPolicy;
 
 /** A service's set of flows without a rule holds this many for each family. */
 const UNLISTED_MAX = 1024;
+export const UNLISTED_MS = 3_600_000;
 const ICMP = '{ icmp, ipv6-icmp }';
 const NEIGHBOR_DISCOVERY = 'icmpv6 type { nd-neighbor-solicit, nd-neighbor-advert }';
 
@@ -63,6 +64,9 @@ function sourceRules(ports: readonly RestrictedPort[]): string {
 
 /** The prefix lets a name begin with a digit, or be a keyword of nft. */
 const chainOf = (service: string, part: string) => `s_${service.replace(/[^\w-]/g, '_')}.${part}`;
+
+export const unlistedSetOf = (service: string, family: string) =>
+  chainOf(service, `unlisted-${family}`);
 
 function connectionRules(ports: readonly RestrictedPort[]): string {
   const services = [...groupBy(ports, ({ service }) => service).values()];
@@ -136,11 +140,11 @@ function serviceRules({ service, mode, rules }: ReachPolicy): string {
       .flatMap(acceptances)
       .join('\n');
   const unlisted = (ip: string, type: string) => `
-    set ${named(`unlisted-${ip}`)} {
-      type ${type} . inet_proto . inet_service; size ${UNLISTED_MAX}; flags dynamic,timeout; timeout 1h
+    set ${unlistedSetOf(service, ip)} {
+      type ${type} . inet_proto . inet_service; size ${UNLISTED_MAX}; flags dynamic,timeout; timeout ${UNLISTED_MS / 1000}s
     }`;
   const note = (ip: string) =>
-    `ct direction original meta l4proto { tcp, udp } update @${named(`unlisted-${ip}`)} { ${ip} daddr . meta l4proto . th dport }`;
+    `ct direction original meta l4proto { tcp, udp } update @${unlistedSetOf(service, ip)} { ${ip} daddr . meta l4proto . th dport }`;
   return `${unlisted('ip', 'ipv4_addr')}${unlisted('ip6', 'ipv6_addr')}
     chain ${named('any')} {
       ${accept((target) => target !== 'host' && target !== 'internet')}

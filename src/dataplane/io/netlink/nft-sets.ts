@@ -3,7 +3,7 @@ import { NETLINK_NETFILTER, Netlink } from './socket.js';
 
 // linux/netfilter/nf_tables.h
 const NFT_MSG_GETSETELEM = 0x0a0d;
-const NFPROTO = { ip: 2, ip6: 10 };
+const NFPROTO = { inet: 1, ip: 2, ip6: 10 };
 const NFGENMSG_BYTES = 4;
 const LIST = { TABLE: 1, SET: 2, ELEMENTS: 3 };
 const ELEMENT = { KEY: 1, EXPIRATION: 5 };
