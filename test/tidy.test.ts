@@ -182,6 +182,7 @@ const AGENT_LEVELS = [
   ['network', 'peers'],
   ['tasks'],
   ['swarm'],
+  ['flows'],
   ['problems'],
   ['api', 'bench', 'diagnose', 'faults', 'metrics', 'page'],
   [''],

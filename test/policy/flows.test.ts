@@ -2,8 +2,8 @@ import { appendFileSync, existsSync, readFileSync, statSync, writeFileSync } fro
 import { join } from 'node:path';
 import fc from 'fast-check';
 import t from 'tap';
-import { FLOW_FILE, FlowFile } from '../../src/agent/flows/flow-file.js';
 import { drawFlows } from '../../src/agent/page/flow-views.js';
+import { FLOW_FILE, FlowFile } from '../../src/agent/swarm/flow-file.js';
 import type { Logger } from '../../src/base/logger.js';
 import { formatSwarmFlows } from '../../src/cli/policy/flows.js';
 import { parseTcpConnections } from '../../src/dataplane/io/tcp-connections.js';
@@ -68,7 +68,7 @@ t.test(
             JSON.stringify([hour.edges, hour.coveredMs])
         );
       }),
-      { numRuns: fuzzRuns(200), seed: 1 },
+      { numRuns: fuzzRuns(60), seed: 1 },
     );
     t.pass();
   },

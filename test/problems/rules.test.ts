@@ -66,7 +66,14 @@ t.test('each code has a case in a real lab, or is known to have none', async (t)
   const produced = Object.values(CASES).flatMap(({ code, effects = [] }) => [code, ...effects]);
   t.strictSame(
     PROBLEM_CODES.filter((code) => !produced.includes(code)),
-    ['state_differs', 'duplicate_address', 'flows_uncounted', 'unencrypted_path', 'node_warning'],
+    [
+      'state_differs',
+      'duplicate_address',
+      'policy_unenforced',
+      'flows_uncounted',
+      'unencrypted_path',
+      'node_warning',
+    ],
   );
 });
 

@@ -11,6 +11,7 @@ import {
   type SwarmEdge,
 } from '../../policy/index.js';
 import { counted, formatSpan } from '../../problems/index.js';
+import { createJudge } from '../flows/verdicts.js';
 import { matching, note, numberCell, type Sources, serviceLink, table } from './blocks.js';
 import { problemBlocks } from './problem-blocks.js';
 
@@ -112,8 +113,14 @@ export async function flowsView(sources: Sources, filter: string): Promise<Block
       edge.open > 0 ? 'now' : `${formatSpan(answer.toMs - edge.lastMs)} ago`,
     ],
   }));
+  const judge = createJudge(swarm.assignments);
+  // An audited flow that has got its rule needs no second arrow.
+  const settle = (edge: SwarmEdge): SwarmEdge =>
+    edge.verdict === 'audited' && judge(edge) === 'allowed'
+      ? { ...edge, verdict: 'allowed' }
+      : edge;
   const { graph, omitted } = drawFlows(
-    rows.flatMap(({ edge, cells }) => (cells.some(matching(filter)) ? edge : [])),
+    rows.flatMap(({ edge, cells }) => (cells.some(matching(filter)) ? settle(edge) : [])),
     swarm.assignments,
   );
   const nodes = counted(answer.nodes.filter(({ error }) => error === undefined).length, 'node');

@@ -1,3 +1,6 @@
+import { groupBy } from '../../base/collections.js';
+import { levelOf } from '../../base/feature-level.js';
+import { LABELS } from '../../base/labels.js';
 import {
   FLOW_WINDOW_MS,
   findPolicyFlaws,
@@ -6,8 +9,10 @@ import {
   OUTSIDE,
   type PolicyFlaw,
   parseIdentity,
+  readPolicy,
+  readReach,
 } from '../../policy/index.js';
-import { LISTED_MAX, type Notice, type RefusedFlow } from '../../problems/index.js';
+import { type Facts, LISTED_MAX, type Notice, type RefusedFlow } from '../../problems/index.js';
 import { createJudge } from '../flows/verdicts.js';
 import type { ActiveSwarm } from '../swarm/active-swarm.js';
 import { createNotice } from './host-notices.js';
@@ -71,4 +76,35 @@ export function checkPolicies({ manager, assignments }: ActiveSwarm): PolicyFlaw
       { scope: 'swarm', name: 'swarm', labels: cluster.policyLabels ?? {} },
     ],
   );
+}
+
+/** The API refuses to enforce rules on an old node, but a node can be downgraded, and a service rolled back. */
+export function findUnprotected({
+  manager,
+  assignments,
+}: ActiveSwarm): NonNullable<Facts['unprotected']> {
+  const old = new Set<string | undefined>(
+    manager
+      ?.nodes()
+      .flatMap(({ id, state, description }) =>
+        state !== 'down' && levelOf(description) < LABELS['shoal.policy'].level ? id : [],
+      ),
+  );
+  if (manager === undefined || old.size === 0) return [];
+  const swarm = assignments.cluster.policyLabels ?? {};
+  const running = manager
+    .tasks()
+    .filter(({ nodeId, status }) => old.has(nodeId) && status.state === 'running');
+  const byService = groupBy(running, ({ serviceId }) => serviceId);
+  return assignments.services.flatMap(({ id, name, labels, networks }) => {
+    const tasks = byService.get(id);
+    if (tasks === undefined) return [];
+    const policies = networks.map(({ target }) =>
+      readPolicy({ service: labels, network: manager.network(target)?.spec.labels ?? {}, swarm }),
+    );
+    const enforces = [...policies, readReach(labels, swarm)].some((one) => one?.mode === 'enforce');
+    return enforces
+      ? { service: name, nodeIds: [...new Set(tasks.flatMap(({ nodeId }) => nodeId ?? []))] }
+      : [];
+  });
 }

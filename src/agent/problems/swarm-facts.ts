@@ -7,7 +7,7 @@ import type { NodeEntry } from '../../control/index.js';
 import type { Member } from '../../gossip/index.js';
 import type { Facts, Labelled, NodeFacts, NodeReport, ServiceFacts } from '../../problems/index.js';
 import type { ActiveSwarm } from '../swarm/active-swarm.js';
-import { checkPolicies } from './flow-report.js';
+import { checkPolicies, findUnprotected } from './flow-report.js';
 import type { ReportSources } from './sources.js';
 import type { Answer, Survey } from './survey.js';
 
@@ -99,6 +99,7 @@ async function gatherSwarm(swarm: ActiveSwarm, gathering: Gathering): Promise<Fa
     nodes,
     services: manager ? storedServices(manager) : localServices(swarm),
     labelled: listLabelled(swarm),
+    unprotected: findUnprotected(swarm),
     policyFlaws: checkPolicies(swarm),
     hasEncryption: swarm.assignments.networks.some((one) => one.isSealed || one.encryptionPhase),
     taskFailures: history.taskFailures,

@@ -12,6 +12,11 @@ export interface Facts extends Pick<Overview, 'scope' | 'state' | 'atMs' | 'stal
   readonly services: readonly ServiceFacts[];
   /** The labels of services are not among these. */
   readonly labelled: readonly Labelled[];
+  /** These services enforce rules, and have running tasks on these nodes, which are too old for that. */
+  readonly unprotected?: readonly {
+    readonly service: string;
+    readonly nodeIds: readonly string[];
+  }[];
   /** Only a manager looks for labels of policy that have no effect. */
   readonly policyFlaws?: readonly {
     readonly scope: 'service' | 'network' | 'swarm';

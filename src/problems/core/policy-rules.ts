@@ -3,7 +3,7 @@ import { groupBy } from '../../base/collections.js';
 import { PROBLEMS } from '../wire/codes.js';
 import type { RefusedFlow } from '../wire/node-report.js';
 import { earliest, type Rule, SWARM, type Symptom, sinceAge } from './rule.js';
-import { counted, formatSpan, isPlainWord, listWords } from './words.js';
+import { counted, formatSpan, isPlainWord, listNodes, listWords, shellName } from './words.js';
 
 /** The services of a stack are created one after the other. */
 const DEPLOYMENT_MS = 30_000;
@@ -66,4 +66,15 @@ export const ineffectivePolicies: Rule = ({ policyFlaws = [], isPublic }) =>
       remedy: isPublic ? "run 'shoal status' on a manager for the details" : first.remedy,
       patienceMs: DEPLOYMENT_MS,
     };
+  });
+
+export const unenforcedPolicies: Rule = ({ unprotected = [], nodeById }) =>
+  unprotected.flatMap(({ service, nodeIds }): Symptom[] => {
+    const nodes = nodeIds.flatMap((id) => nodeById.get(id) ?? []);
+    return nodes.slice(0, 1).map((first) => ({
+      object: { kind: 'service', name: service },
+      summary: `the rules of ${service} do not hold on ${listNodes(nodes)}, where Shoal is older than 0.4`,
+      remedy: `upgrade Shoal there, or run 'shoal node update --availability drain ${shellName(first)}'`,
+      nodes,
+    }));
   });

@@ -27,7 +27,12 @@ import {
   relayedPaths,
   slowPaths,
 } from './path-rules.js';
-import { auditedFlows, deniedFlows, ineffectivePolicies } from './policy-rules.js';
+import {
+  auditedFlows,
+  deniedFlows,
+  ineffectivePolicies,
+  unenforcedPolicies,
+} from './policy-rules.js';
 import { failingPorts, wrongTargetPorts } from './port-rules.js';
 import type { Condition, Rule, Scene, Since, Symptom } from './rule.js';
 import { failedRuns, lateRuns } from './run-rules.js';
@@ -70,6 +75,7 @@ const RULES: Partial<Record<ProblemCode, Rule>> = {
   address_no_standby: loneHolders,
   wrong_target_port: wrongTargetPorts,
   port_failing: failingPorts,
+  policy_unenforced: unenforcedPolicies,
   policy_ineffective: ineffectivePolicies,
   policy_audit: auditedFlows,
   policy_denied: deniedFlows,

@@ -71,6 +71,10 @@ export const PROBLEMS = {
   published_port_unserved: { severity: 'failure', title: 'the firewall drops flows to tasks' },
   wrong_target_port: { severity: 'failure', title: 'no task listens on the target port' },
   port_failing: { severity: 'failure', title: 'connections to a published port fail' },
+  policy_unenforced: {
+    severity: 'failure',
+    title: 'a protected task runs on a node that ignores its rules',
+  },
   policy_ineffective: { severity: 'warning', title: 'a label of network policy has no effect' },
   policy_audit: { severity: 'warning', title: 'a policy in the mode audit would deny flows' },
   policy_denied: { severity: 'note', title: 'a policy denies flows' },

@@ -15,11 +15,13 @@ export interface UnlistedFlow {
 /** Reads a service's sets of `reachItems`. They start empty whenever the table is replaced. */
 export function listUnlistedFlows(service: string): UnlistedFlow[] {
   return Object.entries({ ip: 4, ip6: 16 }).flatMap(([family, bytes]) =>
-    (queryNftSet('inet', REACH_TABLE, unlistedSetOf(service, family)) ?? []).map(({ key, expiresMs }) => ({
-      address: ipaddr.fromByteArray([...key.subarray(0, bytes)]).toString(),
-      protocol: key[bytes] === IPPROTO_TCP ? 'tcp' : 'udp',
-      port: key.readUInt16BE(bytes + 4),
-      ageMs: UNLISTED_MS - expiresMs,
-    })),
+    (queryNftSet('inet', REACH_TABLE, unlistedSetOf(service, family)) ?? []).map(
+      ({ key, expiresMs }) => ({
+        address: ipaddr.fromByteArray([...key.subarray(0, bytes)]).toString(),
+        protocol: key[bytes] === IPPROTO_TCP ? 'tcp' : 'udp',
+        port: key.readUInt16BE(bytes + 4),
+        ageMs: UNLISTED_MS - expiresMs,
+      }),
+    ),
   );
 }
