@@ -60,7 +60,7 @@ import { InheritedView } from './inherited-view.js';
 import { LocalRoutes } from './local-routes.js';
 import { areInternal, attachableNetwork, findNetwork, type Underlay } from './networks.js';
 import { NodePaths } from './node-paths.js';
-import { listOutsideEdges } from './outside-flows.js';
+import { OutsideFlows } from './outside-flows.js';
 import { OwnRecords } from './own-records.js';
 import { Subscriptions } from './subscriptions.js';
 import { type RecordStats, TablePublisher } from './table-publisher.js';
@@ -159,7 +159,14 @@ export class ActiveSwarm {
       this.#usable([])
         .then(() => data.flush())
         .then(() => data.applied());
-    this.#reach = new TaskReach({ data, apply, assignments: () => this.#assignments });
+    this.#reach = new TaskReach({
+      data,
+      apply: () => {
+        this.flows.takeOutside();
+        return apply();
+      },
+      assignments: () => this.#assignments,
+    });
     this.egressTasks = new EgressTasks({ data, hostUpstreams, apply, reach: this.#reach });
     this.encryption = new EncryptionReport({
       session,
@@ -258,7 +265,7 @@ export class ActiveSwarm {
     this.flows = new FlowRecorder({
       ...{ dataDir: config.dataDir, nodeId: self, log },
       take: () => data.call('takeCountedFlows'),
-      listOutside: (withinMs) => listOutsideEdges(data, withinMs),
+      outside: new OutsideFlows(data),
       mayHaveTraffic: () =>
         data.rows.of('reach').size > 0 ||
         this.attachments.list().some(({ assigned }) => assigned?.purpose !== 'ingress'),

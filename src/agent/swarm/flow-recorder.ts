@@ -4,6 +4,7 @@ import type { Logger } from '../../base/logger.js';
 import type { CountedFlows } from '../../dataplane/overlay/index.js';
 import { type Edge, FlowHistory, FlowTotals, type NodeFlows } from '../../policy/index.js';
 import { FlowFile } from './flow-file.js';
+import type { OutsideFlows } from './outside-flows.js';
 
 const TAKE_INTERVAL_MS = 15_000;
 /** Readers that ask within this time of each other get the same counts. */
@@ -16,8 +17,7 @@ export interface FlowRecorderOptions {
   readonly nodeId: string;
   readonly log: Logger;
   take(): Promise<CountedFlows>;
-  /** Returns the edges to the outside that were used within this time. */
-  listOutside(withinMs: number): readonly Edge[];
+  readonly outside: Pick<OutsideFlows, 'take'>;
   /** The data process is not woken for counts that cannot have changed. */
   mayHaveTraffic(): boolean;
   networks(): readonly { readonly vni: number; readonly spec: { readonly name: string } }[];
@@ -73,6 +73,14 @@ export class FlowRecorder {
     await Promise.race([this.#taking, delay(WAIT_MS_MAX, undefined, { ref: false })]);
   }
 
+  /** Adds the flows to the outside, which the firewall forgets when its rules change. */
+  takeOutside(): void {
+    this.#record(
+      this.#options.outside.take().map((edge) => ({ ...edge, count: 0 })),
+      0,
+    );
+  }
+
   /** @param period It is the last `sinceMs`, or all after the cursor of an earlier answer. */
   read(
     period: { readonly sinceMs: number; readonly after?: number | undefined },
@@ -94,16 +102,18 @@ export class FlowRecorder {
   #add({ flows, overflow }: CountedFlows): void {
     const before = this.#networkNames;
     this.#networkNames = new Map(this.#options.networks().map(({ vni, spec }) => [vni, spec.name]));
-    const outside = this.#options
-      .listOutside(now() - this.#takenMs)
-      .map((edge) => ({ ...edge, count: 0 }));
-    if (this.#isForgotten || flows.length + outside.length + overflow === 0) return;
     const edges = flows.map(({ vni, ...flow }) => ({
       network: this.#networkNames.get(vni) ?? before.get(vni) ?? `vni-${vni}`,
       ...flow,
     }));
     this.totals.add(edges, overflow, now());
-    const line = this.#history.add([...edges, ...outside], overflow, now());
+    this.#record(edges, overflow);
+    this.takeOutside();
+  }
+
+  #record(edges: readonly (Edge & { count: number })[], overflow: number): void {
+    if (this.#isForgotten || edges.length + overflow === 0) return;
+    const line = this.#history.add(edges, overflow, now());
     this.#file.append(line, () => this.#history.save(this.#options.nodeId));
   }
 }
