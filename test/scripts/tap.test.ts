@@ -34,11 +34,12 @@ t.test('a signal to the runner reaches the file that runs', async (t) => {
   const folder = t.testdir({
     'waits.ts': `import { writeFileSync } from 'node:fs';
 const timer = setTimeout(() => {}, 60_000);
-process.once('SIGTERM', () => { writeFileSync(new URL('stopped', import.meta.url), ''); clearTimeout(timer); });
+process.once('SIGTERM', () => { writeFileSync(process.argv[1].replace(/waits.ts/, 'stopped'), ''); clearTimeout(timer); });
 process.kill(process.ppid, 'SIGTERM');`,
   });
   const argv = [process.execPath, '--input-type=module', '-e', MAIN, join(folder, 'waits.ts')];
-  t.equal((await run(argv, { timeoutMs: 120_000 })).code, 1);
+  const { code, stdout, stderr } = await run(argv, { timeoutMs: 120_000 });
+  t.same({ code, stdout, stderr }, { code: 1, stdout: '', stderr: '' });
   await t.resolves(
     until('the file has stopped', 30_000, () => existsSync(join(folder, 'stopped'))),
   );
