@@ -34,7 +34,7 @@ struct contact {
 INLINE __u32 find_transport(Skb skb, __be16 type, __u32* offset, __u32* end) {
   if (type == be16(ETH_P_IP)) {
     struct ipv4 ip;
-    if (!LOAD_HOT(skb, ETH_HLEN, &ip) || ip.version_length < IPV4_WITHOUT_OPTIONS ||
+    if (!LOAD(skb, ETH_HLEN, &ip) || ip.version_length < IPV4_WITHOUT_OPTIONS ||
         ip.version_length > 0x4f)
       return SESSION_UNREADABLE;
     if ((ip.fragment & IPV4_FRAGMENT_OFFSET) || ip.protocol == IPPROTO_IGMP) return NO_TRANSPORT;
@@ -67,6 +67,11 @@ INLINE bool is_extension(__u32 protocol) {
          protocol == IPPROTO_FRAGMENT || protocol == IPPROTO_DSTOPTS;
 }
 
+INLINE __u32 classify_tcp(__u32 flags) {
+  if (flags & TCP_RST) return CONTACT_EXEMPT;
+  return (flags & (TCP_SYN | TCP_ACK)) == TCP_SYN ? CONTACT_SYN : CONTACT_SEGMENT;
+}
+
 INLINE __u32 classify_icmp(struct session_key* key, const __be16* header, bool is_sent) {
   bool is_ipv6 = key->protocol == IPPROTO_ICMPV6;
   __u32 type = be16(header[0]) >> 8;
@@ -83,22 +88,23 @@ INLINE __u32 classify_icmp(struct session_key* key, const __be16* header, bool i
 }
 
 INLINE __u32 classify(Skb skb, struct session_key* key, __be16 type, bool is_sent) {
-  __u32 offset = 0;
-  __u32 end = skb->len;
-  __u32 protocol = find_transport(skb, type, &offset, &end);
+  struct {
+    __u32 protocol, offset, end;
+  } found = {.end = skb->len};
+  found.protocol = find_transport(skb, type, &found.offset, &found.end);
+  forget(skb, &found, sizeof found);
+  __u32 protocol = found.protocol, offset = found.offset, end = found.end;
   if (protocol == NO_TRANSPORT) return CONTACT_EXEMPT;
   key->protocol = protocol;
   if (protocol == IPPROTO_TCP) {
     __be16 header[TCP_BYTES / 2];
-    if (offset + sizeof header > end || !LOAD_HOT(skb, offset, &header)) goto unreadable;
+    if (offset + sizeof header > end || !LOAD(skb, offset, &header)) goto unreadable;
     key->port = header[!is_sent];
-    __u32 flags = be16(header[6]);
-    if (flags & TCP_RST) return CONTACT_EXEMPT;
-    return (flags & (TCP_SYN | TCP_ACK)) == TCP_SYN ? CONTACT_SYN : CONTACT_SEGMENT;
+    return classify_tcp(be16(header[6]));
   }
   if (protocol == IPPROTO_UDP || protocol == IPPROTO_ICMP || protocol == IPPROTO_ICMPV6) {
     __be16 header[UDP_BYTES / 2];
-    if (offset + sizeof header > end || !LOAD_HOT(skb, offset, &header)) goto unreadable;
+    if (offset + sizeof header > end || !LOAD(skb, offset, &header)) goto unreadable;
     if (protocol != IPPROTO_UDP) return classify_icmp(key, header, is_sent);
     key->port = header[!is_sent];
     key->peer_port = header[is_sent];
@@ -110,11 +116,46 @@ unreadable:
   return is_sent ? CONTACT_EXEMPT : CONTACT_DATAGRAM;
 }
 
+/** Reads TCP and UDP in a plain IPv4 packet without any helper, which is several times faster. */
+INLINE bool read_common(Skb skb, bool is_sent, struct contact* contact) {
+  struct {
+    struct ipv4 ip;
+    struct transport header;
+  }* head;
+  struct ethernet* ethernet = linear(skb, 0, ETH_HLEN + sizeof *head);
+  if (!ethernet || ethernet->type != be16(ETH_P_IP)) return false;
+  head = (void*)(ethernet + 1);
+  if (head->ip.version_length != IPV4_WITHOUT_OPTIONS || (head->ip.fragment & IPV4_FRAGMENT_OFFSET))
+    return false;
+  __u32 protocol = head->ip.protocol;
+  __u32 length = be16(head->ip.length);
+  __u32 numbers = *(__u32*)&head->header;
+  if (!is_sent) numbers = numbers >> 16 | numbers << 16;
+  if (protocol == IPPROTO_UDP && length >= sizeof head->ip + UDP_BYTES) {
+    contact->kind = CONTACT_DATAGRAM;
+  } else if (protocol == IPPROTO_TCP && length >= sizeof head->ip + TCP_BYTES &&
+             skb->len >= ETH_HLEN + sizeof head->ip + TCP_BYTES) {
+    contact->kind = classify_tcp(head->header.flags);
+    numbers &= 0xffff;
+  } else {
+    return false;
+  }
+  // The hash function reads words, and would stall on narrower writes.
+  const struct mac* peer = is_sent ? &ethernet->destination : &ethernet->source;
+  __u32* words = (__u32*)&contact->key;
+  words[1] = *(__u32*)peer;
+  words[2] = peer->words[2] | protocol << 16;
+  words[3] = numbers;
+  return true;
+}
+
 /** @param is_sent The frame comes from the endpoint behind `veth`. The key is then that of the answers. */
 INLINE void read_contact(Skb skb, __u32 veth, bool is_sent, struct contact* contact) {
   struct ethernet ethernet;
+  contact->key.veth = veth;
+  if (read_common(skb, is_sent, contact)) return;
   *contact = (struct contact){.key.veth = veth};
-  if (LOAD_HOT(skb, 0, &ethernet)) {
+  if (LOAD(skb, 0, &ethernet)) {
     contact->key.peer = is_sent ? ethernet.destination : ethernet.source;
     contact->kind = classify(skb, &contact->key, ethernet.type, is_sent);
   }

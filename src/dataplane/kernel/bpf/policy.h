@@ -8,11 +8,15 @@
 extern char policy, denials, identities, policies, rules, vip_owners, tcp_peers, udp_peers,
     flow_counts;
 
-/** An unknown MAC has the identity 0. */
-INLINE struct identity find_identity(__u32 vni, const struct mac* mac) {
+INLINE struct identity* find_identity(__u32 vni, const struct mac* mac) {
   struct endpoint_key key = {vni, *mac, 0};
-  struct identity* found = bpf_map_lookup_elem(&identities, &key);
-  return found ? *found : (struct identity){};
+  return bpf_map_lookup_elem(&identities, &key);
+}
+
+/** An unknown MAC has the identity 0. */
+INLINE __u64 number_of(const struct port* port) {
+  struct identity* identity = find_identity(port->vni, &port->mac);
+  return identity ? identity->number : 0;
 }
 
 /** Sets the verdict of a flow whose other fields are set. @param group That of its source. */
@@ -52,10 +56,6 @@ INLINE __u32 protocol_of(const struct session_key* key) {
                                                                               : PROTOCOL_OTHER;
 }
 
-INLINE bool is_older(const struct session* session, __s64 milliseconds) {
-  return age(session->checked) > milliseconds * MILLISECOND;
-}
-
 /** Drops a denied frame. Within the rate it goes to the packet thread, which answers it in the endpoint's name. */
 INLINE int refuse(Skb skb, const struct port* port) {
   int dropped = drop(DROP_POLICY_DENIED);
@@ -77,46 +77,54 @@ INLINE int refuse(Skb skb, const struct port* port) {
   return bpf_redirect(port->tap, 0);
 }
 
-/** Judges a frame that has no current session. */
-INLINE int judge(Skb skb, const struct contact* contact, struct session* session,
-                 struct policy_setup setup) {
+INLINE struct session* find_session(const struct contact* contact) {
+  return contact->kind == CONTACT_DATAGRAM ? bpf_map_lookup_elem(&udp_peers, &contact->key)
+                                           : bpf_map_lookup_elem(&tcp_peers, &contact->key);
+}
+
+/** Writes in place if it can: an update of an LRU map takes locks. */
+INLINE void store_session(const struct contact* contact, const struct session* next) {
+  struct session* session = find_session(contact);
+  if (session) *session = *next;
+  else if (contact->kind == CONTACT_DATAGRAM)
+    bpf_map_update_elem(&udp_peers, &contact->key, next, BPF_ANY);
+  else bpf_map_update_elem(&tcp_peers, &contact->key, next, BPF_ANY);
+}
+
+/**
+ * Judges a frame that has no current session. The calls of `forget` let the verifier follow each step once.
+ *
+ * @param session A copy of the session that the frame continues, or zeros.
+ */
+INLINE int judge(Skb skb, struct contact* contact, struct session* session) {
   const struct session_key* key = &contact->key;
   // Such frames come from this node's own balancer, which has judged their flow.
   if (is_vip_mac(&key->peer)) return CONTINUE;
+  struct policy_setup* setup = lookup(&policy, 0);
   struct port* port = lookup(&ports, key->veth);
   if (!port) return drop(DROP_PORT_UNKNOWN);
-  if (setup.is_incomplete) return drop(DROP_POLICY_DENIED);
-  struct identity from = find_identity(port->vni, &key->peer);
-  struct session next = {now(), from.number, from.group, setup.generation, false};
-  bool is_open = session && contact->kind != CONTACT_SYN &&
-                 (contact->kind == CONTACT_SEGMENT || !is_older(session, SESSION_IDLE_MS));
-  if (is_open && !from.number) {
-    next.peer_number = session->peer_number;
-    next.peer_group = session->peer_group;
+  if (!setup || setup->is_incomplete) return drop(DROP_POLICY_DENIED);
+  session->generation = setup->generation;
+  struct identity* from = find_identity(port->vni, &key->peer);
+  if (from) {
+    if (session->peer_number && session->peer_number != from->number) session->is_outgoing = false;
+    session->peer_number = from->number;
+    session->peer_group = from->group;
   }
-  if (is_open && session->is_outgoing &&
-      (!session->peer_number || session->peer_number == next.peer_number)) {
-    next.is_outgoing = true;
-    *session = next;
-    return CONTINUE;
+  forget(skb, session, sizeof *session);
+  if (!session->is_outgoing) {
+    struct count_key flow = {.source = session->peer_number, .vni = port->vni, .port = key->port};
+    flow.destination = number_of(port);
+    flow.protocol = protocol_of(key);
+    forget(skb, &flow, sizeof flow);
+    decide(&flow, session->peer_group);
+    forget(skb, &flow, sizeof flow);
+    count_flow(&flow, !session->checked || flow.verdict == VERDICT_DENIED);
+    if (flow.verdict == VERDICT_DENIED)
+      return flow.source ? refuse(skb, port) : drop(DROP_POLICY_DENIED);
   }
-  struct count_key flow = {.source = next.peer_number, .vni = port->vni, .port = key->port};
-  flow.destination = find_identity(port->vni, &port->mac).number;
-  flow.protocol = protocol_of(key);
-  // The verifier then follows the rest once for all kinds of flows.
-  struct {
-    __u32 is_new;
-  } counted = {!is_open};
-  forget(skb, &counted, sizeof counted);
-  forget(skb, &flow, sizeof flow);
-  forget(skb, &next, sizeof next);
-  decide(&flow, next.peer_group);
-  count_flow(&flow, counted.is_new | (flow.verdict / VERDICT_DENIED));
-  if (flow.verdict == VERDICT_DENIED)
-    return flow.source ? refuse(skb, port) : drop(DROP_POLICY_DENIED);
-  if (session) *session = next;
-  else if (key->protocol == IPPROTO_TCP) bpf_map_update_elem(&tcp_peers, key, &next, BPF_ANY);
-  else bpf_map_update_elem(&udp_peers, key, &next, BPF_ANY);
+  session->checked = now();
+  store_session(contact, session);
   return CONTINUE;
 }
 
@@ -128,16 +136,21 @@ INLINE int check_received(Skb skb, __u32 veth, __u16 flags) {
   read_contact(skb, veth, false, &contact);
   if (contact.kind == CONTACT_EXEMPT) return CONTINUE;
   if (flags & IS_INGRESS) contact.key.peer_port = 0;
-  struct session* session = contact.kind == CONTACT_DATAGRAM
-                                ? bpf_map_lookup_elem(&udp_peers, &contact.key)
-                                : bpf_map_lookup_elem(&tcp_peers, &contact.key);
-  if (!session && contact.kind == CONTACT_SEGMENT) return CONTINUE;
-  struct policy_setup* setup = lookup(&policy, 0);
-  if (!setup) return UNREACHABLE;
-  if (session && contact.kind != CONTACT_SYN && session->generation == setup->generation &&
-      !is_older(session, SESSION_CHECK_MS))
-    return CONTINUE;
-  return judge(skb, &contact, session, *setup);
+  struct session* found = contact.kind == CONTACT_SYN ? 0 : find_session(&contact);
+  if (!found && contact.kind == CONTACT_SEGMENT) return CONTINUE;
+  struct session session = {};
+  if (found) {
+    struct policy_setup* setup = lookup(&policy, 0);
+    __s64 elapsed = age(found->checked);
+    if (setup && found->generation == setup->generation &&
+        elapsed <= SESSION_CHECK_MS * MILLISECOND)
+      return CONTINUE;
+    if (contact.kind == CONTACT_SEGMENT || elapsed <= SESSION_IDLE_MS * MILLISECOND)
+      session = *found;
+  }
+  forget(skb, &session, sizeof session);
+  forget(skb, &contact, sizeof contact);
+  return judge(skb, &contact, &session);
 }
 
 /** For each frame from a local endpoint, with the destination that it has on the wire. */
@@ -150,20 +163,24 @@ INLINE void note_sent(Skb skb, const struct port* port) {
     bpf_map_delete_elem(&tcp_peers, &contact.key);
   if (contact.kind != CONTACT_DATAGRAM || is_group(&contact.key.peer)) return;
   struct session* session = bpf_map_lookup_elem(&udp_peers, &contact.key);
-  if (session && !is_older(session, session->is_outgoing ? SESSION_CHECK_MS : SESSION_IDLE_MS))
+  if (session && age(session->checked) <=
+                     (session->is_outgoing ? SESSION_CHECK_MS : SESSION_IDLE_MS) * MILLISECOND)
     return;
   struct policy_setup* setup = lookup(&policy, 0);
   if (!setup) return;
-  __u32 generation = setup->generation;
-  struct identity to = find_identity(port->vni, &contact.key.peer);
-  struct session next = {now(), to.number, to.group, generation, true};
+  struct session next = {.checked = now(), .generation = setup->generation, .is_outgoing = true};
+  struct identity* to = find_identity(port->vni, &contact.key.peer);
+  if (to) {
+    next.peer_number = to->number;
+    next.peer_group = to->group;
+  }
   bpf_map_update_elem(&udp_peers, &contact.key, &next, BPF_ANY);
 }
 
 /** Whether the endpoint drops what no rule allows. */
 INLINE bool is_enforcing(const struct port* port) {
   struct policy_setup* setup = lookup(&policy, 0);
-  struct policy_key key = {find_identity(port->vni, &port->mac).number, port->vni, 0};
+  struct policy_key key = {number_of(port), port->vni, 0};
   __u32* otherwise = bpf_map_lookup_elem(&policies, &key);
   return !setup || setup->is_incomplete || (otherwise && *otherwise == VERDICT_DENIED);
 }
@@ -175,10 +192,10 @@ INLINE void decide_at_vip(const struct port* port, const struct flow_key* key,
   struct neighbor_key vip = {port->vni, key->server};
   __u64* owner = bpf_map_lookup_elem(&vip_owners, &vip);
   if (!owner) return;
-  struct identity from = find_identity(port->vni, &port->mac);
-  flow->source = from.number;
+  struct identity* from = find_identity(port->vni, &port->mac);
+  flow->source = from ? from->number : 0;
   flow->destination = *owner;
-  decide(flow, from.group);
+  decide(flow, from ? from->group : 0);
 }
 
 INLINE bool is_denied_at_vip(const struct port* port, const struct flow_key* key) {
@@ -191,6 +208,6 @@ INLINE bool is_denied_at_vip(const struct port* port, const struct flow_key* key
 INLINE void count_hairpin(const struct port* port, const struct flow_key* key) {
   struct count_key flow;
   decide_at_vip(port, key, &flow);
-  flow.source = flow.destination = find_identity(port->vni, &port->mac).number;
+  flow.source = flow.destination = number_of(port);
   count_flow(&flow, 1);
 }
