@@ -38,7 +38,9 @@ import { pairedRatioOf } from './support/statistics.js';
 import { compileLoad, requireRoot, requireTools } from './support/tools.js';
 
 const PATH_NAMES = Object.keys(PATHS) as PathName[];
-const DEFAULT_PATHS = PATH_NAMES.filter((name) => !/^native-|^other-|-sealed$/.test(name));
+const DEFAULT_PATHS = PATH_NAMES.filter(
+  (name) => !/^native-|^other-|-(sealed|policy|nft)$/.test(name),
+);
 /** The paths that `--other` adds to the default ones. */
 const COMPARED_PATHS = PATH_NAMES.filter((name) => /^other-|-sealed$/.test(name));
 const PARTS = ['connect', 'keep', 'bulk', 'latency', 'udp', 'idle'] as const;
@@ -61,7 +63,8 @@ Needs root, ethtool, gcc and every proxy of --paths.
                       single pauses of the machine
   --paths LIST        ${PATH_NAMES.join(',')}
                       By default all run but these: native-1 has one thread, native-asks chooses a backend only when
-                      a connection arrives, …-sealed has an encrypted network, and other-… is the build of --other.
+                      a connection arrives, …-sealed has an encrypted network, …-policy has 1,000 rules of network
+                      policy, …-nft has the same rules in nftables, and other-… is the build of --other.
   --other DIR         a built checkout of another version; the default paths gain other-… and …-sealed
   --parts LIST        ${PARTS.join(',')} (default: all)
   --wire NAME         wire (default): segmentation offloads off, GRO on, as on NICs;
@@ -171,6 +174,8 @@ function kernelRatiosOf(figures: ReadonlyMap<string, Figures<Round>>) {
     return [
       ...peers.map((each) => pair(plain, each)),
       ...[plain, OTHER + sealed].map((peer) => pair(sealed, [peer])),
+      ...[plain, OTHER + plain, `dnat-${entry}-nft`].map((peer) => pair(`${plain}-policy`, [peer])),
+      pair(`dnat-${entry}-nft`, [`dnat-${entry}`]),
     ];
   });
   return Object.fromEntries(pairs.filter(([, ratios]) => Object.keys(ratios).length > 0));

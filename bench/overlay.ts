@@ -12,7 +12,7 @@ import {
   UNITS,
 } from './overlay/measure.js';
 import { findLosslessRate, MULTICAST_RECEIVERS } from './overlay/multicast.js';
-import { bareVeth, type DataPath, kernelVxlan } from './overlay/paths.js';
+import { bareVeth, type DataPath, filteredVxlan, kernelVxlan } from './overlay/paths.js';
 import { summaryOf } from './overlay/ratios.js';
 import {
   SHOAL_PATHS,
@@ -64,6 +64,8 @@ Needs root, iperf3, ethtool and gcc.
                     a path that ends with -sealed has an encrypted network. Further paths:
                       nat,nat-sealed      Shoal by the transport udp, as through NAT
                       relay,relay-sealed  Shoal through a third node without a limit
+                      kernel-path-policy,native-policy  Shoal with 1,000 rules of network policy
+                      kernel-nft          the kernel's vxlan with the same rules in nftables, and conntrack
                       wireguard-go,nebula the programs of these names on the PATH
                       cipher              Shoal's cipher without I/O, the limit of encrypted TCP
                       other-PATH          one of Shoal's paths with the build of --other
@@ -102,6 +104,7 @@ const SHOAL_NAMES = Object.keys(SHOAL_PATHS);
 const PATHS = [
   'veth',
   'kernel',
+  'kernel-nft',
   ...Object.keys(VPNS),
   'cipher',
   ...SHOAL_NAMES,
@@ -165,6 +168,7 @@ function transportOf(path: string) {
 function toolsOf(path: string): readonly Tool[] {
   if (isVpn(path)) return VPNS[path].tools;
   if (path === 'cipher') return ['c++'];
+  if (path === 'kernel-nft') return ['nft'];
   return (transportOf(path) ?? 'vxlan') === 'vxlan' ? [] : ['nft'];
 }
 
@@ -183,6 +187,7 @@ function openShoal(path: string, prefix: string, options: ShoalOptions): Promise
 async function openPath(name: string, prefix: string, options: ShoalOptions): Promise<DataPath> {
   if (name === 'veth') return bareVeth(prefix);
   if (name === 'kernel') return kernelVxlan(prefix);
+  if (name === 'kernel-nft') return filteredVxlan(prefix, options.dir);
   return isVpn(name) ? vpnPath(prefix, name, options.dir) : openShoal(name, prefix, options);
 }
 

@@ -1,10 +1,11 @@
 /** Paths whose backend is behind an overlay, on a second node. Each has hosts of its own. */
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { kernelVxlan } from '../overlay/paths.js';
+import { filteredVxlan, kernelVxlan } from '../overlay/paths.js';
 import { shoalPath } from '../overlay/shoal-path.js';
 import { encryptIngress } from '../support/ingress-network.js';
 import { OTHER } from '../support/other-build.js';
+import { ACCEPT_LABEL } from '../support/policy-rules.js';
 import { processesIn } from '../support/proc.js';
 import { run, startIn, tryRun, until } from '../support/run.js';
 import { compileLoad } from '../support/tools.js';
@@ -17,6 +18,8 @@ export type Entry = 'port' | 'vip';
 
 export interface MeshVariant {
   readonly isEncrypted?: boolean;
+  /** The service has 1,000 rules. */
+  readonly hasPolicy?: boolean;
   /** Whether the agents are those of `--other`. */
   readonly isOther?: boolean;
 }
@@ -51,9 +54,10 @@ export async function openDnatMesh(
   context: PathContext,
   port: number,
   entry: Entry,
+  hasPolicy = false,
 ): Promise<ProxyPath & { readonly node: string; readonly backends: readonly string[] }> {
   const prefix = `${context.hosts.node}${port}`;
-  const overlay = kernelVxlan(prefix);
+  const overlay = hasPolicy ? filteredVxlan(prefix, context.dir) : kernelVxlan(prefix);
   const [node, outside] = [overlay.clientHost, `${prefix}-o`];
   const server = startIn(overlay.server, context.lifetimeMs, ...serverArgv(context));
   server.done.catch(() => undefined);
@@ -82,8 +86,8 @@ export async function openDnatMesh(
     throw error;
   }
   return {
-    name: `dnat-${entry}`,
-    title: `DNAT and vxlan, ${entry}`,
+    name: `dnat-${entry}${hasPolicy ? '-nft' : ''}`,
+    title: `DNAT and vxlan, ${entry}${hasPolicy ? ', 1,000 rules' : ''}`,
     ...(entry === 'port'
       ? { client: outside, address: NODE_ADDRESS }
       : { client: overlay.client, address: DOCKER_VIP }),
@@ -130,7 +134,7 @@ export async function openShoalMesh(
   context: PathContext,
   port: number,
   entry: Entry,
-  { isEncrypted = false, isOther = false }: MeshVariant,
+  { isEncrypted = false, isOther = false, hasPolicy = false }: MeshVariant,
 ): Promise<ProxyPath> {
   const prefix = `si${process.pid}-${port}`;
   const sealed = isEncrypted ? '-sealed' : '';
@@ -149,7 +153,7 @@ export async function openShoalMesh(
     if (isEncrypted && entry === 'port') await encryptIngress(overlay.manager);
     await overlay.manager.call('POST', '/services/create', {
       Name: 'bench',
-      Labels: { 'shoal.balance': context.balance },
+      Labels: { 'shoal.balance': context.balance, ...(hasPolicy && ACCEPT_LABEL) },
       TaskTemplate: {
         ContainerSpec: { Image: 'host', Args: serverArgv(context) },
         Networks: entry === 'vip' ? [{ Target: 'bench' }] : [],
@@ -172,8 +176,8 @@ export async function openShoalMesh(
       tryRun('nsenter', ...inNetns(target.client, 'timeout', '2', 'bash', '-c', request)),
     );
     return {
-      name: `${isOther ? OTHER : ''}kernel-${entry}${sealed}`,
-      title: `${overlay.title}, ${entry}`,
+      name: `${isOther ? OTHER : ''}kernel-${entry}${sealed}${hasPolicy ? '-policy' : ''}`,
+      title: `${overlay.title}, ${entry}${hasPolicy ? ', 1,000 rules' : ''}`,
       ...target,
       udp: false,
       pids: processesIn(overlay.hosts),

@@ -105,6 +105,16 @@ export const PATHS = {
   'kernel-vip': mesh('vip'),
   'kernel-port-sealed': mesh('port', { isEncrypted: true }),
   'kernel-vip-sealed': mesh('vip', { isEncrypted: true }),
+  'kernel-port-policy': mesh('port', { hasPolicy: true }),
+  'kernel-vip-policy': mesh('vip', { hasPolicy: true }),
+  'dnat-port-nft': {
+    tools: ['nft'],
+    open: (context, port) => openDnatMesh(context, port, 'port', true),
+  },
+  'dnat-vip-nft': {
+    tools: ['nft'],
+    open: (context, port) => openDnatMesh(context, port, 'vip', true),
+  },
   'other-kernel-port': mesh('port', { isOther: true }),
   'other-kernel-vip': mesh('vip', { isOther: true }),
   'other-kernel-port-sealed': mesh('port', { isOther: true, isEncrypted: true }),

@@ -1,3 +1,4 @@
+import { loadNftRules } from '../support/policy-rules.js';
 import { run } from '../support/run.js';
 import {
   addNetns,
@@ -104,4 +105,16 @@ export function kernelVxlan(prefix: string): DataPath & { readonly clientHost: s
     },
     close: () => [...apps, ...hosts].forEach(deleteNetns),
   };
+}
+
+/** The same, with the rules of the paths `…-policy` in nftables. */
+export function filteredVxlan(prefix: string, dir: string): ReturnType<typeof kernelVxlan> {
+  const path = kernelVxlan(prefix);
+  try {
+    loadNftRules(path.server, '10.92.0.0/24', dir);
+  } catch (error) {
+    path.close();
+    throw error;
+  }
+  return { ...path, name: 'kernel-nft', title: 'kernel vxlan, 1,000 rules in nftables' };
 }

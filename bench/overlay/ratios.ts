@@ -8,6 +8,9 @@ import type { ShoalPathName } from './shoal-path.js';
 const BASELINES: Readonly<Record<string, readonly string[]>> = {
   'kernel-path': ['kernel'],
   'kernel-path-sealed': ['kernel', 'native-sealed', 'wireguard-go', 'nebula', 'cipher'],
+  'kernel-path-policy': ['kernel-path', `${OTHER}kernel-path`, 'kernel-nft'],
+  'kernel-nft': ['kernel'],
+  'native-policy': ['native', `${OTHER}native`],
   native: ['kernel'],
   'native-sealed': ['native'],
   portable: ['kernel'],
@@ -15,7 +18,7 @@ const BASELINES: Readonly<Record<string, readonly string[]>> = {
   'nat-sealed': ['kernel-path-sealed'],
   relay: ['kernel-path-sealed'],
   'relay-sealed': ['kernel-path-sealed'],
-} satisfies Record<ShoalPathName, readonly string[]>;
+} satisfies Record<ShoalPathName | 'kernel-nft', readonly string[]>;
 
 /** Metrics in the JSON's `ratios`. */
 const RATIOS = [

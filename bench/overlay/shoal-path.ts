@@ -5,6 +5,7 @@ import { AgentClient } from '../../src/cli/client/agent-client.js';
 import type { LabDriver } from '../../src/cli/lab/agent.js';
 import { Lab } from '../../src/cli/lab/lab.js';
 import { type Build, mainOf, OTHER } from '../support/other-build.js';
+import { ACCEPT_LABEL, CLIENT_NAME } from '../support/policy-rules.js';
 import {
   blockAllBetterThan,
   readTransports,
@@ -22,13 +23,22 @@ interface Variant {
   readonly driver: LabDriver;
   readonly transport: Transport;
   readonly isEncrypted: boolean;
+  /** The network has 1,000 rules. */
+  readonly hasPolicy?: boolean;
 }
 
 export const SHOAL_PATHS = {
   'kernel-path': { driver: 'kernel', transport: 'vxlan', isEncrypted: false },
   'kernel-path-sealed': { driver: 'kernel', transport: 'vxlan', isEncrypted: true },
+  'kernel-path-policy': {
+    driver: 'kernel',
+    transport: 'vxlan',
+    isEncrypted: false,
+    hasPolicy: true,
+  },
   native: { driver: 'native', transport: 'vxlan', isEncrypted: false },
   'native-sealed': { driver: 'native', transport: 'vxlan', isEncrypted: true },
+  'native-policy': { driver: 'native', transport: 'vxlan', isEncrypted: false, hasPolicy: true },
   portable: { driver: 'portable', transport: 'vxlan', isEncrypted: false },
   nat: { driver: 'auto', transport: 'udp', isEncrypted: false },
   'nat-sealed': { driver: 'auto', transport: 'udp', isEncrypted: true },
@@ -68,11 +78,11 @@ export async function shoalPath(
   name: ShoalPathName,
   { dir, agentFlags = [], build, endpoints: count = 2 }: ShoalOptions,
 ): Promise<ShoalPath> {
-  const { driver, transport, isEncrypted } = SHOAL_PATHS[name];
+  const { driver, transport, isEncrypted, hasPolicy }: Variant = SHOAL_PATHS[name];
   const lab = new Lab({ dir: join(dir, prefix), prefix });
   const isRelayed = transport === 'relay';
   const route = transport === 'vxlan' ? `${driver} driver` : `by ${transport}`;
-  const title = `${build ? 'other ' : ''}shoal, ${route}${isEncrypted ? ', encrypted' : ''}`;
+  const title = `${build ? 'other ' : ''}shoal, ${route}${isEncrypted ? ', encrypted' : ''}${hasPolicy ? ', 1,000 rules' : ''}`;
   try {
     const nodes = Math.max(count, isRelayed ? 3 : 2);
     const shape = { nodes, wire: nodes > 2 ? 'bridge' : 'direct' } as const;
@@ -90,6 +100,7 @@ export async function shoalPath(
       Name: 'bench',
       Driver: 'overlay',
       Attachable: true,
+      Labels: hasPolicy ? ACCEPT_LABEL : {},
       IPAM: { Config: [{ Subnet: '10.93.0.0/20' }] },
       Options: { ...NO_MULTICAST_LIMIT, ...(isEncrypted && { encrypted: 'true' }) },
     });
@@ -98,7 +109,8 @@ export async function shoalPath(
       // The lab removes all namespaces with its prefix.
       const netns = `${prefix}-app${i + 1}`;
       addNetns(netns);
-      const [cidr = ''] = (await attach(client, netns)).addresses;
+      const [cidr = ''] = (await attach(client, netns, i === 0 ? CLIENT_NAME : undefined))
+        .addresses;
       endpoints.push({ netns, address: cidr.replace(/\/.*/, '') });
     }
     const [client, server] = endpoints as [Endpoint, Endpoint];
@@ -142,11 +154,12 @@ function setWire(lab: Lab, bridgeNetns: string | undefined, mode: WireMode, gro:
 const ATTACH_TIMEOUT_MS = 5000;
 
 /** Retries until the new network has reached this agent. */
-async function attach(client: AgentClient, netns: string): Promise<Attached> {
+async function attach(client: AgentClient, netns: string, name?: string): Promise<Attached> {
   const body = {
     network: 'bench',
     target: { kind: 'netns', path: `/run/netns/${netns}` },
     aliases: [],
+    name,
   };
   for (const end = Date.now() + ATTACH_TIMEOUT_MS; ; ) {
     try {
