@@ -15,6 +15,7 @@ const USAGE = `npm run test:kernels -- [--kernel ${SERIES.join('|')}|PACKAGE] [-
 const CACHE = join(root, '.shoal/kernels');
 const FILES = [
   'test/dataplane/kernel/conformance.test.ts',
+  'test/dataplane/kernel/policy.test.ts',
   'test/dataplane/services/kernel/flows.test.ts',
   'test/kernels/traffic.ts',
 ];

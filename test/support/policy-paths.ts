@@ -1,8 +1,8 @@
 import type { Test } from 'tap';
 import { runProgram } from '../../src/dataplane/kernel/io/bpf.js';
 import { PolicyMaps } from '../../src/dataplane/kernel/io/policy-maps.js';
-import { encode, indexKey } from '../../src/dataplane/kernel/wire/layout.js';
 import { Programs } from '../../src/dataplane/kernel/io/programs.js';
+import { encode, indexKey } from '../../src/dataplane/kernel/wire/layout.js';
 import {
   type CountedFlow,
   FlowCounts,

@@ -19,6 +19,7 @@ import {
   type VtepSource,
 } from '../../dataplane/io/index.js';
 import {
+  type AcceptedConnection,
   type CountedFlows,
   DEFAULT_SEGMENT_LIMITS,
   type FloodKind,
@@ -80,6 +81,12 @@ export type DataplaneCommand =
       readonly judge: PortJudge;
     }
   | { readonly kind: 'remove-port'; readonly index: number }
+  /** `PolicyStage.probe` describes this command. */
+  | {
+      readonly kind: 'probe';
+      readonly index: number;
+      readonly connections: readonly AcceptedConnection[];
+    }
   /** This is valid only before `start`. A later state adds to the earlier ones. */
   | { readonly kind: 'restore'; readonly state: PacketState }
   /** The thread reads nothing and sends no probe before this command, because a predecessor may still do so. */
@@ -184,6 +191,13 @@ function run(port: MessagePort, data: DataplaneWorkerData): void {
         return true;
       case 'remove-port':
         io.removePort(command.index);
+        return true;
+      case 'probe':
+        io.inject((batch) => {
+          vtep.policy.probe(batch, command.index, command.connections);
+          // The batch has no rows, so this only gives the probes their paths.
+          paths.handler.egress(batch);
+        });
         return true;
       case 'restore': {
         const { replayMarks = [], paths: saved, flows, counts } = command.state;

@@ -16,6 +16,7 @@ import {
 } from '../../dataplane/io/index.js';
 import { type KernelPath, withKernelIo, withKernelTotals } from '../../dataplane/kernel/index.js';
 import {
+  type AcceptedConnection,
   type CountedFlows,
   type FloodKind,
   FlowCounts,
@@ -279,6 +280,11 @@ export class Dataplane {
     // The host's own attachment to the ingress network gets only answers.
     const judge = this.kernel?.hasPort(id) ? 'kernel' : isEntry ? 'none' : 'thread';
     this.#command({ kind: 'add-port', index, fd: duplicate(fd), judge });
+  }
+
+  /** Ends those of a port's connections that its policy denies. */
+  probe(index: number, connections: readonly AcceptedConnection[]): void {
+    this.#command({ kind: 'probe', index, connections });
   }
 
   /** Returns the flows that both paths have counted since the last call. */

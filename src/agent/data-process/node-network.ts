@@ -21,6 +21,7 @@ import { PathLink } from './path-link.js';
 import { readPolicyUpdate } from './policy-update.js';
 import type { PacketFds } from './processes.js';
 import type { NetworkFacts, NetworkStats, NotifyAgent, ProcessSettings } from './protocol.js';
+import { Revocations } from './revocations.js';
 import type { AppliedChange, Rows, SetRow } from './rows.js';
 import { TableRowReader } from './table-rows.js';
 
@@ -44,6 +45,7 @@ export class NodeNetwork {
   readonly egress: EgressBridge;
   readonly reach: ReachFilter;
   readonly floating: FloatingRows;
+  readonly revocations: Revocations;
   readonly #options: NodeNetworkOptions;
   readonly #tables = new TableRowReader();
   #avoided: readonly string[] = [];
@@ -70,6 +72,10 @@ export class NodeNetwork {
       self: settings.nodeId,
       listeners: options.listeners,
       isAttached: () => this.links.findOnHost(INGRESS_IFNAME) !== undefined,
+    });
+    this.revocations = new Revocations(rows, (id, connections) => {
+      const index = this.#tables.portIndexes.get(id);
+      if (index !== undefined) dataplane.probe(index, connections);
     });
     this.egress = new EgressBridge(host, {
       subnet: settings.outsideSubnet,

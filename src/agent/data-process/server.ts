@@ -132,6 +132,7 @@ export class DataProcess {
     // Balancers and resolvers choose by address. They must drop its last holder before the tables name the next one.
     const opened = this.listeners.apply(applied, flows);
     network.apply(applied);
+    network.revocations.apply(applied);
     await Promise.all([opened, network.dataplane.ask('barrier')]);
     network.floating.apply(applied);
   }

@@ -81,6 +81,14 @@ export interface PolicyUpdate {
   readonly policiesSet: readonly IdentityPolicy[];
 }
 
+/** Describes a TCP connection that an endpoint has accepted. */
+export interface AcceptedConnection {
+  /** The endpoint's address and then the peer's have four words each, with IPv4 mapped into IPv6. */
+  readonly words: readonly number[];
+  readonly port: number;
+  readonly peerPort: number;
+}
+
 // Both data paths use the following values. overlay/core/policy-stage.ts explains the sessions.
 
 /** Each path keeps this many different counts between two readings. */

@@ -98,6 +98,7 @@ export {
   freeLinkName,
   inNetnsOrHere,
   linkNames,
+  listClients,
   listeningPorts,
   netnsIdentity,
   netnsPathOf,

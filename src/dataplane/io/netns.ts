@@ -1,5 +1,6 @@
 import { closeSync, readFileSync, statfsSync, statSync } from 'node:fs';
 import { AssertionFailed, assert } from '../../base/assert.js';
+import type { AcceptedConnection } from '../core/policy.js';
 import {
   calls,
   check,
@@ -183,9 +184,36 @@ export function countClientsIn(table: string): ClientCounts {
   return counts;
 }
 
-function readSocketTable(path: string, protocol: 'tcp' | 'udp'): string {
+const CONNECTION_LINE = /^ *\d+: (\w+):(\w{4}) (\w+):(\w{4}) (?!0A|06)/gm;
+
+/** Lists the TCP connections to the ports of `listeningPorts`, and throws its errors. */
+export function listClients(path: string | undefined): AcceptedConnection[] {
+  return listClientsIn(readSocketTable(path, 'tcp'));
+}
+
+/** @param table Contents of `/proc/net/tcp`. */
+export function listClientsIn(table: string): AcceptedConnection[] {
+  const ports = listeningPortsIn(table, LISTENING.tcp);
+  return Array.from(
+    table.matchAll(CONNECTION_LINE),
+    ([, own = '', port = '', peer = '', from = '']) => ({
+      words: [...readWords(own), ...readWords(peer)],
+      port: Number.parseInt(port, 16),
+      peerPort: Number.parseInt(from, 16),
+    }),
+  ).filter(({ port }) => ports.has(port));
+}
+
+/** The kernel prints each word in host byte order, which is little-endian on x64 and arm64. */
+function readWords(address: string): number[] {
+  const bytes = Buffer.from(address, 'hex');
+  const words = Array.from({ length: bytes.length / 4 }, (_, i) => bytes.readInt32LE(i * 4));
+  return words.length === 1 ? [0, 0, 0xffff, ...words] : words;
+}
+
+function readSocketTable(path: string | undefined, protocol: 'tcp' | 'udp'): string {
   const read = (name: string) => readFileSync(`/proc/thread-self/net/${name}`, 'latin1');
-  return inNetns(path, () => read(protocol) + read(`${protocol}6`));
+  return inNetnsOrHere(path, () => read(protocol) + read(`${protocol}6`));
 }
 
 /** @param table Contents of `/proc/net/tcp` or similar, proc(5). */

@@ -1,5 +1,9 @@
 import t from 'tap';
-import { countClientsIn, listeningPortsIn } from '../../../src/dataplane/io/netns.js';
+import {
+  countClientsIn,
+  listClientsIn,
+  listeningPortsIn,
+} from '../../../src/dataplane/io/netns.js';
 
 t.test('reads listening ports from /proc/net, except on loopback', async (t) => {
   const table = [
@@ -25,4 +29,22 @@ t.test('counts the connections to listening ports, and not those that a task ope
   ];
   const table = sockets.map((socket, i) => `   ${i}: ${socket} 00000000:00000000\n`).join('');
   t.strictSame(countClientsIn(table), { open: 2, closed: 1 });
+});
+
+t.test('lists the open connections to listening ports with both addresses', async (t) => {
+  const table = [
+    '00000000:0050 00000000:0000 0A',
+    '0501000A:0050 0601000A:9C40 01',
+    '0501000A:0050 0601000A:9C41 06',
+    '0501000A:9C42 0601000A:0050 01',
+    '010000FD000000000000000005000000:0050 010000FD000000000000000006000000:9C43 08',
+  ].map((line, i) => `   ${i}: ${line} 0:0`);
+  const [v4, v6] = [
+    [0, 0, 0xffff],
+    [0xfd00_0001 | 0, 0, 0],
+  ] as const;
+  t.strictSame(listClientsIn(table.join('\n')), [
+    { words: [...v4, 0x0a00_0105, ...v4, 0x0a00_0106], port: 80, peerPort: 40_000 },
+    { words: [...v6, 5, ...v6, 6], port: 80, peerPort: 40_003 },
+  ]);
 });

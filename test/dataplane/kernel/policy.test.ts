@@ -141,7 +141,10 @@ function applyRandomPolicy(prng: Prng, paths: readonly PolicyPath[]) {
   const policy = readPolicy({ service: randomLabels(prng), network: {}, swarm: {} });
   const rules = policy?.rules.map((rule) => {
     const source = resolveSource(rule, findService);
-    return { source: 'name' in source ? `${source.kind}:${source.name}` : 'any', ports: rule.ports };
+    return {
+      source: 'name' in source ? `${source.kind}:${source.name}` : 'any',
+      ports: rule.ports,
+    };
   });
   const update = policy
     ? policyOf(rules ?? [], { mode: policy.mode })
@@ -197,7 +200,10 @@ function randomTraffic(prng: Prng, from: number, to: number): Buffer {
   const flags = pick(prng, [SYN, SYN, SYN | ACK, ACK, ACK, RST, 0, SYN | 1]);
   const tcp = segment(from, a, to, b, { flags }).subarray(34);
   const fragmentWord = pick(prng, [0x2000, 0x2001, 0x10]);
-  const extension = Buffer.concat([bytes(pick(prng, ['0600 0001', '0600 0010', '3c00 0000'])), tcp]);
+  const extension = Buffer.concat([
+    bytes(pick(prng, ['0600 0001', '0600 0010', '3c00 0000'])),
+    tcp,
+  ]);
   return pick(prng, [
     () => segment(from, a, to, b, { is6, flags }),
     () => segment(from, a, to, b, { is6, flags }),
@@ -245,20 +251,31 @@ t.test('random conversations have the same outcome on both paths', { skip }, asy
 /** Recent kernels run no test on a truncated IP header. */
 const canRun = (frame: Buffer) => frame.length >= (frame[12] === 0x86 ? 54 : 34);
 
-onBothPaths('a denied client gets a reset or an ICMP error, and an unknown one nothing', (t, path) => {
-  path.apply(policyOf([]));
-  for (const is6 of [false, true]) {
-    const syn = path.receive(segment(3, 40_000, 1, 80, { is6, flags: SYN, sequence: 9 }));
-    const reset = { toMac: macOfEndpoint(3), from: addressOf(1, is6), fromPort: 80, isSound: true };
-    t.match(
-      syn.answers.map(({ frame }) => readFrame(frame)),
-      [{ ...reset, toPort: 40_000, flags: RST | ACK, acknowledgment: 10 }],
-    );
-    const [error] = path.receive(segment(3, 40_000, 1, 53, { is6 })).answers;
-    t.equal(error?.frame.readUInt16BE(is6 ? 54 : 34), is6 ? 0x0101 : 0x030d);
-  }
-  t.same(path.receive(segment(9, 40_000, 1, 80, { flags: SYN })), { isDelivered: false, answers: [] });
-});
+onBothPaths(
+  'a denied client gets a reset or an ICMP error, and an unknown one nothing',
+  (t, path) => {
+    path.apply(policyOf([]));
+    for (const is6 of [false, true]) {
+      const syn = path.receive(segment(3, 40_000, 1, 80, { is6, flags: SYN, sequence: 9 }));
+      const reset = {
+        toMac: macOfEndpoint(3),
+        from: addressOf(1, is6),
+        fromPort: 80,
+        isSound: true,
+      };
+      t.match(
+        syn.answers.map(({ frame }) => readFrame(frame)),
+        [{ ...reset, toPort: 40_000, flags: RST | ACK, acknowledgment: 10 }],
+      );
+      const [error] = path.receive(segment(3, 40_000, 1, 53, { is6 })).answers;
+      t.equal(error?.frame.readUInt16BE(is6 ? 54 : 34), is6 ? 0x0101 : 0x030d);
+    }
+    t.same(path.receive(segment(9, 40_000, 1, 80, { flags: SYN })), {
+      isDelivered: false,
+      answers: [],
+    });
+  },
+);
 
 onBothPaths('refusals are limited in rate, and counts in number', (t, path) => {
   path.apply(policyOf([]));
@@ -293,30 +310,36 @@ onBothPaths('only the answers to its own flows reach a closed endpoint', (t, pat
   t.notOk(passes(segment(3, 53, 1, 40_000)), 'nor from the next holder of the address');
 });
 
-onBothPaths('a lost permission ends the flows that had it, also older ones than the policy', (t, path) => {
-  const data = (port: number) =>
-    segment(3, 40_000, 1, port, { flags: ACK, sequence: 100, acknowledgment: 500 });
-  for (const port of [80, 5432]) path.receive(segment(3, 40_000, 1, port, { flags: SYN }));
-  path.receive(segment(3, 40_000, 1, 53));
-  path.succeed({ identitiesSet, ...policyOf([fromApi('tcp', 5432)]) });
-  t.ok(path.receive(data(5432)).isDelivered);
-  const { isDelivered, answers } = path.receive(data(80));
-  t.notOk(isDelivered);
-  t.match(
-    answers.map(({ frame }) => readFrame(frame)),
-    [
-      { to: addressOf(3), flags: RST, sequence: 500, isSound: true },
-      { to: addressOf(1), flags: RST, sequence: 100, isSound: true },
-    ],
-  );
-  t.ok(path.receive(answers[1]?.frame as Buffer).isDelivered, 'the task gets its reset');
-  path.send(segment(1, 53, 3, 40_000));
-  t.notOk(path.receive(segment(3, 40_000, 1, 53)).isDelivered, "a server's datagram opens nothing");
-  path.send(segment(1, 80, 3, 40_000, { flags: SYN }));
-  t.ok(path.receive(data(80)).isDelivered, 'the task may connect from that port');
-  path.apply({ identitiesRemoved: [identityOf(3)] });
-  t.ok(path.receive(data(5432)).isDelivered, 'a client that has ended may still close');
-});
+onBothPaths(
+  'a lost permission ends the flows that had it, also older ones than the policy',
+  (t, path) => {
+    const data = (port: number) =>
+      segment(3, 40_000, 1, port, { flags: ACK, sequence: 100, acknowledgment: 500 });
+    for (const port of [80, 5432]) path.receive(segment(3, 40_000, 1, port, { flags: SYN }));
+    path.receive(segment(3, 40_000, 1, 53));
+    path.succeed({ identitiesSet, ...policyOf([fromApi('tcp', 5432)]) });
+    t.ok(path.receive(data(5432)).isDelivered);
+    const { isDelivered, answers } = path.receive(data(80));
+    t.notOk(isDelivered);
+    t.match(
+      answers.map(({ frame }) => readFrame(frame)),
+      [
+        { to: addressOf(3), flags: RST, sequence: 500, isSound: true },
+        { to: addressOf(1), flags: RST, sequence: 100, isSound: true },
+      ],
+    );
+    t.ok(path.receive(answers[1]?.frame as Buffer).isDelivered, 'the task gets its reset');
+    path.send(segment(1, 53, 3, 40_000));
+    t.notOk(
+      path.receive(segment(3, 40_000, 1, 53)).isDelivered,
+      "a server's datagram opens nothing",
+    );
+    path.send(segment(1, 80, 3, 40_000, { flags: SYN }));
+    t.ok(path.receive(data(80)).isDelivered, 'the task may connect from that port');
+    path.apply({ identitiesRemoved: [identityOf(3)] });
+    t.ok(path.receive(data(5432)).isDelivered, 'a client that has ended may still close');
+  },
+);
 
 onBothPaths('flows are counted without any rule, and long ones stay visible', (t, path) => {
   const traffic = [segment(3, 40_000, 1, 5432, { flags: ACK }), segment(4, 40_000, 1, 53)];
@@ -333,32 +356,52 @@ onBothPaths('flows are counted without any rule, and long ones stay visible', (t
   t.same(describe(path.takeCounts()), lines(0, 0));
 });
 
-onBothPaths('group frames are judged without an answer, and nothing unreadable passes', (t, path) => {
-  path.apply(policyOf([fromApi('udp', 5353), fromApi('tcp', 80)]));
-  const to = (destination: string, frame: Buffer) =>
-    path.receive(Buffer.concat([bytes(destination), frame.subarray(6)]));
-  const dropped = { isDelivered: false, answers: [] };
-  t.ok(to('01005e0000fb', segment(3, 5353, 1, 5353)).isDelivered);
-  t.same(to('ffffffffffff', segment(4, 5353, 1, 5353)), dropped);
-  const request = arp(1, { mac: macOfEndpoint(4), ip: '10.0.1.4' }, { mac: macOfEndpoint(1), ip: '10.0.1.77' });
-  t.ok(to('ffffffffffff', ethernet(macOfEndpoint(1), macOfEndpoint(4), 0x0806, request)).isDelivered);
-  const report = bytes('3a00 0502 0000 0100 8f00 0000 0000 0000');
-  t.ok(to('333300000016', raw(4, 1, 0, report, true)).isDelivered, 'a listener report passes');
-  t.notOk(to('333300000001', icmp(4, 1, 134, 0, true)).isDelivered, 'a router advertisement does not');
-  path.takeCounts();
-  t.same(to('02420a000163', segment(2, 5353, 1, 5353).fill(2, 11, 12)), dropped, 'nor does a flooded frame');
-  t.same(path.takeCounts().flows, []);
+onBothPaths(
+  'group frames are judged without an answer, and nothing unreadable passes',
+  (t, path) => {
+    path.apply(policyOf([fromApi('udp', 5353), fromApi('tcp', 80)]));
+    const to = (destination: string, frame: Buffer) =>
+      path.receive(Buffer.concat([bytes(destination), frame.subarray(6)]));
+    const dropped = { isDelivered: false, answers: [] };
+    t.ok(to('01005e0000fb', segment(3, 5353, 1, 5353)).isDelivered);
+    t.same(to('ffffffffffff', segment(4, 5353, 1, 5353)), dropped);
+    const request = arp(
+      1,
+      { mac: macOfEndpoint(4), ip: '10.0.1.4' },
+      { mac: macOfEndpoint(1), ip: '10.0.1.77' },
+    );
+    t.ok(
+      to('ffffffffffff', ethernet(macOfEndpoint(1), macOfEndpoint(4), 0x0806, request)).isDelivered,
+    );
+    const report = bytes('3a00 0502 0000 0100 8f00 0000 0000 0000');
+    t.ok(to('333300000016', raw(4, 1, 0, report, true)).isDelivered, 'a listener report passes');
+    t.notOk(
+      to('333300000001', icmp(4, 1, 134, 0, true)).isDelivered,
+      'a router advertisement does not',
+    );
+    path.takeCounts();
+    t.same(
+      to('02420a000163', segment(2, 5353, 1, 5353).fill(2, 11, 12)),
+      dropped,
+      'nor does a flooded frame',
+    );
+    t.same(path.takeCounts().flows, []);
 
-  const syn = segment(3, 40_000, 1, 22, { flags: SYN }).subarray(34);
-  const padding = Buffer.alloc(12, ACK);
-  const short = raw(3, 1, 6, syn.subarray(0, 8), false, { fragmentWord: 0x2000 });
-  t.same(path.receive(Buffer.concat([short, padding])), dropped, 'padding is no part of a header');
-  for (const [next, headers] of EXTENSION_HEADERS) {
-    const hidden = Buffer.from(headers);
-    hidden[hidden.indexOf(0x3a)] = 6;
-    t.notOk(path.receive(raw(3, 1, next, Buffer.concat([hidden, syn]), true)).isDelivered);
-  }
-});
+    const syn = segment(3, 40_000, 1, 22, { flags: SYN }).subarray(34);
+    const padding = Buffer.alloc(12, ACK);
+    const short = raw(3, 1, 6, syn.subarray(0, 8), false, { fragmentWord: 0x2000 });
+    t.same(
+      path.receive(Buffer.concat([short, padding])),
+      dropped,
+      'padding is no part of a header',
+    );
+    for (const [next, headers] of EXTENSION_HEADERS) {
+      const hidden = Buffer.from(headers);
+      hidden[hidden.indexOf(0x3a)] = 6;
+      t.notOk(path.receive(raw(3, 1, next, Buffer.concat([hidden, syn]), true)).isDelivered);
+    }
+  },
+);
 
 t.test("packet core: no other node may send from the balancer's MAC", async (t) => {
   const { bench } = new ThreadPath();
@@ -392,34 +435,46 @@ t.test('packet core: a denied client of a VIP reaches no backend and ejects none
   t.match(bench.stats.totals, { vipFailures: 0, vipEjections: 0 });
 });
 
-t.test('programs: a denied client of a VIP reaches no backend and ejects none', { skip }, async (t) => {
-  const rig = new FlowRig(t);
-  const maps = new PolicyMaps(rig.programs);
-  const client = { vni: 7, mac: Number.parseInt(macOf(CLIENT).replaceAll(':', ''), 16) };
-  const own = { vni: 7, identity: 'client', mode: 'enforce', rules: [], vips: [] } as const;
-  const vips = [`10.0.1.${RIG_VIP}`];
-  const rules = [{ source: 'client', ports: { protocol: 'udp', from: 53, to: 53 } }] as const;
-  const web = { ...own, identity: 'web', vips, rules };
-  rig.setBackends([2, 3]);
-  maps.apply(toUpdate({ identitiesSet: [{ ...client, identity: 'client' }], policiesSet: [own, web] }));
-  rig.pass(frameOf({ from: CLIENT, to: RIG_VIP, ports: [5000, 80], flags: SYN }));
-  t.same(rig.programs.maps.new_flows.entries(), [], 'the packet thread gets it');
-  const query = rig.open(5000, { isUdp: true, service: 53 });
-  t.ok(query.down({ data: Buffer.of(1) }).length > 0, "a closed client gets its VIP's answer");
+t.test(
+  'programs: a denied client of a VIP reaches no backend and ejects none',
+  { skip },
+  async (t) => {
+    const rig = new FlowRig(t);
+    const maps = new PolicyMaps(rig.programs);
+    const client = { vni: 7, mac: Number.parseInt(macOf(CLIENT).replaceAll(':', ''), 16) };
+    const own = { vni: 7, identity: 'client', mode: 'enforce', rules: [], vips: [] } as const;
+    const vips = [`10.0.1.${RIG_VIP}`];
+    const rules = [{ source: 'client', ports: { protocol: 'udp', from: 53, to: 53 } }] as const;
+    const web = { ...own, identity: 'web', vips, rules };
+    rig.setBackends([2, 3]);
+    maps.apply(
+      toUpdate({ identitiesSet: [{ ...client, identity: 'client' }], policiesSet: [own, web] }),
+    );
+    rig.pass(frameOf({ from: CLIENT, to: RIG_VIP, ports: [5000, 80], flags: SYN }));
+    t.same(rig.programs.maps.new_flows.entries(), [], 'the packet thread gets it');
+    const query = rig.open(5000, { isUdp: true, service: 53 });
+    t.ok(query.down({ data: Buffer.of(1) }).length > 0, "a closed client gets its VIP's answer");
 
-  maps.apply(toUpdate({ policiesRemoved: [web] }));
-  const backends = Array.from({ length: 20 }, (_, i) => {
-    const { backend, moved } = rig.open(6000 + i);
-    const ports = [80, moved] as const;
-    const reset = frameOf({ from: backend, to: CLIENT, ports, flags: RST | ACK, acknowledgment: 100 });
-    reset.writeUInt16BE(REFUSAL_WINDOW, 48);
-    t.match(readFrame(rig.pass(reset)), { from: vips[0], toPort: 6000 + i, flags: RST | ACK });
-    return backend;
-  });
-  rig.deliverEvents();
-  t.equal(backends.filter((backend) => backend === 2).length, 10);
-  t.match(rig.agent.vips.totals, { vipFailures: 0, vipEjections: 0 });
-});
+    maps.apply(toUpdate({ policiesRemoved: [web] }));
+    const backends = Array.from({ length: 20 }, (_, i) => {
+      const { backend, moved } = rig.open(6000 + i);
+      const ports = [80, moved] as const;
+      const reset = frameOf({
+        from: backend,
+        to: CLIENT,
+        ports,
+        flags: RST | ACK,
+        acknowledgment: 100,
+      });
+      reset.writeUInt16BE(REFUSAL_WINDOW, 48);
+      t.match(readFrame(rig.pass(reset)), { from: vips[0], toPort: 6000 + i, flags: RST | ACK });
+      return backend;
+    });
+    rig.deliverEvents();
+    t.equal(backends.filter((backend) => backend === 2).length, 10);
+    t.match(rig.agent.vips.totals, { vipFailures: 0, vipEjections: 0 });
+  },
+);
 
 t.test('programs: a full map denies until there is room', { skip }, async (t) => {
   const path = (kernel as ProgramPath).clear();
@@ -446,18 +501,24 @@ t.test('programs: a full map denies until there is room', { skip }, async (t) =>
   }
 });
 
-t.test('programs: a new process keeps adopted policies until it knows better', { skip }, async (t) => {
-  const path = (kernel as ProgramPath).clear();
-  const open = () =>
-    [80, 81, 82].filter((port) => path.receive(segment(3, 1, 1, port, { flags: SYN })).isDelivered);
-  // These need more than one batch to be read back.
-  const many = Array.from({ length: 1000 }, (_, i) => fromApi('tcp', 2000 + i));
-  path.apply({ identitiesSet, ...policyOf([fromApi('tcp', 80), fromApi('tcp', 81), ...many]) });
-  path.succeed({});
-  t.same(open(), [80, 81]);
-  path.apply(policyOf([fromApi('tcp', 81)]));
-  t.same([open(), path.programs.maps.rules.entries().length], [[81], 1]);
-  path.succeed({ identitiesSet });
-  path.maps.settle();
-  t.same([open(), path.programs.maps.rules.entries()], [[80, 81, 82], []]);
-});
+t.test(
+  'programs: a new process keeps adopted policies until it knows better',
+  { skip },
+  async (t) => {
+    const path = (kernel as ProgramPath).clear();
+    const open = () =>
+      [80, 81, 82].filter(
+        (port) => path.receive(segment(3, 1, 1, port, { flags: SYN })).isDelivered,
+      );
+    // These need more than one batch to be read back.
+    const many = Array.from({ length: 1000 }, (_, i) => fromApi('tcp', 2000 + i));
+    path.apply({ identitiesSet, ...policyOf([fromApi('tcp', 80), fromApi('tcp', 81), ...many]) });
+    path.succeed({});
+    t.same(open(), [80, 81]);
+    path.apply(policyOf([fromApi('tcp', 81)]));
+    t.same([open(), path.programs.maps.rules.entries().length], [[81], 1]);
+    path.succeed({ identitiesSet });
+    path.maps.settle();
+    t.same([open(), path.programs.maps.rules.entries()], [[80, 81, 82], []]);
+  },
+);

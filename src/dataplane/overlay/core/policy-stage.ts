@@ -1,6 +1,7 @@
 import type { PacketBatch } from '../../core/batch.js';
 import { FlowCounts } from '../../core/flow-counts.js';
 import {
+  type AcceptedConnection,
   type FlowProtocol,
   type FlowVerdict,
   type PolicyUpdate,
@@ -54,7 +55,7 @@ export type PortJudge = 'thread' | 'kernel' | 'none';
 export class PolicyStage {
   readonly counts = new FlowCounts();
   readonly refusals: Refusals;
-  readonly table = new PolicyTable();
+  readonly #table = new PolicyTable();
   readonly #parts: VtepParts;
   readonly #seed: number;
   readonly #contact = new Contact();
@@ -71,7 +72,7 @@ export class PolicyStage {
   }
 
   apply(update: PolicyUpdate): void {
-    this.table.apply(update);
+    this.#table.apply(update);
     this.#generation = (this.#generation + 1) | 0;
   }
 
@@ -129,7 +130,7 @@ export class PolicyStage {
     if (this.#judges[port] !== 'thread') return true;
     if ((batch.view.getUint16(offset) & MAC_GROUP_BIT_HIGH) !== 0)
       return this.admit(batch, segment, port, offset, end);
-    if (!this.table.isEnforcing(segment.vni, this.identifyPort(segment, port))) return true;
+    if (!this.#table.isEnforcing(segment.vni, this.#identifyPort(segment, port))) return true;
     this.#parts.counters.drop('policy_denied');
     return false;
   }
@@ -169,13 +170,13 @@ export class PolicyStage {
     end: number,
   ): FlowVerdict {
     const { vni } = segment;
-    const owner = this.table.findVipOwner(vni, vip);
+    const owner = this.#table.findVipOwner(vni, vip);
     if (owner === undefined) return 'allowed';
     const contact = this.#contact;
     contact.read(batch.view, offset, end, false);
     const client = this.#identifyPeer(segment);
     const protocol = nameProtocol(contact.protocol);
-    const verdict = this.table.decide(vni, client, owner, protocol, contact.port);
+    const verdict = this.#table.decide(vni, client, owner, protocol, contact.port);
     if (verdict !== 'denied') return verdict;
     this.#count(vni, client, owner, verdict, 1);
     this.#parts.counters.drop('policy_denied');
@@ -184,14 +185,51 @@ export class PolicyStage {
   }
 
   /** Counts the first frame of a task that is its own backend. Such frames are not judged on arrival. */
-  countHairpin(view: DataView, segment: SegmentState, offset: number, end: number, verdict: FlowVerdict) {
+  countHairpin(
+    view: DataView,
+    segment: SegmentState,
+    offset: number,
+    end: number,
+    verdict: FlowVerdict,
+  ) {
     this.#contact.read(view, offset, end, false);
     const task = this.#identifyPeer(segment);
     this.#count(segment.vni, task, task?.identity ?? UNKNOWN_IDENTITY, verdict, 1);
   }
 
-  identifyPort({ vni }: SegmentState, port: number): string {
-    return this.table.identify(vni, this.#parts.tables.portMac(port))?.identity ?? UNKNOWN_IDENTITY;
+  /**
+   * Ends the idle connections that have lost their permission. Each client gets a segment outside its window, and must
+   * answer that with its sequence numbers (RFC 9293 §3.10.7.4). The refusal of that answer resets both ends.
+   */
+  probe(batch: PacketBatch, port: number, connections: readonly AcceptedConnection[]): void {
+    const { tables } = this.#parts;
+    const segment = tables.portSegment[port];
+    if (segment === undefined) return;
+    const [{ vni, slot }, own] = [segment, tables.portMac(port)];
+    const destination = this.#identifyPort(segment, port);
+    for (const connection of connections) {
+      const words = Int32Array.from(connection.words);
+      const client = tables.neighborAt(slot, words, 4);
+      const peer = this.#table.identify(vni, client);
+      if (peer === undefined || client === own || tables.neighborAt(slot, words, 0) !== own)
+        continue;
+      if (this.#table.decide(vni, peer, destination, 'tcp', connection.port) !== 'denied') continue;
+      const ports = (connection.port << 16) | connection.peerPort;
+      const fields = { sequence: 0, acknowledgment: 0, isAck: true, isProbe: true };
+      this.refusals.sendSegment(batch, segment, client, own, {
+        words,
+        from: 0,
+        to: 4,
+        ports,
+        ...fields,
+      });
+    }
+  }
+
+  #identifyPort({ vni }: SegmentState, port: number): string {
+    return (
+      this.#table.identify(vni, this.#parts.tables.portMac(port))?.identity ?? UNKNOWN_IDENTITY
+    );
   }
 
   /** @param sinceMs The time of an earlier call. Only sessions that were judged since then are saved. */
@@ -251,23 +289,35 @@ export class PolicyStage {
         return true;
       }
     }
-    const destination = this.identifyPort(segment, port);
+    const destination = this.#identifyPort(segment, port);
     const protocol = nameProtocol(contact.protocol);
-    const verdict = this.table.decide(segment.vni, peer, destination, protocol, contact.port);
+    const verdict = this.#table.decide(segment.vni, peer, destination, protocol, contact.port);
     this.#count(segment.vni, peer, destination, verdict, isOpen && verdict !== 'denied' ? 0 : 1);
     if (verdict === 'denied') return false;
     this.#store(port, contact, session, peer, false);
     return true;
   }
 
-  #count(vni: number, peer: Peer | undefined, destination: string, verdict: FlowVerdict, count: number) {
+  #count(
+    vni: number,
+    peer: Peer | undefined,
+    destination: string,
+    verdict: FlowVerdict,
+    count: number,
+  ) {
     const { protocol: number, port } = this.#contact;
     const [source, protocol] = [peer?.identity ?? UNKNOWN_IDENTITY, nameProtocol(number)];
     this.counts.add({ vni, source, destination, protocol, port, verdict, count });
   }
 
   /** @param known The key's session, or -1. */
-  #store(port: number, key: SessionKey, known: number, peer: Peer | undefined, isOutgoing: boolean) {
+  #store(
+    port: number,
+    key: SessionKey,
+    known: number,
+    peer: Peer | undefined,
+    isOutgoing: boolean,
+  ) {
     const sessions = this.#sessionsOf(key.protocol);
     const session = known === -1 ? sessions.add(port, key) : known;
     sessions.checkedMs[session] = this.#parts.clock.nowMs;
@@ -278,7 +328,7 @@ export class PolicyStage {
   }
 
   #identifyPeer({ vni }: SegmentState): Peer | undefined {
-    return this.table.identify(vni, macOf(this.#contact.peerHigh, this.#contact.peerLow >>> 0));
+    return this.#table.identify(vni, macOf(this.#contact.peerHigh, this.#contact.peerLow >>> 0));
   }
 
   #isOlder(sessions: Sessions, session: number, ms: number): boolean {

@@ -39,6 +39,8 @@ export interface Reset {
   readonly acknowledgment: number;
   readonly isAck: boolean;
   readonly window?: number;
+  /** The segment lacks the RST flag, and only makes its receiver send an acknowledgment. */
+  readonly isProbe?: boolean;
 }
 
 const TTL = 64;
@@ -83,7 +85,7 @@ export function writeReset(
   view.setInt32(tcp, ports);
   view.setInt32(tcp + 4, sequence);
   view.setInt32(tcp + 8, acknowledgment);
-  view.setUint16(tcp + 12, DATA_OFFSET | TCP_RST | (isAck ? TCP_ACK : 0));
+  view.setUint16(tcp + 12, DATA_OFFSET | (reset.isProbe ? 0 : TCP_RST) | (isAck ? TCP_ACK : 0));
   view.setUint16(tcp + TCP_WINDOW_OFFSET, reset.window ?? 0);
   view.setUint32(tcp + TCP_CHECKSUM_OFFSET, 0);
   const pseudo = is4
