@@ -41,6 +41,7 @@ import { StatusPage } from './page/status-page.js';
 import { Overviews } from './problems/overviews.js';
 import { SwarmNode } from './swarm/swarm-node.js';
 import { Runtimes } from './tasks/runtimes.js';
+import { openVolumes } from './volumes/routes.js';
 
 const SHUTDOWN_TIMEOUT_MS = 10_000;
 /** EX_SOFTWARE of sysexits(3). */
@@ -145,7 +146,9 @@ async function runLocked(config: AgentConfig, load: () => AgentConfig): Promise<
     labels: () => facts.labels,
   });
   const metrics = createMetrics(node, overviews);
+  const volumes = openVolumes({ config, node, nodes: swarmNodes(node), engine, log });
   const backend = createBackend({
+    prepareService: volumes.prepareService,
     facts,
     plannedDriver: () => plannedDataPathDriver(config),
     ingressDriver: plannedIngressDriver(config),
@@ -211,6 +214,7 @@ async function runLocked(config: AgentConfig, load: () => AgentConfig): Promise<
         ...rebalanceRoutes(node),
         ...jobRoutes(node),
         ...taskPortRoutes(node),
+        ...volumes.routes,
         ...faults,
         ...flowRoutes(node, swarmNodes(node)),
         ...overviews.routes(),

@@ -13,6 +13,7 @@ const MODULES: Readonly<Record<string, () => Promise<AddCommands>>> = {
   hello: async () => (await import('./hello/command.js')).addHelloCommand,
   stack: async () => (await import('./stack/command.js')).addStackCommands,
   'secret config': async () => (await import('./blobs.js')).addBlobCommands,
+  volume: async () => (await import('./volume/command.js')).addVolumeCommands,
   import: async () => (await import('./import/command.js')).addImportCommand,
   status: async () => (await import('./status/command.js')).addStatusCommand,
   top: async () => (await import('./top/command.js')).addTopCommand,

@@ -12,6 +12,7 @@ const GROUPS: Readonly<Record<string, readonly string[]>> = {
     'stack',
     'secret',
     'config',
+    'volume',
     'network',
     'policy',
     'port-forward',

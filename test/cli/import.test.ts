@@ -122,6 +122,28 @@ const LABEL = 'shoal.import.constraint';
 const DOCKER_NODES = [node('a', 'one'), node('b', 't.wo'), node('c', 'three'), node('d', 'old')];
 const NODES_HERE = [node('x', 'one'), node('y', 't.wo'), node('z', 'three')];
 
+t.test('a swarm with pins gets one for each replica in the place of a constraint', async (t) => {
+  const source = {
+    ...holding(mounting({ Source: 'data' }).Spec),
+    nodes: DOCKER_NODES,
+    tasks: [
+      { ...task('a'), Slot: 2 },
+      { ...task('b'), Slot: 5 },
+    ],
+  };
+  const outdated = { service: 'app', slot: 1 } as never;
+  const steps = plan(source, { nodes: NODES_HERE, pins: [outdated] });
+  t.strictSame(steps.at(-1)?.pins, [
+    { service: 'app', slot: 2, nodeId: 'x' },
+    { service: 'app', slot: 5, nodeId: 'y' },
+    outdated,
+  ]);
+  t.equal(specOf(steps).Labels?.['shoal.volumes'], 'pinned');
+  t.strictSame([constraintsOf(specOf(steps)), steps.at(-1)?.move?.mayLackData], [[], false]);
+  const lacking = plan(source, { nodes: NODES_HERE.slice(1), pins: [] }).at(-1);
+  t.strictSame([lacking?.pins, lacking?.move?.mayLackData], [undefined, true]);
+});
+
 t.test('a service follows its data, or is marked', async (t) => {
   const writable = { Source: 'data' };
   const readOnly = { Source: 'data', ReadOnly: true };

@@ -123,7 +123,8 @@ t.test('takes over a Docker Swarm on the same host and engine', { skip }, async 
   t.equal(await here('service ps -q db'), '', 'no second writer of the volume');
   t.match(await here('network inspect back'), '10.77.0.0/24');
 
-  t.match(await here('service inspect db'), /"shoal.import.constraint": "node.hostname==/);
+  t.match(await here('service inspect db'), /"shoal.volumes": "pinned"/);
+  t.match(await must([...shoalArgv, 'volume', 'ls', '--socket', socket]), / db\.1$/m);
 
   await t.test("Docker's swarm networks are not this swarm's", async (t) => {
     const labelled = '--label com.docker.stack.namespace=shop';

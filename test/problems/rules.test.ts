@@ -467,6 +467,21 @@ t.test('a reader without a login gets no text of users or hosts', async (t) => {
   t.notMatch(JSON.stringify(shown), secret);
 });
 
+t.test('a replica that waits for its data has a remedy beside that of its node', async (t) => {
+  const waits = (why: string) => ({ error: `waits for its data on node node4, which ${why}` });
+  const services = [makeService([makeTask('running', 100, waits('is down'))])];
+  t.strictSame(brief(makeFacts({ 4: down(30) }, { services })), [
+    'failure node_unreachable node4',
+    'failure volume_waiting web < tasks_missing',
+  ]);
+  for (const [why, remedy] of [
+    ['is down', /shoal volume release web\.1/],
+    ['is drained', /--availability active.*shoal volume move web\.1/],
+    ['was removed', /shoal volume pin web\.1/],
+  ] as const)
+    t.match(find(withTasks([makeTask('pending', 60, waits(why))])), [{ remedy }], why);
+});
+
 t.test('a large swarm gives a short list', async (t) => {
   const numbers = Array.from({ length: 200 }, (_, i) => i + 1);
   const notices = [

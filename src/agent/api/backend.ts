@@ -34,6 +34,7 @@ export interface BackendOptions {
   readonly node: SwarmNode;
   readonly classic: ClassicCommands;
   readonly reload: Backend['reload'];
+  readonly prepareService: NonNullable<Backend['prepareService']>;
   status(): unknown;
   metrics(): Promise<string>;
 }
@@ -71,6 +72,7 @@ export function createBackend(
 
   return {
     emit,
+    prepareService: options.prepareService,
     get manager() {
       return node.active?.manager;
     },

@@ -1,6 +1,7 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { countTasks } from '../../api/index.js';
 import { entryOf } from '../../base/collections.js';
+import { listVolumesAtRisk } from '../../base/pins.js';
 import type { TaskObject } from '../../base/service-model.js';
 import { NODE_LEFT_MESSAGE, type NodeState } from '../../base/swarm-model.js';
 import type { NodeEntry } from '../../control/index.js';
@@ -175,6 +176,7 @@ function storedServices(manager: NonNullable<ActiveSwarm['manager']>): ServiceFa
       },
       ...(job && { completed }),
       isCurrent: (task) => manager.isUpToDate(stored, task),
+      volumesAtRisk: listVolumesAtRisk(spec, manager.pinsOf(spec.name)),
       blockingConstraints: () => manager.blockingConstraints(stored),
     };
   });

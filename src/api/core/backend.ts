@@ -1,3 +1,4 @@
+import type { ServiceSpec } from '../../base/service-model.js';
 import { managerStarting, SwarmError } from '../../base/swarm-error.js';
 import type { AttachmentObject, NetworkObject } from '../../base/swarm-model.js';
 import type {
@@ -36,6 +37,8 @@ export interface Backend {
   problems?(): Promise<readonly string[]>;
   /** Returns those problems that name a manager's state which is not in use. */
   unusedState?(): readonly string[];
+  /** Runs before a service gets this spec, and returns warnings. It refuses a spec whose data is in doubt. */
+  prepareService?(spec: ServiceSpec): Promise<readonly string[]>;
   swarm(): LocalSwarm;
   /**
    * Called before the swarm's objects are read. On a manager, waits a bounded time until the local

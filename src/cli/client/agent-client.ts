@@ -1,7 +1,7 @@
 import { type IncomingMessage, type OutgoingHttpHeaders, request } from 'node:http';
 import { connect, type Socket } from 'node:net';
 import { createInterface } from 'node:readline';
-import type { Writable } from 'node:stream';
+import { Readable, type Writable } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
 import { printable } from '../../base/printable.js';
 import { CliError, usage } from '../error.js';
@@ -243,6 +243,40 @@ export class AgentClient {
       outgoing.on('error', fail);
       outgoing.end(JSON.stringify(body));
     });
+  }
+
+  /**
+   * Posts a stream, and resolves to the first line of the response that is not empty, even before all is sent.
+   *
+   * @returns `undefined` if the response ends without such a line.
+   * @throws The error of `source`; CliError CLI_UNREACHABLE, CLI_REFUSED.
+   */
+  upload(path: string, source: AsyncIterable<Buffer> | undefined): Promise<unknown> {
+    const outgoing = request({
+      socketPath: this.#socketPath,
+      method: 'POST',
+      path,
+      headers: { host: 'shoal', connection: 'close' },
+      timeout: this.#timeoutMs,
+      signal: this.#signal,
+    });
+    const answer = new Promise((resolve, reject) => {
+      let hasResponse = false;
+      outgoing.on('response', (response) => {
+        hasResponse = true;
+        if (!isSuccess(response)) return void this.#throwRefusal(response, path).catch(reject);
+        response.once('close', () => resolve(undefined));
+        createInterface(response)
+          .on('error', () => resolve(undefined))
+          .on('line', (line) => line !== '' && resolve(parseBody(line)));
+      });
+      outgoing.on('timeout', () => outgoing.destroy(this.#timeoutError()));
+      outgoing.on('error', (error) => hasResponse || this.#throwUnreachable(error).catch(reject));
+      Readable.from(source ?? [])
+        .on('error', reject)
+        .pipe(outgoing);
+    });
+    return answer.finally(() => outgoing.destroy());
   }
 
   #timeoutError(): Error {

@@ -133,13 +133,15 @@ function refines(finding: PairFinding, { code, object, nodes, severity }: Proble
 }
 
 function toFinding(problem: Problem, self: string, probed: readonly PairFinding[]): DoctorFinding {
-  const { code, severity, summary, remedy, effects, object, nodes } = problem;
+  const { code, summary, remedy, effects, object, nodes } = problem;
+  // The swarm works, so `status` stays healthy; but `doctor` is asked for risks too.
+  const severity = code === 'volume_unpinned' ? 'warning' : problem.severity;
   const only = nodes.length === 1 ? nodes[0] : undefined;
   const name = object.kind === 'node' ? object.name : (only ?? self);
   // Probes of a node that is known to be away add nothing to its severity.
   const counting = code === 'agent_down' || code === 'node_unreachable' ? [] : probed;
   const worst = SEVERITIES.find((rank) =>
-    [problem, ...counting].some((one) => one.severity === rank),
+    [{ severity }, ...counting].some((one) => one.severity === rank),
   );
   const isPrefixed = summary.startsWith(`${name}: `);
   return {

@@ -1,15 +1,10 @@
 // Volumes and bind mounts are not copied: a task finds its data only on a host where Docker ran it.
 
+import { readLabel } from '../../base/labels.js';
+import { isEverywhere } from '../../base/pins.js';
 import type { MountJson, ServiceJson } from '../client/docker-json.js';
 import { counterpart, type Swarms } from './inventory.js';
 
-/** Every host has these. With a final slash: also what is in the folder. */
-const SYSTEM_PATHS = [
-  ...['/etc/localtime', '/etc/timezone', '/etc/hostname', '/etc/machine-id', '/etc/os-release'],
-  ...['/dev/', '/proc/', '/sys/', '/run/udev/', '/run/dbus/', '/lib/modules/'],
-  ...['/etc/ssl/certs/ca-certificates.crt', '/usr/share/zoneinfo/'],
-];
-const NETWORK_FILE_SYSTEMS = ['nfs', 'nfs4', 'cifs', 'smb3', 'ceph', 'glusterfs'];
 /** Docker deletes the tasks of a service that is scaled to 0. */
 const UNKNOWN_HOST =
   'it has no task in Docker, so the host of its data is unknown: add a constraint before it starts here, also to its stack file';
@@ -17,7 +12,9 @@ const UNKNOWN_HOST =
 export interface DataPlacement {
   /** Two copies of the service would write to the same data. */
   readonly writes: boolean;
-  /** Keeps the service on the nodes that have its data. */
+  /** These keep each replica on the node that has its own data. */
+  readonly pins?: readonly { readonly slot: number; readonly nodeId: string }[];
+  /** Without pins, it keeps the service on the nodes that have its data. */
   readonly constraint?: string;
   /** The same for Docker, whose scheduler forgets where a stopped task ran. */
   readonly dockerConstraints: readonly string[];
@@ -27,35 +24,40 @@ export interface DataPlacement {
 
 const holdsData = ({ Source }: MountJson) => Boolean(Source) && !Source?.endsWith('.sock');
 
-/** Whether the mount shows the same, or what belongs to the host, on any host. */
-function isEverywhere({ Source = '', VolumeOptions }: MountJson): boolean {
+function isOnEveryHost({ Source = '', VolumeOptions }: MountJson): boolean {
   const { Name, Options } = VolumeOptions?.DriverConfig ?? {};
-  return (
-    (Name || 'local') !== 'local' ||
-    NETWORK_FILE_SYSTEMS.includes(Options?.['type'] ?? '') ||
-    Source === '/' ||
-    SYSTEM_PATHS.some(
-      (path) => path === Source || (path.endsWith('/') && `${Source}/`.startsWith(path)),
-    )
-  );
+  return isEverywhere(Source, Name, Options?.['type']);
 }
 
 export function placeNearData({ ID, Spec }: ServiceJson, swarms: Swarms): DataPlacement {
   const mounts = (Spec.TaskTemplate.ContainerSpec.Mounts ?? []).filter(holdsData);
   const writes = mounts.some(({ ReadOnly }) => !ReadOnly);
   const free = { writes, dockerConstraints: [], mayLackData: false, notes: [] };
-  if (!writes && mounts.every(isEverywhere)) return free;
+  if (!writes && mounts.every(isOnEveryHost)) return free;
 
-  const nodeIds = new Set(
-    swarms.source.tasks
-      .filter((one) => one.ServiceID === ID && one.DesiredState === 'running')
-      .flatMap(({ NodeID }) => NodeID || []),
+  const tasks = swarms.source.tasks.filter(
+    (one) => one.ServiceID === ID && one.DesiredState === 'running' && one.NodeID,
   );
+  const nodeIds = new Set(tasks.flatMap(({ NodeID }) => NodeID || []));
   const isGlobal = 'Global' in Spec.Mode;
   const held = { ...free, dockerConstraints: isGlobal ? [] : holdInDocker(nodeIds, swarms) };
   const hosts = [...nodeIds]
     .flatMap((id) => counterpart(id, swarms)?.Description.Hostname ?? [])
     .sort();
+  const canPin =
+    swarms.target.pins !== undefined &&
+    !isGlobal &&
+    readLabel('shoal.volumes', Spec.Labels ?? {}) !== 'free' &&
+    mounts.some((mount) => !mount.ReadOnly && !isOnEveryHost(mount));
+  if (canPin && hosts.length > 0 && hosts.length === nodeIds.size)
+    return {
+      ...held,
+      pins: tasks.map(({ Slot = 1, NodeID }) => ({
+        slot: Slot,
+        nodeId: counterpart(NodeID, swarms)?.ID ?? '',
+      })),
+      notes: [`pinned to ${hosts.join(', ')}, which ${hosts.length > 1 ? 'have' : 'has'} its data`],
+    };
   // Each task may have written other data, while tasks that only read can share a copy.
   const isScattered = hosts.length < nodeIds.size || (!isGlobal && hosts.length > 1);
   if (hosts.length === 0 || (writes && isScattered))

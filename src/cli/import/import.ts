@@ -10,7 +10,7 @@ import { timeoutOf } from '../stack/command.js';
 import type { WaitOptions } from '../stack/wait.js';
 import { Cutover, type Sockets } from './cutover.js';
 import { warnOfDockerUser } from './firewall.js';
-import { type Inventory, readInventory } from './inventory.js';
+import { type Inventory, readInventory, readPins } from './inventory.js';
 import { areTied, selectMoves, tiedTo, waitingOf } from './moves.js';
 import { type Move, planImport, type Step } from './plan.js';
 import { Preflight } from './preflight.js';
@@ -38,7 +38,7 @@ export async function runImport(flags: ImportFlags): Promise<void> {
   const docker = dockerClientOf(flags.from);
   const here = clientOf(flags);
   const source = await readSource(docker);
-  const target = await readInventory(here);
+  const target = { ...(await readInventory(here)), pins: await readPins(here) };
   if (source.id === target.id)
     throw usage("--from and --socket lead to the same swarm: give Docker's socket and the agent's");
   const unknown = [...exclusive, ...(named ?? [])].find(
@@ -193,11 +193,10 @@ function readSecrets(folder: string | undefined, source: Inventory): Map<string,
 
 async function apply(here: AgentClient, steps: readonly Step[], loginOf: LoginOf): Promise<void> {
   let created: Inventory | undefined;
-  for (const { kind, name, request } of steps) {
-    if (request === undefined) continue;
+  for (const { kind, name, request, pins = [] } of steps) {
     try {
-      if (kind !== 'service') await here.call('POST', request.path, request.body);
-      else {
+      if (request && kind !== 'service') await here.call('POST', request.path, request.body);
+      else if (request) {
         created ??= await readInventory(here);
         const spec = request.body as ServiceSpecJson;
         const auth = loginOf(spec.TaskTemplate.ContainerSpec.Image);
@@ -208,6 +207,7 @@ async function apply(here: AgentClient, steps: readonly Step[], loginOf: LoginOf
           auth ? { 'x-registry-auth': auth } : {},
         );
       }
+      if (pins.length > 0) await here.call('POST', '/shoal/v1/pins', pins);
     } catch (error) {
       if (!(error instanceof CliError)) throw error;
       throw specError(

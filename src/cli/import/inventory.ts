@@ -1,4 +1,5 @@
-import type { AgentClient } from '../client/agent-client.js';
+import type { SwarmVolumes } from '../../base/volumes.js';
+import { type AgentClient, notFound } from '../client/agent-client.js';
 import type {
   BlobJson,
   NetworkJson,
@@ -17,6 +18,8 @@ export interface Inventory {
   readonly secrets: readonly BlobJson[];
   readonly services: readonly ServiceJson[];
   readonly tasks: readonly TaskJson[];
+  /** Only a swarm that supports pins has the list. */
+  readonly pins?: SwarmVolumes['pins'] | undefined;
 }
 
 export interface Swarms {
@@ -74,4 +77,12 @@ export async function readInventory(client: AgentClient): Promise<Inventory> {
     secrets: await client.get('/secrets'),
     tasks: await client.get('/tasks'),
   };
+}
+
+/** Resolves to `undefined` while a manager is too old for pins. */
+export async function readPins(client: AgentClient): Promise<Inventory['pins']> {
+  const answer = (await client.call('GET', '/shoal/v1/pins').catch((error) => {
+    if (!notFound(error)) throw error;
+  })) as { readonly isSupported: boolean; readonly pins: Inventory['pins'] } | undefined;
+  return answer?.isSupported ? answer.pins : undefined;
 }

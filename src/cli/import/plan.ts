@@ -21,6 +21,7 @@ import {
   withConstraints,
   withDataConstraint,
   withoutRehearsal,
+  withPinLabel,
 } from './staging.js';
 
 /** Assigned by Docker; this swarm assigns its own. */
@@ -35,6 +36,8 @@ export interface Step {
   readonly notes: readonly string[];
   /** Request of `create` and `update`. Services still refer to secrets and configs by Docker's ids. */
   readonly request?: { readonly path: string; readonly body: object };
+  /** These changes of the service's pins follow the request. A change without a node is a release. */
+  readonly pins?: readonly { service: string; slot: number; nodeId?: string }[];
   /** This is set if the service waits for its cutover after the import. */
   readonly move?: Move;
 }
@@ -290,9 +293,18 @@ function planService(service: ServiceJson, input: PlanInput): Decision {
   const base =
     here !== undefined && before?.digest === digest ? withoutRehearsal(here) : translated;
   const isOwn = constraintsOf(translated).includes(data.constraint ?? '');
-  const body = staged(withDataConstraint(base, isOwn ? undefined : data.constraint), pending);
+  const placed = data.pins
+    ? withPinLabel(base)
+    : withDataConstraint(base, isOwn ? undefined : data.constraint);
+  const body = staged(placed, pending);
+  // Docker may have moved or removed a replica since an earlier import.
+  const outdated = (input.target.pins ?? []).filter(
+    ({ service, slot }) => service === Name && !data.pins?.some((one) => one.slot === slot),
+  );
+  const pins = [...(data.pins ?? []), ...outdated.map(({ slot }) => ({ slot }))];
   return {
     ...(here === undefined ? create('services', body, notes) : refresh(here, body, notes, input)),
+    ...(data.pins && { pins: pins.map((pin) => ({ service: Name, ...pin })) }),
     move: { ...move, pending, isResumed: false, mayLackData, obstacle },
   };
 }

@@ -65,6 +65,19 @@ export function withDataConstraint(
   return withConstraints({ ...spec, Labels }, [...others, constraint]);
 }
 
+/** Pins take the place of the constraint that an earlier import has added. */
+export function withPinLabel(spec: ServiceSpecJson): ServiceSpecJson {
+  const { [IMPORT_CONSTRAINT_LABEL]: before, ...others } = spec.Labels ?? {};
+  const pinned = { ...spec, Labels: { ...others, 'shoal.volumes': 'pinned' } };
+  const constraints = spec.TaskTemplate.Placement?.Constraints ?? [];
+  return before === undefined
+    ? pinned
+    : withConstraints(
+        pinned,
+        constraints.filter((one) => one !== before),
+      );
+}
+
 /** Returns the spec without ports, and for an exclusive service also without tasks. */
 function standby(
   spec: ServiceSpecJson,

@@ -63,7 +63,7 @@ import {
   startRotation,
   trustBundle,
 } from '../identity/index.js';
-import { Outdated, planRebalance } from '../orchestrate/index.js';
+import { Outdated, planRebalance, satisfiesAll } from '../orchestrate/index.js';
 import { generateUnlockKey, type RaftNodeStatus } from '../raft/index.js';
 import {
   addressShortage,
@@ -539,6 +539,12 @@ export class Manager {
   async runJob(id: string): Promise<number> {
     await this.#propose({ kind: 'job_run', id: id as ServiceId });
     return this.service(id)?.job?.iteration ?? 0;
+  }
+
+  /** Returns whether a node satisfies the constraints of a spec. */
+  isAllowed(nodeId: string, { placement }: ServiceSpec['task']): boolean {
+    const node = this.#state.row('node', nodeId);
+    return node !== undefined && satisfiesAll(node, placement?.constraints ?? []);
   }
 
   pins(): ServicePins[] {

@@ -56,6 +56,8 @@ export interface ServiceFacts
   readonly tasks: readonly TaskObject[];
   /** Says whether the task has the service's present spec, so that its failure says something about the next one. */
   isCurrent(task: TaskObject): boolean;
+  /** Nothing keeps its replicas with these volumes. Only managers know them. */
+  readonly volumesAtRisk?: readonly string[];
   /** Returns the constraints that keep its tasks off the available nodes. Only managers know them. */
   readonly blockingConstraints?: () => readonly string[];
 }

@@ -44,6 +44,7 @@ import {
   rolledBackUpdates,
   unhealthyTasks,
 } from './service-rules.js';
+import { unpinnedVolumes, waitingReplicas } from './volume-rules.js';
 
 /** A code without a rule here comes only from the notices of nodes. */
 const RULES: Partial<Record<ProblemCode, Rule>> = {
@@ -63,6 +64,8 @@ const RULES: Partial<Record<ProblemCode, Rule>> = {
   stale_answer: staleAnswer,
   no_active_node: noActiveNode,
   run_failed: failedRuns,
+  volume_waiting: waitingReplicas,
+  volume_unpinned: unpinnedVolumes,
   tasks_crashing: crashingTasks,
   tasks_missing: missingTasks,
   run_late: lateRuns,

@@ -222,6 +222,25 @@ export const CASES: Readonly<Record<string, Case>> = {
     cause: (bed) =>
       bed.create('long', '--mode replicated-job -l "shoal.schedule=* * * * * *" host sleep 999'),
   },
+  'a pinned replica on a drained node': {
+    ...{ code: 'volume_waiting', severity: 'failure', object: 'db', hasStart: true },
+    summary: /^db\.1 waits for its data on node node4, which is drained/,
+    effects: ['tasks_missing'],
+    async cause(bed) {
+      await bed.sh('node1', 'shoal volume pin db.1 node4');
+      await bed.sh('node1', 'shoal node update --availability drain node4');
+      const remove = await bed.create('db', '--mount source=db,target=/mnt host sleep 999');
+      return async () => {
+        await bed.sh('node1', 'shoal node update --availability active node4');
+        await remove();
+      };
+    },
+  },
+  'a volume without a pin': {
+    ...{ code: 'volume_unpinned', severity: 'note', object: 'cache' },
+    summary: /^on another node cache would start without the data of volume cache/,
+    cause: (bed) => bed.create('cache', '--mount source=cache,target=/mnt host sleep 999'),
+  },
   'a mistyped label': {
     ...{ code: 'label_ignored', severity: 'warning', object: 'web' },
     summary: /^service web: label shoal.balanse is unknown.*did you mean shoal.balance/,

@@ -86,9 +86,10 @@ export function serviceRoutes(backend: Backend, logs: LogStreams): Route[] {
     for (let attempt = 1; ; attempt++) {
       const named = spec.name === '' ? { ...spec, name: randomName(randomInt) } : spec;
       checkServiceSpec(named);
+      const ofData = (await backend.prepareService?.(named)) ?? [];
       try {
         const { id, warnings } = await requireManager(backend).createService(named, auth);
-        return json({ ID: id, Warnings: warningsJson(warnings, named) }, 201);
+        return json({ ID: id, Warnings: warningsJson([...warnings, ...ofData], named) }, 201);
       } catch (error) {
         const isTaken = error instanceof SwarmError && error.code === 'SWARM_NAME_TAKEN';
         if (!isTaken || spec.name !== '' || attempt >= NAME_ATTEMPTS_MAX) throw error;
@@ -109,15 +110,17 @@ export function serviceRoutes(backend: Backend, logs: LogStreams): Route[] {
       () => manager.nodes(),
       () => manager.tasksOfService(service.id),
     );
+    const applied = change.rollback ? (service.previousSpec ?? spec) : spec;
+    const ofData = (await backend.prepareService?.(applied)) ?? [];
     const { warnings } = await updateSpec(
       backend,
       version,
       () => manager.service(service.id),
       (current) => manager.updateService(service.id, current, change),
     );
-    const applied = change.rollback ? (service.previousSpec ?? spec) : spec;
     const all = [
       ...warnings,
+      ...ofData,
       ...cutoverWarnings(service.spec, applied),
       ...importWarnings(service.spec, applied),
     ];

@@ -1,0 +1,241 @@
+import { mkdir, opendir, rename, statfs } from 'node:fs/promises';
+import { dirname } from 'node:path';
+import type { Readable, Writable } from 'node:stream';
+import { ApiError } from '../../api/index.js';
+import { errnoOf, syncFolder } from '../../base/io/durable-files.js';
+import { peek } from '../../base/io/peek.js';
+import { untilAborted } from '../../base/io/until-aborted.js';
+import type { Labels } from '../../base/swarm-model.js';
+import {
+  ARCHIVE_HEAD_BYTES,
+  formatArchiveHead,
+  type ImportResult,
+  INCOMING_PREFIX,
+  type NodeVolume,
+  type NodeVolumes,
+  parseArchiveHead,
+  type TreeSummary,
+  type VolumeRuntime,
+} from '../../base/volumes.js';
+import type { StoredVolume, VolumeStore } from './stores.js';
+import { loadSys } from './sys.js';
+import { pack, unpack } from './tar.js';
+import { stampTree, summarizeTree } from './tree.js';
+
+export type VolumeId = Pick<NodeVolume, 'name' | 'runtime'>;
+
+export interface LocalVolumesOptions {
+  /** Returns the stores that answer now. */
+  stores(): readonly VolumeStore[];
+  /** Returns the names of this node's tasks that mount the volume and have not ended. */
+  findTasks(volume: VolumeId): readonly string[];
+}
+
+export interface ImportOptions {
+  readonly labels: Labels;
+  /** Existing data goes into another volume, and is not deleted. */
+  readonly replace: boolean;
+  /** An archive without a digest is accepted. */
+  readonly unverified: boolean;
+}
+
+/** A name of a file has at most 255 bytes, and the names of the incoming and the kept volume are longer than this one. */
+const NAME_CHARS_MAX = 224;
+
+const conflict = (message: string) => new ApiError({ code: 'API_CONFLICT' }, message);
+
+/** Lists, reads and writes this node's volumes. Only `remove` deletes data of a user. */
+export class LocalVolumes {
+  readonly #options: LocalVolumesOptions;
+  readonly #imports = new Map<string, { readonly stop: AbortController; done: Promise<unknown> }>();
+
+  constructor(options: LocalVolumesOptions) {
+    this.#options = options;
+  }
+
+  async list(): Promise<NodeVolumes> {
+    const stores = this.#options.stores();
+    const volumes: NodeVolume[] = [];
+    let error: string | undefined;
+    for (const store of stores)
+      try {
+        for (const volume of await store.list()) {
+          const { name, labels, isForeign } = volume;
+          const users = this.#findUsers(store, volume);
+          // A folder that cannot be read may have data.
+          const isEmpty = !isForeign && (await isEmptyFolder(volume.folder).catch(() => false));
+          volumes.push({ name, runtime: store.runtime, labels, isForeign, isEmpty, users });
+        }
+      } catch (cause) {
+        error = (cause as Error).message;
+      }
+    return { volumes, runtimes: stores.map(({ runtime }) => runtime), error };
+  }
+
+  async summarize(id: VolumeId, signal: AbortSignal): Promise<TreeSummary> {
+    return summarizeTree((await this.#requireIdle(id)).folder, signal);
+  }
+
+  /** Rejects if the files have changed since the summary, also after it has written the whole archive. */
+  async export(
+    id: VolumeId,
+    { digest, bytes, stamp }: Omit<TreeSummary, 'files'>,
+    sink: Writable,
+    signal: AbortSignal,
+  ): Promise<void> {
+    const { folder } = await this.#requireIdle(id);
+    await pack(folder, formatArchiveHead({ digest, bytes, runtime: id.runtime }), sink, signal);
+    if ((await stampTree(folder, signal)) !== stamp)
+      throw conflict(`volume ${id.name} was changed while it was read`);
+  }
+
+  /** A later import of the volume ends an earlier one, whose client may be gone without a trace. */
+  import(
+    id: VolumeId,
+    source: Readable,
+    options: ImportOptions,
+    signal: AbortSignal,
+  ): Promise<ImportResult> {
+    const key = `${id.runtime} ${id.name}`;
+    const earlier = this.#imports.get(key);
+    earlier?.stop.abort(conflict(`another import of volume ${id.name} has begun`));
+    const stop = new AbortController();
+    const result = Promise.resolve(earlier?.done).then(() =>
+      this.#import(id, source, options, AbortSignal.any([signal, stop.signal])),
+    );
+    const forget = () => this.#imports.get(key)?.stop === stop && this.#imports.delete(key);
+    this.#imports.set(key, { stop, done: result.then(forget, forget) });
+    return result;
+  }
+
+  async remove(id: VolumeId): Promise<void> {
+    const target = id.name.startsWith(INCOMING_PREFIX) && id.name.slice(INCOMING_PREFIX.length);
+    if (this.#imports.has(`${id.runtime} ${target}`))
+      throw conflict(`volume ${target} is being imported: interrupt that command first`);
+    await this.#requireIdle(id);
+    await this.#storeOf(id).remove(id.name);
+  }
+
+  async #import(id: VolumeId, source: Readable, options: ImportOptions, signal: AbortSignal) {
+    if (id.name.length > NAME_CHARS_MAX || id.name.startsWith(INCOMING_PREFIX))
+      throw conflict(
+        `give a name of at most ${NAME_CHARS_MAX} characters that does not begin with ${INCOMING_PREFIX}`,
+      );
+    const store = this.#storeOf(id);
+    await this.#checkTarget(id, options);
+    const { start, whole } = await untilAborted(peek(source, ARCHIVE_HEAD_BYTES), signal);
+    const head = parseArchiveHead(start);
+    if (start.length === 0) throw conflict('the archive is empty');
+    if (head === undefined && !options.unverified)
+      throw conflict(
+        "the archive has no digest, so it is damaged or not from 'shoal volume export': give --unverified for a tar archive of another program",
+      );
+    const incoming = INCOMING_PREFIX + id.name;
+    const discard = async () => {
+      if ((await store.list()).some(({ name }) => name === incoming)) await store.remove(incoming);
+    };
+    await discard();
+    try {
+      const folder = await store.create(incoming, {});
+      await checkSpace(folder, head?.bytes ?? 0);
+      await unpack(folder, whole, signal);
+      const { digest, files, bytes } = await summarizeTree(folder, signal);
+      if (head !== undefined && head.digest !== digest)
+        throw conflict(
+          "the unpacked files do not match the archive's digest: the archive is damaged, or this file system lacks a feature that they need",
+        );
+      await (await loadSys()).syncFileSystem(folder);
+      signal.throwIfAborted();
+      const kept = await this.#install(id, folder, options);
+      return { digest, files, bytes, isVerified: head !== undefined, ...(kept && { kept }) };
+    } finally {
+      // The next import removes what is left.
+      await discard().catch(() => {});
+    }
+  }
+
+  /** Gives the verified folder the volume's name in one step, so that a crash leaves either the old or the new data there. */
+  async #install(id: VolumeId, folder: string, options: ImportOptions) {
+    const store = this.#storeOf(id);
+    const hasData = await this.#checkTarget(id, options);
+    const target = await store.create(id.name, options.labels);
+    const time = new Date().toISOString().replace(/[-:]|\.\d+Z$/g, '');
+    const kept = hasData ? `${id.name}-replaced-${time}` : undefined;
+    // The old data never has the incoming volume's name, whose contents may be discarded.
+    const destination = kept === undefined ? target : await store.create(kept, {});
+    // The call fails unless the destination is empty.
+    await rename(folder, destination);
+    await mkdir(folder);
+    if (kept !== undefined) (await loadSys()).exchange(destination, target);
+    for (const path of [destination, target]) await syncFolder(dirname(path));
+    await (await loadSys()).syncFileSystem(target);
+    return kept;
+  }
+
+  /** Returns whether the volume has data, which may then be replaced. */
+  async #checkTarget(id: VolumeId, { replace }: ImportOptions): Promise<boolean> {
+    const volume = await this.#findIdle(id);
+    const hasData = volume !== undefined && !(await isEmptyFolder(volume.folder));
+    if (hasData && !replace)
+      throw conflict(
+        `volume ${id.name} has data: give --replace, which keeps that data under another name`,
+      );
+    return hasData;
+  }
+
+  async #requireIdle(id: VolumeId): Promise<StoredVolume> {
+    const volume = await this.#findIdle(id);
+    if (volume !== undefined) return volume;
+    throw new ApiError({ code: 'API_NOT_FOUND' }, `there is no volume ${id.name}`);
+  }
+
+  async #findIdle(id: VolumeId): Promise<StoredVolume | undefined> {
+    const store = this.#storeOf(id);
+    const volume = (await store.list()).find(({ name }) => name === id.name);
+    if (volume?.isForeign)
+      throw conflict(
+        `volume ${id.name} has a driver or mount options: use the tools of the storage behind it`,
+      );
+    const users = this.#findUsers(store, volume ?? { name: id.name, containers: [] });
+    if (users.length === 0) return volume;
+    throw conflict(
+      `volume ${id.name} is in use by ${users.join(', ')}: stop that first, with 'shoal service scale SERVICE=0' or by draining the node`,
+    );
+  }
+
+  #findUsers({ runtime }: VolumeStore, volume: Pick<StoredVolume, 'name' | 'containers'>) {
+    const tasks = this.#options.findTasks({ name: volume.name, runtime });
+    return [...new Set([...tasks, ...volume.containers])];
+  }
+
+  #storeOf({ runtime }: { readonly runtime: VolumeRuntime }): VolumeStore {
+    const store = this.#options.stores().find((one) => one.runtime === runtime);
+    if (store !== undefined) return store;
+    throw conflict(
+      runtime === 'engine'
+        ? 'no container engine answers: start it, or give --runtime host for a volume of host tasks'
+        : "the node runs no host tasks: read the agent's log",
+    );
+  }
+}
+
+async function isEmptyFolder(path: string): Promise<boolean> {
+  const folder = await opendir(path).catch((error) => {
+    if (errnoOf(error) !== 'ENOENT') throw error;
+    throw conflict(`the agent cannot see the folder ${path}: run it on the engine's host`);
+  });
+  try {
+    return (await folder.read()) === null;
+  } finally {
+    await folder.close();
+  }
+}
+
+async function checkSpace(folder: string, bytes: number): Promise<void> {
+  const { bavail, bsize } = await statfs(folder);
+  const megabytes = (count: number) => `${Math.ceil(count / 1e6)} MB`;
+  if (bytes > bavail * bsize)
+    throw conflict(
+      `the data needs ${megabytes(bytes)}, and the disk has ${megabytes(bavail * bsize)} free: free some space`,
+    );
+}

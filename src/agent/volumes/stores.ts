@@ -1,0 +1,112 @@
+/** Each runtime keeps its volumes in folders of its own. */
+import { randomUUID } from 'node:crypto';
+import { mkdir, readdir, rename, rm } from 'node:fs/promises';
+import { join } from 'node:path';
+import * as z from 'zod';
+import { ApiError, requestJson, type Upstream } from '../../api/index.js';
+import type { Labels } from '../../base/swarm-model.js';
+import type { VolumeRuntime } from '../../base/volumes.js';
+import { OWNER_LABEL } from '../../runtime/index.js';
+
+export interface StoredVolume {
+  readonly name: string;
+  readonly folder: string;
+  readonly labels: Labels;
+  readonly isForeign: boolean;
+  /** These running containers have it mounted. */
+  readonly containers: readonly string[];
+}
+
+export interface VolumeStore {
+  readonly runtime: VolumeRuntime;
+  list(): Promise<StoredVolume[]>;
+  /** Creates the volume unless it exists, and returns its folder. */
+  create(name: string, labels: Labels): Promise<string>;
+  remove(name: string): Promise<void>;
+}
+
+/** @param dataDir This is the folder of the host runtime, which empties its `trash` at each start. */
+export function openHostStore(dataDir: string): VolumeStore {
+  const root = join(dataDir, 'volumes');
+  const folderOf = (name: string) => join(root, name, '_data');
+  return {
+    runtime: 'host',
+    list: async () =>
+      (await readdir(root)).map((name) => ({
+        ...{ name, folder: folderOf(name) },
+        ...{ labels: {}, isForeign: false, containers: [] },
+      })),
+    async create(name) {
+      await mkdir(folderOf(name), { recursive: true });
+      return folderOf(name);
+    },
+    async remove(name) {
+      // An interrupted removal must not leave a part of the data under its name.
+      const trash = join(dataDir, 'trash', randomUUID());
+      await rename(join(root, name), trash);
+      await rm(trash, { recursive: true, force: true });
+    },
+  };
+}
+
+/** An engine deletes the files before it answers. */
+const REMOVE_MS_MAX = 3_600_000;
+const texts = z.record(z.string(), z.string()).nullish();
+const volumeJson = z.object({
+  Name: z.string(),
+  Driver: z.string(),
+  Mountpoint: z.string(),
+  Labels: texts,
+  Options: texts,
+});
+const volumesJson = z.object({ Volumes: z.array(volumeJson).nullish() });
+const containersJson = z.array(
+  z.object({
+    Id: z.string(),
+    Names: z.array(z.string()).nullish(),
+    State: z.string(),
+    Labels: texts,
+    Mounts: z.array(z.object({ Name: z.string().optional() })).nullish(),
+  }),
+);
+const STOPPED_STATES = ['created', 'configured', 'exited', 'stopped', 'dead'];
+
+export function openEngineStore(engine: Upstream): VolumeStore {
+  const call = async (request: Parameters<typeof requestJson>[1]) => {
+    const { status, json } = await requestJson(engine, request);
+    if (status < 400) return json;
+    const { message = `status ${status}` } = (json ?? {}) as { readonly message?: string };
+    throw new ApiError({ code: 'API_CONFLICT' }, `the container engine refuses: ${message}`);
+  };
+  const readContainers = async () => {
+    const all = containersJson.parse(await call({ path: '/containers/json?all=1' }));
+    return (volume: string) => all.filter(({ Mounts }) => Mounts?.some((m) => m.Name === volume));
+  };
+  return {
+    runtime: 'engine',
+    async list() {
+      const { Volumes } = volumesJson.parse(await call({ path: '/volumes' }));
+      const usersOf = await readContainers();
+      return (Volumes ?? []).map(({ Name, Driver, Mountpoint, Labels, Options }) => ({
+        name: Name,
+        folder: Mountpoint,
+        labels: Labels ?? {},
+        isForeign: Driver !== 'local' || Object.keys(Options ?? {}).length > 0,
+        containers: usersOf(Name)
+          .filter(({ State }) => !STOPPED_STATES.includes(State))
+          .map(({ Id, Names }) => Names?.[0]?.replace(/^\//, '') ?? Id),
+      }));
+    },
+    async create(Name, Labels) {
+      const request = { method: 'POST', path: '/volumes/create', json: { Name, Labels } };
+      return volumeJson.parse(await call(request)).Mountpoint;
+    },
+    async remove(name) {
+      // The containers of ended tasks remain for their logs, and the engine keeps their volumes.
+      for (const { Id, State, Labels } of (await readContainers())(name))
+        if (State === 'exited' && Labels?.[OWNER_LABEL] !== undefined)
+          await call({ method: 'DELETE', path: `/containers/${Id}` });
+      await call({ method: 'DELETE', path: `/volumes/${name}`, timeoutMs: REMOVE_MS_MAX });
+    },
+  };
+}

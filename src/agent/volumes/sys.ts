@@ -1,0 +1,66 @@
+/** Node has no functions for these calls of the C library. They are loaded at the first use. */
+import { open } from 'node:fs/promises';
+import { constants } from 'node:os';
+import { getSystemErrorName, promisify } from 'node:util';
+
+const AT_FDCWD = -100;
+const RENAME_EXCHANGE = 2;
+/** Linux limits a value, and the list of names, to this size (xattr(7)). */
+const XATTR_BYTES_MAX = 65_536;
+
+export interface VolumeSys {
+  /** Returns a file's extended attributes, sorted by name. It does not follow a symbolic link. */
+  readAttributes(path: Buffer): [name: string, value: Buffer][];
+  /** Swaps two folders atomically. */
+  exchange(a: string, b: string): void;
+  /** Writes everything on the folder's file system to the disk. */
+  syncFileSystem(path: string): Promise<void>;
+}
+
+let loaded: Promise<VolumeSys> | undefined;
+
+export function loadSys(): Promise<VolumeSys> {
+  loaded ??= load();
+  return loaded;
+}
+
+async function load(): Promise<VolumeSys> {
+  const { default: koffi } = await import('koffi');
+  const libc = koffi.load(null);
+  const llistxattr = libc.func('llistxattr', 'long', ['void *', 'void *', 'size_t']);
+  const lgetxattr = libc.func('lgetxattr', 'long', ['void *', 'void *', 'void *', 'size_t']);
+  const renameat2 = libc.func('renameat2', 'int', ['int', 'str', 'int', 'str', 'uint']);
+  const syncfs = promisify(libc.func('syncfs', 'int', ['int']).async);
+  const buffer = Buffer.alloc(XATTR_BYTES_MAX);
+  const terminated = (bytes: Buffer) => Buffer.concat([bytes, Buffer.of(0)]);
+  const failure = (syscall: string, path: unknown) => {
+    const code = getSystemErrorName(-koffi.errno());
+    return Object.assign(new Error(`${code}: ${syscall} '${path}'`), { code, syscall });
+  };
+  return {
+    readAttributes(path) {
+      const file = terminated(path);
+      const length = Number(llistxattr(file, buffer, buffer.length));
+      if (length < 0 && koffi.errno() === constants.errno.ENOTSUP) return [];
+      if (length < 0) throw failure('llistxattr', path);
+      const names = buffer.toString('latin1', 0, length).split('\0').slice(0, -1).sort();
+      return names.map((name) => {
+        const key = terminated(Buffer.from(name, 'latin1'));
+        const size = Number(lgetxattr(file, key, buffer, buffer.length));
+        if (size < 0) throw failure('lgetxattr', path);
+        return [name, Buffer.from(buffer.subarray(0, size))];
+      });
+    },
+    exchange(a, b) {
+      if (renameat2(AT_FDCWD, a, AT_FDCWD, b, RENAME_EXCHANGE) < 0) throw failure('renameat2', b);
+    },
+    async syncFileSystem(path) {
+      const folder = await open(path, 'r');
+      try {
+        if ((await syncfs(folder.fd)) !== 0) throw new Error(`the disk failed to store ${path}`);
+      } finally {
+        await folder.close();
+      }
+    },
+  };
+}

@@ -1,0 +1,70 @@
+/** These are the answers of the routes that `shoal volume` uses. */
+import type { Pin } from './pins.js';
+import type { Labels } from './swarm-model.js';
+
+/** Containers have the engine's volumes, and host tasks have the agent's. One name can exist in both. */
+export const VOLUME_RUNTIMES = ['engine', 'host'] as const;
+export type VolumeRuntime = (typeof VOLUME_RUNTIMES)[number];
+
+/** An archive is unpacked into a volume with this prefix, and gets its name only when it is verified. */
+export const INCOMING_PREFIX = 'shoal-incoming-';
+
+export interface NodeVolume {
+  readonly name: string;
+  readonly runtime: VolumeRuntime;
+  readonly labels: Labels;
+  readonly isEmpty: boolean;
+  /** A driver or a mount option decides where the files are, so the agent cannot copy them. */
+  readonly isForeign: boolean;
+  /** These tasks and containers have the volume mounted, or may mount it at any moment. */
+  readonly users: readonly string[];
+}
+
+export interface NodeVolumes {
+  readonly volumes: readonly NodeVolume[];
+  readonly runtimes: readonly VolumeRuntime[];
+  /** It says why the list is incomplete. */
+  readonly error?: string | undefined;
+}
+
+export interface SwarmVolumes {
+  readonly nodes: readonly (NodeVolumes & { readonly id: string; readonly hostname: string })[];
+  readonly pins: readonly (Pin & { readonly service: string })[];
+}
+
+export interface TreeSummary {
+  /** This SHA-256 covers names, types, owners, modes, extended attributes, contents and links. */
+  readonly digest: string;
+  /** It changes with every write to the files on this node. */
+  readonly stamp: string;
+  readonly files: number;
+  /** The files take this much space on the disk. */
+  readonly bytes: number;
+}
+
+export interface ImportResult extends Pick<TreeSummary, 'digest' | 'files' | 'bytes'> {
+  readonly isVerified: boolean;
+  /** The volume of this name has the data that was replaced. */
+  readonly kept?: string;
+}
+
+/** An archive begins with a global pax header (POSIX.1-2008, pax) whose comment has these facts. */
+export interface ArchiveHead extends Pick<TreeSummary, 'digest' | 'bytes'> {
+  readonly runtime: VolumeRuntime;
+}
+
+/** The header and its records take one block each. */
+export const ARCHIVE_HEAD_BYTES = 1_024;
+const TYPE_FLAG_OFFSET = 156;
+
+export const formatArchiveHead = ({ digest, bytes, runtime }: ArchiveHead) =>
+  `shoal-volume-1:${digest}:${bytes}:${runtime}`;
+
+/** Returns `undefined` for an archive of another program. */
+export function parseArchiveHead(start: Uint8Array): ArchiveHead | undefined {
+  const text = String.fromCharCode(...start.subarray(0, ARCHIVE_HEAD_BYTES));
+  const match = / comment=shoal-volume-1:([0-9a-f]{64}):(\d{1,16}):(engine|host)\n/.exec(text);
+  if (match === null || text[TYPE_FLAG_OFFSET] !== 'g') return undefined;
+  const [, digest = '', bytes, runtime] = match;
+  return { digest, bytes: Number(bytes), runtime: runtime as VolumeRuntime };
+}

@@ -1,0 +1,77 @@
+import { readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import t from 'tap';
+import { scratch, skipUnless, TestLab } from './support/lab.js';
+import { until } from './support/process.js';
+import { createVolumeUser } from './support/volumes.js';
+
+const skip = skipUnless('tar');
+
+t.test(
+  'a replica stays with its volume, and moves with it',
+  { skip, timeout: 240_000 },
+  async (t) => {
+    const lab = await TestLab.up(t, { nodes: 2 });
+    const { attempt, shoal, untilRuns, untilWaits, untilStopped } = createVolumeUser(lab);
+    const dir = scratch(t);
+    const deploy = (settings: string) => {
+      const file = join(dir, 'compose.yaml');
+      writeFileSync(
+        file,
+        `
+services:
+  db:
+    image: host
+    command: [sh, -c, 'echo $$NODE >> /mnt/starts; exec sleep 1000']
+    environment: { NODE: '{{.Node.Hostname}}' }
+    volumes: ['data:/mnt']
+    deploy: { ${settings} }
+volumes: { data: {} }`,
+      );
+      return shoal(`stack deploy --detach -c ${file} shop`);
+    };
+    const untilStarts = (node: string, expected: string) =>
+      until(`the volume on ${node} has ${expected}`, 60_000, () => {
+        const path = join(lab.lab.node(node).dataDir, 'host/volumes/shop_data/_data/starts');
+        return (
+          readFileSync(path, { encoding: 'utf8', flag: 'a+' }).split('\n').join(' ') === expected
+        );
+      });
+
+    // The first deployment has no pin, and can only go to node2.
+    await shoal('node update --availability pause node1');
+    t.match(await deploy(''), /would start without the data of volume shop_data: set the label/);
+    t.equal(await untilRuns(), 'node2');
+    await untilStarts('node2', 'node2 ');
+    t.match((await attempt('doctor')).stdout, /^WARNING +on another node .*\[volume_unpinned\]/m);
+    await shoal('stack rm shop');
+    await untilStopped();
+
+    await shoal('node update --availability active node1');
+    await shoal('node update --availability drain node2');
+    t.notMatch(await deploy('labels: [shoal.volumes=pinned]'), /without the data/);
+    await untilWaits('waits for its data on node node2, which is drained');
+    t.match(await shoal('volume ls'), /^shop_data +node2 +host +not in use +shop_db\.1$/m);
+
+    const archive = join(dir, 'data.tar');
+    await shoal(`volume export shop_data ${archive}`);
+    t.match(await shoal(`volume import --node node2 copy ${archive}`), /1 file, .*, verified/);
+    t.match(await attempt(`volume import copy ${archive}`), { code: 1, stderr: /has data: give/ });
+
+    t.match(await shoal('volume move shop_db node1'), /verified\nPinned shop_db\.1 to node1/);
+    t.equal(await untilRuns(), 'node1');
+    await untilStarts('node1', 'node2 node1 ');
+    await untilStarts('node2', 'node2 ');
+    t.match(await attempt('volume move shop_db node2'), {
+      code: 1,
+      stderr: /is in use by shop_db/,
+    });
+    t.match(await attempt('volume release -f shop_db'), {
+      code: 1,
+      stderr: /shop_db\.1 is running/,
+    });
+    t.match(await attempt('volume rm shop_data'), { code: 1, stderr: /is the data of shop_db\.1/ });
+    await shoal('volume rm --node node2 shop_data copy');
+    t.notMatch(await shoal('volume ls'), /node2/);
+  },
+);
