@@ -17,6 +17,7 @@ await import('../test/sim/main.js');
 async function gossip(seeds) {
   const files = [
     'test/sim/swim.test.ts',
+    'test/sim/swim-lost.test.ts',
     'test/sim/records-convergence.test.ts',
     'test/sim/acknowledgements.test.ts',
     'test/gossip/core/scenarios.test.ts',

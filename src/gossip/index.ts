@@ -273,7 +273,9 @@ export class Gossip {
   #onConnection(member: string, isOpen: boolean): void {
     const isHub = this.#hubs.has(member);
     if (isOpen && isHub && isMemberId(member)) this.#swim.input({ kind: 'connected', member });
-    if (isOpen || !this.#metered.has(member)) return;
+    if (isOpen) return;
+    this.check(member);
+    if (!this.#metered.has(member)) return;
     // The loss of a hub may be that of the link.
     for (const id of isHub ? this.#metered : [member]) this.verify(id);
   }

@@ -1,30 +1,13 @@
 import t from 'tap';
-import { everyMs, names, QUIET, type SwimWorld, settledWorld } from './swim-world.js';
+import { detectionMs, idleWorld, names, QUIET, type SwimWorld } from './swim-world.js';
 
 const seeds = Array.from({ length: Number(process.env['SIM_SEEDS'] ?? 5) }, (_, i) => i + 1);
 const RESTLESS = { ...QUIET.swim, restAfterIntervals: Number.POSITIVE_INFINITY };
-
-function idleWorld(count: number, seed: number, swim = QUIET.swim): SwimWorld {
-  const world = settledWorld(count, { ...QUIET, swim, seed });
-  world.run(world.nowMs + 40_000 + 15_000 * world.prng.nextFloat());
-  world.seen.length = 0;
-  return world;
-}
 
 function packetsPerSecond(world: SwimWorld): number {
   const { packets } = world;
   world.run(world.nowMs + 60_000);
   return (world.packets - packets) / world.up.length / 60;
-}
-
-/** Time until all other members know that these are dead. */
-function detectionMs(world: SwimWorld, lost: readonly string[]): number {
-  const startMs = world.nowMs;
-  const others = world.up.filter(({ id }) => !lost.includes(id));
-  const isKnown = () =>
-    others.every(({ id }) => lost.every((member) => world.view(id, member)?.state === 'dead'));
-  world.run(startMs + 120_000, everyMs(world, 50, isKnown));
-  return world.nowMs - startMs;
 }
 
 t.test('a member at rest sends little more than its heartbeat, also after a failure', async (t) => {

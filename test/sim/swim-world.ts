@@ -13,7 +13,7 @@ export interface WorldConfig {
   readonly swim: SwimConfig;
   /** One-way latency, uniformly distributed between the two. */
   readonly latencyMs: readonly [number, number];
-  /** Loss rate of datagrams. TCP connections are not affected. */
+  /** Loss rate of datagrams, and of the two packets of a TCP handshake. */
   readonly loss: number;
 }
 
@@ -333,7 +333,9 @@ export class SwimWorld {
 
   #connect(from: Node, id: number, to: Endpoint, timeoutMs: number): void {
     const target = this.#nodeAt(from, to);
-    const isReached = target !== undefined && target.state !== 'off' && this.#reaches(from, target);
+    const isLost = this.loss > 0 && (this.prng.chance(this.loss) || this.prng.chance(this.loss));
+    const isReached =
+      target !== undefined && target.state !== 'off' && this.#reaches(from, target) && !isLost;
     let result: ConnectResult = 'timeout';
     if (isReached && target.state === 'exited') result = 'refused';
     else if (isReached) result = target.stalledUntilMs > this.nowMs ? 'connected' : 'answered';
@@ -427,4 +429,22 @@ export function everyMs(world: SwimWorld, intervalMs: number, test: () => boolea
     nextMs = world.nowMs + intervalMs;
     return test();
   };
+}
+
+/** A settled world whose members rest. */
+export function idleWorld(count: number, seed: number, swim = QUIET.swim): SwimWorld {
+  const world = settledWorld(count, { ...QUIET, swim, seed });
+  world.run(world.nowMs + 40_000 + 15_000 * world.prng.nextFloat());
+  world.seen.length = 0;
+  return world;
+}
+
+/** Time until all other members know that these are dead. */
+export function detectionMs(world: SwimWorld, lost: readonly string[]): number {
+  const startMs = world.nowMs;
+  const others = world.up.filter(({ id }) => !lost.includes(id));
+  const isKnown = () =>
+    others.every(({ id }) => lost.every((member) => world.view(id, member)?.state === 'dead'));
+  world.run(startMs + 120_000, everyMs(world, 50, isKnown));
+  return world.nowMs - startMs;
 }

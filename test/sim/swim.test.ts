@@ -45,17 +45,6 @@ t.test('a hundred members detect an exited process within three seconds', async 
   );
 });
 
-t.test('all members detect a host that is off within the suspicion timeout', async (t) => {
-  for (const seed of seeds) {
-    const world = settledWorld(30, { ...QUIET, seed });
-    const startMs = world.nowMs;
-    world.powerOff('n7');
-    const isKnown = () => world.up.every(({ id }) => world.view(id, 'n7')?.state === 'dead');
-    const inTime = world.run(startMs + 20_000, everyMs(world, 20, isKnown));
-    t.ok(inTime, `seed ${seed}: after ${Math.round(world.nowMs - startMs)} ms`);
-  }
-});
-
 t.test('members that stall repeatedly cause no false failures of others', async (t) => {
   for (const seed of seeds) {
     const world = settledWorld(60, { ...QUIET, seed });

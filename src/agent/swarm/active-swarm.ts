@@ -575,7 +575,9 @@ export class ActiveSwarm {
       members.flatMap(({ id, state }) => (state === 'restarting' ? id : [])),
     );
     this.paths.schedule();
-    this.manager?.reportMembership(new Map(members.map(({ id, state }) => [id, state])));
+    this.manager?.reportMembership(new Map(members.map(({ id, state }) => [id, state])), (id) =>
+      this.gossip.check(id),
+    );
     this.#tables.schedule();
   }
 

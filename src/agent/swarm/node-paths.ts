@@ -32,7 +32,7 @@ export interface NodePathsOptions {
   readonly self: string;
   readonly isMetered: boolean;
   readonly log: Log;
-  readonly gossip: Pick<Gossip, 'verify' | 'setBehindNat'>;
+  readonly gossip: Pick<Gossip, 'check' | 'verify' | 'setBehindNat'>;
   readonly peers: Pick<PeerClient, 'open'>;
   readonly data: Pick<DataClient, 'set' | 'flushChanges' | 'notify' | 'events' | 'firstPaths'>;
   /** Gossip's, completed by those of the previous agent. */
@@ -204,6 +204,8 @@ export class NodePaths {
     peer.trend =
       path.state === 'working' ? (isSameRoute && peer.trend) || new PathTrend() : undefined;
     peer.trend?.add(path.loss, path.rttMs, performance.now());
+    if (peer.report?.state === 'working' && path.state !== 'working')
+      this.#options.gossip.check(path.peer.id);
     peer.report = path;
     if (path.state === 'working') this.#options.gossip.setBehindNat(path.peer.id, path.isBehindNat);
     // The next search opens a new stream instead of waiting for a broken one.

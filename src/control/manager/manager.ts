@@ -133,6 +133,7 @@ export class Manager {
   readonly #unsubscribe: (() => void)[] = [];
   #freshAtMs = performance.now();
   #reachable: ReadonlySet<NodeId> = new Set();
+  #checkMember: ((node: string) => void) | undefined;
   #isLeader = false;
   #wasMember = false;
   #closed = false;
@@ -141,7 +142,10 @@ export class Manager {
   constructor(group: ManagerGroup, unlockKey: string | undefined) {
     this.#group = group;
     const { replica } = group;
-    this.#dispatcher = new Dispatcher(dispatchBackend(group, () => this.#leaderId()));
+    this.#dispatcher = new Dispatcher({
+      ...dispatchBackend(group, () => this.#leaderId()),
+      onSessionEnd: (node) => this.#checkMember?.(node),
+    });
     this.#caServer = new CaServer(caBackend(group));
     this.#leaderTasks = new LeaderTasks(group);
     this.#orchestrator = new LeaderOrchestrator(group);
@@ -566,9 +570,14 @@ export class Manager {
     return this.#group.replica.capture();
   }
 
-  /** Passes gossip's view of all nodes, used with heartbeats to detect failed nodes. */
-  reportMembership(states: ReadonlyMap<string, MembershipState>): void {
+  /**
+   * Passes gossip's view of all nodes, used with heartbeats to detect failed nodes.
+   *
+   * @param check Makes gossip probe a node whose session has ended.
+   */
+  reportMembership(states: ReadonlyMap<string, MembershipState>, check?: (node: string) => void): void {
     if (this.#closed) return;
+    this.#checkMember = check;
     this.#dispatcher.reportMembership(states);
     this.#group.replica.raft.updateDials();
   }

@@ -28,6 +28,8 @@ export interface SwimConfig {
   readonly exitReportersCount: number;
   /** Approximate number of members that check an exit report received through gossip. */
   readonly exitCheckersCount: number;
+  /** Interval of the rounds of a silence test, and of the last pings to a host that such a test has found silent. */
+  readonly silenceIntervalMs: number;
 
   /** A confirmed suspicion lasts `suspicionMult` * max(1, log10 members) * `probeIntervalMs`. */
   readonly suspicionMult: number;
@@ -52,7 +54,7 @@ export interface SwimConfig {
   /** Dead members still receive gossip for this long, so that they can refute. */
   readonly gossipToTheDeadMs: number;
 
-  /** Interval of pings to members that died less than `reconnectFastForMs` ago. */
+  /** Interval of pings to members that died less than `reconnectFastForMs` ago. It is longer where many share the work. */
   readonly reconnectFastIntervalMs: number;
   /** Interval of pings to other dead members. */
   readonly reconnectSlowIntervalMs: number;
@@ -101,6 +103,7 @@ export function lanConfig(): SwimConfig {
     exitGraceMs: 300,
     exitReportersCount: 2,
     exitCheckersCount: 4,
+    silenceIntervalMs: 100,
     suspicionMult: 4,
     suspicionMaxMult: 6,
     disputeMs: 1_000,
@@ -139,6 +142,7 @@ export function wanConfig(): SwimConfig {
     watchIntervalMs: 5_000,
     exitCheckMs: 1_000,
     exitGraceMs: 1_500,
+    silenceIntervalMs: 600,
     suspicionMult: 6,
     disputeMs: 3_000,
     gossipIntervalMs: 500,

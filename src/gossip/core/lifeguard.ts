@@ -52,6 +52,9 @@ export function suspicionMs(
   return Math.max(msMin, Math.floor(msMax - share * (msMax - msMin)));
 }
 
+/** Each member sends a silent host this many pings before it believes the report. */
+const SILENT_PINGS = 3;
+
 /** The suspicion of one member at one incarnation. */
 export class Suspicion {
   readonly #expected: number;
@@ -67,6 +70,8 @@ export class Suspicion {
   #cappedAtMs = Number.POSITIVE_INFINITY;
   readonly #lastPingTimeoutMs: number;
   #lastPingMs: number | undefined;
+  /** The pings that a silent host still gets. */
+  #silent: { left: number; atMs: number; readonly intervalMs: number } | undefined;
 
   /** @param membersCount Members that could confirm the suspicion. */
   constructor(config: SwimConfig, membersCount: number, nowMs: number) {
@@ -119,6 +124,15 @@ export class Suspicion {
     return isNew;
   }
 
+  get isSilent(): boolean {
+    return this.#silent !== undefined;
+  }
+
+  /** The host has failed a silence test: the suspicion ends after a few unanswered pings. */
+  markSilent(intervalMs: number, nowMs: number): void {
+    this.#silent ??= { left: SILENT_PINGS, atMs: nowMs, intervalMs };
+  }
+
   /** Limits the deadline to `atMs`. */
   capAt(atMs: number): void {
     this.#cappedAtMs = Math.min(this.#cappedAtMs, atMs);
@@ -129,6 +143,7 @@ export class Suspicion {
     this.#startMs += byMs;
     this.#cappedAtMs += byMs;
     if (this.#lastPingMs !== undefined) this.#lastPingMs += byMs;
+    if (this.#silent !== undefined) this.#silent.atMs += byMs;
   }
 
   /** A last direct ping was sent; the member has `probeTimeoutMs` to refute. */
@@ -136,14 +151,24 @@ export class Suspicion {
     this.#lastPingMs ??= nowMs;
   }
 
-  get isLastPingSent(): boolean {
-    return this.#lastPingMs !== undefined;
+  /** Call this at the deadline. @returns True if the member gets another ping, false if it is dead. */
+  takePing(nowMs: number): boolean {
+    if (this.isExitConfirmed) return false;
+    const silent = this.#silent;
+    if (silent !== undefined) {
+      silent.atMs = nowMs + silent.intervalMs;
+      return silent.left-- > 0;
+    }
+    if (this.#lastPingMs !== undefined) return false;
+    this.#lastPingMs = nowMs;
+    return true;
   }
 
   /** Returns when to send the last ping, and after that, when to declare the member dead. */
   deadlineMs(): number {
     const deathMs = this.#deathMs();
     if (this.isExitConfirmed) return deathMs;
+    if (this.#silent !== undefined) return this.#silent.atMs;
     if (this.#lastPingMs === undefined) return deathMs - this.#lastPingTimeoutMs;
     return Math.max(deathMs, this.#lastPingMs + this.#lastPingTimeoutMs);
   }

@@ -36,8 +36,23 @@ export class MemberTable {
   readonly #inactive = new Set<KnownMember>();
   readonly #suspects = new Set<KnownMember>();
   readonly #buckets: number[] = new Array(DIGEST_BUCKETS).fill(0);
-  /** Members across a metered link, and this member if it is behind one. */
-  metered: ReadonlySet<string> = new Set();
+  #metered: ReadonlySet<string> = new Set();
+  /** Counts the changes of the members that are on the ring. */
+  #ringVersion = 0;
+
+  /** Returns the members across a metered link, and this member if it is behind one. */
+  get metered(): ReadonlySet<string> {
+    return this.#metered;
+  }
+
+  set metered(members: ReadonlySet<string>) {
+    this.#metered = members;
+    this.#ringVersion += 1;
+  }
+
+  get ringVersion(): number {
+    return this.#ringVersion;
+  }
 
   get size(): number {
     return this.#list.length;
@@ -81,6 +96,8 @@ export class MemberTable {
     inactiveSinceMs: number | undefined,
   ): KnownMember {
     let member = this.#byId.get(update.member);
+    if (member === undefined || isActive(member) !== (inactiveSinceMs === undefined))
+      this.#ringVersion += 1;
     if (member === undefined) {
       member = {
         update,

@@ -120,9 +120,9 @@ const LEAVE_REPEAT_MS = 100;
  * A member that leaves announces `left`. Dead and left members are forgotten after `forgetAfterMs`. Only a member
  * raises its own incarnation, so no report of others can keep a running member dead.
  *
- * This differs from the papers in two ways. A refused TCP connection shows that a process has exited, and two such
- * reports end a suspicion early. And another member's `dead` without that evidence counts only as a short suspicion
- * (`#dispute`).
+ * This differs from the papers in three ways. A refused TCP connection shows that a process has exited, and two such
+ * reports end a suspicion early. So does a host that answers neither UDP nor TCP (`#onSilent`). And another member's
+ * `dead` without the evidence of an exit counts only as a short suspicion (`#dispute`).
  *
  * Received updates are applied in `#onUpdate`, and failures of own probes in `#onProbeFailure`. `Prober` sends the
  * probes, and `StateSync` repairs what the broadcasts have missed.
@@ -249,7 +249,8 @@ export class Membership implements Core<SwimInput, SwimReady> {
         break;
       case 'check': {
         const member = this.#table.get(input.member);
-        if (member !== undefined && isActive(member)) this.#prober.check(member, true, nowMs);
+        if (member !== undefined && isActive(member) && !this.#table.isMetered(member))
+          this.#prober.check(member, false, nowMs);
         break;
       }
       case 'verify':
@@ -450,6 +451,7 @@ export class Membership implements Core<SwimInput, SwimReady> {
       this.#apply(update, undefined, nowMs, true);
     }
     if (update.exited === true) this.#maybeCheckExit(update, from, nowMs);
+    if (update.silent === true) this.#onSilent(update, nowMs);
   }
 
   #onNewMember(update: MemberUpdate, source: Route, nowMs: number): void {
@@ -526,10 +528,11 @@ export class Membership implements Core<SwimInput, SwimReady> {
       incarnation: member.update.incarnation,
       endpoint: member.update.endpoint,
       reporter: this.#self.id,
-      ...(failure.exited ? { exited: true } : {}),
+      ...(failure.evidence === 'exited' ? { exited: true } : {}),
     };
     this.#suspect(update, nowMs);
-    if (failure.exited) this.#spreadExitReport(update);
+    if (failure.evidence === 'exited') this.#spreadExitReport(update);
+    if (failure.evidence === 'silent') this.#onSilent(update, nowMs);
     if (this.#table.metered.has(this.#self.id))
       requestMoves(this.#table, this.#stateSync, this.#prng);
   }
@@ -548,7 +551,7 @@ export class Membership implements Core<SwimInput, SwimReady> {
     } else {
       isNew =
         update.reporter !== undefined && suspicion.confirm(update.reporter, update.exited === true);
-      if (isNew) this.#queue.put(update);
+      if (isNew) this.#queue.put(suspicion.isSilent ? { ...update, silent: true } : update);
     }
     if (!isNew) return;
     if (suspicion.isExitConfirmed) suspicion.capAt(nowMs + this.#config.exitGraceMs);
@@ -571,6 +574,22 @@ export class Membership implements Core<SwimInput, SwimReady> {
     this.#stats.disputes += 1;
     member.suspicion.lastPingSent(nowMs);
     this.#prober.pingOnce(member, nowMs);
+  }
+
+  /**
+   * Passes the report on at once, and pings the host itself: the reporter may have been on the other side of a partition
+   * that has just healed. Detours and metered links take too long for that, so they keep the full timeout.
+   */
+  #onSilent(update: MemberUpdate, nowMs: number): void {
+    const member = this.#table.get(update.member);
+    const suspicion = member?.suspicion;
+    if (member === undefined || suspicion === undefined || suspicion.isSilent) return;
+    const { isIndirect, roundTripMs } = member.reachability;
+    if (isIndirect || this.#table.isMetered(member)) return;
+    suspicion.markSilent(Math.max(this.#config.silenceIntervalMs, roundTripMs), nowMs);
+    const { ageSeconds: _, ...report } = update;
+    this.#queue.put({ ...report, state: 'suspect', silent: true });
+    this.#nextGossipMs = nowMs;
   }
 
   /** Sends an exit report directly to a few members, which then check it themselves. */
@@ -597,17 +616,17 @@ export class Membership implements Core<SwimInput, SwimReady> {
       const { update, suspicion } = member;
       if (suspicion === undefined || suspicion.deadlineMs() > nowMs) continue;
       const exited = suspicion.isExitConfirmed;
-      if (!exited && !suspicion.isLastPingSent) {
-        suspicion.lastPingSent(nowMs);
+      if (suspicion.takePing(nowMs)) {
         this.#prober.pingOnce(member, nowMs);
         continue;
       }
       this.#stats.deaths += 1;
-      if (exited) this.#stats.deathsByEvidence += 1;
+      const silent = suspicion.isSilent;
+      if (exited || silent) this.#stats.deathsByEvidence += 1;
       const { member: id, incarnation, endpoint } = update;
       const dead = { member: id, state: 'dead', incarnation, endpoint } as const;
-      const reporter = this.#self.id;
-      this.#apply({ ...dead, reporter, ...(exited ? { exited } : {}) }, undefined, nowMs, true);
+      const evidence = exited ? { exited } : silent ? { silent } : {};
+      this.#apply({ ...dead, reporter: this.#self.id, ...evidence }, undefined, nowMs, true);
     }
   }
 
@@ -621,11 +640,12 @@ export class Membership implements Core<SwimInput, SwimReady> {
     const inactiveSinceMs = isInactive(update)
       ? nowMs - (update.ageSeconds ?? 0) * 1000
       : undefined;
-    const { ageSeconds: _, ...kept } = update;
+    const { ageSeconds: _, ...broadcast } = update;
+    const { silent: __, ...kept } = broadcast;
     this.#table.set(kept, suspicion, inactiveSinceMs);
     this.#updateIndirect(update.member);
     this.#stats.claimsNew += 1;
-    if (isBroadcast) this.#queue.put(kept);
+    if (isBroadcast) this.#queue.put(broadcast);
 
     this.#prober.wake(nowMs);
     if (inactiveSinceMs === undefined) this.#prober.add(update.member, nowMs);
@@ -658,9 +678,10 @@ export class Membership implements Core<SwimInput, SwimReady> {
     const targets = this.#table.random(
       gossipFanout,
       this.#prng,
-      ({ update, inactiveSinceMs }) =>
-        inactiveSinceMs === undefined ||
-        (update.state === 'dead' && nowMs - inactiveSinceMs < gossipToTheDeadMs),
+      ({ update, suspicion, inactiveSinceMs }) =>
+        inactiveSinceMs === undefined
+          ? suspicion?.isSilent !== true
+          : update.state === 'dead' && nowMs - inactiveSinceMs < gossipToTheDeadMs,
     );
     // Usually one packet per member; more after many changes, so that new updates are not delayed.
     const packets = Math.ceil(this.#queue.size / UPDATES_PER_PACKET);
@@ -705,7 +726,7 @@ export class Membership implements Core<SwimInput, SwimReady> {
     const isSlowDue = nowMs >= this.#nextSlowReconnectMs;
     if (isSlowDue) this.#nextSlowReconnectMs = nowMs + config.reconnectSlowIntervalMs;
     const dead: KnownMember[] = [];
-    let isAnyRecent = false;
+    let recent = 0;
     for (const member of [...this.#table.inactive]) {
       const ageMs = nowMs - (member.inactiveSinceMs as number);
       if (ageMs >= config.forgetAfterMs) {
@@ -713,7 +734,7 @@ export class Membership implements Core<SwimInput, SwimReady> {
         continue;
       }
       const isRecent = ageMs < config.reconnectFastForMs && member.update.state === 'dead';
-      isAnyRecent ||= isRecent;
+      if (isRecent) recent += 1;
       if (this.#isPingDue(member, isRecent, isSlowDue)) dead.push(member);
     }
     for (const member of this.#prng.shuffle(dead).slice(0, config.reconnectFanout)) {
@@ -725,9 +746,11 @@ export class Membership implements Core<SwimInput, SwimReady> {
     }
     this.#nextReconnectMs = undefined;
     if (this.#table.inactive.size === 0 && suspects.length === 0) return;
-    const isFast = isAnyRecent || suspects.length > 0;
-    this.#nextReconnectMs =
-      nowMs + (isFast ? config.reconnectFastIntervalMs : config.reconnectSlowIntervalMs);
+    const sharers = suspects.length > 0 ? 1 : this.#table.activeCount / (RECONNECTORS * recent);
+    const fastMs = config.reconnectFastIntervalMs * Math.max(1, sharers);
+    const slowMs = config.reconnectSlowIntervalMs;
+    const isFast = recent + suspects.length > 0;
+    this.#nextReconnectMs = nowMs + (isFast ? Math.min(fastMs, slowMs) : slowMs);
   }
 
   /** Across a metered link, pings are rare and end early: a member that returns connects to a hub. */
@@ -827,6 +850,8 @@ export class Membership implements Core<SwimInput, SwimReady> {
 }
 
 const SEEDS_PER_ATTEMPT = 3;
+/** About this many members ping each recently dead one per interval, however large the group is. */
+const RECONNECTORS = 8;
 /** About this many updates fit into a packet, with node ids as member ids. */
 const UPDATES_PER_PACKET = 30;
 /** A member gets at most this many packets in one gossip interval. */

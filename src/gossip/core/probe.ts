@@ -15,6 +15,7 @@ import { type Outbox, type Self, updateMessage } from './outbox.js';
 import { ProbeOrder } from './probe-order.js';
 import type { Route } from './reachability.js';
 import { RingWatch } from './ring-watch.js';
+import { type SilenceRound, SilenceTests } from './silence.js';
 
 // The low bits of a sequence number are flags, by which an ack shows which ping it answers.
 /** The ping was not sent by the direct route. */
@@ -33,10 +34,11 @@ const ROUND_TRIP_MS_MAX = 2_000;
  */
 export type ConnectResult = 'answered' | 'connected' | 'refused' | 'timeout';
 
-/** A member did not answer a probe; `exited`: its host refused a TCP connection. */
+/** A member did not answer a probe. */
 export interface ProbeFailure {
   readonly member: MemberId;
-  readonly exited: boolean;
+  /** `exited`: its host refused a TCP connection. `silent`: its host has failed a silence test. */
+  readonly evidence?: 'exited' | 'silent';
 }
 
 /** Measured by a direct probe. */
@@ -98,8 +100,9 @@ export interface ProbeStats {
  * 3. If nothing has answered by the end of the period, the probe fails, and `Membership` suspects the member.
  *
  * A *check* runs beside the probes, after a hint such as a closed connection. It reports an exit only if a ping gets no
- * ack and the host refuses a TCP connection. While nothing changes the member rests: `RingWatch` then does most of the
- * watching, and probes are rare (ADR 38).
+ * ack and the host refuses a TCP connection. A missing ack of either kind also starts one of the `SilenceTests`, which
+ * find lost hosts. While nothing changes the member rests: `RingWatch` then does most of the watching, and probes are
+ * rare (ADR 38).
  */
 export class Prober {
   readonly #config: SwimConfig;
@@ -110,6 +113,7 @@ export class Prober {
   readonly #prng: Prng;
   readonly #order: ProbeOrder;
   readonly #watch: RingWatch;
+  readonly #silence: SilenceTests;
   #probe: Probe | undefined;
   /** The last failed probe. A late ack shows that its member is distant. */
   #failed: Probe | undefined;
@@ -147,6 +151,7 @@ export class Prober {
     this.#prng = prng;
     this.#order = new ProbeOrder(prng);
     this.#watch = new RingWatch(config, self.id, table, out, awareness);
+    this.#silence = new SilenceTests(config);
     this.#seq = withoutFlags(prng.nextUint32());
   }
 
@@ -169,10 +174,12 @@ export class Prober {
 
   onPacket(from: MemberId, nowMs: number): void {
     this.#watch.onPacket(from, nowMs);
+    this.#silence.cancel(from);
   }
 
   remove(member: MemberId): void {
     this.#order.remove(member);
+    this.#silence.cancel(member);
     if (this.#probe?.member === member) this.#probe = undefined;
     if (this.#table.activeCount > 0) return;
     this.#nextProbeMs = undefined;
@@ -245,6 +252,7 @@ export class Prober {
     const seq = withoutFlags(acked);
     const reachability = this.#table.get(from)?.reachability;
     reachability?.onAck((acked & DETOUR) !== 0);
+    this.#silence.onAnswer(seq);
     const relay = this.#relays.get(seq);
     if (relay !== undefined) {
       this.#relays.delete(seq);
@@ -274,13 +282,19 @@ export class Prober {
   }
 
   onNack(seq: number): void {
+    this.#silence.onNack(withoutFlags(seq));
     if (this.#probe?.seq === withoutFlags(seq) && this.#probe.nacksMissing > 0)
       this.#probe.nacksMissing -= 1;
   }
 
   onConnect(seq: number, result: ConnectResult): ProbeFailure | undefined {
+    if (result === 'timeout') {
+      const member = this.#silence.onConnectTimeout(seq, this.#table.activeCount > 1);
+      if (member !== undefined) return { member, evidence: 'silent' };
+    } else this.#silence.onAnswer(seq);
     const check = this.#checks.get(seq);
     if (check !== undefined) {
+      if (result !== 'timeout') this.#silence.cancel(check.member);
       if (result === 'refused') {
         check.refused = true;
         return this.#confirmExit(seq, check);
@@ -289,6 +303,7 @@ export class Prober {
     }
     const probe = this.#probe;
     if (probe?.seq !== seq) return undefined;
+    if (result !== 'timeout') this.#silence.cancel(probe.member);
     if (result === 'answered') {
       this.#endProbe(probe);
       this.stats.probesTcpOnly += 1;
@@ -297,7 +312,7 @@ export class Prober {
     if (result !== 'refused') return undefined;
     this.#probe = undefined;
     this.stats.probesFailed += 1;
-    return { member: probe.member, exited: true };
+    return { member: probe.member, evidence: 'exited' };
   }
 
   onTimeout(nowMs: number): ProbeFailure[] {
@@ -305,8 +320,12 @@ export class Prober {
     this.#onProbeTimeout(nowMs, failures);
     this.#onRelayTimeout(nowMs);
     this.#onCheckTimeout(nowMs, failures);
+    for (const round of this.#silence.takeDue(nowMs)) this.#sendRound(round, nowMs);
     const successor = this.#watch.onTimeout(nowMs);
-    if (successor !== undefined) this.check(successor, false, nowMs);
+    if (successor !== undefined) {
+      this.check(successor, false, nowMs);
+      this.#verifySuccessors(nowMs);
+    }
     return failures;
   }
 
@@ -330,6 +349,7 @@ export class Prober {
     let deadlineMs = Math.min(
       this.#nextProbeMs ?? Number.POSITIVE_INFINITY,
       this.#watch.nextDeadlineMs(),
+      this.#silence.nextDeadlineMs(),
       this.#probe?.indirectAtMs ?? Number.POSITIVE_INFINITY,
       this.#probe?.repeatAtMs ?? Number.POSITIVE_INFINITY,
     );
@@ -359,7 +379,7 @@ export class Prober {
       this.#failed = probe;
       // Each relay that sent neither ack nor nack indicates a problem of this member itself.
       this.#awareness.change(probe.nacksMissing);
-      failures.push({ member: probe.member, exited: false });
+      failures.push({ member: probe.member });
     }
     if (nowMs >= this.#restFromMs && this.#mayRest()) this.#watch.rest(nowMs);
     else this.#watch.wake();
@@ -433,6 +453,17 @@ export class Prober {
     const target = this.#table.get(probe.member);
     if (target === undefined) return;
     this.stats.probesIndirect += 1;
+    this.#testSilence(target, nowMs);
+    // Without relays, the missing ack counts like one missing nack.
+    probe.nacksMissing = Math.max(1, this.#askRelays(target, probe.seq));
+    this.#pingDetours(target, probe.seq + REPEATED, nowMs);
+    if (!this.#mayConnect(target)) return;
+    const { endpoint } = target.update;
+    this.#out.connect({ id: probe.seq, endpoint, timeoutMs: Math.max(1, probe.endMs - nowMs) });
+  }
+
+  /** @returns The number of members that were asked to ping the target. */
+  #askRelays(target: KnownMember, seq: number): number {
     const relays = this.#table.random(
       this.#config.indirectProbesCount,
       this.#prng,
@@ -442,17 +473,35 @@ export class Prober {
         !member.reachability.isIndirect &&
         !this.#table.isMetered(member),
     );
-    // Without relays, the missing ack counts like one missing nack.
-    probe.nacksMissing = Math.max(1, relays.length);
-    const { endpoint } = target.update;
+    const { member, endpoint } = target.update;
     for (const relay of relays) {
       this.#out.send(relay.update.endpoint, [
-        { kind: 'pingRequest', seq: probe.seq + DETOUR, target: probe.member, endpoint },
+        { kind: 'pingRequest', seq: seq + DETOUR, target: member, endpoint },
       ]);
     }
-    this.#pingDetours(target, probe.seq + REPEATED, nowMs);
-    if (!this.#mayConnect(target)) return;
-    this.#out.connect({ id: probe.seq, endpoint, timeoutMs: Math.max(1, probe.endMs - nowMs) });
+    return relays.length;
+  }
+
+  /** Silence means something only at an address that has answered before. */
+  #testSilence(member: KnownMember, nowMs: number): void {
+    const isOpen = member.suspicion?.isSilent !== true && !this.#table.isMetered(member);
+    if (isOpen && member.reachability.isDirect)
+      this.#silence.start(member, this.#nextSeq(), nowMs);
+  }
+
+  #sendRound({ member, seq, timeoutMs, asksWitnesses }: SilenceRound, nowMs: number): void {
+    const { endpoint } = member.update;
+    this.#out.sendBare(endpoint, this.#ping(member, seq, nowMs));
+    this.#out.connect({ id: seq, endpoint, timeoutMs });
+    if (asksWitnesses) this.#askRelays(member, seq);
+  }
+
+  /** Makes the next successor that has never answered do so, because only then can its silence be tested. */
+  #verifySuccessors(nowMs: number): void {
+    const unknown = this.#watch.successors
+      .slice(1)
+      .find(({ reachability }) => !reachability.isVerified);
+    if (unknown !== undefined) this.#sendPing(unknown, this.#nextSeq(), nowMs);
   }
 
   #onRelayTimeout(nowMs: number): void {
@@ -474,7 +523,7 @@ export class Prober {
           this.#endCheck(seq, check);
           continue;
         }
-        this.#onSilence(member, nowMs);
+        this.#onMissingAck(member, nowMs);
         if (!check.connecting) this.#continueCheck(seq, check, member, nowMs);
         const failure = this.#confirmExit(seq, check);
         if (failure !== undefined) failures.push(failure);
@@ -483,10 +532,13 @@ export class Prober {
     }
   }
 
-  /** Probes a silent member at once if this one rests, because no other member would probe it soon. */
-  #onSilence(member: KnownMember, nowMs: number): void {
-    const { isResting } = this.#watch;
+  /** A resting member also probes at once, because no other member would do so soon. */
+  #onMissingAck(member: KnownMember, nowMs: number): void {
+    const { isResting, successors } = this.#watch;
     this.wake(nowMs);
+    this.#testSilence(member, nowMs);
+    const next = successors[successors.indexOf(member) + 1];
+    if (next?.reachability.isDirect && successors.includes(member)) this.check(next, false, nowMs);
     if (!isResting) return;
     this.#startProbe(member, nowMs);
     // A direct ping has failed already. The requests also wake their receivers.
@@ -507,7 +559,7 @@ export class Prober {
   #confirmExit(seq: number, check: Check): ProbeFailure | undefined {
     if (!check.refused || check.timeoutAtMs !== undefined) return undefined;
     this.#endCheck(seq, check);
-    return { member: check.member, exited: true };
+    return { member: check.member, evidence: 'exited' };
   }
 
   #endCheck(seq: number, check: Check): void {
@@ -519,7 +571,8 @@ export class Prober {
   #sendPing(member: KnownMember, seq: number, nowMs: number, triesDetours = false): void {
     const { isIndirect } = member.reachability;
     const ping = this.#ping(member, seq, nowMs);
-    if (isIndirect) this.#out.sendBare(member.update.endpoint, ping);
+    // An update is sent only a few times, which must not be spent on a member that is probably gone.
+    if (isIndirect || !isAlive(member)) this.#out.sendBare(member.update.endpoint, ping);
     else this.#out.send(member.update.endpoint, ping);
     if (isIndirect || triesDetours) this.#pingDetours(member, seq, nowMs);
   }

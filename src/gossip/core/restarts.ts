@@ -15,6 +15,12 @@ const PROBES_MAX = 128;
 /** SWIM gets this long to find an expected member before its host is probed. */
 const DISCOVERY_MS = 3_000;
 
+/**
+ * In a larger group, a suspect is probed only after an exit report or its death. If its process is paused, the probes of
+ * all members would fill its backlog (128 before Linux 5.4), and its host would then seem silent.
+ */
+const SMALL_GROUP_MAX = 24;
+
 const REPORTED = { hasExited: true, isReported: true };
 
 export interface ExpectedMember {
@@ -53,6 +59,7 @@ interface Absent {
   hasExited: boolean;
   /** The exit is known without a probe of this member. */
   isReported: boolean;
+  isSuspect: boolean;
   failures: number;
   /** This is infinite while a probe is in progress. */
   probeAtMs: number;
@@ -125,6 +132,7 @@ export class Restarts implements Core<RestartsInput, RestartsReady> {
     const absent = (from === 'suspect' && this.#absent.get(id)) || absentAt(endpoint, nowMs);
     this.#absent.set(id, absent);
     absent.endpoint = endpoint;
+    absent.isSuspect = state === 'suspect';
     if (update.exited === true) Object.assign(absent, REPORTED);
     if (from !== undefined || state !== 'dead') return;
     // It died before this member started, for an unknown reason: a restart until probes show otherwise.
@@ -151,6 +159,7 @@ export class Restarts implements Core<RestartsInput, RestartsReady> {
       const endMs = absent.sinceMs + (this.#expected.get(id)?.graceMs ?? 0);
       if (nowMs >= endMs || absent.failures >= FAILURES_MAX) continue;
       if (absent.hasExited) restarting.add(id);
+      else if (absent.isSuspect && this.#listed.size > SMALL_GROUP_MAX) continue;
       const isDue = absent.probeAtMs <= nowMs;
       if (isDue && !(absent.isReported && this.#indirect.has(id))) due.push([id, absent]);
       this.#deadlineMs = Math.min(this.#deadlineMs, endMs, isDue ? endMs : absent.probeAtMs);
@@ -178,6 +187,7 @@ function absentAt(endpoint: Endpoint, nowMs: number): Absent {
     sinceMs: nowMs,
     hasExited: false,
     isReported: false,
+    isSuspect: false,
     failures: 0,
     probeAtMs: nowMs,
   };

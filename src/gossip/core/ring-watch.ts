@@ -8,11 +8,14 @@ import { ringPositionOf } from './update.js';
 
 /** A heartbeat is overdue after this many intervals. */
 const OVERDUE_INTERVALS = 1.05;
+/** A member finds this many lost hosts that follow it on the ring in a row. */
+const SUCCESSORS = 8;
 
 /**
  * Each member watches its successor on a ring of hashed ids, so that silence is noticed within one interval.
  *
  * At rest, a heartbeat (a packet without messages) replaces ping and ack. A successor that sends none is pinged.
+ * If it does not answer, the next one is pinged too, because that one's watcher may be lost.
  */
 export class RingWatch {
   readonly #intervalMs: number;
@@ -21,6 +24,9 @@ export class RingWatch {
   readonly #out: Outbox;
   readonly #awareness: Awareness;
   #watched: MemberId | undefined;
+  #ringVersion = -1;
+  #predecessor: KnownMember | undefined;
+  #successors: KnownMember[] = [];
   #checkAtMs = Number.POSITIVE_INFINITY;
   #heartbeatAtMs = Number.POSITIVE_INFINITY;
 
@@ -40,6 +46,12 @@ export class RingWatch {
 
   get isResting(): boolean {
     return Number.isFinite(this.#heartbeatAtMs);
+  }
+
+  /** Returns the next members on the ring, the nearest first. */
+  get successors(): readonly KnownMember[] {
+    this.#findNeighbors();
+    return this.#successors;
   }
 
   /** Does nothing if the watch has started. */
@@ -70,17 +82,31 @@ export class RingWatch {
   onTimeout(nowMs: number): KnownMember | undefined {
     if (nowMs >= this.#heartbeatAtMs) {
       this.#heartbeatAtMs = nowMs + this.#intervalMs;
-      const watcher = this.#table.neighborOf(this.#position, -1);
-      if (watcher !== undefined) this.#out.sendBare(watcher.update.endpoint, []);
+      this.#findNeighbors();
+      if (this.#predecessor !== undefined) this.#out.sendBare(this.#predecessor.update.endpoint, []);
     }
     if (nowMs < this.#checkAtMs) return undefined;
     this.#checkAtMs = nowMs + this.#awareness.scale(this.#intervalMs);
-    const successor = this.#table.neighborOf(this.#position, 1);
+    const [successor] = this.successors;
     this.#watched = successor?.update.member;
     return successor;
   }
 
   nextDeadlineMs(): number {
     return Math.min(this.#checkAtMs, this.#heartbeatAtMs);
+  }
+
+  #findNeighbors(): void {
+    const table = this.#table;
+    if (table.ringVersion === this.#ringVersion) return;
+    this.#ringVersion = table.ringVersion;
+    this.#predecessor = table.neighborOf(this.#position, -1);
+    this.#successors = [];
+    for (let position = this.#position; this.#successors.length < SUCCESSORS; ) {
+      const next = table.neighborOf(position, 1);
+      if (next === undefined || this.#successors.includes(next)) return;
+      this.#successors.push(next);
+      position = next.ringPosition;
+    }
   }
 }

@@ -33,13 +33,15 @@ export function probeTcp(
     socket.destroy();
     done(result);
   };
-  const timer = setTimeout(() => finish(isConnected ? 'connected' : 'timeout'), timeoutMs);
+  // After a pause of this process the timer runs first, while the kernel may have connected long ago.
+  const expire = () => finish(isConnected ? 'connected' : 'timeout');
+  const timer = setTimeout(() => setImmediate(expire), timeoutMs);
   socket.on('connect', () => {
     isConnected = true;
     socket.write(GREETING);
   });
   socket.on('data', () => finish('answered'));
-  socket.on('close', () => finish(isConnected ? 'connected' : 'timeout'));
+  socket.on('close', expire);
   socket.on('error', (error: NodeJS.ErrnoException) => {
     if (isConnected) return finish('connected');
     // A reset comes from a host without a listener on the port. Other errors prove nothing about the process.

@@ -19,6 +19,8 @@ export interface MemberUpdate {
   readonly reporter?: MemberId;
   /** The process has exited: the member's host refused a TCP connection from the reporter. */
   readonly exited?: boolean;
+  /** The host has just answered neither UDP nor TCP. Only broadcasts carry this, so it is never old. */
+  readonly silent?: boolean;
   /** Time since the member died or left, so that all members forget it at the same time. */
   readonly ageSeconds?: number;
 }
@@ -39,12 +41,13 @@ const STATE_MASK = 0x03;
 const FLAG_EXITED = 0x04;
 const FLAG_REPORTER = 0x08;
 const FLAG_AGE = 0x10;
+const FLAG_SILENT = 0x20;
 
 /**
  * Layout, big-endian. The flags announce the optional parts in brackets:
  *
  *  +--------+--------+--------+--------+--------+
- *  |...ARXSS|            incarnation            |   SS state, X exited, R reporter, A age
+ *  |..QARXSS|            incarnation            |   SS state, X exited, R reporter, A age, Q silent
  *  +--------+--------+--------+--------+--------+
  *  | length |  member ...   | endpoint ...
  *  +--------+---------------+--------------------
@@ -55,6 +58,7 @@ const FLAG_AGE = 0x10;
 export function encodeUpdate(writer: ByteWriter, update: MemberUpdate): void {
   let head = STATE_NUMBER[update.state];
   if (update.exited === true) head |= FLAG_EXITED;
+  if (update.silent === true) head |= FLAG_SILENT;
   if (update.reporter !== undefined) head |= FLAG_REPORTER;
   if (update.ageSeconds !== undefined) head |= FLAG_AGE;
   writer.u8(head);
@@ -82,6 +86,7 @@ export function decodeUpdate(reader: ByteReader): MemberUpdate | undefined {
     endpoint,
     ...(reporter === undefined ? {} : { reporter }),
     ...((head & FLAG_EXITED) === 0 ? {} : { exited: true }),
+    ...((head & FLAG_SILENT) === 0 ? {} : { silent: true }),
     ...(ageSeconds === undefined ? {} : { ageSeconds }),
   };
 }

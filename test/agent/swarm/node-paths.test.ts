@@ -61,6 +61,7 @@ async function open(t: Test, isMetered = false, hasDataProcess = false, first: P
     isMetered,
     log: { info: log, warn: log } as never,
     gossip: {
+      check: (id) => seen.checked.push(id),
       verify: (id) => seen.verified.push(id),
       setBehindNat: (id, isBehindNat) => seen.behindNat.set(id, isBehindNat),
     },

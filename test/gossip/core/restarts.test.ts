@@ -110,3 +110,11 @@ t.test(
     t.strictSame(play(crashed, alive, indirect, suspect), [1001, 11_000], 'until the host is lost');
   },
 );
+
+t.test('in a large group a suspect is not probed until it is dead', async (t) => {
+  const others = Array.from({ length: 30 }, (_, i): [number, RestartsInput] => [
+    0,
+    swim(undefined, 'alive', { member: `m${i}` }),
+  ]);
+  t.strictSame(play(up, alive, ...others, suspect, [5000, swim('suspect', 'dead')]), [5001, 61_000]);
+});

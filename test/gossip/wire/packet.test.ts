@@ -36,6 +36,7 @@ const update: fc.Arbitrary<MemberUpdate> = fc.record(
     endpoint,
     reporter: memberId,
     exited: fc.constant(true),
+    silent: fc.constant(true),
     ageSeconds: u32,
   },
   { requiredKeys: ['member', 'state', 'incarnation', 'endpoint'], noNullPrototype: true },

@@ -71,6 +71,8 @@ export interface DispatchBackend {
   isRemoved?(node: NodeId): boolean;
   /** Resolves when the local state includes everything committed before the call. */
   current?(): Promise<void>;
+  /** The node's session has ended, perhaps because the node has failed. */
+  onSessionEnd?(node: NodeId): void;
   /** Returns true while this manager has no quorum: its state may be out of date. */
   stale?(): boolean;
   /**
@@ -327,6 +329,7 @@ export class Dispatcher {
     const { nodeId, number } = session;
     if (this.#sessions.get(nodeId) !== session) return;
     this.#sessions.delete(nodeId);
+    if (!this.#closed) this.#backend.onSessionEnd?.(nodeId);
     this.#liveness.input({ kind: 'session_close', nodeId, number });
   }
 
