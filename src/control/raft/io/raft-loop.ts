@@ -2,6 +2,12 @@ import type { Core } from '../../../base/core.js';
 import { nowMs } from '../../../base/io/driver.js';
 import type { RaftInput, RaftMessage, RaftPersist, RaftReady } from '../core/types.js';
 
+/**
+ * A mere update of the commit index waits this long for the next entry. Sent alone, it and its reply would double the
+ * messages of a client that writes one entry after the other.
+ */
+const COMMIT_DELAY_MS = 2;
+
 /** Callbacks that carry out a `Ready`, listed in the order in which they are called. */
 export interface RaftEffects {
   /** Called before inputs are stepped; may add inputs. */
@@ -31,8 +37,9 @@ export class RaftLoop {
   #scheduled = false;
   #running = false;
   #stopped = false;
-  /** Queued messages are flushed after this turn. */
+  /** Updates of the commit index are queued. */
   #flushDeferred = false;
+  #flushTimer: NodeJS.Timeout | undefined;
   #timer: NodeJS.Timeout | undefined;
   #timerMs = Number.POSITIVE_INFINITY;
 
@@ -53,6 +60,13 @@ export class RaftLoop {
     this.wake();
   }
 
+  /** Sends the updates of the commit index that wait for the next entry. */
+  flushDeferred(): void {
+    if (!this.#flushDeferred || this.#stopped) return;
+    this.#flushDeferred = false;
+    this.#effects.flush();
+  }
+
   /** Schedules a turn. */
   wake(): void {
     if (this.#scheduled || this.#running || this.#stopped) return;
@@ -66,6 +80,7 @@ export class RaftLoop {
   stop(): void {
     this.#stopped = true;
     clearTimeout(this.#timer);
+    clearTimeout(this.#flushTimer);
     this.#inputs = [];
     this.#durable = [];
   }
@@ -80,7 +95,9 @@ export class RaftLoop {
       this.#running = false;
       if (this.#stopped) return;
       this.#arm();
-      if (this.#flushDeferred) setImmediate(() => this.#flushNow());
+      if (!this.#flushDeferred) return;
+      this.#flushTimer =
+        this.#flushTimer?.refresh() ?? setTimeout(() => this.flushDeferred(), COMMIT_DELAY_MS);
     } catch (error) {
       this.stop();
       this.#effects.failed(error);
@@ -108,7 +125,6 @@ export class RaftLoop {
     this.#effects.apply(ready);
   }
 
-  /** Defers mere updates of the commit index, so that waiting clients are answered first. */
   #flush(messages: readonly RaftMessage[], durable: readonly RaftPersist[]): void {
     const urgent =
       durable.some((persist) => persist.messages.length > 0) || !messages.every(isCommitUpdate);
@@ -116,12 +132,6 @@ export class RaftLoop {
       this.#flushDeferred = false;
       this.#effects.flush();
     } else if (messages.length > 0) this.#flushDeferred = true;
-  }
-
-  #flushNow(): void {
-    if (!this.#flushDeferred || this.#stopped) return;
-    this.#flushDeferred = false;
-    this.#effects.flush();
   }
 
   /** Keeps a timer that fires too early: deadlines usually move on before they expire. */

@@ -330,6 +330,11 @@ export class RaftNode {
     return this.#snapshotter.take();
   }
 
+  /** Tells the followers at once what is committed, because one of them waits to apply it. */
+  announceCommit(): void {
+    this.#loop.flushDeferred();
+  }
+
   /** Retries unconnected peers immediately: addresses may have changed. */
   updateDials(): void {
     this.#transport.updateDials();
