@@ -7,6 +7,7 @@ import { isNewStatus } from '../store/index.js';
 import type { KeyedAttachment } from '../wire/model.js';
 import { addressesOf, trustOf } from './manager-ca.js';
 import type { ManagerGroup } from './manager-group.js';
+import { StatusBatches } from './status-batches.js';
 
 /** Serves the dispatcher from the replicated state. */
 export function dispatchBackend(
@@ -20,6 +21,9 @@ export function dispatchBackend(
     assert(attachment !== undefined, 'the attachment exists');
     return attachment;
   };
+  const statuses = new StatusBatches((commands) =>
+    group.propose({ kind: 'transaction', commands }),
+  );
   return {
     log,
     self: group.nodeId,
@@ -77,7 +81,7 @@ export function dispatchBackend(
         const task = state.row('task', taskId);
         return task !== undefined && isNewStatus(task, status, nodeId);
       });
-      if (reports.length > 0) await group.propose({ kind: 'task_status', nodeId, reports });
+      if (reports.length > 0) await statuses.add({ kind: 'task_status', nodeId, reports });
     },
     leave: async (nodeId) => {
       await group.propose({ kind: 'node_leave', nodeId });

@@ -207,7 +207,12 @@ export class ManagerGroup {
         : Promise.reject(unknownCommand());
       return proposeOutcome(proposed, () => this.leaderHint());
     };
-    this.#server = new ForwardServer({ log, propose, methods: this.#methods });
+    this.#server = new ForwardServer({
+      log,
+      propose: (dedupe, command) =>
+        propose(dedupe, command).finally(() => replica.raft.announceCommit()),
+      methods: this.#methods,
+    });
     // Certificates are checked when a connection opens; close those of demoted managers.
     replica.watch((changes) => {
       for (const { table, key } of changes) {

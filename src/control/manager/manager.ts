@@ -575,7 +575,10 @@ export class Manager {
    *
    * @param check Makes gossip probe a node whose session has ended.
    */
-  reportMembership(states: ReadonlyMap<string, MembershipState>, check?: (node: string) => void): void {
+  reportMembership(
+    states: ReadonlyMap<string, MembershipState>,
+    check?: (node: string) => void,
+  ): void {
     if (this.#closed) return;
     this.#checkMember = check;
     this.#dispatcher.reportMembership(states);

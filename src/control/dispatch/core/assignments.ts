@@ -332,10 +332,11 @@ function ownSince(
 }
 
 /**
- * Splits a change into parts that fit into frames; the first one has no rows. Tasks precede their secrets
+ * Splits a large change into parts that fit into frames; the first one has no rows. Tasks precede their secrets
  * and configs, which an agent would otherwise drop as unused.
  */
 export function splitChange(change: AssignmentsChange): readonly AssignmentsChange[] {
+  if (JSON.stringify(change).length <= PART_CHARS_MAX) return [change];
   const { networks, nodes, services, attachments, tasks, secrets, configs, ...rest } = change;
   const { era, version } = change;
   return [

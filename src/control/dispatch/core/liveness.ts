@@ -140,8 +140,7 @@ export class Liveness implements Core<LivenessInput, LivenessReady> {
         this.#onReceived(input.nodeId, input.number, nowMs);
         break;
       case 'membership':
-        this.#membership = input.states;
-        this.#evaluateAll(nowMs);
+        this.#onMembership(input.states, nowMs);
         break;
       case 'heartbeat_interval':
         this.#heartbeatMs = input.heartbeatMs;
@@ -188,6 +187,13 @@ export class Liveness implements Core<LivenessInput, LivenessReady> {
       node.row = undefined;
       if (node.local?.open !== true) this.#nodes.delete(nodeId);
     }
+  }
+
+  #onMembership(states: ReadonlyMap<string, MembershipState>, nowMs: number): void {
+    const before = this.#membership;
+    this.#membership = states;
+    for (const [nodeId, node] of this.#nodes)
+      if (states.get(nodeId) !== before.get(nodeId)) this.#evaluate(nodeId, node, nowMs);
   }
 
   #onOpen(nodeId: NodeId, number: number, nowMs: number): void {

@@ -57,6 +57,8 @@ const REGISTER_RETRY_MS = 1_000;
 const PUBLISH_DELAY_MS = 5;
 /** Lengthens the delay: each update costs a message per session. */
 const SESSIONS_PER_DELAY_MS = 10;
+/** This lengthens it too, because each update compares all nodes and services. */
+const ROWS_PER_DELAY_MS = 100;
 
 export interface DispatchBackend {
   readonly log: Logger;
@@ -278,7 +280,10 @@ export class Dispatcher {
   }
 
   #publishDelayMs(): number {
-    return PUBLISH_DELAY_MS + this.#sessions.size / SESSIONS_PER_DELAY_MS;
+    const rows = this.#shared.nodes.size + this.#shared.services.size;
+    return (
+      PUBLISH_DELAY_MS + this.#sessions.size / SESSIONS_PER_DELAY_MS + rows / ROWS_PER_DELAY_MS
+    );
   }
 
   #recordRemoval({ table, key, before, after }: RowChange, version: number): void {

@@ -89,6 +89,7 @@ export class NodeLoad {
   }
 
   recentFailures(task: TaskObject, nowMs: number): number {
+    if (this.#failures.size === 0) return 0;
     const times = this.#failures.get(failureKey(task)) ?? [];
     return times.filter((at) => nowMs - at <= FAILURES_WINDOW_MS).length;
   }

@@ -36,6 +36,11 @@ const BATCH_MS = 20;
  * once.
  */
 const TASKS_PER_PASS_MAX = 1_000;
+/**
+ * When many nodes change at once, their services are reconciled at a pace that leaves the leader time for heartbeats and
+ * users. Each service, and each task that it creates, takes its time from the burst, which refills in real time.
+ */
+const PACE = { burstMs: 1_000, serviceMs: 0.2, taskMs: 2.5, pauseMs: 100 };
 /** Delay before a service is reconciled again after the store refused a command. */
 const REFUSED_RETRY_MS = 5_000;
 
@@ -84,7 +89,12 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
   readonly #view: View;
   readonly #loads = new NodeLoads();
   readonly #dirty = new Set<ServiceId>();
+  /** These services have tasks on nodes that have changed, and wait for their turn. */
+  readonly #affected = new Set<ServiceId>();
+  #pacedUntilMs = Number.NEGATIVE_INFINITY;
   readonly #dirtyNodes = new Set<NodeId>();
+  /** These services have a task on each node. */
+  readonly #global = new Set<ServiceId>();
   /** Pending tasks. */
   readonly #pending = new Set<TaskId>();
   readonly #wakes = new Map<ServiceId, number>();
@@ -115,7 +125,10 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
       this.#trackTask(task, nowMs);
       this.#dirty.add(task.serviceId);
     }
-    for (const { id } of view.services()) this.#dirty.add(id);
+    for (const service of view.services()) {
+      this.#trackService(service.id, service);
+      this.#dirty.add(service.id);
+    }
     for (const { id } of view.nodes()) this.#dirtyNodes.add(id);
     this.#passAtMs = nowMs;
   }
@@ -164,7 +177,9 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
         return;
       case 'service': {
         const id = (change.after ?? change.before)?.id;
-        if (id !== undefined) this.#markDirty(id, nowMs);
+        if (id === undefined) return;
+        this.#trackService(id, change.after);
+        this.#markDirty(id, nowMs);
         if (change.before?.spec !== change.after?.spec) this.#shouldSchedule = true;
         return;
       }
@@ -188,11 +203,14 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
     if (before !== undefined && after !== undefined && isEquivalent(before, after)) return;
     this.#dirtyNodes.add(id);
     this.#shouldSchedule = true;
-    for (const task of this.#view.tasksOnNode(id)) this.#markDirty(task.serviceId, nowMs);
-    for (const { id: service, spec } of this.#view.services())
-      if (spec.mode.kind === 'global' || spec.mode.kind === 'global-job')
-        this.#markDirty(service, nowMs);
+    for (const task of this.#view.tasksOnNode(id)) this.#affected.add(task.serviceId);
+    for (const service of this.#global) this.#dirty.add(service);
     this.#schedulePass(nowMs);
+  }
+
+  #trackService(id: ServiceId, service: ServiceObject | undefined): void {
+    if (service?.spec.mode.kind.startsWith('global')) this.#global.add(id);
+    else this.#global.delete(id);
   }
 
   #trackNode(id: NodeId, node: NodeObject | undefined, nowMs: number): void {
@@ -232,7 +250,10 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
     if (before === undefined || after === undefined) return true;
     if (before.desiredState !== after.desiredState || before.nodeId !== after.nodeId) return true;
     if (before.status.state === after.status.state) return false;
-    if (isTerminal(after.status.state) || this.#withStandby.has(after.serviceId)) return true;
+    if (isTerminal(after.status.state)) return true;
+    // A replacement takes over from its standby task when it starts.
+    if (this.#withStandby.has(after.serviceId))
+      return compareTaskStates(after.status.state, 'ready') >= 0;
     // The task of a scheduled job starts only after it is ready.
     if (after.status.state === 'ready') return after.jobIteration !== undefined;
     if (after.status.state !== 'running') return false;
@@ -248,7 +269,7 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
   }
 
   #schedulePass(nowMs: number): void {
-    this.#passAtMs ??= nowMs + BATCH_MS;
+    this.#passAtMs = Math.min(this.#passAtMs ?? Number.POSITIVE_INFINITY, nowMs + BATCH_MS);
   }
 
   #onRefusal({ group, reason }: Refusal, nowMs: number): void {
@@ -305,17 +326,39 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
 
   #reconcileDirty(pass: Pass, nowMs: number): void {
     // The scheduler must know which pending tasks are replacements of standby tasks.
-    const dirty = new Set([...this.#dirty, ...(this.#shouldSchedule ? this.#withStandby : [])]);
-    this.#dirty.clear();
-    for (const id of dirty) {
-      this.#wakes.delete(id);
-      this.#withStandby.delete(id);
-      if ((this.#refused.get(id)?.untilMs ?? 0) <= nowMs) this.#refused.delete(id);
-      const draft = pass.draft(id);
-      if (draft === undefined) continue;
-      reconcile(draft);
-      if (draft.standby.size > 0) this.#withStandby.add(id);
+    const dirty = new Set(this.#dirty);
+    for (const id of this.#shouldSchedule ? this.#pending : []) {
+      const serviceId = this.#view.task(id)?.serviceId;
+      if (
+        serviceId !== undefined &&
+        (this.#withStandby.has(serviceId) || this.#affected.has(serviceId))
+      )
+        dirty.add(serviceId);
     }
+    this.#dirty.clear();
+    for (const id of dirty) this.#reconcile(pass, id, nowMs);
+    for (const id of this.#affected) {
+      if (this.#pacedUntilMs > nowMs + PACE.burstMs) {
+        this.#passAtMs = nowMs + PACE.pauseMs;
+        return;
+      }
+      const commands = this.#reconcile(pass, id, nowMs)?.groups.flat() ?? [];
+      const created = commands.filter(({ kind }) => kind === 'task_create').length;
+      this.#pacedUntilMs =
+        Math.max(this.#pacedUntilMs, nowMs) + PACE.serviceMs + created * PACE.taskMs;
+    }
+  }
+
+  #reconcile(pass: Pass, id: ServiceId, nowMs: number): Draft | undefined {
+    this.#affected.delete(id);
+    this.#wakes.delete(id);
+    this.#withStandby.delete(id);
+    if ((this.#refused.get(id)?.untilMs ?? 0) <= nowMs) this.#refused.delete(id);
+    const draft = pass.draft(id);
+    if (draft === undefined) return undefined;
+    reconcile(draft);
+    if (draft.standby.size > 0) this.#withStandby.add(id);
+    return draft;
   }
 
   #findNoncompliant(): ReadonlySet<TaskId> {

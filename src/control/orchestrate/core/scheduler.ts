@@ -117,7 +117,8 @@ export class GroupScheduler {
     const root = new DecisionTree(ranking, filters, serviceId, this.#scope.isVacated);
     const keys = spec.placement?.spreadOver?.slice(0, PREFERENCES_MAX) ?? [];
     for (const load of this.#scope.loads.all()) {
-      const path = keys.flatMap((key) => labelOf(load.node, key)?.value ?? []);
+      const path =
+        keys.length === 0 ? keys : keys.flatMap((key) => labelOf(load.node, key)?.value ?? []);
       root.add(load, path);
     }
     return root;
@@ -200,7 +201,7 @@ class DecisionTree {
   add(load: KnownNodeLoad, path: readonly string[]): void {
     this.#serviceTasks += load.activeOf(this.#serviceId);
     this.#allTasks += load.activeTasks;
-    const [value, ...rest] = path;
+    const value = path[0];
     if (value === undefined) {
       if (this.#filters.fits(load)) this.#nodes.push(load);
       return;
@@ -210,7 +211,7 @@ class DecisionTree {
       fork = new DecisionTree(this.#ranking, this.#filters, this.#serviceId, this.#isVacated);
       this.#children.set(value, fork);
     }
-    fork.add(load, rest);
+    fork.add(load, path.slice(1));
   }
 
   /**
