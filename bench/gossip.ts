@@ -35,6 +35,8 @@ const HELP = `shoal bench gossip: failure detection and propagation compared wit
 
 const SYSTEMS = ['shoal', 'serf', 'memberlist'] as const;
 const WARM_UP = { inRow: 5, max: 30 };
+/** The previous round has ended with a failure, after which members are not yet at rest. */
+const CALM_SECONDS = 25;
 const UNITS = {
   killedToAll: 's',
   lostToAll: 's',
@@ -92,6 +94,7 @@ async function settle(cluster: Cluster): Promise<void> {
 
 async function measureRound(cluster: Cluster): Promise<Round> {
   cluster.falseDeaths = 0;
+  await cluster.rest(CALM_SECONDS);
   const rest = await cluster.rest(seconds);
   const tookMs: number[] = [];
   while (tookMs.length < messages) tookMs.push(await cluster.propagate());

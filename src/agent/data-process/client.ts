@@ -435,6 +435,7 @@ export class DataClient {
       },
       path: (report) => this.#onPath(report),
       sendEnvelopes: (...call) => events.sendEnvelopes?.(...call),
+      flowFailed: (taskId) => events.flowFailed?.(taskId),
       floodLimited: (...call) => events.floodLimited?.(...call),
       linkRecreated: (id) => events.linkRecreated?.(id),
     } satisfies AgentCalls);

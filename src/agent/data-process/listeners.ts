@@ -23,7 +23,7 @@ import { type IngressDriverConfig, openIngressDriver } from './ingress-driver.js
 import { NameRows } from './name-rows.js';
 import { NameServers } from './name-servers.js';
 import { decodePorts } from './port-rows.js';
-import type { ProcessStats } from './protocol.js';
+import type { NotifyAgent, ProcessStats } from './protocol.js';
 import type { AppliedChange, RowChange, Rows } from './rows.js';
 
 /** The host's resolvers are read again this long after a change. */
@@ -31,6 +31,8 @@ const REFRESH_MS = 5000;
 /** New connections wait this long for the overlay. */
 const HOLD_MS_MAX = 30_000;
 const PROBE_DELAY_MS = 100;
+/** The agent hears of at most one failed flow in this time. */
+const FAILURE_INTERVAL_MS = 500;
 
 /** Runs in the data process, and serves the published ports and names that the rows describe. */
 export class Listeners {
@@ -40,6 +42,7 @@ export class Listeners {
   offload: KernelFlows | undefined;
   readonly #rows: Rows;
   readonly #log: Logger;
+  readonly #notify: NotifyAgent | undefined;
   readonly #tasks = new IngressTasks();
   readonly #servers: NameServers;
   readonly #names: NameRows;
@@ -51,16 +54,25 @@ export class Listeners {
   #probed: Promise<void> = Promise.resolve();
   #isProbeDue = false;
   #hasPortsRow = false;
+  #nextFailureMs = 0;
   #refresh: NodeJS.Timeout | undefined;
 
-  constructor(config: IngressDriverConfig, rows: Rows, inherited: InheritedSockets, log: Logger) {
+  constructor(
+    config: IngressDriverConfig,
+    rows: Rows,
+    inherited: InheritedSockets,
+    log: Logger,
+    notify?: NotifyAgent,
+  ) {
     const host = identityOf(undefined);
     this.#rows = rows;
     this.#log = log;
+    this.#notify = notify;
     this.#inherited = inherited;
     this.ports = this.#createPorts();
     this.ingress = new Ingress({
       findDetour,
+      onFlowFailed: (taskId) => this.#onFlowFailed(taskId),
       seed: randomInt(2 ** 32),
       driver: openIngressDriver(config, (...socket) => inherited.take(host, ...socket)),
       onPortStates: () => {
@@ -186,8 +198,16 @@ export class Listeners {
       log,
       offload: this.offload,
       portHolder,
+      onFlowFailed: (taskId) => this.#onFlowFailed(taskId),
       onUdpOpened: (port, addresses) => void staleDnat.clear(port, addresses),
     });
+  }
+
+  #onFlowFailed(taskId: string): void {
+    const nowMs = performance.now();
+    if (nowMs < this.#nextFailureMs) return;
+    this.#nextFailureMs = nowMs + FAILURE_INTERVAL_MS;
+    this.#notify?.('flowFailed', taskId);
   }
 
   #reportPorts(): void {

@@ -179,6 +179,8 @@ export interface AgentCalls {
   path(report: PathReport): void;
   /** Envelopes as frames of a stream, in base64. */
   sendEnvelopes(peer: string, bytes: string): void;
+  /** A flow to a published port has failed at this task, whose host may be lost. */
+  flowFailed(taskId: string): void;
   floodLimited(vni: number, limit: FloodKind): void;
   /** The interface was deleted by another program. The new one has its addresses, but no routes. */
   linkRecreated(id: string): void;

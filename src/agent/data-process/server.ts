@@ -58,7 +58,7 @@ export class DataProcess {
     const { settings, sockets, log } = options;
     this.#options = options;
     this.#packetFds = options.packetFds;
-    this.listeners = new Listeners(settings, this.rows, sockets, log);
+    this.listeners = new Listeners(settings, this.rows, sockets, log, options.notify);
   }
 
   get isOpen(): boolean {

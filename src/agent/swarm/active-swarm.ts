@@ -3,6 +3,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import type { AttachRequest, DetachRequest, LocalAttachment } from '../../api/index.js';
 import { readCheck } from '../../base/check-labels.js';
 import { listNamedDevices } from '../../base/devices.js';
+import { oncePerTick } from '../../base/io/once-per-tick.js';
 import type { Throttle } from '../../base/io/throttle.js';
 import { isTerminal } from '../../base/service-model.js';
 import { SwarmError } from '../../base/swarm-error.js';
@@ -189,6 +190,7 @@ export class ActiveSwarm {
       void this.#repeatCalls();
     };
     data.events.linkRecreated = (id) => this.attachments.onRecreated(id);
+    data.events.flowFailed = (taskId) => gossip.check(this.#tables.nodeOfBackend(taskId) ?? '');
     data.events.floodLimited = (vni, limit) => {
       const network = this.#assignments.networks.find((one) => one.vni === vni);
       if (network !== undefined) this.floods.add(network, limit);
@@ -522,7 +524,8 @@ export class ActiveSwarm {
     // Members and assignments may have changed while the ports were opened, which takes seconds on a busy host.
     // Assignments first: they contain the grace periods of restarting members.
     this.#onAssignments(this.session.assignments() ?? this.#assignments);
-    this.#unsubscribe.push(this.gossip.onMembers(() => this.#onMembers()));
+    // A pass reads all members, and gossip reports the changes of a rack one by one.
+    this.#unsubscribe.push(this.gossip.onMembers(oncePerTick(() => this.#onMembers())));
     this.#onMembers();
     const networkIds = new Set(this.#assignments.networks.map(({ id }) => id));
     this.#ownRecords.restore(networkIds, this.underlay.address);

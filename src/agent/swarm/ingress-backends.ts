@@ -31,6 +31,11 @@ export class IngressBackends {
     this.#changed.add(id);
   }
 
+  remoteIdOf(taskId: string): string | undefined {
+    for (const [id, task] of this.#selected) if (task.taskId === taskId && !task.isLocal) return id;
+    return undefined;
+  }
+
   /** Returns how the backends differ from those of the last call. */
   takeChanges({ update, published }: TablesChange) {
     for (const { mac } of [...update.fdbRemoved, ...update.fdbSet])

@@ -130,6 +130,11 @@ export class TablePublisher {
     return { ...this.#tables.stats(), malformed: this.#malformed.size };
   }
 
+  /** Returns the node of a task that serves a published port, if that is another node. */
+  nodeOfBackend(taskId: string): string | undefined {
+    return this.#backends.remoteIdOf(taskId)?.split(' ')[1];
+  }
+
   /** Returns false if an input has changed since the last pass. */
   get isCurrent(): boolean {
     return this.#scheduled === undefined;

@@ -485,8 +485,7 @@ export class Prober {
   /** Silence means something only at an address that has answered before. */
   #testSilence(member: KnownMember, nowMs: number): void {
     const isOpen = member.suspicion?.isSilent !== true && !this.#table.isMetered(member);
-    if (isOpen && member.reachability.isDirect)
-      this.#silence.start(member, this.#nextSeq(), nowMs);
+    if (isOpen && member.reachability.isDirect) this.#silence.start(member, this.#nextSeq(), nowMs);
   }
 
   #sendRound({ member, seq, timeoutMs, asksWitnesses }: SilenceRound, nowMs: number): void {

@@ -83,7 +83,8 @@ export class RingWatch {
     if (nowMs >= this.#heartbeatAtMs) {
       this.#heartbeatAtMs = nowMs + this.#intervalMs;
       this.#findNeighbors();
-      if (this.#predecessor !== undefined) this.#out.sendBare(this.#predecessor.update.endpoint, []);
+      if (this.#predecessor !== undefined)
+        this.#out.sendBare(this.#predecessor.update.endpoint, []);
     }
     if (nowMs < this.#checkAtMs) return undefined;
     this.#checkAtMs = nowMs + this.#awareness.scale(this.#intervalMs);

@@ -47,7 +47,13 @@ function addressBytes(address: string): Uint8Array | undefined {
   const canonical = canonicalAddress(address);
   if (canonical === undefined) return undefined;
   if (canonical.includes(':')) return Uint8Array.from(ipaddr.IPv6.parse(canonical).toByteArray());
-  return Uint8Array.from(canonical.split('.').map(Number));
+  // Each update in each packet passes here, and `split` would take a tenth of the member's time.
+  const bytes = new Uint8Array(4);
+  for (let i = 0, part = 0; i < canonical.length; i++) {
+    if (canonical[i] === '.') part++;
+    else bytes[part] = 10 * (bytes[part] as number) + Number(canonical[i]);
+  }
+  return bytes;
 }
 
 function addressText(bytes: Uint8Array): string {

@@ -50,6 +50,7 @@ async function open(t: Test, isMetered = false, hasDataProcess = false, first: P
       return [...rows.of('detours').values()];
     },
     affected: [] as string[],
+    checked: [] as string[],
     verified: [] as string[],
     behindNat: new Map<string, boolean>(),
     logs: [] as string[],
@@ -115,6 +116,14 @@ t.test(
     t.equal(seen.behindNat.get('d'), false);
   },
 );
+
+t.test('a path that stops working makes gossip check the node, once', async (t) => {
+  const { seen, report } = await open(t);
+  await report('b');
+  await report('b', { state: 'unreachable' });
+  await report('b', { state: 'unreachable' });
+  t.same(seen.checked, ['b']);
+});
 
 t.test('the tasks of an unreachable node drain until it answers', async (t) => {
   const { paths, seen, report } = await open(t);

@@ -29,6 +29,7 @@ export interface NodePortsOptions {
   readonly offload?: FlowOffload | undefined;
   /** Names the process that listens on a port, for error messages: `process 812 (nginx)`. */
   readonly portHolder: (protocol: PortProtocol, port: number) => string;
+  readonly onFlowFailed?: (taskId: string) => void;
   /** Called when a UDP port has begun to listen on further addresses, with all that it listens on. */
   readonly onUdpOpened?: (port: number, addresses: readonly string[]) => void;
 }
@@ -77,7 +78,7 @@ export class NodePorts {
 
   constructor(options: NodePortsOptions) {
     this.#options = options;
-    this.#table = new PortTable(options.seed);
+    this.#table = new PortTable(options.seed, options.onFlowFailed);
   }
 
   /** Applies the ports to all new flows of the kernel path. */

@@ -134,6 +134,7 @@ export class PortTable {
     | ((client: number[], clientPort: number, port: number) => number | undefined)
     | undefined;
   readonly #seed: number;
+  readonly #onFailed: ((taskId: string) => void) | undefined;
   readonly #byKey = new Map<string, Listener>();
   readonly #byNumber = new Map<number, Listener>();
   readonly #client = new Int32Array(4);
@@ -143,8 +144,10 @@ export class PortTable {
   #offloadedCount = 0;
 
   /** @param seed Specific to this node. */
-  constructor(seed: number) {
+  /** @param onFailed Is called with the task of each flow that has failed. */
+  constructor(seed: number, onFailed?: (taskId: string) => void) {
     this.#seed = seed;
+    this.#onFailed = onFailed;
   }
 
   /**
@@ -317,7 +320,7 @@ export class PortTable {
   failed(number: number, ticket: Ticket, nowMs: number): void {
     const listener = this.#byNumber.get(number);
     if (listener === undefined) return;
-    countFailure(listener, ticket);
+    countFailure(listener, ticket, this.#onFailed);
     listener.balancer.failed(ticket, nowMs);
   }
 
@@ -356,7 +359,7 @@ export class PortTable {
         listener.accepted += 1;
         countConnect(listener, ticket, latencyMs);
       },
-      failed: (ticket) => countFailure(listener, ticket),
+      failed: (ticket) => countFailure(listener, ticket, this.#onFailed),
       ended: (end, bytesUp, bytesDown) => {
         listener.ticketCount -= 1;
         this.#offloadedCount -= 1;
@@ -583,10 +586,17 @@ function countConnect(listener: Listener, ticket: Ticket, latencyMs: number): vo
   if (task !== undefined) task.connects += 1;
 }
 
-function countFailure(listener: Listener, ticket: Ticket): void {
+function countFailure(
+  listener: Listener,
+  ticket: Ticket,
+  onFailed?: (taskId: string) => void,
+): void {
   listener.connectFailures += 1;
-  const task = listener.tasks.get(listener.balancer.keyOf(ticket) ?? '');
-  if (task !== undefined) task.failures += 1;
+  const taskId = listener.balancer.keyOf(ticket) ?? '';
+  const task = listener.tasks.get(taskId);
+  if (task === undefined) return;
+  task.failures += 1;
+  onFailed?.(taskId);
 }
 
 function zeros<Word extends string>(words: readonly Word[]): Record<Word, number> {

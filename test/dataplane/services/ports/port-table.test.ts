@@ -74,11 +74,13 @@ t.test('keeps flows while their task drains, until it is removed', async (t) => 
 });
 
 t.test('counts by port and task', async (t) => {
-  const core = new PortTable(1);
+  const failed: string[] = [];
+  const core = new PortTable(1, (taskId) => failed.push(taskId));
   const listener = core.apply([port()], 0).opened[0]?.listener ?? 0;
   core.accepted(listener);
   const flow = chosen(core, listener, '2001:db8::1', 1, [], 0)?.ticket ?? -1;
   core.failed(listener, flow, 0);
+  t.equal(failed.length, 1, 'the failure is passed on');
   core.released(listener, flow);
   const again = chosen(core, listener, '2001:db8::1', 1, [flow], 0)?.ticket ?? -1;
   core.connected(listener, again, 4);

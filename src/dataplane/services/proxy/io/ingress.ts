@@ -16,6 +16,7 @@ export interface IngressOptions {
   readonly seed: number;
   readonly driver: (policy: ProxyPolicy) => ProxyDriver;
   readonly findDetour?: FindDetour;
+  readonly onFlowFailed?: (taskId: string) => void;
   /** This is called when `portStates` has changed. */
   readonly onPortStates?: () => void;
   /** Default: the addresses of the host's interfaces. */
@@ -65,7 +66,7 @@ export class Ingress {
 
   constructor(options: IngressOptions) {
     this.#options = options;
-    const core = new PortTable(options.seed);
+    const core = new PortTable(options.seed, options.onFlowFailed);
     this.#core = core;
     const now = () => performance.now();
     this.#driver = options.driver({
