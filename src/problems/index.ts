@@ -4,6 +4,7 @@ export type { Facts, Labelled, NodeFacts, ServiceFacts } from './core/facts.js';
 export {
   buildOverview,
   describeNodeState,
+  describeSample,
   findUnreadyNodes,
   judgeHealth,
 } from './core/overview.js';

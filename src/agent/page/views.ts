@@ -1,7 +1,12 @@
 import { levelOf } from '../../base/feature-level.js';
 import { FULL_VERSION } from '../../base/io/build-info.js';
 import { type Block, type Cell, type Page, VIEWS } from '../../observe/index.js';
-import { formatSpan, type Overview, type ProblemCode } from '../../problems/index.js';
+import {
+  describeSample,
+  formatSpan,
+  type Overview,
+  type ProblemCode,
+} from '../../problems/index.js';
 import {
   byName,
   facts,
@@ -63,11 +68,13 @@ export async function viewPage(
 ): Promise<Page> {
   const sources = { ...given, excluded: excludedTasks(given.swarm) };
   const { overview, swarm } = sources;
+  const sample = describeSample(overview);
   const page = (title: string, blocks: Block[]): Page => ({
     title,
     subtitle: `As seen by ${overview.node}: ${swarm.identity.role}, version ${FULL_VERSION}`,
     blocks: [
       ...(view === 'overview' ? [verdict(overview)] : alerts(overview)),
+      ...(sample === undefined ? [] : [note(sample)]),
       ...limitRows(blocks, filter),
     ],
   });

@@ -8,6 +8,7 @@ import {
   type Sightings,
 } from '../../problems/index.js';
 import { NodeReporter } from './node-report.js';
+import { NodeSample } from './node-sample.js';
 import type { ReportSources } from './sources.js';
 import { REQUEST_MS_MAX, type Request, Survey } from './survey.js';
 import { gatherFacts } from './swarm-facts.js';
@@ -35,6 +36,7 @@ export class Examiner {
   readonly #sources: ReportSources;
   readonly #brief: Source;
   readonly #full: Source;
+  readonly #sample = new NodeSample();
   #sightings: Sightings = new Map();
 
   constructor(sources: ReportSources) {
@@ -63,6 +65,7 @@ export class Examiner {
         sources: this.#sources,
         own,
         survey: source.survey,
+        sample: this.#sample,
         isThorough,
         chosen,
       });

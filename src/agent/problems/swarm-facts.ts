@@ -9,11 +9,10 @@ import type { Member } from '../../gossip/index.js';
 import type { Facts, Labelled, NodeFacts, NodeReport, ServiceFacts } from '../../problems/index.js';
 import type { ActiveSwarm } from '../swarm/active-swarm.js';
 import { checkPolicies, findUnprotected } from './flow-report.js';
+import type { NodeSample } from './node-sample.js';
 import type { ReportSources } from './sources.js';
 import type { Answer, Survey } from './survey.js';
 
-/** A manager asks this many nodes. The others are judged by their state and by the paths to them. */
-const ASKED_MAX = 256;
 const PINGED_MAX = 32;
 const PING_MS = 400;
 /** Gossip has found all members that are up after this time. */
@@ -33,6 +32,8 @@ export interface Gathering {
   readonly sources: ReportSources;
   readonly own: Promise<NodeReport>;
   readonly survey: Survey;
+  /** Nodes outside it are judged by their state and by the paths to them. */
+  readonly sample: NodeSample;
   /** `doctor` asks for this: no answer is reused, and nodes on metered links are asked too. */
   readonly isThorough: boolean;
   /** Only the nodes with these ids are asked. */
@@ -54,16 +55,16 @@ export async function gatherFacts(gathering: Gathering): Promise<Facts> {
 
 async function gatherSwarm(swarm: ActiveSwarm, gathering: Gathering): Promise<Facts> {
   const { manager, identity, gossip } = swarm;
-  const { survey, isThorough, chosen } = gathering;
+  const { survey, sample, isThorough, chosen } = gathering;
   const members = new Map(gossip.members().map(({ id, state }) => [id, state]));
   const others = swarm.assignments.nodes.filter(({ id }) => id !== identity.nodeId);
   const isAbsent = ({ id, state }: NodeEntry) =>
     members.get(id) !== 'alive' &&
     (state !== 'ready' || (!hasQuorum(swarm) && members.get(id) !== 'suspect'));
-  const asked = others
+  const askable = others
     .filter((node) => manager !== undefined && !isAbsent(node) && (isThorough || !node.isMetered))
-    .filter(({ id }) => chosen?.has(id) ?? true)
-    .slice(0, ASKED_MAX);
+    .filter(({ id }) => chosen?.has(id) ?? true);
+  const asked = sample.choose(askable, Date.now());
   const pinged = others
     .filter(({ id, hasDataProcess }) => hasDataProcess && members.get(id) !== 'alive')
     .filter(({ id, isMetered }) => members.get(id) !== 'left' && (isThorough || !isMetered))
@@ -77,6 +78,7 @@ async function gatherSwarm(swarm: ActiveSwarm, gathering: Gathering): Promise<Fa
     ),
     findForwarding(swarm, pinged),
   ]);
+  sample.note(answers);
   answers.set(identity.nodeId, { answer: 'full', report: own, ageMs: 0 });
   const atMs = Date.now();
   const history = readHistory(swarm);
@@ -96,6 +98,7 @@ async function gatherSwarm(swarm: ActiveSwarm, gathering: Gathering): Promise<Fa
     state: 'active',
     atMs,
     ...(staleMs !== undefined && { staleMs }),
+    ...(asked.length < askable.length && { sampled: answers.size }),
     self,
     nodes,
     services: manager ? storedServices(manager) : localServices(swarm),

@@ -10,7 +10,10 @@ export function addSwarmBenches(parent: Command, setExitCode: (code: number) => 
     const command = parent
       .command(name)
       .description(description)
-      .option('--nodes <a,b,c>', 'host names or ids (default: all that are ready and not metered)')
+      .option(
+        '--nodes <a,b,c>',
+        'host names or ids (default: all that are ready and not metered, or a sample)',
+      )
       .option('--seconds <s>', 'duration of each trial', '1')
       .option('--time-limit <duration>', 'longest time for the whole run', '10m');
     if (name === 'mesh')

@@ -30,6 +30,16 @@ export function roundsOf<Pair extends { readonly from: unknown; readonly to: unk
   return rounds.map((round) => round.pairs);
 }
 
+/** Says whether all pairs of so many nodes can be measured in time, if the round trips are short. */
+export function meshFits(
+  count: number,
+  { durationMs, parallel, lifeMs }: Session['settings'],
+): boolean {
+  const pairMs = 4 * phasesOf(durationMs).totalMs + 2 * FLOOD_SHARE * durationMs;
+  const rounds = (count * (count - 1)) / Math.min(parallel, count >> 1);
+  return count * durationMs + rounds * pairMs < lifeMs;
+}
+
 export async function benchMesh(session: Session, nodes: readonly BenchNode[]): Promise<void> {
   const { durationMs, parallel } = session.settings;
   const network = await networkOf(session);

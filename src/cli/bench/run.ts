@@ -8,7 +8,7 @@ import { checkWritable, clientOf } from '../flags.js';
 import { exitCodeOfSignal } from '../foreground.js';
 import { benchControl } from './control.js';
 import { judge, parseExpectations } from './expect.js';
-import { benchMesh } from './mesh.js';
+import { benchMesh, meshFits } from './mesh.js';
 import { BENCHES, type BenchName } from './metrics.js';
 import { benchNames } from './names.js';
 import { chooseNodes, type ListedNode } from './nodes.js';
@@ -48,7 +48,12 @@ async function measure(bench: BenchName, flags: BenchFlags) {
   const settings = readSettings(flags);
   const client = clientOf(flags);
   const listed = (await client.call('GET', '/shoal/v1/nodes')) as ListedNode[];
-  const { nodes, notes } = chooseNodes(bench, listed, settings.nodes);
+  const { nodes, notes } = chooseNodes(
+    bench,
+    listed,
+    settings.nodes,
+    (count) => bench !== 'mesh' || meshFits(count, settings),
+  );
   const stop = new AbortController();
   for (const signal of ['SIGINT', 'SIGTERM'] as const) {
     const detail = { code: 'CLI_INTERRUPTED', exitCode: exitCodeOfSignal(signal) } as const;

@@ -21,6 +21,7 @@ import { CliError, EXIT_FAILURE, EXIT_OK, usage } from '../error.js';
 import { clientOf } from '../flags.js';
 import { printJson } from '../output.js';
 import { type DoctorFinding, isAway, joinFindings } from './doctor-findings.js';
+import { sampleNodes } from './doctor-sample.js';
 import {
   isManager,
   listNodes,
@@ -47,6 +48,8 @@ export interface DoctorReport {
   readonly problems?: readonly Problem[];
   /** Nodes that were examined. */
   readonly nodes: number;
+  /** The swarm has this many nodes, of which only a sample was probed. */
+  readonly sampledFrom?: number;
   /** Ordered pairs that were probed. */
   readonly paths: number;
   readonly findings: DoctorFinding[];
@@ -77,14 +80,16 @@ async function examine(client: AgentClient, flags: DoctorFlags): Promise<DoctorR
     if (!(error instanceof CliError) || flags.nodes !== undefined) throw error;
     return examineAlone(client, flags, error);
   }
-  const chosen = flags.local ? [] : selectNodes(all, flags.nodes);
+  const chosen = new Set(flags.local ? [] : selectNodes(all, flags.nodes));
   const mayAsk = isManager(all) && !flags.local;
-  const nodes = all.filter((node) => chosen.includes(node) || (node.isSelf && !mayAsk));
-  if (nodes.length > DOCTOR_NODES_MAX)
-    throw usage(`at most ${DOCTOR_NODES_MAX} nodes are examined at once: choose some with --nodes`);
-  const asked = nodes.filter(({ isSelf }) => isSelf || mayAsk);
-  const read = () => readOverview(client, flags.local || flags.nodes ? nodes : undefined);
+  const wanted = all.filter((node) => chosen.has(node) || (node.isSelf && !mayAsk));
+  const isNamed = flags.local === true || flags.nodes !== undefined;
+  if (isNamed && wanted.length > DOCTOR_NODES_MAX)
+    throw usage(`at most ${DOCTOR_NODES_MAX} nodes are examined at once: name fewer with --nodes`);
+  const read = () => readOverview(client, isNamed ? wanted : undefined);
   const overview = await read();
+  const nodes = isNamed ? wanted : sampleNodes(wanted, overview?.problems ?? []);
+  const asked = nodes.filter(({ isSelf }) => isSelf || mayAsk);
   const away = new Set(overview?.nodes.flatMap((node) => (isAway(node) ? node.id : [])));
   const probed = await examineSwarm(
     client,
@@ -105,7 +110,7 @@ async function examine(client: AgentClient, flags: DoctorFlags): Promise<DoctorR
         "run 'shoal doctor' on a manager",
       ),
     });
-  return report;
+  return nodes.length < wanted.length ? { ...report, sampledFrom: wanted.length } : report;
 }
 
 /** @returns `undefined` from an agent of an older release. */
@@ -203,7 +208,7 @@ function targetsOf(from: Patient, nodes: readonly Patient[], watching: readonly 
   }));
 }
 
-export function formatReport({ nodes, paths, findings }: DoctorReport): string {
+export function formatReport({ nodes, sampledFrom, paths, findings }: DoctorReport): string {
   const lines = findings.flatMap((finding) => {
     const { severity, node, namesObject, text, cause, from, to, evidence = [], remedy } = finding;
     const more = evidence.length - EVIDENCE_LINES_MAX;
@@ -226,5 +231,9 @@ export function formatReport({ nodes, paths, findings }: DoctorReport): string {
   lines.push(
     `Examined ${counted(nodes, 'node')} and ${counted(paths, 'path')}: ${totals.join(', ')}.`,
   );
+  if (sampledFrom !== undefined)
+    lines.push(
+      `This is a sample of the ${sampledFrom} nodes: run it again for others, or name some with --nodes.`,
+    );
   return lines.map(printable).join('\n');
 }

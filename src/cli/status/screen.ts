@@ -2,6 +2,7 @@ import {
   counted,
   countProblems,
   describeNodeState,
+  describeSample,
   formatSpan,
   judgeHealth,
   listWords,
@@ -58,7 +59,8 @@ export function layOutVerdict(overview: Overview): Span[] {
 }
 
 /** Says what the answer does not cover. */
-function describeLimits({ state, scope, staleMs, unanswered, nodes, node }: Overview): string[] {
+function describeLimits(overview: Overview): string[] {
+  const { state, scope, staleMs, unanswered, nodes, node } = overview;
   const older = nodes.filter(({ answer }) => answer === 'older').map(({ name }) => name);
   const ofOlder = older.includes(node)
     ? 'This agent is older than the command and finds fewer problems: upgrade it.'
@@ -69,9 +71,10 @@ function describeLimits({ state, scope, staleMs, unanswered, nodes, node }: Over
       'This is what one node knows: a manager shows the whole swarm.',
     staleMs !== undefined &&
       `No quorum confirms the services and tasks, which are ${formatSpan(staleMs)} old.`,
+    describeSample(overview),
     unanswered.length > 0 && `No answer came from ${listWords(unanswered)}.`,
     older.length > 0 && ofOlder,
-  ].filter((text) => text !== false);
+  ].filter((text) => typeof text === 'string');
 }
 
 /** Divides lines evenly. What a table does not need goes to the others, and each gets at least one. */

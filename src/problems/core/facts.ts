@@ -5,7 +5,7 @@ import type { NodeReport } from '../wire/node-report.js';
 import type { NodeOverview, Overview, ServiceOverview } from '../wire/overview.js';
 
 /** This is all that the answering node knows at one moment. Times are Unix times by its clock. */
-export interface Facts extends Pick<Overview, 'scope' | 'state' | 'atMs' | 'staleMs'> {
+export interface Facts extends Pick<Overview, 'scope' | 'state' | 'atMs' | 'staleMs' | 'sampled'> {
   /** Outside a swarm the list has only the answering node. */
   readonly nodes: readonly NodeFacts[];
   readonly self: NodeFacts;

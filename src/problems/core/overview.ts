@@ -38,8 +38,14 @@ export function judgeHealth(overview: Judged): 'healthy' | 'not ready' | 'degrad
   return findUnreadyNodes(overview).length > 0 ? 'not ready' : 'healthy';
 }
 
+/** Returns the sentence with which a large swarm's overview says that it has only a sample. */
+export function describeSample({ sampled, nodes }: Overview): string | undefined {
+  if (sampled === undefined) return undefined;
+  return `Paths, ports and local problems are from a sample: ${sampled} of ${nodes.length} nodes.`;
+}
+
 export function buildOverview(facts: Facts, problems: readonly Problem[]): Overview {
-  const { scope, state, atMs, staleMs, self } = facts;
+  const { scope, state, atMs, staleMs, sampled, self } = facts;
   const down = new Set(facts.nodes.flatMap((node) => (node.state === 'down' ? node.id : [])));
   const byId = new Map(facts.nodes.map((node) => [node.id, node]));
   const taskCounts = new Map<string, number>();
@@ -79,6 +85,7 @@ export function buildOverview(facts: Facts, problems: readonly Problem[]): Overv
     node: self.name,
     atMs,
     ...(staleMs !== undefined && { staleMs }),
+    ...(sampled !== undefined && { sampled }),
     unanswered: nodes.flatMap(({ name, answer }) => (answer === 'none' ? name : [])),
     state,
     nodes,

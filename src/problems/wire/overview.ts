@@ -37,6 +37,8 @@ export interface ProblemList {
   readonly atMs: number;
   /** No quorum has confirmed the states of nodes, services and tasks, which are this old. */
   readonly staleMs?: number;
+  /** The swarm is so large that only this many nodes were asked for their own problems and counters. */
+  readonly sampled?: number;
   /** These nodes were expected to answer and did not, so their own problems and counters are missing. */
   readonly unanswered: readonly string[];
 }
