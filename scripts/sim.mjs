@@ -1,5 +1,5 @@
 // `npm run sim [-- SEEDS]`: the simulations and scenarios of gossip with SEEDS seeds (default 100).
-// `npm run sim -- raft …`, `npm run sim -- cluster …`: see test/sim/main.ts.
+// `npm run sim -- raft|cluster|fleet …`: see test/sim/main.ts.
 import { setup } from './setup.mjs';
 import { runTests } from './tap.mjs';
 

@@ -1,5 +1,6 @@
 import { parseArgs } from 'node:util';
 import { clusterCampaign, raftCampaign, replayCluster, replayRaft } from './campaign.js';
+import { FLEET_PARTS, type FleetPart, fleetCampaign } from './fleet/run.js';
 
 const USAGE = `npm run sim -- [SEEDS]
     gossip, with SEEDS seeds (default 100)
@@ -9,6 +10,8 @@ npm run sim -- cluster [--seeds 1000] [--from 1]
     services on simulated nodes with changing leaders
 npm run sim -- raft|cluster --seed N [--nodes N] [--trace]
     one seed again, with every event if --trace is given
+npm run sim -- fleet [--nodes 1000] [--parts control,membership,records] [--seed 1]
+    what nodes and managers do in a large swarm, with 5 services and 30 tasks for each node
 `;
 
 function refuse(message: string): never {
@@ -31,6 +34,7 @@ function optionsOf(args: string[]) {
         from: { type: 'string', default: '1' },
         nodes: { type: 'string' },
         seed: { type: 'string' },
+        parts: { type: 'string' },
         trace: { type: 'boolean', default: false },
       },
     });
@@ -38,6 +42,16 @@ function optionsOf(args: string[]) {
   } catch (error) {
     return refuse((error as Error).message);
   }
+}
+
+function simulateFleet(args: string[]): Promise<boolean> {
+  const known = Object.keys(FLEET_PARTS);
+  const { nodes = '1000', seed = '1', parts = known.join() } = optionsOf(args);
+  const size = { nodes: positiveInteger('--nodes', nodes), seed: positiveInteger('--seed', seed) };
+  if (size.nodes < 6 || size.nodes > 2000) refuse('--nodes takes 6 to 2000 with fleet');
+  const names = parts.split(',').map((name) => name.trim());
+  if (!names.every((name) => known.includes(name))) refuse(`--parts takes ${known.join(', ')}`);
+  return fleetCampaign(size, names as FleetPart[]);
 }
 
 async function simulate(kind: 'raft' | 'cluster', args: string[]): Promise<boolean> {
@@ -55,6 +69,7 @@ async function simulate(kind: 'raft' | 'cluster', args: string[]): Promise<boole
 }
 
 const [kind, ...args] = process.argv.slice(2);
+if (kind === 'fleet') process.exit((await simulateFleet(args)) ? 0 : 1);
 if (kind !== 'raft' && kind !== 'cluster')
-  refuse(`takes raft, cluster or a number of seeds, not '${kind}'`);
+  refuse(`takes raft, cluster, fleet or a number of seeds, not '${kind}'`);
 process.exit((await simulate(kind, args)) ? 0 : 1);

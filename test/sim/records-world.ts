@@ -1,4 +1,5 @@
 import { createHash } from 'node:crypto';
+import { groupBy } from '../../src/base/collections.js';
 import { Prng } from '../../src/base/prng.js';
 import {
   RecordCore,
@@ -8,6 +9,8 @@ import {
 import { decodeGossip, encodeGossip } from '../../src/gossip/wire/record-delta.js';
 import { decodeExchange, encodeExchange } from '../../src/gossip/wire/record-exchange.js';
 import { decodeRound, encodeRound } from '../../src/gossip/wire/round.js';
+import { Counts } from './fleet/counts.js';
+import { Scheduler } from './raft/scheduler.js';
 
 export const sha256 = (bytes: Uint8Array) => createHash('sha256').update(bytes).digest();
 
@@ -20,6 +23,7 @@ export interface WorldConfig {
   readonly latencyMsMax: number;
   /** Time until all members detect that another one is unreachable or back. */
   readonly detectMs: number;
+  readonly idOf?: (index: number) => string;
 }
 
 interface Stream {
@@ -28,15 +32,15 @@ interface Stream {
   readonly other: { readonly member: string; readonly exchange: number };
 }
 
-interface Event {
-  readonly atMs: number;
-  readonly order: number;
-  readonly run: () => void;
-}
+/** gossipsub brings a node each message from up to this many neighbours, and takes it to as many. */
+const MESH_DEGREE = 6;
 
 export class SimNode {
   readonly id: string;
+  readonly index: number;
+  readonly counts = new Counts();
   core: RecordCore;
+  timerMs = Number.POSITIVE_INFINITY;
   readonly topics = new Set<string>();
   readonly connections = new Set<string>();
   readonly streams = new Map<number, Stream>();
@@ -49,8 +53,9 @@ export class SimNode {
   up = true;
   group = 0;
 
-  constructor(id: string, core: RecordCore) {
+  constructor(id: string, index: number, core: RecordCore) {
     this.id = id;
+    this.index = index;
     this.core = core;
   }
 }
@@ -63,25 +68,29 @@ export class RecordsWorld {
   readonly nodes = new Map<string, SimNode>();
   readonly config: WorldConfig;
   readonly prng: Prng;
-  nowMs = 1_000;
   gossipCount = 0;
   exchangeCount = 0;
   roundMessageCount = 0;
-  #order = 0;
-  readonly #events: Event[] = [];
+  readonly #time = new Scheduler(Number.POSITIVE_INFINITY);
+  readonly #admitted: ReadonlySet<string>;
   readonly #lastArrivalMs = new Map<string, number>();
 
   constructor(config: WorldConfig) {
     this.config = config;
     this.prng = new Prng(config.seed);
+    this.#time.nowMs = 1_000;
     for (let i = 0; i < config.nodeCount; i++) {
-      const id = `node-${i}`;
-      this.nodes.set(id, new SimNode(id, this.#newCore(id, 0)));
+      const id = config.idOf?.(i) ?? `node-${i}`;
+      this.nodes.set(id, new SimNode(id, i, this.#newCore(id, i, 0)));
     }
-    for (const node of this.nodes.values()) {
-      this.input(node, { kind: 'admitted', ids: new Set(this.nodes.keys()) });
-    }
+    this.#admitted = new Set(this.nodes.keys());
+    for (const node of this.nodes.values())
+      this.input(node, { kind: 'admitted', ids: this.#admitted });
     this.updateMembers();
+  }
+
+  get nowMs(): number {
+    return this.#time.nowMs;
   }
 
   node(index: number): SimNode {
@@ -98,7 +107,9 @@ export class RecordsWorld {
     if (!node.up) return;
     if (node.frozen !== undefined) return void node.frozen.push(input);
     node.core.step(input, this.nowMs);
+    node.counts.steps += 1;
     this.perform(node, node.core.takeReady());
+    this.#setTimer(node);
   }
 
   thaw(node: SimNode): void {
@@ -112,28 +123,8 @@ export class RecordsWorld {
    */
   run(forMs: number, done: () => boolean = () => false): boolean {
     const untilMs = this.nowMs + forMs;
-    for (;;) {
-      if (done()) return true;
-      let nextMs = untilMs;
-      for (const { core } of this.#running())
-        nextMs = Math.min(nextMs, core.nextDeadlineMs() ?? untilMs);
-      const event = this.#events[0];
-      if (event !== undefined && event.atMs <= nextMs) {
-        this.#events.shift();
-        this.nowMs = Math.max(this.nowMs, event.atMs);
-        event.run();
-        continue;
-      }
-      if (nextMs >= untilMs) {
-        this.nowMs = untilMs;
-        return done();
-      }
-      this.nowMs = Math.max(this.nowMs, nextMs);
-      for (const node of this.#running()) {
-        if ((node.core.nextDeadlineMs() ?? untilMs) <= this.nowMs)
-          this.input(node, { kind: 'timeout' });
-      }
-    }
+    while (!done()) if (!this.#time.step(untilMs)) return done();
+    return true;
   }
 
   /** Splits the nodes into groups that cannot reach each other. Connections between them stall. */
@@ -146,35 +137,44 @@ export class RecordsWorld {
     this.partition(() => 0);
   }
 
-  crash(node: SimNode): void {
+  crash(node: SimNode, isNoticed = true): void {
     node.up = false;
     node.frozen = undefined;
     node.unsent.clear();
     for (const other of [...node.connections]) this.#disconnect(node.id, other);
-    this.after(this.config.detectMs, () => this.updateMembers());
+    if (isNoticed) this.after(this.config.detectMs, () => this.updateMembers());
   }
 
   /** Starts with a later epoch and without state. */
   restart(node: SimNode, epoch?: number): void {
+    this.reboot(node, epoch);
+    this.updateMembers();
+  }
+
+  /** Like `restart`, but no node learns of any member. */
+  reboot(node: SimNode, epoch?: number): void {
     node.boot += 1;
     node.topics.clear();
     node.streams.clear();
-    node.core = this.#newCore(node.id, node.boot, epoch);
+    node.core = this.#newCore(node.id, node.index, node.boot, epoch);
     node.up = true;
-    this.input(node, { kind: 'admitted', ids: new Set(this.nodes.keys()) });
-    this.updateMembers();
+    this.input(node, { kind: 'admitted', ids: this.#admitted });
   }
 
   /** Passes the reachable members to every node. */
   updateMembers(): void {
-    for (const node of this.up()) {
+    this.tellMembers(this.up());
+  }
+
+  tellMembers(nodes: readonly SimNode[]): void {
+    for (const [group, told] of groupBy(nodes, ({ group }) => group)) {
       const members = [...this.nodes.values()].map((other) => ({
         id: other.id,
         address: other.id,
         port: 7946,
-        state: other.up && other.group === node.group ? ('alive' as const) : ('dead' as const),
+        state: other.up && other.group === group ? ('alive' as const) : ('dead' as const),
       }));
-      this.input(node, { kind: 'members', members });
+      for (const node of told) this.input(node, { kind: 'members', members });
     }
   }
 
@@ -186,13 +186,14 @@ export class RecordsWorld {
     return new Set(digests).size <= 1;
   }
 
-  #running(): SimNode[] {
-    return this.up().filter(({ frozen }) => frozen === undefined);
-  }
-
-  #newCore(id: string, boot: number, epoch?: number): RecordCore {
-    const seed = this.config.seed * 1_000 + Number(id.slice(5)) * 10 + boot;
-    return new RecordCore({ self: id, epoch: epoch ?? 1_000_000 + this.nowMs, seed, hash: sha256 });
+  #newCore(id: string, index: number, boot: number, epoch?: number): RecordCore {
+    const seed = this.config.seed * 1_000 + index * 10 + boot;
+    return new RecordCore({
+      self: id,
+      epoch: epoch ?? 1_000_000 + Math.floor(this.nowMs),
+      seed,
+      hash: sha256,
+    });
   }
 
   protected perform(node: SimNode, ready: RecordReady): void {
@@ -206,8 +207,10 @@ export class RecordsWorld {
     for (const { exchange, message } of ready.messages) {
       const stream = node.streams.get(exchange);
       if (stream === undefined) continue;
+      const bytes = encodeExchange(message);
+      this.#count(node, stream.other.member, bytes);
       this.#overConnection(node, stream.other.member, (other) => {
-        const decoded = decodeExchange(encodeExchange(message));
+        const decoded = decodeExchange(bytes);
         if (typeof decoded === 'string') throw new Error(decoded);
         this.input(other, {
           kind: 'exchange_message',
@@ -234,6 +237,7 @@ export class RecordsWorld {
       return;
     }
     this.roundMessageCount += 1;
+    this.#count(node, member, bytes);
     this.#overConnection(node, member, (other) => {
       const message = decodeRound(bytes);
       if (message === undefined) throw new Error('a message of a round is malformed');
@@ -254,6 +258,7 @@ export class RecordsWorld {
       if (node === from || !node.up || !node.topics.has(topic) || node.group !== from.group)
         continue;
       heard = true;
+      for (let i = 0; i < 2 * MESH_DEGREE; i++) node.counts.add(bytes.length);
       const copies = this.prng.chance(this.config.duplicateRate) ? 2 : 1;
       for (let i = 0; i < copies; i++) {
         if (this.prng.chance(this.config.lossRate)) continue;
@@ -345,19 +350,29 @@ export class RecordsWorld {
     });
   }
 
+  #count(from: SimNode, to: string, { length }: Uint8Array): void {
+    from.counts.add(length);
+    this.nodes.get(to)?.counts.add(length);
+  }
+
   #latencyMs(): number {
     return 0.2 + this.prng.nextFloat() * this.config.latencyMsMax;
   }
 
   after(delayMs: number, run: () => void): void {
-    const event = { atMs: this.nowMs + delayMs, order: this.#order++, run };
-    let low = 0;
-    let high = this.#events.length;
-    while (low < high) {
-      const middle = (low + high) >> 1;
-      if ((this.#events[middle]?.atMs ?? 0) <= event.atMs) low = middle + 1;
-      else high = middle;
-    }
-    this.#events.splice(low, 0, event);
+    this.#time.after(delayMs, run);
+  }
+
+  #setTimer(node: SimNode): void {
+    const atMs = node.core.nextDeadlineMs() ?? Number.POSITIVE_INFINITY;
+    if (atMs >= node.timerMs) return;
+    node.timerMs = atMs;
+    this.#time.at(atMs, () => {
+      if (node.timerMs !== atMs) return;
+      node.timerMs = Number.POSITIVE_INFINITY;
+      const isDue = (node.core.nextDeadlineMs() ?? Number.POSITIVE_INFINITY) <= this.nowMs;
+      if (isDue) this.input(node, { kind: 'timeout' });
+      else this.#setTimer(node);
+    });
   }
 }

@@ -37,9 +37,13 @@ export class RoundsWorld extends RecordsWorld {
   }
 
   boot(node: SimNode): void {
+    this.open(node);
+    this.updateMembers();
+  }
+
+  open(node: SimNode): void {
     this.#cores.set(node, new Acknowledgements());
     this.input(node, { kind: 'subscribe', topic: TOPIC });
-    this.updateMembers();
   }
 
   override input(node: SimNode, input: RecordInput): void {
@@ -49,11 +53,11 @@ export class RoundsWorld extends RecordsWorld {
     else super.input(node, input);
   }
 
-  override updateMembers(): void {
-    super.updateMembers();
+  override tellMembers(nodes: readonly SimNode[]): void {
+    super.tellMembers(nodes);
     // The base class calls this before the fields exist.
     if (!(#cores in this)) return;
-    for (const node of this.up()) {
+    for (const node of nodes) {
       const live = this.up().filter(({ group }) => group === node.group);
       this.#live.set(node, live);
       this.#step(node, { kind: 'members', ids: live.map(({ id }) => id) });

@@ -81,7 +81,8 @@ t.test('the reports of a minority do not kill members of the majority after heal
       world.heal();
       world.run(world.nowMs + 10_000);
       const wrong = world.seen.filter(
-        ({ by, member, to }) => to === 'dead' && minority.includes(by) === minority.includes(member),
+        ({ by, member, to }) =>
+          to === 'dead' && minority.includes(by) === minority.includes(member),
       );
       t.strictSame(wrong, [], `seed ${seed}, ${forMs} ms`);
       t.ok(world.isConverged());

@@ -5,7 +5,12 @@ import { type Change, Membership, type SwimInput } from '../../src/gossip/core/m
 import type { ConnectResult } from '../../src/gossip/core/probe.js';
 import { type Route, streamRoute } from '../../src/gossip/core/reachability.js';
 import type { Endpoint } from '../../src/gossip/wire/endpoint.js';
-import { decodePacket, encodePacket, type Packet } from '../../src/gossip/wire/packet.js';
+import {
+  decodePacket,
+  encodePacket,
+  type Packet,
+  packetBytes,
+} from '../../src/gossip/wire/packet.js';
 import type { MemberId, MemberState } from '../../src/gossip/wire/update.js';
 
 export interface WorldConfig {
@@ -15,6 +20,13 @@ export interface WorldConfig {
   readonly latencyMs: readonly [number, number];
   /** Loss rate of datagrams, and of the two packets of a TCP handshake. */
   readonly loss: number;
+  /** It receives the changes in place of `seen`. Packets are then only measured, and not encoded. */
+  readonly observer?: {
+    onChange(seen: Seen): void;
+    /** The node has sent or received a datagram. */
+    onPacket(node: string, bytes: number): void;
+    onStep(node: string): void;
+  };
 }
 
 export const QUIET: Omit<WorldConfig, 'seed'> = {
@@ -231,6 +243,7 @@ export class SwimWorld {
       return;
     }
     node.core.step(input, node.clockMs + this.nowMs);
+    this.#config.observer?.onStep(node.id);
     const ready = node.core.takeReady();
     for (const change of ready.changes) this.#onChange(node, change);
     for (const { to, packet } of ready.sends) this.#transmit(node, to, packet);
@@ -243,7 +256,9 @@ export class SwimWorld {
 
   #onChange(node: Node, { update, forgotten }: Change): void {
     if (forgotten) return;
-    this.seen.push({ atMs: this.nowMs, by: node.id, member: update.member, to: update.state });
+    const seen = { atMs: this.nowMs, by: node.id, member: update.member, to: update.state };
+    if (this.#config.observer === undefined) this.seen.push(seen);
+    else this.#config.observer.onChange(seen);
   }
 
   #schedule(node: Node): void {
@@ -274,15 +289,15 @@ export class SwimWorld {
 
   #transmit(from: Node, to: Route, packet: Packet): void {
     if (to.stream !== undefined && this.nodes.get(this.hub ?? '')?.state !== 'up') return;
-    const bytes = encodePacket(packet);
+    const bytes = packetBytes(packet) + ENCRYPTION_BYTES;
     this.packets += 1;
-    this.bytes += bytes.length + ENCRYPTION_BYTES;
-    if (bytes.length + ENCRYPTION_BYTES > this.#config.swim.packetBytesMax) {
-      this.violations.push(`${from.id} sent ${bytes.length} bytes`);
+    this.bytes += bytes;
+    if (bytes > this.#config.swim.packetBytesMax) {
+      this.violations.push(`${from.id} sent ${bytes} bytes`);
     }
     if (this.prng.chance(this.loss)) return;
     const source = to.stream === undefined ? this.#translate(from, to) : streamRoute(from.id);
-    this.#count(from);
+    this.#count(from, bytes);
     this.#at(this.nowMs + this.#latencyMs(), () => {
       const target =
         to.stream === undefined
@@ -290,15 +305,16 @@ export class SwimWorld {
           : this.nodes.get(to.stream);
       if (target === undefined || !this.#reaches(from, target)) return;
       if (this.#drops(from, to) || this.#drops(target, to)) return;
-      const decoded = decodePacket(bytes);
+      const decoded = this.#config.observer ? { packet } : decodePacket(encodePacket(packet));
       if (typeof decoded === 'string') throw new Error(`${from.id} sent what is ${decoded}`);
-      this.#count(target);
+      this.#count(target, bytes);
       const deliver = () => this.#step(target, { kind: 'packet', source, packet: decoded.packet });
       this.#at(this.nowMs + this.#delayMs(from, target), deliver);
     });
   }
 
-  #count({ id }: Node): void {
+  #count({ id }: Node, bytes: number): void {
+    this.#config.observer?.onPacket(id, bytes);
     this.packetsOf.set(id, (this.packetsOf.get(id) ?? 0) + 1);
   }
 

@@ -220,7 +220,7 @@ export class MemoryStorage implements RaftStorage {
     if (first !== undefined) {
       check(first.index > disk.base.index, 'entry before the snapshot');
       check(first.index <= this.#lastIndex() + 1, `gap before entry ${first.index}`);
-      disk.entries = disk.entries.filter((entry) => entry.index < first.index);
+      while ((disk.entries.at(-1)?.index ?? 0) >= first.index) disk.entries.pop();
       for (const [i, entry] of entries.entries()) {
         check(entry.index === first.index + i, 'entries out of order');
         disk.entries.push({ ...entry, data: Uint8Array.from(entry.data) });

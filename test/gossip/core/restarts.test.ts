@@ -116,5 +116,8 @@ t.test('in a large group a suspect is not probed until it is dead', async (t) =>
     0,
     swim(undefined, 'alive', { member: `m${i}` }),
   ]);
-  t.strictSame(play(up, alive, ...others, suspect, [5000, swim('suspect', 'dead')]), [5001, 61_000]);
+  t.strictSame(
+    play(up, alive, ...others, suspect, [5000, swim('suspect', 'dead')]),
+    [5001, 61_000],
+  );
 });

@@ -15,6 +15,11 @@ export class Scheduler {
   readonly #events: Event[] = [];
   #order = 0;
   #count = 0;
+  readonly #eventsMax: number;
+
+  constructor(eventsMax = EVENTS_MAX) {
+    this.#eventsMax = eventsMax;
+  }
 
   at(atMs: number, act: () => void): void {
     const events = this.#events;
@@ -42,15 +47,22 @@ export class Scheduler {
         if (done()) return true;
         lookMs = this.nowMs + everyMs;
       }
-      if (next === undefined || next.atMs > untilMs) {
-        this.nowMs = untilMs;
-        return false;
-      }
-      this.#pop();
-      this.nowMs = next.atMs;
-      if (++this.#count > EVENTS_MAX) throw new Violation('too many events: busy loop');
-      next.act();
+      if (!this.step(untilMs)) return false;
     }
+  }
+
+  /** Runs the next event. @returns False if none is due until `untilMs`, which is then the time. */
+  step(untilMs: number): boolean {
+    const next = this.#events[0];
+    if (next === undefined || next.atMs > untilMs) {
+      this.nowMs = untilMs;
+      return false;
+    }
+    this.#pop();
+    this.nowMs = next.atMs;
+    if (++this.#count > this.#eventsMax) throw new Violation('too many events: busy loop');
+    next.act();
+    return true;
   }
 
   #pop(): void {

@@ -1,0 +1,109 @@
+import { Scheduler } from '../raft/scheduler.js';
+
+/** A process that timers belong to. */
+export interface Process {
+  readonly id?: string;
+  /** Wraps one event, with the promises that it settles. @returns Is called when they have run. */
+  onEvent?(): () => void;
+}
+
+const EPOCH_MS = 1_800_000_000_000;
+const nextTurn = setImmediate;
+
+class Timer {
+  #generation = 0;
+  readonly #schedule: (act: () => void) => void;
+  readonly #run: () => void;
+  readonly #repeats: boolean;
+
+  constructor(schedule: (act: () => void) => void, run: () => void, repeats: boolean) {
+    this.#schedule = schedule;
+    this.#run = run;
+    this.#repeats = repeats;
+    this.refresh();
+  }
+
+  refresh(): this {
+    const generation = ++this.#generation;
+    this.#schedule(() => {
+      if (generation !== this.#generation) return;
+      if (this.#repeats) this.refresh();
+      this.#run();
+    });
+    return this;
+  }
+
+  cancel(): void {
+    this.#generation++;
+  }
+
+  unref(): this {
+    return this;
+  }
+}
+
+/**
+ * Replaces the timers and clocks of this thread, so that the shells around the cores run unchanged on virtual time. A
+ * timer belongs to the process whose event has set it.
+ */
+export class VirtualTime {
+  readonly #scheduler = new Scheduler(Number.POSITIVE_INFINITY);
+  readonly #restore: () => void;
+  #current: Process = {};
+  #done: (() => void) | undefined;
+
+  constructor() {
+    const timer = (repeats: boolean) => (run: () => void, ms: number) => {
+      const process = this.#current;
+      return new Timer((act) => this.after(Math.max(1, ms), process, act), run, repeats);
+    };
+    const clear = (one: unknown) => one instanceof Timer && one.cancel();
+    const fakes = {
+      setTimeout: timer(false),
+      setInterval: timer(true),
+      setImmediate: (run: () => void) =>
+        new Timer((act) => this.after(0, this.#current, act), run, false),
+      ...{ clearTimeout: clear, clearInterval: clear, clearImmediate: clear },
+    };
+    const real = Object.keys(fakes).map((name) => [name, Reflect.get(globalThis, name)]);
+    const { now } = Date;
+    Object.assign(globalThis, fakes);
+    performance.now = () => this.nowMs;
+    Date.now = () => EPOCH_MS + Math.floor(this.nowMs);
+    this.#restore = () => {
+      Object.assign(globalThis, Object.fromEntries(real));
+      Reflect.deleteProperty(performance, 'now');
+      Date.now = now;
+    };
+  }
+
+  get nowMs(): number {
+    return this.#scheduler.nowMs;
+  }
+
+  after(delayMs: number, process: Process, act: () => void): void {
+    this.#scheduler.after(delayMs, () => {
+      this.#current = process;
+      this.#done = process.onEvent?.();
+      act();
+    });
+  }
+
+  /** Looks at `isDone` every 50 ms. @returns The time until it held; NaN if it did not. */
+  async run(forMs: number, isDone = () => false): Promise<number> {
+    const startMs = this.nowMs;
+    while (!isDone()) {
+      if (this.nowMs >= startMs + forMs) return Number.NaN;
+      const untilMs = this.nowMs + 50;
+      while (this.#scheduler.step(untilMs)) {
+        await new Promise((resolve) => nextTurn(resolve));
+        this.#done?.();
+      }
+    }
+    return this.nowMs - startMs;
+  }
+
+  close(): void {
+    this.#restore();
+  }
+}

@@ -1,0 +1,217 @@
+import { SUPPORTED_LEVEL } from '../../../src/base/feature-level.js';
+import { FRAME_HEADER_BYTES } from '../../../src/base/frames.js';
+import { CoreDriver } from '../../../src/base/io/driver.js';
+import type { Prng } from '../../../src/base/prng.js';
+import type { NodeId } from '../../../src/base/swarm-model.js';
+import {
+  type AssignmentTables,
+  applyChange,
+} from '../../../src/control/dispatch/core/assignments.js';
+import { TaskReports } from '../../../src/control/dispatch/io/task-reports.js';
+import type { AgentMessage, ManagerMessage } from '../../../src/control/dispatch/wire/messages.js';
+import { decodeJson, encodeFrame } from '../../../src/control/wire/frame.js';
+import type { NodeRegistration } from '../../../src/control/wire/model.js';
+import { TaskCore } from '../../../src/runtime/core/task-core.js';
+import type {
+  Outcome,
+  TaskAction,
+  TaskInput,
+  TaskReady,
+} from '../../../src/runtime/core/task-input.js';
+import { REGISTRATION } from '../../control/support.js';
+import { addressOf, Counts, idOf } from './counts.js';
+import { type Host, LATENCY_MS, LinkEnd } from './link.js';
+import type { FleetManager } from './manager.js';
+import type { VirtualTime } from './virtual-time.js';
+
+const HEARTBEAT_MS = 5_000;
+const RETRY_MS = 2_000;
+/** A task of the host runtime takes about this long for each action, with the confirmations of other nodes. */
+const ACTION_MS: Partial<Record<TaskAction['kind'], number>> = {
+  ...{ prepare: 100, wire: 100, start: 50, announce: 200 },
+  ...{ drain: 350, stop: 50, remove: 20 },
+};
+
+/** Managers send one buffer to all their sessions, which is parsed once. */
+const parsed = new WeakMap<Buffer, ManagerMessage>();
+
+function parse(frame: Buffer): ManagerMessage {
+  const message =
+    parsed.get(frame) ?? (decodeJson(frame.subarray(FRAME_HEADER_BYTES)) as ManagerMessage);
+  parsed.set(frame, message);
+  return message;
+}
+
+/**
+ * A node's session and its real `TaskCore`, on a runtime that only takes time. It counts the tables that all nodes share
+ * but does not keep them: a thousand copies would not fit into one process.
+ */
+export class FleetWorker implements Host {
+  readonly counts = new Counts();
+  readonly id: NodeId;
+  readonly registration: NodeRegistration;
+  side = 0;
+  /** The agent runs. */
+  isUp = false;
+  /** The latest version of the store that it has received, and when. */
+  version = 0;
+  versionAtMs = 0;
+  readonly #time: VirtualTime;
+  readonly #prng: Prng;
+  readonly #choose: () => FleetManager;
+  readonly #tasks: CoreDriver<TaskInput, TaskReady>;
+  readonly #reports: TaskReports;
+  #tables: AssignmentTables | undefined;
+  #link: LinkEnd | undefined;
+  #pending: { resolve(): void; reject(): void } | undefined;
+  #receivedMs = 0;
+  #timer: NodeJS.Timeout | undefined;
+  #isBare = false;
+
+  constructor(time: VirtualTime, prng: Prng, index: number, choose: () => FleetManager) {
+    const address = addressOf(index);
+    const own = { hostname: `node${index}`, featureLevel: SUPPORTED_LEVEL };
+    this.id = idOf('n', index) as NodeId;
+    this.registration = {
+      ...{ ...REGISTRATION, address, dataPathAddress: address, gossipAddress: address },
+      description: { ...REGISTRATION.description, ...own },
+    };
+    this.#time = time;
+    this.#prng = prng;
+    this.#choose = choose;
+    const core = new TaskCore(
+      { preparesMax: 8, prepareSlotMs: 5_000, isolatedMs: 60_000 },
+      new Map(),
+    );
+    this.#tasks = new CoreDriver(
+      core,
+      (ready) => this.#perform(ready),
+      () => time.nowMs,
+    );
+    this.#reports = new TaskReports({
+      send: (reports) =>
+        new Promise((resolve, reject) => {
+          this.#pending = { resolve, reject };
+          this.#send({ kind: 'status', request: 1, reports });
+        }),
+      committed: (reports) =>
+        this.#tasks.input({ kind: 'acknowledged', ids: reports.map(({ taskId }) => taskId) }),
+    });
+    this.#tasks.input({ kind: 'found', runtime: 'host', tasks: [] });
+  }
+
+  start(): void {
+    this.isUp = true;
+    this.#connect();
+  }
+
+  /** The tasks run on. */
+  stop(): void {
+    this.isUp = false;
+    this.#isBare = true;
+    this.#link?.destroy();
+  }
+
+  #connect(): void {
+    if (!this.isUp || this.#link !== undefined) return;
+    const manager = this.#choose();
+    if (manager.side !== this.side) return void setTimeout(() => this.#connect(), RETRY_MS);
+    const [link, far] = LinkEnd.pair(this.#time, this, manager);
+    this.#link = link;
+    this.#receivedMs = this.#time.nowMs;
+    link.absorbs = (frame) => this.#absorb(parse(frame));
+    link.on('data', (frame: Buffer) => this.#onMessage(parse(frame)));
+    link.on('close', () => this.#onClose());
+    const { registration, version } = this;
+    this.#time.after(0, manager, () =>
+      manager.dispatcher.accept(far, this.id, registration.address),
+    );
+    this.#send({
+      kind: 'hello',
+      registration,
+      session: Date.now(),
+      era: 0,
+      version,
+      bare: this.#isBare,
+    });
+    this.#beatSoon();
+  }
+
+  #onClose(): void {
+    clearTimeout(this.#timer);
+    this.#link = undefined;
+    this.#reports.pause();
+    this.#pending?.reject();
+    this.#tasks.input({ kind: 'managers', isReachable: false });
+    setTimeout(() => this.#connect(), this.#prng.nextBelow(200));
+  }
+
+  #beatSoon(): void {
+    const beat = () => {
+      if (this.#time.nowMs - this.#receivedMs > 3 * HEARTBEAT_MS) return void this.#link?.destroy();
+      this.#send({ kind: 'heartbeat' });
+      this.#beatSoon();
+    };
+    this.#timer = setTimeout(beat, HEARTBEAT_MS * (0.75 + this.#prng.nextFloat() / 4));
+  }
+
+  #send(message: AgentMessage): void {
+    this.#link?.write(encodeFrame(message));
+  }
+
+  #absorb(message: ManagerMessage): boolean {
+    this.#receivedMs = this.#time.nowMs;
+    if (message.kind !== 'assignments') return false;
+    if (message.done) {
+      this.version = message.change.version;
+      this.versionAtMs = this.#time.nowMs + LATENCY_MS;
+      this.counts.steps += 1;
+    }
+    return !message.reset && message.change.tasks === undefined;
+  }
+
+  #onMessage(message: ManagerMessage): void {
+    if (message.kind === 'welcome') {
+      this.#isBare = false;
+      this.#reports.resume();
+      this.#tasks.input({ kind: 'managers', isReachable: true });
+    } else if (message.kind === 'probe') this.#send({ kind: 'heartbeat' });
+    else if (message.kind === 'answer') this.#pending?.resolve();
+    else if (message.kind === 'refused') this.#pending?.reject();
+    else if (message.kind === 'goodbye') this.#link?.destroy();
+    else if (message.kind === 'assignments') {
+      const { networks: _, nodes: __, services: ___, ...own } = message.change;
+      this.#tables = applyChange(message.reset ? undefined : this.#tables, own);
+      if (own.tasks === undefined || this.#tables === undefined) return;
+      this.#reports.keep(this.#tables.tasks);
+      const tasks = [...this.#tables.tasks.values()].map((task) => ({
+        task,
+        runtime: 'host' as const,
+      }));
+      this.#tasks.input({ kind: 'assignments', tasks, isConfirmed: true });
+    }
+  }
+
+  #perform({ actions, reports }: TaskReady): void {
+    this.counts.steps += 1;
+    for (const one of actions) {
+      if (one.kind === 'unwire' || one.kind === 'cancel') continue;
+      const { id, action, kind } = one;
+      const outcome: Outcome =
+        kind === 'prepare'
+          ? { kind: 'prepared', containerId: id, netns: id }
+          : kind === 'start'
+            ? { kind: 'started', containerId: id, pid: 1, health: 'none' }
+            : { kind: 'done' };
+      const tookMs = (ACTION_MS[kind] ?? 0) * (0.75 + this.#prng.nextFloat() / 2);
+      this.#time.after(tookMs, this, () => {
+        if (kind === 'stop') this.#tasks.input({ kind: 'exited', id, exitCode: 0 });
+        this.#tasks.input({ kind: 'done', id, action, outcome });
+      });
+    }
+    const atMs = Date.now();
+    this.#reports.add(
+      reports.map(({ id, status }) => ({ taskId: id, status: { ...status, atMs } })),
+    );
+  }
+}
