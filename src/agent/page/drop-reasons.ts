@@ -2,11 +2,11 @@ import type { OverlayStats } from '../../dataplane/overlay/index.js';
 
 type Drop = keyof OverlayStats['drops'];
 
-/** These drops occur in a healthy swarm, while endpoints come and go and nodes probe each other. */
+/** These drops occur in a healthy swarm, while endpoints come and go, nodes probe each other and rules apply. */
 export const ORDINARY_DROPS: ReadonlySet<string> = new Set<Drop>([
   ...(['announcement_suppressed', 'own_address_asked', 'flood_empty', 'hairpin'] as const),
   ...(['port_unknown', 'vip_no_flow', 'vxlan_vni_invalid', 'vxlan_truncated'] as const),
-  ...(['vni_unknown', 'vtep_unknown', 'mac_unknown'] as const),
+  ...(['vni_unknown', 'vtep_unknown', 'mac_unknown', 'policy_denied'] as const),
 ]);
 
 export const DROP_REASONS: Readonly<Record<Drop, string>> = {
