@@ -279,7 +279,7 @@ t.test(
 );
 
 t.test(
-  'among 1,000 nodes one probes once in 1.5 s, and soon notices that it is blocked',
+  'among 1,000 nodes one probes once in 4 s, and soon notices that it is blocked',
   async (t) => {
     const others = Array.from({ length: 999 }, (_, i) => `n${i}`);
     const world = settled({
@@ -291,9 +291,9 @@ t.test(
     world.node('a').bytes = 0;
     world.run(300);
     const rate = world.node('a').bytes / 300;
-    t.ok(rate < 3000, `${Math.round(rate)} bytes/s`);
+    t.ok(rate < 2000, `${Math.round(rate)} bytes/s`);
     world.blocks = () => true;
-    world.run(25);
+    world.run(28);
     t.ok(others.filter((id) => world.kind('a', id) === 'tcp').length > 100);
   },
 );

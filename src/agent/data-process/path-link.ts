@@ -1,4 +1,5 @@
 import { setTimeout as delay } from 'node:timers/promises';
+import { addHousekeeping } from '../../base/io/housekeeping.js';
 import { needsDetour, type PathEvent, type PathReport } from '../../dataplane/paths/index.js';
 import type { Dataplane } from './dataplane.js';
 import type { NotifyAgent } from './protocol.js';
@@ -7,8 +8,8 @@ import type { AppliedChange, Rows, SetRow } from './rows.js';
 const PINGS_MAX = 3;
 /** Routes often change together. */
 const SAVE_DELAY_MS = 200;
-/** A metered node probes its VXLAN paths this often while it sends frames. */
-const TRAFFIC_CHECK_MS = 5000;
+/** A node probes one more VXLAN path at each check that finds frames sent. A metered node checks this rarely. */
+const METERED_CHECK_MS = 5000;
 
 export interface PathLinkOptions {
   readonly dataplane: Dataplane;
@@ -23,7 +24,7 @@ export class PathLink {
   /** Holds, for each peer, what the process that follows a crash must know about the path. */
   readonly #saved = new Map<string, string>();
   #saveTimer: NodeJS.Timeout | undefined;
-  #trafficTimer: NodeJS.Timeout | undefined;
+  #stopTrafficChecks: (() => void) | undefined;
   #sent = { txFrames: 0, floodFrames: 0 };
   #isClosed = false;
 
@@ -36,9 +37,10 @@ export class PathLink {
     const local = changes.find((change) => change.table === 'pathLocal')?.row;
     if (local !== undefined) {
       dataplane.commandPaths({ kind: 'local', local });
-      clearInterval(this.#trafficTimer);
-      if (local.isMetered)
-        this.#trafficTimer = setInterval(() => this.#checkTraffic(), TRAFFIC_CHECK_MS);
+      this.#stopTrafficChecks?.();
+      const check = () => this.#checkTraffic();
+      const timer = local.isMetered && setInterval(check, METERED_CHECK_MS);
+      this.#stopTrafficChecks = timer ? () => clearInterval(timer) : addHousekeeping(check);
     }
     const peers = changes.filter((change) => change.table === 'pathPeers');
     const removed = peers.flatMap(({ key, row }) => (row === undefined ? key : []));
@@ -82,7 +84,7 @@ export class PathLink {
   close(): void {
     this.#isClosed = true;
     clearTimeout(this.#saveTimer);
-    clearInterval(this.#trafficTimer);
+    this.#stopTrafficChecks?.();
   }
 
   /** Changes a detour without the agent. Only that can give a VTEP another address in the tables. */

@@ -364,7 +364,12 @@ export class PathFinder implements Core<PathInput, PathReady> {
   }
 
   #schedule(path: Path, isFirst: boolean): void {
-    const intervalMs = Math.max(this.#intervalMs(), 1000 * (path.remote?.intervalSeconds ?? 0));
+    const isPlain = path.state === 'working' && path.route.kind === 'vxlan';
+    const intervalMs = Math.max(
+      this.#intervalMs(),
+      1000 * (path.remote?.intervalSeconds ?? 0),
+      isPlain ? this.#pace().directSpacingMs * (this.#paths.size - 1) : 0,
+    );
     const isHome =
       path.route.kind === 'udp' &&
       !path.isBehindNat &&

@@ -5,6 +5,8 @@ import type { SearchMode } from './route-search.js';
 export interface Pace {
   /** This time lies between two routine probes of one node, over all its peers. */
   readonly spacingMs: number;
+  /** Direct VXLAN keeps no NAT open, so its routine probes are this far apart. Traffic adds probes of its own. */
+  readonly directSpacingMs: number;
   /** A path that carries traffic is probed this often. It is also the shortest routine interval. */
   readonly busyMs: number;
   /** A better route is sought at least this often, while the path is probed at all. */
@@ -21,6 +23,7 @@ export interface Pace {
 
 export const UNMETERED: Pace = {
   spacingMs: 1500,
+  directSpacingMs: 4000,
   busyMs: 5000,
   improveMs: 30_000,
   retryMs: 30_000,
@@ -31,6 +34,7 @@ export const UNMETERED: Pace = {
 
 export const METERED: Pace = {
   spacingMs: 900_000,
+  directSpacingMs: 900_000,
   busyMs: 15_000,
   improveMs: 600_000,
   retryMs: 3_600_000,
