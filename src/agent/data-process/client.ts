@@ -230,9 +230,13 @@ export class DataClient {
     this.#current?.channel.notify(method, ...args);
   }
 
-  /** Counts the open and connecting TCP flows to each of the tasks. */
+  /** Counts the open and connecting TCP flows to each of the tasks, once the flushed rows are in effect. */
   async flowsTo(taskIds: readonly string[]): Promise<number[]> {
-    const answers = await this.#askAll(({ channel }) => channel.call('flowsTo', taskIds));
+    const ask = () => this.#askAll(({ channel }) => channel.call('flowsTo', taskIds));
+    // A process runs its calls in order, so this one need not wait for the update's answer, unless the process ends.
+    const asked = this.#current;
+    const [early] = await Promise.all([ask(), this.applied()]);
+    const answers = asked?.channel.isClosed === false ? early : await this.applied().then(ask);
     return taskIds.map((_, i) => answers.reduce((sum, counts) => sum + (counts[i] ?? 0), 0));
   }
 

@@ -106,6 +106,7 @@ export class Dataplane {
   readonly #detachLookup: (() => void) | undefined;
   #outliers: readonly VipOutliers[] = [];
   #stopped: Promise<PacketState> | undefined;
+  #applied: Promise<unknown> | undefined;
 
   private constructor(
     worker: Worker,
@@ -268,10 +269,16 @@ export class Dataplane {
     this.kernel?.apply(update);
   }
 
-  /** Resolves when the packet thread has applied all earlier commands. */
+  /** The packet thread answers after it has applied all earlier commands. */
   ask<Question extends keyof Answers>(question: Question, peer = ''): Promise<Answers[Question]> {
     this.#command({ kind: 'ask', question, peer });
     return new Promise((resolve) => this.#questions.push(resolve));
+  }
+
+  /** Resolves when the packet thread has applied all earlier commands, and wakes it only if there are any. */
+  applied(): Promise<unknown> {
+    this.#applied ??= this.ask('barrier');
+    return this.#applied;
   }
 
   /** Gives the packet thread a copy of a TAP's descriptor, until the port leaves the tables. */
@@ -343,6 +350,7 @@ export class Dataplane {
 
   #command(command: DataplaneCommand): void {
     if (this.#stopped !== undefined) return;
+    this.#applied = undefined;
     this.#worker.postMessage(command);
     // With the native driver the thread sleeps in epoll_wait(2), which messages do not interrupt.
     if (this.#wakeFd !== undefined) signalEventfd(this.#wakeFd);

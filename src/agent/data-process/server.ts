@@ -133,7 +133,7 @@ export class DataProcess {
     const opened = this.listeners.apply(applied, flows);
     network.apply(applied);
     network.revocations.apply(applied);
-    await Promise.all([opened, network.dataplane.ask('barrier')]);
+    await Promise.all([opened, network.dataplane.applied()]);
     network.floating.apply(applied);
   }
 

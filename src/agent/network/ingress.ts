@@ -128,7 +128,6 @@ export class NodeIngress {
   /** Open and connecting TCP flows to each of the tasks; 1 until the data process has this agent's rows. */
   async flowsTo(taskIds: readonly string[]): Promise<number[]> {
     if (this.#view === undefined) return taskIds.map(() => 1);
-    await this.#data.applied();
     return this.#data.flowsTo(taskIds);
   }
 
