@@ -16,6 +16,7 @@ const LONG = [
   'test/e2e/import.test.ts',
   'test/e2e/policy-stack.test.ts',
   'test/e2e/volumes-postgres.test.ts',
+  'test/e2e/rounds.test.ts',
   'test/sim/raft-mutants.test.ts',
 ];
 

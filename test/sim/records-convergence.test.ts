@@ -155,21 +155,22 @@ t.test('overrides its earlier writes after a restart with an earlier clock', asy
   t.ok((node.core.counters.get('own_epoch_raised') ?? 0) > 0, 'counted');
 });
 
-t.test(
-  'idle nodes send one digest exchange in three rounds, and one per round after a write',
-  async (t) => {
-    const world = new RecordsWorld({ ...lossy(3), lossRate: 0 });
-    const truth = new Truth();
-    for (const node of world.nodes.values()) publish(world, truth, node, 'net-a');
-    world.run(20_000);
-    const { gossipCount, exchangeCount } = world;
-    world.run(100_000);
-    t.equal(world.gossipCount, gossipCount);
-    const perNode = (world.exchangeCount - exchangeCount) / 8;
-    t.ok(perNode > 3 && perNode < 5, `${perNode} exchanges per node in 100 s`);
-    const before = world.exchangeCount;
-    for (const node of world.nodes.values()) publish(world, truth, node, 'net-a');
-    world.run(27_000);
-    t.ok(world.exchangeCount - before >= 2 * 8);
-  },
-);
+t.test('idle nodes send their digests every 30 s, and every 10 s after a write', async (t) => {
+  const world = new RecordsWorld({ ...lossy(3), lossRate: 0 });
+  const truth = new Truth();
+  for (const node of world.nodes.values()) publish(world, truth, node, 'net-a');
+  world.run(20_000);
+  const countDigests = () =>
+    world.up().reduce((sum, { core }) => sum + (core.counters.get('digests_sent') ?? 0), 0);
+  const { gossipCount, exchangeCount } = world;
+  const digestCount = countDigests();
+  world.run(100_000);
+  t.equal(world.gossipCount, gossipCount);
+  t.equal(world.exchangeCount, exchangeCount, 'equal tables need no exchange');
+  const perNode = (countDigests() - digestCount) / 8;
+  t.ok(perNode > 3 && perNode < 5, `${perNode} digests per node in 100 s`);
+  const before = countDigests();
+  for (const node of world.nodes.values()) publish(world, truth, node, 'net-a');
+  world.run(27_000);
+  t.ok(countDigests() - before >= 2 * 8);
+});

@@ -6,13 +6,15 @@ import { type Ended, RoundsWorld, TOPIC } from './rounds-world.js';
 
 const FACTOR = Number(process.env['FUZZ_FACTOR'] ?? 1);
 
+const countMessages = (world: RoundsWorld) =>
+  world.up().reduce((sum, { core }) => sum + (core.counters.get('round_messages_sent') ?? 0), 0);
 const isClean = ({ missing, skipped }: Ended) => missing.length + skipped.length === 0;
 
 t.test('a confirmed change costs two messages for each node, and no new connection', async (t) => {
   for (const count of [4, 30]) {
     const world = RoundsWorld.settled(1, count);
     const read = () => ({
-      messages: world.roundMessageCount,
+      messages: countMessages(world),
       gossip: world.gossipCount,
       connections: world.up().map(({ connections }) => connections.size),
     });
@@ -70,15 +72,15 @@ t.test('a write that may wait travels with the next one, or after two seconds', 
   const origin = world.node(0);
   const write = (key: string) =>
     world.input(origin, { kind: 'publish', topic: TOPIC, key, value: Buffer.of(1), mayWait: true });
-  const before = world.roundMessageCount;
+  const before = countMessages(world);
   write('first');
   world.run(1000);
   world.confirm(origin);
   world.run(3000);
-  t.strictSame([world.roundMessageCount - before, world.agree(TOPIC)], [6, true]);
+  t.strictSame([countMessages(world) - before, world.agree(TOPIC)], [6, true]);
   write('second');
   world.run(2020);
-  t.strictSame([world.roundMessageCount - before, world.agree(TOPIC)], [12, true]);
+  t.strictSame([countMessages(world) - before, world.agree(TOPIC)], [12, true]);
 });
 
 function act(world: RoundsWorld): void {

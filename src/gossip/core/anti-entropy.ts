@@ -125,10 +125,7 @@ export class AntiEntropy {
     };
     this.#sessions.set(exchange, session);
     if (initiator) {
-      const topics = this.#table
-        .topics()
-        .map((topic) => ({ topic, digest: this.#table.vectorDigest(topic) }));
-      this.#send(session, { kind: 'digests', topics });
+      this.#send(session, { kind: 'digests', topics: this.#table.digests() });
       return;
     }
     let inbound = 0;
@@ -199,11 +196,7 @@ export class AntiEntropy {
   }
 
   #answerDigests(session: Session, theirs: readonly TopicDigest[]): Outcome | undefined {
-    const differing: string[] = [];
-    for (const { topic, digest } of theirs) {
-      if (!this.#table.has(topic) || differing.includes(topic)) continue;
-      if (!same(this.#table.vectorDigest(topic), digest)) differing.push(topic);
-    }
+    const differing = this.#table.differingTopics(theirs);
     const vectors = this.#vectorsOf(differing);
     session.partial = vectors.partial;
     this.#send(session, vectors);
@@ -329,10 +322,6 @@ export class AntiEntropy {
 
 function outcomeOf({ sentLast, receivedLast }: Session): Outcome | undefined {
   return sentLast && receivedLast ? 'complete' : undefined;
-}
-
-function same(a: Uint8Array, b: Uint8Array): boolean {
-  return a.length === b.length && a.every((byte, i) => byte === b[i]);
 }
 
 function sameHead(a: DeltaPart['head'], b: DeltaPart['head']): boolean {

@@ -145,6 +145,7 @@ export type RecordCounter =
   | 'round_messages_sent'
   | 'round_deltas_undelivered'
   | 'round_members_silent'
+  | 'digests_sent'
   | 'gaps'
   | 'behind'
   | 'own_epoch_raised'
@@ -160,7 +161,7 @@ export type RecordCounter =
  * receivers: it carries the directory, and takes over where a round cannot be planned or has failed.
  *
  * Both are fast, but may lose, duplicate and reorder messages. Consistency depends on anti-entropy
- * alone: an exchange with a random connected member every ten seconds (thirty at rest), and immediately when records
+ * alone: a comparison with a random connected member every ten seconds (thirty at rest), and an exchange when records
  * may be missing: after a gap in gossip, a subscription, a new connection, the recovery of a
  * member, a write that gossip did not deliver, or new records from an exchange.
  */
@@ -196,7 +197,8 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
   #opens: { readonly exchange: number; readonly member: string }[] = [];
   #messages: RecordReady['messages'][number][] = [];
   #ends: ExchangeEnd[] = [];
-  #fromRounds: RoundsReady[] = [];
+  readonly #fromRounds: RoundsReady[] = [];
+  readonly #notices: RoundsReady['sends'] = [];
 
   constructor({ self, epoch, seed, hash }: RecordCoreConfig) {
     this.#self = self;
@@ -205,7 +207,10 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
     this.#dialer = new RecordDialer(self, this.#prng);
     const onMerge = (merged: Merged, delta: Delta) => this.#onMerge(merged, delta);
     this.#exchanges = new AntiEntropy(this.table, onMerge, EXCHANGE_LIMITS);
-    this.#rounds = new Rounds(self, epoch % 2 ** 20, (member) => this.table.takesRounds(member));
+    this.#rounds = new Rounds(self, epoch % 2 ** 20, {
+      takesRounds: (member) => this.table.takesRounds(member),
+      isConnected: (member) => this.#dialer.isConnected(member),
+    });
     this.#subscribes.push(DIRECTORY);
   }
 
@@ -234,7 +239,7 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
       unsubscribe: this.#unsubscribes,
       disconnects,
       dials,
-      sends: fromRounds.flatMap(({ sends }) => sends),
+      sends: [...fromRounds.flatMap(({ sends }) => sends), ...this.#notices.splice(0)],
       gossip: this.#gossip,
       opens: this.#opens,
       messages: this.#messages,
@@ -288,7 +293,7 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
         this.#rounds.answer(input.question, input.facts, nowMs);
         break;
       case 'round_message':
-        this.#rounds.receive(input.member, input.message, nowMs);
+        this.#onRoundMessage(input.member, input.message, nowMs);
         break;
       case 'round_link_failed':
         this.#rounds.linkFailed(input.member, nowMs);
@@ -412,7 +417,7 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
     // Earlier deltas of the new member were rejected: fetch them.
     if (added)
       for (const member of this.#pick(this.#dialer.connected(), 2))
-        this.#scheduleExchange(member, nowMs);
+        this.#compareWith(member, nowMs);
   }
 
   #updateRoundMembers(nowMs: number): void {
@@ -420,6 +425,12 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
       ([id, { state }]) => this.#admitted.has(id) && state !== 'dead' && state !== 'left',
     );
     this.#rounds.setMembers(new Map(members), nowMs);
+  }
+
+  #onRoundMessage(member: string, message: RoundMessage, nowMs: number): void {
+    if (message.kind !== 'digests') this.#rounds.receive(member, message, nowMs);
+    else if (this.table.differingTopics(message.topics).length > 0)
+      this.#scheduleExchange(member, nowMs);
   }
 
   #onUndelivered(topic: string, nowMs: number): void {
@@ -489,7 +500,17 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
     const sharing = this.#connectedTo(topic);
     const members = sharing.length > 0 ? sharing : this.#dialer.connected();
     for (const member of this.#pick(this.#dueInComparison(members, nowMs), 1))
+      this.#compareWith(member, nowMs);
+  }
+
+  /** Across a metered link the exchange is also what finds a broken connection. */
+  #compareWith(member: string, nowMs: number): void {
+    if (!this.table.takesRounds(member) || this.#members.get(member)?.isMetered) {
       this.#scheduleExchange(member, nowMs);
+      return;
+    }
+    this.#count('digests_sent');
+    this.#notices.push({ member, message: { kind: 'digests', topics: this.table.digests() } });
   }
 
   #dueInComparison(members: readonly string[], nowMs: number): readonly string[] {

@@ -8,7 +8,7 @@ import {
   encodeSubscription,
   type Subscription,
 } from '../wire/record-delta.js';
-import type { OwnerVersion } from '../wire/record-exchange.js';
+import type { OwnerVersion, TopicDigest } from '../wire/record-exchange.js';
 import { RecordLog } from './record-log.js';
 
 export interface GossipRecord {
@@ -303,6 +303,17 @@ export class RecordTable {
     const digest = this.#hash(writer.finish());
     if (state !== undefined) state.vectorDigest = digest;
     return digest;
+  }
+
+  digests(): readonly TopicDigest[] {
+    return this.topics().map((topic) => ({ topic, digest: this.vectorDigest(topic) }));
+  }
+
+  /** Returns the subscribed topics for which another node has a different digest. */
+  differingTopics(theirs: readonly TopicDigest[]): readonly string[] {
+    const differs = ({ topic, digest }: TopicDigest) =>
+      this.has(topic) && !same(this.vectorDigest(topic), digest);
+    return [...new Set(theirs.filter(differs).map(({ topic }) => topic))];
   }
 
   /** Hexadecimal; equal on two nodes if and only if their live records are, suspended or not. */

@@ -3,6 +3,7 @@ import type { Delta } from '../wire/record-delta.js';
 import {
   type OutcomeRun,
   type RoundMessage,
+  type RoundReport,
   type RoundRequest,
   SILENT_MEMBERS_MAX,
 } from '../wire/round.js';
@@ -18,7 +19,7 @@ const RECEIPT_MS = 150;
 const NEWS_MS = 20;
 /** A child without a report is silent after this time, or after twice the time that its last first report took. */
 export const SILENT_MS = 600;
-/** A hop ends after this time. It is also the patience with a member across a metered link or a detour. */
+/** A hop ends after this time. It is also the patience with a member that is dialed, or across a metered link or a detour. */
 const HOP_MS_MAX = 4000;
 /** A timer later than this means that this process was paused: reports may wait in the sockets. */
 const LATE_MS = 100;
@@ -54,6 +55,11 @@ export interface RoundsReady {
   readonly stalled: string[];
 }
 
+export interface RoundPeers {
+  takesRounds(member: string): boolean;
+  isConnected(member: string): boolean;
+}
+
 interface Running {
   readonly hop: RoundHop;
   /** This is `undefined` at the origin. */
@@ -61,6 +67,8 @@ interface Running {
   readonly startedMs: number;
   /** At the origin, this holds the number of the request to each asked member. */
   readonly requests: ReadonlyMap<string, number>;
+  /** These children had no connection at the start. */
+  readonly dialed: readonly string[];
   /** At the origin, these are left to gossip if the round fails. */
   deltas: readonly Delta[];
   reportMs: number;
@@ -79,7 +87,7 @@ interface Running {
  */
 export class Rounds {
   readonly #self: string;
-  readonly #takesRounds: (member: string) => boolean;
+  readonly #peers: RoundPeers;
   readonly #trees: RoundTrees;
   readonly #silent: SilentMembers;
   readonly #running = new Map<number, Running>();
@@ -97,10 +105,10 @@ export class Rounds {
   #ready = emptyReady();
 
   /** @param firstRound It differs between the starts of an agent, so that no late report fits a new round. */
-  constructor(self: string, firstRound: number, takesRounds: (member: string) => boolean) {
+  constructor(self: string, firstRound: number, peers: RoundPeers) {
     this.#self = self;
     this.#lastRound = firstRound;
-    this.#takesRounds = takesRounds;
+    this.#peers = peers;
     this.#trees = new RoundTrees(self);
     this.#silent = new SilentMembers(self);
   }
@@ -129,7 +137,7 @@ export class Rounds {
     for (const group of others) this.#start([], group, [], nowMs);
   }
 
-  receive(member: string, message: RoundMessage, nowMs: number): void {
+  receive(member: string, message: RoundRequest | RoundReport, nowMs: number): void {
     if (message.kind === 'request') {
       this.#onRequest(member, message, nowMs);
       return;
@@ -185,7 +193,7 @@ export class Rounds {
 
   /** Returns whether another member runs and takes rounds. */
   #isReachable(id: string): boolean {
-    return id !== this.#self && this.#isRunning(id) && this.#takesRounds(id);
+    return id !== this.#self && this.#isRunning(id) && this.#peers.takesRounds(id);
   }
 
   nextDeadlineMs(): number {
@@ -239,7 +247,9 @@ export class Rounds {
 
   #mayRelay(id: string): boolean {
     const { state, isIndirect } = this.#members.get(id) ?? {};
-    return state === 'alive' && !isIndirect && !this.#avoided.has(id) && this.#takesRounds(id);
+    return (
+      state === 'alive' && !isIndirect && !this.#avoided.has(id) && this.#peers.takesRounds(id)
+    );
   }
 
   #isRunning(id: string): boolean {
@@ -276,6 +286,7 @@ export class Rounds {
     const running: Running = {
       ...role,
       hop,
+      dialed: [...hop.children.keys()].filter((id) => !this.#peers.isConnected(id)),
       startedMs: nowMs,
       listeningMs: nowMs,
       reportMs: role.parent === undefined ? Number.POSITIVE_INFINITY : nowMs + RECEIPT_MS,
@@ -296,23 +307,24 @@ export class Rounds {
   #deadlineOf(running: Running): number {
     let nextMs = Math.min(running.reportMs, running.startedMs + HOP_MS_MAX);
     for (const child of running.hop.unheard)
-      nextMs = Math.min(nextMs, running.listeningMs + this.#patienceMs(child));
+      nextMs = Math.min(nextMs, this.#silentAtMs(running, child));
     return nextMs;
   }
 
-  #patienceMs(child: string): number {
+  #silentAtMs({ listeningMs, dialed }: Running, child: string): number {
     const { isMetered, isIndirect } = this.#members.get(child) ?? {};
-    if (isMetered || isIndirect) return HOP_MS_MAX;
-    return Math.max(SILENT_MS, 2 * (this.#slowMs.get(child) ?? 0));
+    if (isMetered || isIndirect || dialed.includes(child)) return listeningMs + HOP_MS_MAX;
+    return listeningMs + Math.max(SILENT_MS, 2 * (this.#slowMs.get(child) ?? 0));
   }
 
-  #expire({ hop, startedMs, listeningMs }: Running, nowMs: number): void {
+  #expire(running: Running, nowMs: number): void {
+    const { hop, startedMs, listeningMs } = running;
     if (nowMs >= startedMs + HOP_MS_MAX) {
       hop.setOwn({ verdict: 'failed', lacking: [] });
       for (const child of hop.children.keys()) hop.giveUp(child, 'failed');
     }
     for (const child of hop.unheard) {
-      if (nowMs < listeningMs + this.#patienceMs(child)) continue;
+      if (nowMs < this.#silentAtMs(running, child)) continue;
       hop.giveUp(child, 'silent');
       if (!this.#members.has(child) || this.#overdueMs.has(child)) continue;
       this.#overdueMs.set(child, listeningMs);

@@ -1,5 +1,6 @@
 import { ByteReader, ByteWriter } from '../../base/bytes.js';
 import { type Delta, readDelta, writeDelta } from './record-delta.js';
+import { DIGEST_BYTES, EXCHANGE_TOPICS_MAX, type TopicDigest } from './record-exchange.js';
 
 /** This holds the largest tree with the longest names, the largest delta, and the longest facts. */
 export const ROUND_MESSAGE_BYTES_MAX = 2 << 20;
@@ -61,9 +62,15 @@ export interface RoundReport {
   readonly runs: readonly OutcomeRun[];
 }
 
-export type RoundMessage = RoundRequest | RoundReport;
+/** The links of rounds also carry this, as it is much cheaper than an exchange. A receiver that differs starts one. */
+export interface DigestNotice {
+  readonly kind: 'digests';
+  readonly topics: readonly TopicDigest[];
+}
 
-const TYPE = { request: 1, report: 2 } as const;
+export type RoundMessage = RoundRequest | RoundReport | DigestNotice;
+
+const TYPE = { request: 1, report: 2, digests: 3 } as const;
 
 /**
  * Numbers are varints, and a list begins with its length:
@@ -71,6 +78,7 @@ const TYPE = { request: 1, report: 2 } as const;
  *   request: type u8 | round | origin text8 | incarnation | list of (id text8 | incarnation) | list of delta |
  *            list of fact text8 | list of (id text8 | size | asked u8)
  *   report:  type u8 | round | list of (first | count | verdict u8 | list of fact index u8)
+ *   digests: type u8 | list of (topic text8 | digest 32 bytes)
  */
 export function encodeRound(message: RoundMessage): Buffer {
   const writer = new ByteWriter(1024);
@@ -79,6 +87,13 @@ export function encodeRound(message: RoundMessage): Buffer {
     for (const item of items) write(item);
   };
   writer.u8(TYPE[message.kind]);
+  if (message.kind === 'digests') {
+    list(message.topics, ({ topic, digest }) => {
+      writer.text8(topic);
+      writer.bytes(digest);
+    });
+    return writer.finish();
+  }
   writer.varint(message.round);
   if (message.kind === 'report') {
     list(message.runs, ({ first, count, verdict, lacking }) => {
@@ -109,10 +124,17 @@ export function encodeRound(message: RoundMessage): Buffer {
 export function decodeRound(bytes: Uint8Array): RoundMessage | undefined {
   const reader = new ByteReader(bytes);
   const type = reader.u8();
-  if (type !== TYPE.request && type !== TYPE.report) return undefined;
-  const message = type === TYPE.request ? readRequest(reader) : readReport(reader);
-  if (!reader.done) return undefined;
-  return message.kind === 'report' || isTree(message.tree) ? message : undefined;
+  let message: RoundMessage | undefined;
+  if (type === TYPE.request) message = readRequest(reader);
+  else if (type === TYPE.report) message = readReport(reader);
+  else if (type === TYPE.digests) message = readDigests(reader);
+  if (!reader.done || (message?.kind === 'request' && !isTree(message.tree))) return undefined;
+  return message;
+}
+
+function readDigests(reader: ByteReader): DigestNotice {
+  const read = () => ({ topic: reader.text8(), digest: reader.bytes(DIGEST_BYTES) });
+  return { kind: 'digests', topics: readList(reader, EXCHANGE_TOPICS_MAX, read) };
 }
 
 function readRequest(reader: ByteReader): RoundRequest {

@@ -1,3 +1,4 @@
+import { setTimeout as delay } from 'node:timers/promises';
 import t from 'tap';
 import { quantileOf } from '../../../src/base/quantile.js';
 import { SwarmError } from '../../../src/base/swarm-error.js';
@@ -43,6 +44,47 @@ t.test('a write reaches all subscribers, and a late subscriber receives all reco
   t.same(planes.get('a').records.entries(NET), []);
   const gone = () => ['b', 'c'].every((id) => planes.get(id).records.entries(NET).length === 0);
   t.not(await until(gone), -1, 'unsubscribing removes the records on all nodes');
+});
+
+t.test('a round brings a write to all planes, and their answers back', async (t) => {
+  const planes = new Planes();
+  t.teardown(() => planes.close());
+  const ids = [...'abcd'];
+  await planes.add(...ids);
+  planes.setMembers();
+  const answers = new Map<number, readonly string[]>();
+  for (const [id, plane] of planes.byId) {
+    plane.records.subscribe(NET);
+    plane.rounds.listen({
+      confirm: async (origin, facts) =>
+        facts.filter((fact) => fact === id || fact === valueAt(plane, NET, origin, 'k')),
+      onResult: (result) => {
+        if (result.kind === 'answers')
+          for (const { request, facts } of result.answers) answers.set(request, facts);
+      },
+    });
+  }
+  const { records, rounds } = planes.get('a');
+  t.not(await until(() => ids.every((id) => rounds.takesRounds(id))), -1);
+  let lastRequest = 0;
+  /** Asks again, as the agent does, while members have not admitted or reached each other. */
+  const ask = async (value: string, expected: readonly string[]) => {
+    for (let attempt = 0; attempt < 20; attempt++) {
+      records.publish(NET, 'k', bytes(`${value}${attempt}`));
+      const facts = [`${value}${attempt}`, 'c'];
+      const requests = ids.map((member) => ({ request: ++lastRequest, member, facts }));
+      rounds.ask(requests);
+      await until(() => requests.every(({ request }) => answers.has(request)));
+      const counts = requests.map(({ request }) => `${answers.get(request)?.length}`);
+      if (counts.join() === expected.join()) return true;
+      await delay(500);
+    }
+    return false;
+  };
+  t.ok(await ask('first', [...'1121']), 'each has the write when it is asked');
+  await planes.get('b').close();
+  planes.byId.delete('b');
+  t.ok(await ask('second', [...'1021']), 'only the closed one fails');
 });
 
 t.test('latency of a write to eight planes', async (t) => {

@@ -25,9 +25,13 @@ const REPORT = {
     { first: 1, count: 1, verdict: 'silent', lacking: [] },
   ],
 } satisfies RoundMessage;
+const DIGESTS = {
+  kind: 'digests',
+  topics: [{ topic: 'net', digest: Buffer.alloc(32, 7) }],
+} satisfies RoundMessage;
 
 t.test('decodes what it encodes, and the layout stays', async (t) => {
-  for (const message of [REQUEST, REPORT])
+  for (const message of [REQUEST, REPORT, DIGESTS])
     t.ok(isDeepStrictEqual(decodeRound(encodeRound(message)), message));
   t.equal(encodeRound(REPORT).toString('hex'), '020102000100010101010200');
 });
@@ -41,15 +45,17 @@ t.test('refuses a list that is no tree', async (t) => {
 
 t.test('damaged messages throw neither in the decoder nor in the core', async () => {
   const damage = fc.array(fc.tuple(fc.nat(), fc.nat(255)), { maxLength: 4 });
-  const messages = fc.array(fc.tuple(fc.constantFrom<RoundMessage>(REQUEST, REPORT), damage));
+  const messages = fc.array(
+    fc.tuple(fc.constantFrom<RoundMessage>(REQUEST, REPORT, DIGESTS), damage),
+  );
   fc.assert(
     fc.property(messages, (list) => {
-      const rounds = new Rounds('a', 0, () => true);
+      const rounds = new Rounds('a', 0, { takesRounds: () => true, isConnected: () => true });
       for (const [message, changes] of list) {
         const bytes = encodeRound(message);
         for (const [at, value] of changes) bytes[at % bytes.length] = value;
         const decoded = decodeRound(bytes);
-        if (decoded !== undefined) rounds.receive('b', decoded, 0);
+        if (decoded !== undefined && decoded.kind !== 'digests') rounds.receive('b', decoded, 0);
       }
       for (let i = 0; i < 100 && Number.isFinite(rounds.nextDeadlineMs()); i++)
         rounds.timeout(rounds.nextDeadlineMs());
