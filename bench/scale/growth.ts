@@ -24,7 +24,7 @@ const POLL_MS = 100;
 const REQUEST_INTERVAL_MS = 50;
 const REQUEST_MS_MAX = 5000;
 /** The last withdrawal of a record has reached all nodes by then. */
-const AFTERMATH_MS = 1500;
+const AFTERMATH_MS = 2200;
 
 export interface GrowthOptions {
   readonly rounds: number;
