@@ -122,7 +122,7 @@ async function createWeb({ client, nodes }: GrownSwarm): Promise<void> {
       Placement: { Constraints },
     },
     Mode: { Replicated: { Replicas: TASKS } },
-    UpdateConfig: { Parallelism: 1, Monitor: 1e6 },
+    UpdateConfig: { Parallelism: 1, Monitor: 1e6, Order: 'stop-first' },
     EndpointSpec: { Ports: [{ PublishedPort: PORT, TargetPort: 80 }] },
   });
   await untilTasks(client, 'web', 'start of the tasks', (tasks) => runningCount(tasks) === TASKS);
