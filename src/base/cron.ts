@@ -8,6 +8,12 @@ const TEXT_CHARS_MAX = 256;
 const CACHED_MAX = 4_096;
 const SECOND_MS = 1_000;
 
+// biome-ignore lint/style/noRestrictedGlobals: Croner takes times as dates, and this one does not read the clock.
+const toDate = (atMs: number) => new Date(atMs);
+
+export const formatUtc = (atMs: number) =>
+  `${toDate(atMs).toISOString().slice(0, 19).replace('T', ' ')} UTC`;
+
 /** Parsing takes far longer than the search for a time, and labels are read often. */
 const calendars = new Map<string, Cron | undefined>();
 
@@ -31,7 +37,7 @@ function parseCalendar(pattern: string, timezone: string): Cron | undefined {
       fixedTimeRule: 'no-wildcard',
     });
     // This finds an unknown time zone, and a day that never comes, such as 30 February.
-    return calendar.nextRun(new Date(0)) === null ? undefined : calendar;
+    return calendar.nextRun(toDate(0)) === null ? undefined : calendar;
   } catch {
     return undefined;
   }
@@ -66,7 +72,7 @@ export function findNextDueMs(
   afterMs: number,
 ): number | undefined {
   if (pattern === NEVER) return undefined;
-  return findCalendar(pattern, timezone)?.nextRun(new Date(afterMs))?.getTime();
+  return findCalendar(pattern, timezone)?.nextRun(toDate(afterMs))?.getTime();
 }
 
 /** Returns the last due time after `afterMs` and up to `nowMs`. It bisects, because an outage may span millions of them. */

@@ -122,11 +122,31 @@ function* pinnedReplicas(state: ReadonlyState): Generator<CommandBody> {
     };
 }
 
+/** From level 7 on each log has a scheduled job that has had each kind of run. */
+function* scheduledRuns(state: ReadonlyState): Generator<CommandBody> {
+  const id = serviceId(8);
+  const labels = { 'shoal.schedule': '@daily' };
+  const spec = serviceSpec('daily', { labels, mode: { kind: 'global-job' } });
+  yield { kind: 'service_create', id, spec };
+  const due = { kind: 'job_due', id, specVersion: state.version } as const;
+  yield { ...due, iteration: 0, dueMs: 10, isSkipped: false };
+  const task = { id: taskId(8), serviceId: id, slot: 0, specVersion: due.specVersion };
+  yield { kind: 'task_create', task: { ...task, desiredState: 'ready', status: PENDING } };
+  yield { ...due, iteration: 1, dueMs: 10, isSkipped: false };
+  yield { ...due, iteration: 1, dueMs: 20, isSkipped: true };
+  yield { kind: 'job_end', id, iteration: 1, hasFailed: true };
+  const version = state.row('service', id)?.version ?? 0;
+  const paused = { ...spec, labels: { 'shoal.schedule': 'never' } };
+  yield { kind: 'service_update', id, version, authFrom: 'spec', spec: paused };
+  yield { kind: 'job_run', id };
+}
+
 function* commandsOf(state: ReadonlyState, seed: number): Generator<Command> {
   yield { ...clusterCreate(), atMs: 0 };
   if (level > 1) yield { kind: 'cluster_level', level, atMs: 0 };
   if (level > 5) for (const body of runningTasks(state)) yield { ...body, atMs: 0 };
   if (level > 6) for (const body of pinnedReplicas(state)) yield { ...body, atMs: 0 };
+  if (level > 6) for (const body of scheduledRuns(state)) yield { ...body, atMs: 0 };
   for (const [atMs, body] of fc.sample(anyCommand, { seed, numRuns: COMMANDS }).entries()) {
     const command = { ...body, atMs } as Command;
     if (levelRefusal(state, command) || JSON.stringify(command).includes('cluster_level')) continue;

@@ -104,6 +104,7 @@ export type ServiceSpecJson = {
     };
     readonly ContainerSpec: {
       readonly Image: string;
+      readonly Labels?: Labels;
       readonly Healthcheck?: unknown;
       readonly Mounts?: readonly MountJson[];
       readonly Secrets?: readonly { readonly SecretName: string }[];

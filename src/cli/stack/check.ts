@@ -55,8 +55,8 @@ export async function planStack(api: SwarmApi, stack: Stack, prune: boolean): Pr
   const services: PlannedService[] = [];
   for (const service of stack.services) {
     const { name, where, spec, dependsOn } = service;
-    const { endpoint, labels } = await about(where, checkSpec(service));
     const present = byName.get(name);
+    const { endpoint, labels } = await about(where, checkSpec(service, present));
     if (present !== undefined && !isOwn(present))
       throw specError(
         where,
@@ -106,14 +106,20 @@ function checkCutOver(updated: readonly ServiceJson[]): void {
 const modeOf = (mode: unknown) => Object.keys(mode ?? {})[0];
 
 /** Applies the managers' own rules. They are loaded here, so that other commands start faster. */
-async function checkSpec({ spec: json }: StackService): Promise<ServiceSpec> {
+async function checkSpec(
+  { spec: json }: StackService,
+  present: ServiceJson | undefined,
+): Promise<ServiceSpec> {
   const api = await import('../../api/index.js');
   const store = await import('../../control/store/index.js');
   // New secrets and configs have no id yet.
   const spec = api.readServiceSpec(
     await withBlobIds(json, async (_kind, name) => ({ id: name, name })),
   );
-  api.checkServiceSpec(spec);
+  // Only the stored labels matter, which an older release may have accepted with any value.
+  const { Labels: labels = {}, TaskTemplate } = present?.Spec ?? {};
+  const container = { ...spec.task.container, labels: TaskTemplate?.ContainerSpec.Labels ?? {} };
+  api.checkServiceSpec(spec, present && { ...spec, labels, task: { ...spec.task, container } });
   store.checkServiceSpec(spec);
   return spec;
 }

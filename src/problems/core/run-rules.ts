@@ -1,4 +1,5 @@
 /** These rules judge the runs of scheduled jobs. Only managers know them. */
+import { formatUtc } from '../../base/cron.js';
 import { findNextRunMs } from '../../base/job-schedule.js';
 import { isTerminal, type TaskObject } from '../../base/service-model.js';
 import type { ServiceFacts } from './facts.js';
@@ -11,9 +12,6 @@ const LATE_MS = 10_000;
 /** The store forgets a due time at the next update if it is this far ahead. */
 const AHEAD_MS = 3_600_000;
 const ERROR_CHARS_MAX = 400;
-
-const formatTime = (atMs: number) =>
-  `${new Date(atMs).toISOString().slice(0, 19).replace('T', ' ')} UTC`;
 
 const hasFailed = ({ status: { state }, desiredState }: TaskObject) =>
   isTerminal(state) ? state !== 'complete' : desiredState === 'shutdown';
@@ -42,7 +40,7 @@ export const failedRuns: Rule = (scene) =>
           task?.dueMs === undefined
             ? []
             : [
-                `the run of ${formatTime(task.dueMs)} failed${node ? ` on ${listNodes([node])}` : ''}`,
+                `the run of ${formatUtc(task.dueMs)} failed${node ? ` on ${listNodes([node])}` : ''}`,
               ],
         remedy: `${look}; 'shoal service run ${name}' tries again`,
         nodes: node ? [node] : [],
@@ -67,7 +65,7 @@ function findDelay(
   const { handledMs, skippedMs, isRunning } = schedule;
   if (handledMs - atMs > AHEAD_MS)
     return {
-      summary: `${name} has no run before ${formatTime(handledMs)}, because a manager's clock was ahead`,
+      summary: `${name} has no run before ${formatUtc(handledMs)}, because a manager's clock was ahead`,
       remedy: `correct the clocks of the managers, and run 'shoal service update --force ${name}'`,
     };
   const busy = {
@@ -77,14 +75,14 @@ function findDelay(
   } as const;
   if (skippedMs !== undefined)
     return {
-      summary: `the run of ${name} at ${formatTime(skippedMs)} was skipped`,
+      summary: `the run of ${name} at ${formatUtc(skippedMs)} was skipped`,
       since: exactly(skippedMs),
       ...(isRunning ? busy : { remedy: `'shoal service run ${name}' makes up for it` }),
     };
   const dueMs = findNextRunMs(stored);
   if (dueMs === undefined || atMs - dueMs < LATE_MS) return undefined;
   return {
-    summary: `the run of ${name} at ${formatTime(dueMs)} has not started`,
+    summary: `the run of ${name} at ${formatUtc(dueMs)} has not started`,
     since: exactly(dueMs),
     ...(isRunning
       ? busy

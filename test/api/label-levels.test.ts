@@ -1,0 +1,32 @@
+import t from 'tap';
+import { checkServiceSpec, withScheduleDefaults } from '../../src/api/core/service-spec.js';
+import type { ServiceSpec } from '../../src/base/service-model.js';
+import type { Labels } from '../../src/base/swarm-model.js';
+
+const specOf = (labels: Labels, ofContainer: Labels = {}, isJob = true): ServiceSpec => ({
+  name: 'web',
+  labels,
+  mode: isJob ? { kind: 'global-job' } : { kind: 'global' },
+  task: { container: { image: 'host', labels: ofContainer } },
+});
+
+t.test('a label of level 7 is refused if it is wrong, unless it is stored already', async (t) => {
+  for (const [spec, error] of [
+    [specOf({ 'shoal.schedule': 'nightly' }), /shoal.schedule=nightly is not valid/],
+    [specOf({}, { 'shoal.privileged': 'yes' }), /shoal.privileged=yes is not valid/],
+    [specOf({ 'shoal.schedule': '@daily' }, {}, false), /shoal.schedule needs a job/],
+  ] as const) {
+    t.throws(() => checkServiceSpec(spec), error);
+    t.throws(() => checkServiceSpec(spec, specOf({})), error);
+    t.doesNotThrow(() => checkServiceSpec(spec, spec));
+  }
+});
+
+t.test('a scheduled job repeats no task unless it has a restart policy', async (t) => {
+  const scheduled = specOf({ 'shoal.schedule': '@daily' });
+  const restartOf = (spec: ServiceSpec) => withScheduleDefaults(spec).task.restart;
+  t.strictSame(restartOf(scheduled), { condition: 'none' });
+  const restart = { condition: 'on-failure' } as const;
+  t.strictSame(restartOf({ ...scheduled, task: { ...scheduled.task, restart } }), restart);
+  t.equal(restartOf(specOf({})), undefined);
+});
