@@ -7,21 +7,13 @@ load:
   url: http://{address}:{port}/
 steps:
   - wait: 3s
-  - run: |
-      find_holder() { shoal address ls --quiet "$(echo '{address}' | tr -d '[]')" | head -n 1; }
-      holder=$(find_holder)
-      before=$(shoal node inspect --format '{{.Spec.Availability}}' "$holder")
-      shoal node update --availability drain "$holder"
-      for second in $(seq 20); do [ "$(find_holder)" = "$holder" ] || break; sleep 1; done
-      shoal node update --availability "$before" "$holder"
-      [ "$(find_holder)" != "$holder" ]
-    expect:
-      - requests.failed == 0
-  - run: |
-      holder=$(shoal address ls --quiet "$(echo '{address}' | tr -d '[]')" | head -n 1)
-      shoal fault add reboot "$holder" --for {for}
-      sleep 3
+  - run: >-
+      was=$(shoal node inspect -f '{{.Spec.Availability}}' {holder});
+      for to in drain $was; do shoal node update --availability $to {holder}; sleep 5; done
+  - fault: reboot {holder}
+    for: "{for}"
   - wait: 3s
 expect:
   - requests.outage <= 1.5s
+  - requests.success >= 99.5%
   - writes.lost == 0

@@ -21,6 +21,7 @@ import {
   type Verdict,
 } from './assertions.js';
 import { type Check, untilHealed } from './healing.js';
+import { findHolder, HOLDER_VARIABLE } from './holder.js';
 import type { Change, Recording, Sample, StepRecord, Wait, Window } from './recording.js';
 import { type RequestTarget, requestTargets, sendAtRate, sendRequest } from './requests.js';
 import { at, faultsLengthMs, NODE_VARIABLE, type Scenario, type Step } from './scenario.js';
@@ -59,25 +60,29 @@ export interface Outcome {
 const failure = (message: string) =>
   new CliError({ code: 'CLI_TOOL_FAILED', tool: 'gameday' }, message);
 
+/** It takes an id, because a host name may mean something to the shell. */
+const withNode = (step: Step, variable: string, id: string): Step => ({
+  ...step,
+  faults: step.faults.map((one) => ({ ...one, fault: one.fault.replaceAll(variable, id) })),
+  run: step.run?.replaceAll(variable, id),
+});
+
+const namesHolder = ({ faults, run }: Step) =>
+  [run, ...faults.map(({ fault }) => fault)].some((text) => text?.includes(HOLDER_VARIABLE));
+
 /** The steps, with those that have `each` repeated. @throws CliError if the swarm lacks a node that they name. */
 export function expandSteps({ name, steps, load }: Scenario, nodes: readonly FaultNode[]): Step[] {
   at(`${name}: load.via`, () => selectNodes(load.via, nodes));
   return steps.flatMap((step, i) =>
     at(`${name}: step ${i + 1}`, () => {
-      // Ids, because a host name may mean something to the shell.
-      const forNode = ({ id }: FaultNode): Step => ({
-        ...step,
-        faults: step.faults.map((one) => ({
-          ...one,
-          fault: one.fault.replaceAll(NODE_VARIABLE, id),
-        })),
-        run: step.run?.replaceAll(NODE_VARIABLE, id),
-      });
       const repeated =
-        step.each === undefined ? [step] : selectNodes(step.each, nodes).map(forNode);
-      // Services are looked up when their fault starts, because an earlier step may create them.
-      for (const parsed of repeated.flatMap(({ faults }) => faults).map(parseFault))
-        if (!parsed.between) planFault(parsed, nodes, { id: '', by: '' });
+        step.each === undefined
+          ? [step]
+          : selectNodes(step.each, nodes).map(({ id }) => withNode(step, NODE_VARIABLE, id));
+      // The holder is not known before the step begins, so any node stands in for it.
+      for (const one of repeated)
+        for (const fault of withNode(one, HOLDER_VARIABLE, nodes[0]?.id ?? '').faults)
+          planFault(parseFault(fault), nodes, { id: '', by: '' });
       return repeated;
     }),
   );
@@ -121,6 +126,8 @@ export class ScenarioRun {
     let stoppedBy: string | undefined;
     try {
       steps = expandSteps(scenario, this.#context.nodes);
+      // A mistyped address must end the run before any request goes to it.
+      for (const step of steps.filter(namesHolder).slice(0, 1)) await this.#withHolder(step);
       await this.#untilHealthy(
         'no fault was started, because the swarm is not healthy',
         [],
@@ -130,7 +137,7 @@ export class ScenarioRun {
       });
       this.#startMs = performance.now();
       stopLoad = this.#startLoad();
-      for (const step of steps) await this.#runStep(step);
+      for (const step of steps) await this.#runStep(await this.#withHolder(step));
     } catch (error) {
       stoppedBy = messageOf(this.#signal.reason ?? error);
     } finally {
@@ -154,6 +161,12 @@ export class ScenarioRun {
         : []),
     ];
     return { scenario, url: this.#url, recording, measurements, verdicts, stoppedBy };
+  }
+
+  async #withHolder(step: Step): Promise<Step> {
+    if (!namesHolder(step)) return step;
+    const url = this.#targets[0]?.url ?? this.#url;
+    return withNode(step, HOLDER_VARIABLE, await findHolder(this.#context.client, url));
   }
 
   async #runStep({ faults, run, waitMs }: Step): Promise<void> {
