@@ -10,10 +10,12 @@ steps:
   - run: >-
       was=$(shoal node inspect -f '{{.Spec.Availability}}' {holder});
       for to in drain $was; do shoal node update --availability $to {holder}; sleep 5; done
+    expect:
+      - requests.success >= 99.5%
   - fault: reboot {holder}
     for: "{for}"
   - wait: 3s
 expect:
-  - requests.outage <= 1.5s
-  - requests.success >= 99.5%
+  # The reboot ends the node's tasks without warning too, so the limit is that of node-rebooted.
+  - requests.outage <= 5s
   - writes.lost == 0

@@ -27,7 +27,16 @@ for (const ingressDriver of ['auto', 'portable'])
     const docker = (...args: readonly string[]) => lab.dockerMust('node1', ...args);
     // The manager runs the task, and has no link in the address's subnet.
     await inNode(lab, 'node1', 'ip', 'address', 'add', '10.213.0.11/27', 'dev', 'eth0');
-    await inNode(lab, 'node1', 'ip', 'address', 'del', `10.213.0.11/${ADDRESS_PREFIX_BITS}`, 'dev', 'eth0');
+    await inNode(
+      lab,
+      'node1',
+      'ip',
+      'address',
+      'del',
+      `10.213.0.11/${ADDRESS_PREFIX_BITS}`,
+      'dev',
+      'eth0',
+    );
     await inNode(lab, 'node1', 'ip', 'route', 'add', '10.213.0.0/24', 'dev', 'eth0');
     await docker(...echoService('web', WEB, '--constraint', 'node.role==manager'));
     await untilAnswer(client, WEB, 'web');
@@ -60,6 +69,9 @@ for (const ingressDriver of ['auto', 'portable'])
       await untilStandby();
     });
 
+    // The rest does not depend on the driver.
+    if (ingressDriver !== 'auto') return;
+
     await t.test('no address stays behind when all processes are killed', async (t) => {
       const holder = await untilHolder(lab, WEB);
       await lab.lab.stopAgent(holder, 'SIGKILL');
@@ -73,23 +85,39 @@ for (const ingressDriver of ['auto', 'portable'])
       await untilStandby();
     });
 
-    await t.test('a holder that loses its own address does not take the floating one for it', async (t) => {
+    await t.test(
+      'a holder that loses its own address does not take the floating one for it',
+      async (t) => {
+        const holder = await untilHolder(lab, WEB);
+        const { address } = lab.lab.node(holder);
+        const script = `ip address del ${address}/${ADDRESS_PREFIX_BITS} dev eth0; sleep 0.5; ip address add 10.213.0.20/24 dev eth0`;
+        await inNode(lab, holder, 'sh', '-c', script);
+        const moved = await until('the node has a new address', EVENT_TIMEOUT_MS, async () => {
+          const now = (await readOverview(lab)).nodes.find(({ name }) => name === holder)?.address;
+          return now !== address && now;
+        });
+        t.equal(moved, '10.213.0.20');
+        await untilAnswer(client, WEB, 'web');
+      },
+    );
+
+    await t.test('a holder that leaves the swarm fails no new connection', async (t) => {
+      await untilStandby();
       const holder = await untilHolder(lab, WEB);
-      const { address } = lab.lab.node(holder);
-      const script = `ip address del ${address}/${ADDRESS_PREFIX_BITS} dev eth0; sleep 0.5; ip address add 10.213.0.20/24 dev eth0`;
-      await inNode(lab, holder, 'sh', '-c', script);
-      const moved = await until('the node has a new address', EVENT_TIMEOUT_MS, async () => {
-        const now = (await readOverview(lab)).nodes.find(({ name }) => name === holder)?.address;
-        return now !== address && now;
-      });
-      t.equal(moved, '10.213.0.20');
-      await untilAnswer(client, WEB, 'web');
+      const end = await startLoad(t, client, WEB);
+      await lab.dockerMust(holder, 'swarm', 'leave');
+      await untilHolder(lab, WEB, holder);
+      t.strictSame((await end()).failures, []);
     });
 
     await docker('service', 'rm', 'web');
     await until('the address and the tables are gone', EVENT_TIMEOUT_MS, async () => {
-      const lists = lab.lab.nodes.map(({ name }) => inNode(lab, name, 'sh', '-c', 'ip a; nft list tables'));
-      return (await Promise.all(lists)).every((text) => !text.includes(WEB) && !MOVE_TABLES.test(text));
+      const lists = lab.lab.nodes.map(({ name }) =>
+        inNode(lab, name, 'sh', '-c', 'ip a; nft list tables'),
+      );
+      return (await Promise.all(lists)).every(
+        (text) => !text.includes(WEB) && !MOVE_TABLES.test(text),
+      );
     });
   });
 
@@ -98,7 +126,9 @@ t.test('the game day moves the address twice', { skip }, async (t) => {
   const config = join(folder, 'agent.json');
   writeFileSync(config, '{"allow-faults": true}');
   mkdirSync(join(folder, 'bin'));
-  writeFileSync(join(folder, 'bin/shoal'), `#!/bin/sh\nexec ${shoalArgv.join(' ')} "$@"`, { mode: 0o755 });
+  writeFileSync(join(folder, 'bin/shoal'), `#!/bin/sh\nexec ${shoalArgv.join(' ')} "$@"`, {
+    mode: 0o755,
+  });
   const lab = await TestLab.up(t, { nodes: 3, managers: 3 }, () => ['--config', config]);
   const server = "require('http').createServer((_, response) => response.end()).listen(80)";
   await lab.dockerMust(

@@ -131,7 +131,7 @@ export const unheldAddresses: Rule = (scene) =>
         {
           ...common,
           summary: `no node can hold ${subject}`,
-          remedy: `${one.mode === 'link' ? "the address must be in the subnet of a node's link, or have shoal.address.mode=routed" : "the address must be outside the nodes' subnets, or have shoal.address.mode=link"}; to change it, ${change}`,
+          remedy: `${change}, ${one.mode === 'link' ? "from the subnet of the nodes' link; or announce this one by BGP, with shoal.address.mode=routed" : "outside the nodes' subnets; or remove shoal.address.mode"}`,
         },
       ];
     if (one.services.every(({ desired }) => desired === 0)) return [];
