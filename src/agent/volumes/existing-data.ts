@@ -40,7 +40,8 @@ export async function prepareService(
         `service ${name}: the volume at ${target} has no name, so each task gets a new one despite the pin: give it a name`,
     );
   if (levelOf(manager.cluster()) < PINS_LEVEL) return warnings;
-  const { placed, open } = listSlots(manager, spec);
+  const service = manager.services().find((one) => one.spec.name === name);
+  const { placed, open } = listSlots(manager, spec, service?.id ?? '');
   if (open.length === 0) return warnings;
 
   const { nodes, pins } = await survey();
@@ -79,6 +80,12 @@ export async function prepareService(
         { code: 'API_CONFLICT' },
         `${names.join(', ')} of service ${name} has data on the nodes ${listNames(holders)}: choose one with 'shoal volume pin ${name}.${slot} NODE', and repeat the command`,
       );
+    // The pins are set before the update, so the stored spec must allow them.
+    if (holders.length > 0 && service && !isPinned(service.spec, { service: name, pins: [] }))
+      throw new ApiError(
+        { code: 'API_CONFLICT' },
+        `${names.join(', ')} of service ${name} has data on ${listNames(holders)}: make this change with 0 replicas, and then scale the service up`,
+      );
     for (const [at, { id }] of holders.entries())
       changes.push({ service: name, slot: slots[at] ?? slot, nodeId: id as NodeId });
     const silent = candidates.filter(({ error }) => error !== undefined);
@@ -95,12 +102,12 @@ const listNames = (nodes: readonly { readonly hostname: string }[]) =>
   nodes.map(({ hostname }) => hostname).join(', ');
 
 /** Returns the nodes of the replicas that have one, and the slots that new replicas will get. */
-function listSlots(manager: Manager, { name, mode, task }: ServiceSpec) {
-  const service = manager.services().find(({ spec }) => spec.name === name);
+function listSlots(manager: Manager, { name, mode, task }: ServiceSpec, serviceId: string) {
   const known = [
     ...(manager.pinsOf(name)?.pins ?? []),
     ...manager
-      .tasksOfService(service?.id ?? '')
+      .tasksOfService(serviceId)
+      .filter(({ spec, slot }) => listData({ name, labels: {}, task: spec }, slot).length > 0)
       .filter(({ nodeId, desiredState }) => nodeId !== undefined && desiredState !== 'remove'),
   ];
   const used = new Set(known.map(({ slot }) => slot));

@@ -81,6 +81,9 @@ export async function setPins(
   const changes = replicas.map(({ service, slot }) => ({ service, slot, nodeId: node.id }));
   await client.call('POST', '/shoal/v1/pins', changes);
   console.log(`Pinned ${replicas.map(nameReplica).join(', ')} to ${node.hostname}.`);
+  const service = replicas[0]?.service;
+  if (group.length === 0 && (await client.find(`/services/${service}`)) === undefined)
+    console.error(`warning: no service is called ${service} yet; the pin applies when one is`);
 }
 
 function parseReplica(reference: string) {
