@@ -54,7 +54,7 @@ volumes: { data: {} }`,
     t.match(await shoal('volume ls'), /^shop_data +node2 +host +not in use +shop_db\.1$/m);
 
     const archive = join(dir, 'data.tar');
-    await shoal(`volume export shop_data ${archive}`);
+    await shoal(`volume export shop_db.1 ${archive}`);
     t.match(await shoal(`volume import --node node2 copy ${archive}`), /1 file, .*, verified/);
     t.match(await attempt(`volume import copy ${archive}`), { code: 1, stderr: /has data: give/ });
 

@@ -18,6 +18,7 @@ import {
   locate,
   nameReplica,
   refusal,
+  resolveReplica,
 } from './inventory.js';
 import { describeSize, type ImportOptions, RemoteVolume } from './transfer.js';
 
@@ -26,9 +27,10 @@ const GZIP_MAGIC = Buffer.of(0x1f, 0x8b);
 export async function exportVolume(
   client: AgentClient,
   all: SwarmVolumes,
-  [name, file]: readonly [string, string],
-  options: Choice & { readonly force?: boolean },
+  [reference, file]: readonly [string, string],
+  flags: Choice & { readonly force?: boolean },
 ): Promise<void> {
+  const [name, options] = resolveReplica(all, reference, flags);
   if (file !== '-') checkOutput(file, options.force === true);
   else if (process.stdout.isTTY) throw usage('an archive is binary: name a file, or use a pipe');
   const { node, volume } = locate(all, name, options);
@@ -74,9 +76,10 @@ async function writeWhole(
 export async function importVolume(
   client: AgentClient,
   all: SwarmVolumes,
-  [name, file]: readonly [string, string],
-  options: Choice & ImportOptions,
+  [reference, file]: readonly [string, string],
+  flags: Choice & ImportOptions,
 ): Promise<void> {
+  const [name, options] = resolveReplica(all, reference, flags);
   checkVolumeName(name);
   const [only, other] = all.nodes;
   const node = chooseNode(all, name, options) ?? (other === undefined ? only : undefined);

@@ -67,7 +67,7 @@ export function addVolumeCommands(program: Command): void {
     'shoal volume export shop_db db.tar',
     'shoal volume export shop_db - | gzip > db.tar.gz',
   ])
-    .argument('<volume>', 'name of the volume')
+    .argument('<volume>', 'name of the volume, or a replica such as db.1 that has one')
     .argument('<file>', 'archive to write; - is the standard output')
     .option(...NODE_FLAG)
     .addOption(createRuntimeOption())

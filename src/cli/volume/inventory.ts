@@ -80,9 +80,24 @@ export function locate(all: SwarmVolumes, name: string, choice: Choice): Located
   const volume = node && findOnNode(node, name, choice);
   if (node !== undefined && volume !== undefined) return { node, volume };
   const where = node ? `node ${node.hostname} has no` : 'no node that answers has a';
-  const own = findPins(all, name).flatMap(({ data }) => data.filter(isVolumeName));
-  const advice = own.length > 0 ? `that replica has ${[...new Set(own)].join(', ')}` : '';
-  throw usage(`${where} volume '${name}': ${advice || "see 'shoal volume ls'"}`);
+  throw usage(`${where} volume '${name}': see 'shoal volume ls'`);
+}
+
+/** A pinned replica such as `db.1` stands for its only volume, and by default for its node. */
+export function resolveReplica<Options extends Choice>(
+  all: SwarmVolumes,
+  reference: string,
+  options: Options,
+): readonly [name: string, options: Options] {
+  const pin = all.pins.find((one) => nameReplica(one) === reference);
+  const isVolume = all.nodes.some(({ volumes }) => volumes.some(({ name }) => name === reference));
+  if (pin === undefined || isVolume) return [reference, options];
+  const names = pin.data.filter(isVolumeName);
+  const [name] = names;
+  if (name === undefined || names.length > 1)
+    throw usage(`${reference} has ${names.length} volumes: name one of 'shoal volume ls'`);
+  const isMember = all.nodes.some(({ id }) => id === pin.nodeId);
+  return [name, { ...(isMember && { node: pin.nodeId }), ...options }];
 }
 
 /** A reference is a replica such as `db.2`, or a service. */
