@@ -118,7 +118,8 @@ export function openVolumes({ config, node, nodes, engine, log }: Sources) {
             await local.export(id, expected, response, watchClose(response));
             response.end();
           } catch (error) {
-            log.warn({ ...id, error: (error as Error).message }, 'volume export failed');
+            // The message may name a user's file, and a bug report hides the field `output`.
+            log.warn({ ...id, output: (error as Error).message }, 'volume export failed');
             if (!response.headersSent) throw error;
             // Without its last chunk the client cannot take the archive for a whole one.
             response.destroy();
