@@ -90,7 +90,7 @@ export type RecordInput =
   /** Members to stay connected to, whatever SWIM knows about them. */
   | { readonly kind: 'hubs'; readonly hubs: readonly DialTarget[] }
   | { readonly kind: 'admitted'; readonly ids: ReadonlySet<string> }
-  /** The first connection to a member opened. */
+  /** The first connection to a member opened, or a second one that this node has dialed. */
   | { readonly kind: 'connected'; readonly member: string; readonly outbound: boolean }
   /** The last connection to a member closed, or a dial failed. */
   | { readonly kind: 'disconnected'; readonly member: string }

@@ -14,6 +14,8 @@ const FAILURES_MAX = 4;
 const PROBES_MAX = 128;
 /** SWIM gets this long to find an expected member before its host is probed. */
 const DISCOVERY_MS = 3_000;
+/** One that is added later is joining and may be slow to start. All members would probe it until then. */
+const JOINING_MS = 60_000;
 
 /**
  * In a larger group, a suspect is probed only after an exit report or its death. If its process is paused, the probes of
@@ -113,12 +115,13 @@ export class Restarts implements Core<RestartsInput, RestartsReady> {
 
   /** SWIM never lists a member that exited before all running members started. */
   #onExpected(members: ReadonlyMap<string, ExpectedMember>, nowMs: number): void {
+    const probeAtMs = nowMs + (this.#expected.size === 0 ? DISCOVERY_MS : JOINING_MS);
     this.#expected = members;
     for (const id of this.#absent.keys())
       if (!members.has(id) && !this.#listed.has(id)) this.#absent.delete(id);
     for (const [id, { endpoint }] of members)
       if (!this.#listed.has(id) && !this.#absent.has(id))
-        this.#absent.set(id, { ...absentAt(endpoint, nowMs), probeAtMs: nowMs + DISCOVERY_MS });
+        this.#absent.set(id, { ...absentAt(endpoint, nowMs), probeAtMs });
   }
 
   #onChange({ update, from, forgotten }: Change, nowMs: number): void {

@@ -87,9 +87,7 @@ export class Connections {
   constructor(node: Libp2pNode, config: ConnectionsConfig) {
     this.#node = node;
     this.#config = config;
-    node.addEventListener('connection:open', ({ detail }) =>
-      this.#keepAlive(this.memberOf(detail.remotePeer) ?? '', detail),
-    );
+    node.addEventListener('connection:open', ({ detail }) => this.#onOpen(detail));
     node.addEventListener('peer:connect', ({ detail }) => this.#onConnected(detail));
     node.addEventListener('peer:disconnect', ({ detail }) => this.#onDisconnected(detail));
   }
@@ -362,6 +360,14 @@ export class Connections {
     const isMetered = this.#targets.get(member)?.isMetered === true;
     const idleMs = isMetered ? METERED_KEEPALIVE_MS[connection.direction] : KEEPALIVE_MS;
     socketOf(connection)?.setKeepAlive(true, idleMs);
+  }
+
+  #onOpen(connection: Connection): void {
+    const member = this.memberOf(connection.remotePeer) ?? '';
+    this.#keepAlive(member, connection);
+    // If two members dial at once, each may see the other's connection first. Then neither would ever close them.
+    if (connection.direction === 'outbound' && this.to(member).length > 1)
+      this.#config.input({ kind: 'connected', member, outbound: true });
   }
 
   #onConnected(peer: PeerId): void {

@@ -56,6 +56,11 @@ t.test('a refused connection shows an exit that no member has reported', async (
   t.strictSame(play(up), [3001, 60_000], 'unknown to SWIM');
 });
 
+t.test('a member that joins later gets a minute before its host is probed', async (t) => {
+  const joins: [number, RestartsInput] = [1000, grace(90_000, ['a', 'b'])];
+  t.strictSame(play(up, alive, joins), [61_001, 91_000]);
+});
+
 t.test('a lost host and a stalled process are not restarting', async (t) => {
   for (const result of ['timeout', 'connected'] as const)
     t.strictSame(
