@@ -21,7 +21,7 @@ export const ACCEPT_LABEL = {
   ].join(),
 };
 
-/** Loads the rules into the server's namespace in their fastest form: one set, behind connection tracking. */
+/** Loads the rules into the server's namespace as one set, behind connection tracking. */
 export function loadNftRules(netns: string, clients: string, dir: string): void {
   const elements = [
     ...others.map(({ address, port }) => `${address} . tcp . ${port}`),
@@ -30,7 +30,7 @@ export function loadNftRules(netns: string, clients: string, dir: string): void 
   const file = join(dir, `${netns}.nft`);
   writeFileSync(
     file,
-    `table ip policy {
+    `table ip bench {
   set allowed { type ipv4_addr . inet_proto . inet_service; flags interval; elements = { ${elements.join(', ')} } }
   chain input { type filter hook input priority 0; policy drop;
     ct state established,related accept
