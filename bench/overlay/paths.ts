@@ -113,7 +113,7 @@ export function filteredVxlan(prefix: string, dir: string): ReturnType<typeof ke
   try {
     loadNftRules(path.server, '10.92.0.0/24', dir);
   } catch (error) {
-    path.close();
+    void path.close();
     throw error;
   }
   return { ...path, name: 'kernel-nft', title: 'kernel vxlan, 1,000 rules in nftables' };

@@ -11,7 +11,15 @@ import {
 } from '../../core/policy.js';
 import { parseAddress } from '../../wire/address.js';
 import { PROTOCOL_ICMP, PROTOCOL_TCP, PROTOCOL_UDP } from '../../wire/ipv4.js';
-import { CONSTANTS, decode, encode, indexKey, PRESENT, readU64, readWords } from '../wire/layout.js';
+import {
+  CONSTANTS,
+  decode,
+  encode,
+  indexKey,
+  PRESENT,
+  readU64,
+  readWords,
+} from '../wire/layout.js';
 import { type ByteMap, Mirror } from './mirror.js';
 
 const { RULE_BITS, VERDICT_AUDITED, VERDICT_DENIED } = CONSTANTS;
@@ -69,7 +77,10 @@ export class KernelPolicy {
 
   apply(update: PolicyUpdate): void {
     const [added, removed]: [Entry[][], (readonly Entry[])[]] = [[], []];
-    const replace = ({ vni, identity }: Pick<IdentityPolicy, 'vni' | 'identity'>, now?: Entry[]) => {
+    const replace = (
+      { vni, identity }: Pick<IdentityPolicy, 'vni' | 'identity'>,
+      now?: Entry[],
+    ) => {
       const before = this.#policies.get(`${vni} ${identity}`);
       setOrDelete(this.#policies, `${vni} ${identity}`, now);
       this.#rename(before && identity, now && identity);
@@ -108,7 +119,7 @@ export class KernelPolicy {
   decodeCounts(entries: Iterable<readonly [Buffer, Buffer]>): CountedFlow[] {
     const nameOf = (number: number) =>
       this.#names.get(number)?.name ?? this.#formerNames.get(number) ?? UNKNOWN_IDENTITY;
-    const flows = Array.from(entries, ([key, value]) => {
+    return Array.from(entries, ([key, value]) => {
       const { vni, source, destination, protocol, port, verdict } = decode('count_key', key);
       return {
         vni,
@@ -120,7 +131,6 @@ export class KernelPolicy {
         count: readU64(value, 0),
       };
     });
-    return flows;
   }
 
   #compile({ vni, identity, mode, rules, vips }: IdentityPolicy): Entry[] {
@@ -178,7 +188,8 @@ export class KernelPolicy {
     const full = new Set<TableName>();
     for (const entry of [...this.#unwritten.values()])
       if (!full.has(entry[0]) && !this.#write(entry)) full.add(entry[0]);
-    const isIncomplete = this.#policies.size > 0 && (full.has('identities') || full.has('policies'));
+    const isIncomplete =
+      this.#policies.size > 0 && (full.has('identities') || full.has('policies'));
     this.#generation = (this.#generation + 1) >>> 0;
     const setup = { generation: this.#generation, is_incomplete: Number(isIncomplete) };
     this.#setup.set(indexKey(0), encode('policy_setup', setup));
