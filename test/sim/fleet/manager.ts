@@ -18,7 +18,7 @@ import type { VirtualTime } from './virtual-time.js';
 
 const FLUSH_MS = 1;
 
-/** Processor time of one write to a TLS socket, or one read; docs/scale.md has the measurement. */
+/** A read or write of a TLS socket takes this processor time, which is twice that of a loop with warm caches. */
 const SOCKET_CALL_MS = 0.03;
 
 function cpuMs(): number {
