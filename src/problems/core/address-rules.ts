@@ -91,7 +91,7 @@ export const conflictingAddresses: Rule = (scene) =>
     return [
       {
         object,
-        summary: `${subject} is not taken: ${isOwn ? 'a node has it as its own address' : `${host} answers for it`}`,
+        summary: `no node takes ${subject}: ${isOwn ? 'a node has it as its own address' : `${host} answers for it`}`,
         remedy: `remove the address from that host, and a node takes it; or ${change}`,
         nodes: found.map(({ node }) => node),
       },

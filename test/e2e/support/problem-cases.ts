@@ -325,7 +325,7 @@ export const CASES: Readonly<Record<string, Case>> = {
   },
   'a floating address that another host has': {
     ...{ code: 'address_conflict', severity: 'failure', object: '10.213.0.99' },
-    summary: /^10.213.0.99 of float is not taken: the host with the MAC \S+ answers for it/,
+    summary: /^no node takes 10.213.0.99 of float: the host with the MAC \S+ answers for it/,
     async cause(bed) {
       await bed.lab.addHost(bed.t, '10.213.0.99/24');
       return bed.create('float', `-p 8086:80 --label shoal.address=10.213.0.99 ${SERVER}`);
