@@ -103,7 +103,8 @@ t.test('a stack goes from open to locked without a failed request', { skip }, as
     await moreRequests();
   };
   await suggest(' --audit');
-  t.notMatch((await shoal('status')).stdout, /policy/, 'the audit finds nothing');
+  const problems = JSON.stringify(await lab.call('node1', 'GET', '/shoal/v1/problems'));
+  t.notMatch(problems, /policy_/, 'the audit finds nothing');
   await suggest('');
   t.match(
     readFileSync(file('policy.yml'), 'utf8'),
