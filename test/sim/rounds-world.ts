@@ -102,7 +102,7 @@ export class RoundsWorld extends RecordsWorld {
   #step(node: SimNode, input: AcknowledgementInput): void {
     const core = this.#cores.get(node);
     if (core === undefined) return;
-    if (node.frozen) return this.#later(node, 0, () => this.#step(node, input));
+    if (node.frozen) return void this.#later(node, 0, () => this.#step(node, input));
     const beforeMs = core.nextDeadlineMs();
     core.step(input, this.nowMs);
     const { requests, settled } = core.takeReady();
