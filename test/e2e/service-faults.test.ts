@@ -147,6 +147,10 @@ t.test(
     });
     t.strictSame(codes, ['11', '11'], 'the first connection of a new task times out');
     t.strictSame((await pingAll([...web, ...late], toDb)).flat(), [], 'a new agent keeps the fault');
+    let arrived = 0;
+    for (const { socket } of late) socket.on('message', () => arrived++);
+    await pingAll(db, addressesOf(late));
+    t.equal(arrived, 0, 'nothing reaches a new task');
 
     await removeFaults(client, []);
     await untilReached('the fault has ended', [...web, ...late], toDb);
