@@ -127,11 +127,10 @@ export function parseFault(request: FaultRequest): ParsedFault {
   };
 }
 
-const PREFIX = '(?:service|stack|attachment|container):';
-const HAS_PREFIX = new RegExp(`(?:^|[ ,|-])${PREFIX}`, 'i');
+const HAS_PREFIX = /(?:^|[ ,|-])(?:service|stack|attachment|container):/i;
 /** Names contain hyphens, but no colon. */
-const SIDE_SEPARATOR = new RegExp(`\\||-(?= ?${PREFIX})`, 'i');
-const PREFIXED_NAME = new RegExp(`^(${PREFIX}) ?([^ :]{1,255})$`, 'i');
+const SIDE_SEPARATOR = /\||-(?= ?(?:service|stack|attachment|container):)/i;
+const PREFIXED_NAME = /^((?:service|stack|attachment|container):) ?([^ :]{1,255})$/i;
 
 /** Returns the sides of a fault between services, and `undefined` if `where` names nodes. */
 function parseSides(where: string): string[][] | undefined {
