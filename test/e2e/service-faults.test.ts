@@ -146,7 +146,11 @@ t.test(
       return lines.length === 2 && lines;
     });
     t.strictSame(codes, ['11', '11'], 'the first connection of a new task times out');
-    t.strictSame((await pingAll([...web, ...late], toDb)).flat(), [], 'a new agent keeps the fault');
+    t.strictSame(
+      (await pingAll([...web, ...late], toDb)).flat(),
+      [],
+      'a new agent keeps the fault',
+    );
     let arrived = 0;
     for (const { socket } of late) socket.on('message', () => arrived++);
     await pingAll(db, addressesOf(late));
@@ -159,11 +163,22 @@ t.test(
       ({ message }) => t.match(message, 'did you mean service:late?'),
     );
     for (const { pid } of [...web, ...db])
-      await until('the task has its own links only', WAIT_MS, async () =>
-        !(await must(['nsenter', `--net=/proc/${pid}/ns/net`, 'ip', '-o', 'link'])).includes('shf'),
+      await until(
+        'the task has its own links only',
+        WAIT_MS,
+        async () =>
+          !(await must(['nsenter', `--net=/proc/${pid}/ns/net`, 'ip', '-o', 'link'])).includes(
+            'shf',
+          ),
       );
 
-    const { stdout, stderr } = await lab.shoal('node1', 'gameday', 'slow-database', '--short', '--json');
+    const { stdout, stderr } = await lab.shoal(
+      'node1',
+      'gameday',
+      'slow-database',
+      '--short',
+      '--json',
+    );
     const [{ stoppedBy, measurements }] = JSON.parse(stdout).scenarios;
     t.equal(stoppedBy, undefined, 'the shipped game day runs to its end', { stderr });
     t.ok(measurements['requests.p99'] >= 400, 'its clients notice the delay');

@@ -2,7 +2,11 @@ import fc from 'fast-check';
 import t from 'tap';
 import { SwarmError } from '../../src/base/swarm-error.js';
 import type { FaultNode } from '../../src/fault/core/selectors.js';
-import { deriveServiceTargets, type Party, planServiceFault } from '../../src/fault/core/services.js';
+import {
+  deriveServiceTargets,
+  type Party,
+  planServiceFault,
+} from '../../src/fault/core/services.js';
 import { type FaultRequest, partSchema } from '../../src/fault/wire/messages.js';
 import { parseFault } from '../../src/fault/wire/syntax.js';
 import { fuzzRuns } from '../support/fuzz.js';
@@ -18,7 +22,11 @@ const NODES = ['a', 'b', 'c', 'd', 'gone'].map(
 );
 const PARTIES: Party[] = [
   { names: ['service:shop_web', 'stack:shop'], networkIds: ['front'], nodeIds: ['b'] },
-  { names: ['service:my-api', 'stack:shop'], networkIds: ['front', 'back'], nodeIds: ['b', 'gone'] },
+  {
+    names: ['service:my-api', 'stack:shop'],
+    networkIds: ['front', 'back'],
+    nodeIds: ['b', 'gone'],
+  },
   { names: ['service:db'], networkIds: ['back'], nodeIds: ['c'] },
   { names: ['attachment:db'], networkIds: ['back'], nodeIds: ['d'] },
 ];
@@ -94,7 +102,11 @@ t.test('diverts only the interfaces that send affected packets', async (t) => {
   ];
   for (const [where, wanted, flags] of cases) {
     const { between } = parseFault({ fault: `partition ${where}`, ...flags });
-    const { links, targets } = deriveServiceTargets([{ id: 'f', between }], interfaces, () => network);
+    const { links, targets } = deriveServiceTargets(
+      [{ id: 'f', between }],
+      interfaces,
+      () => network,
+    );
     const addressesOf = (scope: string) =>
       targets['f']!.flatMap((target) => (target.scope === scope ? target.address : [])).join('');
     t.equal(links.map(({ id, scope }) => `${id}>${addressesOf(scope)}`).join(' '), wanted, where);

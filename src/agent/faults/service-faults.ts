@@ -76,7 +76,10 @@ function listNames(identity: Identity, serviceLabels?: Labels): string[] {
 }
 
 /** The ingress network is left out: it carries the clients of published ports, and no name resolves to it. */
-function findTargets({ assignments, endpoints }: ActiveSwarm, faults: readonly Fault[]): ServiceTargets {
+function findTargets(
+  { assignments, endpoints }: ActiveSwarm,
+  faults: readonly Fault[],
+): ServiceTargets {
   const labels = new Map(assignments.services.map((service) => [service.name, service.labels]));
   const namesOf = (record: EndpointRecord) =>
     listNames(identifyEndpoint(record, false), labels.get(record.service?.name ?? ''));
@@ -91,7 +94,10 @@ function findTargets({ assignments, endpoints }: ActiveSwarm, faults: readonly F
   return deriveServiceTargets(faults, interfaces, (networkId) => [
     ...endpoints
       .on(networkId)
-      .map((record) => ({ names: namesOf(record), addresses: record.addresses.map(withoutPrefix) })),
+      .map((record) => ({
+        names: namesOf(record),
+        addresses: record.addresses.map(withoutPrefix),
+      })),
     ...assignments.services.map(({ name, labels, virtualIps }) => ({
       names: listNames({ kind: 'service', name }, labels),
       addresses: virtualIps.flatMap((vip) =>

@@ -15,7 +15,12 @@ const BOX_PX = { height: 32, padding: 24 };
 const LABEL_PX = 16;
 const NAME_CHARS_MAX = 32;
 const VERDICTS = { allowed: 'allowed', audited: 'would be denied', denied: 'denied' } as const;
-const MODES = { enforce: 'enforces rules', audit: 'audits rules', open: 'open to all', other: 'no service' } as const;
+const MODES = {
+  enforce: 'enforces rules',
+  audit: 'audits rules',
+  open: 'open to all',
+  other: 'no service',
+} as const;
 
 function shorten(text: string): string {
   const name = printable(text);
@@ -24,7 +29,8 @@ function shorten(text: string): string {
 }
 
 /** A denied arrow has a sign too, so that its meaning does not depend on colour. */
-const labelOf = ({ verdict, label }: Graph['edges'][number]) => `${verdict === 'denied' ? '✕ ' : ''}${printable(label)}`;
+const labelOf = ({ verdict, label }: Graph['edges'][number]) =>
+  `${verdict === 'denied' ? '✕ ' : ''}${printable(label)}`;
 
 /** Puts clients to the left of their servers. An arrow from a box to itself is a second line of text in it. */
 function layOut({ nodes, edges }: Pick<Graph, 'nodes' | 'edges'>) {
@@ -32,7 +38,10 @@ function layOut({ nodes, edges }: Pick<Graph, 'nodes' | 'edges'>) {
   graph.setGraph({ rankdir: 'LR', nodesep: 22, edgesep: 14, ranksep: 56, marginx: 4, marginy: 8 });
   const loops = nodes.map((_, i) => edges.filter(({ from, to }) => from === i && to === i));
   for (const [i, { name }] of nodes.entries()) {
-    const chars = Math.max(shorten(name).length, ...loops[i]!.map((edge) => labelOf(edge).length + 2));
+    const chars = Math.max(
+      shorten(name).length,
+      ...loops[i]!.map((edge) => labelOf(edge).length + 2),
+    );
     graph.setNode(String(i), {
       width: chars * CHAR_PX + BOX_PX.padding,
       height: BOX_PX.height + loops[i]!.length * LABEL_PX,
@@ -53,7 +62,9 @@ function layOut({ nodes, edges }: Pick<Graph, 'nodes' | 'edges'>) {
     })),
     arrows: arrows.map((edge) => ({
       ...edge,
-      ...(graph.edge(String(edge.from), String(edge.to), edge.verdict) as Point & { points: Point[] }),
+      ...(graph.edge(String(edge.from), String(edge.to), edge.verdict) as Point & {
+        points: Point[];
+      }),
     })),
   };
 }
@@ -92,7 +103,7 @@ function Legend() {
 
 export function GraphView({ nodes, edges }: Graph) {
   const key = JSON.stringify([nodes, edges]);
-  // biome-ignore lint/correctness/useExhaustiveDependencies: each refresh brings new objects, mostly with equal content
+  // Each refresh brings new objects, mostly with equal content.
   const { size, boxes, arrows } = useMemo(() => layOut({ nodes, edges }), [key]);
   return (
     <div class="map graph">
@@ -103,13 +114,31 @@ export function GraphView({ nodes, edges }: Graph) {
           aria-label="Graph of services and their flows"
         >
           {Object.keys(VERDICTS).map((verdict) => (
-            <marker key={verdict} id={`head-${verdict}`} class={verdict} viewBox="0 0 10 10" refX={10} refY={5} markerWidth={10} markerHeight={10} markerUnits="userSpaceOnUse" orient="auto">
+            <marker
+              key={verdict}
+              id={`head-${verdict}`}
+              class={verdict}
+              viewBox="0 0 10 10"
+              refX={10}
+              refY={5}
+              markerWidth={10}
+              markerHeight={10}
+              markerUnits="userSpaceOnUse"
+              orient="auto"
+            >
               <path d="M0 0 10 5 0 10z" />
             </marker>
           ))}
           {arrows.toReversed().map(({ from, to, verdict, points }, i) => (
-            <path key={i} class={`arrow ${verdict}`} d={pathOf(points)} marker-end={`url(#head-${verdict})`}>
-              <title>{printable(`${nodes[from]?.name} to ${nodes[to]?.name}: ${VERDICTS[verdict]}`)}</title>
+            <path
+              key={i}
+              class={`arrow ${verdict}`}
+              d={pathOf(points)}
+              marker-end={`url(#head-${verdict})`}
+            >
+              <title>
+                {printable(`${nodes[from]?.name} to ${nodes[to]?.name}: ${VERDICTS[verdict]}`)}
+              </title>
             </path>
           ))}
           {arrows.map((arrow, i) => (
@@ -122,18 +151,36 @@ export function GraphView({ nodes, edges }: Graph) {
             const box = (
               <g key={i}>
                 <title>{`${printable(name)}: ${MODES[mode]}`}</title>
-                <rect class={`box ${mode}`} x={x - width / 2} y={top} width={width} height={height} rx={6} />
+                <rect
+                  class={`box ${mode}`}
+                  x={x - width / 2}
+                  y={top}
+                  width={width}
+                  height={height}
+                  rx={6}
+                />
                 <text x={x} y={top + BOX_PX.height / 2}>
                   {shorten(name)}
                 </text>
                 {loops.map((loop, line) => (
-                  <text key={line} x={x} y={top + BOX_PX.height / 2 + (line + 1) * LABEL_PX} class={`port ${loop.verdict}`}>
+                  <text
+                    key={line}
+                    x={x}
+                    y={top + BOX_PX.height / 2 + (line + 1) * LABEL_PX}
+                    class={`port ${loop.verdict}`}
+                  >
                     ↻ {labelOf(loop)}
                   </text>
                 ))}
               </g>
             );
-            return view === undefined ? box : <a key={i} href={`#${view}`}>{box}</a>;
+            return view === undefined ? (
+              box
+            ) : (
+              <a key={i} href={`#${view}`}>
+                {box}
+              </a>
+            );
           })}
         </svg>
       </div>
