@@ -15,21 +15,26 @@ export interface Host extends Process {
 export class LinkEnd extends Duplex {
   readonly #time: VirtualTime;
   readonly #host: Host;
-  #other!: LinkEnd;
+  readonly #ends: readonly LinkEnd[];
   #isBroken = false;
   /** Bytes that this accepts are counted, but cause no event. */
   absorbs: ((bytes: Buffer) => boolean) | undefined;
 
   static pair(time: VirtualTime, a: Host, b: Host): [LinkEnd, LinkEnd] {
-    const ends: [LinkEnd, LinkEnd] = [new LinkEnd(time, a), new LinkEnd(time, b)];
-    [ends[0].#other, ends[1].#other] = [ends[1], ends[0]];
-    return ends;
+    const ends: LinkEnd[] = [];
+    ends.push(new LinkEnd(time, a, ends), new LinkEnd(time, b, ends));
+    return ends as [LinkEnd, LinkEnd];
   }
 
-  private constructor(time: VirtualTime, host: Host) {
+  private constructor(time: VirtualTime, host: Host, ends: readonly LinkEnd[]) {
     super();
+    this.#ends = ends;
     this.#time = time;
     this.#host = host;
+  }
+
+  get #other(): LinkEnd {
+    return this.#ends.find((end) => end !== this)!;
   }
 
   override _read(): void {}

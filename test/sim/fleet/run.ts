@@ -10,6 +10,7 @@ export const FLEET_PARTS = {
 } as const;
 export type FleetPart = keyof typeof FLEET_PARTS;
 
+const write = (line: string) => process.stdout.write(`${line}\n`);
 const format = (value: number) =>
   Number.isNaN(value) ? 'never' : value.toLocaleString('en-US', { maximumSignificantDigits: 3 });
 
@@ -22,12 +23,10 @@ export async function fleetCampaign(
   const print: Report = ({ scenario, figures }) => {
     const pairs = Object.entries(figures);
     isComplete &&= !pairs.some(([, value]) => Number.isNaN(value));
-    console.log(
-      `  ${scenario}: ${pairs.map(([name, value]) => `${name} ${format(value)}`).join(', ')}`,
-    );
+    write(`  ${scenario}: ${pairs.map(([name, value]) => `${name} ${format(value)}`).join(', ')}`);
   };
   for (const part of parts) {
-    console.log(`${part}, ${size.nodes} nodes; messages, bytes and steps are those of one node`);
+    write(`${part}, ${size.nodes} nodes; messages, bytes and steps are those of one node`);
     await FLEET_PARTS[part](size, print);
   }
   return isComplete;
