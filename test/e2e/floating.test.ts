@@ -74,9 +74,10 @@ t.test('a floating address serves its ports and survives its node', { skip }, as
     async (t) => {
       const holder = await untilHolder(lab, MAIL);
       const [, pid = 0] = await findDataProcesses(lab, holder);
-      await until('all nodes run mail', EVENT_TIMEOUT_MS, async () =>
-        (await readOverview(lab)).services.some(
-          ({ name, running }) => name === 'mail' && running === 3,
+      // Tasks that the drain is still stopping count as running, but not as ready.
+      await until('each node reaches three tasks of mail', EVENT_TIMEOUT_MS, async () =>
+        (await readOverview(lab)).nodes.every(({ ports }) =>
+          ports.some(({ service, readyTasks }) => service === 'mail' && readyTasks === 3),
         ),
       );
       for (const name of new Set([holder, 'node1'])) await lab.lab.stopAgent(name, 'SIGKILL');
