@@ -47,14 +47,23 @@ t.test('each state of an address gives its problem, or none', async (t) => {
     const found = find(facts);
     t.equal(found.length, summary ? 1 : 0);
     if (summary) t.match(found[0]?.summary, summary);
-    t.notMatch(JSON.stringify(find(facts, () => '')), /2001:db8|aa:bb/, 'a public reader sees no address');
+    t.notMatch(
+      JSON.stringify(find(facts, () => '')),
+      /2001:db8|aa:bb/,
+      'a public reader sees no address',
+    );
   }
 });
 
 t.test('the list names a holder whose agent is away', async (t) => {
-  const facts = withNodes([says('standby', { holder: 'n2' }), { report: undefined }, says('former')]);
+  const facts = withNodes([
+    says('standby', { holder: 'n2' }),
+    { report: undefined },
+    says('former'),
+  ]);
   const { addresses = [] } = buildOverview(facts, []);
   t.match(formatAddresses(addresses), /\n2001:db8::10 +link +web +node2 +node1 +node3$/);
-  for (const wanted of ['web', '2001:DB8:0::10']) t.equal(selectAddresses(addresses, wanted).length, 1);
+  for (const wanted of ['web', '2001:DB8:0::10'])
+    t.equal(selectAddresses(addresses, wanted).length, 1);
   t.throws(() => selectAddresses(addresses, 'wbe'), /neither a floating address nor a service/);
 });

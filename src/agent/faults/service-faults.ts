@@ -92,12 +92,10 @@ function findTargets(
       return { id, netns, netnsId, mac, networkId, names: namesOf(record) };
     });
   return deriveServiceTargets(faults, interfaces, (networkId) => [
-    ...endpoints
-      .on(networkId)
-      .map((record) => ({
-        names: namesOf(record),
-        addresses: record.addresses.map(withoutPrefix),
-      })),
+    ...endpoints.on(networkId).map((record) => ({
+      names: namesOf(record),
+      addresses: record.addresses.map(withoutPrefix),
+    })),
     ...assignments.services.map(({ name, labels, virtualIps }) => ({
       names: listNames({ kind: 'service', name }, labels),
       addresses: virtualIps.flatMap((vip) =>

@@ -41,7 +41,9 @@ t.test('the label takes ordinary spellings, and explains mistakes', async (t) =>
     fc.property(fc.array(pieces), (parts) => {
       const parsed = FLOATING_ADDRESSES.parse(parts.join(''));
       FLOATING_ADDRESSES.explain?.(parts.join(''));
-      return parsed === undefined || FLOATING_ADDRESSES.parse(parsed.join())?.join() === parsed.join();
+      return (
+        parsed === undefined || FLOATING_ADDRESSES.parse(parsed.join())?.join() === parsed.join()
+      );
     }),
     RUNS,
   );
@@ -61,50 +63,79 @@ t.test('frames are read as they were written, and damaged ones never throw', asy
     t.not(decodeAnswer(encodeProbe(7, address))?.address, address, 'a probe claims nothing');
   }
   fc.assert(
-    fc.property(fc.constantFrom(...frames), fc.nat(90), fc.nat(90), fc.nat(255), (frame, end, at, byte) => {
-      const damaged = frame.map((old, i) => (i === at ? byte : old)).slice(0, end);
-      decodeAnswer(damaged);
-      decodeMessage(damaged);
-    }),
+    fc.property(
+      fc.constantFrom(...frames),
+      fc.nat(90),
+      fc.nat(90),
+      fc.nat(255),
+      (frame, end, at, byte) => {
+        const damaged = frame.map((old, i) => (i === at ? byte : old)).slice(0, end);
+        decodeAnswer(damaged);
+        decodeMessage(damaged);
+      },
+    ),
     RUNS,
   );
 });
 
-t.test('an address goes on the link of its subnet, and never replaces one of the host', async (t) => {
-  const links = ['lo', 'eth0', 'eth1', 'wg0'].map((name, at) => ({
-    ...{ index: at + 1, name, mac: undefined, hasCarrier: name !== 'eth1' },
-    framing: name.startsWith('eth') ? 'ethernet' : 'other',
-  }));
-  const all = (
-    [
-      [1, '198.51.100.1', 32],
-      [2, '192.0.2.1', 24],
-      [2, '2001:db8::1', 64],
-      [2, '192.0.2.10', 32, true],
-      [3, '203.0.113.1', 24],
-      [4, '10.0.0.1', 24],
-    ] as const
-  ).map(([index, address, prefix, isFloating = false]) => ({ index, address, prefix, isFloating }));
-  const cases = [
-    ['192.0.2.10', 'eth0', 'on_link'],
-    ['2001:db8::10', 'eth0', 'on_link'],
-    ['192.0.2.1', 'own_address', 'own_address'],
-    ['198.51.100.1', 'own_address', 'own_address'],
-    ['192.0.2.255', 'reserved', 'on_link'],
-    ['2001:db8::', 'reserved', 'on_link'],
-    ['203.0.113.10', 'no_carrier', 'on_link'],
-    ['10.0.0.10', 'no_link', 'lo'],
-    ['198.51.100.10', 'no_link', 'lo'],
-  ] as const;
-  for (const [address, ...expected] of cases) {
-    const sites = (['link', 'routed'] as const).map((mode) => findSite(address, mode, all, links));
-    t.strictSame(sites.map(({ link, obstacle }) => link?.name ?? obstacle), expected, address);
-  }
-});
+t.test(
+  'an address goes on the link of its subnet, and never replaces one of the host',
+  async (t) => {
+    const links = ['lo', 'eth0', 'eth1', 'wg0'].map((name, at) => ({
+      ...{ index: at + 1, name, mac: undefined, hasCarrier: name !== 'eth1' },
+      framing: name.startsWith('eth') ? 'ethernet' : 'other',
+    }));
+    const all = (
+      [
+        [1, '198.51.100.1', 32],
+        [2, '192.0.2.1', 24],
+        [2, '2001:db8::1', 64],
+        [2, '192.0.2.10', 32, true],
+        [3, '203.0.113.1', 24],
+        [4, '10.0.0.1', 24],
+      ] as const
+    ).map(([index, address, prefix, isFloating = false]) => ({
+      index,
+      address,
+      prefix,
+      isFloating,
+    }));
+    const cases = [
+      ['192.0.2.10', 'eth0', 'on_link'],
+      ['2001:db8::10', 'eth0', 'on_link'],
+      ['192.0.2.1', 'own_address', 'own_address'],
+      ['198.51.100.1', 'own_address', 'own_address'],
+      ['192.0.2.255', 'reserved', 'on_link'],
+      ['2001:db8::', 'reserved', 'on_link'],
+      ['203.0.113.10', 'no_carrier', 'on_link'],
+      ['10.0.0.10', 'no_link', 'lo'],
+      ['198.51.100.10', 'no_link', 'lo'],
+    ] as const;
+    for (const [address, ...expected] of cases) {
+      const sites = (['link', 'routed'] as const).map((mode) =>
+        findSite(address, mode, all, links),
+      );
+      t.strictSame(
+        sites.map(({ link, obstacle }) => link?.name ?? obstacle),
+        expected,
+        address,
+      );
+    }
+  },
+);
 
 t.test('a routed address is held while the node is healthy, and parked afterwards', async (t) => {
   const address = '198.51.100.10';
-  const healthy: Situation = { address, mode: 'routed', link: 'lo', servedCount: 1, place: 'none', isDrained: false, isLeaving: false, isBusy: false };
+  const healthy: Situation = {
+    address,
+    mode: 'routed',
+    link: 'lo',
+    servedCount: 1,
+    place: 'none',
+    isDrained: false,
+    isLeaving: false,
+    isBusy: false,
+  };
   for (const change of [{ servedCount: 0 }, { isDrained: true }, { isLeaving: true }]) {
     const election = new Election('n1');
     const places = [{}, change, change, change, change, {}].map((fields, at) => {

@@ -14,7 +14,12 @@ function benchAt(level: number): Bench {
   return bench;
 }
 
-const HTTPS = { protocol: 'tcp', targetPort: 443, publishedPort: 443, publishMode: 'ingress' } as const;
+const HTTPS = {
+  protocol: 'tcp',
+  targetPort: 443,
+  publishedPort: 443,
+  publishMode: 'ingress',
+} as const;
 const at = (addresses: string, more = {}) => ({ 'shoal.address': addresses, ...more });
 
 function create(n: number, labels: Record<string, string>, ports: PortConfig[] = [HTTPS]) {
