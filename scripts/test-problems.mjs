@@ -1,4 +1,5 @@
-// `npm run test:problems [-- WORD…]` breaks a lab in every way that has a problem code. `npm test` runs only a few cases.
+// `npm run test:problems [-- WORD…]` breaks a lab in every way that has a problem code.
+// `npm test -- --long` runs only a few cases.
 import { setup } from './setup.mjs';
 import { runTests } from './tap.mjs';
 
