@@ -121,7 +121,7 @@ INLINE bool read_common(Skb skb, bool is_sent, struct contact* contact) {
   struct {
     struct ipv4 ip;
     struct transport header;
-  }* head;
+  } * head;
   struct ethernet* ethernet = linear(skb, 0, ETH_HLEN + sizeof *head);
   if (!ethernet || ethernet->type != be16(ETH_P_IP)) return false;
   head = (void*)(ethernet + 1);

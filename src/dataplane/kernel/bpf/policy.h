@@ -71,8 +71,8 @@ INLINE int refuse(Skb skb, const struct port* port) {
   }
   if (state->refusals >= REFUSALS_PER_SECOND) return dropped;
   state->refusals++;
-  destination = (struct mac){{be16(REFUSAL_MAC >> 32), be16((__u16)(REFUSAL_MAC >> 16)),
-                              be16((__u16)REFUSAL_MAC)}};
+  destination = (struct mac){
+      {be16(REFUSAL_MAC >> 32), be16((__u16)(REFUSAL_MAC >> 16)), be16((__u16)REFUSAL_MAC)}};
   if (bpf_skb_store_bytes(skb, 0, &destination, sizeof destination, 0)) return dropped;
   return bpf_redirect(port->tap, 0);
 }
