@@ -221,6 +221,8 @@ export class Rounds {
     const topics = payloads.map(({ receivers }) => receivers);
     const targets = new Set([...requests.keys(), ...topics.flat(), ...notified]);
     if (targets.size === 0) return;
+    // A silent member is not asked, and gossip may carry the deltas. After a restart it would never learn what to refute.
+    for (const id of this.#silent.ids) if (this.#isReachable(id)) targets.add(id);
     for (const [id, untilMs] of this.#avoided) if (untilMs <= nowMs) this.#avoided.delete(id);
     const avoided = [...this.#avoided.keys()].slice(0, SILENT_MEMBERS_MAX);
     const tree = this.#trees.plan({
