@@ -13,7 +13,7 @@ import {
   suggestLabels,
 } from '../../src/policy/index.js';
 import { fuzzRuns } from '../support/fuzz.js';
-import { makeAnswer, makeEdge } from './edges.js';
+import { makeAnswer, makeEdge, NOW_MS } from './edges.js';
 
 const SHOP = { [NAMESPACE_LABEL]: 'shop' };
 /** Short names such as `any` and `5` would be read as something else, and `api` is also a service outside the stack. */
@@ -90,6 +90,28 @@ t.test('keeps the rules that exist, and says what needs a look', async (t) => {
     '198.51.100.0/24,[fd00::1/128]:3/tcp,192.0.2.7/32:2/tcp,any:5/tcp,host:1/tcp',
   );
   t.strictSame(suggestLabels('shop_db', [], makeLabels({ 'shoal.policy': 'off' })).labels, {});
+});
+
+t.test('a flow that passed and was denied goes by its last verdict', async (t) => {
+  const all = makeLabels({ 'shoal.accept': 'none', 'shoal.reach': 'none' });
+  const flows = [
+    [toDb('shop_api', 1), 'shoal.accept', 'api:1/tcp'],
+    [makeEdge('shop_db', 'outside:host', 1), 'shoal.reach', 'host:1/tcp'],
+  ] as const;
+  for (const [edge, label, rule] of flows)
+    for (const verdict of ['allowed', 'audited'] as const)
+      for (const laterMs of [-1, 0, 1]) {
+        const edges = [
+          { ...edge, verdict: 'denied' as const },
+          { ...edge, verdict, lastMs: NOW_MS + laterMs },
+        ];
+        const { labels, notes } = suggestLabels('shop_db', edges, all);
+        t.equal(labels[label], laterMs > 0 ? rule : 'none');
+        t.equal(/stay denied/.test(notes.join()), laterMs <= 0);
+        t.equal(suggestLabels('shop_db', edges, all, { denied: true }).labels[label], rule);
+      }
+  const covered = [toDb('shop_api', 0), toDb('shop_api', 1, { verdict: 'denied' })];
+  t.notMatch(suggestLabels('shop_db', covered, all).notes.join(), /stay denied/);
 });
 
 t.test('prints an override with its period and its nodes', async (t) => {

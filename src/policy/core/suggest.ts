@@ -14,7 +14,7 @@ import {
 } from '../../base/policy-rules.js';
 import { NAMESPACE_LABEL } from '../../base/service-model.js';
 import type { Labels } from '../../base/swarm-model.js';
-import { type Edge, MANY_OUTSIDE, OUTSIDE } from '../wire/flows.js';
+import { type Edge, formatEdgeKey, MANY_OUTSIDE, OUTSIDE, type SwarmEdge } from '../wire/flows.js';
 import { PAIR_PORTS_MAX } from './flow-history.js';
 import { formatEdgePort, formatEnd, listNames } from './flows.js';
 import { parseIdentity } from './identity.js';
@@ -48,49 +48,33 @@ export interface Suggestion {
 /** @param edges These are the flows to the service, and those from it to the outside. */
 export function suggestLabels(
   service: string,
-  edges: readonly Edge[],
+  edges: readonly SwarmEdge[],
   all: SwarmLabels,
   options: SuggestOptions = {},
 ): Suggestion {
   const labels = all.services.get(service) ?? {};
   if (readLabel('shoal.policy', labels) === 'off')
     return { labels: {}, notes: ['It is left out, because it has the label shoal.policy=off.'] };
-  const enforced = { ...labels, 'shoal.policy': 'enforce' };
   const find = (name: string) => all.services.get(name);
-  const reach = readReach(enforced, all.swarm);
-  const isOutside = ({ destination }: Edge) => destination.startsWith(OUTSIDE);
-  const isAllowed = (edge: Edge) => {
-    if (isOutside(edge)) return reach === undefined || reachesOutside(reach, edge);
-    const network = all.networks.get(edge.network) ?? {};
-    const policy = readPolicy({ service: enforced, network, swarm: all.swarm });
-    const source = parseIdentity(edge.source);
-    // The clients of published ports need no rule.
-    return (
-      source.kind === 'ingress' || judge(policy, { ...edge, source }, find).verdict === 'allowed'
-    );
-  };
+  const unruled = listUnruled(edges, labels, all);
+  const denied = options.denied ? new Set<Edge>() : findDenied(unruled);
   const notes = new Set<string>();
-  const denied = new Set<string>();
   const accepted: AcceptRule[] = [];
   const reached: ReachRule[] = [];
-  for (const edge of edges.filter((one) => !isAllowed(one))) {
-    const peer = formatEnd(isOutside(edge) ? edge.destination : edge.source);
+  for (const edge of unruled.filter((one) => !denied.has(one))) {
     const ports = portsOf(edge);
     const source = nameSource(edge.source, labels[NAMESPACE_LABEL], find);
-    if (edge.verdict === 'denied' && !options.denied)
-      denied.add(`${peer} (${formatEdgePort(edge)})`);
-    else if (isOutside(edge)) reached.push({ target: nameTarget(edge), ...(ports && { ports }) });
+    if (isOutside(edge)) reached.push({ target: nameTarget(edge), ...(ports && { ports }) });
     else if (source !== undefined) accepted.push({ source, ...(ports && { ports }) });
     else
       notes.add(
         edge.source === 'unknown'
           ? UNKNOWN_NOTE
-          : `No rule but 'any' can name the sender '${peer}'.`,
+          : `No rule but 'any' can name the sender '${formatPeer(edge)}'.`,
       );
   }
   for (const note of [...accepted.flatMap(explainWideRule), ...explainReach(reached)])
     notes.add(note);
-  if (denied.size > 0) notes.add(`These flows stay denied: ${listNames([...denied])}.`);
   const lists = {
     'shoal.accept': [
       ...(readLabel('shoal.accept', labels) ?? []).map(formatAcceptRule),
@@ -111,13 +95,49 @@ export function suggestLabels(
       labels: {},
       notes: [`It is left out, because it would need more than ${RULES_MAX} rules.`],
     };
+  const suggested = Object.fromEntries(entries.map(([name, rules]) => [name, joinRules(rules)]));
+  // A rule for a whole protocol may also allow a flow that was denied.
+  const left = listUnruled([...denied], { ...labels, ...suggested }, all).map(
+    (edge) => `${formatPeer(edge)} (${formatEdgePort(edge)})`,
+  );
+  if (left.length > 0) notes.add(`These flows stay denied: ${listNames([...new Set(left)])}.`);
   return {
-    labels: {
-      'shoal.policy': options.audit ? 'audit' : 'enforce',
-      ...Object.fromEntries(entries.map(([name, rules]) => [name, joinRules(rules)])),
-    },
+    labels: { 'shoal.policy': options.audit ? 'audit' : 'enforce', ...suggested },
     notes: [...notes],
   };
+}
+
+const isOutside = ({ destination }: Edge) => destination.startsWith(OUTSIDE);
+const formatPeer = (edge: Edge) => formatEnd(isOutside(edge) ? edge.destination : edge.source);
+
+/** Returns the edges that a service with these labels would deny in the mode `enforce`. */
+function listUnruled<One extends Edge>(
+  edges: readonly One[],
+  labels: Labels,
+  all: SwarmLabels,
+): One[] {
+  const enforced = { ...labels, 'shoal.policy': 'enforce' };
+  const find = (name: string) => all.services.get(name);
+  const reach = readReach(enforced, all.swarm);
+  return edges.filter((edge) => {
+    if (isOutside(edge)) return reach !== undefined && !reachesOutside(reach, edge);
+    const network = all.networks.get(edge.network) ?? {};
+    const policy = readPolicy({ service: enforced, network, swarm: all.swarm });
+    const source = parseIdentity(edge.source);
+    // The clients of published ports need no rule.
+    return (
+      source.kind !== 'ingress' && judge(policy, { ...edge, source }, find).verdict !== 'allowed'
+    );
+  });
+}
+
+/** Returns the denied edges, and those that passed only before a denial: a permission that was taken away must not return. */
+function findDenied(edges: readonly SwarmEdge[]): Set<Edge> {
+  const keyOf = (edge: Edge) => formatEdgeKey({ ...edge, verdict: 'denied' });
+  const deniedAtMs = new Map(
+    edges.flatMap((edge) => (edge.verdict === 'denied' ? [[keyOf(edge), edge.lastMs]] : [])),
+  );
+  return new Set(edges.filter((edge) => edge.lastMs <= (deniedAtMs.get(keyOf(edge)) ?? -1)));
 }
 
 /** Returns whether a rule allows an edge to the outside. Only `any` is sure to cover many addresses. */
