@@ -87,6 +87,7 @@ t.test('names what is wrong with a fault', async (t) => {
     ['partition a', /unknown plane ''/, { plane: '' }],
     ['partition a-\x1bx', /unknown node '\\x1bx'/],
     ['partition a|', /unknown node ''/],
+    ['partition shop_db', /a service is written as service:NAME/],
     ['partition a-a', /two different nodes/],
     ['partition a|b|c', /two sides/, { 'one-way': true }],
     ['kill @zone=z', /selects no node/],

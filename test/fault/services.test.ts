@@ -29,6 +29,7 @@ const PARTIES: Party[] = [
   },
   { names: ['service:db'], networkIds: ['back'], nodeIds: ['c'] },
   { names: ['attachment:db'], networkIds: ['back'], nodeIds: ['d'] },
+  { names: ['service:solo_db', 'stack:solo'], networkIds: ['solo'], nodeIds: ['d'] },
 ];
 
 const plan = (fault: string, flags: Flags = {}) =>
@@ -57,6 +58,7 @@ t.test('refuses a fault that would affect nothing', async (t) => {
     ['partition service:my-api-db', /did you mean service:my-api-service:db\?/],
     ['partition stack:bank', /unknown stack 'bank': see 'docker stack ls'/],
     ['partition service:shop_web-service:db', /share no overlay network/],
+    ['partition stack:solo', /all others share no .* write stack:solo-stack:solo$/],
     ['partition service:db,web', /'web' is not a name such as service:web/],
     ['partition a-service:db', /'a' is not a name/],
     ['partition service:', /'service:' is not a name/],

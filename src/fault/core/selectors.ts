@@ -72,7 +72,8 @@ export function selectNodes(list: string, nodes: Nodes): Nodes {
 }
 
 function whyNone(name: string): string {
-  if (!name.startsWith('@')) return `unknown node '${name}': see 'docker node ls'`;
+  if (!name.startsWith('@'))
+    return `unknown node '${name}': see 'docker node ls'; a service is written as service:NAME`;
   if (!SELECTORS.has(name) && !name.includes('='))
     return `unknown selector '${name}': use ${[...SELECTORS.keys()].join(', ')} or @LABEL=VALUE`;
   if (name.endsWith('minority'))

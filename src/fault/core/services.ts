@@ -54,10 +54,14 @@ export function planServiceFault(
       if (affects(between, peer.names, party.names)) senders.add(peer);
     }
   const texts = between.sides.map((side) => side.join() || 'all others');
-  if (senders.size === 0)
+  if (senders.size === 0) {
+    const advice = between.sides.some((side) => side.length === 0)
+      ? `for the traffic within it, write ${named.join()}-${named.join()}`
+      : "see 'docker network inspect'";
     throw invalidFault(
-      `${texts.join(' and ')} share no overlay network, so the fault would affect nothing: see 'docker network inspect'`,
+      `${texts.join(' and ')} share no overlay network, so the fault would affect nothing: ${advice}`,
     );
+  }
   const part = { fault: completeFault(parsed, texts, origin), isSubject: false, peers: [] };
   const hosts = new Set([...senders].flatMap(({ nodeIds }) => nodeIds));
   const involved = nodes.filter(({ isReady, isSelf }) => isReady || isSelf);
