@@ -150,6 +150,13 @@ export function joinRules(rules: readonly string[]): string {
   return rules.length === 0 ? 'none' : rules.join(',');
 }
 
+/** Returns advice for a list of ports such as `api:80,443`, whose comma begins another rule. */
+function explainPortList(previous: string | undefined, item: string): string | undefined {
+  const [, subject, ports = ''] = /^(.*):([^:]*)$/.exec(previous ?? '') ?? [];
+  if ([ports.trim(), item].some((text) => typeof parsePorts(text) === 'string')) return undefined;
+  return `each port needs a rule of its own, as in ${subject}:${item}`;
+}
+
 function listOf<Rule extends object>(
   parseRule: (text: string) => Rule | string,
   wanted: string,
@@ -161,10 +168,10 @@ function listOf<Rule extends object>(
     if (items.length === 0) return "it is empty; write 'none' to allow nothing";
     if (items.length > RULES_MAX) return `it has more than ${RULES_MAX} rules`;
     const rules: Rule[] = [];
-    for (const item of items) {
+    for (const [i, item] of items.entries()) {
       const rule = item.toLowerCase() === 'none' ? "'none' must stand alone" : parseRule(item);
       if (typeof rule === 'string')
-        return `in '${item.slice(0, QUOTED_CHARS_MAX).replace(/[^\x20-\x7e]/g, '?')}', ${rule}`;
+        return `in '${item.slice(0, QUOTED_CHARS_MAX).replace(/[^\x20-\x7e]/g, '?')}', ${explainPortList(items[i - 1], item) ?? rule}`;
       rules.push(rule);
     }
     return rules;

@@ -135,12 +135,17 @@ t.test('nmap finds exactly the allowed ports', { skip, timeout: 240_000 }, async
     stdout: /^allowed.*the rule api:5432\/tcp of service shop_db/s,
   });
   t.match(await shoal('policy check web db:5432'), { code: 1, stdout: /^denied/ });
+  const format = '{{range .Endpoint.VirtualIPs}}{{.Addr}} {{end}}';
+  const vips = await lab.dockerMust('node1', 'service', 'inspect', '-f', format, 'shop_db');
+  // The first one is on the ingress network.
+  const vip = vips.trim().split(' ').at(-1)?.split('/')[0];
+  t.match(await shoal(`policy check web ${vip}:5432`), { stdout: /^denied: shop_web to shop_db/ });
   t.match(await shoal('policy check shop_webb db:5432'), { code: 2, stderr: /mean shop_web/ });
   t.match(await shoal('trace shop_db:5432'), {
     code: 0,
     stdout: /ok +policy +allowed: the rule api/,
   });
-  t.match(await shoal('trace shop_db:5432 --as container:api'), {
+  t.match(await shoal('trace db:5432 --as container:api'), {
     code: 1,
     stdout: /FAILED +policy +denied.*\n +remedy: add attachment:api:5432\/tcp/,
   });

@@ -1,5 +1,5 @@
 import t from 'tap';
-import { refuseUnenforceable } from '../../src/api/core/policy-refusal.js';
+import { lostPolicyWarnings, refuseUnenforceable } from '../../src/api/core/policy-refusal.js';
 import { serviceWarnings } from '../../src/api/core/service-spec.js';
 import { labelRefusal } from '../../src/base/label-problems.js';
 import {
@@ -57,6 +57,10 @@ t.test('a refusal names the rule and its fault', async (t) => {
     ['accept', 'api web', /a source is/],
     ['accept', 'stack:', /a source is/],
     ['accept', '5432', /as in any:5432/],
+    ['accept', 'api:5432,53/udp', /each port needs a rule of its own, as in api:53\/udp$/],
+    ['accept', 'web,stack:shop:80, 443', /as in stack:shop:443$/],
+    ['reach', 'internet:80,443', /as in internet:443$/],
+    ['reach', '[fd00::1]:80,443', /as in \[fd00::1\]:443$/],
     ['accept', '10.0.0.0/8:80', /addresses belong in/],
     ['accept', 'none,api', /stand alone/],
     ['accept', `a\u001b[2J`, /in 'a\?\[2J'/],
@@ -133,13 +137,19 @@ t.test('the nearest object sets the mode, and rules add up', async (t) => {
 t.test('policy check names the deciding rule', async (t) => {
   const mesh = { name: 'mesh', labels: {}, internal: false };
   const back = { name: 'back', labels: { 'shoal.policy': 'audit' }, internal: true };
+  const VIPS: Record<string, string[]> = { shop_db: ['10.0.1.3', 'fd00::3'] };
   const service = (name: string, labels: Labels = {}, networks = [mesh]) => {
     const [stack, short] = name.split('_');
     const all = { ...labels, ...(short && stack && { [NAMESPACE_LABEL]: stack }) };
-    return [name, { name, labels: all, networks }] as const;
+    return [name, { name, labels: all, networks, addresses: VIPS[name] ?? [] }] as const;
   };
   const swarm: CheckedSwarm = {
     labels: {},
+    subnets: new Map([
+      [mesh, ['10.0.1.0/24', 'fd00::/64']],
+      [back, ['10.0.2.0/24']],
+    ]),
+    nodes: new Map([['192.0.2.9', 'node2']]),
     services: new Map([
       service('shop_db', { 'shoal.accept': 'api:5432,cron,stack:mon:icmp,container:debug:udp' }),
       service('shop_api', { 'shoal.reach': 'internet:443,host:53/udp' }, [mesh, back]),
@@ -170,6 +180,14 @@ t.test('policy check names the deciding rule', async (t) => {
     'shop_api 169.254.1.1:443': /^denied.*add 169.254.1.1:443\/tcp to/s,
     'shop_api host:443': /^denied/,
     'shop_api host:53/udp': /^allowed/,
+    'cron 10.0.1.3:1': /^allowed: cron to shop_db.*rule cron of/s,
+    'api 10.0.1.3:5432': /^denied: api to shop_db/,
+    'container:x [FD00::3]:5432': /^denied: attachment:x to shop_db/,
+    'api 10.0.1.4:5432': /^10.0.1.4 is on the network mesh/,
+    'api 10.0.2.4:5432': /^allowed.*no label shoal.reach/s,
+    'shop_api 192.0.2.9:53/udp': /^allowed.*on node2, the rule host.*\ndenied.*on other nodes/s,
+    'shop_api 192.0.2.9:443': /^denied.*on node2, no rule.*\nallowed.*other nodes, the rule inter/s,
+    'shop_api 192.0.2.9:22': /^denied.*\n {2}no rule allows it.*\n.*$/,
     'web db:1': /^several stacks.*blog_web or shop_web/,
     'shop_apo db:1': /did you mean shop_api/,
     'cron db': /not a destination with one port/,
@@ -204,6 +222,24 @@ t.test('enforcing cannot begin while a task runs on an old node', async (t) => {
   t.doesNotThrow(update({}, rule, 'n6', 'failed'));
   t.doesNotThrow(update({}, audit, 'n6'));
   t.doesNotThrow(update(rule, { 'shoal.accept': 'web' }, 'n6'));
+});
+
+t.test('an update that drops the labels of policy gives a warning', async (t) => {
+  const [rule, reach] = [{ 'shoal.accept': 'api' }, { 'shoal.reach': 'none' }];
+  const mode = (value: string) => ({ 'shoal.policy': value });
+  const cases: readonly (readonly [Labels, Labels, RegExp?])[] = [
+    [{ ...rule, ...mode('enforce') }, {}, /db has lost shoal.accept, so/],
+    [{ ...rule, ...reach, ...mode('audit') }, {}, /lost shoal.accept and shoal.reach, so/],
+    [{ ...rule, ...reach }, rule, /lost shoal.reach, so/],
+    [mode('enforce'), reach, /lost shoal.policy, so/],
+    [rule, mode('enforce')],
+    [{ ...rule, ...mode('audit') }, rule],
+    [{ ...rule, ...mode('off') }, {}],
+    [reach, mode('off')],
+    [{}, rule],
+  ];
+  for (const [before, after, warning] of cases)
+    t.match(lostPolicyWarnings('db', before, after).join(), warning ?? /^$/);
 });
 
 t.test('a rule on the network host gives a warning', async (t) => {

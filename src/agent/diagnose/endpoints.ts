@@ -3,6 +3,7 @@ import type { ServiceEntry } from '../../base/service-model.js';
 import { SwarmError } from '../../base/swarm-error.js';
 import type { NetworkObject } from '../../base/swarm-model.js';
 import { decodeEndpointRecord, type EndpointRecord } from '../../dataplane/overlay/index.js';
+import { findByShortName } from '../../policy/index.js';
 import type { Attachment } from '../network/attachment.js';
 import type { ActiveSwarm } from '../swarm/active-swarm.js';
 import { findNetwork } from '../swarm/networks.js';
@@ -15,11 +16,15 @@ export function requireNetwork({ assignments }: ActiveSwarm, reference: string):
   throw invalid(`network ${reference} not found: see 'shoal network ls'`);
 }
 
+/** A service of a stack may go by its short name, as in `shoal policy check`. */
 export function requireService({ assignments }: ActiveSwarm, reference: string): ServiceEntry {
   const service = assignments.services.find(
     ({ id, name }) => id === reference || name === reference,
   );
   if (service !== undefined) return service;
+  const short = findByShortName(assignments.services, reference);
+  if (typeof short === 'string') throw invalid(short);
+  if (short !== undefined) return short;
   throw invalid(`service ${reference} not found: see 'shoal service ls'`);
 }
 

@@ -1,19 +1,28 @@
 import { json, type Reply } from '../../api/index.js';
+import { withoutPrefix } from '../../base/ip-address.js';
 import type { Assignments } from '../../control/index.js';
 import { type CheckedSwarm, checkFlow } from '../../policy/index.js';
 import { invalid } from './endpoints.js';
 
 /** Returns the labels and networks as this node knows them. */
-export function checkedSwarmOf({ cluster, networks, services }: Assignments): CheckedSwarm {
+export function checkedSwarmOf({ cluster, networks, nodes, services }: Assignments): CheckedSwarm {
   const overlays = new Map(networks.flatMap(({ id, spec }) => (spec.ingress ? [] : [[id, spec]])));
-  const checked = services.map(({ name, labels, networks: targets }) => ({
+  const checked = services.map(({ name, labels, networks: targets, virtualIps }) => ({
     name,
     labels,
     networks: targets.flatMap(({ target }) => overlays.get(target) ?? []),
+    addresses: virtualIps.flatMap(({ address }) => (address ? withoutPrefix(address) : [])),
   }));
   return {
     labels: cluster.policyLabels ?? {},
     services: new Map(checked.map((one) => [one.name, one])),
+    subnets: new Map(networks.map(({ spec, subnets }) => [spec, subnets.map((one) => one.subnet)])),
+    nodes: new Map(
+      nodes.flatMap(({ hostname, address, dataPathAddress }) => [
+        [address, hostname],
+        [dataPathAddress, hostname],
+      ]),
+    ),
   };
 }
 

@@ -39,3 +39,16 @@ export function refuseUnenforceable(
     `the policy cannot be enforced, because tasks run on nodes with an older Shoal (${old.slice(0, NAMED_MAX).join(', ')}${more}): upgrade or drain these nodes first`,
   );
 }
+
+/** A stack that is deployed without the file of its policy loses the labels, and nothing else would show that. */
+export function lostPolicyWarnings(name: string, before: Labels, after: Labels): string[] {
+  if ([before, after].some((labels) => readLabel('shoal.policy', labels) === 'off')) return [];
+  const groups = [['shoal.accept', 'shoal.policy'], ['shoal.reach']];
+  const lost = groups.flatMap((group) =>
+    group.some((label) => label in after) ? [] : (group.find((label) => label in before) ?? []),
+  );
+  if (lost.length === 0) return [];
+  return [
+    `service ${name} has lost ${lost.join(' and ')}, so it is open unless a default applies: if you did not intend that, deploy it again with the file that has its policy`,
+  ];
+}

@@ -7,12 +7,13 @@ import {
   formatReachRule,
   type Ports,
   parsePorts,
+  type ReachRule,
 } from '../../base/policy-rules.js';
 import { NAMESPACE_LABEL } from '../../base/service-model.js';
 import type { Labels } from '../../base/swarm-model.js';
 import { formatIdentity, type Identity } from './identity.js';
 import { type Attempt, judge, type PolicyScope, readPolicy, type Verdict } from './policy.js';
-import { findReachRule, readReach } from './reach.js';
+import { coversAddress, findReachRule, readReach } from './reach.js';
 
 export interface CheckedNetwork {
   readonly name: string;
@@ -25,12 +26,18 @@ export interface CheckedService {
   readonly labels: Labels;
   /** These are its overlay networks, without the ingress network. */
   readonly networks: readonly CheckedNetwork[];
+  /** These are its virtual IPs, without prefix lengths. */
+  readonly addresses: readonly string[];
 }
 
 export interface CheckedSwarm {
   readonly labels: Labels;
   /** The key is the name. */
   readonly services: ReadonlyMap<string, CheckedService>;
+  /** These are the CIDRs of each overlay network. */
+  readonly subnets: ReadonlyMap<CheckedNetwork, readonly string[]>;
+  /** These are the hostnames of the nodes by their addresses. */
+  readonly nodes: ReadonlyMap<string, string>;
 }
 
 export interface Ruling {
@@ -48,7 +55,7 @@ export interface CheckAnswer {
   readonly source: string;
   readonly destination: string;
   readonly ports: string;
-  /** There is one for each network that the two share. */
+  /** There is one for each network that the two share, and two for a node's address if its own tasks fare differently. */
   readonly rulings: readonly Ruling[];
 }
 
@@ -105,35 +112,74 @@ function ruleOutside(
   { name, labels, networks }: CheckedService,
   target: string,
   ports: Ports,
-): Ruling {
+): Ruling[] {
   if (networks.length > 0 && networks.every(({ internal }) => internal))
-    return { verdict: 'unreachable', reason: `all networks of ${name} are internal` };
+    return [{ verdict: 'unreachable', reason: `all networks of ${name} are internal` }];
   const reach = readReach(labels, swarm.labels);
   if (reach === undefined)
-    return { verdict: 'allowed', reason: `no label shoal.reach applies to ${name}` };
-  const found = findReachRule(reach.rules, target, attemptOf(ports));
-  if (found !== undefined) {
+    return [{ verdict: 'allowed', reason: `no label shoal.reach applies to ${name}` }];
+  const explain = (found: ReachRule | undefined, where = ''): Ruling => {
+    if (found === undefined)
+      return {
+        verdict: reach.mode === 'audit' ? 'audited' : 'denied',
+        reason: `${where}no rule allows it, and shoal.reach is in the mode ${reach.mode}`,
+        remedy: `add ${formatReachRule({ target, ports })} to the label shoal.reach of service ${name}`,
+      };
     const rule = formatReachRule(found);
-    return { verdict: 'allowed', rule, reason: `the rule ${rule} of shoal.reach allows it` };
-  }
-  return {
-    verdict: reach.mode === 'audit' ? 'audited' : 'denied',
-    reason: `no rule allows it, and shoal.reach is in the mode ${reach.mode}`,
-    remedy: `add ${formatReachRule({ target, ports })} to the label shoal.reach of service ${name}`,
+    return {
+      verdict: 'allowed',
+      rule,
+      reason: `${where}the rule ${rule} of shoal.reach allows it`,
+    };
   };
+  const attempt = attemptOf(ports);
+  const found = findReachRule(reach.rules, target, attempt);
+  const node = swarm.nodes.get(target);
+  if (node === undefined) return [explain(found)];
+  // For the tasks on that node the address belongs to `host`, and never to `internet`.
+  const local = reach.rules.filter((rule) => rule.target !== 'internet');
+  const own = findReachRule(local, target, attempt) ?? findReachRule(local, 'host', attempt);
+  if ((own === undefined) === (found === undefined)) return [explain(found)];
+  return [explain(own, `for tasks on ${node}, `), explain(found, 'for tasks on other nodes, ')];
+}
+
+/** Returns the service of a virtual IP, or `undefined` for an address that the client seeks outside. A string is a refusal. */
+function findOnOverlay(
+  { services, subnets }: CheckedSwarm,
+  client: CheckedService | undefined,
+  address: string,
+): NamedIdentity | string | undefined {
+  const network = (client?.networks ?? [...subnets.keys()]).find((one) =>
+    subnets.get(one)?.some((cidr) => coversAddress(cidr, address)),
+  );
+  if (network === undefined) return undefined;
+  const owner = [...services.values()].find(
+    ({ addresses, networks }) => networks.includes(network) && addresses.includes(address),
+  );
+  return owner === undefined
+    ? `${address} is on the network ${network.name}, where rules go by names: write its service, or container:NAME`
+    : { kind: 'service', name: owner.name };
 }
 
 /** A service of a stack may go by its short name, if no other stack has one of that name. A string is a refusal. */
+export function findByShortName<Service extends Pick<CheckedService, 'name' | 'labels'>>(
+  services: readonly Service[],
+  name: string,
+): Service | string | undefined {
+  const found = services.filter((one) => one.name === `${one.labels[NAMESPACE_LABEL]}_${name}`);
+  if (found.length <= 1) return found[0];
+  return `several stacks have a service ${name}: write ${found.map((one) => one.name).join(' or ')}`;
+}
+
+/** A string is a refusal. */
 export function findNamed({ services }: CheckedSwarm, text: string): NamedIdentity | string {
   const [, kind = 'service', name = ''] =
     /^(?:(service|attachment|container):)?(.*)$/s.exec(text) ?? [];
   if (kind !== 'service' && name !== '') return { kind: 'attachment', name };
   if (services.has(name)) return { kind: 'service', name };
-  const short = [...services.values()].flatMap((one) =>
-    one.name === `${one.labels[NAMESPACE_LABEL]}_${name}` ? one.name : [],
-  );
-  if (short.length > 1) return `several stacks have a service ${name}: write ${short.join(' or ')}`;
-  if (short[0] !== undefined) return { kind: 'service', name: short[0] };
+  const short = findByShortName([...services.values()], name);
+  if (typeof short === 'string') return short;
+  if (short !== undefined) return { kind: 'service', name: short.name };
   const nearest = nearestWord(name, [...services.keys()]);
   const advice = nearest ? `did you mean ${nearest}?` : 'a container is written as container:NAME';
   return `no service is called '${name}': ${advice}`;
@@ -160,12 +206,14 @@ export function checkFlow(swarm: CheckedSwarm, from: string, to: string): CheckA
   const serviceOf = ({ kind, name }: NamedIdentity) =>
     kind === 'service' ? swarm.services.get(name) : undefined;
   const client = serviceOf(source);
-  const outside = target === 'host' ? target : canonicalAddress(target);
-  if (outside !== undefined)
+  const address = canonicalAddress(target);
+  const named = () => (target === 'host' ? undefined : findNamed(swarm, target));
+  const destination = address === undefined ? named() : findOnOverlay(swarm, client, address);
+  const outside = address ?? target;
+  if (destination === undefined)
     return client === undefined
       ? 'the label shoal.reach applies only to services, so containers reach everything outside'
-      : { ...asked, destination: outside, rulings: [ruleOutside(swarm, client, outside, ports)] };
-  const destination = findNamed(swarm, target);
+      : { ...asked, destination: outside, rulings: ruleOutside(swarm, client, outside, ports) };
   if (typeof destination === 'string') return destination;
   const server = serviceOf(destination);
   if (client === undefined && server === undefined)

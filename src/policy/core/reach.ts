@@ -25,11 +25,12 @@ export function findReachRule(
   attempt: Omit<Attempt, 'source'>,
 ): ReachRule | undefined {
   return rules.find(
-    ({ target, ports }) => coversPort(ports, attempt) && covers(target, destination),
+    ({ target, ports }) => coversPort(ports, attempt) && coversAddress(target, destination),
   );
 }
 
-function covers(target: string, destination: string): boolean {
+/** @param target This is the target of a rule, such as a CIDR. */
+export function coversAddress(target: string, destination: string): boolean {
   if (target === 'any') return true;
   if (target === 'host' || destination === 'host') return target === destination;
   const isV6 = destination.includes(':');

@@ -17,7 +17,7 @@ import { type Backend, requireManager } from '../../core/backend.js';
 import { withStoredForm } from '../../core/equal-spec.js';
 import { parseFilters } from '../../core/filters.js';
 import { flagOf, versionOf } from '../../core/parameters.js';
-import { refuseUnenforceable } from '../../core/policy-refusal.js';
+import { lostPolicyWarnings, refuseUnenforceable } from '../../core/policy-refusal.js';
 import { resolve } from '../../core/references.js';
 import { countTasks, SERVICE_FILTERS, selectServices } from '../../core/selection.js';
 import {
@@ -123,6 +123,7 @@ export function serviceRoutes(backend: Backend, logs: LogStreams): Route[] {
       ...ofData,
       ...cutoverWarnings(service.spec, applied),
       ...importWarnings(service.spec, applied),
+      ...lostPolicyWarnings(applied.name, service.spec.labels, applied.labels),
     ];
     return json({ Warnings: warningsJson(all, applied) });
   }
