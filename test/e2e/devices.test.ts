@@ -1,6 +1,7 @@
 import { mkdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
+import { stringify } from 'yaml';
 import { Dockerd, TEST_IMAGE, whyNoDockerd } from '../support/dockerd.js';
 import { driver, labFolder, scratch, shoalArgv, skipUnless, TestLab } from './support/lab.js';
 import { must, run, start, until } from './support/process.js';
@@ -154,7 +155,7 @@ t.test('devices in a lab', { skip, timeout: 240_000 }, async (t) => {
       containerEdits: { env: [`UNIT=${i}`], deviceNodes: [{ path }] },
     }));
     const spec = { cdiVersion: '0.5.0', kind: 'example.com/gpu', devices };
-    writeFileSync(join(plugs, 'gpus.json'), JSON.stringify(spec));
+    writeFileSync(join(plugs, 'gpus.yaml'), stringify(spec));
     const outputs = [...(await readOutputs('st_gpu0')), ...(await readOutputs('st_gpu1'))];
     t.strictSame(outputs.sort(), ['0 unit0', '1 unit1']);
   });

@@ -22,3 +22,19 @@ t.test('V8 can keep the sources of lasting programs with one byte a character', 
     t.same(wide, [], `${program}: write such characters of a regular expression as escapes`);
   }
 });
+
+t.test('a dynamic import of a CommonJS package uses no named export', async (t) => {
+  const files = filesOf('main.js');
+  const uses = [...files.values()].flatMap((text) =>
+    // The bundler breaks long lines at any place.
+    [...text.replaceAll('\n', '').matchAll(/(.{0,40})import\("\.\/(chunk-\w{8}\.js)"\)(.{0,9})/g)]
+      .filter(([, , chunk = '']) => /export default\s+require_/.test(files.get(chunk) ?? ''))
+      .map(([, before, , after]) => `${before}IMPORT${after}`),
+  );
+  t.not(uses.length, 0, 'the test finds such imports');
+  const isSafe = (use: string) => /IMPORT\)\.default|[{;]await IMPORT;|\{default:\w+\}=/.test(use);
+  t.strictSame(
+    uses.filter((use) => !isSafe(use)),
+    [],
+  );
+});

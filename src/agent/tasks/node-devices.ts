@@ -170,10 +170,10 @@ async function readCdiFile(path: string, sizeBytes: number): Promise<CdiFile['co
   if (sizeBytes > CDI_FILE_BYTES_MAX) return `it has more than ${CDI_FILE_BYTES_MAX} bytes`;
   try {
     const text = await readFile(path, 'utf8');
-    // Few agents need the parser of YAML.
+    // Few agents need the parser of YAML. It is a CommonJS package, so in the bundle it has only a default export.
     const parse: (text: string) => unknown = path.endsWith('.json')
       ? JSON.parse
-      : (await import('yaml')).parse;
+      : (await import('yaml')).default.parse;
     return readCdiDevices(parse(text));
   } catch (error) {
     return (error as Error).message.split(/:?\n/, 1).join('');
