@@ -19,6 +19,8 @@ import {
   isBefore,
   isEnded,
   mustStop,
+  nameDataOwner,
+  outlivesItsEnd,
   type PendingAction,
   portKey,
   shouldRun,
@@ -55,6 +57,7 @@ export interface TaskCoreConfig {
 const CANCEL_MS_MAX = 10_000;
 /** A start in progress has this long to return once the task is to stop. */
 const START_MS_MAX = 10_000;
+const WAITS_FOR_PREDECESSOR = 'waiting for the previous task to stop using the volumes';
 
 /**
  * Decides what happens to all tasks of a node (ADR 18).
@@ -63,7 +66,7 @@ const START_MS_MAX = 10_000;
  * and what was reported (`state`). Inputs only update the entry; `nextStep` then derives the next action from it.
  *
  * - A task has at most one action in progress, so it never runs twice. Tasks wait for each other only for preparation
- *   slots.
+ *   slots, and for a task of their replica that still uses its data after the managers have replaced it.
  * - Nothing is done with a task until its runtime has been listed, so a new agent adopts tasks and starts no second
  *   copy.
  * - Only assignments that a manager has confirmed to this process revoke a task. Those from the disk remove nothing.
@@ -79,6 +82,8 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
    * Maps the runtimes that do not run at present to their error. Their tasks wait until the runtime is listed again.
    */
   readonly #unavailable = new Map<RuntimeKind, string>();
+  /** Maps each task that waits for its data to the task that still uses it. */
+  readonly #predecessors = new Map<TaskEntry, TaskEntry>();
   readonly #slots: PrepareSlots;
   readonly #out = new TaskOutputs();
   readonly #transitions = new TaskTransitions(this.#out);
@@ -131,6 +136,11 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
         break;
       default:
         unreachable(input);
+    }
+    for (const [entry, predecessor] of this.#predecessors) {
+      if (outlivesItsEnd(predecessor)) continue;
+      this.#predecessors.delete(entry);
+      if (this.#entries.get(entry.id) === entry) this.#advance(entry, nowMs);
     }
     this.#prepareQueued(nowMs);
     this.#trimKept(nowMs);
@@ -188,6 +198,7 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
       const entry = this.#entries.get(id) ?? this.#create(id, assigned.runtime);
       if (compareTaskStates(desiredState, entry.desired) > 0) entry.desired = desiredState;
       const isNew = entry.assigned === undefined;
+      if (isNew) entry.dataOwner = nameDataOwner(assigned.task);
       if (isNew) entry.assigned = this.#admit(assigned);
       // A refusal is final: it has been reported.
       else if (entry.assigned?.refusal === undefined) entry.assigned = assigned;
@@ -198,8 +209,8 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
         entry.assigned = undefined;
         entry.isRevoked = true;
       }
-      this.#advance(entry, nowMs);
     }
+    for (const entry of this.#entries.values()) this.#advance(entry, nowMs);
   }
 
   #onUnavailable(runtime: RuntimeKind, error: string, nowMs: number): void {
@@ -449,7 +460,7 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
         this.#transitions.finish(entry, step.state, nowMs, step.error);
         return true;
       case 'enqueue':
-        this.#slots.enqueue(entry.id);
+        if (!this.#waitsForPredecessor(entry)) this.#slots.enqueue(entry.id);
         return false;
       case 'restart':
         return this.#restartIfDue(entry, nowMs);
@@ -461,6 +472,19 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
       default:
         return unreachable(step);
     }
+  }
+
+  #waitsForPredecessor(entry: TaskEntry): boolean {
+    const { dataOwner } = entry;
+    if (dataOwner === undefined) return false;
+    for (const other of this.#entries.values()) {
+      if (other.dataOwner !== dataOwner || !outlivesItsEnd(other)) continue;
+      this.#predecessors.set(entry, other);
+      if (entry.message !== WAITS_FOR_PREDECESSOR)
+        this.#out.setState(entry, entry.state, WAITS_FOR_PREDECESSOR);
+      return true;
+    }
+    return false;
   }
 
   /** Drops or cancels the action in progress if its result is no longer needed. */

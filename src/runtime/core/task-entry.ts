@@ -1,8 +1,10 @@
+import { listData } from '../../base/pins.js';
 import {
   compareTaskStates,
   type Health,
   isTerminal,
   type PortConfig,
+  type TaskObject,
   type TaskState,
 } from '../../base/service-model.js';
 import type { TaskId } from '../../base/swarm-model.js';
@@ -36,6 +38,8 @@ export interface TaskEntry {
   desired: TaskState;
   /** A manager no longer assigns the task to this node: it is removed, even if it is assigned again. */
   isRevoked: boolean;
+  /** Names the task's replica if it has data on this node. The name stays after the task is revoked. */
+  dataOwner: string | undefined;
 
   presence: Presence;
   containerId: string;
@@ -86,6 +90,7 @@ export function createEntry(id: TaskId, runtime: RuntimeKind): TaskEntry {
     assigned: undefined,
     desired: 'new',
     isRevoked: false,
+    dataOwner: undefined,
     presence: 'unknown',
     containerId: '',
     pid: 0,
@@ -121,6 +126,20 @@ export function shouldStop(entry: TaskEntry): boolean {
 /** Returns whether a running task is to end for good. */
 export function mustStop(entry: TaskEntry): boolean {
   return shouldStop(entry) || entry.isUnhealthy || isEnded(entry);
+}
+
+export function nameDataOwner(task: TaskObject): string | undefined {
+  const { serviceName: name, serviceLabels: labels, spec, slot } = task;
+  return listData({ name, labels, task: spec }, slot).length > 0 ? `${name}.${slot}` : undefined;
+}
+
+/**
+ * Returns whether a task may have a process although the managers take it for ended. That happens if they stored its
+ * failure, and the node restarted it because their acknowledgement was lost.
+ */
+export function outlivesItsEnd(entry: TaskEntry): boolean {
+  const mayRun = entry.presence === 'running' || entry.pending?.kind === 'start';
+  return mayRun && (isEnded(entry) || entry.isRevoked);
 }
 
 /** Also returns false for a task that is only to be prepared. */

@@ -454,6 +454,41 @@ t.test('restarts a task itself while no manager is reachable', async (t) => {
   );
 });
 
+t.test('a successor waits until a task that its node has restarted leaves the data', async (t) => {
+  const container = { mounts: [{ type: 'volume', source: 'data', target: '/data' }] } as const;
+  const status = { state: 'failed', atMs: 0, message: 'started' } as const;
+  const stored = taskObject({ container, status, desiredState: 'shutdown' });
+  const next = taskObject({ id: 'next', container });
+  const restarted = () => {
+    const driven = runningTask({ container }).step({ kind: 'exited', id: ID, exitCode: 1 });
+    return driven.step({ kind: 'managers', isReachable: false }).pass(10_000);
+  };
+  const isPrepared = ({ actions }: Driven) =>
+    actions.some(({ id, kind }) => id === next.id && kind === 'prepare');
+
+  for (const [name, tasks] of [
+    ['the old task is in the history', [next, stored]],
+    ['the old task is deleted', [next]],
+  ] as const) {
+    const driven = bringUp(restarted()).assign(...tasks);
+    t.notOk(isPrepared(driven), name);
+    t.match(driven.takeReports().join(), 'waiting for the previous task');
+    if (tasks.length === 1) driven.answer('drain', DONE);
+    driven.answer('stop', DONE);
+    t.notOk(isPrepared(driven), 'its process has not exited');
+    t.ok(isPrepared(driven.step({ kind: 'exited', id: ID, exitCode: 0 })));
+  }
+
+  const starting = restarted().answer('prepare', PREPARED).answer('wire', DONE);
+  t.notOk(isPrepared(starting.assign(stored, next)), 'the old task is being started');
+  t.notOk(isPrepared(starting.answer('start', STARTED)));
+
+  for (const other of [{ container, slot: 2 }, { container, serviceName: 'other' }, {}]) {
+    const driven = bringUp(restarted()).assign(stored, taskObject({ id: 'next', ...other }));
+    t.ok(isPrepared(driven), 'other replicas, and tasks without data, do not wait');
+  }
+});
+
 t.test(
   'restarts only after a long isolation, and only ends that no manager has acknowledged',
   async (t) => {
