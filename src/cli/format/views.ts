@@ -1,4 +1,5 @@
 import { compareNames } from '../../base/compare-names.js';
+import { readLabel } from '../../base/labels.js';
 import { PATH_LABELS } from '../../base/path-status.js';
 import type {
   BlobJson,
@@ -59,8 +60,11 @@ function replicasOf({ ServiceStatus, Spec: { Mode, TaskTemplate } }: ServiceJson
 }
 
 /** Lists the ports of the ingress mode, with neighbours joined: `*:8080-8081->80-81/tcp`. */
-function portRanges(ports: PortsJson): string {
-  const sorted = ports
+function portRanges({ Endpoint, Spec }: ServiceJson): string {
+  // The first floating address stands for all, as it does in `shoal status`.
+  const [address = '*'] = readLabel('shoal.address', Spec.Labels ?? {}) ?? [];
+  const host = address.includes(':') ? `[${address}]` : address;
+  const sorted = (Endpoint?.Ports ?? [])
     .filter(({ PublishMode, PublishedPort }) => PublishMode !== 'host' && PublishedPort)
     .map((port) => ({ ...port, PublishedPort: port.PublishedPort ?? 0 }))
     .sort((a, b) => compareNames(a.Protocol, b.Protocol) || a.PublishedPort - b.PublishedPort);
@@ -79,7 +83,7 @@ function portRanges(ports: PortsJson): string {
   return ranges
     .map(({ first, last }) => {
       const published = span(first.PublishedPort, last.PublishedPort);
-      return `*:${published}->${span(first.TargetPort, last.TargetPort)}/${first.Protocol}`;
+      return `${host}:${published}->${span(first.TargetPort, last.TargetPort)}/${first.Protocol}`;
     })
     .join(', ');
 }
@@ -91,7 +95,7 @@ export const SERVICE_VIEW: View<ServiceJson> = {
     Mode: ['MODE', ({ Spec }) => Object.entries(MODES).find(([key]) => Spec.Mode[key])?.[1] ?? ''],
     Replicas: ['REPLICAS', replicasOf],
     Image: ['IMAGE', ({ Spec }) => shortImage(Spec.TaskTemplate.ContainerSpec.Image)],
-    Ports: ['PORTS', ({ Endpoint }) => portRanges(Endpoint?.Ports ?? [])],
+    Ports: ['PORTS', portRanges],
   },
   table: tableOf('ID', 'Name', 'Mode', 'Replicas', 'Image', 'Ports'),
   raw: rawOf('id', 'Name', 'Mode', 'Replicas', 'Image', 'Ports'),
