@@ -55,6 +55,14 @@ volumes: { data: {} }`,
 
     const archive = join(dir, 'data.tar');
     await shoal(`volume export shop_db.1 ${archive}`);
+    await shoal(`volume export --force shop_db ${archive}`);
+    const cut = join(dir, 'cut.tar');
+    const whole = readFileSync(archive);
+    writeFileSync(cut, whole.subarray(0, whole.indexOf('node2\n') + 2));
+    t.match(await attempt(`volume import --node node2 copy ${cut}`), {
+      code: 1,
+      stderr: /the archive is cut short: copy or export it again/,
+    });
     t.match(await shoal(`volume import --node node2 copy ${archive}`), /1 file, .*, verified/);
     t.match(await attempt(`volume import copy ${archive}`), { code: 1, stderr: /has data: give/ });
 

@@ -83,15 +83,18 @@ export function locate(all: SwarmVolumes, name: string, choice: Choice): Located
   throw usage(`${where} volume '${name}': see 'shoal volume ls'`);
 }
 
-/** A pinned replica such as `db.1` stands for its only volume, and by default for its node. */
+/** A pinned replica such as `db.1`, or a service with one such replica, stands for its only volume, and by default for its node. */
 export function resolveReplica<Options extends Choice>(
   all: SwarmVolumes,
   reference: string,
   options: Options,
 ): readonly [name: string, options: Options] {
-  const pin = all.pins.find((one) => nameReplica(one) === reference);
+  const pins = findPins(all, reference);
+  const [pin] = pins;
   const isVolume = all.nodes.some(({ volumes }) => volumes.some(({ name }) => name === reference));
   if (pin === undefined || isVolume) return [reference, options];
+  if (pins.length > 1)
+    throw usage(`'${reference}' can mean ${nameReplicas(pins)}: name one of these replicas`);
   const names = pin.data.filter(isVolumeName);
   const [name] = names;
   if (name === undefined || names.length > 1)

@@ -4,6 +4,7 @@ import type { Labels } from '../../base/swarm-model.js';
 import type { ImportResult, NodeVolume, TreeSummary } from '../../base/volumes.js';
 import { AgentClient } from '../client/agent-client.js';
 import { CliError } from '../error.js';
+import { isReaderGone } from '../standard-streams.js';
 import { formatBytes } from '../terminal/units.js';
 import { refusal, type VolumeNode } from './inventory.js';
 
@@ -64,6 +65,10 @@ export class RemoteVolume {
     try {
       await client.download(`${this.#path}/archive?${query}`, sink, show);
     } catch (error) {
+      if (isReaderGone(error))
+        throw refusal(
+          `the archive of ${this.#name} is incomplete: the program that read it has ended`,
+        );
       if (!(error instanceof CliError) || error.code !== 'CLI_UNREACHABLE') throw error;
       throw refusal(
         `the archive of ${this.#name} from ${this.#hostname} broke off, because a task wrote to the volume or a connection was lost: repeat the command`,
