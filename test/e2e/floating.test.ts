@@ -17,15 +17,20 @@ import { EVENT_TIMEOUT_MS, until } from './support/process.js';
 const skip = skipUnless('docker', 'nft', 'bash');
 const [WEB, WEB6, MAIL, CLIENT] = ['10.213.0.100', 'fd00:213::100', '10.213.0.101', '10.213.0.200'];
 
-/** It admits only the nodes' own ports and the published one, and drops segments of unknown connections. */
+/**
+ * It admits only the nodes' own ports and the published one, and drops segments of unknown connections. The agents'
+ * connections are exempt, because they are older than the connection tracking that this ruleset starts.
+ */
 const FIREWALL = `table inet operator {
   chain input {
     type filter hook input priority 0; policy drop;
     iifname != "eth0" accept
     ct state established,related accept
+    meta l4proto { tcp, udp } th dport { 2377, 4789, 7946 } accept
+    tcp sport { 2377, 7946 } accept
     tcp flags & (syn | ack) != syn drop
     icmpv6 type { nd-neighbor-solicit, nd-neighbor-advert } accept
-    meta l4proto { tcp, udp } th dport { 2377, 4789, 7946, 7000 } accept
+    meta l4proto { tcp, udp } th dport 7000 accept
   }
   chain forward { type filter hook forward priority 0; policy drop; }
 }`;

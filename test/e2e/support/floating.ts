@@ -39,7 +39,7 @@ setTimeout(end, 60000)`;
 export function echoService(name: string, addresses: string, ...more: readonly string[]): string[] {
   return [
     ...['service', 'create', '--detach', '--name', name, '--label', `shoal.address=${addresses}`],
-    ...['--publish', '7000:80', '--publish', '7000:80/udp', ...more],
+    ...['--stop-grace-period', '1s', '--publish', '7000:80', '--publish', '7000:80/udp', ...more],
     ...['host', process.execPath, '-e', SERVER, name],
   ];
 }
