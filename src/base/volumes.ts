@@ -23,6 +23,8 @@ export interface NodeVolume {
 export interface NodeVolumes {
   readonly volumes: readonly NodeVolume[];
   readonly runtimes: readonly VolumeRuntime[];
+  /** The node has a container engine that does not answer, so its volumes are unknown. */
+  readonly isEngineAway?: boolean | undefined;
   /** It says why the list is incomplete. */
   readonly error?: string | undefined;
 }

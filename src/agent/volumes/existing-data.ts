@@ -88,7 +88,9 @@ export async function prepareService(
       );
     for (const [at, { id }] of holders.entries())
       changes.push({ service: name, slot: slots[at] ?? slot, nodeId: id as NodeId });
-    const silent = candidates.filter(({ error }) => error !== undefined);
+    const silent = candidates.filter(
+      ({ error, isEngineAway }) => error !== undefined || (runtime === 'engine' && isEngineAway),
+    );
     if (holders.length < slots.length && silent.length > 0)
       warnings.push(
         `service ${name}: new replicas may start with empty volumes, because those of ${listNames(silent)} are unknown: compare with 'shoal volume ls' when these nodes answer`,

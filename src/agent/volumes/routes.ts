@@ -63,7 +63,8 @@ export function openVolumes({ config, node, nodes, engine, log }: Sources) {
     stores: () => (engineStore && !engine.isAway ? [engineStore, hostStore] : [hostStore]),
     findTasks: (volume) => findTasks(node, volume),
   });
-  const survey = () => surveyVolumes(node.manager, nodes, local);
+  const list = async () => ({ isEngineAway: engine?.isAway, ...(await local.list()) });
+  const survey = () => surveyVolumes(node.manager, nodes, list);
   const ofVolume = (
     method: Route['method'],
     suffix: string,
@@ -105,7 +106,7 @@ export function openVolumes({ config, node, nodes, engine, log }: Sources) {
       method: 'GET',
       path: NODE_VOLUMES_PATH,
       peers: 'managers',
-      handle: async () => json(await local.list()),
+      handle: async () => json(await list()),
     },
     ofVolume('POST', '/summary', (id) => longOperation((signal) => local.summarize(id, signal))),
     ofVolume('GET', '/archive', (id, query) => {

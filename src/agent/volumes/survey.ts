@@ -3,7 +3,6 @@ import { requestJson, type SwarmNodes } from '../../api/index.js';
 import { mapConcurrently } from '../../base/io/map-concurrently.js';
 import { type NodeVolumes, type SwarmVolumes, VOLUME_RUNTIMES } from '../../base/volumes.js';
 import type { Manager } from '../../control/index.js';
-import type { LocalVolumes } from './local-volumes.js';
 
 export const NODE_VOLUMES_PATH = '/shoal/v1/node-volumes';
 const ANSWER_MS_MAX = 10_000;
@@ -22,6 +21,7 @@ const nodeVolumes = z.object({
     }),
   ),
   runtimes: z.array(runtime),
+  isEngineAway: z.boolean().optional(),
   error: z.string().optional(),
 });
 
@@ -32,11 +32,11 @@ export const listPins = (manager: Manager) =>
 export async function surveyVolumes(
   manager: Manager,
   nodes: SwarmNodes,
-  local: LocalVolumes,
+  listLocal: () => Promise<NodeVolumes>,
 ): Promise<SwarmVolumes> {
   const failed = (error: string): NodeVolumes => ({ volumes: [], runtimes: [], error });
   const ask = async (id: string, state: string): Promise<NodeVolumes> => {
-    if (id === manager.identity.nodeId) return local.list();
+    if (id === manager.identity.nodeId) return listLocal();
     if (state === 'down') return failed('it is down');
     const request = { path: NODE_VOLUMES_PATH, timeoutMs: ANSWER_MS_MAX };
     const answer = await requestJson(nodes.upstream(id), request).catch(() => undefined);

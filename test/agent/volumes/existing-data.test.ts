@@ -8,6 +8,8 @@ import { serviceSpec } from '../../control/store/core/commands.js';
 
 interface Case {
   readonly source?: string;
+  /** The engines of all nodes are away, which matters for every image but `host`. */
+  readonly image?: string;
   readonly replicas?: number;
   readonly pins?: readonly { service: string; slot: number; nodeId: string; data: string[] }[];
   readonly stored?: ServiceSpec;
@@ -15,7 +17,7 @@ interface Case {
 
 /** @param nodes Each node has the names of its volumes with data, or `undefined` if it is silent. */
 async function prepare(nodes: Record<string, string[] | undefined>, more: Case = {}) {
-  const { source = 'data', replicas = 1, pins = [], stored } = more;
+  const { image = 'host', source = 'data', replicas = 1, pins = [], stored } = more;
   const made: PinChange[] = [];
   const own = pins.filter(({ service }) => service === 'db');
   const manager = {
@@ -27,13 +29,13 @@ async function prepare(nodes: Record<string, string[] | undefined>, more: Case =
     changePins: async (changes: PinChange[]) => void made.push(...changes),
   } as unknown as Manager;
   const listed = Object.entries(nodes).map(([id, names]) => ({
-    ...{ id, hostname: id, error: names ? undefined : 'it is down' },
+    ...{ id, hostname: id, isEngineAway: true, error: names ? undefined : 'it is down' },
     volumes: names?.map((name) => ({ name, runtime: 'host', isEmpty: false })) ?? [],
   }));
   const spec = serviceSpec('db', {
     labels: { 'shoal.volumes': 'pinned' },
     mode: { kind: 'replicated', replicas },
-    task: { container: { image: 'host', mounts: [{ type: 'volume', source, target: '/d' }] } },
+    task: { container: { image, mounts: [{ type: 'volume', source, target: '/d' }] } },
   });
   const survey = async () => ({ nodes: listed, pins }) as unknown as SwarmVolumes;
   const warnings = await prepareService(manager, spec, survey);
@@ -56,5 +58,6 @@ t.test('doubt gives a refusal or a warning', async (t) => {
   await t.rejects(prepare({ a: ['data'], b: ['data'] }), /nodes a, b: choose one with .* db\.1/);
   await t.rejects(prepare({ a: ['data'] }, { stored: serviceSpec('db') }), /with 0 replicas/);
   t.match(await prepare({ a: [], b: undefined }), /those of b are unknown/);
+  t.match(await prepare({ a: [] }, { image: 'postgres' }), /those of a are unknown/);
   t.match(await prepare({ a: [] }, { source: '' }), /the volume at \/d has no name/);
 });

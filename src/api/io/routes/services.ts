@@ -105,12 +105,12 @@ export function serviceRoutes(backend: Backend, logs: LogStreams): Route[] {
     const change = updateOf(call, spec, service);
     checkServiceSpec(spec, service.spec);
     const manager = requireManager(backend);
+    const applied = change.rollback ? (service.previousSpec ?? spec) : spec;
     refuseUnenforceable(
-      { before: service.spec.labels, after: spec.labels },
+      { before: service.spec.labels, after: applied.labels },
       () => manager.nodes(),
       () => manager.tasksOfService(service.id),
     );
-    const applied = change.rollback ? (service.previousSpec ?? spec) : spec;
     const ofData = (await backend.prepareService?.(applied)) ?? [];
     const { warnings } = await updateSpec(
       backend,
