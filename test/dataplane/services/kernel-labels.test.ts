@@ -4,7 +4,21 @@ import { PortTable } from '../../../src/dataplane/services/ports/port-table.js';
 import { derivePublishedPorts } from '../../../src/dataplane/services/ports/published-ports.js';
 
 /** Each label without a list of words accepts at least one of these. */
-const SAMPLES = ['7', '7s', '7/s', '10.0.0.0/8', '1=7', '/', '200'];
+const SAMPLES = [
+  '7',
+  '7s',
+  '7/s',
+  '10.0.0.0/8',
+  '1=7',
+  '/',
+  '200',
+  '192.0.2.10',
+  '/dev/null',
+  'example.com/gpu',
+  'true',
+  '0 3 * * *',
+  'UTC',
+];
 
 function needsProxy(labels: Record<string, string>): boolean | undefined {
   const ports = [{ protocol: 'tcp', publishedPort: 80, targetPort: 80 }];
