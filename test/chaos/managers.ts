@@ -16,6 +16,7 @@ const TARGET_MEDIAN_MS = 1_000;
 const TARGET_WORST_MS = 3_000;
 const OBJECT_CLIENTS = 6;
 const REGISTER_CLIENTS = 4;
+const COPIES_MIN = 4;
 const PROGRESS_MS = 15_000;
 
 const HELP = `npm run chaos: kills, pauses and isolates managers under load and checks the history of all operations
@@ -152,6 +153,9 @@ async function runLoad(lab: Lab, flags: Flags) {
   );
   try {
     await faults.run(startMs + flags.minutes * 60_000);
+    // On a busy machine one copy takes many seconds to open, so a short run goes on.
+    while (flags['power-cut'] && cuts.taken < COPIES_MIN)
+      await faults.run(performance.now() + 3_000);
   } finally {
     stop.abort();
     clearInterval(timer);
