@@ -9,6 +9,7 @@ import { pageMarkdown } from '../../src/cli/gameday/markdown.js';
 import type { Recording, Wait } from '../../src/cli/gameday/recording.js';
 import { reportPage } from '../../src/cli/gameday/report.js';
 import { type Overrides, parseScenario, readScenario } from '../../src/cli/gameday/scenario.js';
+import { expandSteps } from '../../src/cli/gameday/scenario-run.js';
 import { pageHtml } from '../../src/observe/index.js';
 import { scratch } from '../e2e/support/lab.js';
 import { fuzzRuns } from '../support/fuzz.js';
@@ -253,4 +254,13 @@ t.test('reports draw the faults, and keep names as text', async (t) => {
   t.match(markdown, 'requests     ████▁▁██████████▇███  0 to 100 %');
   t.match(markdown, 'faults       ····###·············');
   t.notMatch(pageHtml(page), '<b>"x');
+});
+
+t.test('checks the nodes of a fault before the run, but not its services or holder', async (t) => {
+  const node = { id: 'a', name: 'a', address: '192.0.2.1', labels: {} };
+  const nodes = [{ ...node, role: 'leader', isReady: true, isSelf: true }] as const;
+  const expand = (fault: string) => expandSteps(read(`steps:\n  - fault: "${fault}"`), nodes);
+  t.equal(expand('delay 1s service:web-service:db').length, 1);
+  t.equal(expand('reboot {holder}').length, 1);
+  t.throws(() => expand('reboot b'), /unknown node 'b'/);
 });

@@ -179,6 +179,7 @@ t.test(
       '--short',
       '--json',
     );
+    t.not(stdout, '', 'the game day reports', { stderr });
     const [{ stoppedBy, measurements }] = JSON.parse(stdout).scenarios;
     t.equal(stoppedBy, undefined, 'the shipped game day runs to its end', { stderr });
     t.ok(measurements['requests.p99'] >= 400, 'its clients notice the delay');

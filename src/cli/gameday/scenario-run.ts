@@ -80,9 +80,12 @@ export function expandSteps({ name, steps, load }: Scenario, nodes: readonly Fau
           ? [step]
           : selectNodes(step.each, nodes).map(({ id }) => withNode(step, NODE_VARIABLE, id));
       // The holder is not known before the step begins, so any node stands in for it.
-      for (const one of repeated)
-        for (const fault of withNode(one, HOLDER_VARIABLE, nodes[0]?.id ?? '').faults)
-          planFault(parseFault(fault), nodes, { id: '', by: '' });
+      const faults = repeated.flatMap(
+        (one) => withNode(one, HOLDER_VARIABLE, nodes[0]?.id ?? '').faults,
+      );
+      // Services are looked up when their fault starts, because an earlier step may create them.
+      for (const parsed of faults.map(parseFault))
+        if (!parsed.between) planFault(parsed, nodes, { id: '', by: '' });
       return repeated;
     }),
   );
