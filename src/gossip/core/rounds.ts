@@ -365,13 +365,15 @@ export class Rounds {
   }
 
   #onMissed(running: Running, id: string, verdict: OutcomeRun['verdict'], nowMs: number): void {
-    const { silent } = running.hop.request;
+    const { silent, facts } = running.hop.request;
     // The request waits in the link to a member that was known to be silent.
     if (id === this.#self || silent.some((member) => member.id === id)) return;
     this.#ready.undelivered.push(...running.deltas);
     running.deltas = [];
     if (verdict === 'unreached' || !this.#isRunning(id)) return;
     this.#avoided.set(id, nowMs + AVOIDED_MS);
+    // Only a confirmation is waited for. If notices found members silent, an overloaded swarm would never stop sending them.
+    if (facts.length === 0) return;
     const member = { id, incarnation: this.#silent.incarnationOf(id) };
     if (verdict === 'silent' && this.#silent.add(member)) this.#noticeSoon(nowMs);
   }

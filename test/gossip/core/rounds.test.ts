@@ -38,3 +38,27 @@ t.test('a silent node counts again after a restart, even if gossip has the delta
   ask(['b'], 20_000);
   t.strictSame(silent, []);
 });
+
+t.test('a notice about one silent member finds no further one silent', async (t) => {
+  const origin = startNode('a');
+  const b = startNode('b');
+  let silent: readonly string[] = [];
+  let isAnswering = true;
+  const requests = ['b', 'c'].map((member, request) => ({ member, request, facts: ['fact'] }));
+  origin.start([], requests, 0);
+  for (let nowMs = 0; nowMs < 10 * SILENT_MS; nowMs += 10) {
+    origin.timeout(nowMs);
+    const { sends, results } = origin.takeReady();
+    for (const result of results) if (result.kind === 'silent') silent = result.ids;
+    isAnswering &&= silent.length === 0;
+    if (!isAnswering) continue;
+    for (const { member, message } of sends)
+      if (member === 'b' && message.kind !== 'digests') b.receive('a', message, nowMs);
+    b.timeout(nowMs);
+    const ready = b.takeReady();
+    for (const { question, facts } of ready.questions) b.answer(question, facts, nowMs);
+    for (const { message } of ready.sends)
+      if (message.kind !== 'digests') origin.receive('b', message, nowMs);
+  }
+  t.strictSame(silent, ['c']);
+});
