@@ -1,4 +1,4 @@
-/** What the data process is told about network policy, and what it reports. See docs/adr/0049. */
+/** The data process receives these rows of network policy, and reports these counts. See docs/adr/0049. */
 
 /** Names a sender or receiver, such as `service:shop_api`. The data process only compares it. */
 type IdentityKey = string;
