@@ -1,0 +1,199 @@
+/** This file reads and writes the archives of `docker save` and `docker load`. It needs nothing of Linux. */
+import { createHash } from 'node:crypto';
+import { createReadStream, createWriteStream } from 'node:fs';
+import { readFile, rename, stat } from 'node:fs/promises';
+import { join } from 'node:path';
+import { pipeline } from 'node:stream/promises';
+import { createGunzip } from 'node:zlib';
+import * as z from 'zod';
+import {
+  CONFIG_BYTES_MAX,
+  digestHex,
+  type ImageConfig,
+  LAYERS_MAX,
+  parseImageConfig,
+} from '../images.js';
+import { parseJson } from '../json.js';
+import {
+  decodeTarHeader,
+  encodeTar,
+  encodeTarHeader,
+  TAR_BLOCK_BYTES,
+  tarPaddingBytes,
+} from '../tar.js';
+
+/** Docker writes up to four entries for a layer. */
+const ENTRIES_MAX = 8 * LAYERS_MAX;
+const PAX_BYTES_MAX = 1 << 16;
+const GZIP_MAGIC = Buffer.from([0x1f, 0x8b]);
+export const FILE_CHUNK_BYTES = 1 << 18;
+
+const manifestJson = z.array(z.object({ Config: z.string() }));
+
+export interface BlobFile {
+  readonly path: string;
+  readonly bytes: number;
+}
+
+export interface SavedImage extends ImageConfig {
+  readonly configDigest: string;
+  /** These are the configuration and each uncompressed layer, by their digests. */
+  readonly blobs: ReadonlyMap<string, BlobFile>;
+}
+
+const damaged = (why: string) => new Error(`the engine's archive of the image ${why}`);
+
+/**
+ * Unpacks the archive of one image into an empty folder, which the caller removes. Files are named by their digests, so the
+ * layouts of all engines give the same result, and no name in the archive reaches the disk.
+ *
+ * @param onFile Called with the size of each file before it is written. It may reject.
+ * @throws Error if the archive is damaged or incomplete.
+ */
+export async function unpackSavedImage(
+  archive: AsyncIterable<Buffer>,
+  folder: string,
+  onFile?: (bytes: number) => Promise<void>,
+): Promise<SavedImage> {
+  const files = new Map<string, BlobFile>();
+  const digests = new Map<string, string>();
+  for await (const { name, bytes, start, rest } of readFiles(new ByteReader(archive))) {
+    await onFile?.(bytes);
+    const [digest, file] = await writeBlob(folder, start, rest);
+    files.set(digest, file);
+    digests.set(name, digest);
+  }
+  const readText = async (name: string) => {
+    const file = files.get(digests.get(name) ?? '');
+    return file && file.bytes <= CONFIG_BYTES_MAX ? await readFile(file.path, 'utf8') : '';
+  };
+  const [entry] = manifestJson.safeParse(parseJson(await readText('manifest.json'))).data ?? [];
+  const configDigest = entry && digests.get(entry.Config);
+  const config = entry && parseImageConfig(await readText(entry.Config));
+  if (configDigest === undefined || config === undefined) throw damaged('has no configuration');
+  const blobs = new Map<string, BlobFile>();
+  for (const digest of [configDigest, ...config.layers]) {
+    const file = files.get(digest);
+    if (file === undefined) throw damaged(`lacks the layer ${digest}, or compresses it with zstd`);
+    blobs.set(digest, file);
+  }
+  return { ...config, configDigest, blobs };
+}
+
+/**
+ * Writes an archive that gives the image exactly one tag.
+ *
+ * @param paths A layer without a path is left out. Docker's classic store accepts that if it has the layer and all below it.
+ */
+export async function* packImage(
+  { configDigest, layers }: Pick<SavedImage, 'configDigest' | 'layers'>,
+  tag: string,
+  paths: ReadonlyMap<string, string>,
+): AsyncGenerator<Buffer> {
+  const nameOf = (digest: string) =>
+    `${digestHex(digest)}.${digest === configDigest ? 'json' : 'tar'}`;
+  for (const [digest, path] of paths) {
+    const { size } = await stat(path);
+    yield encodeTarHeader(nameOf(digest), 0o644, size);
+    yield* createReadStream(path, { highWaterMark: FILE_CHUNK_BYTES });
+    yield Buffer.alloc(tarPaddingBytes(size));
+  }
+  const manifest = [{ Config: nameOf(configDigest), RepoTags: [tag], Layers: layers.map(nameOf) }];
+  const content = Buffer.from(JSON.stringify(manifest));
+  yield encodeTar([{ name: 'manifest.json', mode: 0o644, content }]);
+}
+
+/** With containerd's store, the engine saves layers as the registry has sent them, which is compressed. */
+async function writeBlob(
+  folder: string,
+  start: Buffer,
+  rest: AsyncIterable<Buffer>,
+): Promise<[string, BlobFile]> {
+  const hash = createHash('sha256');
+  let bytes = 0;
+  async function* whole() {
+    yield start;
+    yield* rest;
+  }
+  async function* measure(chunks: AsyncIterable<Buffer>) {
+    for await (const chunk of chunks) {
+      hash.update(chunk);
+      bytes += chunk.length;
+      yield chunk;
+    }
+  }
+  const incoming = join(folder, 'incoming');
+  const sink = createWriteStream(incoming, { mode: 0o600, highWaterMark: FILE_CHUNK_BYTES });
+  if (start.equals(GZIP_MAGIC)) await pipeline(whole, createGunzip(), measure, sink);
+  else await pipeline(whole, measure, sink);
+  const hex = hash.digest('hex');
+  const path = join(folder, hex);
+  await rename(incoming, path);
+  return [`sha256:${hex}`, { path, bytes }];
+}
+
+/** Yields the regular files, each with its first two bytes apart. The caller reads one to its end before the next. */
+async function* readFiles(reader: ByteReader) {
+  let paxBytes: number | undefined;
+  try {
+    for (let count = 0; count < ENTRIES_MAX; count++) {
+      const block = await reader.read(TAR_BLOCK_BYTES);
+      if (block.every((byte) => byte === 0)) return await reader.drain();
+      const header = decodeTarHeader(block);
+      if (header === undefined) throw damaged('is no tar archive');
+      const bytes = paxBytes ?? header.bytes;
+      paxBytes = undefined;
+      if (header.type === '0') {
+        const start = await reader.read(Math.min(bytes, GZIP_MAGIC.length));
+        yield { name: header.name, bytes, start, rest: reader.stream(bytes - start.length) };
+      } else {
+        if (bytes > PAX_BYTES_MAX) throw damaged('has an unknown kind of entry');
+        // Go's writer gives the size of a file of 8 GiB or more in a pax record.
+        const size = /^\d+ size=(\d{1,15})$/m.exec((await reader.read(bytes)).toString())?.[1];
+        if (header.type === 'x' && size !== undefined) paxBytes = Number(size);
+      }
+      await reader.read(tarPaddingBytes(bytes));
+    }
+    throw damaged('has too many files');
+  } finally {
+    await reader.close();
+  }
+}
+
+class ByteReader {
+  readonly #chunks: AsyncIterator<Buffer>;
+  #rest: Buffer = Buffer.alloc(0);
+
+  constructor(source: AsyncIterable<Buffer>) {
+    this.#chunks = source[Symbol.asyncIterator]();
+  }
+
+  async *stream(bytes: number): AsyncGenerator<Buffer> {
+    for (let left = bytes; left > 0; ) {
+      if (this.#rest.length === 0) {
+        const next = await this.#chunks.next();
+        if (next.done) throw damaged('is cut short');
+        this.#rest = next.value;
+      }
+      const part = this.#rest.subarray(0, Math.min(left, this.#rest.length));
+      this.#rest = this.#rest.subarray(part.length);
+      left -= part.length;
+      yield part;
+    }
+  }
+
+  async read(bytes: number): Promise<Buffer> {
+    const parts: Buffer[] = [];
+    for await (const part of this.stream(bytes)) parts.push(part);
+    return Buffer.concat(parts);
+  }
+
+  /** A program that writes the archive fails if its output is closed before the last padding. */
+  async drain(): Promise<void> {
+    while (!(await this.#chunks.next()).done);
+  }
+
+  async close(): Promise<void> {
+    await this.#chunks.return?.();
+  }
+}
