@@ -57,6 +57,7 @@ export {
 export { KeyStore, RaftStorageError } from './raft/index.js';
 export type { Change as StoreChange } from './store/index.js';
 export { blocksOfNode, subnetConflict } from './store/index.js';
+export type { AssignedCertificate } from './wire/certificate-model.js';
 export type {
   ControlAddress,
   KeyedAttachment,

@@ -3,7 +3,7 @@ import { newId } from '../../base/io/ids.js';
 import type { AttachmentId, NodeId } from '../../base/swarm-model.js';
 import type { DispatchBackend } from '../dispatch/index.js';
 import { trustBundle } from '../identity/index.js';
-import { isNewStatus } from '../store/index.js';
+import { isNewStatus, ONLY_ROW } from '../store/index.js';
 import type { KeyedAttachment } from '../wire/model.js';
 import { addressesOf, trustOf } from './manager-ca.js';
 import type { ManagerGroup } from './manager-group.js';
@@ -36,6 +36,7 @@ export function dispatchBackend(
       cluster: { ...group.cluster, rootCaPem: trustBundle(group.ca) },
       gossipKeys: group.secrets.gossipKeys,
       encryptionStep: group.secrets.encryptionStep,
+      acmeThumbprint: state.row('acme', ONLY_ROW)?.thumbprint,
       networks: state.rows('network'),
       nodes: state.rows('node'),
       services: state.rows('service'),

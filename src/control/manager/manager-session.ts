@@ -8,6 +8,7 @@ import {
   Session,
 } from '../dispatch/index.js';
 import type { NodeIdentity, SaveOptions } from '../identity/index.js';
+import type { AssignedCertificate } from '../wire/certificate-model.js';
 import type { ControlAddress, KeyedAttachment, NodeRegistration } from '../wire/model.js';
 import type { AssignedBlob, AssignedTask } from '../wire/task-model.js';
 import { Renewal } from './renewal.js';
@@ -36,6 +37,8 @@ export interface Assignments {
   readonly secrets: ReadonlyMap<SecretId, TaskBlob>;
   /** Configs of tasks that should run. */
   readonly configs: ReadonlyMap<ConfigId, TaskBlob>;
+  /** A node that runs the proxy gets all certificates that the swarm has ordered, by host name. */
+  readonly certificates: ReadonlyMap<string, AssignedCertificate>;
 }
 
 /** A secret or a config with its data. */
@@ -168,6 +171,7 @@ function decode(tables: AssignmentTables): Assignments {
     tasks: rowsOf(tables.tasks),
     secrets: decodeBlobs(tables.secrets),
     configs: decodeBlobs(tables.configs),
+    certificates: tables.certificates,
   };
 }
 

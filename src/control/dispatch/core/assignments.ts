@@ -46,6 +46,7 @@ export interface AssignmentsSource {
   readonly cluster: ClusterObject;
   readonly gossipKeys: readonly GossipKeyText[];
   readonly encryptionStep?: number | undefined;
+  readonly acmeThumbprint?: string | undefined;
   readonly networks: Iterable<NetworkObject>;
   readonly nodes: Iterable<NodeObject>;
   readonly services: Iterable<ServiceObject>;
@@ -130,7 +131,7 @@ export function projectShared(
 ): SharedAssignments {
   const nodes = [...source.nodes];
   const { id, dataPathPort, rootCaPem, spec, requiresEncryption } = source.cluster;
-  const { encryptionStep } = source;
+  const { encryptionStep, acmeThumbprint } = source;
   const managerAt = ({ manager }: NodeObject) => manager && parseHostPort(manager.address);
   const leader = nodes.find((node) => node.id === source.leader);
   const leaderAddress = leader && managerAt(leader);
@@ -152,6 +153,7 @@ export function projectShared(
       ...(reservedSubnets && { reservedSubnets }),
       ...(policyLabels.length > 0 && { policyLabels: Object.fromEntries(policyLabels) }),
       ...(devices.length > 0 && { devices }),
+      ...(acmeThumbprint !== undefined && { acmeThumbprint }),
       ...(requiresEncryption && { requiresEncryption }),
       ...(encryptionStep !== undefined && { encryptionStep }),
       rootCaPem,
@@ -204,7 +206,10 @@ export function diffShared(
 }
 
 /** Changes of one node's own tables. */
-type OwnChange = Pick<AssignmentsChange, 'attachments' | 'tasks' | 'secrets' | 'configs'>;
+type OwnChange = Pick<
+  AssignmentsChange,
+  'attachments' | 'tasks' | 'secrets' | 'configs' | 'certificates'
+>;
 
 /** The change omits removals of secrets and configs, because the node drops those that no task uses. */
 export function diffOwn(before: OwnAssignments, after: OwnAssignments): OwnChange | undefined {
@@ -212,12 +217,14 @@ export function diffOwn(before: OwnAssignments, after: OwnAssignments): OwnChang
   const tasks = diffTable(before.tasks, after.tasks);
   const secrets = additions(before.secrets, after.secrets);
   const configs = additions(before.configs, after.configs);
-  if (!attachments && !tasks && !secrets && !configs) return undefined;
+  const certificates = diffTable(before.certificates, after.certificates);
+  if (!attachments && !tasks && !secrets && !configs && !certificates) return undefined;
   return {
     ...(attachments && { attachments }),
     ...(tasks && { tasks }),
     ...(secrets && { secrets }),
     ...(configs && { configs }),
+    ...(certificates && { certificates }),
   };
 }
 
@@ -251,13 +258,21 @@ export function fullChange(assignments: AssignmentTables): AssignmentsChange {
   };
 }
 
-export function fullOwnChange({ attachments, tasks, secrets, configs }: OwnAssignments): OwnChange {
+export function fullOwnChange(own: OwnAssignments): OwnChange {
+  const { attachments, tasks, secrets, configs } = own;
   return {
     attachments: { put: [...attachments.values()], remove: [] },
     tasks: { put: [...tasks.values()], remove: [] },
     secrets: { put: [...secrets.values()], remove: [] },
     configs: { put: [...configs.values()], remove: [] },
+    ...allCertificates(own),
   };
+}
+
+function allCertificates({ certificates }: OwnAssignments): OwnChange {
+  return certificates.size === 0
+    ? {}
+    : { certificates: { put: [...certificates.values()], remove: [] } };
 }
 
 export interface Since {
@@ -328,6 +343,7 @@ function ownSince(
       remove: [],
     },
     configs: { put: [...own.configs.values()].filter(({ id }) => configIds.has(id)), remove: [] },
+    ...allCertificates(own),
   };
 }
 
@@ -337,7 +353,8 @@ function ownSince(
  */
 export function splitChange(change: AssignmentsChange): readonly AssignmentsChange[] {
   if (JSON.stringify(change).length <= PART_CHARS_MAX) return [change];
-  const { networks, nodes, services, attachments, tasks, secrets, configs, ...rest } = change;
+  const { networks, nodes, services, attachments, tasks, secrets, configs, certificates, ...rest } =
+    change;
   const { era, version } = change;
   return [
     rest,
@@ -348,6 +365,7 @@ export function splitChange(change: AssignmentsChange): readonly AssignmentsChan
     ...splitTable(tasks).map((part) => ({ era, version, tasks: part })),
     ...splitTable(secrets).map((part) => ({ era, version, secrets: part })),
     ...splitTable(configs).map((part) => ({ era, version, configs: part })),
+    ...splitTable(certificates).map((part) => ({ era, version, certificates: part })),
   ];
 }
 
@@ -399,6 +417,7 @@ function applyOwn(before: OwnAssignments | undefined, change: OwnChange): OwnAss
     tasks,
     secrets: applyTable(before?.secrets, change.secrets),
     configs: applyTable(before?.configs, change.configs),
+    certificates: applyTable(before?.certificates, change.certificates),
   };
   if (!change.tasks && !change.secrets && !change.configs) return after;
   const { secretIds, configIds } = referencesOf(tasks.values());

@@ -12,6 +12,7 @@ import type {
   TaskId,
   Templating,
 } from '../../../base/swarm-model.js';
+import type { AssignedCertificate } from '../../wire/certificate-model.js';
 import type { KeyedAttachment } from '../../wire/model.js';
 import type {
   AssignedBlob,
@@ -28,6 +29,8 @@ export interface OwnAssignments {
   /** Secrets and configs used by tasks that should run. */
   readonly secrets: ReadonlyMap<SecretId, AssignedSecret>;
   readonly configs: ReadonlyMap<ConfigId, AssignedConfig>;
+  /** Only a node that runs the proxy has certificates. The key is the host name. */
+  readonly certificates: ReadonlyMap<string, AssignedCertificate>;
 }
 
 export const NO_OWN_ASSIGNMENTS: OwnAssignments = {
@@ -35,6 +38,7 @@ export const NO_OWN_ASSIGNMENTS: OwnAssignments = {
   tasks: new Map(),
   secrets: new Map(),
   configs: new Map(),
+  certificates: new Map(),
 };
 
 interface BlobRow {
@@ -54,6 +58,8 @@ export interface OwnSource {
   service(id: TaskObject['serviceId']): ServiceObject | undefined;
   secret(id: SecretId): BlobRow | undefined;
   config(id: ConfigId): BlobRow | undefined;
+  /** Returns the certificates that a node with these tasks gets. */
+  certificates?(running: readonly TaskObject[]): readonly AssignedCertificate[];
 }
 
 /** @param before Assignments sent last; unchanged entries are reused. */
@@ -75,6 +81,12 @@ export function projectOwn(source: OwnSource, before: OwnAssignments): OwnAssign
       const row = source.config(id);
       return before.configs.get(id) ?? (row && blobOf(id, row));
     }),
+    certificates: new Map(
+      source.certificates?.([...tasks.values()].filter(shouldRun)).map((row) => {
+        const known = before.certificates.get(row.id);
+        return [row.id, known?.chainPem === row.chainPem ? known : row];
+      }),
+    ),
   };
 }
 

@@ -1,4 +1,5 @@
 import { join } from 'node:path';
+import type * as z from 'zod';
 import {
   makePrivateFolder,
   readFileIfAny,
@@ -7,10 +8,11 @@ import {
 } from '../../../base/io/durable-files.js';
 import { parseJson } from '../../../base/json.js';
 import type { Logger } from '../../../base/logger.js';
+import { assignedCertificateSchema } from '../../wire/certificate-model.js';
 import { type ControlAddress, controlAddressSchema } from '../../wire/model.js';
-import type { AssignedSecret, AssignedTask } from '../../wire/task-model.js';
+import { type AssignedTask, assignedSecretSchema } from '../../wire/task-model.js';
 import { type AssignmentTables, applyChange, fullChange } from '../core/assignments.js';
-import { parseAssignmentsChange } from '../wire/messages.js';
+import { parseAssignmentsChange, type TableChange } from '../wire/messages.js';
 import { SecretCipher } from './secret-cipher.js';
 
 export const ASSIGNMENTS_NAME = 'assignments.json';
@@ -42,7 +44,7 @@ export async function savedTasks(dataDir: string): Promise<readonly AssignedTask
 /** Secrets and registry credentials are never written in plain text. */
 function withoutSecrets(tables: AssignmentTables): AssignmentTables {
   const tasks = [...tables.tasks].map(([id, { registryAuth: _, ...task }]) => [id, task] as const);
-  return { ...tables, secrets: new Map(), tasks: new Map(tasks) };
+  return { ...tables, secrets: new Map(), certificates: new Map(), tasks: new Map(tasks) };
 }
 
 /** Saves the latest assignments, so that an agent can start while no manager is reachable. */
@@ -73,10 +75,12 @@ export class AssignmentsFile {
       const value = JSON.parse(bytes.toString()) as {
         readonly manager?: unknown;
         readonly encryptedSecrets?: unknown;
+        readonly encryptedCertificates?: unknown;
       };
       const change = parseAssignmentsChange(value);
-      const secrets = { put: this.#decrypt(value.encryptedSecrets), remove: [] };
-      const tables = change && applyChange(undefined, { ...change, secrets });
+      const secrets = this.#decrypt(value.encryptedSecrets, assignedSecretSchema);
+      const certificates = this.#decrypt(value.encryptedCertificates, assignedCertificateSchema);
+      const tables = change && applyChange(undefined, { ...change, secrets, certificates });
       if (tables === undefined) throw new Error('unexpected format');
       return { tables, manager: controlAddressSchema.safeParse(value.manager).data };
     } catch (error) {
@@ -110,12 +114,17 @@ export class AssignmentsFile {
       .map((secret) => this.#cipher.encrypt(secret));
   }
 
-  #decrypt(saved: unknown): AssignedSecret[] {
-    if (!Array.isArray(saved)) return [];
-    const secrets = saved.flatMap((text) => this.#cipher.decrypt(text) ?? []);
+  #encryptCertificates({ certificates, cluster }: AssignmentTables): string[] | undefined {
+    if (certificates.size === 0 || cluster.savesSecrets !== true) return undefined;
+    return [...certificates.values()].map((certificate) => this.#cipher.encrypt(certificate));
+  }
+
+  #decrypt<Row>(saved: unknown, schema: z.ZodType<Row>): TableChange<never, Row> {
+    if (!Array.isArray(saved)) return { put: [], remove: [] };
+    const secrets = saved.flatMap((text) => this.#cipher.decrypt(text, schema) ?? []);
     if (secrets.length < saved.length)
       this.#log.warn({ file: this.#path }, 'saved secrets are corrupt: ignored');
-    return secrets;
+    return { put: secrets, remove: [] };
   }
 
   async #run(): Promise<void> {
@@ -125,6 +134,7 @@ export class AssignmentsFile {
         ...fullChange(withoutSecrets(tables)),
         manager,
         encryptedSecrets: this.#encrypt(tables),
+        encryptedCertificates: this.#encryptCertificates(tables),
       });
       this.#next = undefined;
       try {

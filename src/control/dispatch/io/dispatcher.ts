@@ -12,6 +12,7 @@ import type {
   ServiceId,
 } from '../../../base/swarm-model.js';
 import { Channel } from '../../transport/channel.js';
+import type { CertificateRow } from '../../wire/certificate-model.js';
 import type { AttachRequest, KeyedAttachment, NodeRegistration } from '../../wire/model.js';
 import { UNSUPPORTED_REQUEST, type Unsupported } from '../../wire/newer.js';
 import { refusalOf } from '../../wire/refusal.js';
@@ -304,7 +305,8 @@ export class Dispatcher {
       if (row !== undefined) this.#outdatedOwn.add(row.nodeId);
     }
     // A label may have changed whether nodes save the secret.
-    if (table === 'secret' && before !== undefined && after !== undefined)
+    const isRelabelled = table === 'secret' && before !== undefined && after !== undefined;
+    if (isRelabelled || (table === 'certificate' && chainOf(before) !== chainOf(after)))
       for (const nodeId of this.#sessions.keys()) this.#outdatedOwn.add(nodeId);
     if (table !== 'task') return;
     const [from, to] = [before, after] as (TaskObject | undefined)[];
@@ -631,6 +633,7 @@ export class Dispatcher {
 const SHARED_TABLES: ReadonlySet<string> = new Set([
   'cluster',
   'secrets',
+  'acme',
   'node',
   'network',
   'service',
@@ -639,6 +642,8 @@ const SHARED_TABLES: ReadonlySet<string> = new Set([
 function isShared({ table }: RowChange): boolean {
   return SHARED_TABLES.has(table);
 }
+
+const chainOf = (row: unknown) => (row as CertificateRow | undefined)?.issued?.chainPem;
 
 /** Returns true for a service that was removed or is being removed. */
 function isHidden(row: unknown): boolean {

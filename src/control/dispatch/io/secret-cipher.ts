@@ -1,7 +1,7 @@
 import { createSecretKey, hkdfSync, type KeyObject, randomBytes } from 'node:crypto';
+import type * as z from 'zod';
 import { AEAD_TAG_BYTES, decryptAead, encryptAead } from '../../../base/io/aead.js';
 import { parseJson } from '../../../base/json.js';
-import { type AssignedSecret, assignedSecretSchema } from '../../wire/task-model.js';
 
 const NONCE_BYTES = 12;
 const SHAPE = { headerBytes: NONCE_BYTES, authenticatedBytes: 0 };
@@ -10,7 +10,7 @@ const SHAPE = { headerBytes: NONCE_BYTES, authenticatedBytes: 0 };
 export class SecretCipher {
   readonly #key: KeyObject;
   /** Assignments are saved after each change, and secrets rarely change. */
-  readonly #encrypted = new WeakMap<AssignedSecret, string>();
+  readonly #encrypted = new WeakMap<object, string>();
 
   /** @param seed The node's private key. */
   constructor(seed: Uint8Array) {
@@ -18,7 +18,7 @@ export class SecretCipher {
     this.#key = createSecretKey(Buffer.from(key));
   }
 
-  encrypt(secret: AssignedSecret): string {
+  encrypt(secret: object): string {
     const known = this.#encrypted.get(secret);
     if (known !== undefined) return known;
     const plain = Buffer.from(JSON.stringify(secret));
@@ -31,11 +31,11 @@ export class SecretCipher {
   }
 
   /** Returns `undefined` if `text` is damaged or from another node. */
-  decrypt(text: unknown): AssignedSecret | undefined {
+  decrypt<Secret>(text: unknown, schema: z.ZodType<Secret>): Secret | undefined {
     if (typeof text !== 'string') return undefined;
     const message = Buffer.from(text, 'base64');
     if (message.length < NONCE_BYTES + AEAD_TAG_BYTES) return undefined;
     const plain = decryptAead(message, SHAPE, this.#key, message.subarray(0, NONCE_BYTES));
-    return plain && assignedSecretSchema.safeParse(parseJson(plain.toString())).data;
+    return plain && schema.safeParse(parseJson(plain.toString())).data;
   }
 }

@@ -415,7 +415,8 @@ export class Session {
 
   #onConnected(socket: TLSSocket, remote: ControlAddress): void {
     this.#receivedAtMs = performance.now();
-    this.#partial = undefined;
+    // The manager sends all certificates again, so none remains that the node has lost meanwhile.
+    this.#partial = this.#tables && { ...this.#tables, certificates: new Map() };
     this.#remote = remote;
     this.#remoteAddress = socket.remoteAddress;
     this.#problem = describeFailure(remote, 'the session was closed');

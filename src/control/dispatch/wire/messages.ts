@@ -15,6 +15,10 @@ import type {
   TaskId,
 } from '../../../base/swarm-model.js';
 import {
+  type AssignedCertificate,
+  assignedCertificateSchema,
+} from '../../wire/certificate-model.js';
+import {
   type AttachRequest,
   attachmentIdSchema,
   availabilitySchema,
@@ -92,6 +96,8 @@ export interface ClusterFacts {
   readonly policyLabels?: Readonly<Record<string, string>>;
   /** Services name these devices, and each node reports which of them it has. */
   readonly devices?: readonly string[];
+  /** The proxy answers ACME challenges with this thumbprint. It is absent until a host name needs a certificate. */
+  readonly acmeThumbprint?: string;
   readonly requiresEncryption?: boolean;
   /** The node reports this number when it has applied and saved the keys and networks that came with it. */
   readonly encryptionStep?: number;
@@ -123,6 +129,8 @@ export interface AssignmentsChange {
   /** Agents drop secrets and configs that no task uses. */
   readonly secrets?: TableChange<SecretId, AssignedSecret>;
   readonly configs?: TableChange<ConfigId, AssignedConfig>;
+  /** The first change of a session has all of the node's certificates. */
+  readonly certificates?: TableChange<string, AssignedCertificate>;
 }
 
 /** Agent to manager. Responses repeat the number in `request`. */
@@ -269,6 +277,7 @@ const changeSchema: z.ZodType<AssignmentsChange> = z.object({
       reservedSubnets: z.array(z.string()).exactOptional(),
       policyLabels: z.record(z.string(), z.string()).exactOptional(),
       devices: z.array(z.string()).exactOptional(),
+      acmeThumbprint: z.string().exactOptional(),
       requiresEncryption: z.boolean().exactOptional(),
       encryptionStep: versionSchema.exactOptional(),
       savesSecrets: z.boolean().exactOptional(),
@@ -299,6 +308,9 @@ const changeSchema: z.ZodType<AssignmentsChange> = z.object({
     .exactOptional(),
   configs: z
     .object({ put: z.array(assignedConfigSchema), remove: z.array(configIdSchema) })
+    .exactOptional(),
+  certificates: z
+    .object({ put: z.array(assignedCertificateSchema), remove: z.array(z.string()) })
     .exactOptional(),
 });
 

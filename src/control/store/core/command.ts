@@ -28,6 +28,7 @@ import type {
   ServiceId,
   TaskId,
 } from '../../../base/swarm-model.js';
+import type { AcmeAccount, CertificateState } from '../../wire/certificate-model.js';
 import type { AttachRequest } from '../../wire/model.js';
 import type { TaskReport } from '../../wire/task-model.js';
 import type { ClusterSecrets } from './rows.js';
@@ -267,6 +268,16 @@ export type CommandBody =
     }
   | { readonly kind: 'task_remove'; readonly id: TaskId }
   | ({ readonly kind: 'volume_pin' } & PinChange)
+  | { readonly kind: 'acme_account'; readonly revision: number; readonly account: AcmeAccount }
+  /** Replaces the row of a host name, or removes it if `state` is absent. */
+  | {
+      readonly kind: 'certificate_put';
+      readonly name: string;
+      readonly revision: number;
+      readonly state?: CertificateState;
+    }
+  /** A user asks for a new certificate now. */
+  | { readonly kind: 'certificate_request'; readonly name: string }
   /** Creates the task `id` on `nodeId`, to take over from the running task `from`. The orchestrator stops one of the two. */
   | {
       readonly kind: 'task_move';

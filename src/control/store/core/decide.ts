@@ -1,6 +1,7 @@
 import { SUPPORTED_LEVEL } from '../../../base/feature-level.js';
 import type { Command, CommandBody, SingleCommand } from './command.js';
 import { createBlob, removeBlob, updateBlob } from './decide-blob.js';
+import { putAccount, putCertificate, requestCertificate } from './decide-certificate.js';
 import { changeCa, createCluster, updateCluster } from './decide-cluster.js';
 import { advanceEncryption, updateEncryption } from './decide-encryption.js';
 import { attachNodesToIngress, createIngress } from './decide-ingress.js';
@@ -98,6 +99,9 @@ const DECIDE_BY_KIND: { readonly [Kind in CommandBody['kind']]: Decide<Kind> } =
   task_remove: removeTask,
   task_move: moveTask,
   volume_pin: changePin,
+  acme_account: putAccount,
+  certificate_put: putCertificate,
+  certificate_request: requestCertificate,
 };
 
 function isKnown(value: unknown): value is { readonly kind: CommandBody['kind'] } {

@@ -34,7 +34,7 @@ export function touched<Row extends ObjectMeta>(state: ReadonlyState, row: Row, 
 }
 
 /** @throws SwarmError `SWARM_OUT_OF_SEQUENCE` unless the caller has read the latest version. */
-export function checkVersion(row: ObjectMeta, version: number): void {
+export function checkVersion(row: Pick<ObjectMeta, 'version'>, version: number): void {
   if (version !== row.version)
     throw refuse({ code: 'SWARM_OUT_OF_SEQUENCE' }, 'update out of sequence');
 }

@@ -47,6 +47,8 @@ const OBJECT_KINDS: Readonly<Record<TableName, HistoryObjectKind | undefined>> =
   task: 'task',
   removed: undefined,
   pin: undefined,
+  acme: undefined,
+  certificate: undefined,
 };
 
 /** The most recent changes; identical on every manager. */

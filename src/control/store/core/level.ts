@@ -67,6 +67,9 @@ const LEVELS: { readonly [Body in CommandBody as Body['kind']]: LevelRule<Body> 
   task_remove: 1,
   task_move: 6,
   volume_pin: 7,
+  acme_account: 8,
+  certificate_put: 8,
+  certificate_request: 8,
 };
 
 function requiredLevel(command: CommandBody): number {

@@ -9,6 +9,7 @@ import type {
   NodeObject,
   SecretObject,
 } from '../../../base/swarm-model.js';
+import type { AccountRow, CertificateRow } from '../../wire/certificate-model.js';
 import type { GossipKeyText, KeyedAttachment } from '../../wire/model.js';
 
 /** State that only managers may read. */
@@ -66,6 +67,9 @@ export interface Rows {
   readonly removed: RemovedNode;
   /** The key is the name of a service. */
   readonly pin: ServicePins;
+  readonly acme: AccountRow;
+  /** The key is a host name. */
+  readonly certificate: CertificateRow;
 }
 
 export type TableName = keyof Rows;
@@ -83,4 +87,6 @@ export const TABLE_NAMES: readonly TableName[] = [
   'task',
   'removed',
   'pin',
+  'acme',
+  'certificate',
 ];

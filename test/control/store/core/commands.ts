@@ -326,6 +326,22 @@ export const bodies: Readonly<Record<CommandBody['kind'], fc.Arbitrary<CommandBo
       copiedVersion: at,
     } as CommandBody),
   ),
+  acme_account: fc.tuple(fc.nat(2), few).map(([revision, n]) => ({
+    kind: 'acme_account',
+    revision,
+    account: { keyPem: `key${n}`, thumbprint: `print${n}` },
+  })),
+  certificate_put: fc.tuple(fc.nat(1), fc.nat(2), maybe(few)).map(([n, revision, atMs]) => ({
+    kind: 'certificate_put',
+    name: `host${n}.test`,
+    revision,
+    ...(atMs !== undefined && {
+      state: { orders: [{ directory: 'd', atMs, isFinalized: false }] },
+    }),
+  })),
+  certificate_request: fc
+    .nat(1)
+    .map((n) => ({ kind: 'certificate_request', name: `host${n}.test` })),
   task_remove: fc.nat(9).map((n) => ({ kind: 'task_remove', id: taskId(n) })),
 };
 

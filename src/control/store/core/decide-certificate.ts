@@ -1,0 +1,44 @@
+/** The leader decides what to order (`control/acme`). The store only keeps it from overwriting what it has not read. */
+import { type CommandOf, change, checkVersion, type Decision } from './decision.js';
+import { checkSpecSize } from './limits.js';
+import { exhausted, precondition } from './refuse.js';
+import { ONLY_ROW, type ReadonlyState } from './state.js';
+
+const CERTIFICATES_MAX = 8_192;
+
+function nextRevision(row: { readonly revision: number } | undefined, revision: number): number {
+  checkVersion({ version: row?.revision ?? 0 }, revision);
+  return revision + 1;
+}
+
+export function putAccount(state: ReadonlyState, command: CommandOf<'acme_account'>): Decision {
+  const revision = nextRevision(state.row('acme', ONLY_ROW), command.revision);
+  checkSpecSize(command.account, 'the account is too large');
+  return { id: '', changes: [change(state, 'acme', ONLY_ROW, { ...command.account, revision })] };
+}
+
+export function putCertificate(
+  state: ReadonlyState,
+  command: CommandOf<'certificate_put'>,
+): Decision {
+  const { name } = command;
+  const before = state.row('certificate', name);
+  const revision = nextRevision(before, command.revision);
+  if (command.state === undefined)
+    return { id: name, changes: before ? [change(state, 'certificate', name, undefined)] : [] };
+  checkSpecSize(command.state, 'the certificate is too large');
+  if (before === undefined && state.size('certificate') >= CERTIFICATES_MAX)
+    throw exhausted('certificate', `the swarm has ${CERTIFICATES_MAX} certificates`);
+  const after = { ...command.state, name, revision, requests: before?.requests ?? 0 };
+  return { id: name, changes: [change(state, 'certificate', name, after)] };
+}
+
+export function requestCertificate(
+  state: ReadonlyState,
+  { name }: CommandOf<'certificate_request'>,
+): Decision {
+  const row = state.row('certificate', name);
+  if (row === undefined) throw precondition(`the swarm orders no certificate for ${name}`);
+  const after = { ...row, requests: row.requests + 1 };
+  return { id: name, changes: [change(state, 'certificate', name, after)] };
+}

@@ -1,0 +1,112 @@
+/**
+ * The store's rows for certificates of host names (ACME, RFC 8555). They contain private keys, and no API returns them.
+ * All times are by the issuer's clock, because its limits and its certificates follow that clock.
+ */
+import * as z from 'zod';
+
+export const CERTIFICATES_LEVEL = 8;
+
+/** A failed exchange with an issuer. */
+export interface AcmeFailure {
+  readonly directory: string;
+  readonly atMs: number;
+  readonly reason: string;
+  /** This many attempts have failed in a row. */
+  readonly count: number;
+  /** The issuer has asked by `Retry-After` not to return before this time. */
+  readonly retryAfterMs?: number;
+  /** Names the settings and users' requests at that time. Another value ends the back-off, but not `retryAfterMs`. */
+  readonly cause: string;
+}
+
+/** The swarm has one account key, which it uses with every issuer. */
+export interface AcmeAccount {
+  readonly keyPem: string;
+  /** Every proxy answers a challenge with `TOKEN.THUMBPRINT` (RFC 8555 §8.1). The value is public. */
+  readonly thumbprint: string;
+  readonly registration?: {
+    readonly directory: string;
+    readonly url: string;
+    readonly email?: string;
+    /** This is the key id of the external account binding. */
+    readonly bindingId?: string;
+  };
+  /** The failure concerns the issuer or the account, so it delays all names. */
+  readonly failure?: AcmeFailure;
+}
+
+export interface IssuedCertificate {
+  readonly directory: string;
+  /** The host's certificate comes first. */
+  readonly chainPem: string;
+  readonly keyPem: string;
+  readonly notBeforeMs: number;
+  readonly notAfterMs: number;
+  readonly obtainedAtMs: number;
+  /** The certificate fulfils this many of the row's `requests`. */
+  readonly requests: number;
+}
+
+export interface OpenOrder {
+  /** The order belongs to this account. */
+  readonly accountUrl: string;
+  readonly keyPem: string;
+  /** The URL is absent until the issuer's answer is stored. Nothing is validated or issued before that. */
+  readonly url?: string;
+}
+
+/** An order as the rate limits count it. It is stored before the request that it counts. */
+export interface CountedOrder {
+  readonly directory: string;
+  /** This is the time of the order's last step that an issuer may count. */
+  readonly atMs: number;
+  /** The issuer may have issued a certificate. */
+  readonly isFinalized: boolean;
+}
+
+/** The leader's check whether a name leads to the swarm's proxy. */
+export interface NameCheck {
+  /** `foreign`: another server answers. `silent`: no address answers, as behind NAT without hairpin. */
+  readonly verdict: 'reached' | 'no-proxy' | 'unresolved' | 'foreign' | 'silent';
+  readonly detail: string;
+  /** The verdict has been the same since this time. */
+  readonly sinceMs: number;
+  /** A check has succeeded before, so the leader is able to see the proxy. */
+  readonly hasPassed: boolean;
+}
+
+export interface CertificateState {
+  readonly issued?: IssuedCertificate;
+  readonly order?: OpenOrder;
+  /** The oldest comes first, and an open order is the last. */
+  readonly orders: readonly CountedOrder[];
+  readonly failure?: AcmeFailure;
+  readonly check?: NameCheck;
+}
+
+export interface AccountRow extends AcmeAccount {
+  /** A write names the revision that it replaces, which is 0 for a new row. */
+  readonly revision: number;
+}
+
+/** The row outlives the name's service, so that a new deployment reuses the certificate. */
+export interface CertificateRow extends CertificateState {
+  readonly name: string;
+  readonly revision: number;
+  /** Users have asked this often for a new certificate. A request leaves `revision` unchanged. */
+  readonly requests: number;
+}
+
+/** A certificate as a node that runs the proxy receives it. */
+export interface AssignedCertificate {
+  /** This is the host name. */
+  readonly id: string;
+  readonly chainPem: string;
+  readonly keyPem: string;
+}
+
+export const assignedCertificateSchema: z.ZodType<AssignedCertificate> = z.object({
+  id: z.string(),
+  chainPem: z.string(),
+  keyPem: z.string(),
+});
