@@ -54,6 +54,8 @@ const BOOT = `
   exec unshare --cgroup sh -ec 'mount -t cgroup2 cgroup /sys/fs/cgroup
     exec env -i container=test /lib/systemd/systemd --unit=multi-user.target'`;
 
+let bootedCount = 0;
+
 /** A host with systemd as process 1, in namespaces of its own: a power off ends only these. */
 export class SystemdHost {
   readonly #cgroup: string;
@@ -70,7 +72,7 @@ export class SystemdHost {
    */
   static async boot(t: Teardown, image: string, packages: string): Promise<SystemdHost> {
     const own = /^0::(.*)$/m.exec(readFileSync('/proc/self/cgroup', 'utf8'))?.[1] ?? '/';
-    const cgroup = join(CGROUPS ?? '', own, `shoal-test-${process.pid}`);
+    const cgroup = join(CGROUPS ?? '', own, `shoal-test-${process.pid}-${++bootedCount}`);
     mkdirSync(cgroup);
     const env = { DIR: scratch(t), IMAGE: image, PACKAGES: packages, CGROUP: cgroup, BOOT };
     const unshare = ['unshare', '--pid', '--mount-proc', '--net', '--uts', '--kill-child'];
@@ -86,11 +88,17 @@ export class SystemdHost {
     return host;
   }
 
+  /** This is the id of its systemd, as this machine sees it. */
+  get pid(): number {
+    const procs = readFileSync(join(this.#cgroup, 'init.scope/cgroup.procs'), 'utf8');
+    return Number.parseInt(procs, 10);
+  }
+
   /** Runs a shell script. Throws if it fails. @returns Its output. */
   async sh(script: string): Promise<string> {
-    const [init] = readFileSync(join(this.#cgroup, 'init.scope/cgroup.procs'), 'utf8').split('\n');
-    const enter = ['nsenter', `--target=${init}`, '--mount', '--net', '--uts', '--ipc', '--pid'];
-    const env = ['env', '-i', 'PATH=/usr/sbin:/usr/bin:/sbin:/bin', 'HOME=/run'];
+    const target = `--target=${this.pid}`;
+    const enter = ['nsenter', target, '--mount', '--net', '--uts', '--ipc', '--pid'];
+    const env = ['env', '-i', 'PATH=/usr/sbin:/usr/bin:/sbin:/bin:/usr/local/bin', 'HOME=/run'];
     const argv = [...enter, '--cgroup', ...env, 'bash', '-ec', script];
     return (await must(argv, { timeoutMs: 180_000 })).trim();
   }
