@@ -1,10 +1,20 @@
 import { AgentError } from '../base/error.js';
 
+export type SshFailure =
+  | 'no-ssh'
+  | 'unreachable'
+  | 'unknown-key'
+  | 'changed-key'
+  | 'refused'
+  | 'lost';
+
 export type CliErrorDetail =
   /** Invalid command line. */
   | { readonly code: 'CLI_USAGE' }
   /** No agent answers on the socket. */
   | { readonly code: 'CLI_UNREACHABLE'; readonly socket: string }
+  /** ssh could not log in, or lost its connection. */
+  | { readonly code: 'CLI_SSH'; readonly failure: SshFailure }
   /** The agent rejected the request; `refusal` is its error code, if any. */
   | { readonly code: 'CLI_REFUSED'; readonly status: number; readonly refusal: string | undefined }
   /** `shoal run` failed before the command could start. */
