@@ -2,6 +2,7 @@ import { CRON_PATTERN, TIME_ZONE } from './cron.js';
 import { CDI_KIND, DEVICE_LIST, UNIT_REQUEST } from './device-values.js';
 
 import { ADDRESS_MODES, FLOATING_ADDRESSES } from './floating-addresses.js';
+import { CERTIFICATE_SOURCE, HOST_NAMES, PATH_PREFIX, PROXY_IMAGE } from './http-values.js';
 
 import {
   ADDRESS_RANGES,
@@ -86,6 +87,7 @@ const DEVICE = {
   ...({ level: 7, isAppliedByNode: true } as const),
 };
 const FLOATING = { ...CHECK, level: 7 } as const;
+const HTTP = { ...CHECK, level: 8 } as const;
 const INTERNAL = { refusedOn: [], isKernelCapable: true, isInternal: true, syntax: TEXT } as const;
 
 /** Every `shoal.*` label. A test compares the manual's tables with it. */
@@ -258,6 +260,44 @@ export const LABELS = {
     ...ACCESS,
     syntax: FLOW_RATE,
     help: 'new flows a second for each client, port and node, with a burst of N',
+  },
+
+  'shoal.http.host': {
+    ...HTTP,
+    syntax: HOST_NAMES,
+    help: 'host names whose requests go to the service',
+  },
+  'shoal.http.port': {
+    ...HTTP,
+    syntax: positive(65_535, 'a port number'),
+    default: '80',
+    help: 'port at which the tasks serve plain HTTP',
+  },
+  'shoal.http.path': {
+    ...HTTP,
+    syntax: PATH_PREFIX,
+    default: '/',
+    help: 'only requests for this path and those below it go to the service',
+  },
+  'shoal.http.certificate': {
+    ...HTTP,
+    syntax: CERTIFICATE_SOURCE,
+    default: 'auto',
+    help: 'where the certificate of the names comes from',
+  },
+  'shoal.http.proxy': {
+    ...HTTP,
+    isAppliedByNode: true,
+    syntax: BOOLEAN,
+    default: 'false',
+    help: 'the tasks are Caddy, and get all routes and certificates',
+  },
+  'shoal.http.image': {
+    ...HTTP,
+    scopes: ['swarm'],
+    refusedOn: ['swarm'],
+    syntax: PROXY_IMAGE,
+    help: 'image of the proxy that Shoal creates',
   },
 
   'shoal.accept': {
@@ -440,6 +480,11 @@ export const LABELS = {
     ...INTERNAL,
     scopes: ['service'],
     help: 'hash by which shoal stack deploy recognizes an unchanged service',
+  },
+  'shoal.http.made-with': {
+    ...INTERNAL,
+    scopes: ['service'],
+    help: 'the image that Shoal has last chosen for the proxy that it created',
   },
   'shoal.bench': {
     ...INTERNAL,

@@ -18,6 +18,7 @@ const SAMPLES = [
   'true',
   '0 3 * * *',
   'UTC',
+  'shop.example.org',
 ];
 
 function needsProxy(labels: Record<string, string>): boolean | undefined {

@@ -1,0 +1,65 @@
+import { execFileSync, spawnSync } from 'node:child_process';
+import { cpSync, mkdirSync, mkdtempSync, realpathSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { dirname, join } from 'node:path';
+
+/** An engine asks no registry for this name, because port 1 of its loopback is closed. */
+export const CADDY_IMAGE = 'localhost:1/shoal-test/caddy:2';
+
+export interface Caddy {
+  readonly path: string;
+  readonly version: string;
+  /** Caddy has `stream_close_delay` from 2.7 on. */
+  readonly keepsWebSockets: boolean;
+}
+
+/** Returns each `caddy` in PATH and the program that SHOAL_TEST_CADDY names, the newest first. */
+export function findCaddies(): Caddy[] {
+  const found = spawnSync('which', ['-a', 'caddy'], { encoding: 'utf8' }).stdout.split('\n');
+  const paths = [...found, process.env.SHOAL_TEST_CADDY ?? ''].filter((path) => path !== '');
+  return [...new Set(paths.map((path) => realpathSync(path)))]
+    .map((path) => {
+      const output = execFileSync(path, ['version'], { encoding: 'utf8' });
+      const [version = '2.99', minor = '99'] = /2\.(\d+)\.\d+/.exec(output) ?? [];
+      return { path, version, keepsWebSockets: Number(minor) >= 7 };
+    })
+    .sort((a, b) => b.version.localeCompare(a.version, 'en', { numeric: true }));
+}
+
+export function whyNoCaddy(): string | undefined {
+  return findCaddies().length === 0 ? 'needs caddy' : undefined;
+}
+
+/** Gives each engine an image with the real Caddy, laid out like the official one. The default is the newest Caddy. */
+export function importCaddyImage(
+  engineSockets: readonly string[],
+  { image = CADDY_IMAGE, program = findCaddies()[0]?.path ?? '' } = {},
+): void {
+  const folder = mkdtempSync(join(tmpdir(), 'shoal-caddy-'));
+  try {
+    const root = join(folder, 'root');
+    const copy = (from: string, to: string) => {
+      mkdirSync(dirname(join(root, to)), { recursive: true });
+      cpSync(realpathSync(from), join(root, to));
+    };
+    copy(program, '/usr/bin/caddy');
+    // The official program is static. Others need the loader, which ldd omits for a program without libraries.
+    const libraries = spawnSync('ldd', [program, '/bin/true'], { encoding: 'utf8' }).stdout;
+    for (const [, path = ''] of libraries.matchAll(/(\/\S+) \(0x/g)) copy(path, path);
+    for (const path of ['config/caddy', 'data/caddy', 'etc/caddy', 'srv', 'tmp'])
+      mkdirSync(join(root, path), { recursive: true });
+    writeFileSync(join(root, 'etc/caddy/Caddyfile'), ':80 {\n\trespond "Caddy works!"\n}\n');
+    const tar = join(folder, 'root.tar');
+    execFileSync('tar', ['-C', root, '-cf', tar, '.']);
+    const changes = [
+      'CMD ["caddy","run","--config","/etc/caddy/Caddyfile","--adapter","caddyfile"]',
+      'ENV XDG_CONFIG_HOME=/config XDG_DATA_HOME=/data PATH=/usr/sbin:/usr/bin:/sbin:/bin',
+      'WORKDIR /srv',
+      'EXPOSE 80 443 443/udp 2019',
+    ].flatMap((change) => ['-c', change]);
+    for (const socket of engineSockets)
+      execFileSync('docker', ['-H', `unix://${socket}`, 'import', ...changes, tar, image]);
+  } finally {
+    rmSync(folder, { recursive: true, force: true });
+  }
+}
