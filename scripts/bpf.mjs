@@ -21,7 +21,7 @@ const sourceNames = (folder) =>
     .sort();
 
 export function sourceHash(folder = BPF_FOLDER) {
-  const hash = createHash('sha256').update(FLAGS);
+  const hash = createHash('sha256').update(FLAGS + clearStackSlots);
   for (const name of sourceNames(folder)) hash.update(readFileSync(join(folder, name)));
   return hash.digest('hex');
 }
@@ -67,12 +67,47 @@ function programsOf(elf) {
     });
 }
 
+/**
+ * Aligns each stack variable in optimized LLVM IR, and clears it with 8-byte stores where its lifetime begins.
+ *
+ * The verifier takes a stack slot's old content for dead only after a store of all 8 bytes. Variables share slots, so it
+ * would otherwise follow the code again for each thing that an earlier variable has left there, which doubles its work.
+ *
+ * @param {string} ir
+ */
+function clearStackSlots(ir) {
+  let count = 0;
+  // The pointer types are `i8*` before LLVM 15, and `ptr` since.
+  const start = /call void @llvm\.lifetime\.start\.\w+\(i64 (\d+), (\S+) (?:nonnull )?(%\w+)\).*/g;
+  return ir
+    .replaceAll(/(= alloca .*, align) [124]\b/g, '$1 8')
+    .replaceAll(start, (line, bytes, type, variable) => {
+      const words = `%words${count++}`;
+      const wordsType = type === 'ptr' ? type : 'i64*';
+      const stores = Array.from({ length: Math.ceil(bytes / 8) }, (_, i) => [
+        `${words}.${i} = getelementptr i64, ${wordsType} ${words}, i64 ${i}`,
+        `store volatile i64 0, ${wordsType} ${words}.${i}, align 8`,
+      ]);
+      const cast = `${words} = bitcast ${type} ${variable} to ${wordsType}`;
+      return [line, cast, ...stores.flat()].join('\n');
+    });
+}
+
+/** Returns the object file. @param {string} path */
+function compile(path) {
+  const flags = [...FLAGS.split(' '), '-o', '-'];
+  const source = [`-I/usr/include/${machine()}-linux-gnu`, '-S', '-emit-llvm', path];
+  const ir = execFileSync('clang', [...flags, ...source], { encoding: 'utf8', maxBuffer: 1 << 26 });
+  const input = clearStackSlots(ir);
+  const rest = ['-Xclang', '-disable-llvm-passes', '-c', '-x', 'ir', '-'];
+  return execFileSync('clang', [...flags, ...rest], { input });
+}
+
 /** The text of the module. */
 export function compileBytecode(folder = BPF_FOLDER) {
-  const flags = [...FLAGS.split(' '), `-I/usr/include/${machine()}-linux-gnu`, '-c', '-o', '-'];
   const programs = sourceNames(folder)
     .filter((name) => name.endsWith('.c'))
-    .flatMap((name) => programsOf(execFileSync('clang', [...flags, name], { cwd: folder })));
+    .flatMap((name) => programsOf(compile(join(folder, name))));
   return [
     `// Generated from ../bpf by scripts/bpf.mjs with clang ${clangVersion()}. Do not edit.`,
     `// Source hash: ${sourceHash(folder)}`,

@@ -147,3 +147,19 @@ t.test(
     t.ok(readdirSync('/proc/self/fd').length <= before);
   },
 );
+
+t.test(
+  'the verifier follows an instruction only a few times',
+  { skip: skipWithoutBpf() },
+  async (t) => {
+    const programs = new Programs();
+    t.teardown(() => programs.close());
+    let followed = 0;
+    for (const fd of Object.values(programs.fds))
+      followed += Number(
+        /verified_insns:\s(\d+)/.exec(readFileSync(`/proc/self/fdinfo/${fd}`, 'utf8'))?.[1],
+      );
+    // Each start of a data process pays 2 µs for each, and Linux 6.18 follows 166,000.
+    t.ok(followed < 250_000, `${followed} instructions`);
+  },
+);
