@@ -353,6 +353,14 @@ export class ActiveSwarm {
     const { config, log, saved, identity, assignments } = options;
     // The data process would refuse a missing driver with less of a reason.
     ingressDriverKind(config);
+    const data = await DataClient.open({
+      settings: dataSettingsOf(options),
+      dataDir: config.dataDir,
+      seed: identity.seed,
+      address: saved.dataPathAddress,
+      log,
+    });
+    // Gossip opens last: until it admits the members, each of their dials would cost both sides a handshake.
     const gossip = await Gossip.open({
       self: identity.nodeId,
       bindAddress:
@@ -366,15 +374,8 @@ export class ActiveSwarm {
       keys: assignments.gossipKeys,
       seed: identity.seed,
       log: log.child({ part: 'gossip' }),
-    });
-    const data = await DataClient.open({
-      settings: dataSettingsOf(options),
-      dataDir: config.dataDir,
-      seed: identity.seed,
-      address: saved.dataPathAddress,
-      log,
     }).catch(async (error) => {
-      await gossip.close();
+      await data.close(false);
       throw error;
     });
     const { driver, reason } = data.facts;
