@@ -1,6 +1,8 @@
 import t from 'tap';
 import { RoundTrees } from '../../src/gossip/core/round-tree.js';
 import { SILENT_MS } from '../../src/gossip/core/rounds.js';
+import { SILENCE_INTERVAL_MS } from '../../src/gossip/core/silent-members.js';
+import { CrowdedWorld } from './crowded-world.js';
 import type { SimNode } from './records-world.js';
 import { type Ended, RoundsWorld, TOPIC } from './rounds-world.js';
 
@@ -42,8 +44,39 @@ t.test('a frozen node costs the swarm one timeout, and counts again when it wake
     world.run(500);
     t.ok(world.agree(TOPIC));
     t.ok([0, 1, 2, 3].every((index) => isClean(world.confirm(world.node(index)))));
+    world.run(SILENCE_INTERVAL_MS);
   }
   t.strictSame(world.violations, []);
+});
+
+t.test('no origin dials a frozen node', async (t) => {
+  const world = RoundsWorld.settled(2, 24);
+  const frozen = world.node(23);
+  const neighbours = [...frozen.connections];
+  frozen.frozen = [];
+  for (const node of world.up().slice(0, 23)) world.confirm(node);
+  t.strictSame([...frozen.connections], neighbours);
+});
+
+t.test('rounds do not prolong an overload of all nodes', async (t) => {
+  for (let seed = 1; seed <= FACTOR; seed++) {
+    const [idle, overloaded] = [0, 200].map((workMsMax) => {
+      const world = CrowdedWorld.settled(seed, 40);
+      let otherMs = 0;
+      for (const node of world.up())
+        for (let i = 0; i < 4; i++) {
+          const workMs = world.prng.nextFloat() * workMsMax;
+          otherMs += workMs;
+          world.after(world.prng.nextBelow(4000), () => world.occupy(node, workMs));
+        }
+      for (let i = 0; i < 12; i++) world.confirm(world.node(1 + (i % 2)));
+      world.run(5000);
+      t.ok(isClean(world.confirm(world.node(1))));
+      t.strictSame([world.connectionCount, world.violations], [0, []]);
+      return world.spentMs - otherMs;
+    }) as [number, number];
+    t.ok(overloaded < 4 * idle, `seed ${seed}: ${overloaded} ms against ${idle} ms`);
+  }
 });
 
 t.test('a node that was paused itself calls no other silent', async (t) => {
@@ -138,8 +171,8 @@ t.test('the tree of 5,000 members is shallow, and that of a small topic is small
   trees.setMembers(new Map(ids.map((id) => [id, { id, address: id, port: 1, state: 'alive' }])));
   const plan = (members: string[]) => {
     const targets = new Set(members);
-    const request = { targets, asked: targets, topics: [members], direct: new Set<string>() };
-    return trees.plan({ ...request, mayRelay: () => true });
+    const request = { targets, asked: targets, topics: [members] };
+    return trees.plan({ ...request, mayRelay: () => true, isPreferred: () => true });
   };
   const tree = plan(ids);
   const ends: number[] = [];

@@ -428,6 +428,7 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
   }
 
   #onRoundMessage(member: string, message: RoundMessage, nowMs: number): void {
+    this.#timeouts.delete(member);
     if (message.kind !== 'digests') this.#rounds.receive(member, message, nowMs);
     else if (this.table.differingTopics(message.topics).length > 0)
       this.#scheduleExchange(member, nowMs);

@@ -39,6 +39,10 @@ export class RoundHop {
     return this.request.tree.slice(index, index + this.#sizeAt(index));
   }
 
+  parentAt(index: number): string {
+    return this.request.tree.findLast(({ size }, at) => at < index && at + size > index)?.id ?? '';
+  }
+
   setOwn(outcome: Outcome): void {
     this.#set(0, 1, outcome);
   }

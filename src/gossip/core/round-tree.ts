@@ -12,9 +12,9 @@ export interface TreeRequest {
   readonly asked: Pick<ReadonlySet<string>, 'has'>;
   /** Lists the other subscribers of each topic of the round. */
   readonly topics: readonly (readonly string[])[];
-  /** These targets become children of the root, and have none themselves. */
-  readonly direct: ReadonlySet<string>;
   readonly mayRelay: (id: string) => boolean;
+  /** Other links are used only where no path of these exists, which is still cheaper than a new connection. */
+  readonly isPreferred: (parent: string, child: string) => boolean;
 }
 
 /** Plans the trees of this node's rounds along the connections that the members keep anyway. */
@@ -60,7 +60,7 @@ export class RoundTrees {
   }
 
   /** Searches breadth first, and returns the parent of each member that it has found. */
-  #search({ targets, topics, direct, mayRelay }: TreeRequest): ReadonlyMap<string, string> {
+  #search({ targets, topics, mayRelay, isPreferred }: TreeRequest): ReadonlyMap<string, string> {
     const self = this.#self;
     const graphs = [
       ...topics
@@ -69,16 +69,17 @@ export class RoundTrees {
       this.#swarmNeighbours(),
     ];
     const parents = new Map([[self, self]]);
-    let left = [...targets].filter((id) => id !== self && !direct.has(id)).length;
-    for (const parent of parents.keys()) {
-      if (left === 0) break;
-      if (parent !== self && !mayRelay(parent)) continue;
-      for (const id of graphs.flatMap((graph) => graph.get(parent) ?? [])) {
-        if (parents.has(id) || direct.has(id)) continue;
-        parents.set(id, parent);
-        if (targets.has(id)) left -= 1;
+    let left = [...targets].filter((id) => id !== self).length;
+    for (const mayUse of [isPreferred, () => true])
+      for (const parent of parents.keys()) {
+        if (left === 0) break;
+        if (parent !== self && !mayRelay(parent)) continue;
+        for (const id of graphs.flatMap((graph) => graph.get(parent) ?? [])) {
+          if (parents.has(id) || !mayUse(parent, id)) continue;
+          parents.set(id, parent);
+          if (targets.has(id)) left -= 1;
+        }
       }
-    }
     return parents;
   }
 

@@ -1,11 +1,11 @@
 import { groupBy } from '../../base/collections.js';
 import type { Delta } from '../wire/record-delta.js';
-import {
-  type OutcomeRun,
-  type RoundMessage,
-  type RoundReport,
-  type RoundRequest,
-  SILENT_MEMBERS_MAX,
+import type {
+  OutcomeRun,
+  RoundMessage,
+  RoundReport,
+  RoundRequest,
+  TreeMember,
 } from '../wire/round.js';
 import type { AcknowledgementInput, AcknowledgementRequest } from './acknowledgements.js';
 import type { RecordMember } from './record-dialer.js';
@@ -15,8 +15,6 @@ import { SilentMembers } from './silent-members.js';
 
 /** A member whose subtree has not answered by then reports what it has, which shows that it runs. */
 const RECEIPT_MS = 150;
-/** Later outcomes are collected for this time. */
-const NEWS_MS = 20;
 /** A child without a report is silent after this time, or after twice the time that its last first report took. */
 export const SILENT_MS = 600;
 /** A hop ends after this time. It is also the patience with a member that is dialed, or across a metered link or a detour. */
@@ -91,15 +89,20 @@ export class Rounds {
   readonly #trees: RoundTrees;
   readonly #silent: SilentMembers;
   readonly #running = new Map<number, Running>();
-  /** Holds the time until which each member is avoided. */
-  readonly #avoided = new Map<string, number>();
+  /** The fault may also be in the link to an avoided member, so it gets none of these parents again. */
+  readonly #avoided = new Map<
+    string,
+    { readonly untilMs: number; readonly parents: Set<string> }
+  >();
   /** Holds the time that the last first report of each child took, if that was long. */
   readonly #slowMs = new Map<string, number>();
   /** Holds the time of the request that each silent child has left unanswered. */
   readonly #overdueMs = new Map<string, number>();
   #members: ReadonlyMap<string, RecordMember> = new Map();
   #lastRound: number;
-  /** At this time a round tells all members who is silent, and that this one is not. */
+  /** The next notice goes to these members, or to all. */
+  #notified: Set<string> | 'all' = new Set();
+  /** At this time a round says who is silent, and that this member is not. */
   #noticeMs = Number.POSITIVE_INFINITY;
   #noticedMs = Number.NEGATIVE_INFINITY;
   #ready = emptyReady();
@@ -187,8 +190,10 @@ export class Rounds {
     if (this.#noticeMs > nowMs) return;
     this.#noticeMs = Number.POSITIVE_INFINITY;
     this.#noticedMs = nowMs;
-    const all = [...this.#members.keys()].filter((id) => this.#isReachable(id));
-    this.#start([], [], all, nowMs);
+    const ids = this.#notified === 'all' ? this.#members.keys() : this.#notified;
+    const notified = [...ids].filter((id) => this.#isReachable(id));
+    this.#notified = new Set();
+    this.#start([], [], notified, nowMs);
   }
 
   /** Returns whether another member runs and takes rounds. */
@@ -223,15 +228,14 @@ export class Rounds {
     if (targets.size === 0) return;
     // A silent member is not asked, and gossip may carry the deltas. After a restart it would never learn what to refute.
     for (const id of this.#silent.ids) if (this.#isReachable(id)) targets.add(id);
-    for (const [id, untilMs] of this.#avoided) if (untilMs <= nowMs) this.#avoided.delete(id);
-    const avoided = [...this.#avoided.keys()].slice(0, SILENT_MEMBERS_MAX);
+    for (const [id, { untilMs }] of this.#avoided) if (untilMs <= nowMs) this.#avoided.delete(id);
     const tree = this.#trees.plan({
       targets,
       asked: requests,
       topics,
-      // The fault may be in the link from their last parent.
-      direct: new Set([...this.#silent.ids, ...avoided]),
       mayRelay: (id) => this.#mayRelay(id),
+      isPreferred: (parent, child) =>
+        !this.#avoided.has(parent) && !this.#avoided.get(child)?.parents.has(parent),
     });
     const request: RoundRequest = {
       kind: 'request',
@@ -249,9 +253,8 @@ export class Rounds {
 
   #mayRelay(id: string): boolean {
     const { state, isIndirect } = this.#members.get(id) ?? {};
-    return (
-      state === 'alive' && !isIndirect && !this.#avoided.has(id) && this.#peers.takesRounds(id)
-    );
+    if (this.#silent.ids.has(id)) return false;
+    return state === 'alive' && !isIndirect && this.#peers.takesRounds(id);
   }
 
   #isRunning(id: string): boolean {
@@ -265,9 +268,9 @@ export class Rounds {
     if (this.#members.has(origin)) this.#silent.hear(origin, incarnation);
     for (const member of silent) {
       if (member.id === this.#self) {
-        this.#silent.refute(member.incarnation);
-        this.#noticeSoon(nowMs);
-      } else if (this.#isRunning(member.id)) this.#silent.add(member);
+        // An origin that repeats what is refuted has missed the notice, or has not read it yet.
+        this.#noticeSoon(this.#silent.refute(member.incarnation) ? undefined : origin, nowMs);
+      } else if (this.#isRunning(member.id)) this.#silent.add(member, nowMs);
     }
     if (this.#running.size < HOPS_MAX && tree[0]?.id === this.#self) {
       this.#run(request, { parent, requests: new Map(), deltas: [] }, nowMs);
@@ -316,7 +319,8 @@ export class Rounds {
   #silentAtMs({ listeningMs, dialed }: Running, child: string): number {
     const { isMetered, isIndirect } = this.#members.get(child) ?? {};
     if (isMetered || isIndirect || dialed.includes(child)) return listeningMs + HOP_MS_MAX;
-    return listeningMs + Math.max(SILENT_MS, 2 * (this.#slowMs.get(child) ?? 0));
+    const patienceMs = Math.max(SILENT_MS, 2 * (this.#slowMs.get(child) ?? 0));
+    return Math.max(listeningMs + patienceMs, this.#silent.nextFindingMs);
   }
 
   #expire(running: Running, nowMs: number): void {
@@ -345,8 +349,10 @@ export class Rounds {
       this.#ready.sends.push({ member: parent, message });
       running.hasReported = true;
       running.reportMs = Number.POSITIVE_INFINITY;
-    } else if (running.hasReported && hop.hasNews)
-      running.reportMs = Math.min(running.reportMs, nowMs + NEWS_MS);
+    } else if (running.hasReported && hop.hasNews) {
+      // The intervals double, so that a slow round has few more reports than a fast one.
+      running.reportMs = Math.min(running.reportMs, 2 * nowMs - running.startedMs);
+    }
   }
 
   /** Turns the new outcomes of this node's round into answers, and repairs what has failed. */
@@ -355,30 +361,35 @@ export class Rounds {
     const answers: { readonly request: number; readonly facts: readonly string[] }[] = [];
     for (const { first, count, verdict, lacking } of running.hop.takeNews()) {
       const holding = verdict === 'answered' ? facts.filter((_, i) => !lacking.includes(i)) : [];
-      for (const { id } of tree.slice(first, first + count)) {
+      for (const [offset, { id }] of tree.slice(first, first + count).entries()) {
         const request = running.requests.get(id);
         if (request !== undefined) answers.push({ request, facts: holding });
-        if (verdict !== 'answered') this.#onMissed(running, id, verdict, nowMs);
+        if (verdict !== 'answered') this.#onMissed(running, first + offset, verdict, nowMs);
       }
     }
     if (answers.length > 0) this.#ready.results.push({ kind: 'answers', answers });
   }
 
-  #onMissed(running: Running, id: string, verdict: OutcomeRun['verdict'], nowMs: number): void {
-    const { silent, facts } = running.hop.request;
+  #onMissed(running: Running, index: number, verdict: OutcomeRun['verdict'], nowMs: number): void {
+    const { silent, facts, tree } = running.hop.request;
+    const { id } = tree[index] as TreeMember;
     // The request waits in the link to a member that was known to be silent.
     if (id === this.#self || silent.some((member) => member.id === id)) return;
     this.#ready.undelivered.push(...running.deltas);
     running.deltas = [];
     if (verdict === 'unreached' || !this.#isRunning(id)) return;
-    this.#avoided.set(id, nowMs + AVOIDED_MS);
+    const parents = new Set(this.#avoided.get(id)?.parents).add(running.hop.parentAt(index));
+    this.#avoided.set(id, { untilMs: nowMs + AVOIDED_MS, parents });
     // Only a confirmation is waited for. If notices found members silent, an overloaded swarm would never stop sending them.
-    if (facts.length === 0) return;
+    if (verdict !== 'silent' || facts.length === 0 || nowMs < this.#silent.nextFindingMs) return;
     const member = { id, incarnation: this.#silent.incarnationOf(id) };
-    if (verdict === 'silent' && this.#silent.add(member)) this.#noticeSoon(nowMs);
+    if (this.#silent.add(member, nowMs)) this.#noticeSoon(undefined, nowMs);
   }
 
-  #noticeSoon(nowMs: number): void {
+  /** @param only Without it, all members are notified. */
+  #noticeSoon(only: string | undefined, nowMs: number): void {
+    if (only === undefined) this.#notified = 'all';
+    else if (this.#notified !== 'all' && this.#members.has(only)) this.#notified.add(only);
     this.#noticeMs = Math.max(nowMs, this.#noticedMs + NOTICE_INTERVAL_MS);
   }
 }

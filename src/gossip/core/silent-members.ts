@@ -1,16 +1,24 @@
 import { SILENT_MEMBERS_MAX, type SilentMember } from '../wire/round.js';
 
+/** This many members can become silent at once, and then one in each interval. */
+const BURST_MEMBERS = 3;
+export const SILENCE_INTERVAL_MS = 5000;
+
 /**
  * Lists the members that did not answer a round, on any node. Every request carries the list of its origin, so that
  * a frozen agent costs the whole swarm one timeout. As in SWIM, only the member itself ends that, by a higher
  * incarnation.
  *
- * More silent members than the list holds are a partition, which is left to the failure detector.
+ * Each entry costs every member two rounds. Many in a short time mean that the swarm is overloaded, which those rounds
+ * would prolong, or a partition, which is left to the failure detector. Every node therefore limits their rate by all
+ * entries that it has seen.
  */
 export class SilentMembers {
   readonly #self: string;
   readonly #incarnations = new Map<string, number>();
   readonly #silent = new Set<string>();
+  /** This time advances by one interval for each new entry (GCRA). */
+  #pacedUntilMs = Number.NEGATIVE_INFINITY;
   #hasChanged = false;
 
   constructor(self: string) {
@@ -19,6 +27,11 @@ export class SilentMembers {
 
   get ids(): ReadonlySet<string> {
     return this.#silent;
+  }
+
+  /** From this time on, this node may find another member silent. */
+  get nextFindingMs(): number {
+    return this.#pacedUntilMs - (BURST_MEMBERS - 1) * SILENCE_INTERVAL_MS;
   }
 
   incarnationOf(id: string): number {
@@ -30,11 +43,12 @@ export class SilentMembers {
   }
 
   /** @returns Whether the member was added. */
-  add({ id, incarnation }: SilentMember): boolean {
+  add({ id, incarnation }: SilentMember, nowMs: number): boolean {
     if (incarnation < this.incarnationOf(id)) return false;
     this.#incarnations.set(id, incarnation);
     if (this.#silent.has(id) || this.#silent.size >= SILENT_MEMBERS_MAX) return false;
     this.#silent.add(id);
+    this.#pacedUntilMs = Math.max(this.#pacedUntilMs, nowMs) + SILENCE_INTERVAL_MS;
     this.#hasChanged = true;
     return true;
   }
@@ -46,9 +60,11 @@ export class SilentMembers {
     if (this.#silent.delete(id)) this.#hasChanged = true;
   }
 
-  /** Raises this member's incarnation above the one in which another has found it silent. */
-  refute(incarnation: number): void {
+  /** Raises this member's incarnation above the one in which another has found it silent. @returns Whether it was not yet. */
+  refute(incarnation: number): boolean {
+    const before = this.incarnationOf(this.#self);
     this.hear(this.#self, Math.min(incarnation + 1, 0xffff_ffff));
+    return this.incarnationOf(this.#self) > before;
   }
 
   /** Forgets the members that have died or left. */
