@@ -139,3 +139,35 @@ export function listNamesToCertify(sites: readonly Site[]): string[] {
     owner.certificate === 'auto' && !isWildcard(host) ? host : [],
   );
 }
+
+/** Shoal creates a proxy of this name if the swarm has routes and no proxy. */
+export const MADE_PROXY_NAME = 'shoal-http';
+
+/** Returns whether Shoal has created the service as the swarm's proxy. */
+export function isMadeProxy(labels: Labels): boolean {
+  return isProxy(labels) && labels['shoal.http.made-with'] !== undefined;
+}
+
+/** A proxy's task joins the network of each route through an attachment with this key. The task need not restart for it. */
+export const routeKeyOf = (taskId: string, networkId: string) =>
+  `task:${taskId}:${networkId}:route`;
+
+/** Returns the proxy's task if `key` is that of an attachment for routes. */
+export function taskIdOfRouteKey(key: string): string | undefined {
+  return key.startsWith('task:') && key.endsWith(':route') ? key.split(':')[1] : undefined;
+}
+
+/** Returns the names of the secrets that the label `shoal.http.certificate` lists. */
+export function listCertificateSecrets(labels: Labels): readonly string[] {
+  const source = readLabel('shoal.http.certificate', labels);
+  return typeof source === 'string' ? [] : source;
+}
+
+/** A name means the secret of the service's stack if there is one, as in a compose file. */
+export function findInStack<Found>(
+  name: string,
+  stack: string | undefined,
+  find: (name: string) => Found | undefined,
+): Found | undefined {
+  return (stack === undefined ? undefined : find(`${stack}_${name}`)) ?? find(name);
+}

@@ -484,7 +484,7 @@ export const LABELS = {
   'shoal.http.made-with': {
     ...INTERNAL,
     scopes: ['service'],
-    help: 'the image that Shoal has last chosen for the proxy that it created',
+    help: 'the setting from which Shoal last took the image of the proxy that it created',
   },
   'shoal.bench': {
     ...INTERNAL,

@@ -16,7 +16,7 @@ export interface Caddy {
 /** Returns each `caddy` in PATH and the program that SHOAL_TEST_CADDY names, the newest first. */
 export function findCaddies(): Caddy[] {
   const found = spawnSync('which', ['-a', 'caddy'], { encoding: 'utf8' }).stdout.split('\n');
-  const paths = [...found, process.env.SHOAL_TEST_CADDY ?? ''].filter((path) => path !== '');
+  const paths = [...found, process.env['SHOAL_TEST_CADDY'] ?? ''].filter((path) => path !== '');
   return [...new Set(paths.map((path) => realpathSync(path)))]
     .map((path) => {
       const output = execFileSync(path, ['version'], { encoding: 'utf8' });

@@ -18,6 +18,7 @@ import {
 } from '../store/index.js';
 import { formatMemberContext, parseMemberContext } from '../wire/member-context.js';
 import type { ManagerGroup } from './manager-group.js';
+import { concernsProxy, ProxyKeeper } from './proxy-keeper.js';
 
 const GOSSIP_KEY_BYTES = 32;
 const GOSSIP_KEY_LIFE_MS = 12 * 3_600_000;
@@ -32,10 +33,11 @@ const SETTLE_MS = 20;
 
 /**
  * Background tasks of the leader: raft membership and roles, key and CA rotation, switches to encryption, ingress
- * network, orphaned tasks, feature level, state checks. All are idempotent, so a new leader can repeat them.
+ * network, HTTP proxy, orphaned tasks, feature level, state checks. All are idempotent, so a new leader can repeat them.
  */
 export class LeaderTasks {
   readonly #group: ManagerGroup;
+  readonly #proxy: ProxyKeeper;
   readonly #stopChecks: () => void;
   readonly #unwatch: () => void;
   #soon: NodeJS.Timeout | undefined;
@@ -51,9 +53,10 @@ export class LeaderTasks {
 
   constructor(group: ManagerGroup) {
     this.#group = group;
+    this.#proxy = new ProxyKeeper(group);
     this.#stopChecks = addHousekeeping(() => this.#check());
     this.#unwatch = group.replica.watch((changes) => {
-      if (changes.some(({ table }) => WAKING_TABLES.has(table))) this.wake();
+      if (changes.some((one) => WAKING_TABLES.has(one.table) || concernsProxy(one))) this.wake();
     });
   }
 
@@ -96,6 +99,7 @@ export class LeaderTasks {
       () => this.#finishRotation(),
       () => this.#moveUnusedIngress(),
       () => this.#settleIngress(),
+      () => this.#proxy.settle(),
       () => this.#orphanTasks(),
       () => this.#raiseLevel(),
       () => this.#checkState(),

@@ -3,6 +3,7 @@ import * as z from 'zod';
 import type { EncryptionRequest, EncryptionStatus } from '../../base/encryption.js';
 import { SUPPORTED_LEVEL } from '../../base/feature-level.js';
 import { formatHostPort } from '../../base/host-port.js';
+import { isProxy } from '../../base/http-routes.js';
 import { addHousekeeping } from '../../base/io/housekeeping.js';
 import { newId } from '../../base/io/ids.js';
 import { labelRefusal } from '../../base/label-problems.js';
@@ -71,10 +72,12 @@ import {
   type CommandBody,
   constraintsInTheWay,
   describeEncryption,
+  findMadeProxy,
   findNetwork,
   type HistoryEntry,
   levelObstacles,
   ONLY_ROW,
+  planProxy,
   serviceProblem,
   subnetConflict,
   underlayBlocks,
@@ -89,6 +92,7 @@ import type { ManagerGroup } from './manager-group.js';
 import { ManagerLock } from './manager-lock.js';
 import { StoreView } from './orchestrate-store.js';
 import { LeaderOrchestrator } from './orchestrator.js';
+import { checkOwnCertificate, listOwnSites, type OwnSite } from './own-certificates.js';
 import type { StateCheckResult } from './state-checks.js';
 
 /** Time to wait for a quorum before a read is served from the local state. */
@@ -472,12 +476,20 @@ export class Manager {
 
   /** @throws SwarmError `SWARM_INVALID`, `SWARM_NAME_TAKEN`, … with swarmkit's messages. */
   async createService(spec: ServiceSpec, { encoded }: RegistryAuth): Promise<ServiceAnswer> {
-    const id = await this.#propose({
+    checkOwnCertificate(this.#state, spec.labels, {}, this.#group.nowMs());
+    const create: CommandBody = {
       kind: 'service_create',
       id: newId<ServiceId>(),
       spec,
       ...(encoded !== undefined && { registryAuth: encoded }),
-    });
+    };
+    // The user's own proxy takes the place of Shoal's, which may have its ports.
+    const made = isProxy(spec.labels) ? findMadeProxy(this.#state) : undefined;
+    const { id } = await this.#group.propose(
+      made
+        ? { kind: 'transaction', commands: [{ kind: 'service_remove', id: made.id }, create] }
+        : create,
+    );
     return this.#answerFor(id);
   }
 
@@ -487,6 +499,8 @@ export class Manager {
     version: number,
     { spec, rollback, auth: { encoded }, authFrom }: ServiceUpdate,
   ): Promise<ServiceAnswer> {
+    const { labels = {} } = this.service(id)?.spec ?? {};
+    if (!rollback) checkOwnCertificate(this.#state, spec.labels, labels, this.#group.nowMs());
     await this.#propose({
       kind: 'service_update',
       id: id as ServiceId,
@@ -549,6 +563,16 @@ export class Manager {
   isAllowed(nodeId: string, { placement }: ServiceSpec['task']): boolean {
     const node = this.#state.row('node', nodeId);
     return node !== undefined && satisfiesAll(node, placement?.constraints ?? []);
+  }
+
+  /** Returns the host names whose certificates come from users' secrets. */
+  ownSites(): OwnSite[] {
+    return listOwnSites(this.#state);
+  }
+
+  /** Returns what keeps the leader from creating or changing the HTTP proxy. */
+  proxyObstacle(): string | undefined {
+    return planProxy(this.#state, newId<ServiceId>()).obstacle;
   }
 
   pins(): ServicePins[] {

@@ -12,6 +12,7 @@ export type {
 export { isCommand } from './core/decide.js';
 export { checkClusterSpec } from './core/decide-cluster.js';
 export { describeEncryption, networksToAdvance } from './core/decide-encryption.js';
+export { attachProxies } from './core/decide-http.js';
 export { nodesWithoutIngress } from './core/decide-ingress.js';
 export { isKeyStepDue } from './core/decide-keys.js';
 export { findNetwork } from './core/decide-network.js';
@@ -29,6 +30,7 @@ export {
   type StoreMachineConfig,
   type StoreMachineStats,
 } from './core/machine.js';
+export { findMadeProxy, planProxy } from './core/made-proxy.js';
 export { shouldMoveIngress } from './core/move-ingress.js';
 export { constraintsInTheWay, serviceProblem, withNodeProblem } from './core/problems.js';
 export { blocksOfNode, subnetConflict, underlayBlocks } from './core/routes.js';

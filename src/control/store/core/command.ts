@@ -148,6 +148,8 @@ export type CommandBody =
   | { readonly kind: 'ingress_move'; readonly id: NetworkId; readonly ifUnused: boolean }
   /** Attaches the nodes that are not on the ingress network yet. */
   | { readonly kind: 'ingress_attach' }
+  /** Attaches the tasks of HTTP proxies to the networks of the routes, and detaches them from others. */
+  | { readonly kind: 'proxy_attach' }
   | {
       readonly kind: 'attachment_create';
       readonly id: AttachmentId;

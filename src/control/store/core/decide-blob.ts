@@ -1,6 +1,7 @@
 import type { ServiceObject } from '../../../base/service-model.js';
 import type { SwarmError } from '../../../base/swarm-error.js';
 import type { SecretSpec } from '../../../base/swarm-model.js';
+import { usesAsCertificate } from './decide-http.js';
 import {
   type CommandOf,
   change,
@@ -91,7 +92,11 @@ export function updateBlob(state: ReadonlyState, kind: BlobKind, command: Update
 export function removeBlob(state: ReadonlyState, kind: BlobKind, id: string): Decision {
   const row = blobOf(state, kind, id);
   const users = [...state.rows('service')]
-    .filter((service) => service.pendingDelete !== true && uses(service, kind, row.id))
+    .filter((service) => service.pendingDelete !== true)
+    .filter(
+      (one) =>
+        uses(one, kind, row.id) || (kind === 'secret' && usesAsCertificate(state, one, row.id)),
+    )
     .map(({ spec }) => spec.name)
     .sort();
   if (users.length > 0) throw inUse(kind, row.spec.name, users);

@@ -1,3 +1,4 @@
+import { taskIdOfRouteKey } from '../../../base/http-routes.js';
 import { compareTaskStates } from '../../../base/service-model.js';
 import type { NetworkObject } from '../../../base/swarm-model.js';
 import type { KeyedAttachment } from '../../wire/model.js';
@@ -138,7 +139,8 @@ function checkUnused(state: ReadonlyState, { id, spec }: NetworkObject): void {
 /** The task or attachment that uses an address: Docker calls both a task. */
 function taskOf(state: ReadonlyState, userId: string): string | undefined {
   const attachment = state.row('attachment', userId);
-  if (attachment === undefined) return undefined;
+  // A proxy is on a network only for the sake of its services.
+  if (attachment === undefined || taskIdOfRouteKey(attachment.key) !== undefined) return undefined;
   const taskId = taskIdOfKey(attachment.key);
   if (taskId === undefined) return userId;
   const task = state.row('task', taskId);

@@ -12,6 +12,7 @@ import { SwarmError } from '../../../base/swarm-error.js';
 import type { NetworkObject } from '../../../base/swarm-model.js';
 import { AddressPlan } from './address-plan.js';
 import { checkCapacity } from './capacity.js';
+import { checkHttp } from './decide-http.js';
 import { respecifyJob } from './decide-job.js';
 import {
   type CommandOf,
@@ -48,6 +49,7 @@ export function createService(
       { code: 'SWARM_NAME_TAKEN', kind: 'service', name: spec.name },
       `service ${spec.name} already exists`,
     );
+  checkHttp(state, spec, undefined);
   if (state.size('service') >= SERVICES_MAX)
     throw exhausted('service', `the swarm has ${SERVICES_MAX} services, and no room for more`);
   const meta = newMeta(state, atMs);
@@ -132,6 +134,7 @@ export function updateService(
   const ports = allocatePorts(state, spec, row);
   if (command.spec !== undefined) checkChange(row, command.spec);
   checkSecretsAndConfigs(state, spec);
+  checkHttp(state, spec, row);
   checkVersion(row, version);
   const {
     updateStatus: _,
@@ -306,6 +309,7 @@ function restorePreviousSpec(
   checkCapacity(state, spec, row);
   const ports = allocatePorts(state, spec, row);
   checkSecretsAndConfigs(state, spec);
+  checkHttp(state, spec, row);
   const { endpoint, changes } = endpointOf(state, spec, ports, row);
   const {
     previousSpec: _,

@@ -4,6 +4,7 @@ import { createBlob, removeBlob, updateBlob } from './decide-blob.js';
 import { putAccount, putCertificate, requestCertificate } from './decide-certificate.js';
 import { changeCa, createCluster, updateCluster } from './decide-cluster.js';
 import { advanceEncryption, updateEncryption } from './decide-encryption.js';
+import { attachProxies } from './decide-http.js';
 import { attachNodesToIngress, createIngress } from './decide-ingress.js';
 import { endRun, handleDueTime, runJob } from './decide-job.js';
 import { replaceKeys, rotateGossipKeys } from './decide-keys.js';
@@ -75,6 +76,7 @@ const DECIDE_BY_KIND: { readonly [Kind in CommandBody['kind']]: Decide<Kind> } =
   ingress_create: createIngress,
   ingress_move: moveIngress,
   ingress_attach: attachNodesToIngress,
+  proxy_attach: attachProxies,
   attachment_create: createAttachment,
   attachment_remove: removeAttachment,
   secret_create: (state, command) => createBlob(state, 'secret', command),

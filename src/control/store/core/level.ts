@@ -43,6 +43,7 @@ const LEVELS: { readonly [Body in CommandBody as Body['kind']]: LevelRule<Body> 
   ingress_create: 1,
   ingress_move: 3,
   ingress_attach: 1,
+  proxy_attach: 8,
   attachment_create: 1,
   attachment_remove: 1,
   secret_create: 1,

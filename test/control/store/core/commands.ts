@@ -77,6 +77,9 @@ const anyServiceSpec = fc
     schedule: fc.constantFrom({}, { 'shoal.schedule': '@daily' }),
     floating: fc.constantFrom<ServiceSpec['labels']>(
       ...[{}, {}, {}, {}],
+      { 'shoal.http.proxy': 'true' },
+      { 'shoal.http.host': 'a.example,B.example.' },
+      { 'shoal.http.host': 'b.example', 'shoal.http.certificate': 'blob1' },
       { 'shoal.address': '192.0.2.10' },
       { 'shoal.address': '192.0.2.11', 'shoal.address.mode': 'routed' },
       { 'shoal.address': '192.0.2.11,2001:db8::11' },
@@ -220,6 +223,7 @@ export const bodies: Readonly<Record<CommandBody['kind'], fc.Arbitrary<CommandBo
     })),
   encryption_advance: fc.constant({ kind: 'encryption_advance' }),
   ingress_attach: fc.constant({ kind: 'ingress_attach' }),
+  proxy_attach: fc.constant({ kind: 'proxy_attach' }),
   attachment_create: fc.tuple(fc.nat(12), few, few).map(([n, on, to]) => ({
     kind: 'attachment_create',
     id: attachmentId(n),

@@ -1,0 +1,41 @@
+import { HTTP_LEVEL, isProxyTask } from '../../base/http-routes.js';
+import { newId } from '../../base/io/ids.js';
+import type { ServiceObject, TaskObject } from '../../base/service-model.js';
+import type { ServiceId } from '../../base/swarm-model.js';
+import { attachProxies, type Change, clusterLevel, planProxy } from '../store/index.js';
+import type { ManagerGroup } from './manager-group.js';
+
+/** Returns whether the change may give the leader work for the HTTP proxy at once. */
+export function concernsProxy({ table, before, after }: Change): boolean {
+  if (table === 'task') return isProxyTask((after ?? before) as TaskObject);
+  return table === 'cluster' || (table === 'service' && [before, after].some(hasHttpLabel));
+}
+
+function hasHttpLabel(row: unknown): boolean {
+  const { labels = {} } = (row as ServiceObject | undefined)?.spec ?? {};
+  return 'shoal.http.host' in labels || 'shoal.http.proxy' in labels;
+}
+
+/** This task of the leader keeps the service of the HTTP proxy, and its attachments to the networks of the routes. */
+export class ProxyKeeper {
+  readonly #group: ManagerGroup;
+  #settledVersion = 0;
+
+  constructor(group: ManagerGroup) {
+    this.#group = group;
+  }
+
+  async settle(): Promise<void> {
+    const { replica, log } = this.#group;
+    const { version } = replica.state;
+    if (version === this.#settledVersion || clusterLevel(replica.state) < HTTP_LEVEL) return;
+    const { command } = planProxy(replica.state, newId<ServiceId>());
+    if (command !== undefined) {
+      await this.#group.propose(command);
+      log.info({ change: command.kind }, 'HTTP proxy service changed');
+    }
+    if (attachProxies(replica.state, { atMs: 0 }).changes.length > 0)
+      await this.#group.propose({ kind: 'proxy_attach' });
+    this.#settledVersion = version;
+  }
+}

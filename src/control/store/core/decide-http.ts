@@ -1,0 +1,173 @@
+/** This file has the store's rules for the labels `shoal.http.*` (ADR 58). */
+import {
+  findInStack,
+  findRouteNetwork,
+  HTTP_LEVEL,
+  isProxy,
+  isProxyTask,
+  listCertificateSecrets,
+  readRoutes,
+  routeKeyOf,
+  taskIdOfRouteKey,
+  toRoutedServices,
+} from '../../../base/http-routes.js';
+import { readLabel } from '../../../base/labels.js';
+import {
+  isTerminal,
+  NAMESPACE_LABEL,
+  type ServiceObject,
+  type ServiceSpec,
+  taskName,
+} from '../../../base/service-model.js';
+import { SwarmError } from '../../../base/swarm-error.js';
+import type { Labels } from '../../../base/swarm-model.js';
+import { AddressPlan } from './address-plan.js';
+import { isAssigned } from './decide-task.js';
+import { type CommandOf, change, type Decision } from './decision.js';
+import { clusterLevel } from './level.js';
+import { ATTACHMENTS_PER_NODE_MAX } from './limits.js';
+import { exhausted, invalid } from './refuse.js';
+import { isJob, networksOf } from './service-spec.js';
+import type { Change, ReadonlyState } from './state.js';
+import { newAttachment } from './task-attachments.js';
+
+const ROUTES_MAX = 2_048;
+/** A node follows the records of at most 500 networks, and its other tasks need some of them. */
+const ROUTED_NETWORKS_MAX = 400;
+
+/**
+ * What an older release has stored stays accepted, so a service is checked only if its routes change.
+ *
+ * @throws SwarmError `SWARM_INVALID`, `SWARM_EXHAUSTED`.
+ */
+export function checkHttp(
+  state: ReadonlyState,
+  spec: ServiceSpec,
+  before: ServiceObject | undefined,
+): void {
+  if (clusterLevel(state) < HTTP_LEVEL) return;
+  if (before !== undefined && describe(before.spec) === describe(spec)) return;
+  if (before !== undefined && isProxy(before.spec.labels) !== isProxy(spec.labels))
+    throw invalid(
+      'label shoal.http.proxy cannot be changed: remove the service, and create it again',
+    );
+  for (const name of listCertificateSecrets(spec.labels))
+    if (findSecret(state, spec.labels, name) === undefined)
+      throw invalid(
+        `label shoal.http.certificate names the secret ${name}, which does not exist: create it first, or write auto or none`,
+      );
+  const hosts = readLabel('shoal.http.host', spec.labels);
+  if (hosts === undefined) return;
+  const fault = findRouteFault(spec, hosts);
+  if (fault !== undefined) throw invalid(`label shoal.http.host ${fault}`);
+  checkOtherRoutes(state, spec, hosts, before);
+}
+
+/** Returns all that `checkHttp` reads of a spec. */
+function describe(spec: ServiceSpec): string {
+  const labels = Object.entries(spec.labels).filter(([name]) => name.startsWith('shoal.http.'));
+  const { [NAMESPACE_LABEL]: stack } = spec.labels;
+  const networkId = findRouteNetwork(networksOf(spec));
+  return JSON.stringify([labels.sort(), stack, networkId, spec.endpoint?.mode ?? 'vip']);
+}
+
+function findSecret(state: ReadonlyState, labels: Labels, name: string) {
+  return findInStack(name, labels[NAMESPACE_LABEL], (one) => state.secretByName(one));
+}
+
+function findRouteFault(spec: ServiceSpec, hosts: readonly string[]): string | undefined {
+  if (isProxy(spec.labels)) return 'would route the proxy to itself: remove one of the two labels';
+  if (isJob(spec.mode)) return 'needs a service that keeps running, and this is a job';
+  if (findRouteNetwork(networksOf(spec)) === undefined)
+    return "needs an overlay network: create one with 'shoal network create NAME', and give the service '--network NAME'";
+  if (spec.endpoint?.mode === 'dnsrr') return 'needs a virtual IP: use the endpoint mode vip';
+  const wildcard = hosts.find((host) => host.startsWith('*.'));
+  if (wildcard !== undefined && readLabel('shoal.http.certificate', spec.labels) === 'auto')
+    return `has the wildcard ${wildcard}, for which Shoal cannot order a certificate: set shoal.http.certificate to your own secrets, or to none`;
+  return undefined;
+}
+
+function checkOtherRoutes(
+  state: ReadonlyState,
+  spec: ServiceSpec,
+  hosts: readonly string[],
+  before: ServiceObject | undefined,
+): void {
+  const path = readLabel('shoal.http.path', spec.labels);
+  const others = toRoutedServices(state.rows('service'))
+    .filter(({ id }) => id !== before?.id)
+    .flatMap(readRoutes);
+  const [conflict] = others
+    .filter((route) => route.path === path && hosts.includes(route.host))
+    .map(({ host, serviceName }) => `${host}${path} is already routed to service ${serviceName}`)
+    .sort();
+  if (conflict !== undefined)
+    throw invalid(`${conflict}: choose another name, or another shoal.http.path`);
+  if (others.length + hosts.length > ROUTES_MAX)
+    throw exhausted('service', `a swarm has at most ${ROUTES_MAX} routes: use a wildcard name`);
+  const networkIds = [findRouteNetwork(networksOf(spec)), ...others.map((one) => one.networkId)];
+  if (new Set(networkIds).size > ROUTED_NETWORKS_MAX)
+    throw exhausted(
+      'service',
+      `routes lead to at most ${ROUTED_NETWORKS_MAX} networks: let services share one`,
+    );
+}
+
+/** Returns whether the service's certificate is in this secret. */
+export function usesAsCertificate(
+  state: ReadonlyState,
+  { spec: { labels } }: ServiceObject,
+  secretId: string,
+): boolean {
+  return (
+    clusterLevel(state) >= HTTP_LEVEL &&
+    listCertificateSecrets(labels).some((name) => findSecret(state, labels, name) === secretId)
+  );
+}
+
+/** Attaches each task of a proxy to the networks of the routes, as far as they have addresses, and to no others. */
+export function attachProxies(
+  state: ReadonlyState,
+  { atMs }: Pick<CommandOf<'proxy_attach'>, 'atMs'>,
+): Decision {
+  const services = [...state.rows('service')];
+  const routes = toRoutedServices(services).flatMap(readRoutes);
+  const networks = [...new Set(routes.map(({ networkId }) => networkId))]
+    .sort()
+    .flatMap((id) => state.row('network', id) ?? []);
+  const tasks = services
+    .flatMap(({ id, spec }) => (isProxy(spec.labels) ? [...state.tasksOfService(id)] : []))
+    .sort()
+    .flatMap((id) => state.row('task', id) ?? [])
+    .filter((task) => isProxyTask(task) && isAssigned(task) && !isTerminal(task.status.state));
+  const plan = new AddressPlan(state);
+  const wanted = new Set<string>();
+  const added: Change[] = [];
+  const counts = new Map<string, number>();
+  for (const task of tasks) {
+    const { nodeId } = task;
+    if (nodeId === undefined || state.row('node', nodeId) === undefined) continue;
+    for (const network of networks) {
+      if (task.networks.some(({ networkId }) => networkId === network.id)) continue;
+      const key = routeKeyOf(task.id, network.id);
+      const count = counts.get(nodeId) ?? state.attachmentsOf(nodeId).size;
+      wanted.add(key);
+      if (state.attachmentByKey(nodeId, key) !== undefined || count >= ATTACHMENTS_PER_NODE_MAX)
+        continue;
+      try {
+        const request = { key, nodeId, name: taskName(task), aliases: [], atMs };
+        const row = newAttachment(state, plan, network, request);
+        added.push(change(state, 'attachment', row.id, row));
+        counts.set(nodeId, count + 1);
+      } catch (error) {
+        // The node reports a network on which it has no address.
+        if (!(error instanceof SwarmError)) throw error;
+      }
+    }
+  }
+  const removed = [...state.rows('attachment')]
+    .flatMap(({ id, key }) => (taskIdOfRouteKey(key) === undefined || wanted.has(key) ? [] : id))
+    .sort()
+    .map((id) => change(state, 'attachment', id, undefined));
+  return { id: '', changes: [...removed, ...added, ...plan.changes()] };
+}

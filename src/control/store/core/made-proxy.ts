@@ -1,0 +1,114 @@
+/** This file decides when the leader creates, changes or removes the service `shoal-http` (ADR 58). */
+import { RUNTIME_PLUGIN } from '../../../base/host-image.js';
+import {
+  HTTP_LEVEL,
+  isMadeProxy,
+  isProxy,
+  MADE_PROXY_NAME,
+  PROXY_PORTS,
+  readRoutes,
+  toRoutedServices,
+} from '../../../base/http-routes.js';
+import { readLabel } from '../../../base/labels.js';
+import type { ServiceObject, ServiceSpec } from '../../../base/service-model.js';
+import { SwarmError } from '../../../base/swarm-error.js';
+import type { ServiceId } from '../../../base/swarm-model.js';
+import type { CommandBody } from './command.js';
+import { decide } from './decide.js';
+import { clusterOf } from './decision.js';
+import { clusterLevel } from './level.js';
+import type { ReadonlyState } from './state.js';
+
+const DEFAULT_IMAGE = 'caddy:2.11';
+
+export interface ProxyPlan {
+  readonly command?: CommandBody;
+  /** Routes need a proxy, and this keeps the leader from creating or changing it. */
+  readonly obstacle?: string;
+}
+
+const listProxies = (state: ReadonlyState) =>
+  [...state.rows('service')].filter(
+    ({ spec, pendingDelete }) => !pendingDelete && isProxy(spec.labels),
+  );
+
+export function findMadeProxy(state: ReadonlyState): ServiceObject | undefined {
+  return listProxies(state).find(({ spec }) => isMadeProxy(spec.labels));
+}
+
+/** @param id A new service gets this id. */
+export function planProxy(state: ReadonlyState, id: ServiceId): ProxyPlan {
+  const hasRoutes = toRoutedServices(state.rows('service')).some((one) => readRoutes(one).length);
+  const made = findMadeProxy(state);
+  if (made === undefined && (!hasRoutes || listProxies(state).length > 0)) return {};
+  if (clusterLevel(state) < HTTP_LEVEL)
+    return { obstacle: `it needs feature level ${HTTP_LEVEL}: upgrade all managers` };
+  const setting = readLabel('shoal.http.image', clusterOf(state).spec.labels) ?? 'default';
+  if (setting === 'none')
+    return made === undefined
+      ? { obstacle: 'the swarm has the label shoal.http.image=none' }
+      : { command: { kind: 'service_remove', id: made.id } };
+  // The service is the user's to change, until the swarm's label changes.
+  if (made?.spec.labels['shoal.http.made-with'] === setting) return {};
+  const spec = withImage(made?.spec ?? SPEC, setting, chooseImage(state, setting));
+  const command: CommandBody =
+    made === undefined
+      ? { kind: 'service_create', id, spec }
+      : { kind: 'service_update', id: made.id, version: made.version, spec, authFrom: 'spec' };
+  try {
+    decide(state, { ...command, atMs: 0 });
+    return { command };
+  } catch (error) {
+    if (!(error instanceof SwarmError)) throw error;
+    return { obstacle: error.message };
+  }
+}
+
+function chooseImage(state: ReadonlyState, setting: string): string {
+  if (setting !== 'default') return setting;
+  const hasEngine = [...state.rows('node')].some(({ description }) =>
+    description.plugins.some(({ type, name }) => type === RUNTIME_PLUGIN && name === 'engine'),
+  );
+  return hasEngine ? DEFAULT_IMAGE : 'host';
+}
+
+function withImage(spec: ServiceSpec, setting: string, image: string): ServiceSpec {
+  return {
+    ...spec,
+    labels: { ...spec.labels, 'shoal.http.made-with': setting },
+    task: { ...spec.task, container: { ...spec.task.container, image } },
+  };
+}
+
+const SPEC: ServiceSpec = {
+  name: MADE_PROXY_NAME,
+  labels: {
+    'shoal.http.proxy': 'true',
+    // The proxy is on the networks of all routes, whose tasks must not reach each other through it.
+    'shoal.accept': 'none',
+    'shoal.locality': 'prefer-local',
+  },
+  mode: { kind: 'global' },
+  task: {
+    container: {
+      image: DEFAULT_IMAGE,
+      user: '65534:65534',
+      capabilityDrop: ['ALL'],
+      // The official image gives its program this capability, and the kernel would refuse to execute it without.
+      capabilityAdd: ['CAP_NET_BIND_SERVICE'],
+      sysctls: { 'net.ipv4.ip_unprivileged_port_start': '0' },
+    },
+    restart: { condition: 'any', delayMs: 1_000 },
+  },
+  update: { parallelism: 1, order: 'start-first', failureAction: 'pause' },
+  rollback: { parallelism: 1, order: 'start-first', failureAction: 'pause' },
+  endpoint: {
+    mode: 'vip',
+    ports: Object.values(PROXY_PORTS).map((port) => ({
+      protocol: 'tcp',
+      targetPort: port,
+      publishedPort: port,
+      publishMode: 'ingress',
+    })),
+  },
+};

@@ -1,0 +1,198 @@
+import t from 'tap';
+import { taskIdOfRouteKey } from '../../../../src/base/http-routes.js';
+import type { ServiceSpec, TaskState } from '../../../../src/base/service-model.js';
+import type { SecretId } from '../../../../src/base/swarm-model.js';
+import type { CommandBody } from '../../../../src/control/store/core/command.js';
+import { attachProxies } from '../../../../src/control/store/core/decide-http.js';
+import { clusterOf } from '../../../../src/control/store/core/decision.js';
+import { levelRefusal } from '../../../../src/control/store/core/level.js';
+import { findMadeProxy, planProxy } from '../../../../src/control/store/core/made-proxy.js';
+import { Bench, networkId, node, nodeId } from '../../support.js';
+import { serviceId, serviceSpec, taskId } from './commands.js';
+
+const PROXY = 9;
+
+function benchAt(level: number): Bench {
+  const bench = new Bench();
+  bench.do({ kind: 'cluster_level', level });
+  for (const n of [1, 2]) bench.do({ kind: 'node_create', node: node(nodeId(n)) });
+  bench.do({ kind: 'ingress_create', id: networkId('i') });
+  for (const n of [1, 2]) bench.network(n);
+  return bench;
+}
+
+const on = (...networks: number[]): Partial<ServiceSpec> => ({
+  task: { container: { image: 'host' }, networks: networks.map((n) => ({ target: networkId(n) })) },
+});
+
+/** The keys of `http` lack the prefix `shoal.http.`. */
+function create(n: number, http: Record<string, string>, more = on(1)) {
+  const labels = Object.entries(http).map(([key, value]) => [`shoal.http.${key}`, value]);
+  const spec = serviceSpec(`s${n}`, {
+    ...more,
+    labels: { ...Object.fromEntries(labels), ...more.labels },
+  });
+  return { kind: 'service_create', id: serviceId(n), spec } satisfies CommandBody;
+}
+
+/** Without a spec the command is a rollback. */
+function update(bench: Bench, n: number, spec?: ServiceSpec): CommandBody {
+  const { version = 0 } = bench.state.row('service', serviceId(n)) ?? {};
+  return {
+    kind: 'service_update',
+    id: serviceId(n),
+    version,
+    authFrom: 'spec',
+    ...(spec && { spec }),
+  };
+}
+
+function setImage(bench: Bench, image: string): void {
+  const { version, spec } = clusterOf(bench.state);
+  const labels = { 'shoal.http.image': image };
+  bench.do({ kind: 'cluster_update', version, spec: { ...spec, labels }, joinTokens: {} });
+}
+
+const status = (state: TaskState) => ({ state, atMs: 1, message: state });
+
+function startProxy(bench: Bench, n: number): void {
+  const { specVersion = 0 } = bench.state.row('service', serviceId(PROXY)) ?? {};
+  const task = { id: taskId(n), serviceId: serviceId(PROXY), slot: 0, nodeId: nodeId(n) };
+  bench.do({
+    kind: 'task_create',
+    task: { ...task, specVersion, desiredState: 'running', status: status('assigned') },
+  });
+}
+
+const attached = ({ state }: Bench) =>
+  [...state.rows('attachment')]
+    .filter(({ key }) => taskIdOfRouteKey(key))
+    .map(
+      (one) =>
+        `${one.nodeId === nodeId(1) ? 1 : 2} ${state.row('network', one.networkId)?.spec.name}`,
+    )
+    .sort();
+
+t.test('a name with a path belongs to one service, in any spelling', async (t) => {
+  const bench = benchAt(8);
+  bench.do(create(1, { host: 'a.example,bücher.example' }));
+  bench.do(create(2, { host: 'a.example', path: '/api' }));
+  for (const http of [{ host: 'x.example, A.example.' }, { host: 'xn--bcher-kva.example' }])
+    t.match(bench.refusal(create(3, http))?.message, /\/ is already routed to service s1: /);
+  t.match(bench.refusal(create(3, { host: 'a.example', path: '/API/' }))?.message, 'service s2');
+  bench.do(update(bench, 1, create(1, { host: 'b.example' }).spec));
+  bench.do(create(3, { host: 'a.example' }));
+  t.match(bench.refusal(update(bench, 1))?.message, 'service s3', 'a rollback is checked too');
+  bench.do({ kind: 'service_remove', id: serviceId(3) });
+  t.equal(bench.refusal(update(bench, 1)), undefined, 'a removed service frees its names at once');
+});
+
+t.test('what cannot work is refused', async (t) => {
+  const bench = benchAt(8);
+  const host = 'a.example';
+  for (const [command, reason] of [
+    [create(1, { host }, on()), 'needs an overlay network'],
+    [create(1, { host }, { ...on(1), endpoint: { mode: 'dnsrr' } }), 'needs a virtual IP'],
+    [create(1, { host }, { ...on(1), mode: { kind: 'global-job' } }), 'this is a job'],
+    [create(1, { host, proxy: 'true' }), 'the proxy to itself'],
+    [create(1, { host: '*.a.example' }), 'cannot order a certificate'],
+    [create(1, { host, certificate: 'a.pem' }), 'secret a.pem, which does not exist'],
+  ] as const)
+    t.match(bench.refusal(command)?.message, reason);
+  bench.do(create(1, {}));
+  t.match(
+    bench.refusal(update(bench, 1, create(1, { proxy: 'true' }).spec))?.message,
+    'cannot be changed',
+  );
+  const names = (n: number) => Array.from({ length: 256 }, (_, i) => `${n}-${i}.example`).join();
+  for (let n = 10; n < 18; n++) bench.do(create(n, { host: names(n) }));
+  t.match(bench.refusal(create(2, { host }))?.message, 'at most 2048 routes');
+});
+
+t.test('what an older release has stored stays, and can be scaled', async (t) => {
+  const bench = benchAt(7);
+  t.match(levelRefusal(bench.state, create(1, { host: 'a.example' }))?.message, 'feature level 8');
+  for (const n of [1, 2]) bench.do(create(n, { host: 'a.example' }));
+  t.match(planProxy(bench.state, serviceId(PROXY)).obstacle, 'feature level 8');
+  bench.do({ kind: 'cluster_level', level: 8 });
+  const { spec } = create(2, { host: 'a.example' });
+  const scaled = { ...spec, mode: { kind: 'replicated', replicas: 7 } } as const;
+  t.equal(bench.refusal(update(bench, 2, scaled)), undefined);
+});
+
+t.test("a certificate's secret is found in the stack first, and cannot be removed", async (t) => {
+  const bench = benchAt(8);
+  const id = (name: string) => name.replace('_', '').padEnd(25, '0') as SecretId;
+  for (const name of ['pem', 'shop_pem'])
+    bench.do({ kind: 'secret_create', id: id(name), spec: { name, labels: {} }, data: 'AAAA' });
+  const labels = { 'com.docker.stack.namespace': 'shop' };
+  bench.do(create(1, { host: '*.a.example', certificate: 'pem' }, { ...on(1), labels }));
+  t.match(bench.refusal({ kind: 'secret_remove', id: id('shop_pem') })?.message, 'service: s1');
+  t.equal(bench.refusal({ kind: 'secret_remove', id: id('pem') }), undefined);
+});
+
+t.test('the leader creates a proxy for the first route, and follows the swarm label', async (t) => {
+  const bench = benchAt(8);
+  const plan = () => planProxy(bench.state, serviceId(PROXY));
+  const settle = () => {
+    bench.do(plan().command ?? { kind: 'state_check' });
+    t.equal(plan().command, undefined, 'one command is enough');
+    return findMadeProxy(bench.state)?.spec;
+  };
+  t.strictSame(plan(), {}, 'a swarm without routes has none');
+  bench.do(create(1, { host: 'a.example' }));
+  const port = {
+    protocol: 'tcp',
+    targetPort: 80,
+    publishedPort: 80,
+    publishMode: 'ingress',
+  } as const;
+  bench.do(create(2, {}, { endpoint: { mode: 'vip', ports: [port] } }));
+  t.match(plan(), { command: undefined, obstacle: "port '80' is already in use by service 's2'" });
+  bench.do({ kind: 'service_remove', id: serviceId(2) });
+  const made = settle() as ServiceSpec;
+  t.match(made, {
+    name: 'shoal-http',
+    mode: { kind: 'global' },
+    task: { container: { image: 'host' } },
+  });
+  const container = { ...made.task.container, image: 'mine' };
+  const placement = { constraints: ['node.role==worker'] };
+  bench.do(update(bench, PROXY, { ...made, task: { container, placement } }));
+  t.equal(settle()?.task.container.image, 'mine', "the user's changes stay");
+  setImage(bench, 'caddy:2.10');
+  t.match(settle()?.task, { container: { image: 'caddy:2.10' }, placement });
+  setImage(bench, 'none');
+  t.equal(settle(), undefined);
+  t.match(plan().obstacle, 'shoal.http.image=none');
+  bench.do(create(3, { proxy: 'true' }));
+  setImage(bench, 'host');
+  t.strictSame(plan(), {}, "the user's own proxy is enough");
+});
+
+t.test('proxies follow the networks of the routes, and hold none of them', async (t) => {
+  const bench = benchAt(8);
+  const settle = () => {
+    bench.do({ kind: 'proxy_attach' });
+    t.strictSame(attachProxies(bench.state, { atMs: 0 }).changes, []);
+    return attached(bench);
+  };
+  bench.network(3, { ipam: [{ subnet: '172.30.0.0/30' }] });
+  bench.do(create(PROXY, { proxy: 'true' }, { mode: { kind: 'global' } }));
+  for (const n of [1, 2]) startProxy(bench, n);
+  const before = bench.state.row('task', taskId(1));
+  bench.do(create(1, { host: 'a.example' }, on(1, 2)));
+  t.strictSame(settle(), ['1 net1', '2 net1']);
+  bench.do(create(3, { host: 'c.example' }, on(3)));
+  bench.do(create(2, { host: 'b.example' }, on(2)));
+  t.strictSame(settle(), ['1 net1', '1 net2', '2 net1', '2 net2'], 'a full network is left out');
+  t.equal(bench.state.row('task', taskId(1)), before, 'the task is unchanged');
+  bench.do({ kind: 'service_remove', id: serviceId(1) });
+  t.equal(bench.refusal({ kind: 'network_remove', ref: 'net1' }), undefined);
+  bench.do({ kind: 'task_desired', id: taskId(2), desiredState: 'shutdown' });
+  t.strictSame(settle(), ['1 net2', '2 net2'], 'a task that drains stays attached');
+  bench.do({ kind: 'task_status', reports: [{ taskId: taskId(2), status: status('shutdown') }] });
+  t.strictSame(settle(), ['1 net2']);
+  bench.do({ kind: 'service_remove', id: serviceId(2) });
+  t.strictSame(settle(), []);
+});
