@@ -71,8 +71,18 @@ function parseEach(texts: readonly string[]): readonly Constraint[] | string {
   return parsed;
 }
 
+/** Constraints read only these fields of a node. */
+interface ConstrainedNode extends Pick<NodeObject, 'observedRole' | 'address'> {
+  readonly id: string;
+  readonly spec: { readonly role: string; readonly labels: NodeObject['spec']['labels'] };
+  readonly description: Pick<
+    NodeObject['description'],
+    'hostname' | 'os' | 'architecture' | 'engineLabels'
+  >;
+}
+
 /** Keys are case-insensitive, label names are not. */
-export function satisfies(node: NodeObject, constraint: Constraint): boolean {
+export function satisfies(node: ConstrainedNode, constraint: Constraint): boolean {
   const { key } = constraint;
   const name = key.toLowerCase();
   if (name === 'node.ip') return satisfiesAddress(node.address, constraint);
@@ -82,7 +92,11 @@ export function satisfies(node: NodeObject, constraint: Constraint): boolean {
 }
 
 /** Values of the node for this key; `undefined` if the key is unknown. */
-function subjectsOf(node: NodeObject, name: string, key: string): readonly string[] | undefined {
+function subjectsOf(
+  node: ConstrainedNode,
+  name: string,
+  key: string,
+): readonly string[] | undefined {
   const { description, spec } = node;
   switch (name) {
     case 'node.id':
@@ -105,7 +119,10 @@ function subjectsOf(node: NodeObject, name: string, key: string): readonly strin
 }
 
 /** Value of `node.labels.…` or `engine.labels.…`, empty if the node has no such label; `undefined` for other keys. */
-export function labelOf(node: NodeObject, key: string): { readonly value: string } | undefined {
+export function labelOf(
+  node: ConstrainedNode,
+  key: string,
+): { readonly value: string } | undefined {
   for (const [prefix, labels] of [
     [NODE_LABEL, node.spec.labels],
     [ENGINE_LABEL, node.description.engineLabels],

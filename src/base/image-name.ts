@@ -3,3 +3,7 @@ export function familiarImageName(image: string): string {
   const name = image.replace(/^(index\.)?docker\.io\//, '').replace(/^library\//, '');
   return /[:@]/.test(name.slice(name.lastIndexOf('/') + 1)) ? name : `${name}:latest`;
 }
+
+/** Returns `caddy` for `docker.io/library/caddy:2`. */
+export const shortImageName = (image: string) =>
+  (image.split('@')[0]?.split('/').at(-1) ?? '').split(':')[0] ?? '';

@@ -9,7 +9,7 @@ export const LAYERS_MAX = 256;
 export const CONFIG_BYTES_MAX = 8 << 20;
 
 /** No registry can have this name (RFC 6761 §6.4), so an engine never pulls another image in place of a built one. */
-const BUILT_HOST = 'shoal.invalid';
+export const BUILT_HOST = 'shoal.invalid';
 const COPY_HOST = `copy.${BUILT_HOST}`;
 const BUILT_IMAGE = /^shoal\.invalid\/[a-z0-9][a-z0-9._-]{0,127}:([0-9a-f]{64})$/;
 const NAME_CHARS_MAX = 128;
@@ -18,7 +18,7 @@ export const digestSchema = z.string().regex(/^sha256:[0-9a-f]{64}$/);
 export const digestHex = (digest: string): string => digest.slice('sha256:'.length);
 
 /** Turns any text into a component of a repository's name. */
-function toComponent(name: string): string {
+export function toComponent(name: string): string {
   const words = name
     .toLowerCase()
     .slice(0, NAME_CHARS_MAX)

@@ -481,6 +481,11 @@ export const LABELS = {
     scopes: ['service'],
     help: 'hash by which shoal stack deploy recognizes an unchanged service',
   },
+  'shoal.stack.image-hash': {
+    ...INTERNAL,
+    scopes: ['service'],
+    help: 'hashes by which shoal stack deploy recognizes an unchanged image',
+  },
   'shoal.http.made-with': {
     ...INTERNAL,
     scopes: ['service'],

@@ -12,6 +12,7 @@ const MODULES: Readonly<Record<string, () => Promise<AddCommands>>> = {
   'port-forward': async () => (await import('./port-forward/command.js')).addPortForwardCommand,
   hello: async () => (await import('./hello/command.js')).addHelloCommand,
   stack: async () => (await import('./stack/command.js')).addStackCommands,
+  image: async () => (await import('./image/command.js')).addImageCommands,
   'secret config': async () => (await import('./blobs.js')).addBlobCommands,
   volume: async () => (await import('./volume/command.js')).addVolumeCommands,
   import: async () => (await import('./import/command.js')).addImportCommand,

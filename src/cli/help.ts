@@ -10,6 +10,7 @@ const GROUPS: Readonly<Record<string, readonly string[]>> = {
   'Run services:': [
     'service',
     'stack',
+    'image',
     'secret',
     'config',
     'volume',

@@ -52,6 +52,7 @@ export interface NodeJson extends StoredJson {
   };
   readonly Description: {
     readonly Hostname?: string;
+    readonly Platform?: PlatformJson;
     readonly TLSInfo?: TlsInfoJson;
     readonly Engine?: { readonly EngineVersion?: string; readonly Labels?: Labels };
   };

@@ -1,6 +1,9 @@
+import { toComponent } from '../../base/images.js';
 import type { Json } from '../client/docker-json.js';
 import { specError } from '../error.js';
+import { type BlobSource, sourceOf } from './blob-source.js';
 import { Budget } from './budget.js';
+import { convertBuilds, type StackBuild } from './build.js';
 import { warnIgnored } from './ignored.js';
 import type { ComposeBlob, ComposeFile, ComposeNetwork } from './model.js';
 import { labelsOf, nameInSwarm, stackLabels } from './names.js';
@@ -37,17 +40,14 @@ export interface StackBlob extends StackObject {
   readonly templating?: string;
 }
 
-export type BlobSource =
-  | { readonly kind: 'file'; readonly path: string }
-  | { readonly kind: 'environment'; readonly name: string }
-  | { readonly kind: 'text'; readonly text: string };
-
 export interface StackService extends StackObject {
   readonly dependsOn: readonly Dependency[];
   /** Another service waits for its completion. */
   readonly runsOnce: boolean;
   /** References secrets and configs by name only (`SecretName`, `ConfigName`). */
   readonly spec: Json;
+  /** With a build, the image in `spec` is only a name, which the built image replaces. */
+  readonly build?: StackBuild;
 }
 
 export interface Dependency {
@@ -67,11 +67,12 @@ export function convertStack(file: ComposeFile, context: ConvertContext): Stack 
       .map(([name]) => name),
   );
   const budget = new Budget();
-  warnIgnored(file, context.warn);
+  const builds = convertBuilds(file, context, budget);
+  warnIgnored(file, builds, context.warn);
   return {
     name: context.stack,
     networks: [...used].toSorted().map((name) => convertNetwork(name, file, context)),
-    secrets: blobsOf(file.secrets, 'secrets', context),
+    secrets: blobsOf(secretsOfSwarm(file, builds), 'secrets', context),
     configs: blobsOf(file.configs, 'configs', context),
     services: inOrder(file.services).map((name) => ({
       name: `${context.stack}_${name}`,
@@ -89,10 +90,25 @@ export function convertStack(file: ComposeFile, context: ConvertContext): Stack 
           ...context,
           budget,
           runsOnce: awaited.has(name),
+          builtImage: builds.has(name) ? toComponent(`${context.stack}_${name}`) : undefined,
         }).convert(),
       ),
+      ...(builds.has(name) && { build: builds.get(name) as StackBuild }),
     })),
   };
+}
+
+/** A secret that only builds use stays on this machine. */
+function secretsOfSwarm(file: ComposeFile, builds: ReadonlyMap<string, StackBuild>) {
+  const local = new Set(
+    [...new Set(builds.values())].flatMap(({ recipe }) => recipe.secrets.map(({ where }) => where)),
+  );
+  for (const { secrets = [] } of Object.values(file.services))
+    for (const one of secrets)
+      local.delete(`secrets.${typeof one === 'string' ? one : one.source}`);
+  return Object.fromEntries(
+    Object.entries(file.secrets).filter(([key]) => !local.has(`secrets.${key}`)),
+  );
 }
 
 /** Topological order; otherwise the order of the file. */
@@ -191,7 +207,7 @@ function blobsOf(
     if (blob?.external) return { name, where, external: true, labels };
     if (blob?.driver !== undefined)
       throw specError(where, 'secret drivers are not supported: use file or environment');
-    const content = contentOf(blob, where);
+    const content = sourceOf(blob, where);
     return {
       name,
       where,
@@ -201,16 +217,4 @@ function blobsOf(
       ...(blob?.template_driver !== undefined && { templating: blob.template_driver }),
     };
   });
-}
-
-function contentOf(blob: ComposeBlob, where: string): BlobSource {
-  const sources: BlobSource[] = [];
-  if (blob?.file !== undefined) sources.push({ kind: 'file', path: blob.file });
-  if (blob?.environment !== undefined)
-    sources.push({ kind: 'environment', name: blob.environment });
-  if (blob?.content !== undefined) sources.push({ kind: 'text', text: blob.content });
-  const [source] = sources;
-  if (source === undefined || sources.length > 1)
-    throw specError(where, 'exactly one of file, environment, content or external is required');
-  return source;
 }

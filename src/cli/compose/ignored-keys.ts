@@ -6,7 +6,7 @@ const OWN_NAMESPACES = 'each task has its own namespaces';
 export const IGNORED: Readonly<Record<string, string>> = {
   annotations: 'use labels',
   blkio_config: UNSUPPORTED,
-  build: 'images are not built: push the image and set image',
+  build: 'the service has an image; use --build to build it instead',
   cgroup: OWN_NAMESPACES,
   cgroup_parent: 'the swarm manages cgroups',
   cpu_count: USE_CPUS,
@@ -41,6 +41,9 @@ export const IGNORED: Readonly<Record<string, string>> = {
   uts: OWN_NAMESPACES,
   volumes_from: 'name the volumes in both services',
 };
+
+/** These keys of `IGNORED` do apply to a service that is built. */
+export const BUILD_KEYS = ['build', 'platform'];
 
 /** Service keys that a swarm does not need. Most files have some in every service. */
 export const HARMLESS = ['attach', 'container_name', 'develop', 'expose'];

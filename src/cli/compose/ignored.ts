@@ -1,10 +1,14 @@
-import { HARMLESS, IGNORED, UNSUPPORTED } from './ignored-keys.js';
+import { BUILD_KEYS, HARMLESS, IGNORED, UNSUPPORTED } from './ignored-keys.js';
 import type { ComposeFile, ComposeService } from './model.js';
 
 type Ignored = readonly [path: string, reason: string];
 
 /** Names the keys that never have an effect. Those whose effect depends on other keys are named where they are converted. */
-export function warnIgnored(file: ComposeFile, warn: (message: string) => void): void {
+export function warnIgnored(
+  file: ComposeFile,
+  builds: ReadonlyMap<string, unknown>,
+  warn: (message: string) => void,
+): void {
   const services = Object.entries(file.services);
   const harmless = new Set(services.flatMap(([, service]) => harmlessKeys(service)));
   if (harmless.size > 0) {
@@ -13,7 +17,8 @@ export function warnIgnored(file: ComposeFile, warn: (message: string) => void):
   }
   for (const [name, service] of services)
     for (const [key, reason] of ignoredOfService(service))
-      warn(`services.${name}.${key} is ignored: ${reason}`);
+      if (!builds.has(name) || !BUILD_KEYS.includes(key))
+        warn(`services.${name}.${key} is ignored: ${reason}`);
   for (const [path, reason] of ignoredOfDefinitions(file)) warn(`${path} is ignored: ${reason}`);
 }
 

@@ -2,9 +2,10 @@ import { homedir } from 'node:os';
 import { basename, dirname, resolve } from 'node:path';
 import { stringify } from 'yaml';
 import { Budget } from './budget.js';
+import { isBuilt, readBuild } from './build.js';
 import { convertStack, type Stack } from './convert.js';
 import { readEnvironment, readLabels, readVariables } from './env-file.js';
-import { escapeDollars, type Variables } from './interpolate.js';
+import { escapeDollars, metered, type Variables } from './interpolate.js';
 import { type Locator, located } from './locations.js';
 import { type ComposeFile, checkCompose } from './model.js';
 import { Project } from './project.js';
@@ -20,6 +21,8 @@ export interface LoadOptions {
   readonly envFiles?: readonly string[];
   readonly profiles?: readonly string[];
   readonly skipInterpolation?: boolean;
+  /** Services that have both `image` and `build` are built too. */
+  readonly buildsAll?: boolean;
   /** Name of the stack, if it is known: the default of `COMPOSE_PROJECT_NAME`. */
   readonly stack?: string;
   readonly env: NodeJS.ProcessEnv;
@@ -34,11 +37,12 @@ export interface LoadedCompose {
   /** The variables of a secret or config, by its path in the file: an included file has its own. */
   readonly variablesOf: (where: string) => Variables;
   readonly locations: readonly Locator[];
+  readonly buildsAll: boolean;
 }
 
 /** @throws CliError CLI_SPEC with file, line and path of the invalid key. */
 export function loadCompose(options: LoadOptions): LoadedCompose {
-  const { paths, env, envFiles, skipInterpolation = false } = options;
+  const { paths, env, envFiles, skipInterpolation = false, buildsAll = false } = options;
   const [first = '-'] = paths;
   const folder = first === '-' ? process.cwd() : dirname(resolve(first));
   const warn = withoutRepeats(options.warn);
@@ -66,11 +70,16 @@ export function loadCompose(options: LoadOptions): LoadedCompose {
       const environment = readEnvironment(service, where, project.variablesOf(where), reading);
       const labels = readLabels(service, where, reading);
       const { env_file: _, label_file: __, ...rest } = service;
-      return [name, { ...rest, environment, labels }] as const;
+      const ofBuild = metered(project.variablesOf(where), reading.budget, where);
+      const built = isBuilt(service, buildsAll) && {
+        build: readBuild(service.build, `${where}.build`, ofBuild),
+      };
+      return [name, { ...rest, ...built, environment, labels }] as const;
     });
     const file = { ...checked, services: Object.fromEntries(services) };
     const variablesOf = (where: string) => project.variablesOf(where);
-    return { file: new Budget().spendOn(nameOfFile(first), file), folder, variablesOf, locations };
+    new Budget().spendOn(nameOfFile(first), file);
+    return { file, folder, variablesOf, locations, buildsAll };
   });
 }
 
@@ -93,8 +102,8 @@ export function withoutRepeats(warn: (message: string) => void): (message: strin
 
 /** Converts the file to requests for Docker's API. @param stack Name of the stack. */
 export function toStack(loaded: LoadedCompose, stack: string, warn: (m: string) => void): Stack {
-  const { file, folder, locations } = loaded;
-  const context = { stack, folder, home: homedir(), warn: withoutRepeats(warn) };
+  const { file, folder, locations, buildsAll } = loaded;
+  const context = { stack, folder, buildsAll, home: homedir(), warn: withoutRepeats(warn) };
   return located(locations, () => convertStack(file, context));
 }
 

@@ -41,6 +41,11 @@ const CONCATENATED = new Set([
   'aliases',
   'env_file',
   'label_file',
+  'cache_from',
+  'cache_to',
+  'entitlements',
+  'platforms',
+  'tags',
 ]);
 /** Mappings that may be written as lists; merged by key. */
 const MAPPINGS = new Set([
@@ -52,6 +57,9 @@ const MAPPINGS = new Set([
   'depends_on',
   'driver_opts',
   'options',
+  'args',
+  'additional_contexts',
+  'ssh',
 ]);
 
 export const isTree = (value: unknown): value is Tree =>
@@ -61,7 +69,7 @@ export const isTree = (value: unknown): value is Tree =>
 const textOf = (value: unknown) =>
   typeof value === 'string' ? value : JSON.stringify(value ?? null);
 
-function asMapping(value: unknown): unknown {
+export function asMapping(value: unknown): unknown {
   if (!Array.isArray(value)) return value;
   return Object.fromEntries(
     value.map((one) => {
@@ -79,6 +87,8 @@ function asNamed(key: string, value: unknown): unknown {
     return Object.fromEntries(value.map((one) => [textOf(one), { condition: 'service_started' }]));
   return asMapping(value);
 }
+
+const asLongBuild = (build: unknown) => (typeof build === 'string' ? { context: build } : build);
 
 /** The same text for all spellings of a mount's target, such as `/v` and `/v/`. */
 export function mountPointOf(target: string): string {
@@ -114,6 +124,8 @@ export function mergeLayers(layers: readonly Layer[], budget: Budget, where: str
     // A bare `data:` names a volume or network again; it does not discard the definition.
     if (after === undefined || (after === null && isTree(before))) return before;
     if (before === undefined || before === null || after === null) return after;
+    if (key === 'build' && isTree(before) !== isTree(after))
+      return mergeMaps(asLongBuild(before), asLongBuild(after), replaced);
     if (MAPPINGS.has(key)) return mergeMaps(asNamed(key, before), asNamed(key, after), replaced);
     if (CONCATENATED.has(key) && (Array.isArray(before) || Array.isArray(after))) {
       const all = [budget.spendOn(where, before), after].flat();

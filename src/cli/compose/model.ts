@@ -241,6 +241,46 @@ const serviceNetworksSchema = z.union([
   ),
 ]);
 
+const ulimitsSchema = mapOf(z.union([whole, object({ soft: whole, hard: whole })]));
+
+const hostsSchema = z.union([
+  list,
+  mapOf(textOrList).transform((hosts) =>
+    Object.entries(hosts).flatMap(([name, all]) => all.map((address) => `${name}:${address}`)),
+  ),
+]);
+
+const buildSchema = z.preprocess(
+  (build) => (isTree(build) || Array.isArray(build) ? build : { context: build }),
+  object({
+    context: scalar.default('.'),
+    dockerfile: text.optional(),
+    dockerfile_inline: text.optional(),
+    additional_contexts: mapping.optional(),
+    args: mapping.optional(),
+    cache_from: list.optional(),
+    cache_to: list.optional(),
+    entitlements: list.optional(),
+    extra_hosts: hostsSchema.optional(),
+    isolation: text.optional(),
+    labels: mapping.optional(),
+    network: text.optional(),
+    no_cache: flag.optional(),
+    no_cache_filter: textOrList.optional(),
+    platforms: list.optional(),
+    privileged: flag.optional(),
+    provenance: z.union([flag, text]).optional(),
+    pull: flag.optional(),
+    sbom: z.union([flag, text]).optional(),
+    secrets: listOf(fileReferenceSchema).optional(),
+    shm_size: scalar.optional(),
+    ssh: mapping.optional(),
+    tags: list.optional(),
+    target: scalar.optional(),
+    ulimits: ulimitsSchema.optional(),
+  }),
+);
+
 export const serviceSchema = object({
   image: text.optional(),
   command: z.union([text, list]).nullable().optional(),
@@ -283,15 +323,8 @@ export const serviceSchema = object({
   cap_add: list.optional(),
   cap_drop: list.optional(),
   sysctls: mapping.optional(),
-  ulimits: mapOf(z.union([whole, object({ soft: whole, hard: whole })])).optional(),
-  extra_hosts: z
-    .union([
-      list,
-      mapOf(textOrList).transform((hosts) =>
-        Object.entries(hosts).flatMap(([name, all]) => all.map((address) => `${name}:${address}`)),
-      ),
-    ])
-    .optional(),
+  ulimits: ulimitsSchema.optional(),
+  extra_hosts: hostsSchema.optional(),
   dns: textOrList.optional(),
   dns_search: textOrList.optional(),
   dns_opt: list.optional(),
@@ -321,6 +354,9 @@ export const serviceSchema = object({
     .union([scalar.transform((count): ComposeDeviceRequest[] => [{ count }]), deviceRequestsSchema])
     .nullish(),
   ...(Object.fromEntries(IGNORED_KEYS.map((key) => [key, z.unknown().optional()])) as object),
+  // These two are checked only if the service is built.
+  build: z.unknown().optional(),
+  platform: z.unknown().optional(),
 });
 
 const externalSchema = z.union([flag, object({ name: text })]).optional();
@@ -388,6 +424,7 @@ const composeSchema = object({
 
 export type ComposeFile = z.output<typeof composeSchema>;
 export type ComposeService = z.output<typeof serviceSchema>;
+export type ComposeBuild = z.output<typeof buildSchema>;
 export type ComposeNetwork = z.output<typeof networkSchema>;
 export type ComposeBlob = z.output<typeof blobSchema>;
 export type ComposeVolume = z.output<typeof volumeSchema>;
@@ -408,6 +445,9 @@ const includesSchema = listOf(
 
 /** @throws CliError CLI_SPEC with the path of the first error. */
 export const checkCompose = (tree: unknown): ComposeFile => check(composeSchema, tree, []);
+
+/** @throws CliError CLI_SPEC */
+export const checkBuild = (build: unknown, where: string) => check(buildSchema, build, [where]);
 
 /** @throws CliError CLI_SPEC */
 export const checkIncludes = (include: unknown) =>

@@ -1,5 +1,6 @@
 import { dirname } from 'node:path';
 import { specError } from '../error.js';
+import { absoluteBuild, withDefaultContexts } from './build-paths.js';
 import { type Reading, readVariables } from './env-file.js';
 import { interpolate, interpolateTree, metered, type Variables } from './interpolate.js';
 import { type Locator, located } from './locations.js';
@@ -38,7 +39,8 @@ export class Project {
   /** Merges the files, with `include` and `extends` resolved and absolute paths. @throws CliError CLI_SPEC */
   load(paths: readonly string[]): Layer {
     const layers = paths.flatMap((path) => this.#layers(path));
-    return mergeLayers(layers, this.#options.budget, nameOfFile(paths[0] ?? '-'));
+    const merged = mergeLayers(layers, this.#options.budget, nameOfFile(paths[0] ?? '-'));
+    return { ...merged, tree: withDefaultContexts(merged.tree, this.#options.folder) };
   }
 
   /** The top-level `name` of the last file that has one. */
@@ -204,7 +206,7 @@ function absolute(tree: Tree, resolvePath: (relative: string) => string): Tree {
 }
 
 function absoluteService(service: Tree, toAbsolute: (path: unknown) => unknown): Tree {
-  const { volumes, env_file: env, label_file: labels, security_opt: security } = service;
+  const { build, volumes, env_file: env, label_file: labels, security_opt: security } = service;
   const absoluteVolume = (volume: unknown) => {
     if (typeof volume === 'string' && volume.startsWith('.')) {
       const [source, ...rest] = volume.split(':');
@@ -222,6 +224,7 @@ function absoluteService(service: Tree, toAbsolute: (path: unknown) => unknown):
   };
   return {
     ...service,
+    ...(build !== undefined && { build: absoluteBuild(build, toAbsolute) }),
     ...(labels !== undefined && { label_file: [labels].flat().map(toAbsolute) }),
     ...(Array.isArray(security) && { security_opt: security.map(absoluteProfile) }),
     ...(Array.isArray(volumes) && { volumes: volumes.map(absoluteVolume) }),

@@ -22,6 +22,8 @@ export interface ConvertContext {
   /** Base of relative paths. */
   readonly folder: string;
   readonly home: string;
+  /** Services that have both `image` and `build` are built too. */
+  readonly buildsAll?: boolean;
   readonly warn: (message: string) => void;
 }
 
@@ -29,6 +31,8 @@ interface ServiceContext extends ConvertContext {
   readonly budget: Budget;
   /** Another service waits for its completion. */
   readonly runsOnce: boolean;
+  /** A service that is built has this image unless the file names one. */
+  readonly builtImage: string | undefined;
 }
 
 /** The `network_mode` that applies: `networks` take precedence, and a swarm has no other modes. */
@@ -61,8 +65,9 @@ export class ServiceConverter {
   }
 
   convert(): Json {
-    const { image, deploy, scale } = this.#service;
-    if (image === undefined || image === '') throw specError(this.#at(''), 'image is required');
+    const { deploy, scale } = this.#service;
+    const image = this.#service.image || this.#context.builtImage;
+    if (image === undefined) throw specError(this.#at(''), 'image or build is required');
     const placement = deploy?.placement;
     const published = this.#published();
     const spread = placement?.preferences ?? [];

@@ -3,6 +3,7 @@ import { compareNames } from '../../base/compare-names.js';
 import { printable } from '../../base/printable.js';
 import { isTerminal, NAMESPACE_LABEL, type TaskState } from '../../base/service-model.js';
 import { query, SwarmApi } from '../client/swarm-api.js';
+import type { Stack } from '../compose/convert.js';
 import {
   formatCompose,
   type LoadedCompose,
@@ -19,6 +20,8 @@ import { addListFlags, type ListFlags, printList } from '../format/list.js';
 import { addTaskListFlags, printServices, printTasks, taskFilters } from '../format/swarm-lists.js';
 import { STACK_VIEW } from '../format/views.js';
 import { REGISTRY_AUTH_FLAG, registryAuthOf } from '../registry-auth.js';
+import { planBlobs } from './blobs.js';
+import { planStack } from './check.js';
 import { deployStack } from './deploy.js';
 import { type ImageOptions, RESOLVE_MODES } from './images.js';
 import { poll } from './wait.js';
@@ -31,12 +34,14 @@ interface FileFlags {
   readonly envFile?: readonly string[];
   readonly profile?: readonly string[];
   readonly skipInterpolation?: boolean;
+  readonly build?: boolean;
 }
 
 interface StackFlags extends FileFlags {
   readonly socket?: string;
   readonly detach?: boolean;
   readonly prune?: boolean;
+  readonly pushImages?: boolean;
   readonly wait?: boolean;
   readonly 'detach=false'?: boolean;
   readonly withRegistryAuth?: boolean;
@@ -62,6 +67,7 @@ function load(flags: FileFlags, stack?: string): LoadedCompose {
     ...(flags.envFile && { envFiles: flags.envFile }),
     ...(flags.profile && { profiles: flags.profile }),
     ...(flags.skipInterpolation && { skipInterpolation: true }),
+    ...(flags.build && { buildsAll: true }),
   });
 }
 
@@ -75,11 +81,30 @@ export function timeoutOf(text: string): number {
   throw usage(`--wait-timeout must be a number of seconds, not '${text}'`);
 }
 
+/** The whole stack is checked before the builds. The deployment checks it again, because a build can take long. */
+async function withImages(stack: Stack, loaded: LoadedCompose, flags: StackFlags): Promise<Stack> {
+  const pushesImages = flags.pushImages === true;
+  if (!pushesImages && stack.services.every(({ build }) => build === undefined)) return stack;
+  const { withImageSession } = await import('../image/session.js');
+  const { supplyImages } = await import('./builds.js');
+  const { variablesOf, locations } = loaded;
+  const api = apiOf(flags);
+  try {
+    const { services } = await planStack(api, stack, flags.prune === true);
+    await planBlobs(api, stack, variablesOf);
+    return await withImageSession(clientOf(flags), flags.quiet === true, (session) =>
+      supplyImages(api, session, stack, services, { variablesOf, pushesImages }),
+    );
+  } catch (error) {
+    throw withLocation(error, locations);
+  }
+}
+
 async function deploy(name: string, flags: StackFlags): Promise<void> {
   checkStackName(name);
   const timeoutMs = timeoutOf(flags.waitTimeout);
   const loaded = load(flags, name);
-  const stack = toStack(loaded, name, warn);
+  const stack = await withImages(toStack(loaded, name, warn), loaded, flags);
   const warnOnce = withoutRepeats(warn);
   const interrupted = new AbortController();
   const onSignal = () => interrupted.abort();
@@ -213,7 +238,8 @@ function addFileFlags(command: Command): Command {
       "file with variables, instead of '.env' next to the compose file; repeatable",
       collect,
     )
-    .option('--profile <name>', 'profile to enable; repeatable', collect);
+    .option('--profile <name>', 'profile to enable; repeatable', collect)
+    .option('--build', "apply 'build' also in services that have an image");
 }
 
 /** Declares `shoal stack …`. */
@@ -224,6 +250,7 @@ export function addStackCommands(program: Command): void {
     .argument('<stack>', 'name of the stack')
     .description('Deploy a new stack or update an existing stack')
     .option('--prune', 'remove services that are no longer in the compose file')
+    .option('--push-images', 'send the images that the engine on this machine has to the swarm')
     .option('--wait', 'wait until all services have converged')
     // Three options: one with an optional value would take the stack's name for it.
     .option('-d, --detach', 'do not wait for the services to converge (default)')
@@ -242,7 +269,8 @@ export function addStackCommands(program: Command): void {
       'after',
       `
 The whole file is checked first. Each service starts when its depends_on conditions are met. If a secret or
-config has changed, a new version is created and the services that use it are updated.
+config has changed, a new version is created and the services that use it are updated. A service with 'build'
+and no 'image' is built on this machine, and its image is sent to the swarm.
 
 Examples:
   shoal stack deploy -c compose.yml shop

@@ -1,4 +1,5 @@
 import { familiarImageName } from '../../base/image-name.js';
+import { isBuiltImage } from '../../base/images.js';
 import { containerOf, type Json, type PlatformJson, withContainer } from '../client/docker-json.js';
 import type { SwarmApi } from '../client/swarm-api.js';
 import { CliError } from '../error.js';
@@ -21,6 +22,7 @@ export async function resolveImage(
   options: ImageOptions,
 ): Promise<{ readonly spec: Json; readonly auth: string | undefined }> {
   const image = familiarImageName(String(containerOf(spec)['Image']));
+  if (isBuiltImage(image)) return { spec, auth: undefined };
   const auth = options.authOf(image);
   if (image.includes('@')) return { spec, auth };
   const before = present?.Spec.TaskTemplate;

@@ -47,7 +47,7 @@ const isJob = (spec: Json) =>
 
 const hashOf = (spec: Json) => createHash('sha256').update(JSON.stringify(spec)).digest('hex');
 
-function withLabel(spec: Json, label: string, value: string): Json {
+export function withLabel(spec: Json, label: string, value: string): Json {
   return { ...spec, Labels: { ...(spec['Labels'] as Json), [label]: value } };
 }
 

@@ -274,7 +274,11 @@ t.test('binds published ports to the addresses in the file', async (t) => {
 t.test('reports errors with their path', async (t) => {
   const service = (text: string) => ({ 'compose.yml': `services: {web: {image: x, ${text}}}` });
   const rows = [
-    ['no image', { 'compose.yml': 'services: {web: {}}' }, /services\.web: image is required/],
+    [
+      'no image',
+      { 'compose.yml': 'services: {web: {}}' },
+      /services\.web: image or build is required/,
+    ],
     ['unknown key', service('imagge: y'), /services\.web\.imagge: unknown key/],
     ['wrong form', service('deploy: {replicas: many}'), /services\.web\.deploy\.replicas: /],
     ['port', service('ports: ["99999:80"]'), /ports\[0\]: invalid port '99999'/],

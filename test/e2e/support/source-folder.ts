@@ -1,0 +1,42 @@
+import { mkdirSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import type { Dockerd } from '../../support/dockerd.js';
+import { scratch, shoalArgv } from './lab.js';
+import { type Running, start, type Teardown } from './process.js';
+
+/** A developer's folder with a compose file, on a machine whose engine is not a node's. */
+export class SourceFolder {
+  readonly path: string;
+  /** This is the `TMPDIR` of its commands. */
+  readonly temporary: string;
+  readonly #t: Teardown;
+  readonly #env: Readonly<Record<string, string>>;
+
+  constructor(t: Teardown, engine: Dockerd, agentSocket: string) {
+    this.#t = t;
+    const home = scratch(t);
+    this.path = join(home, 'shop');
+    this.temporary = join(home, 'tmp');
+    for (const folder of [this.path, this.temporary]) mkdirSync(folder);
+    this.#env = {
+      HOME: home,
+      TMPDIR: this.temporary,
+      DOCKER_HOST: `unix://${agentSocket}`,
+      SHOAL_BUILDER: `unix://${engine.socket}`,
+    };
+  }
+
+  write(files: Readonly<Record<string, string | Uint8Array>>): void {
+    for (const [name, content] of Object.entries(files))
+      writeFileSync(join(this.path, name), content);
+  }
+
+  shoal(args: readonly string[], env: Readonly<Record<string, string>> = {}): Running {
+    return start(this.#t, [...shoalArgv, ...args], { env: { ...this.#env, ...env } });
+  }
+
+  deploy(flags: readonly string[] = [], env: Readonly<Record<string, string>> = {}): Running {
+    const file = join(this.path, 'compose.yml');
+    return this.shoal(['stack', 'deploy', '-c', file, ...flags, 'shop'], env);
+  }
+}
