@@ -105,7 +105,7 @@ async function runFile(
   const { NODE_EXTRA_CA_CERTS: _certificates, ...inherited } = process.env;
   const child = spawn(program, args, {
     cwd: root,
-    env: { ...inherited, ...env },
+    env: { ...inherited, SHOAL_ACME_DIRECTORY: 'none', ...env },
     stdio: ['ignore', 'pipe', 'inherit'],
     timeout: timeoutSeconds && (timeoutSeconds + TEARDOWN_SECONDS) * 1000,
     killSignal: 'SIGKILL',

@@ -100,6 +100,14 @@ groups:
         annotations:
           summary: "The certificate of {{ $labels.instance }} is overdue for renewal"
           description: 'Run "shoal doctor" on that node: renewal needs a manager and a correct clock.'
+      - alert: ShoalHostCertificateExpires
+        # Less than a sixth of the lifetime is left, and less than 30 days.
+        expr: min by (job, host) (shoal_host_certificate_expiry_timestamp_seconds - time() < clamp_max((shoal_host_certificate_expiry_timestamp_seconds - shoal_host_certificate_start_timestamp_seconds) / 6, 30 * 86400))
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The certificate of {{ $labels.host }} expires soon or has expired"
+          description: '"shoal status" on a manager gives the reason and the remedy.'
       - alert: ShoalKernelPathOff
         expr: shoal_data_path_driver{driver!="kernel"} and on (job, instance) max_over_time(shoal_data_path_driver{driver="kernel"}[1d])
         for: 5m

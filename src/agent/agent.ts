@@ -8,6 +8,7 @@ import { Throttle } from '../base/io/throttle.js';
 import { labelWarnings } from '../base/label-problems.js';
 import { MetricsServer } from '../observe/index.js';
 import { createBackend } from './api/backend.js';
+import { certificateRoutes } from './api/certificate-routes.js';
 import { classicCommands } from './api/classic-commands.js';
 import { type OpenClassic, openClassic } from './api/classic-endpoint.js';
 import { EngineNetworks } from './api/container-networks.js';
@@ -213,6 +214,7 @@ async function runLocked(config: AgentConfig, load: () => AgentConfig): Promise<
         }),
         ...rebalanceRoutes(node),
         ...jobRoutes(node),
+        ...certificateRoutes(node),
         ...taskPortRoutes(node),
         ...volumes.routes,
         ...faults,

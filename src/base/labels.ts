@@ -1,3 +1,10 @@
+import {
+  ACME_DIRECTORY,
+  BINDING_SECRET,
+  DNS_SERVER,
+  EMAIL_ADDRESS,
+  ROOT_CERTIFICATES,
+} from './acme-values.js';
 import { CRON_PATTERN, TIME_ZONE } from './cron.js';
 import { CDI_KIND, DEVICE_LIST, UNIT_REQUEST } from './device-values.js';
 
@@ -88,6 +95,7 @@ const DEVICE = {
 };
 const FLOATING = { ...CHECK, level: 7 } as const;
 const HTTP = { ...CHECK, level: 8 } as const;
+const ACME = { scopes: ['swarm'], refusedOn: ['swarm'], isKernelCapable: true, level: 8 } as const;
 const INTERNAL = { refusedOn: [], isKernelCapable: true, isInternal: true, syntax: TEXT } as const;
 
 /** Every `shoal.*` label. A test compares the manual's tables with it. */
@@ -298,6 +306,33 @@ export const LABELS = {
     refusedOn: ['swarm'],
     syntax: PROXY_IMAGE,
     help: 'image of the proxy that Shoal creates',
+  },
+
+  'shoal.acme.directory': {
+    ...ACME,
+    syntax: ACME_DIRECTORY,
+    ifInvalid: 'none',
+    help: 'the issuer of certificates',
+  },
+  'shoal.acme.root': {
+    ...ACME,
+    syntax: ROOT_CERTIFICATES,
+    help: "roots that verify the issuer's own HTTPS server",
+  },
+  'shoal.acme.email': {
+    ...ACME,
+    syntax: EMAIL_ADDRESS,
+    help: 'contact address of the account',
+  },
+  'shoal.acme.eab': {
+    ...ACME,
+    syntax: BINDING_SECRET,
+    help: 'secret with KEY_ID:HMAC_KEY, if the issuer requires an external account binding',
+  },
+  'shoal.acme.resolver': {
+    ...ACME,
+    syntax: DNS_SERVER,
+    help: "DNS server for the leader's check of names",
   },
 
   'shoal.accept': {

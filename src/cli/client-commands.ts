@@ -23,6 +23,7 @@ const MODULES: Readonly<Record<string, () => Promise<AddCommands>>> = {
   reload: async () => (await import('./reload.js')).addReloadCommand,
   flows: async () => (await import('./flows.js')).addFlowsCommand,
   address: async () => (await import('./address.js')).addAddressCommands,
+  https: async () => (await import('./https.js')).addHttpsCommands,
   policy: async () => (await import('./policy/command.js')).addPolicyCommands,
   host: async () => (await import('./host.js')).addHostCommands,
   'doctor trace capture': async () => (await import('./diagnose/command.js')).addDiagnoseCommands,

@@ -14,6 +14,7 @@ const GROUPS: Readonly<Record<string, readonly string[]>> = {
     'secret',
     'config',
     'volume',
+    'https',
     'network',
     'policy',
     'port-forward',

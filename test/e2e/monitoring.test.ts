@@ -25,6 +25,7 @@ const FAULTS: Readonly<Record<string, readonly [RegExp, string]>> = {
   ShoalDiskFull: [/^shoal_raft_read_only/, '1x20'],
   ShoalDiskSlow: [/"flush_ms_p50"/, '250x20'],
   ShoalCertificateNotRenewed: [/^shoal_certificate_remaining_ratio/, '0.1x20'],
+  ShoalHostCertificateExpires: [/^shoal_host_certificate_expiry/, '600x20'],
   ShoalKernelPathOff: [/driver="kernel"/, '1 stale'],
   ShoalPathBlocked: [/cause="port_blocked"/, '1x20'],
   ShoalPathLoss: [/^shoal_path_loss_ratio/, '0.2x20'],
@@ -42,6 +43,8 @@ function seriesOf(scrape: string) {
   absent.push(
     'shoal_data_path_driver{driver="kernel"} _',
     'shoal_path_changed_timestamp_seconds{cause="port_blocked"} _',
+    'shoal_host_certificate_start_timestamp_seconds{host="shop.test"} 0',
+    'shoal_host_certificate_expiry_timestamp_seconds{host="shop.test"} 7776000',
   );
   const lines = [scrape.replace(/^shoal_problems\{.*/gm, ''), 'up 1', ...absent].join('\n');
   return [...lines.matchAll(/^((?:shoal|swarm|process|up)\w*)(?:\{(.*)\})? (\S+)$/gm)].map(

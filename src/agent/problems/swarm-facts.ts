@@ -105,6 +105,7 @@ async function gatherSwarm(swarm: ActiveSwarm, gathering: Gathering): Promise<Fa
     labelled: listLabelled(swarm),
     unprotected: findUnprotected(swarm),
     policyFlaws: checkPolicies(swarm),
+    certificates: manager?.certificates.list(),
     hasEncryption: swarm.assignments.networks.some((one) => one.isSealed || one.encryptionPhase),
     taskFailures: history.taskFailures,
     recordedFromMs: history.recordedFromMs,

@@ -269,6 +269,7 @@ export class LocalManager {
       log: log.child({ part: 'control' }),
       onFatal,
       addressHint,
+      acme: { directory: process.env['SHOAL_ACME_DIRECTORY'] ?? 'letsencrypt' },
     };
   }
 }

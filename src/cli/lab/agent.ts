@@ -69,7 +69,8 @@ export function startAgent(node: LabNode, options: LabAgentOptions): ProcessReco
     const child = spawn(program, args, {
       detached: true,
       stdio: ['ignore', output, output],
-      env: { ...env, ...MEMORY_ENVIRONMENT },
+      // A lab has no default issuer, so it orders nothing from Let's Encrypt even if it gets a route.
+      env: { ...env, ...MEMORY_ENVIRONMENT, SHOAL_ACME_DIRECTORY: 'none' },
     });
     child.on('error', () => {});
     child.unref();

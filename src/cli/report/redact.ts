@@ -101,6 +101,8 @@ function redactSetting(name: string, value: unknown): unknown {
     return /^(?:[\d,]{1,64}|true|false)$/.test(value) ? value : HIDDEN;
   // The path of a health check may hold a token.
   if (!isLabelName(name) || name === 'shoal.check.path') return HIDDEN;
+  // These name a person or an account.
+  if (name.startsWith('shoal.acme.')) return HIDDEN;
   const { syntax } = LABELS[name];
   return syntax !== TEXT && syntax.parse(value.trim()) !== undefined ? value : HIDDEN;
 }

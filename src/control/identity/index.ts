@@ -82,6 +82,7 @@ export {
   rotationProgress,
   startRotation,
 } from './io/rotation.js';
+export { createSigningRequest } from './io/x509.js';
 export {
   type CaState,
   parseCaState,

@@ -1,4 +1,5 @@
 import { assert } from '../../base/assert.js';
+import { isProxyTask } from '../../base/http-routes.js';
 import { newId } from '../../base/io/ids.js';
 import type { AttachmentId, NodeId } from '../../base/swarm-model.js';
 import type { DispatchBackend } from '../dispatch/index.js';
@@ -47,6 +48,11 @@ export function dispatchBackend(
       service: (id) => state.row('service', id),
       secret: (id) => state.row('secret', id),
       config: (id) => state.row('config', id),
+      certificates: (tasks) =>
+        (tasks.some(isProxyTask) ? [...state.rows('certificate')] : []).flatMap(
+          ({ name, issued }) =>
+            issued ? { id: name, chainPem: issued.chainPem, keyPem: issued.keyPem } : [],
+        ),
     }),
     node: (id) => state.row('node', id),
     isRemoved: (id) => state.row('removed', id) !== undefined,

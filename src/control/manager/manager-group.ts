@@ -68,6 +68,8 @@ export interface ManagerOptions {
   readonly now?: () => number;
   /** Address of a node according to gossip, which follows nodes that change their address. */
   readonly addressHint?: (nodeId: NodeId) => string | undefined;
+  /** The issuer at `directory` applies unless a label names one, and it validates names at `port`. The defaults are none and 80. */
+  readonly acme?: { readonly directory?: string; readonly port?: number };
 }
 
 export interface GroupParts {

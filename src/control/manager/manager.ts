@@ -85,6 +85,8 @@ import {
 } from '../store/index.js';
 import type { ListenerStats } from '../transport/listener.js';
 import { parseMemberContext } from '../wire/member-context.js';
+import { HostCertificates } from './host-certificates.js';
+import { LeaderCertificates } from './leader-certificates.js';
 import { LeaderTasks } from './leader-tasks.js';
 import { caBackend } from './manager-ca.js';
 import { dispatchBackend } from './manager-dispatch.js';
@@ -124,6 +126,8 @@ export interface ManagerStats {
  * to the leader and resolve when they are committed and applied here.
  */
 export class Manager {
+  readonly certificates: HostCertificates;
+  readonly #leaderCertificates: LeaderCertificates;
   readonly #group: ManagerGroup;
   readonly #dispatcher: Dispatcher;
   readonly #caServer: CaServer;
@@ -153,6 +157,8 @@ export class Manager {
     this.#caServer = new CaServer(caBackend(group));
     this.#leaderTasks = new LeaderTasks(group);
     this.#orchestrator = new LeaderOrchestrator(group);
+    this.certificates = new HostCertificates(group);
+    this.#leaderCertificates = new LeaderCertificates(group, this.certificates);
     this.#lock = new ManagerLock(group, unlockKey);
     group.serve(
       {
@@ -640,6 +646,7 @@ export class Manager {
     clearTimeout(this.#timer);
     for (const end of this.#unsubscribe) end();
     this.#leaderTasks.close();
+    this.#leaderCertificates.close();
     this.#orchestrator.close();
     this.#dispatcher.close();
     await this.#lock.close();

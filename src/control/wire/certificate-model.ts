@@ -4,8 +4,6 @@
  */
 import * as z from 'zod';
 
-export const CERTIFICATES_LEVEL = 8;
-
 /** A failed exchange with an issuer. */
 export interface AcmeFailure {
   readonly directory: string;
@@ -47,12 +45,13 @@ export interface IssuedCertificate {
   readonly requests: number;
 }
 
+/** Nothing is validated or issued until the order is stored. */
 export interface OpenOrder {
   /** The order belongs to this account. */
   readonly accountUrl: string;
   readonly keyPem: string;
-  /** The URL is absent until the issuer's answer is stored. Nothing is validated or issued before that. */
-  readonly url?: string;
+  readonly url: string;
+  readonly placedAtMs: number;
 }
 
 /** An order as the rate limits count it. It is stored before the request that it counts. */

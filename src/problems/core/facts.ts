@@ -1,3 +1,4 @@
+import type { CertificateStatus } from '../../base/certificate-status.js';
 import type { LabelScope } from '../../base/labels.js';
 import type { ServiceObject, TaskObject } from '../../base/service-model.js';
 import type { Labels } from '../../base/swarm-model.js';
@@ -25,6 +26,8 @@ export interface Facts extends Pick<Overview, 'scope' | 'state' | 'atMs' | 'stal
     readonly remedy: string;
     readonly isMistake: boolean;
   }[];
+  /** Only a manager knows the certificates of host names. */
+  readonly certificates?: readonly CertificateStatus[] | undefined;
   /** A network is encrypted, or is being switched to that. */
   readonly hasEncryption?: boolean;
   /** The managers have recorded these failures of tasks, oldest first, by the name of their service. */

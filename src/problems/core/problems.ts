@@ -7,6 +7,7 @@ import {
   splitAddresses,
   unheldAddresses,
 } from './address-rules.js';
+import { expiringCertificates, refusedOrders, unreachedNames } from './certificate-rules.js';
 import type { Facts } from './facts.js';
 import {
   activeFaults,
@@ -78,6 +79,9 @@ const RULES: Partial<Record<ProblemCode, Rule>> = {
   address_no_standby: loneHolders,
   wrong_target_port: wrongTargetPorts,
   port_failing: failingPorts,
+  host_unreached: unreachedNames,
+  order_failed: refusedOrders,
+  host_certificate_expiry: expiringCertificates,
   policy_unenforced: unenforcedPolicies,
   policy_ineffective: ineffectivePolicies,
   policy_audit: auditedFlows,

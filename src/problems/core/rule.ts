@@ -9,13 +9,13 @@ import type { Facts, NodeFacts } from './facts.js';
  * - `lost`: something would make the node look down. `node`: the node does not carry its packets or tasks.
  * - `placement`: no node takes new tasks.
  * - `link`: packets between two nodes suffer. `service`: the service's tasks do not work.
- * - `mtu`: the node's own link limits the size of packets.
+ * - `mtu`: the node's own link limits the size of packets. `certificate`: the host name gets no certificate.
  */
 export type Condition =
   | 'quorum'
   | 'engine'
   | 'placement'
-  | `${'lost' | 'node' | 'disk' | 'clock' | 'firewall' | 'service' | 'link' | 'mtu'} ${string}`;
+  | `${'lost' | 'node' | 'disk' | 'clock' | 'firewall' | 'service' | 'link' | 'mtu' | 'certificate'} ${string}`;
 
 export const linkBetween = (a: string, b: string): Condition =>
   a < b ? `link ${a} ${b}` : `link ${b} ${a}`;

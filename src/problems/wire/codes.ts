@@ -10,6 +10,7 @@ export type ObjectKind =
   | 'service'
   | 'port'
   | 'address'
+  | 'host'
   | 'fault';
 
 interface Row {
@@ -72,6 +73,12 @@ export const PROBLEMS = {
   published_port_unserved: { severity: 'failure', title: 'the firewall drops flows to tasks' },
   wrong_target_port: { severity: 'failure', title: 'no task listens on the target port' },
   port_failing: { severity: 'failure', title: 'connections to a published port fail' },
+  host_unreached: { severity: 'failure', title: 'a host name does not lead to the swarm' },
+  order_failed: { severity: 'failure', title: 'a host name gets no certificate' },
+  host_certificate_expiry: {
+    severity: 'warning',
+    title: 'the certificate of a host name expires soon',
+  },
   policy_unenforced: {
     severity: 'failure',
     title: 'a protected task runs on a node that ignores its rules',

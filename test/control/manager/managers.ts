@@ -15,6 +15,7 @@ import {
   type Manager,
   ManagerSession,
   type NodeIdentity,
+  type NodeRegistration,
   openManager,
   openVault,
   savedBy,
@@ -115,7 +116,7 @@ export class ManagerHost {
     const session = await ManagerSession.open({
       identity: this.identity,
       managers: this.world.remotes(),
-      registration: () => REGISTRATION,
+      registration: () => this.world.registration,
       dataDir: this.dataDir,
       log: this.world.log,
       localManager: () => (this.#manager === undefined ? undefined : this.remote),
@@ -162,6 +163,10 @@ export class ManagerHost {
 export interface WorldOptions {
   readonly managers?: number;
   readonly spec?: Partial<ClusterSpec>;
+  /** The leader checks host names at this port. */
+  readonly httpPort?: number;
+  /** All nodes support this level. By default they state none, like release 0.1. */
+  readonly featureLevel?: number;
 }
 
 /** Managers and workers of one test, on loopback and with real files; closed at its end. */
@@ -174,23 +179,28 @@ export class World {
   /** Offset of the managers' clocks. */
   aheadMs = 0;
   #nodes = 0;
+  readonly #httpPort: number;
+  readonly registration: NodeRegistration;
 
-  private constructor(dir: string) {
+  private constructor(dir: string, { httpPort = 80, featureLevel }: WorldOptions) {
+    const description = { ...REGISTRATION.description, ...(featureLevel && { featureLevel }) };
+    this.registration = { ...REGISTRATION, description };
+    this.#httpPort = httpPort;
     this.dir = dir;
   }
 
   static async run(
-    { managers = 1, spec = {} }: WorldOptions,
+    { managers = 1, spec = {}, ...options }: WorldOptions,
     work: (world: World) => Promise<void>,
   ): Promise<void> {
     const dir = await mkdtemp(join(tmpdir(), 'shm-'));
-    const world = new World(dir);
+    const world = new World(dir, options);
     try {
       const dataDir = join(dir, 'manager-0');
       const created = await createManager({
         ...world.place(dataDir),
         clusterSpec: spec,
-        node: REGISTRATION,
+        node: world.registration,
       });
       world.#addHost(dataDir, created.identity, created.manager);
       for (let i = 1; i < managers; i++) await world.joinAsManager();
@@ -225,6 +235,7 @@ export class World {
       log: this.log,
       onFatal: (error: Error) => this.fatals.push(error),
       now: () => Date.now() + this.aheadMs,
+      acme: { port: this.#httpPort },
     };
   }
 
@@ -278,7 +289,7 @@ export class World {
     return JoinAttempt.start({
       token,
       remotes: this.remotes(),
-      node: { ...REGISTRATION, description: { ...REGISTRATION.description, hostname: 'worker' } },
+      node: { ...REGISTRATION, description: { ...this.registration.description, hostname: 'worker' } },
       dataDir: this.folder('node'),
       log: this.log,
       ...more,
@@ -329,7 +340,7 @@ export class World {
     const session = await ManagerSession.open({
       identity,
       managers,
-      registration: () => REGISTRATION,
+      registration: () => this.registration,
       dataDir,
       log: this.log,
     });

@@ -18,6 +18,9 @@ const SAMPLES = [
   'true',
   '0 3 * * *',
   'UTC',
+  'none',
+  'ops@example.org',
+  '-----BEGIN CERTIFICATE----- -----END CERTIFICATE-----',
   'shop.example.org',
 ];
 

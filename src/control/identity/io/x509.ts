@@ -1,4 +1,4 @@
-import { createPrivateKey, type KeyObject, webcrypto } from 'node:crypto';
+import { createPrivateKey, createPublicKey, type KeyObject, webcrypto } from 'node:crypto';
 import type { X509Certificate as ParsedCertificate } from '@peculiar/x509';
 
 /** Loaded on demand: it takes 19 MB, and workers do not need it. */
@@ -55,4 +55,18 @@ export async function signerOf(keyPem: string): Promise<Signer> {
   const pkcs8 = key.export({ format: 'der', type: 'pkcs8' });
   const signingKey = await webcrypto.subtle.importKey('pkcs8', pkcs8, algorithm, false, ['sign']);
   return { signingKey, signingAlgorithm: { name, hash } };
+}
+
+/** Returns a PKCS #10 request in DER for a host name. It has no common name, which could not hold a long name. */
+export async function createSigningRequest(name: string, keyPem: string): Promise<Uint8Array> {
+  const x509 = await loadX509();
+  const { signingKey: privateKey, signingAlgorithm } = await signerOf(keyPem);
+  const spki = createPublicKey(keyPem).export({ format: 'der', type: 'spki' });
+  const publicKey = await webcrypto.subtle.importKey('spki', spki, privateKey.algorithm, true, []);
+  const request = await x509.Pkcs10CertificateRequestGenerator.create({
+    keys: { privateKey, publicKey },
+    signingAlgorithm,
+    extensions: [new x509.SubjectAlternativeNameExtension([{ type: 'dns', value: name }])],
+  });
+  return new Uint8Array(request.rawData);
 }

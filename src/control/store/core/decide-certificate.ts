@@ -1,7 +1,7 @@
 /** The leader decides what to order (`control/acme`). The store only keeps it from overwriting what it has not read. */
 import { type CommandOf, change, checkVersion, type Decision } from './decision.js';
 import { checkSpecSize } from './limits.js';
-import { exhausted, precondition } from './refuse.js';
+import { exhausted } from './refuse.js';
 import { ONLY_ROW, type ReadonlyState } from './state.js';
 
 const CERTIFICATES_MAX = 8_192;
@@ -9,6 +9,11 @@ const CERTIFICATES_MAX = 8_192;
 function nextRevision(row: { readonly revision: number } | undefined, revision: number): number {
   checkVersion({ version: row?.revision ?? 0 }, revision);
   return revision + 1;
+}
+
+function checkRoom(state: ReadonlyState, name: string): void {
+  if (state.row('certificate', name) === undefined && state.size('certificate') >= CERTIFICATES_MAX)
+    throw exhausted('certificate', `the swarm has ${CERTIFICATES_MAX} certificates`);
 }
 
 export function putAccount(state: ReadonlyState, command: CommandOf<'acme_account'>): Decision {
@@ -27,8 +32,7 @@ export function putCertificate(
   if (command.state === undefined)
     return { id: name, changes: before ? [change(state, 'certificate', name, undefined)] : [] };
   checkSpecSize(command.state, 'the certificate is too large');
-  if (before === undefined && state.size('certificate') >= CERTIFICATES_MAX)
-    throw exhausted('certificate', `the swarm has ${CERTIFICATES_MAX} certificates`);
+  checkRoom(state, name);
   const after = { ...command.state, name, revision, requests: before?.requests ?? 0 };
   return { id: name, changes: [change(state, 'certificate', name, after)] };
 }
@@ -37,8 +41,8 @@ export function requestCertificate(
   state: ReadonlyState,
   { name }: CommandOf<'certificate_request'>,
 ): Decision {
-  const row = state.row('certificate', name);
-  if (row === undefined) throw precondition(`the swarm orders no certificate for ${name}`);
+  checkRoom(state, name);
+  const row = state.row('certificate', name) ?? { name, revision: 0, requests: 0, orders: [] };
   const after = { ...row, requests: row.requests + 1 };
   return { id: name, changes: [change(state, 'certificate', name, after)] };
 }

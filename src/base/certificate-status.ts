@@ -1,0 +1,33 @@
+/** The certificate of a host name, as `GET /shoal/v1/certificates` describes it. It has no key. Times are Unix times. */
+export interface CertificateStatus {
+  readonly name: string;
+  /** This is the URL of an ACME directory, or `own` for a certificate from the user's secrets. */
+  readonly issuer: string;
+  /** These times are absent while the name has no certificate. */
+  readonly notBeforeMs?: number;
+  readonly notAfterMs?: number;
+  readonly renewAtMs?: number;
+  /** The leader is trying to get a new certificate. */
+  readonly isDue: boolean;
+  /** The last attempt has failed. With `isOfIssuer` the reason concerns all names. */
+  readonly failure?: { readonly reason: string; readonly isOfIssuer: boolean };
+  /** The leader's check does not find the swarm's proxy under the name. */
+  readonly unreached?: {
+    readonly verdict: 'no-proxy' | 'unresolved' | 'foreign' | 'silent';
+    readonly detail: string;
+    readonly sinceMs: number;
+  };
+  /** The next attempt waits until this time. */
+  readonly nextAttemptMs?: number;
+  /** This rate limit causes the wait, and a user's request does not end it. */
+  readonly limit?: string;
+}
+
+/** A renewal begins when a third of the lifetime is left, so it has failed for long when only this share remains. */
+const EXPIRY_SHARE = 1 / 6;
+const EXPIRY_NOTICE_MS_MAX = 30 * 86_400_000;
+
+/** Returns the time from which the expiry is near. The alert `ShoalHostCertificateExpires` has the same rule. */
+export function expiryNoticeMs(notBeforeMs: number, notAfterMs: number): number {
+  return notAfterMs - Math.min((notAfterMs - notBeforeMs) * EXPIRY_SHARE, EXPIRY_NOTICE_MS_MAX);
+}

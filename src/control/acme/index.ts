@@ -1,0 +1,8 @@
+/** The leader's orders of certificates for host names (RFC 8555, HTTP-01). */
+
+export type { View as IssuanceView } from './core/plan.js';
+export { readSettings } from './core/settings.js';
+export { describeOrdered } from './core/status.js';
+
+/** Only a leader whose swarm has host names loads the client. */
+export const loadIssuance = async () => (await import('./io/open.js')).openIssuance;

@@ -1,0 +1,58 @@
+import { type IncomingHttpHeaders, request as plainRequest } from 'node:http';
+import { type RequestOptions, request as secureRequest } from 'node:https';
+
+export interface Reply {
+  readonly status: number;
+  readonly headers: IncomingHttpHeaders;
+  /** A body above the limit counts as empty. */
+  readonly text: string;
+}
+
+export interface Limits {
+  readonly timeoutMs: number;
+  readonly bytesMax: number;
+}
+
+/** Sends one request on a new connection, and follows no redirect. `fetch` can take neither a root nor a `Host`. */
+export function fetchText(
+  url: string,
+  options: RequestOptions,
+  { timeoutMs, bytesMax }: Limits,
+  body?: string,
+): Promise<Reply> {
+  return new Promise((resolve, reject) => {
+    const send = url.startsWith('http:') ? plainRequest : secureRequest;
+    const request = send(url, { ...options, agent: false }, (response) => {
+      const { statusCode: status = 0, headers } = response;
+      const chunks: Buffer[] = [];
+      let bytes = 0;
+      response.on('error', reject);
+      response.on('end', () =>
+        resolve({ status, headers, text: Buffer.concat(chunks).toString() }),
+      );
+      response.on('data', (chunk: Buffer) => {
+        bytes += chunk.length;
+        if (bytes <= bytesMax) return void chunks.push(chunk);
+        resolve({ status, headers, text: '' });
+        request.destroy();
+      });
+    });
+    const timer = setTimeout(
+      () => request.destroy(new Error(`no answer within ${timeoutMs / 1_000} s`)),
+      timeoutMs,
+    );
+    request.on('error', reject);
+    request.on('close', () => {
+      clearTimeout(timer);
+      // An answer with the status 101 closes the request without any other event.
+      setImmediate(() => reject(new Error('the connection was closed')));
+    });
+    request.end(body);
+  });
+}
+
+/** Node.js gives no message if all addresses of a name fail. */
+export function describeError(error: unknown): string {
+  const { message, code } = error as NodeJS.ErrnoException;
+  return message || code || 'unknown error';
+}

@@ -1,0 +1,31 @@
+import { AcmeClient } from './client.js';
+import { Issuance, type IssuanceHost } from './issuance.js';
+import { generateKey, readChain } from './keys.js';
+import { checkName } from './name-check.js';
+
+export interface IssuanceConfig
+  extends Pick<
+    IssuanceHost,
+    'log' | 'view' | 'saveAccount' | 'saveCertificate' | 'wallMs' | 'createRequest'
+  > {
+  /** Ends all requests. */
+  readonly signal: AbortSignal;
+  /** The issuer validates names at this port. */
+  readonly port: number;
+  isProxyReady(): boolean;
+}
+
+/** Joins the leader's store with the real issuer and the real network. */
+export function openIssuance({ signal, port, isProxyReady, ...config }: IssuanceConfig): Issuance {
+  return new Issuance({
+    ...config,
+    generateKey,
+    readChain,
+    monotonicMs: () => performance.now(),
+    openIssuer: (settings) => new AcmeClient(settings, signal),
+    check: async (name, thumbprint, { resolver }) =>
+      isProxyReady()
+        ? checkName(name, { thumbprint, resolver, port, signal })
+        : { verdict: 'no-proxy', detail: 'no task of the proxy runs' },
+  });
+}

@@ -1,0 +1,95 @@
+/** Reads the answers of an ACME server (RFC 8555). No function throws, and each result is bounded. */
+import * as z from 'zod';
+import { parseHttpsUrl } from '../../../base/acme-values.js';
+import { printable } from '../../../base/printable.js';
+
+const URL_CHARS_MAX = 1_024;
+const REASON_CHARS_MAX = 400;
+/** The longest limits of Let's Encrypt last a week. */
+const RETRY_AFTER_MS_MAX = 8 * 86_400_000;
+
+export const urlSchema = z
+  .string()
+  .max(URL_CHARS_MAX)
+  .refine((text) => parseHttpsUrl(text) !== undefined);
+
+export const directorySchema = z.object({
+  newNonce: urlSchema,
+  newAccount: urlSchema,
+  newOrder: urlSchema,
+});
+
+export type Directory = z.output<typeof directorySchema>;
+
+const text = z.string().catch('');
+const problemSchema = z.object({
+  type: text,
+  detail: text,
+  subproblems: z.array(z.object({ detail: text })).catch([]),
+});
+
+/** Makes an issuer's text one short line that is safe to print. */
+export function toReason(words: string): string {
+  const line = printable(
+    words
+      .slice(0, 2 * REASON_CHARS_MAX)
+      .replace(/\s+/g, ' ')
+      .trim(),
+  );
+  return line.length > REASON_CHARS_MAX ? `${line.slice(0, REASON_CHARS_MAX)}…` : line;
+}
+
+/** Reads a problem document (§6.7). `type` lacks the prefix that all types of ACME have. */
+export function parseProblem(value: unknown): { type: string; reason: string } | undefined {
+  const problem = problemSchema.safeParse(value).data;
+  if (problem === undefined || problem.type + problem.detail === '') return undefined;
+  const type = problem.type.replace('urn:ietf:params:acme:error:', '');
+  const details = [problem, ...problem.subproblems].map(({ detail }) => detail).filter(Boolean);
+  return { type, reason: toReason([type, ...details].filter(Boolean).join(': ')) };
+}
+
+const errorSchema = z
+  .unknown()
+  .optional()
+  .transform((value) => parseProblem(value)?.reason);
+
+export const orderSchema = z.object({
+  status: z.enum(['pending', 'ready', 'processing', 'valid', 'invalid']),
+  // An order has one name. An issuer may drop the authorizations of an order that is complete.
+  authorizations: z.array(urlSchema).max(8).catch([]),
+  finalize: urlSchema.optional().catch(undefined),
+  certificate: urlSchema.optional().catch(undefined),
+  error: errorSchema,
+});
+
+export type Order = z.output<typeof orderSchema>;
+
+export const authorizationSchema = z.object({
+  status: text,
+  challenges: z
+    .array(
+      z.object({
+        type: text,
+        url: urlSchema.optional().catch(undefined),
+        status: text,
+        error: errorSchema,
+      }),
+    )
+    .catch([]),
+});
+
+export type Authorization = z.output<typeof authorizationSchema>;
+
+/** Reads the date format of RFC 9110 §5.6.7. `Date.parse` alone accepts almost any text. */
+export function parseHttpDate(header: string | undefined): number | undefined {
+  const isDate = /^\w{3}, \d\d \w{3} \d{4} \d\d:\d\d:\d\d GMT$/.test(header ?? '');
+  return (isDate && Date.parse(header ?? '')) || undefined;
+}
+
+/** Returns the delay that `Retry-After` asks for (RFC 9110 §10.2.3). `nowMs` is the issuer's time. */
+export function parseRetryAfter(header: string | undefined, nowMs: number): number | undefined {
+  const delayMs = /^\d+$/.test(header ?? '')
+    ? Number(header) * 1_000
+    : (parseHttpDate(header) ?? Number.NaN) - nowMs;
+  return delayMs > 0 ? Math.min(delayMs, RETRY_AFTER_MS_MAX) : undefined;
+}

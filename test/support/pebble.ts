@@ -1,0 +1,174 @@
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import type { Netns } from '../e2e/support/netns.js';
+import {
+  hasTool,
+  must,
+  type Running,
+  start,
+  type Teardown,
+  until,
+} from '../e2e/support/process.js';
+
+export interface PebbleOptions {
+  /** Pebble and its DNS server run in this namespace, or else in that of the test. */
+  readonly netns?: Pick<Netns, 'argv'>;
+  /** Both listen at this IPv4 address. Without a namespace it must be a loopback address. */
+  readonly address: string;
+  /** Pebble validates names at this port. The default is 80. */
+  readonly httpPort?: number;
+  /** The default is five years. */
+  readonly lifetimeSeconds?: number;
+  /** With these HMAC keys by key id, an account needs an external binding. */
+  readonly bindings?: Readonly<Record<string, string>>;
+  /** Pebble refuses orders for these names. */
+  readonly blockedNames?: readonly string[];
+  /** Each validation takes a random time below this, and otherwise none. */
+  readonly validationSeconds?: number;
+}
+
+const PORTS = { acme: 14_000, management: 15_000, dns: 8053, dnsManagement: 8055 } as const;
+const START_MS = 30_000;
+
+export function whyNoPebble(): string | undefined {
+  const missing = ['pebble', 'pebble-challtestsrv', 'openssl', 'curl'].filter(
+    (one) => !hasTool(one),
+  );
+  return missing.length === 0 ? undefined : `needs ${missing.join(', ')}`;
+}
+
+/**
+ * Runs Let's Encrypt's test issuer with a DNS server, which knows only the names of `setAddresses` and forwards nothing.
+ * Pebble rejects 5 % of all valid nonces.
+ *
+ * In a lab: `Pebble.start(t, { netns: await lab.addHost(t, '10.213.0.200/24'), address: '10.213.0.200' })`, and then
+ * `shoal swarm update` with `pebble.flags`.
+ */
+export class Pebble {
+  readonly #options: PebbleOptions;
+  readonly #folder: string;
+  #issuer: Running | undefined;
+
+  private constructor(options: PebbleOptions, folder: string) {
+    this.#options = options;
+    this.#folder = folder;
+  }
+
+  static async start(t: Teardown, options: PebbleOptions): Promise<Pebble> {
+    const folder = mkdtempSync(join(tmpdir(), 'shoal-pebble-'));
+    t.teardown(() => rmSync(folder, { recursive: true, force: true }));
+    const pebble = new Pebble(options, folder);
+    await pebble.#start(t);
+    return pebble;
+  }
+
+  get directory(): string {
+    return `https://${this.#at('acme')}/dir`;
+  }
+
+  /** These labels make a swarm use this issuer and its DNS server. */
+  get labels(): Record<string, string> {
+    return {
+      'shoal.acme.directory': this.directory,
+      'shoal.acme.root': readFileSync(this.#file('server.pem'), 'utf8'),
+      'shoal.acme.resolver': this.#at('dns'),
+    };
+  }
+
+  /** These are `labels` as flags of `shoal swarm update`. */
+  get flags(): string[] {
+    return Object.entries(this.labels).flatMap(([key, value]) => [
+      '--label-add',
+      `${key}=${value}`,
+    ]);
+  }
+
+  /** This file has the root of the issued certificates, as for `curl --cacert`. */
+  get rootFile(): string {
+    return this.#file('root.pem');
+  }
+
+  /** Returns pebble's counts since its start. */
+  count(): { accounts: number; orders: number; validations: number; certificates: number } {
+    const lines = (text: string) => this.output().split(text).length - 1;
+    return {
+      accounts: lines('accounts in memory'),
+      orders: lines('Added order '),
+      validations: lines('Pulled a task from the Tasks queue'),
+      certificates: lines('Issued certificate serial'),
+    };
+  }
+
+  output(): string {
+    return this.#issuer?.output() ?? '';
+  }
+
+  /** SIGSTOP holds the issuer's answers back until SIGCONT. */
+  signal(signal: 'SIGSTOP' | 'SIGCONT' | 'SIGKILL'): void {
+    this.#issuer?.child.kill(signal);
+  }
+
+  /** Replaces the A and AAAA records of a name. Pebble validates at the first address, and prefers IPv6. */
+  async setAddresses(host: string, addresses: readonly string[]): Promise<void> {
+    const post = (path: string, body: object) =>
+      this.#curl('-d', JSON.stringify(body), `http://${this.#at('dnsManagement')}/${path}`);
+    for (const type of ['a', 'aaaa']) {
+      await post(`clear-${type}`, { host });
+      const ofType = addresses.filter((address) => address.includes(':') === (type === 'aaaa'));
+      if (ofType.length > 0) await post(`add-${type}`, { host, addresses: ofType });
+    }
+  }
+
+  async #start(t: Teardown): Promise<void> {
+    const { address, httpPort = 80, lifetimeSeconds, bindings, validationSeconds } = this.#options;
+    await must([
+      ...['openssl', 'req', '-x509', '-newkey', 'ec', '-pkeyopt', 'ec_paramgen_curve:P-256'],
+      ...['-nodes', '-days', '2', '-subj', '/CN=pebble', '-addext', `subjectAltName=IP:${address}`],
+      ...['-keyout', this.#file('server.key'), '-out', this.#file('server.pem')],
+    ]);
+    const pebble = {
+      listenAddress: this.#at('acme'),
+      managementListenAddress: this.#at('management'),
+      certificate: this.#file('server.pem'),
+      privateKey: this.#file('server.key'),
+      httpPort,
+      tlsPort: 443,
+      certificateValidityPeriod: lifetimeSeconds,
+      externalAccountBindingRequired: bindings !== undefined,
+      externalAccountMACKeys: bindings,
+      domainBlocklist: this.#options.blockedNames,
+    };
+    writeFileSync(this.#file('config.json'), JSON.stringify({ pebble }));
+    const dns = [
+      ...['pebble-challtestsrv', '-defaultIPv4=', '-defaultIPv6=', '-http01=', '-https01='],
+      ...['-tlsalpn01=', '-dns01', this.#at('dns'), '-management', this.#at('dnsManagement')],
+    ];
+    start(t, this.#argv(dns));
+    const env = validationSeconds
+      ? { PEBBLE_VA_SLEEPTIME: `${validationSeconds}` }
+      : { PEBBLE_VA_NOSLEEP: '1' };
+    const flags = ['-strict', '-config', this.#file('config.json'), '-dnsserver', this.#at('dns')];
+    this.#issuer = start(t, this.#argv(['pebble', ...flags]), { env });
+    await until('pebble listens', START_MS, () => this.output().includes('Listening on'));
+    const root = ['--cacert', this.#file('server.pem'), '-o', this.rootFile];
+    await this.#curl(...root, `https://${this.#at('management')}/roots/0`);
+  }
+
+  #curl(...args: readonly string[]): Promise<string> {
+    const retry = ['--retry', '5', '--retry-connrefused'];
+    return must(this.#argv(['curl', '-q', '-fsS', '--noproxy', '*', ...retry, ...args]));
+  }
+
+  #argv(command: readonly string[]): readonly string[] {
+    return this.#options.netns?.argv(command) ?? command;
+  }
+
+  #at(port: keyof typeof PORTS): string {
+    return `${this.#options.address}:${PORTS[port]}`;
+  }
+
+  #file(name: string): string {
+    return join(this.#folder, name);
+  }
+}
