@@ -91,7 +91,10 @@ t.test("an image has the platform of most of its service's nodes", async (t) => 
   t.equal(choose([], ['linux/s390x', 'linux/amd64', 'linux/arm64/v8']), 'linux/arm64/v8');
   t.equal(choose([], [], 'linux/amd64'), 'linux/amd64', 'new nodes move no task');
   t.equal(choose(['node.role==worker'], [], 'linux/amd64'), 'linux/arm64');
-  t.throws(() => choose([], ['linux/s390x']), /are linux\/amd64 and linux\/arm64, not linux\/s390x/);
+  t.throws(
+    () => choose([], ['linux/s390x']),
+    /are linux\/amd64 and linux\/arm64, not linux\/s390x/,
+  );
 });
 
 function fingerprint(folder: string, layer: Buffer, config: object = {}): string {
@@ -117,7 +120,11 @@ t.test('a fingerprint changes with everything but times and history', async (t) 
   const layer = layerOf({});
   const config = { architecture: 'amd64', config: { Cmd: ['a'] } };
   const first = fingerprint(folder, layer, config);
-  const later = { created: 'now', history: [{}], config: { Cmd: ['a'], Image: 'sha256:1' } };
+  const later = {
+    created: 'now',
+    history: [{}],
+    config: { Cmd: ['a'], Image: 'i', Hostname: 'h' },
+  };
   t.equal(fingerprint(folder, layerOf({ seconds: 1e9 + 0.5 }), { ...config, ...later }), first);
   for (const change of [{ name: 'a'.repeat(121) }, { text: 'b' }, { mode: 0o755 }, { uid: 1 }])
     t.not(fingerprint(folder, layerOf(change), config), first, Object.keys(change)[0]);
@@ -160,22 +167,29 @@ esac`,
   writeFileSync(join(env.PATH, 'archive'), encodeTar(files));
   const engine = await LocalEngine.find(env, signal);
   const save = (Id: string, Architecture: string, platform: string) =>
-    withSavedImage(engine, { Id, Os: 'linux', Architecture, RootFS: {} }, platform, async (saved) => [
-      saved.configDigest,
-      readFileSync(saved.blobs.get(digestOf(layer))?.path ?? ''),
-    ]);
+    withSavedImage(
+      engine,
+      { Id, Os: 'linux', Architecture, RootFS: {} },
+      platform,
+      async (saved) => [
+        saved.configDigest,
+        readFileSync(saved.blobs.get(digestOf(layer))?.path ?? ''),
+      ],
+    );
   t.strictSame(await save('sha256:index', 'amd64', 'linux/amd64'), [digestOf(config), layer]);
   t.strictSame(await save('sha256:index', 'arm64', 'linux/amd64'), [digestOf(config), layer]);
   await t.rejects(save('sha256:index', 'amd64', 'linux/arm64'), {
     message: /for linux\/amd64, but the nodes need linux\/arm64: pull or build/,
   });
-  await t.rejects(save('sha256:cut', 'amd64', 'linux/amd64'), { message: /cannot save.*disk full/ });
+  await t.rejects(save('sha256:cut', 'amd64', 'linux/amd64'), {
+    message: /cannot save.*disk full/,
+  });
 });
 
 t.test("a build gets the nodes' platform, and secrets outside its arguments", async (t) => {
   const env = fakePrograms(t, {
     podman: `case "$1 $2" in
-  build*) printf '%s\\n' "$@" "$SHOAL_BUILD_SECRET_0" "$DOCKER_BUILDKIT" >seen ;;
+  build*) printf '%s\\n' "$@" "$SHOAL_BUILD_SECRET_0" "$DOCKER_BUILDKIT" >seen; /bin/cat /dev/stdin >>seen ;;
   'image inspect') echo '{"Id": "1", "Os": "linux", "Architecture": "arm64", "RootFS": {}}' ;;
 esac`,
     'a,b': '',
@@ -190,14 +204,19 @@ esac`,
   const build = (platform: string) =>
     buildImage(
       engine,
-      { ...recipe, dockerfile: undefined, inlineDockerfile: undefined },
-      { ...secretArguments(secrets, () => () => 'value'), platform, repository: 'r', isQuiet: true },
+      { ...recipe, dockerfile: undefined, inlineDockerfile: 'FROM x' },
+      {
+        ...secretArguments(secrets, () => () => 'value'),
+        platform,
+        repository: 'r',
+        isQuiet: true,
+      },
     );
   await build('linux/arm64/v8');
   t.match(readFileSync(join(env.PATH, 'seen'), 'utf8').split('\n'), [
     ...['build', '--secret=id=a,env=SHOAL_BUILD_SECRET_0', `--secret=id=b,"src=${env.PATH}/a,b"`],
-    ...['--platform=linux/arm64/v8', '--tag=r:latest', '--tag=r:', '--format=docker', '--', '/c'],
-    ...['value', '1'],
+    ...['--platform=linux/arm64/v8', '--tag=r:latest', '--tag=r:', '--file=-'],
+    ...['--format=docker', '--', '/c', 'value', '1', 'FROM x'],
   ]);
   await t.rejects(build('linux/amd64'), { message: /for linux\/arm64 instead of linux\/amd64/ });
 });

@@ -99,7 +99,7 @@ export async function buildImage(
     const lines = `${ended.stdout}${ended.stderr}`.split(/\r?\n/).filter(Boolean);
     for (const line of lines) console.error(printable(line));
     const isForeign = !platform.includes(process.arch === 'x64' ? 'amd64' : process.arch);
-    const emulation = isForeign ? `; RUN needs an emulator (QEMU) for ${platform}` : '';
+    const emulation = isForeign ? `; a RUN step for ${platform} needs an emulator (QEMU)` : '';
     throw engine.failure(`could not build the image: see its output above${emulation}`);
   }
   const image = await engine.inspect(ownTag);

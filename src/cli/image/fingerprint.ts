@@ -17,8 +17,8 @@ export function fingerprintOf({ configDigest, layers, blobs }: SavedImage): stri
   const { os, architecture, variant, config } = JSON.parse(
     readFileSync(pathOf(configDigest), 'utf8'),
   );
-  // Docker's classic builder notes its last intermediate image there.
-  const settings = { ...config, Image: undefined };
+  // Builders note their last intermediate image and container in these two fields.
+  const settings = { ...config, Image: undefined, Hostname: undefined };
   return hashOf(os, architecture, variant, settings, layers.map(pathOf).map(hashLayer));
 }
 

@@ -1,4 +1,8 @@
 import { type StdioOptions, spawn } from 'node:child_process';
+import { randomUUID } from 'node:crypto';
+import { closeSync, openSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import type { Readable } from 'node:stream';
 import * as z from 'zod';
 import { parseJson } from '../../base/json.js';
@@ -168,17 +172,17 @@ export class LocalEngine {
   /** Rejects only if the signal aborts. */
   async run(args: readonly string[], options: RunOptions = {}): Promise<Ended> {
     const { input, stdout = 'pipe', stderr = 'pipe', timeoutMs: timeout } = options;
-    const stdio: StdioOptions = [input === undefined ? 'ignore' : 'pipe', stdout, stderr];
+    const stdin = input === undefined ? undefined : openText(input);
+    const stdio: StdioOptions = [stdin ?? 'ignore', stdout, stderr];
     const env = { ...this.#env, ...options.env };
     const child = spawn(this.program, args, { env, stdio, timeout, signal: this.#signal });
+    if (stdin !== undefined) closeSync(stdin);
     const output = { stdout: '', stderr: '' };
     const reading = child.stdout && options.read?.(child.stdout);
     for (const name of reading ? (['stderr'] as const) : (['stdout', 'stderr'] as const))
       child[name]?.setEncoding('utf8').on('data', (text: string) => {
         output[name] = (output[name] + text).slice(-OUTPUT_CHARS_MAX);
       });
-    // A program that ends without reading its input says why by itself.
-    child.stdin?.on('error', () => {}).end(input);
     const end = await new Promise<number | null | NodeJS.ErrnoException>((resolve) =>
       child.once('error', resolve).once('close', resolve),
     );
@@ -191,6 +195,17 @@ export class LocalEngine {
       stdout: output.stdout,
       stderr: error?.message ?? output.stderr,
     };
+  }
+}
+
+/** Node's pipes are sockets, which podman cannot open as `/dev/stdin`. */
+function openText(text: string): number {
+  const path = join(tmpdir(), `shoal-input-${randomUUID()}`);
+  writeFileSync(path, text, { flag: 'wx', mode: 0o600 });
+  try {
+    return openSync(path, 'r');
+  } finally {
+    rmSync(path);
   }
 }
 
