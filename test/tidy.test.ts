@@ -184,7 +184,7 @@ const AGENT_LEVELS = [
   ['swarm'],
   ['flows'],
   ['problems'],
-  ['api', 'bench', 'diagnose', 'faults', 'metrics', 'page', 'volumes'],
+  ['api', 'bench', 'diagnose', 'faults', 'images', 'metrics', 'page', 'volumes'],
   [''],
 ] as const;
 

@@ -36,6 +36,7 @@ import { Reloader } from './host/reloader.js';
 import { detachFromService } from './host/service-cgroup.js';
 import { ServiceManager } from './host/service-manager.js';
 import { STATE_FILE, StateFile } from './host/state-file.js';
+import { NodeImages } from './images/node-images.js';
 import { createMetrics } from './metrics/agent-metrics.js';
 import { publicReason } from './page/disclosure.js';
 import { StatusPage } from './page/status-page.js';
@@ -120,9 +121,23 @@ async function runLocked(config: AgentConfig, load: () => AgentConfig): Promise<
     onRequest: (...request: Parameters<ApiServer['onRequest']>) => api.onRequest(...request),
     onUpgrade: (...request: Parameters<ApiServer['onUpgrade']>) => api.onUpgrade(...request),
   };
-  const runtimes = await Runtimes.open(config, facts, engine, descriptors?.started, log);
   const throttle = config.transfers && new Throttle(config.transfers.bytesPerSecond);
-  const node = new SwarmNode({ config, facts, state, log, onFatal, docker, runtimes, throttle });
+  const images = new NodeImages({
+    ...{ config, engine, throttle, log: log.child({ part: 'images' }) },
+    node: () => node,
+    upstream: (nodeId) => swarmNodes(node).upstream(nodeId),
+  });
+  const runtimes = await Runtimes.open(config, facts, engine, descriptors?.started, log, images);
+  const node: SwarmNode = new SwarmNode({
+    config,
+    facts,
+    state,
+    log,
+    onFatal,
+    docker,
+    runtimes,
+    throttle,
+  });
   reloader.handle(['label', 'generic-resource'], ({ labels, genericResources }, isChanged) => {
     Object.assign(facts, { labels, genericResources });
     if (isChanged) node.active?.session.refreshRegistration();
@@ -144,6 +159,7 @@ async function runLocked(config: AgentConfig, load: () => AgentConfig): Promise<
     nodes: swarmNodes(node),
     engine,
     limitProblems,
+    imageProblems: () => images.problems(),
     labels: () => facts.labels,
   });
   const metrics = createMetrics(node, overviews);
@@ -217,6 +233,7 @@ async function runLocked(config: AgentConfig, load: () => AgentConfig): Promise<
         ...certificateRoutes(node),
         ...taskPortRoutes(node),
         ...volumes.routes,
+        ...images.routes,
         ...faults,
         ...flowRoutes(node, swarmNodes(node)),
         ...overviews.routes(),
@@ -237,6 +254,7 @@ async function runLocked(config: AgentConfig, load: () => AgentConfig): Promise<
     await metricsServer?.close();
     networks?.close();
     await node.close();
+    await images.close();
     await runtimes.close();
     engine?.close();
   };

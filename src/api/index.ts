@@ -4,7 +4,7 @@ export { resolve as resolveReference } from './core/references.js';
 export { countTasks } from './core/selection.js';
 export { checkServiceSpec } from './core/service-spec.js';
 export type { SwarmManager } from './core/swarm-manager.js';
-export { json, type Reply, type Route } from './io/call.js';
+export { type Call, json, type Reply, type Route } from './io/call.js';
 export type {
   ContainerBackend,
   ContainerNetworks,
@@ -13,13 +13,14 @@ export type {
   HostContainers,
 } from './io/container-backend.js';
 export { HOP_HEADER } from './io/gateway.js';
+export { longOperation, watchClose } from './io/long-operation.js';
 export { isLocalPortForward, type TaskPorts } from './io/port-forward.js';
 export { PEER_HEADER, PEER_ROLE_HEADER, type SwarmNodes } from './io/routes/other-nodes.js';
 export { SHOAL_PREFIX } from './io/routes/shoal.js';
 export { type ApiConfig, type ApiDependencies, ApiServer, type ApiStats } from './io/server.js';
 export { removeStaleSocket } from './io/socket.js';
 export type { TcpListener, TlsMaterial } from './io/tcp.js';
-export { requestJson, type Upstream } from './io/upstream.js';
+export { requestJson, requestStream, type Upstream } from './io/upstream.js';
 export { ApiError, type ApiErrorDetail, attachRefusal } from './wire/errors.js';
 export { read as readBody } from './wire/fields.js';
 export type { HostContainer } from './wire/host-container-json.js';

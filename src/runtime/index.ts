@@ -14,8 +14,9 @@ export type {
 export { RuntimeError, type RuntimeErrorDetail } from './core/runtime-error.js';
 export { type ChecksReady, TaskChecks } from './core/task-checks.js';
 export type { EndpointState, PublishedTask } from './core/task-input.js';
-export type { EngineSocket } from './engine/index.js';
+export type { EngineSocket, ImageOrder, ImagePeers } from './engine/index.js';
 export {
+  EngineImages,
   EngineRuntime,
   type EngineRuntimeConfig,
   OWNER_LABEL,

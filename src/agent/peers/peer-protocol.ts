@@ -1,4 +1,3 @@
-import type { IncomingMessage } from 'node:http';
 import * as z from 'zod';
 import { REQUEST_FACTS_MAX } from '../../gossip/index.js';
 
@@ -43,12 +42,12 @@ export const managersResponse = z.object({
 
 /** @throws Error if the body is not valid. */
 export async function readJson<Body>(
-  message: IncomingMessage,
+  message: AsyncIterable<Buffer>,
   schema: z.ZodType<Body>,
 ): Promise<Body> {
   const chunks: Buffer[] = [];
   let bytes = 0;
-  for await (const chunk of message as AsyncIterable<Buffer>) {
+  for await (const chunk of message) {
     bytes += chunk.length;
     if (bytes > BODY_BYTES_MAX) throw new Error(`body exceeds ${BODY_BYTES_MAX} bytes`);
     chunks.push(chunk);

@@ -34,6 +34,7 @@ export async function findHostNotices(sources: ReportSources, flushMs = 0): Prom
     ...checkState(sources),
     ...[...disk, ...certificate, ...(engine ? engineFindings(engine) : [])].map(toNotice),
     ...limitProblems.map((text) => splitNotice('descriptor_limit', text)),
+    ...((await sources.imageProblems?.()) ?? []).map((text) => splitNotice('image_copy', text)),
     ...labelWarnings('agent', sources.labels()).map((text) =>
       createNotice(
         'label_ignored',

@@ -12,6 +12,8 @@ export interface ReportSources {
   readonly engine: Engine | undefined;
   /** They say that the limit of open files is low. */
   readonly limitProblems: readonly string[];
+  /** They say which copies of built images are missing. */
+  imageProblems?(): Promise<readonly string[]>;
   /** The labels of the agent change with a reload. */
   labels(): Readonly<Record<string, string>>;
   /** The injector last reported these parts of faults, at this monotonic time. */

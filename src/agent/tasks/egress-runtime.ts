@@ -38,7 +38,7 @@ export class EgressRuntime implements Runtime {
   async prepare(
     task: RuntimeTask,
     signal: AbortSignal,
-    onPull?: () => void,
+    onPull?: (progress?: string) => void,
   ): Promise<PreparedTask> {
     const needsResolver =
       task.network === 'isolated' &&

@@ -2,6 +2,7 @@ import { join } from 'node:path';
 import type { DescriptorLimits } from '../../base/descriptor-limits.js';
 import {
   EngineRuntime,
+  type ImagePeers,
   openHostRuntime,
   type Runtime,
   type RuntimeDescription,
@@ -60,6 +61,7 @@ export class Runtimes {
     engine: Engine | undefined,
     descriptors: DescriptorLimits | undefined,
     log: Log,
+    imagePeers?: ImagePeers,
   ): Promise<Runtimes> {
     const part = log.child({ part: 'runtime' });
     const all: Runtime[] = [];
@@ -75,7 +77,13 @@ export class Runtimes {
       const filesDir = join(ENGINE_FILES, facts.id);
       // The variable that dockerd reads.
       const prefersLocalImages = process.env['DOCKER_SERVICE_PREFER_OFFLINE_IMAGE'] === '1';
-      const engineConfig = { socketPath, owner: facts.id, filesDir, prefersLocalImages };
+      const engineConfig = {
+        socketPath,
+        owner: facts.id,
+        filesDir,
+        prefersLocalImages,
+        imagePeers,
+      };
       all.push(new EngineRuntime(engineConfig, part));
     }
     const runtimes = new Runtimes(all, engine, log);

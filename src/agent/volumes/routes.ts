@@ -1,15 +1,15 @@
-import { once } from 'node:events';
-import type { IncomingMessage, ServerResponse } from 'node:http';
 import { machine } from 'node:os';
 import { join } from 'node:path';
 import * as z from 'zod';
 import {
   json,
+  longOperation,
   type Reply,
   type Route,
   readBody,
   type SwarmNodes,
   type Upstream,
+  watchClose,
 } from '../../api/index.js';
 import { levelOf } from '../../base/feature-level.js';
 import { isHostImage } from '../../base/host-image.js';
@@ -25,9 +25,6 @@ import { prepareService } from './existing-data.js';
 import { LocalVolumes, type VolumeId } from './local-volumes.js';
 import { openEngineStore, openHostStore } from './stores.js';
 import { listPins, NODE_VOLUMES_PATH, surveyVolumes } from './survey.js';
-
-/** A long operation sends an empty line this often, so that its client can tell it from a lost node. */
-const HEARTBEAT_MS = 5_000;
 
 const volumeId = z.object({
   runtime: z.enum(VOLUME_RUNTIMES),
@@ -165,33 +162,4 @@ function findTasks({ active }: SwarmNode, { name, runtime }: VolumeId): string[]
     .filter(({ id, status }) => !isTerminal((tasks?.status(id) ?? status).state))
     .filter((task) => expandContainer(task, facts).mounts?.some(({ source }) => source === name))
     .map(taskName);
-}
-
-function watchClose(response: ServerResponse): AbortSignal {
-  const closed = new AbortController();
-  response.once('close', () => closed.abort());
-  return closed.signal;
-}
-
-/** The response has empty lines while the work goes on, and then a line of JSON with `result` or `error`. */
-function longOperation(
-  work: (signal: AbortSignal, request: IncomingMessage) => Promise<object>,
-): Reply {
-  return {
-    kind: 'raw',
-    async serve(request, response) {
-      const signal = watchClose(response);
-      response.writeHead(200, { 'Content-Type': 'application/x-ndjson' }).flushHeaders();
-      const heartbeat = setInterval(() => response.write('\n'), HEARTBEAT_MS);
-      const outcome = await work(signal, request).then(
-        (result) => ({ result }),
-        ({ message }: Error) => ({ error: message }),
-      );
-      clearInterval(heartbeat);
-      response.write(`${JSON.stringify(outcome)}\n`);
-      // A client that is still sending would lose that line if the connection closed now.
-      if (!request.complete) await once(request.resume(), 'end', { signal }).catch(() => {});
-      response.end();
-    },
-  };
 }

@@ -16,7 +16,7 @@ export class Throttle {
 
   /** @returns The stream to use instead. Destroying either destroys the other. */
   wrap(inner: Duplex): Duplex {
-    const source = this.#slices(inner.iterator({ destroyOnReturn: false }));
+    const source = this.limit(inner.iterator({ destroyOnReturn: false }));
     const outer: Duplex = new Duplex({
       read: () =>
         void source.next().then(
@@ -37,13 +37,14 @@ export class Throttle {
   }
 
   async #write(inner: Duplex, chunk: Buffer): Promise<void> {
-    for await (const slice of this.#slices([chunk]))
+    for await (const slice of this.limit([chunk]))
       await new Promise<void>((resolve, reject) =>
         inner.write(slice, (error) => (error ? reject(error) : resolve())),
       );
   }
 
-  async *#slices(
+  /** Passes the chunks on in slices, each when it is due. */
+  async *limit(
     chunks: AsyncIterable<Buffer> | Iterable<Buffer>,
   ): AsyncGenerator<Buffer, undefined> {
     const sliceBytes = Math.ceil(SLICE_MS * this.#bytesPerMs);

@@ -161,8 +161,10 @@ export function viewTasks(
     const isCut = truncate && Err.length > ERROR_CHARS;
     return Err && `"${isCut ? `${Err.slice(0, ERROR_CHARS - 1)}…` : Err}"`;
   };
-  const stateOf = ({ Status }: TaskJson) =>
-    titleCase(`${Status.State} ${ago(Status.Timestamp, nowMs)}`);
+  const stateOf = ({ Status: { State, Timestamp, Message = '' } }: TaskJson) =>
+    State === 'preparing' && Message.includes(' image')
+      ? `Preparing: ${Message}`
+      : titleCase(`${State} ${ago(Timestamp, nowMs)}`);
   const portsOf = ({ Status }: TaskJson) =>
     (Status.PortStatus?.Ports ?? []).map(formatPort).join(',');
   const shorten = isPiped ? withoutDigest : shortImage;

@@ -16,6 +16,15 @@ const adviseOnMemory: Advice = (update, { spec }) => {
 /** The first match applies. The phrases are those of the host runtime and of Docker's engine. */
 const ADVICE: readonly (readonly [RegExp, Advice])[] = [
   [
+    /supply the built image/,
+    () => "run 'shoal stack deploy' again where the image's source is, which sends it to the swarm",
+  ],
+  [
+    /the image is for \w+\//,
+    (update) =>
+      `set build.platforms to that of the nodes, or run ${update('--constraint-add node.platform.arch==ARCH')}`,
+  ],
+  [
     /unhealthy container/,
     (update) =>
       `correct the health check with ${update('--health-cmd COMMAND')}, or allow for a slow start with --health-start-period`,
@@ -49,6 +58,11 @@ const ADVICE: readonly (readonly [RegExp, Advice])[] = [
     /no such image|pull access denied|manifest (?:unknown|for)|unauthorized|resolve reference/i,
     (update) =>
       `correct the image with ${update('--image IMAGE')}; a private one needs --with-registry-auth`,
+  ],
+  [
+    /supply the image/,
+    (update) =>
+      `make the registry reachable, or name another image with ${update('--image IMAGE')}`,
   ],
   [
     /\b(?:mount(?:s|ing)?|volumes?|tmpfs)\b/,

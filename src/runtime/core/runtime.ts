@@ -20,10 +20,15 @@ export interface Runtime {
    * Creates everything that the task needs without starting it. Idempotent. Rejects soon after `signal` aborts;
    * `remove` deletes what was created by then. For an exited task it creates again what a reboot has destroyed.
    *
-   * @param onPull Called when it begins to wait for a registry, which should not delay other tasks.
+   * @param onPull Called when it begins to wait for a registry, which should not delay other tasks. Later calls report
+   * the progress of an image that comes from another node.
    * @throws RuntimeError `RUNTIME_REJECTED`, `RUNTIME_FAILED`
    */
-  prepare(task: RuntimeTask, signal: AbortSignal, onPull?: () => void): Promise<PreparedTask>;
+  prepare(
+    task: RuntimeTask,
+    signal: AbortSignal,
+    onPull?: (progress?: string) => void,
+  ): Promise<PreparedTask>;
   /**
    * Starts a prepared task, or restarts an exited one with the same namespaces, files and log.
    *

@@ -126,7 +126,7 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
         this.#onRestart(input.id, input, nowMs);
         break;
       case 'pulling':
-        this.#slots.release(input.id);
+        this.#onPulling(input.id, input.progress);
         break;
       case 'health':
         this.#onHealth(input.id, input.health, nowMs);
@@ -472,6 +472,13 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
       default:
         return unreachable(step);
     }
+  }
+
+  #onPulling(id: TaskId, progress: string | undefined): void {
+    this.#slots.release(id);
+    const entry = this.#entries.get(id);
+    if (entry?.state === 'preparing' && progress !== undefined && progress !== entry.message)
+      this.#out.setState(entry, entry.state, progress);
   }
 
   #waitsForPredecessor(entry: TaskEntry): boolean {

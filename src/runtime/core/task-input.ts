@@ -62,8 +62,8 @@ export type TaskInput =
     }
   /** A user restarts a running task, which keeps its id, container and addresses. */
   | ({ readonly kind: 'restart'; readonly id: TaskId } & StopOptions)
-  /** The preparation of the task waits for a registry. */
-  | { readonly kind: 'pulling'; readonly id: TaskId }
+  /** The preparation of the task waits for an image. */
+  | { readonly kind: 'pulling'; readonly id: TaskId; readonly progress?: string | undefined }
   | { readonly kind: 'health'; readonly id: TaskId; readonly health: Health }
   | { readonly kind: 'timeout' };
 

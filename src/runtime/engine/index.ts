@@ -1,5 +1,7 @@
 export type { EngineSocket } from './io/engine-client.js';
+export { EngineImages } from './io/engine-images.js';
 export { EngineRuntime, type EngineRuntimeConfig } from './io/engine-runtime.js';
+export type { ImageOrder, ImagePeers } from './io/images.js';
 export {
   type UserContainer,
   UserContainers,

@@ -380,7 +380,8 @@ export class TaskWorker {
         this.#preparing.set(action.action, controller);
         const restart = restartOf(action.task, this.#assigned, Date.now());
         const task = { ...this.#deps.runtimeTask(action.task), ...(restart && { restart }) };
-        const onPull = () => this.#driver.input({ kind: 'pulling', id: action.id });
+        const onPull = (progress?: string) =>
+          this.#driver.input({ kind: 'pulling', id: action.id, progress });
         const { containerId, netns } = await runtime.prepare(task, controller.signal, onPull);
         return { kind: 'prepared', containerId, ...(netns !== undefined && { netns }) };
       }

@@ -3,10 +3,10 @@ import { createServer, type ServerResponse } from 'node:http';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import t, { type Test } from 'tap';
+import { WorkSlots } from '../../../src/base/io/work-slots.js';
 import { silentLogger } from '../../../src/base/logger.js';
 import { EngineClient } from '../../../src/runtime/engine/io/engine-client.js';
 import { Images } from '../../../src/runtime/engine/io/images.js';
-import { WorkSlots } from '../../../src/runtime/engine/io/work-slots.js';
 import type { RuntimeTask } from '../../../src/runtime/index.js';
 import { temporaryFolder } from '../../api/harness.js';
 
@@ -45,7 +45,7 @@ async function open(t: Test, registry: keyof typeof REGISTRIES, limits = PATIENT
   const socket = join(temporaryFolder(t), 'engine.sock');
   await once(server.listen(socket), 'listening');
   const client = new EngineClient(socket);
-  const images = new Images(client, false, silentLogger, limits);
+  const images = new Images(client, {}, silentLogger, limits);
   t.teardown(() => {
     images.close();
     client.close();

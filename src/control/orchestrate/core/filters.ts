@@ -2,6 +2,7 @@ import { architectures, type Constraint, satisfies } from '../../../base/constra
 import { hasDevice, readDevices } from '../../../base/devices.js';
 import { levelOf } from '../../../base/feature-level.js';
 import { isHostImage, RUNTIME_PLUGIN } from '../../../base/host-image.js';
+import { IMAGES_LEVEL, isBuiltImage } from '../../../base/images.js';
 import type { LevelNeed } from '../../../base/label-levels.js';
 import {
   type Mount,
@@ -62,6 +63,7 @@ export interface FilterScope {
 export function filtersOf(task: TaskObject, scope: FilterScope): Filters {
   const { constraints, networkDriver } = scope;
   const filters: Filter[] = [READY, HAS_ROOM, ...scope.levelNeeds.map(supports)];
+  if (isBuiltImage(task.spec.container.image)) filters.push(TAKES_BUILT_IMAGES);
   const { resources, placement } = task.spec;
   const { nanoCpus = 0, memoryBytes = 0, generic = [] } = resources?.reservations ?? {};
   if (nanoCpus > 0 || memoryBytes > 0 || generic.length > 0)
@@ -141,6 +143,11 @@ const READY: Filter = {
 const HAS_ROOM: Filter = {
   fits: ({ activeTasks }) => activeTasks < NODE_TASKS_MAX,
   explain: onNodes(`limit of ${NODE_TASKS_MAX} tasks reached`),
+};
+
+const TAKES_BUILT_IMAGES: Filter = {
+  fits: ({ node }) => levelOf(node.description) >= IMAGES_LEVEL,
+  explain: onNodes(`a built image needs a newer Shoal (feature level ${IMAGES_LEVEL})`),
 };
 
 function supports({ name, level }: LevelNeed): Filter {

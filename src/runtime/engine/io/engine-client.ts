@@ -1,5 +1,6 @@
 import { once } from 'node:events';
 import { Agent, type IncomingMessage, request } from 'node:http';
+import { pipeline, Readable } from 'node:stream';
 import type { z } from 'zod';
 import { timeoutSignal } from '../../../base/io/timeout-signal.js';
 import { parseJson } from '../../../base/json.js';
@@ -36,6 +37,8 @@ export interface EngineCall {
   readonly query?: Readonly<Record<string, string>>;
   readonly json?: unknown;
   readonly bytes?: Uint8Array;
+  /** The engine reads this body as a stream. */
+  readonly chunks?: AsyncIterable<Uint8Array>;
   readonly headers?: Readonly<Record<string, string>>;
   /** Time limit for the whole answer; for its headers if it is a stream. */
   readonly msMax?: number;
@@ -80,9 +83,9 @@ export class EngineClient {
     throw new EngineError(0, `unexpected answer of the engine to ${call.path}`);
   }
 
-  /** Ignores the body of the answer. @throws EngineError */
-  async act(call: EngineCall): Promise<void> {
-    await this.#fetch(call);
+  /** Returns the answer as text. @throws EngineError */
+  act(call: EngineCall): Promise<string> {
+    return this.#fetch(call);
   }
 
   /** Returns the answer as a stream, which ends when `signal` aborts. @throws EngineError */
@@ -157,7 +160,8 @@ export class EngineClient {
     });
     // `once` below reports errors before the answer, reading the answer reports later ones.
     sent.on('error', () => undefined);
-    sent.end(body);
+    if (call.chunks === undefined) sent.end(body);
+    else pipeline(Readable.from(call.chunks, { objectMode: false }), sent, () => {});
     try {
       const [answer] = (await once(sent, 'response')) as [IncomingMessage];
       answer.on('error', () => undefined);

@@ -1,5 +1,6 @@
 import * as z from 'zod';
 import { mapConcurrently } from '../../../base/io/map-concurrently.js';
+import { WorkSlots } from '../../../base/io/work-slots.js';
 import type { Logger } from '../../../base/logger.js';
 import type { Health } from '../../../base/service-model.js';
 import type { TaskId } from '../../../base/swarm-model.js';
@@ -43,11 +44,10 @@ import { SHORT_ID_CHARS } from '../wire/user-container.js';
 import { EngineClient, EngineError, type EngineSocket, WORK_MS_MAX } from './engine-client.js';
 import { EngineEvents } from './engine-events.js';
 import { readLog } from './engine-log.js';
-import { Images, SANDBOX_IMAGE } from './images.js';
+import { type ImagePeers, Images, SANDBOX_IMAGE } from './images.js';
 import { handleMissingFields } from './old-engine.js';
 import { findSandbox, type Sandbox, startSandbox } from './sandbox.js';
 import { TaskFiles } from './task-files.js';
-import { WorkSlots } from './work-slots.js';
 
 /** Concurrent inspect requests of `list`. */
 const INSPECTS_MAX = 16;
@@ -68,6 +68,7 @@ export interface EngineRuntimeConfig {
   readonly filesDir: string;
   /** Skips the pull of images that are present. */
   readonly prefersLocalImages?: boolean;
+  readonly imagePeers?: ImagePeers | undefined;
 }
 
 /** What listeners know of a task's current run. */
@@ -103,7 +104,7 @@ export class EngineRuntime implements Runtime {
     this.#config = config;
     this.#log = log;
     this.#client = new EngineClient(config.socketPath);
-    this.#images = new Images(this.#client, config.prefersLocalImages ?? false, log);
+    this.#images = new Images(this.#client, config, log);
     this.#files = new TaskFiles(config.filesDir);
     this.#events = new EngineEvents(this.#client, {
       onConnected: () => this.#refreshAll(),
@@ -142,16 +143,18 @@ export class EngineRuntime implements Runtime {
   async prepare(
     task: RuntimeTask,
     signal: AbortSignal,
-    onPull?: () => void,
+    onPull?: (progress?: string) => void,
   ): Promise<PreparedTask> {
     return withRuntimeErrors(async () => {
       signal.throwIfAborted();
       const existing = await this.#container(TASK_LABEL, task.id);
+      let { image } = task.container;
       if (existing === undefined) {
         await handleMissingFields(this.#client, task, this.#log);
-        await this.#images.ensure(task, signal, onPull);
+        image = await this.#images.ensure(task, signal, onPull);
       }
-      return this.#creations.run(() => this.#prepare(task, existing, signal));
+      const local = { ...task, container: { ...task.container, image } };
+      return this.#creations.run(() => this.#prepare(local, existing, signal));
     });
   }
 

@@ -1,5 +1,6 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import * as z from 'zod';
+import { localTagOf } from '../../../base/images.js';
 import { type Logger, silentLogger } from '../../../base/logger.js';
 import { encodeTar } from '../../../base/tar.js';
 import type { RuntimeTask } from '../../core/runtime.js';
@@ -26,6 +27,27 @@ const CREATION_MS = 2000;
 const RESTART_WAIT_MS = 700;
 const POLL_MS = 100;
 
+export interface ImageOrder {
+  readonly image: string;
+  readonly signal: AbortSignal;
+  onProgress(progress: string): void;
+  /** Pulls the image. It is absent if no registry has the image, or that has been tried. */
+  readonly pull?: ((signal: AbortSignal) => Promise<void>) | undefined;
+}
+
+/** Gets pinned images from the other nodes of the swarm. */
+export interface ImagePeers {
+  /** The nodes of this site ask each other before they ask a registry. */
+  readonly sharesPulls: boolean;
+  /** Resolves when the engine has the image, under its own name or that of `localTagOf`. */
+  obtain(order: ImageOrder): Promise<void>;
+}
+
+interface ImageOptions {
+  readonly prefersLocalImages?: boolean;
+  readonly imagePeers?: ImagePeers | undefined;
+}
+
 const anything = z.unknown();
 
 /**
@@ -34,7 +56,7 @@ const anything = z.unknown();
  */
 export class Images {
   readonly #client: EngineClient;
-  readonly #prefersLocal: boolean;
+  readonly #options: ImageOptions;
   readonly #log: Logger;
   readonly #limits: PullLimits;
   readonly #pulls = new Map<string, Pull>();
@@ -43,12 +65,12 @@ export class Images {
 
   constructor(
     client: EngineClient,
-    prefersLocal: boolean,
+    options: ImageOptions,
     log = silentLogger,
     limits = PULL_LIMITS,
   ) {
     this.#client = client;
-    this.#prefersLocal = prefersLocal;
+    this.#options = options;
     this.#log = log;
     this.#limits = limits;
   }
@@ -57,15 +79,53 @@ export class Images {
    * Pulls the image, unless it is present and referenced by digest or local images are preferred. A present image is used
    * if the pull fails, or would delay a restart; that pull goes on for later tasks.
    *
-   * @param onPull Called before the wait for a registry.
+   * A pinned image that is missing may come from another node.
+   *
+   * @param onPull Called before the wait for a registry or a node, and with each report of progress.
+   * @returns The name by which the engine knows the image.
    * @throws EngineError
    */
-  async ensure(task: RuntimeTask, signal: AbortSignal, onPull?: () => void): Promise<void> {
+  async ensure(
+    task: RuntimeTask,
+    signal: AbortSignal,
+    onPull?: (progress?: string) => void,
+  ): Promise<string> {
     const { image } = task.container;
+    const { prefersLocalImages, imagePeers: peers } = this.#options;
+    const tag = localTagOf(image);
     const isPresent = await this.#has(image, signal);
-    if (isPresent && (this.#prefersLocal || image.includes('@'))) return;
+    if (isPresent && (prefersLocalImages || image.includes('@') || tag === image)) return image;
+    if (tag !== undefined && tag !== image && (await this.#has(tag, signal))) return tag;
     signal.throwIfAborted();
     onPull?.();
+    if (tag === undefined || peers === undefined) {
+      await this.#awaitPull(task, isPresent, signal);
+      return image;
+    }
+    const pull =
+      tag === image ? undefined : (end: AbortSignal) => this.#awaitPull(task, false, end);
+    let failure = '';
+    try {
+      if (pull && !peers.sharesPulls) return await pull(signal).then(() => image);
+    } catch (error) {
+      if (!(error instanceof EngineError) || error.isUnavailable) throw error;
+      failure = `${error.message}; `;
+    }
+    try {
+      const onProgress = (progress: string) => onPull?.(progress);
+      await peers.obtain({ image, signal, onProgress, pull: failure ? undefined : pull });
+    } catch (error) {
+      signal.throwIfAborted();
+      // If the engine is away, this throws the error that makes the task wait for it.
+      if (!(await this.#has(tag, signal)))
+        throw new EngineError(0, failure + (error as Error).message);
+    }
+    return (await this.#has(image, signal)) ? image : tag;
+  }
+
+  async #awaitPull(task: RuntimeTask, isPresent: boolean, signal: AbortSignal): Promise<void> {
+    const { image } = task.container;
+    signal.throwIfAborted();
     const pull = this.#pull(task, isPresent);
     pull.hold(signal);
     const waited = new AbortController();

@@ -56,7 +56,7 @@ export class UserContainers {
   constructor({ socketPath, owner }: UserContainersConfig, listener: UserContainersListener) {
     this.#owner = owner;
     this.#client = new EngineClient(socketPath);
-    this.#images = new Images(this.#client, true);
+    this.#images = new Images(this.#client, { prefersLocalImages: true });
     this.#events = new EngineEvents(this.#client, {
       onConnected: () => listener.onConnected(),
       onEvent: (event) => listener.onEvent(event),

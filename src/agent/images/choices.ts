@@ -1,0 +1,61 @@
+/** A node that lacks an image decides with these pure functions whose turn it is, whom it believes and whom it asks. */
+import type { Offer } from './protocol.js';
+
+export interface Peer {
+  readonly id: string;
+  readonly hostname: string;
+  readonly isManager: boolean;
+  /** The node is at the same site as this one. */
+  readonly isNear: boolean;
+  readonly isMetered: boolean;
+}
+
+export interface PeerOffer extends Offer {
+  readonly peer: Peer;
+  /** The node is a manager, or the managers have given it a task with this image. */
+  readonly isWitness: boolean;
+  readonly tookMs: number;
+}
+
+/**
+ * Lets one node of a site at a time fetch an image from afar, by the one-bit mutual exclusion of Burns and Lamport. A node
+ * shows its claim before it asks the others, so of two nodes at least one sees the other's.
+ *
+ * @param wasClaiming The node's claim was visible during all of these answers.
+ * @returns The node's next state. With any but `fetching` it asks again.
+ */
+export function chooseTurn(
+  self: string,
+  wasClaiming: boolean,
+  near: readonly { readonly state: Offer['state']; readonly peer: Pick<Peer, 'id'> }[],
+): 'none' | 'claiming' | 'fetching' {
+  const claims = near.filter(({ state }) => state === 'claiming');
+  if (near.some(({ state }) => state === 'fetching') || claims.some(({ peer }) => peer.id < self))
+    return 'none';
+  return wasClaiming && claims.length === 0 ? 'fetching' : 'claiming';
+}
+
+/** Returns the nodes whose word counts for the configuration behind a registry's digest. Managers overrule workers. */
+export function chooseWitnesses(offers: readonly PeerOffer[], trustsWorkers: boolean): PeerOffer[] {
+  const witnesses = offers.filter(({ state, isWitness }) => state === 'has' && isWitness);
+  const managers = witnesses.filter(({ peer }) => peer.isManager);
+  return managers.length > 0 || !trustsWorkers ? managers : witnesses;
+}
+
+/** Returns the configuration that all witnesses name, if they agree. */
+export function chooseConfig(witnesses: readonly Offer[]): string | undefined {
+  const [config, ...others] = new Set(witnesses.flatMap((one) => one.config ?? []));
+  return others.length === 0 ? config : undefined;
+}
+
+/** Returns the nodes to fetch from, best first. While the site has the image, no node elsewhere is among them. */
+export function rankSources(offers: readonly PeerOffer[], config: string): PeerOffer[] {
+  const usable = offers.filter((one) => one.state === 'has' && (one.config ?? config) === config);
+  const near = usable.filter(({ peer }) => peer.isNear);
+  return (near.length > 0 ? near : usable).sort(
+    (a, b) =>
+      Number(a.peer.isMetered) - Number(b.peer.isMetered) ||
+      Number(b.isStored ?? false) - Number(a.isStored ?? false) ||
+      a.tookMs - b.tookMs,
+  );
+}

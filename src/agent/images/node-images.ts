@@ -1,0 +1,136 @@
+import { existsSync } from 'node:fs';
+import { join } from 'node:path';
+import type { Route, SwarmNodes } from '../../api/index.js';
+import { isBuiltImage, UPLOAD_PATHS } from '../../base/images.js';
+import type { Throttle } from '../../base/io/throttle.js';
+import { isTerminal } from '../../base/service-model.js';
+import { EngineImages, type ImageOrder, type ImagePeers } from '../../runtime/index.js';
+import type { AgentConfig } from '../host/config.js';
+import type { Engine } from '../host/engine.js';
+import { onLinkTest } from '../host/interfaces.js';
+import type { Log } from '../host/log.js';
+import type { SwarmNode } from '../swarm/swarm-node.js';
+import type { Peer } from './choices.js';
+import type { ImageExchange } from './exchange.js';
+import { PEER_PATHS, TIMES } from './protocol.js';
+
+const TICK_MS = 60_000;
+
+interface Options {
+  readonly config: Pick<AgentConfig, 'dataDir' | 'linkProfile'>;
+  readonly node: () => SwarmNode;
+  readonly upstream: SwarmNodes['upstream'];
+  readonly engine: Engine | undefined;
+  readonly throttle: Throttle | undefined;
+  readonly log: Log;
+}
+
+export function imageRoutes(open: () => Promise<ImageExchange>): Route[] {
+  const paths = { ...UPLOAD_PATHS, ...PEER_PATHS };
+  const route = (name: keyof typeof paths, more: Partial<Route>): Route => ({
+    method: 'POST',
+    path: paths[name],
+    handle: async (call) => (await open())[name](call),
+    ...more,
+  });
+  return [
+    route('missing', { readsSwarm: true }),
+    route('blob', {}),
+    route('commit', { readsSwarm: true }),
+    route('sources', { peers: 'members', readsSwarm: true }),
+    route('grant', { peers: 'members', readsSwarm: true }),
+    route('kept', { peers: 'members' }),
+    route('offer', { peers: 'members' }),
+    route('content', { peers: 'members' }),
+    route('copy', { peers: 'managers' }),
+  ];
+}
+
+/** Connects the exchange of images to the agent. Nothing of it is loaded before the swarm uses it. */
+export class NodeImages implements ImagePeers {
+  readonly sharesPulls: boolean;
+  readonly routes = imageRoutes(() => this.#open());
+  readonly #options: Options;
+  readonly #folder: string;
+  readonly #engineImages: EngineImages;
+  #exchange: Promise<ImageExchange> | undefined;
+  #timer = setTimeout(() => void this.#tick(), TICK_MS).unref();
+  #isClosed = false;
+
+  constructor(options: Options) {
+    this.#options = options;
+    this.#folder = join(options.config.dataDir, 'images');
+    this.#engineImages = new EngineImages(() => options.engine?.socketPath);
+    this.sharesPulls = options.config.linkProfile === 'wan';
+  }
+
+  async obtain(order: ImageOrder): Promise<void> {
+    await (await this.#open()).obtain(order);
+  }
+
+  async problems(): Promise<readonly string[]> {
+    return (await this.#exchange)?.keeper.problems ?? [];
+  }
+
+  async close(): Promise<void> {
+    this.#isClosed = true;
+    clearTimeout(this.#timer);
+    (await this.#exchange)?.close();
+    this.#engineImages.close();
+  }
+
+  async #tick(): Promise<void> {
+    const services = this.#options.node().active?.manager?.services() ?? [];
+    try {
+      const isUsed =
+        this.#exchange !== undefined ||
+        existsSync(this.#folder) ||
+        services.some(({ spec, previousSpec = spec }) =>
+          [spec, previousSpec].some(({ task }) => isBuiltImage(task.container.image)),
+        );
+      if (isUsed) await (await this.#open()).keeper.tick(Date.now());
+    } catch (error) {
+      this.#options.log.warn({ error: (error as Error).message }, 'upkeep of images failed');
+    }
+    if (!this.#isClosed) this.#timer.refresh();
+  }
+
+  #open(): Promise<ImageExchange> {
+    const { node, upstream, engine, throttle, log } = this.#options;
+    const hasLeft = () => node().describe().state === 'inactive';
+    const ownImages = () =>
+      node()
+        .active?.assignments.tasks.filter(({ desiredState }) => !isTerminal(desiredState))
+        .map(({ spec }) => spec.container.image) ?? (hasLeft() ? [] : undefined);
+    this.#exchange ??= import('./exchange.js').then(
+      ({ ImageExchange }) =>
+        new ImageExchange({
+          folder: this.#folder,
+          engine: () => (engine?.isAway === false ? this.#engineImages : undefined),
+          swarm: {
+            ...{ upstream, throttle, log, hasLeft, ownImages, times: TIMES },
+            self: () => node().requireActive().identity.nodeId,
+            state: () => node().active?.manager,
+            peers: () => this.#peers(),
+          },
+        }),
+    );
+    return this.#exchange;
+  }
+
+  /** Sites behind NAT often have the same subnet, but their nodes do not reach each other directly. */
+  #peers(): Peer[] {
+    const { active } = this.#options.node();
+    if (active === undefined) return [];
+    const isOnLink = onLinkTest();
+    const indirect = new Set(
+      active.gossip.members().flatMap((one) => (one.isIndirect ? one.id : [])),
+    );
+    return active.assignments.nodes
+      .filter(({ id, state }) => id !== active.identity.nodeId && state !== 'down')
+      .map(({ id, hostname, role, gossipAddress, isMetered = false }) => ({
+        ...{ id, hostname, isMetered, isManager: role === 'manager' },
+        isNear: isMetered === this.sharesPulls && isOnLink(gossipAddress) && !indirect.has(id),
+      }));
+  }
+}

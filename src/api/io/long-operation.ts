@@ -1,0 +1,35 @@
+import { once } from 'node:events';
+import type { IncomingMessage, ServerResponse } from 'node:http';
+import type { Reply } from './call.js';
+
+/** A long operation sends an empty line this often, so that its client can tell it from a lost node. */
+const HEARTBEAT_MS = 5_000;
+
+export function watchClose(response: ServerResponse): AbortSignal {
+  const closed = new AbortController();
+  response.once('close', () => closed.abort());
+  return closed.signal;
+}
+
+/** The response has empty lines while the work goes on, and then a line of JSON with `result` or `error`. */
+export function longOperation(
+  work: (signal: AbortSignal, request: IncomingMessage) => Promise<object>,
+): Reply {
+  return {
+    kind: 'raw',
+    async serve(request, response) {
+      const signal = watchClose(response);
+      response.writeHead(200, { 'Content-Type': 'application/x-ndjson' }).flushHeaders();
+      const heartbeat = setInterval(() => response.write('\n'), HEARTBEAT_MS);
+      const outcome = await work(signal, request).then(
+        (result) => ({ result }),
+        ({ message }: Error) => ({ error: message }),
+      );
+      clearInterval(heartbeat);
+      response.write(`${JSON.stringify(outcome)}\n`);
+      // A client that is still sending would lose that line if the connection closed now.
+      if (!request.complete) await once(request.resume(), 'end', { signal }).catch(() => {});
+      response.end();
+    },
+  };
+}

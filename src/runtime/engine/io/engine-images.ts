@@ -1,0 +1,123 @@
+import * as z from 'zod';
+import { isLocalTag, localTagOf } from '../../../base/images.js';
+import { parseJson } from '../../../base/json.js';
+import { pullJson } from '../wire/inspect-json.js';
+import { EngineClient, EngineError, type EngineSocket } from './engine-client.js';
+
+/** The classic store copies all layers before it answers a save, and unpacks them before it answers a load. */
+const ARCHIVE_MS_MAX = 3_600_000;
+/** The search for shared layers looks at this many images, newest first. */
+const BASES_MAX = 200;
+
+const imageJson = z.object({
+  Id: z.string(),
+  Os: z.string().default(''),
+  Architecture: z.string().default(''),
+  RootFS: z.object({ Layers: z.array(z.string()).nullish() }).optional(),
+});
+const listJson = z.array(
+  z.object({
+    Id: z.string(),
+    Created: z.number().default(0),
+    RepoTags: z.array(z.string()).nullish(),
+  }),
+);
+const platformJson = z.object({ Os: z.string(), Arch: z.string() });
+const storeJson = z.object({ DriverStatus: z.array(z.array(z.string())).nullish() });
+
+export interface LocalImage {
+  readonly id: string;
+  /** This is the form `linux/amd64`. */
+  readonly platform: string;
+  readonly layers: readonly string[];
+}
+
+/** Reads, saves and loads the images of an engine. All methods throw EngineError. */
+export class EngineImages {
+  readonly #client: EngineClient;
+
+  constructor(socket: EngineSocket) {
+    this.#client = new EngineClient(socket);
+  }
+
+  async platform(): Promise<string> {
+    const { Os, Arch } = await this.#client.call(platformJson, { path: '/version' });
+    return `${Os}/${Arch}`;
+  }
+
+  /** Finds a pinned image under its own name, or under the tag of a copy. */
+  async find(image: string): Promise<LocalImage | undefined> {
+    const tag = localTagOf(image) ?? image;
+    return (await this.#inspect(image)) ?? (tag === image ? undefined : this.#inspect(tag));
+  }
+
+  /** With containerd's store, the id of an image is the digest of its manifest instead. */
+  async areIdsConfigDigests(): Promise<boolean> {
+    const { DriverStatus: status } = await this.#client.call(storeJson, { path: '/info' });
+    return !status?.some(([, value]) => value?.startsWith('io.containerd.snapshotter'));
+  }
+
+  /** Returns the image that has the most of these layers in the same order from the bottom, and their number. */
+  async findBase(layers: readonly string[]): Promise<{ id?: string; count: number }> {
+    let best: { id?: string; count: number } = { count: 0 };
+    const newest = (await this.#list()).toSorted((a, b) => b.Created - a.Created);
+    for (const { Id: id } of newest.slice(0, BASES_MAX)) {
+      const own = (await this.#inspect(id))?.layers ?? [];
+      const differsAt = layers.findIndex((layer, at) => own[at] !== layer);
+      if (differsAt < 0) return { id, count: layers.length };
+      if (differsAt > best.count) best = { id, count: differsAt };
+    }
+    return best;
+  }
+
+  save(id: string, signal: AbortSignal): Promise<AsyncIterable<Buffer>> {
+    return this.#client.stream({ path: `/images/${id}/get`, msMax: ARCHIVE_MS_MAX, signal });
+  }
+
+  async load(archive: AsyncIterable<Uint8Array>, signal: AbortSignal): Promise<void> {
+    const text = await this.#client.act({
+      method: 'POST',
+      path: '/images/load',
+      query: { quiet: '1' },
+      headers: { 'content-type': 'application/x-tar' },
+      chunks: archive,
+      msMax: ARCHIVE_MS_MAX,
+      signal,
+    });
+    // A load can fail after the engine has answered with status 200.
+    for (const line of text.split('\n')) {
+      const error = pullJson.safeParse(parseJson(line)).data?.error;
+      if (error !== undefined) throw new EngineError(0, error);
+    }
+  }
+
+  /** Lists the tags of built images and of copies. */
+  async listLocalTags(): Promise<string[]> {
+    return (await this.#list()).flatMap(({ RepoTags }) => RepoTags ?? []).filter(isLocalTag);
+  }
+
+  /** Removes a tag, and the image with its last one. The engine refuses that while a container has the image. */
+  async untag(tag: string): Promise<void> {
+    // The parents of an image that was built here are the builder's cache.
+    await this.#client.act({ method: 'DELETE', path: `/images/${tag}`, query: { noprune: '1' } });
+  }
+
+  close(): void {
+    this.#client.close();
+  }
+
+  #list(): Promise<z.infer<typeof listJson>> {
+    return this.#client.call(listJson, { path: '/images/json' });
+  }
+
+  async #inspect(name: string): Promise<LocalImage | undefined> {
+    try {
+      const path = `/images/${encodeURI(name)}/json`;
+      const { Id: id, Os, Architecture, RootFS } = await this.#client.call(imageJson, { path });
+      return { id, platform: `${Os}/${Architecture}`, layers: RootFS?.Layers ?? [] };
+    } catch (error) {
+      if (error instanceof EngineError && error.status === 404) return undefined;
+      throw error;
+    }
+  }
+}

@@ -1,0 +1,202 @@
+import { execFileSync, spawn } from 'node:child_process';
+import { randomBytes } from 'node:crypto';
+import { once } from 'node:events';
+import { createReadStream, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { connect, createServer } from 'node:net';
+import { join } from 'node:path';
+import t, { type Test } from 'tap';
+import {
+  type CommittedImage,
+  formatBuiltImage,
+  type MissingBlobs,
+  type Outcome,
+  UPLOAD_PATHS,
+} from '../../src/base/images.js';
+import { unpackSavedImage } from '../../src/base/io/saved-image.js';
+import { openTcpListenerInNetns } from '../../src/dataplane/io/index.js';
+import { call } from '../api/harness.js';
+import { Dockerd, TEST_IMAGE, whyNoDockerd } from '../support/dockerd.js';
+import { scratch, shoalArgv, skipUnless, TestLab } from './support/lab.js';
+import { must, run, until } from './support/process.js';
+
+const skip = whyNoDockerd() ?? skipUnless('docker', 'docker-registry');
+const REGISTRY = '127.0.0.1:5000';
+const LAYER_BYTES = 3_000_000;
+
+/** Runs Debian's registry, and lets each engine reach it on its own loopback interface. */
+async function openRegistry(t: Test, engines: readonly Dockerd[]) {
+  const folder = scratch(t);
+  const socket = join(folder, 'sock');
+  const config = {
+    ...{ version: '0.1', log: { level: 'error', accesslog: { disabled: true } } },
+    storage: { filesystem: { rootdirectory: folder } },
+    http: { net: 'unix', addr: socket, secret: 'test' },
+  };
+  writeFileSync(join(folder, 'config.yml'), JSON.stringify(config));
+  const child = spawn('docker-registry', ['serve', join(folder, 'config.yml')], {
+    stdio: 'ignore',
+  });
+  const registry = { sentBytes: 0, stopAtBytes: Number.POSITIVE_INFINITY };
+  const stop = () => child.kill('SIGKILL');
+  t.teardown(stop);
+  for (const { pid } of engines) {
+    const relay = createServer((client) => {
+      const server = connect(socket).on('error', () => client.destroy());
+      client.on('error', () => server.destroy()).pipe(server).pipe(client);
+      server.on('data', ({ length }) => {
+        registry.sentBytes += length;
+        if (registry.sentBytes < registry.stopAtBytes) return;
+        stop();
+        server.destroy(new Error('stopped'));
+      });
+    });
+    const fd = openTcpListenerInNetns(`/proc/${pid}/ns/net`, '127.0.0.1', 5000);
+    await once(relay.listen({ fd }), 'listening');
+    t.teardown(() => void relay.close());
+  }
+  await until('the registry answers', 30_000, () => call(socket, 'GET', '/v2/').catch(() => false));
+  return registry;
+}
+
+t.test('images travel between real engines', { skip, timeout: 300_000 }, async (t) => {
+  const raise = () => Dockerd.raise(['--max-download-attempts', '1']);
+  const [laptop, ...engines] = await Promise.all([raise(), raise(), raise()]);
+  for (const engine of [laptop, ...engines]) t.teardown(() => engine.remove());
+  const docker = (engine: Dockerd, ...args: string[]) =>
+    must(['docker', '-H', `unix://${engine.socket}`, ...args]);
+  const registry = await openRegistry(t, [laptop, ...engines]);
+  // The manager has no engine, and its two workers are a site.
+  const lab = await TestLab.up(t, { nodes: 3, managers: 1 }, (index) => [
+    ...['--engine-socket', engines[index - 1]?.socket ?? 'none'],
+    ...(index === 0 ? [] : ['--link-profile', 'wan']),
+    ...(index === 2 ? ['--transfer-bytes-per-second', '700000'] : []),
+  ]);
+  const on = (...args: string[]) => lab.dockerMust('node1', ...args);
+  const ps = async (service: string) =>
+    (await run([...shoalArgv, 'service', 'ps', '--no-trunc', service], { env: lab.lab.envOf('node1') }))
+      .stdout;
+  const create = (name: string, image: string, ...flags: string[]) =>
+    on(
+      ...['service', 'create', '-d', '--no-resolve-image', '--name', name, ...flags],
+      ...['--stop-signal', 'KILL', '--update-parallelism', '0', '--rollback-parallelism', '0'],
+      image,
+    );
+  const tasksOf = async (service: string) =>
+    (await lab.call(
+      'node1',
+      'GET',
+      `/tasks?filters=${JSON.stringify({ service: [service] })}`,
+    )) as {
+      readonly Status: { State: string; Message: string; Err?: string };
+      readonly Spec: { ContainerSpec: { Image: string } };
+    }[];
+  const untilRunning = (service: string, image: string, count: number) =>
+    until(`${count} tasks of ${service} run`, 60_000, async () => {
+      const running = (await tasksOf(service)).filter(
+        ({ Status, Spec }) => Status.State === 'running' && Spec.ContainerSpec.Image === image,
+      );
+      return running.length === count;
+    });
+  const fetchesOf = (node: string, image: string) =>
+    readFileSync(join(lab.dir, node, 'agent.log'), 'utf8')
+      .split('\n')
+      .filter((line) => line.includes('image fetched') && line.includes(image))
+      .map((line) => JSON.parse(line) as { from: string; bytes: number });
+  const build = async (tag: string, from: string, bytes: number) => {
+    const folder = scratch(t);
+    writeFileSync(join(folder, 'data'), randomBytes(bytes));
+    writeFileSync(join(folder, 'Dockerfile'), `FROM ${from}\nCOPY data /${bytes}\n`);
+    const argv = ['docker', '-H', `unix://${laptop.socket}`, 'build', '-q', '-t', tag, folder];
+    await must(argv, { env: { ...process.env, DOCKER_BUILDKIT: '0' } });
+  };
+  const upload = async (tag: string) => {
+    const folder = scratch(t);
+    await docker(laptop, 'save', '-o', join(folder, 'saved'), tag);
+    mkdirSync(join(folder, 'blobs'));
+    const archive = createReadStream(join(folder, 'saved'));
+    const { configDigest, blobs } = await unpackSavedImage(archive, join(folder, 'blobs'));
+    const digests = [...blobs.keys()];
+    const answer = await lab.call('node1', 'POST', UPLOAD_PATHS.missing, { digests });
+    const post = (path: string, input: Buffer): Outcome<CommittedImage> => {
+      const argv = ['-s', '--unix-socket', lab.lab.node('node1').socket, '--data-binary', '@-'];
+      return JSON.parse(execFileSync('curl', [...argv, `http://shoal${path}`], { input }).toString());
+    };
+    for (const { digest } of (answer as MissingBlobs).missing) {
+      const content = readFileSync(blobs.get(digest)?.path ?? '');
+      post(`${UPLOAD_PATHS.blob}?digest=${digest}&bytes=${content.length}`, content);
+    }
+    const image = formatBuiltImage('web', configDigest);
+    return { image, outcome: post(`${UPLOAD_PATHS.commit}?image=${image}`, Buffer.alloc(0)) };
+  };
+
+  await t.test('a built image reaches the site once, and a rollback finds it', async (t) => {
+    await build('web:1', TEST_IMAGE, LAYER_BYTES);
+    const first = await upload('web:1');
+    t.match(first.outcome, { result: { nodes: ['node1'], warning: /only node1 keeps/ } });
+    await create('web', first.image, '--mode', 'global');
+    const progress = /Preparing: fetching the image from node\d: layer \d of \d, [\d.]+ of [\d.]+ MB/;
+    await until('the limit makes the progress visible', 60_000, async () => {
+      const tasks = await tasksOf('web');
+      return tasks.some(({ Status }) => /MB$/.test(Status.Message)) && progress.test(await ps('web'));
+    });
+    await untilRunning('web', first.image, 2);
+    const fetches = (image: string) => ['node2', 'node3'].flatMap((one) => fetchesOf(one, image));
+    t.equal(fetches(first.image).length, 2);
+    t.equal(fetches(first.image).filter(({ from }) => from === 'node1').length, 1);
+
+    await build('web:2', 'web:1', 1000);
+    const second = await upload('web:2');
+    await on('service', 'update', '-d', '--no-resolve-image', '--image', second.image, 'web');
+    await untilRunning('web', second.image, 2);
+    t.strictSame(
+      fetches(second.image).map(({ bytes }) => bytes < 20_000),
+      [true, true],
+    );
+
+    for (const engine of engines) await docker(engine, 'rmi', '-f', first.image);
+    await on('service', 'rollback', '-d', 'web');
+    await untilRunning('web', first.image, 2);
+    await on('service', 'rm', 'web');
+  });
+
+  const push = async (name: string, bytes: number) => {
+    await build(`${REGISTRY}/${name}`, TEST_IMAGE, bytes);
+    const digest = /sha256:[0-9a-f]{64}/.exec(await docker(laptop, 'push', `${REGISTRY}/${name}`));
+    return `${REGISTRY}/${name}@${digest}`;
+  };
+
+  await t.test('a site pulls an image once', async (t) => {
+    const image = await push('api:1', 200_000);
+    const pulled = await Promise.all(engines.map((one) => docker(one, 'images', '-q', `${REGISTRY}/api`)));
+    t.strictSame(pulled.map((text) => text.trim()), ['', '']);
+    await create('api', image, '--mode', 'global');
+    await untilRunning('api', image, 2);
+    t.equal([...fetchesOf('node2', image), ...fetchesOf('node3', image)].length, 1);
+    const tags = await Promise.all(engines.map((one) => docker(one, 'images', '--format', '{{.Repository}}:{{.Tag}}')));
+    t.notMatch(tags.join(), /api:1/, 'the tag of the sender is not set');
+    await on('service', 'rm', 'api');
+  });
+
+  await t.test('a node outside a site turns to its peers when the registry stops', async (t) => {
+    await lab.lab.stopAgent('node3');
+    await lab.lab.startAgent('node3', { extraFlags: ['--engine-socket', engines[1].socket] });
+    const image = await push('db:1', LAYER_BYTES);
+    const absent = await push('cache:1', 1000);
+    await create('db', image, '--mode', 'global', '--constraint', 'node.hostname==node2');
+    await untilRunning('db', image, 1);
+    registry.stopAtBytes = registry.sentBytes + LAYER_BYTES / 2;
+    await on(
+      ...['service', 'update', '-d', '--no-resolve-image'],
+      ...['--constraint-rm', 'node.hostname==node2', 'db'],
+    );
+    await untilRunning('db', image, 2);
+    t.ok(registry.sentBytes >= registry.stopAtBytes, 'the pull had begun');
+    t.match(fetchesOf('node3', image), [{ from: 'node2' }]);
+
+    await create('cache', absent, '--restart-condition', 'none');
+    const error = await until('the task fails', 60_000, async () =>
+      (await tasksOf('cache')).map(({ Status }) => Status.Err).find((text) => /supply/.test(text ?? '')),
+    );
+    t.match(error, /127\.0\.0\.1:5000.*; no other node can supply the image: make its registry/);
+  });
+});
