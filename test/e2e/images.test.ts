@@ -42,7 +42,10 @@ async function openRegistry(t: Test, engines: readonly Dockerd[]) {
   for (const { pid } of engines) {
     const relay = createServer((client) => {
       const server = connect(socket).on('error', () => client.destroy());
-      client.on('error', () => server.destroy()).pipe(server).pipe(client);
+      client
+        .on('error', () => server.destroy())
+        .pipe(server)
+        .pipe(client);
       server.on('data', ({ length }) => {
         registry.sentBytes += length;
         if (registry.sentBytes < registry.stopAtBytes) return;
@@ -73,8 +76,11 @@ t.test('images travel between real engines', { skip, timeout: 300_000 }, async (
   ]);
   const on = (...args: string[]) => lab.dockerMust('node1', ...args);
   const ps = async (service: string) =>
-    (await run([...shoalArgv, 'service', 'ps', '--no-trunc', service], { env: lab.lab.envOf('node1') }))
-      .stdout;
+    (
+      await run([...shoalArgv, 'service', 'ps', '--no-trunc', service], {
+        env: lab.lab.envOf('node1'),
+      })
+    ).stdout;
   const create = (name: string, image: string, ...flags: string[]) =>
     on(
       ...['service', 'create', '-d', '--no-resolve-image', '--name', name, ...flags],
@@ -119,7 +125,9 @@ t.test('images travel between real engines', { skip, timeout: 300_000 }, async (
     const answer = await lab.call('node1', 'POST', UPLOAD_PATHS.missing, { digests });
     const post = (path: string, input: Buffer): Outcome<CommittedImage> => {
       const argv = ['-s', '--unix-socket', lab.lab.node('node1').socket, '--data-binary', '@-'];
-      return JSON.parse(execFileSync('curl', [...argv, `http://shoal${path}`], { input }).toString());
+      return JSON.parse(
+        execFileSync('curl', [...argv, `http://shoal${path}`], { input }).toString(),
+      );
     };
     for (const { digest } of (answer as MissingBlobs).missing) {
       const content = readFileSync(blobs.get(digest)?.path ?? '');
@@ -134,10 +142,13 @@ t.test('images travel between real engines', { skip, timeout: 300_000 }, async (
     const first = await upload('web:1');
     t.match(first.outcome, { result: { nodes: ['node1'], warning: /only node1 keeps/ } });
     await create('web', first.image, '--mode', 'global');
-    const progress = /Preparing: fetching the image from node\d: layer \d of \d, [\d.]+ of [\d.]+ MB/;
+    const progress =
+      /Preparing: fetching the image from node\d: layer \d of \d, [\d.]+ of [\d.]+ MB/;
     await until('the limit makes the progress visible', 60_000, async () => {
       const tasks = await tasksOf('web');
-      return tasks.some(({ Status }) => /MB$/.test(Status.Message)) && progress.test(await ps('web'));
+      return (
+        tasks.some(({ Status }) => /MB$/.test(Status.Message)) && progress.test(await ps('web'))
+      );
     });
     await untilRunning('web', first.image, 2);
     const fetches = (image: string) => ['node2', 'node3'].flatMap((one) => fetchesOf(one, image));
@@ -167,12 +178,19 @@ t.test('images travel between real engines', { skip, timeout: 300_000 }, async (
 
   await t.test('a site pulls an image once', async (t) => {
     const image = await push('api:1', 200_000);
-    const pulled = await Promise.all(engines.map((one) => docker(one, 'images', '-q', `${REGISTRY}/api`)));
-    t.strictSame(pulled.map((text) => text.trim()), ['', '']);
+    const pulled = await Promise.all(
+      engines.map((one) => docker(one, 'images', '-q', `${REGISTRY}/api`)),
+    );
+    t.strictSame(
+      pulled.map((text) => text.trim()),
+      ['', ''],
+    );
     await create('api', image, '--mode', 'global');
     await untilRunning('api', image, 2);
     t.equal([...fetchesOf('node2', image), ...fetchesOf('node3', image)].length, 1);
-    const tags = await Promise.all(engines.map((one) => docker(one, 'images', '--format', '{{.Repository}}:{{.Tag}}')));
+    const tags = await Promise.all(
+      engines.map((one) => docker(one, 'images', '--format', '{{.Repository}}:{{.Tag}}')),
+    );
     t.notMatch(tags.join(), /api:1/, 'the tag of the sender is not set');
     await on('service', 'rm', 'api');
   });
@@ -195,7 +213,9 @@ t.test('images travel between real engines', { skip, timeout: 300_000 }, async (
 
     await create('cache', absent, '--restart-condition', 'none');
     const error = await until('the task fails', 60_000, async () =>
-      (await tasksOf('cache')).map(({ Status }) => Status.Err).find((text) => /supply/.test(text ?? '')),
+      (await tasksOf('cache'))
+        .map(({ Status }) => Status.Err)
+        .find((text) => /supply/.test(text ?? '')),
     );
     t.match(error, /127\.0\.0\.1:5000.*; no other node can supply the image: make its registry/);
   });

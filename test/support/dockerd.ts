@@ -30,15 +30,18 @@ export class Dockerd {
   readonly cgroup: string;
   #child: ChildProcess | undefined;
 
-  private constructor() {
+  readonly #flags: readonly string[];
+
+  private constructor(flags: readonly string[]) {
+    this.#flags = flags;
     // In memory, because engines sync to disk often.
     this.dir = mkdtempSync('/dev/shm/shoal-dockerd-');
     this.socket = join(this.dir, 'docker.sock');
     this.cgroup = `/shoal-dockerd-${process.pid}`;
   }
 
-  static async raise(): Promise<Dockerd> {
-    const engine = new Dockerd();
+  static async raise(flags: readonly string[] = []): Promise<Dockerd> {
+    const engine = new Dockerd(flags);
     mkdirSync(join(engine.dir, 'etc'));
     await engine.start();
     engine.docker('import', '-c', 'CMD ["sleep","1000000"]', engine.#rootfs(), TEST_IMAGE);
@@ -52,7 +55,7 @@ export class Dockerd {
       mkdir -p ${this.dir}/cg; mount --rbind /sys/fs/cgroup ${this.dir}/cg
       mount -t sysfs sysfs /sys; mount --rbind ${this.dir}/cg /sys/fs/cgroup
       mkdir -p /etc/docker; mount --bind ${this.dir}/etc /etc/docker
-      exec dockerd --data-root ${this.dir}/data --exec-root ${this.dir}/exec \\
+      exec dockerd ${this.#flags.join(' ')} --data-root ${this.dir}/data --exec-root ${this.dir}/exec \\
         --pidfile ${this.dir}/pid -H unix://${this.socket} --cgroup-parent ${this.cgroup}`;
     rmSync(join(this.dir, 'pid'), { force: true });
     const log = join(this.dir, 'log');

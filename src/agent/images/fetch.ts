@@ -92,7 +92,8 @@ export class Fetch {
         if (found && (await this.#install(found.config, peer))) return;
       const mayGoOn =
         found !== undefined || (this.#isIncomplete && ++emptyRounds < EMPTY_ROUNDS_MAX);
-      if (!mayGoOn || performance.now() > this.#waitsUntilMs) throw this.#diskError ?? this.#notFound();
+      if (!mayGoOn || performance.now() > this.#waitsUntilMs)
+        throw this.#diskError ?? this.#notFound();
       await this.#pause(2 ** round);
     }
   }
@@ -160,7 +161,11 @@ export class Fetch {
   }
 
   /** @param askManagers Asks those that are not among the offers. Their word counts more than that of a worker. */
-  async #choose(offers: readonly PeerOffer[], list: Sources, askManagers: () => Promise<PeerOffer[]>) {
+  async #choose(
+    offers: readonly PeerOffer[],
+    list: Sources,
+    askManagers: () => Promise<PeerOffer[]>,
+  ) {
     if (!offers.some(({ state }) => state === 'has')) return undefined;
     const config =
       parseBuiltImage(this.#order.image) ??

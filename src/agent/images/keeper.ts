@@ -57,7 +57,10 @@ export class Keeper {
     if (isDue) {
       this.#sweptAtMs = nowMs;
       const { local, swarm } = this.#parts;
-      const errors = [await settle(local.store.sweep(nowMs)), await settle(this.#sweepEngine(nowMs))];
+      const errors = [
+        await settle(local.store.sweep(nowMs)),
+        await settle(this.#sweepEngine(nowMs)),
+      ];
       for (const error of errors) if (error) swarm.log.debug({ error }, 'old images not removed');
     }
     await this.#repair(isDue);

@@ -83,7 +83,8 @@ export class ImageServer {
 
   /** Returns `undefined` if the store lacks the configuration. */
   async #isPartOf(config: string | undefined, digest: string): Promise<boolean | undefined> {
-    const read = config === undefined ? undefined : await this.#parts.local.store.readConfig(config);
+    const read =
+      config === undefined ? undefined : await this.#parts.local.store.readConfig(config);
     return read && (digest === config || read.layers.includes(digest));
   }
 
