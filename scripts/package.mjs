@@ -104,7 +104,7 @@ async function main(work) {
       files.push(packTarball(release, given.has(architecture) ? full : plain));
   }
   if (formats.includes('npm'))
-    files.push(packNpm(release, [program, ...names.map((name) => join(work, name))], names));
+    files.push(packNpm(release, [program, ...names.map((name) => join(work, name))]));
 
   const sums = files.map((name) => {
     const bytes = readFileSync(join(out, name));

@@ -66,15 +66,13 @@ export function packTarball(release, { layers, architecture, hasNode }) {
  *
  * @param {Release} release
  * @param {string[]} layers
- * @param {string[]} cpu
  */
-export function packNpm(release, layers, cpu) {
+export function packNpm(release, layers) {
   const folder = merge(release, layers, 'package');
   const path = join(folder, 'package/package.json');
   const more = {
-    os: ['linux'],
-    cpu,
-    libc: ['glibc'],
+    // The client needs none of the binaries, so the package names no processor and no C library.
+    os: ['linux', 'darwin'],
     man: 'packaging/shoal.1',
     bundleDependencies: ['koffi'],
   };

@@ -5,7 +5,7 @@ import { resolve } from 'node:path';
 import type { Command } from 'commander';
 import { parseHostPort } from '../base/host-port.js';
 import type { ListenAddress } from '../base/ip-address.js';
-import { socketPathOf } from './client/agent-client.js';
+import { dialerOf } from './client/dialer.js';
 import { CliError, usage } from './error.js';
 import { clientOf, SOCKET_FLAG } from './flags.js';
 
@@ -73,9 +73,10 @@ async function manage(discovery: string, flags: ClassicFlags): Promise<void> {
           files: Object.fromEntries(Object.entries(files).map(([k, v]) => [k, resolve(v ?? '')])),
         }),
   });
-  const socketPath = socketPathOf(flags.socket, process.env);
+  const socketPath = clientOf(flags).socketPath;
   const pending = request({
-    ...{ socketPath, method: 'POST', path: '/shoal/v1/manage' },
+    ...{ method: 'POST', path: '/shoal/v1/manage' },
+    createConnection: () => dialerOf(socketPath).connect(),
     headers: { 'content-type': 'application/json', 'content-length': Buffer.byteLength(body) },
   });
   pending.end(body);

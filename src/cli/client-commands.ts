@@ -32,6 +32,7 @@ const MODULES: Readonly<Record<string, () => Promise<AddCommands>>> = {
   recover: async () => (await import('./recover.js')).addRecoverCommand,
   certificate: async () => (await import('./certificate.js')).addCertificateCommand,
   'install uninstall shutdown': async () => (await import('./install.js')).addInstallCommands,
+  'dial-stdio': async () => (await import('./remote/dial-stdio.js')).addDialStdioCommand,
   plugin: async () => (await import('./plugin.js')).addPluginCommands,
   completion: async () => (await import('./completion/scripts.js')).addCompletionCommand,
   fault: async () => (await import('./fault.js')).addFaultCommands,

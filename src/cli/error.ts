@@ -53,7 +53,7 @@ export async function about<Result>(where: string, work: Promise<Result>): Promi
   try {
     return await work;
   } catch (error) {
-    if (!(error instanceof AgentError) || error.code === 'CLI_UNREACHABLE') throw error;
+    if (!(error instanceof AgentError) || /^CLI_(?:UNREACHABLE|SSH)$/.test(error.code)) throw error;
     throw specError(where, error.message);
   }
 }

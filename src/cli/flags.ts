@@ -2,12 +2,13 @@ import { accessSync, constants, statSync } from 'node:fs';
 import { isIP } from 'node:net';
 import { dirname } from 'node:path';
 import { parseDurationMs } from '../base/duration.js';
-import { AgentClient, socketPathOf } from './client/agent-client.js';
+import { chooseAddress } from './client/address.js';
+import { AgentClient } from './client/agent-client.js';
 import { usage } from './error.js';
 
 export const SOCKET_FLAG = [
   '--socket <path>',
-  'unix socket of the agent (default: $SHOAL_SOCKET, $DOCKER_HOST or /run/shoal/docker.sock)',
+  'unix socket or URL of the agent (default: $SHOAL_SOCKET, $SHOAL_HOST, $DOCKER_HOST or /run/shoal/docker.sock)',
 ] as const;
 
 /** Client of the agent selected by `--socket` or the environment. */
@@ -15,7 +16,7 @@ export function clientOf(
   flags: { readonly socket?: string | undefined },
   timeoutMs?: number,
 ): AgentClient {
-  return new AgentClient(socketPathOf(flags.socket, process.env), timeoutMs);
+  return new AgentClient(chooseAddress(flags.socket, process.env), timeoutMs);
 }
 
 /** commander's parser of repeatable options. */

@@ -32,6 +32,7 @@ const GROUPS: Readonly<Record<string, readonly string[]>> = {
     'uninstall',
     'plugin',
     'completion',
+    'dial-stdio',
   ],
 };
 
@@ -40,6 +41,7 @@ Examples:
   shoal swarm init                         # make this host the first manager
   shoal stack deploy -c compose.yml shop   # run the services of a compose file
   shoal status                             # see whether the swarm is well
+  shoal -H ssh://root@node1 status         # … from another machine
   shoal doctor                             # probe all nodes, and get remedies
   shoal lab up                             # start a test swarm on this machine
   shoal help service create                # show the flags of a command

@@ -1,8 +1,8 @@
 import { chmodSync, mkdirSync, rmSync, writeFileSync } from 'node:fs';
-import { homedir } from 'node:os';
 import { join, resolve } from 'node:path';
 import type { Command } from 'commander';
 import { BUILD_INFO } from '../base/io/build-info.js';
+import { dockerFolder } from './client/docker-context.js';
 
 /** Argument with which the docker CLI queries a plugin. */
 const METADATA_COMMAND = 'docker-cli-plugin-metadata';
@@ -34,8 +34,7 @@ export function pluginArguments(argv: readonly string[]): readonly string[] | un
 
 function pluginFolder(flag: string | undefined): string {
   if (flag !== undefined) return resolve(flag);
-  const config = process.env['DOCKER_CONFIG'] ?? join(homedir(), '.docker');
-  return join(config, 'cli-plugins');
+  return join(dockerFolder(process.env), 'cli-plugins');
 }
 
 /** Declares `shoal plugin …`. */

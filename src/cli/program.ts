@@ -16,6 +16,8 @@ import {
 } from './error.js';
 import { arrangeHelp, expandHelp, SUMMARY } from './help.js';
 import { pluginArguments } from './plugin.js';
+import { addHostFlags, takeHostFlags } from './remote/host-flags.js';
+import { checkPlace } from './remote/places.js';
 import { checkCommand, explainUsage, unknownWord } from './usage-error.js';
 
 /**
@@ -28,11 +30,14 @@ import { checkCommand, explainUsage, unknownWord } from './usage-error.js';
  *   command that `run`, `lab exec` or `bench` executed.
  */
 export async function runCli(line: readonly string[]): Promise<number> {
-  let argv = pluginArguments(line);
-  if (argv === undefined) return EXIT_OK;
+  let argv = line;
   let exitCode = EXIT_OK;
   let program: Command | undefined;
   try {
+    const { address, rest } = takeHostFlags(line);
+    const words = pluginArguments(rest);
+    if (words === undefined) return EXIT_OK;
+    argv = words;
     if (argv[0] === '__complete') return await printCompletions(argv.slice(1));
     program = await makeProgram(argv, (code) => {
       exitCode = code;
@@ -41,6 +46,7 @@ export async function runCli(line: readonly string[]): Promise<number> {
     // The advice may name a command of another module.
     if (unknownWord(program, argv) !== undefined)
       checkCommand(await makeProgram([], () => {}), argv);
+    program.hook('preAction', (_, command) => checkPlace(command, address, words));
     await program.parseAsync([...argv], { from: 'user' });
     return exitCode;
   } catch (error) {
@@ -107,6 +113,7 @@ export async function makeProgram(
       outputError: () => {},
       writeErr: (text) => process.stdout.write(text),
     });
+  addHostFlags(program);
   await addAgentCommand(program, argv, setExitCode);
   const isAgent = argv[0] === 'agent';
   if (!isAgent) await addClientCommands(program, setExitCode, argv[0]);

@@ -1,10 +1,10 @@
 import { spawnSync } from 'node:child_process';
-import { homedir } from 'node:os';
 import { join } from 'node:path';
 import * as z from 'zod';
 import { isHostImage } from '../base/host-image.js';
 import { familiarImageName } from '../base/image-name.js';
 import { parseJson } from '../base/json.js';
+import { dockerFolder } from './client/docker-context.js';
 import { readText } from './compose/read-text.js';
 import { CliError, specError } from './error.js';
 
@@ -86,7 +86,7 @@ function fromVariable(
 }
 
 function fromConfig(server: string, env: NodeJS.ProcessEnv): Login | undefined {
-  const path = join(env['DOCKER_CONFIG'] || join(homedir(), '.docker'), 'config.json');
+  const path = join(dockerFolder(env), 'config.json');
   const { data: config } = configSchema.safeParse(
     parseJson(readText(path, CONFIG_BYTES_MAX, true).trim() || '{}'),
   );

@@ -1,6 +1,7 @@
 import {
   chmodSync,
   closeSync,
+  createReadStream,
   createWriteStream,
   existsSync,
   fsyncSync,
@@ -10,6 +11,7 @@ import {
 } from 'node:fs';
 import { resolve } from 'node:path';
 import type { Command } from 'commander';
+import { isOnThisHost } from './client/address.js';
 import type { AgentClient } from './client/agent-client.js';
 import { CliError, usage } from './error.js';
 import { clientOf, SOCKET_FLAG } from './flags.js';
@@ -89,12 +91,20 @@ function sync(path: string): void {
   }
 }
 
-async function inspectAt(client: AgentClient, file: string): Promise<SnapshotDescription> {
+/** An agent on this host reads the file itself, as those before 0.5 must. */
+async function send(client: AgentClient, verb: 'inspect' | 'restore', file: string) {
   const path = resolve(file);
   if (!existsSync(path)) throw usage(`no such file: ${path}`);
-  const described = await client.call('POST', '/shoal/v1/snapshot/inspect', { path });
-  return described as SnapshotDescription;
+  const route = `/shoal/v1/snapshot/${verb}`;
+  if (isOnThisHost(client.socketPath)) return client.call('POST', route, { path });
+  const answer = await client.upload(`${route}?upload=true`, createReadStream(path));
+  if (answer !== undefined) return answer;
+  const detail = { code: 'CLI_UNREACHABLE', socket: client.socketPath } as const;
+  throw new CliError(detail, "the agent's answer was cut off: see 'shoal status'");
 }
+
+const inspectAt = (client: AgentClient, file: string) =>
+  send(client, 'inspect', file) as Promise<SnapshotDescription>;
 
 /** The contents of a snapshot as text. */
 export function describeSnapshot(snapshot: SnapshotDescription): string {
@@ -150,8 +160,7 @@ async function restore(file: string, flags: SnapshotFlags): Promise<void> {
       { code: 'CLI_USAGE' },
       'nothing changed: use --force to restore the snapshot',
     );
-  const path = resolve(file);
-  const done = (await client.call('POST', '/shoal/v1/snapshot/restore', { path })) as {
+  const done = (await send(client, 'restore', file)) as {
     readonly nodeId?: string;
   };
   if (flags.json) printJson(done);
@@ -185,7 +194,7 @@ Examples:
   snapshot
     .command('inspect')
     .argument('<file>')
-    .description("Show the contents of a snapshot file on the agent's host, without secret values")
+    .description('Show the contents of a snapshot file, without secret values')
     .option('--json', 'print JSON')
     .option(...SOCKET_FLAG)
     .addHelpText(

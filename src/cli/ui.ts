@@ -64,7 +64,7 @@ export function addUiCommand(program: Command): void {
 Examples:
   shoal ui
   shoal ui --node edge7
-  ssh -t -L 8000:127.0.0.1:8000 manager1 sudo shoal ui --listen 8000`,
+  shoal -H ssh://root@manager1 ui --listen 8000`,
     )
     .action(serve);
 }

@@ -1,5 +1,5 @@
 import t from 'tap';
-import { AgentClient, socketPathOf } from '../../src/cli/client/agent-client.js';
+import { AgentClient } from '../../src/cli/client/agent-client.js';
 import { CliError } from '../../src/cli/error.js';
 import { upOptionsOf } from '../../src/cli/lab/command.js';
 import { detachRequestOf, targetOf } from '../../src/cli/network.js';
@@ -106,15 +106,6 @@ t.test('requires exactly one flag for the namespace', async (t) => {
   t.strictSame(detachRequestOf('abc', {}), { id: 'abc' });
   t.strictSame(detachRequestOf('m', { netns: 'b' }), { network: 'm', netns: '/run/netns/b' });
   t.strictSame(detachRequestOf('m', { host: true }), { network: 'm', host: true });
-});
-
-t.test('selects the socket by flag, SHOAL_SOCKET, DOCKER_HOST or default', async (t) => {
-  const env = { SHOAL_SOCKET: '/s', DOCKER_HOST: 'unix:///d' };
-  t.equal(socketPathOf('unix:///f', env), '/f');
-  t.equal(socketPathOf(undefined, env), '/s');
-  t.equal(socketPathOf(undefined, { DOCKER_HOST: 'unix:///d' }), '/d');
-  t.equal(socketPathOf(undefined, {}), '/run/shoal/docker.sock');
-  t.throws(() => socketPathOf(undefined, { DOCKER_HOST: 'tcp://10.0.0.1:2376' }), /unix socket/);
 });
 
 t.test('rejects invalid flags of run', async (t) => {

@@ -27,7 +27,7 @@ export function startShoal(
   env: NodeJS.ProcessEnv = {},
 ): { readonly child: ChildProcess; readonly finished: Promise<Finished> } {
   const [program = '', ...before] = shoalCommand;
-  const { DOCKER_HOST: _host, SHOAL_SOCKET: _socket, ...own } = process.env;
+  const { DOCKER_HOST: _host, SHOAL_HOST: _agent, SHOAL_SOCKET: _socket, ...own } = process.env;
   const child = spawn(program, [...before, ...args], {
     env: { ...own, ...env },
     stdio: ['ignore', 'pipe', 'pipe'],

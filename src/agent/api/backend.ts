@@ -125,9 +125,9 @@ export function createBackend(
       await node.manager.fresh();
       return [saveSnapshotFile(node.manager)];
     },
-    inspectSnapshot: async (path) => describeSnapshot(parseSnapshotFile(await readSnapshot(path))),
-    restoreSnapshot: async (path) => ({
-      nodeId: await node.restoreSnapshot(await readSnapshot(path)),
+    inspectSnapshot: async (file) => describeSnapshot(parseSnapshotFile(await readSnapshot(file))),
+    restoreSnapshot: async (file) => ({
+      nodeId: await node.restoreSnapshot(await readSnapshot(file)),
     }),
     explainRecovery: () => explainRecovery(node.manager),
     recover: async () => ({ nodeId: await node.forceNewCluster() }),
@@ -183,7 +183,21 @@ const RETURN_MS_MAX = 5_000;
 /** Snapshots are loaded into memory. */
 const SNAPSHOT_BYTES_MAX = 1 << 30;
 
-async function readSnapshot(path: string): Promise<Uint8Array> {
+const readSnapshot = (file: string | AsyncIterable<Uint8Array>) =>
+  typeof file === 'string' ? readSnapshotFile(file) : receiveSnapshot(file);
+
+async function receiveSnapshot(upload: AsyncIterable<Uint8Array>): Promise<Uint8Array> {
+  const chunks: Uint8Array[] = [];
+  let size = 0;
+  for await (const chunk of upload) {
+    size += chunk.length;
+    if (size <= SNAPSHOT_BYTES_MAX) chunks.push(chunk);
+  }
+  if (size <= SNAPSHOT_BYTES_MAX) return Buffer.concat(chunks);
+  throw new SwarmError({ code: 'SWARM_INVALID' }, 'the file is too large for a snapshot');
+}
+
+async function readSnapshotFile(path: string): Promise<Uint8Array> {
   try {
     const { size } = await stat(path);
     if (size <= SNAPSHOT_BYTES_MAX) return await readFile(path);

@@ -93,10 +93,10 @@ export interface Backend {
 
   /** The swarm's whole state as this manager has it, secrets included. */
   saveSnapshot(): Promise<AsyncIterable<Uint8Array> | Iterable<Uint8Array>>;
-  /** @param path A file of this host. @returns A JSON value without secrets. */
-  inspectSnapshot(path: string): Promise<unknown>;
+  /** @param file The path of a file of this host, or its content. @returns A JSON value without secrets. */
+  inspectSnapshot(file: string | AsyncIterable<Uint8Array>): Promise<unknown>;
   /** Replaces the swarm's state by a snapshot file. @returns A JSON report. */
-  restoreSnapshot(path: string): Promise<unknown>;
+  restoreSnapshot(file: string | AsyncIterable<Uint8Array>): Promise<unknown>;
   /** A JSON report of what this manager could recover after a lost quorum. */
   explainRecovery(): Promise<unknown>;
   /** Makes this node the only manager. @returns A JSON report. */

@@ -15,6 +15,8 @@ export interface Call {
   readonly nowMs: number;
   /** The JSON body. Rejects if it is absent, too large or malformed. */
   body(): Promise<unknown>;
+  /** The body of a route that takes no JSON. */
+  readonly stream: AsyncIterable<Uint8Array>;
   /** Adds the header `Shoal-Warning` for each text: for answers in which Docker's API has no field for warnings. */
   warn(texts: readonly string[]): void;
 }

@@ -279,6 +279,7 @@ export class ApiServer {
         url,
         nowMs: Date.now(),
         body: () => readJson(request),
+        stream: request,
         warn,
       });
       if (unused)

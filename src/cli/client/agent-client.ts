@@ -1,15 +1,18 @@
-import { type IncomingMessage, type OutgoingHttpHeaders, request } from 'node:http';
-import { connect, type Socket } from 'node:net';
+import {
+  type ClientRequest,
+  type IncomingMessage,
+  type OutgoingHttpHeaders,
+  request,
+} from 'node:http';
 import { createInterface } from 'node:readline';
-import { Readable, type Writable } from 'node:stream';
+import { type Duplex, Readable, type Writable } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
 import { printable } from '../../base/printable.js';
-import { CliError, usage } from '../error.js';
+import { CliError } from '../error.js';
 import { explainRefusal, type LookUp, nameObjects } from './advice.js';
+import { type Dialer, dialerOf, isAgent } from './dialer.js';
 import type { Resources } from './docker-json.js';
-import { explainUnreachable } from './unreachable.js';
 
-export const SOCKET_DEFAULT = '/run/shoal/docker.sock';
 const RESPONSE_BYTES_MAX = 64 << 20;
 /** An error message does not wait longer than this for the names of its objects. */
 const LOOK_UP_MS_MAX = 5_000;
@@ -19,17 +22,6 @@ interface Answer {
   readonly value: unknown;
 }
 
-/** Socket of the agent: from the flag, else `SHOAL_SOCKET`, else `DOCKER_HOST`, else the default. */
-export function socketPathOf(flag: string | undefined, env: NodeJS.ProcessEnv): string {
-  const chosen = flag ?? env['SHOAL_SOCKET'];
-  if (chosen !== undefined && chosen !== '') return chosen.replace(/^unix:\/\//, '');
-  const host = env['DOCKER_HOST'] ?? '';
-  if (host === '') return SOCKET_DEFAULT;
-  const path = /^unix:\/\/(?<path>\/.+)$/.exec(host)?.groups?.['path'];
-  if (path !== undefined) return path;
-  throw usage(`DOCKER_HOST=${host} is not a unix socket: give --socket`);
-}
-
 /** Whether the agent answered 404. */
 export function notFound(error: unknown): boolean {
   return (
@@ -37,19 +29,22 @@ export function notFound(error: unknown): boolean {
   );
 }
 
-/** Client of the agent's HTTP API on a unix socket. */
+/** Client of the agent's HTTP API. */
 export class AgentClient {
   readonly #socketPath: string;
+  readonly #dialer: Dialer;
   readonly #timeoutMs: number;
   readonly #signal: AbortSignal | undefined;
   #staleMs: number | undefined;
 
   /**
+   * @param socketPath A unix socket, or another form of `address.ts`.
    * @param timeoutMs Timeout of a request; attaching waits for a manager.
    * @param signal Aborts requests.
    */
   constructor(socketPath: string, timeoutMs = 60_000, signal?: AbortSignal) {
     this.#socketPath = socketPath;
+    this.#dialer = dialerOf(socketPath);
     this.#timeoutMs = timeoutMs;
     this.#signal = signal;
   }
@@ -103,7 +98,7 @@ export class AgentClient {
     );
 
   async #refused({ response, value }: Answer, path: string): Promise<CliError> {
-    const { statusCode: status = 500, headers } = response;
+    const { statusCode: status = 500 } = response;
     const { message, code } = (typeof value === 'object' && value !== null ? value : {}) as {
       message?: unknown;
       code?: unknown;
@@ -115,7 +110,7 @@ export class AgentClient {
       status,
       message: typeof message === 'string' && message !== '' ? message : `HTTP status ${status}`,
       code: refusal,
-      isAgent: String(headers['server']).startsWith('Shoal/'),
+      isAgent: isAgent(response),
     };
     const text = await explainRefusal(refused, this.#lookUp);
     return new CliError({ code: 'CLI_REFUSED', status, refusal }, text);
@@ -132,24 +127,18 @@ export class AgentClient {
    *
    * @throws CliError CLI_UNREACHABLE, CLI_REFUSED.
    */
-  upgrade(path: string, body?: unknown): Promise<Socket> {
+  upgrade(path: string, body?: unknown): Promise<Duplex> {
     return new Promise((resolve, reject) => {
       const payload = body === undefined ? '' : JSON.stringify(body);
-      const outgoing = request({
-        method: 'POST',
-        path,
-        headers: {
-          host: 'shoal',
-          connection: 'Upgrade',
-          upgrade: 'tcp',
-          'content-type': 'application/json',
-          'content-length': Buffer.byteLength(payload),
-        },
-        createConnection: () => connect({ path: this.#socketPath, allowHalfOpen: true }),
+      const outgoing = this.#request('POST', path, {
+        connection: 'Upgrade',
+        upgrade: 'tcp',
+        'content-type': 'application/json',
+        'content-length': Buffer.byteLength(payload),
       });
-      const timer = setTimeout(() => outgoing.destroy(this.#timeoutError()), this.#timeoutMs);
-      outgoing.on('close', () => clearTimeout(timer));
+      outgoing.on('timeout', () => outgoing.destroy(this.#timeoutError()));
       outgoing.on('upgrade', (_response, socket, head) => {
+        socket.setTimeout(0);
         // The caller learns of an error when the socket closes.
         socket.on('error', () => {});
         if (head.length > 0) socket.unshift(head);
@@ -169,30 +158,22 @@ export class AgentClient {
    */
   download(path: string, sink: Writable, onBytes: (bytes: number) => void): Promise<void> {
     return new Promise((resolve, reject) => {
-      const outgoing = request(
-        {
-          socketPath: this.#socketPath,
-          path,
-          headers: { host: 'shoal', connection: 'close' },
-          timeout: this.#timeoutMs,
-          ...(this.#signal === undefined ? {} : { signal: this.#signal }),
-        },
-        (response) => {
-          if (!isSuccess(response)) {
-            this.#throwRefusal(response, path).catch(reject);
-            return;
-          }
-          let bytes = 0;
-          response.on('data', (chunk: Buffer) => {
-            bytes += chunk.length;
-            onBytes(bytes);
-          });
-          pipeline(response, sink).then(resolve, (error: NodeJS.ErrnoException) =>
-            // Write errors of the sink are reported as they are.
-            error.syscall === 'write' ? reject(error) : this.#throwUnreachable(error).catch(reject),
-          );
-        },
-      );
+      const outgoing = this.#request('GET', path);
+      outgoing.on('response', (response) => {
+        if (!isSuccess(response)) {
+          this.#throwRefusal(response, path).catch(reject);
+          return;
+        }
+        let bytes = 0;
+        response.on('data', (chunk: Buffer) => {
+          bytes += chunk.length;
+          onBytes(bytes);
+        });
+        pipeline(response, sink).then(resolve, (error: NodeJS.ErrnoException) =>
+          // Write errors of the sink are reported as they are.
+          error.syscall === 'write' ? reject(error) : this.#throwUnreachable(error).catch(reject),
+        );
+      });
       // The request's own event is emitted only once.
       outgoing.on('socket', (socket) =>
         socket.on('timeout', () => {
@@ -214,14 +195,7 @@ export class AgentClient {
    */
   hold(path: string, body: unknown, onClose: () => void): Promise<unknown> {
     return new Promise((resolve, reject) => {
-      const outgoing = request({
-        socketPath: this.#socketPath,
-        method: 'POST',
-        path,
-        headers: { host: 'shoal', connection: 'close', 'content-type': 'application/json' },
-        timeout: this.#timeoutMs,
-        signal: this.#signal,
-      });
+      const outgoing = this.#request('POST', path, { 'content-type': 'application/json' });
       const fail = (error: Error) => void this.#throwUnreachable(error).catch(reject);
       outgoing.on('response', (response) => {
         if (!isSuccess(response)) {
@@ -252,14 +226,7 @@ export class AgentClient {
    * @throws The error of `source`; CliError CLI_UNREACHABLE, CLI_REFUSED.
    */
   upload(path: string, source: AsyncIterable<Buffer> | undefined): Promise<unknown> {
-    const outgoing = request({
-      socketPath: this.#socketPath,
-      method: 'POST',
-      path,
-      headers: { host: 'shoal', connection: 'close' },
-      timeout: this.#timeoutMs,
-      signal: this.#signal,
-    });
+    const outgoing = this.#request('POST', path);
     const answer = new Promise((resolve, reject) => {
       let hasResponse = false;
       outgoing.on('response', (response) => {
@@ -279,6 +246,22 @@ export class AgentClient {
     return answer.finally(() => outgoing.destroy());
   }
 
+  /** The request has a connection of its own, which emits `timeout` after that much silence. */
+  #request(method: string, path: string, headers: OutgoingHttpHeaders = {}): ClientRequest {
+    return request({
+      method,
+      path,
+      headers: { host: 'shoal', connection: 'close', ...headers },
+      timeout: this.#timeoutMs,
+      signal: this.#signal,
+      createConnection: () => {
+        const connection = this.#dialer.connect();
+        connection.setTimeout(this.#timeoutMs);
+        return connection;
+      },
+    });
+  }
+
   #timeoutError(): Error {
     const error = new Error(`no response within ${this.#timeoutMs / 1000} s`);
     return Object.assign(error, { code: 'ETIMEDOUT' });
@@ -292,36 +275,25 @@ export class AgentClient {
   ): Promise<Answer> {
     return new Promise((resolve, reject) => {
       const payload = body === undefined ? undefined : JSON.stringify(body);
-      const outgoing = request(
-        {
-          socketPath: this.#socketPath,
-          method,
-          path,
-          headers: {
-            ...headers,
-            host: 'shoal',
-            connection: 'close',
-            ...(payload === undefined
-              ? {}
-              : {
-                  'content-type': 'application/json',
-                  'content-length': Buffer.byteLength(payload),
-                }),
-          },
-          timeout: this.#timeoutMs,
-          ...(this.#signal === undefined ? {} : { signal: this.#signal }),
-        },
-        (response) => {
-          const staleMs = Number(response.headers['shoal-stale']);
-          if (staleMs >= 0) this.#staleMs = staleMs;
-          for (const warning of response.headersDistinct['shoal-warning'] ?? [])
-            console.error(`warning: ${printable(decodeURI(warning))}`);
-          textOf(response).then(
-            (text) => resolve({ response, value: parseBody(text) }),
-            (error) => this.#throwUnreachable(error).catch(reject),
-          );
-        },
-      );
+      const outgoing = this.#request(method, path, {
+        ...headers,
+        ...(payload === undefined
+          ? {}
+          : {
+              'content-type': 'application/json',
+              'content-length': Buffer.byteLength(payload),
+            }),
+      });
+      outgoing.on('response', (response) => {
+        const staleMs = Number(response.headers['shoal-stale']);
+        if (staleMs >= 0) this.#staleMs = staleMs;
+        for (const warning of response.headersDistinct['shoal-warning'] ?? [])
+          console.error(`warning: ${printable(decodeURI(warning))}`);
+        textOf(response).then(
+          (text) => resolve({ response, value: parseBody(text) }),
+          (error) => this.#throwUnreachable(error).catch(reject),
+        );
+      });
       outgoing.on('timeout', () => outgoing.destroy(this.#timeoutError()));
       outgoing.on('error', (error) => this.#throwUnreachable(error).catch(reject));
       outgoing.end(payload);
@@ -329,10 +301,18 @@ export class AgentClient {
   }
 
   async #throwUnreachable(error: NodeJS.ErrnoException): Promise<never> {
+    if (isLasting(error)) throw error;
     const socket = this.#socketPath;
-    const message = await explainUnreachable(socket, error);
+    const message = await this.#dialer.explain(error);
     throw new CliError({ code: 'CLI_UNREACHABLE', socket }, message, { cause: error });
   }
+}
+
+/** Commands wait for an agent that is unreachable. A wrong host key, login or installation does not mend by waiting. */
+function isLasting(error: Error): boolean {
+  if (!(error instanceof CliError)) return false;
+  const { detail } = error;
+  return detail.code !== 'CLI_SSH' || !['unreachable', 'lost'].includes(detail.failure);
 }
 
 const isSuccess = ({ statusCode = 500 }: IncomingMessage) => statusCode < 400;

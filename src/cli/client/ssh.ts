@@ -36,6 +36,8 @@ const OPTIONS = [
 export interface SshSettings {
   /** ssh may ask on the terminal for a password, or whether to trust a new host. The default is whether stderr is a terminal. */
   readonly mayAsk?: boolean;
+  /** A connection that the user's own `ControlMaster` holds open saves the login. */
+  readonly mayReuse?: boolean;
   /** These arguments of ssh, such as `-i FILE`, precede all others. */
   readonly options?: readonly string[];
 }
@@ -117,17 +119,22 @@ export class SshConnection {
   readonly close = (): void => {
     if (this.#controlPath === undefined) return;
     process.off('exit', this.close);
-    if (existsSync(this.#controlPath))
-      spawnSync('ssh', this.#arguments(['-O', 'stop']), { stdio: 'ignore', timeout: 5_000 });
+    if (existsSync(this.#controlPath)) this.#control('stop');
     rmSync(dirname(this.#controlPath), { recursive: true, force: true });
     this.#controlPath = undefined;
   };
+
+  #control(command: 'check' | 'stop'): boolean {
+    const args = this.#arguments(['-O', command]);
+    return spawnSync('ssh', args, { stdio: 'ignore', timeout: 5_000 }).status === 0;
+  }
 
   #arguments(more: readonly string[]): string[] {
     return [
       ...(this.#settings.options ?? []),
       ...OPTIONS,
-      ...['-S', this.#controlPath ?? 'none', ...more],
+      ...(this.#controlPath === undefined ? [] : ['-S', this.#controlPath]),
+      ...more,
       ...destinationArguments(this.destination),
     ];
   }
@@ -135,6 +142,7 @@ export class SshConnection {
   /** ssh logs in in the foreground, where it can ask, and then keeps the connection in the background. */
   async #logIn(): Promise<void> {
     if (this.#controlPath === undefined) {
+      if (this.#settings.mayReuse && this.#control('check')) return;
       this.#controlPath = join(mkdtempSync(join(socketFolder(), 'shoal-')), 'ssh');
       process.on('exit', this.close);
     }

@@ -26,6 +26,7 @@ export async function explainUnreachable(
     return `${failed}${remedy}`;
   }
   const cause = `no agent ${error.code === 'ENOENT' ? 'socket at' : 'listens on'} ${socket}`;
+  if (process.platform !== 'linux') return `${cause}: name a node with SHOAL_HOST=ssh://USER@HOST`;
   const agent = await findAgent();
   if (agent.pid !== undefined)
     return agent.socket === socket

@@ -1,8 +1,11 @@
 import type { Command } from 'commander';
 import { printable } from '../../base/printable.js';
 import { NAMESPACE_LABEL } from '../../base/service-model.js';
-import { AgentClient, socketPathOf } from '../client/agent-client.js';
+import { chooseAddress } from '../client/address.js';
+import { AgentClient } from '../client/agent-client.js';
+import { dialerOf } from '../client/dialer.js';
 import { SwarmApi } from '../client/swarm-api.js';
+import { takeHostFlags } from '../remote/host-flags.js';
 import { listRunningTasks } from '../service/running-task.js';
 import { readBashLine } from './bash-words.js';
 import { type Candidate, expectedAt, type ObjectKind } from './candidates.js';
@@ -22,9 +25,10 @@ export async function complete(program: Command, [shell, ...args]: readonly stri
   const words = shell === 'bash' ? (bash?.words ?? []) : args;
   const typed = words.at(-1);
   if (typed === undefined) return ['words'];
-  const expected = expectedAt(program, words.slice(0, -1), typed);
+  const { address, rest } = splitLine(words.slice(0, -1));
+  const expected = expectedAt(program, rest, typed);
   if (expected.isFile) return ['files'];
-  const { objects, socket, prefix = '' } = expected;
+  const { objects, socket = address, prefix = '' } = expected;
   const names = objects ? await readNames(objects.kind, socket, typed).catch(() => []) : [];
   const candidates: readonly Candidate[] = [
     ...expected.candidates,
@@ -43,12 +47,23 @@ export async function complete(program: Command, [shell, ...args]: readonly stri
   return ['words', ...lines];
 }
 
+function splitLine(words: readonly string[]): ReturnType<typeof takeHostFlags> {
+  try {
+    return takeHostFlags(words);
+  } catch {
+    // The value of the flag is being typed, or is wrong.
+    return { address: undefined, rest: words };
+  }
+}
+
 async function readNames(
   kind: ObjectKind,
   socket: string | undefined,
   typed: string,
 ): Promise<string[]> {
-  const path = socketPathOf(socket, process.env);
+  const path = chooseAddress(socket, process.env);
+  // ssh must not ask for a password in the middle of a line.
+  dialerOf(path, { mayAsk: false });
   const client = new AgentClient(path, WAIT_MS_MAX, AbortSignal.timeout(WAIT_MS_MAX));
   if (kind === 'network') return (await client.get('/networks')).map(({ Name }) => Name);
   if (kind === 'task')

@@ -16,6 +16,7 @@ import {
   warning,
 } from '../../diagnose/index.js';
 import { counted, type Overview, type Problem, SEVERITIES } from '../../problems/index.js';
+import { isOnThisHost } from '../client/address.js';
 import { type AgentClient, notFound } from '../client/agent-client.js';
 import { CliError, EXIT_FAILURE, EXIT_OK, usage } from '../error.js';
 import { clientOf } from '../flags.js';
@@ -136,6 +137,9 @@ async function examineAlone(client: AgentClient, flags: DoctorFlags, why: CliErr
     paths: 0,
     findings: findings.map((finding) => ({ node, ...finding })),
   });
+  // Without an answer, only this machine could be examined.
+  const mayBeNode = process.platform === 'linux' && isOnThisHost(client.socketPath);
+  if (!mayBeNode && why.code !== 'CLI_REFUSED') throw why;
   if (why.code !== 'CLI_UNREACHABLE') {
     const overview = await readOverview(client);
     const { findings } = await perform(

@@ -8,6 +8,7 @@ import {
   planFault,
   selectNodes,
 } from '../../fault/index.js';
+import { environmentFor } from '../client/address.js';
 import type { AgentClient } from '../client/agent-client.js';
 import { CliError } from '../error.js';
 import { addFaults } from '../fault.js';
@@ -331,11 +332,10 @@ const SUPERVISED = '(read _ <&3; kill -9 0) >/dev/null 2>&1 & exec /bin/sh -ec "
 /** Runs a step's command with its output on stderr. `docker` and `shoal` in it use this run's agent. */
 async function runCommand(command: string, socketPath: string, signal: AbortSignal): Promise<void> {
   signal.throwIfAborted();
-  const { DOCKER_CONTEXT: _, ...env } = process.env;
   const child = spawn('/bin/sh', ['-c', SUPERVISED, command], {
     detached: true,
     stdio: ['ignore', 2, 2, 'pipe'],
-    env: { ...env, DOCKER_HOST: `unix://${socketPath}`, SHOAL_SOCKET: socketPath },
+    env: environmentFor(socketPath, process.env),
   });
   const end = () => child.stdio[3]?.destroy();
   const timer = setTimeout(end, COMMAND_MS_MAX);

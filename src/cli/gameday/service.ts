@@ -1,4 +1,5 @@
 import { GAMEDAY_LEASE_LABEL, GAMEDAY_SERVICE } from '../../base/fault-names.js';
+import { isOnThisHost } from '../client/address.js';
 import { AgentClient } from '../client/agent-client.js';
 import { SwarmApi } from '../client/swarm-api.js';
 import { CliError } from '../error.js';
@@ -16,6 +17,8 @@ const COMMAND = [
   '-e',
   SERVER,
 ];
+/** A laptop does not know where the nodes have Node. */
+const REMOTE_COMMAND = ['shoal', 'hello', String(TARGET_PORT)];
 
 /**
  * The one object that a game day creates. Its tasks answer the requests, its label takes the writes, and its name
@@ -45,7 +48,10 @@ export class GamedayService {
       Name: GAMEDAY_SERVICE,
       Labels: { [GAMEDAY_LEASE_LABEL]: `${Math.ceil(leaseMs / 1000)}s` },
       TaskTemplate: {
-        ContainerSpec: { Image: 'host', Command: COMMAND },
+        ContainerSpec: {
+          Image: 'host',
+          Command: isOnThisHost(client.socketPath) ? COMMAND : REMOTE_COMMAND,
+        },
         RestartPolicy: { Condition: 'any', Delay: 1e8 },
       },
       Mode: hasTasks ? { Global: {} } : { Replicated: { Replicas: 0 } },

@@ -9,7 +9,11 @@ export function addImportCommand(program: Command): void {
     .description(
       'Copy networks, services, configs, secrets and node labels from a running Docker Swarm',
     )
-    .option('--from <path>', 'unix socket of a manager of the Docker Swarm', '/var/run/docker.sock')
+    .option(
+      '--from <path>',
+      "socket of a Docker Swarm manager on the agent's host, or its URL",
+      '/var/run/docker.sock',
+    )
     .option('--secrets <dir>', 'folder with the value of each secret in a file of its name')
     .option(
       '--exclusive <service>',

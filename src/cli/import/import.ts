@@ -1,5 +1,6 @@
 import { readdirSync, readFileSync, statSync } from 'node:fs';
 import { join } from 'node:path';
+import { checkHost, formatSshAddress, parseAddress } from '../client/address.js';
 import { AgentClient } from '../client/agent-client.js';
 import { type BlobJson, type ServiceSpecJson, withContainer } from '../client/docker-json.js';
 import { CliError, specError, usage } from '../error.js';
@@ -35,8 +36,8 @@ export async function runImport(flags: ImportFlags): Promise<void> {
   const { cutover, exclusive = [] } = flags;
   const named = cutover === true ? undefined : cutover;
   const timeoutMs = timeoutOf(flags.waitTimeout);
-  const docker = dockerClientOf(flags.from);
   const here = clientOf(flags);
+  const docker = dockerClientOf(flags.from, here);
   const source = await readSource(docker);
   const target = { ...(await readInventory(here)), pins: await readPins(here) };
   if (source.id === target.id)
@@ -150,19 +151,24 @@ function logins(isWanted: boolean): LoginOf {
   };
 }
 
-function dockerClientOf(from: string): AgentClient {
-  const path = from.replace(/^unix:\/\//, '');
-  if (path !== '' && !path.includes('://')) return new AgentClient(path);
-  throw usage(
-    "--from must be a unix socket: forward a remote one with 'ssh -L /tmp/old.sock:/var/run/docker.sock HOST'",
-  );
+/** A plain path is one on the agent's host, so the default never names the Docker of a laptop. */
+function dockerClientOf(from: string, agent: AgentClient): AgentClient {
+  if (/^(?:unix|ssh):\/\//.test(from)) return new AgentClient(checkHost('--from', from));
+  const endpoint = parseAddress(agent.socketPath, process.env);
+  if (endpoint.kind === 'unix' && from !== '' && !from.includes('://'))
+    return new AgentClient(from);
+  if (endpoint.kind === 'ssh' && from.startsWith('/'))
+    return new AgentClient(formatSshAddress(endpoint.destination) + from);
+  throw usage("--from must name Docker's socket, as in ssh://USER@HOST/var/run/docker.sock");
 }
 
 async function readSource(docker: AgentClient): Promise<Inventory> {
   try {
     return await readInventory(docker);
   } catch (error) {
-    if (!(error instanceof CliError)) throw error;
+    // The errors of ssh have their own remedies.
+    if (!(error instanceof CliError) || error.cause instanceof CliError) throw error;
+    if (error.code !== 'CLI_UNREACHABLE' && error.code !== 'CLI_REFUSED') throw error;
     const [cause] =
       error.code === 'CLI_UNREACHABLE' ? ['cannot connect'] : error.message.split('. ');
     throw specError(

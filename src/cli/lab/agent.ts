@@ -65,7 +65,7 @@ export function startAgent(node: LabNode, options: LabAgentOptions): ProcessReco
   ] as const;
   const output = openSync(outputFileOf(node), 'a');
   try {
-    const { SHOAL_SOCKET: _socket, DOCKER_HOST: _host, ...env } = process.env;
+    const { SHOAL_SOCKET: _socket, SHOAL_HOST: _agent, DOCKER_HOST: _host, ...env } = process.env;
     const child = spawn(program, args, {
       detached: true,
       stdio: ['ignore', output, output],

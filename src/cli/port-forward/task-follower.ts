@@ -1,4 +1,4 @@
-import type { Socket } from 'node:net';
+import type { Duplex } from 'node:stream';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { AgentClient } from '../client/agent-client.js';
 import { CliError } from '../error.js';
@@ -37,7 +37,7 @@ export class TaskFollower {
   }
 
   /** @throws CliError with the last reason, if no task accepts in time. */
-  async connect(port: number, isWanted: () => boolean): Promise<Socket> {
+  async connect(port: number, isWanted: () => boolean): Promise<Duplex> {
     const deadlineMs = performance.now() + WAIT_MS_MAX;
     let refused: { readonly id: string; readonly atMs: number } | undefined;
     for (let task = this.#task; ; task = undefined) {

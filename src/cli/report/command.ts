@@ -9,7 +9,7 @@ import { FULL_VERSION } from '../../base/io/build-info.js';
 import { printable } from '../../base/printable.js';
 import { encodeTar } from '../../base/tar.js';
 import { counted, listWords } from '../../problems/index.js';
-import { socketPathOf } from '../client/agent-client.js';
+import { chooseAddress } from '../client/address.js';
 import { CliError, usage } from '../error.js';
 import { checkWritable, parseDurationFlag, SOCKET_FLAG } from '../flags.js';
 import { write } from '../standard-streams.js';
@@ -86,7 +86,7 @@ async function report(flags: ReportFlags): Promise<void> {
   const folder = `shoal-report-${now.toISOString().slice(0, 19).replaceAll(/[-:]/g, '')}Z`;
   const { out = `${folder}.tar.gz` } = flags;
   checkOutput(out);
-  const socket = socketPathOf(flags.socket, process.env);
+  const socket = chooseAddress(flags.socket, process.env);
   const gathered = await gatherReport(socket, { timeoutMs, bytesMax: REPORT_BYTES_MAX }).catch(
     (error) => gatherWithoutAgent(socket, error),
   );

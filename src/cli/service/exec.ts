@@ -1,5 +1,4 @@
-import type { Socket } from 'node:net';
-import { Writable } from 'node:stream';
+import { type Duplex, Writable } from 'node:stream';
 import { finished } from 'node:stream/promises';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Command } from 'commander';
@@ -117,7 +116,7 @@ interface Session {
   readonly client: AgentClient;
   readonly task: RunningTask;
   readonly id: string;
-  readonly socket: Socket;
+  readonly socket: Duplex;
 }
 
 /** Connects this process's streams, terminal and signals to the command. @returns Its exit code. */
@@ -150,7 +149,7 @@ async function attend(session: Session, { interactive, tty }: ExecFlags): Promis
 }
 
 /** Resolves when the connection has ended, for whatever reason, and all that it carried is written. */
-async function copyOutput(socket: Socket, isTerminal: boolean): Promise<void> {
+async function copyOutput(socket: Duplex, isTerminal: boolean): Promise<void> {
   const sink = isTerminal
     ? new Writable({ write: (chunk, _, done) => process.stdout.write(chunk, done) })
     : new LogDemultiplexer((stream, bytes) => write(process[stream], bytes));

@@ -1,8 +1,9 @@
 import { Writable } from 'node:stream';
 import { parseDurationMs } from '../../base/duration.js';
 import { printable } from '../../base/printable.js';
+import { chooseAddress } from '../client/address.js';
 import { suggestName } from '../client/advice.js';
-import { AgentClient, notFound, socketPathOf } from '../client/agent-client.js';
+import { AgentClient, notFound } from '../client/agent-client.js';
 import { SwarmApi } from '../client/swarm-api.js';
 import { CliError, usage } from '../error.js';
 import { isReaderGone, write } from '../standard-streams.js';
@@ -83,7 +84,7 @@ export function splitDetails(
 export async function followLogs(ref: string, flags: LogFlags): Promise<void> {
   if (flags.tail !== 'all' && !/^\d{1,9}$/.test(flags.tail))
     throw usage(`--tail must be a number of lines or 'all', not '${flags.tail}'`);
-  const socket = socketPathOf(flags.socket, process.env);
+  const socket = chooseAddress(flags.socket, process.env);
   const api = new SwarmApi(new AgentClient(socket));
   const isService = await api.service(ref).then(
     () => true,

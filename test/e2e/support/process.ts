@@ -37,6 +37,7 @@ export function cleanEnv(): Record<string, string | undefined> {
   const {
     DOCKER_HOST: _host,
     SHOAL_SOCKET: _socket,
+    SHOAL_HOST: _agent,
     DOCKER_CONTEXT: _context,
     ...env
   } = process.env;

@@ -8,7 +8,7 @@ import {
   readPath,
   readRecover,
 } from '../../wire/shoal-requests.js';
-import { json, type Route, readingSwarm } from '../call.js';
+import { type Call, json, type Route, readingSwarm } from '../call.js';
 import { streamed } from '../http.js';
 
 /** Path prefix of Shoal's own routes. Their error responses also have a `code`. */
@@ -101,18 +101,18 @@ export function shoalRoutes(backend: Backend): Route[] {
     {
       method: 'POST',
       path: '/shoal/v1/snapshot/inspect',
-      handle: async (call) => json(await backend.inspectSnapshot(readPath(await call.body()))),
+      handle: async (call) => json(await backend.inspectSnapshot(await readSnapshotFile(call))),
     },
     {
       method: 'POST',
       path: '/shoal/v1/snapshot/restore',
       replacesSwarm: true,
       handle: async (call) => {
-        const path = readPath(await call.body());
+        const file = await readSnapshotFile(call);
         // A node outside a swarm, or with state that it cannot open, may start one from a snapshot.
         if (!['inactive', 'error', 'locked'].includes(backend.swarm().state))
           requireManager(backend);
-        return json(await backend.restoreSnapshot(path));
+        return json(await backend.restoreSnapshot(file));
       },
     },
     {
@@ -127,3 +127,6 @@ export function shoalRoutes(backend: Backend): Route[] {
     },
   ];
 }
+
+const readSnapshotFile = async (call: Call) =>
+  call.query.get('upload') === 'true' ? call.stream : readPath(await call.body());

@@ -1,0 +1,129 @@
+// A dialer opens connections to the agent at one address, and explains their failures.
+
+import { once } from 'node:events';
+import { existsSync, readFileSync } from 'node:fs';
+import { type IncomingMessage, request } from 'node:http';
+import { connect, isIP } from 'node:net';
+import { join } from 'node:path';
+import type { Duplex } from 'node:stream';
+import { CliError, usage } from '../error.js';
+import { type Endpoint, parseAddress } from './address.js';
+import { PendingSocket } from './pending-socket.js';
+import type { SshSettings } from './ssh.js';
+import { formatDestination } from './ssh-words.js';
+import { explainUnreachable } from './unreachable.js';
+
+const CONNECT_MS_MAX = 10_000;
+
+export type Connection = Duplex & { setTimeout(ms: number): unknown };
+
+export interface Dialer {
+  /** The connection can be half-closed. */
+  connect(): Connection;
+  /** Returns the cause of a connection's error, and the remedy. */
+  explain(error: NodeJS.ErrnoException): string | Promise<string>;
+}
+
+type EndpointOf<Kind> = Extract<Endpoint, { kind: Kind }>;
+
+/** All clients of an address share its dialer, and so its login. */
+const dialers = new Map<string, Dialer>();
+
+/** @param ssh These apply if this is the first use of the address. @throws CliError CLI_USAGE */
+export function dialerOf(address: string, ssh: SshSettings = {}): Dialer {
+  const known = dialers.get(address);
+  if (known !== undefined) return known;
+  const endpoint = parseAddress(address, process.env);
+  const plain = createDialer(endpoint, ssh);
+  const name = endpoint.context === undefined ? address : `docker's context ${endpoint.context}`;
+  const mayBeEngine = endpoint.context !== undefined || endpoint.kind === 'tcp';
+  const dialer = mayBeEngine ? onlyShoal(plain, name) : plain;
+  dialers.set(address, dialer);
+  return dialer;
+}
+
+function createDialer(endpoint: Endpoint, ssh: SshSettings): Dialer {
+  if (endpoint.kind === 'ssh') return sshDialer(endpoint, ssh);
+  if (endpoint.kind === 'tcp') return tcpDialer(endpoint);
+  const { path } = endpoint;
+  return {
+    connect: () => connect({ path, allowHalfOpen: true }),
+    explain: (error) => explainUnreachable(path, error),
+  };
+}
+
+function sshDialer({ destination, path }: EndpointOf<'ssh'>, settings: SshSettings): Dialer {
+  const loaded = import('./ssh-tunnel.js').then(
+    ({ SshTunnel }) => new SshTunnel(destination, path, settings),
+  );
+  const name = formatDestination(destination);
+  return {
+    connect: () => new PendingSocket(loaded.then((tunnel) => tunnel.connect())),
+    explain: async (error) => {
+      const { TunnelRefusal } = await import('./tunnel.js');
+      if (error instanceof TunnelRefusal) return `on ${name}: ${error.message}`;
+      return error instanceof CliError ? error.message : explainUnreachable(name, error);
+    },
+  };
+}
+
+function tcpDialer({ host, port, tls }: EndpointOf<'tcp'>): Dialer {
+  const open = async () => {
+    const options = { host, port, allowHalfOpen: true };
+    const read = (file: string) => {
+      const path = join(tls?.folder ?? '', file);
+      return existsSync(path) ? readFileSync(path) : undefined;
+    };
+    const socket = tls
+      ? (await import('node:tls')).connect({
+          ...options,
+          ...{ ca: read('ca.pem'), cert: read('cert.pem'), key: read('key.pem') },
+          ...(isIP(host) === 0 && { servername: host }),
+          rejectUnauthorized: tls.verifies,
+        })
+      : connect(options);
+    const timer = setTimeout(() => socket.destroy(new Error('timed out')), CONNECT_MS_MAX);
+    await once(socket, tls ? 'secureConnect' : 'connect').finally(() => clearTimeout(timer));
+    return socket.setNoDelay().setKeepAlive(true, CONNECT_MS_MAX);
+  };
+  return {
+    connect: () => new PendingSocket(open()),
+    explain: (error) => {
+      const { code = '', message, reason } = error as typeof error & { reason?: string };
+      const failed = `the request failed (${reason ?? (message || code)})`;
+      if (!/^(?:ECONNRESET|EPIPE|HPE_|ERR_(?:SSL|TLS|OSSL)_)|CERT|SIGNATURE/.test(code))
+        return `${failed}: check the address, and that the agent runs with --tls-address`;
+      return tls
+        ? `${failed}: check the address, and that ${tls.folder} has the files of 'shoal certificate'`
+        : `${failed}: if that port has TLS, set DOCKER_TLS_VERIFY=1 and DOCKER_CERT_PATH`;
+    },
+  };
+}
+
+/** Docker's settings often lead to a plain engine, which would accept commands such as `stack rm` and `swarm init`. */
+function onlyShoal(dialer: Dialer, name: string): Dialer {
+  let checked: Promise<void> | undefined;
+  const check = async () => {
+    const ping = request({ path: '/_ping', createConnection: () => dialer.connect() });
+    ping.setTimeout(CONNECT_MS_MAX, () => ping.destroy(new Error('no response')));
+    const [response] = (await once(ping.end(), 'response')) as [IncomingMessage];
+    response.resume().on('error', () => {});
+    if (isAgent(response)) return;
+    throw usage(
+      `${name} leads to a container engine and not to Shoal: set SHOAL_HOST=ssh://USER@HOST`,
+    );
+  };
+  return {
+    connect() {
+      checked ??= check().catch((error) => {
+        checked = undefined;
+        throw error;
+      });
+      return new PendingSocket(checked.then(() => dialer.connect()));
+    },
+    explain: async (error) => `${name}: ${await dialer.explain(error)}`,
+  };
+}
+
+export const isAgent = ({ headers }: IncomingMessage): boolean =>
+  String(headers['server']).startsWith('Shoal/');

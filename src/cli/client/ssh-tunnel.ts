@@ -1,0 +1,85 @@
+import { dirname } from 'node:path/posix';
+import type { Duplex, Readable } from 'node:stream';
+import { quoteWord } from '../../base/shell-words.js';
+import { CliError } from '../error.js';
+import { SshConnection, type SshExit, type SshSettings } from './ssh.js';
+import { formatDestination, formatSshLine, type SshDestination } from './ssh-words.js';
+import { GREETING, Tunnel } from './tunnel.js';
+
+const GREETING_MS_MAX = 60_000;
+const EXIT_NOT_FOUND = 127;
+
+/** Reaches a unix socket of another host through `shoal dial-stdio`. After a lost connection, the next request logs in again. */
+export class SshTunnel {
+  readonly #ssh: SshConnection;
+  readonly #path: string;
+  #tunnel: Tunnel | undefined;
+  #opening: Promise<Tunnel> | undefined;
+
+  constructor(destination: SshDestination, path: string, settings: SshSettings) {
+    this.#ssh = new SshConnection(destination, { ...settings, mayReuse: true });
+    this.#path = path;
+  }
+
+  /** @throws CliError CLI_SSH, CLI_TOOL_FAILED. */
+  async connect(): Promise<Duplex> {
+    if (!this.#tunnel?.isOpen) {
+      this.#opening ??= this.#open().finally(() => {
+        this.#opening = undefined;
+        // The connection now ends with the session, however this process ends.
+        this.#ssh.close();
+      });
+      this.#tunnel = await this.#opening;
+    }
+    return this.#tunnel.connect();
+  }
+
+  async #open(): Promise<Tunnel> {
+    const session = await this.#ssh.start(dialScript(this.#path));
+    const failed = session.exit.then((exit) => Promise.reject(this.#explainExit(exit)));
+    const timer = setTimeout(session.kill, GREETING_MS_MAX);
+    await Promise.race([awaitGreeting(session.stdout), failed]).finally(() => clearTimeout(timer));
+    const tunnel = new Tunnel(session.stdout, session.stdin);
+    failed.catch((error) => tunnel.destroy(error));
+    return tunnel;
+  }
+
+  #explainExit({ code, stderr }: SshExit): CliError {
+    const { destination } = this.#ssh;
+    const name = formatDestination(destination);
+    const failed = (message: string) =>
+      new CliError({ code: 'CLI_TOOL_FAILED', tool: 'shoal' }, message);
+    if (code === EXIT_NOT_FOUND && !stderr.includes('node'))
+      return failed(`Shoal is not installed on ${name}: run 'shoal node add ${name}'`);
+    if (/unknown command 'dial-stdio'/.test(stderr))
+      return failed(`${name} has a release of Shoal before 0.5, which lacks ssh://: upgrade it`);
+    const cause = stderr.trim().split('\n').at(-1)?.slice(0, 300) || `exit code ${code}`;
+    const line = formatSshLine(destination, ['shoal', 'status']);
+    return failed(`'shoal dial-stdio' ended on ${name} (${cause}): check that '${line}' works`);
+  }
+}
+
+/** A user who may not open the socket tries sudo. If that needs a password, the command without it says how to get access. */
+function dialScript(path: string): string {
+  const [socket, folder] = [path, dirname(path)].map(quoteWord);
+  return `PATH=$PATH:/usr/local/bin
+shoal=$(command -v shoal) || exit ${EXIT_NOT_FOUND}
+set -- "$shoal" dial-stdio --socket ${socket}
+if [ -e ${folder} ] && [ ! -w ${socket} ] && [ "$(id -u)" != 0 ]; then sudo -n "$@" && exit; fi
+exec "$@"`;
+}
+
+/** The far end sends the start of HTTP/2 right behind the greeting, which stays in the stream. */
+function awaitGreeting(stream: Readable): Promise<void> {
+  return new Promise((resolve) => {
+    let seen = Buffer.alloc(0);
+    stream.on('data', function look(chunk: Buffer) {
+      seen = Buffer.concat([seen.subarray(-GREETING.length), chunk]);
+      const at = seen.indexOf(GREETING);
+      if (at < 0) return;
+      stream.off('data', look).pause();
+      stream.unshift(seen.subarray(at + GREETING.length));
+      resolve();
+    });
+  });
+}

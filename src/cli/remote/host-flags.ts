@@ -1,0 +1,30 @@
+// As with docker, `--host` and `--context` stand before the command, because several commands have a `--host` of their own.
+import type { Command } from 'commander';
+import { addressOfContext, checkHost } from '../client/address.js';
+import { usage } from '../error.js';
+
+const FLAG = /^(?:(--host|--context)(?:=(.*))?|(-[Hc])=?(.+)?)$/s;
+
+/** Declares the flags for the help and the completion. `takeHostFlags` reads them. */
+export function addHostFlags(program: Command): void {
+  program
+    .option('-H, --host <url>', 'agent to use, such as ssh://root@node1 (default: $SHOAL_HOST)')
+    .option('-c, --context <name>', 'use the agent of this context of docker');
+}
+
+/** Splits the arguments into the address that the first flags name, and the rest. @throws CliError CLI_USAGE */
+export function takeHostFlags(argv: readonly string[]): {
+  readonly address: string | undefined;
+  readonly rest: readonly string[];
+} {
+  const [, long, longValue, short, shortValue] = FLAG.exec(argv[0] ?? '') ?? [];
+  const flag = long ?? short;
+  if (flag === undefined) return { address: undefined, rest: argv };
+  const attached = longValue ?? shortValue;
+  const value = (attached ?? argv[1])?.trim();
+  if (!value) throw usage(`${flag} needs a value: see 'shoal --help'`);
+  const rest = argv.slice(attached === undefined ? 2 : 1);
+  if (FLAG.test(rest[0] ?? '')) throw usage('give only one --host or --context');
+  const isHost = flag === '-H' || flag === '--host';
+  return { address: isHost ? checkHost(flag, value) : addressOfContext(value), rest };
+}

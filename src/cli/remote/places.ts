@@ -1,0 +1,92 @@
+// This file keeps a command that is meant for a node from acting on the machine where it is typed.
+import type { Command } from 'commander';
+import { chooseAddress, type Endpoint, parseAddress } from '../client/address.js';
+import { formatSshLine } from '../client/ssh-words.js';
+import { pathOf } from '../command-tree.js';
+import { usage } from '../error.js';
+
+export type Place =
+  /** The command only calls the agent's API, and its files are the user's. */
+  | 'any'
+  /** The command shares namespaces, process ids or files with its agent. */
+  | 'beside-agent'
+  /** The command changes or serves this host's own installation. */
+  | 'node'
+  /** The command uses no agent of a swarm. */
+  | 'here';
+
+/** A command has the place of its nearest entry. Without one, it works anywhere if it has `--socket`, and else only here. */
+const PLACES: Readonly<Record<string, Place>> = {
+  'shoal run': 'beside-agent',
+  'shoal network attach': 'beside-agent',
+  'shoal network detach': 'beside-agent',
+  'shoal swarm manage': 'beside-agent',
+  'shoal agent': 'node',
+  'shoal install': 'node',
+  'shoal uninstall': 'node',
+  'shoal shutdown': 'node',
+  'shoal dial-stdio': 'here',
+};
+
+const hasSocketFlag = ({ options }: Command) => options.some(({ long }) => long === '--socket');
+
+export const placeOf = (command: Command): Place =>
+  PLACES[pathOf(command)] ?? (hasSocketFlag(command) ? 'any' : 'here');
+
+/** These commands use namespaces, systemd or the native parts. */
+function needsLinux(command: Command): boolean {
+  const place = placeOf(command);
+  return place === 'here' ? /^shoal (?:lab|bench) /.test(pathOf(command)) : place !== 'any';
+}
+
+/**
+ * Gives the command the agent that `--host` or `--context` has named, and refuses if it cannot act there.
+ *
+ * @param words The command line without those flags.
+ * @throws CliError CLI_USAGE
+ */
+export async function checkPlace(
+  command: Command,
+  address: string | undefined,
+  words: readonly string[],
+): Promise<void> {
+  const [path, place, { env }] = [pathOf(command), placeOf(command), process];
+  const socket: string | undefined = command.getOptionValue('socket');
+  if (address !== undefined) {
+    if (place === 'here')
+      throw usage(`'${path}' acts only on this machine: give it no --host or --context`);
+    if (socket !== undefined) throw usage('give only one of --socket, --host and --context');
+    command.setOptionValue('socket', address);
+  }
+  // Docker's settings say nothing about which host to install on.
+  const isNamed = !socket && Boolean(address || env['SHOAL_SOCKET'] || env['SHOAL_HOST']);
+  if (place === 'beside-agent' || (place === 'node' && isNamed)) {
+    const endpoint = parseAddress(chooseAddress(address ?? socket, env), env);
+    if (endpoint.kind !== 'unix')
+      throw usage(`'${path}' works only on the node itself: ${adviseLogin(endpoint, words)}`);
+  }
+  if (process.platform !== 'linux' && needsLinux(command))
+    throw usage(`'${path}' needs Linux: run it on a node, or set up one with 'shoal node add'`);
+  // The npm package installs on any system, for its client.
+  if (path === 'shoal agent' || path === 'shoal install')
+    await import('koffi').catch(() => {
+      throw usage(
+        `this package has no agent for ${process.arch} with this C library: install Shoal from source`,
+      );
+    });
+}
+
+function adviseLogin(endpoint: Exclude<Endpoint, { kind: 'unix' }>, words: readonly string[]) {
+  const destination =
+    endpoint.kind === 'ssh'
+      ? endpoint.destination
+      : { user: undefined, host: endpoint.host, port: undefined };
+  const isUrl = (word = '') => /^(?:--socket=)?\w+:\/\//.test(word);
+  const kept = words.filter(
+    (word, at) =>
+      !(word === '--socket' && isUrl(words[at + 1])) &&
+      !(isUrl(word) && (word.startsWith('--') || words[at - 1] === '--socket')),
+  );
+  const sudo = destination.user === 'root' ? [] : ['sudo'];
+  return `run: ${formatSshLine(destination, [...sudo, 'shoal', ...kept]).replace('ssh', 'ssh -t')}`;
+}
