@@ -99,9 +99,9 @@ t.test('on macOS', async (t) => {
 
   // Commands load some modules only when they run, so this loads all that `src/cli` names.
   const cli = join(root, 'dist/src/cli');
-  const own = readdirSync(cli, { recursive: true, encoding: 'utf8' })
-    .filter((name) => name.endsWith('.js') && !/^lab\/|^install|shoal-hello/.test(name))
-    .map((name) => join(cli, name));
+  const own = readdirSync(join(root, 'src/cli'), { recursive: true, encoding: 'utf8' })
+    .filter((name) => name.endsWith('.ts') && !/^lab\/|^install|shoal-hello/.test(name))
+    .map((name) => join(cli, name.replace(/ts$/, 'js')));
   const lazy = own.flatMap((path) =>
     Array.from(readFileSync(path, 'utf8').matchAll(/import\('(\.[^']+)'\)/g), ([, name = '']) =>
       join(dirname(path), name),

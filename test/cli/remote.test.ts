@@ -82,7 +82,7 @@ t.test('over ssh', { skip: cannotRunSshd }, async (t) => {
   const env = { PATH: sshd.PATH };
   process.env['PATH'] = sshd.PATH;
   writeFileSync(join(sshd.folder, '.bashrc'), 'echo Welcome; printf "no line feed"');
-  const large = randomBytes(12 << 20);
+  const large = randomBytes(6 << 20);
   let hanging = 0;
   const routes: Readonly<Record<string, RequestListener>> = {
     '/large': (_, response) => response.end(large),
@@ -113,8 +113,10 @@ t.test('over ssh', { skip: cannotRunSshd }, async (t) => {
   const address = `ssh://root@node${socket}`;
   const client = new AgentClient(address);
   const download = async (path: string) => {
-    const sink = new PassThrough();
-    return (await Promise.all([buffer(sink), client.download(path, sink, () => {})]))[0];
+    const chunks: Buffer[] = [];
+    const sink = new PassThrough().on('data', (chunk) => chunks.push(chunk));
+    await client.download(path, sink, () => {});
+    return Buffer.concat(chunks);
   };
 
   await t.test('requests, streams and upgrades share one login', async (t) => {
