@@ -58,7 +58,7 @@ export function readContext(
   return { host: String(Host), tls: existsSync(tls.folder) || !tls.verifies ? tls : undefined };
 }
 
-/** As for docker, any value that is not empty turns a variable on. */
+/** Any value that is not empty turns a variable on, as it does for docker. */
 export function tlsOfVariables(env: NodeJS.ProcessEnv): TlsFiles | undefined {
   const verifies = Boolean(env['DOCKER_TLS_VERIFY']);
   if (!verifies && !env['DOCKER_TLS']) return undefined;

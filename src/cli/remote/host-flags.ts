@@ -1,4 +1,4 @@
-// As with docker, `--host` and `--context` stand before the command, because several commands have a `--host` of their own.
+// `--host` and `--context` stand before the command, as those of docker do, because several commands have a `--host` of their own.
 import type { Command } from 'commander';
 import { addressOfContext, checkHost } from '../client/address.js';
 import { usage } from '../error.js';
