@@ -11,6 +11,7 @@ const LONG = [
   'test/cli/compose/limits.test.ts',
   'test/e2e/bench.test.ts',
   'test/e2e/build-six-nodes.test.ts',
+  'test/e2e/certificates.test.ts',
   'test/e2e/damaged-files.test.ts',
   'test/e2e/engine-nodes.test.ts',
   'test/e2e/faults.test.ts',

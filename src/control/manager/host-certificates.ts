@@ -1,5 +1,6 @@
 import { createHash } from 'node:crypto';
 import type { CertificateStatus } from '../../base/certificate-status.js';
+import { compareNames } from '../../base/compare-names.js';
 import {
   deriveSites,
   HTTP_LEVEL,
@@ -12,6 +13,7 @@ import { SwarmError } from '../../base/swarm-error.js';
 import { describeOrdered, type IssuanceView, readSettings } from '../acme/index.js';
 import { type Change, clusterLevel, ONLY_ROW } from '../store/index.js';
 import type { ManagerGroup } from './manager-group.js';
+import { listOwnSites } from './own-certificates.js';
 
 /** For this time after the creation of the proxy, orders wait for all its tasks, because the issuer may ask any of them. */
 const PROXY_START_MS = 30_000;
@@ -40,7 +42,13 @@ export class HostCertificates {
 
   list(): CertificateStatus[] {
     if (this.#derive().sites.length === 0) return [];
-    return describeOrdered(this.view(), this.#group.nowMs());
+    const own = listOwnSites(this.#group.replica.state).flatMap(({ host: name, certificate }) => {
+      if (certificate === undefined) return [];
+      const { notBeforeMs, notAfterMs } = certificate;
+      return { name, issuer: 'own', notBeforeMs, notAfterMs, isDue: false };
+    });
+    const ordered = describeOrdered(this.view(), this.#group.nowMs());
+    return [...ordered, ...own].sort((a, b) => compareNames(a.name, b.name));
   }
 
   /** Asks the leader for a new certificate now. @throws SwarmError `SWARM_PRECONDITION` for a name that needs none. */

@@ -117,7 +117,6 @@ export const expiringCertificates: Rule = ({ certificates = [], atMs }) =>
           one.issuer === 'own'
             ? 'create secrets with a new certificate, and name them in the label shoal.http.certificate'
             : `'shoal https ls' shows why the renewal is late${retry(one)}`,
-        since: exactly(hasExpired ? notAfterMs : expiryNoticeMs(notBeforeMs, notAfterMs)),
       },
     ];
   });

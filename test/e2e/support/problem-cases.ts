@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import { MULTICAST_OPTION } from '../../../src/base/multicast-limit.js';
 import type { LabUpOptions } from '../../../src/cli/lab/lab.js';
 import type { Overview, Problem, ProblemCode, Severity } from '../../../src/problems/index.js';
+import { Pebble } from '../../support/pebble.js';
 import { driver, scratch, shoalArgv, type TestLab } from './lab.js';
 import { EVENT_TIMEOUT_MS, must, run, start, type Teardown, until } from './process.js';
 
@@ -183,6 +184,22 @@ async function callGuarded(bed: Bed, mode: string) {
   return () => removeClient().then(removeServer);
 }
 
+/** @returns Removes the service with the name `shop.test`, and the proxy. */
+async function route(bed: Bed, flags = '') {
+  await bed.sh('node1', 'shoal network inspect routed || shoal network create routed');
+  await bed.create('shop', `--network routed --label shoal.http.host=shop.test ${flags} ${SERVER}`);
+  return () => bed.sh('node1', 'shoal service rm shop shoal-http');
+}
+
+/** The issuer refuses `shop.test`, and its DNS server gives that name the `records`. */
+async function orderFrom(bed: Bed, address: string, records: readonly string[]) {
+  const netns = await bed.lab.addHost(bed.t, `${address}/24`);
+  const pebble = await Pebble.start(bed.t, { netns, address, blockedNames: ['shop.test'] });
+  await pebble.setAddresses('shop.test', records);
+  await bed.lab.shoal('node1', 'swarm', 'update', ...pebble.flags);
+  return route(bed);
+}
+
 export const CASES: Readonly<Record<string, Case>> = {
   'an impossible constraint': {
     ...{
@@ -345,6 +362,27 @@ export const CASES: Readonly<Record<string, Case>> = {
     ...{ code: 'address_split', severity: 'warning', object: '192.0.2.10' },
     summary: /^node3 and node4 each hold 192.0.2.10 of float/,
     cause: (bed) => floatOn(bed, ['node3', 'node4']),
+  },
+  'a host name without a record': {
+    ...{ code: 'host_unreached', severity: 'failure', object: 'shop.test' },
+    summary: /^shop.test does not lead to the swarm: it has no A or AAAA record/,
+    cause: (bed) => orderFrom(bed, '10.213.0.200', []),
+  },
+  'a host name that the issuer refuses': {
+    ...{ code: 'order_failed', severity: 'failure', object: 'shop.test' },
+    summary: /^no certificate for shop.test: rejectedIdentifier: /,
+    cause: (bed) => orderFrom(bed, '10.213.0.201', [bed.lab.lab.node('node1').address]),
+  },
+  'an own certificate that is nearly over': {
+    ...{ code: 'host_certificate_expiry', severity: 'warning', object: 'shop.test' },
+    summary: /^the certificate of shop.test expires in 3 days/,
+    async cause(bed) {
+      const request = 'req -x509 -nodes -days 30 -subj /CN=shop -addext subjectAltName=DNS:shop.test';
+      const pem = `faketime -f -636h openssl ${request} -keyout /dev/stdout`;
+      await bed.sh('node1', `${pem} | shoal secret create shop.pem -`);
+      const remove = await route(bed, '--label shoal.http.certificate=shop.pem');
+      return () => remove().then(() => bed.sh('node1', 'shoal secret rm shop.pem'));
+    },
   },
   'a failing check': {
     ...{ code: 'tasks_unhealthy', severity: 'failure', object: 'sick' },
