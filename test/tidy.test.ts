@@ -23,6 +23,7 @@ const SUBSYSTEMS = [
   'dataplane',
   'fault',
   'gossip',
+  'control/acme',
   'control/raft',
   'control/store',
   'control/identity',

@@ -377,7 +377,8 @@ export const CASES: Readonly<Record<string, Case>> = {
     ...{ code: 'host_certificate_expiry', severity: 'warning', object: 'shop.test' },
     summary: /^the certificate of shop.test expires in 3 days/,
     async cause(bed) {
-      const request = 'req -x509 -nodes -days 30 -subj /CN=shop -addext subjectAltName=DNS:shop.test';
+      const request =
+        'req -x509 -nodes -days 30 -subj /CN=shop -addext subjectAltName=DNS:shop.test';
       const pem = `faketime -f -636h openssl ${request} -keyout /dev/stdout`;
       await bed.sh('node1', `${pem} | shoal secret create shop.pem -`);
       const remove = await route(bed, '--label shoal.http.certificate=shop.pem');

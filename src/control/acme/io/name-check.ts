@@ -18,7 +18,7 @@ const LIMITS = { timeoutMs: 3_000, bytesMax: 1_024 };
 const ADDRESSES_PER_FAMILY_MAX = 8;
 const NO_RECORD = new Set(['ENOTFOUND', 'ENODATA']);
 const NO_ROUTE = new Set(['ENETUNREACH', 'EADDRNOTAVAIL', 'EAFNOSUPPORT']);
-/** The name's owner chooses its addresses, and must not be able to direct requests at a cloud's metadata service. */
+/** No issuer reaches these ranges, and clouds have their metadata service at a link-local address. */
 const NEVER_ASKED = new Set(['unspecified', 'linkLocal', 'multicast', 'broadcast']);
 
 /** Never rejects. It ignores `/etc/hosts`, because the issuer does not see that file. */

@@ -1,3 +1,4 @@
+import { setMaxListeners } from 'node:events';
 import { AcmeClient } from './client.js';
 import { Issuance, type IssuanceHost } from './issuance.js';
 import { generateKey, readChain } from './keys.js';
@@ -17,6 +18,8 @@ export interface IssuanceConfig
 
 /** Joins the leader's store with the real issuer and the real network. */
 export function openIssuance({ signal, port, isProxyReady, ...config }: IssuanceConfig): Issuance {
+  // Each request of a batch of checks listens to the signal.
+  setMaxListeners(0, signal);
   return new Issuance({
     ...config,
     generateKey,
