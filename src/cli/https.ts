@@ -97,7 +97,7 @@ a valid certificate and its key. Rate limits still apply.
 Examples:
   shoal https renew shop.example.org`;
 
-/** Declares `shoal https ls` and `shoal https renew`. */
+/** Declares `shoal https`. */
 export function addHttpsCommands(program: Command): void {
   const https = program.command('https').description('Manage the certificates of host names');
   https
@@ -120,4 +120,16 @@ export function addHttpsCommands(program: Command): void {
     .option(...SOCKET_FLAG)
     .addHelpText('after', RENEW_HELP)
     .action(renew);
+  https
+    .command('rotate')
+    .description(
+      "Replace the issuer's account and all ordered certificates, after a loss of their keys",
+    )
+    .option(...SOCKET_FLAG)
+    .addHelpText('after', '\nExamples:\n  shoal https rotate')
+    .action(async (flags: HttpsFlags) => {
+      const answer = await clientOf(flags).call('POST', '/shoal/v1/certificates/rotate');
+      const { names } = answer as { names: string[] };
+      console.log(`Certificates to replace: ${names.length}. 'shoal https ls' shows the progress.`);
+    });
 }

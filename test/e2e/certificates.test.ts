@@ -132,6 +132,14 @@ t.test(
       `expiry_timestamp_seconds{host="${NAME}"} ${notAfterMs / 1000}`,
     );
 
+    t.match(await shoal('https', 'rotate'), 'Certificates to replace: 1');
+    await until(
+      'a new account has a certificate',
+      WAIT_MS,
+      () => pebble.count().certificates === 3,
+    );
+    t.equal(pebble.count().accounts, 2);
+
     const archive = join(scratch(t), 'report.tar.gz');
     await shoal('report', '--out', archive);
     const visible = [

@@ -12,6 +12,12 @@ export function certificateRoutes(node: SwarmNode): Route[] {
     },
     {
       method: 'POST',
+      path: '/shoal/v1/certificates/rotate',
+      readsSwarm: true,
+      handle: async () => json({ names: await node.manager.certificates.rotate() }, 202),
+    },
+    {
+      method: 'POST',
       path: '/shoal/v1/certificates/:name/renew',
       readsSwarm: true,
       handle: async (call) => {

@@ -3,6 +3,7 @@
 export type { View as IssuanceView } from './core/plan.js';
 export { readSettings } from './core/settings.js';
 export { describeOrdered } from './core/status.js';
+export { generateKey } from './io/keys.js';
 
 /** Only a leader whose swarm has host names loads the client. */
 export const loadIssuance = async () => (await import('./io/open.js')).openIssuance;

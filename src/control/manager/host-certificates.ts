@@ -9,14 +9,16 @@ import {
   type Site,
   toRoutedServices,
 } from '../../base/http-routes.js';
+import { mapConcurrently } from '../../base/io/map-concurrently.js';
 import { SwarmError } from '../../base/swarm-error.js';
-import { describeOrdered, type IssuanceView, readSettings } from '../acme/index.js';
+import { describeOrdered, generateKey, type IssuanceView, readSettings } from '../acme/index.js';
 import { type Change, clusterLevel, ONLY_ROW } from '../store/index.js';
 import type { ManagerGroup } from './manager-group.js';
 import { listOwnSites } from './own-certificates.js';
 
 /** For this time after the creation of the proxy, orders wait for all its tasks, because the issuer may ask any of them. */
 const PROXY_START_MS = 30_000;
+const REQUESTS_MAX = 32;
 
 const concernsSites = (change: Change) =>
   change.table === 'service'
@@ -62,6 +64,25 @@ export class HostCertificates {
         `the swarm orders no certificate, because ${fault}: see 'shoal status'`,
       );
     await this.#group.propose({ kind: 'certificate_request', name });
+  }
+
+  /**
+   * Replaces the account's key, for which the proxies answer every challenge, and asks for new certificates.
+   *
+   * @returns The names that get a new certificate.
+   */
+  async rotate(): Promise<readonly string[]> {
+    const { account, names } = this.view();
+    if (account === undefined) return [];
+    const { revision, failure } = account;
+    const fresh = { ...generateKey(), ...(failure && { failure }) };
+    await this.#group.propose({ kind: 'acme_account', revision, account: fresh });
+    // An unused name gets a new certificate when a service uses it again.
+    const all = [...this.#group.replica.state.rows('certificate')];
+    await mapConcurrently(all, REQUESTS_MAX, ({ name }) =>
+      this.#group.propose({ kind: 'certificate_request', name }),
+    );
+    return names;
   }
 
   view(): IssuanceView {

@@ -47,26 +47,29 @@ class Bed {
 
   run(managers: number, labels: Labels, work: (world: World) => Promise<void>): Promise<void> {
     const spec = { labels: { 'shoal.http.image': 'none', ...labels } };
-    return World.run({ managers, spec, httpPort: this.port, featureLevel: SUPPORTED_LEVEL }, async (world) => {
-      this.world = world;
-      this.proxy = await world.worker();
-      const { session, identity } = this.proxy;
-      const task = {
-        container: { image: 'host' },
-        placement: { constraints: [`node.id==${identity.nodeId}`] },
-      };
-      await world.manager.createService(
-        serviceSpec('proxy', { labels: { 'shoal.http.proxy': 'true' }, task }),
-        {},
-      );
-      await until('the task is assigned', () => session.assignments()?.tasks.length === 1);
-      const status = { state: 'running', atMs: Date.now(), message: '' } as const;
-      session.reportTasks(
-        session.assignments()?.tasks.map(({ id }) => ({ taskId: id, status })) ?? [],
-      );
-      this.#networkId = (await world.manager.createNetwork(networkSpec('net'))).id;
-      await work(world);
-    });
+    return World.run(
+      { managers, spec, httpPort: this.port, featureLevel: SUPPORTED_LEVEL },
+      async (world) => {
+        this.world = world;
+        this.proxy = await world.worker();
+        const { session, identity } = this.proxy;
+        const task = {
+          container: { image: 'host' },
+          placement: { constraints: [`node.id==${identity.nodeId}`] },
+        };
+        await world.manager.createService(
+          serviceSpec('proxy', { labels: { 'shoal.http.proxy': 'true' }, task }),
+          {},
+        );
+        await until('the task is assigned', () => session.assignments()?.tasks.length === 1);
+        const status = { state: 'running', atMs: Date.now(), message: '' } as const;
+        session.reportTasks(
+          session.assignments()?.tasks.map(({ id }) => ({ taskId: id, status })) ?? [],
+        );
+        this.#networkId = (await world.manager.createNetwork(networkSpec('net'))).id;
+        await work(world);
+      },
+    );
   }
 
   get manager() {
@@ -181,7 +184,7 @@ t.test(
     const key = randomBytes(32).toString('base64url');
     const [staging, production] = await Promise.all([
       bed.startPebble(t, { bindings: { 'kid-1': key }, blockedNames: ['blocked.test'] }),
-      bed.startPebble(t, { lifetimeSeconds: 9 }),
+      bed.startPebble(t, { lifetimeSeconds: 8 }),
     ]);
     await Promise.all([
       ...[staging, production].map((pebble) => pebble.setAddresses('shop.test', [bed.address])),
@@ -213,9 +216,15 @@ t.test(
 
       await bed.setLabels({ 'shoal.acme.email': 'ops@shop.test' });
       await bed.manager.certificates.request('shop.test');
-      const second = await bed.untilNew('shop.test', first);
-      t.not(second.keyPem, first.keyPem);
+      const renewed = await bed.untilNew('shop.test', first);
+      t.not(renewed.keyPem, first.keyPem);
       t.match(staging.count(), { accounts: 1, certificates: 2 });
+      const thumbprint = () => bed.proxy.session.assignments()?.cluster.acmeThumbprint;
+      const before = thumbprint();
+      await bed.manager.certificates.rotate();
+      const second = await bed.untilNew('shop.test', renewed);
+      t.not(thumbprint(), before);
+      t.match(staging.count(), { accounts: 2, certificates: 3 });
 
       const { version, spec } = bed.manager.cluster();
       await bed.manager.updateCluster(version, {

@@ -183,6 +183,8 @@ export class Issuance {
         await issuer.updateContact(account);
         registration = patch(registration, { email });
       }
+      // A user may have replaced the key meanwhile.
+      if (this.#account().keyPem !== account.keyPem) return;
       if (registration !== account.registration || account.failure !== undefined)
         await this.#saveAccount({ registration, failure: undefined });
       this.#issuer = issuer;
