@@ -35,6 +35,7 @@ function fakeDocker(current: string, ...endpoints: readonly string[]): string {
   return `case "$1 $DOCKER_HOST$DOCKER_CONTEXT$DOCKER_TLS_VERIFY" in
   'context ') printf '%s\\n' ${contexts.join(' ')} ;;
   *swarm) echo '{"Server": {"Platform": {"Name": "Shoal"}}}' ;;
+  *gateway) echo '{"Server": {"Components": [{"Name": "Engine"}, {"Name": "Shoal"}]}}' ;;
   *default) echo 'Cannot connect' >&2; exit 1 ;;
   *) echo '{"Server": {"Platform": {"Name": ""}}}' ;;
 esac`;
@@ -48,6 +49,7 @@ t.test('builds use an engine of this machine, unless the user names another', as
     ['a', { DOCKER_CONTEXT: 'b' }, 'docker (context b)'],
     ['a', { DOCKER_HOST: 'unix:///own' }, 'docker (unix:///own)'],
     ['b', { DOCKER_HOST: 'unix:///swarm' }, 'docker (context b)'],
+    ['b', { DOCKER_HOST: 'unix:///gateway' }, 'docker (context b)'],
     ['b', { DOCKER_HOST: 'tcp://a:2376', DOCKER_TLS_VERIFY: '1' }, 'docker (context b)'],
     ['far', { DOCKER_HOST: 'ssh://root@a' }, 'docker (context a)'],
     ['swarm', { DOCKER_CONTEXT: 'far' }, 'docker (context a)'],

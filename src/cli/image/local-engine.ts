@@ -27,8 +27,9 @@ const contextSchema = z.object({
   Current: z.boolean(),
   DockerEndpoint: z.string(),
 });
+const named = z.object({ Name: z.string() });
 const versionSchema = z.object({
-  Server: z.object({ Platform: z.object({ Name: z.string() }).nullish() }).nullish(),
+  Server: z.object({ Platform: named.nullish(), Components: z.array(named).nullish() }),
 });
 const imageSchema = z.object({
   Id: z.string(),
@@ -147,8 +148,11 @@ export class LocalEngine {
     });
     if (!ended.isInstalled) return `${this.program} is not installed`;
     if (!ended.isOk) return `${this.name}: ${lastLine(ended)}`;
-    const { data } = versionSchema.safeParse(parseJson(ended.stdout));
-    return data?.Server?.Platform?.Name === 'Shoal' ? `${this.name} is a swarm` : undefined;
+    const { Platform, Components } =
+      versionSchema.safeParse(parseJson(ended.stdout)).data?.Server ?? {};
+    // An agent with an engine reports that engine's platform, and itself as a component.
+    const isAgent = [Platform, ...(Components ?? [])].some((one) => one?.Name === 'Shoal');
+    return isAgent ? `${this.name} is a swarm` : undefined;
   }
 
   /** @returns `undefined` if the engine has no such image. */
