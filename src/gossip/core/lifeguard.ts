@@ -66,6 +66,8 @@ export class Suspicion {
   readonly #exitReporters = new Set<MemberId>();
   readonly #exitReportersMax: number;
   #startMs: number;
+  /** Each step of the core reads the deadlines of all suspicions, so this is not computed there. */
+  #timeoutMs: number;
   /** Upper limit of the deadline, set by `capAt`. */
   #cappedAtMs = Number.POSITIVE_INFINITY;
   readonly #lastPingTimeoutMs: number;
@@ -83,6 +85,7 @@ export class Suspicion {
     this.#exitReportersMax = Math.min(config.exitReportersCount, Math.max(1, membersCount));
     this.#lastPingTimeoutMs = config.probeTimeoutMs;
     this.#startMs = nowMs;
+    this.#timeoutMs = this.#computeTimeoutMs();
   }
 
   get startMs(): number {
@@ -119,6 +122,7 @@ export class Suspicion {
     }
     if (this.#reporters.size <= this.#expected && !this.#reporters.has(reporter)) {
       this.#reporters.add(reporter);
+      this.#timeoutMs = this.#computeTimeoutMs();
       isNew = true;
     }
     return isNew;
@@ -166,16 +170,15 @@ export class Suspicion {
 
   /** Returns when to send the last ping, and after that, when to declare the member dead. */
   deadlineMs(): number {
-    const deathMs = this.#deathMs();
+    const deathMs = Math.min(this.#startMs + this.#timeoutMs, this.#cappedAtMs);
     if (this.isExitConfirmed) return deathMs;
     if (this.#silent !== undefined) return this.#silent.atMs;
     if (this.#lastPingMs === undefined) return deathMs - this.#lastPingTimeoutMs;
     return Math.max(deathMs, this.#lastPingMs + this.#lastPingTimeoutMs);
   }
 
-  #deathMs(): number {
+  #computeTimeoutMs(): number {
     const confirmations = Math.max(0, this.#reporters.size - 1);
-    const timeoutMs = suspicionMs(confirmations, this.#expected, this.#msMin, this.#msMax);
-    return Math.min(this.#startMs + timeoutMs, this.#cappedAtMs);
+    return suspicionMs(confirmations, this.#expected, this.#msMin, this.#msMax);
   }
 }

@@ -14,6 +14,7 @@ import {
   RecordTable,
   type TopicChange,
 } from './record-table.js';
+import { MESH_MEMBERS_MAX } from './rings.js';
 import { type RoundPayload, Rounds, type RoundsReady } from './rounds.js';
 
 export type { RecordMember };
@@ -53,6 +54,13 @@ const RUMOR_MS = 150;
 const OUTBOUND_MAX = 4;
 /** Shortest interval of exchanges started with the same member. */
 const REPEAT_MS = 100;
+
+/**
+ * A plan of the connections passes over all members, and while many come or go, the next one would replace its
+ * connections. Plans are therefore this far apart for each member that a full mesh would not hold.
+ */
+const PLAN_MS_PER_MEMBER = 20;
+const PLAN_INTERVAL_MS_MAX = 2000;
 
 /** Consecutive exchange timeouts after which the connection is closed. */
 const TIMEOUTS_MAX = 2;
@@ -191,6 +199,7 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
   #gapMs = Number.POSITIVE_INFINITY;
   #exchangeCount = 0;
   #isPlanStale = false;
+  #nextPlanMs = Number.NEGATIVE_INFINITY;
   #subscribes: string[] = [];
   #unsubscribes: string[] = [];
   #gossip: Delta[] = [];
@@ -259,6 +268,7 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
 
   nextDeadlineMs(): number | undefined {
     let nextMs = Math.min(this.#gapMs, this.#rounds.nextDeadlineMs(), ...this.#flushes.values());
+    if (this.#isPlanStale) nextMs = Math.min(nextMs, Math.max(this.#nextPlanMs, this.#nowMs));
     nextMs = Math.min(nextMs, this.#comparisonMs ?? nextMs);
     nextMs = Math.min(nextMs, this.#dialer.nextDeadlineMs() ?? nextMs);
     nextMs = Math.min(nextMs, this.#exchanges.nextDeadlineMs() ?? nextMs);
@@ -355,6 +365,8 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
     }
     this.#subscribes.push(topic);
     this.#isPlanStale = true;
+    // A task may be waiting for the topic's records.
+    this.#nextPlanMs = nowMs;
     // A full directory gives all topics new epochs.
     this.#flushSoon(this.table.topics(), nowMs);
     this.#compareOften(nowMs);
@@ -392,6 +404,7 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
     const gone = ({ state }: RecordMember) => state === 'dead' || state === 'left';
     this.table.setSuspended(new Set(members.filter(gone).map(({ id }) => id)));
     this.#updateRoundMembers(nowMs);
+    this.#isPlanStale = true;
     this.#planConnections(nowMs);
     for (const member of members) {
       const was = before.get(member.id)?.state;
@@ -470,7 +483,7 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
   }
 
   #onTimeout(nowMs: number): void {
-    if (this.#isPlanStale) this.#planConnections(nowMs);
+    this.#planConnections(nowMs);
     if (Math.min(...this.#flushes.values()) <= nowMs) this.#flush(nowMs + COALESCE_MS, []);
     this.#rounds.timeout(nowMs);
     this.#collectRounds(nowMs);
@@ -672,7 +685,12 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
   }
 
   #planConnections(nowMs: number): void {
+    if (!this.#isPlanStale || nowMs < this.#nextPlanMs) return;
     this.#isPlanStale = false;
+    const intervalMs = PLAN_MS_PER_MEMBER * (this.#members.size - MESH_MEMBERS_MAX);
+    // A node without connections has nothing to keep, and must not wait for its first ones.
+    if (this.#dialer.connected().length > 0)
+      this.#nextPlanMs = nowMs + Math.min(intervalMs, PLAN_INTERVAL_MS_MAX);
     const topics = this.table
       .topics()
       .filter((topic) => topic !== DIRECTORY)

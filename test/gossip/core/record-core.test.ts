@@ -4,6 +4,7 @@ import {
   type RecordInput,
   type RecordReady,
 } from '../../../src/gossip/core/record-core.js';
+import { neighboursOn, RINGS } from '../../../src/gossip/core/rings.js';
 import { DIRECTORY } from '../../../src/gossip/wire/record-delta.js';
 import { sha256 } from '../../sim/records-world.js';
 
@@ -205,4 +206,25 @@ t.test('closes a connection after two exchange timeouts, or one after a recovery
   r.give({ kind: 'connected', member: 'b', outbound: false });
   r.give({ kind: 'members', members: [member('b', 'alive')] });
   t.same(silent(r), ['b']);
+});
+
+t.test('a node skips the neighbours that further joins replace at once', async (t) => {
+  const ids = Array.from({ length: 200 }, (_, i) => `n${i}`);
+  const countDialed = (stepMs: number) => {
+    const a = new Bench('a');
+    a.give({ kind: 'admitted', ids: new Set(ids) });
+    a.give({ kind: 'connected', member: 'n0', outbound: false });
+    for (let count = 20; count <= ids.length; count++) {
+      const members = ids.slice(0, count).map((id) => ({ id, address: id, port: 1 }));
+      a.give({ kind: 'members', members: members.map((one) => ({ ...one, state: 'alive' })) });
+      a.pass(stepMs);
+    }
+    a.pass(3000);
+    const dialed = new Set(a.take('dials').map(({ id }) => id));
+    for (let ring = 0; ring < RINGS; ring++)
+      t.ok(neighboursOn(ring, 'a', ids).every((id) => id === 'n0' || dialed.has(id)));
+    return dialed.size;
+  };
+  const [fast, slow] = [countDialed(1), countDialed(2500)];
+  t.ok(fast <= 4 * RINGS && fast < slow, `${fast} against ${slow}`);
 });
