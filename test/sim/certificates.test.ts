@@ -60,7 +60,7 @@ t.test(
       world.conditions = { death: 0, loss: 0, overload: 0, skewMs: 30 * DAY };
       world.broken.clear();
       await world.run(7 * DAY + HOUR);
- await world.run(HOUR);
+      await world.run(HOUR);
       t.strictSame(
         [NAMES.filter((name) => !world.isServed(name)), world.violations],
         [[], []],
@@ -105,7 +105,7 @@ t.test('a swarm at rest writes nothing, and one without names sends nothing', as
   const { writes, requests } = world;
   await world.run(DAY);
   t.equal(world.writes, writes);
- t.ok(world.requests - requests <= 4);
+  t.ok(world.requests - requests <= 4);
 });
 
 t.test('the check delays an order, and prevents it only without a proxy', async (t) => {

@@ -16,13 +16,13 @@ import { judgeProbes } from '../../../src/control/acme/core/check.js';
 import { readSettings } from '../../../src/control/acme/core/settings.js';
 import { AcmeClient, AcmeError } from '../../../src/control/acme/io/client.js';
 import { fetchText } from '../../../src/control/acme/io/fetch-text.js';
+import { parseRetryAfter } from '../../../src/control/acme/io/http-time.js';
 import { generateKey, readChain } from '../../../src/control/acme/io/keys.js';
 import { checkName } from '../../../src/control/acme/io/name-check.js';
 import {
   authorizationSchema,
   orderSchema,
   parseProblem,
-  parseRetryAfter,
 } from '../../../src/control/acme/wire/messages.js';
 import { hasTool } from '../../e2e/support/process.js';
 import { fuzzRuns } from '../../support/fuzz.js';
@@ -188,7 +188,7 @@ t.test('a broken issuer gives errors with a reason', { skip: !hasTool('openssl')
   );
 
   t.match(readChain(`junk\r\n${cert}${key}`, 'a.test', key), {
-    chainPem: new RegExp('CERTIFICATE-----\n$'),
+    chainPem: /CERTIFICATE-----\n$/,
   });
   t.equal(readChain(cert, 'b.test', key), 'it is for another name');
   t.equal(readChain(cert, 'a.test', generateKey().keyPem), 'it is for another key');

@@ -11,13 +11,12 @@ import {
   directorySchema,
   type Order,
   orderSchema,
-  parseHttpDate,
   parseProblem,
-  parseRetryAfter,
   toReason,
   urlSchema,
 } from '../wire/messages.js';
 import { describeError, fetchText, type Reply } from './fetch-text.js';
+import { parseHttpDate, parseRetryAfter } from './http-time.js';
 import { jwkOf, signBinding, signRequest } from './keys.js';
 
 const LIMITS = { timeoutMs: 30_000, bytesMax: 262_144 };
