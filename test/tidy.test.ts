@@ -181,6 +181,7 @@ const AGENT_LEVELS = [
   ['host'],
   ['data-process'],
   ['network', 'peers'],
+  ['http'],
   ['tasks'],
   ['swarm'],
   ['flows'],

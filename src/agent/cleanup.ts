@@ -24,6 +24,7 @@ import { type Log, openLog } from './host/log.js';
 import { stopAgent } from './host/replace.js';
 import { removeDetachedGroup } from './host/service-cgroup.js';
 import { STATE_FILE, StateFile } from './host/state-file.js';
+import { ProxyFiles } from './http/proxy-files.js';
 import { removeNetworking, removeTasks, TASK_GRACE_MS_MAX } from './swarm/leftovers.js';
 import { taskJournalPath } from './tasks/node-tasks.js';
 import { ENGINE_FILES, Runtimes } from './tasks/runtimes.js';
@@ -138,6 +139,7 @@ async function removeWorkloads(
   // A mount point only where /run is not a tmpfs.
   spawnSync('umount', [secrets]);
   rmSync(secrets, { recursive: true, force: true });
+  new ProxyFiles(config.dataDir).keep(new Set());
   if (hasEngine || tasks.every(({ spec }) => isHostImage(spec.container.image))) return [];
   return [
     `the container engine does not respond, so containers of tasks are left: start it, then run: docker rm -f $(docker ps -aq --filter label=${OWNER_LABEL}=${id})`,

@@ -1,3 +1,4 @@
+import { addRoutesCommand } from './routes.js';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Command } from 'commander';
 import type { CertificateStatus } from '../base/certificate-status.js';
@@ -99,7 +100,8 @@ Examples:
 
 /** Declares `shoal https`. */
 export function addHttpsCommands(program: Command): void {
-  const https = program.command('https').description('Manage the certificates of host names');
+  const https = program.command('https').description('Manage host names and their certificates');
+  addRoutesCommand(https);
   https
     .command('ls')
     .alias('list')

@@ -1,6 +1,14 @@
 /** The one list of problems, and the overview of a swarm (ADR 47). `agent/problems` gathers the facts. */
 export { GrowthWatch, PortWatch } from './core/counter-watch.js';
-export type { Facts, Labelled, NodeFacts, ServiceFacts } from './core/facts.js';
+export type {
+  Facts,
+  HttpFacts,
+  Labelled,
+  NodeFacts,
+  RouteFacts,
+  ServiceFacts,
+} from './core/facts.js';
+export { listRoutes } from './core/http-rules.js';
 export {
   buildOverview,
   describeNodeState,
@@ -21,3 +29,4 @@ export * from './wire/codes.js';
 export * from './wire/node-report.js';
 export { readOlderStatus } from './wire/older-status.js';
 export type * from './wire/overview.js';
+export * from './wire/routes.js';

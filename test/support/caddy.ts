@@ -2,9 +2,14 @@ import { execFileSync, spawnSync } from 'node:child_process';
 import { cpSync, mkdirSync, mkdtempSync, realpathSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
+import { PROXY_FILES } from '../../src/agent/http/proxy-files.js';
+import { makeMemoryFolder } from '../../src/base/io/memory-folder.js';
 
 /** An engine asks no registry for this name, because port 1 of its loopback is closed. */
 export const CADDY_IMAGE = 'localhost:1/shoal-test/caddy:2';
+
+// An engine of the tests has private mounts, so this one must exist before it starts.
+if (process.getuid?.() === 0) makeMemoryFolder(PROXY_FILES);
 
 export interface Caddy {
   readonly path: string;

@@ -1,5 +1,6 @@
 import { listeningPorts } from '../../dataplane/io/index.js';
 import { type DeafTask, LISTED_MAX } from '../../problems/index.js';
+import type { Assigned } from '../network/attachment.js';
 import type { ActiveSwarm } from '../swarm/active-swarm.js';
 
 /** The kernel walks all sockets of the host for each look, so a report takes only a few. */
@@ -18,6 +19,12 @@ interface Look {
 export class DeafTasks {
   /** The key is the task with its target ports. */
   #looks = new Map<string, Look>();
+  readonly #targetsOf: (assigned: Assigned) => readonly number[];
+
+  /** The default targets are those of the published ports. */
+  constructor(targetsOf = ({ ports }: Assigned): readonly number[] => ports?.tcp ?? []) {
+    this.#targetsOf = targetsOf;
+  }
 
   /** @param failing The ports of these services fail, so an old look at their tasks is worth nothing. */
   find({ attachments, assignments, tasks }: ActiveSwarm, failing: ReadonlySet<string>): DeafTask[] {
@@ -28,7 +35,7 @@ export class DeafTasks {
       .flatMap(({ assigned, netns }) => {
         const task = byId.get(assigned?.service?.taskId ?? '');
         const status = task && tasks?.status(task.id);
-        const targets = assigned?.ports?.tcp ?? [];
+        const targets = task && assigned ? this.#targetsOf(assigned) : [];
         const isReady = status?.state === 'running' && assigned?.endpointState !== 'draining';
         if (!task || !isReady || netns === undefined || targets.length === 0) return [];
         const { id: taskId, serviceName: service } = task;

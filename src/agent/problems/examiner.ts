@@ -3,8 +3,10 @@ import {
   buildOverview,
   type Facts,
   findProblems,
+  listRoutes,
   type NodeFacts,
   type Overview,
+  type RouteStatus,
   type Sightings,
 } from '../../problems/index.js';
 import { NodeReporter } from './node-report.js';
@@ -55,6 +57,13 @@ export class Examiner {
     const { problems, sightings } = findProblems(facts, this.#sightings, disclose);
     this.#sightings = sightings;
     return buildOverview(facts, problems);
+  }
+
+  /** The answer is never older than the request, because a client may have changed a route just before. */
+  async routes(): Promise<RouteStatus[]> {
+    const own = this.reporter.report(true);
+    const gathering = { sources: this.#sources, sample: this.#sample, isThorough: false };
+    return listRoutes(await gatherFacts({ ...gathering, own, survey: this.#brief.survey }));
   }
 
   #gather({ isBrief = false, isThorough = false, chosen }: Question): Promise<Facts> {

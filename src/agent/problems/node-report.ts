@@ -1,4 +1,5 @@
 import { SWARM_ADDRESSES_MAX } from '../../base/floating-addresses.js';
+import { readRoutedPort } from '../../base/http-routes.js';
 import { FULL_VERSION } from '../../base/io/build-info.js';
 import {
   type Age,
@@ -18,6 +19,7 @@ import type { ActiveSwarm } from '../swarm/active-swarm.js';
 import { DeafTasks } from './deaf-tasks.js';
 import { checkUncountedFlows, reportRefusedFlows } from './flow-report.js';
 import { findHostNotices } from './host-notices.js';
+import { reportProxies } from './http-facts.js';
 import { checkLink } from './link-notices.js';
 import type { ReportSources } from './sources.js';
 import { SwarmNotices } from './swarm-notices.js';
@@ -29,6 +31,7 @@ interface Watches {
   readonly notices: SwarmNotices;
   readonly ports: PortWatch;
   readonly tasks: DeafTasks;
+  readonly routedTasks: DeafTasks;
 }
 
 /** Reports what only this node knows. */
@@ -65,6 +68,7 @@ export class NodeReporter {
     const failingTasks = swarm.attachments
       .list()
       .flatMap(({ assigned }) => (assigned?.isFailing && assigned.service?.taskId) || []);
+    const deafRoutes = watches.routedTasks.find(swarm, new Set());
     return {
       ...common,
       notices: limitNotices([
@@ -82,6 +86,8 @@ export class NodeReporter {
       failingPorts,
       refusedFlows: reportRefusedFlows(swarm),
       deafTasks: watches.tasks.find(swarm, new Set(failingPorts.map(({ service }) => service))),
+      ...(deafRoutes.length > 0 && { deafRoutes }),
+      ...reportProxies(swarm),
       failingTasks: [...new Set(failingTasks)].slice(0, LISTED_MAX),
       paths: reportPaths(swarm, isBrief),
       ...(addresses.length > 0 && { addresses: addresses.slice(0, SWARM_ADDRESSES_MAX) }),
@@ -97,6 +103,12 @@ export class NodeReporter {
       notices: new SwarmNotices(swarm),
       ports: new PortWatch(),
       tasks: new DeafTasks(),
+      routedTasks: new DeafTasks(({ service }) => {
+        const { labels = {} } =
+          swarm.assignments.services.find(({ id }) => id === service?.id) ?? {};
+        const port = readRoutedPort(labels);
+        return port === undefined ? [] : [port];
+      }),
     };
     this.#watches.set(swarm, watches);
     return watches;

@@ -58,6 +58,12 @@ export class Overviews {
         return this.#answer({ isThorough, chosen: ids && new Set(ids) });
       }),
       get('problems', () => this.#list()),
+      {
+        method: 'GET',
+        path: '/shoal/v1/https/routes',
+        readsSwarm: true,
+        handle: async () => json(await (await this.#load()).routes()),
+      },
       get('node-report', (query) => this.reportNode(query.get('brief') === 'true')),
     ];
   }

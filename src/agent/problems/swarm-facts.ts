@@ -9,6 +9,7 @@ import type { Member } from '../../gossip/index.js';
 import type { Facts, Labelled, NodeFacts, NodeReport, ServiceFacts } from '../../problems/index.js';
 import type { ActiveSwarm } from '../swarm/active-swarm.js';
 import { checkPolicies, findUnprotected } from './flow-report.js';
+import { gatherHttp } from './http-facts.js';
 import type { NodeSample } from './node-sample.js';
 import type { ReportSources } from './sources.js';
 import type { Answer, Survey } from './survey.js';
@@ -103,6 +104,7 @@ async function gatherSwarm(swarm: ActiveSwarm, gathering: Gathering): Promise<Fa
     nodes,
     services: manager ? storedServices(manager) : localServices(swarm),
     labelled: listLabelled(swarm),
+    http: gatherHttp(swarm),
     unprotected: findUnprotected(swarm),
     policyFlaws: checkPolicies(swarm),
     certificates: manager?.certificates.list(),

@@ -3,6 +3,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import type { AttachRequest, DetachRequest, LocalAttachment } from '../../api/index.js';
 import { readCheck } from '../../base/check-labels.js';
 import { listNamedDevices } from '../../base/devices.js';
+import { readRoutedPort } from '../../base/http-routes.js';
 import { oncePerTick } from '../../base/io/once-per-tick.js';
 import type { Throttle } from '../../base/io/throttle.js';
 import { isTerminal } from '../../base/service-model.js';
@@ -10,14 +11,12 @@ import { SwarmError } from '../../base/swarm-error.js';
 import type { Assignments, Manager, ManagerSession, NodeIdentity } from '../../control/index.js';
 import { HostState, removeHostState } from '../../dataplane/host/index.js';
 import { countClients, listeningPorts, openTcpClientInNetns } from '../../dataplane/io/index.js';
-
 import { removeKernelPath } from '../../dataplane/kernel/index.js';
 import {
   deriveIdentityMac,
   type EndpointRecord,
   segmentMtuBytes,
 } from '../../dataplane/overlay/index.js';
-
 import { balanceOfLabels } from '../../dataplane/services/index.js';
 import { Gossip } from '../../gossip/index.js';
 import { DataClient } from '../data-process/client.js';
@@ -32,6 +31,8 @@ import type { Log } from '../host/log.js';
 import { currentIdentityOf } from '../host/namespaces.js';
 import { OwnLinks } from '../host/own-links.js';
 import type { SavedSwarm, StateFile } from '../host/state-file.js';
+import { NodeProxies } from '../http/node-proxies.js';
+import { ProxyFiles } from '../http/proxy-files.js';
 import { type Attachment, netnsOf, toTargetPorts, viewOf } from '../network/attachment.js';
 import { Attachments } from '../network/attachments.js';
 import { NodeDataplane } from '../network/dataplane.js';
@@ -125,6 +126,7 @@ export class ActiveSwarm {
   readonly timeline: Timeline;
   readonly endpoints: Endpoints;
   readonly flows: FlowRecorder;
+  readonly httpProxies: NodeProxies;
   readonly #options: ActiveSwarmOptions;
   readonly #links: PortLinks;
   readonly #peerServer: PeerServer;
@@ -272,6 +274,14 @@ export class ActiveSwarm {
         data.rows.of('reach').size > 0 ||
         this.attachments.list().some(({ assigned }) => assigned?.purpose !== 'ingress'),
       networks: () => this.#assignments.networks,
+    });
+    this.httpProxies = new NodeProxies({
+      attachments: this.attachments,
+      files: new ProxyFiles(config.dataDir),
+      log,
+      assignments: () => this.#assignments,
+      isConfirmed: () => session.isConfirmed,
+      usable: (networkIds) => this.#usable(networkIds),
     });
     this.#gossipSync = new GossipSync(gossip, self, session);
     this.#subscriptions = new Subscriptions({
@@ -491,6 +501,7 @@ export class ActiveSwarm {
     // Stop the tasks before the attachments go, because tasks may use the network while they stop.
     if (forget) await this.#tasks?.leave(LEAVE_TASKS_MS);
     else await this.#tasks?.close();
+    this.httpProxies.close(forget);
     this.checks.close();
     this.devices.close();
     this.flows.close(forget);
@@ -556,6 +567,7 @@ export class ActiveSwarm {
       return service && toTargetPorts(service.ports);
     });
     this.#reach.update();
+    this.httpProxies.update();
     this.#tables.schedule();
   }
 
@@ -708,6 +720,7 @@ export class ActiveSwarm {
         hasOthers: () => this.gossip.members().length > 1,
         acknowledgements: this.acknowledgements,
         portsOf: (serviceId) => this.#service(serviceId)?.ports ?? [],
+        routedPortOf: (serviceId) => readRoutedPort(this.#service(serviceId)?.labels ?? {}),
         listeningPorts,
         countClients,
         onUnwire: (taskId) => this.#ownRecords.withdrawTask(taskId),
@@ -718,6 +731,7 @@ export class ActiveSwarm {
         this.ingress.setHostPorts(id, published === undefined ? [] : hostPortsOf(published)),
       node: { id: identity.nodeId, hostname, os: 'linux', architecture: ARCHITECTURE },
       devices: this.devices,
+      httpProxies: this.httpProxies,
       dataPathAddress: () => this.underlay.address,
       log,
     });

@@ -15,6 +15,7 @@ import {
   WORKER_CONFIG,
 } from '../../runtime/index.js';
 import type { Log } from '../host/log.js';
+import type { NodeProxies } from '../http/node-proxies.js';
 import { withHello } from './hello-task.js';
 import { missingBlobOf, runtimeTaskOf } from './runtime-task.js';
 import { SocketMounts, type SocketPaths } from './socket-mounts.js';
@@ -31,6 +32,7 @@ export interface NodeTasksOptions {
   publish(id: TaskId, published: PublishedTask | undefined): void;
   readonly node: NodeFacts;
   readonly devices: FoundDevices;
+  readonly httpProxies: Pick<NodeProxies, 'extend' | 'mount' | 'lacks'>;
   dataPathAddress(): string;
   readonly log: Log;
 }
@@ -52,20 +54,24 @@ export class NodeTasks {
   constructor(assignments: Assignments, options: NodeTasksOptions) {
     this.#options = options;
     this.#assignments = assignments;
-    const { runtimes, session, networks, publish, node, log, dataDir } = options;
+    const { runtimes, session, networks, publish, node, log, dataDir, httpProxies } = options;
     this.#kinds = new Set(runtimes.map(({ kind }) => kind));
     this.#socketMounts = new SocketMounts(options.sockets, node, log);
     this.#worker = TaskWorker.open(
       { ...WORKER_CONFIG, journalPath: taskJournalPath(dataDir) },
       {
         runtimes,
-        networks,
+        networks: httpProxies.extend(networks),
         publish,
         log: log.child({ part: 'tasks' }),
         runtimeTask: (task) =>
           this.#socketMounts.mapSources(
             withHello(
-              withDevices(runtimeTaskOf(task, node, this.#assignments), task, options.devices),
+              withDevices(
+                httpProxies.mount(runtimeTaskOf(task, node, this.#assignments), task),
+                task,
+                options.devices,
+              ),
               node,
             ),
             task.serviceLabels,
@@ -105,7 +111,7 @@ export class NodeTasks {
     const running = this.#running().map(({ task }) => task);
     const waiting = tasks.flatMap((task) => {
       const { message } = this.#worker.status(task.id) ?? {};
-      const lacks = missingBlobOf(task, this.#assignments);
+      const lacks = this.#lacks(task);
       return lacks !== undefined && message === lacks ? `task ${taskName(task)} is ${lacks}` : [];
     });
     return [...waiting, ...this.#socketMounts.problems(running)];
@@ -150,10 +156,14 @@ export class NodeTasks {
     const { isConfirmed } = this.#options.session;
     const tasks = assignments.tasks.map((task) => {
       // Tasks that need a secret that was not saved wait for a manager.
-      const lacks = isConfirmed ? undefined : missingBlobOf(task, assignments);
+      const lacks = isConfirmed ? undefined : this.#lacks(task);
       return { task, ...this.#choose(task), ...(lacks !== undefined && { lacks }) };
     });
     this.#worker.assign(tasks, isConfirmed);
+  }
+
+  #lacks(task: TaskObject): string | undefined {
+    return missingBlobOf(task, this.#assignments) ?? this.#options.httpProxies.lacks(task);
   }
 
   #choose({ spec }: TaskObject): ReturnType<typeof chooseRuntime> {

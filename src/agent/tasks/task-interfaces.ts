@@ -32,6 +32,8 @@ export interface TaskInterfacesDependencies {
   readonly acknowledgements: Pick<NodeAcknowledgements, 'published' | 'drained'>;
   /** Published ports of a service. */
   portsOf(serviceId: string): readonly { readonly protocol: string; readonly targetPort: number }[];
+  /** Returns the port to which the HTTP proxy routes the service's names. */
+  routedPortOf?(serviceId: string): number | undefined;
   /** Ports with a listener in the namespace. @throws Error if the namespace is gone. */
   listeningPorts(netns: string, protocol: 'tcp' | 'udp'): ReadonlySet<number>;
   /** Counts the TCP connections to those ports. @throws Error if the namespace is gone. */
@@ -108,7 +110,7 @@ export class TaskInterfaces implements TaskNetworks {
   }
 
   /**
-   * Makes the task ready once it listens at its published ports, or after a timeout. Resolves when all nodes
+   * Makes the task ready once it listens at its published and routed ports, or after a timeout. Resolves when all nodes
    * send it work.
    */
   async announce(id: string): Promise<void> {
@@ -174,7 +176,9 @@ export class TaskInterfaces implements TaskNetworks {
   async #untilListening(id: string): Promise<void> {
     const wired = this.#wired.get(id);
     if (wired === undefined) return;
-    const ports = this.#deps.portsOf(wired.serviceId);
+    const targetPort = this.#deps.routedPortOf?.(wired.serviceId);
+    const routed = targetPort === undefined ? [] : [{ protocol: 'tcp', targetPort }];
+    const ports = [...this.#deps.portsOf(wired.serviceId), ...routed];
     const endMs = performance.now() + LISTENING_MS_MAX;
     while (this.#wired.get(id) === wired && !wired.isDraining && performance.now() < endMs) {
       if (this.#listensAt(wired, ports)) return;

@@ -1,6 +1,6 @@
 import { printable } from '../../base/printable.js';
 import { NAMESPACE_LABEL } from '../../base/service-model.js';
-import type { Overview, ProblemList } from '../../problems/index.js';
+import type { Overview, ProblemList, RouteStatus } from '../../problems/index.js';
 import { CliError } from '../error.js';
 import { type AgentClient, notFound } from './agent-client.js';
 import type {
@@ -39,6 +39,10 @@ export class SwarmApi {
   /** Returns the problems, nodes, services and ports of the swarm; on a worker, those that it knows. */
   async overview(): Promise<Overview> {
     return (await this.#client.call('GET', '/shoal/v1/overview')) as Overview;
+  }
+
+  async routes(): Promise<RouteStatus[]> {
+    return (await this.#client.call('GET', '/shoal/v1/https/routes')) as RouteStatus[];
   }
 
   async problems(): Promise<ProblemList> {

@@ -10,6 +10,7 @@ import type { Stack, StackBlob } from '../compose/convert.js';
 import type { Variables } from '../compose/interpolate.js';
 import { readBytes } from '../compose/read-text.js';
 import { CliError, specError } from '../error.js';
+import { listCertificateNames } from './routes.js';
 
 /** Label of later versions of a secret or config; its value is the name in the compose file. */
 const VERSION_OF_LABEL = 'com.docker.shoal.version-of';
@@ -187,8 +188,13 @@ export async function removeOldBlobs(
       ...[...current[kind].values()].map(({ id }) => id),
       ...specs.flatMap((spec) => referencesOf(spec, kind)).map((one) => one[NAMES[kind].id]),
     ]);
+    const named = new Set(kind === 'secrets' ? specs.flatMap(listCertificateNames) : []);
     for (const { ID, Spec } of await api.blobs(kind, stack))
-      if (!kept.has(ID) && current[kind].has(Spec.Labels?.[VERSION_OF_LABEL] ?? Spec.Name))
+      if (
+        !kept.has(ID) &&
+        !named.has(Spec.Name) &&
+        current[kind].has(Spec.Labels?.[VERSION_OF_LABEL] ?? Spec.Name)
+      )
         await api.removeIfUnused(kind, ID);
   }
 }

@@ -1,4 +1,5 @@
 import { canSharePort } from '../../base/floating-addresses.js';
+import { isMadeProxy } from '../../base/http-routes.js';
 import { IMPORT_PENDING_LABEL } from '../../base/import-pin.js';
 import { labelRefusal } from '../../base/label-problems.js';
 import { readLabel } from '../../base/labels.js';
@@ -14,11 +15,12 @@ import type { Stack, StackNetwork, StackService } from '../compose/convert.js';
 import { about, specError } from '../error.js';
 import { withBlobIds } from './blobs.js';
 import { DeployOrder } from './order.js';
+import { hasProxy, planRoutes } from './routes.js';
 import { networkWarnings, volumeWarnings } from './unapplied.js';
 
 export interface PlannedService extends StackService {
   readonly present: ServiceJson | undefined;
-  /** Services to deploy first: dependencies, and those that release a port which this one publishes. */
+  /** Services to deploy first: dependencies, and those that release a port or a host name which this one takes. */
   readonly after: readonly string[];
 }
 
@@ -49,9 +51,10 @@ export async function planStack(api: SwarmApi, stack: Stack, prune: boolean): Pr
   const isPruned = (one: ServiceJson) => prune && isOwn(one) && !isWanted(one);
   checkCutOver(all.filter(isWanted));
   const updatedPorts = new PortTable(all.filter(isWanted).flatMap(portsInUse));
-  const finalPorts = new PortTable(
-    all.filter((one) => !isWanted(one) && !isPruned(one)).flatMap(portsInUse),
-  );
+  const isReplaced = ({ Spec }: ServiceJson) => isMadeProxy(Spec.Labels ?? {}) && hasProxy(stack);
+  const others = all.filter((one) => !isWanted(one) && !isPruned(one) && !isReplaced(one));
+  const finalPorts = new PortTable(others.flatMap(portsInUse));
+  const claimRoutes = planRoutes(others, all.filter(isWanted));
   const services: PlannedService[] = [];
   for (const service of stack.services) {
     const { name, where, spec, dependsOn } = service;
@@ -78,7 +81,7 @@ export async function planStack(api: SwarmApi, stack: Stack, prune: boolean): Pr
       );
     finalPorts.add(ports);
     const after = [...dependsOn, ...updatedPorts.conflicts(ports)].map((one) => one.service);
-    services.push({ ...service, present, after });
+    services.push({ ...service, present, after: [...after, ...claimRoutes(service)] });
   }
   checkOrder(services);
   const networks = await api.networks(stack.name);
@@ -187,7 +190,7 @@ function checkOrder(services: readonly PlannedService[]): void {
   if (blocked !== undefined)
     throw specError(
       `${blocked.where}.ports`,
-      'services exchange published ports: deploy once without these ports',
+      'services exchange published ports or host names: deploy once without these',
     );
 }
 

@@ -6,6 +6,7 @@ import { type BlobId, deployBlob, planBlobs, removeOldBlobs, withBlobIds } from 
 import { type PlannedService, planStack } from './check.js';
 import { type ImageOptions, resolveImage } from './images.js';
 import { DeployOrder } from './order.js';
+import { waitForRoutes, withCertificateVersions } from './routes.js';
 import { deployService } from './update.js';
 import { poll, readDependency, type WaitOptions, waitConverged } from './wait.js';
 
@@ -63,7 +64,10 @@ export async function deployStack(
       await api.remove('services', ID);
     }
     for await (const service of whenReady(api, services, waiting)) {
-      const spec = await withBlobIds(service.spec, async (kind, name) => ids[kind].get(name));
+      const spec = await withBlobIds(
+        withCertificateVersions(service.spec, ids.secrets),
+        async (kind, name) => ids[kind].get(name),
+      );
       await about(service.where, deployService(api, { ...service, spec }, service.auth, print));
     }
   } catch (error) {
@@ -72,6 +76,7 @@ export async function deployStack(
   }
   if (options.wait) await waitForStack(api, stack, waiting);
   await removeOldBlobs(api, stack.name, ids);
+  if (options.wait) await waitForRoutes(api, stack, waiting);
 }
 
 async function waitForStack(

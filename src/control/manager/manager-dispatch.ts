@@ -8,6 +8,7 @@ import { isNewStatus, ONLY_ROW } from '../store/index.js';
 import type { KeyedAttachment } from '../wire/model.js';
 import { addressesOf, trustOf } from './manager-ca.js';
 import type { ManagerGroup } from './manager-group.js';
+import { listProxyCertificates } from './own-certificates.js';
 import { StatusBatches } from './status-batches.js';
 
 /** Serves the dispatcher from the replicated state. */
@@ -48,11 +49,7 @@ export function dispatchBackend(
       service: (id) => state.row('service', id),
       secret: (id) => state.row('secret', id),
       config: (id) => state.row('config', id),
-      certificates: (tasks) =>
-        (tasks.some(isProxyTask) ? [...state.rows('certificate')] : []).flatMap(
-          ({ name, issued }) =>
-            issued ? { id: name, chainPem: issued.chainPem, keyPem: issued.keyPem } : [],
-        ),
+      certificates: (tasks) => (tasks.some(isProxyTask) ? listProxyCertificates(state) : []),
     }),
     node: (id) => state.row('node', id),
     isRemoved: (id) => state.row('removed', id) !== undefined,

@@ -94,7 +94,12 @@ import type { ManagerGroup } from './manager-group.js';
 import { ManagerLock } from './manager-lock.js';
 import { StoreView } from './orchestrate-store.js';
 import { LeaderOrchestrator } from './orchestrator.js';
-import { checkOwnCertificate, listOwnSites, type OwnSite } from './own-certificates.js';
+import {
+  checkOwnCertificate,
+  listOwnSites,
+  listProxyCertificates,
+  type OwnSite,
+} from './own-certificates.js';
 import type { StateCheckResult } from './state-checks.js';
 
 /** Time to wait for a quorum before a read is served from the local state. */
@@ -574,6 +579,13 @@ export class Manager {
   /** Returns the host names whose certificates come from users' secrets. */
   ownSites(): OwnSite[] {
     return listOwnSites(this.#state);
+  }
+
+  /** Returns the chain that the proxy has for each host name. */
+  proxyChains(): ReadonlyMap<string, { readonly chainPem: string }> {
+    return new Map(
+      listProxyCertificates(this.#state).map(({ id, chainPem }) => [id, { chainPem }]),
+    );
   }
 
   /** Returns what keeps the leader from creating or changing the HTTP proxy. */

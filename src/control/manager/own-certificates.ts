@@ -1,4 +1,5 @@
 /** This file finds the certificates that the label `shoal.http.certificate` names in secrets. */
+
 import {
   deriveSites,
   findInStack,
@@ -15,6 +16,7 @@ import { NAMESPACE_LABEL } from '../../base/service-model.js';
 import { SwarmError } from '../../base/swarm-error.js';
 import type { Labels } from '../../base/swarm-model.js';
 import type { ReadonlyState, SecretRow } from '../store/index.js';
+import type { AssignedCertificate } from '../wire/certificate-model.js';
 
 const NAMED_MAX = 4;
 
@@ -26,6 +28,9 @@ export type OwnSite = { readonly host: string; readonly serviceName: string } & 
 
 /** The key is the first of the secrets. Their content never changes. */
 const parsed = new WeakMap<SecretRow, Map<string, OwnCertificate | string>>();
+
+/** All nodes share the list for one version of the store. */
+const assigned = new WeakMap<ReadonlyState, { version: number; all: AssignedCertificate[] }>();
 
 function read(secrets: readonly SecretRow[]): OwnCertificate | string {
   const [first] = secrets;
@@ -66,6 +71,24 @@ export function listOwnSites(state: ReadonlyState): OwnSite[] {
     );
     return { host, serviceName, certificate, isMemoryOnly };
   });
+}
+
+/** Returns what a node that runs the proxy gets. An own certificate takes the place of an ordered one. */
+export function listProxyCertificates(state: ReadonlyState): readonly AssignedCertificate[] {
+  const known = assigned.get(state);
+  if (known?.version === state.version) return known.all;
+  const byHost = new Map<string, AssignedCertificate>();
+  for (const { name: id, issued } of state.rows('certificate'))
+    if (issued) byHost.set(id, { id, chainPem: issued.chainPem, keyPem: issued.keyPem });
+  for (const site of listOwnSites(state)) {
+    if (site.certificate === undefined) continue;
+    const { host: id, certificate, isMemoryOnly } = site;
+    const { chainPem, keyPem } = certificate;
+    byHost.set(id, { id, chainPem, keyPem, ...(isMemoryOnly && { isMemoryOnly }) });
+  }
+  const all = [...byHost.values()];
+  assigned.set(state, { version: state.version, all });
+  return all;
 }
 
 /**

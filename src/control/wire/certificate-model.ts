@@ -102,10 +102,13 @@ export interface AssignedCertificate {
   readonly id: string;
   readonly chainPem: string;
   readonly keyPem: string;
+  /** It comes from a secret that nodes do not save. */
+  readonly isMemoryOnly?: true | undefined;
 }
 
 export const assignedCertificateSchema: z.ZodType<AssignedCertificate> = z.object({
   id: z.string(),
   chainPem: z.string(),
   keyPem: z.string(),
+  isMemoryOnly: z.literal(true).optional(),
 });

@@ -4,6 +4,7 @@ import type { ServiceObject, TaskObject } from '../../base/service-model.js';
 import type { Labels } from '../../base/swarm-model.js';
 import type { NodeReport } from '../wire/node-report.js';
 import type { NodeOverview, Overview, ServiceOverview } from '../wire/overview.js';
+import type { RouteStatus } from '../wire/routes.js';
 
 /** This is all that the answering node knows at one moment. Times are Unix times by its clock. */
 export interface Facts extends Pick<Overview, 'scope' | 'state' | 'atMs' | 'staleMs' | 'sampled'> {
@@ -13,6 +14,8 @@ export interface Facts extends Pick<Overview, 'scope' | 'state' | 'atMs' | 'stal
   readonly services: readonly ServiceFacts[];
   /** The labels of services are not among these. */
   readonly labelled: readonly Labelled[];
+  /** Only a manager has these facts, and only in a swarm with routes. */
+  readonly http?: HttpFacts | undefined;
   /** These services enforce rules, and have running tasks on these nodes, which are too old for that. */
   readonly unprotected?: readonly {
     readonly service: string;
@@ -63,6 +66,20 @@ export interface ServiceFacts
   readonly volumesAtRisk?: readonly string[];
   /** Returns the constraints that keep its tasks off the available nodes. Only managers know them. */
   readonly blockingConstraints?: () => readonly string[];
+}
+
+export interface HttpFacts {
+  readonly routes: readonly RouteFacts[];
+  /** A proxy with the present routes and certificates reports this digest. */
+  readonly digest: string;
+  /** This keeps the leader from creating the proxy. */
+  readonly obstacle: string | undefined;
+}
+
+export interface RouteFacts extends Omit<RouteStatus, 'scheme' | 'state' | 'reason'> {
+  readonly hasCertificate: boolean;
+  /** The labels alone show that the route cannot work. */
+  readonly fault?: { readonly summary: string; readonly remedy: string } | undefined;
 }
 
 export interface Labelled {

@@ -9,6 +9,7 @@ import {
 } from './address-rules.js';
 import { expiringCertificates, refusedOrders, unreachedNames } from './certificate-rules.js';
 import type { Facts } from './facts.js';
+import { missingProxy, unconfiguredProxies, unservedRoutes } from './http-rules.js';
 import {
   activeFaults,
   lostAgents,
@@ -67,6 +68,9 @@ const RULES: Partial<Record<ProblemCode, Rule>> = {
   run_failed: failedRuns,
   volume_waiting: waitingReplicas,
   volume_unpinned: unpinnedVolumes,
+  http_proxy_missing: missingProxy,
+  http_proxy_unconfigured: unconfiguredProxies,
+  route_unserved: unservedRoutes,
   tasks_crashing: crashingTasks,
   tasks_missing: missingTasks,
   run_late: lateRuns,

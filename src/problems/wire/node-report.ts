@@ -131,6 +131,17 @@ const refusedFlow = z.object({
 });
 export type RefusedFlow = z.infer<typeof refusedFlow>;
 
+/** A task of the HTTP proxy runs on this node. */
+const httpProxy = z.object({
+  service: name,
+  /** This identifies the routes and certificates that Caddy has loaded. */
+  digest: name.optional(),
+  /** The kind is `refused` or `silent`. */
+  failure: z.object({ kind: name, error: text }).optional(),
+  missingNetworks: z.array(name).max(LISTED_MAX),
+  since: age,
+});
+
 export const nodeReport = z.object({
   version: name,
   notices: z.array(notice).max(REPORTED_NOTICES_MAX),
@@ -141,6 +152,9 @@ export const nodeReport = z.object({
   faults: z.array(fault).max(LISTED_MAX),
   failingPorts: z.array(failingPort).max(LISTED_MAX),
   deafTasks: z.array(deafTask).max(LISTED_MAX),
+  /** These tasks do not listen on the port of the label `shoal.http.port`. */
+  deafRoutes: z.array(deafTask).max(LISTED_MAX).optional(),
+  httpProxies: z.array(httpProxy).max(LISTED_MAX).optional(),
   refusedFlows: z.array(refusedFlow).max(LISTED_MAX).optional(),
   /** These are the ids of the node's tasks that fail the check of the label `shoal.check`. */
   failingTasks: z.array(name).max(LISTED_MAX),

@@ -84,7 +84,10 @@ export function projectOwn(source: OwnSource, before: OwnAssignments): OwnAssign
     certificates: new Map(
       source.certificates?.([...tasks.values()].filter(shouldRun)).map((row) => {
         const known = before.certificates.get(row.id);
-        return [row.id, known?.chainPem === row.chainPem ? known : row];
+        return [
+          row.id,
+          known?.chainPem === row.chainPem && known.isMemoryOnly === row.isMemoryOnly ? known : row,
+        ];
       }),
     ),
   };

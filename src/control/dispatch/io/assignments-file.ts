@@ -116,7 +116,9 @@ export class AssignmentsFile {
 
   #encryptCertificates({ certificates, cluster }: AssignmentTables): string[] | undefined {
     if (certificates.size === 0 || cluster.savesSecrets !== true) return undefined;
-    return [...certificates.values()].map((certificate) => this.#cipher.encrypt(certificate));
+    return [...certificates.values()]
+      .filter(({ isMemoryOnly }) => !isMemoryOnly)
+      .map((certificate) => this.#cipher.encrypt(certificate));
   }
 
   #decrypt<Row>(saved: unknown, schema: z.ZodType<Row>): TableChange<never, Row> {

@@ -306,7 +306,12 @@ export class Dispatcher {
     }
     // A label may have changed whether nodes save the secret.
     const isRelabelled = table === 'secret' && before !== undefined && after !== undefined;
-    if (isRelabelled || (table === 'certificate' && chainOf(before) !== chainOf(after)))
+    const isRerouted = table === 'service' && routingOf(before) !== routingOf(after);
+    if (
+      isRelabelled ||
+      isRerouted ||
+      (table === 'certificate' && chainOf(before) !== chainOf(after))
+    )
       for (const nodeId of this.#sessions.keys()) this.#outdatedOwn.add(nodeId);
     if (table !== 'task') return;
     const [from, to] = [before, after] as (TaskObject | undefined)[];
@@ -641,6 +646,17 @@ const SHARED_TABLES: ReadonlySet<string> = new Set([
 
 function isShared({ table }: RowChange): boolean {
   return SHARED_TABLES.has(table);
+}
+
+/** Returns what decides whether a service's names have an own certificate, and which. */
+function routingOf(row: unknown): string | undefined {
+  const { labels = {} } = isHidden(row) ? {} : (row as ServiceObject).spec;
+  const {
+    'shoal.http.certificate': source,
+    'shoal.http.host': host,
+    'shoal.http.path': path,
+  } = labels;
+  return source && `${source} ${host} ${path}`;
 }
 
 const chainOf = (row: unknown) => (row as CertificateRow | undefined)?.issued?.chainPem;

@@ -1,14 +1,11 @@
-import { execFile } from 'node:child_process';
-import { chmod, chown, mkdir, rm, statfs, writeFile } from 'node:fs/promises';
+import { chmod, chown, mkdir, rm, writeFile } from 'node:fs/promises';
 import { isAbsolute, join } from 'node:path';
-import { promisify } from 'node:util';
+import { makeMemoryFolder } from '../../../base/io/memory-folder.js';
 import type { FileTarget } from '../../../base/service-model.js';
 import type { RuntimeTask } from '../../core/runtime.js';
 import { failed, type RuntimeError } from '../../core/runtime-error.js';
 import type { TaskFile } from '../wire/container-json.js';
 
-/** linux/magic.h */
-const TMPFS_MAGIC = 0x0102_1994;
 const SECRETS_DIR = '/run/secrets';
 
 /**
@@ -17,7 +14,6 @@ const SECRETS_DIR = '/run/secrets';
  */
 export class TaskFiles {
   readonly #root: string;
-  #ready: Promise<void> | undefined;
 
   constructor(root: string) {
     this.#root = root;
@@ -27,8 +23,7 @@ export class TaskFiles {
   async write(task: RuntimeTask): Promise<readonly TaskFile[]> {
     const wanted = wantedFiles(task);
     if (wanted.length === 0) return [];
-    this.#ready ??= prepareRoot(this.#root);
-    await this.#ready;
+    makeMemoryFolder(this.#root);
     const folder = join(this.#root, task.id);
     await rm(folder, { recursive: true, force: true });
     await mkdir(folder, { mode: 0o711 });
@@ -78,10 +73,3 @@ const idOf = (text: string): number => {
   const id = Number.parseInt(text, 10);
   return Number.isInteger(id) && id >= 0 ? id : 0;
 };
-
-async function prepareRoot(root: string): Promise<void> {
-  await mkdir(root, { recursive: true, mode: 0o711 });
-  const { type } = await statfs(root);
-  if (type === TMPFS_MAGIC) return;
-  await promisify(execFile)('mount', ['-t', 'tmpfs', '-o', 'mode=711', 'shoal', root]);
-}
