@@ -18,6 +18,7 @@ const LONG = [
   'test/e2e/floating-faults.test.ts',
   'test/e2e/floating-routed.test.ts',
   'test/e2e/images.test.ts',
+  'test/e2e/https-load.test.ts',
   'test/e2e/import.test.ts',
   'test/e2e/lab.test.ts',
   'test/e2e/managers-address.test.ts',

@@ -1,4 +1,3 @@
-import { addRoutesCommand } from './routes.js';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Command } from 'commander';
 import type { CertificateStatus } from '../base/certificate-status.js';
@@ -10,6 +9,7 @@ import type { AgentClient } from './client/agent-client.js';
 import { CliError, usage } from './error.js';
 import { clientOf, SOCKET_FLAG } from './flags.js';
 import { formatTable, printJson } from './output.js';
+import { addRoutesCommand } from './routes.js';
 
 interface HttpsFlags {
   readonly json?: boolean;

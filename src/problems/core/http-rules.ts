@@ -19,7 +19,7 @@ function findProxyFault(facts: Facts, { obstacle }: HttpFacts) {
   const [first] = proxies;
   if (first === undefined)
     return {
-      text: `Shoal ${obstacle ? 'cannot create' : 'is creating'} the HTTP proxy`,
+      text: `Shoal ${obstacle ? 'does not create' : 'is creating'} the HTTP proxy`,
       detail: obstacle,
       remedy:
         'remove that obstacle, or run Caddy as a service of your own with the label shoal.http.proxy=true',
@@ -167,6 +167,7 @@ export function listRoutes(facts: Facts): RouteStatus[] {
   if (http === undefined) return [];
   const ofProxies = describeProxies(facts, http);
   const services = new Map(facts.services.map((service) => [service.name, service]));
+  const statuses = new Map(facts.certificates?.map((one) => [one.name, one]));
   return http.routes.map((route) => {
     const { host, path, service, port, certificate, hasCertificate } = route;
     const fault = findRouteFault(facts, route);
@@ -177,7 +178,13 @@ export function listRoutes(facts: Facts): RouteStatus[] {
     const scheme = hasCertificate || certificate === 'own' ? 'https' : 'http';
     const common = { host, path, service, port, certificate, scheme } as const;
     if (reason !== undefined) return { ...common, state: 'unserved', reason };
+    const { issuer, notAfterMs = Infinity, failure, unreached, limit } = statuses.get(host) ?? {};
+    if (notAfterMs <= facts.atMs)
+      return { ...common, state: 'unserved', reason: 'its certificate has expired' };
     if (hasCertificate || certificate === 'none') return { ...common, state: 'served' };
-    return { ...common, state: 'uncertified' };
+    if (issuer === 'none')
+      return { ...common, state: 'served', reason: 'the swarm has no issuer of certificates' };
+    const wait = failure?.reason ?? limit ?? unreached?.detail;
+    return { ...common, state: 'uncertified', reason: wait };
   });
 }
