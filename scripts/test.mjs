@@ -36,6 +36,7 @@ const LONG = [
   'test/e2e/robustness.test.ts',
   'test/e2e/rounds.test.ts',
   'test/e2e/service-faults.test.ts',
+  'test/e2e/setup-upgrade.test.ts',
   'test/e2e/site.test.ts',
   'test/e2e/systemd.test.ts',
   'test/e2e/volumes-postgres.test.ts',

@@ -435,6 +435,13 @@ export const LABELS = {
     default: 'agent',
     help: 'the API that new tasks get if they mount /var/run/docker.sock',
   },
+  'shoal.ssh': {
+    scopes: ['node'],
+    refusedOn: [],
+    isKernelCapable: true,
+    syntax: TEXT,
+    help: 'the ssh destination at which shoal node upgrade finds the node',
+  },
   'shoal.restart-grace': {
     scopes: ['node', 'agent'],
     refusedOn: ['node', 'agent'],

@@ -18,6 +18,7 @@ import { addListFlags, type ListFlags, printList } from './format/list.js';
 import { prettyNode } from './format/pretty.js';
 import { addTaskListFlags, printTasks, taskFilters } from './format/swarm-lists.js';
 import { viewNodes } from './format/views.js';
+import { addSetupCommands } from './setup/command.js';
 
 interface NodeFlags {
   readonly socket?: string;
@@ -144,4 +145,5 @@ export function addNodeCommands(program: Command): void {
     .option('-f, --force', 'remove nodes that are not down')
     .option(...SOCKET_FLAG)
     .action(remove);
+  addSetupCommands(node);
 }

@@ -42,6 +42,9 @@ export function dialerOf(address: string, ssh: SshSettings = {}): Dialer {
   return dialer;
 }
 
+/** Makes later clients of `address` use `dialer`. */
+export const useDialer = (address: string, dialer: Dialer) => void dialers.set(address, dialer);
+
 function createDialer(endpoint: Endpoint, ssh: SshSettings): Dialer {
   if (endpoint.kind === 'ssh') return sshDialer(endpoint, ssh);
   if (endpoint.kind === 'tcp') return tcpDialer(endpoint);

@@ -70,15 +70,15 @@ exec "$@"`;
 }
 
 /** The far end sends the start of HTTP/2 right behind the greeting, which stays in the stream. */
-function awaitGreeting(stream: Readable): Promise<void> {
+export function awaitGreeting(stream: Readable, greeting = GREETING): Promise<void> {
   return new Promise((resolve) => {
     let seen = Buffer.alloc(0);
     stream.on('data', function look(chunk: Buffer) {
-      seen = Buffer.concat([seen.subarray(-GREETING.length), chunk]);
-      const at = seen.indexOf(GREETING);
+      seen = Buffer.concat([seen.subarray(-greeting.length), chunk]);
+      const at = seen.indexOf(greeting);
       if (at < 0) return;
       stream.off('data', look).pause();
-      stream.unshift(seen.subarray(at + GREETING.length));
+      stream.unshift(seen.subarray(at + greeting.length));
       resolve();
     });
   });

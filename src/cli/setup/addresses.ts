@@ -1,0 +1,65 @@
+// Chooses the addresses that new nodes advertise.
+import ipaddr from 'ipaddr.js';
+import { type BindTo, rangesInclude } from '../../base/address-ranges.js';
+import type { HostAddress, HostFacts, Probe } from './facts.js';
+
+const isIpv6 = (address: string) => address.includes(':');
+const PRIVATE_RANGES = ['private', 'uniqueLocal', 'carrierGradeNat'];
+
+/** @param wanted The value of `--advertise-addr`. */
+export function selectAddresses(
+  addresses: readonly HostAddress[],
+  wanted: BindTo | undefined,
+): readonly HostAddress[] {
+  if (wanted === undefined) return addresses;
+  return addresses.filter(
+    ({ address, interfaceName }) =>
+      wanted.interfaces.has(interfaceName) || rangesInclude(wanted.ranges, toWords(address)),
+  );
+}
+
+function toWords(address: string): Int32Array {
+  const mapped = ipaddr.IPv6.parse(isIpv6(address) ? address : `::ffff:${address}`);
+  const bytes = Buffer.from(mapped.toByteArray());
+  return Int32Array.from([0, 4, 8, 12], (at) => bytes.readInt32BE(at));
+}
+
+/** Returns the host's address on its route to a manager. It is the one that the manager sees, unless NAT lies between them. */
+export function chooseByRoute(
+  candidates: readonly HostAddress[],
+  { to, source, interfaceName }: Probe,
+): string | undefined {
+  const sameFamily = candidates.filter(({ address }) => isIpv6(address) === isIpv6(to));
+  return (
+    sameFamily.find(({ address }) => address === source) ??
+    sameFamily.find((one) => one.interfaceName === interfaceName) ??
+    sameFamily[0]
+  )?.address;
+}
+
+/**
+ * Chooses the address of a new swarm's first manager among those that most other hosts reach. Overlays are not encrypted by
+ * default, so a private network comes first, then a VPN, then the internet. Without other hosts, only ssh's address is
+ * known to be reachable.
+ *
+ * @param others Each other host's probes of these addresses.
+ */
+export function chooseFirstAddress(
+  { addresses, sshAddress }: Pick<HostFacts, 'addresses' | 'sshAddress'>,
+  others: readonly (readonly Probe[])[],
+): string | undefined {
+  const rank = ({ address, isTunnel, hasDefaultRoute }: HostAddress) => {
+    // A host that has the address too, as guests behind a hypervisor's NAT do, has only reached itself.
+    const cutOff = others.filter((probes) => !probes.some((one) => reaches(one, address)));
+    const isPrivate = PRIVATE_RANGES.includes(ipaddr.parse(address).range());
+    const exposure = isPrivate ? Number(isTunnel) : 2;
+    const first = others.length > 0 ? [cutOff.length, exposure, isIpv6(address)] : [];
+    return [...first, address !== sshAddress, isIpv6(address), !hasDefaultRoute].map(Number);
+  };
+  const compare = (a: readonly number[], b: readonly number[]) =>
+    a.map((value, at) => value - (b[at] ?? 0)).find(Boolean) ?? 0;
+  return addresses.toSorted((a, b) => compare(rank(a), rank(b)))[0]?.address;
+}
+
+const reaches = ({ to, result, source }: Probe, address: string) =>
+  to === address && result !== 'lost' && source !== '' && source !== address;

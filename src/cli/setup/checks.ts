@@ -1,0 +1,170 @@
+// Decides from the facts of hosts whether they can be set up. Each obstacle is a sentence with its remedy.
+import { formatBytes } from '../terminal/units.js';
+import type { HostFacts } from './facts.js';
+
+/** Each row has the names of Node, uname and Debian, and the field `e_machine` of ELF. */
+export const ARCHITECTURES = [
+  { name: 'x64', machine: 'x86_64', debian: 'amd64', elfMachine: 62 },
+  { name: 'arm64', machine: 'aarch64', debian: 'arm64', elfMachine: 183 },
+] as const;
+
+export interface PackageFacts {
+  readonly format: 'tar' | 'deb';
+  /** It ends with `+COMMIT` if that is known. */
+  readonly version: string;
+  readonly architecture: string;
+  /** Its binaries need this version. It is empty if that is not known. */
+  readonly glibc: string;
+}
+
+/** This is what a host's agent says about itself. */
+export interface AgentFacts {
+  readonly name: string;
+  /** A node that is `joining` has been admitted by no swarm yet. The other states are those of `docker info`. */
+  readonly state: string;
+  readonly nodeId: string;
+  readonly isManager: boolean;
+  readonly managerAddresses: readonly string[];
+}
+
+export interface SurveyedHost {
+  /** This is the ssh destination. */
+  readonly name: string;
+  readonly facts: HostFacts;
+  readonly agent: AgentFacts | undefined;
+}
+
+export interface Member {
+  readonly id: string;
+  readonly hostname: string;
+}
+
+/** An upload and its unpacked files need about 170 MB. */
+const FREE_BYTES_MIN = { '/opt': 300e6, '/var/lib': 100e6 } as const;
+const PROGRAM_PACKAGES = new Map([
+  ['ip', 'iproute2'],
+  ['nsenter', 'util-linux'],
+  ['sha256sum', 'coreutils'],
+]);
+
+export const releaseOf = (version: string) => version.replace(/\+.*/s, '');
+
+/** Orders versions as Semantic Versioning does: a commit does not count, and a pre-release precedes its release. */
+export function compareVersions(a: string, b: string): number {
+  const [[coreA = '', preA], [coreB = '', preB]] = [a, b].map((version) =>
+    releaseOf(version).split(/-(.*)/s),
+  ) as [string[], string[]];
+  const compare = (x: string, y: string) => x.localeCompare(y, 'en', { numeric: true });
+  if (coreA !== coreB) return compare(coreA, coreB);
+  return preA && preB ? compare(preA, preB) : Number(!preA) - Number(!preB);
+}
+
+/** Returns what keeps any release of Shoal off a host. */
+function checkSystem(facts: HostFacts): string[] {
+  if (facts.system !== 'Linux') return [`runs ${facts.system}, and Shoal needs Linux`];
+  const packages = facts.missingPrograms.map((name) => PROGRAM_PACKAGES.get(name) ?? name);
+  const full = (['/opt', '/var/lib'] as const).filter(
+    (folder) => facts.freeBytes[folder] < FREE_BYTES_MIN[folder],
+  );
+  return [
+    facts.hasSystemd
+      ? []
+      : "does not run systemd: install Shoal by hand, and let its service manager start 'shoal agent'",
+    facts.glibc ? [] : 'has no glibc: install Shoal from source there',
+    facts.hasTun ? [] : "has no /dev/net/tun: run 'modprobe tun' there",
+    packages.length > 0
+      ? `lacks ${facts.missingPrograms.join(', ')}: install ${packages.join(', ')}`
+      : [],
+    facts.readOnlyFolders.map((folder) => `cannot write to ${folder}: install Shoal by hand`),
+    full.map(
+      (folder) =>
+        `has ${formatBytes(facts.freeBytes[folder])} free in ${folder}: make room for ${formatBytes(FREE_BYTES_MIN[folder])}`,
+    ),
+  ].flat();
+}
+
+/**
+ * Returns the package for a host, or why it can have none. An installed host keeps its format.
+ *
+ * @param release The sentence names a package of this version.
+ */
+export function choosePackage<Package extends PackageFacts>(
+  facts: HostFacts,
+  packages: readonly Package[],
+  release: string,
+): Package | string[] {
+  const obstacles = checkSystem(facts);
+  if (obstacles.length > 0) return obstacles;
+  if (facts.installation === 'foreign')
+    return [
+      "runs Shoal with neither the service of the .deb nor that of 'shoal install': change to one of those first",
+    ];
+  const architecture = ARCHITECTURES.find(({ machine }) => machine === facts.machine);
+  if (architecture === undefined)
+    return [`has the processor ${facts.machine}, and Shoal runs on x86_64 and aarch64`];
+  const isDeb = facts.installation === 'deb';
+  const formats = { deb: isDeb || (facts.installation === 'none' && facts.hasApt), tar: !isDeb };
+  const chosen = packages.find(
+    (one) => one.architecture === architecture.name && formats[one.format],
+  );
+  if (chosen === undefined)
+    return [
+      isDeb
+        ? `has Shoal from a .deb: add --package shoal_${release}_${architecture.debian}.deb, which 'npm run package' builds`
+        : `needs a package for Linux on ${architecture.name} with a Node from nodejs.org: add --package shoal-${release}+node-linux-${architecture.name}.tar.gz, which 'npm run package -- --node NODE' builds`,
+    ];
+  if (compareVersions(facts.glibc, chosen.glibc) >= 0) return chosen;
+  return [
+    `has glibc ${facts.glibc}, and the package needs ${chosen.glibc}: upgrade the host, or give a --package that was built on a system as old`,
+  ];
+}
+
+/** Returns what keeps a host from becoming, or from being, one of these members. */
+export function checkMembership(
+  { facts, agent }: SurveyedHost,
+  members: readonly Member[],
+): string[] {
+  const leave = "run 'shoal swarm leave' there first";
+  if (agent === undefined && (facts.installation === 'deb' || facts.hasSwarmState))
+    return [
+      facts.installation === 'none'
+        ? "has the keys of a swarm in /var/lib/shoal: run 'shoal install' there to use them, or move the folder away"
+        : "has Shoal, but its agent does not answer: see 'systemctl status shoal' there",
+    ];
+  if (agent?.state === 'active')
+    return members.some(({ id }) => id === agent.nodeId)
+      ? []
+      : [`is a member of another swarm: ${leave}`];
+  if (agent?.state === 'joining') return [];
+  if (agent !== undefined && agent.state !== 'inactive')
+    return [`is in a swarm, in the state ${agent.state}: see 'shoal status' there, or ${leave}`];
+  if (facts.takenPorts.length === 0) return [];
+  return [
+    `has a program on port ${facts.takenPorts.join(', ')}, which Shoal needs: stop it, or use 'shoal import' if it is Docker's swarm mode`,
+  ];
+}
+
+export const hostnameOf = ({ facts, agent }: SurveyedHost) => agent?.name ?? facts.hostname;
+
+/** Returns why a host cannot be told from an earlier one of the list, or from a member. */
+export function checkDuplicates(
+  host: SurveyedHost,
+  hosts: readonly SurveyedHost[],
+  members: readonly Member[],
+): string[] {
+  const earlier = hosts.slice(0, hosts.indexOf(host));
+  const same = earlier.find(({ facts }) => facts.identity === host.facts.identity);
+  if (same !== undefined) return [`is the same host as ${same.name}: name it once`];
+  if (host.agent?.state === 'active' || host.agent?.state === 'joining') return [];
+  const name = hostnameOf(host);
+  const isNamesake = (other: string) => other.toLowerCase() === name.toLowerCase();
+  const rename = "change it with 'hostnamectl set-hostname NAME'";
+  const namesake = earlier.find((other) => isNamesake(hostnameOf(other)));
+  if (namesake !== undefined)
+    return [`has the host name ${name}, as ${namesake.name} has: ${rename}`];
+  const member = members.find(({ hostname }) => isNamesake(hostname));
+  if (member === undefined) return [];
+  return [
+    `has the host name ${name}, as a node of the swarm has: ${rename}, or run 'shoal node rm ${member.id}' if that node is gone`,
+  ];
+}

@@ -1,0 +1,141 @@
+// Reads what the scripts have printed on a host. A line that is missing or malformed gives the empty value.
+import * as z from 'zod';
+import { canonicalAddress } from '../../base/ip-address.js';
+import { parseJson } from '../../base/json.js';
+
+export interface HostAddress {
+  readonly address: string;
+  readonly interfaceName: string;
+  /** The interface is that of a VPN. */
+  readonly isTunnel: boolean;
+  readonly hasDefaultRoute: boolean;
+}
+
+export interface HostFacts {
+  readonly system: string;
+  /** This is the processor as `uname -m` names it. */
+  readonly machine: string;
+  readonly hostname: string;
+  /** It is empty if the host has another C library. */
+  readonly glibc: string;
+  /** It differs between running hosts, also between clones of one disk and between containers of one kernel. */
+  readonly identity: string;
+  /** ssh has connected to this address of the host. */
+  readonly sshAddress: string;
+  readonly missingPrograms: readonly string[];
+  readonly hasSystemd: boolean;
+  readonly hasTun: boolean;
+  readonly hasApt: boolean;
+  readonly hasEngine: boolean;
+  readonly readOnlyFolders: readonly string[];
+  readonly freeBytes: { readonly '/opt': number; readonly '/var/lib': number };
+  /** A program listens on these ports of Shoal. */
+  readonly takenPorts: readonly string[];
+  /** `own` is a service that `shoal install` wrote. `foreign` is one that was written by hand, or an agent outside of it. */
+  readonly installation: 'none' | 'own' | 'deb' | 'foreign';
+  readonly isAgentRunning: boolean;
+  readonly socket: string;
+  /** Earlier runs have left verified packages at these paths. */
+  readonly staged: readonly string[];
+  /** The default data folder has the identity of a swarm's member. */
+  readonly hasSwarmState: boolean;
+  /** Other hosts may be able to reach these, and they last. */
+  readonly addresses: readonly HostAddress[];
+}
+
+/** A connection from one host to the control port of an address. */
+export interface Probe {
+  readonly to: string;
+  /** `closed` means that the host has answered, and `unknown` that the prober lacks bash. */
+  readonly result: 'open' | 'closed' | 'lost' | 'unknown';
+  /** The route has this source address and leaves by this interface. Both are empty without a route. */
+  readonly source: string;
+  readonly interfaceName: string;
+}
+
+const ADDRESSES_MAX = 32;
+/** These lead to containers and guests of the host itself. */
+const LOCAL_LINK =
+  /^(docker\d+|docker_gwbridge|br-[0-9a-f]{12}|(cni-?)?(podman)?\d+|(vir|lx[cd]|incus)br\d+|shoal-.*)$/;
+
+const linksSchema = z.array(
+  z.object({
+    ifname: z.string().default(''),
+    flags: z.array(z.string()).default([]),
+    addr_info: z.array(z.looseObject({ local: z.string().default('') })).default([]),
+  }),
+);
+
+export function parseFacts(text: string): HostFacts {
+  const lines = text.split('\n').map((line) => /^([\w-]+)=(.*)$/s.exec(line) ?? []);
+  const values = new Map(lines.map(([, key, value = '']) => [key, value.trim()]));
+  const read = (key: string) => values.get(key) ?? '';
+  const words = (key: string) => read(key).split(/\s+/).filter(Boolean);
+  const has = (key: string) => read(key) !== '';
+  const free = (key: string) => (/^\d+$/.test(read(key)) ? Number(read(key)) * 1024 : Infinity);
+  const isForeign =
+    (has('unit') && !read('unit').startsWith("# Written by 'shoal install'")) ||
+    (has('pid') && read('pid') !== read('service'));
+  const isDeb = has('deb') && !['not-installed', 'config-files'].includes(read('deb'));
+  const defaults = words('default').filter((_, at, all) => all[at - 1] === 'dev');
+  return {
+    system: read('system'),
+    machine: read('machine'),
+    hostname: read('hostname'),
+    glibc: /^glibc (\S+)/.exec(read('glibc'))?.[1] ?? '',
+    identity: read('identity'),
+    sshAddress: canonicalAddress(words('connection')[2] ?? '') ?? '',
+    missingPrograms: words('missing'),
+    hasSystemd: has('systemd'),
+    hasTun: has('tun'),
+    hasApt: has('apt'),
+    hasEngine: has('engine'),
+    readOnlyFolders: words('read-only'),
+    freeBytes: { '/opt': free('free-opt'), '/var/lib': free('free-data') },
+    takenPorts: [...new Set(words('listening'))].sort(),
+    installation: isForeign ? 'foreign' : has('unit') ? 'own' : isDeb ? 'deb' : 'none',
+    isAgentRunning: has('pid'),
+    staged: words('staged'),
+    socket: read('socket'),
+    hasSwarmState: has('state'),
+    addresses: parseAddresses(read('addresses'), defaults),
+  };
+}
+
+/** @param json What `ip -j address` prints. A floating address is `deprecated` there. */
+function parseAddresses(json: string, defaults: readonly string[]): HostAddress[] {
+  const links = linksSchema.safeParse(parseJson(json)).data ?? [];
+  return links
+    .filter(({ ifname, flags }) => flags.includes('LOWER_UP') && !LOCAL_LINK.test(ifname))
+    .flatMap(({ ifname, flags, addr_info }) =>
+      addr_info
+        .filter((one) => !['temporary', 'deprecated', 'dadfailed'].some((flag) => one[flag]))
+        .flatMap(({ local }) => canonicalAddress(local) ?? [])
+        .map((address) => ({
+          address,
+          interfaceName: ifname,
+          isTunnel: flags.includes('POINTOPOINT') || /^(zt|tap)/.test(ifname),
+          hasDefaultRoute: defaults.includes(ifname),
+        })),
+    )
+    .slice(0, ADDRESSES_MAX);
+}
+
+/** `timeout` exits with 127 if it does not find its command. */
+const RESULTS = new Map<string, Probe['result']>([
+  ['0', 'open'],
+  ['refused', 'closed'],
+  ['127', 'unknown'],
+]);
+
+export function parseProbes(text: string): Probe[] {
+  return text
+    .split('\n')
+    .filter(Boolean)
+    .map((line) => {
+      const [to = '', code = '', ...route] = line.split(' ');
+      const after = (word: string) => route.find((_, at) => route[at - 1] === word) ?? '';
+      const result = RESULTS.get(code) ?? 'lost';
+      return { to, result, source: after('src'), interfaceName: after('dev') };
+    });
+}

@@ -1,0 +1,120 @@
+/** `SHOAL_TEST_OLD_PACKAGE` names a tarball of an earlier release, with Node inside, from which the swarm is upgraded. */
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import t from 'tap';
+import { readPackages } from '../../src/cli/setup/package.js';
+import { scratch } from './support/lab.js';
+import { start, until } from './support/process.js';
+import { cannotRunSshHosts, SshHosts } from './support/ssh-hosts.js';
+
+const skip = cannotRunSshHosts;
+const oldPackage = process.env['SHOAL_TEST_OLD_PACKAGE'];
+const add = `shoal node add ${oldPackage ? `--package ${oldPackage}` : ''}`;
+const SELECT = 'export SHOAL_HOST=ssh://root@a';
+
+t.test('a swarm grows and is upgraded', { skip, timeout: 600_000 }, async (t) => {
+  const site = await SshHosts.boot(t);
+  const [a, b, c, d] = await Promise.all([
+    site.add('a'),
+    site.add('b'),
+    site.add('c'),
+    site.add('d'),
+  ]);
+  const listNodes = async (field: string) =>
+    (await b.sh(`shoal node ls --format '{{.${field}}}'`)).split('\n');
+
+  await t.test('a firewall is found before any change', async (t) => {
+    await c.sh(`nft 'add table inet test; add chain inet test in { type filter hook input priority 0; }
+      add rule inet test in tcp dport 2377 drop'`);
+    const { code, stderr } = await site.run(`${add} root@a root@b root@c`);
+    t.equal(code, 1);
+    t.match(stderr, /^error: root@a cannot reach the control port of 192.0.2.3: open 2377\/tcp/m);
+    t.match(stderr, /no host was changed\n$/);
+    await c.sh('nft delete table inet test');
+  });
+
+  await t.test('an interrupted upload leaves nothing, and the repetition completes', async (t) => {
+    await site.laptop.sh('tc qdisc add dev wire2 root tbf rate 8mbit burst 64k latency 1s');
+    const first = start(t, site.laptop.argv(`echo $$ >/run/pid; exec ${add} root@a root@b root@c`));
+    const findUpload = () => b.sh('find /opt -path "*/shoal-releases/*" -size +100k');
+    await until('the upload to b', 60_000, async () => (await findUpload()) !== '');
+    await site.laptop.sh('kill -KILL $(cat /run/pid); tc qdisc del dev wire2 root');
+    await until('b deletes it', 60_000, async () => !(await b.sh('ls -A /opt/shoal-releases')));
+    t.notMatch(first.output(), /installed/);
+    const { code, stderr } = await site.run(`${add} root@a root@b root@c`);
+    t.equal(code, 0, stderr);
+    t.strictSame(await listNodes('ManagerStatus'), ['Leader', 'Reachable', 'Reachable']);
+  });
+
+  await t.test('a member of another swarm is refused, and added when it has left', async (t) => {
+    const alone = await site.run(`${add} --advertise-addr 2001:db8::/64 admin@d`);
+    t.equal(alone.code, 0, alone.stderr);
+    t.equal(await d.sh("shoal node inspect -f '{{.Status.Addr}}' self"), d.address6);
+    const refused = await site.run(`${SELECT}; ${add} admin@d`);
+    t.equal(refused.code, 1);
+    t.match(
+      refused.stderr,
+      /^error: admin@d is a member of another swarm: run 'shoal swarm leave'/m,
+    );
+    await d.sh('shoal swarm leave --force');
+    const added = await site.run(`${SELECT}; ${add} admin@d`);
+    t.match(added, { code: 0, stdout: /The swarm has 4 nodes and 3 managers/ });
+    const byWorker = await site.run(`${add} --dry-run admin@d`);
+    t.match(byWorker, { code: 0, stderr: /The swarm is that of admin@192\.0\.2\.[123]:/ });
+  });
+
+  // The newer release is an installed tarball, which then packs itself.
+  const newer = scratch(t);
+  writeFileSync(join(newer, 'own.tar.gz'), (await readPackages()[0]?.pack())?.bytes ?? '');
+  await site.laptop.sh(`cd ${newer}; tar -xf own.tar.gz
+    sed -i 's/"version": ".*"/"version": "99.0.0"/' shoal/package.json`);
+  const upgrade = (rest = '') =>
+    site.run(`${SELECT}; ${newer}/shoal/bin/shoal node upgrade ${rest}`);
+  const listUpgraded = async () =>
+    (await listNodes('Hostname}} {{.EngineVersion')).flatMap(
+      (line) => /^\w(?= 99)/.exec(line) ?? [],
+    );
+  const listTasks = () => b.sh("shoal service ps --format '{{.ID}} {{.DesiredState}}' idle");
+  await a.sh(`shoal swarm update --autolock
+    shoal service create --name idle --mode global --update-monitor 0s host sleep 1000`);
+  const tasks = await listTasks();
+
+  await t.test('a worker is not upgraded before the managers', async (t) => {
+    const { code, stderr } = await upgrade('admin@d');
+    t.equal(code, 1);
+    t.match(stderr, /^error: d must be upgraded after [abc], [abc], [abc]: name those hosts too$/m);
+  });
+
+  await t.test('an upgrade stops at a node that does not return', async (t) => {
+    await c.sh(`mkdir /etc/systemd/system/shoal.service.d
+      printf '[Service]\\nExecStartPre=/bin/false\\n' >/etc/systemd/system/shoal.service.d/test.conf`);
+    const { code, stderr } = await upgrade();
+    t.equal(code, 1);
+    t.match(stderr, /^shoal: stopped at c, with 2 more nodes to upgrade: .*shoal\.service failed/m);
+    t.strictSame(await listUpgraded(), ['b']);
+    const again = await upgrade('--timeout 1s');
+    t.match(again, { code: 1, stderr: /no host was changed\n$/ });
+    t.strictSame(await listUpgraded(), ['b']);
+  });
+
+  await t.test('the repetition upgrades the others in order, and no task ends', async (t) => {
+    const key = await b.sh('shoal swarm unlock-key -q');
+    await c.sh(`rm -r /etc/systemd/system/shoal.service.d
+      systemctl daemon-reload; systemctl restart shoal; shoal swarm unlock ${key}`);
+    await until('c is back', 60_000, async () => (await listUpgraded()).includes('c'));
+    const { code, stdout, stderr } = await upgrade();
+    t.equal(code, 0, stderr);
+    t.strictSame(stderr.match(/^\w(?=: upgrading)/gm), ['a', 'd']);
+    t.equal(stdout, 'Upgraded 2 nodes. All nodes run 99.0.0.\n');
+    t.equal(await listTasks(), tasks);
+    t.match(await upgrade(), { code: 0, stdout: 'Upgraded 0 nodes. All nodes run 99.0.0.\n' });
+  });
+
+  await t.test('a downgrade is refused', async (t) => {
+    const { code, stderr } = await site.run(
+      `${SELECT}; shoal node upgrade --package ${newer}/own.tar.gz`,
+    );
+    t.equal(code, 1);
+    t.match(stderr, /^error: a runs 99\.0\.0\S*, and \S+ would be a downgrade/m);
+  });
+});
