@@ -67,6 +67,16 @@ t.test(
   },
 );
 
+t.test(
+  'a swarm without an issuer has a warning, and a missing proxy is no problem of each name',
+  async (t) => {
+    const none = { ...NEW, issuer: 'none', ...failed('the swarm has no issuer', true) };
+    t.match(find([none]), [{ severity: 'warning', remedy: /shoal.acme.directory/ }]);
+    const unreached = { verdict: 'no-proxy', detail: '', sinceMs: ago(400) } as const;
+    t.strictSame(find([{ ...NEW, unreached }]), []);
+  },
+);
+
 t.test('a near expiry is a warning, and a past one a failure', async (t) => {
   t.match(find([lasting(14)]), [
     { code: 'host_certificate_expiry', severity: 'warning', summary: /expires in 14 days/ },

@@ -5,19 +5,21 @@ import { exactly, type Rule, type Scene, type Symptom } from './rule.js';
 import { formatSpan, listWords } from './words.js';
 
 /** A new proxy needs this long, and so does an order despite a silent check. */
-const PATIENCE_MS = { unresolved: 10_000, foreign: 20_000, silent: 60_000, 'no-proxy': 60_000 };
+const PATIENCE_MS = { unresolved: 10_000, foreign: 20_000, silent: 60_000 };
 const DIRECTORY_FLAG = "'shoal swarm update --label-add shoal.acme.directory=URL'";
 
 const UNREACHED_REMEDIES = {
   unresolved: 'create an A or AAAA record with the address of a node',
   foreign: 'correct or delete that record, so that all records lead to port 80 of a node',
   silent: 'open port 80 to the internet, and delete the records of hosts that are gone',
-  'no-proxy': "see the tasks of the proxy in 'shoal service ls'",
 };
 
 /** The patterns match the types of RFC 8555 §6.7 and the errors of Node.js. */
 const FAILURE_REMEDIES: readonly (readonly [RegExp, string])[] = [
-  [/^the swarm has no issuer/, `name one with ${DIRECTORY_FLAG}`],
+  [
+    /^the swarm has no issuer/,
+    `name one with ${DIRECTORY_FLAG}, or give the services the label shoal.http.certificate=none`,
+  ],
   [
     /^externalAccountRequired|shoal\.acme\.eab/,
     "create a secret with the issuer's KEY_ID:HMAC_KEY, and name it in the swarm's label shoal.acme.eab",
@@ -58,14 +60,15 @@ export const unreachedNames: Rule = (scene) =>
   (scene.certificates ?? []).flatMap((one): Symptom[] => {
     if (one.unreached === undefined) return [];
     const { verdict, detail, sinceMs } = one.unreached;
-    const hasProxy = verdict !== 'no-proxy';
+    // The problem `http_proxy_missing` says so once for all names.
+    if (verdict === 'no-proxy') return [];
     return [
       {
         object: objectOf(one),
         severity: isServed(one, scene) ? 'warning' : 'failure',
         summary: `${one.name} does not lead to the swarm${scene.isPublic ? '' : `: ${detail}`}`,
         evidence: describeWait(one),
-        remedy: UNREACHED_REMEDIES[verdict] + (hasProxy ? retry(one) : ''),
+        remedy: UNREACHED_REMEDIES[verdict] + retry(one),
         since: exactly(sinceMs),
         patienceMs: one.failure?.isOfIssuer === false ? 0 : PATIENCE_MS[verdict],
         causes: ['quorum'],
@@ -90,7 +93,7 @@ export const refusedOrders: Rule = (scene) => {
     return [
       {
         object: isOfIssuer ? { kind: 'swarm', name: 'swarm' } : objectOf(first),
-        severity: areServed ? 'warning' : 'failure',
+        severity: areServed || first.issuer === 'none' ? 'warning' : 'failure',
         summary: `no ${areServed ? 'new ' : ''}certificate for ${listWords(group.map(({ name }) => name))}${scene.isPublic ? '' : `: ${reason}`}`,
         evidence: describeWait(first),
         remedy: remedy + (first.nextAttemptMs === undefined ? '' : retry(first)),
