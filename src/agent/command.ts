@@ -106,7 +106,7 @@ export function addAgentFlags(command: Command): Command {
     )
     .option(
       '--transfer-bytes-per-second <n>',
-      'limit of logs, exec and copies for other nodes, together with pulls through --pull-proxy-port (default: none)',
+      'limit of logs, exec, copies and images between nodes, together with pulls through --pull-proxy-port (default: none)',
     )
     .option(
       '--pull-proxy-port <port>',

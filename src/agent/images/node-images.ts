@@ -123,14 +123,14 @@ export class NodeImages implements ImagePeers {
     const { active } = this.#options.node();
     if (active === undefined) return [];
     const isOnLink = onLinkTest();
-    const indirect = new Set(
-      active.gossip.members().flatMap((one) => (one.isIndirect ? one.id : [])),
-    );
+    const members = new Map(active.gossip.members().map((member) => [member.id, member]));
     return active.assignments.nodes
       .filter(({ id, state }) => id !== active.identity.nodeId && state !== 'down')
+      .filter(({ id }) => members.get(id)?.state !== 'dead')
       .map(({ id, hostname, role, gossipAddress, isMetered = false }) => ({
         ...{ id, hostname, isMetered, isManager: role === 'manager' },
-        isNear: isMetered === this.sharesPulls && isOnLink(gossipAddress) && !indirect.has(id),
+        isNear:
+          isMetered === this.sharesPulls && isOnLink(gossipAddress) && !members.get(id)?.isIndirect,
       }));
   }
 }

@@ -1,4 +1,5 @@
 import { compareNames } from '../../base/compare-names.js';
+import { isBuiltImage } from '../../base/images.js';
 import { readLabel } from '../../base/labels.js';
 import { PATH_LABELS } from '../../base/path-status.js';
 import type {
@@ -30,6 +31,8 @@ const joinLabels = (labels: Readonly<Record<string, string>> | null | undefined)
     .map(([key, value]) => `${key}=${value}`)
     .join(',');
 
+/** Twelve digits of a built image's tag remain, as of an image's id. */
+const shortBuiltImage = (image: string) => (isBuiltImage(image) ? image.slice(0, -52) : image);
 const withoutDigest = (image: string) => image.replace(/@sha256:[0-9a-f]{1,64}$/, '');
 
 const formatPort = (port: PortsJson[number]) =>
@@ -167,7 +170,7 @@ export function viewTasks(
       : titleCase(`${State} ${ago(Timestamp, nowMs)}`);
   const portsOf = ({ Status }: TaskJson) =>
     (Status.PortStatus?.Ports ?? []).map(formatPort).join(',');
-  const shorten = isPiped ? withoutDigest : shortImage;
+  const shorten = isPiped ? withoutDigest : (image: string) => shortImage(shortBuiltImage(image));
   const hasRuns = tasks.some(({ DueAt }) => DueAt !== undefined);
   const runOf = ({ DueAt, ServiceID }: TaskJson) =>
     DueAt === undefined ? '' : formatDueTime(DueAt, timezones?.get(ServiceID));

@@ -168,6 +168,11 @@ t.test('each filter explains why no node is suitable', async (t) => {
       'label shoal.policy needs a newer Shoal (feature level 7) on 1 node',
     ],
     [
+      'built image, and an old node',
+      { taskSpec: { container: { image: `shoal.invalid/web:${'a'.repeat(64)}` } } },
+      'a built image needs a newer Shoal (feature level 8) on 1 node',
+    ],
+    [
       'volume plugin',
       {
         taskSpec: {

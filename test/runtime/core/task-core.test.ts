@@ -709,6 +709,14 @@ t.test('a task that waits for a registry frees its preparation slot', async (t) 
   t.match(driven.actions, [{ kind: 'prepare', id: taskId('c') }]);
 });
 
+t.test('the progress of an image is reported when it changes', async (t) => {
+  const driven = new Driven().assign(taskObject({ id: 'a' }));
+  driven.takeReports();
+  for (const progress of [undefined, '1 MB', '1 MB', '2 MB'])
+    driven.step({ kind: 'pulling', id: taskId('a'), progress });
+  t.strictSame(driven.takeReports(), ['preparing: 1 MB', 'preparing: 2 MB']);
+});
+
 t.test('a user restarts a task in its container', async (t) => {
   const restarting = () =>
     runningTask({ container: { stopSignal: 'SIGQUIT' } }).step({

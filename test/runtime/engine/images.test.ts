@@ -7,7 +7,7 @@ import { WorkSlots } from '../../../src/base/io/work-slots.js';
 import { silentLogger } from '../../../src/base/logger.js';
 import { EngineClient } from '../../../src/runtime/engine/io/engine-client.js';
 import { Images } from '../../../src/runtime/engine/io/images.js';
-import type { RuntimeTask } from '../../../src/runtime/index.js';
+import type { ImagePeers, RuntimeTask } from '../../../src/runtime/index.js';
 import { temporaryFolder } from '../../api/harness.js';
 
 const never = new AbortController().signal;
@@ -33,7 +33,12 @@ const REGISTRIES = {
   slow: (response) => repeat(response, progress),
 } satisfies Record<string, (response: ServerResponse) => unknown>;
 
-async function open(t: Test, registry: keyof typeof REGISTRIES, limits = PATIENT) {
+async function open(
+  t: Test,
+  registry: keyof typeof REGISTRIES,
+  limits = PATIENT,
+  imagePeers?: ImagePeers,
+) {
   const pulls: ServerResponse[] = [];
   const server = createServer(({ url = '' }, response) => {
     if (url.includes('/images/create')) {
@@ -45,7 +50,7 @@ async function open(t: Test, registry: keyof typeof REGISTRIES, limits = PATIENT
   const socket = join(temporaryFolder(t), 'engine.sock');
   await once(server.listen(socket), 'listening');
   const client = new EngineClient(socket);
-  const images = new Images(client, {}, silentLogger, limits);
+  const images = new Images(client, { imagePeers }, silentLogger, limits);
   t.teardown(() => {
     images.close();
     client.close();
@@ -124,4 +129,25 @@ t.test('slots limit concurrent work, and work that hangs loses its slot', async 
   t.strictSame(started, [1, 2]);
   await third;
   t.strictSame(started, [1, 2, 3]);
+});
+
+t.test('other nodes are asked only for a pinned image, and after its registry', async (t) => {
+  const hex = 'a'.repeat(64);
+  const asked: string[] = [];
+  const { ensure, pulls } = await open(t, 'down', PATIENT, {
+    sharesPulls: false,
+    async obtain({ image }) {
+      asked.push(image);
+      throw new Error('no node has it');
+    },
+  });
+  await t.rejects(ensure('missing:1'), { message: 'connection refused' });
+  t.strictSame(asked, []);
+  await t.rejects(ensure(`missing@sha256:${hex}`), {
+    message: 'connection refused; no node has it',
+  });
+  await t.rejects(ensure(`shoal.invalid/missing:${hex}`), { message: 'no node has it' });
+  await ensure(`shoal.invalid/present:${hex}`);
+  t.equal(asked.length, 2);
+  t.equal(pulls.length, 2, 'a built image is never pulled');
 });
