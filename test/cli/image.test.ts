@@ -7,11 +7,16 @@ import fc from 'fast-check';
 import t, { type Test } from 'tap';
 import { encodeTar } from '../../src/base/tar.js';
 import type { NodeJson } from '../../src/cli/client/docker-json.js';
+import type { SwarmApi } from '../../src/cli/client/swarm-api.js';
+import { convertStack } from '../../src/cli/compose/convert.js';
+import { checkCompose } from '../../src/cli/compose/model.js';
 import { buildImage, secretArguments } from '../../src/cli/image/build.js';
 import { fingerprintOf } from '../../src/cli/image/fingerprint.js';
 import { LocalEngine } from '../../src/cli/image/local-engine.js';
 import { choosePlatform, countPlatforms } from '../../src/cli/image/platform.js';
 import { withSavedImage } from '../../src/cli/image/saved.js';
+import type { ImageSession } from '../../src/cli/image/session.js';
+import { supplyImages } from '../../src/cli/stack/builds.js';
 import { scratch } from './shoal.js';
 
 const { signal } = new AbortController();
@@ -54,6 +59,7 @@ t.test('builds use an engine of this machine, unless the user names another', as
     ['far', { DOCKER_HOST: 'ssh://root@a' }, 'docker (context a)'],
     ['swarm', { DOCKER_CONTEXT: 'far' }, 'docker (context a)'],
     ['a', { SHOAL_BUILDER: 'ssh://builder' }, 'docker (ssh://builder)'],
+    ['a', { SHOAL_BUILDER: '/own' }, 'docker (unix:///own)'],
     ['a', { SHOAL_BUILDER: 'far' }, 'docker (context far)'],
     ['a', { SHOAL_BUILDER: ' Podman ' }, 'podman'],
   ] as const) {
@@ -75,14 +81,15 @@ t.test('builds use an engine of this machine, unless the user names another', as
   });
 });
 
+const nodes = ['x86_64', 'aarch64', 'aarch64', ''].map(
+  (Architecture, at): NodeJson => ({
+    ...{ ID: `id${at}`, Version: { Index: 1 }, Status: { State: 'ready' } },
+    Spec: { Role: at === 0 ? 'manager' : 'worker', Availability: 'active' },
+    Description: { Hostname: `n${at}`, Platform: { OS: 'linux', Architecture } },
+  }),
+);
+
 t.test("an image has the platform of most of its service's nodes", async (t) => {
-  const nodes = ['x86_64', 'aarch64', 'aarch64', ''].map(
-    (Architecture, at): NodeJson => ({
-      ...{ ID: `id${at}`, Version: { Index: 1 }, Status: { State: 'ready' } },
-      Spec: { Role: at === 0 ? 'manager' : 'worker', Availability: 'active' },
-      Description: { Hostname: `n${at}`, Platform: { OS: 'linux', Architecture } },
-    }),
-  );
   const choose = (constraints: string[], allowed: string[] = [], present?: string) =>
     choosePlatform(countPlatforms(nodes, constraints), allowed, present);
   t.equal(choose([]), 'linux/arm64');
@@ -221,4 +228,43 @@ esac`,
     ...['--format=docker', '--', '/c', 'value', '1', 'FROM x'],
   ]);
   await t.rejects(build('linux/amd64'), { message: /for linux\/arm64 instead of linux\/amd64/ });
+});
+
+t.test('a stack is checked before its builds, and a base is built before its users', async (t) => {
+  const env = fakePrograms(t, {
+    podman: `case "$1 $2" in
+  build*) echo "$*" >>seen ;;
+  'image inspect') echo '{"Id": "1", "Os": "linux", "Architecture": "arm64", "RootFS": {}}' ;;
+esac`,
+    seen: '',
+  });
+  const engine = await LocalEngine.find(env, signal);
+  const supply = (services: object) => {
+    writeFileSync(join(env.PATH, 'seen'), '');
+    const context = { stack: 'st', folder: env.PATH, home: '/', warn() {} };
+    const stack = convertStack(checkCompose({ services }), context);
+    const planned = stack.services.map((one) => ({ ...one, present: undefined, after: [] }));
+    // The engine saves nothing, so the swarm is not asked.
+    const session = { engine, nodes, isQuiet: true, print() {} } as unknown as ImageSession;
+    const options = { variablesOf: () => () => undefined, pushesImages: false };
+    return supplyImages({} as SwarmApi, session, stack, planned, options);
+  };
+  const builds = () => readFileSync(join(env.PATH, 'seen'), 'utf8').split('\n').filter(Boolean);
+  const from = (base: string) => ({ build: { additional_contexts: [`b=service:${base}`] } });
+  for (const [services, message] of [
+    [{ a: { build: '.' }, b: { build: 'absent' } }, /b\.build\.context: no folder .*absent exists/],
+    [{ a: { build: 'seen' } }, /seen is not a folder/],
+    [{ a: { build: { dockerfile: 'D' } } }, /a\.build\.dockerfile: no file .*D exists/],
+    [{ a: { build: '.', platform: 'linux/s390x' } }, /services\.a: the nodes are/],
+    [{ a: from('b'), b: from('a') }, /the builds need each other/],
+  ] as const) {
+    await t.rejects(supply(services), { message });
+    t.strictSame(builds(), []);
+  }
+  await t.rejects(supply({ a: from('b'), b: { build: '.' } }), { message: /cannot save/ });
+  t.match(builds(), {
+    length: 2,
+    0: /--platform=linux\/arm64 --tag=shoal.invalid\/st_b:latest/,
+    1: /--build-context=b=docker-image:..shoal.invalid\/st_b /,
+  });
 });

@@ -107,7 +107,7 @@ export class LocalEngine {
     given: NodeJS.ProcessEnv,
     signal: AbortSignal,
   ): AsyncGenerator<LocalEngine> {
-    const chosen = given['SHOAL_BUILDER']?.trim() ?? '';
+    const chosen = given['SHOAL_BUILDER']?.trim().replace(/^\//, 'unix:///') ?? '';
     const env = { ...given };
     for (const name of REDIRECTING) delete env[name];
     if (!chosen.startsWith('tcp://')) for (const name of TLS_VARIABLES) delete env[name];
