@@ -198,9 +198,18 @@ function secretsOf(
   });
 }
 
+/** Returns `linux/arm64` for `arm64`, as docker does. */
+export function readPlatform(text: string): string {
+  const platform = text.trim().toLowerCase();
+  return /\/|^(linux|windows|darwin)$/.test(platform) ? platform : `linux/${platform}`;
+}
+
 function platformsOf(name: string, { platform }: ComposeService, build: ComposeBuild) {
   const [key, given] = platform ? ['platform', [platform]] : ['build.platforms', build.platforms];
-  const all = (given ?? []).map((one) => String(one).trim().toLowerCase());
+  // The name of the system alone allows every architecture.
+  const all = (given ?? [])
+    .map((one) => readPlatform(String(one)))
+    .filter((one) => one !== 'linux');
   const usable = all.filter((one) => PLATFORM.test(one));
   if (usable.length > 0 || all.length === 0) return usable;
   throw specError(

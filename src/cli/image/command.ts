@@ -1,6 +1,7 @@
 import type { Command } from 'commander';
-import { formatBuiltImage } from '../../base/images.js';
 import { shortImageName } from '../../base/image-name.js';
+import { formatBuiltImage } from '../../base/images.js';
+import { readPlatform } from '../compose/build.js';
 import { clientOf, SOCKET_FLAG } from '../flags.js';
 import { platformOf } from './local-engine.js';
 import { choosePlatform, countPlatforms } from './platform.js';
@@ -19,7 +20,7 @@ function push(name: string, flags: PushFlags): Promise<void> {
     const local = await engine.inspect(name);
     if (local === undefined) throw engine.failure(`has no image ${name}: pull or build it first`);
     const counts = countPlatforms(nodes);
-    const allowed = flags.platform === undefined ? [] : [flags.platform.trim().toLowerCase()];
+    const allowed = flags.platform === undefined ? [] : [readPlatform(flags.platform)];
     const platform = choosePlatform(counts, allowed, platformOf(local));
     await withSavedImage(engine, local, platform, async (saved) => {
       const image = formatBuiltImage(shortImageName(name), saved.configDigest);

@@ -41,7 +41,7 @@ services:
       network: host
       no_cache: "yes"
       no_cache_filter: deps
-      platforms: [windows/amd64, " Linux/ARM64/v8"]
+      platforms: [windows/amd64, " Linux/ARM64/v8", amd64]
       privileged: true
       provenance: mode=max
       pull: true
@@ -83,7 +83,7 @@ t.test('each key of build is applied or named', async (t) => {
       ],
       bases: [['base', 'base']],
     },
-    platforms: ['linux/arm64/v8'],
+    platforms: ['linux/arm64/v8', 'linux/amd64'],
     tags: ['web:dev'],
   });
   t.strictSame(
@@ -179,7 +179,7 @@ t.test('a wrong build is refused with its line', async (t) => {
     ['build: {shm_size: big}', /build\.shm_size: invalid size/],
     ['build: {additional_contexts: [b=service:b]}', /no service 'b'/],
     ['build: {additional_contexts: [b]}', /the context is missing/],
-    ['build: ., platform: arm', /a\.platform: no node can run 'arm'/],
+    ['build: ., platform: windows', /a\.platform: no node can run 'windows'/],
   ] as const) {
     const text = `services:\n  a: {${keys}}\nsecrets: {outer: {external: true}}`;
     t.throws(() => load(t, { 'compose.yml': text }), { message }, keys);
