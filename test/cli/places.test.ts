@@ -17,9 +17,9 @@ const EXPECTED: Readonly<Record<Place, string>> = {
     service create update scale rollback ls ps inspect rm logs exec rebalance run; stack deploy ls services ps rm;
     secret create ls inspect rm; config create ls inspect rm; volume ls export import move pin release rm;
     network attachments create ls inspect rm prune connect disconnect move-ingress; policy check suggest;
-    swarm init join leave join-token update unlock-key unlock ca list; node ls ps inspect update promote demote rm;
+    swarm init join leave join-token update unlock-key unlock ca list; node ls ps inspect update promote demote rm add upgrade;
     snapshot save inspect restore; doctor; trace; capture; host show; report; fault add ls rm; gameday;
-    bench mesh ports control names`,
+    bench mesh ports control names; image push; https routes ls renew rotate`,
   'beside-agent': 'run; network attach detach; swarm manage',
   node: 'agent; install; uninstall; shutdown',
   here: `stack config; hello; swarm create; plugin install uninstall; completion; version; dial-stdio;
@@ -107,7 +107,8 @@ t.test('on macOS', async (t) => {
       join(dirname(path), name),
     ),
   );
-  const linuxOnly = ['../agent/diagnose/host-checks.js'];
+  // Only a node loads these, when its agent does not answer.
+  const linuxOnly = ['../agent/diagnose/host-checks.js', '../agent/host/data-dir.js'];
   const modules = [...own, ...lazy].filter((path) => !linuxOnly.includes(relative(cli, path)));
   const script = 'for (const path of process.argv.slice(1)) await import(path)';
   const load = (paths: string[]) => run('node', '--input-type=module', '-e', script, ...paths);

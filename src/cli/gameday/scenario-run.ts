@@ -7,7 +7,7 @@ import {
   parseFault,
   planFault,
   selectNodes,
-} from '../../fault/index.js';
+} from '../../fault/plan-index.js';
 import { environmentFor } from '../client/address.js';
 import type { AgentClient } from '../client/agent-client.js';
 import { CliError } from '../error.js';

@@ -10,7 +10,7 @@ import {
   type FaultRequest,
   faultRequestSchema,
   parseFault,
-} from '../../fault/index.js';
+} from '../../fault/plan-index.js';
 import { Budget } from '../compose/budget.js';
 import { formatPath, located } from '../compose/locations.js';
 import { nameOfFile, readYamlFile } from '../compose/yaml-file.js';
