@@ -21,6 +21,20 @@ t.test('a member at rest sends little more than its heartbeat, also after a fail
   }
 });
 
+t.test('heartbeats at rest follow each other at once, so that a member wakes once', async (t) => {
+  for (const seed of seeds) {
+    const world = idleWorld(16, seed);
+    world.run(world.nowMs + 30_000);
+    const counts = Array.from({ length: 100 }, () => {
+      const { packets } = world;
+      world.run(world.nowMs + 100);
+      return world.packets - packets;
+    });
+    const inWaves = counts.toSorted((a, b) => b - a).slice(0, 20);
+    t.ok(inWaves.reduce((a, b) => a + b) >= 16 * 9, `seed ${seed}`);
+  }
+});
+
 t.test('rest delays the detection of failures by little', async (t) => {
   const faults: [string, number, (world: SwimWorld, lost: string[]) => void, number][] = [
     ['exit', 0, (world) => world.kill('n1'), 500],

@@ -357,7 +357,7 @@ export class Membership implements Core<SwimInput, SwimReady> {
     for (const message of packet.messages) this.#onMessage(source, packet, message, nowMs);
     this.#correctSender(source, packet, nowMs);
     this.#table.get(packet.from)?.reachability.onPacket(source);
-    this.#prober.onPacket(packet.from, nowMs);
+    this.#prober.onPacket(packet, nowMs);
     this.#updateIndirect(packet.from);
     if (isFirstContact) this.#queue.put(this.#ownUpdate());
   }

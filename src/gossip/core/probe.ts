@@ -1,6 +1,6 @@
 import type { Prng } from '../../base/prng.js';
 import { type Endpoint, sameEndpoint } from '../wire/endpoint.js';
-import type { Message } from '../wire/packet.js';
+import type { Message, Packet } from '../wire/packet.js';
 import type { MemberId } from '../wire/update.js';
 import type { SwimConfig } from './config.js';
 import type { Awareness } from './lifeguard.js';
@@ -172,9 +172,9 @@ export class Prober {
     else this.#probe.nextMs = this.#probe.endMs;
   }
 
-  onPacket(from: MemberId, nowMs: number): void {
-    this.#watch.onPacket(from, nowMs);
-    this.#silence.cancel(from);
+  onPacket(packet: Packet, nowMs: number): void {
+    this.#watch.onPacket(packet, nowMs);
+    this.#silence.cancel(packet.from);
   }
 
   remove(member: MemberId): void {

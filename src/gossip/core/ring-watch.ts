@@ -1,4 +1,5 @@
 import type { Prng } from '../../base/prng.js';
+import type { Packet } from '../wire/packet.js';
 import type { MemberId } from '../wire/update.js';
 import type { SwimConfig } from './config.js';
 import type { Awareness } from './lifeguard.js';
@@ -7,7 +8,9 @@ import type { Outbox } from './outbox.js';
 import { ringPositionOf } from './update.js';
 
 /** A heartbeat is overdue after this many intervals. */
-const OVERDUE_INTERVALS = 1.05;
+const OVERDUE_INTERVALS = 1.075;
+/** A member sends its heartbeat when that of its successor arrives, but within these intervals after its last one. */
+const FOLLOW_INTERVALS = { min: 0.2, max: 1.025 };
 /** A member finds this many lost hosts that follow it on the ring in a row. */
 const SUCCESSORS = 8;
 
@@ -16,6 +19,9 @@ const SUCCESSORS = 8;
  *
  * At rest, a heartbeat (a packet without messages) replaces ping and ack. A successor that sends none is pinged.
  * If it does not answer, the next one is pinged too, because that one's watcher may be lost.
+ *
+ * Heartbeats pass along the ring as a wave, so that a member wakes once to receive and to send. The last member on the
+ * ring starts it.
  */
 export class RingWatch {
   readonly #intervalMs: number;
@@ -29,6 +35,7 @@ export class RingWatch {
   #successors: KnownMember[] = [];
   #checkAtMs = Number.POSITIVE_INFINITY;
   #heartbeatAtMs = Number.POSITIVE_INFINITY;
+  #followFromMs = Number.POSITIVE_INFINITY;
 
   constructor(
     config: SwimConfig,
@@ -66,23 +73,27 @@ export class RingWatch {
   }
 
   rest(nowMs: number): void {
-    this.#heartbeatAtMs = nowMs;
+    if (!this.isResting) this.#heartbeatAtMs = nowMs;
   }
 
   wake(): void {
     this.#heartbeatAtMs = Number.POSITIVE_INFINITY;
   }
 
-  onPacket(from: MemberId, nowMs: number): void {
-    if (this.isResting && from === this.#watched)
-      this.#checkAtMs = nowMs + OVERDUE_INTERVALS * this.#intervalMs;
+  onPacket({ from, messages }: Packet, nowMs: number): void {
+    if (!this.isResting || from !== this.#watched) return;
+    this.#checkAtMs = nowMs + OVERDUE_INTERVALS * this.#intervalMs;
+    // The timeout that follows also moves Node's own timer, which would still fire for a cancelled deadline.
+    if (messages.length === 0 && nowMs >= this.#followFromMs) this.#heartbeatAtMs = nowMs;
   }
 
   /** @returns The successor, if it must be checked now. */
   onTimeout(nowMs: number): KnownMember | undefined {
     if (nowMs >= this.#heartbeatAtMs) {
-      this.#heartbeatAtMs = nowMs + this.#intervalMs;
-      this.#findNeighbors();
+      const isLast = (this.successors[0]?.ringPosition ?? 0) <= this.#position;
+      const { min, max } = isLast ? { min: Number.POSITIVE_INFINITY, max: 1 } : FOLLOW_INTERVALS;
+      this.#followFromMs = nowMs + min * this.#intervalMs;
+      this.#heartbeatAtMs = nowMs + max * this.#intervalMs;
       if (this.#predecessor !== undefined)
         this.#out.sendBare(this.#predecessor.update.endpoint, []);
     }

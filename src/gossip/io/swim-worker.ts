@@ -35,9 +35,9 @@ export type FromSwimWorker =
   | { readonly kind: 'left' };
 
 /** Statistics are written when the thread is awake anyway; the timer is for a member without traffic. */
-const STATS_INTERVAL_MS = { min: 900, max: 5_000 };
+const STATS_INTERVAL_MS = { min: 900, quiet: 4_500, max: 6_000 };
 const STATS_BYTES_MAX = 16_384;
-/** Round trips wake the main thread: after this many intervals without a change of members, only once in as many. */
+/** After this many intervals without a change of members, reports are rarer. Only every other one has round trips then. */
 const QUIET_INTERVALS = 10;
 
 /** Latest round trips that are not sent yet. */
@@ -53,6 +53,7 @@ async function run(): Promise<void> {
   const shell = await SwimNode.open(workerData as SwimNodeConfig, {
     onChanges: (changes) => {
       intervals = 0;
+      reportFromMs = Math.min(reportFromMs, nowMs() + STATS_INTERVAL_MS.min);
       post({ kind: 'changes', changes });
     },
     onStep: () => nowMs() >= reportFromMs && report(),
@@ -68,14 +69,17 @@ async function run(): Promise<void> {
   const stats = new SharedJson<SwimNodeStats>(statsMemory);
   post({ kind: 'opened', stats: shell.stats(), statsMemory });
 
+  let timer: NodeJS.Timeout | undefined;
   report();
-  setInterval(report, STATS_INTERVAL_MS.max);
 
   function report(): void {
-    reportFromMs = nowMs() + STATS_INTERVAL_MS.min;
-    stats.write(shell.stats());
     intervals += 1;
-    if (intervals > QUIET_INTERVALS && intervals % QUIET_INTERVALS !== 0) return;
+    const isQuiet = intervals > QUIET_INTERVALS;
+    reportFromMs = nowMs() + STATS_INTERVAL_MS[isQuiet ? 'quiet' : 'min'];
+    clearTimeout(timer);
+    timer = setTimeout(report, STATS_INTERVAL_MS.max);
+    stats.write(shell.stats());
+    if (isQuiet && intervals % 2 !== 0) return;
     if (roundTrips.size > 0) post({ kind: 'roundTrips', roundTrips: [...roundTrips.values()] });
     roundTrips.clear();
   }

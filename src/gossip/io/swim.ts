@@ -65,7 +65,7 @@ export class Swim {
     this.#post({ kind: 'keys', keys });
   }
 
-  /** About one second old; without traffic up to five. */
+  /** The counts are about one second old, and up to six while the members do not change. */
   stats(): SwimNodeStats {
     this.#stats = this.#sharedStats.read() ?? this.#stats;
     return this.#stats;
