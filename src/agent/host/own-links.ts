@@ -1,5 +1,6 @@
 import { isIP } from 'node:net';
 import { networkInterfaces } from 'node:os';
+import { isShoalLink } from '../../dataplane/host/index.js';
 import {
   findLinkOfAddress,
   type Link,
@@ -8,7 +9,7 @@ import {
   watchLinks,
 } from '../../dataplane/io/index.js';
 
-/** Tasks add and remove links in bursts. */
+/** Container engines add and remove links in bursts. */
 const SETTLE_MS = 1000;
 
 export interface AddressLink {
@@ -28,7 +29,8 @@ export class OwnLinks {
 
   constructor(addresses: readonly string[], onChange: () => void) {
     this.setAddresses(addresses);
-    this.#unwatch = watchLinks(() => {
+    this.#unwatch = watchLinks((name) => {
+      if (isShoalLink(name)) return;
       this.#timer ??= setTimeout(() => {
         this.#timer = undefined;
         try {

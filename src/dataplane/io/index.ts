@@ -54,6 +54,7 @@ export {
   addBridge,
   addExternalVxlan,
   addVeth,
+  decodeLinkName,
   findLink,
   getLink,
   isolatePort,
@@ -70,7 +71,6 @@ export {
   decodeAttributes,
   type Message,
   NLM_F_DUMP,
-  readText,
   text,
 } from './netlink/message.js';
 export { queryNftSet } from './netlink/nft-sets.js';

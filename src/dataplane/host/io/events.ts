@@ -2,12 +2,12 @@ import { addHousekeeping } from '../../../base/io/housekeeping.js';
 import {
   decodeAttributes,
   decodeFilterQdisc,
+  decodeLinkName,
   type FilterQdisc,
   isAboutFloatingAddress,
   type Message,
   NETLINK_NETFILTER,
   Netlink,
-  readText,
 } from '../../io/index.js';
 import { legacyLayout } from './iptables.js';
 
@@ -28,10 +28,10 @@ const RTM = {
   DELTFILTER: 45,
   NEWNETCONF: 80,
 };
-const IFINFOMSG_BYTES = 16;
-const IFLA_IFNAME = 3;
 const RTMSG_BYTES = 12;
 const RTA_OIF = 4;
+const NETCONFMSG_BYTES = 4;
+const NETCONFA_IFINDEX = 1;
 
 const NFNLGRP_NFTABLES = 7;
 /** NFT_MSG_NEWSETELEM, DELSETELEM and NEWGEN: programs such as fail2ban change sets all the time. */
@@ -39,7 +39,7 @@ const IGNORED_NFT = new Set([0x0a0c, 0x0a0e, 0x0a0f]);
 const LEGACY_POLL_MS = 1000;
 
 export type HostEvent =
-  /** `isPart` is set if the event concerns a route, neighbour or filter, and not the link or an address. */
+  /** `isPart` is set if the event concerns a route, neighbour, filter or setting, and not the link or an address. */
   | { readonly kind: 'link'; readonly index: number; readonly name?: string; isPart?: true }
   /** The qdisc that holds the link's filters was deleted. */
   | { readonly kind: 'qdisc'; readonly index: number; readonly qdisc: FilterQdisc }
@@ -52,13 +52,16 @@ function eventOf({ type, body }: Message): HostEvent {
     case RTM.NEWRULE:
     case RTM.DELRULE:
       return { kind: 'rules' };
-    case RTM.NEWNETCONF:
-      return { kind: 'sysctls' };
-    case RTM.NEWLINK:
-    case RTM.DELLINK: {
-      const name = readText(decodeAttributes(body, IFINFOMSG_BYTES).get(IFLA_IFNAME));
-      return { kind: 'link', index, name };
+    case RTM.NEWNETCONF: {
+      // A change has one setting besides the index. A new link has all, and also causes events of its own.
+      const settings = decodeAttributes(body, NETCONFMSG_BYTES);
+      if (settings.size <= 2) return { kind: 'sysctls' };
+      const link = settings.get(NETCONFA_IFINDEX)?.readInt32LE() ?? 0;
+      return { kind: 'link', index: link, isPart: true };
     }
+    case RTM.NEWLINK:
+    case RTM.DELLINK:
+      return { kind: 'link', index, name: decodeLinkName(body) };
     case RTM.NEWADDR:
     case RTM.DELADDR:
       return { kind: 'link', index };

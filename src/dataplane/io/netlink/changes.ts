@@ -1,5 +1,6 @@
 import { isErrno } from '../sys.js';
 import { isAboutFloatingAddress } from './addresses.js';
+import { decodeLinkName } from './links.js';
 import { AF_INET6, decodeAttributes, type Message, u32 } from './message.js';
 import { Netlink } from './socket.js';
 
@@ -58,10 +59,10 @@ export function watchAddresses(onChange: () => void): () => void {
   return () => netlink.close();
 }
 
-/** Reports that a link was added, changed or removed. @returns A function that stops it. */
-export function watchLinks(onChange: () => void): () => void {
+/** Reports the name of a link that was added, changed or removed. @returns A function that stops it. */
+export function watchLinks(onChange: (name: string) => void): () => void {
   const netlink = new Netlink();
-  netlink.subscribe([RTNLGRP_LINK], onChange);
+  netlink.subscribe([RTNLGRP_LINK], (message) => onChange(decodeLinkName(message.body)));
   return () => netlink.close();
 }
 

@@ -125,6 +125,9 @@ function encodeSettings(settings: LinkSettings): Buffer[] {
   ];
 }
 
+export const decodeLinkName = (body: Buffer) =>
+  readText(decodeAttributes(body, IFINFOMSG_BYTES).get(IFLA.IFNAME));
+
 function decodeLink(body: Buffer): Link {
   const values = decodeAttributes(body, IFINFOMSG_BYTES);
   const info = decodeAttributes(values.get(IFLA.LINKINFO));
