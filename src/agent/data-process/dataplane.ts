@@ -25,6 +25,7 @@ import {
   type PolicyUpdate,
   readOverlayStats,
   type TablesUpdate,
+  TOTAL_INDEX,
 } from '../../dataplane/overlay/index.js';
 import {
   type Detour,
@@ -311,6 +312,13 @@ export class Dataplane {
           tableRefusals: this.kernel.policyRefusals,
         })
       : stats;
+  }
+
+  /** Returns two of the totals of `overlayStats`, at a fraction of its cost. */
+  sentFrames(): { readonly txFrames: number; readonly floodFrames: number } {
+    const read = (name: keyof typeof TOTAL_INDEX) => this.#counters[TOTAL_INDEX[name]] ?? 0;
+    const txFrames = read('txFrames') + (this.kernel?.sentFrames() ?? 0);
+    return { txFrames, floodFrames: read('floodFrames') };
   }
 
   /** VIP services whose tasks this node has ever ejected as outliers. */

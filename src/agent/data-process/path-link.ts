@@ -119,7 +119,7 @@ export class PathLink {
   /** Broadcasts do not count: idle interfaces send router solicitations. */
   #checkTraffic(): void {
     const { dataplane, rows } = this.#options;
-    const { txFrames, floodFrames } = dataplane.overlayStats().totals;
+    const { txFrames, floodFrames } = dataplane.sentFrames();
     const copiesMax = (floodFrames - this.#sent.floodFrames) * rows.of('pathPeers').size;
     if (txFrames - this.#sent.txFrames > copiesMax)
       dataplane.commandPaths({ kind: 'traffic', peer: undefined });

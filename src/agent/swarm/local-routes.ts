@@ -1,3 +1,4 @@
+import { addHousekeeping } from '../../base/io/housekeeping.js';
 import type { NetworkObject } from '../../base/swarm-model.js';
 import { type Assignments, blocksOfNode, subnetConflict } from '../../control/index.js';
 import { EGRESS_BRIDGE } from '../../dataplane/host/index.js';
@@ -35,7 +36,7 @@ interface LocalRoutesOptions {
 /** Follows the routes of this host, and finds overlays that overlap them. */
 export class LocalRoutes {
   readonly #options: LocalRoutesOptions;
-  readonly #timer: NodeJS.Timeout;
+  readonly #stopPolls: () => void;
   #routes: readonly string[];
   #checked: Assignments['networks'] | undefined;
   #conflicts: readonly string[] = [];
@@ -43,7 +44,7 @@ export class LocalRoutes {
   constructor(options: LocalRoutesOptions) {
     this.#options = options;
     this.#routes = underlayRoutes(options.state);
-    this.#timer = setInterval(() => this.refresh(), POLL_MS).unref();
+    this.#stopPolls = addHousekeeping(() => this.refresh(), POLL_MS);
   }
 
   get routes(): readonly string[] {
@@ -77,7 +78,7 @@ export class LocalRoutes {
   }
 
   close(): void {
-    clearInterval(this.#timer);
+    this.#stopPolls();
   }
 
   refresh(): void {

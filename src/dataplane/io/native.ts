@@ -22,6 +22,8 @@ const EGRESS_ROW_BYTES = 1024 * 1024 + 128 * 1024;
 const INGRESS_ROW_BYTES = 256 * 65_728;
 /** Interval between calls of `poll` while packets arrive. */
 const POLL_INTERVAL_MS = 100;
+/** `poll` follows this many batches of an interval at once, so that a path probe needs no second wake-up. */
+const EARLY_POLLS = 4;
 /** A super-frame in small segments, each with its headers. */
 const FINISHED_BYTES_MAX = 256 * 1024;
 const SOURCE_PORTS_MAX = 64;
@@ -74,6 +76,7 @@ export class NativePacketIo implements PacketIo {
   readonly #handle: NativeHandle;
   readonly #poll: () => boolean;
   readonly #sleepMs: () => number;
+  #hasRead = false;
   readonly #stats: Float64Array;
   readonly #egress = new PacketBatch(EGRESS_ROW_BYTES);
   readonly #ingress = new PacketBatch(INGRESS_ROW_BYTES);
@@ -212,15 +215,23 @@ export class NativePacketIo implements PacketIo {
     const native = this.#native;
     const handle = this.#handle;
     let intervalMs = POLL_INTERVAL_MS;
+    let dueMs = 0;
+    let earlyPolls = 0;
     for (;;) {
       const found = native.wait(handle, intervalMs);
+      this.#hasRead = false;
       // The underlay first: local TCP senders wait for the acknowledgements that it delivers.
       if ((found & UNDERLAY_READY) !== 0) this.#handleUnderlay(handler);
       if ((found & PORTS_READY) !== 0) this.#handlePorts(handler);
-      intervalMs = POLL_INTERVAL_MS;
-      if ((found & WOKEN) === 0) continue;
-      if (!this.#poll() || this.#stopping) return;
-      intervalMs = Math.max(POLL_INTERVAL_MS, Math.ceil(this.#sleepMs()));
+      const isWoken = (found & WOKEN) !== 0;
+      if (isWoken || (this.#hasRead && earlyPolls > 0)) {
+        earlyPolls = isWoken ? EARLY_POLLS : earlyPolls - 1;
+        if (!this.#poll() || this.#stopping) return;
+        intervalMs = Math.max(POLL_INTERVAL_MS, Math.ceil(this.#sleepMs()));
+        dueMs = performance.now() + intervalMs;
+      } else if (this.#hasRead) intervalMs = POLL_INTERVAL_MS;
+      else if (intervalMs > POLL_INTERVAL_MS)
+        intervalMs = Math.max(POLL_INTERVAL_MS, Math.ceil(dueMs - performance.now()));
     }
   }
 
@@ -231,6 +242,7 @@ export class NativePacketIo implements PacketIo {
       batch.clear();
       batch.rowCount = this.#native.readUnderlay(this.#handle);
       if (batch.rowCount === 0) return;
+      this.#hasRead = true;
       handler.ingress(batch);
       if (batch.outCount > 0) this.#native.performIngress(this.#handle, batch.outCount);
     }
@@ -241,6 +253,7 @@ export class NativePacketIo implements PacketIo {
     batch.clear();
     batch.rowCount = this.#native.readPorts(this.#handle);
     if (batch.rowCount === 0) return;
+    this.#hasRead = true;
     handler.egress(batch);
     if (batch.outCount > 0) this.#native.performEgress(this.#handle, batch.outCount);
   }

@@ -1,7 +1,12 @@
 export { FlowCounts } from '../core/flow-counts.js';
 export * from '../core/policy.js';
 export { type Mac, parseMac } from '../wire/ethernet.js';
-export { newOverlayCounters, type OverlayStats, readOverlayStats } from './core/counters.js';
+export {
+  newOverlayCounters,
+  type OverlayStats,
+  readOverlayStats,
+  TOTAL_INDEX,
+} from './core/counters.js';
 export {
   type DeriveStats,
   type LocalPort,

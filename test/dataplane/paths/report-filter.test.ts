@@ -25,3 +25,10 @@ t.test('drops only recent repetitions about a working path', async (t) => {
     );
   }
 });
+
+t.test('repetitions do not grow with the number of peers', async (t) => {
+  const filter = new ReportFilter();
+  const reports = Array.from({ length: 60 }, (_, id) => ({ ...WORKING, peer: { id } }) as never);
+  for (const report of reports) filter.passes(report, 0);
+  t.equal(reports.filter((report, i) => filter.passes(report, 60_000 + 1000 * i)).length, 4);
+});

@@ -324,6 +324,10 @@ export class KernelPath<Services extends KernelServices = KernelServices> {
     return this.#lastCounters ?? this.#started.programs.counters();
   }
 
+  sentFrames(): number {
+    return this.#lastCounters?.tx_frames ?? this.#started.programs.sentFrames();
+  }
+
   drops(): KernelDrops {
     return this.#lastDrops ?? this.#started.programs.drops();
   }

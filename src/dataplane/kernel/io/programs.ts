@@ -119,6 +119,11 @@ export class Programs {
     };
   }
 
+  /** Returns `tx_frames` of the counters, without reading the drops. */
+  sentFrames(): number {
+    return decodeCounters(this.#read('counters'), this.#baseline.counters).tx_frames;
+  }
+
   /** Returns the drops by reason since this object was created. */
   drops(): KernelDrops {
     return decodeDrops(this.#read('drops'), this.#baseline.drops);
