@@ -289,7 +289,10 @@ export class World {
     return JoinAttempt.start({
       token,
       remotes: this.remotes(),
-      node: { ...REGISTRATION, description: { ...this.registration.description, hostname: 'worker' } },
+      node: {
+        ...REGISTRATION,
+        description: { ...this.registration.description, hostname: 'worker' },
+      },
       dataDir: this.folder('node'),
       log: this.log,
       ...more,
