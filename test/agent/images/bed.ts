@@ -128,6 +128,20 @@ export class Bed {
     return call(this.node(to).socket, 'POST', path, body, headersOf(from));
   }
 
+  /** Sends a request whose response the caller reads, or not. */
+  send(from: string, to: string, path: string, body: object) {
+    const headers = { ...headersOf(from), 'content-type': 'application/json' };
+    return request({
+      socketPath: this.node(to).socket,
+      method: 'POST',
+      path,
+      headers,
+      agent: false,
+    })
+      .on('error', () => {})
+      .end(JSON.stringify(body));
+  }
+
   async post(id: string, path: string, body?: Buffer) {
     const sent = request({ socketPath: this.node(id).socket, method: 'POST', path });
     const [response] = await once(sent.end(body), 'response');

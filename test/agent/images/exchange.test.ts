@@ -1,6 +1,7 @@
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import { existsSync, readdirSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import type { ClientRequest } from 'node:http';
 import { join } from 'node:path';
 import { gzipSync } from 'node:zlib';
 import t from 'tap';
@@ -203,6 +204,27 @@ t.test('a transfer ends with its last task', async (t) => {
   for (const task of tasks) task.abort();
   await Promise.all([...ends, ...responses]);
   t.equal(responses.length, 1);
+});
+
+t.test('a node sends four blobs at a time, and a lost receiver frees its place', async (t) => {
+  const bed = await Bed.open(t, { m1: { bytesPerSecond: 4096 }, w1: {} });
+  bed.give('m1', BUILT, v1);
+  bed.state.assign('w1', BUILT);
+  const open = (digest: string) =>
+    bed.send('w1', 'm1', PEER_PATHS.content, { image: BUILT, digest, offset: 0 });
+  const statusOf = async (sent: ClientRequest) => (await once(sent, 'response'))[0].statusCode;
+  const slow = [1, 2, 3, 4].map(() => open(digestOf(base)));
+  t.strictSame(await Promise.all(slow.map(statusOf)), [200, 200, 200, 200]);
+  t.equal(await statusOf(open(v1.digest)), 202);
+  for (const sent of slow) sent.destroy();
+  // These receivers are gone before their answers begin.
+  for (const sent of slow.map(() => open(digestOf(base)))) sent.on('finish', () => sent.destroy());
+  await until('all places are free', 30_000, async () => {
+    const next = slow.map(() => open(digestOf(base)));
+    const statuses = await Promise.all(next.map(statusOf));
+    for (const sent of next) sent.destroy();
+    return statuses.every((status) => status === 200);
+  });
 });
 
 t.test('what cannot work says why', async (t) => {
