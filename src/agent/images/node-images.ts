@@ -54,7 +54,7 @@ export class NodeImages implements ImagePeers {
   readonly #folder: string;
   readonly #engineImages: EngineImages;
   #exchange: Promise<ImageExchange> | undefined;
-  #timer = setTimeout(() => void this.#tick(), TICK_MS).unref();
+  readonly #timer = setTimeout(() => void this.#tick(), TICK_MS).unref();
   #isClosed = false;
 
   constructor(options: Options) {

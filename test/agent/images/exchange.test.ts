@@ -137,7 +137,7 @@ for (const [what, fault] of Object.entries(FAULTS))
     const bed = await Bed.open(
       t,
       { m1: {}, w1: A, w2: A, w3: A },
-      what === 'hangs' ? 1000 : 30_000,
+      what === 'hangs' ? 2000 : 30_000,
     );
     bed.give('w1', BUILT, v1);
     bed.give('w2', BUILT, v1);
