@@ -32,8 +32,12 @@ export class CrowdedWorld extends RoundsWorld {
     const world = new CrowdedWorld({ ...config, detectMs: 2500 });
     for (const node of world.up()) world.boot(node);
     world.run(45_000);
-    world.#isCrowded = true;
+    world.#crowd();
     return world;
+  }
+
+  #crowd(): void {
+    this.#isCrowded = true;
   }
 
   override input(node: SimNode, input: RecordInput): void {

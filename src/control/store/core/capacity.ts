@@ -86,6 +86,13 @@ function checkPorts(
     );
 }
 
+/** @throws SwarmError `SWARM_EXHAUSTED`. */
+export function checkRoomForService(state: ReadonlyState): void {
+  const countMax = clusterLevel(state) < 8 ? 4_096 : 8_192;
+  if (state.size('service') >= countMax)
+    throw exhausted('service', `the swarm has ${countMax} services, and no room for more`);
+}
+
 export function isTaskTableFull(state: ReadonlyState): boolean {
   return state.size('task') >= TASKS_MAX;
 }

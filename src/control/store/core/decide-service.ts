@@ -11,7 +11,7 @@ import {
 import { SwarmError } from '../../../base/swarm-error.js';
 import type { NetworkObject } from '../../../base/swarm-model.js';
 import { AddressPlan } from './address-plan.js';
-import { checkCapacity } from './capacity.js';
+import { checkCapacity, checkRoomForService } from './capacity.js';
 import { checkHttp } from './decide-http.js';
 import { respecifyJob } from './decide-job.js';
 import {
@@ -23,12 +23,11 @@ import {
   touched,
 } from './decision.js';
 import { allocatePorts } from './ports.js';
-import { exhausted, invalid, notFound, precondition, refuse, unsupported } from './refuse.js';
+import { invalid, notFound, precondition, refuse, unsupported } from './refuse.js';
 import { checkServiceSpec, isJob, networksOf } from './service-spec.js';
 import type { Change, ReadonlyState } from './state.js';
 import { ingressOf } from './task-attachments.js';
 
-const SERVICES_MAX = 4_096;
 /** Limit of the registry credentials, in base64 characters. */
 const REGISTRY_AUTH_CHARS_MAX = 65_536;
 const EMPTY: Decision = { id: '', changes: [] };
@@ -50,8 +49,7 @@ export function createService(
       `service ${spec.name} already exists`,
     );
   checkHttp(state, spec, undefined);
-  if (state.size('service') >= SERVICES_MAX)
-    throw exhausted('service', `the swarm has ${SERVICES_MAX} services, and no room for more`);
+  checkRoomForService(state);
   const meta = newMeta(state, atMs);
   const { endpoint, changes } = endpointOf(state, spec, ports, undefined);
   const row: ServiceObject = {

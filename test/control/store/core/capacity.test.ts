@@ -154,3 +154,15 @@ t.test('patterns that an older leader cannot match wait for level 4', async (t) 
     t.notOk(needsLevel(value, 4), value);
   }
 });
+
+t.test('a swarm has room for 4,096 services, and from level 8 on for 8,192', async (t) => {
+  const bench = benchAt(7);
+  let count = 0;
+  const fill = (countMax: number) => {
+    while (count < countMax) bench.do(create(count++, replicas(0)));
+    t.throws(() => bench.do(create(count, replicas(0))), { message: `has ${countMax} services` });
+  };
+  fill(4096);
+  bench.do({ kind: 'cluster_level', level: 8 });
+  fill(8192);
+});
