@@ -1,4 +1,5 @@
 import { once } from 'node:events';
+import { existsSync } from 'node:fs';
 import { connect } from 'node:net';
 import { resolve } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
@@ -411,8 +412,9 @@ export class DataClient {
   async #connectStarted(started: ProxyProcess): Promise<[Connection, Hello]> {
     const endMs = performance.now() + START_MS_MAX;
     while (isRunning(started) && performance.now() < endMs) {
-      const connected = await this.#connect(started).catch(() => undefined);
-      if (connected !== undefined) return connected;
+      const connected =
+        existsSync(started.socketPath) && (await this.#connect(started).catch(() => undefined));
+      if (connected) return connected;
       await delay(START_POLL_MS);
     }
     const what = isRunning(started) ? 'did not answer' : 'exited';

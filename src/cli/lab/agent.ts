@@ -114,8 +114,8 @@ export async function untilAgentAnswers(node: LabNode, signal?: AbortSignal): Pr
   while (performance.now() < deadlineMs) {
     signal?.throwIfAborted();
     try {
-      await client.call('GET', '/_ping');
-      return;
+      // A failed request costs far more than this check, and the agents share the processor with it.
+      if (existsSync(node.socket)) return void (await client.call('GET', '/_ping'));
     } catch (error) {
       if (!(error instanceof CliError)) throw error;
     }
