@@ -69,6 +69,7 @@ t.test('every label that the source or the manual names is in the table', async 
   for (const known of [
     'shoal.service',
     'shoal.sock',
+    'shoal.invalid',
     'shoal.alow-from',
     MULTICAST_OPTION,
     ENCRYPTION_OPTION,
