@@ -2,7 +2,7 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import type { ProblemList } from '../../src/problems/index.js';
+import type { ProblemList, RouteStatus } from '../../src/problems/index.js';
 import { CADDY_IMAGE, findCaddies, importCaddyImage, whyNoCaddy } from '../support/caddy.js';
 import { Dockerd, whyNoDockerd } from '../support/dockerd.js';
 import { Pebble, whyNoPebble } from '../support/pebble.js';
@@ -102,6 +102,27 @@ t.test('names are served under load', { skip, timeout: 480_000 }, async (t) => {
     t.strictSame([caddyOn(0), caddyOn(1)], containers);
   });
 
+  await t.test('an update of the proxy fails no new connection', async (t) => {
+    const stop = await load([]);
+    await shoal(
+      'service',
+      'update',
+      '--force',
+      '--constraint-add',
+      'node.hostname!=node3',
+      '--update-monitor',
+      '1s',
+      'shoal-http',
+    );
+    const { failures } = await stop();
+    t.comment(JSON.stringify(failures));
+    t.strictSame(
+      failures.filter(([key]) => key.includes('new connection')),
+      [],
+    );
+    t.not(caddyOn(1), containers[1]);
+  });
+
   await t.test('an agent restarts without a reload, and Caddy without its agent', async (t) => {
     const stop = await load([CHAT]);
     await lab.lab.stopAgent('node2', 'SIGKILL');
@@ -135,9 +156,11 @@ t.test('names are served under load', { skip, timeout: 480_000 }, async (t) => {
     await lab.lab.startAgent('node1', {
       extraFlags: ['--engine-socket', engines[0]?.socket ?? ''],
     });
-    await until('all is served', WAIT_MS, async () => {
-      const { problems } = (await lab.call('node1', 'GET', '/shoal/v1/problems')) as ProblemList;
-      return caddyOn(0) !== '' && problems.every(({ severity }) => severity !== 'failure');
+    await until('all is served again', WAIT_MS, async () => {
+      const routes = (await lab
+        .call('node1', 'GET', '/shoal/v1/https/routes')
+        .catch(() => [])) as RouteStatus[];
+      return caddyOn(0) !== '' && routes.filter(({ state }) => state === 'served').length === 3;
     });
   });
 

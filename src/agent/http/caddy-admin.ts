@@ -1,6 +1,8 @@
-import { closeSync, constants, openSync } from 'node:fs';
+import { closeSync, constants, lstatSync, openSync } from 'node:fs';
 import { request } from 'node:http';
+import { PROXY_PORTS } from '../../base/http-routes.js';
 import { parseJson } from '../../base/json.js';
+import { listeningPorts, preferNewerListener } from '../../dataplane/io/index.js';
 
 /** asm-generic/fcntl.h has this value. */
 const O_PATH = 0o10000000;
@@ -30,6 +32,15 @@ export async function loadConfig(socketPath: string, config: string): Promise<Lo
   } finally {
     if (fd !== undefined) closeSync(fd);
   }
+}
+
+/** Makes the listeners of Caddy's next configuration take all new connections at once. It does nothing if no Caddy runs. */
+export function prepareReload(socketPath: string, netns: string): void {
+  const { uid } = lstatSync(socketPath, { throwIfNoEntry: false }) ?? {};
+  if (uid === undefined) return;
+  for (const port of listeningPorts(netns, 'tcp'))
+    if (port === PROXY_PORTS.http || port === PROXY_PORTS.https)
+      preferNewerListener(netns, port, uid);
 }
 
 function post(socketPath: string, body: string): Promise<{ status: number; text: string }> {

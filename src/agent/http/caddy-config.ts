@@ -2,11 +2,15 @@
  * This file derives Caddy's JSON configuration. Caddy expands `{…}` in most strings, so every text that comes from a user
  * has passed a syntax without braces (`base/http-values.ts`).
  */
+import { createHash } from 'node:crypto';
 import { formatHostPort } from '../../base/host-port.js';
 import { PROXY_PORTS, type Route } from '../../base/http-routes.js';
 import type { ServedSite } from './served-sites.js';
 
 const NS_PER_SECOND = 1e9;
+/** A client has this long from its connection to its first request, if a reload falls between them. */
+const HANDSHAKE_NS = 2 * NS_PER_SECOND;
+const MARKER_PORT_BASE = 2000;
 /** A token is base64url (RFC 8555 §8.3), so the answer cannot echo other text. */
 const CHALLENGE_PATTERN = '^/\\.well-known/acme-challenge/([A-Za-z0-9_-]+)$';
 /** Caddy replaces the three usual headers. A task may believe these too, or take `_` for `-` as CGI does. */
@@ -36,15 +40,15 @@ export interface CaddyInput {
 
 export const ADMIN_SOCKET = 'admin.sock';
 
-/** @param delaysStreamClose A reload leaves WebSockets open. Caddy before 2.7 refuses the field for that. */
-export function buildCaddyConfig(input: CaddyInput, delaysStreamClose: boolean): Json {
+/** @param isGraceful The next reload leaves WebSockets and handshakes alone. Caddy before 2.7 refuses this form. */
+export function buildCaddyConfig(input: CaddyInput, isGraceful: boolean): Json {
   const { sites, runFolder, httpsPort } = input;
   const forward = ({ routes }: ServedSite) =>
     routes.map((route) => ({
       ...(route.path !== '/' && { match: [{ path: [route.path, `${route.path}/*`] }] }),
       handle: [
         input.networkIds.has(route.networkId)
-          ? reverseProxy(route, delaysStreamClose)
+          ? reverseProxy(route, isGraceful)
           : respond(503, 'The proxy does not reach this service yet.'),
       ],
     }));
@@ -58,6 +62,7 @@ export function buildCaddyConfig(input: CaddyInput, delaysStreamClose: boolean):
   const pems = new Map(
     sites.flatMap(({ certificate: one }) => (one ? [[one.chainPem, one.keyPem]] : [])),
   );
+  const marker = isGraceful ? deriveMarker(input) : undefined;
   return {
     admin: {
       listen: `unix/${runFolder}/${ADMIN_SOCKET}`,
@@ -73,16 +78,16 @@ export function buildCaddyConfig(input: CaddyInput, delaysStreamClose: boolean):
         disable_ocsp_stapling: true,
       },
       http: {
+        ...(isGraceful && { shutdown_delay: HANDSHAKE_NS }),
         servers: {
-          http: server(
-            PROXY_PORTS.http,
-            ['h1'],
-            [...answerChallenges(input), ...sites.map((site) => routeOf(site, plain(site)))],
-          ),
+          http: server(PROXY_PORTS.http, marker, [
+            ...answerChallenges(input),
+            ...sites.map((site) => routeOf(site, plain(site))),
+          ]),
           https: {
             ...server(
               PROXY_PORTS.https,
-              ['h1', 'h2'],
+              marker,
               sites.map((site) => routeOf(site, site.certificate ? forward(site) : [])),
             ),
             tls_connection_policies: [{}],
@@ -93,13 +98,30 @@ export function buildCaddyConfig(input: CaddyInput, delaysStreamClose: boolean):
   };
 }
 
-function server(port: number, protocols: readonly string[], routes: readonly Json[]): Json {
+/**
+ * A server that shuts down drops the requests that it has not read yet. `shutdown_delay` keeps the old servers for
+ * these, but only those that lose an address in the reload. So each configuration has a loopback address of its own.
+ */
+function deriveMarker(input: CaddyInput): string {
+  const text = JSON.stringify(buildCaddyConfig(input, false));
+  const bytes = createHash('sha256').update(text).digest().subarray(0, 3);
+  return `127.${bytes.map((byte) => 1 + (byte % 254)).join('.')}`;
+}
+
+/** During that delay each answer ends its connection, so a busy client does not send into one that is being closed. */
+const CLOSE_WHEN_OLD: Json = {
+  match: [{ vars: { '{http.shutting_down}': ['true'] }, header: { Upgrade: null } }],
+  handle: [{ handler: 'headers', response: { set: { Connection: ['close'] } } }],
+};
+
+function server(port: number, marker: string | undefined, routes: readonly Json[]): Json {
+  const rest = { handle: [respond(404, 'No service has this name.')] };
   return {
-    listen: [`:${port}`],
-    protocols,
+    listen: [`:${port}`, ...(marker ? [`${marker}:${MARKER_PORT_BASE + port}`] : [])],
+    protocols: port === PROXY_PORTS.https ? ['h1', 'h2'] : ['h1'],
     automatic_https: { disable: true },
     read_header_timeout: 30 * NS_PER_SECOND,
-    routes: [...routes, { handle: [respond(404, 'No service has this name.')] }],
+    routes: [...(marker ? [CLOSE_WHEN_OLD] : []), ...routes, rest],
   };
 }
 
@@ -136,7 +158,7 @@ function redirect(httpsPort: number): Json {
   return { handler: 'static_response', status_code: 308, headers };
 }
 
-function reverseProxy({ address, port }: Route, delaysStreamClose: boolean): Json {
+function reverseProxy({ address, port }: Route, isGraceful: boolean): Json {
   return {
     handler: 'reverse_proxy',
     upstreams: [{ dial: formatHostPort({ address, port }) }],
@@ -147,6 +169,6 @@ function reverseProxy({ address, port }: Route, delaysStreamClose: boolean): Jso
     headers: {
       request: { set: { 'X-Real-Ip': ['{http.request.remote.host}'] }, delete: FORGEABLE_HEADERS },
     },
-    ...(delaysStreamClose && { stream_close_delay: 365 * 86_400 * NS_PER_SECOND }),
+    ...(isGraceful && { stream_close_delay: 365 * 86_400 * NS_PER_SECOND }),
   };
 }

@@ -5,7 +5,7 @@ import { compareTaskStates, type TaskObject } from '../../base/service-model.js'
 import type { Assignments } from '../../control/index.js';
 import { inNetnsOrHere } from '../../dataplane/io/index.js';
 import type { Attachments } from '../network/attachments.js';
-import { type LoadResult, loadConfig } from './caddy-admin.js';
+import { type LoadResult, loadConfig, prepareReload } from './caddy-admin.js';
 import { buildCaddyConfig, type CaddyInput } from './caddy-config.js';
 import { type ProxyFiles, RUN_FOLDER } from './proxy-files.js';
 import { digestSites, listServedSites } from './served-sites.js';
@@ -54,7 +54,7 @@ export class CaddyTask {
   #status: CaddyStatus = { missingNetworkIds: [] };
   #unsettledSinceMs: number | undefined;
   #loaded: string | undefined;
-  #delaysStreamClose = true;
+  #isGraceful = true;
   #last = Promise.resolve();
   #state: 'open' | 'closed' | 'detached' = 'open';
 
@@ -177,8 +177,13 @@ export class CaddyTask {
   async #load(input: CaddyInput): Promise<LoadResult> {
     const { files, log } = this.#deps;
     const { id } = this.#task;
-    const config = JSON.stringify(buildCaddyConfig(input, this.#delaysStreamClose));
+    const config = JSON.stringify(buildCaddyConfig(input, this.#isGraceful));
     if (config === this.#loaded) return { kind: 'loaded' };
+    try {
+      prepareReload(files.socketOf(id), this.#netns);
+    } catch (error) {
+      log.debug({ task: id, error: (error as Error).message }, 'HTTP proxy listeners not steered');
+    }
     const result = await loadConfig(files.socketOf(id), config);
     if (this.#isClosed) return result;
     if (result.kind === 'loaded') {
@@ -189,8 +194,8 @@ export class CaddyTask {
       // The version of the next Caddy is not known, and all accept this form.
       files.writeConfig(id, JSON.stringify(buildCaddyConfig(input, false)));
       this.#loaded = undefined;
-    } else if (this.#delaysStreamClose && result.error.includes('"stream_close_delay"')) {
-      this.#delaysStreamClose = false;
+    } else if (this.#isGraceful && result.error.includes('"stream_close_delay"')) {
+      this.#isGraceful = false;
       log.warn({ task: id }, 'Caddy before 2.7 closes WebSockets at each reload');
       return this.#load(input);
     }

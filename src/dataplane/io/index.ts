@@ -114,6 +114,7 @@ export { portTaken } from './portable-sys.js';
 export { InheritedSockets, listeningSockets, probeTransparentSockets } from './process-sockets.js';
 export { openTcpSocketWithMss, openTcpSocketWithSequence, RawSocket } from './raw-socket.js';
 export { applyReplayMarks, readReplayMarks, type WindowedKey } from './replay-marks.js';
+export { preferNewerListener } from './reuse-port.js';
 export { StaleDnat } from './stale-dnat.js';
 export { readStats, STATS_FIELDS } from './stats.js';
 export { catchStrayReplies } from './stray-replies.js';

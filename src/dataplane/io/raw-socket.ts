@@ -188,7 +188,7 @@ export class RawSocket {
   }
 }
 
-export function attachFilter(fd: number, filter: Filter): void {
+export function attachFilter(fd: number, filter: Filter, option = SO_ATTACH_FILTER): void {
   // `struct sock_fprog`, followed by the instructions that it points to. x64 and arm64 are little-endian.
   const head = 16;
   const program = Buffer.from(new ArrayBuffer(head + 8 * filter.length));
@@ -200,7 +200,7 @@ export function attachFilter(fd: number, filter: Filter): void {
     program.set([ifTrue, ifFalse], at + 2);
     program.writeUInt32LE(operand, at + 4);
   }
-  check(calls().setsockopt(fd, SOL_SOCKET, SO_ATTACH_FILTER, program, head), 'packet filter');
+  check(calls().setsockopt(fd, SOL_SOCKET, option, program, head), 'packet filter');
 }
 
 /** Opens a TCP socket whose SYN announces this maximum segment size. */

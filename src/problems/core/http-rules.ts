@@ -53,8 +53,7 @@ export const missingProxy: Rule = (scene) => {
       remedy: fault.remedy,
       since: createdAtMs === undefined ? undefined : { sinceMs: createdAtMs, isFirstSeen: true },
       patienceMs: fault.detail === undefined ? PATIENCE_MS.proxy : 0,
-      causes: ['quorum'],
-      explains: proxies.map(({ id }): Condition => `service ${id}`),
+      causes: ['quorum', ...proxies.map(({ id }): Condition => `service ${id}`)],
     },
   ];
 };

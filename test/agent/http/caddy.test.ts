@@ -1,7 +1,7 @@
 import { existsSync, readdirSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { loadConfig } from '../../../src/agent/http/caddy-admin.js';
+import { loadConfig, prepareReload } from '../../../src/agent/http/caddy-admin.js';
 import { ADMIN_SOCKET, buildCaddyConfig } from '../../../src/agent/http/caddy-config.js';
 import { listServedSites } from '../../../src/agent/http/served-sites.js';
 import type { RoutedService } from '../../../src/base/http-routes.js';
@@ -24,6 +24,13 @@ function service(host: string, port: number, more = {}, network = 'net'): Routed
     virtualIps: [{ networkId: network as NetworkId, address: '127.0.0.1/8' }],
   };
 }
+
+/** Each client waits between its connection and its request, as over a long distance. It prints `+` for an answer. */
+const SLOW_CLIENTS = `setInterval(() => {
+  const socket = require('node:net').connect(80, '127.0.0.1').on('error', () => {}).resume();
+  setTimeout(() => socket.write('GET / HTTP/1.0\\r\\n\\r\\n'), 200);
+  socket.on('close', () => process.stdout.write(socket.bytesRead > 0 ? '+' : '-'));
+}, 20); setTimeout(process.exit, 60000)`;
 
 const SERVICES = [
   service('shop.test,bücher.test', 8001),
@@ -61,6 +68,7 @@ for (const caddy of skip ? [] : findCaddies())
     const file = join(folder, 'caddy.json');
     const socket = join(folder, ADMIN_SOCKET);
     writeFileSync(file, configOf(false));
+    await netns.run(['sysctl', '-q', 'net.ipv4.tcp_migrate_req=1']);
     const home = scratch(t);
     const env = { HOME: home, XDG_CONFIG_HOME: home, XDG_DATA_HOME: home };
     const start = () => netns.start(t, [caddy.path, 'run', '--config', file], { env });
@@ -123,7 +131,20 @@ for (const caddy of skip ? [] : findCaddies())
     const delayed = await loadConfig(socket, configOf(true));
     if (caddy.keepsWebSockets) t.equal(delayed.kind, 'loaded');
     else t.match(delayed, { kind: 'refused', error: '"stream_close_delay"' });
-    t.equal((await loadConfig(socket, configOf(false, { httpsPort: 8443 }))).kind, 'loaded');
+    const clients = netns.start(t, [process.execPath, '-e', SLOW_CLIENTS]);
+    await until('the clients have begun', 30_000, () => clients.output().includes('+'));
+    prepareReload(socket, netns.path);
+    t.equal(
+      (await loadConfig(socket, configOf(caddy.keepsWebSockets, { httpsPort: 8443 }))).kind,
+      'loaded',
+    );
+    const { length } = clients.output();
+    await until('the clients go on', 30_000, () => clients.output().length > length + 30);
+    t.match(
+      (await clients.stop()).stdout,
+      /^\++$/,
+      'a reload drops no connection before its request',
+    );
     const broken = listServedSites(
       SERVICES,
       new Map([['shop.test', { chainPem, keyPem: root.key }]]),

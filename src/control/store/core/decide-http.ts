@@ -18,6 +18,7 @@ import {
   type ServiceObject,
   type ServiceSpec,
   taskName,
+  usesHostNetwork,
 } from '../../../base/service-model.js';
 import { SwarmError } from '../../../base/swarm-error.js';
 import type { Labels } from '../../../base/swarm-model.js';
@@ -51,6 +52,10 @@ export function checkHttp(
     throw invalid(
       'label shoal.http.proxy cannot be changed: remove the service, and create it again',
     );
+  if (isProxy(spec.labels) && !isOnOverlay(spec))
+    throw invalid(
+      'label shoal.http.proxy needs a task on an overlay network: publish its ports 80 and 443 in ingress mode, and leave out the network host',
+    );
   for (const name of listCertificateSecrets(spec.labels))
     if (findSecret(state, spec.labels, name) === undefined)
       throw invalid(
@@ -68,7 +73,22 @@ function describe(spec: ServiceSpec): string {
   const labels = Object.entries(spec.labels).filter(([name]) => name.startsWith('shoal.http.'));
   const { [NAMESPACE_LABEL]: stack } = spec.labels;
   const networkId = findRouteNetwork(networksOf(spec));
-  return JSON.stringify([labels.sort(), stack, networkId, spec.endpoint?.mode ?? 'vip']);
+  return JSON.stringify([
+    labels.sort(),
+    stack,
+    networkId,
+    spec.endpoint?.mode ?? 'vip',
+    isProxy(spec.labels) && isOnOverlay(spec),
+  ]);
+}
+
+function isOnOverlay(spec: ServiceSpec): boolean {
+  const networks = networksOf(spec);
+  const isPublished = spec.endpoint?.ports?.some(({ publishMode }) => publishMode === 'ingress');
+  return (
+    !usesHostNetwork({ networks }) &&
+    (isPublished === true || findRouteNetwork(networks) !== undefined)
+  );
 }
 
 function findSecret(state: ReadonlyState, labels: Labels, name: string) {

@@ -95,6 +95,7 @@ t.test('what cannot work is refused', async (t) => {
     [create(1, { host }, { ...on(1), endpoint: { mode: 'dnsrr' } }), 'needs a virtual IP'],
     [create(1, { host }, { ...on(1), mode: { kind: 'global-job' } }), 'this is a job'],
     [create(1, { host, proxy: 'true' }), 'the proxy to itself'],
+    [create(1, { proxy: 'true' }, on()), 'publish its ports 80 and 443'],
     [create(1, { host: '*.a.example' }), 'cannot order a certificate'],
     [create(1, { host, certificate: 'a.pem' }), 'secret a.pem, which does not exist'],
   ] as const)
@@ -177,8 +178,9 @@ t.test('proxies follow the networks of the routes, and hold none of them', async
     t.strictSame(attachProxies(bench.state, { atMs: 0 }).changes, []);
     return attached(bench);
   };
+  bench.network(4);
   bench.network(3, { ipam: [{ subnet: '172.30.0.0/30' }] });
-  bench.do(create(PROXY, { proxy: 'true' }, { mode: { kind: 'global' } }));
+  bench.do(create(PROXY, { proxy: 'true' }, { ...on(4), mode: { kind: 'global' } }));
   for (const n of [1, 2]) startProxy(bench, n);
   const before = bench.state.row('task', taskId(1));
   bench.do(create(1, { host: 'a.example' }, on(1, 2)));
