@@ -6,6 +6,7 @@ import { gzipSync } from 'node:zlib';
 import fc from 'fast-check';
 import t, { type Test } from 'tap';
 import { encodeTar } from '../../src/base/tar.js';
+import { AgentClient } from '../../src/cli/client/agent-client.js';
 import type { NodeJson } from '../../src/cli/client/docker-json.js';
 import type { SwarmApi } from '../../src/cli/client/swarm-api.js';
 import { convertStack } from '../../src/cli/compose/convert.js';
@@ -15,9 +16,10 @@ import { fingerprintOf } from '../../src/cli/image/fingerprint.js';
 import { LocalEngine } from '../../src/cli/image/local-engine.js';
 import { choosePlatform, countPlatforms } from '../../src/cli/image/platform.js';
 import { withSavedImage } from '../../src/cli/image/saved.js';
+import { ImageSender } from '../../src/cli/image/send.js';
 import type { ImageSession } from '../../src/cli/image/session.js';
 import { supplyImages } from '../../src/cli/stack/builds.js';
-import { scratch } from './shoal.js';
+import { fakeAgent, scratch } from './shoal.js';
 
 const { signal } = new AbortController();
 const digestOf = (bytes: Uint8Array) =>
@@ -267,4 +269,24 @@ esac`,
     0: /--platform=linux\/arm64 --tag=shoal.invalid\/st_b:latest/,
     1: /--build-context=b=docker-image:..shoal.invalid\/st_b /,
   });
+});
+
+t.test('an upload that cannot succeed ends with a remedy', async (t) => {
+  const options = { signal, print() {}, warn() {}, terminal: undefined, pausesMs: [1, 1] };
+  const senderOf = (socket: string) => new ImageSender(new AgentClient(socket), options);
+  const old = await fakeAgent(t, () => ({ status: 404, body: { message: 'page not found' } }));
+  await t.rejects(senderOf(old.socket).check(), { message: /upgrade all nodes to release 0\.5/ });
+
+  const saved = { configDigest: '', layers: [], blobs: new Map(), platform: '' };
+  for (const [line, attempts, message] of [
+    ['\n\n{"resu', 3, /upload of web broke off, and resumes when you repeat/],
+    ['\n{"error": "the disk is full"}\n', 1, /refused the image: the disk is full/],
+  ] as const) {
+    const { socket, calls } = await fakeAgent(t, ({ path }) => ({
+      status: 200,
+      body: path.endsWith('/missing') ? { missing: [] } : line,
+    }));
+    await t.rejects(senderOf(socket).send(saved, 'image', 'web'), { message });
+    t.equal(calls.length, 2 * attempts);
+  }
 });
