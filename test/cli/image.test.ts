@@ -138,9 +138,9 @@ t.test('a fingerprint changes with everything but times and history', async (t) 
   };
   t.equal(fingerprint(folder, layerOf({ seconds: 1e9 + 0.5 }), { ...config, ...later }), first);
   for (const change of [{ name: 'a'.repeat(121) }, { text: 'b' }, { mode: 0o755 }, { uid: 1 }])
-    t.not(fingerprint(folder, layerOf(change), config), first, Object.keys(change)[0]);
+    t.not(fingerprint(folder, layerOf(change), config), first, `${Object.keys(change)}`);
   for (const change of [{ architecture: 'arm64' }, { config: { Cmd: ['b'] } }])
-    t.not(fingerprint(folder, layer, { ...config, ...change }), first, Object.keys(change)[0]);
+    t.not(fingerprint(folder, layer, { ...config, ...change }), first, `${Object.keys(change)}`);
 
   const small = encodeTar([{ name: 'a', mode: 0o644, content: Buffer.alloc(700, 1) }]);
   const whole = fingerprint(folder, small);

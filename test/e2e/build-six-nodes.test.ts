@@ -40,7 +40,9 @@ t.test('six nodes get 200 MB without a registry', { skip, timeout: 900_000 }, as
   const readCounters = () =>
     Promise.all(
       lab.lab.nodes.map(async ({ netns }) => {
-        const [link] = JSON.parse(await must(['ip', '-n', netns, '-j', '-s', 'link', 'show', 'eth0']));
+        const [link] = JSON.parse(
+          await must(['ip', '-n', netns, '-j', '-s', 'link', 'show', 'eth0']),
+        );
         return Number(link.stats64.rx.bytes);
       }),
     );

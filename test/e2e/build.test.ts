@@ -79,7 +79,11 @@ t.test('a stack with build', { skip, timeout: 240_000 }, async (t) => {
   await t.test('an interrupted upload deploys nothing and leaves no files', async (t) => {
     const link = await relay(t, socket, 4 * MB, 'stall');
     const deploy = source.deploy(['--socket', link.socket]);
-    await until('the upload stalls', 60_000, () => link.hasFailed || deploy.child.exitCode !== null);
+    await until(
+      'the upload stalls',
+      60_000,
+      () => link.hasFailed || deploy.child.exitCode !== null,
+    );
     t.match(await deploy.stop('SIGINT'), { code: 130, stderr: /interrupted before any service/ });
     t.strictSame([await services(), readdirSync(source.temporary)], [[], []]);
   });

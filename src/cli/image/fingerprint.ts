@@ -51,7 +51,8 @@ function hashEntries(file: number, hash: Hash): void {
     if (header === undefined) {
       // The archive ends here. Whatever else may follow counts as it is.
       hash.update(block);
-      return copy(Number.POSITIVE_INFINITY);
+      copy(Number.POSITIVE_INFINITY);
+      return;
     }
     const padded = header.bytes + tarPaddingBytes(header.bytes);
     if (header.type === 'x' && padded <= buffer.length) {

@@ -134,7 +134,8 @@ class LocalImages {
     if (image === undefined) return void print(`${name} is not in ${engine.name}: nodes pull it`);
     const platform = platformFor(this.#session, service, [], platformOf(image));
     const key = hashOf(platform, image.Id);
-    if (!this.#known.has(key)) this.#known.set(key, { image, platform, name: shortImageName(name) });
+    if (!this.#known.has(key))
+      this.#known.set(key, { image, platform, name: shortImageName(name) });
     return this.#known.get(key);
   }
 
