@@ -191,11 +191,22 @@ t.test('hosts and names must be distinct', async (t) => {
     hostOf('clone', { identity: '2', hostname: 'A' }),
     hostOf('reinstalled', { identity: '3', hostname: 'old' }),
     hostOf('member', { identity: '4' }, { name: 'old', nodeId: 'id1' }),
+    hostOf('away', { identity: '6', hostname: 'old', hasSwarmState: true }),
+    hostOf('locked', { identity: '7' }, { name: 'old', state: 'locked' }),
     hostOf('renamed', { identity: '5' }, { name: 'new', state: 'inactive' }),
   ];
   t.match(
     hosts.map((host) => checkDuplicates(host, hosts, MEMBERS).join()),
-    [/^$/, /same host as a/, /host name A, as a has/, /'shoal node rm id1'/, /^$/, /^$/],
+    [
+      /^$/,
+      /same host as a/,
+      /host name A, as a has/,
+      /'shoal node rm id1'/,
+      /^$/,
+      /^$/,
+      /^$/,
+      /^$/,
+    ],
   );
 });
 

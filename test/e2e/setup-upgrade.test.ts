@@ -3,11 +3,11 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { readPackages } from '../../src/cli/setup/package.js';
-import { scratch } from './support/lab.js';
+import { scratch, skipUnless } from './support/lab.js';
 import { start, until } from './support/process.js';
 import { cannotRunSshHosts, SshHosts } from './support/ssh-hosts.js';
 
-const skip = cannotRunSshHosts;
+const skip = cannotRunSshHosts || skipUnless('nft', 'tc');
 const oldPackage = process.env['SHOAL_TEST_OLD_PACKAGE'];
 const add = `shoal node add ${oldPackage ? `--package ${oldPackage}` : ''}`;
 const SELECT = 'export SHOAL_HOST=ssh://root@a';
@@ -23,9 +23,17 @@ t.test('a swarm grows and is upgraded', { skip, timeout: 600_000 }, async (t) =>
   const listNodes = async (field: string) =>
     (await b.sh(`shoal node ls --format '{{.${field}}}'`)).split('\n');
 
+  const blockControlPort = (verdict: string) =>
+    c.sh(`nft 'add table inet test; add chain inet test in { type filter hook input priority 0; }
+      add rule inet test in tcp dport 2377 ${verdict}'`);
+
+  await t.test('more hosts than are checked at once give one sentence each', async (t) => {
+    const { stderr } = await site.run(`${add} ${'root@a root@b root@c '.repeat(4)}`);
+    t.match(stderr, /^Checking 12 hosts\n(error: .* name it once\n){9}shoal: 9 problems/);
+  });
+
   await t.test('a firewall is found before any change', async (t) => {
-    await c.sh(`nft 'add table inet test; add chain inet test in { type filter hook input priority 0; }
-      add rule inet test in tcp dport 2377 drop'`);
+    await blockControlPort('drop');
     const { code, stderr } = await site.run(`${add} root@a root@b root@c`);
     t.equal(code, 1);
     t.match(stderr, /^error: root@a cannot reach the control port of 192.0.2.3: open 2377\/tcp/m);
@@ -38,9 +46,20 @@ t.test('a swarm grows and is upgraded', { skip, timeout: 600_000 }, async (t) =>
     const first = start(t, site.laptop.argv(`echo $$ >/run/pid; exec ${add} root@a root@b root@c`));
     const findUpload = () => b.sh('find /opt -path "*/shoal-releases/*" -size +100k');
     await until('the upload to b', 60_000, async () => (await findUpload()) !== '');
-    await site.laptop.sh('kill -KILL $(cat /run/pid); tc qdisc del dev wire2 root');
+    await site.laptop.sh('kill -INT $(cat /run/pid); tc qdisc del dev wire2 root');
     await until('b deletes it', 60_000, async () => !(await b.sh('ls -A /opt/shoal-releases')));
+    t.match(await first.finished, { code: 130, stderr: /interrupted: repeat the command/ });
     t.notMatch(first.output(), /installed/);
+    const { code, stderr } = await site.run(`${add} --managers 1 root@a root@b root@c`);
+    t.equal(code, 0, stderr);
+  });
+
+  await t.test('a failed promotion leaves an odd number of managers', async (t) => {
+    await blockControlPort('reject with tcp reset');
+    const failed = await site.run(`${add} --timeout 10s root@a root@b root@c`);
+    t.match(failed, { code: 1, stderr: /stays a worker, because the manager . is not reachable/ });
+    t.equal(await a.sh("shoal node inspect -f '{{.Spec.Role}}' b c"), 'worker\nworker');
+    await c.sh('nft delete table inet test');
     const { code, stderr } = await site.run(`${add} root@a root@b root@c`);
     t.equal(code, 0, stderr);
     t.strictSame(await listNodes('ManagerStatus'), ['Leader', 'Reachable', 'Reachable']);

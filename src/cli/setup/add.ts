@@ -10,7 +10,7 @@ import { chooseByRoute, chooseFirstAddress, selectAddresses } from './addresses.
 import { checkDuplicates, checkMembership, compareVersions, hostnameOf } from './checks.js';
 import type { Host } from './host.js';
 import { countPromotions, findUnready, isManager, nameOf, versionOf } from './plan.js';
-import { Rollout, type RolloutFlags, unfinished } from './rollout.js';
+import { DRY_RUN_END, Rollout, type RolloutFlags, unfinished } from './rollout.js';
 import { CONTROL_PORT } from './scripts.js';
 import { findSwarm, Swarm } from './swarm.js';
 
@@ -50,7 +50,7 @@ export async function addNodes(texts: readonly string[], flags: AddFlags): Promi
   const isOrBecomesManager = (host: Host) =>
     host === first || promoted.includes(host) || host.agent?.isManager === true;
   printPlan(rollout, hosts, addresses, isOrBecomesManager);
-  if (flags.dryRun) return;
+  if (flags.dryRun) return rollout.progress.event(DRY_RUN_END);
 
   await rollout.stage(packages);
   await rollout.each([...packages], async ([host, one]) => {
@@ -60,7 +60,7 @@ export async function addNodes(texts: readonly string[], flags: AddFlags): Promi
   rollout.stopAtObstacles(REPEAT);
   const swarm = existing ?? (await createSwarm(rollout, first as Host, addresses));
   await joinSwarm(rollout, swarm, hosts, addresses);
-  for (const host of promoted) await promote(rollout, swarm, host);
+  await promote(rollout, swarm, promoted, probers);
   await conclude(rollout, swarm, hosts);
 }
 
@@ -235,18 +235,48 @@ async function joinSwarm(
   if (obstacle !== undefined) throw unfinished(`${obstacle}: see 'shoal doctor' on a manager`);
 }
 
-/** A promotion that does not complete is taken back, so that the number of managers is what the swarm can count on. */
-async function promote(rollout: Rollout, swarm: Swarm, host: Host): Promise<void> {
-  const findObstacle = async () => findUnready(await swarm.nodes(), [host.nodeId]);
-  const before = await rollout.waitFor(findObstacle);
-  if (before !== undefined) throw unfinished(`${host.name} stays a worker, because ${before}`);
-  await swarm.updateNode(host.nodeId, (spec) => ({ ...spec, Role: 'manager' }));
-  const after = await rollout.waitFor(findObstacle);
-  if (after === undefined) return rollout.progress.event(`${host.name}: is a manager`);
-  await swarm.updateNode(host.nodeId, (spec) => ({ ...spec, Role: 'worker' }));
-  throw unfinished(
-    `${host.name} stays a worker, because ${after}: open its port ${CONTROL_PORT}/tcp to all nodes, and repeat the command`,
-  );
+/** Promotes one host at a time. After a failure it takes back as many promotions as an odd number of managers needs. */
+async function promote(
+  rollout: Rollout,
+  swarm: Swarm,
+  hosts: readonly Host[],
+  probers: readonly Host[],
+): Promise<void> {
+  const setRole = (host: Host, Role: string) =>
+    swarm.updateNode(host.nodeId, (spec) => ({ ...spec, Role }));
+  for (const [at, host] of hosts.entries()) {
+    const before = await rollout.waitFor(async () =>
+      findUnready(await swarm.nodes(), [host.nodeId]),
+    );
+    if (before !== undefined) throw unfinished(`${host.name} stays a worker, because ${before}`);
+    await setRole(host, 'manager');
+    const prober = probers.find((other) => other !== host);
+    const after = await rollout.waitFor(() => findUnreachable(swarm, host, prober));
+    if (after === undefined) {
+      rollout.progress.event(`${host.name}: is a manager`);
+      continue;
+    }
+    await setRole(host, 'worker');
+    const previous = hosts[at - 1];
+    if (previous !== undefined && (await swarm.nodes()).filter(isManager).length % 2 === 0) {
+      await setRole(previous, 'worker');
+      rollout.progress.event(`${previous.name}: is a worker again`);
+    }
+    throw unfinished(
+      `${host.name} stays a worker, because ${after}: open its port ${CONTROL_PORT}/tcp to all nodes, and repeat the command`,
+    );
+  }
+}
+
+/** Raft also works over the connections that a manager opens itself, so being reachable there does not show an open port. */
+async function findUnreachable(swarm: Swarm, manager: Host, prober: Host | undefined) {
+  const nodes = await swarm.nodes();
+  const unready = findUnready(nodes, [manager.nodeId]);
+  if (unready !== undefined || prober === undefined) return unready;
+  const own = listManagerAddresses(nodes.filter(({ ID }) => ID === manager.nodeId));
+  const probes = await prober.probe(own);
+  if (probes.every(({ result }) => result === 'open' || result === 'unknown')) return undefined;
+  return `the manager ${hostnameOf(manager)} is not reachable from ${hostnameOf(prober)}`;
 }
 
 async function conclude(rollout: Rollout, swarm: Swarm, hosts: readonly Host[]): Promise<void> {

@@ -119,13 +119,16 @@ export function choosePackage<Package extends PackageFacts>(
   ];
 }
 
+/** Such a host should have an agent. Any other without one can be installed again. */
+const isSetUp = (facts: HostFacts) => facts.installation === 'deb' || facts.hasSwarmState;
+
 /** Returns what keeps a host from becoming, or from being, one of these members. */
 export function checkMembership(
   { facts, agent }: SurveyedHost,
   members: readonly Member[],
 ): string[] {
   const leave = "run 'shoal swarm leave' there first";
-  if (agent === undefined && (facts.installation === 'deb' || facts.hasSwarmState))
+  if (agent === undefined && isSetUp(facts))
     return [
       facts.installation === 'none'
         ? "has the keys of a swarm in /var/lib/shoal: run 'shoal install' there to use them, or move the folder away"
@@ -155,7 +158,9 @@ export function checkDuplicates(
   const earlier = hosts.slice(0, hosts.indexOf(host));
   const same = earlier.find(({ facts }) => facts.identity === host.facts.identity);
   if (same !== undefined) return [`is the same host as ${same.name}: name it once`];
-  if (host.agent?.state === 'active' || host.agent?.state === 'joining') return [];
+  // A member whose agent is away or locked would be told to remove its own node.
+  const mayBeMember = host.agent ? host.agent.state !== 'inactive' : isSetUp(host.facts);
+  if (mayBeMember) return [];
   const name = hostnameOf(host);
   const isNamesake = (other: string) => other.toLowerCase() === name.toLowerCase();
   const rename = "change it with 'hostnamectl set-hostname NAME'";

@@ -6,6 +6,7 @@ import { counted } from '../../problems/index.js';
 import type { SshDestination } from '../client/ssh-words.js';
 import { CliError, usage } from '../error.js';
 import { parseDurationFlag } from '../flags.js';
+import { exitCodeOfSignal } from '../foreground.js';
 import { formatBytes } from '../terminal/units.js';
 import { choosePackage, releaseOf } from './checks.js';
 import { Host } from './host.js';
@@ -20,6 +21,7 @@ export interface RolloutFlags {
   readonly socket?: string;
 }
 
+export const DRY_RUN_END = 'All checks have passed, and nothing was changed.';
 const HOSTS_AT_ONCE = 8;
 const POLL_MS = 500;
 
@@ -45,6 +47,13 @@ export class Rollout {
     if (other !== undefined)
       throw usage(`the packages have the versions ${release} and ${other}: give those of one`);
     this.release = release;
+    // Each connection logs out in a listener of `exit`, which a deadly signal would not call.
+    process.setMaxListeners(0);
+    for (const signal of ['SIGINT', 'SIGTERM'] as const)
+      process.once(signal, () => {
+        this.progress.event('shoal: interrupted: repeat the command to go on');
+        process.exit(exitCodeOfSignal(signal));
+      });
   }
 
   /** Notes obstacles, whose sentences lack the subject `name`. */

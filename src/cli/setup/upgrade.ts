@@ -15,7 +15,7 @@ import {
   sortForUpgrade,
   versionOf,
 } from './plan.js';
-import { Rollout, type RolloutFlags, unfinished } from './rollout.js';
+import { DRY_RUN_END, Rollout, type RolloutFlags, unfinished } from './rollout.js';
 import { findSwarm, type Swarm } from './swarm.js';
 
 interface UpgradeFlags extends RolloutFlags {
@@ -52,7 +52,7 @@ export async function upgradeNodes(texts: readonly string[], flags: UpgradeFlags
     throw unfinished(
       `nothing was changed, because ${before}: see 'shoal status', and correct that or add --ignore-problems`,
     );
-  if (flags.dryRun) return;
+  if (flags.dryRun) return progress.event(DRY_RUN_END);
   await rollout.stage(packages);
 
   // The leader may change meanwhile, so the order is decided again for each node.
