@@ -18,6 +18,9 @@ export function explainUsage(
   program: Command | undefined,
   argv: readonly string[],
 ): string {
+  const [, flag] = /^error: unknown option '(-H|--host|--context)\b/.exec(error.message) ?? [];
+  if (flag !== undefined && argv[0] !== 'agent')
+    return `${flag} stands before the command: write 'shoal ${flag} VALUE ${argv[0]} …'`;
   const path = program ? pathOf(resolveCommand(program, argv).command) : 'shoal';
   return `${error.message.replace(/^error: |\.$/g, '')}: see '${path} --help'`;
 }

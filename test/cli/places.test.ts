@@ -67,6 +67,7 @@ t.test('flags before the command name the agent', async (t) => {
     ['-H ssh://a status --socket /s', 'give only one of --socket, --host and --context'],
     ['-H ssh://a -c b status', 'give only one --host or --context'],
     ['-H root@a status', "tcp://HOST:PORT or unix:///PATH, not 'root@a'"],
+    ['node ls -H ssh://a', "-H stands before the command: write 'shoal -H VALUE node …'"],
     ['--context', "--context needs a value: see 'shoal --help'"],
   ] as const) {
     const { code, stderr } = await shoal(line.split(' '));

@@ -10,6 +10,7 @@ import { buffer } from 'node:stream/consumers';
 import t from 'tap';
 import { chooseAddress, environmentFor, parseAddress } from '../../src/cli/client/address.js';
 import { AgentClient } from '../../src/cli/client/agent-client.js';
+import { startOnTerminal } from './pty.js';
 import { scratch, shoal, startShoal, type Teardown, until } from './shoal.js';
 import { cannotRunSshd, setUpSshd } from './sshd.js';
 
@@ -160,6 +161,13 @@ t.test('over ssh', { skip: cannotRunSshd }, async (t) => {
     await until('the request', () => hanging === 1);
     child.kill('SIGKILL');
     await until('logout', () => sshd.connections().length === 0);
+  });
+
+  await t.test('on a terminal, ssh asks whether to trust a new host', async (t) => {
+    const terminal = startOnTerminal(t, `$SHOAL -H ssh://stranger${socket} secret ls`, env);
+    await until('the question', () => terminal.output().includes('(yes/no'));
+    terminal.type('yes\n');
+    t.match(await terminal.finished, { code: 0, output: /^ID +NAME/m });
   });
 
   await t.test("the user's own shared connection saves the login", async (t) => {

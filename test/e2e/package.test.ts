@@ -137,3 +137,13 @@ t.test('the tarball runs from any folder', { skip }, async (t) => {
   );
   t.match(unit, '\nEnvironment="PATH=/opt/100%%:/usr/local/sbin:');
 });
+
+t.test('npm installs the package on macOS, and its client runs', { skip }, async (t) => {
+  const prefix = scratch(t);
+  const asMac = "Object.defineProperties(process,{platform:{value:'darwin'},arch:{value:'arm64'}})";
+  const env = { NODE_OPTIONS: `--import=data:text/javascript,${asMac}` };
+  const install = `npm --global --prefix=${prefix} --offline --no-audit install ${out}/*.tgz`;
+  await must(['sh', '-c', install], { env, timeoutMs: 120_000 });
+  t.match(await must([join(prefix, 'bin/shoal'), 'version'], { env }), /darwin arm64/);
+  t.match(await must([join(prefix, 'bin/shoal'), 'gameday', '--list'], { env }), /leader-lost/);
+});

@@ -5,7 +5,7 @@ import { packageRoot } from '../../src/base/io/package-root.js';
 import { quoteWords } from '../../src/base/shell-words.js';
 import { cannotRunSshd, setUpSshd } from '../cli/sshd.js';
 import { shoalArgv, skipUnless, TestLab } from './support/lab.js';
-import { EVENT_TIMEOUT_MS, run, start, until } from './support/process.js';
+import { EVENT_TIMEOUT_MS, must, run, start, until } from './support/process.js';
 
 const skip = skipUnless('docker', 'curl', 'script') || cannotRunSshd;
 
@@ -149,4 +149,32 @@ t.test('a laptop uses a swarm', { skip, timeout: 900_000 }, async (t) => {
     await lab.lab.startAgent('node1', { extraFlags });
     t.match(await waiting.finished, { code: 0 });
   });
+});
+
+t.test('the cost of ssh is one login for each command', { skip }, async (t) => {
+  const lab = await TestLab.up(t, { nodes: 1 });
+  const { socket } = lab.lab.node('node1');
+  const sshd = setUpSshd(t);
+  const file = join(sshd.folder, 'compose.yml');
+  const service = (_: unknown, at: number) =>
+    `s${at}: {image: host, deploy: {replicas: 0}, command: [id]}`;
+  writeFileSync(file, `services: {${Array.from({ length: 10 }, service).join(', ')}}`);
+  const rounds = 5;
+  const measure = async (argv: readonly string[]) => {
+    const times: number[] = [];
+    while (times.length < rounds) {
+      const startMs = performance.now();
+      await must(argv, { env: { PATH: sshd.PATH } });
+      times.push(Math.round(performance.now() - startMs));
+    }
+    return times.sort((a, b) => a - b)[rounds >> 1];
+  };
+  t.comment(`ssh node true: ${await measure(['ssh', 'node', 'true'])} ms`);
+  for (const words of [['status'], ['stack', 'deploy', '--detach', '-c', file, 'ten']]) {
+    const logins = sshd.logins();
+    const local = await measure([...shoalArgv, '-H', `unix://${socket}`, ...words]);
+    const remote = await measure([...shoalArgv, '-H', `ssh://node${socket}`, ...words]);
+    t.comment(`${words[0]}: ${local} ms on the node, ${remote} ms over ssh`);
+    t.equal(sshd.logins() - logins, rounds);
+  }
 });

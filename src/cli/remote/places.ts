@@ -53,10 +53,10 @@ export async function checkPlace(
   const [path, place, { env }] = [pathOf(command), placeOf(command), process];
   const socket: string | undefined = command.getOptionValue('socket');
   if (address !== undefined) {
-    if (place === 'here')
+    if (place === 'here' && needsLinux(command))
       throw usage(`'${path}' acts only on this machine: give it no --host or --context`);
     if (socket !== undefined) throw usage('give only one of --socket, --host and --context');
-    command.setOptionValue('socket', address);
+    if (place !== 'here') command.setOptionValue('socket', address);
   }
   // Docker's settings say nothing about which host to install on.
   const isNamed = !socket && Boolean(address || env['SHOAL_SOCKET'] || env['SHOAL_HOST']);
