@@ -115,7 +115,9 @@ t.test('with a real sshd', { skip: cannotRunSshd }, async (t) => {
     ] as const;
     for (const [host, failure, message] of cases)
       await t.rejects(connect(host).run('true'), { detail: { failure }, message }, host);
-    await t.rejects(connect('node').run('exit 255'), { message: /^the ssh connection to node ended/ });
+    await t.rejects(connect('node').run('exit 255'), {
+      message: /^the ssh connection to node ended/,
+    });
     process.env['PATH'] = sshd.folder;
     await t.rejects(connect('node').run('true'), /cannot run ssh \(ENOENT\): install/);
   });
