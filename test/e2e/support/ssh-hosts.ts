@@ -87,7 +87,9 @@ export class SshHosts {
       ${NEW_HOST_KEY}
       ${hasEngine ? `mkdir /etc/docker; echo '{"storage-driver": "vfs"}' >/etc/docker/daemon.json; systemctl enable --now docker` : ''}
       cut -d' ' -f1,2 /etc/ssh/ssh_host_ed25519_key.pub`);
-    await this.laptop.sh(`echo '${name},${address},${address6} ${hostKey}' >>/run/.ssh/known_hosts`);
+    await this.laptop.sh(
+      `echo '${name},${address},${address6} ${hostKey}' >>/run/.ssh/known_hosts`,
+    );
     const sh = (script: string) => system.sh(script);
     const changeHostKey = async () => void (await sh(NEW_HOST_KEY));
     return { name, address, address6, system, sh, changeHostKey };
