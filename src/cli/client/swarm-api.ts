@@ -41,8 +41,10 @@ export class SwarmApi {
     return (await this.#client.call('GET', '/shoal/v1/overview')) as Overview;
   }
 
+  /** An agent before 0.5 has no routes. */
   async routes(): Promise<RouteStatus[]> {
-    return (await this.#client.call('GET', '/shoal/v1/https/routes')) as RouteStatus[];
+    const answer = this.#client.call('GET', '/shoal/v1/https/routes');
+    return (await answer.catch((error) => (notFound(error) ? [] : Promise.reject(error)))) as RouteStatus[];
   }
 
   async problems(): Promise<ProblemList> {
