@@ -10,6 +10,7 @@ export const urlOf = ({ scheme, host, path }: RouteStatus) =>
 export function describeRoute({ state, reason }: RouteStatus): string {
   const words = {
     served: 'served',
+    changing: 'changing',
     uncertified: 'served without a certificate so far',
     unserved: 'not served',
   };

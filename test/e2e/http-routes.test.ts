@@ -2,6 +2,7 @@ import { spawnSync } from 'node:child_process';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
+import { ProxyFiles } from '../../src/agent/http/proxy-files.js';
 import { issue } from '../support/certificates.js';
 import { appArgv, curl } from './support/https.js';
 import { skipUnless, TestLab } from './support/lab.js';
@@ -83,6 +84,11 @@ t.test('stacks are served by their names', { skip, timeout: 180_000 }, async (t)
   ))
     t.ok(code === 7 || code === 28, 'a stack reaches neither the other one nor the proxy');
   t.equal((await shoal('service exec blog_web ls /run/shoal/http')).code, 2, 'nor its files');
+  const { dataDir } = lab.lab.node('node1');
+  const proxyId = before
+    .split('\n')
+    .find((id) => id !== '' && new ProxyFiles(dataDir).hasConfig(id));
+  t.ok(proxyId);
   const keyLine = leaf.key.split('\n')[1] ?? '';
   const agents = lab.lab.nodes.map(({ name }) => join(lab.dir, name));
   t.equal(
@@ -116,4 +122,6 @@ t.test('stacks are served by their names', { skip, timeout: 180_000 }, async (t)
     async () => (await get('http://blog.test')).status === 404,
   );
   t.equal((await get('https://shop.example.test')).status, 200);
+  await lab.lab.down();
+  t.notOk(new ProxyFiles(dataDir).hasConfig(proxyId ?? ''), 'no key stays in memory');
 });

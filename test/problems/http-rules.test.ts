@@ -53,7 +53,7 @@ t.test('a name is served once each proxy has the present routes', async (t) => {
   t.equal(stateOf(factsOf()), 'https served');
   t.strictSame(problemsOf(factsOf()), []);
   for (const report of [caddy({ digest: 'old' }), {}]) {
-    t.equal(stateOf(factsOf(report)), 'https unserved the proxy on node4 loads a change');
+    t.equal(stateOf(factsOf(report)), 'https changing waiting for the proxy on node4');
     t.strictSame(problemsOf(factsOf(report)), []);
   }
   const services = [makeService([], 0), proxyWith(makeTask('running', 100))];

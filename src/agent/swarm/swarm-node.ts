@@ -33,6 +33,7 @@ import { hostAddresses } from '../host/interfaces.js';
 import type { Log } from '../host/log.js';
 import type { SavedSwarm, StateFile } from '../host/state-file.js';
 import { inWorkingFamily } from '../host/working-family.js';
+import { ProxyFiles } from '../http/proxy-files.js';
 import type { NodeDocker } from '../peers/peer-server.js';
 import type { Runtimes } from '../tasks/runtimes.js';
 import { ActiveSwarm } from './active-swarm.js';
@@ -358,6 +359,7 @@ export class SwarmNode {
       } else {
         const { runtimes, state, config, log } = this.#options;
         await removeLeftovers(runtimes.all, state.attachments, new HostState(config.dataDir, log));
+        new ProxyFiles(config.dataDir).keep(new Set());
       }
       await this.#local.close();
       await this.#forget();

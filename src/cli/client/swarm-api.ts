@@ -44,7 +44,9 @@ export class SwarmApi {
   /** An agent before 0.5 has no routes. */
   async routes(): Promise<RouteStatus[]> {
     const answer = this.#client.call('GET', '/shoal/v1/https/routes');
-    return (await answer.catch((error) => (notFound(error) ? [] : Promise.reject(error)))) as RouteStatus[];
+    return (await answer.catch((error) =>
+      notFound(error) ? [] : Promise.reject(error),
+    )) as RouteStatus[];
   }
 
   async problems(): Promise<ProblemList> {

@@ -1,6 +1,7 @@
 import { rmdirSync, rmSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
+import { ProxyFiles } from '../../agent/http/proxy-files.js';
 import { CliError, usage } from '../error.js';
 import {
   agentRuns,
@@ -335,6 +336,7 @@ export class Lab {
     for (const node of recorded) {
       rmSync(node.dataDir, { recursive: true, force: true });
       rmSync(node.socket, { force: true });
+      new ProxyFiles(node.dataDir).keep(new Set());
     }
     removeState(this.#dir);
     try {

@@ -138,7 +138,7 @@ export const unservedRoutes: Rule = (scene) =>
     };
   });
 
-/** Returns why some clients do not reach a proxy that has the present routes. */
+/** Returns why some clients do not reach a working proxy. */
 function describeProxies(facts: Facts, http: HttpFacts): string | undefined {
   const fault = findProxyFault(facts, http);
   if (fault !== undefined) return [fault.text, fault.detail].filter(Boolean).join(': ');
@@ -149,15 +149,19 @@ function describeProxies(facts: Facts, http: HttpFacts): string | undefined {
   for (const { name, report } of facts.nodes)
     for (const { code, object, text } of report?.notices ?? [])
       if (code === 'port_taken' && keys.has(object?.name ?? '')) return `${name}: ${text}`;
+  return undefined;
+}
+
+/** Returns the nodes whose proxy has not loaded the present routes and certificates. */
+function findBehind(facts: Facts, http: HttpFacts) {
   const hosts = new Set<string | undefined>(
-    proxies.flatMap(({ tasks }) => tasks.filter(isRunning).map(({ nodeId }) => nodeId)),
+    listProxies(facts).flatMap(({ tasks }) => tasks.filter(isRunning).map(({ nodeId }) => nodeId)),
   );
-  const behind = facts.nodes.filter(({ id, report }) => {
+  return facts.nodes.filter(({ id, report }) => {
     const digests = report?.httpProxies?.map(({ digest }) => digest) ?? [];
     const isCurrent = digests.length > 0 && digests.every((digest) => digest === http.digest);
     return hosts.has(id) && report !== undefined && !isCurrent;
   });
-  return behind.length === 0 ? undefined : `the proxy on ${listNodes(behind)} loads a change`;
 }
 
 /** Says for each route whether it is served as its labels ask. */
@@ -165,6 +169,7 @@ export function listRoutes(facts: Facts): RouteStatus[] {
   const { http } = facts;
   if (http === undefined) return [];
   const ofProxies = describeProxies(facts, http);
+  const behind = findBehind(facts, http);
   const services = new Map(facts.services.map((service) => [service.name, service]));
   const statuses = new Map(facts.certificates?.map((one) => [one.name, one]));
   return http.routes.map((route) => {
@@ -177,6 +182,12 @@ export function listRoutes(facts: Facts): RouteStatus[] {
     const scheme = hasCertificate || certificate === 'own' ? 'https' : 'http';
     const common = { host, path, service, port, certificate, scheme } as const;
     if (reason !== undefined) return { ...common, state: 'unserved', reason };
+    if (behind.length > 0)
+      return {
+        ...common,
+        state: 'changing',
+        reason: `waiting for the proxy on ${listNodes(behind)}`,
+      };
     const { issuer, notAfterMs = Infinity, failure, unreached, limit } = statuses.get(host) ?? {};
     if (notAfterMs <= facts.atMs)
       return { ...common, state: 'unserved', reason: 'its certificate has expired' };
