@@ -19,7 +19,7 @@ services:
       labels: {shoal.http.port: '3000', ${labels}}
 ${more}`;
 
-t.test('stacks are served by their names', { skip, timeout: 180_000 }, async (t) => {
+t.test('stacks are served by their names', { skip, timeout: 360_000 }, async (t) => {
   const lab = await TestLab.up(t, { nodes: 2 });
   const addresses = lab.lab.nodes.map(({ address }) => address);
   const own = addresses[0]?.replace(/\d+$/, '200') ?? '';

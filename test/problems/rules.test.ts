@@ -69,6 +69,10 @@ t.test('each code has a case in a real lab, or is known to have none', async (t)
     [
       'state_differs',
       'duplicate_address',
+      'http_proxy_missing',
+      // The labs of host names produce the next two.
+      'http_proxy_unconfigured',
+      'route_unserved',
       'policy_unenforced',
       'flows_uncounted',
       'unencrypted_path',
