@@ -479,14 +479,6 @@ export const LABELS = {
     ifInvalid: 'memory',
     help: 'where nodes keep a secret',
   },
-  'shoal.image-trust': {
-    ...SITE,
-    scopes: ['swarm'],
-    syntax: oneOf('workers', 'managers'),
-    default: 'workers',
-    ifInvalid: 'managers',
-    help: "which nodes may tell a worker what a registry's digest stands for",
-  },
   'shoal.reserved-subnets': {
     ...SITE,
     scopes: ['swarm'],

@@ -14,7 +14,7 @@ export type {
 export { RuntimeError, type RuntimeErrorDetail } from './core/runtime-error.js';
 export { type ChecksReady, TaskChecks } from './core/task-checks.js';
 export type { EndpointState, PublishedTask } from './core/task-input.js';
-export type { EngineSocket, ImageOrder, ImagePeers } from './engine/index.js';
+export type { EngineSocket, ImageOrder, ImagePeers, RegistryConfig } from './engine/index.js';
 export {
   EngineImages,
   EngineRuntime,

@@ -80,7 +80,7 @@ t.test('every label that the source or the manual names is in the table', async 
 });
 
 t.test('refuses the invalid values that 0.2 refuses, and no others', async (t) => {
-  const site = 'replace-after on-return secret-storage image-trust reserved-subnets';
+  const site = 'replace-after on-return secret-storage reserved-subnets';
   const checks =
     'check check.port check.path check.status check.interval check.timeout check.fall check.rise';
   const refused: Partial<Record<LabelScope, string>> = {

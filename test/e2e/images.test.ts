@@ -1,20 +1,22 @@
-import { execFileSync, spawn } from 'node:child_process';
+import { execFileSync } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
-import { createReadStream, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { createReadStream, existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { connect, createServer } from 'node:net';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
 import {
   type CommittedImage,
+  digestHex,
   formatBuiltImage,
   type MissingBlobs,
   type Outcome,
   UPLOAD_PATHS,
 } from '../../src/base/images.js';
 import { unpackSavedImage } from '../../src/base/io/saved-image.js';
+import { netnsPath } from '../../src/cli/lab/tools.js';
 import { openTcpListenerInNetns } from '../../src/dataplane/io/index.js';
-import { call } from '../api/harness.js';
+import { startRegistry } from '../agent/images/registries.js';
 import { Dockerd, TEST_IMAGE, whyNoDockerd } from '../support/dockerd.js';
 import { scratch, shoalArgv, skipUnless, TestLab } from './support/lab.js';
 import { must, run, until } from './support/process.js';
@@ -23,23 +25,11 @@ const skip = whyNoDockerd() ?? skipUnless('docker', 'docker-registry');
 const REGISTRY = '127.0.0.1:5000';
 const LAYER_BYTES = 3_000_000;
 
-/** Runs Debian's registry, and lets each engine reach it on its own loopback interface. */
-async function openRegistry(t: Test, engines: readonly Dockerd[]) {
-  const folder = scratch(t);
-  const socket = join(folder, 'sock');
-  const config = {
-    ...{ version: '0.1', log: { level: 'error', accesslog: { disabled: true } } },
-    storage: { filesystem: { rootdirectory: folder } },
-    http: { net: 'unix', addr: socket, secret: 'test' },
-  };
-  writeFileSync(join(folder, 'config.yml'), JSON.stringify(config));
-  const child = spawn('docker-registry', ['serve', join(folder, 'config.yml')], {
-    stdio: 'ignore',
-  });
+/** Runs Debian's registry, and lets each network namespace reach it on its own loopback interface. */
+async function openRegistry(t: Test, namespaces: readonly string[]) {
+  const { socket, stop } = await startRegistry(t, false);
   const registry = { sentBytes: 0, stopAtBytes: Number.POSITIVE_INFINITY };
-  const stop = () => child.kill('SIGKILL');
-  t.teardown(stop);
-  for (const { pid } of engines) {
+  for (const namespace of namespaces) {
     const relay = createServer((client) => {
       const server = connect(socket).on('error', () => client.destroy());
       client
@@ -53,11 +43,10 @@ async function openRegistry(t: Test, engines: readonly Dockerd[]) {
         server.destroy(new Error('stopped'));
       });
     });
-    const fd = openTcpListenerInNetns(`/proc/${pid}/ns/net`, '127.0.0.1', 5000);
+    const fd = openTcpListenerInNetns(namespace, '127.0.0.1', 5000);
     await once(relay.listen({ fd }), 'listening');
     t.teardown(() => void relay.close());
   }
-  await until('the registry answers', 30_000, () => call(socket, 'GET', '/v2/').catch(() => false));
   return registry;
 }
 
@@ -67,12 +56,15 @@ t.test('images travel between real engines', { skip, timeout: 300_000 }, async (
   for (const engine of [laptop, ...engines]) t.teardown(() => engine.remove());
   const docker = (engine: Dockerd, ...args: string[]) =>
     must(['docker', '-H', `unix://${engine.socket}`, ...args]);
-  const registry = await openRegistry(t, [laptop, ...engines]);
   // The manager has no engine, and its two workers are a site.
   const lab = await TestLab.up(t, { nodes: 3, managers: 1 }, (index) => [
     ...['--engine-socket', engines[index - 1]?.socket ?? 'none'],
     ...(index === 0 ? [] : ['--link-profile', 'wan']),
     ...(index === 2 ? ['--transfer-bytes-per-second', '700000'] : []),
+  ]);
+  const registry = await openRegistry(t, [
+    ...[laptop, ...engines].map(({ pid }) => `/proc/${pid}/ns/net`),
+    ...['node2', 'node3'].map((node) => netnsPath(lab.lab.node(node).netns)),
   ]);
   const on = (...args: string[]) => lab.dockerMust('node1', ...args);
   const ps = async (service: string) =>
@@ -202,6 +194,8 @@ t.test('images travel between real engines', { skip, timeout: 300_000 }, async (
     const absent = await push('cache:1', 1000);
     await create('db', image, '--mode', 'global', '--constraint', 'node.hostname==node2');
     await untilRunning('db', image, 1);
+    const kept = join(lab.lab.node('node1').dataDir, 'manifests', digestHex(image.split('@')[1] ?? ''));
+    await until('the manager keeps the manifest', 30_000, () => existsSync(kept));
     registry.stopAtBytes = registry.sentBytes + LAYER_BYTES / 2;
     await on(
       ...['service', 'update', '-d', '--no-resolve-image'],

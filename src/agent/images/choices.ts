@@ -12,8 +12,6 @@ export interface Peer {
 
 export interface PeerOffer extends Offer {
   readonly peer: Peer;
-  /** The node is a manager, or the managers have given it a task with this image. */
-  readonly isWitness: boolean;
   readonly tookMs: number;
 }
 
@@ -35,16 +33,9 @@ export function chooseTurn(
   return wasClaiming && claims.length === 0 ? 'fetching' : 'claiming';
 }
 
-/** Returns the nodes whose word counts for the configuration behind a registry's digest. Managers overrule workers. */
-export function chooseWitnesses(offers: readonly PeerOffer[], trustsWorkers: boolean): PeerOffer[] {
-  const witnesses = offers.filter(({ state, isWitness }) => state === 'has' && isWitness);
-  const managers = witnesses.filter(({ peer }) => peer.isManager);
-  return managers.length > 0 || !trustsWorkers ? managers : witnesses;
-}
-
-/** Returns the configuration that all witnesses name, if they agree. */
-export function chooseConfig(witnesses: readonly Offer[]): string | undefined {
-  const [config, ...others] = new Set(witnesses.flatMap((one) => one.config ?? []));
+/** Returns the configuration that all these managers name, if they agree. */
+export function chooseConfig(managers: readonly Offer[]): string | undefined {
+  const [config, ...others] = new Set(managers.flatMap((one) => one.config ?? []));
   return others.length === 0 ? config : undefined;
 }
 

@@ -2,7 +2,6 @@
 import { compareText } from '../../base/collections.js';
 import { levelOf } from '../../base/feature-level.js';
 import { IMAGES_LEVEL, isBuiltImage } from '../../base/images.js';
-import { readLabel } from '../../base/labels.js';
 import { isMetered } from '../../base/link-profile.js';
 import { isTerminal, type ServiceObject, type TaskObject } from '../../base/service-model.js';
 import type { ClusterObject, NodeView } from '../../base/swarm-model.js';
@@ -103,8 +102,5 @@ export function findSources(
   const others = [...new Set([...spare, ...rest.filter(isNear), ...rest].map(({ id }) => id))]
     .filter((id) => !holders.includes(id) && !rivals.includes(id))
     .slice(0, OTHERS_MAX);
-  const trustsWorkers =
-    readLabel('shoal.image-trust', state.cluster().spec.labels) === 'workers' &&
-    !state.nodes().some((node) => node.id === asker.id && isManager(node));
-  return { holders, rivals, others, trustsWorkers };
+  return { holders, rivals, others };
 }

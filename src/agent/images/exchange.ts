@@ -27,6 +27,7 @@ import { BlobStore, type BlobStoreOptions } from './blob-store.js';
 import { Fetch, type FetchOrder, type FetchParts } from './fetch.js';
 import { Keeper } from './keeper.js';
 import { LocalImages } from './local-images.js';
+import { Proofs } from './proofs.js';
 import * as wire from './protocol.js';
 import { ImageServer, LATER } from './server.js';
 import { decodeBlob, hold, type ImageSwarm, watchPauses } from './swarm.js';
@@ -48,6 +49,7 @@ interface Job {
 }
 
 export interface ExchangeOptions extends Omit<BlobStoreOptions, 'keptConfigs'> {
+  readonly manifestsFolder: string;
   readonly swarm: ImageSwarm;
   /** Returns `undefined` while no engine answers. */
   engine(): EngineImages | undefined;
@@ -62,14 +64,15 @@ export class ImageExchange {
   /** All tasks that need an image share one job. The key is the target and the image. */
   readonly #jobs = new Map<string, Job>();
 
-  constructor({ swarm, engine, ...disk }: ExchangeOptions) {
+  constructor({ swarm, engine, manifestsFolder, ...disk }: ExchangeOptions) {
     const { signal } = this.#closing;
     const authority = new Authority(swarm, signal);
     const keptConfigs = async () =>
       (await authority.kept()).flatMap((image) => parseBuiltImage(image) ?? []);
     const local = new LocalImages(new BlobStore({ ...disk, keptConfigs }), engine, signal);
     const slots = new WorkSlots(DOWNLOADS_MAX, DOWNLOAD_SLOT_MS);
-    this.#parts = { swarm, local, authority, slots };
+    const proofs = new Proofs(manifestsFolder, swarm, signal);
+    this.#parts = { swarm, local, authority, proofs, slots };
     this.keeper = new Keeper(this.#parts, (image) => this.#keep(image), signal);
     this.#server = new ImageServer(
       this.#parts,
@@ -91,6 +94,12 @@ export class ImageExchange {
       clearInterval(timer);
       if (--job.users === 0) job.ending.abort();
     }
+  }
+
+  /** Gets the manifests of a pinned image that the engine has just pulled. It never rejects. */
+  async afterPull(image: string, auth: string | undefined): Promise<void> {
+    const engine = this.#parts.local.engine();
+    if (engine !== undefined) await this.#parts.proofs.collect(image, auth, engine);
   }
 
   close(): void {
@@ -139,6 +148,19 @@ export class ImageExchange {
 
   async kept(call: Call): Promise<Reply> {
     return json(await answerKept(this.#requireState(), this.#askerOf(call).id));
+  }
+
+  async pulled(call: Call): Promise<Reply> {
+    const request = readBody(wire.pulledRequest, await call.body());
+    const { id } = this.#askerOf(call);
+    answerGrant(this.#requireState(), id, request.image);
+    const answer = await this.#parts.proofs.answer(id, request);
+    return answer === undefined ? LATER : json(answer);
+  }
+
+  async manifests(call: Call): Promise<Reply> {
+    const request = readBody(wire.manifestsRequest, await call.body());
+    return this.#server.manifests(this.#askerOf(call), request);
   }
 
   async offer(call: Call): Promise<Reply> {

@@ -4,17 +4,13 @@ import { CONFIG_BYTES_MAX, parseBuiltImage } from '../../base/images.js';
 import type { WorkSlots } from '../../base/io/work-slots.js';
 import type { Authority } from './authority.js';
 import { DiskFull, WrongContent } from './blob-store.js';
-import {
-  chooseConfig,
-  chooseTurn,
-  chooseWitnesses,
-  type Peer,
-  type PeerOffer,
-  rankSources,
-} from './choices.js';
+import { chooseConfig, chooseTurn, type Peer, type PeerOffer, rankSources } from './choices.js';
 import type { LocalImages, NeedBlob } from './local-images.js';
+import type { Proof } from './manifests.js';
+import type { Proofs } from './proofs.js';
 import {
   BYTES_HEADER,
+  manifestsAnswer,
   type Offer,
   offerAnswer,
   PEER_PATHS,
@@ -36,6 +32,7 @@ export interface FetchParts {
   readonly swarm: ImageSwarm;
   readonly local: LocalImages;
   readonly authority: Authority;
+  readonly proofs: Proofs;
   readonly slots: WorkSlots;
 }
 
@@ -108,11 +105,11 @@ export class Fetch {
     const all = [...list.holders, ...list.rivals, ...list.others];
     const farManagers = among(list.holders, false).filter(({ isManager }) => isManager);
     let ofManagers: Promise<PeerOffer[]> | undefined;
-    const askManagers = () => (ofManagers ??= this.#offers(farManagers, list));
-    let near = await this.#offers(among(list.holders, true), list);
+    const askManagers = () => (ofManagers ??= this.#offers(farManagers));
+    let near = await this.#offers(among(list.holders, true));
     let asked = among(all, true);
     for (let round = 0, wasClaiming = false; ; round++) {
-      const found = await this.#choose(near, list, askManagers);
+      const found = await this.#choose(near, askManagers);
       if (found?.sources[0]?.peer.isNear) {
         this.#state = 'none';
         return found;
@@ -125,13 +122,13 @@ export class Fetch {
       if (first) this.progress = `waiting for ${first.peer.hostname}, which fetches the image`;
       if (round > 0) await this.#pause(Math.min(round, 4));
       wasClaiming = this.#state === 'claiming';
-      near = await this.#offers(asked, list);
+      near = await this.#offers(asked);
       // A node that is gone would delay each round.
       asked = near.map(({ peer }) => peer);
     }
     if (await this.#pullOnce()) return 'pulled';
-    const far = await this.#offers(among(all, false), list);
-    return this.#choose([...near, ...far], list, async () => []);
+    const far = await this.#offers(among(all, false));
+    return this.#choose([...near, ...far], async () => []);
   }
 
   async #list(): Promise<Sources> {
@@ -141,7 +138,7 @@ export class Fetch {
       if (!(error instanceof PeerError || error instanceof ApiError)) throw error;
       this.#doubt = error.message;
       this.#isIncomplete = !(error instanceof PeerError && error.status === 404);
-      return { holders: [], rivals: [], others: [], trustsWorkers: false };
+      return { holders: [], rivals: [], others: [] };
     }
   }
 
@@ -160,47 +157,80 @@ export class Fetch {
     }
   }
 
-  /** @param askManagers Asks those that are not among the offers. Their word counts more than that of a worker. */
-  async #choose(
-    offers: readonly PeerOffer[],
-    list: Sources,
-    askManagers: () => Promise<PeerOffer[]>,
-  ) {
+  /** @param askManagers Asks those that are not among the offers. */
+  async #choose(offers: readonly PeerOffer[], askManagers: () => Promise<PeerOffer[]>) {
     if (!offers.some(({ state }) => state === 'has')) return undefined;
-    const config =
-      parseBuiltImage(this.#order.image) ??
-      (await this.#believe([...offers, ...(await askManagers())], list));
-    const sources = config === undefined ? [] : rankSources(offers, config);
-    return config !== undefined && sources.length > 0 ? { config, sources } : undefined;
+    const built = parseBuiltImage(this.#order.image);
+    for (const config of built ? [built] : await this.#findConfigs(offers, askManagers)) {
+      const sources = rankSources(offers, config);
+      if (sources.length > 0) return { config, sources };
+    }
+    return undefined;
   }
 
-  async #believe(offers: readonly PeerOffer[], list: Sources): Promise<string | undefined> {
-    let witnesses = chooseWitnesses(offers, list.trustsWorkers);
-    const [first] = witnesses;
-    if (first !== undefined && witnesses.every(({ config }) => config === undefined))
-      witnesses = await this.#offers([first.peer], list, true);
-    const config = chooseConfig(witnesses);
+  /** Returns what a registry's digest stands for: by its manifests, or else by the word of the managers. */
+  async #findConfigs(
+    offers: readonly PeerOffer[],
+    askManagers: () => Promise<PeerOffer[]>,
+  ): Promise<readonly string[]> {
     const names = (some: readonly PeerOffer[]) =>
       some.flatMap(({ state, peer }) => (state === 'has' ? peer.hostname : [])).join(', ');
-    if (config === undefined && witnesses.length > 1)
-      this.#doubt = `${names(witnesses)} have different images under this digest`;
+    const proof =
+      (await this.#parts.proofs.read(this.#order.image, this.#platform ?? '')) ??
+      (await this.#askForProof(offers)) ??
+      (await this.#askForProof(await askManagers()));
+    if (proof !== undefined) {
+      if (proof.configs.every((config) => rankSources(offers, config).length === 0))
+        this.#doubt = `the image on ${names(offers)} does not match its digest`;
+      else this.#doubt = undefined;
+      return proof.configs;
+    }
+    let managers = [...offers, ...(await askManagers())].filter(
+      ({ state, peer }) => state === 'has' && peer.isManager,
+    );
+    const [first] = managers;
+    if (first !== undefined && managers.every(({ config }) => config === undefined))
+      managers = await this.#offers([first.peer], true);
+    const config = chooseConfig(managers);
+    if (config === undefined && managers.length > 1)
+      this.#doubt = `${names(managers)} have different images under this digest`;
     else if (first === undefined)
-      this.#doubt = `the image is on ${names(offers)}, but no manager has it to confirm its content`;
-    return config;
+      this.#doubt = `the image is on ${names(offers)}, but no node has its manifest and no manager has the image`;
+    return config === undefined ? [] : [config];
   }
 
-  async #offers(peers: readonly Peer[], list: Sources, needsConfig = false): Promise<PeerOffer[]> {
+  async #askForProof(offers: readonly PeerOffer[]): Promise<Proof | undefined> {
+    const { swarm, proofs } = this.#parts;
+    const json = { image: this.#order.image, platform: this.#platform ?? '' };
+    for (const { peer, hasManifests } of offers) {
+      if (!hasManifests || this.#hasFailed(peer)) continue;
+      try {
+        const call = { nodeId: peer.id, path: PEER_PATHS.manifests, json };
+        const { manifests } = await ask(swarm, call, manifestsAnswer, this.#signal);
+        const proof = await proofs.accept(json.image, json.platform, manifests);
+        if (proof !== undefined) return proof;
+        swarm.log.warn({ image: json.image, from: peer.hostname }, 'wrong image manifests refused');
+        this.#fail(peer, 'its manifests do not match the digest', FAILURES_MAX);
+      } catch (error) {
+        if (!(error instanceof PeerError)) throw error;
+        this.#isIncomplete = true;
+        this.#fail(peer, error.message, 1);
+      }
+    }
+    return undefined;
+  }
+
+  async #offers(peers: readonly Peer[], needsConfig = false): Promise<PeerOffer[]> {
     const { swarm } = this.#parts;
     const json = { image: this.#order.image, platform: this.#platform, needsConfig };
     const offers = peers
-      .filter(({ id }) => (this.#failures.get(id)?.count ?? 0) < FAILURES_MAX)
+      .filter((peer) => !this.#hasFailed(peer))
       .map(async (peer) => {
         const startedMs = performance.now();
         const call = { nodeId: peer.id, path: PEER_PATHS.offer, json };
         try {
           const offer = await ask(swarm, call, offerAnswer, this.#signal);
-          const isWitness = !list.others.includes(peer.id);
-          return [{ ...offer, peer, isWitness, tookMs: performance.now() - startedMs }];
+          return [{ ...offer, peer, tookMs: performance.now() - startedMs }];
         } catch (error) {
           if (!(error instanceof PeerError)) throw error;
           this.#isIncomplete = true;
@@ -297,6 +327,10 @@ export class Fetch {
       throw new PeerError(0, `the transfer broke off: ${(error as Error).message}`);
     }
     if (have < bytes) throw new PeerError(0, 'the transfer ended early');
+  }
+
+  #hasFailed({ id }: Peer): boolean {
+    return (this.#failures.get(id)?.count ?? 0) >= FAILURES_MAX;
   }
 
   #fail({ id, hostname }: Peer, reason: string, weight: number): void {

@@ -40,6 +40,8 @@ export function imageRoutes(open: () => Promise<ImageExchange>): Route[] {
     route('sources', { peers: 'members', readsSwarm: true }),
     route('grant', { peers: 'members', readsSwarm: true }),
     route('kept', { peers: 'members' }),
+    route('pulled', { peers: 'members', readsSwarm: true }),
+    route('manifests', { peers: 'members' }),
     route('offer', { peers: 'members' }),
     route('content', { peers: 'members' }),
     route('copy', { peers: 'managers' }),
@@ -66,6 +68,14 @@ export class NodeImages implements ImagePeers {
 
   async obtain(order: ImageOrder): Promise<void> {
     await (await this.#open()).obtain(order);
+  }
+
+  afterPull(image: string, auth: string | undefined): void {
+    if (!this.#isClosed)
+      void this.#open().then(
+        (exchange) => exchange.afterPull(image, auth),
+        () => {},
+      );
   }
 
   async problems(): Promise<readonly string[]> {
@@ -106,6 +116,7 @@ export class NodeImages implements ImagePeers {
       ({ ImageExchange }) =>
         new ImageExchange({
           folder: this.#folder,
+          manifestsFolder: join(this.#options.config.dataDir, 'manifests'),
           engine: () => (engine?.isAway === false ? this.#engineImages : undefined),
           swarm: {
             ...{ upstream, throttle, log, hasLeft, ownImages, times: TIMES },

@@ -1,13 +1,16 @@
 /** Nodes ask each other for images by these routes. ADR 57 has the reasons. */
 import * as z from 'zod';
 import { digestSchema, localTagOf } from '../../base/images.js';
+import { MANIFESTS_MAX } from './manifests.js';
 
 export const PEER_PATHS = {
-  /** A manager answers these three. */
+  /** A manager answers these four. */
   sources: '/shoal/v1/images/sources',
   grant: '/shoal/v1/images/grant',
   kept: '/shoal/v1/images/kept',
-  /** Any node answers these three. */
+  pulled: '/shoal/v1/images/pulled',
+  /** Any node answers these four. */
+  manifests: '/shoal/v1/images/manifests',
   offer: '/shoal/v1/images/offer',
   content: '/shoal/v1/images/content',
   copy: '/shoal/v1/images/copy',
@@ -29,12 +32,19 @@ const image = z
   .max(512)
   .regex(/^[\w[][\w.:@/[\]-]*$/)
   .refine((name) => !name.includes('..') && localTagOf(name) !== undefined, 'it is not pinned');
+const pulledImage = image.refine((name) => name.includes('@'), 'it is not from a registry');
+const platform = z.string().max(80);
+const manifests = z.array(z.string()).max(MANIFESTS_MAX);
 
+export const manifestsRequest = z.object({ image: pulledImage, platform });
+/** A node whose turn it was sends the manifests, or an empty list if it has failed. */
+export const pulledRequest = manifestsRequest.extend({ manifests: manifests.optional() });
+export type Pulled = z.infer<typeof pulledRequest>;
 export const sourcesRequest = z.object({ image, near: z.array(nodeId).max(NEAR_MAX) });
 export const grantRequest = z.object({ image, nodeId });
 export const offerRequest = z.object({
   image,
-  platform: z.string().max(80).optional(),
+  platform: platform.optional(),
   /** The node saves the image if its engine does not tell the digest of the configuration. */
   needsConfig: z.boolean().optional(),
 });
@@ -56,12 +66,15 @@ export const sourcesAnswer = z.object({
   holders: z.array(nodeId).max(NODES_MAX),
   /** These nodes of the asker's site have tasks with the image that do not run yet. */
   rivals: z.array(nodeId).max(NODES_MAX),
-  /** These nodes may have the image, but nothing says that they know what a registry's digest stands for. */
+  /** These nodes may have the image too. */
   others: z.array(nodeId).max(NODES_MAX),
-  /** The asker may take a worker's word for that. */
-  trustsWorkers: z.boolean(),
 });
 export type Sources = z.infer<typeof sourcesAnswer>;
+
+export const manifestsAnswer = z.object({ manifests });
+/** The node whose turn it is reads the manifests from the registry. */
+export const pulledAnswer = z.object({ manifests, isYourTurn: z.boolean() });
+export type PulledAnswer = z.infer<typeof pulledAnswer>;
 
 export const keptAnswer = z.object({ images: z.array(z.string()) });
 
@@ -71,6 +84,8 @@ export const offerAnswer = z.object({
   config: digestSchema.optional(),
   /** The node can send the image without saving it from its engine first. */
   isStored: z.boolean().optional(),
+  /** The node has the registry's manifests for the platform, with or without the image. */
+  hasManifests: z.boolean().optional(),
 });
 export type Offer = z.infer<typeof offerAnswer>;
 

@@ -3,10 +3,12 @@ import { pipeline } from 'node:stream/promises';
 import { constants, createGzip } from 'node:zlib';
 import type * as z from 'zod';
 import { ApiError, json, type Reply } from '../../api/index.js';
+import { isBuiltImage } from '../../base/images.js';
 import type { FetchParts } from './fetch.js';
 import {
   BYTES_HEADER,
   type contentRequest,
+  type manifestsRequest,
   type Offer,
   type offerRequest,
   STATUS_LATER,
@@ -42,19 +44,31 @@ export class ImageServer {
   }
 
   async offer(asker: Asker, { image, platform, needsConfig }: z.infer<typeof offerRequest>) {
+    const { proofs } = this.#parts;
     // A fetch may end during the search, and the image must then be in one of the two answers.
     const stateBefore = this.#stateOf(image, platform);
     const held = await this.#find(image, platform);
-    if (held === undefined) {
-      const state = this.#stateOf(image, platform);
-      return json({ state: state === 'none' ? stateBefore : state } satisfies Offer);
-    }
+    const state = this.#stateOf(image, platform);
+    const isPulled = platform !== undefined && !isBuiltImage(image);
+    // Without the manifests, which follow a pull, the rest of the site would pull the image again.
+    if (isPulled && held !== undefined) await proofs.settle(image);
+    const hasManifests = isPulled && (await proofs.read(image, platform)) !== undefined;
+    const answer = (offer: Offer) => json({ ...offer, hasManifests } satisfies Offer);
+    if (held === undefined) return answer({ state: state === 'none' ? stateBefore : state });
+    if (isPulled && !hasManifests && state === 'fetching') return answer({ state });
     const { config, isStored, id } = held;
     if (config !== undefined || id === undefined || !needsConfig)
-      return json({ state: 'has', config, isStored } satisfies Offer);
+      return answer({ state: 'has', config, isStored });
     await this.#authorize(asker, image);
     const saved = await this.#save(id);
-    return saved === undefined ? LATER : json({ state: 'has', config: saved, isStored: true });
+    return saved === undefined ? LATER : answer({ state: 'has', config: saved, isStored: true });
+  }
+
+  async manifests(asker: Asker, { image, platform }: z.infer<typeof manifestsRequest>) {
+    await this.#authorize(asker, image);
+    const proof = await this.#parts.proofs.read(image, platform);
+    if (proof === undefined) throw notFound();
+    return json({ manifests: proof.manifests });
   }
 
   async content(asker: Asker, request: z.infer<typeof contentRequest>): Promise<Reply> {

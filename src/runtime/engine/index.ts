@@ -1,4 +1,5 @@
 export type { EngineSocket } from './io/engine-client.js';
+export type { RegistryConfig } from './io/engine-images.js';
 export { EngineImages } from './io/engine-images.js';
 export { EngineRuntime, type EngineRuntimeConfig } from './io/engine-runtime.js';
 export type { ImageOrder, ImagePeers } from './io/images.js';

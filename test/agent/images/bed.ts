@@ -44,13 +44,12 @@ export function nodeView(id: string, { level = 8, isMetered }: NodeOptions = {})
 export class State implements ManagerState {
   readonly all = { nodes: [] as NodeView[], tasks: [] as TaskObject[] };
   service: { image: string; previous?: string } | undefined;
-  labels: Record<string, string> = {};
   level = 8;
   staleMs: number | undefined;
   fresh = async () => this.staleMs;
   nodes = () => this.all.nodes;
   tasks = () => this.all.tasks;
-  cluster = () => ({ featureLevel: this.level, spec: { labels: this.labels } }) as ClusterObject;
+  cluster = () => ({ featureLevel: this.level }) as ClusterObject;
   services = () => {
     const specOf = (image?: string) => image && { name: 'web', task: { container: { image } } };
     const { image, previous } = this.service ?? {};
@@ -169,11 +168,18 @@ export class Bed {
     id: string,
     image: TestImage,
     onLayer: (response: ServerResponse, layer: Buffer, content: Content) => unknown,
+    manifests?: readonly string[],
   ): Promise<void> {
     const server = createServer(async (incoming, response) => {
       const content: Content = JSON.parse(String(await buffer(incoming)));
-      if (incoming.url === PEER_PATHS.offer)
-        return response.end(JSON.stringify({ state: 'has', config: image.digest, isStored: true }));
+      const offer = {
+        state: 'has',
+        config: image.digest,
+        isStored: true,
+        hasManifests: !!manifests,
+      };
+      if (incoming.url === PEER_PATHS.offer) return response.end(JSON.stringify(offer));
+      if (incoming.url === PEER_PATHS.manifests) return response.end(JSON.stringify({ manifests }));
       const layer = image.layers.find((one) => digestOf(one) === content.digest);
       response.setHeader(BYTES_HEADER, (layer ?? image.config).length);
       return layer ? onLayer(response, layer, content) : response.end(image.config);
@@ -201,6 +207,7 @@ export class Bed {
     const disk = { freeBytes: 2 ** 40 };
     const exchange = new ImageExchange({
       folder,
+      manifestsFolder: `${folder}.manifests`,
       statfs: async () => ({ bsize: 1, blocks: 10_000_000, bavail: disk.freeBytes }),
       engine: () => (hasEngine ? images : undefined),
       swarm: {

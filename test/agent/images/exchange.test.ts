@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { gzipSync } from 'node:zlib';
 import t from 'tap';
 import { PEER_PATHS } from '../../../src/agent/images/protocol.js';
-import { digestHex, formatBuiltImage, localTagOf, UPLOAD_PATHS } from '../../../src/base/images.js';
+import { digestHex, formatBuiltImage, UPLOAD_PATHS } from '../../../src/base/images.js';
 import { until } from '../../e2e/support/process.js';
 import { Bed } from './bed.js';
 import { createImage, digestOf } from './fake-engine.js';
@@ -18,7 +18,6 @@ const v1 = createImage([base, randomBytes(2000)]);
 const v2 = createImage([base, randomBytes(2000)]);
 const [BUILT, BUILT2] = [formatBuiltImage('web', v1.digest), formatBuiltImage('web', v2.digest)];
 const PULLED = `registry.test/app:1@${digestOf('manifest')}`;
-const COPY = localTagOf(PULLED) as string;
 const [A, B] = [{ site: 'a' }, { site: 'b' }];
 const SIX = ['w1', 'w2', 'w3', 'w4', 'w5', 'w6'];
 const SITE = { m1: {}, ...Object.fromEntries(SIX.map((id) => [id, B])) };
@@ -49,50 +48,6 @@ t.test(
     for (const id of SIX) t.equal(tagsOf(bed, id)[BUILT2], v2.digest);
   },
 );
-
-t.test('a site pulls once, and the next node pulls if the first one fails', async (t) => {
-  const bed = await Bed.open(t, SITE);
-  let pulls = 0;
-  const pull = (id: string) => async () => {
-    if (++pulls === 1) throw new Error('connection refused');
-    bed.node(id).engine.tags.set(PULLED, v1);
-  };
-  const ends = await Promise.allSettled(
-    SIX.map((id) => bed.obtain(id, PULLED, { pull: pull(id) })),
-  );
-  t.equal(pulls, 2);
-  const failures = ends.flatMap((end) => (end.status === 'rejected' ? end.reason.message : []));
-  t.match(failures, [/^connection refused; no other node can supply the image/]);
-  t.strictSame(
-    SIX.flatMap((id) => Object.keys(tagsOf(bed, id))).sort(),
-    [COPY, COPY, COPY, COPY, PULLED],
-    "no node gets a tag of the sender's archive",
-  );
-});
-
-t.test("a registry's digest is believed by the rules of trust", async (t) => {
-  const open = () => Bed.open(t, { m1: {}, m2: {}, w1: A, w2: A, w3: A });
-  let bed = await open();
-  bed.give('w1', PULLED, v2);
-  await t.rejects(bed.obtain('m1', PULLED), /is on w1, but no manager has it/);
-  bed.state.labels = { 'shoal.image-trust': 'managers' };
-  await t.rejects(bed.obtain('w3', PULLED), /is on w1, but no manager has it/);
-  bed.state.labels = {};
-  bed.give('w2', PULLED, v1);
-  await t.rejects(bed.obtain('w3', PULLED), /w\d, w\d have different images/);
-  bed.node('m2').engine.tags.set(PULLED, v1);
-  await bed.obtain('w3', PULLED);
-  t.strictSame(tagsOf(bed, 'w3'), { [COPY]: v1.digest }, 'a manager overrules a worker');
-  t.equal(bed.node('m2').engine.saves, 0, 'the bytes come from the site');
-
-  bed = await open();
-  bed.node('w1').engine.tags.set(PULLED, v1);
-  await t.rejects(bed.obtain('w3', PULLED), /no manager has it/, 'w1 never had such a task');
-  bed.node('w1').engine.store = 'containerd';
-  bed.give('w1', PULLED, v1);
-  await bed.obtain('w3', PULLED);
-  t.strictSame(tagsOf(bed, 'w3'), { [COPY]: v1.digest });
-});
 
 t.test('a node gets only images of its own tasks, from a manager and from a worker', async (t) => {
   const bed = await Bed.open(t, { m1: {}, m2: {}, w1: {}, w2: {} });

@@ -62,7 +62,8 @@ export class FakeEngine {
     if (path === '/_ping') return send('OK');
     if (path === '/version') return send({ Os: 'linux', Arch: this.architecture });
     const type = this.store === 'classic' ? 'none' : 'io.containerd.snapshotter.v1';
-    if (path === '/info') return send({ DriverStatus: [['driver-type', type]] });
+    const RegistryConfig = { InsecureRegistryCIDRs: ['127.0.0.0/8'] };
+    if (path === '/info') return send({ DriverStatus: [['driver-type', type]], RegistryConfig });
     if (path === '/images/json')
       return send([...this.tags].map(([tag, one]) => ({ Id: this.#idOf(one), RepoTags: [tag] })));
     if (path === '/images/load') return send(this.#load(readTar(await buffer(request))));

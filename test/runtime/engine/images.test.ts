@@ -131,11 +131,29 @@ t.test('slots limit concurrent work, and work that hangs loses its slot', async 
   t.strictSame(started, [1, 2, 3]);
 });
 
+t.test('manifests are wanted only after the pull of a pinned image', async (t) => {
+  const pinned = `missing@sha256:${'a'.repeat(64)}`;
+  const calls: unknown[] = [];
+  const { ensure, pulls, untilPulls } = await open(t, 'stalling', PATIENT, {
+    sharesPulls: false,
+    obtain: async () => void t.fail('the registry works'),
+    afterPull: (...call) => calls.push(call),
+  });
+  await ensure(pinned.replace('missing', 'present'));
+  const ends = [pinned, 'missing:1'].map((image) => ensure(image, { registryAuth: 'login' }));
+  await untilPulls(2);
+  t.strictSame(calls, []);
+  for (const pull of pulls) pull.end();
+  await Promise.all(ends);
+  t.strictSame(calls, [[pinned, 'login']]);
+});
+
 t.test('other nodes are asked only for a pinned image, and after its registry', async (t) => {
   const hex = 'a'.repeat(64);
   const asked: string[] = [];
   const { ensure, pulls } = await open(t, 'down', PATIENT, {
     sharesPulls: false,
+    afterPull: () => t.fail('no pull has succeeded'),
     async obtain({ image }) {
       asked.push(image);
       throw new Error('no node has it');

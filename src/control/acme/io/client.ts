@@ -1,6 +1,7 @@
 /** The requests of RFC 8555. The client keeps only a nonce and the directory, and decides nothing about orders. */
 import type * as z from 'zod';
 import { AgentError } from '../../../base/error.js';
+import { describeError, fetchText, type Reply } from '../../../base/io/fetch-text.js';
 import { parseJson } from '../../../base/json.js';
 import type { AcmeAccount } from '../../wire/certificate-model.js';
 import type { Settings } from '../core/settings.js';
@@ -15,7 +16,6 @@ import {
   toReason,
   urlSchema,
 } from '../wire/messages.js';
-import { describeError, fetchText, type Reply } from './fetch-text.js';
 import { parseHttpDate, parseRetryAfter } from './http-time.js';
 import { jwkOf, signBinding, signRequest } from './keys.js';
 

@@ -3,8 +3,8 @@ import { randomBytes } from 'node:crypto';
 import { Resolver } from 'node:dns/promises';
 import ipaddr from 'ipaddr.js';
 import { formatHostPort } from '../../../base/host-port.js';
+import { describeError, fetchText } from '../../../base/io/fetch-text.js';
 import { type Finding, judgeProbes, type Probe } from '../core/check.js';
-import { describeError, fetchText } from './fetch-text.js';
 
 export interface CheckOptions {
   readonly thumbprint: string;

@@ -24,6 +24,14 @@ const listJson = z.array(
 );
 const platformJson = z.object({ Os: z.string(), Arch: z.string() });
 const storeJson = z.object({ DriverStatus: z.array(z.array(z.string())).nullish() });
+const registryJson = z.object({
+  RegistryConfig: z.object({
+    InsecureRegistryCIDRs: z.array(z.string()).nullish(),
+    IndexConfigs: z.record(z.string(), z.object({ Secure: z.boolean() })).nullish(),
+    Mirrors: z.array(z.string()).nullish(),
+  }),
+});
+export type RegistryConfig = z.infer<typeof registryJson>['RegistryConfig'];
 
 export interface LocalImage {
   readonly id: string;
@@ -43,6 +51,10 @@ export class EngineImages {
   async platform(): Promise<string> {
     const { Os, Arch } = await this.#client.call(platformJson, { path: '/version' });
     return `${Os}/${Arch}`;
+  }
+
+  async registryConfig(): Promise<RegistryConfig> {
+    return (await this.#client.call(registryJson, { path: '/info' })).RegistryConfig;
   }
 
   /** Finds a pinned image under its own name, or under the tag of a copy. */

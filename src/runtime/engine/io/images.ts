@@ -41,6 +41,8 @@ export interface ImagePeers {
   readonly sharesPulls: boolean;
   /** Resolves when the engine has the image, under its own name or that of `localTagOf`. */
   obtain(order: ImageOrder): Promise<void>;
+  /** The engine has pulled a pinned image with these credentials. No task waits for what follows. */
+  afterPull(image: string, auth: string | undefined): void;
 }
 
 interface ImageOptions {
@@ -102,8 +104,11 @@ export class Images {
       await this.#awaitPull(task, isPresent, signal);
       return image;
     }
-    const pull =
-      tag === image ? undefined : (end: AbortSignal) => this.#awaitPull(task, false, end);
+    const pullPinned = async (end: AbortSignal) => {
+      await this.#awaitPull(task, false, end);
+      peers.afterPull(image, task.registryAuth);
+    };
+    const pull = tag === image ? undefined : pullPinned;
     let failure = '';
     try {
       if (pull && !peers.sharesPulls) return await pull(signal).then(() => image);
