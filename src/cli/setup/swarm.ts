@@ -1,6 +1,5 @@
 import { existsSync } from 'node:fs';
 import { splitHostPort } from '../../base/host-port.js';
-import { mapConcurrently } from '../../base/io/map-concurrently.js';
 import { readLabel } from '../../base/labels.js';
 import { printable } from '../../base/printable.js';
 import { chooseAddress, parseAddress, SOCKET_DEFAULT } from '../client/address.js';
@@ -18,8 +17,6 @@ const SSH_LABEL = 'shoal.ssh';
 /** Earlier managers warn that the label is unknown. */
 const SSH_LABEL_SINCE = '0.5.0';
 const UPDATE_ATTEMPTS_MAX = 3;
-/** Each request is a session of ssh, and sshd allows ten on a connection. */
-const UPDATES_AT_ONCE = 4;
 
 /** A swarm, as one of its managers shows it. */
 export class Swarm {
@@ -57,14 +54,14 @@ export class Swarm {
     const nodes = await this.nodes();
     if (nodes.some((one) => isManager(one) && compareVersions(versionOf(one), SSH_LABEL_SINCE) < 0))
       return;
-    await mapConcurrently(nodes, UPDATES_AT_ONCE, async ({ ID, Spec }) => {
+    for (const { ID, Spec } of nodes) {
       const name = hosts.find(({ nodeId }) => nodeId === ID)?.name;
-      if (name === undefined || name === Spec.Labels?.[SSH_LABEL]) return;
+      if (name === undefined || name === Spec.Labels?.[SSH_LABEL]) continue;
       await this.updateNode(ID, (spec) => ({
         ...spec,
         Labels: { ...spec.Labels, [SSH_LABEL]: name },
       }));
-    });
+    }
   }
 
   /** Returns where ssh should find a node that the user has not named. */
