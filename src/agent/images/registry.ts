@@ -61,7 +61,7 @@ export function listEndpoints({
   config,
 }: Pick<RegistryOrder, 'image' | 'auth' | 'config'>): Endpoint[] {
   const name = image.replace(/(:[^:/@]*)?@.*/, '');
-  const [, named = HUB, path = name] = /^(localhost|[^/]*[.:A-Z][^/]*)\/(.*)/.exec(name) ?? [];
+  const [, named = HUB, path = name] = /^(localhost|[^/.:A-Z]*[.:A-Z][^/]*)\/(.*)/.exec(name) ?? [];
   const host = unifyHub(named);
   const given = loginJson.safeParse(parseJson(Buffer.from(auth ?? '', 'base64').toString())).data;
   const login = given && unifyHub(hostOf(given.serveraddress || host)) === host ? given : {};
@@ -134,9 +134,10 @@ class Registry {
     const [, bearer] = /(?:^|,)\s*bearer\s(.*)/i.exec(challenge) ?? [];
     if (bearer === undefined) return basic;
     if (registrytoken) return `Bearer ${registrytoken}`;
-    const read = (name: string) => {
-      const match = new RegExp(`\\b${name}=(?:"([^"]*)"|([^\\s,]*))`, 'i').exec(bearer);
-      return match?.[1] ?? match?.[2] ?? '';
+    const parameters = [...bearer.matchAll(/\b(realm|service)=(?:"([^"]*)"|([^\s,]*))/gi)];
+    const read = (name: 'realm' | 'service') => {
+      const match = parameters.find(([, key]) => key?.toLowerCase() === name);
+      return match?.[2] ?? match?.[3] ?? '';
     };
     const realm = new URL(read('realm'));
     const query = { service: read('service'), scope: `repository:${repository}:pull` };

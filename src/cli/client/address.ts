@@ -71,7 +71,7 @@ export function parseAddress(address: string, env: NodeJS.ProcessEnv): Endpoint 
 }
 
 function parseUrl(address: string, findTls: () => TlsFiles | undefined): Endpoint {
-  const [, scheme, authority = '', path = ''] = /^(\w+):\/\/([^/]*)(.*)$/s.exec(address) ?? [];
+  const [, scheme, authority = '', path = ''] = /^(\w+):\/\/([^/]*)(\/.*)?$/s.exec(address) ?? [];
   if (scheme === undefined) return { kind: 'unix', path: address };
   if (scheme.toLowerCase() === 'ssh') {
     const destination = parseDestination(authority);
