@@ -164,7 +164,8 @@ export class Proofs {
     for (const text of manifests) {
       const path = join(folder, digestHex(digestOfText(text)));
       // Another platform's proof may be reading the same index.
-      if ((await fs.readFile(path, 'utf8').catch(() => '')) !== text) await fs.writeFile(path, text);
+      if ((await fs.readFile(path, 'utf8').catch(() => '')) !== text)
+        await fs.writeFile(path, text);
     }
     await this.#trim();
   }
@@ -174,7 +175,9 @@ export class Proofs {
       ({ spec, previousSpec = spec }) => [spec, previousSpec],
     );
     const images = specs.map(({ task }) => task.container.image);
-    const used = new Set(images.concat(this.#swarm.ownImages() ?? []).map((one) => this.#folderOf(one)));
+    const used = new Set(
+      images.concat(this.#swarm.ownImages() ?? []).map((one) => this.#folderOf(one)),
+    );
     const unused = (await fs.readdir(this.#folder))
       .map((name) => join(this.#folder, name))
       .filter((path) => !used.has(path));

@@ -234,7 +234,7 @@ export class Bed {
         hasLeft: () => false,
         throttle: bytesPerSecond === undefined ? undefined : new Throttle(bytesPerSecond),
         log: silentLogger,
-        times: { ...TIMES, answerMs, pauseMs: 4, progressMs: 10 },
+        times: { ...TIMES, answerMs, pauseMs: 20, progressMs: 10 },
       },
     });
     const api = await ApiServer.listen(

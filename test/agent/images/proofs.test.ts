@@ -32,23 +32,34 @@ async function open(t: Test, nodes: Readonly<Record<string, NodeOptions>>, answe
   return { bed, registry, image, pull, copyOn, manifestsOf };
 }
 
-t.test('one node reads the manifests for all, and a manager takes the image from a worker', async (t) => {
-  const workers = ['w1', 'w2', 'w3', 'w4'];
-  const nodes = { m1: { hasEngine: false }, m2: {}, w1: {}, w2: {}, w3: {}, w4: {}, w5: {} };
-  const { bed, registry, image, pull, copyOn, manifestsOf } = await open(t, nodes);
-  await Promise.all(workers.map(pull));
-  t.equal(registry.reads, 2);
-  for (const id of ['m1', 'm2', ...workers]) t.strictSame(readdirSync(manifestsOf(id)), [PIN], id);
-  for (const id of ['m2', ...workers]) rmSync(manifestsOf(id), { recursive: true });
-  for (const id of workers) bed.node(id).engine.store = 'containerd';
-  await bed.obtain('m2', image);
-  t.equal(copyOn('m2'), real.digest, 'a manager without an engine has kept the proof');
-  writeFileSync(join(manifestsOf('m1'), PIN, PIN), 'damaged');
-  await bed.obtain('w5', image);
-  t.equal(copyOn('w5'), real.digest);
-  await pull('w1');
-  t.strictSame([registry.reads, (await bed.ask('w1', 'm1', PEER_PATHS.manifests, { image, platform })).status], [4, 200], 'the next pull repairs it');
-});
+t.test(
+  'one node reads the manifests for all, and a manager takes the image from a worker',
+  async (t) => {
+    const workers = ['w1', 'w2', 'w3', 'w4'];
+    const nodes = { m1: { hasEngine: false }, m2: {}, w1: {}, w2: {}, w3: {}, w4: {}, w5: {} };
+    const { bed, registry, image, pull, copyOn, manifestsOf } = await open(t, nodes);
+    await Promise.all(workers.map(pull));
+    t.equal(registry.reads, 2);
+    for (const id of ['m1', 'm2', ...workers])
+      t.strictSame(readdirSync(manifestsOf(id)), [PIN], id);
+    for (const id of ['m2', ...workers]) rmSync(manifestsOf(id), { recursive: true });
+    for (const id of workers) bed.node(id).engine.store = 'containerd';
+    await bed.obtain('m2', image);
+    t.equal(copyOn('m2'), real.digest, 'a manager without an engine has kept the proof');
+    writeFileSync(join(manifestsOf('m1'), PIN, PIN), 'damaged');
+    await bed.obtain('w5', image);
+    t.equal(copyOn('w5'), real.digest);
+    await pull('w1');
+    t.strictSame(
+      [
+        registry.reads,
+        (await bed.ask('w1', 'm1', PEER_PATHS.manifests, { image, platform })).status,
+      ],
+      [4, 200],
+      'the next pull repairs it',
+    );
+  },
+);
 
 t.test('three nodes try a failing registry, and a lost node passes its turn on', async (t) => {
   const nodes = { m1: {}, w1: {}, w2: {}, w3: {}, w4: {} };
@@ -59,20 +70,27 @@ t.test('three nodes try a failing registry, and a lost node passes its turn on',
 
   const { bed, image, pull, manifestsOf } = await open(t, nodes, 1500);
   bed.state.assign('w1', image);
-  t.match(await bed.ask('w1', 'm1', PEER_PATHS.pulled, { image, platform }), { body: { isYourTurn: true } });
+  t.match(await bed.ask('w1', 'm1', PEER_PATHS.pulled, { image, platform }), {
+    body: { isYourTurn: true },
+  });
   await pull('m1');
   t.strictSame(readdirSync(manifestsOf('m1')), [PIN]);
 });
 
 t.test('a site pulls once, and the next node pulls if the first one fails', async (t) => {
   const site = ['w1', 'w2', 'w3', 'w4', 'w5', 'w6'];
-  const { bed, image, pull } = await open(t, { m1: {}, ...Object.fromEntries(site.map((id) => [id, A])) });
+  const { bed, image, pull } = await open(t, {
+    m1: {},
+    ...Object.fromEntries(site.map((id) => [id, A])),
+  });
   let pulls = 0;
   const pullOn = (id: string) => async () => {
     if (++pulls === 1) throw new Error('connection refused');
     void pull(id);
   };
-  const ends = await Promise.allSettled(site.map((id) => bed.obtain(id, image, { pull: pullOn(id) })));
+  const ends = await Promise.allSettled(
+    site.map((id) => bed.obtain(id, image, { pull: pullOn(id) })),
+  );
   t.equal(pulls, 2);
   const failures = ends.flatMap((end) => (end.status === 'rejected' ? end.reason.message : []));
   t.match(failures, [/^connection refused; no other node can supply the image/]);
@@ -134,7 +152,10 @@ t.test('manifests are only for nodes with such a task, and unused ones are limit
   }
   await pull('w1');
   const left = readdirSync(manifestsOf('m1'));
-  t.strictSame([PIN, ...names].filter((name) => !left.includes(name)), ['old0']);
+  t.strictSame(
+    [PIN, ...names].filter((name) => !left.includes(name)),
+    ['old0'],
+  );
   for (const path of [PEER_PATHS.pulled, PEER_PATHS.manifests]) {
     t.equal((await bed.ask('w2', 'm1', path, { image, platform })).status, 403);
     t.equal((await bed.ask('w1', 'm1', path, { image: 'app@sha256:/', platform })).status, 400);

@@ -15,7 +15,8 @@ export const LOGIN = { username: 'ann', password: 'secret:1' };
 /** This is the bcrypt hash of that password. */
 const HTPASSWD = 'ann:$2b$04$abcdefghijklmnopqrstuuLdY4wmx4VwIImgTn2NDEazUN2VZO2Da\n';
 
-export const encodeLogin = (login: object) => Buffer.from(JSON.stringify(login)).toString('base64url');
+export const encodeLogin = (login: object) =>
+  Buffer.from(JSON.stringify(login)).toString('base64url');
 
 const describe = (mediaType: string, content: Buffer | string) => ({
   mediaType,

@@ -5,13 +5,26 @@ import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import t from 'tap';
 import { followChain } from '../../../src/agent/images/manifests.js';
-import { fetchProof, listEndpoints, type RegistryOrder } from '../../../src/agent/images/registry.js';
+import {
+  fetchProof,
+  listEndpoints,
+  type RegistryOrder,
+} from '../../../src/agent/images/registry.js';
 import { Prng } from '../../../src/base/prng.js';
 import { temporaryFolder } from '../../api/harness.js';
 import { hasTool } from '../../e2e/support/process.js';
 import { fuzzRuns } from '../../support/fuzz.js';
 import { createImage, digestOf } from './fake-engine.js';
-import { encodeLogin, indexOf, LOGIN, listen, MANIFEST_TYPE, manifestOf, serveManifests, startRegistry } from './registries.js';
+import {
+  encodeLogin,
+  indexOf,
+  LOGIN,
+  listen,
+  MANIFEST_TYPE,
+  manifestOf,
+  serveManifests,
+  startRegistry,
+} from './registries.js';
 
 const image = createImage([Buffer.from('layer')]);
 const MANIFEST = manifestOf(image);
@@ -76,39 +89,49 @@ t.test("names are read as an engine reads them, and a login is only its registry
 });
 
 for (const needsLogin of [false, true])
-  t.test(`the real registry ${needsLogin ? 'with' : 'without'} htpasswd`, { skip: !hasTool('docker-registry') }, async (t) => {
-    const { socket: socketPath } = await startRegistry(t, needsLogin);
-    const host = await listen(t, (incoming, response) => {
-      const { method, url: path, headers } = incoming;
-      const relayed = request({ socketPath, method, path, headers }, (answer) =>
-        answer.pipe(response.writeHead(answer.statusCode ?? 0, answer.headers)),
-      );
-      incoming.pipe(relayed);
-    });
-    const send = (method: string, url: string, body: Buffer | string, type = 'application/octet-stream') =>
-      fetch(url, { method, body, headers: { authorization: BASIC, 'content-type': type } });
-    const base = `http://${host}/v2/team/app`;
-    for (const blob of [image.config, ...image.layers]) {
-      const { headers } = await send('POST', `${base}/blobs/uploads/`, '');
-      await send('PUT', `${headers.get('location')}&digest=${digestOf(blob)}`, blob);
-    }
-    const index = indexOf(['amd64', MANIFEST]);
-    await send('PUT', `${base}/manifests/one`, MANIFEST, MANIFEST_TYPE);
-    await send('PUT', `${base}/manifests/all`, index, 'application/vnd.oci.image.index.v1+json');
-    const login = needsLogin ? {} : { auth: undefined };
-    t.strictSame(await read(host, login, index), { ...PROOF, manifests: [index, MANIFEST] });
-    t.strictSame(await read(host, login, MANIFEST), { ...PROOF, manifests: [MANIFEST] });
-    await t.rejects(read(host, login, OTHER), /status 404/);
-    if (!needsLogin) return;
-    for (const auth of [undefined, 'junk', encodeLogin({ ...LOGIN, password: 'wrong' })])
-      await t.rejects(read(host, { auth }, index), /status 401/);
-  });
+  t.test(
+    `the real registry ${needsLogin ? 'with' : 'without'} htpasswd`,
+    { skip: !hasTool('docker-registry') },
+    async (t) => {
+      const { socket: socketPath } = await startRegistry(t, needsLogin);
+      const host = await listen(t, (incoming, response) => {
+        const { method, url: path, headers } = incoming;
+        const relayed = request({ socketPath, method, path, headers }, (answer) =>
+          answer.pipe(response.writeHead(answer.statusCode ?? 0, answer.headers)),
+        );
+        incoming.pipe(relayed);
+      });
+      const send = (
+        method: string,
+        url: string,
+        body: Buffer | string,
+        type = 'application/octet-stream',
+      ) => fetch(url, { method, body, headers: { authorization: BASIC, 'content-type': type } });
+      const base = `http://${host}/v2/team/app`;
+      for (const blob of [image.config, ...image.layers]) {
+        const { headers } = await send('POST', `${base}/blobs/uploads/`, '');
+        await send('PUT', `${headers.get('location')}&digest=${digestOf(blob)}`, blob);
+      }
+      const index = indexOf(['amd64', MANIFEST]);
+      await send('PUT', `${base}/manifests/one`, MANIFEST, MANIFEST_TYPE);
+      await send('PUT', `${base}/manifests/all`, index, 'application/vnd.oci.image.index.v1+json');
+      const login = needsLogin ? {} : { auth: undefined };
+      t.strictSame(await read(host, login, index), { ...PROOF, manifests: [index, MANIFEST] });
+      t.strictSame(await read(host, login, MANIFEST), { ...PROOF, manifests: [MANIFEST] });
+      await t.rejects(read(host, login, OTHER), /status 404/);
+      if (!needsLogin) return;
+      for (const auth of [undefined, 'junk', encodeLogin({ ...LOGIN, password: 'wrong' })])
+        await t.rejects(read(host, { auth }, index), /status 401/);
+    },
+  );
 
 t.test('a Bearer challenge is answered once, with each kind of login', async (t) => {
   const seen: string[] = [];
   const realm = await listen(t, async (incoming, response) => {
     const { method, url, headers } = incoming;
-    seen.push(decodeURIComponent(`${method} ${url} ${headers.authorization} ${await text(incoming)}`));
+    seen.push(
+      decodeURIComponent(`${method} ${url} ${headers.authorization} ${await text(incoming)}`),
+    );
     response.end(method === 'GET' ? '{"token":"T"}' : '{"access_token":"T"}');
   });
   const host = await listen(t, (incoming, response) => {
@@ -166,19 +189,27 @@ t.test('a broken registry gives a reason', async (t) => {
   await t.rejects(read(plain, { config: { InsecureRegistryCIDRs: ['10.0.0.0/8'] } }), /SSL/);
 });
 
-t.test("a secure registry is verified with the engine's certificates", { skip: !hasTool('openssl') }, async (t) => {
-  const folder = temporaryFolder(t);
-  const [keyPath, certPath] = [join(folder, 'key'), join(folder, 'cert')];
-  const command = 'req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=test -addext subjectAltName=IP:127.0.0.1';
-  execFileSync('openssl', [...command.split(' '), '-keyout', keyPath, '-out', certPath], { stdio: 'pipe' });
-  const [key, cert] = [readFileSync(keyPath), readFileSync(certPath)];
-  const host = await listen(t, serve, { key, cert });
-  const secure = { config: {}, certsFolders: [folder] };
-  await t.rejects(read(host, secure), /self.signed/);
-  t.strictSame(await read(host), PROOF, 'an insecure registry may have any certificate');
-  const mutual = await listen(t, serve, { key, cert, ca: cert, requestCert: true });
-  mkdirSync(join(folder, mutual));
-  for (const name of ['ca.crt', 'client.cert']) copyFileSync(certPath, join(folder, mutual, name));
-  copyFileSync(keyPath, join(folder, mutual, 'client.key'));
-  t.strictSame(await read(mutual, secure), PROOF);
-});
+t.test(
+  "a secure registry is verified with the engine's certificates",
+  { skip: !hasTool('openssl') },
+  async (t) => {
+    const folder = temporaryFolder(t);
+    const [keyPath, certPath] = [join(folder, 'key'), join(folder, 'cert')];
+    const command =
+      'req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=test -addext subjectAltName=IP:127.0.0.1';
+    execFileSync('openssl', [...command.split(' '), '-keyout', keyPath, '-out', certPath], {
+      stdio: 'pipe',
+    });
+    const [key, cert] = [readFileSync(keyPath), readFileSync(certPath)];
+    const host = await listen(t, serve, { key, cert });
+    const secure = { config: {}, certsFolders: [folder] };
+    await t.rejects(read(host, secure), /self.signed/);
+    t.strictSame(await read(host), PROOF, 'an insecure registry may have any certificate');
+    const mutual = await listen(t, serve, { key, cert, ca: cert, requestCert: true });
+    mkdirSync(join(folder, mutual));
+    for (const name of ['ca.crt', 'client.cert'])
+      copyFileSync(certPath, join(folder, mutual, name));
+    copyFileSync(keyPath, join(folder, mutual, 'client.key'));
+    t.strictSame(await read(mutual, secure), PROOF);
+  },
+);
