@@ -194,8 +194,14 @@ t.test('images travel between real engines', { skip, timeout: 300_000 }, async (
     const absent = await push('cache:1', 1000);
     await create('db', image, '--mode', 'global', '--constraint', 'node.hostname==node2');
     await untilRunning('db', image, 1);
-    const kept = join(lab.lab.node('node1').dataDir, 'manifests', digestHex(image.split('@')[1] ?? ''));
+    const kept = join(
+      lab.lab.node('node1').dataDir,
+      'manifests',
+      digestHex(image.split('@')[1] ?? ''),
+    );
     await until('the manager keeps the manifest', 30_000, () => existsSync(kept));
+    await lab.lab.stopAgent('node2', 'SIGKILL');
+    await lab.lab.startAgent('node2', { extraFlags: ['--engine-socket', engines[0].socket] });
     registry.stopAtBytes = registry.sentBytes + LAYER_BYTES / 2;
     await on(
       ...['service', 'update', '-d', '--no-resolve-image'],
