@@ -18,7 +18,8 @@ export function explainUsage(
   program: Command | undefined,
   argv: readonly string[],
 ): string {
-  const [, flag] = /^error: unknown option '(-H|--host|--context)\b/.exec(error.message) ?? [];
+  const [, flag] =
+    /^error: unknown option '(-H|(?:--host|--context)(?=['=]))/.exec(error.message) ?? [];
   if (flag !== undefined && argv[0] !== 'agent')
     return `${flag} stands before the command: write 'shoal ${flag} VALUE ${argv[0]} …'`;
   const path = program ? pathOf(resolveCommand(program, argv).command) : 'shoal';

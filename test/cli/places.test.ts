@@ -68,6 +68,8 @@ t.test('flags before the command name the agent', async (t) => {
     ['-H ssh://a -c b status', 'give only one --host or --context'],
     ['-H root@a status', "tcp://HOST:PORT or unix:///PATH, not 'root@a'"],
     ['node ls -H ssh://a', "-H stands before the command: write 'shoal -H VALUE node …'"],
+    ['node ls --context=a', "write 'shoal --context VALUE node …'"],
+    ['service ls --host-add a', "unknown option '--host-add': see 'shoal service ls --help'"],
     ['--context', "--context needs a value: see 'shoal --help'"],
   ] as const) {
     const { code, stderr } = await shoal(line.split(' '));
