@@ -56,6 +56,7 @@ export class LeaderTasks {
     this.#proxy = new ProxyKeeper(group);
     this.#stopChecks = addHousekeeping(() => this.#check());
     this.#unwatch = group.replica.watch((changes) => {
+      this.#proxy.note(changes);
       if (changes.some((one) => WAKING_TABLES.has(one.table) || concernsProxy(one))) this.wake();
     });
   }

@@ -20,15 +20,23 @@ function hasHttpLabel(row: unknown): boolean {
 export class ProxyKeeper {
   readonly #group: ManagerGroup;
   #settledVersion = 0;
+  /** No service has had a label for HTTP since a pass that found nothing to do. */
+  #isUnused = false;
 
   constructor(group: ManagerGroup) {
     this.#group = group;
   }
 
+  /** Every manager notes all changes, because it may become the leader. */
+  note(changes: readonly Change[]): void {
+    this.#isUnused &&= !changes.some(concernsProxy);
+  }
+
   async settle(): Promise<void> {
     const { replica, log } = this.#group;
     const { version } = replica.state;
-    if (version === this.#settledVersion || clusterLevel(replica.state) < HTTP_LEVEL) return;
+    if (this.#isUnused || version === this.#settledVersion) return;
+    if (clusterLevel(replica.state) < HTTP_LEVEL) return;
     const { command } = planProxy(replica.state, newId<ServiceId>());
     if (command !== undefined) {
       await this.#group.propose(command);
@@ -36,6 +44,7 @@ export class ProxyKeeper {
     }
     if (attachProxies(replica.state, { atMs: 0 }).changes.length > 0)
       await this.#group.propose({ kind: 'proxy_attach' });
+    else this.#isUnused = ![...replica.state.rows('service')].some(hasHttpLabel);
     this.#settledVersion = version;
   }
 }

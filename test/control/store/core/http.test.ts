@@ -1,7 +1,10 @@
 import t from 'tap';
 import { taskIdOfRouteKey } from '../../../../src/base/http-routes.js';
+import { silentLogger } from '../../../../src/base/logger.js';
 import type { ServiceSpec, TaskState } from '../../../../src/base/service-model.js';
 import type { SecretId } from '../../../../src/base/swarm-model.js';
+import type { ManagerGroup } from '../../../../src/control/manager/manager-group.js';
+import { ProxyKeeper } from '../../../../src/control/manager/proxy-keeper.js';
 import type { CommandBody } from '../../../../src/control/store/core/command.js';
 import { attachProxies } from '../../../../src/control/store/core/decide-http.js';
 import { clusterOf } from '../../../../src/control/store/core/decision.js';
@@ -197,4 +200,25 @@ t.test('proxies follow the networks of the routes, and hold none of them', async
   t.strictSame(settle(), ['1 net2']);
   bench.do({ kind: 'service_remove', id: serviceId(2) });
   t.strictSame(settle(), []);
+});
+
+t.test('the leader of a swarm without routes reads no table for the proxy', async (t) => {
+  const bench = benchAt(8);
+  const { state } = bench;
+  const propose = async (body: CommandBody) => bench.do(body);
+  const group = { replica: { state }, log: silentLogger, propose };
+  const keeper = new ProxyKeeper(group as unknown as ManagerGroup);
+  const commit = state.commit.bind(state);
+  state.commit = (changes) => {
+    keeper.note(changes);
+    return commit(changes);
+  };
+  await keeper.settle();
+  bench.do(create(1, {}));
+  const reads = t.capture(state, 'rows', state.rows);
+  await keeper.settle();
+  t.strictSame(reads.args(), []);
+  bench.do(create(2, { host: 'a.example' }));
+  await keeper.settle();
+  t.ok(findMadeProxy(state), 'the first route ends the rest');
 });
