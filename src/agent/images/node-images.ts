@@ -90,8 +90,8 @@ export class NodeImages implements ImagePeers {
   }
 
   async #tick(): Promise<void> {
-    const services = this.#options.node().active?.manager?.services() ?? [];
     try {
+      const services = this.#options.node().active?.manager?.services() ?? [];
       const isUsed =
         this.#exchange !== undefined ||
         existsSync(this.#folder) ||
