@@ -1,13 +1,14 @@
 /** This file defines what the labels `shoal.http.*` mean. Managers and nodes derive the same routes from it. */
+import { compareText } from './collections.js';
 import type { CertificateSource } from './http-values.js';
 import { LABELS, readLabel } from './labels.js';
 import {
+  listNetworks,
   NAMESPACE_LABEL,
   type NetworkTarget,
   PREDEFINED_NETWORKS,
   type ServiceEntry,
   type ServiceObject,
-  type ServiceSpec,
   type TaskObject,
 } from './service-model.js';
 import type { Labels, NetworkId, ServiceId } from './swarm-model.js';
@@ -65,10 +66,6 @@ export function findRouteNetwork(networks: readonly NetworkTarget[]): NetworkId 
   return networks.find(({ target }) => !PREDEFINED_NETWORKS.has(target))?.target;
 }
 
-export function listNetworks({ task, networks = [] }: ServiceSpec): readonly NetworkTarget[] {
-  return task.networks?.length ? task.networks : networks;
-}
-
 /** Returns the stored services that have host names. */
 export function toRoutedServices(rows: Iterable<ServiceObject>): RoutedService[] {
   const services: RoutedService[] = [];
@@ -102,7 +99,6 @@ export function readRoutes({ id, name, labels, virtualIps, networks }: RoutedSer
   return hosts.map((host) => ({ host, ...common }));
 }
 
-const compareText = (a: string, b: string) => (a < b ? -1 : Number(a > b));
 const isWildcard = (host: string) => host.startsWith('*.');
 /** One service without a certificate must not take that of the others away. */
 const rank = ({ certificate }: Route) =>

@@ -455,3 +455,11 @@ export interface ServiceEntry {
 
 /** Names the stack that an object belongs to. */
 export const NAMESPACE_LABEL = 'com.docker.stack.namespace';
+
+/** The networks of the task take precedence over the service's own list, which Docker has deprecated. */
+export function listNetworks({
+  task,
+  networks = [],
+}: Pick<ServiceSpec, 'task' | 'networks'>): readonly NetworkTarget[] {
+  return task.networks?.length ? task.networks : networks;
+}

@@ -1,6 +1,7 @@
 import { join } from 'node:path';
 import type { Command } from 'commander';
 import { packageRoot } from '../../base/io/package-root.js';
+import { quoteWord } from '../../base/shell-words.js';
 import { CliError, usage } from '../error.js';
 import { exitCodeOfSignal, runForeground } from '../foreground.js';
 import { formatTable, printJson } from '../output.js';
@@ -111,11 +112,6 @@ async function exec(name: string, command: readonly string[], flags: LabFlags): 
   // The command `shoal` of a checkout is not installed.
   const PATH = `${process.env['PATH'] ?? '/usr/bin:/bin'}:${join(packageRoot(), 'bin')}`;
   return runForeground(program, args, { env: { ...process.env, PATH, ...lab.envOf(name) } });
-}
-
-/** Quotes for a POSIX shell. */
-function quote(text: string): string {
-  return /^[\w@%+=:,./-]+$/.test(text) ? text : `'${text.replaceAll("'", `'\\''`)}'`;
 }
 
 const DIR_FLAG = ['--dir <dir>', 'directory of the lab', LAB_DIR_DEFAULT] as const;
@@ -266,7 +262,7 @@ Examples:
     .addHelpText('after', '\nExamples:\n  eval "$(shoal lab env node1)" && docker node ls')
     .action((node: string, flags: LabFlags) => {
       for (const [key, value] of Object.entries(labOf(flags).envOf(node))) {
-        console.log(`export ${key}=${quote(value)}`);
+        console.log(`export ${key}=${quoteWord(value)}`);
       }
     });
 }

@@ -4,7 +4,7 @@ import { parseHostPort } from '../../../base/host-port.js';
 import { readLabel } from '../../../base/labels.js';
 import { isMetered } from '../../../base/link-profile.js';
 import { isPolicyLabel } from '../../../base/policy-rules.js';
-import type { ServiceEntry, ServiceObject } from '../../../base/service-model.js';
+import { listNetworks, type ServiceEntry, type ServiceObject } from '../../../base/service-model.js';
 import type {
   AttachmentId,
   ClusterObject,
@@ -106,7 +106,7 @@ function serviceEntryOf(service: ServiceObject, before: ServiceEntry | undefined
     endpointMode: endpoint.spec.mode,
     virtualIps: endpoint.virtualIps,
     ports: endpoint.ports.filter(({ publishMode }) => publishMode === 'ingress'),
-    networks: networksOf(spec),
+    networks: listNetworks(spec),
   };
   const kept = before !== undefined && same({ ...entry, version: before.version }, before);
   serviceEntries.set(service, kept ? before : entry);
@@ -120,10 +120,6 @@ function withBindOfFloating(labels: ServiceEntry['labels']): ServiceEntry['label
 }
 
 /** Networks in the task spec take precedence over the deprecated ones of the service. */
-function networksOf({ task, networks = [] }: ServiceObject['spec']): ServiceEntry['networks'] {
-  return (task.networks?.length ?? 0) > 0 ? (task.networks ?? []) : networks;
-}
-
 /** @param before The previous result; unchanged entries are reused. */
 export function projectShared(
   source: AssignmentsSource,

@@ -1,15 +1,16 @@
-import type {
-  ConfigReference,
-  ContainerSpec,
-  EndpointSpec,
-  HealthConfig,
-  NetworkTarget,
-  Resources,
-  SecretReference,
-  ServiceMode,
-  ServiceSpec,
-  TaskSpec,
-  UpdateConfig,
+import {
+  type ConfigReference,
+  type ContainerSpec,
+  type EndpointSpec,
+  type HealthConfig,
+  listNetworks,
+  type NetworkTarget,
+  type Resources,
+  type SecretReference,
+  type ServiceMode,
+  type ServiceSpec,
+  type TaskSpec,
+  type UpdateConfig,
 } from '../../../base/service-model.js';
 import { isImageReference } from './image-reference.js';
 import { checkSpecSize, TASKS_MAX } from './limits.js';
@@ -59,10 +60,8 @@ export function isJob(mode: ServiceMode): boolean {
  * deprecated service-level list.
  */
 export function networksOf(spec: Pick<ServiceSpec, 'task' | 'networks'>): readonly NetworkTarget[] {
-  const { networks: own = [] } = spec.task;
-  const targets = own.length > 0 ? own : (spec.networks ?? []);
   const seen = new Set<string>();
-  return targets.filter(({ target }) => !seen.has(target) && seen.add(target));
+  return listNetworks(spec).filter(({ target }) => !seen.has(target) && seen.add(target));
 }
 
 function checkName(name: string): void {
