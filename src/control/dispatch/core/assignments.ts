@@ -4,7 +4,11 @@ import { parseHostPort } from '../../../base/host-port.js';
 import { readLabel } from '../../../base/labels.js';
 import { isMetered } from '../../../base/link-profile.js';
 import { isPolicyLabel } from '../../../base/policy-rules.js';
-import { listNetworks, type ServiceEntry, type ServiceObject } from '../../../base/service-model.js';
+import {
+  listNetworks,
+  type ServiceEntry,
+  type ServiceObject,
+} from '../../../base/service-model.js';
 import type {
   AttachmentId,
   ClusterObject,
