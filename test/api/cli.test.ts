@@ -255,9 +255,13 @@ t.test(
   'uses an image without its digest, with a warning, if its registry is unavailable',
   { skip },
   async (t) => {
-    const { docker } = await cli(t);
+    const { docker, backend } = await cli(t);
     const made = await docker('service create -d --name web lab/box:1');
     t.equal(made.exit, 0);
     t.match(made.stderr, /image lab\/box:1 could not be accessed on a registry to record/);
+    const built = `shoal.invalid/shop_web:${'a'.repeat(64)}`;
+    const updated = await docker(`service update -d --image ${built} web`);
+    t.match(updated, { exit: 0, stderr: /^$/ }, 'a built image needs no registry');
+    t.equal(backend.serviceObjects[0]?.spec.task.container.image, built);
   },
 );

@@ -32,7 +32,7 @@ import { SHOAL_PREFIX, shoalRoutes } from './routes/shoal.js';
 import { swarmRoutes } from './routes/swarm.js';
 import { systemRoutes } from './routes/system.js';
 import { taskRoutes } from './routes/tasks.js';
-import { hostImageRoute, routesWithoutEngine } from './routes/without-engine.js';
+import { routesWithoutEngine, unregisteredImageRoutes } from './routes/without-engine.js';
 import { listenOnSocket } from './socket.js';
 import { openTcp, refuseCrossSite, type TcpListener } from './tcp.js';
 
@@ -125,7 +125,7 @@ export class ApiServer {
       ...blobRoutes(backend),
       ...serviceRoutes(backend, logs),
       ...taskRoutes(backend, logs),
-      hostImageRoute,
+      ...unregisteredImageRoutes,
       ...shoalRoutes(backend),
       ...this.#gateway.routes(),
       ...(nodes ? otherNodeRoutes(nodes, (...request) => this.onRequest(...request)) : []),

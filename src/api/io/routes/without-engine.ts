@@ -1,3 +1,4 @@
+import { BUILT_HOST } from '../../../base/images.js';
 import { ApiError } from '../../wire/errors.js';
 import { type Call, json, type Method, type Reply, type Route } from '../call.js';
 
@@ -63,14 +64,17 @@ export function routesWithoutEngine(): Route[] {
 }
 
 /**
- * The pseudo image `host`, which stands for commands of the host itself. Without a digest in the answer
- * the CLI keeps the name as it is and does not warn.
+ * No registry has built images, or the pseudo image `host`, which stands for commands of the host itself. Without a digest
+ * in the answer the CLI keeps the name as it is and does not warn.
  */
-export const hostImageRoute: Route = {
+export const unregisteredImageRoutes: readonly Route[] = [
+  ':image(^host$|^host:.+$)',
+  `${BUILT_HOST}/:image(^.+:[0-9a-f]{64}$)`,
+].map((image) => ({
   method: 'GET',
-  path: '/distribution/:image(^host$|^host:.+$)/json',
+  path: `/distribution/${image}/json`,
   handle: () => json({ Descriptor: { mediaType: '', digest: '', size: 0 }, Platforms: [] }),
-};
+}));
 
 const fixed = (path: string, value: object, method: Method = 'POST'): Route => ({
   method,
