@@ -359,7 +359,8 @@ export class TaskWorker {
       if (kind === 'stop' || kind === 'start') this.#endRestart(id, error);
       if (isUnavailable(error)) this.#listSoon(runtime);
       const detail = { task: id, action: kind, error: (error as Error).message };
-      if (!this.#closing.signal.aborted && !isUnavailable(error))
+      const isCancelled = this.#preparing.get(action.action)?.signal.aborted === true;
+      if (!this.#closing.signal.aborted && !isCancelled && !isUnavailable(error))
         this.#deps.log.warn(detail, 'task action failed');
     }
     this.#preparing.delete(action.action);

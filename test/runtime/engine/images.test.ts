@@ -166,6 +166,9 @@ t.test('other nodes are asked only for a pinned image, and after its registry', 
   });
   await t.rejects(ensure(`shoal.invalid/missing:${hex}`), { message: 'no node has it' });
   await ensure(`shoal.invalid/present:${hex}`);
+  await ensure('shoal.invalid/present:latest');
+  for (const tag of ['', ':latest', `:${hex.slice(0, 12)}`, `@sha256:${hex}`])
+    await t.rejects(ensure(`shoal.invalid/missing${tag}`), { message: /not the whole name/ }, tag);
   t.equal(asked.length, 2);
   t.equal(pulls.length, 2, 'a built image is never pulled');
 });

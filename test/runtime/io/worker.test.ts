@@ -18,6 +18,7 @@ const ID = taskId('task');
 class Agent {
   readonly worker: TaskWorker;
   readonly network: string[] = [];
+  readonly warnings: unknown[] = [];
   /** Resolves at the first `wire`. */
   readonly wired: Promise<void>;
   #onWire: () => void = () => undefined;
@@ -32,7 +33,7 @@ class Agent {
       { ...WORKER_CONFIG, isolatedMs, journalPath: join(folder, 'tasks.json') },
       {
         runtimes: [runtime],
-        log: silentLogger,
+        log: { ...silentLogger, warn: (...line: unknown[]) => void this.warnings.push(line) },
         networks: {
           wire: async (task, _netns, endpoint) => {
             this.#record(`wire ${task.serviceName} ${endpoint}`);
@@ -214,6 +215,7 @@ t.test('cancels a preparation that hangs without delaying other tasks', async (t
   agent.assign(taskObject({ desiredState: 'shutdown' }), taskObject({ id: 'other' }));
   await agent.reported('shutdown');
   await runtime.called(`remove ${ID}`);
+  t.strictSame(agent.warnings, [], 'a cancellation is no failure');
 });
 
 t.test('restarts a task itself while no manager is reachable', async (t) => {

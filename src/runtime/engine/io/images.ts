@@ -1,6 +1,6 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import * as z from 'zod';
-import { localTagOf } from '../../../base/images.js';
+import { BUILT_HOST, localTagOf } from '../../../base/images.js';
 import { type Logger, silentLogger } from '../../../base/logger.js';
 import { encodeTar } from '../../../base/tar.js';
 import type { RuntimeTask } from '../../core/runtime.js';
@@ -96,7 +96,13 @@ export class Images {
     const { prefersLocalImages, imagePeers: peers } = this.#options;
     const tag = localTagOf(image);
     const isPresent = await this.#has(image, signal);
-    if (isPresent && (prefersLocalImages || image.includes('@') || tag === image)) return image;
+    const hasRegistry = !image.startsWith(`${BUILT_HOST}/`);
+    if (isPresent && (prefersLocalImages || image.includes('@') || !hasRegistry)) return image;
+    if (!hasRegistry && tag !== image)
+      throw new EngineError(
+        0,
+        `${image} is not the whole name of a built image, whose tag has 64 digits: use the name that 'shoal image push' or 'shoal service inspect' prints`,
+      );
     if (tag !== undefined && tag !== image && (await this.#has(tag, signal))) return tag;
     signal.throwIfAborted();
     onPull?.();
