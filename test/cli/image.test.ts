@@ -1,6 +1,7 @@
 import { execFileSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { chmodSync, mkdirSync, readFileSync, utimesSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { gzipSync } from 'node:zlib';
 import fc from 'fast-check';
@@ -195,6 +196,10 @@ esac`,
   await t.rejects(save('sha256:cut', 'amd64', 'linux/amd64'), {
     message: /cannot save.*disk full/,
   });
+  const temporary = tmpdir();
+  t.teardown(() => void Object.assign(process.env, { TMPDIR: temporary }));
+  process.env['TMPDIR'] = join(env.PATH, 'absent');
+  await t.rejects(save('sha256:index', 'amd64', 'linux/amd64'), { message: /absent.*set TMPDIR/ });
 });
 
 t.test("a build gets the nodes' platform, and secrets outside its arguments", async (t) => {
@@ -230,6 +235,22 @@ esac`,
     ...['--format=docker', '--', '/c', 'value', '1', 'FROM x'],
   ]);
   await t.rejects(build('linux/amd64'), { message: /for linux\/arm64 instead of linux\/amd64/ });
+});
+
+t.test("a quiet build that fails prints the builder's progress as lines", async (t) => {
+  const podman = `case "$1" in build) printf '1 kB\\r2 kB\\r\\r\\nno\\033[m\\n'; exit 1 ;; esac`;
+  const engine = await LocalEngine.find(fakePrograms(t, { podman }), signal);
+  const printed = t.capture(console, 'error');
+  const recipe = { context: '/c', flags: [], secrets: [], bases: [] };
+  await t.rejects(
+    buildImage(
+      engine,
+      { ...recipe, dockerfile: undefined, inlineDockerfile: undefined },
+      { flags: [], env: {}, platform: 'linux/amd64', repository: 'r', isQuiet: true },
+    ),
+    { message: /could not build/ },
+  );
+  t.strictSame(printed.args().flat(), ['1 kB', '2 kB', 'no\\x1b[m']);
 });
 
 t.test('a stack is checked before its builds, and a base is built before its users', async (t) => {

@@ -30,7 +30,7 @@ function harmlessKeys(service: ComposeService): readonly string[] {
 
 function* ignoredOfService(service: ComposeService): Generator<Ignored> {
   for (const [key, reason] of Object.entries(IGNORED))
-    if (Object.hasOwn(service, key)) yield [key, reason];
+    if (Object.hasOwn(service, key) && (key !== 'build' || service.image)) yield [key, reason];
   for (const [name, { restart }] of Object.entries(service.depends_on ?? {}))
     if (restart) yield [`depends_on.${name}.restart`, 'an update replaces only its own tasks'];
   for (const [name, network] of Object.entries(service.networks ?? {}))

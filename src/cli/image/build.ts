@@ -96,7 +96,7 @@ export async function buildImage(
     stderr: output,
   });
   if (!ended.isOk) {
-    const lines = `${ended.stdout}${ended.stderr}`.split(/\r?\n/).filter(Boolean);
+    const lines = `${ended.stdout}${ended.stderr}`.split(/[\r\n]/).filter(Boolean);
     for (const line of lines) console.error(printable(line));
     const isForeign = !platform.includes(process.arch === 'x64' ? 'amd64' : process.arch);
     const emulation = isForeign ? `; a RUN step for ${platform} needs an emulator (QEMU)` : '';

@@ -17,7 +17,13 @@ export async function withSavedImage<Result>(
 ): Promise<Result> {
   const wanted = withoutVariant(platform);
   const isForeign = platformOf(image) !== wanted;
-  const folder = await mkdtemp(join(tmpdir(), 'shoal-image-'));
+  const cannotWrite = ({ message }: Error) =>
+    engine.failure(
+      `cannot save the image to ${tmpdir()}: ${message}: set TMPDIR to a folder with space for it`,
+    );
+  const folder = await mkdtemp(join(tmpdir(), 'shoal-image-')).catch((error) =>
+    Promise.reject(cannotWrite(error)),
+  );
   try {
     let saved: SavedImage | undefined;
     let failure: NodeJS.ErrnoException | undefined;
@@ -31,10 +37,7 @@ export async function withSavedImage<Result>(
         });
       },
     });
-    if (failure?.syscall !== undefined)
-      throw engine.failure(
-        `cannot save the image to ${tmpdir()}: ${failure.message}: set TMPDIR to a folder with space for it`,
-      );
+    if (failure?.syscall !== undefined) throw cannotWrite(failure);
     if (isForeign && saved?.platform !== wanted)
       throw engine.failure(
         `has the image for ${platformOf(image)}, but the nodes need ${wanted}: pull or build it with --platform ${wanted}`,

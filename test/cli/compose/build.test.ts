@@ -122,6 +122,15 @@ secrets: {s: {content: x}}`,
   t.strictSame(warnings, []);
 });
 
+t.test('an empty build is not said to yield to an image', async (t) => {
+  const path = join(t.testdir({ 'c.yml': 'services: {web: {build: }}' }), 'c.yml');
+  const warn = (message: string) => void t.fail(message);
+  t.throws(
+    () => toStack(loadCompose({ paths: [path], env: {}, warn, stack: 's' }), 's', warn),
+    /image or build is required/,
+  );
+});
+
 t.test('paths start at the right folder, and overrides are merged', async (t) => {
   const { builds } = load(
     t,
