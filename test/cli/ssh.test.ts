@@ -1,9 +1,11 @@
 import { spawnSync } from 'node:child_process';
+import { once } from 'node:events';
 import { existsSync } from 'node:fs';
+import { text as readText } from 'node:stream/consumers';
 import fc from 'fast-check';
 import t from 'tap';
 import { quoteWords } from '../../src/base/shell-words.js';
-import { SshConnection } from '../../src/cli/client/ssh.js';
+import { joinSession, SshConnection } from '../../src/cli/client/ssh.js';
 import {
   destinationArguments,
   formatDestination,
@@ -104,6 +106,16 @@ t.test('with a real sshd', { skip: cannotRunSshd }, async (t) => {
     t.equal((await session.exit).code, 0);
     t.equal(sshd.logins(), 1);
     await until('logout', () => sshd.connections().length === 0);
+  });
+
+  await t.test('a joined session keeps the output that is unread when ssh exits', async (t) => {
+    const node = connect('root@node');
+    const session = await node.start('head -n1');
+    const stream = joinSession(session);
+    stream.write('answer\n');
+    await once(session.stdin, 'close');
+    t.equal(await readText(stream), 'answer\n');
+    node.close();
   });
 
   await t.test('each failure is one sentence', async (t) => {

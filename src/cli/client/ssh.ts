@@ -3,7 +3,7 @@ import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
 import { existsSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
-import { Readable, type Writable } from 'node:stream';
+import { Duplex, PassThrough, Readable, type Writable } from 'node:stream';
 import { CliError } from '../error.js';
 import {
   destinationArguments,
@@ -55,6 +55,14 @@ export interface SshSession {
   readonly exit: Promise<SshExit>;
   /** Closes the session. The script gets no signal: its input ends, and its writes fail. */
   kill(): void;
+}
+
+/** Returns the input and the output of a session as one stream, whose end closes the session. */
+export function joinSession({ stdin, stdout, kill }: SshSession): Duplex {
+  // Node destroys a child's stdin at its exit, which can precede the last output. `Duplex.from` would then discard that output.
+  const writable = new PassThrough();
+  writable.pipe(stdin);
+  return Duplex.from({ readable: stdout, writable }).on('close', kill);
 }
 
 /** Logins that may ask take turns at the terminal. */

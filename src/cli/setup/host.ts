@@ -1,4 +1,4 @@
-import { Duplex } from 'node:stream';
+import type { Duplex } from 'node:stream';
 import { parseHostPort } from '../../base/host-port.js';
 import { timeoutSignal } from '../../base/io/timeout-signal.js';
 import { formatSshAddress, SOCKET_DEFAULT } from '../client/address.js';
@@ -6,7 +6,7 @@ import { AgentClient } from '../client/agent-client.js';
 import { useDialer } from '../client/dialer.js';
 import type { InfoJson } from '../client/docker-json.js';
 import { PendingSocket } from '../client/pending-socket.js';
-import { SshConnection, type SshExit, type SshSettings } from '../client/ssh.js';
+import { joinSession, SshConnection, type SshExit, type SshSettings } from '../client/ssh.js';
 import { awaitGreeting } from '../client/ssh-tunnel.js';
 import { formatDestination, type SshDestination } from '../client/ssh-words.js';
 import { CliError } from '../error.js';
@@ -131,10 +131,10 @@ export class Host implements SurveyedHost {
   }
 
   async #dial(): Promise<Duplex> {
-    const { stdin, stdout, exit, kill } = await this.#ssh.start(scripts.asRoot(scripts.RELAY));
-    const ended = exit.then(() => Promise.reject(new Error('the relay has ended')));
-    await Promise.race([awaitGreeting(stdout, scripts.BEGIN), ended]);
-    return Duplex.from({ readable: stdout, writable: stdin }).on('close', kill);
+    const session = await this.#ssh.start(scripts.asRoot(scripts.RELAY));
+    const ended = session.exit.then(() => Promise.reject(new Error('the relay has ended')));
+    await Promise.race([awaitGreeting(session.stdout, scripts.BEGIN), ended]);
+    return joinSession(session);
   }
 
   async #run(step: string, script: string, limitMs: number, input?: AsyncIterable<Buffer>) {
@@ -154,7 +154,7 @@ export class Host implements SurveyedHost {
     const at = result.stdout.indexOf(scripts.BEGIN);
     if (at >= 0) return { ...result, stdout: result.stdout.slice(at + scripts.BEGIN.length) };
     throw failed(
-      `${this.name} cannot run commands as root (${describeCause(result)}): log in as root, or as a user who may use sudo without a password`,
+      `${this.name} cannot run commands as root (${describeCause(result)}): log in as root, or as a user who may use sudo without a password and without a terminal`,
     );
   }
 }
