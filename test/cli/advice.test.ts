@@ -8,7 +8,7 @@ import { silentLogger } from '../../src/base/logger.js';
 import type { SwarmErrorDetail } from '../../src/base/swarm-error.js';
 import { explainRefusal, type LookUp, suggestName } from '../../src/cli/client/advice.js';
 import { AgentClient } from '../../src/cli/client/agent-client.js';
-import { explainUnreachable } from '../../src/cli/client/unreachable.js';
+import { explainUnreachable, OVER_SSH } from '../../src/cli/client/unreachable.js';
 import { explainSystemError } from '../../src/cli/error.js';
 import { FakeBackend } from '../api/fake-backend.js';
 import { scratch, type Teardown } from './shoal.js';
@@ -184,4 +184,8 @@ t.test('advice without an answer fits the state of the agent', async (t) => {
   if (process.getuid?.() === 0) chownSync(socket, 0, 1);
   const denied = Object.assign(new Error('denied'), { code: 'EACCES' });
   t.match(await explainUnreachable(socket, denied), /use sudo, or join the group \w/);
+  t.match(
+    await explainUnreachable(socket, denied, undefined, OVER_SSH),
+    /use a login whose sudo needs neither a password nor a terminal, or join the group \w/,
+  );
 });

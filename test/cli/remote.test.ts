@@ -89,7 +89,12 @@ t.test('over ssh', { skip: cannotRunSshd }, async (t) => {
     '/large': (_, response) => response.end(large),
     '/cut': (_, response) => response.write('part', () => response.destroy()),
     '/count': async (request, response) => response.end(`${(await buffer(request)).length}\n`),
-    '/full': (_, response) => response.writeHead(507).end('{"message": "no space"}'),
+    // Like the agent's uploads, it answers at once and closes only after the request has ended.
+    '/full': (request, response) => {
+      const body = '{"message": "no space"}';
+      response.writeHead(507, { 'content-length': body.length }).write(body);
+      request.resume().on('end', () => response.end());
+    },
     '/hang': (_, response) => {
       hanging++;
       response.on('close', () => hanging--);
@@ -187,7 +192,10 @@ t.test('over ssh', { skip: cannotRunSshd }, async (t) => {
       t.match(stderr, pattern);
     };
     const away = `-H ssh://node${sshd.folder}/none`;
-    await fails(`${away} doctor`, /^shoal: on node: no agent socket at \S+none: /);
+    await fails(
+      `${away} doctor`,
+      /^shoal: on node: no agent socket at \S+none: .* the path in ssh:/,
+    );
     await fails('-H ssh://changed status --wait', /^shoal: the host key of changed has changed/);
     const remote = join(sshd.folder, 'remote/shoal');
     writeFileSync(remote, `#!/bin/sh\necho "shoal: unknown command 'dial-stdio'" >&2; exit 2`);

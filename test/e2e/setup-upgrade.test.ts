@@ -113,6 +113,7 @@ t.test('a swarm grows and is upgraded', { skip, timeout: 600_000 }, async (t) =>
     t.strictSame(await listUpgraded(), ['b']);
     const again = await upgrade('--timeout 1s');
     t.match(again, { code: 1, stderr: /no host was changed\n$/ });
+    t.match(again.stderr, /^error: c: root@c has Shoal, but its agent does not answer: /m);
     t.strictSame(await listUpgraded(), ['b']);
   });
 

@@ -1,6 +1,6 @@
 import type { Command } from 'commander';
 import { SOCKET_DEFAULT } from '../client/address.js';
-import { explainUnreachable } from '../client/unreachable.js';
+import { explainUnreachable, OVER_SSH } from '../client/unreachable.js';
 import { usage } from '../error.js';
 
 /** Declares `shoal dial-stdio`. */
@@ -17,7 +17,7 @@ export function addDialStdioCommand(program: Command): void {
       if (process.stdin.isTTY)
         throw usage("this command is for programs: run 'shoal -H ssh://USER@HOST status' instead");
       const { serveTunnel } = await import('../client/tunnel.js');
-      const explain = (error: Error) => explainUnreachable(socket, error);
+      const explain = (error: Error) => explainUnreachable(socket, error, undefined, OVER_SSH);
       await serveTunnel(process.stdin, process.stdout, socket, explain);
     });
 }

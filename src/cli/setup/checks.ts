@@ -120,7 +120,7 @@ export function choosePackage<Package extends PackageFacts>(
 }
 
 /** Such a host should have an agent. Any other without one can be installed again. */
-const isSetUp = (facts: HostFacts) => facts.installation === 'deb' || facts.hasSwarmState;
+export const isSetUp = (facts: HostFacts) => facts.installation === 'deb' || facts.hasSwarmState;
 
 /** Returns what keeps a host from becoming, or from being, one of these members. */
 export function checkMembership(

@@ -4,7 +4,7 @@ import { parseDestination } from '../client/ssh-words.js';
 import { CliError } from '../error.js';
 import { findObstacle } from '../status/command.js';
 import { readOverview } from '../status/read-overview.js';
-import { checkDuplicates, checkMembership } from './checks.js';
+import { checkDuplicates, checkMembership, isSetUp } from './checks.js';
 import type { Host } from './host.js';
 import type { Package } from './package.js';
 import {
@@ -52,6 +52,7 @@ export async function upgradeNodes(texts: readonly string[], flags: UpgradeFlags
     throw unfinished(
       `nothing was changed, because ${before}: see 'shoal status', and correct that or add --ignore-problems`,
     );
+  if (packages.size === 0 && flags.dryRun) progress.event('No node needs an upgrade.');
   if (flags.dryRun) return progress.event(DRY_RUN_END);
   await rollout.stage(packages);
 
@@ -116,13 +117,16 @@ async function find(rollout: Rollout, swarm: Swarm, node: NodeJson): Promise<Hos
     unfinished(
       `${name}: ${cause}; to use another destination, run 'shoal node update --label-add shoal.ssh=USER@HOST ${name}'`,
     );
+  let host: Host;
   try {
-    const host = await rollout.connect(swarm.destinationOf(node));
-    if (host.nodeId === node.ID) return host;
-    throw unfinished(`no service of Shoal runs this node on ${host.name}`);
+    host = await rollout.connect(swarm.destinationOf(node));
   } catch (error) {
     throw error instanceof CliError ? fail(error.message) : error;
   }
+  if (host.nodeId === node.ID) return host;
+  const [away] = host.agent === undefined && isSetUp(host.facts) ? checkMembership(host, []) : [];
+  if (away !== undefined) throw unfinished(`${name}: ${host.name} ${away}`);
+  throw fail(`no service of Shoal runs this node on ${host.name}`);
 }
 
 /** The swarm is healthy as `shoal status --wait --ignore-warnings` means it. */
