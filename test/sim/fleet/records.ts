@@ -23,8 +23,6 @@ const DETECTION_MS = 2_500;
 /** Exchanges are rare again after this time. */
 const CALM_MS = 45_000;
 const SCENARIO_MS_MAX = 60_000;
-/** When all restart, the work grows with the cube of the size, because each node plans anew for each other one. */
-const RESTART_NODES_MAX = 250;
 
 /** The record cores and acknowledgements of all nodes. `TOPIC` stands for the ingress network, which all are on. */
 class FleetRecords {
@@ -155,7 +153,6 @@ export function runRecords(size: FleetSize, report: Report): void {
   fleet.measure('partition', () => cutOff(thirdOf(nodes)));
   world.run(PARTITION_MS);
   fleet.measure('healing', heal);
-  if (size.nodes > RESTART_NODES_MAX) return;
   fleet.measure('all restart', () => {
     const [minMs, maxMs] = RESTART_MS;
     for (const node of nodes) {
