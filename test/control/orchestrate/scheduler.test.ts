@@ -94,6 +94,15 @@ t.test('spread: fewest tasks of the service, then fewest tasks overall', async (
   t.equal(cluster.schedule(2), 'c b', 'tasks of the service count first');
 });
 
+t.test('spread: small and large groups take the suitable nodes in the same order', async (t) => {
+  const turns = Array.from({ length: 20 }, (_, i) => 'acd'[i % 3]);
+  for (let count = 1; count <= turns.length; count++) {
+    const drained = nodeOf('b', { availability: 'drain' });
+    const cluster = new TestCluster([nodeOf('a'), drained, nodeOf('c'), nodeOf('d')]);
+    t.equal(cluster.schedule(count), turns.slice(0, count).join(' '));
+  }
+});
+
 t.test('binpack: the fullest node with free resources', async (t) => {
   const cluster = new TestCluster([nodeOf('a'), nodeOf('b', { memoryBytes: 3e9 }), nodeOf('c')]);
   cluster.put('b', reserve({ memoryBytes: 1e9 }));

@@ -170,6 +170,9 @@ function rankingOf(strategy: Strategy, task: TaskObject, scope: SchedulerScope):
     a.activeTasks - b.activeTasks;
 }
 
+/** After a failure, thousands of services each lack a task or two. Sorting all nodes pays only for more tasks than this. */
+const SEARCHED_TASKS_MAX = 8;
+
 /**
  * Nodes grouped by the labels of the placement preferences. Each level selects the branch with the
  * fewest tasks of the service, and the last level the best node.
@@ -180,8 +183,8 @@ class DecisionTree {
   readonly #serviceId: TaskObject['serviceId'];
   readonly #isVacated: SchedulerScope['isVacated'];
   readonly #children = new Map<string, DecisionTree>();
-  readonly #nodes: KnownNodeLoad[] = [];
-  #isOrdered = false;
+  #nodes: KnownNodeLoad[] = [];
+  #takeCount = 0;
   #isFull = false;
   #serviceTasks = 0;
   #allTasks = 0;
@@ -203,7 +206,7 @@ class DecisionTree {
     this.#allTasks += load.activeTasks;
     const value = path[0];
     if (value === undefined) {
-      if (this.#filters.fits(load)) this.#nodes.push(load);
+      this.#nodes.push(load);
       return;
     }
     let fork = this.#children.get(value);
@@ -263,10 +266,14 @@ class DecisionTree {
   }
 
   #takeFromNodes(): KnownNodeLoad | undefined {
+    const ranking = this.#ranking;
+    const searchCount = typeof ranking === 'function' ? SEARCHED_TASKS_MAX : 0;
+    const number = this.#takeCount++;
+    if (number === searchCount) this.#nodes = this.#nodes.filter((one) => this.#filters.fits(one));
     const nodes = this.#nodes;
-    if (typeof this.#ranking !== 'function') {
+    if (typeof ranking !== 'function') {
       while (nodes.length > 0) {
-        const at = this.#ranking.nextBelow(nodes.length);
+        const at = ranking.nextBelow(nodes.length);
         const load = nodes[at] as KnownNodeLoad;
         if (this.#filters.fits(load)) return load;
         nodes[at] = nodes.at(-1) as KnownNodeLoad;
@@ -274,11 +281,20 @@ class DecisionTree {
       }
       return undefined;
     }
-    if (this.#isOrdered) this.#reinsertFirst(this.#ranking);
-    else nodes.sort(this.#ranking);
-    this.#isOrdered = true;
+    if (number < searchCount) return this.#search(ranking);
+    if (number === searchCount) nodes.sort(ranking);
+    else this.#reinsertFirst(ranking);
     while (nodes[0] !== undefined && !this.#filters.fits(nodes[0])) nodes.shift();
     return nodes[0];
+  }
+
+  /** Returns the first of the best suitable nodes, and moves it behind all others. Only a better node is filtered. */
+  #search(ranking: (a: KnownNodeLoad, b: KnownNodeLoad) => number): KnownNodeLoad | undefined {
+    let best: KnownNodeLoad | undefined;
+    for (const load of this.#nodes)
+      if ((best === undefined || ranking(load, best) < 0) && this.#filters.fits(load)) best = load;
+    if (best !== undefined) this.#nodes.push(...this.#nodes.splice(this.#nodes.indexOf(best), 1));
+    return best;
   }
 
   /** The first node has received a task: moves it behind the nodes of equal rank. */
