@@ -35,7 +35,10 @@ function findHostFault(item: string): string | undefined {
   if (/^https?:/i.test(item)) return 'write the name without http:// or https://';
   if (/^[\d.]+$|^\[?[\da-f]*:[\da-f]*:/i.test(item)) return 'write a name, not an IP address';
   if (item.includes('/')) return 'the path belongs in the label shoal.http.path';
-  return item.includes(':') ? "the task's port belongs in the label shoal.http.port" : undefined;
+  if (item.includes(':')) return "the task's port belongs in the label shoal.http.port";
+  return /^[\w.*-]{1,253}$/.test(item)
+    ? `'${item}' is no host name: write letters, digits and inner hyphens, at most 63 between two dots, as in shop.example.org`
+    : undefined;
 }
 
 /** The parsed names are canonical and distinct. */

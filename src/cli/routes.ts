@@ -17,6 +17,15 @@ export function describeRoute({ state, reason }: RouteStatus): string {
   return reason === undefined ? words[state] : `${words[state]}: ${reason}`;
 }
 
+/** Describes one route that is not served yet, if possible one with a fault, and counts the others. */
+export function describeOpenRoutes(routes: readonly RouteStatus[]): string | undefined {
+  const open = routes.filter(({ state }) => state !== 'served');
+  const shown = open.find(({ state, reason }) => state !== 'changing' && reason) ?? open[0];
+  if (shown === undefined) return undefined;
+  const count = routes.length > 1 ? ` (${routes.length - open.length}/${routes.length} ready)` : '';
+  return `${urlOf(shown)}: ${describeRoute(shown)}${count}`;
+}
+
 export function formatRoutes(routes: readonly RouteStatus[]): string {
   return formatTable(
     ['URL', 'SERVICE', 'CERTIFICATE', 'STATE'],

@@ -43,13 +43,14 @@ t.test('a refusal names the remedy', async (t) => {
     '192.0.2.1': 'not an IP address',
     '2001:db8::1': 'not an IP address',
     '': 'host names, such as',
-    '*': 'host names, such as',
-    'a.*.org': 'host names, such as',
-    'a..org': 'host names, such as',
-    '-a.org': 'host names, such as',
+    '*': 'is no host name',
+    'a.*.org': 'is no host name',
+    'a..org': 'is no host name',
+    '-a.org': 'is no host name',
+    'a.org, my_shop.org, b.org': "'my_shop.org' is no host name",
     '{env.HOME}.org': 'host names, such as',
     '｛env.HOME｝.org': 'host names, such as',
-    [`${'a'.repeat(64)}.org`]: 'host names, such as',
+    [`${'a'.repeat(64)}.org`]: 'at most 63',
   }))
     t.match(labelRefusal('service', { 'shoal.http.host': text }), reason, text);
 });

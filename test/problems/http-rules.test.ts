@@ -11,7 +11,7 @@ import { ago, makeFacts, makeService, makeTask, NOW_MS, reporting } from './fact
 
 const ROUTE: RouteFacts = {
   ...{ host: 'shop.example', path: '/', service: 'web', port: 80 },
-  ...{ certificate: 'auto', hasCertificate: true },
+  ...{ certificate: 'auto', hasCertificate: true, digestPart: 0 },
 };
 const web = makeService([makeTask('running', 100)]);
 const proxyWith = (...tasks: ReturnType<typeof makeTask>[]) => ({
@@ -23,7 +23,7 @@ const caddy = (more: Partial<Proxy> = {}): Partial<NodeReport> => ({
   httpProxies: [
     {
       service: 'shoal-http',
-      digest: 'new',
+      digest: ['new', 'new'],
       missingNetworks: [],
       since: { ageMs: 20_000 },
       ...more,
@@ -37,7 +37,7 @@ function factsOf(report = caddy(), http: Partial<HttpFacts> = {}, more: Partial<
     { 4: reporting(report) },
     {
       services: [web, proxyWith(makeTask('running', 100))],
-      http: { routes: [ROUTE], digest: 'new', obstacle: undefined, ...http },
+      http: { routes: [ROUTE], digest: ['new', 'new'], obstacle: undefined, ...http },
       ...more,
     },
   );
@@ -52,10 +52,11 @@ const stateOf = (facts: Facts) => {
 t.test('a name is served once each proxy has the present routes', async (t) => {
   t.equal(stateOf(factsOf()), 'https served');
   t.strictSame(problemsOf(factsOf()), []);
-  for (const report of [caddy({ digest: 'old' }), {}]) {
+  for (const report of [caddy({ digest: ['old', 'new'] }), {}]) {
     t.equal(stateOf(factsOf(report)), 'https changing waiting for the proxy on node4');
     t.strictSame(problemsOf(factsOf(report)), []);
   }
+  t.equal(stateOf(factsOf(caddy({ digest: ['new', 'old'] }))), 'https served', 'others change');
   const services = [makeService([], 0), proxyWith(makeTask('running', 100))];
   t.equal(stateOf(factsOf(caddy(), {}, { services })), 'https unserved no task of web runs');
   const taken = { code: 'port_taken', text: 'nginx has it', remedy: '' };
@@ -73,6 +74,11 @@ t.test('a name without a certificate says why', async (t) => {
     );
   t.equal(withStatus({}), 'http uncertified');
   t.equal(withStatus({ failure: { reason: 'caa' } }), 'http uncertified caa');
+  const foreign = (ageMs: number) => ({
+    unreached: { verdict: 'foreign', detail: '404', sinceMs: NOW_MS - ageMs },
+  });
+  t.equal(withStatus(foreign(1_000)), 'http uncertified', 'the proxy may have lacked the name');
+  t.equal(withStatus(foreign(20_000)), 'http uncertified 404');
   t.match(withStatus({ issuer: 'none' }), 'http served the swarm has no issuer');
   t.match(withStatus({ notAfterMs: NOW_MS - 1 }, {}), 'https unserved its certificate has expired');
 });

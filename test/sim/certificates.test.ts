@@ -217,3 +217,16 @@ t.test('a change of the issuer replaces the certificate, which is served until t
   await world.run(5 * MINUTE);
   t.match(world.status(), { issuer: PRODUCTION, isDue: false, failure: undefined });
 });
+
+t.test('a failed check is repeated while many other names are ordered', async (t) => {
+  const world = new CertificateWorld(1);
+  world.broken.add('a.test');
+  await world.run(5_000);
+  t.equal(world.status()?.unreached?.verdict, 'unresolved');
+  world.names = ['a.test', ...Array.from({ length: 100 }, (_, index) => `n${index}.test`)];
+  await world.run(5_000);
+  world.broken.clear();
+  await world.run(20_000);
+  t.equal(world.status()?.unreached, undefined);
+  t.ok(world.count('certificate') < 50, 'the other orders have not ended');
+});

@@ -32,7 +32,7 @@ export interface CaddyTaskDependencies {
 
 export interface CaddyStatus {
   /** This identifies the sites that Caddy has loaded. */
-  readonly digest?: string | undefined;
+  readonly digest?: string[] | undefined;
   /** Routes lead to these networks, and the task has no interface there. */
   readonly missingNetworkIds: readonly string[];
   readonly failure?: Exclude<LoadResult, { kind: 'loaded' }> | undefined;

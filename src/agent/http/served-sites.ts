@@ -20,10 +20,19 @@ export function listServedSites<Certificate>(
   }));
 }
 
-/** A manager compares this with what each node has loaded. It depends on no private key. */
-export function digestSites(sites: readonly ServedSite<Chain>[]): string {
-  const hash = createHash('sha256');
-  for (const { routes, certificate } of sites)
-    hash.update(JSON.stringify([routes, certificate?.chainPem]));
-  return hash.digest('hex').slice(0, 32);
+const DIGEST_PARTS = 32;
+
+/** Returns the index of the part of a digest that covers the name. */
+export const digestPartOf = (host: string): number =>
+  createHash('sha256').update(host).digest().readUInt8(0) % DIGEST_PARTS;
+
+/**
+ * A manager compares this with what each node has loaded. It depends on no private key. It has parts, so that a series
+ * of new certificates does not keep all other names unconfirmed.
+ */
+export function digestSites(sites: readonly ServedSite<Chain>[]): string[] {
+  const parts = Array.from({ length: DIGEST_PARTS }, () => createHash('sha256'));
+  for (const { host, routes, certificate } of sites)
+    parts[digestPartOf(host)]?.update(JSON.stringify([routes, certificate?.chainPem]));
+  return parts.map((hash) => hash.digest('base64url').slice(0, 6));
 }

@@ -6,7 +6,7 @@ import {
   type NodeReport,
   type RouteFacts,
 } from '../../problems/index.js';
-import { digestSites, listServedSites } from '../http/served-sites.js';
+import { digestPartOf, digestSites, listServedSites } from '../http/served-sites.js';
 import type { ActiveSwarm } from '../swarm/active-swarm.js';
 
 /** Reports the running tasks of the HTTP proxy on this node. */
@@ -75,6 +75,7 @@ export function gatherHttp({ manager, assignments }: ActiveSwarm): HttpFacts | u
       ...{ host, path, service, port, fault },
       certificate: typeof source === 'string' ? source : 'own',
       hasCertificate: site?.certificate !== undefined,
+      digestPart: digestPartOf(host),
     };
   });
   routes.sort((a, b) => `${a.host}${a.path}`.localeCompare(`${b.host}${b.path}`, 'en'));

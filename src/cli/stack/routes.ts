@@ -8,7 +8,7 @@ import type { Json, ServiceJson } from '../client/docker-json.js';
 import type { SwarmApi } from '../client/swarm-api.js';
 import type { Stack, StackService } from '../compose/convert.js';
 import { specError } from '../error.js';
-import { describeRoute, urlOf } from '../routes.js';
+import { describeOpenRoutes, describeRoute, urlOf } from '../routes.js';
 import { poll, type WaitOptions } from './wait.js';
 
 const labelsOf = (spec: Json) => (spec['Labels'] ?? {}) as Labels;
@@ -86,9 +86,8 @@ export async function waitForRoutes(
     { ...options, remedy: "the stack is deployed; see 'shoal status'" },
     async () => {
       const routes = (await api.routes()).filter(({ service }) => names.has(service));
-      const open = routes.find(({ state }) => state !== 'served');
-      if (open !== undefined) return { text: `${urlOf(open)}: ${describeRoute(open)}` };
-      return { text: '', result: routes };
+      const text = describeOpenRoutes(routes);
+      return text === undefined ? { text: '', result: routes } : { text };
     },
   );
   for (const route of served) options.print(printable(`${urlOf(route)}: ${describeRoute(route)}`));

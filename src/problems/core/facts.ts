@@ -71,13 +71,15 @@ export interface ServiceFacts
 export interface HttpFacts {
   readonly routes: readonly RouteFacts[];
   /** A proxy with the present routes and certificates reports this digest. */
-  readonly digest: string;
+  readonly digest: readonly string[];
   /** This keeps the leader from creating the proxy. */
   readonly obstacle: string | undefined;
 }
 
 export interface RouteFacts extends Omit<RouteStatus, 'scheme' | 'state' | 'reason'> {
   readonly hasCertificate: boolean;
+  /** The part of a digest with this index covers the name. */
+  readonly digestPart: number;
   /** The labels alone show that the route cannot work. */
   readonly fault?: { readonly summary: string; readonly remedy: string } | undefined;
 }

@@ -7,7 +7,7 @@ import { keyOfPort } from './port-rules.js';
 import { type Condition, type Rule, SWARM, type Symptom, sinceAge } from './rule.js';
 import { listNodes, listWords } from './words.js';
 
-const PATIENCE_MS = { proxy: 10_000, otherPorts: 10_000, noPort: 30_000 };
+const PATIENCE_MS = { proxy: 10_000, otherPorts: 10_000, noPort: 30_000, check: 10_000 };
 
 const listProxies = ({ services }: Facts) => services.filter(({ labels }) => isProxy(labels));
 const isRunning = ({ status, desiredState }: ServiceFacts['tasks'][number]) =>
@@ -152,16 +152,18 @@ function describeProxies(facts: Facts, http: HttpFacts): string | undefined {
   return undefined;
 }
 
-/** Returns the nodes whose proxy has not loaded the present routes and certificates. */
+/** Returns the nodes whose proxy has not loaded the present routes and certificates, for each part of the digest. */
 function findBehind(facts: Facts, http: HttpFacts) {
   const hosts = new Set<string | undefined>(
     listProxies(facts).flatMap(({ tasks }) => tasks.filter(isRunning).map(({ nodeId }) => nodeId)),
   );
-  return facts.nodes.filter(({ id, report }) => {
-    const digests = report?.httpProxies?.map(({ digest }) => digest) ?? [];
-    const isCurrent = digests.length > 0 && digests.every((digest) => digest === http.digest);
-    return hosts.has(id) && report !== undefined && !isCurrent;
-  });
+  const nodes = facts.nodes.filter(({ id, report }) => hosts.has(id) && report !== undefined);
+  return http.digest.map((part, at) =>
+    nodes.filter(({ report }) => {
+      const proxies = report?.httpProxies ?? [];
+      return proxies.length === 0 || proxies.some(({ digest }) => digest?.[at] !== part);
+    }),
+  );
 }
 
 /** Says for each route whether it is served as its labels ask. */
@@ -169,7 +171,7 @@ export function listRoutes(facts: Facts): RouteStatus[] {
   const { http } = facts;
   if (http === undefined) return [];
   const ofProxies = describeProxies(facts, http);
-  const behind = findBehind(facts, http);
+  const behindByPart = findBehind(facts, http);
   const services = new Map(facts.services.map((service) => [service.name, service]));
   const statuses = new Map(facts.certificates?.map((one) => [one.name, one]));
   return http.routes.map((route) => {
@@ -182,6 +184,7 @@ export function listRoutes(facts: Facts): RouteStatus[] {
     const scheme = hasCertificate || certificate === 'own' ? 'https' : 'http';
     const common = { host, path, service, port, certificate, scheme } as const;
     if (reason !== undefined) return { ...common, state: 'unserved', reason };
+    const behind = behindByPart[route.digestPart] ?? [];
     if (behind.length > 0)
       return {
         ...common,
@@ -194,7 +197,10 @@ export function listRoutes(facts: Facts): RouteStatus[] {
     if (hasCertificate || certificate === 'none') return { ...common, state: 'served' };
     if (issuer === 'none')
       return { ...common, state: 'served', reason: 'the swarm has no issuer of certificates' };
-    const wait = failure?.reason ?? limit ?? unreached?.detail;
+    // The first check may come before the proxy has the name, and then takes the proxy for another server.
+    const isEarly =
+      unreached?.verdict === 'foreign' && facts.atMs - unreached.sinceMs < PATIENCE_MS.check;
+    const wait = failure?.reason ?? limit ?? (isEarly ? undefined : unreached?.detail);
     return { ...common, state: 'uncertified', reason: wait };
   });
 }

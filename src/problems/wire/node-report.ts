@@ -132,10 +132,11 @@ const refusedFlow = z.object({
 export type RefusedFlow = z.infer<typeof refusedFlow>;
 
 /** A task of the HTTP proxy runs on this node. */
+const DIGEST_PARTS_MAX = 64;
 const httpProxy = z.object({
   service: name,
   /** This identifies the routes and certificates that Caddy has loaded. */
-  digest: name.optional(),
+  digest: z.array(name).max(DIGEST_PARTS_MAX).optional(),
   /** The kind is `refused` or `silent`. */
   failure: z.object({ kind: name, error: text }).optional(),
   missingNetworks: z.array(name).max(LISTED_MAX),

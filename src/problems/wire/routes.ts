@@ -6,7 +6,7 @@ export interface RouteStatus {
   readonly port: number;
   readonly certificate: 'auto' | 'own' | 'none';
   readonly scheme: 'http' | 'https';
-  /** While a proxy loads any change, all names are `changing`. An `uncertified` name is served by plain HTTP until it has its certificate. */
+  /** A name is `changing` while a proxy loads a change of it, or of a name in the same part of the digest. An `uncertified` name is served by plain HTTP until it has its certificate. */
   readonly state: 'served' | 'changing' | 'uncertified' | 'unserved';
   readonly reason?: string | undefined;
 }

@@ -61,6 +61,8 @@ const FRESH_MS = MINUTE_MS;
 const RECHECK_MS = 10 * MINUTE_MS;
 /** The monotonic clock stands still while a host is suspended, so the leader asks for the time again. */
 const RECONNECT_MS = 6 * HOUR_MS;
+/** A series of orders pauses after this time for the checks that have failed, because their problems may be over. */
+const ORDERING_MS_MAX = 10_000;
 const CHECKS_MAX = 32;
 const UNUSED_MAX = 256;
 
@@ -162,12 +164,16 @@ export function planStep(view: View, memory: Memory, nowMs: number): Step {
     else if (mayAsk || (intervalMs < Infinity && hasCome(endOf(checkedAtMs, intervalMs, nowMs))))
       (isDue ? urgent : routine).push(row);
   }
+  const lastCheckMs = ({ name }: CertificateRow) => memory.checkedAtMs.get(name) ?? 0;
+  urgent.sort((a, b) => lastCheckMs(a) - lastCheckMs(b));
+  const failing = urgent.filter(({ check }) => check !== undefined && check.verdict !== 'reached');
+  const newestCheckMs = Math.max(0, ...memory.checkedAtMs.values());
+  if (failing.length > 0 && endOf(newestCheckMs, ORDERING_MS_MAX, nowMs) <= nowMs)
+    return { kind: 'check', rows: failing.slice(0, CHECKS_MAX) };
   if (placeable !== undefined)
     return endOf(connected.atMs, FRESH_MS, nowMs) > nowMs
       ? { kind: 'place', row: placeable }
       : { kind: 'connect' };
-  const lastCheckMs = ({ name }: CertificateRow) => memory.checkedAtMs.get(name) ?? 0;
-  urgent.sort((a, b) => lastCheckMs(a) - lastCheckMs(b));
   const rows = [...urgent, ...routine].slice(0, CHECKS_MAX);
   if (rows.length > 0) return { kind: 'check', rows };
   const row = findRemovable(view, nowMs);
