@@ -78,7 +78,7 @@ t.test('a name without a certificate says why', async (t) => {
     unreached: { verdict: 'foreign', detail: '404', sinceMs: NOW_MS - ageMs },
   });
   t.equal(withStatus(foreign(1_000)), 'http uncertified', 'the proxy may have lacked the name');
-  t.equal(withStatus(foreign(20_000)), 'http uncertified 404');
+  t.equal(withStatus(foreign(30_000)), 'http uncertified 404');
   t.match(withStatus({ issuer: 'none' }), 'http served the swarm has no issuer');
   t.match(withStatus({ notAfterMs: NOW_MS - 1 }, {}), 'https unserved its certificate has expired');
 });

@@ -7,7 +7,7 @@ import { keyOfPort } from './port-rules.js';
 import { type Condition, type Rule, SWARM, type Symptom, sinceAge } from './rule.js';
 import { listNodes, listWords } from './words.js';
 
-const PATIENCE_MS = { proxy: 10_000, otherPorts: 10_000, noPort: 30_000, check: 10_000 };
+const PATIENCE_MS = { proxy: 10_000, otherPorts: 10_000, noPort: 30_000, check: 20_000 };
 
 const listProxies = ({ services }: Facts) => services.filter(({ labels }) => isProxy(labels));
 const isRunning = ({ status, desiredState }: ServiceFacts['tasks'][number]) =>
