@@ -1,5 +1,9 @@
 import t from 'tap';
-import { digestPartOf, digestSites, type ServedSite } from '../../../src/agent/http/served-sites.js';
+import {
+  digestPartOf,
+  digestSites,
+  type ServedSite,
+} from '../../../src/agent/http/served-sites.js';
 
 t.test('a new certificate changes only the part of the digest that covers its name', async (t) => {
   const hosts = Array.from({ length: 200 }, (_, index) => `n${index}.test`);
