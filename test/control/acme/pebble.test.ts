@@ -53,8 +53,10 @@ class Bed {
         this.world = world;
         this.proxy = await world.worker();
         const { session, identity } = this.proxy;
+        this.#networkId = (await world.manager.createNetwork(networkSpec('net'))).id;
         const task = {
           container: { image: 'host' },
+          networks: [{ target: this.#networkId as never }],
           placement: { constraints: [`node.id==${identity.nodeId}`] },
         };
         await world.manager.createService(
@@ -66,7 +68,6 @@ class Bed {
         session.reportTasks(
           session.assignments()?.tasks.map(({ id }) => ({ taskId: id, status })) ?? [],
         );
-        this.#networkId = (await world.manager.createNetwork(networkSpec('net'))).id;
         await work(world);
       },
     );
