@@ -50,6 +50,13 @@ function specOf(index: number, forceUpdate = 0): ServiceSpec {
   };
 }
 
+/** Tasks that are cut off keep their addresses, so a /24 would have no room to replace all of a network's tasks. */
+function createNetwork(index: number): CommandBody {
+  const ipam = [{ subnet: `10.${100 + (index >> 7)}.${2 * (index % 128)}.0/23` }];
+  const spec = networkSpec(`network${index}`, { ipam });
+  return { kind: 'network_create', id: idOf('w', index) as NetworkId, spec };
+}
+
 /** Three managers and the sessions and tasks of all nodes. */
 class ControlWorld {
   readonly time = new VirtualTime();
@@ -245,9 +252,8 @@ async function play(world: ControlWorld, nodes: number): Promise<void> {
   await world.measure('deployment', async () => {
     for (let i = 0; i < services; i++) {
       const atMs = (1000 * i) / SERVICES_PER_SECOND;
-      const id = idOf('w', i / SERVICES_PER_NETWORK) as NetworkId;
       if (i % SERVICES_PER_NETWORK === 0)
-        world.command(atMs, { kind: 'network_create', id, spec: networkSpec(`network${i}`) });
+        world.command(atMs, createNetwork(i / SERVICES_PER_NETWORK));
       world.command(atMs, {
         kind: 'service_create',
         id: idOf('s', i) as ServiceId,
