@@ -14,7 +14,7 @@ const CONFIG_FILE = 'config/caddy.json';
 
 /**
  * Keeps Caddy's configuration and admin socket for each task, in memory. They outlive the agent, so a Caddy that restarts
- * needs nobody.
+ * needs neither the agent nor a manager.
  */
 export class ProxyFiles {
   readonly #root: string;

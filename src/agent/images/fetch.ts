@@ -168,7 +168,7 @@ export class Fetch {
     return undefined;
   }
 
-  /** Returns what a registry's digest stands for: by its manifests, or else by the word of the managers. */
+  /** Resolves a registry's digest from its manifests, or else from the records of the managers' engines. */
   async #findConfigs(
     offers: readonly PeerOffer[],
     askManagers: () => Promise<PeerOffer[]>,
@@ -263,7 +263,7 @@ export class Fetch {
         swarm.log.info({ image, from: peer.hostname, bytes: this.#receivedBytes }, 'image fetched');
       return true;
     } catch (error) {
-      // The size is only the peer's word, so a full disk does not end the search.
+      // The peer's size is not verified, so a full disk does not end the search.
       if (error instanceof DiskFull) this.#diskError = error;
       else if (!(error instanceof PeerError || error instanceof WrongContent)) throw error;
       if (peer === undefined) return false;

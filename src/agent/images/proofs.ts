@@ -121,7 +121,7 @@ export class Proofs {
 
   async #collect(image: string, auth: string | undefined, engine: EngineImages): Promise<void> {
     const swarm = this.#swarm;
-    // The only node is a manager, whose word will do for nodes that join later.
+    // The only node is a manager, so nodes that join later trust its engine's record.
     if (swarm.peers().length === 0) return;
     const platform = await engine.platform();
     // All nodes must ask the same manager first.

@@ -149,7 +149,7 @@ export function checkMembership(
 
 export const hostnameOf = ({ facts, agent }: SurveyedHost) => agent?.name ?? facts.hostname;
 
-/** Returns why a host cannot be told from an earlier one of the list, or from a member. */
+/** Returns why a host duplicates an earlier one of the list, or a member. */
 export function checkDuplicates(
   host: SurveyedHost,
   hosts: readonly SurveyedHost[],

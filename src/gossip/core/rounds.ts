@@ -89,7 +89,7 @@ export class Rounds {
   readonly #trees: RoundTrees;
   readonly #silent: SilentMembers;
   readonly #running = new Map<number, Running>();
-  /** The fault may also be in the link to an avoided member, so it gets none of these parents again. */
+  /** The fault may also be in the link to an avoided member, so trees prefer other parents for it. */
   readonly #avoided = new Map<
     string,
     { readonly untilMs: number; readonly parents: Set<string> }
