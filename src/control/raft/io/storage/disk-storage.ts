@@ -179,8 +179,9 @@ class WalStorage implements DiskStorage {
     // The fallback snapshot needs the log after it.
     const floor = Math.min(index, this.#snapshots.fallbackIndex);
     const kept = this.#segments.findIndex((segment) => segment.lastIndex > floor);
-    const first = this.#segments[kept]?.sequence ?? Number.MAX_SAFE_INTEGER;
-    this.#removeWhere((segment) => segment.sequence < first);
+    // Until the first write of this run, only the last closed segment has the term and the vote.
+    const first = this.#segments[kept] ?? this.#writer.segment ?? this.#segments.at(-1);
+    this.#removeWhere((segment) => segment.sequence < (first?.sequence ?? 0));
   }
 
   stats(): StorageStats {

@@ -161,6 +161,8 @@ export async function rewriteLast(
     }
     const valid = await file.read(0, last.usedBytes);
     await file.write(valid, 0);
+    // The new size could reach the disk before the content, and a short file with a torn frame counts as damaged.
+    await file.sync();
     await file.truncate(last.usedBytes);
     await file.sync();
   } finally {

@@ -332,6 +332,56 @@ t.test(
   },
 );
 
+t.test('a crash at each operation, then a power failure at each one of the recovery', async () => {
+  const keys = new TestKeys();
+  const open = (files: MemoryFiles) =>
+    openRaftStorage({ dir: '/d', keys, files, log: SILENT, segmentBytes: SEGMENT_BYTES });
+  const prng = new Prng(1);
+  for (let crashAt = 1; crashAt <= 40; crashAt++) {
+    const files = new MemoryFiles();
+    files.cutAt = crashAt;
+    let acknowledged = 0;
+    const live = async () => {
+      const storage = await open(files);
+      for (let index = 1; ; acknowledged = index++) {
+        const entry: LogEntry = { index, term: 1, kind: 'command', data: Buffer.alloc(700, index) };
+        const write = { entries: [entry], reset: undefined, hardState: undefined };
+        await new Promise((resolve) => storage.write(write, resolve));
+      }
+    };
+    await Promise.race([live(), files.cut]);
+    for (let cutAt = 1; cutAt <= 10; cutAt++) {
+      const restarted = files.afterKill();
+      restarted.cutAt = cutAt;
+      await Promise.race([open(restarted), restarted.cut]);
+      for (let outcome = 0; outcome < 4; outcome++) {
+        const { restart } = await open(restarted.afterCut(() => prng.nextFloat()));
+        check(restart.entries.length >= acknowledged, `crash at ${crashAt}, cut at ${cutAt}`);
+      }
+    }
+  }
+});
+
+t.test('a compaction before the first write of a run keeps the vote', async (t) => {
+  const keys = new TestKeys();
+  let files = new MemoryFiles();
+  const open = () =>
+    openRaftStorage({ dir: '/d', keys, files, log: SILENT, segmentBytes: SEGMENT_BYTES });
+  const hardState = { term: 3, vote: 7, commitIndex: 1 };
+  const entries = [{ index: 1, term: 3, kind: 'noop', data: Buffer.alloc(0) }];
+  const first = await open();
+  await new Promise((resolve) => first.write({ entries, hardState }, resolve));
+  await first.close();
+  for (const index of [1, 5, 9]) {
+    const storage = await open();
+    await storage.saveSnapshot({ index, term: 3, members: [] }, [Buffer.from('state')]);
+    storage.compact(index);
+    await storage.close();
+    files = files.afterKill();
+    t.same((await open()).restart.hardState, { ...hardState, commitIndex: index });
+  }
+});
+
 t.test('detects a disk that loses flushed data', async (t) => {
   let lost = 0;
   for (let seed = 1; seed <= 40; seed++)
