@@ -1,5 +1,4 @@
 import { setTimeout as delay } from 'node:timers/promises';
-import fc from 'fast-check';
 import t from 'tap';
 import { Answers } from '../../src/agent/page/answers.js';
 import { limitRows, ROWS_MAX, table } from '../../src/agent/page/blocks.js';
@@ -14,6 +13,7 @@ import { StatusPage } from '../../src/agent/page/status-page.js';
 import type { TaskState } from '../../src/base/service-model.js';
 import type { NodeId, TaskId } from '../../src/base/swarm-model.js';
 import type { NodeOverview, Overview } from '../../src/problems/index.js';
+import { fc } from '../support/properties.js';
 
 const sample = (atMs: number, count: number, loss = 0) => ({
   atMs,

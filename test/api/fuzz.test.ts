@@ -1,5 +1,5 @@
-import fc from 'fast-check';
 import t from 'tap';
+import { fc } from '../support/properties.js';
 import { FakeBackend } from './fake-backend.js';
 import { type Answer, serve } from './harness.js';
 import { runs } from './runs.js';

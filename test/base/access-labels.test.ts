@@ -1,9 +1,9 @@
-import fc from 'fast-check';
 import ipaddr from 'ipaddr.js';
 import t from 'tap';
 import { OPEN_ACCESS, readAccess } from '../../src/base/access-labels.js';
 import { rangesInclude } from '../../src/base/address-ranges.js';
 import { labelRefusal } from '../../src/base/label-problems.js';
+import { fc } from '../support/properties.js';
 
 function wordsOf(text: string): Int32Array {
   const address = ipaddr.parse(text);

@@ -1,6 +1,6 @@
-import fc from 'fast-check';
 import t from 'tap';
 import { ByteReader, ByteWriter, UINT48_MAX } from '../../src/base/bytes.js';
+import { fc } from '../support/properties.js';
 
 t.test('reads back what was written, of every type', async (t) => {
   const part = fc.oneof(

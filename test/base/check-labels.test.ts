@@ -1,7 +1,7 @@
-import fc from 'fast-check';
 import t from 'tap';
 import { readCheck } from '../../src/base/check-labels.js';
 import { labelRefusal } from '../../src/base/label-problems.js';
+import { fc } from '../support/properties.js';
 
 const PORTS = [
   { protocol: 'udp', targetPort: 53 },

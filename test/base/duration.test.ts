@@ -1,6 +1,6 @@
-import fc from 'fast-check';
 import t from 'tap';
 import { parseDurationMs, parseDurationNs } from '../../src/base/duration.js';
+import { fc } from '../support/properties.js';
 
 t.test('parses durations in the format of Go', async (t) => {
   const valid = {

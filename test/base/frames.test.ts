@@ -1,6 +1,6 @@
-import fc from 'fast-check';
 import t from 'tap';
 import { encodeFrame, FrameDecoder } from '../../src/base/frames.js';
+import { fc } from '../support/properties.js';
 
 const FUZZ_FACTOR = Number(process.env['FUZZ_FACTOR'] ?? 1);
 

@@ -1,6 +1,6 @@
-import fc from 'fast-check';
 import t from 'tap';
 import { formatHostPort, parseHostPort, splitHostPort } from '../../src/base/host-port.js';
+import { fc } from '../support/properties.js';
 
 t.test('splits a host from its optional port', async (t) => {
   const valid = {

@@ -1,7 +1,7 @@
-import fc from 'fast-check';
 import t from 'tap';
 import { compilePattern } from '../../src/base/pattern.js';
 import { fuzzRuns } from '../support/fuzz.js';
+import { fc } from '../support/properties.js';
 
 /** Stored constraints were written for JavaScript's engine, which is the reference here. */
 

@@ -1,6 +1,5 @@
 import { chownSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import fc from 'fast-check';
 import t from 'tap';
 import { ApiServer } from '../../src/api/index.js';
 import { swarmRefusal } from '../../src/api/wire/errors.js';
@@ -11,6 +10,7 @@ import { AgentClient } from '../../src/cli/client/agent-client.js';
 import { explainUnreachable, OVER_SSH } from '../../src/cli/client/unreachable.js';
 import { explainSystemError } from '../../src/cli/error.js';
 import { FakeBackend } from '../api/fake-backend.js';
+import { fc } from '../support/properties.js';
 import { scratch, type Teardown } from './shoal.js';
 
 const id = (text: string) => text.padEnd(25, '0');

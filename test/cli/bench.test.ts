@@ -1,6 +1,5 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import fc from 'fast-check';
 import t from 'tap';
 import { distributionOf } from '../../src/agent/bench/protocol.js';
 import { judge, parseExpectations } from '../../src/cli/bench/expect.js';
@@ -13,6 +12,7 @@ import { type Result, type Row, readResult } from '../../src/cli/bench/result.js
 import { runSwarmBench } from '../../src/cli/bench/run.js';
 import { Volume } from '../../src/cli/bench/volume.js';
 import { CliError } from '../../src/cli/error.js';
+import { fc } from '../support/properties.js';
 
 const USAGE = { code: 'CLI_USAGE' };
 

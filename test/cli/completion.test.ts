@@ -2,7 +2,6 @@ import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import fc from 'fast-check';
 import t, { type Test } from 'tap';
 import { readBashLine } from '../../src/cli/completion/bash-words.js';
 import { expectedAt } from '../../src/cli/completion/candidates.js';
@@ -10,6 +9,7 @@ import { installCompletion, uninstallCompletion } from '../../src/cli/completion
 import { makeProgram } from '../../src/cli/program.js';
 import { skipUnless } from '../e2e/support/lab.js';
 import { fuzzRuns } from '../support/fuzz.js';
+import { fc } from '../support/properties.js';
 import { fakeAgent, scratch, shoalCommand, startRunner, until } from './shoal.js';
 
 /** A label can give a stack any name. */

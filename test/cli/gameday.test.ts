@@ -1,6 +1,5 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import fc from 'fast-check';
 import t from 'tap';
 import { CliError } from '../../src/cli/error.js';
 import { judge, measure, parseAssertion } from '../../src/cli/gameday/assertions.js';
@@ -13,6 +12,7 @@ import { expandSteps } from '../../src/cli/gameday/scenario-run.js';
 import { pageHtml } from '../../src/observe/index.js';
 import { scratch } from '../e2e/support/lab.js';
 import { fuzzRuns } from '../support/fuzz.js';
+import { fc } from '../support/properties.js';
 
 const path = join(scratch(t), 'mine.yaml');
 

@@ -4,7 +4,6 @@ import { chmodSync, mkdirSync, readFileSync, utimesSync, writeFileSync } from 'n
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { gzipSync } from 'node:zlib';
-import fc from 'fast-check';
 import t, { type Test } from 'tap';
 import { encodeTar } from '../../src/base/tar.js';
 import { AgentClient } from '../../src/cli/client/agent-client.js';
@@ -20,6 +19,7 @@ import { withSavedImage } from '../../src/cli/image/saved.js';
 import { ImageSender } from '../../src/cli/image/send.js';
 import type { ImageSession } from '../../src/cli/image/session.js';
 import { supplyImages } from '../../src/cli/stack/builds.js';
+import { fc } from '../support/properties.js';
 import { fakeAgent, scratch } from './shoal.js';
 
 const { signal } = new AbortController();

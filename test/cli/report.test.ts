@@ -1,7 +1,6 @@
 import { execFileSync } from 'node:child_process';
 import { existsSync, readFileSync, statSync, symlinkSync } from 'node:fs';
 import { join } from 'node:path';
-import fc from 'fast-check';
 import t from 'tap';
 import { gatherReport } from '../../src/cli/report/gather.js';
 import {
@@ -12,6 +11,7 @@ import {
   redactStatus,
   redactText,
 } from '../../src/cli/report/redact.js';
+import { fc } from '../support/properties.js';
 import { makeOverview } from './overviews.js';
 import { fakeAgent, scratch, shoal } from './shoal.js';
 

@@ -1,5 +1,4 @@
 import { pipeline } from 'node:stream/promises';
-import fc from 'fast-check';
 import t from 'tap';
 import type { Json } from '../../src/cli/client/docker-json.js';
 import { CliError } from '../../src/cli/error.js';
@@ -12,6 +11,7 @@ import {
   updatedSpec,
 } from '../../src/cli/service/update.js';
 import { parseFields } from '../../src/cli/service/values.js';
+import { fc } from '../support/properties.js';
 
 const created = (flags: Partial<ServiceFlags>, args: readonly string[] = []) =>
   serviceSpec('img:1', args, { mode: 'replicated', ...flags });

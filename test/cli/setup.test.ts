@@ -2,7 +2,6 @@ import { spawnSync } from 'node:child_process';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { gzipSync } from 'node:zlib';
-import fc from 'fast-check';
 import t from 'tap';
 import { parseBindTo } from '../../src/base/address-ranges.js';
 import { encodeTar } from '../../src/base/tar.js';
@@ -38,6 +37,7 @@ import {
 } from '../../src/cli/setup/plan.js';
 import { Progress } from '../../src/cli/setup/progress.js';
 import * as scripts from '../../src/cli/setup/scripts.js';
+import { fc } from '../support/properties.js';
 import { scratch } from './shoal.js';
 
 const EMPTY = parseFacts(

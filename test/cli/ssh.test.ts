@@ -2,7 +2,6 @@ import { spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync } from 'node:fs';
 import { text as readText } from 'node:stream/consumers';
-import fc from 'fast-check';
 import t from 'tap';
 import { quoteWords } from '../../src/base/shell-words.js';
 import { joinSession, SshConnection } from '../../src/cli/client/ssh.js';
@@ -14,6 +13,7 @@ import {
   wrapForLoginShell,
 } from '../../src/cli/client/ssh-words.js';
 import { CliError } from '../../src/cli/error.js';
+import { fc } from '../support/properties.js';
 import { scratch, until } from './shoal.js';
 import { cannotRunSshd, setUpSshd } from './sshd.js';
 

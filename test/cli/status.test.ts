@@ -1,4 +1,3 @@
-import fc from 'fast-check';
 import t from 'tap';
 import type { ServiceObject } from '../../src/base/service-model.js';
 import { AgentClient } from '../../src/cli/client/agent-client.js';
@@ -16,6 +15,7 @@ import {
   SEVERITIES,
 } from '../../src/problems/index.js';
 import { ago, makeFacts, makeService, makeTask, reporting } from '../problems/facts.js';
+import { fc } from '../support/properties.js';
 import { changeAt, makeOverview, makeProblem } from './overviews.js';
 import { startOnTerminal } from './pty.js';
 import { fakeAgent, shoal } from './shoal.js';

@@ -1,4 +1,3 @@
-import fc from 'fast-check';
 import t from 'tap';
 import { nodeType } from '../../src/cli/format/go-types.js';
 import { formatList } from '../../src/cli/format/list.js';
@@ -7,6 +6,7 @@ import { Template } from '../../src/cli/template/execute.js';
 import { FUNCTIONS } from '../../src/cli/template/functions.js';
 import { TemplateError } from '../../src/cli/template/value.js';
 import { fuzzRuns } from '../support/fuzz.js';
+import { fc } from '../support/properties.js';
 
 // `docker-parity.test.ts` compares the results of valid templates with docker's.
 

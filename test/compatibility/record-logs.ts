@@ -3,7 +3,6 @@
  * `node --import ./scripts/test-loader/typescript.mjs test/compatibility/record-logs.ts LEVEL`
  */
 import { join } from 'node:path';
-import fc from 'fast-check';
 import type { Command, CommandBody } from '../../src/control/store/core/command.js';
 import { levelRefusal } from '../../src/control/store/core/level.js';
 import { StoreMachine } from '../../src/control/store/core/machine.js';
@@ -11,6 +10,7 @@ import { ONLY_ROW, type ReadonlyState } from '../../src/control/store/core/state
 import { buildReleased } from '../chaos/released.js';
 import { anyCommand, serviceId, serviceSpec, taskId } from '../control/store/core/commands.js';
 import { clusterCreate, node, nodeId } from '../control/support.js';
+import { fc } from '../support/properties.js';
 import { play, writeLogs } from './golden-log.js';
 
 const level = Number(process.argv[2]);

@@ -1,4 +1,3 @@
-import fc from 'fast-check';
 import t from 'tap';
 import { Prng } from '../../src/base/prng.js';
 import { SwarmError } from '../../src/base/swarm-error.js';
@@ -15,6 +14,7 @@ import {
 import { hostOf, readDestination } from '../../src/fault/wire/packet.js';
 import { parseFault } from '../../src/fault/wire/syntax.js';
 import { fuzzRuns } from '../support/fuzz.js';
+import { fc } from '../support/properties.js';
 
 type Flags = Omit<FaultRequest, 'fault'>;
 

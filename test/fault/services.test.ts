@@ -1,4 +1,3 @@
-import fc from 'fast-check';
 import t from 'tap';
 import { SwarmError } from '../../src/base/swarm-error.js';
 import type { FaultNode } from '../../src/fault/core/selectors.js';
@@ -10,6 +9,7 @@ import {
 import { type FaultRequest, partSchema } from '../../src/fault/wire/messages.js';
 import { parseFault } from '../../src/fault/wire/syntax.js';
 import { fuzzRuns } from '../support/fuzz.js';
+import { fc } from '../support/properties.js';
 
 type Flags = Omit<FaultRequest, 'fault'>;
 

@@ -1,6 +1,6 @@
-import fc from 'fast-check';
 import t from 'tap';
 import { GROUPS_MAX, mapMesh, type UnusualPath } from '../../src/observe/core/node-map.js';
+import { fc } from '../support/properties.js';
 
 type KindOf = (from: number, to: number) => UnusualPath['kind'] | false;
 

@@ -1,6 +1,5 @@
 import { appendFileSync, existsSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import fc from 'fast-check';
 import t from 'tap';
 import { drawFlows } from '../../src/agent/page/flow-views.js';
 import { FLOW_FILE, FlowFile } from '../../src/agent/swarm/flow-file.js';
@@ -21,6 +20,7 @@ import {
   SERIES_MAX,
 } from '../../src/policy/index.js';
 import { fuzzRuns } from '../support/fuzz.js';
+import { fc } from '../support/properties.js';
 import { makeAnswer, makeEdge, NOW_MS } from './edges.js';
 
 const range = (count: number) => Array.from({ length: count }, (_, i) => i);

@@ -1,4 +1,3 @@
-import fc from 'fast-check';
 import t from 'tap';
 import { parse, parseAllDocuments } from 'yaml';
 import { NAMESPACE_LABEL } from '../../src/base/service-model.js';
@@ -13,6 +12,7 @@ import {
   suggestLabels,
 } from '../../src/policy/index.js';
 import { fuzzRuns } from '../support/fuzz.js';
+import { fc } from '../support/properties.js';
 import { makeAnswer, makeEdge, NOW_MS } from './edges.js';
 
 const SHOP = { [NAMESPACE_LABEL]: 'shop' };

@@ -1,9 +1,9 @@
-import fc from 'fast-check';
 import t from 'tap';
 import { PathTrend } from '../../src/agent/swarm/path-trend.js';
 import { Path } from '../../src/dataplane/paths/core/path.js';
 import { findProblems, GrowthWatch, PortWatch, readOlderStatus } from '../../src/problems/index.js';
 import { fuzzRuns } from '../support/fuzz.js';
+import { fc } from '../support/properties.js';
 import { makeFacts } from './facts.js';
 
 t.test('a port fails while most of its recent attempts do', async (t) => {

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import { fc } from './properties.js';
 
 export const VNET_BYTES = 10;
 export const VXLAN_BYTES = 8;

@@ -1,12 +1,12 @@
 import { readFileSync } from 'node:fs';
 import { PassThrough } from 'node:stream';
 import { setImmediate } from 'node:timers/promises';
-import fc from 'fast-check';
 import t from 'tap';
 import { Channel } from '../../../src/agent/data-process/channel.js';
 import { encodeFrame } from '../../../src/base/frames.js';
 import { SwarmError } from '../../../src/base/swarm-error.js';
 import { fuzzRuns } from '../../support/fuzz.js';
+import { fc } from '../../support/properties.js';
 
 type Calls = Record<string, (...args: number[]) => unknown>;
 

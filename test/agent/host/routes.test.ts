@@ -1,7 +1,7 @@
-import fc from 'fast-check';
 import t from 'tap';
 import { parseRoutes } from '../../../src/agent/host/routes.js';
 import { parseCidr } from '../../../src/control/store/core/ip.js';
+import { fc } from '../../support/properties.js';
 
 const TABLE = `Iface Destination Gateway Flags RefCnt Use Metric Mask MTU Window IRTT
 eth0 00000000 0100000A 0003 0 0 100 00000000 0 0 0

@@ -1,5 +1,4 @@
 import { setTimeout as delay } from 'node:timers/promises';
-import fc from 'fast-check';
 import t, { type Test } from 'tap';
 import { openLog } from '../../../src/agent/host/log.js';
 import {
@@ -12,6 +11,7 @@ import {
 } from '../../../src/agent/peers/acknowledgements.js';
 import type { AcknowledgementRequest } from '../../../src/gossip/core/acknowledgements.js';
 import type { RoundChannel } from '../../../src/gossip/index.js';
+import { fc } from '../../support/properties.js';
 
 const log = openLog({ logLevel: 'silent' } as never);
 const never = new AbortController().signal;

@@ -1,6 +1,5 @@
 import { once } from 'node:events';
 import type { IncomingMessage } from 'node:http';
-import fc from 'fast-check';
 import t, { type Test } from 'tap';
 import { openLog } from '../../../src/agent/host/log.js';
 import type { ReadTaskLog } from '../../../src/agent/peers/local-logs.js';
@@ -15,6 +14,7 @@ import type { LogQuery, LogRecord } from '../../../src/runtime/index.js';
 import { Planes } from '../../gossip/io/planes.js';
 import { itemsOf } from '../../support/blocks.js';
 import { fuzzRuns } from '../../support/fuzz.js';
+import { fc } from '../../support/properties.js';
 
 let tunnelCount = 0;
 const never = new AbortController().signal;

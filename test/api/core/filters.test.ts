@@ -1,4 +1,3 @@
-import fc from 'fast-check';
 import t from 'tap';
 import {
   booleanFilter,
@@ -7,6 +6,7 @@ import {
   matchesPattern,
   parseFilters,
 } from '../../../src/api/core/filters.js';
+import { fc } from '../../support/properties.js';
 import { runs } from '../runs.js';
 
 const KNOWN = ['label', 'name', 'dangling'];

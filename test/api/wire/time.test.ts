@@ -1,4 +1,3 @@
-import fc from 'fast-check';
 import t from 'tap';
 import {
   durationMsOf,
@@ -6,6 +5,7 @@ import {
   formatTimeNs,
   nanosecondsOf,
 } from '../../../src/api/wire/time.js';
+import { fc } from '../../support/properties.js';
 import { runs } from '../runs.js';
 
 t.test('formats times like Go', async (t) => {

@@ -1,7 +1,7 @@
-import fc from 'fast-check';
 import t from 'tap';
 import { interpolate } from '../../../src/cli/compose/interpolate.js';
 import { CliError } from '../../../src/cli/error.js';
+import { fc } from '../../support/properties.js';
 
 const SET: Readonly<Record<string, string>> = { A: 'a', EMPTY: '', N: 'A' };
 

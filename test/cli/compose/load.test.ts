@@ -1,7 +1,6 @@
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { dirname, join, relative } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
-import fc from 'fast-check';
 import t, { type Test } from 'tap';
 import type { Json } from '../../../src/cli/client/docker-json.js';
 import type { Stack } from '../../../src/cli/compose/convert.js';
@@ -9,6 +8,7 @@ import { formatCompose, loadCompose, toStack } from '../../../src/cli/compose/lo
 import { checkCompose } from '../../../src/cli/compose/model.js';
 import { parseBytes, parseDuration } from '../../../src/cli/compose/units.js';
 import { CliError } from '../../../src/cli/error.js';
+import { fc } from '../../support/properties.js';
 
 type Files = Readonly<Record<string, string>>;
 

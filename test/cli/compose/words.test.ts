@@ -1,7 +1,7 @@
-import fc from 'fast-check';
 import t from 'tap';
 import { splitWords } from '../../../src/cli/compose/words.js';
 import { CliError } from '../../../src/cli/error.js';
+import { fc } from '../../support/properties.js';
 
 t.test('splits commands as the docker CLI does', async (t) => {
   const rows = [

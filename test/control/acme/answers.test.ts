@@ -8,7 +8,6 @@ import { createServer as createSecureServer } from 'node:https';
 import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import dns from 'dns-packet';
-import fc from 'fast-check';
 import t from 'tap';
 import { fetchText } from '../../../src/base/io/fetch-text.js';
 import { labelRefusal } from '../../../src/base/label-problems.js';
@@ -26,6 +25,7 @@ import {
 } from '../../../src/control/acme/wire/messages.js';
 import { hasTool } from '../../e2e/support/process.js';
 import { fuzzRuns } from '../../support/fuzz.js';
+import { fc } from '../../support/properties.js';
 
 const { signal } = new AbortController();
 const portOf = (server: { address(): unknown }) => (server.address() as AddressInfo).port;

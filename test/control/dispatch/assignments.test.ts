@@ -1,4 +1,3 @@
-import fc from 'fast-check';
 import t from 'tap';
 import { formatHostPort, parseHostPort } from '../../../src/base/host-port.js';
 import type { TaskState, TaskStatus } from '../../../src/base/service-model.js';
@@ -28,6 +27,7 @@ import type { CommandBody } from '../../../src/control/store/core/command.js';
 import { ONLY_ROW } from '../../../src/control/store/core/state.js';
 import { ASSIGNMENTS_BYTES_MAX, encodeFrame } from '../../../src/control/wire/frame.js';
 import type { AssignedTask } from '../../../src/control/wire/task-model.js';
+import { fc } from '../../support/properties.js';
 import { configId, secretId, serviceId, serviceSpec, taskId } from '../store/core/commands.js';
 import {
   attachmentId,

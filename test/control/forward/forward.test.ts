@@ -1,5 +1,4 @@
 import { duplexPair } from 'node:stream';
-import fc from 'fast-check';
 import t from 'tap';
 import { SwarmError } from '../../../src/base/swarm-error.js';
 import { NotLeader } from '../../../src/control/forward/io/local-calls.js';
@@ -11,6 +10,7 @@ import {
   parseForwardResponse,
 } from '../../../src/control/forward/wire/messages.js';
 import { encodeFrame } from '../../../src/control/wire/frame.js';
+import { fc } from '../../support/properties.js';
 import { silent } from '../support.js';
 import { echo, ME, OTHER, Pair, until } from './support.js';
 

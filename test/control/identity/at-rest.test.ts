@@ -1,7 +1,6 @@
 import { createCipheriv, createDecipheriv, randomBytes } from 'node:crypto';
 import { readFile, stat, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import fc from 'fast-check';
 import t from 'tap';
 import {
   createAuthority,
@@ -14,6 +13,7 @@ import {
   type Unwrap,
   type Wrap,
 } from '../../../src/control/identity/index.js';
+import { fc } from '../../support/properties.js';
 import { nodeId, withFolder } from '../support.js';
 import { clusterId, DAY_MS } from './world.js';
 

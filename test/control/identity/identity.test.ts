@@ -4,7 +4,6 @@ import { readFile, stat, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { privateKeyFromRaw } from '@libp2p/crypto/keys';
 import { peerIdFromPrivateKey } from '@libp2p/peer-id';
-import fc from 'fast-check';
 import t from 'tap';
 import type { ClusterId } from '../../../src/base/swarm-model.js';
 import {
@@ -30,6 +29,7 @@ import {
   parseJoinToken,
 } from '../../../src/control/identity/wire/token.js';
 import { digestOf } from '../../../src/control/transport/certificates.js';
+import { fc } from '../../support/properties.js';
 import { nodeId, withFolder } from '../support.js';
 
 const FUZZ_FACTOR = Number(process.env['FUZZ_FACTOR'] ?? 1);

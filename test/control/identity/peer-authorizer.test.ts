@@ -1,5 +1,4 @@
 import { KeyObject, randomBytes, webcrypto, X509Certificate } from 'node:crypto';
-import fc from 'fast-check';
 import t from 'tap';
 import type { ClusterId, NodeId, NodeRole } from '../../../src/base/swarm-model.js';
 import {
@@ -22,6 +21,7 @@ import { connectTls } from '../../../src/control/transport/connect.js';
 import { issuerNameOf } from '../../../src/control/wire/der.js';
 import { joinPem, pemBlocks } from '../../../src/control/wire/pem.js';
 import { ALPN_DISPATCH } from '../../../src/control/wire/protocol.js';
+import { fc } from '../../support/properties.js';
 import { nodeId } from '../support.js';
 import { CaWorld, clusterId, DAY_MS } from './world.js';
 

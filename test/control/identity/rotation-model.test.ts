@@ -2,7 +2,6 @@ import { spawnSync } from 'node:child_process';
 import { randomBytes, X509Certificate } from 'node:crypto';
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import fc from 'fast-check';
 import t from 'tap';
 import type { NodeRole } from '../../../src/base/swarm-model.js';
 import {
@@ -23,6 +22,7 @@ import {
   trustBundle,
 } from '../../../src/control/identity/index.js';
 import { pemBlocks } from '../../../src/control/wire/pem.js';
+import { fc } from '../../support/properties.js';
 import { nodeId, withFolder } from '../support.js';
 import { clusterId, DAY_MS } from './world.js';
 

@@ -1,9 +1,9 @@
-import fc from 'fast-check';
 import t from 'tap';
 import type { RebalancePlan, RebalanceRequest } from '../../../src/base/rebalance.js';
 import type { ServiceObject, TaskObject, TaskSpec } from '../../../src/base/service-model.js';
 import type { NodeId, NodeObject, ServiceId, TaskId } from '../../../src/base/swarm-model.js';
 import { planRebalance, type View } from '../../../src/control/orchestrate/index.js';
+import { fc } from '../../support/properties.js';
 import { nodeOf, taskOf } from './objects.js';
 
 interface Placed extends Partial<TaskSpec> {

@@ -1,4 +1,3 @@
-import fc from 'fast-check';
 import t from 'tap';
 import {
   parseAgentMessage,
@@ -8,6 +7,7 @@ import {
   parseForwardRequest,
   parseForwardResponse,
 } from '../../../src/control/forward/wire/messages.js';
+import { fc } from '../../support/properties.js';
 import { node, nodeId, REGISTRATION } from '../support.js';
 
 const assignments = (tables: object) => ({

@@ -1,4 +1,3 @@
-import fc from 'fast-check';
 import t from 'tap';
 import { FLOATING_ADDRESSES } from '../../../src/base/floating-addresses.js';
 import { labelRefusal } from '../../../src/base/label-problems.js';
@@ -13,6 +12,7 @@ import {
 } from '../../../src/dataplane/floating/wire/neighbor-frames.js';
 import { derivePublishedPorts } from '../../../src/dataplane/services/index.js';
 import { fuzzRuns } from '../../support/fuzz.js';
+import { fc } from '../../support/properties.js';
 
 const RUNS = { seed: 53, numRuns: fuzzRuns(500) };
 

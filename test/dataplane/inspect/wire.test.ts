@@ -1,4 +1,3 @@
-import fc from 'fast-check';
 import t from 'tap';
 import {
   decodeAddressOwner,
@@ -13,6 +12,7 @@ import {
   PROTOCOL_UDP,
 } from '../../../src/dataplane/inspect/index.js';
 import { fuzzRuns } from '../../support/fuzz.js';
+import { fc } from '../../support/properties.js';
 
 const options = { seed: 1, numRuns: fuzzRuns(300) };
 const from = { mac: '02:00:00:00:00:01', address: '10.0.0.1' };

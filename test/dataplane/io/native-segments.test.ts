@@ -1,6 +1,6 @@
-import fc from 'fast-check';
 import t from 'tap';
 import { loadNative, nativeUnavailableReason } from '../../../src/dataplane/io/native-binding.js';
+import { fc } from '../../support/properties.js';
 import {
   ACK,
   CWR,

@@ -1,4 +1,3 @@
-import fc from 'fast-check';
 import t from 'tap';
 import {
   addVeth,
@@ -16,6 +15,7 @@ import {
 } from '../../../src/dataplane/io/netlink/message.js';
 import { withNetlink } from '../../../src/dataplane/io/netlink/socket.js';
 import { makeNetns, cannotMakeNamespaces as skip } from '../../support/netns-fixture.js';
+import { fc } from '../../support/properties.js';
 
 t.test('attributes survive encoding; truncated and random bytes never throw', async (t) => {
   const property = fc.property(

@@ -1,7 +1,6 @@
 /** The native driver with its `PathPlane`, against peers that use the portable code. A socket pair stands for the TAP. */
 import assert from 'node:assert/strict';
 import { closeSync } from 'node:fs';
-import fc from 'fast-check';
 import koffi from 'koffi';
 import t from 'tap';
 import { Prng } from '../../../src/base/prng.js';
@@ -26,6 +25,7 @@ import { PathPlane } from '../../../src/dataplane/paths/io/path-plane.js';
 import { decodeMessage, encodeMessage } from '../../../src/dataplane/paths/wire/messages.js';
 import { keysOf } from '../../sim/paths-world.js';
 import { fuzzRuns } from '../../support/fuzz.js';
+import { fc } from '../../support/properties.js';
 import { frames, superFrame, TCP, VNET_BYTES, VXLAN_BYTES } from '../../support/super-frames.js';
 
 const native = loadNative();

@@ -1,4 +1,3 @@
-import fc from 'fast-check';
 import t from 'tap';
 import { formatAddress, parseAddress } from '../../../src/dataplane/wire/address.js';
 import { ARP_REPLY, decodeArp, encodeArp } from '../../../src/dataplane/wire/arp.js';
@@ -37,6 +36,7 @@ import {
   viewOf,
 } from '../../support/frames.js';
 import { fuzzRuns } from '../../support/fuzz.js';
+import { fc } from '../../support/properties.js';
 
 t.test('decodes the VXLAN header of RFC 7348', async (t) => {
   const cases = [

@@ -1,4 +1,3 @@
-import fc from 'fast-check';
 import t from 'tap';
 import {
   ACKNOWLEDGEMENT_WAITS_MAX,
@@ -7,6 +6,7 @@ import {
   REQUEST_FACTS_MAX,
 } from '../../../src/gossip/core/acknowledgements.js';
 import { fuzzRuns } from '../../support/fuzz.js';
+import { fc } from '../../support/properties.js';
 
 /** Drives a core and formats its output as short strings. */
 class Driven {

@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict';
-import fc from 'fast-check';
 import t from 'tap';
 import { Prng } from '../../../src/base/prng.js';
 import { type DialTarget, RecordDialer } from '../../../src/gossip/core/record-dialer.js';
 import { MESH_MEMBERS_MAX, RINGS, ringNeighbours } from '../../../src/gossip/core/rings.js';
+import { fc } from '../../support/properties.js';
 
 const targetsOf = (...ids: string[]) =>
   new Map(ids.map((id): [string, DialTarget] => [id, { id, address: id, port: 7946 }]));

@@ -1,8 +1,8 @@
-import fc from 'fast-check';
 import t from 'tap';
 import { RECORD_LIMITS, RecordTable } from '../../../src/gossip/core/record-table.js';
 import { type Delta, DIRECTORY } from '../../../src/gossip/wire/record-delta.js';
 import { sha256 } from '../../sim/records-world.js';
+import { fc } from '../../support/properties.js';
 
 const RUNS = { numRuns: 150 * Number(process.env['FUZZ_FACTOR'] ?? 1) };
 const NET = 'net';

@@ -1,4 +1,3 @@
-import fc from 'fast-check';
 import t from 'tap';
 import { bucketOf, overrides, updateHash } from '../../../src/gossip/core/update.js';
 import { DIGEST_BUCKETS } from '../../../src/gossip/wire/packet.js';
@@ -8,6 +7,7 @@ import type {
   MemberState,
   MemberUpdate,
 } from '../../../src/gossip/wire/update.js';
+import { fc } from '../../support/properties.js';
 
 const FUZZ = Number(process.env['FUZZ_FACTOR'] ?? 1);
 

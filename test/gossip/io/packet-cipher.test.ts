@@ -1,10 +1,10 @@
-import fc from 'fast-check';
 import t from 'tap';
 import {
   ENCRYPTION_BYTES,
   type GossipKey,
   PacketCipher,
 } from '../../../src/gossip/io/packet-cipher.js';
+import { fc } from '../../support/properties.js';
 
 const FUZZ = Number(process.env['FUZZ_FACTOR'] ?? 1);
 const key = (id: number): GossipKey => ({ id, secret: new Uint8Array(32).fill(id) });

@@ -1,4 +1,3 @@
-import fc from 'fast-check';
 import t from 'tap';
 import { canonicalAddress } from '../../../src/base/ip-address.js';
 import type { Endpoint } from '../../../src/gossip/wire/endpoint.js';
@@ -12,6 +11,7 @@ import {
   packetBytes,
 } from '../../../src/gossip/wire/packet.js';
 import type { Incarnation, MemberId, MemberUpdate } from '../../../src/gossip/wire/update.js';
+import { fc } from '../../support/properties.js';
 
 const FUZZ = Number(process.env['FUZZ_FACTOR'] ?? 1);
 

@@ -1,4 +1,3 @@
-import fc from 'fast-check';
 import t from 'tap';
 import {
   type Delta,
@@ -13,6 +12,7 @@ import {
   type ExchangeMessage,
   encodeExchange,
 } from '../../../src/gossip/wire/record-exchange.js';
+import { fc } from '../../support/properties.js';
 
 const RUNS = { numRuns: 200 * Number(process.env['FUZZ_FACTOR'] ?? 1) };
 

@@ -1,4 +1,3 @@
-import fc from 'fast-check';
 import t from 'tap';
 import type { HealthConfig } from '../../../src/base/service-model.js';
 import {
@@ -8,6 +7,7 @@ import {
   healthCommand,
   healthTimeoutMs,
 } from '../../../src/runtime/core/health.js';
+import { fc } from '../../support/properties.js';
 
 const TEST = ['CMD', 'check'];
 

@@ -1,7 +1,7 @@
-import fc from 'fast-check';
 import t from 'tap';
 import { readCheck } from '../../../src/base/check-labels.js';
 import { CHECKS_AT_ONCE_MAX, TaskChecks } from '../../../src/runtime/core/task-checks.js';
+import { fc } from '../../support/properties.js';
 
 const PORTS = [{ protocol: 'tcp', targetPort: 80 }];
 

@@ -1,4 +1,3 @@
-import fc from 'fast-check';
 import t from 'tap';
 import { Prng } from '../../../src/base/prng.js';
 import {
@@ -17,6 +16,7 @@ import type {
   TaskInput,
 } from '../../../src/runtime/core/task-input.js';
 import { fuzzRuns } from '../../support/fuzz.js';
+import { fc } from '../../support/properties.js';
 import { MESH, taskId, taskObject } from '../../support/tasks.js';
 
 const CONFIG = { preparesMax: 2, prepareSlotMs: 5000, isolatedMs: 10_000 };

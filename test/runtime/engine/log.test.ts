@@ -3,7 +3,6 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { createServer } from 'node:http';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import fc from 'fast-check';
 import t from 'tap';
 import { EngineClient } from '../../../src/runtime/engine/io/engine-client.js';
 import { readLog } from '../../../src/runtime/engine/io/engine-log.js';
@@ -11,6 +10,7 @@ import { LogPosition, restQuery } from '../../../src/runtime/engine/wire/log-pos
 import type { LogRecord } from '../../../src/runtime/index.js';
 import { itemsOf } from '../../support/blocks.js';
 import { fuzzRuns } from '../../support/fuzz.js';
+import { fc } from '../../support/properties.js';
 
 const EVERYTHING = { stdout: true, stderr: true, follow: true };
 const START_NS = 1_795_745_937_000_000_000n;

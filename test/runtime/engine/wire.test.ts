@@ -1,4 +1,3 @@
-import fc from 'fast-check';
 import t from 'tap';
 import { imageParts } from '../../../src/runtime/engine/io/pull.js';
 import { containerJson, sandboxJson } from '../../../src/runtime/engine/wire/container-json.js';
@@ -11,6 +10,7 @@ import {
 import type { RuntimeTask } from '../../../src/runtime/index.js';
 import { parseNanos } from '../../../src/runtime/wire/timestamp.js';
 import { fuzzRuns } from '../../support/fuzz.js';
+import { fc } from '../../support/properties.js';
 
 t.test('parses timestamps to the nanosecond, in any time zone', async (t) => {
   const cases = [

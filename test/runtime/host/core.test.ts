@@ -1,4 +1,3 @@
-import fc from 'fast-check';
 import t from 'tap';
 import type { RuntimeTask } from '../../../src/runtime/core/runtime.js';
 import { capabilitiesOf } from '../../../src/runtime/host/core/capabilities.js';
@@ -9,6 +8,7 @@ import { environmentOf, resolvConfOf } from '../../../src/runtime/host/core/task
 import { usageOf } from '../../../src/runtime/host/core/usage.js';
 import { identityOf } from '../../../src/runtime/host/core/users.js';
 import { decodePlan, encodePlan, type PlanRecord } from '../../../src/runtime/host/wire/plan.js';
+import { fc } from '../../support/properties.js';
 
 const UNIFIED =
   '30 23 0:26 / /sys/fs/cgroup rw,nosuid - cgroup2 cgroup2 rw,nsdelegate,memory_recursiveprot\n';

@@ -8,12 +8,12 @@ import {
 } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import fc from 'fast-check';
 import t, { type Test } from 'tap';
 import type { LogQuery, LogRecord } from '../../../src/runtime/core/runtime.js';
 import { type LogSource, readLogs } from '../../../src/runtime/host/io/log-reader.js';
 import { parseLogRecord } from '../../../src/runtime/host/wire/log-record.js';
 import { itemsOf } from '../../support/blocks.js';
+import { fc } from '../../support/properties.js';
 
 const never = new AbortController().signal;
 const START_MS = Date.UTC(2026, 1, 28, 23, 59, 59);

@@ -1,4 +1,3 @@
-import fc from 'fast-check';
 import t from 'tap';
 import type { ClassicNode } from '../../../../src/api/classic/core/node.js';
 import {
@@ -7,6 +6,7 @@ import {
   replacementLabel,
   rescheduleOf,
 } from '../../../../src/api/classic/core/reschedule.js';
+import { fc } from '../../../support/properties.js';
 import { containerOf, nodeOf } from './nodes.js';
 
 const POLICY = { [POLICY_LABEL]: '["on-node-failure"]' };

@@ -1,9 +1,9 @@
-import fc from 'fast-check';
 import t from 'tap';
 import { filterNodes } from '../../../../src/api/classic/core/filters.js';
 import type { ClassicNode } from '../../../../src/api/classic/core/node.js';
 import { type ClassicStrategy, chooseNode } from '../../../../src/api/classic/core/scheduler.js';
 import { Prng } from '../../../../src/base/prng.js';
+import { fc } from '../../../support/properties.js';
 import { asked, containerOf, nodeOf } from './nodes.js';
 
 const PORT_80 = { port: '80', protocol: 'tcp', ip: '' };

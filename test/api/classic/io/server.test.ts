@@ -2,7 +2,6 @@ import { once } from 'node:events';
 import { createServer, type IncomingMessage, request } from 'node:http';
 import { connect, type Socket } from 'node:net';
 import { join } from 'node:path';
-import fc from 'fast-check';
 import t, { type Test } from 'tap';
 import {
   type ClassicBackend,
@@ -12,6 +11,7 @@ import {
 } from '../../../../src/api/classic/index.js';
 import { silentLogger } from '../../../../src/base/logger.js';
 import { Prng } from '../../../../src/base/prng.js';
+import { fc } from '../../../support/properties.js';
 import { temporaryFolder } from '../../harness.js';
 
 interface Made {

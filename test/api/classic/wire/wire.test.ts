@@ -1,4 +1,3 @@
-import fc from 'fast-check';
 import t from 'tap';
 import {
   EXPRESSIONS_MAX,
@@ -16,6 +15,7 @@ import {
   localNetworks,
   mergeImages,
 } from '../../../../src/api/classic/wire/lists.js';
+import { fc } from '../../../support/properties.js';
 import { containerOf, nodeOf } from '../core/nodes.js';
 
 const TOKEN = '0123456789abcdef0123456789abcdef';

@@ -1,8 +1,8 @@
-import fc from 'fast-check';
 import t from 'tap';
 import { type LogEntry, RAFT_DROPS } from '../../../../src/control/raft/core/types.js';
 import { encodeMembers } from '../../../../src/control/raft/wire/members.js';
 import type { MessageBody } from '../../../../src/control/raft/wire/records.js';
+import { fc } from '../../../support/properties.js';
 import { membersOf, raftId } from '../group.js';
 import { messageArb, runs } from '../wire/arbitrary.js';
 import { append, heartbeat, logOf, Single } from './single.js';

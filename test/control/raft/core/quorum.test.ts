@@ -1,6 +1,6 @@
-import fc from 'fast-check';
 import t from 'tap';
 import { quorumOf, reachedByQuorum, voteResult } from '../../../../src/control/raft/core/quorum.js';
+import { fc } from '../../../support/properties.js';
 import { raftId } from '../group.js';
 import { runs } from '../wire/arbitrary.js';
 

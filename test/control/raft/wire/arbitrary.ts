@@ -1,4 +1,3 @@
-import fc from 'fast-check';
 import type {
   EntryKind,
   HardState,
@@ -9,6 +8,7 @@ import type {
   RaftMessage,
   SnapshotMeta,
 } from '../../../../src/control/raft/wire/records.js';
+import { fc } from '../../../support/properties.js';
 
 /** Multiplied by FUZZ_FACTOR for long runs. */
 export const runs = (numRuns: number) => ({

@@ -1,5 +1,4 @@
 import { isDeepStrictEqual } from 'node:util';
-import fc from 'fast-check';
 import t from 'tap';
 import {
   decodeEntries,
@@ -16,6 +15,7 @@ import {
   MEMBERS_MAX,
 } from '../../../../src/control/raft/wire/members.js';
 import type { Member } from '../../../../src/control/raft/wire/records.js';
+import { fc } from '../../../support/properties.js';
 import {
   entriesArb,
   hardStateArb,

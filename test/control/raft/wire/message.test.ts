@@ -1,5 +1,4 @@
 import { isDeepStrictEqual } from 'node:util';
-import fc from 'fast-check';
 import t from 'tap';
 import {
   decodeMessages,
@@ -9,6 +8,7 @@ import {
   messageBytes,
 } from '../../../../src/control/raft/wire/message.js';
 import type { RaftMessage } from '../../../../src/control/raft/wire/records.js';
+import { fc } from '../../../support/properties.js';
 import { messageArb, raftId, runs } from './arbitrary.js';
 
 const envelope = { from: raftId(1), to: raftId(2), term: 3 };

@@ -1,4 +1,3 @@
-import fc from 'fast-check';
 import t from 'tap';
 import type { NetworkSpec, SubnetSpec } from '../../../../src/base/swarm-model.js';
 import { macOf } from '../../../../src/control/store/core/addresses.js';
@@ -10,6 +9,7 @@ import {
   parseAddress,
   parseCidr,
 } from '../../../../src/control/store/core/ip.js';
+import { fc } from '../../../support/properties.js';
 import { Bench, clusterCreate, networkId, networkSpec, node, nodeId } from '../../support.js';
 
 const FUZZ_FACTOR = Number(process.env['FUZZ_FACTOR'] ?? 1);

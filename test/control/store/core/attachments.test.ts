@@ -1,4 +1,3 @@
-import fc from 'fast-check';
 import t from 'tap';
 import type {
   PortConfig,
@@ -15,6 +14,7 @@ import { clusterOf } from '../../../../src/control/store/core/decision.js';
 import { derivedId } from '../../../../src/control/store/core/derived-id.js';
 import { serviceProblem } from '../../../../src/control/store/core/problems.js';
 import { ONLY_ROW, State } from '../../../../src/control/store/core/state.js';
+import { fc } from '../../../support/properties.js';
 import {
   attachmentId,
   Bench,

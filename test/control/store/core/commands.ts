@@ -1,4 +1,3 @@
-import fc from 'fast-check';
 import {
   type PortConfig,
   type ServiceSpec,
@@ -7,6 +6,7 @@ import {
 } from '../../../../src/base/service-model.js';
 import type { ConfigId, SecretId, ServiceId, TaskId } from '../../../../src/base/swarm-model.js';
 import type { Command, CommandBody } from '../../../../src/control/store/core/command.js';
+import { fc } from '../../../support/properties.js';
 import {
   attachmentId,
   CLUSTER_SPEC,

@@ -1,8 +1,8 @@
-import fc from 'fast-check';
 import t from 'tap';
 import type { CommandBody } from '../../../../src/control/store/core/command.js';
 import { apply, decide } from '../../../../src/control/store/core/decide.js';
 import { ONLY_ROW, State } from '../../../../src/control/store/core/state.js';
+import { fc } from '../../../support/properties.js';
 import {
   attachmentId,
   Bench,

@@ -1,4 +1,3 @@
-import fc from 'fast-check';
 import t from 'tap';
 import { SwarmError } from '../../../../src/base/swarm-error.js';
 import type { ControlError } from '../../../../src/control/core/control-error.js';
@@ -9,6 +8,7 @@ import {
   StoreMachine,
 } from '../../../../src/control/store/core/machine.js';
 import { type Change, ONLY_ROW } from '../../../../src/control/store/core/state.js';
+import { fc } from '../../../support/properties.js';
 import { clusterCreate, networkId, networkSpec, node, nodeId } from '../../support.js';
 import { anyCommand, secretId } from './commands.js';
 

@@ -1,4 +1,3 @@
-import fc from 'fast-check';
 import t from 'tap';
 import {
   BATCH_FORMAT,
@@ -6,6 +5,7 @@ import {
   encodeItems,
 } from '../../../../src/control/store/wire/batch.js';
 import { fuzzRuns } from '../../../support/fuzz.js';
+import { fc } from '../../../support/properties.js';
 
 const item = fc.record({
   dedupe: fc.string(),

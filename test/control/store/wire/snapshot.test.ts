@@ -1,4 +1,3 @@
-import fc from 'fast-check';
 import t from 'tap';
 import {
   decodeSnapshot,
@@ -7,6 +6,7 @@ import {
   type SnapshotLine,
 } from '../../../../src/control/store/wire/snapshot.js';
 import { fuzzRuns } from '../../../support/fuzz.js';
+import { fc } from '../../../support/properties.js';
 
 const bytesOf = (version: number, lines: readonly SnapshotLine[]) =>
   Buffer.concat([...encodeSnapshot(version, lines)]);

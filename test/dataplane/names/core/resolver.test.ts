@@ -1,10 +1,10 @@
-import fc from 'fast-check';
 import t from 'tap';
 import { Prng } from '../../../../src/base/prng.js';
 import type { NameTable } from '../../../../src/dataplane/names/core/name-table.js';
 import { addressOfPointer, NameIndex } from '../../../../src/dataplane/names/core/name-table.js';
 import { Resolver } from '../../../../src/dataplane/names/core/resolver.js';
 import { parseUpstreams } from '../../../../src/dataplane/names/core/upstreams.js';
+import { fc } from '../../../support/properties.js';
 import { type AnyRecordType, decode, encode } from './packets.js';
 
 const TABLE: NameTable = [

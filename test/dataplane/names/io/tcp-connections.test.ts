@@ -1,12 +1,12 @@
 import { once } from 'node:events';
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
-import fc from 'fast-check';
 import t from 'tap';
 import {
   frameMessage,
   MessageSplitter,
 } from '../../../../src/dataplane/names/io/stream-messages.js';
 import { type Ask, TcpConnections } from '../../../../src/dataplane/names/io/tcp-connections.js';
+import { fc } from '../../../support/properties.js';
 
 type Teardown = { teardown(work: () => unknown): unknown };
 const SOON_MS = 10_000;

@@ -1,5 +1,4 @@
 import { decode, encode } from 'dns-packet';
-import fc from 'fast-check';
 import t from 'tap';
 import {
   decodeRequest,
@@ -8,6 +7,7 @@ import {
   isResponseTo,
   questionEnd,
 } from '../../../../src/dataplane/names/wire/dns.js';
+import { fc } from '../../../support/properties.js';
 
 const runs = 500 * Number(process.env['FUZZ_FACTOR'] ?? 1);
 const bytes = (hex: string) => Buffer.from(hex.replaceAll(' ', ''), 'hex');

@@ -1,4 +1,3 @@
-import fc from 'fast-check';
 import ipaddr from 'ipaddr.js';
 import t from 'tap';
 import {
@@ -10,6 +9,7 @@ import {
   decodeEndpointRecord,
   encodeEndpointRecord,
 } from '../../../../src/dataplane/overlay/wire/endpoint-record.js';
+import { fc } from '../../../support/properties.js';
 
 const V4 = [{ subnet: '10.11.0.0/16' }];
 const V6 = { subnet: 'fd00:1::/64' };

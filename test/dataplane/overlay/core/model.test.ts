@@ -1,4 +1,3 @@
-import fc from 'fast-check';
 import t from 'tap';
 import { Prng } from '../../../../src/base/prng.js';
 import { PacketBatch, TO_PORT } from '../../../../src/dataplane/core/batch.js';
@@ -26,6 +25,7 @@ import {
   portOf,
   vtepAddressOf,
 } from '../../../support/overlay.js';
+import { fc } from '../../../support/properties.js';
 
 const limits = { floodPerSecond: 1e9, floodBurst: 1e9, icmpPerSecond: 1e9, icmpBurst: 1e9 };
 const PAYLOAD = Buffer.alloc(40);

@@ -1,4 +1,3 @@
-import fc from 'fast-check';
 import t from 'tap';
 import { deriveIdentityMac } from '../../../../src/dataplane/overlay/io/identity-mac.js';
 import {
@@ -7,6 +6,7 @@ import {
   encodeEndpointRecord,
 } from '../../../../src/dataplane/overlay/wire/endpoint-record.js';
 import { fuzzRuns } from '../../../support/fuzz.js';
+import { fc } from '../../../support/properties.js';
 
 const record: EndpointRecord = {
   version: 1,

@@ -1,4 +1,3 @@
-import fc from 'fast-check';
 import t from 'tap';
 import {
   BACKENDS_MAX,
@@ -9,6 +8,7 @@ import {
   DEFAULT_BALANCE,
 } from '../../../../src/dataplane/services/balance/config.js';
 import { fuzzRuns } from '../../../support/fuzz.js';
+import { fc } from '../../../support/properties.js';
 import { balancerOf, client, entries, entry, pick, shares } from './support.js';
 
 const times = <Result>(count: number, what: (i: number) => Result) =>

@@ -1,8 +1,8 @@
-import fc from 'fast-check';
 import t from 'tap';
 import { labelWarnings } from '../../../../src/base/label-problems.js';
 import { DEFAULT_BALANCE, sameBalance } from '../../../../src/dataplane/services/balance/config.js';
 import { balanceOfLabels } from '../../../../src/dataplane/services/balance/labels.js';
+import { fc } from '../../../support/properties.js';
 
 t.test('reads every label', async (t) => {
   const { balance } = balanceOfLabels({

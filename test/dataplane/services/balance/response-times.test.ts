@@ -1,8 +1,8 @@
-import fc from 'fast-check';
 import t from 'tap';
 import type { Prng } from '../../../../src/base/prng.js';
 import { DEFAULT_BALANCE } from '../../../../src/dataplane/services/balance/config.js';
 import { fuzzRuns } from '../../../support/fuzz.js';
+import { fc } from '../../../support/properties.js';
 import { SlowWorld, type Wait } from '../../../support/slow-world.js';
 import { balancerOf, client, entries, entry } from './support.js';
 

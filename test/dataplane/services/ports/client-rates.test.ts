@@ -1,6 +1,6 @@
-import fc from 'fast-check';
 import t from 'tap';
 import { ClientRates } from '../../../../src/dataplane/services/ports/client-rates.js';
+import { fc } from '../../../support/properties.js';
 
 const v4 = (last: number) => Int32Array.from([0, 0, 0xffff, last]);
 

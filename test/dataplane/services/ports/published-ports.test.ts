@@ -1,4 +1,3 @@
-import fc from 'fast-check';
 import t from 'tap';
 import {
   derivePublishedPorts,
@@ -6,6 +5,7 @@ import {
   type IngressEndpoint,
   type IngressService,
 } from '../../../../src/dataplane/services/ports/published-ports.js';
+import { fc } from '../../../support/properties.js';
 
 const web: IngressService = {
   id: 's1',

@@ -1,7 +1,7 @@
-import fc from 'fast-check';
 import t from 'tap';
 import { FlowTable, TCP_OPEN } from '../../../../src/dataplane/services/vtep/core/flow-table.js';
 import { fuzzRuns } from '../../../support/fuzz.js';
+import { fc } from '../../../support/properties.js';
 
 const CAPACITY = 8;
 

@@ -1,9 +1,9 @@
-import fc from 'fast-check';
 import t from 'tap';
 import type { OverlayInputs } from '../../../../src/dataplane/overlay/core/derive.js';
 import { DEFAULT_BALANCE } from '../../../../src/dataplane/services/balance/config.js';
 import { fuzzRuns } from '../../../support/fuzz.js';
 import { endpointOf, macOfEndpoint, NETWORK_ID, portOf } from '../../../support/overlay.js';
+import { fc } from '../../../support/properties.js';
 import {
   ACK,
   FIN,

@@ -1,11 +1,11 @@
 import { createHash } from 'node:crypto';
-import fc from 'fast-check';
 import t from 'tap';
 import type { RaftId, SnapshotMeta } from '../../../../../src/control/raft/core/types.js';
 import { SnapshotStore } from '../../../../../src/control/raft/io/storage/snapshot-store.js';
 import type { SnapshotReader } from '../../../../../src/control/raft/io/storage/storage.js';
 import { fuzzRuns } from '../../../../support/fuzz.js';
 import { MemoryFiles } from '../../../../support/memory-files.js';
+import { fc } from '../../../../support/properties.js';
 import { SILENT, TestKeys } from '../../../../support/storage-model.js';
 
 const CHUNK_BYTES = 256 * 1024;

@@ -1,4 +1,3 @@
-import fc from 'fast-check';
 import t from 'tap';
 import { Prng } from '../../../../../src/base/prng.js';
 import { RaftStorageError } from '../../../../../src/control/raft/core/errors.js';
@@ -10,6 +9,7 @@ import {
 import type { StorageWrite } from '../../../../../src/control/raft/io/storage/storage.js';
 import { fuzzRuns } from '../../../../support/fuzz.js';
 import { MemoryFiles } from '../../../../support/memory-files.js';
+import { fc } from '../../../../support/properties.js';
 import {
   describe,
   EMPTY,

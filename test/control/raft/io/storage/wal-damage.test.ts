@@ -1,4 +1,3 @@
-import fc from 'fast-check';
 import t from 'tap';
 import { RaftStorageError } from '../../../../../src/control/raft/core/errors.js';
 import type { LogEntry, RaftId } from '../../../../../src/control/raft/core/types.js';
@@ -8,6 +7,7 @@ import {
 } from '../../../../../src/control/raft/io/storage/disk-storage.js';
 import { fuzzRuns } from '../../../../support/fuzz.js';
 import { MemoryFiles } from '../../../../support/memory-files.js';
+import { fc } from '../../../../support/properties.js';
 import { describe, SILENT, TestKeys } from '../../../../support/storage-model.js';
 
 const SEGMENT_BYTES = 4_096;

@@ -1,4 +1,3 @@
-import fc from 'fast-check';
 import t from 'tap';
 import {
   CHUNK_BYTES_MAX,
@@ -10,6 +9,7 @@ import {
   type SnapshotFrame,
 } from '../../../../../src/control/raft/io/transport/frames.js';
 import { fuzzRuns } from '../../../../support/fuzz.js';
+import { fc } from '../../../../support/properties.js';
 import { idOf } from '../cluster.js';
 
 const HEADER_BYTES = 4;

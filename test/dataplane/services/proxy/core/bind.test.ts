@@ -1,8 +1,8 @@
-import fc from 'fast-check';
 import t from 'tap';
 import { parseBindTo } from '../../../../../src/base/address-ranges.js';
 import { BIND_ADDRESSES_MAX } from '../../../../../src/dataplane/services/model.js';
 import { bindAddresses } from '../../../../../src/dataplane/services/proxy/core/bind.js';
+import { fc } from '../../../../support/properties.js';
 
 const OWN = [
   { address: '127.0.0.1', ifname: 'lo' },

@@ -1,6 +1,6 @@
-import fc from 'fast-check';
 import t from 'tap';
 import { proxyHeader } from '../../../../../src/dataplane/services/proxy/wire/proxy-protocol.js';
+import { fc } from '../../../../support/properties.js';
 
 const V2 = '0d0a0d0a000d0a515549540a';
 
