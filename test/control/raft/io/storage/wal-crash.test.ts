@@ -367,10 +367,10 @@ t.test('a compaction before the first write of a run keeps the vote', async (t) 
   let files = new MemoryFiles();
   const open = () =>
     openRaftStorage({ dir: '/d', keys, files, log: SILENT, segmentBytes: SEGMENT_BYTES });
-  const hardState = { term: 3, vote: 7, commitIndex: 1 };
-  const entries = [{ index: 1, term: 3, kind: 'noop', data: Buffer.alloc(0) }];
+  const hardState = { term: 3, vote: 7 as RaftId, commitIndex: 1 };
+  const entries: LogEntry[] = [{ index: 1, term: 3, kind: 'noop', data: Buffer.alloc(0) }];
   const first = await open();
-  await new Promise((resolve) => first.write({ entries, hardState }, resolve));
+  await new Promise((resolve) => first.write({ entries, reset: undefined, hardState }, resolve));
   await first.close();
   for (const index of [1, 5, 9]) {
     const storage = await open();
