@@ -88,3 +88,17 @@ t.test('the reports of a minority do not kill members of the majority after heal
       t.ok(world.isConverged());
     }
 });
+
+t.test('a suspect gets about as many packets from 120 members as from 30', async (t) => {
+  const [few = 0, many = 0] = [30, 120].map((count) => {
+    const world = idleWorld(count, 1);
+    world.stall('n2', 60_000);
+    world.run(world.nowMs + 10_000, () => world.seen.some(({ to }) => to === 'suspect'));
+    world.run(world.nowMs + 1_000);
+    const { backlog } = world.node('n2');
+    const before = backlog.length;
+    world.run(world.nowMs + 2_000);
+    return backlog.length - before;
+  });
+  t.ok(few > 0 && many < 2 * few, `${many} against ${few}`);
+});

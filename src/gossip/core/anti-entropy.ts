@@ -26,9 +26,8 @@ export interface ExchangeLimits {
 
 export const EXCHANGE_LIMITS: ExchangeLimits = { inboundMax: 32, idleMsMax: 5_000 };
 
-/** A timer later than this means that this process was paused: messages may wait in the socket. */
-const LATE_MS = 250;
-const GRACE_MS = 1_000;
+/** While this process is behind, messages may wait in the socket. A timeout is then postponed by this, up to the count. */
+const GRACE = { ms: 1_000, count: 25 };
 
 /** `complete`, or the reason for aborting. */
 type Outcome = 'complete' | 'closed' | 'timeout' | 'unexpected' | 'refused';
@@ -63,6 +62,8 @@ interface Session {
   /** Expected message, besides pages and `more`. */
   expects: 'digests' | 'vectors' | 'pages';
   deadlineMs: number;
+  /** Counts how often the deadline was postponed. */
+  graces: number;
   missing: MissingWrites[];
   /** The delta that the last page ended in, and the number of its events sent so far. */
   unfinished: { readonly delta: Delta; readonly sent: number } | undefined;
@@ -114,6 +115,7 @@ export class AntiEntropy {
       initiator,
       expects: initiator ? 'vectors' : 'digests',
       deadlineMs: nowMs + this.#limits.idleMsMax,
+      graces: 0,
       missing: [],
       unfinished: undefined,
       sentLast: false,
@@ -152,10 +154,10 @@ export class AntiEntropy {
     if (session !== undefined) this.#end(session, 'closed');
   }
 
-  timeout(nowMs: number): void {
+  timeout(nowMs: number, isBehind = false): void {
     for (const session of this.#sessions.values()) {
       if (session.deadlineMs > nowMs) continue;
-      if (nowMs - session.deadlineMs > LATE_MS) session.deadlineMs = nowMs + GRACE_MS;
+      if (isBehind && session.graces++ < GRACE.count) session.deadlineMs = nowMs + GRACE.ms;
       else this.#end(session, 'timeout');
     }
   }

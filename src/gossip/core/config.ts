@@ -66,7 +66,7 @@ export interface SwimConfig {
 
   /** Interval of state syncs with a random member. */
   readonly syncIntervalMs: number;
-  /** Interval of repetitions until both member tables are equal. */
+  /** First interval of repetitions until both member tables are equal. */
   readonly syncRetryMs: number;
   readonly syncRoundsMax: number;
   /** Concurrent state syncs started by this member. */
@@ -120,7 +120,7 @@ export function lanConfig(): SwimConfig {
     forgetAfterMs: 86_400_000,
     syncIntervalMs: 30_000,
     syncRetryMs: 250,
-    syncRoundsMax: 40,
+    syncRoundsMax: 7,
     syncsMax: 16,
     syncPacketsMax: 16,
     syncPacketsPerSecondMax: 500,

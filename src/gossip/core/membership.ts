@@ -741,9 +741,10 @@ export class Membership implements Core<SwimInput, SwimReady> {
       this.#prober.pingOnce(member, nowMs);
     }
     const suspects = this.#prng.shuffle([...this.#table.suspects]);
-    for (const member of suspects.slice(0, config.reconnectFanout)) {
-      this.#prober.pingOnce(member, nowMs);
-    }
+    // A suspect may only be overloaded, and pings from all members would keep it so.
+    const share = (RECONNECTORS * suspects.length) / Math.max(1, this.#table.activeCount);
+    for (const member of suspects.slice(0, config.reconnectFanout))
+      if (share >= 1 || this.#prng.chance(share)) this.#prober.pingOnce(member, nowMs);
     this.#nextReconnectMs = undefined;
     if (this.#table.inactive.size === 0 && suspects.length === 0) return;
     const sharers = suspects.length > 0 ? 1 : this.#table.activeCount / (RECONNECTORS * recent);
@@ -850,7 +851,7 @@ export class Membership implements Core<SwimInput, SwimReady> {
 }
 
 const SEEDS_PER_ATTEMPT = 3;
-/** About this many members ping each recently dead one per interval, however large the group is. */
+/** About this many members ping each suspect or recently dead one per interval, however large the group is. */
 const RECONNECTORS = 8;
 /** About this many updates fit into a packet, with node ids as member ids. */
 const UPDATES_PER_PACKET = 30;

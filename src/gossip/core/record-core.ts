@@ -6,6 +6,7 @@ import type { ExchangeMessage } from '../wire/record-exchange.js';
 import type { RoundMessage } from '../wire/round.js';
 import type { AcknowledgementRequest } from './acknowledgements.js';
 import { AntiEntropy, EXCHANGE_LIMITS, type ExchangeEnd } from './anti-entropy.js';
+import { Lag } from './lag.js';
 import { type DialTarget, RecordDialer, type RecordMember } from './record-dialer.js';
 import {
   type Hash,
@@ -47,7 +48,7 @@ const CLOSED_RETRY_MS = 1_000;
 /** Delay before an exchange fills a gap: gossip may only have reordered the messages. */
 const GAP_MS = 60;
 const GAP_RETRY_MS = 500;
-/** New records from an exchange start exchanges with this many members, after a random delay. */
+/** New records from an exchange start comparisons with this many members, after a random delay. */
 const RUMOR_FANOUT = 3;
 const RUMOR_MS = 150;
 /** Concurrent exchanges started by this node. */
@@ -56,11 +57,11 @@ const OUTBOUND_MAX = 4;
 const REPEAT_MS = 100;
 
 /**
- * A plan of the connections passes over all members, and while many come or go, the next one would replace its
- * connections. Plans are therefore this far apart for each member that a full mesh would not hold.
+ * A plan of the connections and an exchange pass over all members, and while many come or go, the next one would outdate
+ * them. Plans are therefore this far apart for each member that a full mesh would not hold, and rumors half as far.
  */
-const PLAN_MS_PER_MEMBER = 20;
-const PLAN_INTERVAL_MS_MAX = 2000;
+const PAUSE_MS_PER_MEMBER = 20;
+const PAUSE_MS_MAX = 2000;
 
 /** Consecutive exchange timeouts after which the connection is closed. */
 const TIMEOUTS_MAX = 2;
@@ -180,6 +181,7 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
   readonly #dialer: RecordDialer;
   readonly #exchanges: AntiEntropy;
   readonly #rounds: Rounds;
+  readonly #lag = new Lag();
   /** When to start an exchange, by member. */
   readonly #due = new Map<string, number>();
   readonly #outbound = new Set<string>();
@@ -200,6 +202,9 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
   #exchangeCount = 0;
   #isPlanStale = false;
   #nextPlanMs = Number.NEGATIVE_INFINITY;
+  /** An exchange has brought new records, which are not passed on yet. */
+  #rumor: { readonly atMs: number; readonly source: string | undefined } | undefined;
+  #nextRumorMs = Number.NEGATIVE_INFINITY;
   #subscribes: string[] = [];
   #unsubscribes: string[] = [];
   #gossip: Delta[] = [];
@@ -233,12 +238,16 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
 
   step(input: RecordInput, nowMs: number): void {
     this.#nowMs = nowMs;
+    this.#lag.onStep(nowMs);
     this.#apply(input, nowMs);
     this.#onTimeout(nowMs);
+    this.#deadlineMs = this.#findDeadlineMs();
+    this.#lag.expect(Math.max(this.#deadlineMs, nowMs));
   }
 
   /** Keeps the time of the last step, because merging calls back without it. */
   #nowMs = 0;
+  #deadlineMs = Number.POSITIVE_INFINITY;
 
   takeReady(): RecordReady {
     const { dials, disconnects } = this.#dialer.takeReady();
@@ -267,17 +276,21 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
   }
 
   nextDeadlineMs(): number | undefined {
+    return Number.isFinite(this.#deadlineMs) ? this.#deadlineMs : undefined;
+  }
+
+  #findDeadlineMs(): number {
     let nextMs = Math.min(this.#gapMs, this.#rounds.nextDeadlineMs(), ...this.#flushes.values());
     if (this.#isPlanStale) nextMs = Math.min(nextMs, Math.max(this.#nextPlanMs, this.#nowMs));
-    nextMs = Math.min(nextMs, this.#comparisonMs ?? nextMs);
+    nextMs = Math.min(nextMs, this.#comparisonMs ?? nextMs, this.#rumor?.atMs ?? nextMs);
     nextMs = Math.min(nextMs, this.#dialer.nextDeadlineMs() ?? nextMs);
     nextMs = Math.min(nextMs, this.#exchanges.nextDeadlineMs() ?? nextMs);
-    if (this.#outbound.size < OUTBOUND_MAX) {
+    if (this.#mayStartExchange()) {
       for (const [member, dueMs] of this.#due) {
         if (!this.#outbound.has(member)) nextMs = Math.min(nextMs, dueMs);
       }
     }
-    return nextMs === Number.POSITIVE_INFINITY ? undefined : nextMs;
+    return nextMs;
   }
 
   #apply(input: RecordInput, nowMs: number): void {
@@ -489,11 +502,12 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
     this.#collectRounds(nowMs);
     if (this.#gapMs <= nowMs) this.#retryGaps(nowMs);
     if (this.#comparisonMs === undefined || this.#comparisonMs <= nowMs) this.#compare(nowMs);
-    this.#exchanges.timeout(nowMs);
+    this.#exchanges.timeout(nowMs, this.#lag.isBehind(nowMs));
     this.#collect(nowMs);
+    if (this.#rumor && this.#rumor.atMs <= nowMs) this.#spread(this.#rumor.source, nowMs);
     this.#startExchanges(nowMs);
     this.#collect(nowMs);
-    this.#dialer.timeout(nowMs);
+    this.#dialer.timeout(nowMs, this.#lag.isBehind(nowMs));
   }
 
   #compare(nowMs: number): void {
@@ -551,9 +565,13 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
       this.#scheduleExchange(member, nowMs);
   }
 
+  #mayStartExchange(): boolean {
+    return this.#outbound.size < (this.#lag.isBehind(this.#nowMs) ? 1 : OUTBOUND_MAX);
+  }
+
   #startExchanges(nowMs: number): void {
     for (const [member, dueMs] of this.#due) {
-      if (this.#outbound.size >= OUTBOUND_MAX) return;
+      if (!this.#mayStartExchange()) return;
       if (dueMs > nowMs || this.#outbound.has(member)) continue;
       this.#due.delete(member);
       if (!this.#dialer.isConnected(member)) continue;
@@ -584,7 +602,7 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
       this.#ends.push(end);
       this.#count(`exchange_${end.outcome}`);
       if (end.initiator) this.#outbound.delete(end.member);
-      if (end.learned) this.#spread(end.member, nowMs);
+      if (end.learned) this.#spreadSoon(end.member, nowMs);
       if (end.partial && end.initiator) this.#scheduleExchange(end.member, nowMs + REPEAT_MS);
       if (end.outcome === 'closed' && end.initiator)
         this.#scheduleExchange(end.member, nowMs + CLOSED_RETRY_MS);
@@ -604,15 +622,25 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
     this.#dialer.disconnect(member);
   }
 
+  #spreadSoon(source: string, nowMs: number): void {
+    const atMs = Math.max(nowMs + this.#prng.nextFloat() * RUMOR_MS, this.#nextRumorMs);
+    // With two sources, each may lack what the other has sent.
+    this.#rumor = { atMs: this.#rumor?.atMs ?? atMs, source: this.#rumor ? undefined : source };
+  }
+
   /**
-   * Passes new records on by further exchanges, as a healed partition requires. This ends where
-   * they are already known.
+   * Passes new records on by further comparisons, as a healed partition requires. This ends where they are already
+   * known.
    */
-  #spread(source: string, nowMs: number): void {
+  #spread(source: string | undefined, nowMs: number): void {
+    this.#rumor = undefined;
+    this.#nextRumorMs = nowMs + this.#pauseMs() / 2;
     const others = this.#dialer.connected().filter((id) => id !== source);
-    for (const member of this.#pick(others, RUMOR_FANOUT)) {
-      this.#scheduleExchange(member, nowMs + this.#prng.nextFloat() * RUMOR_MS);
-    }
+    for (const member of this.#pick(others, RUMOR_FANOUT)) this.#compareWith(member, nowMs);
+  }
+
+  #pauseMs(): number {
+    return Math.min(PAUSE_MS_PER_MEMBER * (this.#members.size - MESH_MEMBERS_MAX), PAUSE_MS_MAX);
   }
 
   #scheduleExchange(member: string, atMs: number): void {
@@ -687,10 +715,8 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
   #planConnections(nowMs: number): void {
     if (!this.#isPlanStale || nowMs < this.#nextPlanMs) return;
     this.#isPlanStale = false;
-    const intervalMs = PLAN_MS_PER_MEMBER * (this.#members.size - MESH_MEMBERS_MAX);
     // A node without connections has nothing to keep, and must not wait for its first ones.
-    if (this.#dialer.connected().length > 0)
-      this.#nextPlanMs = nowMs + Math.min(intervalMs, PLAN_INTERVAL_MS_MAX);
+    if (this.#dialer.connected().length > 0) this.#nextPlanMs = nowMs + this.#pauseMs();
     const topics = this.table
       .topics()
       .filter((topic) => topic !== DIRECTORY)

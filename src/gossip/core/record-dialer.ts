@@ -10,9 +10,14 @@ const WANTED_ENOUGH = 10;
 /** Limit of dialed members. The libp2p connection limit leaves room for as many incoming ones. */
 const WANTED_MAX = 40;
 
-const RETRY_MS_MIN = 100;
-const RETRY_MS_MAX = 1_000;
-const METERED_RETRY_MS_MAX = 30_000;
+const RETRY_MS = { min: 100, max: 1_000 };
+const METERED_RETRY_MS = { min: 100, max: 30_000 };
+/**
+ * A dial that fails after this time has reached a host that is too slow for the handshake, or this one is. More dials
+ * would slow both further, so each such failure doubles the delay of the next.
+ */
+const SLOW_DIAL_MS = 10_000;
+const SLOW_RETRY_MS = { min: 8_000, max: 64_000 };
 /** The member with the greater id dials later, so that the two open one connection, not two. */
 const YIELD_MS = 500;
 /** How long an unwanted connection stays open. */
@@ -42,6 +47,8 @@ interface Link {
   wanted: boolean;
   state: 'idle' | 'dialing' | 'connected';
   attemptCount: number;
+  /** The last dial started at this time. */
+  dialedMs: number;
   /** When to dial an idle wanted member, or to close a connected unwanted one. */
   deadlineMs: number;
   /** Dialed by this node, which then also closes it when no ring needs it. */
@@ -125,13 +132,15 @@ export class RecordDialer {
   onDisconnected(id: string, nowMs: number): void {
     const link = this.#links.get(id);
     if (link === undefined) return;
+    const wasSlow = link.state === 'dialing' && nowMs - link.dialedMs >= SLOW_DIAL_MS;
     link.state = 'idle';
     if (!link.wanted) {
       this.#links.delete(id);
       return;
     }
-    const stepMsMax = link.target?.isMetered ? METERED_RETRY_MS_MAX : RETRY_MS_MAX;
-    const stepMs = Math.min(stepMsMax, RETRY_MS_MIN * 2 ** Math.min(link.attemptCount, 9));
+    const usual = link.target?.isMetered ? METERED_RETRY_MS : RETRY_MS;
+    const { min, max } = wasSlow ? SLOW_RETRY_MS : usual;
+    const stepMs = Math.min(max, min * 2 ** Math.min(link.attemptCount, 9));
     link.attemptCount += 1;
     // Jitter, so that two members that dial each other don't collide repeatedly.
     link.deadlineMs = nowMs + stepMs * (0.5 + this.#prng.nextFloat() / 2);
@@ -153,7 +162,8 @@ export class RecordDialer {
     if (state === 'connected' || state === 'dialing') this.#disconnects.push(id);
   }
 
-  timeout(nowMs: number): void {
+  /** @param isBehind Only one dial runs at a time then. */
+  timeout(nowMs: number, isBehind = false): void {
     for (const [id, link] of this.#links) {
       if (this.#deadlineOf(id, link) > nowMs) continue;
       if (link.state === 'connected') {
@@ -161,8 +171,13 @@ export class RecordDialer {
         this.#disconnects.push(id);
         continue;
       }
+      if (isBehind && this.#isDialing()) {
+        link.deadlineMs = nowMs + RETRY_MS.max / 2;
+        continue;
+      }
       assert(link.target !== undefined, 'wanted members have an address');
       link.state = 'dialing';
+      link.dialedMs = nowMs;
       this.#dials.push(link.target);
     }
   }
@@ -178,6 +193,10 @@ export class RecordDialer {
     this.#dials = [];
     this.#disconnects = [];
     return ready;
+  }
+
+  #isDialing(): boolean {
+    return [...this.#links.values()].some(({ state }) => state === 'dialing');
   }
 
   #deadlineOf(id: string, { state, wanted, outbound, deadlineMs }: Link): number {
@@ -224,6 +243,7 @@ function idleLink(): Link {
     wanted: false,
     state: 'idle',
     attemptCount: 0,
+    dialedMs: 0,
     deadlineMs: Number.POSITIVE_INFINITY,
     outbound: false,
   };

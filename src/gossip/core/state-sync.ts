@@ -10,7 +10,7 @@ import { bucketOf } from './update.js';
 interface Sync {
   readonly to: Route;
   readonly isJoin: boolean;
-  roundsLeft: number;
+  rounds: number;
   nextMs: number;
 }
 
@@ -70,7 +70,7 @@ export class StateSync {
       return;
     }
     this.stats.exchanges += 1;
-    const sync = { to, isJoin, roundsLeft: this.#config.syncRoundsMax, nextMs: nowMs };
+    const sync = { to, isJoin, rounds: 0, nextMs: nowMs };
     this.#syncs.set(key, sync);
     this.#request(sync, nowMs);
   }
@@ -104,7 +104,7 @@ export class StateSync {
   onTimeout(nowMs: number): void {
     for (const [key, sync] of this.#syncs) {
       if (nowMs < sync.nextMs) continue;
-      if (sync.roundsLeft <= 0) this.#syncs.delete(key);
+      if (sync.rounds >= this.#config.syncRoundsMax) this.#syncs.delete(key);
       else this.#request(sync, nowMs);
     }
   }
@@ -116,9 +116,10 @@ export class StateSync {
   }
 
   #request(sync: Sync, nowMs: number): void {
-    sync.roundsLeft -= 1;
+    const intervalMs = this.#config.syncRetryMs * 2 ** Math.max(0, sync.rounds - QUICK_ROUNDS);
+    sync.rounds += 1;
     // Add jitter, because many members that join together would otherwise repeat their requests at the same time.
-    sync.nextMs = nowMs + this.#config.syncRetryMs * (0.75 + this.#prng.nextFloat() / 2);
+    sync.nextMs = nowMs + intervalMs * (0.75 + this.#prng.nextFloat() / 2);
     this.sendDigest(sync.to);
   }
 
@@ -165,6 +166,11 @@ export class StateSync {
   }
 }
 
+/**
+ * After this many repetitions the intervals double. Tables that still differ are changing, or the other member is
+ * overloaded, as a seed is when hundreds join through it.
+ */
+const QUICK_ROUNDS = 2;
 const BUSY_SPREAD_MS_PER_MEMBER = 20;
 
 function keyOf({ address, port, stream }: Route): string {

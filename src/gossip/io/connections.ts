@@ -295,7 +295,8 @@ export class Connections {
   async #dialDirect({ id, address, port }: DialTarget, dial: Dial): Promise<boolean> {
     const timers = [
       setTimeout(() => dial.isConnecting && this.#config.onUnreachable?.(id), UNREACHABLE_MS),
-      setTimeout(() => this.#skipConnect(id), CONNECT_MS_MAX),
+      // Timers run before the sockets are read, where the answer may wait after a pause.
+      setTimeout(() => setImmediate(() => this.#skipConnect(id)), CONNECT_MS_MAX),
     ];
     const onProgress = ({ type }: { readonly type: string }) => {
       if (type.startsWith('upgrader:')) dial.isConnecting = false;

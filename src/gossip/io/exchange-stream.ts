@@ -9,7 +9,7 @@ import {
 } from '../wire/record-exchange.js';
 
 /** Closes leaked streams. The core times out earlier. */
-const INACTIVITY_MS = 10_000;
+const INACTIVITY_MS = 60_000;
 const CLOSE_MS = 2_000;
 
 export interface ExchangeListener {

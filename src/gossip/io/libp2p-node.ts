@@ -8,7 +8,14 @@ import { rawPublicKeyOf } from '../../base/io/ed25519.js';
 import { portHolder } from '../../base/io/port-holder.js';
 import { loadSegmentLimiter } from '../../base/io/tcp-segments.js';
 import { SwarmError } from '../../base/swarm-error.js';
-import { gatherWrites, guardedYamux, withServers } from './libp2p-workarounds.js';
+import { connectGossipsub, IN_PLACE_OF_IDENTIFY } from './gossipsub-peers.js';
+import {
+  disablePeerStore,
+  gatherWrites,
+  guardedYamux,
+  NO_LOGS,
+  withServers,
+} from './libp2p-workarounds.js';
 
 /** Loads libp2p after the polyfill in `libp2p-workarounds.ts`. */
 const modules = () => import('./libp2p-modules.js');
@@ -17,6 +24,8 @@ const modules = () => import('./libp2p-modules.js');
 const CONNECTIONS_MAX = 4_096;
 /** The handshake takes four round trips, possibly over two slow links. */
 export const HANDSHAKE_MS_MAX = 15_000;
+/** This only frees a stream that no one waits for any more: the cores have their own timeouts, which allow for pauses. */
+export const STREAM_OPEN_MS_MAX = 60_000;
 /** yamux needs its first ping to size windows. TCP keepalive replaces the others. */
 const YAMUX_PING_INTERVAL_MS = 86_400_000;
 const MESSAGE_BYTES_MAX = 1 << 20;
@@ -53,14 +62,16 @@ export async function createNode({ seed, bindAddress, port, admits, onInbound }:
   const listen = [`${hostPart(bindAddress)}/tcp/${port}`];
   // libp2p binds IPv6 sockets to IPv6 only.
   if (bindAddress === '::') listen.push(`/ip4/0.0.0.0/tcp/${port}`);
-  return m.createLibp2p({
+  const node = await m.createLibp2p({
     start: false,
+    logger: NO_LOGS,
     privateKey: await keyOf(seed),
     addresses: { listen },
     transports: [
       withServers(
         m.tcp({
-          backlog: 128,
+          // With a full queue the kernel ignores SWIM's TCP probes, as a lost host would.
+          backlog: CONNECTIONS_MAX,
           inboundSocketInactivityTimeout: 0,
           outboundSocketInactivityTimeout: 0,
         }),
@@ -76,6 +87,7 @@ export async function createNode({ seed, bindAddress, port, admits, onInbound }:
       maxIncomingPendingConnections: 64,
       addressDialTimeout: HANDSHAKE_MS_MAX,
       inboundUpgradeTimeout: HANDSHAKE_MS_MAX,
+      inboundStreamProtocolNegotiationTimeout: STREAM_OPEN_MS_MAX,
     },
     connectionMonitor: { enabled: false },
     connectionGater: {
@@ -87,11 +99,14 @@ export async function createNode({ seed, bindAddress, port, admits, onInbound }:
       denyOutboundEncryptedConnection: (peer) => !admits(peer),
     },
     services: {
-      identify: m.identify(),
+      identify: () => IN_PLACE_OF_IDENTIFY,
       gossip: m.gossipsub(gossipsubSettings()),
       circuits: ({ upgrader }: { upgrader: Upgrader }) => ({ upgrader }),
     },
   });
+  disablePeerStore(node);
+  connectGossipsub(node, node.services.gossip);
+  return node;
 }
 
 /**
@@ -180,6 +195,7 @@ function gossipsubSettings() {
     seenTTL: 120_000,
     floodPublish: false,
     doPX: false,
+    tagMeshPeers: false,
     emitSelf: false,
     fallbackToFloodsub: false,
     allowPublishToZeroTopicPeers: true,

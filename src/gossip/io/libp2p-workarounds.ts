@@ -1,7 +1,14 @@
 // Workarounds for libp2p. Import this module statically and libp2p dynamically, so that the polyfill is
 // installed first.
 import type { Server, Socket } from 'node:net';
-import type { Connection, StreamMuxerFactory, Transport } from '@libp2p/interface';
+import type {
+  ComponentLogger,
+  Connection,
+  Libp2p,
+  Logger,
+  StreamMuxerFactory,
+  Transport,
+} from '@libp2p/interface';
 
 interface Resolvers<T> {
   readonly promise: Promise<T>;
@@ -25,6 +32,31 @@ if (!('withResolvers' in Promise)) {
     value: withResolvers,
     writable: true,
     configurable: true,
+  });
+}
+
+const ignore = () => {};
+const NO_LOG: Logger = Object.assign(() => {}, {
+  error: ignore,
+  trace: ignore,
+  enabled: false,
+  newScope: () => NO_LOG,
+});
+
+/** libp2p's own logger builds three functions with accessors for each stream, even while it is switched off. */
+export const NO_LOGS: ComponentLogger = { forComponent: () => NO_LOG };
+
+/**
+ * libp2p locks, decodes and encodes the peer's entry for each dial and stream. Nothing reads those entries: the members'
+ * addresses come from SWIM, and all members speak the same protocols.
+ */
+export function disablePeerStore({ peerStore }: Libp2p): void {
+  peerStore.merge = peerStore.get = async (id) => ({
+    id,
+    addresses: [],
+    protocols: [],
+    metadata: new Map(),
+    tags: new Map(),
   });
 }
 

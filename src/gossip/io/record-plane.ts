@@ -34,6 +34,7 @@ import {
   type Libp2pNode,
   listenPort,
   peerIdOf,
+  STREAM_OPEN_MS_MAX,
   startNode,
   upgradeCircuit,
 } from './libp2p-node.js';
@@ -49,7 +50,6 @@ const EXCHANGE_PROTOCOL = '/shoal/ae/1';
 const TOPIC_PREFIX = '/shoal/n/';
 /** Concurrent exchange streams per peer and direction, including those being closed. */
 const EXCHANGE_STREAMS_MAX = 8;
-const OPEN_MS_MAX = 5_000;
 /** Up to this many subscribers receive own deltas directly instead of through the mesh. */
 const FLOOD_PEERS_MAX = 8;
 
@@ -448,7 +448,10 @@ export class RecordPlane {
     try {
       const [connection] = this.#connections.to(member);
       if (connection === undefined) throw new Error('not connected');
-      const signal = AbortSignal.any([this.#closing.signal, AbortSignal.timeout(OPEN_MS_MAX)]);
+      const signal = AbortSignal.any([
+        this.#closing.signal,
+        AbortSignal.timeout(STREAM_OPEN_MS_MAX),
+      ]);
       const options = { signal, maxOutboundStreams: EXCHANGE_STREAMS_MAX };
       stream.attach(await connection.newStream(EXCHANGE_PROTOCOL, options));
     } catch (error) {

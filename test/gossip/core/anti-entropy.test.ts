@@ -105,7 +105,7 @@ t.test('an idle exchange times out, but not after a pause of this process', asyn
   t.equal(side.exchanges.nextDeadlineMs(), 5_000);
   side.exchanges.timeout(4_999);
   t.equal(side.exchanges.activeCount, 1);
-  side.exchanges.timeout(9_000);
+  side.exchanges.timeout(9_000, true);
   t.equal(side.exchanges.activeCount, 1, 'a message may wait in the socket');
   side.exchanges.timeout(10_000);
   t.same(
@@ -125,4 +125,15 @@ t.test('limits concurrent exchanges opened by others', async (t) => {
   side.exchanges.closed(-1);
   side.exchanges.open(-34, 'm34', false, 0);
   t.equal(side.exchanges.activeCount, 32);
+});
+
+t.test('an exchange with a frozen member ends although this process stays behind', async (t) => {
+  const { exchanges } = new Side('a');
+  exchanges.open(1, 'b', true, 0);
+  let nowMs = 0;
+  while (exchanges.activeCount > 0) {
+    nowMs = exchanges.nextDeadlineMs() ?? Number.NaN;
+    exchanges.timeout(nowMs, true);
+  }
+  t.equal(nowMs, 30_000);
 });

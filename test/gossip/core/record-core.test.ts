@@ -228,3 +228,22 @@ t.test('a node skips the neighbours that further joins replace at once', async (
   const [fast, slow] = [countDialed(1), countDialed(2500)];
   t.ok(fast <= 4 * RINGS && fast < slow, `${fast} against ${slow}`);
 });
+
+t.test('a member that is behind starts one exchange and one dial at a time', async (t) => {
+  for (const [lateMs, count] of [
+    [0, 3],
+    [1_000, 1],
+  ] as const) {
+    const exchanging = settled();
+    const dialing = new Bench('a');
+    dialing.give({ kind: 'timeout' });
+    for (const a of [exchanging, dialing]) a.nowMs = (a.core.nextDeadlineMs() ?? 0) + lateMs;
+    for (const member of OTHERS) exchanging.give({ kind: 'connected', member, outbound: true });
+    t.equal(exchanging.take('opens').length, count);
+    const members = OTHERS.map((id) => ({ id, address: id, port: 1, state: 'alive' as const }));
+    dialing.give({ kind: 'members', members });
+    t.equal(dialing.take('dials').length, count);
+    dialing.pass(4_000);
+    t.equal(dialing.take('dials').length, 3 - count, 'the others follow when it has caught up');
+  }
+});

@@ -130,3 +130,21 @@ t.test('keeps a pinned connection open until it is released', async (t) => {
   dialer.timeout(130_000);
   t.same(dialer.takeReady().disconnects, ['b']);
 });
+
+t.test('waits longer after each handshake that has timed out', async (t) => {
+  const dialer = new RecordDialer('a', new Prng(1));
+  dialer.plan(targetsOf('b'), [], 0);
+  let nowMs = 0;
+  const failAfter = (tookMs: number) => {
+    dialer.timeout(nowMs);
+    const failedMs = nowMs + tookMs;
+    dialer.onDisconnected('b', failedMs);
+    nowMs = dialer.nextDeadlineMs() ?? Number.NaN;
+    return nowMs - failedMs;
+  };
+  for (const maxMs of [8_000, 16_000, 32_000, 64_000, 64_000]) {
+    const waitedMs = failAfter(15_000);
+    t.ok(waitedMs >= maxMs / 2 && waitedMs <= maxMs, `${waitedMs} ms`);
+  }
+  t.ok(failAfter(4_000) <= 1_000, 'a host that does not answer has had no work');
+});

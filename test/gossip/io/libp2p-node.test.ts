@@ -56,3 +56,24 @@ t.test('the heartbeat slows down in silence, and returns with a subscriber', asy
   await once(gossip, 'gossipsub:heartbeat');
   t.equal(gossip.opts.heartbeatInterval, 10);
 });
+
+t.test('gossipsub opens its stream again if the first attempt has failed', async (t) => {
+  const [a, b] = [await openNode('a'), await openNode('b')];
+  t.teardown(() => Promise.all([a.stop(), b.stop()]));
+  for (const node of [a, b]) {
+    node.services.gossip.subscribe('topic');
+    node.addEventListener('connection:open', ({ detail }) => {
+      const { newStream } = detail;
+      detail.newStream = () => {
+        detail.newStream = newStream;
+        return Promise.reject(new Error('timed out'));
+      };
+    });
+  }
+  const connection = await a.dial(await dialAddress('127.0.0.1', listenPort(b), `${b.peerId}`));
+  const subscribers = () =>
+    [a, b].flatMap(({ services }) => services.gossip.getSubscribers('topic'));
+  t.not(await until(() => subscribers().length === 2, 20_000), -1);
+  connection.abort(new Error('gone'));
+  t.not(await until(() => subscribers().length === 0), -1);
+});
