@@ -30,6 +30,8 @@ const RTM = {
 };
 const RTMSG_BYTES = 12;
 const RTA_OIF = 4;
+const NDMSG_STATE_OFFSET = 8;
+const NUD_STALE = 0x04;
 const NETCONFMSG_BYTES = 4;
 const NETCONFA_IFINDEX = 1;
 
@@ -76,6 +78,11 @@ function eventOf({ type, body }: Message): HostEvent {
   }
 }
 
+/** Among more than 128 hosts of one link, the kernel collects such entries all the time. Those of items are permanent. */
+function isExpiredNeighbor({ type, body }: Message): boolean {
+  return type === RTM.DELNEIGH && body.readUInt16LE(NDMSG_STATE_OFFSET) === NUD_STALE;
+}
+
 /** Reports what may have undone an item. @returns A function that stops it. */
 export function watchHost(report: (event: HostEvent) => void): () => void {
   const routing = new Netlink();
@@ -83,7 +90,8 @@ export function watchHost(report: (event: HostEvent) => void): () => void {
   routing.acceptOnly(Object.values(RTM));
   routing.subscribe(
     GROUPS,
-    (message) => isAboutFloatingAddress(message) || report(eventOf(message)),
+    (message) =>
+      isAboutFloatingAddress(message) || isExpiredNeighbor(message) || report(eventOf(message)),
     () => report({ kind: 'lost' }),
   );
   const stops = [() => routing.close(), watchLegacy(() => report({ kind: 'firewall' }))];

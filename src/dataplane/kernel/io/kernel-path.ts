@@ -208,7 +208,7 @@ export class KernelPath<Services extends KernelServices = KernelServices> {
     this.#settling = setTimeout(() => this.#queue((netlink) => this.#settle(netlink)), SETTLE_MS);
     const refreshing = setInterval(() => {
       this.#policy.retry();
-      this.#refreshSoon(false, true);
+      this.#guard(() => this.#refresh());
       for (const index of this.#underlays.indexes()) this.#checkFilters(index);
     }, REFRESH_INTERVAL_MS);
     this.#stops.push(

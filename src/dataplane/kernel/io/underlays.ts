@@ -19,6 +19,9 @@ import { indexKey, PRESENT } from '../wire/layout.js';
 import { isOwnLink, RECEIVE_FILTER } from './devices.js';
 import type { Programs } from './programs.js';
 
+/** This bounds the cost at rest. In a larger swarm, the probes of a busy path find a lower MTU before its turn comes. */
+const ROUTES_IN_TURN = 16;
+
 const ownerOf = (index: number) => `underlay:${index}`;
 
 /**
@@ -31,6 +34,7 @@ export class Underlays {
   readonly #onFilters: (index: number) => void;
   readonly #queries = new Netlink();
   readonly #map: Mirror;
+  /** The route that was looked up longest ago comes first. */
   readonly #routes = new Map<string, UnderlayRoute | undefined>();
   readonly #links = new Map<number, Link>();
   /** Links that have tc filters of other programs. */
@@ -77,17 +81,18 @@ export class Underlays {
   }
 
   /**
-   * Looks routes up again, and forgets those that are not in use.
+   * Looks up the affected routes again, and a few others in turn. Forgets those that are not in use.
    *
    * @returns The addresses whose route has changed.
    */
   refresh(inUse: ReadonlySet<string>, isAffected: (address: string) => boolean): Set<string> {
     for (const index of this.#links.keys()) this.#readLink(index);
     const changed = new Set<string>();
-    for (const [address, old] of this.#routes) {
+    for (const [age, [address, old]] of [...this.#routes].entries()) {
       if (!inUse.has(address)) this.#routes.delete(address);
-      else if (isAffected(address)) {
+      else if (age < ROUTES_IN_TURN || isAffected(address)) {
         const route = this.#find(address);
+        this.#routes.delete(address);
         this.#routes.set(address, route);
         if (!isDeepStrictEqual(route, old)) changed.add(address);
       }
