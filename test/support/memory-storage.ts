@@ -164,9 +164,13 @@ export class MemoryStorage implements RaftStorage {
   }
 
   stats(): StorageStats {
+    const { entries } = this.disk;
     return {
       segments: 1,
-      bytes: this.disk.entries.reduce((sum, entry) => sum + entry.data.length, 0),
+      // The real storage does not pass over its entries, so this must not count as a manager's work.
+      get bytes() {
+        return entries.reduce((sum, entry) => sum + entry.data.length, 0);
+      },
       flushes: this.disk.flushes,
       entriesWritten: this.disk.entriesWritten,
       flushMsP50: this.disk.flushMs,

@@ -10,6 +10,7 @@ import {
   diffShared,
   fullChange,
   projectShared,
+  type ServiceChange,
   splitChange,
 } from '../../../src/control/dispatch/core/assignments.js';
 import {
@@ -61,7 +62,11 @@ function ownSourceOf({ state }: Bench): OwnSource {
 }
 
 /** @param before Assignments sent last. */
-function assignmentsOf(bench: Bench, before?: AssignmentTables): AssignmentTables {
+function assignmentsOf(
+  bench: Bench,
+  before?: AssignmentTables,
+  changes?: ServiceChange[],
+): AssignmentTables {
   const cluster = bench.state.row('cluster', ONLY_ROW);
   if (cluster === undefined) throw new Error('no cluster');
   const shared = projectShared(
@@ -72,6 +77,7 @@ function assignmentsOf(bench: Bench, before?: AssignmentTables): AssignmentTable
       ...sourceOf(bench),
     },
     before,
+    changes,
   );
   return { ...shared, ...projectOwn(ownSourceOf(bench), before ?? NO_OWN_ASSIGNMENTS) };
 }
@@ -123,9 +129,18 @@ t.test('a sequence of changes gives the same result as the full assignments', as
       const bench = newBench();
       let sent = assignmentsOf(bench);
       let held: AssignmentTables | undefined = received(sent);
+      const changes: ServiceChange[] = [];
       for (const [what, n] of actions) {
-        for (const command of commandsOf(bench, what, n)) bench.refusal(command);
-        const after = assignmentsOf(bench, sent);
+        const key = serviceId(n % 2);
+        for (const command of commandsOf(bench, what, n)) {
+          const before = bench.state.row('service', key);
+          bench.refusal(command);
+          const after = bench.state.row('service', key);
+          if (after !== before) changes.push({ key, before, after });
+        }
+        // The dispatcher collects the changes of several commands.
+        if (n === 6) continue;
+        const after = assignmentsOf(bench, sent, changes.splice(0));
         const change = diffShared(sent, after);
         if (change !== undefined) held = applyChange(held, onTheWire(change));
         const own = diffOwn(sent, after);
@@ -199,9 +214,9 @@ t.test('the changes since any version complete the assignments of that version',
         }
         const now = then.at(-1) as AssignmentTables;
         const had = received(then[since % then.length] as AssignmentTables);
-        const removed = removals?.since(had.version);
+        const removed = removals?.since(had.version, nodeId(1));
         if (removed === undefined) return since % then.length < startAt;
-        const agent = { version: had.version, self: nodeId(1), removals: removed, lacksSecrets };
+        const agent = { version: had.version, removals: removed, lacksSecrets };
         const change = changeSince(agent, now, sourceOf(bench));
         let held: AssignmentTables | undefined = lacksSecrets
           ? { ...had, secrets: new Map() }
@@ -222,6 +237,7 @@ function specOf(n: number) {
     task: {
       container: {
         image: 'host',
+        ...(n % 3 === 0 && { labels: { 'shoal.devices': `/dev/ttyUSB${n}` } }),
         secrets: [{ secretId: secretId(n % 2), secretName: `blob${n % 2}`, file }],
         configs: [{ configId: configId(n % 2), configName: `blob${n % 2}`, file }],
       },

@@ -137,3 +137,17 @@ for (const [name, task] of Object.entries(SHARED))
     swarm.apply({ kind: 'service_update', id, version, spec: same, authFrom: 'spec' });
     t.ok(swarm.heals());
   });
+
+t.test("a restart of an agent reads none of its node's tasks, but its loss does", async (t) => {
+  const swarm = new Swarm(4);
+  swarm.create(WEB, 3, {});
+  swarm.run(1_000);
+  const reads = t.capture(swarm.store, 'tasksOfService', swarm.store.tasksOfService);
+  const countReadsAfter = (state: 'disconnected' | 'ready' | 'down') => {
+    swarm.apply({ kind: 'node_observe', nodeId: nodeOf('a').id, observation: { state } });
+    swarm.run(1_000);
+    return reads().length;
+  };
+  t.same([countReadsAfter('disconnected'), countReadsAfter('ready')], [0, 0]);
+  t.ok(countReadsAfter('down') > 0);
+});

@@ -14,17 +14,13 @@ import { silent } from '../../control/support.js';
 import { MemoryDisk, MemoryStorage } from '../../support/memory-storage.js';
 import { addressOf, Counts, idOf } from './counts.js';
 import { type Host, LATENCY_MS, LinkEnd } from './link.js';
+import { startStopwatch } from './thread-time.js';
 import type { VirtualTime } from './virtual-time.js';
 
 const FLUSH_MS = 1;
 
 /** A read or write of a TLS socket takes this processor time, which is twice that of a loop with warm caches. */
 const SOCKET_CALL_MS = 0.03;
-
-function cpuMs(): number {
-  const { user, system } = process.cpuUsage();
-  return (user + system) / 1000;
-}
 
 /**
  * A manager with the real raft node, store, orchestrator, leader's tasks and dispatcher. Its log is in memory, and it has
@@ -60,10 +56,10 @@ export class FleetManager implements Host {
   }
 
   onEvent(): () => void {
-    const [startMs, second] = [cpuMs(), Math.floor(this.#time.nowMs / 1000)];
+    const [threadMs, second] = [startStopwatch(), Math.floor(this.#time.nowMs / 1000)];
     this.counts.steps += 1;
     return () => {
-      const usedMs = cpuMs() - startMs + SOCKET_CALL_MS * (this.counts.messages - this.#messages);
+      const usedMs = threadMs() + SOCKET_CALL_MS * (this.counts.messages - this.#messages);
       this.#cpuMsBySecond.set(second, (this.#cpuMsBySecond.get(second) ?? 0) + usedMs);
       this.#messages = this.counts.messages;
     };

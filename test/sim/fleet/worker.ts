@@ -22,6 +22,7 @@ import { REGISTRATION } from '../../control/support.js';
 import { addressOf, Counts, idOf } from './counts.js';
 import { type Host, LATENCY_MS, LinkEnd } from './link.js';
 import type { FleetManager } from './manager.js';
+import { uncounted } from './thread-time.js';
 import type { VirtualTime } from './virtual-time.js';
 
 const HEARTBEAT_MS = 5_000;
@@ -36,8 +37,8 @@ const ACTION_MS: Partial<Record<TaskAction['kind'], number>> = {
 const parsed = new WeakMap<Buffer, ManagerMessage>();
 
 function parse(frame: Buffer): ManagerMessage {
-  const message =
-    parsed.get(frame) ?? (decodeJson(frame.subarray(FRAME_HEADER_BYTES)) as ManagerMessage);
+  const decode = () => decodeJson(frame.subarray(FRAME_HEADER_BYTES)) as ManagerMessage;
+  const message = parsed.get(frame) ?? uncounted(decode);
   parsed.set(frame, message);
   return message;
 }

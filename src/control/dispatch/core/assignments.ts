@@ -1,4 +1,5 @@
-import { listNamedDevices } from '../../../base/devices.js';
+import { setOrDelete } from '../../../base/collections.js';
+import { listNamedDevices, readDevices } from '../../../base/devices.js';
 import { DATA_PROCESS_LEVEL, levelOf } from '../../../base/feature-level.js';
 import { parseHostPort } from '../../../base/host-port.js';
 import { readLabel } from '../../../base/labels.js';
@@ -123,11 +124,50 @@ function withBindOfFloating(labels: ServiceEntry['labels']): ServiceEntry['label
   return addresses === undefined ? labels : { ...labels, 'shoal.bind': addresses.join() };
 }
 
-/** Networks in the task spec take precedence over the deprecated ones of the service. */
-/** @param before The previous result; unchanged entries are reused. */
+export interface ServiceChange {
+  readonly key: string;
+  readonly before: ServiceObject | undefined;
+  readonly after: ServiceObject | undefined;
+}
+
+const isListed = (service: ServiceObject | undefined): service is ServiceObject =>
+  service !== undefined && service.pendingDelete !== true;
+
+/** Passes over all services only if it must. A rolling update changes its service often, but never the entry. */
+function projectServices(
+  source: AssignmentsSource,
+  before: SharedAssignments | undefined,
+  changes: readonly ServiceChange[] | undefined,
+): { readonly services: SharedAssignments['services']; readonly devices: readonly string[] } {
+  const entryFor = (service: ServiceObject) =>
+    serviceEntryOf(service, before?.services.get(service.id));
+  const namesDevices = (service: ServiceObject | undefined) =>
+    service !== undefined && readDevices(service.spec.task).names.length > 0;
+  if (!before || !changes || changes.some((one) => [one.before, one.after].some(namesDevices))) {
+    const services = [...source.services].filter(isListed);
+    return {
+      services: new Map(services.map((service) => [service.id, entryFor(service)])),
+      devices: listNamedDevices(services.map(({ spec }) => spec.task)),
+    };
+  }
+  let copy: Map<ServiceId, ServiceEntry> | undefined;
+  for (const [id, service] of new Map(changes.map(({ key, after }) => [key as ServiceId, after]))) {
+    const entry = isListed(service) ? entryFor(service) : undefined;
+    if (entry === before.services.get(id)) continue;
+    copy ??= new Map(before.services);
+    setOrDelete(copy, id, entry);
+  }
+  return { services: copy ?? before.services, devices: before.cluster.devices ?? [] };
+}
+
+/**
+ * @param before The previous result; unchanged entries are reused.
+ * @param changes All changes of services since then, in order, if they are known.
+ */
 export function projectShared(
   source: AssignmentsSource,
   before?: SharedAssignments,
+  changes?: readonly ServiceChange[],
 ): SharedAssignments {
   const nodes = [...source.nodes];
   const { id, dataPathPort, rootCaPem, spec, requiresEncryption } = source.cluster;
@@ -140,8 +180,7 @@ export function projectShared(
     readLabel('shoal.secret-storage', spec.labels) ?? (spec.autolock ? 'memory' : 'disk');
   const reservedSubnets = readLabel('shoal.reserved-subnets', spec.labels);
   const policyLabels = Object.entries(spec.labels).filter(([name]) => isPolicyLabel(name));
-  const services = [...source.services].filter((service) => service.pendingDelete !== true);
-  const devices = listNamedDevices(services.map((service) => service.spec.task));
+  const { services, devices } = projectServices(source, before, changes);
   return {
     era: source.era ?? 0,
     version: source.version,
@@ -164,12 +203,7 @@ export function projectShared(
     gossipKeys: source.gossipKeys,
     networks: new Map([...source.networks].map((network) => [network.id, network])),
     nodes: new Map(nodes.map((node) => [node.id, entryOf(node, before?.nodes.get(node.id))])),
-    services: new Map(
-      services.map((service) => [
-        service.id,
-        serviceEntryOf(service, before?.services.get(service.id)),
-      ]),
-    ),
+    services,
   };
 }
 
@@ -177,6 +211,7 @@ function diffTable<Id, Row>(
   before: ReadonlyMap<Id, Row>,
   after: ReadonlyMap<Id, Row>,
 ): TableChange<Id, Row> | undefined {
+  if (before === after) return undefined;
   const put: Row[] = [];
   for (const [id, row] of after) if (before.get(id) !== row) put.push(row);
   const remove = [...before.keys()].filter((id) => !after.has(id));
@@ -241,7 +276,7 @@ function same(a: unknown, b: unknown): boolean {
 }
 
 /** JSON characters of the rows in one part. Fits a frame at three bytes per character. */
-const PART_CHARS_MAX = 1 << 20;
+export const PART_CHARS_MAX = 1 << 20;
 
 /** All assignments as a change from an empty state. */
 export function fullChange(assignments: AssignmentTables): AssignmentsChange {
@@ -277,7 +312,7 @@ function allCertificates({ certificates }: OwnAssignments): OwnChange {
 
 export interface Since {
   readonly version: number;
-  readonly self: NodeId;
+  /** These concern the agent's node. */
   readonly removals: readonly Removal[];
   /** The agent has restarted: it needs all its secrets, which may not be saved on disk. */
   readonly lacksSecrets: boolean;
@@ -288,7 +323,7 @@ export interface Since {
  * node already has.
  */
 export function changeSince(
-  { version, self, removals, lacksSecrets }: Since,
+  { version, removals, lacksSecrets }: Since,
   assignments: AssignmentTables,
   source: Pick<AssignmentsSource, 'networks' | 'nodes' | 'services'>,
 ): AssignmentsChange {
@@ -303,9 +338,8 @@ export function changeSince(
     present: ReadonlyMap<string, unknown>,
   ) =>
     removals.flatMap((one) => {
-      const isOthers = 'nodeId' in one && one.nodeId !== self;
       const id = one.id as Extract<Removal, { readonly table: Name }>['id'];
-      return one.table === table && !isOthers && !present.has(id) ? [id] : [];
+      return one.table === table && !present.has(id) ? [id] : [];
     });
   return {
     era,

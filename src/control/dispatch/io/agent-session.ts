@@ -10,6 +10,7 @@ import {
   diffOwn,
   fullChange,
   fullOwnChange,
+  PART_CHARS_MAX,
   type SharedAssignments,
   type Since,
   splitChange,
@@ -217,14 +218,18 @@ export function framesOf(
   reset: boolean,
   isComplete = true,
 ): Uint8Array[] {
-  const parts = splitChange(change);
-  return parts.map((part, index) => {
-    const message: ManagerMessage = {
-      kind: 'assignments',
-      reset: reset && index === 0,
-      done: isComplete && index === parts.length - 1,
-      change: part,
-    };
-    return encodeFrame(message);
-  });
+  const encode = (parts: readonly AssignmentsChange[]) =>
+    parts.map((part, index) => {
+      const message: ManagerMessage = {
+        kind: 'assignments',
+        reset: reset && index === 0,
+        done: isComplete && index === parts.length - 1,
+        change: part,
+      };
+      return encodeFrame(message);
+    });
+  const whole = encode([change]);
+  return whole.every(({ length }) => length <= PART_CHARS_MAX)
+    ? whole
+    : encode(splitChange(change));
 }

@@ -21,6 +21,7 @@ import {
   type AssignmentsSource,
   diffShared,
   projectShared,
+  type ServiceChange,
   type SharedAssignments,
 } from '../core/assignments.js';
 import {
@@ -58,7 +59,7 @@ const REGISTER_RETRY_MS = 1_000;
 const PUBLISH_DELAY_MS = 5;
 /** Lengthens the delay: each update costs a message per session. */
 const SESSIONS_PER_DELAY_MS = 10;
-/** This lengthens it too, because each update compares all nodes and services. */
+/** This lengthens it too, because an update may compare all nodes and services. */
 const ROWS_PER_DELAY_MS = 100;
 
 export interface DispatchBackend {
@@ -144,6 +145,8 @@ export class Dispatcher {
   #version: number;
   /** The shared assignments have changed since. */
   #isSharedOutdated = false;
+  /** Holds the changes of services since then, unless a snapshot has hidden them. */
+  #serviceChanges: ServiceChange[] | undefined = [];
   /** Nodes whose own assignments have changed since. */
   readonly #outdatedOwn = new Set<NodeId>();
   #publishTimer: NodeJS.Timeout | undefined;
@@ -252,11 +255,13 @@ export class Dispatcher {
     const { version } = this.#backend.source();
     if (changes === undefined) {
       this.#removals.reset(version);
+      this.#serviceChanges = undefined;
       for (const nodeId of this.#sessions.keys()) this.#outdatedOwn.add(nodeId);
     } else
       for (const change of changes) {
         this.#recordRemoval(change, version);
         this.#markOwn(change);
+        if (change.table === 'service') this.#serviceChanges?.push(change as ServiceChange);
       }
     // The leader is not stored in a row, so its changes come as an empty list.
     if (changes === undefined || changes.length === 0 || changes.some(isShared))
@@ -519,13 +524,13 @@ export class Dispatcher {
   #sendFirst(session: AgentSession, version: number): void {
     const { nodeId: self, lacksSecrets } = session;
     const own = projectOwn(this.#backend.own(self), NO_OWN_ASSIGNMENTS);
-    const removals = version === 0 ? undefined : this.#removals.since(version);
+    const removals = version === 0 ? undefined : this.#removals.since(version, self);
     if (removals === undefined) {
       this.#fullSends++;
       session.sendAll(this.#version, this.#shared, own);
     } else {
       this.#partialSends++;
-      const since = { version, self, removals, lacksSecrets };
+      const since = { version, removals, lacksSecrets };
       session.sendSince(since, this.#version, this.#shared, own, this.#backend.source());
     }
   }
@@ -597,7 +602,8 @@ export class Dispatcher {
 
   #updateShared(source: AssignmentsSource): SharedChange {
     const before = this.#shared;
-    const after = projectShared(source, before);
+    const after = projectShared(source, before, this.#serviceChanges);
+    this.#serviceChanges = [];
     this.#shared = after;
     this.#isSharedOutdated = false;
     const { heartbeatMs } = after.cluster;

@@ -1,3 +1,4 @@
+import { entryOf } from '../../../base/collections.js';
 import { compareTaskStates, isTerminal, type TaskObject } from '../../../base/service-model.js';
 import type { GenericResource, NodeId, NodeObject, ServiceId } from '../../../base/swarm-model.js';
 
@@ -8,12 +9,17 @@ export const FAILURES_TOLERATED = 5;
 /** Limit of the failures stored per service and node. */
 const FAILURES_MAX = 64;
 
+/**
+ * Counts the active tasks of each service on each node. The scheduler asks all nodes about one service, so it reads one
+ * small map instead of one for each node.
+ */
+type ActiveTasks = Map<ServiceId, Map<NodeLoad, number>>;
+
 /** A node with the tasks and reservations on it. */
 export class NodeLoad {
   node: NodeObject | undefined;
   /** Tasks desired to run or to complete. */
   activeTasks = 0;
-  readonly activeByService = new Map<ServiceId, number>();
   nanoCpus = 0;
   memoryBytes = 0;
   /** Tasks per published port (`tcp:80`); more than one only while a task is being replaced. */
@@ -21,11 +27,18 @@ export class NodeLoad {
   readonly #discrete = new Map<string, number>();
   readonly #named = new Map<string, number>();
   readonly #failures = new Map<string, number[]>();
+  readonly #active: ActiveTasks;
+
+  constructor(active: ActiveTasks) {
+    this.#active = active;
+  }
 
   add(task: TaskObject, sign: 1 | -1): void {
     if (isActive(task)) {
       this.activeTasks += sign;
-      count(this.activeByService, task.serviceId, sign);
+      const byNode = entryOf(this.#active, task.serviceId, () => new Map<NodeLoad, number>());
+      count(byNode, this, sign);
+      if (byNode.size === 0) this.#active.delete(task.serviceId);
     }
     const { nanoCpus = 0, memoryBytes = 0 } = task.spec.resources?.reservations ?? {};
     this.nanoCpus += sign * nanoCpus;
@@ -38,7 +51,7 @@ export class NodeLoad {
   }
 
   activeOf(service: ServiceId): number {
-    return this.activeByService.get(service) ?? 0;
+    return this.#active.get(service)?.get(this) ?? 0;
   }
 
   /** Reserved share of CPUs or memory, whichever is larger, from 0 to 1. */
@@ -98,6 +111,7 @@ export class NodeLoad {
 /** Loads of all nodes, updated with each task change. */
 export class NodeLoads {
   readonly #loads = new Map<NodeId, NodeLoad>();
+  readonly #active: ActiveTasks = new Map();
 
   get(id: NodeId): NodeLoad | undefined {
     return this.#loads.get(id);
@@ -139,7 +153,7 @@ export class NodeLoads {
   #of(id: NodeId): NodeLoad {
     let load = this.#loads.get(id);
     if (load === undefined) {
-      load = new NodeLoad();
+      load = new NodeLoad(this.#active);
       this.#loads.set(id, load);
     }
     return load;

@@ -40,7 +40,7 @@ const TASKS_PER_PASS_MAX = 1_000;
  * When many nodes change at once, their services are reconciled at a pace that leaves the leader time for heartbeats and
  * users. Each service, and each task that it creates, takes its time from the burst, which refills in real time.
  */
-const PACE = { burstMs: 1_000, serviceMs: 0.2, taskMs: 2.5, pauseMs: 100 };
+const PACE = { burstMs: 1_000, serviceMs: 0.6, taskMs: 2, pauseMs: 100 };
 /** Delay before a service is reconciled again after the store refused a command. */
 const REFUSED_RETRY_MS = 5_000;
 
@@ -200,10 +200,15 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
     if (id === undefined) return;
     this.#loads.setNode(id, after);
     this.#trackNode(id, after, nowMs);
-    if (before !== undefined && after !== undefined && isEquivalent(before, after)) return;
-    this.#dirtyNodes.add(id);
+    const isSameHost = before !== undefined && after !== undefined && isEquivalent(before, after);
+    if (isSameHost && before.state === after.state && before.stateMessage === after.stateMessage)
+      return;
+    // A restart of the agent only decides whether the node gets new tasks.
+    if (!isSameHost || isDown(before) || isDown(after)) {
+      this.#dirtyNodes.add(id);
+      for (const task of this.#view.tasksOnNode(id)) this.#affected.add(task.serviceId);
+    }
     this.#shouldSchedule = true;
-    for (const task of this.#view.tasksOnNode(id)) this.#affected.add(task.serviceId);
     for (const service of this.#global) this.#dirty.add(service);
     this.#schedulePass(nowMs);
   }
@@ -561,11 +566,9 @@ function inSchedulingOrder(drafts: Iterable<Draft>): Draft[] {
     .map(({ draft }) => draft);
 }
 
-/** Compares the fields that matter for reconciliation. */
+/** Compares the fields that matter for reconciliation, except for the state. */
 function isEquivalent(a: NodeObject, b: NodeObject): boolean {
   return (
-    a.state === b.state &&
-    a.stateMessage === b.stateMessage &&
     a.spec === b.spec &&
     a.address === b.address &&
     a.observedRole === b.observedRole &&

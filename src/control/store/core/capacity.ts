@@ -8,6 +8,7 @@ import {
 } from '../../../base/service-model.js';
 import type { NetworkObject, NodeId } from '../../../base/swarm-model.js';
 import { parsedSubnet } from './addresses.js';
+import { countReplicas } from './indexes.js';
 import { clusterLevel } from './level.js';
 import { TASKS_MAX } from './limits.js';
 import { exhausted, invalid } from './refuse.js';
@@ -37,13 +38,14 @@ export function checkCapacity(
   if (clusterLevel(state) < 4) return;
   const grows = (measure: (spec: ServiceSpec) => number) =>
     measure(spec) > (before === undefined ? 0 : measure(before.spec));
-  const others = () =>
-    [...state.rows('service')].filter((row) => row !== before && row.pendingDelete !== true);
+  const isCounted = (row: ServiceObject | undefined) => row && row.pendingDelete !== true;
+  const others = () => [...state.rows('service')].filter((row) => row !== before && isCounted(row));
+  const ownReplicas = before && isCounted(before) ? countReplicas(before.spec) : 0;
   if (grows(countSctpPorts))
     throw invalid(
       'SCTP ports cannot be published: use tcp or udp, or attach the service to the network "host"',
     );
-  if (grows(countReplicas)) checkReplicas(spec, others());
+  if (grows(countReplicas)) checkReplicas(spec, state.replicas - ownReplicas);
   if (replicatedChars(spec) > REPLICATED_CHARS_MAX && grows(replicatedChars))
     throw invalid(
       `${countReplicas(spec)} replicas of this spec take more than ${REPLICATED_CHARS_MAX >> 20} MiB: use fewer replicas, or move its environment and labels to a config`,
@@ -51,8 +53,7 @@ export function checkCapacity(
   if (grows(countIngressPorts) || grows(countHostPorts)) checkPorts(state, spec, others());
 }
 
-function checkReplicas(spec: ServiceSpec, others: readonly ServiceObject[]): void {
-  const taken = sum(others, countReplicas);
+function checkReplicas(spec: ServiceSpec, taken: number): void {
   if (taken + countReplicas(spec) > TASKS_MAX)
     throw exhausted(
       'task',
@@ -132,12 +133,6 @@ export function addressShortage(
 
 function sum(services: readonly ServiceObject[], measure: (spec: ServiceSpec) => number): number {
   return services.reduce((total, { spec }) => total + measure(spec), 0);
-}
-
-/** A job keeps its completed tasks. Global services are not counted: their tasks follow the nodes. */
-function countReplicas({ mode }: ServiceSpec): number {
-  if (mode.kind === 'replicated') return mode.replicas;
-  return mode.kind === 'replicated-job' ? mode.totalCompletions : 0;
 }
 
 function replicatedChars(spec: ServiceSpec): number {

@@ -1,4 +1,9 @@
-import type { PortConfig, ServiceObject, TaskObject } from '../../../base/service-model.js';
+import type {
+  PortConfig,
+  ServiceObject,
+  ServiceSpec,
+  TaskObject,
+} from '../../../base/service-model.js';
 import type {
   AttachmentId,
   ConfigId,
@@ -24,6 +29,12 @@ function portKey(protocol: PortConfig['protocol'], port: number): string {
   return `${protocol}/${port}`;
 }
 
+/** A job keeps its completed tasks. Global services are not counted: their tasks follow the nodes. */
+export function countReplicas({ mode }: ServiceSpec): number {
+  if (mode.kind === 'replicated') return mode.replicas;
+  return mode.kind === 'replicated-job' ? mode.totalCompletions : 0;
+}
+
 /** An attachment, or a service with a virtual IP. */
 export type AddressUser = AttachmentId | ServiceId;
 
@@ -38,6 +49,8 @@ export class Indexes {
   readonly secrets = new Map<string, SecretId>();
   readonly configs = new Map<string, ConfigId>();
   readonly services = new Map<string, ServiceId>();
+  /** A bigint stays exact with the unlimited counts of early releases. */
+  replicas = 0n;
   readonly #nodesByPeerId = new Map<string, NodeId>();
   readonly #addresses = new Map<NetworkId, Map<string, AddressUser>>();
   readonly #attachmentsByNode = new Map<NodeId, Set<AttachmentId>>();
@@ -91,6 +104,7 @@ export class Indexes {
       this.#hostPorts,
     ])
       index.clear();
+    this.replicas = 0n;
   }
 
   /** @param present Whether the row is added or removed. */
@@ -117,6 +131,7 @@ export class Indexes {
       if (address !== undefined) this.#putAddress(networkId, address, row.id, present);
     if (row.pendingDelete === true) return;
     setName(this.services, row, present);
+    this.replicas += BigInt(countReplicas(row.spec)) * (present ? 1n : -1n);
     for (const { publishMode, protocol, publishedPort } of row.endpoint.ports) {
       if (publishedPort === 0) continue;
       const key = portKey(protocol, publishedPort);

@@ -43,6 +43,8 @@ export interface ReadonlyState {
   row<Name extends TableName>(table: Name, key: string): Rows[Name] | undefined;
   rows<Name extends TableName>(table: Name): IterableIterator<Rows[Name]>;
   size(table: TableName): number;
+  /** Sums up the replicas of the services that are not marked for removal. */
+  readonly replicas: number;
   /** Allocated addresses, without prefix length, and their users. */
   addressesOn(network: NetworkId): ReadonlyMap<string, AddressUser>;
   attachmentsOf(node: NodeId): ReadonlySet<AttachmentId>;
@@ -101,6 +103,10 @@ export class State implements ReadonlyState {
 
   size(table: TableName): number {
     return this.#tables[table].size;
+  }
+
+  get replicas(): number {
+    return Number(this.#indexes.replicas);
   }
 
   addressesOn(network: NetworkId): ReadonlyMap<string, AddressUser> {
