@@ -37,6 +37,8 @@ const SYSTEMS = ['shoal', 'serf', 'memberlist'] as const;
 const WARM_UP = { inRow: 5, max: 30 };
 /** The previous round has ended with a failure, after which members are not yet at rest. */
 const CALM_SECONDS = 25;
+/** The members share the processors, so a failure must not compete with the gossip about the step before it. */
+const PAUSE_SECONDS = 10;
 const UNITS = {
   killedToAll: 's',
   lostToAll: 's',
@@ -99,9 +101,13 @@ async function measureRound(cluster: Cluster): Promise<Round> {
   const tookMs: number[] = [];
   while (tookMs.length < messages) tookMs.push(await cluster.propagate());
   const complete = tookMs.filter(Number.isFinite).sort((a, b) => a - b);
+  const secondsToAll = async (how: 'killed' | 'lost') => {
+    await cluster.rest(PAUSE_SECONDS);
+    return (await cluster.fail(how)) / 1000;
+  };
   return {
-    killedToAll: (await cluster.fail('killed')) / 1000,
-    lostToAll: (await cluster.fail('lost')) / 1000,
+    killedToAll: await secondsToAll('killed'),
+    lostToAll: await secondsToAll('lost'),
     messageP50: complete.length > 0 ? quantileOf(complete, 0.5) : Number.NaN,
     messageMax: complete.at(-1) ?? Number.NaN,
     messagesIncomplete: messages - complete.length,
