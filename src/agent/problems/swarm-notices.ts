@@ -1,4 +1,3 @@
-import { readFileSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
 import { statOf } from '../../base/io/process-stat.js';
 import type { PortStats } from '../../dataplane/services/index.js';
@@ -9,6 +8,7 @@ import type { ActiveSwarm } from '../swarm/active-swarm.js';
 import { findWarnings } from '../swarm/status.js';
 import { checkIdentity } from './certificates.js';
 import { createNotice, splitNotice, toNotice } from './host-notices.js';
+import { checkKernelTables } from './kernel-tables.js';
 
 /** A report goes out with the previous counters after this time. */
 const REFRESH_MS_MAX = 700;
@@ -18,7 +18,6 @@ const CRASHES = { count: 3, withinMs: 600_000 };
 const FLUSH_MEMORY_MS = 10_000;
 /** Refusals in a longer time may be long over. */
 const RECENT_MS = 300_000;
-const CONNTRACK_FULL_SHARE = 0.95;
 
 const ageOf = (sinceMs: number, isFirstSeen = false) => ({
   since: { ageMs: performance.now() - sinceMs, isFirstSeen },
@@ -173,27 +172,8 @@ export class SwarmNotices {
             { severity: 'warning', object: { kind: 'port', name: key } },
           ),
         ),
-      checkConntrack(),
+      checkKernelTables(),
     ].flat();
-  }
-}
-
-function checkConntrack(): Notice[] {
-  const read = (name: string) =>
-    Number(readFileSync(`/proc/sys/net/netfilter/nf_conntrack_${name}`, 'latin1'));
-  try {
-    const max = read('max');
-    if (max === 0 || read('count') < CONNTRACK_FULL_SHARE * max) return [];
-    return [
-      createNotice(
-        'table_full',
-        "the host's conntrack table is full, so the kernel drops new connections",
-        `run 'sysctl -w net.netfilter.nf_conntrack_max=${2 * max}' on that node, and make that permanent`,
-      ),
-    ];
-  } catch {
-    // The host does not track connections.
-    return [];
   }
 }
 
