@@ -134,6 +134,11 @@ async function measureSize(members: number): Promise<Map<string, Figures<Round>>
         measureRound(cluster),
       );
       figures.set(name, measured.get(name) ?? {});
+    } catch (error) {
+      if (signal.aborted) throw error;
+      // The figures of the other systems have taken minutes.
+      progress(`${name} is left out: ${(error as Error).message}`);
+      process.exitCode = 1;
     } finally {
       cluster.close();
     }
