@@ -49,8 +49,7 @@ export class Indexes {
   readonly secrets = new Map<string, SecretId>();
   readonly configs = new Map<string, ConfigId>();
   readonly services = new Map<string, ServiceId>();
-  /** A bigint stays exact with the unlimited counts of early releases. */
-  replicas = 0n;
+  replicas = 0;
   readonly #nodesByPeerId = new Map<string, NodeId>();
   readonly #addresses = new Map<NetworkId, Map<string, AddressUser>>();
   readonly #attachmentsByNode = new Map<NodeId, Set<AttachmentId>>();
@@ -104,7 +103,7 @@ export class Indexes {
       this.#hostPorts,
     ])
       index.clear();
-    this.replicas = 0n;
+    this.replicas = 0;
   }
 
   /** @param present Whether the row is added or removed. */
@@ -131,7 +130,7 @@ export class Indexes {
       if (address !== undefined) this.#putAddress(networkId, address, row.id, present);
     if (row.pendingDelete === true) return;
     setName(this.services, row, present);
-    this.replicas += BigInt(countReplicas(row.spec)) * (present ? 1n : -1n);
+    this.replicas += countReplicas(row.spec) * (present ? 1 : -1);
     for (const { publishMode, protocol, publishedPort } of row.endpoint.ports) {
       if (publishedPort === 0) continue;
       const key = portKey(protocol, publishedPort);

@@ -106,7 +106,7 @@ export class State implements ReadonlyState {
   }
 
   get replicas(): number {
-    return Number(this.#indexes.replicas);
+    return this.#indexes.replicas;
   }
 
   addressesOn(network: NetworkId): ReadonlyMap<string, AddressUser> {
