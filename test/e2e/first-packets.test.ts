@@ -53,9 +53,11 @@ async function pathOf(client: Netns, host: string, port = 8080, timeoutMs = EVEN
   const ends: (() => unknown)[] = [];
   try {
     const scope = { teardown: (end: () => unknown) => void ends.push(end) };
-    const { socket, echoes } = await connectIn(scope, client.path, host, port, { timeoutMs });
-    const proxied = await on(`ss -Htn state established 'dport = :${socket.localPort}'`);
-    if (!(await echoes())) return 'broken';
+    const flow = await connectIn(scope, client.path, host, port, { timeoutMs });
+    // NAT changes the client's port if conntrack still has an earlier connection from it to the same address.
+    const fromClient = `dport = :${flow.socket.localPort} or dport = :${flow.port}`;
+    const proxied = await on(`ss -Htn state established '( ${fromClient} )'`);
+    if (!(await flow.echoes())) return 'broken';
     return proxied === '' ? 'kernel' : 'proxy';
   } catch {
     return 'none';
@@ -178,6 +180,12 @@ t.test("behind the host's own NAT the proxy serves at once", { skip }, async (t)
     await checkServed(t, client, host, 'kernel');
   }
   await checkServed(t, client, hosts[0] as string, 'proxy', 9000);
+
+  // Both connections come from one port, and NAT gives them one destination.
+  const range = (ports: string) => client.must(['sysctl', `net.ipv4.ip_local_port_range=${ports}`]);
+  t.teardown(() => range('32768 60999'));
+  await range('22200 22200');
+  for (const port of [9000, 8081]) t.equal(await pathOf(client, hosts[0] as string, port), 'proxy');
 });
 
 t.test('a stray SYN leaves a connection with the proxy', { skip }, async (t) => {
