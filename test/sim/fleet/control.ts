@@ -64,6 +64,8 @@ class ControlWorld {
   readonly workers: FleetWorker[];
   /** These tasks run where the managers want them. */
   readonly #running = new Set<string>();
+  /** These tasks still run, although the managers want them to stop. */
+  readonly #stopping = new Set<string>();
   readonly #updating = new Set<string>();
   readonly #prng: Prng;
   readonly #report: Report;
@@ -155,6 +157,10 @@ class ControlWorld {
     return this.#ready === ready && this.#running.size === tasks && this.#updating.size === 0;
   }
 
+  get hasStoppedAll(): boolean {
+    return this.#stopping.size === 0;
+  }
+
   runsNothingOn(workers: readonly FleetWorker[]): boolean {
     const { state } = this.leader.replica;
     return workers.every(({ id }) =>
@@ -210,9 +216,10 @@ class ControlWorld {
           this.#updating.delete(change.key);
         if (change.table !== 'task') continue;
         const { desiredState, status } = change.after ?? {};
-        if (desiredState === 'running' && status?.state === 'running')
-          this.#running.add(change.key);
-        else this.#running.delete(change.key);
+        this.#running.delete(change.key);
+        this.#stopping.delete(change.key);
+        if (status?.state === 'running')
+          (desiredState === 'running' ? this.#running : this.#stopping).add(change.key);
       }
     });
   }
@@ -242,7 +249,7 @@ async function play(world: ControlWorld, nodes: number): Promise<void> {
   const reconnect = (lost: readonly FleetWorker[]) => {
     for (const worker of lost) worker.side = 0;
     world.gossip(lost, 'alive', [200, 2_000]);
-    return settled();
+    return until(() => world.isSettled(nodes, tasks) && world.hasStoppedAll);
   };
 
   await world.measure('joins', async () => {

@@ -332,7 +332,14 @@ export function changeSince(
   const newer = <Id, Row>(
     rows: Iterable<{ readonly id: Id; readonly version: number }>,
     table: ReadonlyMap<Id, Row>,
-  ) => [...rows].flatMap((row) => (row.version > version ? (table.get(row.id) ?? []) : []));
+  ) => {
+    const found: Row[] = [];
+    for (const row of rows) {
+      const entry = row.version > version ? table.get(row.id) : undefined;
+      if (entry !== undefined) found.push(entry);
+    }
+    return found;
+  };
   const removed = <Name extends Removal['table']>(
     table: Name,
     present: ReadonlyMap<string, unknown>,

@@ -26,7 +26,7 @@ import {
   reconcileReplicatedJob,
 } from './services.js';
 import { slotsAwaitingStop, stopBlockingTasks } from './start-first.js';
-import { isDown, isFinished, keyOf } from './task-state.js';
+import { isDown, isFinished, isWanted, keyOf } from './task-state.js';
 import type { CommandGroup, View, ViewChange } from './view.js';
 
 /** Changes within this time are reconciled in one pass. */
@@ -41,6 +41,8 @@ const TASKS_PER_PASS_MAX = 1_000;
  * users. Each service, and each task that it creates, takes its time from the burst, which refills in real time.
  */
 const PACE = { burstMs: 1_000, serviceMs: 0.6, taskMs: 2, pauseMs: 100 };
+/** For this time after its return, a node reports the end of the tasks that were replaced meanwhile. */
+const RETURNING_MS = 60_000;
 /** Delay before a service is reconciled again after the store refused a command. */
 const REFUSED_RETRY_MS = 5_000;
 
@@ -206,7 +208,10 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
     // A restart of the agent only decides whether the node gets new tasks.
     if (!isSameHost || isDown(before) || isDown(after)) {
       this.#dirtyNodes.add(id);
-      for (const task of this.#view.tasksOnNode(id)) this.#affected.add(task.serviceId);
+      // Tasks that were replaced while their node was down matter again only when they have ended.
+      const hasReturned = isSameHost && !isDown(after);
+      for (const task of this.#view.tasksOnNode(id))
+        if (!hasReturned || isWanted(task)) this.#affected.add(task.serviceId);
     }
     this.#shouldSchedule = true;
     for (const service of this.#global) this.#dirty.add(service);
@@ -236,8 +241,17 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
     const hadResources = before !== undefined && !isFinished(before);
     if (hadResources && (after === undefined || isTerminal(after.status.state)))
       this.#shouldSchedule = true;
-    if (this.#affectsService(before, after)) this.#markDirty(task.serviceId, nowMs);
+    if (this.#affectsService(before, after)) {
+      (this.#isLeftOver(before, nowMs) ? this.#affected : this.#dirty).add(task.serviceId);
+      this.#schedulePass(nowMs);
+    }
     if (this.#pending.has(task.id) && this.#shouldSchedule) this.#schedulePass(nowMs);
+  }
+
+  /** Returns whether the task is no longer wanted, and on a node that has just returned. */
+  #isLeftOver(task: TaskObject | undefined, nowMs: number): boolean {
+    if (task?.nodeId === undefined || isWanted(task)) return false;
+    return nowMs - (this.#returnedAtMs.get(task.nodeId) ?? Number.NEGATIVE_INFINITY) < RETURNING_MS;
   }
 
   #trackTask(task: TaskObject, nowMs: number): void {

@@ -1,0 +1,55 @@
+import assert from 'node:assert/strict';
+import { Prng } from '../../../src/base/prng.js';
+import type { ServiceSpec, TaskSpec } from '../../../src/base/service-model.js';
+import type { ServiceId, TaskId } from '../../../src/base/swarm-model.js';
+import { commandOf } from '../../../src/control/manager/orchestrate-store.js';
+import { Orchestrator } from '../../../src/control/orchestrate/core/orchestrator.js';
+import type { CommandBody } from '../../../src/control/store/core/command.js';
+import { ClusterStore } from '../../sim/cluster/store.js';
+import { serviceSpec } from '../store/core/commands.js';
+import { nodeOf } from './objects.js';
+
+/** A store and its orchestrator, on virtual time. */
+export class VirtualSwarm {
+  readonly store = new ClusterStore();
+  nowMs = 1_000_000;
+  #ids = 0;
+  #core: Orchestrator | undefined;
+
+  constructor(level: number) {
+    this.apply({ kind: 'cluster_level', level });
+    this.apply({ kind: 'node_create', node: nodeOf('a') });
+  }
+
+  newTaskId = () => `t${this.#ids++}` as TaskId;
+
+  apply(...commands: CommandBody[]): string | undefined {
+    const changes = this.store.apply(commands, this.nowMs);
+    if (typeof changes === 'string') return changes;
+    this.#core?.step({ kind: 'changes', changes }, this.nowMs);
+    return undefined;
+  }
+
+  create(id: ServiceId, replicas: number, task: Partial<TaskSpec>): void {
+    const mode: ServiceSpec['mode'] = { kind: 'replicated', replicas };
+    const spec = serviceSpec(`s${id}`, { mode, task: { container: { image: 'host' }, ...task } });
+    assert.equal(this.apply({ kind: 'service_create', id, spec }), undefined);
+  }
+
+  run(ms: number): void {
+    const config = { newTaskId: this.newTaskId, prng: new Prng(1) };
+    this.#core ??= new Orchestrator(config, this.store, this.nowMs);
+    const endMs = this.nowMs + ms;
+    for (let atMs = this.#core.nextDeadlineMs(); (atMs ?? endMs) < endMs; ) {
+      this.nowMs = Math.max(this.nowMs + 1, atMs ?? 0);
+      this.#core.step({ kind: 'timeout' }, this.nowMs);
+      const refused = this.#core.takeReady().groups.flatMap((group) => {
+        const reason = this.apply(...group.map(commandOf));
+        return reason === undefined ? [] : [{ group, reason }];
+      });
+      this.#core.step({ kind: 'settled', refused }, this.nowMs);
+      atMs = this.#core.nextDeadlineMs();
+    }
+    this.nowMs = endMs;
+  }
+}
