@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import t from 'tap';
+import type { PathReport } from '../../src/dataplane/paths/index.js';
 import { encodeMessage } from '../../src/dataplane/paths/wire/messages.js';
 import { fuzzRuns } from '../support/fuzz.js';
 import { NAT_KINDS, type NatKind, type NodePlan, PathsWorld } from './paths-world.js';
@@ -297,6 +298,64 @@ t.test(
     t.ok(others.filter((id) => world.kind('a', id) === 'tcp').length > 100);
   },
 );
+
+/** Node `a` has paths to 62 others, each of which has its turn every few minutes. */
+function settledStar(): { world: PathsWorld; others: string[] } {
+  const others = Array.from({ length: 62 }, (_, i) => `n${i}`);
+  const world = settled({
+    a: {},
+    ...Object.fromEntries(others.map((id) => [id, { peers: ['a'] }])),
+  });
+  world.run(300);
+  return { world, others };
+}
+
+t.test(
+  'among many nodes, all paths of a node are direct soon after its port is opened',
+  async (t) => {
+    const { world, others } = settledStar();
+    const kinds = () => new Set(others.flatMap((id) => [world.kind('a', id), world.kind(id, 'a')]));
+    world.blocks = () => true;
+    world.run(600);
+    t.same(kinds(), new Set(['tcp']));
+    world.blocks = () => false;
+    world.run(60);
+    t.same(kinds(), new Set(['vxlan']));
+  },
+);
+
+for (const [name, fault, isBad] of [
+  ['loss', { loss: 0.3 }, ({ loss }: PathReport) => loss >= 0.1],
+  ['delay', { delayMs: 200 }, ({ rttMs = 0 }: PathReport) => rttMs > 200],
+] as const)
+  t.test(`among many nodes, ${name} that has ended is soon no longer reported`, async (t) => {
+    const { world, others } = settledStar();
+    const countBad = () => others.filter((id) => isBad(world.report('a', id))).length;
+    Object.assign(world, fault);
+    while (countBad() === 0) world.run(1);
+    Object.assign(world, { loss: 0, delayMs: 10 });
+    world.run(90);
+    t.equal(countBad(), 0);
+  });
+
+t.test('a path that stays lossy returns to its turn between follow-ups', async (t) => {
+  const { world } = settledStar();
+  const gaps: number[] = [];
+  let lastMs = world.nowMs;
+  // Each search of `a` loses its first probe to n0.
+  world.blocks = (from, to) => {
+    if (from + to !== 'an0' || world.nowMs - lastMs < 2000) return false;
+    gaps.push(world.nowMs - lastMs);
+    lastMs = world.nowMs;
+    return true;
+  };
+  world.run(1500);
+  t.ok(gaps.filter((ms) => ms < 10_000).length > 90, 'it is followed up');
+  t.ok(
+    gaps.slice(1).some((ms) => ms > 30_000),
+    'the follow-ups end',
+  );
+});
 
 t.test('a successor uses the saved routes at once, and refuses what was received', async (t) => {
   for (const [plans, kind] of [

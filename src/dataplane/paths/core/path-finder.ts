@@ -7,6 +7,7 @@ import { Path, type PeerEntry, type SavedPath } from './path.js';
 import { type Attempt, compareRoutes, isDirect, isSameRoute, type Route, VXLAN } from './route.js';
 import { RouteSearch } from './route-search.js';
 import {
+  countFollowUps,
   delayMs,
   JITTER,
   METERED,
@@ -25,7 +26,7 @@ const START_INTERVAL_MS = 200;
 /** All nodes try the same few relays first, and nodes behind NAT keep their paths to these awake. */
 const HOME_RELAYS = 2;
 const RANDOM_RELAYS = 2;
-/** When a path fails, this many others are checked. If this node is the cause, the checks spread to all. */
+/** When a path fails or is direct again, this many others are checked. If this node is the cause, that spreads to all. */
 const SAMPLED_PATHS = 3;
 
 /** Describes this node. */
@@ -93,7 +94,7 @@ interface Job {
  * the answer that it waits for, and a late answer still counts while the job runs.
  *
  * A search starts early if frames are sent on a path that was not checked lately, if the peer announces a new route, or
- * if another path has just failed. The MTU is measured again when that of a link at either end has changed.
+ * if another path has just failed or recovered. The MTU is measured again when that of a link at either end has changed.
  */
 export class PathFinder implements Core<PathInput, PathReady> {
   readonly #prng: Prng;
@@ -347,7 +348,7 @@ export class PathFinder implements Core<PathInput, PathReady> {
     hasTraffic: boolean,
   ): void {
     const nowMs = this.#nowMs;
-    const { state } = path;
+    const { state, route } = path;
     const pace = this.#pace(path);
     path.searchedMs = nowMs;
     if (result === undefined) path.fail();
@@ -357,6 +358,8 @@ export class PathFinder implements Core<PathInput, PathReady> {
     if (state !== 'working' || mode === 'improve' || !isConfirmed) this.#rankedRelays = undefined;
     if (state === 'working' && mode !== 'wake' && !isConfirmed)
       for (const other of this.#leastRecent(SAMPLED_PATHS)) this.#setDue(other, 0);
+    if (result?.kind === 'vxlan' && route.kind !== 'vxlan') this.#retryDetours();
+    path.followUps = countFollowUps(path, pace);
     this.#schedule(path, state === 'new');
     if (result === undefined) return;
     if (mode === 'wake' && mayImprove(path, pace, nowMs)) this.#searchRoute(path, hasTraffic);
@@ -379,7 +382,30 @@ export class PathFinder implements Core<PathInput, PathReady> {
     const random = this.#prng.nextFloat();
     // The first searches are close together; the next ones are spread over the interval.
     const share = isFirst && path.route.kind === 'vxlan' ? random : 1 + JITTER * (2 * random - 1);
-    this.#setDue(path, share * delayMs(path, this.#pace(path), intervalMs, isHome, this.#nowMs));
+    const routineMs = delayMs(path, this.#pace(path), intervalMs, isHome, this.#nowMs);
+    this.#setDue(path, Math.min(share * routineMs, this.#followUpMs(path)));
+  }
+
+  /** Doubtful paths take turns, so that an overloaded swarm gets few more probes. */
+  #followUpMs(path: Path): number {
+    if (path.followUps === 0) return Number.POSITIVE_INFINITY;
+    const { busyMs, spacingMs } = UNMETERED;
+    const { length } = [...this.paths].filter((one) => one.followUps > 0 && one.peer.isLive);
+    return Math.max(busyMs, spacingMs * length);
+  }
+
+  /** Seeks a direct route for a few paths that a firewall has sent on a detour. */
+  #retryDetours(): void {
+    const blocked = [...this.paths].filter(
+      (path) =>
+        this.#isIdle(path) &&
+        path.dueMs > this.#nowMs &&
+        !path.isBehindNat &&
+        this.#pace(path) === UNMETERED &&
+        mayImprove(path, UNMETERED, this.#nowMs),
+    );
+    blocked.sort((a, b) => a.improvedMs - b.improvedMs);
+    for (const path of blocked.slice(0, SAMPLED_PATHS)) this.#setDue(path, 0);
   }
 
   #measureMtu(path: Path): void {

@@ -9,6 +9,8 @@ const HOLD_MS = { first: 2000, max: 512_000, forgotten: 900_000 };
 const RTT_SAMPLES = 5;
 /** Loss is averaged over about this many probes. */
 const LOSS_PROBES = 50;
+/** A path with this loss, or this much above its shortest round trip, may be listed as a problem. */
+const DOUBTFUL = { loss: 0.05, addedRttMs: 200 };
 const NEVER = Number.NEGATIVE_INFINITY;
 
 export interface PeerEntry {
@@ -77,9 +79,12 @@ export class Path {
    * with it.
    */
   fruitless = 0;
+  /** This many further searches come sooner than routine ones, while the path is doubtful. */
+  followUps = 0;
 
   #holdMs = 0;
   #rtts: readonly number[] = [];
+  #shortestRttMs = Number.POSITIVE_INFINITY;
   #probes = 0;
   #lost = 0;
 
@@ -94,6 +99,13 @@ export class Path {
 
   get loss(): number {
     return this.#probes === 0 ? 0 : this.#lost / this.#probes;
+  }
+
+  /** Returns whether the path seems lossy or slow. The first round trips of a route have nothing to be compared with. */
+  get isDoubtful(): boolean {
+    const usualMs = this.#rtts.length < RTT_SAMPLES ? 0 : this.#shortestRttMs;
+    const rttMs = Math.max(this.rttMs ?? 0, this.#rtts.at(-1) ?? 0);
+    return this.loss >= DOUBTFUL.loss || rttMs > usualMs + DOUBTFUL.addedRttMs;
   }
 
   get isBehindNat(): boolean {
@@ -133,6 +145,7 @@ export class Path {
 
   addRtt(rttMs: number): void {
     this.#rtts = [...this.#rtts.slice(1 - RTT_SAMPLES), rttMs];
+    this.#shortestRttMs = Math.min(this.#shortestRttMs, rttMs);
   }
 
   /** Records that one probe was answered after `lost` were not. */
@@ -172,6 +185,7 @@ export class Path {
     if (isRebound) return;
     this.mtuBytes = undefined;
     this.#rtts = [];
+    this.#shortestRttMs = Number.POSITIVE_INFINITY;
     this.#probes = 0;
     this.#lost = 0;
   }

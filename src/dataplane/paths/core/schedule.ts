@@ -49,6 +49,8 @@ const KEEPALIVE_MS = NAT_MEMORY_MS * 0.75;
 const BACKOFF_FIRST_MS = 2000;
 /** After a change, better routes are sought this often even on an idle path: relays may not have been ready. */
 const EAGER_SEARCHES = 3;
+/** So many answers show that a loss of 10 % has ended. */
+const FOLLOW_UPS = 45;
 
 /**
  * Returns the time until the next search.
@@ -69,6 +71,15 @@ export function delayMs(
   const routineMs = staysAwake ? Math.min(intervalMs, KEEPALIVE_MS) : intervalMs * pace.sleepFactor;
   if (path.fruitless >= EAGER_SEARCHES) return routineMs;
   return Math.min(routineMs, (improveAtMs(path, pace) - nowMs) / (1 - JITTER));
+}
+
+/**
+ * Returns how many searches follow this one early. They keep a brief loss or delay from being reported until the path's
+ * turn has come many times. Only a routine search starts them, so that a lossy node is not probed by all others forever.
+ */
+export function countFollowUps(path: Path, pace: Pace): number {
+  if (pace !== UNMETERED || path.state !== 'working' || !path.isDoubtful) return 0;
+  return path.followUps === 0 ? FOLLOW_UPS : path.followUps - 1;
 }
 
 export function searchMode(path: Path, pace: Pace, nowMs: number): SearchMode {
