@@ -3,6 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { entryOf } from '../src/base/collections.js';
 import { SimulatedNode } from './scale/changes.js';
+import { measureFleet } from './scale/fleet.js';
 import { createGrowthLab, GROWTH_NODES_MIN, measureGrowth } from './scale/growth.js';
 import { measureNetworks, measureRest, measureTasks, type Note } from './scale/lab.js';
 import { measureLinks } from './scale/links.js';
@@ -23,20 +24,20 @@ import { requireRoot, requireTools } from './support/tools.js';
 const HELP = `shoal bench scale: the cost of changes in large swarms, and of an agent at rest
 
 The part 'changes' simulates one node among up to 1,000. The others need root: 'links' only creates interfaces, 'growth'
-runs a swarm of each size of --nodes in network namespaces, and the rest run three agents there.
+and 'fleet' run a swarm of each size of --nodes in network namespaces, and the rest run three agents there.
 
   --json FILE    write all results as JSON
   --html FILE    write a page with plots
   --rounds N     rounds, in turn (default 3); results are medians
-  --parts LIST   changes,rest,tasks,networks,links,growth (default: changes)
+  --parts LIST   changes,rest,tasks,networks,links,growth,fleet (default: changes)
   --tasks N      tasks of the parts 'tasks' and 'links' (default 300)
-  --nodes LIST   sizes of the part 'growth', from 4 to 64 (default 4,16)
-  --settle S     seconds that 'growth' waits after the start of a swarm (default 45)
-  --rest S       seconds for which 'growth' measures the cost at rest (default 20)
+  --nodes LIST   sizes of 'growth' and 'fleet', from 4 to 64 (default 4,16)
+  --settle S     seconds that these two wait after the start of a swarm (default 45)
+  --rest S       seconds for which they measure the cost at rest (default 20)
   --build DIR    run the agents of 'growth' from another built checkout
 `;
 
-const PARTS = ['changes', 'rest', 'tasks', 'networks', 'links', 'growth'] as const;
+const PARTS = ['changes', 'rest', 'tasks', 'networks', 'links', 'growth', 'fleet'] as const;
 const THREE_NODE_PARTS: readonly string[] = ['rest', 'tasks', 'networks'];
 const GROWTH_NODES = { min: GROWTH_NODES_MIN, max: 64 };
 const NODE_COUNTS = [10, 100, 1000];
@@ -104,7 +105,11 @@ async function measureLab(
   await Promise.race([measure(), untilInterrupted()]).finally(close);
 }
 
-async function measureSizes(options: ReturnType<typeof readFlags>, note: Note): Promise<void> {
+async function measureSizes(
+  measure: typeof measureGrowth,
+  options: ReturnType<typeof readFlags>,
+  note: Note,
+): Promise<void> {
   requireRoot();
   requireTools(['ip', 'nsenter', 'ss', 'busybox']);
   for (const count of options.nodes) {
@@ -112,11 +117,8 @@ async function measureSizes(options: ReturnType<typeof readFlags>, note: Note): 
     const dir = mkdtempSync(join(tmpdir(), 'shoal-bench-scale-'));
     const lab = createGrowthLab(dir);
     const ending = new AbortController();
-    const measuring = measureGrowth(
-      lab,
-      count,
-      { ...options, signal: ending.signal },
-      (metric, value) => note(`${count} nodes: ${metric}`, value),
+    const measuring = measure(lab, count, { ...options, signal: ending.signal }, (metric, value) =>
+      note(`${count} nodes: ${metric}`, value),
     );
     await Promise.race([measuring, untilInterrupted()]).finally(async () => {
       ending.abort();
@@ -148,7 +150,11 @@ async function main(): Promise<void> {
   }
   if (options.parts.some((part) => THREE_NODE_PARTS.includes(part)))
     await measureLab(options, note);
-  if (options.parts.includes('growth')) await measureSizes(options, note);
+  if (options.parts.includes('growth')) await measureSizes(measureGrowth, options, note);
+  if (options.parts.includes('fleet')) {
+    requireTools(['curl']);
+    await measureSizes(measureFleet, options, note);
+  }
   const figures = [...samples].map(([metric, values]) => [metric, figureOf(values)] as const);
   const machine = describe(machineInfo(), ownVersions());
   process.stdout.write(`${machine}\n`);
