@@ -6,7 +6,9 @@ import { meshFits } from '../../src/cli/bench/mesh.js';
 import { chooseNodes } from '../../src/cli/bench/nodes.js';
 import { readSettings } from '../../src/cli/bench/settings.js';
 import { formatReport } from '../../src/cli/diagnose/doctor.js';
+import { describeErrors } from '../../src/cli/diagnose/doctor-findings.js';
 import { sampleNodes } from '../../src/cli/diagnose/doctor-sample.js';
+import { CliError } from '../../src/cli/error.js';
 import { layOutStatus } from '../../src/cli/status/screen.js';
 import { paint } from '../../src/cli/terminal/lines.js';
 import { buildOverview, findProblems } from '../../src/problems/index.js';
@@ -69,8 +71,20 @@ t.test('status and the map summarise a thousand nodes, of which a third is lost'
   t.ok(JSON.stringify(mapBlock({ overview, nameOf: (id) => id ?? '' })).length < 100_000);
 });
 
+t.test('doctor blames its own agent if that leaves many requests unanswered', async (t) => {
+  const timeout = new CliError({ code: 'CLI_UNREACHABLE', socket: '' }, 'no response');
+  const describe = (count: number) =>
+    describeErrors(new Map(NODES.slice(1, 1 + count).map((node) => [node, timeout])), NODES).map(
+      ({ node, text }) => `${node}: ${text}`,
+    );
+  t.same(describe(1), ['node2: does not answer (no response)']);
+  t.same(describe(30), [
+    'node1: has not returned the results of node2, node3, node4 and 27 more (no response)',
+  ]);
+});
+
 t.test('doctor probes a sample with the nodes that have problems, and says so', async (t) => {
-  t.equal(sampleNodes(NODES.slice(0, 64), []).length, 64);
+  t.equal(sampleNodes(NODES.slice(0, 33), []).length, 32);
   const names = sampleNodes(NODES, [{ nodes: ['node500', 'node999'] }]).map(
     ({ hostname }) => hostname,
   );

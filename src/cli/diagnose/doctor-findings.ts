@@ -1,6 +1,15 @@
 /** Joins the list of problems and the results of probes, so that one cause is one finding. */
-import type { PairFinding } from '../../diagnose/index.js';
-import { type Overview, type Problem, type ProblemCode, SEVERITIES } from '../../problems/index.js';
+import { failure, type PairFinding, warning } from '../../diagnose/index.js';
+import {
+  listWords,
+  type Overview,
+  type Problem,
+  type ProblemCode,
+  SEVERITIES,
+} from '../../problems/index.js';
+import { notFound } from '../client/agent-client.js';
+import type { CliError } from '../error.js';
+import type { SwarmMember } from './nodes.js';
 
 export interface DoctorFinding extends PairFinding {
   /** The text names its object itself, so `node` is only one of its nodes, or the one that answered. */
@@ -41,6 +50,39 @@ const EXPLAINS: Partial<Record<ProblemCode, readonly string[]>> = {
 
 const endsOf = ({ node, from = [], to = [] }: PairFinding) => [node, ...from, ...to];
 const describe = ({ node, text }: PairFinding) => `${node}: ${text}`;
+
+/** All requests pass this node's agent. If it leaves more than this many unanswered, it is the likely cause. */
+const UNANSWERED_MAX = 3;
+
+/** Returns the findings for the nodes at which a step has failed. */
+export function describeErrors(
+  errors: ReadonlyMap<SwarmMember, CliError>,
+  nodes: readonly SwarmMember[],
+): PairFinding[] {
+  const unanswered = [...errors].filter(([, { code }]) => code === 'CLI_UNREACHABLE');
+  const joined = new Map(unanswered.length > UNANSWERED_MAX ? unanswered : []);
+  const findings = [...errors]
+    .filter(([node]) => !joined.has(node))
+    .map(([{ hostname: node }, error]) => ({
+      node,
+      ...(notFound(error)
+        ? warning('not_checked', 'runs an older version of shoal', 'upgrade it')
+        : failure(
+            'node_unreachable',
+            `does not answer (${error.message})`,
+            "run 'shoal doctor' on that host",
+          )),
+    }));
+  const [first] = joined.values();
+  if (first === undefined) return findings;
+  const names = listWords(Array.from(joined.keys(), ({ hostname }) => hostname));
+  const text = `has not returned the results of ${names} (${first.message})`;
+  const node = nodes.find(({ isSelf }) => isSelf)?.hostname ?? 'this node';
+  return [
+    ...findings,
+    { node, ...failure('not_checked', text, 'examine fewer nodes at once, with --nodes') },
+  ];
+}
 
 export function joinFindings(
   { problems, nodes, node: self }: Pick<Overview, 'problems' | 'nodes' | 'node'>,

@@ -3,8 +3,7 @@ import { spreadSample } from '../../base/sample.js';
 import type { Problem } from '../../problems/index.js';
 import type { SwarmMember } from './nodes.js';
 
-/** The probes grow with the square of the nodes: this many send 280 MB. */
-const ALL_MAX = 64;
+/** The probes grow with the square of the nodes: this many send 70 MB. */
 const SAMPLED = 32;
 
 /** In a large swarm it takes this node, the managers, some nodes that have problems, and others that differ in each run. */
@@ -12,7 +11,7 @@ export function sampleNodes(
   nodes: SwarmMember[],
   problems: readonly Pick<Problem, 'nodes'>[],
 ): SwarmMember[] {
-  if (nodes.length <= ALL_MAX) return nodes;
+  if (nodes.length <= SAMPLED) return nodes;
   const up = nodes.filter(({ state, isSelf }) => state === 'ready' || isSelf);
   const named = new Set(problems.flatMap((problem) => problem.nodes));
   const sample = new Set([

@@ -21,7 +21,7 @@ import { type AgentClient, notFound } from '../client/agent-client.js';
 import { CliError, EXIT_FAILURE, EXIT_OK, usage } from '../error.js';
 import { clientOf } from '../flags.js';
 import { printJson } from '../output.js';
-import { type DoctorFinding, isAway, joinFindings } from './doctor-findings.js';
+import { type DoctorFinding, describeErrors, isAway, joinFindings } from './doctor-findings.js';
 import { sampleNodes } from './doctor-sample.js';
 import {
   isManager,
@@ -183,17 +183,7 @@ async function examineSwarm(
   const unread = await onEach(watching, async (node) => {
     node.arrivals = await perform(client, node, 'arrivals', { run }, arrivals);
   });
-  for (const [node, error] of new Map([...unread, ...unsent, ...unexamined]))
-    findings.push({
-      node: node.hostname,
-      ...(notFound(error)
-        ? warning('not_checked', 'runs an older version of shoal', 'upgrade it')
-        : failure(
-            'node_unreachable',
-            `does not answer (${error.message})`,
-            "run 'shoal doctor' on that host",
-          )),
-    });
+  findings.push(...describeErrors(new Map([...unread, ...unsent, ...unexamined]), nodes));
   return {
     nodes: asked.length - unexamined.size,
     paths: (watching.length - unsent.size) * (nodes.length - 1),

@@ -49,8 +49,12 @@ export function layOutVerdict(overview: Overview): Span[] {
   if (state === 'inactive' && health === 'healthy')
     return [toned('Node is in no swarm', 'warning'), toned(` (${node})`, 'muted')];
   const self = nodes.find(({ name }) => name === node);
-  const ready = nodes.filter((one) => describeNodeState(one) === 'ready').length;
-  const ofNodes = scope === 'swarm' ? `; ${ready} of ${counted(nodes.length, 'node')} ready` : '';
+  const count = (wanted: string) => nodes.filter((one) => describeNodeState(one) === wanted).length;
+  const silent = count('silent') > 0 ? `, ${count('silent')} more silent` : '';
+  const ofNodes =
+    scope === 'swarm'
+      ? `; ${count('ready')} of ${counted(nodes.length, 'node')} ready${silent}`
+      : '';
   return [
     toned(`${scope === 'swarm' ? 'Swarm' : 'Node'} is ${health}`, HEALTH_TONES[health]),
     `: ${countProblems(problems).join(', ') || (health === 'healthy' ? 'no problems' : 'no problems yet')}${ofNodes}`,

@@ -163,7 +163,14 @@ export const partitions: Rule = (scene) =>
       ...aboutAway(nodes),
       object: SWARM,
       summary: `${listNodes(nodes)} became unreachable together`,
-      evidence: describeMargin(scene, nodes),
+      evidence: [
+        ...describeMargin(scene, nodes),
+        ...(scene.scope === 'swarm'
+          ? []
+          : [
+              `${scene.self.name} may be on the side that is cut off: 'shoal status' on a manager shows that`,
+            ]),
+      ],
       remedy: `check the power and the network that they share, then run 'shoal doctor' on ${nodes.toSorted(byName)[0]?.name}`,
     }));
 
@@ -209,7 +216,7 @@ export const lostAgents: Rule = (scene) =>
       summary: `the agent of ${name} is away${isForwarding ? ', while its data process still forwards' : ''}`,
       evidence: [
         state === 'down'
-          ? `${name} counts as down, so its tasks are replaced on other nodes`
+          ? `${name} counts as down, so other nodes send its tasks nothing, and replace them`
           : `the tasks of ${name} run on, but nothing restarts them, and its tables grow old`,
         ...(scene.hasEncryption
           ? [
