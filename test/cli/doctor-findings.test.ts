@@ -23,6 +23,17 @@ t.test('probes that fail for a known cause are its evidence', async (t) => {
   ]);
 });
 
+t.test('without a quorum that includes the probes to nodes that are not yet dead', async (t) => {
+  const self = reporting({ cutOff: { since: { ageMs: 20_000 } }, paths: [2, 3, 4].map(cut) });
+  const silent = { answer: 'none', report: undefined } as const;
+  const facts = makeFacts({ 1: self, 2: down(5), 3: down(5), 4: silent }, { staleMs: 20_000 }, 4);
+  const findings = [
+    probed('node_unreachable', 'node4'),
+    probed('port_blocked', 'node4', { from: ['node1'] }),
+  ];
+  t.match(join(facts, ...findings).join('\n'), /^no_leader .*$/);
+});
+
 t.test("probes that fail for a node's own link are its evidence", async (t) => {
   const facts = makeFacts({
     1: reporting({ notices: [{ code: 'link_down', text: 'a', remedy: 'b' }] }),

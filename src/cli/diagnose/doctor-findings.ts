@@ -88,7 +88,11 @@ export function joinFindings(
   { problems, nodes, node: self }: Pick<Overview, 'problems' | 'nodes' | 'node'>,
   probed: readonly PairFinding[],
 ): DoctorFinding[] {
-  const away = new Set(nodes.flatMap((node) => (isAway(node) ? node.name : [])));
+  // A node that is cut off from the quorum needs some time to call all others dead.
+  const isCutOff = problems.some(({ code }) => code === 'no_leader');
+  const isGone = (node: (typeof nodes)[number]) =>
+    isAway(node) || (isCutOff && node.answer === 'none');
+  const away = new Set(nodes.filter(isGone).map(({ name }) => name));
   const added = new Map(problems.map((problem) => [problem, [] as PairFinding[]]));
   const own: PairFinding[] = [];
   for (const finding of probed) {
