@@ -171,7 +171,9 @@ t.test('no packet is lost while an agent is killed, stopped and started', { skip
 });
 
 t.test('a task answers through its VIP while its agent is away', { skip }, async (t) => {
-  const { lab, a } = await world();
+  const { lab, a, on } = await world();
+  const countLinks = () => on('node2', 'ip -o link | grep -c " sh[vt]"');
+  const linksBefore = await countLinks();
   await lab.call('node1', 'POST', '/services/create', {
     Name: 'echo',
     TaskTemplate: {
@@ -180,7 +182,14 @@ t.test('a task answers through its VIP while its agent is away', { skip }, async
       Placement: { Constraints: ['node.hostname==node2'] },
     },
   });
-  t.teardown(() => lab.call('node1', 'DELETE', '/services/echo'));
+  t.teardown(async () => {
+    await lab.call('node1', 'DELETE', '/services/echo');
+    await until(
+      'its link has gone',
+      EVENT_TIMEOUT_MS,
+      async () => (await countLinks()) === linksBefore,
+    );
+  });
   const service = (await lab.call('node1', 'GET', '/services/echo')) as {
     Endpoint: { VirtualIPs: { Addr: string }[] };
   };
@@ -193,32 +202,6 @@ t.test('a task answers through its VIP while its agent is away', { skip }, async
   await restart({}, 'kernel');
   t.ok(await answers(), 'after the restart');
 });
-
-t.test(
-  'it follows routes: to a link without Ethernet, to a small MTU, to several paths',
-  { skip },
-  async (t) => {
-    const { lab, tool, onBoth, a } = await world();
-    const relay = a.netns.start(t, [
-      tool,
-      'tunnel',
-      ...lab.lab.nodes.map(({ netns }) => `/run/netns/${netns}`),
-    ]);
-    await until('the tunnel exists', EVENT_TIMEOUT_MS, () => relay.output().includes('ready'));
-    await onBoth('ip link set tun0 up; ip route add PEER dev tun0 src SELF');
-    await until('the link has a filter', EVENT_TIMEOUT_MS, async () =>
-      (await onBoth('tc filter show dev tun0 ingress')).every((text) => text.includes('shoal')),
-    );
-    await carriesInKernel(t, 'TUN');
-    for (const text of await onBoth('ip -s -j link show tun0'))
-      t.ok(JSON.parse(text)[0].stats64.tx.bytes > 6e6, 'the new route is used');
-    await onBoth('ip route replace PEER src SELF nexthop dev tun0 nexthop dev eth0');
-    await carriesInKernel(t, 'multipath');
-    await onBoth('ip route replace PEER dev tun0 src SELF; ip link set tun0 mtu 1300');
-    await carries(t, 'MTU 1300');
-    await onBoth('ip route del PEER');
-  },
-);
 
 t.test('filters that another tool removes are restored', { skip }, async (t) => {
   const { on } = await world();
@@ -266,6 +249,33 @@ t.test('after a failure the packet thread serves old and new attachments', { ski
     'a TAP stays a TAP',
   );
 });
+
+// The paths may keep the small MTU for some seconds, so no later test may expect all bytes in the kernel.
+t.test(
+  'it follows routes: to a link without Ethernet, to a small MTU, to several paths',
+  { skip },
+  async (t) => {
+    const { lab, tool, onBoth, a } = await world();
+    const relay = a.netns.start(t, [
+      tool,
+      'tunnel',
+      ...lab.lab.nodes.map(({ netns }) => `/run/netns/${netns}`),
+    ]);
+    await until('the tunnel exists', EVENT_TIMEOUT_MS, () => relay.output().includes('ready'));
+    await onBoth('ip link set tun0 up; ip route add PEER dev tun0 src SELF');
+    await until('the link has a filter', EVENT_TIMEOUT_MS, async () =>
+      (await onBoth('tc filter show dev tun0 ingress')).every((text) => text.includes('shoal')),
+    );
+    await carriesInKernel(t, 'TUN');
+    for (const text of await onBoth('ip -s -j link show tun0'))
+      t.ok(JSON.parse(text)[0].stats64.tx.bytes > 6e6, 'the new route is used');
+    await onBoth('ip route replace PEER src SELF nexthop dev tun0 nexthop dev eth0');
+    await carriesInKernel(t, 'multipath');
+    await onBoth('ip route replace PEER dev tun0 src SELF; ip link set tun0 mtu 1300');
+    await carries(t, 'MTU 1300');
+    await onBoth('ip route del PEER');
+  },
+);
 
 const LEFTOVERS =
   'ip -o link | grep -E " (sh[vt]|shoal-vxlan)" || true; tc filter show dev eth0 ingress';
