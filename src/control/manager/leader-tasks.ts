@@ -30,6 +30,8 @@ const ORPHANED_TEXT = 'the node has been down for a day';
 const WAKING_TABLES: ReadonlySet<string> = new Set(['node', 'secrets', 'network']);
 /** Changes within this time trigger one check. */
 const SETTLE_MS = 20;
+/** A check passes over all nodes, so it waits longer in a large swarm. */
+const SETTLE_MS_PER_NODE = 0.1;
 
 /**
  * Background tasks of the leader: raft membership and roles, key and CA rotation, switches to encryption, ingress
@@ -62,10 +64,11 @@ export class LeaderTasks {
   }
 
   wake(): void {
+    const delayMs = SETTLE_MS + SETTLE_MS_PER_NODE * this.#group.replica.state.size('node');
     this.#soon ??= setTimeout(() => {
       this.#soon = undefined;
       this.#check();
-    }, SETTLE_MS);
+    }, delayMs);
   }
 
   close(): void {

@@ -23,9 +23,16 @@ export function dispatchBackend(
     assert(attachment !== undefined, 'the attachment exists');
     return attachment;
   };
-  const statuses = new StatusBatches((commands) =>
-    group.propose({ kind: 'transaction', commands }),
-  );
+  const statuses = new StatusBatches({
+    withoutKnown: (command) => ({
+      ...command,
+      reports: command.reports.filter(({ taskId, status }) => {
+        const task = state.row('task', taskId);
+        return task !== undefined && isNewStatus(task, status, command.nodeId);
+      }),
+    }),
+    propose: (commands) => group.propose({ kind: 'transaction', commands }),
+  });
   return {
     log,
     self: group.nodeId,
@@ -79,13 +86,8 @@ export function dispatchBackend(
     detach: async (nodeId, id) => {
       await group.propose({ kind: 'attachment_remove', id, nodeId });
     },
-    report: async (nodeId, all) => {
-      // A node repeats all reports after it changes its manager.
-      const reports = all.filter(({ taskId, status }) => {
-        const task = state.row('task', taskId);
-        return task !== undefined && isNewStatus(task, status, nodeId);
-      });
-      if (reports.length > 0) await statuses.add({ kind: 'task_status', nodeId, reports });
+    report: async (nodeId, reports) => {
+      await statuses.add({ kind: 'task_status', nodeId, reports });
     },
     leave: async (nodeId) => {
       await group.propose({ kind: 'node_leave', nodeId });

@@ -43,7 +43,7 @@ t.test('a site with many services is cut off, and returns', async (t) => {
   setSite('down');
   const first = reconciledWithin(50).size;
   t.ok(first > 300 && first < 500, `${first} tasks are replaced at once`);
-  swarm.run(10_000);
+  swarm.run(12_000);
   report(tasksIn('running', 'assigned'), 'running');
   swarm.run(5_000);
   const replaced = tasksIn('shutdown', 'running');
@@ -57,5 +57,5 @@ t.test('a site with many services is cut off, and returns', async (t) => {
   const atOnce = reconciledWithin(50);
   t.ok(atOnce.size < 1_800, `${atOnce.size} services are reconciled at once`);
   t.ok(atOnce.has(crashed[0]!.serviceId), 'a failed task does not wait');
-  t.equal(new Set([...atOnce, ...reconciledWithin(1_000)]).size, SERVICES);
+  t.equal(new Set([...atOnce, ...reconciledWithin(1_500)]).size, SERVICES);
 });

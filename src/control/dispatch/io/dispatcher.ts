@@ -55,6 +55,8 @@ const BEHIND_MS_MAX = 2_000;
 /** Time to register a session with the leader before it opens provisionally, as stale. */
 const PROVISIONAL_AFTER_MS = 1_000;
 const REGISTER_RETRY_MS = 1_000;
+/** Each report of gossip costs a pass over all members, so those of 50 ms are joined among 1,000. */
+const MEMBERS_PER_DELAY_MS = 20;
 /** Changes within this time are sent together. */
 const PUBLISH_DELAY_MS = 5;
 /** Lengthens the delay: each update costs a message per session. */
@@ -150,6 +152,8 @@ export class Dispatcher {
   /** Nodes whose own assignments have changed since. */
   readonly #outdatedOwn = new Set<NodeId>();
   #publishTimer: NodeJS.Timeout | undefined;
+  #membership: ReadonlyMap<string, MembershipState> = new Map();
+  #membershipTimer: NodeJS.Timeout | undefined;
   #managers: { readonly leading: boolean; readonly reachable: ReadonlySet<NodeId> } = {
     leading: false,
     reachable: new Set(),
@@ -219,7 +223,11 @@ export class Dispatcher {
   }
 
   reportMembership(states: ReadonlyMap<string, MembershipState>): void {
-    this.#liveness.input({ kind: 'membership', states: new Map(states) });
+    this.#membership = states;
+    this.#membershipTimer ??= setTimeout(() => {
+      this.#membershipTimer = undefined;
+      this.#liveness.input({ kind: 'membership', states: new Map(this.#membership) });
+    }, states.size / MEMBERS_PER_DELAY_MS);
   }
 
   /** @param nodeId The node named by the connection's certificate. */
@@ -281,6 +289,7 @@ export class Dispatcher {
     this.#closed = true;
     this.#liveness.stop();
     clearTimeout(this.#publishTimer);
+    clearTimeout(this.#membershipTimer);
     for (const session of this.#all) this.#end(session, 'closing');
     for (const wake of [...this.#waiters]) wake();
   }

@@ -40,7 +40,7 @@ const TASKS_PER_PASS_MAX = 1_000;
  * When many nodes change at once, their services are reconciled at a pace that leaves the leader time for heartbeats and
  * users. Each service, and each task that it creates, takes its time from the burst, which refills in real time.
  */
-const PACE = { burstMs: 1_000, serviceMs: 0.6, taskMs: 2, pauseMs: 100 };
+const PACE = { burstMs: 1_400, serviceMs: 0.9, taskMs: 2.7, pauseMs: 100 };
 /** For this time after its return, a node reports the end of the tasks that were replaced meanwhile. */
 const RETURNING_MS = 60_000;
 /** Delay before a service is reconciled again after the store refused a command. */
