@@ -54,6 +54,8 @@ async function measure(bench: BenchName, flags: BenchFlags) {
     settings.nodes,
     (count) => bench !== 'mesh' || meshFits(count, settings),
   );
+  // A run takes minutes, and its user may want other nodes.
+  for (const note of notes) console.error(printable(note));
   const stop = new AbortController();
   for (const signal of ['SIGINT', 'SIGTERM'] as const) {
     const detail = { code: 'CLI_INTERRUPTED', exitCode: exitCodeOfSignal(signal) } as const;
