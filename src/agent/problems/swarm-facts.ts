@@ -107,6 +107,7 @@ async function gatherSwarm(swarm: ActiveSwarm, gathering: Gathering): Promise<Fa
     http: gatherHttp(swarm),
     unprotected: findUnprotected(swarm),
     policyFlaws: checkPolicies(swarm),
+    addressUse: manager && listAddressUse(manager),
     certificates: manager?.certificates.list(),
     hasEncryption: swarm.assignments.networks.some((one) => one.isSealed || one.encryptionPhase),
     taskFailures: history.taskFailures,
@@ -185,6 +186,13 @@ function storedServices(manager: NonNullable<ActiveSwarm['manager']>): ServiceFa
       volumesAtRisk: listVolumesAtRisk(spec, manager.pinsOf(spec.name)),
       blockingConstraints: () => manager.blockingConstraints(stored),
     };
+  });
+}
+
+function listAddressUse(manager: NonNullable<ActiveSwarm['manager']>): Facts['addressUse'] {
+  return manager.networks().flatMap((network) => {
+    const counts = manager.countAddresses(network);
+    return counts ? { name: network.spec.name, isIngress: network.spec.ingress, ...counts } : [];
   });
 }
 

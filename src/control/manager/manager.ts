@@ -71,6 +71,7 @@ import {
   type ChangeListener,
   type CommandBody,
   constraintsInTheWay,
+  countAddresses,
   describeEncryption,
   findMadeProxy,
   findNetwork,
@@ -326,6 +327,10 @@ export class Manager {
   /** Returns the constraints that keep the service's tasks off the available nodes. */
   blockingConstraints({ spec }: ServiceObject): string[] {
     return constraintsInTheWay(this.#state, spec.task);
+  }
+
+  countAddresses(network: NetworkObject): ReturnType<typeof countAddresses> {
+    return countAddresses(this.#state, network);
   }
 
   /** Returns one sentence for each of these networks that overlaps a route of any node. */

@@ -1,6 +1,6 @@
 /** Replicated store of the cluster's objects: a deterministic state machine over the raft log. */
 
-export { addressShortage, isTaskTableFull } from './core/capacity.js';
+export { addressShortage, countAddresses, isTaskTableFull } from './core/capacity.js';
 export type {
   ClusterTrust,
   Command,

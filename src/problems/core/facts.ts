@@ -29,6 +29,15 @@ export interface Facts extends Pick<Overview, 'scope' | 'state' | 'atMs' | 'stal
     readonly remedy: string;
     readonly isMistake: boolean;
   }[];
+  /** Only a manager counts the IPv4 addresses of the networks. */
+  readonly addressUse?:
+    | readonly {
+        readonly name: string;
+        readonly isIngress: boolean;
+        readonly used: number;
+        readonly total: number;
+      }[]
+    | undefined;
   /** Only a manager knows the certificates of host names. */
   readonly certificates?: readonly CertificateStatus[] | undefined;
   /** A network is encrypted, or is being switched to that. */

@@ -10,6 +10,7 @@ import {
 import { expiringCertificates, refusedOrders, unreachedNames } from './certificate-rules.js';
 import type { Facts } from './facts.js';
 import { missingProxy, unconfiguredProxies, unservedRoutes } from './http-rules.js';
+import { fillingNetworks } from './network-rules.js';
 import {
   activeFaults,
   lostAgents,
@@ -67,6 +68,7 @@ const RULES: Partial<Record<ProblemCode, Rule>> = {
   no_active_node: noActiveNode,
   run_failed: failedRuns,
   volume_waiting: waitingReplicas,
+  network_filling: fillingNetworks,
   volume_unpinned: unpinnedVolumes,
   http_proxy_missing: missingProxy,
   http_proxy_unconfigured: unconfiguredProxies,

@@ -96,6 +96,7 @@ export const PROBLEMS = {
   descriptor_limit: { severity: 'warning', title: 'the limit of open files is low' },
   engine_old: { severity: 'warning', title: 'the container engine is old' },
   image_copy: { severity: 'warning', title: 'a copy of a built image is missing' },
+  network_filling: { severity: 'note', title: 'a network has few free addresses' },
   volume_unpinned: { severity: 'note', title: 'a replica could start without its data' },
   label_ignored: { severity: 'warning', title: 'a label has no effect' },
   unused_state: { severity: 'warning', title: "a former manager's state is on the disk" },

@@ -253,6 +253,14 @@ export const CASES: Readonly<Record<string, Case>> = {
       };
     },
   },
+  'a network that fills up': {
+    ...{ code: 'network_filling', severity: 'note', object: 'narrow' },
+    summary: /^network narrow: 4 of its 5 IPv4 addresses are in use$/,
+    async cause(bed) {
+      await bed.sh('node1', 'shoal network create --subnet 10.79.0.0/29 narrow');
+      return bed.create('crowd', '--network narrow --replicas 3 host sleep 999');
+    },
+  },
   'a volume without a pin': {
     ...{ code: 'volume_unpinned', severity: 'note', object: 'cache' },
     summary: /^on another node cache would start without the data of volume cache/,

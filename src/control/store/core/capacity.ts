@@ -111,18 +111,30 @@ export function checkRoomForTask(state: ReadonlyState, { id, spec }: ServiceObje
     throw exhausted('task', `the swarm has ${TASKS_MAX} tasks, and no room for more`);
 }
 
+/** Counts the IPv4 addresses of a network; `undefined` if it has none. With `--ip-range`, the total may be a few too low. */
+export function countAddresses(
+  state: ReadonlyState,
+  network: NetworkObject,
+): { readonly used: number; readonly total: number } | undefined {
+  const subnets = network.subnets.map(parsedSubnet).filter(({ cidr }) => cidr.family === 4);
+  if (subnets.length === 0) return undefined;
+  let total = 0;
+  // The network's own address and the broadcast address do not count.
+  for (const { lowest, highest, reserved } of subnets)
+    total += Number(highest - lowest) - 1 - reserved.size;
+  const used = [...state.addressesOn(network.id).keys()].filter((one) => !one.includes(':'));
+  return { used: used.length, total };
+}
+
 /** A warning if the network has too few addresses for the service's replicas. As in Docker, the others wait. */
 export function addressShortage(
   state: ReadonlyState,
   { id, spec: { mode } }: ServiceObject,
   network: NetworkObject,
 ): string | undefined {
-  const subnets = network.subnets.map(parsedSubnet).filter(({ cidr }) => cidr.family === 4);
-  if (mode.kind !== 'replicated' || subnets.length === 0) return undefined;
-  let room = -[...state.addressesOn(network.id).keys()].filter((one) => !one.includes(':')).length;
-  // The network's own address and the broadcast address do not count.
-  for (const { lowest, highest, reserved } of subnets)
-    room += Number(highest - lowest) - 1 - reserved.size;
+  const addresses = countAddresses(state, network);
+  if (mode.kind !== 'replicated' || addresses === undefined) return undefined;
+  let room = addresses.total - addresses.used;
   for (const taskId of state.tasksOfService(id))
     for (const { networkId, attachmentId } of state.row('task', taskId)?.networks ?? [])
       if (networkId === network.id && state.row('attachment', attachmentId)) room++;
