@@ -67,6 +67,22 @@ t.test('a removed node is notified, and its certificate is rejected', async (t) 
 });
 
 t.test(
+  'each later report of gossip counts, and the last of those that come together',
+  async (t) => {
+    await World.run({}, async (world) => {
+      for (const worker of [await world.worker(), await world.worker()]) {
+        const { nodeId } = worker.identity;
+        await worker.session.close();
+        for (const state of ['alive', 'dead'] as const)
+          world.manager.reportMembership(new Map([[nodeId, state]]));
+        await until('it is down', () => world.manager.node(nodeId)?.state === 'down');
+        t.match(world.manager.node(nodeId)?.stateMessage, /gossip reports the node as failed/);
+      }
+    });
+  },
+);
+
+t.test(
   'a node without a session is down when gossip reports it, or after three heartbeats',
   async (t) => {
     await World.run({}, async (world) => {

@@ -55,7 +55,7 @@ const BEHIND_MS_MAX = 2_000;
 /** Time to register a session with the leader before it opens provisionally, as stale. */
 const PROVISIONAL_AFTER_MS = 1_000;
 const REGISTER_RETRY_MS = 1_000;
-/** Each report of gossip costs a pass over all members, so those of 50 ms are joined among 1,000. */
+/** Each report of gossip costs a pass over all members, so it waits for further ones: 50 ms among 1,000 members. */
 const MEMBERS_PER_DELAY_MS = 20;
 /** Changes within this time are sent together. */
 const PUBLISH_DELAY_MS = 5;
