@@ -55,7 +55,7 @@ const BEHIND_MS_MAX = 2_000;
 /** Time to register a session with the leader before it opens provisionally, as stale. */
 const PROVISIONAL_AFTER_MS = 1_000;
 const REGISTER_RETRY_MS = 1_000;
-/** Each report of gossip costs a pass over all members, so it waits for further ones: 50 ms among 1,000 members. */
+/** Each report of gossip costs a pass over all members, so the next one waits: up to 50 ms among 1,000 members. */
 const MEMBERS_PER_DELAY_MS = 20;
 /** Changes within this time are sent together. */
 const PUBLISH_DELAY_MS = 5;
@@ -152,7 +152,7 @@ export class Dispatcher {
   /** Nodes whose own assignments have changed since. */
   readonly #outdatedOwn = new Set<NodeId>();
   #publishTimer: NodeJS.Timeout | undefined;
-  #membership: ReadonlyMap<string, MembershipState> = new Map();
+  #waitingMembership: ReadonlyMap<string, MembershipState> | undefined;
   #membershipTimer: NodeJS.Timeout | undefined;
   #managers: { readonly leading: boolean; readonly reachable: ReadonlySet<NodeId> } = {
     leading: false,
@@ -223,11 +223,16 @@ export class Dispatcher {
   }
 
   reportMembership(states: ReadonlyMap<string, MembershipState>): void {
-    this.#membership = states;
-    this.#membershipTimer ??= setTimeout(() => {
-      this.#membershipTimer = undefined;
-      this.#liveness.input({ kind: 'membership', states: new Map(this.#membership) });
-    }, states.size / MEMBERS_PER_DELAY_MS);
+    this.#waitingMembership = states;
+    if (this.#membershipTimer === undefined) this.#applyMembership();
+  }
+
+  #applyMembership(): void {
+    const states = this.#waitingMembership;
+    this.#waitingMembership = undefined;
+    this.#membershipTimer =
+      states && setTimeout(() => this.#applyMembership(), states.size / MEMBERS_PER_DELAY_MS);
+    if (states) this.#liveness.input({ kind: 'membership', states: new Map(states) });
   }
 
   /** @param nodeId The node named by the connection's certificate. */
