@@ -93,7 +93,7 @@ async function join({
     log,
     onFatal,
     identity,
-    remotes,
+    remotes: () => remotes,
     signal,
   });
 }

@@ -175,7 +175,7 @@ export class LocalManager {
   async join(
     addresses: ManagerAddresses,
     identity: NodeIdentity,
-    remotes: readonly ControlAddress[],
+    remotes: () => readonly ControlAddress[],
     signal: AbortSignal,
   ): Promise<void> {
     const options = this.#managerOptions(addresses);

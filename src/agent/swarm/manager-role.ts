@@ -97,7 +97,7 @@ export class ManagerRole {
       await local.join(
         state.swarm ?? saved,
         swarm.identity,
-        swarm.session.managers(),
+        () => swarm.session.managers(),
         joining.signal,
       );
     } catch (error) {

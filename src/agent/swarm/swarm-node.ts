@@ -492,7 +492,7 @@ export class SwarmNode {
       const saved: SavedSwarm = { ...chosen, managers: known, manager };
       if (manager) {
         this.#joinReason = `joining the managers: they need a quorum, and must reach this node at ${formatHostPort(chosen.advertise)}`;
-        await this.#local.join(chosen, identity, managers, cancel.signal);
+        await this.#local.join(chosen, identity, () => managers, cancel.signal);
       }
       this.#joinReason = 'admitted: waiting for the first assignments';
       await this.#activate(saved, identity);

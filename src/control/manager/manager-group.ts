@@ -9,7 +9,6 @@ import { SwarmError } from '../../base/swarm-error.js';
 import type { ClusterId, ClusterObject, NodeId, NodeObject } from '../../base/swarm-model.js';
 import {
   ALPN_FORWARD,
-  ForwardClient,
   ForwardClients,
   type ForwardMethod,
   ForwardServer,
@@ -41,18 +40,15 @@ import { Listener } from '../transport/listener.js';
 import { formatMemberContext, parseMemberContext } from '../wire/member-context.js';
 import type { ControlAddress } from '../wire/model.js';
 import { ALPN_CA, ALPN_DISPATCH, ALPN_RAFT, ALPN_RAFT_SNAPSHOT } from '../wire/protocol.js';
-import { errorOf } from '../wire/refusal.js';
+import { joinCancelled, requestJoin } from './join-request.js';
 import { type Credentials, connectManager } from './manager-connection.js';
 import { type MemberFile, openStorage, writeMember } from './manager-disk.js';
 import { Replica } from './replica.js';
 import { StateChecks } from './state-checks.js';
 
 const NOTIFY_MS_MAX = 3_000;
-/** Timeout of a join request to one manager. */
-const JOIN_ATTEMPT_MS_MAX = 40_000;
 /** Time for another manager to hash its state. */
 const HASH_MS_MAX = 10_000;
-const JOIN_RETRY_MS = 300;
 /** Time for a new member's log to catch up with the leader's. */
 const CATCH_UP_MS_MAX = 30_000;
 
@@ -147,6 +143,8 @@ export class ManagerGroup {
   #ca: { readonly stored: unknown; readonly state: CaState } | undefined;
   #identity: NodeIdentity;
   #services: Services | undefined;
+  /** Resolves when no join request is running. */
+  #joining: Promise<unknown> | undefined;
 
   private constructor(
     options: ManagerOptions,
@@ -165,10 +163,12 @@ export class ManagerGroup {
     const { log } = options;
     this.stateChecks = new StateChecks({
       log,
-      ask: async (request) =>
-        (await this.#callPeers('state.hashes', request, HASH_MS_MAX)).filter(
-          (answer) => answer.kind === 'result',
-        ),
+      ask: async (request) => {
+        // A manager keeps one connection from this node, so a second one would end the join request.
+        await this.#joining;
+        const answers = await this.#callPeers('state.hashes', request, HASH_MS_MAX);
+        return answers.filter((answer) => answer.kind === 'result');
+      },
       waitApplied: (index, signal) => replica.waitApplied(index, signal),
     });
     this.#methods = {
@@ -460,20 +460,23 @@ export class ManagerGroup {
 
   /**
    * Joins the raft group; resolves when the replicated state has arrived.
+   * @param remotes Returns the addresses to try, which may change meanwhile.
    * @throws SwarmError a refusal; `SWARM_NO_MANAGER` when cancelled.
    */
-  async join(remotes: readonly ControlAddress[], signal: AbortSignal): Promise<void> {
-    const params = {
-      raftId: this.member.raftId,
-      featureLevel: SUPPORTED_LEVEL,
-      address: formatHostPort(this.advertised),
-    };
-    for (let attempt = 0; ; attempt++) {
-      const remote = remotes[attempt % Math.max(1, remotes.length)];
-      if (remote !== undefined && (await this.#joinAt(remote, params, signal))) break;
-      if (signal.aborted) throw cancelled();
-      await delay(JOIN_RETRY_MS, undefined, { signal }).catch(() => {});
-    }
+  async join(remotes: () => readonly ControlAddress[], signal: AbortSignal): Promise<void> {
+    const joining = requestJoin({
+      request: {
+        raftId: this.member.raftId,
+        featureLevel: SUPPORTED_LEVEL,
+        address: formatHostPort(this.advertised),
+      },
+      remotes,
+      credentials: () => this.credentials,
+      log: this.log,
+      signal,
+    });
+    this.#joining = joining.catch(() => {});
+    await this.#adoptEra(await joining);
     // An earlier state may show this node's last demotion, which would end the new manager.
     const isCurrent = () =>
       this.replica.raft.read().then(
@@ -481,37 +484,7 @@ export class ManagerGroup {
         () => false,
       );
     while (!(await isCurrent()) && !signal.aborted) await delay(10);
-    if (this.replica.state.row('cluster', ONLY_ROW) === undefined) throw cancelled();
-  }
-
-  /** @returns True if the leader has added this manager. */
-  async #joinAt(first: ControlAddress, params: object, signal: AbortSignal): Promise<boolean> {
-    let next: ControlAddress | undefined = first;
-    for (let redirects = 0; redirects < 3 && next !== undefined; redirects++) {
-      const remote: ControlAddress = next;
-      const { credentials } = this;
-      const client = new ForwardClient({
-        log: this.log,
-        dial: (stop) => connectManager({ remote, alpn: ALPN_FORWARD, credentials, signal: stop }),
-      });
-      try {
-        const outcome = await client.call('raft.join', params, {
-          timeoutMs: JOIN_ATTEMPT_MS_MAX,
-          signal,
-        });
-        if (outcome.kind === 'result') {
-          await this.#adoptEra(outcome.result);
-          return true;
-        }
-        if (outcome.kind === 'refused') throw errorOf(outcome.refusal);
-        next = outcome.kind === 'not_leader' ? outcome.leader?.address : undefined;
-        if (next === undefined)
-          this.log.warn({ remote, outcome: outcome.kind }, 'joining the managers failed: retrying');
-      } finally {
-        client.close();
-      }
-    }
-    return false;
+    if (this.replica.state.row('cluster', ONLY_ROW) === undefined) throw joinCancelled();
   }
 
   /** Runs on the leader, and adds another manager to the raft group. */
@@ -613,10 +586,6 @@ export class ManagerGroup {
 function close(socket: TLSSocket): void {
   socket.on('error', () => {});
   socket.destroy();
-}
-
-function cancelled(): SwarmError {
-  return new SwarmError({ code: 'SWARM_NO_MANAGER' }, 'the join was cancelled');
 }
 
 function unknownCommand(): SwarmError {

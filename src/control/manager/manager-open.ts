@@ -152,7 +152,7 @@ async function waitForLeadership(group: ManagerGroup): Promise<void> {
 export async function joinManagers(
   o: ManagerOptions & {
     readonly identity: NodeIdentity;
-    readonly remotes: readonly ControlAddress[];
+    readonly remotes: () => readonly ControlAddress[];
     readonly signal: AbortSignal;
   },
 ): Promise<Manager> {
@@ -194,7 +194,8 @@ export async function openManager(
         { code: 'SWARM_INVALID' },
         `${o.dataDir} has the state of a different swarm`,
       );
-    if (cluster === undefined) await group.join(group.managers(), AbortSignal.timeout(LEAD_MS_MAX));
+    if (cluster === undefined)
+      await group.join(() => group.managers(), AbortSignal.timeout(LEAD_MS_MAX));
     const identity = await renewExpired(o, group);
     return { manager: new Manager(group, o.unlockKey), identity };
   } catch (error) {

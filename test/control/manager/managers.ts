@@ -309,12 +309,17 @@ export class World {
   }
 
   /** Starts a manager on a node with a manager's certificate. */
-  becomeManager(dataDir: string, identity: NodeIdentity, port = 0): Promise<Manager> {
+  becomeManager(
+    dataDir: string,
+    identity: NodeIdentity,
+    remotes = () => this.remotes(),
+    timeoutMs = 8_000,
+  ): Promise<Manager> {
     return joinManagers({
-      ...this.place(dataDir, port),
+      ...this.place(dataDir),
       identity,
-      remotes: this.remotes(),
-      signal: AbortSignal.timeout(8_000),
+      remotes,
+      signal: AbortSignal.timeout(timeoutMs),
     });
   }
 

@@ -1,8 +1,12 @@
-import t from 'tap';
+import { once } from 'node:events';
+import { type AddressInfo, createServer } from 'node:net';
+import t, { type Test } from 'tap';
+import { SUPPORTED_LEVEL } from '../../../src/base/feature-level.js';
 import { loadIdentity } from '../../../src/control/index.js';
 import { certifiedRoleOf } from '../../../src/control/manager/manager-group.js';
+import type { ControlAddress } from '../../../src/control/wire/model.js';
 import { networkSpec } from '../support.js';
-import { type ManagerHost, overlaysOf, until, World } from './managers.js';
+import { HOST, type ManagerHost, overlaysOf, until, World } from './managers.js';
 
 /** Closes a demoted manager, as its agent does. */
 async function becomeWorker(host: ManagerHost): Promise<void> {
@@ -43,6 +47,73 @@ t.test('a promoted worker gets a manager certificate and joins the managers', as
     } finally {
       await manager.close();
     }
+  });
+});
+
+/** Returns a promoted worker that has not joined the managers yet. */
+async function promoteWorker(world: World) {
+  const { identity, session, dataDir } = await world.worker();
+  await setRole(world, identity.nodeId, 'manager');
+  await until('the certificate is renewed', () => session.identity.role === 'manager');
+  return { identity: session.identity, dataDir };
+}
+
+/** Returns the addresses of former managers: one refuses connections, one resets them, and one never answers. */
+async function formerManagers(t: Test): Promise<ControlAddress[]> {
+  const servers = [
+    createServer(),
+    createServer((socket) => socket.resetAndDestroy()),
+    createServer((socket) => socket.on('error', () => {}).resume()),
+  ];
+  await Promise.all(servers.map((server) => once(server.listen(0, HOST), 'listening')));
+  const remotes = servers.map((one) => ({
+    address: HOST,
+    port: (one.address() as AddressInfo).port,
+  }));
+  servers[0]?.close();
+  t.teardown(() => {
+    for (const server of servers) server.close();
+  });
+  return remotes;
+}
+
+t.test('a promoted node passes over the addresses of former managers', async (t) => {
+  const former = await formerManagers(t);
+  await World.run({}, async (world) => {
+    const { identity, dataDir } = await promoteWorker(world);
+    const remotes = () => [...former, ...world.remotes()];
+    await (await world.becomeManager(dataDir, identity, remotes, 30_000)).close();
+    const failures = world.lines.filter(({ line }) => /joining the managers failed/.test(line));
+    t.match(
+      failures.map(({ line }) => line),
+      [/ECONNREFUSED/, /ECONNRESET/, /timed out/],
+    );
+  });
+});
+
+t.test('a promoted node joins at a manager that it learns of meanwhile', async (t) => {
+  const refusing = (await formerManagers(t)).slice(0, 1);
+  await World.run({}, async (world) => {
+    const { identity, dataDir } = await promoteWorker(world);
+    let attempts = 0;
+    const remotes = () => (attempts++ < 2 ? refusing : world.remotes());
+    const manager = await world.becomeManager(dataDir, identity, remotes);
+    t.equal(manager.stats().raft.members.length, 2);
+    await manager.close();
+  });
+});
+
+t.test('the state checks in the log do not interrupt a join', async (t) => {
+  await World.run({ featureLevel: SUPPORTED_LEVEL }, async (world) => {
+    await world.manager.group.propose({ kind: 'state_check' });
+    const { identity, dataDir } = await promoteWorker(world);
+    const manager = await world.becomeManager(dataDir, identity);
+    await until(
+      'the new manager has compared its state',
+      () => manager.stats().stateCheck?.equal.length === 1,
+    );
+    await manager.close();
+    t.equal(world.lines.filter(({ line }) => /manager joined the group/.test(line)).length, 1);
   });
 });
 
