@@ -95,10 +95,8 @@ t.test('a new address is known to all, even if its announcement is lost', async 
   for (const seed of seeds) {
     const world = worldOf(seed, [...HIDDEN, {}, {}]);
     world.move('n6', '10.9.0.1');
-    t.ok(
-      within(world, 100, () => world.isConverged()),
-      `seed ${seed}: at once`,
-    );
+    world.run(world.nowMs + 50);
+    t.ok(world.isConverged(), `seed ${seed}: at once`);
     world.partition([['n6']]);
     world.move('n6', '10.9.0.2');
     world.run(world.nowMs + 800);
@@ -154,6 +152,40 @@ t.test('a metered member learns the new address of the hub that carried its stre
       return !world.run(world.nowMs + (isMappingOpen ? 200 : 5_000), isKnown);
     });
     t.strictSame(lost, [], isMappingOpen ? 'at once through its NAT' : 'after a failed probe');
+  }
+});
+
+const manySeeds = Array.from({ length: 50 * seeds.length }, (_, i) => i + 1);
+
+t.test('a new address reaches the members that its owner cannot reach', async (t) => {
+  const late = manySeeds.filter((seed) => {
+    const world = meteredWorld(seed, [{}, { nat: 'port-restricted' }, { dropsUdp: true }]);
+    // The NAT of the metered member has closed its mappings by then.
+    world.run(80_000);
+    world.cutStreams('n3');
+    world.move('n3', '10.9.0.1');
+    world.run(world.nowMs + 50);
+    return !world.isConverged();
+  });
+  t.strictSame(late, []);
+});
+
+t.test('a member that has missed a new address learns it when it misses the old one', async (t) => {
+  for (const link of [{}, { nat: 'symmetric' }, { dropsUdp: true }] as const) {
+    const late = manySeeds.slice(0, 10 * seeds.length).filter((seed) => {
+      const world = worldOf(seed, [link, {}, {}]);
+      world.run(80_000);
+      world.cutStreams('n3');
+      // The loss is too short for a suspicion, and one-sided, so that the others spend their transmissions.
+      world.deaf.add('n2');
+      world.move('n3', '10.9.0.1');
+      world.run(world.nowMs + 700);
+      world.deaf.clear();
+      world.seen.length = 0;
+      const isKnown = within(world, 20_000, () => world.isConverged());
+      return !isKnown || world.seen.some(({ to }) => to === 'dead');
+    });
+    t.strictSame(late, [], JSON.stringify(link));
   }
 });
 

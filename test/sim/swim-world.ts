@@ -94,6 +94,9 @@ export class SwimWorld {
   readonly links = new Map<string, Link>();
   /** Relays streams; without one, they carry nothing. */
   hub: string | undefined;
+  /** These nodes receive nothing. */
+  readonly deaf = new Set<string>();
+  readonly #withoutStreams = new Set<string>();
   /** Sent and received, by node. */
   readonly packetsOf = new Map<string, number>();
   /** By outer and remote endpoint. */
@@ -145,6 +148,11 @@ export class SwimWorld {
     node.endpoint = { ...node.endpoint, address };
     this.#byEndpoint.set(keyOf(node.endpoint), node);
     this.#step(node, { kind: 'move', endpoint: node.endpoint });
+  }
+
+  /** The node's connections carry nothing from now on, like those of an address that it no longer has. */
+  cutStreams(id: string): void {
+    this.#withoutStreams.add(id);
   }
 
   /** The process exits; its host refuses connections. */
@@ -304,6 +312,7 @@ export class SwimWorld {
           ? (this.#nodeAt(from, to) ?? this.#behind(to, source))
           : this.nodes.get(to.stream);
       if (target === undefined || !this.#reaches(from, target)) return;
+      if (this.deaf.has(target.id)) return;
       if (this.#drops(from, to) || this.#drops(target, to)) return;
       const decoded = this.#config.observer ? { packet } : decodePacket(encodePacket(packet));
       if (typeof decoded === 'string') throw new Error(`${from.id} sent what is ${decoded}`);
@@ -340,7 +349,8 @@ export class SwimWorld {
 
   #drops({ id }: Node, { stream }: Route): boolean {
     const { dropsUdp = false, loss = 0 } = this.links.get(id) ?? {};
-    return (dropsUdp && stream === undefined) || (loss > 0 && this.prng.chance(loss));
+    const isCut = stream === undefined ? dropsUdp : this.#withoutStreams.has(id);
+    return isCut || (loss > 0 && this.prng.chance(loss));
   }
 
   #delayMs(...ends: readonly (Node | undefined)[]): number {

@@ -14,7 +14,7 @@ import { BroadcastQueue, retransmitLimit } from './broadcast-queue.js';
 import type { SwimConfig } from './config.js';
 import { Awareness, Suspicion } from './lifeguard.js';
 import { currentUpdate, isActive, isAlive, type KnownMember, MemberTable } from './member-table.js';
-import { forwardMove, requestMoves } from './metered-moves.js';
+import { correctEndpoint, forwardMove, requestMoves } from './moves.js';
 import { type Connect, Outbox, type Self, type Send, updateMessage } from './outbox.js';
 import {
   type ConnectResult,
@@ -376,6 +376,7 @@ export class Membership implements Core<SwimInput, SwimReady> {
         return;
       case 'pingRequest': {
         const { seq, target, endpoint } = message;
+        correctEndpoint(this.#table.get(target), endpoint, source, this.#out, nowMs);
         this.#prober.onPingRequest(seq, target, endpoint, source, nowMs);
         return;
       }
@@ -442,6 +443,8 @@ export class Membership implements Core<SwimInput, SwimReady> {
       this.#suspect(update, nowMs);
     } else if (!overrides(update, member.update)) {
       this.#stats.claimsStale += 1;
+      if (update.state !== 'alive')
+        correctEndpoint(member, update.endpoint, source, this.#out, nowMs);
       return;
     } else if (update.state === 'suspect') {
       this.#suspect(update, nowMs);

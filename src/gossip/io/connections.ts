@@ -113,8 +113,9 @@ export class Connections {
   }
 
   setMembers(members: readonly RecordMember[]): void {
+    // A member that was dead at its old address may still have a connection to that address.
+    const before = new Map(this.#listed.map((member) => [member.id, member]));
     this.#listed = members;
-    const before = this.#targets;
     const isTarget = ({ id, state }: RecordMember) =>
       id !== this.#config.self && (state === 'alive' || state === 'suspect');
     this.#targets = new Map(members.filter(isTarget).map((member) => [member.id, member]));

@@ -214,6 +214,24 @@ t.test('suspends records during a partition and merges after it', async (t) => {
   );
 });
 
+t.test('a connection to the old address of a member is closed', async (t) => {
+  for (const state of ['alive', 'suspect', 'restarting'] as const) {
+    const planes = new Planes();
+    t.teardown(() => planes.close());
+    const closed: string[] = [];
+    const onConnection = (member: string, isOpen: boolean) => isOpen || closed.push(member);
+    planes.byId.set('a', await openPlane('a', 0, { onConnection }));
+    await planes.add('b');
+    planes.setMembers();
+    const [a, { port }] = [planes.get('a'), planes.get('b')];
+    t.not(await until(() => a.stats().connections === 1), -1);
+    a.setMembers([{ id: 'b', address: '127.0.0.1', port, state }]);
+    t.strictSame(closed, []);
+    a.setMembers([{ id: 'b', address: '127.0.0.2', port, state: 'alive' }]);
+    t.not(await until(() => closed.length > 0), -1, `after the state ${state}`);
+  }
+});
+
 t.test('a port in use is an error', async (t) => {
   const plane = await openPlane('a');
   t.teardown(() => plane.close());
