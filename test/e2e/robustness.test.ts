@@ -112,7 +112,7 @@ function burst() {
   if (performance.now() > endMs) { console.log('sent ' + sent); socket.close(); return; }
   let left = 64;
   for (let i = 0; i < 64; i++)
-    socket.send(all[sent++ % all.length], sent % 4 === 0 ? 7946 : 4789, address, () => { if (--left === 0) burst(); });
+    socket.send(all[sent++ % all.length], Math.random() < 0.25 ? 7946 : 4789, address, () => { if (--left === 0) burst(); });
 }
 burst();
 `;
@@ -130,6 +130,8 @@ t.test('traffic continues during a flood of invalid datagrams', { skip }, async 
     forge({ to: a.attached.mac, from: b.attached.mac }),
     forge({ to: a.attached.mac, from: b.attached.mac, vni: 5 }),
     forge({ to: 'ff:ff:ff:ff:ff:ff', from: UNKNOWN_MAC }),
+    // Short noise may start like an encrypted datagram, which has other drop reasons.
+    Buffer.from([8, 0, 0, 0]),
   ].map((datagram) => datagram.toString('hex'));
   const target = lab.lab.node('node1').address;
   const flood = stranger.start(t, [
