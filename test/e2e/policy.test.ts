@@ -159,9 +159,11 @@ t.test('nmap finds exactly the allowed ports', { skip, timeout: 240_000 }, async
   );
   await checkScans('while new agents start');
 
+  const scanners = () => new Set(linesOf('api').map((line) => line.split(' ')[0])).size;
+  // The update can replace a task before its next scan.
+  await until('the old tasks have scanned', EVENT_TIMEOUT_MS, () => scanners() >= 2);
   t.match(await deploy(2), { code: 0 });
   await converged(2);
-  const scanners = () => new Set(linesOf('api').map((line) => line.split(' ')[0])).size;
   await until('old and new tasks have scanned', EVENT_TIMEOUT_MS, () => scanners() >= 4);
   await checkScans('during an update of both sides');
 

@@ -1,5 +1,5 @@
 import { createSocket, type Socket as UdpSocket } from 'node:dgram';
-import { once } from 'node:events';
+import { on, once } from 'node:events';
 import { connect, createServer, type Server, type Socket } from 'node:net';
 import type { Test } from 'tap';
 import { decodePorts, encodePorts } from '../../src/agent/data-process/port-rows.js';
@@ -200,20 +200,25 @@ export async function udpBackend(t: Test, address: string, port: number): Promis
   return socket;
 }
 
-/** Repeats a request until a response arrives: datagrams are lost while a port opens. */
+/**
+ * Repeats a request until its response arrives: datagrams are lost while a port opens. An earlier request that was
+ * repeated may get a second response, which is skipped.
+ */
 export async function askUdp(
   socket: UdpSocket,
   text: string,
   port: number,
   host = '127.0.0.1',
 ): Promise<string> {
-  for (;;) {
-    socket.send(text, port, host);
-    const response = await Promise.race([
-      once(socket, 'message').then(([message]) => String(message)),
-      new Promise<undefined>((resolve) => setTimeout(resolve, 50, undefined)),
-    ]);
-    if (response !== undefined) return response;
+  const send = () => socket.send(text, port, host);
+  send();
+  const timer = setInterval(send, 50);
+  try {
+    for await (const [message] of on(socket, 'message', { close: ['close'] }))
+      if (String(message).endsWith(text)) return String(message);
+    throw new Error(`no response to ${text}`);
+  } finally {
+    clearInterval(timer);
   }
 }
 

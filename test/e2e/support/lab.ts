@@ -110,7 +110,7 @@ process.on('exit', () => {
   for (const dir of labs) {
     spawnSync(process.execPath, [program, 'lab', 'down', '--dir', dir], { stdio: 'ignore' });
   }
-  for (const folder of folders) rmSync(folder, { recursive: true, force: true });
+  for (const folder of folders) removeFolder(folder);
 });
 for (const signal of ['SIGTERM', 'SIGINT', 'SIGHUP', 'SIGALRM'] as const) {
   process.once(signal, () => process.exit(1));
@@ -122,8 +122,14 @@ function makeFolder(): string {
   return folder;
 }
 
-function removeFolder(folder: string): void {
-  rmSync(folder, { recursive: true, force: true });
+/** A data process outlives its agent, and may write a file while the folder is removed. */
+function removeFolder(folder: string, retries = 10): void {
+  try {
+    rmSync(folder, { recursive: true, force: true });
+  } catch (error) {
+    if (retries === 0 || (error as NodeJS.ErrnoException).code !== 'ENOTEMPTY') throw error;
+    removeFolder(folder, retries - 1);
+  }
   folders.delete(folder);
 }
 
