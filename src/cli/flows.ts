@@ -61,7 +61,7 @@ async function flows(flags: FlowsFlags): Promise<void> {
     throw usage(
       `--${selecting} is for the flows of the swarm, and --open for this node's: omit one`,
     );
-  // Programs that were written for 0.3 or earlier read the open flows.
+  // Programs that were written for 0.2 or earlier read the open flows.
   const isProgram = flags.json || !process.stdout.isTTY;
   if (selecting || !(flags.open || isProgram)) return showSwarmFlows(clientOf(flags), flags);
   if (!flags.open && process.stderr.isTTY)

@@ -143,7 +143,7 @@ export async function gatherFlows(
     if (performance.now() > deadlineMs) return 'was not asked in time';
     const request = { path: `${NODE_FLOWS_PATH}?${own}`, timeoutMs: ASK_MS_MAX };
     const answer = await requestJson(nodes.upstream(id), request).catch(() => undefined);
-    if (answer?.status === 404) return 'runs a Shoal before 0.4';
+    if (answer?.status === 404) return 'runs a Shoal before 0.5';
     return nodeFlowsSchema.safeParse(answer?.json).data ?? 'does not answer';
   };
   const sum = new EdgeSum(toMs);

@@ -46,7 +46,7 @@ export interface Fact {
   readonly free?: string | undefined;
 }
 
-/** Format: `has TOPIC EPOCH SEQ`, `free TASK`, or both. Releases before 0.4 never confirm the last form. */
+/** Format: `has TOPIC EPOCH SEQ`, `free TASK`, or both. Releases before 0.5 never confirm the last form. */
 export function encodeFact({ has, free }: Fact): string {
   const parts = [has && `has ${has.topic} ${has.epoch} ${has.seq}`, free && `free ${free}`];
   return parts.filter(Boolean).join(' ');

@@ -40,7 +40,7 @@ export async function surveyVolumes(
     if (state === 'down') return failed('it is down');
     const request = { path: NODE_VOLUMES_PATH, timeoutMs: ANSWER_MS_MAX };
     const answer = await requestJson(nodes.upstream(id), request).catch(() => undefined);
-    if (answer?.status === 404) return failed('its agent is older than release 0.4');
+    if (answer?.status === 404) return failed('its agent is older than release 0.5');
     return nodeVolumes.safeParse(answer?.json).data ?? failed('it does not answer');
   };
   // The pins are read first, so that a task that starts during the survey makes their versions outdated.

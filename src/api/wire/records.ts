@@ -121,7 +121,7 @@ export interface FlowsAnswer {
     readonly serviceName: string;
     /** This is absent until the flow is assigned to a task. */
     readonly taskId?: string;
-    /** The name has the form `web.2`. Agents before 0.3 do not send it. */
+    /** The name has the form `web.2`. Agents before 0.5 do not send it. */
     readonly taskName?: string;
     /** The task's address and port. */
     readonly backend?: string;
@@ -147,7 +147,7 @@ export interface PortItem {
   /** Local addresses of the listeners; `::` covers all, IPv4 included. */
   readonly openAt: readonly string[];
   /**
-   * These say which path takes the new flows of outside clients, and why if it is the proxy. Agents before 0.3 send
+   * These say which path takes the new flows of outside clients, and why if it is the proxy. Agents before 0.5 send
    * neither.
    */
   readonly path?: 'kernel' | 'proxy';

@@ -53,7 +53,7 @@ export class SwarmApi {
     return (await this.#client.call('GET', '/shoal/v1/problems')) as ProblemList;
   }
 
-  /** Returns the node's whole status with `problems` as the first key, which agents before 0.3 do not have. */
+  /** Returns the node's whole status with `problems` as the first key, which agents before 0.5 do not have. */
   async status(): Promise<Readonly<Record<string, unknown>>> {
     const [list, status] = await Promise.all([
       this.problems().catch((error) => (notFound(error) ? undefined : Promise.reject(error))),

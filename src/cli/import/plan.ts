@@ -70,7 +70,7 @@ type Decision = Omit<Step, 'kind' | 'name'>;
 /** Decides what to create, in an order that satisfies references. Objects that exist here are kept. */
 export function planImport(input: PlanInput): Step[] {
   const { source } = input;
-  // Agents before 0.3 also list the networks of Docker's swarm, if their engine is a node of it.
+  // Agents before 0.5 also list the networks of Docker's swarm, if their engine is a node of it.
   const own = input.target.networks.filter(
     ({ Id }) => !source.networks.some((one) => one.Id === Id),
   );

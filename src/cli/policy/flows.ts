@@ -86,7 +86,7 @@ async function request(
       throw error;
     throw new CliError(
       error.detail,
-      "this agent is older than 0.4 and counts no flows: upgrade it, or see 'shoal flows --open'",
+      "this agent is older than 0.5 and counts no flows: upgrade it, or see 'shoal flows --open'",
     );
   }
 }

@@ -46,7 +46,7 @@ else its address with the user and the port of $SHOAL_HOST.
 
 Examples:
   shoal node upgrade
-  shoal node upgrade --package shoal_0.5.0_amd64.deb root@a root@b root@c`,
+  shoal node upgrade --package shoal_0.6.0_amd64.deb root@a root@b root@c`,
     )
     .action(async (hosts, flags) => (await import('./upgrade.js')).upgradeNodes(hosts, flags));
 }

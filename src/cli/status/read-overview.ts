@@ -41,7 +41,7 @@ const OUTSIDE_REMEDIES: Readonly<Record<string, string>> = {
   locked: "run 'shoal swarm unlock'",
 };
 
-/** Asks the agent for its overview. For an agent before 0.3 it builds one from the routes that such an agent has. */
+/** Asks the agent for its overview. For an agent before 0.5 it builds one from the routes that such an agent has. */
 export async function readOverview(client: AgentClient): Promise<Overview> {
   try {
     return await new SwarmApi(client).overview();

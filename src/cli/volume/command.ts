@@ -113,7 +113,7 @@ async function survey(client: AgentClient): Promise<SwarmVolumes> {
   try {
     return (await client.call('GET', '/shoal/v1/volumes')) as SwarmVolumes;
   } catch (error) {
-    throw notFound(error) ? refusal('the agent is older than release 0.4: upgrade it') : error;
+    throw notFound(error) ? refusal('the agent is older than release 0.5: upgrade it') : error;
   }
 }
 

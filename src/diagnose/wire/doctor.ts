@@ -117,7 +117,7 @@ export const arrivals = z.object({
   behindFirewall: portProbes,
   /** The list has one entry for each frame. It is absent without an interface on the ingress network. */
   overlay: z.array(z.object({ sender: count, kind: name, isIntact: z.boolean() })).optional(),
-  /** Lists what the firewall has dropped. This and the following fields are absent before 0.3. */
+  /** Lists what the firewall has dropped. This and the following fields are absent before 0.5. */
   drops: z.array(z.object({ traffic, blocker })).max(DROPS_MAX).optional(),
   /** Published ports for which the kernel path took a probe behind the firewall. No socket sees such a probe. */
   offloaded: z.array(port).max(PUBLISHED_PORTS_MAX).optional(),

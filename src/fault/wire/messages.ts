@@ -74,7 +74,7 @@ const faultSchema = z.object({
   forMs: durationMs,
   /** The fault is on for this long, and then off for as long. */
   flapMs: durationMs.optional(),
-  /** Only a fault between services has this. An agent before 0.4 drops the field. */
+  /** Only a fault between services has this. An agent before 0.5 drops the field. */
   between: betweenSchema.optional(),
 });
 export type Fault = z.infer<typeof faultSchema>;

@@ -20,7 +20,7 @@ interface Placed {
 const byPosition = (a: Placed, b: Placed) => a.position - b.position || compareText(a.id, b.id);
 
 /**
- * Returns the position on a ring, which is equal on all nodes: a 32-bit FNV-1a hash. Releases before 0.4 have only ring 0,
+ * Returns the position on a ring, which is equal on all nodes: a 32-bit FNV-1a hash. Releases before 0.5 have only ring 0,
  * so that ring keeps a swarm of mixed versions connected.
  */
 function ringPosition(id: string, ring: number): number {

@@ -129,7 +129,7 @@ export interface Subscription {
   readonly epoch: number;
   /** False after unsubscribing: records written in `epoch` are invalid too. */
   readonly active: boolean;
-  /** The owner takes part in rounds. Releases before 0.4 do not, and omit this field. */
+  /** The owner takes part in rounds. Releases before 0.5 do not, and omit this field. */
   readonly takesRounds: boolean;
 }
 

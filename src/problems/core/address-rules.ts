@@ -139,7 +139,7 @@ export const unheldAddresses: Rule = (scene) =>
       {
         ...common,
         summary: `no node holds ${subject}`,
-        remedy: `a node needs release 0.4${one.mode === 'routed' ? ', must not be drained, and must reach a task' : ''}: see 'shoal node ls' and 'shoal service ps ${one.services[0]?.name}'`,
+        remedy: `a node needs release 0.5${one.mode === 'routed' ? ', must not be drained, and must reach a task' : ''}: see 'shoal node ls' and 'shoal service ps ${one.services[0]?.name}'`,
         patienceMs: SETTLE_MS,
         causes: one.services.map(({ id }): Condition => `service ${id}`),
       },
@@ -175,7 +175,7 @@ export const loneHolders: Rule = (scene) =>
         object,
         summary: `only ${listNodes(one.holders)} can hold ${subject}, which would not survive that node`,
         evidence: explainObstacles(scene, one),
-        remedy: 'connect another node of release 0.4 or later to that subnet',
+        remedy: 'connect another node of release 0.5 or later to that subnet',
         nodes: one.holders,
         patienceMs: SETTLE_MS,
         causes: scene.nodes.map(({ id }): Condition => `node ${id}`),

@@ -73,7 +73,7 @@ export const unenforcedPolicies: Rule = ({ unprotected = [], nodeById }) =>
     const nodes = nodeIds.flatMap((id) => nodeById.get(id) ?? []);
     return nodes.slice(0, 1).map((first) => ({
       object: { kind: 'service', name: service },
-      summary: `the rules of ${service} do not hold on ${listNodes(nodes)}, where Shoal is older than 0.4`,
+      summary: `the rules of ${service} do not hold on ${listNodes(nodes)}, where Shoal is older than 0.5`,
       remedy: `upgrade Shoal there, or run 'shoal node update --availability drain ${shellName(first)}'`,
       nodes,
     }));

@@ -31,7 +31,7 @@ class Swarm {
     }
   }
 
-  /** The node `old` is of release 0.3. */
+  /** The node `old` is of release 0.2. */
   announce(id: string, devices: NodeDevices | undefined): void {
     this.#settle();
     const featureLevel = id === 'old' ? 6 : 7;

@@ -10,7 +10,7 @@ import { VipPlane } from './vips.js';
 export interface SavedFlows {
   readonly vips: readonly SavedVipFlow[];
   readonly returnPaths: readonly SavedReturnPath[];
-  /** Releases before 0.4 save none. */
+  /** Releases before 0.5 save none. */
   readonly sessions?: readonly SavedSession[];
 }
 
