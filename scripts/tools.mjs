@@ -1,0 +1,130 @@
+// `npm run test:tools [-- --release]`: installs the programs that the tests drive, on Debian 12 with micromamba.
+// Debian's packages go into the system. Other versions of the same programs go into one folder each.
+import { execFileSync, spawnSync } from 'node:child_process';
+import { existsSync, mkdirSync, readdirSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import { TOOLS_CACHE } from './tool-paths.mjs';
+
+const PACKAGES = `aardvark-dns acl attr bird2 busybox-static caddy catatonit chromium clang clang-format-14 crun curl
+  dnsutils docker-registry docker.io ethtool faketime fish frr g++ iperf3 iproute2 iptables iputils-ping keepalived
+  netavark nftables nginx-light nmap openssh-client openssh-server openssl pebble podman postgresql procps prometheus
+  python3 redis-server redis-tools sudo systemd tcpdump tshark ufw util-linux wireguard-go wireguard-tools zsh zstd`;
+const RELEASE_PACKAGES = 'dbus firewalld mmdebstrap qemu-system-x86';
+
+/**
+ * @typedef {object} Tool
+ * @property {string[]} conda Packages of conda-forge.
+ * @property {string[]} [unstable] Packages of Debian's unstable, of which only the programs are taken.
+ * @property {boolean} [isForRelease]
+ */
+
+/** @type {Record<string, Tool>} */
+const TOOLS = {
+  caddy: { conda: ['caddy'] },
+  traefik: { conda: ['traefik'] },
+  'podman-5': { conda: ['podman=5'] },
+  'docker-cli-29': { conda: ['docker-cli=29', 'docker-compose=5', 'docker-buildx'] },
+  // The runc of unstable needs a newer C library than Debian 12 has.
+  'docker-current': {
+    conda: ['runc'],
+    unstable: ['docker.io', 'docker-cli', 'containerd', 'tini-static'],
+  },
+  'node-22': { conda: ['nodejs=22'], isForRelease: true },
+  'node-24': { conda: ['nodejs=24'], isForRelease: true },
+  'node-26': { conda: ['nodejs=26'] },
+};
+
+/** @param {string} program @param {string[]} args */
+function run(program, args, cwd = '/') {
+  const env = { ...process.env, DEBIAN_FRONTEND: 'noninteractive', LC_ALL: 'C' };
+  return execFileSync(program, args, { cwd, env, encoding: 'utf8', stdio: 'pipe' });
+}
+
+/** @param {string[]} names */
+function installPackages(names) {
+  const known = run('dpkg-query', ['-W', '-f', `\${Package} \${db:Status-Status}\n`]).split('\n');
+  const missing = names.filter((name) => !known.includes(`${name} installed`));
+  if (missing.length === 0) return;
+  process.stderr.write(`installing ${missing.join(' ')}\n`);
+  // Debian starts the servers that it installs, unless this program forbids it.
+  const policy = '/usr/sbin/policy-rc.d';
+  const hadPolicy = existsSync(policy);
+  if (hadPolicy) renameSync(policy, `${policy}.saved`);
+  writeFileSync(policy, '#!/bin/sh\nexit 101\n', { mode: 0o755 });
+  try {
+    run('apt-get', ['update', '-qq']);
+    run('apt-get', ['install', '-y', '-qq', '--no-install-recommends', ...missing]);
+  } finally {
+    if (hadPolicy) renameSync(`${policy}.saved`, policy);
+    else rmSync(policy);
+  }
+}
+
+/** Returns the address of the Debian mirror that apt uses. */
+export function findMirror() {
+  const query = ['indextargets', '--format', '$(REPO_URI)', 'Label: Debian'];
+  if (run('apt-get', query) === '') run('apt-get', ['update', '-qq']);
+  return run('apt-get', query).split('\n')[0] ?? '';
+}
+
+/**
+ * Fetches packages with lists of their own, so that the system's apt never learns of unstable.
+ *
+ * @param {string[]} names
+ * @param {string} folder
+ */
+function unpackUnstable(names, folder) {
+  const work = join(folder, 'apt');
+  mkdirSync(join(work, 'lists/partial'), { recursive: true });
+  const keyring = '/usr/share/keyrings/debian-archive-keyring.gpg';
+  const source = `deb [signed-by=${keyring}] ${findMirror()} unstable main\n`;
+  writeFileSync(join(work, 'sources.list'), source);
+  const options = [
+    `Dir::Etc::SourceList=${work}/sources.list`,
+    'Dir::Etc::SourceParts=-',
+    `Dir::State::Lists=${work}/lists`,
+    'Dir::State::status=/dev/null',
+    `Dir::Cache=${work}`,
+    'Acquire::Retries=3',
+  ].flatMap((option) => ['-o', option]);
+  run('apt-get', [...options, 'update'], work);
+  run('apt-get', [...options, 'download', ...names], work);
+  for (const archive of readdirSync(work).filter((name) => name.endsWith('.deb')))
+    run('dpkg-deb', ['--extract', archive, '.'], work);
+  run('cp', ['-al', 'usr/bin/.', 'usr/sbin/.', '../bin'], work);
+  rmSync(work, { recursive: true });
+}
+
+/** @param {string} name @param {Tool} tool */
+function installTool(name, { conda, unstable }) {
+  const folder = join(TOOLS_CACHE, name);
+  // conda writes the folder's path into programs, so a complete folder cannot be renamed into place.
+  const stamp = join(folder, '.complete');
+  if (existsSync(stamp)) return;
+  process.stderr.write(`installing ${name} in ${folder}\n`);
+  rmSync(folder, { recursive: true, force: true });
+  run('micromamba', ['create', '-y', '-q', '-p', folder, '-c', 'conda-forge', ...conda]);
+  if (unstable) unpackUnstable(unstable, folder);
+  writeFileSync(stamp, '');
+}
+
+/** Exits if something cannot be installed. */
+export function installTools({ isForRelease = false } = {}) {
+  try {
+    if (process.getuid?.() !== 0) throw new Error('run the command as root');
+    for (const program of ['apt-get', 'micromamba'])
+      if (spawnSync(program, ['--version']).status !== 0)
+        throw new Error(`${program} is missing: use Debian 12 with micromamba`);
+    installPackages(`${PACKAGES} ${isForRelease ? RELEASE_PACKAGES : ''}`.trim().split(/\s+/));
+    for (const [name, tool] of Object.entries(TOOLS))
+      if (isForRelease || !tool.isForRelease) installTool(name, tool);
+  } catch (error) {
+    const { message } = /** @type {Error} */ (error);
+    process.stderr.write(`cannot install the programs of the tests: ${message.trimEnd()}\n`);
+    process.exit(1);
+  }
+}
+
+if (process.argv[1] === fileURLToPath(import.meta.url))
+  installTools({ isForRelease: process.argv.includes('--release') });
