@@ -206,7 +206,7 @@ t.test("a build gets the nodes' platform, and secrets outside its arguments", as
   const env = fakePrograms(t, {
     podman: `case "$1 $2" in
   build*) printf '%s\\n' "$@" "$SHOAL_BUILD_SECRET_0" "$DOCKER_BUILDKIT" >seen; /bin/cat /dev/stdin >>seen ;;
-  'image inspect') echo '{"Id": "1", "Os": "linux", "Architecture": "arm64", "RootFS": {}}' ;;
+  'image inspect') echo '[{"Id": "1", "Os": "linux", "Architecture": "arm64", "RootFS": {}}]' ;;
 esac`,
     'a,b': '',
   });
@@ -257,7 +257,7 @@ t.test('a stack is checked before its builds, and a base is built before its use
   const env = fakePrograms(t, {
     podman: `case "$1 $2" in
   build*) echo "$*" >>seen ;;
-  'image inspect') echo '{"Id": "1", "Os": "linux", "Architecture": "arm64", "RootFS": {}}' ;;
+  'image inspect') echo '[{"Id": "1", "Os": "linux", "Architecture": "arm64", "RootFS": {}}]' ;;
 esac`,
     seen: '',
   });

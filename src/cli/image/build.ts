@@ -102,8 +102,7 @@ export async function buildImage(
     const emulation = isForeign ? `; a RUN step for ${platform} needs an emulator (QEMU)` : '';
     throw engine.failure(`could not build the image: see its output above${emulation}`);
   }
-  const image = await engine.inspect(ownTag);
-  await engine.run(['image', 'rm', ownTag]);
+  const image = await engine.inspect(ownTag).finally(() => engine.run(['image', 'rm', ownTag]));
   if (image === undefined) throw engine.failure('has not stored the image that it built');
   if (platformOf(image) !== withoutVariant(platform))
     throw engine.failure(

@@ -157,9 +157,10 @@ export class LocalEngine {
 
   /** @returns `undefined` if the engine has no such image. */
   async inspect(image: string): Promise<LocalImage | undefined> {
-    const ended = await this.run(['image', 'inspect', '--format', '{{json .}}', '--', image]);
+    // All engines print an array by default. With `--format '{{json .}}'` only podman 4.3 does.
+    const ended = await this.run(['image', 'inspect', '--', image]);
     if (/no such image|image not known/i.test(ended.stderr)) return undefined;
-    const { data } = imageSchema.safeParse(parseJson(ended.stdout));
+    const [data] = z.array(imageSchema).safeParse(parseJson(ended.stdout)).data ?? [];
     if (data === undefined) throw this.failure(`cannot inspect ${image}: ${lastLine(ended)}`);
     return data;
   }
