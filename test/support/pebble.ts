@@ -18,6 +18,8 @@ export interface PebbleOptions {
   readonly address: string;
   /** Pebble validates names at this port. The default is 80. */
   readonly httpPort?: number;
+  /** The DNS server listens at this port. The default is 8053. */
+  readonly dnsPort?: number;
   /** The default is five years. */
   readonly lifetimeSeconds?: number;
   /** With these HMAC keys by key id, an account needs an external binding. */
@@ -165,7 +167,8 @@ export class Pebble {
   }
 
   #at(port: keyof typeof PORTS): string {
-    return `${this.#options.address}:${PORTS[port]}`;
+    const { address, dnsPort = PORTS.dns } = this.#options;
+    return `${address}:${port === 'dns' ? dnsPort : PORTS[port]}`;
   }
 
   #file(name: string): string {

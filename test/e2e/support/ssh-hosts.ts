@@ -7,12 +7,13 @@ export const cannotRunSshHosts =
   skipUnless('ssh', 'sshd', 'sudo', 'setpriv', 'pivot_root') || cannotBootSystemd;
 
 export const LAPTOP_ADDRESS = '192.0.2.100';
+export const LAPTOP_ADDRESS6 = '2001:db8::100';
 
 /** ssh takes the home folder from /etc/passwd, which is an overlay here. */
 const LAPTOP = `
   ip link add lan up type bridge
   ip address add ${LAPTOP_ADDRESS}/24 dev lan
-  ip address add 2001:db8::100/64 dev lan nodad
+  ip address add ${LAPTOP_ADDRESS6}/64 dev lan nodad
   sed -i '/^root:/s|:/root:|:/run:|' /etc/passwd
   mkdir -m 700 /run/.ssh
   ssh-keygen -q -t ed25519 -N '' -f /run/.ssh/id_ed25519
@@ -55,9 +56,10 @@ export class SshHosts {
     this.laptop = laptop;
   }
 
-  static async boot(t: Teardown): Promise<SshHosts> {
+  /** @param node The Node that runs the laptop's `shoal`. */
+  static async boot(t: Teardown, node = process.execPath): Promise<SshHosts> {
     const laptop = await Machine.boot(t, LAPTOP);
-    const launcher = `#!/bin/sh\nexec ${shoalArgv.map(quote).join(' ')} "$@"`;
+    const launcher = `#!/bin/sh\nexec ${[node, ...shoalArgv.slice(1)].map(quote).join(' ')} "$@"`;
     await laptop.sh(
       `rm -f /usr/local/bin/shoal; echo ${quote(launcher)} >/usr/local/bin/shoal; chmod +x /usr/local/bin/shoal`,
     );
@@ -96,8 +98,8 @@ export class SshHosts {
   }
 
   /** Runs a shell script on the laptop, where `shoal` is this checkout's. A failure is a result, not an error. */
-  run(script: string): Promise<Finished> {
-    return run(this.laptop.argv(script), { timeoutMs: 300_000 });
+  run(script: string, timeoutMs = 300_000): Promise<Finished> {
+    return run(this.laptop.argv(script), { timeoutMs });
   }
 }
 

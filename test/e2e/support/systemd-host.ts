@@ -54,6 +54,17 @@ const BOOT = `
   exec unshare --cgroup sh -ec 'mount -t cgroup2 cgroup /sys/fs/cgroup
     exec env -i container=test /lib/systemd/systemd --unit=multi-user.target'`;
 
+const JOURNAL_ENDS = `
+  show() { echo "== $(hostname): journalctl $*"; journalctl -q --no-pager -o short-precise "$@"; }
+  show -n 60 -u shoal
+  show -n 20 -u docker -u podman`;
+
+/** Prints the ends of a host's journals of Shoal and of the engine, as lines that the runner shows. */
+export async function printJournals(host: Pick<SystemdHost, 'sh'>): Promise<void> {
+  const text = await host.sh(JOURNAL_ENDS).catch((error) => `no journal: ${error}`);
+  process.stdout.write(`${text.replace(/^/gm, '# log: ')}\n`);
+}
+
 let bootedCount = 0;
 
 /** A host with systemd as process 1, in namespaces of its own: a power off ends only these. */
@@ -79,11 +90,12 @@ export class SystemdHost {
     const firmware = launch(['setpriv', '--pdeathsig=KILL', ...unshare, 'bash', '-ec', FIRMWARE], {
       env,
     });
+    const host = new SystemdHost(cgroup, firmware);
     t.teardown(async () => {
+      if (t.passing?.() === false) await printJournals(host);
       await firmware.stop('SIGKILL');
       await until('the control groups are removed', BOOT_MS_MAX, () => removeCgroup(cgroup));
     });
-    const host = new SystemdHost(cgroup, firmware);
     await host.#booted();
     return host;
   }

@@ -1,0 +1,4 @@
+import { DOCKER_20 } from './engines.js';
+import { testPlatform } from './platform.js';
+
+testPlatform('Node 24', { engine: DOCKER_20, info: { ServerVersion: /^20\.10\./ }, node: 24 });
