@@ -6,7 +6,7 @@ import { encodeTar } from '../../../base/tar.js';
 import type { RuntimeTask } from '../../core/runtime.js';
 import { type PauseArchitecture, pauseProgram } from '../wire/pause-image.js';
 import { type EngineClient, EngineError } from './engine-client.js';
-import { imageParts, PULL_MS_MAX, Pull } from './pull.js';
+import { PULL_MS_MAX, Pull } from './pull.js';
 
 /** The tag is the version of the program in the image. */
 export const SANDBOX_IMAGE = 'shoal/sandbox:1';
@@ -161,12 +161,12 @@ export class Images {
   async ensureSandbox(): Promise<void> {
     const signal = new AbortController().signal;
     if (await this.#has(SANDBOX_IMAGE, signal)) return;
-    const { name, tagOrDigest: tag } = imageParts(SANDBOX_IMAGE);
     const architecture: PauseArchitecture = process.arch === 'arm64' ? 'arm64' : 'x64';
     await this.#client.act({
       method: 'POST',
       path: '/images/create',
-      query: { fromSrc: '-', repo: name, tag, changes: 'ENTRYPOINT ["/pause"]' },
+      // Podman 4.3 ignores the parameter `tag`.
+      query: { fromSrc: '-', repo: SANDBOX_IMAGE, changes: 'ENTRYPOINT ["/pause"]' },
       headers: { 'content-type': 'application/x-tar' },
       bytes: encodeTar([{ name: 'pause', mode: 0o755, content: pauseProgram(architecture) }]),
     });
