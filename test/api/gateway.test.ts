@@ -68,6 +68,8 @@ class FakeEngine {
       });
       socket.write('HTTP/1.1 101 UPGRADED\r\nConnection: Upgrade\r\nUpgrade: tcp\r\n\r\n');
       const chunks: Buffer[] = [head];
+      // Node 26 gives the body here.
+      request.on('data', (chunk: Buffer) => chunks.unshift(chunk));
       socket.on('data', (chunk: Buffer) => chunks.push(chunk));
       // Keeps sending after the client has half-closed.
       if (request.url?.includes('/lasting/') === true) {

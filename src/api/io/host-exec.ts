@@ -14,6 +14,7 @@ import type {
   HostProcess,
   TerminalSize,
 } from './container-backend.js';
+import { readUpgradeHead } from './http.js';
 
 /** Commands remembered, including those that have exited. */
 const EXECS_MAX = 1_024;
@@ -112,7 +113,7 @@ export class HostExecs {
     const exec = this.#get(id);
     const size = Number(request.headers['content-length'] ?? 0);
     if (size > EXEC_BODY_BYTES_MAX) throw badRequest('the request body is too large');
-    const input = inputOf(socket, head);
+    const input = inputOf(socket, await readUpgradeHead(request, head));
     // Skip the request's body, which precedes the command's input.
     let buffered = Buffer.alloc(0);
     while (buffered.length < size) {

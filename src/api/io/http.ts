@@ -39,6 +39,18 @@ async function readBytes(request: IncomingMessage): Promise<Buffer> {
   return Buffer.concat(chunks, sizeBytes);
 }
 
+/**
+ * Returns the bytes between the headers of an upgrade request and what its socket will deliver. Node 26 takes the body
+ * off the connection and gives it on the request; earlier versions leave it in `head` and on the socket.
+ */
+export async function readUpgradeHead(request: IncomingMessage, head: Buffer): Promise<Buffer> {
+  if (request.complete && request.readableLength === 0) return head;
+  const body = await readBytes(request);
+  if (request.headers['transfer-encoding'] === undefined) return Buffer.concat([body, head]);
+  const chunk = body.length === 0 ? [] : [`${body.length.toString(16)}\r\n`, body, '\r\n'];
+  return Buffer.concat([...chunk, '0\r\n\r\n', head].map((part) => Buffer.from(part)));
+}
+
 /** Reads a JSON body. Like Docker, requires the content type `application/json`. */
 export async function readJson(request: IncomingMessage): Promise<unknown> {
   const bytes = await readBytes(request);

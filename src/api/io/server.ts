@@ -236,6 +236,7 @@ export class ApiServer {
     server.on('upgrade', (request, socket, head) => {
       this.#stats.requests += 1;
       this.#upgraded.add(socket);
+      socket.on('error', () => socket.destroy());
       socket.once('close', () => this.#upgraded.delete(socket));
       this.#gateway.upgrade(request, socket, head).catch((error) => {
         this.#stats.refused += 1;

@@ -9,6 +9,7 @@ import type { Duplex } from 'node:stream';
 import { parseJson } from '../../base/json.js';
 import { compareVersions } from '../core/version.js';
 import { ApiError } from '../wire/errors.js';
+import { readUpgradeHead } from './http.js';
 
 /** Another server of Docker's API: this host's engine, or the agent of another node. */
 export interface Upstream {
@@ -177,6 +178,7 @@ export async function splice(
   const hangUp = () => disconnected.abort();
   socket.once('close', hangUp);
   socket.on('error', () => socket.destroy());
+  const received = await readUpgradeHead(request, head);
   const other = await upstream.connect(disconnected.signal);
   socket.off('close', hangUp);
   const lines = [`${request.method} ${pathFor(upstream, request.url ?? '/')} HTTP/1.1`];
@@ -184,7 +186,7 @@ export async function splice(
     lines.push(`${request.rawHeaders[at]}: ${request.rawHeaders[at + 1]}`);
   for (const [name, value] of Object.entries(upstream.headers)) lines.push(`${name}: ${value}`);
   other.write(`${lines.join('\r\n')}\r\n\r\n`);
-  if (head.length > 0) other.write(head);
+  if (received.length > 0) other.write(received);
   connect(socket, other);
   return () => other.destroy();
 }
