@@ -2,7 +2,8 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { root, setup } from './setup.mjs';
-import { runTests, testFilesOf } from './tap.mjs';
+import { testFilesOf } from './suites.mjs';
+import { runTests } from './tap.mjs';
 
 const [factor = '100', ...named] = process.argv.slice(2);
 if (!/^[1-9]\d*$/.test(factor)) {

@@ -1,6 +1,7 @@
 // Decides when each test file starts.
 import { cpus } from 'node:os';
 import { setTimeout as delay } from 'node:timers/promises';
+import { kindOf } from './suites.mjs';
 
 /** More labs side by side would slow each other until their timeouts expire. */
 const JOBS = 3;
@@ -10,13 +11,6 @@ const IDLE_SAMPLE_MS = 200;
 const IDLE_PROCESSORS_MIN = 0.3;
 /** These have a floor for throughput, which other labs would undercut. */
 const ALONE = ['test/e2e/interop.test.ts'];
-
-/** @param {string} file */
-function kindOf(file) {
-  if (/^test\/(e2e|hosts)\//.test(file)) return 'lab';
-  if (/\bsim\b|-model\./.test(file)) return 'simulation';
-  return /\/(core|wire|base|compose|store|orchestrate)\/|fuzz/.test(file) ? 'pure' : 'io';
-}
 
 async function idleProcessors() {
   const idleMs = () => cpus().reduce((sum, { times }) => sum + times.idle, 0);

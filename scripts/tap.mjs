@@ -1,19 +1,28 @@
 // Runs test files, each in a process of its own, and summarizes their TAP output.
 import { spawn } from 'node:child_process';
+import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
-import { readdirSync, statSync } from 'node:fs';
-import { join, relative, resolve } from 'node:path';
+import { existsSync, readdirSync, readFileSync, rmSync } from 'node:fs';
+import { basename, join, relative, resolve } from 'node:path';
 import { createInterface } from 'node:readline';
 import { schedule } from './schedule.mjs';
 import { root } from './setup.mjs';
+import { ALLOWED_SKIPS, kindOf } from './suites.mjs';
+import { addToTally, printSummary, readTally } from './tally.mjs';
+import { readTap } from './tap-output.mjs';
 import { bundlePackages } from './test-loader/packages.mjs';
 import { withSourcePaths, writeTree } from './test-loader/tree.mjs';
+import { buildTestPath } from './tool-paths.mjs';
 
 const LOADER = new URL('./test-loader/typescript.mjs', import.meta.url).href;
 const RUN_COPY = join(root, 'scripts/test-loader/run-copy.mjs');
 const TIMEOUT_SECONDS = 420;
 /** After its timeout, a file has this long to remove what it created. */
 const TEARDOWN_SECONDS = 60;
+/** Labs share processors, and may fail by that. More failed labs than these in one run are no accident. */
+const REPEATS_MAX = 2;
+const LOG_LINES_MAX = 25;
+const LINE_LENGTH_MAX = 400;
 
 /**
  * @typedef {object} Options
@@ -21,24 +30,15 @@ const TEARDOWN_SECONDS = 60;
  * @property {number} [timeoutSeconds] Of one file; 0: none.
  * @property {Record<string, string>} [env]
  * @property {boolean} [isVerbose] Prints the whole output, not only failures.
+ * @property {boolean} [mayRepeatLabs] Runs a failed lab once more, alone.
  * @property {readonly Machine[]} [machines] Every file runs on each of them, instead of this one.
  *
  * @typedef {object} Machine
  * @property {string} name
  * @property {(command: string[], env: Record<string, string>) => string[]} wrap Returns the command line that runs a command there.
  *
- * @typedef {{ passed: number, failed: number, skipped: string[] }} Counts
+ * @typedef {import('./tally.mjs').Result} Result
  */
-
-/** @param {string} path A file or folder. */
-export function testFilesOf(path) {
-  const full = resolve(root, path);
-  if (!statSync(full).isDirectory()) return [relative(root, full)];
-  return readdirSync(full, { encoding: 'utf8', recursive: true })
-    .filter((name) => name.endsWith('.test.ts'))
-    .map((name) => relative(root, join(full, name)))
-    .sort();
-}
 
 /**
  * Ends with a summary line, `N passed, N failed`.
@@ -54,26 +54,48 @@ export async function runTests(files, options) {
   const { COMPILER_FLAGS } = await import(
     new URL('../dist/src/base/io/memory-settings.js', import.meta.url).href
   );
-  /** @type {Counts} */
-  const counts = { passed: 0, failed: 0, skipped: [] };
+  const PATH = buildTestPath();
+  /** @param {string} file @param {Machine} [machine] */
+  const run = (file, machine) => {
+    const path = resolve(root, file);
+    const copy = copies.get(path);
+    const loader = copy === undefined ? [`--import=${LOADER}`] : [RUN_COPY, copy];
+    const command = [process.execPath, ...COMPILER_FLAGS, ...loader, path];
+    const logs = join(
+      root,
+      '.shoal/failed',
+      `${basename(file, '.test.ts')}-${randomUUID().slice(0, 8)}`,
+    );
+    const env = {
+      TAP_TIMEOUT: String(options.timeoutSeconds ?? TIMEOUT_SECONDS),
+      SHOAL_TEST_LOGS: logs,
+      ...options.env,
+    };
+    const name = machine === undefined ? file : `${file} on ${machine.name}`;
+    const argv = machine?.wrap(command, env) ?? command;
+    return runFile(name, argv, logs, { ...options, env: { PATH, ...env } });
+  };
+  /** @type {Result[]} */
+  const results = [];
   for (const machine of options.machines ?? [undefined])
-    await schedule(files, options.jobs, (file) => {
-      const path = resolve(root, file);
-      const copy = copies.get(path);
-      const loader = copy === undefined ? [`--import=${LOADER}`] : [RUN_COPY, copy];
-      const command = [process.execPath, ...COMPILER_FLAGS, ...loader, path];
-      const env = {
-        TAP_TIMEOUT: String(options.timeoutSeconds ?? TIMEOUT_SECONDS),
-        ...options.env,
-      };
-      const name = machine === undefined ? file : `${file} on ${machine.name}`;
-      return runFile(name, machine?.wrap(command, env) ?? command, { ...options, env }, counts);
-    });
-  const { passed, failed, skipped } = counts;
-  for (const line of skipped) process.stdout.write(`skipped: ${line}\n`);
-  const skips = skipped.length > 0 ? `, ${skipped.length} skipped` : '';
-  process.stdout.write(`${passed} passed, ${failed} failed${skips}\n`);
-  return failed === 0 && passed > 0 ? 0 : 1;
+    await schedule(
+      files,
+      options.jobs,
+      async (file) => void results.push(await run(file, machine)),
+    );
+  for (const first of options.mayRepeatLabs ? chooseRepeats(results) : []) {
+    process.stdout.write(`repeating ${first.name} alone\n`);
+    results[results.indexOf(first)] = { ...(await run(first.name)), earlierFailure: first.failure };
+  }
+  addToTally(results);
+  return printSummary(results);
+}
+
+/** @param {readonly Result[]} results */
+function chooseRepeats(results) {
+  const spent = readTally().filter(({ earlierFailure }) => earlierFailure).length;
+  const labs = results.filter(({ name, failed }) => failed > 0 && kindOf(name) === 'lab');
+  return labs.slice(0, Math.max(0, REPEATS_MAX - spent));
 }
 
 /** @type {Set<import('node:child_process').ChildProcess>} */
@@ -91,18 +113,23 @@ function stopFilesAtSignals() {
 /**
  * @param {string} file
  * @param {string[]} command
+ * @param {string} logs The folder into which the file's labs copy their logs.
  * @param {Options} options
- * @param {Counts} counts
+ * @returns {Promise<Result>}
  */
 async function runFile(
   file,
   [program = '', ...args],
+  logs,
   { timeoutSeconds = TIMEOUT_SECONDS, env, isVerbose },
-  counts,
 ) {
   const startMs = performance.now();
   // With extra certificates, Node parses all root certificates at each start. Tests reach no public server.
-  const { NODE_EXTRA_CA_CERTS: _certificates, ...inherited } = process.env;
+  const {
+    NODE_EXTRA_CA_CERTS: _certificates,
+    SHOAL_TEST_TALLY: _tally,
+    ...inherited
+  } = process.env;
   const child = spawn(program, args, {
     cwd: root,
     env: { ...inherited, SHOAL_ACME_DIRECTORY: 'none', ...env },
@@ -113,14 +140,42 @@ async function runFile(
   running.add(child);
   const [lines, [code, signal]] = await Promise.all([linesOf(child.stdout), once(child, 'close')]);
   running.delete(child);
-  const { passed, failed, skipped, failures, isComplete } = summarize(lines);
+  const { passed, failed, skips, failures, isComplete } = readTap(lines);
   if (failed === 0 && (code !== 0 || !isComplete))
-    failures.push(...lines.slice(-10), `ended unexpectedly (exit ${code ?? signal})`);
-  counts.passed += passed;
-  counts.failed += Math.max(failed, Math.min(failures.length, 1));
-  counts.skipped.push(...skipped.map((name) => `${file}: ${name}`));
-  const result = `${failures.length > 0 ? 'FAIL' : 'ok  '} ${file} # time=${Math.round(performance.now() - startMs)}ms`;
-  process.stdout.write(`${[result, ...(isVerbose ? lines : failures)].join('\n    ')}\n`);
+    failures.push(`ended unexpectedly (exit ${code ?? signal})`, ...lines.slice(-10));
+  // tap reports the tests that `--grep` leaves out as skipped.
+  const isStrict = process.env['CI'] === 'true' && env?.['TAP_GREP'] === undefined;
+  const forbidden = skips.filter(({ reason }) => isStrict && reason !== ALLOWED_SKIPS[file]);
+  const failedCount = Math.max(failed, Math.min(failures.length, 1)) + forbidden.length;
+  failures.push(...forbidden.map(({ text }) => `a skip is a failure here: ${text}`));
+  const [failure] = failures;
+  if (failure === undefined) rmSync(logs, { recursive: true, force: true });
+  const heading = `${failure ? 'FAIL' : 'ok  '} ${file} # time=${Math.round(performance.now() - startMs)}ms`;
+  const journals = failure ? lines.filter((line) => /^ *# log: /.test(line)) : [];
+  const shown = [
+    heading,
+    ...(isVerbose ? lines : [...failures, ...journals]),
+    ...readLogEnds(logs),
+  ];
+  process.stdout.write(`${shown.join('\n    ')}\n`);
+  return {
+    name: file,
+    passed,
+    failed: failedCount,
+    skipped: skips.filter((skip) => !forbidden.includes(skip)).map(({ text }) => text),
+    ...(failure && { failure: failure.trim().slice(0, LINE_LENGTH_MAX) }),
+  };
+}
+
+/** @param {string} folder */
+function readLogEnds(folder) {
+  return (existsSync(folder) ? readdirSync(folder) : []).flatMap((name) => {
+    const lines = readFileSync(join(folder, name), 'utf8').trimEnd().split('\n');
+    return [
+      `== the end of ${relative(root, join(folder, name))}`,
+      ...lines.slice(-LOG_LINES_MAX).map((line) => line.slice(0, LINE_LENGTH_MAX)),
+    ];
+  });
 }
 
 /** @param {NodeJS.ReadableStream} input */
@@ -128,33 +183,4 @@ async function linesOf(input) {
   const lines = [];
   for await (const line of createInterface({ input })) lines.push(withSourcePaths(line));
   return lines;
-}
-
-/**
- * Counts the tests of the top level; deeper levels are assertions and subtests.
- *
- * @param {readonly string[]} lines TAP output of a file.
- */
-function summarize(lines) {
-  const isSkip = (/** @type {string} */ line) => / # (SKIP|TODO)/i.test(line);
-  const tests = lines.filter((line) => /^(not )?ok \d/.test(line));
-  const ran = tests.filter((line) => !isSkip(line));
-  const passed = ran.filter((line) => line.startsWith('ok')).length;
-  const plan = lines.find((line) => /^1\.\.\d/.test(line));
-  const skipped = tests.length === 0 && plan !== undefined ? [plan] : tests.filter(isSkip);
-  const failures = [];
-  let isInFailure = false;
-  for (const line of lines) {
-    if (/^ *(not )?ok \d/.test(line)) isInFailure = /^ *not/.test(line) && !isSkip(line);
-    if (isInFailure) failures.push(line);
-    // The diagnostics of a failure are a YAML block that ends with `...`.
-    if (/^ *\.\.\.$/.test(line)) isInFailure = false;
-  }
-  return {
-    passed,
-    failed: ran.length - passed,
-    skipped: skipped.map((line) => line.replace(/^(ok \d+ -|1\.\.0) /, '')),
-    failures,
-    isComplete: plan?.split(' ')[0] === `1..${tests.length}`,
-  };
 }

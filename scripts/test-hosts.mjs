@@ -1,4 +1,4 @@
-// `npm run test:hosts [-- NAME…]`: the matrix of host setups, of which `npm test -- --long` runs only a few.
+// `npm run test:hosts [-- NAME…]`: the matrix of host setups, of which `npm run test:labs` runs only a few.
 import { setup } from './setup.mjs';
 import { runTests } from './tap.mjs';
 

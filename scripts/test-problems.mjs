@@ -1,5 +1,5 @@
 // `npm run test:problems [-- WORD…]` breaks a lab in every way that has a problem code.
-// `npm test -- --long` runs only a few cases.
+// `npm run test:labs` runs only a few cases.
 import { setup } from './setup.mjs';
 import { runTests } from './tap.mjs';
 

@@ -12,6 +12,7 @@ import { packageRoot } from '../../src/base/io/package-root.js';
 import { Lab, type LabUpOptions } from '../../src/cli/lab/lab.js';
 import { formSwarm } from '../../src/cli/lab/swarm.js';
 import { netnsPath } from '../../src/cli/lab/tools.js';
+import { keepLabLogs } from '../support/logs.js';
 import type { LoadOptions, LoadReport } from './programs/http-load.js';
 
 const CONVERGED_MS_MAX = 60_000;
@@ -187,6 +188,7 @@ export async function withLab(
     abort.abort();
     ending ??= (async () => {
       if (keep) return progress(`lab kept: ${lab.dir}`);
+      keepLabLogs(lab.dir);
       await lab.down();
       rmSync(parent, { recursive: true, force: true });
     })();

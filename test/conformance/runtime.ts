@@ -90,9 +90,10 @@ export function runtimeConformance(t: Test, bed: RuntimeBed): void {
   const never = new AbortController().signal;
   setMaxListeners(0, never);
 
-  const needs = (feature: RuntimeFeature) => ({
-    skip: bed.features.has(feature) ? false : `${feature} not supported`,
-  });
+  /** Defines a test for the runtimes that offer a feature. */
+  const testWith = (feature: RuntimeFeature, name: string, body: (t: Test) => Promise<void>) => {
+    if (bed.features.has(feature)) t.test(name, body);
+  };
 
   /** Records events. */
   const watch = (t: Test, runtime: Runtime) => {
@@ -263,7 +264,7 @@ export function runtimeConformance(t: Test, bed: RuntimeBed): void {
     t.match(await exitOf(task.id), { exitCode: 137 });
   });
 
-  t.test('provides the network namespace before the command runs', needs('netns'), async (t) => {
+  testWith('netns', 'provides the network namespace before the command runs', async (t) => {
     const runtime = await bed.open(t);
     const task = sh('readlink /proc/self/ns/net');
     const { netns } = await runtime.prepare(task, never);
@@ -515,7 +516,7 @@ export function runtimeConformance(t: Test, bed: RuntimeBed): void {
     t.match(await exitOf(other.id), { exitCode: 8 }, 'or the requested one');
   });
 
-  t.test('mounts folders, persistent volumes and tmpfs', needs('mounts'), async (t) => {
+  testWith('mounts', 'mounts folders, persistent volumes and tmpfs', async (t) => {
     const runtime = await bed.open(t);
     const folder = mkdtempSync(join(tmpdir(), 'shl-mount-'));
     t.teardown(() => rmSync(folder, { recursive: true }));
@@ -581,9 +582,9 @@ export function runtimeConformance(t: Test, bed: RuntimeBed): void {
     t.equal(stdout, `${soft} ${hard}\n`, 'not the limits of the agent');
   });
 
-  t.test(
+  testWith(
+    'limits',
     'enforces limits of memory and processes, and reports OOM kills',
-    needs('limits'),
     async (t) => {
       const runtime = await bed.open(t);
       const resources = { limits: { memoryBytes: 50_000_000, pids: 30 }, swapBytes: 0 };
@@ -603,7 +604,7 @@ export function runtimeConformance(t: Test, bed: RuntimeBed): void {
     },
   );
 
-  t.test('allocates a terminal', needs('tty'), async (t) => {
+  testWith('tty', 'allocates a terminal', async (t) => {
     const runtime = await bed.open(t);
     const task = sh('test -t 1 && tty && echo both >&2', { container: { tty: true } });
     const { records } = await run(t, runtime, task);
@@ -614,7 +615,7 @@ export function runtimeConformance(t: Test, bed: RuntimeBed): void {
     t.match(records.map((r) => text(r.data)).join(''), /^\/dev\/(pts\/\d+|console)\r\nboth\r\n$/);
   });
 
-  t.test('reports health changes', needs('health'), async (t) => {
+  testWith('health', 'reports health changes', async (t) => {
     const runtime = await bed.open(t);
     const seen: string[] = [];
     let wake = () => {};
@@ -651,7 +652,7 @@ export function runtimeConformance(t: Test, bed: RuntimeBed): void {
     await runtime.stop(task.id, { graceMs });
   });
 
-  t.test('runs further commands inside a task', needs('exec'), async (t) => {
+  testWith('exec', 'runs further commands inside a task', async (t) => {
     const runtime = await bed.open(t);
     const ulimits = [{ name: 'nofile', soft: 500, hard: 600 }];
     const container = { env: ['OWN=1'], hostname: 'box', ulimits };
@@ -707,7 +708,7 @@ export function runtimeConformance(t: Test, bed: RuntimeBed): void {
     t.match(error, { detail: { code: 'RUNTIME_FAILED' } }, 'not in an exited task');
   });
 
-  t.test('reports processes', needs('exec'), async (t) => {
+  testWith('exec', 'reports processes', async (t) => {
     const runtime = await bed.open(t);
     const task = sh(
       'sleep 61 & sleep 62 & i=0; while [ $i -lt 20000 ]; do i=$((i+1)); done; echo ready; wait',

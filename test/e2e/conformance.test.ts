@@ -12,12 +12,10 @@ t.test(
   (t) => assertStatements(t, '--no-classic', 30),
 );
 
-const isFull = process.env['SHOAL_E2E_FULL'] === '1';
-
 /** Takes a minute, with three Docker engines. */
 t.test(
   'the docker CLI works with a classic swarm as documented',
-  { skip: isFull ? (whyNoDockerd() ?? skipUnless('docker')) : 'only with SHOAL_E2E_FULL=1' },
+  { skip: whyNoDockerd() ?? skipUnless('docker') },
   (t) => assertStatements(t, '--only-classic', 15),
 );
 

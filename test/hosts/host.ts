@@ -3,6 +3,7 @@ import { join } from 'node:path';
 import { packageRoot } from '../../src/base/io/package-root.js';
 import { Machine } from '../e2e/support/machine.js';
 import { launch, must, type Running, run, type Teardown, until } from '../e2e/support/process.js';
+import { keepLog } from '../support/logs.js';
 
 /** Programs start slowly on a busy machine. */
 export const START_TIMEOUT_MS = 90_000;
@@ -39,7 +40,9 @@ export class Host {
   /** @param hasCgroups Whether it sees the real host's control groups, which a container engine needs. */
   static async boot(t: Teardown, name: string, hasCgroups = false): Promise<Host> {
     if (hasCgroups) t.teardown(removeCgroups);
-    return new Host(await Machine.boot(t, boot(name, hasCgroups)));
+    const host = new Host(await Machine.boot(t, boot(name, hasCgroups)));
+    t.teardown(() => t.passing?.() === false && keepLog(name, host.outputOf('agent')));
+    return host;
   }
 
   get netnsPath(): string {

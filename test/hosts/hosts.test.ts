@@ -1,7 +1,9 @@
 /** Shoal on hosts as people configure them. `npm run test:hosts` names the setups in SHOAL_TEST_HOSTS. */
+
 import { existsSync } from 'node:fs';
 import t, { type Test } from 'tap';
 import { skipUnless } from '../e2e/support/lab.js';
+import { keepLog } from '../support/logs.js';
 import { type Check, hostChecks, runChecks, swarmChecks, type Traits, works } from './checks.js';
 import { SETUPS, type Setup } from './setups.js';
 import { buildSite, HOST, INSIDE } from './site.js';
@@ -11,7 +13,6 @@ import { startStream } from './traffic.js';
 
 const SHORT_FORM = ['ufw', 'networkd'];
 const PROGRAMS = ['setpriv', 'sysctl', 'pgrep', 'curl', 'dig', 'nft', 'iptables'];
-const LOG_LINES_MAX = 20;
 
 const say = (text: string) => process.stderr.write(`${text}\n`);
 
@@ -93,8 +94,5 @@ async function testSetup(t: Test, name: string, setup: Setup): Promise<void> {
   const hasRouted = inside.outputOf('server').includes('routed');
   report('routing at any moment', hasRouted === traits.isRouter ? [] : [`routed: ${hasRouted}`]);
 
-  if (t.passing()) return;
-  const lines = (firstLog + host.outputOf('agent')).split('\n');
-  const warnings = lines.filter((line) => /"level":"(warn|error)"/.test(line));
-  say(warnings.slice(-LOG_LINES_MAX).join('\n'));
+  if (!t.passing()) keepLog('before-restart', firstLog);
 }

@@ -6,7 +6,9 @@ import { parseArgs } from 'node:util';
 // biome-ignore lint/correctness/useImportExtensions: The file is not compiled from TypeScript.
 import { root } from '../../scripts/setup.mjs';
 // biome-ignore lint/correctness/useImportExtensions: The file is not compiled from TypeScript.
-import { runTests, testFilesOf } from '../../scripts/tap.mjs';
+import { testFilesOf } from '../../scripts/suites.mjs';
+// biome-ignore lint/correctness/useImportExtensions: The file is not compiled from TypeScript.
+import { runTests } from '../../scripts/tap.mjs';
 import { hasTool } from '../e2e/support/process.js';
 import { consoleFile, inGuest } from './machine.js';
 import { fetchKernel, SERIES } from './packages.js';

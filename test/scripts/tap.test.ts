@@ -1,11 +1,11 @@
-import { existsSync } from 'node:fs';
+import { existsSync, readFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { run, until } from '../e2e/support/process.js';
 
 const RUNNER = new URL('../../scripts/tap.mjs', import.meta.url).href;
 const MAIN = `const { runTests } = await import('${RUNNER}');
-process.exitCode = await runTests(process.argv.slice(1), {});`;
+process.exitCode = await runTests(process.argv.slice(1), { mayRepeatLabs: true });`;
 
 t.test('reports every way in which a test file fails', async (t) => {
   const test = (body: string) => `import t from 'tap'; t.test('x', async (t) => { ${body} });`;
@@ -43,4 +43,61 @@ process.kill(process.ppid, 'SIGTERM');`,
   await t.resolves(
     until('the file has stopped', 30_000, () => existsSync(join(folder, 'stopped'))),
   );
+});
+
+const runFiles = (paths: readonly string[], env: Record<string, string>) =>
+  run([process.execPath, '--input-type=module', '-e', MAIN, ...paths], { env, timeoutMs: 120_000 });
+
+t.test('in CI a skip at any level is a failure', async (t) => {
+  const files = {
+    'test.ts': "t.test('outer', { skip: 'needs a' }, async () => {});",
+    'subtest.ts':
+      "t.test('outer', async (t) => t.pass('inner', { skip: 'the kernel has no ifb' }));",
+    'file.ts': "t.plan(0, 'needs c');",
+  };
+  const entries = Object.entries(files).map(([name, text]) => [
+    name,
+    `import t from 'tap'; ${text}`,
+  ]);
+  const folder = t.testdir(Object.fromEntries(entries));
+  const paths = Object.keys(files).map((name) => join(folder, name));
+  t.match(await runFiles(paths, { CI: '' }), {
+    code: 0,
+    stdout: /\n1 passed, 0 failed, 3 skipped\n$/,
+  });
+  t.match(await runFiles(paths, { CI: 'true' }), { code: 1, stdout: /\n1 passed, 3 failed\n$/ });
+});
+
+t.test('a run repeats two labs at most, and shows their first failures with logs', async (t) => {
+  const failsOnce = `import { appendFileSync, readFileSync } from 'node:fs';
+import { keepLog } from ${JSON.stringify(new URL('../support/logs.ts', import.meta.url).href)};
+const runs = process.argv[1] + '.runs';
+appendFileSync(runs, 'x');
+keepLog('node1', 'early\\n' + 'line\\n'.repeat(100) + 'last words\\n');
+console.log(readFileSync(runs).length === 1 ? 'not ok 1 - too slow\\n1..1' : 'ok 1\\n1..1');`;
+  const e2e = { 'a.ts': failsOnce, 'b.ts': failsOnce, 'c.ts': failsOnce };
+  const folder = t.testdir({ test: { e2e, 'unit.ts': failsOnce } });
+  const path = (name: string) => join(folder, 'test', `${name}.ts`);
+  const runCommand = async (...names: string[]) => {
+    const ended = await runFiles(names.map(path), { SHOAL_TEST_TALLY: join(folder, 'tally') });
+    for (const [kept] of ended.stdout.matchAll(/\.shoal\/failed\/[^/]+/g))
+      rmSync(kept, { recursive: true });
+    return ended;
+  };
+  const countRuns = (name: string) => readFileSync(`${path(name)}.runs`).length;
+
+  const first = await runCommand('e2e/a');
+  t.match(first, {
+    code: 0,
+    stdout: /\nrepeated: \S+a.ts: not ok 1 - too slow\n1 passed, 0 failed\n$/,
+  });
+  t.equal(first.stdout.match(/last words/g)?.length, 1, 'only the failed attempt shows its log');
+  t.notMatch(first.stdout, /early/);
+
+  t.match(await runCommand('unit', 'e2e/b', 'e2e/c'), {
+    code: 1,
+    stdout: /\n1 passed, 2 failed\n$/,
+  });
+  t.equal(countRuns('unit'), 1);
+  t.equal(countRuns('e2e/b') + countRuns('e2e/c'), 3);
 });

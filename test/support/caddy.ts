@@ -18,10 +18,10 @@ export interface Caddy {
   readonly keepsWebSockets: boolean;
 }
 
-/** Returns each `caddy` in PATH and the program that SHOAL_TEST_CADDY names, the newest first. */
+/** Returns each `caddy` in PATH, the newest first. */
 export function findCaddies(): Caddy[] {
   const found = spawnSync('which', ['-a', 'caddy'], { encoding: 'utf8' }).stdout.split('\n');
-  const paths = [...found, process.env['SHOAL_TEST_CADDY'] ?? ''].filter((path) => path !== '');
+  const paths = found.filter((path) => path !== '');
   return [...new Set(paths.map((path) => realpathSync(path)))]
     .map((path) => {
       const output = execFileSync(path, ['version'], { encoding: 'utf8' });

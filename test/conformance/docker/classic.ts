@@ -6,6 +6,7 @@ import { DockerEngine, makeRootfs } from '../../../bench/support/docker-engine.j
 import { execute, type Finished } from '../../../bench/support/run.js';
 import { packageRoot } from '../../../src/base/io/package-root.js';
 import { Lab } from '../../../src/cli/lab/lab.js';
+import { keepLabLogs } from '../../support/logs.js';
 import {
   must,
   mustMatch,
@@ -121,6 +122,7 @@ export class ClassicTarget {
   async end(): Promise<void> {
     for (const child of this.#running) child.kill('SIGKILL');
     await Promise.all(this.#engines.map((engine) => engine.remove()));
+    keepLabLogs(this.lab.dir);
     await this.lab.down();
     rmSync(this.#dir, { recursive: true, force: true });
   }

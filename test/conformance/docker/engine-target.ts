@@ -5,6 +5,7 @@ import { DockerEngine, makeRootfs } from '../../../bench/support/docker-engine.j
 import { execute, type Finished } from '../../../bench/support/run.js';
 import { packageRoot } from '../../../src/base/io/package-root.js';
 import { Lab } from '../../../src/cli/lab/lab.js';
+import { keepLabLogs } from '../../support/logs.js';
 import { mustSucceed } from './expect.js';
 
 export const IMAGE = 'shoal-test/busybox:1';
@@ -80,6 +81,7 @@ export class EngineTarget {
     // With live restore, containers outlive a stopped engine.
     await this.engine.start().catch(() => undefined);
     await this.engine.remove();
+    keepLabLogs(this.#lab.dir);
     await this.#lab.down();
     rmSync(this.#dir, { recursive: true, force: true });
   }

@@ -3,6 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { execute, type Finished } from '../../../bench/support/run.js';
 import { Lab } from '../../../src/cli/lab/lab.js';
+import { keepLabLogs } from '../../support/logs.js';
 
 interface TargetNode {
   /** `DOCKER_HOST` of the node. */
@@ -83,6 +84,7 @@ export async function labTarget(shape = { nodes: 3, swarm: false }): Promise<Swa
   const dir = mkdtempSync(join(tmpdir(), 'shoal-conformance-lab-'));
   const lab = new Lab({ dir, prefix: `sc${process.pid % 10_000}` });
   const close = async () => {
+    keepLabLogs(lab.dir);
     await lab.down();
     rmSync(dir, { recursive: true, force: true });
   };

@@ -1,12 +1,13 @@
 import { spawnSync } from 'node:child_process';
-import { cpSync, existsSync, mkdtempSync, readdirSync, rmSync } from 'node:fs';
+import { existsSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { basename, join } from 'node:path';
+import { join } from 'node:path';
 import { builtProgram } from '../../../src/base/io/package-root.js';
 import type { PathStatus } from '../../../src/base/path-status.js';
 import { AgentClient } from '../../../src/cli/client/agent-client.js';
 import { Lab, type LabUpOptions } from '../../../src/cli/lab/lab.js';
 import { statesAtManager } from '../../../src/cli/lab/swarm.js';
+import { keepLabLogs } from '../../support/logs.js';
 import { Netns } from './netns.js';
 import { type Finished, hasTool, must, run, type Teardown, until } from './process.js';
 
@@ -108,6 +109,7 @@ const folders = new Set<string>();
 // Teardowns do not run if the test process is killed by a signal.
 process.on('exit', () => {
   for (const dir of labs) {
+    keepLabLogs(dir);
     spawnSync(process.execPath, [program, 'lab', 'down', '--dir', dir], { stdio: 'ignore' });
   }
   for (const folder of folders) removeFolder(folder);
@@ -140,25 +142,13 @@ export function scratch(t: Teardown): string {
   return folder;
 }
 
-/** Copies the agents' logs to `.shoal/failed`. */
-function keepLogs(dir: string): void {
-  const kept = join(
-    '.shoal',
-    'failed',
-    `${basename(process.argv[1] ?? '', '.test.ts')}-${Date.now()}`,
-  );
-  for (const node of existsSync(dir) ? readdirSync(dir) : [])
-    for (const file of ['agent.log', 'agent.out'])
-      if (existsSync(join(dir, node, file))) cpSync(join(dir, node, file), join(kept, node, file));
-}
-
 /** The folder of a lab that is removed after the test, even if it started only partially. */
 export function labFolder(t: Teardown): string {
   const parent = makeFolder();
   const dir = join(parent, 'lab');
   labs.add(dir);
   t.teardown(async () => {
-    if (t.passing?.() === false) keepLogs(dir);
+    if (t.passing?.() === false) keepLabLogs(dir);
     await new Lab({ dir }).down();
     labs.delete(dir);
     removeFolder(parent);

@@ -18,7 +18,7 @@ export interface Case {
   readonly effects?: readonly ProblemCode[];
   /** The start is on record, although nobody has asked before. */
   readonly hasStart?: true;
-  /** `npm test -- --long` runs it too. */
+  /** `npm run test:labs` runs it too. */
   readonly isQuick?: true;
   /** This node is asked; the default is node1. */
   readonly at?: string;

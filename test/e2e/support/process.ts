@@ -1,4 +1,5 @@
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
+import { keepLog } from '../../support/logs.js';
 
 /** A test, or the file's root test. */
 export type Teardown = { teardown(work: () => unknown): unknown; passing?(): boolean };
@@ -47,7 +48,10 @@ export function cleanEnv(): Record<string, string | undefined> {
 /** Starts a program that is killed after the test. */
 export function start(t: Teardown, argv: readonly string[], options: RunOptions = {}): Running {
   const running = launch(argv, options);
-  t.teardown(() => running.stop('SIGKILL'));
+  t.teardown(() => {
+    if (t.passing?.() === false && argv.includes('agent')) keepLog('agent', running.output());
+    return running.stop('SIGKILL');
+  });
   return running;
 }
 
