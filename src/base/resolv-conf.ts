@@ -24,3 +24,7 @@ export function searchLines(resolvConf: string): string[] {
 export function overlayResolvConf(replaced: string): string {
   return ['nameserver 127.0.0.11', ...searchLines(replaced), 'options ndots:0', ''].join('\n');
 }
+
+/** Names without a dot are tried before the search domains, as in Docker, unless the user sets `ndots`. */
+export const resolverOptions = (options: readonly string[]): readonly string[] =>
+  options.some((one) => one.startsWith('ndots:')) ? options : [...options, 'ndots:0'];

@@ -22,7 +22,12 @@ else {
     concurrency: 8,
     command: (program = '', ...args) => ({ image: TEST_IMAGE, command: [program], args }),
     async open(t: Test) {
-      const config = { socketPath: engine.socket, owner: 'suite', filesDir };
+      const config = {
+        socketPath: engine.socket,
+        owner: 'suite',
+        filesDir,
+        namesDir: `${filesDir}/names`,
+      };
       const runtime = new EngineRuntime({ ...config, prefersLocalImages: true }, silentLogger);
       t.teardown(async () => {
         for (const { id } of await runtime.list()) await runtime.remove(id);

@@ -76,3 +76,6 @@ function isValid(key: string, value: unknown): boolean {
     return false;
   }
 }
+
+/** The folder of the containers' `hosts` and `resolv.conf`, in the data folder. */
+export const NAMES_FOLDER = 'container-names';

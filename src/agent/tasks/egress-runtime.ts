@@ -1,8 +1,13 @@
+import { UNPRIVILEGED_SYSCTLS } from '../../base/network-sysctls.js';
 import type { TaskId } from '../../base/swarm-model.js';
 import type { PreparedTask, Runtime, RuntimeTask } from '../../runtime/index.js';
 import type { Log } from '../host/log.js';
+import { setNamespaceSysctls } from '../host/namespace-sysctls.js';
 import type { HostClient } from '../network/host-client.js';
 import type { EgressTasks } from './egress-tasks.js';
+
+/** Docker 20.10 switches IPv6 off in a namespace that has none of its own IPv6 networks. */
+const SANDBOX_SYSCTLS = { ...UNPRIVILEGED_SYSCTLS, 'net.ipv6.conf.all.disable_ipv6': '0' };
 
 /** Wraps a runtime so that tasks have external connectivity before they start. */
 export class EgressRuntime implements Runtime {
@@ -46,6 +51,8 @@ export class EgressRuntime implements Runtime {
       this.#needsResolver(task.id);
     const network = needsResolver ? 'resolver' : task.network;
     const prepared = await this.#inner.prepare({ ...task, network }, signal, onPull);
+    if (this.kind === 'engine' && prepared.netns !== undefined)
+      setNamespaceSysctls(prepared.netns, SANDBOX_SYSCTLS, task.container.sysctls ?? {});
     const overlayCount = this.#overlayCount(task.id);
     if (prepared.netns === undefined || overlayCount === undefined) return prepared;
     this.#tasks.add(task.id, { netns: prepared.netns, needsResolver });
@@ -88,7 +95,8 @@ export class EgressRuntime implements Runtime {
       this.#tasks.add(id, { netns, needsResolver: this.#needsResolver(id) });
       if (state === 'running') void this.#tasks.started(id);
     }
-    if (this.kind === 'host') this.#tasks.adopt();
+    const own = new Set(known.map(({ id }) => id));
+    this.#tasks.adopt((id) => !own.has(id as TaskId) && this.#overlayCount(id as TaskId) === 0);
     return known;
   }
 
@@ -107,8 +115,7 @@ export class EgressRuntime implements Runtime {
     return this.#inner.close();
   }
 
-  /** An engine replaces the name servers on the host's loopback by itself. */
   #needsResolver(id: TaskId): boolean {
-    return this.kind === 'host' && this.#overlayCount(id) === 0 && this.#tasks.hasLocalUpstream;
+    return this.#overlayCount(id) === 0 && this.#tasks.hasLocalUpstream;
   }
 }

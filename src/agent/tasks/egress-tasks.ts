@@ -60,9 +60,14 @@ export class EgressTasks {
     this.#deps.reach.add(id, netns);
   }
 
-  /** Closes the resolvers of the previous agent whose tasks have not been added and started. */
-  adopt(): void {
-    for (const id of this.#resolvers.keys()) if (!this.#running.has(id)) this.stopped(id);
+  /**
+   * Closes the resolvers of the previous agent whose tasks have not been added and started.
+   *
+   * @param isAwaited Whether another runtime may still report the task.
+   */
+  adopt(isAwaited: (id: string) => boolean = () => false): void {
+    for (const id of this.#resolvers.keys())
+      if (!this.#running.has(id) && !isAwaited(id)) this.stopped(id);
   }
 
   /** Readies a task that is about to start. @throws Error if its label `shoal.reach` cannot be enforced. */
@@ -76,9 +81,11 @@ export class EgressTasks {
     const task = this.#tasks.get(id);
     if (task === undefined) return;
     this.#running.add(id);
-    if (!task.needsResolver || this.#resolvers.has(id)) return;
+    if (!task.needsResolver) return;
     const netnsId = currentIdentityOf(task.netns);
-    if (netnsId === undefined) return;
+    const before = this.#resolvers.get(id);
+    if (netnsId === undefined || netnsId === before) return;
+    if (before !== undefined) this.#deps.data.set('resolvers', before, undefined);
     this.#resolvers.set(id, netnsId);
     this.#deps.data.set('resolvers', netnsId, {
       netns: task.netns,

@@ -10,7 +10,7 @@ import {
 import type { AgentConfig } from '../host/config.js';
 import type { Engine } from '../host/engine.js';
 import type { StaticFacts } from '../host/facts.js';
-import { SERVICE_FOLDER } from '../host/locations.js';
+import { NAMES_FOLDER, SERVICE_FOLDER } from '../host/locations.js';
 import type { Log } from '../host/log.js';
 import { privatePaths } from './private-paths.js';
 
@@ -81,6 +81,7 @@ export class Runtimes {
         socketPath,
         owner: facts.id,
         filesDir,
+        namesDir: join(config.dataDir, NAMES_FOLDER),
         prefersLocalImages,
         imagePeers,
       };

@@ -39,7 +39,13 @@ t.test('runs tasks in a real engine', { skip, timeout: 180_000 }, async (t) => {
   // A tmpfs that the engine sees too, although it runs in another mount namespace.
   const filesDir = mkdtempSync('/dev/shm/shoal-files-');
   t.teardown(() => rmSync(filesDir, { recursive: true, force: true }));
-  const config = { socketPath: engine.socket, owner: 'o1', filesDir, prefersLocalImages: true };
+  const config = {
+    socketPath: engine.socket,
+    owner: 'o1',
+    filesDir,
+    namesDir: `${filesDir}/names`,
+    prefersLocalImages: true,
+  };
   let runtime = new EngineRuntime(config, log);
   t.teardown(() => runtime.close());
   const events: RuntimeEvent[] = [];

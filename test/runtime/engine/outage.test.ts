@@ -24,7 +24,13 @@ const task = {
 
 async function openRuntime(t: Test, engine: FakeEngine): Promise<EngineRuntime> {
   const { socketPath, dir } = engine;
-  const config = { socketPath, owner: 'o', filesDir: `${dir}/files`, prefersLocalImages: true };
+  const config = {
+    socketPath,
+    owner: 'o',
+    filesDir: `${dir}/files`,
+    namesDir: `${dir}/names`,
+    prefersLocalImages: true,
+  };
   const runtime = new EngineRuntime(config, silentLogger);
   t.teardown(async () => {
     await runtime.close();

@@ -26,7 +26,7 @@ t.test('identifies the process of a sandbox by its command line', async (t) => {
     else {
       const isRunning = started.has(ref);
       const State = { Status: isRunning ? 'running' : 'created', Pid: isRunning ? pid : 0 };
-      response.write(JSON.stringify({ Id: ref, State, Config: {} }));
+      response.write(JSON.stringify({ Id: ref, State, Config: { Hostname: 'web' } }));
     }
     response.end();
   });
@@ -38,7 +38,7 @@ t.test('identifies the process of a sandbox by its command line', async (t) => {
     server.close();
   });
 
-  const sandbox = { pid, netns: `/proc/${pid}/ns/net` };
+  const sandbox = { pid, netns: `/proc/${pid}/ns/net`, hostname: 'web' };
   t.equal(await findSandbox(client, 'a', '1000'), undefined, 'not started');
   t.strictSame(await startSandbox(client, 'a', '1000'), sandbox);
   t.strictSame(await findSandbox(client, 'a', '1000'), sandbox);

@@ -1,10 +1,11 @@
 import t from 'tap';
+import { resolvConfOf } from '../../../src/runtime/core/name-files.js';
 import type { RuntimeTask } from '../../../src/runtime/core/runtime.js';
 import { capabilitiesOf } from '../../../src/runtime/host/core/capabilities.js';
 import { cgroupLayoutOf, cgroupPlanOf } from '../../../src/runtime/host/core/cgroups.js';
 import { signalOf } from '../../../src/runtime/host/core/linux.js';
 import { logOptionsOf } from '../../../src/runtime/host/core/log-options.js';
-import { environmentOf, resolvConfOf } from '../../../src/runtime/host/core/task-plan.js';
+import { environmentOf } from '../../../src/runtime/host/core/task-plan.js';
 import { usageOf } from '../../../src/runtime/host/core/usage.js';
 import { identityOf } from '../../../src/runtime/host/core/users.js';
 import { decodePlan, encodePlan, type PlanRecord } from '../../../src/runtime/host/wire/plan.js';

@@ -53,6 +53,7 @@ export class EngineClient {
   readonly #socket: EngineSocket;
   readonly #agent: Agent;
   #version: Promise<string> | undefined;
+  #isPodman = false;
 
   constructor(socket: EngineSocket) {
     this.#socket = socket;
@@ -120,9 +121,16 @@ export class EngineClient {
     }
   }
 
+  /** @throws EngineError */
+  async isPodman(): Promise<boolean> {
+    await this.apiVersion();
+    return this.#isPodman;
+  }
+
   async #askVersion(signal: AbortSignal): Promise<string> {
     const answer = await this.#request('/_ping', { path: '/_ping' }, signal);
     await textOf(answer, signal, CALL_MS_MAX);
+    this.#isPodman = answer.headers['libpod-api-version'] !== undefined;
     const offered = String(answer.headers['api-version'] ?? '1.41');
     return minorVersion(offered) < minorVersion(NEWEST_VERSION) ? offered : NEWEST_VERSION;
   }

@@ -20,6 +20,7 @@ import { failed, notFound, RuntimeError } from '../../core/runtime-error.js';
 import {
   containerJson,
   OWNER_LABEL,
+  podmanJson,
   SANDBOX_LABEL,
   sandboxJson,
   TASK_LABEL,
@@ -45,6 +46,7 @@ import { EngineClient, EngineError, type EngineSocket, WORK_MS_MAX } from './eng
 import { EngineEvents } from './engine-events.js';
 import { readLog } from './engine-log.js';
 import { type ImagePeers, Images, SANDBOX_IMAGE } from './images.js';
+import { NameFiles } from './name-files.js';
 import { handleMissingFields } from './old-engine.js';
 import { findSandbox, type Sandbox, startSandbox } from './sandbox.js';
 import { TaskFiles } from './task-files.js';
@@ -66,6 +68,8 @@ export interface EngineRuntimeConfig {
   readonly owner: string;
   /** Folder for secrets and configs; the engine must see it at the same path. */
   readonly filesDir: string;
+  /** Folder for the containers' `hosts` and `resolv.conf`. */
+  readonly namesDir: string;
   /** Skips the pull of images that are present. */
   readonly prefersLocalImages?: boolean;
   readonly imagePeers?: ImagePeers | undefined;
@@ -93,6 +97,7 @@ export class EngineRuntime implements Runtime {
   readonly #client: EngineClient;
   readonly #images: Images;
   readonly #files: TaskFiles;
+  readonly #names: NameFiles;
   readonly #events: EngineEvents;
   readonly #creations = new WorkSlots(CREATIONS_MAX, CREATION_SLOT_MS);
   readonly #listeners = new Set<(event: RuntimeEvent) => void>();
@@ -106,6 +111,7 @@ export class EngineRuntime implements Runtime {
     this.#client = new EngineClient(config.socketPath);
     this.#images = new Images(this.#client, config, log);
     this.#files = new TaskFiles(config.filesDir);
+    this.#names = new NameFiles(config.namesDir);
     this.#events = new EngineEvents(this.#client, {
       onConnected: () => this.#refreshAll(),
       onEvent: ({ action, attributes }) => {
@@ -192,6 +198,7 @@ export class EngineRuntime implements Runtime {
           await this.#delete(containerId);
       }
       await this.#files.remove(id);
+      await this.#names.remove(sandboxName(id));
       this.#reported.delete(id);
     });
   }
@@ -295,9 +302,19 @@ export class EngineRuntime implements Runtime {
       const json = containerJson(task, this.#config.owner, undefined, files);
       return { containerId: existing ?? (await this.#createTask(task, json, signal)) };
     }
-    const containerId = existing ?? (await this.#createInSandbox(task, files, signal));
-    const { netns } = await this.#sandbox(task, containerId, signal);
-    return { containerId, netns };
+    const { mounts = [], readOnly } = task.container;
+    const taken = [...mounts, ...files].map(({ target }) => target);
+    const names = await this.#names.create(sandboxName(task.id), taken, readOnly !== true);
+    const containerId =
+      existing ??
+      (await this.#createInSandbox(task, [...files, ...names], signal).catch((error: Error) => {
+        if (!error.message.includes(this.#names.root)) throw error;
+        this.#log.warn({ folder: this.#names.root }, 'engine cannot see the name files');
+        return this.#createInSandbox(task, files, signal);
+      }));
+    const sandbox = await this.#sandbox(task, containerId, signal);
+    await this.#names.write(sandboxName(task.id), task, sandbox);
+    return { containerId, netns: sandbox.netns };
   }
 
   async #start(id: TaskId): Promise<RunningTask> {
@@ -332,14 +349,10 @@ export class EngineRuntime implements Runtime {
     signal: AbortSignal,
   ): Promise<string> {
     const json = containerJson(task, this.#config.owner, sandboxName(task.id), files);
-    try {
-      return await this.#createTask(task, json, signal);
-    } catch (error) {
-      // Podman requires the sandbox to exist.
-      if (!(error instanceof EngineError && [404, 500].includes(error.status))) throw error;
-      await this.#sandbox(task, task.id, signal);
-      return await this.#createTask(task, json, signal);
-    }
+    if (!(await this.#client.isPodman())) return this.#createTask(task, json, signal);
+    // Podman requires the sandbox to exist.
+    const { hostname } = await this.#sandbox(task, task.id, signal);
+    return this.#createTask(task, podmanJson(json, hostname, task.container.sysctls), signal);
   }
 
   async #createTask(task: RuntimeTask, json: unknown, signal: AbortSignal): Promise<string> {

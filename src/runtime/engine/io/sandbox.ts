@@ -12,6 +12,8 @@ export interface Sandbox {
   readonly pid: number;
   /** Path of the network namespace. */
   readonly netns: string;
+  /** The host name with its domain. */
+  readonly hostname: string;
 }
 
 /**
@@ -50,9 +52,12 @@ export async function findSandbox(
     });
   const pid = inspected?.State.Pid ?? 0;
   if (pid === 0) return undefined;
+  const hostname = [inspected?.Config.Hostname, inspected?.Config.Domainname]
+    .filter(Boolean)
+    .join('.');
   for (let polls = 0; polls < EXEC_POLLS_MAX; polls++) {
     const command = await readFile(`/proc/${pid}/cmdline`, 'utf8').catch(() => '');
-    if (command.split('\0').includes(token)) return { pid, netns: `/proc/${pid}/ns/net` };
+    if (command.split('\0').includes(token)) return { pid, netns: `/proc/${pid}/ns/net`, hostname };
     await delay(EXEC_POLL_MS);
   }
   return undefined;

@@ -1,3 +1,9 @@
+import {
+  isNetworkSysctl,
+  type Sysctls,
+  UNPRIVILEGED_SYSCTLS,
+} from '../../../base/network-sysctls.js';
+import { resolverOptions } from '../../../base/resolv-conf.js';
 import type { ContainerSpec, HealthConfig, Mount, Resources } from '../../../base/service-model.js';
 import type { RuntimeTask } from '../../core/runtime.js';
 
@@ -11,10 +17,11 @@ export const SWARM_TASK_LABEL = 'com.docker.swarm.task.id';
 
 type Json = Readonly<Record<string, unknown>>;
 
-/** A secret or config: its file on the host and its path in the container. */
+/** A secret, config or name file: its file on the host and its path in the container. */
 export interface TaskFile {
   readonly source: string;
   readonly target: string;
+  readonly isWritable?: boolean;
 }
 
 const NS_PER_MS = 1e6;
@@ -31,7 +38,7 @@ export function containerJson(
   files: readonly TaskFile[],
 ): Json {
   const { container: spec, resources } = task;
-  // Host name, /etc/hosts and DNS settings come from the sandbox; the engine rejects them on a container that joins it.
+  // Docker rejects a host name, hosts and DNS settings on a container that joins a sandbox.
   const isHost = sandbox === undefined;
   return compact({
     Image: spec.image,
@@ -49,7 +56,7 @@ export function containerJson(
     HostConfig: compact({
       NetworkMode: isHost ? 'host' : `container:${sandbox}`,
       ...(isHost ? namesJson(task, undefined) : {}),
-      Sysctls: sysctls(spec, (name) => isHost || !isNetwork(name)),
+      Sysctls: sysctls(spec, (name) => isHost || !isNetworkSysctl(name)),
       ...limitsJson(resources),
       Mounts: [
         ...(spec.mounts ?? []).filter((one) => !hasTmpfsOptions(one)).map(mountJson),
@@ -79,6 +86,19 @@ export function containerJson(
 }
 
 /**
+ * Adapts the request for a container that joins a sandbox to podman, which does not pass the sandbox's host name on, and
+ * writes its own default sysctls into the shared namespace at each start.
+ */
+export function podmanJson(json: Json, hostname: string, asked: Sysctls | undefined): Json {
+  const all = { ...UNPRIVILEGED_SYSCTLS, ...asked };
+  return {
+    ...json,
+    Hostname: hostname,
+    HostConfig: { ...(json['HostConfig'] as Json), Sysctls: all },
+  };
+}
+
+/**
  * Body of `POST /containers/create` for the sandbox of a task.
  *
  * @param hostname The container inherits it, and its line in `/etc/hosts`.
@@ -98,7 +118,7 @@ export function sandboxJson(
     HostConfig: compact({
       NetworkMode: 'none',
       ...namesJson(task, hostname),
-      Sysctls: sysctls(task.container, isNetwork),
+      Sysctls: sysctls(task.container, isNetworkSysctl),
       ReadonlyRootfs: true,
       CapDrop: ['ALL'],
       SecurityOpt: ['no-new-privileges'],
@@ -108,7 +128,8 @@ export function sandboxJson(
 }
 
 /**
- * Options for `/etc/hosts` and `/etc/resolv.conf`.
+ * Options for the engine's own `/etc/hosts` and `/etc/resolv.conf`. A task uses those files on the host's network, and
+ * where the engine cannot see the agent's.
  *
  * @param hostname The engine adds it to `/etc/hosts` only on its own networks; `undefined`: the host's.
  */
@@ -128,10 +149,6 @@ function namesJson({ container, network, hosts }: RuntimeTask, hostname: string 
     ],
   };
 }
-
-/** Names without a dot are tried before the search domains, as in Docker, unless the user sets `ndots`. */
-export const resolverOptions = (options: readonly string[]): readonly string[] =>
-  options.some((one) => one.startsWith('ndots:')) ? options : [...options, 'ndots:0'];
 
 /** Fields of `HostConfig` that a task's sandbox gets, as `docker inspect` of its container shows them. */
 export const requestedOfSandbox = ({ dns, hosts, sysctls }: ContainerSpec): Json =>
@@ -155,8 +172,6 @@ function hostEntries(line: string): string[] {
   const [address = '', ...names] = line.trim().split(/\s+/);
   return names.map((name) => `${name}:${address}`);
 }
-
-const isNetwork = (name: string) => name.startsWith('net.');
 
 function sysctls(spec: ContainerSpec, isIncluded: (name: string) => boolean): Json | undefined {
   const kept = Object.entries(spec.sysctls ?? {}).filter(([name]) => isIncluded(name));
@@ -254,11 +269,11 @@ function mountJson(mount: Mount): Json {
   });
 }
 
-const fileJson = ({ source, target }: TaskFile): Json => ({
+export const fileJson = ({ source, target, isWritable }: TaskFile): Json => ({
   Type: 'bind',
   Source: source,
   Target: target,
-  ReadOnly: true,
+  ReadOnly: isWritable !== true,
 });
 
 /** Converts `Privileges` of a service to `SecurityOpt` of a container. */

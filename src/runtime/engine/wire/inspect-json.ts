@@ -33,6 +33,8 @@ export const inspectJson = z.object({
       .record(z.string(), z.string())
       .nullish()
       .transform((labels) => labels ?? {}),
+    Hostname: z.string().optional(),
+    Domainname: z.string().optional(),
     Tty: z.boolean().default(false),
     StopSignal: z.string().optional(),
   }),

@@ -1,4 +1,6 @@
-import { ownNames, resolverOptions, SANDBOX_LABEL } from './container-json.js';
+import { isNetworkSysctl } from '../../../base/network-sysctls.js';
+import { resolverOptions } from '../../../base/resolv-conf.js';
+import { ownNames, SANDBOX_LABEL } from './container-json.js';
 
 type Json = Readonly<Record<string, unknown>>;
 
@@ -34,8 +36,6 @@ const objectOf = (value: unknown): Json =>
 const textsOf = (value: unknown): string[] =>
   Array.isArray(value) ? value.filter((one): one is string => typeof one === 'string') : [];
 
-const isNetwork = (name: string) => name.startsWith('net.');
-
 /**
  * Splits the body of `POST /containers/create`.
  *
@@ -54,7 +54,7 @@ export function splitCreate(
     Object.entries(requested).filter(([name]) => !isOverlay(name)),
   );
   const sysctls = Object.entries(objectOf(host['Sysctls']));
-  const own = sysctls.filter(([name]) => !isNetwork(name));
+  const own = sysctls.filter(([name]) => !isNetworkSysctl(name));
   const container = {
     ...without(config, SANDBOX_KEYS.config),
     HostConfig: {
@@ -78,7 +78,9 @@ export function userSandboxJson(
   { config, host }: SandboxOptions,
   of: { readonly id: string; readonly owner: string; readonly image: string },
 ): Json {
-  const sysctls = Object.entries(objectOf(host['Sysctls'])).filter(([name]) => isNetwork(name));
+  const sysctls = Object.entries(objectOf(host['Sysctls'])).filter(([name]) =>
+    isNetworkSysctl(name),
+  );
   return {
     Image: of.image,
     // Identifies the process in /proc even if its PID is reused.

@@ -1,5 +1,4 @@
 import type { DescriptorLimits } from '../../../base/descriptor-limits.js';
-import { searchLines } from '../../../base/resolv-conf.js';
 import type { ContainerSpec } from '../../../base/service-model.js';
 import type { RuntimeTask } from '../../core/runtime.js';
 import { rejected } from '../../core/runtime-error.js';
@@ -229,50 +228,4 @@ function checkPrivileges(privileges: ContainerSpec['privileges']): void {
   }
   const credentials = privileges['CredentialSpec'];
   if (credentials) throw rejected('credential specs are only supported on Windows');
-}
-
-const HOSTS = `127.0.0.1\tlocalhost
-::1\tlocalhost ip6-localhost ip6-loopback
-fe00::0\tip6-localnet
-ff00::0\tip6-mcastprefix
-ff02::1\tip6-allnodes
-ff02::2\tip6-allrouters
-`;
-
-export function hostsTextOf(task: RuntimeTask, hostname: string): string {
-  const own = task.hosts.map(
-    ({ address, name }) => `${address}\t${name === '' ? hostname : name}\n`,
-  );
-  const extra = (task.container.hosts ?? []).map((line) => {
-    const [address = '', ...names] = line.trim().split(/\s+/);
-    if (!/^[0-9a-fA-F:.]+$/.test(address) || names.length === 0) {
-      throw rejected(`invalid hosts entry: ${line}`);
-    }
-    return `${address}\t${names.join(' ')}\n`;
-  });
-  return HOSTS + [...extra, ...own].join('');
-}
-
-/** @param hostConf The host's `/etc/resolv.conf`. */
-export function resolvConfOf(task: RuntimeTask, hostConf: string): string {
-  const dns = task.container.dns ?? {};
-  const hostLines = (keyword: string) =>
-    hostConf.split('\n').filter((line) => line.startsWith(`${keyword} `));
-  for (const text of [...(dns.nameservers ?? []), ...(dns.search ?? []), ...(dns.options ?? [])]) {
-    if (!/^[^\s#;]+$/.test(text)) throw rejected(`invalid dns setting: ${text}`);
-  }
-  const servers =
-    task.network === 'resolver'
-      ? ['nameserver 127.0.0.11']
-      : dns.nameservers?.length
-        ? dns.nameservers.map((server) => `nameserver ${server}`)
-        : hostLines('nameserver');
-  const search = dns.search?.length ? [`search ${dns.search.join(' ')}`] : searchLines(hostConf);
-  const options = [
-    ...(dns.options ?? []),
-    ...(task.network === 'resolver' && !dns.options?.some((o) => o.startsWith('ndots:'))
-      ? ['ndots:0']
-      : []),
-  ];
-  return `${[...servers, ...search, ...(options.length > 0 ? [`options ${options.join(' ')}`] : [])].join('\n')}\n`;
 }

@@ -1,3 +1,4 @@
+import { sysctlPath, UNPRIVILEGED_SYSCTLS } from '../../../base/network-sysctls.js';
 import type { Mount } from '../../../base/service-model.js';
 import type { RuntimeTask } from '../../core/runtime.js';
 import { failed, rejected } from '../../core/runtime-error.js';
@@ -347,9 +348,8 @@ const IPC_SYSCTLS = new Set([
 
 function sysctls(plan: ViewPlan, task: RuntimeTask): void {
   if (task.network !== 'host') {
-    // Within its own namespace a task may use low ports and ping without privileges, as in Docker.
-    plan.step('w', '/proc/sys/net/ipv4/ip_unprivileged_port_start', '0', 'optional');
-    plan.step('w', '/proc/sys/net/ipv4/ping_group_range', '0 2147483647', 'optional');
+    for (const [name, value] of Object.entries(UNPRIVILEGED_SYSCTLS))
+      plan.step('w', sysctlPath(name), value, 'optional');
   }
   for (const [name, value] of Object.entries(task.container.sysctls ?? {})) {
     const isNet = name.startsWith('net.');

@@ -8,6 +8,7 @@ import type { DescriptorLimits } from '../../../base/descriptor-limits.js';
 import type { Logger } from '../../../base/logger.js';
 import type { Health } from '../../../base/service-model.js';
 import type { TaskId } from '../../../base/swarm-model.js';
+import { hostsTextOf, resolvConfOf } from '../../core/name-files.js';
 import type {
   ExecProcess,
   ExecSpec,
@@ -27,7 +28,7 @@ import type {
 import { failed, notFound, rejected } from '../../core/runtime-error.js';
 import { type CgroupLayout, cgroupPlanOf } from '../core/cgroups.js';
 import { signalOf } from '../core/linux.js';
-import { hostsTextOf, resolvConfOf, taskPlanOf } from '../core/task-plan.js';
+import { taskPlanOf } from '../core/task-plan.js';
 import { usageOf } from '../core/usage.js';
 import type { HiddenPaths } from '../core/view.js';
 import { encodePlan } from '../wire/plan.js';

@@ -1,0 +1,88 @@
+import { execFile } from 'node:child_process';
+import { existsSync } from 'node:fs';
+import { appendFile, chmod, mkdir, readFile, rm, writeFile } from 'node:fs/promises';
+import { join, resolve } from 'node:path';
+import { promisify } from 'node:util';
+import { hostsTextOf, type NameSettings, resolvConfOf } from '../../core/name-files.js';
+import { rejected } from '../../core/runtime-error.js';
+import { ownNames, type TaskFile } from '../wire/container-json.js';
+import type { Sandbox } from './sandbox.js';
+
+const HOST_GATEWAY = 'host-gateway';
+
+/**
+ * Keeps `/etc/hosts` and `/etc/resolv.conf` of the containers in sandboxes. An engine takes a sandbox for a container
+ * without a network, and podman gives such a one no names. The files are on disk, because containers may write to them.
+ */
+export class NameFiles {
+  readonly root: string;
+
+  constructor(root: string) {
+    this.root = resolve(root);
+  }
+
+  /**
+   * Creates the missing files of a sandbox, empty.
+   *
+   * @param taken The targets of the container's own mounts, which win.
+   * @returns The files to mount.
+   */
+  async create(name: string, taken: readonly string[], isWritable: boolean): Promise<TaskFile[]> {
+    const folder = join(this.root, name);
+    await mkdir(folder, { recursive: true, mode: 0o711 });
+    const files = ['hosts', 'resolv.conf'].map((file) => ({
+      source: join(folder, file),
+      target: `/etc/${file}`,
+      isWritable,
+    }));
+    for (const { source } of files) {
+      await appendFile(source, '');
+      await chmod(source, 0o644);
+    }
+    // Engines do not label the sources of `Mounts`. A policy that lacks this type confines no container.
+    if (existsSync('/sys/fs/selinux/enforce'))
+      await promisify(execFile)('chcon', ['-R', '-t', 'container_file_t', folder]).catch(() => {});
+    return files.filter(({ target }) => !taken.some((one) => resolve('/', one) === target));
+  }
+
+  /** Writes in place, because a mount follows the inode. @throws RuntimeError `RUNTIME_REJECTED` */
+  async write(name: string, settings: NameSettings, sandbox: Sandbox): Promise<void> {
+    const hosts = await extraHosts(settings.container.hosts ?? [], sandbox);
+    const own = ownNames(sandbox.hostname).join(' ');
+    const hostConf = await readOptional('/etc/resolv.conf');
+    const folder = join(this.root, name);
+    await writeFile(join(folder, 'hosts'), hostsTextOf({ ...settings, container: { hosts } }, own));
+    await writeFile(join(folder, 'resolv.conf'), resolvConfOf(settings, hostConf));
+  }
+
+  async remove(name: string): Promise<void> {
+    await rm(join(this.root, name), { recursive: true, force: true });
+  }
+}
+
+const readOptional = (path: string) => readFile(path, 'utf8').catch(() => '');
+const splitWords = (line: string) => line.trim().split(/\s+/);
+
+/** Only Shoal's own program runs in a sandbox, so no symbolic link can redirect this path. */
+const engineHostsPath = ({ pid }: Sandbox) => `/proc/${pid}/root/etc/hosts`;
+
+/** Returns one line for each name. The address of `host-gateway` is a setting of the engine, which the sandbox shows. */
+async function extraHosts(lines: readonly string[], sandbox: Sandbox): Promise<string[]> {
+  const known = new Map<string, string[]>();
+  for (const line of (await readOptional(engineHostsPath(sandbox))).split('\n')) {
+    const [address = '', ...names] = splitWords(line);
+    for (const name of names) {
+      if (!known.has(name)) known.set(name, []);
+      known.get(name)?.push(address);
+    }
+  }
+  return lines.map(splitWords).flatMap(([address, ...names]) =>
+    names.flatMap((name) => {
+      const addresses = address === HOST_GATEWAY ? known.get(name) : [address];
+      if (addresses === undefined)
+        throw rejected(`the engine has no address for ${HOST_GATEWAY}: give ${name} an address`);
+      if (address === HOST_GATEWAY) known.set(name, []);
+      return addresses.map((one) => `${one} ${name}`);
+    }),
+  );
+}
