@@ -124,7 +124,7 @@ export class Suite {
         await this.#exec(task, 'get store && get web');
       for (const { address } of this.#options.hosts) await this.#fetchSecurely(address, '/');
     });
-    await this.#retry('the swarm is healthy', () => this.sh('shoal status --ignore-warnings'));
+    await this.sh(`shoal status --wait --brief --ignore-warnings --timeout ${this.#waitSeconds}s`);
     await this.#checkVisitors(t);
     await this.#checkTasks(t);
     t.match(this.#pebble.count(), { certificates: 1 }, 'the first certificate still serves');
