@@ -2,7 +2,8 @@
 import { symlinkSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { addNode } from '../../scripts/package/tree.js';
+// biome-ignore lint/correctness/useImportExtensions: The file is not compiled from TypeScript.
+import { addNode } from '../../scripts/package/tree.mjs';
 import { scratch, skipUnless } from '../e2e/support/lab.js';
 import { must, type Teardown } from '../e2e/support/process.js';
 import { SshHosts } from '../e2e/support/ssh-hosts.js';
