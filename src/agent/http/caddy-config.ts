@@ -10,6 +10,8 @@ import type { ServedSite } from './served-sites.js';
 const NS_PER_SECOND = 1e9;
 /** A client has this long from its connection to its first request, if a reload falls between them. */
 const HANDSHAKE_NS = 2 * NS_PER_SECOND;
+/** The default up to Caddy 2.11.4. Later versions would refuse large cookies, from 16 KiB on. */
+const HEADER_BYTES_MAX = 1 << 20;
 const MARKER_PORT_BASE = 2000;
 /** A token is base64url (RFC 8555 §8.3), so the answer cannot echo other text. */
 const CHALLENGE_PATTERN = '^/\\.well-known/acme-challenge/([A-Za-z0-9_-]+)$';
@@ -121,6 +123,7 @@ function server(port: number, marker: string | undefined, routes: readonly Json[
     protocols: port === PROXY_PORTS.https ? ['h1', 'h2'] : ['h1'],
     automatic_https: { disable: true },
     read_header_timeout: 30 * NS_PER_SECOND,
+    max_header_bytes: HEADER_BYTES_MAX,
     routes: [...(marker ? [CLOSE_WHEN_OLD] : []), ...routes, rest],
   };
 }

@@ -55,6 +55,8 @@ export class CaddyTask {
   #unsettledSinceMs: number | undefined;
   #loaded: string | undefined;
   #isGraceful = true;
+  /** False while the file may be an earlier agent's, with certificates that were never on the disk. */
+  #ownsConfig = false;
   #last = Promise.resolve();
   #state: 'open' | 'closed' | 'detached' = 'open';
 
@@ -149,7 +151,8 @@ export class CaddyTask {
     const { services, certificates, cluster, tasks } = assignments();
     // The node of a task that drains has already lost the certificates.
     const isWanted = tasks.some((task) => task.id === id && shouldRunProxy(task));
-    if (!isWanted || (!isConfirmed() && files.hasConfig(id))) return;
+    if (!isWanted || (!this.#ownsConfig && !isConfirmed() && files.hasConfig(id))) return;
+    this.#ownsConfig = true;
     const sites = listServedSites(services, certificates);
     const { ports = this.#task.ports } = services.find((one) => one.id === serviceId) ?? {};
     const https = [...ports, ...this.#task.ports].find(

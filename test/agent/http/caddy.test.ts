@@ -103,6 +103,8 @@ for (const caddy of skip ? [] : findCaddies())
       status: 308,
       location: 'https://shop.test/a?b={env.HOME}',
     });
+    const cookie = `Cookie: a=${'b'.repeat(50_000)}`;
+    t.equal((await get('http://shop.test', '-H', cookie)).status, 308, 'large headers are read');
     const challenge = 'http://shop.test/.well-known/acme-challenge';
     t.equal((await get(`${challenge}/a-B_9`)).body, 'a-B_9.th-umb_1');
     for (const token of ['%3Cb%3E', '{env.HOME}', 'a/b', 'a%0A'])
