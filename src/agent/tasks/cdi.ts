@@ -16,6 +16,9 @@ export interface CdiDevice {
   readonly needsEngine: boolean;
 }
 
+/** The nearest to CDI's `none` among the permissions of `--device`: the file exists, but cannot be read or written. */
+export const NO_ACCESS = 'm';
+
 const path = z.string().startsWith('/');
 const listOf = <Entry extends z.ZodType>(entry: Entry) =>
   z
@@ -31,7 +34,7 @@ const editsSchema = z.looseObject({
       hostPath: path.optional(),
       permissions: z
         .string()
-        .regex(/^[rwm]{0,3}$/)
+        .regex(/^(none|[rwm]{0,3})$/, 'it must be letters of rwm, or none')
         .optional(),
     }),
   ),
@@ -58,7 +61,7 @@ type Edits = z.output<typeof editsSchema>;
 const listNodes = (edits: Edits | null | undefined): DeviceMapping[] =>
   (edits?.deviceNodes ?? []).map(({ path: target, hostPath = target, permissions }) => ({
     ...{ source: hostPath, target },
-    permissions: permissions || 'rwm',
+    permissions: permissions === 'none' ? NO_ACCESS : permissions || 'rwm',
   }));
 
 const isBind = ({ hostPath, type }: Edits['mounts'][number]) =>

@@ -3,6 +3,7 @@ import { join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import { isOfKind, NAMED_DEVICES_MAX } from '../../base/devices.js';
 import type { NodeDevices } from '../../base/swarm-model.js';
+import { decodeText } from '../../base/text-encoding.js';
 import type { Log } from '../host/log.js';
 import { type CdiDevice, groupUnits, readCdiDevices } from './cdi.js';
 
@@ -135,7 +136,7 @@ export class DeviceWatch {
     const files = new Map<string, CdiFile>();
     for (const folder of this.#options.cdiFolders) {
       const names = (await readdir(folder).catch(() => [])).filter((name) =>
-        /\.(json|yaml)$/.test(name),
+        /\.(json|ya?ml)$/i.test(name),
       );
       for (const path of names
         .sort()
@@ -167,14 +168,17 @@ async function identify(path: string): Promise<string | undefined> {
 }
 
 async function readCdiFile(path: string, sizeBytes: number): Promise<CdiFile['content']> {
+  // Engines skip other names, and would not find a device that they must apply.
+  if (!/\.(json|yaml)$/.test(path)) return 'its name must end in .json or .yaml, in lower case';
   if (sizeBytes > CDI_FILE_BYTES_MAX) return `it has more than ${CDI_FILE_BYTES_MAX} bytes`;
   try {
-    const text = await readFile(path, 'utf8');
+    const decoded = decodeText(await readFile(path));
+    if ('error' in decoded) return `line ${decoded.line ?? 1} is ${decoded.error}`;
     // Few agents need the parser of YAML. It is a CommonJS package, so in the bundle it has only a default export.
     const parse: (text: string) => unknown = path.endsWith('.json')
       ? JSON.parse
       : (await import('yaml')).default.parse;
-    return readCdiDevices(parse(text));
+    return readCdiDevices(parse(decoded.text));
   } catch (error) {
     return (error as Error).message.split(/:?\n/, 1).join('');
   }

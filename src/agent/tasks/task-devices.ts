@@ -4,7 +4,7 @@ import { isHostImage } from '../../base/host-image.js';
 import { readLabel } from '../../base/labels.js';
 import type { Mount, TaskObject } from '../../base/service-model.js';
 import type { RuntimeTask } from '../../runtime/index.js';
-import type { CdiDevice } from './cdi.js';
+import { type CdiDevice, NO_ACCESS } from './cdi.js';
 import type { DeviceWatch } from './node-devices.js';
 
 export type FoundDevices = Pick<DeviceWatch, 'cdi' | 'isPseudoTerminal'>;
@@ -35,7 +35,11 @@ export function withDevices(
   const isHost = isHostImage(container.image);
   // Hooks prepare a container's own files, so a host task needs none.
   const applied = wanted.filter(({ needsEngine }) => isHost || !needsEngine);
-  const nodes = [...paths, ...applied.flatMap((one) => [...one.commonNodes, ...one.ownNodes])];
+  // An entry without access must not hide another one that grants it.
+  const cdiNodes = applied
+    .flatMap((one) => [...one.commonNodes, ...one.ownNodes])
+    .sort((a, b) => Number(a.permissions === NO_ACCESS) - Number(b.permissions === NO_ACCESS));
+  const nodes = [...paths, ...cdiNodes];
   const hidden = isHost && reserved && !isPrivileged ? hideOthers(reserved.kind, nodes, cdi) : [];
   // An engine makes a new device file, but a pseudo-terminal opens only through its file in devpts.
   const terminals = isHost ? [] : nodes.filter(({ source }) => found.isPseudoTerminal(source));

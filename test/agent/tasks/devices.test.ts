@@ -29,6 +29,13 @@ devices:
 `;
 const card = (value: string) => ({
   ...{ cdiVersion: '0.7.0', kind: 'acme.com/card' },
+  containerEdits: {
+    deviceNodes: ['/dev/card', '/dev/closed'].map((path) => ({
+      path,
+      hostPath: '/dev/zero',
+      permissions: 'none',
+    })),
+  },
   devices: [
     {
       name: 'a',
@@ -93,6 +100,9 @@ t.test('a damaged CDI file is named, and the others still count', async (t) => {
   for (const [name, text, reason] of [
     ['bad.yaml', 'devices: [', /bad.yaml is ignored \(Flow sequence.*\): generate it again/],
     ['bad.json', '', /JSON/],
+    ['bad.yml', GPUS, /must end in .json or .yaml/],
+    ['bad.YAML', GPUS, /must end in .json or .yaml/],
+    ['bad.yaml', Buffer.from(`\n# Gerät${GPUS}`, 'latin1'), /line 2 is not UTF-8/],
     ['bad.json', '[]', /its top level/],
     ['bad.json', JSON.stringify({ ...card(''), kind: 'card' }), /kind: it must be VENDOR\/CLASS/],
   ] as const) {
@@ -104,6 +114,24 @@ t.test('a damaged CDI file is named, and the others still count', async (t) => {
     watch.close();
     rmSync(join(folder, 'etc', name));
   }
+});
+
+t.test('a CDI file is read in each encoding', async (t) => {
+  const text = JSON.stringify({ ...card('é'), kind: 'acme.com/saved' });
+  const encodings = [text, `\ufeff${text}`].flatMap((one) => [
+    Buffer.from(one),
+    Buffer.from(one, 'utf16le'),
+    Buffer.from(one, 'utf16le').swap16(),
+  ]);
+  for (const name of ['saved.json', 'saved.yaml'])
+    for (const bytes of encodings) {
+      const { watch } = createWatch();
+      writeFileSync(join(folder, 'etc', name), bytes);
+      await watch.setNames(['*/saved']);
+      t.strictSame(watch.cdi.get('acme.com/saved=a')?.env, ['CARD=é']);
+      watch.close();
+      rmSync(join(folder, 'etc', name));
+    }
 });
 
 t.test('a task gets the edits of its devices, or leaves hooks to the engine', async (t) => {
@@ -122,7 +150,10 @@ t.test('a task gets the edits of its devices, or leaves hooks to the engine', as
   const json = containerJson(convert('web', labels), 'owner', undefined, []);
   t.strictSame(json['Env'], ['DOCKER_RESOURCE_CDI=acme.com/gpu=1', 'CARD=generated']);
   t.match(json['HostConfig'], {
-    Devices: [{ PathOnHost: '/dev/zero', PathInContainer: '/dev/card', CgroupPermissions: 'r' }],
+    Devices: [
+      { PathOnHost: '/dev/zero', PathInContainer: '/dev/card', CgroupPermissions: /^r$/ },
+      { PathInContainer: '/dev/closed', CgroupPermissions: /^m$/ },
+    ],
     DeviceRequests: [{ Driver: 'cdi', DeviceIDs: ['acme.com/gpu=1'] }],
     Mounts: [{ Source: '/opt/card', Target: '/card', ReadOnly: true }],
     GroupAdd: ['44'],
