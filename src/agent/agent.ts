@@ -32,7 +32,7 @@ import { recordLocations, SERVICE_FOLDER } from './host/locations.js';
 import { type Log, LogOutput, openLog } from './host/log.js';
 import { preflight } from './host/preflight.js';
 import { openPullProxy } from './host/pull-proxy.js';
-import { Reloader } from './host/reloader.js';
+import { logConfigWarnings, Reloader } from './host/reloader.js';
 import { detachFromService } from './host/service-cgroup.js';
 import { ServiceManager } from './host/service-manager.js';
 import { STATE_FILE, StateFile } from './host/state-file.js';
@@ -108,6 +108,7 @@ async function runLocked(config: AgentConfig, load: () => AgentConfig): Promise<
   const limitProblems = descriptorProblems(descriptors);
   if (descriptors !== undefined && descriptors.now.soft > descriptors.started.soft)
     log.info(descriptors, 'file descriptor limit raised');
+  logConfigWarnings(config, log);
   for (const problem of limitProblems)
     log.warn({ ...descriptors, problem }, 'file descriptor limit is low');
   const state = StateFile.load(join(config.dataDir, STATE_FILE));
@@ -171,7 +172,7 @@ async function runLocked(config: AgentConfig, load: () => AgentConfig): Promise<
     ingressDriver: plannedIngressDriver(config),
     warnings: [
       ...tcpWarnings(config),
-      ...[...labelWarnings('agent', config.labels), ...limitProblems].map(
+      ...[...config.warnings, ...labelWarnings('agent', config.labels), ...limitProblems].map(
         (text) => `WARNING: ${text}`,
       ),
     ],

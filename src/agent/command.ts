@@ -153,6 +153,7 @@ export async function runAgentCommand(options: Readonly<Record<string, unknown>>
   const { validate, replace, ...flags } = toKeys(options);
   const config = loadConfig(flags);
   if (validate) {
+    for (const text of config.warnings) process.stderr.write(`warning: ${text}\n`);
     process.stdout.write('configuration OK\n');
     return 0;
   }

@@ -41,29 +41,23 @@ const staticVtep = z.strictObject({
   flood: z.boolean().default(true),
 });
 
-/** Flags give numbers as text, and files may quote them. Nothing else is converted: `null` is not 0. */
+/** Flags give numbers as text, and files may quote them. Release 0.2 also took `null` and `""` for 0, and `true` for 1. */
 function numeric(number: z.ZodNumber) {
-  const isNumeral = (value: unknown) =>
-    typeof value === 'string' && value.trim() !== '' && Number.isFinite(Number(value));
-  return z.preprocess((value) => (isNumeral(value) ? Number(value) : value), number);
+  return z.preprocess((value) => z.coerce.number().safeParse(value).data ?? value, number);
 }
 
 /** A path, or a URL as in `DOCKER_HOST`. */
 const socketPath = z
   .string()
   .transform((text) => text.replace(/^unix:\/\//, ''))
-  .pipe(
-    z
-      .string()
-      .min(1)
-      .max(100)
-      .refine((path) => !/^[a-z]+:\/\//.test(path), 'must be a path or a unix:// URL'),
-  );
+  .pipe(z.string().min(1).max(100));
+const SOCKET_WANTED = 'must be a path or a unix:// URL';
+const isPath = (text: string) => !/^[a-z]+:\/\//.test(text);
 
 /** Flags and the config file use the same keys: `--data-dir D` equals `"data-dir": "D"`. */
 const schema = z.strictObject({
   'data-dir': z.string().min(1).default('/var/lib/shoal'),
-  socket: socketPath.default('/run/shoal/docker.sock'),
+  socket: socketPath.refine(isPath, SOCKET_WANTED).default('/run/shoal/docker.sock'),
   'socket-group': z
     .union([z.string(), z.number()], 'must be the name or id of a group')
     .transform(String)
@@ -160,6 +154,8 @@ export interface AgentConfig {
   readonly keys: Parsed;
   /** The default one need not exist. */
   readonly configFile: string;
+  /** One sentence for each value that is taken only because release 0.2 took it. */
+  readonly warnings: readonly string[];
   readonly dataDir: string;
   readonly socket: string;
   readonly socketGroup: string | undefined;
@@ -273,6 +269,8 @@ export function parseConfig(
 ): AgentConfig {
   const given = Object.fromEntries(Object.entries(flags).filter(([, v]) => v !== undefined));
   const settings = { ...file, ...given };
+  const locate = (key: string, inFile = key) =>
+    Object.hasOwn(given, key) ? `--${key}` : `'${shorten(inFile)}' in ${path}`;
   const parsed = schema.safeParse(settings, { error: describeRequirement });
   if (!parsed.success) {
     const [issue] = parsed.error.issues as [z.core.$ZodIssue];
@@ -281,15 +279,27 @@ export function parseConfig(
       ...(issue.code === 'unrecognized_keys' ? issue.keys.slice(0, 1) : []),
     ];
     const key = String(steps[0]);
-    const where = Object.hasOwn(given, key)
-      ? `--${key}`
-      : `'${shorten(steps.join('.'))}' in ${path}`;
+    const where = locate(key, steps.join('.'));
     throw invalid(key, `${where}: ${describeProblem(issue, settings)}`);
   }
   const loaded = fromKeys(parsed.data, path);
   const problem = labelRefusal('agent', loaded.labels);
   if (problem !== undefined) throw invalid('label', problem);
-  return loaded;
+  const warnings = Object.entries(parsed.data).flatMap(([key, taken]) => {
+    const text = describeTolerated(key, settings[key], taken);
+    return text === undefined ? [] : `${locate(key)} ${text}`;
+  });
+  return { ...loaded, warnings };
+}
+
+function describeTolerated(key: string, given: unknown, taken: unknown): string | undefined {
+  if (given === undefined || typeof given === 'number') return undefined;
+  const quoted = shorten(JSON.stringify(given));
+  if (key === 'engine-socket' && !isPath(String(taken)))
+    return `is ${quoted}, where no engine will be found: it ${SOCKET_WANTED}`;
+  if (typeof taken !== 'number' || (typeof given === 'string' && given.trim() !== ''))
+    return undefined;
+  return `is ${quoted}, which counts as ${taken}: write a number, or leave it out for the default`;
 }
 
 const TYPE_NAMES: Readonly<Record<string, string>> = {
@@ -339,7 +349,7 @@ function describeProblem(issue: z.core.$ZodIssue, settings: object): string {
 
 const shorten = (text: string) => (text.length > 120 ? `${text.slice(0, 120)}…` : text);
 
-function fromKeys(keys: Parsed, configFile: string): AgentConfig {
+function fromKeys(keys: Parsed, configFile: string): Omit<AgentConfig, 'warnings'> {
   return {
     keys,
     configFile,

@@ -114,7 +114,8 @@ t.test('reads the file as editors save it, or says what to correct', async (t) =
 
 t.test('names the key, the expected type and the value', async (t) => {
   const cases = [
-    [{ 'relay-limit-mbit': null }, "'relay-limit-mbit' in F: must be a number, not null"],
+    [{ 'relay-limit-mbit': 'x' }, `'relay-limit-mbit' in F: must be a number, not "x"`],
+    [{ 'gossip-port': null }, "'gossip-port' in F: must be at least 1, not null"],
     [{ 'gossip-port': 1.5 }, "'gossip-port' in F: must be a whole number, not 1.5"],
     [{ 'gossip-port': '70000' }, `'gossip-port' in F: must be at most 65535, not "70000"`],
     [{ 'allow-faults': 'true' }, `'allow-faults' in F: must be true or false, not "true"`],
@@ -136,7 +137,7 @@ t.test('names the key, the expected type and the value', async (t) => {
   for (const [file, message] of cases) t.throws(() => parseConfig(file, {}, 'F'), { message });
 });
 
-t.test('no key converts a value of another type, except a number in quotes', async (t) => {
+t.test('only numbers are converted from another type', async (t) => {
   const optional = {
     'transfer-bytes-per-second': 4096,
     'pull-proxy-port': 1,
@@ -146,14 +147,30 @@ t.test('no key converts a value of another type, except a number in quotes', asy
   for (const [key, value] of Object.entries(keys)) {
     const load = (given: unknown) => parseConfig({ ...optional, [key]: given }, {}).keys;
     const isNumber = typeof value === 'number';
-    for (const wrong of [
-      null,
-      {},
-      ...(isNumber ? ['', ' ', 'Infinity', true, false, [], [value]] : []),
-    ])
+    for (const wrong of [{}, ...(isNumber ? ['Infinity', [1, 2], { toString: 1 }] : [null])])
       t.throws(() => load(wrong), { message: new RegExp(`^'${key}' in .*: must be .*, not `) });
     if (isNumber) t.strictSame(load(String(value)), keys, key);
   }
+});
+
+t.test('values that 0.2 took keep their meaning, with a warning', async (t) => {
+  for (const [key, taken, values] of [
+    ['relay-limit-mbit', 0, [null, '', ' ', false, []]],
+    ['busy-poll-micros', 0, [null, '']],
+    ['ingress-threads', 1, [true]],
+    ['gossip-port', 7000, [[7000], ['7000']]],
+    ['engine-socket', 'tcp://a:1', ['tcp://a:1']],
+  ] as const)
+    for (const value of values) {
+      const { keys, warnings } = parseConfig({ [key]: value }, {}, 'F');
+      t.equal(keys[key], taken);
+      t.match(warnings, [`'${key}' in F is ${JSON.stringify(value)}, `]);
+    }
+  t.strictSame(parseConfig({}, { 'relay-limit-mbit': '' }).warnings, [
+    '--relay-limit-mbit is "", which counts as 0: write a number, or leave it out for the default',
+  ]);
+  const right = { 'relay-limit-mbit': 0, 'source-ports': '2', 'engine-socket': 'unix:///a' };
+  t.strictSame(parseConfig(right, {}).warnings, []);
 });
 
 t.test('sockets may be unix:// URLs', async (t) => {
