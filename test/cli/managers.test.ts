@@ -313,10 +313,12 @@ t.test('prints flows and published ports', async (t) => {
   const named = { ...taken, taskName: 'web.2' };
   t.match(formatFlows({ total: 1, flows: [named] }, true), / web\.2 /, 'a terminal gets the name');
   const [header, row] = await columns('top', 'services');
-  t.equal(header?.[2], 'NEW', 'a pipe gets the name of release 0.2');
-  t.strictSame(row, [
-    ...['web', 'tcp/80', '9', '2', '3', '8', '4', '3', '10.0.0.1,::1', 'proxy: shoal.rate is set'],
-  ]);
+  t.equal(
+    header?.join(),
+    'SERVICE,PORT,NEW,OPEN,REFUSED,CONNECTS,FAILED,READY TASKS,OPEN AT',
+    'a pipe gets the columns of release 0.2',
+  );
+  t.strictSame(row, ['web', 'tcp/80', '9', '2', '3', '8', '4', '3', '10.0.0.1,::1']);
   t.strictSame(JSON.parse((await shoal(['top', 'services', '--json'], env)).stdout), [port]);
   t.match(JSON.parse((await shoal(['flows', '--json'], env)).stdout), { total: 6 });
   t.match(await shoal(['flows', '--service', 'wep'], env), {

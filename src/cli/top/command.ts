@@ -107,12 +107,13 @@ async function top(table: TableName | undefined, flags: TopFlags): Promise<numbe
 }
 
 function formatPorts(ports: readonly PortItem[]): string {
-  // Programs that read a pipe know the column by its earlier name.
-  const total = process.stdout.isTTY ? 'TOTAL' : 'NEW';
+  // Programs that read a pipe know the columns of 0.2.
+  const { isTTY } = process.stdout;
+  const total = isTTY ? 'TOTAL' : 'NEW';
   return formatTable(
     [
       ...['SERVICE', 'PORT', total, 'OPEN', 'REFUSED', 'CONNECTS', 'FAILED'],
-      ...['READY TASKS', 'OPEN AT', 'PATH'],
+      ...['READY TASKS', 'OPEN AT', ...(isTTY ? ['PATH'] : [])],
     ],
     ports.map((port) => [
       port.serviceName,
@@ -124,7 +125,7 @@ function formatPorts(ports: readonly PortItem[]): string {
       String(port.failedConnects),
       String(port.readyTasks),
       port.openAt.map((address) => (address === '::' ? '*' : address)).join(',') || '-',
-      [port.path ?? '-', port.pathReason].filter(Boolean).join(': '),
+      ...(isTTY ? [[port.path ?? '-', port.pathReason].filter(Boolean).join(': ')] : []),
     ]),
   );
 }
