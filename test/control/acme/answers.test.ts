@@ -41,7 +41,7 @@ t.test('any JSON gives a short and printable reason, or none', async (t) => {
     detail: text,
     subproblems: fc.oneof(text, fc.array(fc.record({ detail: text }))),
   });
-  const isSafe = (reason = '') => reason.length <= 401 && !/\p{Cc}/u.test(reason);
+  const isSafe = (reason = '') => reason.length <= 1_501 && !/\p{Cc}/u.test(reason);
   fc.assert(
     fc.property(fc.oneof(problem, fc.jsonValue()), (error) => {
       const challenges = authorizationSchema.parse({ challenges: [{ error }] }).challenges;
@@ -55,6 +55,10 @@ t.test('any JSON gives a short and printable reason, or none', async (t) => {
     }),
     { numRuns: fuzzRuns(100), seed: 31 },
   );
+  const name = `${'long-name.'.repeat(24)}example.org`;
+  const link = `https://issuer.test/sfe/v1/unpause?jwt=${'a'.repeat(700)}`;
+  const detail = `The account may not order certificates for ${name} at present. Visit: ${link}`;
+  t.ok(parseProblem({ type: 'rateLimited', detail })?.reason.endsWith(link), 'a link stays whole');
   const subproblems = [{ detail: 'a.test is\r\nforbidden' }];
   t.strictSame(
     parseProblem({ type: 'urn:ietf:params:acme:error:malformed', detail: 'no', subproblems }),

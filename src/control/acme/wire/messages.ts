@@ -4,7 +4,8 @@ import { parseHttpsUrl } from '../../../base/acme-values.js';
 import { printable } from '../../../base/printable.js';
 
 const URL_CHARS_MAX = 1_024;
-const REASON_CHARS_MAX = 400;
+/** Let's Encrypt ends the refusal of paused names with a signed link, which is useless if it is cut. */
+const REASON_CHARS_MAX = 1_500;
 
 export const urlSchema = z
   .string()
