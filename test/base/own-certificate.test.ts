@@ -40,6 +40,13 @@ t.test('every usual encoding gives the same chain and key', async (t) => {
       'no line end between blocks': [certificate.trim() + middle.certificate.trim() + key.trim()],
       'CRLF with a mark': [`\ufeff${all.replaceAll('\n', '\r\n')}`],
       'UTF-16': [Buffer.from(`\ufeff${all}`, 'utf16le')],
+      'UTF-8 joined with both orders of UTF-16': [
+        Buffer.concat([
+          Buffer.from(certificate),
+          Buffer.from(`\ufeff${key}`, 'utf16le'),
+          Buffer.from(`\ufeff${middle.certificate}`, 'utf16le').swap16(),
+        ]),
+      ],
       'indented, with text': [`Bag Attributes {env.HOME}\n${all.replaceAll('\n', '\n  ')}`],
       'escaped line ends': [all.replaceAll('\n', '\\n')],
       'traditional key': [certificate, middle.certificate, parameters, keyOf(own, '-traditional')],

@@ -1,7 +1,6 @@
 /** This file reads a user's certificate and key from the files that issuers and tools hand out. */
 import { createPrivateKey, type KeyObject, X509Certificate } from 'node:crypto';
 import { createSecureContext } from 'node:tls';
-import { decodeText } from '../text-encoding.js';
 
 const BLOCKS_MAX = 32;
 const DER_SEQUENCE = 0x30;
@@ -52,8 +51,8 @@ function attempt<Result>(work: () => Result): Result | undefined {
 }
 
 function splitBlocks(file: Buffer): { readonly der: Buffer; readonly isEncrypted: boolean }[] {
-  const decoded = decodeText(file);
-  const text = 'text' in decoded ? decoded.text : file.toString('latin1');
+  // PEM is ASCII. Without its zero bytes UTF-16 reads the same, also in a file that joins several encodings.
+  const text = file.toString('latin1').replaceAll('\0', '');
   const [, ...parts] = text.split('-----BEGIN ');
   if (parts.length === 0 && file[0] === DER_SEQUENCE) return [{ der: file, isEncrypted: false }];
   return parts.map((part) => {
