@@ -26,13 +26,23 @@ function findCalendar(pattern: string, timezone: string): Cron | undefined {
   return calendar;
 }
 
+/** A name such as `@daily` has only empty fields. */
+function splitFields(pattern: string) {
+  const fields = pattern.startsWith('@') ? [] : pattern.split(/\s+/);
+  const [hour = '', day = '', month = '', weekday = ''] = fields.slice(-4);
+  return { hasSeconds: fields.length === 6, hour, day, month, weekday };
+}
+
 function parseCalendar(pattern: string, timezone: string): Cron | undefined {
+  const { day, weekday } = splitFields(pattern);
   try {
     const calendar = new Cron(pattern, {
       // A fixed offset saves loading the time zone database.
       ...(timezone === 'UTC' ? { utcOffset: 0 } : { timezone }),
       mode: '5-or-6-parts',
       sloppyRanges: true,
+      // Vixie cron joins day and weekday by "or" only if neither begins with a star.
+      domAndDow: [day, weekday].some((field) => /^[*?]/.test(field)),
       // Vixie cron also counts a list of hours as fixed times when the clocks change.
       fixedTimeRule: 'no-wildcard',
     });
@@ -52,6 +62,16 @@ export const CRON_PATTERN: Syntax<string> = {
     // Croner would take a text with a colon for a single date.
     const isPlain = pattern.length <= TEXT_CHARS_MAX && /^[a-z0-9 *,/?#@+-]+$/.test(pattern);
     return isPlain && findCalendar(pattern, 'UTC') ? pattern : undefined;
+  },
+  // AWS and Quartz require a question mark as the day or the weekday.
+  findAmbiguity(text) {
+    const { hasSeconds, hour, day, month, weekday } = splitFields(text);
+    if (!hasSeconds) return undefined;
+    if (hour === '?' || month === '?')
+      return 'six fields end with the year at AWS, but begin with the second here: leave out the year, and write weekdays as names';
+    return day === '?' && /(^|[,-])\d/.test(weekday)
+      ? 'weekday 1 is Sunday in Quartz, but Monday here: write weekdays as names, such as mon-fri'
+      : undefined;
   },
 };
 

@@ -102,6 +102,8 @@ const find = (name: LabelName): Label => LABELS[name];
 
 function describeInvalid(name: LabelName, text: string, show = (all: string) => all): string {
   const { refusedOn, ifInvalid, syntax } = find(name);
+  const ambiguity = syntax.findAmbiguity?.(text.trim());
+  if (ambiguity !== undefined) return `label ${name}=${show(text)} is ambiguous: ${ambiguity}`;
   const reason = syntax.explain?.(text.trim());
   if (reason !== undefined) return `label ${name} is not valid: ${reason}`;
   const verdict = refusedOn.length === 0 && ifInvalid === undefined ? 'is ignored' : 'is not valid';

@@ -12,6 +12,8 @@ export interface Syntax<Value> {
   parse(text: string): Value | undefined;
   /** Says what is wrong with an invalid value, where `wanted` would leave the user to search a long list. */
   explain?(text: string): string | undefined;
+  /** Says why a value may not mean what its author thinks. A new one is refused, and a stored one keeps its effect. */
+  findAmbiguity?(text: string): string | undefined;
 }
 
 export function oneOf<Word extends string>(...words: readonly Word[]): Syntax<Word> {

@@ -578,10 +578,29 @@ export function readLabel<Name extends LabelName>(
   ) as LabelValue<Name>;
 }
 
-/** Returns the known labels that have an invalid value, in the order of the table. */
+/** Returns the known labels that have an invalid or ambiguous value, in the order of the table. */
 export function invalidLabels(labels: Labels): LabelName[] {
   return LABEL_NAMES.filter((name) => {
-    const text = labels[name];
-    return text !== undefined && LABELS[name].syntax.parse(text.trim()) === undefined;
+    const text = labels[name]?.trim();
+    if (text === undefined) return false;
+    const { syntax }: Label = LABELS[name];
+    return syntax.parse(text) === undefined || syntax.findAmbiguity?.(text) !== undefined;
   });
+}
+
+/**
+ * Returns a user's labels with keywords such as `Audit` in lower case. The syntaxes cannot ignore case themselves, because
+ * rules of the store and nodes of 0.5 read what is stored.
+ */
+export function lowerKeywords(labels: Labels): Labels {
+  const lowered = LABEL_NAMES.flatMap((name) => {
+    const text = labels[name]?.trim() ?? '';
+    const word = text.toLowerCase();
+    if (word === text || !/^[a-z][a-z\d-]*$/.test(word)) return [];
+    const { parse }: Syntax<unknown> = LABELS[name].syntax;
+    // `None` and `Host` would pass as images, whose names have no capitals.
+    const needsIt = parse(text) === undefined || name === 'shoal.http.image';
+    return needsIt && parse(word) !== undefined ? [[name, word]] : [];
+  });
+  return { ...labels, ...Object.fromEntries(lowered) };
 }

@@ -34,6 +34,27 @@ t.test('a service is stored with its labels, and the answer warns of them', asyn
   t.strictSame(updated.body, { Warnings });
 });
 
+t.test('keywords are stored in lower case, whichever client sends them', async (t) => {
+  const { call, socketPath } = await serve(t);
+  const file = join(temporaryFolder(t), 'compose.yaml');
+  writeFileSync(
+    file,
+    '{services: {web: {image: web}}, networks: {default: {labels: {shoal.policy: Audit}}}}',
+  );
+  for (const [line, path, stored] of [
+    ['service create -d --name a --label shoal.balance=P2C web', '/services/a', '"p2c"'],
+    ['network create --label shoal.policy=Audit n', '/networks/n', '"audit"'],
+    ['swarm update --label-add shoal.replace-after=Never', '/swarm', '"never"'],
+    [`secret create --label shoal.secret-storage=MEMORY s ${file}`, '/secrets/s', '"memory"'],
+    [`stack deploy --detach -c ${file} shop`, '/networks/shop_default', '"audit"'],
+  ] as const) {
+    const { code, stderr } = await shoal(line.split(' '), { SHOAL_SOCKET: socketPath });
+    t.equal(code, 0, line);
+    t.notMatch(stderr, 'label');
+    t.match(JSON.stringify((await call('GET', path)).body), stored);
+  }
+});
+
 t.test('an interface that this node lacks gives a warning', async (t) => {
   const { call } = await serve(t);
   const create = async (Name: string, bind: string) => {

@@ -1,5 +1,7 @@
 import t from 'tap';
 import { CRON_PATTERN, findLastDueMs, findNextDueMs, TIME_ZONE } from '../../src/base/cron.js';
+import { readCalendar } from '../../src/base/job-schedule.js';
+import { labelRefusal, labelWarnings } from '../../src/base/label-problems.js';
 import { Prng } from '../../src/base/prng.js';
 import { formatDueTime } from '../../src/cli/format/runs.js';
 
@@ -72,6 +74,51 @@ t.test('accepts the spellings of cron, and refuses what is never due', async (t)
     t.ok(TIME_ZONE.parse(text), text);
   for (const text of ['', 'Berlin', 'Europe/Berln', '+01:00'])
     t.equal(TIME_ZONE.parse(text), undefined, text);
+});
+
+t.test('day and weekday are joined as in Vixie cron', async (t) => {
+  for (const [pattern, days] of Object.entries({
+    '0 0 1-7 * */7': '01-03 02-07 03-07',
+    '0 0 0 1-7 * */7': '01-03 02-07 03-07',
+    '0 0 */2 * mon': '01-11 01-25 02-01',
+    '0 0 1-31/2 * mon': '01-03 01-04 01-05',
+    '0 0 5 * mon': '01-04 01-05 01-11',
+    '0 0 1-7 * +mon': '01-04 02-01 03-01',
+    '0 0 ? * mon': '01-04 01-11 01-18',
+    '0 0 5 * ?': '01-05 02-05 03-05',
+    '0 0 29 2 */7': '02-29 02-29 02-29',
+  })) {
+    const due = listDue(pattern, 'UTC', '2027-01-02', 3);
+    t.equal(due.map((time) => time.slice(0, 5)).join(' '), days, pattern);
+  }
+});
+
+t.test('another dialect is refused, and goes on with a warning if it is stored', async (t) => {
+  for (const [pattern, dialect] of Object.entries({
+    '0 3 * * ? *': /AWS/,
+    '0/15 * ? * * *': /AWS/,
+    '0 3 ? * 2-6 *': /AWS/,
+    '0 0 3 ? * 2': /Quartz/,
+    '0 0 3 ? * 6#3': /Quartz/,
+  })) {
+    const labels = { 'shoal.schedule': pattern };
+    t.match(labelRefusal('service', labels), dialect, pattern);
+    t.equal(labelRefusal('service', labels, labels), undefined);
+    t.match(labelWarnings('service', labels), [dialect]);
+    t.equal(readCalendar(labels).pattern, pattern);
+  }
+  const refuse = (pattern: string) => labelRefusal('service', { 'shoal.schedule': pattern });
+  for (const pattern of [
+    'rate(1 day)',
+    '0 0 3 * * ? *',
+    '0 3 * * * 2027',
+    'H 3 * * *',
+    '*-*-* 03:00',
+    '@every 1h',
+  ])
+    t.match(refuse(pattern), /is not valid/, pattern);
+  for (const pattern of ['0 3 * * ?', '0 3 ? * 2', '0 0 3 * * ?', '0 0 3 ? * MON#2', '0 0 3 * * 2'])
+    t.equal(refuse(pattern), undefined, pattern);
 });
 
 t.test('random patterns never throw, and their due times advance', async (t) => {

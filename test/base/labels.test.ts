@@ -10,6 +10,7 @@ import {
   LABELS,
   type Label,
   type LabelScope,
+  lowerKeywords,
   readLabel,
 } from '../../src/base/labels.js';
 import { MULTICAST_OPTION } from '../../src/base/multicast-limit.js';
@@ -119,6 +120,25 @@ t.test(
   },
 );
 
+t.test('every keyword is taken in any case, and other values stay as they are', async (t) => {
+  for (const { name, syntax } of TABLE) {
+    const words = syntax.words ?? syntax.wanted.match(/\b(off|none|never|true|false|all|auto)\b/g);
+    for (const word of words ?? [])
+      t.strictSame(
+        readLabel(name, lowerKeywords({ [name]: ` ${word.toUpperCase()}` })),
+        syntax.parse(word),
+        `${name}=${word}`,
+      );
+  }
+  const kept = {
+    ...{ 'shoal.accept': 'Web', 'shoal.http.certificate': 'Shop', 'shoal.volumes': 'Pinned' },
+    ...{ 'shoal.drain': '1M', 'shoal.policy': 'Mine', 'shoal.http.image': 'caddy:RC', a: 'Off' },
+  };
+  t.strictSame(lowerKeywords(kept), kept);
+  const stored = { 'shoal.address.mode': 'Routed' };
+  t.equal(readLabel('shoal.address.mode', stored), 'link', 'the store decides as that of 0.5');
+});
+
 t.test('each warning names its remedy', async (t) => {
   for (const [scope, key, value, warning] of [
     [
@@ -198,7 +218,7 @@ t.test(
 
 t.test('refuses values beside the valid ones', async (t) => {
   for (const [name, values] of Object.entries({
-    'replace-after': ['', '5', '-1s', '481h', 'Never'],
+    'replace-after': ['', '5', '-1s', '481h', 'nevermore'],
     'on-return': ['', 'keep'],
     'secret-storage': ['false'],
     'reserved-subnets': [

@@ -157,7 +157,7 @@ t.test('finds rules that name nothing, and labels in the wrong place', async (t)
       service('shop_api', {}, ['front', 'back'], { 'shoal.accept': 'web', other: '' }),
       service('shop_web', {}, ['front']),
     ],
-    [{ scope: 'swarm', name: 'swarm', labels: { 'shoal.accept': 'web' } }],
+    [{ scope: 'swarm', name: 'swarm', labels: { 'shoal.accept': 'web,all' } }],
   );
   t.match(
     flaws.map(({ name, text, remedy, isMistake }) => `${isMistake} ${name}: ${text}; ${remedy}`),
@@ -168,7 +168,8 @@ t.test('finds rules that name nothing, and labels in the wrong place', async (t)
       /^false shop_db: the rule 'nightly' names no service that exists; deploy nightly/,
       /^true shop_db: .* names no stack that exists; did you mean shop\?/,
       /^true swarm: .* did you mean shop_web\?/,
+      /^true swarm: the rule 'all' names no service that exists; did you mean any\?/,
     ],
   );
-  t.equal(flaws.length, 6);
+  t.equal(flaws.length, 7);
 });

@@ -1,4 +1,5 @@
 import * as z from 'zod';
+import { lowerKeywords } from '../../base/labels.js';
 import type { SecretSpec } from '../../base/swarm-model.js';
 import type { BlobUpdate } from '../../base/swarm-requests.js';
 import { labels, optionalObject, read, refuseUnsupported, text } from './fields.js';
@@ -8,7 +9,7 @@ const BASE64 = /^(?:[A-Za-z0-9+/]{4})*(?:[A-Za-z0-9+/]{2}==|[A-Za-z0-9+/]{3}=)?$
 /** Body for a secret or config. The error for `Data` must not contain any of it. */
 const blobBody = z.object({
   Name: text,
-  Labels: labels,
+  Labels: labels.transform(lowerKeywords),
   Data: text.refine((value) => BASE64.test(value), 'expected base64'),
   Driver: optionalObject({ Name: text }),
   Templating: optionalObject({ Name: text, Options: labels }),

@@ -1,5 +1,6 @@
 import * as z from 'zod';
 import { ENCRYPTION_OPTION } from '../../base/encryption.js';
+import { lowerKeywords } from '../../base/labels.js';
 import {
   MULTICAST_MBIT_MAX,
   MULTICAST_OPTION,
@@ -39,7 +40,7 @@ const networkBody = z.object({
   ConfigFrom: optionalObject({ Network: text }),
   EnableIPv6: flag,
   Options: labels,
-  Labels: labels,
+  Labels: labels.transform(lowerKeywords),
   IPAM: optionalObject({
     Driver: text,
     Options: labels,

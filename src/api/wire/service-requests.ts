@@ -1,4 +1,5 @@
 import * as z from 'zod';
+import { lowerKeywords } from '../../base/labels.js';
 import type {
   EndpointSpec,
   NetworkTarget,
@@ -237,7 +238,7 @@ const taskBody = z.object({
 
 const serviceBody = z.object({
   Name: text,
-  Labels: labels,
+  Labels: labels.transform(lowerKeywords),
   TaskTemplate: taskBody.nullish(),
   Mode: modeBody.nullish(),
   UpdateConfig: updateBody.nullish(),

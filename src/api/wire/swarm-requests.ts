@@ -1,4 +1,5 @@
 import * as z from 'zod';
+import { lowerKeywords } from '../../base/labels.js';
 import type { ClusterSpec, ExternalCa, NodeSpec } from '../../base/swarm-model.js';
 import { DEFAULT_CLUSTER_SPEC, DEFAULT_SUBNET_SIZE } from '../../base/swarm-model.js';
 import type { Rotation } from '../../base/swarm-requests.js';
@@ -45,7 +46,7 @@ const externalCa = z.object({ Protocol: text, URL: text, Options: labels, CACert
 
 const clusterSpec = z.object({
   Name: text,
-  Labels: labels,
+  Labels: labels.transform(lowerKeywords),
   Orchestration: optionalObject({ TaskHistoryRetentionLimit: optionalCount }),
   Raft: optionalObject({
     SnapshotInterval: optionalCount,
@@ -181,7 +182,7 @@ export function readClusterSpec(
 
 const nodeSpecBody = z.object({
   Name: text,
-  Labels: labels,
+  Labels: labels.transform(lowerKeywords),
   Role: role,
   Availability: availability,
 });

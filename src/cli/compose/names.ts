@@ -1,3 +1,4 @@
+import { lowerKeywords } from '../../base/labels.js';
 import { NAMESPACE_LABEL } from '../../base/service-model.js';
 
 /** Label with the image name from the compose file, before it is resolved to a digest. */
@@ -28,5 +29,5 @@ export function labelsOf(labels: Mapping): Record<string, string> {
 }
 
 export function stackLabels(stack: string, labels: Mapping): Record<string, string> {
-  return { ...labelsOf(labels), [NAMESPACE_LABEL]: stack };
+  return { ...lowerKeywords(labelsOf(labels)), [NAMESPACE_LABEL]: stack };
 }

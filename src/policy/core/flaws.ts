@@ -61,11 +61,14 @@ export function findPolicyFlaws(
       const own = scope === 'service' ? byName.get(name) : undefined;
       const sender = source.kind === 'service' ? byName.get(source.name) : undefined;
       if (!known.has(source.name)) {
-        const nearest = findNearest(
-          source.name,
-          [...known.keys()],
-          rule.source.kind === 'name' ? stack : undefined,
-        );
+        const meansAny = rule.source.kind === 'name' && source.name.toLowerCase() === 'all';
+        const nearest = meansAny
+          ? 'any'
+          : findNearest(
+              source.name,
+              [...known.keys()],
+              rule.source.kind === 'name' ? stack : undefined,
+            );
         flaws.push({
           ...about(`names no ${source.kind} that exists`),
           remedy: nearest
