@@ -3,8 +3,10 @@ import { join } from 'node:path';
 import { run, tryRun } from '../../bench/support/run.js';
 import { packageRoot } from '../../src/base/io/package-root.js';
 
-/** Release 0.1, the oldest from which a swarm can be upgraded. */
-export const RELEASED_COMMIT = 'd3df048';
+/** The commits of the oldest release from which a swarm can be upgraded, and of the latest. */
+const COMMITS = { '0.1': 'd3df048', '0.5': 'ced4fe4' } as const;
+export type Release = keyof typeof COMMITS;
+export const RELEASES = Object.keys(COMMITS) as readonly Release[];
 
 const ENTRY_POINTS = [
   'main.ts',
@@ -24,49 +26,48 @@ find src/dataplane/native -name '*.cc' |
 c++ -shared -pthread $(find src -name '*.o') -o build/shoal-native.node`;
 
 /** False in a package or a shallow clone. */
-export function hasReleasedSource(): boolean {
-  return tryRun('git', '-C', packageRoot(), 'cat-file', '-e', `${RELEASED_COMMIT}^{commit}`);
+export function hasReleasedSource(release: Release): boolean {
+  return tryRun('git', '-C', packageRoot(), 'cat-file', '-e', `${COMMITS[release]}^{commit}`);
 }
 
 /**
- * Builds the released version from git's history, once, with the dependencies of its own lock file.
+ * Builds a release from git's history, once, with the dependencies of its own lock file.
  *
  * @returns Its folder.
  */
-export function buildReleased(): string {
+export function buildReleased(release: Release): string {
   const root = packageRoot();
-  const folder = join(root, '.shoal', RELEASED_COMMIT);
+  const folder = join(root, '.shoal', COMMITS[release]);
   if (existsSync(folder)) return folder;
   const partial = `${folder}.${process.pid}`;
   const archive = join(partial, 'source.tar');
   mkdirSync(join(partial, 'build'), { recursive: true });
   try {
-    run(
-      'git',
-      '-C',
-      root,
-      'archive',
-      '-o',
-      archive,
-      RELEASED_COMMIT,
-      'bin',
-      'src',
-      'package*.json',
-    );
-    run('tar', '-C', partial, '-xf', archive);
-    run('npm', 'install', '--prefix', partial, '--omit=dev', ...INSTALL_FLAGS);
-    run(
-      join(root, 'node_modules/.bin/esbuild'),
-      ...ENTRY_POINTS.map((path) => join(partial, 'src', path)),
-      ...['--bundle', '--splitting', '--format=esm', '--platform=node', '--external:koffi'],
-      ...['--main-fields=module,main', '--entry-names=[name]', `--banner:js=${BANNER}`],
-      `--outdir=${join(partial, 'dist')}`,
-    );
-    run('sh', '-ec', COMPILE, partial, join(root, 'node_modules/node-api-headers/include'));
-    for (const path of [archive, join(partial, 'src')]) rmSync(path, { recursive: true });
-    renameSync(partial, folder);
+    run('git', '-C', root, 'archive', '-o', archive, COMMITS[release]);
+    // The linter refuses a second configuration below the root.
+    run('tar', '-C', partial, '-xf', archive, '--exclude=biome.json*');
+    if (release === '0.1') buildFirstRelease(partial);
+    else run('env', '-u', 'NODE_OPTIONS', process.execPath, join(partial, 'scripts/setup.mjs'));
+    for (const name of ['source.tar', 'src', 'test', 'bench', 'docs'])
+      rmSync(join(partial, name), { recursive: true });
+    // Another test may have finished the same build meanwhile.
+    if (!existsSync(folder)) renameSync(partial, folder);
     return folder;
   } finally {
     rmSync(partial, { recursive: true, force: true });
   }
+}
+
+/** The bundle also exports the store, from which the golden log of level 1 is recorded. */
+function buildFirstRelease(folder: string): void {
+  const modules = join(packageRoot(), 'node_modules');
+  run('npm', 'install', '--prefix', folder, '--omit=dev', ...INSTALL_FLAGS);
+  run(
+    join(modules, '.bin/esbuild'),
+    ...ENTRY_POINTS.map((path) => join(folder, 'src', path)),
+    ...['--bundle', '--splitting', '--format=esm', '--platform=node', '--external:koffi'],
+    ...['--main-fields=module,main', '--entry-names=[name]', `--banner:js=${BANNER}`],
+    `--outdir=${join(folder, 'dist')}`,
+  );
+  run('sh', '-ec', COMPILE, folder, join(modules, 'node-api-headers/include'));
 }

@@ -3,9 +3,10 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { countOf, numberOf, readOptions, refuse } from '../../bench/support/command-line.js';
 import { compileLoad, requireRoot, requireTools } from '../../bench/support/tools.js';
 import { SUPPORTED_LEVEL } from '../../src/base/feature-level.js';
+import { BUILD_INFO } from '../../src/base/io/build-info.js';
 import { bodyOf, call, closeConnections } from './api.js';
 import type { LoadReport } from './programs/http-load.js';
-import { buildReleased, hasReleasedSource, RELEASED_COMMIT } from './released.js';
+import { buildReleased, hasReleasedSource, RELEASES } from './released.js';
 import {
   type CaseResult,
   COMMON_HELP,
@@ -30,11 +31,13 @@ const HELP = `npm run chaos -- upgrade: rolling upgrades under load
 Three managers and a worker run one task each. Their agents are replaced one by one, while the published port of the
 other nodes is under load.
 
-  release  from ${RELEASED_COMMIT} to this version, as docs/operate.md describes it. The feature level must rise with the last
-           manager. The worker's task must keep running; only requests in progress when its agent stops may fail.
+  release  from a release to this version, as docs/operate.md describes it. From 0.5 all nodes get requests; no task may
+           be replaced and no request may fail. From 0.1 the feature level must rise with the last manager, and the
+           worker's task must keep running; only requests in progress when its agent stops may fail.
   restart  from this version to itself. No task may be replaced and no request may fail.
 
   --only LIST    ${CASES.join(',')}
+  --from NAME    the release: ${RELEASES.join(' or ')} (default 0.1)
   --rounds N     repetitions of restart (default 20)
   --rate N       new connections per second (default 1000)
   --all-nodes    in restart, also send requests to the node whose agent is away
@@ -47,6 +50,7 @@ function readFlags(args: string[]) {
     HELP,
     {
       ...COMMON_OPTIONS,
+      from: { type: 'string', default: '0.1' },
       rounds: { type: 'string', default: '20' },
       rate: { type: 'string', default: '1000' },
       'all-nodes': { type: 'boolean', default: false },
@@ -55,6 +59,9 @@ function readFlags(args: string[]) {
   );
   return {
     ...commonFlags(values, CASES),
+    from:
+      RELEASES.find((one) => one === values.from) ??
+      refuse(`--from must be ${RELEASES.join(' or ')}`),
     rounds: countOf('rounds', values.rounds),
     rate: numberOf('rate', values.rate, { min: 1 }),
     loadsAllNodes: values['all-nodes'],
@@ -73,6 +80,7 @@ interface Task {
 }
 
 interface Node {
+  readonly Description: { readonly Engine: { readonly EngineVersion: string } };
   readonly Status: { readonly State: string };
   readonly ManagerStatus?: { readonly Reachability: string };
 }
@@ -141,6 +149,44 @@ class Upgrades {
     const replaced = await this.#countReplaced(before);
     const isGood = replaced === 0 && (report.new?.lastFailedMs ?? 0) <= stoppedMs;
     return { ...resultOf('release, worker', [report], replaced), isGood, stoppedMs };
+  }
+
+  /** After each node the mixed swarm must also run a new job on all nodes. */
+  async upgradeAll(): Promise<CaseResult> {
+    const before = await this.#untilTasks();
+    const reports: LoadReport[] = [];
+    await this.#untilVersion(`${this.#flags.from}.0`, NODES.length);
+    for (const [position, node] of NODES.entries()) {
+      const report = await this.#underLoad(undefined, async () => {
+        await this.#test.lab.stopAgent(node);
+        await this.#start(node);
+        await this.#untilVersion(BUILD_INFO.version, position + 1);
+        await this.#runJob(`after-${node}`);
+      });
+      reports.push(report);
+      await this.#untilStatesEqual();
+    }
+    return resultOf('release', reports, await this.#countReplaced(before));
+  }
+
+  async #runJob(name: string): Promise<void> {
+    await this.#test.docker(
+      ...['service', 'create', '--detach', '--name', name, '--mode', 'global-job', 'host', 'true'],
+    );
+    await until(
+      `all nodes have run ${name}`,
+      () => this.#get<Task[]>('node1', `/tasks?filters={"service":["${name}"]}`),
+      (tasks) => tasks.filter(({ Status }) => Status.State === 'complete').length === NODES.length,
+    );
+  }
+
+  async #untilVersion(version: string, count: number): Promise<void> {
+    const runsIt = ({ Description }: Node) => Description.Engine.EngineVersion.startsWith(version);
+    await until(
+      `${count} nodes run ${version}`,
+      () => this.#get<Node[]>('node1', '/nodes'),
+      (nodes) => nodes.filter(runsIt).length === count,
+    );
   }
 
   async restartAll(round: number): Promise<CaseResult> {
@@ -281,14 +327,14 @@ function resultOf(name: string, reports: readonly LoadReport[], replaced: number
 
 export async function upgrade(args: string[]): Promise<void> {
   const flags = readFlags(args);
-  const { cases, driver, keep } = flags;
+  const { cases, driver, keep, from } = flags;
   const isFromRelease = cases.includes('release');
   requireRoot();
   requireTools(['ip', 'nsenter', 'docker', 'curl', 'cc', 'c++']);
-  if (isFromRelease && !hasReleasedSource())
-    refuse(`commit ${RELEASED_COMMIT} is missing: use a full git clone, or --only restart`);
+  if (isFromRelease && !hasReleasedSource(from))
+    refuse(`the commit of ${from} is missing: use a full git clone, or --only restart`);
   const agents = isFromRelease
-    ? { command: [process.execPath, join(buildReleased(), 'dist/main.js')] }
+    ? { command: [process.execPath, join(buildReleased(from), 'dist/main.js')] }
     : { driver };
   const results = new Results(flags.json);
   await withLab(
@@ -297,10 +343,10 @@ export async function upgrade(args: string[]): Promise<void> {
       const upgrades = new Upgrades(test, flags);
       try {
         await upgrades.createService();
-        if (isFromRelease) {
+        if (isFromRelease && from === '0.1') {
           results.add(await upgrades.upgradeManagers());
           results.add(await upgrades.upgradeWorker());
-        }
+        } else if (isFromRelease) results.add(await upgrades.upgradeAll());
         for (let round = 1; cases.includes('restart') && round <= flags.rounds; round++)
           results.add(await upgrades.restartAll(round));
       } catch (error) {

@@ -158,7 +158,7 @@ function* commandsOf(state: ReadonlyState, seed: number): Generator<Command> {
 
 const Machine: typeof StoreMachine =
   level === 1
-    ? (await import(join(buildReleased(), 'dist/machine.js'))).StoreMachine
+    ? (await import(join(buildReleased('0.1'), 'dist/machine.js'))).StoreMachine
     : StoreMachine;
 writeLogs(
   level,

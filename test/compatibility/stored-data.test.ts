@@ -1,8 +1,9 @@
 import { execFileSync } from 'node:child_process';
-import { mkdirSync, readFileSync } from 'node:fs';
+import { existsSync, mkdirSync, readFileSync, statSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import t from 'tap';
+import t, { type Test } from 'tap';
+import { curl } from '../e2e/support/https.js';
 import { labFolder, skipUnless, TestLab } from '../e2e/support/lab.js';
 import { until } from '../e2e/support/process.js';
 
@@ -12,58 +13,91 @@ import { until } from '../e2e/support/process.js';
  */
 const folder = dirname(fileURLToPath(import.meta.url));
 
-for (const release of ['0.1', '0.2'])
-  t.test(`a data folder of ${release} opens whole`, { skip: skipUnless('tar') }, async (t) => {
-    const lab = new TestLab(labFolder(t));
-    await lab.lab.raise({ nodes: 1 });
-    const dataDir = join(lab.dir, 'node1');
-    mkdirSync(dataDir, { recursive: true });
-    execFileSync('tar', ['-xzf', join(folder, `data-${release}.tar.gz`), '-C', dataDir]);
-    await lab.lab.startAgent('node1');
-    const get = (path: string) => lab.call('node1', 'GET', path);
-    await until('the manager leads', 20_000, async () => {
-      const [node] = (await get('/nodes').catch(() => [])) as { Status: { State: string } }[];
-      return node?.Status.State === 'ready';
-    });
-
-    t.match(await get('/nodes'), [{ Spec: { Role: 'manager', Labels: { zone: 'a' } } }]);
-    t.match(await get('/networks/mesh'), {
-      Attachable: true,
-      Labels: { purpose: 'tests' },
-      IPAM: { Config: [{ Subnet: '10.60.0.0/24' }] },
-    });
-    t.match(await get('/networks/private'), { Options: { encrypted: '' } });
-    t.match(await get('/configs'), [
-      { Spec: { Name: 'settings', Data: Buffer.from('first config\n').toString('base64') } },
-    ]);
-    t.match(await get('/secrets'), [{ Spec: { Name: 'password', Labels: { s: '1' } } }]);
-
-    const env = ['GREETING=hello world'];
-    t.match(await get('/services/web'), {
-      Spec: {
-        Labels: { 'shoal.balance': 'p2c' },
-        TaskTemplate: { ContainerSpec: { Env: [...env, 'ADDED=1'] } },
-      },
-      PreviousSpec: { TaskTemplate: { ContainerSpec: { Env: env } } },
-      Endpoint: { Ports: [{ PublishedPort: 8080, TargetPort: 80 }] },
-      UpdateStatus: { State: 'completed' },
-    });
-    t.match(await get('/services?status=true&filters={"name":["once"]}'), [
-      { ServiceStatus: { CompletedTasks: 1 } },
-    ]);
-
-    const secretFile = join(dataDir, 'host/volumes/data/_data/secret');
-    await until('its task runs again', 20_000, async () => {
-      const tasks = (await get('/tasks?filters={"desired-state":["running"]}')) as {
-        Status: { State: string };
-      }[];
-      return tasks.length === 1 && tasks[0]?.Status.State === 'running';
-    });
-    t.equal(readFileSync(secretFile, 'utf8'), 'hunter2', 'with the stored secret');
-
-    const created = await lab.call('node1', 'POST', '/configs/create', {
-      Name: 'new',
-      Data: 'YQ==',
-    });
-    t.match(created, { ID: /^[a-z0-9]{25}$/ }, 'and accepts changes');
+/** That folder also has a pin, a scheduled job, and a service with a host name, its own certificate and a floating address. */
+async function checkAdditionsOf05(t: Test, lab: TestLab): Promise<void> {
+  const volumes = await lab.shoal('node1', 'volume', 'ls', '--json');
+  t.match(JSON.parse(volumes.stdout), [{ name: 'data', node: 'node1', pinnedBy: ['web.1'] }]);
+  const changed = await lab.shoal('node1', 'service', 'update', '-d', '--env-add', 'A=1', 'hourly');
+  t.match(changed, { code: 0, stderr: 'is ambiguous' }, 'a schedule that is now refused may stay');
+  t.match(await lab.call('node1', 'GET', '/services/hourly'), {
+    Spec: { Labels: { 'shoal.schedule': '0 3 * * ? *' } },
+    JobStatus: { Schedule: { NextRun: /:03:00Z$/ } },
   });
+  const client = await lab.addHost(t, '10.213.0.200/24');
+  for (const [address, url] of [
+    ['10.213.0.11', 'https://shop.example.test'],
+    ['10.213.0.100', 'http://10.213.0.100:8081'],
+  ] as const) {
+    const ask = async () => (await curl(client, address, url, '--insecure')).body;
+    await until(`${url} answers`, 60_000, async () => (await ask()) === 'shop');
+  }
+}
+
+for (const release of ['0.1', '0.2', '0.5'])
+  t.test(
+    `a data folder of ${release} opens whole`,
+    { skip: skipUnless('tar', 'caddy', 'curl') },
+    async (t) => {
+      const lab = new TestLab(labFolder(t));
+      await lab.lab.raise({ nodes: 1 });
+      const dataDir = join(lab.dir, 'node1');
+      mkdirSync(dataDir, { recursive: true });
+      execFileSync('tar', ['-xzf', join(folder, `data-${release}.tar.gz`), '-C', dataDir]);
+      await lab.lab.startAgent('node1');
+      const get = (path: string) => lab.call('node1', 'GET', path);
+      await until('the manager leads', 20_000, async () => {
+        const [node] = (await get('/nodes').catch(() => [])) as { Status: { State: string } }[];
+        return node?.Status.State === 'ready';
+      });
+
+      t.match(await get('/nodes'), [{ Spec: { Role: 'manager', Labels: { zone: 'a' } } }]);
+      t.match(await get('/networks/mesh'), {
+        Attachable: true,
+        Labels: { purpose: 'tests' },
+        IPAM: { Config: [{ Subnet: '10.60.0.0/24' }] },
+      });
+      t.match(await get('/networks/private'), { Options: { encrypted: '' } });
+      t.match(await get('/configs'), [
+        { Spec: { Name: 'settings', Data: Buffer.from('first config\n').toString('base64') } },
+      ]);
+      t.match(await get('/secrets/password'), { Spec: { Labels: { s: '1' } } });
+
+      const env = ['GREETING=hello world'];
+      t.match(await get('/services/web'), {
+        Spec: {
+          Labels: { 'shoal.balance': 'p2c' },
+          TaskTemplate: { ContainerSpec: { Env: [...env, 'ADDED=1'] } },
+        },
+        PreviousSpec: { TaskTemplate: { ContainerSpec: { Env: env } } },
+        Endpoint: { Ports: [{ PublishedPort: 8080, TargetPort: 80 }] },
+        UpdateStatus: { State: 'completed' },
+      });
+      t.match(await get('/services?status=true&filters={"name":["once"]}'), [
+        { ServiceStatus: { CompletedTasks: 1 } },
+      ]);
+
+      const secretFile = join(dataDir, 'host/volumes/data/_data/secret');
+      await until('its task runs again', 20_000, async () => {
+        const tasks = (await get(
+          '/tasks?filters={"service":["web"],"desired-state":["running"]}',
+        )) as {
+          Status: { State: string };
+        }[];
+        return tasks.length === 1 && tasks[0]?.Status.State === 'running';
+      });
+      await until(
+        'it writes',
+        20_000,
+        () => existsSync(secretFile) && statSync(secretFile).size > 0,
+      );
+      t.equal(readFileSync(secretFile, 'utf8'), 'hunter2', 'with the stored secret');
+
+      if (release === '0.5') await checkAdditionsOf05(t, lab);
+
+      const created = await lab.call('node1', 'POST', '/configs/create', {
+        Name: 'new',
+        Data: 'YQ==',
+      });
+      t.match(created, { ID: /^[a-z0-9]{25}$/ }, 'and accepts changes');
+    },
+  );

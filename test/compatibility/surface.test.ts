@@ -5,7 +5,10 @@ import { fileURLToPath } from 'node:url';
 import type { Command } from 'commander';
 import t from 'tap';
 import { loadConfig } from '../../src/agent/host/config.js';
+import { labelWarnings } from '../../src/base/label-problems.js';
+import type { LabelScope } from '../../src/base/labels.js';
 import { makeProgram } from '../../src/cli/program.js';
+import { PROBLEMS } from '../../src/problems/wire/codes.js';
 import { skipUnless, TestLab } from '../e2e/support/lab.js';
 
 /**
@@ -19,12 +22,15 @@ interface Surface {
   readonly configuration: Readonly<Record<string, unknown>>;
   readonly configurationValues: Readonly<Record<string, readonly unknown[]>>;
   readonly serviceLabels: readonly Readonly<Record<string, string>>[];
+  readonly labels?: Readonly<Record<string, readonly Readonly<Record<string, string>>[]>>;
+  readonly problemCodes?: readonly string[];
+  readonly alerts?: readonly string[];
   readonly routes: readonly string[];
   readonly metrics: Readonly<Record<string, string>>;
   readonly errorCodes: readonly string[];
   readonly npmScripts: readonly string[];
 }
-const releases = ['0.1', '0.2'].map(
+const releases = ['0.1', '0.2', '0.5'].map(
   (name) => JSON.parse(readFileSync(join(folder, `surface-${name}.json`), 'utf8')) as Surface,
 );
 const ofAll = <Item>(read: (release: Surface) => readonly Item[]) => releases.flatMap(read);
@@ -84,6 +90,18 @@ t.test('error codes and npm scripts exist', async (t) => {
   const { scripts } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
   for (const name of ofAll(({ npmScripts }) => npmScripts))
     t.type(scripts[name], 'string', `npm run ${name}`);
+});
+
+t.test('problem codes and alerts exist', async (t) => {
+  for (const code of ofAll(({ problemCodes = [] }) => problemCodes)) t.ok(code in PROBLEMS, code);
+  const rules = readFileSync(join(root, 'packaging/monitoring/alerts.yml'), 'utf8');
+  for (const name of ofAll(({ alerts = [] }) => alerts))
+    t.ok(rules.includes(`alert: ${name}\n`), name);
+});
+
+t.test('labels and their values are taken without a warning', async (t) => {
+  for (const [scope, sets] of ofAll(({ labels = {} }) => Object.entries(labels)))
+    for (const labels of sets) t.strictSame(labelWarnings(scope as LabelScope, labels), []);
 });
 
 t.test('an agent serves the routes, labels and metrics', { skip: skipUnless() }, async (t) => {

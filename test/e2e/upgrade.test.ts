@@ -1,19 +1,26 @@
 import t from 'tap';
 import { builtProgram } from '../../src/base/io/package-root.js';
-import { hasReleasedSource } from '../chaos/released.js';
+import { hasReleasedSource, RELEASES } from '../chaos/released.js';
 import { skipUnless } from './support/lab.js';
 import { run } from './support/process.js';
 
-const skip =
-  skipUnless('docker', 'curl', 'c++') || (!hasReleasedSource() && 'needs the git history');
-
-t.test('a rolling upgrade from 0.1 under load', { skip }, async (t) => {
-  const flags = ['upgrade', '--only', 'release', '--rate', '50', '--json'];
-  const argv = [process.execPath, builtProgram('test/chaos/chaos.js'), ...flags];
-  const { code, stdout, stderr } = await run(argv, { timeoutMs: 360_000 });
-  t.equal(code, 0, 'all cases pass', { stdout, stderr });
-  t.has(JSON.parse(stdout), [
+const RESULTS = {
+  '0.1': [
     { name: 'release, managers', failed: 0 },
     { name: 'release, worker', replaced: 0 },
-  ]);
-});
+  ],
+  '0.5': [{ name: 'release', failed: 0, replaced: 0 }],
+};
+
+for (const release of RELEASES) {
+  const skip =
+    skipUnless('docker', 'curl', 'c++') || (!hasReleasedSource(release) && 'needs the git history');
+
+  t.test(`a rolling upgrade from ${release} under load`, { skip }, async (t) => {
+    const flags = ['upgrade', '--only', 'release', '--from', release, '--rate', '50', '--json'];
+    const argv = [process.execPath, builtProgram('test/chaos/chaos.js'), ...flags];
+    const { code, stdout, stderr } = await run(argv, { timeoutMs: 360_000 });
+    t.equal(code, 0, 'all cases pass', { stdout, stderr });
+    t.has(JSON.parse(stdout), RESULTS[release]);
+  });
+}
