@@ -166,7 +166,7 @@ export class Suite {
       shoal swarm update ${quoteWords(this.#pebble.flags)} --label-add shoal.http.image=$caddy`);
     const deploy = `shoal stack deploy -c compose.yml --wait --wait-timeout ${this.#waitSeconds} shop 2>&1`;
     const output = await this.sh(deploy);
-    t.comment(output);
+    t.match(output, new RegExp(`^Building shop_web .* with ${this.#options.engine.program}`, 'm'));
     t.match(output, `https://${SHOP_NAME}: served`);
     const tasks = await this.#listTasks();
     for (const { name, address } of this.#options.hosts) {
@@ -257,7 +257,9 @@ export class Suite {
         compose(`exec -T ${from} ${this.#inShell(`get ${name}`)}`),
       );
     t.match(await docker(`version --format '{{.Client.Version}}'`), /^29\./, 'docker CLI 29');
-    t.match(await compose('version --short'), /^5\./, 'compose 5');
+    // conda's compose gives its version as "dev". The path of its Go module has the major version.
+    const module = `grep -aom1 'docker/compose/v[0-9]*' ~/.docker/cli-plugins/docker-compose | sort -u`;
+    t.equal(await this.sh(module), 'docker/compose/v5', 'compose 5');
 
     await compose('up -d');
     t.equal(await get('app', 'cache'), 'cache', 'a name of the bridge');

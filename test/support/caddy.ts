@@ -58,9 +58,12 @@ export function importCaddyImage(
     execFileSync('tar', ['-C', root, '-cf', tar, '.']);
     const changes = [
       'CMD ["caddy","run","--config","/etc/caddy/Caddyfile","--adapter","caddyfile"]',
-      'ENV XDG_CONFIG_HOME=/config XDG_DATA_HOME=/data PATH=/usr/sbin:/usr/bin:/sbin:/bin',
+      // podman takes one variable or port for each change.
+      'ENV XDG_CONFIG_HOME=/config',
+      'ENV XDG_DATA_HOME=/data',
+      'ENV PATH=/usr/sbin:/usr/bin:/sbin:/bin',
       'WORKDIR /srv',
-      'EXPOSE 80 443 443/udp 2019',
+      ...['80', '443', '443/udp', '2019'].map((port) => `EXPOSE ${port}`),
     ].flatMap((change) => ['-c', change]);
     for (const socket of engineSockets)
       execFileSync('docker', ['-H', `unix://${socket}`, 'import', ...changes, tar, image]);
