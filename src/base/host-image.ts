@@ -1,3 +1,5 @@
+import type { NodeObject } from './swarm-model.js';
+
 /** The image `host` with any tag or digest; clients may add Docker's default registry. */
 const HOST_IMAGE = /^(?:docker\.io\/)?(?:library\/)?host(?:[:@].*)?$/;
 
@@ -6,3 +8,9 @@ export const isHostImage = (image: string): boolean => HOST_IMAGE.test(image);
 
 /** Type of the plugins by which nodes announce their task runtimes (`host`, `engine`); hidden from API clients. */
 export const RUNTIME_PLUGIN = 'Runtime';
+
+export const runtimeOfImage = (image: string) => (isHostImage(image) ? 'host' : 'engine');
+
+/** Every release announces the runtimes that can start tasks now, so a node that names none has none. */
+export const hasRuntime = ({ description }: NodeObject, runtime: 'host' | 'engine'): boolean =>
+  description.plugins.some(({ type, name }) => type === RUNTIME_PLUGIN && name === runtime);

@@ -15,6 +15,7 @@ import type { Command, CommandBody } from '../../src/control/store/core/command.
 import { decide } from '../../src/control/store/core/decide.js';
 import { State } from '../../src/control/store/core/state.js';
 import type { NodeRegistration } from '../../src/control/wire/model.js';
+import { pluginsWith } from './orchestrate/objects.js';
 
 export { silentLogger as silent };
 
@@ -87,7 +88,7 @@ export const REGISTRATION: NodeRegistration = {
     memoryBytes: 2 ** 31,
     engineVersion: '0.1.0',
     engineLabels: {},
-    plugins: [{ type: 'Network', name: 'overlay' }],
+    plugins: pluginsWith('host', 'engine'),
   },
   availability: 'active',
   address: '127.0.0.1',

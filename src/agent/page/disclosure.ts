@@ -101,7 +101,8 @@ function causeIn(text: string, causes: readonly Cause[]): string | undefined {
 
 /** The public form of an error or message of a task, an update or a port. */
 export function publicReason(text: string): string {
-  if (FIXED.has(text)) return text;
+  // The task of a global service has only the obstacle of its own node.
+  if (FIXED.has(text) || OBSTACLE.test(text)) return text;
   if (text.startsWith('no suitable node')) {
     const obstacles = text.slice('no suitable node ('.length, -1).split('; ');
     const known = obstacles.filter((obstacle) => OBSTACLE.test(obstacle)).join('; ');

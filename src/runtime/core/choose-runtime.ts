@@ -1,4 +1,4 @@
-import { isHostImage } from '../../base/host-image.js';
+import { runtimeOfImage } from '../../base/host-image.js';
 import type { RuntimeKind } from './runtime.js';
 
 /** The runtime for an image. With `refusal`, this node cannot run it. */
@@ -6,12 +6,11 @@ export function chooseRuntime(
   image: string,
   available: ReadonlySet<RuntimeKind>,
 ): { readonly runtime: RuntimeKind; readonly refusal?: string } {
-  const runtime = isHostImage(image) ? 'host' : 'engine';
+  const runtime = runtimeOfImage(image);
   if (available.has(runtime)) return { runtime };
   const refusal =
     runtime === 'host'
       ? 'this node cannot run tasks of the image host: the host runtime failed to start'
       : `image ${image} needs a container engine, and this node has none: start one or use the image host`;
-  // The worker reports a refusal once it has listed the task's runtime, so this must be an existing one.
-  return { runtime: [...available][0] ?? runtime, refusal };
+  return { runtime, refusal };
 }

@@ -67,7 +67,7 @@ const WAITS_FOR_PREDECESSOR = 'waiting for the previous task to stop using the v
  *
  * - A task has at most one action in progress, so it never runs twice. Tasks wait for each other only for preparation
  *   slots, and for a task of their replica that still uses its data after the managers have replaced it.
- * - Nothing is done with a task until its runtime has been listed, so a new agent adopts tasks and starts no second
+ * - No action is taken for a task until its runtime has been listed, so a new agent adopts tasks and starts no second
  *   copy.
  * - Only assignments that a manager has confirmed to this process revoke a task. Those from the disk remove nothing.
  * - An action that times out is abandoned. If its answer comes after all, what it created is removed.
@@ -435,6 +435,10 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
       this.#slots.dequeue(entry.id);
       return;
     }
+    // The runtime may never be listed, and the task's successor waits for this report.
+    const isStranded = entry.presence === 'unknown' && this.#unavailable.has(entry.runtime);
+    if (isStranded && shouldStop(entry) && isBefore(entry, 'preparing'))
+      this.#transitions.finish(entry, 'shutdown', nowMs);
     while (entry.pending === undefined) {
       const step = nextStep(entry, () => this.#takenPorts());
       if (step?.kind !== 'enqueue') this.#slots.dequeue(entry.id);

@@ -122,6 +122,10 @@ export class TaskWorker {
   static open(config: WorkerConfig, dependencies: WorkerDependencies): TaskWorker {
     const worker = new TaskWorker(config, dependencies);
     worker.#driver.start();
+    // The core rejects a task only after its runtime has been listed.
+    for (const runtime of ['host', 'engine'] as const)
+      if (!worker.#runtimes.has(runtime))
+        worker.#driver.input({ kind: 'found', runtime, tasks: [] });
     for (const runtime of dependencies.runtimes) {
       worker.#unsubscribe.push(runtime.onEvent((event) => worker.#onEvent(runtime.kind, event)));
       void worker.#keepListing(runtime);

@@ -17,6 +17,11 @@ export interface NodeOptions {
   readonly genericResources?: NodeObject['description']['genericResources'];
 }
 
+export const pluginsWith = (...runtimes: string[]) => [
+  { type: 'Network', name: 'overlay' },
+  ...runtimes.map((name) => ({ type: 'Runtime', name })),
+];
+
 /** A ready node whose hostname is its id. */
 export function nodeOf(id: string, options: NodeOptions = {}): NodeObject {
   const { genericResources } = options;
@@ -38,7 +43,7 @@ export function nodeOf(id: string, options: NodeOptions = {}): NodeObject {
       ...(genericResources && { genericResources }),
       engineVersion: '1',
       engineLabels: options.engineLabels ?? {},
-      plugins: options.plugins ?? [{ type: 'Network', name: 'overlay' }],
+      plugins: options.plugins ?? pluginsWith('host', 'engine'),
       trustRootPem: '',
       certIssuerSubject: '',
       certIssuerPublicKey: '',

@@ -702,6 +702,22 @@ t.test('reports why tasks wait for a runtime that was never listed', async (t) =
   t.match(node.actions, [{ kind: 'prepare', runtime: 'engine' }]);
 });
 
+t.test(
+  'without its runtime, only a task that was never prepared is reported as stopped',
+  async (t) => {
+    for (const state of ['accepted', 'ready', 'running'] as const) {
+      const node = new Driven();
+      node.step({ kind: 'unavailable', runtime: 'engine', error: 'no engine' });
+      const status = { state, atMs: 0, message: '' };
+      node.assign({
+        task: { ...taskObject({}), status, desiredState: 'remove' },
+        runtime: 'engine',
+      });
+      t.strictSame(node.reports, state === 'accepted' ? ['shutdown: shutdown'] : [], state);
+    }
+  },
+);
+
 t.test('a task that waits for a registry frees its preparation slot', async (t) => {
   const driven = new Driven().assign(...['a', 'b', 'c'].map((id) => taskObject({ id })));
   t.strictSame(driven.takeActionKinds(), ['prepare', 'prepare']);

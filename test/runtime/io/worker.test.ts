@@ -293,9 +293,18 @@ t.test('chooses the runtime by image', async (t) => {
   for (const image of ['hosts', 'me/host', 'nginx', 'hostile:1'])
     t.strictSame(chooseRuntime(image, both), { runtime: 'engine' }, image);
   t.match(chooseRuntime('nginx:1', hostOnly), {
-    runtime: 'host',
+    runtime: 'engine',
     refusal: /^image nginx:1 needs a container engine, and this node has none/,
   });
+});
+
+t.test('rejects the task of a missing runtime, although no other one answers', async (t) => {
+  const { folder, runtime } = world(t);
+  runtime.list = () => new Promise(() => {});
+  const agent = new Agent(folder, runtime);
+  t.teardown(() => agent.worker.close());
+  agent.worker.assign([{ task: taskObject(), ...chooseRuntime('nginx', new Set(['host'])) }], true);
+  t.match(await agent.reported('rejected'), { error: /needs a container engine/ });
 });
 
 t.test('repeats the last report of the previous agent, which may have been lost', async (t) => {

@@ -1,7 +1,7 @@
 import { architectures, type Constraint, satisfies } from '../../../base/constraint.js';
 import { hasDevice, readDevices } from '../../../base/devices.js';
 import { levelOf } from '../../../base/feature-level.js';
-import { isHostImage, RUNTIME_PLUGIN } from '../../../base/host-image.js';
+import { hasRuntime, runtimeOfImage } from '../../../base/host-image.js';
 import { IMAGES_LEVEL, isBuiltImage } from '../../../base/images.js';
 import type { LevelNeed } from '../../../base/label-levels.js';
 import {
@@ -74,9 +74,9 @@ export function filtersOf(task: TaskObject, scope: FilterScope): Filters {
         load.choose(generic) !== undefined,
       explain: onNodes('insufficient resources'),
     });
-  const runtime = isHostImage(task.spec.container.image) ? 'host' : 'engine';
+  const runtime = runtimeOfImage(task.spec.container.image);
   filters.push({
-    fits: ({ node }) => hasPlugin(node, { type: RUNTIME_PLUGIN, name: runtime }),
+    fits: ({ node }) => hasRuntime(node, runtime),
     explain: onNodes(runtime === 'host' ? 'no host task support' : 'no container engine'),
   });
   const plugins = pluginsOf(task, networkDriver);
@@ -162,7 +162,7 @@ function onNodes(what: string): (nodes: number) => string {
 }
 
 interface Plugin {
-  readonly type: 'Volume' | 'Network' | 'Log' | typeof RUNTIME_PLUGIN;
+  readonly type: 'Volume' | 'Network' | 'Log';
   readonly name: string;
 }
 

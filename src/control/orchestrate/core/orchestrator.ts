@@ -18,6 +18,7 @@ import { PinScheduler, type Placement, type ReplicaPin } from './pins.js';
 import { reap } from './reaper.js';
 import { startReady } from './restart.js';
 import { reconcileRuns } from './runs.js';
+import { withdrawStranded } from './runtimes.js';
 import { GroupScheduler, type SchedulerScope } from './scheduler.js';
 import {
   reconcileGlobal,
@@ -479,6 +480,7 @@ function reconcile(draft: Draft): void {
   }
   if (service.pendingDelete === true) removeService(draft);
   else {
+    withdrawStranded(draft);
     settleMoves(draft);
     settleCutOff(draft);
     reap(draft, reconcileMode(draft, service));

@@ -4,6 +4,7 @@ import { offersDevices } from './devices.js';
 import type { Draft } from './draft.js';
 import { isAllowed } from './outdated.js';
 import { restart } from './restart.js';
+import { awaitsRuntime } from './runtimes.js';
 import { type Slot, slotsOf } from './slots.js';
 import {
   hasEndedByItself,
@@ -80,6 +81,7 @@ export function reconcileGlobal(draft: Draft): ReadonlySet<TaskId> {
   for (const node of view.nodes()) {
     if (isInvalid(node) || !isAllowed(draft, node)) continue;
     const slot = slots.get(node.id);
+    if (slot !== undefined && awaitsRuntime(draft, node, slot)) continue;
     if (node.spec.availability === 'pause') frozen.push(...(slot ? [slot] : []));
     else if (slot !== undefined) updatable.push(slot);
     else if (offersDevices(node, draft.service.spec.task))

@@ -1,5 +1,5 @@
 /** This file decides when the leader creates, changes or removes the service `shoal-http` (ADR 58). */
-import { RUNTIME_PLUGIN } from '../../../base/host-image.js';
+import { hasRuntime } from '../../../base/host-image.js';
 import {
   HTTP_LEVEL,
   isMadeProxy,
@@ -66,9 +66,7 @@ export function planProxy(state: ReadonlyState, id: ServiceId): ProxyPlan {
 
 function chooseImage(state: ReadonlyState, setting: string): string {
   if (setting !== 'default') return setting;
-  const hasEngine = [...state.rows('node')].some(({ description }) =>
-    description.plugins.some(({ type, name }) => type === RUNTIME_PLUGIN && name === 'engine'),
-  );
+  const hasEngine = [...state.rows('node')].some((node) => hasRuntime(node, 'engine'));
   return hasEngine ? DEFAULT_IMAGE : 'host';
 }
 

@@ -1,0 +1,47 @@
+/** Handles the tasks of nodes that lack their runtime. The scheduler's filters keep new tasks off such nodes. */
+import { hasRuntime, runtimeOfImage } from '../../../base/host-image.js';
+import { compareTaskStates, type TaskObject, type TaskSpec } from '../../../base/service-model.js';
+import type { NodeObject } from '../../../base/swarm-model.js';
+import type { Draft } from './draft.js';
+import type { Slot } from './slots.js';
+import { isFinished, isWanted } from './task-state.js';
+
+/** An engine that restarts within this time keeps the tasks that it was preparing. */
+const RUNTIME_AWAY_MS = 30_000;
+
+const canRun = (node: NodeObject, { container }: TaskSpec) =>
+  hasRuntime(node, runtimeOfImage(container.image));
+
+/**
+ * Withdraws the tasks that wait for a runtime on their node, so that their slots are filled again. They have never run,
+ * and count neither as restart attempts nor as failures of an update. Call before reconciling.
+ */
+export function withdrawStranded(draft: Draft): void {
+  // No other node could take the task.
+  if (draft.isPinned) return;
+  for (const task of [...draft.tasks.values()]) {
+    if (!isUnstarted(draft, task)) continue;
+    const node = draft.nodeOf(task);
+    if (node === undefined || node.state === 'down' || canRun(node, task.spec)) continue;
+    // The node has lost the runtime with its last change, or earlier.
+    const dueMs = node.updatedAtMs + RUNTIME_AWAY_MS;
+    if (dueMs > draft.nowMs) draft.wakeAt(dueMs);
+    // Without a session, the stored state of the task may be old.
+    else if (node.state !== 'ready') draft.wakeAt(draft.nowMs + RUNTIME_AWAY_MS);
+    else draft.desire(task, 'remove');
+  }
+}
+
+function isUnstarted({ isScheduled }: Draft, task: TaskObject): boolean {
+  if (compareTaskStates(task.status.state, 'starting') >= 0 || isFinished(task)) return false;
+  // No due time may run twice, and a scheduled task that was released may start at any moment.
+  return isScheduled ? task.desiredState === 'ready' : isWanted(task);
+}
+
+/**
+ * Returns whether the update of a global service passes over a node, as over one that is down. An update to an image of
+ * another runtime does wait: it would otherwise stop the working tasks of all nodes that lack that runtime.
+ */
+export function awaitsRuntime({ service }: Draft, node: NodeObject, { rows }: Slot): boolean {
+  return !canRun(node, service.spec.task) && !rows.some(({ spec }) => canRun(node, spec));
+}
