@@ -88,7 +88,7 @@ export const REGISTRATION: NodeRegistration = {
     memoryBytes: 2 ** 31,
     engineVersion: '0.1.0',
     engineLabels: {},
-    plugins: pluginsWith('host', 'engine'),
+    plugins: pluginsWith('host'),
   },
   availability: 'active',
   address: '127.0.0.1',
