@@ -56,12 +56,17 @@ t.test('the probe of a port is not joined with the problem of another', async (t
   const since = { ageMs: 20_000 };
   const unserved = (...ports: number[]) =>
     probed('published_port_unserved', 'node4', {
-      text: ports.map((port) => `${port}/tcp (published by x)`).join(', '),
+      published: ports.map((port) => ({ port, service: port === 8083 ? 'other' : 'web' })),
     });
   const own = 'published_port_unserved node4';
   const deafTasks = [{ service: 'web', listensOn: [81], since }];
   const deaf = makeFacts({ 4: reporting({ deafTasks }) }, { services });
   t.strictSame(join(deaf, unserved(8080)), ['wrong_target_port node4']);
+  t.strictSame(
+    join(deaf, unserved(8080), unserved(8081), unserved(8083)),
+    ['wrong_target_port node4', own],
+    'all ports of the service have one cause',
+  );
   for (const finding of [unserved(8083), unserved(8080, 8083)])
     t.strictSame(join(deaf, finding), ['wrong_target_port node4', own]);
   const failingPorts = [{ port: 'tcp/8080', service: 'web', failures: 9, attempts: 9, since }];

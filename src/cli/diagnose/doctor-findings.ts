@@ -143,16 +143,18 @@ function explains(problem: Problem, finding: PairFinding, away: ReadonlySet<stri
 }
 
 /** Returns the published ports that a finding names, in the form `tcp/80`. */
-const portsIn = ({ text }: PairFinding) =>
-  Array.from(text.matchAll(/\b(\d{1,5})\/tcp \(published by /g), ([, port]) => `tcp/${port}`);
+const portsIn = ({ published = [] }: PairFinding) => published.map(({ port }) => `tcp/${port}`);
 
-/** A port that fails on only one node has its cause there, and the probe knows more about that than the list. */
 function isOfPort({ code, object }: Problem, finding: PairFinding, all: readonly PairFinding[]) {
-  const concerns = (one: PairFinding) =>
-    one.cause.startsWith('published_port_') && portsIn(one).join() === object.name;
-  if (object.kind !== 'port' || !concerns(finding)) return false;
-  const isEverywhere = all.some((other) => concerns(other) && other.node !== finding.node);
-  return code === 'wrong_target_port' || (code === 'port_failing' && isEverywhere);
+  if (object.kind !== 'port' || finding.published?.length !== 1) return false;
+  const ofPort = all.filter((one) => portsIn(one).join() === object.name);
+  const serviceOf = ({ published }: PairFinding) => published?.[0]?.service;
+  // The problem names one port, but the tasks listen on no target port of their service.
+  if (code === 'wrong_target_port')
+    return ofPort.some((one) => serviceOf(one) === serviceOf(finding));
+  // A port that fails on only one node has its cause there, and the probe knows more about that than the list.
+  const isEverywhere = ofPort.some(({ node }) => node !== finding.node);
+  return code === 'port_failing' && ofPort.includes(finding) && isEverywhere;
 }
 
 /** An agent also returns its own notices, and one of release 0.2 the loss of its managers. */

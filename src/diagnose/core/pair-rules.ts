@@ -27,10 +27,15 @@ interface Pair {
   readonly sent: Probes[number];
 }
 
-/** A finding about one end of a pair. Its text does not name the other end, so that equal ones can be merged. */
-type Blame = readonly ['from' | 'to', Finding];
+interface PortFinding extends Finding {
+  /** The published TCP ports that the finding is about. */
+  readonly published?: readonly { readonly port: number; readonly service: string }[];
+}
 
-export interface PairFinding extends Finding {
+/** A finding about one end of a pair. Its text does not name the other end, so that equal ones can be merged. */
+type Blame = readonly ['from' | 'to', PortFinding];
+
+export interface PairFinding extends PortFinding {
   readonly node: string;
   /** The other ends of the affected pairs: senders or receivers. */
   readonly from?: string[];
@@ -85,20 +90,22 @@ function judgeProxy(node: Examined): PairFinding[] {
     findDrop(node, { kind: 'to_tasks' }, ports.length === node.network?.published.length);
   const describe = (some: typeof ports) =>
     `the proxy accepts connections to ${some.map(({ port, service }) => `${port}/tcp (published by ${service})`).join(', ')}, but reaches no task`;
-  const found = (text: string, remedy: string) => ({
+  const found = (published: typeof ports, text: string, remedy: string) => ({
     node: node.hostname,
+    published,
     ...failure('published_port_unserved', text, remedy),
   });
   // Without a common cause, each port may have its own.
   if (drop === undefined)
     return ports.map((one) =>
       found(
+        [one],
         describe([one]),
         `run 'shoal trace ${one.service}:${one.port} --published' on this node`,
       ),
     );
   const cause = `the firewall drops its packets on shoal-ingress ${drop.place}`;
-  return [found(`${describe(ports)}: ${cause}`, drop.remedy)];
+  return [found(ports, `${describe(ports)}: ${cause}`, drop.remedy)];
 }
 
 const pathOf = (from: Examined, to: Examined) =>
@@ -148,12 +155,13 @@ function judgePort(
   const isAdmitted = isIn(to.arrivals?.behindFirewall) || isOffloaded;
   if (protocol === 'tcp' ? result === 'ok' : isAdmitted) return undefined;
   const key = `${port}/${protocol}`;
-  const service = to.network?.published.find((one) => one.port === port)?.service;
+  const published = to.network?.published.filter((one) => one.port === port) ?? [];
+  const service = published[0]?.service;
   const what = `${key} (${use === 'published' ? `published by ${service}` : USES[use]})`;
   const blocked = (text: string, remedy: string) =>
     // A published port may be meant for clients only.
     use === 'published'
-      ? warning('published_port_blocked', text, remedy)
+      ? { ...warning('published_port_blocked', text, remedy), published }
       : failure('port_blocked', text, remedy);
 
   const hasArrived = isAdmitted || isIn(to.arrivals?.beforeFirewall);
