@@ -159,6 +159,7 @@ async function runLocked(config: AgentConfig, load: () => AgentConfig): Promise<
     node,
     nodes: swarmNodes(node),
     engine,
+    hostRuntimeError: runtimes.hostError,
     limitProblems,
     imageProblems: () => images.problems(),
     labels: () => facts.labels,
@@ -239,7 +240,7 @@ async function runLocked(config: AgentConfig, load: () => AgentConfig): Promise<
         ...flowRoutes(node, swarmNodes(node)),
         ...overviews.routes(),
         ...page.routes(),
-        ...diagnoseRoutes({ config, node, overviews, log }),
+        ...diagnoseRoutes({ config, node, runtimes, overviews, log }),
       ],
     },
   );

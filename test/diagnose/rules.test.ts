@@ -1,4 +1,6 @@
+import { readFileSync } from 'node:fs';
 import t from 'tap';
+import { packageRoot } from '../../src/base/io/package-root.js';
 import { Prng } from '../../src/base/prng.js';
 import {
   type Arrivals,
@@ -6,11 +8,13 @@ import {
   diskFindings,
   type Examined,
   engineFindings,
+  engineVersionFindings,
   explainTrace,
   type Finding,
   PROBE_COPIES,
   pairFindings,
   type Sightings,
+  TESTED_ENGINES,
   type Traced,
 } from '../../src/diagnose/index.js';
 
@@ -49,6 +53,28 @@ t.test('limits of disks, certificates and engines', async (t) => {
     causes(engineFindings({ socketPath: undefined, isAway: true, apiVersion: '' })),
     'note engine_missing',
   );
+});
+
+t.test('an engine outside the table of the manual gets a note', async (t) => {
+  const page = readFileSync(`${packageRoot()}/docs/install.md`, 'utf8').toLowerCase();
+  t.strictSame(
+    Array.from(page.matchAll(/^\| (docker|podman) \| (\S+) \|/gm), ([, ...row]) => row),
+    Object.entries(TESTED_ENGINES).flatMap(([name, all]) => all.map((series) => [name, series])),
+  );
+  const judge = (text: string) => {
+    const [name = '', version = ''] = text.split(' ');
+    return causes(engineVersionFindings({ name, version }));
+  };
+  for (const text of ['docker 20.10.24+dfsg1', 'docker 28.5.2', 'podman 5.8.2', 'host 6.1.0'])
+    t.equal(judge(text), '', text);
+  for (const text of [
+    'docker 24.0.7',
+    'docker 26.10.0',
+    'docker 5.0.0',
+    'docker dev',
+    'podman 4.9.3',
+  ])
+    t.equal(judge(text), 'note engine_untested', text);
 });
 
 /** Node a probes node b, whose overlay gets the frames for which `arrives` holds. */

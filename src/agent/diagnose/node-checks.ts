@@ -2,6 +2,7 @@ import { readFile } from 'node:fs/promises';
 import {
   type Examination,
   type ExposedPort,
+  engineVersionFindings,
   type Finding,
   isVmware,
   note,
@@ -11,10 +12,17 @@ import { isProblemCode, type Notice, PROBLEMS } from '../../problems/index.js';
 import type { AgentConfig } from '../host/config.js';
 import type { ActiveSwarm } from '../swarm/active-swarm.js';
 import type { SwarmNode } from '../swarm/swarm-node.js';
+import type { Runtimes } from '../tasks/runtimes.js';
 import { examineEgress } from './egress.js';
 import { examineDockerUser } from './firewall.js';
 import { checkDisk, idleChecks, runChecks } from './host-checks.js';
 import { duplicateAddresses, underlayLink } from './host-network.js';
+
+export interface ExaminedParts {
+  readonly config: AgentConfig;
+  readonly node: SwarmNode;
+  readonly runtimes: Pick<Runtimes, 'descriptions'>;
+}
 
 /** The probes of the same run know better than these notices. */
 const PROBED = ['disk_full', 'disk_slow', 'published_port_unserved'];
@@ -25,14 +33,14 @@ const PROBED = ['disk_full', 'disk_slow', 'published_port_unserved'];
  * @param notices They are repeated as findings for the `doctor` of release 0.2, which does not read that list.
  */
 export async function examineNode(
-  config: AgentConfig,
-  node: SwarmNode,
+  { config, node, runtimes }: ExaminedParts,
   notices: readonly Notice[],
 ): Promise<Examination> {
   const { active: swarm } = node;
   const { state, nodeAddress } = node.describe();
   const common = {
     notices: () => notices.filter(({ code }) => !PROBED.includes(code)).map(toFinding),
+    engine: () => runtimes.descriptions.flatMap(engineVersionFindings),
     disk: () => checkDisk(config),
   };
   if (swarm === undefined) {

@@ -13,16 +13,14 @@ import {
   warning,
   watchRequest,
 } from '../../diagnose/index.js';
-import type { AgentConfig } from '../host/config.js';
 import type { Log } from '../host/log.js';
 import type { Overviews } from '../problems/overviews.js';
 import type { ActiveSwarm } from '../swarm/active-swarm.js';
-import type { SwarmNode } from '../swarm/swarm-node.js';
 import { Capture } from './capture.js';
 import { invalid } from './endpoints.js';
 import { examineDockerUser } from './firewall.js';
 import { runChecks } from './host-checks.js';
-import { examineNode } from './node-checks.js';
+import { type ExaminedParts, examineNode } from './node-checks.js';
 import { answerCheck } from './policy-check.js';
 import { watchPorts } from './port-watch.js';
 import { sendProbes, watchProbes } from './probes.js';
@@ -30,9 +28,7 @@ import { sendRequest } from './trace-request.js';
 import { listenersOf, watchRequestOf } from './trace-watch.js';
 import { Watches } from './watches.js';
 
-export interface DiagnoseContext {
-  readonly config: AgentConfig;
-  readonly node: SwarmNode;
+export interface DiagnoseContext extends ExaminedParts {
   readonly overviews: Pick<Overviews, 'reportNode'>;
   readonly log: Log;
 }
@@ -108,12 +104,12 @@ export class Steps {
   }
 
   async #examine(run: number): Promise<Examination> {
-    const { config, node, overviews } = this.#context;
+    const { node, overviews } = this.#context;
     const [{ notices }] = await Promise.all([
       overviews.reportNode(true),
       node.active?.paths.raiseMtus(),
     ]);
-    const examination = await examineNode(config, node, notices);
+    const examination = await examineNode(this.#context, notices);
     try {
       const published = examination.network?.published.map(({ port }) => port);
       if (published === undefined) return examination;

@@ -1,9 +1,20 @@
+import { existsSync } from 'node:fs';
 import { statfs } from 'node:fs/promises';
+import { NATIVE_PARTS, nativePart } from '../../base/io/package-root.js';
 import { labelWarnings } from '../../base/label-problems.js';
-import { diskFindings, engineFindings, type Finding, textAndRemedy } from '../../diagnose/index.js';
+import {
+  diskFindings,
+  engineFindings,
+  type Finding,
+  nativeFindings,
+  textAndRemedy,
+} from '../../diagnose/index.js';
 import type { Notice, ProblemCode } from '../../problems/index.js';
 import { checkApiCertificate } from './certificates.js';
 import type { ReportSources } from './sources.js';
+
+/** Read once: parts that are built later take effect with the agent's next start. */
+const MISSING_PARTS = NATIVE_PARTS.filter((name) => !existsSync(nativePart(name)));
 
 export function createNotice(
   code: ProblemCode,
@@ -33,6 +44,8 @@ export async function findHostNotices(sources: ReportSources, flushMs = 0): Prom
   return [
     ...checkState(sources),
     ...[...disk, ...certificate, ...(engine ? engineFindings(engine) : [])].map(toNotice),
+    ...checkHostRuntime(sources),
+    ...nativeFindings(MISSING_PARTS).map(toNotice),
     ...limitProblems.map((text) => splitNotice('descriptor_limit', text)),
     ...((await sources.imageProblems?.()) ?? []).map((text) => splitNotice('image_copy', text)),
     ...labelWarnings('agent', sources.labels()).map((text) =>
@@ -49,6 +62,12 @@ export async function findHostNotices(sources: ReportSources, flushMs = 0): Prom
 async function checkDisk(path: string, flush: number): Promise<Finding[]> {
   const { bsize, bavail, blocks } = await statfs(path);
   return diskFindings({ path, freeBytes: bavail * bsize, totalBytes: blocks * bsize, flush });
+}
+
+function checkHostRuntime({ hostRuntimeError: error }: ReportSources): Notice[] {
+  if (error === undefined) return [];
+  const text = `cannot run tasks of the image 'host' (${error})`;
+  return [createNotice('host_runtime_failed', text, 'correct that, and restart the agent')];
 }
 
 function checkState({ node }: ReportSources): Notice[] {

@@ -10,6 +10,7 @@ export interface ReportSources {
   readonly node: SwarmNode;
   readonly nodes: SwarmNodes;
   readonly engine: Engine | undefined;
+  readonly hostRuntimeError: string | undefined;
   /** They say that the limit of open files is low. */
   readonly limitProblems: readonly string[];
   /** They say which copies of built images are missing. */

@@ -21,6 +21,8 @@ const DESCRIBE_RETRY_MS = 5_000;
 /** The runtimes of this node's tasks: the host runtime, and containers whenever an engine runs. */
 export class Runtimes {
   readonly all: readonly Runtime[];
+  /** Why the host runtime could not be opened. */
+  hostError: string | undefined;
   readonly #engine: Engine | undefined;
   readonly #log: Log;
   /** Kept while a runtime is away: without the engine's labels, tasks with constraints on them would be evicted. */
@@ -65,12 +67,14 @@ export class Runtimes {
   ): Promise<Runtimes> {
     const part = log.child({ part: 'runtime' });
     const all: Runtime[] = [];
+    let hostError: string | undefined;
     try {
       const dataDir = join(config.dataDir, 'host');
       const hidden = () => privatePaths(config);
       all.push(await openHostRuntime({ dataDir, descriptors, hidden, log: part }));
     } catch (error) {
-      log.error({ error: (error as Error).message }, 'opening the host runtime failed');
+      hostError = (error as Error).message;
+      log.error({ error: hostError }, 'opening the host runtime failed');
     }
     if (engine !== undefined) {
       const socketPath = () => engine.socketPath;
@@ -88,6 +92,7 @@ export class Runtimes {
       all.push(new EngineRuntime(engineConfig, part));
     }
     const runtimes = new Runtimes(all, engine, log);
+    runtimes.hostError = hostError;
     await runtimes.#describe();
     return runtimes;
   }

@@ -101,6 +101,8 @@ const span = (ms: number) =>
 /** Docker 20.10, the oldest that tasks are tested with. Capabilities and ulimits of services date from it. */
 const ENGINE_API_MINOR_MIN = 41;
 
+export const PODMAN_SOCKET_ON = 'systemctl enable --now podman.socket';
+
 export interface EngineFacts {
   readonly socketPath: string | undefined;
   readonly isAway: boolean;
@@ -113,7 +115,7 @@ export function engineFindings({ socketPath, isAway, apiVersion }: EngineFacts):
       note(
         'engine_missing',
         "no container engine was found: only tasks of the image 'host' run here",
-        'install Docker or podman, or set --engine-socket to its socket or to none',
+        `install Docker or podman, which also needs '${PODMAN_SOCKET_ON}', or set --engine-socket to its socket or to none`,
       ),
     ];
   if (isAway)
@@ -131,6 +133,43 @@ export function engineFindings({ socketPath, isAway, apiVersion }: EngineFacts):
       'engine_old',
       `the container engine has API ${apiVersion}, and ignores newer options of tasks`,
       `upgrade it to API 1.${ENGINE_API_MINOR_MIN} (Docker 20.10) or later`,
+    ),
+  ];
+}
+
+/** The release series on which the suite of engines runs. A test compares docs/install.md with this table. */
+export const TESTED_ENGINES: Readonly<Record<string, readonly string[]>> = {
+  docker: ['20.10', '26.1', '28'],
+  podman: ['4.3', '5'],
+};
+
+/** Takes the description of any runtime. Distributions add to a version: `20.10.24+dfsg1`. */
+export function engineVersionFindings({
+  name,
+  version,
+}: {
+  name: string;
+  version: string;
+}): Finding[] {
+  const tested = TESTED_ENGINES[name];
+  if (tested === undefined || tested.some((series) => version.startsWith(`${series}.`))) return [];
+  return [
+    note(
+      'engine_untested',
+      `has ${name} ${version.slice(0, 40)}, with which this release of Shoal was not tested`,
+      `if containers misbehave, try a tested version: ${tested.join(', ')}`,
+    ),
+  ];
+}
+
+/** The finding is a note, because a build without a compiler is supported. @param missing Names of native parts. */
+export function nativeFindings(missing: readonly string[]): Finding[] {
+  if (missing.length === 0) return [];
+  return [
+    note(
+      'native_missing',
+      `the agent was built without ${missing.join(', ')}, and its portable substitutes are slower and need more memory`,
+      "install g++ where Shoal was built, run 'npm run build' there, and install the result",
     ),
   ];
 }

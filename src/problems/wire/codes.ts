@@ -95,6 +95,8 @@ export const PROBLEMS = {
   multicast_limit: { severity: 'warning', title: 'multicasts exceed their limit' },
   descriptor_limit: { severity: 'warning', title: 'the limit of open files is low' },
   engine_old: { severity: 'warning', title: 'the container engine is old' },
+  host_runtime_failed: { severity: 'warning', title: 'tasks of the image host cannot run' },
+  native_missing: { severity: 'note', title: 'the agent lacks its compiled parts' },
   image_copy: { severity: 'warning', title: 'a copy of a built image is missing' },
   network_filling: { severity: 'note', title: 'a network has few free addresses' },
   volume_unpinned: { severity: 'note', title: 'a replica could start without its data' },

@@ -1,13 +1,11 @@
 import { spawn } from 'node:child_process';
 import { existsSync } from 'node:fs';
-import { join } from 'node:path';
 import type { Duplex } from 'node:stream';
-import { nativePart, packageRoot } from '../../../base/io/package-root.js';
+import { builtProgram, nativePart, PORTABLE_SHIM } from '../../../base/io/package-root.js';
 import { failed, RuntimeError } from '../../core/runtime-error.js';
 import type { ProcessId } from './process.js';
 
 const NATIVE_SHIM = 'shoal-shim';
-const PORTABLE_SHIM = 'dist/src/runtime/host/io/portable-shim.js';
 const ANSWER_BYTES_MAX = 4096;
 
 /** The program that supervises a task, and runs further commands inside it. */
@@ -24,7 +22,6 @@ export interface Shim {
  * @param wanted Restricts the search to one kind.
  */
 export function findShim(wanted: Shim['kind'] | undefined): Shim | undefined {
-  const root = packageRoot();
   const native = nativePart(NATIVE_SHIM);
   if (wanted !== 'portable' && existsSync(native)) {
     return {
@@ -34,7 +31,7 @@ export function findShim(wanted: Shim['kind'] | undefined): Shim | undefined {
       env: {},
     };
   }
-  const portable = join(root, PORTABLE_SHIM);
+  const portable = builtProgram(PORTABLE_SHIM);
   if (wanted === 'native' || !existsSync(portable)) return undefined;
   const node = [process.execPath, '--max-semi-space-size=1', portable] as const;
   const path = process.env['PATH'] ?? '/usr/bin:/bin';
